@@ -126,8 +126,8 @@ type RelayIO interface {
 	// source will send it again over another connection.
 	AfterReset(*Link)
 	// AfterAnswer reports that kingbus has acknowledged all events up to a position to the source.
-	// It is called on the goroutine that sent the acknowledgement (see Link.Answered). That
-	// goroutine belongs to an observer, and ends before the observer's Stop returns.
+	// It is called on the goroutine that sent the acknowledgement (see Link.Answered), and returns
+	// before the Stop of the observer that sent it.
 	AfterAnswer(l *Link, at binlog.Position)
 	// Stop reports the end of the connection. It is called for every observer, even if a Start has
 	// failed. It may block until the observer's goroutines have ended; Link.Ended tells them to
@@ -144,6 +144,8 @@ type Link struct {
 	// Send sends a packet with sequence number 0 to the source. It can be used after BeforeRequest,
 	// by one goroutine at a time.
 	Send func(payload []byte) error
+	// CanSend reports whether Send would send a short packet without waiting for the source.
+	CanSend func() bool
 	// Renew asks for a new connection that replaces this one, because some things can be negotiated
 	// only before the binlog is requested. This connection ends at the next transaction boundary,
 	// and the new one begins at once.

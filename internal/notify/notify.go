@@ -1,7 +1,16 @@
-// Package notify wakes goroutines that wait for a change.
+// Package notify wakes goroutines that wait for a change, or for the time of their regular work.
 package notify
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
+
+// Next returns the time until the next multiple of an interval. Regular work that waits for it happens at the
+// same moments in all parts of the program, so an idle process rarely wakes up.
+func Next(every time.Duration) time.Duration {
+	return every - time.Duration(time.Now().UnixNano())%every
+}
 
 // Signal wakes one goroutine, which receives from it. Several changes before that count as one.
 type Signal chan struct{}
@@ -32,6 +41,13 @@ func (b *Broadcast) Wait() <-chan struct{} {
 		b.wake = make(chan struct{})
 	}
 	return b.wake
+}
+
+// Waited reports whether a goroutine may be waiting.
+func (b *Broadcast) Waited() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.wake != nil
 }
 
 // Notify reports a change. Call it after the change.

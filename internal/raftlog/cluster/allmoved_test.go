@@ -86,9 +86,9 @@ func TestLateReport(t *testing.T) {
 		announced: map[uint64]string{}, reporting: map[uint64]*peer.Conn{},
 	}
 	before, after := new(peer.Conn), new(peer.Conn)
-	p.beginReports(3, before)
+	p.begin(p.reporting, 3, before)
 	p.takeReport(3, before, report{Address: "a:1"})
-	end := p.beginReports(3, after)
+	end := p.begin(p.reporting, 3, after)
 	p.takeReport(3, after, report{Address: "a:2"})
 	p.takeReport(3, before, report{Address: "a:1"})
 	if r, _ := p.reportOf(3); r.Address != "a:2" || p.announced[3] != "a:2" {

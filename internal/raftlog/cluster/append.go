@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"kingbus/internal/hook"
+	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/raftlog/vfs"
 )
@@ -28,34 +29,76 @@ type writer struct {
 	batch   []segment.Entry
 	entries []windowEntry
 	answers []*pb.Message // for the current batch
+
+	// busy has a token while a goroutine uses the writer. It is no mutex: see saver.files.
+	busy chan struct{}
+	err  error // the first failure
 }
+
+func newWriter(n *Node) *writer { return &writer{n: n, busy: make(chan struct{}, 1)} }
 
 // run writes everything that has arrived since the last fsync as one batch, so many small proposals
 // share one fsync. Each batch begins after the fsync of the previous one.
 func (w *writer) run(ctx context.Context) error {
-	lazy := time.NewTicker(commitEvery)
+	lazy := time.NewTimer(notify.Next(commitEvery))
 	defer lazy.Stop()
 	for {
-		var err error
+		job, stops := w.saveCommit, false
 		select {
-		case <-ctx.Done():
-			// With a current commit index, the next start can serve everything at once.
-			return w.n.hard.saveCommit()
+		case <-ctx.Done(): // with a current commit index, the next start can serve everything at once
+			stops = true
 		case <-lazy.C:
-			w.n.appending.begin()
-			err = w.n.hard.saveCommit()
+			lazy.Reset(notify.Next(commitEvery))
 		case <-w.n.appends.ready:
-			w.n.appending.begin()
-			err = w.flush(ctx, w.n.appends.drain())
+			job = func() error { return w.flush(ctx, w.n.appends.drain()) }
 		}
+		w.busy <- struct{}{}
+		err := w.do(job)
+		<-w.busy
 		if errors.Is(err, ErrClosed) {
 			return nil // the disk was full, so the commit index may name entries that are not on disk: do not save it
 		}
-		if err != nil {
+		if err != nil || stops {
 			return err
 		}
-		w.n.appending.end()
 	}
+}
+
+// do runs a job with the writer. After a failure, it returns that error.
+func (w *writer) do(job func() error) error {
+	if w.err == nil {
+		w.n.appending.begin()
+		if w.err = job(); w.err == nil {
+			w.n.appending.end()
+		}
+	}
+	return w.err
+}
+
+// flushHere writes what is waiting on the calling goroutine, which saves waking the append
+// goroutine. If that one is busy, it does the work afterwards. It also returns the error if there
+// is one.
+func (w *writer) flushHere(ctx context.Context) {
+	select {
+	case w.busy <- struct{}{}:
+	default:
+		w.n.appends.ready.Set()
+		return
+	}
+	err := w.do(func() error { return w.flush(ctx, w.n.appends.drain()) })
+	<-w.busy
+	if err != nil || w.n.appends.len() > 0 {
+		w.n.appends.ready.Set()
+	}
+}
+
+// saveCommit persists the newest commit index whose entries are on disk.
+func (w *writer) saveCommit() error {
+	// Raft's loop hands out entries before it sets the index.
+	if committed := w.n.committed.Load(); w.n.appends.len() == 0 {
+		w.n.hard.learn(committed)
+	}
+	return w.n.hard.saveCommit()
 }
 
 // flush writes works as one batch.
@@ -64,7 +107,7 @@ func (w *writer) flush(ctx context.Context, works []work) error {
 	clear(w.entries)
 	w.batch, w.entries = w.batch[:0], w.entries[:0]
 	for _, wk := range works {
-		if err := w.n.hard.observe(wk.m); err != nil {
+		if err := w.n.hard.observe(wk); err != nil {
 			return err
 		}
 		for _, s := range wk.entries {
@@ -100,7 +143,11 @@ func (w *writer) flush(ctx context.Context, works []work) error {
 			close(wk.written)
 		}
 	}
-	w.n.deliver(w.answers)
+	next := uint64(0)
+	if len(w.batch) > 0 {
+		next = w.batch[0].Index
+	}
+	w.n.deliver(w.answers, next)
 	clear(w.answers)
 	return nil
 }
@@ -161,6 +208,7 @@ func newest(works []work) []work {
 		if m, old := wk.m, kept[last].m; m.Term == nil && m.Vote == nil && m.Commit == nil {
 			m.Term, m.Vote, m.Commit = old.Term, old.Vote, old.Commit
 		}
+		wk.commit = max(wk.commit, kept[last].commit)
 		kept[last] = wk
 	}
 	return kept

@@ -153,7 +153,7 @@ func (a *applier) applyMessage(m *pb.Message) error {
 	a.n.staging.release(a.done...)
 	a.n.applied.set(last.GetIndex())
 	a.n.leadership.applied(last.GetTerm())
-	a.n.deliver(m.GetResponses())
+	a.n.deliver(m.GetResponses(), last.GetIndex()+1)
 	return nil
 }
 
@@ -172,7 +172,10 @@ func (a *applier) changeMembership(e *pb.Entry, live bool) error {
 	}
 	if refused == nil {
 		var wrong error
-		if live && !a.n.onRaft(func(raw *raft.RawNode) { wrong = raw.ApplyConfChange(cc).Equivalent(next.Conf()) }) {
+		if live && !a.n.onRaft(func(raw *raft.RawNode) {
+			wrong = raw.ApplyConfChange(cc).Equivalent(next.Conf())
+			a.n.clock.Reset(a.n.cfg.Heartbeat) // a new member needs heartbeats
+		}) {
 			return ErrClosed // without this entry, no later entry may be applied and no checkpoint taken
 		}
 		if wrong != nil {

@@ -40,10 +40,15 @@ func (g *gated) Apply(entries []Entry) error {
 
 // cut disconnects a member from all others, or connects it again.
 func (g *group) cut(m *member, off bool) {
+	// A leader must not hear from the next one, which the others may elect at once.
+	for _, other := range g.nodes {
+		if other != m {
+			g.net.set(other.name, m.name, off)
+		}
+	}
 	for _, other := range g.nodes {
 		if other != m {
 			g.net.set(m.name, other.name, off)
-			g.net.set(other.name, m.name, off)
 		}
 	}
 }

@@ -303,6 +303,7 @@ func (n *Node) drain(ctx context.Context) error {
 // is still completed.
 func (n *Node) stopRaft() {
 	n.raw = nil
+	n.appends.push(work{m: &pb.Message{}, commit: n.committed.Swap(0)})
 	n.catchingUp.Store(true)
 	n.staging.forget()
 	n.leadership.observe(false, n.term)

@@ -63,6 +63,10 @@ type Config struct {
 	// is nil, the node allocates them. The node passes the bytes to the state machine with the
 	// entry, or drops them.
 	Buffer func(n int) []byte
+	// Watched, if set, reports whether somebody waits for new entries on this node. The leader then
+	// tells the node at once what is committed, and otherwise with the next entries, or within some
+	// milliseconds. Watched must not block.
+	Watched func() bool
 	// Pause is called before entries are written. Tests use it for a slow disk.
 	Pause func()
 	// Stall is called in Raft's loop before it empties its queues. Tests use it for a busy machine.
@@ -105,6 +109,9 @@ type Peering struct {
 	// Election is how long a leader may be silent before another node becomes a candidate; 0 means
 	// ten times Heartbeat.
 	Heartbeat, Election time.Duration
+	// Patience is the unit of time for all other waits for nodes: until one has taken over leadership,
+	// or until a former leader has noticed that it has no majority. 0 means Election, but at least 1 s.
+	Patience time.Duration
 	// MinFormat and MaxFormat are the format versions of log and folder that this node supports. 0
 	// means all versions, from 1 to Format. A group writes the highest version that all its members
 	// support.
@@ -137,6 +144,9 @@ func (c *Config) setDefaults() error {
 	if c.Election < 2*c.Heartbeat {
 		return fmt.Errorf("an election timeout of %s with heartbeats every %s: it has to be at least twice as long",
 			c.Election, c.Heartbeat)
+	}
+	if c.Patience == 0 {
+		c.Patience = max(c.Election, time.Second)
 	}
 	if c.MinFormat == 0 {
 		c.MinFormat = 1
@@ -183,6 +193,7 @@ type Node struct {
 	intake   intake
 	saver    *saver
 	appends  *queue[work]
+	writer   *writer
 	full     atomic.Bool // the disk has no space for events
 
 	// The apply goroutine.
@@ -205,12 +216,19 @@ type Node struct {
 	lifetime
 }
 
-// raftLoop is the state of the goroutine that runs Raft, and the queues for requests of other
-// goroutines.
+// raftLoop is the state of Raft, and the queues for what it has to do. Only the goroutine that
+// holds turn uses the fields up to withheld.
 type raftLoop struct {
-	raw  *raft.RawNode // nil while this node is catching up
-	term uint64        // term of the last role that Raft reported
-	last uint64        // last entry in Raft's log
+	turn   sync.Mutex
+	due    atomic.Bool   // there may be something in inbox or proposals: see takeTurn
+	writes bool          // the goroutine that has the turn writes to the log afterwards
+	over   bool          // Raft does not run any more
+	broken error         // the reason, if it is an error
+	raw    *raft.RawNode // nil while this node is catching up
+	term   uint64        // term of the last role that Raft reported
+	last   uint64        // last entry in Raft's log
+	// committed is the commit index. Unlike the other fields, all goroutines may read it.
+	committed atomic.Uint64
 	// lastChange is the last entry that may change the membership: a leader's first entry, or a
 	// later change.
 	lastChange uint64
@@ -218,6 +236,9 @@ type raftLoop struct {
 	// last said that it did not vote because of that.
 	lost     claim
 	withheld time.Time
+
+	announcements announcements
+	clock         *time.Timer // Raft's next tick
 
 	wake      notify.Signal // set when one of the queues is not empty
 	inbox     *queue[incoming]
@@ -309,6 +330,7 @@ func newNode(cfg Config) *Node {
 		raftLoop: raftLoop{
 			wake: wake, inbox: newQueue[incoming](wake), calls: newQueue[func()](wake),
 			proposals: newQueue[proposal](wake), loopEnded: make(chan struct{}),
+			announcements: newAnnouncements(), clock: time.NewTimer(cfg.Heartbeat),
 		},
 		membershipState: membershipState{
 			changing: make(chan struct{}, 1),
@@ -321,6 +343,7 @@ func newNode(cfg Config) *Node {
 		applierEnded: make(chan struct{}),
 		lifetime:     lifetime{stopped: make(chan struct{}), failed: make(chan struct{})},
 	}
+	n.writer = newWriter(n)
 	n.saver, n.catcher, n.repairer, n.peers = newSaver(n), newCatcher(n), newRepairer(n), newPeers(n)
 	n.purges = &purgeFollower{n: n, wake: notify.NewSignal()}
 	return n
@@ -336,7 +359,7 @@ func (n *Node) start() {
 	waits := committed == 0 && n.catcher.job == nil // for a cluster
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.loop(ctx) })
-	g.Go(func() error { return (&writer{n: n}).run(ctx) })
+	g.Go(func() error { return n.writer.run(ctx) })
 	g.Go(func() error { return n.applier.run(ctx) })
 	g.Go(func() error { return n.saver.run(ctx) })
 	g.Go(func() error { return n.catcher.run(ctx) })
@@ -344,6 +367,7 @@ func (n *Node) start() {
 	g.Go(func() error { return n.purges.run(ctx) })
 	g.Go(func() error { return n.peers.run(ctx) })
 	g.Go(func() error { return n.maintain(ctx) })
+	g.Go(func() error { return n.replaceDeadLeaders(ctx) })
 	if waits {
 		g.Go(func() error { return n.bootstrap(ctx) })
 	}
@@ -389,6 +413,17 @@ func (n *Node) setGroup(g folder.Membership) {
 // while too many bytes are in flight. The payload must not change afterwards. Calls from one
 // goroutine are appended in order.
 func (n *Node) Propose(ctx context.Context, payload []byte) error {
+	return n.enter(ctx, payload, n.wake.Set)
+}
+
+// ProposeHere is like Propose, but runs Raft on the calling goroutine, which takes less time. A
+// panic on that goroutine must end the process, because Raft cannot continue after it.
+func (n *Node) ProposeHere(ctx context.Context, payload []byte) error {
+	return n.enter(ctx, payload, n.drive)
+}
+
+// enter proposes a payload. It calls wake when the proposal is in the queue.
+func (n *Node) enter(ctx context.Context, payload []byte, wake func()) error {
 	if len(payload) == 0 || len(payload) > MaxPayload {
 		return fmt.Errorf("propose %d bytes: %w", len(payload), ErrTooLarge)
 	}
@@ -412,7 +447,8 @@ func (n *Node) Propose(ctx context.Context, payload []byte) error {
 		}
 	}
 	p := proposal{data: h.encode(), done: make(chan error, 1)}
-	n.proposals.push(p)
+	n.proposals.put(p)
+	wake()
 	var err error
 	select {
 	case err = <-p.done:

@@ -368,7 +368,7 @@ func TestHardStateDamaged(t *testing.T) {
 		if err := h.init(1, 1); err != nil {
 			t.Fatal(err)
 		}
-		if err := h.observe(&pb.Message{Term: new(uint64(3)), Vote: new(uint64(30))}); err != nil {
+		if err := h.observe(work{m: &pb.Message{Term: new(uint64(3)), Vote: new(uint64(30))}}); err != nil {
 			t.Fatal(err)
 		}
 		if err := h.close(); err != nil {

@@ -112,9 +112,9 @@ func TestTransferToNodeCatchingUp(t *testing.T) {
 	}
 	close(gate)
 	g.converge(n)
-	if err := leader.node.Transfer(t.Context(), lost.name); err != nil {
-		t.Errorf("transfer after the node has caught up: %v", err)
-	}
+	g.await("the node takes over after it has caught up", func() bool {
+		return leader.node.Transfer(t.Context(), lost.name) == nil || lost.node.Leading() != nil
+	})
 }
 
 // TestDamagedWithUncommittedEntries damages a log that ends with entries that were never committed.

@@ -1,5 +1,6 @@
-// Package cluster implements the Raft group that stores the log. One goroutine runs go.etcd.io/raft
-// (loop.go), one appends to the log (append.go), and one applies committed entries (apply.go).
+// Package cluster implements the Raft group that stores the log. One goroutine appends to the log
+// (append.go), and one applies committed entries (apply.go). go.etcd.io/raft runs on the goroutine
+// that has something for it, on one at a time (loop.go).
 //
 // The Raft log is the store. The append goroutine writes a payload once, together with its Raft
 // entry. The Raft library sees only a handle of 24 bytes (handle.go), so it copies no payload.
@@ -8,7 +9,7 @@
 // The steps of a proposal:
 //
 //  1. Propose waits until the bytes in flight are below their limit, and stages the payload.
-//  2. The loop gives Raft the handle.
+//  2. Raft gets the handle.
 //  3. The append goroutine writes everything that has arrived, syncs once, and answers.
 //  4. Raft commits.
 //  5. The apply goroutine gives the payload to the state machine. Its bytes are no longer in
@@ -20,6 +21,9 @@
 // Each node opens connections to its peers and sends over them (peers.go, sender.go), with the
 // payloads in place of the handles. It receives over the connections that the peers have opened
 // (receive.go). The membership changes by entries of the log (membership.go, members.go).
+//
+// A follower learns from the next entries what is committed, and applies it then. If none follow,
+// or if somebody waits for entries on the follower, the leader tells it earlier (announce.go).
 //
 // # Getting entries
 //
@@ -74,6 +78,9 @@
 //
 // # Nodes that cannot do their part
 //
+// If the leader's process ends, the others elect another leader without waiting for an election timeout
+// (deadleader.go).
+//
 // A leader that cannot acknowledge gives up leadership. If its disk is full, or has not finished an
 // operation for four election timeouts, it hands over to a node whose disk responds. Raft alone
 // would keep it, because heartbeats need no disk.
@@ -89,10 +96,10 @@
 // loses synced writes, is detected if the leader to which the node acknowledged the lost entries
 // still leads: its heartbeats show how far the node had acknowledged the log. The node then stops
 // Raft, and gets the entries from a leader that has a majority without it. Such a heartbeat may be
-// forged, so the node stores nothing of it. If it finds no such leader for five election timeouts,
-// it continues with what it has. Until it has the lost entries, it votes only for nodes that have
-// them (lostvote.go). If that leader is gone, an old copy is not detected, and its vote can elect a
-// leader that lacks committed entries.
+// forged, so the node stores nothing of it. If it finds no such leader for a while, it continues with
+// what it has. Until it has the lost entries, it votes only for nodes that have them (lostvote.go). If
+// that leader is gone, an old copy is not detected, and its vote can elect a leader that lacks committed
+// entries.
 //
 // Damage to an entry is repaired in place, with the entry of a peer, also during a start. If that
 // is not possible, a start uses only the log before the damage, and the node fetches the rest from

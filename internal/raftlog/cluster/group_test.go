@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -146,6 +147,7 @@ func (m *member) config() Config {
 			Join:      m.initial == nil,
 			Heartbeat: 10 * time.Millisecond,
 			Election:  100 * time.Millisecond,
+			Patience:  100 * time.Millisecond,
 		},
 	}
 	if m.change != nil {
@@ -326,6 +328,24 @@ func (c *tapped) Write(b []byte) (int, error) {
 		return len(b), nil
 	}
 	return c.Conn.Write(b)
+}
+
+// SyscallConn gives access to the socket, except while the link is cut.
+func (c *tapped) SyscallConn() (syscall.RawConn, error) {
+	raw, err := c.Conn.(*net.TCPConn).SyscallConn()
+	return tappedSocket{raw, c}, err
+}
+
+type tappedSocket struct {
+	syscall.RawConn
+	c *tapped
+}
+
+func (s tappedSocket) Control(f func(fd uintptr)) error {
+	if s.c.w.isCut(s.c.from, s.c.to) {
+		return net.ErrClosed
+	}
+	return s.RawConn.Control(f)
 }
 
 func (c *tapped) Read(b []byte) (int, error) {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -46,18 +47,32 @@ func (h *hardState) raft() *pb.HardState {
 	return &pb.HardState{Term: new(s.Term), Vote: new(s.Vote), Commit: new(s.Commit)}
 }
 
-// observe handles the hard state of a storage message. When it returns, a new term or vote is
-// durable. It is written before the entries of the same message, so every term in the log is
-// already promised on disk. The commit index is written later by saveCommit, because it may name
-// entries that are not on disk yet.
-func (h *hardState) observe(m *pb.Message) error {
-	if err := h.promise(m); err != nil {
+// has reports whether a storage message has nothing to make durable. A new commit index can wait:
+// see writer.saveCommit. A response to Raft itself says again what that of earlier work will say.
+func (h *hardState) has(m *pb.Message) bool {
+	s := h.stored.Load()
+	waits := func(response *pb.Message) bool { return response.GetType() != pb.MsgStorageAppendResp }
+	return len(m.GetEntries()) == 0 && m.GetTerm() == s.Term && m.GetVote() == s.Vote &&
+		!slices.ContainsFunc(m.GetResponses(), waits)
+}
+
+// observe handles the hard state of work. When it returns, a new term or vote is durable. It is
+// written before the entries of the same work, so every term in the log is already promised on
+// disk. The commit index is written later by saveCommit, because it may name entries that are not
+// on disk yet.
+func (h *hardState) observe(w work) error {
+	if err := h.promise(w.m); err != nil {
 		return err
 	}
+	h.learn(w.commit)
+	return nil
+}
+
+// learn records the commit index for saveCommit.
+func (h *hardState) learn(commit uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.commit = max(h.commit, m.GetCommit())
-	return nil
+	h.commit = max(h.commit, commit)
 }
 
 // promise makes term and vote of a storage message durable in both copies of the file. If it wrote

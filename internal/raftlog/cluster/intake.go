@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"sync"
+	"time"
 
 	"kingbus/internal/notify"
 )
@@ -16,9 +17,10 @@ type intake struct {
 	room  notify.Broadcast
 }
 
-// reserve reserves room for n bytes, and waits for it if necessary. A message over the limit passes
-// if it is alone.
+// reserve reserves room for n bytes, and waits for it if necessary, up to dataPatience. A message
+// over the limit passes if it is alone.
 func (q *intake) reserve(ctx context.Context, n int) error {
+	var late <-chan time.Time
 	for {
 		q.mu.Lock()
 		if n == 0 || q.used == 0 || q.used+n <= q.limit {
@@ -28,8 +30,13 @@ func (q *intake) reserve(ctx context.Context, n int) error {
 		}
 		room := q.room.Wait()
 		q.mu.Unlock()
+		if late == nil {
+			late = time.After(dataPatience)
+		}
 		select {
 		case <-room:
+		case <-late: // then the peer is gone, or connects again
+			return context.DeadlineExceeded
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

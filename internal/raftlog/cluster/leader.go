@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"kingbus/internal/notify"
 )
 
 // transferTo makes a voter the leader, and waits until it leads. It works whenever Raft considers
@@ -15,7 +17,7 @@ func (n *Node) transferTo(ctx context.Context, m Member) error {
 	if m.ID == n.id {
 		return nil
 	}
-	timeout := time.NewTimer(3 * n.cfg.Election)
+	timeout := time.NewTimer(3 * n.cfg.Patience)
 	defer timeout.Stop()
 	tick := time.NewTicker(n.cfg.Heartbeat)
 	defer tick.Stop()
@@ -39,7 +41,7 @@ func (n *Node) transferTo(ctx context.Context, m Member) error {
 			if asked.IsZero() {
 				return fmt.Errorf("node %s cannot take over, because it is down, or %w", m.Name, ErrBehind)
 			}
-			return fmt.Errorf("node %s did not take over within %s: it is down or behind", m.Name, 3*n.cfg.Election)
+			return fmt.Errorf("node %s did not take over within %s: it is down or behind", m.Name, 3*n.cfg.Patience)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-n.stopped:
@@ -92,14 +94,12 @@ func (n *Node) HandOver(ctx context.Context) error {
 // format in the log, settles changes of the voters, and transfers leadership if this node's disk
 // does not work.
 func (n *Node) maintain(ctx context.Context) error {
-	tick := time.NewTicker(reportEvery)
-	defer tick.Stop()
 	hung := false
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-time.After(notify.Next(reportEvery)):
 			if r, heard := n.peers.reportOf(n.Leader()); !heard || r.Leader != n.Leader() {
 				n.noteLeader(0)
 			}
@@ -109,7 +109,7 @@ func (n *Node) maintain(ctx context.Context) error {
 			continue
 		}
 		// Limit the time, because a node whose disk hangs never applies a change.
-		some, cancel := context.WithTimeout(ctx, max(10*n.cfg.Election, reportEvery))
+		some, cancel := context.WithTimeout(ctx, max(10*n.cfg.Patience, reportEvery))
 		if err := n.updateMembers(some); err != nil && ctx.Err() == nil {
 			n.log.Debug("cannot update the membership", "error", err)
 		}

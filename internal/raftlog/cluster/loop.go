@@ -33,44 +33,131 @@ type incoming struct {
 type work struct {
 	m       *pb.Message
 	entries []windowEntry
+	commit  uint64        // the commit index, which names no entry of later work
 	bytes   int           // bytes of payloads from a peer, reserved in the intake
 	written chan struct{} // closed when the work is durable; nil if no goroutine waits
 }
 
-// loop runs Raft. Only this goroutine uses the fields of raftLoop.
+// loop is Raft's clock, and runs Raft for the goroutines that cannot do that themselves: see drive.
 func (n *Node) loop(ctx context.Context) error {
 	defer close(n.loopEnded)
 	defer n.calls.drain()      // callers in call notice that the loop has ended
 	defer n.leadership.close() // ends all waits for proposals of this leader
-	tick := time.NewTicker(n.cfg.Heartbeat)
-	defer tick.Stop()
+	defer n.clock.Stop()
 	for {
 		if n.cfg.Stall != nil {
 			n.cfg.Stall()
 		}
+		first := func() {}
 		select {
 		case <-ctx.Done():
+			n.turn.Lock()
+			defer n.turn.Unlock()
+			n.over = true
 			n.refuseProposals()
-			return nil
-		case <-tick.C:
-			if n.raw != nil {
-				n.raw.Tick()
-			}
+			return n.broken
+		case <-n.clock.C:
+			first = n.tick
+		case <-n.announcements.timer.C:
+			first = func() { n.announce(true) }
 		case <-n.wake:
 		}
-		if err := n.pass(); err != nil {
+		if err := n.callAll(first); err != nil {
 			return err
 		}
+		for n.due.Store(true); n.due.Load() && n.takeTurn(false); {
+		}
 	}
+}
+
+// tick counts time for Raft. A leader without other members has nobody to send heartbeats to, and needs
+// hardly any time.
+//
+// Candidates of the same moment may all fail, and the cluster has no leader for another election timeout. So
+// each voter that does not lead has a moment of its own within the interval.
+func (n *Node) tick() {
+	group, leads := n.group(), false
+	if n.raw != nil {
+		n.raw.Tick()
+		leads = n.raw.BasicStatus().RaftState == raft.StateLeader
+	}
+	switch next := notify.Next(n.cfg.Heartbeat); {
+	case !leads:
+		turn := 0
+		for _, id := range group.Voters {
+			if id < n.id {
+				turn++
+			}
+		}
+		next += n.cfg.Heartbeat * time.Duration(turn) / time.Duration(max(1, len(group.Voters)))
+		if next > n.cfg.Heartbeat {
+			next -= n.cfg.Heartbeat
+		}
+		n.clock.Reset(next)
+	case len(group.Members) == 1:
+		n.clock.Reset(notify.Next(n.cfg.Election))
+	default:
+		n.clock.Reset(next)
+	}
+}
+
+// callAll runs first, and then the functions that wait for Raft. It returns the error after which
+// Raft cannot continue.
+func (n *Node) callAll(first func()) error {
+	n.turn.Lock()
+	defer n.turn.Unlock()
+	if n.broken != nil {
+		return n.broken
+	}
+	first()
+	for _, call := range n.calls.drain() {
+		call()
+	}
+	return nil
+}
+
+// drive makes Raft handle what the caller has put into its queues. Raft runs on the calling
+// goroutine, because waking another one costs more than most messages do. If Raft is running
+// already, the loop continues after that.
+func (n *Node) drive() { n.driveAnd(false) }
+
+// driveAndWrite is like drive. Then it writes to the log what Raft has handed out.
+func (n *Node) driveAndWrite(ctx context.Context) {
+	if n.driveAnd(true); n.appends.len() > 0 {
+		n.writer.flushHere(ctx)
+	}
+}
+
+func (n *Node) driveAnd(write bool) {
+	n.due.Store(true)
+	if n.cfg.Stall != nil || n.takeTurn(write) && n.due.Load() {
+		n.wake.Set()
+	}
+}
+
+// takeTurn runs Raft once. It returns false if another goroutine is running it. That one looks at
+// due after its turn, so nothing is left behind.
+func (n *Node) takeTurn(write bool) bool {
+	if !n.turn.TryLock() {
+		return false
+	}
+	defer n.turn.Unlock()
+	n.due.Store(false)
+	n.writes = write
+	if n.over {
+		return true
+	}
+	if n.broken = n.pass(); n.broken != nil {
+		n.over = true
+		n.wake.Set() // the loop returns the error
+	}
+	return true
 }
 
 // pass gives Raft all waiting messages and proposals, and carries out what Raft requests. It never
 // waits for a disk or a socket. Storage work goes to the append and apply goroutines, whose results
 // come back as messages. Messages for peers go to the senders.
 func (n *Node) pass() error {
-	for _, call := range n.calls.drain() {
-		call()
-	}
 	in := n.inbox.drain()
 	if n.raw != nil {
 		if i := slices.IndexFunc(in, n.showsLoss); i >= 0 {
@@ -86,20 +173,42 @@ func (n *Node) pass() error {
 		}
 		return nil
 	}
+	var known *pb.Message // from a leader that knows how far this node has the log
 	for _, i := range in {
 		if n.withholds(i.m) {
 			continue
+		}
+		switch context := string(i.m.GetContext()); i.m.GetType() {
+		case pb.MsgApp:
+			if context == contextKnown {
+				known = i.m
+			}
+		case pb.MsgAppResp:
+			if context == contextWatched {
+				n.announcements.watched[i.m.GetFrom()] = true
+			} else {
+				delete(n.announcements.watched, i.m.GetFrom())
+			}
 		}
 		if err := n.raw.Step(i.m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) &&
 			!errors.Is(err, raft.ErrProposalDropped) {
 			return fmt.Errorf("raft step %v: %w", i.m.GetType(), err)
 		}
 		n.noteApplied(i.m)
+		if i.m.GetType() == pb.MsgHeartbeat && n.raw.BasicStatus().Lead == i.m.GetFrom() {
+			// Raft counts ticks from the last heartbeat on, so until the next one, it needs none.
+			n.clock.Reset(n.cfg.Heartbeat + n.cfg.Heartbeat/2)
+		}
 	}
 	for _, p := range n.proposals.drain() {
 		p.done <- n.step(p.data)
 	}
-	n.handleReady(in)
+	committed := n.committed.Load()
+	n.handleReady(in, known)
+	n.announce(false)
+	if n.committed.Load() != committed && n.inbox.len() > 0 { // deliver may have seen the old value
+		n.due.Store(true)
+	}
 	n.noteRegained()
 	return nil
 }
@@ -152,8 +261,9 @@ func (n *Node) noteApplied(m *pb.Message) {
 }
 
 // handleReady carries out what Raft requests. in has the messages that Raft has just received.
-// handleReady releases their payloads that Raft did not accept into its log.
-func (n *Node) handleReady(in []incoming) {
+// handleReady releases their payloads that Raft did not accept into its log. For known, see
+// prepareAnswers.
+func (n *Node) handleReady(in []incoming, known *pb.Message) {
 	reserved := 0
 	for _, i := range in {
 		reserved += i.bytes
@@ -168,28 +278,46 @@ func (n *Node) handleReady(in []incoming) {
 				n.readIndexes.answer(binary.LittleEndian.Uint64(rs.RequestCtx), rs.Index)
 			}
 		}
-		var calls []*pb.Message // requests for votes
+		// The storage work comes first, because it stages the payloads for the peers. But it begins
+		// after the messages to peers, which take longer until they are answered.
+		var appends []work
 		for _, m := range rd.Messages {
-			if n.lost.index != 0 && (m.GetType() == pb.MsgVote || m.GetType() == pb.MsgPreVote) {
-				continue // this node must not be elected
-			}
-			if m.GetType() == pb.MsgVote {
-				calls = append(calls, m)
-				continue
-			}
 			switch m.GetTo() {
 			case raft.LocalAppendThread:
+				n.prepareAnswers(m, known)
+				if n.hard.has(m) {
+					continue // a new commit index alone: see writer.saveCommit
+				}
 				w := n.newWork(m, in)
 				reserved -= w.bytes
-				n.appends.push(w)
+				appends = append(appends, w)
 			case raft.LocalApplyThread:
-				n.applies.push(func(a *applier) error { return a.applyMessage(m) })
+				n.applies.put(func(a *applier) error { return a.applyMessage(m) })
+				if len(appends) > 0 && n.canWait(m) {
+					n.announcements.wake(announceAfter)
+				} else {
+					n.applies.ready.Set()
+				}
+			}
+		}
+		var calls []*pb.Message // requests for votes
+		for _, m := range rd.Messages {
+			switch t := m.GetType(); {
+			case raft.IsLocalMsgTarget(m.GetTo()):
+			case n.lost.index != 0 && (t == pb.MsgVote || t == pb.MsgPreVote): // this node must not be elected
+			case t == pb.MsgVote:
+				calls = append(calls, m)
+			case t == pb.MsgApp:
+				n.sendApp(m)
 			default:
 				n.peers.send(m)
-				if m.GetType() == pb.MsgSnap { // Raft repeats the snapshot as long as the peer answers
+				if t == pb.MsgSnap { // Raft repeats the snapshot as long as the peer answers
 					n.raw.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
 				}
 			}
+		}
+		if n.appends.put(appends...); len(appends) > 0 && !n.writes {
+			n.appends.ready.Set()
 		}
 		// A candidate must not ask for votes before its term is on disk. Raft would send the
 		// requests at once, and wait only for its own vote. The votes of the others may be enough
@@ -197,6 +325,9 @@ func (n *Node) handleReady(in []incoming) {
 		// other entries.
 		if len(calls) > 0 {
 			n.appends.push(work{m: &pb.Message{Responses: calls}})
+		}
+		if rd.HardState != nil { // after push: see writer.saveCommit
+			n.committed.Store(rd.HardState.GetCommit())
 		}
 	}
 	n.intake.release(reserved)
@@ -209,6 +340,7 @@ func (n *Node) observeRole() {
 	leads := st.RaftState == raft.StateLeader
 	if n.term != st.GetTerm() || !leads {
 		n.staging.forget()
+		clear(n.announcements.waiting)
 	}
 	old := n.contact.Load()
 	changed := old == nil || old.leader != st.Lead
@@ -246,7 +378,7 @@ func (c *leaderContact) set(leader uint64) {
 // newWork adds the payloads to the entries that are written to disk, and makes them available to
 // the senders.
 func (n *Node) newWork(m *pb.Message, in []incoming) work {
-	w := work{m: m}
+	w := work{m: m, commit: n.committed.Load()}
 	ents := m.GetEntries()
 	if len(ents) == 0 {
 		return w
@@ -283,13 +415,21 @@ func (n *Node) newWork(m *pb.Message, in []incoming) work {
 	return w
 }
 
-// deliver sends the responses of finished storage work.
-func (n *Node) deliver(responses []*pb.Message) {
+// deliver sends the responses of finished storage work. next is the first entry that Raft may now
+// hand out to be applied. If it is not committed yet, Raft has nothing to do because of the work,
+// and learns that it is finished at its next pass.
+func (n *Node) deliver(responses []*pb.Message, next uint64) {
+	wake := false
 	for _, m := range responses {
-		if m.GetTo() == n.id {
-			n.inbox.push(incoming{m: m})
-		} else {
+		if m.GetTo() != n.id {
 			n.peers.send(m)
+			continue
 		}
+		n.inbox.put(incoming{m: m})
+		t := m.GetType()
+		wake = wake || t != pb.MsgStorageAppendResp && t != pb.MsgStorageApplyResp
+	}
+	if wake || n.committed.Load() >= next { // after put: see pass
+		n.drive()
 	}
 }

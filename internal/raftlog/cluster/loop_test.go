@@ -3,8 +3,39 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"kingbus/internal/raftlog/folder"
+	"kingbus/internal/testkit/memfs"
 )
+
+// TestTurnsOfFollowers: followers lose their leader at the same moment, and have the same clock. They must not
+// become candidates at the same moment, because then they may all fail.
+func TestTurnsOfFollowers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		group := folder.Membership{Voters: []uint64{7, 3, 9}}
+		var moments []time.Duration
+		for _, id := range group.Voters {
+			n := newNode(Config{
+				FS: memfs.New(1), Log: slog.New(slog.DiscardHandler),
+				Peering: Peering{Heartbeat: 90 * time.Millisecond},
+			})
+			n.id = id
+			n.members.Store(&group)
+			n.tick()
+			<-n.clock.C
+			moments = append(moments, time.Duration(time.Now().UnixNano())%n.cfg.Heartbeat)
+		}
+		slices.Sort(moments)
+		if want := []time.Duration{0, 30 * time.Millisecond, 60 * time.Millisecond}; !slices.Equal(moments, want) {
+			t.Errorf("within a heartbeat, the nodes count time at %v, want %v", moments, want)
+		}
+	})
+}
 
 // TestStopsWhileAsked: a leader stops while a peer's request waits for a proposal, and the leader
 // waits for the request. The stop must not block.

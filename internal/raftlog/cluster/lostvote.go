@@ -47,7 +47,7 @@ func (c *catcher) doubt(m *pb.Message) {
 // that has a majority without it. By now, any leader that needs this node has stepped down. The
 // next leader counts only what this node acknowledges from then on.
 func (c *catcher) believe() bool {
-	return c.doubted.Load() && c.lostLog.UpTo == 0 && c.job == nil && c.took() > 5*c.n.cfg.Election
+	return c.doubted.Load() && c.lostLog.UpTo == 0 && c.job == nil && c.took() > 5*c.n.cfg.Patience
 }
 
 // continueWithout starts Raft without the lost entries. A real leader has them in its own log, so a

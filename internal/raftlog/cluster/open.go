@@ -380,6 +380,7 @@ func (n *Node) newRaft() error {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	n.raw = raw
+	n.committed.Store(raw.BasicStatus().GetCommit())
 	if group := n.group(); len(group.Voters) == 1 && group.IsVoter(n.id) {
 		return n.raw.Campaign() // there are no other voters to wait for
 	}

@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/peer"
 )
@@ -52,19 +53,23 @@ type peers struct {
 	callers   map[uint64]Member // nodes that have connected and are not members as far as this node knows
 	announced map[uint64]string // the address that each member reported when it last connected
 	reports   map[uint64]receivedReport
-	// reporting has the newest connection over which each node reports.
-	reporting map[uint64]*peer.Conn
+	// reporting and sending have the newest connections over which each node reports and sends entries.
+	reporting, sending map[uint64]*peer.Conn
+	// disconnected is set when a connection of a peer has ended, or could not be opened.
+	disconnected notify.Signal
 }
 
 func newPeers(n *Node) *peers {
 	p := &peers{
-		n:         n,
-		config:    peer.Config{TLS: n.cfg.PeerTLS, Compression: n.cfg.PeerCompression, Dial: n.cfg.Dial, Log: n.log},
-		senders:   map[uint64]*sender{},
-		callers:   map[uint64]Member{},
-		announced: map[uint64]string{},
-		reports:   map[uint64]receivedReport{},
-		reporting: map[uint64]*peer.Conn{},
+		n:            n,
+		config:       peer.Config{TLS: n.cfg.PeerTLS, Compression: n.cfg.PeerCompression, Dial: n.cfg.Dial, Log: n.log},
+		senders:      map[uint64]*sender{},
+		callers:      map[uint64]Member{},
+		announced:    map[uint64]string{},
+		reports:      map[uint64]receivedReport{},
+		reporting:    map[uint64]*peer.Conn{},
+		sending:      map[uint64]*peer.Conn{},
+		disconnected: notify.NewSignal(),
 	}
 	p.config.AllowClear, p.config.Known = n.cfg.PeerAllowClear, &peer.KnownHosts{}
 	p.server = peer.NewServer(p.config, p)

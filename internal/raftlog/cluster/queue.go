@@ -20,10 +20,15 @@ func newQueue[T any](ready notify.Signal) *queue[T] { return &queue[T]{ready: re
 
 // push adds items and wakes the receiver.
 func (q *queue[T]) push(items ...T) {
-	q.mu.Lock()
-	q.items = append(q.items, items...)
-	q.mu.Unlock()
+	q.put(items...)
 	q.ready.Set()
+}
+
+// put adds items for the next time that the receiver runs.
+func (q *queue[T]) put(items ...T) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.items = append(q.items, items...)
 }
 
 func (q *queue[T]) len() int {

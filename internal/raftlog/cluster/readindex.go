@@ -40,7 +40,7 @@ func (n *Node) readIndex(ctx context.Context) (uint64, error) {
 		id := randomUint64()
 		done := n.readIndexes.wait(id)
 		n.onRaft(func(raw *raft.RawNode) { raw.ReadIndex(binary.LittleEndian.AppendUint64(nil, id)) })
-		again := time.NewTimer(n.cfg.Election)
+		again := time.NewTimer(n.cfg.Patience)
 		var index uint64
 		var err error
 		select {

@@ -21,7 +21,7 @@ const maxMessage = 4 * MaxPayload
 func (p *peers) readControl(c *peer.Conn, h peer.Hello) error {
 	c.SetReadTimeout(peerSilence)
 	c.SetWriteTimeout(peerSilence)
-	defer p.beginReports(h.From, c)()
+	defer p.begin(p.reporting, h.From, c)()
 	for {
 		b, err := c.ReadFrame()
 		if err != nil {
@@ -54,7 +54,8 @@ func (p *peers) readControl(c *peer.Conn, h peer.Hello) error {
 			if t := m.GetType(); t == pb.MsgApp || t == pb.MsgSnap {
 				return fmt.Errorf("%s on the connection for small messages", t)
 			}
-			p.n.inbox.push(incoming{m: m})
+			p.n.inbox.put(incoming{m: m})
+			p.n.drive()
 		default:
 			return fmt.Errorf("a frame of kind %d", b[0])
 		}
@@ -63,6 +64,7 @@ func (p *peers) readControl(c *peer.Conn, h peer.Hello) error {
 
 // readData receives entries with their payloads.
 func (p *peers) readData(ctx context.Context, c *peer.Conn, h peer.Hello) error {
+	defer p.begin(p.sending, h.From, c)()
 	for {
 		b, err := c.ReadFrame()
 		if err != nil {
@@ -86,7 +88,12 @@ func (p *peers) readData(ctx context.Context, c *peer.Conn, h peer.Hello) error 
 		if err != nil {
 			return err
 		}
-		p.n.inbox.push(in)
+		p.n.inbox.put(in)
+		if c.More() || in.bytes > maxAtOnce {
+			p.n.drive()
+		} else {
+			p.n.driveAndWrite(ctx)
+		}
 	}
 }
 
@@ -110,8 +117,6 @@ func (p *peers) readPayloads(ctx context.Context, c *peer.Conn, m *pb.Message) (
 	if in.bytes > maxMessage {
 		return in, fmt.Errorf("a message with %d bytes of payload", in.bytes)
 	}
-	ctx, cancel := context.WithTimeout(ctx, dataPatience) // then the peer is gone, or connects again
-	defer cancel()
 	if err := p.n.intake.reserve(ctx, in.bytes); err != nil {
 		return in, err
 	}

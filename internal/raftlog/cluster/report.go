@@ -61,18 +61,28 @@ func (n *Node) ReportNow() {
 	}
 }
 
-// beginReports makes a connection the newest one over which a node reports. The caller must call
-// end when the connection ends. An older connection then counts again, if it is still open.
-func (p *peers) beginReports(from uint64, c *peer.Conn) (end func()) {
+// ReportToAll is like ReportNow, but sends the report to all other nodes.
+func (n *Node) ReportToAll() {
+	n.peers.mu.Lock()
+	defer n.peers.mu.Unlock()
+	for _, s := range n.peers.senders {
+		s.urgent.Set()
+	}
+}
+
+// begin makes a connection the newest one of a node in reporting or sending. The caller must call end
+// when the connection ends. An older connection then counts again, if it is still open.
+func (p *peers) begin(newest map[uint64]*peer.Conn, from uint64, c *peer.Conn) (end func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.reporting[from] = c
+	newest[from] = c
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.reporting[from] == c {
-			delete(p.reporting, from)
+		if newest[from] == c {
+			delete(newest, from)
 		}
+		p.disconnected.Set()
 	}
 }
 

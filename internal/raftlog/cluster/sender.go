@@ -53,38 +53,93 @@ type sender struct {
 }
 
 func newSender(p *peers, to Member) *sender {
-	return &sender{
-		p:       p,
-		to:      to,
-		control: newOutbox(maxControl),
-		data:    newOutbox(maxData),
-		urgent:  notify.NewSignal(),
-	}
+	s := &sender{p: p, to: to, urgent: notify.NewSignal()}
+	s.control, s.data = newOutbox(p.n, maxControl), newOutbox(p.n, maxData)
+	return s
 }
 
-// outbox is a queue that accepts messages only while there is a connection.
+// outbox sends messages over one connection. Without a connection, it drops them.
+//
+// If nothing else is being written, the caller of put writes the message itself, because waking the
+// goroutine of the connection costs more than that. But the caller never waits for the peer.
 type outbox struct {
+	node  *Node
 	queue *queue[*pb.Message]
-	mu    sync.Mutex
-	open  bool
-	n     int // number of messages in queue
 	most  int
+
+	mu   sync.Mutex
+	conn *peer.Conn // nil while there is none
+	n    int        // number of messages in queue
+	busy bool       // the goroutine of the connection is writing, or has to
+	buf  []byte     // of put
 }
 
-func newOutbox(most int) *outbox {
-	return &outbox{queue: newQueue[*pb.Message](notify.NewSignal()), most: most}
+func newOutbox(n *Node, most int) *outbox {
+	return &outbox{node: n, queue: newQueue[*pb.Message](notify.NewSignal()), most: most}
 }
 
 // put returns false if the message was dropped.
 func (o *outbox) put(m *pb.Message) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.open || o.n >= o.most {
+	if o.conn == nil || o.n >= o.most {
 		return false
+	}
+	if o.n == 0 && !o.busy && o.conn.CanWriteNow() && o.write(m) {
+		return true
 	}
 	o.n++
 	o.queue.push(m)
 	return true
+}
+
+// maxAtOnce limits the payloads of a message that the caller of put writes, in bytes.
+const maxAtOnce = 16 << 10
+
+// write writes a message at once, or returns false. Large messages, and those that need the disk,
+// are left to the goroutine of the connection.
+func (o *outbox) write(m *pb.Message) bool {
+	var payloads [][]byte
+	var held []windowEntry
+	var err error
+	if m.GetType() == pb.MsgApp {
+		size := 0
+		for _, e := range m.GetEntries() {
+			if h, err := decodeHandle(e.GetData()); err == nil {
+				size += int(h.length)
+			}
+		}
+		if size > maxAtOnce {
+			return false
+		}
+		if payloads, held, err = o.node.payloads(m, nil); err != nil {
+			return false
+		}
+	}
+	if o.buf, err = (proto.MarshalOptions{}).MarshalAppend(append(o.buf[:0], frameRaft), m); err != nil {
+		return false // the goroutine of the connection returns the error
+	}
+	if o.conn.WriteNow(o.buf, payloads...) {
+		o.busy = true
+		o.queue.ready.Set()
+	}
+	for _, s := range held {
+		s.release()
+	}
+	return true
+}
+
+// begin gives the connection to its goroutine, until it calls end.
+func (o *outbox) begin() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.busy = true
+}
+
+func (o *outbox) end() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.busy = false
 }
 
 func (o *outbox) len() int {
@@ -100,11 +155,11 @@ func (o *outbox) drain() []*pb.Message {
 	return o.queue.drain()
 }
 
-func (o *outbox) set(open bool) {
+func (o *outbox) set(conn *peer.Conn) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.open = open
-	if !open {
+	o.conn, o.busy = conn, false
+	if conn == nil {
 		o.n = 0
 		o.queue.drain()
 	}
@@ -153,13 +208,13 @@ func (s *sender) run(ctx context.Context) error {
 			s.log().Info("no connection to a peer; trying again", "error", err)
 		}
 		if time.Since(began) > redialMax {
-			wait, said = redialMin, time.Time{}
+			wait, said = 0, time.Time{}
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
 		}
-		wait = min(2*wait, redialMax)
+		wait = min(max(2*wait, redialMin), redialMax)
 	}
 	return nil
 }
@@ -179,6 +234,7 @@ func (s *sender) connect(ctx context.Context) error {
 	s.mu.Lock()
 	s.broken = err
 	s.mu.Unlock()
+	s.p.disconnected.Set()
 	return err
 }
 
@@ -192,11 +248,11 @@ func (s *sender) talk(ctx context.Context, control, data *peer.Conn) error {
 	s.mu.Lock()
 	s.broken = nil
 	s.mu.Unlock()
-	s.control.set(true)
-	s.data.set(true)
+	s.control.set(control)
+	s.data.set(data)
 	defer s.p.n.unreachable(s.to.ID)
-	defer s.control.set(false)
-	defer s.data.set(false)
+	defer s.control.set(nil)
+	defer s.data.set(nil)
 	answers := make(chan struct{})
 	g.Go(func() error { return s.sendControl(ctx, control, answers) })
 	g.Go(func() error { return s.readAnswers(ctx, control, answers) })
@@ -208,11 +264,13 @@ func (s *sender) talk(ctx context.Context, control, data *peer.Conn) error {
 // the previous one.
 func (s *sender) sendControl(ctx context.Context, c *peer.Conn, answers <-chan struct{}) error {
 	c.SetWriteTimeout(peerSilence)
-	tick := time.NewTicker(reportEvery)
+	tick := time.NewTimer(notify.Next(reportEvery))
 	defer tick.Stop()
 	var buf []byte
 	unanswered := 0
 	report := func() error {
+		s.control.begin()
+		defer s.control.end()
 		unanswered++
 		b, err := json.Marshal(s.p.n.report())
 		if err != nil {
@@ -234,6 +292,7 @@ func (s *sender) sendControl(ctx context.Context, c *peer.Conn, answers <-chan s
 		case <-answers:
 			unanswered--
 		case <-tick.C:
+			tick.Reset(notify.Next(reportEvery))
 			if err := report(); err != nil {
 				return err
 			}
@@ -242,6 +301,10 @@ func (s *sender) sendControl(ctx context.Context, c *peer.Conn, answers <-chan s
 				return err
 			}
 		case <-s.control.queue.ready:
+			s.control.begin()
+			if err := c.Flush(); err != nil {
+				return err
+			}
 			for _, m := range s.control.drain() {
 				var err error
 				if buf, err = (proto.MarshalOptions{}).MarshalAppend(append(buf[:0], frameRaft), m); err != nil {
@@ -251,6 +314,7 @@ func (s *sender) sendControl(ctx context.Context, c *peer.Conn, answers <-chan s
 					return err
 				}
 			}
+			s.control.end()
 		}
 	}
 }
@@ -281,6 +345,10 @@ func (s *sender) sendData(ctx context.Context, c *peer.Conn) error {
 			return context.Cause(ctx)
 		case <-s.data.queue.ready:
 		}
+		s.data.begin()
+		if err := c.Flush(); err != nil {
+			return err
+		}
 		for _, m := range s.data.drain() {
 			payloads, held, err := s.p.n.payloads(m, &disk)
 			if logChanged(err) { // Raft will notice it
@@ -301,6 +369,7 @@ func (s *sender) sendData(ctx context.Context, c *peer.Conn) error {
 				s.release()
 			}
 		}
+		s.data.end()
 	}
 }
 
@@ -334,9 +403,9 @@ func logChanged(err error) bool {
 // errOutside means that an entry is no longer in the window, or that another entry has replaced it.
 var errOutside = errors.New("the entry is not in the window")
 
-// payloads finds the payloads of a message for a peer, in memory or on disk. The caller must
-// release the entries in held. If an error prevents that, their buffers are not reused, which does no
-// harm.
+// payloads finds the payloads of a message for a peer, in memory or, unless disk is nil, on disk.
+// The caller must release the entries in held. If an error prevents that, their buffers are not
+// reused, which does no harm.
 func (n *Node) payloads(m *pb.Message, disk *diskReader) (out [][]byte, held []windowEntry, err error) {
 	for _, e := range m.GetEntries() {
 		if e.GetType() != pb.EntryNormal || len(e.GetData()) == 0 {
@@ -350,6 +419,8 @@ func (n *Node) payloads(m *pb.Message, disk *diskReader) (out [][]byte, held []w
 		p := s.payload
 		if p != nil {
 			held = append(held, s)
+		} else if disk == nil {
+			return nil, nil, errOutside
 		} else if p, err = disk.payload(id, s.at); err != nil {
 			return nil, nil, err
 		}

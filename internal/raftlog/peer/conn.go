@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -72,6 +73,9 @@ type Conn struct {
 func newConn(cfg Config, nc net.Conn) *Conn {
 	tune(nc)
 	s := &socket{Conn: nc}
+	if sc, ok := nc.(syscall.Conn); ok {
+		s.raw, _ = sc.SyscallConn() // without it, WriteNow is not used
+	}
 	return &Conn{
 		socket:      s,
 		maxFrame:    cfg.MaxFrame,
@@ -108,6 +112,36 @@ func (c *Conn) useTLS(t *tls.Conn) {
 // WriteFrame writes a frame and its payloads. The body must tell the total length of the payloads.
 // Without TLS and compression it is one writev. The caller may reuse all arguments afterwards.
 func (c *Conn) WriteFrame(body []byte, payloads ...[]byte) error {
+	if err := c.Flush(); err != nil {
+		return err
+	}
+	return c.writeFrame(body, payloads)
+}
+
+// WriteNow is WriteFrame without waiting for the peer. If the socket's buffer has no room for all
+// of the frame, WriteNow keeps the rest, and returns true. Then call Flush before the next
+// WriteNow. It also keeps errors for Flush. Use it only if CanWriteNow.
+func (c *Conn) WriteNow(body []byte, payloads ...[]byte) (rest bool) {
+	c.socket.writes.now.Store(true)
+	defer c.socket.writes.now.Store(false)
+	err := c.writeFrame(body, payloads)
+	return err != nil || len(c.socket.writes.rest) > 0
+}
+
+// CanWriteNow reports whether WriteNow can be used on this connection.
+func (c *Conn) CanWriteNow() bool { return c.socket.raw != nil && !c.compressed }
+
+// Flush writes what WriteNow has kept.
+func (c *Conn) Flush() error {
+	if c.writeErr == nil && len(c.socket.writes.rest) > 0 {
+		if _, err := c.socket.Write(nil); err != nil {
+			c.writeErr = fmt.Errorf("write to peer: %w", err)
+		}
+	}
+	return c.writeErr
+}
+
+func (c *Conn) writeFrame(body []byte, payloads [][]byte) error {
 	if c.writeErr != nil {
 		return c.writeErr
 	}
@@ -200,6 +234,9 @@ func (c *Conn) readBody(n int) error {
 	c.body = b
 	return nil
 }
+
+// More reports whether a further frame has begun to arrive. It may overlook one.
+func (c *Conn) More() bool { return c.in.Buffered() > 0 }
 
 // ReadPayload fills p with bytes of the payload behind a frame. A payload may be read in pieces.
 func (c *Conn) ReadPayload(p []byte) error {

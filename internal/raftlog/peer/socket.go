@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -16,8 +17,9 @@ import (
 // own.
 type socket struct {
 	net.Conn
-	readTimeout  atomic.Int64 // nanoseconds
-	writeTimeout atomic.Int64 // nanoseconds
+	raw          syscall.RawConn // nil if the connection has no file descriptor
+	readTimeout  atomic.Int64    // nanoseconds
+	writeTimeout atomic.Int64    // nanoseconds
 
 	reads struct { // used only by the reader
 		perRead bool // if true, the timeout applies to each read; if false, to all reads of one call together
@@ -25,7 +27,9 @@ type socket struct {
 		set     bool // the connection has a read deadline that was set here
 	}
 	writes struct { // used only by the writer; with TLS, the lock of tls.Conn protects it
-		set bool // the connection has a write deadline that was set here
+		set  bool        // the connection has a write deadline that was set here
+		now  atomic.Bool // writes must not wait; what does not fit into the socket's buffer goes to rest
+		rest []byte      // the next write begins with it
 	}
 }
 
@@ -48,6 +52,16 @@ func (s *socket) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (s *socket) Write(p []byte) (int, error) {
+	if s.writes.now.Load() {
+		s.writeNow([][]byte{p})
+		return len(p), nil
+	}
+	if rest := s.writes.rest; len(rest) > 0 {
+		s.writes.rest = nil
+		if _, err := s.Write(rest); err != nil || len(p) == 0 {
+			return 0, err
+		}
+	}
 	total := 0
 	for {
 		s.extendWrite()
@@ -61,12 +75,29 @@ func (s *socket) Write(p []byte) (int, error) {
 
 // writev writes and consumes b, with one system call if the connection supports that.
 func (s *socket) writev(b *net.Buffers) error {
+	if s.writes.now.Load() {
+		s.writeNow(*b)
+		return nil
+	}
 	for {
 		s.extendWrite()
 		n, err := b.WriteTo(s.Conn) // consumes what was written, even after an error
 		if !s.progressed(n, err) {
 			return err
 		}
+	}
+}
+
+// writeNow writes what fits into the socket's buffer, and keeps the rest.
+func (s *socket) writeNow(b [][]byte) {
+	n := 0
+	if len(s.writes.rest) == 0 {
+		n = tryWrite(s.raw, b) // the next write returns the error, if there is one
+	}
+	for _, p := range b {
+		done := min(n, len(p))
+		s.writes.rest = append(s.writes.rest, p[done:]...)
+		n -= done
 	}
 }
 
