@@ -24,7 +24,8 @@ var errNoConda = errors.New("this machine has no micromamba, mamba or conda")
 func findConda(ctx context.Context, flavour Flavour, progress Progress) (*Server, error) {
 	version := condaVersions[flavour]
 	dir, err := cached(ctx, "mysql-"+version+"-"+runtime.GOARCH, progress, func(dir string) error {
-		if err := fetchConda(ctx, dir, version, progress); err != nil {
+		progress.say("fetching MySQL %s from conda-forge (70 MB)", version)
+		if err := fetchConda(ctx, dir, "mysql-server="+version, "mysql-client="+version); err != nil {
 			return fmt.Errorf("mysqltest: %s: %w: %w\n%s", flavour, ErrUnavailable, err, hint(flavour))
 		}
 		return nil
@@ -49,9 +50,8 @@ func findConda(ctx context.Context, flavour Flavour, progress Progress) (*Server
 	return s, nil
 }
 
-// fetchConda installs a server with its libraries and client programs into dir/root. Nothing else
-// on the machine changes.
-func fetchConda(ctx context.Context, dir, version string, progress Progress) (err error) {
+// fetchConda installs packages with their libraries into dir/root. Nothing else on the machine changes.
+func fetchConda(ctx context.Context, dir string, specs ...string) (err error) {
 	program := ""
 	for _, name := range []string{"micromamba", "mamba", "conda"} {
 		if program, err = exec.LookPath(name); err == nil {
@@ -61,11 +61,11 @@ func fetchConda(ctx context.Context, dir, version string, progress Progress) (er
 	if err != nil {
 		return errNoConda
 	}
-	progress.say("fetching MySQL %s from conda-forge (70 MB)", version)
 	packages := filepath.Join(dir, "packages") // the downloads
 	defer func() { err = errors.Join(err, os.RemoveAll(packages)) }()
-	cmd := exec.CommandContext(ctx, program, "create", "--yes", "--quiet", "--prefix", filepath.Join(dir, "root"),
-		"--override-channels", "--channel", "conda-forge", "mysql-server="+version, "mysql-client="+version)
+	args := append([]string{"create", "--yes", "--quiet", "--prefix", filepath.Join(dir, "root"),
+		"--override-channels", "--channel", "conda-forge"}, specs...)
+	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C", "CONDA_PKGS_DIRS="+packages)
 	return runLines(cmd, func(string) {})
 }

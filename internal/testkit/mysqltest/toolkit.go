@@ -87,3 +87,19 @@ func findProgram(ctx context.Context, progress Progress, name, program string) (
 	loader, err := loaderOf(root)
 	return append(loader, filepath.Join(root, program)), err
 }
+
+// helmVersion is exact, so that the chart is rendered the same way everywhere.
+const helmVersion = "3.19.0"
+
+// FindHelm returns the path of helm, from the cache or from conda-forge. The error wraps ErrUnavailable if
+// it cannot be had.
+func FindHelm(ctx context.Context, progress Progress) (string, error) {
+	dir, err := cached(ctx, "helm-"+helmVersion+"-"+runtime.GOARCH, progress, func(dir string) error {
+		progress.say("fetching helm %s from conda-forge", helmVersion)
+		if err := fetchConda(ctx, dir, "kubernetes-helm="+helmVersion); err != nil {
+			return fmt.Errorf("mysqltest: helm: %w: %w", ErrUnavailable, err)
+		}
+		return nil
+	})
+	return filepath.Join(dir, "root/bin/helm"), err
+}
