@@ -94,6 +94,7 @@ const (
 	TypeMariaWriteRowsCompressed    EventType = 169
 	TypeMariaUpdateRowsCompressed   EventType = 170
 	TypeMariaDeleteRowsCompressed   EventType = 171
+	TypeMariaPartialRowData         EventType = 172
 )
 
 // typeNames has the names that SHOW BINLOG EVENTS prints.
@@ -151,6 +152,7 @@ var typeNames = [256]string{
 	TypeMariaWriteRowsCompressed:    "Write_rows_compressed",
 	TypeMariaUpdateRowsCompressed:   "Update_rows_compressed",
 	TypeMariaDeleteRowsCompressed:   "Delete_rows_compressed",
+	TypeMariaPartialRowData:         "Partial_rows",
 }
 
 // String returns the name that SHOW BINLOG EVENTS prints, or "Type_99" for a type without a name.

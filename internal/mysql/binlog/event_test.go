@@ -193,6 +193,10 @@ func TestHeartbeat(t *testing.T) {
 			if h.Type != TypeHeartbeatV2 || h.Timestamp != 0 || h.Flags != 0 || h.ServerID != 9 || h.LogPos < 4 {
 				t.Errorf("V2 header %+v", h)
 			}
+			ev = AppendMariaHeartbeat(nil, 9, hb, c)
+			if got, err := ParseHeartbeat(ev, c); err != nil || got != hb || ev[4] != byte(TypeHeartbeat) {
+				t.Errorf("MariaDB %+v, %v, want %+v", got, err, hb)
+			}
 			ev, ok := AppendHeartbeat([]byte{}, 9, hb, c)
 			if fits := pos < 1<<32; ok != fits || !ok && len(ev) != 0 {
 				t.Errorf("V1 of %d: %v, %d bytes", pos, ok, len(ev))
@@ -241,12 +245,12 @@ func TestVarlen(t *testing.T) {
 	for shift := range 64 {
 		for _, v := range []uint64{1<<shift - 1, 1 << shift, 1<<shift + 1, math.MaxUint64 >> shift} {
 			b := varlen(v)
-			r := reader{rest: b}
-			if got := r.varlen(); got != v || r.bad || len(r.rest) != 0 {
-				t.Errorf("%d as %x reads %d, rest %x", v, b, got, r.rest)
+			r := Reader{Rest: b}
+			if got := r.varlen(); got != v || r.Bad || len(r.Rest) != 0 {
+				t.Errorf("%d as %x reads %d, rest %x", v, b, got, r.Rest)
 			}
-			r = reader{rest: b[:len(b)-1]}
-			if r.varlen(); !r.bad {
+			r = Reader{Rest: b[:len(b)-1]}
+			if r.varlen(); !r.Bad {
 				t.Errorf("%x, one byte too short, is accepted", b)
 			}
 		}
@@ -254,7 +258,7 @@ func TestVarlen(t *testing.T) {
 	// From an event of a real server.
 	for text, want := range map[string]uint64{"5d04": 279, "83120b": 90704, "62": 0x31, "e503": 0xf9} {
 		b, _ := hex.DecodeString(text)
-		r := reader{rest: b}
+		r := Reader{Rest: b}
 		if got := r.varlen(); got != want {
 			t.Errorf("%s reads %d, want %d", text, got, want)
 		}
@@ -262,7 +266,7 @@ func TestVarlen(t *testing.T) {
 	for v, want := range map[uint64]int64{
 		0: 0, 1: -1, 2: 1, 3: -2, math.MaxUint64: math.MinInt64, math.MaxUint64 - 1: math.MaxInt64,
 	} {
-		r := reader{rest: varlen(v)}
+		r := Reader{Rest: varlen(v)}
 		if got := r.varlenSigned(); got != want {
 			t.Errorf("signed %d reads %d, want %d", v, got, want)
 		}

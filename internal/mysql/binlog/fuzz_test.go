@@ -3,6 +3,7 @@ package binlog
 import (
 	"bytes"
 	"reflect"
+	"slices"
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
@@ -51,6 +52,7 @@ func FuzzDecoders(f *testing.F) {
 		TypeMariaQueryCompressed, TypeIntvar, TypeRand, TypeUserVar, TypeTableMap, TypeWriteRows, TypeRowsQuery,
 		TypeExecuteLoadQuery)
 	f.Add(AppendHeartbeatV2(nil, 1, Heartbeat{"binlog.000001", 1 << 40}, ChecksumCRC32), true)
+	f.Add(AppendMariaHeartbeat(nil, 1, Heartbeat{"binlog.000001", 1 << 40}, ChecksumCRC32), true)
 	v1, _ := AppendHeartbeat(nil, 1, Heartbeat{"binlog.000001", 1 << 30}, ChecksumNone)
 	f.Add(v1, false)
 	f.Fuzz(func(t *testing.T, ev []byte, crc bool) {
@@ -127,10 +129,21 @@ func checkRoundTrips(t *testing.T, h Header, ev []byte, c Checksum, accepted fun
 			t.Fatalf("%+v came back as %+v, %v", hb, again, err)
 		}
 	}
-	if set, err := ParsePreviousGTIDs(ev, c); accepted(err) {
+	if set, err := ParsePreviousGTIDs(ev, c); accepted(err) && !set.IsMaria() {
 		again, err := ParsePreviousGTIDs(AppendPreviousGTIDs(nil, h, set, true, c), c)
 		if err != nil || !again.Equal(set) {
 			t.Fatalf("%v came back as %v, %v", set, again, err)
+		}
+	}
+	if list, err := ParseGTIDList(ev, c); accepted(err) {
+		again, err := ParseGTIDList(AppendGTIDList(nil, h, list, true, c), c)
+		if err != nil || !slices.Equal(again, list) {
+			t.Fatalf("%v came back as %v, %v", list, again, err)
+		}
+	}
+	if g, err := ParseMariaGTID(ev, c); accepted(err) && !g.GTID.IsZero() {
+		if _, _, maria := g.GTID.SID.Maria(); !maria || !g.GTID.Valid() {
+			t.Fatalf("%+v", g)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package binlog
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -117,6 +118,10 @@ func (o *openTransaction) check(t *testing.T, name string, row []string, end uin
 		if !e.Began {
 			t.Errorf("at %d: %s began no transaction", pos, row[4])
 		}
+	}
+	if e.Header.Type == TypeMariaGTID { // "BEGIN GTID 0-1-5", "XA START X'78',X'',1 GTID 0-1-5 cid=4"
+		_, o.gtid, _ = strings.Cut(row[4], "GTID ")
+		o.gtid, _, _ = strings.Cut(o.gtid, " ")
 	}
 	if e.Began {
 		o.began = pos
@@ -266,6 +271,20 @@ func checkEvent(t *testing.T, tr *Tracker, ev []byte, info string) {
 		}
 	case TypeMariaGTID:
 		text, err = mariaGTIDText(ev, c, info)
+	case TypeMariaGTIDList:
+		var list []gtid.GTID
+		list, err = ParseGTIDList(ev, c)
+		sorted := slices.SortedStableFunc(slices.Values(list), func(a, b gtid.GTID) int {
+			domain, _, _ := a.SID.Maria()
+			other, _, _ := b.SID.Maria()
+			return cmp.Or(cmp.Compare(domain, other), cmp.Compare(a.GNO, b.GNO))
+		})
+		texts := make([]string, len(list))
+		for i, g := range sorted {
+			texts[i] = g.String()
+		}
+		text = "[" + strings.Join(texts, ",") + "]"
+		encoded = AppendGTIDList(nil, h, list, false, c)
 	case TypeQuery:
 		text, err = queryText(t, ev, c, info)
 		info, _, _ = strings.Cut(info, " /* xid=") // DDL in 8.0 and later

@@ -2,12 +2,17 @@ package binlog
 
 import "kingbus/internal/mysql/gtid"
 
-// ParsePreviousGTIDs parses a whole PREVIOUS_GTIDS event and returns the GTIDs of all files before
-// this one. The body is a set in either binary encoding.
+// ParsePreviousGTIDs parses a whole PREVIOUS_GTIDS or GTID_LIST event and returns the GTIDs of all files
+// before this one. The body of PREVIOUS_GTIDS is a set in either binary encoding; for GTID_LIST see
+// ParseGTIDList.
 func ParsePreviousGTIDs(ev []byte, c Checksum) (gtid.Set, error) {
-	_, body, err := event(ev, c, TypePreviousGTIDs)
+	h, body, err := event(ev, c, TypePreviousGTIDs, TypeMariaGTIDList)
 	if err != nil {
 		return gtid.Set{}, err
+	}
+	if h.Type == TypeMariaGTIDList {
+		list, err := ParseGTIDList(ev, c)
+		return gtid.FromBinlogState(list), err
 	}
 	return gtid.DecodeSet(body)
 }
@@ -99,45 +104,45 @@ func parseUntagged(body []byte) (g GTIDEvent, ok bool) {
 		followVersion  = 1 << 31
 		unknownVersion = 999999 // UNDEFINED_SERVER_VERSION
 	)
-	r := reader{rest: body}
-	g.Flags = uint8(r.uint(1))
-	copy(g.GTID.SID.UUID[:], r.bytes(16))
-	g.GTID.GNO = int64(r.uint(8))
-	if r.bad {
+	r := Reader{Rest: body}
+	g.Flags = uint8(r.Uint(1))
+	copy(g.GTID.SID.UUID[:], r.Bytes(16))
+	g.GTID.GNO = int64(r.Uint(8))
+	if r.Bad {
 		return GTIDEvent{}, false
 	}
-	if len(r.rest) == 0 || r.uint(1) != logicalClock {
+	if len(r.Rest) == 0 || r.Uint(1) != logicalClock {
 		return g, true
 	}
-	g.LastCommitted = int64(r.uint(8))
-	g.SequenceNumber = int64(r.uint(8))
-	if len(r.rest) == 0 {
-		return g, !r.bad
+	g.LastCommitted = int64(r.Uint(8))
+	g.SequenceNumber = int64(r.Uint(8))
+	if len(r.Rest) == 0 {
+		return g, !r.Bad
 	}
-	t := r.uint(7)
+	t := r.Uint(7)
 	g.ImmediateCommitTime = t &^ followTime
 	g.OriginalCommitTime = g.ImmediateCommitTime
 	if t&followTime != 0 {
-		g.OriginalCommitTime = r.uint(7)
+		g.OriginalCommitTime = r.Uint(7)
 	}
-	if len(r.rest) > 0 {
-		g.TransactionLength = r.lenenc()
+	if len(r.Rest) > 0 {
+		g.TransactionLength = r.Lenenc()
 	}
-	if len(r.rest) > 0 {
-		v := uint32(r.uint(4))
+	if len(r.Rest) > 0 {
+		v := uint32(r.Uint(4))
 		g.ImmediateServerVersion = v &^ followVersion
 		g.OriginalServerVersion = g.ImmediateServerVersion
 		if v&followVersion != 0 {
-			g.OriginalServerVersion = uint32(r.uint(4))
+			g.OriginalServerVersion = uint32(r.Uint(4))
 		}
 		if g.OriginalServerVersion == unknownVersion {
 			g.OriginalServerVersion = 0
 		}
 	}
-	if len(r.rest) >= 8 {
-		g.CommitGroupTicket = r.uint(8)
+	if len(r.Rest) >= 8 {
+		g.CommitGroupTicket = r.Uint(8)
 	}
-	return g, !r.bad
+	return g, !r.Bad
 }
 
 // Fields of a GTID_TAGGED event, in the order in which they come.
@@ -161,19 +166,19 @@ const (
 // and value. All of them are variable-length numbers. Fields are in ascending order and may be
 // missing, so fields that are unknown here come last.
 func parseTagged(body []byte, tag string) (g GTIDEvent, ok bool) {
-	r := reader{rest: body}
+	r := Reader{Rest: body}
 	if version := r.varlen(); version != 1 {
 		return GTIDEvent{}, false
 	}
-	if size := r.varlen(); r.bad || size != uint64(len(body)) {
+	if size := r.varlen(); r.Bad || size != uint64(len(body)) {
 		return GTIDEvent{}, false
 	}
 	mustKnow := r.varlen()
 	const must = 1<<fieldUUID | 1<<fieldGNO
 	var seen uint16
-	for len(r.rest) > 0 {
+	for len(r.Rest) > 0 {
 		field := r.varlen()
-		if r.bad || field <= fieldCommitGroupTicket && seen>>field != 0 {
+		if r.Bad || field <= fieldCommitGroupTicket && seen>>field != 0 {
 			return GTIDEvent{}, false // truncated, or out of order
 		}
 		switch field {
@@ -190,7 +195,7 @@ func parseTagged(body []byte, tag string) (g GTIDEvent, ok bool) {
 		case fieldGNO:
 			g.GTID.GNO = r.varlenSigned()
 		case fieldTag:
-			text := r.bytes(r.varlen())
+			text := r.Bytes(r.varlen())
 			if string(text) == tag {
 				g.GTID.SID.Tag = tag
 				break
@@ -227,5 +232,5 @@ func parseTagged(body []byte, tag string) (g GTIDEvent, ok bool) {
 		}
 		seen |= 1 << field
 	}
-	return g, !r.bad && seen&must == must
+	return g, !r.Bad && seen&must == must
 }

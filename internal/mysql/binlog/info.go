@@ -30,9 +30,9 @@ func Info(head []byte, c Checksum) string {
 	if end < HeaderSize {
 		return ""
 	}
-	r := reader{rest: head[HeaderSize:end]}
+	r := Reader{Rest: head[HeaderSize:end]}
 	text := r.info(h, c)
-	if r.bad {
+	if r.Bad {
 		return ""
 	}
 	return text
@@ -90,9 +90,9 @@ func parsedInfo(h Header, head []byte, c Checksum) (text string, ok bool, err er
 	return "", false, nil
 }
 
-// info is Info for events without a parser. It reads the body, and sets r.bad if the body is
+// info is Info for events without a parser. It reads the body, and sets r.Bad if the body is
 // malformed.
-func (r *reader) info(h Header, c Checksum) string {
+func (r *Reader) info(h Header, c Checksum) string {
 	switch h.Type {
 	case TypeExecuteLoadQuery:
 		return r.loadQueryInfo(h)
@@ -100,39 +100,39 @@ func (r *reader) info(h Header, c Checksum) string {
 		return r.compressedInfo(h)
 	case TypeIntvar:
 		name := "INSERT_ID="
-		if r.uint(1) == 1 {
+		if r.Uint(1) == 1 {
 			name = "LAST_INSERT_ID="
 		}
-		return name + strconv.FormatUint(r.uint(8), 10)
+		return name + strconv.FormatUint(r.Uint(8), 10)
 	case TypeRand:
-		return fmt.Sprintf("rand_seed1=%d,rand_seed2=%d", r.uint(8), r.uint(8))
+		return fmt.Sprintf("rand_seed1=%d,rand_seed2=%d", r.Uint(8), r.Uint(8))
 	case TypeUserVar:
 		return r.userVarInfo()
 	case TypeTableMap:
-		id, _, schema := r.uint(tableIDSize), r.uint(2), string(r.bytes(r.uint(1)))
-		r.uint(1)
-		return fmt.Sprintf("table_id: %d (%s.%s)", id, schema, r.bytes(r.uint(1)))
+		id, _, schema := r.Uint(tableIDSize), r.Uint(2), string(r.Bytes(r.Uint(1)))
+		r.Uint(1)
+		return fmt.Sprintf("table_id: %d (%s.%s)", id, schema, r.Bytes(r.Uint(1)))
 	case TypeWriteRowsV1, TypeUpdateRowsV1, TypeDeleteRowsV1,
 		TypeWriteRows, TypeUpdateRows, TypeDeleteRows, TypePartialUpdateRows,
 		TypeMariaWriteRowsCompressedV1, TypeMariaUpdateRowsCompressedV1, TypeMariaDeleteRowsCompressedV1,
 		TypeMariaWriteRowsCompressed, TypeMariaUpdateRowsCompressed, TypeMariaDeleteRowsCompressed:
-		return rowsInfo(r.uint(tableIDSize), uint16(r.uint(2)))
+		return rowsInfo(r.Uint(tableIDSize), uint16(r.Uint(2)))
 	case TypeRowsQuery:
-		r.uint(1) // the event has only the length modulo 256, which is useless
-		return "# " + string(r.rest)
+		r.Uint(1) // the event has only the length modulo 256, which is useless
+		return "# " + string(r.Rest)
 	case TypeBeginLoadQuery, TypeAppendBlock:
-		id := r.uint(4)
+		id := r.Uint(4)
 		return fmt.Sprintf(";file_id=%d;block_len=%d", id, int(h.Length)-HeaderSize-4-c.Size())
 	case TypeDeleteFile:
-		return fmt.Sprintf(";file_id=%d", r.uint(4))
+		return fmt.Sprintf(";file_id=%d", r.Uint(4))
 	case TypeMariaGTID:
 		return r.mariaGTIDInfo(h)
 	case TypeMariaGTIDList:
 		return r.mariaGTIDListInfo()
 	case TypeMariaBinlogCheckpoint:
-		return string(r.bytes(r.uint(4)))
+		return string(r.Bytes(r.Uint(4)))
 	case TypeMariaAnnotateRows:
-		return string(r.rest)
+		return string(r.Rest)
 	}
 	return ""
 }
@@ -154,27 +154,27 @@ var statusVarSizes = [...]int{4, 8, -1, 4, 6, -1, -1, 2, 2, 8, 4, -1, -1, 3, 8, 
 // xidInfo returns the text that is added for a DDL statement that InnoDB runs as a transaction.
 func xidInfo(vars []byte) string {
 	const catalog, timeZone, catalogNZ, invoker, databases, ddlXID = 2, 5, 6, 11, 12, 17
-	r := reader{rest: vars}
-	for len(r.rest) > 0 && !r.bad {
-		switch code := r.uint(1); {
+	r := Reader{Rest: vars}
+	for len(r.Rest) > 0 && !r.Bad {
+		switch code := r.Uint(1); {
 		case code == ddlXID:
-			return " /* xid=" + strconv.FormatUint(r.uint(8), 10) + " */"
+			return " /* xid=" + strconv.FormatUint(r.Uint(8), 10) + " */"
 		case code == catalog:
-			r.bytes(r.uint(1) + 1)
+			r.Bytes(r.Uint(1) + 1)
 		case code == timeZone, code == catalogNZ:
-			r.bytes(r.uint(1))
+			r.Bytes(r.Uint(1))
 		case code == invoker:
-			r.bytes(r.uint(1))
-			r.bytes(r.uint(1))
+			r.Bytes(r.Uint(1))
+			r.Bytes(r.Uint(1))
 		case code == databases:
-			n := r.uint(1)
+			n := r.Uint(1)
 			for ; n > 0 && n < 254; n-- { // 254 means that there were too many to list
-				end := bytes.IndexByte(r.rest, 0)
-				r.bytes(uint64(end + 1))
-				r.bad = r.bad || end < 0
+				end := bytes.IndexByte(r.Rest, 0)
+				r.Bytes(uint64(end + 1))
+				r.Bad = r.Bad || end < 0
 			}
 		case code < uint64(len(statusVarSizes)):
-			r.bytes(uint64(statusVarSizes[code]))
+			r.Bytes(uint64(statusVarSizes[code]))
 		default:
 			return ""
 		}
@@ -185,17 +185,17 @@ func xidInfo(vars []byte) string {
 // loadQueryInfo reads an EXECUTE_LOAD_QUERY. It is a QUERY event with these fields after the fixed
 // part: u32 id of the file, u32 and u32 start and end of its name in the statement, u8 handling of
 // duplicates.
-func (r *reader) loadQueryInfo(h Header) string {
-	r.bytes(8)
-	schema := r.uint(1)
-	r.bytes(2)
-	status := r.uint(2)
-	file := r.uint(4)
-	r.bytes(4 + 4 + 1)
-	r.bytes(status)
-	name := r.bytes(schema)
-	r.bytes(1)
-	return queryInfo(h, name, r.rest) + " ;file_id=" + strconv.FormatUint(file, 10)
+func (r *Reader) loadQueryInfo(h Header) string {
+	r.Bytes(8)
+	schema := r.Uint(1)
+	r.Bytes(2)
+	status := r.Uint(2)
+	file := r.Uint(4)
+	r.Bytes(4 + 4 + 1)
+	r.Bytes(status)
+	name := r.Bytes(schema)
+	r.Bytes(1)
+	return queryInfo(h, name, r.Rest) + " ;file_id=" + strconv.FormatUint(file, 10)
 }
 
 // maxInflated is how many bytes compressedInfo decompresses of the statement in a QUERY_COMPRESSED
@@ -205,25 +205,25 @@ const maxInflated = 1 << 20
 // compressedInfo reads a QUERY_COMPRESSED event of MariaDB. It is a QUERY event with a compressed
 // statement (binlog_buf_compress in MariaDB's sql/log_event.cc): a byte whose low 3 bits are the
 // size of a length, that length with the high byte first, and the statement, compressed with zlib.
-func (r *reader) compressedInfo(h Header) string {
-	r.bytes(8)
-	schema := r.uint(1)
-	r.bytes(2)
-	status := r.uint(2)
-	r.bytes(status)
-	name := r.bytes(schema)
-	r.bytes(1)
-	r.bytes(r.uint(1) & 7)
-	if r.bad {
+func (r *Reader) compressedInfo(h Header) string {
+	r.Bytes(8)
+	schema := r.Uint(1)
+	r.Bytes(2)
+	status := r.Uint(2)
+	r.Bytes(status)
+	name := r.Bytes(schema)
+	r.Bytes(1)
+	r.Bytes(r.Uint(1) & 7)
+	if r.Bad {
 		return ""
 	}
-	z, err := zlib.NewReader(bytes.NewReader(r.rest))
+	z, err := zlib.NewReader(bytes.NewReader(r.Rest))
 	if err != nil {
-		r.bad = true
+		r.Bad = true
 		return ""
 	}
 	text, err := io.ReadAll(io.LimitReader(z, maxInflated))
-	r.bad = err != nil
+	r.Bad = err != nil
 	return queryInfo(h, name, text)
 }
 
@@ -251,17 +251,17 @@ func rowsInfo(table uint64, flags uint16) string {
 
 // userVarInfo reads a USER_VAR event: u32 length of the name, the name, u8 whether it is NULL. If
 // it is not: u8 type, u32 collation, u32 length of the value, the value, u8 flags.
-func (r *reader) userVarInfo() string {
+func (r *Reader) userVarInfo() string {
 	const text, double, whole, decimal, unsigned = 0, 1, 2, 4, 1
-	name := "@`" + strings.ReplaceAll(string(r.bytes(r.uint(4))), "`", "``") + "`="
-	if r.uint(1) != 0 {
+	name := "@`" + strings.ReplaceAll(string(r.Bytes(r.Uint(4))), "`", "``") + "`="
+	if r.Uint(1) != 0 {
 		return name + "NULL"
 	}
-	kind, collation := r.uint(1), r.uint(4)
-	value := r.bytes(r.uint(4))
+	kind, collation := r.Uint(1), r.Uint(4)
+	value := r.Bytes(r.Uint(4))
 	var flags uint64
-	if len(r.rest) > 0 {
-		flags = r.uint(1)
+	if len(r.Rest) > 0 {
+		flags = r.Uint(1)
 	}
 	switch {
 	case kind == whole && len(value) == 8 && flags&unsigned != 0:
@@ -279,7 +279,7 @@ func (r *reader) userVarInfo() string {
 	case kind == decimal && len(value) > 2:
 		return name + decimalText(value)
 	}
-	r.bad = true
+	r.Bad = true
 	return ""
 }
 
@@ -298,56 +298,14 @@ var collations = map[uint64]struct{ charset, name string }{
 	255: {"utf8mb4", "utf8mb4_0900_ai_ci"},
 }
 
-// decimalText returns the text of a DECIMAL (decimal2bin in strings/decimal.cc): u8 precision, u8
-// scale, then groups of nine digits, each in four bytes with the high byte first. The first bit is
-// the sign.
+// decimalText returns the text of a DECIMAL after its precision and its scale, with a byte for each.
 func decimalText(b []byte) string {
-	const group = 9
-	sizes := [...]int{0, 1, 1, 2, 2, 3, 3, 4, 4, 4} // size in bytes, by number of digits
-	scale := int(b[1])
-	whole := int(b[0]) - scale
-	b = bytes.Clone(b[2:])
-	if whole < 0 || len(b) != sizes[whole%group]+4*(whole/group)+4*(scale/group)+sizes[scale%group] {
-		return "???"
+	r := Reader{Rest: b}
+	precision, scale := int(r.Uint(1)), int(r.Uint(1))
+	if text := r.Decimal(precision, scale); !r.Bad && len(r.Rest) == 0 {
+		return text
 	}
-	negative := b[0]&0x80 == 0
-	b[0] ^= 0x80
-	if negative {
-		for i := range b {
-			b[i] ^= 0xff
-		}
-	}
-	take := func(digits int) string {
-		n := uint64(0)
-		for _, x := range b[:sizes[digits]] {
-			n = n<<8 | uint64(x)
-		}
-		b = b[sizes[digits]:]
-		return fmt.Sprintf("%0*d", digits, n)
-	}
-	text := ""
-	if whole%group > 0 {
-		text = take(whole % group)
-	}
-	for range whole / group {
-		text += take(group)
-	}
-	if text = strings.TrimLeft(text, "0"); text == "" {
-		text = "0"
-	}
-	if scale > 0 {
-		text += "."
-		for range scale / group {
-			text += take(group)
-		}
-		if scale%group > 0 {
-			text += take(scale % group)
-		}
-	}
-	if negative {
-		return "-" + text
-	}
-	return text
+	return "???"
 }
 
 // mariaGTIDInfo reads a GTID event of MariaDB. After the fields that ParseMariaGTID describes come:
@@ -357,53 +315,55 @@ func decimalText(b []byte) string {
 //	u8  more flags, optional
 //	u8  engines, if the additional flags have 1
 //	u64 number of the GTID at the start of the ALTER, if they have 4 or 8
-func (r *reader) mariaGTIDInfo(h Header) string {
+func (r *Reader) mariaGTIDInfo(h Header) string {
 	const commitID, prepared, completed = 2, 64, 128
 	const engines, startAlter, commitAlter, rollbackAlter = 1, 2, 4, 8
-	seq := r.uint(8)
-	id := MariaGTID{Domain: uint32(r.uint(4)), Server: h.ServerID, Sequence: seq}.String()
-	flags := r.uint(1)
+	seq := r.Uint(8)
+	id := fmt.Sprintf("%d-%d-%d", r.Uint(4), h.ServerID, seq)
+	flags := r.Uint(1)
 	end := ""
 	if flags&commitID != 0 {
-		end = " cid=" + strconv.FormatUint(r.uint(8), 10)
+		end = " cid=" + strconv.FormatUint(r.Uint(8), 10)
 	}
 	begin := "BEGIN GTID "
 	if flags&mariaStandalone != 0 {
 		begin = "GTID "
 	}
 	if flags&(prepared|completed) != 0 {
-		format, n, m := uint32(r.uint(4)), r.uint(1), r.uint(1)
-		if xid := xidText(format, r.bytes(n), r.bytes(m)); flags&prepared != 0 {
+		format, n, m := uint32(r.Uint(4)), r.Uint(1), r.Uint(1)
+		if xid := xidText(format, r.Bytes(n), r.Bytes(m)); flags&prepared != 0 {
 			begin = "XA START " + xid + " GTID "
 		}
 	}
-	if len(r.rest) > 0 {
-		more := r.uint(1)
+	if len(r.Rest) > 0 {
+		more := r.Uint(1)
 		if more&engines != 0 {
-			r.uint(1)
+			r.Uint(1)
 		}
 		switch {
 		case more&startAlter != 0:
 			end += " START ALTER"
 		case more&commitAlter != 0:
-			end += " COMMIT ALTER id=" + strconv.FormatUint(r.uint(8), 10)
+			end += " COMMIT ALTER id=" + strconv.FormatUint(r.Uint(8), 10)
 		case more&rollbackAlter != 0:
-			end += " ROLLBACK ALTER id=" + strconv.FormatUint(r.uint(8), 10)
+			end += " ROLLBACK ALTER id=" + strconv.FormatUint(r.Uint(8), 10)
 		}
 	}
 	return begin + id + end
 }
 
-// mariaGTIDListInfo reads a GTID_LIST event of MariaDB.
-func (r *reader) mariaGTIDListInfo() string {
-	var list []MariaGTID
-	for n := r.uint(4) & (1<<28 - 1); n > 0 && !r.bad; n-- {
-		list = append(list, MariaGTID{uint32(r.uint(4)), uint32(r.uint(4)), r.uint(8)})
+// mariaGTIDListInfo reads a GTID_LIST event of MariaDB. The server prints it by domain and sequence.
+func (r *Reader) mariaGTIDListInfo() string {
+	var list [][3]uint64
+	for n := r.Uint(4) & gtidListCount; n > 0 && !r.Bad; n-- {
+		list = append(list, [3]uint64{r.Uint(4), r.Uint(4), r.Uint(8)})
 	}
-	slices.SortStableFunc(list, func(a, b MariaGTID) int { return cmp.Compare(a.Domain, b.Domain) })
+	slices.SortStableFunc(list, func(a, b [3]uint64) int {
+		return cmp.Or(cmp.Compare(a[0], b[0]), cmp.Compare(a[2], b[2]))
+	})
 	texts := make([]string, len(list))
 	for i, g := range list {
-		texts[i] = g.String()
+		texts[i] = fmt.Sprintf("%d-%d-%d", g[0], g[1], g[2])
 	}
 	return "[" + strings.Join(texts, ",") + "]"
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"strings"
+
+	"kingbus/internal/mysql/gtid"
 )
 
 // This file handles what only MariaDB writes. The formats are described in MariaDB's
@@ -14,19 +16,10 @@ import (
 // IsMariaDB reports whether version, the value of @@version, belongs to a MariaDB server.
 func IsMariaDB(version string) bool { return strings.Contains(version, "MariaDB") }
 
-// MariaGTID is a GTID of MariaDB.
-type MariaGTID struct {
-	Domain   uint32
-	Server   uint32
-	Sequence uint64
-}
-
-// String returns "domain-server-sequence".
-func (g MariaGTID) String() string { return fmt.Sprintf("%d-%d-%d", g.Domain, g.Server, g.Sequence) }
-
 // MariaGTIDEvent opens a transaction in MariaDB's binlog.
 type MariaGTIDEvent struct {
-	GTID MariaGTID
+	// GTID is zero if the sequence number is 0 or above gtid.MaxGNO, which no server reaches.
+	GTID gtid.GTID
 	// Standalone means that one statement follows, which is the whole transaction. Otherwise the
 	// event is also BEGIN, and XID, COMMIT, ROLLBACK or XA PREPARE ends the transaction.
 	Standalone bool
@@ -52,13 +45,72 @@ func ParseMariaGTID(ev []byte, c Checksum) (MariaGTIDEvent, error) {
 		return MariaGTIDEvent{}, malformed(h.Type, "%x", body)
 	}
 	return MariaGTIDEvent{
-		GTID: MariaGTID{
-			Domain:   binary.LittleEndian.Uint32(body[8:]),
-			Server:   h.ServerID,
-			Sequence: binary.LittleEndian.Uint64(body),
-		},
+		GTID:       mariaGTID(binary.LittleEndian.Uint32(body[8:]), h.ServerID, binary.LittleEndian.Uint64(body)),
 		Standalone: body[12]&mariaStandalone != 0,
 	}, nil
+}
+
+func mariaGTID(domain, server uint32, sequence uint64) gtid.GTID {
+	if sequence < gtid.MinGNO || sequence > gtid.MaxGNO {
+		return gtid.GTID{}
+	}
+	return gtid.GTID{SID: gtid.MariaSID(domain, server), GNO: int64(sequence)}
+}
+
+// Flags of a GTID_LIST event, in its first number.
+const (
+	gtidListCount = 1<<28 - 1
+	gtidListUntil = 1 << 28
+)
+
+// ParseGTIDList parses a whole GTID_LIST event, with which every binlog file of MariaDB begins, and
+// returns the binlog state before the file: the last GTID of each domain and server. The last one of
+// each domain comes last in its domain: see gtid.FromBinlogState.
+//
+//	off size field, after the header
+//	  0    4 number of GTIDs; the highest 4 bits are flags: 1 UNTIL was reached (only on the wire)
+//	then for each GTID
+//	       4 domain
+//	       4 server
+//	       8 sequence number
+func ParseGTIDList(ev []byte, c Checksum) ([]gtid.GTID, error) {
+	h, body, err := event(ev, c, TypeMariaGTIDList)
+	if err != nil {
+		return nil, err
+	}
+	r := Reader{Rest: body}
+	n := r.Uint(4) & gtidListCount
+	if r.Bad || n > uint64(len(r.Rest))/16 {
+		return nil, malformed(h.Type, "%d GTIDs in %d bytes", n, len(body))
+	}
+	list := make([]gtid.GTID, 0, n)
+	for ; n > 0; n-- {
+		if g := mariaGTID(uint32(r.Uint(4)), uint32(r.Uint(4)), r.Uint(8)); !g.IsZero() {
+			list = append(list, g)
+		}
+	}
+	return list, nil
+}
+
+// AppendGTIDList appends a GTID_LIST event. It sets the Type and Length of h itself. until says that a
+// replica gets no more events because it has reached its UNTIL condition.
+func AppendGTIDList(dst []byte, h Header, list []gtid.GTID, until bool, c Checksum) []byte {
+	at, n := len(dst), uint32(len(list))
+	if until {
+		n |= gtidListUntil
+	}
+	h.Type = TypeMariaGTIDList
+	dst = binary.LittleEndian.AppendUint32(begin(dst), n)
+	for _, g := range list {
+		domain, server, _ := g.SID.Maria()
+		dst = binary.LittleEndian.AppendUint32(dst, domain)
+		dst = binary.LittleEndian.AppendUint32(dst, server)
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(g.GNO))
+	}
+	if len(list) == 0 { // room for the event that replaces it for old replicas
+		dst = append(dst, 0, 0)
+	}
+	return finish(dst, at, h, c)
 }
 
 // maria is step for events that only MariaDB writes.
@@ -72,7 +124,7 @@ func (t *Tracker) maria(h Header, head []byte) (action, error) {
 		if err != nil {
 			return 0, err
 		}
-		if t.state = stateBegun; g.Standalone {
+		if t.state, t.gtid = stateBegun, g.GTID; g.Standalone {
 			t.state = stateGTID
 		}
 		return actStay, nil
@@ -92,10 +144,13 @@ func (t *Tracker) maria(h Header, head []byte) (action, error) {
 		}
 		return actStay, nil
 	}
-	if h.Flags&FlagIgnorable != 0 {
+	// Parts of a transaction need no more than that: TypeMariaPartialRowData is a piece of a large rows
+	// event. Events of newer servers are such parts, too. If one of them ended the transaction, the next
+	// event would be an error.
+	if h.Flags&FlagIgnorable != 0 || t.state == stateBegun {
 		return actStay, nil
 	}
-	return 0, fmt.Errorf("%w: type %d of MariaDB", ErrUnsupported, uint8(h.Type))
+	return 0, fmt.Errorf("%w: type %d of MariaDB outside a transaction", ErrUnsupported, uint8(h.Type))
 }
 
 // Capabilities of a replica. Each includes the lower ones. A MariaDB replica sends its capability

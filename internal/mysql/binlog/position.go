@@ -1,6 +1,7 @@
 package binlog
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -26,3 +27,11 @@ func ParsePosition(text string) (Position, error) {
 
 // String returns "file:pos".
 func (p Position) String() string { return fmt.Sprintf("%s:%d", p.File, p.Pos) }
+
+// After reports whether p comes later than q in a stream. The numbers of its files always rise,
+// also when their base name changes.
+func (p Position) After(q Position) bool {
+	number := func(file string) string { return strings.TrimLeft(file[strings.LastIndexByte(file, '.')+1:], "0") }
+	a, b := number(p.File), number(q.File)
+	return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b), cmp.Compare(p.Pos, q.Pos)) > 0
+}

@@ -85,11 +85,11 @@ func ParseXAPrepare(ev []byte, c Checksum) (XAPrepare, error) {
 	if err != nil {
 		return XAPrepare{}, err
 	}
-	r := reader{rest: body}
-	x := XAPrepare{OnePhase: r.uint(1) != 0, Format: uint32(r.uint(4))}
-	n, m := r.uint(4), r.uint(4)
-	x.GTRID, x.BQUAL = r.bytes(n), r.bytes(m)
-	if r.bad || n > 64 || m > 64 {
+	r := Reader{Rest: body}
+	x := XAPrepare{OnePhase: r.Uint(1) != 0, Format: uint32(r.Uint(4))}
+	n, m := r.Uint(4), r.Uint(4)
+	x.GTRID, x.BQUAL = r.Bytes(n), r.Bytes(m)
+	if r.Bad || n > 64 || m > 64 {
 		return XAPrepare{}, malformed(TypeXAPrepare, "%x", body[:min(len(body), 200)])
 	}
 	return x, nil
@@ -108,10 +108,10 @@ func ParseIncident(ev []byte, c Checksum) (Incident, error) {
 	if err != nil {
 		return Incident{}, err
 	}
-	r := reader{rest: body}
-	i := Incident{Number: uint16(r.uint(2))}
-	i.Text = string(r.bytes(r.uint(1)))
-	if r.bad {
+	r := Reader{Rest: body}
+	i := Incident{Number: uint16(r.Uint(2))}
+	i.Text = string(r.Bytes(r.Uint(1)))
+	if r.Bad {
 		return Incident{}, malformed(TypeIncident, "%x", body[:min(len(body), 200)])
 	}
 	return i, nil
@@ -142,27 +142,27 @@ func ParsePayloadHeader(head []byte, c Checksum) (PayloadHeader, error) {
 		return PayloadHeader{}, err
 	}
 	end := int(h.Length) - c.Size()
-	r := reader{rest: head[HeaderSize:max(HeaderSize, min(len(head), end))]}
-	all := len(r.rest)
+	r := Reader{Rest: head[HeaderSize:max(HeaderSize, min(len(head), end))]}
+	all := len(r.Rest)
 	var p PayloadHeader
 	for {
-		kind := r.lenenc()
-		if r.bad || kind == 0 {
+		kind := r.Lenenc()
+		if r.Bad || kind == 0 {
 			break
 		}
-		value := reader{rest: r.bytes(r.lenenc())}
+		value := Reader{Rest: r.Bytes(r.Lenenc())}
 		switch kind {
 		case 1:
-			p.Size = value.lenenc()
+			p.Size = value.Lenenc()
 		case 2:
-			p.Compression = value.lenenc()
+			p.Compression = value.Lenenc()
 		case 3:
-			p.Uncompressed = value.lenenc()
+			p.Uncompressed = value.Lenenc()
 		}
-		r.bad = r.bad || value.bad
+		r.Bad = r.Bad || value.Bad
 	}
-	p.Offset = HeaderSize + all - len(r.rest)
-	if r.bad || p.Size != uint64(end-p.Offset) {
+	p.Offset = HeaderSize + all - len(r.Rest)
+	if r.Bad || p.Size != uint64(end-p.Offset) {
 		return PayloadHeader{}, malformed(h.Type, "its fields do not match its length of %d bytes", h.Length)
 	}
 	return p, nil

@@ -99,7 +99,8 @@ func AppendRotate(dst []byte, h Header, r Rotate, c Checksum) []byte {
 
 // Heartbeat tells a replica the position of the source while there is nothing to send.
 //
-//   - Version 1 (type 27): LogPos is the position, and the body is the file name.
+//   - Version 1 (type 27): LogPos is the position, and the body is the file name. From 4 GiB on,
+//     LogPos is 0 with MariaDB, and the position (u64) comes before the name.
 //   - Version 2 (type 41, MySQL 8.0.28 and later): the body is a list of fields. Each has its type
 //     in one byte, its length as a length-encoded integer, and its value. Type 1 is the name, and
 //     type 2 the position as a length-encoded integer. Type 0, without a length, ends the list.
@@ -125,6 +126,17 @@ func AppendHeartbeat(dst []byte, serverID uint32, hb Heartbeat, c Checksum) (_ [
 	at := len(dst)
 	dst = append(begin(dst), hb.Name...)
 	return finish(dst, at, Header{Type: TypeHeartbeat, ServerID: serverID, LogPos: uint32(hb.Position)}, c), true
+}
+
+// AppendMariaHeartbeat appends a heartbeat for a replica of MariaDB, with any position.
+func AppendMariaHeartbeat(dst []byte, serverID uint32, hb Heartbeat, c Checksum) []byte {
+	if dst, ok := AppendHeartbeat(dst, serverID, hb, c); ok {
+		return dst
+	}
+	at := len(dst)
+	dst = binary.LittleEndian.AppendUint64(begin(dst), hb.Position)
+	dst = append(dst, hb.Name...)
+	return finish(dst, at, Header{Type: TypeHeartbeat, ServerID: serverID}, c)
 }
 
 // AppendHeartbeatV2 appends a heartbeat of version 2. Send it only to replicas that have asked for
@@ -155,25 +167,28 @@ func ParseHeartbeat(ev []byte, c Checksum) (Heartbeat, error) {
 		if len(body) == 0 {
 			return Heartbeat{}, malformed(h.Type, "no file name")
 		}
+		if h.LogPos == 0 && len(body) > 8 {
+			return Heartbeat{string(body[8:]), binary.LittleEndian.Uint64(body)}, nil
+		}
 		return Heartbeat{string(body), uint64(h.LogPos)}, nil
 	}
 	var hb Heartbeat
-	r := reader{rest: body}
+	r := Reader{Rest: body}
 	for {
-		kind := r.lenenc()
-		if r.bad || kind == heartbeatEnd {
+		kind := r.Lenenc()
+		if r.Bad || kind == heartbeatEnd {
 			break
 		}
-		value := reader{rest: r.bytes(r.lenenc())}
+		value := Reader{Rest: r.Bytes(r.Lenenc())}
 		switch kind {
 		case heartbeatName:
-			hb.Name = string(value.rest)
+			hb.Name = string(value.Rest)
 		case heartbeatPosition:
-			hb.Position = value.lenenc()
-			r.bad = r.bad || value.bad
+			hb.Position = value.Lenenc()
+			r.Bad = r.Bad || value.Bad
 		}
 	}
-	if r.bad || hb.Name == "" {
+	if r.Bad || hb.Name == "" {
 		return Heartbeat{}, malformed(h.Type, "%x", body)
 	}
 	return hb, nil

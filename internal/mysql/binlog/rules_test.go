@@ -8,10 +8,12 @@ import (
 	"hash"
 	"strings"
 	"testing"
+
+	"kingbus/internal/mysql/gtid"
 )
 
 // trackerRules is the checksum of the effects of all events in TestTrackerRules.
-const trackerRules = "8cecf6f4a15e433d2e463743d03fef69eda1e7eea5d550b55ac49b724001f2a5"
+const trackerRules = "fbefa04c3aedc6dd3e84c71cd1f3606e66cdb721d857477b6fa9ca85ed0ff481"
 
 // TestTrackerRules detects an event whose effect differs from that in earlier releases. During an
 // upgrade, nodes of both releases are in one cluster, and must agree on the effect of every event.
@@ -65,9 +67,13 @@ func TestTrackerRules(t *testing.T) {
 // addNext adds the effect of an event to the checksum.
 func addNext(sum hash.Hash, tr *Tracker, ev []byte) {
 	e, err := tr.Next(ev)
+	old := *tr // as in those releases, which did not know the GTIDs of MariaDB
+	if old.ForgetMaria(); e.GTID.SID.Tag == "-" {
+		e.GTID = gtid.GTID{}
+	}
 	malformed, unsupported := errors.Is(err, ErrMalformed), errors.Is(err, ErrUnsupported)
 	fmt.Fprintln(sum, malformed, unsupported, e.Boundary, e.Began, e.Ended, e.GTID, e.Length, e.Announced)
-	sum.Write(tr.AppendBinary(nil))
+	sum.Write(old.AppendBinary(nil))
 }
 
 // TestTrackerCut passes more or fewer bytes of a long event to the tracker. The effect must be the

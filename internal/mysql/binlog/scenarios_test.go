@@ -604,8 +604,36 @@ func scenariosMaria(prefix string) []scenario {
 				`SET GLOBAL binlog_checksum = CRC32`,
 			},
 		},
+		{prefix + "-domains", domainsMaria},
 		{prefix + "-stop", []string{`INSERT INTO d9.t VALUES (2)`, `restart`}},
 	}
+}
+
+// domainsMaria has transactions of several domains and servers, in two files. The second one begins with
+// the binlog state, and is recorded.
+var domainsMaria = []string{
+	`INSERT INTO d9.t VALUES (1)`,
+	`SET server_id = 70`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`SET gtid_domain_id = 3`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`SET server_id = 71`,
+	`SET gtid_seq_no = 100`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`SET server_id = 70`,
+	`SET gtid_seq_no = 50`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`SET gtid_domain_id = 4294967295`,
+	`SET server_id = 4294967295`,
+	`SET gtid_seq_no = 4294967296`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`FLUSH LOGS`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`SET gtid_domain_id = 3`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`SET gtid_seq_no = 20`,
+	`INSERT INTO d9.t VALUES (1)`,
+	`FLUSH BINARY LOGS`,
 }
 
 var rowsMaria = []string{

@@ -343,6 +343,14 @@ func (t *Tracker) InTransaction() bool { return t.state != stateNone }
 // GTID returns the GTID of the open transaction, or zero if there is none.
 func (t *Tracker) GTID() gtid.GTID { return t.gtid }
 
+// ForgetMaria drops the GTID of the open transaction if it is MariaDB's. The releases that wrote entries
+// of version 1 did not know it.
+func (t *Tracker) ForgetMaria() {
+	if _, _, maria := t.gtid.SID.Maria(); maria {
+		t.gtid = gtid.GTID{}
+	}
+}
+
 // Checksum returns the checksum algorithm of the next event. ok is false before the format
 // description of the file.
 func (t *Tracker) Checksum() (c Checksum, ok bool) { return t.checksum, t.formatted }
@@ -374,22 +382,22 @@ func (t *Tracker) AppendBinary(dst []byte) []byte {
 
 // Decode sets t to the state at the start of b, and returns the bytes after the state.
 func (t *Tracker) Decode(b []byte) (rest []byte, err error) {
-	r := reader{rest: b}
+	r := Reader{Rest: b}
 	var n Tracker
-	n.state = trackerState(r.uint(1))
-	formatted := r.uint(1)
+	n.state = trackerState(r.Uint(1))
+	formatted := r.Uint(1)
 	n.formatted = formatted == 1
-	n.checksum = Checksum(r.uint(1))
-	n.length = r.uint(8)
-	n.want = r.uint(8)
-	copy(n.gtid.SID.UUID[:], r.bytes(16))
-	n.gtid.GNO = int64(r.uint(8))
-	n.gtid.SID.Tag, err = gtid.ParseTag(string(r.bytes(r.uint(1))))
-	if r.bad || err != nil || formatted > 1 || n.state >= stateCount ||
+	n.checksum = Checksum(r.Uint(1))
+	n.length = r.Uint(8)
+	n.want = r.Uint(8)
+	copy(n.gtid.SID.UUID[:], r.Bytes(16))
+	n.gtid.GNO = int64(r.Uint(8))
+	n.gtid.SID, err = gtid.ParseSID(n.gtid.SID.UUID, string(r.Bytes(r.Uint(1))))
+	if r.Bad || err != nil || formatted > 1 || n.state >= stateCount ||
 		!n.InTransaction() && n.length|n.want|uint64(n.gtid.GNO) != 0 {
 		return nil, fmt.Errorf("%w: not the state of a tracker", ErrMalformed)
 	}
 	n.tag = n.gtid.SID.Tag
 	*t = n
-	return r.rest, nil
+	return r.Rest, nil
 }

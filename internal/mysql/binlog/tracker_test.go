@@ -191,7 +191,8 @@ var trackerCases = []struct {
 		{"q:COMMIT", "e"},
 		{"MARIA", "b"}, {"q:INSERT", "-"}, {"q:ROLLBACK", "e"}, {"MARIA", "b"}, {"q:XA END X'6f',X'',1", "-"},
 		{"XA_prepare", "e"},
-		{"Start_encryption+ignorable", "."}, {"Type_172", "!"}, {"Type_172+ignorable", "."},
+		{"Start_encryption+ignorable", "."}, {"Partial_rows", "!"}, {"Type_173", "!"}, {"Type_173+ignorable", "."},
+		{"MARIA", "b"}, {"Partial_rows", "-"}, {"Type_173", "-"}, {"Xid", "e"},
 	}},
 	{"what no server writes", []stepCase{
 		{"Xid", "!"}, {"q:COMMIT", "!"}, {"q:ROLLBACK", "!"}, {"XA_prepare", "!"},

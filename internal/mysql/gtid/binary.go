@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// The binary encodings of a set, little-endian. COM_BINLOG_DUMP_GTID, the PREVIOUS_GTIDS event and
-// kingbus's checkpoints use them.
+// MySQL's binary encodings of a set, little-endian. COM_BINLOG_DUMP_GTID, the PREVIOUS_GTIDS event and
+// kingbus's log use them. They leave out GTIDs of MariaDB.
 //
 // Untagged (MySQL 5.6 and later, Gtid_set::encode):
 //
@@ -59,6 +59,9 @@ func (s Set) AppendUntagged(dst []byte) []byte {
 
 // AppendTagged appends the tagged encoding, even if the set has no tags.
 func (s Set) AppendTagged(dst []byte) []byte {
+	if s.IsMaria() {
+		s = Set{}
+	}
 	dst = binary.LittleEndian.AppendUint64(dst, formatTagged<<56|uint64(len(s.sids))<<8|formatTagged)
 	for _, e := range s.sids {
 		dst = append(dst, e.sid.UUID[:]...)

@@ -1,5 +1,8 @@
-// Package gtid implements MySQL's global transaction identifiers (GTIDs) and sets of them: their
-// text, their two binary encodings, and set arithmetic.
+// Package gtid implements global transaction identifiers (GTIDs) and sets of them: their text, MySQL's
+// two binary encodings, and set arithmetic.
+//
+// A GTID is MySQL's or MariaDB's. Sets can hold either kind. Functions that parse what MySQL defines
+// refuse MariaDB's GTIDs. See maria.go for how they are held.
 //
 // The package has no goroutines, clock, I/O or state. Its input may come from a hostile peer. It
 // refuses what MySQL refuses, and never allocates more than a small multiple of its input.
@@ -108,7 +111,8 @@ func (u UUID) appendText(dst []byte) []byte {
 func (u UUID) IsZero() bool { return u == UUID{} }
 
 // SID identifies a sequence of transaction numbers: a server, and in MySQL 8.3 and later optionally
-// a tag. Tag is empty or matches [a-z_][a-z0-9_]{0,31}. Use ParseTag for text from elsewhere.
+// a tag. Tag is empty or matches [a-z_][a-z0-9_]{0,31}. Use ParseTag for text from elsewhere. For
+// MariaDB, a SID is a domain and a server: see MariaSID.
 type SID struct {
 	UUID UUID
 	Tag  string
@@ -134,12 +138,18 @@ func isTagByte(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c == '_' || isDigit(c)
 }
 
-// String returns "uuid" or "uuid:tag".
-func (s SID) String() string {
-	if s.Tag == "" {
-		return s.UUID.String()
+// String returns "uuid", "uuid:tag" or, for MariaDB, "domain-server".
+func (s SID) String() string { return string(s.appendText(nil)) }
+
+func (s SID) appendText(dst []byte) []byte {
+	if domain, server, ok := s.Maria(); ok {
+		dst = strconv.AppendUint(dst, uint64(domain), 10)
+		return strconv.AppendUint(append(dst, '-'), uint64(server), 10)
 	}
-	return s.UUID.String() + ":" + s.Tag
+	if dst = s.UUID.appendText(dst); s.Tag != "" {
+		dst = append(append(dst, ':'), s.Tag...)
+	}
+	return dst
 }
 
 // Compare orders SIDs by UUID, then by tag, with the untagged SID first. MySQL prints sets in this
@@ -171,12 +181,17 @@ func ParseGTID(text string) (GTID, error) {
 	return g, nil
 }
 
-// String returns "uuid:number" or "uuid:tag:number". For the zero value it returns "".
+// String returns "uuid:number", "uuid:tag:number" or, for MariaDB, "domain-server-sequence". For the
+// zero value it returns "".
 func (g GTID) String() string {
 	if g.IsZero() {
 		return ""
 	}
-	return g.SID.String() + ":" + strconv.FormatInt(g.GNO, 10)
+	separator := byte(':')
+	if g.SID.Tag == mariaTag {
+		separator = '-'
+	}
+	return string(strconv.AppendInt(append(g.SID.appendText(nil), separator), g.GNO, 10))
 }
 
 // IsZero reports whether g is the zero value.

@@ -39,14 +39,14 @@ func DecodeRanges(list []GTID, b []byte, most uint64) (_ []GTID, rest []byte, er
 	for ranges := r.uvarint(); ranges > 0 && !r.bad; ranges-- {
 		var g GTID
 		copy(g.SID.UUID[:], r.bytes(len(g.SID.UUID)))
-		tag, err := ParseTag(string(r.bytes(int(r.bytes(1)[0]))))
+		sid, err := ParseSID(g.SID.UUID, string(r.bytes(int(r.bytes(1)[0]))))
 		first, n := r.uvarint(), r.uvarint()
 		if r.bad || err != nil || n == 0 || first < MinGNO || first > MaxGNO || n > most || n-1 > MaxGNO-first {
 			r.bad = true
 			break
 		}
 		most -= n
-		g.SID.Tag = tag
+		g.SID = sid
 		for i := range n {
 			g.GNO = int64(first + i)
 			list = append(list, g)

@@ -11,6 +11,7 @@ type Set struct {
 	// sids is sorted by SID.Compare. Every list is canonical and not empty, so equal sets have
 	// equal contents.
 	sids []sidSet
+	last Position // see Position
 }
 
 type sidSet struct {
@@ -46,19 +47,31 @@ func (s Set) list(sid SID) intervals {
 // Add adds g to the set, and reports whether it was missing. It does not add a GTID that is not
 // Valid. If the numbers of a SID are added in order, Add costs a binary search among the SIDs and
 // no allocation. Otherwise it may move the intervals after the new one.
+//
+// With a GTID of MariaDB, it also adds all lower numbers of the same SID.
 func (s *Set) Add(g GTID) bool {
 	if !g.Valid() {
 		return false
 	}
+	maria := g.SID.Tag == mariaTag
+	s.last.Add(g)
 	i, ok := s.find(g.SID)
-	if ok {
+	switch {
+	case ok && maria:
+		return s.sids[i].list.addTo(g.GNO)
+	case ok:
 		return s.sids[i].list.add(g.GNO)
 	}
-	s.sids = slices.Insert(s.sids, i, sidSet{g.SID, intervals{{g.GNO, g.GNO + 1}}})
+	one := interval{g.GNO, g.GNO + 1}
+	if maria {
+		one.start = MinGNO
+	}
+	s.sids = slices.Insert(s.sids, i, sidSet{g.SID, intervals{one}})
 	return true
 }
 
-// AddSet adds all GTIDs of o to s. It takes time linear in the size of both sets.
+// AddSet adds all GTIDs of o to s. It takes time linear in the size of both sets. For MariaDB, those of o
+// come later.
 func (s *Set) AddSet(o Set) {
 	if len(o.sids) == 0 {
 		return
@@ -90,6 +103,9 @@ func (s *Set) AddSet(o Set) {
 		}
 	}
 	s.sids = out
+	for _, g := range o.last.last {
+		s.last.Add(g)
+	}
 }
 
 // Subtract returns the GTIDs of s that are not in o.
@@ -131,6 +147,7 @@ func (s Set) each(f func(sidSet) intervals) Set {
 			out.sids = append(out.sids, sidSet{e.sid, list})
 		}
 	}
+	out.keepLast(s.last)
 	return out
 }
 
@@ -184,9 +201,9 @@ func (s Set) Intervals() int {
 	return n
 }
 
-// HasTags reports whether any GTID of the set has a tag.
+// HasTags reports whether any GTID of the set has a tag of MySQL.
 func (s Set) HasTags() bool {
-	return slices.ContainsFunc(s.sids, func(e sidSet) bool { return e.sid.Tag != "" })
+	return slices.ContainsFunc(s.sids, func(e sidSet) bool { return e.sid.Tag != "" && e.sid.Tag != mariaTag })
 }
 
 // SIDs returns the SIDs that have a GTID in the set, in SID.Compare order.

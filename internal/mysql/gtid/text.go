@@ -213,6 +213,11 @@ func (p *parser) gtid() (GTID, error) {
 
 // String returns the text that MySQL prints: sorted entries, one for each UUID, separated by comma
 // and newline. In each entry, the untagged intervals come first.
+//
+// For MariaDB it returns a binlog state like 0-1-100,0-2-50: the last GTID of each domain and server,
+// which stands for all transactions up to that one. The last transaction of a domain comes last in its
+// domain. If the set does not have the first ones, the text is domain-server-first-last, like
+// 0-1-51-100. ParseAnySet parses all of this.
 func (s Set) String() string { return string(s.AppendText(nil)) }
 
 // Line returns the text that String returns, without newlines.
@@ -220,6 +225,9 @@ func (s Set) Line() string { return strings.ReplaceAll(s.String(), "\n", "") }
 
 // AppendText appends the text that String returns to dst.
 func (s Set) AppendText(dst []byte) []byte {
+	if s.IsMaria() {
+		return s.appendMaria(dst)
+	}
 	for i, e := range s.sids {
 		switch {
 		case i == 0:

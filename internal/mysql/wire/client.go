@@ -34,6 +34,12 @@ type ClientConfig struct {
 	// KeyFingerprint.
 	CheckKey func(ctx context.Context, fingerprint string) error
 
+	// ClearPassword allows the server to ask for the password in clear text, as cloud services do for their
+	// tokens. It gets the password only over TLS, and only if it has proven who it is: TLSPinned or
+	// TLSVerifyIdentity. One authority can have signed the certificates of all customers, so TLSVerifyCA is
+	// not enough.
+	ClearPassword bool
+
 	// Without TLS, caching_sha2_password and sha256_password encrypt the password with the server's
 	// RSA key. ServerPublicKey is that key, if it is known. GetServerPublicKey allows the client to
 	// request the key from the server. An attacker who can alter the traffic can then send another

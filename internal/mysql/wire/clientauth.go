@@ -107,6 +107,14 @@ func (c *Client) switchPlugin(p []byte) (nonce []byte, err error) {
 		return nil, err
 	}
 	switch {
+	case name == pluginClear && c.cfg.ClearPassword && c.conn.secure() &&
+		(c.cfg.TLSMode == TLSPinned || c.cfg.TLSMode == TLSVerifyIdentity):
+		p := append(append([]byte(nil), c.cfg.Password...), 0)
+		err := c.conn.send(p)
+		clear(p)
+		return nil, err
+	case name == pluginClear && c.cfg.ClearPassword:
+		return nil, fmt.Errorf("%s: %w", name, ErrClearPassword)
 	case name == pluginClear:
 		return nil, fmt.Errorf("the server asks for the password in clear text (%s): %w", name, ErrAuthUnsupported)
 	case !knownPlugin(name):

@@ -57,6 +57,10 @@ const (
 	ErSPDoesNotExist           uint16 = 1305
 	ErMalformedGTIDSetEncoding uint16 = 1773
 	ErMalformedPacket          uint16 = 1835
+	ErIncorrectGTIDState       uint16 = 1941 // MariaDB
+	ErDuplicateGTIDDomain      uint16 = 1943 // MariaDB
+	ErIOThreadMustStop         uint16 = 3021 // ER_REPLICA_IO_THREAD_MUST_STOP
+	ErReplicaMustStop          uint16 = 3081 // ER_REPLICA_CHANNEL_MUST_STOP
 	ErSecureTransportRequired  uint16 = 3159
 	ErWrongCompression         uint16 = 3922 // ER_WRONG_COMPRESSION_ALGORITHM_CLIENT
 	ErWrongCompressionLevel    uint16 = 3923 // ER_WRONG_COMPRESSION_LEVEL_CLIENT
@@ -153,6 +157,10 @@ var (
 	ErrTLSRequired = errors.New("wire: TLS is required, but the server does not offer it")
 	// ErrNoCompression means that the server has none of the requested algorithms.
 	ErrNoCompression = errors.New("wire: the server offers none of the compression algorithms that may be used")
+	// ErrClearPassword means that the server asks for the password in clear text, and has not proven who it
+	// is.
+	ErrClearPassword = errors.New("wire: the server asks for the password in clear text, which needs the TLS mode " +
+		"pinned or verify-identity")
 	// ErrInsecurePassword means that the server asks for the password over an unencrypted
 	// connection, and no RSA key may be used (client error 2061).
 	ErrInsecurePassword = errors.New("wire: the server asks for the password, but the connection is not encrypted: " +

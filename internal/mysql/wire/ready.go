@@ -72,6 +72,9 @@ func (c *Conn) Ready() bool {
 // have the answer.
 func (c *Conn) Gone() bool { return c.poll(hangup) }
 
+// Writable reports, without blocking, whether the socket takes a short packet at once.
+func (c *Conn) Writable() bool { return c.poll(unix.POLLOUT) }
+
 // poll reports whether the socket has one of the events, or an error.
 func (c *Conn) poll(events int16) bool {
 	sc, ok := c.raw.(syscall.Conn)

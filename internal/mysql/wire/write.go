@@ -11,6 +11,12 @@ import (
 // the written bytes then go to the socket together.
 const bypassMin = 32 << 10
 
+// buffersWriter is a net.Conn around a socket. WriteBuffers does what b.WriteTo does with the socket itself:
+// it writes all buffers with one system call.
+type buffersWriter interface {
+	WriteBuffers(b *net.Buffers) error
+}
+
 // writer is the writing half of a Conn.
 type writer struct {
 	buf  []byte // buffered bytes; the capacity is fixed after the first allocation
@@ -31,18 +37,31 @@ type writer struct {
 // SetWriteBuffer changes the size of the write buffer, in bytes. It sends the buffered bytes first, even
 // inside a payload.
 func (c *Conn) SetWriteBuffer(size int) error {
+	c.w.size = max(size, minBuf)
+	_, err := c.SwapWriteBuffer(nil)
+	return err
+}
+
+// SwapWriteBuffer sends the buffered bytes, even inside a payload, and then buffers in buf. It returns the
+// former buffer, which the caller may use for another connection. A buffer without capacity stands for a
+// new one of the size that SetWriteBuffer has set.
+func (c *Conn) SwapWriteBuffer(buf []byte) (former []byte, err error) {
 	if len(c.w.buf) > 0 {
 		if err := c.writeOut(nil); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	if c.w.buf, c.w.size = nil, max(size, minBuf); c.w.open {
-		c.w.buf = make([]byte, 0, c.w.size)
+	former = c.w.buf
+	if c.w.buf = buf[:0]; cap(buf) == 0 {
+		c.w.buf = nil
+		if c.w.open {
+			c.w.buf = make([]byte, 0, c.w.size)
+		}
 	}
 	if c.z != nil {
 		c.z.buf = nil
 	}
-	return nil
+	return former, nil
 }
 
 // WritePacket writes a whole payload of any length. The payload stays in the buffer until Flush.
@@ -208,7 +227,11 @@ func (c *Conn) writeOut(p []byte) error {
 	default: // one system call for both
 		w.pair = [2][]byte{w.buf, p}
 		w.vec = w.pair[:]
-		_, err = w.vec.WriteTo(c.nc)
+		if nc, ok := c.nc.(buffersWriter); ok {
+			err = nc.WriteBuffers(&w.vec)
+		} else {
+			_, err = w.vec.WriteTo(c.nc)
+		}
 		w.pair = [2][]byte{}
 	}
 	w.buf = w.buf[:0]
