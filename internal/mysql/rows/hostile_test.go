@@ -1,0 +1,63 @@
+package rows
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"kingbus/internal/mysql/binlog"
+)
+
+// insert returns an event that inserts into a table. present has one bit for each of its columns.
+func insert(columns byte, present, rows []byte) []byte {
+	ev := make([]byte, binlog.HeaderSize+6+2)
+	ev = append(append(append(ev, columns), present...), rows...)
+	binlog.Header{Type: binlog.TypeWriteRowsV1, Length: uint32(len(ev))}.Put(ev)
+	return ev
+}
+
+// TestNoColumns: rows without columns need no bytes, so bytes after them cannot be more such rows.
+func TestNoColumns(t *testing.T) {
+	table := &Table{Columns: make([]Column, 1)}
+	n := 0
+	err := Parse(insert(1, []byte{0}, []byte("rest")), binlog.ChecksumNone, table, func(Row) bool {
+		n++
+		return n < 1000
+	})
+	if err == nil || n > 1 {
+		t.Errorf("%d rows, %v", n, err)
+	}
+}
+
+// TestSharedJSON: places in a document that point to the same value cannot make a short document's text huge.
+func TestSharedJSON(t *testing.T) {
+	const elements, depth = 20, 4
+	// Each array has its elements' places first. All of them point to the next array, which ends the array.
+	doc := []byte{0, 0, 4, 0}
+	for range depth {
+		size := 4 + 3*elements
+		outer := []byte{elements, 0, byte(size + len(doc)), byte((size + len(doc)) >> 8)}
+		for range elements {
+			outer = append(outer, jsonSmallArray, byte(size), 0)
+		}
+		doc = append(outer, doc...)
+	}
+	doc = append([]byte{jsonSmallArray}, doc...)
+	row := append([]byte{0, byte(len(doc)), byte(len(doc) >> 8)}, doc...)
+	table := &Table{Columns: []Column{{kind: typeJSON, meta: 2}}}
+	ev, text := insert(1, []byte{1}, bytes.Repeat(row, 3)), 0
+	if err := Parse(ev, binlog.ChecksumNone, table, func(r Row) bool {
+		text += len(r.After[0].Text)
+		return true
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if text > 100*len(ev) {
+		t.Errorf("an event of %d bytes has %d bytes of text", len(ev), text)
+	}
+	// What MySQL writes stays readable, also where its text is much longer.
+	null := append([]byte{jsonSmallArray, 100, 0, 48, 1}, bytes.Repeat([]byte{jsonLiteral, 2, 0}, 100)...)
+	if got, want := jsonText(null), "["+strings.Repeat("false, ", 99)+"false]"; got != want {
+		t.Errorf("got %s", got)
+	}
+}
