@@ -10,8 +10,8 @@ import (
 	"kingbus/internal/mysql/gtid"
 )
 
-// storedState is the state in a checkpoint, as JSON (docs/format/checkpoint.md). GTID sets have
-// MySQL's text form, so that people can read a checkpoint.
+// storedState is the state in a checkpoint, as JSON (docs/format/checkpoint.md). GTID sets are text, so
+// that people can read a checkpoint.
 type storedState struct {
 	Version      int            `json:"version"` // 1
 	Identity     Identity       `json:"identity"`
@@ -35,6 +35,8 @@ type storedState struct {
 	Settings *storedSettings `json:"settings,omitempty"`
 	// Begun is written only if files were begun and none of them is left: see linkCommand.Restart.
 	Begun uint32 `json:"begun,omitempty"`
+	// Listed is written from format 4 on.
+	Listed uint32 `json:"listed,omitempty"`
 }
 
 type storedSettings struct {
@@ -79,6 +81,7 @@ func (s *state) encode() ([]byte, error) {
 		Tracker:  s.walk.tracker.AppendBinary(nil), Rest: s.walk.rest,
 		Held: storedEffect{Boundary: s.walk.held.Boundary, Ended: s.walk.held.Ended}, OpenFrom: s.openFrom,
 		Executed: s.executed.String(), Purged: s.purged.String(), Transactions: s.transactions, LastTime: s.lastTime,
+		Listed: s.listed,
 	}
 	if len(s.files) == 0 {
 		out.Begun = s.begun
@@ -128,6 +131,7 @@ func decodeState(b []byte) (*state, error) {
 		transactions: in.Transactions,
 		lastTime:     in.LastTime,
 		begun:        in.Begun,
+		listed:       in.Listed,
 	}
 	if in.Settings != nil {
 		s.settings = agreed.Settings{Revision: in.Settings.Revision, Values: in.Settings.Values}
@@ -142,14 +146,14 @@ func decodeState(b []byte) (*state, error) {
 			return nil, fmt.Errorf("stream state: %w", err)
 		}
 	}
-	if s.executed, err = gtid.ParseSet(in.Executed); err != nil {
+	if s.executed, err = gtid.ParseAnySet(in.Executed); err != nil {
 		return nil, fmt.Errorf("stream state: executed: %w", err)
 	}
-	if s.purged, err = gtid.ParseSet(in.Purged); err != nil {
+	if s.purged, err = gtid.ParseAnySet(in.Purged); err != nil {
 		return nil, fmt.Errorf("stream state: purged: %w", err)
 	}
 	for i, f := range in.Files {
-		added, err := gtid.ParseSet(f.Added)
+		added, err := gtid.ParseAnySet(f.Added)
 		if err != nil {
 			return nil, fmt.Errorf("stream state: file %s: %w", f.Name, err)
 		}

@@ -114,7 +114,9 @@ func (w *Walker) rotate(c rotateCommand) Description {
 		d.Dead = true
 		return d
 	}
-	*w = Walker{epoch: c.Epoch, file: c.File + 1, name: c.Name, end: binlog.MagicSize, walks: true}
+	*w = Walker{
+		epoch: c.Epoch, file: c.File + 1, name: c.Name, end: binlog.MagicSize, walks: true, walk: Walk{Maria: true},
+	}
 	return d
 }
 
@@ -195,6 +197,9 @@ func (w *Walker) compare(in eventsEntry) error {
 	}
 	if err := said.decode(in.summary, len(in.events)); err != nil {
 		return err
+	}
+	if old := found.withoutMaria(); old.equal(&said) { // see Link.Append
+		return nil
 	}
 	if !found.equal(&said) {
 		return fmt.Errorf("the summary of the entry does not match its events: %+v, not %+v", said, found)

@@ -151,6 +151,9 @@ const summaryFormat = 3
 // RenumberFormat is the cluster format from which on a stream can follow several servers in turn.
 const RenumberFormat = summaryFormat
 
+// MariaFormat is the cluster format from which on summaries name the GTIDs of MariaDB.
+const MariaFormat = 4
+
 // clockFormat is the cluster format that introduced rotateCommand.Time and purgeCommand.Settings.
 const clockFormat = 4
 

@@ -14,7 +14,7 @@ type Feed struct {
 
 // NewFeed returns a feed that continues where the link does.
 func NewFeed(l *Link) (*Feed, error) {
-	f := &Feed{link: l}
+	f := &Feed{link: l, walk: Walk{Maria: true}}
 	r, err := l.Resume()
 	if err == nil && r.FormatDescription != nil {
 		_, err = f.walk.Next(r.Types, r.FormatDescription, &f.sum)

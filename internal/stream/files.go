@@ -18,6 +18,10 @@ type File struct {
 	Written uint32 `json:"written"`
 	// Ended is when the file ended, by kingbus's clock, in Unix seconds. 0: it is the current file.
 	Ended int64 `json:"ended,omitempty"`
+	// Archived reports that the file is only in the archive. No file of a stream is.
+	Archived bool `json:"archived,omitempty"`
+	// Writer is the UUID of the server that wrote the file, if that is known.
+	Writer string `json:"-"`
 }
 
 // Files lists binlog files, oldest first.
@@ -26,6 +30,20 @@ type Files []File
 // Index returns the index of a file, or -1.
 func (f Files) Index(name string) int {
 	return slices.IndexFunc(f, func(file File) bool { return file.Name == name })
+}
+
+// From returns the index of the first file that is not older than the named one, or -1 for no name or no
+// files. A file that is not there was removed, so all others are newer.
+func (f Files) From(name string) int {
+	if name == "" || len(f) == 0 {
+		return -1
+	}
+	return max(0, f.Index(name))
+}
+
+// OnDisk returns the files without those that are only in the archive.
+func (f Files) OnDisk() Files {
+	return f[max(0, slices.IndexFunc(f, func(file File) bool { return !file.Archived })):]
 }
 
 // Bytes returns the total size of the files.
@@ -58,7 +76,7 @@ func (s *state) list(now time.Time) Files {
 	out := make(Files, len(s.files))
 	last := int64(1)
 	for i, f := range s.files {
-		out[i] = File{Name: f.name, Size: f.size, Created: f.created, Written: f.written}
+		out[i] = File{Name: f.name, Size: f.size, Created: f.created, Written: f.written, Writer: s.writer(&f)}
 		ended := f.ended
 		if ended == 0 {
 			ended = int64(f.written)
@@ -75,6 +93,16 @@ func (s *state) list(now time.Time) Files {
 		next = out[i].Ended
 	}
 	return out
+}
+
+// Oldest returns the name of the oldest file, or "" if there is none.
+func (s *Stream) Oldest() string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if len(s.state.files) == 0 {
+		return ""
+	}
+	return s.state.files[0].name
 }
 
 // hasRestLocked returns nil if the files of this node have all transactions that are not in have. Errors:

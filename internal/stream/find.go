@@ -51,20 +51,44 @@ func (e *PurgedError) Is(target error) bool { return target == ErrPurged }
 // FindExecuted returns the last boundary before the first transaction that is not in the set. A
 // client with the transactions of the set can start there without missing any. Transactions without
 // a GTID are in no set. Errors: *PurgedError, ErrNotYet if there is no file yet.
+//
+// With a set of MariaDB, it returns the place for a replica at the position of the set: see SeekMaria.
 func (s *Stream) FindExecuted(ctx context.Context, set gtid.Set) (Place, error) {
+	if set.IsMaria() {
+		s.mu.RLock()
+		oldest, at, err := s.passRemovedLocked(set.Position())
+		if err != nil {
+			s.mu.RUnlock()
+			return Place{}, err
+		}
+		from, ok := s.index.seekMaria(&at.Skip, oldest)
+		s.mu.RUnlock()
+		if !ok {
+			from.file = oldest
+		}
+		return s.find(ctx, from, ok, search{have: set.Position()})
+	}
 	return s.findGTID(ctx, set, func(t foundTransaction) bool { return !set.Contains(t.gtid) })
 }
 
-// FindGTID returns the boundary at which a transaction begins. Errors: *PurgedError, ErrNotYet if
-// the stream does not have the transaction.
+// FindGTID returns the boundary at which a transaction begins. If MariaDB has left out the number, it is
+// the next transaction of the same domain and server. Errors: *PurgedError, ErrNotYet if the stream does
+// not have the transaction.
 func (s *Stream) FindGTID(ctx context.Context, g gtid.GTID) (Place, error) {
 	var one gtid.Set
-	one.Add(g)
 	executed := s.Executed()
+	one.AddAfter(g, executed) // g alone, also with MariaDB
 	if !executed.Contains(g) {
 		return Place{}, fmt.Errorf("transaction %s: %w", g, ErrNotYet)
 	}
-	return s.findGTID(ctx, executed.Subtract(one), func(t foundTransaction) bool { return t.gtid == g })
+	return s.findGTID(ctx, executed.Subtract(one), begins(g))
+}
+
+// begins returns the condition that ends a search for a transaction: see FindGTID.
+func begins(g gtid.GTID) func(foundTransaction) bool {
+	return func(t foundTransaction) bool {
+		return t.gtid == g || t.gtid.SID == g.SID && t.gtid.GNO > g.GNO && isMaria(g)
+	}
 }
 
 // findGTID searches from the last known boundary at which all transactions before it are in the
@@ -103,10 +127,7 @@ func (s *Stream) FindPosition(ctx context.Context, at binlog.Position) (Place, e
 // new source has a slower clock, several boundaries may match. FindTime then returns one of them.
 // Errors: ErrPurged, ErrNotYet if the time is in the future.
 func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
-	s.mu.RLock()
-	now := s.clockLocked().Add(time.Duration(s.state.source.ClockAhead) * time.Second) // at the source
-	s.mu.RUnlock()
-	t := w.timestamp(now)
+	t, now := s.Timestamp(w)
 	if t.After(now) {
 		return Place{}, fmt.Errorf("%s is in the future: %w", t.Format(time.RFC3339), ErrNotYet)
 	}

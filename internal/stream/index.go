@@ -211,6 +211,47 @@ func (x *index) seekGTID(have gtid.Set) (found point, ok bool) {
 	return found, ok
 }
 
+// seekMaria returns the last known point before which a replica at position left lacks nothing, and
+// removes the domains from left whose GTID is before that point. oldest is the oldest file. The replica
+// has everything before that file.
+func (x *index) seekMaria(left *gtid.Position, oldest uint32) (found point, ok bool) {
+	now := left.Clone() // after the last set that was passed, which may be behind found
+	take := func(p point) {
+		found, ok = p, true
+		*left = now.Clone()
+	}
+	for _, b := range x.blocks {
+		if b.lost && !ok || b.count > 0 && !ok && !b.last.after(oldest, binlog.MagicSize-1) {
+			continue
+		}
+		if b.lost {
+			break
+		}
+		before := now.Clone()
+		if b.count > 0 && ok && now.Pass(b.first.delta) && now.Pass(b.rest) {
+			take(b.last)
+		} else if b.count > 0 {
+			now = before
+			points := x.pointsOf(b)
+			for _, p := range points {
+				if ok && !now.Pass(p.delta) {
+					return found, ok
+				}
+				if ok || p.file == oldest && p.pos == binlog.MagicSize {
+					take(p)
+				}
+			}
+			if len(points) != b.count {
+				return found, ok
+			}
+		}
+		if ok && !now.Pass(b.tail) {
+			break
+		}
+	}
+	return found, ok
+}
+
 // before returns the last known point before p.
 func (x *index) before(p point) (found point, ok bool) {
 	for i := len(x.blocks) - 1; i >= 0; i-- {
@@ -231,40 +272,48 @@ func (x *index) before(p point) (found point, ok bool) {
 // endedIn returns the transactions that ended in the file of p before p. It returns false if an
 // index file is lost that is needed for that.
 func (x *index) endedIn(p point) (set gtid.Set, ok bool) {
+	parts, ok := x.partsBefore(p)
+	for _, part := range slices.Backward(parts) {
+		set.AddSet(part)
+	}
+	return set, ok
+}
+
+// partsBefore returns the transactions of endedIn in several sets, newest first.
+func (x *index) partsBefore(p point) (parts []gtid.Set, ok bool) {
 	for i := len(x.blocks) - 1; i >= 0; i-- {
 		b := x.blocks[i]
 		if b.segment > p.at.Segment {
 			continue
 		}
 		if b.lost {
-			return set, false
+			return parts, false
 		}
 		if b.segment < p.at.Segment {
-			set.AddSet(b.tail)
+			parts = append(parts, b.tail)
 		}
 		if b.count == 0 {
 			continue
 		}
 		if b.last.index < p.index && b.first.file == p.file && b.first.pos > binlog.MagicSize {
-			set.AddSet(b.first.delta)
-			set.AddSet(b.rest)
+			parts = append(parts, b.rest, b.first.delta)
 			continue
 		}
 		points := x.pointsOf(b)
 		if len(points) != b.count {
-			return set, false
+			return parts, false
 		}
 		for n := len(points) - 1; n >= 0; n-- {
 			switch q := points[n]; {
 			case q.index > p.index:
 			case q.file != p.file || q.pos == binlog.MagicSize:
-				return set, true
+				return parts, true
 			default:
-				set.AddSet(q.delta)
+				parts = append(parts, q.delta)
 			}
 		}
 	}
-	return set, false
+	return parts, false
 }
 
 // drop removes the blocks that lie wholly before the log index, and returns their segments.

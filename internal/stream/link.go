@@ -33,6 +33,10 @@ type Resume struct {
 	// End is the last boundary in the stream.
 	End      binlog.Position
 	Executed gtid.Set
+	// Position is the last GTID of each domain, if the source is a MariaDB. It is not known before the first
+	// GTID_LIST event from MariaFormat on: then Listed is false.
+	Position gtid.Position
+	Listed   bool
 	// Renumbered reports whether the file names and positions of the stream are its own: see
 	// Status.Renumbered.
 	Renumbered bool
@@ -43,6 +47,8 @@ type Resume struct {
 	// other types, unless they have binlog.FlagIgnorable: nodes of an older release would stop at
 	// them.
 	Types binlog.Types
+	// Newest are the event types that the cluster can store once every node has this release.
+	Newest binlog.Types
 }
 
 // Link is the only way to write to the stream. It works as long as its epoch is the current one.
@@ -59,6 +65,7 @@ type Link struct {
 	pos        uint64
 	sourcePos  uint64
 	version    uint8     // version of its events entries, fixed for the life of the link
+	maria      bool      // whether the summaries name MariaDB's GTIDs
 	writer     string    // UUID of the source, stored with each file that the link begins
 	checked    time.Time // when the disk's free space was last checked
 	unchecked  int       // bytes appended since then
@@ -84,7 +91,12 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 	}
 	s.mu.RLock()
 	restart := format >= restartFormat && s.state.empty()
+	executed := s.state.executed
+	other := !s.state.empty() && !executed.IsEmpty() && executed.IsMaria() != binlog.IsMariaDB(src.Version)
 	s.mu.RUnlock()
+	if other {
+		return nil, ErrOtherGTIDs
+	}
 	epoch, err := s.command(ctx, kindLink, linkCommand{Source: src, Restart: restart})
 	if err != nil {
 		return nil, fmt.Errorf("start link: %w", err)
@@ -105,7 +117,10 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 	if l.version = entryVersion; format >= summaryFormat {
 		l.version, l.writer = summaryVersion, src.UUID
 	}
-	l.resume.Executed, l.resume.Types = s.state.executed.Clone(), s.cfg.typesOf(format)
+	l.resume.Executed = s.state.executed.Clone()
+	l.resume.Types, l.resume.Newest = s.cfg.typesOf(format), s.cfg.typesOf(0)
+	l.resume.Position, l.resume.Listed = l.resume.Executed.Position().Clone(), s.state.listed != 0
+	l.maria = l.resume.Listed
 	l.resume.End, l.resume.Source = s.state.coordinates()
 	l.resume.Renumbered = renumbered(s.state.followed, l.resume.End, l.resume.Source)
 	if f := s.state.current(); f != nil {
@@ -216,6 +231,9 @@ func (l *Link) Buffer() []byte { return l.s.spare.get() }
 // lies wholly inside one transaction. An event larger than binlog.MaxWhole may be cut, after at
 // least that many bytes. The stream owns run after the call; the caller keeps sum.
 //
+// The entry names MariaDB's GTIDs from the first GTID_LIST event on that comes when every node of the
+// cluster knows them (MariaFormat). Before that, it is not known which transactions are missing.
+//
 // Append returns when the leader's log has taken the run, which does not mean that it is committed.
 // It blocks while too many bytes are in flight.
 func (l *Link) Append(ctx context.Context, run []byte, sum *Summary) error {
@@ -235,9 +253,17 @@ func (l *Link) Append(ctx context.Context, run []byte, sum *Summary) error {
 	}
 	eventsHeader{version: l.version, file: l.file, epoch: l.epoch, pos: l.pos, sourceEnd: source}.put(run)
 	if l.version == summaryVersion {
-		run = sum.encode(run)
+		if !l.maria && sum.Listed {
+			l.maria = l.s.node.Status().Format >= MariaFormat
+		}
+		if l.maria {
+			run = sum.encode(run)
+		} else {
+			old := sum.withoutMaria()
+			run = old.encode(run)
+		}
 	}
-	err := l.s.node.Propose(ctx, run)
+	err := l.s.node.ProposeHere(ctx, run)
 	switch {
 	case errors.Is(err, cluster.ErrDropped):
 		l.lose(fmt.Errorf("%w: %w", ErrLinkLost, err))

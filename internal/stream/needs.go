@@ -97,6 +97,9 @@ func (s *Stream) ownNeedsLocked() needs {
 		Clock: s.cfg.Now().UnixMilli(), LowSpace: s.lowSpace,
 	}
 	for r := range s.readers {
+		if r.yields {
+			continue
+		}
 		n.Connected = older(n.Connected, r.reached)
 		n.Departed = older(n.Departed, r.finished.oldest(now))
 	}

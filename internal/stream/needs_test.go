@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/testkit/memfs"
 )
@@ -297,5 +298,64 @@ func TestNeedsOfOlderRelease(t *testing.T) {
 	s.receivePeerReport("n3", []byte(`{"needs":6,"process":"7"}`)) // killed there
 	if c, d := s.connectedLocked(), s.departedLocked(); c != 6 || d != 5 {
 		t.Errorf("connected %d, departed %d", c, d)
+	}
+}
+
+// TestRetentionForArchive: expired files stay while the archive lacks them, up to a limit. When a disk is
+// nearly full, they go. A reader that yields, such as the archive's, does not keep them.
+func TestRetentionForArchive(t *testing.T) {
+	disk, lacks := memfs.New(2), atomic.Pointer[string]{}
+	lacks.Store(new("binlog.000002"))
+	r, limit := limitedRig(t, func(c *Config) {
+		c.FS, c.Unarchived = disk, func(agreed.Settings) string { return *lacks.Load() }
+	})
+	files := r.s.Status().Files
+	limit(Retention{Bytes: 1, Unarchived: 1 << 20})
+	r.keeps(t, "the archive lacks two expired files", "binlog.000002", heldByArchive)
+	plan, err := r.s.PlanPurge("binlog.000004", When{})
+	if err != nil || plan.Keep != "binlog.000002" || !plan.HeldBack {
+		t.Errorf("an operator's purge keeps %+v, %v", plan, err)
+	}
+	limit(Retention{Bytes: 1, Unarchived: files[2].Size})
+	r.keeps(t, "there is room for one of them", "binlog.000003", heldByArchive)
+	limit(Retention{Bytes: 1})
+	r.keeps(t, "nothing may stay for the archive", "", "")
+	if plan, err := r.s.PlanPurge("binlog.000004", When{}); err != nil || plan.HeldBack {
+		t.Errorf("an operator's purge keeps %+v, %v", plan, err)
+	}
+
+	limit(Retention{Bytes: 1, Unarchived: 1 << 20})
+	lacks.Store(new("binlog.000004"))
+	r.keeps(t, "the archive lacks only the current file", "", "")
+	lacks.Store(new("binlog.000001"))
+	reader, err := r.s.SeekPosition("binlog.000001", 4)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader.Yield()
+	disk.SetLimit(66 << 20)
+	await(t, "the files go because space runs low", func() bool { return len(r.s.Status().Files) == 1 })
+	if _, err := reader.Next(); !errors.Is(err, ErrPurgedAway) {
+		t.Errorf("the reader of the archive: %v", err)
+	}
+	_ = reader.Close()
+}
+
+// TestRetentionAfterLoss: a file that the archive lacked had to go. The settings still name it, because the
+// store is away. The later files stay nevertheless.
+func TestRetentionAfterLoss(t *testing.T) {
+	r, limit := limitedRig(t, func(c *Config) {
+		c.Unarchived = func(agreed.Settings) string { return "binlog.000001" }
+	})
+	if err := r.s.Purge(t.Context(), "binlog.000002"); err != nil {
+		t.Fatal(err)
+	}
+	limit(Retention{Bytes: 1, Unarchived: 1 << 20})
+	if got := r.s.expired().Keep; got != "" {
+		t.Errorf("retention removes all files before %s", got)
+	}
+	plan, err := r.s.PlanPurge("binlog.000004", When{})
+	if err != nil || plan.Keep != "binlog.000002" || !plan.HeldBack {
+		t.Errorf("an operator's purge keeps %+v, %v", plan, err)
 	}
 }

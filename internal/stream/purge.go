@@ -16,7 +16,7 @@ type PurgePlan struct {
 	// Keep is the oldest file that stays, or "" if there are no files.
 	Keep string
 	// HeldBack reports that more files were to be removed, but a connected replica or a slot still
-	// needs Keep.
+	// needs Keep, or the archive does not have it yet.
 	HeldBack bool
 
 	settings uint64 // revision of the settings, which name the files that slots keep
@@ -25,7 +25,7 @@ type PurgePlan struct {
 // PlanPurge returns the files that PURGE BINARY LOGS removes, by MySQL's rules. With a file name in
 // to, it plans PURGE BINARY LOGS TO; with "", PURGE BINARY LOGS BEFORE the time. The oldest files
 // go first. The current file stays, and so does every file that a connected replica or a slot
-// still needs. To carry out the plan, call Remove. The error is ErrNoFile.
+// still needs, or that the archive lacks. To carry out the plan, call Remove. The error is ErrNoFile.
 func (s *Stream) PlanPurge(to string, before When) (PurgePlan, error) {
 	settings := s.Settings().Revision
 	st := s.Status()
@@ -51,12 +51,21 @@ func planPurge(files Files, needed, to string, before When, now time.Time) (plan
 	return plan, nil
 }
 
-// needed returns the oldest file that a reader of any node is in or a slot keeps, or "". Clients
-// that have disconnected do not count, as in MySQL.
+// needed returns the oldest file that a reader of any node is in, that a slot keeps or that the archive
+// lacks, or "". Clients that have disconnected do not count, as in MySQL. Nor does the archive if nothing
+// may be kept for it, or if a disk is nearly full.
 func (s *Stream) needed() string {
+	r := s.retention()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if f := s.state.file(older(s.connectedLocked(), s.keptLocked())); f != nil {
+	oldest := older(s.connectedLocked(), s.keptLocked())
+	if s.cfg.Unarchived != nil && r.Unarchived > 0 && !s.lowSpaceLocked() {
+		files := s.state.list(s.clockLocked())
+		if i := files.From(s.cfg.Unarchived(s.state.settings)); i >= 0 {
+			oldest = older(oldest, s.state.number(files[i].Name))
+		}
+	}
+	if f := s.state.file(oldest); f != nil {
 		return f.name
 	}
 	return ""

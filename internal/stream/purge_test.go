@@ -11,7 +11,11 @@ import (
 
 func TestPlanPurge(t *testing.T) {
 	// By kingbus's clock, the files ended much later than their timestamps say.
-	files := []File{{"b.1", 10, 100, 199, 1000}, {"b.2", 20, 200, 299, 2000}, {"b.3", 30, 300, 399, 0}}
+	files := []File{
+		{Name: "b.1", Size: 10, Created: 100, Written: 199, Ended: 1000},
+		{Name: "b.2", Size: 20, Created: 200, Written: 299, Ended: 2000},
+		{Name: "b.3", Size: 30, Created: 300, Written: 399},
+	}
 	at := func(t int64) When { return At(time.Unix(t, 0)) }
 	ago := func(seconds int) When { return Ago(time.Duration(seconds) * time.Second) } // now is 3000
 	for _, tc := range []struct {

@@ -31,6 +31,7 @@ type Reader struct {
 	finished departures
 	// first is a chunk that a seek has already read.
 	first  *Chunk
+	yields bool // guarded by s.mu: see Yield
 	closed bool // guarded by s.mu
 }
 
@@ -166,6 +167,7 @@ func (s *Stream) newReader(p point) (*Reader, error) {
 	}
 	r := &Reader{s: s, next: p.index, at: p.at, file: p.file, reached: p.file, name: f.name, pos: p.pos}
 	s.readers[r] = struct{}{}
+	s.reading.Store(int32(len(s.readers)))
 	return r, nil
 }
 
@@ -206,6 +208,8 @@ func (r *Reader) skipTo(pos uint64) error {
 
 // Start returns the coordinates at which the next chunk begins.
 func (r *Reader) Start() binlog.Position { return binlog.Position{File: r.name, Pos: r.pos} }
+
+func (r *Reader) number(string) uint32 { return r.file }
 
 // Head returns the format description event and, if there is one, the PREVIOUS_GTIDS event of the
 // file in which the next chunk begins, as they are stored. Readers that do not begin at position 4
@@ -406,6 +410,13 @@ func (r *Reader) closeDisk() {
 	}
 }
 
+// Yield lets retention remove files although the reader needs them. Next then returns ErrPurgedAway.
+func (r *Reader) Yield() {
+	r.s.mu.Lock()
+	defer r.s.mu.Unlock()
+	r.yields = true
+}
+
 // Leave closes the reader of a client that may come back. Retention keeps the file for five more
 // minutes.
 func (r *Reader) Leave() error {
@@ -424,6 +435,7 @@ func (r *Reader) Leave() error {
 func (r *Reader) Close() error {
 	r.s.mu.Lock()
 	delete(r.s.readers, r)
+	r.s.reading.Store(int32(len(r.s.readers)))
 	r.closed = true
 	r.s.mu.Unlock()
 	r.closeDisk()
@@ -438,12 +450,17 @@ func (s *Stream) Export(ctx context.Context, file string, w io.Writer) error {
 		return fmt.Errorf("export: %w", err)
 	}
 	defer func() { _ = r.Close() }() // always nil
-	file = r.name
+	return Write(ctx, r.name, r.Next, w)
+}
+
+// Write writes a standard binlog file. next returns the chunks of the file from its beginning, and then
+// ErrEnd or a chunk of another file.
+func Write(ctx context.Context, file string, next func() (Chunk, error), w io.Writer) error {
 	if _, err := io.WriteString(w, binlog.Magic); err != nil {
 		return fmt.Errorf("export %s: %w", file, err)
 	}
 	for ctx.Err() == nil {
-		c, err := r.Next()
+		c, err := next()
 		if errors.Is(err, ErrEnd) || err == nil && c.File != file {
 			return nil
 		}

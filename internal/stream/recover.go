@@ -176,7 +176,7 @@ func (s *Stream) lostAfter(last uint64) (lost Lost) {
 		}
 		lost.Transactions += sum.Transactions
 		for _, g := range sum.GTIDs {
-			lost.GTIDs.Add(g)
+			lost.GTIDs.AddAfter(g, s.state.executed)
 		}
 		lost.GTIDs.AddSet(sum.Previous.Subtract(s.state.executed))
 		return nil

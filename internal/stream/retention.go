@@ -18,6 +18,8 @@ type Retention struct {
 	Age time.Duration
 	// Force removes a file even if a replica still needs it.
 	Force bool
+	// Unarchived limits the size of the files that have expired, and stay because the archive lacks them.
+	Unarchived uint64
 }
 
 // retainEvery is how often the leader checks for files to remove, as long as there is enough space.
@@ -48,6 +50,11 @@ func (s *Stream) retain(ctx context.Context) error {
 				return err
 			}
 			s.log.Info("removed binlog files", "before", plan.Keep)
+			select { // until the nodes report their new free space: see unarchivedLocked
+			case <-ctx.Done():
+				return nil
+			case <-time.After(time.Second):
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -65,7 +72,8 @@ func (s *Stream) expired() PurgePlan {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	now := s.clockLocked()
-	keep := r.oldestKept(s.state.list(now), s.heldLocked(r).File, now)
+	files := s.state.list(now)
+	keep := r.oldestKept(files, s.heldLocked(r, files, now).File, now)
 	return PurgePlan{Keep: keep, settings: s.state.settings.Revision}
 }
 
@@ -90,6 +98,7 @@ type Held struct {
 // The reasons in Held.
 const (
 	heldBySlot     = "a slot keeps it"
+	heldByArchive  = "the archive does not have it yet"
 	heldByReplica  = "a connected replica reads it"
 	heldByDeparted = "a replica may request it again within five minutes after it has read it or disconnected, " +
 		"or after the leader has changed"
@@ -101,7 +110,8 @@ func (s *Stream) Held() (Held, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	now := s.clockLocked()
-	files, held := s.state.list(now), s.heldLocked(r)
+	files := s.state.list(now)
+	held := s.heldLocked(r, files, now)
 	if r.oldestKept(files, "", now) == r.oldestKept(files, held.File, now) {
 		return Held{}, false
 	}
@@ -109,15 +119,16 @@ func (s *Stream) Held() (Held, bool) {
 }
 
 // heldLocked returns the oldest file that retention must keep whatever its limits say, or "". When
-// a disk is nearly full, clients that are not connected no longer count: without space, the source
-// has to wait.
-func (s *Stream) heldLocked(r Retention) Held {
+// a disk is nearly full, clients that are not connected no longer count, and the archive hardly does:
+// without space, the source has to wait.
+func (s *Stream) heldLocked(r Retention, files Files, now time.Time) Held {
 	oldest, reason := s.keptLocked(), heldBySlot
 	consider := func(file uint32, why string) {
 		if file != 0 && older(file, oldest) != oldest {
 			oldest, reason = file, why
 		}
 	}
+	consider(s.unarchivedLocked(r, files, now), heldByArchive)
 	if !r.Force {
 		consider(s.connectedLocked(), heldByReplica)
 		if !s.lowSpaceLocked() {
@@ -143,6 +154,30 @@ func (s *Stream) keptLocked() (oldest uint32) {
 		oldest = older(oldest, s.state.number(name))
 	}
 	return oldest
+}
+
+// lossStep is how much binlog that the archive lacks is removed at a time when a disk is nearly full.
+// That is more than a source writes before the next check.
+const lossStep = 1 << 30
+
+// unarchivedLocked returns the number of the oldest file that stays for the archive, or 0. If the files
+// that the archive lacks exceed the limit, the oldest of them go.
+func (s *Stream) unarchivedLocked(r Retention, files Files, now time.Time) uint32 {
+	if s.cfg.Unarchived == nil {
+		return 0
+	}
+	from, expired := files.From(s.cfg.Unarchived(s.state.settings)), files.Index(r.oldestKept(files, "", now))
+	if from < 0 || from >= expired {
+		return 0
+	}
+	held, limit := files[from:expired].Bytes(), r.Unarchived
+	if s.lowSpaceLocked() {
+		limit = min(limit, held-min(held, lossStep))
+	}
+	for ; held > limit; from++ {
+		held -= files[from].Size
+	}
+	return s.state.number(files[from].Name)
 }
 
 // retention returns the present limits.

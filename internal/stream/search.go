@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -14,6 +15,8 @@ type search struct {
 	// stop reports whether a transaction comes after the place. If stop is nil, no transaction
 	// does.
 	stop func(foundTransaction) bool
+	// have replaces stop: the first transaction comes after the place that a replica at this position lacks.
+	have gtid.Position
 	// The search ends at the latest at this position. If file is 0, it can reach the end of the
 	// stream.
 	file uint32
@@ -47,7 +50,8 @@ func (s *Stream) find(ctx context.Context, from point, ok bool, q search) (Place
 		// No transaction ended after the point. The search from the previous point finds the time.
 		s.mu.RLock()
 		earlier, found := s.index.before(from)
-		found = found && s.state.file(earlier.file) != nil
+		found = found && s.state.file(earlier.file) != nil &&
+			(earlier.file >= s.state.listed || from.file < s.state.listed)
 		s.mu.RUnlock()
 		if !found {
 			return place, nil
@@ -62,12 +66,61 @@ func (s *Stream) findFrom(ctx context.Context, from point, ok bool, q search) (P
 		return Place{}, err
 	}
 	defer func() { _ = r.Close() }() // always nil
-	q.place = Place{Position: r.Start(), Executed: executed}
-	err = q.run(ctx, r)
+	q.begin(r.Start(), executed)
+	err = q.run(ctx, r, r.number)
 	return q.place, err
 }
 
-// searchFrom opens a reader for a search. It also returns the transactions before it.
+// begin sets the place at which the search begins.
+func (q *search) begin(at binlog.Position, executed gtid.Set) {
+	q.place = Place{Position: at, Executed: executed}
+	if left := q.have.Clone(); !left.IsEmpty() {
+		left.Pass(executed) // the replica has all of it
+		q.stop = func(t foundTransaction) bool {
+			has, _ := left.Skip(t.gtid)
+			return !has
+		}
+	}
+}
+
+// Binlog is binlog that can be searched. *Reader implements it, and describes the methods.
+type Binlog interface {
+	Start() binlog.Position
+	Head() (format, previous []byte, err error)
+	Next() (Chunk, error)
+}
+
+// Search finds a place in binlog that need not be in a stream. The binlog begins at a boundary, and
+// executed has the transactions before it. The target must not be an age. Errors: *PositionError.
+func Search(ctx context.Context, in Binlog, executed gtid.Set, t Target) (Place, error) {
+	const before, inside, after = 1, 2, 3 // the file of t.Position
+	q, at := search{}, uint32(before)
+	switch {
+	case !t.Time.IsZero():
+		q.stop = func(tx foundTransaction) bool { return !tx.time.Before(t.Time.at) }
+	case !t.GTID.IsZero():
+		q.stop = begins(t.GTID)
+	case t.Position.File != "":
+		q.file, q.pos = inside, t.Position.Pos
+	case t.Executed.IsMaria():
+		q.have = t.Executed.Position()
+	default:
+		q.stop = func(tx foundTransaction) bool { return !t.Executed.Contains(tx.gtid) }
+	}
+	q.begin(in.Start(), executed)
+	err := q.run(ctx, in, func(file string) uint32 {
+		if file == t.Position.File {
+			at = inside
+		} else if at == inside {
+			at = after
+		}
+		return at
+	})
+	return q.place, err
+}
+
+// searchFrom opens a reader for a search. It also returns the transactions before it. If ok is false, only
+// the file of the point is known, or nothing.
 func (s *Stream) searchFrom(from point, ok bool, number uint32) (*Reader, gtid.Set, error) {
 	s.mu.Lock()
 	if len(s.state.files) == 0 {
@@ -78,14 +131,13 @@ func (s *Stream) searchFrom(from point, ok bool, number uint32) (*Reader, gtid.S
 		number = from.file
 		if ended, known := s.index.endedIn(from); known {
 			defer s.mu.Unlock()
-			ended.AddSet(s.executedBeforeLocked(number))
+			executed := s.executedBeforeLocked(number)
+			executed.AddSet(ended)
 			r, err := s.newReader(from)
-			return r, ended, err
+			return r, executed, err
 		}
 	}
-	if number == 0 {
-		number = s.state.files[0].number
-	}
+	number = cmp.Or(number, from.file, s.state.files[0].number)
 	executed := s.executedBeforeLocked(number)
 	s.mu.Unlock()
 	r, err := s.openFile(number, binlog.MagicSize)
@@ -93,8 +145,12 @@ func (s *Stream) searchFrom(from point, ok bool, number uint32) (*Reader, gtid.S
 }
 
 // executedBeforeLocked returns the transactions in the files before the given one, including purged
-// ones.
+// ones. Before the first file whose GTIDs of MariaDB are known, it returns none: the purged ones then
+// include those of the file itself.
 func (s *Stream) executedBeforeLocked(number uint32) gtid.Set {
+	if number < s.state.listed {
+		return gtid.Set{}
+	}
 	set := s.state.purged.Clone()
 	for _, f := range s.state.files {
 		if f.number < number {
@@ -119,21 +175,22 @@ func (s *Stream) timeAfter(ctx context.Context, p point, formats map[uint32][]by
 		found = t.time
 		return true
 	}}
-	return found, q.run(ctx, r)
+	return found, q.run(ctx, r, r.number)
 }
 
 // run reads from a boundary until the search ends. After that, place is the last boundary before
-// the end.
-func (q *search) run(ctx context.Context, r *Reader) error {
-	if r.pos != binlog.MagicSize {
-		format := q.formats[r.file]
+// the end. number returns the number of the file that is being read.
+func (q *search) run(ctx context.Context, r Binlog, number func(file string) uint32) error {
+	if start := r.Start(); start.Pos != binlog.MagicSize {
+		file := number(start.File)
+		format := q.formats[file]
 		if format == nil {
 			var err error
 			if format, _, err = r.Head(); err != nil {
 				return err
 			}
 			if q.formats != nil {
-				q.formats[r.file] = format
+				q.formats[file] = format
 			}
 		}
 		if _, err := q.tracker.Next(format); err != nil {
@@ -151,7 +208,7 @@ func (q *search) run(ctx context.Context, r *Reader) error {
 		if err != nil {
 			return err
 		}
-		if done, err := q.chunk(r.file, c); done || err != nil {
+		if done, err := q.chunk(number(c.File), c); done || err != nil {
 			return err
 		}
 	}
@@ -216,6 +273,16 @@ func (q *search) event(data []byte) (done bool, err error) {
 		if g.ImmediateCommitTime == 0 {
 			q.open.time = time.Unix(int64(h.Timestamp), 0)
 		}
+	case h.Type == binlog.TypeMariaGTIDList && len(data) == int(h.Length):
+		sum, _ := q.tracker.Checksum()
+		set, err := binlog.ParsePreviousGTIDs(data, sum)
+		if err != nil {
+			return true, err
+		}
+		q.place.Executed.AddSet(set.Subtract(q.place.Executed)) // all are known, except for old files
+		return false, nil
+	case h.Type == binlog.TypeMariaGTID:
+		q.open = foundTransaction{gtid: q.tracker.GTID(), time: time.Unix(int64(h.Timestamp), 0)}
 	case q.effect.Began && h.Type != binlog.TypeTransactionContext: // the GTID event follows
 		q.open = foundTransaction{time: time.Unix(int64(h.Timestamp), 0)}
 	default:

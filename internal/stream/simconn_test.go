@@ -19,6 +19,7 @@ var simCall = fmt.Appendf(nil, `{"kind":%d,`, peer.KindCall)
 // simConn is one end of a connection.
 type simConn struct {
 	in, out         *simPipe
+	opened          bool // this end has opened the connection
 	closed          bool
 	readBy, writeBy time.Time // deadlines
 }

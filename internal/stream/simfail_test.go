@@ -111,7 +111,7 @@ func (m *sim) connected(goesOn func(*simNode) bool) bool {
 	for _, n := range m.nodes {
 		if n.member && goesOn(n) && n.moved {
 			movers++
-		} else if n.member && goesOn(n) {
+		} else if n.member && goesOn(n) && m.known(n) { // a node that has just joined may be known to the leader only
 			others++
 		}
 		if n.vote == notVoter && !n.promoting {
@@ -128,21 +128,21 @@ func (m *sim) connected(goesOn func(*simNode) bool) bool {
 // noteMoves clears the moved flag of nodes whose new address every member knows.
 func (m *sim) noteMoves() {
 	for _, n := range m.nodes {
-		if !n.moved {
-			continue
-		}
-		known := true
-		for _, other := range m.nodes {
-			if !other.member || !known {
-				continue
-			}
-			s := other.stream()
-			known = s != nil &&
-				slices.ContainsFunc(membersOf(s),
-					func(c cluster.Member) bool { return c.Name == n.name && c.Address == n.address })
-		}
-		n.moved = !known
+		n.moved = n.moved && !m.known(n)
 	}
+}
+
+// known reports whether every member knows the address of a node.
+func (m *sim) known(n *simNode) bool {
+	return !slices.ContainsFunc(m.nodes, func(other *simNode) bool {
+		if !other.member {
+			return false
+		}
+		s := other.stream()
+		return s == nil || !other.alive.Load() || // one without power may forget it
+			!slices.ContainsFunc(membersOf(s),
+				func(c cluster.Member) bool { return c.Name == n.name && c.Address == n.address })
+	})
 }
 
 // flip inverts a bit in the log of a stopped node.

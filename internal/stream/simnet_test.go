@@ -37,6 +37,8 @@ type simNet struct {
 	votes     map[simVote]uint64       // the candidate that got each vote
 	lives     map[string]int           // how often each node has started
 	leaders   map[uint64]simLife       // the leader of each term
+	refuses   map[string]bool          // by node: only its process has ended, so its machine refuses connections
+	rejected  map[[2]string]bool       // by the two ends: a firewall refuses connections from the first one
 	broken    error                    // the first message that breaks Raft's rules
 	conns     []*simConn               // connections that their node has not closed, oldest first
 }
@@ -61,6 +63,8 @@ func newSimNet(rng *rand.Rand) *simNet {
 		votes:     map[simVote]uint64{},
 		lives:     map[string]int{},
 		leaders:   map[uint64]simLife{},
+		refuses:   map[string]bool{},
+		rejected:  map[[2]string]bool{},
 	}
 }
 
@@ -118,12 +122,24 @@ func (w *simNet) setSlow(name string, d time.Duration) {
 	w.slow[name] = d
 }
 
-// kill does what power loss does to connections: some of the data that the node has sent still
-// arrives. Then its peers either notice that the connection has ended, or notice nothing until the
-// node is back.
+// kill does what kill -9 or power loss does to connections: some of the data that the node has sent
+// still arrives. Then its peers either notice that the connection has ended, or notice nothing until
+// the node is back.
 func (w *simNet) kill(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.end(name, w.rng.IntN(3))
+}
+
+// How the peers of a node notice its end.
+const (
+	simProcessEnds = iota // all connections end, and new ones are refused
+	simPowerFails         // the peers notice nothing
+	simSomeNotice         // some connections end
+)
+
+func (w *simNet) end(name string, how int) {
+	w.refuses[name] = how == simProcessEnds
 	// From now on, new connections to the node fail. The node itself closes the listener.
 	maps.DeleteFunc(w.listeners, func(address string, _ *simListener) bool { return hostOf(address) == name })
 	w.conns = slices.DeleteFunc(w.conns, func(c *simConn) bool {
@@ -132,7 +148,7 @@ func (w *simNet) kill(name string) {
 		}
 		out := c.out
 		out.keep(w.rng.IntN(len(out.chunks) + 1))
-		silent := w.rng.IntN(3) == 0
+		silent := how == simPowerFails || how == simSomeNotice && w.rng.IntN(2) == 0
 		c.in.lost, out.lost = silent, silent
 		c.closeLocked()
 		return true
@@ -164,12 +180,16 @@ func (w *simNet) dialer(from string, alive func() bool) func(context.Context, st
 		_, there := w.cut[[2]string{from, to}]
 		_, back := w.cut[[2]string{to, from}]
 		var near, far *simConn
-		if l != nil && !there && !back && alive() {
+		refused := w.rejected[[2]string{from, to}] || l == nil && w.refuses[to]
+		if l != nil && !there && !back && !refused && alive() {
 			a, b := w.pipe(from, to), w.pipe(to, from)
-			near, far = &simConn{in: b, out: a}, &simConn{in: a, out: b}
+			near, far = &simConn{in: b, out: a, opened: true}, &simConn{in: a, out: b}
 			w.conns = append(w.conns, near, far)
 		}
 		w.mu.Unlock()
+		if refused && !there && !back && alive() {
+			return nil, fmt.Errorf("connect %s to %s: %w", from, to, syscall.ECONNREFUSED)
+		}
 		if near == nil {
 			return nil, fmt.Errorf("no route from %s to %s", from, to)
 		}

@@ -42,9 +42,12 @@ type state struct {
 	openFrom  uint64       // first entry of the open transaction, 0 = none
 	dead      []indexRange // entries that do not count, ascending
 
-	summary      Summary // reused by apply
-	executed     gtid.Set
-	purged       gtid.Set
+	summary  Summary // reused by apply
+	executed gtid.Set
+	purged   gtid.Set
+	// listed is the number of the first file whose GTID_LIST event is known. From there on, MariaDB's GTIDs
+	// are known. 0: there is none. The source is not a MariaDB, or all files are from before MariaFormat.
+	listed       uint32
 	transactions uint64
 	lastTime     uint32
 
@@ -231,19 +234,31 @@ func (s *state) applyEvents(index uint64, in eventsEntry) (effect, error) {
 	s.boundary = boundary{index: index, pos: s.end, sourcePos: s.sourceEnd}
 	f.size = s.end
 	s.transactions += sum.Transactions
+	if sum.Listed {
+		s.addPrevious(sum.Previous) // before the GTIDs, each of which stands for all lower numbers
+		if s.listed == 0 {
+			s.listed = f.number
+		}
+	}
 	for _, g := range sum.GTIDs {
+		f.added.AddAfter(g, s.executed)
 		s.executed.Add(g)
-		f.added.Add(g)
 	}
 	e.ended, e.count = sum.GTIDs, sum.Transactions
 	// After the last transaction, the source's file and the stream's file have the same bytes.
 	e.endPos, e.endSource = in.pos+sum.End, s.sourceEnd-(size-sum.End)
-	// PREVIOUS_GTIDS can name transactions that the stream never had: the source purged them, or
-	// got them elsewhere. They cannot be served, so they count as purged.
-	missing := sum.Previous.Subtract(s.executed)
+	if !sum.Listed {
+		s.addPrevious(sum.Previous)
+	}
+	return e, nil
+}
+
+// addPrevious adds the GTIDs that a file says are before it. They can include transactions that the stream
+// never had: the source purged them, or got them elsewhere. They cannot be served, so they count as purged.
+func (s *state) addPrevious(set gtid.Set) {
+	missing := set.Subtract(s.executed)
 	s.purged.AddSet(missing)
 	s.executed.AddSet(missing)
-	return e, nil
 }
 
 // summarize fills in s.summary: from the entry's summary, or from its events if it has none.
@@ -317,7 +332,7 @@ func (s *state) applyLink(index uint64, c linkCommand, e effect) effect {
 	s.epoch = index
 	if len(s.files) == 0 || c.Restart && s.empty() && !s.source.same(c.Source) {
 		// Transactions that the new source has already purged can never be fetched.
-		s.purged, s.executed = c.Source.Purged.Clone(), c.Source.Purged.Clone()
+		s.purged, s.executed, s.listed = c.Source.Purged.Clone(), c.Source.Purged.Clone(), 0
 		s.followed = nil
 		if len(s.files) > 0 { // another source has begun the stream
 			s.markDead(s.files[0].first, index-1)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -36,6 +37,9 @@ type Config struct {
 	// Kept names files that must stay whatever Retention says, with all files after them. Names of
 	// files that do not exist have no effect. The result depends only on the settings. Optional.
 	Kept func(agreed.Settings) []string
+	// Unarchived names the oldest file that the archive lacks. It stays with all later files, within the
+	// limits of Retention. The result depends only on the settings. Optional.
+	Unarchived func(agreed.Settings) string
 	// Cluster configures the Raft node, except for what the stream provides: see Open. Optional.
 	Cluster cluster.Config
 	// TailBytes is how much of the newest log stays in memory; 0 = 16 MiB.
@@ -44,6 +48,8 @@ type Config struct {
 	DiskReserve uint64
 	// Now is this node's clock; nil = time.Now.
 	Now func() time.Time
+	// Identity is that of a new cluster. The zero value means a new one.
+	Identity Identity
 	// Hooks are called from Open on, also for the entries that a start replays. The set may be
 	// completed until then. Optional.
 	Hooks *hook.Set
@@ -112,6 +118,9 @@ func (s *Stream) FileNumber(name string) (number uint32, ok bool) {
 // ReportNow sends this node's report to the leader at once: see Config.Reports.
 func (s *Stream) ReportNow() { s.node.ReportNow() }
 
+// ReportToAll sends this node's report to all other nodes at once.
+func (s *Stream) ReportToAll() { s.node.ReportToAll() }
+
 // Executed returns all transactions that this node's stream has ever stored, purged ones included.
 func (s *Stream) Executed() gtid.Set {
 	s.mu.RLock()
@@ -131,6 +140,14 @@ var (
 	ErrPurgedAway = errors.New("the binlog file was purged while it was read")
 	// ErrClosed is returned by all methods after Close.
 	ErrClosed = cluster.ErrClosed
+	// ErrNoMariaGTIDs is returned for MariaDB's GTIDs if the files were stored before the whole cluster
+	// had a release that knows them.
+	ErrNoMariaGTIDs = errors.New("kingbus does not know the GTIDs in these binlog files, which an older release " +
+		"has stored. It knows those in all files that the source begins from now on: run FLUSH BINARY LOGS there")
+	// ErrOtherGTIDs is returned by StartLink if the stream has GTIDs of MySQL and the source is a MariaDB,
+	// or the reverse.
+	ErrOtherGTIDs = errors.New("the binlog of this cluster has the other kind of GTIDs: MySQL and MariaDB " +
+		"cannot take each other's place. Create a new cluster for this source")
 	// ErrLinkLost is returned by a Link after a proposal was dropped, or after the node lost
 	// leadership. Start a new link then.
 	ErrLinkLost = errors.New("the link to the stream was lost")
@@ -171,6 +188,7 @@ type Stream struct {
 	changed         notify.Broadcast
 	settingsChanged notify.Broadcast
 	readers         map[*Reader]struct{}
+	reading         atomic.Int32              // len(readers)
 	waiters         map[uint64]chan<- applied // by request number
 	link            *Link                     // the link of the current epoch
 	reindex         *reindex                  // while the node installs a snapshot
@@ -260,6 +278,7 @@ func (s *Stream) Open() error {
 	c := cfg.Cluster
 	c.FS, c.Dir, c.Log, c.Hooks = cfg.FS, cfg.Dir, cfg.Log, cfg.Hooks.Raft
 	c.Machine, c.Buffer = machine{s}, s.spare.sized
+	c.Watched = func() bool { return s.reading.Load() > 0 || s.changed.Waited() }
 	c.Extra, c.Heard, c.Answer = s.reportToPeers, s.receivePeerReport, cfg.Requests.Answer
 	node, err := cluster.Open(c)
 	if err != nil {
@@ -338,6 +357,18 @@ func (s *Stream) makeIdentity(ctx context.Context) error {
 	if have {
 		return nil
 	}
+	id := s.cfg.Identity
+	if id == (Identity{}) {
+		id = newIdentity()
+	}
+	_, err := s.command(ctx, kindIdentity, identityCommand{Identity: id})
+	if err != nil {
+		return fmt.Errorf("make the cluster's identity: %w", err)
+	}
+	return nil
+}
+
+func newIdentity() Identity {
 	var b [20]byte
 	_, _ = rand.Read(b[:]) // never fails
 	var u gtid.UUID
@@ -345,12 +376,7 @@ func (s *Stream) makeIdentity(ctx context.Context) error {
 	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80 // version 4
 	// The server id is below 2^31, because some tools store it as a signed number. It is above
 	// 2^30, because people rarely choose such ids.
-	id := Identity{ServerID: 1<<30 | binary.LittleEndian.Uint32(b[16:])>>2, ServerUUID: u.String()}
-	_, err := s.command(ctx, kindIdentity, identityCommand{Identity: id})
-	if err != nil {
-		return fmt.Errorf("make the cluster's identity: %w", err)
-	}
-	return nil
+	return Identity{ServerID: 1<<30 | binary.LittleEndian.Uint32(b[16:])>>2, ServerUUID: u.String()}
 }
 
 func randomNumber() uint64 {
@@ -408,6 +434,14 @@ func (s *Stream) HasExecuted(set gtid.Set) bool {
 	return s.state.executed.ContainsSet(set)
 }
 
+// HasReached reports whether the stream has stored as much of each domain of MariaDB as p says: see
+// gtid.Set.Reached.
+func (s *Stream) HasReached(p gtid.Position) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.state.executed.Reached(p)
+}
+
 // Changed returns a channel that is closed at the next change: a new boundary, a purge, or Close.
 func (s *Stream) Changed() <-chan struct{} {
 	changed := s.changed.Wait()
@@ -450,7 +484,7 @@ func (s *Stream) watchSpace(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(again):
+		case <-time.After(notify.Next(again)):
 		}
 	}
 }
@@ -471,7 +505,13 @@ func (s *Stream) Close() error {
 	s.changed.Notify()
 	s.settingsChanged.Notify()
 	var leak error
-	if n := len(s.readers); n > 0 && !again {
+	n := 0
+	for r := range s.readers {
+		if !r.yields { // a store that hangs may keep a reader open
+			n++
+		}
+	}
+	if n > 0 && !again {
 		leak = fmt.Errorf("the stream was closed under %d readers", n)
 	}
 	s.mu.Unlock()
@@ -485,8 +525,11 @@ type Status struct {
 	// Source is zero until a source was followed.
 	Source   Source
 	Followed []string // UUIDs of all sources, oldest first
+	// Executed and Purged are MariaDB's binlog states if the source is a MariaDB. Position then is the last
+	// GTID of each domain (gtid_binlog_pos).
 	Executed gtid.Set
 	Purged   gtid.Set
+	Position gtid.Position
 	Now      time.Time // by kingbus's clock
 	Files    Files
 	// End and SourceEnd are the last boundary, in the stream's and in the source's coordinates.
@@ -522,6 +565,13 @@ func (s *Stream) End() binlog.Position {
 	return end
 }
 
+// SourceVersion returns Status.Source.Version. It costs little, however many files there are.
+func (s *Stream) SourceVersion() string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.state.source.Version
+}
+
 // Status returns a snapshot.
 func (s *Stream) Status() Status {
 	node := s.node.Status()
@@ -534,6 +584,7 @@ func (s *Stream) Status() Status {
 		Followed:      slices.Clone(st.followed),
 		Executed:      st.executed.Clone(),
 		Purged:        st.purged.Clone(),
+		Position:      st.executed.Position().Clone(),
 		Epoch:         st.epoch,
 		LastEventTime: st.lastTime,
 		Transactions:  st.transactions,

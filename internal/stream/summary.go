@@ -18,7 +18,7 @@ import (
 // (docs/format/entry.md):
 //
 //	size field
-//	   1 flags: 1 no transaction is open after the run, 2 the run has previous GTIDs
+//	   1 flags: 1 no transaction is open after the run, 2 the run has previous GTIDs, 4 it has a GTID_LIST
 //	   1 checksum algorithm of the events: 0 none, 1 CRC32
 //	   4 timestamp of the first event that begins in the run, 0 = none
 //	   4 newest timestamp
@@ -30,6 +30,7 @@ import (
 //	   v   first number
 //	   v   how many
 //	     with flag 2: the previous GTIDs, as MySQL encodes a set
+//	     with flag 4: the GTIDs of MariaDB's GTID_LIST in their order, as ranges
 //	   4 length of the whole summary, with these 4 bytes
 type Summary struct {
 	// Boundary reports whether no transaction is open after the run.
@@ -40,14 +41,17 @@ type Summary struct {
 	// end of the last one, in bytes.
 	Transactions uint64
 	End          uint64
-	// GTIDs are those of the transactions, in order. Anonymous transactions have none.
+	// GTIDs are those of the transactions, in order. Anonymous transactions have none. Those of MariaDB
+	// are stored from MariaFormat on: see Link.Append.
 	GTIDs []gtid.GTID
 	// SourceEnd is where the run ends in the source's file. It is stored in the header of the
 	// entry, not in the encoded summary. 0 means that the source has the same bytes, directly after
 	// those of the last run.
 	SourceEnd uint64
-	// Previous is the union of the sets in PREVIOUS_GTIDS events of the run.
+	// Previous is the union of the sets in PREVIOUS_GTIDS events of the run, or the binlog state in its
+	// GTID_LIST event. Listed reports that there is a GTID_LIST.
 	Previous gtid.Set
+	Listed   bool
 }
 
 // Times are the timestamps of the first event and of the newest one.
@@ -62,6 +66,37 @@ func (t *Times) Join(later Times) {
 		t.First = later.First
 	}
 	t.Last = max(t.Last, later.Last)
+}
+
+// Head adds the GTIDs before a file, from a whole PREVIOUS_GTIDS or GTID_LIST event.
+func (s *Summary) Head(ev []byte, c binlog.Checksum) error {
+	h, err := binlog.ParseHeader(ev)
+	if err != nil {
+		return err
+	}
+	set, err := binlog.ParsePreviousGTIDs(ev, c)
+	if err != nil {
+		return err
+	}
+	s.Previous.AddSet(set)
+	s.Listed = h.Type == binlog.TypeMariaGTIDList
+	return nil
+}
+
+// withoutMaria returns the summary as releases before MariaFormat wrote it.
+func (s Summary) withoutMaria() Summary {
+	if len(s.GTIDs) > 0 && isMaria(s.GTIDs[0]) { // then all are
+		s.GTIDs = nil
+	}
+	if s.Listed {
+		s.Previous, s.Listed = gtid.Set{}, false
+	}
+	return s
+}
+
+func isMaria(g gtid.GTID) bool {
+	_, _, is := g.SID.Maria()
+	return is
 }
 
 // Event adds the effect of a complete event. size is the size of the run's events, up to and
@@ -80,7 +115,7 @@ func (s *Summary) Event(e binlog.Effect, size int) {
 func (s *Summary) equal(o *Summary) bool {
 	return s.Boundary == o.Boundary && s.Checksum == o.Checksum && s.Times == o.Times &&
 		s.Transactions == o.Transactions && s.End == o.End && slices.Equal(s.GTIDs, o.GTIDs) &&
-		s.Previous.Equal(o.Previous)
+		s.Previous.Equal(o.Previous) && s.Listed == o.Listed
 }
 
 // Reset empties the summary for the next run. It keeps the memory of GTIDs.
@@ -89,6 +124,7 @@ func (s *Summary) Reset() { *s = Summary{GTIDs: s.GTIDs[:0]} }
 const (
 	flagBoundary = 1 << iota
 	flagPrevious
+	flagListed
 
 	summaryFixed = 1 + 1 + 4 + 4
 	summarySize  = 4 // the length field at the end
@@ -103,7 +139,9 @@ func (s *Summary) encode(b []byte) []byte {
 	if s.Boundary {
 		flags |= flagBoundary
 	}
-	if !s.Previous.IsEmpty() {
+	if s.Listed {
+		flags |= flagListed
+	} else if !s.Previous.IsEmpty() {
 		flags |= flagPrevious
 	}
 	b = append(b, flags, byte(s.Checksum))
@@ -114,6 +152,9 @@ func (s *Summary) encode(b []byte) []byte {
 	b = gtid.AppendRanges(b, s.GTIDs)
 	if flags&flagPrevious != 0 {
 		b = s.Previous.AppendBinary(b)
+	}
+	if s.Listed {
+		b = gtid.AppendRanges(b, s.Previous.BinlogState())
 	}
 	return binary.LittleEndian.AppendUint32(b, uint32(len(b)-begin+summarySize))
 }
@@ -162,7 +203,17 @@ func (s *Summary) decode(b []byte, events int) error {
 		}
 		rest = nil
 	}
-	if len(rest) > 0 || flags&^(flagBoundary|flagPrevious) != 0 {
+	if s.Listed = flags&flagListed != 0; s.Listed {
+		var list []gtid.GTID
+		if list, rest, err = gtid.DecodeRanges(nil, rest, uint64(len(rest))); err != nil {
+			return fmt.Errorf("%w: GTID_LIST: %w", errSummary, err)
+		}
+		if slices.ContainsFunc(list, func(g gtid.GTID) bool { return !isMaria(g) }) {
+			return fmt.Errorf("%w: GTID_LIST has GTIDs of MySQL", errSummary)
+		}
+		s.Previous = gtid.FromBinlogState(list)
+	}
+	if len(rest) > 0 || flags&^(flagBoundary|flagPrevious|flagListed) != 0 {
 		return fmt.Errorf("%w: %d bytes after it, flags %#x", errSummary, len(rest), flags)
 	}
 	return nil

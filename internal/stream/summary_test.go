@@ -45,6 +45,36 @@ func TestSummaryGolden(t *testing.T) {
 	}
 }
 
+// TestListedGolden compares the encoding of a GTID_LIST with the table in summary.go, and the summary of an
+// older release with the same events.
+func TestListedGolden(t *testing.T) {
+	state, err := gtid.ParseAnySet("0-2-50,0-1-100")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := Summary{
+		Boundary: true, Transactions: 1, End: 30, Previous: state, Listed: true,
+		GTIDs: []gtid.GTID{gtidOf(gtid.MariaSID(0, 1), 101)},
+	}
+	const zeros, one, two = "0000000000000000" + "00000000", "00000001" + "012d", "00000002" + "012d"
+	want := "05" + "00" + "00000000" + "00000000" + "01" + "1e" +
+		"01" + zeros + one + "65" + "01" +
+		"02" + zeros + two + "32" + "01" + zeros + one + "64" + "01" + "4e000000"
+	b := sum.encode(nil)
+	if got := hex.EncodeToString(b); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	var got Summary
+	if err := got.decode(b[:len(b)-summarySize], 30); err != nil || !got.equal(&sum) ||
+		!got.Previous.Position().Equal(state.Position()) {
+		t.Errorf("got %+v, %v, want %+v", got, err, sum)
+	}
+	old := sum.withoutMaria()
+	if b := old.encode(nil); hex.EncodeToString(b) != "01"+"00"+"00000000"+"00000000"+"01"+"1e"+"00"+"11000000" {
+		t.Errorf("before MariaDB's GTIDs: %x", b)
+	}
+}
+
 // FuzzSummary decodes arbitrary summaries. Each must be refused, or survive another encoding. None
 // may need more memory than its events justify.
 func FuzzSummary(f *testing.F) {
@@ -52,6 +82,8 @@ func FuzzSummary(f *testing.F) {
 	sum := Summary{Boundary: true, Transactions: 3, End: 100, GTIDs: []gtid.GTID{gtidOf(sid, 1), gtidOf(sid, 2)}}
 	f.Add(sum.encode(nil))
 	sum.Previous = simSet(testUUID.String() + ":1-5:7")
+	f.Add(sum.encode(nil))
+	sum.Previous, sum.Listed = gtid.FromBinlogState([]gtid.GTID{gtidOf(gtid.MariaSID(0, 1), 5)}), true
 	f.Add(sum.encode(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, rest, err := cutSummary(b)

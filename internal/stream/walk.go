@@ -11,6 +11,10 @@ import (
 // apply entries of version 1, which have no summary. `kingbus verify` uses it to check the
 // summaries of later entries. The zero value is at the start of a file.
 type Walk struct {
+	// Maria includes the GTIDs of MariaDB. Nodes leave them out of entries of version 1, as all releases
+	// must get the same result for these.
+	Maria bool
+
 	tracker binlog.Tracker
 	rest    uint32        // bytes still to come of an event that was cut
 	held    binlog.Effect // effect of that event, for when it is complete
@@ -63,13 +67,16 @@ func (w *Walk) Next(types binlog.Types, run []byte, sum *Summary) (at int, err e
 		if err != nil {
 			return at, err
 		}
+		if !w.Maria {
+			w.tracker.ForgetMaria()
+		}
 		sum.Checksum, _ = w.tracker.Checksum()
-		if hdr.Type == binlog.TypePreviousGTIDs {
-			set, err := binlog.ParsePreviousGTIDs(head, sum.Checksum)
-			if err != nil {
+		// Releases before MariaFormat could cut a GTID_LIST.
+		listed := w.Maria && hdr.Type == binlog.TypeMariaGTIDList && len(head) == int(hdr.Length)
+		if hdr.Type == binlog.TypePreviousGTIDs || listed {
+			if err := sum.Head(head, sum.Checksum); err != nil {
 				return at, err
 			}
-			sum.Previous.AddSet(set)
 		}
 		at += len(head)
 		if n := hdr.Length - uint32(len(head)); n > 0 {
@@ -93,6 +100,6 @@ func (w *Walk) abort() {
 
 // newFile moves to the start of the next file.
 func (w *Walk) newFile() {
-	*w = Walk{tracker: w.tracker}
+	*w = Walk{Maria: w.Maria, tracker: w.tracker}
 	w.tracker.NewFile()
 }

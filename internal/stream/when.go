@@ -47,6 +47,15 @@ func (w When) timestamp(now time.Time) time.Time {
 	return w.at
 }
 
+// Timestamp returns the timestamp that the source gave to events at a time. now is the present time by
+// the source's clock.
+func (s *Stream) Timestamp(w When) (at, now time.Time) {
+	s.mu.RLock()
+	now = s.clockLocked().Add(time.Duration(s.state.source.ClockAhead) * time.Second)
+	s.mu.RUnlock()
+	return w.timestamp(now), now
+}
+
 func (s *Stream) clock() time.Time {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

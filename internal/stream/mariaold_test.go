@@ -1,0 +1,106 @@
+package stream
+
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/testkit/binlogtest"
+)
+
+// upgraded returns a stream whose first file is from before MariaFormat, and which knows the GTIDs of the
+// second one. ends has the places before and after the transactions of the first file.
+func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
+	r = newMariaRig(t, MariaFormat-1)
+	r.rotate()
+	at := func() binlog.Position {
+		return binlog.Position{File: r.name, Pos: uint64(len(r.want[r.name])) + binlog.MagicSize}
+	}
+	ends = append(ends, at())
+	for _, g := range [][2]int64{{0, 1}, {0, 2}, {7, 1}, {0, 3}} {
+		r.commit(uint32(g[0]), 1, g[1], 600<<10)
+		ends = append(ends, at())
+	}
+	r.wait()
+	r.reopen(0)
+	await(t, "the cluster has the new format", func() bool { return r.s.Status().Node.Format >= MariaFormat })
+	r.relink()
+	r.rotate()
+	r.commit(0, 1, 4, 100)
+	r.commit(7, 1, 2, 100)
+	r.wait()
+	return r, ends
+}
+
+// TestFindBeforeUpgrade: a place in a file from before MariaFormat has no transaction that comes after it. A
+// replica that took such a GTID as its position would miss what is in between.
+func TestFindBeforeUpgrade(t *testing.T) {
+	r, ends := upgraded(t)
+	for n, at := range ends {
+		place, err := r.s.FindPosition(t.Context(), at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, g := range r.all[n:] {
+			if place.Executed.Contains(g) {
+				t.Errorf("at %v, after %d transactions: %v has %v", at, n, place.Executed, g)
+			}
+		}
+	}
+	at := binlog.Position{File: r.name, Pos: binlog.MagicSize}
+	if place, err := r.s.FindPosition(t.Context(), at); err != nil || place.Executed.String() != "0-1-3,7-1-1" {
+		t.Errorf("at the first known file: %v, %v", place.Executed, err)
+	}
+}
+
+// TestSeekMariaLostIndex: without an index, a replica gets nothing again from a file from before MariaFormat.
+func TestSeekMariaLostIndex(t *testing.T) {
+	r, ends := upgraded(t)
+	if err := r.s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join("data", "index")
+	names, err := r.cfg.FS.ReadDir(dir)
+	if err != nil || len(names) == 0 {
+		t.Fatalf("index files %v, %v", names, err)
+	}
+	for _, name := range names {
+		if err := r.cfg.FS.Remove(filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.open()
+	r.relink()
+	for n := len(ends) - 1; n <= len(r.all); n++ {
+		if got, _, err := r.sent(r.position(n)); err != nil || !slices.Equal(got, r.all[n:]) {
+			t.Errorf("a replica at %q gets %v, %v, want %v", r.position(n), got, err, r.all[n:])
+		}
+		place, err := r.s.FindExecuted(t.Context(), gtid.FromBinlogState(r.all[:n]))
+		if err != nil || place.Position.File != r.name {
+			t.Errorf("the place of %q is %v, %v", r.position(n), place.Position, err)
+		}
+	}
+}
+
+// TestWalkCutList: an older release may have stored a large GTID_LIST in pieces.
+func TestWalkCutList(t *testing.T) {
+	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 1, Time: 1700000000}}
+	var before []gtid.GTID
+	for server := range uint32(MaxRun / 16) {
+		before = append(before, gtidOf(gtid.MariaSID(0, server), 1))
+	}
+	m.State = gtid.FromBinlogState(before)
+	events := m.Begin(nil, "b.000001")
+	format, err := binlog.ParseHeader(events)
+	if err != nil {
+		t.Fatal(err)
+	}
+	walk, cut := Walk{Maria: true}, int(format.Length)
+	for _, run := range [][]byte{events[:cut], events[cut:MaxRun], events[MaxRun:]} {
+		if at, err := walk.Next(binlog.Types{}, run, new(Summary)); err != nil {
+			t.Fatalf("at %d of %d bytes: %v", at, len(run), err)
+		}
+	}
+}
