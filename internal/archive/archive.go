@@ -1,0 +1,185 @@
+package archive
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"filippo.io/age"
+
+	"kingbus/internal/archive/store"
+)
+
+// Config says where the archive is, and in which form files are stored.
+type Config struct {
+	Store store.Store
+	// Recipients are those for whom everything new is encrypted. Without them, nothing is.
+	Recipients []age.Recipient
+	// Identities decrypt what is read. Without them, encrypted files can only be written.
+	Identities []age.Identity
+	// Compression of new files is Zstd or "".
+	Compression string
+	// Written reports whether the cluster has written into this archive before. Then an empty one is an
+	// error: its folder may not be mounted. nil = no.
+	Written func() bool
+}
+
+// Archive reads and writes the binlog files of a store. Its methods may be called concurrently.
+type Archive struct {
+	Config
+
+	decoders   sync.Pool     // of *zstd.Decoder, each with megabytes of memory
+	encoders   sync.Pool     // of *zstd.Encoder, likewise
+	claimed    atomic.Bool   // this node's cluster owns the archive
+	refreshing chan struct{} // has a value during Refresh; taken before mu. It guards:
+	refreshes  int
+	failed     bool    // the last one could not read some descriptions
+	generation int     // the newest one of files
+	tried      content // the last encrypted object with which the identities were tried
+	fits       bool    // whether one of them fits
+
+	mu       sync.Mutex
+	known    map[described]*File // every description that was read; most are elements of files
+	parts    []part
+	files    []File
+	readable bool
+}
+
+// New returns the archive in a store. It reads nothing.
+func New(c Config) *Archive {
+	return &Archive{Config: c, refreshing: make(chan struct{}, 1), known: map[described]*File{}, readable: true}
+}
+
+// Files returns the files as of the last Refresh, and those that this Archive has written since, oldest
+// first. Do not change them. A missing number in their names is a gap.
+func (a *Archive) Files() []File {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.files
+}
+
+// Readable reports whether the newest files can be read. It is false if they are encrypted, and no
+// identity fits.
+func (a *Archive) Readable() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.readable
+}
+
+// encryption returns the encryption of new objects.
+func (a *Archive) encryption() string {
+	if len(a.Recipients) > 0 {
+		return Age
+	}
+	return ""
+}
+
+// arrange returns the files of an archive from its descriptions and parts, and their newest generation. whole then
+// shares the memory of the files.
+//
+// After a recovery, the new generation may have less of a file than the old one had. So its files and
+// parts replace those of older generations, from the first one on.
+func arrange(whole map[described]*File, parts []part) (files []File, newest int) {
+	type candidate struct {
+		number     uint32
+		generation int
+		file       *File
+	}
+	var all []candidate
+	for d, f := range whole {
+		number, _ := numberOf(d.name) // the name was checked
+		all = append(all, candidate{number, d.generation, f})
+	}
+	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.name, b.name) })
+	for len(parts) > 0 {
+		name := parts[0].name
+		end := 1
+		for end < len(parts) && parts[end].name == name {
+			end++
+		}
+		if f, generation := join(name, parts[:end]); generation > 0 {
+			number, _ := numberOf(name)
+			all = append(all, candidate{number, generation, &f})
+		}
+		parts = parts[end:]
+	}
+	// The best candidate for each number comes first.
+	slices.SortFunc(all, func(a, b candidate) int {
+		open := func(c candidate) int {
+			if c.file.Open {
+				return 1
+			}
+			return 0
+		}
+		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(b.generation, a.generation),
+			cmp.Compare(open(a), open(b)), cmp.Compare(a.file.Name, b.file.Name))
+	})
+	last := uint32(0)
+	files = slices.Grow(files, len(all))
+	for i, c := range all {
+		if c.generation < newest || i > 0 && c.number == last {
+			continue
+		}
+		newest, last = c.generation, c.number
+		files = append(files, *c.file)
+		f := &files[len(files)-1]
+		if f.Generation = c.generation; !f.Open {
+			whole[described{f.Name, f.Generation}] = f
+		}
+	}
+	return files, newest
+}
+
+// join returns an open file from its parts, and the newest generation of them. It returns generation 0 if
+// the beginning is missing.
+func join(name string, parts []part) (f File, generation int) {
+	f = File{Version: version, Name: name, Open: true}
+	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.span.From, b.span.From) })
+	best := map[int]part{} // the longest part of each generation that begins at or before f.Size
+	next := 0              // the first part that begins later
+	for {
+		for ; next < len(parts) && parts[next].span.From <= f.Size; next++ {
+			if p := parts[next]; p.span.To > best[p.generation].span.To {
+				best[p.generation] = p
+			}
+		}
+		var use part
+		for _, p := range best {
+			if p.span.To > f.Size && p.generation >= max(generation, use.generation) {
+				use = p
+			}
+		}
+		if use.generation == 0 {
+			return f, generation
+		}
+		end := use.span.To
+		for _, p := range parts[next:] {
+			if p.span.From >= end {
+				break
+			}
+			if p.generation > use.generation {
+				end = p.span.From
+			}
+		}
+		f.Frames = append(f.Frames, Frame{Pos: f.Size})
+		f.pieces = append(f.pieces, piece{use, Span{f.Size, end}})
+		f.Size, generation = end, use.generation
+	}
+}
+
+// find returns the file with a name in the last listing.
+func (a *Archive) find(name string) (File, bool) {
+	files := a.Files()
+	i := slices.IndexFunc(files, func(f File) bool { return f.Name == name })
+	if i < 0 {
+		return File{}, false
+	}
+	return files[i], true
+}
+
+// damaged says that an object is not what its writer stored.
+func damaged(object string, err error) error {
+	return fmt.Errorf("the archive's object %s is damaged: %w", object, err)
+}

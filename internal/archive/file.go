@@ -1,0 +1,84 @@
+package archive
+
+import (
+	"time"
+
+	"kingbus/internal/mysql/gtid"
+)
+
+// The forms in which contents are stored.
+const (
+	Zstd = "zstd"
+	Age  = "age"
+)
+
+// File describes a binlog file in the archive.
+type File struct {
+	Version int    `json:"version"` // of this description: 1
+	Name    string `json:"name"`    // binlog.000123
+	// Size and SHA256 are those of the binlog file.
+	Size   uint64 `json:"size"`
+	SHA256 string `json:"sha256"`
+	// Object is the object with the contents. StoredSize and StoredSHA256 are its own.
+	Object       string `json:"object"`
+	StoredSize   int64  `json:"stored_size"`
+	StoredSHA256 string `json:"stored_sha256"`
+	Compression  string `json:"compression,omitempty"` // Zstd or ""
+	Encryption   string `json:"encryption,omitempty"`  // Age or ""
+	// Created and Written are the timestamps of the first and the newest event. They are zero if the file
+	// ended before its first event. Ended is when the file ended, by kingbus's clock.
+	Created time.Time `json:"created,omitzero"`
+	Written time.Time `json:"written,omitzero"`
+	Ended   time.Time `json:"ended"`
+	// Previous are the transactions before the file, Added those in it. Descriptions by older releases lack
+	// the GTIDs of MariaDB.
+	Previous gtid.Set `json:"previous_gtids"`
+	Added    gtid.Set `json:"added_gtids"`
+	Source   Source   `json:"source"`
+	// Frames are places at which reading can begin. The first one is at position 0.
+	Frames []Frame `json:"frames"`
+	// Open reports that the archive does not have the whole file yet. It then consists of parts, and has
+	// only Name, Size and Frames.
+	Open bool `json:"-"`
+	// Generation is the one that wrote the newest bytes.
+	Generation int `json:"-"`
+
+	pieces []piece // of an open file, one for each frame
+}
+
+// Source is the server that wrote a file.
+type Source struct {
+	UUID     string `json:"uuid,omitempty"`
+	ServerID uint32 `json:"server_id"`
+	Version  string `json:"version"`
+}
+
+// Frame is a piece of the contents that can be decompressed without the others.
+type Frame struct {
+	// Pos is the position in the binlog file at which the frame begins: 0, or a transaction boundary.
+	// A transaction of any size is in one frame.
+	Pos uint64 `json:"pos"`
+	// Offset is where the frame begins in the contents, before they are encrypted.
+	Offset int64 `json:"offset"`
+}
+
+// Span is a range of positions in a binlog file, without To. Both are 0 or transaction boundaries.
+type Span struct{ From, To uint64 }
+
+// Writer identifies who writes an object.
+type Writer struct {
+	Generation int
+	Term       uint64
+	Node       string
+}
+
+// Owner is a cluster that writes into the archive. A cluster that was recovered has a new id, and so
+// begins a new generation. An older generation must not write any more.
+type Owner struct {
+	Version    int       `json:"version"` // of this object: 1
+	Generation int       `json:"-"`
+	ClusterID  uint64    `json:"cluster_id,string"`
+	ServerID   uint32    `json:"server_id"`
+	ServerUUID string    `json:"server_uuid"` // stays the same in all generations
+	Began      time.Time `json:"began"`
+}

@@ -1,0 +1,89 @@
+package inspect
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+)
+
+// Listing is what an archive has, oldest first.
+type Listing struct {
+	URL   string `json:"url"`
+	Files []File `json:"files"`
+	// Missing has the gaps: files that the archive will never have.
+	Missing []Gap `json:"missing,omitempty"`
+	// Readable is false if the newest files are encrypted, and no private key for them was given.
+	Readable bool `json:"readable"`
+}
+
+// File describes a binlog file in an archive.
+type File struct {
+	Name string `json:"name"`
+	// Size is that of the binlog file, and Stored that of its object. Both are in bytes.
+	Size   uint64 `json:"size"`
+	Stored uint64 `json:"stored,omitempty"`
+	// FirstEvent and LastEvent are the times of the oldest and the newest event, by the source's clock.
+	FirstEvent time.Time `json:"first_event,omitzero"`
+	LastEvent  time.Time `json:"last_event,omitzero"`
+	// GTIDs are the transactions in the file.
+	GTIDs gtid.Set `json:"gtids"`
+	// Whole is false for the current file, which is archived in parts. The other fields are then missing.
+	Whole     bool   `json:"whole"`
+	Encrypted bool   `json:"encrypted"`
+	Object    string `json:"object,omitempty"`
+}
+
+// List reads which files an archive has. files are those of the node, if there is one.
+func List(ctx context.Context, a *archive.Archive, files stream.Files) (Listing, error) {
+	if err := a.Refresh(ctx); err != nil {
+		return Listing{}, err
+	}
+	archived := a.Files()
+	out := Listing{
+		URL: a.Store.String(), Files: []File{}, Missing: Gaps(archived, files), Readable: a.Readable(),
+	}
+	for _, f := range archived {
+		out.Files = append(out.Files, File{
+			f.Name, f.Size, uint64(f.StoredSize), f.Created, f.Written, f.Added, !f.Open, f.Encryption != "", f.Object,
+		})
+	}
+	return out, nil
+}
+
+// ErrNoFile is returned for a file that the archive does not have.
+var ErrNoFile = errors.New("the archive has no such binlog file")
+
+// Export writes an archived file as a standard binlog file.
+func Export(ctx context.Context, a *archive.Archive, name string, w io.Writer) error {
+	if err := a.Refresh(ctx); err != nil {
+		return err
+	}
+	files := a.Files()
+	i := slices.IndexFunc(files, func(f archive.File) bool { return f.Name == name })
+	if i < 0 {
+		return fmt.Errorf("%.64q: %w", name, ErrNoFile)
+	}
+	f := files[i]
+	r, _, err := a.Read(ctx, f, 0)
+	if err != nil {
+		return err
+	}
+	sum := sha256.New()
+	_, err = io.Copy(io.MultiWriter(w, sum), r)
+	if err = errors.Join(err, r.Close()); err != nil {
+		return err
+	}
+	if got := hex.EncodeToString(sum.Sum(nil)); !f.Open && got != f.SHA256 {
+		return fmt.Errorf("%s is damaged in the archive: its SHA-256 is %s, not %s", name, got, f.SHA256)
+	}
+	return nil
+}

@@ -1,0 +1,167 @@
+package inspect
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"slices"
+	"time"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/stream"
+)
+
+// Node is a node whose binlog is compared with the archive. *stream.Stream implements it.
+type Node interface {
+	Status() stream.Status
+	// CatchUp waits until the node has everything that the others had committed before.
+	CatchUp(ctx context.Context) error
+	Export(ctx context.Context, file string, w io.Writer) error
+}
+
+// Verified is the result of Verify.
+type Verified struct {
+	URL string `json:"url"`
+	// Files were read back, with Bytes of binlog. Compared of them are also on the node.
+	Files    int    `json:"files"`
+	Bytes    uint64 `json:"bytes"`
+	Compared int    `json:"compared"`
+	// Missing has the gaps: files that the archive will never have.
+	Missing []Gap `json:"missing,omitempty"`
+	// Damaged has the files that cannot be read back, or that differ from the node's.
+	Damaged []Damage `json:"damaged,omitempty"`
+	// Nodes compares the log of the node with those of all others, if there are any.
+	Nodes *cluster.Verified `json:"nodes,omitempty"`
+}
+
+// Damage is what is wrong with a file of the archive.
+type Damage struct {
+	File  string `json:"file"`
+	Error string `json:"error"`
+}
+
+// Verify reads everything in an archive back, and compares it with the files of a node, which may be nil.
+// progress gets the bytes of binlog that were verified, and their total.
+func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done, total uint64)) (Verified, error) {
+	if err := a.Refresh(ctx); err != nil {
+		return Verified{}, err
+	}
+	archived := a.Files()
+	var files stream.Files
+	if n != nil {
+		files = present(ctx, n, archived)
+	}
+	out := Verified{URL: a.Store.String(), Missing: Gaps(archived, files)}
+	total := uint64(0)
+	for _, f := range archived {
+		total += f.Size
+	}
+	for _, f := range archived {
+		progress(out.Bytes, total)
+		err := a.Verify(ctx, f)
+		if i := files.Index(f.Name); err == nil && i >= 0 {
+			err = compare(ctx, a, f, n)
+			if errors.Is(err, stream.ErrPurgedAway) || errors.Is(err, stream.ErrNoFile) {
+				err = nil // retention has just removed it
+			} else {
+				out.Compared++
+			}
+		}
+		if ctx.Err() != nil {
+			return Verified{}, ctx.Err()
+		}
+		if errors.Is(err, archive.ErrNoIdentity) {
+			return Verified{}, err
+		}
+		if err != nil && f.Open && replaced(ctx, a, f) {
+			err = nil
+		}
+		if err != nil {
+			out.Damaged = append(out.Damaged, Damage{f.Name, err.Error()})
+		}
+		out.Files++
+		out.Bytes += f.Size
+	}
+	return out, nil
+}
+
+// present returns the files of a node that can be compared. A node that has not caught up may lack the end of its
+// last file, and the archive may have it.
+func present(ctx context.Context, n Node, archived []archive.File) stream.Files {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	behind := n.CatchUp(ctx) != nil
+	files := n.Status().Files
+	if last := len(files) - 1; behind && last >= 0 && slices.ContainsFunc(archived, func(f archive.File) bool {
+		return f.Name == files[last].Name && f.Size > files[last].Size
+	}) {
+		files = files[:last]
+	}
+	return files
+}
+
+// patience is how long Verify waits for a node that is behind, or that has no leader.
+const patience = 10 * time.Second
+
+// replaced reports whether the parts of a file were replaced while they were read.
+func replaced(ctx context.Context, a *archive.Archive, f archive.File) bool {
+	if a.Refresh(ctx) != nil {
+		return false
+	}
+	for _, now := range a.Files() {
+		if now.Name == f.Name {
+			return now.Size != f.Size && a.Verify(ctx, now) == nil
+		}
+	}
+	return false
+}
+
+// compare compares a file with that of a node.
+func compare(ctx context.Context, a *archive.Archive, f archive.File, n Node) error {
+	own := &beginning{sum: sha256.New(), left: f.Size}
+	if err := n.Export(ctx, f.Name, own); err != nil && !errors.Is(err, errEnough) {
+		return err
+	}
+	if own.left > 0 {
+		return fmt.Errorf("the archive has %d bytes more than the node", own.left)
+	}
+	want := f.SHA256 // Verify has compared it with the contents
+	if f.Open {
+		sum := sha256.New()
+		r, _, err := a.Read(ctx, f, 0)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(sum, r)
+		if err = errors.Join(err, r.Close()); err != nil {
+			return err
+		}
+		want = hex.EncodeToString(sum.Sum(nil))
+	}
+	if hex.EncodeToString(own.sum.Sum(nil)) != want {
+		return errors.New("it differs from the file of the node")
+	}
+	return nil
+}
+
+var errEnough = errors.New("enough")
+
+// beginning sums up the first bytes of a file.
+type beginning struct {
+	sum  hash.Hash
+	left uint64
+}
+
+func (b *beginning) Write(p []byte) (int, error) {
+	n := min(uint64(len(p)), b.left)
+	_, _ = b.sum.Write(p[:n]) // never fails
+	if b.left -= n; n < uint64(len(p)) {
+		return int(n), errEnough
+	}
+	return len(p), nil
+}

@@ -1,0 +1,220 @@
+package archive
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sort"
+
+	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
+
+	"kingbus/internal/archive/store"
+)
+
+// ErrNoIdentity is returned for an encrypted file if there is no identity, or none that fits.
+var ErrNoIdentity = errors.New("no identity (private key) fits")
+
+// Read returns the plain bytes of a binlog file from the last frame that begins at or before pos, up to
+// the end of the file. from is the position of the first byte. From 0, they begin with the magic number.
+func (a *Archive) Read(ctx context.Context, f File, pos uint64) (r io.ReadCloser, from uint64, err error) {
+	if pos > f.Size || len(f.Frames) == 0 {
+		return nil, 0, fmt.Errorf("%s ends at %d in the archive, before %d", f.Name, f.Size, pos)
+	}
+	i := sort.Search(len(f.Frames), func(i int) bool { return f.Frames[i].Pos > pos }) - 1
+	from = f.Frames[i].Pos
+	if f.Open {
+		return &pieceReader{ctx: ctx, archive: a, left: f.pieces[i:]}, from, nil
+	}
+	r, err = a.contents(ctx, content{f.Object, f.StoredSize, f.Compression, f.Encryption}, f.Frames[i].Offset,
+		f.Size-from)
+	return r, from, err
+}
+
+// content is an object with bytes of a binlog file, and its form.
+type content struct {
+	object      string
+	size        int64
+	compression string
+	encryption  string
+}
+
+// contents returns the plain bytes from an offset on. There must be exactly length of them.
+func (a *Archive) contents(ctx context.Context, c content, offset int64, length uint64) (io.ReadCloser, error) {
+	r := &contentReader{object: c.object, left: length}
+	var err error
+	if c.encryption == Age && offset > 0 {
+		err = a.unpackFrom(ctx, c, offset, r)
+	} else {
+		var body io.ReadCloser
+		if body, err = a.Store.Get(ctx, c.object, offset, c.size-offset); err == nil {
+			r.close = append(r.close, body.Close)
+			err = a.unpack(body, c.compression, c.encryption, r)
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(r.wrap(err), r.Close())
+	}
+	return r, nil
+}
+
+// unpack makes r return the plain bytes of an object, or of what follows a frame in it.
+func (a *Archive) unpack(body io.Reader, compression, encryption string, r *contentReader) (err error) {
+	if encryption == Age {
+		if len(a.Identities) == 0 {
+			return explainKey(&age.NoIdentityMatchError{})
+		}
+		if body, err = age.Decrypt(body, a.Identities...); err != nil {
+			return explainKey(err)
+		}
+	}
+	r.plain = body
+	if compression == Zstd {
+		z, err := a.decoder()
+		if err != nil {
+			return err
+		}
+		r.plain, r.close = z, append(r.close, func() error {
+			defer a.decoders.Put(z)
+			return z.Reset(nil)
+		})
+		return z.Reset(body)
+	}
+	return nil
+}
+
+// decoder returns a decoder that was used before, or a new one.
+func (a *Archive) decoder() (*zstd.Decoder, error) {
+	if z, ok := a.decoders.Get().(*zstd.Decoder); ok {
+		return z, nil
+	}
+	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+		zstd.WithDecoderMaxWindow(2*zstdWindow))
+}
+
+// unpackFrom does the same for the middle of an encrypted object. offset is that of the encrypted bytes.
+func (a *Archive) unpackFrom(ctx context.Context, c content, offset int64, r *contentReader) error {
+	if len(a.Identities) == 0 {
+		return explainKey(&age.NoIdentityMatchError{})
+	}
+	at := &objectReader{ctx: ctx, store: a.Store, name: c.object, size: c.size}
+	r.close = append(r.close, at.Close)
+	plain, size, err := age.DecryptReaderAt(at, c.size, a.Identities...)
+	if err != nil {
+		return explainKey(err)
+	}
+	if offset > size {
+		return fmt.Errorf("%w: %d bytes", store.ErrShort, size)
+	}
+	at.inOrder = true
+	body := bufio.NewReaderSize(io.NewSectionReader(plain, offset, size-offset), 64<<10)
+	return a.unpack(body, c.compression, "", r)
+}
+
+func explainKey(err error) error {
+	var wrong *age.NoIdentityMatchError
+	if errors.As(err, &wrong) {
+		return fmt.Errorf("it is encrypted, and %w: give its private key with --archive-identity-file", ErrNoIdentity)
+	}
+	return err
+}
+
+// contentReader returns the plain bytes of one object, and checks how many there are.
+type contentReader struct {
+	object string
+	plain  io.Reader
+	left   uint64
+	close  []func() error
+}
+
+func (r *contentReader) wrap(err error) error {
+	if errors.Is(err, io.EOF) { // that of a connection, which must not look like the end of the file
+		return fmt.Errorf("read the archive's object %s: %w (%s)", r.object, io.ErrUnexpectedEOF, err.Error())
+	}
+	return fmt.Errorf("read the archive's object %s: %w", r.object, err)
+}
+
+func (r *contentReader) Read(p []byte) (int, error) {
+	if r.left == 0 {
+		// The object must end here, too. This also makes the decoders verify their last checksum.
+		var more [1]byte
+		switch n, err := io.ReadFull(r.plain, more[:]); {
+		case n > 0:
+			return 0, damaged(r.object, errors.New("it has more bytes than its description says"))
+		case err != io.EOF:
+			return 0, r.wrap(err)
+		}
+		return 0, io.EOF
+	}
+	n, err := r.plain.Read(p[:min(uint64(len(p)), r.left)])
+	r.left -= uint64(n)
+	switch ended := err == io.EOF; { // a wrapped EOF is that of a connection
+	case ended && r.left > 0:
+		return n, damaged(r.object, fmt.Errorf("%w: %d bytes are missing", io.ErrUnexpectedEOF, r.left))
+	case ended || err == nil:
+		return n, nil
+	}
+	return n, r.wrap(err)
+}
+
+func (r *contentReader) Close() error {
+	var failed error
+	for i := len(r.close) - 1; i >= 0; i-- {
+		failed = errors.Join(failed, r.close[i]())
+	}
+	r.close = nil
+	return failed
+}
+
+// objectReader reads an object at any place.
+type objectReader struct {
+	ctx   context.Context
+	store store.Store
+	name  string
+	size  int64
+	// inOrder says that most reads continue where the last one ended. They then share a request.
+	inOrder bool
+	body    io.ReadCloser
+	at      int64 // where body continues
+}
+
+func (r *objectReader) ReadAt(p []byte, offset int64) (int, error) {
+	n := min(int64(len(p)), r.size-offset)
+	if n <= 0 {
+		return 0, io.EOF
+	}
+	if r.body == nil || r.at != offset {
+		length := n
+		if r.inOrder {
+			length = r.size - offset
+		}
+		err := r.Close()
+		if err == nil {
+			r.body, err = r.store.Get(r.ctx, r.name, offset, length)
+		}
+		if err != nil {
+			return 0, err
+		}
+		r.at = offset
+	}
+	got, err := io.ReadFull(r.body, p[:n])
+	r.at += int64(got)
+	if err == nil && !r.inOrder {
+		err = r.Close()
+	}
+	if err == nil && got < len(p) {
+		err = io.EOF
+	}
+	return got, err
+}
+
+func (r *objectReader) Close() error {
+	if r.body == nil {
+		return nil
+	}
+	body := r.body
+	r.body = nil
+	return body.Close()
+}

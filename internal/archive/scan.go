@@ -1,0 +1,181 @@
+package archive
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"time"
+
+	"kingbus/internal/mysql/binlog"
+)
+
+// frameSize is how many bytes of a binlog file a frame has at least, except for the last one. To read
+// from the middle costs up to that many bytes more than needed.
+const frameSize = 16 << 20
+
+// maxPrevious limits the PREVIOUS_GTIDS or GTID_LIST event, which is read as a whole.
+const maxPrevious = 64 << 20
+
+// scan reads a whole binlog file, and describes what is in its events. It passes the bytes on to out, and
+// calls frame before the first byte of each frame.
+func scan(body io.Reader, out io.Writer, frame func(pos uint64) error) (File, error) {
+	s := scanner{in: bufio.NewReaderSize(body, 2*binlog.MaxWhole), out: out, frame: frame}
+	err := s.file()
+	if err == io.EOF { //nolint:errorlint // a wrapped EOF is that of a connection
+		err = io.ErrUnexpectedEOF
+	}
+	if err != nil {
+		return File{}, fmt.Errorf("at position %d: %w", s.Size, err)
+	}
+	return s.File, nil
+}
+
+type scanner struct {
+	File
+	in      *bufio.Reader
+	out     io.Writer
+	frame   func(pos uint64) error
+	began   uint64 // the frame
+	tracker binlog.Tracker
+	hash    binlog.Hash
+}
+
+func (s *scanner) file() error {
+	magic, err := s.in.Peek(binlog.MagicSize)
+	if err != nil && err != io.EOF {
+		return err
+	}
+	if string(magic) != binlog.Magic {
+		return fmt.Errorf("%w: a binlog file begins with other bytes", binlog.ErrMalformed)
+	}
+	if err := s.frame(0); err != nil {
+		return err
+	}
+	if err := s.pass(binlog.MagicSize, false); err != nil {
+		return err
+	}
+	for {
+		head, err := s.in.Peek(binlog.HeaderSize)
+		if err == io.EOF && len(head) == 0 {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if err := s.event(head); err != nil {
+			return err
+		}
+	}
+	if s.tracker.InTransaction() {
+		return fmt.Errorf("%w: the file ends inside a transaction", binlog.ErrMalformed)
+	}
+	return nil
+}
+
+func (s *scanner) event(head []byte) error {
+	h, err := binlog.ParseHeader(head)
+	if err != nil {
+		return err
+	}
+	if !s.tracker.InTransaction() && s.Size-s.began >= frameSize {
+		s.began = s.Size
+		if err := s.frame(s.Size); err != nil {
+			return err
+		}
+	}
+	if head, err = s.in.Peek(int(min(h.Length, binlog.MaxWhole))); err != nil {
+		return err
+	}
+	effect, err := s.tracker.Next(head)
+	if err != nil {
+		return err
+	}
+	s.Added.AddAfter(effect.GTID, s.Previous)
+	c, _ := s.tracker.Checksum()
+	switch h.Type {
+	case binlog.TypeFormatDescription:
+		f, err := binlog.ParseFormatDescription(head)
+		if err != nil {
+			return err
+		}
+		s.Source.Version, s.Source.ServerID = f.ServerVersion, h.ServerID
+		if f.HasChecksum {
+			c = binlog.ChecksumCRC32 // whatever the other events have
+		}
+	case binlog.TypePreviousGTIDs, binlog.TypeMariaGTIDList:
+		return s.previous(h, c)
+	}
+	s.time(h)
+	return s.pass(uint64(h.Length), c == binlog.ChecksumCRC32)
+}
+
+func (s *scanner) time(h binlog.Header) {
+	if h.Timestamp == 0 {
+		return
+	}
+	at := time.Unix(int64(h.Timestamp), 0).UTC()
+	if s.Created.IsZero() {
+		s.Created = at
+	}
+	if at.After(s.Written) {
+		s.Written = at
+	}
+}
+
+// previous handles a PREVIOUS_GTIDS or GTID_LIST event, which must be parsed as a whole.
+func (s *scanner) previous(h binlog.Header, c binlog.Checksum) error {
+	if h.Length > maxPrevious {
+		return fmt.Errorf("%w: %s of %d bytes", binlog.ErrMalformed, h.Type, h.Length)
+	}
+	ev, err := io.ReadAll(io.LimitReader(s.in, int64(h.Length)))
+	if err != nil {
+		return err
+	}
+	set, err := binlog.ParsePreviousGTIDs(ev, c)
+	if err != nil {
+		return err
+	}
+	if c == binlog.ChecksumCRC32 && !binlog.VerifyChecksum(ev) {
+		return errChecksum
+	}
+	s.Previous = set
+	s.time(h)
+	s.Size += uint64(len(ev))
+	_, err = s.out.Write(ev)
+	return err
+}
+
+var errChecksum = fmt.Errorf("%w: an event has a wrong checksum", binlog.ErrMalformed)
+
+// pass passes n bytes on. If they are an event with a checksum, it verifies that.
+func (s *scanner) pass(n uint64, checksum bool) error {
+	if checksum {
+		s.hash.Reset(uint32(n))
+	}
+	for n > 0 {
+		if s.in.Buffered() == 0 {
+			if _, err := s.in.Peek(1); err != nil {
+				return err
+			}
+		}
+		b, err := s.in.Peek(int(min(n, uint64(s.in.Buffered()))))
+		if err != nil {
+			return err
+		}
+		if checksum {
+			_, _ = s.hash.Write(b) // never fails
+		}
+		if _, err := s.out.Write(b); err != nil {
+			return err
+		}
+		if _, err := s.in.Discard(len(b)); err != nil {
+			return err
+		}
+		n -= uint64(len(b))
+		s.Size += uint64(len(b))
+	}
+	if checksum && !s.hash.Valid() {
+		return errChecksum
+	}
+	return nil
+}

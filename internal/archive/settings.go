@@ -1,0 +1,136 @@
+package archive
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"filippo.io/age"
+
+	"kingbus/internal/agreed"
+	"kingbus/internal/archive/store"
+)
+
+// ErrNoRecipient is returned by PutSettings if there is nobody to encrypt for.
+var ErrNoRecipient = errors.New("the settings of the cluster have passwords, so they are archived only if they are " +
+	"encrypted: name a recipient with --archive-recipient")
+
+// ErrNoSettings is returned if the archive has no settings of a cluster.
+var ErrNoSettings = errors.New("the archive has no settings of a cluster")
+
+// maxSettings is the size in bytes of the longest settings. A cluster accepts 4 MiB.
+const maxSettings = 16 << 20
+
+// savedSettings is what an object with settings contains, encrypted.
+type savedSettings struct {
+	Version  int                        `json:"version"`
+	Revision uint64                     `json:"revision,string"`
+	Values   map[string]json.RawMessage `json:"values"`
+}
+
+type settingsObject struct {
+	generation int
+	revision   uint64
+	name       string
+	size       int64
+}
+
+// parseSettingsObject reads a name like settings/GENERATION-REVISION.WRITER.json.age.
+func parseSettingsObject(o store.Object) (settingsObject, bool) {
+	text, folder := strings.CutPrefix(o.Name, settingsFolder)
+	revision, text, _ := strings.Cut(text, ".")
+	generation, rest, ok := parseGeneration("." + text)
+	n, err := strconv.ParseUint(revision, 10, 64)
+	return settingsObject{generation, n, o.Name, o.Size},
+		folder && ok && err == nil && strings.HasPrefix(rest, "-t") && strings.HasSuffix(rest, ".json.age")
+}
+
+// PutSettings stores the settings of the cluster, encrypted, and removes older ones.
+func (a *Archive) PutSettings(ctx context.Context, w Writer, s agreed.Settings) error {
+	if len(a.Recipients) == 0 {
+		return ErrNoRecipient
+	}
+	if err := a.fence(ctx, w.Generation); err != nil {
+		return err
+	}
+	var text bytes.Buffer
+	values := json.NewEncoder(&text)
+	values.SetEscapeHTML(false) // the values stay as they are
+	if err := values.Encode(savedSettings{version, s.Revision, s.Values}); err != nil {
+		return err
+	}
+	older, err := a.settingsObjects(ctx)
+	if err != nil {
+		return err
+	}
+	object := fmt.Sprintf("%s%020d%s.json.age", settingsFolder, s.Revision, w.unique())
+	plain := Archive{Config: Config{Store: a.Store, Recipients: a.Recipients}}
+	if _, err := plain.put(ctx, object, func(p *packer) error {
+		_, err := p.Write(text.Bytes())
+		return err
+	}); err != nil {
+		return fmt.Errorf("archive the settings: %w", err)
+	}
+	for _, o := range older {
+		if o.generation < w.Generation || o.generation == w.Generation && o.revision <= s.Revision {
+			err = errors.Join(err, a.Store.Delete(ctx, o.name))
+		}
+	}
+	return err
+}
+
+func (a *Archive) settingsObjects(ctx context.Context) ([]settingsObject, error) {
+	var all []settingsObject
+	for o, err := range a.Store.List(ctx, settingsFolder, "") {
+		if err != nil {
+			return nil, fmt.Errorf("list the archived settings: %w", err)
+		}
+		if s, ok := parseSettingsObject(o); ok {
+			all = append(all, s)
+		}
+	}
+	return all, nil
+}
+
+// Settings returns the newest settings in the archive. Errors: ErrNoSettings, ErrNoIdentity.
+func (a *Archive) Settings(ctx context.Context) (agreed.Settings, error) {
+	all, err := a.settingsObjects(ctx)
+	if err != nil {
+		return agreed.Settings{}, err
+	}
+	var newest settingsObject
+	for _, o := range all {
+		if o.generation > newest.generation || o.generation == newest.generation && o.revision >= newest.revision {
+			newest = o
+		}
+	}
+	if newest.name == "" {
+		return agreed.Settings{}, ErrNoSettings
+	}
+	if len(a.Identities) == 0 {
+		return agreed.Settings{}, fmt.Errorf("%s: %w", newest.name, explainKey(&age.NoIdentityMatchError{}))
+	}
+	body, err := a.Store.Get(ctx, newest.name, 0, -1)
+	if err != nil {
+		return agreed.Settings{}, err
+	}
+	defer func() { _ = body.Close() }() // only read
+	plain, err := age.Decrypt(body, a.Identities...)
+	if err != nil {
+		return agreed.Settings{}, fmt.Errorf("read %s: %w", newest.name, explainKey(err))
+	}
+	text, err := io.ReadAll(io.LimitReader(plain, maxSettings+1))
+	if err != nil {
+		return agreed.Settings{}, damaged(newest.name, err)
+	}
+	var s savedSettings
+	if err := decode(newest.name, text, maxSettings, &s); err != nil {
+		return agreed.Settings{}, err
+	}
+	return agreed.Settings{Revision: s.Revision, Values: s.Values}, nil
+}

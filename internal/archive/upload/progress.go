@@ -1,0 +1,84 @@
+package upload
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"kingbus/internal/agreed"
+	"kingbus/internal/archive"
+	"kingbus/internal/stream"
+)
+
+// Key is the key of the archive's progress in the settings of the cluster. A cluster without an archive
+// does not have it.
+const Key = "archive"
+
+// Progress is what all nodes know about the archive. It changes once for each finished file.
+type Progress struct {
+	// Next is the oldest binlog file that the archive does not have as a whole. "": all.
+	Next string `json:"next"`
+	// Address is the archive into which the cluster has written last.
+	Address string `json:"address,omitempty"`
+}
+
+func progressIn(s agreed.Settings) (p Progress) {
+	_ = json.Unmarshal(s.Values[Key], &p) // a missing or unknown value means nothing
+	return p
+}
+
+// Unarchived returns the oldest file that the archive lacks, for stream.Config.
+func Unarchived(s agreed.Settings) string { return progressIn(s).Next }
+
+// Written reports whether the cluster has written last into the archive at an address.
+func Written(s agreed.Settings, address string) bool { return progressIn(s).Address == address }
+
+// reserve makes retention keep all files from now on, unless the progress is known.
+func (u *Uploader) reserve(ctx context.Context, files stream.Files) error {
+	if _, known := u.Stream.Settings().Values[Key]; known || len(files) == 0 {
+		return nil
+	}
+	return u.store(ctx, Progress{Next: files[0].Name})
+}
+
+// checkPresent returns an error if the archive has lost everything. Its folder may not be mounted, or may
+// be another one on each node. Then a new archive would begin there.
+func (u *Uploader) checkPresent(ctx context.Context) error {
+	if !Written(u.Stream.Settings(), u.Archive.Store.String()) {
+		return nil
+	}
+	_, err := u.Archive.Owner(ctx)
+	if errors.Is(err, archive.ErrNoOwner) {
+		return u.Archive.Vanished()
+	}
+	return err
+}
+
+// progress stores the progress of the archive, if it has changed.
+func (u *Uploader) progress(ctx context.Context, next string) error {
+	return u.store(ctx, Progress{next, u.Archive.Store.String()})
+}
+
+func (u *Uploader) store(ctx context.Context, p Progress) error {
+	value := agreed.Encode(p)
+	err := agreed.Decide(ctx, u.Stream, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+		if string(now.Values[Key]) == string(value) {
+			return nil, nil
+		}
+		return map[string]json.RawMessage{Key: value}, nil
+	})
+	if errors.Is(err, agreed.ErrOldFormat) { // retention of older nodes does not know the archive
+		return nil
+	}
+	return err
+}
+
+// Forget removes the progress, so that retention keeps nothing for the archive.
+func Forget(ctx context.Context, settings agreed.Keeper) error {
+	return agreed.Decide(ctx, settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+		if _, known := now.Values[Key]; !known {
+			return nil, nil
+		}
+		return map[string]json.RawMessage{Key: nil}, nil
+	})
+}

@@ -1,0 +1,26 @@
+package upload
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// cleanEvery is how often the leader removes what interrupted uploads have left.
+const cleanEvery = 24 * time.Hour
+
+// remove removes the files that have expired, oldest first.
+func (t *term) remove(ctx context.Context) (failed error) {
+	if time.Since(t.cleaned) >= cleanEvery {
+		if failed = t.Archive.Clean(ctx); failed == nil {
+			t.cleaned = time.Now()
+		}
+	}
+	for _, f := range t.Retention().Expired(t.Archive.Files(), t.Stream.Status().Now) {
+		if err := t.Archive.Remove(ctx, f); err != nil {
+			return errors.Join(failed, err)
+		}
+		t.Log.Info("removed a binlog file from the archive", "file", f.Name, "ended", f.Ended)
+	}
+	return failed
+}

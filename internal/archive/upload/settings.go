@@ -1,0 +1,71 @@
+package upload
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"kingbus/internal/agreed"
+	"kingbus/internal/archive"
+	"kingbus/internal/settings/slot"
+)
+
+// What the status says about the settings of the cluster.
+const (
+	// SettingsArchived says that the archive has the present settings.
+	SettingsArchived = "archived"
+	// SettingsPending says that the archive does not have the present settings yet.
+	SettingsPending = "not archived yet"
+	// SettingsLeftOut says that the settings are not archived, because they have passwords.
+	SettingsLeftOut = "left out, because nothing encrypts their passwords: give --archive-identity-file"
+)
+
+// storeSettings stores the settings of the cluster after a change. Positions do not count: they change all
+// the time, and mean nothing to a cluster that is made from the archive.
+func (t *term) storeSettings(ctx context.Context) error {
+	now := t.Stream.Settings()
+	if now.Revision == t.revision {
+		return nil
+	}
+	if text := lasting(now); text != t.saved || t.revision == 0 {
+		t.noteSettings(SettingsPending)
+		err := t.Archive.PutSettings(ctx, t.writer, now)
+		if errors.Is(err, archive.ErrNoRecipient) {
+			t.noteSettings(SettingsLeftOut)
+			err = nil
+		} else if err == nil {
+			t.noteSettings(SettingsArchived)
+		}
+		if err != nil {
+			return err
+		}
+		t.saved = text
+	}
+	t.revision = now.Revision
+	return nil
+}
+
+// lasting returns the settings without positions, as text.
+func lasting(s agreed.Settings) string {
+	values := maps.Clone(s.Values)
+	delete(values, Key)
+	for key := range values {
+		if strings.HasPrefix(key, slot.KeyPrefix) {
+			values[key] = json.RawMessage("{}")
+		}
+	}
+	var text strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		text.WriteString(key + "\x00" + string(values[key]) + "\x00")
+	}
+	return text.String()
+}
+
+func (u *Uploader) noteSettings(what string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.settings = what
+}

@@ -1,0 +1,109 @@
+package upload
+
+import (
+	"time"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/inspect"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/stream"
+)
+
+// Status describes the archive. Only the leader knows all of it, and reports it to the other nodes.
+type Status struct {
+	URL string `json:"url"`
+	// Node is the node that writes into the archive.
+	Node string `json:"node"`
+	// Oldest and Newest are the oldest and the newest moment that can be restored, with a backup from
+	// before it. They are missing if there is none.
+	Oldest time.Time `json:"oldest,omitzero"`
+	Newest time.Time `json:"newest,omitzero"`
+	// BehindSeconds is how long ago the archive last had everything, and 0 if it has everything now.
+	// BehindBytes is the size of the binlog that it lacks.
+	BehindSeconds float64 `json:"behind_seconds"`
+	BehindBytes   uint64  `json:"behind_bytes"`
+	// Files are the whole files in the archive, and Bytes is their size as stored.
+	Files int    `json:"files"`
+	Bytes uint64 `json:"bytes"`
+	// HeldBytes is the size of the files that would have been removed from the nodes if the archive had
+	// them. At HeldLimit, the oldest of them go.
+	HeldBytes uint64 `json:"held_bytes"`
+	HeldLimit uint64 `json:"held_limit"`
+	// MissingFiles is the number of binlog files that the archive will never have. Missing has the newest
+	// gaps between its files.
+	MissingFiles int           `json:"missing_files"`
+	Missing      []inspect.Gap `json:"missing,omitempty"`
+	// Encrypted reports whether new files are encrypted.
+	Encrypted bool `json:"encrypted"`
+	// Settings says whether the archive has the settings of the cluster.
+	Settings string `json:"settings"`
+	// Error is what does not work at present, and what to do about it. Since is when that began.
+	Error string    `json:"error,omitempty"`
+	Since time.Time `json:"since,omitzero"`
+	// Differs names the nodes that have no archive or another one. Nothing is archived while a node
+	// without an archive leads.
+	Differs []string `json:"differs,omitempty"`
+}
+
+// Status returns the status of the archive, as far as this node knows it.
+func (u *Uploader) Status() Status {
+	st, files := u.Stream.Status(), u.Archive.Files()
+	out := Status{URL: u.Archive.Store.String(), Node: u.Node, Encrypted: len(u.Archive.Recipients) > 0}
+	for _, f := range files {
+		if !f.Open {
+			out.Files++
+			out.Bytes += uint64(f.StoredSize)
+		}
+	}
+	out.Missing = inspect.Gaps(files, st.Files)
+	for _, g := range out.Missing {
+		out.MissingFiles += g.Files
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	out.Settings = u.settings
+	u.addProgress(&out, st, files)
+	for what, p := range u.problems {
+		if out.Error == "" || p.since.Before(out.Since) || what == taskFiles {
+			out.Error, out.Since = "cannot "+string(what)+": "+p.Error(), p.since.UTC()
+		}
+	}
+	return out
+}
+
+// addProgress adds which moments can be restored, and what the archive lacks.
+func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive.File) {
+	if len(archived) > 0 {
+		out.Oldest = archived[0].Created
+	}
+	next := st.Files.From(Unarchived(u.Stream.Settings()))
+	lacks, parts := u.lacking(st.Files)
+	if u.owner.Load().Generation == 0 && next > 0 { // the archive has not answered this leader yet
+		lacks = st.Files[next:]
+	}
+	since := st.Now // when the archive last had everything
+	for _, f := range lacks {
+		lack := f.Size - min(f.Size, parts[f.Name].Size)
+		if lack == 0 || f.Size <= binlog.MagicSize { // the source has not written into it yet
+			continue
+		}
+		if out.BehindBytes == 0 {
+			since = time.Unix(int64(f.Created), 0)
+			if i := st.Files.Index(f.Name); i > 0 {
+				since = time.Unix(st.Files[i-1].Ended, 0)
+			}
+			if u.complete.After(since) {
+				since = u.complete
+			}
+		}
+		out.BehindBytes += lack
+	}
+	out.BehindSeconds = max(0, st.Now.Sub(since).Seconds())
+	if len(archived) > 0 {
+		out.Newest = since.UTC().Truncate(time.Second)
+	}
+	kept := st.Files.Index(u.Stream.WouldKeep())
+	if next >= 0 && next < kept {
+		out.HeldBytes = st.Files[next:kept].Bytes()
+	}
+}

@@ -1,0 +1,257 @@
+// Package upload archives the binlog of a cluster. The leader stores each finished file whole, and the
+// newest bytes in parts.
+//
+// Where it continues follows from the archive and the stream, never from memory. Two nodes may believe
+// that they lead. Both then store the same committed bytes, under names of their own, and one description
+// of each file counts. Before anything is removed, a majority confirms that this node leads: see Guard.
+//
+// Nothing waits for an upload. Retention keeps what the archive lacks, within limits: see Unarchived.
+package upload
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"kingbus/internal/agreed"
+	"kingbus/internal/archive"
+	"kingbus/internal/stream"
+)
+
+// Stream is the binlog to archive. *stream.Stream implements it.
+type Stream interface {
+	agreed.Keeper
+	Status() stream.Status
+	WouldKeep() string
+	SeekPosition(file string, pos uint64) (*stream.Reader, error)
+	// Lead blocks until this node leads. The returned context ends with the leadership.
+	Lead(ctx context.Context) (context.Context, error)
+}
+
+// Config configures an Uploader.
+type Config struct {
+	Archive *archive.Archive
+	Stream  Stream
+	Node    string // name of this node
+	// Lag is how far the archive may be behind.
+	Lag time.Duration
+	// Retention returns the present limits of the archive.
+	Retention func() archive.Retention
+	Log       *slog.Logger
+}
+
+// Uploader archives the binlog while its node leads.
+type Uploader struct {
+	Config
+
+	owner atomic.Pointer[archive.Owner] // the cluster's generation; zero until the archive has answered
+
+	mu       sync.Mutex
+	problems map[task]problem
+	complete time.Time // the archive has everything that was committed until then
+	settings string    // whether the archive has the settings of the cluster
+}
+
+// New returns an Uploader.
+func New(c Config) *Uploader {
+	u := &Uploader{Config: c, problems: map[task]problem{}}
+	u.owner.Store(&archive.Owner{})
+	return u
+}
+
+// Pauses of the uploader.
+const (
+	// poll is the longest time between two looks at the stream.
+	poll = 250 * time.Millisecond
+	// retry is the pause after a failure. It doubles up to maxRetry. The store itself tries for half a
+	// minute.
+	retry    = time.Second
+	maxRetry = 30 * time.Second
+)
+
+// task is what the leader does, each in a goroutine of its own. One that fails does not stop the others.
+type task string
+
+const (
+	taskClaim    task = "use the archive"
+	taskFiles    task = "archive finished files"
+	taskParts    task = "archive the newest transactions"
+	taskRemove   task = "remove old files from the archive"
+	taskSettings task = "archive the settings of the cluster"
+)
+
+// term is the work of a leader.
+type term struct {
+	*Uploader
+	writer archive.Writer
+	// These belong to one task each.
+	stored   time.Time // when storePart last had nothing more to store
+	cleaned  time.Time // when remove last cleaned up
+	revision uint64    // of the settings that storeSettings has seen
+	saved    string    // what it has stored, without positions
+}
+
+// Run archives the binlog until ctx ends.
+func (u *Uploader) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		lead, err := u.Stream.Lead(ctx)
+		if err != nil {
+			return // stopping, or the storage has failed
+		}
+		work, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(lead, cancel)
+		u.lead(work)
+		stop()
+		cancel()
+		u.forget()
+	}
+}
+
+// reached notes that the archive has everything that was committed until then.
+func (u *Uploader) reached(at time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if at.After(u.complete) {
+		u.complete = at
+	}
+}
+
+// Learn takes from the leader until when the archive has everything that was committed. If this node becomes
+// the leader while the store is away, it cannot find that out.
+func (u *Uploader) Learn(until time.Time) { u.reached(until) }
+
+// lead archives the binlog until this node no longer leads.
+func (u *Uploader) lead(ctx context.Context) {
+	t := &term{Uploader: u}
+	if !u.persist(ctx, taskClaim, t.begin) {
+		return
+	}
+	var group errgroup.Group
+	for _, work := range []struct {
+		task
+		every time.Duration
+		do    func(context.Context) error
+	}{
+		{taskFiles, poll, t.storeFiles},
+		{taskParts, min(poll, u.Lag/4), t.storePart},
+		{taskRemove, time.Minute, t.remove},
+		{taskSettings, poll, t.storeSettings},
+	} {
+		group.Go(func() error {
+			for u.persist(ctx, work.task, work.do) && wait(ctx, work.every) {
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // always nil
+}
+
+// begin makes the cluster the owner of the archive.
+func (t *term) begin(ctx context.Context) error {
+	st := t.Stream.Status()
+	if st.Identity == (stream.Identity{}) {
+		return errors.New("the cluster is being created")
+	}
+	if err := t.reserve(ctx, st.Files); err != nil {
+		return err
+	}
+	if err := t.checkPresent(ctx); err != nil {
+		return err
+	}
+	owner, err := t.Archive.Claim(ctx, archive.Owner{
+		ClusterID: st.Node.ClusterID, ServerID: st.Identity.ServerID, ServerUUID: st.Identity.ServerUUID,
+		Began: st.Now.UTC(),
+	})
+	if err != nil {
+		return err
+	}
+	t.owner.Store(&owner)
+	t.writer = archive.Writer{Generation: owner.Generation, Term: st.Node.Term, Node: t.Node}
+	return t.Archive.Refresh(ctx)
+}
+
+// persist repeats a task until it succeeds. It returns false if ctx has ended.
+func (u *Uploader) persist(ctx context.Context, what task, do func(context.Context) error) bool {
+	for pause := retry; ; pause = min(2*pause, maxRetry) {
+		err := do(ctx)
+		if ctx.Err() != nil {
+			return false
+		}
+		u.note(what, err)
+		if err == nil {
+			return true
+		}
+		if !wait(ctx, pause) {
+			return false
+		}
+		if what != taskClaim { // another node may have written
+			if err := u.Archive.Refresh(ctx); err != nil && ctx.Err() == nil {
+				u.note(what, err)
+			}
+		}
+	}
+}
+
+func wait(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// problem is an error that has not been solved yet.
+type problem struct {
+	error
+	since time.Time
+}
+
+// note remembers the result of a task. The log gets each cause once: the rest of an error has names and
+// numbers that differ each time.
+func (u *Uploader) note(what task, err error) {
+	u.mu.Lock()
+	last, had := u.problems[what]
+	switch {
+	case err == nil:
+		delete(u.problems, what)
+	case had:
+		u.problems[what] = problem{err, last.since}
+	default:
+		u.problems[what] = problem{err, time.Now()}
+	}
+	u.mu.Unlock()
+	switch {
+	case err != nil && (!had || cause(last.error) != cause(err)):
+		u.Log.Warn("cannot "+string(what)+"; trying again", "error", err)
+	case err == nil && had:
+		u.Log.Info("can "+string(what)+" again", "after", time.Since(last.since).Round(time.Second))
+	}
+}
+
+// cause returns the text of the innermost error.
+func cause(err error) string {
+	for {
+		next := errors.Unwrap(err)
+		if all, ok := err.(interface{ Unwrap() []error }); ok {
+			next = all.Unwrap()[0] // errors.Join and fmt.Errorf have at least one
+		}
+		if next == nil {
+			return err.Error()
+		}
+		err = next
+	}
+}
+
+// forget drops what only the leader knows.
+func (u *Uploader) forget() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	clear(u.problems)
+	u.complete, u.settings = time.Time{}, ""
+}
