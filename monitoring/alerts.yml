@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: "kingbus is {{ $value | humanizeDuration }} behind the source"
           next_step: "it may be catching up; otherwise check the network to the source, and the disks of the nodes"
+      - alert: KingbusSourceBinlogShort
+        expr: min by (job) (kingbus_source_binlog_kept_seconds) < 24 * 3600 - 60
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the source keeps its binlog for only {{ $value | humanizeDuration }}: kingbus must not be away for longer"
+          next_step: "kingbus status says how to keep it for a day"
       - alert: KingbusPeerDown
         expr: kingbus_cluster_peer_up == 0
         for: 2m
@@ -197,3 +204,31 @@ groups:
         annotations:
           summary: "slot {{ $labels.slot }} has exceeded its limits, and its consumer may miss binlog"
           next_step: "kingbus slot list shows the reason. Start the consumer; if its position was purged, set it up again"
+      - alert: KingbusArchiveFailing
+        expr: max by (job) (kingbus_archive_failing) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "something does not work with the archive of kingbus"
+          next_step: "kingbus status shows the error, and what to do"
+      - alert: KingbusArchiveBehind
+        expr: max by (job) (kingbus_archive_behind_seconds) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the archive is {{ $value | humanizeDuration }} behind: nothing newer could be restored if all nodes were lost"
+          next_step: "kingbus status shows the error, if there is one; otherwise the store or the network to it is too slow"
+      - alert: KingbusArchiveGapSoon
+        # The nodes keep what the archive lacks, up to --archive-hold, and until a disk is nearly full.
+        expr: max by (job) (kingbus_archive_behind_seconds) > 300 and on (job) (max by (job) (kingbus_archive_held_bytes / kingbus_archive_held_limit_bytes) > 0.5 or min by (job) (predict_linear(kingbus_disk_free_bytes[1h], 12 * 3600) - kingbus_disk_reserve_bytes) < 0)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "the nodes will soon remove binlog that the archive does not have"
+          next_step: "repair the archive (kingbus status), free disk space, or increase kingbus_archive_hold"
+      - alert: KingbusArchiveGap
+        expr: time() - max by (job) (kingbus_archive_missing_until_timestamp_seconds > 0) < 7 * 24 * 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "the archive lacks binlog of the last week: its time cannot be restored"
+          next_step: "make a backup now; kingbus status shows the missing files"

@@ -59,7 +59,7 @@ func TestAdministrators(t *testing.T) {
 	other := map[*member]*member{n1: n2, n2: n1}[leader]
 	other.kill()
 	_, err = c.Exec(t.Context(), "DROP USER u0_0")
-	if err == nil || !strings.Contains(err.Error(), "a majority of the nodes must be up") {
+	if err == nil || !strings.Contains(err.Error(), "a majority of ") {
 		t.Errorf("without a majority: %v", err)
 	}
 	if _, err := c.Query(t.Context(), "SHOW BINARY LOG STATUS"); err != nil {

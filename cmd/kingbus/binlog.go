@@ -37,18 +37,36 @@ func binlogListCommand(p process) *cobra.Command {
 			return err
 		}
 		w := tabwriter.NewWriter(p.stdout, 0, 8, 2, ' ', 0)
+		archived := 0
 		fmt.Fprintln(w, "FILE\tSIZE\tFIRST EVENT\tLAST EVENT\tSTATE")
 		for _, f := range b.Files {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", printable(f.Name), config.FormatSize(f.Size),
-				timeText(f.FirstEvent), timeText(f.LastEvent),
-				map[bool]string{true: "current", false: "finished"}[f.Current])
+				timeText(f.FirstEvent), timeText(f.LastEvent), fileState(f))
+			if f.Archived {
+				archived++
+			}
 		}
 		if err := w.Flush(); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(p.stdout, "%d files, %s\n", len(b.Files), config.FormatSize(b.Bytes))
+		more := ""
+		if archived > 0 {
+			more = fmt.Sprintf("; %d more in the archive, %s", archived, config.FormatSize(b.ArchivedBytes))
+		}
+		_, err := fmt.Fprintf(p.stdout, "%d files, %s%s\n", len(b.Files)-archived, config.FormatSize(b.Bytes), more)
 		return err
 	})
+}
+
+// fileState returns the state of a file for tables.
+func fileState(f admin.BinlogFile) string {
+	switch {
+	case f.Current:
+		return "current"
+	case f.Archived:
+		return "archived"
+	}
+	return "finished"
 }
 
 func timeText(t time.Time) string {
@@ -63,8 +81,9 @@ func binlogPurgeCommand(p process) *cobra.Command {
 		Use:   "purge --to FILE | --before TIME",
 		Short: "Remove old binlog files, on all nodes, as PURGE BINARY LOGS does",
 		Long: `Remove the oldest binlog files on all nodes, as the statement PURGE BINARY LOGS does. The
-current file stays, and so do the files that a connected replica or a slot still needs. If
-a replica is not connected, and needs a removed file, it must be set up again.`,
+current file stays, and so do the files that a connected replica, the archive or a slot
+still needs. If a replica is not connected, and needs a removed file, it must be set up
+again.`,
 		Example: `  kingbus binlog purge --to binlog.000042            # this file and later ones stay
   kingbus binlog purge --before 7d                   # files that ended more than a week ago
   kingbus binlog purge --before 2026-01-31T00:00:00Z --dry-run`,
@@ -135,8 +154,10 @@ func purgedText(done admin.Purged, dryRun bool) string {
 			printable(done.Removed[n-1]), config.FormatSize(done.Bytes))
 	}
 	if done.HeldBack {
-		text += fmt.Sprintf("; a connected replica or a slot still needs %s, so it stays, with all later files",
-			printable(done.Oldest))
+		text += fmt.Sprintf(
+			"; a connected replica, the archive or a slot still needs %s, so it stays, with all later files",
+			printable(done.Oldest),
+		)
 	} else if done.Oldest != "" {
 		text += fmt.Sprintf("; the oldest file %s %s", is, printable(done.Oldest))
 	}

@@ -26,6 +26,8 @@ by kingbus's clock, also if the clock of the source is wrong.`,
   kingbus binlog find --time 2h                          # two hours ago
   kingbus binlog find --gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23
   kingbus binlog find --executed 3e11fa47-71ca-11e1-9e33-c80aa9429562:1-22
+  kingbus binlog find --gtid 0-1-100                     # MariaDB
+  kingbus binlog find --executed 0-1-100,1-1-7           # MariaDB: gtid_slave_pos of a replica
   kingbus binlog find --position binlog.000042:1355 --json`,
 		Args: cobra.NoArgs,
 	}
@@ -57,8 +59,11 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 			return withCode(exitFailed, writeJSON(p.stdout, place))
 		}
 		executed := strings.ReplaceAll(place.Executed.String(), "\n", " ")
-		_, err = fmt.Fprintf(p.stdout, "position   %s\nexecuted   %s\ncommitted  %s\n",
-			printable(place.Position.String()), orNone(executed), timeText(place.Committed))
+		text := fmt.Sprintf("position   %s\nexecuted   %s\n", printable(place.Position.String()), orNone(executed))
+		if !place.GTIDPosition.IsEmpty() {
+			text += fmt.Sprintf("gtid_pos   %s\n", place.GTIDPosition)
+		}
+		_, err = fmt.Fprintf(p.stdout, "%scommitted  %s\n", text, timeText(place.Committed))
 		return withCode(exitFailed, err)
 	}
 	return cmd
@@ -73,12 +78,12 @@ func findRequest(cmd *cobra.Command) (f admin.Find, err error) {
 		f.Time, f.SecondsAgo, err = parseTime("time", text("time"))
 	case flags.Changed("gtid"):
 		f.GTID = text("gtid")
-		if _, err = gtid.ParseGTID(f.GTID); err != nil {
+		if _, err = gtid.ParseAnyGTID(f.GTID); err != nil {
 			err = fmt.Errorf("--gtid: %w; for a GTID set, use --executed", err)
 		}
 	case flags.Changed("executed"):
 		f.Executed = &gtid.Set{}
-		if *f.Executed, err = gtid.ParseSet(text("executed")); err != nil {
+		if *f.Executed, err = gtid.ParseAnySet(text("executed")); err != nil {
 			err = fmt.Errorf("--executed: %w", err)
 		}
 	default:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -83,6 +84,13 @@ func checkConfig(p process, file string) error {
 	}
 	if _, err := node.New(cfg, slog.New(slog.DiscardHandler), versionText()); err != nil {
 		return withCode(exitUsage, err)
+	}
+	_, warning, err := node.OpenArchive(context.Background(), cfg.Archive, nil)
+	if err != nil { // a node would start, and show this in its status
+		return withCode(exitUsage, err)
+	}
+	if warning != "" {
+		warnings = append(warnings, warning)
 	}
 	if cfg.Peers.Exposed() && !cfg.Peers.Join {
 		if err := cluster.CheckNew(vfs.OS{}, cfg.DataDir); err != nil {

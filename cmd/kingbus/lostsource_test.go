@@ -193,13 +193,18 @@ func handovers(nodes ...*member) (n int) {
 	return n
 }
 
-// followersStayAway checks that only leaders connect to the source during normal operation.
+// followersStayAway checks that only leaders connect to the source, and nodes that a leader without a
+// link has asked to try. On a slow machine, that happens during normal operation, too.
 func (c *gated) followersStayAway() {
 	leader := c.connectedLeader()
 	for _, m := range others(c.all, leader.name) {
-		led := len(m.logged("requesting the source's binlog")) > 0
-		if used := c.gates[m.name].used(); !led && used != 0 {
-			c.t.Errorf("%s connected to the source %d times and never led", m.name, used)
+		may := slices.ContainsFunc([]string{
+			"requesting the source's binlog",
+			"the leader cannot reach the source; this node can",
+			"the leader cannot reach the source; neither can this node",
+		}, func(text string) bool { return len(m.logged(text)) > 0 })
+		if used := c.gates[m.name].used(); !may && used != 0 {
+			c.t.Errorf("%s connected to the source %d times, and had no reason", m.name, used)
 		}
 	}
 }

@@ -110,7 +110,8 @@ it to replicas, mysqlbinlog and CDC clients like a source.
 
 ` + "`kingbus serve`" + ` runs a node. The other commands use the HTTP API of a running node. To
 find the node on this machine, they need its settings: --data-dir, KINGBUS_DATA_DIR or
---config. Without any, they read ` + packaged + `. For another node, give
+--config. Without any, they read ` + packaged + `. If this machine has several
+nodes, --instance NAME selects /etc/kingbus/NAME.yaml. For a node on another machine, give
 --admin https://HOST:PORT.
 ` + "`inspect`, `recover` and `export --data-dir`" + ` work on the data folder of a stopped node.
 
@@ -127,9 +128,11 @@ complete commands, flags, and the names of nodes, accounts and files.
 		SilenceErrors: true,
 		Version:       versionText(),
 		Args:          cobra.ArbitraryArgs, // group checks them
-	}, serveCommand(p), statusCommand(p), sourceCommand(p), serverCommand(p), replicaCommand(p), slotCommand(p),
-		binlogCommand(p), nodeCommand(p), verifyCommand(p), exportCommand(p), userCommand(p), configCommand(p),
-		inspectCommand(p), recoverCommand(p), versionCommand(p))
+	}, serveCommand(p), statusCommand(p), healthCommand(p), instancesCommand(p), consoleCommand(p), sourceCommand(p),
+		serverCommand(p), replicaCommand(p), slotCommand(p), binlogCommand(p), archiveCommand(p), restoreCommand(p),
+		nodeCommand(p), verifyCommand(p), exportCommand(p), userCommand(p), configCommand(p), inspectCommand(p),
+		recoverCommand(p), versionCommand(p), manCommand())
+	addInstanceFlag(root, p)
 	explainUsage(root)
 	root.SetOut(p.stdout)
 	root.SetErr(p.stderr)

@@ -32,7 +32,7 @@ const recoverWord = "recover"
 func recoverCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
-		Short: "Make a new cluster from one node, after the majority of its cluster is lost for good",
+		Short: "Make a new cluster, after the majority of the nodes is lost for good",
 		Long: `Make a new cluster of one node from the data folder of a stopped node. Use this only if
 the majority of the nodes is lost for good, and there is no leader. If the lost nodes can
 be started again, start them instead: then nothing is lost.
@@ -44,16 +44,22 @@ confirmation this command changes nothing.
 
 Afterwards the whole log of this node counts as committed. The node gets a new cluster id,
 so that no node of the old cluster can join by accident. The other remaining nodes start
-again with empty data folders.`,
+again with empty data folders.
+
+If all nodes are lost, --from-archive begins a new cluster in an empty data folder, with the
+binlog and the settings in the archive. Replicas continue with it.`,
 		Example: `  kingbus recover --data-dir /var/lib/kingbus
-  kingbus recover --data-dir /var/lib/kingbus --json   # what it would do`,
+  kingbus recover --data-dir /var/lib/kingbus --json   # what it would do
+  kingbus recover --data-dir /var/lib/kingbus --from-archive s3://backups/kingbus --archive-identity-file key.txt`,
 		Args: cobra.NoArgs,
 	}
-	load := settingFlags(cmd, p, "data-dir", "node-name", "peer-listen", "peer-advertise")
+	load := settingFlags(cmd, p, "data-dir", "node-name", "peer-listen", "peer-advertise", "archive-identity-file")
 	yes := cmd.Flags().Bool(recoverFlag, false, "do not ask for confirmation; for scripts")
 	asJSON := cmd.Flags().Bool("json", false, "print the plan, and whether it was done, as JSON, "+
 		"and the next steps on standard error; never ask for confirmation")
-	cmd.RunE = func(*cobra.Command, []string) error {
+	url := cmd.Flags().String("from-archive", "", "all nodes are lost: begin with what this archive has, like "+
+		"s3://BUCKET/PREFIX or file:///DIR")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := load()
 		if err != nil {
 			return err
@@ -61,11 +67,19 @@ again with empty data folders.`,
 		if cfg.DataDir == "" {
 			return usageError("no data folder: give --data-dir DIR")
 		}
+		if *url != "" {
+			r := recovery{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON}
+			if err := checkOwner(cfg.DataDir); err != nil {
+				return withCode(exitFailed, err)
+			}
+			cfg.Archive.URL = *url
+			return withCode(exitFailed, r.fromArchive(cmd.Context(), cfg.Archive))
+		}
 		// Do not even create a lock in a folder that is not a data folder.
 		if _, err := os.Stat(filepath.Join(cfg.DataDir, "node")); err != nil {
 			return withCode(exitFailed, fmt.Errorf("%s is not a data folder of kingbus", cfg.DataDir))
 		}
-		if err := checkOwner(cfg.DataDir); err != nil {
+		if err := checkOwner(filepath.Join(cfg.DataDir, "node")); err != nil { // the folder may have another owner
 			return withCode(exitFailed, err)
 		}
 		r := recovery{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON}
@@ -98,10 +112,10 @@ again with empty data folders.`,
 
 // checkOwner returns an error if root runs the command on the data folder of another user. The node
 // runs as that user, and could not read files that root creates.
-func checkOwner(dir string) error {
-	info, err := os.Stat(filepath.Join(dir, "node")) // the folder itself may have another owner
+func checkOwner(path string) error {
+	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // stream.Recover returns a better error
+		return nil // the caller creates it, or returns a better error
 	}
 	if err != nil {
 		return err
@@ -115,7 +129,7 @@ func checkOwner(dir string) error {
 		name = u.Username
 	}
 	return fmt.Errorf("%s belongs to the user %s, who could not read files that root creates: run this as %[2]s, "+
-		"for example with runuser -u %[2]s -- kingbus recover …", dir, name)
+		"for example with runuser -u %[2]s -- kingbus recover …", path, name)
 }
 
 // recovery shows the plan and asks for confirmation.
@@ -136,6 +150,11 @@ func (r *recovery) confirm(plan stream.RecoverPlan) bool {
 			return false
 		}
 	}
+	return r.agreed()
+}
+
+// agreed reports whether the user confirms the plan. Otherwise, refusal says why not.
+func (r *recovery) agreed() bool {
 	switch {
 	case r.confirmed:
 		return true

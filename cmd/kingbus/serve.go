@@ -50,6 +50,13 @@ and its own name and address. To add a node later, start it with --join instead 
 	}
 	load := settingFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if os.Getpid() == 1 {
+			code, err := serveInChild()
+			if err == nil && code != 0 {
+				err = errLogged
+			}
+			return withCode(code, err)
+		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 		defer stop()
 		// After the first signal, a second one has its default effect and ends the process.
@@ -90,7 +97,11 @@ func serve(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
 	if os.Getenv("GOGC") == "" {
 		// The live heap is bounded and small, about 40 MB. With half as many garbage collections,
 		// the process needs about 40 MB more, and saves a few percent of CPU.
-		debug.SetGCPercent(200)
+		percent := 200
+		if cfg.Archive.URL != "" { // its buffers nearly double the live heap
+			percent = 100
+		}
+		debug.SetGCPercent(percent)
 	}
 	crashBySignal()
 	log.Info("starting kingbus", "version", versionText(), "data_dir", cfg.DataDir)

@@ -31,6 +31,12 @@ between them.
 
 The account of each server needs these privileges ON *.*:
 ` + managed.Grants + `.
+On MariaDB, these are
+` + managed.MariaGrants + `.
+
+` + managed.FollowGrants + ` are enough if another tool or a managed
+service decides which server is the source, and kingbus only follows it
+(kingbus_failover=follow).
 
 It should also have SET_ANY_DEFINER (SET_USER_ID before MySQL 8.2), to enable scheduled events
 on a new source, SYSTEM_USER, to end connections of accounts such as root, and SELECT ON
@@ -92,6 +98,9 @@ func writeServers(out io.Writer, list []switchover.Listed) error {
 			role, can = "-", "no: "+l.Error
 		case l.Source:
 			role, can = "source", "it is"
+			if len(l.State.Limits) > 0 {
+				can = "it is, and kingbus can only follow it: " + strings.Join(l.State.Limits, "; ")
+			}
 		case l.Obstacle != "":
 			can = "no: " + l.Obstacle
 		case len(l.Warnings) > 0:
@@ -138,6 +147,8 @@ shows the progress.`,
 		"how long writes may be refused before the switch is cancelled")
 	promoted := cmd.Flags().Bool("promoted", false,
 		"only follow the server, because another tool has already promoted it (orchestrator, for example)")
+	older := cmd.Flags().Bool("older", false,
+		"allow a server with an older version, to go back after an upgrade of MySQL")
 	lockOut := cmd.Flags().Bool("lock-out", false,
 		"switch even if some accounts cannot log in to the new source, because it lacks their authentication plugin")
 	dry := cmd.Flags().Bool("dry-run", false, "only check whether the switch is possible")
@@ -150,7 +161,7 @@ shows the progress.`,
 			return c.watchSwitch(ctx, p.stdout, sw)
 		}
 		body := admin.SwitchSource{
-			To: args[0], Seconds: limit.Seconds(), DryRun: *dry, Promoted: *promoted, LockOut: *lockOut,
+			To: args[0], Seconds: limit.Seconds(), DryRun: *dry, Promoted: *promoted, LockOut: *lockOut, Older: *older,
 		}
 		if err := c.answer(ctx, switchPath, body, &sw); err != nil {
 			return err

@@ -44,6 +44,18 @@ func settingFlagsOr(cmd *cobra.Command, p process, fallback string, keys ...stri
 	}
 	return func() (*config.Config, error) {
 		in := config.Input{Flags: map[string]string{}, Environ: p.environ, File: *file, Fallback: fallback}
+		if name := instanceOf(cmd); name != "" {
+			if in.File != "" {
+				return nil, usageError("--%s and --config cannot be used together: both name settings", instanceFlag)
+			}
+			var err error
+			if in.File, err = instanceFile(p, name); err != nil {
+				return nil, withCode(exitUsage, err)
+			}
+			if len(keys) > 0 { // for commands: the environment may have the settings of another node
+				in.Environ = nil
+			}
+		}
 		for key, v := range values {
 			if v.given {
 				in.Flags[key] = v.text

@@ -81,6 +81,9 @@ func writeStatus(out io.Writer, st admin.Status) error {
 	row("", "")
 	printBinlog(row, st)
 	row("disk", "%s", diskText(st.Disk))
+	if st.Archive != nil {
+		printArchiveStatus(row, st)
+	}
 	if st.Reads != nil {
 		printReads(row, st.Now, *st.Reads)
 	}
@@ -150,6 +153,9 @@ func printBinlog(row printRow, st admin.Status) {
 		row("binlog", "ends at %s", s.End)
 	}
 	row("gtid executed", "%s", setText(s.Executed))
+	if !s.GTIDPosition.IsEmpty() {
+		row("gtid position", "%s", s.GTIDPosition)
+	}
 	row("gtid purged", "%s", setText(s.Purged))
 	if n := len(s.Files); n > 0 {
 		row("files", "%d, %s to %s, %s", n, s.Files[0].Name, s.Files[n-1].Name, config.FormatSize(s.Bytes))
@@ -176,6 +182,42 @@ func diskText(d admin.Disk) string {
 			config.FormatSize(d.Reserve))
 	}
 	return text
+}
+
+// printArchiveStatus prints what `kingbus status` shows of the archive.
+func printArchiveStatus(row printRow, st admin.Status) {
+	a := st.Archive
+	row("archive", "%s, %s, %s", printable(a.URL), count(a.Files, "whole file"), config.FormatSize(a.Bytes))
+	if !a.Newest.IsZero() {
+		row("  restorable", "%s to %s", timeText(a.Oldest), timeText(a.Newest))
+	}
+	if a.BehindBytes > 0 {
+		row("  behind", "%s, %s", span(time.Duration(a.BehindSeconds*float64(time.Second))),
+			config.FormatSize(a.BehindBytes))
+	}
+	if a.HeldBytes > 0 {
+		row("", "the nodes keep %s of expired binlog for it, of at most %s (--archive-hold)",
+			config.FormatSize(a.HeldBytes), config.FormatSize(a.HeldLimit))
+	}
+	if a.Settings != "" {
+		row("  settings", "%s", printable(a.Settings))
+	}
+	if a.Error != "" {
+		row(
+			"  ERROR",
+			"%s%s",
+			printable(a.Error),
+			map[bool]string{true: " (since " + timeText(a.Since) + ")"}[!a.Since.IsZero()],
+		)
+	}
+	for _, name := range a.Differs {
+		row("", "NODE %s HAS ANOTHER ARCHIVE OR NONE: give all nodes the same --archive", printable(name))
+	}
+	for _, g := range a.Missing {
+		row("  MISSING", "%s between %s and %s: no moment from %s to %s can be restored. Make a backup, if there is "+
+			"none from after that", count(g.Files, "file"), printable(g.After), printable(g.Before), timeText(g.From),
+			timeText(g.To))
+	}
 }
 
 // printWaits describes how this node waits for its semi-sync replicas.
@@ -335,6 +377,10 @@ func printSource(row printRow, st admin.Status) {
 	if !s.LastHeard.IsZero() {
 		row("  last heard", "%s", ago(st.Now, s.LastHeard))
 	}
+	if s.Kept != nil && s.Kept.Warning != "" {
+		row("  WARNING", "%s", printable(s.Kept.Warning))
+		row("", "%s", printable(s.Kept.NextStep))
+	}
 	if s.Error != "" {
 		when := "last error"
 		if !s.Connected && s.State != admin.SourceFollowed && s.State != string(source.StateWaiting) {
@@ -352,11 +398,8 @@ func printSource(row printRow, st admin.Status) {
 
 func printSemiSync(row printRow, now time.Time, s semisync.Status) {
 	row("  semi-sync", "%s", semiSyncText(now, s))
-	switch {
-	case s.State == semisync.StateWaiting && len(s.Risks) == 0:
-		row("  if it fails", "nothing is lost: kingbus has every commit that the source has confirmed")
-	case len(s.Risks) > 0:
-		row("  if it fails", "CONFIRMED COMMITS CAN BE LOST: %s", printable(strings.Join(s.Risks, "; ")))
+	if loss := admin.LossOf(s); loss.Code != admin.LossUnknown {
+		row("  if it fails", "%s", printable(loss.Text))
 	}
 	if s.Chain == nil {
 		return

@@ -159,7 +159,7 @@ func TestSlotCommands(t *testing.T) {
 	d.want(0, []string{"slots          1\n  SLOT "}, "status")
 
 	// PURGE BINARY LOGS respects the slot, and the consumer is found by its account.
-	d.want(0, []string{"nothing was removed; a connected replica or a slot still needs binlog.000001"},
+	d.want(0, []string{"nothing was removed; a connected replica, the archive or a slot still needs binlog.000001"},
 		"binlog", "purge", "--to", "binlog.000002")
 	session, ended := d.dump("repl", "binlog.000002")
 	d.awaitStatus("the slot to follow its consumer", func(st admin.Status) bool {

@@ -9,8 +9,12 @@ func TestConfigSet(t *testing.T) {
 	n1.settled(1)
 	n2 := newMember(t, "n2", "--join").start()
 	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
-	n1.want(0, []string{"binlog_expire_logs_seconds                   3600     seconds", "this node, --retain-age"},
-		"config", "show")
+	n1.want(
+		0,
+		[]string{"binlog_expire_logs_seconds                   3600          seconds", "this node, --retain-age"},
+		"config",
+		"show",
+	)
 	n2.want(0, []string{"changed on all nodes"}, "config", "set", "binlog_expire_logs_seconds=7200",
 		"rpl_semi_sync_master_timeout=250")
 	n1.want(0, []string{"7200", "the cluster; this node has 3600"}, "config", "show")

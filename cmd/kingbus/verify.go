@@ -47,27 +47,41 @@ be compared.`,
 }
 
 // verify lets the node compare its log with the other nodes.
-func (c *client) verify(ctx context.Context, shown *progress) (cluster.Verified, error) {
+func (c *client) verify(ctx context.Context, shown *progress) (v cluster.Verified, err error) {
 	defer shown.end()
-	resp, err := c.do(ctx, http.MethodPost, "/api/v1/cluster/verify", nil)
+	err = longWork(ctx, c, "/api/v1/cluster/verify", "comparison", func(line admin.VerifyLine) (bool, error) {
+		switch {
+		case line.Failure != nil:
+			return true, &answerError{*line.Failure}
+		case line.Result != nil:
+			v = *line.Result
+			return true, nil
+		}
+		shown.show("comparing", line.Entry, line.Last)
+		return false, nil
+	})
+	return v, err
+}
+
+// longWork lets the node do work that takes long. The answer has a line for each step, until step returns
+// true.
+func longWork[T any](ctx context.Context, c *client, path, work string, step func(T) (last bool, err error)) error {
+	resp, err := c.do(ctx, http.MethodPost, path, nil)
 	if err != nil {
-		return cluster.Verified{}, err
+		return err
 	}
 	defer closeBody(resp)
 	for d := json.NewDecoder(resp.Body); ; {
-		var line admin.VerifyLine
-		switch err := d.Decode(&line); {
-		case err != nil:
+		var line T
+		if err := d.Decode(&line); err != nil {
 			if errors.Is(err, io.EOF) {
 				err = errors.New("the node closed the connection; look at its log")
 			}
-			return cluster.Verified{}, fmt.Errorf("the comparison was interrupted: %w", err)
-		case line.Failure != nil:
-			return cluster.Verified{}, &answerError{*line.Failure}
-		case line.Result != nil:
-			return *line.Result, nil
+			return fmt.Errorf("the %s was interrupted: %w", work, err)
 		}
-		shown.show("comparing", line.Entry, line.Last)
+		if last, err := step(line); last {
+			return err
+		}
 	}
 }
 

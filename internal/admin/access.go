@@ -22,12 +22,26 @@ func Authorize(r *http.Request, token string) {
 	}
 }
 
+// rights say what a client may do. Each includes the lower ones.
+type rights int
+
+const (
+	mayNothing rights = iota
+	// mayLook allows the status, metrics and lists, but no data of the replicated tables: the read-only
+	// token.
+	mayLook
+	// mayRead also allows the data in the binlog: the console after a login with the token.
+	mayRead
+	mayChange
+)
+
 // caller describes the client that sent a request.
 type caller struct {
-	authorized  bool
+	rights      rights
 	from        string  // the client's address
 	certificate string  // subject of the certificate that authorizes the client; "" without one
-	refused     refusal // the reason why the client is not authorized
+	session     bool    // the rights are those of a session of the console
+	refused     refusal // the reason why the client has no rights
 }
 
 // attributes returns log attributes that describe the caller.
@@ -48,8 +62,8 @@ func callerOf(ctx context.Context) caller {
 	return c
 }
 
-// caller returns the client that sent a request. The client is authorized by the token, or by a
-// certificate of the authority for clients.
+// caller returns the client that sent a request. The client has a token, a certificate of the authority
+// for clients, or a session of the console.
 //
 // A browser also sends its certificate with requests that come from foreign web pages. Such a page
 // cannot change anything, because changes need a header that it cannot send (checkJSON). It cannot
@@ -58,20 +72,49 @@ func (s *Server) caller(r *http.Request) caller {
 	c := caller{from: r.RemoteAddr, refused: refusedNothing}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		if s.trusted(r.TLS.PeerCertificates) {
-			c.authorized, c.certificate = true, r.TLS.PeerCertificates[0].Subject.String()
+			c.rights, c.certificate = mayChange, r.TLS.PeerCertificates[0].Subject.String()
 			return c
 		}
 		c.refused = refusedCertificate
 	}
 	authorization := r.Header.Get("Authorization")
 	if authorization == "" {
+		c.rights = s.sessions.of(r, false)
+		c.session = c.rights > mayNothing
 		return c
 	}
-	scheme, given, _ := strings.Cut(authorization, " ")
-	want, got := sha256.Sum256([]byte(s.cfg.Token())), sha256.Sum256([]byte(strings.TrimSpace(given)))
-	c.authorized = strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(want[:], got[:]) == 1
+	if scheme, given, _ := strings.Cut(authorization, " "); strings.EqualFold(scheme, "Bearer") {
+		c.rights = s.rightsOf(strings.TrimSpace(given))
+	}
 	c.refused = refusedToken
 	return c
+}
+
+// tokenFor returns the token that gives the rights, or "".
+func (c *Config) tokenFor(may rights) string {
+	switch {
+	case may > mayLook:
+		return c.Token()
+	case c.ReadToken != nil:
+		return c.ReadToken()
+	}
+	return ""
+}
+
+// rightsOf returns the rights that a token gives.
+func (s *Server) rightsOf(token string) rights {
+	got := sha256.Sum256([]byte(token))
+	is := func(own string) bool {
+		want := sha256.Sum256([]byte(own))
+		return own != "" && subtle.ConstantTimeCompare(want[:], got[:]) == 1
+	}
+	switch {
+	case is(s.cfg.tokenFor(mayChange)):
+		return mayChange
+	case is(s.cfg.tokenFor(mayLook)):
+		return mayLook
+	}
+	return mayNothing
 }
 
 // trusted reports whether a client's certificate is still valid. It was valid when the connection
@@ -103,7 +146,7 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", "no-store")
 		c, conn := s.caller(r), connOf(r.Context())
-		if c.authorized {
+		if c.rights > mayNothing {
 			if conn != nil {
 				conn.LoggedIn()
 			}
@@ -153,16 +196,21 @@ func (s *Server) foreign(host string) error {
 	return nil
 }
 
-// guarded lets only authorized clients use a handler.
-func (s *Server) guarded(next http.HandlerFunc) http.HandlerFunc {
+// guarded lets only clients with the necessary rights use a handler.
+func (s *Server) guarded(need rights, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if c := callerOf(r.Context()); !c.authorized {
+		c := callerOf(r.Context())
+		if c.rights == mayNothing {
 			if c.refused != refusedToken { // wrong tokens were already counted
 				s.refused.note(c.refused, c.from)
 			}
 			w.Header().Set("WWW-Authenticate", `Bearer realm="kingbus"`)
 			s.fail(w, fail(CodeUnauthorized, "this request needs the token of the node, or a certificate that the "+
 				"node trusts"))
+			return
+		}
+		if c.rights < need {
+			s.fail(w, fail(CodeForbidden, "this token or session may only read"))
 			return
 		}
 		next(w, r)

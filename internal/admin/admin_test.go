@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"kingbus/internal/catalogue"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
@@ -33,6 +34,10 @@ type exporter struct {
 	wait  chan struct{}
 
 	purged *string // if not nil, the file before which the others were removed
+}
+
+func (e exporter) SeekPosition(string, uint64) (catalogue.Reader, error) {
+	return nil, stream.ErrNoFile
 }
 
 func (e exporter) Export(_ context.Context, file string, w io.Writer) error {
@@ -164,10 +169,12 @@ func testConfig() Config {
 		Users:     &users{},
 		Follow:    newFollow(),
 		Servers:   newServers(),
+		Restore:   restorer{},
 		Primary:   func() string { return "db1:3306" },
 		Dumps:     &dumps{},
 		Variables: newVariables(),
 		Slots:     oneSlot{},
+		Archive:   oneFile{},
 		Status:    sample,
 		Binlog:    exporter{},
 		Group:     &group{},

@@ -6,15 +6,18 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
+	"kingbus/internal/viewer"
 )
 
-// Binlog manages the binlog files. *stream.Stream implements it.
+// Binlog manages the binlog files. catalogue.Catalogue implements it.
 type Binlog interface {
+	viewer.Binlog
 	// Export writes a file as a standard binlog file.
 	Export(ctx context.Context, file string, w io.Writer) error
 	// Find finds the place that a time, a GTID, a position or a GTID set names.
@@ -26,9 +29,11 @@ type Binlog interface {
 // Binlogs lists the binlog files, oldest first.
 type Binlogs struct {
 	Files []BinlogFile `json:"files"`
-	// Bytes is the total size of the files.
+	// Bytes is the total size of the files on the disk.
 	Bytes uint64 `json:"bytes"`
-	// Purged has the transactions whose files were removed.
+	// ArchivedBytes is the total size of the files that are only in the archive.
+	ArchivedBytes uint64 `json:"archived_bytes,omitempty"`
+	// Purged has the transactions whose files were removed, and are not in the archive.
 	Purged gtid.Set `json:"gtid_purged"`
 }
 
@@ -46,23 +51,36 @@ type BinlogFile struct {
 	Ended time.Time `json:"ended,omitzero"`
 	// Current is true for the file that is being written.
 	Current bool `json:"current"`
+	// Archived is true for a file that is only in the archive. kingbus reads it from there.
+	Archived bool `json:"archived,omitempty"`
 }
+
+// all returns the files that can be had.
+func (s *Stream) all() stream.Files { return slices.Concat(s.Archived, s.Files) }
 
 func (s *Server) binlogs(w http.ResponseWriter, _ *http.Request) {
 	st := s.snapshot()
-	out := Binlogs{Files: []BinlogFile{}, Bytes: st.Stream.Bytes, Purged: st.Stream.Purged}
+	s.json(w, http.StatusOK, Binlogs{
+		Files: binlogFiles(st), Bytes: st.Stream.Bytes, ArchivedBytes: st.Stream.Archived.Bytes(),
+		Purged: st.Stream.Purged,
+	})
+}
+
+// binlogFiles describes the files that can be had.
+func binlogFiles(st Status) []BinlogFile {
+	out, files := []BinlogFile{}, st.Stream.all()
 	at := func(seconds int64) (t time.Time) {
 		if seconds != 0 {
 			t = time.Unix(seconds, 0).UTC()
 		}
 		return t
 	}
-	for i, f := range st.Stream.Files {
-		out.Files = append(out.Files, BinlogFile{
-			f.Name, f.Size, at(int64(f.Created)), at(int64(f.Written)), at(f.Ended), i == len(st.Stream.Files)-1,
+	for i, f := range files {
+		out = append(out, BinlogFile{
+			f.Name, f.Size, at(int64(f.Created)), at(int64(f.Written)), at(f.Ended), i == len(files)-1, f.Archived,
 		})
 	}
-	s.json(w, http.StatusOK, out)
+	return out
 }
 
 // Purge is the body of a request to remove binlog files. It has To, Before or SecondsAgo.
@@ -125,11 +143,8 @@ func (s *Server) binlog(w http.ResponseWriter, r *http.Request) {
 	if name == "current" && st.Stream.End.File != "" {
 		name = st.Stream.End.File
 	}
-	if st.Stream.Files.Index(name) < 0 {
-		s.fail(
-			w,
-			fail(CodeNotFound, fmt.Sprintf("there is no binlog file %q here; %s", name, fileHint(st.Stream.Files))),
-		)
+	if files := st.Stream.all(); files.Index(name) < 0 {
+		s.fail(w, fail(CodeNotFound, fmt.Sprintf("there is no binlog file %q here; %s", name, fileHint(files))))
 		return
 	}
 	s.sendFile(w, r, name, func(out io.Writer) error { return s.cfg.Binlog.Export(r.Context(), name, out) })

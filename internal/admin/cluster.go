@@ -231,9 +231,31 @@ func (s *Server) addNode(ctx context.Context, _ *http.Request, body []byte) (str
 	return fmt.Sprintf("add %s at %s", n.Name, n.Address), s.cfg.Group.Add(ctx, n.Name, n.Address)
 }
 
-// verify compares the nodes. This may take hours, so it reports its progress and extends the write
-// deadline.
+// verify compares the nodes.
 func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
+	s.sendLines(w, r, func(line func(any)) {
+		result, err := s.cfg.Group.Verify(
+			r.Context(),
+			func(entry, last uint64) { line(VerifyLine{Entry: entry, Last: last}) },
+		)
+		if err != nil {
+			_, f := failureOf(err)
+			line(VerifyLine{Failure: &f})
+			return
+		}
+		if result.Nodes == nil {
+			result.Nodes = []string{}
+		}
+		if result.Differences == nil {
+			result.Differences = []cluster.Difference{}
+		}
+		line(VerifyLine{Result: &result})
+	})
+}
+
+// sendLines answers with a line of JSON for each call of line. A comparison may take hours, so it reports
+// its progress, and extends the write deadline. Only one runs at a time, because it reads all disks.
+func (s *Server) sendLines(w http.ResponseWriter, r *http.Request, write func(line func(any))) {
 	if _, err := body(w, r); err != nil {
 		s.fail(w, err)
 		return
@@ -247,7 +269,9 @@ func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out := &patientWriter{w: w, control: http.NewResponseController(w)}
-	line := func(l VerifyLine) {
+	w.WriteHeader(http.StatusOK)
+	_ = out.control.Flush() // send the header now, because the first line takes a while
+	write(func(l any) {
 		b, err := json.Marshal(l)
 		if err != nil {
 			s.cfg.Log.Error("cannot encode an answer", "error", err)
@@ -255,23 +279,5 @@ func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
 		}
 		_, _ = out.Write(append(b, '\n')) // if the client has disconnected, the request's context ends
 		_ = out.control.Flush()
-	}
-	w.WriteHeader(http.StatusOK)
-	_ = out.control.Flush() // send the header now, because the first line takes a while
-	result, err := s.cfg.Group.Verify(
-		r.Context(),
-		func(entry, last uint64) { line(VerifyLine{Entry: entry, Last: last}) },
-	)
-	if err != nil {
-		_, f := failureOf(err)
-		line(VerifyLine{Failure: &f})
-		return
-	}
-	if result.Nodes == nil {
-		result.Nodes = []string{}
-	}
-	if result.Differences == nil {
-		result.Differences = []cluster.Difference{}
-	}
-	line(VerifyLine{Result: &result})
+	})
 }

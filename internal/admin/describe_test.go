@@ -218,7 +218,7 @@ func (d *describer) fields(t reflect.Type, optional bool, properties object, req
 			d.fields(inner, optional || f.Type.Kind() == reflect.Pointer, properties, required)
 			continue
 		}
-		if !f.IsExported() { // never in JSON
+		if !f.IsExported() || tag == "-" { // never in JSON
 			continue
 		}
 		if tag == "" {

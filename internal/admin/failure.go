@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"kingbus/internal/agreed"
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/inspect"
+	"kingbus/internal/catalogue"
 	"kingbus/internal/managed"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/server"
@@ -47,6 +50,7 @@ type Code string
 const (
 	CodeBadRequest       Code = "bad_request"        // the request is malformed or has invalid values
 	CodeUnauthorized     Code = "unauthorized"       // neither the token nor a trusted certificate was sent
+	CodeForbidden        Code = "forbidden"          // the read-only token and the console cannot do this
 	CodeNotFound         Code = "not_found"          // the request names something that does not exist
 	CodeMethodNotAllowed Code = "method_not_allowed" // the path does not support this method
 	CodeConflict         Code = "conflict"           // the current state does not allow the request
@@ -78,6 +82,11 @@ func kinds() []kind {
 				"The token is in the file keys/admin-token of the data folder, or in --admin-token-file. " +
 				"kingbus commands find it with --data-dir. With --admin, they need --admin-token-file. " +
 				"Or use a client certificate that is signed by --admin-tls-ca",
+		},
+		{
+			CodeForbidden,
+			http.StatusForbidden,
+			"use the token in keys/admin-token of the data folder; in the console, copy the command into a shell",
 		},
 		{
 			CodeNotFound,
@@ -119,6 +128,8 @@ type failure struct {
 func (f *failure) Error() string { return f.err.Error() }
 func (f *failure) Unwrap() error { return f.err }
 
+var errLogin = errors.New("the code or the token is not valid; a code is valid for one minute, and once")
+
 // fail returns a failure with a text.
 func fail(code Code, text string) error { return &failure{code: code, err: errors.New(text)} }
 
@@ -126,6 +137,7 @@ func fail(code Code, text string) error { return &failure{code: code, err: error
 // an error applies.
 func known() []failure {
 	return []failure{
+		{CodeUnavailable, ErrArchiveAway, "check the store of the archive, and the network to it"},
 		{CodeNoLeader, cluster.ErrNoLeader, ""},
 		{CodeUncertain, agreed.ErrUncertain, ""},
 		{CodeUncertain, cluster.ErrDeposed, ""},
@@ -169,9 +181,16 @@ func known() []failure {
 		},
 		{CodeNotFound, switchover.ErrNoServer, "`kingbus server list` shows the servers"},
 		{CodeConflict, switchover.ErrExists, "choose another name, or remove that server first"},
+		{CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
 		{CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},
 		{CodeSurplus, switchover.ErrSurplus, ""},
 		{CodeSurplus, managed.ErrCopying, ""},
+		{
+			CodeConflict, ErrNoArchive,
+			"set --archive on all nodes; `kingbus status` shows which nodes have one, and what is wrong with it",
+		},
+		{CodeNotFound, inspect.ErrNoFile, "`kingbus archive list` shows the files"},
+		{CodeConflict, archive.ErrNoIdentity, "set --archive-identity-file on this node"},
 		{CodeNotFound, slot.ErrNoSlot, "`kingbus slot list` shows the slots"},
 		{CodeConflict, slot.ErrExists, "choose another name, or drop that slot first"},
 		{CodeNotFound, variable.ErrNoVariable, "`kingbus config show` shows the variables"},
@@ -194,10 +213,13 @@ func failureOf(err error) (status int, out Failure) {
 	var set *variable.ValueError
 	var inside *stream.PositionError
 	var noSlot *slot.ValueError
+	var pending *catalogue.Pending
 	if own := (*failure)(nil); errors.As(err, &own) {
 		f = *own
 	} else if errors.As(err, &set) {
 		f.code, f.next = CodeBadRequest, "`kingbus config show` shows the variables with their units"
+	} else if errors.As(err, &pending) {
+		f.code, f.next = CodeUnavailable, "check the archive, and try again"
 	} else if errors.As(err, &inside) {
 		f.code, f.next = CodeBadRequest, "use the position at which an event begins"
 	} else if errors.As(err, &value) || errors.As(err, &noSlot) {

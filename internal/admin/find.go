@@ -18,10 +18,10 @@ type Find struct {
 	// the source may differ.
 	SecondsAgo *float64 `json:"seconds_ago,omitempty"`
 	// GTID selects the place where a transaction begins, such as
-	// 3e11fa47-71ca-11e1-9e33-c80aa9429562:23.
+	// 3e11fa47-71ca-11e1-9e33-c80aa9429562:23, or 0-1-100 with MariaDB.
 	GTID string `json:"gtid,omitempty"`
 	// Executed selects the place before the first transaction that is not in the set. A replica
-	// with these transactions can continue there.
+	// with these transactions can continue there. With MariaDB, it is the replica's gtid_slave_pos.
 	Executed *gtid.Set `json:"gtid_executed,omitempty"`
 	// Position selects the last place at or before a position at which no transaction is open.
 	Position *binlog.Position `json:"position,omitempty"`
@@ -32,6 +32,9 @@ type Place struct {
 	Position binlog.Position `json:"position"`
 	// Executed has the transactions before the place, including those of purged files.
 	Executed gtid.Set `json:"gtid_executed"`
+	// GTIDPosition is the last transaction of each domain before the place, if the source is a MariaDB. It is
+	// the gtid_slave_pos for a replica that begins there.
+	GTIDPosition gtid.Position `json:"gtid_position,omitzero"`
 	// Committed is the time at which the last transaction before the place was committed at the
 	// source.
 	Committed time.Time `json:"committed,omitzero"`
@@ -61,7 +64,7 @@ func (f Find) target() (t stream.Target, err error) {
 	}
 	if f.GTID != "" {
 		named++
-		if t.GTID, err = gtid.ParseGTID(f.GTID); err != nil {
+		if t.GTID, err = gtid.ParseAnyGTID(f.GTID); err != nil {
 			return t, fail(CodeBadRequest, err.Error())
 		}
 	}
@@ -91,5 +94,5 @@ func (s *Server) findPlace(ctx context.Context, _ *http.Request, body []byte) (a
 		return nil, "", err
 	}
 	p, err := s.cfg.Binlog.Find(ctx, target)
-	return Place{p.Position, p.Executed, p.Time.UTC()}, "", err
+	return Place{p.Position, p.Executed, p.Executed.Position(), p.Time.UTC()}, "", err
 }

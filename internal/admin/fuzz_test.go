@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
+	"kingbus/internal/catalogue"
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -79,10 +80,16 @@ func (c changedServers) Attach(context.Context, string) error { return c.add() }
 func (c changedServers) Rebuild(context.Context, string, gtid.Set) (switchover.Rebuild, error) {
 	return switchover.Rebuild{}, c.add()
 }
-func (c changedServers) DryRun(context.Context, string, bool) ([]string, error) { return nil, c.add() }
+func (c changedServers) DryRun(context.Context, switchover.Switch) ([]string, error) {
+	return nil, c.add()
+}
 func (c changedServers) WriteSurplus(_ context.Context, name string, w io.Writer) error {
 	_, err := io.WriteString(w, name)
 	return errors.Join(err, c.add()) // the content is secret
+}
+
+func (c changedBinlog) SeekPosition(string, uint64) (catalogue.Reader, error) {
+	return nil, stream.ErrNoFile
 }
 
 func (c changedBinlog) Export(_ context.Context, file string, w io.Writer) error {
@@ -137,6 +144,8 @@ func newAttacked(t testing.TB) *attacked {
 		Follow:    follow.NewStore(keeper, false, func() bool { return false }),
 		Variables: variable.NewStore(keeper, variable.Values{}),
 		Slots:     changedSlots{c},
+		Archive:   oneFile{},
+		Restore:   restorer{},
 		Log:       slog.New(slog.NewTextHandler(a, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	if err != nil {

@@ -16,7 +16,7 @@ const (
 	// machine. The separate limits keep clients on other machines from locking out an operator on
 	// this machine.
 	maxConnections = 256
-	maxLocal       = 64
+	maxLocal       = 256
 )
 
 // limitedListener accepts connections within the limits. A connection waits for a place, or is

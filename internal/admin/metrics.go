@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/semisync"
@@ -50,6 +51,7 @@ func (m *scrape) all() {
 	m.semiSyncClients()
 	m.replicas()
 	m.slots()
+	m.archive()
 }
 
 // send sends a metric. collect gives its samples.
@@ -199,6 +201,17 @@ func (m *scrape) source() {
 		func(give giver) {
 			if s.Behind != nil {
 				give(*s.Behind)
+			}
+		},
+	)
+	m.gauges(
+		"source_binlog_kept_seconds",
+		"How long the source keeps its binlog, by its settings and by what it has removed. If kingbus cannot reach "+
+			"the source for longer, transactions can be missing. Not there if the source removes no binlog.",
+		nil,
+		func(give giver) {
+			if s.Kept != nil {
+				give(s.Kept.Seconds)
 			}
 		},
 	)
@@ -352,6 +365,43 @@ func (m *scrape) slots() {
 		func(s slot.Status) float64 {
 			return max(float64(s.HeldBytes)/float64(s.MaxBytes), float64(s.HeldSeconds)/float64(s.MaxSeconds))
 		})
+}
+
+// archive sends the metrics of the archive. All nodes report what the leader knows.
+func (m *scrape) archive() {
+	each := func(name, help string, value func(upload.Status) float64) {
+		m.gauges("archive_"+name, help, nil, func(give giver) {
+			if m.Archive != nil {
+				give(value(*m.Archive))
+			}
+		})
+	}
+	each("failing", "1 if something does not work with the archive, as `kingbus status` explains.",
+		func(a upload.Status) float64 { return truth(a.Error != "" || len(a.Differs) > 0) })
+	each("behind_seconds", "How long ago the archive last had everything; 0 if it has everything.",
+		func(a upload.Status) float64 { return a.BehindSeconds })
+	each("behind_bytes", "Size of the binlog that the archive does not have yet.",
+		func(a upload.Status) float64 { return float64(a.BehindBytes) })
+	each("held_bytes", "Size of the expired binlog files that stay on the nodes because the archive lacks them.",
+		func(a upload.Status) float64 { return float64(a.HeldBytes) })
+	each("held_limit_bytes", "Size of these files at which the oldest of them are removed (--archive-hold).",
+		func(a upload.Status) float64 { return float64(a.HeldLimit) })
+	each("missing_files", "Binlog files that were removed from the nodes before the archive had them.",
+		func(a upload.Status) float64 { return float64(a.MissingFiles) })
+	each("missing_until_timestamp_seconds",
+		"End of the newest gap in the archive: a backup from after that is needed; 0 if there is no gap.",
+		func(a upload.Status) float64 {
+			if len(a.Missing) == 0 {
+				return 0
+			}
+			return unix(a.Missing[len(a.Missing)-1].To)
+		})
+	each("oldest_timestamp_seconds", "Oldest moment that can be restored with the archive; 0 if there is none.",
+		func(a upload.Status) float64 { return unix(a.Oldest) })
+	each("newest_timestamp_seconds", "Newest moment that can be restored with the archive; 0 if there is none.",
+		func(a upload.Status) float64 { return unix(a.Newest) })
+	each("files", "Whole binlog files in the archive.", func(a upload.Status) float64 { return float64(a.Files) })
+	each("bytes", "Size of these files, as stored.", func(a upload.Status) float64 { return float64(a.Bytes) })
 }
 
 func truth(b bool) float64 {

@@ -16,10 +16,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
 	"kingbus/internal/hook"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/source"
 	"kingbus/internal/testkit/mysqltest"
 )
 
@@ -36,10 +38,11 @@ type metrics map[string]metricFamily
 func full() Status {
 	st, at := sample(), binlog.Position{File: "b.000002", Pos: 400}
 	st.Source.Received, st.Source.Proposed, st.Source.Coordinates, st.Source.Behind = at, at, at, new(1.5)
-	st.Source.SemiSync.Last = at
+	st.Source.SemiSync.Last, st.Source.Kept = at, &source.Kept{Seconds: 3600}
 	st.Certificates = []Certificate{{To: "replicas", NotAfter: time.Unix(5e9, 0)}}
 	st.Replicas[0].Acknowledged = at
 	st.Memory = budget.New(0).Status()
+	st.Archive = &upload.Status{}
 	return st
 }
 

@@ -98,6 +98,8 @@ func bodyFor(path string) string {
 	switch path {
 	case "/api/v1/cluster/nodes":
 		return `{"name": "n4", "address": "d:1"}`
+	case "/api/v1/console/session":
+		return `{"code": "", "token": "` + testToken + `"}`
 	case "/api/v1/source":
 		return `{"host": "h", "port": 1, "user": "u", "password": "p", "heartbeat_seconds": 1.5,
 			"ssl": true, "ssl_verify": true, "ssl_ca": "/c", "ssl_cert": "/c", "ssl_key": "/k", "get_public_key": true}`
@@ -109,6 +111,11 @@ func bodyFor(path string) string {
 		return `{"name": "db2", "host": "127.0.0.1", "port": 1, "user": "u", "password": "p", "ca": "", "uuid": ""}`
 	case "/api/v1/servers/{name}/rebuild":
 		return `{"lose": "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"}`
+	case "/api/v1/restore/plan":
+		return `{"server": {"host": "old", "port": 3306, "user": "u", "password": "p", "ca": ""}, "latest": true}`
+	case "/api/v1/restore":
+		return `{"server": {"host": "old", "port": 3306, "user": "u"}, "end": {"file": "b.000009", "pos": 9},
+			"begin": true}`
 	case "/api/v1/variables":
 		return `{"set": {"kingbus_retain_size": "5"}, "reset": ["binlog_expire_logs_seconds"]}`
 	case "/api/v1/slots":
@@ -168,6 +175,10 @@ func TestDescribedRoutes(t *testing.T) {
 				"nobody",
 				"{host}",
 				"%25",
+				"{file}",
+				"b.000001",
+				"{pos}",
+				"4",
 			).Replace(
 				path,
 			)

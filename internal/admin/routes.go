@@ -4,8 +4,11 @@ import (
 	_ "embed" // for openapi.json
 	"net/http"
 	"slices"
+	"strings"
 
+	"kingbus/internal/archive/inspect"
 	"kingbus/internal/managed"
+	"kingbus/internal/restore"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
@@ -21,6 +24,21 @@ type route struct {
 	does         string
 	takes        any // a value of the type of the JSON body, or an optional; nil if there is no body
 	answers      any // a value of the type of the JSON answer, a media or a manyOf; nil if there is no answer (204)
+}
+
+// needs returns the rights that a request needs.
+func (r route) needs() rights {
+	switch {
+	case r.open:
+		return mayNothing
+	case r.path == "/api/v1/binlogs/find", r.path == "/api/v1/console/code":
+		return mayLook
+	case r.method != http.MethodGet, strings.HasPrefix(r.path, "/debug/"):
+		return mayChange
+	case r.answers == binary:
+		return mayRead
+	}
+	return mayLook
 }
 
 // media is the media type of an answer that is not JSON.
@@ -41,7 +59,8 @@ const (
 func (s *Server) routes(metrics http.HandlerFunc) []route {
 	return slices.Concat(
 		s.generalRoutes(metrics), s.clusterRoutes(), s.sourceRoutes(), s.serverRoutes(), s.binlogRoutes(),
-		s.settingRoutes(), profiles(),
+		s.archiveRoutes(),
+		s.settingRoutes(), s.consoleRoutes(), profiles(),
 	)
 }
 
@@ -171,6 +190,18 @@ func (s *Server) serverRoutes() []route {
 			s.changeNamed("remove the server %s from the managed servers", s.cfg.Servers.Remove),
 			"Remove a MySQL server from the managed servers", nil, nil,
 		},
+		{
+			"POST", "/api/v1/restore/plan", false, s.answered(s.planRestore),
+			"Find a moment in the binlog, and check that a MySQL server on which a backup was restored can be " +
+				"brought to it. Changes nothing",
+			PlanRestore{}, restore.Plan{},
+		},
+		{
+			"POST", "/api/v1/restore", false, s.answered(s.restore),
+			"Bring a MySQL server on which a backup was restored to the end of a plan. Repeat the request until the " +
+				"answer says that it is done",
+			RestoreServer{}, restore.Progress{},
+		},
 	}
 }
 
@@ -210,6 +241,23 @@ func (s *Server) binlogRoutes() []route {
 	}
 }
 
+func (s *Server) archiveRoutes() []route {
+	return []route{
+		{"GET", "/api/v1/archive", false, s.listArchive, "The binlog files in the archive", nil, inspect.Listing{}},
+		{
+			"GET", "/api/v1/archive/{name}", false, s.archived,
+			"A binlog file from the archive, with the same content as on a MySQL server. The trailer " + SizeTrailer +
+				" has the file's size. If the trailer is missing, the file is incomplete", nil, binary,
+		},
+		{
+			"POST", "/api/v1/archive/verify", false, s.verifyArchive,
+			"Read everything in the archive back, and compare it with the binlog of all nodes. The answer has lines " +
+				"with the progress, and a last line with the result or the error",
+			nil, manyOf{ArchiveLine{}},
+		},
+	}
+}
+
 func (s *Server) settingRoutes() []route {
 	return []route{
 		{
@@ -238,7 +286,7 @@ func (s *Server) mux(routes []route) http.Handler {
 	for _, r := range routes {
 		handle := r.handle
 		if !r.open {
-			handle = s.guarded(handle)
+			handle = s.guarded(r.needs(), handle)
 		}
 		mux.HandleFunc(r.method+" "+r.path, handle)
 	}

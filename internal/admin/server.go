@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -32,11 +33,14 @@ type Config struct {
 	Users   Users
 	Follow  Follow
 	Servers Servers
+	Restore Restore
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps
 	Variables Variables
 	Slots     Slots
+	Archive   Archive
+	Others    Others // optional
 	// Metrics has further metrics, in addition to those from Status. It may be nil.
 	Metrics prometheus.Collector
 	// Version and GoVersion label the metric kingbus_build_info.
@@ -44,6 +48,8 @@ type Config struct {
 	// Token returns the token that requests need, except health checks. It is called for each
 	// request.
 	Token func() string
+	// ReadToken returns a token that may only look: see mayLook. It is optional.
+	ReadToken func() string
 	// TLS is the configuration for https; nil means http. Clients with a verified certificate need
 	// no token.
 	TLS *tls.Config
@@ -67,9 +73,12 @@ type Server struct {
 	http     *http.Server
 	list     string // list of the routes, for people
 	refused  *refusals
+	sessions *sessions
+	live     *live
 	audit    *slog.Logger    // logs changes; it writes every line
 	stopping context.Context // done after stop; then no answer is delayed any more
 	stop     context.CancelFunc
+	views    chan struct{} // has one token for each client that looks into the binlog
 	exports  chan struct{} // has one token for each running export
 	verifies chan struct{} // has a token while a comparison of the nodes runs, which reads all disks
 	balanced struct {      // cached answers of isReplica
@@ -83,7 +92,8 @@ type Server struct {
 func New(cfg Config) (*Server, error) {
 	if cfg.Status == nil || cfg.Binlog == nil || cfg.Group == nil || cfg.Users == nil || cfg.Follow == nil ||
 		cfg.Dumps == nil ||
-		cfg.Variables == nil || cfg.Servers == nil || cfg.Slots == nil || cfg.Primary == nil {
+		cfg.Variables == nil || cfg.Servers == nil || cfg.Slots == nil || cfg.Archive == nil ||
+		cfg.Primary == nil || cfg.Restore == nil {
 		return nil, errors.New("admin: the configuration lacks a part of the node")
 	}
 	if cfg.Token == nil || cfg.Token() == "" {
@@ -98,11 +108,14 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg:      cfg,
 		refused:  newRefusals(cfg.Log, cfg.Now),
+		sessions: newSessions(cfg.Now, cfg.tokenFor),
 		audit:    logging.Complete(cfg.Log),
+		views:    make(chan struct{}, maxViews),
 		exports:  make(chan struct{}, maxExports),
 		verifies: make(chan struct{}, 1),
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
+	s.live = &live{s: s}
 	registry := prometheus.NewPedanticRegistry()
 	all := []prometheus.Collector{
 		collectors.NewGoCollector(),
@@ -126,7 +139,7 @@ func New(cfg Config) (*Server, error) {
 		s.list += fmt.Sprintf("%-7s%-42s%s\n", r.method, strings.TrimSuffix(r.path, "{$}"), r.does)
 	}
 	s.http = &http.Server{
-		Handler:           s.authenticate(s.mux(routes)),
+		Handler:           s.authenticate(s.mux(slices.Concat(routes, s.pages()))),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second,
@@ -157,7 +170,9 @@ func (s *Server) Serve(l net.Listener) error {
 // closes their connections. It is idempotent.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
-	if err := s.http.Shutdown(ctx); err != nil {
+	err := s.http.Shutdown(ctx)
+	s.live.close(ctx)
+	if err != nil {
 		return s.http.Close()
 	}
 	return nil
@@ -207,7 +222,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	if !st.Ready {
 		code = http.StatusServiceUnavailable
 	}
-	if !callerOf(r.Context()).authorized {
+	if callerOf(r.Context()).rights == mayNothing {
 		st.Reasons = nil // clients without the token do not see the reasons
 	}
 	s.json(w, code, Readiness{Ready: st.Ready, Reasons: st.Reasons})

@@ -24,7 +24,7 @@ type Servers interface {
 	Attach(ctx context.Context, name string) error
 	Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error)
 	WriteSurplus(ctx context.Context, name string, w io.Writer) error
-	DryRun(ctx context.Context, to string, lockOut bool) (warnings []string, err error)
+	DryRun(ctx context.Context, want switchover.Switch) (warnings []string, err error)
 }
 
 // SwitchSource is the body of a request to switch the source.
@@ -40,6 +40,8 @@ type SwitchSource struct {
 	// LockOut allows a new source at which some accounts cannot log in, because it lacks their
 	// authentication plugin.
 	LockOut bool `json:"lock_out,omitempty"`
+	// Older allows a new source with an older version than the present one.
+	Older bool `json:"older,omitempty"`
 	// Seconds is how long writes may be refused. After that, everything is restored. 0 means 10.
 	Seconds float64 `json:"seconds,omitempty"`
 	// DryRun only checks whether the switch is possible now.
@@ -169,15 +171,16 @@ func (s *Server) switchSource(ctx context.Context, _ *http.Request, body []byte)
 		return nil, "", fail(CodeBadRequest,
 			"the request names no server, or its time limit is negative or more than an hour")
 	}
+	want := switchover.Switch{
+		To: ask.To, Failover: ask.Failover, Promoted: ask.Promoted, LockOut: ask.LockOut, Older: ask.Older,
+		Seconds: limit.Seconds(),
+	}
 	if ask.DryRun {
-		warnings, err := s.cfg.Servers.DryRun(ctx, ask.To, ask.LockOut)
+		warnings, err := s.cfg.Servers.DryRun(ctx, want)
 		if err != nil {
 			return nil, "", &failure{code: CodeConflict, err: err}
 		}
 		return switchover.Switch{To: ask.To, Step: switchover.StepCheck, Error: strings.Join(warnings, "; ")}, "", nil
-	}
-	want := switchover.Switch{
-		To: ask.To, Failover: ask.Failover, Promoted: ask.Promoted, LockOut: ask.LockOut, Seconds: limit.Seconds(),
 	}
 	started, err := s.cfg.Servers.Start(ctx, want, time.Now())
 	return started, fmt.Sprintf("switch the source to %q, failover: %v", ask.To, ask.Failover), err

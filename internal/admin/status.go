@@ -19,6 +19,7 @@ package admin
 import (
 	"time"
 
+	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
@@ -62,6 +63,8 @@ type Status struct {
 	Replicas []Replica `json:"replicas"`
 	// Slots are the slots of the cluster, and what they hold back.
 	Slots []slot.Status `json:"slots,omitempty"`
+	// Archive describes the archive. nil: there is none.
+	Archive *upload.Status `json:"archive,omitempty"`
 	// TurnedAway lists replicas whose last request to this node was refused, with the reason.
 	TurnedAway []server.TurnedAway `json:"turned_away,omitempty"`
 }
@@ -125,6 +128,9 @@ type Stream struct {
 	End      binlog.Position `json:"end"`
 	Executed gtid.Set        `json:"gtid_executed"`
 	Purged   gtid.Set        `json:"gtid_purged"`
+	// GTIDPosition is gtid_binlog_pos, the last transaction of each domain, if the source is a MariaDB.
+	// Executed and Purged are binlog states then.
+	GTIDPosition gtid.Position `json:"gtid_position,omitzero"`
 	// Transactions counts the transactions since the stream began.
 	Transactions uint64 `json:"transactions"`
 	// LastEvent is when the newest event was created, by the source's clock.
@@ -132,6 +138,8 @@ type Stream struct {
 	// Bytes is the total size of the files.
 	Bytes uint64       `json:"bytes"`
 	Files stream.Files `json:"files"`
+	// Archived has the older files, which are only in the archive.
+	Archived stream.Files `json:"-"`
 	// Held describes files that exceed the limits of retention, and stay nevertheless. nil: there
 	// are none.
 	Held *stream.Held `json:"held,omitempty"`

@@ -1,9 +1,21 @@
 // Package catalogue answers which binlog files and GTIDs can be had, and reads them. The server, the
-// slots, the HTTP API and the status of a node ask it, and never need to know where a file is. So far,
-// all files are in the stream of the node.
+// slots, the HTTP API and the status of a node ask it, and never need to know where a file is: in the
+// stream of the node, or only in the archive.
+//
+// Clients that need only what is in the stream never wait for the archive. Others get the error
+// *Pending until the archive has sent what they need. The files in the archive count as far back from
+// the oldest file in the stream as none is missing.
+//
+//	Archived  which files are in the archive
+//	reader    reads archived files, and goes over to the stream
+//	cache     the pieces of archived files on the disk of this node, for all readers
 package catalogue
 
 import (
+	"context"
+	"errors"
+	"io"
+	"slices"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
@@ -13,10 +25,16 @@ import (
 
 // Catalogue is the stream as clients see it. What its own methods do not answer, the stream answers.
 // All of them may be called concurrently.
-type Catalogue struct{ *stream.Stream }
+type Catalogue struct {
+	*stream.Stream
+	Archived *Archived // nil: there is no archive
+	// Elsewhere returns why this node does not read the archive although another one does, or nil. What
+	// is missing here can then still be had. Optional.
+	Elsewhere func() error
+}
 
 // Reader returns the bytes of the binlog. Only one goroutine may use it. stream.Reader describes the
-// methods.
+// methods. With an archive, Next may also return *Pending.
 type Reader interface {
 	Start() binlog.Position
 	Head() (format, previous []byte, err error)
@@ -27,32 +45,220 @@ type Reader interface {
 }
 
 // SeekPosition returns a reader that begins at an event boundary. File "" is the oldest one. Errors:
-// stream.ErrNoFile, stream.ErrNotYet, *stream.PositionError.
+// stream.ErrNoFile, stream.ErrNotYet, *stream.PositionError, *Pending.
 func (c Catalogue) SeekPosition(file string, pos uint64) (Reader, error) {
-	return reader(c.Stream.SeekPosition(file, pos))
+	r, err := c.seekPosition(file, pos)
+	return r, c.elsewhere(err)
+}
+
+func (c Catalogue) seekPosition(file string, pos uint64) (Reader, error) {
+	if c.Archived != nil && file == "" {
+		var err error
+		if file, err = c.Archived.first(); err != nil {
+			return nil, err
+		}
+	}
+	r, err := c.reader(c.Stream.SeekPosition(file, pos))
+	if !c.removed(err) {
+		return r, err
+	}
+	old, inArchive := c.Archived.open(file, pos)
+	if errors.Is(inArchive, stream.ErrNoFile) {
+		return nil, err
+	}
+	if inArchive != nil {
+		return nil, inArchive
+	}
+	return old, nil
 }
 
 // SeekGTID returns a reader. All transactions before its beginning are in have. Errors:
-// *stream.PurgedError, stream.ErrNotYet.
-func (c Catalogue) SeekGTID(have gtid.Set) (Reader, error) { return reader(c.Stream.SeekGTID(have)) }
+// *stream.PurgedError, stream.ErrPurgedAway, stream.ErrNotYet, *Pending.
+func (c Catalogue) SeekGTID(have gtid.Set) (Reader, error) {
+	r, err := c.seekGTID(have)
+	return r, c.elsewhere(err)
+}
 
-func reader(r *stream.Reader, err error) (Reader, error) {
+func (c Catalogue) seekGTID(have gtid.Set) (Reader, error) {
+	r, err := c.reader(c.Stream.SeekGTID(have))
+	if !c.removed(err) {
+		return r, err
+	}
+	file, inArchive := c.holds(have, err)
+	if inArchive != nil {
+		return nil, inArchive
+	}
+	old, inArchive := c.Archived.open(file, binlog.MagicSize)
+	if inArchive != nil {
+		return nil, inArchive
+	}
+	return old, nil
+}
+
+// SeekMaria returns a reader for a replica of MariaDB: see stream.Stream.SeekMaria. The error may also be
+// *Pending.
+func (c Catalogue) SeekMaria(have gtid.Position) (Reader, stream.MariaStart, error) {
+	r, at, err := c.seekMaria(have)
+	return r, at, c.elsewhere(err)
+}
+
+func (c Catalogue) seekMaria(have gtid.Position) (Reader, stream.MariaStart, error) {
+	disk, at, err := c.Stream.SeekMaria(have)
+	r, err := c.reader(disk, err)
+	if !c.removed(err) {
+		return r, at, err
+	}
+	file, at, inArchive := c.holdsMaria(have, err)
+	if inArchive != nil {
+		return nil, at, inArchive
+	}
+	old, inArchive := c.Archived.open(file, binlog.MagicSize)
+	if inArchive != nil {
+		return nil, at, inArchive
+	}
+	return old, at, nil
+}
+
+// holdsMaria returns the first archived file with a transaction that a replica of MariaDB lacks, and what is
+// before that file. See holds.
+func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, at stream.MariaStart, err error) {
+	st := c.Stream.Status()
+	if len(st.Files) == 0 {
+		return "", at, removed
+	}
+	files := c.Archived.view(st.Files[0].Name).files
+	// Older releases did not know the GTIDs in the files that they have stored. So they may only be missing.
+	for len(files) > 0 && files[0].Previous.IsEmpty() && files[0].Added.IsEmpty() {
+		files = files[1:]
+	}
+	at.Skip = have.Clone()
+	if len(files) == 0 || !at.Skip.Pass(files[0].Previous) {
+		last := number(st.Files[0].Name)
+		if len(files) > 0 {
+			last = number(files[0].Name)
+		}
+		if err := c.Archived.lacks(last-1, st.Files[0].Name); err != nil {
+			return "", at, err
+		}
+		return "", at, removed
+	}
+	for _, f := range files {
+		if !at.Skip.Pass(f.Added) {
+			at.Before = f.Previous
+			return f.Name, at, nil
+		}
+	}
+	return "", at, removed
+}
+
+// removed reports whether err says that something was removed from the stream that the archive may
+// have.
+func (c Catalogue) removed(err error) bool { return c.Archived != nil && missing(err) }
+
+func missing(err error) bool {
+	return errors.Is(err, stream.ErrNoFile) || errors.Is(err, stream.ErrPurgedAway) || errors.Is(err, stream.ErrPurged)
+}
+
+// elsewhere returns err. If it says that something is missing that another node may read from the archive,
+// elsewhere returns a *Pending. The archive of this node may come, too.
+func (c Catalogue) elsewhere(err error) error {
+	if c.Elsewhere == nil || !missing(err) {
+		return err
+	}
+	why := c.Elsewhere()
+	if why == nil {
+		return err
+	}
+	ready := make(chan struct{})
+	time.AfterFunc(time.Second, func() { close(ready) })
+	return &Pending{Ready: ready, Err: why}
+}
+
+// holds returns the first archived file with a transaction that is not in have. removed is the error of
+// the stream. Errors: removed, *stream.PurgedError, *Pending.
+func (c Catalogue) holds(have gtid.Set, removed error) (file string, err error) {
+	st := c.Stream.Status()
+	if len(st.Files) == 0 {
+		return "", removed
+	}
+	v := c.Archived.view(st.Files[0].Name)
+	if gone := st.Purged.Subtract(v.added).Subtract(have); !gone.IsEmpty() {
+		last := number(st.Files[0].Name)
+		if len(v.before) > 0 {
+			last = number(v.before[0].Name)
+		}
+		if err := c.Archived.lacks(last-1, st.Files[0].Name); err != nil {
+			return "", err
+		}
+		return "", &stream.PurgedError{Missing: gone}
+	}
+	for _, f := range v.files {
+		if !have.ContainsSet(f.Added) {
+			return f.Name, nil
+		}
+	}
+	return "", removed
+}
+
+func (c Catalogue) reader(r *stream.Reader, err error) (Reader, error) {
 	if err != nil {
 		return nil, err // an untyped nil
 	}
-	return r, nil
+	if c.Archived == nil {
+		return r, nil
+	}
+	return &reader{archive: c.Archived, disk: r}, nil
 }
 
-// Files has the files that can be had at a time.
+// Status returns the status of the stream. Its files include those that are only in the archive. Purged
+// has the transactions that cannot be had any more.
+func (c Catalogue) Status() stream.Status {
+	st := c.Stream.Status()
+	if c.Archived == nil || len(st.Files) == 0 {
+		return st
+	}
+	if before, added := c.Archived.before(st); len(before) > 0 {
+		st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
+	}
+	return st
+}
+
+// PlanPurge returns the files that PURGE BINARY LOGS removes from the disks. The archive keeps its own.
+func (c Catalogue) PlanPurge(to string, before stream.When) (stream.PurgePlan, error) {
+	if files := c.Status().Files; to != "" {
+		if i := files.Index(to); i >= 0 && files[i].Archived {
+			return stream.PurgePlan{Keep: c.Oldest()}, nil
+		}
+	}
+	return c.Stream.PlanPurge(to, before)
+}
+
+// Export writes a file as a standard binlog file. File "" is the oldest one.
+func (c Catalogue) Export(ctx context.Context, file string, w io.Writer) error {
+	if c.Archived == nil {
+		return c.Stream.Export(ctx, file, w)
+	}
+	r, err := Await(ctx, func() (Reader, error) { return c.SeekPosition(file, binlog.MagicSize) })
+	if err != nil {
+		return err
+	}
+	defer func() { _ = r.Close() }() // always nil
+	return stream.Write(ctx, r.Start().File, patient{r, ctx}.Next, w)
+}
+
+// Files has the files that can be had at a time. Slots hold back only those on the disks.
 type Files struct {
 	stream.Files
 	Now time.Time // by kingbus's clock, as the ends of the files
 	// Kept is the oldest file that would remain without slots, or "" if it is the first one.
 	Kept string
+	// Archived are the older files, which are only in the archive.
+	Archived stream.Files
 }
 
 // Files returns the present files.
 func (c Catalogue) Files() Files {
 	st := c.Status()
-	return Files{Files: st.Files, Now: st.Now, Kept: c.WouldKeep()}
+	onDisk := st.Files.OnDisk()
+	return Files{Files: onDisk, Now: st.Now, Kept: c.WouldKeep(), Archived: st.Files[:len(st.Files)-len(onDisk)]}
 }

@@ -19,6 +19,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 )
 
@@ -258,12 +259,22 @@ func loadServer(dir string) (tls.Certificate, error) {
 	return pair, nil
 }
 
+// private reports whether only the owner of a file may read it, and the group of this process. In
+// Kubernetes, fsGroup lets that group read and write all files of a volume.
+func private(info fs.FileInfo) bool {
+	if info.Mode().Perm()&0o077 == 0 {
+		return true
+	}
+	st, ok := info.Sys().(*syscall.Stat_t)
+	return ok && info.Mode().Perm()&0o007 == 0 && int(st.Gid) == os.Getegid()
+}
+
 func loadPrivate(path string) (crypto.Signer, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("load keys: %w", err)
 	}
-	if info.Mode().Perm()&0o077 != 0 {
+	if !private(info) {
 		return nil, fmt.Errorf("load keys: other users may read %s: run chmod 600 on it", path)
 	}
 	text, err := os.ReadFile(path)

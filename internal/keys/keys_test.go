@@ -73,14 +73,27 @@ func TestLoadRefusesWhatOthersCanRead(t *testing.T) {
 	}
 	for _, name := range []string{CAKeyFile, KeyFile, PrivateKeyFile} {
 		path := filepath.Join(dir, name)
-		if err := os.Chmod(path, 0o640); err != nil {
-			t.Fatal(err)
+		modes := []struct {
+			mode  fs.FileMode
+			group int
+			ok    bool
+		}{
+			{0o604, os.Getegid(), false},
+			{0o660, os.Getegid(), true}, // as fsGroup does it in Kubernetes
+			{0o640, os.Getegid() + 1, false},
+			{0o600, os.Getegid() + 1, true},
 		}
-		if _, err := Load(dir); err == nil || !strings.Contains(err.Error(), "chmod 600") {
-			t.Errorf("%s readable by its group: got %v", name, err)
-		}
-		if err := os.Chmod(path, 0o600); err != nil {
-			t.Fatal(err)
+		for _, m := range modes {
+			if err := os.Chown(path, -1, m.group); err != nil {
+				continue // only root may do this
+			}
+			if err := os.Chmod(path, m.mode); err != nil {
+				t.Fatal(err)
+			}
+			_, err := Load(dir)
+			if m.ok && err != nil || !m.ok && (err == nil || !strings.Contains(err.Error(), "chmod 600")) {
+				t.Errorf("%s with mode %o and group %d: got %v", name, m.mode, m.group, err)
+			}
 		}
 	}
 }

@@ -16,12 +16,15 @@ import (
 // the keys.
 const TokenFile = "admin-token"
 
+// ReadTokenFile is the name of the file with the read-only token for the HTTP API.
+const ReadTokenFile = "admin-read-token"
+
 // minToken is the minimum length of a token, in characters.
 const minToken = 16
 
 // EnsureToken returns the token in dir. If there is none, it generates one. dir must exist.
-func EnsureToken(dir string) (string, error) {
-	path := filepath.Join(dir, TokenFile)
+func EnsureToken(dir, name string) (string, error) {
+	path := filepath.Join(dir, name)
 	token, err := ReadToken(path)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return token, err

@@ -9,8 +9,9 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
-// Examine checks that a new server answers, that its account has the necessary privileges, and that
-// kingbus can make the server start read-only. It returns the server with its UUID.
+// Examine checks that a new server answers, and that its account has the privileges to follow it. If the
+// account has those to change its role, too, Examine checks that kingbus can make the server start read-only. It
+// returns the server with its UUID.
 func Examine(ctx context.Context, s Server) (Server, error) {
 	err := On(ctx, s, func(c Conn) error {
 		st, err := c.State(ctx)
@@ -18,17 +19,45 @@ func Examine(ctx context.Context, s Server) (Server, error) {
 			return err
 		}
 		s.UUID = st.UUID
-		missing, err := c.missingGrants(ctx, Grants)
-		if err == nil && len(missing) > 0 {
-			err = fmt.Errorf("the account %s lacks %s: GRANT %s ON *.* TO it",
-				s.User, strings.Join(missing, ", "), Grants)
+		needs := FollowGrants
+		if c.MariaDB() {
+			needs = MariaFollowGrants
 		}
-		if err != nil {
+		missing, err := c.missingGrants(ctx, needs)
+		if err == nil && len(missing) > 0 {
+			err = fmt.Errorf("the account %s lacks %s: GRANT %s ON *.* TO it. To switch the source, it needs %s",
+				s.User, strings.Join(missing, ", "), needs, c.grants())
+		}
+		if err == nil {
+			s.Unguarded, err = c.followedOnly(ctx)
+		}
+		if err != nil || s.Unguarded != "" { // for a MariaDB, the leader checks the rest: see Started
 			return err
 		}
 		return c.startsClosed(ctx)
 	})
 	return s, err
+}
+
+// Unguarded returns why kingbus does not make the server start read-only, or "". For a MariaDB, see also Started.
+func (c Conn) Unguarded(ctx context.Context) (string, error) {
+	why, err := c.followedOnly(ctx)
+	if err == nil && why == "" {
+		if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
+			return err.Error(), nil
+		}
+	}
+	return why, err
+}
+
+// followedOnly returns why kingbus can only follow the server, or "". Then it changes nothing there.
+func (c Conn) followedOnly(ctx context.Context) (string, error) {
+	st, err := c.State(ctx)
+	if err != nil {
+		return "", err
+	}
+	limits, err := c.limits(ctx, st)
+	return strings.Join(limits, "; "), err
 }
 
 // ErrLockedOut is returned for a server at which some accounts cannot log in, or perhaps not. A newer
@@ -49,8 +78,12 @@ func (c Conn) lockedOut(ctx context.Context, st, old State) error {
 		return nil
 	}
 	plugins := strings.Join(missing, ", ")
+	open := "account_locked = 'N'"
+	if c.MariaDB() { // its table does not have the column
+		open = "TRUE"
+	}
 	rows, err := c.rows(ctx, 1, "SELECT CONCAT(user, '@', host) AS account FROM mysql.user "+
-		"WHERE account_locked = 'N' AND plugin IN ("+plugins+") ORDER BY user, host LIMIT 20")
+		"WHERE "+open+" AND plugin IN ("+plugins+") ORDER BY user, host LIMIT 20")
 	if wire.IsCode(err, wire.ErTableAccessDenied) {
 		return fmt.Errorf("%w: the authentication plugin %s is not active there, and kingbus cannot see which "+
 			"accounts use it. GRANT SELECT ON mysql.user TO the managing account, or switch with --lock-out",
@@ -81,6 +114,13 @@ func (c Conn) Warnings(ctx context.Context) (out []string, err error) {
 		if wire.IsCode(err, wire.ErSpecificAccessDenied) {
 			out = append(out, fmt.Sprintf("the events of %s will stay disabled: %v", row[0], err))
 		}
+	}
+	if c.MariaDB() {
+		warning, err := c.mariaWriters(ctx)
+		if err != nil || warning == "" {
+			return out, err
+		}
+		out = append(out, warning)
 	}
 	return out, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -31,8 +32,12 @@ var ErrSpared = errors.New("the managing account may not end the connections of 
 // a connection, because only an account with SYSTEM_USER may, disconnect returns ErrSpared and the
 // names of these clients.
 func (c Conn) disconnect(ctx context.Context, gone map[string]bool) error {
-	rows, err := c.rows(ctx, 2, "SELECT id, CONCAT(user, '@', host) AS client FROM performance_schema.processlist "+
-		"WHERE "+applications)
+	order := ""
+	if c.MariaDB() {
+		order = mariaKillOrder
+	}
+	rows, err := c.rows(ctx, 2, "SELECT id, CONCAT(user, '@', host) AS client FROM "+c.processes()+
+		" WHERE "+applications+order)
 	if err != nil {
 		return err
 	}
@@ -121,10 +126,14 @@ func (c Conn) semiSyncOff(ctx context.Context, locker string) error {
 	if err != nil || !on {
 		return err
 	}
+	off := func(gone map[string]bool) string { return offStatement(name, locker, gone) }
+	if c.MariaDB() {
+		off = mariaOff
+	}
 	const attempts = 100
 	gone := map[string]bool{"0": true}
 	for attempt := 1; ; attempt++ {
-		err := c.exec(ctx, offStatement(name, locker, gone))
+		err := c.exec(ctx, off(gone))
 		if !wire.IsCode(err, wire.ErWrongValueForVar) || attempt == attempts {
 			return err
 		}
@@ -150,12 +159,12 @@ func offStatement(name, locker string, gone map[string]bool) string {
 		closed, idle = "@@GLOBAL.super_read_only", "NOT EXISTS (SELECT * FROM performance_schema.global_status "+
 			"WHERE variable_value > 0 AND variable_name = 'Rpl_semi_sync_"+name+"_wait_sessions')"
 	}
-	var ids []string
-	for id := range gone {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
 	return fmt.Sprintf("SET PERSIST rpl_semi_sync_%s_enabled = (SELECT IF(%s AND (%s OR NOT EXISTS ("+
-		"SELECT * FROM performance_schema.processlist WHERE %s AND id NOT IN (%s))), 'OFF', 'OFF while clients wait'))",
-		name, closed, idle, applications, strings.Join(ids, ", "))
+		"SELECT * FROM performance_schema.processlist WHERE %s)), 'OFF', 'OFF while clients wait'))",
+		name, closed, idle, except(gone))
+}
+
+// except is the condition for the connections of applications whose connections were not ended.
+func except(gone map[string]bool) string {
+	return applications + " AND id NOT IN (" + strings.Join(slices.Sorted(maps.Keys(gone)), ", ") + ")"
 }

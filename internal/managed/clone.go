@@ -17,6 +17,9 @@ var ErrCopying = errors.New("its data are being replaced with a copy of another 
 // with super_read_only = OFF as the last setting. The restart at the end of the copy makes the
 // server completely read-only again.
 func (c Conn) Copying(ctx context.Context) (bool, error) {
+	if c.MariaDB() { // it has no CLONE
+		return false, nil
+	}
 	v, err := c.row(ctx, `SELECT @@GLOBAL.read_only AND NOT @@GLOBAL.super_read_only AND COUNT(*) > 0 AS copying
 		FROM performance_schema.variables_info WHERE variable_name = 'super_read_only'
 		AND variable_source = 'DYNAMIC' AND set_user = SUBSTRING_INDEX(USER(), '@', 1)
@@ -27,6 +30,10 @@ func (c Conn) Copying(ctx context.Context) (bool, error) {
 
 // Cloneable returns the reason why a server can neither be copied nor receive a copy, or nil.
 func (c Conn) Cloneable(ctx context.Context) error {
+	if c.MariaDB() {
+		return errors.New("MariaDB has no CLONE plugin. Copy the data of another server with mariadb-backup, and " +
+			"then run `kingbus server rejoin` again")
+	}
 	missing, err := c.missingGrants(ctx, CloneGrants)
 	if err != nil {
 		return err

@@ -31,9 +31,15 @@ type State struct {
 	logs map[string]string
 	// logins are the active authentication plugins, separated by commas.
 	logins string
+	// applied is the last transaction that a MariaDB has applied in each domain.
+	applied gtid.Position
 	// Obstacles are reasons why the server cannot become the source, apart from missing
 	// transactions.
 	Obstacles []string `json:"obstacles,omitempty"`
+	// Limits are why kingbus can follow the server, but not change its role.
+	Limits []string `json:"limits,omitempty"`
+	// blind is set if the server hides its clients and settings, because performance_schema is OFF.
+	blind bool
 }
 
 // rowVariables determine what the binlog contains of each changed row. CDC tools may stop, or miss
@@ -65,6 +71,8 @@ type Client interface {
 	// CopyTransactions writes transactions from the binlog to w, as a binlog file. The file is complete
 	// only if there is no error. The connection cannot be used afterwards.
 	CopyTransactions(ctx context.Context, want gtid.Set, w io.Writer) error
+	// MariaDB reports whether the server is a MariaDB, which needs other statements.
+	MariaDB() bool
 	Close() error
 }
 
@@ -74,6 +82,8 @@ type binlogClient struct{ *wire.Client }
 func (c binlogClient) CopyTransactions(ctx context.Context, want gtid.Set, w io.Writer) error {
 	return source.CopyTransactions(ctx, c.Client, want, w)
 }
+
+func (c binlogClient) MariaDB() bool { return c.Greeting().IsMariaDB() }
 
 // Conn is a connection to a managed server.
 type Conn struct {
@@ -107,8 +117,15 @@ func Dial(ctx context.Context, s Server) (Client, error) {
 		}
 	}
 	if err == nil {
-		if _, err = c.Exec(ctx, session); err != nil {
-			_ = c.Close()
+		settings := []string{session}
+		if c.Greeting().IsMariaDB() {
+			settings = mariaSession
+		}
+		for _, sql := range settings {
+			if _, err = c.Exec(ctx, sql); err != nil {
+				_ = c.Close()
+				break
+			}
 		}
 	}
 	if err != nil {
@@ -116,6 +133,9 @@ func Dial(ctx context.Context, s Server) (Client, error) {
 	}
 	return binlogClient{c}, nil
 }
+
+// otherHello is the error of crypto/tls for the answer to another client. It has no type.
+const otherHello = "server did not echo the legacy session ID"
 
 // mixedUp reports whether a login has failed because the server sent something out of place. After the
 // connection of a client was killed, MySQL can send the rest of its answer to the next client, which
@@ -127,7 +147,8 @@ func mixedUp(err error) bool {
 	var size *wire.TooLargeError
 	return errors.Is(err, wire.ErrMalformed) || errors.As(err, &sequence) || errors.As(err, &size) ||
 		errors.As(err, &record) ||
-		errors.As(err, &alert) && strings.HasSuffix(alert.Op, " error") // "remote error" and "local error" of TLS
+		errors.As(err, &alert) && strings.HasSuffix(alert.Op, " error") || // "remote error" and "local error" of TLS
+		err != nil && strings.Contains(err.Error(), otherHello)
 }
 
 // session sets the session variables that could disturb the statements of this package. The server may
@@ -167,7 +188,14 @@ func (d Dialer) On(ctx context.Context, s Server, f func(Conn) error) error {
 // Probe asks a server for its state.
 func (d Dialer) Probe(ctx context.Context, s Server) (st State, err error) {
 	err = d.On(ctx, s, func(c Conn) error {
-		st, err = c.State(ctx)
+		if st, err = c.State(ctx); err == nil {
+			st.Limits, err = c.limits(ctx, st)
+		}
+		if err == nil && len(st.Limits) == 0 {
+			if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
+				st.Limits, err = []string{err.Error()}, nil
+			}
+		}
 		return err
 	})
 	return st, err
@@ -206,17 +234,39 @@ func (c Conn) rows(ctx context.Context, columns int, sql string) ([][][]byte, er
 
 func (c Conn) exec(ctx context.Context, statements ...string) error {
 	for _, sql := range statements {
-		if _, err := c.Exec(ctx, sql); err != nil {
+		if err := c.execStopped(ctx, sql); err != nil {
 			shown, _, _ := strings.Cut(sql, " TO ") // CHANGE REPLICATION SOURCE TO and CLONE contain a password
 			shown, _, _ = strings.Cut(shown, " IDENTIFIED ")
+			if what, _, block := strings.Cut(shown, " */ BEGIN "); block { // see mariaBlock
+				shown = strings.TrimPrefix(what, "/* ")
+			}
 			return fmt.Errorf("%s: %w", shown, err)
 		}
 	}
 	return nil
 }
 
+// execStopped executes a statement that may need a stopped replication. With connection failover, MySQL may
+// begin another attempt to connect just after STOP REPLICA.
+func (c Conn) execStopped(ctx context.Context, sql string) error {
+	_, err := c.Exec(ctx, sql)
+	for tries := 0; tries < 3 && wire.IsCode(err, wire.ErReplicaMustStop, wire.ErIOThreadMustStop); tries++ {
+		stop := "STOP REPLICA"
+		if _, channel, named := strings.Cut(sql, " FOR CHANNEL "); named {
+			stop += " FOR CHANNEL " + channel
+		}
+		if _, err = c.Exec(ctx, stop); err == nil {
+			_, err = c.Exec(ctx, sql)
+		}
+	}
+	return err
+}
+
 // State asks the server for everything that a switch depends on.
 func (c Conn) State(ctx context.Context) (State, error) {
+	if c.MariaDB() {
+		return c.mariaState(ctx)
+	}
 	v, err := c.row(ctx,
 		`SELECT @@GLOBAL.server_uuid AS uuid, VERSION() AS version, @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.gtid_mode AS gtid_mode, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.log_replica_updates AS log_updates,
@@ -224,15 +274,12 @@ func (c Conn) State(ctx context.Context) (State, error) {
 		(SELECT GROUP_CONCAT(plugin_name) FROM information_schema.plugins
 			WHERE plugin_type = 'AUTHENTICATION' AND plugin_status = 'ACTIVE') AS logins, @@GLOBAL.`+
 			strings.Join(rowVariables, ", @@GLOBAL."))
-	if err == nil && v["performance"] != "1" {
-		err = errors.New("performance_schema is OFF; kingbus needs it")
-	}
 	if err != nil {
 		return State{}, fmt.Errorf("ask the server for its state (MySQL 8.0.27 or later is required): %w", err)
 	}
 	s := State{
 		UUID: v["uuid"], Version: v["version"], ReadOnly: v["read_only"] == "1", logs: map[string]string{},
-		logins: v["logins"],
+		logins: v["logins"], blind: v["performance"] != "1",
 	}
 	for _, name := range rowVariables {
 		s.logs[name] = v["@@GLOBAL."+name]
@@ -249,39 +296,69 @@ func (c Conn) State(ctx context.Context) (State, error) {
 	obstacle(v["gtid_mode"] != "ON", "gtid_mode is "+v["gtid_mode"]+", not ON")
 	obstacle(v["log_bin"] != "1", "it writes no binlog (log_bin)")
 	obstacle(v["log_updates"] != "1", "log_replica_updates is OFF")
-	replica, others, err := c.channels(ctx)
-	if err != nil {
+	if err := c.replicaState(ctx, &s); err != nil {
 		return State{}, err
 	}
-	for _, name := range others {
-		obstacle(true, fmt.Sprintf("it has another replication channel, %s, and a source must have none: "+
-			"STOP REPLICA FOR CHANNEL %[1]s; RESET REPLICA ALL FOR CHANNEL %[1]s", literal(name)))
-	}
-	receives := replica["Replica_IO_Running"] // "Connecting" while it fails over to another node
-	s.Replicating = (receives == "Yes" || receives == "Connecting") && replica["Replica_SQL_Running"] == "Yes"
-	for name, value := range replica {
-		filter := strings.HasPrefix(name, "Replicate_") && !strings.HasPrefix(name, "Replicate_Ignore_Server")
-		obstacle(filter && value != "", "it has a replication filter, "+name+" = "+value)
-	}
-	if delay := replica["SQL_Delay"]; delay != "" && delay != "0" {
-		obstacle(true, "it replicates with a delay of "+delay+" s")
-	}
-	slices.Sort(s.Obstacles)
 	s.SemiSync, _, err = c.semiSync(ctx)
 	return s, err
 }
 
-// UUID returns the server_uuid.
+// replicaState adds to a state whether and how the server replicates.
+func (c Conn) replicaState(ctx context.Context, s *State) error {
+	replica, others, err := c.channels(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range others {
+		s.Obstacles = append(s.Obstacles, fmt.Sprintf("it has another replication channel, %s, and a source must "+
+			"have none: STOP REPLICA FOR CHANNEL %[1]s; RESET REPLICA ALL FOR CHANNEL %[1]s", literal(name)))
+	}
+	receives := replica["Replica_IO_Running"] // "Connecting" while it fails over to another node
+	s.Replicating = (receives == "Yes" || receives == "Connecting") && replica["Replica_SQL_Running"] == "Yes"
+	for _, filter := range filtersOf(replica) {
+		s.Obstacles = append(s.Obstacles, "it has a replication filter, "+filter)
+	}
+	if delay := replica["SQL_Delay"]; delay != "" && delay != "0" {
+		s.Obstacles = append(s.Obstacles, "it replicates with a delay of "+delay+" s")
+	}
+	slices.Sort(s.Obstacles)
+	return nil
+}
+
+// filtersOf returns the replication filters in a row of SHOW REPLICA STATUS.
+func filtersOf(replica map[string]string) (out []string) {
+	for name, value := range replica {
+		if strings.HasPrefix(name, "Replicate_") && !strings.HasPrefix(name, "Replicate_Ignore_Server") && value != "" {
+			out = append(out, name+" = "+value)
+		}
+	}
+	return out
+}
+
+// UUID returns the server_uuid. For a MariaDB, see UUIDOf.
 func (c Conn) UUID(ctx context.Context) (string, error) {
+	if c.MariaDB() {
+		v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id")
+		return mariaUUID(v["id"]), err
+	}
 	v, err := c.row(ctx, "SELECT @@GLOBAL.server_uuid AS uuid")
 	return v["uuid"], err
 }
 
 // channels returns the status of the default replication channel, or nil, and the names of the others.
 func (c Conn) channels(ctx context.Context) (status map[string]string, others []string, err error) {
-	res, err := c.Query(ctx, "SHOW REPLICA STATUS")
+	show := "SHOW REPLICA STATUS"
+	if c.MariaDB() {
+		show = "SHOW ALL SLAVES STATUS"
+	}
+	res, err := c.Query(ctx, show)
 	if err != nil {
 		return nil, nil, err
+	}
+	if c.MariaDB() {
+		for i := range res.Columns {
+			res.Columns[i].Name = mariaWords.Replace(res.Columns[i].Name)
+		}
 	}
 	for _, row := range res.Rows {
 		if channel := named(res, row); channel["Channel_Name"] == "" {
@@ -302,6 +379,21 @@ func (c Conn) semiSync(ctx context.Context) (on bool, name string, err error) {
 	return v["Value"] == "ON", strings.TrimSuffix(name, "_enabled"), err
 }
 
+// limits returns why kingbus cannot change the role of a server with that state.
+func (c Conn) limits(ctx context.Context, st State) (out []string, err error) {
+	missing, err := c.missingGrants(ctx, c.grants())
+	if len(missing) > 0 {
+		out = append(out,
+			fmt.Sprintf("its account lacks %s: GRANT %s ON *.* TO …", strings.Join(missing, ", "), c.grants()))
+	}
+	if st.blind {
+		out = append(out, errBlind.Error())
+	}
+	return out, err
+}
+
+var errBlind = errors.New("performance_schema is OFF, and kingbus needs it to change the role of a server")
+
 // missingGrants returns which of the privileges in a list the account lacks.
 func (c Conn) missingGrants(ctx context.Context, list string) ([]string, error) {
 	granted, err := c.rows(ctx, 1, `SELECT privilege_type FROM information_schema.user_privileges
@@ -321,11 +413,14 @@ func (c Conn) missingGrants(ctx context.Context, list string) ([]string, error) 
 // ErrLags is returned by await if the server has not applied everything in time.
 var ErrLags = errors.New("it has not applied all transactions in time; check its replication lag")
 
-// Received returns the transactions that the server has applied, or has received as a replica.
-func (c Conn) Received(ctx context.Context) (gtid.Set, error) {
+// Received returns which of the transactions in set the server has applied, or has received as a replica.
+func (c Conn) Received(ctx context.Context, set gtid.Set) (gtid.Set, error) {
 	replica, _, err := c.channels(ctx)
 	if err != nil {
 		return gtid.Set{}, err
+	}
+	if c.MariaDB() {
+		return c.mariaReceived(ctx, replica["Gtid_IO_Pos"], set)
 	}
 	executed, err := c.Executed(ctx)
 	if err != nil {
@@ -333,11 +428,14 @@ func (c Conn) Received(ctx context.Context) (gtid.Set, error) {
 	}
 	received, err := gtid.ParseSet(replica["Retrieved_Gtid_Set"])
 	received.AddSet(executed)
-	return received, err
+	return set.Intersect(received), err
 }
 
 // Await waits until the server has applied all transactions in set.
 func (c Conn) Await(ctx context.Context, set gtid.Set, limit time.Duration) error {
+	if c.MariaDB() {
+		return c.mariaAwait(ctx, set, limit)
+	}
 	for end := time.Now().Add(limit); ; {
 		left := min(time.Until(end), answerTime/2) // a single query must end before the connection's time limit
 		if left <= 0 {

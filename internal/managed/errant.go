@@ -15,10 +15,10 @@ import (
 // are short.
 const maxErrant = 1 << 20
 
-// harmless returns nil if the transactions change no data: even a read-only server writes statements
+// Harmless returns nil if the transactions change no data: even a read-only server writes statements
 // such as FLUSH PRIVILEGES to its binlog, with a GTID of its own. They must still be in the binlog,
 // because kingbus reads them there after it has followed the server.
-func (c Conn) harmless(ctx context.Context, errant gtid.Set) error {
+func (c Conn) Harmless(ctx context.Context, errant gtid.Set) error {
 	other, err := c.again(ctx)
 	if err != nil {
 		return err
@@ -63,7 +63,8 @@ func changesNothing(file []byte) error {
 				return err
 			}
 			checksum = format.Checksum
-		case binlog.TypePreviousGTIDs, binlog.TypeGTID, binlog.TypeGTIDTagged:
+		case binlog.TypePreviousGTIDs, binlog.TypeGTID, binlog.TypeGTIDTagged, binlog.TypeMariaGTID,
+			binlog.TypeMariaGTIDList:
 		case binlog.TypeQuery:
 			q, err := binlog.ParseQuery(event, checksum)
 			if err != nil {

@@ -38,7 +38,7 @@ func TestHarmless(t *testing.T) {
 			if errant.IsEmpty() {
 				t.Errorf("%s: no transaction", tc.sql)
 			}
-			return c.harmless(t.Context(), errant)
+			return c.Harmless(t.Context(), errant)
 		})
 		if (err != nil) != (tc.reason != "") || !strings.Contains(fmt.Sprint(err), tc.reason) {
 			t.Errorf("%s: %v", tc.sql, err)

@@ -1,11 +1,14 @@
 package managed
 
 import (
+	"crypto/tls"
 	"io"
 	"net"
 	"strconv"
 	"testing"
+	"time"
 
+	"kingbus/internal/keys"
 	"kingbus/internal/testkit/mysqltest"
 )
 
@@ -51,4 +54,50 @@ func TestMixedUpLogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = c.Close()
+}
+
+// TestOtherHello: the server's side of a TLS handshake belongs to another client.
+func TestOtherHello(t *testing.T) {
+	material, err := keys.New([]string{"db1"}, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var hello []byte
+	shake := func(answer func(server net.Conn)) error {
+		client, server := net.Pipe()
+		defer client.Close()
+		go func() {
+			defer server.Close()
+			answer(server)
+		}()
+		cfg := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // there is nothing to verify
+		return tls.Client(client, cfg).Handshake()
+	}
+	err = shake(func(server net.Conn) {
+		cfg := &tls.Config{Certificates: []tls.Certificate{material.Server}}
+		_ = tls.Server(&recorded{server, &hello}, cfg).Handshake()
+	})
+	if err != nil || mixedUp(err) {
+		t.Fatalf("a normal handshake: %v", err)
+	}
+	err = shake(func(server net.Conn) {
+		go func() { _, _ = io.Copy(io.Discard, server) }()
+		_, _ = server.Write(hello)
+	})
+	if !mixedUp(err) {
+		t.Errorf("the answer to another client is no reason to log in again: %v", err)
+	}
+}
+
+// recorded keeps the first write.
+type recorded struct {
+	net.Conn
+	first *[]byte
+}
+
+func (r *recorded) Write(p []byte) (int, error) {
+	if *r.first == nil {
+		*r.first = append([]byte{}, p...)
+	}
+	return r.Conn.Write(p)
 }

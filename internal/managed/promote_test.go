@@ -66,3 +66,15 @@ func TestReopenReplicaOfKingbus(t *testing.T) {
 		t.Errorf("the source still replicates from kingbus: %v, %v", rows, err)
 	}
 }
+
+// TestReplicationRestarts: replication runs again just after it was stopped.
+func TestReplicationRestarts(t *testing.T) {
+	inst, s := startManaged(t, mysqltest.Options{Persist: true})
+	must(t, inst, "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = 1, SOURCE_AUTO_POSITION = 1")
+	for _, reset := range []string{"RESET REPLICA", "RESET REPLICA ALL FOR CHANNEL ''"} {
+		must(t, inst, "START REPLICA")
+		if err := On(t.Context(), s, func(c Conn) error { return c.exec(t.Context(), reset) }); err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -39,6 +39,9 @@ const openTime = 5 * time.Second
 // after openTime, and also if the variables have been set since open began. These include semi-sync,
 // which a late statement of shut may switch off. With semiSync, the server must have it on.
 func (c Conn) Open(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
+	if c.MariaDB() {
+		return c.mariaOpen(ctx, semiSync, allowed)
+	}
 	const settings = "variable_name IN ('read_only', 'super_read_only', 'rpl_semi_sync_source_enabled', " +
 		"'rpl_semi_sync_master_enabled')"
 	v, err := c.row(ctx, fmt.Sprintf("SELECT COALESCE(MAX(set_time), '') AS changed, "+
@@ -60,6 +63,15 @@ func (c Conn) Open(ctx context.Context, semiSync bool, allowed func(context.Cont
 		literal(v["changed"]), literal(v["late"]), settings))
 }
 
+// Bar makes a replica read-only. If it is that already, this still prevents that a late statement of Open makes it
+// writable.
+func (c Conn) Bar(ctx context.Context, allowed func(context.Context) error) error {
+	if err := allowed(ctx); err != nil {
+		return err
+	}
+	return c.exec(ctx, c.closeServer())
+}
+
 // Reopen makes the source writable if it is read-only since its start. It does the same after a
 // late statement of a former leader. It does not change the source if another account has made it
 // read-only since its start, or if the source itself replicates. But if it replicates from one of
@@ -68,6 +80,9 @@ func (c Conn) Open(ctx context.Context, semiSync bool, allowed func(context.Cont
 func (c Conn) Reopen(
 	ctx context.Context, uuid string, nodes []Node, allowed func(context.Context) error,
 ) (opened bool, err error) {
+	if c.MariaDB() {
+		return c.mariaReopen(ctx, uuid, nodes, allowed)
+	}
 	v, err := c.row(ctx, fmt.Sprintf(`SELECT @@GLOBAL.server_uuid AS uuid, @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.offline_mode AS offline, (SELECT COUNT(*) FROM performance_schema.variables_info
 			WHERE %[1]s AND variable_source = 'DYNAMIC' AND set_user <> SUBSTRING_INDEX(USER(), '@', 1)) AS decided,
@@ -77,9 +92,7 @@ func (c Conn) Reopen(
 		return false, err
 	}
 	replica, err := c.row(ctx, "SHOW REPLICA STATUS")
-	if err == nil && replica["Channel_Name"] == "" && slices.ContainsFunc(nodes, func(n Node) bool {
-		return n.Host == replica["Source_Host"] && strconv.Itoa(int(n.Port)) == replica["Source_Port"]
-	}) {
+	if err == nil && replica["Channel_Name"] == "" && ofNode(replica, nodes) {
 		if err = allowed(ctx); err == nil {
 			err = c.exec(ctx, "STOP REPLICA FOR CHANNEL ''", "RESET REPLICA ALL FOR CHANNEL ''")
 		}
@@ -109,21 +122,36 @@ func (c Conn) Reopen(
 	return opened, err
 }
 
-// startsClosed returns an error if kingbus cannot make the server start read-only, because the server
+// ofNode reports whether a replication channel begins at one of kingbus's nodes.
+func ofNode(replica map[string]string, nodes []Node) bool {
+	return slices.ContainsFunc(nodes, func(n Node) bool {
+		return n.Host == replica["Source_Host"] && strconv.Itoa(int(n.Port)) == replica["Source_Port"]
+	})
+}
+
+var errStartsWritable = errors.New("it would start writable after it was lost, because persisted_globals_load is " +
+	"OFF: remove that setting, or set super_read_only = ON in its configuration, and restart it")
+
+// startsClosed returns errStartsWritable if kingbus cannot make the server start read-only, because the server
 // ignores persisted variables. Its own configuration may do the same.
 func (c Conn) startsClosed(ctx context.Context) error {
+	if c.MariaDB() { // see Started
+		return nil
+	}
 	v, err := c.row(ctx, `SELECT @@GLOBAL.persisted_globals_load OR @@GLOBAL.super_read_only AND COUNT(*) = 1 AS closed
 		FROM performance_schema.variables_info WHERE variable_name = 'super_read_only'
 		AND variable_source NOT IN ('COMPILED', 'DYNAMIC')`)
 	if err == nil && v["closed"] != "1" {
-		err = errors.New("it would start writable after it was lost, because persisted_globals_load is OFF: " +
-			"remove that setting, or set super_read_only = ON in its configuration, and restart it")
+		err = errStartsWritable
 	}
 	return err
 }
 
 // Release makes the server start writable again, unless its configuration file makes it read-only.
 func (c Conn) Release(ctx context.Context) error {
+	if c.MariaDB() { // only its configuration can do this
+		return nil
+	}
 	return c.exec(ctx, "RESET PERSIST IF EXISTS super_read_only", "RESET PERSIST IF EXISTS read_only")
 }
 
@@ -134,11 +162,11 @@ func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (g
 	if err := allowed(ctx); err != nil {
 		return gtid.Set{}, err
 	}
-	err := c.exec(ctx, "SET SESSION lock_wait_timeout = 1", closeServer)
+	err := c.exec(ctx, "SET SESSION lock_wait_timeout = 1", c.closeServer())
 	if err != nil {
 		blocker, asked := c.row(ctx,
 			`SELECT t.trx_mysql_thread_id AS id, p.user AS user, p.host AS host, p.info AS statement
-			FROM information_schema.innodb_trx t JOIN performance_schema.processlist p ON p.id = t.trx_mysql_thread_id
+			FROM information_schema.innodb_trx t JOIN `+c.processes()+` p ON p.id = t.trx_mysql_thread_id
 			ORDER BY t.trx_started LIMIT 1`)
 		if asked == nil && blocker != nil {
 			err = fmt.Errorf("%w; the oldest open transaction is that of connection %s, %s@%s: %.200s",
@@ -156,11 +184,15 @@ func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (g
 
 // Executed returns the executed transactions.
 func (c Conn) Executed(ctx context.Context) (gtid.Set, error) {
-	v, err := c.row(ctx, "SELECT @@GLOBAL.gtid_executed AS executed")
+	variable := "gtid_executed"
+	if c.MariaDB() {
+		variable = "gtid_binlog_state"
+	}
+	v, err := c.row(ctx, "SELECT @@GLOBAL."+variable+" AS executed")
 	if err != nil {
 		return gtid.Set{}, err
 	}
-	return gtid.ParseSet(v["executed"])
+	return gtid.ParseAnySet(v["executed"])
 }
 
 // Shut makes the server read-only, and returns its new state. allowed gets the server's UUID. It
@@ -176,6 +208,9 @@ func (c Conn) Shut(ctx context.Context, allowed func(ctx context.Context, uuid s
 	if err == nil {
 		err = allowed(ctx, st.UUID)
 	}
+	if err == nil && st.blind {
+		err = errBlind
+	}
 	copying := false
 	if err == nil {
 		copying, err = c.Copying(ctx)
@@ -185,6 +220,12 @@ func (c Conn) Shut(ctx context.Context, allowed func(ctx context.Context, uuid s
 	}
 	if err != nil {
 		return st, err
+	}
+	if c.MariaDB() {
+		if err := c.mariaShut(ctx); err != nil {
+			return st, err
+		}
+		return c.State(ctx)
 	}
 	err = c.exec(ctx, "SET SESSION lock_wait_timeout = 1", closeServer)
 	if wire.IsCode(err, erLockWaitTimeout) {
@@ -222,5 +263,9 @@ func (c Conn) SemiSyncOn(ctx context.Context) error {
 	if err != nil || on || name == "" {
 		return err
 	}
-	return c.exec(ctx, "SET PERSIST rpl_semi_sync_"+name+"_enabled = ON")
+	scope := "PERSIST"
+	if c.MariaDB() {
+		scope = "GLOBAL"
+	}
+	return c.exec(ctx, "SET "+scope+" rpl_semi_sync_"+name+"_enabled = ON")
 }

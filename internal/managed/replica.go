@@ -12,6 +12,9 @@ import (
 // before other clients see them, because these clients would rely on a commit that may be lost. The
 // caller must still have the right to promote it when allowed is called.
 func (c Conn) Promote(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
+	if c.MariaDB() {
+		return c.mariaPromote(ctx, semiSync, allowed)
+	}
 	if err := c.exec(ctx, "STOP REPLICA"); err != nil {
 		return err
 	}
@@ -52,14 +55,25 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 	if err := c.semiSyncOff(ctx, ""); err != nil {
 		return err
 	}
-	first := from.Nodes[0]
-	statements := []string{"STOP REPLICA", "DO asynchronous_connection_failover_reset()",
+	if c.MariaDB() {
+		return c.mariaDemote(ctx, from)
+	}
+	statements := append([]string{
+		"STOP REPLICA", "DO asynchronous_connection_failover_reset()",
 		fmt.Sprintf("SET PERSIST replica_net_timeout = CAST(LEAST(@@GLOBAL.replica_net_timeout, %d) AS UNSIGNED)",
-			silentAfter), fmt.Sprintf(
-			"CHANGE REPLICATION SOURCE TO SOURCE_HOST = %s, SOURCE_PORT = %d, SOURCE_USER = %s, SOURCE_PASSWORD = %s, "+
-				"SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1, "+
-				"SOURCE_CONNECTION_AUTO_FAILOVER = 1", literal(first.Host), first.Port, literal(from.User),
-			literal(from.Password))}
+			silentAfter),
+	}, followStatements(from)...)
+	return c.exec(ctx, append(statements, "START REPLICA")...)
+}
+
+// followStatements returns the statements that tell a server how it can replicate from kingbus.
+func followStatements(from Replication) []string {
+	first := from.Nodes[0]
+	statements := []string{fmt.Sprintf(
+		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = %s, SOURCE_PORT = %d, SOURCE_USER = %s, SOURCE_PASSWORD = %s, "+
+			"SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1, "+
+			"SOURCE_CONNECTION_AUTO_FAILOVER = 1", literal(first.Host), first.Port, literal(from.User),
+		literal(from.Password))}
 	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
 	for i, n := range from.Nodes {
 		weight := max(1, 100-i)
@@ -68,7 +82,7 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 		}
 		statements = append(statements, fmt.Sprintf(add, literal(n.Host), n.Port, weight))
 	}
-	return c.exec(ctx, append(statements, "START REPLICA")...)
+	return statements
 }
 
 // Replication describes how a MySQL server can replicate from kingbus.
@@ -111,7 +125,7 @@ func (c Conn) Attach(
 		err = allowed(ctx)
 	}
 	if err == nil {
-		err = c.exec(ctx, closeServer)
+		err = c.exec(ctx, c.closeServer())
 	}
 	if err == nil {
 		err = allowed(ctx)

@@ -24,6 +24,9 @@ type Server struct {
 	CA string `json:"ca,omitempty"`
 	// UUID is the server's server_uuid when it was added.
 	UUID string `json:"uuid,omitempty"`
+	// Unguarded is why kingbus does not make the server start read-only, or "". So it must not be replaced
+	// automatically: it could accept writes when it starts again.
+	Unguarded string `json:"unguarded,omitempty"`
 }
 
 // Address returns host:port.
@@ -31,7 +34,10 @@ func (s Server) Address() string { return net.JoinHostPort(s.Host, strconv.Itoa(
 
 const maxName = 64 // bytes
 
-// Grants are the privileges that the managing account needs.
+// FollowGrants are the privileges that kingbus needs to follow a server that another tool makes the source.
+const FollowGrants = "REPLICATION SLAVE, REPLICATION CLIENT"
+
+// Grants are the privileges that the managing account needs to switch and to fail over.
 const Grants = "REPLICATION SLAVE, REPLICATION CLIENT, REPLICATION_SLAVE_ADMIN, SYSTEM_VARIABLES_ADMIN, " +
 	"PERSIST_RO_VARIABLES_ADMIN, CONNECTION_ADMIN, RELOAD, PROCESS, EVENT"
 

@@ -19,6 +19,7 @@ type inbound struct {
 	now  func() moment
 	log  *raftLog
 	slow *slowLog
+	this present
 
 	commit, acknowledge prometheus.Histogram
 
@@ -96,7 +97,7 @@ func newInbound(cfg Config, now func() moment, log *raftLog) *inbound {
 	return &inbound{
 		now:  now,
 		log:  log,
-		slow: newSlowLog(cfg),
+		slow: newSlowLog(cfg), this: present{now: cfg.Now, all: &Timeline{}},
 		commit: histogram("commit_seconds",
 			"Time from receiving the end of a transaction to its commit, on the node that follows the source.",
 			durations()),
@@ -224,6 +225,7 @@ func (i *inbound) AfterCommit(c hook.Commit) {
 		i.commit.Observe((t.committed - t.received).seconds())
 		if !t.asked {
 			i.slow.note(source, t)
+			i.this.note(t)
 		}
 	}
 }
@@ -274,6 +276,7 @@ func (i *inbound) AfterAnswer(l *hook.Link, at binlog.Position) {
 		t.answered = now
 		i.acknowledge.Observe((now - t.received).seconds())
 		i.slow.note(l.Source, t)
+		i.this.note(t)
 	}
 }
 

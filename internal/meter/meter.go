@@ -26,6 +26,10 @@ type Config struct {
 // Meter observes all hooks, and is a prometheus.Collector. It is safe for concurrent use. If it has
 // a Log, it must be closed.
 type Meter struct {
+	// Timeline has the commits that this node has seen as the one that follows the source. Those of other
+	// nodes can be added.
+	Timeline *Timeline
+
 	inbound  *inbound
 	log      *raftLog
 	outbound *outbound
@@ -43,8 +47,10 @@ func New(cfg Config) *Meter {
 	began := cfg.Now()
 	now := func() moment { return moment(cfg.Now().Sub(began)) }
 	l := newRaftLog(now)
-	i, o := newInbound(cfg, now, l), newOutbound(now)
-	return &Meter{i, l, o, slices.Concat(i.metrics(), l.metrics(), []prometheus.Collector{o.send, o.acknowledge, o})}
+	i := newInbound(cfg, now, l)
+	o := newOutbound(now, &i.this)
+	all := slices.Concat(i.metrics(), l.metrics(), []prometheus.Collector{o.send, o.acknowledge, o})
+	return &Meter{i.this.all, i, l, o, all}
 }
 
 // moment is the time since the Meter was created. Zero means unknown.

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -15,7 +16,8 @@ import (
 // own counters, which only its goroutine changes. They are added up at each scrape.
 type outbound struct {
 	hook.NoTransaction
-	now func() moment
+	now  func() moment
+	this *present
 
 	send        prometheus.Histogram
 	acknowledge *prometheus.HistogramVec
@@ -120,9 +122,10 @@ func newTraffic(prefix, whom string, labels ...string) traffic {
 	}
 }
 
-func newOutbound(now func() moment) *outbound {
+func newOutbound(now func() moment, this *present) *outbound {
 	return &outbound{
-		now: now,
+		now:  now,
+		this: this,
 		send: histogram(
 			"send_seconds",
 			"Time from the commit of a transaction on this node to sending it to a replica that was waiting for it.",
@@ -198,7 +201,9 @@ func (d *dump) AfterSend(_ *hook.Dump, e *hook.Sending) error {
 	// A replica that connected after the commit was not waiting for the transaction.
 	if n := d.o.newest.Load(); e.Stored && n != nil && n.since >= d.began && n.at.Pos == e.At.Pos &&
 		n.at.File == e.At.File {
-		d.o.send.Observe((d.o.now() - n.since).seconds())
+		took := d.o.now() - n.since
+		d.o.send.Observe(took.seconds())
+		d.o.this.send(time.Duration(took))
 	}
 	if !e.Asked {
 		return nil

@@ -129,28 +129,42 @@ func (t *transaction) attributes(source string) []any {
 	return out
 }
 
-// steps returns the duration of each step as log attributes. The durations add up to the total. A
-// step whose end is unknown is included in the next one. If the connection has ended, the last step
-// is the one in which it ended.
+// step is a part of a transaction's way. It is known if its end is.
+type step struct {
+	name  string
+	took  time.Duration
+	known bool
+}
+
+// parts returns the duration of each step. The durations add up to the total. A step whose end is unknown
+// is included in the next one. If the connection has ended, the last step is the one in which it ended.
 //
 // A run of events can be synced, and even committed, before its proposer learns that it is in the
 // log. So the ends of the steps are put into order first.
-func (t *transaction) steps() []any {
-	out := []any{"took", t.took()}
+func (t *transaction) parts() (out [4]step) {
 	at := t.received
-	for _, step := range []struct {
-		name string
-		end  moment
-	}{{"propose", t.proposed}, {"sync", t.synced}, {"quorum", t.committed}, {"acknowledge", t.answered}} {
-		if step.end == 0 {
+	ends := [...]moment{t.proposed, t.synced, t.committed, t.answered}
+	for i, name := range [...]string{"propose", "sync", "quorum", "acknowledge"} {
+		if out[i].name = name; ends[i] == 0 {
 			continue
 		}
-		end := max(step.end, at)
-		if t.committed != 0 && step.name != "acknowledge" {
+		end := max(ends[i], at)
+		if t.committed != 0 && name != "acknowledge" {
 			end = min(end, max(at, t.committed))
 		}
-		out = append(out, step.name, time.Duration(end-at))
+		out[i].took, out[i].known = time.Duration(end-at), true
 		at = end
+	}
+	return out
+}
+
+// steps returns the duration of each step as log attributes.
+func (t *transaction) steps() []any {
+	out := []any{"took", t.took()}
+	for _, s := range t.parts() {
+		if s.known {
+			out = append(out, s.name, s.took)
+		}
 	}
 	if t.during != "" {
 		out = append(out, "broken_off", t.during)

@@ -21,21 +21,11 @@ func (n *Node) adminURL() string {
 }
 
 func (n *Node) startAdmin() error {
-	file := n.cfg.Admin.TokenFile
-	if file == "" {
-		dir := filepath.Join(n.cfg.DataDir, "keys")
-		if _, err := keys.EnsureToken(dir); err != nil {
-			return err
-		}
-		file = filepath.Join(dir, keys.TokenFile)
+	token, err := n.token(keys.TokenFile, n.cfg.Admin.TokenFile)
+	if err != nil {
+		return err
 	}
-	token, err := keys.OpenToken(file, func(err error) {
-		if err != nil {
-			n.log.Error("cannot use the new token of the HTTP API; the old one stays valid", "path", file, "error", err)
-			return
-		}
-		n.log.Info("the HTTP API has a new token", "path", file)
-	})
+	readToken, err := n.token(keys.ReadTokenFile, "")
 	if err != nil {
 		return err
 	}
@@ -48,14 +38,18 @@ func (n *Node) startAdmin() error {
 	}
 	n.admin, err = admin.New(admin.Config{
 		Token:     token.Value,
+		ReadToken: readToken.Value,
+		Others:    newConsoles(n),
 		TLS:       tlsConfig,
 		Users:     n.users,
 		Follow:    n.follow,
 		Primary:   n.primary,
 		Servers:   n.servers,
+		Restore:   n.restorer(),
 		Dumps:     n.server,
 		Variables: n.variables,
 		Slots:     n.slots,
+		Archive:   archiveReader{n},
 		Status:    n.status,
 		Binlog:    n.binlog,
 		Group:     n.stream.Cluster(),
@@ -77,4 +71,23 @@ func (n *Node) startAdmin() error {
 		return err
 	}})
 	return nil
+}
+
+// token opens a token for the HTTP API. If file is "", it is in the data folder, and the first start
+// creates it.
+func (n *Node) token(name, file string) (*keys.Token, error) {
+	if file == "" {
+		dir := filepath.Join(n.cfg.DataDir, "keys")
+		if _, err := keys.EnsureToken(dir, name); err != nil {
+			return nil, err
+		}
+		file = filepath.Join(dir, name)
+	}
+	return keys.OpenToken(file, func(err error) {
+		if err != nil {
+			n.log.Error("cannot use the new token of the HTTP API; the old one stays valid", "path", file, "error", err)
+			return
+		}
+		n.log.Info("the HTTP API has a new token", "path", file)
+	})
 }

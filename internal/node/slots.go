@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"kingbus/internal/notify"
 )
 
 // reviewEvery is the interval at which the leader reviews the slots.
@@ -21,7 +23,7 @@ func (n *Node) watchSlots() error {
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(reviewEvery):
+			case <-time.After(notify.Next(reviewEvery)):
 			}
 		}
 	})

@@ -93,7 +93,7 @@ func (n *Node) linkStatus(f *following, st stream.Status, group admin.Cluster) (
 		}
 	}
 	if f.configured() {
-		s.TLSMode = f.source.TLS.String()
+		s.TLSMode, s.Kept = f.source.TLS.String(), source.KeptBy(st, s.Oldest)
 	}
 	s.Coordinates, s.ServerID = st.SourceEnd, st.Source.ServerID
 	if s.Version == "" {
@@ -119,7 +119,7 @@ func (n *Node) showOwn(s *source.Status, committed binlog.Position) {
 	case s.Connected:
 		s.Running, s.IOState, s.LagKnown = "Yes", "Waiting for source to send event", true
 		behind := s.LastEventAge
-		if s.Received != committed { // otherwise MySQL shows no lag: all received events are executed
+		if s.End != committed { // otherwise MySQL shows no lag: all received events are executed
 			if !s.LastEvent.IsZero() {
 				behind = time.Since(s.LastEvent)
 			}

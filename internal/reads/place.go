@@ -233,6 +233,31 @@ func (r *Session) noteSnapshot(ctx context.Context, read readonly.Statement) (er
 	return err
 }
 
+// KnowsSnapshots reports whether the server that answers reads knows the exact position of a snapshot:
+// MariaDB does, after START TRANSACTION WITH CONSISTENT SNAPSHOT.
+func (r *Session) KnowsSnapshots() bool {
+	_, maria := r.Dialect().Version()
+	return maria && r.Available()
+}
+
+// askSnapshot asks MariaDB for the position of the snapshot that has just begun. The one from before may be
+// ahead of the data, because MariaDB shows a transaction in its binlog shortly before its rows are visible.
+func (r *Session) askSnapshot(ctx context.Context) {
+	s := r.snapshot
+	if !r.KnowsSnapshots() || s == nil || s.err != nil || s.byGTID {
+		return
+	}
+	const value = "(SELECT variable_value FROM information_schema.session_status WHERE variable_name = "
+	row, err := r.conn.Row(ctx, "SELECT "+value+"'BINLOG_SNAPSHOT_FILE'), "+value+"'BINLOG_SNAPSHOT_POSITION')")
+	if err == nil && len(row) == 2 && row[0] != "" {
+		s.at.File = row[0]
+		_, err = fmt.Sscan(row[1], &s.at.Pos)
+	}
+	if err != nil {
+		s.err = away(err)
+	}
+}
+
 // Place returns the position in the stream that matches the data which the session sees. It returns
 // nil if the session does not read from the read server. Such a session gets the end of the stream.
 func (r *Session) Place(ctx context.Context) (*stream.Place, error) {
@@ -303,6 +328,21 @@ func noPlace(err error) error {
 	)
 }
 
+// translate returns s.at as a position in kingbus's own binlog. end and sourceEnd are another place that is known in
+// both. From s.at up to a later place in the same file, both have the same number of bytes. Without such a place,
+// translate returns s.before.
+func (s *seen) translate(end, sourceEnd binlog.Position) binlog.Position {
+	for _, known := range [...]struct{ here, there binlog.Position }{{s.before, s.sourceBefore}, {end, sourceEnd}} {
+		if known.there.File != s.at.File || known.there.Pos < s.at.Pos {
+			continue
+		}
+		if since := known.there.Pos - s.at.Pos; since+binlog.MagicSize <= known.here.Pos {
+			return binlog.Position{File: known.here.File, Pos: known.here.Pos - since}
+		}
+	}
+	return s.before
+}
+
 // placeByFile translates a position of the source.
 func (r *Session) placeByFile(ctx context.Context, s *seen) (*stream.Place, error) {
 	binlogs := r.cfg.Binlog
@@ -316,11 +356,11 @@ func (r *Session) placeByFile(ctx context.Context, s *seen) (*stream.Place, erro
 			at := s.at
 			switch {
 			case replaced: // the positions of the new source say nothing about s.at
-				at = s.before
+				at = s.translate(s.before, s.sourceBefore)
 			case st.SourceEnd == s.at:
 				at = st.End
 			case s.before != s.sourceBefore: // another server was the source before, and its positions differ
-				at = s.before
+				at = s.translate(st.End, st.SourceEnd)
 			}
 			place, err := binlogs.FindPosition(ctx, at)
 			if err != nil {

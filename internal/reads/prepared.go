@@ -24,7 +24,7 @@ func (r *Session) Prepare(ctx context.Context, read readonly.Statement) (*Prepar
 	if err := r.ready(ctx, &read); err != nil {
 		return nil, nil, err
 	}
-	answer, err := r.conn.client.Prepare(ctx, read.Text)
+	answer, err := r.conn.client.Prepare(ctx, read.Limited())
 	if err != nil {
 		return nil, nil, r.broken(err)
 	}

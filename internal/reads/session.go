@@ -173,7 +173,9 @@ func (r *Session) ready(ctx context.Context, read *readonly.Statement) error {
 	err := r.connect(ctx)
 	d := r.Dialect()
 	if err == nil && d.Server != parsed && (read.Kind == readonly.Data || read.Kind == readonly.Definitions) {
+		limit := read.TimeLimit
 		*read, err = readonly.Parse(read.Text, d)
+		read.TimeLimit = limit
 	}
 	if err == nil && d.Database != "" && d.Database != r.conn.Database() && slices.Contains(read.Schemas, d.Database) {
 		err = r.cfg.Client.NoDatabase(d.Database)
@@ -266,11 +268,13 @@ func (r *Session) Query(ctx context.Context, read readonly.Statement, more bool)
 	if err := r.begin(ctx, &read); err != nil {
 		return Result{Refusal: err}, nil
 	}
-	res, err := r.relay(ctx, append([]byte{wire.ComQuery}, read.Text...), more)
+	res, err := r.relay(ctx, append([]byte{wire.ComQuery}, read.Limited()...), more)
 	if res != (Result{}) || err != nil {
 		return res, err
 	}
 	switch {
+	case read.Snapshot:
+		r.askSnapshot(ctx)
 	case read.Text == "UNLOCK TABLES": // UNLOCK INSTANCE keeps the locks of tables
 		r.locked = false
 		r.hold()

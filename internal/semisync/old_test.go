@@ -302,7 +302,7 @@ func TestOldForms(t *testing.T) {
 				Port:      port,
 				User:      "repl",
 				Hooks:     hooks,
-				Password:  func() ([]byte, error) { return []byte("p"), nil },
+				Password:  func(context.Context) ([]byte, error) { return []byte("p"), nil },
 				TLSMode:   wire.TLSDisabled,
 				Heartbeat: patience,
 			})

@@ -94,7 +94,7 @@ func (r *rig) follow(hooks hook.Set) {
 		Port:               uint16(r.src.Port),
 		User:               "repl",
 		Hooks:              hooks,
-		Password:           func() ([]byte, error) { return []byte("p"), nil },
+		Password:           func(context.Context) ([]byte, error) { return []byte("p"), nil },
 		TLSMode:            wire.TLSPreferred,
 		GetServerPublicKey: true,
 		Retry:              source.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond},
@@ -298,7 +298,7 @@ func TestModes(t *testing.T) {
 		Port:               uint16(r.src.Port),
 		User:               "repl",
 		Hooks:              hook.Set{RelayIO: []hook.RelayIO{r.replica}},
-		Password:           func() ([]byte, error) { return []byte("p"), nil },
+		Password:           func(context.Context) ([]byte, error) { return []byte("p"), nil },
 		TLSMode:            wire.TLSPreferred,
 		GetServerPublicKey: true,
 	})

@@ -130,6 +130,8 @@ type answers struct {
 	// deferred means that kingbus has not registered as a semi-sync replica: see StateDeferred.
 	deferred bool
 	acks     *acks
+	sending  sync.Mutex    // held while an acknowledgement is sent
+	packet   []byte        // of the last one
 	wake     notify.Signal // wakes answer, because an acknowledgement may be due
 	waits    notify.Signal // wakes expire, because the deadline of the replicas has changed
 }
@@ -234,6 +236,9 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 	r.conn = c
 	r.status.Offered, r.status.Enabled, r.status.Wanted, r.status.Clients = false, false, 0, 0
 	r.status.Risks = nil
+	if c.off {
+		r.status.Risks = []string{"kingbus sends no acknowledgements (--semi-sync)"}
+	}
 	r.mu.Unlock()
 	if c.off {
 		return nil
@@ -243,7 +248,9 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 		return fmt.Errorf("ask the source for semi-synchronous replication: %w", err)
 	}
 	r.mu.Lock()
-	r.status.Offered, r.status.Enabled = offered, value == "1" || value == "ON"
+	if r.status.Offered, r.status.Enabled = offered, value == "1" || value == "ON"; !offered {
+		r.status.Risks = []string{"the source has no semi-sync plugin"}
+	}
 	r.mu.Unlock()
 	if !offered {
 		if mode == ModeOn {
@@ -472,26 +479,50 @@ func (r *Replica) AfterQueue(_ *hook.Link, q *hook.Queued) {
 	a.notify()
 }
 
-// AfterSync implements hook.Storage.
+// AfterSync implements hook.Storage. If the source takes an acknowledgement at once, AfterSync
+// sends it, because commits would have to wait until another goroutine wakes up.
 func (r *Replica) AfterSync(source binlog.Position) {
+	a := r.synced(source)
+	if a == nil {
+		return
+	}
+	defer a.group.Done()
+	if a.CanSend == nil || !a.CanSend() || !a.sending.TryLock() {
+		a.wake.Set()
+		return
+	}
+	defer a.sending.Unlock()
+	_ = r.acknowledge(a) // the receiving goroutine gets the error, too
+}
+
+// synced records that everything up to a position is durable. If an acknowledgement is due, it
+// returns the connection, which does not end before the caller has called group.Done.
+func (r *Replica) synced(source binlog.Position) *answers {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.link == nil {
-		return
+		return nil
 	}
 	r.durable = source
 	if r.link.deferred {
 		r.announceLocked()
-		return
+		return nil
 	}
-	if len(r.chain.waiting) == 0 {
-		r.link.acks.reached(source)
-		r.link.notify()
+	if len(r.chain.waiting) > 0 {
+		return nil
 	}
+	if r.link.acks.reached(source); !r.link.due() {
+		return nil
+	}
+	r.link.group.Add(1)
+	return r.link
 }
 
+// due reports whether an acknowledgement is due.
+func (a *answers) due() bool { return len(a.acks.waiting) > 0 && a.acks.holds(a.acks.waiting[0]) }
+
 func (a *answers) notify() {
-	if len(a.acks.waiting) > 0 && a.acks.holds(a.acks.waiting[0]) {
+	if a.due() {
 		a.wake.Set()
 	}
 }
@@ -542,30 +573,40 @@ func (r *Replica) changeLocked(s State) {
 
 // answer sends acknowledgements when they are due, until the connection ends.
 func (r *Replica) answer(a *answers) {
-	var packet []byte
 	for {
 		select {
 		case <-a.Ended:
 			return
 		case <-a.wake:
 		}
-		r.mu.Lock()
-		at, ok := a.acks.due()
-		r.mu.Unlock()
-		if !ok {
-			continue
-		}
-		// Format: u8 magic, u64 position, then the file's name up to the end of the packet.
-		packet = append(packet[:0], magic)
-		packet = binary.LittleEndian.AppendUint64(packet, at.Pos)
-		packet = append(packet, at.File[:min(len(at.File), maxFileName)]...)
-		if err := a.Send(packet); err != nil {
+		a.sending.Lock()
+		err := r.acknowledge(a)
+		a.sending.Unlock()
+		if err != nil {
 			return // the receiving goroutine gets the error, too
 		}
-		r.mu.Lock()
-		r.status.Acknowledged++
-		r.status.Last, r.status.LastAt = at, r.now()
-		r.mu.Unlock()
-		a.Answered(at)
 	}
+}
+
+// acknowledge sends an acknowledgement if one is due. The caller holds a.sending.
+func (r *Replica) acknowledge(a *answers) error {
+	r.mu.Lock()
+	at, ok := a.acks.due()
+	r.mu.Unlock()
+	if !ok {
+		return nil
+	}
+	// Format: u8 magic, u64 position, then the file's name up to the end of the packet.
+	a.packet = append(a.packet[:0], magic)
+	a.packet = binary.LittleEndian.AppendUint64(a.packet, at.Pos)
+	a.packet = append(a.packet, at.File[:min(len(at.File), maxFileName)]...)
+	if err := a.Send(a.packet); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	r.status.Acknowledged++
+	r.status.Last, r.status.LastAt = at, r.now()
+	r.mu.Unlock()
+	a.Answered(at)
+	return nil
 }

@@ -3,6 +3,7 @@ package semisync
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -87,12 +88,19 @@ func TestHandshake(t *testing.T) {
 // TestAnswers: kingbus sends acknowledgements in the order that the source expects, and none after
 // the connection has ended.
 func TestAnswers(t *testing.T) {
+	for _, takes := range []bool{true, false} {
+		t.Run(fmt.Sprintf("the source takes a packet at once: %v", takes), func(t *testing.T) { testAnswers(t, takes) })
+	}
+}
+
+func testAnswers(t *testing.T, takes bool) {
 	r := NewReplica(ModeAuto, ChainSettings{}, files{}, slog.New(slog.DiscardHandler))
 	ended, sent, told := make(chan struct{}), make(chan string, 10), make(chan binlog.Position, 10)
 	l := &hook.Link{
 		Source: "s:1", Ended: ended, Durable: at("b.000001", 4),
 		Query:    func(context.Context, string) ([][][]byte, error) { return [][][]byte{{[]byte("1")}}, nil },
 		Send:     func(p []byte) error { sent <- string(p); return nil },
+		CanSend:  func() bool { return takes },
 		Answered: func(at binlog.Position) { told <- at },
 	}
 	if err := r.BeforeRequest(t.Context(), l); err != nil {
@@ -113,6 +121,9 @@ func TestAnswers(t *testing.T) {
 	default:
 	}
 	r.AfterSync(at("b.000001", 300))
+	if takes && len(sent) == 0 {
+		t.Error("the commit waits for another goroutine")
+	}
 	if p := <-sent; p != "\xef\x2c\x01\x00\x00\x00\x00\x00\x00b.000001" {
 		t.Errorf("the answer is %q", p)
 	}

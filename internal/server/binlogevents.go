@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -48,6 +49,7 @@ const readerMemory = stream.MaxRun
 
 // eventList lists the events of one file.
 type eventList struct {
+	ctx         context.Context
 	server      *Server
 	memory      *budget.Client
 	r           catalogue.Reader // nil if there is no file yet
@@ -69,6 +71,7 @@ func (c *session) newEventList(st *sql.Show) (*eventList, error) {
 		return wire.Errorf(errWhenExecuting, "Error when executing command SHOW BINLOG EVENTS: %s", why)
 	}
 	l := &eventList{
+		ctx:    c.ctx,
 		server: c.server,
 		memory: c.pc.memory,
 		count:  math.MaxUint64,
@@ -85,12 +88,13 @@ func (c *session) newEventList(st *sql.Show) (*eventList, error) {
 		return l, nil
 	}
 	var err error
-	l.r, err = s.SeekPosition(st.File, l.pos) // nil if there was an error
+	seek := func() (catalogue.Reader, error) { return s.SeekPosition(st.File, l.pos) }
+	l.r, err = catalogue.Await(c.ctx, seek) // nil if there was an error
 	var inside *stream.PositionError
 	if errors.As(err, &inside) && inside.Start != 0 &&
 		inside.Start < inside.At.Pos { // like a source, continue with the next event
 		l.pos, l.within = inside.Start, true
-		l.r, err = s.SeekPosition(st.File, l.pos)
+		l.r, err = catalogue.Await(c.ctx, seek)
 	}
 	switch {
 	case errors.As(err, &inside), errors.Is(err, stream.ErrNotYet) && l.pos > binlog.MagicSize: // past the end
@@ -125,7 +129,7 @@ func (l *eventList) run() error {
 		return nil
 	}
 	for {
-		chunk, err := l.r.Next()
+		chunk, err := catalogue.Await(l.ctx, l.r.Next)
 		if errors.Is(err, stream.ErrEnd) || err == nil && chunk.File != l.file {
 			return nil
 		}

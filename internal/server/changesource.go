@@ -23,9 +23,7 @@ const (
 	errHeartbeatRange      = 1624
 	errWrongAlgorithm      = 3920 // ER_CHANGE_SOURCE_WRONG_COMPRESSION_ALGORITHM_CLIENT
 	errWrongZstdLevel      = 3921 // ER_CHANGE_SOURCE_WRONG_COMPRESSION_LEVEL_CLIENT
-	errIOThreadMustStop    = 3021
 	errNoSuchChannel       = 3074
-	errReplicaMustStop     = 3081
 	errWrongValueForOption = 1210
 )
 
@@ -77,12 +75,12 @@ var (
 		"The server is not configured as replica; fix in config file or with CHANGE REPLICATION SOURCE TO",
 	)
 	errFollows = wire.Errorf(
-		errIOThreadMustStop,
+		wire.ErIOThreadMustStop,
 		"This operation cannot be performed with a running replica io thread; run STOP REPLICA IO_THREAD FOR "+
 			"CHANNEL '' first.",
 	)
 	errFollowsReset = wire.Errorf(
-		errReplicaMustStop,
+		wire.ErReplicaMustStop,
 		"This operation cannot be performed with running replication threads; run STOP REPLICA FOR CHANNEL '' first",
 	)
 )
@@ -206,7 +204,7 @@ var harmless = map[string][]string{
 	"GTID_ONLY":                              {"0", "1"},
 	"ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS": {"OFF"},
 	"REQUIRE_TABLE_PRIMARY_KEY_CHECK":        {"STREAM", "ON", "OFF", "GENERATE"},
-	"SOURCE_USE_GTID":                        {"NO"},
+	"SOURCE_USE_GTID":                        {"NO", "SLAVE_POS", "CURRENT_POS", "REPLICA_POS"}, // the same for MariaDB
 	"SOURCE_SSL_CAPATH":                      {""},
 	"SOURCE_SSL_CIPHER":                      {""},
 	"SOURCE_SSL_CRL":                         {""},
@@ -226,7 +224,6 @@ var refusedOptions = map[string]string{
 	"SOURCE_TLS_VERSION": "set --source-tls-min-version on each node",
 	"SOURCE_DELAY":       "it stores events immediately; delay the replicas",
 	"IGNORE_SERVER_IDS":  "it stores the complete binlog; ignore them on the replicas",
-	"SOURCE_USE_GTID":    "it follows MariaDB by file and position",
 }
 
 // takeOption handles one option.

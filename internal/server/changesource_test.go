@@ -166,7 +166,7 @@ func TestChangeSource(t *testing.T) { //nolint:funlen // most of it is a table
 		{"CHANGE REPLICATION SOURCE TO SOURCE_RETRY_COUNT=3", "without a limit", follow.Setting{}},
 		{"CHANGE REPLICATION SOURCE TO SOURCE_LOG_FILE='b.1', SOURCE_LOG_POS=4", "position 4", follow.Setting{}},
 		{"CHANGE REPLICATION SOURCE TO NO_SUCH=3", "1064", follow.Setting{}},
-		{"CHANGE MASTER TO MASTER_USE_GTID=slave_pos", "MariaDB", follow.Setting{}},
+		{"CHANGE MASTER TO MASTER_USE_GTID=slave_pos", "", follow.Setting{}},
 		{"RESET REPLICA", "RESET REPLICA ALL", follow.Setting{}},
 		{"RESET REPLICA ALL", "", follow.Setting{Stopped: true}},
 		{"START REPLICA UNTIL SOURCE_LOG_FILE='b.000001', SOURCE_LOG_POS=4 USER='u'", "USER", follow.Setting{}},

@@ -47,10 +47,30 @@ func (c *clientConn) Write(p []byte) (int, error) {
 		c.extend()
 		n, err := c.Conn.Write(p[total:])
 		total += n
-		if err == nil || n == 0 || !errors.Is(err, os.ErrDeadlineExceeded) || c.isFinal() {
+		if !c.continues(n > 0, err) {
 			return total, err
 		}
 	}
+}
+
+// WriteBuffers writes and consumes b, with one system call if possible. wire.Conn uses it for large events.
+func (c *clientConn) WriteBuffers(b *net.Buffers) error {
+	socket := c.Conn
+	if c.login != nil {
+		socket = c.login.Conn
+	}
+	for {
+		c.extend()
+		n, err := b.WriteTo(socket)
+		if !c.continues(n > 0, err) {
+			return err
+		}
+	}
+}
+
+// continues reports whether a write goes on after err, because the client has taken some bytes.
+func (c *clientConn) continues(took bool, err error) bool {
+	return took && errors.Is(err, os.ErrDeadlineExceeded) && !c.isFinal()
 }
 
 func (c *clientConn) extend() {

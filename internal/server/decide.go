@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/readonly"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
@@ -127,20 +128,45 @@ func diagnostics(show *sql.Show) string {
 	return text
 }
 
-// readsExecuted reports whether a statement may read @@gtid_executed. The value must then match the
-// data that the session sees.
+// executedVariables are the variables about the transactions in the binlog, with their values for a set of
+// transactions. MySQL has the first one, and MariaDB the others.
+var executedVariables = map[string]func(gtid.Set) string{
+	"gtid_executed":     mysqlText,
+	"gtid_binlog_pos":   func(s gtid.Set) string { return s.Position().String() },
+	"gtid_binlog_state": gtid.Set.String,
+	"gtid_current_pos":  func(s gtid.Set) string { return s.Position().String() },
+	"gtid_slave_pos":    func(s gtid.Set) string { return s.Position().String() },
+}
+
+// mysqlText returns the text of a set of MySQL, and "" for one of MariaDB.
+func mysqlText(s gtid.Set) string {
+	if s.IsMaria() {
+		return ""
+	}
+	return s.String()
+}
+
+// readsExecuted reports whether a statement may read one of the executedVariables. The value must then
+// match the data that the session sees.
 func readsExecuted(st sql.Statement) bool {
-	const name = "gtid_executed"
+	named := func(text string) bool {
+		text = strings.ToLower(text)
+		for name := range executedVariables {
+			if strings.Contains(text, name) {
+				return true
+			}
+		}
+		return strings.Contains(text, "gtid") && strings.Contains(text, "%")
+	}
 	return sql.Contains(st, func(e sql.Expr) bool {
-		text := ""
 		switch e := e.(type) {
 		case *sql.SysVar:
-			return strings.EqualFold(e.Name, name)
+			return named(e.Name)
 		case *sql.Literal:
-			text = strings.ToLower(e.Value.Text())
+			return named(e.Value.Text())
 		case *sql.Param:
-			text = strings.ToLower(e.Value.Text())
+			return named(e.Value.Text())
 		}
-		return strings.Contains(text, name) || strings.Contains(text, "gtid") && strings.Contains(text, "%")
+		return false
 	})
 }

@@ -27,7 +27,7 @@ func (c *session) showPlace(st *sql.Show) (*sql.ResultSet, error) {
 	if err != nil {
 		return nil, wire.Errorf(errWhenExecuting, "Error when executing command SHOW BINARY LOG STATUS: %s", err)
 	}
-	rs := logStatus(place.Position, place.Executed)
+	rs := logStatus(place.Position, executedText(place.Executed))
 	committed := c.timestampOf("Committed", place.Time)
 	rs.Columns, rs.Rows[0] = append(rs.Columns, committed.column), append(rs.Rows[0], committed.value)
 	return rs, nil
@@ -48,11 +48,11 @@ func (c *session) target(st *sql.Show) (t stream.Target, err error) {
 		t.Time = stream.At(at) // NOW() is the source's clock, too
 		return t, nil
 	case "GTID":
-		t.GTID, err = gtid.ParseGTID(v.Text())
+		t.GTID, err = gtid.ParseAnyGTID(v.Text())
 	case "POSITION":
 		t.Position, err = binlog.ParsePosition(v.Text())
 	default:
-		t.Executed, err = gtid.ParseSet(v.Text())
+		t.Executed, err = gtid.ParseAnySet(v.Text())
 	}
 	if err != nil {
 		return t, wire.Errorf(

@@ -115,7 +115,7 @@ func TestLikeSource(t *testing.T) {
 		"without attributes": {nil, []string{setCapability}, dumpPayload("binlog.000001", 4, 0, sourceID), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, _ := madeRig(t, 1, 2, 100)
+			r, _ := madeRig(t, 1, 2, 100, func(c *Config) { c.CatchUp = time.Minute })
 			conn := replicaConn(r, c.attributes, c.set...)
 			lines := recordDump(
 				t, conn, c.payload,

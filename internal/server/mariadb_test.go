@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -256,7 +257,7 @@ func (r *rig) changeMaster(more string) string {
 	)
 }
 
-// TestMariaTools: mariadb-binlog works, and requests with MariaDB's GTIDs are refused.
+// TestMariaTools: mariadb-binlog works by position and by GTID, and requests with MySQL's GTIDs are refused.
 func TestMariaTools(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
@@ -299,18 +300,21 @@ func TestMariaTools(t *testing.T) {
 				!strings.Contains(got, rec.names[1]) {
 				t.Errorf("the client: %s", got)
 			}
-			got := ask(
-				t,
-				r.addr,
-				conformanceCase{
-					set:     []string{"SET @mariadb_slave_capability = 4", "SET @slave_connect_state = '0-1-1'"},
-					payload: dumpPayload("", 4, flagNonBlock, 77),
-				},
-			)
-			if len(got) != 2 || !strings.Contains(got[0], "1236") || !strings.Contains(got[0], "MASTER_USE_GTID=no") {
-				t.Errorf("by GTID: %q", got)
+			byGTID := []string{
+				"--read-from-remote-server", fmt.Sprintf("--start-position=0-%d-6", rec.inst.ServerID), rec.names[1],
 			}
-			got = ask(t, r.addr, conformanceCase{payload: dumpGTIDPayload("", 4, flagNonBlock, 77, encodeSet(t, ""))})
+			text, err = mysqlbinlogOf(t, rec, byGTID...)
+			if err != nil {
+				t.Errorf("the source by GTID: %v: %s", err, text[max(0, len(text)-1000):])
+			}
+			// Before the first GTID, and in the tool's count of positions, is where the source begins to read.
+			counted := regexp.MustCompile(`(?m)^# at \d+\n`)
+			_, want, _ := strings.Cut(counted.ReplaceAllString(neutral(text), ""), "\tGTID ")
+			_, events, _ := strings.Cut(counted.ReplaceAllString(neutral(run("mysqlbinlog", byGTID...)), ""), "\tGTID ")
+			if events != want || !strings.HasPrefix(want, fmt.Sprintf("0-%d-7 ", rec.inst.ServerID)) {
+				t.Errorf("by GTID: %.1000s\nwant %.1000s", events, want)
+			}
+			got := ask(t, r.addr, conformanceCase{payload: dumpGTIDPayload("", 4, flagNonBlock, 77, encodeSet(t, ""))})
 			if len(got) != 2 || !strings.Contains(got[0], "1047") {
 				t.Errorf("by GTIDs of MySQL: %q", got)
 			}
@@ -322,9 +326,6 @@ func TestMariaTools(t *testing.T) {
 				if columns, rows := answerText(t, conn, sql); !strings.Contains(columns, column) {
 					t.Errorf("%s: no column %s in %s%s", sql, column, columns, rows)
 				}
-			}
-			if _, err := conn.Query(t.Context(), "SELECT @@GLOBAL.gtid_domain_id"); err == nil {
-				t.Error("gtid_domain_id is there: replicas would ask by GTID")
 			}
 		})
 	}

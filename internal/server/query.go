@@ -22,9 +22,10 @@ func (c *session) query(ctx context.Context, text string) error {
 			return c.reply(err)
 		}
 	}
-	defer func() { c.more = false }()
+	defer func() { c.more, c.timeLimit = false, "" }()
 	for i, part := range parts {
 		c.more, c.failed = i+1 < len(parts), false
+		c.timeLimit, part = c.splitTimeLimit(part)
 		st, err := c.sql.Parse(part)
 		if err := c.runStatement(ctx, "Query", part, st, err, c.ws.TextResult); err != nil || c.failed {
 			return err
@@ -88,6 +89,7 @@ func (c *session) runStatement(
 	c.ctx = ctx
 	c.setState(command, statementInfo(text, st, err))
 	d := c.decideNow(text, st, err)
+	d.read.TimeLimit = c.timeLimit
 	if d.forward && command == "Execute" && (d.read.Kind == readonly.Data || d.read.Kind == readonly.Definitions) {
 		d.forward, d.err = false, wire.Errorf(
 			wire.ErNotSupportedYet, "kingbus forwards reads since this statement was prepared: prepare it again",
@@ -144,7 +146,21 @@ func (c *session) notYet(err error) error {
 	if _, known := src.Variables["gtid_mode"]; src.Version != "" && !known {
 		return err
 	}
-	return wire.Errorf(wire.ErServerShutdown, "kingbus: nothing was received from the source yet; try again")
+	return errNothingYet
+}
+
+var errNothingYet = wire.Errorf(
+	wire.ErServerShutdown, "kingbus: nothing was received from the source yet; try again",
+)
+
+// notYetMaria refuses a MariaDB replica while no source has been seen yet. It would conclude from kingbus's
+// own version that the source is no MariaDB, and would change from GTIDs to file and position for good. After
+// this error, it tries again.
+func (c *session) notYetMaria() error {
+	if c.server.cfg.Stream.SourceVersion() != "" || c.sql.UserVariable("mariadb_slave_capability").IsNull() {
+		return nil
+	}
+	return errNothingYet
 }
 
 func aboutDiagnostics(what sql.ShowWhat) bool {
@@ -155,7 +171,7 @@ func aboutDiagnostics(what sql.ShowWhat) bool {
 	return false
 }
 
-// executePlaced is execute with the @@gtid_executed that matches the data which the session sees.
+// executePlaced is execute with the GTID variables that match the data which the session sees.
 func (c *session) executePlaced(ctx context.Context, st sql.Statement) (*sql.ResultSet, error) {
 	if readsExecuted(st) {
 		place, err := c.reads.Place(ctx)
@@ -163,7 +179,11 @@ func (c *session) executePlaced(ctx context.Context, st sql.Statement) (*sql.Res
 			return nil, err
 		}
 		if place != nil {
-			defer c.sql.Pin("gtid_executed", sql.String(place.Executed.String()))()
+			values := map[string]sql.Value{}
+			for name, value := range executedVariables {
+				values[name] = sql.String(value(place.Executed))
+			}
+			defer c.sql.Pin(values)()
 		}
 	}
 	return c.execute(ctx, st)
@@ -189,7 +209,10 @@ func (c *session) execute(ctx context.Context, st sql.Statement) (*sql.ResultSet
 		if err := c.evalSubqueries(ctx, st); err != nil {
 			return nil, err
 		}
-		return nil, c.reads.Set(ctx, st)
+		if err := c.reads.Set(ctx, st); err != nil {
+			return nil, err
+		}
+		return nil, c.notYetMaria()
 	case *sql.Use:
 		return nil, c.use(ctx, st.Database)
 	case *sql.Kill:

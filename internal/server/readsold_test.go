@@ -33,7 +33,7 @@ func testOldServer(t *testing.T, flavour mysqltest.Flavour) {
 	r := rec.readsRig(t, grants, wire.TLSDisabled, newRig)
 	here := r.dial()
 	there := dial(t, r.inst.Addr(), testUser, testPassword, wire.TLSDisabled)
-	for _, sql := range []string{
+	for _, sql := range append(withTimeLimits(flavour),
 		"SELECT * FROM shop.customers ORDER BY name",
 		"SHOW CREATE TABLE shop.customers",
 		"SHOW FULL COLUMNS FROM shop.customers",
@@ -50,15 +50,19 @@ func testOldServer(t *testing.T, flavour mysqltest.Flavour) {
 		"COMMIT",
 		"FLUSH TABLES WITH READ LOCK",
 		"SHOW MASTER STATUS",
+		"SHOW GLOBAL VARIABLES LIKE 'GTID_BINLOG_POS'",
 		"START TRANSACTION WITH CONSISTENT SNAPSHOT",
 		"SHOW MASTER STATUS",
+		"SHOW GLOBAL VARIABLES LIKE 'GTID_BINLOG_POS'",
 		"UNLOCK TABLES",
 		"SHOW MASTER STATUS",
 		"COMMIT",
-	} {
+	) {
 		columns, rows := answerText(t, here, sql)
 		wantColumns, wantRows := answerText(t, there, sql)
-		if strings.HasPrefix(sql, "SHOW MASTER") { // the columns are kingbus's
+		if slices.ContainsFunc([]string{"SHOW MASTER", "SHOW GLOBAL", "SHOW STATUS"}, func(p string) bool {
+			return strings.HasPrefix(sql, p) // the columns are kingbus's
+		}) {
 			columns, wantColumns = "", ""
 			rows, wantRows = strings.TrimSpace(rows), strings.TrimSpace(wantRows)
 		}
@@ -73,7 +77,11 @@ func testOldServer(t *testing.T, flavour mysqltest.Flavour) {
 		}
 	}
 	_, want := answerRow(t, here, "SHOW MASTER STATUS")
-	st, err := prepare(t, here, "SELECT name FROM shop.customers WHERE name = ?")
+	limit := ""
+	if flavour.MariaDB() {
+		limit = "SET STATEMENT max_statement_time=60 FOR "
+	}
+	st, err := prepare(t, here, limit+"SELECT name FROM shop.customers WHERE name = ?")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,6 +98,25 @@ func testOldServer(t *testing.T, flavour mysqltest.Flavour) {
 	r.rotate("b.000001")
 	if _, got := answerRow(t, here, "SHOW MASTER STATUS"); !slices.Equal(got, want) {
 		t.Errorf("after a change of the source: %q, want %q", got, want)
+	}
+}
+
+// withTimeLimits returns statements as MariaDB's driver for Java sends them for an application with a timeout.
+func withTimeLimits(flavour mysqltest.Flavour) []string {
+	if !flavour.MariaDB() {
+		return nil
+	}
+	return []string{
+		"SET STATEMENT max_statement_time=60 FOR SELECT name FROM shop.customers ORDER BY name",
+		"set statement max_statement_time = 0.1 for SELECT COUNT(*) FROM information_schema.columns a, " +
+			"information_schema.columns b, information_schema.columns c",
+		"SET STATEMENT max_statement_time=60 FOR SET @a = 5",
+		"SET STATEMENT max_statement_time=0.1 FOR SELECT MASTER_GTID_WAIT('9-1-1')",
+		"SET STATEMENT max_statement_time=60 FOR FLUSH TABLES WITH READ LOCK", "UNLOCK TABLES",
+		"SHOW STATUS LIKE 'binlog_snapshot_%'", // as mariadb-dump, from here on
+		"START TRANSACTION /*!40100 WITH CONSISTENT SNAPSHOT */",
+		"SHOW STATUS LIKE 'binlog_snapshot_%'",
+		"COMMIT",
 	}
 }
 

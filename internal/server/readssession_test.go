@@ -24,8 +24,15 @@ func TestReadsSession(t *testing.T) {
 		src := rec.source(t)
 		src.Variables["sql_mode"] = "STRICT_TRANS_TABLES,NO_AUTO_CREATE_USER,ANSI_QUOTES"
 		r.follow(src)
-		if got := says(t, r.client(t), `SELECT "id" FROM shop.orders`); got != "OK" {
-			t.Error(got)
+		c := r.client(t)
+		for _, sql := range []string{
+			`SELECT "id" FROM shop.orders`,
+			`SET sql_mode = CONCAT(@@sql_mode, ",STRICT_ALL_TABLES")`, // as MariaDB's driver for Java
+			`SELECT "id" FROM shop.orders`,
+		} {
+			if got := says(t, c, sql); got != "OK" {
+				t.Errorf("%s: %s", sql, got)
+			}
 		}
 	})
 	t.Run("other version", func(t *testing.T) { // the source has MD5, and the read server does not

@@ -26,7 +26,8 @@ type ReplicaStatus struct {
 	TLS        bool      `json:"tls"`
 	Since      time.Time `json:"since"` // start of the dump
 	Mode       string    `json:"mode"`  // "gtid" or "position"
-	// State is "waiting for more", "sending", or "finding its place".
+	// State is "waiting for more", "sending", "finding its place", or "being restored" to a moment in the
+	// past. Such a server does not lag behind.
 	State string `json:"state"`
 	// WaitsFor says what the replica waits for before it is served, or is served again.
 	WaitsFor string `json:"waits_for,omitempty"`
@@ -45,10 +46,16 @@ func (s *Server) Replicas() []ReplicaStatus {
 	st := s.cfg.Stream.Status()
 	var out []ReplicaStatus
 	for _, c := range s.list() {
-		if r := c.status(); r.Mode != "" {
+		r := c.status()
+		switch {
+		case r.Mode == "":
+			continue
+		case c.end().File != "":
+			r.State, r.LagSeconds = "being restored", 0
+		default:
 			lag(&r, st)
-			out = append(out, r)
 		}
+		out = append(out, r)
 	}
 	return out
 }
@@ -126,14 +133,25 @@ func (c *session) status() ReplicaStatus {
 // replica describes the client for dumps.
 func (c *session) replica() dump.Client {
 	return dump.Client{
-		Conn: c.ws, Address: c.pc.RemoteAddr().String(), Variable: c.sql.UserVariable, Own: c.own,
-		Memory: c.pc.memory, Log: c.log,
+		Conn: c.ws, Address: c.pc.RemoteAddr().String(), Variable: c.sql.UserVariable, Own: c.own, End: c.end(),
+		WithoutSkipped: c.withoutSkipped(),
+		Memory:         c.pc.memory, Log: c.log,
 		Finish: func() { c.pc.finishWithin(closingTimeout) },
 		Served: func() { c.server.turned.served(c.status()) },
 		Refused: func(reason string, final bool) bool {
 			return c.server.turned.add(c.status(), c.server.cfg.Now(), reason, final)
 		},
 	}
+}
+
+// end returns where the binlog ends for the client's account: see account.Replay.
+func (c *session) end() (at binlog.Position) {
+	if users := c.server.cfg.Users; users != nil {
+		if a, there := users.Table().Get(c.ws.User, c.ws.AccountHost); there && a.Replay != nil {
+			at = a.Replay.End
+		}
+	}
+	return at
 }
 
 // dump answers a dump request until the dump ends, and then closes the connection.
@@ -188,4 +206,10 @@ func (s *Server) endOlderDumps(c *session) {
 		)
 		other.endDump(dump.ErrReplaced)
 	}
+}
+
+// withoutSkipped reports whether a MariaDB replica wants no events that were written with skip_replication.
+func (c *session) withoutSkipped() bool {
+	v, _ := c.sql.Own("skip_replication")
+	return v.Float64() != 0
 }

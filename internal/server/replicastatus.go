@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
@@ -33,6 +34,8 @@ type Replication struct {
 
 // statusOf returns the columns of MySQL 9.7 with kingbus's values. kingbus's own log takes the
 // place of the relay log, and committed transactions count as executed.
+//
+// For a MariaDB source, two columns of MariaDB follow.
 func statusOf(r *Replication, st stream.Status) []cell { //nolint:funlen // it is a list
 	none, zero := sql.String(""), sql.Uint(0)
 	s, n := sql.String, func(v uint64) sql.Value { return sql.Uint(v) }
@@ -51,7 +54,7 @@ func statusOf(r *Replication, st stream.Status) []cell { //nolint:funlen // it i
 	if !r.IOErrorAt.IsZero() {
 		errorAt = s(r.IOErrorAt.Format("060102 15:04:05"))
 	}
-	auto, executed, retrieved := zero, st.Executed.String(), ""
+	auto, executed, retrieved := zero, executedText(st.Executed), ""
 	if r.ByGTID {
 		auto, retrieved = n(1), executed
 	}
@@ -66,7 +69,7 @@ func statusOf(r *Replication, st stream.Status) []cell { //nolint:funlen // it i
 		condition = "SQL_BEFORE_GTIDS"
 	}
 	const longName = 512
-	return []cell{
+	columns := []cell{
 		{text("Replica_IO_State", 14), s(r.IOState)},
 		{text("Source_Host", 256), s(r.Host)},
 		{text("Source_User", 97), s(r.User)},
@@ -89,7 +92,7 @@ func statusOf(r *Replication, st stream.Status) []cell { //nolint:funlen // it i
 		{text("Last_Error", 20), none},
 		{long("Skip_Counter", 11), zero},
 		{whole("Exec_Source_Log_Pos", 11), n(st.SourceEnd.Pos)},
-		{whole("Relay_Log_Space", 11), n(st.Files.Bytes())},
+		{whole("Relay_Log_Space", 11), n(st.Files.OnDisk().Bytes())},
 		{text("Until_Condition", 6), s(condition)},
 		{text("Until_Log_File", longName), s(at.File)},
 		{whole("Until_Log_Pos", 11), n(at.Pos)},
@@ -128,6 +131,14 @@ func statusOf(r *Replication, st stream.Status) []cell { //nolint:funlen // it i
 		{long("Get_Source_public_key", 9), flag(r.GetPublicKey)},
 		{text("Network_Namespace", 193), none},
 	}
+	if !binlog.IsMariaDB(st.Source.Version) {
+		return columns
+	}
+	using, position := "No", ""
+	if r.ByGTID {
+		using, position = "Slave_Pos", executed
+	}
+	return append(columns, cell{text("Using_Gtid", 10), s(using)}, cell{text("Gtid_IO_Pos", 30), s(position)})
 }
 
 // oldWords has the names of the columns in SHOW SLAVE STATUS.

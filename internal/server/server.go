@@ -20,6 +20,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/notify"
 	"kingbus/internal/reads"
 	"kingbus/internal/server/dump"
 	"kingbus/internal/settings/account"
@@ -270,7 +271,7 @@ func New(cfg Config) (*Server, error) {
 // version returns the source's version. Clients derive capabilities from it, and these must be the
 // same as with the source.
 func (s *Server) version() string {
-	v := s.cfg.Stream.Status().Source.Version
+	v := s.cfg.Stream.SourceVersion()
 	if v == "" || v[0] < '0' || v[0] > '9' {
 		return firstVersion
 	}
@@ -483,11 +484,9 @@ func (s *Server) refusal() *wire.Error {
 // watchFitness ends all dumps when the node becomes unfit. Dumps that wait for events would not
 // notice it by themselves.
 func (s *Server) watchFitness(ctx context.Context) {
-	tick := time.NewTicker(fitnessEvery)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(notify.Next(fitnessEvery)):
 		case <-ctx.Done():
 			return
 		}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"kingbus/internal/budget"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
@@ -44,6 +45,7 @@ type session struct {
 	borrowed   bool            // the command has reserved memory: see Use
 	over       bool            // the session ends: memory was refused, or a transaction is lost
 	more       bool            // another statement of the same query follows
+	timeLimit  string          // seconds for the running statement; "" if the client has set no limit
 	failed     bool            // the statement was answered with an error
 	reads      *reads.Session
 
@@ -494,8 +496,22 @@ const recheckPause = 2 * time.Millisecond
 const aliveCheck = time.Second
 
 func (c *session) WaitExecuted(set gtid.Set, timeout time.Duration) (bool, error) {
+	return c.waitFor(func() bool { return c.server.cfg.Stream.HasExecuted(set) }, timeout)
+}
+
+func (c *session) WaitReached(p gtid.Position, timeout time.Duration) (bool, error) {
+	if !binlog.IsMariaDB(c.server.cfg.Stream.SourceVersion()) {
+		return false, sql.ErrNoFunction
+	}
+	return c.waitFor(func() bool { return c.server.cfg.Stream.HasReached(p) }, timeout)
+}
+
+// waitFor waits until the stream satisfies a condition. It returns false after the timeout.
+func (c *session) waitFor(condition func() bool, timeout time.Duration) (bool, error) {
 	ctx, done := c.untilKilled(c.ctx)
 	defer done()
+	ctx, cancel := c.withinLimit(ctx)
+	defer cancel()
 	var late <-chan time.Time
 	if timeout > 0 {
 		t := time.NewTimer(timeout)
@@ -507,7 +523,7 @@ func (c *session) WaitExecuted(set gtid.Set, timeout time.Duration) (bool, error
 	s := c.server.cfg.Stream
 	for {
 		changed := s.Changed()
-		if s.HasExecuted(set) {
+		if condition() {
 			return true, nil
 		}
 		select {
@@ -520,7 +536,7 @@ func (c *session) WaitExecuted(set gtid.Set, timeout time.Duration) (bool, error
 		case <-late:
 			return false, nil
 		case <-ctx.Done():
-			if err := context.Cause(ctx); errors.Is(err, errQueryInterrupted) {
+			if err := context.Cause(ctx); errors.Is(err, errQueryInterrupted) || errors.Is(err, errTimeLimit) {
 				return false, err
 			}
 			return false, wire.Errorf(wire.ErServerShutdown, "Server shutdown in progress")

@@ -2,6 +2,7 @@ package server
 
 import (
 	"strconv"
+	"strings"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -55,6 +56,9 @@ func (c *session) show(st *sql.Show) (*sql.ResultSet, error) {
 	case sql.ShowVariables:
 		return c.sql.ShowVariables(st)
 	case sql.ShowStatus:
+		if strings.Contains(strings.ToLower(pattern(st)), "binlog_snapshot") && c.reads.KnowsSnapshots() {
+			return c.showSnapshot(st)
+		}
 		status, err := c.statusVariables()
 		if err != nil {
 			return nil, err
@@ -187,15 +191,24 @@ func (c *session) showLogStatus(st *sql.Show) (*sql.ResultSet, error) {
 		return nil, err
 	}
 	if place != nil {
-		return logStatus(place.Position, place.Executed), nil
+		return logStatus(place.Position, mysqlText(place.Executed)), nil
 	}
 	now := c.server.cfg.Stream.Status()
-	return logStatus(now.End, now.Executed), nil
+	return logStatus(now.End, mysqlText(now.Executed)), nil
 }
 
-// logStatus returns the result of SHOW BINARY LOG STATUS for a place in the binlog.
-func logStatus(at binlog.Position, transactions gtid.Set) *sql.ResultSet {
-	executed := transactions.String()
+// executedText returns the text of the executed transactions. For MariaDB, this is the GTID position: a replica
+// at that place has it as its gtid_slave_pos.
+func executedText(s gtid.Set) string {
+	if s.IsMaria() {
+		return s.Position().String()
+	}
+	return s.String()
+}
+
+// logStatus returns the result of SHOW BINARY LOG STATUS for a place in the binlog. executed is empty for
+// MariaDB, which does not have that column, unless the statement is kingbus's own.
+func logStatus(at binlog.Position, executed string) *sql.ResultSet {
 	rs := result(
 		text("File", 512), sql.UnsignedColumn("Position"), text("Binlog_Do_DB", 255),
 		text("Binlog_Ignore_DB", 255), text("Executed_Gtid_Set", uint32(len(executed))),
@@ -272,6 +285,27 @@ func (c *session) showProcesslist(st *sql.Show) *sql.ResultSet {
 		rs.Rows = append(rs.Rows, row)
 	}
 	return rs
+}
+
+// showSnapshot answers SHOW STATUS LIKE 'binlog_snapshot_%'. With it, mariadb-dump finds the position of its
+// snapshot without a lock.
+func (c *session) showSnapshot(st *sql.Show) (*sql.ResultSet, error) {
+	place, err := c.reads.Place(c.ctx)
+	if err != nil {
+		return nil, err
+	}
+	at := c.server.cfg.Stream.Status().End
+	if place != nil {
+		at = place.Position
+	}
+	status, err := sql.NewVariables([]sql.Variable{
+		{Name: "Binlog_snapshot_file", Type: sql.VarString, Default: sql.String(at.File)},
+		{Name: "Binlog_snapshot_position", Type: sql.VarUint, Default: sql.Uint(at.Pos)},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c.sql.ShowStatus(status, st)
 }
 
 // statusVariables returns the variables of SHOW STATUS.

@@ -15,8 +15,10 @@ import (
 type Stream interface {
 	dump.Binlog
 	SourceVariables() map[string]string
+	SourceVersion() string
 	LastTransaction() (stream.Transaction, bool)
 	HasExecuted(set gtid.Set) bool
+	HasReached(p gtid.Position) bool
 	FindExecuted(ctx context.Context, set gtid.Set) (stream.Place, error)
 	FindPosition(ctx context.Context, at binlog.Position) (stream.Place, error)
 	Find(ctx context.Context, t stream.Target) (stream.Place, error)

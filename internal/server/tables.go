@@ -239,7 +239,7 @@ func (c *session) connectionStatus(there bool, r *Replication) *sql.ResultSet {
 	st := c.server.cfg.Stream.Status()
 	received := ""
 	if r.ByGTID {
-		received = st.Executed.String()
+		received = executedText(st.Executed)
 	}
 	heartbeats := bigint("COUNT_RECEIVED_HEARTBEATS")
 	heartbeats.Flags = 0

@@ -352,8 +352,8 @@ func (c *session) purge(ctx context.Context, st *sql.Purge) error {
 		return errNoLog
 	}
 	if plan.HeldBack {
-		c.log.Warn("PURGE BINARY LOGS kept files that a connected replica or a slot still needs", "asked", st.To,
-			"before", plan.Keep)
+		c.log.Warn("PURGE BINARY LOGS kept files that a connected replica, the archive or a slot still needs",
+			"asked", st.To, "before", plan.Keep)
 	}
 	if len(plan.Remove) == 0 {
 		return nil

@@ -3,6 +3,7 @@ package server
 import (
 	"crypto/tls"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,7 +28,6 @@ func (s *Server) variables() *sql.Variables {
 
 func (s *Server) makeVariables(src stream.Source) *sql.Variables {
 	known := map[string]bool{}
-	maria := binlog.IsMariaDB(src.Version)
 	own := s.ownVariables(src)
 	for _, v := range own {
 		known[strings.ToLower(v.Name)] = true
@@ -47,6 +47,9 @@ func (s *Server) makeVariables(src stream.Source) *sql.Variables {
 		}
 		if value, ok := src.Variables[name]; ok && v.Scope != sql.SessionOnly {
 			s.fromSource(&v, value)
+			if v.Type == sql.VarSet { // clients add modes to those that they see, such as NO_AUTO_CREATE_USER
+				v.Values = withAll(v.Values, strings.Split(value, ","))
+			}
 		}
 		session = append(session, v)
 	}
@@ -54,9 +57,6 @@ func (s *Server) makeVariables(src stream.Source) *sql.Variables {
 	for name, value := range src.Variables {
 		if known[name] || strings.HasPrefix(name, "rpl_semi_sync_") {
 			continue // the variables of kingbus's own semi-synchronous replication are in the lists above
-		}
-		if maria && strings.HasPrefix(name, "gtid_") {
-			continue // replicas would conclude that they can use MariaDB's GTIDs
 		}
 		v := sql.Variable{Name: name, Type: guess(name, value), ReadOnly: true}
 		switch name {
@@ -78,6 +78,16 @@ func (s *Server) makeVariables(src stream.Source) *sql.Variables {
 		}
 	}
 	return t
+}
+
+// withAll returns a list with the names that it lacks.
+func withAll(list, names []string) []string {
+	for _, name := range names {
+		if name != "" && !slices.Contains(list, name) {
+			list = append(list, name)
+		}
+	}
+	return list
 }
 
 // fromSource gives a variable the value that the source has at present, also in old sessions.
@@ -178,8 +188,6 @@ func (s *Server) ownVariables(src stream.Source) []sql.Variable {
 		textual("server_uuid", func() string { return status().Identity.ServerUUID }),
 		textual("version", s.version),
 		textual("version_comment", func() string { return versionComment(status().Source) }),
-		textual("gtid_executed", func() string { return status().Executed.String() }),
-		textual("gtid_purged", func() string { return status().Purged.String() }), fixed("gtid_owned", ""),
 		fixed("hostname", s.cfg.Hostname), fixed("report_host", ""),
 		fixed("protocol_compression_algorithms", s.cfg.Compression.String()),
 		number("port", func() uint64 { return uint64(s.cfg.Port) }),
@@ -191,6 +199,7 @@ func (s *Server) ownVariables(src stream.Source) []sql.Variable {
 		fixed("tls_version", "TLSv1.2,TLSv1.3"), number("replica_parallel_workers", func() uint64 { return 0 }),
 		number("slave_parallel_workers", func() uint64 { return 0 }),
 	}
+	list = append(list, s.gtidVariables(src)...)
 	list = append(list, s.cfg.Variables...)
 	if s.cfg.Globals != nil {
 		list = append(list, s.cfg.Globals.Variables()...)
@@ -208,6 +217,32 @@ func (s *Server) ownVariables(src stream.Source) []sql.Variable {
 			list, fixed("binlog_format", "ROW"), fixed("binlog_checksum", "CRC32"),
 			fixed("binlog_row_image", "FULL"), number("lower_case_table_names", func() uint64 { return 0 }),
 		)
+	}
+	return list
+}
+
+// gtidVariables returns the variables about the transactions in the binlog. MariaDB does not have those of
+// MySQL, but some tools read them.
+func (s *Server) gtidVariables(src stream.Source) []sql.Variable {
+	status := s.cfg.Stream.Status
+	textual := func(name string, get func() string) sql.Variable {
+		value := func() sql.Value { return sql.String(get()) }
+		return sql.Variable{Name: name, Type: sql.VarString, ReadOnly: true, Get: value}
+	}
+	list := []sql.Variable{
+		textual("gtid_purged", func() string { return mysqlText(status().Purged) }),
+		{Name: "gtid_owned", Type: sql.VarString, ReadOnly: true, Default: sql.String("")},
+	}
+	maria := binlog.IsMariaDB(src.Version)
+	for name, value := range executedVariables {
+		if maria || name == "gtid_executed" {
+			list = append(list, textual(name, func() string { return value(status().Executed) }))
+		}
+	}
+	if maria { // replicas set it to get no events that the source has written with it
+		list = append(list, sql.Variable{
+			Name: "skip_replication", Type: sql.VarBool, Scope: sql.SessionOnly, Default: sql.Bool(false),
+		})
 	}
 	return list
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/stream"
+	"kingbus/internal/testkit/mysqltest"
 )
 
 // TestWaitExecuted: WAIT_FOR_EXECUTED_GTID_SET answers like a real MySQL 9.7. A session that waits
@@ -70,4 +72,50 @@ func TestWaitExecuted(t *testing.T) {
 	c = waiting()
 	_ = c.Close()
 	gone("the client has left")
+}
+
+// TestMariaGTIDWait: MASTER_GTID_WAIT answers like a replica of MariaDB that has applied the same.
+func TestMariaGTIDWait(t *testing.T) {
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		t.Run(string(flavour), func(t *testing.T) {
+			rec := newMariaGTIDs(t, flavour)
+			r := newRig(t)
+			rec.feed(r, 1<<16)
+			exec(t, rec.inst, "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_binlog_pos")
+			a, b := dial(t, rec.inst.Addr(), testUser, testPassword, 0), r.dial()
+			id, last := rec.inst.ServerID, r.stream.Status().Position.All()[0]
+			for _, args := range []string{
+				"@@GLOBAL.gtid_binlog_pos", "''", "'', 0", "NULL", "NULL, 1",
+				fmt.Sprintf("'0-%d-1'", id), fmt.Sprintf("'0-%d-1', 0", id), fmt.Sprintf("'0-%d-1,0-%d-2'", id, id),
+				fmt.Sprintf("'%s', 0.1", last), "'0-99-1'", "'0-99-1', NULL", "'0-99-1', -1", "'0-99-1', 'x'",
+				fmt.Sprintf("'0-%d-%d', 0.1", id, last.GNO+1), fmt.Sprintf("'0-%d-%d', 0", id, last.GNO+1),
+				fmt.Sprintf("'0-%d-%d', 1e-9", id, last.GNO+1), "'9-1-1', 0.1", "'9-1-0'", "'9-1-0', 0",
+				fmt.Sprintf("'0-%d-1,9-1-1', 0.1", id),
+				"'rubbish'", "'0-1'", "'0-1-1,'", "' 0-1-1'", "'0-1-1 '", "'0-1-1-2'",
+				"'" + sourceUUID + ":1'", "", "'', 1, 2",
+			} {
+				s := "SELECT MASTER_GTID_WAIT(" + args + ") AS w"
+				_, want := answerText(t, a, s)
+				if _, got := answerText(t, b, s); got != want {
+					t.Errorf("%s: got %s, want %s", s, got, want)
+				}
+			}
+
+			next := fmt.Sprintf("SELECT MASTER_GTID_WAIT('0-%d-%d')", id, last.GNO+1)
+			done := make(chan string, 1)
+			go func() {
+				_, got := answerText(t, b, next)
+				done <- got
+			}()
+			rec.more(r, "INSERT INTO d.t (b) VALUES ('awaited')")
+			if got := <-done; got != "0\n" {
+				t.Errorf("%s: %q", next, got)
+			}
+		})
+	}
+	r := newRig(t)
+	r.follow(stream.Source{UUID: sourceUUID, ServerID: 7, Version: "9.7.4"})
+	if _, got := answerText(t, r.dial(), "SELECT MASTER_GTID_WAIT('0-1-1', 1)"); !strings.Contains(got, "1305") {
+		t.Errorf("with MySQL: %s", got)
+	}
 }

@@ -25,25 +25,13 @@ const copyHeartbeat = time.Second
 // needs little memory, however large the transactions are.
 func CopyTransactions(ctx context.Context, c *wire.Client, want gtid.Set, w io.Writer) error {
 	t := &talk{ctx: ctx, c: c, cfg: &Config{Heartbeat: copyHeartbeat}}
-	executed, err := t.gtids("SELECT @@GLOBAL.GTID_EXECUTED")
+	request := t.requestMissing
+	if want.IsMaria() {
+		request = t.requestMaria
+	}
+	others, err := request(want)
 	if err != nil {
 		return err
-	}
-	purged, err := t.gtids("SELECT @@GLOBAL.GTID_PURGED")
-	if err != nil {
-		return err
-	}
-	if lost := want.Intersect(purged); !lost.IsEmpty() {
-		return fmt.Errorf("the server has removed the binlog files with the transactions %s", clip(lost))
-	}
-	if _, err := t.present(false); err != nil {
-		return err
-	}
-	others := executed.Subtract(want)
-	// A dump for the server id 0 ends at the end of the binlog (Binlog_sender::init in
-	// sql/rpl_binlog_sender.cc).
-	if err := c.Command(dumpGTID(0, "", binlog.MagicSize, others)); err != nil {
-		return fmt.Errorf("request the binlog: %w", err)
 	}
 	f := &copier{
 		conn: c.Conn(), out: bufio.NewWriterSize(w, readBuffer), want: want, others: others,
@@ -58,6 +46,31 @@ func CopyTransactions(ctx context.Context, c *wire.Client, want gtid.Set, w io.W
 		return fmt.Errorf("the binlog of the server lacks the transactions %s", clip(missing))
 	}
 	return f.out.Flush()
+}
+
+// requestMissing requests the transactions in want from a MySQL server. It returns the others.
+func (t *talk) requestMissing(want gtid.Set) (others gtid.Set, err error) {
+	executed, err := t.gtids("SELECT @@GLOBAL.GTID_EXECUTED")
+	if err != nil {
+		return others, err
+	}
+	purged, err := t.gtids("SELECT @@GLOBAL.GTID_PURGED")
+	if err != nil {
+		return others, err
+	}
+	if lost := want.Intersect(purged); !lost.IsEmpty() {
+		return others, fmt.Errorf("the server has removed the binlog files with the transactions %s", clip(lost))
+	}
+	if _, err := t.present(false); err != nil {
+		return others, err
+	}
+	others = executed.Subtract(want)
+	// A dump for the server id 0 ends at the end of the binlog (Binlog_sender::init in
+	// sql/rpl_binlog_sender.cc).
+	if err := t.c.Command(dumpGTID(0, "", binlog.MagicSize, others)); err != nil {
+		return others, fmt.Errorf("request the binlog: %w", err)
+	}
+	return others, nil
 }
 
 // copier reads a dump, and writes some of its transactions as a binlog file.
@@ -181,16 +194,20 @@ func (f *copier) write(h binlog.Header, head []byte) error {
 	return nil
 }
 
-// begin writes PREVIOUS_GTIDS after the first format description, which has the header format. It
-// also flushes, because the rest may take long to arrive.
+// begin writes PREVIOUS_GTIDS after the first format description, which has the header format. With MariaDB,
+// it writes GTID_LIST. It also flushes, because the rest may take long to arrive.
 func (f *copier) begin(format binlog.Header) error {
 	f.begun = true
 	sum, _ := f.tracker.Checksum()
 	h := binlog.Header{Timestamp: format.Timestamp, ServerID: format.ServerID, Flags: binlog.FlagIgnorable}
-	tagged := f.others.HasTags() || f.want.HasTags()
-	event := binlog.AppendPreviousGTIDs(nil, h, f.others, tagged, sum)
-	h.LogPos = binlog.MagicSize + format.Length + uint32(len(event))
-	if _, err := f.out.Write(binlog.AppendPreviousGTIDs(event[:0], h, f.others, tagged, sum)); err != nil {
+	event := func() []byte {
+		if f.want.IsMaria() {
+			return binlog.AppendGTIDList(nil, h, f.others.BinlogState(), false, sum)
+		}
+		return binlog.AppendPreviousGTIDs(nil, h, f.others, f.others.HasTags() || f.want.HasTags(), sum)
+	}
+	h.LogPos = binlog.MagicSize + format.Length + uint32(len(event()))
+	if _, err := f.out.Write(event()); err != nil {
 		return err
 	}
 	return f.out.Flush()

@@ -40,6 +40,7 @@ type fake struct {
 	edit func(n int, payloads [][]byte) (_ [][]byte, hangUp bool)
 	// limit returns after how many bytes dump n is cut; negative means never.
 	limit func(n int) int
+	maria *fakeMaria // nil for a MySQL server
 }
 
 type fakeFile struct {
@@ -120,7 +121,7 @@ func (f *fake) config(s Stream) Config {
 	addr := f.ln.Addr().(*net.TCPAddr)
 	return Config{
 		Stream: s, Host: "127.0.0.1", Port: uint16(addr.Port), User: replUser, TLSMode: wire.TLSDisabled,
-		Password: func() ([]byte, error) { return []byte(replPassword), nil },
+		Password: func(context.Context) ([]byte, error) { return []byte(replPassword), nil },
 	}
 }
 
@@ -223,6 +224,11 @@ func (f *fake) query(s *wire.Session, sql string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.said[sql] = true
+	if f.maria != nil {
+		if known, err := f.maria.query(s, sql); known {
+			return err
+		}
+	}
 	if v, ok := f.answers[sql]; ok {
 		if e, ok := v.(*wire.Error); ok {
 			return s.WriteError(e)
@@ -230,6 +236,8 @@ func (f *fake) query(s *wire.Session, sql string) error {
 		return rows(s, 1, [][]any{{v}})
 	}
 	switch {
+	case strings.HasPrefix(sql, "SELECT @@GLOBAL."):
+		return s.WriteError(wire.Errorf(wire.ErUnknownSystemVariable, "Unknown system variable"))
 	case strings.HasPrefix(sql, "SET "):
 		return s.WriteOK(wire.OK{})
 	case sql == "SHOW BINARY LOGS":
@@ -301,7 +309,15 @@ func (f *fake) dump(s *wire.Session, cut *cutter, cmd byte, p []byte) {
 	}
 	n := len(f.dumps)
 	f.dumps = append(f.dumps, d)
-	payloads, err := f.payloads(d)
+	var payloads [][]byte
+	var err error
+	byDomain := false
+	if f.maria != nil {
+		payloads, byDomain, err = f.maria.payloads(s)
+	}
+	if !byDomain {
+		payloads, err = f.payloads(d)
+	}
 	edit, hangUp := f.edit, false
 	if f.limit != nil {
 		cut.left = f.limit(n)

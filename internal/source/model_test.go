@@ -146,7 +146,7 @@ func (m *model) StartLink(ctx context.Context, src stream.Source) (Link, error) 
 		m.link.lose(stream.ErrLinkLost)
 	}
 	m.abort()
-	m.check = stream.Walk{}
+	m.check = stream.Walk{Maria: true}
 	if m.source.UUID == "" {
 		m.executed.AddSet(src.Purged)
 	}
@@ -213,7 +213,7 @@ func (l *modelLink) Rotate(ctx context.Context, name, sourceName string) error {
 	}
 	m.abort()
 	m.tracker.NewFile()
-	m.check = stream.Walk{}
+	m.check = stream.Walk{Maria: true}
 	m.files = append(m.files, fakeFile{name, []byte(binlog.Magic)})
 	m.notify()
 	return nil

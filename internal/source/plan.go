@@ -28,6 +28,7 @@ type facts struct {
 	variables  map[string]string
 	// previous returns the PREVIOUS_GTIDS of a file, or false if it has none.
 	previous func(file string) (gtid.Set, bool, error)
+	mariaFacts
 }
 
 // logFile is a row of SHOW BINARY LOGS.
@@ -69,20 +70,33 @@ type standing struct {
 	// renumbered means that the stream numbers its files itself: see renumbering.
 	renumbered bool
 	// replaced is a position at which the source's file was found to be another one than the stored one.
-	replaced binlog.Position
+	replaced     binlog.Position
+	transactions uint64 // how many the stream has ever stored
 }
 
 // other reports whether the server is not the one that the stream followed last. Servers without a
 // UUID cannot be told apart here; sameFormat compares the format description of the file instead.
 func (s *standing) other(f *facts) bool {
-	return !s.fresh && s.source.UUID+s.source.Version != "" &&
-		(!strings.EqualFold(s.source.UUID, f.uuid) || binlog.IsMariaDB(s.source.Version) != f.maria)
+	if s.fresh || s.source.UUID+s.source.Version == "" {
+		return false
+	}
+	if s.otherKind(f) {
+		return true
+	}
+	return !strings.EqualFold(s.source.UUID, f.id()) && !(f.maria && s.source.UUID == "")
+}
+
+// otherKind reports whether the stream has the binlog of MySQL servers and the server is a MariaDB, or
+// the reverse.
+func (s *standing) otherKind(f *facts) bool {
+	return !s.fresh && s.source.Version != "" && binlog.IsMariaDB(s.source.Version) != f.maria
 }
 
 func standingOf(st stream.Status) standing {
 	return standing{
 		identity: st.Identity, source: st.Source, at: st.SourceEnd, executed: st.Executed,
 		fresh: st.Empty(), format: st.Node.Format, renumbered: st.Renumbered(),
+		transactions: st.Transactions,
 	}
 }
 
@@ -96,6 +110,10 @@ type plan struct {
 	// positions, and the source checks the set again.
 	byGTID bool
 	set    gtid.Set
+	// byDomain selects MariaDB's request by GTID: the source leaves out, in each domain, everything up to
+	// the transaction in after. It chooses the file.
+	byDomain bool
+	after    gtid.Position
 	// anew means that the source's files do not continue those that the stream has read. The stream
 	// begins its next file, and numbers its files itself from then on.
 	anew bool
@@ -130,7 +148,9 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 		}
 		// With an empty set, the source leaves out nothing of the first file.
 		p.at = binlog.Position{File: file, Pos: binlog.MagicSize}
-	case s.other(f) || s.at.File == "":
+	case f.maria && s.knowsDomains():
+		return mariaPlan(f, s, maxAsk)
+	case !f.maria && (s.other(f) || s.at.File == ""):
 		if err := checkHistory(f, s); err != nil {
 			return plan{}, err
 		}
@@ -194,7 +214,14 @@ func checkServer(f *facts, s standing) error {
 			Action: "check that the source's address is not that of kingbus. If MySQL has a copied auto.cnf, " +
 				"remove it and restart MySQL, which then creates a new uuid",
 		}
-	case s.other(f) && !canFollow(f, s):
+	case s.otherKind(f):
+		return &Problem{
+			Kind: KindOtherSource,
+			Reason: fmt.Sprintf("kingbus has the binlog of a %s, and this server is a %s: their GTIDs differ",
+				printable(s.source.Version), printable(f.version)),
+			Action: "check host and port. To follow this server, create a new cluster",
+		}
+	case !f.maria && s.other(f) && !canFollow(f, s):
 		return &Problem{
 			Kind: KindOtherSource,
 			Reason: fmt.Sprintf("this is another server than the one that kingbus followed: "+
@@ -249,10 +276,13 @@ func startingFile(f *facts, start follow.Start, begun string) (string, error) {
 		}
 		return start.File, nil
 	case follow.StartGTID:
-		if f.uuid == "" {
+		if f.maria && start.Set.IsMaria() {
+			return f.startingAt(start.Position)
+		}
+		if f.uuid == "" || start.Set.IsMaria() {
 			return "", &Problem{
 				Kind:   KindStart,
-				Reason: "the source, " + printable(f.version) + ", has no GTIDs of MySQL's kind to start with",
+				Reason: "the source, " + printable(f.version) + ", has no GTIDs of this kind: " + clip(start.Set),
 				Action: "choose a file, or omit the start to begin with the oldest file",
 			}
 		}
@@ -395,17 +425,20 @@ func beginsAfter(f *facts, s standing) bool {
 
 // precedes reports whether both names belong to the same series of files, and a comes first.
 func precedes(a, b string) bool {
-	base := func(s string) (string, uint64) {
-		dot := strings.LastIndexByte(s, '.')
-		n, err := strconv.ParseUint(s[dot+1:], 10, 64)
-		if err != nil {
-			return "", 0
-		}
-		return s[:dot+1], n
-	}
-	x, n := base(a)
-	y, m := base(b)
+	x, n := numberOf(a)
+	y, m := numberOf(b)
 	return x == y && n < m
+}
+
+// numberOf splits the name of a binlog file into its base and its number. It returns "" and 0 if the name
+// has no number.
+func numberOf(name string) (base string, number uint64) {
+	dot := strings.LastIndexByte(name, '.')
+	number, err := strconv.ParseUint(name[dot+1:], 10, 64)
+	if err != nil {
+		return "", 0
+	}
+	return name[:dot+1], number
 }
 
 // clip shortens a set for a message.

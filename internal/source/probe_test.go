@@ -60,8 +60,10 @@ func TestProbe(t *testing.T) {
 			t.Error("the probe asked for the list of files, which a source may lock while it waits for kingbus")
 		}
 	})
-	wantProblem(probe(func(c *Config) { c.Password = func() ([]byte, error) { return []byte("wrong"), nil } }),
-		KindLogin)
+	wantProblem(
+		probe(func(c *Config) { c.Password = func(context.Context) ([]byte, error) { return []byte("wrong"), nil } }),
+		KindLogin,
+	)
 	f.change(func() { f.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = fakeUUID + ":1" })
 	wantProblem(probe(nil), KindBehind)
 	f.change(func() { f.answers["SELECT @@GLOBAL.SERVER_UUID"] = "cccccccc-1111-2222-3333-444444444444" })

@@ -388,7 +388,7 @@ func TestRealReset(t *testing.T) {
 	maria.exec("CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY); FLUSH BINARY LOGS; INSERT INTO d.t VALUES (1)")
 	maria.compare("")
 	maria.exec("RESET MASTER")
-	_ = awaitProblem(t, maria.p, KindReset)
+	_ = awaitProblem(t, maria.p, KindBehind)
 
 	// A file with the same name that is longer than before, with as many transactions.
 	same := newRig(t, mysqltest.Options{}, nil).start()
@@ -536,7 +536,7 @@ func TestRealLogin(t *testing.T) {
 					st := openStream(t)
 					cfg := configFor(inst, st)
 					cfg.User, cfg.TLSMode, cfg.TLS = name, mode, withCA
-					cfg.Password = func() ([]byte, error) { return []byte(password), nil }
+					cfg.Password = func(context.Context) ([]byte, error) { return []byte(password), nil }
 					p, stop := start(t, cfg)
 					await(t, fmt.Sprintf("streaming with %s, %v, password %q", plugin, mode, password), p,
 						func() bool { return p.Status().State == StateStreaming })
@@ -551,7 +551,8 @@ func TestRealLogin(t *testing.T) {
 	refused := func(what, text string, change func(*Config)) {
 		t.Run(what, func(t *testing.T) {
 			cfg := configFor(inst, openStream(t))
-			cfg.User, cfg.Password = "caching_sha2", func() ([]byte, error) { return []byte("p w'd"), nil }
+			cfg.User = "caching_sha2"
+			cfg.Password = func(context.Context) ([]byte, error) { return []byte("p w'd"), nil }
 			change(&cfg)
 			p, _ := start(t, cfg)
 			if pr := awaitProblem(t, p, KindLogin); !strings.Contains(pr.Error(), text) {
@@ -580,7 +581,7 @@ func missingGrants(t *testing.T, inst *mysqltest.Instance) {
 			t.Fatal(err)
 		}
 		cfg := configFor(inst, openStream(t))
-		cfg.User, cfg.Password = name, func() ([]byte, error) { return []byte("x"), nil }
+		cfg.User, cfg.Password = name, func(context.Context) ([]byte, error) { return []byte("x"), nil }
 		p, stop := start(t, cfg)
 		if pr := awaitProblem(t, p, KindPrivilege); !strings.Contains(pr.Reason, text) {
 			t.Errorf("with %s: got %v", grants, pr)
@@ -601,7 +602,7 @@ func TestRealLogin56(t *testing.T) {
 		}
 		st := openStream(t)
 		cfg := configFor(inst, st)
-		cfg.User, cfg.Password = "u", func() ([]byte, error) { return []byte("x y"), nil }
+		cfg.User, cfg.Password = "u", func(context.Context) ([]byte, error) { return []byte("x y"), nil }
 		p, stop := start(t, cfg)
 		await(t, "streaming with "+plugin, p, func() bool { return p.Status().State == StateStreaming })
 		stop()

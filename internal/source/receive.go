@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
@@ -43,6 +44,7 @@ type receiver struct {
 
 	numbers  *renumbering    // nil if the stream has the source's own files and positions
 	types    binlog.Types    // event types that the cluster can store
+	newest   binlog.Types    // the same after an upgrade of all nodes to this release
 	checksum binlog.Checksum // checksum algorithm of artificial events before the first format description
 	tracker  binlog.Tracker
 	hash     binlog.Hash
@@ -71,6 +73,8 @@ type receiver struct {
 
 	until untilWatch
 	asked binlog.Position // end of the last event that the source wants acknowledged
+
+	proposed binlog.Position // where the stream ends when all proposals are committed, in the source's coordinates
 
 	// good means that events were stored, or that the source reported that it has none to send.
 	good bool
@@ -233,10 +237,15 @@ func (r *receiver) end(head []byte) error {
 // QUERY.
 var errSourceEnded = errors.New("the source ended the link (it is shutting down, or the dump was killed)")
 
+// errClosed is returned if the connection was closed without a packet that ends the binlog.
+var errClosed = errors.New("the source closed the connection")
+
 // broken returns the error for a connection that can no longer be read.
 func (r *receiver) broken(err error) error {
-	if errors.Is(err, io.EOF) {
-		err = errors.New("the source closed the connection")
+	for _, closed := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET} {
+		if errors.Is(err, closed) {
+			err = errClosed
+		}
 	}
 	return fmt.Errorf("read from the source at %s:%d: %w", r.file, r.pos, err)
 }
@@ -266,7 +275,7 @@ func (r *receiver) malformedf(format string, args ...any) error {
 // tooNew returns the error for an event at the current position that not every node of the cluster
 // supports.
 func (r *receiver) tooNew(h binlog.Header) error {
-	return &Problem{
+	p := &Problem{
 		Kind: KindUpgrade,
 		At:   binlog.Position{File: r.file, Pos: r.pos},
 		Reason: fmt.Sprintf("the source sent a binlog event of type %d (%s), which not every node of the cluster "+
@@ -275,10 +284,20 @@ func (r *receiver) tooNew(h binlog.Header) error {
 			"that never come back (`kingbus node list`). " +
 			"kingbus then continues by itself; until then it serves what it has",
 	}
+	if !r.newest.Has(h.Type) {
+		p.Reason = fmt.Sprintf("the source sent a binlog event of type %d, which this version of kingbus does not know",
+			uint8(h.Type))
+		p.Action = "install a newer version that supports it. If there is none, turn off the feature of the source " +
+			"that writes such events, and start with an empty data folder. Until then, kingbus serves what it has"
+	}
+	return p
 }
 
 // event handles the event with the header h. The whole event is still unread.
 func (r *receiver) event(ctx context.Context, h binlog.Header) error {
+	if r.plan.byDomain && r.passing() && h.LogPos != 0 && !h.Artificial() {
+		r.jump(h)
+	}
 	switch {
 	case h.Type == binlog.TypeRotate && h.Artificial():
 		return r.rotate(ctx, h)
@@ -299,6 +318,9 @@ func (r *receiver) event(ctx context.Context, h binlog.Header) error {
 		return r.malformedf("the %s event says that it ends at %d (modulo 2^32), but it ends at %d: "+
 			"events are missing or of another length", h.Type, h.LogPos, r.pos+uint64(h.Length))
 	}
+	if r.numbers.leavesOut(h.Type) {
+		return r.skip(h)
+	}
 	if !r.types.Has(h.Type) && h.Flags&binlog.FlagIgnorable == 0 {
 		return r.tooNew(h)
 	}
@@ -311,7 +333,8 @@ func (r *receiver) event(ctx context.Context, h binlog.Header) error {
 
 // inOnePiece reports whether events of this type must be stored uncut.
 func inOnePiece(t binlog.EventType) bool {
-	return t == binlog.TypePreviousGTIDs || t == binlog.TypeFormatDescription || t.IsGTID()
+	return t == binlog.TypePreviousGTIDs || t == binlog.TypeMariaGTIDList || t == binlog.TypeFormatDescription ||
+		t.IsGTID()
 }
 
 // sum returns the current checksum algorithm.
@@ -376,8 +399,8 @@ func (r *receiver) whole(ctx context.Context, h binlog.Header) error {
 		return r.malformed(err)
 	}
 	eff, err := r.tracker.Next(ev)
-	if err == nil && h.Type == binlog.TypePreviousGTIDs {
-		r.run.sum.Previous, err = binlog.ParsePreviousGTIDs(ev, r.sum())
+	if err == nil && (h.Type == binlog.TypePreviousGTIDs || h.Type == binlog.TypeMariaGTIDList) {
+		err = r.run.sum.Head(ev, r.sum())
 	}
 	if err != nil {
 		r.run.cutTo(begin)
@@ -416,7 +439,8 @@ func (r *receiver) check(h binlog.Header, ev []byte) error {
 			return err
 		}
 		sum = binlog.ChecksumNone
-		if fd.HasChecksum {
+		// If checksums are off, MariaDB sends the checksum from the file, which may no longer match.
+		if fd.HasChecksum && !(r.plan.byDomain && fd.Checksum == binlog.ChecksumNone) {
 			sum = binlog.ChecksumCRC32
 		}
 	}
@@ -532,6 +556,9 @@ func (r *receiver) propose(ctx context.Context, inside bool) error {
 	}
 	if sum.Checksum = r.sum(); r.numbers != nil && sum.Boundary {
 		sum.SourceEnd = r.boundary
+	}
+	if sum.Boundary {
+		r.proposed = binlog.Position{File: r.file, Pos: r.boundary}
 	}
 	err := r.link.Append(ctx, b, sum)
 	if sum.Reset(); err != nil {

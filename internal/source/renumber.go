@@ -14,7 +14,8 @@ import (
 // once a stream has followed several servers, or a server whose files were renamed:
 //
 //   - The stream numbers its own files. The source's file names are only remembered.
-//   - Each file begins with the source's format description and the stream's own PREVIOUS_GTIDS.
+//   - Each file begins with the source's format description and the stream's own PREVIOUS_GTIDS, or
+//     GTID_LIST for MariaDB.
 //   - The source leaves out transactions that the stream has. So its positions may jump between
 //     transactions, and end_log_pos and the checksum of the events are changed before they are
 //     stored.
@@ -24,6 +25,11 @@ type renumbering struct {
 	file     string // current file of the stream
 	pos      uint64 // of the next event in file
 	executed gtid.Set
+
+	maria bool
+	// unsure are the domains in which the source has to find the place where to begin. Their first
+	// transaction must be a new one.
+	unsure map[uint32]bool
 }
 
 // begin returns the name of the next file.
@@ -40,12 +46,21 @@ const logPosOffset = 13 // of end_log_pos in the header of an event
 // shift writes the event's end in the stream into its header. It reports whether that changed the
 // event.
 func (n *renumbering) shift(ev []byte, length uint32) bool {
-	end := uint32(n.pos + uint64(length))
-	if at := ev[logPosOffset:]; binary.LittleEndian.Uint32(at) != end {
-		binary.LittleEndian.PutUint32(at, end)
-		return true
+	at := ev[logPosOffset:]
+	old, end := binary.LittleEndian.Uint32(at), uint32(n.pos+uint64(length))
+	if old == end || old == 0 && n.maria && !ownEnd(ev) {
+		return false
 	}
-	return false
+	binary.LittleEndian.PutUint32(at, end)
+	return true
+}
+
+// ownEnd reports whether the event always has an end. MariaDB 11.8 writes 0 into the events inside a
+// transaction.
+func ownEnd(ev []byte) bool {
+	h, err := binlog.ParseHeader(ev)
+	return err == nil && (h.Type == binlog.TypeFormatDescription || h.Type == binlog.TypeMariaGTIDList ||
+		h.Type == binlog.TypeRotate)
 }
 
 // renumber translates the last event of the run, which starts at the offset begin. The event was
@@ -79,12 +94,63 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 		h.LogPos = 0
 		b := binlog.AppendRotate(r.run.b[:begin], h, binlog.Rotate{Position: binlog.MagicSize, Name: next}, sum)
 		r.run.b, ev = b, b[begin:]
+	case binlog.TypeMariaGTID:
+		g, err := binlog.ParseMariaGTID(ev, sum)
+		if err != nil {
+			return r.malformed(err)
+		}
+		if !n.isNew(g.GTID) {
+			return &Problem{
+				Kind: KindMalformed,
+				At:   binlog.Position{File: r.file, Pos: r.pos},
+				Reason: fmt.Sprintf("the source sends %s, but kingbus has a later transaction of the same domain and "+
+					"server: the sequence numbers have gone back", g.GTID),
+				Action: "use a server whose sequence numbers only ascend (gtid_strict_mode=ON), or start with an " +
+					"empty data folder",
+			}
+		}
 	}
-	if n.shift(ev, uint32(len(ev))) && sum == binlog.ChecksumCRC32 {
+	// If checksums are off, MariaDB changes a format description, but not the checksum in it.
+	shifted := n.shift(ev, uint32(len(ev)))
+	if shifted && sum == binlog.ChecksumCRC32 || h.Type == binlog.TypeFormatDescription && n.maria {
 		binlog.UpdateChecksum(ev)
 	}
 	n.stored(uint32(len(ev)), e)
+	if h.Type == binlog.TypeFormatDescription && n.maria {
+		return r.beginList(h)
+	}
 	return nil
+}
+
+// beginList appends the stream's own GTID_LIST to the format description of a file, which has the header
+// h. The two are stored together.
+func (r *receiver) beginList(h binlog.Header) error {
+	n, sum, begin := r.numbers, r.sum(), len(r.run.b)
+	h.Flags, h.LogPos = 0, 0
+	r.run.b = binlog.AppendGTIDList(r.run.b, h, n.executed.BinlogState(), false, sum)
+	ev := r.run.b[begin:]
+	if n.shift(ev, uint32(len(ev))) && sum == binlog.ChecksumCRC32 {
+		binlog.UpdateChecksum(ev)
+	}
+	n.pos += uint64(len(ev))
+	return r.run.sum.Head(ev, sum)
+}
+
+// leavesOut reports whether the stream's own files do not have the source's events of a type: those after
+// the format description, which describe only the source's files.
+func (n *renumbering) leavesOut(t binlog.EventType) bool {
+	return n != nil && n.maria && (t == binlog.TypeMariaGTIDList || t == binlog.TypeMariaStartEncryption)
+}
+
+// isNew reports whether a transaction of MariaDB can be the next one of its domain. That is certain if the
+// source continues at a position, even if sequence numbers go back.
+func (n *renumbering) isNew(g gtid.GTID) bool {
+	domain, _, _ := g.SID.Maria()
+	if !n.unsure[domain] {
+		return true
+	}
+	delete(n.unsure, domain)
+	return g.GNO > n.executed.Last(g.SID).GNO
 }
 
 // stored advances the position past an event that is complete.
@@ -124,6 +190,17 @@ func (r *receiver) nextFile(source string) (string, error) {
 	return name, err
 }
 
-func newRenumbering(from stream.Resume) *renumbering {
-	return &renumbering{file: from.End.File, pos: from.End.Pos, executed: from.Executed.Clone()}
+func newRenumbering(from stream.Resume, maria bool, p plan) *renumbering {
+	n := &renumbering{
+		file:     from.End.File,
+		pos:      from.End.Pos,
+		executed: from.Executed.Clone(),
+		maria:    maria,
+		unsure:   map[uint32]bool{},
+	}
+	for _, g := range p.after.All() {
+		domain, _, _ := g.SID.Maria()
+		n.unsure[domain] = true
+	}
+	return n
 }

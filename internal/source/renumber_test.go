@@ -290,3 +290,25 @@ func TestSentTwice(t *testing.T) {
 	}
 	checkFiles(t, st)
 }
+
+// TestLeftOutIdle: the second source has nothing new. What it leaves out must not count as received events that
+// are not committed yet: the status would show a lag that grows until the next write.
+func TestLeftOutIdle(t *testing.T) {
+	st := openStream(t)
+	one := newFake(t, "9.7.4")
+	one.files = someFiles(1, binlog.ChecksumCRC32, 3000, 3000, 3000, 3000)
+	p, stop := start(t, one.config(Adapt(st)))
+	await(t, "the first source", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1-4")) })
+	stop()
+	two := secondSource(t, binlog.ChecksumCRC32, 4)
+	two.files = two.files[:1]
+	two.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = fakeUUID + ":1-4"
+	end := binlog.Position{File: two.files[0].name, Pos: uint64(len(two.files[0].data))}
+	two.edit = func(_ int, p [][]byte) ([][]byte, bool) {
+		return append(p, heartbeat(end.File, end.Pos)), false
+	}
+	p, _ = start(t, two.config(Adapt(st)))
+	await(t, "an idle source without a lag", p, func() bool {
+		return p.Status().Received == end && p.Status().End == st.Status().SourceEnd
+	})
+}

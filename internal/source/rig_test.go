@@ -187,13 +187,14 @@ func (y *tally) AfterQueue(_ *hook.Link, q *hook.Queued) {
 
 const replUser, replPassword = "repl", "it's secret"
 
+var replAccount = mysqltest.User{
+	Name: replUser, Password: replPassword, Grants: "REPLICATION SLAVE, REPLICATION CLIENT",
+}
+
 func newRig(t *testing.T, opts mysqltest.Options, change func(*Config)) *rig {
 	t.Helper()
 	r := &rig{t: t, inst: mysqltest.Start(t, opts), st: openStream(t)}
-	user := mysqltest.User{
-		Name: replUser, Password: replPassword, Grants: "REPLICATION SLAVE, REPLICATION CLIENT",
-	}
-	if err := r.inst.CreateUser(t.Context(), user); err != nil {
+	if err := r.inst.CreateUser(t.Context(), replAccount); err != nil {
 		t.Fatal(err)
 	}
 	r.cfg = configFor(r.inst, r.st)
@@ -207,7 +208,7 @@ func newRig(t *testing.T, opts mysqltest.Options, change func(*Config)) *rig {
 func configFor(inst *mysqltest.Instance, st *stream.Stream) Config {
 	return Config{
 		Stream: Adapt(st), Host: "127.0.0.1", Port: uint16(inst.Port), User: replUser,
-		Password: func() ([]byte, error) { return []byte(replPassword), nil },
+		Password: func(context.Context) ([]byte, error) { return []byte(replPassword), nil },
 		TLSMode:  wire.TLSPreferred, GetServerPublicKey: true,
 	}
 }

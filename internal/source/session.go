@@ -77,7 +77,8 @@ func (s *session) run(ctx context.Context) (err error) {
 	// adds nothing to the log. And after, when no entry of an earlier link can still be applied.
 	here := standingOf(s.cfg.Stream.Status())
 	here.replaced = s.p.replaced
-	if _, err := makePlan(f, here, s.cfg.Start, s.cfg.maxAsk); err != nil {
+	pl, err := makePlan(f, here, s.cfg.Start, s.cfg.maxAsk)
+	if err != nil {
 		return err
 	}
 	checksum, err := t.present(f.maria)
@@ -88,7 +89,7 @@ func (s *session) run(ctx context.Context) (err error) {
 		return err
 	}
 	link, err := s.cfg.Stream.StartLink(ctx, stream.Source{
-		UUID: f.uuid, ServerID: f.serverID, Version: f.version, Host: s.cfg.Host, Port: s.cfg.Port,
+		UUID: f.linkID(here, pl), ServerID: f.serverID, Version: f.version, Host: s.cfg.Host, Port: s.cfg.Port,
 		Variables: f.variables, Purged: f.purged, ClockAhead: f.clockAhead,
 	})
 	if err != nil {
@@ -108,23 +109,32 @@ func (s *session) run(ctx context.Context) (err error) {
 	if here.at.File == "" { // otherwise the stream ends in a file of this server
 		here.source = last
 	}
-	pl, err := makePlan(f, here, s.cfg.Start, s.cfg.maxAsk)
-	if err != nil {
+	if pl, err = makePlan(f, here, s.cfg.Start, s.cfg.maxAsk); err != nil {
 		return err
 	}
 	if pl.lost != "" {
 		s.p.here().Warn(pl.lost)
 	}
 	r := receiver{
-		link: link, plan: pl, types: resume.Types, checksum: checksum, run: run{buffer: link.Buffer}, until: until,
+		link: link, plan: pl, types: resume.Types, newest: resume.Newest, checksum: checksum,
+		run: run{buffer: link.Buffer}, until: until,
 	}
-	if pl.anew { // the stream's place in the source's former files means nothing in the present ones
-		resume.Source, resume.Renumbered = binlog.Position{}, true
-	}
-	if r.canReplace = beginsAfter(f, here); resume.Renumbered {
-		r.numbers = newRenumbering(resume)
+	r.place(f, here, &resume)
+	if err := t.skipTo(pl); err != nil {
+		return err
 	}
 	return s.stream(ctx, f, resume, identity, &r)
+}
+
+// place prepares the receiver for the place where the stream continues.
+func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
+	if r.plan.anew { // the stream's place in the source's former files means nothing in the present ones
+		resume.Source, resume.Renumbered = binlog.Position{}, true
+	}
+	// For MariaDB, the next plan decides what to do instead.
+	if r.canReplace = beginsAfter(f, here) || f.maria && here.knowsDomains(); resume.Renumbered {
+		r.numbers = newRenumbering(*resume, f.maria, r.plan)
+	}
 }
 
 // answers reports whether the source still answers over a connection that was not in use.
@@ -158,12 +168,15 @@ func (s *session) facts(t *talk) (*facts, error) {
 	}
 	s.p.update(func(st *Status) {
 		st.Version, st.ServerUUID, st.TLS = f.version, f.uuid, tlsVersion(s.c)
+		st.listed(f)
 	})
-	if u := s.cfg.Until; (!u.After.IsEmpty() || !u.Before.IsEmpty()) &&
-		(f.maria || f.gtidMode == "" || f.gtidMode == "OFF") {
+	u := s.cfg.Until
+	mariaOnly := u.After.IsMaria() || u.Before.IsMaria()
+	if (!u.After.IsEmpty() || !u.Before.IsEmpty()) &&
+		(f.maria != mariaOnly || !f.maria && (f.gtidMode == "" || f.gtidMode == "OFF")) {
 		return nil, &Problem{
 			Kind:   KindStart,
-			Reason: "START REPLICA UNTIL names GTIDs of MySQL, but the source has none, so they never arrive",
+			Reason: "START REPLICA UNTIL names GTIDs of a kind that the source does not have, so they never arrive",
 			Action: "STOP REPLICA, and START REPLICA UNTIL SOURCE_LOG_FILE = '…', SOURCE_LOG_POS = …",
 		}
 	}
@@ -190,8 +203,8 @@ func (s *session) identity(ctx context.Context) (stream.Identity, error) {
 // stream requests the binlog and receives it.
 func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id stream.Identity, r *receiver) error {
 	link, pl := r.link, r.plan
-	s.p.log.Info("requesting the source's binlog", "file", pl.at.File, "pos", pl.at.Pos, "by_gtid", pl.byGTID,
-		"version", f.version, "compression", s.c.Conn().Compression().Algorithm)
+	s.p.log.Info("requesting the source's binlog", "file", pl.at.File, "pos", pl.at.Pos,
+		"by_gtid", pl.byGTID || pl.byDomain, "version", f.version, "compression", s.c.Conn().Compression().Algorithm)
 	s.link.Epoch = link.Epoch()
 	s.link.From = binlog.Position{File: pl.at.File, Pos: pl.ask}
 	s.link.Durable, s.link.Served, s.link.Fixed = resume.Source, s.cfg.Stream.Status().End, resume.Renumbered
@@ -203,7 +216,7 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 	if !s.link.Fixed {
 		pl.askFrom(s.link.From.Pos, s.cfg.maxAsk)
 	}
-	if f.maria && pl.at.Pos == binlog.MagicSize+uint64(len(resume.FormatDescription)) {
+	if f.maria && !pl.byDomain && pl.at.Pos == binlog.MagicSize+uint64(len(resume.FormatDescription)) {
 		// If the file is encrypted, MariaDB sends its START_ENCRYPTION event as if that event was
 		// encrypted, too. The result is garbage, so the dump starts earlier.
 		pl.askFrom(binlog.MagicSize, s.cfg.maxAsk)
@@ -228,9 +241,9 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 	if pl.at == resume.Source {
 		r.stored = resume.FormatDescription
 	}
-	r.atFile, r.listed = resume.Source, f.files
-	r.hasPrevious = f.atLeast5(7) || f.gtidMode != "OFF"
-	s.p.update(func(st *Status) { st.ByGTID = pl.byGTID })
+	r.atFile, r.proposed, r.listed = resume.Source, resume.Source, f.files
+	r.hasPrevious = (f.atLeast5(7) || f.gtidMode != "OFF") && !(f.maria && r.numbers != nil)
+	s.p.update(func(st *Status) { st.ByGTID = pl.byGTID || pl.byDomain })
 
 	// These goroutines close the connection, which ends the receiver's read: when the link to the
 	// stream is lost, when a check of the source fails, or when the connection is to be renewed.
@@ -283,7 +296,8 @@ func (s *session) observe() (end func(), err error) {
 			}
 			return conn.Flush()
 		},
-		Renew: s.renewal.ask,
+		CanSend: func() bool { return s.c.Conn().Writable() },
+		Renew:   s.renewal.ask,
 		Answered: func(at binlog.Position) {
 			for _, o := range s.cfg.Hooks.RelayIO {
 				o.AfterAnswer(&s.link, at)
@@ -368,6 +382,24 @@ func (s *session) explain(err error, r *receiver) error {
 			Reason: "no event begins there any more: the source was reset or restored, or the file is damaged",
 			Err:    err,
 			Action: "check that position on the source with mysqlbinlog; " + newFolder,
+		}
+	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && r.plan.byDomain &&
+		strings.Contains(refusal.Message, "required binlog files have been purged"):
+		return &Problem{
+			Kind:   KindLostHistory,
+			Reason: "the source no longer has the binlog after " + r.plan.after.String() + ", where kingbus ends",
+			Err:    err,
+			Action: restoreFiles,
+		}
+	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && r.plan.byDomain &&
+		(strings.Contains(refusal.Message, "not in the master's binlog") ||
+			strings.Contains(refusal.Message, "is missing the GTID")):
+		return &Problem{
+			Kind:   KindBehind,
+			Reason: "the source lacks a transaction that kingbus has",
+			Err:    err,
+			Action: "let the server fetch it from kingbus (CHANGE MASTER TO …, MASTER_USE_GTID=slave_pos), or follow " +
+				"another server",
 		}
 	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog):
 		return &Problem{

@@ -34,9 +34,9 @@
 // out.
 //
 // Statements and commands are those of MySQL's I/O thread (sql/rpl_replica.cc). The source's side
-// is sql/rpl_binlog_sender.cc. MySQL 5.5 and MariaDB have neither a server UUID nor GTIDs of
-// MySQL's kind. They are followed by file and position, and recognized by the format description of
-// the file.
+// is sql/rpl_binlog_sender.cc. MySQL 5.5 has neither a server UUID nor GTIDs. It is followed by file and
+// position, and recognized by the format description of the file. So is MariaDB, as long as that works:
+// see maria.go.
 package source
 
 import (
@@ -69,7 +69,9 @@ type Config struct {
 	User string
 	// Password is called at every login, so that the password can be changed. nil means no
 	// password. The slice is not kept.
-	Password func() ([]byte, error)
+	Password func(ctx context.Context) ([]byte, error)
+	// ClearPassword is that of wire.ClientConfig.
+	ClearPassword bool
 
 	TLSMode wire.TLSMode
 	TLS     *tls.Config // CA, certificate: see wire.LoadClientTLS
@@ -395,6 +397,9 @@ func (p *Puller) failed(err error, failures int) time.Duration {
 		st.State = StateProblem
 	}
 	st.Since = time.Time{}
+	if errors.Is(err, errClosed) {
+		st.Closed = now
+	}
 	st.Error, st.ErrorAt, st.NextTry = err.Error(), now, now.Add(wait)
 	p.mu.Unlock()
 	switch {

@@ -506,8 +506,11 @@ func TestWithoutUUID(t *testing.T) {
 			mysql := newFake(t, "9.7.4")
 			mysql.files = f.files
 			p, _ = start(t, mysql.config(m))
-			if problem := awaitProblem(t, p, KindOtherSource); !strings.Contains(problem.Error(),
-				"without server_uuid") {
+			reason := "without server_uuid"
+			if tt.capability {
+				reason = "their GTIDs differ"
+			}
+			if problem := awaitProblem(t, p, KindOtherSource); !strings.Contains(problem.Error(), reason) {
 				t.Errorf("got %v", problem)
 			}
 			// So is a MySQL server in place of a MariaDB server, and the other way round.

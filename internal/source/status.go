@@ -37,11 +37,18 @@ type Status struct {
 	// Problem is why State is StateProblem. It stays during retries, until events arrive. It must
 	// not be changed.
 	Problem *Problem
+	// Closed is when the source's side closed the connection without a word, as the operating system
+	// does for a process that was killed. It is zero once the source answers again. A MySQL server that
+	// is being stopped first ends the binlog: see errSourceEnded.
+	Closed time.Time
 	// NeedsFailover means that only an operator can replace the lost source.
 	NeedsFailover bool
 	// LastEventAge is how old the newest event was when it arrived, by this node's clock and the
 	// source's. It is 0 once the source has reported that it has no more events.
 	LastEventAge time.Duration
+	// End is where the stream ends once everything received is committed. Received can be later, because a
+	// source leaves out what the stream has.
+	End binlog.Position
 }
 
 // IOThread describes the link as MySQL describes the I/O thread of a replica. The names in JSON are
@@ -65,6 +72,8 @@ type IOThread struct {
 	// HeartbeatAt.
 	Heartbeats  uint64    `json:"heartbeats"`
 	HeartbeatAt time.Time `json:"heartbeat_at,omitzero"`
+	// Oldest is the source's oldest binlog file when kingbus last asked, for KeptBy.
+	Oldest string `json:"oldest,omitempty"`
 }
 
 // Connection describes the state of the connection.
@@ -110,6 +119,8 @@ type Progress struct {
 	LastHeard time.Time `json:"last_heard,omitzero"`
 	// NextTry is when kingbus will connect again, if it is waiting to do so.
 	NextTry time.Time `json:"next_try,omitzero"`
+	// Kept is missing if the source is not known to remove any binlog.
+	Kept *Kept `json:"binlog_kept,omitempty"`
 }
 
 // Status returns a snapshot.
@@ -134,12 +145,22 @@ func (p *Puller) update(f func(*Status)) {
 	f(&p.status)
 }
 
+// listed records the source's list of files. It may be missing: see errLocked.
+func (st *Status) listed(f *facts) {
+	if len(f.files) > 0 {
+		st.Oldest = f.files[0].name
+	}
+}
+
 func (p *Puller) setState(s State) {
 	p.update(func(st *Status) {
 		st.State = s
 		st.NextTry = time.Time{}
 		if s != StateStreaming {
 			st.Since = time.Time{}
+		}
+		if s == StateChecking { // the source has accepted the login
+			st.Closed = time.Time{}
 		}
 	})
 }
@@ -159,6 +180,9 @@ func (r *receiver) publish() {
 			p.live = r.conn
 		}
 		st.Received = binlog.Position{File: r.file, Pos: r.pos}
+		if st.End = st.Received; r.run.empty() && !r.tracker.InTransaction() {
+			st.End = r.proposed
+		}
 		st.LastHeard = now
 		if last := time.Unix(int64(r.lastTime), 0).UTC(); r.lastTime > 0 && last.After(st.LastEvent) {
 			st.LastEvent = last

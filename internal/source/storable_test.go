@@ -52,7 +52,7 @@ func TestNewEventType(t *testing.T) {
 	p, _ := start(t, f.config(Adapt(st)))
 	problem := awaitProblem(t, p, KindUpgrade)
 	if want := (binlog.Position{File: fakeName(0), Pos: at}); problem.At != want ||
-		!strings.Contains(problem.Error(), "type 60") {
+		!strings.Contains(problem.Error(), "type 60") || strings.Contains(problem.Action, "finish the upgrade") {
 		t.Errorf("got %v, want %v", problem, want)
 	}
 	await(t, "what came before", p, func() bool { return st.Status().End.Pos == boundary })
@@ -61,6 +61,16 @@ func TestNewEventType(t *testing.T) {
 	}
 	f.change(func() { f.edit = nil })
 	await(t, "all files", p, func() bool { return sameFiles(t, st, f.files) })
+}
+
+// TestUnfinishedUpgrade: the next step depends on whether an upgrade of all nodes to this release helps.
+func TestUnfinishedUpgrade(t *testing.T) {
+	r := receiver{types: binlog.Types{MariaDB: 171}, newest: binlog.Types{MySQL: 42, MariaDB: 255}}
+	for typ, finish := range map[binlog.EventType]bool{172: true, 43: false} {
+		if err := r.tooNew(binlog.Header{Type: typ}); strings.Contains(err.Error(), "finish the upgrade") != finish {
+			t.Errorf("type %d: %v", typ, err)
+		}
+	}
 }
 
 // TestBrokenSource lets sources send events with random mistakes and correct checksums. The stream

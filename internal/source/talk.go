@@ -42,7 +42,7 @@ func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 	var password []byte
 	if cfg.Password != nil {
 		var err error
-		if password, err = cfg.Password(); err != nil {
+		if password, err = cfg.Password(ctx); err != nil {
 			return nil, &Problem{
 				Kind:   KindLogin,
 				Reason: "cannot read the password for the source",
@@ -63,6 +63,7 @@ func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 		CheckKey:           cfg.CheckKey,
 		ServerPublicKey:    cfg.ServerPublicKey,
 		GetServerPublicKey: cfg.GetServerPublicKey,
+		ClearPassword:      cfg.ClearPassword,
 		ReadTimeout:        queryTimeout,
 		WriteTimeout:       queryTimeout,
 		ReadBuffer:         readBuffer,
@@ -108,6 +109,10 @@ func loginProblem(cfg *Config, err error) error {
 			Action: "use TLS (mode preferred or stricter), configure the source's public key, " +
 				"or allow kingbus to request it",
 		}
+	case errors.Is(err, wire.ErrClearPassword):
+		return &Problem{Kind: KindLogin, Reason: "the source asks for the password in clear text", Err: err,
+			Action: "set source-tls to verify-identity, with the CA certificate of the service in source-tls-ca, or " +
+				"to pinned"}
 	case errors.Is(err, wire.ErrTLSRequired):
 		return &Problem{Kind: KindLogin, Reason: "TLS is required, and the source does not offer it", Err: err,
 			Action: "configure TLS on the source, or use TLS mode preferred or disabled"}
@@ -252,15 +257,49 @@ func (t *talk) askServer(f *facts) error {
 		return err
 	}
 	f.maria = binlog.IsMariaDB(f.version)
-	if f.maria || !f.atLeast5(6) {
-		// Neither a UUID nor GTIDs of MySQL's kind: the server is followed by file and position.
+	if f.maria || !f.atLeast5(6) { // neither a UUID nor GTIDs of MySQL's kind
 		f.gtidMode = "OFF"
 		if !f.atLeast5(5) {
 			return tooOld(f.version, "")
 		}
+		if f.maria {
+			return t.askDomains(f)
+		}
 		return nil
 	}
 	return t.askGTIDs(f)
+}
+
+// askDomains asks a MariaDB server which transactions it has. MariaDB 5.5 has no GTIDs.
+func (t *talk) askDomains(f *facts) error {
+	engine, _, err := t.value("SELECT @@GLOBAL.binlog_storage_engine")
+	if err != nil {
+		return err
+	}
+	if engine != "" {
+		return &Problem{
+			Kind:   KindVersion,
+			Reason: "the source stores its binlog in " + printable(engine) + ", and kingbus reads only binlog files",
+			Action: "remove binlog_storage_engine from the configuration of the source, and restart it",
+		}
+	}
+	f.begins, f.before = t.begins, t.before
+	// A transaction that is applied now may be in the binlog a moment later. Asking in this order misses none.
+	applied, _, err := t.value("SELECT @@GLOBAL.gtid_slave_pos")
+	if err != nil {
+		return err
+	}
+	if f.applied, err = gtid.ParsePosition(applied); err != nil {
+		return fmt.Errorf("gtid_slave_pos of the source: %w", err)
+	}
+	state, _, err := t.value("SELECT @@GLOBAL.gtid_binlog_state")
+	if err != nil {
+		return err
+	}
+	if f.executed, err = gtid.ParseAnySet(state); err != nil {
+		return fmt.Errorf("gtid_binlog_state of the source: %w", err)
+	}
+	return nil
 }
 
 func tooOld(version, uuid string) error {
@@ -375,10 +414,37 @@ func (t *talk) binlogs() ([]logFile, error) {
 
 // previous reads the PREVIOUS_GTIDS event of a file, which follows its format description.
 func (t *talk) previous(file string) (gtid.Set, bool, error) {
-	sql := "SHOW BINLOG EVENTS IN '" + strings.ReplaceAll(file, "'", "''") + "' LIMIT 2"
+	info, err := t.info(file, binlog.TypePreviousGTIDs, 2)
+	if err != nil || info == nil {
+		return gtid.Set{}, false, err
+	}
+	set, err := gtid.ParseSet(string(info))
+	if err != nil {
+		return gtid.Set{}, false, fmt.Errorf("previous GTIDs of %s: %w", file, err)
+	}
+	return set, true, nil
+}
+
+// begins reads the GTID_LIST event of a MariaDB server's file. START_ENCRYPTION may precede it.
+func (t *talk) begins(file string) (gtid.Set, error) {
+	info, err := t.info(file, binlog.TypeMariaGTIDList, 3)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	state, err := gtid.ParseAnySet(strings.Trim(string(info), "[]"))
+	if err != nil {
+		return gtid.Set{}, fmt.Errorf("GTID list of %s: %w", file, err)
+	}
+	return state, nil
+}
+
+// info returns what SHOW BINLOG EVENTS says about the event of a type among the first ones of a file, or
+// nil if there is none.
+func (t *talk) info(file string, typ binlog.EventType, first int) ([]byte, error) {
+	sql := fmt.Sprintf("SHOW BINLOG EVENTS IN %s LIMIT %d", quoted(file), first)
 	res, err := t.c.Query(t.ctx, sql)
 	if wire.IsCode(err, wire.ErSpecificAccessDenied, wire.ErAccessDenied) {
-		return gtid.Set{}, false, &Problem{
+		return nil, &Problem{
 			Kind:   KindPrivilege,
 			Reason: "the account may not read the source's binlog events: it lacks REPLICATION SLAVE",
 			Action: t.cfg.grants(),
@@ -386,16 +452,38 @@ func (t *talk) previous(file string) (gtid.Set, bool, error) {
 		}
 	}
 	if err != nil {
-		return gtid.Set{}, false, fmt.Errorf("%s: %w", sql, err)
+		return nil, fmt.Errorf("%s: %w", sql, err)
 	}
-	if len(res.Rows) < 2 || len(res.Rows[1]) < 6 || string(res.Rows[1][2]) != binlog.TypePreviousGTIDs.String() {
-		return gtid.Set{}, false, nil
+	for _, row := range res.Rows {
+		if len(row) >= 6 && string(row[2]) == typ.String() {
+			return append([]byte{}, row[5]...), nil
+		}
 	}
-	set, err := gtid.ParseSet(string(res.Rows[1][5]))
-	if err != nil {
-		return gtid.Set{}, false, fmt.Errorf("%s: %w", sql, err)
+	return nil, nil
+}
+
+func quoted(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
+
+// before asks a MariaDB server for the last transactions before a position.
+func (t *talk) before(at binlog.Position) (gtid.Position, bool, error) {
+	if at.Pos > 1<<32-1 { // the function takes 32 bits
+		return gtid.Position{}, false, nil
 	}
-	return set, true, nil
+	text, unknown, err := t.value(fmt.Sprintf("SELECT BINLOG_GTID_POS(%s, %d)", quoted(at.File), at.Pos))
+	if err != nil || unknown {
+		return gtid.Position{}, false, err
+	}
+	p, err := gtid.ParsePosition(text)
+	return p, err == nil, err
+}
+
+// skipTo asks a MariaDB server to leave out, in each domain, everything up to the transaction in p.after.
+// With strict mode, the server must have that transaction itself. Other plans need no such request.
+func (t *talk) skipTo(p plan) error {
+	if !p.byDomain {
+		return nil
+	}
+	return t.set(fmt.Sprintf("SET @slave_connect_state = '%s', @slave_gtid_strict_mode = 1", p.after))
 }
 
 // Limits for the variables that are stored.

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,7 +26,19 @@ type untilWatch struct {
 // already reached.
 func watchUntil(u follow.Until, at binlog.Position, executed gtid.Set) (untilWatch, bool) {
 	w := untilWatch{Until: u, missing: u.After.Subtract(executed)}
-	return w, w.behind(at) || !u.After.IsEmpty() && w.missing.IsEmpty() || !u.Before.Intersect(executed).IsEmpty()
+	return w, w.behind(at) || !u.After.IsEmpty() && w.missing.IsEmpty() || w.hasBefore(executed)
+}
+
+// hasBefore reports whether one of the transactions of Before is in the set. A set of MariaDB stands for its
+// last transactions.
+func (w *untilWatch) hasBefore(executed gtid.Set) bool {
+	if !w.Before.IsMaria() {
+		return !w.Before.Intersect(executed).IsEmpty()
+	}
+	return slices.ContainsFunc(
+		w.Before.SIDs(),
+		func(sid gtid.SID) bool { return executed.Contains(w.Before.Last(sid)) },
+	)
 }
 
 // behind reports whether the boundary at lies at or after the position of the Until. Files of one
@@ -54,6 +67,11 @@ func splitName(name string) (base string, number uint64, ok bool) {
 
 // refuses reports whether the event begins a transaction that must no longer be stored.
 func (w *untilWatch) refuses(ev []byte, h binlog.Header, sum binlog.Checksum) (bool, error) {
+	if w.Before.IsMaria() && h.Type == binlog.TypeMariaGTID {
+		g, err := binlog.ParseMariaGTID(ev, sum)
+		last := w.Before.Last(g.GTID.SID)
+		return err == nil && !last.IsZero() && g.GTID.GNO >= last.GNO, err
+	}
 	if w.Before.IsEmpty() || !h.Type.IsGTID() {
 		return false, nil
 	}
@@ -63,7 +81,8 @@ func (w *untilWatch) refuses(ev []byte, h binlog.Header, sum binlog.Checksum) (b
 
 // reached reports whether the Until is reached with the event that ends at the given position.
 func (w *untilWatch) reached(at binlog.Position, eff binlog.Effect) bool {
-	if eff.Ended && !eff.GTID.IsZero() && w.missing.Contains(eff.GTID) {
+	// MariaDB's sequence numbers can have gaps.
+	if eff.Ended && !eff.GTID.IsZero() && (w.missing.Contains(eff.GTID) || w.missing.IsMaria()) {
 		var one gtid.Set
 		one.Add(eff.GTID)
 		w.missing = w.missing.Subtract(one)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"kingbus/internal/mysql/wire"
 )
@@ -18,12 +19,15 @@ var errNotSent = errors.New("the source sends heartbeats, but not the events tha
 // errAnew means that the source has begun its binlog anew.
 var errAnew = errors.New("the source has begun other binlog files than those that it sends")
 
+// listAgain is how often watch asks a busy source for its list of files, which shows what it has removed.
+const listAgain = 10 * time.Minute
+
 // watch checks the source over a second connection while only heartbeats arrive. This finds a RESET
 // BINARY LOGS: a dump thread that waits for events continues to wait then, at its position in a
 // file that no longer exists, and sends heartbeats as if nothing had happened (seen with MySQL
 // 9.7). watch returns why the link must end, or nil when ctx has ended.
 func (s *session) watch(ctx context.Context) error {
-	suspect := false
+	suspect, listed := false, s.cfg.Now()
 	last := s.p.Status()
 	for {
 		select {
@@ -34,10 +38,10 @@ func (s *session) watch(ctx context.Context) error {
 		now := s.p.Status()
 		quiet := now.State == StateStreaming && now.Received == last.Received && now.LastHeard.After(last.LastHeard)
 		last = now
-		if !quiet {
-			suspect = false
+		if suspect = suspect && quiet; !quiet && s.cfg.Now().Sub(listed) < listAgain {
 			continue
 		}
+		listed = s.cfg.Now()
 		f, err := look(ctx, s.cfg, false)
 		if err != nil {
 			// This is no reason to end the link. If something is wrong with the source, the link or
@@ -45,6 +49,11 @@ func (s *session) watch(ctx context.Context) error {
 			s.p.here().Debug("cannot check the source", "error", err)
 			continue
 		}
+		s.p.update(func(st *Status) { st.listed(f) })
+		if !quiet {
+			continue
+		}
+		f.quick = true
 		here := standingOf(s.cfg.Stream.Status())
 		p, err := makePlan(f, here, s.cfg.Start, s.cfg.maxAsk)
 		if err == nil && p.anew {

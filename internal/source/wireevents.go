@@ -45,7 +45,7 @@ func (r *receiver) rotate(ctx context.Context, h binlog.Header) error {
 		return r.malformed(err)
 	}
 	if r.stage == stageRotate {
-		if r.plan.at.File != "" && to.Name != r.plan.at.File || to.Position != r.plan.ask {
+		if !r.plan.byDomain && (r.plan.at.File != "" && to.Name != r.plan.at.File || to.Position != r.plan.ask) {
 			return r.malformedf("asked for %s:%d, the source begins with %s:%d",
 				r.plan.at.File, r.plan.ask, printable(to.Name), to.Position)
 		}
@@ -82,6 +82,7 @@ func (r *receiver) rotate(ctx context.Context, h binlog.Header) error {
 		}
 		r.s.progress = true
 		r.atFile = binlog.Position{File: to.Name, Pos: binlog.MagicSize}
+		r.proposed = r.atFile
 	}
 	if r.stage != stageRotate {
 		r.s.fileBegun.Set()
@@ -110,11 +111,15 @@ func (r *receiver) format(ctx context.Context, h binlog.Header) error {
 	}
 	r.stage = stageEvents
 	if r.file != r.plan.at.File || r.plan.at.Pos <= binlog.MagicSize {
-		if h.LogPos != uint32(binlog.MagicSize+h.Length) {
+		from := r.pos // MariaDB 11.8 may begin a dump by GTID in the middle of a file
+		if h.LogPos != uint32(binlog.MagicSize+h.Length) && !(r.plan.byDomain && h.LogPos == 0) {
 			return r.malformedf("the format description at the file's beginning ends at %d, not at %d",
 				h.LogPos, binlog.MagicSize+h.Length)
 		}
 		err := r.whole(ctx, h)
+		if from > binlog.MagicSize {
+			r.pos, r.boundary = from, from
+		}
 		if r.hold = r.hasPrevious; r.hold {
 			r.boundary = binlog.MagicSize
 			if errors.Is(err, ErrUntilReached) { // stop after the next event, which is stored together with this one
@@ -173,6 +178,11 @@ func (r *receiver) passOver(h binlog.Header) error {
 	if r.pos+uint64(h.Length) > r.plan.at.Pos {
 		return r.malformedf("no event begins at %s", r.plan.at)
 	}
+	return r.skip(h)
+}
+
+// skip skips an event that is not stored.
+func (r *receiver) skip(h binlog.Header) error {
 	if err := r.conn.Discard(uint64(h.Length)); err != nil {
 		return r.broken(err)
 	}

@@ -30,7 +30,7 @@ func (r *Runner) choose(
 			if err != nil {
 				return err
 			}
-			lacks, last := r.cfg.Stream.Status().Executed.Subtract(st.Executed).Count(), r.failed[s.Name]
+			lacks, last := st.Lacks(r.cfg.Stream.Status().Executed).Count(), r.failed[s.Name]
 			if time.Since(last) >= failoverEvery {
 				last = time.Time{}
 			}

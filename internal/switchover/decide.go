@@ -10,13 +10,34 @@ const (
 	failoverRetry = 10 * time.Second
 )
 
-// mayFailOver reports whether the leader may begin an automatic failover. lost is the number of
-// voters without a sign of life from the source. last is the last switch. now is the leader's
-// clock, which may be wrong.
-func mayFailOver(lost, voters int, last *Switch, now time.Time) bool {
+// evidence is what the leader knows about the source when it decides whether the source is lost.
+type evidence struct {
+	linked bool          // the source still sends something
+	since  time.Duration // time since its last sign of life
+	// closed means that the source's side has closed the link without a word, and that it refuses new
+	// connections of the leader.
+	closed bool
+	// silent is the number of voters without a sign of life from the source. It refuses the connections
+	// of some of them.
+	voters, silent, refused int
+}
+
+// lost reports whether the source is lost. That takes less time if it was probably killed: its side has
+// closed the link without a word, and refuses a majority. Neither is enough. A MySQL server that is being
+// stopped refuses new connections at once. Yet it lives for seconds, and when kingbus ends the link, it
+// confirms all commits that wait. A firewall or a proxy can refuse connections to a server that works.
+func (e evidence) lost() bool {
+	grace := askAfter
+	if e.closed && 2*e.refused > e.voters {
+		grace = closedAfter
+	}
+	return !e.linked && e.since >= grace && 2*e.silent > e.voters
+}
+
+// mayFailOver reports whether the leader may begin an automatic failover because the source is lost. last
+// is the last switch. now is the leader's clock, which may be wrong.
+func mayFailOver(last *Switch, now time.Time) bool {
 	switch {
-	case 2*lost <= voters:
-		return false
 	case last == nil || last.Lost():
 		return true
 	case !last.Ended():
@@ -37,7 +58,7 @@ func mayFailOver(lost, voters int, last *Switch, now time.Time) bool {
 // leaveToOperator reports whether kingbus does not replace a lost source by itself, because it has done
 // that within failoverEvery.
 func leaveToOperator(last *Switch, now time.Time) bool {
-	return last != nil && last.Step == StepDone && !mayFailOver(1, 1, last, now)
+	return last != nil && last.Step == StepDone && !mayFailOver(last, now)
 }
 
 // unfenced returns the server that may accept writes in addition to the source, if the switch ends

@@ -10,35 +10,55 @@ func TestMayFailOver(t *testing.T) {
 	now := time.Now()
 	minute := now.Add(-time.Minute)
 	for name, tc := range map[string]struct {
-		lost int
 		last *Switch
 		want bool
 	}{
-		"only the leader has lost the source": {1, nil, false},
-		"there was no switch":                 {2, nil, true},
-		"a switch is in progress":             {2, &Switch{Step: StepCatchUp}, false},
-		"the source has died in a switch":     {2, &Switch{Step: StepUndo}, true},
-		"an operator has switched":            {2, &Switch{Step: StepDone, Started: minute}, true},
-		"a failover a minute ago": {2, &Switch{
+		"there was no switch":             {nil, true},
+		"a switch is in progress":         {&Switch{Step: StepCatchUp}, false},
+		"the source has died in a switch": {&Switch{Step: StepUndo}, true},
+		"an operator has switched":        {&Switch{Step: StepDone, Started: minute}, true},
+		"a failover a minute ago": {&Switch{
 			Step: StepDone, Automatic: true, Started: minute,
 		}, false},
-		"a failover an hour ago": {2, &Switch{
+		"a failover an hour ago": {&Switch{
 			Step: StepDone, Automatic: true, Started: now.Add(-failoverEvery),
 		}, true},
-		"no server was ready a minute ago": {2, &Switch{
+		"no server was ready a minute ago": {&Switch{
 			Step: StepFailed, Automatic: true, Started: minute,
 		}, true},
-		"a failover just now, by a clock that is ahead": {2, &Switch{
+		"a failover just now, by a clock that is ahead": {&Switch{
 			Step: StepDone, Automatic: true, Started: now.Add(time.Minute),
 		}, false},
-		"a failover by a clock that is years ahead": {2, &Switch{
+		"a failover by a clock that is years ahead": {&Switch{
 			Step: StepDone, Automatic: true, Started: now.Add(9999 * time.Hour),
 		}, true},
-		"no server was ready just now": {2, &Switch{
+		"no server was ready just now": {&Switch{
 			Step: StepFailed, Automatic: true, Started: now,
 		}, false},
 	} {
-		if got := mayFailOver(tc.lost, 3, tc.last, now); got != tc.want {
+		if got := mayFailOver(tc.last, now); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// TestEvidence checks how long a source must be silent before it counts as lost.
+func TestEvidence(t *testing.T) {
+	short, long := closedAfter, askAfter
+	for name, tc := range map[string]struct {
+		evidence
+		want bool
+	}{
+		"killed":                            {evidence{false, short, true, 3, 3, 2}, true},
+		"killed just now":                   {evidence{false, short - 1, true, 3, 3, 3}, false},
+		"it still sends":                    {evidence{true, long, true, 3, 3, 3}, false},
+		"it ended the binlog, then refuses": {evidence{false, long - 1, false, 3, 3, 3}, false},
+		"it refuses only the leader":        {evidence{false, long - 1, true, 3, 3, 1}, false},
+		"half of the voters are refused":    {evidence{false, long - 1, true, 4, 4, 2}, false},
+		"silent for a majority":             {evidence{false, long, false, 3, 2, 0}, true},
+		"silent only for the leader":        {evidence{false, time.Hour, true, 3, 1, 1}, false},
+	} {
+		if got := tc.lost(); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}

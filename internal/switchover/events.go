@@ -38,7 +38,7 @@ func eventsOf(now agreed.Settings) (out map[string]bool, err error) {
 // observeEvents remembers the events of the source, if it is time for that. Errors are no reason to
 // stop: the source may have just been lost.
 func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
-	if r.link().Since.IsZero() || time.Since(r.eventsAt) < eventsEvery {
+	if r.link().Since.IsZero() || !due(r.eventsAt, eventsEvery) {
 		return
 	}
 	r.eventsAt = time.Now()
@@ -54,7 +54,7 @@ func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
 	}}
 	err := r.dial.On(ctx, source, func(c managed.Conn) error {
 		uuid, err := c.UUID(ctx)
-		if err != nil || !strings.EqualFold(uuid, r.cfg.Stream.Status().Source.UUID) {
+		if err != nil || !strings.EqualFold(uuid, managed.UUIDOf(r.cfg.Stream.Status().Source)) {
 			return err
 		}
 		return r.rememberEvents(ctx, settings, c)

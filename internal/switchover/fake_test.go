@@ -34,6 +34,8 @@ type settings struct {
 	offline                  bool // offline_mode
 	replicating, semiSync    bool
 	rowImage                 string // binlog_row_image
+	readOnlySessions         bool   // new sessions have read-only transactions
+	forgetful                bool   // persisted_globals_load is OFF
 }
 
 // show returns the answer to a statement about the settings, or nil for other statements. All these
@@ -61,6 +63,8 @@ func (s settings) show(sql, uuid, executed string) (columns []string, rows [][]s
 	case strings.Contains(sql, "AS decided"):
 		return row("uuid read_only offline decided persisted", uuid, bit[s.readOnly], bit[s.offline], bit[s.decided],
 			map[bool]string{false: "0", true: "2"}[s.startsReadOnly])
+	case strings.Contains(sql, "AS closed"):
+		return row("closed", bit[!s.forgetful])
 	case strings.Contains(sql, "AS executed"):
 		return row("executed", executed)
 	case strings.Contains(sql, "AS copying"):

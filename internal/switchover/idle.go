@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/managed"
+	"kingbus/internal/notify"
 )
 
 // idle does the remaining work between two switches. It returns when the settings have changed.
@@ -20,7 +21,7 @@ func (r *Runner) idle(ctx context.Context, revision uint64) error {
 		wait, cancel := context.WithCancel(ctx)
 		if !guarded || r.cfg.Link != nil {
 			cancel()
-			wait, cancel = context.WithTimeout(ctx, r.idleEvery)
+			wait, cancel = context.WithTimeout(ctx, notify.Next(r.idleEvery))
 		}
 		_, err = r.cfg.Stream.AwaitSettings(wait, revision)
 		late := wait.Err() != nil && ctx.Err() == nil
@@ -29,6 +30,12 @@ func (r *Runner) idle(ctx context.Context, revision uint64) error {
 			return err
 		}
 	}
+}
+
+// due reports whether an interval has passed since the last time. idle wakes up at full seconds, and a little late.
+// So the time between two pieces of work can be a little less than the interval.
+func due(last time.Time, every time.Duration) bool {
+	return time.Since(last) > every-100*time.Millisecond
 }
 
 // tend looks after the servers. It gives up when a switch begins, which must not wait for a server that
@@ -55,7 +62,9 @@ func (r *Runner) tend(ctx context.Context, revision uint64) (guarded bool, err e
 		if r.cfg.Foreign != nil && r.cfg.Foreign() {
 			r.followPromoted(work)
 		} else {
+			others := r.prepare(work, revision) // first, because keep changes the source
 			r.keep(work, revision)
+			others()
 		}
 		r.observeEvents(work, revision)
 	}
@@ -96,7 +105,7 @@ const promotedEvery = time.Second
 
 // followPromoted follows the server that another tool has promoted, once it was seen twice in a row.
 func (r *Runner) followPromoted(ctx context.Context) {
-	if time.Since(r.seenAt) < promotedEvery {
+	if !due(r.seenAt, promotedEvery) {
 		return
 	}
 	r.seenAt = time.Now()
@@ -157,7 +166,7 @@ func notSource(
 // managed.Conn.Reopen.
 func (r *Runner) keep(ctx context.Context, revision uint64) {
 	now := kept{r.link().Since, revision}
-	if now.linked.IsZero() || now == r.kept && time.Since(r.keptAt) < keepEvery {
+	if now.linked.IsZero() || now == r.kept && !due(r.keptAt, keepEvery) {
 		return
 	}
 	source, known := r.source()
@@ -166,8 +175,12 @@ func (r *Runner) keep(ctx context.Context, revision uint64) {
 		return
 	}
 	opened := false
-	err := r.dial.On(ctx, source, func(c managed.Conn) (err error) {
-		opened, err = c.Reopen(ctx, r.cfg.Stream.Status().Source.UUID, r.cfg.Nodes(), r.unchanged(revision))
+	err := r.dial.On(ctx, source, func(c managed.Conn) error {
+		unguarded, err := r.unguarded(ctx, c, source)
+		if err != nil || unguarded {
+			return err
+		}
+		opened, err = c.Reopen(ctx, managed.UUIDOf(r.cfg.Stream.Status().Source), r.cfg.Nodes(), r.unchanged(revision))
 		return err
 	})
 	if opened {

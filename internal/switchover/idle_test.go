@@ -41,7 +41,8 @@ func TestSourceRestarts(t *testing.T) {
 }
 
 // TestFollowPromoted follows a server that another tool has promoted. It may not do so at the first look,
-// because the tool may not be done.
+// because the tool may not be done. The leader looks each second, although it may have begun its last look some
+// milliseconds late.
 func TestFollowPromoted(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
@@ -49,7 +50,7 @@ func TestFollowPromoted(t *testing.T) {
 	one.hangUp = func(string) bool { return true }
 	two.readOnly, two.replicating = false, false
 	for look, want := range []string{uuidOne, uuidOne, uuidTwo} {
-		r.seenAt = time.Time{}
+		r.seenAt = time.Now().Add(50*time.Millisecond - r.idleEvery)
 		if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"kingbus/internal/mysql/wire"
@@ -31,19 +32,20 @@ type Link struct {
 func (l Link) name() string { return cmp.Or(l.Address, "-") }
 
 // lost reports whether a leader with this link should ask other nodes about the source. since is
-// the time of the source's last sign of life, or zero.
-func (l Link) lost() (lost bool, since time.Time) {
+// the time of the source's last sign of life, or zero. closed means that its side has closed the link
+// without a word.
+func (l Link) lost() (lost bool, since time.Time, closed bool) {
 	switch {
 	case l.Address == "" || l.Stopped:
-		return false, time.Time{}
+		return false, time.Time{}, false
 	case l.Problem != nil: // for example, a file is missing on this node
-		return true, time.Time{}
+		return true, time.Time{}, false
 	}
 	s := l.Puller.Status()
-	if s.Connected {
+	if since = s.Closed; s.Connected {
 		since = s.LastHeard
 	}
-	return linkLost(s, time.Now().Add(-askAfter)), since
+	return linkLost(s, time.Now().Add(-askAfter)), since, !s.Closed.IsZero()
 }
 
 // linkLost reports whether there is no connection to the source, for a reason that may not affect
@@ -81,3 +83,6 @@ func silent(err error) bool {
 	var problem *source.Problem
 	return err != nil && !errors.As(err, &problem) && !wire.Alive(err)
 }
+
+// refused reports whether a check has failed because nothing listens at the source's address.
+func refused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/managed"
+	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/source"
 )
@@ -14,8 +16,6 @@ func (r *Reach) Run(ctx context.Context) error {
 	var answers sync.WaitGroup
 	defer answers.Wait()
 	answers.Go(func() { r.answerLeaders(ctx) })
-	tick := time.NewTicker(reachEvery)
-	defer tick.Stop()
 	for ctx.Err() == nil {
 		lead, err := r.cfg.Stream.Lead(ctx)
 		if err != nil {
@@ -23,16 +23,16 @@ func (r *Reach) Run(ctx context.Context) error {
 		}
 		for own := (ownCheck{}); ctx.Err() == nil && lead.Err() == nil; {
 			l := r.cfg.Link()
-			if lost, since := l.lost(); r.lead(time.Now(), lost, since) {
+			if lost, since, closed := l.lost(); r.lead(time.Now(), lost, since, closed) {
 				r.lostLink(ctx, l, &own)
 			}
 			select {
 			case <-ctx.Done():
 			case <-lead.Done():
-			case <-tick.C:
+			case <-time.After(notify.Next(reachEvery)):
 			}
 		}
-		r.lead(time.Now(), false, time.Time{})
+		r.lead(time.Now(), false, time.Time{}, false)
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func (r *Reach) answerLeaders(ctx context.Context) {
 		if asked && !r.leads() {
 			r.answerLeader(ctx, r.cfg.Link(), leader)
 		} else {
-			r.answer(nil, false)
+			r.answer(ReachReport{})
 		}
 		select {
 		case <-ctx.Done():
@@ -62,19 +62,23 @@ func (r *Reach) answerLeaders(ctx context.Context) {
 // lostLink looks for another leader or another source. It is called on a leader that hears nothing from
 // the source.
 func (r *Reach) lostLink(ctx context.Context, l Link, own *ownCheck) {
-	r.cfg.Stream.ReportNow() // the others check at the same time
-	if own.of != l.Puller || time.Since(own.ended) >= ownEvery {
+	r.cfg.Stream.ReportToAll() // the others check at the same time
+	early := r.lacked(time.Now()) < askAfter
+	if own.of != l.Puller || time.Since(own.ended) >= ownEvery || early {
 		own.of, own.err, own.ended = l.Puller, l.check(ctx), time.Now()
 	}
 	if ctx.Err() != nil || !r.leads() {
 		return
 	}
-	advice := r.seekSuccessor(ctx, l, own.err)
-	left := r.considerFailover(ctx, l, own.err)
-	if left {
-		advice = leftToOperator
+	advice := ""
+	if own.err == nil || !early { // otherwise, the source may just restart
+		advice = r.seekSuccessor(ctx, l, own.err)
 	}
-	if r.advise(advice, left) && advice != "" {
+	left := r.considerFailover(ctx, l, own.err)
+	if left != "" {
+		advice = left
+	}
+	if r.advise(advice, left != "") && advice != "" {
 		r.cfg.Log.Warn("no link to the source; leadership stays here", "source", l.name(), "next_step", advice)
 	}
 }
@@ -97,7 +101,8 @@ func (r *Reach) answerLeader(ctx context.Context, l Link, leader string) {
 		return
 	}
 	reaches := err == nil
-	if r.answer(&reaches, l.Puller != nil && silent(err)) {
+	lost := l.Puller != nil && silent(err)
+	if r.answer(ReachReport{Reaches: &reaches, Silent: lost, Refused: lost && refused(err)}) {
 		log := r.cfg.Log.With("source", l.name(), "peer", leader)
 		if reaches {
 			log.Info("the leader cannot reach the source; this node can")
@@ -160,19 +165,24 @@ func (r *Reach) seekSuccessor(ctx context.Context, l Link, failed error) (advice
 // failoverTime limits the time of the steps before the new server is promoted.
 const failoverTime = time.Minute
 
-// lostBy returns how many voters there are, and how many of them get no sign of life from the
-// source. The leader counts as one of them, because it calls lostBy only without a connection.
-func lostBy(members []cluster.MemberStatus, reports map[string]*ReachReport) (lost, voters int) {
+// count adds what the voters have found out about the source. own is the report of the leader.
+func (e *evidence) count(members []cluster.MemberStatus, reports map[string]*ReachReport, own ReachReport) {
 	for _, m := range members {
 		if m.Learner {
 			continue
 		}
-		voters++
-		if t := reports[m.Name]; m.Self || t != nil && t.Silent {
-			lost++
+		e.voters++
+		t := reports[m.Name]
+		if m.Self {
+			t = &own
+		}
+		if t != nil && t.Silent {
+			e.silent++
+			if t.Refused {
+				e.refused++
+			}
 		}
 	}
-	return lost, voters
 }
 
 // leftToOperator is the next step if kingbus does not replace a lost source by itself.
@@ -181,27 +191,35 @@ const leftToOperator = "the source is lost, and kingbus has already replaced a s
 	"`kingbus source failover`"
 
 // considerFailover begins a failover if that is allowed, and if a majority of the voters has lost
-// the source. It is called on the leader after it has had no link to the source for askAfter. failed
-// is the result of the leader's own check. If only an operator may replace the lost source,
-// considerFailover returns true.
-func (r *Reach) considerFailover(ctx context.Context, l Link, failed error) (operator bool) {
+// the source. It is called on a leader without a link to the source. failed is the result of the leader's
+// own check. If only an operator may replace the lost source, considerFailover returns the next step.
+func (r *Reach) considerFailover(ctx context.Context, l Link, failed error) (left string) {
 	if !r.cfg.Replace() || l.Puller == nil || !silent(failed) {
-		return false
+		return ""
 	}
-	lost, voters := lostBy(r.cfg.Stream.Cluster().Members(), r.others.All())
+	lost, _, closed := l.lost() // the source may have sent something during the checks
+	e := evidence{linked: !lost, since: r.lacked(time.Now()), closed: closed && refused(failed)}
+	e.count(r.cfg.Stream.Cluster().Members(), r.others.All(), ReachReport{Silent: true, Refused: refused(failed)})
+	if !e.lost() {
+		return ""
+	}
 	store := NewStore(r.cfg.Stream)
 	last, err := store.Switch()
-	if err != nil || !mayFailOver(lost, voters, last, time.Now()) {
-		return err == nil && 2*lost > voters && leaveToOperator(last, time.Now())
+	if err != nil || !mayFailOver(last, time.Now()) {
+		if err == nil && leaveToOperator(last, time.Now()) {
+			left = leftToOperator
+		}
+		return left
 	}
-	if lost, _ := l.lost(); !lost { // the source has sent something during the checks
-		return false
+	if left = store.unsafe(l.Address, managed.UUIDOf(r.cfg.Stream.Status().Source)); left != "" {
+		return left
 	}
 	want := Switch{Failover: true, Automatic: true, Seconds: failoverTime.Seconds()}
 	if _, err := store.Start(ctx, want, time.Now()); err != nil {
 		r.cfg.Log.Error("the source is lost, but no failover can begin", "source", l.name(), "error", err)
-		return false
+		return ""
 	}
-	r.cfg.Log.Warn("the source is lost; starting a failover", "source", l.name(), "lost_by", lost)
-	return false
+	r.cfg.Log.Warn("the source is lost; starting a failover", "source", l.name(), "lost_by", e.silent,
+		"after", e.since.Round(time.Millisecond))
+	return ""
 }

@@ -72,6 +72,18 @@ func (m *Manager) attach(ctx context.Context, dial managed.Dialer, name string) 
 	if err := allowed(ctx); err != nil {
 		return err
 	}
+	if s.Unguarded != "" { // it must not become read-only if the next steps would fail
+		err := dial.On(ctx, s, func(c managed.Conn) error {
+			why, err := c.Unguarded(ctx)
+			if err == nil && why != "" {
+				err = errors.New("kingbus can only follow it: " + why)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
 	return attach(ctx, dial, s, allowed, m.Replication, m.Status)
 }
 
@@ -115,10 +127,18 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		return err
 	}
 	s, err := find(servers, name)
-	if err != nil || !strings.EqualFold(s.UUID, m.Status().Source.UUID) {
+	if err != nil || !strings.EqualFold(s.UUID, managed.UUIDOf(m.Status().Source)) {
 		return nil //nolint:nilerr // this node did not know the server yet
 	}
-	if err := managed.On(ctx, s, func(c managed.Conn) error { return c.Release(ctx) }); err != nil {
+	err = managed.On(ctx, s, func(c managed.Conn) error {
+		if s.Unguarded != "" { // this may have changed since the server was added
+			if why, err := c.Unguarded(ctx); err != nil || why != "" {
+				return err
+			}
+		}
+		return c.Release(ctx)
+	})
+	if err != nil && s.Unguarded == "" {
 		return fmt.Errorf("%s is no longer managed, but still starts read-only: "+
 			"run RESET PERSIST super_read_only and RESET PERSIST read_only there: %w", name, err)
 	}
@@ -185,8 +205,8 @@ func (m *Manager) look(ctx context.Context, s managed.Server) Listed {
 		return l
 	}
 	now := m.Status()
-	l.State, l.Source = &st, strings.EqualFold(st.UUID, now.Source.UUID)
-	l.Lacks, l.Errant = now.Executed.Subtract(st.Executed), st.Executed.Subtract(now.Executed)
+	l.State, l.Source = &st, strings.EqualFold(st.UUID, managed.UUIDOf(now.Source))
+	l.Lacks, l.Errant = st.Lacks(now.Executed), st.Executed.Subtract(now.Executed)
 	return l
 }
 
@@ -195,7 +215,7 @@ func (m *Manager) judge(ctx context.Context, l *Listed, s, source managed.Server
 	l.refusal = managed.On(ctx, s, func(c managed.Conn) error {
 		err := c.Obstacle(ctx, func() gtid.Set { return m.Status().Executed },
 			func() (managed.State, error) { return managed.Probe(ctx, source) })
-		if err == nil || errors.Is(err, managed.ErrLockedOut) {
+		if err == nil || errors.Is(err, managed.ErrLockedOut) || errors.Is(err, managed.ErrOlder) {
 			var failed error
 			l.Warnings, failed = c.Warnings(ctx)
 			err = cmp.Or(err, failed)
@@ -212,9 +232,30 @@ func (m *Manager) Examine(ctx context.Context, s managed.Server) (managed.Server
 	return managed.Examine(ctx, s)
 }
 
-// DryRun returns why a switch to a server could not begin now, or nil. warnings are what will not work
-// after the switch. lockOut is Switch.LockOut.
-func (m *Manager) DryRun(ctx context.Context, to string, lockOut bool) (warnings []string, err error) {
+// limitedFormat is the cluster format from which on all nodes know MariaDB servers, and servers that kingbus can
+// only follow. Older nodes could not read the settings of any managed server.
+const limitedFormat = 4
+
+// ErrUpgrade is returned for a server that older nodes of the cluster do not know.
+var ErrUpgrade = errors.New("some nodes run an older version of kingbus, which cannot manage")
+
+// Add adds an examined server, unless some nodes cannot manage it yet.
+func (m *Manager) Add(ctx context.Context, s managed.Server) error {
+	kind := ""
+	if s.Maria() {
+		kind = "a MariaDB"
+	} else if s.Unguarded != "" {
+		kind = "a server with few privileges"
+	}
+	if kind != "" && m.Status().Node.Format < limitedFormat {
+		return fmt.Errorf("%s: %w %s", s.Name, ErrUpgrade, kind)
+	}
+	return m.Store.Add(ctx, s)
+}
+
+// DryRun returns why a switch could not begin now, or nil. warnings are what will not work after the switch.
+func (m *Manager) DryRun(ctx context.Context, want Switch) (warnings []string, err error) {
+	to := want.To
 	list, err := m.List(ctx)
 	if err != nil {
 		return nil, err
@@ -226,7 +267,7 @@ func (m *Manager) DryRun(ctx context.Context, to string, lockOut bool) (warnings
 			return nil, fmt.Errorf("%s is the source already", to)
 		case l.Error != "":
 			return nil, fmt.Errorf("%s does not answer: %s", to, l.Error)
-		case l.Obstacle != "" && !(lockOut && errors.Is(l.refusal, managed.ErrLockedOut)):
+		case l.Obstacle != "" && !want.allows(l.refusal):
 			return nil, fmt.Errorf("%s cannot become the source: %s", to, l.Obstacle)
 		default:
 			return l.Warnings, nil

@@ -33,19 +33,25 @@ var (
 // after every fourth step. An old leader may notice this only minutes later, and go on until then.
 // The link to the source ends some time after its setting has changed. The nodes run the real
 // Runner. Some applications write to a server in offline mode, or commit with XA COMMIT on a
-// read-only source, and kingbus cannot end all of their connections.
+// read-only source, and kingbus cannot end all of their connections. Some sources are stopped while
+// applications write, and some refuse the connections of kingbus although they work.
 //
 // No server may become writable while another one is, or without all confirmed transactions. One
 // switch promotes at most one server. The commits of the source always wait for kingbus. In the end,
 // one server accepts writes, and no confirmed transaction is lost.
-func TestModel(t *testing.T) {
+func TestModel(t *testing.T) { runModel(t, false) }
+
+// TestModelMaria does the same with MariaDB servers: see modelmaria_test.go.
+func TestModelMaria(t *testing.T) { runModel(t, true) }
+
+func runModel(t *testing.T, maria bool) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that a seed nearly always repeats its history
 	for seed := *modelFirst; seed < *modelFirst+uint64(*modelRuns); seed++ {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newWorld(t, seed).run() })
+			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, maria).run() })
 		})
 		if !ok {
-			t.Fatalf("run it again: go test ./internal/switchover -run TestModel -histories 1 -first %d", seed)
+			t.Fatalf("run it again: go test ./internal/switchover -run '%s$' -histories 1 -first %d", t.Name(), seed)
 		}
 	}
 }
@@ -74,6 +80,7 @@ type world struct {
 	flushed   gtid.Set          // transactions that change no data
 	faithful  bool              // replicas stay with a node that does not answer, as with MySQL's defaults
 	wrong     error
+	maria     bool // whether the servers are MariaDB
 }
 
 // followed is the setting of the source.
@@ -173,7 +180,7 @@ func (w *world) givenUp(sw *Switch) bool {
 	return sw.Step == StepUndo && now.After(sw.deadline(now).Add(promoteTime))
 }
 
-func newWorld(t *testing.T, seed uint64) *world {
+func newWorld(t *testing.T, seed uint64, maria bool) *world {
 	text := &bytes.Buffer{}
 	w := &world{
 		t:        t,
@@ -182,6 +189,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		over:     make(chan struct{}),
 		rng:      rand.New(rand.NewPCG(seed, 7)),
 		promoted: map[uint64]string{},
+		maria:    maria,
 	}
 	values := map[string]json.RawMessage{followKey: followed{Server: "db1"}.value()}
 	for i := range 3 {
@@ -195,6 +203,9 @@ func newWorld(t *testing.T, seed uint64) *world {
 			Port: 3306,
 			User: "u",
 			UUID: fmt.Sprintf("%08d-1111-2222-3333-444444444444", i+1),
+		}
+		if maria {
+			m.UUID = fmt.Sprintf("server-id-%d", i+1)
 		}
 		w.machines, values[keyPrefix+name] = append(w.machines, m), agreed.Encode(m.Server)
 		w.members = append(w.members, &member{w: w, name: fmt.Sprintf("n%d", i+1), ahead: w.skew()})
@@ -306,6 +317,7 @@ func (w *world) heal() {
 	defer w.mu.Unlock()
 	for _, m := range w.machines {
 		clear(m.cut)
+		m.rejects = false
 		m.start()
 	}
 	for _, m := range w.members {
@@ -320,7 +332,7 @@ func (w *world) fault(ctx context.Context) {
 	if w.rng.IntN(2) == 0 {
 		m = w.machine(followedIn(w.settings).Server)
 	}
-	kind, length := w.rng.IntN(8), time.Duration(w.rng.Int64N(int64(90*time.Second)))
+	kind, length := w.rng.IntN(9), time.Duration(w.rng.Int64N(int64(90*time.Second)))
 	if w.rng.IntN(2) == 0 {
 		length /= 20
 	}
@@ -343,8 +355,12 @@ func (w *world) fault(ctx context.Context) {
 			for _, n := range w.members {
 				m.cut[n] = true
 			}
+			m.rejects = w.rng.IntN(2) == 0
 		})
-		later(func() { clear(m.cut) })
+		later(func() {
+			clear(m.cut)
+			m.rejects = false
+		})
 	case 3:
 		w.locked(func() { m.cut[n] = true })
 		later(func() { delete(m.cut, n) })
@@ -355,6 +371,8 @@ func (w *world) fault(ctx context.Context) {
 	case 7:
 		m = w.machines[(slices.Index(w.machines, m)+1)%3] // rather not the source
 		_, _ = n.runner.store.Start(ctx, Switch{To: m.Name, Seconds: 10}, n.clock())
+	case 8:
+		w.locked(m.stop)
 	}
 	w.log.Info("fault", "kind", kind, "server", m.Name, "node", n.name, "length", length)
 }
@@ -411,7 +429,9 @@ func (m *machine) replicate() {
 		}
 		m.feeder = nil // any other node
 	}
-	if m.up && m.replicating && !m.lags && m.executed.Subtract(m.w.stored).Subtract(m.w.flushed).IsEmpty() {
+	own := m.executed.Subtract(m.w.stored).Subtract(m.w.flushed)
+	blocked := m.w.maria && m.semiSync // its own commits wait
+	if m.up && !m.stopping && m.replicating && !m.lags && !blocked && own.IsEmpty() {
 		m.executed = plus(m.executed, m.w.stored)
 	}
 }

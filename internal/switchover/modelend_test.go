@@ -74,6 +74,9 @@ func (w *world) rebuilt() (source *machine, others []*machine) {
 		}
 		m.executed, m.waiting, m.client = w.stored, gtid.Set{}, 0
 		m.replica, m.replicating, m.readOnly, m.startsReadOnly = true, true, true, true
+		if w.maria {
+			m.semiSync, m.readOnlySessions = false, false
+		}
 		others = append(others, m)
 	}
 	return source, others
@@ -207,10 +210,7 @@ func (w *world) finish(ctx context.Context, want Switch) Switch {
 
 // flush runs FLUSH PRIVILEGES, which even a read-only server writes to its binlog.
 func (m *machine) flush() {
-	m.last++
-	uuid, _ := gtid.ParseUUID(m.UUID)
-	var one gtid.Set
-	one.Add(gtid.GTID{SID: gtid.SID{UUID: uuid}, GNO: m.last})
+	one := m.next()
 	m.executed, m.w.flushed = plus(m.executed, one), plus(m.w.flushed, one)
 }
 

@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 )
 
@@ -33,10 +35,11 @@ type member struct {
 	frozen bool     // its process is stopped
 	linked *machine // the source that it follows
 	since  time.Time
-	// unlinked is the time since which it is the leader without a connection to the source. silent
-	// is its report about the source.
+	// unlinked is the time since which it is the leader without a connection to the source. closed means
+	// that the source's side has closed the connection without a word.
 	unlinked time.Time
-	silent   bool
+	closed   bool
+	said     ReachReport // its report about the source
 }
 
 func (m *member) clock() time.Time { return time.Now().Add(m.ahead) }
@@ -47,7 +50,8 @@ func (w *world) elect(m *member) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.leader
-	if old == m || m.cut || m.frozen {
+	stopping := slices.ContainsFunc(w.machines, func(m *machine) bool { return m.stopping })
+	if old == m || m.cut || m.frozen || stopping { // a new leader cannot connect to a source that stops
 		return
 	}
 	if old != nil {
@@ -112,10 +116,15 @@ func (m *member) pull() {
 	if m.linked != nil && (f.Stopped || s != m.linked) && w.rng.IntN(4) > 0 { // the link ends a little later
 		f.Stopped, s = false, m.linked
 	}
-	if w.leader != m || f.Stopped || !s.up || s.cut[m] || !plus(s.executed, s.waiting).ContainsSet(w.stored) {
+	if w.leader != m || f.Stopped || !s.up || s.cut[m] && !s.stopping || // see stop
+		!plus(s.executed, s.waiting).ContainsSet(w.stored) {
 		if m.linked != nil || w.leader != m {
+			m.closed = w.leader == m && m.linked == s && s.refuses(m) && !s.ended
 			m.linked, m.unlinked = nil, time.Now()
 		}
+		return
+	}
+	if m.linked != s && s.stopping {
 		return
 	}
 	if m.linked != s {
@@ -136,19 +145,20 @@ func (m *member) watch(ctx context.Context) {
 	w := m.w
 	w.mu.Lock()
 	s := w.machine(followedIn(m.settings).Server)
-	m.silent = !s.up || s.cut[m]
+	m.said = ReachReport{Silent: s.refuses(m) || s.cut[m], Refused: s.refuses(m)}
 	leads := m.leads != nil && m.leads.Err() == nil
-	lost := 0
+	e := evidence{linked: m.linked != nil, since: time.Since(m.unlinked), closed: m.closed && m.said.Refused}
+	var members []cluster.MemberStatus
+	reports := map[string]*ReachReport{}
 	for _, other := range w.members { // the reports of the others may arrive late
-		if other == m || other.silent {
-			lost++
-		}
+		members = append(members, cluster.MemberStatus{Member: cluster.Member{Name: other.name}, Self: other == m})
+		reports[other.name] = &other.said
 	}
-	begin := leads && m.linked == nil && time.Since(m.unlinked) > 2*time.Second && m.silent &&
-		!followedIn(m.settings).Stopped
+	e.count(members, reports, m.said)
+	begin := leads && m.said.Silent && !followedIn(m.settings).Stopped && e.lost()
 	w.mu.Unlock()
 	last, err := m.runner.store.Switch()
-	if err != nil || !begin || !mayFailOver(lost, len(w.members), last, m.clock()) {
+	if err != nil || !begin || !mayFailOver(last, m.clock()) {
 		return
 	}
 	_, _ = m.runner.store.Start(ctx, Switch{Failover: true, Automatic: true, Seconds: 60}, m.clock())
@@ -265,11 +275,15 @@ func (m *member) CatchUp(ctx context.Context) error {
 func (m *member) Status() stream.Status {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
+	version, name := "9.7.4", "source"
+	if m.w.maria {
+		version, name = "11.8.9-MariaDB", "master"
+	}
 	return stream.Status{
 		Executed: m.stored, SourceEnd: sourceEnd(),
 		Source: stream.Source{
-			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: "9.7.4",
-			Variables: map[string]string{"rpl_semi_sync_source_enabled": "ON"},
+			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: version,
+			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": "ON"},
 		},
 	}
 }

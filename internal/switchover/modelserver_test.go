@@ -19,11 +19,15 @@ import (
 // machine is a MySQL server of the model. The world's mutex guards it.
 type machine struct {
 	managed.Server
-	w     *world
-	up    bool
-	life  int              // number of starts
-	cut   map[*member]bool // members that cannot reach it
-	ahead time.Duration    // error of its clock
+	w    *world
+	up   bool
+	life int              // number of starts
+	cut  map[*member]bool // members that cannot reach it
+	// rejects means that these members are refused, as by a firewall, and do not wait for an answer.
+	rejects bool
+	// stopping means that the server is being stopped: see stop. ended means that it has stopped that way.
+	stopping, ended bool
+	ahead           time.Duration // error of its clock
 
 	settings
 	switched int     // how often semi-sync was set; survives a restart
@@ -53,7 +57,46 @@ func plus(a, b gtid.Set) gtid.Set {
 }
 
 // crash ends the server. After the next start, it has all transactions of its binlog.
-func (m *machine) crash() { m.up = false }
+func (m *machine) crash() { m.up, m.stopping = false, false }
+
+// stop stops the source as MySQL stops: it refuses new connections at once, but commits that have begun
+// go on for seconds. It ends the link only after them. If the link ends before that, the source confirms
+// what waits, and nobody can prevent it. Therefore, no source is stopped that is cut off or in a switch,
+// and the network does not cut the link of a source that is being stopped.
+func (m *machine) stop() {
+	w := m.w
+	sw, _ := switchOf(w.settings)
+	if !m.up || m.stopping || w.leader.linked != m || sw != nil && !sw.Ended() {
+		return
+	}
+	m.stopping = true
+	m.life++ // the sessions of kingbus end, too
+	began, length := time.Now(), time.Duration(w.rng.Int64N(int64(8*time.Second)))
+	w.group.Go(func() {
+		for stopped := false; !stopped; {
+			w.pause(time.Millisecond, 100*time.Millisecond)
+			w.locked(func() {
+				linked := w.leader.linked == m
+				stopped = !m.stopping || !linked || time.Since(began) > length && m.waiting.IsEmpty()
+				if m.stopping && stopped {
+					m.finish()
+					m.crash()
+					m.ended = linked
+				}
+			})
+		}
+		w.pause(0, 20*time.Second)
+		w.locked(m.start)
+	})
+}
+
+// refuses reports whether the server, or a firewall, refuses new connections of a member.
+func (m *machine) refuses(n *member) bool {
+	if m.cut[n] {
+		return m.rejects
+	}
+	return !m.up || m.stopping
+}
 
 // restart crashes the server, and starts it again soon.
 func (m *machine) restart() {
@@ -68,9 +111,12 @@ func (m *machine) start() {
 	if m.up {
 		return
 	}
-	m.up, m.decided, m.offline = true, false, false
+	m.up, m.ended, m.decided, m.offline = true, false, false, false
 	m.life++
 	m.readOnly, m.replicating = m.startsReadOnly, m.replica
+	if m.w.maria { // its configuration
+		m.readOnly, m.semiSync, m.readOnlySessions, m.changes = true, true, false, 0
+	}
 	m.client, m.locker = 0, 0
 	m.finish()
 }
@@ -91,16 +137,16 @@ func (m *machine) write() {
 	if !m.up || m.locker != 0 || !m.waiting.IsEmpty() || m.offline && m.w.rng.IntN(2) == 0 {
 		return
 	}
+	if m.readOnlySessions && m.w.rng.IntN(4) > 0 { // the others commit with XA COMMIT
+		return
+	}
 	if m.readOnly && (m.replica || !m.w.eager && m.w.rng.IntN(4) > 0) {
 		return
 	}
 	if m.readOnly && !m.semiSync && (m.w.leader.linked != m || m.w.rng.IntN(20) > 0) {
 		return
 	}
-	m.last++
-	uuid, _ := gtid.ParseUUID(m.UUID)
-	var one gtid.Set
-	one.Add(gtid.GTID{SID: gtid.SID{UUID: uuid}, GNO: m.last})
+	one := m.next()
 	if m.semiSync {
 		m.connections++
 		m.waiting, m.client, m.spared = one, m.connections, m.w.rng.IntN(4) == 0
@@ -110,12 +156,30 @@ func (m *machine) write() {
 	m.w.confirm(one)
 }
 
+// next returns the next transaction of the server.
+func (m *machine) next() gtid.Set {
+	var one gtid.Set
+	if m.w.maria {
+		all := plus(m.executed, m.waiting)
+		for _, sid := range all.SIDs() {
+			m.last = max(m.last, all.Last(sid).GNO)
+		}
+		m.last++
+		one.Add(gtid.GTID{SID: m.sid(), GNO: m.last})
+		return one
+	}
+	m.last++
+	uuid, _ := gtid.ParseUUID(m.UUID)
+	one.Add(gtid.GTID{SID: gtid.SID{UUID: uuid}, GNO: m.last})
+	return one
+}
+
 var (
 	openRE  = regexp.MustCompile(`SET GLOBAL read_only = \(SELECT IF\(.* = '(\d+)' AND UTC_TIMESTAMP\(6\) < '(\d+)'`)
 	killRE  = regexp.MustCompile(`^KILL (\d+)$`)
 	limitRE = regexp.MustCompile(`(?:INTERVAL|lock_wait_timeout =) (\d+)`)
 	goneRE  = regexp.MustCompile(`id NOT IN \((.*?)\)`)
-	awaitRE = regexp.MustCompile(`WAIT_FOR_EXECUTED_GTID_SET\('(.*)', (.*)\)`)
+	awaitRE = regexp.MustCompile(`(?:WAIT_FOR_EXECUTED_GTID_SET|MASTER_GTID_WAIT)\('(.*)', (.*)\)`)
 )
 
 // seconds returns the time limit in a statement.
@@ -126,6 +190,9 @@ func seconds(sql string) time.Duration {
 
 // run executes a statement.
 func (m *machine) run(sql string) (columns []string, rows [][]string, err error) {
+	if m.w.maria {
+		return m.runMaria(sql)
+	}
 	if columns, rows := m.show(sql, m.UUID, m.executed.String()); columns != nil {
 		return columns, rows, nil
 	}
@@ -271,6 +338,8 @@ const (
 	answerTime  = 10 * time.Second
 )
 
+func (l *line) MariaDB() bool { return l.to.w.maria }
+
 // line is a connection from a member to a server.
 type line struct {
 	from   *member
@@ -290,10 +359,10 @@ func (w *world) dial(from *member) managed.Dialer {
 			w.mu.Lock()
 			to := w.machine(s.Name)
 			to.connections++
-			up, cut, life, id := to.up, to.cut[from], to.life, to.connections
+			refused, cut, life, id := to.refuses(from), to.cut[from], to.life, to.connections
 			w.mu.Unlock()
 			switch {
-			case !up && !cut:
+			case refused:
 				return nil, errors.New("connection refused")
 			case !cut:
 				return &line{from: from, to: to, life: life, id: id}, nil
@@ -383,7 +452,7 @@ func (l *line) repeat(sql string) {
 	}
 	w.locked(func() {
 		if m.up && m.life == l.life && (w.eager && w.with != lateRejoin || !w.calm) {
-			_ = m.change(sql, time.Now())
+			_, _, _ = m.run(sql)
 		}
 	})
 }
@@ -392,13 +461,13 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 	w := l.to.w
 	w.pause(100*time.Microsecond, 3*time.Millisecond)
 	trouble := 0.01
-	if strings.HasPrefix(sql, "SET GLOBAL read_only") { // this statement promotes a server
+	if strings.HasPrefix(sql, "SET GLOBAL read_only") || strings.HasPrefix(sql, opensMaria) { // this promotes a server
 		trouble = 0.1
 	}
 	if w.chance(trouble) {
 		w.pause(0, 20*time.Second)
 	}
-	if sql == closeServer {
+	if sql == closeServer || strings.HasPrefix(sql, closesMaria) {
 		l.slow--
 		slow, wait := l.slow == 0, true
 		for late := time.Now().Add(answerTime); slow && wait && time.Now().Before(late); {
@@ -406,7 +475,8 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 			w.locked(func() { wait = l.to.readOnly })
 		}
 	}
-	if strings.Contains(sql, "source_enabled = (SELECT") || strings.HasPrefix(sql, "CHANGE REPLICATION") {
+	if strings.Contains(sql, "source_enabled = (SELECT") || strings.HasPrefix(sql, "CHANGE ") ||
+		strings.HasPrefix(sql, offMaria) {
 		w.group.Go(func() { l.repeat(sql) })
 	}
 	for {
@@ -435,7 +505,7 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 		return
 	}
 	var r reply
-	if strings.Contains(sql, "CONNECTION_ID()") {
+	if strings.Contains(sql, "CONNECTION_ID() AS id") {
 		r.columns, r.rows = []string{"id"}, [][]string{{strconv.Itoa(l.id)}}
 	} else {
 		r.columns, r.rows, r.err = l.to.run(sql)
@@ -461,7 +531,8 @@ func (l *line) lock(sql string) (err error) {
 			case m.locker != l.id:
 				err, done = wire.Errorf(1317, "Query execution was interrupted"), true
 			case m.waiting.IsEmpty():
-				err, done, m.locker = m.change(sql, time.Now()), true, 0
+				_, _, err = m.run(sql)
+				done, m.locker = true, 0
 			case time.Now().After(late):
 				err, done, m.locker = wire.Errorf(erLockWaitTimeout, "Lock wait timeout exceeded"), true, 0
 			}
@@ -473,7 +544,7 @@ func (l *line) lock(sql string) (err error) {
 // await executes WAIT_FOR_EXECUTED_GTID_SET.
 func (l *line) await(text, seconds string) reply {
 	w := l.to.w
-	set, err := gtid.ParseSet(text)
+	set, err := gtid.ParseAnySet(text)
 	if err != nil {
 		return reply{err: err}
 	}

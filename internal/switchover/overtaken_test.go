@@ -69,6 +69,23 @@ func TestUndoOvertaken(t *testing.T) {
 	}
 }
 
+// TestLateAfterUndo: a former leader undoes a promotion that has failed, and the cluster follows the old source
+// again. The statement with which the present leader makes the new one writable arrives after that.
+func TestLateAfterUndo(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	c, r := newCluster(t, one, two)
+	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Failover: true, Started: time.Now(), Seconds: 10}
+	err := r.dial.On(t.Context(), two.Server, func(conn managed.Conn) error {
+		return conn.Open(t.Context(), false, func(ctx context.Context) error {
+			c.set(t, undo)
+			return r.step(ctx, &undo)
+		})
+	})
+	if err == nil || two.writable() {
+		t.Errorf("both servers accept writes: %v", err)
+	}
+}
+
 // TestRejoinOvertaken starts a switch to a server while an operator makes it a replica.
 func TestRejoinOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)

@@ -21,11 +21,17 @@ import (
 //  3. If the leader could not, and another one could, the leader transfers leadership, at most once in
 //     moveEvery.
 //
+// If the source's side has closed the link without a word, the leader asks at once, because the source
+// may have been killed: see evidence.
+//
 // While the leader hears from the source, no other node connects to it.
 const (
 	reachEvery = 200 * time.Millisecond
 	// askAfter is also how long a connection may be silent. The source sends something each second.
 	askAfter = 2 * time.Second
+	// closedAfter is how long a source that was probably killed must refuse connections. A proxy that
+	// restarts refuses them for a shorter time.
+	closedAfter = 500 * time.Millisecond
 	// checkEvery is the minimum time between two checks of a voter, and ownEvery between those of the
 	// leader.
 	checkEvery = 3 * time.Second
@@ -50,6 +56,8 @@ type ReachReport struct {
 	Reaches *bool `json:"reaches,omitempty"`
 	// Silent means that the voter got no sign of life from the source.
 	Silent bool `json:"silent,omitempty"`
+	// Refused means that the source's machine refused the voter's connection.
+	Refused bool `json:"refused,omitempty"`
 	// Moved is the last time that this node transferred leadership because it could not reach the
 	// source.
 	Moved *MoveReport `json:"moved,omitempty"`
@@ -92,14 +100,15 @@ type Reach struct {
 	mu sync.Mutex
 	// lacks is the time of the last sign of life from the source, if this node leads without a
 	// connection. Otherwise, it is zero.
-	lacks  time.Time
+	lacks time.Time
+	// closed is set if the source's side has closed the link without a word.
+	closed bool
 	advice string // the next step for an operator, if leadership stays here nevertheless
 	// operator is set if the source is lost, and only an operator can replace it.
 	operator bool
-	checked  time.Time // when this node last began a check
-	reaches  *bool     // result of that check, if the leader has asked
-	silent   bool      // see ReachReport
-	moved    *Move     // the last transfer of leadership because of the source
+	checked  time.Time   // when this node last began a check
+	answered ReachReport // result of that check, if the leader has asked
+	moved    *Move       // the last transfer of leadership because of the source
 }
 
 // NewReach returns a Reach, and begins the exchange of reports about the source.
@@ -116,7 +125,8 @@ func (r *Reach) leads() bool { return r.cfg.Stream.Cluster().Leading() != nil }
 func (r *Reach) report(now time.Time, leads bool) *ReachReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	t := ReachReport{Asks: leads && r.asksLocked(now), Reaches: r.reaches, Silent: r.silent}
+	t := r.answered
+	t.Asks = leads && r.asksLocked(now)
 	if m := r.moved; m != nil && m.From == r.cfg.Name {
 		t.Moved = &MoveReport{To: m.To, Error: m.Error, Ago: now.Sub(m.At)}
 	}
@@ -155,10 +165,11 @@ func (r *Reach) asked() (leader string, yes bool) {
 }
 
 // lead records whether this node leads without a connection to the source, and since when. The time is
-// zero if that is not known. It reports whether this has lasted long enough to ask the others.
-func (r *Reach) lead(now time.Time, lacks bool, since time.Time) (ask bool) {
+// zero if that is not known. It reports whether to ask the others.
+func (r *Reach) lead(now time.Time, lacks bool, since time.Time, closed bool) (ask bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.closed = closed
 	switch {
 	case !lacks:
 		r.lacks, r.advice, r.operator = time.Time{}, "", false
@@ -171,7 +182,17 @@ func (r *Reach) lead(now time.Time, lacks bool, since time.Time) (ask bool) {
 }
 
 func (r *Reach) asksLocked(now time.Time) bool {
-	return !r.lacks.IsZero() && now.Sub(r.lacks) >= askAfter
+	return !r.lacks.IsZero() && (r.closed || now.Sub(r.lacks) >= askAfter)
+}
+
+// lacked returns how long this node has led without a connection to the source.
+func (r *Reach) lacked(now time.Time) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.lacks.IsZero() {
+		return 0
+	}
+	return now.Sub(r.lacks)
 }
 
 // answers returns the answers of the other nodes that have checked.
@@ -189,21 +210,25 @@ func (r *Reach) answers() map[string]bool {
 func (r *Reach) due(now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.checked.IsZero() && now.Sub(r.checked) < checkEvery {
+	every := checkEvery
+	if r.answered.Refused { // the source may have restarted, and another check costs nothing if not
+		every = ownEvery
+	}
+	if !r.checked.IsZero() && now.Sub(r.checked) < every {
 		return false
 	}
 	r.checked = now
 	return true
 }
 
-// answer records the answer to the leader; nil means none. It reports whether the answer has
+// answer records the answer to the leader; the zero value means none. It reports whether the answer has
 // changed.
-func (r *Reach) answer(reaches *bool, silent bool) (changed bool) {
+func (r *Reach) answer(a ReachReport) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	changed = (reaches == nil) != (r.reaches == nil) || reaches != nil && *reaches != *r.reaches
-	r.reaches, r.silent = reaches, silent
-	return changed
+	was := r.answered.Reaches
+	r.answered = a
+	return (a.Reaches == nil) != (was == nil) || was != nil && *a.Reaches != *was
 }
 
 // advise records the next step for an operator, and whether only an operator can replace the source. It
@@ -280,8 +305,8 @@ func (c candidates) successor() (to, advice string) {
 	case len(unfit) > 0:
 		return "", checkNetwork + "Another node reaches the source, but cannot lead yet: " + strings.Join(unfit, ", ")
 	case len(unable) > 0:
-		return "", "check that the source runs and accepts connections. These nodes cannot follow it either: " +
-			strings.Join(unable, ", ")
+		return "", "check that the source runs and accepts connections. If it is lost, `kingbus source failover` " +
+			"makes another server the source. These nodes cannot follow it either: " + strings.Join(unable, ", ")
 	}
 	return "", ""
 }

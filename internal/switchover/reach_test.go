@@ -50,7 +50,8 @@ func TestSuccessor(t *testing.T) {
 		{"one of two reaches it", members{n2, n3}, answers{"n2": false, "n3": true}, "n3", ""},
 		{"both reach it", members{n2, n3}, answers{"n2": true, "n3": true}, "n2", ""},
 		{"nobody reaches it", members{n2, n3}, answers{"n2": false, "n3": false}, "",
-			"check that the source runs and accepts connections. These nodes cannot follow it either: n2, n3"},
+			"If it is lost, `kingbus source failover` makes another server the source. " +
+				"These nodes cannot follow it either: n2, n3"},
 		{"full disk", members{full, n3}, answers{"n2": true, "n3": false}, "", "n2 has a full disk"},
 		{"behind", members{behind, n3}, answers{"n2": true}, "", "n2 has not caught up"},
 		{"installing a snapshot", members{installing}, answers{"n2": true}, "", "n2 has not caught up"},
@@ -124,22 +125,22 @@ func TestReachAnswers(t *testing.T) {
 	if b, _ := json.Marshal(n1.report(g.now, true)); string(b) != "null" {
 		t.Errorf("while all is well a leader reports %s", b)
 	}
-	n1.lead(g.now, true, time.Time{})
+	n1.lead(g.now, true, time.Time{}, false)
 	g.now = g.now.Add(askAfter - 1)
-	if n1.lead(g.now, true, time.Time{}) {
+	if n1.lead(g.now, true, time.Time{}, false) {
 		t.Error("the leader asks at once")
 	}
-	n1.lead(g.now, false, time.Time{}) // a new connection
+	n1.lead(g.now, false, time.Time{}, false) // a new connection
 	g.now = g.now.Add(askAfter)
-	if g.report("n1"); n1.lead(g.now, true, time.Time{}) || asked(n2) {
+	if g.report("n1"); n1.lead(g.now, true, time.Time{}, false) || asked(n2) {
 		t.Error("the leader asks for a link that it has lost just now")
 	}
 	g.now = g.now.Add(askAfter)
-	if !n1.lead(g.now, true, time.Time{}) {
+	if !n1.lead(g.now, true, time.Time{}, false) {
 		t.Error("the leader does not ask")
 	}
-	n1.lead(g.now, false, time.Time{})
-	if !n1.lead(g.now, true, g.now.Add(-askAfter)) {
+	n1.lead(g.now, false, time.Time{}, false)
+	if !n1.lead(g.now, true, g.now.Add(-askAfter), false) {
 		t.Error("the leader does not count the time in which a connection was silent")
 	}
 	if g.report("n1"); !asked(n2) {
@@ -152,7 +153,7 @@ func TestReachAnswers(t *testing.T) {
 		t.Error("two checks followed each other too closely")
 	}
 	yes := true
-	n2.answer(&yes, false)
+	n2.answer(ReachReport{Reaches: &yes})
 	g.report("n1")
 	if got := n1.answers(); len(got) != 1 || !got["n2"] {
 		t.Errorf("answers: %v, want that of n2", got)
@@ -281,8 +282,8 @@ func TestSilent(t *testing.T) {
 	}
 }
 
-// TestLostBy: a voter that gets an answer from the source, if only a refusal, does not count.
-func TestLostBy(t *testing.T) {
+// TestCount: a voter that gets an answer from the source, if only a refusal, does not count.
+func TestCount(t *testing.T) {
 	members := []cluster.MemberStatus{{Self: true}, {}, {}, {Member: cluster.Member{Learner: true}}}
 	for i := range members {
 		members[i].Name = fmt.Sprintf("n%d", i+1)
@@ -304,10 +305,16 @@ func TestLostBy(t *testing.T) {
 	} {
 		reports := map[string]*ReachReport{}
 		for name, silent := range tc.silent {
-			reports[name] = &ReachReport{Silent: silent}
+			reports[name] = &ReachReport{Silent: silent, Refused: name == "n2"}
 		}
-		if lost, voters := lostBy(members[:tc.members], reports); lost != tc.lost || voters != tc.voters {
-			t.Errorf("%d members, %v: %d of %d have lost the source", tc.members, tc.silent, lost, voters)
+		var e evidence
+		e.count(members[:tc.members], reports, ReachReport{Silent: true})
+		refused := 0
+		if tc.silent["n2"] {
+			refused++
+		}
+		if e != (evidence{voters: tc.voters, silent: tc.lost, refused: refused}) {
+			t.Errorf("%d members, %v: %+v", tc.members, tc.silent, e)
 		}
 	}
 }

@@ -97,7 +97,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 func mayRebuild(ctx context.Context, c managed.Conn, st managed.State, now stream.Status, lose gtid.Set) error {
 	more := st.Executed.Subtract(now.Executed).Subtract(lose)
 	switch {
-	case strings.EqualFold(st.UUID, now.Source.UUID):
+	case strings.EqualFold(st.UUID, managed.UUIDOf(now.Source)):
 		return errSource
 	case !st.ReadOnly:
 		return errors.New("it still accepts writes, which would be lost; `kingbus server rejoin` makes it read-only")
@@ -122,7 +122,7 @@ func (m *Manager) donor(
 			if err != nil {
 				return err
 			}
-			isSource := strings.EqualFold(st.UUID, now.Source.UUID)
+			isSource := strings.EqualFold(st.UUID, managed.UUIDOf(now.Source))
 			switch {
 			case !isSource && !st.Executed.Subtract(now.Executed).IsEmpty():
 				return ErrSurplus
@@ -138,7 +138,7 @@ func (m *Manager) donor(
 			obstacles = append(obstacles, err)
 			continue
 		}
-		if best.Name == "" || strings.EqualFold(best.UUID, m.Status().Source.UUID) {
+		if best.Name == "" || strings.EqualFold(best.UUID, managed.UUIDOf(m.Status().Source)) {
 			best = other
 		}
 	}

@@ -72,6 +72,9 @@ type Runner struct {
 	kept      kept
 	keptAt    time.Time
 	keepError string // of the last attempt of keep
+	// prepared and preparedAt are for prepare what kept and keptAt are for keep.
+	prepared   kept
+	preparedAt time.Time
 	// eventsAt is when observeEvents has last asked the source.
 	eventsAt time.Time
 	seen     string // the server that another tool had promoted at seenAt
@@ -223,7 +226,7 @@ func (r *Runner) source() (s managed.Server, known bool) {
 		i = slices.IndexFunc(servers, func(s managed.Server) bool { return s.Address() == r.cfg.Source() })
 	}
 	if i < 0 { // the cluster may use another name for its host
-		uuid := r.cfg.Stream.Status().Source.UUID
+		uuid := managed.UUIDOf(r.cfg.Stream.Status().Source)
 		i = slices.IndexFunc(servers, func(s managed.Server) bool { return strings.EqualFold(s.UUID, uuid) })
 	}
 	if i < 0 {
@@ -238,7 +241,7 @@ func (r *Runner) sourceUUID() string {
 	if s, known := r.source(); known {
 		return s.UUID
 	}
-	return r.cfg.Stream.Status().Source.UUID
+	return managed.UUIDOf(r.cfg.Stream.Status().Source)
 }
 
 // still returns an error if the switch has made progress without this node, or if another node

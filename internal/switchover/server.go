@@ -93,6 +93,10 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 		if sw != nil && !sw.Ended() && (sw.From == name || sw.To == name) {
 			return nil, ErrBusy
 		}
-		return map[string]json.RawMessage{keyPrefix + name: nil, fencePrefix + name: nil}, nil
+		gone := map[string]json.RawMessage{}
+		for _, prefix := range []string{keyPrefix, fencePrefix, startedPrefix} {
+			gone[prefix+name] = nil
+		}
+		return gone, nil
 	})
 }

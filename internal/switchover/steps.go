@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -61,7 +62,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []managed.Server
 		return err
 	}
 	err = r.dial.On(ctx, to, func(c managed.Conn) error { return r.obstacle(ctx, c, old, from, sw.Failover) })
-	if sw.LockOut && errors.Is(err, managed.ErrLockedOut) {
+	if sw.allows(err) {
 		err = nil
 	}
 	if err == nil && !sw.Failover {
@@ -106,7 +107,7 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old managed.State, fr
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, to managed.Server) error {
 	st, err := r.dial.Probe(ctx, to)
-	lacks := r.cfg.Stream.Status().Executed.Subtract(st.Executed)
+	lacks := st.Lacks(r.cfg.Stream.Status().Executed)
 	switch {
 	case err != nil:
 		return err
@@ -149,7 +150,7 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from managed.Server) err
 // old source for its transactions again after the end of the link. If it has new ones, kingbus follows
 // it again and gets them.
 func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to managed.Server) error {
-	set, err := gtid.ParseSet(sw.Executed)
+	set, err := gtid.ParseAnySet(sw.Executed)
 	if err != nil {
 		return err
 	}
@@ -169,7 +170,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to managed.Serve
 			return err
 		}
 		stored := r.cfg.Stream.Status().Executed
-		if stored.ContainsSet(last) {
+		if hasAll(stored, last) {
 			if set.ContainsSet(stored) {
 				return nil
 			}
@@ -198,11 +199,22 @@ func (r *Runner) unfollow(ctx context.Context, sw *Switch) error {
 	return r.still(sw)(ctx)
 }
 
+// hasAll reports whether kingbus, with the transactions in stored, has all that the source can send. A MariaDB
+// that was a replica may have statements of its own between those of the old source, such as FLUSH PRIVILEGES.
+// It does not send them, because kingbus already had a later transaction of their domain.
+func hasAll(stored, source gtid.Set) bool {
+	if !source.IsMaria() {
+		return stored.ContainsSet(source)
+	}
+	return !slices.ContainsFunc(source.Position().All(), func(last gtid.GTID) bool { return !stored.Contains(last) })
+}
+
 // transfer waits until kingbus and then a server have the transactions in set.
 func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to managed.Server) error {
 	for {
 		changed := r.cfg.Stream.Changed()
-		if r.cfg.Stream.Status().Executed.ContainsSet(set) {
+		if stored := r.cfg.Stream.Status().Executed; hasAll(stored, set) {
+			set = set.Intersect(stored)
 			break
 		}
 		select {
@@ -225,7 +237,7 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c managed.Conn, to man
 		if !errors.Is(err, managed.ErrLags) || r.left(sw) <= 0 {
 			return err
 		}
-		received, err := c.Received(ctx)
+		received, err := c.Received(ctx, set)
 		if err != nil {
 			return err
 		}
@@ -280,7 +292,8 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to managed.Server) erro
 	late := time.After(r.followTime)
 	for {
 		changed := r.cfg.Stream.Changed()
-		if st := r.cfg.Stream.Status(); strings.EqualFold(st.Source.UUID, to.UUID) && st.SourceEnd.File != "" {
+		st := r.cfg.Stream.Status()
+		if strings.EqualFold(managed.UUIDOf(st.Source), to.UUID) && st.SourceEnd.File != "" {
 			break
 		}
 		select {
@@ -330,9 +343,9 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source managed.
 }
 
 // attach makes a server a replica of kingbus. It refuses a server with transactions that kingbus
-// lacks. It calls allowed to check that the caller still has the right to do this. The network may delay
-// the statement that makes the server read-only, and a switch may make the server the source meanwhile. So
-// attach also calls allowed after that statement.
+// lacks, and a MariaDB that would skip some. It calls allowed to check that the caller still has the
+// right to do this. The network may delay the statement that makes the server read-only, and a switch
+// may make the server the source meanwhile. So attach also calls allowed after that statement.
 func attach(
 	ctx context.Context,
 	dial managed.Dialer,
@@ -342,7 +355,7 @@ func attach(
 	now func() stream.Status,
 ) error {
 	return dial.On(ctx, s, func(c managed.Conn) error {
-		source := func() string { return now().Source.UUID }
+		source := func() string { return managed.UUIDOf(now().Source) }
 		st, err := c.Shut(ctx, notSource(allowed, source)) // from here on, no client may write to the server
 		if err == nil {
 			err = allowed(ctx)
@@ -359,10 +372,23 @@ func attach(
 		if err != nil {
 			return err
 		}
-		if surplus := st.Executed.Subtract(now().Executed); !surplus.IsEmpty() {
+		stored := now().Executed
+		surplus := st.Executed.Subtract(stored)
+		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
+		// replicated if it is a replica already. kingbus must have that one.
+		known := c.MariaDB() && (st.Replicating || hasAll(stored, st.Executed))
+		if known && !surplus.IsEmpty() && c.Harmless(ctx, surplus) == nil {
+			surplus = gtid.Set{}
+		}
+		if !surplus.IsEmpty() {
 			return fmt.Errorf("%w: %s. If semi-sync was on, no client got a confirmation for them. "+
 				"`kingbus server surplus %s` saves them, and `kingbus server rejoin %[3]s` can rebuild the server "+
 				"from a copy of another one", ErrSurplus, surplus.Line(), s.Name)
+		}
+		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
+			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
+				"As a replica, it would skip them, because they have its server_id. Run RESET MASTER on it, copy the "+
+				"data of another server to it, and then run `kingbus server rejoin %s` again", lost.Line(), s.Name)
 		}
 		return c.Attach(ctx, s.Name, allowed, how)
 	})
@@ -374,8 +400,11 @@ func attach(
 func (r *Runner) undo(ctx context.Context, sw *Switch, from, to managed.Server) error {
 	err := r.dial.On(ctx, to, func(c managed.Conn) error {
 		st, err := c.State(ctx)
-		if err != nil || st.Replicating {
+		if err != nil {
 			return err
+		}
+		if st.Replicating { // another leader may still be promoting it
+			return c.Bar(ctx, r.still(sw))
 		}
 		return c.Attach(ctx, to.Name, r.still(sw), r.cfg.Attach)
 	})
@@ -397,4 +426,10 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to managed.Server) 
 		return fmt.Errorf("the source is still read-only after a failed switch: %w: %w", errAgain, wrote)
 	}
 	return err
+}
+
+// allows reports whether the operator has overruled the reasons why a server should not be the source.
+func (s *Switch) allows(reason error) bool {
+	older, lockedOut := errors.Is(reason, managed.ErrOlder), errors.Is(reason, managed.ErrLockedOut)
+	return (older || lockedOut) && (s.Older || !older) && (s.LockOut || !lockedOut)
 }

@@ -41,7 +41,7 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 		}
 		surplus = st.Executed.Subtract(now.Executed)
 		switch {
-		case strings.EqualFold(st.UUID, now.Source.UUID):
+		case strings.EqualFold(st.UUID, managed.UUIDOf(now.Source)):
 			return errors.New("it is the source")
 		case !st.ReadOnly:
 			return fmt.Errorf("it still accepts writes, which the file would lack: "+

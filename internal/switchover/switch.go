@@ -52,6 +52,8 @@ type Switch struct {
 	Promoted bool `json:"promoted,omitempty"`
 	// LockOut allows a new source at which some accounts cannot log in.
 	LockOut bool `json:"lock_out,omitempty"`
+	// Older allows a new source with an older version, to go back after an upgrade.
+	Older bool `json:"older,omitempty"`
 	// To is the server that becomes the source. It is empty until a failover has chosen one.
 	To string `json:"to"`
 	// From is the previous source. It is empty until that is known.
@@ -162,7 +164,7 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	fresh := Switch{
 		ID: binary.LittleEndian.Uint64(b[:]), To: want.To, Failover: want.Failover, Automatic: want.Automatic,
-		Promoted: want.Promoted, LockOut: want.LockOut,
+		Promoted: want.Promoted, LockOut: want.LockOut, Older: want.Older,
 		Step: StepCheck, Started: now.UTC(), Seconds: want.Seconds,
 	}
 	err = agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -155,5 +156,30 @@ func TestStore(t *testing.T) {
 	}
 	if last, _ := s.Switch(); last.ID != other.ID {
 		t.Errorf("a late step of the first switch counts: %+v", last)
+	}
+}
+
+// TestAllows: a switch overrules only the reasons that the operator has named.
+func TestAllows(t *testing.T) {
+	both := fmt.Errorf("%w; %w", managed.ErrOlder, managed.ErrLockedOut)
+	for _, tc := range []struct {
+		reason         error
+		older, lockOut bool
+		want           bool
+	}{
+		{managed.ErrOlder, true, false, true},
+		{managed.ErrOlder, false, true, false},
+		{managed.ErrLockedOut, false, true, true},
+		{managed.ErrLockedOut, true, false, false},
+		{both, true, false, false},
+		{both, false, true, false},
+		{both, true, true, true},
+		{errors.New("another reason"), true, true, false},
+		{nil, true, true, false},
+	} {
+		sw := Switch{Older: tc.older, LockOut: tc.lockOut}
+		if got := sw.allows(tc.reason); got != tc.want {
+			t.Errorf("%v with %+v: %v", tc.reason, sw, got)
+		}
 	}
 }

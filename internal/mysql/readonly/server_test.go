@@ -70,6 +70,12 @@ func TestForwardedChangesNothing(t *testing.T) {
 			if _, err := c.Query(t.Context(), "SET autocommit = 0, sql_mode = ''"); err != nil {
 				t.Fatal(err)
 			}
+			id, err := c.Query(t.Context(), "SELECT CONNECTION_ID()")
+			if err != nil {
+				t.Fatal(err)
+			}
+			locked := "SELECT COUNT(*) FROM performance_schema.data_locks " + // the server itself locks rows, too
+				"JOIN performance_schema.threads USING (thread_id) WHERE processlist_id = " + string(id.Rows[0][0])
 			before := fingerprint(t, i)
 			for _, line := range lines(t, "forwarded.txt") {
 				_, text, _ := strings.Cut(line, " ")
@@ -85,7 +91,7 @@ func TestForwardedChangesNothing(t *testing.T) {
 						_, _ = c.Query(t.Context(), text) // some servers do not know all of them
 					}
 				} else if flavour == mysqltest.MySQL97 {
-					locks, err := i.QueryValue(t.Context(), "SELECT COUNT(*) FROM performance_schema.data_locks")
+					locks, err := i.QueryValue(t.Context(), locked)
 					if err != nil || locks != "0" {
 						t.Errorf("%s has locked rows: %s, %v", r.Text, locks, err)
 					}

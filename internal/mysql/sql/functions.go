@@ -27,18 +27,29 @@ func (ev *evaluation) call(c *Call) (Value, error) {
 	}
 	f, ok := builtin(strings.ToUpper(c.Name))
 	if c.Schema != "" || !ok {
-		name := clip(c.Name, 256)
-		if c.Schema != "" {
-			name = clip(c.Schema, 256) + "." + name
-		} else if db := ev.s.env.Database(); db != "" {
-			name = db + "." + name
-		}
-		return Null, Errorf(1305, "42000", "FUNCTION %s does not exist", name)
+		return Null, ev.noFunction(c)
 	}
 	if len(c.Args) < f.min || len(c.Args) > f.max {
 		return Null, Errorf(1582, "42000", "Incorrect parameter count in the call to native function '%s'", c.Name)
 	}
-	return f.eval(ev, c.Args)
+	v, err := f.eval(ev, c.Args)
+	if errors.Is(err, ErrNoFunction) {
+		return Null, ev.noFunction(c)
+	}
+	return v, err
+}
+
+// ErrNoFunction is returned by Env for a function that the source does not have.
+var ErrNoFunction = errors.New("the function does not exist")
+
+func (ev *evaluation) noFunction(c *Call) error {
+	name := clip(c.Name, 256)
+	if c.Schema != "" {
+		name = clip(c.Schema, 256) + "." + name
+	} else if db := ev.s.env.Database(); db != "" {
+		name = db + "." + name
+	}
+	return Errorf(1305, "42000", "FUNCTION %s does not exist", name)
 }
 
 // builtin returns a function by its name in upper case.
@@ -109,6 +120,10 @@ func builtin(name string) (function, bool) {
 		return gtidFunction(func(a, b gtid.Set) Value { return Bool(b.ContainsSet(a)) })
 	case "WAIT_FOR_EXECUTED_GTID_SET":
 		return function{1, 2, waitExecuted}, true
+	case "MASTER_GTID_WAIT": // proxies and applications wait for a replica of MariaDB with it
+		return function{1, 2, waitReached}, true
+	case "BINLOG_GTID_POS": // MariaDB's replicas change from file and position to GTIDs with it
+		return function{2, 2, binlogGTIDPos}, true
 	case "GTID_SUBTRACT":
 		return gtidFunction(func(a, b gtid.Set) Value { return String(a.Subtract(b).String()) })
 	}
@@ -280,13 +295,12 @@ func waitExecuted(ev *evaluation, args []Expr) (Value, error) {
 	}
 	var timeout time.Duration
 	if len(v) > 1 {
-		const most = 365 * 24 * 60 * 60 // seconds
 		seconds := v[1].Float64()
 		if v[1].IsNull() || seconds < 0 {
 			return Null, Errorf(1210, "HY000", "Incorrect arguments to WAIT_FOR_EXECUTED_GTID_SET.")
 		}
-		if timeout = time.Duration(min(seconds, most) * float64(time.Second)); seconds > 0 {
-			timeout = max(timeout, 1)
+		if seconds > 0 {
+			timeout = timeoutOf(seconds)
 		}
 	}
 	if ev.dry {
@@ -294,4 +308,45 @@ func waitExecuted(ev *evaluation, args []Expr) (Value, error) {
 	}
 	done, err := ev.s.env.WaitExecuted(set, timeout)
 	return Bool(!done), err
+}
+
+// timeoutOf returns a timeout of at least a nanosecond, because 0 means no timeout.
+func timeoutOf(seconds float64) time.Duration {
+	const most = 365 * 24 * 60 * 60 // seconds
+	return max(time.Duration(min(seconds, most)*float64(time.Second)), 1)
+}
+
+// waitReached is MASTER_GTID_WAIT(position [, seconds]). The result is 0 if the position was reached,
+// and -1 after the timeout. NULL and negative numbers mean no timeout, and 0 means not to wait.
+func waitReached(ev *evaluation, args []Expr) (Value, error) {
+	v, err := ev.list(args)
+	if err != nil || v[0].IsNull() {
+		return Null, err
+	}
+	p, err := gtid.ParseHighest(v[0].Text())
+	if err != nil {
+		return Null, Errorf(1941, "HY000", "Could not parse GTID list")
+	}
+	var timeout time.Duration
+	if len(v) > 1 && !v[1].IsNull() && v[1].Float64() >= 0 {
+		timeout = timeoutOf(v[1].Float64())
+	}
+	if ev.dry {
+		return Int(0), nil
+	}
+	done, err := ev.s.env.WaitReached(p, timeout)
+	if err != nil || done {
+		return Int(0), err
+	}
+	return Int(-1), nil
+}
+
+// binlogGTIDPos is BINLOG_GTID_POS(file, position).
+func binlogGTIDPos(ev *evaluation, args []Expr) (Value, error) {
+	v, err := ev.list(args)
+	if err != nil || v[0].IsNull() || v[1].IsNull() {
+		return Null, err
+	}
+	pos, _ := v[1].Uint64()
+	return ev.s.env.MariaPosition(v[0].Text(), pos)
 }

@@ -187,8 +187,14 @@ func (testEnv) User() string         { return "root@localhost" }
 func (testEnv) CurrentUser() string  { return "root@localhost" }
 func (testEnv) Database() string     { return "" }
 
+func (testEnv) MariaPosition(string, uint64) (Value, error) { return Null, ErrNoFunction }
+
 func (testEnv) WaitExecuted(set gtid.Set, timeout time.Duration) (bool, error) {
 	return set.IsEmpty(), nil
+}
+
+func (testEnv) WaitReached(gtid.Position, time.Duration) (bool, error) {
+	return false, ErrNoFunction
 }
 
 func (testEnv) Hold(int) error { return nil }

@@ -125,8 +125,8 @@ func (s *Session) Try(q *Select) error {
 // mayBeLacking returns false for the expressions that replicas and tools send most. So these are
 // evaluated only once.
 func mayBeLacking(e Expr) bool {
-	const known = " COALESCE CONCAT CONNECTION_ID CURRENT_USER DATABASE GTID_SUBSET GTID_SUBTRACT IF IFNULL LENGTH " +
-		"LOWER UNIX_TIMESTAMP UPPER USER UUID VERSION WAIT_FOR_EXECUTED_GTID_SET "
+	const known = " BINLOG_GTID_POS COALESCE CONCAT CONNECTION_ID CURRENT_USER DATABASE GTID_SUBSET GTID_SUBTRACT " +
+		"IF IFNULL LENGTH LOWER MASTER_GTID_WAIT UNIX_TIMESTAMP UPPER USER UUID VERSION WAIT_FOR_EXECUTED_GTID_SET "
 	switch e := e.(type) {
 	case *Call:
 		return e.Schema != "" || !strings.Contains(known, " "+strings.ToUpper(e.Name)+" ")
@@ -143,7 +143,7 @@ func aboutValue(err error) bool {
 		return false
 	}
 	switch e.Code {
-	case 1105, 1210, 1690, 1772:
+	case 1105, 1210, 1690, 1772, 1941:
 		return true
 	}
 	return false

@@ -23,6 +23,13 @@ type Env interface {
 	// WaitExecuted waits until all transactions of a set are executed. It returns false after the
 	// timeout. 0 means no timeout.
 	WaitExecuted(set gtid.Set, timeout time.Duration) (bool, error)
+	// WaitReached does the same for a position of MariaDB: see gtid.Set.Reached. If the binlog has no
+	// such GTIDs, the error is ErrNoFunction.
+	WaitReached(p gtid.Position, timeout time.Duration) (bool, error)
+	// MariaPosition returns the GTID position of MariaDB at a place in the binlog, or NULL if there is
+	// no such place. File "" is the oldest one. If the binlog has no such GTIDs, the error is
+	// ErrNoFunction.
+	MariaPosition(file string, pos uint64) (Value, error)
 	// SetGlobal sets the global values of Dynamic variables. It sets all of them or none.
 	SetGlobal([]GlobalValue) error
 	// Hold asks for memory for user variables, which stay in the session. A negative number gives
@@ -90,11 +97,14 @@ func (s *Session) Save() (restore func()) {
 	return func() { s.overrides, s.results = saved, results }
 }
 
-// Pin makes a system variable have a value, in all scopes, until restore is called.
-func (s *Session) Pin(name string, value Value) (restore func()) {
+// Pin makes system variables have other values, in all scopes, until restore is called.
+func (s *Session) Pin(values map[string]Value) (restore func()) {
 	before := s.pinned
-	if v, ok := s.variables.Lookup(name); ok {
-		s.pinned = map[*Variable]Value{v: value}
+	s.pinned = map[*Variable]Value{}
+	for name, value := range values {
+		if v, ok := s.variables.Lookup(name); ok {
+			s.pinned[v] = value
+		}
 	}
 	return func() { s.pinned = before }
 }

@@ -1,12 +1,14 @@
 package dump
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 )
@@ -27,6 +29,8 @@ type aheadError struct {
 	// purged is set if the replica also needs transactions that were purged. The error for that is
 	// certain.
 	purged error
+	// lost is the error for the replica if the source does not have the transactions.
+	lost error
 	// why says what is known about the transactions.
 	why string
 }
@@ -62,27 +66,35 @@ func ahead(have gtid.Set, st stream.Status) gtid.Set {
 }
 
 // checkAhead asks the source whether it has the transactions. If the source does not have them, it
-// returns textMoreGTIDs as an error. Otherwise, it records the result in e.
+// returns e.lost. Otherwise, it records the result in e.
 //
 // Call it only when this node has everything that the cluster had when the replica connected,
 // because the cluster may have transactions that the source has lost.
 func (d *Dump) checkAhead(ctx context.Context, e *aheadError, came time.Time) error {
 	now, err := d.server.askSource(ctx, came)
-	uuid := d.binlog.Status().Source.UUID
 	switch {
 	case err != nil:
 		e.why = fmt.Sprintf("kingbus cannot find out whether the source has them (%v)", err)
-	case !strings.EqualFold(now.UUID, uuid):
+	case !isSource(now, d.binlog.Status().Source):
 		e.why = fmt.Sprintf(
 			"kingbus cannot find out whether the source has them (another server answers: %s)",
-			now.UUID,
+			cmp.Or(now.UUID, fmt.Sprint("server_id ", now.ServerID)),
 		)
 	case !e.gtids.Subtract(now.Executed).IsEmpty():
-		return fatal("%s", textMoreGTIDs)
+		return e.lost
 	default:
 		e.why = "the source has them, but kingbus has not received them yet"
 	}
 	return nil
+}
+
+// isSource reports whether an answer comes from the source. MariaDB servers have no UUID, but each has a
+// server_id of its own.
+func isSource(now stream.SourceNow, source stream.Source) bool {
+	if binlog.IsMariaDB(source.Version) {
+		return now.ServerID == source.ServerID
+	}
+	return strings.EqualFold(now.UUID, source.UUID)
 }
 
 // sourceHas asks the source whether its gtid_mode still is mode. It returns false if the source
@@ -91,7 +103,7 @@ func (d *Dump) sourceHas(mode string) bool {
 	ctx, cancel := context.WithTimeout(d.ctx, d.server.cfg.CatchUp)
 	defer cancel()
 	now, err := d.server.askSource(ctx, time.Now())
-	return err == nil && strings.EqualFold(now.UUID, d.binlog.Status().Source.UUID) &&
+	return err == nil && isSource(now, d.binlog.Status().Source) &&
 		strings.EqualFold(now.GTIDMode, mode)
 }
 

@@ -8,6 +8,7 @@
 //	request  what the client wants, which stays the same
 //	place    the place in the binlog that the dump has reached
 //	skipped  what the client does not get
+//	maria    which transactions a client gets that uses the GTIDs of MariaDB
 //
 // Except for the server id, a dump sends the same bytes as MySQL's sql/rpl_binlog_sender.cc. Tests
 // compare it with real servers. For the binlog of a MariaDB it follows MariaDB's sql/sql_repl.cc:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ type Binlog interface {
 	Changed() <-chan struct{}
 	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
 	SeekGTID(have gtid.Set) (catalogue.Reader, error)
+	SeekMaria(have gtid.Position) (catalogue.Reader, stream.MariaStart, error)
 	CatchUp(ctx context.Context) error
 }
 
@@ -47,6 +49,7 @@ type Config struct {
 type Server struct {
 	cfg    Config
 	source sourceQuery
+	large  sync.Pool // of *[busyBuffer]byte: write buffers that no dump uses
 }
 
 // NewServer returns a Server.
@@ -65,13 +68,15 @@ type Dump struct {
 	ofMaria  bool            // the binlog comes from a MariaDB, which has other error texts
 
 	req     request
+	refusal error // of the request, whatever the binlog has
 	at      place
 	skip    skipped
-	started bool // something was sent, so errors include the position
+	filter  *mariaFilter // nil if the client has not sent a mariaRequest
+	started bool         // something was sent, so errors include the position
 
 	progress Progress
-	busy     bool      // the write buffer is the large one
-	behind   time.Time // when more than one chunk was last to be sent
+	busy     bool   // the write buffer is a large one
+	small    []byte // the other write buffer, meanwhile
 	sentAt   time.Time
 	wrote    bool // an event of the current chunk
 	scratch  []byte
@@ -89,9 +94,14 @@ type Dump struct {
 func (s *Server) New(client Client, r Request) *Dump {
 	st, req := s.cfg.Binlog.Status(), client.request(r)
 	client.Log = client.Log.With("replica", hook.ReplicaName(req.uuid, r.ServerID), "server_id", r.ServerID)
+	refusal := client.readMaria(&req, st.Source.Version)
+	from := s.cfg.Binlog
+	if client.End.File != "" {
+		from = ending{from, client.End}
+	}
 	return &Dump{
-		server: s, binlog: s.cfg.Binlog, client: client, serverID: st.Identity.ServerID,
-		ofMaria: binlog.IsMariaDB(st.Source.Version), req: req, at: place{checksum: req.checksum},
+		server: s, binlog: from, client: client, serverID: st.Identity.ServerID,
+		ofMaria: binlog.IsMariaDB(st.Source.Version), req: req, refusal: refusal, at: place{checksum: req.checksum},
 	}
 }
 
@@ -202,8 +212,8 @@ func (d *Dump) send(ctx context.Context) error {
 	if refusal := cfg.Refusal(); refusal != nil {
 		return refusal
 	}
-	if !d.client.Variable("slave_connect_state").IsNull() {
-		return errMariaGTID
+	if d.refusal != nil {
+		return d.refusal
 	}
 	if d.serverID == 0 { // the cluster has no identity yet
 		return errComeBack
@@ -239,23 +249,27 @@ func (d *Dump) reportEnd(err error) {
 	var f *fatalError
 	var w *wire.Error
 	var corrupt *segment.CorruptError
+	var pending *catalogue.Pending
 	var broken *net.OpError // the client has read nothing for too long, or has reset the connection
 	switch {
 	case errors.Is(err, errGone), errors.Is(err, ErrKilled), errors.As(err, &broken):
 		return
-	case err == nil, errors.Is(err, ErrKillQuery), errors.Is(err, ErrShutdown), errors.Is(err, stream.ErrClosed):
+	case err == nil, errors.Is(err, errUntil),
+		errors.Is(err, ErrKillQuery), errors.Is(err, ErrShutdown), errors.Is(err, stream.ErrClosed):
 		err = d.client.Conn.WriteEOF(0x0002, 0)
 	case errors.As(err, &f):
 		text := f.text
-		if d.started {
+		if d.started && !f.complete {
 			text = d.located(text)
-		} else if strings.HasPrefix(text, textNoFile) || strings.HasPrefix(text, textPurged) {
+		} else if slices.ContainsFunc(lostTexts[:], func(lost string) bool { return strings.HasPrefix(text, lost) }) {
 			text = d.withLostSlot(text)
 		}
 		err = d.refuse(wire.Errorf(wire.ErSourceFatalReadingBinlog, "%s", text))
 	case errors.As(err, &w):
 		err = d.refuse(w)
 	case errors.Is(err, errComeBack),
+		errors.As(err, &pending),
+		errors.Is(err, stream.ErrNoMariaGTIDs),
 		errors.Is(err, stream.ErrPurgedAway),
 		errors.Is(err, stream.ErrNotYet),
 		errors.Is(err, stream.ErrNoFile):
@@ -319,7 +333,9 @@ func (d *Dump) withLostSlot(text string) string {
 // sends an event: the fake ROTATE with which every dump begins.
 func (d *Dump) comeBack(why error) error {
 	st, at := d.binlog.Status(), binlog.Position{File: d.req.File, Pos: d.req.Pos}
-	if at.File == "" && d.req.GTID { // with a request by position, the event would move the replica
+	// With a request by position, the event would move the replica. MariaDB's replicas need no event, and
+	// could conclude from the name of another file that the source has crashed.
+	if at.File == "" && d.req.GTID && d.req.maria == nil {
 		at = binlog.Position{File: st.End.File, Pos: binlog.MagicSize}
 	}
 	if !d.started && binlog.ValidName(at.File) == nil && at.Pos >= binlog.MagicSize {
@@ -328,12 +344,17 @@ func (d *Dump) comeBack(why error) error {
 		}
 	}
 	var more *aheadError
+	var pending *catalogue.Pending
 	text := "kingbus: this node does not yet have what the replica requests; try again"
 	switch {
 	case st.End.File == "":
 		text = "kingbus: nothing was received from the source yet; try again"
 	case errors.As(why, &more):
 		text = "kingbus: " + more.Error() + "; try again"
+	case errors.As(why, &pending):
+		text = "kingbus: the replica needs binlog from the archive: " + pending.Error() + "; try again"
+	case errors.Is(why, stream.ErrNoMariaGTIDs):
+		text = stream.ErrNoMariaGTIDs.Error()
 	case errors.Is(why, errUnsure):
 		text = "kingbus: this node does not have what the replica requests, and cannot find out now whether " +
 			"the cluster has it; try again"

@@ -69,6 +69,10 @@ func (f *oneFile) SeekGTID(gtid.Set) (catalogue.Reader, error) {
 	return f.SeekPosition(onlyFile, binlog.MagicSize)
 }
 
+func (f *oneFile) SeekMaria(gtid.Position) (catalogue.Reader, stream.MariaStart, error) {
+	return nil, stream.MariaStart{}, stream.ErrNoMariaGTIDs
+}
+
 type fileReader struct {
 	*oneFile
 	start, pos uint64
@@ -147,8 +151,9 @@ func serve(t *testing.T, s *Server, r Request, end error) string {
 	t.Helper()
 	ours, theirs := net.Pipe()
 	variables := map[string]sql.Value{
-		"replica_uuid":           sql.String("22222222-2222-2222-2222-222222222222"),
-		"source_binlog_checksum": sql.String("CRC32"),
+		"replica_uuid":            sql.String("22222222-2222-2222-2222-222222222222"),
+		"source_binlog_checksum":  sql.String("CRC32"),
+		"source_heartbeat_period": sql.Uint(uint64(10 * time.Second)),
 	}
 	refused := 0
 	d := s.New(Client{

@@ -22,6 +22,9 @@ const (
 	textExceeded  = "log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source"
 )
 
+// lostTexts begin the errors for clients whose binlog was removed.
+var lostTexts = [...]string{textNoFile, textPurged, textMariaPurged}
+
 // maxPacketOfSource is the largest event that a source sends: the default of
 // replica_max_allowed_packet, plus room for a header.
 const maxPacketOfSource = 1<<30 + binlog.HeaderSize
@@ -41,8 +44,8 @@ var (
 )
 
 var errMariaGTID = fatal(
-	"kingbus does not serve the GTIDs of MariaDB yet; use the file and the position: CHANGE MASTER TO " +
-		"MASTER_USE_GTID=no, MASTER_LOG_FILE='...', MASTER_LOG_POS=...",
+	"the source of kingbus is a MySQL server, which does not have MariaDB's GTIDs; use the file and the position: " +
+		"CHANGE MASTER TO MASTER_USE_GTID=no, MASTER_LOG_FILE='...', MASTER_LOG_POS=...",
 )
 
 // fatalError is sent as error 1236, after which a replica stops for good.
@@ -50,6 +53,8 @@ type fatalError struct {
 	text string
 	// doubtful means that another node may have what this node lacks.
 	doubtful bool
+	// complete means that the text also ends here after the first event: see located.
+	complete bool
 }
 
 func (e *fatalError) Error() string { return e.text }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kingbus/internal/budget"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
@@ -19,7 +20,12 @@ type Client struct {
 	// Variable returns a user variable that the client has set.
 	Variable func(name string) sql.Value
 	// Own is the result of FormerSource when the client registered.
-	Own    gtid.Set
+	Own gtid.Set
+	// WithoutSkipped is MariaDB's @@skip_replication: the client does not want events that were written
+	// with this variable.
+	WithoutSkipped bool
+	// End is a boundary after which the client gets nothing. File is "" if there is none.
+	End    binlog.Position
 	Memory *budget.Client
 	Log    *slog.Logger
 

@@ -31,14 +31,19 @@ func (d *Dump) awaitMemory(ctx context.Context) error {
 		if err := d.resize(true); err != nil || d.busy {
 			return err
 		}
-		if d.at.rest > 0 || d.req.period == 0 || time.Since(d.sentAt) < d.req.period {
-			continue
-		}
-		if err := d.heartbeat(d.at.pos); err != nil {
-			return err
-		}
-		if err := d.client.Conn.Flush(); err != nil {
+		if err := d.keepAlive(); err != nil {
 			return err
 		}
 	}
+}
+
+// keepAlive sends a heartbeat if it is time for one, except inside an event.
+func (d *Dump) keepAlive() error {
+	if d.at.rest > 0 || d.req.period == 0 || time.Since(d.sentAt) < d.req.period {
+		return nil
+	}
+	if err := d.heartbeat(d.at.pos); err != nil {
+		return err
+	}
+	return d.client.Conn.Flush()
 }

@@ -18,6 +18,9 @@ const (
 	FlagAnnotate    uint16 = 2 // the same bit in a request of MariaDB means that it wants ANNOTATE_ROWS events
 )
 
+// flagSkipReplication is the flag of events that MariaDB has written with @@skip_replication.
+const flagSkipReplication uint16 = 0x8000
+
 // Request is a COM_BINLOG_DUMP or COM_BINLOG_DUMP_GTID.
 type Request struct {
 	Flags    uint16
@@ -70,13 +73,17 @@ type request struct {
 	annotate   bool // the client is not a MySQL replica, and wants ANNOTATE_ROWS
 	// own has transactions of the replica itself that it must have: see Client.FormerSource.
 	own gtid.Set
+	// maria is set for a request by GTID of MariaDB. GTID is then true, too.
+	maria *mariaRequest
+	// withoutFlags: the client does not want events with one of these flags.
+	withoutFlags uint16
 }
 
 // ownFormat reports whether format descriptions get the server id of kingbus. A replica with
 // IGNORE_SERVER_IDS drops the events of these servers, but never the format descriptions of the
 // server to which it is connected. Without them, it could not read other events after a change of
-// binlog_checksum. Only replicas without GTIDs can ignore servers.
-func (r *request) ownFormat() bool { return r.isServer && !r.GTID }
+// binlog_checksum. MySQL's replicas with GTIDs cannot ignore servers.
+func (r *request) ownFormat() bool { return r.isServer && (!r.GTID || r.maria != nil) }
 
 func (c *Client) request(r Request) request {
 	out := request{
@@ -89,6 +96,9 @@ func (c *Client) request(r Request) request {
 		capability:  c.mariaCapability(),
 		annotate:    r.Flags&FlagAnnotate != 0 && !c.isMySQL(),
 		own:         c.Own,
+	}
+	if c.WithoutSkipped {
+		out.withoutFlags = flagSkipReplication
 	}
 	switch v := c.either("source_binlog_checksum", "master_binlog_checksum"); {
 	case v.IsNull():

@@ -17,7 +17,8 @@ import (
 // beginning is where a dump begins.
 type beginning struct {
 	catalogue.Reader
-	inside *misread // nil if the request is for the beginning of an event
+	inside *misread     // nil if the request is for the beginning of an event
+	filter *mariaFilter // nil if the request is not by GTID of MariaDB
 }
 
 // misread is what happens to a source that reads from a position inside an event.
@@ -41,6 +42,10 @@ func (d *Dump) seek(ctx context.Context) (beginning, error) {
 		found, err := d.seekNow()
 		var f *fatalError
 		var more *aheadError
+		var pending *catalogue.Pending
+		if errors.As(err, &pending) {
+			changed = pending.Ready
+		}
 		doubt := errors.As(err, &f) && f.doubtful || errors.As(err, &more) && cfg.Source != nil
 		switch {
 		case doubt && !caughtUp:
@@ -58,7 +63,7 @@ func (d *Dump) seek(ctx context.Context) (beginning, error) {
 				return beginning{}, e
 			}
 			judged = more
-		case errors.Is(err, errComeBack):
+		case errors.Is(err, errComeBack), pending != nil:
 			if more != nil && judged != nil {
 				more.why = judged.why
 			}
@@ -89,8 +94,11 @@ func (d *Dump) seekNow() (found beginning, err error) {
 	if err := d.sameAsSource(st.Source); err != nil {
 		return found, err
 	}
+	if d.req.maria != nil {
+		return d.seekMaria()
+	}
 	// MariaDB and MySQL 5.5 do not have this command.
-	if d.req.GTID && st.Source.UUID == "" && st.Source.Version != "" {
+	if d.req.GTID && (st.Source.UUID == "" && st.Source.Version != "" || binlog.IsMariaDB(st.Source.Version)) {
 		return found, wire.Errorf(wire.ErUnknownCom, "Unknown command")
 	}
 	if !d.req.bySet() {
@@ -138,7 +146,7 @@ func (d *Dump) insideEvent(e *stream.PositionError) (found beginning, err error)
 	if err != nil {
 		return found, err
 	}
-	c, err := r.Next()
+	c, err := catalogue.Await(d.ctx, r.Next)
 	if err == nil && e.At.Pos-e.Start+binlog.HeaderSize <= uint64(len(c.Data)) {
 		const lengthAt = 9 // the position is in an event's header
 		length := binary.LittleEndian.Uint32(c.Data[e.At.Pos-e.Start+lengthAt:])
@@ -174,7 +182,8 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 		if r != nil {
 			_ = r.Close()
 		}
-		return nil, &aheadError{gtids: more, purged: err, why: "they may arrive later"}
+		lost := fatal("%s", textMoreGTIDs)
+		return nil, &aheadError{gtids: more, purged: err, lost: lost, why: "they may arrive later"}
 	}
 	if errors.Is(err, stream.ErrNotYet) {
 		return nil, errComeBack

@@ -21,10 +21,6 @@ const (
 // busyMemory is what a dump needs while it is behind: a run of events from disk, and its write buffer.
 const busyMemory = stream.MaxRun + busyBuffer
 
-// keptUp is how long a dump must not have been behind before it gives that memory back. While the
-// source is busy, a dump is behind again and again for a moment.
-const keptUp = time.Second
-
 // place is the place in the binlog that a dump has reached.
 type place struct {
 	file string
@@ -49,6 +45,9 @@ type skipped struct {
 	// owed is the end of the transactions skipped since the last event or heartbeat. The client has
 	// to be told. 0 if there are none.
 	owed uint64
+	// reached says that the client gets an artificial GTID_LIST after the present transaction: see
+	// reportGTIDs.
+	reached bool
 }
 
 // run sends all chunks of the reader, and waits for more. If the client does not want to wait, run
@@ -57,11 +56,20 @@ func (d *Dump) run(ctx context.Context, r catalogue.Reader) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var changed <-chan struct{} // set at the end, before another read, so that no change is missed
+	var late time.Time          // until when the dump waits for the archive
 	for ctx.Err() == nil {
 		c, err := r.Next()
+		var pending *catalogue.Pending
 		switch {
+		case errors.As(err, &pending):
+			if late.IsZero() {
+				late = time.Now().Add(archivePatience)
+			}
+			if err := d.awaitArchive(ctx, pending, late); err != nil {
+				return err
+			}
 		case err == nil:
-			changed = nil
+			changed, late = nil, time.Time{}
 			if err := d.chunk(c); err != nil {
 				return err
 			}
@@ -90,31 +98,31 @@ func (d *Dump) run(ctx context.Context, r catalogue.Reader) error {
 // atEnd reports the last skipped transactions to the client, and flushes.
 func (d *Dump) atEnd() error {
 	d.skip.transaction = false
+	if d.filter != nil {
+		if err := d.reportGTIDs(d.at.pos); err != nil {
+			return err
+		}
+	}
 	if err := d.tellSkipped(); err != nil {
 		return err
+	}
+	if at := (binlog.Position{File: d.at.file, Pos: d.at.pos}); d.progress.Sent != at { // the dump began here
+		d.progress.Sent = at
+		d.report(d.progress)
 	}
 	return d.client.Conn.Flush()
 }
 
-// wait waits for a change of the stream. Meanwhile, it sends heartbeats, and gives back the memory of
-// a dump that was behind.
+// wait gives back the memory of a dump that was behind, and waits for a change of the stream. Meanwhile,
+// it sends heartbeats.
 func (d *Dump) wait(ctx context.Context, changed <-chan struct{}, timer *time.Timer) error {
+	if err := d.resize(false); err != nil {
+		return err
+	}
 	for {
-		if d.busy && time.Since(d.behind) >= keptUp {
-			if err := d.resize(false); err != nil {
-				return err
-			}
-		}
-		var next time.Time
-		if d.req.period > 0 {
-			next = d.sentAt.Add(d.req.period)
-		}
-		if calm := d.behind.Add(keptUp); d.busy && (next.IsZero() || calm.Before(next)) {
-			next = calm
-		}
 		var tick <-chan time.Time
-		if !next.IsZero() {
-			timer.Reset(time.Until(next))
+		if d.req.period > 0 {
+			timer.Reset(time.Until(d.sentAt.Add(d.req.period)))
 			tick = timer.C
 		}
 		select {
@@ -138,6 +146,9 @@ func (d *Dump) wait(ctx context.Context, changed <-chan struct{}, timer *time.Ti
 
 // resize changes the size of the write buffer. If there is no memory for a large one, a dump that
 // begins far behind is refused. Later, the buffer stays small: see awaitMemory.
+//
+// While the source is busy, a dump is behind again and again for a moment. So the dumps share the large
+// buffers, instead of allocating them.
 func (d *Dump) resize(busy bool) error {
 	if d.busy == busy {
 		return nil
@@ -145,7 +156,11 @@ func (d *Dump) resize(busy bool) error {
 	if !busy {
 		d.busy = false
 		_ = d.client.Memory.Take(budget.Dumps, -busyMemory) // giving back is never refused
-		return d.client.Conn.SetWriteBuffer(IdleBuffer)
+		large, err := d.client.Conn.SwapWriteBuffer(d.small)
+		if err == nil {
+			d.server.large.Put((*[busyBuffer]byte)(large[:busyBuffer]))
+		}
+		return err
 	}
 	if err := d.client.Memory.Take(budget.Dumps, busyMemory); err != nil {
 		if d.progress.Sent.File == "" {
@@ -154,7 +169,13 @@ func (d *Dump) resize(busy bool) error {
 		return nil
 	}
 	d.busy = true
-	return d.client.Conn.SetWriteBuffer(busyBuffer)
+	large, ok := d.server.large.Get().(*[busyBuffer]byte)
+	if !ok {
+		large = new([busyBuffer]byte)
+	}
+	var err error
+	d.small, err = d.client.Conn.SwapWriteBuffer(large[:])
+	return err
 }
 
 // chunk sends a run of events. It flushes unless more events are available at once.
@@ -168,7 +189,6 @@ func (d *Dump) chunk(c stream.Chunk) error {
 		return fmt.Errorf("the stream continues at %s:%d instead of %s:%d", c.File, c.Pos, d.at.file, d.at.pos)
 	}
 	if c.More {
-		d.behind = time.Now()
 		if err := d.resize(true); err != nil {
 			return err
 		}
@@ -235,17 +255,18 @@ func (d *Dump) event(data []byte) (int, error) {
 	if d.skip.transaction {
 		return int(n), d.skipped()
 	}
-	d.skip.event, d.skip.replaced = false, false
-	if h.Type.IsMariaDB() {
+	if err := d.tellSkipped(); err != nil {
+		return 0, err
+	}
+	d.skip.event, d.skip.replaced = h.Flags&d.req.withoutFlags != 0, false
+	if h.Type.IsMariaDB() && !d.skip.event {
 		if ev, err = d.maria(h, ev); err != nil {
 			return 0, err
 		}
-		if d.skip.event = ev == nil; d.skip.event {
-			return int(n), nil
-		}
+		d.skip.event = ev == nil
 	}
-	if err := d.tellSkipped(); err != nil {
-		return 0, err
+	if d.skip.event {
+		return int(n), nil
 	}
 	d.progress.Timestamp = h.Timestamp
 	return int(n), d.write(uint64(h.Length), ev, d.at.last.Pos, h.Type)
@@ -284,7 +305,10 @@ func (d *Dump) maria(h binlog.Header, ev []byte) ([]byte, error) {
 // decideSkip decides whether to skip the event because the client already has its transaction. A
 // ROTATE is never skipped.
 func (d *Dump) decideSkip(h binlog.Header, ev []byte) error {
-	if !d.req.GTID {
+	switch {
+	case d.filter != nil:
+		return d.filterMaria(h, ev)
+	case !d.req.GTID:
 		return d.checkMode(h)
 	}
 	switch h.Type {
@@ -368,9 +392,12 @@ func (d *Dump) tellSkipped() error {
 func (d *Dump) heartbeat(pos uint64) error {
 	d.sentAt = time.Now()
 	hb := binlog.Heartbeat{Name: d.at.file, Position: pos}
-	if d.req.heartbeatV2 && d.at.types >= int(binlog.TypeHeartbeatV2) {
+	switch {
+	case d.req.heartbeatV2 && d.at.types >= int(binlog.TypeHeartbeatV2):
 		d.scratch = binlog.AppendHeartbeatV2(d.scratch[:0], d.serverID, hb, d.at.checksum)
-	} else {
+	case d.req.capability > 0:
+		d.scratch = binlog.AppendMariaHeartbeat(d.scratch[:0], d.serverID, hb, d.at.checksum)
+	default:
 		var ok bool
 		if d.scratch, ok = binlog.AppendHeartbeat(d.scratch[:0], d.serverID, hb, d.at.checksum); !ok {
 			return nil // beyond 4 GiB, the old format would contain a position before the replica's

@@ -96,6 +96,7 @@ func TestSentBeforeSkipped(t *testing.T) {
 
 func sinkSender(r Request) *Dump {
 	return &Dump{
+		server: &Server{},
 		client: Client{
 			Conn:   &wire.Session{Conn: wire.NewConn(sink{}, 0, 0)},
 			Memory: budget.New(0).Client(),

@@ -15,8 +15,12 @@ import (
 // unless the first chunk contains it.
 func (d *Dump) start(from beginning) error {
 	start := from.Start()
-	d.started = true
-	if err := d.enter(binlog.Position{File: start.File, Pos: d.req.Pos}); err != nil {
+	d.started, d.filter = true, from.filter
+	at := binlog.Position{File: start.File, Pos: d.req.Pos}
+	if d.filter != nil {
+		at = start
+	}
+	if err := d.enter(at); err != nil {
 		return err
 	}
 	d.at.pos, d.at.last = start.Pos, binlog.Position{File: start.File, Pos: binlog.MagicSize}
@@ -64,6 +68,10 @@ func (d *Dump) startGTID(r catalogue.Reader) error {
 	d.at.last.Pos += uint64(len(format))
 	if err := d.format(format, true); err != nil {
 		return err
+	}
+	if d.filter != nil {
+		d.skip.reached = true
+		return d.reportGTIDs(start.Pos)
 	}
 	if len(previous) > 0 {
 		d.at.last.Pos += uint64(len(previous))
@@ -127,9 +135,13 @@ func (d *Dump) format(ev []byte, partial bool) error {
 		return err
 	}
 	h.Flags &^= binlog.FlagInUse // the file's own checksum was computed without this flag
-	inside := partial && !d.req.GTID
+	inside := partial && (!d.req.GTID || d.filter != nil)
 	clearCreated := inside
-	if f.Created != 0 && !inside && d.req.bySet() {
+	switch {
+	case f.Created == 0, inside:
+	case d.filter != nil:
+		clearCreated = d.filter.has()
+	case d.req.bySet():
 		if clearCreated, err = d.hasFirst(d.at.file); err != nil {
 			return err
 		}
@@ -154,14 +166,16 @@ func (d *Dump) format(ev []byte, partial bool) error {
 // the file's format description before. If that has a creation time, the source had restarted, and
 // the replica dropped its temporary tables. It must not drop those that it has created since.
 func (d *Dump) hasFirst(file string) (bool, error) {
-	r, err := d.binlog.SeekPosition(file, binlog.MagicSize)
+	r, err := catalogue.Await(d.ctx, func() (catalogue.Reader, error) {
+		return d.binlog.SeekPosition(file, binlog.MagicSize)
+	})
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = r.Close() }() // always nil
 	var checksum binlog.Tracker
 	for seen := 0; seen < 1<<20; {
-		c, err := r.Next()
+		c, err := catalogue.Await(d.ctx, r.Next)
 		if errors.Is(err, stream.ErrEnd) {
 			return false, nil
 		}

@@ -17,6 +17,8 @@ import (
 	"unicode/utf8"
 
 	"kingbus/internal/agreed"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -116,6 +118,20 @@ type Account struct {
 	// dropped account from using the privileges of a new account with the same name. It is 0 for
 	// accounts in a node's own settings.
 	ID uint64
+	// Replay is set if a server that is restored to a moment in the past logs in with the account.
+	Replay *Replay
+}
+
+// Replay describes how far a server is restored, and how it was before.
+type Replay struct {
+	// End is the boundary at which the binlog ends for the server.
+	End binlog.Position `json:"end"`
+	// Executed has the transactions before End.
+	Executed gtid.Set `json:"executed"`
+	// Was has the variables that were changed on the server, with their previous values. Persisted
+	// has those that SET PERSIST had stored.
+	Was       map[string]string `json:"was,omitempty"`
+	Persisted map[string]string `json:"persisted,omitempty"`
 }
 
 // Name returns 'user'@'host'.
@@ -183,13 +199,18 @@ type stored struct {
 	RequireTLS bool     `json:"require_tls,omitempty"`
 	Locked     bool     `json:"locked,omitempty"`
 	ID         uint64   `json:"id,string"`
+	// Replay is not known to nodes of an older version. They refuse the whole account, because they
+	// would send more than the server may get.
+	Replay *Replay `json:"replay,omitempty"`
 }
 
 // Encode returns the account in the form in which the settings store it, without the
 // privileges in Reads.
 func (a Account) Encode() json.RawMessage {
 	names := (a.Privileges &^ Reads).Names()
-	return agreed.Encode(stored{a.User, a.Host, a.Plugin, a.Verifier.Strings(), names, a.RequireTLS, a.Locked, a.ID})
+	return agreed.Encode(stored{
+		a.User, a.Host, a.Plugin, a.Verifier.Strings(), names, a.RequireTLS, a.Locked, a.ID, a.Replay,
+	})
 }
 
 // ReadsPrefix is the prefix of the settings with the privileges in Reads. Each account has such a
@@ -243,7 +264,10 @@ func Decode(b json.RawMessage) (Account, error) {
 	if err := agreed.Decode(b, &s); err != nil {
 		return Account{}, fmt.Errorf("account: %w", err)
 	}
-	a := Account{User: s.User, Host: s.Host, Plugin: s.Plugin, RequireTLS: s.RequireTLS, Locked: s.Locked, ID: s.ID}
+	a := Account{
+		User: s.User, Host: s.Host, Plugin: s.Plugin, RequireTLS: s.RequireTLS, Locked: s.Locked, ID: s.ID,
+		Replay: s.Replay,
+	}
 	var err error
 	if a.Verifier, err = wire.ParseVerifier(s.Verifier...); err != nil {
 		return Account{}, fmt.Errorf("account %s: %w", a.Name(), err)

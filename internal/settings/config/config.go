@@ -38,6 +38,7 @@ type Config struct {
 	// Compression has the algorithms that clients and replicas may use.
 	Compression wire.Algorithms
 	Peers       Peers
+	Archive     Archive
 
 	DiskReserve        uint64 // bytes
 	MaxConnections     int
@@ -59,8 +60,10 @@ type Source struct {
 	User, Host string
 	Port       uint16
 	Password   Secret
-	TLS        wire.TLSMode
-	TLSFiles   wire.TLSFiles
+	// PasswordCommand is a program with its arguments that prints the password for each login.
+	PasswordCommand string
+	TLS             wire.TLSMode
+	TLSFiles        wire.TLSFiles
 	// Compression has the algorithms that the connection may use.
 	Compression wire.Algorithms
 	ZstdLevel   int
@@ -91,6 +94,19 @@ type Replica struct {
 type Reads struct {
 	User        string
 	Connections int
+}
+
+// Archive says where the binlog is archived, and in which form.
+type Archive struct {
+	// URL is "" if there is no archive. Package store parses it, because a wrong URL must not stop a node.
+	URL string
+	// Recipients are the public keys of age for which everything is encrypted, separated by commas. "": it
+	// is not encrypted.
+	Recipients string
+	// IdentityFile has private keys of age. "": encrypted files cannot be read.
+	IdentityFile string
+	Compression  string // "zstd" or ""
+	Lag          time.Duration
 }
 
 // hidden replaces the text of a Secret in all output.

@@ -49,7 +49,7 @@ const envPrefix = "KINGBUS_"
 func Settings() []Setting {
 	all := slices.Concat(
 		nodeSettings(), peerSettings(), sourceSettings(), failoverSettings(), replicaSettings(),
-		readsSettings(), retentionSettings(), processSettings(),
+		readsSettings(), retentionSettings(), archiveSettings(), processSettings(),
 	)
 	for _, d := range variable.Definitions() {
 		s := d.Setting
@@ -161,7 +161,8 @@ func peerSettings() []Setting {
 		{
 			Key: "election-timeout", Value: "DURATION", Default: "1s",
 			Help: "how long the leader may be silent before the others elect a new one; it sends ten " +
-				"heartbeats in that time. More for a slow network, and the same on all nodes",
+				"heartbeats in that time. If its process ends, they do not wait. More for a slow network, and the " +
+				"same on all nodes",
 			set: electionTimeout,
 		},
 	})
@@ -216,6 +217,12 @@ func sourceSettings() []Setting {
 			Help: "file with the password for the source (or set KINGBUS_SOURCE_PASSWORD)",
 		},
 		{Key: "source-password", Secret: true, Help: "password for the source"},
+		{
+			Key: "source-password-command", Value: "COMMAND",
+			Help: "program that prints the password for the source, with its arguments: kingbus runs it for each " +
+				"login, without a shell, for at most 10 s. For tokens that expire, as cloud services use them",
+			set: passwordCommand,
+		},
 	}, sourceTLSSettings(), []Setting{
 		{
 			Key: "source-compression", Value: "ALGORITHMS", Default: "uncompressed",

@@ -116,3 +116,13 @@ func FormatSize(n uint64) string {
 		}
 	}
 }
+
+// passwordCommand sets the program that prints the password for the source.
+func passwordCommand(c *Config, text string) error {
+	if strings.ContainsAny(text, "'\"\\$`|;&<>") {
+		return errors.New("kingbus runs the program without a shell, so quotes, variables and pipes have no meaning: " +
+			"write them into a script, and give its path")
+	}
+	c.Source.PasswordCommand = strings.TrimSpace(text)
+	return nil
+}

@@ -14,6 +14,8 @@ type Start struct {
 	Kind StartKind
 	File string   // with StartFile
 	Set  gtid.Set // with StartGTID
+	// Position is Set for MariaDB, where it is the last transaction of each domain.
+	Position gtid.Position
 }
 
 // StartKind is how Start names the file.
@@ -24,11 +26,11 @@ const (
 	StartOldest  StartKind = iota
 	StartCurrent           // the current file of the source
 	StartFile              // the file with the name File
-	StartGTID              // the newest file for which Set contains all earlier transactions
+	StartGTID              // the newest file before which nothing is missing in Set or Position
 )
 
-// ParseStart parses "" or "oldest", "current", "gtid:SET", or the name of a binlog file of the
-// source.
+// ParseStart parses "" or "oldest", "current", "gtid:SET" with a GTID set of MySQL or a position of
+// MariaDB, or the name of a binlog file of the source.
 func ParseStart(text string) (Start, error) {
 	switch {
 	case text == "" || text == "oldest":
@@ -36,11 +38,15 @@ func ParseStart(text string) (Start, error) {
 	case text == "current":
 		return Start{Kind: StartCurrent}, nil
 	case strings.HasPrefix(text, "gtid:"):
-		set, err := gtid.ParseSet(strings.TrimPrefix(text, "gtid:"))
+		start := Start{Kind: StartGTID}
+		var err error
+		if start.Set, err = gtid.ParseAnySet(strings.TrimPrefix(text, "gtid:")); err == nil && start.Set.IsMaria() {
+			start.Position, err = gtid.ParsePosition(strings.TrimPrefix(text, "gtid:"))
+		}
 		if err != nil {
 			return Start{}, fmt.Errorf("start %q: %w", text, err)
 		}
-		return Start{Kind: StartGTID, Set: set}, nil
+		return start, nil
 	}
 	if err := binlog.ValidName(text); err != nil {
 		return Start{}, fmt.Errorf("start %q must be oldest, current, gtid:SET or the name of a binlog file: %w", text,

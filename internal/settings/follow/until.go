@@ -33,9 +33,9 @@ func ParseUntil(text string) (Until, error) {
 	var u Until
 	var err error
 	if set, ok := strings.CutPrefix(text, untilAfter); ok {
-		u.After, err = gtid.ParseSet(set)
+		u.After, err = gtid.ParseAnySet(set)
 	} else if set, ok := strings.CutPrefix(text, untilBefore); ok {
-		u.Before, err = gtid.ParseSet(set)
+		u.Before, err = gtid.ParseAnySet(set)
 	} else if i := strings.LastIndexByte(text, ':'); i > 0 {
 		u.At.File = text[:i]
 		if err = binlog.ValidName(u.At.File); err == nil {

@@ -134,10 +134,14 @@ func (s *Store) Review(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("update the slots: %w", err)
 	}
+	next := "start the consumer while the file still exists. After that, set up the consumer again"
+	if len(b.Archived) > 0 {
+		next = "start the consumer: it gets from the archive what is removed from the disks"
+	}
 	for _, slot := range lost {
 		s.log.Warn("a slot is lost: kingbus no longer keeps binlog for it", "slot", slot.Name, "user", slot.User,
 			"file", slot.File, "reason", slot.Lost,
-			"next_step", "start the consumer while the file still exists. After that, set up the consumer again")
+			"next_step", next)
 	}
 	return nil
 }

@@ -80,6 +80,11 @@ func Kept(settings agreed.Settings) (files []string) {
 	return files
 }
 
+// has reports whether a consumer can have a file. A slot need not keep what the archive has.
+func has(b catalogue.Files, file string) bool {
+	return b.Index(file) >= 0 || b.Archived.Index(file) >= 0
+}
+
 // Create creates a slot. The slot keeps the binlog from its File on. If File is "", this is the
 // current file. Errors: ErrExists, *ValueError, stream.ErrNoFile.
 func (s *Store) Create(ctx context.Context, slot Slot) error {
@@ -92,7 +97,7 @@ func (s *Store) Create(ctx context.Context, slot Slot) error {
 		return &ValueError{"there is no binlog yet: create slots after kingbus has begun to follow a source"}
 	case slot.File == "":
 		slot.File = b.Files[len(b.Files)-1].Name
-	case b.Index(slot.File) < 0:
+	case !has(b, slot.File):
 		return fmt.Errorf("%.64q: %w", slot.File, stream.ErrNoFile)
 	}
 	slot.Moved = b.Now.UTC()
@@ -103,7 +108,7 @@ func (s *Store) Create(ctx context.Context, slot Slot) error {
 		}
 		return map[string]json.RawMessage{key: value}, nil
 	})
-	if err != nil || s.binlog().Index(slot.File) >= 0 {
+	if err != nil || has(s.binlog(), slot.File) {
 		return err
 	}
 	// The file was removed just before the slot was created. Later purges respect the slot: see

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	"kingbus/internal/archive"
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/semisync"
@@ -23,6 +24,8 @@ import (
 // Values are the values of all variables.
 type Values struct {
 	Retention stream.Retention
+	// Archive limits what the archive keeps.
+	Archive archive.Retention
 	// SemiSync says whether kingbus is a semi-sync replica of its source. Acknowledge defines what
 	// its acknowledgements wait for.
 	SemiSync    semisync.Mode
@@ -78,7 +81,7 @@ const (
 
 // Definitions returns all variables.
 func Definitions() []Definition {
-	return slices.Concat(retention(), acknowledgement(), replicas(), failover(), reads())
+	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), reads())
 }
 
 // retention returns the variables that define which binlog files are removed.
@@ -105,6 +108,34 @@ func retention() []Definition {
 				Help: "remove files even if a replica still needs them; slots keep theirs",
 			},
 		}, func(v *Values) *bool { return &v.Retention.Force }),
+	}
+}
+
+// archiving returns the variables that define what stays for the archive, and what stays in it.
+func archiving() []Definition {
+	return []Definition{
+		size(Definition{
+			Name: "kingbus_archive_hold",
+			Setting: Setting{
+				Key: "archive-hold", Value: "SIZE", Default: "100GiB", Before: "log-format",
+				Help: "how much binlog stays on the nodes beyond --retain-age and --retain-size while the archive " +
+					"does not have it; less if a disk is nearly full",
+			},
+		}, func(v *Values) *uint64 { return &v.Retention.Unarchived }),
+		duration(Definition{
+			Name: "kingbus_archive_retain_age", Unit: "seconds", Max: math.MaxUint32,
+			Setting: Setting{
+				Key: "archive-retain-age", Value: "DURATION", Default: "0", Before: "log-format",
+				Help: "how long the archive keeps a binlog file after it has ended, like 52w; 0 = no limit",
+			},
+		}, func(v *Values) *time.Duration { return &v.Archive.Age }, 0, 1<<62),
+		size(Definition{
+			Name: "kingbus_archive_retain_size",
+			Setting: Setting{
+				Key: "archive-retain-size", Value: "SIZE", Default: "0", Before: "log-format",
+				Help: "how much the archive keeps at least, as stored, like 10TB: older files go; 0 = no limit",
+			},
+		}, func(v *Values) *uint64 { return &v.Archive.Bytes }),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
+	"kingbus/internal/archive"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/semisync"
 	"kingbus/internal/stream"
@@ -46,6 +47,9 @@ func set() (map[string]sql.Value, Values) {
 			"binlog_expire_logs_seconds":                  sql.Uint(3600),
 			"kingbus_retain_size":                         sql.Uint(1 << 40),
 			"kingbus_retain_force":                        sql.Bool(true),
+			"kingbus_archive_hold":                        sql.Uint(1 << 30),
+			"kingbus_archive_retain_age":                  sql.Uint(7200),
+			"kingbus_archive_retain_size":                 sql.Uint(1 << 50),
 			"rpl_semi_sync_replica_enabled":               sql.Bool(false),
 			"kingbus_acknowledge":                         sql.String("quorum+2"),
 			"kingbus_acknowledge_timeout":                 sql.Uint(1500),
@@ -57,7 +61,8 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_failover":                            sql.String("auto"),
 			"kingbus_reads_from":                          sql.String("db2:3306"),
 		}, Values{
-			Retention: stream.Retention{Bytes: 1 << 40, Age: time.Hour, Force: true},
+			Retention: stream.Retention{Bytes: 1 << 40, Age: time.Hour, Force: true, Unarchived: 1 << 30},
+			Archive:   archive.Retention{Age: 2 * time.Hour, Bytes: 1 << 50},
 			SemiSync:  semisync.ModeOff,
 			Acknowledge: semisync.ChainSettings{
 				Replicas: 2,

@@ -1,0 +1,281 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"text/tabwriter"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/inspect"
+	"kingbus/internal/node"
+	"kingbus/internal/settings/config"
+)
+
+func archiveCommand(p process) *cobra.Command {
+	return group(&cobra.Command{
+		Use:   "archive",
+		Short: "List, verify and fetch the binlog files in the archive, and create a key for it",
+		Long: `List, verify and fetch the binlog files in the archive, which the setting --archive of the
+nodes names. 'kingbus status' shows which moments can be restored, and how far the archive
+is behind.
+
+The commands ask a node. If there is none any more, they read the archive themselves: give
+its address with --archive, and the file with its private key with --archive-identity-file.`,
+		Example: `  kingbus archive list
+  kingbus archive verify
+  kingbus archive get binlog.000042
+  kingbus archive list --archive 's3://backups/kingbus?region=eu-central-1' --archive-identity-file key.txt`,
+	}, archiveListCommand(p), archiveVerifyCommand(p), archiveGetCommand(p), archiveKeyCommand(p))
+}
+
+func archiveKeyCommand(p process) *cobra.Command {
+	return &cobra.Command{
+		Use:   "key",
+		Short: "Create a key to encrypt the archive",
+		Long: `Create a private key for --archive-identity-file, and print it. The comment above it has the
+public key, for --archive-recipient. It is a key of age: 'age-keygen' creates the same.
+
+Keep a copy outside of the nodes. Without the key, nobody can read the archive.`,
+		Example: "  (umask 077; kingbus archive key > archive.key)",
+		Args:    cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			key, err := age.GenerateX25519Identity()
+			if err == nil {
+				_, err = fmt.Fprintf(p.stdout, "# public key: %s\n%s\n", key.Recipient(), key)
+			}
+			return withCode(exitFailed, err)
+		},
+	}
+}
+
+// archived is an archive that a command reads, through a node or directly.
+type archived struct {
+	node   *client // nil: directly
+	direct *archive.Archive
+}
+
+// archiving returns a command that reads the archive.
+func archiving(p process, cmd *cobra.Command, run func(ctx context.Context, a archived, args []string) error,
+) *cobra.Command {
+	var own config.Archive
+	cmd.Flags().StringVar(&own.URL, "archive", "",
+		"read this archive directly, without a node: s3://BUCKET/PREFIX?region=NAME or file:///FOLDER")
+	cmd.Flags().StringVar(&own.IdentityFile, "archive-identity-file", "",
+		"with --archive: file with the private key for an encrypted archive")
+	ask := askFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var a archived
+		var err error
+		if own == (config.Archive{}) {
+			if a.node, err = ask(); err != nil {
+				return err
+			}
+			return withCode(exitFailed, run(cmd.Context(), a, args))
+		}
+		if own.URL == "" {
+			return usageError("--archive-identity-file needs --archive URL; nodes have their own key")
+		}
+		if a.direct, _, err = node.OpenArchive(cmd.Context(), own, nil); err != nil {
+			return withCode(exitUsage, err)
+		}
+		return withCode(exitFailed, run(cmd.Context(), a, args))
+	}
+	return cmd
+}
+
+func (a archived) list(ctx context.Context) (l inspect.Listing, err error) {
+	if a.direct != nil {
+		return inspect.List(ctx, a.direct, nil)
+	}
+	_, err = a.node.read(ctx, archivePath, &l)
+	return l, err
+}
+
+func archiveListCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the binlog files in the archive, with their sizes and times", Args: cobra.NoArgs,
+		Example: "  kingbus archive list\n  kingbus archive list --json",
+	}
+	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
+	return archiving(p, cmd, func(ctx context.Context, a archived, _ []string) error {
+		l, err := a.list(ctx)
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return writeJSON(p.stdout, l)
+		}
+		return printArchive(p.stdout, l)
+	})
+}
+
+func printArchive(out io.Writer, l inspect.Listing) error {
+	if len(l.Files) == 0 {
+		_, err := fmt.Fprintf(out, "%s has no binlog files yet\n", printable(l.URL))
+		return err
+	}
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "FILE\tSIZE\tSTORED\tFIRST EVENT\tLAST EVENT\tSTATE")
+	gaps, size, stored := l.Missing, uint64(0), uint64(0)
+	for _, f := range l.Files {
+		if len(gaps) > 0 && gaps[0].Before == f.Name {
+			fmt.Fprintf(w, "MISSING: %d\t\t\t%s\t%s\t\n", gaps[0].Files, timeText(gaps[0].From), timeText(gaps[0].To))
+			gaps = gaps[1:]
+		}
+		state, storedText := "whole", config.FormatSize(f.Stored)
+		if !f.Whole {
+			state, storedText = "in parts", "-"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", printable(f.Name), config.FormatSize(f.Size), storedText,
+			timeText(f.FirstEvent), timeText(f.LastEvent), state)
+		size, stored = size+f.Size, stored+f.Stored
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "%d files, %s, stored as %s in %s\n", len(l.Files), config.FormatSize(size),
+		config.FormatSize(stored), printable(l.URL))
+	printGaps(out, l.Missing)
+	if !l.Readable {
+		fmt.Fprintln(out, "the files are encrypted, and cannot be read here: give the private key with "+
+			"--archive-identity-file")
+	}
+	return nil
+}
+
+func printGaps(out io.Writer, gaps []inspect.Gap) {
+	for _, g := range gaps {
+		fmt.Fprintf(out, "MISSING: %s between %s and %s. No moment from %s to %s can be restored. Later ones need a "+
+			"backup from after that\n",
+			count(g.Files, "file"), printable(g.After), printable(g.Before), timeText(g.From), timeText(g.To))
+	}
+}
+
+func count(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return fmt.Sprintf("%d %ss", n, what)
+}
+
+func archiveGetCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "get FILE",
+		Short: "Write a binlog file from the archive as MySQL would have it on disk",
+		Long: `Write a binlog file from the archive as MySQL would have it on disk: decrypted and
+decompressed. mysqlbinlog reads it.`,
+		Example: `  kingbus archive get binlog.000042
+  kingbus archive get binlog.000042 --out - | mysqlbinlog -`,
+		Args: cobra.ExactArgs(1),
+	}
+	out := cmd.Flags().String("out", "",
+		"file to write, which must not exist; \"-\" is the standard output (default: FILE in the current folder)")
+	return archiving(p, cmd, func(ctx context.Context, a archived, args []string) error {
+		fetch := func(w io.Writer) error {
+			if a.direct != nil {
+				return inspect.Export(ctx, a.direct, args[0], w)
+			}
+			return a.node.file(ctx, archivePath+"/"+url.PathEscape(args[0]), w)
+		}
+		if *out == "-" {
+			return fetch(p.stdout)
+		}
+		name := *out
+		if name == "" {
+			name = args[0]
+		}
+		n, err := writeNew(name, fetch)
+		if err == nil {
+			_, err = fmt.Fprintf(p.stdout, "wrote %s, %d bytes\n", name, n)
+		}
+		return err
+	})
+}
+
+func archiveVerifyCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "verify",
+		Short: "Read everything in the archive back, and compare it with the binlog of all nodes",
+		Long: `Read everything in the archive back, check every checksum, and compare the files that the
+nodes still have with those of the nodes. This takes as long as reading it does, and the
+store may charge for it.
+
+The exit code is 4 if something is damaged, differs or is missing. A node that is down is
+named, and not compared.`,
+		Example: "  kingbus archive verify\n  kingbus archive verify --json",
+		Args:    cobra.NoArgs,
+	}
+	asJSON := cmd.Flags().Bool("json", false, "print the outcome as JSON")
+	return archiving(p, cmd, func(ctx context.Context, a archived, _ []string) error {
+		shown := newProgress(p.stderr, "")
+		defer shown.end()
+		progress := func(done, total uint64) { shown.show("verifying", done, total) }
+		var v inspect.Verified
+		var err error
+		if a.direct != nil {
+			v, err = inspect.Verify(ctx, a.direct, nil, progress)
+		} else {
+			v, err = a.node.verifyArchive(ctx, progress)
+		}
+		shown.end()
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			if err := writeJSON(p.stdout, v); err != nil {
+				return err
+			}
+		} else {
+			fmt.Fprintf(p.stdout, "read %s, %s, from %s; compared %s with the node\n", count(v.Files, "file"),
+				config.FormatSize(v.Bytes), printable(v.URL), count(v.Compared, "file"))
+			for _, d := range v.Damaged {
+				fmt.Fprintf(p.stdout, "DAMAGED: %s: %s\n", printable(d.File), printable(d.Error))
+			}
+			printGaps(p.stdout, v.Missing)
+			if v.Nodes != nil && len(v.Nodes.Nodes)+len(v.Nodes.Differences) > 0 {
+				if err := printVerified(p.stdout, *v.Nodes); err != nil {
+					return err
+				}
+			}
+		}
+		if len(v.Damaged) > 0 {
+			return withCode(
+				exitDamage,
+				fmt.Errorf("damaged files in the archive: %d. Copy them from a node that still "+
+					"has them (kingbus export), and make a new backup", len(v.Damaged)),
+			)
+		}
+		if len(v.Missing) > 0 {
+			return withCode(exitDamage, errors.New("the archive has gaps: make a new backup, if there is none from "+
+				"after the last gap"))
+		}
+		if v.Nodes != nil && slices.ContainsFunc(v.Nodes.Differences, compared) {
+			return verdict(*v.Nodes)
+		}
+		return nil
+	})
+}
+
+// verifyArchive lets the node verify the archive.
+func (c *client) verifyArchive(ctx context.Context, progress func(done, total uint64)) (v inspect.Verified, err error) {
+	err = longWork(ctx, c, archivePath+"/verify", "verification", func(line admin.ArchiveLine) (bool, error) {
+		switch {
+		case line.Failure != nil:
+			return true, &answerError{*line.Failure}
+		case line.Result != nil:
+			v = *line.Result
+			return true, nil
+		}
+		progress(line.Done, line.Total)
+		return false, nil
+	})
+	return v, err
+}

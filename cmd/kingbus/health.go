@@ -1,0 +1,38 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+func healthCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "health",
+		Short: "Check that a running node answers, for containers and scripts",
+		Long: `Check that a running node answers. The exit code is 0 if it does, and 1 if not. Use it to
+decide on a restart.
+
+With --ready, the node must also be ready to serve replicas. A restart does not help a
+node that is not ready: it waits for the other nodes, for example.`,
+		Example: "  kingbus health\n  kingbus health --ready",
+		Args:    cobra.NoArgs,
+	}
+	ready := cmd.Flags().Bool("ready", false, "also check that the node is ready to serve replicas")
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
+		if !*ready {
+			resp, err := c.get(ctx, "/healthz")
+			if err == nil {
+				closeBody(resp)
+			}
+			return err
+		}
+		st, err := c.status(ctx)
+		if err == nil && !st.Ready {
+			err = errors.New("not ready: " + printable(strings.Join(st.Reasons, "; ")))
+		}
+		return err
+	})
+}

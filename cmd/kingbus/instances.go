@@ -1,0 +1,178 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/settings/config"
+)
+
+// instanceFlag is the flag of all commands that selects one of several nodes on this machine.
+const instanceFlag = "instance"
+
+// addInstanceFlag adds the flag to the root command. Commands without settings refuse it.
+func addInstanceFlag(root *cobra.Command, p process) {
+	root.PersistentFlags().String(instanceFlag, "",
+		"name of the node, if this machine has several: `NAME` has its settings in /etc/kingbus/NAME.yaml")
+	_ = root.RegisterFlagCompletionFunc(instanceFlag, // an error means that the flag does not exist
+		func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+			names, _ := instanceNames(p) // a shell cannot show the error
+			return names, cobra.ShellCompDirectiveNoFileComp
+		})
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if instanceOf(cmd) != "" && cmd.Flags().Lookup("config") == nil && !cmd.HasSubCommands() {
+			return usageError("--%s has no meaning for `%s`, which uses no settings", instanceFlag, cmd.CommandPath())
+		}
+		return nil
+	}
+}
+
+// instanceOf returns the value of the flag, or "".
+func instanceOf(cmd *cobra.Command) string {
+	if f := cmd.Flags().Lookup(instanceFlag); f != nil {
+		return f.Value.String()
+	}
+	return ""
+}
+
+const instanceExt = ".yaml"
+
+// instanceRE matches names that mean the same in the names of a file and of a unit.
+var instanceRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+
+// instanceNames returns the names of the nodes whose settings are beside the packaged ones.
+func instanceNames(p process) ([]string, error) {
+	found, err := os.ReadDir(filepath.Dir(p.settings))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var names []string
+	for _, f := range found {
+		if name, ok := strings.CutSuffix(f.Name(), instanceExt); ok && instanceRE.MatchString(name) && !f.IsDir() {
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}
+
+// instanceFile returns the file with the settings of a node on this machine.
+func instanceFile(p process, name string) (string, error) {
+	if !instanceRE.MatchString(name) {
+		return "", fmt.Errorf("--%s %.64q: a name has 1 to 64 letters, digits, dots, underscores and dashes",
+			instanceFlag, name)
+	}
+	file := filepath.Join(filepath.Dir(p.settings), name+instanceExt)
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		names, _ := instanceNames(p) // the folder may not exist either
+		return "", fmt.Errorf("there is no %s; the instances on this machine are: %s", file,
+			orNone(strings.Join(names, ", ")))
+	}
+	return file, nil
+}
+
+// instance is a node on this machine, as `kingbus instances --json` prints it.
+type instance struct {
+	Name   string        `json:"name"`
+	Listen string        `json:"mysql_listen,omitempty"`
+	Error  string        `json:"error,omitempty"`  // why there is no status
+	Status *admin.Status `json:"status,omitempty"` // as `kingbus status --json` prints it
+}
+
+func instancesCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "instances",
+		Short: "List all nodes on this machine, one for each source",
+		Long: `List all nodes on this machine, one for each file /etc/kingbus/NAME.yaml, with their
+status. The service of a node is kingbus@NAME, and that of kingbus.yaml is kingbus.
+
+For the other commands, --instance NAME selects a node.`,
+		Example: `  kingbus instances
+  kingbus instances --json
+  kingbus status --instance shop`,
+		Args: cobra.NoArgs,
+	}
+	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		names, err := instanceNames(p)
+		if err != nil {
+			return withCode(exitFailed, err)
+		}
+		all := make([]instance, len(names))
+		var asked sync.WaitGroup
+		for i, name := range names {
+			asked.Go(func() { all[i] = askInstance(cmd.Context(), p, name) })
+		}
+		asked.Wait()
+		if *asJSON {
+			return withCode(exitFailed, writeJSON(p.stdout, all))
+		}
+		if len(all) == 0 {
+			_, err := fmt.Fprintf(p.stdout, "%s has no settings of a node\n", filepath.Dir(p.settings))
+			return withCode(exitFailed, err)
+		}
+		err = printTrimmed(p.stdout, func(out io.Writer) error { return writeInstances(out, all) })
+		return withCode(exitFailed, err)
+	}
+	return cmd
+}
+
+// instanceTime is how long to wait for the status of a node.
+const instanceTime = 5 * time.Second
+
+func askInstance(ctx context.Context, p process, name string) instance {
+	ctx, cancel := context.WithTimeout(ctx, instanceTime)
+	defer cancel()
+	out := instance{Name: name}
+	cfg, err := config.Load(config.Input{File: filepath.Join(filepath.Dir(p.settings), name+instanceExt)})
+	if err == nil {
+		out.Listen = cfg.MySQLListen
+		var c *client
+		if c, err = clientOf(cfg); err == nil {
+			var st admin.Status
+			if st, err = c.status(ctx); err == nil {
+				out.Status = &st
+				return out
+			}
+		}
+	}
+	out.Error = err.Error()
+	return out
+}
+
+// writeInstances writes the table.
+func writeInstances(out io.Writer, all []instance) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "NAME\tLISTENS\tROLE\tSOURCE\tBINLOG\tREPLICAS\tSTATE")
+	for _, i := range all {
+		if i.Status == nil {
+			first, _, _ := strings.Cut(i.Error, "\n")
+			fmt.Fprintf(w, "%s\t%s\t-\t-\t-\t-\t%s\n", i.Name, orNone(i.Listen), "NO ANSWER: "+printable(first))
+			continue
+		}
+		st := i.Status
+		state := "ready"
+		if !st.Ready {
+			state = "NOT READY: " + printable(strings.Join(st.Reasons, "; "))
+		}
+		source := st.Source.State
+		if st.Source.Address != "" {
+			source += " at " + st.Source.Address
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", i.Name, i.Listen, orNone(string(st.Cluster.Role)),
+			printable(source), positionText(st.Stream.End), len(st.Replicas), state)
+	}
+	return w.Flush()
+}

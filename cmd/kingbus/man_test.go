@@ -1,0 +1,42 @@
+package main
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestMan: there is a manual page for each command, and groff finds no errors in them.
+func TestMan(t *testing.T) {
+	dir := t.TempDir()
+	if r := call(t, nil, "man", dir); r.code != 0 {
+		t.Fatalf("%+v", r)
+	}
+	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
+	if err != nil || len(pages) < 15 {
+		t.Fatalf("%d pages: %v", len(pages), err)
+	}
+	for page, want := range map[string][]string{
+		"kingbus.1":        {".SH EXIT CODES", `\fBkingbus\-status\fR(1)`},
+		"kingbus-serve.1":  {`\fB\-\-data\-dir\fR \fIDIR\fR`},
+		"kingbus-source.1": {".SH \"SWITCH\"", ".SH OPTIONS OF ALL THESE COMMANDS"},
+	} {
+		text := string(read(t, filepath.Join(dir, page)))
+		for _, w := range want {
+			if !strings.Contains(text, w) {
+				t.Errorf("%s has no %s", page, w)
+			}
+		}
+	}
+	if _, err := exec.LookPath("groff"); err != nil {
+		t.Skip("there is no groff")
+	}
+	for _, page := range pages {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", `groff -Kutf8 -man -ww -Tutf8 "$0" 2>&1 >/dev/null`, page)
+		out, err := cmd.Output()
+		if err != nil || len(out) > 0 {
+			t.Errorf("%s: %v: %s", page, err, out)
+		}
+	}
+}

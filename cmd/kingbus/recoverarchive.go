@@ -1,0 +1,206 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"kingbus/internal/input"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/node"
+	"kingbus/internal/restore"
+	"kingbus/internal/settings/account"
+	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/follow"
+)
+
+// fromArchive begins a new cluster in an empty data folder with what an archive has.
+func (r *recovery) fromArchive(ctx context.Context, settings config.Archive) error {
+	if err := restore.CheckEmpty(r.dir); err != nil {
+		return err
+	}
+	from, warning, err := node.OpenArchive(ctx, settings, nil)
+	if err != nil {
+		return withCode(exitUsage, err)
+	}
+	if warning != "" {
+		fmt.Fprintln(r.p.stderr, warning)
+	}
+	shown := newProgress(r.p.stderr, "")
+	defer shown.end()
+	recovery := restore.Recovery{
+		Archive: from, Dir: r.dir, Progress: func(done, all uint64) { shown.show("loading the binlog", done, all) },
+	}
+	shown.show("reading the archive", 0, 0)
+	found, err := recovery.Look(ctx)
+	if shown.end(); err != nil {
+		return err
+	}
+	report := recoveredArchive{
+		Dir: r.dir, Archive: settings.URL, First: found.Files[0].Name, Oldest: found.Oldest, End: found.End,
+		Settings: found.NoSettings == nil,
+	}
+	if !r.asJSON {
+		fmt.Fprint(r.p.stdout, archivedText(report, found))
+	}
+	if report.Done = r.agreed(); report.Done {
+		if !report.Settings && !r.confirmed && isTerminal(r.p.stdin) {
+			if report.given, err = r.askSettings(); err != nil {
+				return fmt.Errorf("nothing was changed: %w", err)
+			}
+			found.Settings.Values = report.given
+		}
+		begun, err := recovery.Begin(ctx, found)
+		if err != nil {
+			return err
+		}
+		report.NewCluster, report.End, report.Written = begun.ClusterID, begun.End, begun.Written
+	}
+	shown.end()
+	if r.asJSON {
+		if err := writeJSON(r.p.stdout, report); err != nil || !report.Done {
+			return errors.Join(err, r.refusal)
+		}
+		_, err = io.WriteString(r.p.stderr, archivedSteps(report))
+		return err
+	}
+	if !report.Done {
+		return r.refusal
+	}
+	_, err = io.WriteString(r.p.stdout, archivedSteps(report))
+	return err
+}
+
+// recoveredArchive is what `kingbus recover --from-archive --json` prints.
+type recoveredArchive struct {
+	Dir        string `json:"dir"`
+	Archive    string `json:"archive"`
+	Done       bool   `json:"done"` // false means that this is only the plan
+	NewCluster uint64 `json:"new_cluster_id,omitzero,string"`
+	// First is the oldest binlog file that the node gets, and Oldest the oldest one in the archive.
+	First  string          `json:"first_file"`
+	Oldest string          `json:"oldest_archived_file"`
+	End    binlog.Position `json:"end"`
+	// Written is the time of the newest event before the end. Only a new cluster knows it.
+	Written time.Time `json:"written,omitzero"`
+	// Settings reports whether the archive has the accounts, the source and the other settings.
+	Settings bool `json:"settings"`
+
+	given map[string]json.RawMessage // settings that the user has given instead
+}
+
+// askSettings asks for what a cluster needs first if the archive has no settings: the source, and an account for
+// replicas. It returns them as settings of the cluster.
+func (r *recovery) askSettings() (map[string]json.RawMessage, error) {
+	fmt.Fprint(r.p.stderr, "\nThe archive has no settings of the cluster. Give the source and an account for replicas "+
+		"here,\nor press Enter to leave one out.\n\n")
+	values := map[string]json.RawMessage{}
+	address, err := r.ask("Source, as HOST:PORT (left out: that in the settings of the nodes): ")
+	if err != nil {
+		return nil, err
+	}
+	if address != "" {
+		var source follow.Setting
+		if source.Host, source.Port, err = input.Server(address, 3306); err != nil {
+			return nil, err
+		}
+		if source.User, err = r.ask("Account at the source: "); err == nil {
+			source.Password, err = readSecret(r.p, "")
+		}
+		if err = errors.Join(err, source.Check()); err != nil {
+			return nil, err
+		}
+		values[follow.Key] = source.Encode()
+	}
+	name, err := r.ask("Account with which replicas log in: ")
+	if err != nil || name == "" {
+		return values, err
+	}
+	replica := account.Account{
+		ID: account.NewID(), Privileges: account.ReplicationSlave | account.ReplicationClient,
+	}
+	if replica.User, replica.Host, err = input.Account(name); err != nil {
+		return nil, err
+	}
+	if err := account.CheckName(replica.User, replica.Host); err != nil {
+		return nil, err
+	}
+	password, err := readSecret(r.p, "")
+	if err != nil {
+		return nil, err
+	}
+	identity, err := account.NewIdentity("", password, "")
+	if err != nil {
+		return nil, err
+	}
+	identity.On(&replica)
+	values[account.Key(replica.User, replica.Host)] = replica.Encode()
+	return values, nil
+}
+
+// ask asks for a line of text.
+func (r *recovery) ask(what string) (string, error) {
+	fmt.Fprint(r.p.stderr, what)
+	line, err := bufio.NewReader(r.p.stdin).ReadString('\n')
+	return strings.TrimSpace(line), err
+}
+
+func archivedText(r recoveredArchive, found restore.Archived) string {
+	var b strings.Builder
+	row := func(name, format string, args ...any) {
+		fmt.Fprintf(&b, "%-15s%s\n", name, fmt.Sprintf(format, args...))
+	}
+	size := uint64(0)
+	for _, f := range found.Files {
+		size += f.Size
+	}
+	row("data folder", "%s", r.Dir)
+	row("cluster", "a new one with this node alone. For replicas, it has the server_uuid of the lost one, %s",
+		printable(found.Owner.ServerUUID))
+	row("binlog", "%s to %s, %s", printable(r.First), printable(r.End.File), config.FormatSize(size))
+	if r.Oldest != r.First {
+		row("", "older files, from %s on, stay in the archive", printable(r.Oldest))
+	}
+	row("ends", "at %s", printable(r.End.String()))
+	if r.Settings {
+		row("settings", "accounts, source, managed servers, slots and variables")
+	} else {
+		row("settings", "none: %s", printable(found.NoSettings.Error()))
+	}
+	b.WriteString(`
+WHAT CAN BE MISSING: everything that the lost nodes received after this end. The new
+cluster gets it from the source, if the source still has it. If a node of the lost cluster
+still runs, stop it first: it must not write into the archive any more.
+`)
+	return b.String()
+}
+
+func archivedSteps(r recoveredArchive) string {
+	steps := []string{"Start this node with `kingbus serve`, and the settings of a lost node."}
+	if !r.Settings {
+		again := "Create the accounts again"
+		if len(r.given) > 0 {
+			again = "Create the other accounts again"
+		}
+		steps = append(steps, again+", with `kingbus user add`.")
+		if r.given[follow.Key] == nil {
+			steps = append(steps,
+				"If the source is not in the settings of the node, set it with `kingbus source change`.")
+		}
+		steps = append(steps,
+			"Add the managed servers and the slots again, with `kingbus server add` and `kingbus slot create`.")
+	}
+	steps = append(steps, "Start the other nodes with empty data folders and --join instead of --initial-cluster, "+
+		"and add them with `kingbus node add NAME HOST:PORT`.")
+	text := fmt.Sprintf("\nDone: the folder belongs to the new cluster %d. Its last event is from %s.\n\n",
+		r.NewCluster, timeText(r.Written))
+	for i, step := range steps {
+		text += fmt.Sprintf("%d. %s\n", i+1, step)
+	}
+	return text
+}

@@ -1,0 +1,220 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/input"
+	"kingbus/internal/managed"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/restore"
+)
+
+func restoreCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore --to TIME | --before-gtid GTID --server HOST[:PORT] --user NAME",
+		Short: "Bring a MySQL server with a restored backup to any later moment",
+		Long: `Bring a MySQL server with a restored backup to any later moment, by replaying the binlog
+up to exactly there. The backup may come from xtrabackup, CLONE, MySQL Shell or mysqldump.
+The server must know which transactions the backup contains (gtid_executed).
+
+The command names the last transaction that the server will have, and the first one that it
+will not have. Then the server replicates from kingbus up to there. Meanwhile, it is read-only,
+and its event scheduler is off. At the end, it replicates no more. If the command is
+interrupted, run it again.
+
+Times without an offset are UTC. The account needs these privileges ON *.*:
+` + managed.ReplayGrants + `.`,
+		Example: `  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
+  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw
+  kingbus restore --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 --server r1 --user root --password-file r1.pw`,
+		Args: cobra.NoArgs,
+	}
+	flags := cmd.Flags()
+	to := flags.String("to", "", "keep everything that was committed before this time, like 2026-01-31 14:00:00, "+
+		"or before so long ago, like 2h; \"latest\" keeps everything that kingbus has")
+	before := flags.String("before-gtid", "", "keep everything before this transaction")
+	server := flags.String("server", "", "the server on which the backup was restored, HOST[:PORT]")
+	r := restoring{p: p}
+	flags.StringVar(&r.on.User, "user", "", "account on the server")
+	password := flags.String("password-file", "",
+		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
+	flags.StringVar(&r.on.CA, "ssl-ca", "",
+		"file with the CA certificates (PEM) that may sign the server's certificate; it must exist on the node")
+	dry := flags.Bool("dry-run", false, "only check the server, and name both transactions")
+	cmd.MarkFlagsOneRequired("to", "before-gtid")
+	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
+	ask := askFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		plan, err := restoreRequest(*to, *before)
+		if err != nil {
+			return withCode(exitUsage, err)
+		}
+		if *server == "" || r.on.User == "" {
+			return usageError("give the server on which the backup was restored, and an account on it: " +
+				"--server HOST:PORT --user NAME --password-file FILE")
+		}
+		if r.on.Host, r.on.Port, err = input.Server(*server, 3306); err != nil {
+			return withCode(exitUsage, fmt.Errorf("--server: %w", err))
+		}
+		if r.c, err = ask(); err != nil {
+			return err
+		}
+		if r.on.Password, err = readSecret(p, *password); err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		plan.Server = r.on
+		if err := r.plan(ctx, plan); err != nil || *dry {
+			return withCode(exitFailed, err)
+		}
+		return withCode(exitFailed, r.run(ctx))
+	}
+	return cmd
+}
+
+// latest is the value of --to for everything that kingbus has.
+const latest = "latest"
+
+// restoreRequest returns the request for the one flag that is set.
+func restoreRequest(to, before string) (r admin.PlanRestore, err error) {
+	switch {
+	case before != "":
+		r.BeforeGTID = before
+		if _, err = gtid.ParseGTID(before); err != nil {
+			err = fmt.Errorf("--before-gtid: %w", err)
+		}
+	case strings.EqualFold(strings.TrimSpace(to), latest):
+		r.Latest = true
+	default:
+		r.Time, r.SecondsAgo, err = parseTime("to", to)
+	}
+	return r, err
+}
+
+// restoring is a restore of a server.
+type restoring struct {
+	p      process
+	c      *client
+	on     admin.RestoredServer
+	found  restore.Plan
+	moment string // for messages
+	// again is the flag with which the same command names the same moment later.
+	again string
+}
+
+func (r *restoring) address() string {
+	return managed.Server{Host: r.on.Host, Port: r.on.Port}.Address()
+}
+
+// plan finds the moment, and prints what the server will have.
+func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
+	if err := r.c.answer(ctx, restorePath+"/plan", ask, &r.found); err != nil {
+		return err
+	}
+	r.moment = "everything that kingbus has"
+	switch {
+	case ask.BeforeGTID != "":
+		r.moment = "everything before " + ask.BeforeGTID
+	case !ask.Time.IsZero():
+		r.moment = "everything before " + zoned(ask.Time)
+	case ask.SecondsAgo != nil:
+		r.moment = "everything before " + zoned(time.Now().Add(-time.Duration(*ask.SecondsAgo*float64(time.Second))))
+		if r.found.Next != nil {
+			r.again = fmt.Sprintf(", with --before-gtid %s instead of --to", r.found.Next.GTID)
+		}
+	}
+	w := tabwriter.NewWriter(r.p.stdout, 0, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "server\t%s, MySQL %s\nmoment\t%s\n", r.address(), printable(r.found.Version), r.moment)
+	fmt.Fprintf(w, "last transaction\t%s\n", transactionText(r.found.Last, "none"))
+	fmt.Fprintf(w, "first one left out\t%s\n", transactionText(r.found.Next, "none: kingbus has no later one"))
+	fmt.Fprintf(w, "to replay\t%d transactions, up to %s\n", r.found.Left, printable(r.found.End.String()))
+	return w.Flush()
+}
+
+// zoned returns a time with its zone. If this machine has another zone, the time there follows,
+// because people may have meant that.
+func zoned(t time.Time) string {
+	const form = "2006-01-02 15:04:05.999999 MST"
+	text := t.UTC().Format(form)
+	if _, offset := t.Local().Zone(); offset != 0 {
+		text += " (" + t.Local().Format(form) + ")"
+	}
+	return text
+}
+
+func transactionText(t *restore.Transaction, none string) string {
+	switch {
+	case t == nil:
+		return none
+	case t.GTID == "":
+		return "committed at " + zoned(t.Committed)
+	}
+	return fmt.Sprintf("%s, committed at %s", printable(t.GTID), zoned(t.Committed))
+}
+
+// run replays the binlog, and shows the progress until the server has the data of the moment.
+func (r *restoring) run(ctx context.Context) error {
+	const every, patience = 500 * time.Millisecond, time.Minute
+	shown := newProgress(r.p.stderr, "transactions")
+	defer shown.end()
+	far, well := restore.Progress{Left: r.found.Left}, time.Now()
+	for begin := true; ; {
+		var now restore.Progress
+		ask := admin.RestoreServer{Server: r.on, End: r.found.End, Begin: begin}
+		err := r.c.answer(ctx, restorePath, ask, &now)
+		switch {
+		case ctx.Err() != nil:
+			return r.interrupted(begin)
+		case err == nil && now.Done:
+			shown.end()
+			return r.done(r.p.stdout, now)
+		case err == nil:
+			if begin = false; now.Waits == "" || now.Left != far.Left {
+				well = time.Now()
+			}
+			far = now
+			shown.show("replaying", r.found.Left-min(far.Left, r.found.Left), r.found.Left)
+			if time.Since(well) > patience {
+				return fmt.Errorf("%s cannot read from kingbus: %s", r.address(), printable(far.Waits))
+			}
+		case answered(err, admin.CodeConflict, admin.CodeBadRequest, admin.CodeUnauthorized, admin.CodeNotFound),
+			time.Since(well) > patience:
+			return fmt.Errorf("%w; %s is not restored completely. The same command continues%s", err, r.address(),
+				r.again)
+		}
+		select {
+		case <-ctx.Done():
+			return r.interrupted(begin)
+		case <-time.After(every):
+		}
+	}
+}
+
+func (r *restoring) interrupted(begin bool) error {
+	if begin {
+		return errors.New("interrupted; the replay may have begun. The same command continues" + r.again)
+	}
+	return fmt.Errorf("interrupted; %s goes on replaying up to this moment. The same command shows the progress, "+
+		"and detaches the server at the end%s", r.address(), r.again)
+}
+
+func (r *restoring) done(out io.Writer, far restore.Progress) error {
+	_, err := fmt.Fprintf(out, "%s has %s, and replicates no more\n", r.address(), r.moment)
+	if err == nil && far.EventsOff {
+		_, err = fmt.Fprintln(out, "its event scheduler is off: SET GLOBAL event_scheduler = ON starts it")
+	}
+	return err
+}

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/restore"
+)
+
+func TestRestoreFlags(t *testing.T) {
+	const on = "--server=r1 --user=u "
+	for args, want := range map[string]string{
+		"":                                 "at least one of the flags",
+		on + "--to=latest --before-gtid=x": "none of the others can be",
+		"--to=latest":                      "--server HOST:PORT",
+		on + "--to=yesterday":              "neither a time like",
+		on + "--to=01/02/2026":             "neither a time like",
+		on + "--before-gtid=23":            "--before-gtid",
+		"--user=u --server=a:b:c --to=2h":  "--server",
+	} {
+		r := call(t, nil, append([]string{"restore"}, strings.Fields(args)...)...)
+		if r.code != exitUsage || !strings.Contains(r.stderr, want) {
+			t.Errorf("%q: %d %s, want %q", args, r.code, r.stderr, want)
+		}
+	}
+}
+
+// restoringWith returns a restore whose node gives these answers in turn. An error is a status and
+// a body.
+func restoringWith(t *testing.T, out *bytes.Buffer, answers ...any) (r *restoring, began *[]bool) {
+	t.Helper()
+	began = new([]bool)
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		var ask struct{ Begin bool }
+		_ = json.NewDecoder(req.Body).Decode(&ask)
+		*began = append(*began, ask.Begin)
+		next := answers[0]
+		answers = answers[1:]
+		if f, failed := next.(admin.Failure); failed {
+			w.WriteHeader(http.StatusConflict)
+			next = f
+		}
+		_ = json.NewEncoder(w).Encode(next)
+	}))
+	t.Cleanup(srv.Close)
+	return &restoring{
+		p: process{stdout: out, stderr: io.Discard}, c: newClient(srv.URL, "", nil),
+		on: admin.RestoredServer{Host: "r1", Port: 3306},
+	}, began
+}
+
+// TestRestorePlan: the plan names both transactions, and the zone of the time.
+func TestRestorePlan(t *testing.T) {
+	at := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
+	var out bytes.Buffer
+	r, _ := restoringWith(t, &out, restore.Plan{
+		End: binlog.Position{File: "binlog.000007", Pos: 9}, Version: "8.4.3", Left: 5,
+		Last: &restore.Transaction{GTID: "u:4", Committed: at.Add(-time.Second)},
+	})
+	if err := r.plan(t.Context(), admin.PlanRestore{Time: at}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"r1:3306, MySQL 8.4.3", "everything before 2026-12-01 12:00:00 UTC",
+		"u:4, committed at 2026-12-01 11:59:59 UTC",
+		"no later one", "5 transactions, up to binlog.000007:9",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the plan lacks %q:\n%s", want, out.String())
+		}
+	}
+}
+
+// TestRestoreRun repeats requests until the server is restored. It begins only once, and survives a
+// node that does not answer for a moment.
+func TestRestoreRun(t *testing.T) {
+	var out bytes.Buffer
+	r, began := restoringWith(t, &out,
+		admin.Failure{Error: "no leader", Code: admin.CodeNoLeader}, restore.Progress{Left: 5},
+		admin.Failure{Error: "it restarts", Code: admin.CodeInternal}, restore.Progress{Done: true, EventsOff: true})
+	r.moment = "everything"
+	if err := r.run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if len(*began) != 4 || !(*began)[1] || (*began)[2] || (*began)[3] {
+		t.Errorf("the requests began: %v", *began)
+	}
+	if !strings.Contains(out.String(), "r1:3306 has everything") || !strings.Contains(out.String(), "event_scheduler") {
+		t.Errorf("said %q", out.String())
+	}
+}
+
+// TestRestoreFails: the error says what happened, and that the same command continues.
+func TestRestoreFails(t *testing.T) {
+	r, _ := restoringWith(t, new(bytes.Buffer), restore.Progress{Left: 5},
+		admin.Failure{Error: "Duplicate entry", Code: admin.CodeConflict})
+	err := r.run(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "Duplicate entry") ||
+		!strings.Contains(err.Error(), "same command") {
+		t.Errorf("got %v", err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := r.run(ctx); err == nil || !strings.Contains(err.Error(), "interrupted") {
+		t.Errorf("got %v", err)
+	}
+}

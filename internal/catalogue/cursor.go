@@ -1,0 +1,132 @@
+package catalogue
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/store"
+	"kingbus/internal/stream"
+)
+
+// cursor is the place of a reader in an archived file.
+type cursor struct {
+	cache *cache
+	file  *fileCopy
+	after *fileCopy // the next file, if it comes from the archive, too
+
+	// Guarded by cache.mu.
+	i     int
+	since uint64 // clock when the reader began to wait; 0 = it does not
+	alone bool   // nothing is read ahead, because the reader looks for its place
+}
+
+// open returns a cursor in a file. after is the next file to read ahead; it may be nil.
+func (c *cache) open(f archive.File, after *archive.File) *cursor {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	u := &cursor{cache: c, file: c.copyOf(f), alone: true, i: -1}
+	if after != nil {
+		u.after = c.copyOf(*after)
+	}
+	c.cursors[u] = struct{}{}
+	return u
+}
+
+// close ends the cursor. It is idempotent.
+func (u *cursor) close() {
+	c := u.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, open := c.cursors[u]; !open {
+		return
+	}
+	delete(c.cursors, u)
+	for _, f := range []*fileCopy{u.file, u.after} {
+		if f != nil {
+			f.users--
+			c.forget(f)
+		}
+	}
+	c.rest()
+	c.moved.Notify()
+	c.schedule()
+}
+
+// readAhead fetches the next pieces from now on.
+func (u *cursor) readAhead() {
+	u.cache.mu.Lock()
+	defer u.cache.mu.Unlock()
+	u.alone = false
+	u.cache.schedule()
+}
+
+// piece returns the piece that the reader needs after some others, or nil.
+func (u *cursor) piece(after int) *piece {
+	switch i := u.i + after; {
+	case u.i < 0 || after > 0 && u.alone:
+		return nil
+	case i < len(u.file.pieces):
+		return u.file.pieces[i]
+	case u.after != nil && i-len(u.file.pieces) < len(u.after.pieces):
+		return u.after.pieces[i-len(u.file.pieces)]
+	}
+	return nil
+}
+
+// read reads from a position of the file as much as is there, up to the length of b. If there is
+// nothing, the error is *Pending. It makes pos the place of the reader.
+func (u *cursor) read(b []byte, pos uint64) (n int, err error) {
+	c, f := u.cache, u.file
+	for n < len(b) && pos < f.file.Size {
+		c.mu.Lock()
+		i := f.at(pos)
+		if n == 0 && u.i != i {
+			u.i = i
+			c.moved.Notify()
+			c.schedule()
+		}
+		p := f.pieces[i]
+		c.clock++
+		p.used = c.clock
+		if pos >= p.have {
+			defer c.mu.Unlock()
+			if n > 0 {
+				return n, nil
+			}
+			return 0, u.await()
+		}
+		u.since = 0
+		p.pins++
+		part := b[n:min(uint64(len(b)), uint64(n)+p.have-pos)]
+		c.mu.Unlock()
+		_, err := p.data.ReadAt(part, int64(pos-p.from))
+		c.mu.Lock()
+		p.pins--
+		c.mu.Unlock()
+		if err != nil {
+			return n, fmt.Errorf("read the cache of the archive: %w", err)
+		}
+		n += len(part)
+		pos += uint64(len(part))
+	}
+	return n, nil
+}
+
+// await returns the error for a reader that needs more. The caller holds the lock.
+func (u *cursor) await() error {
+	c, f := u.cache, u.file
+	if c.ctx.Err() != nil {
+		return stream.ErrClosed
+	}
+	if errors.Is(f.err, store.ErrNotFound) && time.Now().Before(f.retry) {
+		return fmt.Errorf("%w: %w", stream.ErrPurgedAway, f.err)
+	}
+	if u.since == 0 {
+		u.since = c.clock
+	}
+	p := &Pending{Ready: f.changed.Wait(), Err: f.err}
+	c.schedule()
+	return p
+}

@@ -1,0 +1,152 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+)
+
+// Find finds a place, also in the archive. It may read a whole file for that. Errors: stream.ErrPurged,
+// stream.ErrNotYet, stream.ErrNoFile, *stream.PositionError.
+func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
+	place, err := c.Stream.Find(ctx, t)
+	if err == nil && place.Time.IsZero() && c.Archived != nil {
+		place.Time = c.timeBefore(ctx, place.Position)
+	}
+	if !c.removed(err) {
+		return place, err
+	}
+	if _, e := Await(ctx, c.Archived.first); e != nil {
+		return place, e
+	}
+	st := c.Stream.Status()
+	if len(st.Files) == 0 {
+		return place, err
+	}
+	s := archiveSearch{c, c.Archived.view(st.Files[0].Name), st.Purged, t}
+	if !t.Time.IsZero() {
+		at, _ := c.Timestamp(t.Time)
+		s.target = stream.Target{Time: stream.At(at)}
+		later := func(f stream.File) bool { return int64(f.Written) >= at.Unix() }
+		return s.find(ctx, slices.IndexFunc(s.before, later), err)
+	}
+	if p := t.Position; p.File != "" {
+		i := s.before.Index(p.File)
+		if i >= 0 && (p.Pos < binlog.MagicSize || p.Pos > s.before[i].Size) {
+			return place, &stream.PositionError{At: p, Start: s.before[i].Size}
+		}
+		if i < 0 {
+			return place, err
+		}
+		return s.find(ctx, i, err)
+	}
+	have := t.Executed
+	if !t.GTID.IsZero() {
+		var one gtid.Set
+		one.AddAfter(t.GTID, st.Executed) // this transaction alone, also with MariaDB
+		have = st.Executed.Subtract(one)
+	}
+	var at stream.MariaStart
+	file, err := Await(ctx, func() (file string, e error) {
+		if t.Executed.IsMaria() {
+			file, at, e = c.holdsMaria(t.Executed.Position(), err)
+			return file, e
+		}
+		return c.holds(have, err)
+	})
+	if err != nil {
+		return place, err
+	}
+	if t.Executed.IsMaria() { // find searches from a place before the file, and cannot tell what a replica has there
+		place, e := s.search(ctx, binlog.Position{File: file, Pos: binlog.MagicSize}, at.Before.Clone())
+		if e != nil {
+			return place, e
+		}
+		s.target = stream.Target{Position: place.Position}
+	}
+	return s.find(ctx, s.before.Index(file), err)
+}
+
+// timeBefore returns when the last transaction before a place on the disk was committed, if only the archive
+// has it. It returns zero if the archive does not answer soon: the place itself is known.
+func (c Catalogue) timeBefore(ctx context.Context, at binlog.Position) time.Time {
+	st := c.Stream.Status()
+	if len(st.Files) == 0 || at.File != st.Files[0].Name {
+		return time.Time{}
+	}
+	v := c.Archived.view(at.File)
+	if len(v.before) == 0 {
+		return time.Time{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timePatience)
+	defer cancel()
+	place, _ := archiveSearch{c, v, st.Purged, stream.Target{Position: at}}.find(ctx, len(v.before), nil)
+	return place.Time
+}
+
+// timePatience limits how long timeBefore waits for the archive.
+const timePatience = 5 * time.Second
+
+// archiveSearch finds a place in archived files.
+type archiveSearch struct {
+	Catalogue
+	view
+	purged gtid.Set // transactions before the oldest file on the disk
+	target stream.Target
+}
+
+// find searches the archived file i, or what comes after the last one if i is negative. If the place is
+// the beginning of the file, the time of the transaction before it is in the file before. So the search
+// begins in the last frame there. removed is the error for a place before the oldest file.
+func (s archiveSearch) find(ctx context.Context, i int, removed error) (stream.Place, error) {
+	if len(s.before) == 0 {
+		return stream.Place{}, removed
+	}
+	if i < 0 {
+		i = len(s.before)
+	}
+	for ; ; i-- {
+		executed, from := s.purged.Clone(), binlog.Position{File: s.before[0].Name, Pos: binlog.MagicSize}
+		for _, f := range s.files[i:len(s.before)] {
+			executed = executed.Subtract(f.Added)
+		}
+		if i < len(s.before) && s.files[i].Previous.IsMaria() {
+			executed = s.files[i].Previous.Clone() // this also has the last one of each domain
+		}
+		if i > 0 {
+			f := s.files[i-1]
+			from = binlog.Position{File: f.Name, Pos: max(f.Frames[len(f.Frames)-1].Pos, binlog.MagicSize)}
+		}
+		place, err := s.search(ctx, from, executed)
+		if err != nil {
+			return place, err
+		}
+		if i > 0 && place.Position.File == from.File && place.Position.Pos < s.before[i-1].Size {
+			continue // the place is in the file before
+		}
+		first := s.before[0]
+		if !s.target.Time.IsZero() && place.Time.IsZero() && i == 0 && (!executed.IsEmpty() || number(first.Name) > 1) {
+			return place, fmt.Errorf("%w: the oldest file, %s, begins at %s", stream.ErrPurged, first.Name,
+				time.Unix(int64(first.Created), 0).UTC().Format(time.RFC3339))
+		}
+		return place, nil
+	}
+}
+
+func (s archiveSearch) search(ctx context.Context, from binlog.Position, executed gtid.Set) (stream.Place, error) {
+	r, err := Await(ctx, func() (Reader, error) { return s.SeekPosition(from.File, from.Pos) })
+	if errors.Is(err, stream.ErrNoFile) { // the archive has removed it
+		err = fmt.Errorf("%s: %w", from.File, stream.ErrPurged)
+	}
+	if err != nil {
+		return stream.Place{}, err
+	}
+	defer func() { _ = r.Close() }() // always nil
+	return stream.Search(ctx, patient{r, ctx}, executed, s.target)
+}

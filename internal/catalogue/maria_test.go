@@ -1,0 +1,145 @@
+package catalogue
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+	"kingbus/internal/testkit/binlogtest"
+)
+
+// mariaFiles is a stream of a MariaDB with six files. The archive has the first five, except for the GTIDs
+// of the first one, as if an older release had stored it. Only the last three are on the disk. all has the
+// transactions, and ends how many there were at the end of each file.
+func mariaFiles(t *testing.T) (r *rig, all []gtid.GTID, ends []int) {
+	r = newRig(t)
+	link, err := r.stream.StartLink(t.Context(), stream.Source{ServerID: 1, Version: binlogtest.MariaVersion})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.feed, err = stream.NewFeed(link); err != nil {
+		t.Fatal(err)
+	}
+	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 1, Time: 1700000000}}
+	name, used := "binlog.000000", map[gtid.SID]int64{}
+	for i := range 6 {
+		name, _ = binlog.NextName(name)
+		if err := r.feed.Rotate(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+		r.names = append(r.names, name)
+		r.data[name], r.frames[name] = []byte(binlog.Magic), []uint64{0}
+		f := archive.File{Name: name, Object: name + ".object", Previous: m.State.Clone(), Frames: []archive.Frame{{}}}
+		r.put(m.Begin(nil, name))
+		for k := range []int{5, 4, 0, 6, 1, 3}[i] {
+			domain, server := uint32(k%2), uint32(1+(i+k)%3)
+			if i > 2 {
+				domain = 0 // domain 1 has no transactions any more
+			}
+			sid := gtid.MariaSID(domain, server)
+			used[sid] += int64(1 + 10*k)
+			g := gtid.GTID{SID: sid, GNO: used[sid]}
+			f.Added.AddAfter(g, m.State)
+			r.put(m.Transaction(nil, g, 5000))
+			all = append(all, g)
+		}
+		next, _ := binlog.NextName(name)
+		r.put(m.Rotate(nil, next))
+		if i == 0 {
+			f.Added = gtid.Set{}
+		}
+		if f.Size = uint64(len(r.data[name])); i < 5 {
+			r.archive.set(func() {
+				r.archive.files = append(r.archive.files, f)
+				r.archive.data[name] = r.data[name]
+			})
+		}
+		ends = append(ends, len(all))
+	}
+	want := binlog.Position{File: name, Pos: uint64(len(r.data[name]))}
+	for changed := r.stream.Changed(); r.stream.End() != want; changed = r.stream.Changed() {
+		<-changed
+	}
+	r.purge(r.names[3])
+	r.open(20)
+	return r, all, ends
+}
+
+// TestSeekMaria: a replica of MariaDB gets exactly what it lacks, from the archive and from the disk.
+func TestSeekMaria(t *testing.T) {
+	r, all, ends := mariaFiles(t)
+	var have gtid.Position
+	for n := range len(all) + 1 {
+		if n > 0 {
+			have.Add(all[n-1])
+		}
+		var at stream.MariaStart
+		in, err := Await(t.Context(), func() (in Reader, err error) {
+			in, at, err = r.SeekMaria(have)
+			return in, err
+		})
+		if n < ends[0] {
+			if !errors.Is(err, stream.ErrPurged) {
+				t.Errorf("a replica at %q, which needs the file without GTIDs: %v", have, err)
+			}
+			continue
+		}
+		if err != nil {
+			t.Fatalf("a replica at %q: %v", have, err)
+		}
+		var got []gtid.GTID
+		for {
+			c, err := Await(t.Context(), in.Next)
+			if errors.Is(err, stream.ErrEnd) {
+				break
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			for b := c.Data; len(b) > 0; {
+				h, _ := binlog.ParseHeader(b)
+				if h.Type == binlog.TypeMariaGTID {
+					g, err := binlog.ParseMariaGTID(b[:h.Length], binlog.ChecksumNone)
+					if err != nil {
+						t.Fatal(err)
+					}
+					if skip, _ := at.Skip.Skip(g.GTID); !skip {
+						got = append(got, g.GTID)
+					}
+				}
+				b = b[h.Length:]
+			}
+		}
+		_ = in.Close()
+		if !slices.Equal(got, all[n:]) {
+			t.Errorf("a replica at %q gets %v, want %v", have, got, all[n:])
+		}
+	}
+}
+
+// TestFindMaria finds places of a MariaDB in the archive.
+func TestFindMaria(t *testing.T) {
+	r, all, ends := mariaFiles(t)
+	for n := ends[0]; n < len(all); n++ {
+		place, err := r.Find(t.Context(), stream.Target{GTID: all[n]})
+		var want gtid.Position
+		for _, g := range all[:n] {
+			want.Add(g)
+		}
+		if err != nil || !place.Executed.Position().Equal(want) {
+			t.Errorf("%s: found %v with %v, %v, want %q", all[n], place.Position, place.Executed, err, want)
+		}
+		var set gtid.Set
+		for _, g := range all[:n] {
+			set.Add(g)
+		}
+		same, err := r.Find(t.Context(), stream.Target{Executed: set})
+		if err != nil || same.Position != place.Position {
+			t.Errorf("%v: found %v, %v, want %v", set, same.Position, err, place.Position)
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kingbus/internal/stream"
+)
+
+// Pending is returned while something has to come from the archive first. Call the same method again
+// after Ready was closed.
+type Pending struct {
+	Ready <-chan struct{}
+	Err   error // why the last attempt to read the archive failed, or nil
+}
+
+// Error implements error.
+func (p *Pending) Error() string {
+	if p.Err != nil {
+		return fmt.Sprintf("kingbus cannot read from the archive at present: %v", p.Err)
+	}
+	return "the archive has not answered yet"
+}
+
+// patience is how long Await goes on while the archive only fails.
+const patience = time.Minute
+
+// Await calls f until it needs nothing more from the archive, ctx ends, or the archive fails for a minute.
+func Await[T any](ctx context.Context, f func() (T, error)) (T, error) {
+	var failing time.Time // since when
+	for {
+		v, err := f()
+		var p *Pending
+		if !errors.As(err, &p) {
+			return v, err
+		}
+		switch {
+		case p.Err == nil:
+			failing = time.Time{}
+		case failing.IsZero():
+			failing = time.Now()
+		case time.Since(failing) >= patience:
+			return v, err
+		}
+		select {
+		case <-p.Ready:
+		case <-ctx.Done():
+			return v, fmt.Errorf("%w: %w", err, context.Cause(ctx))
+		}
+	}
+}
+
+// patient is a reader that waits for the archive, until ctx ends.
+type patient struct {
+	Reader
+	ctx context.Context
+}
+
+// Next implements Reader.
+func (p patient) Next() (stream.Chunk, error) { return Await(p.ctx, p.Reader.Next) }

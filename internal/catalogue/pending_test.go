@@ -1,0 +1,34 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestAwait: who needs an archive that is away gets an error after a while, also a statement without a
+// limit. One that is only slow is waited for.
+func TestAwait(t *testing.T) {
+	for name, away := range map[string]error{"away": errors.New("no route to the store"), "slow": nil} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				began := time.Now()
+				_, err := Await(ctx, func() (int, error) {
+					if time.Since(began) > 10*time.Minute {
+						return 0, nil
+					}
+					soon, stop := context.WithTimeout(ctx, 10*time.Second)
+					context.AfterFunc(soon, stop)
+					return 0, &Pending{Ready: soon.Done(), Err: away}
+				})
+				if errors.As(err, new(*Pending)) != (away != nil) {
+					t.Errorf("got %v after %v", err, time.Since(began))
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,64 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+)
+
+const (
+	// passwordTime limits how long the program of --source-password-command may run.
+	passwordTime = 10 * time.Second
+	// maxToken limits what it may print, in bytes. Tokens of Azure have some thousand.
+	maxToken = 64 << 10
+)
+
+// runPasswordCommand runs the program of --source-password-command, and returns what it prints, without the
+// line break at the end. If ctx ends, so does the program.
+func runPasswordCommand(ctx context.Context, command string) ([]byte, error) {
+	caller := ctx
+	ctx, cancel := context.WithTimeout(ctx, passwordTime)
+	defer cancel()
+	words := strings.Fields(command)
+	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	cmd.WaitDelay = time.Second // for the output of processes that the program leaves behind
+	out, complaints := limited{most: maxToken + 2}, limited{most: 4 << 10}
+	cmd.Stdout, cmd.Stderr = &out, &complaints
+	err := cmd.Run()
+	token := bytes.TrimRight(out.Bytes(), "\r\n")
+	switch {
+	case caller.Err() != nil:
+		err = caller.Err()
+	case ctx.Err() != nil:
+		err = fmt.Errorf("it has not finished within %s", passwordTime)
+	case err != nil && !errors.Is(err, exec.ErrWaitDelay):
+	case len(token) == 0:
+		err = errors.New("it printed nothing")
+	case len(token) > maxToken:
+		err = fmt.Errorf("it printed more than %d bytes", maxToken)
+	case bytes.ContainsAny(token, "\x00\r\n"):
+		err = errors.New("it printed more than one line")
+	default:
+		return token, nil
+	}
+	if text := strings.TrimSpace(complaints.String()); text != "" {
+		err = fmt.Errorf("%w: %s", err, clip(text))
+	}
+	return nil, fmt.Errorf("--source-password-command, %s: %w", words[0], err)
+}
+
+// limited keeps the beginning of what is written to it.
+type limited struct {
+	bytes.Buffer
+	most int
+}
+
+// Write implements io.Writer.
+func (l *limited) Write(b []byte) (int, error) {
+	l.Buffer.Write(b[:min(len(b), max(0, l.most-l.Len()))])
+	return len(b), nil
+}

@@ -1,0 +1,258 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"kingbus/internal/catalogue"
+	"kingbus/internal/managed"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+)
+
+// Moment is the moment to which a server is restored.
+type Moment struct {
+	// Target is a time, or the first transaction that is left out.
+	stream.Target
+	// Latest means everything that kingbus has.
+	Latest bool
+}
+
+// Transaction identifies a transaction for people. If the clock of the source was set back, GTID
+// can be missing.
+type Transaction struct {
+	GTID string `json:"gtid"`
+	// Committed is when the source committed it.
+	Committed time.Time `json:"committed"`
+}
+
+// Plan says what a restored server will have.
+type Plan struct {
+	// End is the boundary in the binlog up to which the server gets transactions.
+	End binlog.Position `json:"end"`
+	// Last is the last transaction before it, and Next the first one after it. They are missing if
+	// there is none.
+	Last *Transaction `json:"last,omitempty"`
+	Next *Transaction `json:"next,omitempty"`
+	// Version is that of the server.
+	Version string `json:"version"`
+	// Left is how many transactions the server has to replay.
+	Left uint64 `json:"left"`
+}
+
+// Plan finds a moment in the binlog, and checks that the server can be restored to it. It changes
+// nothing.
+func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (p Plan, err error) {
+	if err := r.Binlog.CatchUp(ctx); err != nil {
+		return p, err
+	}
+	if now := r.Binlog.Status(); !strings.EqualFold(now.Source.Variables["gtid_mode"], "ON") {
+		return p, refuse("replay the binlog with mysqlbinlog", "the binlog has no GTIDs of MySQL's kind")
+	}
+	place, err := r.find(ctx, to)
+	if err == nil {
+		p.Last, p.Next, err = r.around(ctx, place)
+	}
+	if err == nil && p.Next == nil && !to.Time.IsZero() { // the source may have committed more by then
+		if err = r.complete(ctx, place); err == nil {
+			place, err = r.find(ctx, to)
+		}
+		if err == nil {
+			p.Last, p.Next, err = r.around(ctx, place)
+		}
+	}
+	if err != nil {
+		return p, err
+	}
+	p.End = place.Position
+	err = r.dial.On(ctx, s, func(c managed.Conn) error {
+		st, err := r.look(ctx, c, s)
+		if err != nil {
+			return err
+		}
+		lacks, err := r.fits(ctx, st, place)
+		if p.Version, p.Left = st.Version, lacks.Count(); err == nil && p.Left > 0 {
+			err = r.available(ctx, st)
+		}
+		return err
+	})
+	return p, err
+}
+
+// find returns the boundary for a moment.
+func (r *Restorer) find(ctx context.Context, to Moment) (stream.Place, error) {
+	if to.Latest {
+		return r.Binlog.Find(ctx, stream.Target{Position: r.Binlog.Status().End})
+	}
+	return r.Binlog.Find(ctx, to.Target)
+}
+
+// around returns the last transaction before a place, and the first one after it.
+func (r *Restorer) around(ctx context.Context, place stream.Place) (last, next *Transaction, err error) {
+	err = r.scan(ctx, place.Position, func(_ binlog.Position, t Transaction) bool {
+		next = &t
+		return false
+	})
+	if err != nil || place.Time.IsZero() {
+		return nil, next, err
+	}
+	last = &Transaction{Committed: place.Time}
+	from, err := r.Binlog.Find(ctx, stream.Target{Time: stream.At(place.Time)})
+	if errors.Is(err, stream.ErrNotYet) { // the source's clock is ahead of what kingbus knows
+		from, err = r.Binlog.Find(ctx, stream.Target{Time: stream.Ago(0)})
+	}
+	if err != nil {
+		return nil, next, err
+	}
+	// Without a change of the source's clock, only the last transaction is in between.
+	most := maxBetween
+	err = r.scan(ctx, from.Position, func(at binlog.Position, t Transaction) bool {
+		if most--; most < 0 || !place.Position.After(at) {
+			return false
+		}
+		last = &t
+		return true
+	})
+	if last.Committed = last.Committed.UTC(); !last.Committed.Equal(place.Time) {
+		last = &Transaction{Committed: place.Time}
+	}
+	return last, next, err
+}
+
+// maxBetween limits how many transactions around reads.
+const maxBetween = 10000
+
+// scan calls f for each transaction after a boundary, until f returns false. at is where it begins.
+func (r *Restorer) scan(
+	ctx context.Context, from binlog.Position, f func(at binlog.Position, t Transaction) bool,
+) error {
+	in, err := catalogue.Await(ctx, func() (catalogue.Reader, error) {
+		return r.Binlog.SeekPosition(from.File, from.Pos)
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = in.Close() }() // always nil
+	var events scanner
+	if in.Start().Pos != binlog.MagicSize {
+		format, _, err := in.Head()
+		if err != nil {
+			return err
+		}
+		if err := events.learn(format); err != nil {
+			return err
+		}
+	}
+	for ctx.Err() == nil {
+		c, err := catalogue.Await(ctx, in.Next)
+		if errors.Is(err, stream.ErrEnd) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if more, err := events.chunk(c, f); err != nil || !more {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// scanner finds the beginnings of transactions.
+type scanner struct {
+	checksum binlog.Checksum
+	rest     uint64 // bytes of an event that are in the next chunks
+}
+
+func (s *scanner) learn(format []byte) error {
+	f, err := binlog.ParseFormatDescription(format)
+	s.checksum = f.Checksum
+	return err
+}
+
+func (s *scanner) chunk(c stream.Chunk, f func(binlog.Position, Transaction) bool) (more bool, err error) {
+	for at, data := c.Pos, c.Data; len(data) > 0; {
+		if s.rest == 0 {
+			h, err := binlog.ParseHeader(data)
+			if err != nil {
+				return false, err
+			}
+			s.rest = uint64(h.Length)
+			event := data[:min(uint64(len(data)), s.rest)]
+			switch {
+			case h.Type == binlog.TypeFormatDescription:
+				err = s.learn(event)
+			case h.Type.IsGTID():
+				var g binlog.GTIDEvent
+				if g, err = binlog.ParseGTID(event, s.checksum); err == nil {
+					committed := time.UnixMicro(int64(g.ImmediateCommitTime))
+					if g.ImmediateCommitTime == 0 { // before MySQL 8.0
+						committed = time.Unix(int64(h.Timestamp), 0)
+					}
+					t := Transaction{GTID: g.GTID.String(), Committed: committed.UTC()}
+					if !f(binlog.Position{File: c.File, Pos: at}, t) {
+						return false, nil
+					}
+				}
+			}
+			if err != nil {
+				return false, fmt.Errorf("%s:%d: %w", c.File, at, err)
+			}
+		}
+		n := min(s.rest, uint64(len(data)))
+		at, data, s.rest = at+n, data[n:], s.rest-n
+	}
+	return true, nil
+}
+
+// complete waits until kingbus has everything that the source has committed by now. Only then is it
+// certain that no transaction is missing before a moment after the last one.
+func (r *Restorer) complete(ctx context.Context, end stream.Place) error {
+	ctx, cancel := context.WithTimeout(ctx, sourceTime)
+	defer cancel()
+	now, err := r.Source(ctx)
+	if err != nil {
+		return refuse("`--to latest` restores everything that kingbus has",
+			"kingbus has the binlog only up to %s, and cannot ask the source whether it has committed more: %w",
+			timeText(end.Time), err)
+	}
+	for {
+		changed := r.Binlog.Changed()
+		if r.Binlog.HasExecuted(now.Executed) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return refuse("try again, or restore everything that kingbus has with `--to latest`",
+				"kingbus has the binlog only up to %s, and has not received all of the source's transactions yet",
+				timeText(end.Time))
+		}
+	}
+}
+
+// sourceTime limits how long complete waits.
+const sourceTime = 5 * time.Second
+
+func timeText(t time.Time) string {
+	if t.IsZero() {
+		return "its beginning"
+	}
+	return t.UTC().Format(time.RFC3339Nano)
+}
+
+// Binlog is the binlog that can be had. catalogue.Catalogue implements it, and describes the
+// methods.
+type Binlog interface {
+	Status() stream.Status
+	CatchUp(ctx context.Context) error
+	Changed() <-chan struct{}
+	HasExecuted(set gtid.Set) bool
+	Find(ctx context.Context, t stream.Target) (stream.Place, error)
+	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
+	SeekGTID(have gtid.Set) (catalogue.Reader, error)
+}

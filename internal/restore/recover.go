@@ -1,0 +1,331 @@
+package restore
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"kingbus/internal/agreed"
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/upload"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/source"
+	"kingbus/internal/stream"
+)
+
+// newest is how much of the binlog a recovered node gets, in bytes. Older files stay in the
+// archive, from which replicas can read them.
+const newest = 1 << 30
+
+// Recovery is what begins a new cluster after all nodes were lost.
+type Recovery struct {
+	Archive *archive.Archive
+	Dir     string // the new data folder, empty or missing
+	// Progress is called with the bytes that were loaded, and their total.
+	Progress func(done, all uint64)
+	Log      *slog.Logger
+}
+
+// Archived is what the archive has for a new cluster.
+type Archived struct {
+	Owner archive.Owner
+	// Files are the newest binlog files. The new node gets them.
+	Files []archive.File
+	// Oldest is the oldest file in the archive.
+	Oldest string
+	// End is where the archive ends. What the lost nodes got after that is missing.
+	End binlog.Position
+	// Settings are those of the cluster. They are missing if NoSettings says why.
+	Settings   agreed.Settings
+	NoSettings error
+}
+
+// Look reads what the archive has. It changes nothing.
+func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
+	if err := r.Archive.Refresh(ctx); err != nil {
+		return found, err
+	}
+	if found.Owner, err = r.Archive.Owner(ctx); err != nil {
+		return found, err
+	}
+	all := r.Archive.Files()
+	if len(all) == 0 {
+		return found, errors.New("the archive has no binlog files")
+	}
+	first, size := len(all)-1, all[len(all)-1].Size
+	for ; first > 0 && continues(all[first-1], all[first]); first-- {
+		if size += all[first-1].Size; size > newest && !all[first].Open {
+			break
+		}
+	}
+	last := all[len(all)-1]
+	found.Files, found.Oldest = all[first:], all[0].Name
+	found.End = binlog.Position{File: last.Name, Pos: last.Size}
+	found.Settings, found.NoSettings = r.Archive.Settings(ctx)
+	if found.NoSettings != nil && !errors.Is(found.NoSettings, archive.ErrNoSettings) &&
+		!errors.Is(found.NoSettings, archive.ErrNoIdentity) {
+		return found, found.NoSettings
+	}
+	return found, nil
+}
+
+// continues reports whether nothing is missing between two files. Whole files are stored in their order, so an
+// open file before a whole one may have lost its end.
+func continues(a, b archive.File) bool {
+	next, err := binlog.NextName(a.Name)
+	return err == nil && next == b.Name && (!a.Open || b.Open)
+}
+
+// half is the folder in the data folder that has the new node until it is complete.
+const half = "recovering"
+
+// Begun is a new cluster.
+type Begun struct {
+	ClusterID uint64
+	// End is where its binlog ends, and Written is the time of the newest event.
+	End     binlog.Position
+	Written time.Time
+}
+
+// Begin creates the data folder of a cluster of one node. The cluster has the identity of the lost one
+// for replicas, but an id of its own. It becomes the owner of the archive.
+func (r *Recovery) Begin(ctx context.Context, from Archived) (b Begun, err error) {
+	dir := filepath.Join(r.Dir, half)
+	if err := os.RemoveAll(dir); err != nil { // left by an interrupted recovery
+		return b, err
+	}
+	if err := CheckEmpty(r.Dir); err != nil {
+		return b, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, os.RemoveAll(dir))
+		}
+	}()
+	if b, err = r.fill(ctx, dir, from); err != nil {
+		return b, err
+	}
+	o := from.Owner
+	o.ClusterID, o.Began = b.ClusterID, time.Now().UTC()
+	if _, err := r.Archive.Claim(ctx, o); err != nil {
+		return b, err
+	}
+	return b, moveUp(dir, r.Dir)
+}
+
+// CheckEmpty returns an error if a folder has files. It may be missing.
+func CheckEmpty(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, e := range entries {
+		if e.Name() != half && e.Name() != "lost+found" {
+			return fmt.Errorf("%s is not empty: it has %s. A recovery from the archive needs an empty data folder", dir,
+				e.Name())
+		}
+	}
+	return nil
+}
+
+// moveUp moves the files of a new node to its data folder. The file node comes last: without it, a
+// node refuses a folder that has a log.
+func moveUp(from, to string) error {
+	entries, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	const last = "node"
+	names := []string{}
+	for _, e := range entries {
+		if e.Name() != last {
+			names = append(names, e.Name())
+		}
+	}
+	for _, name := range append(names, last) {
+		if err := os.Rename(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+			return err
+		}
+	}
+	return os.Remove(from)
+}
+
+// fill creates a node with the binlog and the settings.
+func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun, err error) {
+	if err := os.MkdirAll(dir, 0o750); err != nil {
+		return b, err
+	}
+	s, err := stream.Open(stream.Config{
+		Dir: dir, Log: r.Log,
+		Identity: stream.Identity{ServerID: from.Owner.ServerID, ServerUUID: from.Owner.ServerUUID},
+	})
+	if err != nil {
+		return b, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	if _, err := s.Lead(ctx); err != nil {
+		return b, err
+	}
+	if err := r.load(ctx, s, from.Files); err != nil {
+		return b, err
+	}
+	if values := maps.Clone(from.Settings.Values); len(values) > 0 {
+		delete(values, upload.Key) // the new cluster finds out what the archive has
+		if err := s.ChangeSettings(ctx, s.Settings().Revision, values); err != nil {
+			return b, err
+		}
+	}
+	for s.Status().Identity.ServerID == 0 { // the node creates it by itself
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+			return b, context.Cause(ctx)
+		}
+	}
+	if err := s.CatchUp(ctx); err != nil {
+		return b, err
+	}
+	st := s.Status()
+	return Begun{st.Node.ClusterID, st.End, time.Unix(int64(st.LastEventTime), 0).UTC()}, nil
+}
+
+// load appends the files to an empty stream, as if it had followed their sources.
+func (r *Recovery) load(ctx context.Context, s *stream.Stream, files []archive.File) error {
+	var all, done uint64
+	for _, f := range files {
+		all += f.Size
+	}
+	gtids, err := r.hasGTIDs(ctx, files)
+	if err != nil {
+		return err
+	}
+	var link *stream.Link
+	var last archive.Source
+	var src stream.Source
+	for _, f := range files {
+		if link == nil || f.Source != last && f.Source != (archive.Source{}) {
+			var err error
+			last, src = f.Source, sourceOf(f, gtids)
+			if link, err = s.StartLink(ctx, src); err != nil {
+				return err
+			}
+		}
+		body, _, err := r.Archive.Read(ctx, f, 0)
+		if err != nil {
+			return err
+		}
+		in := bufio.NewReader(&counter{from: body, add: func(n int) {
+			done += uint64(n)
+			r.Progress(done, all)
+		}})
+		// Replicas ask for it, and may connect before the new cluster follows the source.
+		if sum, err := checksumOf(in); err != nil {
+			return errors.Join(fmt.Errorf("%s: %w", f.Name, err), body.Close())
+		} else if sum != "" {
+			src.Variables["binlog_checksum"] = sum
+		}
+		name := f.Name
+		if gtids { // the name at the source is not known, and the source is asked by GTID
+			name = ""
+		}
+		if err := errors.Join(source.LoadFile(ctx, link, f.Name, name, in), body.Close()); err != nil {
+			return err
+		}
+	}
+	_, err = s.StartLink(ctx, src) // when this is applied, all events are
+	return err
+}
+
+// checksumOf returns the checksum of the events in a file, as in @@global.binlog_checksum, or "" if the file
+// is empty.
+func checksumOf(file *bufio.Reader) (string, error) {
+	head, err := file.Peek(binlog.MagicSize + binlog.HeaderSize)
+	if errors.Is(err, io.EOF) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	h, err := binlog.ParseHeader(head[binlog.MagicSize:])
+	if err != nil {
+		return "", err
+	}
+	if head, err = file.Peek(binlog.MagicSize + int(min(h.Length, 1024))); err != nil {
+		return "", err
+	}
+	var t binlog.Tracker
+	if _, err := t.Next(head[binlog.MagicSize:]); err != nil {
+		return "", err
+	}
+	c, _ := t.Checksum()
+	return c.String(), nil
+}
+
+// hasGTIDs reports whether the binlog has GTIDs. The archive describes only whole files, so it may have to look
+// into the first one.
+func (r *Recovery) hasGTIDs(ctx context.Context, files []archive.File) (bool, error) {
+	if slices.ContainsFunc(files, func(f archive.File) bool { return !f.Previous.IsEmpty() || !f.Added.IsEmpty() }) {
+		return true, nil
+	}
+	if !files[0].Open {
+		return false, nil
+	}
+	body, _, err := r.Archive.Read(ctx, files[0], 0)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = body.Close() }() // only read
+	in := bufio.NewReader(body)
+	for skip := binlog.MagicSize; ; {
+		if _, err := in.Discard(skip); err != nil {
+			return false, err
+		}
+		head, err := in.Peek(binlog.HeaderSize)
+		if errors.Is(err, io.EOF) {
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		h, err := binlog.ParseHeader(head)
+		if err != nil {
+			return false, err
+		}
+		if h.Type != binlog.TypeFormatDescription && h.Type != binlog.TypePreviousGTIDs {
+			return h.Type == binlog.TypeGTID || h.Type == binlog.TypeGTIDTagged, nil
+		}
+		skip = int(h.Length)
+	}
+}
+
+// sourceOf returns the source that wrote a file.
+func sourceOf(f archive.File, gtids bool) stream.Source {
+	src := stream.Source{
+		UUID: f.Source.UUID, ServerID: f.Source.ServerID, Version: f.Source.Version, Variables: map[string]string{},
+		Purged: f.Previous.Clone(),
+	}
+	if gtids && !binlog.IsMariaDB(src.Version) {
+		src.Variables["gtid_mode"] = "ON"
+	}
+	return src
+}
+
+type counter struct {
+	from interface{ Read([]byte) (int, error) }
+	add  func(n int)
+}
+
+func (c *counter) Read(p []byte) (int, error) {
+	n, err := c.from.Read(p)
+	c.add(n)
+	return n, err
+}

@@ -1,0 +1,220 @@
+package restore
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/store"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/stream"
+)
+
+// exported returns a file of a stream.
+func exported(t *testing.T, s *stream.Stream, name string) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	if err := s.Export(t.Context(), name, &b); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+// archived stores the binlog of a rig, the last file as a part, and settings.
+func archived(t *testing.T, r *rig) (a *archive.Archive, owner archive.Owner) {
+	t.Helper()
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	in, err := store.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a = archive.New(archive.Config{
+		Store: in, Recipients: []age.Recipient{key.Recipient()}, Identities: []age.Identity{key}, Compression: "zstd",
+	})
+	id := r.stream.Status().Identity
+	owner, err = a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerID: id.ServerID, ServerUUID: id.ServerUUID})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := archive.Writer{Generation: owner.Generation, Term: 1, Node: "n1"}
+	files := r.stream.Status().Files
+	for i, f := range files {
+		body := bytes.NewReader(exported(t, r.stream, f.Name))
+		if i < len(files)-1 {
+			_, err = a.PutFile(t.Context(), w, f.Name, time.Now(), archive.Source{UUID: formerUUID, ServerID: 7}, body)
+		} else {
+			err = a.PutPart(t.Context(), w, f.Name, archive.Span{To: f.Size}, body)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := r.stream.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"x": []byte(`{"a":1}`)}); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.PutSettings(t.Context(), w, r.stream.Settings()); err != nil {
+		t.Fatal(err)
+	}
+	return a, owner
+}
+
+// TestRecover begins a new cluster with what the archive has of a lost one.
+func TestRecover(t *testing.T) {
+	old := newRig(t)
+	a, owner := archived(t, old)
+	dir := t.TempDir()
+	recovery := Recovery{Archive: a, Dir: dir, Progress: func(uint64, uint64) {}}
+	found, err := recovery.Look(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	was := old.stream.Status()
+	if found.End != was.End || found.Oldest != "binlog.000001" || found.NoSettings != nil {
+		t.Errorf("found %+v, want the end %v", found, was.End)
+	}
+	if err := os.MkdirAll(filepath.Join(dir, half, "log"), 0o750); err != nil { // an interrupted recovery
+		t.Fatal(err)
+	}
+	begun, err := recovery.Begin(t.Context(), found)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := recovery.Begin(t.Context(), found); err == nil {
+		t.Error("a second recovery began in the same folder")
+	}
+	s, err := stream.Open(stream.Config{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	now := s.Status()
+	if now.Identity != was.Identity || now.Node.ClusterID != begun.ClusterID ||
+		begun.ClusterID == was.Node.ClusterID || now.End != was.End ||
+		!now.Executed.Equal(was.Executed) {
+		t.Errorf("the new cluster has %+v, the old one had %+v", now, was)
+	}
+	if begun.End != was.End || begun.Written.Unix() != int64(was.LastEventTime) {
+		t.Errorf("the binlog ends at %v (%v)", begun.End, begun.Written)
+	}
+	if now.SourceEnd != (binlog.Position{Pos: now.End.Pos}) {
+		t.Errorf("the source would be asked from %v, and not by GTID", now.SourceEnd)
+	}
+	if sum := now.Source.Variables["binlog_checksum"]; sum != "CRC32" {
+		t.Errorf("replicas that connect at once would get the checksum %q", sum)
+	}
+	for _, f := range was.Files {
+		if !bytes.Equal(exported(t, s, f.Name), exported(t, old.stream, f.Name)) {
+			t.Errorf("%s differs", f.Name)
+		}
+	}
+	if string(s.Settings().Values["x"]) != `{"a":1}` {
+		t.Errorf("settings: %v", s.Settings())
+	}
+	var foreign *archive.ForeignError
+	if _, err := a.Claim(t.Context(), owner); !errors.As(err, &foreign) {
+		t.Errorf("the old cluster may still write: %v", err)
+	}
+}
+
+// TestRecoverFirstFile: the archive has only a part of the first file. Another source may have a file of the
+// same name, so it must be asked by GTID.
+func TestRecoverFirstFile(t *testing.T) {
+	old := newRig(t)
+	in, err := store.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a, st := archive.New(archive.Config{Store: in}), old.stream.Status()
+	owner, err := a.Claim(t.Context(), archive.Owner{
+		ClusterID: 7, ServerID: st.Identity.ServerID, ServerUUID: st.Identity.ServerUUID,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, f := archive.Writer{Generation: owner.Generation, Term: 1, Node: "n1"}, st.Files[0]
+	body := bytes.NewReader(exported(t, old.stream, f.Name))
+	if err := a.PutPart(t.Context(), w, f.Name, archive.Span{To: f.Size}, body); err != nil {
+		t.Fatal(err)
+	}
+	recovery := Recovery{Archive: a, Dir: t.TempDir(), Progress: func(uint64, uint64) {}}
+	found, err := recovery.Look(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := recovery.Begin(t.Context(), found); err != nil {
+		t.Fatal(err)
+	}
+	s, err := stream.Open(stream.Config{Dir: recovery.Dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	if now := s.Status(); now.SourceEnd.File != "" || now.Source.Variables["gtid_mode"] != "ON" {
+		t.Errorf("the source would be asked from %v, with %v", now.SourceEnd, now.Source.Variables)
+	}
+}
+
+// TestNothingToRecover: without an archive or an empty folder, nothing changes.
+func TestNothingToRecover(t *testing.T) {
+	in, err := store.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := Recovery{Archive: archive.New(archive.Config{Store: in}), Dir: t.TempDir()}
+	if _, err := r.Look(t.Context()); !errors.Is(err, archive.ErrNoOwner) {
+		t.Errorf("an empty archive: %v", err)
+	}
+	if err := os.WriteFile(filepath.Join(r.Dir, "node"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Begin(t.Context(), Archived{}); err == nil {
+		t.Error("a recovery began in a folder with files")
+	}
+}
+
+// TestRecoverAfterGap: the archive has only the beginning of the first file. A new cluster begins after it.
+func TestRecoverAfterGap(t *testing.T) {
+	old := newRig(t)
+	in, err := store.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := archive.New(archive.Config{Store: in})
+	if _, err := a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerUUID: serverUUID}); err != nil {
+		t.Fatal(err)
+	}
+	w := archive.Writer{Generation: 1, Term: 1, Node: "n1"}
+	one := exported(t, old.stream, "binlog.000001")[:200]
+	err = a.PutPart(t.Context(), w, "binlog.000001", archive.Span{To: 200}, bytes.NewReader(one))
+	if err != nil {
+		t.Fatal(err)
+	}
+	two := bytes.NewReader(exported(t, old.stream, "binlog.000002"))
+	if _, err = a.PutFile(t.Context(), w, "binlog.000002", time.Now(), archive.Source{}, two); err != nil {
+		t.Fatal(err)
+	}
+	found, err := (&Recovery{Archive: a}).Look(t.Context())
+	if err != nil || len(found.Files) != 1 || found.Files[0].Name != "binlog.000002" {
+		t.Errorf("a new cluster would get %d files: %v", len(found.Files), err)
+	}
+}
+
+// TestSourceOf: only MySQL has a gtid_mode.
+func TestSourceOf(t *testing.T) {
+	for version, want := range map[string]string{"8.4.2": "ON", "11.8.3-MariaDB-log": ""} {
+		src := sourceOf(archive.File{Source: archive.Source{Version: version}}, true)
+		if got := src.Variables["gtid_mode"]; got != want {
+			t.Errorf("%s: gtid_mode is %q, want %q", version, got, want)
+		}
+	}
+}

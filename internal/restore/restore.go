@@ -1,0 +1,337 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net"
+	"slices"
+	"strings"
+
+	"kingbus/internal/catalogue"
+	"kingbus/internal/managed"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/settings/account"
+	"kingbus/internal/stream"
+)
+
+// Restorer restores servers. It works on any node, and is safe for concurrent use.
+type Restorer struct {
+	Binlog Binlog
+	Users  *account.Store
+	// Managed returns the servers that the cluster manages.
+	Managed func() ([]managed.Server, error)
+	// Followed returns host:port of the source in the settings, or "" if kingbus does not follow it
+	// now.
+	Followed func() string
+	// Source asks the source for its state.
+	Source func(ctx context.Context) (stream.SourceNow, error)
+	// Nodes returns the addresses of kingbus's nodes for replicas, in the order in which a server
+	// should use them.
+	Nodes func() []managed.Node
+	// Replication creates or replaces an account, and returns how a server replicates with it.
+	Replication func(ctx context.Context, a account.Account) (managed.Replication, error)
+
+	dial managed.Dialer
+}
+
+// New returns a Restorer with the fields of r.
+func New(r Restorer) *Restorer {
+	r.dial = managed.Dial
+	return &r
+}
+
+// Refusal is why a server is not restored, and what the operator can do. Nothing was changed, or
+// the same request continues.
+type Refusal struct {
+	Err  error
+	Next string // "" if the error says it
+}
+
+func (r *Refusal) Error() string { return r.Err.Error() }
+func (r *Refusal) Unwrap() error { return r.Err }
+
+func refuse(next, format string, args ...any) error {
+	return &Refusal{fmt.Errorf(format, args...), next}
+}
+
+// Progress is how far a server is restored.
+type Progress struct {
+	// Left is how many transactions the server still has to apply.
+	Left uint64 `json:"left"`
+	// Done means that the server has the data of the moment, and does not replicate any more.
+	Done bool `json:"done"`
+	// EventsOff means that the event scheduler was on before, and is off now.
+	EventsOff bool `json:"events_off,omitempty"`
+	// Waits says why the server receives nothing now. It tries again by itself.
+	Waits string `json:"waits,omitempty"`
+}
+
+// Step does the next step of a restore up to a boundary. Repeat it until the progress says that it
+// is done. With begin, it starts or continues the replay. Without it, it only looks after a running
+// one.
+func (r *Restorer) Step(
+	ctx context.Context, s managed.Server, end binlog.Position, begin bool,
+) (p Progress, err error) {
+	if err := r.Binlog.CatchUp(ctx); err != nil {
+		return p, err
+	}
+	err = r.dial.On(ctx, s, func(c managed.Conn) error {
+		st, err := r.look(ctx, c, s)
+		// A server that replays up to another end must not go on beyond this one.
+		other := err == nil && begin && st.replay != nil && st.From != "" && st.replay.End != end
+		if other {
+			if err = c.Pause(ctx); err == nil {
+				st, err = r.look(ctx, c, s)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		place, err := r.place(ctx, st, end)
+		var lacks gtid.Set
+		if err == nil {
+			lacks, err = r.fits(ctx, st, place)
+		}
+		if err != nil && other {
+			err = errors.Join(err, c.Resume(ctx))
+		}
+		if err != nil {
+			return err
+		}
+		if p.Left, p.Waits = lacks.Count(), st.Waits; p.Left > 0 {
+			return r.replay(ctx, c, st, place, begin)
+		}
+		p.Done, p.Waits = true, ""
+		p.EventsOff, err = r.finish(ctx, c, st, false)
+		return err
+	})
+	return p, err
+}
+
+// place returns the place at which the binlog ends for a server. While the server replays, the account
+// has it, so the archive need not answer.
+func (r *Restorer) place(ctx context.Context, st looked, end binlog.Position) (stream.Place, error) {
+	if st.replay != nil && st.replay.End == end {
+		return stream.Place{Position: end, Executed: st.replay.Executed}, nil
+	}
+	place, err := r.Binlog.Find(ctx, stream.Target{Position: end})
+	if err == nil && place.Position != end {
+		err = refuse("", "no transaction ends at %s", end)
+	}
+	return place, err
+}
+
+// looked is a server that can be restored.
+type looked struct {
+	managed.Replayed
+	uuid     string
+	serverID uint32         // that it has while it replays
+	nodes    []managed.Node // from which it replicates
+	// account is the one for this server. replay is nil if there is none.
+	account account.Account
+	replay  *account.Replay
+}
+
+// accountPrefix begins the names of the accounts with which servers are restored.
+const accountPrefix = "kingbus-restore-"
+
+// look returns the state of a server, unless the server must not be restored.
+func (r *Restorer) look(ctx context.Context, c managed.Conn, s managed.Server) (st looked, err error) {
+	if st.uuid, err = c.UUID(ctx); err != nil {
+		return st, err
+	}
+	if err := r.mayChange(st.uuid, s.Address()); err != nil {
+		return st, err
+	}
+	hex := strings.ToLower(strings.ReplaceAll(st.uuid, "-", ""))
+	st.account.User, st.account.Host = accountPrefix+hex[:min(len(hex), account.MaxUser-len(accountPrefix))], "%"
+	st.serverID = 1<<31 | crc32.ChecksumIEEE([]byte(hex))>>1 // kingbus's own is lower
+	if known, there := r.Users.Table().Get(st.account.User, st.account.Host); there {
+		st.account, st.replay = known, known.Replay
+	}
+	if st.Replayed, err = c.Replayed(ctx); err != nil {
+		return st, &Refusal{Err: err}
+	}
+	if st.From != "" && st.From != st.account.User {
+		return st, refuse("if nobody needs this replication, run STOP REPLICA and RESET REPLICA ALL on the server",
+			"it is a replica of %s", st.Source)
+	}
+	st.nodes, err = reachable(ctx, c, r.Nodes())
+	return st, err
+}
+
+// mayChange refuses servers that others use.
+func (r *Restorer) mayChange(uuid, address string) error {
+	const remove = "restore the backup on another server. If this is one, it has a copy of auto.cnf: remove that " +
+		"file from its data folder, and start it again"
+	now := r.Binlog.Status()
+	switch servers, err := r.Managed(); {
+	case err != nil:
+		return err
+	case strings.EqualFold(uuid, now.Identity.ServerUUID):
+		return refuse("give the address of the server on which the backup was restored", "this is kingbus itself")
+	case strings.EqualFold(uuid, now.Source.UUID):
+		return refuse(remove, "it has the server_uuid of the source")
+	case address == r.Followed():
+		return refuse("if the source is lost, run `kingbus source stop` first", "it has the address of the source")
+	case slices.ContainsFunc(servers, func(s managed.Server) bool {
+		return strings.EqualFold(s.UUID, uuid) || s.Address() == address
+	}):
+		return refuse("restore the backup on another server, or run `kingbus server remove` first",
+			"it is a managed server")
+	case slices.ContainsFunc(now.Followed, func(u string) bool { return strings.EqualFold(u, uuid) }):
+		return refuse(remove, "it has the server_uuid of a former source, so its next transactions would get GTIDs "+
+			"that others have already")
+	}
+	return nil
+}
+
+// fits returns the transactions that the server lacks before a place. The server must have no others.
+func (r *Restorer) fits(ctx context.Context, st looked, place stream.Place) (lacks gtid.Set, err error) {
+	more := st.Executed.Subtract(place.Executed)
+	if own := more.Subtract(r.Binlog.Status().Executed); !own.IsEmpty() {
+		return lacks, refuse("restore the backup again. If these transactions come from loading a dump, tell the "+
+			"server instead what the dump contains: RESET BINARY LOGS AND GTIDS; SET GLOBAL gtid_purged = '…' with "+
+			"the GTIDs in the dump (gtidExecuted in @.json of MySQL Shell)",
+			"it has transactions that kingbus never had: %s", brief(own))
+	}
+	if !more.IsEmpty() {
+		when := ""
+		newest, err := r.Binlog.Find(ctx, stream.Target{Executed: st.Executed})
+		if err == nil && !newest.Time.IsZero() {
+			when = fmt.Sprintf(": its data are from %s", timeText(newest.Time))
+		}
+		return lacks, refuse("use an older backup, or a later moment",
+			"the backup is newer than this moment%s. It already has %s", when, brief(more))
+	}
+	return place.Executed.Subtract(st.Executed), nil
+}
+
+// available returns nil if kingbus has everything that follows the backup on a server.
+func (r *Restorer) available(ctx context.Context, st looked) error {
+	in, err := catalogue.Await(ctx, func() (catalogue.Reader, error) { return r.Binlog.SeekGTID(st.Executed) })
+	var purged *stream.PurgedError
+	switch {
+	case err == nil:
+		return in.Close()
+	case errors.As(err, &purged) && st.Executed.IsEmpty():
+		return refuse(
+			"restore a backup first. If there is one, run SET GLOBAL gtid_purged = '…' with the GTIDs in it",
+			"the server has no GTIDs, so nothing says which transactions its data contain")
+	case errors.As(err, &purged):
+		return refuse("use a newer backup",
+			"kingbus no longer has all transactions after this backup. The first ones that are missing: %s",
+			brief(purged.Missing))
+	}
+	return err
+}
+
+func brief(s gtid.Set) string {
+	const most = 300
+	if text := s.Line(); len(text) > most {
+		return text[:most] + "…"
+	}
+	return s.Line()
+}
+
+// replay makes the server replay the binlog up to a place.
+func (r *Restorer) replay(ctx context.Context, c managed.Conn, st looked, to stream.Place, begin bool) error {
+	attached := st.From != "" && st.replay != nil && st.replay.End == to.Position
+	switch {
+	case !attached && !begin:
+		return refuse("run the command again", "somebody has ended the replay")
+	case attached && !st.Running && !begin && st.Failed == "":
+		return refuse("run the command again", "somebody has stopped the replay")
+	case attached && !st.Running && !begin:
+		return refuse("fix the cause on the server, and run the same command again. It continues where the replay has "+
+			"stopped", "the server cannot continue: %s", st.Failed)
+	}
+	now, persisted, err := c.Unready(ctx, st.serverID)
+	switch {
+	case err != nil:
+		return err
+	case attached && len(now) > 0: // the server was started again without its persisted variables
+		if err := c.Pause(ctx); err != nil {
+			return err
+		}
+		if err := c.Ready(ctx, st.serverID, now); err != nil {
+			return err
+		}
+		return c.Resume(ctx)
+	case attached && st.Running && st.Receives:
+		return nil
+	case attached:
+		return c.Resume(ctx)
+	}
+	if err := r.available(ctx, st); err != nil {
+		return err
+	}
+	// The account remembers the settings of the server, so it comes first.
+	replay := account.Replay{End: to.Position, Executed: to.Executed, Was: now, Persisted: persisted}
+	if st.replay != nil {
+		replay.Was, replay.Persisted = st.replay.Was, st.replay.Persisted
+	}
+	a := st.account
+	a.Replay = &replay
+	from, err := r.Replication(ctx, a)
+	if err != nil {
+		return err
+	}
+	from.Nodes = st.nodes
+	if err := c.Ready(ctx, st.serverID, now); err != nil {
+		return err
+	}
+	if err = c.Replay(ctx, from); errors.Is(err, managed.ErrFiltered) {
+		st.From, st.account, st.replay = a.User, a, a.Replay
+		_, undo := r.finish(ctx, c, st, true)
+		return errors.Join(refuse("remove the filter from its configuration", "%w", err), undo)
+	}
+	return err
+}
+
+// reachable returns the addresses that a server can use. A node that listens on all addresses, and
+// has no others in its cluster, does not know one for itself.
+func reachable(ctx context.Context, c managed.Conn, nodes []managed.Node) ([]managed.Node, error) {
+	seen, err := c.SeenAs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	here := func(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+	all, local := slices.Clone(nodes), 0
+	for i := range all {
+		if ip := net.ParseIP(all[i].Host); ip != nil && ip.IsUnspecified() {
+			all[i].Host = seen
+		}
+		if here(all[i].Host) {
+			local++
+		}
+	}
+	if local == len(all) && !here(seen) {
+		return nil, refuse("set --mysql-listen to an address that the server can reach",
+			"the server cannot reach kingbus, which accepts replicas only from its own machine")
+	}
+	return all, nil
+}
+
+// finish detaches the server, gives it its settings back, and drops its account. events says
+// whether scheduled events run again.
+func (r *Restorer) finish(ctx context.Context, c managed.Conn, st looked, events bool) (eventsOff bool, err error) {
+	if st.From != "" {
+		if err := c.Leave(ctx); err != nil {
+			return false, err
+		}
+	}
+	if st.replay == nil {
+		return false, nil
+	}
+	if err := c.Return(ctx, st.replay.Was, st.replay.Persisted, events); err != nil {
+		return false, err
+	}
+	return st.replay.Was["event_scheduler"] == "ON", r.Users.Change(ctx,
+		func(*account.Table) ([]account.Change, error) {
+			return []account.Change{{Account: st.account, Drop: true}}, nil
+		})
+}

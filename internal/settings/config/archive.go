@@ -1,0 +1,72 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"kingbus/internal/input"
+)
+
+// archiveSettings configure the archive.
+func archiveSettings() []Setting {
+	return []Setting{
+		{
+			Key: "archive", Value: "URL",
+			Help: "where to archive the binlog, the same on all nodes: s3://BUCKET/PREFIX?region=NAME, with " +
+				"&endpoint=URL for other stores than AWS, or file:///FOLDER for a folder that all nodes share; if " +
+				"not given, there is no archive",
+			set: text(func(c *Config) *string { return &c.Archive.URL }),
+		},
+		{
+			Key: "archive-recipient", Value: "KEY,…",
+			Help: "public keys (age1…) for which the archive is encrypted; if not given, those that belong to " +
+				"--archive-identity-file. Without either, the archive is not encrypted, and lacks the settings of " +
+				"the cluster, which have passwords",
+			set: text(func(c *Config) *string { return &c.Archive.Recipients }),
+		},
+		{
+			Key: "archive-identity-file", Value: "FILE",
+			Help: "file with the private key for the archive, created by `kingbus archive key` or `age-keygen`; " +
+				"without it, kingbus can write an encrypted archive, but not read it",
+			set: text(func(c *Config) *string { return &c.Archive.IdentityFile }),
+		},
+		{
+			Key: "archive-compression", Value: "ALGORITHM", Default: "zstd",
+			Help: "compression of what is archived from now on: zstd or none",
+			set: func(c *Config, text string) error {
+				switch text {
+				case "none":
+					c.Archive.Compression = ""
+				case "zstd":
+					c.Archive.Compression = text
+				default:
+					return fmt.Errorf("%.64q is neither zstd nor none", text)
+				}
+				return nil
+			},
+		},
+		{
+			Key: "archive-lag", Value: "DURATION", Default: "5s",
+			Help: "how far the archive may be behind; a lower value needs more requests to the store",
+			set: input.DurationField(
+				func(c *Config) *time.Duration { return &c.Archive.Lag }, 100*time.Millisecond, time.Hour,
+			),
+		},
+	}
+}
+
+// ReadIdentities returns the text of the file with private keys, or "" if there is none.
+func (a Archive) ReadIdentities() (text, warning string, err error) {
+	if a.IdentityFile == "" {
+		return "", "", nil
+	}
+	text, warning, err = readSecretFile(a.IdentityFile, true)
+	if err == nil && text == "" {
+		err = errors.New("it is empty")
+	}
+	if err != nil {
+		return "", "", fmt.Errorf("--archive-identity-file: %w", err)
+	}
+	return text, warning, nil
+}

@@ -1,0 +1,281 @@
+package source
+
+import (
+	"fmt"
+	"slices"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+)
+
+// This file decides how to follow a MariaDB server. It is pure code, like plan.go.
+//
+// As long as a file and a position lead to the place where the stream ends, they are used. The stream
+// then has the files and positions of the source. Otherwise, GTIDs find the place: on another server,
+// and if the source's files were purged, renamed, or begun anew. MariaDB then leaves out, in each
+// domain, everything up to the last transaction that the stream has (gtid_find_binlog_file and
+// send_event_to_slave in MariaDB's sql/sql_repl.cc).
+
+// mariaFacts are what only MariaDB servers report. Their gtid_binlog_state is in facts.executed.
+type mariaFacts struct {
+	// applied is gtid_slave_pos: the last transactions that the server has applied as a replica.
+	applied gtid.Position
+	// begins returns the binlog state in the GTID_LIST of a file, in any order. It is empty if the file has
+	// none.
+	begins func(file string) (gtid.Set, error)
+	// before returns the last transactions before a position, or false if no event begins there.
+	before func(at binlog.Position) (gtid.Position, bool, error)
+	// quick means that a place in the files counts as valid without a call of before, for which the server
+	// may read a whole file.
+	quick bool
+}
+
+// MariaUUID returns the text that takes the place of a server's UUID in the cluster's log. MariaDB servers
+// have no UUID, but each needs a server_id of its own.
+func MariaUUID(serverID uint32) string { return fmt.Sprintf("server-id-%d", serverID) }
+
+// id returns the UUID under which the stream knows the server.
+func (f *facts) id() string {
+	if f.maria {
+		return MariaUUID(f.serverID)
+	}
+	return f.uuid
+}
+
+// linkID returns the UUID of the source for a link with the plan p. While kingbus continues by position,
+// it is the same server, even if its server_id has changed.
+func (f *facts) linkID(s standing, p plan) string {
+	switch {
+	case f.maria && s.format < stream.MariaFormat:
+		return ""
+	case f.maria && !s.fresh && !p.anew && s.source.UUID != "" && s.at.File != "":
+		return s.source.UUID
+	}
+	return f.id()
+}
+
+// knowsDomains reports whether it is known up to where the stream has the transactions of a MariaDB
+// server. A stream from before MariaFormat learns that from the next file of the source.
+func (s *standing) knowsDomains() bool {
+	return s.format >= stream.MariaFormat && (s.transactions == 0 || !s.executed.IsEmpty())
+}
+
+// mariaPlan returns the plan for a MariaDB server, if the stream knows its own GTIDs and is not empty.
+func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
+	if there, err := f.continues(s); err != nil {
+		return plan{}, err
+	} else if there {
+		p := plan{at: s.at, ask: s.at.Pos}
+		if p.ask > maxAsk {
+			p.ask = binlog.MagicSize
+		}
+		return p, nil
+	}
+	if err := checkDomains(f, s); err != nil {
+		return plan{}, err
+	}
+	p := plan{
+		at: binlog.Position{Pos: binlog.MagicSize}, ask: binlog.MagicSize, byDomain: true, after: s.executed.Position(),
+		anew: true,
+	}
+	if s.other(f) || s.at.File == "" {
+		return p, nil
+	}
+	file, there := f.file(s.at.File)
+	if there = f.locked || there && s.at.Pos <= file.size; there && s.renumbered && s.replaced != s.at {
+		p.at, p.anew = s.at, false // the source has not sent everything yet that it had before kingbus came
+		return p, nil
+	}
+	if f.locked {
+		return plan{}, errLocked
+	}
+	oldest := f.files[0].name
+	begins, err := f.last(oldest)
+	if err != nil {
+		return plan{}, err
+	}
+	if slices.ContainsFunc(f.ends(s), func(g gtid.GTID) bool { return !begins.Contains(g) }) {
+		return plan{}, &Problem{
+			Kind: KindReset,
+			At:   s.at,
+			Reason: fmt.Sprintf("the source's binlog files, %s to %s, are not those that kingbus has read: it was "+
+				"reset or restored, or log_bin was changed", oldest, f.files[len(f.files)-1].name),
+			Action: mariaBegunAnew,
+		}
+	}
+	if !there && !s.renumbered && precedes(s.at.File, oldest) {
+		p = plan{at: binlog.Position{File: oldest, Pos: binlog.MagicSize}, ask: binlog.MagicSize}
+		p.lost = fmt.Sprintf("the source has purged its files from %s on; kingbus has all their transactions, "+
+			"and continues with %s", s.at, oldest)
+		return p, nil
+	}
+	p.lost = fmt.Sprintf("the source's binlog files, from %s on, do not continue the file %s that kingbus has read; "+
+		"kingbus has all transactions from before them, continues by GTID, and numbers its own files",
+		oldest, s.at.File)
+	return p, nil
+}
+
+// mariaBegunAnew is begunAnew for a MariaDB source.
+const mariaBegunAnew = "kingbus cannot find its place in these files. If only log_bin was changed, and nothing was " +
+	"written since, set it back. Otherwise let the replicas read what kingbus has, save its files with " +
+	"`kingbus export`, and start with an empty data folder"
+
+// continues reports whether the stream's place in the source's files is still valid. If only that place
+// shows that this is the same binlog, the server must have the same GTIDs before it.
+func (f *facts) continues(s standing) (bool, error) {
+	if s.at.File == "" || s.replaced == s.at {
+		return false, nil
+	}
+	if file, there := f.file(s.at.File); !f.locked && (!there || s.at.Pos > file.size) {
+		return false, nil
+	}
+	if !s.renumbered && !s.other(f) || f.quick {
+		return true, nil
+	}
+	last, there, err := f.before(s.at)
+	return there && slices.Equal(last.All(), f.ends(s)), err
+}
+
+// ends returns the last transactions of the stream, without domains that the source has forgotten: see
+// FLUSH BINARY LOGS DELETE_DOMAIN_ID.
+func (f *facts) ends(s standing) []gtid.GTID {
+	known := map[uint32]bool{}
+	for _, sid := range f.executed.SIDs() {
+		domain, _, _ := sid.Maria()
+		known[domain] = true
+	}
+	return slices.DeleteFunc(slices.Clone(s.executed.Position().All()), func(g gtid.GTID) bool {
+		domain, _, _ := g.SID.Maria()
+		return len(known) > 0 && !known[domain]
+	})
+}
+
+// checkDomains compares the transactions of a MariaDB server with those of the stream.
+func checkDomains(f *facts, s standing) error {
+	lacking := f.lacks(s)
+	switch {
+	case lacking.IsEmpty():
+	case s.other(f):
+		return &Problem{
+			Kind: KindBehind,
+			At:   s.at,
+			Reason: "this server cannot take the place of the source: it lacks transactions that kingbus has, up to " +
+				clip(lacking),
+			Action: "let the server fetch them from kingbus. Run on it: CHANGE MASTER TO a node of kingbus with " +
+				"MASTER_USE_GTID=slave_pos, START SLAVE, wait until it has them, STOP SLAVE. kingbus then retries " +
+				"by itself",
+		}
+	default:
+		return &Problem{
+			Kind: KindBehind,
+			At:   s.at,
+			Reason: "the source is behind kingbus: it was reset, restored, or lost the end of its binlog in a crash. " +
+				"It lacks transactions up to " + clip(lacking),
+			Action: "stop writes to the source: new transactions would get GTIDs that kingbus has stored for others. " +
+				"Copy the missing transactions from kingbus to the source " +
+				"(mariadb-binlog --read-from-remote-server), or start with an empty data folder",
+		}
+	}
+	if f.locked || len(f.files) == 0 {
+		return nil // the source itself checks the rest
+	}
+	begins, err := f.last(f.files[0].name)
+	if err != nil {
+		return err
+	}
+	if missing := begins.Subtract(s.executed); !missing.IsEmpty() {
+		return &Problem{
+			Kind:   KindLostHistory,
+			At:     s.at,
+			Reason: "the source no longer has history that kingbus does not have: it has purged " + clip(missing),
+			Action: restoreFiles,
+		}
+	}
+	return nil
+}
+
+// lacks returns the last ones of the stream's transactions that the server does not have.
+//
+// In a domain, all servers have the same order. So a server that has the last transaction has all of
+// them, even if it was made from a backup and knows nothing of the servers from before. But if it names
+// one of those servers, its state must not be older than the stream's.
+func (f *facts) lacks(s standing) gtid.Set {
+	var lacking gtid.Set
+	ends := s.executed.Position().All()
+	if !s.other(f) {
+		ends = f.ends(s)
+	}
+	for _, last := range ends {
+		if slices.Contains(f.applied.All(), last) {
+			continue
+		}
+		if !f.executed.Contains(last) {
+			lacking.Add(last)
+		}
+		domain, _, _ := last.SID.Maria()
+		for _, sid := range f.executed.SIDs() {
+			d, _, _ := sid.Maria()
+			if g := s.executed.Last(sid); d == domain && !g.IsZero() && !f.executed.Contains(g) {
+				lacking.Add(g)
+			}
+		}
+	}
+	return lacking
+}
+
+// last returns the last transactions before a file, one for each domain, with all before them.
+func (f *facts) last(file string) (gtid.Set, error) {
+	before, _, err := f.before(binlog.Position{File: file, Pos: binlog.MagicSize})
+	var last gtid.Set
+	for _, g := range before.All() {
+		last.Add(g)
+	}
+	return last, err
+}
+
+// startingAt returns the newest file of a MariaDB server before which a replica at a position lacks
+// nothing.
+func (f *facts) startingAt(p gtid.Position) (string, error) {
+	for _, g := range p.All() {
+		if !f.executed.Contains(g) && !slices.Contains(f.applied.All(), g) {
+			return "", &Problem{
+				Kind:   KindStart,
+				Reason: "the source does not have the transaction " + g.String() + " to start after",
+				Action: "choose a position of the source, or omit the start to begin with the oldest file",
+			}
+		}
+	}
+	for i := len(f.files) - 1; i >= 0; i-- {
+		begins, err := f.begins(f.files[i].name)
+		if err != nil {
+			return "", err
+		}
+		last, err := f.last(f.files[i].name)
+		if err != nil {
+			return "", err
+		}
+		if beginsWithin(begins, last.Position(), p) {
+			return f.files[i].name, nil
+		}
+	}
+	return "", &Problem{
+		Kind:   KindStart,
+		Reason: "the source has purged transactions that come after " + p.String(),
+		Action: "choose a later position, or omit the start to begin with the oldest file",
+	}
+}
+
+// beginsWithin reports whether a replica at position p has everything from before a file. begins is the
+// binlog state there, and last has the last transactions.
+func beginsWithin(begins gtid.Set, last, p gtid.Position) bool {
+	for _, g := range begins.BinlogState() {
+		domain, _, _ := g.SID.Maria()
+		have, there := p.Last(domain)
+		end, _ := last.Last(domain)
+		if !there || have.SID == g.SID && (have.GNO < g.GNO || have.GNO == g.GNO && end != g) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,58 @@
+package switchover
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"kingbus/internal/managed"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/testkit/mysqltest"
+)
+
+// TestRejoinLostItsOwn: an old MariaDB source has lost a transaction in its crash, and kingbus has it. As a
+// replica, the server would skip it, because of its own server_id. So it becomes one only if it has everything.
+func TestRejoinLostItsOwn(t *testing.T) {
+	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--log-slave-updates"}})
+	user := mysqltest.User{Name: "u", Password: secret, Grants: managed.MariaGrants}
+	if err := inst.CreateUser(t.Context(), user); err != nil {
+		t.Fatal(err)
+	}
+	create := func(database string) string {
+		t.Helper()
+		if err := inst.Exec(t.Context(), "CREATE DATABASE "+database); err != nil {
+			t.Fatal(err)
+		}
+		state, err := inst.QueryValue(t.Context(), "SELECT @@GLOBAL.gtid_binlog_state")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return state
+	}
+	before, all := create("kept"), create("lost")
+	old := managed.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
+	old, err := managed.Examine(t.Context(), old)
+	if err != nil {
+		t.Fatal(err)
+	}
+	source := startFake(t, "db2", uuidTwo)
+	c, r := newCluster(t, source, &fake{Server: old})
+	if c.status.Executed, err = gtid.ParseAnySet(all); err != nil {
+		t.Fatal(err)
+	}
+	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp}
+	m.Replication = func(context.Context, string) (managed.Replication, error) {
+		return managed.Replication{Nodes: []managed.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
+	}
+	for _, tc := range []struct{ has, refusal string }{{before, "lost transactions of its own"}, {all, ""}} {
+		lose := "SET SESSION TRANSACTION READ WRITE; RESET MASTER; SET GLOBAL gtid_binlog_state = '" + tc.has + "'"
+		if err := inst.Exec(t.Context(), lose); err != nil {
+			t.Fatal(err)
+		}
+		err := m.Attach(t.Context(), "db1")
+		if (err == nil) != (tc.refusal == "") || !strings.Contains(fmt.Sprint(err), tc.refusal) {
+			t.Errorf("kingbus has %s, and the old source has %s: %v", all, tc.has, err)
+		}
+	}
+}

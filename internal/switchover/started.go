@@ -1,0 +1,129 @@
+package switchover
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"kingbus/internal/agreed"
+	"kingbus/internal/managed"
+)
+
+// A MariaDB persists no variables. So only its configuration can make it start read-only, and with semi-sync,
+// after it was lost as the source. The leader checks that after each start of a managed MariaDB, and remembers
+// the result in the settings of the cluster. It fails over automatically only if the source was right.
+
+// startedPrefix is the prefix of the key with what the configuration of a server lacks.
+const startedPrefix = "started/"
+
+// prepare looks after the managed MariaDB servers if it is time for that. With the configuration of a source,
+// a replica applies nothing: its commits wait for semi-sync replicas, and it has none. prepare returns when it
+// has looked after the source, which must not wait for a server that does not answer. others waits for the rest.
+func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
+	var wait sync.WaitGroup
+	now := kept{r.link().Since, revision}
+	servers, err := r.store.Servers()
+	if err != nil || now == r.prepared && !due(r.preparedAt, keepEvery) {
+		return wait.Wait
+	}
+	r.prepared, r.preparedAt = now, time.Now()
+	look := func(s managed.Server) {
+		err := r.dial.On(ctx, s, func(c managed.Conn) error {
+			if unguarded, err := r.unguarded(ctx, c, s); err != nil || unguarded {
+				return err
+			}
+			return r.prepareOne(ctx, revision, s.Name, c)
+		})
+		if err != nil {
+			r.cfg.Log.Debug("cannot check a MariaDB server", "server", s.Name, "error", err)
+		}
+	}
+	source, _ := r.source()
+	for _, s := range servers {
+		if s.Maria() && s.Name != source.Name {
+			wait.Go(func() { look(s) })
+		}
+	}
+	if source.Maria() {
+		look(source)
+	}
+	return wait.Wait
+}
+
+func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c managed.Conn) error {
+	lacks, fresh, err := c.Started(ctx)
+	if err == nil && fresh {
+		err = agreed.Decide(ctx, r.cfg.Stream, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+			value, was := agreed.Encode(lacks), now.Values[startedPrefix+name]
+			if _, there := now.Values[keyPrefix+name]; !there || string(was) == string(value) {
+				return nil, nil
+			}
+			return map[string]json.RawMessage{startedPrefix + name: value}, nil
+		})
+		if err == nil {
+			err = c.Remembered(ctx)
+		}
+		if lacks != "" {
+			r.cfg.Log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	uuid, err := c.UUID(ctx)
+	if err == nil {
+		err = notSource(r.unchanged(revision), r.sourceUUID)(ctx, uuid)
+	}
+	if err != nil {
+		return err
+	}
+	return c.Unblock(ctx)
+}
+
+// unguarded reports whether kingbus must leave a server alone. If it could only follow the server up to now, it
+// checks this again, because an operator may have granted the privileges meanwhile.
+func (r *Runner) unguarded(ctx context.Context, c managed.Conn, server managed.Server) (bool, error) {
+	if server.Unguarded == "" {
+		return false, nil
+	}
+	was := server
+	var err error
+	if server.Unguarded, err = c.Unguarded(ctx); err != nil || server.Unguarded == was.Unguarded {
+		return true, err
+	}
+	return true, agreed.Decide(ctx, r.cfg.Stream, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+		key := keyPrefix + server.Name
+		if string(now.Values[key]) != string(agreed.Encode(was)) { // it was changed in the meantime
+			return nil, nil
+		}
+		return map[string]json.RawMessage{key: agreed.Encode(server)}, nil
+	})
+}
+
+// unsafe returns why kingbus must not replace a lost source automatically, or "". The cluster may use another
+// address for the source than for the managed server.
+func (s *Store) unsafe(address, uuid string) string {
+	now := s.settings.Settings()
+	servers, _ := serversOf(now) // the check of the switch returns the error
+	for _, server := range servers {
+		if server.Address() != address && server.UUID != uuid {
+			continue
+		}
+		lacks := server.Unguarded
+		if server.Maria() && lacks == "" {
+			lacks = "kingbus has not checked its configuration since it was added"
+		}
+		if value := now.Values[startedPrefix+server.Name]; len(value) > 0 && server.Unguarded == "" {
+			if err := agreed.Decode(value, &lacks); err != nil {
+				lacks = err.Error()
+			}
+		}
+		if lacks != "" {
+			return fmt.Sprintf("the source is lost, but it could accept writes when it starts again: %s. So kingbus "+
+				"leaves it to you: start it, or make sure that it stays down and run `kingbus source failover`", lacks)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,145 @@
+package viewer
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"unicode/utf8"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
+)
+
+// Event is an event of a transaction.
+type Event struct {
+	Position uint64 `json:"position"`
+	Type     string `json:"type"`
+	Bytes    uint32 `json:"bytes"`
+	// Info is what SHOW BINLOG EVENTS shows.
+	Info string `json:"info,omitempty"`
+	// Table is schema.table for an event with rows, and Change what happens to them: insert, update or
+	// delete.
+	Table  string      `json:"table,omitempty"`
+	Change rows.Change `json:"change,omitempty"`
+	// Columns has the names of the columns, or @1, @2 and so on if the source does not write them
+	// (binlog_row_metadata).
+	Columns []string `json:"columns,omitempty"`
+	Rows    []Row    `json:"rows,omitempty"`
+	// Partial is true if the event has more rows than these.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// Row has the values before and after a change. A value is null if it is NULL, or if the event does not
+// have the column (binlog_row_image).
+type Row struct {
+	Before []*string `json:"before,omitempty"`
+	After  []*string `json:"after,omitempty"`
+}
+
+// Events returns the events of the transaction that begins at a position. partial is true if the
+// transaction has more events than these. Errors: those of Binlog.SeekPosition.
+func Events(ctx context.Context, b Binlog, at binlog.Position) (list []Event, partial bool, err error) {
+	w, err := open(ctx, b, at)
+	if err != nil {
+		return nil, false, err
+	}
+	defer func() { _ = w.r.Close() }() // always nil
+	room := budget{rows: maxRows, text: maxText}
+	read := uint64(0)
+	err = w.transaction(func(e event) bool {
+		list = append(list, describe(&w.tables, e, &room))
+		read += uint64(e.header.Length)
+		return len(list) < maxEvents && read < maxOne
+	})
+	if errors.Is(err, errStopped) {
+		return list, true, nil
+	}
+	return list, false, err
+}
+
+// budget is what may still be added to an answer.
+type budget struct{ rows, text int }
+
+func describe(tables *tables, e event, room *budget) Event {
+	out := Event{Position: e.at.Pos, Type: e.header.Type.String(), Bytes: e.header.Length}
+	out.Info = short(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum))
+	room.text -= len(out.Info)
+	out.Change = rows.ChangeOf(e.header.Type)
+	of := tables.of(e)
+	if out.Change == "" || of == nil {
+		return out
+	}
+	out.Info, out.Table = "", of.Schema+"."+of.Name
+	for i, c := range of.Columns {
+		out.Columns = append(out.Columns, c.Label(i))
+	}
+	err := rows.Parse(e.data, e.checksum, of, func(r rows.Row) bool {
+		if out.Partial = room.rows <= 0 || room.text <= 0; out.Partial {
+			return false
+		}
+		room.rows--
+		out.Rows = append(out.Rows, Row{texts(r.Before, room), texts(r.After, room)})
+		return true
+	})
+	out.Partial = out.Partial || err != nil
+	return out
+}
+
+func texts(values []rows.Value, room *budget) []*string {
+	if values == nil {
+		return nil
+	}
+	out := make([]*string, len(values))
+	for i, v := range values {
+		if !v.Null && !v.Absent {
+			text := short(v.Text)
+			room.text -= len(text)
+			out[i] = &text
+		}
+	}
+	return out
+}
+
+// short cuts a long text.
+func short(s string) string {
+	if len(s) <= maxValue {
+		return strings.ToValidUTF8(s, "\uFFFD")
+	}
+	n := maxValue
+	for n > maxValue-utf8.UTFMax && !utf8.RuneStart(s[n]) {
+		n--
+	}
+	return strings.ToValidUTF8(s[:n], "\uFFFD") + "…"
+}
+
+// gtidOf returns the GTID in an event, or "".
+func gtidOf(e event) string {
+	switch {
+	case e.header.Type.IsGTID():
+		if g, err := binlog.ParseGTID(e.data, e.checksum); err == nil {
+			return g.GTID.String()
+		}
+	case e.header.Type == binlog.TypeMariaGTID:
+		if g, err := binlog.ParseMariaGTID(e.data, e.checksum); err == nil {
+			return g.GTID.String()
+		}
+	}
+	return ""
+}
+
+// statementOf returns the statement in an event, unless it only begins or ends a transaction.
+func statementOf(e event) string {
+	switch e.header.Type {
+	case binlog.TypeQuery:
+		q, err := binlog.ParseQuery(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)
+		if text := strings.TrimSpace(string(q.Text)); err == nil && text != "BEGIN" && text != "COMMIT" &&
+			text != "ROLLBACK" {
+			return text
+		}
+	case binlog.TypeMariaQueryCompressed, binlog.TypeRowsQuery, binlog.TypeMariaAnnotateRows,
+		binlog.TypeXAPrepare, binlog.TypeIncident:
+		text := binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)
+		return strings.TrimPrefix(text, "# ")
+	}
+	return ""
+}
