@@ -37,6 +37,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
   serve           send a binlog, compared with the MySQL server
   first           time until a reader gets its first event
   compression     send a binlog over compressed connections
+  mariadb         the first two with a MariaDB, and mariadb-binlog
   huge            one transaction of 2 GB
   restart         start with a large log
   cluster-ingest  store a binlog on three nodes
@@ -47,6 +48,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
   join            copy the log to a new node
   semi-sync       latency of commits that wait for kingbus
   fan-out         commits per second of a source with up to 400 replicas
+  archive         archive what is stored, and send a binlog from the archive
+  idle            twenty nodes on one machine with nothing to do
+  console         cost of open pages of the console
 
 It prints medians and ratios. A missed goal is no error.
 

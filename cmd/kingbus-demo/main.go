@@ -95,6 +95,7 @@ Exit codes:
 	flags.IntVar(&cfg.Rate, "rate", 300, "transactions to write per second")
 	flags.IntVar(&cfg.Writers, "writers", 4, "connections that write")
 	flags.StringVar(&cfg.Record, "record", "", "write a recording to this SVG file")
+	flags.StringVar(&cfg.Pictures, "pictures", "", "only write pictures of the status into this folder")
 	flags.StringVar(&cfg.Kingbus, "kingbus", "bin/kingbus", "the program kingbus")
 	err := cmd.ExecuteContext(ctx)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -82,7 +83,8 @@ func openBare(name string) (f *os.File, err error) {
 	return f, nil
 }
 
-// acknowledge writes each event. Where the source asks for an acknowledgement, it syncs first.
+// acknowledge writes each event, and syncs when nothing more has arrived. Where the source asks for an
+// acknowledgement, it syncs first.
 func (r *reader) acknowledge(f *os.File) error {
 	conn := r.client.Conn()
 	conn.SplitSequence()
@@ -116,11 +118,14 @@ func (r *reader) acknowledge(f *os.File) error {
 		if err := conn.DiscardPayload(); err != nil {
 			return err
 		}
-		if !asked {
+		if !asked && (conn.Buffered() > 0 || conn.Ready()) {
 			continue
 		}
 		if err := unix.Fdatasync(int(f.Fd())); err != nil {
 			return err
+		}
+		if !asked {
+			continue
 		}
 		answer = binary.LittleEndian.AppendUint64(append(answer[:0], semiSyncMagic), uint64(h.LogPos))
 		conn.SetWriteSequence(0)
@@ -158,6 +163,11 @@ func (r *bare) start(ctx context.Context) error {
 	cmd.Stdin, cmd.Stderr = strings.NewReader(r.b.password), log
 	r.proc, err = child.Start(cmd)
 	return err
+}
+
+func (r *bare) cost(context.Context) (cpu time.Duration, mallocs float64, err error) {
+	cpu, err = cpuTime(r.proc.Cmd.Process.Pid)
+	return cpu, 0, err
 }
 
 // stop ends the replica by KILL at the source, which would otherwise notice its end late.

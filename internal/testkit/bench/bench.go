@@ -32,6 +32,7 @@ func Phases() []string {
 		phaseServe,
 		phaseFirst,
 		phaseCompression,
+		phaseMariaDB,
 		phaseHuge,
 		phaseRestart,
 		phaseCluster,
@@ -42,6 +43,9 @@ func Phases() []string {
 		phaseJoin,
 		phaseSemiSync,
 		phaseFanOut,
+		phaseArchive,
+		phaseIdle,
+		phaseConsole,
 	}
 }
 
@@ -51,8 +55,10 @@ const (
 	phaseFirst  = "first"
 	// Serving over compressed connections.
 	phaseCompression = "compression"
-	phaseHuge        = "huge"
-	phaseRestart     = "restart"
+	// Ingest and serve, with a MariaDB.
+	phaseMariaDB = "mariadb"
+	phaseHuge    = "huge"
+	phaseRestart = "restart"
 	// With a cluster of three nodes on this machine.
 	phaseCluster  = "cluster-ingest"
 	phaseFailover = "failover"
@@ -66,6 +72,12 @@ const (
 	phaseSemiSync = "semi-sync"
 	// Commits per second at a source with many replicas.
 	phaseFanOut = "fan-out"
+	// Ingest with an archive, and a reader that gets everything from it.
+	phaseArchive = "archive"
+	// Many nodes with nothing to do.
+	phaseIdle = "idle"
+	// Open pages of the console.
+	phaseConsole = "console"
 )
 
 // Config defines what to measure. Kingbus, Runs, Rounds, the sizes and Out are required.
@@ -189,11 +201,18 @@ func (b *bench) run(ctx context.Context) error {
 	}
 	b.serverVersion = server.Version
 	oltp, batch, huge := specs(b.cfg.Quick)
+	maria := oltp
+	maria.name, maria.flavour, maria.what = "mariadb", mysqltest.MariaDB118, oltp.what+", MariaDB 11.8"
 	if b.cfg.wants(phaseIngest, phaseServe, phaseFirst, phaseCompression) {
 		for _, sp := range []spec{oltp, batch} {
 			if err := b.withSource(ctx, sp, b.set); err != nil {
 				return err
 			}
+		}
+	}
+	if b.cfg.wants(phaseMariaDB) {
+		if err := b.withSource(ctx, maria, b.mariaDB); err != nil {
+			return err
 		}
 	}
 	if b.cfg.wants(phaseHuge) {
@@ -213,38 +232,21 @@ func (b *bench) run(ctx context.Context) error {
 			}
 		}
 	}
-	if b.cfg.wants(phaseFailover) {
-		if err := b.failover(ctx); err != nil {
-			return err
+	for _, p := range []struct {
+		phase string
+		run   func(context.Context) error
+	}{
+		{phaseFailover, b.failover}, {phaseNewSource, b.newSource}, {phaseApplications, b.applications},
+		{phaseReads, b.reads},
+		{phaseJoin, func(ctx context.Context) error { return b.join(ctx, oltp) }},
+		{phaseSemiSync, b.semiSync}, {phaseFanOut, b.fanOut}, {phaseArchive, b.archive}, {phaseIdle, b.idle},
+		{phaseConsole, b.console},
+	} {
+		if b.cfg.wants(p.phase) {
+			if err := p.run(ctx); err != nil {
+				return err
+			}
 		}
-	}
-	if b.cfg.wants(phaseNewSource) {
-		if err := b.newSource(ctx); err != nil {
-			return err
-		}
-	}
-	if b.cfg.wants(phaseApplications) {
-		if err := b.applications(ctx); err != nil {
-			return err
-		}
-	}
-	if b.cfg.wants(phaseReads) {
-		if err := b.reads(ctx); err != nil {
-			return err
-		}
-	}
-	if b.cfg.wants(phaseJoin) {
-		if err := b.join(ctx, oltp); err != nil {
-			return err
-		}
-	}
-	if b.cfg.wants(phaseSemiSync) {
-		if err := b.semiSync(ctx); err != nil {
-			return err
-		}
-	}
-	if b.cfg.wants(phaseFanOut) {
-		return b.fanOut(ctx)
 	}
 	return nil
 }
@@ -260,6 +262,9 @@ func (b *bench) checkSpace() error {
 			need,
 			b.cfg.JoinGB*2.2+6,
 		) // the leader's log, the log of the new node or as much to measure the disk, and the newest file
+	}
+	if b.cfg.wants(phaseArchive) && !b.cfg.Quick {
+		need = max(need, archiveGB*float64(4+b.cfg.Runs))
 	}
 	free, err := freeSpace(b.cfg.Dir)
 	if err != nil {
@@ -288,6 +293,15 @@ func (b *bench) withSource(ctx context.Context, sp spec, f func(context.Context,
 		return err
 	}
 	return errors.Join(f(ctx, src), src.close())
+}
+
+// mariaDB does with a MariaDB what ingest and serve do with MySQL.
+func (b *bench) mariaDB(ctx context.Context, src *origin) error {
+	k, err := b.ingest(ctx, src)
+	if err != nil {
+		return err
+	}
+	return errors.Join(b.serve(ctx, src, k), k.discard())
 }
 
 // set runs the phases that use the two sets of 1 GB.

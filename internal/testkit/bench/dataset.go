@@ -21,7 +21,8 @@ type spec struct {
 	what         string // for people
 	schema       string
 	// work makes the transactions: one script for each connection, run at the same time.
-	work func(sp spec) []string
+	work    func(sp spec) []string
+	flavour mysqltest.Flavour // of the server that makes and serves it
 }
 
 // specVersion is part of the name of a cached set. Increase it when the sets below change.
@@ -29,13 +30,13 @@ const specVersion = "2"
 
 // specs returns the three sets: transactions of a shop, of a batch job, and a single huge one.
 func specs(quick bool) (oltp, batch, huge spec) {
-	oltp = spec{"oltp", 200_000, "200,000 transactions of about 5 KB", oltpSchema, oltpWork}
-	batch = spec{"batch", 1000, "1,000 transactions of about 1 MB", batchSchema, batchWork}
-	huge = spec{"huge", 2048, "one transaction of 2 GB", hugeSchema, hugeWork} // 2048 rows
+	oltp = spec{"oltp", 200_000, "200,000 transactions of about 5 KB", oltpSchema, oltpWork, mysqltest.MySQL97}
+	batch = spec{"batch", 1000, "1,000 transactions of about 1 MB", batchSchema, batchWork, mysqltest.MySQL97}
+	huge = spec{"huge", 2048, "one transaction of 2 GB", hugeSchema, hugeWork, mysqltest.MySQL97} // 2048 rows
 	if quick {
-		oltp = spec{"oltp", 20_000, "20,000 transactions of about 5 KB", oltpSchema, oltpWork}
-		batch = spec{"batch", 100, "100 transactions of about 1 MB", batchSchema, batchWork}
-		huge = spec{"huge", 205, "one transaction of 200 MB", hugeSchema, hugeWork}
+		oltp = spec{"oltp", 20_000, "20,000 transactions of about 5 KB", oltpSchema, oltpWork, mysqltest.MySQL97}
+		batch = spec{"batch", 100, "100 transactions of about 1 MB", batchSchema, batchWork, mysqltest.MySQL97}
+		huge = spec{"huge", 205, "one transaction of 200 MB", hugeSchema, hugeWork, mysqltest.MySQL97}
 	}
 	return oltp, batch, huge
 }
@@ -156,9 +157,24 @@ func sourceArgs(more ...string) []string {
 	return append([]string{"--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--server-id=1"}, more...)
 }
 
+// serverArgs is sourceArgs for the server of a set.
+func (sp spec) serverArgs(more ...string) []string {
+	if sp.flavour.MariaDB() {
+		// The annotations would have the values of all variables of the procedures.
+		return append([]string{
+			"--server-id=1", "--max-recursive-iterations=10000", "--binlog-annotate-row-events=OFF",
+		}, more...)
+	}
+	return sourceArgs(more...)
+}
+
 // dataset returns the set, making it if it is not in the cache.
 func (b *bench) dataset(ctx context.Context, sp spec) (*dataset, error) {
 	cache, err := cacheDir()
+	if err != nil {
+		return nil, err
+	}
+	server, err := mysqltest.Find(ctx, sp.flavour, func(m string) { b.say("  %s", m) })
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +182,7 @@ func (b *bench) dataset(ctx context.Context, sp spec) (*dataset, error) {
 		"%s-%d-%s-%s",
 		sp.name,
 		sp.transactions,
-		regexp.MustCompile(`[^0-9A-Za-z.-]+`).ReplaceAllString(b.serverVersion, "_"),
+		regexp.MustCompile(`[^0-9A-Za-z.-]+`).ReplaceAllString(server.Version, "_"),
 		specVersion,
 	)
 	final := filepath.Join(cache, name)
@@ -205,6 +221,9 @@ func openSet(sp spec, dir string) (*dataset, error) {
 		return nil, fmt.Errorf("no binlogs in %s: remove that folder", dir)
 	}
 	for _, path := range found { // sorted
+		if filepath.Ext(path) == ".idx" { // MariaDB's index of the GTIDs in a file
+			continue
+		}
 		st, err := os.Stat(path)
 		if err != nil {
 			return nil, err
@@ -219,12 +238,15 @@ func openSet(sp spec, dir string) (*dataset, error) {
 // complete.
 func (b *bench) makeSet(ctx context.Context, sp spec, dir string) (err error) {
 	began := time.Now()
-	inst, err := mysqltest.Launch(ctx, mysqltest.Options{Name: "maker of " + sp.name, Args: sourceArgs(
-		"--innodb-flush-log-at-trx-commit=0",
-		"--innodb-redo-log-capacity=1G",
-		"--innodb-buffer-pool-size=512M",
-		"--binlog-cache-size=4M",
-	)})
+	redo := "--innodb-redo-log-capacity=1G"
+	if sp.flavour.MariaDB() {
+		redo = "--innodb-log-file-size=1G"
+	}
+	inst, err := mysqltest.Launch(ctx, mysqltest.Options{
+		Name: "maker of " + sp.name, Flavour: sp.flavour, Args: sp.serverArgs(
+			"--innodb-flush-log-at-trx-commit=0", redo, "--innodb-buffer-pool-size=512M", "--binlog-cache-size=4M",
+		),
+	})
 	if err != nil {
 		return err
 	}
@@ -305,7 +327,9 @@ type origin struct {
 // client reads them, and the set stays small. The binlog files are links to the cached ones, since
 // a server never writes to older files.
 func (b *bench) openSource(ctx context.Context, s *dataset) (*origin, error) {
-	inst, err := mysqltest.Launch(ctx, mysqltest.Options{Name: "source with " + s.name, Args: sourceArgs()})
+	inst, err := mysqltest.Launch(ctx, mysqltest.Options{
+		Name: "source with " + s.name, Flavour: s.flavour, Args: s.serverArgs(),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +360,11 @@ func (o *origin) prepare(ctx context.Context, password string) error {
 			return err
 		}
 	}
-	for _, name := range []string{"binlog.index", "auto.cnf"} { // these are written to
+	own := "auto.cnf" // has the server's uuid
+	if o.flavour.MariaDB() {
+		own = "binlog.state" // has the last GTIDs
+	}
+	for _, name := range []string{"binlog.index", own} { // these are written to
 		text, err := os.ReadFile(filepath.Join(o.dir, name))
 		if err != nil {
 			return err

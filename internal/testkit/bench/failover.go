@@ -19,7 +19,7 @@ type timing struct {
 }
 
 var timings = []timing{
-	{"defaults", nil, 2500},
+	{"defaults", nil, 600},
 	{"300 ms", []string{"--election-timeout", "300ms"}, 1000},
 }
 

@@ -19,10 +19,11 @@ const fanOutWriters = 8
 
 // fanOut measures what replicas cost the source: how many transactions it commits per second with
 // 0, 100 and 400 replicas. First the replicas are attached to the source itself, then to a node of
-// kingbus that follows it. Every replica must receive every transaction. The output shows how long
+// kingbus that follows it. Without replicas, a bare one that syncs shows what any store on the same disk
+// costs the source. Every replica must receive every transaction. The output shows how long
 // the last replica took after the end.
 func (b *bench) fanOut(ctx context.Context) (err error) {
-	inst, err := b.startCommitted(ctx, "--max-connections=1000")
+	inst, err := b.startCommitted(ctx, "--max-connections=1000", "--plugin-load-add=semisync_source.so")
 	if err != nil {
 		return err
 	}
@@ -38,8 +39,13 @@ func (b *bench) fanOut(ctx context.Context) (err error) {
 		counts = []int{0, 20, 80}
 	}
 	direct, through := make([]series, len(counts)), make([]series, len(counts))
+	var synced series
+	floor := &bare{b: b, inst: inst}
 	b.say("\n%s, %d writers", phaseFanOut, fanOutWriters)
 	for range b.cfg.Runs {
+		if err := b.commitRateBeside(ctx, inst, floor, &synced); err != nil {
+			return fmt.Errorf("a bare replica: %w", err)
+		}
 		for i, n := range counts {
 			if err := b.commitRate(ctx, inst, inst.Addr(), n, &direct[i]); err != nil {
 				return fmt.Errorf("%d replicas of the source: %w", n, err)
@@ -49,6 +55,8 @@ func (b *bench) fanOut(ctx context.Context) (err error) {
 			}
 		}
 	}
+	b.report.compare(phaseFanOut, "0 replicas", "commits at the source, by kingbus / by a bare replica that syncs",
+		"/s", through[0], synced, noGoal)
 	for i, n := range counts {
 		g := noGoal // with few replicas, kingbus only takes processor time from the source
 		if i == len(counts)-1 {
@@ -59,6 +67,16 @@ func (b *bench) fanOut(ctx context.Context) (err error) {
 			g)
 	}
 	return nil
+}
+
+// commitRateBeside is commitRate while a bare replica stores everything.
+func (b *bench) commitRateBeside(ctx context.Context, inst *mysqltest.Instance, floor *bare, to *series) (err error) {
+	if err := floor.start(ctx); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, floor.stop()) }()
+	b.say("  with a bare replica that syncs:")
+	return b.commitRate(ctx, inst, inst.Addr(), 0, to)
 }
 
 // commitRateThrough is commitRate with replicas of a node that follows the source.

@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"kingbus/internal/stream"
 )
 
 // joinLog gives the leader a log of the wanted size, by feeding it a set again and again. It also
@@ -25,31 +27,35 @@ func (b *bench) joinLog(ctx context.Context, leader *kingbus, sp spec) (*dataset
 		if err != nil {
 			return err
 		}
-		next, err = b.exported(ctx, leader, src.dataset, grown.End.File)
+		next, err = b.exported(ctx, leader, src.dataset, grown.Files[len(grown.Files)-1:])
 		return err
 	})
 	return next, err
 }
 
-// exported makes a set of one file from the data folder of a stopped kingbus.
-func (b *bench) exported(ctx context.Context, k *kingbus, of *dataset, file string) (*dataset, error) {
-	dir := b.newDir("newest")
+// exported makes a set of files from the data folder of a stopped kingbus.
+func (b *bench) exported(ctx context.Context, k *kingbus, of *dataset, files stream.Files) (*dataset, error) {
+	dir := b.newDir("exported")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	cmd := exec.CommandContext(
-		ctx,
-		k.b.cfg.Kingbus,
-		"export",
-		"--data-dir",
-		k.dir,
-		"--file",
-		file,
-		"--out",
-		filepath.Join(dir, file),
-	)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("export %s: %w: %s", file, err, out)
+	index := ""
+	for _, f := range files {
+		cmd := exec.CommandContext(
+			ctx,
+			k.b.cfg.Kingbus,
+			"export",
+			"--data-dir",
+			k.dir,
+			"--file",
+			f.Name,
+			"--out",
+			filepath.Join(dir, f.Name),
+		)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return nil, fmt.Errorf("export %s: %w: %s", f.Name, err, out)
+		}
+		index += "./" + f.Name + "\n"
 	}
 	uuid, err := os.ReadFile(filepath.Join(of.dir, "auto.cnf"))
 	if err != nil {
@@ -57,7 +63,7 @@ func (b *bench) exported(ctx context.Context, k *kingbus, of *dataset, file stri
 	}
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "auto.cnf"), uuid, 0o640),
-		os.WriteFile(filepath.Join(dir, "binlog.index"), []byte("./"+file+"\n"), 0o640),
+		os.WriteFile(filepath.Join(dir, "binlog.index"), []byte(index), 0o640),
 	); err != nil {
 		return nil, err
 	}

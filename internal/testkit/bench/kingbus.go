@@ -38,6 +38,7 @@ type kingbus struct {
 	name   string   // of a node of a cluster
 	peer   string   // host:port, of a node of a cluster
 	args   []string // more of them
+	env    []string // more variables of the environment
 	client *http.Client
 
 	proc    *child.Process // nil while no process runs
@@ -94,6 +95,7 @@ func (k *kingbus) startWith(source string) error {
 			cmd.Env = append(cmd.Env, kv)
 		}
 	}
+	cmd.Env = append(cmd.Env, k.env...)
 	k.spawned = time.Now()
 	if k.proc, err = child.Start(cmd); err != nil {
 		k.proc = nil
@@ -199,23 +201,24 @@ func (k *kingbus) status(ctx context.Context) (st admin.Status, err error) {
 	return st, json.Unmarshal(body, &st)
 }
 
-// awaitStatus asks for the status until it is ok. It gives up when the process has ended, after
-// startWait without a new transaction, or with ctx.
+// awaitStatus asks for the status until it is ok, at first at an interval, and later less often, because
+// the answers cost kingbus processor time. So it notices the end at most 2 % too late. It gives up when the
+// process has ended, after startWait without a new transaction or one in the archive, or with ctx.
 func (k *kingbus) awaitStatus(
 	ctx context.Context,
 	what string,
 	every time.Duration,
 	ok func(admin.Status) bool,
 ) (admin.Status, error) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
 	var last admin.Status
-	for progress := time.Now(); ; {
+	began := time.Now()
+	for progress := began; ; {
 		st, err := k.status(ctx)
 		if err == nil && ok(st) {
 			return st, nil
 		}
-		if err == nil && (st.Stream.End != last.Stream.End || st.Source.Received != last.Source.Received) {
+		if err == nil && (st.Stream.End != last.Stream.End || st.Source.Received != last.Source.Received ||
+			behindArchive(st) != behindArchive(last)) {
 			last, progress = st, time.Now()
 		}
 		if time.Since(progress) > startWait {
@@ -226,7 +229,7 @@ func (k *kingbus) awaitStatus(
 			return st, ctx.Err()
 		case <-k.proc.Done:
 			return st, fmt.Errorf("kingbus ended: %w; its log says:\n%s", k.proc.Err, k.logTail())
-		case <-tick.C:
+		case <-time.After(max(every, time.Since(began)/50)):
 		}
 	}
 }

@@ -151,20 +151,16 @@ func (b *bench) mysqlbinlog(ctx context.Context, src *origin) (f flow, err error
 	if err := b.folder.settle(); err != nil {
 		return f, err
 	}
-	cmd := src.inst.Tool(
-		ctx,
-		"mysqlbinlog",
-		"--raw",
-		"--read-from-remote-server",
-		"--to-last-log",
-		"--host=127.0.0.1",
-		fmt.Sprintf("--port=%d", src.inst.Port),
-		"--user="+account,
-		"--ssl-mode=DISABLED",
-		"--get-server-public-key",
-		"--result-file="+dir+"/",
-		src.files[0],
-	)
+	args := []string{
+		"--raw", "--read-from-remote-server", "--to-last-log", "--host=127.0.0.1",
+		fmt.Sprintf("--port=%d", src.inst.Port), "--user=" + account, "--result-file=" + dir + "/",
+	}
+	if src.flavour.MariaDB() {
+		args = append(args, "--skip-ssl")
+	} else {
+		args = append(args, "--ssl-mode=DISABLED", "--get-server-public-key")
+	}
+	cmd := src.inst.Tool(ctx, "mysqlbinlog", append(args, src.files[0])...)
 	cmd.Env = append(cmd.Env, "MYSQL_PWD="+b.password) // the account lives as long as this run
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -368,7 +364,7 @@ func (b *bench) latency(ctx context.Context, addr string, have gtid.Set) (latenc
 	return r.firstEvent(have)
 }
 
-// huge sends one transaction of 2 GB through kingbus, to see how much memory that takes.
+// huge sends one transaction of 2 GB through kingbus, to see how much memory that takes, and how fast it is.
 func (b *bench) huge(ctx context.Context, src *origin) error {
 	b.say("\n%s: %s", phaseHuge, src.what)
 	k, in, err := b.ingestKingbus(ctx, src, "ingest-huge")
@@ -388,22 +384,55 @@ func (b *bench) huge(ctx context.Context, src *origin) error {
 			series{raw.rate()},
 			noGoal,
 		)
-		b.memory.enter(phaseServe + " " + src.name)
-		ours, out, rerr := b.readers(ctx, k.mysql, k.pid(), 1)
-		theirs, ref, serr := b.readers(ctx, src.addr(), src.pid, 1)
-		if err = errors.Join(rerr, serr); err == nil && ours != theirs {
-			err = fmt.Errorf(
-				"kingbus served %d events of %d bytes, the source %d of %d",
-				ours.events,
-				ours.bytes,
-				theirs.events,
-				theirs.bytes,
-			)
-		}
-		if err == nil {
-			b.say("  kingbus serves      %v\n  the source serves   %v", out, ref)
-			b.report.compare(phaseHuge, src.name, "1 reader", "MB/s", series{out.rate()}, series{ref.rate()}, noGoal)
-		}
+		err = b.serveHuge(ctx, src, k)
 	}
 	return errors.Join(err, k.discard())
+}
+
+// serveHuge measures how fast one reader gets the transaction. A replica that follows fetches it just after
+// the commit, when the source still has it in memory. kingbus has it on the disk, as the source has later.
+func (b *bench) serveHuge(ctx context.Context, src *origin, k *kingbus) error {
+	b.memory.enter(phaseServe + " " + src.name)
+	var want received
+	read := func(addr string, pid int, dir string, rate, cpu *series) func(int) error {
+		return func(int) error {
+			if dir != "" {
+				if err := dropCache(dir); err != nil {
+					return err
+				}
+			}
+			got, f, err := b.readers(ctx, addr, pid, 1)
+			if err != nil {
+				return err
+			}
+			if want == (received{}) {
+				want = got
+			}
+			if got != want {
+				return fmt.Errorf("%s served %d events of %d bytes, before it were %d of %d",
+					addr, got.events, got.bytes, want.events, want.bytes)
+			}
+			rate.add(f.rate())
+			cpu.add(f.cpuPerGB())
+			return nil
+		}
+	}
+	for _, tc := range []struct{ what, dir string }{
+		{"1 reader, just after the commit", ""},
+		{"1 reader, later, from the disk", src.inst.DataDir},
+	} {
+		var ours, theirs, oursCPU, theirsCPU series
+		if err := alternate(
+			b.cfg.Runs,
+			read(k.mysql, k.pid(), k.dir, &ours, &oursCPU),
+			read(src.addr(), src.pid, tc.dir, &theirs, &theirsCPU),
+		); err != nil {
+			return err
+		}
+		b.say("  %s: kingbus %.0f MB/s, %.2f CPU s/GB; the source %.0f MB/s, %.2f CPU s/GB",
+			tc.what, ours.median(), oursCPU.median(), theirs.median(), theirsCPU.median())
+		b.report.compare(phaseHuge, src.name, tc.what, "MB/s", ours, theirs, noGoal)
+		b.report.compare(phaseHuge, src.name, tc.what+", CPU", "s/GB", oursCPU, theirsCPU, noGoal)
+	}
+	return nil
 }

@@ -20,7 +20,7 @@ import (
 // Goals for a change of the source, in ms.
 const (
 	mostSwitch   = 1000
-	mostFailover = 4000 // this includes the grace period of 2 s
+	mostFailover = 2000 // this includes the grace period of 0.5 s
 )
 
 const switchPath = "/api/v1/source/switch"

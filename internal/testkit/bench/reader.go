@@ -20,6 +20,7 @@ import (
 type reader struct {
 	client *wire.Client
 	id     uint32
+	maria  bool // the server is a MariaDB, or has the binlog of one
 }
 
 const readerBuffer = 256 << 10 // bytes
@@ -45,11 +46,12 @@ func (b *bench) openReaderWith(
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{client: c, id: 1<<29 | mathrand.Uint32()>>4}
+	r := &reader{client: c, id: 1<<29 | mathrand.Uint32()>>4, maria: binlog.IsMariaDB(c.Greeting().Version)}
 	// Each reader needs its own uuid: a second replica with the same one ends the dump of the
 	// first.
 	for _, sql := range []string{
 		"SET @master_binlog_checksum = @@global.binlog_checksum, @source_binlog_checksum = @@global.binlog_checksum",
+		"SET @mariadb_slave_capability = 4, @slave_connect_state = ''", // only MariaDB looks at these
 		fmt.Sprintf("SET @slave_uuid = '%s', @replica_uuid = @slave_uuid", gtid.UUID{0: 0xbe, 4: byte(r.id >> 24),
 			5: byte(r.id >> 16), 14: byte(r.id >> 8), 15: byte(r.id)}),
 	} {
@@ -70,7 +72,14 @@ const nonBlock = 1 // BINLOG_DUMP_NON_BLOCK
 
 // dump sends COM_BINLOG_DUMP_GTID (sql/rpl_source.cc): u8 0x1e, u16 flags, u32 server id, u32
 // length of the file name, u64 position, u32 length of the set, the set.
+//
+// MariaDB gets COM_BINLOG_DUMP (u8 0x12, u32 position, u16 flags, u32 server id, file name), and sends
+// everything that is not in @slave_connect_state.
 func (r *reader) dump(have gtid.Set, flags byte) error {
+	if r.maria {
+		b := binary.LittleEndian.AppendUint32([]byte{wire.ComBinlogDump}, binlog.MagicSize)
+		return r.client.Command(binary.LittleEndian.AppendUint32(append(b, flags, 0), r.id))
+	}
 	b := []byte{wire.ComBinlogDumpGTID, flags, 0}
 	b = binary.LittleEndian.AppendUint32(b, r.id)
 	b = binary.LittleEndian.AppendUint32(b, 0)

@@ -23,7 +23,7 @@ type arrangement struct {
 	name  string
 	start func(context.Context) error // until it is connected
 	stop  func() error
-	nodes cluster // of kingbus
+	cost  func(context.Context) (cpu time.Duration, mallocs float64, err error) // since its start
 }
 
 // timed has, for each run, the latencies of commits in ms, and the cost of a commit for all nodes
@@ -66,18 +66,21 @@ func (b *bench) semiSync(ctx context.Context) (err error) {
 	}
 	floor := &bare{b: b, inst: inst}
 	all := []arrangement{
-		asynchronous: {"asynchronous", func(context.Context) error { return nil }, func() error { return nil }, nil},
+		asynchronous: {"asynchronous", func(context.Context) error { return nil }, func() error { return nil }, free},
 		stockReplica: {
 			"stock replica",
 			func(ctx context.Context) error { return stock.Exec(ctx, "START REPLICA") },
 			func() error { return stock.Exec(context.WithoutCancel(ctx), "STOP REPLICA") },
-			nil,
+			free,
 		},
-		bareReplica: {"bare replica", floor.start, floor.stop, nil},
+		bareReplica: {"bare replica", floor.start, floor.stop, floor.cost},
 		oneNode: {"one node", func(ctx context.Context) error { return one.start(ctx, inst.Addr()) }, one.stop,
-			one},
+			one.cost},
 		threeNodes: {
-			"three nodes", func(ctx context.Context) error { return three.start(ctx, inst.Addr()) }, three.stop, three,
+			"three nodes",
+			func(ctx context.Context) error { return three.start(ctx, inst.Addr()) },
+			three.stop,
+			three.cost,
 		},
 	}
 	for _, writers := range []int{1, 16} {
@@ -106,6 +109,7 @@ func (b *bench) reportSemiSync(set string, times []timed) {
 	compare("three nodes / bare replica that syncs", threeNodes, bareReplica, noGoal)
 	compare("bare replica that syncs / stock semi-sync replica", bareReplica, stockReplica, noGoal)
 	compare("stock semi-sync replica / asynchronous", stockReplica, asynchronous, noGoal)
+	b.report.info(phaseSemiSync, set, "CPU of the bare replica for a commit", "µs", times[bareReplica].cpu)
 	for i, name := range []string{oneNode: "one node", threeNodes: "three nodes"} {
 		if name != "" {
 			b.report.info(phaseSemiSync, set, "CPU of kingbus for a commit, "+name, "µs", times[i].cpu)
@@ -155,7 +159,7 @@ func (b *bench) timeCommits(
 	if err != nil {
 		return err
 	}
-	cpu, mallocs, err := a.nodes.cost(ctx)
+	cpu, mallocs, err := a.cost(ctx)
 	if err != nil {
 		return err
 	}
@@ -166,7 +170,7 @@ func (b *bench) timeCommits(
 	if after, err := semiSyncCount(ctx, inst, "no_tx"); err != nil || waits && after != before {
 		return errors.Join(err, fmt.Errorf("the source has fallen back: no_tx was %s, is %s", before, after))
 	}
-	cpuAfter, mallocsAfter, err := a.nodes.cost(ctx)
+	cpuAfter, mallocsAfter, err := a.cost(ctx)
 	if err != nil {
 		return err
 	}
@@ -205,6 +209,9 @@ func semiSyncCount(ctx context.Context, inst *mysqltest.Instance, name string) (
 			"'Rpl_semi_sync_source_"+name+"'",
 	)
 }
+
+// free is the cost of what is not measured.
+func free(context.Context) (time.Duration, float64, error) { return 0, 0, nil }
 
 // cost returns the CPU time and the number of allocations of the nodes since their start.
 func (c cluster) cost(ctx context.Context) (cpu time.Duration, mallocs float64, err error) {

@@ -58,6 +58,8 @@ type Config struct {
 	Writers int
 	// Record is an SVG file for a recording. If empty, nothing is recorded.
 	Record string
+	// Pictures is a folder for pictures of the status. With it, Run only takes the pictures.
+	Pictures string
 	// Out is where everything is shown. On a terminal a table is redrawn in place. Otherwise a line
 	// is written every few seconds.
 	Out io.Writer
@@ -122,7 +124,11 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	d := newDemo(cfg)
 	err := d.start(ctx)
-	if err == nil {
+	switch {
+	case err != nil:
+	case cfg.Pictures != "":
+		err = d.cause(d.takePictures(ctx))
+	default:
 		err = d.run(ctx)
 	}
 	interrupted := ctx.Err() != nil && !errors.Is(err, ErrNotEqual)
@@ -153,6 +159,7 @@ type demo struct {
 	nodes    []*kingbus
 	password string                // of all accounts
 	replicas []*mysqltest.Instance // without the source
+	console  string                // address of the console, logged in
 
 	// work has the goroutines that run kingbus, write, and measure. close ends it and waits for
 	// them.

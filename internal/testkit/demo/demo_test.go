@@ -132,6 +132,26 @@ func testDemo(t *testing.T, nodes int) {
 	testClose(t, d)
 }
 
+// TestPictures takes the pictures of the docs. Their notes must fit what the program prints.
+func TestPictures(t *testing.T) {
+	mysqltest.NeedServers(t)
+	t.Parallel()
+	var out output
+	folder := t.TempDir()
+	err := Run(t.Context(), Config{
+		Kingbus: buildKingbus(t), Rate: 100, Writers: 1, Nodes: 3, Replicas: 2, Pictures: folder, Out: &out,
+	})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out.String())
+	}
+	for name, want := range map[string]string{"status.svg": "nothing is lost", "source-lost.svg": "source failover"} {
+		text, err := os.ReadFile(filepath.Join(folder, name))
+		if err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks %q (%v)", name, want, err)
+		}
+	}
+}
+
 // testClose checks that nothing is left.
 func testClose(t *testing.T, d *demo) {
 	t.Helper()

@@ -200,13 +200,20 @@ func (k *kingbus) kill() (bool, error) {
 
 // command runs the program as an operator of the node does. The error has the output.
 func (k *kingbus) command(ctx context.Context, args ...string) error {
+	_, err := k.output(ctx, args...)
+	return err
+}
+
+// output is like command, and returns the output.
+func (k *kingbus) output(ctx context.Context, args ...string) (string, error) {
 	args = append(args, "--admin-listen", k.admin, "--data-dir", k.data)
 	cmd := exec.CommandContext(ctx, k.path, args...)
 	cmd.Env = environment()
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("kingbus %s: %w:\n%s", args[0], err, indent(strings.TrimSpace(string(out))))
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("kingbus %s: %w:\n%s", args[0], err, indent(strings.TrimSpace(string(out))))
 	}
-	return nil
+	return string(out), nil
 }
 
 // environment returns the variables of this process without the settings that the user has for

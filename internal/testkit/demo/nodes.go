@@ -49,6 +49,7 @@ func newNodes(
 		k.args = []string{"serve", "--data-dir", k.data,
 			"--mysql-listen", k.mysql, "--admin-listen", k.admin, "--primary-listen", k.primary,
 			"--source", "mysql://" + sourceUser + "@" + source, "--source-password-file", f.File(passwordFile),
+			"--source-tls", "pinned",
 			"--replica-user", replicaUser, "--replica-password-file", f.File(passwordFile),
 			"--retain-size", "1GiB", "--shutdown-timeout", "5s"}
 		if k.peer != "" {

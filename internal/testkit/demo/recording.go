@@ -21,6 +21,27 @@ const (
 	recordMargin          = 14
 )
 
+// openSVG begins a file with the colours of a terminal. It needs the width, the height, and more
+// styles.
+const openSVG = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" width="%[1]d" xml:space="preserve">
+<style>
+text{font:13px ui-monospace,Menlo,Consolas,monospace;fill:#d0d7de;white-space:pre}
+.n{fill:#f2cc60}.e{fill:#7ee787}
+%[3]s</style>
+<rect width="100%%" height="100%%" rx="8" fill="#0d1117"/>
+`
+
+// writeLine writes text into a row, from a column on.
+func writeLine(b *strings.Builder, row, column int, class, text string) {
+	at := ""
+	if column > 0 {
+		at = fmt.Sprintf(` x="%.0f"`, float64(column)*cellWidth)
+	}
+	fmt.Fprintf(b, `<text%s y="%d"%s>`, at, (row+1)*cellHeight-4, class)
+	_ = xml.EscapeText(b, []byte(text)) // into memory
+	b.WriteString("</text>\n")
+}
+
 // recording collects the frames.
 type recording struct {
 	lines  []string   // lines that scroll, the newest at the end; at most as many as a frame has
@@ -59,21 +80,14 @@ func (r *recording) svg() string {
 	shown := len(r.frames) + recordHold - 1
 	fmt.Fprintf(
 		&b,
-		`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" width="%[1]d" xml:space="preserve">
-<style>
-text{font:13px ui-monospace,Menlo,Consolas,monospace;fill:#d0d7de;white-space:pre}
-.n{fill:#f2cc60}.e{fill:#7ee787}
-#frames{animation:play %[3]ds steps(%[3]d) infinite}
-@keyframes play{to{transform:translateY(-%[4]dpx)}}
-</style>
-<rect width="100%%" height="100%%" rx="8" fill="#0d1117"/>
-<g id="frames">
-`,
+		openSVG,
 		width,
 		height,
-		shown,
-		shown*height,
+		fmt.Sprintf(`#frames{animation:play %[1]ds steps(%[1]d) infinite}
+@keyframes play{to{transform:translateY(-%[2]dpx)}}
+`, shown, shown*height),
 	)
+	b.WriteString("<g id=\"frames\">\n")
 	for i, frame := range r.frames {
 		id := ""
 		if i == len(r.frames)-1 {
@@ -84,9 +98,7 @@ text{font:13px ui-monospace,Menlo,Consolas,monospace;fill:#d0d7de;white-space:pr
 			if line == "" {
 				continue
 			}
-			fmt.Fprintf(&b, `<text y="%d"%s>`, (row+1)*cellHeight-4, class(line))
-			_ = xml.EscapeText(&b, []byte(line)) // into memory
-			b.WriteString("</text>\n")
+			writeLine(&b, row, 0, class(line), line)
 		}
 		b.WriteString("</g>\n")
 	}

@@ -16,6 +16,12 @@ func (d *demo) run(ctx context.Context) error {
 	if err := d.watch.sample(ctx); err != nil {
 		return d.cause(err)
 	}
+	// The first node leads in most runs, and is killed then.
+	out, err := d.nodes[len(d.nodes)-1].output(ctx, "console")
+	if err != nil {
+		return d.cause(err)
+	}
+	d.console, _, _ = strings.Cut(out, "\n")
 	d.view.clear()
 	d.printHeader()
 	d.view.begin()

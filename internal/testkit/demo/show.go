@@ -39,6 +39,9 @@ func (d *demo) tell(b *strings.Builder) {
 		fmt.Fprintf(b, "The demo kills %s.\n", strings.Join(victims, ", and then "))
 	}
 	fmt.Fprintf(b, "After %v, it compares all servers.\n", d.cfg.Duration)
+	if d.console != "" {
+		fmt.Fprintf(b, "See it in a browser: %s\n", d.console)
+	}
 }
 
 // suggest writes where everything runs, and what a user can try.
@@ -50,6 +53,9 @@ func (d *demo) suggest(b *strings.Builder) {
 	}
 	for _, inst := range d.replicas {
 		server(inst.Name, inst.Addr(), "MySQL, a replica")
+	}
+	if d.console != "" {
+		fmt.Fprintf(b, "\nSee it in a browser: %s\n", d.console)
 	}
 	fmt.Fprintf(b, "\nCtrl-C ends the demo. Try in another terminal:\n  cd %s\n", d.folder.Path)
 	try := func(command, what string) { fmt.Fprintf(b, "  %-38s %s\n", command, what) }

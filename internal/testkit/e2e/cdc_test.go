@@ -127,13 +127,14 @@ type cdcRig struct {
 	dir     string
 	src     *mysqltest.Instance
 	c       *cluster
+	node    string // to which the clients connect
 	marks   int
 	clients int
 }
 
 func newCDCRig(t *testing.T, o mysqltest.Options, size int) *cdcRig {
 	t.Helper()
-	r := &cdcRig{t: t, dir: evidence(t)}
+	r := &cdcRig{t: t, dir: evidence(t), node: "n1"}
 	r.src = startSource(t, r.dir, o)
 	if err := r.src.CreateUser(context.Background(), mysqltest.User{
 		Name: cdcUser, Password: password,
@@ -157,7 +158,7 @@ func newCDCRig(t *testing.T, o mysqltest.Options, size int) *cdcRig {
 		"user", "add", cdcUser, "--privileges", "replication slave,replication client,select,reload,lock tables",
 		"--password-file", filepath.Join(r.dir, "n1.password"),
 	}
-	if o.Flavour == mysqltest.MySQL56 { // its clients are also old
+	if o.Flavour == mysqltest.MySQL56 || o.Flavour.MariaDB() { // its clients are also old, or MariaDB's
 		add = append(add, "--native")
 	}
 	r.c.nodes["n1"].insist(add...)
@@ -203,7 +204,7 @@ func (r *cdcRig) start(name string, command func(target) *exec.Cmd) *both {
 		r.clients++
 		return startFollower(r.t, dir, name, command(target{port, dir, 1000 + r.clients}))
 	}
-	return &both{r, run(name+"-direct", r.src.Port), run(name+"-through", r.c.nodes["n1"].mysqlPort)}
+	return &both{r, run(name+"-direct", r.src.Port), run(name+"-through", r.c.nodes[r.node].mysqlPort)}
 }
 
 func (b *both) await(text string) {

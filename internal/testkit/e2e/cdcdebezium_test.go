@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,6 +67,9 @@ func java(name string, args ...string) *exec.Cmd {
 	}, args...)...)
 }
 
+// historyTime is when Flink CDC has read the change of a table.
+var historyTime = regexp.MustCompile(`"ts_sec":\d+,`)
+
 // withoutTimes removes the time of their creation from Debezium's records. The time of the change
 // at the source remains.
 func withoutTimes(lines []string) {
@@ -77,6 +81,9 @@ func withoutTimes(lines []string) {
 		value, ok := record["value"].(map[string]any)
 		if !ok {
 			value = record
+		}
+		if history, ok := record["historyRecord"].(string); ok {
+			record["historyRecord"] = historyTime.ReplaceAllString(history, "")
 		}
 		source, _ := value["source"].(map[string]any)
 		for _, name := range []string{"ts_ms", "ts_us", "ts_ns"} {

@@ -18,22 +18,27 @@ import (
 func TestCDCFlink(t *testing.T) {
 	t.Parallel()
 	r := newCDCRig(t, mysqltest.Options{Name: "source"}, 1)
-	b := r.start("flink", func(to target) *exec.Cmd { return withSettings(to, java("flink")) })
+	b := r.start("flink", flink)
 	for _, row := range []string{"mark-1.", lastRow, "王"} { // the last row of each table
 		b.await(row)
 	}
 	for _, sql := range changes {
 		b.step(sql)
 	}
-	b.stop(func(lines []string) {
-		withoutTimes(lines)
-		// The rows of a table arrive in any order.
-		slices.SortStableFunc(lines, func(a, b string) int {
-			if strings.Contains(a, `"op":"r"`) && strings.Contains(b, `"op":"r"`) {
-				return strings.Compare(a, b)
-			}
-			return 0
-		})
+	b.stop(inAnyOrder)
+}
+
+// flink returns a client that runs Flink CDC, and keeps its checkpoints.
+func flink(to target) *exec.Cmd { return withSettings(to, java("flink"), "CDC_FOLDER="+to.dir) }
+
+// inAnyOrder sorts the rows of the snapshot, which arrive in any order.
+func inAnyOrder(lines []string) {
+	withoutTimes(lines)
+	slices.SortStableFunc(lines, func(a, b string) int {
+		if strings.Contains(a, `"op":"r"`) && strings.Contains(b, `"op":"r"`) {
+			return strings.Compare(a, b)
+		}
+		return 0
 	})
 }
 

@@ -116,9 +116,11 @@ func (tt compressionCase) run(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{"requesting the source's binlog", "dump starts"} {
-		if n := strings.Count(string(log), text); n != 1 {
-			t.Errorf("%q is in the log %d times", text, n)
+	// On a slow machine, a server may be silent for too long while it compresses 20 MB.
+	late := strings.Count(string(log), "i/o timeout")
+	for text, want := range map[string]int{"requesting the source's binlog": 1 + late, "dump starts": 1} {
+		if n := strings.Count(string(log), text); n != want {
+			t.Errorf("%q is in the log %d times, not %d", text, n, want)
 		}
 	}
 	if !strings.Contains(string(log), "compression="+tt.used) {

@@ -43,7 +43,7 @@ func TestFailovers(t *testing.T) {
 			"-failover-seed %d",
 		*failovers, *switches, seed,
 	)
-	x := newLosses(t)
+	x := newLosses(t, true)
 	book := startBook(t, x)
 	var took []time.Duration
 	for round := range *failovers {
@@ -111,7 +111,8 @@ func (x *losses) now() *mysqltest.Instance {
 	return x.source
 }
 
-func newLosses(t *testing.T) *losses {
+// newLosses starts a cluster and its servers. If gated is set, kingbus connects to them through gates.
+func newLosses(t *testing.T, gated bool) *losses {
 	ctx := t.Context()
 	dir := evidence(t)
 	x := &losses{t: t, gates: map[*mysqltest.Instance]*gate{}}
@@ -127,10 +128,16 @@ func newLosses(t *testing.T) *losses {
 		}
 		x.servers, x.gates[inst] = append(x.servers, inst), newGate(t, inst.Addr())
 	}
+	address := func(inst *mysqltest.Instance) string {
+		if gated {
+			return x.gates[inst].listener.Addr().String()
+		}
+		return inst.Addr()
+	}
 	x.source = x.servers[0]
 	execute(t, x.source, "SET PERSIST rpl_semi_sync_source_timeout = 4294967295, "+
 		"PERSIST rpl_semi_sync_source_wait_no_replica = ON, PERSIST rpl_semi_sync_source_enabled = ON")
-	x.c = newCluster(t, dir, x.source, 3, "--source=mysql://repl@"+x.gates[x.source].listener.Addr().String(),
+	x.c = newCluster(t, dir, x.source, 3, "--source=mysql://repl@"+address(x.source),
 		"--failover=auto", "--source-heartbeat=500ms", "--primary-listen=127.0.0.1:0")
 	execute(t, x.source, "CREATE DATABASE d; CREATE TABLE d.t (id BIGINT NOT NULL, KEY (id)); "+
 		"CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app")
@@ -142,7 +149,7 @@ func newLosses(t *testing.T) *losses {
 			awaitReplica(t, inst, executedOf(t, x.source))
 			execute(t, inst, "SET PERSIST super_read_only = ON")
 		}
-		x.c.awaitLeader().insist("server", "add", inst.Name, x.gates[inst].listener.Addr().String(), "--user=manager",
+		x.c.awaitLeader().insist("server", "add", inst.Name, address(inst), "--user=manager",
 			"--password-file", secret)
 	}
 	reader := mysqltest.Start(t, mysqltest.Options{Name: "reader", Args: []string{

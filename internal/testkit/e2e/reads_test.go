@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"kingbus/internal/admin"
@@ -19,9 +20,15 @@ import (
 const cdcUser = "cdc"
 
 // readsAccounts creates the account of --reads-user on the source, and returns the settings for it.
-func readsAccounts(t *testing.T, dir string, src *mysqltest.Instance) []string {
+func readsAccounts(t *testing.T, dir string, src *mysqltest.Instance, grants ...string) []string {
 	t.Helper()
-	user := mysqltest.User{Name: "reads", Password: password, Grants: "SELECT, RELOAD, LOCK TABLES"}
+	if len(grants) == 0 {
+		grants = []string{"SELECT, RELOAD, LOCK TABLES"}
+	}
+	user := mysqltest.User{Name: "reads", Password: password, Grants: strings.Join(grants, ", ")}
+	if src.Server.Flavour.MariaDB() {
+		user.Grants += ", REPLICATION CLIENT" // for SHOW MASTER STATUS
+	}
 	if err := src.CreateUser(context.Background(), user); err != nil {
 		t.Fatal(err)
 	}

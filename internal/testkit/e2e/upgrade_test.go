@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
+	raftcluster "kingbus/internal/raftlog/cluster"
 	"kingbus/internal/testkit/mysqltest"
 )
 
@@ -60,6 +61,56 @@ func TestUpgrade(t *testing.T) {
 			everywhere(t, c, replica)
 		})
 	}
+}
+
+// TestUpgradeMariaDB upgrades a cluster that follows a MariaDB, one node after the other, while clients
+// write. The release did not know MariaDB's GTIDs. The nodes know them from the source's next binlog file
+// on, and keep what they had.
+func TestUpgradeMariaDB(t *testing.T) {
+	t.Parallel()
+	release := buildRelease(t, "8913496")
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source", Flavour: mysqltest.MariaDB118})
+	c := newClusterOf(t, release, dir, src, 3)
+	execute(t, src, "CREATE DATABASE d; CREATE TABLE d.t (a INT AUTO_INCREMENT PRIMARY KEY, b BLOB)")
+	stop := writeSteadily(t, src)
+	for _, name := range []string{"n3", "n2", "n1"} {
+		n := c.nodes[name]
+		n.stop()
+		n.release = ""
+		n.start()
+		c.awaitReady(name + " was upgraded")
+	}
+	for _, name := range c.names { // the upgrade ends some time after the last node
+		c.nodes[name].await(
+			"the new format",
+			func(s admin.Status) bool { return s.Cluster.Format == raftcluster.Format },
+		)
+	}
+	execute(t, src, "FLUSH BINARY LOGS")
+	t.Logf("%d transactions were written meanwhile", stop())
+	end, err := src.QueryValue(t.Context(), "SELECT @@GLOBAL.gtid_binlog_pos")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		for _, name := range c.names {
+			s := c.nodes[name].await("the GTIDs of MariaDB in "+name, func(s admin.Status) bool {
+				return s.Ready && s.Stream.GTIDPosition.String() == end
+			})
+			if s.Stream.Executed.String() != end || s.Stream.Purged.IsEmpty() {
+				t.Errorf("%s has %v, purged %v, and is at %s", name, s.Stream.Executed, s.Stream.Purged, end)
+			}
+			c.awaitReady("the last one was killed") // only nodes that run can be compared
+			if out, err := c.nodes[name].run("verify"); err != nil {
+				t.Errorf("verify, sent to %s: %v\n%s", name, err, out)
+			}
+			c.nodes[name].kill()
+			c.nodes[name].start()
+		}
+	}
+	c.awaitReady("all were killed")
+	sameFiles(t, c)
 }
 
 // awaitReady waits until all nodes are ready.

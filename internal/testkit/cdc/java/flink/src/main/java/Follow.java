@@ -1,5 +1,12 @@
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Comparator;
 import java.util.Map;
+import java.util.Properties;
+import java.util.stream.Stream;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.cdc.connectors.mysql.source.MySqlSource;
 import org.apache.flink.cdc.connectors.mysql.table.StartupOptions;
@@ -20,9 +27,26 @@ public final class Follow {
         Runtime.getRuntime().halt(0);
     }
 
+    /** Keeps checkpoints in a folder, and continues from the newest one. */
+    static Configuration checkpoints(Path folder) {
+        Configuration settings = new Configuration();
+        settings.setString("execution.checkpointing.dir", folder.toUri().toString());
+        try (Stream<Path> files = Files.walk(folder)) {
+            files.filter(file -> file.endsWith("_metadata"))
+                    .max(Comparator.comparing(file -> file.toFile().lastModified()))
+                    .ifPresent(newest -> settings.setString(
+                            "execution.state-recovery.path", newest.getParent().toUri().toString()));
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+        return settings;
+    }
+
     static void run() {
         Map<String, String> settings = System.getenv();
         int id = Integer.parseInt(settings.get("CDC_SERVER_ID"));
+        Properties debezium = new Properties();
+        debezium.setProperty("connect.keep.alive.interval.ms", "1000"); // until it connects again
         MySqlSource<String> source = MySqlSource.<String>builder()
                 .hostname("127.0.0.1")
                 .port(Integer.parseInt(settings.get("CDC_PORT")))
@@ -35,12 +59,15 @@ public final class Follow {
                 .connectTimeout(Duration.ofMinutes(1))
                 .startupOptions(StartupOptions.initial())
                 .includeSchemaChanges(true)
+                .debeziumProperties(debezium)
                 .deserializer(new JsonDebeziumDeserializationSchema())
                 .build();
-        StreamExecutionEnvironment flink = StreamExecutionEnvironment.createLocalEnvironment(1, new Configuration());
+        StreamExecutionEnvironment flink = StreamExecutionEnvironment.createLocalEnvironment(
+                1, checkpoints(Path.of(settings.get("CDC_FOLDER"))));
         flink.enableCheckpointing(200);
-        try (var records = flink.fromSource(source, WatermarkStrategy.noWatermarks(), "shop").executeAndCollect()) {
-            records.forEachRemaining(System.out::println);
+        flink.fromSource(source, WatermarkStrategy.noWatermarks(), "shop").print();
+        try {
+            flink.execute();
         } catch (Exception e) {
             throw new IllegalStateException(e);
         }
