@@ -1,13 +1,25 @@
-# An image of the program alone. After make build: docker build -f packaging/Dockerfile -t kingbus .
-# It runs as an unprivileged user. Mount a volume at /data.
+# An image with kingbus alone, for an unprivileged user and a read-only root. /data is the data folder.
+#
+#	docker build -f packaging/Dockerfile -t kingbus .
+#
+# `make image` builds the same without Docker: packaging/image reads the last stage, and takes /src
+# for the root of the repository.
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY . .
+ENV GOFLAGS=-buildvcs=false
+RUN make build
+
 FROM scratch
-COPY bin/kingbus /kingbus
-# An empty folder of that user. Docker gives its owner to a new volume.
-COPY --chown=65532:65532 bin/data /data
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY --from=build /src/bin/kingbus /kingbus
+# An empty folder. A new volume gets its owner.
+COPY --from=build --chown=65532:65532 /src/bin/data /data
 USER 65532:65532
 VOLUME /data
-EXPOSE 3307 8407
-ENV KINGBUS_DATA_DIR=/data KINGBUS_MYSQL_LISTEN=0.0.0.0:3307 KINGBUS_LOG_FORMAT=json
+EXPOSE 3307 8307 8407
+ENV PATH=/ KINGBUS_DATA_DIR=/data KINGBUS_MYSQL_LISTEN=0.0.0.0:3307 KINGBUS_LOG_FORMAT=json
 STOPSIGNAL SIGTERM
+HEALTHCHECK --interval=10s --timeout=5s --start-period=1m CMD ["/kingbus", "health"]
 ENTRYPOINT ["/kingbus"]
 CMD ["serve"]

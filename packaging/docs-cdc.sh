@@ -11,6 +11,16 @@
 #   startup.sh, stop.sh          canal's server with conf/example/instance.properties, and a client
 #                                that writes what it gets to logs/client.log
 
+# modules fetches the Go modules that the page of go-mysql needs, because c1 has no network. A new
+# module needs more of them than the client that build.sh builds.
+modules() {
+	local module folder
+	module=$(sed -n 's/^ *go get //p' docs/cdc/go-mysql.md)
+	folder=$(mktemp -d)
+	(cd "$folder" && go mod init follow && go get "$module") >"$folder/log" 2>&1 || fail "go get: $(tail -5 "$folder/log")"
+	rm -r "$folder"
+}
+
 # class FILE CLASS FOLDER...: writes a program that runs a class with the libraries of the folders.
 class() {
 	local file=$1 name=$2 path='' folder
@@ -100,12 +110,13 @@ canal() {
 }
 
 cdc_host() {
-	mkdir -p /mnt/c1/opt/cdc
+	mkdir -p /mnt/c1/opt/cdc "$tools"
 	mount --bind "$tools" /mnt/c1/opt/cdc
 	put c1 /root/.bash_profile <<-END
 		PATH=/opt/cdc/python/bin:$(dirname "$(command -v go)"):\$PATH
 		export GOPROXY=file://$(go env GOMODCACHE)/cache/download GOSUMDB=off GOFLAGS=
 	END
+	wants cdc || return 0
 	ln -sfn /opt/cdc/zongji/node_modules /mnt/c1/root/node_modules
 	class maxwell com.zendesk.maxwell.Maxwell maxwell/classes 'maxwell/lib/*'
 	flink

@@ -11,7 +11,8 @@
 # Each host of the pages is a set of namespaces, which end with this script. It has its own network,
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
 # the real package of kingbus. The MySQL 9.7 servers and clients are real, too, from the cache of
-# internal/testkit/mysqltest. Three programs are replaced:
+# internal/testkit/mysqltest. c1 has a clone of this repository in ~/kingbus. Three programs are
+# replaced:
 #
 #   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says
 #   journalctl   shows the output of the service
@@ -27,8 +28,11 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 say() { printf '== %s\n' "$*"; }
 fail() { printf 'docs-check: %s\n' "$*" >&2; exit 1; }
+# wants TEXT: succeeds if a page whose name contains TEXT will run.
+wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . packaging/debian.sh
 . packaging/docs-cdc.sh
+. packaging/docs-kubernetes.sh
 
 if [ "${1:-}" != inside ]; then
 	debian=${1:-/var/tmp/kingbus-debian}
@@ -41,7 +45,14 @@ if [ "${1:-}" != inside ]; then
 	mysql() { find "$cache" -maxdepth 1 -name 'mysql-9.7-*' -type d ! -name '*.tmp' 2>/dev/null | sort | tail -1; }
 	[ -n "$(mysql)" ] || { say "MySQL 9.7 into $cache"; go test -count=1 -run '^TestReplication$' ./internal/testkit/mysqltest; }
 	[ -n "$(mysql)" ] || fail "no MySQL 9.7 in $cache: unset KINGBUS_TEST_MYSQLD, and take mysqld out of PATH"
-	internal/testkit/cdc/build.sh bin/cdc
+	if wants kubernetes; then
+		out=$(make --no-print-directory image 2>&1) || fail "make image: $out"
+		fetch_kubernetes
+	fi
+	if wants cdc; then
+		internal/testkit/cdc/build.sh bin/cdc
+		modules
+	fi
 	# The first process of the new PID namespace: with it, everything that was started ends.
 	exec unshare --mount --net --pid --fork --kill-child --mount-proc "$0" inside "$debian" "$(mysql)/root"
 fi
@@ -68,19 +79,34 @@ put() { mkdir -p "$(dirname "/mnt/$1$2")"; cat >"/mnt/$1$2"; chmod "${3:-644}" "
 systemctl() {
 	cat <<'END'
 #!/bin/bash
-# What the pages need of systemd, for one service at a time.
-verb='' unit='' now=''
-for arg; do
-	case $arg in --now) now=1 ;; -*) ;; *) if [ -z "$verb" ]; then verb=$arg; else unit=${arg%.service}; fi ;; esac
-done
-file=/usr/lib/systemd/system/$unit.service state=/run/units/$unit log=/var/log/$unit.journal
+# What the pages need of systemd.
+verb='' unit='' now='' units=()
 mkdir -p /run/units
-value() { sed -n "s/^$1=//p" "$file" | tail -1; }
+for arg; do
+	case $arg in
+	--now) now=--now ;;
+	-*) ;;
+	*'*'*) for file in /run/units/${arg%.service}.pid; do [ ! -e "$file" ] || units+=("$(basename "$file" .pid)"); done ;;
+	*) if [ -z "$verb" ]; then verb=$arg; else units+=("${arg%.service}"); fi ;;
+	esac
+done
+if [ ${#units[@]} -gt 1 ]; then
+	for unit in "${units[@]}"; do "$0" "$verb" $now "$unit" || exit; done
+	exit
+fi
+unit=${units[0]:-}
+instance=${unit#*@} state=/run/units/$unit log=/var/log/$unit.journal
+for folder in /usr/lib /usr/local/lib; do
+	[ ! -e "$folder/systemd/system/${unit%"$instance"}.service" ] || file=$folder/systemd/system/${unit%"$instance"}.service
+	[ ! -e "$folder/systemd/system/$unit.service" ] || file=$folder/systemd/system/$unit.service
+done
+value() { sed -n "s/%i/$instance/g; s/^$1=//p" "$file" | tail -1; }
 pid() { cat "$state.pid" 2>/dev/null; }
 active() { [ -e "$state.pid" ]; }
 supervise() {
 	while :; do
-		user=$(value User)
+		user=$(value User) folder=$(value StateDirectory)
+		[ -z "$folder" ] || install -d -o "$user" -g "$user" -m "$(value StateDirectoryMode)" "/var/lib/$folder"
 		(umask "$(value UMask)" && exec env MYSQLD_PARENT_PID=$$ setpriv --reuid "$user" --regid "$user" --init-groups --no-new-privs $(value ExecStart)) &
 		child=$!
 		echo "$child" >"$state.pid"
@@ -96,7 +122,7 @@ supervise() {
 }
 start() {
 	active && return
-	[ -e "$file" ] || { echo "Unit $unit.service not found." >&2; exit 5; }
+	[ -n "${file:-}" ] || { echo "Unit $unit.service not found." >&2; exit 5; }
 	rm -f "$state.stop" "$state.code"
 	setsid "$0" supervise "$unit" >>"$log" 2>&1 </dev/null &
 	for _ in $(seq 600); do # a MySQL tells systemd when it is ready
@@ -195,6 +221,11 @@ world() {
 		mount --bind /mnt "/mnt/$name/srv/hosts"
 		for other in $(names); do mount --bind "/mnt/$other" "/mnt/$name/srv/hosts/$other"; done
 	done
+	mkdir -m 777 /mnt/archive # an NFS folder of the nodes
+	for name in k1 k2 k3; do
+		mkdir -p "/mnt/$name/srv/archive"
+		mount --bind /mnt/archive "/mnt/$name/srv/archive"
+	done
 	for name in db1 r1 r2 c1; do mysql_on "$name"; done
 	printf '[mysqld]\nserver_id = 1\ngtid_mode = ON\nenforce_gtid_consistency = ON\n' | put db1 /etc/mysql/conf.d/gtid.cnf
 	on db1 mysqld --initialize-insecure >/mnt/initialize.log 2>&1 || fail "mysqld --initialize: $(tail -5 /mnt/initialize.log)"
@@ -211,6 +242,7 @@ world() {
 		cp "$package"/kingbus_1.0.1_*.deb "/mnt/$name/root/new/"
 	done
 	cdc_host
+	ln -sfn "$PWD" /mnt/c1/root/kingbus
 }
 
 # run KIND HOST TEXT: runs a block of commands.
@@ -311,8 +343,9 @@ blocks=0
 cp -r "$docs" /mnt/docs # the original may change meanwhile
 docs=/mnt/docs
 # Each page needs what the pages before it have created.
-pages="single-node cluster accounts new-replica move-replica retention slots backup find-position
-	replace-node lost-majority upgrade semi-sync monitoring status certificates switch-source find-source
+pages="install container single-node cluster instances kubernetes accounts new-replica move-replica retention slots backup archive
+	restore find-position replace-node lost-majority upgrade semi-sync managed-mysql monitoring status certificates
+	switch-source mysql-8.4 find-source orchestrator
 	cdc cdc/debezium cdc/flink-cdc cdc/canal cdc/maxwell cdc/go-mysql cdc/zongji cdc/python failover"
 pages=${DOCS_CHECK_PAGES:-$(printf '%s.md ' $pages)}
 cd "$docs"
@@ -322,6 +355,8 @@ done
 cd - >/dev/null
 for name in $pages; do
 	say "$name (${SECONDS}s)"
+	[ "$name" != kubernetes.md ] || kubernetes
 	play "$docs/$name"
+	[ "$name" != kubernetes.md ] || stop_kubernetes
 done
 say "all $blocks blocks do what the pages say, in $SECONDS s"

@@ -21,3 +21,7 @@ mysql-listen: 127.0.0.1:3307
 #peer-listen: k1:8407
 #initial-cluster: k1=k1:8407,k2=k2:8407,k3=k3:8407
 #peer-secret-file: /etc/kingbus/peer-secret   # the same on all nodes; from `kingbus node secret`
+
+# An archive of the binlog: see /usr/share/doc/kingbus/docs/archive.md.
+#archive: s3://BUCKET/PREFIX?region=NAME
+#archive-identity-file: /etc/kingbus/archive.key   # the same on all nodes; from `kingbus archive key`

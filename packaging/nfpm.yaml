@@ -15,36 +15,14 @@ depends:
 recommends:
   - ca-certificates
 contents:
-  - src: bin/kingbus
-    dst: /usr/bin/kingbus
-    file_info:
-      mode: 0755
-  - src: packaging/kingbus.service
-    dst: /usr/lib/systemd/system/kingbus.service
-  # The first installation copies it to /etc/kingbus. If the package had that file itself, dpkg would
-  # ask before it upgrades edited settings, and fail without a terminal.
-  - src: packaging/kingbus.yaml
-    dst: /usr/share/kingbus/kingbus.yaml
+  # What `make install` installs.
+  - src: bin/package
+    dst: /
+    type: tree
   - dst: /etc/kingbus
     type: dir
     file_info:
       mode: 0750
-  - src: README.md
-    dst: /usr/share/doc/kingbus/README.md
-  - src: CHANGELOG.md
-    dst: /usr/share/doc/kingbus/CHANGELOG.md
-  - src: LICENSE
-    dst: /usr/share/doc/kingbus/LICENSE
-  - src: docs/*.md
-    dst: /usr/share/doc/kingbus/docs/
-  - src: docs/format/*.md
-    dst: /usr/share/doc/kingbus/docs/format/
-  - src: monitoring/alerts.yml
-    dst: /usr/share/doc/kingbus/alerts.yml
-  - src: monitoring/dashboard.json
-    dst: /usr/share/doc/kingbus/dashboard.json
-  - src: bin/completion.bash
-    dst: /usr/share/bash-completion/completions/kingbus
 scripts:
   preinstall: packaging/preinstall.sh
   postinstall: packaging/postinstall.sh

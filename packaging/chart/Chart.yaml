@@ -1,0 +1,5 @@
+apiVersion: v2
+name: kingbus
+description: A highly available binlog server for MySQL and MariaDB
+type: application
+version: 1.0.0

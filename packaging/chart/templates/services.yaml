@@ -1,0 +1,33 @@
+# Clients of the binlog. Only nodes that are ready get connections.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "kingbus.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "kingbus.selector" . | nindent 4 }}
+  ports:
+    - {name: mysql, port: {{ .Values.service.port }}, targetPort: mysql}
+---
+# A DNS name for each node. A new cluster begins when all nodes reach each other, and no node is ready
+# before that.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-nodes
+  labels: {{- include "kingbus.labels" . | nindent 4 }}
+    kingbus/nodes: "true"
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "kingbus.selector" . | nindent 4 }}
+  ports:
+    - {name: peers, port: 8407}
+    - {name: mysql, port: 3307}
+    {{- if .Values.tlsSecret }}
+    - {name: admin, port: 8307}
+    {{- end }}

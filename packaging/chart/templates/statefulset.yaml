@@ -1,0 +1,149 @@
+# The members of the cluster. It has no effect once the cluster exists, so a change restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "kingbus.labels" . | nindent 4 }}
+data:
+  initial-cluster: {{ include "kingbus.initial" . }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "kingbus.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ .Release.Name }}-nodes
+  podManagementPolicy: Parallel # the first node is not ready before the others run
+  selector:
+    matchLabels: {{- include "kingbus.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "kingbus.labels" . | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      affinity:
+        podAntiAffinity:
+          {{- if .Values.separateMachines }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "kingbus.selector" . | nindent 18 }}
+          {{- end }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels: {{- include "kingbus.selector" $ | nindent 20 }}
+            {{- end }}
+      containers:
+        - name: kingbus
+          image: {{ .Values.image }}
+          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          env:
+            - name: KINGBUS_NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: KINGBUS_PEER_LISTEN
+              value: 0.0.0.0:8407
+            - name: KINGBUS_INITIAL_CLUSTER
+              valueFrom: {configMapKeyRef: {name: {{ .Release.Name }}, key: initial-cluster}}
+            - name: KINGBUS_PEER_SECRET_FILE
+              value: /etc/kingbus/secret/peer-secret
+            - name: KINGBUS_ADMIN_TOKEN_FILE
+              value: /etc/kingbus/secret/admin-token
+            {{- if .Values.settings.source }}
+            - name: KINGBUS_SOURCE_PASSWORD_FILE
+              value: /etc/kingbus/secret/source-password
+            {{- end }}
+            {{- if .Values.tlsSecret }}
+            - name: KINGBUS_ADMIN_LISTEN
+              value: 0.0.0.0:8307
+            {{- range list "ADMIN_TLS" "TLS" }}
+            - name: KINGBUS_{{ . }}_CERT
+              value: /etc/kingbus/tls/tls.crt
+            - name: KINGBUS_{{ . }}_KEY
+              value: /etc/kingbus/tls/tls.key
+            {{- end }}
+            {{- end }}
+            {{- range $name, $value := .Values.settings }}
+            {{- if ne (toString $value) "" }}
+            - name: KINGBUS_{{ $name | upper | replace "-" "_" }}
+              value: {{ toString $value | quote }}
+            {{- end }}
+            {{- end }}
+          ports:
+            - {name: mysql, containerPort: 3307}
+            - {name: peers, containerPort: 8407}
+            {{- if .Values.tlsSecret }}
+            - {name: admin, containerPort: 8307}
+            {{- end }}
+          # There is no liveness probe: a node that cannot continue ends by itself. A probe could restart
+          # all nodes of a slow machine at once.
+          readinessProbe:
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 2
+            {{- if .Values.tlsSecret }}
+            httpGet: {path: /readyz, port: admin, scheme: HTTPS}
+            {{- else }}
+            exec: {command: [/kingbus, health, --ready]}
+            {{- end }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secret, mountPath: /etc/kingbus/secret, readOnly: true}
+            {{- if .Values.tlsSecret }}
+            - {name: tls, mountPath: /etc/kingbus/tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: secret
+          secret: {secretName: {{ .Values.secret }}, defaultMode: 0440}
+        {{- if .Values.tlsSecret }}
+        - name: tls
+          secret: {secretName: {{ .Values.tlsSecret }}, defaultMode: 0440}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.class }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources: {requests: {storage: {{ .Values.storage.size }}}}
+---
+# A majority must stay up while machines are drained.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "kingbus.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "kingbus.selector" . | nindent 6 }}

@@ -1,0 +1,43 @@
+# `make image` builds this image. Push it to a registry that your machines can read.
+image: kingbus:latest
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# How many nodes run. More nodes do not join the cluster by themselves: `kingbus node add` adds them.
+replicas: 3
+
+# Settings of all nodes, by their names in docs/configuration.md.
+settings:
+  source: "" # mysql://kingbus@db1:3306
+  source-tls: pinned
+
+# The secret with the keys peer-secret, admin-token and source-password.
+secret: kingbus
+
+# A secret with the certificate of the nodes: tls.crt, tls.key and ca.crt. With it, other pods can use
+# the HTTP API, such as Prometheus. Without it, only commands in the pods can.
+tlsSecret: ""
+
+storage:
+  size: 20Gi
+  class: "" # the default class
+
+# kingbus uses up to 80 % of the memory limit.
+resources:
+  requests: {cpu: 100m, memory: 512Mi}
+  limits: {memory: 1Gi}
+
+# For replicas, mysqlbinlog and CDC clients.
+service:
+  type: ClusterIP
+  port: 3307
+  annotations: {}
+
+# Two nodes on one machine are lost together. With false, this is only avoided if possible.
+separateMachines: true
+
+nodeSelector: {}
+tolerations: []
+
+# A ServiceMonitor, alerts and a dashboard, for the Prometheus operator. This needs tlsSecret.
+monitoring: false

@@ -1,0 +1,236 @@
+package main
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// patience is how long a test waits for an expected event. A test that passes never waits that long.
+const patience = time.Minute
+
+// build returns the image of the Dockerfile, with a program that was just built.
+func build(t *testing.T) *image {
+	t.Helper()
+	source := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(source, "bin/data"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("go", "build", "-trimpath", "-o", filepath.Join(source, "bin/kingbus"), "kingbus/cmd/kingbus")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	text, err := os.ReadFile("../Dockerfile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	im, err := parse(string(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	im.name, im.arch, im.source, im.created = "kingbus:test", "amd64", source, time.Unix(1e9, 0).UTC()
+	return im
+}
+
+// untar returns the files of an archive, by name.
+func untar(t *testing.T, r io.Reader) map[string][]byte {
+	t.Helper()
+	files := map[string][]byte{}
+	for in := tar.NewReader(r); ; {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return files
+		}
+		if err == nil {
+			files[h.Name], err = io.ReadAll(in)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// unpack follows the descriptors of an archive to the layer, and checks every digest. It unpacks the
+// layer into root, with the owners in it, and returns the configuration.
+func unpack(t *testing.T, text []byte, root string) config {
+	t.Helper()
+	files := untar(t, bytes.NewReader(text))
+	blob := func(d descriptor, v any) []byte {
+		b := files[blobPath(d)]
+		if digest(b) != d.Digest || int64(len(b)) != d.Size {
+			t.Fatalf("the blob of %+v has %d bytes and %s", d, len(b), digest(b))
+		}
+		if v != nil {
+			if err := json.Unmarshal(b, v); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return b
+	}
+	var top index
+	var m manifest
+	var conf imageConfig
+	if err := json.Unmarshal(files["index.json"], &top); err != nil || len(top.Manifests) != 1 {
+		t.Fatalf("index.json: %v: %s", err, files["index.json"])
+	}
+	blob(top.Manifests[0], &m)
+	blob(m.Config, &conf)
+	z, err := gzip.NewReader(bytes.NewReader(blob(m.Layers[0], nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	layer, err := io.ReadAll(z)
+	if err != nil || digest(layer) != conf.RootFS.DiffIDs[0] {
+		t.Fatalf("the layer has %s, and %s in the configuration: %v", digest(layer), conf.RootFS.DiffIDs[0], err)
+	}
+	cmd := exec.Command("tar", "--extract", "--same-owner", "--same-permissions", "--directory", root)
+	cmd.Stdin = bytes.NewReader(layer)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("tar: %v: %s", err, out)
+	}
+	return conf.Config
+}
+
+// start makes what a container runtime makes: namespaces, a read-only root with /proc, and a volume.
+// Then it becomes the program of the image, as process 1.
+const start = `set -e
+root=$1 user=$2; shift 2
+ip link set lo up
+mount --bind "$root" "$root"
+mount --bind "$root/data" "$root/data"
+mount -o remount,bind,ro "$root"
+mount -t proc proc "$root/proc"
+exec chroot --userspec="$user" "$root" "$@"`
+
+// TestContainer runs the image: as its user, with a read-only root, and as process 1.
+func TestContainer(t *testing.T) {
+	if os.Getuid() != 0 {
+		if os.Getenv("CI") != "" {
+			t.Fatal("this test needs root, for namespaces")
+		}
+		t.Skip("this test needs root, for namespaces")
+	}
+	var text bytes.Buffer
+	if err := build(t).write(&text); err != nil {
+		t.Fatal(err)
+	}
+	root := t.TempDir()
+	conf := unpack(t, text.Bytes(), root)
+	if err := errors.Join(os.Chmod(root, 0o755), os.Mkdir(filepath.Join(root, "proc"), 0o755)); err != nil {
+		t.Fatal(err)
+	}
+
+	args := append([]string{"-c", start, "sh", root, conf.User}, append(conf.Entrypoint, conf.Cmd...)...)
+	node := exec.Command("/bin/sh", args...)
+	node.Env = append(conf.Env, "PATH="+os.Getenv("PATH"))
+	node.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL,
+		Unshareflags: syscall.CLONE_NEWNS, // makes mounts private
+	}
+	var log bytes.Buffer
+	node.Stdout, node.Stderr = &log, &log
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		_ = node.Process.Kill()
+		_ = node.Wait()
+	}()
+	pid := fmt.Sprint(node.Process.Pid)
+
+	await(t, "the health check", func() error {
+		enter := strings.Fields("--mount --net --pid --root --setuid 65532 --setgid 65532 --target " + pid)
+		check := exec.Command("nsenter", append(enter, conf.Healthcheck.Test[1:]...)...)
+		check.Env = conf.Env
+		out, err := check.CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+	for line := range strings.Lines(string(read(t, "/proc/"+pid+"/status"))) {
+		if name, value, _ := strings.Cut(line, ":"); name == "Uid" && strings.Fields(value)[0] != "65532" {
+			t.Errorf("it runs as user %s", value)
+		}
+	}
+
+	// An orphan in the container becomes a child of process 1.
+	before := children(t, pid)
+	orphan := exec.Command("nsenter", "--target", pid, "--pid", "sh", "-c", "sleep 0.1 >/dev/null 2>&1 & true")
+	if out, err := orphan.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	await(t, "the end of the orphan", func() error {
+		if now := children(t, pid); now != before {
+			return fmt.Errorf("process 1 has the children %s, and had %s", now, before)
+		}
+		return nil
+	})
+
+	if err := node.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	if err := node.Wait(); err != nil {
+		t.Errorf("after SIGTERM: %v", err)
+	}
+	if !strings.Contains(log.String(), "stopping") {
+		t.Errorf("no clean stop:\n%s", log.String())
+	}
+}
+
+// children returns the numbers of the children of a process. Zombies are among them.
+func children(t *testing.T, pid string) string {
+	t.Helper()
+	return string(read(t, "/proc/"+pid+"/task/"+pid+"/children"))
+}
+
+func read(t *testing.T, name string) []byte {
+	t.Helper()
+	b, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// await repeats f until it succeeds.
+func await(t *testing.T, what string, f func() error) {
+	t.Helper()
+	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		err := f()
+		if err == nil {
+			return
+		}
+		if time.Since(began) > patience {
+			t.Fatalf("timeout waiting for %s: %v", what, err)
+		}
+	}
+}
+
+// TestDockerfile: instructions that this program does not know are errors, not omissions.
+func TestDockerfile(t *testing.T) {
+	const stage = "FROM golang AS build\nRUN make\nFROM scratch\nENTRYPOINT [\"/kingbus\"]\n"
+	if im, err := parse(stage + "ENV A=1 B=2\n"); err != nil || len(im.config.Env) != 2 {
+		t.Fatalf("%+v, %v", im, err)
+	}
+	for _, line := range []string{
+		"RUN make", "COPY --chmod=1 a /b", "COPY a /b/", "COPY a b /c", "COPY --chown=root a /b", "HEALTHCHECK NONE",
+		"HEALTHCHECK --retries=3 CMD []", "CMD serve", "FROM debian",
+	} {
+		if im, err := parse(stage + line + "\n"); err == nil {
+			t.Errorf("%s is accepted: %+v", line, im)
+		}
+	}
+}

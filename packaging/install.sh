@@ -1,0 +1,70 @@
+#!/bin/sh
+# Installs kingbus, or removes it: `make install`, `make uninstall`, and the Debian package.
+#
+#	packaging/install.sh install|uninstall
+#
+# PREFIX is the folder for all files, such as /usr/local. DESTDIR is put before each path, to prepare
+# a package. Without DESTDIR, root also gets what the service needs: its account, its settings and its
+# data folder. uninstall keeps these.
+set -eu
+umask 022
+cd "$(dirname "$0")/.."
+: "${PREFIX:?}"
+to=${DESTDIR:-}$PREFIX
+share=$to/share
+system() { [ -z "${DESTDIR:-}" ] && [ "$(id -u)" = 0 ]; }
+
+# copy FOLDER FILE…
+copy() {
+	folder=$1
+	shift
+	install -d "$folder"
+	install -m 644 "$@" "$folder"
+}
+
+case $1 in
+install)
+	install -d "$to/bin" "$share/man/man1" "$share/bash-completion/completions" "$share/zsh/site-functions" \
+		"$share/fish/vendor_completions.d" "$to/lib/systemd/system"
+	install -m 755 bin/kingbus "$to/bin/kingbus.new"
+	mv "$to/bin/kingbus.new" "$to/bin/kingbus" # at once, so that the old program can run meanwhile
+	bin/kingbus man "$share/man/man1"
+	bin/kingbus completion bash >"$share/bash-completion/completions/kingbus"
+	bin/kingbus completion zsh >"$share/zsh/site-functions/_kingbus"
+	bin/kingbus completion fish >"$share/fish/vendor_completions.d/kingbus.fish"
+	unit=$to/lib/systemd/system/kingbus
+	sed "s#/usr/#$PREFIX/#" packaging/kingbus.service >"$unit.service"
+	# For several nodes on one machine. Each has settings, variables and a data folder of its own.
+	sed -e 's#^Description=kingbus#& %i#' -e 's#/etc/kingbus/kingbus.yaml#/etc/kingbus/%i.yaml#' \
+		-e 's#/etc/kingbus/environment#/etc/kingbus/%i.environment#' -e 's#^StateDirectory=kingbus#&-%i#' \
+		"$unit.service" >"$unit@.service"
+	# The settings for a first start. They are copied to /etc/kingbus by postinstall.sh. If the Debian
+	# package had them there itself, dpkg would ask before it upgrades edited settings, and fail without
+	# a terminal.
+	copy "$share/kingbus" packaging/kingbus.yaml
+	copy "$share/doc/kingbus" README.md CHANGELOG.md LICENSE monitoring/alerts.yml monitoring/dashboard.json
+	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg
+	copy "$share/doc/kingbus/docs/cdc" docs/cdc/*.md
+	copy "$share/doc/kingbus/docs/format" docs/format/*.md
+	if system; then
+		sh packaging/preinstall.sh
+		install -d -m 750 /etc/kingbus
+		KINGBUS_PREFIX=$PREFIX sh packaging/postinstall.sh configure ''
+	fi
+	;;
+uninstall)
+	! system || sh packaging/preremove.sh remove
+	rm -rf "$to/bin/kingbus" "$share/man/man1/kingbus.1" "$share"/man/man1/kingbus-*.1 \
+		"$share/bash-completion/completions/kingbus" "$share/zsh/site-functions/_kingbus" \
+		"$share/fish/vendor_completions.d/kingbus.fish" "$to/lib/systemd/system/kingbus.service" \
+		"$to/lib/systemd/system/kingbus@.service" "$share/kingbus" "$share/doc/kingbus"
+	if system; then
+		sh packaging/postremove.sh remove
+		echo "removed; the settings in /etc/kingbus and the binlog in /var/lib/kingbus are still there"
+	fi
+	;;
+*)
+	echo "install.sh: $1 is neither install nor uninstall" >&2
+	exit 2
+	;;
+esac

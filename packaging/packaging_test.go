@@ -1,0 +1,170 @@
+// Package packaging has no code. Its tests check the files with which kingbus is installed.
+package packaging
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kingbus/internal/testkit/mysqltest"
+)
+
+// command runs a command in the root of the repository, and returns its output.
+func command(t *testing.T, env []string, name string, args ...string) (string, error) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), name, args...)
+	cmd.Dir, cmd.Env = "..", append(os.Environ(), "MAKEFLAGS=") // without the options of `make test`
+	cmd.Env = append(cmd.Env, env...)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// files returns the paths of the files below a folder, with their modes.
+func files(t *testing.T, folder string) map[string]fs.FileMode {
+	t.Helper()
+	found := map[string]fs.FileMode{}
+	err := filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		info, err := d.Info()
+		if err == nil {
+			found[strings.TrimPrefix(path, folder)] = info.Mode().Perm()
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
+// TestInstall: make install puts every file below DESTDIR and PREFIX, and make uninstall removes all of
+// them, but no files of others.
+func TestInstall(t *testing.T) {
+	to := t.TempDir()
+	other := filepath.Join(to, "opt/kb/share/man/man1/other.1")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(other), 0o755), os.WriteFile(other, nil, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	env := []string{"DESTDIR=" + to, "PREFIX=/opt/kb"}
+	if out, err := command(t, env, "sh", "-c", "umask 077 && make install"); err != nil {
+		t.Fatalf("make install: %v\n%s", err, out)
+	}
+	found := files(t, to)
+	for path, mode := range map[string]fs.FileMode{
+		"bin/kingbus":                                  0o755,
+		"lib/systemd/system/kingbus.service":           0o644,
+		"lib/systemd/system/kingbus@.service":          0o644,
+		"share/bash-completion/completions/kingbus":    0o644,
+		"share/zsh/site-functions/_kingbus":            0o644,
+		"share/fish/vendor_completions.d/kingbus.fish": 0o644,
+		"share/man/man1/kingbus.1":                     0o644,
+		"share/man/man1/kingbus-source.1":              0o644,
+		"share/kingbus/kingbus.yaml":                   0o644,
+		"share/doc/kingbus/docs/cluster.md":            0o644,
+	} {
+		if got, ok := found["/opt/kb/"+path]; !ok || got != mode {
+			t.Errorf("%s has mode %o, exists: %v; want %o", path, got, ok, mode)
+		}
+	}
+	for path := range found {
+		if !strings.HasPrefix(path, "/opt/kb/") {
+			t.Errorf("%s is not below PREFIX", path)
+		}
+	}
+	unit, err := os.ReadFile(filepath.Join(to, "opt/kb/lib/systemd/system/kingbus@.service"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"\nExecStart=/opt/kb/bin/kingbus serve --config /etc/kingbus/%i.yaml\n",
+		"\nDocumentation=file:/opt/kb/share/doc/kingbus/README.md\n", "\nStateDirectory=kingbus-%i\n",
+		"\nEnvironmentFile=-/etc/kingbus/%i.environment\n",
+	} {
+		if !strings.Contains(string(unit), want) {
+			t.Errorf("kingbus@.service has no line%s", want)
+		}
+	}
+	if out, err := command(t, env, "make", "uninstall"); err != nil {
+		t.Fatalf("make uninstall: %v\n%s", err, out)
+	}
+	if left := files(t, to); len(left) != 1 {
+		t.Errorf("after make uninstall, there are %v", left)
+	}
+}
+
+// TestChart: the chart is valid, and packaging/kubernetes.yaml is what it renders.
+func TestChart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: no helm")
+	}
+	helm, err := mysqltest.FindHelm(t.Context(), func(m string) { t.Log(m) })
+	if errors.Is(err, mysqltest.ErrUnavailable) && os.Getenv("CI") == "" {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, err := command(t, nil, helm, "lint", "--strict", "packaging/chart"); err != nil {
+		t.Errorf("helm lint: %v\n%s", err, out)
+	}
+	rendered := filepath.Join(t.TempDir(), "kubernetes.yaml")
+	if out, err := command(t, []string{"HELM=" + helm}, "make", "manifests", "MANIFESTS="+rendered); err != nil {
+		t.Fatalf("make manifests: %v\n%s", err, out)
+	}
+	want, err := os.ReadFile(rendered)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile("kubernetes.yaml"); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("packaging/kubernetes.yaml is not what the chart renders (%v): run make manifests", err)
+	}
+	monitoring := []string{"template", "shop", "packaging/chart", "--set", "monitoring=true"}
+	if out, err := command(t, nil, helm, monitoring...); err == nil || !strings.Contains(out, "needs tlsSecret") {
+		t.Errorf("monitoring without TLS: %v\n%s", err, out)
+	}
+	out, err := command(t, nil, helm, append(monitoring, "--set", "tlsSecret=certificate")...)
+	if err != nil || !strings.Contains(out, `up{job="shop"} == 0`) || !strings.Contains(out, "scheme: HTTPS") {
+		t.Errorf("monitoring: %v\n%s", err, out)
+	}
+}
+
+// TestPreremove: the package can be removed. In systemd 252, `systemctl disable --now` disables a template, and
+// then fails, because it cannot stop one.
+func TestPreremove(t *testing.T) {
+	script, err := os.ReadFile("preremove.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	text := strings.ReplaceAll(string(script), "/run/systemd/system", dir)
+	const systemctl = `#!/bin/sh
+echo "$*" >>"$0.log"
+case "$*" in stop*@.service* | *--now*@.service*) echo "Unit name is missing the instance name" >&2; exit 1 ;; esac
+`
+	if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte(systemctl), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("sh", "-c", text, "preremove.sh", "remove")
+	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+	log, err := os.ReadFile(filepath.Join(dir, "systemctl.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"stop kingbus@*.service", "disable kingbus@.service", "disable --now kingbus.service",
+	} {
+		if !strings.Contains(string(log), want+"\n") {
+			t.Errorf("the script does not run systemctl %s, but %s", want, log)
+		}
+	}
+}
