@@ -155,6 +155,31 @@ func TestNamedTests(t *testing.T) {
 	}
 }
 
+// TestStatusLines: status.md explains only lines that `kingbus status` can print.
+func TestStatusLines(t *testing.T) {
+	program, err := os.ReadFile(filepath.Join(root, "cmd/kingbus/status.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile("status.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, _, _ := strings.Cut(string(text), "\n## ")
+	rows := regexp.MustCompile("(?m)^\\| (`[^|]+`) \\|").FindAllStringSubmatch(table, -1)
+	for _, row := range rows {
+		for _, name := range inlineCode.FindAllString(row[1], -1) {
+			name = strings.Trim(name, "`")
+			if !strings.Contains(string(program), `"`+name+`"`) && !strings.Contains(string(program), `"  `+name+`"`) {
+				t.Errorf("status.md explains the line %q, which `kingbus status` does not print", name)
+			}
+		}
+	}
+	if len(rows) == 0 {
+		t.Error("no lines were found")
+	}
+}
+
 func TestParse(t *testing.T) {
 	p := parse("# A *big* `thing`, [linked](x.md#y)\n```\n# none\n[no](link.md)\n```\n`[no](link.md)` [b](c.md)\n")
 	if !p.anchors["a-big-thing-linked"] || len(p.anchors) != 1 {
