@@ -431,7 +431,7 @@ func (b *bench) serveHuge(ctx context.Context, src *origin, k *kingbus) error {
 		}
 		b.say("  %s: kingbus %.0f MB/s, %.2f CPU s/GB; the source %.0f MB/s, %.2f CPU s/GB",
 			tc.what, ours.median(), oursCPU.median(), theirs.median(), theirsCPU.median())
-		b.report.compare(phaseHuge, src.name, tc.what, "MB/s", ours, theirs, noGoal)
+		b.report.compare(phaseHuge, src.name, tc.what, "MB/s", ours, theirs, atLeast)
 		b.report.compare(phaseHuge, src.name, tc.what+", CPU", "s/GB", oursCPU, theirsCPU, noGoal)
 	}
 	return nil

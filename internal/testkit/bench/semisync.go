@@ -11,11 +11,12 @@ import (
 	"kingbus/internal/testkit/mysqltest"
 )
 
-// The goals for semi-sync: times the latency of commits that wait for a stock replica, which syncs
-// nothing.
+// The goals for three nodes and one writer. With many writers, they are no slower than a stock replica,
+// which syncs nothing.
 const (
-	semiSyncOne   = 1.0
-	semiSyncThree = 1.3
+	semiSyncP50 = 1.3 // times the latency with a bare replica
+	semiSyncP99 = 2
+	semiSyncCPU = 400 // microseconds of all nodes for a commit
 )
 
 // arrangement is a kind of semi-sync replica.
@@ -93,29 +94,33 @@ func (b *bench) semiSync(ctx context.Context) (err error) {
 				}
 			}
 		}
-		b.reportSemiSync(fmt.Sprintf("%d writers", writers), times)
+		b.reportSemiSync(writers, times)
 	}
 	return nil
 }
 
-func (b *bench) reportSemiSync(set string, times []timed) {
-	compare := func(what string, ours, theirs int, g goal) {
-		b.report.compare(phaseSemiSync, set, "commit, "+what+", p50", "ms", times[ours].p50, times[theirs].p50, g)
-		b.report.compare(phaseSemiSync, set, "commit, "+what+", p99", "ms", times[ours].p99, times[theirs].p99, g)
+func (b *bench) reportSemiSync(writers int, times []timed) {
+	set := fmt.Sprintf("%d writers", writers)
+	compare := func(what string, ours, theirs int, p50, p99 goal) {
+		b.report.compare(phaseSemiSync, set, "commit, "+what+", p50", "ms", times[ours].p50, times[theirs].p50, p50)
+		b.report.compare(phaseSemiSync, set, "commit, "+what+", p99", "ms", times[ours].p99, times[theirs].p99, p99)
 	}
-	compare("one node / stock semi-sync replica", oneNode, stockReplica, atMost.times(semiSyncOne))
-	compare("one node / bare replica that syncs", oneNode, bareReplica, noGoal)
-	compare("three nodes / stock semi-sync replica", threeNodes, stockReplica, atMost.times(semiSyncThree))
-	compare("three nodes / bare replica that syncs", threeNodes, bareReplica, noGoal)
-	compare("bare replica that syncs / stock semi-sync replica", bareReplica, stockReplica, noGoal)
-	compare("stock semi-sync replica / asynchronous", stockReplica, asynchronous, noGoal)
+	stock, bareP50, bareP99 := atMost, noGoal, noGoal
+	if writers == 1 {
+		stock, bareP50, bareP99 = noGoal, atMost.times(semiSyncP50), atMost.times(semiSyncP99)
+	}
+	compare("one node / stock semi-sync replica", oneNode, stockReplica, atMost, atMost)
+	compare("one node / bare replica that syncs", oneNode, bareReplica, noGoal, noGoal)
+	compare("three nodes / stock semi-sync replica", threeNodes, stockReplica, stock, stock)
+	compare("three nodes / bare replica that syncs", threeNodes, bareReplica, bareP50, bareP99)
+	compare("bare replica that syncs / stock semi-sync replica", bareReplica, stockReplica, noGoal, noGoal)
+	compare("stock semi-sync replica / asynchronous", stockReplica, asynchronous, noGoal, noGoal)
+	one, three := times[oneNode], times[threeNodes]
 	b.report.info(phaseSemiSync, set, "CPU of the bare replica for a commit", "µs", times[bareReplica].cpu)
-	for i, name := range []string{oneNode: "one node", threeNodes: "three nodes"} {
-		if name != "" {
-			b.report.info(phaseSemiSync, set, "CPU of kingbus for a commit, "+name, "µs", times[i].cpu)
-			b.report.info(phaseSemiSync, set, "allocations of kingbus for a commit, "+name, "", times[i].mallocs)
-		}
-	}
+	b.report.info(phaseSemiSync, set, "CPU of kingbus for a commit, one node", "µs", one.cpu)
+	b.report.limit(phaseSemiSync, set, "CPU of kingbus for a commit, three nodes", "µs", three.cpu, nil, semiSyncCPU)
+	b.report.info(phaseSemiSync, set, "allocations of kingbus for a commit, one node", "", one.mallocs)
+	b.report.info(phaseSemiSync, set, "allocations of kingbus for a commit, three nodes", "", three.mallocs)
 }
 
 // newStockReplica starts a MySQL server as a semi-sync replica. It does not replicate yet.
