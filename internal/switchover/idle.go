@@ -94,6 +94,9 @@ func (r *Runner) guard(ctx context.Context, revision uint64) (done bool, err err
 				done = false
 				continue // the server does not answer yet
 			}
+			if err == nil {
+				r.cfg.Log.Info("fenced a server that a switch could not reach", "server", name)
+			}
 		}
 		return true, r.store.fenced(ctx, name, revision) // this change of the settings wakes idle
 	}

@@ -2,10 +2,12 @@ package switchover
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"testing"
 	"time"
 
+	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/wire"
 )
@@ -160,5 +162,33 @@ func TestSilentSource(t *testing.T) {
 	}
 	if !two.writable() {
 		t.Error("the failover has not made db2 the source")
+	}
+}
+
+// TestRejoinAwaitsFence rejoins a lost source that the leader has not fenced yet. The fence ends the connections of
+// clients, so it must not come after the command: the operator's next step may be to load a dump.
+func TestRejoinAwaitsFence(t *testing.T) {
+	for name, executed := range map[string]string{"replica": uuidOne + ":1-5", "errant": uuidOne + ":1-6"} {
+		t.Run(name, func(t *testing.T) {
+			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+			c, r := newCluster(t, one, two)
+			c.follow(two.Server)
+			one.executed = executed
+			pending := map[string]json.RawMessage{fencePrefix + "db1": agreed.Encode(true)}
+			if err := c.ChangeSettings(t.Context(), c.Settings().Revision, pending); err != nil {
+				t.Fatal(err)
+			}
+			c.idle = func(ctx context.Context) error {
+				_, err := r.guard(ctx, c.Settings().Revision)
+				return err
+			}
+			m := Manager{Store: r.store, Status: c.Status, Replication: r.cfg.Attach, CatchUp: c.CatchUp}
+			if err := m.Attach(t.Context(), "db1"); (err != nil) != (name == "errant") {
+				t.Errorf("rejoin: %v", err)
+			}
+			if left := r.store.unfenced(); len(left) > 0 {
+				t.Errorf("after the rejoin, the leader will still fence %v", left)
+			}
+		})
 	}
 }

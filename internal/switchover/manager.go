@@ -53,7 +53,25 @@ func (m *Manager) Promoted(ctx context.Context) (string, error) {
 // Attach makes a managed server a replica of kingbus, for example the old source. It catches up
 // first, because this node may not know the present source yet.
 func (m *Manager) Attach(ctx context.Context, name string) error {
-	return m.attach(ctx, managed.Dial, name)
+	err := m.attach(ctx, managed.Dial, name)
+	if err == nil || errors.Is(err, ErrSurplus) {
+		m.awaitFenced(ctx, name)
+	}
+	return err
+}
+
+// fenceWait limits how long Attach waits for the leader, which may not reach the server.
+const fenceWait = 5 * time.Second
+
+// awaitFenced waits until the leader has fenced a lost source that answers again. A later fence would end the
+// connections of the operator's next step.
+func (m *Manager) awaitFenced(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, fenceWait)
+	defer cancel()
+	var err error
+	for now := m.settings.Settings(); err == nil && now.Values[fencePrefix+name] != nil; {
+		now, err = m.settings.AwaitSettings(ctx, now.Revision)
+	}
 }
 
 func (m *Manager) attach(ctx context.Context, dial managed.Dialer, name string) error {
