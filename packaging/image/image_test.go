@@ -27,7 +27,7 @@ func build(t *testing.T) *image {
 	if err := os.MkdirAll(filepath.Join(source, "bin/data"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "build", "-trimpath", "-o", filepath.Join(source, "bin/kingbus"), "kingbus/cmd/kingbus")
+	cmd := exec.Command("go", "build", "-o", filepath.Join(source, "bin/kingbus"), "kingbus/cmd/kingbus")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
