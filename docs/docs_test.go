@@ -126,6 +126,20 @@ func TestContents(t *testing.T) {
 	}
 }
 
+// TestLength: the pages that people read first stay short. Words are counted as by `wc -w`, with code
+// and tables.
+func TestLength(t *testing.T) {
+	for name, limit := range map[string]int{"README.md": 600, "ARCHITECTURE.md": 1500} {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if words := len(strings.Fields(string(text))); words > limit {
+			t.Errorf("%s has %d words, want at most %d", name, words, limit)
+		}
+	}
+}
+
 // TestNamedTests: every test that a page names exists.
 func TestNamedTests(t *testing.T) {
 	var code strings.Builder
