@@ -145,6 +145,21 @@ func TestStatusText(t *testing.T) {
 	}
 }
 
+// A node only counts the acknowledgements of its replicas. Its status must not suggest that commits wait.
+func TestStatusOfLateReplicas(t *testing.T) {
+	st := admin.Status{Replicas: []admin.Replica{{}}}
+	st.SemiSync.Enabled, st.SemiSync.Clients = true, 1
+	var b bytes.Buffer
+	if err := printStatus(&b, st); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"FALLEN BACK", "commits wait for replicas only with kingbus_acknowledge=quorum+N"} {
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("no %q in\n%s", want, b.String())
+		}
+	}
+}
+
 func TestNodeExit(t *testing.T) {
 	for kind, want := range map[error]int{
 		node.ErrSettings: exitUsage, node.ErrRefused: exitRefused, node.ErrStore: exitStore,

@@ -220,7 +220,7 @@ func printArchiveStatus(row printRow, st admin.Status) {
 	}
 }
 
-// printWaits describes how this node waits for its semi-sync replicas.
+// printWaits describes the acknowledgements of this node's semi-sync replicas. The node only counts them.
 func printWaits(row printRow, s semisync.SourceStatus) {
 	if s.Clients == 0 {
 		return
@@ -234,6 +234,7 @@ func printWaits(row printRow, s semisync.SourceStatus) {
 	}
 	row("  semi-sync", "%s, %d replicas; %d transactions acknowledged, %d not; fell back %d times",
 		state, s.Clients, s.YesTx, s.NoTx, s.NoTimes)
+	row("", "this only counts acknowledgements: commits wait for replicas only with kingbus_acknowledge=quorum+N")
 }
 
 // writeTurnedAway lists refused replicas, with the reasons.

@@ -70,7 +70,7 @@ func describe(t *testing.T, routes []route) object {
 				},
 				"certificate": object{
 					"type":        "mutualTLS",
-					"description": "A certificate signed by the authority in the node's --admin-tls-ca",
+					"description": "A certificate signed by the CA in the node's --admin-tls-ca",
 				},
 			},
 			"responses": object{

@@ -318,14 +318,15 @@ func (m *scrape) memory() {
 
 // semiSyncClients sends the metrics of semi-synchronous replicas of this node.
 func (m *scrape) semiSyncClients() {
+	const counted = " Commits wait for replicas only with --acknowledge=quorum+N."
 	s := m.SemiSync
 	m.gauge("semi_sync_clients", "Semi-synchronous replicas of this node (rpl_semi_sync_source_clients).",
 		float64(s.Clients))
 	m.gauge("semi_sync_on",
-		"1 if transactions wait for semi-synchronous replicas of this node (rpl_semi_sync_source_status).",
+		"1 if the semi-synchronous replicas of this node acknowledge in time (rpl_semi_sync_source_status)."+counted,
 		truth(s.On))
 	m.gauge("semi_sync_waiting",
-		"Transactions that wait for semi-synchronous replicas now (rpl_semi_sync_source_wait_sessions).",
+		"Transactions whose acknowledgement by replicas is outstanding (rpl_semi_sync_source_wait_sessions)."+counted,
 		float64(s.Waiting))
 	m.counter("semi_sync_acknowledged_transactions_total",
 		"Transactions that semi-synchronous replicas have acknowledged in time (rpl_semi_sync_source_yes_tx).",
@@ -334,13 +335,13 @@ func (m *scrape) semiSyncClients() {
 		"Transactions that semi-synchronous replicas have not acknowledged in time (rpl_semi_sync_source_no_tx).",
 		float64(s.NoTx))
 	m.counter("semi_sync_fallbacks_total",
-		"How often this node has fallen back to asynchronous replication (rpl_semi_sync_source_no_times).",
+		"How often the replicas of this node stopped acknowledging in time (rpl_semi_sync_source_no_times)."+counted,
 		float64(s.NoTimes))
 	m.counter("semi_sync_waits_total",
-		"Transactions that had to wait for a semi-synchronous replica (rpl_semi_sync_source_tx_waits).",
+		"Transactions whose acknowledgement by replicas was outstanding (rpl_semi_sync_source_tx_waits)."+counted,
 		float64(s.TxWaits))
 	m.counter("semi_sync_wait_seconds_total",
-		"Total time that transactions waited for semi-synchronous replicas (rpl_semi_sync_source_tx_wait_time).",
+		"Total time from commits to acknowledgements by replicas (rpl_semi_sync_source_tx_wait_time)."+counted,
 		s.TxWaitTime.Seconds())
 	m.counter("semi_sync_refused_acknowledgements_total",
 		"Refused acknowledgements of replicas: malformed, or for events that were never sent.", float64(s.Refused))

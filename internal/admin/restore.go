@@ -26,7 +26,7 @@ type RestoredServer struct {
 	User     string `json:"user"`
 	Password string `json:"password,omitempty"`
 	// CA is the path of a file that exists on the node. If set, the server's certificate must be
-	// signed by an authority in the file.
+	// signed by a CA in the file.
 	CA string `json:"ca,omitempty"`
 }
 

@@ -20,7 +20,7 @@ type Server struct {
 	// Password is stored in clear text, because a login needs it.
 	Password string `json:"password,omitempty"`
 	// CA is the path of a file that exists on each node. If set, the server's certificate must be
-	// signed by an authority in the file.
+	// signed by a CA in the file.
 	CA string `json:"ca,omitempty"`
 	// UUID is the server's server_uuid when it was added.
 	UUID string `json:"uuid,omitempty"`

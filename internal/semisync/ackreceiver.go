@@ -431,11 +431,11 @@ func (a *AckReceiver) Stop(d *hook.Dump) {
 type SourceStatus struct {
 	WaitSettings
 	Counts
-	// Clients is how many semi-sync replicas are connected. On means that transactions wait for
-	// them.
+	// Clients is how many semi-sync replicas are connected. On means that they acknowledge in time.
 	Clients int  `json:"clients"`
 	On      bool `json:"on"`
-	// Waiting is how many transactions wait now.
+	// Waiting is how many transactions they have not acknowledged yet. Commits wait for replicas only
+	// with --acknowledge=quorum+N.
 	Waiting uint64 `json:"waiting"`
 }
 

@@ -107,7 +107,7 @@ func nodeSettings() []Setting {
 			Key: "admin-tls-ca", Value: "FILE",
 			Help: "CA certificates (PEM) for administrators: a client with a certificate from one of these CAs " +
 				"needs no token. A command with --admin trusts nodes with such a certificate; if not given, it " +
-				"trusts the authorities of the machine",
+				"trusts the CA certificates of the machine",
 			set: text(func(c *Config) *string { return &c.Admin.TLS.CA }),
 		},
 		{
