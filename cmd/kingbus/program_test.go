@@ -58,6 +58,7 @@ func TestUsageErrors(t *testing.T) {
 			"did you mean `kingbus user drop`?"},
 		{"mistyped command", []string{"staus"}, nil, exitUsage, "did you mean `kingbus status`?"},
 		{"mistyped subcommand", []string{"user", "lst"}, nil, exitUsage, "did you mean `kingbus user list`?"},
+		{"near and another name", []string{"binlog", "ls"}, nil, exitUsage, "did you mean `kingbus binlog list`?"},
 		{"too many arguments", []string{"status", "all"}, nil, exitUsage, `"all" is one argument too many`},
 		{"half an account", []string{"user", "drop", "'bob"}, nil, exitUsage, "no closing quote"},
 		{"no such command for nodes", []string{"node", "delete", "n1"}, nil, exitUsage,

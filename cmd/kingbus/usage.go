@@ -54,7 +54,8 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 		sub.SuggestFor = otherNames[sub.Name()]
 	}
 	cmd.SuggestionsMinimumDistance = 2 // cobra's own default, which SuggestionsFor does not apply
-	if near := cmd.SuggestionsFor(name); len(near) > 0 {
+	// Cobra names a command twice if it is both near and in SuggestFor.
+	if near := slices.Compact(cmd.SuggestionsFor(name)); len(near) > 0 {
 		hint = fmt.Sprintf(" (did you mean `%s %s`?)", cmd.CommandPath(), strings.Join(near, "` or `"))
 	}
 	return fmt.Errorf("unknown command %.64q for %q%s; see `%[2]s --help`", name, cmd.CommandPath(), hint)
