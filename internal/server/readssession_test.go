@@ -239,6 +239,7 @@ func (r *readsRig) duringDump(t *testing.T) {
 // it would miss the transactions in between.
 func (r *readsRig) lagging(t *testing.T) {
 	// The server's limit for the time of statements must not end the wait for the transactions.
+	defer exec(t, r.inst, "SET GLOBAL max_execution_time = DEFAULT")
 	r.laggingAfter(t, "RESET BINARY LOGS AND GTIDS; SET GLOBAL max_execution_time = 10")
 }
 
@@ -284,7 +285,8 @@ func (r *readsRig) unlockInstance(t *testing.T) {
 // cut ends all connections to the read server.
 func (r *readsRig) cut(t *testing.T) {
 	t.Helper()
-	const ids = "SELECT id FROM information_schema.processlist WHERE user = '" + readsUser + "'"
+	const ids = "SELECT /*+ MAX_EXECUTION_TIME(600000) */ id FROM information_schema.processlist " + // see lagging
+		"WHERE user = '" + readsUser + "'"
 	eventually(t, "the end of all connections to the read server", func() bool {
 		rows, err := r.inst.Query(t.Context(), ids)
 		if err != nil {
