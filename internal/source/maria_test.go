@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -45,6 +46,7 @@ func TestMariaSecondSource(t *testing.T) {
 		"nothing new yet":     {"0-1-1 0-1-2 1-1-1 | 0-1-3 1-1-2 0-1-4", "", 1, false},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			st := openStream(t)
 			files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, first)
 			followMaria(t, st, newFakeMaria(t, 1, state, files...), state)
@@ -63,7 +65,9 @@ func TestMariaSecondSource(t *testing.T) {
 				}
 				return 300 + (n+1)*size/cuts/2
 			}
-			p, stop := start(t, two.config(Adapt(st)))
+			cfg := two.config(Adapt(st))
+			cfg.Heartbeat = 250 * time.Millisecond // the fake sends none, so a link that has everything ends by timeout
+			p, stop := start(t, cfg)
 			await(t, "the second source", p, func() bool {
 				return st.Executed().ContainsSet(state) && len(two.requests()) > cuts &&
 					p.Status().State == StateStreaming
