@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -49,10 +50,22 @@ func (f *facts) linkID(s standing, p plan) string {
 	switch {
 	case f.maria && s.format < stream.MariaFormat:
 		return ""
-	case f.maria && !s.fresh && !p.anew && s.source.UUID != "" && s.at.File != "":
-		return s.source.UUID
+	case f.maria && !s.fresh && !p.anew && s.at.File != "":
+		return cmp.Or(s.source.UUID, MariaUUID(s.source.ServerID)) // links before MariaFormat had no UUID
 	}
 	return f.id()
+}
+
+// errUpgraded ends a link to a MariaDB server that began before MariaFormat, at the first file after the
+// upgrade. Only a newer link names the source. Without that name, no other server could take its place.
+var errUpgraded = fmt.Errorf("%w, because all nodes know the GTIDs of MariaDB now", errRenewed)
+
+// upgraded returns errUpgraded if it is time for that.
+func (r *receiver) upgraded() error {
+	if r.unnamed && r.s.cfg.Stream.Status().Node.Format >= stream.MariaFormat {
+		return errUpgraded
+	}
+	return nil
 }
 
 // knowsDomains reports whether it is known up to where the stream has the transactions of a MariaDB

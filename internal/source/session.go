@@ -88,6 +88,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	if err := t.register(identity); err != nil {
 		return err
 	}
+	unnamed := f.maria && here.format < stream.MariaFormat
 	link, err := s.cfg.Stream.StartLink(ctx, stream.Source{
 		UUID: f.linkID(here, pl), ServerID: f.serverID, Version: f.version, Host: s.cfg.Host, Port: s.cfg.Port,
 		Variables: f.variables, Purged: f.purged, ClockAhead: f.clockAhead,
@@ -117,7 +118,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	r := receiver{
 		link: link, plan: pl, types: resume.Types, newest: resume.Newest, checksum: checksum,
-		run: run{buffer: link.Buffer}, until: until,
+		run: run{buffer: link.Buffer}, until: until, unnamed: unnamed,
 	}
 	r.place(f, here, &resume)
 	if err := t.skipTo(pl); err != nil {

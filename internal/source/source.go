@@ -40,6 +40,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"crypto/rsa"
 	"crypto/tls"
@@ -318,7 +319,7 @@ func (p *Puller) follow(ctx context.Context) error {
 			return ErrUntilReached
 		}
 		if errors.Is(err, errRenewed) {
-			p.here().Info("reconnecting to the source", "reason", s.renewal.reason)
+			p.here().Info("reconnecting to the source", "reason", cmp.Or(s.renewal.reason, err.Error()))
 			if early := renewPause - p.cfg.Now().Sub(renewed); early > 0 {
 				select {
 				case <-ctx.Done():
