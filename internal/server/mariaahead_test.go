@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
@@ -138,5 +139,27 @@ func TestMariaUnknownDomain(t *testing.T) {
 	more(mariaGTID(0, 7, 14), mariaGTID(5, 5, 1))
 	if got := strings.Join((<-got).lines, "\n"); strings.Count(got, "\nGtid ") != 1 || !strings.Contains(got, "1053") {
 		t.Errorf("got %s, want one transaction, and to try again", got)
+	}
+}
+
+// requests is a hook that reports what each dump has requested.
+type requests chan gtid.Set
+
+func (r requests) Start(d *hook.Dump) (hook.Transmission, error) {
+	r <- d.Have
+	return nil, nil
+}
+
+// TestMariaRequestAcknowledges: the request of a semi-sync replica is an acknowledgement if the replica has all
+// transactions. Its position names only the last server, although there may have been others in the domain.
+func TestMariaRequestAcknowledges(t *testing.T) {
+	seen := make(requests, 1)
+	r, more := madeMaria(t, func(c *Config) { c.Hooks.Transmit = []hook.Transmit{seen} })
+	more(mariaGTID(0, 8, 14), mariaGTID(0, 8, 15))
+	for have, want := range map[string]bool{"0-8-15": true, "0-8-14": false, "0-7-13": false} {
+		askMaria(t, r, have)
+		if got := <-seen; got.ContainsSet(r.stream.Executed()) != want {
+			t.Errorf("a replica at %s counts as one with %s; kingbus has %s", have, got, r.stream.Executed())
+		}
 	}
 }

@@ -28,6 +28,10 @@ func (d *Dump) describe(from beginning) hook.Dump {
 	}
 	if out.From = from.Start(); out.GTID {
 		out.Have = d.req.Have
+		if from.filter != nil { // a position of MariaDB names only the last server of each domain
+			out.Have = from.filter.Before.Clone()
+			out.Have.AddSet(d.req.Have)
+		}
 	} else {
 		out.From.Pos = d.req.Pos
 	}
