@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 )
@@ -26,9 +27,10 @@ const MariaGrants = "REPLICATION SLAVE, BINLOG MONITOR, REPLICATION SLAVE ADMIN,
 
 func mariaUUID(serverID string) string { return "server-id-" + serverID }
 
-// UUIDOf returns the UUID by which the cluster knows a source.
+// UUIDOf returns the UUID that a source has as a managed server. If the server_id of a MariaDB has changed,
+// the stream still has the old one in s.UUID.
 func UUIDOf(s stream.Source) string {
-	if s.UUID == "" && s.ServerID != 0 {
+	if (s.UUID == "" || binlog.IsMariaDB(s.Version)) && s.ServerID != 0 {
 		return mariaUUID(strconv.FormatUint(uint64(s.ServerID), 10))
 	}
 	return s.UUID
@@ -96,6 +98,20 @@ func (s State) Lacks(set gtid.Set) gtid.Set {
 	return lacks.Subtract(had)
 }
 
+// reached returns the last transaction that a MariaDB has in each domain, from its binlog or as a replica.
+// gtid_current_pos is not always that: it ignores transactions in the binlog that have another server_id, as
+// those have that mariadb-binlog replays.
+func (s State) reached() gtid.Position {
+	reached := s.Executed.Position().Clone()
+	for _, g := range s.applied.All() {
+		domain, _, _ := g.SID.Maria()
+		if last, _ := reached.Last(domain); g.GNO >= last.GNO && !s.Executed.Contains(g) {
+			reached.Add(g)
+		}
+	}
+	return reached
+}
+
 // LostItsOwn returns which of the transactions in set a MariaDB has written itself, and lost in a crash. As a
 // replica, it would skip them, because they have its server_id. The nodes themselves refuse a MySQL server
 // that lacks its own.
@@ -124,15 +140,26 @@ func (c Conn) mariaReceived(ctx context.Context, position string, set gtid.Set) 
 // semi-sync. Then its own commits wait for semi-sync replicas, and it has none.
 func (c Conn) Unblock(ctx context.Context) error {
 	st, err := c.State(ctx)
-	if err != nil || !st.Replicating || !st.ReadOnly || !st.SemiSync {
+	if err != nil {
 		return err
+	}
+	return c.unblock(ctx, st)
+}
+
+func (c Conn) unblock(ctx context.Context, st State) error {
+	if !st.Replicating || !st.ReadOnly || !st.SemiSync {
+		return nil
 	}
 	return c.semiSyncOff(ctx, "")
 }
 
 // mariaAwait waits until the server has applied all transactions in set, or until the time limit.
 func (c Conn) mariaAwait(ctx context.Context, set gtid.Set, limit time.Duration) error {
-	if err := c.Unblock(ctx); err != nil {
+	st, err := c.State(ctx)
+	if err != nil || !st.Replicating && st.Lacks(set).IsEmpty() { // MASTER_GTID_WAIT ignores what a source has written
+		return err
+	}
+	if err := c.unblock(ctx, st); err != nil {
 		return err
 	}
 	for end := time.Now().Add(limit); ; time.Sleep(time.Millisecond) {

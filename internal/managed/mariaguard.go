@@ -17,11 +17,25 @@ import (
 //
 //   - It counts its own changes of the server, in a variable that nothing else uses: that of a key cache
 //     without memory. The number is 0 after a start. It is odd if kingbus has made the server read-only, and
-//     even if it has made it writable.
+//     even if it has made it writable, or has found the source writable.
 //   - A statement that must not arrive late is a block, which checks this number.
 //   - Accounts with READ_ONLY ADMIN may write although the server is read-only. So all new sessions get
 //     read-only transactions, until the server is the source or a replica.
 const mariaChanges = "(@@GLOBAL.kingbus.key_cache_age_threshold DIV 100)"
+
+// mariaSessions is ON while new sessions get read-only transactions. MariaDB 11.1 has renamed the variable.
+const mariaSessions = "(SELECT MAX(variable_value) FROM information_schema.global_variables " +
+	"WHERE variable_name IN ('tx_read_only', 'transaction_read_only'))"
+
+// endSessions ends the connections of applications, after new sessions have stopped getting read-only
+// transactions. The older sessions keep them, so a pool of connections could never write again. The server must be
+// read-only, so that no commit waits: see mariaKillOrder.
+func (c Conn) endSessions(ctx context.Context) error {
+	if err := c.disconnect(ctx, map[string]bool{}); !errors.Is(err, ErrSpared) {
+		return err
+	}
+	return nil
+}
 
 // mariaBlock returns a block that counts a change and executes a statement, if a condition holds. Two of
 // them never run at the same time. closes means that the statement makes the server read-only.
@@ -49,8 +63,8 @@ var startMariaReplica = mariaBlock("start replication", "TRUE", true,
 
 // mariaOpen is Open for MariaDB.
 func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
-	v, err := c.row(ctx, fmt.Sprintf("SELECT %s AS changed, SYSDATE(6) + INTERVAL %d SECOND AS late", mariaChanges,
-		int(openTime.Seconds())))
+	v, err := c.row(ctx, fmt.Sprintf("SELECT %s AS changed, SYSDATE(6) + INTERVAL %d SECOND AS late, "+
+		"IF(@@GLOBAL.read_only, %s, 'OFF') AS sessions", mariaChanges, int(openTime.Seconds()), mariaSessions))
 	if err == nil {
 		err = allowed(ctx)
 	}
@@ -61,8 +75,19 @@ func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context
 	if semiSync {
 		condition += " AND @@GLOBAL.rpl_semi_sync_master_enabled"
 	}
-	return c.exec(ctx, mariaBlock("make the server writable", condition, false,
-		"SET GLOBAL TRANSACTION READ WRITE; SET GLOBAL read_only = OFF"))
+	const writable = "SET GLOBAL TRANSACTION READ WRITE"
+	if v["sessions"] != "ON" {
+		return c.exec(ctx, mariaBlock("make the server writable", condition, false,
+			writable+"; SET GLOBAL read_only = OFF"))
+	}
+	err = c.exec(ctx, mariaBlock("allow writes in new sessions", condition, true, writable))
+	if err == nil {
+		err = c.endSessions(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return c.mariaOpen(ctx, semiSync, allowed)
 }
 
 // mariaReopen is Reopen for MariaDB.
@@ -81,12 +106,17 @@ func (c Conn) mariaReopen(
 		}
 		replica = nil
 	}
-	if err != nil || replica != nil || len(others) > 0 || !closedMaria(v["read_only"]) {
+	if err != nil || replica != nil || len(others) > 0 {
 		return false, err
 	}
 	changed, err := strconv.Atoi(v["changed"])
 	switch {
 	case err != nil:
+		return false, err
+	case !closedMaria(v["read_only"]):
+		if changed%2 == 1 { // it has started writable, or an operator has promoted it
+			err = c.exec(ctx, mariaBlock("note that the server is writable", "NOT @@GLOBAL.read_only", false, "DO 0"))
+		}
 		return false, err
 	case changed == 0: // otherwise, Started would see nothing
 		return false, errors.New("kingbus has not checked its configuration yet")

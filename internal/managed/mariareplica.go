@@ -43,12 +43,24 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	}
 	statements := []string{"STOP SLAVE"}
 	if replica == nil {
-		statements = append(statements, "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
+		st, err := c.mariaState(ctx)
+		if err != nil {
+			return err
+		}
+		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+literal(st.reached().String()))
+	}
+	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions")
+	if err != nil {
+		return err
 	}
 	first := from.Nodes[0]
-	return c.exec(ctx, append(statements, fmt.Sprintf(
+	err = c.exec(ctx, append(statements, fmt.Sprintf(
 		"CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, MASTER_PASSWORD = %s, "+
 			"MASTER_USE_GTID = slave_pos, MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 0, "+
 			"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", literal(first.Host), first.Port,
 		literal(from.User), literal(from.Password)), startMariaReplica)...)
+	if err != nil || v["sessions"] != "ON" {
+		return err
+	}
+	return c.endSessions(ctx)
 }

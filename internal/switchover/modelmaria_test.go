@@ -22,9 +22,10 @@ import (
 
 // Beginnings of blocks: see managed.mariaBlock.
 const (
-	opensMaria  = "/* make the server writable */"
-	closesMaria = "/* make the server read-only */"
-	offMaria    = "/* disable semi-sync */"
+	opensMaria    = "/* make the server writable */"
+	closesMaria   = "/* make the server read-only */"
+	sessionsMaria = "/* allow writes in new sessions */"
+	offMaria      = "/* disable semi-sync */"
 )
 
 var openMariaRE = regexp.MustCompile(`DIV 100\) = '(\d+)' AND SYSDATE\(6\) < '(\d+)'( AND @@GLOBAL.rpl)?`)
@@ -44,6 +45,7 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 		return strings.Fields(names), [][]string{values}, nil
 	}
 	clock := time.Now().Add(m.ahead)
+	sessions := map[bool]string{false: "OFF", true: "ON"}[m.readOnlySessions]
 	executed := plus(m.executed, m.waiting)
 	switch {
 	case strings.HasPrefix(sql, "/*"), strings.HasPrefix(sql, "SET SESSION lock_wait_timeout = 8"): // with a block
@@ -67,7 +69,10 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	case has("@@GLOBAL.read_only AS read_only"):
 		return row("id read_only changed", id, bit[m.readOnly], changes)
 	case has("AS late"):
-		return row("changed late", changes, strconv.FormatInt(clock.Add(seconds(sql)).UnixNano(), 10))
+		return row("changed late sessions", changes, strconv.FormatInt(clock.Add(seconds(sql)).UnixNano(), 10),
+			sessions)
+	case has("AS sessions"):
+		return row("sessions", sessions)
 	case has("AS id"):
 		return row("id", id)
 	case has("AS waits"):
@@ -125,14 +130,18 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 	}
 	has := func(text string) bool { return strings.Contains(sql, text) }
 	switch {
-	case has(opensMaria):
+	case has(opensMaria), has(sessionsMaria):
 		found := openMariaRE.FindStringSubmatch(sql)
 		late, _ := strconv.ParseInt(found[2], 10, 64)
 		if found[1] != strconv.Itoa(m.changes) || clock.UnixNano() >= late || found[3] != "" && !m.semiSync {
 			return refused
 		}
+		if m.readOnlySessions = false; has(sessionsMaria) {
+			counted(1)
+			break
+		}
 		m.w.opens(m)
-		m.readOnly, m.readOnlySessions = false, false
+		m.readOnly = false
 		counted(0)
 	case has(closesMaria):
 		counted(1)
@@ -158,6 +167,11 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 			return refused
 		}
 		counted(1)
+	case has("/* note that"):
+		if m.readOnly {
+			return refused
+		}
+		counted(0)
 	case has("STOP SLAVE"):
 		m.replicating = false
 	case has("RESET SLAVE ALL"):
