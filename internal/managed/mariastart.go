@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kingbus/internal/mysql/wire"
 )
 
 // started are the variables that a MariaDB must have right after its start, because it may have been the source
@@ -73,5 +75,9 @@ func (c Conn) Remembered(ctx context.Context) error {
 		return err
 	}
 	// If an operator has set read_only, the number must be even: see mariaReopen.
-	return c.exec(ctx, mariaBlock("remember the configuration", mariaChanges+" = 0", v["origin"] != "SQL", "DO 0"))
+	err = c.exec(ctx, mariaBlock("remember the configuration", mariaChanges+" = 0", v["origin"] != "SQL", "DO 0"))
+	if wire.IsCode(err, wire.ErWrongValueForVar) { // another node was faster
+		return nil
+	}
+	return err
 }

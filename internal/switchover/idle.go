@@ -86,7 +86,7 @@ func (r *Runner) guard(ctx context.Context, revision uint64) (done bool, err err
 	for _, name := range r.store.unfenced() {
 		s, err := find(servers, name)
 		if err == nil && (r.cfg.Source == nil || r.cfg.Source() != s.Address()) { // otherwise, an operator has decided
-			err = r.dial.On(ctx, s, func(c managed.Conn) error {
+			err = r.store.change(ctx, r.dial, s, func(c managed.Conn) error {
 				_, err := c.Shut(ctx, notSource(r.unchanged(revision), r.sourceUUID))
 				return err
 			})

@@ -102,7 +102,7 @@ func (m *Manager) attach(ctx context.Context, dial managed.Dialer, name string) 
 			return err
 		}
 	}
-	return attach(ctx, dial, s, allowed, m.Replication, m.Status)
+	return m.Store.attach(ctx, dial, s, allowed, m.Replication, m.Status)
 }
 
 // replica returns the managed server with the given name. It returns an error for the source in the

@@ -53,21 +53,9 @@ func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 }
 
 func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c managed.Conn) error {
-	lacks, fresh, err := c.Started(ctx)
-	if err == nil && fresh {
-		err = agreed.Decide(ctx, r.cfg.Stream, func(now agreed.Settings) (map[string]json.RawMessage, error) {
-			value, was := agreed.Encode(lacks), now.Values[startedPrefix+name]
-			if _, there := now.Values[keyPrefix+name]; !there || string(was) == string(value) {
-				return nil, nil
-			}
-			return map[string]json.RawMessage{startedPrefix + name: value}, nil
-		})
-		if err == nil {
-			err = c.Remembered(ctx)
-		}
-		if lacks != "" {
-			r.cfg.Log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
-		}
+	lacks, err := r.store.remember(ctx, name, c)
+	if lacks != "" {
+		r.cfg.Log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
 	}
 	if err != nil {
 		return err
@@ -80,6 +68,41 @@ func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c
 		return err
 	}
 	return c.Unblock(ctx)
+}
+
+// remember stores what the configuration of a MariaDB lacks, and returns that. It does nothing if kingbus has
+// changed the server since its start.
+func (s *Store) remember(ctx context.Context, name string, c managed.Conn) (lacks string, err error) {
+	lacks, fresh, err := c.Started(ctx)
+	if err != nil || !fresh {
+		return "", err
+	}
+	err = agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+		value, was := agreed.Encode(lacks), now.Values[startedPrefix+name]
+		if _, there := now.Values[keyPrefix+name]; !there || string(was) == string(value) {
+			return nil, nil
+		}
+		return map[string]json.RawMessage{startedPrefix + name: value}, nil
+	})
+	if err == nil {
+		err = c.Remembered(ctx)
+	}
+	return lacks, err
+}
+
+// change is dial.On for a function that may change the server. A MariaDB may have started since the last call of
+// prepare, and would no longer show its configuration after a change.
+func (s *Store) change(
+	ctx context.Context, dial managed.Dialer, server managed.Server, f func(managed.Conn) error,
+) error {
+	return dial.On(ctx, server, func(c managed.Conn) error {
+		if c.MariaDB() {
+			if _, err := s.remember(ctx, server.Name, c); err != nil {
+				return err
+			}
+		}
+		return f(c)
+	})
 }
 
 // unguarded reports whether kingbus must leave a server alone. If it could only follow the server up to now, it

@@ -253,3 +253,50 @@ func TestAddDuringUpgrade(t *testing.T) {
 		}
 	}
 }
+
+// TestCheckedBeforeChange: a MariaDB starts with a configuration that is no longer right. kingbus changes the server
+// before the regular check comes, and could not see the configuration after that.
+func TestCheckedBeforeChange(t *testing.T) {
+	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--log-slave-updates"}})
+	user := mysqltest.User{Name: "u", Password: secret, Grants: managed.MariaGrants}
+	if err := inst.CreateUser(t.Context(), user); err != nil {
+		t.Fatal(err)
+	}
+	old := managed.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
+	old, err := managed.Examine(t.Context(), old)
+	if err != nil {
+		t.Fatal(err)
+	}
+	source := startFake(t, "db2", uuidTwo)
+	c, r := newCluster(t, source, &fake{Server: old})
+	set := func(key string, value any) {
+		t.Helper()
+		values := map[string]json.RawMessage{key: agreed.Encode(value)}
+		if err := c.ChangeSettings(t.Context(), c.Settings().Revision, values); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := func(after string) {
+		t.Helper()
+		keepOnce(t, r)
+		if got := r.store.unsafe(old.Address(), old.UUID); !strings.Contains(got, "lacks read_only = ON") {
+			t.Errorf("after %s, the server would be replaced automatically: %q", after, got)
+		}
+	}
+	set(startedPrefix+old.Name, "")
+	set(fencePrefix+old.Name, true)
+	check("it was fenced")
+
+	set(startedPrefix+old.Name, "")
+	if err := inst.Restart(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp}
+	m.Replication = func(context.Context, string) (managed.Replication, error) {
+		return managed.Replication{Nodes: []managed.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
+	}
+	if err := m.Attach(t.Context(), old.Name); err != nil {
+		t.Fatal(err)
+	}
+	check("it has rejoined")
+}

@@ -86,7 +86,7 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old managed.State, fr
 	defer cancel()
 	for before := limit; ; {
 		began := time.Now()
-		err := r.dial.On(ctx, to, func(c managed.Conn) error { return c.Await(ctx, old.Executed, limit) })
+		err := r.store.change(ctx, r.dial, to, func(c managed.Conn) error { return c.Await(ctx, old.Executed, limit) })
 		if errors.Is(err, managed.ErrLags) {
 			return fmt.Errorf("%s: %w", to.Name, late)
 		}
@@ -131,7 +131,7 @@ func (r *Runner) hook(ctx context.Context, event string, s Switch) error {
 // to clients.
 func (r *Runner) fence(ctx context.Context, sw *Switch, from managed.Server) error {
 	if !sw.Failover {
-		return r.dial.On(ctx, from, func(c managed.Conn) error {
+		return r.store.change(ctx, r.dial, from, func(c managed.Conn) error {
 			set, err := c.Fence(ctx, r.still(sw))
 			sw.Executed = set.Line()
 			if err != nil {
@@ -223,7 +223,7 @@ func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mana
 			return fmt.Errorf("kingbus does not have all transactions of the old source: %w", context.Cause(ctx))
 		}
 	}
-	return r.dial.On(ctx, to, func(c managed.Conn) error { return r.receive(ctx, sw, c, to, set) })
+	return r.store.change(ctx, r.dial, to, func(c managed.Conn) error { return r.receive(ctx, sw, c, to, set) })
 }
 
 // receiveTime is how long a replica may receive nothing before it must connect to another node.
@@ -267,7 +267,9 @@ const promoteTime = 30 * time.Second
 // again. So promote returns such an error only if the new server is certainly not promoted, or has
 // not answered for too long. A lost answer proves nothing.
 func (r *Runner) promote(ctx context.Context, sw *Switch, to managed.Server) error {
-	err := r.dial.On(ctx, to, func(c managed.Conn) error { return c.Promote(ctx, sw.SemiSync, r.still(sw)) })
+	err := r.store.change(ctx, r.dial, to, func(c managed.Conn) error {
+		return c.Promote(ctx, sw.SemiSync, r.still(sw))
+	})
 	if err == nil {
 		return nil
 	}
@@ -330,7 +332,7 @@ func (r *Runner) enableEvents(ctx context.Context, source managed.Server) error 
 }
 
 func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source managed.Server) error {
-	err := attach(ctx, r.dial, old, r.still(sw), r.cfg.Attach, r.cfg.Stream.Status)
+	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.cfg.Attach, r.cfg.Stream.Status)
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
 			"`kingbus server rejoin %s` tries again", source.Name, err, old.Name)
@@ -346,15 +348,15 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source managed.
 // lacks, and a MariaDB that would skip some. It calls allowed to check that the caller still has the
 // right to do this. The network may delay the statement that makes the server read-only, and a switch
 // may make the server the source meanwhile. So attach also calls allowed after that statement.
-func attach(
+func (s *Store) attach(
 	ctx context.Context,
 	dial managed.Dialer,
-	s managed.Server,
+	server managed.Server,
 	allowed func(context.Context) error,
 	how func(context.Context, string) (managed.Replication, error),
 	now func() stream.Status,
 ) error {
-	return dial.On(ctx, s, func(c managed.Conn) error {
+	return s.change(ctx, dial, server, func(c managed.Conn) error {
 		source := func() string { return managed.UUIDOf(now().Source) }
 		st, err := c.Shut(ctx, notSource(allowed, source)) // from here on, no client may write to the server
 		if err == nil {
@@ -383,14 +385,14 @@ func attach(
 		if !surplus.IsEmpty() {
 			return fmt.Errorf("%w: %s. If semi-sync was on, no client got a confirmation for them. "+
 				"`kingbus server surplus %s` saves them, and `kingbus server rejoin %[3]s` can rebuild the server "+
-				"from a copy of another one", ErrSurplus, surplus.Line(), s.Name)
+				"from a copy of another one", ErrSurplus, surplus.Line(), server.Name)
 		}
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
 				"As a replica, it would skip them, because they have its server_id. Run RESET MASTER on it, copy the "+
-				"data of another server to it, and then run `kingbus server rejoin %s` again", lost.Line(), s.Name)
+				"data of another server to it, and then run `kingbus server rejoin %s` again", lost.Line(), server.Name)
 		}
-		return c.Attach(ctx, s.Name, allowed, how)
+		return c.Attach(ctx, server.Name, allowed, how)
 	})
 }
 
@@ -398,7 +400,7 @@ func attach(
 // no client can write. So undo is repeated until the old source answers, or until a failover
 // begins.
 func (r *Runner) undo(ctx context.Context, sw *Switch, from, to managed.Server) error {
-	err := r.dial.On(ctx, to, func(c managed.Conn) error {
+	err := r.store.change(ctx, r.dial, to, func(c managed.Conn) error {
 		st, err := c.State(ctx)
 		if err != nil {
 			return err
@@ -414,7 +416,7 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to managed.Server) 
 	if sw.Failover {
 		return err
 	}
-	wrote := r.dial.On(ctx, from, func(c managed.Conn) error {
+	wrote := r.store.change(ctx, r.dial, from, func(c managed.Conn) error {
 		if sw.SemiSync {
 			if err := c.SemiSyncOn(ctx); err != nil {
 				return err
