@@ -33,6 +33,8 @@ func (c *session) MariaPosition(file string, pos uint64) (sql.Value, error) {
 		return sql.Null, nil
 	case err != nil:
 		return sql.Null, err
+	case place.Unknown: // an empty text would be the position before the first transaction
+		return sql.Null, nil
 	}
 	reached := place.Executed.Position()
 	if place.Position != at { // the replica is going to apply the rest of this transaction

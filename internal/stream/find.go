@@ -19,6 +19,9 @@ type Place struct {
 	// servers before MySQL 8.0 do not record this. For them, Time is when the last statement of the
 	// transaction began. Zero means that the time is unknown.
 	Time time.Time
+	// Unknown means that the GTIDs of MariaDB before the place are not known, because an older release has
+	// stored its file. Executed is empty then.
+	Unknown bool
 }
 
 // Target selects a place in one of four ways.

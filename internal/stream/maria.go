@@ -107,3 +107,10 @@ func (s *Stream) passRemovedLocked(have gtid.Position) (oldest uint32, at MariaS
 	}
 	return 0, at, ErrPurgedAway
 }
+
+// unlisted reports whether a file has GTIDs of MariaDB that the state does not know.
+func (s *Stream) unlisted(file uint32) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return binlog.IsMariaDB(s.state.source.Version) && (s.state.listed == 0 || file < s.state.listed)
+}

@@ -34,8 +34,8 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 	return r, ends
 }
 
-// TestFindBeforeUpgrade: a place in a file from before MariaFormat has no transaction that comes after it. A
-// replica that took such a GTID as its position would miss what is in between.
+// TestFindBeforeUpgrade: a place in a file from before MariaFormat has the right position, or none. A replica
+// with a later one would miss transactions. If a domain were missing, it would get them twice.
 func TestFindBeforeUpgrade(t *testing.T) {
 	r, ends := upgraded(t)
 	for n, at := range ends {
@@ -43,14 +43,14 @@ func TestFindBeforeUpgrade(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, g := range r.all[n:] {
-			if place.Executed.Contains(g) {
-				t.Errorf("at %v, after %d transactions: %v has %v", at, n, place.Executed, g)
-			}
+		got := place.Executed.Position()
+		if place.Unknown && !got.IsEmpty() || !place.Unknown && !got.Equal(r.position(n)) {
+			t.Errorf("at %v, after %q: %q, unknown: %v", at, r.position(n), got, place.Unknown)
 		}
 	}
 	at := binlog.Position{File: r.name, Pos: binlog.MagicSize}
-	if place, err := r.s.FindPosition(t.Context(), at); err != nil || place.Executed.String() != "0-1-3,7-1-1" {
+	if place, err := r.s.FindPosition(t.Context(), at); err != nil || place.Unknown ||
+		place.Executed.String() != "0-1-3,7-1-1" {
 		t.Errorf("at the first known file: %v, %v", place.Executed, err)
 	}
 }

@@ -67,7 +67,10 @@ func (s *Stream) findFrom(ctx context.Context, from point, ok bool, q search) (P
 	}
 	defer func() { _ = r.Close() }() // always nil
 	q.begin(r.Start(), executed)
-	err = q.run(ctx, r, r.number)
+	q.place.Unknown = s.unlisted(r.file)
+	if err = q.run(ctx, r, r.number); q.place.Unknown { // it has only the GTIDs that the search has passed
+		q.place.Executed = gtid.Set{}
+	}
 	return q.place, err
 }
 
@@ -280,6 +283,7 @@ func (q *search) event(data []byte) (done bool, err error) {
 			return true, err
 		}
 		q.place.Executed.AddSet(set.Subtract(q.place.Executed)) // all are known, except for old files
+		q.place.Unknown = false
 		return false, nil
 	case h.Type == binlog.TypeMariaGTID:
 		q.open = foundTransaction{gtid: q.tracker.GTID(), time: time.Unix(int64(h.Timestamp), 0)}
