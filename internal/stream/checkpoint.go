@@ -35,8 +35,9 @@ type storedState struct {
 	Settings *storedSettings `json:"settings,omitempty"`
 	// Begun is written only if files were begun and none of them is left: see linkCommand.Restart.
 	Begun uint32 `json:"begun,omitempty"`
-	// Listed is written from format 4 on.
-	Listed uint32 `json:"listed,omitempty"`
+	// Listed and Deleted are written from format 4 on.
+	Listed  uint32         `json:"listed,omitempty"`
+	Deleted DeletedDomains `json:"deleted,omitempty"`
 }
 
 type storedSettings struct {
@@ -81,7 +82,7 @@ func (s *state) encode() ([]byte, error) {
 		Tracker:  s.walk.tracker.AppendBinary(nil), Rest: s.walk.rest,
 		Held: storedEffect{Boundary: s.walk.held.Boundary, Ended: s.walk.held.Ended}, OpenFrom: s.openFrom,
 		Executed: s.executed.String(), Purged: s.purged.String(), Transactions: s.transactions, LastTime: s.lastTime,
-		Listed: s.listed,
+		Listed: s.listed, Deleted: s.deleted,
 	}
 	if len(s.files) == 0 {
 		out.Begun = s.begun
@@ -132,6 +133,7 @@ func decodeState(b []byte) (*state, error) {
 		lastTime:     in.LastTime,
 		begun:        in.Begun,
 		listed:       in.Listed,
+		deleted:      in.Deleted,
 	}
 	if in.Settings != nil {
 		s.settings = agreed.Settings{Revision: in.Settings.Revision, Values: in.Settings.Values}

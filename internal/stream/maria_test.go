@@ -395,3 +395,30 @@ func TestWalkerMaria(t *testing.T) {
 		}
 	}
 }
+
+// TestDeletedDomains: a node remembers deleted domains over a restart, until the source uses them again.
+func TestDeletedDomains(t *testing.T) {
+	r := newMariaRig(t, 0)
+	r.rotate()
+	for _, domain := range []uint32{5, 6, 0} {
+		r.commit(domain, 1, 1, 100)
+	}
+	for kept := 1; kept <= 2; kept++ { // first domain 5 is deleted, then domain 6
+		r.m.State = gtid.FromBinlogState(r.all[kept:])
+		r.rotate()
+	}
+	check := func(want string) {
+		t.Helper()
+		r.wait()
+		var have gtid.Position
+		have.Add(r.all[2])
+		if got := r.s.Status().Deleted.Complete(have).String(); got != want {
+			t.Errorf("a replica at %q counts as one at %q, want %q", have, got, want)
+		}
+	}
+	check("0-1-1,5-1-1,6-1-1")
+	r.reopen(0)
+	check("0-1-1,5-1-1,6-1-1")
+	r.commit(5, 1, 2, 100)
+	check("0-1-1,6-1-1")
+}

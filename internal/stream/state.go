@@ -48,6 +48,7 @@ type state struct {
 	// listed is the number of the first file whose GTID_LIST event is known. From there on, MariaDB's GTIDs
 	// are known. 0: there is none. The source is not a MariaDB, or all files are from before MariaFormat.
 	listed       uint32
+	deleted      DeletedDomains
 	transactions uint64
 	lastTime     uint32
 
@@ -235,6 +236,7 @@ func (s *state) applyEvents(index uint64, in eventsEntry) (effect, error) {
 	f.size = s.end
 	s.transactions += sum.Transactions
 	if sum.Listed {
+		s.noteDeleted(sum.Previous)
 		s.addPrevious(sum.Previous) // before the GTIDs, each of which stands for all lower numbers
 		if s.listed == 0 {
 			s.listed = f.number
@@ -243,6 +245,9 @@ func (s *state) applyEvents(index uint64, in eventsEntry) (effect, error) {
 	for _, g := range sum.GTIDs {
 		f.added.AddAfter(g, s.executed)
 		s.executed.Add(g)
+		if len(s.deleted) > 0 {
+			s.noteUsed(g)
+		}
 	}
 	e.ended, e.count = sum.GTIDs, sum.Transactions
 	// After the last transaction, the source's file and the stream's file have the same bytes.
@@ -333,7 +338,7 @@ func (s *state) applyLink(index uint64, c linkCommand, e effect) effect {
 	if len(s.files) == 0 || c.Restart && s.empty() && !s.source.same(c.Source) {
 		// Transactions that the new source has already purged can never be fetched.
 		s.purged, s.executed, s.listed = c.Source.Purged.Clone(), c.Source.Purged.Clone(), 0
-		s.followed = nil
+		s.followed, s.deleted = nil, nil
 		if len(s.files) > 0 { // another source has begun the stream
 			s.markDead(s.files[0].first, index-1)
 			s.files, s.numbers, s.end, s.sourceEnd, s.boundary = nil, nil, 0, 0, boundary{}

@@ -530,6 +530,7 @@ type Status struct {
 	Executed gtid.Set
 	Purged   gtid.Set
 	Position gtid.Position
+	Deleted  DeletedDomains
 	Now      time.Time // by kingbus's clock
 	Files    Files
 	// End and SourceEnd are the last boundary, in the stream's and in the source's coordinates.
@@ -585,6 +586,7 @@ func (s *Stream) Status() Status {
 		Executed:      st.executed.Clone(),
 		Purged:        st.purged.Clone(),
 		Position:      st.executed.Position().Clone(),
+		Deleted:       st.deleted,
 		Epoch:         st.epoch,
 		LastEventTime: st.lastTime,
 		Transactions:  st.transactions,

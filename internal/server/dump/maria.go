@@ -146,7 +146,7 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 			more.gtids.Add(g)
 		}
 	}
-	found.Reader, f.MariaStart, err = d.binlog.SeekMaria(r.have)
+	found.Reader, f.MariaStart, err = d.binlog.SeekMaria(st.Deleted.Complete(r.have))
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", textMariaPurged)
