@@ -27,8 +27,8 @@ const MariaGrants = "REPLICATION SLAVE, BINLOG MONITOR, REPLICATION SLAVE ADMIN,
 
 func mariaUUID(serverID string) string { return "server-id-" + serverID }
 
-// UUIDOf returns the UUID that a source has as a managed server. If the server_id of a MariaDB has changed,
-// the stream still has the old one in s.UUID.
+// UUIDOf returns the UUID that a source has as a managed server. If the server_id of a MariaDB has
+// changed, the stream still has the old one in s.UUID.
 func UUIDOf(s stream.Source) string {
 	if (s.UUID == "" || binlog.IsMariaDB(s.Version)) && s.ServerID != 0 {
 		return mariaUUID(strconv.FormatUint(uint64(s.ServerID), 10))
@@ -98,9 +98,9 @@ func (s State) Lacks(set gtid.Set) gtid.Set {
 	return lacks.Subtract(had)
 }
 
-// reached returns the last transaction that a MariaDB has in each domain, from its binlog or as a replica.
-// gtid_current_pos is not always that: it ignores transactions in the binlog that have another server_id, as
-// those have that mariadb-binlog replays.
+// reached returns the last transaction that a MariaDB has in each domain, from its binlog or as a
+// replica. gtid_current_pos is not always that: it ignores transactions in the binlog that have
+// another server_id, as those have that mariadb-binlog replays.
 func (s State) reached() gtid.Position {
 	reached := s.Executed.Position().Clone()
 	for _, g := range s.applied.All() {

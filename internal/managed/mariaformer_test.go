@@ -21,8 +21,8 @@ func TestMariaFormerSource(t *testing.T) {
 		_, err := c.Fence(t.Context(), always)
 		return err
 	}
-	// pooled connects as an application does whose connection has ended. The returned function checks that the
-	// connection can write, or has ended, too.
+	// pooled connects as an application does whose connection has ended. The returned function
+	// checks that the connection can write, or has ended, too.
 	pooled := func(t *testing.T) (check func()) {
 		t.Helper()
 		login := wire.ClientConfig{Address: s.Address(), User: "app", Password: []byte(secret)}
@@ -62,7 +62,8 @@ func TestMariaFormerSource(t *testing.T) {
 		check()
 	})
 
-	// As when the output of mariadb-binlog is replayed, the last transactions have the id of another server.
+	// As when the output of mariadb-binlog is replayed, the last transactions have the id of
+	// another server.
 	must(t, inst, "SET server_id = 77; INSERT INTO d.t VALUES (1); SET gtid_domain_id = 1; INSERT INTO d.t VALUES (2)")
 	must(t, inst, "SET GLOBAL gtid_slave_pos = '2-9-9'")
 	all, err := gtid.ParseAnySet(value(t, inst, "SELECT @@GLOBAL.gtid_binlog_state") + ",2-9-9")
@@ -87,7 +88,8 @@ func TestMariaFormerSource(t *testing.T) {
 	})
 }
 
-// TestUUIDOf: the stream keeps its name for a MariaDB whose server_id has changed. The managed server has the new one.
+// TestUUIDOf: the stream keeps its name for a MariaDB whose server_id has changed. The managed
+// server has the new one.
 func TestUUIDOf(t *testing.T) {
 	source := stream.Source{UUID: "server-id-1", ServerID: 5, Version: "11.8.3-MariaDB"}
 	if got := UUIDOf(source); got != "server-id-5" {

@@ -23,13 +23,14 @@ import (
 //     read-only transactions, until the server is the source or a replica.
 const mariaChanges = "(@@GLOBAL.kingbus.key_cache_age_threshold DIV 100)"
 
-// mariaSessions is ON while new sessions get read-only transactions. MariaDB 11.1 has renamed the variable.
+// mariaSessions is ON while new sessions get read-only transactions. MariaDB 11.1 has renamed the
+// variable.
 const mariaSessions = "(SELECT MAX(variable_value) FROM information_schema.global_variables " +
 	"WHERE variable_name IN ('tx_read_only', 'transaction_read_only'))"
 
-// endSessions ends the connections of applications, after new sessions have stopped getting read-only
-// transactions. The older sessions keep them, so a pool of connections could never write again. The server must be
-// read-only, so that no commit waits: see mariaKillOrder.
+// endSessions ends the connections of applications, after new sessions have stopped getting
+// read-only transactions. The older sessions keep them, so a pool of connections could never write
+// again. The server must be read-only, so that no commit waits: see mariaKillOrder.
 func (c Conn) endSessions(ctx context.Context) error {
 	if err := c.disconnect(ctx, map[string]bool{}); !errors.Is(err, ErrSpared) {
 		return err

@@ -150,8 +150,9 @@ func (r requests) Start(d *hook.Dump) (hook.Transmission, error) {
 	return nil, nil
 }
 
-// TestMariaRequestAcknowledges: the request of a semi-sync replica is an acknowledgement if the replica has all
-// transactions. Its position names only the last server, although there may have been others in the domain.
+// TestMariaRequestAcknowledges: the request of a semi-sync replica is an acknowledgement if the
+// replica has all transactions. Its position names only the last server, although there may have
+// been others in the domain.
 func TestMariaRequestAcknowledges(t *testing.T) {
 	seen := make(requests, 1)
 	r, more := madeMaria(t, func(c *Config) { c.Hooks.Transmit = []hook.Transmit{seen} })

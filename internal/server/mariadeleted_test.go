@@ -10,8 +10,9 @@ import (
 	"kingbus/internal/testkit/binlogtest"
 )
 
-// TestMariaDeletedDomain: after FLUSH BINARY LOGS DELETE_DOMAIN_ID, the position of a dump no longer names the
-// domain. A replica with these data must not get the domain again. One that is older must get it.
+// TestMariaDeletedDomain: after FLUSH BINARY LOGS DELETE_DOMAIN_ID, the position of a dump no
+// longer names the domain. A replica with these data must not get the domain again. One that is
+// older must get it.
 func TestMariaDeletedDomain(t *testing.T) {
 	r := newRig(t)
 	r.follow(stream.Source{

@@ -9,8 +9,8 @@ import (
 	"kingbus/internal/testkit/mysqltest"
 )
 
-// TestMariaOutOfOrder: the sequence of a domain goes back. A replica with gtid_strict_mode stops at the same
-// transaction and with the same error, whether it follows kingbus or the source.
+// TestMariaOutOfOrder: the sequence of a domain goes back. A replica with gtid_strict_mode stops at
+// the same transaction and with the same error, whether it follows kingbus or the source.
 func TestMariaOutOfOrder(t *testing.T) {
 	rec := newMariaGTIDs(t, mysqltest.MariaDB118)
 	r := newRig(t)

@@ -56,8 +56,9 @@ func (f *facts) linkID(s standing, p plan) string {
 	return f.id()
 }
 
-// errUpgraded ends a link to a MariaDB server that began before MariaFormat, at the first file after the
-// upgrade. Only a newer link names the source. Without that name, no other server could take its place.
+// errUpgraded ends a link to a MariaDB server that began before MariaFormat, at the first file
+// after the upgrade. Only a newer link names the source. Without that name, no other server could
+// take its place.
 var errUpgraded = fmt.Errorf("%w, because all nodes know the GTIDs of MariaDB now", errRenewed)
 
 // upgraded returns errUpgraded if it is time for that.

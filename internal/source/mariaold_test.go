@@ -9,7 +9,8 @@ import (
 	"kingbus/internal/stream"
 )
 
-// upgrading is a stream whose cluster seems to have an older format, until a link of it begins its second file.
+// upgrading is a stream whose cluster seems to have an older format, until a link of it begins its
+// second file.
 type upgrading struct {
 	Stream
 	done  atomic.Bool
@@ -42,8 +43,8 @@ func (l upgradingLink) Rotate(ctx context.Context, name, sourceName string) erro
 	return l.Link.Rotate(ctx, name, sourceName)
 }
 
-// TestMariaSourceAfterUpgrade: the link to the source is older than the end of a rolling upgrade, as it always is.
-// Then the source is lost, and another server takes its place.
+// TestMariaSourceAfterUpgrade: the link to the source is older than the end of a rolling upgrade,
+// as it always is. Then the source is lost, and another server takes its place.
 func TestMariaSourceAfterUpgrade(t *testing.T) {
 	st := openStream(t)
 	files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1 | 0-1-2 | 0-1-3")
@@ -61,8 +62,8 @@ func TestMariaSourceAfterUpgrade(t *testing.T) {
 	}
 }
 
-// TestMariaLinkID: a stream of an older release has no name for its source. The next server that answers may be
-// another one, which only the format description of its file shows.
+// TestMariaLinkID: a stream of an older release has no name for its source. The next server that
+// answers may be another one, which only the format description of its file shows.
 func TestMariaLinkID(t *testing.T) {
 	s := standing{
 		format: stream.MariaFormat, at: binlog.Position{File: "binlog.000008", Pos: 550},

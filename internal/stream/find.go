@@ -19,8 +19,8 @@ type Place struct {
 	// servers before MySQL 8.0 do not record this. For them, Time is when the last statement of the
 	// transaction began. Zero means that the time is unknown.
 	Time time.Time
-	// Unknown means that the GTIDs of MariaDB before the place are not known, because an older release has
-	// stored its file. Executed is empty then.
+	// Unknown means that the GTIDs of MariaDB before the place are not known, because an older
+	// release has stored its file. Executed is empty then.
 	Unknown bool
 }
 

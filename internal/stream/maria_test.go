@@ -396,7 +396,8 @@ func TestWalkerMaria(t *testing.T) {
 	}
 }
 
-// TestDeletedDomains: a node remembers deleted domains over a restart, until the source uses them again.
+// TestDeletedDomains: a node remembers deleted domains over a restart, until the source uses them
+// again.
 func TestDeletedDomains(t *testing.T) {
 	r := newMariaRig(t, 0)
 	r.rotate()

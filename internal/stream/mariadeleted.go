@@ -6,8 +6,9 @@ import (
 	"kingbus/internal/mysql/gtid"
 )
 
-// DeletedDomain is a domain that the source has forgotten, with FLUSH BINARY LOGS DELETE_DOMAIN_ID. The stream
-// still has its transactions, or counts them as purged. But the positions of the source no longer name it.
+// DeletedDomain is a domain that the source has forgotten, with FLUSH BINARY LOGS DELETE_DOMAIN_ID.
+// The stream still has its transactions, or counts them as purged. But the positions of the source
+// no longer name it.
 type DeletedDomain struct {
 	// Last is the last transaction of the domain.
 	Last gtid.Position `json:"last"`
@@ -18,8 +19,8 @@ type DeletedDomain struct {
 // DeletedDomains lists deleted domains, oldest first. A list is never changed in place.
 type DeletedDomains []DeletedDomain
 
-// Complete returns a replica's position with the deleted domains that it has without naming them. As for the
-// source, this is so if the replica has everything before the file that deleted them.
+// Complete returns a replica's position with the deleted domains that it has without naming them.
+// As for the source, this is so if the replica has everything before the file that deleted them.
 func (d DeletedDomains) Complete(have gtid.Position) gtid.Position {
 	have = have.Clone()
 	for _, deleted := range slices.Backward(d) {

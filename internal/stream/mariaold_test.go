@@ -34,8 +34,9 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 	return r, ends
 }
 
-// TestFindBeforeUpgrade: a place in a file from before MariaFormat has the right position, or none. A replica
-// with a later one would miss transactions. If a domain were missing, it would get them twice.
+// TestFindBeforeUpgrade: a place in a file from before MariaFormat has the right position, or none.
+// A replica with a later one would miss transactions. If a domain were missing, it would get them
+// twice.
 func TestFindBeforeUpgrade(t *testing.T) {
 	r, ends := upgraded(t)
 	for n, at := range ends {

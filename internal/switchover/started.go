@@ -70,8 +70,8 @@ func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c
 	return c.Unblock(ctx)
 }
 
-// remember stores what the configuration of a MariaDB lacks, and returns that. It does nothing if kingbus has
-// changed the server since its start.
+// remember stores what the configuration of a MariaDB lacks, and returns that. It does nothing if
+// kingbus has changed the server since its start.
 func (s *Store) remember(ctx context.Context, name string, c managed.Conn) (lacks string, err error) {
 	lacks, fresh, err := c.Started(ctx)
 	if err != nil || !fresh {
@@ -90,8 +90,8 @@ func (s *Store) remember(ctx context.Context, name string, c managed.Conn) (lack
 	return lacks, err
 }
 
-// change is dial.On for a function that may change the server. A MariaDB may have started since the last call of
-// prepare, and would no longer show its configuration after a change.
+// change is dial.On for a function that may change the server. A MariaDB may have started since the
+// last call of prepare, and would no longer show its configuration after a change.
 func (s *Store) change(
 	ctx context.Context, dial managed.Dialer, server managed.Server, f func(managed.Conn) error,
 ) error {

@@ -254,8 +254,9 @@ func TestAddDuringUpgrade(t *testing.T) {
 	}
 }
 
-// TestCheckedBeforeChange: a MariaDB starts with a configuration that is no longer right. kingbus changes the server
-// before the regular check comes, and could not see the configuration after that.
+// TestCheckedBeforeChange: a MariaDB starts with a configuration that is no longer right. kingbus
+// changes the server before the regular check comes, and could not see the configuration after
+// that.
 func TestCheckedBeforeChange(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--log-slave-updates"}})
 	user := mysqltest.User{Name: "u", Password: secret, Grants: managed.MariaGrants}
