@@ -88,11 +88,8 @@ func (s *session) run(ctx context.Context) (err error) {
 	if err := t.register(identity); err != nil {
 		return err
 	}
-	unnamed := f.maria && here.format < stream.MariaFormat
-	link, err := s.cfg.Stream.StartLink(ctx, stream.Source{
-		UUID: f.linkID(here, pl), ServerID: f.serverID, Version: f.version, Host: s.cfg.Host, Port: s.cfg.Port,
-		Variables: f.variables, Purged: f.purged, ClockAhead: f.clockAhead,
-	})
+	src := s.source(f, f.linkID(here, pl))
+	link, err := s.cfg.Stream.StartLink(ctx, src)
 	if err != nil {
 		return err
 	}
@@ -118,13 +115,21 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	r := receiver{
 		link: link, plan: pl, types: resume.Types, newest: resume.Newest, checksum: checksum,
-		run: run{buffer: link.Buffer}, until: until, unnamed: unnamed,
+		run: run{buffer: link.Buffer}, until: until, unnamed: f.maria && src.UUID == "",
 	}
 	r.place(f, here, &resume)
 	if err := t.skipTo(pl); err != nil {
 		return err
 	}
 	return s.stream(ctx, f, resume, identity, &r)
+}
+
+// source describes the server for the stream, which knows it by the UUID.
+func (s *session) source(f *facts, uuid string) stream.Source {
+	return stream.Source{
+		UUID: uuid, ServerID: f.serverID, Version: f.version, Host: s.cfg.Host, Port: s.cfg.Port,
+		Variables: f.variables, Purged: f.purged, ClockAhead: f.clockAhead,
+	}
 }
 
 // place prepares the receiver for the place where the stream continues.

@@ -172,6 +172,24 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 			return refused
 		}
 		counted(0)
+	case has("START SLAVE"):
+		m.replicating, m.readOnlySessions = true, false
+		counted(1)
+		own := plus(m.executed, m.waiting).Subtract(m.w.stored).Subtract(m.w.flushed)
+		sw, _ := switchOf(m.w.settings)
+		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != StepUndo) { // as in change
+			m.w.failed("%s becomes a replica with the transactions %s, which kingbus lacks", m.Name, own)
+		}
+	default:
+		return m.plainMaria(sql)
+	}
+	return nil
+}
+
+// plainMaria executes a statement that is no block, and has no result.
+func (m *machine) plainMaria(sql string) error {
+	has := func(text string) bool { return strings.Contains(sql, text) }
+	switch {
 	case has("STOP SLAVE"):
 		m.replicating = false
 	case has("RESET SLAVE ALL"):
@@ -185,14 +203,6 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 			if has("MASTER_HOST = '" + n.name + "'") {
 				m.feeder = n
 			}
-		}
-	case has("START SLAVE"):
-		m.replicating, m.readOnlySessions = true, false
-		counted(1)
-		own := plus(m.executed, m.waiting).Subtract(m.w.stored).Subtract(m.w.flushed)
-		sw, _ := switchOf(m.w.settings)
-		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != StepUndo) { // as in change
-			m.w.failed("%s becomes a replica with the transactions %s, which kingbus lacks", m.Name, own)
 		}
 	case has("master_enabled = ON"):
 		m.semiSync = true
