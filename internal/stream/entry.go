@@ -152,7 +152,7 @@ const summaryFormat = 3
 const RenumberFormat = summaryFormat
 
 // MariaFormat is the cluster format from which on summaries name the GTIDs of MariaDB.
-const MariaFormat = 4
+const MariaFormat = 5
 
 // clockFormat is the cluster format that introduced rotateCommand.Time and purgeCommand.Settings.
 const clockFormat = 4

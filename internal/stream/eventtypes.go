@@ -11,8 +11,9 @@ var eventTypes = []binlog.Types{
 	1: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
 	2: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
 	3: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
+	4: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
 	// The tracker accepts unknown events of MariaDB within a transaction.
-	4: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
+	5: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 }
 
 // typesOf returns the event types of a cluster format. 0 stands for the newest format that this

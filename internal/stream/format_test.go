@@ -39,7 +39,8 @@ const (
 	goldenFolder = "testdata/folder-v1"
 	goldenFirst  = "testdata/folder-v2"
 	goldenThird  = "testdata/folder-v3"
-	goldenGroup  = "testdata/folder-v4" // written by -update
+	goldenFourth = "testdata/folder-v4"
+	goldenGroup  = "testdata/folder-v5" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -110,7 +111,8 @@ func TestGoldenGroup(t *testing.T) {
 	}
 	t.Run("format=1", func(t *testing.T) { testGoldenGroup(t, goldenFirst, 1) })
 	t.Run("format=3", func(t *testing.T) { testGoldenGroup(t, goldenThird, 3) })
-	t.Run("format=4", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 4) })
+	t.Run("format=4", func(t *testing.T) { testGoldenGroup(t, goldenFourth, 4) })
+	t.Run("format=5", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 5) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {

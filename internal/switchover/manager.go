@@ -252,7 +252,7 @@ func (m *Manager) Examine(ctx context.Context, s managed.Server) (managed.Server
 
 // limitedFormat is the cluster format from which on all nodes know MariaDB servers, and servers that kingbus can
 // only follow. Older nodes could not read the settings of any managed server.
-const limitedFormat = 4
+const limitedFormat = stream.MariaFormat
 
 // ErrUpgrade is returned for a server that older nodes of the cluster do not know.
 var ErrUpgrade = errors.New("some nodes run an older version of kingbus, which cannot manage")

@@ -120,7 +120,7 @@ type Peering struct {
 
 // Format is the newest format version of log and data folder that this kingbus writes.
 // docs/format/folder.md lists the changes of each version.
-const Format = 4
+const Format = 5
 
 func (c *Config) setDefaults() error {
 	if c.SegmentBytes == 0 {
