@@ -163,7 +163,7 @@ func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
 	}
 	place, err := s.find(ctx, from, ok, search{stop: func(tx foundTransaction) bool { return !tx.time.Before(t) }})
 	if err == nil && place.Time.IsZero() {
-		err = s.wasPurged(place, t)
+		err = s.wasPurged(t)
 	}
 	return place, err
 }
@@ -171,12 +171,11 @@ func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
 // wasPurged returns an error if no stored transaction was committed before t, but purged ones may have
 // been committed later than t. All of them were committed before the second in which the oldest file
 // was created, or in it.
-func (s *Stream) wasPurged(place Place, t time.Time) error {
+func (s *Stream) wasPurged(t time.Time) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	first := s.state.files[0]
-	if s.state.purged.IsEmpty() && first.number == 1 || place.Position.File != first.name ||
-		t.Unix() > int64(first.created) {
+	if s.state.purged.IsEmpty() && first.number == 1 || t.Unix() > int64(first.created) {
 		return nil
 	}
 	return fmt.Errorf("%s: %w: the oldest file, %s, begins at %s", t.Format(time.RFC3339), ErrPurged,

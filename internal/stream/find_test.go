@@ -212,4 +212,11 @@ func TestFindAfterPurge(t *testing.T) {
 	if got, err := r.s.FindTime(t.Context(), At(created)); !errors.Is(err, ErrPurged) {
 		t.Errorf("when the oldest file began: %v, %v", got, err)
 	}
+	r.append(r.w.Rotate(nil, "binlog.000003"))
+	r.rotate()
+	r.transactions(3, 100)
+	r.wait()
+	if got, err := r.s.FindTime(t.Context(), At(created.Add(-time.Hour))); !errors.Is(err, ErrPurged) {
+		t.Errorf("before an oldest file without transactions: %v, %v", got, err)
+	}
 }
