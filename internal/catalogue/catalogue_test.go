@@ -407,6 +407,63 @@ func TestFindAtSeam(t *testing.T) {
 	}
 }
 
+// TestFindAfterSwitch: the oldest file on the disk comes from a new source, which created it long before it
+// became the source. A time in between is in the archive.
+func TestFindAfterSwitch(t *testing.T) {
+	r := newRig(t)
+	created := r.w.Time
+	r.file(10, 10, 10)
+	r.w.Time = created
+	r.idle = 100
+	r.file(10, 10)
+	r.upload(r.names[0])
+	r.open(8)
+	r.sameAfterPurge(r.names[1], stream.Target{Time: stream.At(time.Unix(int64(created)+2, 0))})
+}
+
+// TestFindAfterIdleFiles: the last transaction before a place is some files earlier.
+func TestFindAfterIdleFiles(t *testing.T) {
+	r := newRig(t)
+	r.file(10, 10)
+	at := time.Unix(int64(r.w.Time)+1, 0)
+	r.file()
+	r.file()
+	r.file(10, 10)
+	r.file()
+	r.file()
+	r.file(10)
+	r.upload(r.names[:6]...)
+	r.open(8)
+	before := func(gno int64) stream.Target {
+		return stream.Target{GTID: gtid.GTID{SID: gtid.SID{UUID: testUUID}, GNO: gno}}
+	}
+	r.sameAfterPurge(r.names[5], stream.Target{Time: stream.At(at)}, before(3), before(5))
+}
+
+// sameAfterPurge checks that targets have the same places after a purge.
+func (r *rig) sameAfterPurge(before string, targets ...stream.Target) {
+	r.t.Helper()
+	var want []stream.Place
+	for _, target := range targets {
+		place, err := r.Find(r.t.Context(), target)
+		if err != nil || place.Time.IsZero() {
+			r.t.Fatalf("%+v: %v, %v", target, place, err)
+		}
+		want = append(want, place)
+	}
+	r.purge(before)
+	if _, err := Await(r.t.Context(), r.Archived.first); err != nil {
+		r.t.Fatal(err)
+	}
+	for i, target := range targets {
+		got, err := r.Find(r.t.Context(), target)
+		if err != nil || got.Position != want[i].Position || !got.Executed.Equal(want[i].Executed) ||
+			!got.Time.Equal(want[i].Time) {
+			r.t.Errorf("%+v: %v, %v, and before the purge %v", target, got, err, want[i])
+		}
+	}
+}
+
 // TestOtherVersion: after a recovery, the archive had more of a file than the stream. The list still has
 // that when the file is removed from the disk.
 func TestOtherVersion(t *testing.T) {

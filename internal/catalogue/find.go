@@ -16,10 +16,15 @@ import (
 // stream.ErrNotYet, stream.ErrNoFile, *stream.PositionError.
 func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
 	place, err := c.Stream.Find(ctx, t)
-	if err == nil && place.Time.IsZero() && c.Archived != nil {
+	// A place before all transactions on the disk does not show that the archived ones are before a time. After a
+	// change of the source, the oldest file on the disk may have been created long before kingbus began to read it.
+	first := err == nil && c.Archived != nil && place.Time.IsZero() &&
+		c.Stream.Status().Purged.ContainsSet(place.Executed)
+	if first && t.Time.IsZero() {
 		place.Time = c.timeBefore(ctx, place.Position)
+		return place, nil
 	}
-	if !c.removed(err) {
+	if !first && !c.removed(err) {
 		return place, err
 	}
 	if _, e := Await(ctx, c.Archived.first); e != nil {
@@ -30,6 +35,9 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 		return place, err
 	}
 	s := archiveSearch{c, c.Archived.view(st.Files[0].Name), st.Purged, t}
+	if len(s.before) == 0 && first {
+		return place, nil
+	}
 	if !t.Time.IsZero() {
 		at, _ := c.Timestamp(t.Time)
 		s.target = stream.Target{Time: stream.At(at)}
@@ -77,16 +85,19 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 // has it. It returns zero if the archive does not answer soon: the place itself is known.
 func (c Catalogue) timeBefore(ctx context.Context, at binlog.Position) time.Time {
 	st := c.Stream.Status()
-	if len(st.Files) == 0 || at.File != st.Files[0].Name {
+	if len(st.Files) == 0 {
 		return time.Time{}
 	}
-	v := c.Archived.view(at.File)
+	v := c.Archived.view(st.Files[0].Name)
 	if len(v.before) == 0 {
 		return time.Time{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timePatience)
 	defer cancel()
-	place, _ := archiveSearch{c, v, st.Purged, stream.Target{Position: at}}.find(ctx, len(v.before), nil)
+	place, err := archiveSearch{c, v, st.Purged, stream.Target{Position: at}}.find(ctx, len(v.before), nil)
+	if err != nil {
+		return time.Time{}
+	}
 	return place.Time
 }
 
@@ -130,6 +141,14 @@ func (s archiveSearch) find(ctx context.Context, i int, removed error) (stream.P
 		if i > 0 && place.Position.File == from.File && place.Position.Pos < s.before[i-1].Size {
 			continue // the place is in the file before
 		}
+		if i > 0 && place.Time.IsZero() {
+			if place.Time, err = s.lastTime(ctx, i); err != nil {
+				return place, err
+			}
+			if at, _ := s.Timestamp(s.target.Time); !s.target.Time.IsZero() && !place.Time.Before(at) {
+				continue // that transaction began before the time, and was committed after it
+			}
+		}
 		first := s.before[0]
 		if !s.target.Time.IsZero() && place.Time.IsZero() && i == 0 && (!executed.IsEmpty() || number(first.Name) > 1) {
 			return place, fmt.Errorf("%w: the oldest file, %s, begins at %s", stream.ErrPurged, first.Name,
@@ -137,6 +156,26 @@ func (s archiveSearch) find(ctx context.Context, i int, removed error) (stream.P
 		}
 		return place, nil
 	}
+}
+
+// maxFramesBack limits how many frames lastTime reads.
+const maxFramesBack = 100
+
+// lastTime returns when the last transaction before the archived file i was committed, or zero. Files, and the
+// last frame of a file, may have no transaction.
+func (s archiveSearch) lastTime(ctx context.Context, i int) (time.Time, error) {
+	left := maxFramesBack
+	for _, f := range slices.Backward(s.files[:i]) {
+		s.target = stream.Target{Position: binlog.Position{File: f.Name, Pos: f.Size}}
+		for _, frame := range slices.Backward(f.Frames) {
+			from := binlog.Position{File: f.Name, Pos: max(frame.Pos, binlog.MagicSize)}
+			place, err := s.search(ctx, from, gtid.Set{})
+			if left--; err != nil || !place.Time.IsZero() || left == 0 {
+				return place.Time, err
+			}
+		}
+	}
+	return time.Time{}, nil
 }
 
 func (s archiveSearch) search(ctx context.Context, from binlog.Position, executed gtid.Set) (stream.Place, error) {

@@ -104,6 +104,7 @@ type rig struct {
 	data    map[string][]byte   // whole files
 	frames  map[string][]uint64 // transaction boundaries at which frames begin
 	added   map[string]gtid.Set
+	idle    uint32 // seconds between the beginning of a file and its transactions
 	archive *fakeArchive
 	Catalogue
 }
@@ -198,6 +199,7 @@ func (r *rig) file(sizes ...int) {
 	r.names = append(r.names, name)
 	r.data[name], r.frames[name] = []byte(binlog.Magic), []uint64{0}
 	r.put(r.w.Begin(nil))
+	r.w.Time += r.idle
 	for _, size := range sizes {
 		if end := uint64(len(r.data[name])); end-r.frames[name][len(r.frames[name])-1] > 20<<10 {
 			r.frames[name] = append(r.frames[name], end)
