@@ -28,6 +28,8 @@ type Transaction struct {
 	GTID string `json:"gtid"`
 	// Committed is when the source committed it.
 	Committed time.Time `json:"committed"`
+
+	anonymous bool // the transaction has no GTID
 }
 
 // Plan says what a restored server will have.
@@ -50,8 +52,8 @@ func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (p Pla
 	if err := r.Binlog.CatchUp(ctx); err != nil {
 		return p, err
 	}
-	if now := r.Binlog.Status(); !strings.EqualFold(now.Source.Variables["gtid_mode"], "ON") {
-		return p, refuse("replay the binlog with mysqlbinlog", "the binlog has no GTIDs of MySQL's kind")
+	if err := r.supported(); err != nil {
+		return p, err
 	}
 	place, err := r.find(ctx, to)
 	if err == nil {
@@ -68,6 +70,9 @@ func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (p Pla
 	if err != nil {
 		return p, err
 	}
+	if p.Last != nil && p.Last.anonymous {
+		return p, refuse(byHand, "the last transaction before this moment has no GTID: gtid_mode was not ON then")
+	}
 	p.End = place.Position
 	err = r.dial.On(ctx, s, func(c managed.Conn) error {
 		st, err := r.look(ctx, c, s)
@@ -78,10 +83,46 @@ func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (p Pla
 		if p.Version, p.Left = st.Version, lacks.Count(); err == nil && p.Left > 0 {
 			err = r.available(ctx, st)
 		}
+		if err == nil && p.Left > 0 && st.Executed.IsEmpty() {
+			err = r.beginsWithGTIDs(ctx)
+		}
 		return err
 	})
 	return p, err
 }
+
+// byHand is the next step for binlog without GTIDs.
+const byHand = "replay the binlog with mysqlbinlog, from the file and position of the backup"
+
+// supported refuses a binlog whose transactions a MySQL server cannot request by GTID.
+func (r *Restorer) supported() error {
+	switch source := r.Binlog.Status().Source; {
+	case binlog.IsMariaDB(source.Version):
+		return refuse("replay the binlog with mariadb-binlog, from the file and position of the backup",
+			"the source is a MariaDB, and this command restores only MySQL servers")
+	case !strings.EqualFold(source.Variables["gtid_mode"], "ON"):
+		return refuse(byHand, "the binlog has no GTIDs: the source's gtid_mode is not ON")
+	}
+	return nil
+}
+
+// beginsWithGTIDs refuses a server without GTIDs if the oldest transaction has none. The replay would leave out
+// such transactions, and nothing says which of them the backup contains.
+func (r *Restorer) beginsWithGTIDs(ctx context.Context) error {
+	anonymous := false
+	err := r.scan(ctx, oldest, func(_ binlog.Position, t Transaction) bool {
+		anonymous = t.anonymous
+		return false
+	})
+	if err == nil && anonymous {
+		return refuse("use a backup from after gtid_mode was set to ON, or "+byHand,
+			"the server has no GTIDs, and the binlog begins with transactions that have none")
+	}
+	return err
+}
+
+// oldest is the beginning of the oldest file.
+var oldest = binlog.Position{Pos: binlog.MagicSize}
 
 // find returns the boundary for a moment.
 func (r *Restorer) find(ctx context.Context, to Moment) (stream.Place, error) {
@@ -104,6 +145,9 @@ func (r *Restorer) around(ctx context.Context, place stream.Place) (last, next *
 	from, err := r.Binlog.Find(ctx, stream.Target{Time: stream.At(place.Time)})
 	if errors.Is(err, stream.ErrNotYet) { // the source's clock is ahead of what kingbus knows
 		from, err = r.Binlog.Find(ctx, stream.Target{Time: stream.Ago(0)})
+	}
+	if errors.Is(err, stream.ErrPurged) { // it is the oldest transaction
+		from.Position, err = oldest, nil
 	}
 	if err != nil {
 		return nil, next, err
@@ -193,7 +237,7 @@ func (s *scanner) chunk(c stream.Chunk, f func(binlog.Position, Transaction) boo
 					if g.ImmediateCommitTime == 0 { // before MySQL 8.0
 						committed = time.Unix(int64(h.Timestamp), 0)
 					}
-					t := Transaction{GTID: g.GTID.String(), Committed: committed.UTC()}
+					t := Transaction{GTID: g.GTID.String(), Committed: committed.UTC(), anonymous: g.GTID.IsZero()}
 					if !f(binlog.Position{File: c.File, Pos: at}, t) {
 						return false, nil
 					}

@@ -78,6 +78,9 @@ func (r *Restorer) Step(
 	if err := r.Binlog.CatchUp(ctx); err != nil {
 		return p, err
 	}
+	if err := r.supported(); err != nil {
+		return p, err
+	}
 	err = r.dial.On(ctx, s, func(c managed.Conn) error {
 		st, err := r.look(ctx, c, s)
 		// A server that replays up to another end must not go on beyond this one.

@@ -47,6 +47,16 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
+	r, w := emptyRig(t), newWriter(t)
+	for i, uuid := range []string{formerUUID, sourceUUID} {
+		r.write(t, uuid, fmt.Sprintf("binlog.%06d", i+1), w)
+	}
+	return r
+}
+
+// emptyRig returns a rig without binlog.
+func emptyRig(t *testing.T) *rig {
+	t.Helper()
 	s, err := stream.Open(stream.Config{
 		FS: memfs.New(1), Dir: "data",
 		Cluster: cluster.Config{SegmentBytes: 4 << 20, Peering: cluster.Peering{Heartbeat: 10 * time.Millisecond}},
@@ -81,23 +91,72 @@ func newRig(t *testing.T) *rig {
 			})
 	}
 	r.dial = func(context.Context, managed.Server) (managed.Client, error) { return r.server, nil }
+	return r
+}
+
+func newWriter(t *testing.T) *binlogtest.Writer {
+	t.Helper()
 	u, err := gtid.ParseUUID(sourceUUID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &binlogtest.Writer{UUID: u, ServerID: 7, Time: began, Checksum: binlog.ChecksumCRC32}
-	for i, uuid := range []string{formerUUID, sourceUUID} {
-		r.write(t, uuid, fmt.Sprintf("binlog.%06d", i+1), w)
+	return &binlogtest.Writer{UUID: u, ServerID: 7, Time: began, Checksum: binlog.ChecksumCRC32}
+}
+
+func mysqlSource(uuid string) stream.Source {
+	return stream.Source{UUID: uuid, ServerID: 7, Version: "9.7.4", Variables: map[string]string{"gtid_mode": "ON"}}
+}
+
+// fiveTransactions returns the events of a file with five transactions.
+func fiveTransactions(w *binlogtest.Writer) []byte {
+	b := w.Begin(nil)
+	for range 5 {
+		b = w.Transaction(b, 10)
+		w.Time++
 	}
-	return r
+	return b
+}
+
+// withoutGTIDs is fiveTransactions for gtid_mode=OFF.
+func withoutGTIDs(t *testing.T, w *binlogtest.Writer) []byte {
+	t.Helper()
+	gno, executed := w.GNO, w.Executed.Clone()
+	events := fiveTransactions(w)
+	w.GNO, w.Executed = gno, executed
+	for b := events; len(b) > 0; {
+		h, err := binlog.ParseHeader(b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if h.Type == binlog.TypeGTID {
+			h.Type = binlog.TypeAnonymousGTID
+			h.Put(b)
+			clear(b[binlog.HeaderSize+1:][:16+8]) // UUID and number
+			binlog.UpdateChecksum(b[:h.Length])
+		}
+		b = b[h.Length:]
+	}
+	return events
+}
+
+// mariaFile lets the rig follow a MariaDB, which writes a file with one transaction.
+func (r *rig) mariaFile(t *testing.T) {
+	t.Helper()
+	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Time: began, Checksum: binlog.ChecksumCRC32}}
+	events := m.Transaction(m.Begin(nil, "binlog.000001"), gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: 1}, 10)
+	r.follow(t, stream.Source{ServerID: 7, Version: binlogtest.MariaVersion}, "binlog.000001", events)
 }
 
 // write follows a source that writes a file with five transactions.
 func (r *rig) write(t *testing.T, uuid, file string, w *binlogtest.Writer) {
 	t.Helper()
-	l, err := r.stream.StartLink(t.Context(), stream.Source{
-		UUID: uuid, ServerID: 7, Version: "9.7.4", Variables: map[string]string{"gtid_mode": "ON"},
-	})
+	r.follow(t, mysqlSource(uuid), file, fiveTransactions(w))
+}
+
+// follow follows a source that writes a file.
+func (r *rig) follow(t *testing.T, source stream.Source, file string, events []byte) {
+	t.Helper()
+	l, err := r.stream.StartLink(t.Context(), source)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,20 +164,15 @@ func (r *rig) write(t *testing.T, uuid, file string, w *binlogtest.Writer) {
 	if err == nil {
 		err = f.Rotate(t.Context(), file)
 	}
-	b := w.Begin(make([]byte, stream.RunHeader))
-	for range 5 {
-		b = w.Transaction(b, 10)
-		w.Time++
-	}
 	if err == nil {
-		err = f.Append(t.Context(), b)
+		err = f.Append(t.Context(), append(make([]byte, stream.RunHeader), events...))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	for {
 		changed := r.stream.Changed()
-		if r.stream.HasExecuted(w.Executed) {
+		if r.stream.End() == (binlog.Position{File: file, Pos: binlog.MagicSize + uint64(len(events))}) {
 			return
 		}
 		<-changed
@@ -442,6 +496,54 @@ func TestPlan(t *testing.T) {
 	}
 	if _, err := r.Plan(t.Context(), target, at(9)); err != nil {
 		t.Errorf("without the source: %v", err)
+	}
+}
+
+// TestOldestIsLast: the last transaction of a plan is the oldest one that kingbus has.
+func TestOldestIsLast(t *testing.T) {
+	r := newRig(t)
+	if err := r.stream.Purge(t.Context(), "binlog.000002"); err != nil {
+		t.Fatal(err)
+	}
+	r.server.executed = sourceUUID + ":1-5"
+	p, err := r.Plan(t.Context(), target, at(6))
+	if err != nil || p.Last == nil || p.Last.GTID != sourceUUID+":6" || p.Left != 1 {
+		t.Errorf("%+v, %v", p, err)
+	}
+}
+
+// TestWithoutGTIDs: gtid_mode was set to ON after the backup. A replay by GTID would leave out the transactions
+// in between.
+func TestWithoutGTIDs(t *testing.T) {
+	r, w := emptyRig(t), newWriter(t)
+	r.follow(t, mysqlSource(sourceUUID), "binlog.000001", withoutGTIDs(t, w))
+	r.write(t, sourceUUID, "binlog.000002", w)
+	r.server.executed = ""
+	for seconds, want := range map[int64]string{3: "has no GTID", 8: "transactions that have none"} {
+		if p, err := r.Plan(t.Context(), target, at(seconds)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%d s: %+v, %v, want %q", seconds, p, err, want)
+		}
+	}
+	r.server.executed = sourceUUID + ":1"
+	if p, err := r.Plan(t.Context(), target, at(8)); err != nil || p.Left != 2 {
+		t.Errorf("with a later backup: %+v, %v", p, err)
+	}
+}
+
+// TestMariaDB: both requests refuse the binlog of a MariaDB, and change nothing.
+func TestMariaDB(t *testing.T) {
+	r := emptyRig(t)
+	r.mariaFile(t)
+	r.server.executed = ""
+	_, plan := r.Plan(t.Context(), target, Moment{Latest: true})
+	_, step := r.Step(t.Context(), target, r.stream.End(), true)
+	for _, err := range []error{plan, step} {
+		if err == nil || !strings.Contains(err.Error(), "the source is a MariaDB") {
+			t.Errorf("got %v", err)
+		}
+	}
+	if len(r.server.said) > 0 {
+		t.Errorf("the server was changed: %v", r.server.said)
 	}
 }
 
