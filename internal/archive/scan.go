@@ -19,7 +19,14 @@ const maxPrevious = 64 << 20
 // scan reads a whole binlog file, and describes what is in its events. It passes the bytes on to out, and
 // calls frame before the first byte of each frame.
 func scan(body io.Reader, out io.Writer, frame func(pos uint64) error) (File, error) {
-	s := scanner{in: bufio.NewReaderSize(body, 2*binlog.MaxWhole), out: out, frame: frame}
+	return newScanner(body, out, frame).scan()
+}
+
+func newScanner(body io.Reader, out io.Writer, frame func(pos uint64) error) *scanner {
+	return &scanner{in: bufio.NewReaderSize(body, 2*binlog.MaxWhole), out: out, frame: frame}
+}
+
+func (s *scanner) scan() (File, error) {
 	err := s.file()
 	if err == io.EOF { //nolint:errorlint // a wrapped EOF is that of a connection
 		err = io.ErrUnexpectedEOF
@@ -36,6 +43,7 @@ type scanner struct {
 	out     io.Writer
 	frame   func(pos uint64) error
 	began   uint64 // the frame
+	closed  bool   // the last event is one with which a server ends a file
 	tracker binlog.Tracker
 	hash    binlog.Hash
 }
@@ -91,6 +99,7 @@ func (s *scanner) event(head []byte) error {
 		return err
 	}
 	s.Added.AddAfter(effect.GTID, s.Previous)
+	s.closed = h.Type == binlog.TypeRotate || h.Type == binlog.TypeStop
 	c, _ := s.tracker.Checksum()
 	switch h.Type {
 	case binlog.TypeFormatDescription:

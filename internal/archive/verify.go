@@ -10,19 +10,32 @@ import (
 	"reflect"
 )
 
+// Examine reads an open file, and checks its events. It returns the file with the times, the GTIDs and the source
+// from its events. closed reports whether the last event is one with which a server ends a file.
+func (a *Archive) Examine(ctx context.Context, f File) (_ File, closed bool, err error) {
+	r, _, err := a.Read(ctx, f, 0)
+	if err != nil {
+		return f, false, err
+	}
+	s := newScanner(r, io.Discard, func(uint64) error { return nil })
+	found, err := s.scan()
+	if err == nil && found.Size != f.Size {
+		err = fmt.Errorf("it has %d bytes instead of %d", found.Size, f.Size)
+	}
+	if err = errors.Join(err, r.Close()); err != nil {
+		return f, false, fmt.Errorf("%s in the archive: %w", f.Name, err)
+	}
+	f.Created, f.Written, f.Source = found.Created, found.Written, found.Source
+	f.Previous, f.Added = found.Previous, found.Added
+	return f, s.closed, nil
+}
+
 // Verify reads a file back, and compares everything that its description says with its contents. It needs
-// an identity for encrypted files. Parts of an open file are only read.
+// an identity for encrypted files. An open file has no description, so only its events are checked.
 func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 	if f.Open {
-		r, _, err := a.Read(ctx, f, 0)
-		if err != nil {
-			return err
-		}
-		n, err := io.Copy(io.Discard, r)
-		if err == nil && uint64(n) != f.Size {
-			err = fmt.Errorf("%s has %d bytes in the archive instead of %d", f.Name, n, f.Size)
-		}
-		return errors.Join(err, r.Close())
+		_, _, err := a.Examine(ctx, f)
+		return err
 	}
 	body, err := a.Store.Get(ctx, f.Object, 0, -1)
 	if err != nil {

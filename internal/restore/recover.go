@@ -2,9 +2,13 @@ package restore
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -67,8 +71,11 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 			break
 		}
 	}
+	if found.Files, err = r.examine(ctx, all[first:]); err != nil {
+		return found, err
+	}
 	last := all[len(all)-1]
-	found.Files, found.Oldest = all[first:], all[0].Name
+	found.Oldest = all[0].Name
 	found.End = binlog.Position{File: last.Name, Pos: last.Size}
 	found.Settings, found.NoSettings = r.Archive.Settings(ctx)
 	if found.NoSettings != nil && !errors.Is(found.NoSettings, archive.ErrNoSettings) &&
@@ -83,6 +90,33 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 func continues(a, b archive.File) bool {
 	next, err := binlog.NextName(a.Name)
 	return err == nil && next == b.Name && (!a.Open || b.Open)
+}
+
+// examine reads the open files, which have no description. It returns the files after the last one whose end may
+// be missing: the nodes may have removed a file before the archive had all its parts.
+func (r *Recovery) examine(ctx context.Context, files []archive.File) ([]archive.File, error) {
+	files = slices.Clone(files)
+	first, complete := 0, true
+	for i, f := range files {
+		if !f.Open {
+			continue
+		}
+		f, closed, err := r.Archive.Examine(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		if !complete && !hasAllBefore(files[i-1], f) {
+			first = i
+		}
+		files[i], complete = f, closed
+	}
+	return files[first:], nil
+}
+
+// hasAllBefore reports whether the GTIDs show that a has all transactions before b. A file has no last event
+// after a crash or a change of the source.
+func hasAllBefore(a, b archive.File) bool {
+	return !b.Previous.IsEmpty() && b.Previous.Subtract(a.Previous).Subtract(a.Added).IsEmpty()
 }
 
 // half is the folder in the data folder that has the new node until it is complete.
@@ -212,7 +246,7 @@ func (r *Recovery) load(ctx context.Context, s *stream.Stream, files []archive.F
 	var last archive.Source
 	var src stream.Source
 	for _, f := range files {
-		if link == nil || f.Source != last && f.Source != (archive.Source{}) {
+		if link == nil || f.Source != last && !f.Open { // the parts do not have the UUID of their source
 			var err error
 			last, src = f.Source, sourceOf(f, gtids)
 			if link, err = s.StartLink(ctx, src); err != nil {
@@ -223,10 +257,11 @@ func (r *Recovery) load(ctx context.Context, s *stream.Stream, files []archive.F
 		if err != nil {
 			return err
 		}
-		in := bufio.NewReader(&counter{from: body, add: func(n int) {
+		read := &checked{from: body, sum: sha256.New(), add: func(n int) {
 			done += uint64(n)
 			r.Progress(done, all)
-		}})
+		}}
+		in := bufio.NewReader(read)
 		// Replicas ask for it, and may connect before the new cluster follows the source.
 		if sum, err := checksumOf(in); err != nil {
 			return errors.Join(fmt.Errorf("%s: %w", f.Name, err), body.Close())
@@ -238,6 +273,9 @@ func (r *Recovery) load(ctx context.Context, s *stream.Stream, files []archive.F
 			name = ""
 		}
 		if err := errors.Join(source.LoadFile(ctx, link, f.Name, name, in), body.Close()); err != nil {
+			return err
+		}
+		if err := read.check(f); err != nil {
 			return err
 		}
 	}
@@ -270,16 +308,23 @@ func checksumOf(file *bufio.Reader) (string, error) {
 	return c.String(), nil
 }
 
-// hasGTIDs reports whether the binlog has GTIDs. The archive describes only whole files, so it may have to look
-// into the first one.
+// hasGTIDs reports whether the newest transactions have GTIDs. A server keeps those that it had when its
+// gtid_mode was set to OFF.
 func (r *Recovery) hasGTIDs(ctx context.Context, files []archive.File) (bool, error) {
-	if slices.ContainsFunc(files, func(f archive.File) bool { return !f.Previous.IsEmpty() || !f.Added.IsEmpty() }) {
-		return true, nil
+	for _, f := range slices.Backward(files) {
+		if !f.Added.IsEmpty() {
+			return true, nil
+		}
+		if without, err := r.beginsWithoutGTID(ctx, f); without || err != nil {
+			return false, err
+		}
 	}
-	if !files[0].Open {
-		return false, nil
-	}
-	body, _, err := r.Archive.Read(ctx, files[0], 0)
+	return !files[len(files)-1].Previous.IsEmpty(), nil
+}
+
+// beginsWithoutGTID reports whether a file of MySQL has transactions, and the first one has no GTID.
+func (r *Recovery) beginsWithoutGTID(ctx context.Context, f archive.File) (bool, error) {
+	body, _, err := r.Archive.Read(ctx, f, 0)
 	if err != nil {
 		return false, err
 	}
@@ -301,7 +346,7 @@ func (r *Recovery) hasGTIDs(ctx context.Context, files []archive.File) (bool, er
 			return false, err
 		}
 		if h.Type != binlog.TypeFormatDescription && h.Type != binlog.TypePreviousGTIDs {
-			return h.Type == binlog.TypeGTID || h.Type == binlog.TypeGTIDTagged, nil
+			return h.Type == binlog.TypeAnonymousGTID || h.Type == binlog.TypeQuery, nil
 		}
 		skip = int(h.Length)
 	}
@@ -313,19 +358,40 @@ func sourceOf(f archive.File, gtids bool) stream.Source {
 		UUID: f.Source.UUID, ServerID: f.Source.ServerID, Version: f.Source.Version, Variables: map[string]string{},
 		Purged: f.Previous.Clone(),
 	}
+	if f.Open && !binlog.IsMariaDB(src.Version) {
+		src.Version = "" // with a version and no UUID, the same MySQL would count as another server
+	}
 	if gtids && !binlog.IsMariaDB(src.Version) {
 		src.Variables["gtid_mode"] = "ON"
 	}
 	return src
 }
 
-type counter struct {
-	from interface{ Read([]byte) (int, error) }
+// checked reads a file from the archive. source.LoadFile accepts a file that ends too early, so check has to
+// follow it.
+type checked struct {
+	from io.Reader
 	add  func(n int)
+	sum  hash.Hash
+	err  error // the first one
 }
 
-func (c *counter) Read(p []byte) (int, error) {
+func (c *checked) Read(p []byte) (int, error) {
 	n, err := c.from.Read(p)
-	c.add(n)
+	_, _ = c.sum.Write(p[:n]) // never fails
+	if c.add(n); c.err == nil {
+		c.err = err
+	}
 	return n, err
+}
+
+// check returns an error unless all bytes of a file were read, and have its checksum.
+func (c *checked) check(f archive.File) error {
+	if c.err != io.EOF { //nolint:errorlint // a wrapped EOF is that of a connection
+		return fmt.Errorf("%s: %w", f.Name, cmp.Or(c.err, io.ErrUnexpectedEOF))
+	}
+	if got := hex.EncodeToString(c.sum.Sum(nil)); !f.Open && got != f.SHA256 {
+		return fmt.Errorf("%s is damaged in the archive: its SHA-256 is %s, not %s", f.Name, got, f.SHA256)
+	}
+	return nil
 }

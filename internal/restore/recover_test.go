@@ -2,11 +2,14 @@ package restore
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"filippo.io/age"
@@ -15,6 +18,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
+	"kingbus/internal/testkit/binlogtest"
 )
 
 // exported returns a file of a stream.
@@ -206,6 +210,153 @@ func TestRecoverAfterGap(t *testing.T) {
 	found, err := (&Recovery{Archive: a}).Look(t.Context())
 	if err != nil || len(found.Files) != 1 || found.Files[0].Name != "binlog.000002" {
 		t.Errorf("a new cluster would get %d files: %v", len(found.Files), err)
+	}
+}
+
+// lost is the archive of a lost cluster, neither compressed nor encrypted.
+type lost struct {
+	*archive.Archive
+	t *testing.T
+}
+
+func newLost(t *testing.T) lost {
+	t.Helper()
+	in, err := store.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := archive.New(archive.Config{Store: in})
+	if _, err := a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerID: 9, ServerUUID: serverUUID}); err != nil {
+		t.Fatal(err)
+	}
+	return lost{a, t}
+}
+
+// put stores the events of a file, as a whole or as a part.
+func (l lost) put(name string, whole bool, events []byte) {
+	l.t.Helper()
+	w, body := archive.Writer{Generation: 1, Term: 1, Node: "n1"}, bytes.NewBufferString(binlog.Magic+string(events))
+	var err error
+	if whole {
+		_, err = l.PutFile(l.t.Context(), w, name, time.Now(), archive.Source{UUID: sourceUUID}, body)
+	} else {
+		err = l.PutPart(l.t.Context(), w, name, archive.Span{To: uint64(body.Len())}, body)
+	}
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// begin recovers a cluster, and returns its status.
+func (l lost) begin() (stream.Status, error) {
+	r := Recovery{Archive: l.Archive, Dir: l.t.TempDir(), Progress: func(uint64, uint64) {}}
+	found, err := r.Look(l.t.Context())
+	if err == nil {
+		_, err = r.Begin(l.t.Context(), found)
+	}
+	if err != nil {
+		return stream.Status{}, errors.Join(err, CheckEmpty(r.Dir))
+	}
+	s, err := stream.Open(stream.Config{Dir: r.Dir})
+	if err != nil {
+		return stream.Status{}, err
+	}
+	return s.Status(), s.Close()
+}
+
+// changing is a store that changes what is read from one object.
+type changing struct {
+	store.Store
+	object string
+	change func([]byte) io.Reader
+}
+
+func (c changing) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	r, err := c.Store.Get(ctx, name, offset, length)
+	if err != nil || name != c.object {
+		return r, err
+	}
+	b, err := io.ReadAll(r)
+	return io.NopCloser(c.change(b)), errors.Join(err, r.Close())
+}
+
+// TestRecoverDamaged: a file cannot be read as it was stored. No cluster begins with a part of it.
+func TestRecoverDamaged(t *testing.T) {
+	for name, change := range map[string]func([]byte) io.Reader{
+		"truncated": func(b []byte) io.Reader { return bytes.NewReader(b[:len(b)-2]) },
+		"a broken connection": func(b []byte) io.Reader {
+			return io.MultiReader(bytes.NewReader(b[:len(b)-2]), iotest.ErrReader(io.ErrUnexpectedEOF))
+		},
+		"another byte": func(b []byte) io.Reader {
+			b[len(b)-1]++
+			return bytes.NewReader(b)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, w := newLost(t), newWriter(t)
+			w.Checksum = binlog.ChecksumNone
+			l.put("binlog.000001", true, fiveTransactions(w))
+			l.put("binlog.000002", false, fiveTransactions(w))
+			l.Store = changing{l.Store, l.Files()[0].Object, change}
+			if st, err := l.begin(); err == nil {
+				t.Errorf("a cluster began with %v; it lacks %q", st.Files, st.Purged)
+			}
+			if owner, err := l.Owner(t.Context()); err != nil || owner.Generation != 1 {
+				t.Errorf("the archive has another owner: %+v, %v", owner, err)
+			}
+		})
+	}
+}
+
+// TestRecoverTwoOpenFiles: the archive has two files in parts. A new cluster gets the first one only if its end
+// is there.
+func TestRecoverTwoOpenFiles(t *testing.T) {
+	for name, tc := range map[string]struct {
+		first func(*testing.T, *binlogtest.Writer) []byte
+		want  int // files
+	}{
+		"the source has changed": {func(_ *testing.T, w *binlogtest.Writer) []byte { return fiveTransactions(w) }, 2},
+		"it ends with ROTATE": {func(t *testing.T, w *binlogtest.Writer) []byte {
+			return w.Rotate(withoutGTIDs(t, w), "binlog.000002")
+		}, 2},
+		"a transaction is missing": {func(_ *testing.T, w *binlogtest.Writer) []byte {
+			events := fiveTransactions(w)
+			w.Transaction(nil, 10)
+			return events
+		}, 1},
+		"nothing shows its end": {withoutGTIDs, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, w := newLost(t), newWriter(t)
+			l.put("binlog.000001", false, tc.first(t, w))
+			l.put("binlog.000002", false, fiveTransactions(w))
+			if st, err := l.begin(); err != nil || len(st.Files) != tc.want || !st.Executed.Equal(w.Executed) {
+				t.Errorf("files %v with %v, want %d: %v", st.Files, st.Executed, tc.want, err)
+			}
+		})
+	}
+}
+
+// TestRecoverMariaDB: the archive has only a part of the first file of a MariaDB.
+func TestRecoverMariaDB(t *testing.T) {
+	old, l := emptyRig(t), newLost(t)
+	old.mariaFile(t)
+	l.put("binlog.000001", false, exported(t, old.stream, "binlog.000001")[binlog.MagicSize:])
+	st, err := l.begin()
+	if err != nil || !st.Executed.Equal(old.stream.Executed()) || st.Source.Version != binlogtest.MariaVersion ||
+		st.SourceEnd.File != "" {
+		t.Errorf("%v of %+v, which would be asked from %v: %v", st.Executed, st.Source, st.SourceEnd, err)
+	}
+}
+
+// TestRecoverWithoutGTIDs: the source's gtid_mode was ON before. Now it can only be asked by position.
+func TestRecoverWithoutGTIDs(t *testing.T) {
+	l, w := newLost(t), newWriter(t)
+	l.put("binlog.000001", true, fiveTransactions(w))
+	l.put("binlog.000002", true, withoutGTIDs(t, w))
+	l.put("binlog.000003", false, w.Begin(nil))
+	if st, err := l.begin(); err != nil || st.SourceEnd != st.End || st.Source.Variables["gtid_mode"] == "ON" {
+		t.Errorf("the source would be asked from %v, with %v: %v", st.SourceEnd, st.Source.Variables, err)
 	}
 }
 
