@@ -640,6 +640,41 @@ func TestUnmounted(t *testing.T) {
 	}
 }
 
+// TestUnmountedBeforeDescription: the folder is unmounted between the contents of a file and its description. The
+// archive does not have the file, so retention must keep it.
+func TestUnmountedBeforeDescription(t *testing.T) {
+	s, mounted, below := newSource(t), newStore(t), newStore(t)
+	now := &switched{}
+	now.Store.Store(mounted)
+	s.file(3)
+	s.file(3)
+	lead := s.term(now)
+	mounted.set(func(context.Context, string, string) error {
+		now.Store.Store(below)
+		return nil
+	})
+	if err := lead.storeFiles(t.Context()); err == nil || Unarchived(s.Settings()) != "binlog.000001" {
+		t.Errorf("retention keeps the files from %s on: %v", Unarchived(s.Settings()), err)
+	}
+}
+
+// term returns the work of a leader that has claimed the archive. No task runs by itself.
+func (s *source) term(in store.Store) *term {
+	s.t.Helper()
+	lead := &term{Uploader: New(Config{
+		Archive: archive.New(archive.Config{Store: in}), Stream: s.Stream, Node: "a", Lag: time.Second,
+		Log: slog.New(slog.DiscardHandler),
+	})}
+	end := binlog.Position{File: s.name, Pos: uint64(len(s.want[s.name]))}
+	await(s.t, "the identity and the binlog of the cluster", func() bool {
+		return s.Status().Identity != (stream.Identity{}) && s.End() == end
+	})
+	if err := lead.begin(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+	return lead
+}
+
 // switched is a store that can become another one.
 type switched struct{ Store atomic.Pointer[faulty] }
 
@@ -760,13 +795,7 @@ func TestEndedMeanwhile(t *testing.T) {
 	s, st := newSource(t), newStore(t)
 	s.file(3)
 	s.file(3)
-	u := New(Config{Archive: archive.New(archive.Config{Store: st}), Stream: s.Stream, Node: "a", Lag: time.Second,
-		Log: slog.New(slog.DiscardHandler)})
-	lead := &term{Uploader: u}
-	await(t, "the identity of the cluster", func() bool { return s.Status().Identity != (stream.Identity{}) })
-	if err := lead.begin(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	lead := s.term(st)
 	ended := false
 	st.set(func(_ context.Context, _, name string) error {
 		if !ended && strings.Contains(name, "000001") {
@@ -779,7 +808,7 @@ func TestEndedMeanwhile(t *testing.T) {
 	if err := lead.storeFiles(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	files := u.Archive.Files()
+	files := lead.Archive.Files()
 	if len(files) != 2 || files[1].Name != "binlog.000002" || files[1].Open {
 		t.Errorf("got %v, want the first two files", files)
 	}
