@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/archive"
@@ -240,7 +241,24 @@ type contents struct {
 	rest []byte
 }
 
+// checkName refuses a file whose name has another base than the earlier ones. The archive orders files by their
+// numbers, which then begin again.
+func (t *term) checkName(file string) error {
+	earlier := t.Stream.Status().Files[0].Name
+	if archived := t.Archive.Files(); len(archived) > 0 {
+		earlier = archived[0].Name
+	}
+	if base := func(name string) string { return strings.TrimRight(name, "0123456789") }; base(file) != base(earlier) {
+		return fmt.Errorf("the source has changed the names of its files from %s to %s: purge the files with the "+
+			"old name from the nodes, and give --archive another address", earlier, file)
+	}
+	return nil
+}
+
 func (t *term) open(file string, span archive.Span) (*contents, error) {
+	if err := t.checkName(file); err != nil {
+		return nil, err
+	}
 	r, err := t.Stream.SeekPosition(file, max(span.From, binlog.MagicSize))
 	if err != nil {
 		return nil, err

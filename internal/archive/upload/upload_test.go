@@ -99,7 +99,13 @@ func (s *source) append(events []byte) {
 // file begins a new file with a number of transactions.
 func (s *source) file(transactions int) {
 	s.t.Helper()
-	s.name = fmt.Sprintf("binlog.%06d", len(s.want)+1)
+	s.named(fmt.Sprintf("binlog.%06d", len(s.want)+1), transactions)
+}
+
+// named is file with a name.
+func (s *source) named(name string, transactions int) {
+	s.t.Helper()
+	s.name = name
 	if err := s.feed.Rotate(s.t.Context(), s.name); err != nil {
 		s.t.Fatal(err)
 	}
@@ -473,6 +479,24 @@ func TestGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone(one)
+}
+
+// TestRenamed: log_bin was changed, and the source's numbers begin again. The new files would hide the old ones.
+func TestRenamed(t *testing.T) {
+	s := newSource(t)
+	s.file(3)
+	s.named("a.000001", 3)
+	s.named("a.000002", 3)
+	lead := s.term(newStore(t))
+	if err := lead.storeFiles(t.Context()); err == nil || !strings.Contains(err.Error(), "another address") {
+		t.Errorf("got %v", err)
+	}
+	if files := lead.Archive.Files(); len(files) != 1 || files[0].Name != "binlog.000001" {
+		t.Errorf("the archive has %v", files)
+	}
+	if next := Unarchived(s.Settings()); next != "a.000001" {
+		t.Errorf("retention keeps the files from %s on", next)
+	}
 }
 
 // TestForeign: the archive belongs to another cluster.
