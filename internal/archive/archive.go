@@ -53,7 +53,7 @@ func New(c Config) *Archive {
 }
 
 // Files returns the files as of the last Refresh, and those that this Archive has written since, oldest
-// first. Do not change them. A missing number in their names is a gap.
+// first. Do not change them. There is a gap where a file is not the Following one.
 func (a *Archive) Files() []File {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -3,6 +3,7 @@ package archive
 import (
 	"time"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -16,6 +17,8 @@ const (
 type File struct {
 	Version int    `json:"version"` // of this description: 1
 	Name    string `json:"name"`    // binlog.000123
+	// Next is the file that follows, if its number is not the next one: see Following.
+	Next string `json:"next,omitempty"`
 	// Size and SHA256 are those of the binlog file.
 	Size   uint64 `json:"size"`
 	SHA256 string `json:"sha256"`
@@ -44,6 +47,16 @@ type File struct {
 	Generation int `json:"-"`
 
 	pieces []piece // of an open file, one for each frame
+}
+
+// Following returns the name of the file after this one, or "" if there can be none. A source may leave out
+// numbers, or purge files without transactions before kingbus has read them.
+func (f File) Following() string {
+	if f.Next != "" {
+		return f.Next
+	}
+	next, _ := binlog.NextName(f.Name) // "" after the highest number
+	return next
 }
 
 // Source is the server that wrote a file.

@@ -38,6 +38,13 @@ func numberOf(name string) (uint32, error) {
 	return uint32(n), nil
 }
 
+// later reports whether a is the name of a binlog file with a higher number than b.
+func later(a, b string) bool {
+	n, err := numberOf(a)
+	m, _ := numberOf(b) // the name was checked
+	return err == nil && n > m
+}
+
 // parseKey returns the name of the binlog file in NUMBER-FILE.
 func parseKey(key string) (name string, ok bool) {
 	_, name, _ = strings.Cut(key, "-")

@@ -279,6 +279,8 @@ func (f *File) check(d described) error {
 	switch {
 	case f.Name != d.name:
 		return fmt.Errorf("it describes %q", f.Name)
+	case f.Next != "" && !later(f.Next, f.Name):
+		return fmt.Errorf("%q cannot follow it", f.Next)
 	case !ok || contents != d:
 		return fmt.Errorf("its contents would be in %q", f.Object)
 	case f.Compression != "" && f.Compression != Zstd:

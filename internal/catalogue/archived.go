@@ -271,6 +271,9 @@ func number(name string) uint64 {
 	return n
 }
 
+// following returns the number of the file after an archived one.
+func following(f archive.File) uint64 { return max(number(f.Name)+1, number(f.Next)) }
+
 // view returns what the archive adds to a stream whose oldest file is the given one.
 func (a *Archived) view(oldest string) view {
 	a.mu.Lock()
@@ -287,12 +290,12 @@ func (a *Archived) viewLocked(oldest string) view {
 	}
 	v := view{oldest: oldest}
 	files, begin := a.list.files, number(oldest)
-	from := slices.IndexFunc(files, func(f archive.File) bool { return number(f.Name)+1 >= begin })
+	from := slices.IndexFunc(files, func(f archive.File) bool { return following(f) >= begin })
 	if from >= 0 && number(files[from].Name) <= begin {
 		to := from + 1
-		for ; to < len(files) && number(files[to].Name) == number(files[to-1].Name)+1; to++ {
+		for ; to < len(files) && number(files[to].Name) == following(files[to-1]); to++ {
 		}
-		for ; from > 0 && number(files[from-1].Name)+1 == number(files[from].Name); from-- {
+		for ; from > 0 && following(files[from-1]) == number(files[from].Name); from-- {
 		}
 		if v.files = files[from:to]; a.differs(v.files, oldest) {
 			v.files = nil // until there is a newer list
@@ -321,8 +324,10 @@ func (a *Archived) differs(files []archive.File, oldest string) bool {
 		return false
 	}
 	return slices.ContainsFunc(files, func(f archive.File) bool {
-		i := int(number(f.Name)) - int(number(disk[0].Name))
-		return number(f.Name) < number(oldest) && i >= 0 && i < len(disk) && f.Size != disk[i].Size
+		i, there := slices.BinarySearchFunc(disk, number(f.Name), func(d stream.File, n uint64) int {
+			return cmp.Compare(number(d.Name), n)
+		})
+		return there && number(f.Name) < number(oldest) && f.Size != disk[i].Size
 	})
 }
 

@@ -86,6 +86,24 @@ func TestSeam(t *testing.T) {
 	}
 }
 
+// TestSkippedNumbers: the names of the files leave out numbers, in the archive and at the seam.
+func TestSkippedNumbers(t *testing.T) {
+	r := newRig(t)
+	for _, name := range []string{"binlog.000001", "binlog.000004", "binlog.000005", "binlog.000009"} {
+		r.named(name, 10, 10)
+	}
+	r.upload(r.names[:3]...)
+	r.uploadPart(r.last())
+	r.purge(r.last())
+	r.open(8)
+	in, err := Await(t.Context(), func() (Reader, error) { return r.SeekGTID(gtid.Set{}) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.Close()
+	r.check(in, binlog.Position{File: r.names[0], Pos: binlog.MagicSize}, nil)
+}
+
 // TestSeekGTID: a replica begins where it lacks something, in the archive or on the disk.
 func TestSeekGTID(t *testing.T) {
 	r := manyFiles(t)

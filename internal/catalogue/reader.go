@@ -130,9 +130,9 @@ func (r *reader) Next() (stream.Chunk, error) {
 
 // nextFile moves the reader to the next file: on the disk if it is there, and else in the archive.
 func (r *reader) nextFile() error {
-	name, err := binlog.NextName(r.file.Name)
-	if err != nil {
-		return err
+	name := r.file.Following()
+	if name == "" {
+		return fmt.Errorf("%w: no file can follow %s", binlog.ErrName, r.file.Name)
 	}
 	disk, err := r.archive.cfg.Stream.SeekPosition(name, binlog.MagicSize)
 	switch {

@@ -193,6 +193,12 @@ func (r *rig) file(sizes ...int) {
 	if len(r.names) > 0 {
 		name, _ = binlog.NextName(r.last())
 	}
+	r.named(name, sizes...)
+}
+
+// named is file with a name.
+func (r *rig) named(name string, sizes ...int) {
+	r.t.Helper()
 	if err := r.feed.Rotate(r.t.Context(), name); err != nil {
 		r.t.Fatal(err)
 	}
@@ -226,6 +232,9 @@ func (r *rig) upload(names ...string) {
 			f := archive.File{
 				Name: name, Size: uint64(len(r.data[name])), Object: name + ".object", Added: r.added[name],
 				Created: time.Unix(1700000000, 0), Written: r.written(name), Ended: time.Now(),
+			}
+			if i := slices.Index(r.names, name) + 1; i < len(r.names) && r.names[i] != f.Following() {
+				f.Next = r.names[i]
 			}
 			for _, pos := range r.frames[name] {
 				f.Frames = append(f.Frames, archive.Frame{Pos: pos})
@@ -292,7 +301,7 @@ func (r *rig) check(in Reader, from binlog.Position, between func(at binlog.Posi
 			if at.Pos != uint64(len(r.data[at.File])) || !c.NewFile() {
 				r.t.Fatalf("%s:%d follows %v, but %s has %d bytes", c.File, c.Pos, at, at.File, len(r.data[at.File]))
 			}
-			if next, _ := binlog.NextName(at.File); c.File != next {
+			if c.File != r.names[slices.Index(r.names, at.File)+1] {
 				r.t.Fatalf("%s follows %s", c.File, at.File)
 			}
 			at = binlog.Position{File: c.File, Pos: binlog.MagicSize}

@@ -87,10 +87,7 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 
 // continues reports whether nothing is missing between two files. Whole files are stored in their order, so an
 // open file before a whole one may have lost its end.
-func continues(a, b archive.File) bool {
-	next, err := binlog.NextName(a.Name)
-	return err == nil && next == b.Name && (!a.Open || b.Open)
-}
+func continues(a, b archive.File) bool { return a.Following() == b.Name && (!a.Open || b.Open) }
 
 // examine reads the open files, which have no description. It returns the files after the last one whose end may
 // be missing: the nodes may have removed a file before the archive had all its parts.

@@ -24,20 +24,27 @@ type Gap struct {
 
 // Gaps returns the gaps in an archive, oldest first. files are those that the nodes still have.
 func Gaps(archived []archive.File, files stream.Files) (gaps []Gap) {
-	last := ""
+	last, expected := "", 0 // expected is the number of the file after last
 	var ended time.Time
 	cut := 0 // 1: the nodes have lost last, and the archive may have only its beginning
 	next := func(name string, created, end time.Time) {
-		if missing := max(cut, number(name)-number(last)-1); last != "" && missing > 0 {
+		if missing := max(cut, number(name)-expected); last != "" && missing > 0 {
 			gaps = append(gaps, Gap{missing, last, name, ended, created})
 		}
-		last, ended, cut = name, end, 0
+		last, expected, ended, cut = name, number(name)+1, end, 0
+	}
+	stored := func(i int) { // a file that will follow
+		f := files[i]
+		next(f.Name, time.Unix(int64(f.Created), 0).UTC(), time.Unix(int64(f.Written), 0).UTC())
+		if i+1 < len(files) {
+			expected = number(files[i+1].Name)
+		}
 	}
 	onDisk := 0
-	nodes := func(until string) { // files that will follow
+	nodes := func(until string) {
 		for ; onDisk < len(files) && (until == "" || number(files[onDisk].Name) < number(until)); onDisk++ {
-			if f := files[onDisk]; last != "" && number(f.Name) > number(last) {
-				next(f.Name, time.Unix(int64(f.Created), 0).UTC(), time.Unix(int64(f.Written), 0).UTC())
+			if last != "" && number(files[onDisk].Name) > number(last) {
+				stored(onDisk)
 			}
 		}
 	}
@@ -45,10 +52,11 @@ func Gaps(archived []archive.File, files stream.Files) (gaps []Gap) {
 		nodes(f.Name)
 		if !f.Open {
 			next(f.Name, f.Created, f.Written)
+			expected = max(expected, number(f.Next))
 			continue
 		}
 		if n := files.Index(f.Name); n >= 0 { // its end will follow
-			next(f.Name, time.Unix(int64(files[n].Created), 0).UTC(), time.Unix(int64(files[n].Written), 0).UTC())
+			stored(n)
 			continue
 		}
 		next(f.Name, ended, ended)
@@ -62,7 +70,7 @@ func Gaps(archived []archive.File, files stream.Files) (gaps []Gap) {
 	return gaps
 }
 
-// number returns the number in the name of a binlog file.
+// number returns the number in the name of a binlog file, or 0 for "".
 func number(name string) int {
 	n, _ := strconv.Atoi(name[strings.LastIndexByte(name, '.')+1:]) // the name was checked
 	return n

@@ -105,7 +105,8 @@ func (t *term) storeFinished(ctx context.Context) (refused error) {
 			break
 		}
 		for len(sending) < sendAtOnce && len(rest) > 0 {
-			sending, rest = append(sending, t.send(ctx, rest[0])), rest[1:]
+			next := files[files.Index(rest[0].Name)+1].Name
+			sending, rest = append(sending, t.send(ctx, rest[0], next)), rest[1:]
 		}
 		err := t.finish(ctx, sending[0])
 		sending = sending[1:]
@@ -133,7 +134,8 @@ type transfer struct {
 	err   error
 }
 
-func (t *term) send(ctx context.Context, f stream.File) *transfer {
+// send stores the contents of a file. next is the file after it.
+func (t *term) send(ctx context.Context, f stream.File, next string) *transfer {
 	s := &transfer{File: f, began: time.Now(), done: make(chan struct{})}
 	go func() {
 		defer close(s.done)
@@ -144,6 +146,9 @@ func (t *term) send(ctx context.Context, f stream.File) *transfer {
 		defer body.Close()
 		s.file, s.err = t.Archive.PutContents(ctx, t.writer, f.Name, time.Unix(f.Ended, 0),
 			archive.Source{UUID: f.Writer}, body)
+		if next != s.file.Following() && (binlog.Position{File: next}).After(binlog.Position{File: f.Name}) {
+			s.file.Next = next
+		}
 	}()
 	return s
 }

@@ -481,6 +481,24 @@ func TestGap(t *testing.T) {
 	gone(one)
 }
 
+// TestSkippedNumbers: the source has purged files without transactions before kingbus read them. That is no gap.
+func TestSkippedNumbers(t *testing.T) {
+	s, in := newSource(t), newStore(t)
+	s.file(3)
+	for _, name := range []string{"binlog.000004", "binlog.000005", "binlog.000009"} {
+		s.named(name, 3)
+	}
+	if err := s.term(in).storeFiles(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Purge(t.Context(), s.name); err != nil {
+		t.Fatal(err)
+	}
+	if st := s.term(in).Status(); st.Files != 3 || st.MissingFiles != 0 {
+		t.Errorf("%+v", st)
+	}
+}
+
 // TestRenamed: log_bin was changed, and the source's numbers begin again. The new files would hide the old ones.
 func TestRenamed(t *testing.T) {
 	s := newSource(t)
