@@ -75,6 +75,12 @@ func (u *Uploader) Status() Status {
 func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive.File) {
 	if len(archived) > 0 {
 		out.Oldest = archived[0].Created
+		if i := st.Files.Index(archived[0].Name); archived[0].Open && i >= 0 { // parts have no description
+			out.Oldest = time.Unix(int64(st.Files[i].Created), 0).UTC()
+		}
+	}
+	if gaps := out.Missing; len(gaps) > 0 { // a restore gets nothing from before a gap
+		out.Oldest = gaps[len(gaps)-1].To
 	}
 	next := st.Files.From(Unarchived(u.Stream.Settings()))
 	lacks, parts := u.lacking(st.Files)

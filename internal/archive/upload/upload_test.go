@@ -298,6 +298,19 @@ func TestUpload(t *testing.T) {
 	}
 }
 
+// TestOldestInParts: the archive has only parts of its first file.
+func TestOldestInParts(t *testing.T) {
+	s := newSource(t)
+	s.file(3)
+	lead := s.term(newStore(t))
+	if err := lead.storePart(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if st := lead.Status(); st.Oldest.Unix() != 1_800_000_000 {
+		t.Errorf("%+v", st)
+	}
+}
+
 // TestTwoLeaders: a former leader still uploads.
 func TestTwoLeaders(t *testing.T) {
 	s, c := newSource(t), archive.Config{Store: newStore(t)}
@@ -468,6 +481,9 @@ func TestGap(t *testing.T) {
 		}
 		if g := st.Missing[0]; g.After != "binlog.000002" || g.Before != "binlog.000005" || !g.From.Before(g.To) {
 			t.Errorf("%+v", g)
+		}
+		if !st.Oldest.Equal(st.Missing[0].To) {
+			t.Errorf("moments from %v on can be restored, and the gap ends at %v", st.Oldest, st.Missing[0].To)
 		}
 	}
 	two := s.node("n2", c)
