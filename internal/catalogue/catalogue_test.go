@@ -422,6 +422,9 @@ func TestFindAtSeam(t *testing.T) {
 			}
 		}
 		r.purge(r.names[1])
+		if _, err := Await(t.Context(), r.Archived.first); err != nil { // Find does not wait for the first list
+			t.Fatal(err)
+		}
 	}
 }
 
