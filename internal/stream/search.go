@@ -140,7 +140,7 @@ func (s *Stream) searchFrom(from point, ok bool, number uint32) (*Reader, gtid.S
 			return r, executed, err
 		}
 	}
-	number = cmp.Or(number, from.file, s.state.files[0].number)
+	number = cmp.Or(number, max(from.file, s.state.files[0].number)) // the index has points of purged files
 	executed := s.executedBeforeLocked(number)
 	s.mu.Unlock()
 	r, err := s.openFile(number, binlog.MagicSize)
