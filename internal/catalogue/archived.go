@@ -68,6 +68,7 @@ type Archived struct {
 
 	mu      sync.Mutex
 	list    list
+	lists   int  // how many there have been
 	seen    view // the last one that was computed
 	had     had
 	waiting map[*reader]struct{}
@@ -209,6 +210,7 @@ func (a *Archived) refresh(ctx context.Context) error {
 		next = was
 	}
 	a.list, a.seen = next, view{}
+	a.lists++
 	return err
 }
 
@@ -253,6 +255,7 @@ func (a *Archived) read(ctx context.Context) (l list, err error) {
 
 // view has the archived files that continue in the stream, without a gap.
 type view struct {
+	list   int            // the list from which it was made: see Archived.lists
 	oldest string         // the oldest file on the disk
 	files  []archive.File // oldest first; the last ones may also be on the disk
 	before stream.Files   // those before the oldest one on the disk
@@ -283,12 +286,12 @@ func (a *Archived) view(oldest string) view {
 
 func (a *Archived) viewLocked(oldest string) view {
 	if a.list.absent != "" || oldest == "" {
-		return view{}
+		return view{list: a.lists, oldest: oldest}
 	}
 	if a.seen.oldest == oldest {
 		return a.seen
 	}
-	v := view{oldest: oldest}
+	v := view{list: a.lists, oldest: oldest}
 	files, begin := a.list.files, number(oldest)
 	from := slices.IndexFunc(files, func(f archive.File) bool { return following(f) >= begin })
 	if from >= 0 && number(files[from].Name) <= begin {
@@ -368,15 +371,20 @@ func (a *Archived) before(st stream.Status) (files stream.Files, added gtid.Set)
 func (a *Archived) outdated(oldest string) bool { return number(a.list.oldest) < number(oldest) }
 
 // lacks returns nil if it is certain that the archive does not have the file with a number, and never
-// will. oldest is the oldest file on the disk. Otherwise the error is *Pending.
+// will. v is the view in which the file is missing. Otherwise the error is *Pending.
 //
 // A file is stored before it is removed from the disks, but a node may learn that later. Files are
 // stored in their order. So a file that is neither there nor on its way will not come if a newer one
 // is there. Only parts are there for good if the file was removed from the disks too early.
-func (a *Archived) lacks(n uint64, oldest string) error {
+func (a *Archived) lacks(n uint64, v view) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	l := &a.list
+	if v.list != a.lists { // the newer list may have the file
+		ready := make(chan struct{})
+		close(ready)
+		return &Pending{Ready: ready}
+	}
+	l, oldest := &a.list, v.oldest
 	if l.absent != "" || n >= number(oldest) {
 		return nil
 	}
@@ -406,11 +414,11 @@ func (a *Archived) first() (string, error) {
 	if number(oldest) <= 1 {
 		return "", nil
 	}
-	if v := a.view(oldest); len(v.before) > 0 {
-		return v.before[0].Name, nil
-	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if v := a.viewLocked(oldest); len(v.before) > 0 {
+		return v.before[0].Name, nil
+	}
 	if !a.list.known || a.list.absent == "" && a.outdated(oldest) {
 		return "", a.awaitList()
 	}
@@ -425,7 +433,7 @@ func (a *Archived) find(name string) (f archive.File, after *archive.File, err e
 	i := slices.IndexFunc(v.files, func(f archive.File) bool { return f.Name == name })
 	if i < 0 {
 		if base(name) == base(oldest) {
-			if err := a.lacks(number(name), oldest); err != nil {
+			if err := a.lacks(number(name), v); err != nil {
 				return f, nil, err
 			}
 		}

@@ -126,7 +126,8 @@ func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, a
 	if len(st.Files) == 0 {
 		return "", at, removed
 	}
-	files := c.Archived.view(st.Files[0].Name).files
+	v := c.Archived.view(st.Files[0].Name)
+	files := v.files
 	// Older releases did not know the GTIDs in the files that they have stored. So they may only be missing.
 	for len(files) > 0 && files[0].Previous.IsEmpty() && files[0].Added.IsEmpty() {
 		files = files[1:]
@@ -137,7 +138,7 @@ func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, a
 		if len(files) > 0 {
 			last = number(files[0].Name)
 		}
-		if err := c.Archived.lacks(last-1, st.Files[0].Name); err != nil {
+		if err := c.Archived.lacks(last-1, v); err != nil {
 			return "", at, err
 		}
 		return "", at, removed
@@ -187,7 +188,7 @@ func (c Catalogue) holds(have gtid.Set, removed error) (file string, err error) 
 		if len(v.before) > 0 {
 			last = number(v.before[0].Name)
 		}
-		if err := c.Archived.lacks(last-1, st.Files[0].Name); err != nil {
+		if err := c.Archived.lacks(last-1, v); err != nil {
 			return "", err
 		}
 		return "", &stream.PurgedError{Missing: gone}

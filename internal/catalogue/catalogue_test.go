@@ -277,6 +277,41 @@ func TestCertain(t *testing.T) {
 	}
 }
 
+// TestListArrives: the list of the archive arrives while clients seek. None of them may be told
+// that its binlog is gone, or begin after it.
+func TestListArrives(t *testing.T) {
+	r := newRig(t)
+	for range 3 {
+		r.file(10)
+	}
+	r.upload(r.names[:2]...)
+	r.purge(r.last())
+	for i := range 45 {
+		a, err := OpenArchive(Config{Stream: r.stream, Archive: r.archive, Dir: t.TempDir()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := Catalogue{Stream: r.stream, Archived: a}
+		seek := []func() (Reader, error){
+			func() (Reader, error) { return c.SeekGTID(gtid.Set{}) },
+			func() (Reader, error) { return c.SeekPosition(r.names[0], binlog.MagicSize) },
+			func() (Reader, error) { return c.SeekPosition("", binlog.MagicSize) },
+		}[i%3]
+		in, err := seek()
+		for errors.As(err, new(*Pending)) {
+			in, err = seek()
+		}
+		if err != nil {
+			t.Errorf("seek %d: %v", i%3, err)
+		} else if at := in.Start(); in.Close() != nil || at.File != r.names[0] {
+			t.Errorf("seek %d begins at %v", i%3, at)
+		}
+		if err := a.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestArrives: a file is purged, and arrives in the archive a moment later.
 func TestArrives(t *testing.T) {
 	r := newRig(t)
@@ -498,7 +533,7 @@ func TestOtherVersion(t *testing.T) {
 	r.upload(r.names[:2]...)
 	r.data[name] = right
 	r.open(8)
-	lacks := func() (Reader, error) { return nil, r.Archived.lacks(0, r.names[0]) }
+	lacks := func() (Reader, error) { return nil, r.Archived.lacks(0, r.Archived.view(r.names[0])) }
 	if _, err := Await(t.Context(), lacks); err != nil {
 		t.Fatal(err)
 	}
