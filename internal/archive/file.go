@@ -49,8 +49,8 @@ type File struct {
 	pieces []piece // of an open file, one for each frame
 }
 
-// Following returns the name of the file after this one, or "" if there can be none. A source may leave out
-// numbers, or purge files without transactions before kingbus has read them.
+// Following returns the name of the file after this one, or "" if there can be none. A source may
+// leave out numbers, or purge files without transactions before kingbus has read them.
 func (f File) Following() string {
 	if f.Next != "" {
 		return f.Next

@@ -10,8 +10,9 @@ import (
 	"reflect"
 )
 
-// Examine reads an open file, and checks its events. It returns the file with the times, the GTIDs and the source
-// from its events. closed reports whether the last event is one with which a server ends a file.
+// Examine reads an open file, and checks its events. It returns the file with the times, the GTIDs
+// and the source from its events. closed reports whether the last event is one with which a server
+// ends a file.
 func (a *Archive) Examine(ctx context.Context, f File) (_ File, closed bool, err error) {
 	r, _, err := a.Read(ctx, f, 0)
 	if err != nil {

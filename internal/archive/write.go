@@ -120,7 +120,8 @@ func (a *Archive) describe(ctx context.Context, d described, f File) (File, erro
 	} else if err != nil {
 		return File{}, err
 	}
-	// The nodes may remove the file from now on. A folder that was unmounted meanwhile accepts the description, too.
+	// The nodes may remove the file from now on. A folder that was unmounted meanwhile accepts the
+	// description, too.
 	if err := a.fence(ctx, d.generation); err != nil {
 		return File{}, err
 	}

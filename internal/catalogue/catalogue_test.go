@@ -463,8 +463,8 @@ func TestFindAtSeam(t *testing.T) {
 	}
 }
 
-// TestFindAfterSwitch: the oldest file on the disk comes from a new source, which created it long before it
-// became the source. A time in between is in the archive.
+// TestFindAfterSwitch: the oldest file on the disk comes from a new source, which created it long
+// before it became the source. A time in between is in the archive.
 func TestFindAfterSwitch(t *testing.T) {
 	r := newRig(t)
 	created := r.w.Time

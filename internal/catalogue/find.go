@@ -16,8 +16,9 @@ import (
 // stream.ErrNotYet, stream.ErrNoFile, *stream.PositionError.
 func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
 	place, err := c.Stream.Find(ctx, t)
-	// A place before all transactions on the disk does not show that the archived ones are before a time. After a
-	// change of the source, the oldest file on the disk may have been created long before kingbus began to read it.
+	// A place before all transactions on the disk does not show that the archived ones are before a
+	// time. After a change of the source, the oldest file on the disk may have been created long
+	// before kingbus began to read it.
 	first := err == nil && c.Archived != nil && place.Time.IsZero() &&
 		c.Stream.Status().Purged.ContainsSet(place.Executed)
 	if first && t.Time.IsZero() {
@@ -161,8 +162,8 @@ func (s archiveSearch) find(ctx context.Context, i int, removed error) (stream.P
 // maxFramesBack limits how many frames lastTime reads.
 const maxFramesBack = 100
 
-// lastTime returns when the last transaction before the archived file i was committed, or zero. Files, and the
-// last frame of a file, may have no transaction.
+// lastTime returns when the last transaction before the archived file i was committed, or zero.
+// Files, and the last frame of a file, may have no transaction.
 func (s archiveSearch) lastTime(ctx context.Context, i int) (time.Time, error) {
 	left := maxFramesBack
 	for _, f := range slices.Backward(s.files[:i]) {

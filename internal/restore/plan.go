@@ -106,8 +106,8 @@ func (r *Restorer) supported() error {
 	return nil
 }
 
-// beginsWithGTIDs refuses a server without GTIDs if the oldest transaction has none. The replay would leave out
-// such transactions, and nothing says which of them the backup contains.
+// beginsWithGTIDs refuses a server without GTIDs if the oldest transaction has none. The replay
+// would leave out such transactions, and nothing says which of them the backup contains.
 func (r *Restorer) beginsWithGTIDs(ctx context.Context) error {
 	anonymous := false
 	err := r.scan(ctx, oldest, func(_ binlog.Position, t Transaction) bool {

@@ -89,8 +89,8 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 // open file before a whole one may have lost its end.
 func continues(a, b archive.File) bool { return a.Following() == b.Name && (!a.Open || b.Open) }
 
-// examine reads the open files, which have no description. It returns the files after the last one whose end may
-// be missing: the nodes may have removed a file before the archive had all its parts.
+// examine reads the open files, which have no description. It returns the files after the last one
+// whose end may be missing: the nodes may have removed a file before the archive had all its parts.
 func (r *Recovery) examine(ctx context.Context, files []archive.File) ([]archive.File, error) {
 	files = slices.Clone(files)
 	first, complete := 0, true
@@ -110,8 +110,8 @@ func (r *Recovery) examine(ctx context.Context, files []archive.File) ([]archive
 	return files[first:], nil
 }
 
-// hasAllBefore reports whether the GTIDs show that a has all transactions before b. A file has no last event
-// after a crash or a change of the source.
+// hasAllBefore reports whether the GTIDs show that a has all transactions before b. A file has no
+// last event after a crash or a change of the source.
 func hasAllBefore(a, b archive.File) bool {
 	return !b.Previous.IsEmpty() && b.Previous.Subtract(a.Previous).Subtract(a.Added).IsEmpty()
 }
@@ -305,8 +305,8 @@ func checksumOf(file *bufio.Reader) (string, error) {
 	return c.String(), nil
 }
 
-// hasGTIDs reports whether the newest transactions have GTIDs. A server keeps those that it had when its
-// gtid_mode was set to OFF.
+// hasGTIDs reports whether the newest transactions have GTIDs. A server keeps those that it had
+// when its gtid_mode was set to OFF.
 func (r *Recovery) hasGTIDs(ctx context.Context, files []archive.File) (bool, error) {
 	for _, f := range slices.Backward(files) {
 		if !f.Added.IsEmpty() {
@@ -319,7 +319,8 @@ func (r *Recovery) hasGTIDs(ctx context.Context, files []archive.File) (bool, er
 	return !files[len(files)-1].Previous.IsEmpty(), nil
 }
 
-// beginsWithoutGTID reports whether a file of MySQL has transactions, and the first one has no GTID.
+// beginsWithoutGTID reports whether a file of MySQL has transactions, and the first one has no
+// GTID.
 func (r *Recovery) beginsWithoutGTID(ctx context.Context, f archive.File) (bool, error) {
 	body, _, err := r.Archive.Read(ctx, f, 0)
 	if err != nil {
@@ -364,8 +365,8 @@ func sourceOf(f archive.File, gtids bool) stream.Source {
 	return src
 }
 
-// checked reads a file from the archive. source.LoadFile accepts a file that ends too early, so check has to
-// follow it.
+// checked reads a file from the archive. source.LoadFile accepts a file that ends too early, so
+// check has to follow it.
 type checked struct {
 	from io.Reader
 	add  func(n int)

@@ -308,8 +308,8 @@ func TestRecoverDamaged(t *testing.T) {
 	}
 }
 
-// TestRecoverTwoOpenFiles: the archive has two files in parts. A new cluster gets the first one only if its end
-// is there.
+// TestRecoverTwoOpenFiles: the archive has two files in parts. A new cluster gets the first one
+// only if its end is there.
 func TestRecoverTwoOpenFiles(t *testing.T) {
 	for name, tc := range map[string]struct {
 		first func(*testing.T, *binlogtest.Writer) []byte
@@ -349,7 +349,8 @@ func TestRecoverMariaDB(t *testing.T) {
 	}
 }
 
-// TestRecoverWithoutGTIDs: the source's gtid_mode was ON before. Now it can only be asked by position.
+// TestRecoverWithoutGTIDs: the source's gtid_mode was ON before. Now it can only be asked by
+// position.
 func TestRecoverWithoutGTIDs(t *testing.T) {
 	l, w := newLost(t), newWriter(t)
 	l.put("binlog.000001", true, fiveTransactions(w))

@@ -512,8 +512,8 @@ func TestOldestIsLast(t *testing.T) {
 	}
 }
 
-// TestWithoutGTIDs: gtid_mode was set to ON after the backup. A replay by GTID would leave out the transactions
-// in between.
+// TestWithoutGTIDs: gtid_mode was set to ON after the backup. A replay by GTID would leave out the
+// transactions in between.
 func TestWithoutGTIDs(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
 	r.follow(t, mysqlSource(sourceUUID), "binlog.000001", withoutGTIDs(t, w))

@@ -246,8 +246,8 @@ type contents struct {
 	rest []byte
 }
 
-// checkName refuses a file whose name has another base than the earlier ones. The archive orders files by their
-// numbers, which then begin again.
+// checkName refuses a file whose name has another base than the earlier ones. The archive orders
+// files by their numbers, which then begin again.
 func (t *term) checkName(file string) error {
 	earlier := t.Stream.Status().Files[0].Name
 	if archived := t.Archive.Files(); len(archived) > 0 {

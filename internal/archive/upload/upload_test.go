@@ -497,7 +497,8 @@ func TestGap(t *testing.T) {
 	gone(one)
 }
 
-// TestSkippedNumbers: the source has purged files without transactions before kingbus read them. That is no gap.
+// TestSkippedNumbers: the source has purged files without transactions before kingbus read them.
+// That is no gap.
 func TestSkippedNumbers(t *testing.T) {
 	s, in := newSource(t), newStore(t)
 	s.file(3)
@@ -515,7 +516,8 @@ func TestSkippedNumbers(t *testing.T) {
 	}
 }
 
-// TestRenamed: log_bin was changed, and the source's numbers begin again. The new files would hide the old ones.
+// TestRenamed: log_bin was changed, and the source's numbers begin again. The new files would hide
+// the old ones.
 func TestRenamed(t *testing.T) {
 	s := newSource(t)
 	s.file(3)
@@ -698,8 +700,8 @@ func TestUnmounted(t *testing.T) {
 	}
 }
 
-// TestUnmountedBeforeDescription: the folder is unmounted between the contents of a file and its description. The
-// archive does not have the file, so retention must keep it.
+// TestUnmountedBeforeDescription: the folder is unmounted between the contents of a file and its
+// description. The archive does not have the file, so retention must keep it.
 func TestUnmountedBeforeDescription(t *testing.T) {
 	s, mounted, below := newSource(t), newStore(t), newStore(t)
 	now := &switched{}
