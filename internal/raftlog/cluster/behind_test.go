@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"kingbus/internal/testkit/memfs"
@@ -51,6 +52,22 @@ func (g *group) cut(m *member, off bool) {
 			g.net.set(m.name, other.name, off)
 		}
 	}
+}
+
+// proposeAlone cuts a leader off, and gives it entries that no other node gets. It stops the leader's
+// clock, because a leader without a majority would soon refuse them. The caller must crash the node.
+func (g *group) proposeAlone(leader *member, count, size int) {
+	g.t.Helper()
+	n := leader.node
+	last := n.segments.LastIndex() + uint64(count)
+	n.onRaft(func(*raft.RawNode) { n.clock.Stop() })
+	g.cut(leader, true)
+	for i := range count {
+		if err := n.Propose(g.t.Context(), numbered(200+i, size)); err != nil {
+			g.t.Fatal(err)
+		}
+	}
+	g.await("they are on its disk", func() bool { return n.segments.LastIndex() >= last })
 }
 
 // lastEntry returns the last entry that Raft has, on disk or not.
@@ -253,13 +270,7 @@ func TestInstallKeepsWhatAgrees(t *testing.T) {
 	behind := g.leader()
 	others := g.others(behind)
 	common := behind.node.segments.LastIndex()
-	g.cut(behind, true)
-	for i := range 15 { // the other nodes do not get these entries
-		if err := behind.node.Propose(t.Context(), numbered(200+i, 1000)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	g.await("they are on its disk", func() bool { return behind.node.segments.LastIndex() >= common+15 })
+	g.proposeAlone(behind, 15, 1000)
 	g.await("another one leads",
 		func() bool { return others[0].node.Leading() != nil || others[1].node.Leading() != nil })
 	behind.crash(1)

@@ -131,13 +131,7 @@ func TestDamagedWithUncommittedEntries(t *testing.T) {
 	others := g.others(old)
 	old.known()
 	common := old.node.segments.LastIndex()
-	g.cut(old, true)
-	for i := range 20 { // the other nodes do not get these entries
-		if err := old.node.Propose(t.Context(), numbered(100+i, 1000)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	g.await("they are on its disk", func() bool { return old.node.segments.LastIndex() >= common+20 })
+	g.proposeAlone(old, 20, 1000)
 	g.await("another one leads",
 		func() bool { return others[0].node.Leading() != nil || others[1].node.Leading() != nil })
 	at, err := old.node.segments.Seek(common - 5)
@@ -314,13 +308,7 @@ func TestDamagedSealedUncommitted(t *testing.T) {
 			old := g.leader()
 			old.known()
 			common := old.node.segments.LastIndex()
-			g.cut(old, true)
-			for i := range 50 { // the other nodes do not get these entries
-				if err := old.node.Propose(t.Context(), numbered(100+i, 5000)); err != nil {
-					t.Fatal(err)
-				}
-			}
-			g.await("they are on its disk", func() bool { return old.node.segments.LastIndex() >= common+50 })
+			g.proposeAlone(old, 50, 5000)
 			at, err := old.node.segments.Seek(common + 20)
 			if all := old.node.segments.Segments(); err != nil || at.Segment == all[len(all)-1].First {
 				t.Fatalf("the entry is not in a sealed segment: %+v, %v", all, err)
