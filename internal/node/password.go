@@ -5,9 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
+
+	"kingbus/internal/settings/config"
 )
 
 const (
@@ -17,14 +22,17 @@ const (
 	maxToken = 64 << 10
 )
 
-// runPasswordCommand runs the program of --source-password-command, and returns what it prints, without the
-// line break at the end. If ctx ends, so does the program.
+// runPasswordCommand runs the program of --source-password-command, and returns what it prints,
+// without the line break at the end. If ctx ends, so do the program and those that it has started.
 func runPasswordCommand(ctx context.Context, command string) ([]byte, error) {
 	caller := ctx
 	ctx, cancel := context.WithTimeout(ctx, passwordTime)
 	defer cancel()
 	words := strings.Fields(command)
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), isSecret)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second // for the output of processes that the program leaves behind
 	out, complaints := limited{most: maxToken + 2}, limited{most: 4 << 10}
 	cmd.Stdout, cmd.Stderr = &out, &complaints
@@ -45,20 +53,29 @@ func runPasswordCommand(ctx context.Context, command string) ([]byte, error) {
 	default:
 		return token, nil
 	}
-	if text := strings.TrimSpace(complaints.String()); text != "" {
+	if text := strings.TrimSpace(string(complaints.Bytes())); text != "" {
 		err = fmt.Errorf("%w: %s", err, clip(text))
 	}
 	return nil, fmt.Errorf("--source-password-command, %s: %w", words[0], err)
 }
 
+// isSecret reports whether a variable of the environment, NAME=VALUE, is a secret setting of kingbus.
+func isSecret(variable string) bool {
+	name, _, _ := strings.Cut(variable, "=")
+	return slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return s.Secret && s.Env() == name })
+}
+
 // limited keeps the beginning of what is written to it.
 type limited struct {
-	bytes.Buffer
+	kept []byte
 	most int
 }
 
 // Write implements io.Writer.
 func (l *limited) Write(b []byte) (int, error) {
-	l.Buffer.Write(b[:min(len(b), max(0, l.most-l.Len()))])
+	l.kept = append(l.kept, b[:min(len(b), l.most-len(l.kept))]...)
 	return len(b), nil
 }
+
+// Bytes returns what was kept.
+func (l *limited) Bytes() []byte { return l.kept }

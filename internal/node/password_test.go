@@ -3,9 +3,16 @@ package node
 import (
 	"context"
 	"errors"
+	"io"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
+
+	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/follow"
 )
 
 func TestPasswordCommand(t *testing.T) {
@@ -37,5 +44,77 @@ func TestPasswordCommandStops(t *testing.T) {
 	time.AfterFunc(50*time.Millisecond, cancel)
 	if _, err := runPasswordCommand(ctx, "sleep 60"); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// TestPasswordOutputIsLimited: package exec copies the output with io.Copy, which prefers ReadFrom to Write.
+func TestPasswordOutputIsLimited(t *testing.T) {
+	out := limited{most: 10}
+	pipe := struct{ io.Reader }{strings.NewReader(strings.Repeat("x", 1000))}
+	if n, err := io.Copy(&out, pipe); n != 1000 || err != nil || len(out.Bytes()) != 10 {
+		t.Errorf("%d bytes were read, and %d kept: %v", n, len(out.Bytes()), err)
+	}
+}
+
+// TestPasswordScriptStops: the programs that a script has started end with it. Otherwise, each attempt to log in
+// would leave another one behind.
+func TestPasswordScriptStops(t *testing.T) {
+	dir := t.TempDir()
+	script, fifo := filepath.Join(dir, "token"), filepath.Join(dir, "fifo")
+	if err := errors.Join(syscall.Mkfifo(fifo, 0o600),
+		os.WriteFile(script, []byte("sleep 120 >"+fifo+"\necho token\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_, _ = runPasswordCommand(ctx, "sh "+script)
+	}()
+	output, err := os.Open(fifo) // waits for the script
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer output.Close()
+	cancel()
+	<-ended
+	if err := output.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadAll(output); err != nil {
+		t.Errorf("the program of the script still runs: %v", err)
+	}
+}
+
+// TestPasswordEnvironment: the program gets the login for a cloud service, but not the secrets of kingbus.
+func TestPasswordEnvironment(t *testing.T) {
+	t.Setenv("CLOUD_LOGIN", "mine")
+	t.Setenv("KINGBUS_PEER_SECRET", "secret")
+	if got, err := runPasswordCommand(t.Context(), "printenv CLOUD_LOGIN"); string(got) != "mine" {
+		t.Errorf("another variable: %q, %v", got, err)
+	}
+	if got, err := runPasswordCommand(t.Context(), "printenv KINGBUS_PEER_SECRET"); err == nil {
+		t.Errorf("the program sees the secret of the cluster: %q", got)
+	}
+}
+
+// TestTokenForOwnSource: a server that only a setting of the cluster names gets no token.
+func TestTokenForOwnSource(t *testing.T) {
+	n := &Node{cfg: &config.Config{Source: config.Source{Host: "db1", Port: 3306, PasswordCommand: "echo token"}}}
+	for _, tc := range []struct {
+		setting follow.Setting
+		want    string
+	}{
+		{follow.Setting{}, "token"},
+		{follow.Setting{Host: "db1"}, "token"},
+		{follow.Setting{Host: "db2"}, ""},
+		{follow.Setting{Port: 3307}, ""},
+		{follow.Setting{Host: "db2", Password: "other"}, "other"},
+	} {
+		got, err := n.sourcePassword(t.Context(), &following{setting: tc.setting, source: n.sourceOf(tc.setting)})
+		if string(got) != tc.want || (err == nil) != (tc.want != "") {
+			t.Errorf("%+v: %q, %v", tc.setting, got, err)
+		}
 	}
 }
