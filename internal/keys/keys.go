@@ -19,6 +19,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -259,14 +260,15 @@ func loadServer(dir string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// private reports whether only the owner of a file may read it, and the group of this process. In
-// Kubernetes, fsGroup lets that group read and write all files of a volume.
+// private reports whether only the owner of a file may read it, and a group of this process. In
+// Kubernetes, fsGroup adds a group to the process, and lets it read and write all files of a volume.
 func private(info fs.FileInfo) bool {
 	if info.Mode().Perm()&0o077 == 0 {
 		return true
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
-	return ok && info.Mode().Perm()&0o007 == 0 && int(st.Gid) == os.Getegid()
+	groups, _ := os.Getgroups() // after an error, there are none
+	return ok && info.Mode().Perm()&0o007 == 0 && slices.Contains(append(groups, os.Getegid()), int(st.Gid))
 }
 
 func loadPrivate(path string) (crypto.Signer, error) {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -71,6 +72,12 @@ func TestLoadRefusesWhatOthersCanRead(t *testing.T) {
 	if _, err := Ensure(dir, nil, time.Now()); err != nil {
 		t.Fatal(err)
 	}
+	// A pod without runAsGroup has fsGroup as a supplementary group. Only root can add one.
+	fsGroup := os.Getegid()
+	if groups, err := os.Getgroups(); err == nil && syscall.Setgroups([]int{fsGroup + 2}) == nil {
+		fsGroup += 2
+		defer func() { _ = syscall.Setgroups(groups) }()
+	}
 	for _, name := range []string{CAKeyFile, KeyFile, PrivateKeyFile} {
 		path := filepath.Join(dir, name)
 		modes := []struct {
@@ -80,6 +87,7 @@ func TestLoadRefusesWhatOthersCanRead(t *testing.T) {
 		}{
 			{0o604, os.Getegid(), false},
 			{0o660, os.Getegid(), true}, // as fsGroup does it in Kubernetes
+			{0o660, fsGroup, true},
 			{0o640, os.Getegid() + 1, false},
 			{0o600, os.Getegid() + 1, true},
 		}
