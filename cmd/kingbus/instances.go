@@ -33,6 +33,9 @@ func addInstanceFlag(root *cobra.Command, p process) {
 			return names, cobra.ShellCompDirectiveNoFileComp
 		})
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed(instanceFlag) && instanceOf(cmd) == "" { // it must not select another node
+			return usageError("--%s needs a name: `kingbus instances` lists them", instanceFlag)
+		}
 		if instanceOf(cmd) != "" && cmd.Flags().Lookup("config") == nil && !cmd.HasSubCommands() {
 			return usageError("--%s has no meaning for `%s`, which uses no settings", instanceFlag, cmd.CommandPath())
 		}

@@ -36,6 +36,7 @@ func TestInstances(t *testing.T) {
 	for _, tc := range []struct{ args, want string }{
 		{"status --instance none", "crm, gone, shop, wrong"},
 		{"status --instance ../shop", "letters"},
+		{"status --instance=", "needs a name"}, // as from an empty variable of a script
 		{"status --instance shop --config x.yaml", "cannot be used together"},
 		{"version --instance shop", "no meaning"},
 	} {
