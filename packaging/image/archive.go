@@ -89,14 +89,18 @@ func (im *image) write(out io.Writer) error {
 		RootFS: rootfs{"layers", []string{digest(layer)}},
 	})
 	m := w.json(typeManifest, manifest{2, typeManifest, conf, layers})
-	_, tag, _ := strings.Cut(path.Base(im.name), ":")
-	full := im.name
+	name := im.name
+	_, tag, tagged := strings.Cut(path.Base(name), ":")
+	if !tagged { // docker load refuses a name without a tag
+		name, tag = name+":latest", "latest"
+	}
+	full := name
 	if !strings.Contains(full, "/") {
 		full = "docker.io/library/" + full // the name that Docker and containerd give it
 	}
 	m.Annotations = map[string]string{"org.opencontainers.image.ref.name": tag, "io.containerd.image.name": full}
 	w.file("index.json", marshal(index{2, []descriptor{m}}))
-	docker := dockerManifest{blobPath(conf), []string{im.name}, []string{blobPath(layers[0])}}
+	docker := dockerManifest{blobPath(conf), []string{name}, []string{blobPath(layers[0])}}
 	w.file("manifest.json", marshal([]dockerManifest{docker}))
 	w.file("oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`))
 	if w.err != nil {
@@ -153,9 +157,12 @@ func (im *image) layer() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		mode := int64(0o644) // whatever the umask of the build was
+		if info.Mode()&0o100 != 0 {
+			mode = 0o755
+		}
 		if err := w.WriteHeader(&tar.Header{
-			Name: to, Size: int64(len(content)), Mode: int64(info.Mode().Perm()&0o111 | 0o644), Uid: c.uid, Gid: c.gid,
-			ModTime: im.created,
+			Name: to, Size: int64(len(content)), Mode: mode, Uid: c.uid, Gid: c.gid, ModTime: im.created,
 		}); err != nil {
 			return nil, err
 		}

@@ -32,6 +32,9 @@ func build(t *testing.T) *image {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	if err := os.Chmod(filepath.Join(source, "bin/kingbus"), 0o700); err != nil { // as with umask 077
+		t.Fatal(err)
+	}
 	text, err := os.ReadFile("../Dockerfile")
 	if err != nil {
 		t.Fatal(err)
@@ -232,5 +235,16 @@ func TestDockerfile(t *testing.T) {
 		if im, err := parse(stage + line + "\n"); err == nil {
 			t.Errorf("%s is accepted: %+v", line, im)
 		}
+	}
+}
+
+// TestNameWithoutTag: such a name gets the tag latest, as in docker build.
+func TestNameWithoutTag(t *testing.T) {
+	var text bytes.Buffer
+	if err := (&image{name: "localhost:5000/kingbus", created: time.Unix(1e9, 0)}).write(&text); err != nil {
+		t.Fatal(err)
+	}
+	if got := untar(t, &text)["manifest.json"]; !bytes.Contains(got, []byte(`["localhost:5000/kingbus:latest"]`)) {
+		t.Errorf("manifest.json is %s", got)
 	}
 }
