@@ -43,7 +43,7 @@ install)
 	# a terminal.
 	copy "$share/kingbus" packaging/kingbus.yaml
 	copy "$share/doc/kingbus" README.md CHANGELOG.md LICENSE monitoring/alerts.yml monitoring/dashboard.json
-	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg
+	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png
 	copy "$share/doc/kingbus/docs/cdc" docs/cdc/*.md
 	copy "$share/doc/kingbus/docs/format" docs/format/*.md
 	if system; then
@@ -53,7 +53,11 @@ install)
 	fi
 	;;
 uninstall)
-	! system || sh packaging/preremove.sh remove
+	case $PREFIX in
+	/usr | /usr/ | /usr/local | /usr/local/) # systemd reads no other folders
+		if system && [ -e "$to/lib/systemd/system/kingbus.service" ]; then sh packaging/preremove.sh remove; fi
+		;;
+	esac
 	rm -rf "$to/bin/kingbus" "$share/man/man1/kingbus.1" "$share"/man/man1/kingbus-*.1 \
 		"$share/bash-completion/completions/kingbus" "$share/zsh/site-functions/_kingbus" \
 		"$share/fish/vendor_completions.d/kingbus.fish" "$to/lib/systemd/system/kingbus.service" \

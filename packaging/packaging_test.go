@@ -68,6 +68,7 @@ func TestInstall(t *testing.T) {
 		"share/man/man1/kingbus-source.1":              0o644,
 		"share/kingbus/kingbus.yaml":                   0o644,
 		"share/doc/kingbus/docs/cluster.md":            0o644,
+		"share/doc/kingbus/docs/console.png":           0o644,
 	} {
 		if got, ok := found["/opt/kb/"+path]; !ok || got != mode {
 			t.Errorf("%s has mode %o, exists: %v; want %o", path, got, ok, mode)
@@ -133,6 +134,20 @@ func TestChart(t *testing.T) {
 	if err != nil || !strings.Contains(out, `up{job="shop"} == 0`) || !strings.Contains(out, "scheme: HTTPS") {
 		t.Errorf("monitoring: %v\n%s", err, out)
 	}
+
+	// Helm reads each number in a file of values as a float.
+	values := filepath.Join(t.TempDir(), "values.yaml")
+	const settings = "settings: {source: 'mysql://u@db1', source-password-command: /token, memory-limit: 536870912}"
+	if err := os.WriteFile(values, []byte(settings), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	out, err = command(t, nil, helm, "template", "shop", "packaging/chart", "--values", values)
+	if err != nil || !strings.Contains(out, `value: "536870912"`) {
+		t.Errorf("a large number is not written in full: %v\n%s", err, out)
+	}
+	if strings.Contains(out, "KINGBUS_SOURCE_PASSWORD_FILE") {
+		t.Error("a node refuses a file with the password beside source-password-command")
+	}
 }
 
 // TestPreremove: the package can be removed. In systemd 252, `systemctl disable --now` disables a template, and
@@ -166,5 +181,48 @@ case "$*" in stop*@.service* | *--now*@.service*) echo "Unit name is missing the
 		if !strings.Contains(string(log), want+"\n") {
 			t.Errorf("the script does not run systemctl %s, but %s", want, log)
 		}
+	}
+}
+
+// TestUninstallElsewhere: root removes a kingbus from a PREFIX that systemd does not read, or one that is not
+// installed. That must not stop the service of another installation.
+func TestUninstallElsewhere(t *testing.T) {
+	dir := t.TempDir()
+	files := map[string]string{"id": "#!/bin/sh\necho 0\n", "systemctl": "#!/bin/sh\necho systemctl $*\n"}
+	for _, name := range []string{"install.sh", "preremove.sh", "postremove.sh"} {
+		script, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files["packaging/"+name] = strings.ReplaceAll(string(script), "/run/systemd/system", dir)
+	}
+	files["opt/lib/systemd/system/kingbus.service"] = ""
+	for name, text := range files {
+		path := filepath.Join(dir, name)
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	env := []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "PREFIX=" + dir + "/opt", "DESTDIR="}
+	for range 2 {
+		out, err := command(t, env, "sh", filepath.Join(dir, "packaging/install.sh"), "uninstall")
+		if err != nil || strings.Contains(out, "systemctl stop") || strings.Contains(out, "systemctl disable") {
+			t.Errorf("%v: %s", err, out)
+		}
+	}
+}
+
+// TestImageForOtherProcessor: the image names the processor of its program. Before version 4.4, make hides the
+// variables of its command line from $(shell).
+func TestImageForOtherProcessor(t *testing.T) {
+	fake := filepath.Join(t.TempDir(), "go")
+	const script = "#!/bin/sh\nif [ $1 = env ]; then echo ${GOARCH:-amd64}; else echo go $*; fi\n"
+	if err := os.WriteFile(fake, []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	out, err := command(t, nil, "make", "image", "GO="+fake, "GOARCH=arm64")
+	if err != nil || !strings.Contains(out, "-arch arm64") {
+		t.Errorf("%v: %s", err, out)
 	}
 }

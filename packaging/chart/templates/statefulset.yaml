@@ -76,7 +76,7 @@ spec:
               value: /etc/kingbus/secret/peer-secret
             - name: KINGBUS_ADMIN_TOKEN_FILE
               value: /etc/kingbus/secret/admin-token
-            {{- if .Values.settings.source }}
+            {{- if and .Values.settings.source (not (index .Values.settings "source-password-command")) }}
             - name: KINGBUS_SOURCE_PASSWORD_FILE
               value: /etc/kingbus/secret/source-password
             {{- end }}
@@ -92,8 +92,10 @@ spec:
             {{- end }}
             {{- range $name, $value := .Values.settings }}
             {{- if ne (toString $value) "" }}
+            {{- /* toString would write a large number as 1e+06. */}}
+            {{- $text := ternary (toJson $value) (toString $value) (kindIs "float64" $value) }}
             - name: KINGBUS_{{ $name | upper | replace "-" "_" }}
-              value: {{ toString $value | quote }}
+              value: {{ quote $text }}
             {{- end }}
             {{- end }}
           ports:
