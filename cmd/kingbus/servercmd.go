@@ -77,9 +77,14 @@ func serverListCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the managed servers, and whether each could become the source now",
-		Example: "  kingbus server list\n  kingbus server list --json",
+		Example: "  kingbus server list\n  kingbus server list --upgrade\n  kingbus server list --json",
 	}
+	upgrade := cmd.Flags().Bool("upgrade", false,
+		"list the settings, accounts and plugins that stand in the way of an upgrade to MySQL 8.4 or 9.7")
 	return listing(p, cmd, serversPath, func(_ context.Context, _ *client, list []switchover.Listed) error {
+		if *upgrade && len(list) > 0 {
+			return writeUpgrades(p.stdout, list)
+		}
 		return writeServers(p.stdout, list)
 	})
 }
@@ -115,6 +120,27 @@ func writeServers(out io.Writer, list []switchover.Listed) error {
 			lacks, printable(can))
 	}
 	return w.Flush()
+}
+
+// writeUpgrades writes what stands in the way of an upgrade of each server.
+func writeUpgrades(out io.Writer, list []switchover.Listed) error {
+	var b strings.Builder
+	for _, l := range list {
+		lines := l.Upgrade
+		switch {
+		case l.State == nil:
+			lines = []string{"no answer: " + l.Error}
+		case l.Maria():
+			lines = []string{"not checked, because it is a MariaDB"}
+		case len(lines) == 0:
+			lines = []string{"no setting, account or plugin stands in the way"}
+		}
+		for _, line := range lines {
+			fmt.Fprintf(&b, "%s: %s\n", printable(l.Name), printable(line))
+		}
+	}
+	_, err := io.WriteString(out, b.String())
+	return err
 }
 
 func serverRemoveCommand(p process) *cobra.Command {

@@ -180,6 +180,8 @@ type Listed struct {
 	Obstacle string `json:"obstacle,omitempty"`
 	// Warnings are what will not work after a switch to the server.
 	Warnings []string `json:"warnings,omitempty"`
+	// Upgrade are the settings, accounts and plugins of the server that a newer MySQL does not support.
+	Upgrade []string `json:"upgrade,omitempty"`
 	// refusal is the error behind Obstacle.
 	refusal error
 }
@@ -190,7 +192,11 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	var wait sync.WaitGroup
 	source := slices.IndexFunc(out, func(l Listed) bool { return l.Source })
 	for i, s := range servers {
-		switch l := &out[i]; {
+		l := &out[i]
+		if l.State != nil && l.State.HasUpgradeChecks() {
+			wait.Go(func() { l.Upgrade = upgradeObstacles(ctx, s, *l.State) })
+		}
+		switch {
 		case l.State == nil || l.Source:
 		case source < 0:
 			l.Obstacle = "the present source does not answer, or is not a managed server"
@@ -200,6 +206,18 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	}
 	wait.Wait()
 	return out, err
+}
+
+// upgradeObstacles returns what stands in the way of an upgrade of a server, or why that is not known.
+func upgradeObstacles(ctx context.Context, s managed.Server, st managed.State) (out []string) {
+	err := managed.On(ctx, s, func(c managed.Conn) (err error) {
+		out, err = c.UpgradeObstacles(ctx, st)
+		return err
+	})
+	if err != nil {
+		out = append(out, "the check has failed: "+err.Error())
+	}
+	return out
 }
 
 // lookAll asks all servers for their state, all at once.
