@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/mysql/gtid"
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/internal/testkit/mysqltest"
 )
@@ -26,19 +30,21 @@ func TestManagedService(t *testing.T) {
 	green := startSource(t, dir, mysqltest.Options{Name: "green", Args: names})
 	replicateDirectly(t, green, blue)
 	execute(t, blue, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT)")
+	logInWithToken(t, dir, blue)
 	address := newDetour(t, blue.Addr())
 	settings := append(readsAccounts(t, dir, blue, "SELECT, LOCK TABLES"), "--source",
 		"mysql://repl@"+address.Addr().String())
 	c := newCluster(t, dir, blue, 3, settings...)
 	n := c.awaitLeader()
 	writes := startWrites(t, 0, blue, green)
-	service := startPurges(t, blue, green)
+	service := startPurges(t, n, blue, green)
 	writes.awaitMore(t)
 	replica := copyWithTableLocks(t, n, blue)
 
 	// The settings of the server keep the binlog for a month.
-	n.insist("source", "stop")
+	n.await("a file that the service has removed", func(admin.Status) bool { return service.removed.Load() })
 	service.pause()
+	n.insist("source", "stop")
 	n.insist("source", "start")
 	n.await("the warnings", func(s admin.Status) bool {
 		return s.Source.Kept != nil && s.Source.Kept.Warning != "" && len(s.Source.SemiSync.Risks) > 0
@@ -92,6 +98,27 @@ func TestManagedService(t *testing.T) {
 	checkRows(t, replica, count)
 }
 
+// logInWithToken starts a node that gets its password from a program. The first token is no longer valid, so the
+// node must run the program again.
+func logInWithToken(t *testing.T, dir string, src *mysqltest.Instance) {
+	t.Helper()
+	token := filepath.Join(dir, "token")
+	issue := func(text string) {
+		if err := os.WriteFile(token, []byte(text+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	issue("expired")
+	p := newProcess(t, dir, "with-token", src)
+	at := slices.Index(p.args, "--source-password-file")
+	p.args[at], p.args[at+1] = "--source-password-command", "cat "+token
+	p.start()
+	p.await("a refused login", func(s admin.Status) bool { return strings.Contains(s.Source.Error, "refuses") })
+	issue(password)
+	p.await("a login with the next token", func(s admin.Status) bool { return s.Source.Connected })
+	p.stop()
+}
+
 // replicateDirectly makes a server a replica of another one, without kingbus. When it returns, the replica
 // receives the binlog, so no file can be purged too early.
 func replicateDirectly(t *testing.T, replica, source *mysqltest.Instance) {
@@ -113,25 +140,29 @@ func promoteDirectly(t *testing.T, replica, source *mysqltest.Instance) {
 	execute(t, replica, "STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
 }
 
-// purges removes the binlog of servers as soon as a file is finished.
+// purges removes the binlog of servers as soon as kingbus has it. A fixed time would be too short on a slow
+// machine.
 type purges struct {
-	cancel context.CancelFunc
-	group  sync.WaitGroup
-	allow  sync.Mutex // locked while nothing may be purged
+	cancel  context.CancelFunc
+	group   sync.WaitGroup
+	removed atomic.Bool // whether the first server has removed a file that kingbus has read from it
+
+	mu     sync.Mutex // locked during a purge
+	paused bool
 }
 
-func startPurges(t *testing.T, servers ...*mysqltest.Instance) *purges {
+func startPurges(t *testing.T, n *node, servers ...*mysqltest.Instance) *purges {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &purges{cancel: cancel}
-	for _, inst := range servers {
+	for i, inst := range servers {
 		p.group.Go(func() {
-			for ; ctx.Err() == nil; pause(ctx, 500*time.Millisecond) {
-				p.allow.Lock()
-				if files, err := inst.BinlogFiles(ctx); err == nil { // the server may restart
-					_ = inst.Exec(ctx, "PURGE BINARY LOGS TO '"+files[len(files)-1].Name+"'; FLUSH BINARY LOGS")
+			for count := 0; ctx.Err() == nil; pause(ctx, 500*time.Millisecond) {
+				if p.purge(ctx, n, inst) {
+					if count++; i == 0 && count == 3 {
+						p.removed.Store(true)
+					}
 				}
-				p.allow.Unlock()
 			}
 		})
 	}
@@ -139,8 +170,35 @@ func startPurges(t *testing.T, servers ...*mysqltest.Instance) *purges {
 	return p
 }
 
-func (p *purges) pause()  { p.allow.Lock() }
-func (p *purges) resume() { p.allow.Unlock() }
+// purge removes all files of a server but the newest, if the node has their transactions, and begins another
+// file. It reports whether it did. Errors are expected, because the server may restart.
+func (p *purges) purge(ctx context.Context, n *node, inst *mysqltest.Instance) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	files, err := inst.BinlogFiles(ctx)
+	if err != nil || p.paused {
+		return false
+	}
+	rows, err := inst.Query(ctx, "SELECT @@GLOBAL.gtid_executed")
+	if err != nil {
+		return false
+	}
+	executed, err := gtid.ParseSet(rows[0][0])
+	pause(ctx, 100*time.Millisecond) // for the last transactions on their way
+	if s, failed := n.status(); err != nil || failed != nil || !s.Stream.Executed.ContainsSet(executed) {
+		return false
+	}
+	return inst.Exec(ctx, "PURGE BINARY LOGS TO '"+files[len(files)-1].Name+"'; FLUSH BINARY LOGS") == nil
+}
+
+func (p *purges) pause()  { p.set(true) }
+func (p *purges) resume() { p.set(false) }
+
+func (p *purges) set(paused bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.paused = paused
+}
 
 func (p *purges) stop() {
 	p.cancel()
