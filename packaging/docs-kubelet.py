@@ -30,7 +30,7 @@ def api(method, path, body=None, kind="application/json"):
     request = urllib.request.Request(
         SERVER + path, method=method, data=None if body is None else json.dumps(body).encode(),
         headers={"Authorization": "Bearer docs-check", "Content-Type": kind})
-    with urllib.request.urlopen(request, context=TRUST, timeout=10) as answer:
+    with urllib.request.urlopen(request, context=TRUST, timeout=60) as answer:
         return json.load(answer)
 
 
@@ -204,7 +204,7 @@ def provision():
         name = "pv-" + claim["metadata"]["uid"]
         if claim["status"].get("phase") != "Pending" or os.path.exists(f"/mnt/volumes/{name}"):
             continue
-        os.makedirs(f"/mnt/volumes/{name}")
+        os.makedirs(f"/mnt/volumes/{name}/lost+found", mode=0o700)  # as on a new ext4
         api("POST", "/api/v1/persistentvolumes", {
             "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
             "spec": {"capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
