@@ -2,6 +2,8 @@ package rows
 
 import (
 	"bytes"
+	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,5 +61,19 @@ func TestSharedJSON(t *testing.T) {
 	null := append([]byte{jsonSmallArray, 100, 0, 48, 1}, bytes.Repeat([]byte{jsonLiteral, 2, 0}, 100)...)
 	if got, want := jsonText(null), "["+strings.Repeat("false, ", 99)+"false]"; got != want {
 		t.Errorf("got %s", got)
+	}
+}
+
+// TestCutRow: the beginning of an event gives the values before a huge one.
+func TestCutRow(t *testing.T) {
+	table := &Table{Columns: []Column{{kind: typeTiny}, {kind: typeBlob, meta: 1}, {kind: typeTiny}}}
+	ev := insert(3, []byte{7}, append([]byte{0, 42, 200}, make([]byte, 201)...))
+	var got []Value
+	err := Parse(ev[:len(ev)-100], binlog.ChecksumNone, table, func(r Row) bool {
+		got = append(got, r.After...)
+		return true
+	})
+	if want := []Value{{Text: "42"}, {Cut: true}, {Cut: true}}; !errors.Is(err, ErrCut) || !slices.Equal(got, want) {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }

@@ -31,6 +31,7 @@ type Value struct {
 	Text   string
 	Null   bool
 	Absent bool // the event does not have the column
+	Cut    bool // the given part of the event ends in this value, or before it
 	// Partial means that Text lists the changes of a JSON document, not the whole document.
 	Partial bool
 }
@@ -85,8 +86,8 @@ func TableID(head []byte) uint64 {
 }
 
 // Parse calls each with the rows of an event, in order, until each returns false. t is the event's table.
-// The values are valid after the call. ev is the whole event or its beginning. In that case, Parse returns
-// ErrCut after the last whole row.
+// The values are valid after the call. ev is the whole event or its beginning. In that case, Parse
+// returns ErrCut, and the last row can have values that are Cut.
 //
 //	size field, after the header
 //	   6 id of the table
@@ -121,6 +122,7 @@ func Parse(ev []byte, c binlog.Checksum, t *Table, each func(Row) bool) error {
 		if r.Rest, err = inflate(r.Rest); err != nil && !cut {
 			return err
 		}
+		cut = cut || len(r.Rest) == maxInflated
 	}
 	for len(r.Rest) > 0 && !r.Bad {
 		var row Row
@@ -135,8 +137,9 @@ func Parse(ev []byte, c binlog.Checksum, t *Table, each func(Row) bool) error {
 			}
 			row.After = t.image(&r, after, changed)
 		}
-		r.Bad = r.Bad || len(r.Rest) == left // without any column, the next row would be the same, forever
-		if !r.Bad && !each(row) {
+		if len(r.Rest) == left { // without any column, the next row would be the same, forever
+			r.Bad = true
+		} else if (!r.Bad || cut) && !each(row) {
 			return nil
 		}
 	}
@@ -184,6 +187,7 @@ func (t *Table) image(r *binlog.Reader, present []byte, partial *partialJSON) []
 		case !has(present, i):
 			out[i].Absent = true
 			continue
+		case r.Bad:
 		case has(null, n):
 			out[i].Null = true
 		case partial.changes(t, i):
@@ -192,7 +196,7 @@ func (t *Table) image(r *binlog.Reader, present []byte, partial *partialJSON) []
 			out[i].Text = t.Columns[i].value(r)
 		}
 		if n++; r.Bad {
-			return out
+			out[i] = Value{Cut: true}
 		}
 	}
 	return out

@@ -3,6 +3,7 @@ package rows
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
@@ -92,8 +93,14 @@ func compare(t *testing.T, g *golden, table *Table, n int, v Value, want string)
 	c := table.Columns[n]
 	if c.Name == "" { // MySQL 5.6 tells neither signs nor members
 		switch columns("mysql-5.6")[n].name {
-		case "tu", "mu", "bu", "e", "st":
+		case "e", "st":
 			return
+		case "t", "s", "m", "b":
+			got, _, _ = strings.Cut(got, " (")
+		case "tu", "mu", "bu":
+			if _, unsigned, both := strings.Cut(got, " ("); both {
+				got = strings.TrimSuffix(unsigned, ")")
+			}
 		}
 	}
 	if got != want {

@@ -44,6 +44,7 @@ type Column struct {
 	// Members are the texts of an ENUM or SET, if the event has them.
 	Members  []string
 	Unsigned bool
+	signed   bool // the event says so; without metadata, a column is neither signed nor Unsigned
 	kind     byte
 	meta     uint16
 	binary   bool // a string of bytes, not of characters; only known if the event says so
@@ -228,6 +229,7 @@ func (t *Table) optional(r *binlog.Reader) {
 			for n := range t.Columns {
 				if t.Columns[n].numeric() {
 					t.Columns[n].Unsigned = i/8 < len(v.Rest) && v.Rest[i/8]&(0x80>>(i%8)) != 0
+					t.Columns[n].signed = !t.Columns[n].Unsigned
 					i++
 				}
 			}

@@ -71,14 +71,19 @@ func (c *Column) value(r *binlog.Reader) string {
 	return c.moment(r)
 }
 
-// whole reads an integer of n bytes.
+// whole reads an integer of n bytes. If the value depends on whether the column is unsigned, and
+// that is not known, it returns both values as mysqlbinlog does: "-1 (255)".
 func (c *Column) whole(r *binlog.Reader, n uint64) string {
 	v := r.Uint(n)
 	if c.Unsigned {
 		return strconv.FormatUint(v, 10)
 	}
 	shift := 64 - 8*n
-	return strconv.FormatInt(int64(v<<shift)>>shift, 10)
+	signed := int64(v<<shift) >> shift
+	if signed < 0 && !c.signed {
+		return fmt.Sprintf("%d (%d)", signed, v)
+	}
+	return strconv.FormatInt(signed, 10)
 }
 
 func (c *Column) member(n uint64) string {
