@@ -498,7 +498,8 @@ var examplePath = strings.NewReplacer("{name}", "b.000001", "{session}", "4", "{
 func protectedRequests(s *Server) []string {
 	requests := []string{"GET /debug/pprof/heap", "GET /api/v1/binlogs/current"}
 	for _, r := range s.routes(nil) {
-		if !r.open && !strings.HasSuffix(r.path, "/profile") && !strings.HasSuffix(r.path, "/trace") {
+		slow := strings.HasSuffix(r.path, "/profile") || strings.HasSuffix(r.path, "/trace") || r.path == streamPath
+		if !r.open && !slow {
 			requests = append(requests, r.method+" "+examplePath.Replace(r.path))
 		}
 	}

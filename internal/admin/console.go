@@ -2,11 +2,14 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -53,6 +56,11 @@ func (s *Server) consoleRoutes() []route {
 			Login{}, nil,
 		},
 		{"DELETE", "/api/v1/console/session", true, s.logout, "Log out of the console", nil, nil},
+		{
+			"GET", streamPath, false, s.stream,
+			"Server-sent events, each second: \"topology\" has /api/v1/topology as HTML, which may change in any " +
+				"release, and \"commits\" has what is new in /api/v1/commits", nil, media("text/event-stream"),
+		},
 	}
 }
 
@@ -61,10 +69,6 @@ func (s *Server) pages() []route {
 	return []route{
 		{"GET", "/console/{$}", true, s.overview, "The console", nil, page},
 		{"GET", "/console/files/{name}", true, s.asset, "A script, style or picture of the console", nil, plain},
-		{
-			"GET", "/console/stream", false, s.stream,
-			"Each second, the topology as HTML, and new commits", nil, media("text/event-stream"),
-		},
 		{"GET", "/console/binlog", true, s.files, "The console: the binlog files", nil, page},
 		{"GET", "/console/binlog/{file}", true, s.fileView, "The console: transactions from ?pos=N on", nil, page},
 		{
@@ -82,8 +86,20 @@ type View struct {
 	Title string
 	Node  string
 	Page  any
-	// Error is shown instead of the page.
-	Error *Failure
+	// Session is true if the browser can log out. With a certificate, it cannot.
+	Session bool
+	// Error is shown instead of the page. Asked is what the user wanted to find.
+	Error  *Failure
+	Asked  string
+	status int
+}
+
+// fail makes the view show an error, if there is one.
+func (v *View) fail(err error) {
+	if err != nil {
+		status, f := failureOf(err)
+		v.status, v.Error = status, &f
+	}
 }
 
 // html answers with a page. Without a login, it is the login page.
@@ -91,9 +107,8 @@ func (s *Server) html(w http.ResponseWriter, r *http.Request, name string, v Vie
 	if callerOf(r.Context()).rights == mayNothing {
 		name, v = "login", View{Title: "Log in"}
 	}
-	status := http.StatusOK
-	if v.Error != nil {
-		status, name = http.StatusNotFound, "error"
+	if v.Session = callerOf(r.Context()).session; v.Error != nil {
+		name = "error"
 	}
 	var b bytes.Buffer
 	if err := console.Write(&b, name, v); err != nil {
@@ -103,7 +118,7 @@ func (s *Server) html(w http.ResponseWriter, r *http.Request, name string, v Vie
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", policy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
-	w.WriteHeader(status)
+	w.WriteHeader(cmp.Or(v.status, http.StatusOK))
 	_, _ = w.Write(b.Bytes()) // an error means that the client has disconnected
 }
 
@@ -121,9 +136,7 @@ func (s *Server) asset(w http.ResponseWriter, r *http.Request) {
 func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	v := View{Title: "Overview"}
 	if callerOf(r.Context()).rights > mayNothing {
-		ctx, cancel := context.WithTimeout(r.Context(), serversTime)
-		defer cancel()
-		t := s.topology(s.live.managed(ctx))
+		t := s.topology(s.live.managed())
 		v.Node, v.Page = t.Node, newOverview(t, s.history(0))
 	}
 	s.html(w, r, "overview", v)
@@ -249,9 +262,9 @@ func (s *Server) transaction(w http.ResponseWriter, r *http.Request) {
 
 // FilesView is the page with the binlog files.
 type FilesView struct {
-	Files []BinlogFile
-	// Asked is what the user wants to find.
-	Asked string
+	Files []BinlogFile // the newest first
+	// Recent is the second of the newest event, or "" if there is none.
+	Recent string
 }
 
 // files shows the binlog files, or goes to the place that ?find= names: a time, a GTID or a position.
@@ -263,33 +276,39 @@ func (s *Server) files(w http.ResponseWriter, r *http.Request) {
 	}
 	st := s.snapshot()
 	v.Node = st.Cluster.Name
-	asked := strings.TrimSpace(r.URL.Query().Get("find"))
-	if asked != "" {
-		place, err := s.look(r.Context(), asked)
+	if v.Asked = strings.TrimSpace(r.URL.Query().Get("find")); v.Asked != "" {
+		place, err := s.look(r.Context(), v.Asked)
 		if err == nil {
-			to := "/console/binlog/" + place.File + "?pos=" + strconv.FormatUint(place.Pos, 10)
+			to := "/console/binlog/" + url.PathEscape(place.File) + "?pos=" + strconv.FormatUint(place.Pos, 10)
 			http.Redirect(w, r, to, http.StatusSeeOther)
 			return
 		}
-		_, f := failureOf(err)
-		v.Error = &f
+		v.fail(err)
 	}
-	v.Page = FilesView{binlogFiles(st), asked}
+	files := FilesView{Files: binlogFiles(st)}
+	slices.Reverse(files.Files)
+	if last := st.Stream.LastEvent; !last.IsZero() {
+		files.Recent = last.UTC().Format(time.DateTime)
+	}
+	v.Page = files
 	s.html(w, r, "files", v)
 }
 
 // look finds the place that a text names.
 func (s *Server) look(ctx context.Context, text string) (binlog.Position, error) {
 	var t stream.Target
-	if id, err := gtid.ParseAnyGTID(text); err == nil { // it would also be a position
+	// The order matters: a date looks like a GTID of MariaDB, and a time or a GTID like a position.
+	if at, ok := parseTime(text); ok {
+		t.Time = stream.At(at)
+	} else if id, err := gtid.ParseAnyGTID(text); err == nil {
 		t.GTID = id
 	} else if at, err := binlog.ParsePosition(text); err == nil {
 		t.Position = at
-	} else if at, ok := parseTime(text); ok {
-		t.Time = stream.At(at)
 	} else {
-		return binlog.Position{}, fail(CodeBadRequest, "this is neither a time like 2026-01-31 12:00:00 (UTC), nor a "+
-			"GTID, nor a position like FILE:NUMBER")
+		return binlog.Position{}, &failure{
+			CodeBadRequest, errors.New("this is neither a time, nor a GTID, nor a position"),
+			"write it like 2026-01-31 12:00:00, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or binlog.000042:157",
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, viewTime)
 	defer cancel()
@@ -320,10 +339,7 @@ func (s *Server) fileView(w http.ResponseWriter, r *http.Request) {
 	v := View{Title: r.PathValue("file")}
 	if callerOf(r.Context()).rights > mayNothing {
 		out, err := s.transactionsIn(r, r.PathValue("file"))
-		if err != nil {
-			_, f := failureOf(err)
-			v.Error = &f
-		}
+		v.fail(err)
 		v.Node, v.Page = s.snapshot().Cluster.Name, FileView{r.PathValue("file"), out}
 	}
 	s.html(w, r, "transactions", v)
@@ -339,10 +355,7 @@ func (s *Server) transactionView(w http.ResponseWriter, r *http.Request) {
 	v := View{Title: r.PathValue("file") + ":" + r.PathValue("pos")}
 	if callerOf(r.Context()).rights > mayNothing {
 		out, err := s.events(r)
-		if err != nil {
-			_, f := failureOf(err)
-			v.Error = &f
-		}
+		v.fail(err)
 		v.Node, v.Page = s.snapshot().Cluster.Name, TransactionView{r.PathValue("file"), r.PathValue("pos"), out}
 	}
 	s.html(w, r, "transaction", v)

@@ -13,6 +13,8 @@ import (
 
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/semisync"
+	"kingbus/internal/server"
 )
 
 const readToken = "the token that may only look"
@@ -20,7 +22,7 @@ const readToken = "the token that may only look"
 // others is a cluster of one node, with one slow commit.
 type others struct{}
 
-func (others) Readers(own []Reader) []Reader { return own }
+func (others) Reports() map[string]NodeReport { return nil }
 
 func (others) Commits(after int64) []meter.Second {
 	if after >= 1990 {
@@ -155,7 +157,7 @@ func TestConsolePages(t *testing.T) {
 	s := newConsole(t, st, &now)
 	cookie := enter(t, s, `{"token": "`+testToken+`"}`)
 	for path, want := range map[string]string{
-		"/console/": "the leader&#39;s disk was slow", "/console/binlog": "b.000002",
+		"/console/": "writing to the leader&#39;s disk", "/console/binlog": "b.000002",
 		"/console/binlog/b.000001": "no such binlog file", "/console/binlog/b.000001/4": "no such binlog file",
 		"/console/binlog?find=tomorrow": "neither a time",
 	} {
@@ -238,16 +240,36 @@ func TestConsoleKill(t *testing.T) {
 	now := time.Unix(2000, 0)
 	s := newServerWith(t, func(cfg *Config) { cfg.Others, cfg.Now = far{}, func() time.Time { return now } })
 	text := browse(s, "GET", "/console/", "", enter(t, s, `{"token": "`+testToken+`"}`)).Body.String()
-	if strings.Count(text, "On n2: <") != 1 || strings.Contains(text, "On n1: <") {
+	if strings.Count(text, "End its session, on n2") != 1 || strings.Contains(text, "End its session, on n3") {
 		t.Errorf("the page does not say where to run `kingbus replica kill`: %s", text)
+	}
+}
+
+// TestConsoleOthers: a page shows the refused replicas of other nodes, and the lag that the leader knows.
+func TestConsoleOthers(t *testing.T) {
+	st := sample()
+	st.Cluster.Leader, st.Cluster.Members[0].Leader, st.Cluster.Members[1].Leader = "n2", false, true
+	st.Source.Connected, st.Source.LeaderSemiSync = false, &semisync.Status{}
+	s := newServerWith(t, func(cfg *Config) { cfg.Others, cfg.Status = far{}, func() Status { return st } })
+	text := textOf(get(s, "/console/").Body.String())
+	for _, want := range []string{"db7 : it was stopped by n2 with error 1236", "leader 0 B/s, 1 min behind"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q: %s", want, text)
+		}
 	}
 }
 
 // far has a client of another node.
 type far struct{ others }
 
-func (far) Readers(own []Reader) []Reader {
-	return append(own, Reader{Node: "n2", Session: own[0].Session})
+func (far) Reports() map[string]NodeReport {
+	return map[string]NodeReport{
+		"n2": {
+			Readers: []Reader{{Node: "n2", Session: 4}}, SecondsBehind: new(90.0),
+			TurnedAway: []server.TurnedAway{{ReportHost: "db7", Final: true, Reason: "the binlog was purged"}},
+		},
+		"n3": {Readers: []Reader{{Node: "n3", Session: 4}}}, // the node is down
+	}
 }
 
 // TestLive: however often pages are opened again, one goroutine feeds them, and Shutdown waits for it.

@@ -29,36 +29,76 @@ type live struct {
 		at      time.Time
 		looking bool
 		list    []switchover.Listed
+		source  string // see sawSource
 	}
 }
 
 const (
-	liveEvery = time.Second
-	// serversEvery is how often the managed servers are asked, and serversTime how long they may take.
+	streamPath = "/console/stream"
+	liveEvery  = time.Second
+	// serversEvery is how often the managed servers are asked, and serversWait how long a request
+	// waits for them.
 	serversEvery = 5 * time.Second
-	serversTime  = 4 * time.Second
+	serversWait  = 2 * time.Second
 	// maxPages limits the open pages.
 	maxPages = 200
+	// lateCommits is how many seconds the commits may need from the leader to this node.
+	lateCommits = 5
 )
 
-// managed returns the managed servers. If they were seen a moment ago, it does not ask them again.
-func (l *live) managed(ctx context.Context) []switchover.Listed {
-	l.servers.Lock()
-	old := l.s.cfg.Now().Sub(l.servers.at) >= serversEvery
-	list, look := l.servers.list, old && !l.servers.looking
-	l.servers.looking = l.servers.looking || look
-	l.servers.Unlock()
-	if !look {
-		return list
+// managed returns the managed servers. If they were not seen a moment ago, it asks them again, and
+// waits at most serversWait for that.
+func (l *live) managed() []switchover.Listed {
+	if done := l.askServers(); done != nil {
+		select {
+		case <-done:
+		case <-time.After(serversWait):
+		}
 	}
-	found, err := l.s.cfg.Servers.List(ctx)
+	return l.lastServers()
+}
+
+func (l *live) lastServers() []switchover.Listed {
 	l.servers.Lock()
 	defer l.servers.Unlock()
-	if l.servers.looking = false; err == nil {
-		l.servers.list = found
-	}
-	l.servers.at = l.s.cfg.Now()
 	return l.servers.list
+}
+
+// askServers begins to ask the managed servers if that is due, and returns nil if not. All pages get
+// the result, so it does not depend on the request of one of them.
+func (l *live) askServers() (done chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.servers.Lock()
+	defer l.servers.Unlock()
+	now := l.s.cfg.Now()
+	if l.closed || l.servers.looking || now.Sub(l.servers.at) < serversEvery {
+		return nil
+	}
+	l.servers.at, l.servers.looking, done = now, true, make(chan struct{})
+	l.tasks.Go(func() {
+		defer close(done)
+		ctx, cancel := context.WithTimeout(l.s.stopping, changeTime) // as for a dry run
+		defer cancel()
+		found, err := l.s.cfg.Servers.List(ctx)
+		l.servers.Lock()
+		defer l.servers.Unlock()
+		if l.servers.looking = false; err == nil {
+			l.servers.list = found
+		}
+	})
+	return done
+}
+
+// sawSource makes managed ask the servers again if the source is another one, is lost, or is back.
+func (l *live) sawSource(s SourceSummary) {
+	l.servers.Lock()
+	defer l.servers.Unlock()
+	now := fmt.Sprint(s.Address, s.Alive)
+	if l.servers.source != "" && l.servers.source != now {
+		l.servers.at = time.Time{}
+	}
+	l.servers.source = now
 }
 
 // add adds a page. It returns nil if there are too many, or if the server stops.
@@ -104,14 +144,9 @@ func (l *live) remove(c chan []byte) {
 
 // run sends messages until no page is open.
 func (l *live) run() {
-	last, before := l.s.cfg.Now().Unix(), look{}
+	last := l.s.cfg.Now().Unix() - lateCommits
 	for {
-		l.tasks.Go(func() { // its result comes with a later message
-			ctx, cancel := context.WithTimeout(l.s.stopping, serversTime)
-			defer cancel()
-			l.managed(ctx)
-		})
-		message := l.message(&last, &before)
+		message := l.message(&last)
 		l.mu.Lock()
 		if len(l.pages) == 0 || l.s.stopping.Err() != nil {
 			l.running = false
@@ -126,6 +161,7 @@ func (l *live) run() {
 			c <- message
 		}
 		l.mu.Unlock()
+		l.askServers() // its result comes with a later message
 		select {
 		case <-l.s.stopping.Done():
 		case <-time.After(liveEvery):
@@ -134,15 +170,9 @@ func (l *live) run() {
 }
 
 // message returns two server-sent events: the topology as HTML, and the commits after last as JSON.
-func (l *live) message(last *int64, before *look) []byte {
-	l.servers.Lock()
-	servers := l.servers.list
-	l.servers.Unlock()
+func (l *live) message(last *int64) []byte {
 	var out, page bytes.Buffer
-	t := l.s.topology(servers)
-	newest := before.again(&t)
-	view := newOverview(t, l.s.history(0))
-	view.before = newest
+	view := newOverview(l.s.topology(l.lastServers()), l.s.history(0))
 	if err := console.Write(&page, "topology", view); err != nil {
 		l.s.cfg.Log.Error("cannot write a page of the console", "error", err)
 	}
@@ -153,7 +183,8 @@ func (l *live) message(last *int64, before *look) []byte {
 		}
 		out.WriteString("\n")
 	}
-	event("topology", page.Bytes())
+	// A carriage return in the name of a client would end a line of the event.
+	event("topology", bytes.ReplaceAll(page.Bytes(), []byte("\r"), []byte("&#13;")))
 	if seconds := l.s.history(*last); len(seconds) > 0 {
 		*last = seconds[len(seconds)-1].At
 		b, _ := json.Marshal(Commits{seconds}) // cannot fail

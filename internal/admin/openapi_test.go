@@ -183,7 +183,7 @@ func TestDescribedRoutes(t *testing.T) {
 				path,
 			)
 			ctx := t.Context()
-			if path == "/debug/pprof/profile" ||
+			if path == streamPath || path == "/debug/pprof/profile" ||
 				path == "/debug/pprof/trace" { // these take long, unless the client disconnects
 				gone, cancel := context.WithCancel(ctx)
 				cancel()

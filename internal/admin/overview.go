@@ -4,37 +4,315 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"kingbus/internal/console"
 	"kingbus/internal/meter"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/settings/config"
+	"kingbus/internal/switchover"
 )
 
-// Overview is what the first page of the console shows.
+// Overview is what the first page of the console shows: a Topology as boxes, and the slowest commits.
 type Overview struct {
 	Topology
-	Slow   []SlowCommit
-	before uint64 // the newest entry that a node had applied at the last look
+	SourceBox                                      Box
+	ServerBoxes, NodeBoxes, ReaderBoxes, SlotBoxes []Box
+	Slowest                                        []SlowCommit
+}
+
+// Box is a part of the topology. Its Name and State are always shown, and the rest after a click.
+type Box struct {
+	ID, Name, State string
+	Level           string // good, warn, bad, or "" if there is nothing to judge
+	// From is the ID of the box that sends the binlog to this one. Edge has the rate and the lag.
+	From, Edge string
+	Child      bool // drawn below From, not beside it
+	Problems   []Problem
+	Facts      []string
+	Actions    []Action
+	Rows       []ReaderRow // the clients of a group
+}
+
+// Action is a command to copy. Result is what its dry run says.
+type Action struct{ Label, Command, Result string }
+
+// ReaderRow is a client in a group.
+type ReaderRow struct {
+	ID, Name, Lag, State, Command string
+	Late                          bool
+}
+
+func action(label string, words ...any) Action {
+	return Action{Label: label, Command: "kingbus " + console.Command(words...)}
+}
+
+// flow describes an edge.
+func flow(rate uint64, behind float64) string {
+	return config.FormatSize(rate) + "/s, " + console.Span(behind) + " behind"
+}
+
+func newOverview(t Topology, seconds []meter.Second) Overview {
+	o := Overview{Topology: t, SourceBox: t.sourceBox(), Slowest: slowestOf(seconds)}
+	for _, l := range t.Servers {
+		if !l.Source && l.Name != t.Source.Name {
+			o.ServerBoxes = append(o.ServerBoxes, t.serverBox(l))
+		}
+	}
+	nodes := slices.Clone(t.Nodes)
+	if i := slices.IndexFunc(nodes, t.leads); i > 0 {
+		nodes = slices.Concat(nodes[i:i+1], nodes[:i], nodes[i+1:])
+	}
+	for _, m := range nodes {
+		o.NodeBoxes = append(o.NodeBoxes, t.nodeBox(m))
+		o.ReaderBoxes = append(o.ReaderBoxes, t.readerBoxes(m.Name)...)
+	}
+	if t.Archive != nil {
+		o.NodeBoxes = append(o.NodeBoxes, t.archiveBox())
+	}
+	o.SlotBoxes = t.slotBoxes()
+	return o
+}
+
+func (t Topology) leads(m cluster.MemberStatus) bool { return m.Leader && m.Up }
+
+// box returns a box with its problems.
+func (t Topology) box(about, name, state string) Box {
+	b := Box{ID: about + "-" + name, Name: name, State: state, Level: "good"}
+	for _, p := range t.Problems {
+		if p.About == about && p.Name == name {
+			b.Problems, b.Level = append(b.Problems, p), "warn"
+		}
+	}
+	return b
+}
+
+func (t Topology) sourceBox() Box {
+	s := t.Source
+	b := t.box("source", cmp.Or(s.Name, s.Address), "connected")
+	b.ID = "source"
+	if s.Address == "" {
+		b.Name, b.State, b.Level = "No source", s.State, ""
+		return b
+	}
+	b.Facts = []string{s.Address, "Version: " + cmp.Or(s.Version, "not known")}
+	switch {
+	case s.Alive:
+		if len(b.Problems) > 0 {
+			b.State += ", with a problem"
+		}
+		b.Facts = append(b.Facts, "Semi-sync: "+s.SemiSync)
+		b.Actions = []Action{action("Stop following it", "source", "stop")}
+	case s.State == SourceStopped:
+		b.State, b.Level = s.State, "bad"
+		b.Actions = []Action{action("Follow it again", "source", "start")}
+	default:
+		b.State, b.Level = "not connected", "bad"
+		if len(t.Servers) > 1 {
+			b.Actions = []Action{action("If it is lost, replace it", "source", "failover")}
+		}
+	}
+	if sw := t.Switch; sw != nil && sw.Ended() {
+		text := fmt.Sprintf("Last switch, to %s: %s", cmp.Or(sw.To, "another server"), sw.Step)
+		b.Facts = append(b.Facts, strings.TrimSuffix(text+". "+sw.Error, ". "))
+	}
+	return b
+}
+
+func (t Topology) serverBox(l switchover.Listed) Box {
+	b := t.box("server", l.Name, "can take over")
+	b.Facts = []string{l.Address()}
+	dry := action("Check a switch", "source", "switch", l.Name, "--dry-run")
+	switch {
+	case l.Error != "":
+		b.State, b.Level = "does not answer", "bad"
+		return b
+	case !l.Errant.IsEmpty():
+		b.State = "has errant transactions"
+		b.Actions = []Action{action("Make it a replica again", "server", "rejoin", l.Name)}
+		return b
+	case !t.Source.Alive:
+		b.State, b.Level = "answers", ""
+		b.Actions = []Action{action("If the source is lost, replace it", "source", "failover", "--to", l.Name)}
+		return b
+	case l.Obstacle != "":
+		b.State, dry.Result = "cannot take over", l.Name+" cannot become the source: "+l.Obstacle
+	case len(l.Warnings) > 0:
+		dry.Result = l.Name + " can become the source, but: " + strings.Join(l.Warnings, "; ")
+	default:
+		dry.Result = l.Name + " can become the source"
+	}
+	b.Actions = []Action{dry, action("Make it the source", "source", "switch", l.Name)}
+	return b
+}
+
+func (t Topology) nodeBox(m cluster.MemberStatus) Box {
+	b := t.box("node", m.Name, "voter")
+	if m.Address != "" {
+		b.Facts = []string{m.Address}
+	}
+	switch {
+	case !m.Up:
+		b.State, b.Level = "down", "bad"
+	case m.Leader:
+		b.State, b.From = "leader", "source"
+		if s := t.Source; s.Alive && s.SecondsBehind != nil {
+			b.Edge = flow(s.Rate, *s.SecondsBehind)
+		}
+	case m.Learner:
+		b.State = "learner"
+	default:
+		b.Actions = []Action{action("Make it the leader", "node", "transfer", m.Name)}
+	}
+	if !t.leads(m) && slices.ContainsFunc(t.Nodes, t.leads) {
+		b.From, b.Child = "node-"+t.Leader, true
+	}
+	// The nodes report only twice a second. So one that has what was there a moment ago is up to date.
+	switch lag := t.applied - min(t.applied, m.Applied); {
+	case !m.Up:
+	case m.Hangs:
+		b.State, b.Level = b.State+", disk hangs", "bad"
+	case m.Full:
+		b.State, b.Level = b.State+", disk full", "bad"
+	case m.Installing != nil:
+		b.State, b.Level = b.State+", fetches the log", "warn"
+	case m.Leader:
+	case lag > 0:
+		b.State += fmt.Sprintf(", %d entries behind", lag)
+	default:
+		b.State += ", up to date"
+	}
+	return b
+}
+
+func (t Topology) archiveBox() Box {
+	a := t.Archive
+	b := t.box("archive", "", config.FormatSize(a.Bytes)+", "+console.Span(a.BehindSeconds)+" behind")
+	b.Name, b.Facts = "Archive", []string{a.URL}
+	b.Actions = []Action{action("List its files", "archive", "list")}
+	if slices.ContainsFunc(t.Nodes, t.leads) {
+		b.From, b.Child = "node-"+t.Leader, true
+	}
+	if !a.Newest.IsZero() {
+		b.Facts = append(b.Facts, "Restorable: "+a.Oldest.UTC().Format(time.DateTime)+" to "+
+			a.Newest.UTC().Format(time.DateTime)+" UTC")
+	}
+	if a.Error != "" {
+		b.State, b.Level = "failing, "+b.State, "bad"
+	}
+	return b
+}
+
+// maxBoxes is how many clients of a node get a box each. More are one group.
+const maxBoxes = 5
+
+// readerBoxes returns the clients of a node. Their order does not follow the lag, because a button
+// must not move away under the pointer.
+func (t Topology) readerBoxes(node string) (out []Box) {
+	readers := slices.DeleteFunc(slices.Clone(t.Readers), func(r Reader) bool { return r.Node != node })
+	slices.SortFunc(readers, byName)
+	if len(readers) > maxBoxes {
+		return []Box{groupBox(node, readers)}
+	}
+	for _, r := range readers {
+		b := Box{
+			ID: r.id(), Name: r.Name, State: "reads from " + node, Level: "good", From: "node-" + node,
+			Edge: flow(r.Rate, float64(r.LagSeconds)),
+			Facts: []string{
+				fmt.Sprintf("%s, account %s, server id %d", r.Address, r.User, r.ServerID),
+				fmt.Sprintf("State: %s, %s behind", r.State, config.FormatSize(r.LagBytes)),
+			},
+			Actions: []Action{action("End its session, on "+node, "replica", "kill", r.Session)},
+		}
+		if r.Late() {
+			b.State, b.Level, b.Problems = "lags or waits at "+node, "warn", []Problem{r.problem()}
+		}
+		out = append(out, b)
+	}
+	return out
+}
+
+func (r Reader) id() string { return fmt.Sprintf("reader-%s-%d", r.Node, r.Session) }
+
+// groupBox returns one box for many clients. The late ones come first.
+func groupBox(node string, readers []Reader) Box {
+	var late, others []ReaderRow
+	var rate uint64
+	var lag uint32
+	for _, r := range readers {
+		rate, lag = rate+r.Rate, max(lag, r.LagSeconds)
+		row := ReaderRow{
+			ID: r.id(), Name: r.Name + " (" + r.User + ")", State: r.State, Late: r.Late(),
+			Lag:     console.Span(float64(r.LagSeconds)) + ", " + config.FormatSize(r.LagBytes),
+			Command: action("", "replica", "kill", r.Session).Command,
+		}
+		if r.WaitsFor != "" {
+			row.State = "waits for " + r.WaitsFor
+		}
+		if row.Late {
+			late = append(late, row)
+		} else {
+			others = append(others, row)
+		}
+	}
+	b := Box{
+		ID: "readers-" + node, Name: fmt.Sprintf("%d at %s", len(readers), node), State: "none lags", Level: "good",
+		From: "node-" + node, Edge: flow(rate, float64(lag)), Rows: append(late, others...),
+		Facts: []string{"To end a session, run its command on " + node + "."},
+	}
+	if len(late) > 0 {
+		b.State, b.Level = fmt.Sprintf("%d lag or wait", len(late)), "warn"
+	}
+	return b
+}
+
+func (t Topology) slotBoxes() (out []Box) {
+	for _, s := range t.Slots {
+		b := t.box("slot", s.Name, s.State())
+		b.Facts = []string{"Account " + s.User + ", keeps the binlog from " + s.File + " on"}
+		b.Actions = []Action{action("Drop it", "slot", "drop", s.Name)}
+		switch {
+		case s.Lost != "":
+			b.Level, b.Facts = "bad", nil
+		case !s.Connected:
+			b.Level = "warn"
+			b.Facts = append(b.Facts, "Its consumer is not connected. The slot is lost at "+
+				config.FormatSize(s.MaxBytes)+" or "+console.Span(float64(s.MaxSeconds)))
+		}
+		if s.HeldBytes > 0 {
+			b.State += ", holds back " + config.FormatSize(s.HeldBytes)
+		}
+		out = append(out, b)
+	}
+	return out
 }
 
 // SlowCommit is one of the slowest commits.
 type SlowCommit struct {
 	Time string
 	meter.Commit
-	Why string
+	// Slow is false if the commit is only among the slowest because all were fast.
+	Slow bool
+	Why  string
 }
 
-// maxSlow is how many slow commits are shown.
-const maxSlow = 10
+const (
+	// maxSlowest is how many of the slowest commits are shown.
+	maxSlowest = 10
+	// slowCommit is the time from which a commit is marked as slow, in microseconds.
+	slowCommit = 100_000
+)
 
-func newOverview(t Topology, seconds []meter.Second) Overview {
-	out := Overview{Topology: t}
+func slowestOf(seconds []meter.Second) (out []SlowCommit) {
 	worst := slices.Clone(seconds)
-	slices.SortFunc(worst, func(a, b meter.Second) int {
+	slices.SortStableFunc(worst, func(a, b meter.Second) int {
 		return cmp.Compare(b.Slowest.Steps.Sum(), a.Slowest.Steps.Sum())
 	})
-	for _, s := range worst[:min(len(worst), maxSlow)] {
-		out.Slow = append(out.Slow, SlowCommit{
-			time.Unix(s.At, 0).UTC().Format("15:04:05"), s.Slowest, why(s.Slowest.Steps),
+	for _, s := range worst[:min(len(worst), maxSlowest)] {
+		steps := s.Slowest.Steps
+		out = append(out, SlowCommit{
+			time.Unix(s.At, 0).UTC().Format(time.TimeOnly), s.Slowest, steps.Sum() >= slowCommit, why(steps),
 		})
 	}
 	return out
@@ -42,80 +320,14 @@ func newOverview(t Topology, seconds []meter.Second) Overview {
 
 // why says what took most of a commit's time.
 func why(s meter.Steps) string {
-	took := func(us uint64, text string) string { return fmt.Sprintf("%.1f ms: %s", float64(us)/1000, text) }
+	took := func(us uint64, text string) string { return fmt.Sprintf("%.1f ms %s", float64(us)/1000, text) }
 	switch s.Longest() {
 	case "sync":
-		return took(s.Sync, "the leader's disk was slow")
+		return took(s.Sync, "writing to the leader's disk")
 	case "quorum":
-		return took(s.Quorum, "the disks of the other nodes, or the network to them, were slow")
+		return took(s.Quorum, "waiting for the other nodes: their disks, or the network")
 	case "acknowledge":
-		return took(s.Acknowledge, "the source was told late: replicas had to acknowledge first, or the network "+
-			"was slow")
+		return took(s.Acknowledge, "until the acknowledgement: a busy leader, or replicas with quorum+N")
 	}
-	return took(s.Propose, "the leader was busy with other transactions")
-}
-
-// Lag returns how many entries of the log a node is behind what the cluster had a second ago. The nodes
-// report only twice a second, so a node that has just that is up to date.
-func (o Overview) Lag(applied uint64) uint64 { return max(o.before, applied) - applied }
-
-// ReadersAt has the clients of one node.
-type ReadersAt struct {
-	Node    string
-	Readers []Reader
-	// Behind is how many of them need attention.
-	Behind int
-	Rate   uint64
-}
-
-// Groups returns the clients by node.
-func (t Topology) Groups() (out []ReadersAt) {
-	for _, m := range t.Nodes {
-		g := ReadersAt{Node: m.Name}
-		for _, r := range t.Readers {
-			if r.Node != m.Name {
-				continue
-			}
-			g.Readers = append(g.Readers, r)
-			g.Rate += r.Rate
-			if r.Late() {
-				g.Behind++
-			}
-		}
-		if len(g.Readers) > 0 {
-			out = append(out, g)
-		}
-	}
-	return out
-}
-
-// look remembers what was there at the last look, to tell what has changed.
-type look struct {
-	at      time.Time
-	bytes   map[string]uint64
-	applied uint64
-}
-
-// again fills in how much is transferred in a second, and returns the newest entry that a node had applied at
-// the last look.
-func (r *look) again(t *Topology) (applied uint64) {
-	now := map[string]uint64{"": t.Source.Bytes}
-	passed := t.Now.Sub(r.at).Seconds()
-	rate := func(key string, bytes uint64) uint64 {
-		if before, there := r.bytes[key]; there && bytes > before && passed > 0 {
-			return uint64(float64(bytes-before) / passed)
-		}
-		return 0
-	}
-	t.Source.Rate = rate("", t.Source.Bytes)
-	for i := range t.Readers {
-		reader := &t.Readers[i]
-		key := fmt.Sprint(reader.Node, " ", reader.Session)
-		now[key], reader.Rate = reader.Bytes, rate(key, reader.Bytes)
-	}
-	applied, r.at, r.bytes = r.applied, t.Now, now
-	for _, m := range t.Nodes {
-		r.applied = max(r.applied, m.Applied)
-	}
-	return applied
+	return took(s.Propose, "waiting for a place in the leader's log")
 }

@@ -75,6 +75,7 @@ type Server struct {
 	refused  *refusals
 	sessions *sessions
 	live     *live
+	rates    rates
 	audit    *slog.Logger    // logs changes; it writes every line
 	stopping context.Context // done after stop; then no answer is delayed any more
 	stop     context.CancelFunc

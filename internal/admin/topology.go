@@ -2,8 +2,7 @@ package admin
 
 import (
 	"cmp"
-	"context"
-	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,40 +14,52 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/semisync"
+	"kingbus/internal/server"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/switchover"
 )
 
 // Others knows what the other nodes report for the console.
 type Others interface {
-	// Readers returns the clients of all nodes. Other nodes report theirs only while somebody asks, so the
-	// first answer may lack them.
-	Readers(own []Reader) []Reader
+	// Reports returns the reports of the other nodes, by name. Nodes report only while somebody asks,
+	// so the first answer may lack them.
+	Reports() map[string]NodeReport
 	// Commits returns the seconds after a Unix time in which the cluster has committed something, at most
 	// those of the last ten minutes.
 	Commits(after int64) []meter.Second
+}
+
+// NodeReport has what the console shows of a node, and what only that node knows.
+type NodeReport struct {
+	Now        time.Time           `json:"now"`
+	Readers    []Reader            `json:"readers,omitempty"`
+	TurnedAway []server.TurnedAway `json:"turned_away,omitempty"`
+	// SecondsBehind is how far the node is behind the source, if it follows the source.
+	SecondsBehind *float64 `json:"seconds_behind,omitempty"`
 }
 
 // Reader is a client that reads the binlog from some node.
 type Reader struct {
 	Node    string `json:"node"`
 	Session uint32 `json:"session"`
-	// Name is the best name that the client has given.
+	// Name is the name of the managed server, or else the best name that the client has given.
 	Name     string `json:"name"`
 	Address  string `json:"address"`
 	User     string `json:"user"`
 	ServerID uint32 `json:"server_id"`
-	// Replica is true for a server, and false for a program such as mysqlbinlog or a CDC client.
-	Replica  bool            `json:"replica"`
+	// UUID is the server_uuid of a MySQL replica.
+	UUID     string          `json:"uuid,omitempty"`
 	State    string          `json:"state"`
 	WaitsFor string          `json:"waits_for,omitempty"`
 	Sent     binlog.Position `json:"sent"`
-	// LagBytes and LagSeconds are how far the client is behind the end of the binlog.
+	// LagBytes and LagSeconds are how far Sent is behind the end of the binlog. A replica may need
+	// more time to apply what it was sent.
 	LagBytes   uint64 `json:"lag_bytes"`
 	LagSeconds uint32 `json:"lag_seconds"`
-	// Bytes counts what the client was sent. Rate is how much that is in a second now.
+	// Bytes counts what the client was sent.
 	Bytes uint64 `json:"bytes"`
-	Rate  uint64 `json:"bytes_per_second,omitempty"`
+	// Rate is the bytes per second since the last request, if that was within a minute.
+	Rate uint64 `json:"bytes_per_second,omitempty"`
 }
 
 // lateSeconds is the lag from which the console marks a client.
@@ -57,25 +68,30 @@ const lateSeconds = 10
 // Late reports whether the client needs attention.
 func (r Reader) Late() bool { return r.LagSeconds >= lateSeconds || r.WaitsFor != "" }
 
-// maxReaders limits how many clients of one node are reported. Those that are furthest behind are kept.
-const maxReaders = 500
+// Limits of a NodeReport. It keeps the clients that are furthest behind, and the newest refusals.
+const (
+	maxReaders    = 500
+	maxTurnedAway = 20
+)
 
-// ReadersOf returns the clients of a node for the reports to other nodes.
-func ReadersOf(node string, replicas []Replica) []Reader {
+// NewReport returns the report of a node.
+func NewReport(node string, now time.Time, replicas []Replica, refused []server.TurnedAway) NodeReport {
 	out := make([]Reader, 0, len(replicas))
 	for _, r := range replicas {
+		name := r.ReportHost
+		if name == "" && r.UUID == "" { // the program of a MySQL replica is only its client library
+			name = r.Program
+		}
 		out = append(out, Reader{
-			Node: node, Session: r.Session, Name: cmp.Or(r.ReportHost, r.Program, r.Address), Address: r.Address,
-			User: r.User, ServerID: r.ServerID, Replica: r.UUID != "" && r.ServerID != 0, State: r.State,
+			Node: node, Session: r.Session, Name: cmp.Or(name, r.Address), Address: r.Address,
+			User: r.User, ServerID: r.ServerID, UUID: r.UUID, State: r.State,
 			WaitsFor: r.WaitsFor, Sent: r.Sent, LagBytes: r.LagBytes, LagSeconds: r.LagSeconds, Bytes: r.Bytes,
 		})
 	}
-	slices.SortStableFunc(out, func(a, b Reader) int {
-		return cmp.Or(
-			cmp.Compare(b.LagBytes, a.LagBytes), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Session, b.Session),
-		)
-	})
-	return out[:min(len(out), maxReaders)]
+	slices.SortStableFunc(out, func(a, b Reader) int { return cmp.Compare(b.LagBytes, a.LagBytes) })
+	return NodeReport{
+		Now: now, Readers: out[:min(len(out), maxReaders)], TurnedAway: refused[:min(len(refused), maxTurnedAway)],
+	}
 }
 
 // Topology is the whole replication, as one node knows it: the source, the nodes, and who reads from them.
@@ -101,21 +117,26 @@ type Topology struct {
 	Executed gtid.Set `json:"gtid_executed"`
 	// Problems has what is wrong, with the next step.
 	Problems []Problem `json:"problems"`
+
+	applied uint64 // the newest entry that a node had applied a moment ago
 }
 
 // SourceSummary describes the source for the Topology.
 type SourceSummary struct {
 	Address string `json:"address,omitempty"`
+	// Name is the name of the managed server that is the source.
+	Name    string `json:"name,omitempty"`
 	Version string `json:"version,omitempty"`
-	// State is that of the connection of the node that answers, or "followed by the leader".
+	// State describes the connection to the source.
 	State string `json:"state"`
 	// Alive is true if the cluster receives the binlog.
 	Alive bool `json:"alive"`
 	// SecondsBehind is how far the cluster is behind the source. It is missing if this is not known.
 	SecondsBehind *float64 `json:"seconds_behind,omitempty"`
-	// Bytes is the size of the binlog on the disks. Rate is how much of it arrives in a second now.
-	Bytes uint64 `json:"bytes"`
-	Rate  uint64 `json:"bytes_per_second,omitempty"`
+	// SemiSync says whether commits at the source wait for kingbus. It is missing without a connection.
+	SemiSync string `json:"semi_sync,omitempty"`
+	// Rate is the bytes per second since the last request, if that was within a minute.
+	Rate uint64 `json:"bytes_per_second,omitempty"`
 }
 
 // Loss is what happens to confirmed commits if the source fails now.
@@ -134,8 +155,7 @@ const (
 	LossUnknown  LossCode = "unknown"
 )
 
-// LossOf describes the loss in the words of `kingbus status`. Its code is "unknown" if kingbus has no
-// connection to the source.
+// LossOf describes the loss in the words of `kingbus status`, while kingbus is connected to the source.
 func LossOf(s semisync.Status) Loss {
 	switch {
 	case s.State == semisync.StateWaiting && len(s.Risks) == 0:
@@ -143,108 +163,82 @@ func LossOf(s semisync.Status) Loss {
 	case len(s.Risks) > 0:
 		return Loss{LossPossible, "CONFIRMED COMMITS CAN BE LOST: " + strings.Join(s.Risks, "; ")}
 	}
-	return Loss{LossUnknown, "not known: there is no connection to the source"}
-}
-
-// Problem is something that an operator should look at.
-type Problem struct {
-	// About is what has the problem: source, node, disk, archive, replica, slot or server, and its name.
-	About string `json:"about"`
-	Name  string `json:"name,omitempty"`
-	Text  string `json:"text"`
-	// Next is the next step, if there is a certain one.
-	Next string `json:"next,omitempty"`
+	return Loss{LossUnknown, "not known; semi-sync: " + string(s.State)}
 }
 
 // topology returns the topology. servers are the managed servers as they were last seen.
 func (s *Server) topology(servers []switchover.Listed) Topology {
 	st := s.snapshot()
-	semi := st.Source.SemiSync
-	if !st.Source.Connected && st.Source.LeaderSemiSync != nil {
-		semi = *st.Source.LeaderSemiSync
-	}
 	t := Topology{
-		Now: st.Now, Node: st.Cluster.Name, Loss: LossOf(semi), Leader: st.Cluster.Leader, Nodes: st.Cluster.Members,
+		Now: st.Now, Node: st.Cluster.Name, Leader: st.Cluster.Leader, Nodes: st.Cluster.Members,
 		Servers: servers, Slots: st.Slots, Archive: st.Archive, End: st.Stream.End, Executed: st.Stream.Executed,
-		Source: SourceSummary{
-			Address: st.Source.Address, Version: st.Source.Version, State: string(st.Source.State),
-			Alive:         st.Source.Connected || st.Source.State == SourceFollowed && semi.State != "",
-			Bytes:         total(st.Stream),
-			SecondsBehind: st.Source.Behind,
-		},
-		Readers: ReadersOf(st.Cluster.Name, st.Replicas),
+		Readers: []Reader{}, Loss: Loss{LossUnknown, "not known: there is no connection to the source"},
 	}
-	if s.cfg.Others != nil {
-		t.Readers = s.cfg.Others.Readers(t.Readers)
+	reports := s.reports(st)
+	t.Source = summary(st.Source, reports[t.Leader])
+	s.live.sawSource(t.Source)
+	if semi := semiSyncOf(st.Source); semi != nil {
+		t.Loss = LossOf(*semi)
 	}
+	names := map[string]string{}
+	for _, l := range servers {
+		if l.UUID != "" {
+			names[strings.ToLower(l.UUID)] = l.Name
+		}
+		if l.Address() == t.Source.Address || l.Source && t.Source.Name == "" {
+			t.Source.Name = l.Name
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(reports)) {
+		for _, r := range reports[node].Readers {
+			r.Name = cmp.Or(names[strings.ToLower(r.UUID)], r.Name)
+			t.Readers = append(t.Readers, r)
+		}
+	}
+	s.rates.fill(&t, st.Stream.Bytes, reports)
 	t.Switch, _ = s.cfg.Servers.Switch() // an error is in the status of the source
-	t.Problems = problems(st, servers)
+	t.Problems = problemsOf(st, t, reports)
 	return t
 }
 
-func total(s Stream) (n uint64) {
-	for _, f := range s.Files {
-		n += f.Size
+// reports returns the reports of this node, and of the others that are up.
+func (s *Server) reports(st Status) map[string]NodeReport {
+	own := NewReport(st.Cluster.Name, st.Now, st.Replicas, st.TurnedAway)
+	out := map[string]NodeReport{st.Cluster.Name: own}
+	if s.cfg.Others == nil {
+		return out
 	}
-	return n
-}
-
-// problems lists what is wrong, the worst first.
-func problems(st Status, servers []switchover.Listed) []Problem {
-	out := []Problem{}
-	add := func(about, name, text, next string) { out = append(out, Problem{about, name, text, next}) }
-	for _, reason := range st.Reasons {
-		add("node", st.Cluster.Name, reason, "")
-	}
-	if s := st.Source; s.Error != "" && !s.Connected && s.State != SourceFollowed {
-		add("source", s.Address, s.Error, s.NextStep)
-	}
-	if k := st.Source.Kept; k != nil && k.Warning != "" {
-		add("source", st.Source.Address, k.Warning, k.NextStep)
-	}
+	others := s.cfg.Others.Reports()
 	for _, m := range st.Cluster.Members {
-		switch {
-		case !m.Self && !m.Up:
-			add("node", m.Name, "the node is down or cannot be reached: "+cmp.Or(m.Error, "it does not answer"),
-				"start it, or fix the network")
-		case m.Full:
-			add("node", m.Name, "its disk is full", "free space, or raise --disk-reserve later")
-		case m.Hangs:
-			add("node", m.Name, "its disk does not respond, or refuses a part of the log", "replace the disk")
-		}
-	}
-	if d := st.Disk; d.Error == "" && d.Free < d.Reserve {
-		add("disk", st.Cluster.Name, "the free space is below the reserve: kingbus receives nothing from the source",
-			"free space on the disk of "+d.Dir)
-	}
-	if a := st.Archive; a != nil && a.Error != "" {
-		add("archive", a.URL, a.Error, "")
-	}
-	for _, r := range st.TurnedAway {
-		what := "is refused and tries again"
-		if r.Final {
-			what = "has stopped with error 1236"
-		}
-		add("replica", cmp.Or(r.ReportHost, r.Program, r.Address), what+": "+r.Reason, "")
-	}
-	for _, l := range servers {
-		switch {
-		case l.Error != "":
-			add("server", l.Name, l.Error, "")
-		case !l.Source && !l.Errant.IsEmpty():
-			add("server", l.Name, fmt.Sprintf("it has %d transactions that kingbus lacks", l.Errant.Count()),
-				"kingbus server rejoin "+l.Name)
-		case !l.Source && l.Obstacle != "":
-			add("server", l.Name, "it cannot become the source now: "+l.Obstacle, "")
+		if r, there := others[m.Name]; there && m.Up && !m.Self {
+			out[m.Name] = r
 		}
 	}
 	return out
 }
 
-func (s *Server) getTopology(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), serversTime)
-	defer cancel()
-	s.json(w, http.StatusOK, s.topology(s.live.managed(ctx)))
+// semiSyncOf returns the state of semi-sync on the node that is connected to the source, or nil if
+// no node is. A node keeps the state of its last connection, which says nothing about the present.
+func semiSyncOf(s Source) *semisync.Status {
+	if s.Connected {
+		return &s.SemiSync
+	}
+	return s.LeaderSemiSync
+}
+
+func summary(s Source, leader NodeReport) SourceSummary {
+	out := SourceSummary{Address: s.Address, Version: s.Version, State: string(s.State)}
+	if semi := semiSyncOf(s); semi != nil {
+		out.Alive, out.SemiSync = true, string(semi.State)
+		out.SecondsBehind = cmp.Or(s.Behind, leader.SecondsBehind)
+	} else if s.State == SourceFollowed {
+		out.State = "the leader is not connected to it"
+	}
+	return out
+}
+
+func (s *Server) getTopology(w http.ResponseWriter, _ *http.Request) {
+	s.json(w, http.StatusOK, s.topology(s.live.managed()))
 }
 
 // Commits are the commits of the last minutes.

@@ -29,8 +29,7 @@ var pages embed.FS
 var files embed.FS
 
 var parsed = template.Must(template.New("").Funcs(template.FuncMap{
-	"size": size, "span": span, "ago": ago, "command": Command, "ms": milliseconds,
-	"short": short,
+	"size": size, "ms": milliseconds, "short": short,
 }).ParseFS(pages, "pages/*.html"))
 
 // Write writes a page.
@@ -69,15 +68,8 @@ func size(bytes any) string {
 	return config.FormatSize(n)
 }
 
-// span formats seconds with a precision that suits people.
-func span(seconds any) string {
-	if p, ok := seconds.(*float64); ok && p != nil {
-		seconds = *p
-	}
-	var s float64
-	if _, err := fmt.Sscan(fmt.Sprint(seconds), &s); err != nil {
-		return ""
-	}
+// Span formats seconds with a precision that suits people.
+func Span(s float64) string {
 	d := time.Duration(s * float64(time.Second))
 	switch {
 	case d < time.Second:
@@ -92,18 +84,11 @@ func span(seconds any) string {
 	return fmt.Sprintf("%d days", int(d.Hours()/24))
 }
 
-func ago(now, t time.Time) string {
-	if t.IsZero() {
-		return "never"
-	}
-	return span(max(0, now.Sub(t).Seconds())) + " ago"
-}
-
 func milliseconds(us uint64) string { return fmt.Sprintf("%.1f ms", float64(us)/1000) }
 
 // short cuts a long text.
-func short(most int, text any) string {
-	r := []rune(fmt.Sprint(text))
+func short(most int, text string) string {
+	r := []rune(text)
 	if len(r) <= most {
 		return string(r)
 	}

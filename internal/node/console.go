@@ -1,6 +1,8 @@
 package node
 
 import (
+	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -9,26 +11,31 @@ import (
 	"kingbus/internal/meter"
 )
 
-// consoles shares with the other nodes what the console shows of all nodes. Commits are always reported, so
-// that a page has the last minutes when it opens, also after a change of the leader. Clients are reported
-// only while a page is open somewhere.
+// consoles shares with the other nodes what the console shows of all nodes. Commits are always
+// reported, so that a page has the last minutes when it opens, also after a change of the leader.
+// Clients are reported only while a page is open somewhere.
 type consoles struct {
-	n       *Node
-	looked  atomic.Int64          // when this node was last asked for the clients of all nodes, in Unix time
-	looks   agreed.Section[*bool] // true while a page is open there
-	readers agreed.Section[[]admin.Reader]
-	commits agreed.Section[[]meter.Second]
+	n      *Node
+	looked atomic.Int64          // when this node was last asked for the reports, in Unix time
+	looks  agreed.Section[*bool] // true while a page is open there
+	ration ration
+
+	mu     sync.Mutex
+	others map[string]admin.NodeReport
+	heard  map[string]time.Time
 }
 
-// lookTime is how long after a request the other nodes go on reporting their clients.
-const lookTime = 10 // seconds
+const (
+	// lookTime is how long after a request the other nodes go on reporting their clients, in seconds.
+	lookTime = 10
+	// clientsAge is how long the clients of another node are shown after it has reported them.
+	clientsAge = 5 * time.Second
+)
 
 func newConsoles(n *Node) *consoles {
 	c := &consoles{
-		n:       n,
-		looks:   agreed.NewSection[*bool](&n.reports, "console"),
-		readers: agreed.NewSection[[]admin.Reader](&n.reports, "readers"),
-		commits: agreed.NewSection[[]meter.Second](&n.reports, "commits"),
+		n: n, looks: agreed.NewSection[*bool](&n.reports, "console"),
+		others: map[string]admin.NodeReport{}, heard: map[string]time.Time{},
 	}
 	c.looks.Report(func() *bool {
 		if time.Now().Unix()-c.looked.Load() > lookTime {
@@ -36,14 +43,18 @@ func newConsoles(n *Node) *consoles {
 		}
 		return new(true)
 	})
-	c.readers.Report(func() []admin.Reader {
-		if len(c.looks.All()) == 0 {
-			return nil
+	clients := agreed.NewSection[*admin.NodeReport](&n.reports, "clients")
+	clients.Report(c.own)
+	clients.Watch(func(node string, r *admin.NodeReport) {
+		if r != nil {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.others[node], c.heard[node] = *r, time.Now()
 		}
-		return admin.ReadersOf(n.cfg.Peers.Name, n.replicas())
 	})
-	c.commits.Report(func() []meter.Second { return n.meter.Seconds() })
-	c.commits.Watch(func(_ string, seconds []meter.Second) {
+	commits := agreed.NewSection[[]meter.Second](&n.reports, "commits")
+	commits.Report(n.meter.Seconds)
+	commits.Watch(func(_ string, seconds []meter.Second) {
 		for _, s := range seconds {
 			n.meter.Timeline.Add(s)
 		}
@@ -51,13 +62,55 @@ func newConsoles(n *Node) *consoles {
 	return c
 }
 
-// Readers implements admin.Others.
-func (c *consoles) Readers(own []admin.Reader) []admin.Reader {
-	c.looked.Store(time.Now().Unix())
-	for _, readers := range c.readers.All() {
-		own = append(own, readers...)
+// own returns the report of this node, or nil if no other node needs it now.
+func (c *consoles) own() *admin.NodeReport {
+	now := time.Now()
+	if !c.ration.take(now) || len(c.looks.All()) == 0 {
+		return nil
 	}
-	return own
+	r := admin.NewReport(c.n.cfg.Peers.Name, now, c.n.replicas(), c.n.server.TurnedAway())
+	if l := c.n.ownLink(); l != nil && l.LagKnown {
+		r.SecondsBehind = new(l.Lag.Seconds())
+	}
+	return &r
+}
+
+// ration limits how many reports have the clients. A follower also sends a report for each
+// acknowledgement of a replica, and commits can wait for these. The regular reports are sent when a
+// period begins, one to each node.
+type ration struct {
+	mu     sync.Mutex
+	period time.Time
+	used   int
+}
+
+const (
+	rationPeriod  = 500 * time.Millisecond
+	rationReports = 8
+)
+
+func (r *ration) take(now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if period := now.Truncate(rationPeriod); !period.Equal(r.period) {
+		r.period, r.used = period, 0
+	}
+	r.used++
+	return r.used <= rationReports
+}
+
+// Reports implements admin.Others.
+func (c *consoles) Reports() map[string]admin.NodeReport {
+	c.looked.Store(time.Now().Unix())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for node, at := range c.heard {
+		if time.Since(at) > clientsAge {
+			delete(c.heard, node)
+			delete(c.others, node)
+		}
+	}
+	return maps.Clone(c.others)
 }
 
 // Commits implements admin.Others.

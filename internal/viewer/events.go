@@ -29,11 +29,21 @@ type Event struct {
 	Partial bool `json:"partial,omitempty"`
 }
 
-// Row has the values before and after a change. A value is null if it is NULL, or if the event does not
-// have the column (binlog_row_image).
+// Row has the values before and after a change, one for each column.
 type Row struct {
-	Before []*string `json:"before,omitempty"`
-	After  []*string `json:"after,omitempty"`
+	Before []Value `json:"before,omitempty"`
+	After  []Value `json:"after,omitempty"`
+}
+
+// Value is the value of a column.
+type Value struct {
+	// Text is the value, or its beginning. A TIMESTAMP is in UTC.
+	Text string `json:"text,omitempty"`
+	Null bool   `json:"null,omitempty"`
+	// Absent is true if the source did not log the column (binlog_row_image).
+	Absent bool `json:"absent,omitempty"`
+	// Unread is true if the row is so large that it was not read up to the end of this value.
+	Unread bool `json:"unread,omitempty"`
 }
 
 // Events returns the events of the transaction that begins at a position. partial is true if the
@@ -54,7 +64,7 @@ func Events(ctx context.Context, b Binlog, at binlog.Position) (list []Event, pa
 	if errors.Is(err, errStopped) {
 		return list, true, nil
 	}
-	return list, false, err
+	return list, w.skipped, err
 }
 
 // budget is what may still be added to an answer.
@@ -70,8 +80,12 @@ func describe(tables *tables, e event, room *budget) Event {
 		return out
 	}
 	out.Info, out.Table = "", of.Schema+"."+of.Name
+	if out.Partial = room.rows <= 0 || room.text <= 0; out.Partial {
+		return out
+	}
 	for i, c := range of.Columns {
 		out.Columns = append(out.Columns, c.Label(i))
+		room.text -= len(out.Columns[i])
 	}
 	err := rows.Parse(e.data, e.checksum, of, func(r rows.Row) bool {
 		if out.Partial = room.rows <= 0 || room.text <= 0; out.Partial {
@@ -85,17 +99,11 @@ func describe(tables *tables, e event, room *budget) Event {
 	return out
 }
 
-func texts(values []rows.Value, room *budget) []*string {
-	if values == nil {
-		return nil
-	}
-	out := make([]*string, len(values))
-	for i, v := range values {
-		if !v.Null && !v.Absent {
-			text := short(v.Text)
-			room.text -= len(text)
-			out[i] = &text
-		}
+func texts(values []rows.Value, room *budget) (out []Value) {
+	for _, v := range values {
+		text := short(v.Text)
+		room.text -= len(text) + 1 // values without a text need room, too
+		out = append(out, Value{Text: text, Null: v.Null, Absent: v.Absent, Unread: v.Cut})
 	}
 	return out
 }

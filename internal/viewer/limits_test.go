@@ -6,9 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
+
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/testkit/binlogtest"
 )
 
 // repeat returns a binlog whose third transaction of the recorded one, an insert, is there n times. change
@@ -93,5 +97,29 @@ func TestManyTables(t *testing.T) {
 	}
 	if got := list[0]; len(got.Tables) < 50 || len(got.Tables) > 1000 || !got.Partial || got.Tables[0].Inserted != 1 {
 		t.Errorf("%d tables, partial: %v, first: %+v", len(got.Tables), got.Partial, got.Tables[0])
+	}
+}
+
+// TestLongPayload: a compressed transaction does not look complete if only a part of it was read.
+func TestLongPayload(t *testing.T) {
+	z, err := zstd.NewWriter(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer z.Close()
+	for _, tc := range []struct {
+		events, size int
+		list, one    bool // List and Events leave out something
+	}{{3, 100, false, false}, {2 * maxEvents, 100, false, true}, {200, 100 << 10, true, true}} {
+		var inner, w binlogtest.Writer
+		events := inner.TransactionOf(nil, slices.Repeat([]int{tc.size}, tc.events)...)
+		f := file{data: w.Compressed(w.Begin([]byte("\xfebin")), z.EncodeAll(events, nil), len(events))}
+		start := binlog.Position{File: "b.000001", Pos: 4}
+		if list, _, err := List(t.Context(), f, start, 1); err != nil || len(list) != 1 || list[0].Partial != tc.list {
+			t.Errorf("%+v: List returns %+v, %v", tc, list, err)
+		}
+		if list, partial, err := Events(t.Context(), f, start); err != nil || partial != tc.one {
+			t.Errorf("%+v: Events returns %d events, partial: %v, %v", tc, len(list), partial, err)
+		}
 	}
 }

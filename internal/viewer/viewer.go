@@ -94,14 +94,14 @@ func List(ctx context.Context, b Binlog, from binlog.Position, most int) (
 			t.Partial, t.End = true, w.end
 			t.Bytes = t.End.Pos - t.Position.Pos
 			if err := w.reopen(b, t.End); err != nil {
-				return append(list, t), next, nil
+				return append(list, t), t.End, nil
 			}
 		case errors.Is(err, context.DeadlineExceeded) && len(list) > 0:
 			return list, next, nil
 		case err != nil:
 			return list, next, err
 		default:
-			t.End = w.at
+			t.End, t.Partial = w.at, t.Partial || w.skipped
 		}
 		read += min(t.Bytes, maxOne)
 		if next = t.End; t.GTID != "" || len(t.Tables) > 0 || t.Statement != "" {

@@ -132,8 +132,8 @@ func TestList(t *testing.T) {
 				row = e
 			}
 		}
-		if row.Table != "d.t" || row.Columns[0] != "id" || len(row.Rows) != 1 || *row.Rows[0].After[1] != "5" ||
-			*row.Rows[0].Before[1] != "-128" {
+		if row.Table != "d.t" || row.Columns[0] != "id" || len(row.Rows) != 1 || row.Rows[0].After[1].Text != "5" ||
+			row.Rows[0].Before[1].Text != "-128" {
 			t.Errorf("%s: %+v", name, row)
 		}
 	}

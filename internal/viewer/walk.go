@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
@@ -55,6 +56,7 @@ type walker struct {
 	tracker binlog.Tracker
 	tables  tables
 	end     binlog.Position // of the open transaction, if its GTID event says how long it is
+	skipped bool            // not all events in the payload of the last transaction were read
 }
 
 var errStopped = errors.New("enough was read")
@@ -88,7 +90,7 @@ func (w *walker) reopen(b Binlog, at binlog.Position) error {
 // transaction calls each with the events up to the end of the next transaction, and with what comes before
 // it. It returns errStopped if each returns false before that, and stream.ErrEnd at the end of the binlog.
 func (w *walker) transaction(each func(event) bool) error {
-	w.tables, w.end = tables{}, binlog.Position{}
+	w.tables, w.end, w.skipped = tables{}, binlog.Position{}, false
 	for {
 		e, err := w.next()
 		if err != nil {
@@ -108,8 +110,8 @@ func (w *walker) transaction(each func(event) bool) error {
 		}
 		w.tables.note(e)
 		more := each(e)
-		if more && e.header.Type == binlog.TypeTransactionPayload {
-			more = w.payload(e, each)
+		if e.header.Type == binlog.TypeTransactionPayload { // it ends the transaction
+			w.skipped = !more || !w.payload(e, each)
 		}
 		switch {
 		case effect.Ended:
@@ -121,20 +123,20 @@ func (w *walker) transaction(each func(event) bool) error {
 }
 
 // payload calls each with the events in a compressed transaction, as far as they can be read.
-func (w *walker) payload(e event, each func(event) bool) (more bool) {
+func (w *walker) payload(e event, each func(event) bool) (whole bool) {
 	p, err := binlog.NewPayloadReader(e.data, e.checksum)
 	if err != nil { // for example, because it is longer than maxWhole
-		return true
+		return false
 	}
 	defer p.Close()
 	for read := 0; read < maxOne && w.ctx.Err() == nil; {
 		ev, err := p.Next()
 		if err != nil {
-			return true
+			return errors.Is(err, io.EOF)
 		}
 		h, err := binlog.ParseHeader(ev)
 		if err != nil {
-			return true
+			return false
 		}
 		read += int(h.Length)
 		inner := event{at: e.at, header: h, data: ev, packed: true}
@@ -143,7 +145,7 @@ func (w *walker) payload(e event, each func(event) bool) (more bool) {
 			return false
 		}
 	}
-	return true
+	return false
 }
 
 // next returns the next event.

@@ -15,6 +15,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/gtid"
+	mysql "kingbus/internal/mysql/wire"
 	"kingbus/internal/testkit/mysqltest"
 )
 
@@ -36,7 +37,8 @@ func newBrowser(t *testing.T) *browser {
 		t.Fatal(err)
 	}
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.WindowSize(1280, 900))...)
+		chromedp.ExecPath(path), chromedp.WindowSize(1280, 900), chromedp.DisableGPU,
+		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
@@ -47,8 +49,13 @@ func newBrowser(t *testing.T) *browser {
 
 func (b *browser) open(url string) {
 	b.t.Helper()
-	if err := chromedp.Do(b.ctx, chromedp.Navigate(url)); err != nil {
-		b.t.Fatalf("%s: %v", url, err)
+	b.do(chromedp.Navigate(url))
+}
+
+func (b *browser) do(step chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	if err := chromedp.Do(b.ctx, step); err != nil {
+		b.t.Fatal(err)
 	}
 }
 
@@ -87,16 +94,37 @@ func (b *browser) run(script string) string {
 	return out
 }
 
+// check checks that a script returns true.
+func (b *browser) check(what, script string) {
+	b.t.Helper()
+	if b.run("String(Boolean("+script+"))") != "true" {
+		b.t.Errorf("%s: not true: %s", what, script)
+	}
+}
+
+// inspect checks that no hostile name has become an element, and that the page fits on a phone.
+func (b *browser) inspect() {
+	b.t.Helper()
+	b.check("names are text", `!document.querySelector("img")`)
+	b.do(chromedp.EmulateViewport(375, 700))
+	b.run(`dispatchEvent(new Event("resize")), ""`) // the browser may send it later
+	b.check("it fits on a phone", `document.querySelector("main").scrollWidth <= 375`)
+	b.do(chromedp.EmulateViewport(1280, 900))
+}
+
 // console opens the console of a node with the address that `kingbus console` prints.
 func (b *browser) console(n *node) {
 	b.t.Helper()
 	address, _, _ := strings.Cut(n.insist("console"), "\n")
-	b.open(address)
+	b.run(fmt.Sprintf(`location.href = %q`, address)) // open would wait if only the code is new
 	b.await("seen from node " + n.name)
 	if at := b.run("location.href"); strings.Contains(at, "#") {
 		b.t.Errorf("the code is still in the address: %s", at)
 	}
 }
+
+// evil is a name or value that tries to run a script.
+const evil = `<img src=x onerror="alert(1)">`
 
 // TestConsole looks at a cluster with a browser while the leader is killed and the source switched. Names and
 // values in the binlog try to run scripts.
@@ -117,10 +145,9 @@ func TestConsole(t *testing.T) {
 	secret := passwordFile(t, dir)
 	manage(t, c.awaitLeader(), one, secret)
 	manage(t, c.awaitLeader(), two, secret)
-	const evil = `<img src=x onerror="window.hostile=1">`
+	// MySQL allows only letters, digits and _ in the tag of a GTID.
 	execute(t, one, "CREATE DATABASE shop; CREATE TABLE shop.`"+evil+"` (id INT PRIMARY KEY, `<b>c</b>` TEXT, "+
-		"big LONGBLOB); INSERT INTO shop.`"+evil+"` VALUES (1, '"+evil+"', NULL)")
-	inserted := lastOf(t, one)
+		"big LONGBLOB); SET gtid_next = 'AUTOMATIC:script'; INSERT INTO shop.`"+evil+"` VALUES (1, '"+evil+"', NULL)")
 	awaitReplica(t, two, executedOf(t, one))
 	execute(t, two, "SET PERSIST super_read_only = ON")
 
@@ -131,50 +158,104 @@ func TestConsole(t *testing.T) {
 		watched = c.nodes["n2"]
 	}
 	b.console(watched)
-	b.await("nothing is lost", "n1", "n2", "n3", "★ leader", one.Addr(), "✓ can take over", "1 at n2")
+	b.await("nothing is lost", "n1", "n2", "n3", "✓ leader", "db1\n✓ connected", "db2\n✓ can take over")
+	b.await("db2\n✓ reads from n2")
 	if *consolePicture != "" {
-		for began := time.Now(); time.Since(began) < 20*time.Second; time.Sleep(5 * time.Millisecond) {
-			execute(t, one, "CREATE TABLE IF NOT EXISTS shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, a TEXT); "+
-				"INSERT INTO shop.orders (a) VALUES (REPEAT('a', 1000))")
-		}
-		picture, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(*consolePicture, picture, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		takePicture(b, c, dir, one)
+		return
 	}
 
+	b.run(`document.querySelector("#source summary").focus(), ""`)
+	b.do(chromedp.KeyEvent("\r"))
+	b.await("kingbus source stop")
 	leader.kill()
-	b.await("! down", "★ leader")
+	b.await("! down", "✓ leader", "What to do: start it")
+	b.check("a new problem leaves the rest", `document.querySelector("#chart canvas") && `+
+		`document.querySelector("#source[open] summary") === document.activeElement`)
 	leader.start()
 	c.awaitLeader().insist("source", "switch", "db2")
-	b.await("✓ connected", two.Addr())
+	b.await("db2\n✓ connected", two.Addr())
 
-	// The binlog: find the transaction by its GTID, and look at its rows.
 	execute(t, two, "INSERT INTO shop.`"+evil+"` VALUES (2, 'big', REPEAT('x', 100 << 20))")
 	last := executedOf(t, two)
 	watched.await("the large transaction", func(s admin.Status) bool { return s.Stream.Executed.ContainsSet(last) })
-	b.open(fmt.Sprintf("http://127.0.0.1:%d/console/binlog?find=%s", watched.adminPort, inserted))
-	b.await("shop."+evil, "+1 inserted")
-	b.run(`document.querySelector("tbody a").click(), ""`)
-	b.await("insert in shop."+evil, "<b>c</b>", "after", "NULL")
-	b.open(fmt.Sprintf("http://127.0.0.1:%d/console/binlog?find=%s", watched.adminPort, lastOf(t, two)))
-	b.await("shop."+evil, "100.0 MiB")
-	if got := b.run("String(window.hostile)"); got != "undefined" {
-		t.Errorf("a script from the binlog ran: %s", got)
+	home := fmt.Sprintf("http://127.0.0.1:%d/console/", watched.adminPort)
+	for id, row := range map[string]string{
+		one.UUID + ":script:1": "1\t" + evil + "\tNULL", lastOf(t, two).String(): "2\tbig\tnot read",
+	} {
+		b.open(home + "binlog?find=" + id)
+		b.await(id, "shop."+evil+" +1 inserted", "100.0 MiB")
+		b.inspect()
+		b.run(`document.querySelector("tbody a").click(), ""`)
+		b.await("insert in shop."+evil, "<b>c</b>", "after\t"+row)
+		b.inspect()
 	}
+	b.open(home)
 	b.run(`document.getElementById("logout").click(), ""`)
 	b.await("Log in")
+	b.console(watched)
 
 	execute(t, two, "FLUSH BINARY LOGS")
 	file := watched.await("a new file", func(s admin.Status) bool {
 		return s.Stream.Executed.ContainsSet(last) && s.Stream.End.Pos < 10<<10
 	}).Stream.End.File
-	slowReaders(t, fmt.Sprintf("127.0.0.1:%d", watched.mysqlPort), file, 200)
-	b.console(c.awaitLeader())
-	b.await("Replicas and clients: 201", "at "+watched.name) // with db1
+	leader.await("the new file", func(s admin.Status) bool { return s.Stream.End.File == file })
+	leader.insist("user", "add", evil, "--password-file", secret)
+	address := fmt.Sprintf("127.0.0.1:%d", leader.mysqlPort)
+	slowReaders(t, address, file, 199)
+	readAs(t, address, evil, file)
+	b.await("Replicas and clients: 201", "at "+leader.name) // with db1
+	b.run(`document.querySelectorAll("details").forEach((box) => { box.open = true; }), ""`)
+	b.await("("+evil+")", "kingbus replica kill ")
+	b.inspect()
+
+	watched.kill()
+	b.await("This node has not answered since")
+	if strings.Contains(b.text(), "If the source fails now") {
+		t.Error("a page that is out of date says what is lost now")
+	}
+}
+
+// readAs starts a dump with an account.
+func readAs(t *testing.T, address, user, file string) {
+	t.Helper()
+	c, err := mysql.Dial(t.Context(), mysql.ClientConfig{
+		Address: address, User: user, Password: []byte(password), TLSMode: mysql.TLSRequired,
+		ConnectTimeout: patience, ReadTimeout: patience,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	if _, err := c.Exec(t.Context(), "SET @source_binlog_checksum = @@global.binlog_checksum"); err != nil {
+		t.Fatal(err)
+	}
+	const from4AsServer77 = "\x04\x00\x00\x00" + "\x00\x00" + "\x4d\x00\x00\x00"
+	if err := c.Command(append([]byte{mysql.ComBinlogDump}, from4AsServer77+file...)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// takePicture adds replicas, and takes the picture for the docs while the source commits.
+func takePicture(b *browser, c *cluster, dir string, source *mysqltest.Instance) {
+	t := b.t
+	for name, node := range map[string]string{"reports": "n1", "backup": "n3"} {
+		options := mysqltest.Options{Name: name, Args: []string{"--report-host=" + name}}
+		c.follow(t.Context(), startSource(t, dir, options), node)
+	}
+	b.do(chromedp.EmulateViewport(1280, 720))
+	b.await("Replicas and clients: 3")
+	execute(t, source, "CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, a TEXT)")
+	for began := time.Now(); time.Since(began) < 35*time.Second; time.Sleep(5 * time.Millisecond) {
+		execute(t, source, "INSERT INTO shop.orders (a) VALUES (REPEAT('a', 1000))")
+	}
+	picture, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(*consolePicture, picture, 0o644); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // lastOf returns the GTID of the last transaction that was first committed on a server.
