@@ -107,6 +107,13 @@ func testDemo(t *testing.T, nodes int) {
 			"kingbus has made "+d.source.Name+" the source", "applications write again", "when the source was killed",
 		)
 	}
+	wanted = append(wanted, "See it in a browser: http://")
+	for _, k := range d.nodes {
+		if strings.Contains(d.console, k.admin+"/") && nodes > 1 && strings.Contains(out.String(), "kill -9 "+k.name) &&
+			strings.Count(out.String(), " leads now, ") == 1 { // otherwise, another node led in between
+			t.Errorf("the console was that of %s, which the demo has killed", k.name)
+		}
+	}
 	for _, want := range wanted {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the output lacks %q", want)

@@ -6,21 +6,26 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"time"
 
 	"kingbus/internal/managed"
 	"kingbus/internal/testkit/mysqltest"
 )
 
 // serverArgs returns the options of source and replicas. Binlog files are small, so that the demo
-// shows some rotations. They expire, so that a demo of some hours does not fill the disk.
-func serverArgs() []string {
-	return []string{
+// shows some rotations. In a long demo they expire, so that it does not fill the disk. kingbus warns
+// of that.
+func serverArgs(duration time.Duration) []string {
+	args := []string{
 		"--gtid-mode=ON",
 		"--enforce-gtid-consistency=ON",
 		"--max-binlog-size=8M",
-		"--binlog-expire-logs-seconds=300",
 		"--plugin-load-add=semisync_source.so",
 	}
+	if duration == 0 || duration > 5*time.Minute {
+		args = append(args, "--binlog-expire-logs-seconds=300")
+	}
+	return args
 }
 
 // semiSyncArgs returns the options with which the source confirms a commit only after a majority of
@@ -38,7 +43,7 @@ func (d *demo) launch(ctx context.Context, args ...string) (*mysqltest.Instance,
 	d.view.progress("starting " + name)
 	inst, err := mysqltest.Launch(
 		ctx,
-		mysqltest.Options{Name: name, Args: append(serverArgs(), args...), Progress: d.view.progress},
+		mysqltest.Options{Name: name, Args: append(serverArgs(d.cfg.Duration), args...), Progress: d.view.progress},
 	)
 	if err != nil {
 		return nil, err

@@ -16,8 +16,9 @@ func (d *demo) run(ctx context.Context) error {
 	if err := d.watch.sample(ctx); err != nil {
 		return d.cause(err)
 	}
-	// The first node leads in most runs, and is killed then.
-	out, err := d.nodes[len(d.nodes)-1].output(ctx, "console")
+	// The demo kills the leader, and the sessions of a console end with their node.
+	first := d.watch.now()
+	out, err := d.nodes[(first.leader()+1)%len(d.nodes)].output(ctx, "console")
 	if err != nil {
 		return d.cause(err)
 	}
@@ -236,6 +237,12 @@ func (d *demo) followSource(s *sample) {
 	d.dead = append(d.dead, d.source.Name)
 	d.source = d.replicas[i]
 	d.replicas = slices.Delete(d.replicas, i, i+1)
+	promoted := d.source
+	d.work.Go(func() error { // a replica does not sync its commits, but a source must
+		const durable = "SET GLOBAL sync_binlog = 1, GLOBAL innodb_flush_log_at_trx_commit = 1"
+		_ = promoted.Exec(d.work.ctx, durable) // the user may have killed it already
+		return nil
+	})
 	d.watch.promote(i)
 	d.chronicle.on = slices.Delete(d.chronicle.on, i, i+1)
 	d.view.notice("kingbus has made %s the source", d.source.Name)
