@@ -156,7 +156,9 @@ func (t Topology) nodeBox(m cluster.MemberStatus) Box {
 	case !m.Up:
 		b.State, b.Level = "down", "bad"
 	case m.Leader:
-		b.State, b.From = "leader", "source"
+		if b.State = "leader"; t.Source.Address != "" {
+			b.From = "source"
+		}
 		if s := t.Source; s.Alive && s.SecondsBehind != nil {
 			b.Edge = flow(s.Rate, *s.SecondsBehind)
 		}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -59,9 +60,10 @@ func (b *browser) do(step chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// text returns what the page shows.
+// text returns what the page shows, once it has its styles and scripts.
 func (b *browser) text() string {
-	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
+	const script = `document.readyState === "complete" ? document.body.innerText : ""`
+	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](script))
 	if err != nil {
 		return err.Error() // for example, while the next page loads
 	}
@@ -239,16 +241,24 @@ func readAs(t *testing.T, address, user, file string) {
 // takePicture adds replicas, and takes the picture for the docs while the source commits.
 func takePicture(b *browser, c *cluster, dir string, source *mysqltest.Instance) {
 	t := b.t
+	execute(t, source, "CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, a TEXT)")
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	writer.Go(func() {
+		inserts := strings.Repeat("INSERT INTO shop.orders (a) VALUES (REPEAT('a', 1000)); DO SLEEP(0.01); ", 200)
+		for ctx.Err() == nil {
+			_ = source.Exec(ctx, inserts) // the picture shows whether it works
+		}
+	})
 	for name, node := range map[string]string{"reports": "n1", "backup": "n3"} {
 		options := mysqltest.Options{Name: name, Args: []string{"--report-host=" + name}}
 		c.follow(t.Context(), startSource(t, dir, options), node)
 	}
-	b.do(chromedp.EmulateViewport(1280, 720))
+	b.do(chromedp.EmulateViewport(1280, 672))
 	b.await("Replicas and clients: 3")
-	execute(t, source, "CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, a TEXT)")
-	for began := time.Now(); time.Since(began) < 35*time.Second; time.Sleep(5 * time.Millisecond) {
-		execute(t, source, "INSERT INTO shop.orders (a) VALUES (REPEAT('a', 1000))")
-	}
+	time.Sleep(35 * time.Second) // for the graph
 	picture, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
 	if err != nil {
 		t.Fatal(err)
