@@ -197,25 +197,32 @@ func TestConsole(t *testing.T) {
 	b.await("Log in")
 	b.console(watched)
 
-	execute(t, two, "FLUSH BINARY LOGS")
-	file := watched.await("a new file", func(s admin.Status) bool {
-		return s.Stream.Executed.ContainsSet(last) && s.Stream.End.Pos < 10<<10
-	}).Stream.End.File
-	leader.await("the new file", func(s admin.Status) bool { return s.Stream.End.File == file })
-	leader.insist("user", "add", evil, "--password-file", secret)
-	address := fmt.Sprintf("127.0.0.1:%d", leader.mysqlPort)
-	slowReaders(t, address, file, 199)
-	readAs(t, address, evil, file)
-	b.await("Replicas and clients: 201", "at "+leader.name) // with db1
-	b.run(`document.querySelectorAll("details").forEach((box) => { box.open = true; }), ""`)
-	b.await("("+evil+")", "kingbus replica kill ")
-	b.inspect()
+	showCrowd(b, leader, two, secret)
 
 	watched.kill()
 	b.await("This node has not answered since")
 	if strings.Contains(b.text(), "If the source fails now") {
 		t.Error("a page that is out of date says what is lost now")
 	}
+}
+
+// showCrowd connects 200 replicas to a node, one of them with a hostile name. The open page must show them.
+func showCrowd(b *browser, n *node, source *mysqltest.Instance, secret string) {
+	t := b.t
+	t.Helper()
+	last := executedOf(t, source)
+	execute(t, source, "FLUSH BINARY LOGS")
+	file := n.await("a new file", func(s admin.Status) bool {
+		return s.Stream.Executed.ContainsSet(last) && s.Stream.End.Pos < 10<<10
+	}).Stream.End.File
+	n.insist("user", "add", evil, "--password-file", secret)
+	address := fmt.Sprintf("127.0.0.1:%d", n.mysqlPort)
+	slowReaders(t, address, file, 199)
+	readAs(t, address, evil, file)
+	b.await("Replicas and clients: 201", "at "+n.name) // with db1
+	b.run(`document.querySelectorAll("details").forEach((box) => { box.open = true; }), ""`)
+	b.await("("+evil+")", "kingbus replica kill ")
+	b.inspect()
 }
 
 // readAs starts a dump with an account.
