@@ -45,7 +45,10 @@ func archived(t *testing.T, r *rig) (a *archive.Archive, owner archive.Owner) {
 	a = archive.New(archive.Config{
 		Store: in, Recipients: []age.Recipient{key.Recipient()}, Identities: []age.Identity{key}, Compression: "zstd",
 	})
-	id := r.stream.Status().Identity
+	var id stream.Identity
+	for ; id.ServerID == 0; time.Sleep(time.Millisecond) { // the node creates it by itself
+		id = r.stream.Status().Identity
+	}
 	owner, err = a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerID: id.ServerID, ServerUUID: id.ServerUUID})
 	if err != nil {
 		t.Fatal(err)
