@@ -394,22 +394,6 @@ func (c Conn) limits(ctx context.Context, st State) (out []string, err error) {
 
 var errBlind = errors.New("performance_schema is OFF, and kingbus needs it to change the role of a server")
 
-// missingGrants returns which of the privileges in a list the account lacks.
-func (c Conn) missingGrants(ctx context.Context, list string) ([]string, error) {
-	granted, err := c.rows(ctx, 1, `SELECT privilege_type FROM information_schema.user_privileges
-		WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')`)
-	if err != nil {
-		return nil, err
-	}
-	var missing []string
-	for _, want := range strings.Split(list, ", ") {
-		if !slices.ContainsFunc(granted, func(row [][]byte) bool { return string(row[0]) == want }) {
-			missing = append(missing, want)
-		}
-	}
-	return missing, nil
-}
-
 // ErrLags is returned by await if the server has not applied everything in time.
 var ErrLags = errors.New("it has not applied all transactions in time; check its replication lag")
 

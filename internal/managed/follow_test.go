@@ -36,6 +36,14 @@ func TestFollowGrants(t *testing.T) {
 				!strings.Contains(err.Error(), "denied") {
 				t.Errorf("with %s: %v", first, err)
 			}
+			to := "TO"
+			if flavour.MariaDB() {
+				to = "FOR"
+			}
+			must(t, inst, "CREATE ROLE r; GRANT "+last+" ON *.* TO r; GRANT r TO nobody; SET DEFAULT ROLE r "+to+" nobody")
+			if _, err := Examine(t.Context(), s); err != nil {
+				t.Errorf("with %s from a role: %v", last, err)
+			}
 		})
 	}
 }

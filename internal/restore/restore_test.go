@@ -255,6 +255,8 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 			rows = append(rows, []string{grant})
 		}
 		return result("privilege_type", rows...)
+	case sql == "SHOW GRANTS":
+		return result("Grants")
 	case sql == "SHOW REPLICA STATUS":
 		if f.replica == nil {
 			return result("Channel_Name")

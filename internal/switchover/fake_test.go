@@ -231,6 +231,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 			rows = append(rows, []string{grant})
 		}
 		return []string{"privilege_type"}, rows
+	case has("SHOW GRANTS"):
+		return []string{"Grants"}, nil
 	case has("plugin_status"):
 		return []string{"status"}, [][]string{{"ACTIVE"}}
 	case has("AS changed"):

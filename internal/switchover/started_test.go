@@ -242,7 +242,7 @@ func TestAddDuringUpgrade(t *testing.T) {
 		managed.Server
 		format  uint16
 		refused bool
-	}{{whole, 3, false}, {limited, 3, true}, {limited, 4, false}} {
+	}{{whole, 3, false}, {limited, limitedFormat - 1, true}, {limited, limitedFormat, false}} {
 		m := Manager{Store: r.store, Status: func() stream.Status {
 			st := c.Status()
 			st.Node.Format = tc.format

@@ -19,15 +19,25 @@ import (
 	"kingbus/internal/testkit/mysqltest"
 )
 
-// TestManagedService has a source like those of cloud services: the account may only replicate, there is neither
-// a semi-sync plugin nor performance_schema, and the service soon removes the binlog. The service replaces the
-// server behind the same address, and later promotes a server with another address.
+// rdsGrants are the privileges of the first account at Amazon RDS, which has them from a role. MySQL
+// 8.0 also has SET_USER_ID.
+const rdsGrants = `SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, PROCESS, REFERENCES, INDEX, ALTER,
+	SHOW DATABASES, CREATE TEMPORARY TABLES, LOCK TABLES, EXECUTE, REPLICATION SLAVE, REPLICATION CLIENT,
+	CREATE VIEW, SHOW VIEW, CREATE ROUTINE, ALTER ROUTINE, CREATE USER, EVENT, TRIGGER, CREATE ROLE, DROP ROLE,
+	APPLICATION_PASSWORD_ADMIN, ROLE_ADMIN, XA_RECOVER_ADMIN`
+
+// TestManagedService has a source like those of cloud services. There is neither a semi-sync plugin
+// nor performance_schema, and the service soon removes the binlog. On one server, the account has
+// all that RDS grants. On the other one, it may only replicate. The service replaces the server
+// behind the same address, and later promotes a server with another address.
 func TestManagedService(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), evidence(t)
 	names := []string{"--log-bin=mysql-bin-changelog", "--performance-schema=OFF"}
 	blue := startSource(t, dir, mysqltest.Options{Name: "blue", Args: names})
 	green := startSource(t, dir, mysqltest.Options{Name: "green", Args: names})
+	execute(t, blue, "SET sql_log_bin = 0; CREATE ROLE rds; GRANT "+rdsGrants+" ON *.* TO rds WITH GRANT OPTION; "+
+		"REVOKE ALL ON *.* FROM repl; GRANT rds TO repl; SET DEFAULT ROLE rds TO repl")
 	replicateDirectly(t, green, blue)
 	execute(t, blue, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT)")
 	logInWithToken(t, dir, blue)
