@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
@@ -102,15 +103,21 @@ func (c Conn) applierError(ctx context.Context, said string) string {
 // replaying returns the variables with the values that a server needs while it replays the binlog,
 // in the order in which they are set. Nobody else may write, and no scheduled event may run. No
 // commit may wait for semi-sync replicas, and no commit at the source may wait for this server. A
-// server skips events with its own server_id, so it gets one that no other server has.
+// server skips events with its own server_id, so it gets one that no other server has. It applies
+// transactions in parallel, with at least MySQL's default number of workers.
 func replaying(serverID uint32) [][2]string {
 	return [][2]string{
 		{"rpl_semi_sync_source_enabled", "OFF"}, {"rpl_semi_sync_master_enabled", "OFF"},
 		{"rpl_semi_sync_replica_enabled", "OFF"}, {"rpl_semi_sync_slave_enabled", "OFF"},
 		{"event_scheduler", "OFF"}, {"read_only", "ON"}, {"super_read_only", "ON"},
-		{"server_id", fmt.Sprint(serverID)},
+		{"server_id", fmt.Sprint(serverID)}, {workersVariable, strconv.Itoa(replayWorkers)},
 	}
 }
+
+const (
+	workersVariable = "replica_parallel_workers"
+	replayWorkers   = 4
+)
 
 // Unready returns the variables that the server must change before it replays the binlog, with
 // their present values, and those values that SET PERSIST has stored.
@@ -128,6 +135,9 @@ func (c Conn) Unready(ctx context.Context, serverID uint32) (now, persisted map[
 	now, persisted = map[string]string{}, map[string]string{}
 	for _, row := range rows {
 		name, value := strings.ToLower(string(row[0])), string(row[1])
+		if workers, _ := strconv.Atoi(value); name == workersVariable && workers > replayWorkers {
+			continue
+		}
 		if value != want[name] && value != "DISABLED" { // the event scheduler cannot be turned on then
 			now[name] = value
 		}
