@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"iter"
@@ -17,10 +18,12 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"kingbus/internal/raftlog/vfs"
 )
 
 // folder keeps objects as files below a folder, which may be shared by all nodes. A file gets its name
-// when it is complete and synced. Until then, its name begins with uploading.
+// when it is synced and checked. Until then, its name begins with uploading.
 type folder struct{ dir string }
 
 const uploading = ".upload-"
@@ -84,7 +87,11 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 		return f.explain(err)
 	}
 	part := path.Join(path.Dir(name), uploading+rand.Text())
-	size, err := write(ctx, root, part, body)
+	sum := crc32.NewIEEE()
+	size, err := write(ctx, root, part, io.TeeReader(body, sum))
+	if err == nil {
+		err = readBack(ctx, filepath.Join(f.dir, part), size, sum.Sum32())
+	}
 	if err == nil {
 		err = publish(root, part, name)
 	}
@@ -142,6 +149,27 @@ func write(ctx context.Context, root *os.Root, name string, body io.Reader) (siz
 		return 0, err
 	}
 	return size, file.Sync()
+}
+
+// readBack compares a synced file with the checksum of what was written. It reads from the disk, or
+// from the server of a network file system.
+func readBack(ctx context.Context, name string, size int64, want uint32) (err error) {
+	file, err := vfs.OS{}.Open(name)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	if err := file.DropCache(); err != nil {
+		return err
+	}
+	sum := crc32.NewIEEE()
+	if _, err := io.Copy(sum, source{ctx, io.NewSectionReader(file, 0, size)}); err != nil {
+		return err
+	}
+	if sum.Sum32() != want {
+		return fmt.Errorf("%s does not have the bytes that were just written: check the file system", name)
+	}
+	return nil
 }
 
 // publish gives a complete file its name, unless a file has it already.

@@ -318,6 +318,30 @@ func TestFolderFaults(t *testing.T) {
 	}
 }
 
+// atEnd is an empty reader that calls a function.
+type atEnd func()
+
+func (f atEnd) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// TestFolderDamages has a folder that does not keep what it was given. The object must not appear.
+func TestFolderDamages(t *testing.T) {
+	dir := t.TempDir()
+	s := openTest(t, "file://"+dir)
+	damage := atEnd(func() {
+		names, _ := filepath.Glob(filepath.Join(dir, uploading+"*"))
+		if len(names) != 1 || os.WriteFile(names[0], []byte("wrong"), 0o600) != nil {
+			t.Errorf("cannot damage %q", names)
+		}
+	})
+	err := s.Put(t.Context(), "a", io.MultiReader(strings.NewReader("right"), damage))
+	if got := listed(t, s, "", ""); err == nil || len(got) > 0 {
+		t.Errorf("the folder has %q: %v", got, err)
+	}
+}
+
 func TestAddresses(t *testing.T) {
 	for _, c := range []struct{ address, want string }{
 		{"", "must begin with"}, {"/mnt/archive", "must begin with"}, {"http://host/x", "must begin with"},
