@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -31,4 +33,26 @@ the port: ssh -L 8307:127.0.0.1:8307 HOST`,
 			c.base, code.Code, code.Seconds)
 		return err
 	})
+}
+
+// commandFlags returns those flags of `kingbus serve` that other commands need to reach its node.
+// Without them, a command from the console would go to the packaged node of the machine.
+func commandFlags(serve *cobra.Command, p process) (words []string) {
+	for _, name := range slices.Concat([]string{instanceFlag, "config"}, askSettings) {
+		f := serve.Flags().Lookup(name)
+		if f == nil || !f.Changed {
+			continue
+		}
+		value := f.Value.String()
+		if value != "" && name != instanceFlag && name != "admin-listen" { // all others are paths
+			if abs, err := filepath.Abs(value); err == nil {
+				value = abs
+			}
+		}
+		words = append(words, "--"+name, value)
+	}
+	if slices.Equal(words, []string{"--config", p.settings}) {
+		return nil
+	}
+	return words
 }

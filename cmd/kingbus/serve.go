@@ -65,6 +65,7 @@ and its own name and address. To add a node later, start it with --join instead 
 		if err != nil {
 			return err
 		}
+		cfg.CommandFlags = commandFlags(cmd, p)
 		warnings, err := cfg.CheckServe()
 		if err != nil {
 			return withCode(exitUsage, err)

@@ -359,3 +359,28 @@ func TestAuditCertificate(t *testing.T) {
 		t.Errorf("%d %s, logged %s", w.Code, w.Body, log.String())
 	}
 }
+
+// TestConsoleCertificate exchanges a certificate for a session. Its cookie is sent only over TLS, and
+// can only read.
+func TestConsoleCertificate(t *testing.T) {
+	files, m := issue(t, t.TempDir())
+	s := newTLSServer(t, files)
+	r := httptest.NewRequest("POST", "https://localhost/api/v1/console/session", strings.NewReader("{}"))
+	r.Header.Set("Content-Type", "application/json")
+	r.TLS = &tls.ConnectionState{
+		PeerCertificates: []*x509.Certificate{m.Server.Leaf},
+		VerifiedChains:   [][]*x509.Certificate{{m.Server.Leaf}},
+	}
+	w := httptest.NewRecorder()
+	s.Handler().ServeHTTP(w, r)
+	cookies := w.Result().Cookies()
+	if len(cookies) != 1 || !cookies[0].Secure {
+		t.Fatalf("%d %s, with the cookies %v", w.Code, w.Body, cookies)
+	}
+	if w := browse(s, "GET", "/api/v1/topology", "", cookies[0]); w.Code != http.StatusOK {
+		t.Errorf("read: %d %s", w.Code, w.Body)
+	}
+	if w := browse(s, "POST", "/api/v1/source/stop", "", cookies[0]); w.Code != http.StatusForbidden {
+		t.Errorf("change: %d %s", w.Code, w.Body)
+	}
+}

@@ -44,7 +44,16 @@ type ReaderRow struct {
 	Late                          bool
 }
 
-func action(label string, words ...any) Action {
+// action returns a command for the machine of the node that shows the page.
+func (t Topology) action(label string, words ...any) Action {
+	return t.actionOn(t.Node, label, words...)
+}
+
+// actionOn returns a command for the machine of a node, which may have several nodes.
+func (t Topology) actionOn(node, label string, words ...any) Action {
+	for _, flag := range t.Flags[node] {
+		words = append(words, flag)
+	}
 	return Action{Label: label, Command: "kingbus " + console.Command(words...)}
 }
 
@@ -103,14 +112,14 @@ func (t Topology) sourceBox() Box {
 			b.State += ", with a problem"
 		}
 		b.Facts = append(b.Facts, "Semi-sync: "+s.SemiSync)
-		b.Actions = []Action{action("Stop following it", "source", "stop")}
+		b.Actions = []Action{t.action("Stop following it", "source", "stop")}
 	case s.State == SourceStopped:
 		b.State, b.Level = s.State, "bad"
-		b.Actions = []Action{action("Follow it again", "source", "start")}
+		b.Actions = []Action{t.action("Follow it again", "source", "start")}
 	default:
 		b.State, b.Level = "not connected", "bad"
 		if len(t.Servers) > 1 {
-			b.Actions = []Action{action("If it is lost, replace it", "source", "failover")}
+			b.Actions = []Action{t.action("If it is lost, replace it", "source", "failover")}
 		}
 	}
 	if sw := t.Switch; sw != nil && sw.Ended() {
@@ -123,18 +132,18 @@ func (t Topology) sourceBox() Box {
 func (t Topology) serverBox(l switchover.Listed) Box {
 	b := t.box("server", l.Name, "can take over")
 	b.Facts = []string{l.Address()}
-	dry := action("Check a switch", "source", "switch", l.Name, "--dry-run")
+	dry := t.action("Check a switch", "source", "switch", l.Name, "--dry-run")
 	switch {
 	case l.Error != "":
 		b.State, b.Level = "does not answer", "bad"
 		return b
 	case !l.Errant.IsEmpty():
 		b.State = "has errant transactions"
-		b.Actions = []Action{action("Make it a replica again", "server", "rejoin", l.Name)}
+		b.Actions = []Action{t.action("Make it a replica again", "server", "rejoin", l.Name)}
 		return b
 	case !t.Source.Alive:
 		b.State, b.Level = "answers", ""
-		b.Actions = []Action{action("If the source is lost, replace it", "source", "failover", "--to", l.Name)}
+		b.Actions = []Action{t.action("If the source is lost, replace it", "source", "failover", "--to", l.Name)}
 		return b
 	case l.Obstacle != "":
 		b.State, dry.Result = "cannot take over", l.Name+" cannot become the source: "+l.Obstacle
@@ -143,7 +152,7 @@ func (t Topology) serverBox(l switchover.Listed) Box {
 	default:
 		dry.Result = l.Name + " can become the source"
 	}
-	b.Actions = []Action{dry, action("Make it the source", "source", "switch", l.Name)}
+	b.Actions = []Action{dry, t.action("Make it the source", "source", "switch", l.Name)}
 	return b
 }
 
@@ -165,7 +174,7 @@ func (t Topology) nodeBox(m cluster.MemberStatus) Box {
 	case m.Learner:
 		b.State = "learner"
 	default:
-		b.Actions = []Action{action("Make it the leader", "node", "transfer", m.Name)}
+		b.Actions = []Action{t.action("Make it the leader", "node", "transfer", m.Name)}
 	}
 	if !t.leads(m) && slices.ContainsFunc(t.Nodes, t.leads) {
 		b.From, b.Child = "node-"+t.Leader, true
@@ -192,7 +201,7 @@ func (t Topology) archiveBox() Box {
 	a := t.Archive
 	b := t.box("archive", "", config.FormatSize(a.Bytes)+", "+console.Span(a.BehindSeconds)+" behind")
 	b.Name, b.Facts = "Archive", []string{a.URL}
-	b.Actions = []Action{action("List its files", "archive", "list")}
+	b.Actions = []Action{t.action("List its files", "archive", "list")}
 	if slices.ContainsFunc(t.Nodes, t.leads) {
 		b.From, b.Child = "node-"+t.Leader, true
 	}
@@ -215,7 +224,7 @@ func (t Topology) readerBoxes(node string) (out []Box) {
 	readers := slices.DeleteFunc(slices.Clone(t.Readers), func(r Reader) bool { return r.Node != node })
 	slices.SortFunc(readers, byName)
 	if len(readers) > maxBoxes {
-		return []Box{groupBox(node, readers)}
+		return []Box{t.groupBox(node, readers)}
 	}
 	for _, r := range readers {
 		b := Box{
@@ -225,7 +234,7 @@ func (t Topology) readerBoxes(node string) (out []Box) {
 				fmt.Sprintf("%s, account %s, server id %d", r.Address, r.User, r.ServerID),
 				fmt.Sprintf("State: %s, %s behind", r.State, config.FormatSize(r.LagBytes)),
 			},
-			Actions: []Action{action("End its session, on "+node, "replica", "kill", r.Session)},
+			Actions: []Action{t.actionOn(node, "End its session, on "+node, "replica", "kill", r.Session)},
 		}
 		if r.Late() {
 			b.State, b.Level, b.Problems = "lags or waits at "+node, "warn", []Problem{r.problem()}
@@ -238,7 +247,7 @@ func (t Topology) readerBoxes(node string) (out []Box) {
 func (r Reader) id() string { return fmt.Sprintf("reader-%s-%d", r.Node, r.Session) }
 
 // groupBox returns one box for many clients. The late ones come first.
-func groupBox(node string, readers []Reader) Box {
+func (t Topology) groupBox(node string, readers []Reader) Box {
 	var late, others []ReaderRow
 	var rate uint64
 	var lag uint32
@@ -247,7 +256,7 @@ func groupBox(node string, readers []Reader) Box {
 		row := ReaderRow{
 			ID: r.id(), Name: r.Name + " (" + r.User + ")", State: r.State, Late: r.Late(),
 			Lag:     console.Span(float64(r.LagSeconds)) + ", " + config.FormatSize(r.LagBytes),
-			Command: action("", "replica", "kill", r.Session).Command,
+			Command: t.actionOn(node, "", "replica", "kill", r.Session).Command,
 		}
 		if r.WaitsFor != "" {
 			row.State = "waits for " + r.WaitsFor
@@ -273,7 +282,7 @@ func (t Topology) slotBoxes() (out []Box) {
 	for _, s := range t.Slots {
 		b := t.box("slot", s.Name, s.State())
 		b.Facts = []string{"Account " + s.User + ", keeps the binlog from " + s.File + " on"}
-		b.Actions = []Action{action("Drop it", "slot", "drop", s.Name)}
+		b.Actions = []Action{t.action("Drop it", "slot", "drop", s.Name)}
 		switch {
 		case s.Lost != "":
 			b.Level, b.Facts = "bad", nil

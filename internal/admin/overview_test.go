@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/managed"
+	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
 	"kingbus/internal/switchover"
@@ -176,5 +177,34 @@ func BenchmarkMessage(b *testing.B) {
 	}
 	for b.Loop() {
 		b.ReportMetric(float64(len(s.live.message(new(int64)))), "bytes")
+	}
+}
+
+// reported are the reports of other nodes.
+type reported struct {
+	others
+	all map[string]NodeReport
+}
+
+func (r reported) Reports() map[string]NodeReport { return r.all }
+
+// TestCommandsNameTheirNode: a command must not go to another node on the same machine.
+func TestCommandsNameTheirNode(t *testing.T) {
+	st := sample()
+	st.Cluster.Members = append(st.Cluster.Members, cluster.MemberStatus{Up: true})
+	st.Cluster.Members[len(st.Cluster.Members)-1].Name = "far"
+	s := newServerWith(t, func(cfg *Config) {
+		cfg.Status, cfg.Flags = func() Status { return st }, []string{"--data-dir", "/my data"}
+		cfg.Others = reported{all: map[string]NodeReport{
+			"far": {Readers: []Reader{{Node: "far", Session: 77}}, Flags: []string{"--instance", "shop"}},
+		}}
+	})
+	text := textOf(browse(s, "GET", "/console/", "", enter(t, s, code(t, s, testToken))).Body.String())
+	for _, want := range []string{
+		"kingbus source stop --data-dir '/my data'", "kingbus replica kill 77 --instance shop",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q: %s", want, text)
+		}
 	}
 }

@@ -41,6 +41,8 @@ type Config struct {
 	Slots     Slots
 	Archive   Archive
 	Others    Others // optional
+	// Flags are the flags with which commands on this machine reach the node. They may be empty.
+	Flags []string
 	// Metrics has further metrics, in addition to those from Status. It may be nil.
 	Metrics prometheus.Collector
 	// Version and GoVersion label the metric kingbus_build_info.

@@ -36,6 +36,7 @@ type NodeReport struct {
 	TurnedAway []server.TurnedAway `json:"turned_away,omitempty"`
 	// SecondsBehind is how far the node is behind the source, if it follows the source.
 	SecondsBehind *float64 `json:"seconds_behind,omitempty"`
+	Flags         []string `json:"flags,omitempty"` // see Topology.Flags
 }
 
 // Reader is a client that reads the binlog from some node.
@@ -104,6 +105,8 @@ type Topology struct {
 	Source SourceSummary          `json:"source"`
 	Leader string                 `json:"leader,omitempty"`
 	Nodes  []cluster.MemberStatus `json:"nodes"`
+	// Flags has, by node, the flags with which commands on its machine reach it.
+	Flags map[string][]string `json:"flags"`
 	// Readers are the clients of all nodes.
 	Readers []Reader `json:"readers"`
 	// Servers are the managed MySQL servers. Their state is some seconds old.
@@ -189,7 +192,9 @@ func (s *Server) topology(servers []switchover.Listed) Topology {
 			t.Source.Name = l.Name
 		}
 	}
+	t.Flags = map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
+		t.Flags[node] = append([]string{}, reports[node].Flags...)
 		for _, r := range reports[node].Readers {
 			r.Name = cmp.Or(names[strings.ToLower(r.UUID)], r.Name)
 			t.Readers = append(t.Readers, r)
@@ -204,6 +209,7 @@ func (s *Server) topology(servers []switchover.Listed) Topology {
 // reports returns the reports of this node, and of the others that are up.
 func (s *Server) reports(st Status) map[string]NodeReport {
 	own := NewReport(st.Cluster.Name, st.Now, st.Replicas, st.TurnedAway)
+	own.Flags = s.cfg.Flags
 	out := map[string]NodeReport{st.Cluster.Name: own}
 	if s.cfg.Others == nil {
 		return out

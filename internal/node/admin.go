@@ -57,6 +57,7 @@ func (n *Node) startAdmin() error {
 		Metrics:   n.meter,
 		Version:   n.version,
 		GoVersion: runtime.Version(),
+		Flags:     n.cfg.CommandFlags,
 	})
 	if err != nil {
 		return err

@@ -69,6 +69,7 @@ func (c *consoles) own() *admin.NodeReport {
 		return nil
 	}
 	r := admin.NewReport(c.n.cfg.Peers.Name, now, c.n.replicas(), c.n.server.TurnedAway())
+	r.Flags = c.n.cfg.CommandFlags
 	if l := c.n.ownLink(); l != nil && l.LagKnown {
 		r.SecondsBehind = new(l.Lag.Seconds())
 	}

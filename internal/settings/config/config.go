@@ -50,6 +50,10 @@ type Config struct {
 	SlowCommit      time.Duration // 0 disables the log of slow commits
 	ShutdownTimeout time.Duration
 
+	// CommandFlags are the flags with which commands on this machine reach the node. They are no
+	// setting: `kingbus serve` takes them from its own flags.
+	CommandFlags []string
+
 	passwords map[string]setValue // secret settings, or the names of their files
 	warnings  []string            // found by Load
 }
