@@ -1,19 +1,23 @@
 package e2e
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/testkit/child"
 	"kingbus/internal/testkit/mysqltest"
 )
 
 // TestNewMySQL moves a source and its replica from MySQL 8.0 to 8.4, as docs/mysql-8.4.md says: first the
-// replica, then the old source, and back in between. An application writes all the time. In the end, both
-// servers and the binlog have every confirmed row once.
+// replica, then the old source, and back in between. Then both move to 9.7. An application writes
+// and a CDC client reads all the time. In the end, both servers and the client have every confirmed
+// row once.
 func TestNewMySQL(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), evidence(t)
@@ -37,6 +41,7 @@ func TestNewMySQL(t *testing.T) {
 	c.follow(ctx, db2, "n1")
 	execute(t, db2, "SET PERSIST super_read_only = ON")
 	awaitReplica(t, db2, executedOf(t, db1))
+	received := readRows(t, n)
 	writes, writing := newBook(t, nil)
 	writes.group.Go(func() { writes.write(writing, func() string { return applications }) })
 	writes.awaitNext()
@@ -50,7 +55,7 @@ func TestNewMySQL(t *testing.T) {
 		"SET sql_log_bin = 0; UNINSTALL PLUGIN rpl_semi_sync_slave")
 	awaitReplica(t, db2, executedOf(t, db1))
 
-	db2 = upgradeMySQL(t, db2)
+	db2 = upgradeMySQL(t, db2, mysqltest.MySQL84)
 	wants(t, n.insist("server", "list", "--upgrade"), "db1: no setting, account or plugin", "db2: no setting")
 	writes.awaitNext()
 	n.insist("source", "switch", "db2", "--dry-run")
@@ -63,7 +68,14 @@ func TestNewMySQL(t *testing.T) {
 	writes.awaitNext()
 	n.insist("source", "switch", "db2")
 	writes.awaitNext()
-	db1 = upgradeMySQL(t, db1)
+	db1 = upgradeMySQL(t, db1, mysqltest.MySQL84)
+	n.insist("source", "switch", "db1")
+	writes.awaitNext()
+
+	db2 = upgradeMySQL(t, db2, mysqltest.MySQL97)
+	n.insist("source", "switch", "db2")
+	writes.awaitNext()
+	db1 = upgradeMySQL(t, db1, mysqltest.MySQL97)
 	n.insist("source", "switch", "db1")
 	writes.awaitNext()
 
@@ -73,24 +85,47 @@ func TestNewMySQL(t *testing.T) {
 		awaitReplica(t, inst, executedOf(t, db1))
 		writes.check(inst, true)
 	}
-	checkStreamRows(t, n, db1)
+	checkReceived(t, received, db1)
 	if diff, err := mysqltest.CompareTables(ctx, db1, db2); err != nil || diff != "" {
 		t.Errorf("they differ: %s %v", diff, err)
 	}
 }
 
-// checkStreamRows reads the whole binlog of a node, as a CDC client does. It must have each row of a
-// server once.
-func checkStreamRows(t *testing.T, n *node, inst *mysqltest.Instance) {
+// readRows starts a CDC client that reads the whole binlog of a node, and never connects again. It
+// returns the file with the client's output.
+func readRows(t *testing.T, n *node) string {
 	t.Helper()
-	executed := executedOf(t, inst)
-	s := n.await("all transactions", func(s admin.Status) bool { return s.Stream.Executed.ContainsSet(executed) })
 	n.insist("user", "add", opsUser, "--super", "--password-file", passwordFile(t, filepath.Dir(n.dir)))
-	out, err := tool(inst.Server, n.mysqlPort, "mysqlbinlog", "--read-from-remote-server", "--to-last-log",
-		"--verbose", "--base64-output=DECODE-ROWS", s.Stream.Files[0].Name).Output()
+	s := n.await("a file", func(s admin.Status) bool { return len(s.Stream.Files) > 0 })
+	out, err := os.Create(filepath.Join(t.TempDir(), "rows"))
 	if err != nil {
-		t.Fatalf("mysqlbinlog: %v", err)
+		t.Fatal(err)
 	}
+	defer out.Close()
+	newest, err := mysqltest.Find(t.Context(), mysqltest.MySQL97, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := tool(newest, n.mysqlPort, "mysqlbinlog", "--read-from-remote-server",
+		"--stop-never", "--connection-server-id=99", "--verbose", "--base64-output=DECODE-ROWS", s.Stream.Files[0].Name)
+	cmd.Stdout, cmd.Stderr = out, out
+	client, err := child.Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Kill)
+	return out.Name()
+}
+
+// checkReceived checks that the client of readRows gets each row of a server once.
+func checkReceived(t *testing.T, file string, inst *mysqltest.Instance) {
+	t.Helper()
+	execute(t, inst, "CREATE DATABASE the_end")
+	var out []byte
+	eventually(t, "the end of the binlog at the client", func() bool {
+		out, _ = os.ReadFile(file) // the next try shows whether the error lasts
+		return bytes.Contains(out, []byte("the_end")) || bytes.Contains(out, []byte("ERROR"))
+	})
 	var got, want []string
 	for line := range strings.Lines(string(out)) {
 		if id, ok := strings.CutPrefix(line, "###   @1="); ok {
@@ -107,17 +142,17 @@ func checkStreamRows(t *testing.T, n *node, inst *mysqltest.Instance) {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("the binlog has the rows %v, and %s has %v", got, inst.Name, want)
+		t.Errorf("the client has the rows %v, and %s has %v", got, inst.Name, want)
 	}
 }
 
-// upgradeMySQL stops a server with MySQL 8.0, and starts MySQL 8.4 with its data, at the same address.
-func upgradeMySQL(t *testing.T, old *mysqltest.Instance) *mysqltest.Instance {
+// upgradeMySQL stops a server, and starts a newer version with its data, at the same address.
+func upgradeMySQL(t *testing.T, old *mysqltest.Instance, to mysqltest.Flavour) *mysqltest.Instance {
 	t.Helper()
 	if err := old.Stop(); err != nil {
 		t.Fatal(err)
 	}
 	return mysqltest.Start(t, mysqltest.Options{
-		Name: old.Name, Flavour: mysqltest.MySQL84, Persist: true, Copy: old, Port: old.Port,
+		Name: old.Name, Flavour: to, Persist: true, Copy: old, Port: old.Port,
 	})
 }
