@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"kingbus/internal/testkit/mysqltest"
 )
 
@@ -33,14 +35,26 @@ func (b *bench) console(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, node.discard()) }()
 	b.say("\n%s, %d writers", phaseConsole, fanOutWriters)
+	if err := node.start(ctx, inst.Addr()); err != nil {
+		return err
+	}
+	count, err := executed(ctx, inst)
+	if err != nil {
+		return err
+	}
+	if _, err := node.caughtUp(ctx, count); err != nil {
+		return err
+	}
 	var without, with, cpu, memory series
-	for range b.cfg.Runs {
-		if err := b.commitRateThrough(ctx, inst, node, 0, &without); err != nil {
-			return err
-		}
-		if err := b.withPages(ctx, inst, node, &with, &cpu, &memory); err != nil {
-			return err
-		}
+	if err := node.pageCost(ctx, &cpu, &memory); err != nil {
+		return err
+	}
+	// The rate of commits varies much more than pages could change it. So both sides take many turns.
+	err = alternate(3*b.cfg.Runs,
+		func(int) error { return b.commitRateWithPages(ctx, inst, node[0], 0, &without) },
+		func(int) error { return b.commitRateWithPages(ctx, inst, node[0], manyPages, &with) })
+	if err != nil {
+		return err
 	}
 	set := fmt.Sprintf("%d pages", manyPages)
 	b.report.compare(phaseConsole, set, "commits at the source, with pages / without", "/s", with, without, noGoal)
@@ -49,46 +63,46 @@ func (b *bench) console(ctx context.Context) (err error) {
 	return nil
 }
 
-// withPages measures an idle node without and with one page, and then commits with many pages.
-func (b *bench) withPages(ctx context.Context, inst *mysqltest.Instance, node cluster, rate, cpu, memory *series) (
-	err error,
-) {
-	if err := node.start(ctx, inst.Addr()); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, node.stop()) }()
-	count, err := executed(ctx, inst)
-	if err != nil {
-		return err
-	}
-	if _, err := node.caughtUp(ctx, count); err != nil {
-		return err
-	}
+// pageCost measures an idle node without and with one page.
+func (c cluster) pageCost(ctx context.Context, cpu, memory *series) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var used [2]float64
 	var size [2]int64
 	for i := range used { // first without a page, then with one
 		if i == 1 {
-			if err := node[0].openPage(ctx); err != nil {
+			if err := c[0].openPage(ctx); err != nil {
 				return err
 			}
 		}
-		if used[i], err = node.load(ctx, 10*time.Second); err != nil {
+		if used[i], err = c.load(ctx, 10*time.Second); err != nil {
 			return err
 		}
-		if size[i], err = proportional(node[0].pid()); err != nil {
+		if size[i], err = proportional(c[0].pid()); err != nil {
 			return err
 		}
 	}
 	cpu.add(max(0, used[1]-used[0]))
 	memory.add(max(0, float64(size[1]-size[0])/1e6))
-	for range manyPages - 1 {
-		if err := node[0].openPage(ctx); err != nil {
-			return err
-		}
+	return nil
+}
+
+// commitRateWithPages is commitRate while some pages are open.
+func (b *bench) commitRateWithPages(
+	ctx context.Context, inst *mysqltest.Instance, k *kingbus, pages int, to *series,
+) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var g errgroup.Group // each page waits for the next message, up to a second
+	g.SetLimit(20)
+	for range pages {
+		g.Go(func() error { return k.openPage(ctx) })
 	}
-	return b.commitRate(ctx, inst, node[0].mysql, 0, rate)
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	b.say("  with %d pages:", pages)
+	return b.commitRate(ctx, inst, k.mysql, 0, to)
 }
 
 // load returns the percentage of a core that the nodes need.

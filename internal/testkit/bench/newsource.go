@@ -23,6 +23,10 @@ const (
 	mostFailover = 2000 // this includes the grace period of 0.5 s
 )
 
+// restAfterLoss is the time between two losses of a source. A node checks a source only once in 3 s,
+// so an earlier loss would measure the rest of that time.
+const restAfterLoss = 3 * time.Second
+
 const switchPath = "/api/v1/source/switch"
 
 // successors are three MySQL servers that are the source of a cluster in turn.
@@ -182,6 +186,9 @@ func (s *successors) planned(ctx context.Context) (time.Duration, error) {
 // a replica. No client writes at the moment of the kill, so the old source has no transactions that
 // the others lack.
 func (s *successors) lost(ctx context.Context) (time.Duration, error) {
+	if err := sleep(ctx, restAfterLoss); err != nil {
+		return 0, err
+	}
 	old := s.source
 	began := time.Now()
 	s.servers[old].Kill()
