@@ -40,7 +40,8 @@ func TestFollowGrants(t *testing.T) {
 			if flavour.MariaDB() {
 				to = "FOR"
 			}
-			must(t, inst, "CREATE ROLE r; GRANT "+last+" ON *.* TO r; GRANT r TO nobody; SET DEFAULT ROLE r "+to+" nobody")
+			must(t, inst, "CREATE ROLE r; GRANT "+last+" ON *.* TO r; GRANT r TO nobody")
+			must(t, inst, "SET DEFAULT ROLE r "+to+" nobody")
 			if _, err := Examine(t.Context(), s); err != nil {
 				t.Errorf("with %s from a role: %v", last, err)
 			}
