@@ -71,7 +71,7 @@ Exit codes:
 			return bench.Run(ctx, cfg)
 		},
 	}
-	cmd.AddCommand(bareCommand())
+	cmd.AddCommand(bareCommand(), bareCopyCommand())
 	cmd.SetArgs(args)
 	cmd.SetOut(stdout)
 	cmd.SetErr(stderr)
@@ -110,17 +110,23 @@ Exit codes:
 
 // bareCommand is a command that only the benchmark itself starts: see bench.RunBare.
 func bareCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:           "bare-replica SOURCE HAVE FILE",
-		Hidden:        true,
-		Args:          cobra.ExactArgs(3),
-		SilenceUsage:  true,
-		SilenceErrors: true,
+	var pair bool
+	cmd := &cobra.Command{
+		Use: "bare-replica SOURCE HAVE FILE", Hidden: true, Args: cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return bench.RunBare(
-				cmd.Context(),
-				bench.BareConfig{Source: args[0], Have: args[1], File: args[2], Password: cmd.InOrStdin()},
-			)
+			return bench.RunBare(cmd.Context(), bench.BareConfig{
+				Source: args[0], Have: args[1], File: args[2], Pair: pair, Password: cmd.InOrStdin(),
+			})
 		},
+	}
+	cmd.Flags().BoolVar(&pair, "pair", false, "wait for a copy, too")
+	return cmd
+}
+
+// bareCopyCommand is a command that only the benchmark itself starts: see bench.RunBareCopy.
+func bareCopyCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "bare-copy FILE", Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error { return bench.RunBareCopy(args[0]) },
 	}
 }

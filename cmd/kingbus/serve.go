@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/logging"
 	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/sysmon"
 )
 
 func serveCommand(p process) *cobra.Command {
@@ -105,6 +106,7 @@ func serve(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
 		debug.SetGCPercent(percent)
 	}
 	crashBySignal()
+	sysmon.Slow()
 	log.Info("starting kingbus", "version", versionText(), "data_dir", cfg.DataDir)
 	n, err := node.New(cfg, log, versionText())
 	if err == nil {

@@ -35,7 +35,7 @@ type Set struct {
 	Raft        []Raft
 }
 
-// Transaction observes how transactions end. It is called on every node, on the apply goroutine.
+// Transaction observes how transactions end. It is called on every node, in the order of the log.
 type Transaction interface {
 	// AfterCommit reports transactions that are in the stream, and can be read.
 	AfterCommit(Commit)
@@ -74,7 +74,7 @@ type Storage interface {
 	AfterPropose(source binlog.Position)
 	// AfterSync reports that everything up to a transaction boundary is on disk at a quorum, and
 	// applied on this node. The boundary is a position in the source's binlog. AfterSync is called
-	// on every node, on the apply goroutine.
+	// on every node, in the order of the log.
 	AfterSync(source binlog.Position)
 }
 

@@ -196,7 +196,7 @@ func store(ctx context.Context, t *testing.T, st *stream.Stream) {
 	}
 	for {
 		changed := st.Changed()
-		if s := st.Status(); s.End.Pos == size && s.Identity.ServerID != 0 {
+		if st.End().Pos == size {
 			return
 		}
 		select {

@@ -176,6 +176,13 @@ func (r *Replica) Configure(mode Mode, settings ChainSettings) {
 	}
 }
 
+// Awaited reports whether commits at the source wait for this node, or may do so.
+func (r *Replica) Awaited() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.status.State == StateWaiting || r.status.State == StateUnknown
+}
+
 // Status returns a snapshot.
 func (r *Replica) Status() Status {
 	r.mu.Lock()

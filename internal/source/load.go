@@ -3,7 +3,6 @@ package source
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -14,19 +13,22 @@ import (
 // LoadFile begins the file name in the stream, and appends a binlog file to it. sourceName is the
 // name of the file at the source, or "" if it is not known there. LoadFile leaves out an incomplete
 // transaction at the end of the file. It needs little memory, however large the transactions are.
+// Only io.EOF itself ends the file: a broken connection returns it wrapped, or io.ErrUnexpectedEOF.
 func LoadFile(ctx context.Context, link *stream.Link, name, sourceName string, file io.Reader) error {
 	if err := link.Rotate(ctx, name, sourceName); err != nil {
 		return err
 	}
 	l := loader{link: link, in: bufio.NewReaderSize(file, readBuffer), run: run{buffer: link.Buffer}}
 	magic := make([]byte, binlog.MagicSize)
-	if _, err := io.ReadFull(l.in, magic); err != nil || string(magic) != binlog.Magic {
+	if err := l.fill(magic); err != nil && !ended(err) {
+		return fmt.Errorf("%s: %w", name, err)
+	} else if string(magic) != binlog.Magic {
 		return fmt.Errorf("%s: %w: it does not begin like a binlog file", name, binlog.ErrMalformed)
 	}
 	l.pos = binlog.MagicSize
 	for {
 		err := l.next(ctx)
-		if errors.Is(err, io.EOF) {
+		if ended(err) {
 			return l.propose(ctx, false)
 		}
 		if err != nil {
@@ -103,12 +105,25 @@ func (l *loader) next(ctx context.Context) error {
 // read appends n bytes of the file to the run.
 func (l *loader) read(n int) ([]byte, error) {
 	b := l.run.extend(n)
-	_, err := io.ReadFull(l.in, b)
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = io.EOF
-	}
+	err := l.fill(b)
 	_, _ = l.hash.Write(b)
 	return b, err
+}
+
+// fill reads len(b) bytes. Unlike io.ReadFull, it returns the reader's error unchanged.
+func (l *loader) fill(b []byte) error {
+	for len(b) > 0 {
+		n, err := l.in.Read(b)
+		if b = b[n:]; err != nil && (len(b) > 0 || !ended(err)) {
+			return err
+		}
+	}
+	return nil
+}
+
+// ended reports whether err is the end of the file.
+func ended(err error) bool {
+	return err == io.EOF //nolint:errorlint // a wrapped EOF is that of a connection
 }
 
 // propose appends complete transactions to the stream: see receiver.propose.

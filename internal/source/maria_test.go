@@ -114,12 +114,15 @@ func TestMariaRandom(t *testing.T) {
 				f := newFakeMaria(t, server, state, files...)
 				f.checksums(sum)
 				f.maria.indexed = r.IntN(2) == 0
-				cuts := r.IntN(8)
+				cuts := make([]int, r.IntN(8)) // the fake's goroutines must not use r
+				for i := range cuts {
+					cuts[i] = r.IntN(6000)
+				}
 				f.limit = func(n int) int {
-					if n >= cuts {
+					if n >= len(cuts) {
 						return -1
 					}
-					return r.IntN(6000)
+					return cuts[n]
 				}
 				followMaria(t, st, f, state)
 			}

@@ -49,7 +49,9 @@ func TestMariaSourceAfterUpgrade(t *testing.T) {
 	st := openStream(t)
 	files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1 | 0-1-2 | 0-1-3")
 	u := &upgrading{Stream: Adapt(st)}
-	p, stop := start(t, newFakeMaria(t, 1, state, files...).config(u))
+	cfg := newFakeMaria(t, 1, state, files...).config(u)
+	cfg.Heartbeat = patience // the fake sends none
+	p, stop := start(t, cfg)
 	await(t, "the first source", p, func() bool { return st.Executed().ContainsSet(state) })
 	stop()
 	if !sameFiles(t, st, files) || u.links.Load() != 2 {

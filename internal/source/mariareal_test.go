@@ -44,9 +44,8 @@ func TestRealMariaSources(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := second.Exec(t.Context(), fmt.Sprintf("CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=%d, "+
-				"MASTER_USER='%s', MASTER_PASSWORD=\"%s\", MASTER_USE_GTID=slave_pos; START SLAVE", r.inst.Port,
-				replUser,
-				replPassword)); err != nil {
+				"MASTER_USER='%s', MASTER_PASSWORD=\"%s\", MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1; "+
+				"START SLAVE", r.inst.Port, replUser, replPassword)); err != nil {
 				t.Fatal(err)
 			}
 			r.exec(strings.ReplaceAll(workload, rowsQueryWork, "") + mariaWork)

@@ -181,6 +181,7 @@ func (l *modelLink) lose(err error) {
 func (l *modelLink) Resume() (stream.Resume, error) { return l.resume, nil }
 func (l *modelLink) LearnFormat(ev []byte)          { l.m.learned = slices.Clone(ev) }
 func (l *modelLink) Buffer() []byte                 { return make([]byte, stream.RunHeader+stream.MaxRun) }
+func (l *modelLink) Watched() bool                  { return true }
 func (l *modelLink) Epoch() uint64                  { return 1 }
 
 func (l *modelLink) Applied() (binlog.Position, <-chan struct{}) {

@@ -38,3 +38,12 @@ func newPoller(nc net.Conn) poller {
 func (p poller) ready() bool {
 	return p.raw != nil && p.raw.Control(p.poll) == nil && *p.yes
 }
+
+// wakeAt sets how many bytes must have arrived before the socket wakes a thread.
+func (p poller) wakeAt(bytes int) {
+	if p.raw != nil {
+		_ = p.raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, bytes)
+		})
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/keys"
@@ -48,7 +49,9 @@ func TestProbe(t *testing.T) {
 	if n := len(f.requests()); n != 0 {
 		t.Errorf("%d probes asked for the binlog", n)
 	}
-	p, stop := start(t, f.config(m))
+	cfg := f.config(m)
+	cfg.Heartbeat = patience // the fake sends none
+	p, stop := start(t, cfg)
 	m.awaitFiles(p, f.files)
 	stop()
 	f.change(func() { clear(f.said) })
@@ -148,26 +151,26 @@ func TestPinned(t *testing.T) {
 
 // TestProbeBusySource: a probe gives up soon if the source sends nothing, but not if it is only slow.
 func TestProbeBusySource(t *testing.T) {
-	f, m := newFake(t, "9.7.4"), newModel(t)
+	f := newFake(t, "9.7.4")
 	f.files = someFiles(2, binlog.ChecksumCRC32, 10)
 	const first = time.Second
 	for _, silent := range []bool{false, true} {
-		cfg := f.config(m)
-		dial := cfg.Dial
-		if dial == nil {
-			dial = new(net.Dialer).DialContext
-		}
-		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := dial(ctx, network, address)
-			return &slowConn{Conn: c, silent: silent, delay: first + first/10}, err
-		}
-		p, err := New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := p.Probe(t.Context(), first); (err != nil) != silent {
-			t.Errorf("the source is silent: %v; the probe: %v", silent, err)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			cfg := f.config(newModel(t))
+			inBubble(t, &cfg, func(_ int32, c net.Conn) { f.serve(c) })
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				c, err := dial(ctx, network, address)
+				return &slowConn{Conn: c, silent: silent, delay: first + first/10}, err
+			}
+			p, err := New(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := p.Probe(t.Context(), first); (err != nil) != silent {
+				t.Errorf("the source is silent: %v; the probe: %v", silent, err)
+			}
+		})
 	}
 }
 

@@ -294,7 +294,8 @@ func TestRealEncrypted(t *testing.T) {
 	}
 }
 
-// writers inserts rows until the returned function is called. Errors stop a writer.
+// writers inserts rows until the returned function is called. Errors stop a writer. stop waits for
+// the running transactions, so that the source commits none of them later.
 func (r *rig) writers(n int) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -309,7 +310,7 @@ func (r *rig) writers(n int) (stop func()) {
 			defer s.Close()
 			for k := 0; ctx.Err() == nil; k++ {
 				if err := s.Exec(
-					ctx,
+					r.t.Context(),
 					fmt.Sprintf(
 						"BEGIN; INSERT INTO d.t (b) VALUES (REPEAT('%d', %d)); INSERT INTO d.t (b) VALUES ('x'); "+
 							"COMMIT",

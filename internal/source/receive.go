@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+	"time"
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
@@ -78,6 +79,8 @@ type receiver struct {
 	asked binlog.Position // end of the last event that the source wants acknowledged
 
 	proposed binlog.Position // where the stream ends when all proposals are committed, in the source's coordinates
+
+	bulk time.Time // when the last large run was proposed: see rest
 
 	// good means that events were stored, or that the source reported that it has none to send.
 	good bool
@@ -216,7 +219,11 @@ func (r *receiver) settle(ctx context.Context) error {
 	if r.conn.Buffered() == 0 && r.conn.Ready() || r.conn.Buffered() > 0 && (r.conn.Held() || r.more.ready()) {
 		return nil
 	}
-	return r.propose(ctx, false)
+	if err := r.propose(ctx, false); err != nil {
+		return err
+	}
+	r.rest(ctx)
+	return nil
 }
 
 // end handles a payload that is not an event: the source ends the dump.
@@ -562,6 +569,9 @@ func (r *receiver) propose(ctx context.Context, inside bool) error {
 	}
 	if sum.Boundary {
 		r.proposed = binlog.Position{File: r.file, Pos: r.boundary}
+	}
+	if len(b) >= bulkBytes {
+		r.bulk = r.s.cfg.Now()
 	}
 	err := r.link.Append(ctx, b, sum)
 	if sum.Reset(); err != nil {

@@ -288,8 +288,8 @@ func (r *rig) compare(first string) {
 			r.t.Errorf("the stream has no file %s", f.Name)
 			continue
 		}
-		// The source may still add a transaction of a writer that was killed, or a checkpoint event of
-		// MariaDB. The stream is read first, so it never has more than the source's file.
+		// MariaDB may still add a checkpoint event. The stream is read first, so it never has more
+		// than the source's file.
 		var got, want []byte
 		await(r.t, "all of "+f.Name, r.p, func() bool {
 			got, want = export(r.t, r.st, f.Name), r.file(f.Name)

@@ -64,10 +64,7 @@ func (s *session) run(ctx context.Context) (err error) {
 		}
 	}
 	s.p.setState(StateChecking)
-	identity, err := s.identity(ctx)
-	if err != nil {
-		return err
-	}
+	identity := s.cfg.Stream.Status().Identity
 	t := &talk{ctx: ctx, c: s.c, cfg: s.cfg, patience: queryTimeout}
 	f, err := s.facts(t)
 	if err != nil {
@@ -187,23 +184,6 @@ func (s *session) facts(t *talk) (*facts, error) {
 		}
 	}
 	return f, nil
-}
-
-// identityPoll is how often to check for the cluster's identity. The first leader creates it right
-// after its election.
-const identityPoll = 10 * time.Millisecond
-
-func (s *session) identity(ctx context.Context) (stream.Identity, error) {
-	for {
-		if id := s.cfg.Stream.Status().Identity; id.ServerID != 0 {
-			return id, nil
-		}
-		select {
-		case <-ctx.Done():
-			return stream.Identity{}, context.Cause(ctx)
-		case <-s.cfg.After(identityPoll):
-		}
-	}
 }
 
 // stream requests the binlog and receives it.

@@ -151,7 +151,8 @@ func (b Backoff) delay(n int, random float64) time.Duration {
 
 // Stream is the part of *stream.Stream that a Puller needs: see Adapt.
 type Stream interface {
-	// Lead blocks until this node leads. The returned context ends with the leadership.
+	// Lead blocks until this node leads and the cluster has its identity. The returned context ends with
+	// the leadership.
 	Lead(ctx context.Context) (context.Context, error)
 	Status() stream.Status
 	StartLink(ctx context.Context, src stream.Source) (Link, error)
@@ -166,6 +167,8 @@ type Link interface {
 	Rotate(ctx context.Context, name, sourceName string) error
 	Buffer() []byte
 	Append(ctx context.Context, run []byte, sum *stream.Summary) error
+	// Watched reports whether a reader on any node waits for transactions.
+	Watched() bool
 	// Epoch identifies the link.
 	Epoch() uint64
 	// Applied returns the last committed boundary in the source's binlog, and a channel that is

@@ -628,6 +628,7 @@ func TestBeyondFourGiB(t *testing.T) {
 	f.change(func() { f.files = all })
 	cfg := f.config(m)
 	cfg.maxAsk = 500
+	cfg.Heartbeat = patience // the fake sends none
 	p, stop = start(t, cfg)
 	m.awaitFiles(p, all)
 	stop()

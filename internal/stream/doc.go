@@ -16,7 +16,7 @@
 // Readers near the end are served from the tail, without disk reads.
 //
 // Locks: Stream.mu guards state, index and tail. It is held while entries are applied and places
-// are looked up. The only I/O under it is reading an old index block. Only the apply goroutine
+// are looked up. The only I/O under it is reading an old index block. Only the state machine
 // changes what mu guards, except for readers, waiters, link and changed.
 //
 // # Invariants

@@ -378,7 +378,7 @@ func (b *addressBook) dial(ctx context.Context, network, address string) (net.Co
 // await waits for a condition.
 func await(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for late := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) {
+	for late := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(late) {
 			t.Fatalf("timeout: %s", what)
 		}

@@ -13,6 +13,10 @@ import (
 // also holds the beginning of the next file.
 func TestJoinAfterGap(t *testing.T) {
 	g := newTrio(t)
+	await(t, "the leader knows that all have caught up", func() bool { // or it refuses a removal
+		return !slices.ContainsFunc(g.r.s.Cluster().Members(),
+			func(m cluster.MemberStatus) bool { return !m.Up || m.Installing != nil })
+	})
 	for _, name := range []string{"n2", "n3"} {
 		if err := g.r.s.Cluster().Remove(t.Context(), name); err != nil {
 			t.Fatal(err)

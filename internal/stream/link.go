@@ -305,6 +305,9 @@ func (l *Link) checkSpace(n int) error {
 	return nil
 }
 
+// Watched reports whether a reader on any node waits for transactions.
+func (l *Link) Watched() bool { return l.s.node.Watched() }
+
 // Epoch returns the epoch that the link has opened.
 func (l *Link) Epoch() uint64 { return l.epoch }
 

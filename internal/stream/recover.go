@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"kingbus/internal/agreed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -25,6 +26,9 @@ type RecoverPlan struct {
 	Lost Lost
 	// Unreadable lists the gaps in the rest of the log, oldest first.
 	Unreadable []Gap
+	// Identity and Settings are those of the cluster. The recovery keeps them.
+	Identity Identity
+	Settings agreed.Settings
 }
 
 // Gap is a part of the log that stays, although it cannot be read. Nobody had read it since it was
@@ -63,6 +67,7 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 		cluster.Config{FS: cfg.FS, Dir: cfg.Dir, Machine: machine{s}, Log: cfg.Log, Peering: cfg.Cluster.Peering},
 		func(p cluster.RecoverPlan) bool {
 			plan := RecoverPlan{RecoverPlan: p, Executed: s.state.executed.Clone()}
+			plan.Identity, plan.Settings = s.state.identity, s.state.settings
 			if len(p.Damaged) > 0 {
 				plan.Lost = s.lostAfter(p.Last)
 			}

@@ -54,8 +54,8 @@ type Config struct {
 	// completed until then. Optional.
 	Hooks *hook.Set
 	// ApplySettings receives the cluster's settings whenever they may have changed, from Open on.
-	// The apply goroutine calls it after the entry that changed them, and before any later entry,
-	// on every node. It must not block. Optional.
+	// It is called after the entry that changed them, and before any later entry, on every
+	// node. It must not block. Optional.
 	ApplySettings func(agreed.Settings)
 	// Requests and Reports are those of the node. The stream connects them with the cluster.
 	// Optional.
@@ -192,8 +192,8 @@ type Stream struct {
 	waiters         map[uint64]chan<- applied // by request number
 	link            *Link                     // the link of the current epoch
 	reindex         *reindex                  // while the node installs a snapshot
-	purged          []uint64                  // segments whose index files can go; owned by the apply goroutine
-	ends            []transactionEnd          // for the hooks; owned by the apply goroutine
+	purged          []uint64                  // segments whose index files can go; owned by the state machine
+	ends            []transactionEnd          // for the hooks; owned by the state machine
 	last            lastEnd                   // guarded by mu
 	variables       *changedVariables         // guarded by mu; nil until the source was asked again
 	closed          bool
@@ -206,6 +206,8 @@ type Stream struct {
 	lowSpace     bool
 	learned      learnedFormat
 	spaceRunsLow notify.Signal // wakes the leader's retention
+
+	identified chan struct{} // closed when this node has led and the cluster has its identity
 
 	stop  context.CancelFunc
 	group *errgroup.Group
@@ -251,6 +253,7 @@ func New(cfg Config) *Stream {
 		cfg: cfg, log: cfg.Log, state: &state{types: cfg.typesOf(0)},
 		readers: map[*Reader]struct{}{}, waiters: map[uint64]chan<- applied{},
 		process: randomNumber(), peerNeeds: map[string]peerNeeds{}, spaceRunsLow: notify.NewSignal(),
+		identified: make(chan struct{}),
 	}
 	s.tail.limit, s.tail.spare = cfg.TailBytes, &s.spare
 	s.index.load = s.loadBlock
@@ -279,6 +282,7 @@ func (s *Stream) Open() error {
 	c.FS, c.Dir, c.Log, c.Hooks = cfg.FS, cfg.Dir, cfg.Log, cfg.Hooks.Raft
 	c.Machine, c.Buffer = machine{s}, s.spare.sized
 	c.Watched = func() bool { return s.reading.Load() > 0 || s.changed.Waited() }
+	c.Locked = s.locked
 	c.Extra, c.Heard, c.Answer = s.reportToPeers, s.receivePeerReport, cfg.Requests.Answer
 	node, err := cluster.Open(c)
 	if err != nil {
@@ -320,6 +324,7 @@ func (s *Stream) indexDir() string { return filepath.Join(s.cfg.Dir, "index") }
 // files.
 func (s *Stream) leadLoop(ctx context.Context) error {
 	var last context.Context
+	identified := sync.OnceFunc(func() { close(s.identified) })
 	for ctx.Err() == nil {
 		lead, err := s.node.Lead(ctx)
 		if err != nil {
@@ -333,6 +338,7 @@ func (s *Stream) leadLoop(ctx context.Context) error {
 		stop := context.AfterFunc(lead, cancel)
 		err = s.makeIdentity(work)
 		if err == nil {
+			identified()
 			err = s.retain(work)
 		}
 		stop()
@@ -442,6 +448,15 @@ func (s *Stream) HasReached(p gtid.Position) bool {
 	return s.state.executed.Reached(p)
 }
 
+// locked reports whether a goroutine holds mu. That may be a reader that waits for an index file.
+func (s *Stream) locked() bool {
+	if !s.mu.TryLock() {
+		return true
+	}
+	s.mu.Unlock()
+	return false
+}
+
 // Changed returns a channel that is closed at the next change: a new boundary, a purge, or Close.
 func (s *Stream) Changed() <-chan struct{} {
 	changed := s.changed.Wait()
@@ -453,9 +468,23 @@ func (s *Stream) Changed() <-chan struct{} {
 	return changed
 }
 
-// Lead blocks until this node leads and has applied an entry of its own term. The returned context
-// ends with the leadership.
-func (s *Stream) Lead(ctx context.Context) (context.Context, error) { return s.node.Lead(ctx) }
+// Lead blocks until this node leads, has applied an entry of its own term, and the cluster has its
+// identity. The returned context ends with the leadership.
+func (s *Stream) Lead(ctx context.Context) (context.Context, error) {
+	for {
+		lead, err := s.node.Lead(ctx)
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case <-s.identified:
+			return lead, nil
+		case <-lead.Done():
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
 
 // Cluster returns the Raft node that stores the stream. It manages the members.
 func (s *Stream) Cluster() *cluster.Node { return s.node }

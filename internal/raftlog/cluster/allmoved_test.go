@@ -10,7 +10,7 @@ import (
 // TestAllMoved: two of three nodes have new addresses after a restart. They can connect to the
 // third node, which learns the new addresses from them.
 func TestAllMoved(t *testing.T) {
-	g := newGroup(t, "n1", "n2", "n3").start()
+	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
 	for _, name := range []string{"n2", "n3"} {

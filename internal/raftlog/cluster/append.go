@@ -147,7 +147,7 @@ func (w *writer) flush(ctx context.Context, works []work) error {
 	if len(w.batch) > 0 {
 		next = w.batch[0].Index
 	}
-	w.n.deliver(w.answers, next)
+	w.n.deliver(w.answers, next, offer{apply: true})
 	clear(w.answers)
 	return nil
 }

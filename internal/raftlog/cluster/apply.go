@@ -27,8 +27,8 @@ type Entry struct {
 	Holders *atomic.Int32
 }
 
-// StateMachine receives the committed entries. All its methods are called from one goroutine, in
-// the order of the log.
+// StateMachine receives the committed entries. Its methods are called one at a time, in the order of
+// the log.
 type StateMachine interface {
 	// Restore replaces the state with a state that Checkpoint or Snapshot returned. index is the
 	// last entry in that state. segments has the log segments that begin at or before that entry,
@@ -79,11 +79,17 @@ type applier struct {
 	last    entryID
 
 	disk diskReader
+
+	// busy has a token while a goroutine uses the applier, and after its end.
+	busy chan struct{}
+	err  error // the first failure
 }
 
 // newApplier returns an applier for the entries after last.
 func newApplier(n *Node, group folder.Membership, last entryID) *applier {
-	return &applier{n: n, group: group, last: last, disk: diskReader{segments: n.segments}}
+	return &applier{
+		n: n, group: group, last: last, disk: diskReader{segments: n.segments}, busy: make(chan struct{}, 1),
+	}
 }
 
 func (a *applier) run(ctx context.Context) error {
@@ -92,23 +98,63 @@ func (a *applier) run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			return nil
 		case <-a.n.applies.ready:
-			for _, job := range a.n.applies.drain() {
-				if ctx.Err() != nil {
-					return nil
-				}
-				a.n.applying.begin()
-				if err := job(a); errors.Is(err, ErrClosed) {
-					return nil
-				} else if err != nil {
-					a.n.fail(err) // before the leader's context ends, so that callers find the reason in Err
-					return err
-				}
-				a.n.applying.end()
+		}
+		a.busy <- struct{}{}
+		for _, job := range a.n.applies.drain() {
+			if ctx.Err() == nil {
+				a.do(job)
 			}
 		}
+		switch {
+		case a.err != nil && !errors.Is(a.err, ErrClosed):
+			return a.err
+		case a.err != nil, ctx.Err() != nil:
+			return nil
+		}
+		<-a.busy
 	}
+}
+
+// do runs a job, unless an earlier one has failed.
+func (a *applier) do(job func(*applier) error) {
+	if a.err != nil {
+		return
+	}
+	a.n.applying.begin()
+	switch a.err = job(a); {
+	case a.err == nil:
+		a.n.applying.end()
+	case !errors.Is(a.err, ErrClosed):
+		a.n.fail(a.err) // before the leader's context ends, so that callers find the reason in Err
+	}
+}
+
+// claim reserves the applier for applyHere, if it has nothing else to do, and needs no disk for the entries.
+// The caller may be reading heartbeats, which must not wait for a disk, or for a lock whose holder does.
+func (a *applier) claim(m *pb.Message) bool {
+	if locked := a.n.cfg.Locked; locked != nil && locked() {
+		return false
+	}
+	select {
+	case a.busy <- struct{}{}:
+	default:
+		return false
+	}
+	if a.n.applies.len() > 0 || !a.n.window.inMemory(m.GetEntries(), a.segment) { // a new segment: a checkpoint
+		<-a.busy
+		return false
+	}
+	return true
+}
+
+// applyHere applies entries on the calling goroutine, after claim.
+func (a *applier) applyHere(m *pb.Message) {
+	a.do(func(a *applier) error { return a.applyMessage(m) })
+	if a.err != nil {
+		a.n.applies.ready.Set() // the apply goroutine returns the error
+	}
+	<-a.busy
 }
 
 // inApplier runs f in the apply goroutine, after everything that was committed before, and waits
@@ -153,7 +199,7 @@ func (a *applier) applyMessage(m *pb.Message) error {
 	a.n.staging.release(a.done...)
 	a.n.applied.set(last.GetIndex())
 	a.n.leadership.applied(last.GetTerm())
-	a.n.deliver(m.GetResponses(), last.GetIndex()+1)
+	a.n.deliver(m.GetResponses(), last.GetIndex()+1, offer{})
 	return nil
 }
 
@@ -174,7 +220,7 @@ func (a *applier) changeMembership(e *pb.Entry, live bool) error {
 		var wrong error
 		if live && !a.n.onRaft(func(raw *raft.RawNode) {
 			wrong = raw.ApplyConfChange(cc).Equivalent(next.Conf())
-			a.n.clock.Reset(a.n.cfg.Heartbeat) // a new member needs heartbeats
+			a.n.clock.Reset(a.n.cfg.tick()) // a new member needs heartbeats
 		}) {
 			return ErrClosed // without this entry, no later entry may be applied and no checkpoint taken
 		}

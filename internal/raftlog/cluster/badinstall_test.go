@@ -20,12 +20,9 @@ func TestDamagedInstallFile(t *testing.T) {
 		g.propose(numbered(i, 100<<10))
 	}
 	g.converge(total)
-	g.member("n2").change = one.change
-	two := g.add("n2")
-	g.await("it has got something", func() bool { return two.node.segments.LastIndex() > 50 })
-	two.crash(1)
+	two := g.interruptInstall(one, 50)
 	if !two.fs.Flip("d/install", 8*40) {
-		t.Fatal("it had got everything")
+		t.Fatal("nothing to flip")
 	}
 	two.start()
 	g.promote("n2")

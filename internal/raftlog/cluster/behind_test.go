@@ -24,8 +24,11 @@ type gated struct {
 	open  func() // ends the block for good; the end of the test does that, too
 }
 
-func newGated(t testing.TB, machine StateMachine, least int) *gated {
-	g := &gated{counter: machine.(*counter), least: least, gate: make(chan struct{})}
+// newGated replaces the state machine of c. Like the real one, it tells the node when it would block.
+// Otherwise it could stop the goroutine that receives the leader's messages.
+func newGated(t testing.TB, c *Config, least int) *gated {
+	g := &gated{counter: c.Machine.(*counter), least: least, gate: make(chan struct{})}
+	c.Machine, c.Locked = g, g.still.Load
 	g.open = sync.OnceFunc(func() { close(g.gate) })
 	t.Cleanup(g.open)
 	return g
@@ -55,7 +58,8 @@ func (g *group) cut(m *member, off bool) {
 }
 
 // proposeAlone cuts a leader off, and gives it entries that no other node gets. It stops the leader's
-// clock, because a leader without a majority would soon refuse them. The caller must crash the node.
+// clock, because a leader without a majority would soon refuse them. The others elect another
+// leader. The caller must crash the node.
 func (g *group) proposeAlone(leader *member, count, size int) {
 	g.t.Helper()
 	n := leader.node
@@ -68,6 +72,7 @@ func (g *group) proposeAlone(leader *member, count, size int) {
 		}
 	}
 	g.await("they are on its disk", func() bool { return n.segments.LastIndex() >= last })
+	g.elect(g.others(leader)...)
 }
 
 // lastEntry returns the last entry that Raft has, on disk or not.
@@ -83,8 +88,8 @@ func TestChangeBehindSnapshot(t *testing.T) {
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
 		m.change = func(c *Config) {
-			machines[m.name] = newGated(t, c.Machine, 0)
-			c.Window, c.Machine = 10, machines[m.name]
+			machines[m.name] = newGated(t, c, 0)
+			c.Window = 10
 		}
 	}
 	g.start()
@@ -98,6 +103,7 @@ func TestChangeBehindSnapshot(t *testing.T) {
 		g.member(name).change = func(c *Config) { c.Window = 10 }
 		g.nodes[name].start()
 	}
+	g.await("it gets its entries from Raft", func() bool { return !far.node.CatchingUp() })
 	machines[far.name].still.Store(true)
 	g.propose(numbered(20, 100))
 	g.await("its state machine blocks at this entry", machines[far.name].held.Load)
@@ -153,10 +159,10 @@ func TestVoteNotWritten(t *testing.T) {
 			full, third := g.others(leader)[0], g.others(leader)[1]
 			g.await("there is nothing more to write", func() bool {
 				written, _ := full.node.hard.committed()
-				return written == full.node.applied.Load()
+				return written == full.node.segments.LastIndex()
 			})
+			full.fs.Fail(op, 1, syscall.ENOSPC) // first, because the election begins as soon as the leader is gone
 			leader.close()
-			full.fs.Fail(op, 1, syscall.ENOSPC)
 			g.await("it stops", func() bool {
 				third.node.call(func() {
 					_ = third.node.raw.ForgetLeader()
@@ -214,10 +220,7 @@ func TestStopsWhileApplying(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
-		m.change = func(c *Config) {
-			machines[m.name] = newGated(t, c.Machine, 5)
-			c.Machine = machines[m.name]
-		}
+		m.change = func(c *Config) { machines[m.name] = newGated(t, c, 5) }
 	}
 	g.start()
 	g.propose(numbered(0, 100))
@@ -271,8 +274,6 @@ func TestInstallKeepsWhatAgrees(t *testing.T) {
 	others := g.others(behind)
 	common := behind.node.segments.LastIndex()
 	g.proposeAlone(behind, 15, 1000)
-	g.await("another one leads",
-		func() bool { return others[0].node.Leading() != nil || others[1].node.Leading() != nil })
 	behind.crash(1)
 	for i := range 100 {
 		g.propose(numbered(40+i, 1000))

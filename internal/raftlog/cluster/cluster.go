@@ -20,6 +20,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"golang.org/x/sync/errgroup"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+
 	"kingbus/internal/hook"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/folder"
@@ -63,10 +65,13 @@ type Config struct {
 	// is nil, the node allocates them. The node passes the bytes to the state machine with the
 	// entry, or drops them.
 	Buffer func(n int) []byte
-	// Watched, if set, reports whether somebody waits for new entries on this node. The leader then
+	// Watched, if set, reports whether a reader waits for new entries on this node. The leader then
 	// tells the node at once what is committed, and otherwise with the next entries, or within some
 	// milliseconds. Watched must not block.
 	Watched func() bool
+	// Locked, if set, reports whether Machine.Apply would have to wait for a lock. The entries are then
+	// left to the apply goroutine. Locked must not block.
+	Locked func() bool
 	// Pause is called before entries are written. Tests use it for a slow disk.
 	Pause func()
 	// Stall is called in Raft's loop before it empties its queues. Tests use it for a busy machine.
@@ -105,7 +110,7 @@ type Peering struct {
 	// belongs to a cluster.
 	Initial []Member
 	Join    bool
-	// Heartbeat is the interval of a leader's heartbeats, and Raft's unit of time; 0 means 100 ms.
+	// Heartbeat is the interval of a leader's heartbeats; 0 means 100 ms.
 	// Election is how long a leader may be silent before another node becomes a candidate; 0 means
 	// ten times Heartbeat.
 	Heartbeat, Election time.Duration
@@ -219,26 +224,31 @@ type Node struct {
 // raftLoop is the state of Raft, and the queues for what it has to do. Only the goroutine that
 // holds turn uses the fields up to withheld.
 type raftLoop struct {
-	turn   sync.Mutex
-	due    atomic.Bool   // there may be something in inbox or proposals: see takeTurn
-	writes bool          // the goroutine that has the turn writes to the log afterwards
-	over   bool          // Raft does not run any more
-	broken error         // the reason, if it is an error
-	raw    *raft.RawNode // nil while this node is catching up
-	term   uint64        // term of the last role that Raft reported
-	last   uint64        // last entry in Raft's log
+	turn    sync.Mutex
+	due     atomic.Bool   // there may be something in inbox or proposals: see takeTurn
+	offer   offer         // of the goroutine that has the turn
+	claimed *pb.Message   // the entries that this goroutine applies after its turn
+	over    bool          // Raft does not run any more
+	broken  error         // the reason, if it is an error
+	raw     *raft.RawNode // nil while this node is catching up
+	term    uint64        // term of the last role that Raft reported
+	last    uint64        // last entry in Raft's log
 	// committed is the commit index. Unlike the other fields, all goroutines may read it.
 	committed atomic.Uint64
 	// lastChange is the last entry that may change the membership: a leader's first entry, or a
 	// later change.
 	lastChange uint64
+	// alone is the last entry of the log when Raft started with this node as the only voter. Raft
+	// gives such a node a read index at once, although its commit index may be lower.
+	alone uint64
 	// lost is set while this node lacks entries that it has acknowledged. withheld is when the log
 	// last said that it did not vote because of that.
 	lost     claim
 	withheld time.Time
 
-	announcements announcements
-	clock         *time.Timer // Raft's next tick
+	announcements *announcements
+	clock         *time.Timer // see countTime
+	heard         time.Time   // when a follower that rests last heard its leader; zero if it counts each tick
 
 	wake      notify.Signal // set when one of the queues is not empty
 	inbox     *queue[incoming]
@@ -330,7 +340,7 @@ func newNode(cfg Config) *Node {
 		raftLoop: raftLoop{
 			wake: wake, inbox: newQueue[incoming](wake), calls: newQueue[func()](wake),
 			proposals: newQueue[proposal](wake), loopEnded: make(chan struct{}),
-			announcements: newAnnouncements(), clock: time.NewTimer(cfg.Heartbeat),
+			announcements: newAnnouncements(), clock: time.NewTimer(0),
 		},
 		membershipState: membershipState{
 			changing: make(chan struct{}, 1),
@@ -419,7 +429,7 @@ func (n *Node) Propose(ctx context.Context, payload []byte) error {
 // ProposeHere is like Propose, but runs Raft on the calling goroutine, which takes less time. A
 // panic on that goroutine must end the process, because Raft cannot continue after it.
 func (n *Node) ProposeHere(ctx context.Context, payload []byte) error {
-	return n.enter(ctx, payload, n.drive)
+	return n.enter(ctx, payload, func() { n.drive(offer{}) })
 }
 
 // enter proposes a payload. It calls wake when the proposal is in the queue.

@@ -153,7 +153,10 @@ func (n *Node) hasPeers(committed uint64) bool {
 		c, err = n.dir.Install()
 	}
 	unknown := err != nil
-	if unknown && (n.cfg.Listener == nil || !n.cfg.Join && len(n.cfg.Initial) < 2) {
+	// The settings of a node that began the cluster alone name no peer. But the note of a purge
+	// comes only from a peer.
+	alone := !n.cfg.Join && len(n.cfg.Initial) < 2 && n.PurgedTo() == 0
+	if unknown && (n.cfg.Listener == nil || alone) {
 		return false
 	}
 	if unknown {

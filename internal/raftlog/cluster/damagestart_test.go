@@ -75,7 +75,11 @@ func TestRemoveWhileDamaged(t *testing.T) {
 // proposals while it is asked to hand over to that node.
 func TestTransferToNodeCatchingUp(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, "n1", "n2", "n3").start()
+	g := newGroup(t, "n1", "n2", "n3")
+	for _, m := range g.nodes {
+		m.change = func(c *Config) { c.Patience = shortTimeout }
+	}
+	g.start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))
 	}
@@ -128,12 +132,9 @@ func TestDamagedWithUncommittedEntries(t *testing.T) {
 	}
 	g.converge(20)
 	old := g.leader()
-	others := g.others(old)
 	old.known()
 	common := old.node.segments.LastIndex()
 	g.proposeAlone(old, 20, 1000)
-	g.await("another one leads",
-		func() bool { return others[0].node.Leading() != nil || others[1].node.Leading() != nil })
 	at, err := old.node.segments.Seek(common - 5)
 	if err != nil {
 		t.Fatal(err)
@@ -267,7 +268,7 @@ func TestCrashWhileDamagedLogBeginsAnew(t *testing.T) {
 // none.
 func TestLeaderLostWhileCatchingUp(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, "n1", "n2", "n3").start()
+	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))
 	}

@@ -50,7 +50,7 @@ func (n *Node) replaceDeadLeaders(ctx context.Context) error {
 // replaceDeadLeader makes this node forget the leader, and a candidate whenever it is its turn, until
 // there is another leader. If no candidate wins within an election timeout, election timeouts decide.
 //
-// A turn takes as long as the interval of heartbeats. An election has to be shorter than that, because two
+// A turn takes one tick. An election has to be shorter than that, because two
 // candidates at once may both fail. The first turn begins a little later, when the others have noticed the
 // end of the leader, too.
 func (n *Node) replaceDeadLeader(ctx context.Context, dead uint64) {
@@ -64,8 +64,8 @@ func (n *Node) replaceDeadLeader(ctx context.Context, dead uint64) {
 			_ = raw.ForgetLeader() // it never fails
 		}
 	}
-	wait := time.Duration(max(0, turn))*n.cfg.Heartbeat + n.cfg.Heartbeat/4
-	for began := time.Now(); time.Since(began) < n.cfg.Election; wait = time.Duration(len(voters)) * n.cfg.Heartbeat {
+	wait := time.Duration(max(0, turn))*n.cfg.tick() + n.cfg.tick()/4
+	for began := time.Now(); time.Since(began) < n.cfg.Election; wait = time.Duration(len(voters)) * n.cfg.tick() {
 		n.onRaft(forget)
 		select {
 		case <-ctx.Done():

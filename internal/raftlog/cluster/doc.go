@@ -1,6 +1,7 @@
 // Package cluster implements the Raft group that stores the log. One goroutine appends to the log
 // (append.go), and one applies committed entries (apply.go). go.etcd.io/raft runs on the goroutine
-// that has something for it, on one at a time (loop.go).
+// that has something for it, on one at a time (loop.go). That goroutine also writes and applies small
+// entries, if the two others are idle (drive.go).
 //
 // The Raft log is the store. The append goroutine writes a payload once, together with its Raft
 // entry. The Raft library sees only a handle of 24 bytes (handle.go), so it copies no payload.
@@ -23,7 +24,9 @@
 // (receive.go). The membership changes by entries of the log (membership.go, members.go).
 //
 // A follower learns from the next entries what is committed, and applies it then. If none follow,
-// or if somebody waits for entries on the follower, the leader tells it earlier (announce.go).
+// or if a reader waits for entries on the follower, the leader tells it earlier. While small
+// entries follow each other closely, a follower that the majority does not need gets several of them in
+// one message (announce.go).
 //
 // # Getting entries
 //

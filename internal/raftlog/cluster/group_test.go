@@ -11,12 +11,15 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime/pprof"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"go.etcd.io/raft/v3"
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/vfs"
@@ -27,12 +30,21 @@ import (
 // slow and busy. A test that passes never waits that long.
 const patience = 5 * time.Minute
 
+const (
+	// election is the election timeout of a group. It is longer than the stalls of a busy machine,
+	// so the leader changes only if a test causes that.
+	election = 5 * time.Second
+	// shortTimeout replaces a timeout that a test has to wait for.
+	shortTimeout = 100 * time.Millisecond
+)
+
 // group is a cluster in this process, with real sockets.
 type group struct {
 	t     testing.TB
 	net   *network
 	nodes map[string]*member
 	log   *slog.Logger
+	short bool // see impatient
 }
 
 // onDisk returns the data folder of a member.
@@ -70,6 +82,13 @@ func newGroup(t testing.TB, names ...string) *group {
 		}
 		g.net.close()
 	})
+	return g
+}
+
+// impatient gives all members short timeouts. Any stall may then change the leader. Call it before
+// the group starts.
+func (g *group) impatient() *group {
+	g.short = true
 	return g
 }
 
@@ -146,9 +165,11 @@ func (m *member) config() Config {
 			Initial:   m.initial,
 			Join:      m.initial == nil,
 			Heartbeat: 10 * time.Millisecond,
-			Election:  100 * time.Millisecond,
-			Patience:  100 * time.Millisecond,
+			Election:  election,
 		},
+	}
+	if m.g.short {
+		c.Election, c.Patience = shortTimeout, shortTimeout
 	}
 	if m.change != nil {
 		m.change(&c)
@@ -204,15 +225,50 @@ func (m *member) pauseRaft() (resume func()) {
 // leader waits until a node leads, and returns it.
 func (g *group) leader() *member {
 	g.t.Helper()
+	m, _ := g.lead()
+	return m
+}
+
+// lead is like leader. It also returns the context that ends with this leadership.
+func (g *group) lead() (*member, context.Context) {
+	g.t.Helper()
 	for late := time.Now().Add(patience); time.Now().Before(late); time.Sleep(time.Millisecond) {
 		for _, m := range g.nodes {
-			if m.node != nil && m.node.Leading() != nil {
-				return m
+			if m.node == nil {
+				continue
+			}
+			if lead := m.node.Leading(); lead != nil {
+				return m, lead
 			}
 		}
 	}
 	g.t.Fatal("there is no leader")
-	return nil
+	return nil, nil
+}
+
+// campaign makes a member a candidate at once. The voters answer it as after an election timeout.
+func (m *member) campaign(voters ...*member) {
+	for _, v := range voters {
+		v.node.onRaft(func(raw *raft.RawNode) { _ = raw.ForgetLeader() }) // it never fails
+	}
+	m.node.onRaft(func(raw *raft.RawNode) { _ = raw.Campaign() }) // it never fails
+}
+
+// elect makes one of these members the leader, without waiting for an election timeout.
+func (g *group) elect(members ...*member) {
+	g.t.Helper()
+	tries, next := 0, time.Time{}
+	g.await("one of them is elected", func() bool {
+		if slices.ContainsFunc(members, func(m *member) bool { return m.node.Leader() == m.node.id }) {
+			return slices.ContainsFunc(members, func(m *member) bool { return m.node.Leading() != nil })
+		}
+		if time.Now().After(next) {
+			members[tries%len(members)].campaign(members...)
+			tries++
+			next = time.Now().Add(time.Duration(tries) * shortTimeout)
+		}
+		return false
+	})
 }
 
 // await waits for a condition.
@@ -232,20 +288,43 @@ func (g *group) await(what string, ok func() bool) {
 	}
 }
 
-// propose proposes a payload to the current leader, and waits until it is committed.
+// propose proposes a payload to the current leader. In an impatient group, a new leader may lack
+// the payload. There, propose waits until it is committed, and proposes it again if it is lost.
 func (g *group) propose(payload []byte) {
+	g.t.Helper()
+	for m := g.submit(payload); g.short && !m.commits(payload); {
+		m = g.submit(payload)
+	}
+}
+
+// commits waits for the result of the member's last proposal, and reports whether it is committed.
+func (m *member) commits(payload []byte) bool {
+	m.g.t.Helper()
+	m.g.await("the payload is applied, or the leader deposed", func() bool { return m.node.queues().Proposals == 0 })
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if err := m.node.CatchUp(ctx); err != nil { // the next leader may have committed it
+		m.g.t.Fatal(err)
+	}
+	want := abridged(payload)
+	return slices.ContainsFunc(m.machine.all(), func(p []byte) bool { return bytes.Equal(p, want) })
+}
+
+// submit returns the leader that has accepted a payload. The payload may not be committed yet.
+func (g *group) submit(payload []byte) *member {
 	g.t.Helper()
 	for late := time.Now().Add(patience); time.Now().Before(late); {
 		m := g.leader()
 		err := m.node.Propose(context.Background(), payload)
 		if err == nil {
-			return
+			return m
 		}
 		if !errors.Is(err, ErrDropped) && !errors.Is(err, ErrClosed) {
 			g.t.Fatal(err)
 		}
 	}
 	g.t.Fatal("no proposal was taken")
+	return nil
 }
 
 // converge waits until all running nodes have applied the same entries.
@@ -426,7 +505,6 @@ func TestAskWhileGroupBegins(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) {
-			c.Election = time.Second // long enough to send the request before the election has ended
 			c.Answer = func(_ context.Context, body json.RawMessage) (json.RawMessage, error) { return body, nil }
 		}
 	}

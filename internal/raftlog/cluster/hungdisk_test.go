@@ -5,6 +5,13 @@ import (
 	"time"
 )
 
+// backdate makes the present work, if there is any, so old that it counts as hanging.
+func (p *pulse) backdate() {
+	if since := p.since.Load(); since != 0 {
+		p.since.CompareAndSwap(since, time.Now().Add(-5*election).UnixNano())
+	}
+}
+
 // TestLeaderWithHungDisk: a leader whose disk hangs acknowledges nothing to the source, although a
 // quorum of other nodes has everything. It must transfer leadership to a node that can acknowledge.
 func TestLeaderWithHungDisk(t *testing.T) {
@@ -29,6 +36,7 @@ func TestLeaderWithHungDisk(t *testing.T) {
 	})
 	late := time.Now().Add(patience)
 	for ; others[0].node.Leading() == nil && others[1].node.Leading() == nil; time.Sleep(10 * time.Millisecond) {
+		leader.node.appending.backdate()
 		if time.Now().After(late) {
 			n, _ := leader.machine.count()
 			t.Fatalf(
@@ -47,10 +55,7 @@ func TestElectedWithHungDisk(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
-		m.change = func(c *Config) {
-			machines[m.name] = newGated(t, c.Machine, 0)
-			c.Machine = machines[m.name]
-		}
+		m.change = func(c *Config) { machines[m.name] = newGated(t, c, 0) }
 	}
 	g.start()
 	g.propose(numbered(0, 100))
@@ -60,6 +65,8 @@ func TestElectedWithHungDisk(t *testing.T) {
 	machines[hung.name].still.Store(true)
 	old.node.call(func() { old.node.raw.TransferLeader(hung.node.id) })
 	g.await("it is elected", func() bool { return old.node.Leader() == hung.node.id })
-	g.await("another node leads",
-		func() bool { return old.node.Leading() != nil || g.others(old)[1].node.Leading() != nil })
+	g.await("another node leads", func() bool {
+		hung.node.applying.backdate()
+		return old.node.Leading() != nil || g.others(old)[1].node.Leading() != nil
+	})
 }

@@ -19,7 +19,7 @@ func (n *Node) transferTo(ctx context.Context, m Member) error {
 	}
 	timeout := time.NewTimer(3 * n.cfg.Patience)
 	defer timeout.Stop()
-	tick := time.NewTicker(n.cfg.Heartbeat)
+	tick := time.NewTicker(n.cfg.tick())
 	defer tick.Stop()
 	var asked time.Time
 	// The other node may need this node's vote, so this node runs until the other one leads.

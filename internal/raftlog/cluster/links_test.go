@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -37,13 +38,12 @@ func TestLeaderCutOff(t *testing.T) {
 		"both": {true, true}, "cannot send": {true, false}, "cannot receive": {false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newGroup(t, "n1", "n2", "n3").start()
+			g := newGroup(t, "n1", "n2", "n3").impatient().start()
 			for i := range 10 {
 				g.propose(numbered(i, 100))
 			}
 			g.converge(10)
-			old := g.leader()
-			lead := old.node.Leading()
+			old, lead := g.lead()
 			for _, other := range g.others(old) {
 				g.net.set(old.name, other.name, cut.out)
 				g.net.set(other.name, old.name, cut.in)
@@ -93,8 +93,7 @@ func TestLeaderCutOff(t *testing.T) {
 // leader.
 func TestCatchUp(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
-	leader := g.leader()
-	lead := leader.node.Leading()
+	_, lead := g.lead()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	for i := range 30 {
@@ -113,14 +112,14 @@ func TestCatchUp(t *testing.T) {
 // TestMajorityLost: without a majority, committed entries stay readable, and no further entries are
 // committed.
 func TestMajorityLost(t *testing.T) {
-	g := newGroup(t, "n1", "n2", "n3").start()
+	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
-	m := g.leader()
+	m, lead := g.lead()
 	for _, other := range g.others(m) {
 		other.close()
 	}
-	<-m.node.Leading().Done()
+	<-lead.Done()
 	g.await("it knows of no leader", func() bool { return m.node.Status().LeaderID == 0 })
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -133,6 +132,45 @@ func TestMajorityLost(t *testing.T) {
 	if got, _ := m.machine.count(); got != 1 {
 		t.Errorf("%d payloads are there, want 1", got)
 	}
+}
+
+// heldInstall is a state machine that lets a new node fetch entries after a certain index only
+// when its gate opens. The batch with the first of them is on disk by then.
+type heldInstall struct {
+	*counter
+	after uint64
+	gate  chan struct{}
+}
+
+func (m heldInstall) Reindex(entries []Entry) error {
+	if entries[len(entries)-1].Index > m.after {
+		<-m.gate
+	}
+	return m.counter.Reindex(entries)
+}
+
+// interruptInstall adds n2 with the settings of another member. n2 loses power when it has fetched
+// the log up to an index, but not all of it.
+func (g *group) interruptInstall(like *member, after uint64) *member {
+	g.t.Helper()
+	gate := make(chan struct{})
+	open := sync.OnceFunc(func() { close(gate) })
+	defer open()
+	g.member("n2").change = func(c *Config) {
+		like.change(c)
+		c.Machine = heldInstall{c.Machine.(*counter), after, gate}
+	}
+	two := g.add("n2")
+	g.await("it has got something", func() bool { return two.node.segments.LastIndex() > after })
+	fs := two.fs.Crash(1)
+	two.node.stop()
+	open()
+	two.close()
+	two.fs = fs
+	if _, err := onDisk(fs).Install(); err != nil {
+		g.t.Fatalf("it had got everything: %v", err)
+	}
+	return two
 }
 
 // TestInstallBrokenOff: a node that is far behind is killed again and again while it fetches its
@@ -148,24 +186,16 @@ func TestInstallBrokenOff(t *testing.T) {
 		g.propose(numbered(i, 100<<10)) // three batches
 	}
 	g.converge(total)
-	g.member("n2").change = one.change
-	two := g.add("n2")
-	seen := false
+	two := g.interruptInstall(one, 10).start()
 	for seed := range uint64(6) {
 		last := two.node.segments.LastIndex()
 		g.await("it has got more",
 			func() bool { return two.node.segments.LastIndex() > last || two.node.Status().Applied > total })
 		two.crash(seed)
-		if b, err := vfs.ReadFile(two.fs, "d/install", 1<<30); err == nil && len(b) > 0 {
-			seen = true
-		}
 		two.start()
 	}
 	g.promote("n2")
 	g.converge(total)
-	if !seen {
-		t.Error("no crash came in the middle")
-	}
 	if _, err := vfs.ReadFile(two.fs, "d/install", 1<<30); err == nil {
 		t.Error("the file of the installation is still there")
 	}
@@ -376,7 +406,7 @@ func TestVoteAfterCatchUp(t *testing.T) {
 // terms, also on disk, when it takes part in Raft again. Initial members begin with the term of the
 // first entry.
 func TestTermAfterCatchUp(t *testing.T) {
-	g := newGroup(t, "n1", "n2", "n3")
+	g := newGroup(t, "n1", "n2", "n3").impatient()
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.Window = 10 }
 	}
@@ -488,13 +518,7 @@ func TestDamageWhileInstalling(t *testing.T) {
 		g.propose(numbered(i, 100<<10))
 	}
 	g.converge(total)
-	g.member("n2").change = one.change
-	two := g.add("n2")
-	g.await("it has got something", func() bool { return two.node.segments.LastIndex() > 50 })
-	two.crash(1)
-	if _, err := vfs.ReadFile(two.fs, "d/install", 1<<30); err != nil {
-		t.Fatalf("it had got everything: %v", err)
-	}
+	two := g.interruptInstall(one, 50)
 	names, err := two.fs.ReadDir("d/log")
 	if err != nil {
 		t.Fatal(err)

@@ -56,8 +56,8 @@ func (n *Node) loop(ctx context.Context) error {
 			n.over = true
 			n.refuseProposals()
 			return n.broken
-		case <-n.clock.C:
-			first = n.tick
+		case due := <-n.clock.C:
+			first = func() { n.countTime(due) }
 		case <-n.announcements.timer.C:
 			first = func() { n.announce(true) }
 		case <-n.wake:
@@ -65,39 +65,11 @@ func (n *Node) loop(ctx context.Context) error {
 		if err := n.callAll(first); err != nil {
 			return err
 		}
-		for n.due.Store(true); n.due.Load() && n.takeTurn(false); {
-		}
-	}
-}
-
-// tick counts time for Raft. A leader without other members has nobody to send heartbeats to, and needs
-// hardly any time.
-//
-// Candidates of the same moment may all fail, and the cluster has no leader for another election timeout. So
-// each voter that does not lead has a moment of its own within the interval.
-func (n *Node) tick() {
-	group, leads := n.group(), false
-	if n.raw != nil {
-		n.raw.Tick()
-		leads = n.raw.BasicStatus().RaftState == raft.StateLeader
-	}
-	switch next := notify.Next(n.cfg.Heartbeat); {
-	case !leads:
-		turn := 0
-		for _, id := range group.Voters {
-			if id < n.id {
-				turn++
+		for n.due.Store(true); n.due.Load(); {
+			if _, took := n.takeTurn(offer{}); !took {
+				break
 			}
 		}
-		next += n.cfg.Heartbeat * time.Duration(turn) / time.Duration(max(1, len(group.Voters)))
-		if next > n.cfg.Heartbeat {
-			next -= n.cfg.Heartbeat
-		}
-		n.clock.Reset(next)
-	case len(group.Members) == 1:
-		n.clock.Reset(notify.Next(n.cfg.Election))
-	default:
-		n.clock.Reset(next)
 	}
 }
 
@@ -114,44 +86,6 @@ func (n *Node) callAll(first func()) error {
 		call()
 	}
 	return nil
-}
-
-// drive makes Raft handle what the caller has put into its queues. Raft runs on the calling
-// goroutine, because waking another one costs more than most messages do. If Raft is running
-// already, the loop continues after that.
-func (n *Node) drive() { n.driveAnd(false) }
-
-// driveAndWrite is like drive. Then it writes to the log what Raft has handed out.
-func (n *Node) driveAndWrite(ctx context.Context) {
-	if n.driveAnd(true); n.appends.len() > 0 {
-		n.writer.flushHere(ctx)
-	}
-}
-
-func (n *Node) driveAnd(write bool) {
-	n.due.Store(true)
-	if n.cfg.Stall != nil || n.takeTurn(write) && n.due.Load() {
-		n.wake.Set()
-	}
-}
-
-// takeTurn runs Raft once. It returns false if another goroutine is running it. That one looks at
-// due after its turn, so nothing is left behind.
-func (n *Node) takeTurn(write bool) bool {
-	if !n.turn.TryLock() {
-		return false
-	}
-	defer n.turn.Unlock()
-	n.due.Store(false)
-	n.writes = write
-	if n.over {
-		return true
-	}
-	if n.broken = n.pass(); n.broken != nil {
-		n.over = true
-		n.wake.Set() // the loop returns the error
-	}
-	return true
 }
 
 // pass gives Raft all waiting messages and proposals, and carries out what Raft requests. It never
@@ -178,27 +112,18 @@ func (n *Node) pass() error {
 		if n.withholds(i.m) {
 			continue
 		}
-		switch context := string(i.m.GetContext()); i.m.GetType() {
-		case pb.MsgApp:
-			if context == contextKnown {
-				known = i.m
-			}
-		case pb.MsgAppResp:
-			if context == contextWatched {
-				n.announcements.watched[i.m.GetFrom()] = true
-			} else {
-				delete(n.announcements.watched, i.m.GetFrom())
-			}
+		switch t := i.m.GetType(); {
+		case t == pb.MsgApp && string(i.m.GetContext()) == contextKnown:
+			known = i.m
+		case t == pb.MsgAppResp && i.m.GetTerm() == n.term:
+			n.announcements.answered(i.m)
 		}
 		if err := n.raw.Step(i.m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) &&
 			!errors.Is(err, raft.ErrProposalDropped) {
 			return fmt.Errorf("raft step %v: %w", i.m.GetType(), err)
 		}
 		n.noteApplied(i.m)
-		if i.m.GetType() == pb.MsgHeartbeat && n.raw.BasicStatus().Lead == i.m.GetFrom() {
-			// Raft counts ticks from the last heartbeat on, so until the next one, it needs none.
-			n.clock.Reset(n.cfg.Heartbeat + n.cfg.Heartbeat/2)
-		}
+		n.noteHeard(i.m)
 	}
 	for _, p := range n.proposals.drain() {
 		p.done <- n.step(p.data)
@@ -275,7 +200,7 @@ func (n *Node) handleReady(in []incoming, known *pb.Message) {
 		}
 		for _, rs := range rd.ReadStates {
 			if len(rs.RequestCtx) == 8 {
-				n.readIndexes.answer(binary.LittleEndian.Uint64(rs.RequestCtx), rs.Index)
+				n.readIndexes.answer(binary.LittleEndian.Uint64(rs.RequestCtx), max(rs.Index, n.alone))
 			}
 		}
 		// The storage work comes first, because it stages the payloads for the peers. But it begins
@@ -292,12 +217,7 @@ func (n *Node) handleReady(in []incoming, known *pb.Message) {
 				reserved -= w.bytes
 				appends = append(appends, w)
 			case raft.LocalApplyThread:
-				n.applies.put(func(a *applier) error { return a.applyMessage(m) })
-				if len(appends) > 0 && n.canWait(m) {
-					n.announcements.wake(announceAfter)
-				} else {
-					n.applies.ready.Set()
-				}
+				n.handOut(m, len(appends) > 0)
 			}
 		}
 		var calls []*pb.Message // requests for votes
@@ -309,6 +229,9 @@ func (n *Node) handleReady(in []incoming, known *pb.Message) {
 				calls = append(calls, m)
 			case t == pb.MsgApp:
 				n.sendApp(m)
+			case t == pb.MsgReadIndexResp: // to a learner, if this node is the only voter
+				m.Index = new(max(m.GetIndex(), n.alone))
+				n.peers.send(m)
 			default:
 				n.peers.send(m)
 				if t == pb.MsgSnap { // Raft repeats the snapshot as long as the peer answers
@@ -316,7 +239,7 @@ func (n *Node) handleReady(in []incoming, known *pb.Message) {
 				}
 			}
 		}
-		if n.appends.put(appends...); len(appends) > 0 && !n.writes {
+		if n.appends.put(appends...); len(appends) > 0 && !n.offer.write {
 			n.appends.ready.Set()
 		}
 		// A candidate must not ask for votes before its term is on disk. Raft would send the
@@ -333,14 +256,31 @@ func (n *Node) handleReady(in []incoming, known *pb.Message) {
 	n.intake.release(reserved)
 }
 
+// handOut finds a goroutine that applies committed entries. appending means that entries have to be
+// written, too.
+func (n *Node) handOut(m *pb.Message, appending bool) {
+	small := isSmall(m)
+	if small && n.offer.apply && !appending && n.applier.claim(m) {
+		n.claimed = m
+		return
+	}
+	n.applies.put(func(a *applier) error { return a.applyMessage(m) })
+	if small && appending && n.canWait() {
+		n.announcements.wake(time.Now().Add(announceAfter))
+	} else {
+		n.applies.ready.Set()
+	}
+}
+
 // observeRole records the leader. A leader that has lost one term and won another one in the
 // meantime has the same role as before.
 func (n *Node) observeRole() {
 	st := n.raw.BasicStatus()
 	leads := st.RaftState == raft.StateLeader
+	n.endRest()
 	if n.term != st.GetTerm() || !leads {
 		n.staging.forget()
-		clear(n.announcements.waiting)
+		clear(n.announcements.followers)
 	}
 	old := n.contact.Load()
 	changed := old == nil || old.leader != st.Lead
@@ -418,7 +358,7 @@ func (n *Node) newWork(m *pb.Message, in []incoming) work {
 // deliver sends the responses of finished storage work. next is the first entry that Raft may now
 // hand out to be applied. If it is not committed yet, Raft has nothing to do because of the work,
 // and learns that it is finished at its next pass.
-func (n *Node) deliver(responses []*pb.Message, next uint64) {
+func (n *Node) deliver(responses []*pb.Message, next uint64, o offer) {
 	wake := false
 	for _, m := range responses {
 		if m.GetTo() != n.id {
@@ -430,6 +370,6 @@ func (n *Node) deliver(responses []*pb.Message, next uint64) {
 		wake = wake || t != pb.MsgStorageAppendResp && t != pb.MsgStorageApplyResp
 	}
 	if wake || n.committed.Load() >= next { // after put: see pass
-		n.drive()
+		n.drive(o)
 	}
 }

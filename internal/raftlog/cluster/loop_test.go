@@ -22,17 +22,17 @@ func TestTurnsOfFollowers(t *testing.T) {
 		for _, id := range group.Voters {
 			n := newNode(Config{
 				FS: memfs.New(1), Log: slog.New(slog.DiscardHandler),
-				Peering: Peering{Heartbeat: 90 * time.Millisecond},
+				Peering: Peering{Heartbeat: 270 * time.Millisecond, Election: 1080 * time.Millisecond},
 			})
 			n.id = id
 			n.members.Store(&group)
-			n.tick()
+			n.countTime(time.Now())
 			<-n.clock.C
-			moments = append(moments, time.Duration(time.Now().UnixNano())%n.cfg.Heartbeat)
+			moments = append(moments, time.Duration(time.Now().UnixNano())%n.cfg.tick())
 		}
 		slices.Sort(moments)
 		if want := []time.Duration{0, 30 * time.Millisecond, 60 * time.Millisecond}; !slices.Equal(moments, want) {
-			t.Errorf("within a heartbeat, the nodes count time at %v, want %v", moments, want)
+			t.Errorf("within a tick, the nodes count time at %v, want %v", moments, want)
 		}
 	})
 }

@@ -82,6 +82,7 @@ func TestLostLog(t *testing.T) {
 	lost.start()
 	<-died
 	slow.start()
+	g.elect(lost, slow)
 	g.propose(numbered(100, 10))
 	g.converge(101)
 	leader.start()
@@ -155,6 +156,7 @@ func TestFetchBeyondApplied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	g.await("it has noted what it has applied", func() bool { return n.applied.Load() == last })
 	m.pauseRaft()
 	n.applied.Store(last - 2) // as after a start
 	for _, c := range []struct {

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestVoteAfterLoss: a leader knows that a node has lost entries, but dies before the node gets them
@@ -36,6 +37,7 @@ func TestVoteAfterLoss(t *testing.T) {
 	lost.fs = old
 	died, refused := make(chan struct{}), make(chan struct{}, 100)
 	lost.change = func(c *Config) {
+		c.Patience = shortTimeout // it soon runs Raft without the entries
 		c.Log = slog.New(slog.NewTextHandler(writerFunc(func(p []byte) (int, error) {
 			switch {
 			case strings.Contains(string(p), "this node lacks entries that it has acknowledged"):
@@ -57,9 +59,12 @@ func TestVoteAfterLoss(t *testing.T) {
 	slow.fs = fs
 	slow.start()
 	g.await("they have tried to elect a leader", func() bool {
+		slow.campaign(lost)
+		time.Sleep(shortTimeout)
 		return len(refused) > 0 || lost.node.Leading() != nil || slow.node.Leading() != nil
 	})
 	leader.start()
+	g.elect(leader, lost, slow)
 	g.propose(numbered(40, 100))
 	g.converge(41)
 }

@@ -212,7 +212,7 @@ func (n *Node) throughLeader(ctx context.Context, q question) (r reply, lost boo
 			return r, lost, err
 		case <-n.stopped:
 			return r, lost, ErrClosed
-		case <-time.After(n.cfg.Heartbeat):
+		case <-time.After(n.cfg.tick()):
 		}
 	}
 }
@@ -236,7 +236,7 @@ func (n *Node) propose(ctx context.Context, kind pb.ConfChangeType, c change) er
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(n.cfg.Heartbeat / 10):
+		case <-time.After(n.cfg.tick() / 10):
 		}
 	}
 }
@@ -407,9 +407,9 @@ func (n *Node) mayLose(ctx context.Context, m Member) error {
 			return nil
 		}
 		select {
-		case <-time.After(n.cfg.Heartbeat):
+		case <-time.After(n.cfg.tick()):
 		case <-late.C:
-			return fmt.Errorf("only %d of the %d remaining voters are up and have caught up: %w", left, up, ErrUnsafe)
+			return fmt.Errorf("only %d of the %d remaining voters are up and have caught up: %w", up, left, ErrUnsafe)
 		case <-ctx.Done():
 			return ctx.Err()
 		}

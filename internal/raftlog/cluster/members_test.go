@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -172,7 +173,8 @@ func TestUnsafeRemoval(t *testing.T) {
 		return false
 	})
 	ctx := context.Background()
-	if err := leader.node.Remove(ctx, up.name); !errors.Is(err, ErrUnsafe) {
+	if err := leader.node.Remove(ctx, up.name); !errors.Is(err, ErrUnsafe) ||
+		!strings.Contains(err.Error(), "only 1 of the 2 remaining") {
 		t.Errorf("remove the second of two that are up: %v", err)
 	}
 	if err := leader.node.Remove(ctx, "nobody"); !errors.Is(err, ErrNoMember) {
@@ -189,7 +191,7 @@ func TestUnsafeRemoval(t *testing.T) {
 // TestReplaced: the list of initial members causes no harm later. A node with an empty folder does
 // not bootstrap a cluster if a peer knows the existing one, and does not vote.
 func TestReplaced(t *testing.T) {
-	g := newGroup(t, "n1", "n2", "n3").start()
+	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
 	cluster := g.leader().node.Status().ClusterID
@@ -260,6 +262,9 @@ func TestForgedHeartbeat(t *testing.T) {
 	// With two nodes, neither has a majority without the other.
 	for _, names := range [][]string{{"n1", "n2", "n3"}, {"n1", "n2"}} {
 		g := newGroup(t, names...)
+		if len(names) == 2 { // the leader has to step down
+			g.impatient()
+		}
 		heard := map[string]<-chan struct{}{}
 		for _, m := range g.nodes {
 			m.change = func(c *Config) { c.Log, heard[m.name] = told("lacks entries that it has acknowledged") }
@@ -389,7 +394,7 @@ func TestNewNameAndAddress(t *testing.T) {
 // not support this format is refused.
 func TestFormats(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, "n1", "n2", "n3")
+	g := newGroup(t, "n1", "n2", "n3").impatient()
 	newer := func(c *Config) { c.MaxFormat = Format + 1 }
 	g.nodes["n3"].change = newer
 	g.start()
@@ -458,11 +463,7 @@ func (olderMachine) Restore(uint64, []byte, []uint64) error { return errors.New(
 
 // TestHandOver: a leader transfers leadership before it stops.
 func TestHandOver(t *testing.T) {
-	g := newGroup(t, "n1", "n2", "n3")
-	for _, m := range g.nodes { // too long for an election within this test
-		m.change = func(c *Config) { c.Election = 5 * time.Second }
-	}
-	g.start()
+	g := newGroup(t, "n1", "n2", "n3").start()
 	leader := g.leader()
 	g.propose(numbered(0, 10))
 	g.converge(1)

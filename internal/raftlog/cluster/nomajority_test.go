@@ -6,7 +6,7 @@ import "testing"
 // its log. No leader can have a majority without that node. It must say what an operator can do.
 func TestDamagedWithoutMajority(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, "n1", "n2", "n3").start()
+	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))
 	}

@@ -370,7 +370,7 @@ func (n *Node) newRaft() error {
 	n.last, _ = n.window.LastIndex()
 	n.term = n.hard.raft().GetTerm()
 	raw, err := raft.NewRawNode(&raft.Config{
-		ID: n.id, ElectionTick: max(2, int(n.cfg.Election/n.cfg.Heartbeat)), HeartbeatTick: 1,
+		ID: n.id, ElectionTick: n.cfg.electionTicks(), HeartbeatTick: n.cfg.ticksPerBeat(),
 		Storage: n.window, Applied: n.applied.Load(), AsyncStorageWrites: true,
 		MaxSizePerMsg: uint64(n.cfg.Message), MaxCommittedSizePerReady: 8 << 20, MaxInflightMsgs: 128,
 		CheckQuorum: true, PreVote: true, DisableProposalForwarding: true, StepDownOnRemoval: true,
@@ -382,6 +382,7 @@ func (n *Node) newRaft() error {
 	n.raw = raw
 	n.committed.Store(raw.BasicStatus().GetCommit())
 	if group := n.group(); len(group.Voters) == 1 && group.IsVoter(n.id) {
+		n.alone = n.last
 		return n.raw.Campaign() // there are no other voters to wait for
 	}
 	return nil

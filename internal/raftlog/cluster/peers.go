@@ -249,6 +249,9 @@ func (p *peers) Welcome(h peer.Hello) (peer.Hello, error) {
 	if _, is := group.ByID(h.From); !is && !group.WasRemoved(h.From) && h.Address != "" && p.ctx != nil {
 		p.answerLocked(Member{ID: h.From, Name: h.Name, Address: h.Address})
 	}
+	if s := p.senders[h.From]; s != nil {
+		s.called.Set()
+	}
 	return answer, nil
 }
 

@@ -12,13 +12,6 @@ func TestPromotedAndLost(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, "n1", "n2")
 	disks := g.gateDisks()
-	for _, m := range g.nodes {
-		gated := m.change
-		m.change = func(c *Config) {
-			gated(c)
-			c.Election = 300 * time.Millisecond
-		}
-	}
 	g.start()
 	leader := g.leader()
 	second := g.others(leader)[0]

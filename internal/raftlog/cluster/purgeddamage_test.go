@@ -24,13 +24,7 @@ func TestPurgedDamageWhileInstalling(t *testing.T) {
 		one.known()
 	}
 	write(200)
-	g.member("n2").change = one.change
-	two := g.add("n2")
-	g.await("it has got something", func() bool { return two.node.segments.LastIndex() > 50 })
-	two.crash(1)
-	if _, err := onDisk(two.fs).Install(); err != nil {
-		t.Fatalf("it had got everything: %v", err)
-	}
+	two := g.interruptInstall(one, 50)
 	if !two.fs.Flip(fmt.Sprintf("d/log/%020d.seg", 2), 300_000*8) {
 		t.Fatal("nothing to flip")
 	}

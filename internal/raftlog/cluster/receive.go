@@ -55,7 +55,7 @@ func (p *peers) readControl(c *peer.Conn, h peer.Hello) error {
 				return fmt.Errorf("%s on the connection for small messages", t)
 			}
 			p.n.inbox.put(incoming{m: m})
-			p.n.drive()
+			p.n.drive(offer{apply: true})
 		default:
 			return fmt.Errorf("a frame of kind %d", b[0])
 		}
@@ -89,10 +89,9 @@ func (p *peers) readData(ctx context.Context, c *peer.Conn, h peer.Hello) error 
 			return err
 		}
 		p.n.inbox.put(in)
-		if c.More() || in.bytes > maxAtOnce {
-			p.n.drive()
-		} else {
-			p.n.driveAndWrite(ctx)
+		free := !c.More() && in.bytes <= maxAtOnce
+		if p.n.drive(offer{write: free, apply: free}); free && p.n.appends.len() > 0 {
+			p.n.writer.flushHere(ctx)
 		}
 	}
 }

@@ -15,10 +15,7 @@ func TestRemovedStopsTooEarly(t *testing.T) {
 	g := newGroup(t, "n1", "n2")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
-		m.change = func(c *Config) {
-			machines[m.name] = newGated(t, c.Machine, 0)
-			c.Machine = machines[m.name]
-		}
+		m.change = func(c *Config) { machines[m.name] = newGated(t, c, 0) }
 	}
 	g.start()
 	leader := g.leader()
@@ -32,6 +29,7 @@ func TestRemovedStopsTooEarly(t *testing.T) {
 	})
 	machines[leader.name].still.Store(true) // this node applies nothing from now on
 	g.propose(numbered(1, 100))
+	g.await("its state machine blocks at this entry", machines[leader.name].held.Load)
 	ctx, cancel := context.WithCancel(t.Context())
 	answered := make(chan error, 1)
 	go func() { answered <- leader.node.Remove(ctx, removed.name) }()
@@ -56,7 +54,8 @@ func TestRemovedStopsTooEarly(t *testing.T) {
 		removed.change = nil
 		removed.start() // as a supervisor would do
 	}
-	for late := time.Now().Add(patience); leader.node.Leading() == nil; time.Sleep(time.Millisecond) {
+	for late := time.Now().Add(patience); leader.node.Leading() == nil; time.Sleep(shortTimeout) {
+		leader.campaign(removed)
 		if time.Now().After(late) {
 			t.Fatalf("no node can be elected: %s counts with %d voters, %s has stopped (%v), and %s is a learner",
 				leader.name, len(leader.node.group().Voters), removed.name, removed.node.Err(), learner.name)

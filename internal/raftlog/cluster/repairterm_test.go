@@ -18,6 +18,7 @@ func TestRepairBeyondApplied(t *testing.T) {
 	leader := g.leader()
 	peer := g.others(leader)[0]
 	last := peer.node.segments.LastIndex()
+	g.await("it has noted what it has applied", func() bool { return peer.node.applied.Load() == last })
 	peer.pauseRaft()
 	peer.node.applied.Store(last - 2) // as after a start
 	m, _ := leader.node.group().ByID(peer.node.id)

@@ -118,7 +118,7 @@ func (r *repeater) message() int {
 func TestRepeatedMessages(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
-		g := newGroup(t, "n1", "n2", "n3")
+		g := newGroup(t, "n1", "n2", "n3").impatient()
 		var again atomic.Int64
 		var conns atomic.Uint64
 		for _, m := range g.nodes {
@@ -139,7 +139,7 @@ func TestRepeatedMessages(t *testing.T) {
 		seen := 0 // payloads that were applied on some node
 		for round := range rounds {
 			for i := range each {
-				g.propose(numbered(round*each+i, 1+i*100)) // each once, but a change of the leader may lose some
+				g.submit(numbered(round*each+i, 1+i*100)) // each once, but a change of the leader may lose some
 				if i == each/2 {
 					switch m := g.leader(); round % 3 {
 					case 0:
@@ -168,7 +168,7 @@ func TestRepeatedMessages(t *testing.T) {
 		for _, m := range g.nodes {
 			g.await(m.name+" has the last one", func() bool {
 				if now := time.Now(); now.After(retry) {
-					g.propose(numbered(int(last), 1))
+					g.submit(numbered(int(last), 1))
 					last, retry = last+1, now.Add(time.Second)
 				}
 				all = m.machine.all()

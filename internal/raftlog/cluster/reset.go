@@ -40,10 +40,20 @@ func (c *catcher) whileFull(f func() error) error {
 // dropPurged removes segments of a log that is being fetched anew, if the cluster has purged them
 // since. It reports whether there were any. The saver does not do that, because there is no checkpoint
 // yet. The state that the log has to reach may still name their files: see purged.go.
+//
+// Before a reset, the old log may leave no room for the file "install". If all of it is applied and purged,
+// it is given up, together with its checkpoints. A start without any state takes the log for lost, and
+// fetches it again.
 func (c *catcher) dropPurged() (bool, error) {
 	n := c.n
 	if c.job == nil {
-		return false, nil
+		if last := n.segments.LastIndex(); n.applied.Load() != last || n.PurgedTo() <= last {
+			return false, nil
+		}
+		n.saver.forget()
+		if err := n.saver.clear(); err != nil {
+			return false, err
+		}
 	}
 	first := n.segments.FirstIndex()
 	if err := n.segments.DropBefore(n.PurgedTo()); err != nil {

@@ -44,6 +44,7 @@ type sender struct {
 
 	control, data *outbox
 	urgent        notify.Signal // a report must be sent now
+	called        notify.Signal // the peer has connected to this node
 	stop          context.CancelFunc
 
 	mu     sync.Mutex
@@ -53,7 +54,7 @@ type sender struct {
 }
 
 func newSender(p *peers, to Member) *sender {
-	s := &sender{p: p, to: to, urgent: notify.NewSignal()}
+	s := &sender{p: p, to: to, urgent: notify.NewSignal(), called: notify.NewSignal()}
 	s.control, s.data = newOutbox(p.n, maxControl), newOutbox(p.n, maxData)
 	return s
 }
@@ -93,9 +94,6 @@ func (o *outbox) put(m *pb.Message) bool {
 	return true
 }
 
-// maxAtOnce limits the payloads of a message that the caller of put writes, in bytes.
-const maxAtOnce = 16 << 10
-
 // write writes a message at once, or returns false. Large messages, and those that need the disk,
 // are left to the goroutine of the connection.
 func (o *outbox) write(m *pb.Message) bool {
@@ -103,13 +101,7 @@ func (o *outbox) write(m *pb.Message) bool {
 	var held []windowEntry
 	var err error
 	if m.GetType() == pb.MsgApp {
-		size := 0
-		for _, e := range m.GetEntries() {
-			if h, err := decodeHandle(e.GetData()); err == nil {
-				size += int(h.length)
-			}
-		}
-		if size > maxAtOnce {
+		if size, _ := payloadBytes(m); size > maxAtOnce {
 			return false
 		}
 		if payloads, held, err = o.node.payloads(m, nil); err != nil {
@@ -196,7 +188,7 @@ func (s *sender) run(ctx context.Context) error {
 	var said time.Time
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := s.connect(ctx)
+		connected, err := s.connect(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -207,20 +199,38 @@ func (s *sender) run(ctx context.Context) error {
 			said = time.Now()
 			s.log().Info("no connection to a peer; trying again", "error", err)
 		}
-		if time.Since(began) > redialMax {
+		switch {
+		case time.Since(began) > redialMax:
 			wait, said = 0, time.Time{}
+		case connected:
+			wait = redialMin
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
+		s.pause(ctx, wait)
 		wait = min(max(2*wait, redialMin), redialMax)
 	}
 	return nil
 }
 
+// pause waits before the next attempt to connect. A peer that has connected to this node is running again, and
+// may need its vote at any moment. Then only the shortest pause remains.
+func (s *sender) pause(ctx context.Context, wait time.Duration) {
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	shortest := time.Now().Add(min(wait, redialMin))
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+			return
+		case <-s.called:
+			timer.Reset(time.Until(shortest))
+		}
+	}
+}
+
 // connect opens both connections and sends until one of them ends.
-func (s *sender) connect(ctx context.Context) error {
+func (s *sender) connect(ctx context.Context) (connected bool, err error) {
 	control, answer, err := s.p.dial(ctx, peer.KindControl, s.to)
 	if err == nil {
 		var data *peer.Conn
@@ -228,14 +238,14 @@ func (s *sender) connect(ctx context.Context) error {
 			_ = control.Close()
 		} else {
 			s.log().Debug("connected to a peer", "peer_last_entry", answer.Last)
-			err = s.talk(ctx, control, data)
+			connected, err = true, s.talk(ctx, control, data)
 		}
 	}
 	s.mu.Lock()
 	s.broken = err
 	s.mu.Unlock()
 	s.p.disconnected.Set()
-	return err
+	return connected, err
 }
 
 func (s *sender) talk(ctx context.Context, control, data *peer.Conn) error {

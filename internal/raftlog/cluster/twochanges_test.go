@@ -14,10 +14,7 @@ func TestTwoChangesAndCrash(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
-		m.change = func(c *Config) {
-			machines[m.name] = newGated(t, c.Machine, 0)
-			c.Machine = machines[m.name]
-		}
+		m.change = func(c *Config) { machines[m.name] = newGated(t, c, 0) }
 	}
 	g.start()
 	leader := g.leader()
@@ -31,6 +28,7 @@ func TestTwoChangesAndCrash(t *testing.T) {
 	})
 	machines[lost.name].still.Store(true) // this node applies nothing from now on
 	g.propose(numbered(1, 100))
+	g.await("its state machine blocks at this entry", machines[lost.name].held.Load)
 	g.promote("n4")
 	g.promote("n5")
 	last := leader.lastEntry()
@@ -62,8 +60,9 @@ func TestTwoChangesAndCrash(t *testing.T) {
 		}
 		return true
 	})
-	for late := time.Now().Add(3 * time.Second); time.Now().Before(late); time.Sleep(time.Millisecond) {
+	for late := time.Now().Add(3 * time.Second); time.Now().Before(late); time.Sleep(shortTimeout) {
 		if lost.node.Leading() == nil {
+			lost.campaign(third)
 			continue
 		}
 		index := lost.node.applied.Load()

@@ -195,6 +195,22 @@ func (w *window) take(i uint64) (windowEntry, bool) {
 	return taken, true
 }
 
+// inMemory reports whether entries have their payloads in memory, and are stored in the given segment.
+func (w *window) inMemory(entries []*pb.Entry, segment uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, e := range entries {
+		i := e.GetIndex()
+		if i <= w.prev.index || i > w.last() {
+			return false
+		}
+		if s := w.entries[i-w.prev.index-1]; s.payload == nil || s.at.Segment != segment {
+			return false
+		}
+	}
+	return true
+}
+
 // find returns an entry for a peer, whether it is already on disk or not. A payload in memory is
 // held for the caller until it calls release.
 func (w *window) find(id entryID) (windowEntry, bool) {

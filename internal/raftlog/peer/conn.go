@@ -73,8 +73,13 @@ type Conn struct {
 func newConn(cfg Config, nc net.Conn) *Conn {
 	tune(nc)
 	s := &socket{Conn: nc}
-	if sc, ok := nc.(syscall.Conn); ok {
-		s.raw, _ = sc.SyscallConn() // without it, WriteNow is not used
+	switch nc := nc.(type) {
+	case TryWriter:
+		s.tryWrite = nc.TryWrite
+	case syscall.Conn:
+		if raw, err := nc.SyscallConn(); err == nil {
+			s.tryWrite = func(b [][]byte) int { return tryWrite(raw, b) }
+		}
 	}
 	return &Conn{
 		socket:      s,
@@ -129,7 +134,7 @@ func (c *Conn) WriteNow(body []byte, payloads ...[]byte) (rest bool) {
 }
 
 // CanWriteNow reports whether WriteNow can be used on this connection.
-func (c *Conn) CanWriteNow() bool { return c.socket.raw != nil && !c.compressed }
+func (c *Conn) CanWriteNow() bool { return c.socket.tryWrite != nil && !c.compressed }
 
 // Flush writes what WriteNow has kept.
 func (c *Conn) Flush() error {

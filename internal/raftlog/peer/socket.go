@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
-	"syscall"
 	"time"
 )
 
@@ -17,9 +16,9 @@ import (
 // own.
 type socket struct {
 	net.Conn
-	raw          syscall.RawConn // nil if the connection has no file descriptor
-	readTimeout  atomic.Int64    // nanoseconds
-	writeTimeout atomic.Int64    // nanoseconds
+	tryWrite     func([][]byte) int // see TryWriter; nil if the connection cannot do that
+	readTimeout  atomic.Int64       // nanoseconds
+	writeTimeout atomic.Int64       // nanoseconds
 
 	reads struct { // used only by the reader
 		perRead bool // if true, the timeout applies to each read; if false, to all reads of one call together
@@ -31,6 +30,12 @@ type socket struct {
 		now  atomic.Bool // writes must not wait; what does not fit into the socket's buffer goes to rest
 		rest []byte      // the next write begins with it
 	}
+}
+
+// TryWriter is a connection without a file descriptor that can write without waiting.
+type TryWriter interface {
+	// TryWrite writes what fits at once, and returns the number of bytes.
+	TryWrite(b [][]byte) int
 }
 
 // beginRead starts a call of the reader.
@@ -92,7 +97,7 @@ func (s *socket) writev(b *net.Buffers) error {
 func (s *socket) writeNow(b [][]byte) {
 	n := 0
 	if len(s.writes.rest) == 0 {
-		n = tryWrite(s.raw, b) // the next write returns the error, if there is one
+		n = s.tryWrite(b) // the next write returns the error, if there is one
 	}
 	for _, p := range b {
 		done := min(n, len(p))

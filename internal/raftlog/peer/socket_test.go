@@ -204,34 +204,53 @@ func TestSlowPeerTLS(t *testing.T) {
 	})
 }
 
-// watched is a TCP connection that counts its write deadlines. Each but the first one is set after
-// the one before has passed and the peer has taken some bytes.
+// watched is a TCP connection that reports its write deadlines. They pass only when the test says
+// so.
 type watched struct {
 	*net.TCPConn
-	deadlines *atomic.Int32
+	deadlines chan time.Time
 }
 
 func (w watched) SetWriteDeadline(at time.Time) error {
-	w.deadlines.Add(1)
-	return w.TCPConn.SetWriteDeadline(at)
+	err := w.TCPConn.SetWriteDeadline(time.Time{})
+	w.deadlines <- at
+	return err
 }
 
 // TestSlowSocket is TestSlowPeer with writev, which a deadline can break off in the middle.
 func TestSlowSocket(t *testing.T) {
 	t.Parallel()
 	a, b := tcpPair(t)
-	w := watched{a, new(atomic.Int32)}
+	w := watched{a, make(chan time.Time, 10)}
 	c, r := newConn(Config{}.withDefaults(), w), newConn(Config{}.withDefaults(), b)
-	c.SetWriteTimeout(500 * time.Millisecond)
+	c.SetWriteTimeout(time.Hour)
 	payload := random(1, 16<<20)
 	got := make([]byte, len(payload))
 	wrote := make(chan error, 1)
 	go func() { wrote <- c.WriteFrame([]byte("x"), payload[:5<<20], payload[5<<20:]) }()
-	eventually(t, "the buffers are full", func() bool { return w.deadlines.Load() == 2 })
-	if err := errors.Join(readOne(r), r.ReadPayload(got[:4<<20])); err != nil {
+	if err := readOne(r); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the buffers are full again", func() bool { return w.deadlines.Load() == 3 })
+	for _, part := range [][]byte{got[:1<<20], got[1<<20 : 4<<20]} { // each is larger than the buffers
+		if err := r.ReadPayload(part); err != nil {
+			t.Fatal(err)
+		}
+		for len(w.deadlines) > 0 {
+			<-w.deadlines
+		}
+		passed := time.Now()
+		if err := a.SetWriteDeadline(passed); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case at := <-w.deadlines:
+			if at.Before(passed.Add(time.Hour)) {
+				t.Errorf("the next deadline is only %v after the last one", at.Sub(passed))
+			}
+		case err := <-wrote:
+			t.Fatalf("the write has ended, although the peer took some bytes: %v", err)
+		}
+	}
 	if err := r.ReadPayload(got[4<<20:]); err != nil {
 		t.Fatal(err)
 	}

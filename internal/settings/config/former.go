@@ -13,7 +13,7 @@ import (
 // They are in no help text and in no documentation.
 func Former() []Setting {
 	return []Setting{
-		{Key: "heartbeat", Value: "DURATION", Help: "the leader sends ten heartbeats in each --election-timeout"},
+		{Key: "heartbeat", Value: "DURATION", Help: "the leader sends four heartbeats in each --election-timeout"},
 	}
 }
 
@@ -32,7 +32,7 @@ func (c *Config) warnFormer(given func(key string) bool) {
 }
 
 // electionTimeout parses the election timeout. Earlier releases accepted values from 10ms on. Present
-// ones need at least minElection, because the leader sends ten heartbeats in that time.
+// ones need at least minElection, because a node counts twelve ticks in that time.
 func electionTimeout(c *Config, text string) error {
 	const minElection = 50 * time.Millisecond
 	field := func(c *Config) *time.Duration { return &c.Peers.Election }

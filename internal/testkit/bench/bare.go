@@ -9,14 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/testkit/child"
-	"kingbus/internal/testkit/mysqltest"
 )
 
 // The bare replica is a minimal semi-sync replica that acknowledges only what is on its disk. One
@@ -38,6 +34,7 @@ type BareConfig struct {
 	Source   string // host:port
 	Have     string // GTID set that is not requested
 	File     string // file to write
+	Pair     bool   // a second process keeps a copy: see RunBareCopy
 	Password io.Reader
 }
 
@@ -68,7 +65,14 @@ func RunBare(ctx context.Context, cfg BareConfig) error {
 	if err := r.follow(have); err != nil {
 		return err
 	}
-	return r.acknowledge(f)
+	if !cfg.Pair {
+		return r.acknowledge(f, nil)
+	}
+	conn, err := openPartner()
+	if err != nil {
+		return err
+	}
+	return r.acknowledge(f, &partner{conn: conn})
 }
 
 // openBare makes the file that a bare replica writes.
@@ -85,7 +89,7 @@ func openBare(name string) (f *os.File, err error) {
 
 // acknowledge writes each event, and syncs when nothing more has arrived. Where the source asks for an
 // acknowledgement, it syncs first.
-func (r *reader) acknowledge(f *os.File) error {
+func (r *reader) acknowledge(f *os.File, second *partner) error {
 	conn := r.client.Conn()
 	conn.SplitSequence()
 	var file string
@@ -114,6 +118,7 @@ func (r *reader) acknowledge(f *os.File) error {
 			return err
 		}
 		at += int64(len(event))
+		second.add(event)
 		asked := p[2]&semiSyncAsked != 0
 		if err := conn.DiscardPayload(); err != nil {
 			return err
@@ -121,7 +126,7 @@ func (r *reader) acknowledge(f *os.File) error {
 		if !asked && (conn.Buffered() > 0 || conn.Ready()) {
 			continue
 		}
-		if err := unix.Fdatasync(int(f.Fd())); err != nil {
+		if err := second.syncBoth(f); err != nil {
 			return err
 		}
 		if !asked {
@@ -136,60 +141,36 @@ func (r *reader) acknowledge(f *os.File) error {
 	}
 }
 
-// bare is a bare replica in a process of its own.
-type bare struct {
-	b    *bench
-	inst *mysqltest.Instance
-	proc *child.Process
-	file string
+// withBare starts a bare replica as the replica of an arrangement.
+func (b *bench) withBare(ctx context.Context, a *arrangement) error {
+	return b.startBareReplica(ctx, a, nil)
 }
 
-func (r *bare) start(ctx context.Context) error {
+func (b *bench) startBareReplica(ctx context.Context, a *arrangement, partner *os.File, flags ...string) error {
+	have, err := a.source.GTIDExecuted(ctx)
+	if err != nil {
+		return err
+	}
+	return b.startBare(a, partner, append([]string{"bare-replica", a.source.Addr(), have}, flags...)...)
+}
+
+// startBare runs a command of this program, with a new file as its last argument. partner may be nil.
+func (b *bench) startBare(a *arrangement, partner *os.File, args ...string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	have, err := r.inst.QueryValue(ctx, "SELECT @@global.gtid_executed")
-	if err != nil {
-		return err
-	}
-	r.file = r.b.newDir("bare")
-	log, err := os.OpenFile(r.file+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	file := b.newDir("bare")
+	log, err := os.Create(file + ".log")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	cmd := exec.Command(self, "bare-replica", r.inst.Addr(), have, r.file)
-	cmd.Stdin, cmd.Stderr = strings.NewReader(r.b.password), log
-	r.proc, err = child.Start(cmd)
+	cmd := exec.Command(self, append(args, file)...)
+	cmd.Stdin, cmd.Stderr, cmd.ExtraFiles = strings.NewReader(b.password), log, []*os.File{partner}
+	proc, err := child.Start(cmd)
+	if err == nil {
+		a.bare = append(a.bare, proc)
+	}
 	return err
-}
-
-func (r *bare) cost(context.Context) (cpu time.Duration, mallocs float64, err error) {
-	cpu, err = cpuTime(r.proc.Cmd.Process.Pid)
-	return cpu, 0, err
-}
-
-// stop ends the replica by KILL at the source, which would otherwise notice its end late.
-func (r *bare) stop() error {
-	ctx, cancel := context.WithTimeout(context.Background(), startWait)
-	defer cancel()
-	const dump = "SELECT COALESCE(MAX(processlist_id), 0) FROM performance_schema.threads WHERE processlist_command " +
-		"LIKE 'Binlog Dump%'"
-	id, err := r.inst.QueryValue(ctx, dump)
-	if err != nil {
-		return err
-	}
-	if err := r.inst.Exec(ctx, "KILL "+id); err != nil {
-		return err
-	}
-	if _, err := r.inst.Await(
-		ctx,
-		dump,
-		func(rows [][]string) bool { return len(rows) == 1 && rows[0][0] == "0" },
-	); err != nil {
-		return err
-	}
-	r.proc.Kill()
-	return os.Remove(r.file)
 }

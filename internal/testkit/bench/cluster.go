@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -101,6 +102,24 @@ func (c cluster) cpuTime() (sum time.Duration, err error) {
 			return 0, err
 		}
 		sum += cpu
+	}
+	return sum, nil
+}
+
+// mallocs returns the number of allocations of all nodes together.
+func (c cluster) mallocs(ctx context.Context) (sum float64, err error) {
+	for _, k := range c {
+		body, _, err := k.get(ctx, "/metrics")
+		if err != nil {
+			return 0, err
+		}
+		_, after, found := strings.Cut(string(body), "\ngo_memstats_mallocs_total ")
+		line, _, _ := strings.Cut(after, "\n")
+		n, err := strconv.ParseFloat(line, 64)
+		if !found || err != nil {
+			return 0, fmt.Errorf("/metrics of %s: no go_memstats_mallocs_total", k.name)
+		}
+		sum += n
 	}
 	return sum, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,7 +13,7 @@ import (
 	"kingbus/internal/testkit/mysqltest"
 )
 
-// commitTime is how long commits are timed in one go.
+// commitTime is how long commits are timed in one run.
 const commitTime = 5 * time.Second
 
 func (b *bench) commitSpan() time.Duration {
@@ -22,7 +23,7 @@ func (b *bench) commitSpan() time.Duration {
 	return commitTime
 }
 
-// startCommitted starts a source that syncs each commit, with a table for commitFor.
+// startCommitted starts a source that syncs each commit, with a table for the writers.
 func (b *bench) startCommitted(ctx context.Context, args ...string) (*mysqltest.Instance, error) {
 	args = append([]string{"--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1"}, args...)
 	inst, err := mysqltest.Launch(ctx, mysqltest.Options{Name: "source", Args: sourceArgs(args...)})
@@ -44,48 +45,46 @@ func (b *bench) startCommitted(ctx context.Context, args ...string) (*mysqltest.
 	return inst, nil
 }
 
-// commitFor has writers commit one row after the other for a while, and returns how long each
-// commit took, in ms.
-func (b *bench) commitFor(ctx context.Context, inst *mysqltest.Instance, writers int) (series, error) {
-	took := make([]series, writers)
-	g, gctx := errgroup.WithContext(ctx)
-	for i := range took {
-		g.Go(func() (err error) {
-			took[i], err = b.commits(gctx, inst.Addr())
-			return err
+// committers are connections to a source that commit one row after the other.
+type committers []*wire.Client
+
+// openCommitters connects n committers. The caller must close them.
+func (b *bench) openCommitters(ctx context.Context, inst *mysqltest.Instance, n int) (w committers, err error) {
+	for range n {
+		c, err := wire.Dial(ctx, wire.ClientConfig{
+			Address: inst.Addr(), User: "writer", Password: []byte(b.password),
+			TLSMode: wire.TLSPreferred, GetServerPublicKey: true,
 		})
+		if err != nil {
+			w.close()
+			return nil, err
+		}
+		w = append(w, c)
 	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	var all series
-	for _, s := range took {
-		all = append(all, s...)
-	}
-	if len(all) == 0 {
-		return nil, errors.New("nothing was committed")
-	}
-	return all, nil
+	return w, nil
 }
 
-// commits is one writer.
-func (b *bench) commits(ctx context.Context, addr string) (took series, err error) {
-	c, err := wire.Dial(ctx, wire.ClientConfig{
-		Address: addr, User: "writer", Password: []byte(b.password),
-		TLSMode: wire.TLSPreferred, GetServerPublicKey: true,
-	})
-	if err != nil {
-		return nil, err
+func (w committers) close() {
+	for _, c := range w {
+		_ = c.Close() // every commit was answered, or has returned its error
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	for end := time.Now().Add(b.commitSpan()); ; {
-		began := time.Now()
-		if began.After(end) {
-			return took, nil
-		}
-		if _, err := c.Exec(ctx, "INSERT INTO semi.t (a) VALUES (1)"); err != nil {
-			return nil, fmt.Errorf("commit: %w", err)
-		}
-		took.add(float64(time.Since(began)) / 1e6)
+}
+
+// commit lets all of them commit for a while, and returns how long each commit took, in ms.
+func (w committers) commit(ctx context.Context, span time.Duration) (series, error) {
+	took, end := make([]series, len(w)), time.Now().Add(span)
+	g, ctx := errgroup.WithContext(ctx)
+	for i, c := range w {
+		g.Go(func() error {
+			for began := time.Now(); len(took[i]) == 0 || began.Before(end); began = time.Now() {
+				if _, err := c.Exec(ctx, "INSERT INTO semi.t (a) VALUES (1)"); err != nil {
+					return fmt.Errorf("commit: %w", err)
+				}
+				took[i].add(float64(time.Since(began)) / 1e6)
+			}
+			return nil
+		})
 	}
+	err := g.Wait()
+	return slices.Concat(took...), err
 }

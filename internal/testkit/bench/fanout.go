@@ -17,35 +17,54 @@ import (
 // fanOutWriters is how many connections commit at the same time.
 const fanOutWriters = 8
 
-// fanOut measures what replicas cost the source: how many transactions it commits per second with
-// 0, 100 and 400 replicas. First the replicas are attached to the source itself, then to a node of
-// kingbus that follows it. Without replicas, a bare one that syncs shows what any store on the same disk
-// costs the source. Every replica must receive every transaction. The output shows how long
-// the last replica took after the end.
-func (b *bench) fanOut(ctx context.Context) (err error) {
-	inst, err := b.startCommitted(ctx, "--max-connections=1000", "--plugin-load-add=semisync_source.so")
+// fanOut measures what replicas cost the source: how many transactions it commits per second.
+func (b *bench) fanOut(ctx context.Context) error {
+	b.memory.enter(phaseFanOut)
+	b.say("\n%s, %d writers", phaseFanOut, fanOutWriters)
+	if err := b.noReplicas(ctx); err != nil {
+		return err
+	}
+	return b.manyReplicas(ctx)
+}
+
+// noReplicas measures what a node without replicas costs the source. A bare replica shows what a
+// simple store on the same disk costs.
+func (b *bench) noReplicas(ctx context.Context) error {
+	all := []*arrangement{
+		{name: "nothing"}, {name: "bare replica", attach: b.withBare}, {name: "one node", attach: b.withNodes(1)},
+	}
+	return b.arranged(ctx, all, func() error {
+		times, err := b.takeTurns(ctx, all, fanOutWriters)
+		if err != nil {
+			return err
+		}
+		const set, what = "0 replicas", "commits at the source, with kingbus / "
+		b.report.compare(phaseFanOut, set, what+"alone", "/s", times[2].rate, times[0].rate, atLeast)
+		b.report.compare(phaseFanOut, set, what+"with a bare replica", "/s", times[2].rate, times[1].rate, noGoal)
+		return nil
+	})
+}
+
+// manyReplicas attaches 100 and 400 replicas to the source itself, and then to a node of kingbus that
+// follows it. Every replica must receive every transaction. The output shows how long the last
+// replica took after the end.
+func (b *bench) manyReplicas(ctx context.Context) (err error) {
+	inst, err := b.startCommitted(ctx, "--max-connections=1000")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, inst.Close()) }()
-	b.memory.enter(phaseFanOut)
 	node, err := b.newCluster(1)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.discard()) }()
-	counts := []int{0, 100, 400}
+	counts := []int{100, 400}
 	if b.cfg.Quick {
-		counts = []int{0, 20, 80}
+		counts = []int{20, 80}
 	}
 	direct, through := make([]series, len(counts)), make([]series, len(counts))
-	var synced series
-	floor := &bare{b: b, inst: inst}
-	b.say("\n%s, %d writers", phaseFanOut, fanOutWriters)
 	for range b.cfg.Runs {
-		if err := b.commitRateBeside(ctx, inst, floor, &synced); err != nil {
-			return fmt.Errorf("a bare replica: %w", err)
-		}
 		for i, n := range counts {
 			if err := b.commitRate(ctx, inst, inst.Addr(), n, &direct[i]); err != nil {
 				return fmt.Errorf("%d replicas of the source: %w", n, err)
@@ -55,28 +74,11 @@ func (b *bench) fanOut(ctx context.Context) (err error) {
 			}
 		}
 	}
-	b.report.compare(phaseFanOut, "0 replicas", "commits at the source, by kingbus / by a bare replica that syncs",
-		"/s", through[0], synced, noGoal)
 	for i, n := range counts {
-		g := noGoal // with few replicas, kingbus only takes processor time from the source
-		if i == len(counts)-1 {
-			g = atLeast
-		}
-		set := fmt.Sprintf("%d replicas", n)
-		b.report.compare(phaseFanOut, set, "commits at the source, by kingbus / directly", "/s", through[i], direct[i],
-			g)
+		b.report.compare(phaseFanOut, fmt.Sprintf("%d replicas", n), "commits at the source, by kingbus / directly",
+			"/s", through[i], direct[i], atLeast)
 	}
 	return nil
-}
-
-// commitRateBeside is commitRate while a bare replica stores everything.
-func (b *bench) commitRateBeside(ctx context.Context, inst *mysqltest.Instance, floor *bare, to *series) (err error) {
-	if err := floor.start(ctx); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, floor.stop()) }()
-	b.say("  with a bare replica that syncs:")
-	return b.commitRate(ctx, inst, inst.Addr(), 0, to)
 }
 
 // commitRateThrough is commitRate with replicas of a node that follows the source.
@@ -113,7 +115,12 @@ func (b *bench) commitRate(ctx context.Context, inst *mysqltest.Instance, addr s
 	if err != nil {
 		return err
 	}
-	took, err := b.commitFor(ctx, inst, fanOutWriters)
+	w, err := b.openCommitters(ctx, inst, fanOutWriters)
+	if err != nil {
+		return err
+	}
+	defer w.close()
+	took, err := w.commit(ctx, b.commitSpan())
 	if err != nil {
 		return err
 	}
