@@ -2,6 +2,7 @@ package archive
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -38,18 +39,22 @@ type Archive struct {
 	failed     bool    // the last one could not read some descriptions
 	generation int     // the newest one of files
 	tried      content // the last encrypted object with which the identities were tried
-	fits       bool    // whether one of them fits
+	fits       bool    // false if none of them fits
 
 	mu       sync.Mutex
 	known    map[described]*File // every description that was read; most are elements of files
+	damaged  []Damage            // the descriptions that are damaged
 	parts    []part
 	files    []File
 	readable bool
+	surveys  []*survey // the newest last
 }
 
 // New returns the archive in a store. It reads nothing.
 func New(c Config) *Archive {
-	return &Archive{Config: c, refreshing: make(chan struct{}, 1), known: map[described]*File{}, readable: true}
+	return &Archive{
+		Config: c, refreshing: make(chan struct{}, 1), known: map[described]*File{}, fits: true, readable: true,
+	}
 }
 
 // Files returns the files as of the last Refresh, and those that this Archive has written since, oldest
@@ -58,6 +63,32 @@ func (a *Archive) Files() []File {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.files
+}
+
+// Damage is a file whose description is damaged. The file is not among the Files.
+type Damage struct {
+	Name       string
+	Generation int
+	Err        error // names the object
+}
+
+// Damaged returns the files whose descriptions the last Refresh found damaged, oldest first. Do not
+// change them.
+func (a *Archive) Damaged() []Damage {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.damaged
+}
+
+// DamagedEnd returns those of Damaged that follow the last of the Files. The archive then has more
+// than Files shows.
+func (a *Archive) DamagedEnd() []Damage {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(a.damaged), func(d Damage) bool {
+		replaced := d.Generation < a.generation
+		return replaced || len(a.files) > 0 && !later(d.Name, a.files[len(a.files)-1].Name)
+	})
 }
 
 // Readable reports whether the newest files can be read. It is false if they are encrypted, and no
@@ -79,18 +110,23 @@ func (a *Archive) encryption() string {
 // arrange returns the files of an archive from its descriptions and parts, and their newest generation. whole then
 // shares the memory of the files.
 //
-// After a recovery, the new generation may have less of a file than the old one had. So its files and
-// parts replace those of older generations, from the first one on.
-func arrange(whole map[described]*File, parts []part) (files []File, newest int) {
+// After a recovery, the new generation may have less of a file than the old one had. So its files
+// and parts replace those of older generations, from the first one on. So does a file whose
+// description is damaged.
+func arrange(whole map[described]*File, bad []Damage, parts []part) (files []File, newest int) {
 	type candidate struct {
 		number     uint32
 		generation int
-		file       *File
+		file       *File // without Frames if its description is damaged
 	}
 	var all []candidate
 	for d, f := range whole {
 		number, _ := numberOf(d.name) // the name was checked
 		all = append(all, candidate{number, d.generation, f})
+	}
+	for _, d := range bad {
+		number, _ := numberOf(d.Name)
+		all = append(all, candidate{number, d.Generation, &File{Name: d.Name}})
 	}
 	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.name, b.name) })
 	for len(parts) > 0 {
@@ -123,6 +159,9 @@ func arrange(whole map[described]*File, parts []part) (files []File, newest int)
 			continue
 		}
 		newest, last = c.generation, c.number
+		if len(c.file.Frames) == 0 {
+			continue
+		}
 		files = append(files, *c.file)
 		f := &files[len(files)-1]
 		if f.Generation = c.generation; !f.Open {
@@ -179,7 +218,26 @@ func (a *Archive) find(name string) (File, bool) {
 	return files[i], true
 }
 
-// damaged says that an object is not what its writer stored.
-func damaged(object string, err error) error {
-	return fmt.Errorf("the archive's object %s is damaged: %w", object, err)
+// DamagedError says that an object is not what its writer stored.
+type DamagedError struct {
+	Object string
+	Err    error
 }
+
+// Error implements error.
+func (e *DamagedError) Error() string {
+	return fmt.Sprintf("the archive's object %s is damaged: %v", e.Object, e.Err)
+}
+
+// Unwrap returns what is wrong with the object.
+func (e *DamagedError) Unwrap() error { return e.Err }
+
+// damaged returns a *DamagedError, unless the store has caused err.
+func damaged(object string, err error) error {
+	if IsStoreError(err) {
+		return err
+	}
+	return &DamagedError{object, err}
+}
+
+func isDamaged(err error) bool { return errors.As(err, new(*DamagedError)) }

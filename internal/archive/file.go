@@ -26,6 +26,9 @@ type File struct {
 	Object       string `json:"object"`
 	StoredSize   int64  `json:"stored_size"`
 	StoredSHA256 string `json:"stored_sha256"`
+	// StoredCRC32C has four bytes for each block of an object that is not encrypted. Descriptions
+	// by older releases lack it.
+	StoredCRC32C []byte `json:"stored_crc32c,omitempty"`
 	Compression  string `json:"compression,omitempty"` // Zstd or ""
 	Encryption   string `json:"encryption,omitempty"`  // Age or ""
 	// Created and Written are the timestamps of the first and the newest event. They are zero if the file

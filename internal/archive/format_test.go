@@ -144,7 +144,7 @@ func TestPageNames(t *testing.T) {
 
 // TestPure checks that a description follows from the file alone.
 func TestPure(t *testing.T) {
-	random := regexp.MustCompile(`-[a-z0-9]{8}"`)
+	random := regexp.MustCompile(`-[a-z0-9]{8}"|"checksum": .*`) // the checksum covers the random name
 	var last string
 	for range 2 {
 		m := newMemory()

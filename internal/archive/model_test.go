@@ -205,19 +205,21 @@ func TestDescriptionsDamaged(t *testing.T) {
 		putFile(t, a, fmt.Sprintf("binlog.%06d", i+1), newBinlogs().file(10))
 	}
 	object := described{"binlog.000002", 1}.object()
-	good := m.objects[object]
+	sealed := m.objects[object]
+	// Without its checksum, so that each of the other checks has to find the damage.
+	good := string(sealed[:bytes.Index(sealed, []byte(checksumField))]) + "}"
 	for name, bad := range map[string]string{
 		"empty":           "",
-		"truncated":       string(good[:len(good)/2]),
+		"truncated":       good[:len(good)/2],
 		"no JSON":         "<html>",
-		"a newer version": strings.Replace(string(good), `"version": 1`, `"version": 2`, 1),
-		"another name":    strings.Replace(string(good), "binlog.000002", "binlog.000003", 1),
-		"another object":  strings.Replace(string(good), "binlog/", "settings/", 1),
-		"no frames":       strings.Replace(string(good), `"frames"`, `"Frames2"`, 1),
-		"negative size":   strings.Replace(string(good), `"stored_size": `, `"stored_size": -`, 1),
-		"bad GTIDs":       strings.Replace(string(good), `"added_gtids": "`, `"added_gtids": "x`, 1),
-		"compression":     strings.Replace(string(good), `"object"`, `"compression": "lz4", "object"`, 1),
-		"encryption":      strings.Replace(string(good), `"object"`, `"encryption": "rot13", "object"`, 1),
+		"a newer version": strings.Replace(good, `"version": 1`, `"version": 2`, 1),
+		"another name":    strings.Replace(good, "binlog.000002", "binlog.000003", 1),
+		"another object":  strings.Replace(good, "binlog/", "settings/", 1),
+		"no frames":       strings.Replace(good, `"frames"`, `"Frames2"`, 1),
+		"negative size":   strings.Replace(good, `"stored_size": `, `"stored_size": -`, 1),
+		"bad GTIDs":       strings.Replace(good, `"added_gtids": "`, `"added_gtids": "x`, 1),
+		"compression":     strings.Replace(good, `"object"`, `"compression": "lz4", "object"`, 1),
+		"encryption":      strings.Replace(good, `"object"`, `"encryption": "rot13", "object"`, 1),
 	} {
 		m.objects[object] = []byte(bad)
 		a := New(c)
@@ -225,7 +227,7 @@ func TestDescriptionsDamaged(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), object) || len(a.Files()) != 2 {
 			t.Errorf("%s: %d files, %v", name, len(a.Files()), err)
 		}
-		m.objects[object] = good
+		m.objects[object] = sealed
 		if err := a.Refresh(t.Context()); err != nil || len(a.Files()) != 3 {
 			t.Errorf("%s, repaired: %d files, %v", name, len(a.Files()), err)
 		}
@@ -275,7 +277,7 @@ func TestContentsDamaged(t *testing.T) {
 				t.Errorf("%s: verified: %v", name, err)
 			}
 			got, _, err := readFile(t.Context(), a, f, 0)
-			if err == nil && !bytes.Equal(got, data) && (c.Compression != "" || len(c.Recipients) > 0) {
+			if err == nil && !bytes.Equal(got, data) {
 				t.Errorf("%s: read without an error", name)
 			}
 			if err != nil && !strings.Contains(err.Error(), f.Object) {

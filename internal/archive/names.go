@@ -139,14 +139,20 @@ func parsePart(o string) (part, bool) {
 	if p.generation, rest, valid = parseGeneration("." + text); !valid || !strings.HasPrefix(rest, "-t") {
 		return p, false
 	}
-	rest, encrypted := strings.CutSuffix(rest, ".age")
-	if encrypted {
-		p.encryption = Age
-	}
-	if strings.HasSuffix(rest, ".zst") {
-		p.compression = Zstd
-	}
+	p.compression, p.encryption = parseSuffix(rest)
 	return p, true
+}
+
+// parseSuffix returns the form in which an object is stored.
+func parseSuffix(object string) (compression, encryption string) {
+	object, encrypted := strings.CutSuffix(object, ".age")
+	if encrypted {
+		encryption = Age
+	}
+	if strings.HasSuffix(object, ".zst") {
+		compression = Zstd
+	}
+	return compression, encryption
 }
 
 // suffix returns the end of the names of objects that are stored in this form.

@@ -72,7 +72,7 @@ func (a *Archive) owners(ctx context.Context) ([]Owner, error) {
 	var owners []Owner
 	for o, err := range a.Store.List(ctx, clusterFolder, "") {
 		if err != nil {
-			return nil, fmt.Errorf("list the archive's owners: %w", err)
+			return nil, fmt.Errorf("list the archive's owners: %w", ofStore(err))
 		}
 		generation, ok := parseOwnerObject(o.Name)
 		if !ok {

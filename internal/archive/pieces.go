@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,11 +91,11 @@ func (r *pieceReader) next() error {
 
 // openPiece returns the bytes of a piece.
 func (a *Archive) openPiece(ctx context.Context, p piece) (io.ReadCloser, error) {
-	r, err := a.contents(ctx, content{p.object, p.size, p.compression, p.encryption}, 0, p.span.To-p.span.From)
+	r, err := a.contents(ctx, p.content(), 0, p.span.To-p.span.From)
 	if err != nil {
 		return nil, err
 	}
-	return cut(r, p.span.From, p.use, p.use.To == p.span.To)
+	return cut(r, p.span.From, p.use)
 }
 
 // readRange returns a range of a file.
@@ -103,19 +104,30 @@ func (a *Archive) readRange(ctx context.Context, f File, use Span) (io.ReadClose
 	if err != nil {
 		return nil, err
 	}
-	return cut(r, from, use, use.To == f.Size)
+	return cut(r, from, use)
 }
 
-// cut returns a range of what r reads from a position on. toEnd says that r ends there, too.
-func cut(r io.ReadCloser, from uint64, use Span, toEnd bool) (io.ReadCloser, error) {
+// cut returns a range of what r reads from a position on.
+func cut(r io.ReadCloser, from uint64, use Span) (io.ReadCloser, error) {
 	if _, err := io.CopyN(io.Discard, r, int64(use.From-from)); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	if toEnd { // r checks its end
-		return r, nil
+	return &beginning{r, int64(use.To - use.From)}, nil
+}
+
+// beginning returns the first bytes of a reader. Then it reads the rest, because a checksum may be
+// at the end.
+type beginning struct {
+	io.ReadCloser
+	left int64
+}
+
+func (b *beginning) Read(p []byte) (int, error) {
+	if b.left == 0 {
+		_, err := io.Copy(io.Discard, b.ReadCloser)
+		return 0, cmp.Or(err, io.EOF)
 	}
-	return struct {
-		io.Reader
-		io.Closer
-	}{io.LimitReader(r, int64(use.To-use.From)), r}, nil
+	n, err := b.ReadCloser.Read(p[:min(int64(len(p)), b.left)])
+	b.left -= int64(n)
+	return n, err
 }

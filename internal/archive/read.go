@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sort"
+	"strings"
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
@@ -19,6 +20,9 @@ var ErrNoIdentity = errors.New("no identity (private key) fits")
 
 // Read returns the plain bytes of a binlog file from the last frame that begins at or before pos, up to
 // the end of the file. from is the position of the first byte. From 0, they begin with the magic number.
+//
+// Of a whole file, r returns only bytes that it has checked. Damage in an open file may show as
+// late as at the end of a part: read up to io.EOF before using its bytes.
 func (a *Archive) Read(ctx context.Context, f File, pos uint64) (r io.ReadCloser, from uint64, err error) {
 	if pos > f.Size || len(f.Frames) == 0 {
 		return nil, 0, fmt.Errorf("%s ends at %d in the archive, before %d", f.Name, f.Size, pos)
@@ -28,8 +32,13 @@ func (a *Archive) Read(ctx context.Context, f File, pos uint64) (r io.ReadCloser
 	if f.Open {
 		return &pieceReader{ctx: ctx, archive: a, left: f.pieces[i:]}, from, nil
 	}
-	r, err = a.contents(ctx, content{f.Object, f.StoredSize, f.Compression, f.Encryption}, f.Frames[i].Offset,
-		f.Size-from)
+	c := f.content()
+	if c.encryption == "" {
+		if c.sums, err = a.sumsOf(ctx, f); err != nil {
+			return nil, 0, explainRead(f.Object, err)
+		}
+	}
+	r, err = a.contents(ctx, c, f.Frames[i].Offset, f.Size-from)
 	return r, from, err
 }
 
@@ -39,6 +48,15 @@ type content struct {
 	size        int64
 	compression string
 	encryption  string
+	sums        []byte // of its blocks, or nil
+}
+
+func (f *File) content() content {
+	return content{object: f.Object, size: f.StoredSize, compression: f.Compression, encryption: f.Encryption}
+}
+
+func (p part) content() content {
+	return content{object: p.object, size: p.size, compression: p.compression, encryption: p.encryption}
 }
 
 // contents returns the plain bytes from an offset on. There must be exactly length of them.
@@ -49,7 +67,12 @@ func (a *Archive) contents(ctx context.Context, c content, offset int64, length 
 		err = a.unpackFrom(ctx, c, offset, r)
 	} else {
 		var body io.ReadCloser
-		if body, err = a.Store.Get(ctx, c.object, offset, c.size-offset); err == nil {
+		if c.sums != nil {
+			body, err = a.getChecked(ctx, c, offset)
+		} else {
+			body, err = a.get(ctx, c.object, offset, c.size-offset)
+		}
+		if err == nil {
 			r.close = append(r.close, body.Close)
 			err = a.unpack(body, c.compression, c.encryption, r)
 		}
@@ -85,13 +108,16 @@ func (a *Archive) unpack(body io.Reader, compression, encryption string, r *cont
 	return nil
 }
 
+// maxWindow limits the memory of a decoder. Older releases have written windows of 4 MiB.
+const maxWindow = 8 << 20
+
 // decoder returns a decoder that was used before, or a new one.
 func (a *Archive) decoder() (*zstd.Decoder, error) {
 	if z, ok := a.decoders.Get().(*zstd.Decoder); ok {
 		return z, nil
 	}
 	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-		zstd.WithDecoderMaxWindow(2*zstdWindow))
+		zstd.WithDecoderMaxWindow(maxWindow))
 }
 
 // unpackFrom does the same for the middle of an encrypted object. offset is that of the encrypted bytes.
@@ -99,7 +125,7 @@ func (a *Archive) unpackFrom(ctx context.Context, c content, offset int64, r *co
 	if len(a.Identities) == 0 {
 		return explainKey(&age.NoIdentityMatchError{})
 	}
-	at := &objectReader{ctx: ctx, store: a.Store, name: c.object, size: c.size}
+	at := &objectReader{ctx: ctx, archive: a, name: c.object, size: c.size}
 	r.close = append(r.close, at.Close)
 	plain, size, err := age.DecryptReaderAt(at, c.size, a.Identities...)
 	if err != nil {
@@ -129,11 +155,20 @@ type contentReader struct {
 	close  []func() error
 }
 
-func (r *contentReader) wrap(err error) error {
-	if errors.Is(err, io.EOF) { // that of a connection, which must not look like the end of the file
-		return fmt.Errorf("read the archive's object %s: %w (%s)", r.object, io.ErrUnexpectedEOF, err.Error())
+func (r *contentReader) wrap(err error) error { return explainRead(r.object, err) }
+
+// explainRead names the object in an error, and says whether it is damaged.
+func explainRead(object string, err error) error {
+	switch {
+	case isDamaged(err):
+		return err
+	case errors.Is(err, io.EOF): // it must not look like the end of the file
+		return fmt.Errorf("read the archive's object %s: %w (%s)", object, io.ErrUnexpectedEOF, err.Error())
+	case errors.Is(err, store.ErrShort), errors.Is(err, zstd.ErrCRCMismatch),
+		strings.Contains(err.Error(), "failed to decrypt and authenticate"): // age has no type for that
+		return damaged(object, err)
 	}
-	return fmt.Errorf("read the archive's object %s: %w", r.object, err)
+	return fmt.Errorf("read the archive's object %s: %w", object, err)
 }
 
 func (r *contentReader) Read(p []byte) (int, error) {
@@ -170,10 +205,10 @@ func (r *contentReader) Close() error {
 
 // objectReader reads an object at any place.
 type objectReader struct {
-	ctx   context.Context
-	store store.Store
-	name  string
-	size  int64
+	ctx     context.Context
+	archive *Archive
+	name    string
+	size    int64
 	// inOrder says that most reads continue where the last one ended. They then share a request.
 	inOrder bool
 	body    io.ReadCloser
@@ -192,7 +227,7 @@ func (r *objectReader) ReadAt(p []byte, offset int64) (int, error) {
 		}
 		err := r.Close()
 		if err == nil {
-			r.body, err = r.store.Get(r.ctx, r.name, offset, length)
+			r.body, err = r.archive.get(r.ctx, r.name, offset, length)
 		}
 		if err != nil {
 			return 0, err

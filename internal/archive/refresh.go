@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
 	"slices"
@@ -38,7 +39,18 @@ const (
 
 // Refresh reads what is new in the store. If some descriptions cannot be read, the files of all others
 // are there afterwards, and the error names the first bad one. The next Refresh tries again.
+// The error is a *DamagedError only if nothing else has failed.
 func (a *Archive) Refresh(ctx context.Context) error {
+	err := a.RefreshIntact(ctx)
+	if bad := a.Damaged(); err == nil && len(bad) > 0 {
+		return bad[0].Err
+	}
+	return err
+}
+
+// RefreshIntact is Refresh for callers that can go on without some files. A damaged description is
+// no error: Damaged returns it.
+func (a *Archive) RefreshIntact(ctx context.Context) error {
 	select {
 	case a.refreshing <- struct{}{}:
 	case <-ctx.Done(): // another Refresh waits for the store
@@ -67,16 +79,16 @@ func (a *Archive) refresh(ctx context.Context, full bool) error {
 	if len(whole)+len(listed) == 0 && a.hadFiles() {
 		return a.Vanished()
 	}
-	failed := a.readDescriptions(ctx, listed, whole)
-	a.failed = failed != nil
+	bad, failed := a.readDescriptions(ctx, listed, whole)
+	a.failed = failed != nil || len(bad) > 0
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	files, generation := arrange(whole, parts)
+	files, generation := arrange(whole, bad, parts)
 	fits, err := a.tryKey(ctx, files)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.known, a.parts, a.files, a.generation, a.readable = whole, parts, files, generation, fits
+	a.known, a.damaged, a.parts, a.files, a.generation, a.readable = whole, bad, parts, files, generation, fits
 	return errors.Join(failed, err)
 }
 
@@ -145,11 +157,11 @@ func (a *Archive) tryKey(ctx context.Context, files []File) (bool, error) {
 	var newest content
 	for _, f := range slices.Backward(files) {
 		if !f.Open {
-			newest = content{f.Object, f.StoredSize, f.Compression, f.Encryption}
+			newest = f.content()
 			break
 		}
 		if p := f.pieces[len(f.pieces)-1]; newest.object == "" {
-			newest = content{p.object, p.size, p.compression, p.encryption}
+			newest = p.content()
 		}
 	}
 	switch {
@@ -160,15 +172,18 @@ func (a *Archive) tryKey(ctx context.Context, files []File) (bool, error) {
 	case newest.object == a.tried.object:
 		return a.fits, nil
 	}
-	head, err := a.Store.Get(ctx, newest.object, 0, min(newest.size, maxHeader))
-	if err != nil {
+	head, err := a.get(ctx, newest.object, 0, min(newest.size, maxHeader))
+	if IsStoreError(err) {
 		return a.fits, err
+	}
+	if err != nil { // the object is missing or short; readers of the file get the error
+		return a.fits, nil
 	}
 	defer func() { _ = head.Close() }() // only read
 	_, err = age.Decrypt(head, a.Identities...)
 	var wrong *age.NoIdentityMatchError
-	if err != nil && !errors.As(err, &wrong) {
-		return false, damaged(newest.object, err)
+	if err != nil && !errors.As(err, &wrong) { // says nothing about the key; readers of the file get the error
+		return a.fits, nil
 	}
 	a.tried, a.fits = newest, err == nil
 	return a.fits, nil
@@ -177,8 +192,10 @@ func (a *Archive) tryKey(ctx context.Context, files []File) (bool, error) {
 // maxHeader is the size in bytes of the longest header that age reads.
 const maxHeader = 2<<20 + 4096
 
-// readDescriptions reads the listed descriptions into whole. It returns the first error.
-func (a *Archive) readDescriptions(ctx context.Context, listed map[described]int64, whole map[described]*File) error {
+// readDescriptions reads the listed descriptions into whole. It returns the damaged ones, and the
+// first other error.
+func (a *Archive) readDescriptions(ctx context.Context, listed map[described]int64, whole map[described]*File) (
+	bad []Damage, failed error) {
 	type result struct {
 		described
 		File
@@ -206,17 +223,21 @@ func (a *Archive) readDescriptions(ctx context.Context, listed map[described]int
 		}
 		_ = group.Wait() // always nil
 	}()
-	var failed error
 	for r := range results {
 		switch {
 		case r.error == nil:
 			whole[r.described] = &r.File
 		case errors.Is(r.error, store.ErrNotFound): // removed meanwhile
+		case isDamaged(r.error):
+			bad = append(bad, Damage{r.name, r.generation, r.error})
 		case failed == nil:
 			failed = r.error
 		}
 	}
-	return failed
+	slices.SortFunc(bad, func(a, b Damage) int {
+		return strings.Compare(described{a.Name, a.Generation}.object(), described{b.Name, b.Generation}.object())
+	})
+	return bad, failed
 }
 
 func (a *Archive) readDescription(ctx context.Context, d described) (File, error) {
@@ -241,7 +262,7 @@ func (f *File) share() {
 
 // readJSON reads an object of at most limit bytes.
 func (a *Archive) readJSON(ctx context.Context, object string, limit int, into any) error {
-	r, err := a.Store.Get(ctx, object, 0, -1)
+	r, err := a.get(ctx, object, 0, -1)
 	if err != nil {
 		return err
 	}
@@ -257,11 +278,17 @@ func decode(object string, text []byte, limit int, into any) error {
 	if len(text) > limit {
 		return damaged(object, fmt.Errorf("it has more than %d bytes", limit))
 	}
+	if err := checkSeal(text); err != nil {
+		return damaged(object, err)
+	}
 	var v struct {
 		Version int `json:"version"`
 	}
 	if err := json.Unmarshal(text, &v); err != nil {
 		return damaged(object, err)
+	}
+	if v.Version < 1 {
+		return damaged(object, errors.New("it has no version"))
 	}
 	if v.Version != version {
 		return fmt.Errorf("the archive's object %s has version %d, which this kingbus does not know: upgrade kingbus",
@@ -291,6 +318,8 @@ func (f *File) check(d described) error {
 		return errors.New("its first frame does not begin at 0")
 	case f.Size > 1<<62 || f.StoredSize < 0:
 		return errors.New("impossible size")
+	case len(f.StoredCRC32C) > 0 && int64(len(f.StoredCRC32C)) != (f.StoredSize+blockSize-1)/blockSize*crc32.Size:
+		return errors.New("its checksums do not fit its size")
 	}
 	for i, frame := range f.Frames[1:] {
 		last := f.Frames[i]
@@ -309,7 +338,15 @@ func (a *Archive) learn(change func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change()
-	a.files, a.generation = arrange(a.known, a.parts)
+	a.files, a.generation = arrange(a.known, a.damaged, a.parts)
+}
+
+// know adds a description that is intact. Call it through learn.
+func (a *Archive) know(d described, f *File) {
+	a.known[d] = f
+	a.damaged = slices.DeleteFunc(slices.Clone(a.damaged), func(b Damage) bool {
+		return d == described{b.Name, b.Generation}
+	})
 }
 
 // removeParts removes the parts of a file that lie within a range, except for one.

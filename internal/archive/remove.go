@@ -125,9 +125,12 @@ func (a *Archive) used(ctx context.Context, object string) (bool, error) {
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
 	}
+	if isDamaged(err) { // it may name the object
+		return true, nil
+	}
 	if err != nil || f.Object != object {
 		return false, err
 	}
-	a.learn(func() { a.known[d] = &f })
+	a.learn(func() { a.know(d, &f) })
 	return true, nil
 }

@@ -43,6 +43,7 @@ type scanner struct {
 	out     io.Writer
 	frame   func(pos uint64) error
 	began   uint64 // the frame
+	stamp   uint32 // the last timestamp
 	closed  bool   // the last event is one with which a server ends a file
 	tracker binlog.Tracker
 	hash    binlog.Hash
@@ -63,6 +64,9 @@ func (s *scanner) file() error {
 		return err
 	}
 	for {
+		if err := s.buffered(); err != nil {
+			return err
+		}
 		head, err := s.in.Peek(binlog.HeaderSize)
 		if err == io.EOF && len(head) == 0 {
 			break
@@ -80,12 +84,13 @@ func (s *scanner) file() error {
 	return nil
 }
 
+// event passes the next event on, which may have any size.
 func (s *scanner) event(head []byte) error {
 	h, err := binlog.ParseHeader(head)
 	if err != nil {
 		return err
 	}
-	if !s.tracker.InTransaction() && s.Size-s.began >= frameSize {
+	if s.frameIsFull() {
 		s.began = s.Size
 		if err := s.frame(s.Size); err != nil {
 			return err
@@ -94,34 +99,85 @@ func (s *scanner) event(head []byte) error {
 	if head, err = s.in.Peek(int(min(h.Length, binlog.MaxWhole))); err != nil {
 		return err
 	}
-	effect, err := s.tracker.Next(head)
+	c, err := s.note(h, head)
 	if err != nil {
 		return err
 	}
-	s.Added.AddAfter(effect.GTID, s.Previous)
-	s.closed = h.Type == binlog.TypeRotate || h.Type == binlog.TypeStop
-	c, _ := s.tracker.Checksum()
-	switch h.Type {
-	case binlog.TypeFormatDescription:
-		f, err := binlog.ParseFormatDescription(head)
+	if isPrevious(h) {
+		return s.previous(h, c)
+	}
+	return s.pass(uint64(h.Length), c == binlog.ChecksumCRC32)
+}
+
+// buffered passes the whole events in the buffer on, with one write. Most events are small, so this
+// is much cheaper than a call of event for each. It stops before an event that needs such a call.
+func (s *scanner) buffered() error {
+	b, _ := s.in.Peek(s.in.Buffered()) // never fails
+	n := 0
+	for len(b)-n >= binlog.HeaderSize && !s.frameIsFull() {
+		h, err := binlog.ParseHeader(b[n:])
 		if err != nil {
 			return err
+		}
+		if uint64(h.Length) > uint64(len(b)-n) || isPrevious(h) {
+			break
+		}
+		event := b[n : n+int(h.Length)]
+		c, err := s.note(h, event)
+		if err != nil {
+			return err
+		}
+		if c == binlog.ChecksumCRC32 && !binlog.VerifyChecksum(event) {
+			return errChecksum
+		}
+		n += len(event)
+		s.Size += uint64(len(event))
+	}
+	if _, err := s.out.Write(b[:n]); err != nil {
+		return err
+	}
+	_, err := s.in.Discard(n)
+	return err
+}
+
+// frameIsFull reports whether the next event begins a new frame.
+func (s *scanner) frameIsFull() bool {
+	return s.Size-s.began >= frameSize && !s.tracker.InTransaction()
+}
+
+func isPrevious(h binlog.Header) bool {
+	return h.Type == binlog.TypePreviousGTIDs || h.Type == binlog.TypeMariaGTIDList
+}
+
+// note adds an event to the description, and returns which checksum the event has. head is the
+// event, or at least binlog.MaxWhole bytes of it.
+func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
+	effect, err := s.tracker.Next(head)
+	if err != nil {
+		return 0, err
+	}
+	s.Added.AddAfter(effect.GTID, s.Previous)
+	s.closed = h.Type == binlog.TypeRotate || h.Type == binlog.TypeStop
+	s.time(h)
+	c, _ := s.tracker.Checksum()
+	if h.Type == binlog.TypeFormatDescription {
+		f, err := binlog.ParseFormatDescription(head)
+		if err != nil {
+			return 0, err
 		}
 		s.Source.Version, s.Source.ServerID = f.ServerVersion, h.ServerID
 		if f.HasChecksum {
 			c = binlog.ChecksumCRC32 // whatever the other events have
 		}
-	case binlog.TypePreviousGTIDs, binlog.TypeMariaGTIDList:
-		return s.previous(h, c)
 	}
-	s.time(h)
-	return s.pass(uint64(h.Length), c == binlog.ChecksumCRC32)
+	return c, nil
 }
 
 func (s *scanner) time(h binlog.Header) {
-	if h.Timestamp == 0 {
+	if h.Timestamp == 0 || h.Timestamp == s.stamp {
 		return
 	}
+	s.stamp = h.Timestamp
 	at := time.Unix(int64(h.Timestamp), 0).UTC()
 	if s.Created.IsZero() {
 		s.Created = at
@@ -148,7 +204,6 @@ func (s *scanner) previous(h binlog.Header, c binlog.Checksum) error {
 		return errChecksum
 	}
 	s.Previous = set
-	s.time(h)
 	s.Size += uint64(len(ev))
 	_, err = s.out.Write(ev)
 	return err

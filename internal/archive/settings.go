@@ -69,8 +69,7 @@ func (a *Archive) PutSettings(ctx context.Context, w Writer, s agreed.Settings) 
 		return err
 	}
 	object := fmt.Sprintf("%s%020d%s.json.age", settingsFolder, s.Revision, w.unique())
-	plain := Archive{Config: Config{Store: a.Store, Recipients: a.Recipients}}
-	if _, err := plain.put(ctx, object, func(p *packer) error {
+	if _, err := a.put(ctx, object, "", func(p *packer) error {
 		_, err := p.Write(text.Bytes())
 		return err
 	}); err != nil {
@@ -88,7 +87,7 @@ func (a *Archive) settingsObjects(ctx context.Context) ([]settingsObject, error)
 	var all []settingsObject
 	for o, err := range a.Store.List(ctx, settingsFolder, "") {
 		if err != nil {
-			return nil, fmt.Errorf("list the archived settings: %w", err)
+			return nil, fmt.Errorf("list the archived settings: %w", ofStore(err))
 		}
 		if s, ok := parseSettingsObject(o); ok {
 			all = append(all, s)
@@ -115,7 +114,7 @@ func (a *Archive) Settings(ctx context.Context) (agreed.Settings, error) {
 	if len(a.Identities) == 0 {
 		return agreed.Settings{}, fmt.Errorf("%s: %w", newest.name, explainKey(&age.NoIdentityMatchError{}))
 	}
-	body, err := a.Store.Get(ctx, newest.name, 0, -1)
+	body, err := a.get(ctx, newest.name, 0, -1)
 	if err != nil {
 		return agreed.Settings{}, err
 	}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -38,12 +39,18 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 		_, _, err := a.Examine(ctx, f)
 		return err
 	}
-	body, err := a.Store.Get(ctx, f.Object, 0, -1)
+	// f may come from memory, and the next reader needs the description in the store.
+	d, _ := parseContents(f.Object) // the name was checked
+	if _, err := a.readDescription(ctx, d); err != nil {
+		return fmt.Errorf("read the description of %s: %w", f.Name, err)
+	}
+	body, err := a.get(ctx, f.Object, 0, -1)
 	if err != nil {
 		return fmt.Errorf("read the archive's object %s: %w", f.Object, err)
 	}
 	defer func() { err = errors.Join(err, body.Close()) }()
-	object := &measured{from: body, sum: sha256.New()}
+	var blocks blockSums
+	object := &measured{from: io.TeeReader(body, &blocks), sum: sha256.New()}
 	r := &contentReader{object: f.Object, left: f.Size}
 	if err := a.unpack(object, f.Compression, f.Encryption, r); err != nil {
 		return errors.Join(r.wrap(err), r.Close())
@@ -51,6 +58,9 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 	defer func() { err = errors.Join(err, r.Close()) }()
 	plain := sha256.New()
 	found, err := scan(r, plain, func(uint64) error { return nil })
+	if isDamaged(err) {
+		return err
+	}
 	if err != nil {
 		return damaged(f.Object, err)
 	}
@@ -60,6 +70,9 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 	if f.Previous.IsEmpty() && f.Added.IsEmpty() && (found.Previous.IsMaria() || found.Added.IsMaria()) {
 		// The description is of a release that did not know the GTIDs of MariaDB.
 		f.Previous, f.Added = found.Previous, found.Added
+	}
+	if len(f.StoredCRC32C) > 0 && !bytes.Equal(f.StoredCRC32C, blocks.sums) {
+		return damaged(f.Object, errors.New("its blocks have other checksums than its description says"))
 	}
 	for _, c := range []struct {
 		what          string

@@ -13,6 +13,7 @@ import (
 	"hash"
 	"io"
 	"math"
+	"runtime"
 	"time"
 
 	"filippo.io/age"
@@ -22,8 +23,9 @@ import (
 	"kingbus/internal/mysql/binlog"
 )
 
-// zstdWindow is small enough for every decoder.
-const zstdWindow = 4 << 20
+// zstdWindow is that of zstd's default level. An encoder needs twice as much memory, and three may
+// work at the same time.
+const zstdWindow = 2 << 20
 
 // PutFile stores a whole binlog file: see PutContents and Describe.
 func (a *Archive) PutFile(ctx context.Context, w Writer, name string, ended time.Time, src Source,
@@ -51,7 +53,7 @@ func (a *Archive) PutContents(ctx context.Context, w Writer, name string, ended 
 	var frames []Frame
 	object := binlogFolder + key + w.unique() + suffix(a.Compression, a.encryption())
 	plain := &measured{from: body, sum: sha256.New()}
-	stored, err := a.put(ctx, object, func(p *packer) (err error) {
+	stored, err := a.put(ctx, object, a.Compression, func(p *packer) (err error) {
 		f, err = scan(plain, p, func(pos uint64) error {
 			offset, err := p.frame()
 			frames = append(frames, Frame{pos, offset})
@@ -65,7 +67,9 @@ func (a *Archive) PutContents(ctx context.Context, w Writer, name string, ended 
 	}
 	f.Version, f.Name, f.Ended, f.Frames = version, name, ended.UTC(), frames
 	f.Object, f.StoredSize, f.StoredSHA256 = object, stored.size, hex.EncodeToString(stored.sum)
-	f.Compression, f.Encryption = a.Compression, a.encryption()
+	if f.Compression, f.Encryption = a.Compression, a.encryption(); f.Encryption == "" {
+		f.StoredCRC32C = stored.blocks
+	}
 	f.Source = Source{
 		cmp.Or(src.UUID, f.Source.UUID), cmp.Or(src.ServerID, f.Source.ServerID), cmp.Or(src.Version, f.Source.Version),
 	}
@@ -101,7 +105,7 @@ func (a *Archive) describe(ctx context.Context, d described, f File) (File, erro
 	if err != nil {
 		return File{}, err
 	}
-	err = a.Store.Put(ctx, d.object(), bytes.NewReader(text))
+	err = a.Store.Put(ctx, d.object(), bytes.NewReader(seal(text)))
 	if errors.Is(err, store.ErrExists) {
 		has, err := a.readDescription(ctx, d)
 		if err != nil {
@@ -125,7 +129,7 @@ func (a *Archive) describe(ctx context.Context, d described, f File) (File, erro
 	if err := a.fence(ctx, d.generation); err != nil {
 		return File{}, err
 	}
-	a.learn(func() { a.known[d] = &f })
+	a.learn(func() { a.know(d, &f) })
 	return f, nil
 }
 
@@ -142,9 +146,13 @@ func (a *Archive) PutPart(ctx context.Context, w Writer, name string, span Span,
 	if err := a.fence(ctx, w.Generation); err != nil {
 		return err
 	}
+	compression := a.Compression
+	if a.encryption() == "" { // a part has no description, so its checksum is that of age or of zstd
+		compression = Zstd
+	}
 	object := fmt.Sprintf("%s%s/%016d-%016d%s%s", partsFolder, key, span.From, span.To, w.unique(),
-		suffix(a.Compression, a.encryption()))
-	stored, err := a.put(ctx, object, func(p *packer) error {
+		suffix(compression, a.encryption()))
+	stored, err := a.put(ctx, object, compression, func(p *packer) error {
 		if _, err := p.frame(); err != nil {
 			return err
 		}
@@ -166,32 +174,38 @@ func (a *Archive) PutPart(ctx context.Context, w Writer, name string, span Span,
 	}
 	p, _ := parsePart(object)
 	p.size = stored.size
-	a.learn(func() { a.parts = append(a.parts, p) })
+	whole := false
+	a.learn(func() { a.parts, whole = append(a.parts, p), a.known[described{name, w.Generation}] != nil })
+	if whole { // the file was described meanwhile, and Describe may have missed this part
+		object = ""
+	}
 	return a.removeParts(ctx, w, name, span, object)
 }
 
 // stored is what the store has of an object.
 type stored struct {
-	size int64
-	sum  []byte // SHA-256
+	size   int64
+	sum    []byte // SHA-256
+	blocks []byte // as in File.StoredCRC32C
 }
 
 // put stores an object with the bytes that write produces.
-func (a *Archive) put(ctx context.Context, object string, write func(*packer) error) (stored, error) {
+func (a *Archive) put(ctx context.Context, object, compression string, write func(*packer) error) (stored, error) {
 	pr, pw := io.Pipe()
 	packed := make(chan error)
 	go func() {
-		err := a.pack(pw, write)
+		err := a.pack(pw, compression, write)
 		_ = pw.CloseWithError(err) // always nil
 		packed <- err
 	}()
-	in := &measured{from: pr, sum: sha256.New()}
+	var blocks blockSums
+	in := &measured{from: io.TeeReader(pr, &blocks), sum: sha256.New()}
 	err := a.Store.Put(ctx, object, in)
 	_ = pr.CloseWithError(io.ErrClosedPipe) // always nil; ends write
 	if failed := <-packed; err == nil {
 		err = failed
 	}
-	return stored{in.size, in.sum.Sum(nil)}, err
+	return stored{in.size, in.sum.Sum(nil), blocks.sums}, err
 }
 
 type measured struct {
@@ -207,7 +221,7 @@ func (m *measured) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (a *Archive) pack(out io.Writer, write func(*packer) error) error {
+func (a *Archive) pack(out io.Writer, compression string, write func(*packer) error) error {
 	var p packer
 	buffered := bufio.NewWriterSize(out, 64<<10) // most events are small
 	out = buffered
@@ -221,7 +235,7 @@ func (a *Archive) pack(out io.Writer, write func(*packer) error) error {
 		p.packed.out = secret
 	}
 	p.out = &p.packed
-	if a.Compression == Zstd {
+	if compression == Zstd {
 		z, err := a.encoder()
 		if err != nil {
 			return err
@@ -249,8 +263,16 @@ func (a *Archive) encoder() (*zstd.Encoder, error) {
 	if z, ok := a.encoders.Get().(*zstd.Encoder); ok {
 		return z, nil
 	}
-	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(zstdWindow),
-		zstd.WithEncoderConcurrency(2)) // more than two do not help with one file
+	// Goroutines of its own make an encoder faster, but cost a quarter more processor time. So only
+	// a machine with cores to spare gets them. More than two do not help with one file.
+	concurrency := 1
+	if runtime.GOMAXPROCS(0) >= 4 {
+		concurrency = 2
+	}
+	// With the window before the level, blocks have 128 KiB instead of 64. That saves a fifth of the
+	// time, and the result is smaller.
+	return zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderLevel(zstd.SpeedFastest),
+		zstd.WithEncoderConcurrency(concurrency))
 }
 
 // packer compresses and encrypts what is written to it.

@@ -341,8 +341,8 @@ func seconds(t time.Time) uint32 {
 	return uint32(t.Unix())
 }
 
-// before returns the files that are only in the archive, and the transactions in them. st is the present
-// status of the stream, which has files.
+// before returns the files that are only in the archive, and the transactions in them. st is a
+// recent status of the stream, which has files.
 //
 // Retention removes files that are in the archive, but perhaps not in the list yet. Until there is a newer
 // list, they count as archived. Otherwise, clients would give up because of binlog that they can have.
@@ -352,8 +352,14 @@ func (a *Archived) before(st stream.Status) (files stream.Files, added gtid.Set)
 	oldest := st.Files[0].Name
 	v, was := a.viewLocked(oldest), &a.had
 	files, added = v.before, v.added
-	removed := was.disk.Files.Index(oldest)
-	if len(files) == 0 && removed >= 0 && a.list.known && a.list.absent == "" && a.outdated(oldest) {
+	unlisted := len(files) == 0 && a.list.known && a.list.absent == "" && a.outdated(oldest)
+	if i := was.before.Index(oldest); i >= 0 { // a caller with a status from after the next purge came first
+		if unlisted {
+			return was.before[:i:i], was.added
+		}
+		return files, added
+	}
+	if removed := was.disk.Files.Index(oldest); unlisted && removed >= 0 {
 		if files, added = was.before, was.added; removed > 0 {
 			files, added = slices.Concat(files, was.disk.Files[:removed]), added.Clone()
 			for i := range files {

@@ -431,6 +431,33 @@ func TestJustPurged(t *testing.T) {
 	}
 }
 
+// TestStatusOvertaken: a caller has the status of the stream from before a purge, and comes after a
+// caller with a newer one. The files that the list lacks still count as archived, for both.
+func TestStatusOvertaken(t *testing.T) {
+	r := newRig(t)
+	for range 6 {
+		r.file(10, 10)
+	}
+	r.upload(r.names[0])
+	r.purge(r.names[1])
+	r.open(8)
+	if _, err := Await(t.Context(), r.Archived.first); err != nil {
+		t.Fatal(err)
+	}
+	r.Status()
+	r.archive.set(func() { r.archive.away = errors.New("no route to the store") })
+	r.purge(r.names[3])
+	old := r.stream.Status()
+	r.purge(r.names[4])
+	r.Status()
+	if files, added := r.Archived.before(old); len(files) != 3 || !added.ContainsSet(old.Purged) {
+		t.Errorf("the late caller gets %d archived files, with %v", len(files), added)
+	}
+	if st := r.Status(); len(st.Files) != 6 || !st.Purged.IsEmpty() {
+		t.Errorf("afterwards: %d files, purged %v", len(st.Files), st.Purged)
+	}
+}
+
 // TestFindAtSeam: a place has the same time after the file before it was removed from the disk.
 func TestFindAtSeam(t *testing.T) {
 	r := newRig(t)

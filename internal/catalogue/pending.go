@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/archive"
 	"kingbus/internal/stream"
 )
 
@@ -28,6 +29,7 @@ func (p *Pending) Error() string {
 const patience = time.Minute
 
 // Await calls f until it needs nothing more from the archive, ctx ends, or the archive fails for a minute.
+// Waiting does not repair a damaged object, so that error ends Await when it is repeated.
 func Await[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	var failing time.Time // since when
 	for {
@@ -41,7 +43,7 @@ func Await[T any](ctx context.Context, f func() (T, error)) (T, error) {
 			failing = time.Time{}
 		case failing.IsZero():
 			failing = time.Now()
-		case time.Since(failing) >= patience:
+		case time.Since(failing) >= patience, errors.As(p.Err, new(*archive.DamagedError)):
 			return v, err
 		}
 		select {

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kingbus/internal/archive"
 )
 
 // TestAwait: who needs an archive that is away gets an error after a while, also a statement without a
@@ -31,4 +33,20 @@ func TestAwait(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestAwaitDamage: waiting does not repair an object. The first error may come from an old list.
+func TestAwaitDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tries, damage := 0, &archive.DamagedError{Object: "o", Err: errors.New("cut off")}
+		_, err := Await(t.Context(), func() (int, error) {
+			tries++
+			soon, stop := context.WithTimeout(t.Context(), time.Second)
+			context.AfterFunc(soon, stop)
+			return 0, &Pending{Ready: soon.Done(), Err: damage}
+		})
+		if !errors.As(err, new(*Pending)) || tries != 2 {
+			t.Errorf("got %v after %d tries", err, tries)
+		}
+	})
 }

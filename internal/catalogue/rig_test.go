@@ -132,12 +132,6 @@ func newRigIn(t testing.TB, fs vfs.FS, dir string) *rig {
 	if _, err := s.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for changed := s.Changed(); s.Status().Identity.ServerUUID == ""; changed = s.Changed() {
-		select {
-		case <-changed:
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
 	r.archive.owner = s.Status().Identity.ServerUUID
 	link, err := s.StartLink(t.Context(), stream.Source{UUID: testUUID.String(), ServerID: 7, Version: "9.7.4"})
 	if err != nil {

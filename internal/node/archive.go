@@ -137,9 +137,10 @@ func (n *Node) startArchive() error {
 		return nil
 	}
 	n.uploader = upload.New(upload.Config{
-		Archive: n.archive, Stream: n.stream, Node: n.cfg.Peers.Name, Lag: n.cfg.Archive.Lag,
-		Retention: func() archive.Retention { return n.variables.Values().Archive },
-		Log:       n.log.With("part", "archive"),
+		Archive: n.archive, Stream: n.stream, Node: n.cfg.Peers.Name, Lag: n.cfg.Archive.Lag, Hold: &n.hold,
+		Retention:   func() archive.Retention { return n.variables.Values().Archive },
+		CommitsWait: n.semi.Awaited,
+		Log:         n.log.With("part", "archive"),
 	})
 	n.archives.Watch(func(_ string, r *archiveReport) {
 		if r != nil && r.Status != nil && r.URL == store.Redacted(n.cfg.Archive.URL) {
@@ -264,7 +265,7 @@ func (r archiveReader) open(ctx context.Context) (*archive.Archive, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, archivePatience)
 	defer cancel()
-	err := r.n.archive.Refresh(ctx)
+	err := r.n.archive.RefreshIntact(ctx)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", admin.ErrArchiveAway, err)
 	}

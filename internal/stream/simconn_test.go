@@ -45,29 +45,52 @@ func (c *simConn) Read(b []byte) (int, error) {
 
 func (c *simConn) Write(b []byte) (total int, err error) {
 	w := c.out.w
-	w.checkVote(b)
+	w.checkVote(c, b)
 	w.checkLeader(c, b)
 	for {
 		w.mu.Lock()
-		switch err = c.gone(c.writeBy); {
-		case err != nil:
-		case c.out.broken || c.out.readerClosed && !c.out.lost:
-			err = syscall.EPIPE
-		case c.out.lost:
-			total = len(b)
-		case w.flaky > 0 && c.out.rng.IntN(w.flaky) == 0:
-			c.in.end(true)
-			c.out.end(true)
-			err = syscall.EPIPE
-		default:
-			total += c.out.put(b[total:])
-		}
-		if total == len(b) || err != nil {
+		n, err := c.put(b[total:], c.writeBy)
+		if total += n; total == len(b) || err != nil {
 			w.mu.Unlock()
 			return total, err
 		}
 		c.out.writer.wait(&w.mu, c.writeBy)
 	}
+}
+
+// TryWrite implements peer.TryWriter.
+func (c *simConn) TryWrite(parts [][]byte) (total int) {
+	w := c.out.w
+	for _, b := range parts {
+		w.checkVote(c, b)
+		w.checkLeader(c, b)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, b := range parts {
+		n, _ := c.put(b, time.Time{}) // the next Write gets the error, too
+		if total += n; n < len(b) {
+			break
+		}
+	}
+	return total
+}
+
+// put writes what fits into the pipe, unless the deadline by has passed. The caller holds the network's lock.
+func (c *simConn) put(b []byte, by time.Time) (int, error) {
+	switch err := c.gone(by); {
+	case err != nil:
+		return 0, err
+	case c.out.broken || c.out.readerClosed && !c.out.lost:
+		return 0, syscall.EPIPE
+	case c.out.lost:
+		return len(b), nil
+	case c.out.w.flaky > 0 && c.out.rng.IntN(c.out.w.flaky) == 0:
+		c.in.end(true)
+		c.out.end(true)
+		return 0, syscall.EPIPE
+	}
+	return c.out.put(b), nil
 }
 
 // simWaiter lets the reader or the writer of a pipe wait for a change. The network's lock guards

@@ -64,6 +64,9 @@ func (m *sim) setEnv() {
 	if m.profile.quiet {
 		m.env.clocks, m.env.disasters = false, false
 	}
+	if m.profile.archive { // a recovered cluster stores some files again, as a new generation
+		m.env.disasters = false
+	}
 	if rng.IntN(4) == 0 && m.profile.files == 0 {
 		m.env.repeats = 4 + rng.IntN(30)
 		m.s = makeScript(m.t, rng, 3+rng.IntN(5), 10+rng.IntN(40))
@@ -138,6 +141,10 @@ func (m *sim) configure(n *simNode, cfg *Config) {
 		if m.retainsLittle() {
 			cfg.Retention = func() Retention { return Retention{Bytes: m.profile.space.retain} }
 		}
+	}
+	if m.profile.archive {
+		cfg.Retention = func() Retention { return Retention{Bytes: 1, Force: true, Unarchived: 1 << 40} }
+		cfg.Unarchived = SimUpload.Unarchived
 	}
 	if m.profile.clients {
 		cfg.Retention = func() Retention {

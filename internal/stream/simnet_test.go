@@ -309,7 +309,7 @@ func isMessage(b []byte, kind raftpb.MessageType) bool {
 type simVote struct{ from, term uint64 }
 
 // checkVote finds a node that votes for two candidates in one term. That seldom does visible harm.
-func (w *simNet) checkVote(b []byte) {
+func (w *simNet) checkVote(c *simConn, b []byte) {
 	if !isMessage(b, raftpb.MsgVoteResp) {
 		return
 	}
@@ -319,6 +319,9 @@ func (w *simNet) checkVote(b []byte) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if c.closed { // a process runs for a moment after its power loss, but nothing of that leaves the machine
+		return
+	}
 	v := simVote{m.GetFrom(), m.GetTerm()}
 	if to, voted := w.votes[v]; voted && to != m.GetTo() {
 		w.broken = fmt.Errorf("node %x voted for %x and %x in term %d", v.from, to, m.GetTo(), v.term)

@@ -28,6 +28,8 @@ type simProfile struct {
 	purges bool
 	// clients: retention keeps as little as it may, while clients read.
 	clients bool
+	// archive: the leader archives the binlog, and retention keeps only what the archive lacks.
+	archive bool
 	// files is how many files the source writes; 0 = a few. Each has up to length transactions of up
 	// to size bytes.
 	files, length, size int
@@ -199,6 +201,20 @@ var simProfiles = []simProfile{
 		size:    2000,
 	},
 	{
+		// The store of the archive fails, while leaders are killed, cut off and frozen.
+		name: "archive",
+		acts: map[string]int{
+			"lose power": 5, "lose power soon": 3, "several lose power": 1, "stop": 2, "come back": 25, "cut": 4,
+			"cut off": 8, "heal the network": 15, "freeze": 10, "hang": 3, "hand over": 3, "fall behind": 2,
+		},
+		initial: []int{3, 3, 3, 5},
+		pause:   5 * simStep,
+		archive: true,
+		files:   10,
+		length:  30,
+		size:    1000,
+	},
+	{
 		// Disks are small, and become full.
 		name:    "space",
 		acts:    map[string]int{"stop": 5, "lose power": 5, "come back": 40, "hand over": 5, "purge": 5},
@@ -261,6 +277,8 @@ func (m *sim) pickProfile() int {
 		name = "clients"
 	case n >= 1992:
 		name = "space"
+	case n%50 == 7:
+		name = "archive"
 	case n%25 == 0:
 		name = []string{"sectors", "purges", "survivor"}[n/25%3]
 	}
@@ -304,11 +322,11 @@ func (m *sim) lacksPurged(n *simNode) bool {
 // over reports whether the history ends early.
 func (m *sim) over() bool { return m.profile.over != nil && m.profile.over(m) }
 
-// heartbeat returns the time between two heartbeats. A long history has fewer of them, because they
-// take most of its processor time.
-func (m *sim) heartbeat() time.Duration {
+// election returns the election timeout. A long history has a long one, because heartbeats take most of its
+// processor time.
+func (m *sim) election() time.Duration {
 	if m.profile.pause > time.Minute {
-		return time.Second / 2
+		return 5 * time.Second
 	}
-	return time.Second / 20
+	return time.Second / 2
 }

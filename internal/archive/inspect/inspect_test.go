@@ -100,7 +100,7 @@ func TestGapAtEndOfFile(t *testing.T) {
 type node map[string][]byte
 
 func (n node) Status() (st stream.Status) {
-	for i := 1; i <= 9; i++ {
+	for i := 1; i <= 99; i++ {
 		if data, ok := n[name(i)]; ok {
 			st.Files = append(st.Files, stream.File{Name: name(i), Size: uint64(len(data))})
 		}
@@ -204,5 +204,45 @@ func TestVerify(t *testing.T) {
 	}
 	if err := Export(t.Context(), a, name(7), &out); !errors.Is(err, ErrNoFile) {
 		t.Errorf("an unknown file: %v", err)
+	}
+}
+
+// TestDamagedDescription: the commands name the object, and go on with the other files.
+func TestDamagedDescription(t *testing.T) {
+	dir := t.TempDir()
+	s, err := store.Open(t.Context(), "file://"+dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	writer := archive.New(archive.Config{Store: s})
+	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_800_000_000}
+	for i := 1; i <= 3; i++ {
+		body := bytes.NewReader(w.Transaction(w.Begin([]byte(binlog.Magic)), 1000))
+		by := archive.Writer{Generation: 1}
+		if _, err := writer.PutFile(t.Context(), by, name(i), time.Now(), archive.Source{}, body); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const object = "binlog/0000000002-binlog.000002.g1.json"
+	if err := os.Truncate(filepath.Join(dir, object), 100); err != nil {
+		t.Fatal(err)
+	}
+	named := func(all []Damage) bool {
+		return len(all) == 1 && all[0].File == name(2) && strings.Contains(all[0].Error, object+" is damaged")
+	}
+	a := archive.New(writer.Config)
+	for _, a := range []*archive.Archive{a, writer} { // the writer remembers the description
+		if v, err := Verify(t.Context(), a, nil, func(_, _ uint64) {}); err != nil || v.Files < 2 || !named(v.Damaged) {
+			t.Errorf("verify: %+v, %v", v, err)
+		}
+	}
+	if l, err := List(t.Context(), a, nil); err != nil || len(l.Files) != 2 || !named(l.Damaged) {
+		t.Errorf("list: %+v, %v", l, err)
+	}
+	if err := Export(t.Context(), a, name(3), io.Discard); err != nil {
+		t.Errorf("get another file: %v", err)
+	}
+	if err := Export(t.Context(), a, name(2), io.Discard); err == nil || !strings.Contains(err.Error(), object) {
+		t.Errorf("get the file: %v", err)
 	}
 }

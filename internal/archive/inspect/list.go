@@ -21,6 +21,8 @@ type Listing struct {
 	Files []File `json:"files"`
 	// Missing has the gaps: files that the archive will never have.
 	Missing []Gap `json:"missing,omitempty"`
+	// Damaged has the files whose descriptions are damaged. They are not among the files.
+	Damaged []Damage `json:"damaged,omitempty"`
 	// Readable is false if the newest files are encrypted, and no private key for them was given.
 	Readable bool `json:"readable"`
 }
@@ -44,12 +46,13 @@ type File struct {
 
 // List reads which files an archive has. files are those of the node, if there is one.
 func List(ctx context.Context, a *archive.Archive, files stream.Files) (Listing, error) {
-	if err := a.Refresh(ctx); err != nil {
+	if err := a.RefreshIntact(ctx); err != nil {
 		return Listing{}, err
 	}
 	archived := a.Files()
 	out := Listing{
 		URL: a.Store.String(), Files: []File{}, Missing: Gaps(archived, files), Readable: a.Readable(),
+		Damaged: damagedIn(a),
 	}
 	for _, f := range archived {
 		out.Files = append(out.Files, File{
@@ -59,17 +62,30 @@ func List(ctx context.Context, a *archive.Archive, files stream.Files) (Listing,
 	return out, nil
 }
 
+// damagedIn returns the files whose descriptions are damaged.
+func damagedIn(a *archive.Archive) (all []Damage) {
+	for _, d := range a.Damaged() {
+		all = append(all, Damage{d.Name, d.Err.Error()})
+	}
+	return all
+}
+
 // ErrNoFile is returned for a file that the archive does not have.
 var ErrNoFile = errors.New("the archive has no such binlog file")
 
 // Export writes an archived file as a standard binlog file.
 func Export(ctx context.Context, a *archive.Archive, name string, w io.Writer) error {
-	if err := a.Refresh(ctx); err != nil {
+	if err := a.RefreshIntact(ctx); err != nil {
 		return err
 	}
 	files := a.Files()
 	i := slices.IndexFunc(files, func(f archive.File) bool { return f.Name == name })
 	if i < 0 {
+		for _, d := range a.Damaged() {
+			if d.Name == name {
+				return d.Err
+			}
+		}
 		return fmt.Errorf("%.64q: %w", name, ErrNoFile)
 	}
 	f := files[i]

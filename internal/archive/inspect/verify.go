@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/store"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 )
@@ -33,8 +34,10 @@ type Verified struct {
 	Compared int    `json:"compared"`
 	// Missing has the gaps: files that the archive will never have.
 	Missing []Gap `json:"missing,omitempty"`
-	// Damaged has the files that cannot be read back, or that differ from the node's.
+	// Damaged has the files that are not as they were stored, or that differ from the node's.
 	Damaged []Damage `json:"damaged,omitempty"`
+	// Unread has the files that the store has failed to send. They may be intact.
+	Unread []Damage `json:"unread,omitempty"`
 	// Nodes compares the log of the node with those of all others, if there are any.
 	Nodes *cluster.Verified `json:"nodes,omitempty"`
 }
@@ -47,8 +50,9 @@ type Damage struct {
 
 // Verify reads everything in an archive back, and compares it with the files of a node, which may be nil.
 // progress gets the bytes of binlog that were verified, and their total.
+// Verify leaves out the files that the archive's retention removes meanwhile.
 func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done, total uint64)) (Verified, error) {
-	if err := a.Refresh(ctx); err != nil {
+	if err := a.RefreshIntact(ctx); err != nil {
 		return Verified{}, err
 	}
 	archived := a.Files()
@@ -56,21 +60,16 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 	if n != nil {
 		files = present(ctx, n, archived)
 	}
-	out := Verified{URL: a.Store.String(), Missing: Gaps(archived, files)}
+	out := Verified{URL: a.Store.String(), Missing: Gaps(archived, files), Damaged: damagedIn(a)}
 	total := uint64(0)
 	for _, f := range archived {
 		total += f.Size
 	}
 	for _, f := range archived {
 		progress(out.Bytes, total)
-		err := a.Verify(ctx, f)
-		if i := files.Index(f.Name); err == nil && i >= 0 {
-			err = compare(ctx, a, f, n)
-			if errors.Is(err, stream.ErrPurgedAway) || errors.Is(err, stream.ErrNoFile) {
-				err = nil // retention has just removed it
-			} else {
-				out.Compared++
-			}
+		compared, err := check(ctx, a, f, n, files)
+		if err != nil && f.Open { // the leader may have replaced a part during its download
+			compared, err = check(ctx, a, f, n, files)
 		}
 		if ctx.Err() != nil {
 			return Verified{}, ctx.Err()
@@ -78,16 +77,46 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 		if errors.Is(err, archive.ErrNoIdentity) {
 			return Verified{}, err
 		}
-		if err != nil && f.Open && replaced(ctx, a, f) {
-			err = nil
+		if archive.IsStoreError(err) || errors.Is(err, store.ErrNotFound) {
+			if a.RefreshIntact(ctx) != nil { // each further request would take long
+				out.Unread = append(out.Unread,
+					Damage{f.Name, fmt.Sprintf("%v. The store is away, so later files were not read either", err)})
+				return out, ctx.Err()
+			}
+			if expired(a, f) {
+				total -= f.Size
+				continue
+			}
 		}
-		if err != nil {
-			out.Damaged = append(out.Damaged, Damage{f.Name, err.Error()})
+		if out.note(f.Name, err); archive.IsStoreError(err) {
+			continue
 		}
 		out.Files++
 		out.Bytes += f.Size
+		if compared {
+			out.Compared++
+		}
 	}
-	return out, nil
+	// A recovery needs the owner and the settings, too. The leader may replace the settings
+	// meanwhile.
+	if _, err := a.Owner(ctx); errors.As(err, new(*archive.DamagedError)) || archive.IsStoreError(err) {
+		out.note("cluster", err)
+	}
+	if _, err := a.Settings(ctx); !errors.Is(err, archive.ErrNoSettings) &&
+		!errors.Is(err, archive.ErrNoIdentity) && !errors.Is(err, store.ErrNotFound) {
+		out.note("settings", err)
+	}
+	return out, ctx.Err()
+}
+
+// note records the error with which a file was read, if there is one.
+func (v *Verified) note(file string, err error) {
+	switch {
+	case archive.IsStoreError(err):
+		v.Unread = append(v.Unread, Damage{file, err.Error()})
+	case err != nil:
+		v.Damaged = append(v.Damaged, Damage{file, err.Error()})
+	}
 }
 
 // present returns the files of a node that can be compared. A node that has not caught up may lack the end of its
@@ -108,17 +137,24 @@ func present(ctx context.Context, n Node, archived []archive.File) stream.Files 
 // patience is how long Verify waits for a node that is behind, or that has no leader.
 const patience = 10 * time.Second
 
-// replaced reports whether the parts of a file were replaced while they were read.
-func replaced(ctx context.Context, a *archive.Archive, f archive.File) bool {
-	if a.Refresh(ctx) != nil {
-		return false
+// expired reports whether the archive's retention has removed a file. Retention removes the oldest
+// file first, and a description before its object. It never removes the newest file.
+func expired(a *archive.Archive, f archive.File) bool {
+	files := a.Files()
+	return len(files) > 0 && number(files[0].Name) > number(f.Name)
+}
+
+// check reads a file back. If the file is among the files of the node, check also compares the two.
+func check(ctx context.Context, a *archive.Archive, f archive.File, n Node, files stream.Files) (
+	compared bool, err error) {
+	if err := a.Verify(ctx, f); err != nil || files.Index(f.Name) < 0 {
+		return false, err
 	}
-	for _, now := range a.Files() {
-		if now.Name == f.Name {
-			return now.Size != f.Size && a.Verify(ctx, now) == nil
-		}
+	err = compare(ctx, a, f, n)
+	if errors.Is(err, stream.ErrPurgedAway) || errors.Is(err, stream.ErrNoFile) {
+		return false, nil // the node's retention has just removed it
 	}
-	return false
+	return true, err
 }
 
 // compare compares a file with that of a node.

@@ -169,27 +169,34 @@ func regionOf(err error) string {
 	return ""
 }
 
-// idle is how long a connection may be without progress.
-const idle = time.Minute
-
 // impatient ends requests without progress.
-func impatient(t *http.Transport) {
+func (b *bucket) impatient(t *http.Transport) {
 	dial := t.DialContext
 	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		return &idleConn{c}, nil
+		return &idleConn{c, b.idle}, nil
 	}
 	t.MaxIdleConnsPerHost = 64
+	// With HTTP/2, requests share a connection, and the progress of one would hide that another has
+	// stalled.
+	t.Protocols = new(http.Protocols)
+	t.Protocols.SetHTTP1(true)
+	if t.TLSClientConfig != nil { // the SDK has cloned a transport that offers HTTP/2
+		t.TLSClientConfig.NextProtos = nil
+	}
 }
 
 // idleConn fails after a read or write without progress.
-type idleConn struct{ net.Conn }
+type idleConn struct {
+	net.Conn
+	idle time.Duration
+}
 
 func (c *idleConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(idle)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(c.idle)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(p)
@@ -197,7 +204,7 @@ func (c *idleConn) Read(p []byte) (int, error) {
 
 func (c *idleConn) Write(p []byte) (int, error) {
 	// The client always waits for an answer, also while it sends a long body.
-	if err := c.SetDeadline(time.Now().Add(idle)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(c.idle)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)

@@ -37,6 +37,8 @@ type bucket struct {
 	// plain is set when the store has refused conditional writes.
 	plain atomic.Bool
 	retry retry
+	// idle is how long a connection may be without progress.
+	idle time.Duration
 	// turns has a value for each part that is on its way.
 	turns chan struct{}
 }
@@ -51,7 +53,7 @@ const (
 )
 
 func openBucket(ctx context.Context, u *url.URL) (Store, error) {
-	b := &bucket{name: u.Host, prefix: strings.Trim(u.Path, "/"), retry: patient,
+	b := &bucket{name: u.Host, prefix: strings.Trim(u.Path, "/"), retry: patient, idle: time.Minute,
 		turns: make(chan struct{}, partsAtOnce)}
 	shown := Redacted(u.String())
 	if u.User != nil {
@@ -77,7 +79,8 @@ func openBucket(ctx context.Context, u *url.URL) (Store, error) {
 		b.address += "?endpoint=" + options.endpoint
 	}
 	load := []func(*config.LoadOptions) error{
-		config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(impatient)),
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(b.impatient)),
+		config.WithDefaultsMode(aws.DefaultsModeLegacy), // the other modes replace the dialer of impatient
 		// Many stores do not know the checksums that the SDK adds by default. A signed request has the
 		// SHA-256 of its body, which every store verifies.
 		config.WithRequestChecksumCalculation(aws.RequestChecksumCalculationWhenRequired),
@@ -164,7 +167,9 @@ func (b *bucket) Put(ctx context.Context, name string, body io.Reader) error {
 	case err != nil:
 		return err
 	case last:
-		err = b.putWhole(ctx, name, part)
+		if err = b.putWhole(ctx, name, part); err == nil && cap(part) == partSize { // as in sendOne
+			usedParts.Put((*[partSize]byte)(part[:partSize]))
+		}
 	default:
 		err = b.putParts(ctx, name, part, body)
 	}

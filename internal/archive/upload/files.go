@@ -3,10 +3,8 @@ package upload
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"kingbus/internal/archive"
@@ -20,7 +18,7 @@ const (
 	// maxTail is the size of new binlog from which a part is stored at once. It also limits what is stored in
 	// parts of a finished file: of more, storing it whole is cheaper.
 	maxTail = 64 << 20
-	// sendAtOnce is how many whole files are on their way at the same time.
+	// sendAtOnce is how many whole files are on their way at the same time: see Uploader.atOnce.
 	sendAtOnce = 2
 )
 
@@ -52,8 +50,17 @@ func (u *Uploader) lacking(files stream.Files) (lacks stream.Files, parts map[st
 	}
 	rest := files[from:]
 	p := progressIn(u.Stream.Settings())
-	if next := files.From(p.Next); next >= 0 && next < from && p.Address == u.Archive.Store.String() {
-		rest = append(stream.Files{files[next]}, rest...)
+	kept := from
+	if next := files.From(p.Next); next >= 0 && p.Address == u.Archive.Store.String() {
+		kept = min(kept, next)
+	}
+	for _, d := range u.Archive.Damaged() {
+		if i := files.Index(d.Name); i >= 0 {
+			kept = min(kept, i)
+		}
+	}
+	if kept < from {
+		rest = append(stream.Files{files[kept]}, rest...)
 	}
 	for _, f := range rest {
 		has, ok := whole[f.Name]
@@ -64,65 +71,86 @@ func (u *Uploader) lacking(files stream.Files) (lacks stream.Files, parts map[st
 	return lacks, parts
 }
 
-// storeFiles stores the finished files that the archive does not have as a whole, also those that end
-// meanwhile.
-func (t *term) storeFiles(ctx context.Context) error {
+// storeFiles stores the finished files that the archive does not have as a whole, also those that
+// end meanwhile. The contents of two files may be on their way at the same time, but the archive gets
+// the files in their order.
+func (t *term) storeFiles(ctx context.Context) (refused error) {
+	ctx, cancel := context.WithCancel(ctx)
+	q := queue{term: t}
+	defer func() {
+		cancel()
+		for _, s := range q.sending {
+			<-s.done
+		}
+	}()
 	for {
-		newest := t.Stream.Status().End.File
-		if err := t.storeFinished(ctx); err != nil || t.Stream.Status().End.File == newest {
+		st := t.Stream.Status()
+		files := st.Files
+		lacks, _ := t.lacking(files)
+		if len(lacks) > 0 && st.Empty() { // another source may still replace this one, and its files
+			return t.progress(ctx, firstFile)
+		}
+		if len(lacks) > 0 {
+			if err := t.progress(ctx, lacks[0].Name); err != nil {
+				return err
+			}
+		}
+		if q.fill(ctx, files, lacks); len(q.sending) == 0 {
+			return refused
+		}
+		first := q.sending[0]
+		select {
+		case <-first.done:
+		case <-time.After(poll): // another file may have ended
+			continue
+		}
+		if q.sending = q.sending[1:]; first.err == nil {
+			q.fill(ctx, files, lacks) // the description takes several requests
+		}
+		if err := t.finish(ctx, first); lasts(err) { // the others must not wait for this one
+			refused = errors.Join(refused, err)
+			t.note(taskFiles, refused)
+		} else if err != nil {
 			return err
 		}
 	}
 }
 
-// storeFinished stores the files that have ended so far. The contents of two files are on their way at the same
-// time, but the archive gets the files in their order.
-func (t *term) storeFinished(ctx context.Context) (refused error) {
-	files := t.Stream.Status().Files
-	lacks, _ := t.lacking(files)
-	if len(lacks) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	var sending []*transfer
-	defer func() {
-		cancel()
-		for _, s := range sending {
-			<-s.done
-		}
-	}()
-	rest := lacks // of the files that have ended, those whose contents are not on their way
-	if last := len(rest) - 1; rest[last].Name == files[len(files)-1].Name {
-		rest = rest[:last]
-	}
+// queue has the files whose contents are on their way, oldest first.
+type queue struct {
+	*term
+	sending []*transfer
+	last    string // the newest file that it has had
+}
+
+// fill begins to send the next finished files, as far as there is room. lacks is what the archive
+// lacks of files.
+func (q *queue) fill(ctx context.Context, files, lacks stream.Files) {
+	after := files.Index(q.last)
 	for _, f := range lacks {
-		if refused == nil {
-			if err := t.progress(ctx, f.Name); err != nil {
-				return err
-			}
+		if len(q.sending) >= q.atOnce() {
+			return
 		}
-		if f.Name == files[len(files)-1].Name {
-			break
-		}
-		for len(sending) < sendAtOnce && len(rest) > 0 {
-			next := files[files.Index(rest[0].Name)+1].Name
-			sending, rest = append(sending, t.send(ctx, rest[0], next)), rest[1:]
-		}
-		err := t.finish(ctx, sending[0])
-		sending = sending[1:]
-		if lasts(err) { // the others must not wait for this one
-			refused = errors.Join(refused, err)
-		} else if err != nil {
-			return err
+		if i := files.Index(f.Name); i > after && i < len(files)-1 && !q.blocked(f.Name) {
+			q.sending, q.last = append(q.sending, q.send(ctx, f, files[i+1].Name)), f.Name
 		}
 	}
-	return refused
+}
+
+// atOnce returns how many files may be on their way. The compression of each keeps a processor busy. If
+// none is free, Go notices the source's next transaction only after some 10 ms.
+func (u *Uploader) atOnce() int {
+	if u.CommitsWait != nil && u.CommitsWait() {
+		return 1
+	}
+	return sendAtOnce
 }
 
 // lasts reports whether an error is about the contents of a file, so that another try does not help.
 func lasts(err error) bool {
 	var conflict *archive.ConflictError
-	return errors.As(err, &conflict) || errors.Is(err, binlog.ErrMalformed)
+	var damaged *archive.DamagedError
+	return errors.As(err, &conflict) || errors.As(err, &damaged) || errors.Is(err, binlog.ErrMalformed)
 }
 
 // transfer is a file whose contents are on their way to the archive.
@@ -139,11 +167,11 @@ func (t *term) send(ctx context.Context, f stream.File, next string) *transfer {
 	s := &transfer{File: f, began: time.Now(), done: make(chan struct{})}
 	go func() {
 		defer close(s.done)
-		var body *contents
+		var body io.ReadCloser
 		if body, s.err = t.open(f.Name, archive.Span{To: f.Size}); s.err != nil {
 			return
 		}
-		defer body.Close()
+		defer func() { _ = body.Close() }() // always nil
 		s.file, s.err = t.Archive.PutContents(ctx, t.writer, f.Name, time.Unix(f.Ended, 0),
 			archive.Source{UUID: f.Writer}, body)
 		if next != s.file.Following() && (binlog.Position{File: next}).After(binlog.Position{File: f.Name}) {
@@ -189,7 +217,7 @@ func (t *term) storePart(ctx context.Context) error {
 			continue
 		}
 		if !current && (has.Size == 0 || f.Size-has.Size > maxTail) {
-			if t.passed(files, f.Name) {
+			if t.passed(files, f.Name) || t.blocked(f.Name) {
 				continue
 			}
 			return nil // storeFiles comes to it, and the later ones are of no use without it
@@ -203,7 +231,7 @@ func (t *term) storePart(ctx context.Context) error {
 			return err
 		}
 		err = t.Archive.PutPart(ctx, t.writer, f.Name, span, body)
-		body.Close()
+		_ = body.Close() // always nil
 		if err != nil {
 			return err
 		}
@@ -237,64 +265,3 @@ func join(has archive.File, to uint64) uint64 {
 	}
 	return from
 }
-
-// contents reads a part of a binlog file from the stream.
-type contents struct {
-	r    *stream.Reader
-	file string
-	left uint64 // how many bytes follow rest
-	rest []byte
-}
-
-// checkName refuses a file whose name has another base than the earlier ones. The archive orders
-// files by their numbers, which then begin again.
-func (t *term) checkName(file string) error {
-	earlier := t.Stream.Status().Files[0].Name
-	if archived := t.Archive.Files(); len(archived) > 0 {
-		earlier = archived[0].Name
-	}
-	if base := func(name string) string { return strings.TrimRight(name, "0123456789") }; base(file) != base(earlier) {
-		return fmt.Errorf("the source has changed the names of its files from %s to %s: purge the files with the "+
-			"old name from the nodes, and give --archive another address", earlier, file)
-	}
-	return nil
-}
-
-func (t *term) open(file string, span archive.Span) (*contents, error) {
-	if err := t.checkName(file); err != nil {
-		return nil, err
-	}
-	r, err := t.Stream.SeekPosition(file, max(span.From, binlog.MagicSize))
-	if err != nil {
-		return nil, err
-	}
-	r.Yield() // an archive that hangs must not fill the disk
-	c := &contents{r: r, file: file, left: span.To - span.From}
-	if span.From == 0 {
-		c.rest, c.left = []byte(binlog.Magic), c.left-binlog.MagicSize
-	}
-	return c, nil
-}
-
-func (c *contents) Read(p []byte) (int, error) {
-	for len(c.rest) == 0 {
-		if c.left == 0 {
-			return 0, io.EOF
-		}
-		chunk, err := c.r.Next()
-		if err != nil {
-			return 0, err
-		}
-		if chunk.File != c.file {
-			return 0, fmt.Errorf("%s ends %d bytes too early in the stream", c.file, c.left)
-		}
-		c.rest = chunk.Data[:min(uint64(len(chunk.Data)), c.left)]
-		c.left -= uint64(len(c.rest))
-	}
-	n := copy(p, c.rest)
-	c.rest = c.rest[n:]
-	return n, nil
-}
-
-// Close ends the reading.
-func (c *contents) Close() { _ = c.r.Close() } // always nil

@@ -22,23 +22,33 @@ type Progress struct {
 	Address string `json:"address,omitempty"`
 }
 
+// firstFile is Progress.Next while the name of the first file is not certain. No file has this
+// name, so retention keeps all of them: see stream.Files.From.
+const firstFile = "(first)"
+
 func progressIn(s agreed.Settings) (p Progress) {
 	_ = json.Unmarshal(s.Values[Key], &p) // a missing or unknown value means nothing
 	return p
 }
 
-// Unarchived returns the oldest file that the archive lacks, for stream.Config.
+// Unarchived returns the oldest file that the archive lacks, or "" if no leader has noted that.
 func Unarchived(s agreed.Settings) string { return progressIn(s).Next }
+
+// Address returns the archive into which the cluster has written last, or "".
+func Address(s agreed.Settings) string { return progressIn(s).Address }
 
 // Written reports whether the cluster has written last into the archive at an address.
 func Written(s agreed.Settings, address string) bool { return progressIn(s).Address == address }
 
 // reserve makes retention keep all files from now on, unless the progress is known.
-func (u *Uploader) reserve(ctx context.Context, files stream.Files) error {
-	if _, known := u.Stream.Settings().Values[Key]; known || len(files) == 0 {
+func (u *Uploader) reserve(ctx context.Context, st stream.Status) error {
+	if _, known := u.Stream.Settings().Values[Key]; known {
 		return nil
 	}
-	return u.store(ctx, Progress{Next: files[0].Name})
+	if st.Empty() || len(st.Files) == 0 {
+		return u.store(ctx, Progress{Next: firstFile})
+	}
+	return u.store(ctx, Progress{Next: st.Files[0].Name})
 }
 
 // checkPresent returns an error if the archive has lost everything. Its folder may not be mounted, or may
@@ -68,6 +78,9 @@ func (u *Uploader) store(ctx context.Context, p Progress) error {
 		return map[string]json.RawMessage{Key: value}, nil
 	})
 	if errors.Is(err, agreed.ErrOldFormat) { // retention of older nodes does not know the archive
+		if u.Hold != nil {
+			u.Hold.next.Store(&p.Next)
+		}
 		return nil
 	}
 	return err

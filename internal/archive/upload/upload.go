@@ -5,7 +5,7 @@
 // that they lead. Both then store the same committed bytes, under names of their own, and one description
 // of each file counts. Before anything is removed, a majority confirms that this node leads: see Guard.
 //
-// Nothing waits for an upload. Retention keeps what the archive lacks, within limits: see Unarchived.
+// Nothing waits for an upload. Retention keeps what the archive lacks, within limits: see Hold.
 package upload
 
 import (
@@ -29,7 +29,8 @@ type Stream interface {
 	Status() stream.Status
 	WouldKeep() string
 	SeekPosition(file string, pos uint64) (*stream.Reader, error)
-	// Lead blocks until this node leads. The returned context ends with the leadership.
+	// Lead blocks until this node leads and the cluster has its identity. The returned context ends with
+	// the leadership.
 	Lead(ctx context.Context) (context.Context, error)
 }
 
@@ -42,7 +43,11 @@ type Config struct {
 	Lag time.Duration
 	// Retention returns the present limits of the archive.
 	Retention func() archive.Retention
-	Log       *slog.Logger
+	// CommitsWait reports whether the source waits for this node before it confirms commits. It may be nil.
+	CommitsWait func() bool
+	// Hold is that of the stream's retention. It may be nil.
+	Hold *Hold
+	Log  *slog.Logger
 }
 
 // Uploader archives the binlog while its node leads.
@@ -82,6 +87,7 @@ const (
 	taskFiles    task = "archive finished files"
 	taskParts    task = "archive the newest transactions"
 	taskRemove   task = "remove old files from the archive"
+	taskDamage   task = "use a file of the archive"
 	taskSettings task = "archive the settings of the cluster"
 )
 
@@ -140,6 +146,7 @@ func (u *Uploader) lead(ctx context.Context) {
 		{taskFiles, poll, t.storeFiles},
 		{taskParts, min(poll, u.Lag/4), t.storePart},
 		{taskRemove, time.Minute, t.remove},
+		{taskDamage, poll, t.reportDamage},
 		{taskSettings, poll, t.storeSettings},
 	} {
 		group.Go(func() error {
@@ -154,10 +161,7 @@ func (u *Uploader) lead(ctx context.Context) {
 // begin makes the cluster the owner of the archive.
 func (t *term) begin(ctx context.Context) error {
 	st := t.Stream.Status()
-	if st.Identity == (stream.Identity{}) {
-		return errors.New("the cluster is being created")
-	}
-	if err := t.reserve(ctx, st.Files); err != nil {
+	if err := t.reserve(ctx, st); err != nil {
 		return err
 	}
 	if err := t.checkPresent(ctx); err != nil {
@@ -172,7 +176,7 @@ func (t *term) begin(ctx context.Context) error {
 	}
 	t.owner.Store(&owner)
 	t.writer = archive.Writer{Generation: owner.Generation, Term: st.Node.Term, Node: t.Node}
-	return t.Archive.Refresh(ctx)
+	return t.Archive.RefreshIntact(ctx)
 }
 
 // persist repeats a task until it succeeds. It returns false if ctx has ended.
@@ -190,7 +194,7 @@ func (u *Uploader) persist(ctx context.Context, what task, do func(context.Conte
 			return false
 		}
 		if what != taskClaim { // another node may have written
-			if err := u.Archive.Refresh(ctx); err != nil && ctx.Err() == nil {
+			if err := u.Archive.RefreshIntact(ctx); err != nil && ctx.Err() == nil {
 				u.note(what, err)
 			}
 		}

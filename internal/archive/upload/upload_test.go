@@ -18,6 +18,7 @@ import (
 	"filippo.io/age"
 	"go.uber.org/goleak"
 
+	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
@@ -42,6 +43,8 @@ type source struct {
 	want map[string][]byte // contents of the files
 	name string            // of the current one
 	as   *recovered        // nil: with its own identity
+
+	commitsWait atomic.Bool
 }
 
 // recovered is a stream with another identity, as after a recovery.
@@ -84,16 +87,25 @@ func newSourceWith(t *testing.T, keep stream.Retention) *source {
 		t.Fatal(err)
 	}
 	return &source{Stream: s, t: t, feed: feed, want: map[string][]byte{}, w: binlogtest.Writer{
-		UUID: uuid, ServerID: 7, Time: 1_800_000_000, Checksum: binlog.ChecksumCRC32,
+		UUID: uuid, ServerID: 7, Time: 1_700_000_000, Checksum: binlog.ChecksumCRC32,
 	}}
 }
 
+// append returns when the stream has applied the events.
 func (s *source) append(events []byte) {
 	s.t.Helper()
 	if err := s.feed.Append(s.t.Context(), append(make([]byte, stream.RunHeader), events...)); err != nil {
 		s.t.Fatal(err)
 	}
 	s.want[s.name] = append(s.want[s.name], events...)
+	end := binlog.Position{File: s.name, Pos: uint64(len(s.want[s.name]))}
+	for changed := s.Changed(); s.End() != end; changed = s.Changed() {
+		select {
+		case <-changed:
+		case <-time.After(patience):
+			s.t.Fatalf("the stream ends at %v, want %v", s.End(), end)
+		}
+	}
 }
 
 // file begins a new file with a number of transactions.
@@ -179,8 +191,8 @@ func (s *source) node(name string, c archive.Config) *node {
 	}
 	u := New(Config{
 		Archive: archive.New(c), Stream: as, Node: name, Lag: 40 * time.Millisecond,
-		Retention: func() archive.Retention { return archive.Retention{} },
-		Log:       slog.New(slog.DiscardHandler),
+		Retention:   func() archive.Retention { return archive.Retention{} },
+		CommitsWait: s.commitsWait.Load, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -208,18 +220,15 @@ func await(t *testing.T, what string, done func() bool) {
 // await waits until the archive has everything.
 func (n *node) await(t *testing.T) {
 	t.Helper()
-	end := binlog.Position{File: n.s.name, Pos: uint64(len(n.s.want[n.s.name]))}
 	await(t, "the archive has everything", func() bool {
-		if n.s.End() != end { // it was proposed, and is not applied yet
-			return false
-		}
-		files := n.Archive.Files()
+		// The status comes first. Otherwise a part of the next file could arrive in between.
+		behind, files := n.Status().BehindBytes, n.Archive.Files()
 		for i, f := range files {
 			if f.Open != (i == len(files)-1) {
 				return false
 			}
 		}
-		return len(files) > 0 && n.Status().BehindBytes == 0
+		return len(files) > 0 && behind == 0
 	})
 }
 
@@ -274,9 +283,7 @@ func TestUpload(t *testing.T) {
 		s.transactions(3)
 		n.await(t)
 	}
-	if parts := objects(t, c.Store, "parts/"); len(parts) > 6 {
-		t.Errorf("%d parts of a small file", len(parts))
-	}
+	await(t, "a small file has few parts", func() bool { return len(objects(t, c.Store, "parts/")) <= 6 })
 	if err := s.feed.Rotate(t.Context(), "binlog.000004"); err != nil { // the source has not written into it yet
 		t.Fatal(err)
 	}
@@ -288,9 +295,10 @@ func TestUpload(t *testing.T) {
 	await(t, "the progress is a setting", func() bool { return Unarchived(s.Settings()) == s.name })
 	n.await(t)
 	s.check(c)
+	await(t, "the settings are left out", func() bool { return n.Status().Settings == SettingsLeftOut })
 	st := n.Status()
 	if st.Files != 4 || st.Bytes == 0 || st.Error != "" || st.MissingFiles != 0 || st.BehindSeconds != 0 ||
-		st.Oldest.Unix() != 1_800_000_000 || time.Since(st.Newest) > time.Minute || st.Settings != SettingsLeftOut {
+		st.Oldest.Unix() != 1_700_000_000 || time.Since(st.Newest) > time.Minute {
 		t.Errorf("%+v", st)
 	}
 	if got := objects(t, c.Store, "settings/"); got != nil {
@@ -306,7 +314,7 @@ func TestOldestInParts(t *testing.T) {
 	if err := lead.storePart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if st := lead.Status(); st.Oldest.Unix() != 1_800_000_000 {
+	if st := lead.Status(); st.Oldest.Unix() != 1_700_000_000 {
 		t.Errorf("%+v", st)
 	}
 }
@@ -323,18 +331,19 @@ func TestTwoLeaders(t *testing.T) {
 	one.await(t)
 	two.await(t)
 	s.check(c)
+	// A node may know the other one's description before it has removed its own contents.
+	await(t, "each file has its contents and description once", func() bool {
+		return len(objects(t, c.Store, "binlog/")) == 2*5
+	})
 	two.kill()
 	if err := one.Archive.Clean(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := objects(t, c.Store, "binlog/"); len(got) != 2*5 { // contents and description
-		t.Errorf("something is there twice: %v", got)
-	}
-	for _, part := range objects(t, c.Store, "parts/") {
-		if !strings.Contains(part, s.name) {
-			t.Errorf("a part of a whole file is left: %s", part)
-		}
-	}
+	s.check(c)
+	await(t, "no part of a whole file is left", func() bool { // one may just have arrived
+		old := func(part string) bool { return !strings.Contains(part, s.name) }
+		return !slices.ContainsFunc(objects(t, c.Store, "parts/"), old)
+	})
 }
 
 // TestKilled: the leader is killed at each of its operations on the store, before or after the store has
@@ -613,11 +622,10 @@ func TestSettings(t *testing.T) {
 	}
 	change := func(name, value string) {
 		t.Helper()
-		if err := s.ChangeSettings(
-			t.Context(),
-			s.Settings().Revision,
-			map[string]json.RawMessage{name: json.RawMessage(value)},
-		); err != nil {
+		// The uploader changes the settings, too.
+		if err := agreed.Decide(t.Context(), s.Stream, func(agreed.Settings) (map[string]json.RawMessage, error) {
+			return map[string]json.RawMessage{name: json.RawMessage(value)}, nil
+		}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -725,10 +733,6 @@ func (s *source) term(in store.Store) *term {
 		Archive: archive.New(archive.Config{Store: in}), Stream: s.Stream, Node: "a", Lag: time.Second,
 		Log: slog.New(slog.DiscardHandler),
 	})}
-	end := binlog.Position{File: s.name, Pos: uint64(len(s.want[s.name]))}
-	await(s.t, "the identity and the binlog of the cluster", func() bool {
-		return s.Status().Identity != (stream.Identity{}) && s.End() == end
-	})
 	if err := lead.begin(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
@@ -903,4 +907,38 @@ func TestInOrder(t *testing.T) {
 			t.Errorf("description %d of the archive is %s", i, name)
 		}
 	}
+}
+
+// TestCommitsWait: while the source waits for the node, the contents of only one file are on their way.
+// The second file follows when the source no longer waits.
+func TestCommitsWait(t *testing.T) {
+	t.Parallel()
+	s, st := newSource(t), newStore(t)
+	for range 3 {
+		s.file(3)
+	}
+	first, second := make(chan struct{}), make(chan struct{})
+	st.set(func(ctx context.Context, operation, name string) error {
+		switch {
+		case operation != "put" || !strings.HasPrefix(name, "binlog/") || strings.HasSuffix(name, ".json"):
+		case strings.Contains(name, "000001"):
+			close(first)
+			select {
+			case <-second:
+			case <-ctx.Done():
+			}
+		case strings.Contains(name, "000002"):
+			if s.commitsWait.Load() {
+				t.Error("two files are on their way while commits wait")
+			}
+			close(second)
+		}
+		return ctx.Err()
+	})
+	s.commitsWait.Store(true)
+	n := s.node("a", archive.Config{Store: st})
+	<-first
+	time.Sleep(2 * poll) // the uploader looks for more files meanwhile
+	s.commitsWait.Store(false)
+	n.await(t)
 }
