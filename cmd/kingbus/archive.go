@@ -86,9 +86,28 @@ func archiving(p process, cmd *cobra.Command, run func(ctx context.Context, a ar
 		if a.direct, _, err = node.OpenArchive(cmd.Context(), own, nil); err != nil {
 			return withCode(exitUsage, err)
 		}
+		if err := checkArchive(cmd.Context(), a.direct); err != nil {
+			return withCode(exitFailed, err)
+		}
 		return withCode(exitFailed, run(cmd.Context(), a, args))
 	}
 	return cmd
+}
+
+// checkArchive returns an error if the address of an archive has objects, but no cluster has
+// written there.
+func checkArchive(ctx context.Context, a *archive.Archive) error {
+	if _, err := a.Owner(ctx); !errors.Is(err, archive.ErrNoOwner) {
+		return nil // the command reports other errors
+	}
+	for o, err := range a.Store.List(ctx, "", "") {
+		if err == nil {
+			err = fmt.Errorf("%s is no archive of kingbus: it contains %q, but no folder cluster/. Give the "+
+				"whole address, with its prefix", a.Store, o.Name)
+		}
+		return err
+	}
+	return nil
 }
 
 func (a archived) list(ctx context.Context) (l inspect.Listing, err error) {
@@ -102,6 +121,9 @@ func (a archived) list(ctx context.Context) (l inspect.Listing, err error) {
 func archiveListCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the binlog files in the archive, with their sizes and times", Args: cobra.NoArgs,
+		Long: `List the binlog files in the archive, with their sizes and times.
+
+The exit code is 1 if the description of a file is damaged. The list then has all other files.`,
 		Example: "  kingbus archive list\n  kingbus archive list --json",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
@@ -111,14 +133,20 @@ func archiveListCommand(p process) *cobra.Command {
 			return err
 		}
 		if *asJSON {
-			return writeJSON(p.stdout, l)
+			err = writeJSON(p.stdout, l)
+		} else {
+			err = printArchive(p.stdout, l)
 		}
-		return printArchive(p.stdout, l)
+		if err == nil && len(l.Damaged) > 0 {
+			err = fmt.Errorf("the list is not complete. Damaged descriptions: %d. Copy them back from a backup of "+
+				"the store, or remove them", len(l.Damaged))
+		}
+		return err
 	})
 }
 
 func printArchive(out io.Writer, l inspect.Listing) error {
-	if len(l.Files) == 0 {
+	if len(l.Files)+len(l.Damaged) == 0 {
 		_, err := fmt.Fprintf(out, "%s has no binlog files yet\n", printable(l.URL))
 		return err
 	}
@@ -143,6 +171,9 @@ func printArchive(out io.Writer, l inspect.Listing) error {
 	}
 	fmt.Fprintf(out, "%d files, %s, stored as %s in %s\n", len(l.Files), config.FormatSize(size),
 		config.FormatSize(stored), printable(l.URL))
+	for _, d := range l.Damaged {
+		fmt.Fprintf(out, "DAMAGED: %s: %s\n", printable(d.File), printable(d.Error))
+	}
 	printGaps(out, l.Missing)
 	if !l.Readable {
 		fmt.Fprintln(out, "the files are encrypted, and cannot be read here: give the private key with "+
@@ -154,7 +185,7 @@ func printArchive(out io.Writer, l inspect.Listing) error {
 func printGaps(out io.Writer, gaps []inspect.Gap) {
 	for _, g := range gaps {
 		fmt.Fprintf(out, "MISSING: %s between %s and %s. No moment from %s to %s can be restored. Later ones need a "+
-			"backup from after that\n",
+			"backup from after that. Earlier ones need `kingbus archive get` and mysqlbinlog\n",
 			count(g.Files, "file"), printable(g.After), printable(g.Before), timeText(g.From), timeText(g.To))
 	}
 }
@@ -208,8 +239,8 @@ func archiveVerifyCommand(p process) *cobra.Command {
 nodes still have with those of the nodes. This takes as long as reading it does, and the
 store may charge for it.
 
-The exit code is 4 if something is damaged, differs or is missing. A node that is down is
-named, and not compared.`,
+The exit code is 4 if something is damaged, differs or is missing. Otherwise, it is 1 if the
+store has failed to send something. A node that is down is named, and not compared.`,
 		Example: "  kingbus archive verify\n  kingbus archive verify --json",
 		Args:    cobra.NoArgs,
 	}
@@ -233,49 +264,55 @@ named, and not compared.`,
 			if err := writeJSON(p.stdout, v); err != nil {
 				return err
 			}
-		} else {
-			fmt.Fprintf(p.stdout, "read %s, %s, from %s; compared %s with the node\n", count(v.Files, "file"),
-				config.FormatSize(v.Bytes), printable(v.URL), count(v.Compared, "file"))
-			for _, d := range v.Damaged {
-				fmt.Fprintf(p.stdout, "DAMAGED: %s: %s\n", printable(d.File), printable(d.Error))
-			}
-			printGaps(p.stdout, v.Missing)
-			if v.Nodes != nil && len(v.Nodes.Nodes)+len(v.Nodes.Differences) > 0 {
-				if err := printVerified(p.stdout, *v.Nodes); err != nil {
-					return err
-				}
-			}
+		} else if err := printVerifiedArchive(p.stdout, v, a.direct != nil); err != nil {
+			return err
 		}
-		if len(v.Damaged) > 0 {
-			return withCode(
-				exitDamage,
-				fmt.Errorf("damaged files in the archive: %d. Copy them from a node that still "+
-					"has them (kingbus export), and make a new backup", len(v.Damaged)),
-			)
-		}
-		if len(v.Missing) > 0 {
-			return withCode(exitDamage, errors.New("the archive has gaps: make a new backup, if there is none from "+
-				"after the last gap"))
-		}
-		if v.Nodes != nil && slices.ContainsFunc(v.Nodes.Differences, compared) {
-			return verdict(*v.Nodes)
-		}
-		return nil
+		return archiveVerdict(v)
 	})
 }
 
+func printVerifiedArchive(out io.Writer, v inspect.Verified, direct bool) error {
+	against := "compared " + count(v.Compared, "file") + " with the node"
+	if direct {
+		against = "no node was asked"
+	}
+	fmt.Fprintf(out, "read %s, %s, from %s; %s\n", count(v.Files, "file"), config.FormatSize(v.Bytes),
+		printable(v.URL), against)
+	for _, d := range v.Damaged {
+		fmt.Fprintf(out, "DAMAGED: %s: %s\n", printable(d.File), printable(d.Error))
+	}
+	for _, d := range v.Unread {
+		fmt.Fprintf(out, "NOT READ: %s: %s\n", printable(d.File), printable(d.Error))
+	}
+	printGaps(out, v.Missing)
+	if v.Nodes != nil && len(v.Nodes.Nodes)+len(v.Nodes.Differences) > 0 {
+		return printVerified(out, *v.Nodes)
+	}
+	return nil
+}
+
+// archiveVerdict returns the error with which `kingbus archive verify` ends, or nil.
+func archiveVerdict(v inspect.Verified) error {
+	switch {
+	case len(v.Damaged) > 0:
+		return withCode(exitDamage, fmt.Errorf("damaged files in the archive: %d. Copy them from a node that still "+
+			"has them (kingbus export), and make a new backup", len(v.Damaged)))
+	case len(v.Missing) > 0:
+		return withCode(exitDamage, errors.New("the archive has gaps: make a new backup, if there is none from "+
+			"after the last gap"))
+	case v.Nodes != nil && slices.ContainsFunc(v.Nodes.Differences, compared):
+		return verdict(*v.Nodes)
+	case len(v.Unread) > 0:
+		return errors.New("the store has not sent everything, so the archive is not verified. What it has sent is " +
+			"intact. Check the store and the network to it, and run the command again")
+	}
+	return nil
+}
+
 // verifyArchive lets the node verify the archive.
-func (c *client) verifyArchive(ctx context.Context, progress func(done, total uint64)) (v inspect.Verified, err error) {
-	err = longWork(ctx, c, archivePath+"/verify", "verification", func(line admin.ArchiveLine) (bool, error) {
-		switch {
-		case line.Failure != nil:
-			return true, &answerError{*line.Failure}
-		case line.Result != nil:
-			v = *line.Result
-			return true, nil
-		}
-		progress(line.Done, line.Total)
-		return false, nil
-	})
-	return v, err
+func (c *client) verifyArchive(ctx context.Context, progress func(done, total uint64)) (inspect.Verified, error) {
+	return longWork(ctx, c, archivePath+"/verify", "verification",
+		func(l admin.ArchiveLine) workLine[inspect.Verified] {
+			return workLine[inspect.Verified]{done: l.Done, total: l.Total, result: l.Result, failure: l.Failure}
+		}, progress)
 }

@@ -104,6 +104,7 @@ func TestArchive(t *testing.T) {
 	n2.stop()
 	n2.args = append(n2.args, "--archive", "s3:/backups/kingbus")
 	n2.start()
+	n1.settled(2)
 	n1.want(0, nil, "node", "transfer", "n2")
 	n1.awaitStatus("the wrong address", func(st admin.Status) bool {
 		return st.Ready && st.Archive != nil && strings.Contains(st.Archive.Error, "--archive: ")
@@ -113,13 +114,23 @@ func TestArchive(t *testing.T) {
 	n2.start()
 	n1.settled(2)
 	n1.want(0, nil, "node", "transfer", "n2")
+	n1.awaitStatus("the report of n2", func(st admin.Status) bool {
+		return st.Archive != nil && st.Archive.Node == "n2" && st.Archive.Files == 1
+	})
 	if a := complete(n1).Archive; a.Node != "n2" || a.Error != "" || len(a.Differs) > 0 {
 		t.Errorf("%+v", a)
 	}
 
 	n1.want(0, []string{"compared this node with n2", "no difference"}, "archive", "verify")
+	verifyDamagedFile(t, folder, n1)
+	n1.stop()
+	n2.stop()
+	verifyDamagedSettings(t, folder, direct)
+}
 
-	// A damaged file.
+// verifyDamagedFile damages a binlog file in the archive in a folder, and asks a node.
+func verifyDamagedFile(t *testing.T, folder string, n1 *member) {
+	t.Helper()
 	var l inspect.Listing
 	if err := json.Unmarshal([]byte(n1.want(0, nil, "archive", "list", "--json").stdout), &l); err != nil {
 		t.Fatal(err)
@@ -134,6 +145,21 @@ func TestArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	n1.want(4, []string{"DAMAGED: binlog.000001"}, "archive", "verify")
+}
+
+// verifyDamagedSettings damages the settings in the archive in a folder. flags name the archive.
+func verifyDamagedSettings(t *testing.T, folder string, flags []string) {
+	t.Helper()
+	saved, _ := filepath.Glob(filepath.Join(folder, "settings", "*"))
+	for _, name := range saved {
+		if err := os.Truncate(name, 250); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r := call(t, nil, append([]string{"archive", "verify"}, flags...)...)
+	if !strings.Contains(r.stdout, "DAMAGED: settings") {
+		t.Errorf("%+v", r)
+	}
 }
 
 // TestRecoverAsks: an archive that is not encrypted has no settings. On a terminal, the recovery asks for the most
@@ -165,10 +191,27 @@ func TestRecoverAsks(t *testing.T) {
 		if r.code != 0 || strings.Contains(r.stdout, tc.unsaid) || !strings.Contains(r.stdout, "accounts again") {
 			t.Fatalf("%+v", r)
 		}
+		if !strings.Contains(r.stdout, "event from 2023-11-14T22:13:20Z") || !strings.Contains(r.stdout, "5555:1-600") {
+			t.Errorf("the plan lacks the time or the GTIDs of the end:\n%s", r.stdout)
+		}
 		d := serveNode(t, dir)
 		d.want(0, []string{tc.user}, "user", "list")
 		d.want(0, []string{tc.from}, "source", "show")
 		d.stop()
+	}
+}
+
+// TestNoArchive: the commands do not take a folder with other files for an empty archive.
+func TestNoArchive(t *testing.T) {
+	url := "file://" + filepath.Dir(writeFile(t, "photo.jpg", "x"))
+	for _, args := range [][]string{
+		{"archive", "list", "--archive", url},
+		{"archive", "verify", "--archive", url},
+		{"recover", "--data-dir", t.TempDir(), "--from-archive", url},
+	} {
+		if r := call(t, nil, args...); r.code != exitFailed || !strings.Contains(r.stderr, "photo.jpg") {
+			t.Errorf("%v: %+v", args, r)
+		}
 	}
 }
 

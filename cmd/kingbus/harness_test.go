@@ -85,6 +85,16 @@ const secret = "hunter2-never-shown"
 // slow and busy. A test that passes never waits that long.
 const patience = 5 * time.Minute
 
+// eventually waits until ok returns true.
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for late := time.Now().Add(patience); !ok(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(late) {
+			t.Fatalf("timeout while waiting for %s", what)
+		}
+	}
+}
+
 // output collects what a process prints.
 type output struct {
 	mu sync.Mutex

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -46,6 +47,9 @@ Afterwards the whole log of this node counts as committed. The node gets a new c
 so that no node of the old cluster can join by accident. The other remaining nodes start
 again with empty data folders.
 
+The new cluster replaces what the archive has after the end of this node. So the command
+compares both, and refuses a data folder that lacks whole files of the archive.
+
 If all nodes are lost, --from-archive begins a new cluster in an empty data folder, with the
 binlog and the settings in the archive. Replicas continue with it.`,
 		Example: `  kingbus recover --data-dir /var/lib/kingbus
@@ -59,6 +63,7 @@ binlog and the settings in the archive. Replicas continue with it.`,
 		"and the next steps on standard error; never ask for confirmation")
 	url := cmd.Flags().String("from-archive", "", "all nodes are lost: begin with what this archive has, like "+
 		"s3://BUCKET/PREFIX or file:///DIR")
+	discard := cmd.Flags().Bool(discardFlag, false, "recover this data folder although the archive has later files")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := load()
 		if err != nil {
@@ -67,47 +72,54 @@ binlog and the settings in the archive. Replicas continue with it.`,
 		if cfg.DataDir == "" {
 			return usageError("no data folder: give --data-dir DIR")
 		}
+		r := recovery{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON, discard: *discard}
 		if *url != "" {
-			r := recovery{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON}
 			if err := checkOwner(cfg.DataDir); err != nil {
 				return withCode(exitFailed, err)
 			}
 			cfg.Archive.URL = *url
 			return withCode(exitFailed, r.fromArchive(cmd.Context(), cfg.Archive))
 		}
-		// Do not even create a lock in a folder that is not a data folder.
-		if _, err := os.Stat(filepath.Join(cfg.DataDir, "node")); err != nil {
-			return withCode(exitFailed, fmt.Errorf("%s is not a data folder of kingbus", cfg.DataDir))
-		}
-		if err := checkOwner(filepath.Join(cfg.DataDir, "node")); err != nil { // the folder may have another owner
-			return withCode(exitFailed, err)
-		}
-		r := recovery{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON}
-		var peering cluster.Peering // if empty, the name and the address stay the same
-		address := cmp.Or(cfg.Peers.Advertise, cfg.Peers.Listen)
-		if cfg.Peers.Name != "" && config.CheckPeerAddress(address) == nil {
-			peering = cluster.Peering{Name: cfg.Peers.Name, Address: address}
-		}
-		// The plan says everything that would be logged.
-		fmt.Fprintln(p.stderr, "Reading the whole log. This can take some minutes.")
-		done, err := stream.Recover(stream.Config{
-			Dir: cfg.DataDir, Cluster: cluster.Config{Peering: peering},
-		}, r.confirm)
-		switch {
-		case errors.Is(err, vfs.ErrLocked):
-			err = fmt.Errorf("a running node uses the data folder %s: stop it first", cfg.DataDir)
-		case err == nil && *asJSON:
-			if err = errors.Join(writeJSON(p.stdout, r.report(done)), r.refusal); err == nil {
-				err = r.next(p.stderr)
-			}
-		case err == nil && !done:
-			err = r.refusal
-		case err == nil:
-			err = r.next(p.stdout)
-		}
-		return withCode(exitFailed, err)
+		return withCode(exitFailed, r.fromFolder(cmd.Context(), cfg))
 	}
 	return cmd
+}
+
+// fromFolder makes a new cluster of the data folder of a stopped node.
+func (r *recovery) fromFolder(ctx context.Context, cfg *config.Config) error {
+	// Do not even create a lock in a folder that is not a data folder.
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, "node")); err != nil {
+		return fmt.Errorf("%s is not a data folder of kingbus", cfg.DataDir)
+	}
+	if err := checkOwner(filepath.Join(cfg.DataDir, "node")); err != nil { // the folder may have another owner
+		return err
+	}
+	var peering cluster.Peering // if empty, the name and the address stay the same
+	address := cmp.Or(cfg.Peers.Advertise, cfg.Peers.Listen)
+	if cfg.Peers.Name != "" && config.CheckPeerAddress(address) == nil {
+		peering = cluster.Peering{Name: cfg.Peers.Name, Address: address}
+	}
+	// The plan says everything that would be logged.
+	fmt.Fprintln(r.p.stderr, "Reading the whole log. This can take some minutes.")
+	done, err := stream.Recover(stream.Config{
+		Dir: cfg.DataDir, Cluster: cluster.Config{Peering: peering},
+	}, func(plan stream.RecoverPlan) bool {
+		r.archive = compareArchive(ctx, cfg.Archive.URL, plan)
+		return r.confirm(plan)
+	})
+	switch {
+	case errors.Is(err, vfs.ErrLocked):
+		err = fmt.Errorf("a running node uses the data folder %s: stop it first", cfg.DataDir)
+	case err == nil && r.asJSON:
+		if err = errors.Join(writeJSON(r.p.stdout, r.report(done)), r.refusal); err == nil {
+			err = r.next(r.p.stderr)
+		}
+	case err == nil && !done:
+		err = r.refusal
+	case err == nil:
+		err = r.next(r.p.stdout)
+	}
+	return err
 }
 
 // checkOwner returns an error if root runs the command on the data folder of another user. The node
@@ -138,19 +150,26 @@ type recovery struct {
 	dir       string
 	confirmed bool // confirmed by the flag
 	asJSON    bool // standard output is only for the report
+	discard   bool // later files in the archive may be replaced
 	plan      stream.RecoverPlan
+	archive   archiveEnd
 	refusal   error // the reason why the plan was not confirmed
 }
 
 func (r *recovery) confirm(plan stream.RecoverPlan) bool {
 	r.plan = plan
 	if !r.asJSON {
-		if _, err := io.WriteString(r.p.stdout, planText(r.dir, plan)); err != nil {
+		if _, err := io.WriteString(r.p.stdout, planText(r.dir, plan)+r.archive.text()); err != nil {
 			r.refusal = fmt.Errorf("nothing was changed, because the plan could not be shown: %w", err)
 			return false
 		}
+	} else if r.archive.Ahead || r.archive.Error != "" {
+		fmt.Fprint(r.p.stderr, r.archive.text())
 	}
-	return r.agreed()
+	if !r.discard {
+		r.refusal = r.archive.refusal()
+	}
+	return r.refusal == nil && r.agreed()
 }
 
 // agreed reports whether the user confirms the plan. Otherwise, refusal says why not.
@@ -205,6 +224,8 @@ type recovered struct {
 	End        binlog.Position `json:"end"`
 	SourceEnd  binlog.Position `json:"source_end"` // the same position in the source's binlog
 	Executed   gtid.Set        `json:"gtid_executed"`
+	// Archive is missing if the cluster has none.
+	Archive archiveEnd `json:"archive,omitzero"`
 }
 
 func (r *recovery) report(done bool) recovered {
@@ -230,6 +251,7 @@ func (r *recovery) report(done bool) recovered {
 		End:        p.End,
 		SourceEnd:  p.Source,
 		Executed:   p.Executed,
+		Archive:    r.archive,
 	}
 }
 

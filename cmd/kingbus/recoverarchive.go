@@ -7,11 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/inspect"
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/node"
 	"kingbus/internal/restore"
 	"kingbus/internal/settings/account"
@@ -31,6 +35,9 @@ func (r *recovery) fromArchive(ctx context.Context, settings config.Archive) err
 	if warning != "" {
 		fmt.Fprintln(r.p.stderr, warning)
 	}
+	if err := checkArchive(ctx, from); err != nil {
+		return err
+	}
 	shown := newProgress(r.p.stderr, "")
 	defer shown.end()
 	recovery := restore.Recovery{
@@ -39,11 +46,14 @@ func (r *recovery) fromArchive(ctx context.Context, settings config.Archive) err
 	shown.show("reading the archive", 0, 0)
 	found, err := recovery.Look(ctx)
 	if shown.end(); err != nil {
-		return err
+		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	report := recoveredArchive{
 		Dir: r.dir, Archive: settings.URL, First: found.Files[0].Name, Oldest: found.Oldest, End: found.End,
-		Settings: found.NoSettings == nil,
+		Written: found.Written, Executed: found.Executed, Settings: found.NoSettings == nil,
+	}
+	for _, d := range found.Damaged {
+		report.Damaged = append(report.Damaged, inspect.Damage{File: d.Name, Error: d.Err.Error()})
 	}
 	if !r.asJSON {
 		fmt.Fprint(r.p.stdout, archivedText(report, found))
@@ -86,10 +96,14 @@ type recoveredArchive struct {
 	First  string          `json:"first_file"`
 	Oldest string          `json:"oldest_archived_file"`
 	End    binlog.Position `json:"end"`
-	// Written is the time of the newest event before the end. Only a new cluster knows it.
-	Written time.Time `json:"written,omitzero"`
+	// Written is the time of the newest event before the end, and Executed has the transactions
+	// before it.
+	Written  time.Time `json:"written,omitzero"`
+	Executed gtid.Set  `json:"gtid_executed"`
 	// Settings reports whether the archive has the accounts, the source and the other settings.
 	Settings bool `json:"settings"`
+	// Damaged has the files whose descriptions are damaged.
+	Damaged []inspect.Damage `json:"damaged,omitempty"`
 
 	given map[string]json.RawMessage // settings that the user has given instead
 }
@@ -166,7 +180,16 @@ func archivedText(r recoveredArchive, found restore.Archived) string {
 	if r.Oldest != r.First {
 		row("", "older files, from %s on, stay in the archive", printable(r.Oldest))
 	}
-	row("ends", "at %s", printable(r.End.String()))
+	for _, d := range r.Damaged {
+		row("DAMAGED", "%s: %s", printable(d.File), printable(d.Error))
+		if slices.ContainsFunc(found.Files, func(f archive.File) bool { return f.Name == d.File }) {
+			row("", "the node gets the file nevertheless, and archives it again. Then remove this description")
+		} else {
+			row("", "replicas and restores get only what follows this file, until it is repaired")
+		}
+	}
+	row("ends", "at %s, with an event from %s", printable(r.End.String()), timeText(found.Written))
+	row("gtid executed", "%s", setText(r.Executed))
 	if r.Settings {
 		row("settings", "accounts, source, managed servers, slots and variables")
 	} else {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,10 @@ func restoreCommand(p process) *cobra.Command {
 		Short: "Bring a MySQL server with a restored backup to any later moment",
 		Long: `Bring a MySQL server with a restored backup to any later moment, by replaying the binlog
 up to exactly there. The backup may come from xtrabackup, CLONE, MySQL Shell or mysqldump.
-The server must know which transactions the backup contains (gtid_executed).
+
+The server's gtid_executed must have exactly the transactions in the backup. --backup-gtids
+compares it with the backup's own description. Without the flag, the command refuses a
+server that cannot show where its GTIDs come from.
 
 The command names the last transaction that the server will have, and the first one that it
 will not have. Then the server replicates from kingbus up to there. Meanwhile, it is read-only,
@@ -52,6 +56,8 @@ Times without an offset are UTC. The account needs these privileges ON *.*:
 		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
 	flags.StringVar(&r.on.CA, "ssl-ca", "",
 		"file with the CA certificates (PEM) that may sign the server's certificate; it must exist on the node")
+	backup := flags.String("backup-gtids", "", "the GTIDs in the backup: its file xtrabackup_binlog_info, @.json or "+
+		"mysqldump's output; a GTID set; or \"server\" to confirm the server's gtid_executed")
 	dry := flags.Bool("dry-run", false, "only check the server, and name both transactions")
 	cmd.MarkFlagsOneRequired("to", "before-gtid")
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
@@ -60,6 +66,9 @@ Times without an offset are UTC. The account needs these privileges ON *.*:
 		plan, err := restoreRequest(*to, *before)
 		if err != nil {
 			return withCode(exitUsage, err)
+		}
+		if plan.BackupGTIDs, err = backupGTIDs(*backup); err != nil {
+			return withCode(exitUsage, fmt.Errorf("--backup-gtids: %w", err))
 		}
 		if *server == "" || r.on.User == "" {
 			return usageError("give the server on which the backup was restored, and an account on it: " +
@@ -99,9 +108,30 @@ func restoreRequest(to, before string) (r admin.PlanRestore, err error) {
 	case strings.EqualFold(strings.TrimSpace(to), latest):
 		r.Latest = true
 	default:
-		r.Time, r.SecondsAgo, err = parseTime("to", to)
+		if r.Time, r.SecondsAgo, err = parseTime("to", to); err != nil {
+			err = fmt.Errorf("--to: %.64q is neither a time like '2026-01-31 14:00:00' (UTC) or "+
+				"'2026-01-31 14:00:00 +01:00', nor an age like 10m or 2h, nor %q", to, latest)
+		}
 	}
 	return r, err
+}
+
+// backupGTIDs returns the value of --backup-gtids for the node. A file is replaced by the GTIDs in
+// it.
+func backupGTIDs(value string) (string, error) {
+	if b, err := restore.ParseBackup(value); err == nil && (value == "" || b.AsServer || !b.GTIDs.IsEmpty()) {
+		return value, nil
+	}
+	file, err := os.Open(value)
+	if err != nil {
+		return "", fmt.Errorf("this is neither a GTID set nor a file that can be read: %w", err)
+	}
+	defer func() { _ = file.Close() }() // only read
+	set, err := restore.ReadBackup(file)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", value, err)
+	}
+	return set.Line(), nil
 }
 
 // restoring is a restore of a server.
@@ -110,6 +140,7 @@ type restoring struct {
 	c      *client
 	on     admin.RestoredServer
 	found  restore.Plan
+	backup string // its GTIDs, as in the request for the plan
 	moment string // for messages
 	// again is the flag with which the same command names the same moment later.
 	again string
@@ -124,7 +155,7 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	if err := r.c.answer(ctx, restorePath+"/plan", ask, &r.found); err != nil {
 		return err
 	}
-	r.moment = "everything that kingbus has"
+	r.backup, r.moment = ask.BackupGTIDs, "everything that kingbus has"
 	switch {
 	case ask.BeforeGTID != "":
 		r.moment = "everything before " + ask.BeforeGTID
@@ -137,7 +168,8 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 		}
 	}
 	w := tabwriter.NewWriter(r.p.stdout, 0, 8, 2, ' ', 0)
-	fmt.Fprintf(w, "server\t%s, MySQL %s\nmoment\t%s\n", r.address(), printable(r.found.Version), r.moment)
+	fmt.Fprintf(w, "server\t%s, MySQL %s\n", r.address(), printable(r.found.Version))
+	fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", cmp.Or(r.found.Executed.Line(), "none"), r.moment)
 	fmt.Fprintf(w, "last transaction\t%s\n", transactionText(r.found.Last, "none"))
 	fmt.Fprintf(w, "first one left out\t%s\n", transactionText(r.found.Next, "none: kingbus has no later one"))
 	fmt.Fprintf(w, "to replay\t%d transactions, up to %s\n", r.found.Left, printable(r.found.End.String()))
@@ -173,7 +205,7 @@ func (r *restoring) run(ctx context.Context) error {
 	far, well := restore.Progress{Left: r.found.Left}, time.Now()
 	for begin := true; ; {
 		var now restore.Progress
-		ask := admin.RestoreServer{Server: r.on, End: r.found.End, Begin: begin}
+		ask := admin.RestoreServer{Server: r.on, End: r.found.End, Begin: begin, BackupGTIDs: r.backup}
 		err := r.c.answer(ctx, restorePath, ask, &now)
 		switch {
 		case ctx.Err() != nil:

@@ -19,13 +19,17 @@ import (
 func TestRestoreFlags(t *testing.T) {
 	const on = "--server=r1 --user=u "
 	for args, want := range map[string]string{
-		"":                                 "at least one of the flags",
-		on + "--to=latest --before-gtid=x": "none of the others can be",
-		"--to=latest":                      "--server HOST:PORT",
-		on + "--to=yesterday":              "neither a time like",
-		on + "--to=01/02/2026":             "neither a time like",
-		on + "--before-gtid=23":            "--before-gtid",
-		"--user=u --server=a:b:c --to=2h":  "--server",
+		"":                                      "at least one of the flags",
+		on + "--to=latest --before-gtid=x":      "none of the others can be",
+		"--to=latest":                           "--server HOST:PORT",
+		on + "--to=yesterday":                   "neither a time like",
+		on + "--to=01/02/2026":                  "neither a time like",
+		on + "--to=now":                         `nor "latest"`,
+		on + "--to 2026-12-01 12:00:00":         `"12:00:00" is one argument too many`,
+		on + "--before-gtid=23":                 "--before-gtid",
+		on + "--to=2h --backup-gtids=no":        "neither a GTID set nor a file",
+		on + "--to=2h --backup-gtids=/dev/null": "has no GTIDs",
+		"--user=u --server=a:b:c --to=2h":       "--server",
 	} {
 		r := call(t, nil, append([]string{"restore"}, strings.Fields(args)...)...)
 		if r.code != exitUsage || !strings.Contains(r.stderr, want) {
@@ -36,13 +40,13 @@ func TestRestoreFlags(t *testing.T) {
 
 // restoringWith returns a restore whose node gives these answers in turn. An error is a status and
 // a body.
-func restoringWith(t *testing.T, out *bytes.Buffer, answers ...any) (r *restoring, began *[]bool) {
+func restoringWith(t *testing.T, out *bytes.Buffer, answers ...any) (r *restoring, asked *[]admin.RestoreServer) {
 	t.Helper()
-	began = new([]bool)
+	asked = new([]admin.RestoreServer)
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		var ask struct{ Begin bool }
+		var ask admin.RestoreServer
 		_ = json.NewDecoder(req.Body).Decode(&ask)
-		*began = append(*began, ask.Begin)
+		*asked = append(*asked, ask)
 		next := answers[0]
 		answers = answers[1:]
 		if f, failed := next.(admin.Failure); failed {
@@ -55,7 +59,7 @@ func restoringWith(t *testing.T, out *bytes.Buffer, answers ...any) (r *restorin
 	return &restoring{
 		p: process{stdout: out, stderr: io.Discard}, c: newClient(srv.URL, "", nil),
 		on: admin.RestoredServer{Host: "r1", Port: 3306},
-	}, began
+	}, asked
 }
 
 // TestRestorePlan: the plan names both transactions, and the zone of the time.
@@ -84,15 +88,19 @@ func TestRestorePlan(t *testing.T) {
 // node that does not answer for a moment.
 func TestRestoreRun(t *testing.T) {
 	var out bytes.Buffer
-	r, began := restoringWith(t, &out,
+	r, asked := restoringWith(t, &out, restore.Plan{},
 		admin.Failure{Error: "no leader", Code: admin.CodeNoLeader}, restore.Progress{Left: 5},
 		admin.Failure{Error: "it restarts", Code: admin.CodeInternal}, restore.Progress{Done: true, EventsOff: true})
-	r.moment = "everything"
+	if err := r.plan(t.Context(), admin.PlanRestore{Latest: true, BackupGTIDs: restore.AsServer}); err != nil {
+		t.Fatal(err)
+	}
 	if err := r.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if len(*began) != 4 || !(*began)[1] || (*began)[2] || (*began)[3] {
-		t.Errorf("the requests began: %v", *began)
+	steps := (*asked)[1:]
+	if len(steps) != 4 || !steps[1].Begin || steps[1].BackupGTIDs != restore.AsServer || steps[2].Begin ||
+		steps[3].Begin {
+		t.Errorf("the requests: %+v", steps)
 	}
 	if !strings.Contains(out.String(), "r1:3306 has everything") || !strings.Contains(out.String(), "event_scheduler") {
 		t.Errorf("said %q", out.String())

@@ -2,11 +2,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,42 +44,12 @@ be compared.`,
 }
 
 // verify lets the node compare its log with the other nodes.
-func (c *client) verify(ctx context.Context, shown *progress) (v cluster.Verified, err error) {
+func (c *client) verify(ctx context.Context, shown *progress) (cluster.Verified, error) {
 	defer shown.end()
-	err = longWork(ctx, c, "/api/v1/cluster/verify", "comparison", func(line admin.VerifyLine) (bool, error) {
-		switch {
-		case line.Failure != nil:
-			return true, &answerError{*line.Failure}
-		case line.Result != nil:
-			v = *line.Result
-			return true, nil
-		}
-		shown.show("comparing", line.Entry, line.Last)
-		return false, nil
-	})
-	return v, err
-}
-
-// longWork lets the node do work that takes long. The answer has a line for each step, until step returns
-// true.
-func longWork[T any](ctx context.Context, c *client, path, work string, step func(T) (last bool, err error)) error {
-	resp, err := c.do(ctx, http.MethodPost, path, nil)
-	if err != nil {
-		return err
-	}
-	defer closeBody(resp)
-	for d := json.NewDecoder(resp.Body); ; {
-		var line T
-		if err := d.Decode(&line); err != nil {
-			if errors.Is(err, io.EOF) {
-				err = errors.New("the node closed the connection; look at its log")
-			}
-			return fmt.Errorf("the %s was interrupted: %w", work, err)
-		}
-		if last, err := step(line); last {
-			return err
-		}
-	}
+	return longWork(ctx, c, "/api/v1/cluster/verify", "comparison",
+		func(l admin.VerifyLine) workLine[cluster.Verified] {
+			return workLine[cluster.Verified]{done: l.Entry, total: l.Last, result: l.Result, failure: l.Failure}
+		}, func(done, total uint64) { shown.show("comparing", done, total) })
 }
 
 // compared reports whether d is a real difference. Otherwise a node could not be compared.

@@ -11,12 +11,15 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/restore"
+	"kingbus/internal/stream"
 )
 
 // Restore restores MySQL servers to a moment in the past. *restore.Restorer implements it.
 type Restore interface {
 	Plan(ctx context.Context, s managed.Server, to restore.Moment) (restore.Plan, error)
-	Step(ctx context.Context, s managed.Server, end binlog.Position, begin bool) (restore.Progress, error)
+	Step(
+		ctx context.Context, s managed.Server, end binlog.Position, backup restore.Backup, begin bool,
+	) (restore.Progress, error)
 }
 
 // RestoredServer is a MySQL server on which a backup was restored, and an account on it.
@@ -52,6 +55,9 @@ type PlanRestore struct {
 	BeforeGTID string `json:"before_gtid,omitempty"`
 	// Latest keeps everything that kingbus has.
 	Latest bool `json:"latest,omitempty"`
+	// BackupGTIDs is the GTID set of the backup, or "server" to confirm the server's gtid_executed.
+	// It is required if the server cannot show that its gtid_executed describes its data.
+	BackupGTIDs string `json:"backup_gtids,omitempty"`
 }
 
 func (p PlanRestore) moment() (to restore.Moment, err error) {
@@ -65,6 +71,9 @@ func (p PlanRestore) moment() (to restore.Moment, err error) {
 		if to.GTID, err = gtid.ParseGTID(p.BeforeGTID); err != nil {
 			return to, fail(CodeBadRequest, err.Error())
 		}
+	}
+	if to.Backup, err = restore.ParseBackup(p.BackupGTIDs); err != nil {
+		return to, fail(CodeBadRequest, "backup_gtids: "+err.Error())
 	}
 	if to.Latest = p.Latest; to.Latest {
 		named++
@@ -101,6 +110,8 @@ type RestoreServer struct {
 	// Begin starts the replay, or continues an interrupted one. Without it, the request only looks
 	// after a running one.
 	Begin bool `json:"begin,omitempty"`
+	// BackupGTIDs is the same as in the request for the plan. "begin" checks the server with it.
+	BackupGTIDs string `json:"backup_gtids,omitempty"`
 }
 
 func (s *Server) restore(ctx context.Context, _ *http.Request, body []byte) (_ any, what string, err error) {
@@ -115,7 +126,11 @@ func (s *Server) restore(ctx context.Context, _ *http.Request, body []byte) (_ a
 	if ask.End.File == "" {
 		return nil, "", fail(CodeBadRequest, `the body lacks "end", the end of the plan`)
 	}
-	far, err := s.cfg.Restore.Step(ctx, server, ask.End, ask.Begin)
+	backup, err := restore.ParseBackup(ask.BackupGTIDs)
+	if err != nil {
+		return nil, "", fail(CodeBadRequest, "backup_gtids: "+err.Error())
+	}
+	far, err := s.cfg.Restore.Step(ctx, server, ask.End, backup, ask.Begin)
 	if ask.Begin || far.Done {
 		what = fmt.Sprintf("restore the server %s up to %s, done: %v", server.Address(), ask.End, far.Done)
 	}
@@ -125,6 +140,9 @@ func (s *Server) restore(ctx context.Context, _ *http.Request, body []byte) (_ a
 // refused adds the next step to the reason why a server is not restored.
 func refused(err error) error {
 	if why := (*restore.Refusal)(nil); errors.As(err, &why) {
+		if errors.Is(err, stream.ErrNotYet) {
+			return &failure{CodeNotFound, err, why.Next}
+		}
 		return &failure{CodeConflict, err, why.Next}
 	}
 	return err

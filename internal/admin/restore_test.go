@@ -29,13 +29,16 @@ func (restorer) Plan(_ context.Context, s managed.Server, to restore.Moment) (re
 	return restore.Plan{}, stream.ErrPurged
 }
 
-func (restorer) Step(_ context.Context, _ managed.Server, end binlog.Position, begin bool) (restore.Progress, error) {
-	return restore.Progress{Left: end.Pos, Done: !begin}, nil
+func (restorer) Step(
+	_ context.Context, _ managed.Server, end binlog.Position, backup restore.Backup, begin bool,
+) (restore.Progress, error) {
+	return restore.Progress{Left: end.Pos - backup.GTIDs.Count(), Done: !begin}, nil
 }
 
 func TestRestore(t *testing.T) {
 	s := newServer(t, sample(), exporter{})
 	const old, plan = `{"server":{"host":"old","port":3306,"user":"u"}`, "/api/v1/restore/plan"
+	const end = old + `,"end":{"file":"b.000009","pos":9},"backup_gtids":`
 	for _, tc := range []struct {
 		path, body string
 		status     int
@@ -45,6 +48,7 @@ func TestRestore(t *testing.T) {
 		{plan, old + `,"time":"1970-01-01T01:23:20Z"}`, http.StatusOK, `"b.000005"`},
 		{plan, old + `,"before_gtid":"3e11fa47-71ca-11e1-9e33-c80aa9429562:23"}`, http.StatusNotFound, "purged"},
 		{plan, old + `,"before_gtid":"23"}`, http.StatusBadRequest, "GTID"},
+		{plan, old + `,"latest":true,"backup_gtids":"23"}`, http.StatusBadRequest, "backup_gtids"},
 		{plan, old + `}`, http.StatusBadRequest, "one moment"},
 		{plan, old + `,"latest":true,"seconds_ago":1}`, http.StatusBadRequest, "one moment"},
 		{plan, old + `,"seconds_ago":-1}`, http.StatusBadRequest, "one moment"},
@@ -52,6 +56,8 @@ func TestRestore(t *testing.T) {
 		{plan, `{"latest":true,"server":{"host":"new","port":1,"user":"u"}}`, http.StatusConflict, "take another one"},
 		{"/api/v1/restore", old + `}`, http.StatusBadRequest, "lacks"},
 		{"/api/v1/restore", old + `,"end":{"file":"b.000009","pos":9},"begin":true}`, http.StatusOK, `"left": 9`},
+		{"/api/v1/restore", end + `"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-2"}`, http.StatusOK, `"left": 7`},
+		{"/api/v1/restore", end + `"23"}`, http.StatusBadRequest, "backup_gtids"},
 	} {
 		w := send(s, http.MethodPost, tc.path, "application/json", tc.body)
 		if w.Code != tc.status || !strings.Contains(w.Body.String(), tc.want) {

@@ -36,7 +36,12 @@ type Replayed struct {
 	// not connected.
 	Receives bool
 	Waits    string
+
+	filters []string // of its replication
 }
+
+// ErrChannel is returned for a server with a named replication channel.
+var ErrChannel = errors.New("it has the replication channel")
 
 const erSourceFatal = "1236" // ER_SOURCE_FATAL_ERROR_READING_BINLOG
 
@@ -70,11 +75,12 @@ func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
 	case err != nil:
 		return st, err
 	case len(others) > 0:
-		return st, fmt.Errorf("it has the replication channel %s", literal(others[0]))
+		return st, fmt.Errorf("%w %s", ErrChannel, literal(others[0]))
 	case replica == nil:
 		return st, nil
 	}
 	st.From, st.Source = replica["Source_User"], net.JoinHostPort(replica["Source_Host"], replica["Source_Port"])
+	st.filters = filtersOf(replica)
 	st.Running = replica["Replica_SQL_Running"] == "Yes"
 	st.Receives = replica["Replica_IO_Running"] != "No"
 	if replica["Replica_IO_Running"] != "Yes" {

@@ -20,6 +20,8 @@ type Moment struct {
 	stream.Target
 	// Latest means everything that kingbus has.
 	Latest bool
+	// Backup says where the replay begins.
+	Backup Backup
 }
 
 // Transaction identifies a transaction for people. If the clock of the source was set back, GTID
@@ -42,13 +44,20 @@ type Plan struct {
 	Next *Transaction `json:"next,omitempty"`
 	// Version is that of the server.
 	Version string `json:"version"`
+	// Executed has the transactions that the server has now.
+	Executed gtid.Set `json:"gtid_executed"`
 	// Left is how many transactions the server has to replay.
 	Left uint64 `json:"left"`
 }
 
 // Plan finds a moment in the binlog, and checks that the server can be restored to it. It changes
 // nothing.
-func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (p Plan, err error) {
+func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (Plan, error) {
+	p, err := r.plan(ctx, s, to)
+	return p, r.explain(err)
+}
+
+func (r *Restorer) plan(ctx context.Context, s managed.Server, to Moment) (p Plan, err error) {
 	if err := r.Binlog.CatchUp(ctx); err != nil {
 		return p, err
 	}
@@ -70,24 +79,27 @@ func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (p Pla
 	if err != nil {
 		return p, err
 	}
-	if p.Last != nil && p.Last.anonymous {
-		return p, refuse(byHand, "the last transaction before this moment has no GTID: gtid_mode was not ON then")
-	}
 	p.End = place.Position
+	connected := false
 	err = r.dial.On(ctx, s, func(c managed.Conn) error {
+		connected = true
 		st, err := r.look(ctx, c, s)
 		if err != nil {
 			return err
 		}
-		lacks, err := r.fits(ctx, st, place)
-		if p.Version, p.Left = st.Version, lacks.Count(); err == nil && p.Left > 0 {
-			err = r.available(ctx, st)
+		if err := r.confirm(ctx, c, st, to.Backup); err != nil {
+			return err
 		}
-		if err == nil && p.Left > 0 && st.Executed.IsEmpty() {
-			err = r.beginsWithGTIDs(ctx)
+		lacks, err := r.fits(ctx, st, place)
+		if p.Version, p.Executed, p.Left = st.Version, st.Executed, lacks.Count(); err == nil && p.Left > 0 {
+			err = r.available(ctx, st)
 		}
 		return err
 	})
+	if err != nil && !connected {
+		err = &Refusal{err, "check --server, --user and the password. The node connects to the server, and the " +
+			"restored backup may have replaced the server's accounts"}
+	}
 	return p, err
 }
 
@@ -129,10 +141,22 @@ func (r *Restorer) find(ctx context.Context, to Moment) (stream.Place, error) {
 	if to.Latest {
 		return r.Binlog.Find(ctx, stream.Target{Position: r.Binlog.Status().End})
 	}
-	return r.Binlog.Find(ctx, to.Target)
+	place, err := r.Binlog.Find(ctx, to.Target)
+	switch now := r.Binlog.Status(); {
+	case !errors.Is(err, stream.ErrNotYet) || len(now.Files) == 0:
+	case !to.GTID.IsZero():
+		err = refuse("check the GTID. If the source has just committed it, try again", "%w",
+			reworded{err, fmt.Sprintf("kingbus has not received %s. It has %s", to.GTID, brief(now.Executed))})
+	default:
+		err = refuse("a time without an offset is UTC: add yours, like +01:00. `--to latest` restores everything "+
+			"that kingbus has", "%w", reworded{err, "this moment is in the future: it is " +
+			now.Now.UTC().Format(time.DateTime+" MST") + " now"})
+	}
+	return place, err
 }
 
-// around returns the last transaction before a place, and the first one after it.
+// around returns the last transaction before a place, and the first one after it. It refuses a
+// place that a replay by GTID cannot reach.
 func (r *Restorer) around(ctx context.Context, place stream.Place) (last, next *Transaction, err error) {
 	err = r.scan(ctx, place.Position, func(_ binlog.Position, t Transaction) bool {
 		next = &t
@@ -163,6 +187,9 @@ func (r *Restorer) around(ctx context.Context, place stream.Place) (last, next *
 	})
 	if last.Committed = last.Committed.UTC(); !last.Committed.Equal(place.Time) {
 		last = &Transaction{Committed: place.Time}
+	}
+	if err == nil && last.anonymous {
+		err = refuse(byHand, "the last transaction before this moment has no GTID: gtid_mode was not ON then")
 	}
 	return last, next, err
 }

@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
 )
@@ -48,20 +49,29 @@ type Archived struct {
 	Oldest string
 	// End is where the archive ends. What the lost nodes got after that is missing.
 	End binlog.Position
+	// Written is the time of the newest event, and Executed has the transactions before End.
+	Written  time.Time
+	Executed gtid.Set
 	// Settings are those of the cluster. They are missing if NoSettings says why.
 	Settings   agreed.Settings
 	NoSettings error
+	// Damaged has the files whose descriptions are damaged. Only the newest are among the Files.
+	Damaged []archive.Damage
 }
 
 // Look reads what the archive has. It changes nothing.
 func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
-	if err := r.Archive.Refresh(ctx); err != nil {
+	if err := r.Archive.RefreshIntact(ctx); err != nil {
 		return found, err
 	}
+	found.Damaged = r.Archive.Damaged()
 	if found.Owner, err = r.Archive.Owner(ctx); err != nil {
 		return found, err
 	}
-	all := r.Archive.Files()
+	all, err := r.files(ctx)
+	if err != nil {
+		return found, err
+	}
 	if len(all) == 0 {
 		return found, errors.New("the archive has no binlog files")
 	}
@@ -74,6 +84,11 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 	if found.Files, err = r.examine(ctx, all[first:]); err != nil {
 		return found, err
 	}
+	for _, f := range found.Files { // the last one may have no event
+		found.Written = cmp.Or(f.Written, found.Written)
+		found.Executed.AddSet(f.Previous)
+		found.Executed.AddSet(f.Added)
+	}
 	last := all[len(all)-1]
 	found.Oldest = all[0].Name
 	found.End = binlog.Position{File: last.Name, Pos: last.Size}
@@ -83,6 +98,25 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 		return found, found.NoSettings
 	}
 	return found, nil
+}
+
+// files returns the files of the archive. It salvages the newest ones if their descriptions are
+// damaged, because the new cluster replaces everything after its own end.
+func (r *Recovery) files(ctx context.Context) ([]archive.File, error) {
+	all := slices.Clone(r.Archive.Files())
+	for _, d := range r.Archive.DamagedEnd() {
+		f, err := r.Archive.Salvage(ctx, d)
+		if archive.IsStoreError(err) || errors.Is(err, archive.ErrNoIdentity) {
+			return nil, err
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w. It describes the end of the binlog, and the contents cannot be used without "+
+				"it: %w. Copy the objects back from a backup of the store, or move them out of the archive to "+
+				"recover without %s", d.Err, err, d.Name)
+		}
+		all = append(all, f)
+	}
+	return all, nil
 }
 
 // continues reports whether nothing is missing between two files. Whole files are stored in their order, so an
@@ -143,7 +177,7 @@ func (r *Recovery) Begin(ctx context.Context, from Archived) (b Begun, err error
 		}
 	}()
 	if b, err = r.fill(ctx, dir, from); err != nil {
-		return b, err
+		return b, fmt.Errorf("nothing was changed: %w", err)
 	}
 	o := from.Owner
 	o.ClusterID, o.Began = b.ClusterID, time.Now().UTC()
@@ -213,13 +247,6 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 		delete(values, upload.Key) // the new cluster finds out what the archive has
 		if err := s.ChangeSettings(ctx, s.Settings().Revision, values); err != nil {
 			return b, err
-		}
-	}
-	for s.Status().Identity.ServerID == 0 { // the node creates it by itself
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-			return b, context.Cause(ctx)
 		}
 	}
 	if err := s.CatchUp(ctx); err != nil {
@@ -365,8 +392,8 @@ func sourceOf(f archive.File, gtids bool) stream.Source {
 	return src
 }
 
-// checked reads a file from the archive. source.LoadFile accepts a file that ends too early, so
-// check has to follow it.
+// checked reads a file from the archive, and computes its checksum. source.LoadFile accepts a file
+// that ends within a transaction, so check has to follow it.
 type checked struct {
 	from io.Reader
 	add  func(n int)

@@ -5,9 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -31,8 +34,9 @@ func exported(t *testing.T, s *stream.Stream, name string) []byte {
 	return b.Bytes()
 }
 
-// archived stores the binlog of a rig, the last file as a part, and settings.
-func archived(t *testing.T, r *rig) (a *archive.Archive, owner archive.Owner) {
+// archived stores the binlog of a rig, the last file as a part, and settings. It leaves out the
+// missing files.
+func archived(t *testing.T, r *rig, missing ...string) (a *archive.Archive, owner archive.Owner) {
 	t.Helper()
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -45,10 +49,7 @@ func archived(t *testing.T, r *rig) (a *archive.Archive, owner archive.Owner) {
 	a = archive.New(archive.Config{
 		Store: in, Recipients: []age.Recipient{key.Recipient()}, Identities: []age.Identity{key}, Compression: "zstd",
 	})
-	var id stream.Identity
-	for ; id.ServerID == 0; time.Sleep(time.Millisecond) { // the node creates it by itself
-		id = r.stream.Status().Identity
-	}
+	id := r.stream.Status().Identity
 	owner, err = a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerID: id.ServerID, ServerUUID: id.ServerUUID})
 	if err != nil {
 		t.Fatal(err)
@@ -56,6 +57,9 @@ func archived(t *testing.T, r *rig) (a *archive.Archive, owner archive.Owner) {
 	w := archive.Writer{Generation: owner.Generation, Term: 1, Node: "n1"}
 	files := r.stream.Status().Files
 	for i, f := range files {
+		if slices.Contains(missing, f.Name) {
+			continue
+		}
 		body := bytes.NewReader(exported(t, r.stream, f.Name))
 		if i < len(files)-1 {
 			_, err = a.PutFile(t.Context(), w, f.Name, time.Now(), archive.Source{UUID: formerUUID, ServerID: 7}, body)
@@ -371,5 +375,56 @@ func TestSourceOf(t *testing.T) {
 		if got := src.Variables["gtid_mode"]; got != want {
 			t.Errorf("%s: gtid_mode is %q, want %q", version, got, want)
 		}
+	}
+}
+
+// TestRecoverWithoutDescription: the description of the newest file is damaged. The new cluster
+// gets the file from its object, if the object has checksums and they are correct.
+func TestRecoverWithoutDescription(t *testing.T) {
+	const description = "binlog/0000000002-binlog.000002.g1.json"
+	for name, tc := range map[string]struct {
+		compression       string
+		checksum          binlog.Checksum
+		encrypted, intact bool
+		want              string // in the error
+	}{
+		"checksums of events": {"", binlog.ChecksumCRC32, false, true, ""},
+		"compressed":          {archive.Zstd, binlog.ChecksumNone, false, true, ""},
+		"encrypted":           {"", binlog.ChecksumNone, true, true, ""},
+		"both":                {archive.Zstd, binlog.ChecksumCRC32, true, true, ""},
+		"no checksums":        {"", binlog.ChecksumNone, false, true, "has no checksums"},
+		"a wrong event":       {"", binlog.ChecksumCRC32, false, false, "checksum"},
+		"a wrong frame":       {archive.Zstd, binlog.ChecksumNone, false, false, "CRC"},
+		"a wrong chunk":       {"", binlog.ChecksumNone, true, false, "authenticate"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, w := newLost(t), newWriter(t)
+			if l.Compression, w.Checksum = tc.compression, tc.checksum; tc.encrypted {
+				key, err := age.GenerateX25519Identity()
+				if err != nil {
+					t.Fatal(err)
+				}
+				l.Recipients, l.Identities = []age.Recipient{key.Recipient()}, []age.Identity{key}
+			}
+			l.put("binlog.000001", true, fiveTransactions(w))
+			l.put("binlog.000002", true, fiveTransactions(w))
+			c := l.Config
+			c.Store = changing{c.Store, description, func(b []byte) io.Reader { return bytes.NewReader(b[:20]) }}
+			if !tc.intact {
+				c.Store = changing{c.Store, l.Files()[1].Object, func(b []byte) io.Reader {
+					b[len(b)-1]++
+					return bytes.NewReader(b)
+				}}
+			}
+			l.Archive = archive.New(c)
+			st, err := l.begin()
+			if tc.want == "" && (err != nil || len(st.Files) != 2 || !st.Executed.Equal(w.Executed)) {
+				t.Errorf("files %v with %v: %v", st.Files, st.Executed, err)
+			}
+			if text := fmt.Sprint(err); tc.want != "" &&
+				(!strings.Contains(text, description) || !strings.Contains(text, tc.want)) {
+				t.Errorf("got %v, want %q", err, tc.want)
+			}
+		})
 	}
 }

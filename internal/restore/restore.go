@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/archive"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
@@ -21,6 +22,8 @@ import (
 type Restorer struct {
 	Binlog Binlog
 	Users  *account.Store
+	// Archive explains why a part of the binlog cannot be had. It is nil if the node has none.
+	Archive *archive.Archive
 	// Managed returns the servers that the cluster manages.
 	Managed func() ([]managed.Server, error)
 	// Followed returns host:port of the source in the settings, or "" if kingbus does not follow it
@@ -71,9 +74,9 @@ type Progress struct {
 
 // Step does the next step of a restore up to a boundary. Repeat it until the progress says that it
 // is done. With begin, it starts or continues the replay. Without it, it only looks after a running
-// one.
+// one. A replay begins only after the checks of Plan.
 func (r *Restorer) Step(
-	ctx context.Context, s managed.Server, end binlog.Position, begin bool,
+	ctx context.Context, s managed.Server, end binlog.Position, backup Backup, begin bool,
 ) (p Progress, err error) {
 	if err := r.Binlog.CatchUp(ctx); err != nil {
 		return p, err
@@ -94,6 +97,9 @@ func (r *Restorer) Step(
 			return err
 		}
 		place, err := r.place(ctx, st, end)
+		if err == nil && begin {
+			err = r.confirm(ctx, c, st, backup)
+		}
 		var lacks gtid.Set
 		if err == nil {
 			lacks, err = r.fits(ctx, st, place)
@@ -111,7 +117,7 @@ func (r *Restorer) Step(
 		p.EventsOff, err = r.finish(ctx, c, st, false)
 		return err
 	})
-	return p, err
+	return p, r.explain(err)
 }
 
 // place returns the place at which the binlog ends for a server. While the server replays, the account
@@ -123,6 +129,9 @@ func (r *Restorer) place(ctx context.Context, st looked, end binlog.Position) (s
 	place, err := r.Binlog.Find(ctx, stream.Target{Position: end})
 	if err == nil && place.Position != end {
 		err = refuse("", "no transaction ends at %s", end)
+	}
+	if err == nil {
+		_, _, err = r.around(ctx, place) // for its check
 	}
 	return place, err
 }
@@ -155,12 +164,21 @@ func (r *Restorer) look(ctx context.Context, c managed.Conn, s managed.Server) (
 	if known, there := r.Users.Table().Get(st.account.User, st.account.Host); there {
 		st.account, st.replay = known, known.Replay
 	}
-	if st.Replayed, err = c.Replayed(ctx); err != nil {
-		return st, &Refusal{Err: err}
+	const detach = "a copy has the replication settings of its original. If the server does not need them, run " +
+		"STOP REPLICA and RESET REPLICA ALL on it"
+	if st.Replayed, err = c.Replayed(ctx); errors.Is(err, managed.ErrChannel) {
+		return st, &Refusal{err, detach}
+	} else if err != nil {
+		return st, &Refusal{err, "correct this on the server, and run the command again"}
 	}
 	if st.From != "" && st.From != st.account.User {
-		return st, refuse("if nobody needs this replication, run STOP REPLICA and RESET REPLICA ALL on the server",
-			"it is a replica of %s", st.Source)
+		return st, refuse(detach, "it is a replica of %s", st.Source)
+	}
+	if skips, err := c.Skips(ctx, st.Replayed); err != nil {
+		return st, err
+	} else if skips != "" {
+		return st, refuse("remove this setting from the server. If the server has replayed transactions with it, "+
+			"restore the backup again", "it can leave out changes without an error, because %s", skips)
 	}
 	st.nodes, err = reachable(ctx, c, r.Nodes())
 	return st, err
@@ -196,9 +214,8 @@ func (r *Restorer) mayChange(uuid, address string) error {
 func (r *Restorer) fits(ctx context.Context, st looked, place stream.Place) (lacks gtid.Set, err error) {
 	more := st.Executed.Subtract(place.Executed)
 	if own := more.Subtract(r.Binlog.Status().Executed); !own.IsEmpty() {
-		return lacks, refuse("restore the backup again. If these transactions come from loading a dump, tell the "+
-			"server instead what the dump contains: RESET BINARY LOGS AND GTIDS; SET GLOBAL gtid_purged = '…' with "+
-			"the GTIDs in the dump (gtidExecuted in @.json of MySQL Shell)",
+		return lacks, refuse("if they come from loading a dump or from creating an account, give --backup-gtids with "+
+			"the backup's file, such as @.json of MySQL Shell. Otherwise, restore the backup again",
 			"it has transactions that kingbus never had: %s", brief(own))
 	}
 	if !more.IsEmpty() {
@@ -218,16 +235,16 @@ func (r *Restorer) available(ctx context.Context, st looked) error {
 	in, err := catalogue.Await(ctx, func() (catalogue.Reader, error) { return r.Binlog.SeekGTID(st.Executed) })
 	var purged *stream.PurgedError
 	switch {
+	case err == nil && st.Executed.IsEmpty():
+		return errors.Join(in.Close(), r.beginsWithGTIDs(ctx))
 	case err == nil:
 		return in.Close()
 	case errors.As(err, &purged) && st.Executed.IsEmpty():
-		return refuse(
-			"restore a backup first. If there is one, run SET GLOBAL gtid_purged = '…' with the GTIDs in it",
-			"the server has no GTIDs, so nothing says which transactions its data contain")
+		return refuse("restore a backup first. If there is one, give --backup-gtids with its file", "%w",
+			reworded{err, "the server has no GTIDs, and kingbus no longer has the oldest transactions"})
 	case errors.As(err, &purged):
-		return refuse("use a newer backup",
-			"kingbus no longer has all transactions after this backup. The first ones that are missing: %s",
-			brief(purged.Missing))
+		return refuse("use a newer backup", "%w. The first ones that are missing: %s",
+			reworded{err, "kingbus cannot send all transactions after this backup"}, brief(purged.Missing))
 	}
 	return err
 }
@@ -245,9 +262,9 @@ func (r *Restorer) replay(ctx context.Context, c managed.Conn, st looked, to str
 	attached := st.From != "" && st.replay != nil && st.replay.End == to.Position
 	switch {
 	case !attached && !begin:
-		return refuse("run the command again", "somebody has ended the replay")
+		return refuse("run the command again", "the replay was ended on the server, or by another restore")
 	case attached && !st.Running && !begin && st.Failed == "":
-		return refuse("run the command again", "somebody has stopped the replay")
+		return refuse("run the command again", "the replay was stopped on the server")
 	case attached && !st.Running && !begin:
 		return refuse("fix the cause on the server, and run the same command again. It continues where the replay has "+
 			"stopped", "the server cannot continue: %s", st.Failed)

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -195,6 +196,10 @@ type fake struct {
 	uuid      string
 	version   string
 	executed  string
+	purged    string // "" is executed
+	setBy     string // the source of gtid_purged
+	cloned    string
+	tables    string // "1" if it has some
 	mode      string // gtid_mode
 	grants    string
 	seen      string // the node's address
@@ -205,13 +210,15 @@ type fake struct {
 	broken    string // the applier's error
 	slow      bool   // it applies nothing yet
 	said      []string
+
+	showsFilter bool // the account may read the filters in performance_schema
 }
 
 func newFake(s *stream.Stream) *fake {
 	return &fake{
 		stream: s, users: account.NewStore(s, slog.New(slog.DiscardHandler)),
 		uuid: serverUUID, version: "8.4.3", executed: sourceUUID + ":1-2", mode: "ON", grants: managed.ReplayGrants,
-		seen: "k1:1234",
+		seen: "k1:1234", setBy: "DYNAMIC", tables: "1",
 		variables: map[string]string{
 			"event_scheduler": "ON", "read_only": "OFF", "super_read_only": "OFF", "server_id": "1",
 			"rpl_semi_sync_replica_enabled": "ON",
@@ -247,6 +254,10 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 	switch {
 	case strings.Contains(sql, "server_uuid"):
 		return result("uuid", []string{f.uuid})
+	case strings.Contains(sql, "variables_info"):
+		return result("purged set_by has_tables", []string{cmp.Or(f.purged, f.executed), f.setBy, f.tables})
+	case strings.Contains(sql, "clone_status") && f.cloned != "":
+		return result("cloned", []string{f.cloned})
 	case strings.Contains(sql, "gtid_mode"):
 		return result("version gtid_mode executed performance", []string{f.version, f.mode, f.executed, "1"})
 	case strings.Contains(sql, "user_privileges"):
@@ -271,6 +282,12 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 		return result("Variable_name Value", pairs(f.variables)...)
 	case strings.Contains(sql, "persisted_variables"):
 		return result("variable_name variable_value", pairs(f.persisted)...)
+	case strings.Contains(sql, "global_filters") && !f.showsFilter:
+		return nil, &wire.Error{Code: wire.ErTableAccessDenied, Message: "SELECT command denied"}
+	case strings.Contains(sql, "global_filters") && f.filter == "":
+		return result("name rule")
+	case strings.Contains(sql, "global_filters"):
+		return result("name rule", []string{"REPLICATE_DO_DB", f.filter})
 	case strings.Contains(sql, "processlist"):
 		return result("host", []string{f.seen})
 	case strings.Contains(sql, "last_error_message"):
@@ -392,8 +409,8 @@ func TestRefused(t *testing.T) {
 			"never had: " + serverUUID + ":1-3"},
 		"a newer backup":     {func(f *fake) { f.executed = sourceUUID + ":1-7" }, "", at(5), sourceUUID + ":6-7"},
 		"with a gap":         {func(f *fake) { f.executed = sourceUUID + ":1-2:9" }, "", at(5), sourceUUID + ":9"},
-		"the future":         {nil, "", future, "future"},
-		"unknown":            {nil, "", before(11), "beyond the end"},
+		"the future":         {nil, "", future, "in the future: it is "},
+		"unknown":            {nil, "", before(11), "has not received"},
 		"in the backup":      {nil, "", before(2), "newer than this moment"},
 		"a remote server":    {func(f *fake) { f.seen = "r9:1" }, "", at(5), ""},
 		"an unknown version": {func(f *fake) { f.version = "" }, "", at(5), ""},
@@ -426,6 +443,16 @@ func TestRefused(t *testing.T) {
 	}
 }
 
+// TestNoLogin: the error names the flags to check.
+func TestNoLogin(t *testing.T) {
+	r := newRig(t)
+	r.dial = func(context.Context, managed.Server) (managed.Client, error) { return nil, errors.New("denied") }
+	_, err := r.Plan(t.Context(), target, at(5))
+	if why := (*Refusal)(nil); !errors.As(err, &why) || !strings.Contains(why.Next, "--user") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // TestUnreachable: a server on another machine cannot replicate from a node that listens on this
 // one only.
 func TestUnreachable(t *testing.T) {
@@ -452,7 +479,7 @@ func TestPurged(t *testing.T) {
 	if _, err := r.Plan(t.Context(), target, at(1)); !errors.Is(err, stream.ErrPurged) {
 		t.Errorf("a moment before the oldest file: %v", err)
 	}
-	r.server.executed = ""
+	r.server.executed, r.server.tables = "", "0"
 	if _, err := r.Plan(t.Context(), target, at(7)); err == nil || !strings.Contains(err.Error(), "has no GTIDs") {
 		t.Errorf("without a backup: %v", err)
 	}
@@ -520,10 +547,19 @@ func TestWithoutGTIDs(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
 	r.follow(t, mysqlSource(sourceUUID), "binlog.000001", withoutGTIDs(t, w))
 	r.write(t, sourceUUID, "binlog.000002", w)
-	r.server.executed = ""
+	r.server.executed, r.server.tables = "", "0"
 	for seconds, want := range map[int64]string{3: "has no GTID", 8: "transactions that have none"} {
 		if p, err := r.Plan(t.Context(), target, at(seconds)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%d s: %+v, %v, want %q", seconds, p, err, want)
+		}
+	}
+	first := r.stream.Status().Files[0]
+	for end, want := range map[binlog.Position]string{
+		{File: first.Name, Pos: first.Size}: "has no GTID", r.stream.End(): "transactions that have none",
+	} {
+		far, err := r.Step(t.Context(), target, end, Backup{}, true)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("a step up to %v: %+v, %v, want %q", end, far, err, want)
 		}
 	}
 	r.server.executed = sourceUUID + ":1"
@@ -536,9 +572,9 @@ func TestWithoutGTIDs(t *testing.T) {
 func TestMariaDB(t *testing.T) {
 	r := emptyRig(t)
 	r.mariaFile(t)
-	r.server.executed = ""
+	r.server.executed, r.server.tables = "", "0"
 	_, plan := r.Plan(t.Context(), target, Moment{Latest: true})
-	_, step := r.Step(t.Context(), target, r.stream.End(), true)
+	_, step := r.Step(t.Context(), target, r.stream.End(), Backup{}, true)
 	for _, err := range []error{plan, step} {
 		if err == nil || !strings.Contains(err.Error(), "the source is a MariaDB") {
 			t.Errorf("got %v", err)
@@ -575,11 +611,11 @@ func TestSteps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Step(t.Context(), target, p.End, false); err == nil || len(r.server.said) > 0 {
+	if _, err := r.Step(t.Context(), target, p.End, Backup{}, false); err == nil || len(r.server.said) > 0 {
 		t.Fatalf("a request that only looks has begun: %v", err)
 	}
 	r.server.broken = "Duplicate entry"
-	if far, err := r.Step(t.Context(), target, p.End, true); err != nil || far.Left != 5 {
+	if far, err := r.Step(t.Context(), target, p.End, Backup{}, true); err != nil || far.Left != 5 {
 		t.Fatalf("%+v %v", far, err)
 	}
 	for _, name := range []string{"read_only", "super_read_only"} {
@@ -590,14 +626,15 @@ func TestSteps(t *testing.T) {
 	if r.server.variables["event_scheduler"] != "OFF" || r.server.variables["server_id"] == "1" {
 		t.Errorf("during the replay: %v", r.server.variables)
 	}
-	if _, err := r.Step(t.Context(), target, p.End, false); err == nil || !strings.Contains(err.Error(), "Duplicate") {
+	_, err = r.Step(t.Context(), target, p.End, Backup{}, false)
+	if err == nil || !strings.Contains(err.Error(), "Duplicate") {
 		t.Errorf("with an error of the applier: %v", err)
 	}
 	r.server.broken = ""
-	if _, err := r.Step(t.Context(), target, p.End, true); err != nil {
+	if _, err := r.Step(t.Context(), target, p.End, Backup{}, true); err != nil {
 		t.Fatal(err)
 	}
-	far, err := r.Step(t.Context(), target, p.End, false)
+	far, err := r.Step(t.Context(), target, p.End, Backup{}, false)
 	if err != nil || !far.Done || !far.EventsOff {
 		t.Fatalf("%+v %v", far, err)
 	}
@@ -611,7 +648,7 @@ func TestSteps(t *testing.T) {
 	if all := r.Users.Table().All(); len(all) > 0 {
 		t.Errorf("accounts are left: %v", all)
 	}
-	if far, err := r.Step(t.Context(), target, p.End, true); err != nil || !far.Done {
+	if far, err := r.Step(t.Context(), target, p.End, Backup{}, true); err != nil || !far.Done {
 		t.Errorf("the same command again: %+v %v", far, err)
 	}
 }
@@ -628,7 +665,7 @@ func TestOtherMoment(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.server.executed = sourceUUID + ":" + executed
-		return r.Step(t.Context(), target, p.End, true)
+		return r.Step(t.Context(), target, p.End, Backup{}, true)
 	}
 	r.server.slow = true
 	if far, err := step(at(7), "1-2"); err != nil || far.Left != 5 {
@@ -646,7 +683,8 @@ func TestOtherMoment(t *testing.T) {
 	}
 }
 
-// TestFilter: a server that would leave out transactions is as before.
+// TestFilter: the account may not read the filters, so only the replay finds them. The server is
+// then as before.
 func TestFilter(t *testing.T) {
 	r := newRig(t)
 	r.server.filter = "d"
@@ -655,7 +693,7 @@ func TestFilter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Step(t.Context(), target, p.End, true); !errors.Is(err, managed.ErrFiltered) {
+	if _, err := r.Step(t.Context(), target, p.End, Backup{}, true); !errors.Is(err, managed.ErrFiltered) {
 		t.Errorf("got %v", err)
 	}
 	if !maps.Equal(r.server.variables, was) || r.server.replica != nil || len(r.Users.Table().All()) > 0 {

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/store"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/testkit/binlogtest"
+)
+
+// TestDamagedDescription: each command names a damaged description, and uses the other files.
+func TestDamagedDescription(t *testing.T) {
+	dir, _ := makeFolder(t)
+	folder := t.TempDir()
+	url := "file://" + folder
+	d := serveNode(t, dir, "--archive", url, "--archive-lag", "200ms")
+	d.awaitStatus("a complete archive", func(st admin.Status) bool {
+		return st.Archive != nil && st.Archive.Files == 1 && st.Archive.BehindBytes == 0
+	})
+	d.stop()
+	damage := func(object string) {
+		t.Helper()
+		if err := os.Truncate(filepath.Join(folder, object), 20); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := func(code int, text string, args ...string) {
+		t.Helper()
+		if r := call(t, nil, args...); r.code != code || !strings.Contains(r.stdout+r.stderr, text) {
+			t.Errorf("%v: code %d, want %d with %q:\n%s%s", args, r.code, code, text, r.stdout, r.stderr)
+		}
+	}
+	fromArchive := func(flags ...string) []string {
+		return append([]string{"recover", "--data-dir", filepath.Join(t.TempDir(), "new"), "--from-archive", url},
+			flags...)
+	}
+
+	damage("binlog/0000000001-binlog.000001.g1.json")
+	want(exitFailed, "DAMAGED: binlog.000001", "archive", "list", "--archive", url)
+	want(exitFailed, `"damaged"`, "archive", "list", "--json", "--archive", url)
+	want(exitDamage, "DAMAGED: binlog.000001", "archive", "verify", "--archive", url)
+	want(exitFailed, "has nothing that this node lacks", "recover", "--data-dir", dir)
+	want(exitFailed, "DAMAGED        binlog.000001", fromArchive()...)
+	want(exitFailed, `"damaged"`, fromArchive("--json")...)
+
+	// The description of the newest file is damaged. No recovery replaces the file without a word.
+	in, err := store.Open(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32}
+	content := binlog.Magic + string(w.Transaction(w.Begin(nil), 10))
+	f, err := archive.New(archive.Config{Store: in}).PutFile(t.Context(),
+		archive.Writer{Generation: 1, Term: 9, Node: "lost"}, "binlog.000003", time.Now(), archive.Source{},
+		strings.NewReader(content))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const newest = "binlog/0000000003-binlog.000003.g1.json"
+	damage(newest)
+	want(exitFailed, "--"+discardFlag, "recover", "--data-dir", dir, "--"+recoverFlag)
+	outside := t.TempDir()
+	move := func(object, from, to string) {
+		t.Helper()
+		name := filepath.Base(object)
+		if err := os.Rename(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	inside := filepath.Join(folder, "binlog")
+	move(f.Object, inside, outside)
+	want(exitFailed, "recover without binlog.000003", fromArchive("--"+recoverFlag)...)
+	move(newest, inside, outside)
+	want(exitFailed, "binlog.000002 to binlog.000002", fromArchive()...)
+	move(f.Object, outside, inside)
+	move(newest, outside, inside)
+
+	// The contents are intact. The new cluster gets them, and archives them again.
+	recovery := fromArchive("--" + recoverFlag)
+	want(0, "gets the file nevertheless", recovery...)
+	d = serveNode(t, recovery[2], "--archive", url, "--archive-lag", "200ms")
+	d.awaitStatus("the file in the archive", func(admin.Status) bool {
+		return call(t, nil, "archive", "get", f.Name, "--out", "-", "--archive", url).stdout == content
+	})
+	d.stop()
+	move(newest, inside, outside)
+	want(0, content, "archive", "get", f.Name, "--out", "-", "--archive", url)
+
+	damage("cluster/0000000001.json") // a recovery needs it
+	want(exitDamage, "DAMAGED: cluster", "archive", "verify", "--archive", url)
+}
+
+// TestVerifyUnread: the store cannot send an object. That is neither damage nor success.
+func TestVerifyUnread(t *testing.T) {
+	dir, _ := makeFolder(t)
+	folder := t.TempDir()
+	d := serveNode(t, dir, "--archive", "file://"+folder, "--archive-lag", "200ms")
+	d.awaitStatus("a complete archive", func(st admin.Status) bool {
+		return st.Archive != nil && st.Archive.Files == 1 && st.Archive.BehindBytes == 0
+	})
+	objects, err := filepath.Glob(filepath.Join(folder, "binlog", "*.zst"))
+	if err != nil || len(objects) != 1 {
+		t.Fatal(objects, err)
+	}
+	// A link to itself cannot be opened, not even by root.
+	if err := errors.Join(os.Remove(objects[0]), os.Symlink(filepath.Base(objects[0]), objects[0])); err != nil {
+		t.Fatal(err)
+	}
+	for _, flags := range [][]string{nil, {"--archive", "file://" + folder}} {
+		verify := append([]string{"archive", "verify"}, flags...)
+		text := d.want(exitFailed, []string{"read 1 file,", "NOT READ: binlog.000001"}, verify...).stdout
+		text += d.want(exitFailed, []string{`"unread"`}, append(verify, "--json")...).stdout
+		if strings.Contains(strings.ToLower(text), "damaged") {
+			t.Error(text)
+		}
+	}
+}

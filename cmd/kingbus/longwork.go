@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"kingbus/internal/admin"
+)
+
+// workLine is a line of the answer to long work: the progress, or in the last line the result or
+// the failure.
+type workLine[R any] struct {
+	done, total uint64
+	result      *R
+	failure     *admin.Failure
+}
+
+// longWork lets the node do work that takes long, reports its progress, and returns its result.
+// convert translates the lines of the route at path. work names the work in errors.
+func longWork[L, R any](
+	ctx context.Context, c *client, path, work string, convert func(L) workLine[R], progress func(done, total uint64),
+) (result R, err error) {
+	resp, err := c.do(ctx, http.MethodPost, path, nil)
+	if err != nil {
+		return result, err
+	}
+	defer closeBody(resp)
+	for d := json.NewDecoder(resp.Body); ; {
+		var sent L
+		if err := d.Decode(&sent); err != nil {
+			if errors.Is(err, io.EOF) {
+				err = errors.New("the node closed the connection; look at its log")
+			}
+			return result, fmt.Errorf("the %s was interrupted: %w", work, err)
+		}
+		line := convert(sent)
+		switch {
+		case line.failure != nil:
+			return result, &answerError{*line.failure}
+		case line.result != nil:
+			return *line.result, nil
+		}
+		progress(line.done, line.total)
+	}
+}

@@ -1,0 +1,130 @@
+package restore
+
+import (
+	"strings"
+	"testing"
+
+	"kingbus/internal/managed"
+)
+
+func TestReadBackup(t *testing.T) {
+	const one, two = sourceUUID + ":1-5", formerUUID + ":1-3:7"
+	for file, want := range map[string]string{ // "" means both sets
+		"binlog.000003\t157\t" + one + ",\n" + two + "\n":                                         "",
+		"{\n" + `"gtidExecuted": "` + one + `,\n` + two + `", "gtidExecutedInconsistent": false}`: "",
+		"-- dump\nSET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '" + one + ",\n" + two + "';\nUSE d;":   "",
+		"/* SET @@GLOBAL.GTID_PURGED='+" + one + ",\n" + two + "'; */":                            "",
+		"SET @@GLOBAL.GTID_PURGED='" + one + ",\n" + two + "';":                                   "",
+		`{"gtidExecuted": "` + one + `", "gtidExecutedInconsistent": true}`:                       "not consistent",
+		`{"gtidExecuted": ""}`:        "no GTIDs",
+		"binlog.000003\t157\n":        "no GTIDs",
+		"binlog.000003\t157\t\n":      "no GTIDs",
+		"binlog.000003\t157\t0-1-5\n": "0-1-5",
+		"INSERT INTO t VALUES ('SET @@GLOBAL.GTID_PURGED='" + one + "');": "no GTIDs",
+		"": "no GTIDs",
+	} {
+		got, err := ReadBackup(strings.NewReader(file))
+		if want == "" && (err != nil || !got.Equal(set(t, one+","+two))) ||
+			want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%q: got %v, %v, want %q", file, got, err, want)
+		}
+	}
+}
+
+// TestConfirm: a replay begins only if something confirms the server's gtid_executed, which is 1-4
+// here.
+func TestConfirm(t *testing.T) {
+	r := newRig(t)
+	well := *r.server
+	of := func(numbers string) string { return sourceUUID + ":" + numbers }
+	for name, tc := range map[string]struct {
+		change func(f *fake)
+		backup string
+		want   string
+	}{
+		"only the table":      {nil, "", "nothing confirms"},
+		"gtid_purged was set": {func(f *fake) { f.setBy = "DYNAMIC" }, "", ""},
+		"a clone":             {func(f *fake) { f.cloned = of("1-4") }, "", ""},
+		"an old clone":        {func(f *fake) { f.cloned = of("1-2") }, "", "nothing confirms"},
+		"its binlog":          {func(f *fake) { f.purged = of("1-2") }, "", ""},
+		"an old binlog":       {func(f *fake) { f.purged = of("3-4") }, "", "nothing confirms"},
+		"an empty server":     {func(f *fake) { f.executed, f.purged, f.tables = "", "", "0" }, "", ""},
+		"a load without":      {func(f *fake) { f.executed, f.purged, f.setBy = "", "", "DYNAMIC" }, "", "no GTIDs"},
+		"the operator":        {nil, AsServer, ""},
+		"the backup's file":   {nil, of("1-4"), ""},
+		"a stale set":         {nil, of("1-6"), "twice: " + of("5-6")},
+		"a wrong gtid_purged": {func(f *fake) { f.setBy = "DYNAMIC" }, of("1-6"), "twice"},
+		"an earlier use":      {func(f *fake) { f.purged = of("1-2") }, of("1-2"), "the backup: " + of("3-4")},
+		"a foreign backup":    {nil, serverUUID + ":1", "never had"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := well
+			f.executed, f.purged, f.setBy = of("1-4"), of("1-4"), "COMPILED"
+			if r.server = &f; tc.change != nil {
+				tc.change(&f)
+			}
+			to, err := at(8), error(nil)
+			if to.Backup, err = ParseBackup(tc.backup); err != nil {
+				t.Fatal(err)
+			}
+			_, err = r.Plan(t.Context(), target, to)
+			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+				t.Errorf("got %v, want %q", err, tc.want)
+			}
+		})
+	}
+}
+
+// TestConfirmAgain: the same command continues a replay. It does not trust a backup that was
+// restored again.
+func TestConfirmAgain(t *testing.T) {
+	r, to := newRig(t), at(8)
+	r.server.setBy, r.server.slow, to.Backup.GTIDs = "COMPILED", true, set(t, r.server.executed)
+	p, err := r.Plan(t.Context(), target, to)
+	if err == nil {
+		_, err = r.Step(t.Context(), target, p.End, to.Backup, true)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.server.executed = sourceUUID + ":1-5"
+	if p, err := r.Plan(t.Context(), target, to); err != nil || p.Left != 3 {
+		t.Errorf("during the replay: %+v, %v", p, err)
+	}
+	r.server.replica, r.server.executed = nil, sourceUUID+":1"
+	if _, err := r.Plan(t.Context(), target, to); err == nil || !strings.Contains(err.Error(), "twice") {
+		t.Errorf("with a new copy: %v", err)
+	}
+}
+
+// TestBinlogOfFormerSource: the server still has binlog files from before a failover. They end with
+// the last transaction of the former source, and say nothing about those of the present one.
+func TestBinlogOfFormerSource(t *testing.T) {
+	known := set(t, formerUUID+":1-9,"+sourceUUID+":1-20")
+	st := looked{Replayed: managed.Replayed{Executed: set(t, formerUUID+":1-9,"+sourceUUID+":1-4")}}
+	for purged, confirms := range map[string]bool{sourceUUID + ":1-4": false, formerUUID + ":1-9": true} {
+		err := Backup{}.confirm(st, managed.Origin{Purged: set(t, purged), HasTables: true}, known)
+		if (err == nil) != confirms {
+			t.Errorf("gtid_purged %s: %v", purged, err)
+		}
+	}
+}
+
+// TestStepWithoutPlan: a client of the HTTP API skips the plan. The first step checks the same.
+func TestStepWithoutPlan(t *testing.T) {
+	r := newRig(t)
+	r.server.setBy = "COMPILED"
+	for backup, want := range map[string]string{"": "nothing confirms", sourceUUID + ":1-4": "twice"} {
+		_, err := r.Step(t.Context(), target, r.stream.End(), Backup{GTIDs: set(t, backup)}, true)
+		if err == nil || !strings.Contains(err.Error(), want) || len(r.server.said) > 0 {
+			t.Fatalf("backup %q: %v, after %v", backup, err, r.server.said)
+		}
+	}
+	// The client may repeat the same request, although the server has more than the backup by then.
+	backup := Backup{GTIDs: set(t, r.server.executed)}
+	for _, done := range []bool{false, true} {
+		if far, err := r.Step(t.Context(), target, r.stream.End(), backup, true); err != nil || far.Done != done {
+			t.Fatalf("%+v, %v", far, err)
+		}
+	}
+}
