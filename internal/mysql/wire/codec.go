@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"sync"
 
 	"github.com/klauspost/compress/zlib"
@@ -81,8 +82,20 @@ type zlibDecoder struct {
 
 var zlibDecoders = sync.Pool{New: func() any { return new(zlibDecoder) }}
 
+// compressing has a token for each long pack that is being compressed. One processor stays free. While
+// all of them compute, Go looks at the sockets only every 10 ms, and each commit would wait for that.
+var compressing = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1))
+
+// longPack is the length in bytes from which a pack needs a token. So replicas that have caught up do
+// not wait for those that are behind.
+const longPack = 16 << 10
+
 // appendCompressed compresses p and appends it to b.
 func appendCompressed(b, p []byte, how Compression) []byte {
+	if len(p) >= longPack {
+		compressing <- struct{}{}
+		defer func() { <-compressing }()
+	}
 	if how.Algorithm == Zstd {
 		return zstdEncoder(how.Level).EncodeAll(p, b)
 	}
