@@ -15,7 +15,8 @@ func TestAdministrators(t *testing.T) {
 	n1.settled(1)
 	n2 := newMember(t, "n2", "--join").start()
 	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
-	n1.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", writeFile(t, "pw", secret))
+	// Through the follower, so that both nodes have the account when the command returns.
+	n2.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", writeFile(t, "pw", secret))
 	const each = 15
 	var both sync.WaitGroup
 	for i, m := range []*member{n1, n2} {
@@ -37,6 +38,7 @@ func TestAdministrators(t *testing.T) {
 		})
 	}
 	both.Wait()
+	n2.catchUp(n1)
 	users := n2.call("user", "list").stdout
 	for i := range 2 {
 		for k := range each {

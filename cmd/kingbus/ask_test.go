@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -68,6 +69,23 @@ func TestAdminTLS(t *testing.T) {
 	}
 	if code := d.stop(); code != 0 {
 		t.Errorf("stopped with code %d", code)
+	}
+}
+
+// TestReadTokenFile: the token in --admin-read-token-file reads the state, and changes nothing.
+func TestReadTokenFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("the-token-of-the-monitoring\n"), 0o440); err != nil {
+		t.Fatal(err)
+	}
+	d := serveNode(t, t.TempDir(), "--admin-read-token-file", file)
+	flags := []string{"--admin-listen", d.admin[strings.LastIndex(d.admin, "/")+1:], "--admin-token-file", file}
+	if r := call(t, nil, append([]string{"node", "list"}, flags...)...); r.code != 0 {
+		t.Errorf("node list: exit code %d: %s", r.code, r.stderr)
+	}
+	r := call(t, nil, append([]string{"source", "stop"}, flags...)...)
+	if r.code == 0 || !strings.Contains(r.stderr, "may only read") {
+		t.Errorf("source stop: exit code %d: %s", r.code, r.stderr)
 	}
 }
 

@@ -38,10 +38,11 @@ func newMember(t *testing.T, name string, args ...string) *member {
 	return &member{t: t, name: name, addr: freeAddress(t), dir: t.TempDir(), args: args}
 }
 
-// settings are the common settings of all members. The times are short to keep the tests short.
+// settings are the common settings of all members. The election timeout is long enough that a busy
+// machine causes no election.
 func (m *member) settings() []string {
 	return append(
-		[]string{"--node-name", m.name, "--peer-listen", m.addr, "--election-timeout", "200ms"},
+		[]string{"--node-name", m.name, "--peer-listen", m.addr, "--election-timeout", "3s"},
 		m.args...)
 }
 
@@ -51,17 +52,25 @@ func (m *member) start() *member {
 	return m
 }
 
-// settled waits until a node sees n members, all of them up, and a leader.
+// settled waits until a node sees a leader and n members. All are up, and none fetches its log.
 func (m *member) settled(n int) admin.Status {
 	m.t.Helper()
 	return m.awaitStatus(fmt.Sprintf("%d members that are up, and a leader", n), func(st admin.Status) bool {
 		c := st.Cluster
 		up := len(c.Members) == n && c.Leader != ""
 		for _, m := range c.Members {
-			up = up && m.Up
+			up = up && m.Up && m.Installing == nil
 		}
 		return up && st.Ready
 	})
+}
+
+// catchUp waits until a node has applied all that another one has applied. A follower learns of a
+// change some time after the leader has confirmed it.
+func (m *member) catchUp(with *member) {
+	m.t.Helper()
+	applied := with.awaitStatus("the status", func(admin.Status) bool { return true }).Node.Applied
+	m.awaitStatus("the entries of "+with.name, func(st admin.Status) bool { return st.Node.Applied >= applied })
 }
 
 // three starts a cluster of three nodes with common settings. It returns them when all see each
@@ -298,6 +307,7 @@ func removeNode(t *testing.T, all []*member, n4 *member) {
 	if r.code != exitRefused || !strings.Contains(r.stderr, refused) {
 		t.Errorf("the removed node, started again: code %d\n%s", r.code, r.stderr)
 	}
+	all[1].settled(3)
 	all[1].want(0, []string{"n4 is not a member; nothing to do"}, "node", "remove", "n4")
 	all[1].want(exitFailed, []string{`"n9": no node`}, "node", "remove", "n9")
 }

@@ -41,7 +41,8 @@ func startFollowers(t *testing.T) *followers {
 	n1.settled(1)
 	n2 := newMember(t, "n2", "--join").start()
 	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
-	n1.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", writeFile(t, "pw", secret))
+	// Through the follower, so that both nodes have the account when the command returns.
+	n2.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", writeFile(t, "pw", secret))
 	return &followers{t, db, []*member{n1, n2}}
 }
 
@@ -161,6 +162,10 @@ func (f *followers) startUntil() {
 		{"SOURCE_LOG_FILE='" + files[3] + "', SOURCE_LOG_POS=4294967295", sets[3]},
 	} {
 		other.execOK("START REPLICA UNTIL " + tc.condition)
+		// The status may still show the last stop. The setting already shows the start.
+		eventually(f.t, "the stop at "+tc.condition, func() bool {
+			return strings.Contains(other.call("source", "show", "--json").stdout, `"stopped": true`)
+		})
 		for _, m := range f.all {
 			m.awaitStatus(tc.condition, func(st admin.Status) bool {
 				return st.Stream.Executed.String() == tc.want && st.Source.State == admin.SourceStopped

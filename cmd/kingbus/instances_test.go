@@ -21,6 +21,8 @@ func TestInstances(t *testing.T) {
 		t.Errorf("without instances: %+v", r)
 	}
 	shop, crm := serveNode(t, t.TempDir(), "--node-name", "shop"), serveNode(t, t.TempDir(), "--node-name", "crm")
+	shop.awaitLeadership()
+	crm.awaitLeadership()
 	settings("shop.yaml", "data-dir: "+shop.dir+"\nadmin-listen: "+shop.admin+"\nmysql-listen: 0.0.0.0:3317\n")
 	settings("crm.yaml", "data-dir: "+crm.dir+"\nadmin-listen: "+crm.admin+"\n")
 	settings("gone.yaml", "data-dir: "+t.TempDir()+"\nadmin-listen: "+shop.admin+"\n")

@@ -170,7 +170,6 @@ func startGated(t *testing.T) *gated {
 		return []string{
 			"--source", "mysql://repl@" + c.gates[name].addr, "--source-password-file", password,
 			"--source-heartbeat", "500ms",
-			"--election-timeout", "3s", // long enough that a busy machine causes no election
 		}
 	})
 	return c
@@ -253,6 +252,7 @@ func (c *gated) cutOffLeader() (next *member) {
 		}
 	}
 	c.db.insertAndAwait(c.all)
+	eventually(c.t, "the handover in the log of "+leader.name, func() bool { return handovers(leader) > 0 })
 	if n := handovers(leader); n != 1 {
 		c.t.Errorf("%s logged %d times that it handed leadership over, want once", leader.name, n)
 	}

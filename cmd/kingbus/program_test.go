@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +12,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/testkit/child"
 )
 
 func TestUsageErrors(t *testing.T) {
@@ -95,19 +94,15 @@ func TestUsageErrors(t *testing.T) {
 	}
 }
 
-// freeAddress returns an address on which no program listens. The kernel never assigns its port to
-// outgoing connections.
+// freeAddress returns an address on which no program listens. Neither other tests nor outgoing
+// connections get its port.
 func freeAddress(t *testing.T) string {
-	var err error
-	for range 100 {
-		var l net.Listener
-		if l, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 10000+rand.IntN(10000))); err == nil {
-			defer l.Close()
-			return l.Addr().String()
-		}
+	t.Helper()
+	address, err := child.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal(err)
-	return ""
+	return address
 }
 
 func TestVersion(t *testing.T) {
@@ -158,6 +153,7 @@ func TestServeStored(t *testing.T) {
 		}
 	}
 
+	d.awaitLeadership()
 	r = call(t, nil, "status", "--admin-listen", d.admin, "--data-dir", dir)
 	for _, want := range []string{"ready", "leader", "not configured", "ends at binlog.000002:",
 		"11111111-2222-3333-4444-555555555555:1-600", "none connected", dir} {

@@ -42,6 +42,14 @@ func (d *daemon) awaitStatus(what string, condition func(admin.Status) bool) adm
 	}
 }
 
+// awaitLeadership waits until the node leads. A single node may be ready before its election.
+func (d *daemon) awaitLeadership() {
+	d.t.Helper()
+	d.awaitStatus("leadership", func(st admin.Status) bool {
+		return st.Node.Leader && st.Cluster.Role == admin.RoleLeader
+	})
+}
+
 func (d *daemon) get(path string) (int, string) {
 	d.t.Helper()
 	req, err := http.NewRequestWithContext(d.t.Context(), http.MethodGet, "http://"+d.admin+path, nil)

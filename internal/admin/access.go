@@ -109,10 +109,10 @@ func (s *Server) rightsOf(token string) rights {
 		return own != "" && subtle.ConstantTimeCompare(want[:], got[:]) == 1
 	}
 	switch {
+	case is(s.cfg.tokenFor(mayLook)): // first, in case both files have the same token
+		return mayLook
 	case is(s.cfg.tokenFor(mayChange)):
 		return mayChange
-	case is(s.cfg.tokenFor(mayLook)):
-		return mayLook
 	}
 	return mayNothing
 }

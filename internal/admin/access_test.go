@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -238,34 +237,16 @@ func TestRefused(t *testing.T) {
 func TestWithdrawn(t *testing.T) {
 	dir := t.TempDir()
 	files, m := issue(t, dir)
-	url := "https://" + serve(t, newTLSServer(t, files))[len("http://"):] + "/api/v1/status"
+	host := serve(t, newTLSServer(t, files))[len("http://"):]
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(m.CAPEM)
-	transport := &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{m.Server}},
-	}
-	defer transport.CloseIdleConnections()
-	dialed := 0
-	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		dialed++
-		return new(net.Dialer).DialContext(ctx, network, address)
-	}
-	ask := func() int {
-		t.Helper()
-		answer, err := (&http.Client{Transport: transport}).Get(url)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, _ = io.Copy(io.Discard, answer.Body) // otherwise the client does not reuse the connection
-		_ = answer.Body.Close()
-		return answer.StatusCode
-	}
-	if first, second := ask(), ask(); first != 200 || second != 200 || dialed != 1 {
-		t.Fatalf("%d, %d over %d connections", first, second, dialed)
+	c := connectTo(t, host, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{m.Server}})
+	if first, second := askOver(t, c, ""), askOver(t, c, ""); first != 200 || second != 200 {
+		t.Fatalf("%d, %d", first, second)
 	}
 	issue(t, dir)
-	if code := ask(); code != 401 || dialed != 1 {
-		t.Errorf("after the authority was replaced: %d over %d connections", code, dialed)
+	if code := askOver(t, c, ""); code != 401 {
+		t.Errorf("after the authority was replaced: %d", code)
 	}
 }
 

@@ -88,6 +88,21 @@ func enter(t *testing.T, s *Server, body string) *http.Cookie {
 	return all[0]
 }
 
+// TestEqualTokens: the read-only token never changes anything, even if the other token is the same.
+func TestEqualTokens(t *testing.T) {
+	cfg := testConfig()
+	cfg.ReadToken = cfg.Token
+	if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), "--admin-read-token-file") {
+		t.Errorf("a start with equal tokens: %v", err)
+	}
+	token := readToken
+	s := newServerWith(t, func(cfg *Config) { cfg.ReadToken = func() string { return token } })
+	token = testToken // its file changes later
+	if got := s.rightsOf(token); got != mayLook {
+		t.Errorf("the token gives the rights %d, want %d", got, mayLook)
+	}
+}
+
 // TestConsoleSession: a code works once and for a minute, and a session can only read, and ends.
 func TestConsoleSession(t *testing.T) {
 	now := time.Unix(2000, 0)

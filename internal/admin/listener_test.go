@@ -1,14 +1,13 @@
 package admin
 
 import (
+	"bufio"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptrace"
-	"os"
+	"net/http/httptest"
 	"sync"
 	"testing"
 	"time"
@@ -72,64 +71,77 @@ func TestPlaces(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(m.CAPEM)
 	for _, s := range []*Server{newServer(t, sample(), exporter{}), newTLSServer(t, files)} {
-		address := serve(t, s)
-		host := address[len("http://"):]
+		s.cfg.Now = time.Now                                // only a connection that was silent for a while is evicted
+		s.http.ReadHeaderTimeout, s.http.ReadTimeout = 0, 0 // no timeout closes it instead
+		host := serve(t, s)[len("http://"):]
+		var secure *tls.Config
 		if s.cfg.TLS != nil {
-			address = "https://" + host
+			secure = &tls.Config{RootCAs: roots}
 		}
-		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
-		defer transport.CloseIdleConnections()
-		ask := func(transport *http.Transport) (reused bool) {
+		ask := func(c net.Conn) {
 			t.Helper()
-			ctx := httptrace.WithClientTrace(
-				t.Context(),
-				&httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { reused = i.Reused }},
-			)
-			r, err := http.NewRequestWithContext(ctx, "GET", address+"/api/v1/status", nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			Authorize(r, testToken)
-			answer, err := transport.RoundTrip(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			_, _ = io.Copy(io.Discard, answer.Body)
-			_ = answer.Body.Close()
-			if answer.StatusCode != http.StatusOK {
-				t.Errorf("%s", answer.Status)
-			}
-			return reused
-		}
-		ask(transport)
-		connect := func() net.Conn {
-			t.Helper()
-			c, err := net.Dial("tcp", host)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = c.Close() })
-			return c
-		}
-		gone := func(what string, c net.Conn) {
-			t.Helper()
-			_ = c.SetReadDeadline(time.Now().Add(30 * time.Second))
-			if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("%s is not closed: %v", what, err)
+			if code := askOver(t, c, testToken); code != http.StatusOK {
+				t.Errorf("status %d", code)
 			}
 		}
-		var silent []net.Conn
-		for range maxLocal {
-			silent = append(silent, connect())
+		kept := connectTo(t, host, secure)
+		ask(kept)
+		closed := make(chan struct{}, maxLocal+1)
+		silent := func() {
+			c := connectTo(t, host, nil)
+			go func() {
+				_, _ = io.Copy(io.Discard, c)
+				closed <- struct{}{}
+			}()
 		}
-		gone("the oldest connection without a token", silent[0])
-		connect()
-		gone("the next", silent[1])
-		if !ask(transport) {
-			t.Error("a connection with the token was evicted")
+		for range maxLocal - 1 {
+			silent()
 		}
-		other := transport.Clone() // the crowd has left no free place for this connection
-		defer other.CloseIdleConnections()
-		ask(other)
+		for range 2 {
+			silent()
+			select {
+			case <-closed:
+			case <-time.After(30 * time.Second):
+				t.Fatal("all places are taken, but no connection without a token is evicted")
+			}
+		}
+		ask(kept)
+		ask(connectTo(t, host, secure)) // the crowd has left no free place for this connection
 	}
+}
+
+// connectTo opens a connection, with TLS if secure is set. Tests of one connection do not use
+// http.Transport: it drops a connection if its own goroutine stalls for 50 ms after a request.
+func connectTo(t *testing.T, host string, secure *tls.Config) (c net.Conn) {
+	t.Helper()
+	var err error
+	if secure == nil {
+		c, err = net.Dial("tcp", host)
+	} else {
+		c, err = tls.Dial("tcp", host, secure)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// askOver requests the status over a connection, and returns the code of the answer.
+func askOver(t *testing.T, c net.Conn, token string) int {
+	t.Helper()
+	r := httptest.NewRequest("GET", "http://localhost/api/v1/status", nil)
+	Authorize(r, token)
+	if err := r.Write(c); err != nil {
+		t.Fatalf("the connection is closed: %v", err)
+	}
+	answer, err := http.ReadResponse(bufio.NewReader(c), r)
+	if err != nil {
+		t.Fatalf("the connection is closed: %v", err)
+	}
+	defer answer.Body.Close()
+	if _, err := io.Copy(io.Discard, answer.Body); err != nil {
+		t.Fatal(err)
+	}
+	return answer.StatusCode
 }

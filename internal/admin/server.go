@@ -27,7 +27,10 @@ import (
 type Config struct {
 	// Status returns the status of the node. It is called for every request, possibly concurrently,
 	// and must not block for long. The server sets Ready and Now.
-	Status  func() Status
+	Status func() Status
+	// CatchUp waits until this node has applied all that the cluster has committed. It may be nil.
+	CatchUp func(ctx context.Context) error
+
 	Binlog  Binlog
 	Group   Group
 	Users   Users
@@ -101,6 +104,10 @@ func New(cfg Config) (*Server, error) {
 	}
 	if cfg.Token == nil || cfg.Token() == "" {
 		return nil, errors.New("admin: the configuration has no token")
+	}
+	if cfg.tokenFor(mayLook) == cfg.Token() {
+		return nil, errors.New("the read-only token of the HTTP API equals the token of administrators: " +
+			"write another one into --admin-read-token-file")
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

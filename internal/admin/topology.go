@@ -21,7 +21,7 @@ import (
 
 // Others knows what the other nodes report for the console.
 type Others interface {
-	// Reports returns the reports of the other nodes, by name. Nodes report only while somebody asks,
+	// Reports returns the reports of the other nodes, by name. Nodes report only while a client asks,
 	// so the first answer may lack them.
 	Reports() map[string]NodeReport
 	// Commits returns the seconds after a Unix time in which the cluster has committed something, at most

@@ -144,23 +144,3 @@ func Decode(value json.RawMessage, into any) error {
 	d.DisallowUnknownFields()
 	return d.Decode(into)
 }
-
-// Decide changes settings depending on their present values. decide returns the values to change,
-// or none to change nothing. If another change comes first, Decide calls decide again with the new
-// settings. Decide returns an error of decide unchanged.
-func Decide(ctx context.Context, keeper Keeper, decide func(Settings) (map[string]json.RawMessage, error)) error {
-	for {
-		now := keeper.Settings()
-		values, err := decide(now)
-		if err != nil || len(values) == 0 {
-			return err
-		}
-		if err = keeper.ChangeSettings(ctx, now.Revision, values); !errors.Is(err, ErrChanged) {
-			return err
-		}
-		// This node is behind, or another change came first.
-		if _, await := keeper.AwaitSettings(ctx, now.Revision); await != nil {
-			return errors.Join(err, await)
-		}
-	}
-}

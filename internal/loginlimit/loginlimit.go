@@ -110,7 +110,7 @@ type Conn struct {
 	// The fields below are protected by the lock of the limiter.
 	in      bool          // the connection has a place
 	evicted bool          // another connection has taken the place
-	wrong   bool          // the credentials were wrong, and the answer is delayed
+	wrong   bool          // the credentials were or seem wrong, and the answer is delayed
 	waited  time.Duration // how long the server has waited for data from the client
 	reading time.Time     // when the current wait began; zero if the server is not waiting
 }
@@ -289,6 +289,15 @@ func (c *Conn) LoggedIn() {
 	defer c.limiter.mu.Unlock()
 	c.limiter.settle(c)
 	c.settled.Store(true)
+}
+
+// Doubted marks credentials that seem wrong, before the server waits to check them again. Until LoggedIn,
+// the connection can be evicted like one that has failed. Doubted counts no failure.
+func (c *Conn) Doubted() {
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	c.wrong = true
+	c.limiter.changed.Set()
 }
 
 // Failed counts a login with wrong credentials, and waits for the penalty. Call it before telling

@@ -25,7 +25,7 @@ func (n *Node) startAdmin() error {
 	if err != nil {
 		return err
 	}
-	readToken, err := n.token(keys.ReadTokenFile, "")
+	readToken, err := n.token(keys.ReadTokenFile, n.cfg.Admin.ReadTokenFile)
 	if err != nil {
 		return err
 	}
@@ -58,6 +58,7 @@ func (n *Node) startAdmin() error {
 		Version:   n.version,
 		GoVersion: runtime.Version(),
 		Flags:     n.cfg.CommandFlags,
+		CatchUp:   n.stream.CatchUp,
 	})
 	if err != nil {
 		return err

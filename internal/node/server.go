@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/keys"
 	"kingbus/internal/mysql/sql"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/server"
 	"kingbus/internal/settings/account"
 )
@@ -47,27 +48,28 @@ func (n *Node) startServer() error {
 	n.startReads()
 	hostname, _ := os.Hostname() // used only for @@hostname
 	n.server, err = server.New(server.Config{
-		Hostname:       hostname,
-		Port:           uint16(n.mysql.Addr().(*net.TCPAddr).Port),
-		Stream:         n.binlog,
-		Accounts:       n.users,
-		Users:          n.users,
-		Follow:         n.follow,
-		TLS:            tlsConfig,
-		RSAKey:         material.Password,
-		AllowNative:    true,
-		Compression:    n.cfg.Compression,
-		MaxConnections: n.cfg.MaxConnections,
-		Log:            n.log.With("part", "server"),
-		Unfit:          n.unfit,
-		Hooks:          n.hooks,
-		Globals:        n.variables,
-		Reads:          n.reads,
-		Slots:          n.slots,
-		Flush:          n.flushSource,
-		Source:         n.lookAtSource,
-		Status:         n.statusVariables,
-		Replication:    n.replication,
+		Hostname:        hostname,
+		Port:            uint16(n.mysql.Addr().(*net.TCPAddr).Port),
+		Stream:          n.binlog,
+		Accounts:        n.users,
+		RefreshAccounts: n.refreshAccounts,
+		Users:           n.users,
+		Follow:          n.follow,
+		TLS:             tlsConfig,
+		RSAKey:          material.Password,
+		AllowNative:     true,
+		Compression:     n.cfg.Compression,
+		MaxConnections:  n.cfg.MaxConnections,
+		Log:             n.log.With("part", "server"),
+		Unfit:           n.unfit,
+		Hooks:           n.hooks,
+		Globals:         n.variables,
+		Reads:           n.reads,
+		Slots:           n.slots,
+		Flush:           n.flushSource,
+		Source:          n.lookAtSource,
+		Status:          n.statusVariables,
+		Replication:     n.replication,
 
 		Memory:             n.memory,
 		MaxUserConnections: n.cfg.MaxUserConnections,
@@ -90,4 +92,26 @@ func (n *Node) startServer() error {
 func (n *Node) statusVariables() []sql.Variable {
 	sent := sql.Variable{Name: "Bytes_sent", Type: sql.VarUint, Default: sql.Uint(n.meter.Sent().Bytes)}
 	return append(n.waits.StatusVariables(), sent)
+}
+
+// refreshWait limits how long a login waits for the latest accounts. With the delay after a wrong
+// password, it is less than the time that a login may take.
+const refreshWait = 3 * time.Second
+
+// refreshAccounts lets a follower apply what the leader has committed. A replica may come with a new
+// password sooner than the follower learns of it, and MySQL stops for good after error 1045. So a
+// node that stays behind answers with an error after which MySQL tries again. Without a leader, the node
+// decides by the accounts that it has.
+func (n *Node) refreshAccounts(ctx context.Context) *wire.Error {
+	group := n.stream.Cluster()
+	if group.Leading() != nil || group.Waiting() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshWait)
+	defer cancel()
+	if group.CatchUp(ctx) == nil || group.Leader() == 0 && !group.CatchingUp() {
+		return nil
+	}
+	return wire.Errorf(wire.ErServerShutdown, "kingbus: this node does not accept the password, but it is behind "+
+		"the cluster, and may lack the latest accounts; try again, or use another node")
 }

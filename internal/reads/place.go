@@ -107,14 +107,22 @@ func (r *Session) lookFirst(ctx context.Context) (*seen, error) {
 
 // awaitServer waits until the read server has executed these transactions, but no longer than most.
 // It returns what the data of the server contain then. It does not use the server's own functions
-// for this: MySQL 5.6 has none, and a time limit for statements ends them.
+// for this: MySQL 5.6 has none, and a time limit for statements ends them. If this limit or a KILL
+// QUERY at the server ends the question itself, awaitServer asks again, and at last returns that error.
 func (r *Session) awaitServer(ctx context.Context, wanted gtid.Set, most time.Duration) (*seen, error) {
 	const longest = 100 * time.Millisecond
 	late := time.Now().Add(most)
 	for pause := time.Millisecond; ; pause = min(2*pause, longest) {
 		s, err := r.look(ctx)
-		if err != nil || !s.byGTID || wanted.Subtract(s.executed).IsEmpty() || time.Now().After(late) {
-			return s, err
+		switch {
+		case err != nil:
+			return nil, err
+		case wire.IsCode(s.err, wire.ErQueryTimeout, wire.ErQueryInterrupted):
+			if time.Now().After(late) {
+				return nil, s.err
+			}
+		case !s.byGTID || wanted.Subtract(s.executed).IsEmpty() || time.Now().After(late):
+			return s, nil
 		}
 		select {
 		case <-time.After(pause):

@@ -122,6 +122,9 @@ func (r *Session) holds() bool {
 // settings. It also replaces a connection that is broken or belongs to another server, unless the
 // session would lose state.
 func (r *Session) connect(ctx context.Context) error {
+	if err := context.Cause(ctx); err != nil { // the statement was killed before; the connection is sound
+		return away(err)
+	}
 	if r.conn != nil && !r.conn.Current() {
 		if r.prepared > 0 && !r.InTransaction() && !r.locked {
 			r.ended = true

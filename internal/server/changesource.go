@@ -44,7 +44,7 @@ func (c *session) mayChangeSource(channel string) error {
 // follow changes the source of the cluster, or the options of the connection. running is MySQL's
 // error for a change during replication.
 func (c *session) follow(ctx context.Context, what string, running error, change func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := c.beginChange(ctx)
 	defer cancel()
 	err := change(ctx)
 	var value *follow.ValueError

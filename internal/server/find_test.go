@@ -14,9 +14,11 @@ import (
 // mysqlbinlog --start-datetime prints, and with the other ways to name the same place.
 func TestFindPlace(t *testing.T) {
 	rec := newRecording(t)
-	seconds := []int64{serverSecond(t, rec, 0)}
+	var seconds []int64
 	for i := range 3 { // transactions with different times, in two files
-		seconds = append(seconds, serverSecond(t, rec, seconds[i]))
+		// No statement may run while this second begins: mysqlbinlog uses the start of a statement,
+		// and kingbus its commit.
+		seconds = append(seconds, serverSecond(t, rec, time.Now().Unix()))
 		exec(t, rec.inst, "INSERT INTO d.t (b) VALUES ('later'), ('still later'); DELETE FROM d.t LIMIT 1")
 		if i == 1 {
 			exec(t, rec.inst, "FLUSH BINARY LOGS")
@@ -46,7 +48,7 @@ func TestFindPlace(t *testing.T) {
 	}
 	zone := time.FixedZone("", 5*3600+1800)
 	next := regexp.MustCompile(`GTID_NEXT= '` + rec.uuid + `:(\d+)'`)
-	for _, second := range seconds[1:] {
+	for _, second := range seconds {
 		at := time.Unix(second, 0)
 		out, err := mysqlbinlog(r, rec.inst, "", "--read-from-remote-server", "--to-last-log",
 			"--start-datetime="+at.Local().Format(time.DateTime), rec.names[0]) // in the time zone of the tool

@@ -64,6 +64,10 @@ func (c *session) untilKilled(ctx context.Context) (_ context.Context, done func
 	ctx, cancel := context.WithCancelCause(ctx)
 	c.mu.Lock()
 	c.mu.waiting = cancel
+	if c.mu.killed {
+		c.mu.killed = false
+		cancel(errQueryInterrupted)
+	}
 	c.mu.Unlock()
 	return ctx, func() {
 		c.mu.Lock()

@@ -2,8 +2,9 @@ package server
 
 import (
 	"context"
-	"slices"
+	"errors"
 
+	"kingbus/internal/agreed"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -18,7 +19,8 @@ type Globals interface {
 	Set() (names []string, values []sql.Value)
 	// SetGlobal sets checked values. It sets all of them or none, and ignores unknown names.
 	SetGlobal(ctx context.Context, values []sql.GlobalValue) error
-	// Reset resets one variable to its default value, or all variables if name is "".
+	// Reset resets one variable to its default value, or all variables if name is "". For a
+	// variable that was not set, the error is an agreed.Already.
 	Reset(ctx context.Context, name string) error
 }
 
@@ -48,7 +50,7 @@ func (c *session) setGlobal(ctx context.Context, values []sql.GlobalValue) error
 	if c.server.cfg.Globals == nil {
 		return nil // such a variable has only one valid value
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := c.beginChange(ctx)
 	defer cancel()
 	err := c.server.cfg.Globals.SetGlobal(ctx, values)
 	if err == nil {
@@ -77,22 +79,17 @@ func (c *session) resetPersist(ctx context.Context, st *sql.ResetPersist) error 
 		if v, ok := c.server.variables().Lookup(name); ok {
 			name = v.Name
 		}
-		if names, _ := c.server.cfg.Globals.Set(); !slices.Contains(names, name) {
-			if st.Tolerant {
-				return nil
-			}
-			return wire.Errorf(
-				errNotPersisted,
-				"Variable %s does not exist in persisted config file",
-				clip(st.Name, 64),
-			)
-		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := c.beginChange(ctx)
 	defer cancel()
 	err := c.server.cfg.Globals.Reset(ctx, name)
-	if err == nil {
+	switch notSet := errors.As(err, new(agreed.Already)); {
+	case err == nil:
 		c.log.Info("variables reset to the settings of each node", "variable", name)
+	case notSet && st.Tolerant:
+		return nil
+	case notSet:
+		return wire.Errorf(errNotPersisted, "Variable %s does not exist in persisted config file", clip(st.Name, 64))
 	}
 	return c.changed(err)
 }

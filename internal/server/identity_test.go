@@ -287,10 +287,20 @@ func TestMoreThanSource(t *testing.T) {
 			"1236 (HY000): Cannot replicate because the source purged required binary logs.", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, _, _ := laggingRig(t, "ON", c.catchUp, func(cfg *Config) { cfg.Source = c.source })
-			conn := replicaConn(r, attributesOf97, setUUID)
-			lines := recordDump(t, conn, dumpGTIDPayload("", 4, 0, 9, encodeSet(t, sourceUUID+c.have)), nil).lines
-			last := lines[len(lines)-2]
+			r, _, _ := laggingRig(t, "ON", c.catchUp, func(cfg *Config) {
+				if cfg.Source = c.source; c.want == sure { // the other cases wait until CatchUp ends
+					cfg.CatchUp = patience
+				}
+			})
+			request := dumpGTIDPayload("", 4, 0, 9, encodeSet(t, sourceUUID+c.have))
+			var lines []string
+			var last string
+			// CatchUp can end before the source is asked. The replica then tries again.
+			eventually(t, "a question to the source", func() bool {
+				lines = recordDump(t, replicaConn(r, attributesOf97, setUUID), request, nil).lines
+				last = lines[len(lines)-2]
+				return !strings.Contains(last, "whether the source has them (context deadline exceeded)")
+			})
 			if !strings.HasPrefix(last, "MySQL error "+c.want) || !strings.Contains(last, c.reason) {
 				t.Errorf("got %q, want %q and %q", lines, c.want, c.reason)
 			}
@@ -331,7 +341,7 @@ func TestOldTransactions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r, _, _ := laggingRig(
 				t, c.known, func(context.Context) error { return nil },
-				func(cfg *Config) { cfg.Source = c.source },
+				func(cfg *Config) { cfg.Source, cfg.CatchUp = c.source, patience },
 			)
 			lines := recordDump(
 				t, replicaConn(r, c.attributes, setUUID), dumpPayload("binlog.000001", 4, flagNonBlock, 9),

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -69,6 +70,37 @@ func TestSharedAddress(t *testing.T) {
 	}
 }
 
+// awaitedConn is the server's end of a connection. It reports when the server waits for the client.
+type awaitedConn struct {
+	net.Conn
+	awaited func()
+}
+
+func (c awaitedConn) Read(p []byte) (int, error) {
+	c.awaited()
+	return c.Conn.Read(p)
+}
+
+// dialAwaited is dialFrom, but returns only when the server waits for the login. The greeting does
+// not show that, because the server's goroutine may stall after it.
+func dialAwaited(t *testing.T, r *rig, address byte) net.Conn {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+	nc := dialFrom(t, &rig{addr: l.Addr().String()}, address)
+	accepted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var awaited atomic.Bool
+	r.server.admit(r.server.ctx, awaitedConn{accepted, func() { awaited.Store(true) }}, new(sync.WaitGroup))
+	eventually(t, "the server's first read", awaited.Load)
+	return nc
+}
+
 // TestEvict: a new connection can evict connections that have not logged in. Logged-in connections
 // stay.
 func TestEvict(t *testing.T) {
@@ -81,17 +113,16 @@ func TestEvict(t *testing.T) {
 		t.Helper()
 		r.await(fmt.Sprint(n, " refusals"), func(stream.Status) bool { return r.server.Counters().Refused == n })
 	}
-	var silent []net.Conn
-	for i := range 39 {
+	oldest := dialAwaited(t, r, 1)
+	for i := 1; i < 39; i++ {
 		nc := dialFrom(t, r, byte(1+i%4))
 		if _, err := nc.Read(make([]byte, 1)); err != nil { // the greeting
 			t.Fatal(err)
 		}
-		silent = append(silent, nc)
 	}
 	refused(0)
 	second := r.dial()
-	if _, err := io.Copy(io.Discard, silent[0]); err != nil {
+	if _, err := io.Copy(io.Discard, oldest); err != nil {
 		t.Errorf("the oldest: %v", err)
 	}
 	refused(1)
@@ -199,4 +230,37 @@ func TestUnprovedPassword(t *testing.T) {
 			t.Errorf("the fifth failure of %s has a penalty of %v", cfg.User, took)
 		}
 	}
+}
+
+// TestEvictRefreshing: wrong passwords that wait for the latest accounts must not keep out a client with
+// the right password from the same address.
+func TestEvictRefreshing(t *testing.T) {
+	var waiting atomic.Int32
+	r := newRig(t, func(c *Config) {
+		c.MaxConnections = 2
+		c.HandshakeTimeout = time.Hour
+		c.RefreshAccounts = func(ctx context.Context) *wire.Error {
+			waiting.Add(1)
+			<-ctx.Done()
+			return nil
+		}
+	})
+	var wrong sync.WaitGroup
+	defer wrong.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	places := 2 + reserved(2)
+	for range places {
+		wrong.Go(func() {
+			cfg := loginTo(r, "wrong", 1)
+			cfg.ConnectTimeout = time.Hour
+			_, _ = wire.Dial(ctx, cfg)
+		})
+	}
+	eventually(t, "all places to be taken", func() bool { return int(waiting.Load()) == places })
+	c, err := wire.Dial(ctx, loginTo(r, testPassword, 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = c.Close()
 }

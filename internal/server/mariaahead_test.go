@@ -85,7 +85,11 @@ func TestMariaAhead(t *testing.T) {
 		"purged": {func(*Config) {}, "", "1236 (HY000): Could not find GTID state requested by slave"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, _ := madeMaria(t, tc.source)
+			r, _ := madeMaria(t, tc.source, func(c *Config) {
+				if strings.HasPrefix(tc.want, "1236") { // CatchUp must not end before the source is asked
+					c.CatchUp = patience
+				}
+			})
 			if got := askMaria(t, r, tc.have); !strings.HasPrefix(got, "MySQL error "+tc.want) {
 				t.Errorf("got %s, want %s", got, tc.want)
 			}

@@ -160,6 +160,7 @@ func (r *readsRig) refused(t *testing.T) {
 // connection is free. No account can take all connections.
 func (r *readsRig) tooMany(t *testing.T) {
 	const sql = "SELECT table_name FROM information_schema.tables"
+	eventually(t, "the end of earlier sessions", func() bool { return r.server.cfg.Reads.Status().Connections == 0 })
 	var clients []*wire.Client
 	take := func(user string, n int) {
 		for range n {

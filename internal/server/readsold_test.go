@@ -30,7 +30,7 @@ func testOldServer(t *testing.T, flavour mysqltest.Flavour) {
 	if err := rec.inst.CreateUser(t.Context(), direct); err != nil {
 		t.Fatal(err)
 	}
-	r := rec.readsRig(t, grants, wire.TLSDisabled, newRig)
+	r := rec.readsRig(t, grants, wire.TLSDisabled, patientRig)
 	here := r.dial()
 	there := dial(t, r.inst.Addr(), testUser, testPassword, wire.TLSDisabled)
 	for _, sql := range append(withTimeLimits(flavour),

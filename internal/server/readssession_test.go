@@ -61,6 +61,8 @@ func TestReadsSession(t *testing.T) {
 	t.Run("warnings", r.warningsLater)
 	t.Run("unlock", r.unlockInstance)
 	t.Run("deadlock", r.deadlock)
+	t.Run("look fails", r.lookFails)
+	t.Run("killed early", r.killedEarly)
 	t.Run("catching up", r.catchingUp)
 	t.Run("lagging", r.lagging)
 	t.Run("lost node", r.lostNode)
@@ -154,9 +156,11 @@ func (r *readsRig) catchingUp(t *testing.T) {
 	missing := executed.Subtract(first)
 	r.cut(t)
 	exec(t, r.inst, "RESET BINARY LOGS AND GTIDS; SET GLOBAL gtid_purged = '"+first.String()+"'")
-	done := make(chan string, 1)
+	node := &rig{t: t} // it waits as long as this test needs to add the transactions
+	node.serve(Config{Stream: r.server.cfg.Stream, Reads: r.server.cfg.Reads, CatchUp: patience})
+	c, done := node.dial(), make(chan string, 1)
 	go func() {
-		res, err := r.client(t).Query(t.Context(), "SHOW BINARY LOG STATUS")
+		res, err := c.Query(t.Context(), "SHOW BINARY LOG STATUS")
 		if err != nil {
 			done <- err.Error()
 			return
@@ -318,7 +322,7 @@ func (r *readsRig) pipelined(t *testing.T) {
 			t.Fatal(err)
 		}
 		if wire.IsError(p) {
-			if err := wire.ParseError(p); !wire.IsCode(err, 3024) { // ER_QUERY_TIMEOUT
+			if err := wire.ParseError(p); !wire.IsCode(err, wire.ErQueryTimeout) {
 				t.Errorf("the first statement ends with %v", err)
 			}
 			break

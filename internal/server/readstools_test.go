@@ -79,7 +79,12 @@ func (r *readsRig) replay(t *testing.T, session string) {
 		if own || sql == "SHOW BINARY LOG STATUS" && !r.inst.Server.AtLeast(8, 2) { // an old server lacks it
 			continue
 		}
-		if got, want := answer(t, here, sql), answer(t, there, sql); got != want {
+		if sql == "SELECT CURRENT_TIMESTAMP" { // the clock runs on; the text of a time sorts like the time
+			before, got, after := answer(t, there, sql), answer(t, here, sql), answer(t, there, sql)
+			if got < before || got > after {
+				t.Errorf("%s\nkingbus answers\n%s\nand the server\n%s\nand then\n%s", sql, got, before, after)
+			}
+		} else if got, want := answer(t, here, sql), answer(t, there, sql); got != want {
 			t.Errorf("%s\nkingbus answers\n%s\nand the server\n%s", sql, got, want)
 		}
 	}

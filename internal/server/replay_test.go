@@ -45,6 +45,7 @@ func TestReplayed(t *testing.T) {
 	if n := strings.Count(text, "Xid"); n != 3 || !strings.Contains(text, "EOF") {
 		t.Errorf("got %d transactions, want 3:\n%s", n, text)
 	}
+	waitReplicas(t, r, 0) // a session is listed a little longer than its connection lasts
 	c = dial()
 	play(t, c, []step{{setCRC, "OK"}})
 	if err := c.Command(dumpGTIDPayload("", 4, 0, 9, encodeSet(t, sourceUUID+":1"))); err != nil {

@@ -100,7 +100,6 @@ func newRig(t testing.TB, change ...func(*Config)) *rig {
 	if _, err := s.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.await("identity", func(st stream.Status) bool { return st.Identity.ServerID != 0 })
 	cfg := Config{Stream: catalogue.Catalogue{Stream: s}, Log: log, CatchUp: 50 * time.Millisecond, Hostname: "bus"}
 	r.serve(cfg, change...)
 	return r

@@ -32,6 +32,8 @@ import (
 type Config struct {
 	Stream   Stream
 	Accounts wire.Accounts
+	// RefreshAccounts brings Accounts up to date: see wire.AcceptorConfig.Refresh. It may be nil.
+	RefreshAccounts func(ctx context.Context) *wire.Error
 	// Users manages the accounts and their privileges. If it is nil, accounts cannot be changed,
 	// and every account may do everything else.
 	Users *account.Store
@@ -249,6 +251,7 @@ func New(cfg Config) (*Server, error) {
 		Version:          firstVersion,
 		VersionNow:       s.greeting,
 		Accounts:         cfg.Accounts,
+		Refresh:          s.refreshAccounts,
 		TLS:              cfg.TLS,
 		RSAKey:           cfg.RSAKey,
 		RequireTLS:       cfg.RequireTLS,
@@ -456,6 +459,16 @@ func (s *Server) leavePlace(pc *clientConn) {
 		s.places.leave(pc.account)
 		pc.account = ""
 	}
+}
+
+// refreshAccounts waits for the latest accounts. Meanwhile the connection can be evicted. Otherwise wrong
+// passwords could take all places.
+func (s *Server) refreshAccounts(ctx context.Context, nc net.Conn) *wire.Error {
+	if s.cfg.RefreshAccounts == nil {
+		return nil
+	}
+	nc.(*clientConn).login.Doubted()
+	return s.cfg.RefreshAccounts(ctx)
 }
 
 func (s *Server) loginFailed(ctx context.Context, nc net.Conn, err error) {

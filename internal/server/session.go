@@ -63,6 +63,7 @@ type session struct {
 		dump    *dump.Dump              // not nil during a dump
 		stop    context.CancelCauseFunc // ends the dump
 		waiting context.CancelCauseFunc // ends a statement that waits
+		killed  bool                    // the running statement was killed before it began to wait
 	}
 }
 
@@ -204,6 +205,7 @@ func (c *session) kill(query bool) {
 		if c.mu.waiting != nil {
 			c.mu.waiting(errQueryInterrupted)
 		}
+		c.mu.killed = c.mu.waiting == nil && c.mu.command != "Sleep"
 		if !query {
 			c.mu.closing = true
 			_ = c.ws.Close()
@@ -225,7 +227,7 @@ func (c *session) setState(command, info string) {
 	now := c.server.cfg.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.command, c.mu.info, c.mu.changed = command, info, now
+	c.mu.command, c.mu.info, c.mu.changed, c.mu.killed = command, info, now, false
 }
 
 // command answers one command. again is false if the session ends with it. err is an error of the

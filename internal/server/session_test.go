@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -401,7 +402,7 @@ func TestKick(t *testing.T) {
 		c := r.dial()
 		play(t, c, []step{{setCRC, "OK"}, {set, "OK"}})
 		out := make(chan []string, 1)
-		before := r.server.Counters().Dumps
+		id := c.Greeting().ConnectionID
 		go func() {
 			tr, err := readDump(c, payload, nil)
 			if err != nil {
@@ -409,12 +410,11 @@ func TestKick(t *testing.T) {
 			}
 			out <- tr.lines
 		}()
-		for r.server.Counters().Dumps == before {
-			time.Sleep(time.Millisecond)
-		}
-		for len(r.server.Replicas()) == 0 || r.server.Replicas()[len(r.server.Replicas())-1].LagBytes > 0 {
-			time.Sleep(time.Millisecond)
-		}
+		eventually(t, "the dump at the end of the binlog", func() bool {
+			return slices.ContainsFunc(r.server.Replicas(), func(d ReplicaStatus) bool {
+				return d.Session == id && d.Sent.Pos == r.size
+			})
+		})
 		return out
 	}
 	const uuid = "SET @replica_uuid = '22222222-2222-2222-2222-222222222222'"

@@ -27,7 +27,7 @@ func (c *session) changeSlots(ctx context.Context, what, name string, change fun
 	if c.server.cfg.Slots == nil {
 		return notSupported(what)
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := c.beginChange(ctx)
 	defer cancel()
 	err := change(ctx, c.server.cfg.Slots)
 	if err == nil {

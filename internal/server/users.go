@@ -62,7 +62,7 @@ func (c *session) change(
 	verb string,
 	decide func(*account.Table) ([]account.Change, error),
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := c.beginChange(ctx)
 	defer cancel()
 	var names []string
 	err := c.server.cfg.Users.Change(ctx, func(t *account.Table) ([]account.Change, error) {
@@ -77,6 +77,11 @@ func (c *session) change(
 		c.log.Info("accounts changed", "statement", verb, "accounts", names)
 	}
 	return c.changed(err)
+}
+
+// beginChange returns the context for a change of the settings of the cluster.
+func (c *session) beginChange(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(agreed.WithCatchUp(ctx, c.server.cfg.Stream.CatchUp), changeTimeout)
 }
 
 // changed returns the error that the client gets for a change that failed.

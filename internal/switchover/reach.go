@@ -26,7 +26,7 @@ import (
 //
 // While the leader hears from the source, no other node connects to it.
 const (
-	reachEvery = 200 * time.Millisecond
+	reachEvery = 250 * time.Millisecond
 	// askAfter is also how long a connection may be silent. The source sends something each second.
 	askAfter = 2 * time.Second
 	// closedAfter is how long a source that was probably killed must refuse connections. A proxy that

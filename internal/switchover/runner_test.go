@@ -313,13 +313,15 @@ func TestOldSourceComesBack(t *testing.T) {
 func TestSlowHook(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
+	var took time.Duration // by the clock of the node
+	r.now = func() time.Time { return time.Now().Add(took) }
 	r.cfg.Hook = func(_ context.Context, event string, _ Switch) error {
 		if event == EventBefore {
-			time.Sleep(2 * time.Second)
+			took = time.Minute
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2", Seconds: 2}); sw.Step != StepDone || sw.Error != "" {
+	if sw := r.run(t, Switch{To: "db2", Seconds: 60}); sw.Step != StepDone || sw.Error != "" {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 }

@@ -4,9 +4,10 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 )
 
-// authenticate checks the login against the account. Every refusal is the same error 1045, and an
+// authenticate checks the login against the account. All refusals are the same error, and an
 // unknown user goes through the steps of a known one. greeted is the plugin that the greeting
 // named. It is "" for a change of user, because the client must then always send a new answer.
 func (a *Acceptor) authenticate(ctx context.Context, s *Session, l *login, greeted string) error {
@@ -39,18 +40,35 @@ func (a *Acceptor) authenticate(ctx context.Context, s *Session, l *login, greet
 
 	withPassword := len(answer) > 0 && !(len(answer) == 1 && answer[0] == 0)
 	good := false
+	// A right password that lacks TLS takes the steps of a wrong one, or the client could tell them apart.
+	refused := func() bool { return !good || !known || acc.RequireTLS && !s.secure() }
+	var doubt *Error
 	if withPassword {
+		given := proof{user: l.user, answer: answer, nonce: nonce[:]}
+		defer func() { clear(given.password) }()
 		var err error
-		switch want {
-		case PluginNative:
-			good = checkNative(answer, nonce[:], v.native)
-		default:
-			if good, err = a.checkSHA2(ctx, s, l.user, v, answer, nonce[:]); err != nil {
-				return err
+		if good, err = a.check(ctx, s, &given, v); err != nil {
+			return err
+		}
+		if refused() && a.cfg.Refresh != nil {
+			doubt = a.cfg.Refresh(ctx, s.raw)
+			now, there := a.cfg.Accounts.Account(l.user, s.Host)
+			changed := there && (!known || !slices.Equal(now.Verifier.Strings(), v.Strings()))
+			if acc, known = now, there; changed {
+				if good, err = a.compare(ctx, s, &given, &acc.Verifier); err != nil {
+					return err
+				}
+				if a.choosePlugin(&acc.Verifier, plugin) != want { // the client's proof is of no use
+					doubt = Errorf(ErServerShutdown, "the account was changed during the login; try again")
+				}
 			}
 		}
 	}
-	if !good || !known || acc.RequireTLS && !s.secure() {
+	if refused() && doubt != nil {
+		s.asked = true // it counts as a wrong password
+		return doubt
+	}
+	if refused() {
 		return accessDenied(l.user, s.Host, withPassword)
 	}
 	s.AccountHost, s.AccountID = acc.Host, acc.ID
@@ -89,46 +107,58 @@ func (s *Session) ask() ([]byte, error) {
 	return append([]byte(nil), p...), nil
 }
 
-// checkSHA2 is the server side of caching_sha2_password (sha2_password.cc,
-// caching_sha2_password_authenticate). If the digest of the password is cached and matches the
-// answer, the login succeeds at once. Otherwise checkSHA2 asks for the password itself.
+// proof is what a client has sent to show that it knows a password.
+type proof struct {
+	user          string
+	answer, nonce []byte
+	password      []byte // nil unless the client was asked for it
+}
+
+// check checks the answer of a client. For caching_sha2_password, it is the server side of the plugin
+// (sha2_password.cc, caching_sha2_password_authenticate). If the digest of the password is cached and
+// matches the answer, the login succeeds at once. Otherwise check asks for the password itself.
 //
 // Only existing accounts have a cached digest, so the client must not learn whether there is one.
 // That is why a wrong answer to a cached digest also leads to the request for the password.
-func (a *Acceptor) checkSHA2(
-	ctx context.Context,
-	s *Session,
-	user string,
-	v *Verifier,
-	answer, nonce []byte,
-) (bool, error) {
-	digest, cached := a.cache.get(user, v)
-	if checkSHA2(answer, nonce, &digest) && cached {
-		return true, s.WritePacket([]byte{headerMoreData, 3}) // fast_auth_success, then OK
+func (a *Acceptor) check(ctx context.Context, s *Session, p *proof, v *Verifier) (_ bool, err error) {
+	if s.Plugin == PluginCachingSHA2 {
+		digest, cached := a.cache.get(p.user, v)
+		if checkSHA2(p.answer, p.nonce, &digest) && cached {
+			return true, s.WritePacket([]byte{headerMoreData, 3}) // fast_auth_success, then OK
+		}
+		if len(p.answer) != 32 {
+			return false, nil // the answer is not of this plugin
+		}
+		s.asked = true
+		if err := s.WritePacket([]byte{headerMoreData, 4}); err != nil { // perform_full_authentication
+			return false, err
+		}
+		if p.password, err = a.readPassword(s, p.nonce); err != nil {
+			return false, err
+		}
 	}
-	if len(answer) != 32 {
-		return false, nil // the answer is not of this plugin
+	return a.compare(ctx, s, p, v)
+}
+
+// compare checks a proof against a verifier. It does not talk to the client, so it may be repeated.
+func (a *Acceptor) compare(ctx context.Context, s *Session, p *proof, v *Verifier) (bool, error) {
+	if s.Plugin == PluginNative {
+		return v.hasNative() && checkNative(p.answer, p.nonce, v.native), nil
 	}
-	s.asked = true
-	if err := s.WritePacket([]byte{headerMoreData, 4}); err != nil { // perform_full_authentication
-		return false, err
+	if p.password == nil {
+		return false, nil
 	}
-	password, err := a.readPassword(s, nonce)
-	if err != nil || password == nil {
-		return false, err
-	}
-	defer clear(password)
 	select {
 	case a.hashing <- struct{}{}:
 		defer func() { <-a.hashing }()
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
-	if !v.checkPassword(password) {
+	if !v.checkPassword(p.password) {
 		return false, nil
 	}
 	s.asked = false
-	a.cache.put(user, v, password)
+	a.cache.put(p.user, v, p.password)
 	return true, nil
 }
 

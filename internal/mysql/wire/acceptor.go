@@ -39,6 +39,10 @@ type AcceptorConfig struct {
 	// with a digit, too.
 	VersionNow func() string
 	Accounts   Accounts
+	// Refresh, if set, brings Accounts up to date. It is called before a password is refused. If the
+	// account has changed meanwhile, the password is checked again. If Accounts may still be old,
+	// Refresh returns the error that the client gets instead of 1045.
+	Refresh func(ctx context.Context, nc net.Conn) *Error
 	// TLS is offered to clients if it is set: see LoadServerTLS, and package keys.
 	TLS *tls.Config
 	// RSAKey decrypts the passwords of clients without TLS. Without a key, such a client can log in
@@ -143,7 +147,7 @@ type Session struct {
 	nonce       [nonceSize]byte // sent in the greeting
 
 	// asked is true from the request for the password until the password proves right. If the
-	// digest was known, the first answer was wrong.
+	// digest was known, the first answer was wrong. It is also true after the error of Refresh.
 	asked bool
 }
 

@@ -15,6 +15,8 @@ type Admin struct {
 	Listen string // host:port
 	// TokenFile is the file with the token. "" means the file in the data folder.
 	TokenFile string
+	// ReadTokenFile is the same for the read-only token.
+	ReadTokenFile string
 	// TLS has the node's files. Without a certificate, the API does not use TLS. With a CA, a
 	// client certificate signed by it replaces the token. If URL is set, the files belong to the
 	// command.

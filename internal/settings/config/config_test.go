@@ -60,6 +60,7 @@ var samples = map[string]string{
 	"primary-listen":                  "0.0.0.0:5",
 	"admin-listen":                    "127.0.0.2:2",
 	"admin-token-file":                "t",
+	"admin-read-token-file":           "r",
 	"admin-tls-cert":                  "i",
 	"admin-tls-key":                   "j",
 	"admin-tls-ca":                    "k",

@@ -93,6 +93,12 @@ func nodeSettings() []Setting {
 			set:  text(func(c *Config) *string { return &c.Admin.TokenFile }),
 		},
 		{
+			Key: "admin-read-token-file", Value: "FILE",
+			Help: "file with the read-only token for the HTTP API, for monitoring; if not given, the first start " +
+				"creates DIR/keys/admin-read-token",
+			set: text(func(c *Config) *string { return &c.Admin.ReadTokenFile }),
+		},
+		{
 			Key: "admin-tls-cert", Value: "FILE",
 			Help: "certificate (PEM) for the HTTP API, which then uses TLS; a command with --admin presents it to " +
 				"the node",
@@ -160,7 +166,7 @@ func peerSettings() []Setting {
 		},
 		{
 			Key: "election-timeout", Value: "DURATION", Default: "1s",
-			Help: "how long the leader may be silent before the others elect a new one; it sends ten " +
+			Help: "how long the leader may be silent before the others elect a new one; it sends four " +
 				"heartbeats in that time. If its process ends, they do not wait. More for a slow network, and the " +
 				"same on all nodes",
 			set: electionTimeout,

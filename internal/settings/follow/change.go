@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"kingbus/internal/agreed"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -14,9 +15,9 @@ var (
 	// ErrRunning is returned for a change that needs replication to be stopped.
 	ErrRunning = errors.New("replication from the source is running: stop it first")
 	// ErrFollowed is returned by Start if replication is running. Nothing was changed.
-	ErrFollowed = errors.New("replication from the source is running already")
+	ErrFollowed error = agreed.Already("replication from the source is running already")
 	// ErrStopped is returned by Stop if replication is stopped.
-	ErrStopped = errors.New("replication from the source is stopped")
+	ErrStopped error = agreed.Already("replication from the source is stopped")
 	// ErrNoSource is returned by Start if no setting names a source.
 	ErrNoSource = errors.New("no source is configured: neither by the cluster nor in the settings of this node")
 	// ErrBegun is returned for a change of Start if the binlog is no longer empty.

@@ -94,7 +94,7 @@ func (s *Store) Variables() []sql.Variable {
 }
 
 // ErrNotSet is returned by Reset if the cluster has no value for the variable.
-var ErrNotSet = errors.New("the variable is not set for the cluster")
+var ErrNotSet error = agreed.Already("the variable is not set for the cluster")
 
 // Set returns the variables for which the cluster has a value, in the order of Definitions.
 func (s *Store) Set() (names []string, values []sql.Value) {
