@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  build-tags: [cdc]
+  build-tags: [cdc, buildah]
 
 linters:
   default: none

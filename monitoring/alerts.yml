@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. A scrape of a node needs its token:
+# Alert rules for Prometheus. A scrape of a node needs its read-only token:
 #
 #	scrape_configs:
 #	  - job_name: kingbus

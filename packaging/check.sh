@@ -46,6 +46,7 @@ rm -rf "$root/var/lib/kingbus"
 say install
 in_root dpkg --install /old.deb
 in_root kingbus version
+[ -s "$root/usr/share/zsh/vendor-completions/_kingbus" ] || fail "the zsh of Debian does not find the completion"
 [ "$(in_root stat -c %U:%G:%a /var/lib/kingbus)" = kingbus:kingbus:750 ] || fail "/var/lib/kingbus is $(in_root stat -c %U:%G:%a /var/lib/kingbus)"
 in_root kingbus config check /etc/kingbus/kingbus.yaml
 [ "$(in_root stat -c %U:%G:%a /etc/kingbus/kingbus.yaml)" = root:kingbus:640 ] || fail "the settings are $(in_root stat -c %U:%G:%a /etc/kingbus/kingbus.yaml)"

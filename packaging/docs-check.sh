@@ -324,6 +324,7 @@ play() {
 		:'```sh' | :'```sql') perform '' ''; kind=${text#'```'} state=first line=$n commands='' ;;
 		:'```text'*) how=${text#'```text'} how=${how# } state=text want='' ;;
 		:'```'*) state=other ;;
+		:'## '*) perform '' ''; [ "$page" != docs/kubernetes.md ] || kubernetes_heading "$text" ;;
 		first:'# on '* | first:'-- on '*) where=${text#*on } state=commands ;;
 		first:*) fail "$page:$n: the first line of a block of commands says on which hosts: # on k1 k2" ;;
 		commands:'```' | other:'```') state='' ;;
@@ -343,7 +344,7 @@ blocks=0
 cp -r "$docs" /mnt/docs # the original may change meanwhile
 docs=/mnt/docs
 # Each page needs what the pages before it have created.
-pages="install container single-node cluster instances kubernetes accounts new-replica move-replica retention slots backup archive
+pages="install container kubernetes single-node cluster instances accounts new-replica move-replica retention slots backup archive
 	restore find-position replace-node lost-majority upgrade semi-sync managed-mysql monitoring status certificates
 	switch-source mysql-8.4 find-source orchestrator
 	cdc cdc/debezium cdc/flink-cdc cdc/canal cdc/maxwell cdc/go-mysql cdc/zongji cdc/python failover"

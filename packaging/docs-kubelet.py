@@ -101,13 +101,15 @@ class Pod:
             sh("find", folder, "-type", "d", "-exec", "chmod", "g+s", "{}", "+")
             return folder
         folder = f"{self.dir}/{volume['name']}"
-        os.mkdir(folder)
+        os.makedirs(f"{folder}/..1")  # each file is a link through ..data, as a kubelet makes it
+        os.symlink("..1", f"{folder}/..data")
         secret = api("GET", f"/api/v1/namespaces/{self.namespace}/secrets/{volume['secret']['secretName']}")
         for name, text in secret["data"].items():
+            os.symlink(f"..data/{name}", f"{folder}/{name}")
             with open(f"{folder}/{name}", "wb") as f:
                 f.write(base64.b64decode(text))
             os.chown(f"{folder}/{name}", 0, group)
-            os.chmod(f"{folder}/{name}", volume["secret"]["defaultMode"])
+            os.chmod(f"{folder}/{name}", volume["secret"]["defaultMode"] | 0o440)
         return folder
 
     def env(self):
@@ -144,13 +146,24 @@ class Pod:
         probe = self.container["readinessProbe"]
         self.next = time.time() + probe["periodSeconds"]
         try:
-            command = enter(self.process.pid, self.security, probe["exec"]["command"])
-            ok = subprocess.run(command, timeout=probe["timeoutSeconds"], capture_output=True, env=self.env()).returncode == 0
-        except (subprocess.TimeoutExpired, IndexError, FileNotFoundError):
+            ok = self.get(probe) if "httpGet" in probe else self.execute(probe)
+        except (subprocess.TimeoutExpired, IndexError, OSError):
             ok = False
         self.failed = 0 if ok else self.failed + 1
         if ok or self.failed >= probe["failureThreshold"]:
             self.ready = ok
+
+    def execute(self, probe):
+        command = enter(self.process.pid, self.security, probe["exec"]["command"])
+        return subprocess.run(command, timeout=probe["timeoutSeconds"], capture_output=True, env=self.env()).returncode == 0
+
+    def get(self, probe):
+        """Asks the address of the pod. A kubelet sends no token, and accepts any certificate."""
+        get = probe["httpGet"]
+        port = {p["name"]: p["containerPort"] for p in self.container["ports"]}[get["port"]]
+        url = f"{get['scheme'].lower()}://{self.ip}:{port}{get['path']}"
+        with urllib.request.urlopen(url, context=TRUST, timeout=probe["timeoutSeconds"]) as answer:
+            return answer.status == 200
 
     def report(self):
         now = self.started

@@ -4,17 +4,33 @@
 # The API server, its controllers, the scheduler, kubectl and helm are the real ones, from conda-forge.
 # The machines exist only in the API server, and docs-kubelet.py runs their pods. `kubectl exec` is
 # replaced, because it needs a kubelet.
+#
+# The source commits transactions from the first step of the page to the last. Then the binlog of each pod
+# is compared with the source's, and a real Prometheus scrapes the pods. Meanwhile, r1 is a replica of
+# the service.
 
 kubernetes_programs=${KINGBUS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kingbus}/kubernetes
+prometheus_programs=${kubernetes_programs%/*}/prometheus
+# The module of the Prometheus operator has the schemas of its objects.
+prometheus_operator=github.com/prometheus-operator/prometheus-operator@v0.85.0
+
+# conda_forge FOLDER PACKAGE… installs packages, once.
+conda_forge() {
+	local folder=$1
+	shift
+	[ -e "$folder/done" ] && return
+	say "$* into $folder"
+	rm -rf "$folder"
+	micromamba create --yes --quiet --prefix "$folder" --override-channels --channel conda-forge "$@" >/dev/null ||
+		fail "micromamba: no $*"
+	touch "$folder/done"
+}
 
 # fetch_kubernetes installs the programs into the cache, while there is a network.
 fetch_kubernetes() {
-	[ -e "$kubernetes_programs/done" ] && return
-	say "Kubernetes into $kubernetes_programs"
-	rm -rf "$kubernetes_programs"
-	micromamba create --yes --quiet --prefix "$kubernetes_programs" --override-channels --channel conda-forge \
-		kubernetes-server kubernetes-client kubernetes-helm etcd >/dev/null || fail "micromamba: no Kubernetes"
-	touch "$kubernetes_programs/done"
+	conda_forge "$kubernetes_programs" kubernetes-server kubernetes-client kubernetes-helm etcd
+	conda_forge "$prometheus_programs" prometheus
+	go mod download "$prometheus_operator"
 }
 
 # unit NAME COMMAND…: a service of c1.
@@ -28,7 +44,81 @@ unit() {
 
 stop_kubernetes() {
 	kill "$kubelet" # its pods end, too
+	[ -e /mnt/stop-writes ] || fail "the pods were not compared with the source: the page has no section Uninstall"
 	on c1 systemctl stop kube-scheduler kube-controller-manager kube-apiserver etcd
+	# The next pages get the source and r1 as they were.
+	on r1 systemctl stop mysql
+	rm -r /mnt/r1/var/lib/mysql /mnt/r1/etc/mysql/conf.d/replica.cnf
+	mv /mnt/r1/var/lib/mysql.before /mnt/r1/var/lib/mysql
+	on r1 systemctl start mysql
+	on db1 mysql --execute 'DROP DATABASE writes; DROP USER kingbus; RESET BINARY LOGS AND GTIDS'
+}
+
+# write commits up to 50 transactions per second, and ends a binlog file after each 200. It stops when
+# /mnt/stop-writes exists.
+write() {
+	local n=0
+	echo 'CREATE DATABASE writes; CREATE TABLE writes.t (n INT PRIMARY KEY, b BLOB);'
+	until [ -e /mnt/stop-writes ]; do
+		n=$((n + 1))
+		echo "INSERT INTO writes.t VALUES ($n, RANDOM_BYTES(1000));"
+		[ $((n % 200)) != 0 ] || echo 'FLUSH BINARY LOGS;'
+		sleep 0.02
+	done
+	echo 'FLUSH BINARY LOGS;'
+}
+
+# kubernetes_heading HEADING runs before each section of the page.
+kubernetes_heading() {
+	case $1 in
+	'## Turn on TLS and monitoring') start_replica ;;
+	'## Uninstall')
+		touch /mnt/stop-writes
+		wait "$writer" || fail "the writes on db1 ended early"
+		compare_binlogs
+		compare_replica
+		on c1 python3 "$PWD/packaging/docs-prometheus.py" "$prometheus_programs/bin/prometheus" ||
+			fail "Prometheus does not monitor the pods"
+		;;
+	esac
+}
+
+start_replica() {
+	on r1 systemctl stop mysql
+	cp -a /mnt/r1/var/lib/mysql /mnt/r1/var/lib/mysql.before
+	printf '[mysqld]\nserver_id = 2\ngtid_mode = ON\nenforce_gtid_consistency = ON\n' | put r1 /etc/mysql/conf.d/replica.cnf
+	on r1 systemctl start mysql
+	on r1 mysql --execute "CHANGE REPLICATION SOURCE TO SOURCE_HOST='kingbus', SOURCE_PORT=3307, SOURCE_USER='repl',
+		SOURCE_PASSWORD='repl-secret', SOURCE_SSL=1, SOURCE_AUTO_POSITION=1, SOURCE_CONNECT_RETRY=2,
+		SOURCE_RETRY_COUNT=1000; START REPLICA"
+}
+
+compare_replica() {
+	local gtids state='CHECKSUM TABLE writes.t; SELECT @@gtid_executed'
+	gtids=$(on db1 mysql --skip-column-names --execute 'SELECT @@gtid_executed')
+	on r1 mysql --execute "DO WAIT_FOR_EXECUTED_GTID_SET('$gtids', 120)"
+	[ "$(on r1 mysql --execute "$state")" = "$(on db1 mysql --execute "$state")" ] ||
+		fail "r1 differs from the source: $(on r1 mysql --vertical --execute 'SHOW REPLICA STATUS')"
+	say "the replica of the service has the source's rows"
+}
+
+# compare_binlogs reads the finished binlog files from each pod as a client, and compares them with the
+# files of the source.
+compare_binlogs() {
+	local source=/mnt/db1/var/lib/mysql files pod file rows deadline=$((SECONDS + 120))
+	files=$(on db1 mysql --skip-column-names --execute 'SHOW BINARY LOGS' | cut -f1 | head -n -1)
+	[ "$(wc -l <<<"$files")" -gt 1 ] || fail "the source has hardly written anything: $files"
+	for pod in kingbus-0 kingbus-1 kingbus-2; do
+		mkdir "/mnt/c1/root/$pod"
+		until on c1 mysqlbinlog --read-from-remote-server --host=$pod.kingbus-nodes --port=3307 --user=repl \
+			--password=repl-secret --raw --result-file=$pod/ $files 2>/mnt/mysqlbinlog.log &&
+			(for file in $files; do cmp "$source/$file" "/mnt/c1/root/$pod/$file" || exit; done) >>/mnt/mysqlbinlog.log 2>&1; do
+			[ $SECONDS -lt $deadline ] || fail "$pod does not have the binlog of the source: $(cat /mnt/mysqlbinlog.log)"
+			sleep 0.5 # it may still lack the last events
+		done
+	done
+	rows=$(on db1 mysql --skip-column-names --execute 'SELECT COUNT(*) FROM writes.t')
+	say "each pod has the source's $(wc -l <<<"$files") files with $rows inserts, $(cd $source && cat $files | wc -c) bytes"
 }
 
 kubernetes() {
@@ -85,6 +175,12 @@ kubernetes() {
 		END
 	done | put c1 $k8s/machines.yaml
 	on c1 kubectl apply --filename $k8s/machines.yaml >/dev/null
+	for name in servicemonitors prometheusrules; do
+		on c1 kubectl create --filename \
+			"$(go env GOMODCACHE)/$prometheus_operator/example/prometheus-operator-crd/monitoring.coreos.com_$name.yaml" >/dev/null
+	done
+	write | on db1 mysql &
+	writer=$!
 	python3 packaging/docs-kubelet.py run "$api" "$package/kingbus-image.tar" >/mnt/kubelet.log 2>&1 &
 	kubelet=$!
 }

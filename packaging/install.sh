@@ -12,6 +12,7 @@ cd "$(dirname "$0")/.."
 : "${PREFIX:?}"
 to=${DESTDIR:-}$PREFIX
 share=$to/share
+zsh=$share/zsh/${ZSH_FUNCTIONS:-site-functions} # below /usr, Debian's zsh reads only vendor-completions
 system() { [ -z "${DESTDIR:-}" ] && [ "$(id -u)" = 0 ]; }
 
 # copy FOLDER FILE…
@@ -24,13 +25,17 @@ copy() {
 
 case $1 in
 install)
-	install -d "$to/bin" "$share/man/man1" "$share/bash-completion/completions" "$share/zsh/site-functions" \
+	if ! bin/kingbus version >/dev/null; then
+		echo "install.sh: bin/kingbus does not run on this machine: run make build, without GOARCH" >&2
+		exit 1
+	fi
+	install -d "$to/bin" "$share/man/man1" "$share/bash-completion/completions" "$zsh" \
 		"$share/fish/vendor_completions.d" "$to/lib/systemd/system"
 	install -m 755 bin/kingbus "$to/bin/kingbus.new"
 	mv "$to/bin/kingbus.new" "$to/bin/kingbus" # at once, so that the old program can run meanwhile
 	bin/kingbus man "$share/man/man1"
 	bin/kingbus completion bash >"$share/bash-completion/completions/kingbus"
-	bin/kingbus completion zsh >"$share/zsh/site-functions/_kingbus"
+	bin/kingbus completion zsh >"$zsh/_kingbus"
 	bin/kingbus completion fish >"$share/fish/vendor_completions.d/kingbus.fish"
 	unit=$to/lib/systemd/system/kingbus
 	sed "s#/usr/#$PREFIX/#" packaging/kingbus.service >"$unit.service"
@@ -60,7 +65,7 @@ uninstall)
 		;;
 	esac
 	rm -rf "$to/bin/kingbus" "$share/man/man1/kingbus.1" "$share"/man/man1/kingbus-*.1 \
-		"$share/bash-completion/completions/kingbus" "$share/zsh/site-functions/_kingbus" \
+		"$share/bash-completion/completions/kingbus" "$zsh/_kingbus" \
 		"$share/fish/vendor_completions.d/kingbus.fish" "$to/lib/systemd/system/kingbus.service" \
 		"$to/lib/systemd/system/kingbus@.service" "$share/kingbus" "$share/doc/kingbus"
 	if system; then

@@ -137,18 +137,18 @@ spec:
           env:
             - name: KINGBUS_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: KINGBUS_PEER_LISTEN
-              value: 0.0.0.0:8407
             - name: KINGBUS_INITIAL_CLUSTER
               valueFrom: {configMapKeyRef: {name: kingbus, key: initial-cluster}}
-            - name: KINGBUS_PEER_SECRET_FILE
-              value: /etc/kingbus/secret/peer-secret
             - name: KINGBUS_ADMIN_TOKEN_FILE
-              value: /etc/kingbus/secret/admin-token
-            - name: KINGBUS_SOURCE_PASSWORD_FILE
-              value: /etc/kingbus/secret/source-password
+              value: "/etc/kingbus/secret/admin-token"
+            - name: KINGBUS_PEER_LISTEN
+              value: "0.0.0.0:8407"
+            - name: KINGBUS_PEER_SECRET_FILE
+              value: "/etc/kingbus/secret/peer-secret"
             - name: KINGBUS_SOURCE
               value: "mysql://kingbus@db1:3306"
+            - name: KINGBUS_SOURCE_PASSWORD_FILE
+              value: "/etc/kingbus/secret/source-password"
             - name: KINGBUS_SOURCE_TLS
               value: "pinned"
           ports:

@@ -134,19 +134,43 @@ func TestChart(t *testing.T) {
 	if err != nil || !strings.Contains(out, `up{job="shop"} == 0`) || !strings.Contains(out, "scheme: HTTPS") {
 		t.Errorf("monitoring: %v\n%s", err, out)
 	}
+	if !strings.Contains(out, "key: admin-read-token}") || !strings.Contains(out, "KINGBUS_ADMIN_READ_TOKEN_FILE") {
+		t.Error("Prometheus does not get the read-only token")
+	}
+	t.Run("values", func(t *testing.T) { chartValues(t, helm) })
+}
 
-	// Helm reads each number in a file of values as a float.
-	values := filepath.Join(t.TempDir(), "values.yaml")
-	const settings = "settings: {source: 'mysql://u@db1', source-password-command: /token, memory-limit: 536870912}"
-	if err := os.WriteFile(values, []byte(settings), 0o644); err != nil {
-		t.Fatal(err)
+// chartValues checks the variables and labels that the chart renders for a file of values.
+func chartValues(t *testing.T, helm string) {
+	render := func(values string) (string, error) {
+		file := filepath.Join(t.TempDir(), "values.yaml")
+		if err := os.WriteFile(file, []byte(values), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return command(t, nil, helm, "template", "shop", "packaging/chart", "--values", file)
 	}
-	out, err = command(t, nil, helm, "template", "shop", "packaging/chart", "--values", values)
-	if err != nil || !strings.Contains(out, `value: "536870912"`) {
-		t.Errorf("a large number is not written in full: %v\n%s", err, out)
+	const monitoring = "{tlsSecret: tls, monitoring: true, monitoringLabels: {release: prometheus}}"
+	for _, tc := range []struct {
+		values, text string
+		times        int
+	}{
+		// Helm reads each number in a file of values as a float.
+		{"settings: {memory-limit: 536870912}", `value: "536870912"`, 1},
+		// A node refuses a file with the password beside source-password-command.
+		{"settings: {source: 'mysql://u@db1', source-password-command: /token}", "SOURCE_PASSWORD_FILE", 0},
+		// Server-side apply refuses a variable that a container has twice.
+		{"settings: {source: 'mysql://u@db1', source-password-file: /other}", "SOURCE_PASSWORD_FILE", 1},
+		{"settings: {source: 'mysql://u@db1', source-password-file: /other}", `value: "/other"`, 1},
+		{"settings: {source-compression: [zstd, zlib]}", `value: "zstd,zlib"`, 1},
+		{"envFrom: [{secretRef: {name: s3-keys}}]", "name: s3-keys", 1},
+		{monitoring, "release: prometheus", 2},
+	} {
+		if out, err := render(tc.values); err != nil || strings.Count(out, tc.text) != tc.times {
+			t.Errorf("%s does not give %s %d times: %v", tc.values, tc.text, tc.times, err)
+		}
 	}
-	if strings.Contains(out, "KINGBUS_SOURCE_PASSWORD_FILE") {
-		t.Error("a node refuses a file with the password beside source-password-command")
+	if out, err := render("settings: {node-name: a}"); err == nil || !strings.Contains(out, "the chart sets") {
+		t.Errorf("one name for all nodes: %v", err)
 	}
 }
 
@@ -210,6 +234,32 @@ func TestUninstallElsewhere(t *testing.T) {
 		if err != nil || strings.Contains(out, "systemctl stop") || strings.Contains(out, "systemctl disable") {
 			t.Errorf("%v: %s", err, out)
 		}
+	}
+}
+
+// TestInstallForeignProgram: after `make image GOARCH=arm64`, bin/kingbus does not run on this machine. It must
+// not replace the installed program.
+func TestInstallForeignProgram(t *testing.T) {
+	dir := t.TempDir()
+	script, err := os.ReadFile("install.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string]string{
+		"packaging/install.sh": string(script), "bin/kingbus": "\x7fELF\x00", "to/usr/bin/kingbus": "installed",
+	} {
+		path := filepath.Join(dir, name)
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	out, err := command(t, []string{"PREFIX=/usr", "DESTDIR=" + dir + "/to"}, dir+"/packaging/install.sh", "install")
+	if err == nil || !strings.Contains(out, "run make build") {
+		t.Errorf("%v: %s", err, out)
+	}
+	if got, err := os.ReadFile(dir + "/to/usr/bin/kingbus"); err != nil || string(got) != "installed" {
+		t.Errorf("the installed program is now %q: %v", got, err)
 	}
 }
 

@@ -11,11 +11,15 @@ settings:
   source: "" # mysql://kingbus@db1:3306
   source-tls: pinned
 
-# The secret with the keys peer-secret, admin-token and source-password.
+# The secret with the keys peer-secret, admin-token and source-password, and for monitoring
+# admin-read-token. Each key is a file in /etc/kingbus/secret.
 secret: kingbus
 
-# A secret with the certificate of the nodes: tls.crt, tls.key and ca.crt. With it, other pods can use
-# the HTTP API, such as Prometheus. Without it, only commands in the pods can.
+# More variables, such as the AWS keys for an archive: [{secretRef: {name: kingbus-s3}}]
+envFrom: []
+
+# A secret with the certificate of the nodes: tls.crt, tls.key and ca.crt. With it, replicas can verify
+# the nodes, and other pods can use the HTTP API. Without it, only commands in the pods can.
 tlsSecret: ""
 
 storage:
@@ -40,4 +44,7 @@ nodeSelector: {}
 tolerations: []
 
 # A ServiceMonitor, alerts and a dashboard, for the Prometheus operator. This needs tlsSecret.
+# Prometheus gets the read-only token.
 monitoring: false
+# The labels by which Prometheus selects the ServiceMonitor and the alerts: {release: prometheus}
+monitoringLabels: {}

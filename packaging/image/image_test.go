@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -98,12 +99,18 @@ func unpack(t *testing.T, text []byte, root string) config {
 	if err != nil || digest(layer) != conf.RootFS.DiffIDs[0] {
 		t.Fatalf("the layer has %s, and %s in the configuration: %v", digest(layer), conf.RootFS.DiffIDs[0], err)
 	}
+	extract(t, layer, root)
+	return conf.Config
+}
+
+// extract unpacks a layer into root, with the owners in it.
+func extract(t *testing.T, layer []byte, root string) {
+	t.Helper()
 	cmd := exec.Command("tar", "--extract", "--same-owner", "--same-permissions", "--directory", root)
 	cmd.Stdin = bytes.NewReader(layer)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v: %s", err, out)
 	}
-	return conf.Config
 }
 
 // start makes what a container runtime makes: namespaces, a read-only root with /proc, and a volume.
@@ -117,7 +124,7 @@ mount -o remount,bind,ro "$root"
 mount -t proc proc "$root/proc"
 exec chroot --userspec="$user" "$root" "$@"`
 
-// TestContainer runs the image: as its user, with a read-only root, and as process 1.
+// TestContainer runs the image that this program writes.
 func TestContainer(t *testing.T) {
 	if os.Getuid() != 0 {
 		if os.Getenv("CI") != "" {
@@ -130,7 +137,12 @@ func TestContainer(t *testing.T) {
 		t.Fatal(err)
 	}
 	root := t.TempDir()
-	conf := unpack(t, text.Bytes(), root)
+	runContainer(t, root, unpack(t, text.Bytes(), root))
+}
+
+// runContainer runs an unpacked image: as its user, with a read-only root, and as process 1.
+func runContainer(t *testing.T, root string, conf config) {
+	t.Helper()
 	if err := errors.Join(os.Chmod(root, 0o755), os.Mkdir(filepath.Join(root, "proc"), 0o755)); err != nil {
 		t.Fatal(err)
 	}
@@ -235,6 +247,14 @@ func TestDockerfile(t *testing.T) {
 		if im, err := parse(stage + line + "\n"); err == nil {
 			t.Errorf("%s is accepted: %+v", line, im)
 		}
+	}
+}
+
+// TestGoVersion: the first stage has the Go of go.mod. No test pulls that image.
+func TestGoVersion(t *testing.T) {
+	version := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(read(t, "../../go.mod"))[1]
+	if want := fmt.Appendf(nil, "\nFROM golang:%s ", version); !bytes.Contains(read(t, "../Dockerfile"), want) {
+		t.Errorf("the Dockerfile has no line%s", want)
 	}
 }
 

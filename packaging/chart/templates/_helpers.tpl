@@ -14,3 +14,36 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if $i }},{{ end }}{{ $.Release.Name }}-{{ $i }}={{ $.Release.Name }}-{{ $i }}.{{ $.Release.Name }}-nodes:8407
 {{- end }}
 {{- end }}
+
+{{- /* The settings of all nodes, as variables. Those of the values replace those of the chart. */ -}}
+{{- define "kingbus.settings" -}}
+{{- $all := dict "peer-listen" "0.0.0.0:8407" }}
+{{- $_ := set $all "peer-secret-file" "/etc/kingbus/secret/peer-secret" }}
+{{- $_ = set $all "admin-token-file" "/etc/kingbus/secret/admin-token" }}
+{{- if and .Values.settings.source (not (index .Values.settings "source-password-command")) }}
+{{- $_ = set $all "source-password-file" "/etc/kingbus/secret/source-password" }}
+{{- end }}
+{{- if .Values.monitoring }}
+{{- $_ = set $all "admin-read-token-file" "/etc/kingbus/secret/admin-read-token" }}
+{{- end }}
+{{- if .Values.tlsSecret }}
+{{- $_ = set $all "admin-listen" "0.0.0.0:8307" }}
+{{- range list "admin-tls" "tls" }}
+{{- $_ = set $all (print . "-cert") "/etc/kingbus/tls/tls.crt" }}
+{{- $_ = set $all (print . "-key") "/etc/kingbus/tls/tls.key" }}
+{{- end }}
+{{- end }}
+{{- range $name, $value := .Values.settings }}
+{{- if has $name (list "node-name" "initial-cluster") }}
+{{- fail (printf "remove settings.%s: the chart sets it" $name) }}
+{{- end }}
+{{- /* join also takes a single value, but would write a large number as 1e+06. */}}
+{{- $_ = set $all $name (ternary (toJson $value) (join "," $value) (kindIs "float64" $value)) }}
+{{- end }}
+{{- range $name, $text := $all }}
+{{- if $text }}
+- name: KINGBUS_{{ $name | upper | replace "-" "_" }}
+  value: {{ quote $text }}
+{{- end }}
+{{- end }}
+{{- end }}

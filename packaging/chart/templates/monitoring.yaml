@@ -5,6 +5,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "kingbus.labels" . | nindent 4 }}
+    {{- with .Values.monitoringLabels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   jobLabel: app.kubernetes.io/instance
   selector:
@@ -14,7 +15,7 @@ spec:
     - port: admin
       scheme: https
       authorization:
-        credentials: {name: {{ .Values.secret }}, key: admin-token}
+        credentials: {name: {{ .Values.secret }}, key: admin-read-token}
       tlsConfig:
         ca: {secret: {name: {{ $tls }}, key: ca.crt}}
         serverName: {{ .Release.Name }}
@@ -24,6 +25,7 @@ kind: PrometheusRule
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "kingbus.labels" . | nindent 4 }}
+    {{- with .Values.monitoringLabels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
 {{ .Files.Get "files/alerts.yml" | replace "job=\"kingbus\"" (printf "job=%q" .Release.Name) | indent 2 }}
 ---

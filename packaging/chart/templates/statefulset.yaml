@@ -68,36 +68,12 @@ spec:
           env:
             - name: KINGBUS_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: KINGBUS_PEER_LISTEN
-              value: 0.0.0.0:8407
             - name: KINGBUS_INITIAL_CLUSTER
               valueFrom: {configMapKeyRef: {name: {{ .Release.Name }}, key: initial-cluster}}
-            - name: KINGBUS_PEER_SECRET_FILE
-              value: /etc/kingbus/secret/peer-secret
-            - name: KINGBUS_ADMIN_TOKEN_FILE
-              value: /etc/kingbus/secret/admin-token
-            {{- if and .Values.settings.source (not (index .Values.settings "source-password-command")) }}
-            - name: KINGBUS_SOURCE_PASSWORD_FILE
-              value: /etc/kingbus/secret/source-password
-            {{- end }}
-            {{- if .Values.tlsSecret }}
-            - name: KINGBUS_ADMIN_LISTEN
-              value: 0.0.0.0:8307
-            {{- range list "ADMIN_TLS" "TLS" }}
-            - name: KINGBUS_{{ . }}_CERT
-              value: /etc/kingbus/tls/tls.crt
-            - name: KINGBUS_{{ . }}_KEY
-              value: /etc/kingbus/tls/tls.key
-            {{- end }}
-            {{- end }}
-            {{- range $name, $value := .Values.settings }}
-            {{- if ne (toString $value) "" }}
-            {{- /* toString would write a large number as 1e+06. */}}
-            {{- $text := ternary (toJson $value) (toString $value) (kindIs "float64" $value) }}
-            - name: KINGBUS_{{ $name | upper | replace "-" "_" }}
-              value: {{ quote $text }}
-            {{- end }}
-            {{- end }}
+            {{- include "kingbus.settings" . | trim | nindent 12 }}
+          {{- with .Values.envFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - {name: mysql, containerPort: 3307}
             - {name: peers, containerPort: 8407}
