@@ -52,6 +52,9 @@ func newNodes(
 			"--source-tls", "pinned",
 			"--replica-user", replicaUser, "--replica-password-file", f.File(passwordFile),
 			"--retain-size", "1GiB", "--shutdown-timeout", "5s"}
+		if cfg.Pictures != "" { // a picture shows the first leader, which has a replica, even on a busy machine
+			k.args = append(k.args, "--election-timeout", "3s")
+		}
 		if k.peer != "" {
 			k.args = append(
 				k.args,

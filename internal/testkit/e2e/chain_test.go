@@ -85,7 +85,7 @@ func finish(t *testing.T, what string, done <-chan error) {
 // commit.
 func (c *cluster) hangs(what string, done <-chan error) {
 	c.t.Helper()
-	c.awaitLeader().await("a commit to wait for replicas: "+what, chained(semisync.ChainHolds, 1))
+	c.awaitOnLeader("a commit to wait for replicas: "+what, chained(semisync.ChainHolds, 1))
 	select {
 	case err := <-done:
 		c.t.Fatalf("%s was confirmed too early: %v", what, err)
@@ -130,12 +130,12 @@ func TestChained(t *testing.T) {
 	for i := range 30 {
 		finish(t, "a commit", commit(src, fmt.Sprintf("INSERT INTO d.t (b) VALUES ('%d')", i)))
 	}
-	leader = c.awaitLeader()
-	leader.await("two replicas, and nothing to wait", func(s admin.Status) bool {
+	c.awaitOnLeader("two replicas, and nothing to wait", func(s admin.Status) bool {
 		return chained(semisync.ChainWaits, 0)(s) && len(s.Source.SemiSync.Chain.Have) == 2
 	})
 
 	// One replica hangs, and the leader is killed while a commit waits for the replica.
+	leader.insist("node", "transfer", leader.name) // after an election, the leader may be the node of a replica
 	b.Pause()
 	waits := commit(src, "INSERT INTO d.t (b) VALUES ('waits')")
 	c.hangs("while a replica hangs", waits)
@@ -206,8 +206,7 @@ func TestChainedRotating(t *testing.T) {
 	}
 
 	leader.kill()
-	next := c.awaitLeader()
-	next.await("the source to wait for kingbus", func(s admin.Status) bool {
+	c.awaitOnLeader("the source to wait for kingbus", func(s admin.Status) bool {
 		return s.Source.SemiSync.State == semisync.StateWaiting && chained(semisync.ChainWaits, 0)(s)
 	})
 	finish(t, "a commit with the next leader", commit(src, "INSERT INTO d.t VALUES (-1)"))
@@ -279,7 +278,7 @@ func TestChainedByStatement(t *testing.T) {
 	for i := range 20 {
 		finish(t, "a commit", commit(src, fmt.Sprintf("INSERT INTO d.t (b) VALUES ('%d')", i)))
 	}
-	leader.await("replicas to be waited for", chained(semisync.ChainWaits, 0))
+	c.awaitOnLeader("replicas to be waited for", chained(semisync.ChainWaits, 0))
 	a.Pause()
 	waits := commit(src, "INSERT INTO d.t (b) VALUES ('waits')")
 	c.hangs("while the replica hangs", waits)
@@ -293,9 +292,9 @@ func TestChainedByStatement(t *testing.T) {
 	c.hangs("under another leader", waits)
 	leader.start()
 	c.hangs("with all nodes", waits)
-	if got := leader.say("SELECT @@global.kingbus_acknowledge"); got != "quorum+1" {
-		t.Errorf("the node that was started again says %q", got)
-	}
+	eventually(t, "the setting on the node that was started again", func() bool {
+		return leader.say("SELECT @@global.kingbus_acknowledge") == "quorum+1"
+	})
 	follower.say("SET GLOBAL kingbus_acknowledge_on_timeout = 'degrade'")
 	finish(t, "the commit that waited too long", waits)
 	a.Resume()

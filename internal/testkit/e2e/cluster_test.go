@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -103,6 +105,21 @@ func (n *node) insist(args ...string) string {
 	}
 }
 
+// awaitPeers waits until this node can be compared with all others. It knows them from their last
+// reports, so a node may still count as down, or as one that fetches its log.
+func (n *node) awaitPeers() *node {
+	n.t.Helper()
+	n.await("the reports of all nodes", func(s admin.Status) bool {
+		for _, m := range s.Cluster.Members {
+			if !m.Up || m.Installing != nil {
+				return false
+			}
+		}
+		return true
+	})
+	return n
+}
+
 // fit returns the nodes that can answer: the processes that run, and are not frozen.
 func (c *cluster) fit() []*node {
 	var fit []*node
@@ -146,6 +163,27 @@ func (c *cluster) awaitLeader() *node {
 	}
 	c.t.Fatal("there is no leader that all know and that follows the source")
 	return nil
+}
+
+// awaitOnLeader waits until ok returns true for the status of the leader, and returns that node.
+// Only the leader shows its connection to the source, and leadership may move meanwhile.
+func (c *cluster) awaitOnLeader(what string, ok func(admin.Status) bool) *node {
+	c.t.Helper()
+	n := c.awaitLeader()
+	for late := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+		s, err := n.status()
+		switch {
+		case err == nil && s.Node.Leader && ok(s):
+			return n
+		case n.died():
+			c.t.Fatalf("%s: %s ended by itself: %v", what, n.name, n.proc.Err)
+		case time.Now().After(late):
+			text, _ := json.MarshalIndent(s, "", "  ")
+			c.t.Fatalf("timeout while waiting for %s on the leader, %s: %v\n%s", what, n.name, err, text)
+		case !s.Node.Leader:
+			n = cmp.Or(c.leader(), n)
+		}
+	}
 }
 
 // follow makes rep a replica of a node, and puts all nodes into the failover list of rep. It has

@@ -50,7 +50,7 @@ func TestCuts(t *testing.T) {
 		x.round(rand.New(rand.NewPCG(seed, uint64(round))), round)
 	}
 	x.book.stop()
-	if out, err := x.c.awaitLeader().run("verify"); err != nil {
+	if out, err := x.c.awaitLeader().awaitPeers().run("verify"); err != nil {
 		t.Errorf("verify: %v\n%s", err, out)
 	}
 	if len(x.without) == 0 {
@@ -196,7 +196,7 @@ func (p partition) ways() (ways []way) {
 // round cuts hosts off from each other, heals the cut, and waits until all is well again.
 func (x *partitions) round(r *rand.Rand, round int) {
 	x.t.Helper()
-	x.c.awaitLeader().await("the source to be safe", func(s admin.Status) bool {
+	x.c.awaitOnLeader("the source to be safe", func(s admin.Status) bool {
 		return s.Source.SemiSync.State == semisync.StateWaiting
 	})
 	p, next, old := x.draw(r, round), x.draw(r, r.IntN(3)), x.source

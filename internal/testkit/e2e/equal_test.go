@@ -54,7 +54,7 @@ func everywhere(t *testing.T, c *cluster, replicas ...*mysqltest.Instance) {
 	}
 	size := sameFiles(t, c)
 	for _, name := range c.names {
-		if out, err := c.nodes[name].run("verify"); err != nil {
+		if out, err := c.nodes[name].awaitPeers().run("verify"); err != nil {
 			t.Errorf("verify, sent to %s: %v\n%s", name, err, out)
 		}
 	}

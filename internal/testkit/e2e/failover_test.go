@@ -48,7 +48,7 @@ func TestFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	insertThrough(t, one, dir)
-	n.await("the source to be safe", func(s admin.Status) bool {
+	c.awaitOnLeader("the source to be safe", func(s admin.Status) bool {
 		return s.Source.SemiSync.State == semisync.StateWaiting && len(s.Source.SemiSync.Risks) == 0
 	})
 	out, err := n.run("source", "failover")
@@ -90,7 +90,7 @@ func TestFailover(t *testing.T) {
 func (c *cluster) awaitSource(servers []*mysqltest.Instance) *mysqltest.Instance {
 	c.t.Helper()
 	var source *mysqltest.Instance
-	c.awaitLeader().await("another source", func(s admin.Status) bool {
+	c.awaitOnLeader("another source", func(s admin.Status) bool {
 		i := slices.IndexFunc(servers, func(inst *mysqltest.Instance) bool {
 			return strings.EqualFold(s.Source.ServerUUID, inst.UUID)
 		})

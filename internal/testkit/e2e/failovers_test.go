@@ -157,7 +157,7 @@ func newLosses(t *testing.T, gated bool) *losses {
 	}})
 	x.readers = append(x.readers, reader)
 	x.c.nodes["n3"].follow(ctx, reader, "SOURCE_LOG_FILE='binlog.000001', SOURCE_LOG_POS=4, SOURCE_CONNECT_RETRY=1")
-	x.c.awaitLeader().await("the source to be safe", func(s admin.Status) bool {
+	x.c.awaitOnLeader("the source to be safe", func(s admin.Status) bool {
 		return s.Source.SemiSync.State == semisync.StateWaiting
 	})
 	return x

@@ -49,6 +49,10 @@ func TestIgnoreServerIDs(t *testing.T) {
 		); err != nil {
 			t.Fatalf("%v; %v", err, threads(t, rep))
 		}
+		eventually(t, rep.Name+" reads the last transaction, which it ignores", func() bool {
+			s := threads(t, rep)
+			return s["Source_Log_File"]+":"+s["Read_Source_Log_Pos"] == endOf(t, d.src)
+		})
 	}
 	want, got := threads(t, direct), threads(t, behind)
 	for _, name := range append([]string{"Source_Log_File", "Read_Source_Log_Pos"}, shown...) {

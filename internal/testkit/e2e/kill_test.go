@@ -45,6 +45,7 @@ func startWriters(t *testing.T, src *mysqltest.Instance, n int) *writers {
 						pause(ctx, 20*time.Millisecond)
 						continue
 					}
+					_ = s.Exec(ctx, "USE e2e") // see awaitWriters; after an error, the next statement fails, too
 				}
 				if err := s.Exec(ctx, statement(rng, i, n)); err != nil {
 					_ = s.Close()
@@ -162,10 +163,18 @@ func awaitCommits(t *testing.T, inst *mysqltest.Instance) {
 	}
 }
 
+// awaitWriters waits until the sessions of stopped writers have ended. The last statement of a
+// writer that has given up may not even have begun.
+func awaitWriters(t *testing.T, src *mysqltest.Instance) {
+	t.Helper()
+	await(t, src, "SELECT COUNT(*) FROM information_schema.processlist WHERE db = 'e2e'", "0")
+}
+
 // same waits until kingbus and the replica have everything, and compares them with the source.
 func same(t *testing.T, p *process, src, rep *mysqltest.Instance) {
 	t.Helper()
 	ctx := context.Background()
+	awaitWriters(t, src)
 	awaitCommits(t, src)
 	if err := src.Exec(ctx, "FLUSH BINARY LOGS"); err != nil {
 		t.Fatal(err)

@@ -26,6 +26,7 @@ import (
 	"kingbus/internal/keys"
 	"kingbus/internal/testkit/child"
 	"kingbus/internal/testkit/mysqltest"
+	"kingbus/internal/testkit/s3test"
 )
 
 // patience is how long a test waits for an expected event. It is long because the machine may be
@@ -40,6 +41,11 @@ var (
 func TestMain(m *testing.M) {
 	if order := os.Getenv(crowdVariable); order != "" {
 		os.Exit(crowd(order))
+	}
+	for key, value := range s3test.Login() { // for all processes of the tests
+		if err := os.Setenv(key, value); err != nil {
+			panic(err)
+		}
 	}
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		if binaryDir != "" {

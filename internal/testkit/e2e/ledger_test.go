@@ -98,7 +98,7 @@ func (l *ledger) write(ctx context.Context, src *mysqltest.Instance, writer int)
 		}
 		if rng.IntN(500) == 0 {
 			_ = s.Exec(
-				ctx,
+				late,
 				fmt.Sprintf("CREATE TABLE IF NOT EXISTS book.w%d (a INT PRIMARY KEY); DROP TABLE book.w%[1]d", writer),
 			)
 		}

@@ -56,7 +56,7 @@ func TestManagedService(t *testing.T) {
 	service.pause()
 	n.insist("source", "stop")
 	n.insist("source", "start")
-	n.await("the warnings", func(s admin.Status) bool {
+	n = c.awaitOnLeader("the warnings", func(s admin.Status) bool {
 		return s.Source.Kept != nil && s.Source.Kept.Warning != "" && len(s.Source.SemiSync.Risks) > 0
 	})
 	if out := n.insist("status"); !strings.Contains(out, "rds_set_configuration") {

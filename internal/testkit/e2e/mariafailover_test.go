@@ -53,7 +53,7 @@ func TestMariaFailovers(t *testing.T) {
 	await(t, x.source, "SELECT @@GLOBAL.read_only", "0") // kingbus makes the source writable
 	execute(t, x.source, "CREATE DATABASE d; CREATE TABLE d.t (id BIGINT NOT NULL, KEY (id)) ENGINE = InnoDB; "+
 		"CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app")
-	x.c.awaitLeader().await("the source to be safe", func(s admin.Status) bool {
+	x.c.awaitOnLeader("the source to be safe", func(s admin.Status) bool {
 		return s.Source.SemiSync.State == semisync.StateWaiting && len(s.Source.SemiSync.Risks) == 0
 	})
 	book := startBook(t, x)
@@ -93,7 +93,7 @@ func (x *losses) replaceMaria(round int) {
 	}
 	others := slices.DeleteFunc(slices.Clone(x.servers), func(s *mysqltest.Instance) bool { return s == old })
 	var next *mysqltest.Instance
-	x.c.nodes[x.c.names[0]].await("another source", func(s admin.Status) bool {
+	x.c.awaitOnLeader("another source", func(s admin.Status) bool {
 		i := slices.IndexFunc(others, func(inst *mysqltest.Instance) bool { return s.Source.ServerID == inst.ServerID })
 		if i >= 0 && s.Source.Connected {
 			next = others[i]

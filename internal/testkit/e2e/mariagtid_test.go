@@ -65,6 +65,7 @@ func TestMariaReplicas(t *testing.T) {
 		}
 	}
 	w.stop()
+	awaitWriters(t, src)
 	for _, rep := range replicas {
 		awaitPosition(t, src, rep)
 		if diff, err := mysqltest.CompareTables(ctx, src, rep); err != nil || diff != "" {

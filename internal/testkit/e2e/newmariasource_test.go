@@ -48,10 +48,10 @@ func testNewMariaSource(t *testing.T, flavour mysqltest.Flavour) {
 	first.Kill()
 	l.stop()
 	stop()
+	n1 := c.nodes["n1"]
+	n1.insist("source", "stop") // then n1 has the last transactions of the lost source
 	c.awaitDomains(second)
 	execute(t, second, "STOP SLAVE; RESET SLAVE ALL; SET GLOBAL rpl_semi_sync_master_enabled = ON")
-	n1 := c.nodes["n1"]
-	n1.insist("source", "stop")
 	n1.insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",
 		"--password-file", passwordFile(t, dir))
 	n1.insist("source", "start")
@@ -77,7 +77,7 @@ func testNewMariaSource(t *testing.T, flavour mysqltest.Flavour) {
 	c.awaitDomains(replica)
 	sameTables(t, second, replica)
 	l.check(t, replica)
-	if out, err := c.awaitLeader().run("verify"); err != nil {
+	if out, err := c.awaitLeader().awaitPeers().run("verify"); err != nil {
 		t.Errorf("verify: %v\n%s", err, out)
 	}
 	inspect(t, c)
@@ -91,7 +91,9 @@ func writeDomain(inst *mysqltest.Instance) (stop func()) {
 		defer close(done)
 		for ctx.Err() == nil {
 			// After an error, the transaction may or may not be committed.
-			_ = inst.Exec(ctx, "SET gtid_domain_id = 1; INSERT INTO other.t (b) VALUES (REPEAT('x', RAND() * 3000))")
+			// Without ctx, the last one ends before the writer does.
+			_ = inst.Exec(context.WithoutCancel(ctx),
+				"SET gtid_domain_id = 1; INSERT INTO other.t (b) VALUES (REPEAT('x', RAND() * 3000))")
 			pause(ctx, 3*pace)
 		}
 	}()

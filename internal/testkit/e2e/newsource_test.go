@@ -69,7 +69,7 @@ func TestNewSource(t *testing.T) {
 	awaitReplica(t, byPosition, all)
 	awaitReplica(t, byGTID, all)
 	c.awaitExecuted(all)
-	out, err := c.nodes["n1"].run("verify")
+	out, err := c.nodes["n1"].awaitPeers().run("verify")
 	if err != nil {
 		t.Errorf("verify: %v\n%s", err, out)
 	}
@@ -128,6 +128,16 @@ func union(a, b gtid.Set) gtid.Set {
 	a = a.Clone()
 	a.AddSet(b)
 	return a
+}
+
+// endOf returns the file and the position at which the binlog of a server ends.
+func endOf(t *testing.T, inst *mysqltest.Instance) string {
+	t.Helper()
+	rows, err := inst.Query(t.Context(), "SHOW BINARY LOG STATUS")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rows[0][0] + ":" + rows[0][1]
 }
 
 func executedOf(t *testing.T, inst *mysqltest.Instance) gtid.Set {

@@ -39,6 +39,7 @@ func TestLeaderStops(t *testing.T) {
 	if err := src.Exec(ctx, "CREATE DATABASE e2e; CREATE TABLE e2e.t (a INT PRIMARY KEY)"); err != nil {
 		t.Fatal(err)
 	}
+	everywhere(t, c) // a node that has not applied all changes of the members cannot become the leader
 	for round := range 2 {
 		old := c.awaitLeader()
 		began := time.Now()

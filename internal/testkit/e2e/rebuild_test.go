@@ -36,7 +36,7 @@ func TestRebuild(t *testing.T) {
 	rebuild := func(old, source *mysqltest.Instance) (string, error) {
 		old.Kill()
 		n.insist("source", "failover")
-		execute(t, source, "INSERT INTO d.t VALUES (100), ("+time.Now().Format("150405")+")")
+		execute(t, source, "INSERT INTO d.t VALUES (100), (101)")
 		restart(t, old)
 		await(t, old, "SELECT variable_source FROM performance_schema.variables_info WHERE "+
 			"variable_name = 'super_read_only'", "DYNAMIC") // kingbus fences it once
@@ -76,7 +76,7 @@ func writeInVain(t *testing.T, inst *mysqltest.Instance) (stop func()) {
 	var group sync.WaitGroup
 	group.Go(func() {
 		for ctx.Err() == nil {
-			if commits(inst) {
+			if commits(inst, 3*time.Second) {
 				t.Errorf("%s has confirmed a commit while its data are being replaced", inst.Name)
 			}
 		}

@@ -107,9 +107,9 @@ func TestRestore(t *testing.T) {
 		}
 		checkRestored(t, restored)
 	}
-	if out := n.insist("user", "list"); strings.Contains(out, "kingbus-restore") {
-		t.Errorf("an account is left:\n%s", out)
-	}
+	eventually(t, "no account of a restore is left", func() bool { // n may be behind the node that has dropped it
+		return !strings.Contains(n.insist("user", "list"), "kingbus-restore")
+	})
 	for _, inst := range servers {
 		args[1] = inst.Addr()
 		if out, err := n.run(append([]string{"restore", "--to=latest"}, args...)...); err == nil {

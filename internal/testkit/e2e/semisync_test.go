@@ -56,17 +56,15 @@ func TestConfirmed(t *testing.T) {
 		}
 	}
 	t.Logf("killed %v", of)
-	leader := c.awaitLeader()
-	leader.await(
+	c.awaitOnLeader(
 		"the source to wait for kingbus",
 		func(s admin.Status) bool { return s.Source.SemiSync.State == semisync.StateWaiting },
 	)
 	for _, p := range c.nodes {
-		if p != leader {
-			p.await("the leader to report this", func(s admin.Status) bool {
-				return s.Source.LeaderSemiSync != nil && s.Source.LeaderSemiSync.State == semisync.StateWaiting
-			})
-		}
+		p.await("the leader to report this", func(s admin.Status) bool {
+			reported := s.Source.LeaderSemiSync
+			return s.Node.Leader || reported != nil && reported.State == semisync.StateWaiting
+		})
 	}
 	if no, err := src.QueryValue(
 		ctx,
@@ -82,6 +80,7 @@ func TestConfirmed(t *testing.T) {
 	if err := src.Close(); err != nil { // the source's disk is lost
 		t.Fatal(err)
 	}
+	c.nodes["n1"].insist("source", "stop") // then n1 has the last transactions of the lost source
 	var end gtid.Set
 	for _, name := range c.names {
 		c.nodes[name].await("the same as on the leader", func(s admin.Status) bool {
@@ -300,6 +299,7 @@ func TestSemiSyncSource(t *testing.T) {
 		t.Fatal(err)
 	}
 	agree("again with one writer", map[string]string{"yes_tx": "56", "no_tx": "3", "status": "ON"})
+	awaitReplica(t, under, executedOf(t, src)) // a replica acknowledges a transaction before it applies it
 	if diff, err := mysqltest.CompareTables(ctx, src, under); err != nil || diff != "" {
 		t.Errorf("source and replica differ: %s %v", diff, err)
 	}

@@ -116,7 +116,9 @@ func TestSlotLost(t *testing.T) {
 	r.everywhere("the slot to be lost", func(s slot.Status) bool { return s.Lost != "" })
 	leader := r.awaitLeader()
 	leader.insist("config", "set", "kingbus_retain_force=ON") // otherwise, files stay for five more minutes
-	leader.await("the files to go", func(s admin.Status) bool { return len(s.Stream.Files) == 1 })
+	for _, n := range r.nodes {
+		n.await("the files to go", func(s admin.Status) bool { return len(s.Stream.Files) == 1 })
+	}
 	if out := leader.insist("status"); !strings.Contains(out, "slot reports is lost: it held back") {
 		t.Errorf("status:\n%s", out)
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -126,18 +127,20 @@ func TestSwitchover(t *testing.T) {
 func (c *cluster) switchSource(to *mysqltest.Instance, killLeader bool) {
 	c.t.Helper()
 	leader := c.awaitLeader()
+	var killer sync.WaitGroup
 	if killLeader {
 		moment := time.Duration(rand.IntN(500)) * time.Millisecond
-		go func() {
+		killer.Go(func() {
 			time.Sleep(moment)
 			leader.kill()
-		}()
+		})
 	}
 	follower := c.nodes["n1"]
 	if follower == leader {
 		follower = c.nodes["n2"]
 	}
 	out, err := follower.run("source", "switch", to.Name)
+	killer.Wait()
 	if err != nil {
 		c.t.Fatalf("switch to %s: %v\n%s", to.Name, err, out)
 	}
@@ -189,7 +192,7 @@ func startWrites(t *testing.T, count int, servers ...*mysqltest.Instance) *write
 		defer close(w.done)
 		for last := time.Now(); ctx.Err() == nil; {
 			for _, inst := range servers {
-				if commits(inst) {
+				if commits(inst, patience) { // a row that the writer gives up on may be committed, and not counted
 					w.count.Add(1)
 					w.refused = max(w.refused, time.Since(last).Round(time.Millisecond))
 					last = time.Now()
@@ -201,9 +204,9 @@ func startWrites(t *testing.T, count int, servers ...*mysqltest.Instance) *write
 	return w
 }
 
-// commits inserts a row. If the server does not answer, it gives up.
-func commits(inst *mysqltest.Instance) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+// commits inserts a row. If the server does not answer within limit, it gives up.
+func commits(inst *mysqltest.Instance, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	return inst.Exec(ctx, "INSERT INTO d.t VALUES ()") == nil
 }

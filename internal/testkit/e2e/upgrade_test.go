@@ -102,7 +102,7 @@ func TestUpgradeMariaDB(t *testing.T) {
 				t.Errorf("%s has %v, purged %v, and is at %s", name, s.Stream.Executed, s.Stream.Purged, end)
 			}
 			c.awaitReady("the last one was killed") // only nodes that run can be compared
-			if out, err := c.nodes[name].run("verify"); err != nil {
+			if out, err := c.nodes[name].awaitPeers().run("verify"); err != nil {
 				t.Errorf("verify, sent to %s: %v\n%s", name, err, out)
 			}
 			c.nodes[name].kill()

@@ -19,7 +19,9 @@ func TestSourceVariables(t *testing.T) {
 	c := newCluster(t, dir, src, 3, "--election-timeout=5s") // no other leader, even if the machine is busy
 	leader := c.awaitLeader()
 	value := map[string]func(scope string) string{}
+	end := endOf(t, src)
 	for _, name := range c.names {
+		c.nodes[name].await("the first entries", func(s admin.Status) bool { return s.Stream.End.String() == end })
 		session, err := login(ctx, c.nodes[name], "replica", password)
 		if err != nil {
 			t.Fatal(err)
