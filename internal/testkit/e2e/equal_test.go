@@ -64,7 +64,7 @@ func everywhere(t *testing.T, c *cluster, replicas ...*mysqltest.Instance) {
 	)
 }
 
-// awaitReplica waits until a replica has exactly what the source has.
+// awaitReplica waits until a replica has exactly what the source has. No client may write meanwhile.
 func awaitReplica(t *testing.T, rep *mysqltest.Instance, executed gtid.Set) {
 	t.Helper()
 	ctx := context.Background()

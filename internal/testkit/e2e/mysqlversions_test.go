@@ -53,7 +53,8 @@ func TestNewMySQL(t *testing.T) {
 		"binlog_transaction_dependency_tracking")
 	execute(t, db1, "ALTER USER old IDENTIFIED WITH caching_sha2_password BY 'old'; "+
 		"SET sql_log_bin = 0; UNINSTALL PLUGIN rpl_semi_sync_slave")
-	awaitReplica(t, db2, executedOf(t, db1))
+	// The application goes on writing, so db2 may never have exactly this set.
+	await(t, db2, "SELECT GTID_SUBSET('"+executedOf(t, db1).Line()+"', @@GLOBAL.gtid_executed)", "1")
 
 	db2 = upgradeMySQL(t, db2, mysqltest.MySQL84)
 	wants(t, n.insist("server", "list", "--upgrade"), "db1: no setting, account or plugin", "db2: no setting")
