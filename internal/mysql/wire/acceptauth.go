@@ -38,41 +38,58 @@ func (a *Acceptor) authenticate(ctx context.Context, s *Session, l *login, greet
 	}
 	s.Plugin = want
 
-	withPassword := len(answer) > 0 && !(len(answer) == 1 && answer[0] == 0)
-	good := false
-	// A right password that lacks TLS takes the steps of a wrong one, or the client could tell them apart.
-	refused := func() bool { return !good || !known || acc.RequireTLS && !s.secure() }
-	var doubt *Error
-	if withPassword {
-		given := proof{user: l.user, answer: answer, nonce: nonce[:]}
-		defer func() { clear(given.password) }()
-		var err error
-		if good, err = a.check(ctx, s, &given, v); err != nil {
+	if len(answer) == 0 || len(answer) == 1 && answer[0] == 0 {
+		return accessDenied(l.user, s.Host, false)
+	}
+	given := proof{user: l.user, plugin: plugin, answer: answer, nonce: nonce[:]}
+	defer func() { clear(given.password) }()
+	good, err := a.check(ctx, s, &given, v)
+	if err != nil {
+		return err
+	}
+	c := checked{acc, known, good}
+	if !c.admits(s) && a.cfg.Refresh != nil {
+		if c, err = a.checkAgain(ctx, s, &given, c); err != nil {
 			return err
 		}
-		if refused() && a.cfg.Refresh != nil {
-			doubt = a.cfg.Refresh(ctx, s.raw)
-			now, there := a.cfg.Accounts.Account(l.user, s.Host)
-			changed := there && (!known || !slices.Equal(now.Verifier.Strings(), v.Strings()))
-			if acc, known = now, there; changed {
-				if good, err = a.compare(ctx, s, &given, &acc.Verifier); err != nil {
-					return err
-				}
-				if a.choosePlugin(&acc.Verifier, plugin) != want { // the client's proof is of no use
-					doubt = Errorf(ErServerShutdown, "the account was changed during the login; try again")
-				}
-			}
+	}
+	if !c.admits(s) {
+		return accessDenied(l.user, s.Host, true)
+	}
+	s.AccountHost, s.AccountID = c.Host, c.ID
+	return nil
+}
+
+// checked is an account against which a proof was checked.
+type checked struct {
+	Account
+	known bool // the account exists
+	good  bool // the proof fits
+}
+
+// admits reports whether the login succeeds. A right password that lacks TLS takes the steps of a wrong
+// one, or the client could tell them apart.
+func (c checked) admits(s *Session) bool { return c.good && c.known && (!c.RequireTLS || s.secure()) }
+
+// checkAgain brings the accounts up to date after a check has failed, and checks the proof again if the
+// account has changed. If a refusal may be wrong, checkAgain returns an error after which clients try again.
+func (a *Acceptor) checkAgain(ctx context.Context, s *Session, p *proof, old checked) (now checked, err error) {
+	doubt := a.cfg.Refresh(ctx, s.raw)
+	now.Account, now.known = a.cfg.Accounts.Account(p.user, s.Host)
+	now.good = old.good
+	if now.known && (!old.known || !slices.Equal(now.Verifier.Strings(), old.Verifier.Strings())) {
+		if now.good, err = a.compare(ctx, s, p, &now.Verifier); err != nil {
+			return now, err
+		}
+		if a.choosePlugin(&now.Verifier, p.plugin) != s.Plugin { // the client's proof is of no use
+			doubt = Errorf(ErServerShutdown, "kingbus: the account was changed during the login; try again")
 		}
 	}
-	if refused() && doubt != nil {
+	if !now.admits(s) && doubt != nil {
 		s.asked = true // it counts as a wrong password
-		return doubt
+		return now, doubt
 	}
-	if refused() {
-		return accessDenied(l.user, s.Host, withPassword)
-	}
-	s.AccountHost, s.AccountID = acc.Host, acc.ID
-	return nil
+	return now, nil
 }
 
 // choosePlugin returns the client's plugin if the account can use it. Otherwise it returns one that
@@ -110,6 +127,7 @@ func (s *Session) ask() ([]byte, error) {
 // proof is what a client has sent to show that it knows a password.
 type proof struct {
 	user          string
+	plugin        string // the one that the client prefers
 	answer, nonce []byte
 	password      []byte // nil unless the client was asked for it
 }
