@@ -7,14 +7,21 @@ import (
 	"testing"
 )
 
+// leaderAndFollower starts a cluster of two nodes.
+func leaderAndFollower(t *testing.T) (n1, n2 *member) {
+	t.Helper()
+	n1 = newMember(t, "n1").start()
+	n1.settled(1)
+	n2 = newMember(t, "n2", "--join").start()
+	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
+	return n1, n2
+}
+
 // TestChangeBack changes a variable through the leader, and at once changes it back through a
 // follower. The follower may still have the old value. It must not find nothing to do.
 func TestChangeBack(t *testing.T) {
 	t.Parallel()
-	n1 := newMember(t, "n1").start()
-	n1.settled(1)
-	n2 := newMember(t, "n2", "--join").start()
-	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
+	n1, n2 := leaderAndFollower(t)
 	n2.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", writeFile(t, "pw", secret))
 	leader, follower := n1.mustLogin("dba"), n2.mustLogin("dba")
 	defer leader.Close()
@@ -88,10 +95,7 @@ func TestChangeCutOff(t *testing.T) {
 // switch of the source, the former source comes with such a password.
 func TestLoginAfterChange(t *testing.T) {
 	t.Parallel()
-	n1 := newMember(t, "n1").start()
-	n1.settled(1)
-	n2 := newMember(t, "n2", "--join").start()
-	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
+	n1, n2 := leaderAndFollower(t)
 	n1.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", writeFile(t, "pw", secret))
 	leader := n1.mustLogin("dba")
 	defer leader.Close()
