@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"errors"
 	"net"
 	"syscall"
 
@@ -89,6 +90,9 @@ func (c *Conn) poll(events int16) bool {
 	_ = rc.Control(func(fd uintptr) {
 		fds := [1]unix.PollFd{{Fd: int32(fd), Events: events}}
 		n, err := unix.Poll(fds[:], 0)
+		for errors.Is(err, unix.EINTR) { // Go's scheduler sends signals
+			n, err = unix.Poll(fds[:], 0)
+		}
 		found = err != nil || n > 0
 	})
 	return found
