@@ -70,7 +70,9 @@ func TestGoldenFolder(t *testing.T) {
 	if err := os.CopyFS(dir, os.DirFS(goldenFolder)); err != nil {
 		t.Fatal(err)
 	}
-	s := openGolden(t, goldenConfig(dir))
+	cfg := goldenConfig(dir)
+	cfg.Cluster.Peering.MaxFormat = 1 // or the node would raise the format at any moment
+	s := openGolden(t, cfg)
 	if _, err := s.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +96,6 @@ func TestGoldenFolder(t *testing.T) {
 	}
 
 	var hosts addressBook
-	cfg := goldenConfig(dir)
 	cfg.Cluster.Peering = hosts.peering(t, "n1")
 	s = openGolden(t, cfg)
 	await(t, "it has its name and address",
