@@ -6,15 +6,22 @@ import (
 	"testing"
 )
 
-// TestLeaderKilled: if the process of the leader ends, the others do not wait for an election timeout.
-func TestLeaderKilled(t *testing.T) {
+// withoutTimeouts starts three nodes whose election timeouts never expire, and commits one entry.
+func withoutTimeouts(t *testing.T) *group {
+	t.Helper()
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.Election = 100 * patience }
 	}
-	g.start()
+	g.start().elect(g.nodes["n1"]) // the founder itself tries only once
 	g.propose(numbered(0, 100))
 	g.converge(1)
+	return g
+}
+
+// TestLeaderKilled: if the process of the leader ends, the others do not wait for an election timeout.
+func TestLeaderKilled(t *testing.T) {
+	g := withoutTimeouts(t)
 	old := g.leader()
 	old.crash(1)
 	g.propose(numbered(1, 100))
@@ -27,13 +34,7 @@ func TestLeaderKilled(t *testing.T) {
 // TestReadsDeadLeader: the leader's process has ended, but a follower still reads what it has sent. Each
 // message makes Raft know that leader again, so the follower must not forget it before the end.
 func TestReadsDeadLeader(t *testing.T) {
-	g := newGroup(t, "n1", "n2", "n3")
-	for _, m := range g.nodes {
-		m.change = func(c *Config) { c.Election = 100 * patience }
-	}
-	g.start()
-	g.propose(numbered(0, 100))
-	g.converge(1)
+	g := withoutTimeouts(t)
 	old := g.leader()
 	id, slow := old.node.id, g.others(old)[0].node
 	if err := slow.intake.reserve(t.Context(), intakeBytes); err != nil {
