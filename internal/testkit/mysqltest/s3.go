@@ -21,7 +21,7 @@ func FindVersityGW(ctx context.Context, progress Progress) (string, error) {
 	dir, err := cached(ctx, "versitygw-"+versityVersion+"-"+runtime.GOARCH, progress, func(dir string) error {
 		progress.say("building versitygw %s", versityVersion)
 		cmd := exec.CommandContext(ctx, "go", "install", "github.com/versity/versitygw/cmd/versitygw@"+versityVersion)
-		cmd.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS=", "CGO_ENABLED=0")
+		cmd.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 		if err := runLines(cmd, func(string) {}); err != nil {
 			return fmt.Errorf("mysqltest: versitygw: %w: %w", ErrUnavailable, err)
 		}
