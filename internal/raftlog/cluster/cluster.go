@@ -415,7 +415,7 @@ func (n *Node) setGroup(g folder.Membership) {
 	n.members.Store(&g)
 	// A node that has applied its own removal continues until the others refuse it. They may need
 	// its vote until then. A refusal shows that they know of the removal.
-	n.peers.update(g)
+	n.peers.update()
 }
 
 // Propose proposes a payload for the log. It returns nil when Raft has accepted the payload, or

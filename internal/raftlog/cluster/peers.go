@@ -82,7 +82,7 @@ func (p *peers) run(ctx context.Context) error {
 	p.mu.Lock()
 	p.group, p.ctx = g, ctx
 	p.mu.Unlock()
-	p.update(p.n.group())
+	p.update()
 	if l := p.n.cfg.Listener; l != nil {
 		g.Go(func() error {
 			if err := p.server.Serve(l); err != nil {
@@ -113,12 +113,13 @@ func (p *peers) send(m *pb.Message) {
 
 // update starts and stops senders to match the membership. A caller that is not a member keeps its
 // sender, because it may be a leader that this node does not know yet.
-func (p *peers) update(group folder.Membership) {
+func (p *peers) update() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ctx == nil {
 		return
 	}
+	group := p.n.group() // under the lock, or a slow call could undo a later one
 	for _, m := range group.Members {
 		if caller, called := p.callers[m.ID]; called {
 			p.announced[m.ID] = caller.Address // newer than the address in the log
