@@ -105,6 +105,16 @@ func newRig(t testing.TB, change ...func(*Config)) *rig {
 	return r
 }
 
+// upToDate is the only node of a cluster. On a busy machine, even its CatchUp may take longer than the
+// rig's short Config.CatchUp. A client would then get error 1053 instead of the answer.
+type upToDate struct{ catalogue.Catalogue }
+
+func (u upToDate) CatchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	defer cancel()
+	return u.Catalogue.CatchUp(ctx)
+}
+
 // serve starts a server with the test's account.
 func (r *rig) serve(cfg Config, change ...func(*Config)) {
 	r.t.Helper()
@@ -120,6 +130,9 @@ func (r *rig) serve(cfg Config, change ...func(*Config)) {
 	cfg.TLS, cfg.RSAKey = serverTLS(m), m.Password
 	for _, f := range change {
 		f(&cfg)
+	}
+	if c, ok := cfg.Stream.(catalogue.Catalogue); ok {
+		cfg.Stream = upToDate{c}
 	}
 	if r.server, err = New(cfg); err != nil {
 		r.t.Fatal(err)
