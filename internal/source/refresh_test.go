@@ -20,7 +20,7 @@ func TestRefresh(t *testing.T) {
 	if got := image(); got != "FULL" {
 		t.Fatalf("the link begins with %q", got)
 	}
-	applied := r.st.Status().Node.Applied
+	last := r.st.Status().Node.LastIndex
 	r.exec("SET GLOBAL binlog_row_image = MINIMAL")
 	await(t, "the new value", r.p, func() bool { return image() == "MINIMAL" })
 	if got := r.st.Status().Source.Variables["binlog_row_image"]; got != "MINIMAL" {
@@ -39,7 +39,7 @@ func TestRefresh(t *testing.T) {
 	}
 	r.exec("SET GLOBAL binlog_row_image = FULL")
 	await(t, "the old value", r.p, func() bool { return image() == "FULL" })
-	if now := r.st.Status().Node.Applied; now != applied {
-		t.Errorf("the log has grown from entry %d to %d", applied, now)
+	if now := r.st.Status().Node.LastIndex; now != last {
+		t.Errorf("the log has grown from entry %d to %d", last, now)
 	}
 }
