@@ -82,11 +82,11 @@ func TestNewMySQL(t *testing.T) {
 
 	writes.stop()
 	t.Logf("writes were refused for %s at most", writes.longest())
+	checkReceived(t, received, db1) // it commits one more transaction
 	for _, inst := range []*mysqltest.Instance{db1, db2} {
 		awaitReplica(t, inst, executedOf(t, db1))
 		writes.check(inst, true)
 	}
-	checkReceived(t, received, db1)
 	if diff, err := mysqltest.CompareTables(ctx, db1, db2); err != nil || diff != "" {
 		t.Errorf("they differ: %s %v", diff, err)
 	}
