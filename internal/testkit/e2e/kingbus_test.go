@@ -359,8 +359,6 @@ func (p *process) follow(ctx context.Context, rep *mysqltest.Instance, more stri
 // in dir.
 func startSource(t *testing.T, dir string, o mysqltest.Options) *mysqltest.Instance {
 	t.Helper()
-	// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.
-	o.Args = append([]string{"--innodb-doublewrite=ON"}, o.Args...)
 	src := mysqltest.Start(t, o)
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -21,6 +21,8 @@ func NeedServers(t testing.TB) {
 func Start(t testing.TB, opts Options) *Instance {
 	t.Helper()
 	NeedServers(t)
+	// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.
+	opts.Args = append([]string{"--innodb-doublewrite=ON"}, opts.Args...)
 	if opts.Name == "" {
 		opts.Name = t.Name()
 	}
