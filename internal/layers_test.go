@@ -43,7 +43,7 @@ func TestPaths(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	paths := regexp.MustCompile("`((?:cmd|internal|docs)/[^` ]+)`")
+	paths := regexp.MustCompile("`((?:cmd|internal|docs|test)/[^` ]+)`")
 	for _, name := range paths.FindAllStringSubmatch(string(text), -1) {
 		if _, err := os.Stat(filepath.Join("..", name[1])); err != nil {
 			t.Errorf("ARCHITECTURE.md names %s: %v", name[1], err)

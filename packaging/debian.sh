@@ -1,4 +1,4 @@
-# Creates the minimal Debian in which check.sh and docs-check.sh install the package. These scripts
+# Creates the minimal Debian in which check.sh and test/docs/check.sh install the package. These scripts
 # source this file, and define fail and say. Needs root, debootstrap and, the first time, network.
 
 # debian DIR creates a Debian in DIR, and keeps it for the next time. It includes the programs that

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kingbus/internal/testkit/bench"
+	"kingbus/test/bench"
 )
 
 // Exit codes.

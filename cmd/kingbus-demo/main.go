@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kingbus/internal/testkit/demo"
+	"kingbus/test/demo"
 )
 
 // Exit codes.

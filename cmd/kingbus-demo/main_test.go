@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kingbus/internal/testkit/demo"
+	"kingbus/test/demo"
 )
 
 func TestArguments(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
-	"kingbus/internal/testkit/s3test"
+	"kingbus/test/kit/s3test"
 )
 
 // loginToTestStores keeps this process and its children from looking for a login anywhere else, such as at

@@ -13,7 +13,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // TestDamagedDescription: each command names a damaged description, and uses the other files.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // connectionStatus is the table in which MySQL and kingbus show the connection to the source.

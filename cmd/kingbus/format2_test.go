@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/child"
+	"kingbus/test/kit/child"
 )
 
 // format2 has data folders that 00c2ead has written: one of a single node that was killed within a

@@ -22,7 +22,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // The tests run `kingbus serve` in separate processes. They start this test binary, which acts as

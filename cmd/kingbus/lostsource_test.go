@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // gate is a connection to the source that can be cut.

@@ -6,7 +6,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // testSource is a real MySQL server that the nodes follow.

@@ -12,7 +12,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/child"
+	"kingbus/test/kit/child"
 )
 
 func TestUsageErrors(t *testing.T) {

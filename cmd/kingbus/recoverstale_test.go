@@ -13,7 +13,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // TestRecoverStale: the lost nodes have archived more than the last node has. Its recovery would

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/semisync"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // metrics returns the node's metrics, by name and labels.

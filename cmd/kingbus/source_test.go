@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // awaitStatus requests the node's status until the condition holds.

@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // oneChunk is a binlog of one file, which is always read from its beginning.

@@ -28,7 +28,7 @@ import (
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
-	"kingbus/internal/testkit/mutate"
+	"kingbus/test/kit/mutate"
 )
 
 // changes is a node that counts the requested changes, and applies none.

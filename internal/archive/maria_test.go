@@ -5,7 +5,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // TestMaria: a description has the GTIDs of MariaDB. One of an older release, without them, is still right.

@@ -8,7 +8,7 @@ import (
 	"filippo.io/age"
 
 	"kingbus/internal/archive/store"
-	"kingbus/internal/testkit/s3test"
+	"kingbus/test/kit/s3test"
 )
 
 // TestS3 keeps large files on a real server, and reads them from the middle.

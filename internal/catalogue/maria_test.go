@@ -9,7 +9,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // mariaFiles is a stream of a MariaDB with six files. The archive has the first five, except for the GTIDs

@@ -19,8 +19,8 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memfs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

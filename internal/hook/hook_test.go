@@ -20,8 +20,8 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/server"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memfs"
 )
 
 // observer records its calls. It uses only what packages outside the replication path can use.

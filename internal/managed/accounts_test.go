@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestLockedOut checks a server that lacks an authentication plugin of the source.

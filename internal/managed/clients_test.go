@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 const secret = "open sesame"

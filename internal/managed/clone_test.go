@@ -3,7 +3,7 @@ package managed
 import (
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestCopying distinguishes a server whose data CLONE replaces from one that an operator has made

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestHarmless finds out which transactions of a replica change data. The replica must still have them

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestEnableEvents enables an event after a promotion. It must keep its definer, whose privileges

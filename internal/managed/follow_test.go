@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestFollowGrants examines servers with an account that can only replicate, and with one that lacks even a

@@ -10,7 +10,7 @@ import (
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // mariaArgs is the configuration that a managed MariaDB needs.

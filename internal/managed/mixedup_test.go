@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/keys"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestMixedUpLogin: the first answers on two connections belong to other clients, as MySQL sends them

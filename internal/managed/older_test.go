@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestOlderAndLockedOut: an older server is also checked for accounts that could not log in to it.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestPromotedNeedsOneReplica promotes a server that waits for two replicas, and only after other

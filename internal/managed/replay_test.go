@@ -3,7 +3,7 @@ package managed
 import (
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestReplayWorkers: a server replays in parallel, and gets its own setting back afterwards.

@@ -8,7 +8,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // TestKeptBeforeProgress: a new cluster has two files, and no leader has noted the archive's

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/hook"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestMariaSource: MariaDB has semi-sync built in, with the old names of the variables. Its commits

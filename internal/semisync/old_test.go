@@ -22,7 +22,7 @@ import (
 	"kingbus/internal/server"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // MySQL 5.5 is not available. These tests use a source and a replica that behave like it, written

@@ -16,8 +16,8 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/memfs"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/mysqltest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // commit runs a transaction at the source. It returns after kingbus has acknowledged the

@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // archived puts all finished files of the stream into an archive, removes all but the last two from the

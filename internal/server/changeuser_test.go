@@ -12,7 +12,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestChangeUserSame: kingbus handles COM_CHANGE_USER like a real MySQL 9.7. This includes the new

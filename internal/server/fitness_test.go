@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // fitness is the reason why a node is unfit.

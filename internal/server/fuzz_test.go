@@ -22,8 +22,8 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/mutate"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/mutate"
 )
 
 // The first byte of an input says how the attacker begins the session.

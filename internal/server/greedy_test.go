@@ -19,7 +19,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // Tests with clients that have an account, and ask for more than their share.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestIntervalSame: date arithmetic has the same results as in a real MySQL 9.7.

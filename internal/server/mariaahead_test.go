@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // madeMaria returns a rig with one file of a MariaDB, in which 0-7-11 to 0-7-13 follow 0-7-10. more adds

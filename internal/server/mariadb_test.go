@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // Tests with MariaDB as source and as replica, by file and position.

@@ -7,7 +7,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // TestMariaDeletedDomain: after FLUSH BINARY LOGS DELETE_DOMAIN_ID, the position of a dump no

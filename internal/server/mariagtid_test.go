@@ -15,7 +15,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // newMariaGTIDs returns a MariaDB server whose binlog has GTIDs of several domains and servers, and a

@@ -9,7 +9,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // TestMariaGTIDStreams: in random binlogs of MariaDB, a client gets exactly the transactions that it lacks in

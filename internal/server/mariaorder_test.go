@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestMariaOutOfOrder: the sequence of a domain goes back. A replica with gtid_strict_mode stops at

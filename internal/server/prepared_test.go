@@ -16,7 +16,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/reads"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // arg is a value for a parameter: its type in COM_STMT_EXECUTE, and its bytes. nil means NULL.

@@ -7,7 +7,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/reads"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 const readsUser = "reads"

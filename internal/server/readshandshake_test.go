@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestReadsHandshakeIgnored uses a read server that ignores the character set of logins, and uses

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestReadsOldServers: servers without GTIDs, and with other names of variables and character sets.

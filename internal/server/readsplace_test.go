@@ -8,7 +8,7 @@ import (
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestReadsPlace: reads are forwarded to a replica that has a gap in its transactions, and some

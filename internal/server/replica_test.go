@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // replicaStatus reads a column of SHOW REPLICA STATUS.

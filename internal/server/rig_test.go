@@ -23,7 +23,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

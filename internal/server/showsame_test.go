@@ -7,7 +7,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/source"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // answerText returns the answer to a statement as text: its columns with all their properties, and

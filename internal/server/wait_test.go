@@ -8,7 +8,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestWaitExecuted: WAIT_FOR_EXECUTED_GTID_SET answers like a real MySQL 9.7. A session that waits

@@ -14,7 +14,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // fake is a source whose behaviour a test defines. Its fields may be changed under mu while it

@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // fakeMaria makes a fake answer and send as a MariaDB server does. It finds the place for a request by GTID

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 func TestKeptBySettings(t *testing.T) {

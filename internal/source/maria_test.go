@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // followMaria follows a fake until the stream has its whole state.

@@ -14,7 +14,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // The tests of this file use real servers. Every file of the stream must have the same bytes as the

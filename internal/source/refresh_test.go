@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestRefresh: while kingbus is connected to the source, the stream has the present variables of

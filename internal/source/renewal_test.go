@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/hook"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // keeper is an observer that passes its link to the test.

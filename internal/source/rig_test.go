@@ -21,8 +21,8 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/memfs"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/mysqltest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

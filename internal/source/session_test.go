@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/testkit/mutate"
+	"kingbus/test/kit/mutate"
 )
 
 // script is a source that sends the same bytes to each client, whatever the client says.

@@ -11,7 +11,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 const untilUUID = "3e11fa47-71ca-11e1-9e33-c80aa9429562"

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memfs"
 )
 
 // newFeed opens a stream, and starts a link to which the feed appends.

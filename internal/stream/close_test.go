@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestCommandEndsWithNode closes the stream, or makes its node fail, while a command waits. The

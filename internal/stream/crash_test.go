@@ -14,8 +14,8 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memfs"
 )
 
 // script is the whole binlog of a source, generated in advance.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // logOf returns the payloads of a log: a link, a rotation, then the events in the given pieces.

@@ -12,7 +12,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 var findGB = flag.Int("find-gb", 1, "size of the log for BenchmarkFind, in GB")

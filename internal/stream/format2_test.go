@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/child"
+	"kingbus/test/kit/child"
 )
 
 // TestClusterOfFormat2 opens a cluster that 00c2ead has left in format 2. All nodes have everything, and

@@ -26,8 +26,8 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/peer"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memfs"
 )
 
 var update = flag.Bool("update", false, "write the data folders of the current version to testdata")

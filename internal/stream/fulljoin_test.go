@@ -3,7 +3,7 @@ package stream
 import (
 	"testing"
 
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestPurgeForFullNewNode: the disk of a new node is too small for the whole binlog. An operator

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestJoinAfterGap: the only node has a damaged entry, so no new node can join. An operator purges the

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // pictured is a disk that remembers what a power loss would leave before each change of a folder.

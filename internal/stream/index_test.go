@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // first returns the set of the first n transactions of the test's source.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"kingbus/internal/hook"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestAppendsWhileLocked: a reader holds the lock while it reads an index file, which takes long on a busy disk.

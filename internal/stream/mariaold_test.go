@@ -7,7 +7,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // upgraded returns a stream whose first file is from before MariaFormat, and which knows the GTIDs of the

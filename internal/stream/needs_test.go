@@ -13,7 +13,7 @@ import (
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // testLimits are limits of retention that a test can change. At first, there are none.

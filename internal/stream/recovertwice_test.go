@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/segment"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestRecoverUnreadableCheckpoint: a node was just recovered, so it has only the checkpoint that Recover

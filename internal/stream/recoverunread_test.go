@@ -5,7 +5,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/segment"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestRecoverUnreadDamage: nobody has read an old entry of the last survivor since its disk was

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestKept: retention and PURGE BINARY LOGS keep the files of slots. --retain-force ignores

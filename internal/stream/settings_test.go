@@ -14,7 +14,7 @@ import (
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 func value(v any) json.RawMessage {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // simDisk is the disk of a node between a start and a stop. It is slow, and its power can fail

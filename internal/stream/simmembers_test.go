@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // simVoter is what the operator knows about a node's vote.

@@ -14,7 +14,7 @@ import (
 
 	"kingbus/internal/hook"
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // plainElection is the default election timeout of the program.

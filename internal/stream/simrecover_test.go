@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/segment"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // recoverOne turns the node with the newest entries into a cluster of one, as `kingbus recover`

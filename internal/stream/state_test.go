@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/segment"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // TestStateModel applies random logs to a state, and compares the state with a simple model: a list

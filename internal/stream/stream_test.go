@@ -17,8 +17,8 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memfs"
 )
 
 // patience is how long a test waits for an expected event. It is long because the machine may be

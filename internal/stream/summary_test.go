@@ -10,7 +10,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 func gtidOf(sid gtid.SID, number int64) gtid.GTID { return gtid.GTID{SID: sid, GNO: number} }

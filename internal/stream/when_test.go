@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // testClock is the clock of a node. It only moves when a test sets it.

@@ -8,7 +8,7 @@ import (
 
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestRejoinLostItsOwn: an old MariaDB source has lost a transaction in its crash, and kingbus has it. As a

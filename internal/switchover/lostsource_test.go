@@ -9,7 +9,7 @@ import (
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestReachEnds: the watch of the source ends with its context, even if no other node can take over

@@ -14,7 +14,7 @@ import (
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // TestUnsafeSource: a lost MariaDB is replaced automatically only if it cannot start writable.

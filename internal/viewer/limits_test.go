@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // repeat returns a binlog whose third transaction of the recorded one, an insert, is there n times. change

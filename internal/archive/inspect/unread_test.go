@@ -21,7 +21,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/testkit/binlogtest"
+	"kingbus/test/kit/binlogtest"
 )
 
 // filled returns an archive in a folder with an owner, two whole files and a part. If it is

@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"kingbus/internal/testkit/s3test"
+	"kingbus/test/kit/s3test"
 )
 
 func TestMain(m *testing.M) {

@@ -25,8 +25,8 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/stream"
-	"kingbus/internal/testkit/binlogtest"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memfs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 var update = flag.Bool("update", false, "record the golden files again, from real servers")

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // positionCases are the inputs in testdata/position.golden. Each line there has the input and what

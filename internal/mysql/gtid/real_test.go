@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 var update = flag.Bool("update", false, "write testdata/text.golden with the answers of a real MySQL 9.7")

@@ -11,7 +11,7 @@ import (
 
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 const rounds = 20_000 // for each SQL mode

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // shop starts a server with the tables of testdata/shop.sql, and with functions that write.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 var update = flag.Bool("update", false, "record the golden files again, from real servers")

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/lexer"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 var record = flag.Bool(

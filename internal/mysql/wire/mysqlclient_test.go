@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // mysqlClient returns an installation of MySQL 9.7, which has the mysql client. The test is skipped

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/keys"
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 func createUser(t *testing.T, inst *mysqltest.Instance, name, plugin string) {

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"kingbus/internal/testkit/mysqltest"
+	"kingbus/test/kit/mysqltest"
 )
 
 // update records the golden packets in testdata again, from real servers and clients: go test

@@ -21,7 +21,7 @@ import (
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // failingMachine fails once it is told to.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/folder"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestBeginIsAtomic interrupts the creation of a folder at every call, followed by a power loss.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // fillingMachine fills the disk when the log that a node fetches is complete, but not yet noted as such.

@@ -23,7 +23,7 @@ import (
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // patience is how long a test waits for an expected event. It is long because the machine may be

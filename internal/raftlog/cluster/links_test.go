@@ -15,7 +15,7 @@ import (
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // others returns all members except one.

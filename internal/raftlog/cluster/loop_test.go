@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/folder"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestTurnsOfFollowers: followers lose their leader at the same moment, and have the same clock. They must not

@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"kingbus/internal/raftlog/peer"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // do calls a function that changes the membership on the current leader.

@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"kingbus/internal/raftlog/peer"
-	"kingbus/internal/testkit/mutate"
+	"kingbus/test/kit/mutate"
 )
 
 // attacked is a node that accepts peers. An attacker plays the other member.

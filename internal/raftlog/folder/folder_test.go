@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 func testGroup() Membership {

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // blocksLog returns the files of a log whose blocks hold many small entries, or a part of a large one.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "run only this seed of the random tests")

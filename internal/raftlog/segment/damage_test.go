@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // long makes a log of five segments with entries 1 to 50, 10 in each, and returns the location of

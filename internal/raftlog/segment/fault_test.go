@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // base creates a log of three segments with entries 1 to 30, 10 in each, all of them synced.

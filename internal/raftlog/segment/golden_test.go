@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 var update = flag.Bool("update", false, "write testdata again; only for a new format version")

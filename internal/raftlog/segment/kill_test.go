@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestKilledThenPowerLoss kills the process at every moment of an operation. Then the power fails

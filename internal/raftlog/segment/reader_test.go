@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestReaderFailsToOpen lets the next segment fail to open once, as it does when the process has

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // TestRepairCrash fails the power at any moment of a repair. Then the record must be sound, or can

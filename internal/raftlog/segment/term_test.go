@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 func TestTerm(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/testkit/memfs"
+	"kingbus/test/kit/memfs"
 )
 
 // watched calls before ahead of every change of the disk.

@@ -1,0 +1,222 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"kingbus/internal/admin"
+	"kingbus/test/kit/child"
+)
+
+// cluster is a cluster of kingbus on this machine. Each node has its own folder.
+type cluster []*kingbus
+
+// newCluster returns n nodes that bootstrap a cluster when they are started. args are for each of
+// them.
+func (b *bench) newCluster(n int, args ...string) (cluster, error) {
+	var c cluster
+	var initial []string
+	for i := range n {
+		k, err := b.newNode(fmt.Sprintf("n%d", i+1), args...)
+		if err != nil {
+			return nil, err
+		}
+		initial = append(initial, k.name+"="+k.peer)
+		c = append(c, k)
+	}
+	for _, k := range c {
+		k.args = append(k.args, "--initial-cluster", strings.Join(initial, ","))
+	}
+	return c, nil
+}
+
+// newNode returns a node with an address for its peers.
+func (b *bench) newNode(name string, args ...string) (*kingbus, error) {
+	k, err := b.newKingbus()
+	if err != nil {
+		return nil, err
+	}
+	if k.peer, err = child.FreeAddress(); err != nil {
+		return nil, err
+	}
+	k.name = name
+	k.args = slices.Concat([]string{"--node-name", name, "--peer-listen", k.peer}, args)
+	return k, nil
+}
+
+// start starts all nodes with the address of a source, "" for none, and waits until they know a
+// leader.
+func (c cluster) start(ctx context.Context, source string) error {
+	for _, k := range c {
+		if err := k.startWith(source); err != nil {
+			return err
+		}
+	}
+	g, ctx := errgroup.WithContext(ctx) // keeps the first error, which explains most
+	for _, k := range c {
+		g.Go(func() error {
+			if err := k.awaitReady(ctx); err != nil {
+				return fmt.Errorf("%s: %w", k.name, err)
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// stop ends all nodes cleanly, at the same time.
+func (c cluster) stop() error {
+	errs := make([]error, len(c))
+	var wg sync.WaitGroup
+	for i, k := range c {
+		wg.Go(func() { errs[i] = k.stop(true) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// discard kills all nodes and removes their folders.
+func (c cluster) discard() error {
+	var errs []error
+	for _, k := range c {
+		errs = append(errs, k.discard())
+	}
+	return errors.Join(errs...)
+}
+
+// cpuTime returns the CPU time of all nodes together.
+func (c cluster) cpuTime() (sum time.Duration, err error) {
+	for _, k := range c {
+		cpu, err := cpuTime(k.pid())
+		if err != nil {
+			return 0, err
+		}
+		sum += cpu
+	}
+	return sum, nil
+}
+
+// mallocs returns the number of allocations of all nodes together.
+func (c cluster) mallocs(ctx context.Context) (sum float64, err error) {
+	for _, k := range c {
+		body, _, err := k.get(ctx, "/metrics")
+		if err != nil {
+			return 0, err
+		}
+		_, after, found := strings.Cut(string(body), "\ngo_memstats_mallocs_total ")
+		line, _, _ := strings.Cut(after, "\n")
+		n, err := strconv.ParseFloat(line, 64)
+		if !found || err != nil {
+			return 0, fmt.Errorf("/metrics of %s: no go_memstats_mallocs_total", k.name)
+		}
+		sum += n
+	}
+	return sum, nil
+}
+
+// pollEvery is the interval at which nodes are asked when the moment of the answer is measured.
+const pollEvery = 2 * time.Millisecond
+
+// sight is a status that was waited for, with the node and the time.
+type sight struct {
+	node   *kingbus
+	status admin.Status
+	at     time.Time
+}
+
+// first queries all running nodes until the status of one is ok. The queries run in parallel, so a
+// node that does not answer delays nothing.
+func (c cluster) first(ctx context.Context, what string, ok func(admin.Status) bool) (sight, error) {
+	waiting, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	seen := make(chan sight, len(c))
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	for _, k := range c {
+		if k.proc == nil {
+			continue
+		}
+		wg.Go(func() {
+			for waiting.Err() == nil {
+				if st, err := k.status(waiting); err == nil && ok(st) {
+					seen <- sight{k, st, time.Now()}
+					return
+				}
+				select {
+				case <-waiting.Done():
+				case <-time.After(pollEvery):
+				}
+			}
+		})
+	}
+	select {
+	case s := <-seen:
+		return s, nil
+	case <-waiting.Done():
+	}
+	if ctx.Err() != nil {
+		return sight{}, context.Cause(ctx)
+	}
+	return sight{}, fmt.Errorf("timeout after %v waiting for %s; the logs say:\n%s", startWait, what, c.logTails())
+}
+
+// leader returns the node that leads.
+func (c cluster) leader(ctx context.Context) (*kingbus, error) {
+	s, err := c.first(ctx, "a leader", func(st admin.Status) bool { return st.Node.Leader })
+	return s.node, err
+}
+
+// caughtUp waits until all nodes are ready and have the given number of transactions. It returns
+// the leader.
+func (c cluster) caughtUp(ctx context.Context, transactions uint64) (*kingbus, error) {
+	for _, k := range c {
+		what := fmt.Sprintf("%s to have %d transactions", k.name, transactions)
+		if _, err := k.awaitStatus(ctx, what, 10*time.Millisecond, func(st admin.Status) bool {
+			return st.Ready && st.Stream.Executed.Count() >= transactions
+		}); err != nil {
+			return nil, err
+		}
+	}
+	return c.leader(ctx)
+}
+
+// after returns the node that follows k in the list. After the last comes the first.
+func (c cluster) after(k *kingbus) *kingbus { return c[(slices.Index(c, k)+1)%len(c)] }
+
+func (c cluster) logTails() string {
+	var b strings.Builder
+	for _, k := range c {
+		fmt.Fprintf(&b, "%s:\n%s\n", k.name, k.logTail())
+	}
+	return b.String()
+}
+
+// nodesPath is where the API changes the nodes; see `kingbus node`.
+const nodesPath = "/api/v1/cluster/nodes"
+
+// add adds a node to the cluster of k, as `kingbus node add` does. It is a learner then, and copies
+// the log.
+func (k *kingbus) add(ctx context.Context, fresh *kingbus) error {
+	return k.change(ctx, http.MethodPost, nodesPath, admin.NewNode{Name: fresh.name, Address: fresh.peer})
+}
+
+// remove removes a node from the cluster of k.
+func (k *kingbus) remove(ctx context.Context, gone *kingbus) error {
+	return k.change(ctx, http.MethodDelete, nodesPath+"/"+url.PathEscape(gone.name), nil)
+}
+
+// transfer asks k to transfer leadership to another node.
+func (k *kingbus) transfer(ctx context.Context, to *kingbus) error {
+	return k.change(ctx, http.MethodPost, nodesPath+"/"+url.PathEscape(to.name)+"/lead", nil)
+}

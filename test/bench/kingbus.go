@@ -1,0 +1,257 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/keys"
+	"kingbus/test/kit/child"
+)
+
+const (
+	account   = "bench"          // on both sides
+	maxStatus = 16 << 20         // bytes of an answer of the HTTP API
+	stopGrace = 20 * time.Second // for a clean stop
+	startWait = 60 * time.Second // for a start
+	// answerWait is for an answer of the HTTP API, which may take some seconds to change a cluster.
+	answerWait = 20 * time.Second
+)
+
+// kingbus is a node: a data folder, its addresses, and the running process, if there is one.
+type kingbus struct {
+	b      *bench
+	dir    string
+	mysql  string   // host:port
+	admin  string   // host:port
+	log    string   // file for the output of the processes
+	name   string   // of a node of a cluster
+	peer   string   // host:port, of a node of a cluster
+	args   []string // more of them
+	env    []string // more variables of the environment
+	client *http.Client
+
+	proc    *child.Process // nil while no process runs
+	watched chan struct{}  // closed when its memory is no longer sampled
+	spawned time.Time      // when proc was started
+}
+
+func (b *bench) newKingbus() (*kingbus, error) {
+	k := &kingbus{b: b, dir: b.newDir("kingbus"), client: &http.Client{Timeout: answerWait}}
+	k.log = k.dir + ".log"
+	var err error
+	for _, addr := range []*string{&k.mysql, &k.admin} {
+		if *addr, err = child.FreeAddress(); err != nil {
+			return nil, err
+		}
+	}
+	return k, nil
+}
+
+// start starts a process that follows src, or no source if src is nil. It does not wait until the
+// process is ready.
+func (k *kingbus) start(src *origin) error {
+	if src == nil {
+		return k.startWith("")
+	}
+	return k.startWith(src.addr())
+}
+
+// startWith is start with the address of a source, "" for none.
+func (k *kingbus) startWith(source string) error {
+	log, err := os.OpenFile(k.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Close() }()
+	args := []string{"serve", "--data-dir", k.dir, "--mysql-listen", k.mysql, "--admin-listen", k.admin,
+		"--replica-user", account, "--replica-password-file", k.b.passwordFile}
+	args = append(args, k.args...)
+	if source != "" {
+		args = append(
+			args,
+			"--source",
+			"mysql://"+account+"@"+source,
+			"--source-password-file",
+			k.b.passwordFile,
+			"--source-tls",
+			"disabled",
+		)
+	}
+	cmd := exec.Command(k.b.cfg.Kingbus, args...)
+	cmd.Stdout, cmd.Stderr = log, log
+	for _, kv := range os.Environ() { // without the settings that the user has for another kingbus
+		if !strings.HasPrefix(kv, "KINGBUS_") {
+			cmd.Env = append(cmd.Env, kv)
+		}
+	}
+	cmd.Env = append(cmd.Env, k.env...)
+	k.spawned = time.Now()
+	if k.proc, err = child.Start(cmd); err != nil {
+		k.proc = nil
+		return fmt.Errorf("start kingbus: %w", err)
+	}
+	watched, proc := make(chan struct{}), k.proc
+	k.watched = watched
+	go func() {
+		defer close(watched)
+		k.b.memory.watch(proc)
+	}()
+	return nil
+}
+
+// stop ends the process: cleanly, or with kill -9.
+func (k *kingbus) stop(clean bool) error {
+	if k.proc == nil {
+		return nil
+	}
+	var err error
+	if clean {
+		err = k.proc.Stop(stopGrace)
+	} else {
+		k.proc.Kill()
+	}
+	<-k.watched
+	k.proc = nil
+	k.client.CloseIdleConnections()
+	if err != nil {
+		return fmt.Errorf("stop kingbus: %w; its log says:\n%s", err, k.logTail())
+	}
+	return nil
+}
+
+// discard ends the process and removes the folder.
+func (k *kingbus) discard() error { return errors.Join(k.stop(false), os.RemoveAll(k.dir)) }
+
+func (k *kingbus) pid() int { return k.proc.Cmd.Process.Pid }
+
+func (k *kingbus) logTail() string {
+	text, err := os.ReadFile(k.log)
+	if err != nil {
+		return err.Error()
+	}
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+	return strings.Join(lines[max(0, len(lines)-8):], "\n")
+}
+
+func (k *kingbus) get(ctx context.Context, path string) ([]byte, int, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+k.admin+path, nil)
+	if err != nil {
+		return nil, 0, err
+	}
+	k.authorize(req)
+	resp, err := k.client.Do(req)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatus))
+	return body, resp.StatusCode, err
+}
+
+// authorize adds the token of the node to a request. The node makes the token at its first start.
+func (k *kingbus) authorize(req *http.Request) {
+	if token, err := keys.ReadToken(filepath.Join(k.dir, "keys", keys.TokenFile)); err == nil {
+		admin.Authorize(req, token)
+	}
+}
+
+// change sends a change of the cluster to the node. body may be nil.
+func (k *kingbus) change(ctx context.Context, method, path string, body any) error {
+	text, err := json.Marshal(body)
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+k.admin+path, bytes.NewReader(text))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json") // without it, it is refused
+	k.authorize(req)
+	resp, err := k.client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxStatus))
+	if err == nil && resp.StatusCode/100 != 2 {
+		err = fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, bytes.TrimSpace(answer))
+	}
+	return err
+}
+
+func (k *kingbus) status(ctx context.Context) (st admin.Status, err error) {
+	body, code, err := k.get(ctx, "/api/v1/status")
+	if err != nil {
+		return st, err
+	}
+	if code != http.StatusOK {
+		return st, fmt.Errorf("status of kingbus: HTTP %d: %s", code, body)
+	}
+	return st, json.Unmarshal(body, &st)
+}
+
+// awaitStatus asks for the status until it is ok, at first at an interval, and later less often, because
+// the answers cost kingbus processor time. So it notices the end at most 2 % too late. It gives up when the
+// process has ended, after startWait without a new transaction or one in the archive, or with ctx.
+func (k *kingbus) awaitStatus(
+	ctx context.Context,
+	what string,
+	every time.Duration,
+	ok func(admin.Status) bool,
+) (admin.Status, error) {
+	var last admin.Status
+	began := time.Now()
+	for progress := began; ; {
+		st, err := k.status(ctx)
+		if err == nil && ok(st) {
+			return st, nil
+		}
+		if err == nil && (st.Stream.End != last.Stream.End || st.Source.Received != last.Source.Received ||
+			behindArchive(st) != behindArchive(last)) {
+			last, progress = st, time.Now()
+		}
+		if time.Since(progress) > startWait {
+			return st, fmt.Errorf("timeout waiting for kingbus: %s (%w); its log says:\n%s", what, err, k.logTail())
+		}
+		select {
+		case <-ctx.Done():
+			return st, ctx.Err()
+		case <-k.proc.Done:
+			return st, fmt.Errorf("kingbus ended: %w; its log says:\n%s", k.proc.Err, k.logTail())
+		case <-time.After(max(every, time.Since(began)/50)):
+		}
+	}
+}
+
+// awaitReady returns once /readyz says 200.
+func (k *kingbus) awaitReady(ctx context.Context) error {
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for began := time.Now(); ; {
+		_, code, err := k.get(ctx, "/readyz")
+		if err == nil && code == http.StatusOK {
+			return nil
+		}
+		if time.Since(began) > startWait {
+			return fmt.Errorf("kingbus does not become ready (HTTP %d, %w); its log says:\n%s", code, err, k.logTail())
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-k.proc.Done:
+			return fmt.Errorf("kingbus ended: %w; its log says:\n%s", k.proc.Err, k.logTail())
+		case <-tick.C:
+		}
+	}
+}

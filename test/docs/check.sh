@@ -1,0 +1,363 @@
+#!/usr/bin/env bash
+# Runs the task pages of docs/. It runs every block of commands as it
+# is written, and compares the output with the next block of text. It needs root, and the network
+# only the first time.
+#
+#	test/docs/check.sh [FOLDER]    creates the Debian in FOLDER, and keeps it for the next time
+#
+# DOCS_CHECK_LOG=FILE also writes the whole output to a file. DOCS_CHECK_PAGES='cluster.md accounts.md'
+# runs only these pages. Most pages need what the pages before them have created.
+#
+# Each host of the pages is a set of namespaces, which end with this script. It has its own network,
+# on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
+# the real package of kingbus. The MySQL 9.7 servers and clients are real, too, from the cache of
+# test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. Three programs are
+# replaced:
+#
+#   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says
+#   journalctl   shows the output of the service
+#   scp          copies into the root of another host
+#
+# The first line of a block of sh or sql names its hosts: "# on k1 k2" or "-- on r1". The block runs
+# on one host after the other. SQL is sent to the MySQL server of the host. Each host must print the
+# next block of text. In this block, … stands for any text within a line, or, on a line of its own,
+# for any lines. Several blanks are equal to one. After "text until", the commands are repeated
+# until they print the text. After "text fails", they must end with an error.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+
+say() { printf '== %s\n' "$*"; }
+fail() { printf 'docs-check: %s\n' "$*" >&2; exit 1; }
+# wants TEXT: succeeds if a page whose name contains TEXT will run.
+wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
+. packaging/debian.sh
+. test/docs/cdc.sh
+. test/docs/kubernetes.sh
+
+if [ "${1:-}" != inside ]; then
+	debian=${1:-/var/tmp/kingbus-debian}
+	debian "$debian"
+	rm -f bin/kingbus_*.deb
+	for version in 1.0.0 1.0.1; do
+		out=$(make --no-print-directory deb DEB_VERSION=$version 2>&1) || fail "make deb: $out"
+	done
+	cache=${KINGBUS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kingbus}/mysqltest
+	mysql() { find "$cache" -maxdepth 1 -name 'mysql-9.7-*' -type d ! -name '*.tmp' 2>/dev/null | sort | tail -1; }
+	[ -n "$(mysql)" ] || { say "MySQL 9.7 into $cache"; go test -count=1 -run '^TestReplication$' ./test/kit/mysqltest; }
+	[ -n "$(mysql)" ] || fail "no MySQL 9.7 in $cache: unset KINGBUS_TEST_MYSQLD, and take mysqld out of PATH"
+	if wants kubernetes; then
+		out=$(make --no-print-directory image 2>&1) || fail "make image: $out"
+		fetch_kubernetes
+	fi
+	if wants cdc; then
+		test/cdc/build.sh bin/cdc
+		modules
+	fi
+	# The first process of the new PID namespace: with it, everything that was started ends.
+	exec unshare --mount --net --pid --fork --kill-child --mount-proc "$0" inside "$debian" "$(mysql)/root"
+fi
+debian=$2 mysql=$3
+package=$PWD/bin
+docs=$PWD/docs
+tools=$PWD/bin/cdc
+
+# The hosts, each with the last part of its address.
+hosts="db1:1 k1:11 k2:12 k3:13 r1:21 r2:22 c1:31"
+names() { for h in $hosts; do echo "${h%:*}"; done; }
+
+# on HOST COMMAND…: runs a command there, as root after a login.
+on() {
+	local host=$1
+	shift
+	ip netns exec "$host" unshare --uts sh -c 'hostname "$1" && shift && exec "$@"' sh "$host" \
+		chroot "/mnt/$host" env --chdir=/root -i HOME=/root TERM=dumb LANG=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "$@"
+}
+
+# put HOST FILE [MODE]: writes the standard input into a file there.
+put() { mkdir -p "$(dirname "/mnt/$1$2")"; cat >"/mnt/$1$2"; chmod "${3:-644}" "/mnt/$1$2"; }
+
+systemctl() {
+	cat <<'END'
+#!/bin/bash
+# What the pages need of systemd.
+verb='' unit='' now='' units=()
+mkdir -p /run/units
+for arg; do
+	case $arg in
+	--now) now=--now ;;
+	-*) ;;
+	*'*'*) for file in /run/units/${arg%.service}.pid; do [ ! -e "$file" ] || units+=("$(basename "$file" .pid)"); done ;;
+	*) if [ -z "$verb" ]; then verb=$arg; else units+=("${arg%.service}"); fi ;;
+	esac
+done
+if [ ${#units[@]} -gt 1 ]; then
+	for unit in "${units[@]}"; do "$0" "$verb" $now "$unit" || exit; done
+	exit
+fi
+unit=${units[0]:-}
+instance=${unit#*@} state=/run/units/$unit log=/var/log/$unit.journal
+for folder in /usr/lib /usr/local/lib; do
+	[ ! -e "$folder/systemd/system/${unit%"$instance"}.service" ] || file=$folder/systemd/system/${unit%"$instance"}.service
+	[ ! -e "$folder/systemd/system/$unit.service" ] || file=$folder/systemd/system/$unit.service
+done
+value() { sed -n "s/%i/$instance/g; s/^$1=//p" "$file" | tail -1; }
+pid() { cat "$state.pid" 2>/dev/null; }
+active() { [ -e "$state.pid" ]; }
+supervise() {
+	while :; do
+		user=$(value User) folder=$(value StateDirectory)
+		[ -z "$folder" ] || install -d -o "$user" -g "$user" -m "$(value StateDirectoryMode)" "/var/lib/$folder"
+		(umask "$(value UMask)" && exec env MYSQLD_PARENT_PID=$$ setpriv --reuid "$user" --regid "$user" --init-groups --no-new-privs $(value ExecStart)) &
+		child=$!
+		echo "$child" >"$state.pid"
+		wait "$child"
+		code=$?
+		echo "$unit.service: ended with $code"
+		[ ! -e "$state.stop" ] && [ $code != 0 ] && [[ " $(value RestartPreventExitStatus) " != *" $code "* ]] || break
+		sleep "$(value RestartSec)"
+		[ ! -e "$state.stop" ] || break
+	done
+	echo "$code" >"$state.code"
+	rm -f "$state.pid"
+}
+start() {
+	active && return
+	[ -n "${file:-}" ] || { echo "Unit $unit.service not found." >&2; exit 5; }
+	rm -f "$state.stop" "$state.code"
+	setsid "$0" supervise "$unit" >>"$log" 2>&1 </dev/null &
+	for _ in $(seq 600); do # a MySQL tells systemd when it is ready
+		[ -e "$state.code" ] && { echo "Job for $unit.service failed." >&2; exit 1; }
+		active && { [ "$unit" != mysql ] || mysqladmin ping >/dev/null 2>&1; } && return
+		sleep 0.1
+	done
+	exit 1
+}
+stop() {
+	touch "$state.stop"
+	active && kill "$(pid)"
+	while active; do sleep 0.05; done
+}
+case $verb in
+supervise) supervise ;;
+start) start ;;
+stop) stop ;;
+restart) stop; start ;;
+try-restart) ! active || { stop; start; } ;;
+enable) [ -z "$now" ] || start ;;
+disable) [ -z "$now" ] || stop ;;
+is-active) if active; then echo active; elif [ "$(cat "$state.code" 2>/dev/null || echo 0)" = 0 ]; then echo inactive; exit 3; else echo failed; exit 3; fi ;;
+daemon-reload) ;;
+kill) kill -KILL "$(pid)" ;;
+*) echo "not supported by this systemctl: $verb" >&2; exit 1 ;;
+esac
+END
+}
+
+host() { # name, last part of the address
+	local name=$1 root=/mnt/$1 below=$debian
+	[ "$name" != c1 ] || below=/
+	mkdir -p "/mnt/over/$name"/{up,work} "$root"
+	mount -t overlay "$name" -o "lowerdir=$below,upperdir=/mnt/over/$name/up,workdir=/mnt/over/$name/work" "$root"
+	mount --rbind /dev "$root/dev"
+	mount -t proc proc "$root/proc"
+	ip netns add "$name"
+	ip link add "$name" type veth peer name eth0 netns "$name"
+	ip link set "$name" master switch up
+	ip -n "$name" link set lo up
+	ip -n "$name" address add "10.77.0.$2/24" dev eth0
+	ip -n "$name" link set eth0 up
+	{ echo "127.0.0.1 localhost"; for h in $hosts; do echo "10.77.0.${h#*:} ${h%:*}"; done; } | put "$name" /etc/hosts
+	echo "$name" | put "$name" /etc/hostname
+	mkdir -p "$root/run/systemd/system" # as if systemd ran
+	systemctl | put "$name" /usr/local/sbin/systemctl 755
+	printf '#!/bin/bash\nwhile [ $# -gt 0 ]; do case $1 in -u) unit=$2; shift ;; -n) lines=$2; shift ;; esac; shift; done\nexec tail -n "${lines:-+1}" "/var/log/$unit.journal"\n' |
+		put "$name" /usr/local/bin/journalctl 755
+	# scp FILE… HOST:FOLDER
+	printf '#!/bin/bash\nset -e\nto=${!#}\nexec cp "${@:1:$#-1}" "/srv/hosts/${to%%%%:*}${to#*:}"\n' | put "$name" /usr/local/bin/scp 755
+}
+
+mysql_on() { # name: installs the programs of MySQL and a service, which is not started
+	local name=$1 root=/mnt/$1 program folder
+	mkdir -p "$root/opt/mysql"
+	mount --bind "$mysql" "$root/opt/mysql"
+	folder=$(basename "$(ls -d "$mysql"/usr/lib/*-linux-gnu)")
+	for program in sbin/mysqld bin/mysql bin/mysqladmin bin/mysqldump bin/mysqlbinlog; do
+		printf '#!/bin/sh\nexec /opt/mysql/usr/lib64/ld-linux-x86-64.so.2 --library-path /opt/mysql/usr/lib/%s:/opt/mysql/usr/lib/%s/systemd /opt/mysql/usr/%s "$@"\n' \
+			"$folder" "$folder" "$program" | put "$name" "/usr/$program" 755
+	done
+	ln -s /opt/mysql/usr/share/mysql "$root/usr/share/mysql"
+	ln -s /opt/mysql/usr/lib/mysql "$root/usr/lib/mysql"
+	put "$name" /etc/mysql/my.cnf <<-END
+		[mysqld]
+		user = mysql
+		mysqlx = 0
+		innodb_redo_log_capacity = 64M
+		innodb_buffer_pool_size = 64M
+		!includedir /etc/mysql/conf.d/
+	END
+	put "$name" /usr/lib/systemd/system/mysql.service <<-END
+		[Service]
+		ExecStart=/usr/sbin/mysqld
+		User=mysql
+		UMask=0077
+		RestartSec=0.1
+		RestartPreventExitStatus=1
+	END
+	mkdir -p "$root/etc/mysql/conf.d"
+	on "$name" id mysql >/dev/null 2>&1 || on "$name" useradd --system --user-group --home-dir /var/lib/mysql --no-create-home mysql
+	on "$name" install -d -o mysql -g mysql /var/lib/mysql /var/run/mysqld /var/lib/mysql-files
+}
+
+world() {
+	mount --make-rprivate /
+	mount -t tmpfs docs-check /run
+	mount -t tmpfs docs-check /mnt
+	ip link set lo up
+	ip link add switch type bridge
+	ip link set switch up
+	for h in $hosts; do host "${h%:*}" "${h#*:}"; done
+	for name in $(names); do
+		mkdir -p "/mnt/$name/srv/hosts"
+		mount --bind /mnt "/mnt/$name/srv/hosts"
+		for other in $(names); do mount --bind "/mnt/$other" "/mnt/$name/srv/hosts/$other"; done
+	done
+	mkdir -m 777 /mnt/archive # an NFS folder of the nodes
+	for name in k1 k2 k3; do
+		mkdir -p "/mnt/$name/srv/archive"
+		mount --bind /mnt/archive "/mnt/$name/srv/archive"
+	done
+	for name in db1 r1 r2 c1; do mysql_on "$name"; done
+	printf '[mysqld]\nserver_id = 1\ngtid_mode = ON\nenforce_gtid_consistency = ON\n' | put db1 /etc/mysql/conf.d/gtid.cnf
+	on db1 mysqld --initialize-insecure >/mnt/initialize.log 2>&1 || fail "mysqld --initialize: $(tail -5 /mnt/initialize.log)"
+	for name in r1 r2 c1; do # each makes its own uuid and certificates
+		cp -a /mnt/db1/var/lib/mysql "/mnt/$name/var/lib/"
+		rm -f "/mnt/$name/var/lib/mysql"/{auto.cnf,*.pem}
+	done
+	on c1 chown -R mysql: /var/lib/mysql # its user may have another number
+	for name in db1 r1 r2 c1; do on "$name" systemctl start mysql & done
+	wait
+	for name in k1 k2 k3; do
+		mkdir "/mnt/$name/root/new"
+		cp "$package"/kingbus_1.0.0_*.deb "/mnt/$name/root/"
+		cp "$package"/kingbus_1.0.1_*.deb "/mnt/$name/root/new/"
+	done
+	cdc_host
+	ln -sfn "$PWD" /mnt/c1/root/kingbus
+}
+
+# run KIND HOST TEXT: runs a block of commands.
+run() {
+	case $1:$2 in
+	sh:*) timeout 120 bash -c "$(declare -f on); on \"\$@\"" sh "$2" bash -lec "$3" ;;
+	sql:*) timeout 120 bash -c "$(declare -f on); on \"\$@\"" sh "$2" mysql --commands --table <<<"$3" ;;
+	esac 2>&1 </dev/null
+}
+
+# same WANT GOT: succeeds if the output is what the page says.
+same() {
+	local -a want got
+	local i=0 j=0 skip='' pattern
+	mapfile -t want < <(sed 's/[ \t]\+/ /g; s/^ //; s/ $//' <<<"$1")
+	mapfile -t got < <(sed 's/[ \t]\+/ /g; s/^ //; s/ $//' <<<"$2")
+	while [ $i -lt ${#want[@]} ]; do
+		if [ "${want[i]}" = … ]; then
+			skip=1 i=$((i + 1))
+			continue
+		fi
+		pattern=$(printf '%s' "${want[i]}" | sed 's/[][\\*?]/\\&/g; s/…/*/g')
+		while :; do
+			[ $j -lt ${#got[@]} ] || return 1
+			# shellcheck disable=SC2053 # it is a pattern
+			[[ ${got[j]} == $pattern ]] && break
+			[ -n "$skip" ] || return 1
+			j=$((j + 1))
+		done
+		i=$((i + 1)) j=$((j + 1)) skip=''
+	done
+	[ -n "$skip" ] || [ $j = ${#got[@]} ]
+}
+
+# judge HOW WANT CODE GOT: succeeds if the block did what the page says.
+judge() {
+	case $1 in
+	'' | until) [ "$3" = 0 ] || return 1 ;;
+	fails) [ "$3" != 0 ] || return 1 ;;
+	*) fail "$page:$line: there is no \"text $1\"" ;;
+	esac
+	[ -z "$2" ] || same "$2" "$4"
+}
+
+# perform HOW WANT: runs the last block of commands, if it has not run yet, and checks the result.
+perform() {
+	local host got code wrong deadline=$((SECONDS + 180)) all
+	[ -n "$kind" ] || return 0
+	while :; do
+		all='' wrong=''
+		for host in $where; do
+			code=0
+			got=$(run "$kind" "$host" "$commands") || code=$?
+			all+="--- $page:$line, $kind on $host: $(head -1 <<<"$commands")"$'\n'$got$'\n'
+			judge "$1" "$2" "$code" "$got" || { wrong=$host; break; }
+		done
+		[ -n "$wrong" ] && [ "$1" = until ] && [ $SECONDS -lt $deadline ] || break
+		sleep 0.5
+	done
+	printf '%s' "$all" >>/mnt/log
+	if [ -n "$wrong" ]; then
+		[ -z "$2" ] || printf 'wanted:\n%s\n\n' "$2" >&2
+		printf 'got, with exit code %d:\n%s\n' "$code" "$got" >&2
+		fail "$page:$line, $kind on $wrong: the result differs from the page"
+	fi
+	blocks=$((blocks + 1))
+	kind=''
+}
+
+# play FILE: runs a page. A block in a list is indented; its lines lose that indentation.
+play() {
+	local text='' state='' n=0 how='' indent='' want=''
+	page=docs/${1#"$docs"/} kind='' where='' commands='' line=0
+	while IFS= read -r text || [ -n "$text" ]; do
+		n=$((n + 1))
+		[ -n "$state" ] || indent=${text%%[! ]*}
+		text=${text#"$indent"}
+		case $state:$text in
+		:'```sh' | :'```sql') perform '' ''; kind=${text#'```'} state=first line=$n commands='' ;;
+		:'```text'*) how=${text#'```text'} how=${how# } state=text want='' ;;
+		:'```'*) state=other ;;
+		:'## '*) perform '' ''; [ "$page" != docs/kubernetes.md ] || kubernetes_heading "$text" ;;
+		first:'# on '* | first:'-- on '*) where=${text#*on } state=commands ;;
+		first:*) fail "$page:$n: the first line of a block of commands says on which hosts: # on k1 k2" ;;
+		commands:'```' | other:'```') state='' ;;
+		commands:*) commands+=$text$'\n' ;;
+		text:'```') perform "$how" "${want%$'\n'}"; state='' ;;
+		text:*) want+=$text$'\n' ;;
+		esac
+	done <"$1"
+	perform '' ''
+	[ -z "$state" ] || fail "$page: the last block is not closed"
+}
+
+world
+say "the hosts are up (${SECONDS}s)"
+if [ -n "${DOCS_CHECK_LOG:-}" ]; then trap 'cp /mnt/log "$DOCS_CHECK_LOG"' EXIT; fi
+blocks=0
+cp -r "$docs" /mnt/docs # the original may change meanwhile
+docs=/mnt/docs
+# Each page needs what the pages before it have created.
+pages="install container kubernetes single-node cluster instances accounts new-replica move-replica retention slots backup archive
+	restore find-position replace-node lost-majority upgrade semi-sync managed-mysql monitoring status certificates
+	switch-source mysql-8.4 find-source orchestrator
+	cdc cdc/debezium cdc/flink-cdc cdc/canal cdc/maxwell cdc/go-mysql cdc/zongji cdc/python failover"
+pages=${DOCS_CHECK_PAGES:-$(printf '%s.md ' $pages)}
+cd "$docs"
+for name in $(grep -lrE '^ *(#|--) on [a-z]+[0-9]' --include='*.md' . | sed 's|^\./||'); do
+	[ -n "${DOCS_CHECK_PAGES:-}" ] || [[ " $pages " == *" $name "* ]] || fail "$name has commands, but is not in the list of pages"
+done
+cd - >/dev/null
+for name in $pages; do
+	say "$name (${SECONDS}s)"
+	[ "$name" != kubernetes.md ] || kubernetes
+	play "$docs/$name"
+	[ "$name" != kubernetes.md ] || stop_kubernetes
+done
+say "all $blocks blocks do what the pages say, in $SECONDS s"

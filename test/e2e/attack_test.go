@@ -1,0 +1,255 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	mysql "kingbus/internal/mysql/wire"
+	"kingbus/test/kit/mysqltest"
+)
+
+var attackTime = flag.Duration("attack", 5*time.Second, "how long TestAttack attacks")
+
+// attack is one way to harm a node. Several clients repeat it until the test ends.
+type attack struct {
+	clients int
+	do      func(ctx context.Context, n *node)
+}
+
+// login connects to a node's MySQL port.
+func login(ctx context.Context, n *node, user, secret string) (*mysql.Client, error) {
+	return mysql.Dial(ctx, mysql.ClientConfig{
+		Address:      fmt.Sprintf("127.0.0.1:%d", n.mysqlPort),
+		User:         user,
+		Password:     []byte(secret),
+		TLSMode:      mysql.TLSRequired,
+		ReadTimeout:  time.Minute,
+		WriteTimeout: time.Minute,
+	})
+}
+
+// attacks need no account, or only the account small, which has no privilege except replication.
+func attacks(compressed string) map[string]attack {
+	small := func(f func(ctx context.Context, c *mysql.Client)) func(context.Context, *node) {
+		return func(ctx context.Context, n *node) {
+			c, err := login(ctx, n, "small", password)
+			if err != nil {
+				return
+			}
+			defer c.Close()
+			stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+			defer stop()
+			f(ctx, c)
+		}
+	}
+	long := append(binary.LittleEndian.AppendUint32([]byte{mysql.ComBinlogDump}, 4), make([]byte, 6)...)
+	long = append(long, bytes.Repeat([]byte{'x'}, 15<<20)...)
+	half := append([]byte{0xff, 0xff, 0xef, 0, mysql.ComQuery}, bytes.Repeat([]byte{'x'}, 12<<20)...)
+	return map[string]attack{
+		"failed logins with long names": {2, func(ctx context.Context, n *node) {
+			if c, err := login(ctx, n, strings.Repeat("u", 70_000), "wrong"); err == nil {
+				_ = c.Close()
+			}
+		}},
+		"wrong passwords from the replica's address": {2, func(ctx context.Context, n *node) {
+			if c, err := login(ctx, n, "replica", "wrong"); err == nil {
+				_ = c.Close()
+			}
+		}},
+		"silent connections to the peer port": {300, func(ctx context.Context, n *node) {
+			var d net.Dialer
+			c, err := d.DialContext(ctx, "tcp", n.listen)
+			if err != nil {
+				return
+			}
+			defer c.Close()
+			stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+			defer stop()
+			_, _ = c.Read(make([]byte, 1))
+		}},
+		"events of a compressed transaction": {8, small(func(ctx context.Context, c *mysql.Client) {
+			_ = c.Command([]byte("\x03SHOW BINLOG EVENTS IN '" + compressed + "'"))
+			<-ctx.Done()
+		})},
+		"a long file name": {2, small(func(ctx context.Context, c *mysql.Client) { _, _ = c.Do(ctx, long) })},
+		"half a command": {8, small(func(ctx context.Context, c *mysql.Client) {
+			_, _ = c.Conn().NetConn().Write(half)
+			<-ctx.Done()
+		})},
+		"all connections": {500, small(func(ctx context.Context, _ *mysql.Client) { <-ctx.Done() })},
+	}
+}
+
+// hung is far longer than any successful operation takes, even on a busy machine.
+const hung = patience
+
+// TestAttack attacks all nodes at once, without an account and with the account small. Meanwhile, a
+// semi-synchronous source commits, and a replica follows. No commit hangs, the replica and an
+// administrator can always log in, and the nodes stay within their memory limits. The log shows the
+// times.
+func TestAttack(t *testing.T) {
+	ctx := context.Background()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{
+		"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-enabled=1",
+		"--rpl-semi-sync-source-timeout=4294967295", "--max-allowed-packet=128M",
+	}})
+	const limit = 512 << 20
+	c := newCluster(t, dir, src, 3, "--memory-limit=512MiB")
+	leader := c.awaitLeader()
+	passwordFile := filepath.Join(dir, "accounts.pw")
+	if err := os.WriteFile(passwordFile, []byte(password), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	leader.insist("user", "add", "small", "--password-file", passwordFile)
+	leader.insist("user", "add", "dba", "--super", "--password-file", passwordFile)
+	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
+	c.follow(ctx, replica, "n2")
+	if err := src.Exec(ctx, "CREATE DATABASE z; CREATE TABLE z.t (a LONGBLOB); FLUSH BINARY LOGS; "+
+		"SET binlog_transaction_compression = ON; INSERT INTO z.t VALUES (REPEAT('\\0', 60000000))"); err != nil {
+		t.Fatal(err)
+	}
+	l := startLedger(t, src, 2)
+	aside := startAside(t, src)
+	stop := startAttacks(ctx, c)
+	var most int64
+	var logins loginTimes
+	for end := time.Now().Add(*attackTime); time.Now().Before(end); {
+		for _, n := range c.nodes {
+			logins.check(ctx, t, n)
+			used, err := anonymous(n.proc.Cmd.Process.Pid)
+			if err != nil {
+				t.Fatal(err)
+			}
+			most = max(most, used)
+		}
+		if err := replica.Exec(ctx, "STOP REPLICA IO_THREAD; START REPLICA IO_THREAD"); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(time.Second)
+	}
+	rounds := stop()
+	l.stop()
+	t.Logf("%d attacks; the largest node had %d MiB; the slowest commit took %v, without semi-sync %v; "+
+		"the slowest of %d logins took %v, %d needed another try",
+		rounds, most>>20, l.slowest, aside(), logins.all, logins.slowest, logins.again)
+	if most > limit {
+		t.Errorf("a node has %d MiB, its limit is %d", most>>20, limit>>20)
+	}
+	if l.slowest > hung {
+		t.Errorf("a commit took %v", l.slowest)
+	}
+	for _, n := range c.nodes {
+		n.await("every node is ready", func(s admin.Status) bool { return s.Ready })
+	}
+	awaitReplica(t, replica, executedOf(t, src))
+	l.check(t, replica)
+}
+
+// startAttacks begins all attacks on all nodes. The returned function ends them, and returns their
+// number.
+func startAttacks(ctx context.Context, c *cluster) func() int64 {
+	attacking, stop := context.WithCancel(ctx)
+	var all sync.WaitGroup
+	var rounds atomic.Int64
+	for _, a := range attacks("binlog.000002") {
+		for i := range a.clients {
+			all.Go(func() {
+				for attacking.Err() == nil {
+					a.do(attacking, c.nodes[c.names[i%len(c.names)]])
+					rounds.Add(1)
+					pause(attacking, 10*time.Millisecond)
+				}
+			})
+		}
+	}
+	return func() int64 {
+		stop()
+		all.Wait()
+		return rounds.Load()
+	}
+}
+
+// startAside commits without binlog, and so without waiting for kingbus. Its times show how long
+// the source and the machine need. The returned function ends it, and returns the longest time.
+func startAside(t *testing.T, src *mysqltest.Instance) func() time.Duration {
+	t.Helper()
+	ctx, stop := context.WithCancel(context.Background())
+	s, err := src.Session(ctx)
+	if err == nil {
+		err = s.Exec(ctx, "CREATE TABLE z.aside (a INT); SET sql_log_bin = 0")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var slowest time.Duration
+	var done sync.WaitGroup
+	done.Go(func() {
+		for ctx.Err() == nil {
+			began := time.Now()
+			if err := s.Exec(context.WithoutCancel(ctx), "INSERT INTO z.aside VALUES (1)"); err != nil {
+				t.Error(err)
+				return
+			}
+			slowest = max(slowest, time.Since(began))
+			pause(ctx, 10*time.Millisecond)
+		}
+	})
+	return func() time.Duration {
+		stop()
+		done.Wait()
+		_ = s.Close()
+		return slowest
+	}
+}
+
+// loginTimes are the login times of the replica and of administrators.
+type loginTimes struct {
+	all, again int // logins that failed at first
+	slowest    time.Duration
+}
+
+// check logs in on both ports of a node. On a busy machine, a login may fail because the client
+// itself is too slow, but it must soon succeed.
+func (l *loginTimes) check(ctx context.Context, t *testing.T, n *node) {
+	t.Helper()
+	port := func(user string) func() error {
+		return func() error {
+			c, err := login(ctx, n, user, password)
+			if err == nil {
+				_ = c.Close()
+			}
+			return err
+		}
+	}
+	for name, try := range map[string]func() error{
+		"the replica": port("replica"), "an administrator": port("dba"),
+		"the API": func() error { _, err := n.status(); return err },
+	} {
+		began := time.Now()
+		err := try()
+		if l.all++; err != nil {
+			l.again++
+			t.Logf("%s, %s under attack: %v", n.name, name, err)
+		}
+		for err != nil && time.Since(began) < hung {
+			err = try()
+		}
+		if err != nil {
+			t.Errorf("%s, %s: no login in %v: %v", n.name, name, hung, err)
+		}
+		l.slowest = max(l.slowest, time.Since(began))
+	}
+}

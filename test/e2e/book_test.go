@@ -1,0 +1,155 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	mysql "kingbus/internal/mysql/wire"
+	"kingbus/test/kit/mysqltest"
+)
+
+// book has all rows that applications wrote, and which of them were confirmed.
+type book struct {
+	t      *testing.T
+	x      *losses
+	cancel context.CancelFunc
+	group  sync.WaitGroup
+
+	writes sync.RWMutex // locked while nobody may write
+
+	mu        sync.Mutex
+	last      int
+	confirmed map[int]string // who got the confirmation
+	since     time.Time      // the last confirmation
+	without   time.Duration  // the longest time without a confirmation
+}
+
+func newBook(t *testing.T, x *losses) (*book, context.Context) {
+	ctx, cancel := context.WithCancel(context.Background())
+	b := &book{t: t, x: x, cancel: cancel, confirmed: map[int]string{}, since: time.Now()}
+	t.Cleanup(b.stop)
+	return b, ctx
+}
+
+func startBook(t *testing.T, x *losses) *book {
+	b, ctx := newBook(t, x)
+	for i := range 3 {
+		b.group.Go(func() { b.write(ctx, func() string { return x.primary(x.c.names[(i+int(time.Now().Unix()))%3]) }) })
+	}
+	last := ""
+	b.group.Go(func() { // an application that does not notice a failover for a while
+		b.write(ctx, func() string {
+			if source := x.now(); source != nil {
+				last = source.Addr()
+			}
+			return last
+		})
+	})
+	return b
+}
+
+func (b *book) write(ctx context.Context, address func() string) {
+	for ; ctx.Err() == nil; pause(ctx, 100*time.Millisecond) {
+		c, err := mysql.Dial(ctx, mysql.ClientConfig{
+			Address: address(), User: "app", Password: []byte("app"), TLSMode: mysql.TLSPreferred,
+			ConnectTimeout: 3 * time.Second, ReadTimeout: 15 * time.Second, WriteTimeout: 3 * time.Second,
+		})
+		for err == nil && ctx.Err() == nil {
+			if err = b.insert(ctx, c, "app"); err == nil {
+				pause(ctx, pace)
+			}
+		}
+		if c != nil {
+			_ = c.Close()
+		}
+	}
+}
+
+// insert writes another row over a connection. by describes the client.
+func (b *book) insert(ctx context.Context, c *mysql.Client, by string) error {
+	b.writes.RLock()
+	defer b.writes.RUnlock()
+	b.mu.Lock()
+	b.last++
+	id := b.last
+	b.mu.Unlock()
+	began := time.Now()
+	// Without ctx: the last statement ends before the writer does, and not during the final checks.
+	if _, err := c.Exec(context.WithoutCancel(ctx), fmt.Sprintf("INSERT INTO d.t VALUES (%d)", id)); err != nil {
+		return err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	b.confirmed[id] = fmt.Sprintf("%s, %s to %s", by, began.UTC().Format(clock), now.UTC().Format(clock))
+	b.without, b.since = max(b.without, now.Sub(b.since)), now
+	return nil
+}
+
+// longest returns the longest time without a confirmation since the last call.
+func (b *book) longest() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	longest := max(b.without, now.Sub(b.since))
+	b.without, b.since = 0, now
+	return longest
+}
+
+// awaitNext waits for another confirmation.
+func (b *book) awaitNext() {
+	b.t.Helper()
+	began := time.Now()
+	eventually(b.t, "the next confirmed commit", func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return b.since.After(began)
+	})
+}
+
+// clock is the format of times in messages.
+const clock = "15:04:05.000"
+
+func (b *book) stop() {
+	b.cancel()
+	b.group.Wait()
+}
+
+// check compares the rows of a server with the confirmed ones. final means that no client writes
+// any more.
+func (b *book) check(inst *mysqltest.Instance, final bool) {
+	b.t.Helper()
+	b.mu.Lock()
+	confirmed := maps.Clone(b.confirmed)
+	b.mu.Unlock()
+	rows, err := inst.Query(b.t.Context(), "SELECT id, COUNT(*) FROM d.t GROUP BY id")
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	there, twice, lost := map[int]bool{}, 0, []string(nil)
+	for _, row := range rows {
+		id, _ := strconv.Atoi(row[0])
+		there[id] = true
+		if row[1] != "1" {
+			twice++
+		}
+	}
+	for id, by := range confirmed {
+		if !there[id] {
+			lost = append(lost, fmt.Sprintf("%d (%s)", id, by))
+		}
+	}
+	slices.Sort(lost)
+	if twice > 0 || len(lost) > 0 {
+		b.t.Fatalf("%s: %d rows are there twice, %d confirmed ones are lost: %s", inst.Name, twice, len(lost),
+			strings.Join(lost[:min(10, len(lost))], "; "))
+	}
+	b.t.Logf("%s has all of %d confirmed commits (final: %v)", inst.Name, len(confirmed), final)
+}

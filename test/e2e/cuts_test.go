@@ -1,0 +1,368 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/gtid"
+	mysql "kingbus/internal/mysql/wire"
+	"kingbus/internal/semisync"
+	"kingbus/internal/switchover"
+	"kingbus/test/kit/mysqltest"
+)
+
+var (
+	cutCount = flag.Int("cuts", 3, "number of cuts in TestCuts")
+	cutSeed  = flag.Uint64("cut-seed", 0, "seed of TestCuts; 0: use the clock")
+)
+
+// TestCuts cuts hosts off from each other: MySQL servers, nodes and applications. A cut has one or
+// both directions. It loses packets, or resets connections. Some cuts are healed in the middle of a
+// failover, or replaced by another one. Applications write all the time, through --primary-listen and
+// directly to each server, some of them with all privileges. After each cut, every confirmed commit must
+// be on all servers exactly once, so at most one server has confirmed commits at a time. All servers and
+// nodes must be equal.
+//
+// The seed determines the cuts and their times, but not which node is the leader.
+func TestCuts(t *testing.T) {
+	t.Parallel()
+	mysqltest.NeedServers(t)
+	seed := *cutSeed
+	if seed == 0 {
+		seed = uint64(time.Now().UnixNano())
+	}
+	t.Logf(
+		"run it again: go test ./test/e2e -run 'TestCuts$' -v -timeout 2h -cuts %d -cut-seed %d",
+		*cutCount, seed,
+	)
+	x := newPartitions(t)
+	for round := range *cutCount {
+		x.round(rand.New(rand.NewPCG(seed, uint64(round))), round)
+	}
+	x.book.stop()
+	if out, err := x.c.awaitLeader().awaitPeers().run("verify"); err != nil {
+		t.Errorf("verify: %v\n%s", err, out)
+	}
+	if len(x.without) == 0 {
+		return
+	}
+	slices.Sort(x.without)
+	t.Logf("%d cuts, %d failovers, %d confirmed commits; none of them for %s (median of the cuts) to %s", *cutCount,
+		x.failovers, len(x.book.confirmed), x.without[len(x.without)/2], x.without[len(x.without)-1])
+}
+
+// partitions is a cluster on hosts that are cut off from each other.
+type partitions struct {
+	losses
+	hosts     *hosts
+	book      *book
+	failovers int
+	without   []time.Duration // for each cut, the longest time without a confirmed commit
+}
+
+func newPartitions(t *testing.T) *partitions {
+	ctx, dir := t.Context(), evidence(t)
+	servers, nodes, clients := []string{"db1", "db2", "db3"}, []string{"n1", "n2", "n3"}, []string{"a1", "a2"}
+	x := &partitions{losses: losses{t: t}, hosts: newHosts(t, slices.Concat(servers, nodes, clients)...)}
+	for i, name := range servers {
+		h := x.hosts.all[name]
+		inst := startSource(t, dir, mysqltest.Options{
+			Name: name, Persist: true, Through: h.through(), Host: h.address, Port: 3306,
+			Args: []string{
+				"--plugin-load-add=semisync_source.so", "--plugin-load-add=mysql_clone.so",
+				fmt.Sprintf("--server-id=%d", i+1),
+			},
+		})
+		createManager(t, inst)
+		x.servers = append(x.servers, inst)
+	}
+	x.source = x.servers[0]
+	execute(t, x.source, "SET PERSIST rpl_semi_sync_source_timeout = 4294967295, "+
+		"PERSIST rpl_semi_sync_source_wait_no_replica = ON, PERSIST rpl_semi_sync_source_enabled = ON")
+	x.startNodes(dir, nodes)
+	execute(t, x.source, `CREATE DATABASE d; CREATE TABLE d.t (id BIGINT NOT NULL, KEY (id));
+		CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app;
+		CREATE USER super IDENTIFIED BY 'app'; GRANT INSERT, SUPER, CONNECTION_ADMIN ON *.* TO super;
+		CREATE USER boss IDENTIFIED BY 'app'; GRANT ALL ON *.* TO boss`)
+	secret := passwordFile(t, dir)
+	for _, inst := range x.servers {
+		x.c.awaitLeader().insist("server", "add", inst.Name, inst.Addr(), "--user=manager", "--password-file", secret)
+	}
+	x.repair()
+	x.book, ctx = newBook(t, &x.losses)
+	for i, name := range clients {
+		from := x.hosts.all[name]
+		for _, account := range []string{"app", "boss"} {
+			x.book.group.Go(func() {
+				x.write(ctx, from, func(n int) (address, user string) {
+					return x.hosts.all[nodes[(n+i)%len(nodes)]].address + ":3306", account
+				})
+			})
+		}
+		for _, inst := range x.servers {
+			x.book.group.Go(func() {
+				x.write(ctx, from, func(n int) (address, user string) {
+					return inst.Addr(), []string{"boss", "app", "super"}[(n+i)%3]
+				})
+			})
+		}
+	}
+	return x
+}
+
+// startNodes starts a cluster that follows the source.
+func (x *partitions) startNodes(dir string, names []string) {
+	x.t.Helper()
+	x.c = &cluster{t: x.t, dir: dir, src: x.source, names: names, nodes: map[string]*node{}}
+	var initial []string
+	for _, name := range names {
+		initial = append(initial, name+"="+x.hosts.all[name].address+":8407")
+	}
+	for _, name := range names {
+		h := x.hosts.all[name]
+		n := &node{newProcess(x.t, dir, name, x.source, "--node-name", name, "--mysql-listen", h.address+":3307",
+			"--peer-listen", h.address+":8407", "--initial-cluster", strings.Join(initial, ","), "--peer-insecure",
+			"--primary-listen", h.address+":3306", "--failover=auto"), "", ""}
+		n.host, x.c.nodes[name] = h, n
+		n.start()
+	}
+}
+
+// write writes rows from a host until ctx ends. login returns the address and the account for the nth
+// connection. A connection stays open for a while if the server is read-only.
+func (x *partitions) write(ctx context.Context, from *host, login func(n int) (address, user string)) {
+	for n := 0; ctx.Err() == nil; n++ {
+		address, user := login(n)
+		c, err := mysql.Dial(ctx, mysql.ClientConfig{
+			Address: address, User: user, Password: []byte("app"), TLSMode: mysql.TLSPreferred, Dial: from.dial,
+			ConnectTimeout: 3 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 3 * time.Second,
+		})
+		by := fmt.Sprintf("%s from %s at %s", user, from.name, address)
+		for refused := 0; err == nil && refused < 30 && ctx.Err() == nil; {
+			if err = x.book.insert(ctx, c, by); err == nil {
+				pause(ctx, 2*pace)
+			} else if mysql.IsCode(err, mysql.ErOptionPreventsStatement) {
+				refused++
+				err = nil
+				pause(ctx, 100*time.Millisecond)
+			}
+		}
+		if c != nil {
+			_ = c.Close()
+		}
+		pause(ctx, 100*time.Millisecond)
+	}
+}
+
+// partition is a cut between two groups of hosts.
+type partition struct {
+	one, others []string
+	direction   string // of the packets that are stopped
+	refuse      bool
+}
+
+func (p partition) String() string {
+	how := "silent"
+	if p.refuse {
+		how = "refused"
+	}
+	return fmt.Sprintf("%s %s %s, %s", strings.Join(p.one, "+"), p.direction, strings.Join(p.others, "+"), how)
+}
+
+func (p partition) ways() (ways []way) {
+	for _, a := range p.one {
+		for _, b := range p.others {
+			if p.direction != "<-" {
+				ways = append(ways, way{a, b})
+			}
+			if p.direction != "->" {
+				ways = append(ways, way{b, a})
+			}
+		}
+	}
+	return ways
+}
+
+// round cuts hosts off from each other, heals the cut, and waits until all is well again.
+func (x *partitions) round(r *rand.Rand, round int) {
+	x.t.Helper()
+	x.c.awaitOnLeader("the source to be safe", func(s admin.Status) bool {
+		return s.Source.SemiSync.State == semisync.StateWaiting
+	})
+	p, next, old := x.draw(r, round), x.draw(r, r.IntN(3)), x.source
+	x.book.longest()
+	began := time.Now()
+	x.hosts.cut(p.ways(), p.refuse)
+	when := x.moment(r)
+	if r.IntN(4) == 0 {
+		x.hosts.cut(next.ways(), next.refuse)
+		when += fmt.Sprintf(" and replaced by %s", next)
+		pause(x.t.Context(), time.Duration(r.IntN(6000))*time.Millisecond)
+	}
+	x.hosts.heal()
+	healed := time.Since(began).Round(time.Millisecond)
+	x.settle()
+	x.book.awaitNext()
+	well, without := time.Since(began).Round(time.Millisecond), x.book.longest().Round(time.Millisecond)
+	x.without = append(x.without, without)
+	if x.source != old {
+		x.failovers++
+	}
+	x.t.Logf("%s round %d: %s; healed %s, after %s", began.UTC().Format(clock), round, p, when, healed)
+	x.t.Logf("the source was %s and is %s; all is well after %s; no commits for %s", old.Name, x.source.Name,
+		well, without)
+	x.equal()
+}
+
+// draw returns a random partition. Two thirds of them isolate the source from a majority of the nodes.
+func (x *partitions) draw(r *rand.Rand, round int) partition {
+	x.t.Helper()
+	source, leader, node := x.source.Name, x.c.awaitLeader().name, x.c.names[r.IntN(3)]
+	all := slices.Sorted(maps.Keys(x.hosts.all))
+	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	p := partition{direction: []string{"<->", "<->", "->", "<-"}[r.IntN(4)], refuse: r.IntN(2) == 0}
+	kind := r.IntN(4)
+	if round%3 == 2 {
+		kind = 4 + r.IntN(5)
+	}
+	switch kind {
+	case 0:
+		p.one, p.others = []string{source}, x.c.names
+		return p
+	case 1:
+		p.one = []string{source}
+	case 2:
+		p.one = []string{source, "a1"}
+	case 3:
+		p.one = []string{source, node, "a2"}
+	case 4:
+		p.one, p.others = []string{source}, []string{leader}
+		return p
+	case 5:
+		p.one = slices.DeleteFunc([]string{"db1", "db2", "db3"}, func(name string) bool { return name == source })
+		p.others = x.c.names
+		return p
+	case 6:
+		p.one = []string{leader}
+	case 7:
+		p.one = all[:1]
+	default:
+		p.one = all[:2+r.IntN(3)]
+	}
+	for _, name := range all {
+		if !slices.Contains(p.one, name) {
+			p.others = append(p.others, name)
+		}
+	}
+	return p
+}
+
+// moment waits until the cut is to be healed, and says what it has waited for: a random time, or a number
+// of finished steps of a failover.
+func (x *partitions) moment(r *rand.Rand) string {
+	during, some, steps := r.IntN(3) > 0, time.Duration(r.IntN(600))*time.Millisecond, r.IntN(7)
+	if !during {
+		pause(x.t.Context(), 10*some)
+		return "at a random time"
+	}
+	before := x.lastSwitch()
+	for late := time.Now().Add(10 * time.Second); time.Now().Before(late); time.Sleep(10 * time.Millisecond) {
+		now := x.lastSwitch()
+		if now.ID == before.ID || len(now.Took) < steps && !now.Ended() {
+			continue
+		}
+		pause(x.t.Context(), some/4)
+		if now.Step == switchover.StepFailed {
+			return fmt.Sprintf("after a failover that failed (%s)", now.Error)
+		}
+		return fmt.Sprintf("when a failover had reached the step %q", now.Step)
+	}
+	return "late"
+}
+
+// lastSwitch returns the newest switch that a node knows.
+func (x *partitions) lastSwitch() (last switchover.Switch) {
+	for _, n := range x.c.nodes {
+		var b bytes.Buffer
+		var sw switchover.Switch
+		if err := n.get("/api/v1/source/switch", &b); err == nil && json.Unmarshal(b.Bytes(), &sw) == nil &&
+			(sw.Started.After(last.Started) || sw.ID == last.ID && len(sw.Took) > len(last.Took)) {
+			last = sw
+		}
+	}
+	return last
+}
+
+// settle waits until there is a source, and makes all other servers replicas.
+func (x *partitions) settle() {
+	x.t.Helper()
+	for late := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+		source := x.c.awaitSource(x.servers)
+		out, err := x.c.awaitLeader().run("source", "switch", source.Name)
+		if err != nil && strings.Contains(out, "is the source already") {
+			x.mu.Lock()
+			x.source = source
+			x.mu.Unlock()
+			break
+		}
+		if time.Now().After(late) {
+			x.t.Fatalf("there is no source: %v\n%s", err, out)
+		}
+	}
+	x.repair()
+}
+
+// equal compares all servers and nodes while nobody writes. It does so again if the source has got
+// another commit meanwhile: after a cut, statements arrive whose clients have given up.
+func (x *partitions) equal() {
+	x.t.Helper()
+	x.book.writes.Lock()
+	defer x.book.writes.Unlock()
+	for {
+		awaitCommits(x.t, x.source)
+		all := executedOf(x.t, x.source)
+		different := x.differences(all)
+		if !executedOf(x.t, x.source).Equal(all) {
+			continue
+		}
+		if len(different) > 0 {
+			x.t.Fatalf("%s, the source, has %s, but:\n%s", x.source.Name, all, strings.Join(different, "\n"))
+		}
+		break
+	}
+	x.book.check(x.source, false)
+}
+
+// differences waits until all servers and nodes have the transactions of a set. It returns which of them
+// have others, or other rows than the source.
+func (x *partitions) differences(all gtid.Set) (found []string) {
+	x.t.Helper()
+	for _, name := range x.c.names {
+		s := x.c.nodes[name].await("all transactions", func(s admin.Status) bool {
+			return s.Ready && s.Stream.Executed.ContainsSet(all)
+		})
+		if !s.Stream.Executed.Equal(all) {
+			found = append(found, fmt.Sprintf("%s has %s", name, s.Stream.Executed))
+		}
+	}
+	for _, inst := range x.servers {
+		await(x.t, inst, fmt.Sprintf("SELECT GTID_SUBSET('%s', @@GLOBAL.gtid_executed)", all), "1")
+		if has := executedOf(x.t, inst); !has.Equal(all) {
+			found = append(found, fmt.Sprintf("%s has %s", inst.Name, has))
+		}
+		if diff, err := mysqltest.CompareTables(x.t.Context(), x.source, inst); err != nil || diff != "" {
+			found = append(found, fmt.Sprintf("%s has other tables: %s %v", inst.Name, diff, err))
+		}
+	}
+	return found
+}

@@ -1,0 +1,355 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/semisync"
+	"kingbus/test/kit/mysqltest"
+)
+
+var (
+	failovers    = flag.Int("failovers", 4, "number of failovers in TestFailovers; each four have all kinds of faults")
+	switches     = flag.Int("switches", 3, "how often TestFailovers moves the role of the source after that")
+	failoverSeed = flag.Uint64("failover-seed", 0, "seed of TestFailovers; 0: use the clock")
+)
+
+// TestFailovers makes one source after the other fail: by kill -9, by freezing the process, or by
+// cutting the network between the source and kingbus. Often, a node, the leader, or another server
+// is killed during the failover. Sometimes, one node is cut off from the source before that.
+// Applications write through --primary-listen, and one writes directly to the old source. After the
+// failovers, the role of the source moves between the same servers, with faults as well. Every
+// confirmed commit must be on all servers exactly once.
+//
+// The seed determines the faults and their times, but not which node is the leader.
+func TestFailovers(t *testing.T) {
+	t.Parallel()
+	seed := *failoverSeed
+	if seed == 0 {
+		seed = uint64(time.Now().UnixNano())
+	}
+	t.Logf(
+		"run it again: go test ./test/e2e -run 'TestFailovers$' -timeout 2h -failovers %d -switches %d "+
+			"-failover-seed %d",
+		*failovers, *switches, seed,
+	)
+	x := newLosses(t, true)
+	book := startBook(t, x)
+	var took []time.Duration
+	for round := range *failovers {
+		took = append(took, x.round(rand.New(rand.NewPCG(seed, uint64(round))), round, faultsOf(seed, round)))
+		x.repair()
+		if round%10 == 9 {
+			book.check(x.source, false)
+		}
+	}
+	r := rand.New(rand.NewPCG(seed, 1<<32))
+	for round := range *switches {
+		x.move(r, round)
+		x.repair()
+		if round%10 == 9 {
+			book.check(x.source, false)
+		}
+	}
+	x.finish(book)
+	if len(took) == 0 {
+		return
+	}
+	slices.Sort(took)
+	t.Logf("%d failovers; the new source was followed after %s (median), %s (worst)", len(took), took[len(took)/2],
+		took[len(took)-1])
+}
+
+// faults selects what happens in one round: how the source fails, and what else does.
+type faults struct{ source, also int }
+
+// faultsOf returns the faults of a round. Four rounds have all of them, in random order.
+func faultsOf(seed uint64, round int) faults {
+	r := rand.New(rand.NewPCG(seed, 2<<32+uint64(round/4)))
+	return faults{r.Perm(4)[round%4], r.Perm(4)[round%4]}
+}
+
+// finish ends all writes, and checks every server.
+func (x *losses) finish(b *book) {
+	x.t.Helper()
+	b.stop()
+	awaitCommits(x.t, x.source)
+	all := executedOf(x.t, x.source)
+	for _, inst := range slices.Concat(x.servers, x.readers) {
+		awaitReplica(x.t, inst, all)
+		b.check(inst, true)
+	}
+}
+
+// losses is a cluster whose source fails again and again.
+type losses struct {
+	t       *testing.T
+	c       *cluster
+	servers []*mysqltest.Instance
+	gates   map[*mysqltest.Instance]*gate
+	readers []*mysqltest.Instance // semi-sync replicas that read by file and position
+	undo    []func()
+
+	mu     sync.Mutex
+	source *mysqltest.Instance
+}
+
+// now returns the present source, as far as the test knows.
+func (x *losses) now() *mysqltest.Instance {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.source
+}
+
+// newLosses starts a cluster and its servers. If gated is set, kingbus connects to them through gates.
+func newLosses(t *testing.T, gated bool) *losses {
+	ctx := t.Context()
+	dir := evidence(t)
+	x := &losses{t: t, gates: map[*mysqltest.Instance]*gate{}}
+	for i := range 3 {
+		o := mysqltest.Options{Name: fmt.Sprintf("db%d", i+1), Persist: true, Args: []string{
+			"--plugin-load-add=semisync_source.so", "--plugin-load-add=mysql_clone.so",
+		}}
+		var inst *mysqltest.Instance
+		if i == 0 {
+			inst = startSource(t, dir, o)
+		} else {
+			inst = mysqltest.Start(t, o)
+		}
+		x.servers, x.gates[inst] = append(x.servers, inst), newGate(t, inst.Addr())
+	}
+	address := func(inst *mysqltest.Instance) string {
+		if gated {
+			return x.gates[inst].listener.Addr().String()
+		}
+		return inst.Addr()
+	}
+	x.source = x.servers[0]
+	execute(t, x.source, "SET PERSIST rpl_semi_sync_source_timeout = 4294967295, "+
+		"PERSIST rpl_semi_sync_source_wait_no_replica = ON, PERSIST rpl_semi_sync_source_enabled = ON")
+	x.c = newCluster(t, dir, x.source, 3, "--source=mysql://repl@"+address(x.source),
+		"--failover=auto", "--source-heartbeat=500ms", "--primary-listen=127.0.0.1:0")
+	execute(t, x.source, "CREATE DATABASE d; CREATE TABLE d.t (id BIGINT NOT NULL, KEY (id)); "+
+		"CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app")
+	secret := passwordFile(t, dir)
+	for i, inst := range x.servers {
+		createManager(t, inst)
+		if i > 0 {
+			x.c.follow(ctx, inst, x.c.names[i])
+			awaitReplica(t, inst, executedOf(t, x.source))
+			execute(t, inst, "SET PERSIST super_read_only = ON")
+		}
+		x.c.awaitLeader().insist("server", "add", inst.Name, address(inst), "--user=manager",
+			"--password-file", secret)
+	}
+	reader := mysqltest.Start(t, mysqltest.Options{Name: "reader", Args: []string{
+		"--plugin-load-add=semisync_replica.so", "--rpl-semi-sync-replica-enabled=ON",
+	}})
+	x.readers = append(x.readers, reader)
+	x.c.nodes["n3"].follow(ctx, reader, "SOURCE_LOG_FILE='binlog.000001', SOURCE_LOG_POS=4, SOURCE_CONNECT_RETRY=1")
+	x.c.awaitOnLeader("the source to be safe", func(s admin.Status) bool {
+		return s.Source.SemiSync.State == semisync.StateWaiting
+	})
+	return x
+}
+
+// round makes the source fail. It returns how long it took until kingbus followed another one.
+func (x *losses) round(r *rand.Rand, round int, f faults) time.Duration {
+	x.t.Helper()
+	if round%3 == 1 {
+		x.cutOne(r)
+	}
+	old := x.source
+	others := slices.DeleteFunc(slices.Clone(x.servers), func(s *mysqltest.Instance) bool { return s == old })
+	var what string
+	switch f.source {
+	case 0, 1:
+		what = "kill -9"
+		old.Kill()
+	case 2:
+		what = "kill -STOP"
+		old.Pause()
+		x.undo = append(x.undo, old.Resume)
+	default:
+		what = "cut off from kingbus"
+		x.undo = append(x.undo, x.gates[old].shut())
+	}
+	began, moment := time.Now(), time.Duration(r.IntN(4500))*time.Millisecond
+	victim, other := others[r.IntN(2)], x.c.nodes[x.c.names[r.IntN(3)]]
+	also := "nothing else"
+	kill := func(name string, n *node) {
+		if n != nil {
+			also = fmt.Sprintf("%s, %s, dies after %s", name, n.name, moment)
+			pause(x.t.Context(), moment)
+			n.kill()
+			x.undo = append(x.undo, n.start)
+		}
+	}
+	switch f.also {
+	case 0:
+		kill("a node", other)
+	case 1:
+		pause(x.t.Context(), moment)
+		moment = 0
+		kill("the leader", x.c.leader())
+	case 2:
+		also = fmt.Sprintf("%s dies after %s, for a second", victim.Name, moment)
+		pause(x.t.Context(), moment)
+		victim.Kill()
+		pause(x.t.Context(), time.Second)
+		restart(x.t, victim)
+	}
+	x.mu.Lock()
+	x.source = nil
+	x.mu.Unlock()
+	next := x.c.awaitSource(others)
+	took := time.Since(began).Round(time.Millisecond)
+	x.mu.Lock()
+	x.source = next
+	x.mu.Unlock()
+	x.t.Logf(
+		"%s round %d: %s: %s; %s. %s is the source after %s",
+		time.Now().UTC().Format("15:04:05"),
+		round,
+		old.Name,
+		what,
+		also,
+		next.Name,
+		took,
+	)
+	pause(x.t.Context(), time.Duration(r.IntN(1000))*time.Millisecond)
+	return took
+}
+
+// cutOne cuts the source off from one node, often from the leader. Then another node must become the
+// leader. The source is not lost, so no failover may begin, unless the source is too busy to answer
+// the other nodes in time.
+func (x *losses) cutOne(r *rand.Rand) {
+	x.t.Helper()
+	leader := x.c.awaitLeader()
+	n := leader
+	if r.IntN(3) == 0 {
+		n = x.c.nodes[x.c.names[r.IntN(3)]]
+	}
+	x.undo = append(x.undo, x.gates[x.source].shutFor(n.proc.Cmd.Process.Pid))
+	began, busy := time.Now(), x.unanswered(n)
+	for same := true; leader == n && same; { // if the source is replaced, the leader may stay
+		leader = x.c.awaitLeader()
+		s, err := leader.status()
+		same = err != nil || strings.EqualFold(s.Source.ServerUUID, x.source.UUID)
+	}
+	x.t.Logf("%s is cut off from %s; %s leads after %s", x.source.Name, n.name, leader.name,
+		time.Since(began).Round(time.Millisecond))
+	s, err := leader.status()
+	if err == nil && !strings.EqualFold(s.Source.ServerUUID, x.source.UUID) && x.unanswered(n) > busy {
+		next := x.c.awaitSource(x.servers)
+		x.t.Logf("%s did not answer the other nodes in time, and %s replaced it", x.source.Name, next.Name)
+		x.mu.Lock()
+		x.source = next
+		x.mu.Unlock()
+		x.repair()
+		return
+	}
+	if err != nil || !strings.EqualFold(s.Source.ServerUUID, x.source.UUID) {
+		x.t.Fatalf("%s follows %s, although only %s has lost the source, %s: %v", leader.name, s.Source.ServerUUID,
+			n.name, x.source.UUID, err)
+	}
+}
+
+// unanswered counts how often the source has not answered a node other than n.
+func (x *losses) unanswered(n *node) (count int) {
+	for _, name := range x.c.names {
+		if name != n.name {
+			log, _ := os.ReadFile(filepath.Join(x.c.dir, name+".log"))
+			count += strings.Count(string(log), "neither can this node")
+		}
+	}
+	return count
+}
+
+// repair undoes all faults, and makes all servers but the source replicas.
+func (x *losses) repair() {
+	x.t.Helper()
+	for _, f := range x.undo {
+		f()
+	}
+	x.undo = nil
+	for _, inst := range x.servers {
+		restart(x.t, inst)
+	}
+	// kingbus automatically fails over only once an hour, unless an operator has begun a switch
+	// since then.
+	for late := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
+		out, err := x.c.awaitLeader().run("source", "switch", x.source.Name)
+		if err != nil && strings.Contains(out, "is the source already") {
+			break
+		}
+		if time.Now().After(late) {
+			x.t.Fatalf("%s is not the source: %v\n%s", x.source.Name, err, out)
+		}
+	}
+	for _, inst := range x.servers {
+		if inst != x.source {
+			x.rejoin(inst)
+		}
+	}
+	all := executedOf(x.t, x.source)
+	for _, inst := range slices.Concat(x.servers, x.readers) { // they may have more rows
+		await(x.t, inst, fmt.Sprintf("SELECT GTID_SUBSET('%s', @@GLOBAL.gtid_executed)", all), "1")
+	}
+}
+
+// rejoin makes a server a replica, and rebuilds it if necessary. It starts the server again after
+// the rebuild.
+func (x *losses) rejoin(inst *mysqltest.Instance) {
+	x.t.Helper()
+	done := make(chan struct{})
+	var supervisor sync.WaitGroup
+	supervisor.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(200 * time.Millisecond):
+			}
+			if err := inst.Start(x.t.Context()); err != nil {
+				x.t.Errorf("start %s after the copy: %v", inst.Name, err)
+				return
+			}
+		}
+	})
+	defer supervisor.Wait()
+	defer close(done)
+	for late := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
+		_ = os.Remove(filepath.Join(x.c.dir, inst.Name+"-surplus.binlog"))
+		out, err := x.c.awaitLeader().run("server", "rejoin", inst.Name, "--rebuild")
+		if err == nil {
+			return
+		}
+		if time.Now().After(late) {
+			x.t.Errorf("%s does not rejoin: %v\n%s", inst.Name, err, out)
+			x.t.FailNow()
+		}
+	}
+}
+
+// primary returns the address on which a node forwards connections to the source.
+func (x *losses) primary(node string) string {
+	log, _ := os.ReadFile(filepath.Join(x.c.dir, node+".log"))
+	found := regexp.MustCompile(`msg="forwarding connections of applications .* address=(127\.0\.0\.1:\d+)`).
+		FindAllSubmatch(log, -1)
+	if found == nil {
+		return "" // this cannot be dialed
+	}
+	return string(found[len(found)-1][1])
+}

@@ -1,0 +1,56 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/keys"
+	"kingbus/test/kit/mysqltest"
+)
+
+// TestMariaDBVerifies connects MariaDB 11.8 as docs/move-replica.md says. Since version 11.4, MariaDB
+// verifies the certificate of a source, except that of 127.0.0.1.
+func TestMariaDBVerifies(t *testing.T) {
+	t.Parallel()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source", Flavour: mysqltest.MariaDB118})
+	port := freePort(t)
+	p := newProcess(t, dir, "kingbus", src, "--mysql-listen", fmt.Sprintf("127.0.0.2:%d", port))
+	folder := filepath.Join(p.dir, "keys")
+	err := os.RemoveAll(folder)
+	_, made := keys.Ensure(folder, []string{"127.0.0.2"}, time.Now())
+	if err := errors.Join(err, made); err != nil {
+		t.Fatal(err)
+	}
+	p.start()
+	p.await("the first file", func(s admin.Status) bool { return s.Stream.End.File != "" })
+	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica", Flavour: mysqltest.MariaDB118})
+	const refused = "2026"
+	for _, c := range []struct{ how, errno string }{
+		{"", refused},
+		{fmt.Sprintf(", MASTER_SSL=1, MASTER_SSL_CA='%s', MASTER_SSL_VERIFY_SERVER_CERT=1",
+			filepath.Join(folder, keys.CAFile)), "0"},
+	} {
+		execute(t, replica, fmt.Sprintf("STOP SLAVE; RESET SLAVE ALL; CHANGE MASTER TO MASTER_HOST='127.0.0.2', "+
+			"MASTER_PORT=%d, MASTER_USER='replica', MASTER_PASSWORD='%s', MASTER_USE_GTID=no, "+
+			"MASTER_LOG_FILE='binlog.000001', MASTER_LOG_POS=4%s; START SLAVE", port, password, c.how))
+		const running, errno = 10, 34 // columns of SHOW SLAVE STATUS
+		var got []string
+		eventually(t, "an answer to the replica", func() bool {
+			rows, err := replica.Query(t.Context(), "SHOW SLAVE STATUS")
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = rows[0]
+			return got[running] == "Yes" || got[errno] != "0"
+		})
+		if got[errno] != c.errno {
+			t.Errorf("with %q: error %s, want %s: %s", c.how, got[errno], c.errno, got[errno+1])
+		}
+	}
+}

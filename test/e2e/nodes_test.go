@@ -1,0 +1,223 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/test/kit/mysqltest"
+)
+
+// TestLeaderStops: when the leader is stopped, another node becomes the leader without an election.
+// The election timeout is much longer than this takes.
+func TestLeaderStops(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source"})
+	const wait = 100 * time.Second
+	c := newCluster(
+		t,
+		dir,
+		src,
+		1,
+		"--election-timeout",
+		wait.String(),
+	) // start it alone, because the members of a list begin with an election
+	c.add("n2", c.nodes["n1"])
+	c.add("n3", c.nodes["n2"])
+	if err := src.Exec(ctx, "CREATE DATABASE e2e; CREATE TABLE e2e.t (a INT PRIMARY KEY)"); err != nil {
+		t.Fatal(err)
+	}
+	everywhere(t, c) // a node that has not applied all changes of the members cannot become the leader
+	for round := range 2 {
+		old := c.awaitLeader()
+		began := time.Now()
+		old.stop()
+		stopped := time.Since(began)
+		leader := c.awaitLeader()
+		if took := time.Since(began); took > wait/2 {
+			t.Errorf("%s leads %v after %s was stopped: was there an election?", leader.name, took, old.name)
+		}
+		t.Logf("%s stopped within %v; %s leads and follows the source %v after SIGTERM, with an election timeout of %v",
+			old.name, stopped.Round(time.Millisecond), leader.name, time.Since(began).Round(time.Millisecond), wait)
+		if err := src.Exec(ctx, fmt.Sprintf("INSERT INTO e2e.t VALUES (%d)", round)); err != nil {
+			t.Fatal(err)
+		}
+		old.start()
+		everywhere(t, c)
+	}
+}
+
+// TestReplicaMoves moves a replica from one node to another while writers write. The replica
+// continues without a gap, by position and with GTIDs.
+func TestReplicaMoves(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{"--max-binlog-size=1M"}})
+	c := newCluster(t, dir, src, 3)
+	byGTID, byPosition := mysqltest.Start(t, mysqltest.Options{Name: "by-gtid"}), mysqltest.Start(
+		t, mysqltest.Options{Name: "by-position"},
+	)
+	replicas := []*mysqltest.Instance{byGTID, byPosition}
+	l := startLedger(t, src, 2)
+	position := "SOURCE_LOG_FILE='binlog.000001', SOURCE_LOG_POS=4"
+	for round := range 4 {
+		n := c.nodes[c.names[round%len(c.names)]]
+		n.follow(ctx, byGTID, "SOURCE_AUTO_POSITION=1")
+		n.follow(ctx, byPosition, position)
+		for _, rep := range replicas {
+			awaitRows(t, rep, 100*(round+1))
+			if err := rep.Exec(ctx, "STOP REPLICA"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		position = applied(t, byPosition)
+	}
+	for _, rep := range replicas {
+		if err := rep.Exec(ctx, "START REPLICA"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.stop()
+	everywhere(t, c, replicas...)
+	for _, rep := range replicas {
+		l.check(t, rep)
+	}
+}
+
+// awaitRows waits until a replica has a number of the ledger's transactions.
+func awaitRows(t *testing.T, rep *mysqltest.Instance, least int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	// Before the table is replicated, there is no row in tables.
+	if _, err := rep.Await(
+		ctx, "SELECT 1 FROM information_schema.tables WHERE table_schema = 'book' AND table_name = 'tx'",
+		func(rows [][]string) bool { return len(rows) == 1 },
+	); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := rep.Await(ctx, "SELECT COUNT(*) FROM book.tx", func(rows [][]string) bool {
+		n, _ := strconv.Atoi(rows[0][0])
+		return n >= least
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// applied returns up to which position a replica has applied the binlog, as values for CHANGE
+// REPLICATION SOURCE.
+func applied(t *testing.T, rep *mysqltest.Instance) string {
+	t.Helper()
+	rows, err := rep.Query(context.Background(), "SHOW REPLICA STATUS")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf(
+		"SOURCE_LOG_FILE='%s', SOURCE_LOG_POS=%s",
+		rows[0][9],
+		rows[0][21],
+	) // Relay_Source_Log_File, Exec_Source_Log_Pos
+}
+
+// TestMajorityLost: a node without a majority serves all committed transactions to new clients, and
+// reports that it is stale. When the others are back, it continues.
+func TestMajorityLost(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source"})
+	c := newCluster(t, dir, src, 3)
+	l := startLedger(t, src, 2)
+	awaitRows(t, src, 200)
+	l.stop()
+	everywhere(t, c)
+	left := c.nodes["n1"]
+	for _, name := range c.names[1:] {
+		c.nodes[name].kill()
+	}
+	left.await("stale", func(s admin.Status) bool { return !s.Ready && s.Cluster.Stale })
+	if err := left.get("/readyz", &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "503") {
+		t.Errorf("/readyz without a majority: %v", err)
+	}
+	if out, err := left.run("status"); err != nil || !strings.Contains(out, "NO LEADER") ||
+		!strings.Contains(out, "NOT READY") {
+		t.Errorf("status without a majority: %v\n%s", err, out)
+	}
+	host, port, _ := net.SplitHostPort(fmt.Sprintf("127.0.0.1:%d", left.mysqlPort))
+	cmd := src.Tool(
+		ctx, "mysqlbinlog", "--read-from-remote-server", "--raw", "--host="+host, "--port="+port,
+		"--user=replica", "binlog.000001",
+	)
+	cmd.Env = append(cmd.Environ(), "MYSQL_PWD="+password)
+	cmd.Dir = t.TempDir()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("mysqlbinlog from a node without a majority: %v\n%s", err, out)
+	}
+	got, err := os.ReadFile(filepath.Join(cmd.Dir, "binlog.000001"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, err := os.ReadFile(filepath.Join(src.DataDir, "binlog.000001"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(got, want) {
+		t.Errorf(
+			"mysqlbinlog got %d bytes, the source has %d, different from byte %d on", len(got), len(want),
+			differAt(got, want),
+		)
+	}
+	if err := src.Exec(ctx, "INSERT INTO book.tx VALUES (1, 2, 'is not taken yet')"); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range c.names[1:] {
+		c.nodes[name].start()
+	}
+	everywhere(t, c)
+}
+
+// TestOneMoreOneLess adds a fourth node while writers write, and then removes the first one. The
+// first one may be the leader. Its process ends by itself.
+func TestOneMoreOneLess(t *testing.T) {
+	t.Parallel()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{"--max-binlog-size=1M"}})
+	c := newCluster(t, dir, src, 3)
+	l := startLedger(t, src, 2)
+	awaitRows(t, src, 200)
+	c.add("n4", c.nodes["n2"])
+	first := c.nodes["n1"]
+	t.Logf("%s is the leader, n1 is removed", c.awaitLeader().name)
+	t.Log(c.nodes["n3"].insist("node", "remove", "n1"))
+	const refused = 6 // the exit code, see cmd/kingbus
+	var exit *exec.ExitError
+	if err := first.awaitEnd(); !errors.As(err, &exit) || exit.ExitCode() != refused {
+		t.Errorf("the node that was removed ended with %v, not with exit code %d", err, refused)
+	}
+	c.names = c.names[1:]
+	c.awaitLeader().await("three members, after one was added and one was removed", func(s admin.Status) bool {
+		return s.Cluster.Voters() == 3 && len(s.Cluster.Members) == 3
+	})
+	n, err := src.QueryValue(context.Background(), "SELECT COUNT(*) FROM book.tx")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows, _ := strconv.Atoi(n)
+	awaitRows(t, src, rows+200) // some rows are written after n1 was removed
+	l.stop()
+	everywhere(t, c)
+	inspect(t, c)
+}

@@ -1,0 +1,110 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kingbus/test/kit/mysqltest"
+)
+
+// TestRebuild rebuilds an old source that has transactions which kingbus never received. kingbus
+// saves them, and replaces the data of the server with a copy of another one. No supervisor
+// restarts db1, so the test starts it.
+func TestRebuild(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	dir := evidence(t)
+	clone := []string{"--plugin-load-add=mysql_clone.so"}
+	one := startSource(t, dir, mysqltest.Options{Name: "db1", Persist: true, Args: clone})
+	c := newCluster(t, dir, one, 1)
+	two := mysqltest.Start(t, mysqltest.Options{Name: "db2", Persist: true, Args: clone,
+		Env: []string{fmt.Sprintf("MYSQLD_PARENT_PID=%d", os.Getpid())}}) // tells mysqld that a supervisor restarts it
+	c.follow(ctx, two, "n1")
+	n := c.awaitLeader()
+	secret := passwordFile(t, dir)
+	manage(t, n, one, secret)
+	manage(t, n, two, secret)
+	execute(t, one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT); INSERT INTO d.t VALUES ()")
+	awaitReplica(t, two, executedOf(t, one))
+
+	rebuild := func(old, source *mysqltest.Instance) (string, error) {
+		old.Kill()
+		n.insist("source", "failover")
+		execute(t, source, "INSERT INTO d.t VALUES (100), (101)")
+		restart(t, old)
+		await(t, old, "SELECT variable_source FROM performance_schema.variables_info WHERE "+
+			"variable_name = 'super_read_only'", "DYNAMIC") // kingbus fences it once
+		execute(t, old, "SET GLOBAL read_only = OFF; INSERT INTO d.t VALUES (99); SET GLOBAL super_read_only = ON")
+		if out, err := n.run("server", "rejoin", old.Name); err == nil || !strings.Contains(out, "never got") {
+			t.Errorf("rejoin with a surplus: %v\n%s", err, out)
+		}
+		defer startAgain(t, old)()
+		defer writeInVain(t, old)()
+		return n.run("server", "rejoin", old.Name, "--rebuild")
+	}
+	if out, err := rebuild(one, two); err != nil {
+		t.Fatalf("rebuild without a supervisor: %v\n%s", err, out)
+	}
+	awaitReplica(t, one, executedOf(t, two))
+	sameTables(t, two, one)
+
+	execute(t, two, "DELETE FROM d.t WHERE a > 1")
+	awaitReplica(t, one, executedOf(t, two))
+	if out, err := rebuild(two, one); err != nil {
+		t.Fatalf("rebuild with a supervisor: %v\n%s", err, out)
+	}
+	awaitReplica(t, two, executedOf(t, one))
+	sameTables(t, one, two)
+	for _, name := range []string{"db1", "db2"} {
+		if saved := transactionsIn(t, one, filepath.Join(dir, name+"-surplus.binlog")); saved.Count() != 1 {
+			t.Errorf("the file of %s has the transactions %s, want one", name, saved)
+		}
+	}
+}
+
+// writeInVain writes to a server as root until the test calls stop. The server must confirm nothing,
+// because its data are being replaced.
+func writeInVain(t *testing.T, inst *mysqltest.Instance) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	group.Go(func() {
+		for ctx.Err() == nil {
+			if commits(inst, 3*time.Second) {
+				t.Errorf("%s has confirmed a commit while its data are being replaced", inst.Name)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		group.Wait()
+	}
+}
+
+func sameTables(t *testing.T, a, b *mysqltest.Instance) {
+	t.Helper()
+	if diff, err := mysqltest.CompareTables(t.Context(), a, b); err != nil || diff != "" {
+		t.Errorf("%s and %s differ: %s %v", a.Name, b.Name, diff, err)
+	}
+}
+
+// startAgain starts a server once it has ended by itself.
+func startAgain(t *testing.T, inst *mysqltest.Instance) (wait func()) {
+	t.Helper()
+	var group sync.WaitGroup
+	group.Go(func() {
+		for late := time.Now().Add(patience); inst.Running() && time.Now().Before(late); {
+			time.Sleep(10 * time.Millisecond)
+		}
+		if err := inst.Start(context.Background()); err != nil {
+			t.Errorf("start %s again: %v", inst.Name, err)
+		}
+	})
+	return group.Wait
+}

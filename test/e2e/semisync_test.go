@@ -1,0 +1,306 @@
+package e2e
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/gtid"
+	mysql "kingbus/internal/mysql/wire"
+	"kingbus/internal/semisync"
+	"kingbus/test/kit/mysqltest"
+)
+
+var semiSyncKills = flag.Int(
+	"semi-sync-kills", 12,
+	"how many times TestConfirmed kills a process; a high number needs a long -timeout",
+)
+
+// TestConfirmed: a source waits for its semi-sync replica without a time limit, and three nodes of
+// kingbus are this replica. While writers write, the test kills random nodes, the leader and the
+// source. In the end, the source and its disk are lost. Then a new replica reads from kingbus. It
+// must have every transaction that the source had confirmed, and none that no writer has written.
+func TestConfirmed(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{
+		"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-enabled=1",
+		"--rpl-semi-sync-source-timeout=4294967295", "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
+		"--max-binlog-size=4M",
+	}})
+	c := newCluster(t, dir, src, 3, "--semi-sync=on", "--election-timeout=500ms")
+	c.awaitLeader()
+	l := startLedger(t, src, 8)
+	seed := uint64(time.Now().UnixNano())
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 5))
+	of := map[string]int{}
+	for range *semiSyncKills {
+		confirmed := l.confirmed()
+		time.Sleep(between(rng, 0, 700*time.Millisecond)) // a random moment
+		killed := c.killSomething(rng)
+		if killed == "" {
+			continue
+		}
+		of[killed]++
+		for late := time.Now().Add(patience); l.confirmed() == confirmed; time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(late) {
+				t.Fatal("the source confirms nothing any more")
+			}
+		}
+	}
+	t.Logf("killed %v", of)
+	c.awaitOnLeader(
+		"the source to wait for kingbus",
+		func(s admin.Status) bool { return s.Source.SemiSync.State == semisync.StateWaiting },
+	)
+	for _, p := range c.nodes {
+		p.await("the leader to report this", func(s admin.Status) bool {
+			reported := s.Source.LeaderSemiSync
+			return s.Node.Leader || reported != nil && reported.State == semisync.StateWaiting
+		})
+	}
+	if no, err := src.QueryValue(
+		ctx,
+		"SELECT variable_value FROM performance_schema.global_status WHERE variable_name ="+
+			" 'Rpl_semi_sync_source_no_tx'",
+	); err != nil ||
+		no != "0" {
+		t.Errorf("the source has confirmed %s transactions without kingbus, %v", no, err)
+	}
+	time.Sleep(between(rng, 0, time.Second))
+	src.Kill()
+	l.stop()
+	if err := src.Close(); err != nil { // the source's disk is lost
+		t.Fatal(err)
+	}
+	c.nodes["n1"].insist("source", "stop") // then n1 has the last transactions of the lost source
+	var end gtid.Set
+	for _, name := range c.names {
+		c.nodes[name].await("the same as on the leader", func(s admin.Status) bool {
+			leader := c.leader()
+			if leader == nil {
+				return false
+			}
+			lead, err := leader.status()
+			end = lead.Stream.Executed
+			return err == nil && s.Stream.Executed.Equal(end)
+		})
+	}
+	fresh := mysqltest.Start(t, mysqltest.Options{Name: "fresh"})
+	c.nodes["n2"].follow(ctx, fresh, "SOURCE_AUTO_POSITION=1")
+	awaitReplica(t, fresh, end)
+	l.check(t, fresh)
+	inspect(t, c)
+}
+
+// killSomething kills the source, the leader or any node, and starts it again. It returns the name
+// of the killed process, or "".
+func (c *cluster) killSomething(rng *rand.Rand) string {
+	switch n := rng.IntN(10); {
+	case n == 0:
+		c.src.Kill()
+		time.Sleep(between(rng, 0, 500*time.Millisecond))
+		if err := c.src.Start(context.Background()); err != nil {
+			c.t.Fatal(err)
+		}
+		return "the source"
+	case n < 7:
+		leader := c.leader()
+		if leader == nil {
+			return ""
+		}
+		leader.kill()
+		time.Sleep(between(rng, 0, 1500*time.Millisecond))
+		leader.start()
+		return "the leader"
+	}
+	node := c.nodes[c.names[rng.IntN(len(c.names))]]
+	node.kill()
+	time.Sleep(between(rng, 0, 500*time.Millisecond))
+	node.start()
+	return "any node"
+}
+
+// confirmed returns how many transactions the source has confirmed.
+func (l *ledger) confirmed() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.acked)
+}
+
+// counters returns the semi-sync status variables of a server that have to be equal, without their
+// prefix.
+func counters(t *testing.T, prefix string, query func(sql string) ([][]string, error)) map[string]string {
+	t.Helper()
+	rows, err := query("SHOW GLOBAL STATUS LIKE '" + prefix + "%'")
+	if err != nil || len(rows) == 0 {
+		t.Fatalf("semi-sync status: %v, %v", rows, err)
+	}
+	out := map[string]string{}
+	for _, row := range rows {
+		switch name := strings.TrimPrefix(row[0], prefix); name {
+		case "clients", "status", "yes_tx", "no_tx", "no_times", "wait_sessions":
+			out[name] = row[1]
+		}
+	}
+	return out
+}
+
+// agree waits until a source and kingbus have the same counters, with the expected values.
+func agree(t *testing.T, src *mysqltest.Instance, p *process, when string, want map[string]string) {
+	t.Helper()
+	ask := func(sql string) ([][]string, error) { return src.Query(context.Background(), sql) }
+	prefix := "Rpl_semi_sync_source_"
+	if src.Server.Flavour.MariaDB() {
+		prefix = "Rpl_semi_sync_master_"
+	}
+	var a, b map[string]string
+	for late := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+		a, b = counters(t, prefix, ask), counters(t, prefix, p.query)
+		ok := fmt.Sprint(a) == fmt.Sprint(b)
+		for name, value := range want {
+			ok = ok && a[name] == value
+		}
+		if ok {
+			t.Logf("%s: %v", when, a)
+			return
+		}
+		if time.Now().After(late) {
+			t.Fatalf("%s: the source counts %v, kingbus %v; both should have %v", when, a, b, want)
+		}
+	}
+}
+
+// waitFor sets how many milliseconds a source and kingbus wait for an acknowledgement.
+func waitFor(t *testing.T, src *mysqltest.Instance, p *process, timeout string) {
+	t.Helper()
+	word := "source"
+	if src.Server.Flavour.MariaDB() {
+		word = "master"
+	}
+	execute(t, src, "SET GLOBAL rpl_semi_sync_"+word+"_timeout = "+timeout)
+	if out, err := p.run("config", "set", "rpl_semi_sync_source_timeout="+timeout); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// query sends a statement to a node like a client.
+func (p *process) query(sql string) ([][]string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	c, err := mysql.Dial(ctx, mysql.ClientConfig{
+		Address:  fmt.Sprintf("127.0.0.1:%d", p.mysqlPort),
+		User:     "replica",
+		Password: []byte(password),
+		TLSMode:  mysql.TLSPreferred,
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	res, err := c.Query(ctx, sql)
+	if err != nil {
+		return nil, err
+	}
+	var out [][]string
+	for _, row := range res.Rows {
+		var line []string
+		for _, v := range row {
+			line = append(line, string(v))
+		}
+		out = append(out, line)
+	}
+	return out, nil
+}
+
+// TestSemiSyncSource: for a real semi-sync replica, kingbus behaves like a real source. Both count
+// the same: with one writer, while the replica hangs, and after that.
+func TestSemiSyncSource(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	dir := evidence(t)
+	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{
+		"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-enabled=1",
+		"--rpl-semi-sync-source-timeout=600000",
+	}})
+	p := newProcess(t, dir, "kingbus", src, "--semi-sync=off", "--replica-semi-sync-timeout=10m")
+	p.start()
+	under, direct := semiSyncReplica(t, "under-kingbus"), semiSyncReplica(t, "under-source")
+	p.follow(ctx, under, "SOURCE_AUTO_POSITION=1")
+	err := direct.Exec(
+		ctx,
+		fmt.Sprintf(
+			"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, SOURCE_USER='repl',"+
+				" SOURCE_PASSWORD='%s', "+
+				"SOURCE_SSL=1, SOURCE_AUTO_POSITION=1; START REPLICA",
+			src.Port,
+			password,
+		),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	agree := func(when string, want map[string]string) {
+		t.Helper()
+		agree(t, src, p, when, want)
+	}
+	agree("before", map[string]string{"clients": "1", "status": "ON", "no_times": "0"})
+	if err := src.Exec(
+		ctx, "CREATE DATABASE d; CREATE TABLE d.t (a INT AUTO_INCREMENT PRIMARY KEY, b LONGBLOB)",
+	); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 50 {
+		if err := src.Exec(ctx, fmt.Sprintf("INSERT INTO d.t (b) VALUES (REPEAT('x', %d))", i*i*100)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	agree(
+		"with one writer",
+		map[string]string{"yes_tx": "52", "no_tx": "0", "no_times": "0", "status": "ON", "wait_sessions": "0"},
+	)
+	// A ROTATE event directly follows the transaction.
+	for i := range 3 {
+		if err := src.Exec(
+			ctx, fmt.Sprintf("INSERT INTO d.t (b) VALUES ('rotates %d'); FLUSH BINARY LOGS", i),
+		); err != nil {
+			t.Fatal(err)
+		}
+	}
+	agree(
+		"with rotations",
+		map[string]string{"yes_tx": "55", "no_tx": "0", "no_times": "0", "status": "ON", "wait_sessions": "0"},
+	)
+	if out, err := under.Query(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_replica_status'"); err != nil ||
+		out[0][1] != "ON" {
+		t.Errorf("the replica's own status: %v, %v", out, err)
+	}
+	under.Pause()
+	direct.Pause()
+	waitFor(t, src, p, "1000")
+	for i := range 3 {
+		if err := src.Exec(ctx, fmt.Sprintf("INSERT INTO d.t (b) VALUES ('hangs %d')", i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	agree("while the replicas hang", map[string]string{"status": "OFF", "no_tx": "3", "no_times": "1", "yes_tx": "55"})
+	waitFor(t, src, p, "600000")
+	under.Resume()
+	direct.Resume()
+	agree("after the replicas hung", map[string]string{"status": "ON", "no_tx": "3"})
+	if err := src.Exec(ctx, "INSERT INTO d.t (b) VALUES ('again')"); err != nil {
+		t.Fatal(err)
+	}
+	agree("again with one writer", map[string]string{"yes_tx": "56", "no_tx": "3", "status": "ON"})
+	awaitReplica(t, under, executedOf(t, src)) // a replica acknowledges a transaction before it applies it
+	if diff, err := mysqltest.CompareTables(ctx, src, under); err != nil || diff != "" {
+		t.Errorf("source and replica differ: %s %v", diff, err)
+	}
+}

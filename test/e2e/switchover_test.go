@@ -1,0 +1,227 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/managed"
+	"kingbus/test/kit/mysqltest"
+)
+
+// manage creates the managing account on a server, and adds the server to the managed ones.
+func manage(t *testing.T, n *node, inst *mysqltest.Instance, secret string) {
+	t.Helper()
+	createManager(t, inst)
+	n.insist("server", "add", inst.Name, inst.Addr(), "--user=manager", "--password-file", secret)
+}
+
+func createManager(t *testing.T, inst *mysqltest.Instance) {
+	t.Helper()
+	err := inst.CreateUser(context.Background(), mysqltest.User{
+		Name: "manager", Password: password, Grants: managed.Grants + ", " + managed.CloneGrants +
+			", SYSTEM_USER", // the tests write as root
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// passwordFile writes the password of all test accounts to a file in dir, for --password-file.
+func passwordFile(t *testing.T, dir string) string {
+	t.Helper()
+	path := filepath.Join(dir, "password")
+	if err := os.WriteFile(path, []byte(password), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// TestSwitchover makes two servers the source in turn while a client writes. It kills the leader in
+// the middle of a switch.
+func TestSwitchover(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	dir := evidence(t)
+	one := startSource(t, dir, mysqltest.Options{Name: "db1"})
+	c := newCluster(t, dir, one, 3)
+	two := startSource(t, dir, mysqltest.Options{Name: "db2"})
+	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
+	c.follow(ctx, two, "n1")
+	c.follow(ctx, replica, "n3")
+	secret := passwordFile(t, dir)
+	n := c.awaitLeader()
+	manage(t, n, one, secret)
+	manage(t, n, two, secret)
+
+	if err := one.Exec(ctx, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT)"); err != nil {
+		t.Fatal(err)
+	}
+	awaitReplica(t, two, executedOf(t, one))
+	if err := two.Exec(ctx, "SET PERSIST super_read_only = ON"); err != nil {
+		t.Fatal(err)
+	}
+	if out := n.insist("server", "list"); !strings.Contains(out, "it is") || !strings.Contains(out, "yes") {
+		t.Errorf("server list:\n%s", out)
+	}
+	if out, err := n.run("source", "switch", "db1"); err == nil || !strings.Contains(out, "db1 is the source already") {
+		t.Errorf("switch to the present source: %v\n%s", err, out)
+	}
+	n.insist("source", "switch", "db2", "--dry-run")
+	execute(t, two, "SET GLOBAL binlog_row_metadata = 'FULL'")
+	if out, err := n.run(
+		"source",
+		"switch",
+		"db2",
+	); err == nil ||
+		!strings.Contains(out, "binlog_row_metadata = 'MINIMAL'") {
+		t.Errorf("switch to a server that logs other rows: %v\n%s", err, out)
+	}
+	execute(t, two, "SET GLOBAL binlog_row_metadata = 'MINIMAL'")
+
+	servers := []*mysqltest.Instance{one, two}
+	count, refused := 0, []time.Duration(nil)
+	for round := range 3 {
+		from, to := servers[round%2], servers[(round+1)%2]
+		writes := startWrites(t, count, from, to)
+		writes.awaitMore(t)
+		t.Logf("round %d: %s takes over from %s", round, to.Name, from.Name)
+		killed := round%3 == 2
+		c.switchSource(to, killed)
+		if count = writes.stop(); !killed {
+			refused = append(refused, writes.refused)
+		}
+		all := executedOf(t, to)
+		for _, inst := range []*mysqltest.Instance{from, replica} {
+			awaitReplica(t, inst, all)
+			if diff, err := mysqltest.CompareTables(ctx, to, inst); err != nil || diff != "" {
+				t.Fatalf("round %d: %s and %s differ: %s %v", round, to.Name, inst.Name, diff, err)
+			}
+		}
+		rows, err := to.Query(ctx, "SELECT COUNT(*) FROM d.t")
+		if err != nil || rows[0][0] != fmt.Sprint(count) {
+			t.Fatalf("round %d: %v rows, %d were confirmed: %v", round, rows, count, err)
+		}
+	}
+	slices.Sort(refused)
+	t.Logf("writes were refused for %s (median) to %s in %d switches", refused[len(refused)/2], refused[len(refused)-1],
+		len(refused))
+	for _, name := range c.names {
+		c.nodes[name].await("all nodes follow", func(s admin.Status) bool { return s.Ready })
+	}
+	failToSwitch(t, c, two, one)
+}
+
+// switchSource makes a server the source, with a command to a follower. If killLeader is set, the
+// leader is killed in the meantime. The next leader completes the switch, and the old one starts
+// again.
+func (c *cluster) switchSource(to *mysqltest.Instance, killLeader bool) {
+	c.t.Helper()
+	leader := c.awaitLeader()
+	var killer sync.WaitGroup
+	if killLeader {
+		moment := time.Duration(rand.IntN(500)) * time.Millisecond
+		killer.Go(func() {
+			time.Sleep(moment)
+			leader.kill()
+		})
+	}
+	follower := c.nodes["n1"]
+	if follower == leader {
+		follower = c.nodes["n2"]
+	}
+	out, err := follower.run("source", "switch", to.Name)
+	killer.Wait()
+	if err != nil {
+		c.t.Fatalf("switch to %s: %v\n%s", to.Name, err, out)
+	}
+	c.t.Log(out)
+	time.Sleep(300 * time.Millisecond)
+	if killLeader {
+		leader.start()
+	}
+}
+
+// failToSwitch locks a table of the source, which then cannot become read-only. So the switch to
+// the replica fails, and the source continues.
+func failToSwitch(t *testing.T, c *cluster, source, replica *mysqltest.Instance) {
+	t.Helper()
+	ctx := t.Context()
+	s, err := source.Session(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if err := s.Exec(ctx, "LOCK TABLES d.t WRITE; INSERT INTO d.t VALUES ()"); err != nil {
+		t.Fatal(err)
+	}
+	out, err := c.awaitLeader().run("source", "switch", replica.Name)
+	if err == nil || !strings.Contains(out, replica.Name+" is not the source: fence: "+source.Name) {
+		t.Errorf("with a locked table: %v\n%s", err, out)
+	}
+	if err := s.Exec(ctx, "INSERT INTO d.t VALUES (); UNLOCK TABLES; INSERT INTO d.t VALUES ()"); err != nil {
+		t.Errorf("the source accepts no writes after a failed switch: %v", err)
+	}
+	awaitReplica(t, replica, executedOf(t, source))
+}
+
+// writes commits single rows, on whichever server accepts them.
+type writes struct {
+	cancel  context.CancelFunc
+	done    chan struct{}
+	count   atomic.Int64  // ids of the confirmed rows
+	refused time.Duration // the longest time without a confirmed row
+}
+
+// startWrites continues with a table that has count rows.
+func startWrites(t *testing.T, count int, servers ...*mysqltest.Instance) *writes {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	w := &writes{cancel: cancel, done: make(chan struct{})}
+	w.count.Store(int64(count))
+	go func() {
+		defer close(w.done)
+		for last := time.Now(); ctx.Err() == nil; {
+			for _, inst := range servers {
+				if commits(inst, patience) { // a row that the writer gives up on may be committed, and not counted
+					w.count.Add(1)
+					w.refused = max(w.refused, time.Since(last).Round(time.Millisecond))
+					last = time.Now()
+				}
+			}
+			pause(ctx, 10*time.Millisecond) // a pause: the test needs writes, not load
+		}
+	}()
+	return w
+}
+
+// commits inserts a row. If the server does not answer within limit, it gives up.
+func commits(inst *mysqltest.Instance, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return inst.Exec(ctx, "INSERT INTO d.t VALUES ()") == nil
+}
+
+// stop ends the writes, and returns the number of rows.
+func (w *writes) stop() int {
+	w.cancel()
+	<-w.done
+	return int(w.count.Load())
+}
+
+// awaitMore waits until some more rows are confirmed.
+func (w *writes) awaitMore(t *testing.T) {
+	t.Helper()
+	const some = 30
+	before := w.count.Load()
+	eventually(t, "more writes", func() bool { return w.count.Load() >= before+some })
+}
