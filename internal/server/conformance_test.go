@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
 
 // recording is a real source with its binlog files.
@@ -143,7 +144,7 @@ var recordedSource = sync.OnceValues(func() (inst *mysqltest.Instance, err error
 // restart in between.
 func newRecording(t *testing.T) *recording {
 	t.Helper()
-	mysqltest.NeedServers(t)
+	need.Servers(t)
 	first, err := recordedSource()
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"kingbus/test/kit/child"
-	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
 
 // TestMain is also the process that TestOwnerKilled kills.
@@ -62,7 +62,7 @@ func buildKingbus(t *testing.T) string {
 // TestDemo runs the demo as with --seconds, which kills the leader and then the source. Then it
 // changes a replica, and the comparison must fail.
 func TestDemo(t *testing.T) {
-	mysqltest.NeedServers(t)
+	need.Servers(t)
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("nodes=%d", nodes), func(t *testing.T) {
 			t.Parallel()
@@ -141,7 +141,7 @@ func testDemo(t *testing.T, nodes int) {
 
 // TestPictures takes the pictures of the docs. Their notes must fit what the program prints.
 func TestPictures(t *testing.T) {
-	mysqltest.NeedServers(t)
+	need.Servers(t)
 	t.Parallel()
 	var out output
 	folder := t.TempDir()

@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/semisync"
 	"kingbus/internal/switchover"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
 
 var (
@@ -36,7 +37,7 @@ var (
 // The seed determines the cuts and their times, but not which node is the leader.
 func TestCuts(t *testing.T) {
 	t.Parallel()
-	mysqltest.NeedServers(t)
+	need.Servers(t)
 	seed := *cutSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())

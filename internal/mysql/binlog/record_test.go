@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
 
 var update = flag.Bool("update", false, "record the golden files again, from real servers")
@@ -240,7 +241,7 @@ func (r *recorder) statement(sql string) {
 // TestAgainstServers fills binlogs on real servers, and checks them in the same way as TestGolden
 // checks the golden files. With -update it records the golden files.
 func TestAgainstServers(t *testing.T) {
-	mysqltest.NeedServers(t)
+	need.Servers(t)
 	gtid56 := []string{"--gtid-mode=ON", "--enforce-gtid-consistency", "--log-slave-updates"}
 	for _, tc := range []struct {
 		name      string

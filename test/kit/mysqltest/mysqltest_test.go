@@ -18,6 +18,8 @@ import (
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"kingbus/test/kit/need"
 )
 
 // TestMain doubles as the process that TestOwnerKilled kills.
@@ -290,7 +292,7 @@ func TestSession(t *testing.T) {
 }
 
 func TestStartFails(t *testing.T) {
-	NeedServers(t)
+	need.Servers(t)
 	_, err := Launch(t.Context(), Options{Args: []string{"--no-such-option"}})
 	if err == nil || !strings.Contains(err.Error(), "no-such-option") ||
 		!strings.Contains(err.Error(), "server ended") {
@@ -338,7 +340,7 @@ func TestCloseRemoves(t *testing.T) {
 
 // TestOwnerKilled kills a process that owns an instance: the server must end and its folder go.
 func TestOwnerKilled(t *testing.T) {
-	NeedServers(t)
+	need.Servers(t)
 	if _, err := Find(t.Context(), MySQL97, nil); err != nil { // the process below prints no progress
 		t.Fatal(err)
 	}

@@ -5,22 +5,16 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/need"
 )
 
-// NeedServers skips a test that starts real servers if -short is given.
-func NeedServers(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("-short: no real servers")
-	}
-}
-
-// Start launches an instance for a test, or fails the test. With -short it skips the test instead.
+// Start launches an instance for a test, or fails the test. It declares need.Servers.
 // The instance is closed when the test ends. If the test has failed, the server's error log is
 // kept, and its path is logged.
 func Start(t testing.TB, opts Options) *Instance {
 	t.Helper()
-	NeedServers(t)
+	need.Servers(t)
 	// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.
 	opts.Args = append([]string{"--innodb-doublewrite=ON"}, opts.Args...)
 	if opts.Name == "" {
@@ -43,8 +37,8 @@ func Start(t testing.TB, opts Options) *Instance {
 		}
 	}
 	inst, err := Launch(t.Context(), opts)
-	if errors.Is(err, errNoConda) && os.Getenv("CI") == "" {
-		t.Skip(err)
+	if errors.Is(err, errNoConda) {
+		need.Lacks(t, err)
 	}
 	if err != nil {
 		t.Fatalf("%v", err)
@@ -65,3 +59,7 @@ func Start(t testing.TB, opts Options) *Instance {
 	})
 	return inst
 }
+
+// Pooled returns the tests of a package, for which Start keeps servers and uses them again. Use it in
+// TestMain: goleak.VerifyTestMain(mysqltest.Pooled(m)).
+func Pooled(m *testing.M) interface{ Run() int } { return m }

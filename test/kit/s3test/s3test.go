@@ -20,6 +20,7 @@ import (
 
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
 
 const (
@@ -169,7 +170,7 @@ func freePort(t testing.TB) int {
 func start(t testing.TB, find func(context.Context, mysqltest.Progress) (string, error),
 	args func(dir string, port int) []string) *Server {
 	t.Helper()
-	mysqltest.NeedServers(t)
+	need.Servers(t)
 	program, err := find(t.Context(), func(message string) { t.Log(message) })
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,150 @@
+// Package need lets a test declare what it needs. The declarations decide in which tier the test
+// runs, so that no list of tests exists anywhere else.
+//
+// The environment variable KINGBUS_TEST selects the tier:
+//
+//	(not set)  tests that need only Go
+//	smoke      the same, and the smoke test
+//	all        all tests
+//
+// Each declaration is an attribute of the test. test/tier reads the attributes to plan
+// `make test-all`. A declaration that skips the test ends it, so call NoRace and EachVersion first.
+package need
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// Variable is the environment variable that selects the tier.
+const Variable = "KINGBUS_TEST"
+
+// The values of Variable.
+const (
+	TierSmoke = "smoke"
+	TierAll   = "all"
+)
+
+// Attribute is the key of the test attributes that this package sets.
+const Attribute = "needs"
+
+// The values of Attribute.
+const (
+	AttrServers     = "servers"
+	AttrLong        = "long"
+	AttrNoRace      = "no-race"
+	AttrEachVersion = "each-version"
+	AttrSeed        = "seed"
+)
+
+// smokeTests has the names of the tests that have called Smoke.
+var smokeTests sync.Map
+
+func tier(t testing.TB) string {
+	t.Helper()
+	value := os.Getenv(Variable)
+	if value != "" && value != TierSmoke && value != TierAll {
+		t.Fatalf("%s=%q: use %s or %s, or leave it empty", Variable, value, TierSmoke, TierAll)
+	}
+	return value
+}
+
+// all skips the test in the tiers before the last one.
+func all(t testing.TB, what string) {
+	t.Helper()
+	top, _, _ := strings.Cut(t.Name(), "/")
+	if _, admitted := smokeTests.Load(top); !admitted && tier(t) != TierAll {
+		t.Skipf("needs %s: run `make test-all`, or set %s=%s", what, Variable, TierAll)
+	}
+}
+
+// Smoke declares a test of `make test`. The test may start servers.
+func Smoke(t testing.TB) {
+	t.Helper()
+	if tier(t) == "" {
+		t.Skipf("needs MySQL: run `make test`, or set %s=%s", Variable, TierSmoke)
+	}
+	smokeTests.Store(t.Name(), true)
+}
+
+// Servers declares that the test runs an external server or tool, which may have to be downloaded.
+func Servers(t testing.TB) {
+	t.Helper()
+	t.Attr(Attribute, AttrServers)
+	all(t, "an external server")
+}
+
+// Long declares that the test takes too long for `go test ./...`.
+func Long(t testing.TB) {
+	t.Helper()
+	t.Attr(Attribute, AttrLong)
+	all(t, "much time")
+}
+
+// Size returns full in `make test-all`, and short in the faster tiers. Use it for the number of
+// rounds or the amount of data.
+func Size[T any](t testing.TB, short, full T) T {
+	t.Helper()
+	t.Attr(Attribute, AttrLong)
+	if tier(t) == TierAll {
+		return full
+	}
+	return short
+}
+
+// NoRace declares that the test runs only without the race detector. The detector makes a test five
+// to ten times as slow, and has nothing to watch if one goroutine computes or other processes work.
+func NoRace(t testing.TB) {
+	t.Helper()
+	t.Attr(Attribute, AttrNoRace)
+	if race {
+		t.Skip("runs without the race detector")
+	}
+}
+
+// EachVersion declares that the test depends on the version of MySQL. `make test-all` runs it with
+// MySQL 8.0 and 8.4, too.
+func EachVersion(t testing.TB) {
+	t.Helper()
+	t.Attr(Attribute, AttrEachVersion)
+}
+
+// Root declares that the test needs the privileges of root.
+func Root(t testing.TB) {
+	t.Helper()
+	all(t, "root")
+	if os.Geteuid() != 0 {
+		Lacks(t, "root")
+	}
+}
+
+// Program declares that the test runs an installed program, and returns its path. The program must
+// be in Tools, so that `make test-all` and CI know it.
+func Program(t testing.TB, name string) string {
+	t.Helper()
+	tool, known := toolOf(name)
+	if !known {
+		t.Fatalf("add %s to need.Tools", name)
+	}
+	all(t, name)
+	path, err := exec.LookPath(name)
+	if err != nil {
+		Lacks(t, tool)
+	}
+	return path
+}
+
+// Lacks ends a test for which this machine lacks something. In CI the test fails, because CI must
+// run all tests. Elsewhere it is skipped.
+func Lacks(t testing.TB, what any) {
+	t.Helper()
+	message := fmt.Sprintf("this machine lacks %v", what)
+	if os.Getenv("CI") != "" {
+		t.Fatal(message)
+	}
+	t.Skip(message)
+}
