@@ -87,13 +87,22 @@ func TestNamedServer(t *testing.T) {
 	}
 }
 
-// TestUnavailable looks for servers on a machine that has neither apt nor npm.
-func TestUnavailable(t *testing.T) {
+// bareMachine takes all servers and programs away. It returns the only directory on PATH.
+func bareMachine(t *testing.T) string {
+	bin, system := t.TempDir(), systemServers
 	t.Setenv("KINGBUS_CACHE", t.TempDir())
 	t.Setenv("KINGBUS_TEST_MYSQLD", "")
-	t.Setenv("PATH", t.TempDir())
+	t.Setenv("PATH", bin)
+	systemServers = nil
+	t.Cleanup(func() { systemServers = system })
+	return bin
+}
+
+// TestUnavailable looks for servers on a machine that has neither apt nor npm nor conda.
+func TestUnavailable(t *testing.T) {
+	bareMachine(t)
 	for flavour, want := range map[Flavour]string{
-		MySQL97: "mysql-server-core", MySQL84: "micromamba", MySQL80: "micromamba", MySQL56: "npm",
+		MySQL97: "apt-get install mysql-server", MySQL84: "micromamba", MySQL80: "micromamba", MySQL56: "npm",
 		MariaDB1011: "mariadb-server-core", MariaDB118: "trixie",
 	} {
 		if _, err := Find(t.Context(), flavour, nil); !errors.Is(err, ErrUnavailable) ||
@@ -102,10 +111,33 @@ func TestUnavailable(t *testing.T) {
 		}
 	}
 	t.Setenv("KINGBUS_TEST_MYSQLD", "mysql-8.0")
-	if _, err := Find(t.Context(), "", nil); !errors.Is(err, errNoConda) {
-		t.Errorf("a named flavour: got %v, want errNoConda", err)
+	if _, err := Find(t.Context(), "", nil); !errors.Is(err, errNoTool) {
+		t.Errorf("a named flavour: got %v, want errNoTool", err)
 	}
 	if _, err := Find(t.Context(), "oracle", nil); err == nil {
 		t.Error("unknown flavour: got no error")
+	}
+}
+
+// TestUbuntu: with the sources of Ubuntu, apt downloads nothing. The default server comes from
+// conda-forge, or Find names the command that installs one.
+func TestUbuntu(t *testing.T) {
+	bin := bareMachine(t)
+	script := func(name, text string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\nPATH=/bin:/usr/bin\n"+text), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	script("apt-get", `[ "$1" = indextargets ] && echo 'http://mirror.invalid/ubuntu/ noble main'`)
+	script("dpkg-deb", "exit 1")
+	if _, err := Find(t.Context(), "", nil); !errors.Is(err, errNoTool) ||
+		!strings.Contains(err.Error(), "sudo apt-get install mysql-server") {
+		t.Errorf("without conda: got %v", err)
+	}
+	script("micromamba", `mkdir -p "$5/bin" && cd "$5/bin" &&
+		printf '#!/bin/sh\necho mysqld Ver 8.4.2\n' >mysqld && chmod +x mysqld`)
+	if s, err := Find(t.Context(), "", nil); err != nil || s.Version != "8.4.2" || s.Flavour != MySQL97 {
+		t.Errorf("with conda: got %+v, %v", s, err)
 	}
 }

@@ -15,10 +15,6 @@ import (
 // last ones of conda-forge.
 var condaVersions = map[Flavour]string{MySQL80: "8.0.33", MySQL84: "8.4.2"}
 
-// errNoConda is wrapped, beside ErrUnavailable, if the machine has no program that installs from
-// conda-forge. Debian has no package of one.
-var errNoConda = errors.New("this machine has no micromamba, mamba or conda")
-
 // findConda returns a flavour from the cache, or from the channel conda-forge, as this machine is
 // configured for it.
 func findConda(ctx context.Context, flavour Flavour, progress Progress) (*Server, error) {
@@ -26,7 +22,7 @@ func findConda(ctx context.Context, flavour Flavour, progress Progress) (*Server
 	dir, err := cached(ctx, "mysql-"+version+"-"+runtime.GOARCH, progress, func(dir string) error {
 		progress.say("fetching MySQL %s from conda-forge (70 MB)", version)
 		if err := fetchConda(ctx, dir, "mysql-server="+version, "mysql-client="+version); err != nil {
-			return fmt.Errorf("mysqltest: %s: %w: %w\n%s", flavour, ErrUnavailable, err, hint(flavour))
+			return fmt.Errorf("mysqltest: %s: %w: %w", flavour, ErrUnavailable, err)
 		}
 		return nil
 	})
@@ -59,7 +55,7 @@ func fetchConda(ctx context.Context, dir string, specs ...string) (err error) {
 		}
 	}
 	if err != nil {
-		return errNoConda
+		return fmt.Errorf("%w micromamba, mamba or conda", errNoTool)
 	}
 	packages := filepath.Join(dir, "packages") // the downloads
 	defer func() { err = errors.Join(err, os.RemoveAll(packages)) }()

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/wait"
 )
 
 // Options say what to start. The zero value is a MySQL 9.7 with row-based binlog on.
@@ -38,6 +39,8 @@ type Options struct {
 	// Copy is a stopped instance of the same or an older flavour. The new one begins with a copy of its data
 	// folder, its server id and its uuid. So several tests can use what one server has recorded.
 	Copy *Instance
+	// Own makes Start launch a server that no other test has used or will use: see Pooled.
+	Own bool
 	// Persist makes each start apply what SET PERSIST has stored, as servers do outside of tests.
 	Persist bool
 	// ResolveNames makes the server look up the names of clients. Only then does it count their
@@ -45,7 +48,7 @@ type Options struct {
 	ResolveNames bool
 	Progress     Progress // told about a fetch and other long steps; may be nil
 
-	// StartTimeout limits the wait until a started server answers; 2 minutes if zero.
+	// StartTimeout limits the wait until a started server answers; 4 minutes if zero.
 	StartTimeout time.Duration
 }
 
@@ -74,6 +77,7 @@ type Instance struct {
 	args   []string
 	env    []string
 	proc   *child.Process // nil when stopped
+	paused bool
 	closed bool
 
 	logFrom int64 // length of the error log when the server was last started
@@ -275,6 +279,7 @@ func (i *Instance) start(ctx context.Context) error {
 	cmd := child.Through(i.through, i.Server.command(context.WithoutCancel(ctx), i.options()...))
 	cmd.Dir, cmd.Env = i.Dir, append(cmd.Env, i.env...)
 	cmd.Stdout, cmd.Stderr = log, log
+	i.paused = false
 	if i.proc, err = child.Start(cmd); err != nil {
 		return fmt.Errorf("mysqltest: start %s: %w", i.Name, err)
 	}
@@ -290,26 +295,25 @@ func (i *Instance) start(ctx context.Context) error {
 func (i *Instance) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, i.timeout)
 	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		select {
-		case <-i.proc.Done:
-			return fmt.Errorf("the server ended: %w", exitErr(i.proc.Err))
-		case <-ctx.Done():
-			return fmt.Errorf("the server does not answer: %w", ctx.Err())
-		case <-tick.C:
+	return wait.Until(ctx, func() error {
+		if i.proc.Ended() {
+			return wait.Abort(fmt.Errorf("the server ended: %w", exitErr(i.proc.Err)))
 		}
-		// The server makes its socket when it is nearly ready.
-		conn, err := net.Dial("unix", i.Socket)
-		if err != nil {
-			continue
-		}
-		_ = conn.Close()
-		if _, err := i.Query(ctx, "SELECT 1"); err == nil {
-			return nil
-		}
+		return i.Exec(ctx, "SELECT 1")
+	})
+}
+
+// died returns an error if the server has crashed. A server that ends with exit status 0 was told to, for
+// example by SHUTDOWN or CLONE.
+func (i *Instance) died() error {
+	if !i.mu.TryLock() { // it is being started or stopped
+		return nil
 	}
+	defer i.mu.Unlock()
+	if i.proc == nil || !i.proc.Ended() || i.proc.Err == nil {
+		return nil
+	}
+	return fmt.Errorf("the server %s has died: %w; from its error log:\n%s", i.Name, i.proc.Err, i.logTail())
 }
 
 func exitErr(err error) error {
@@ -371,6 +375,7 @@ func (i *Instance) Pause() {
 	defer i.mu.Unlock()
 	if i.running() {
 		i.proc.Pause()
+		i.paused = true
 	}
 }
 
@@ -380,6 +385,7 @@ func (i *Instance) Resume() {
 	defer i.mu.Unlock()
 	if i.running() {
 		i.proc.Signal(syscall.SIGCONT)
+		i.paused = false
 	}
 }
 

@@ -14,12 +14,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // TestMain doubles as the process that TestOwnerKilled kills.
@@ -172,7 +172,7 @@ func TestReplication(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 	defer cancel()
 	done := func(rows [][]string) bool { return rows[0][0] == "1" }
 	if _, err := replica.Await(ctx, "SELECT GTID_SUBSET('"+set+"', @@GLOBAL.gtid_executed)", done); err != nil {
@@ -379,20 +379,15 @@ func TestOwnerKilled(t *testing.T) {
 	}
 	_ = cmd.Wait()
 	fds := []unix.PollFd{{Fd: int32(server), Events: unix.POLLIN}}
-	n, err := unix.Poll(fds, 30_000)
+	n, err := unix.Poll(fds, int(wait.Limit().Milliseconds()))
 	for errors.Is(err, syscall.EINTR) { // Go's scheduler sends signals
-		n, err = unix.Poll(fds, 30_000)
+		n, err = unix.Poll(fds, int(wait.Limit().Milliseconds()))
 	}
 	if n != 1 {
 		t.Errorf("the server did not end: %d, %v", n, err)
 	}
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(5 * time.Minute); ; <-tick.C {
-		if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatalf("%s is still there", dir)
-		}
-	}
+	wait.For(t, "the removal of "+dir, func() error {
+		_, err := os.Stat(dir)
+		return wait.That(errors.Is(err, os.ErrNotExist), "stat returns %v", err)
+	})
 }

@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // User is an account to create, valid from every host.
@@ -91,24 +92,17 @@ func (i *Instance) Await(ctx context.Context, query string, condition func(rows 
 		return nil, fmt.Errorf("%s: %w", i.Name, err)
 	}
 	defer c.close()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
 	var rows [][]string
-	for {
+	err = wait.Until(ctx, func() error {
 		got, err := c.query(ctx, query)
 		if ctx.Err() != nil {
-			return rows, fmt.Errorf("%s: timeout while waiting for %s: %w; last seen: %q",
-				i.Name, abbreviate(query), ctx.Err(), rows)
+			return ctx.Err()
 		}
 		if err != nil {
-			return nil, err
+			return wait.Abort(err)
 		}
-		if rows = got; condition(rows) {
-			return rows, nil
-		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		}
-	}
+		rows = got
+		return wait.That(condition(rows), "%s: %s gives %q", i.Name, abbreviate(query), rows)
+	})
+	return rows, err
 }

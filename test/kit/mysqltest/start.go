@@ -7,11 +7,16 @@ import (
 	"testing"
 
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
-// Start launches an instance for a test, or fails the test. It declares need.Servers.
-// The instance is closed when the test ends. If the test has failed, the server's error log is
-// kept, and its path is logged.
+// AttrStarted is the key of a test attribute. Start sets it for each server that it launches, so that
+// test/tier can count them.
+const AttrStarted = "started"
+
+// Start returns a running instance for a test, or fails the test. It declares need.Servers. The instance
+// is new, or an earlier test has used it and it was reset: see Pooled. It belongs to the test until the
+// test ends. If the test has failed, the server's error log is kept, and its path is logged.
 func Start(t testing.TB, opts Options) *Instance {
 	t.Helper()
 	need.Servers(t)
@@ -20,6 +25,28 @@ func Start(t testing.TB, opts Options) *Instance {
 	if opts.Name == "" {
 		opts.Name = t.Name()
 	}
+	l := servers.lease(t)
+	inst := l.take(opts)
+	if inst == nil {
+		inst = launchFor(t, opts)
+		l.add(inst, opts)
+	}
+	wait.Watch(t, inst.died)
+	t.Cleanup(func() {
+		if t.Failed() {
+			keepLog(t, inst)
+		}
+		if !l.keeps(inst) {
+			if err := inst.Close(); err != nil {
+				t.Log(err)
+			}
+		}
+	})
+	return inst
+}
+
+func launchFor(t testing.TB, opts Options) *Instance {
+	t.Helper()
 	if opts.Progress == nil {
 		last := ""
 		opts.Progress = func(message string) {
@@ -37,29 +64,24 @@ func Start(t testing.TB, opts Options) *Instance {
 		}
 	}
 	inst, err := Launch(t.Context(), opts)
-	if errors.Is(err, errNoConda) {
+	if errors.Is(err, errNoTool) && opts.Flavour != "" && opts.Flavour != MySQL97 {
 		need.Lacks(t, err)
 	}
 	if err != nil {
-		t.Fatalf("%v", err)
+		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			if path, err := inst.KeepLog(); errors.Is(err, os.ErrNotExist) {
-				t.Logf("error log of %s is gone: the test closed it", inst.Name)
-			} else if err != nil {
-				t.Logf("%v", err)
-			} else {
-				t.Logf("error log of %s is in %s", inst.Name, path)
-			}
-		}
-		if err := inst.Close(); err != nil {
-			t.Logf("%v", err)
-		}
-	})
+	t.Attr(AttrStarted, string(inst.Server.Flavour))
 	return inst
 }
 
-// Pooled returns the tests of a package, for which Start keeps servers and uses them again. Use it in
-// TestMain: goleak.VerifyTestMain(mysqltest.Pooled(m)).
-func Pooled(m *testing.M) interface{ Run() int } { return m }
+func keepLog(t testing.TB, inst *Instance) {
+	path, err := inst.KeepLog()
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		t.Logf("error log of %s is gone: the test closed it", inst.Name)
+	case err != nil:
+		t.Log(err)
+	default:
+		t.Logf("error log of %s is in %s", inst.Name, path)
+	}
+}

@@ -2,6 +2,7 @@ package mysqltest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,6 +10,8 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+
+	"kingbus/test/kit/child"
 )
 
 // templateVersion is part of the cached template's name; raise it when the recipe below changes.
@@ -33,8 +36,7 @@ func (s *Server) template(ctx context.Context, progress Progress) (string, error
 		case s.Flavour.MariaDB():
 			err = s.bootstrapMariaDB(ctx, data)
 		default:
-			err = s.runOnce(ctx, "", "--initialize-insecure", "--datadir="+data, "--skip-log-bin",
-				"--innodb-flush-method=nosync", "--innodb-redo-log-capacity=16M")
+			err = s.initialize(ctx, data)
 		}
 		if err != nil {
 			return fmt.Errorf("mysqltest: initialise %s: %w", s.Flavour, err)
@@ -46,6 +48,21 @@ func (s *Server) template(ctx context.Context, progress Progress) (string, error
 		return nil
 	})
 	return filepath.Join(dir, "data"), err
+}
+
+// initialize creates the data directory of a MySQL. The server works in the temporary directory, because
+// AppArmor keeps an installed server out of the user's home.
+func (s *Server) initialize(ctx context.Context, data string) (err error) {
+	tmp, err := child.NewFolder("", "kingbus-mysql-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, tmp.Remove()) }()
+	if err := s.runOnce(ctx, "", "--initialize-insecure", "--datadir="+tmp.File("data"), "--skip-log-bin",
+		"--innodb-flush-method=nosync", "--innodb-redo-log-capacity=16M"); err != nil {
+		return err
+	}
+	return copyTree(ctx, tmp.File("data"), data)
 }
 
 // bootstrapMariaDB does what mariadb-install-db does: it pipes the SQL files that come with the
