@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -51,6 +52,10 @@ and its own name and address. To add a node later, start it with --join instead 
 	}
 	load := settingFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if runtime.GOOS != "linux" { // no test covers the durability of a node there
+			return withCode(exitUsage, errors.New("a node runs on Linux only; the other commands work here, "+
+				"and reach a node with --admin"))
+		}
 		if os.Getpid() == 1 {
 			code, err := serveInChild()
 			if err == nil && code != 0 {

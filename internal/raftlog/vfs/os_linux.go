@@ -69,14 +69,6 @@ func (f *osFile) DropCache() error {
 	return f.wrap("fadvise", unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED))
 }
 
-func flock(f *os.File) error {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		return ErrLocked
-	}
-	return err
-}
-
 func space(dir string) (Space, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {

@@ -25,6 +25,9 @@ func (f *osFile) SyncData() error { return f.wrap("sync", f.Sync()) }
 
 func (f *osFile) DropCache() error { return nil }
 
-func flock(*os.File) error { return nil }
-
 func space(string) (Space, error) { return Space{}, errors.ErrUnsupported }
+
+// direct stands for writes past the page cache, which only Linux has.
+type direct struct{}
+
+func (*direct) close() {}
