@@ -10,10 +10,6 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// AttrStarted is the key of a test attribute. Start sets it for each server that it launches, so that
-// test/tier can count them.
-const AttrStarted = "started"
-
 // Start returns a running instance for a test, or fails the test. It declares need.Servers. The instance
 // is new, or an earlier test has used it and it was reset: see Pooled. It belongs to the test until the
 // test ends. If the test has failed, the server's error log is kept, and its path is logged.
@@ -70,7 +66,7 @@ func launchFor(t testing.TB, opts Options) *Instance {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Attr(AttrStarted, string(inst.Server.Flavour))
+	t.Attr(need.Started, string(inst.Server.Flavour))
 	return inst
 }
 

@@ -41,6 +41,9 @@ const (
 	AttrSeed        = "seed"
 )
 
+// Started is the key of the attribute that a test gets for each database server that it launches.
+const Started = "started"
+
 // smokeTests has the names of the tests that have called Smoke.
 var smokeTests sync.Map
 
@@ -132,7 +135,7 @@ func Program(t testing.TB, name string) string {
 	}
 	all(t, name)
 	path, err := exec.LookPath(name)
-	if err != nil {
+	if err != nil || !tool.Installed() {
 		Lacks(t, tool)
 	}
 	return path

@@ -2,6 +2,7 @@ package need
 
 import (
 	"fmt"
+	"os/exec"
 	"slices"
 )
 
@@ -17,6 +18,15 @@ func (t Tool) String() string {
 		return fmt.Sprintf("%s, for %s", t.Name, t.Purpose)
 	}
 	return fmt.Sprintf("%s, for %s (apt-get install %s)", t.Name, t.Purpose, t.Package)
+}
+
+// Installed reports whether the machine has the program.
+func (t Tool) Installed() bool {
+	if t.Name == "python3" { // Debian's comes without the module venv
+		return exec.Command(t.Name, "-c", "import ensurepip, venv").Run() == nil
+	}
+	_, err := exec.LookPath(t.Name)
+	return err == nil
 }
 
 // Tools returns all programs that `make test-all` needs beside Go and make.

@@ -1,0 +1,39 @@
+package seed
+
+import (
+	"strings"
+	"testing"
+)
+
+// failed is a test that has failed. It notes its log.
+type failed struct {
+	testing.TB
+	log []any
+}
+
+func (*failed) Failed() bool                 { return true }
+func (*failed) Attr(_, _ string)             {}
+func (f *failed) Logf(_ string, args ...any) { f.log = append(f.log, args...) }
+
+func TestOf(t *testing.T) {
+	t.Setenv("KINGBUS_TEST", "all")
+	t.Setenv("KINGBUS_TEST_MYSQLD", "/it's here/mysqld")
+	var f *failed
+	for value, want := range map[string]uint64{"": fixed, "random": random(), "7": 7} {
+		t.Setenv(Variable, value)
+		t.Run("value "+value, func(t *testing.T) {
+			f = &failed{TB: t}
+			if got := Of(f); got != want {
+				t.Errorf("got %d, want %d", got, want)
+			}
+		})
+		if len(f.log) != 1 || f.log[0] != Command(t, want) {
+			t.Errorf("%s=%s: the log has %q", Variable, value, f.log)
+		}
+	}
+	got := strings.Replace(Command(t, 7), " -race", "", 1)
+	if want := `KINGBUS_SEED=7 KINGBUS_TEST=all KINGBUS_TEST_MYSQLD='/it'\''s here/mysqld' ` +
+		`go test -count=1 ./test/kit/seed -run '^TestOf$'`; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
