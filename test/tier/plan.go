@@ -1,0 +1,90 @@
+package main
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"kingbus/test/kit/need"
+)
+
+// job is one run of `go test`, or of another command.
+type job struct {
+	label   string   // of its pass
+	pkg     string   // a package or a pattern
+	tests   []string // empty: all
+	flags   []string
+	env     []string
+	race    bool
+	servers int      // number of its tests that start servers
+	command []string // runs instead of `go test`
+}
+
+// firstPass runs all packages. It has no -count=1, so Go repeats only the packages that have changed.
+func firstPass(tier string) job {
+	return job{pkg: "./...", env: []string{need.Variable + "=" + tier}}
+}
+
+// pattern returns the value of -run for tests and subtests.
+func pattern(names []string) string {
+	each := make([]string, len(names))
+	for i, name := range names {
+		each[i] = "^" + strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^") + "$"
+	}
+	return strings.Join(each, "|")
+}
+
+// plan returns a job like the model for each package that has selected tests. The jobs run in the last tier.
+func plan(r *results, model job, selected func(testID, *test) bool) []job {
+	jobs := map[string]job{}
+	for _, id := range r.sorted() {
+		t := r.tests[id]
+		if !selected(id, t) {
+			continue
+		}
+		j, ok := jobs[id.pkg]
+		if !ok {
+			j = model
+			j.pkg = id.pkg
+			j.flags = append([]string{"-count=1"}, model.flags...)
+			j.env = append([]string{need.Variable + "=" + need.TierAll}, model.env...)
+		}
+		j.tests = append(j.tests, id.name)
+		if r.tests[id.top()].below[need.AttrServers] {
+			j.servers++
+		}
+		jobs[id.pkg] = j
+	}
+	return slices.SortedFunc(maps.Values(jobs), func(a, b job) int {
+		return cmp.Or(cmp.Compare(b.servers, a.servers), cmp.Compare(len(b.tests), len(a.tests)), cmp.Compare(a.pkg, b.pkg))
+	})
+}
+
+// planRest returns the jobs that complete the first pass. A test runs with the race detector, unless it
+// declares otherwise. Then it runs again only if the first pass has skipped or shortened it.
+func planRest(r *results) []job {
+	plain := plan(r, job{label: "all"}, func(id testID, t *test) bool {
+		return id == id.top() && t.below[need.AttrNoRace] && (t.skippedBelow || t.below[need.AttrLong])
+	})
+	race := plan(r, job{label: "race", race: true}, func(id testID, t *test) bool {
+		return id == id.top() && !t.needs[need.AttrNoRace]
+	})
+	return append(plain, race...)
+}
+
+// planVersions returns the jobs with older versions of MySQL. They run the tests that declare it, or all
+// tests with servers that match a regexp.
+func planVersions(r *results, match *regexp.Regexp) (jobs []job) {
+	for _, version := range []string{"mysql-8.0", "mysql-8.4"} {
+		model := job{label: version, env: []string{"KINGBUS_TEST_MYSQLD=" + version}}
+		jobs = append(jobs, plan(r, model, func(id testID, t *test) bool {
+			if match == nil {
+				return t.needs[need.AttrEachVersion]
+			}
+			return id == id.top() && t.below[need.AttrServers] && match.MatchString(id.name)
+		})...)
+	}
+	return jobs
+}

@@ -1,0 +1,196 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// runner runs jobs, and prints what `go test` prints without -v.
+type runner struct {
+	options
+	results *results
+	began   time.Time
+
+	printing sync.Mutex
+	out      io.Writer
+
+	raceBuilt sync.Once
+}
+
+func (r *runner) print(text string) {
+	r.printing.Lock()
+	defer r.printing.Unlock()
+	fmt.Fprint(r.out, text)
+}
+
+// runAll runs jobs in their order, several at once. Tests with servers wait much, and the others compute.
+// So one worker prefers the others, which keeps the CPUs busy and the servers responsive.
+func (r *runner) runAll(ctx context.Context, jobs []job) {
+	var mu sync.Mutex
+	next := func(servers bool) (j job, ok bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		if len(jobs) == 0 || ctx.Err() != nil {
+			return job{}, false
+		}
+		i := max(0, slices.IndexFunc(jobs, func(j job) bool { return (j.servers > 0) == servers }))
+		j = jobs[i]
+		jobs = slices.Delete(jobs, i, i+1)
+		return j, true
+	}
+	var workers sync.WaitGroup
+	for w := range max(1, r.jobs) {
+		workers.Go(func() {
+			for j, ok := next(w > 0); ok; j, ok = next(w > 0) {
+				r.run(ctx, j)
+			}
+		})
+	}
+	workers.Wait()
+}
+
+// raceEnv is the environment of tests with the race detector. Programs that they build need no cgo. Some
+// tests compare hundreds of megabytes, and two of them would need 20 GB without GOMEMLIMIT. With the first
+// option of GORACE, the detector clears its own memory instead of unmapping it, which halves the CPU time of
+// tests with much data. The second option saves a second at the end of each process.
+const raceEnv = `env CGO_ENABLED=0 GOMEMLIMIT=1GiB "GORACE=clear_shadow_mmap_threshold=67108864 atexit_sleep_ms=0"`
+
+func (r *runner) command(ctx context.Context, j job) *exec.Cmd {
+	argv, cgo := j.command, "CGO_ENABLED=0"
+	if argv == nil {
+		// `make lint` runs go vet.
+		argv = []string{"go", "test", "-json", "-vet=off", "-p", strconv.Itoa(max(1, r.jobs)), "-timeout", r.timeout.String()}
+		if len(j.tests) > 0 {
+			argv = append(argv, "-run", pattern(j.tests))
+		}
+		if j.race {
+			argv = append(argv, "-race", "-exec", raceEnv)
+		}
+		argv = append(append(argv, j.flags...), j.pkg)
+	}
+	if j.race {
+		cgo = "CGO_ENABLED=1"
+	}
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Env = append(append(os.Environ(), cgo), j.env...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = 10 * time.Second
+	return cmd
+}
+
+// run runs a job, and reports whether it has passed.
+func (r *runner) run(ctx context.Context, j job) bool {
+	if j.race { // else each of the first jobs would compile the same packages
+		r.raceBuilt.Do(func() {
+			// The job itself reports an error.
+			_ = r.command(ctx, job{race: true, command: []string{"go", "build", "-race", "./internal/..."}}).Run()
+		})
+	}
+	cmd := r.command(ctx, j)
+	from, to := io.Pipe()
+	cmd.Stdout, cmd.Stderr = to, to
+	var err error
+	var running sync.WaitGroup
+	running.Go(func() {
+		err = cmd.Run()
+		_ = to.Close() // a pipe in memory
+	})
+	t := &transcript{runner: r, job: j, pending: map[testID][]string{}}
+	for lines := bufio.NewReader(from); ; {
+		line, err := lines.ReadBytes('\n')
+		t.add(line)
+		if err != nil {
+			break
+		}
+	}
+	running.Wait()
+	if err != nil && !t.testFailed {
+		r.results.markBroken(fmt.Sprintf("%s: %v", j, err))
+	}
+	return err == nil
+}
+
+func (j job) String() string { return strings.TrimSpace(j.label + " " + j.pkg) }
+
+// transcript turns the output of a job into results, and prints the part that people need.
+type transcript struct {
+	runner     *runner
+	job        job
+	pending    map[testID][]string // output of tests that have not ended; the name "" is a package
+	testFailed bool
+}
+
+func (t *transcript) add(line []byte) {
+	var e event
+	if !bytes.HasPrefix(line, []byte("{")) || json.Unmarshal(line, &e) != nil {
+		t.runner.print(string(line))
+		return
+	}
+	id := testID{e.Package, e.Test}
+	switch {
+	case e.Action == "build-output":
+		t.runner.print(e.Output)
+	case e.Action == "output":
+		if !strings.HasPrefix(e.Output, "=== ") && !strings.HasPrefix(strings.TrimSpace(e.Output), "--- SKIP") {
+			t.pending[id] = append(t.pending[id], e.Output)
+		}
+	case e.Test != "":
+		t.runner.results.record(e, strings.TrimSpace(last(t.pending[id])))
+		if e.Action == "fail" {
+			t.testFailed = true
+			t.runner.print(strings.Join(t.pending[id], ""))
+		}
+		if e.Action == "fail" || e.Action == "pass" || e.Action == "skip" {
+			delete(t.pending, id)
+		}
+	case e.Action == "pass":
+		t.runner.print(t.labelled(last(t.pending[id])))
+	case e.Action == "fail":
+		var text []string
+		for other, lines := range t.pending { // a panic or a timeout leaves tests unfinished
+			if other.pkg == id.pkg && other != id {
+				text = append(text, lines...)
+			}
+		}
+		t.runner.print(t.labelled(strings.Join(append(text, t.pending[id]...), "")))
+	}
+}
+
+// labelled adds the name of the pass to the last line of a package.
+func (t *transcript) labelled(text string) string {
+	if t.job.label == "" {
+		return text
+	}
+	return strings.TrimSuffix(text, "\n") + "\t(" + t.job.label + ")\n"
+}
+
+func last(lines []string) string {
+	if len(lines) == 0 {
+		return ""
+	}
+	return lines[len(lines)-1]
+}
+
+// finish prints the totals. It returns an error if anything has failed.
+func (r *runner) finish() (err error) {
+	if r.list != "" {
+		err = os.WriteFile(r.list, r.results.list(), 0o644)
+	}
+	fmt.Fprintf(r.out, "%s; database servers started: %d\n", time.Since(r.began).Round(time.Second), r.results.starts)
+	if r.results.summary(r.out) > 0 {
+		return errors.Join(err, errors.New("tests have failed"))
+	}
+	return err
+}

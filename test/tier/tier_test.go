@@ -1,0 +1,139 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/test/kit/need"
+)
+
+// play gives a runner the events of a job. A line is "ACTION TEST [VALUE]", and the test "-" is the package.
+func play(r *runner, script string) {
+	t := &transcript{runner: r, job: job{label: "race"}, pending: map[testID][]string{}}
+	for line := range strings.Lines(strings.TrimSpace(script)) {
+		f := append(strings.SplitN(strings.TrimSpace(line), " ", 3), "")
+		t.add(fmt.Appendf(nil, `{"Action":%q,"Package":"p","Test":%q,"Key":%q,"Value":%q,"Output":%q}`,
+			f[0], strings.TrimPrefix(f[1], "-"), need.Attribute, f[2], f[2]+"\n"))
+	}
+}
+
+func newRunner() (*runner, *strings.Builder) {
+	out := &strings.Builder{}
+	return &runner{out: out, results: newResults()}, out
+}
+
+const firstEvents = `
+	pass TestUnit
+	attr TestServer servers
+	skip TestServer
+	attr TestPure no-race
+	pass TestPure
+	attr TestSized no-race
+	attr TestSized long
+	attr TestSized seed
+	pass TestSized
+	attr TestReal no-race
+	attr TestReal/9.7 each-version
+	attr TestReal/9.7 servers
+	skip TestReal/9.7
+	pass TestReal
+	attr TestMixed/large no-race
+	attr TestMixed/large long
+	skip TestMixed/large
+	pass TestMixed
+	pass FuzzRead`
+
+func describe(jobs []job) (lines []string) {
+	for _, j := range jobs {
+		lines = append(lines, j.label+": "+strings.Join(j.tests, " "))
+	}
+	return lines
+}
+
+func TestPlan(t *testing.T) {
+	r, _ := newRunner()
+	play(r, firstEvents)
+	soak := planSoak(r.results, "")
+	for _, c := range []struct {
+		jobs []job
+		want []string
+	}{
+		{planRest(r.results), []string{
+			"all: TestMixed TestReal TestSized", "race: FuzzRead TestMixed TestServer TestUnit",
+		}},
+		{planVersions(r.results, nil), []string{"mysql-8.0: TestReal/9.7", "mysql-8.4: TestReal/9.7"}},
+		{planVersions(r.results, regexp.MustCompile(".")), []string{
+			"mysql-8.0: TestReal TestServer", "mysql-8.4: TestReal TestServer",
+		}},
+		{soak[0].jobs, []string{"new seed: TestSized: TestSized"}},
+		{soak[1].jobs, []string{"FuzzRead: FuzzRead"}},
+	} {
+		if got := describe(c.jobs); !slices.Equal(got, c.want) {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+	if got, want := pattern([]string{"TestA", "TestB/9.7"}), `^TestA$|^TestB$/^9\.7$`; got != want {
+		t.Errorf("pattern: got %s, want %s", got, want)
+	}
+}
+
+// TestSkipped: in CI, a test or subtest that every pass skips fails the run.
+func TestSkipped(t *testing.T) {
+	for _, strict := range []bool{false, true} {
+		r, out := newRunner()
+		play(r, "skip TestLater\nskip TestNever/sub\npass TestNever")
+		play(r, "pass TestLater\noutput TestNever/sub no browser\nskip TestNever/sub\npass TestNever")
+		r.results.reportSkipped(out, strict)
+		if want := "SKIP p TestNever/sub: no browser\n"; out.String() != want {
+			t.Errorf("got %q, want %q", out, want)
+		}
+		if err := r.finish(); (err != nil) != strict {
+			t.Errorf("strict=%v: got %v", strict, err)
+		}
+	}
+}
+
+// TestOutput: only failed and unfinished tests print their output. A later pass does not hide a failure.
+func TestOutput(t *testing.T) {
+	r, out := newRunner()
+	play(r, `output TestGood quiet
+		pass TestGood
+		output TestBad got 1, want 2
+		fail TestBad
+		output TestHung panic: test timed out
+		output - FAIL p
+		fail -`)
+	play(r, "pass TestBad")
+	if want := "got 1, want 2\npanic: test timed out\nFAIL p\t(race)\n"; out.String() != want {
+		t.Errorf("got %q, want %q", out, want)
+	}
+	if err := r.finish(); err == nil || !strings.HasSuffix(out.String(), "FAIL p TestBad\n1 passed, 1 failed, 0 skipped\n") {
+		t.Errorf("got %v after %q", err, out)
+	}
+}
+
+// TestBrokenJob: a job that fails without a failed test, as after an error of the compiler, fails the run.
+func TestBrokenJob(t *testing.T) {
+	r, out := newRunner()
+	if r.run(t.Context(), job{label: "check", command: []string{"sh", "-c", "echo broken >&2; exit 1"}}) {
+		t.Error("the job has passed")
+	}
+	if err := r.finish(); err == nil || !strings.HasPrefix(out.String(), "broken\n") {
+		t.Errorf("got %v after %q", err, out)
+	}
+}
+
+func TestNextKind(t *testing.T) {
+	one := []job{{}}
+	kinds := []*kind{
+		{name: "empty"}, {name: "done", jobs: one, once: true, done: 1},
+		{name: "more", jobs: one, spent: time.Hour}, {name: "less", jobs: one, done: 9, spent: time.Minute},
+	}
+	if got := nextKind(kinds).name; got != "less" {
+		t.Errorf("got the kind %q", got)
+	}
+}
