@@ -5,11 +5,14 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/peer"
+	"kingbus/test/kit/bubble"
 )
 
 // TestAllMoved: two of three nodes have new addresses after a restart. They can connect to the
 // third node, which learns the new addresses from them.
-func TestAllMoved(t *testing.T) {
+func TestAllMoved(t *testing.T) { bubble.Test(t, testAllMoved) }
+
+func testAllMoved(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
@@ -23,24 +26,18 @@ func TestAllMoved(t *testing.T) {
 	for _, name := range []string{"n2", "n3"} {
 		g.nodes[name].start()
 	}
-	for late := time.Now().Add(15 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		for _, m := range g.nodes {
-			if m.node.Leading() != nil {
-				return
-			}
-		}
-		if time.Now().After(late) {
-			for _, s := range g.nodes["n1"].node.Members() {
-				t.Logf("n1 of %s: up %v, %s, error %q", s.Name, s.Up, s.Address, s.Error)
-			}
-			t.Fatal("all three nodes run, and none is elected")
-		}
+	began := time.Now()
+	g.leader()
+	if took := time.Since(began); took > 15*time.Second {
+		t.Errorf("all three nodes run, but one is elected only after %s", took)
 	}
 }
 
 // TestTwoMovedFindEachOther: two of three nodes have moved, and know only each other's old address.
 // The third node tells both of them the other's new address, whichever node leads.
-func TestTwoMovedFindEachOther(t *testing.T) {
+func TestTwoMovedFindEachOther(t *testing.T) { bubble.Test(t, testTwoMovedFindEachOther) }
+
+func testTwoMovedFindEachOther(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
@@ -66,8 +63,9 @@ func TestTwoMovedFindEachOther(t *testing.T) {
 
 // TestLateHello: a member moves, and the hello of its previous process arrives after that of the
 // new one. The other nodes must not keep the old address.
-func TestLateHello(t *testing.T) {
-	t.Parallel()
+func TestLateHello(t *testing.T) { bubble.Test(t, testLateHello) }
+
+func testLateHello(t *testing.T) {
 	g := newGroup(t, "n1", "n2").start()
 	m := g.leader()
 	moved := g.others(m)[0]

@@ -4,12 +4,14 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
+	"kingbus/test/kit/bubble"
 )
 
 // TestDamagedInstallFile: a node was stopped while it fetched the whole log, and the file with the state
 // that the log has to reach is damaged. The other nodes have everything, so the node must begin again.
-func TestDamagedInstallFile(t *testing.T) {
-	t.Parallel()
+func TestDamagedInstallFile(t *testing.T) { bubble.Test(t, testDamagedInstallFile) }
+
+func testDamagedInstallFile(t *testing.T) {
 	g := newGroup(t)
 	one := g.member("n1")
 	one.initial = []Member{{Name: "n1", Address: one.address}}
@@ -34,8 +36,9 @@ func TestDamagedInstallFile(t *testing.T) {
 
 // TestDamagedMendFile: a node was stopped while it fetched entries that it had lost, and the file that
 // names them is damaged.
-func TestDamagedMendFile(t *testing.T) {
-	t.Parallel()
+func TestDamagedMendFile(t *testing.T) { bubble.Test(t, testDamagedMendFile) }
+
+func testDamagedMendFile(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
 
@@ -83,7 +84,9 @@ func (m *member) lastEntry() (last uint64) {
 
 // TestChangeBehindSnapshot: a node finds out that it lacks entries while membership changes wait to
 // be applied. After it has caught up, Raft must use the members of the log.
-func TestChangeBehindSnapshot(t *testing.T) {
+func TestChangeBehindSnapshot(t *testing.T) { bubble.Test(t, testChangeBehindSnapshot) }
+
+func testChangeBehindSnapshot(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
@@ -121,13 +124,13 @@ func TestChangeBehindSnapshot(t *testing.T) {
 	for i := range 100 {
 		g.propose(numbered(21+i, 100))
 	}
-	g.await("the others go on", func() bool { n, _ := third.machine.count(); return n == 121 })
+	g.await("the others go on", func() bool { return third.machine.count() == 121 })
 	g.cut(far, false)
 	g.await("it catches up", far.node.CatchingUp)
 	machines[far.name].still.Store(false)
 	machines[far.name].open()
 	g.await("it has what it lacked",
-		func() bool { n, _ := far.machine.count(); return n == 121 && !far.node.CatchingUp() })
+		func() bool { return far.machine.count() == 121 && !far.node.CatchingUp() })
 	if voters := far.node.group().Voters; len(voters) != 5 {
 		t.Errorf("the group has the voters %d, not", voters)
 	}
@@ -149,9 +152,8 @@ func TestChangeBehindSnapshot(t *testing.T) {
 // TestVoteNotWritten: a vote that cannot be written must not be sent. This includes a disk that
 // reports ENOSPC when existing data is overwritten.
 func TestVoteNotWritten(t *testing.T) {
-	t.Parallel()
 	for op, name := range map[memfs.Op]string{memfs.OpSync: "sync", memfs.OpWrite: "write"} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			g := newGroup(t, "n1", "n2", "n3").start()
 			g.propose(numbered(0, 1000))
 			g.converge(1)
@@ -179,8 +181,9 @@ func TestVoteNotWritten(t *testing.T) {
 }
 
 // TestNoSpaceAtSync: after a failed sync the node must stop, even if the error is ENOSPC.
-func TestNoSpaceAtSync(t *testing.T) {
-	t.Parallel()
+func TestNoSpaceAtSync(t *testing.T) { bubble.Test(t, testNoSpaceAtSync) }
+
+func testNoSpaceAtSync(t *testing.T) {
 	fs := memfs.New(1)
 	log, full := told("disk is full")
 	n, err := Open(
@@ -216,7 +219,9 @@ func TestNoSpaceAtSync(t *testing.T) {
 
 // TestStopsWhileApplying: a node stops between a membership change and later entries of the same
 // batch. It must not take a checkpoint that contains the later entries but lacks the change.
-func TestStopsWhileApplying(t *testing.T) {
+func TestStopsWhileApplying(t *testing.T) { bubble.Test(t, testStopsWhileApplying) }
+
+func testStopsWhileApplying(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
@@ -236,7 +241,7 @@ func TestStopsWhileApplying(t *testing.T) {
 	for i := range 40 {
 		g.propose(numbered(21+i, 5000))
 	}
-	g.await("the others have it", func() bool { n, _ := third.machine.count(); return n == 61 })
+	g.await("the others have it", func() bool { return third.machine.count() == 61 })
 	last := leader.lastEntry()
 	machines[far.name].still.Store(true)
 	resume()
@@ -260,7 +265,9 @@ func TestStopsWhileApplying(t *testing.T) {
 // TestInstallKeepsWhatAgrees: while a node fetches missing entries, the entries that it may have
 // acknowledged must stay on its disk. This also holds if the end of its log differs from the
 // peer's, and the node does not know which of its entries are committed.
-func TestInstallKeepsWhatAgrees(t *testing.T) {
+func TestInstallKeepsWhatAgrees(t *testing.T) { bubble.Test(t, testInstallKeepsWhatAgrees) }
+
+func testInstallKeepsWhatAgrees(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.Window = 10 }
@@ -278,7 +285,7 @@ func TestInstallKeepsWhatAgrees(t *testing.T) {
 	for i := range 100 {
 		g.propose(numbered(40+i, 1000))
 	}
-	g.await("the others have it", func() bool { n, _ := others[0].machine.count(); return n == 140 })
+	g.await("the others have it", func() bool { return others[0].machine.count() == 140 })
 	g.cut(behind, false)
 	behind.start()
 	g.converge(140)

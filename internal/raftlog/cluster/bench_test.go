@@ -14,7 +14,7 @@ import (
 func BenchmarkGroup(b *testing.B) {
 	for _, size := range []int{400, 64 << 10, 512 << 10} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {
-			g := newGroup(b, "n1", "n2", "n3")
+			g := newGroup(b, "n1", "n2", "n3").onSockets()
 			for _, m := range g.nodes {
 				dir := b.TempDir()
 				m.change = func(c *Config) {

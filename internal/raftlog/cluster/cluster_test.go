@@ -21,7 +21,9 @@ import (
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/vfs"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -33,13 +35,12 @@ type counter struct {
 	payloads [][]byte // abridged
 	index    uint64
 	most     int // payload bytes in one call of Apply
-	changed  chan struct{}
 }
 
 func (c *counter) Restore(index uint64, state []byte, _ []uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.restored, c.index, c.changed, c.payloads = index, index, make(chan struct{}), nil
+	c.restored, c.index, c.payloads = index, index, nil
 	for len(state) > 0 {
 		n := binary.LittleEndian.Uint32(state)
 		c.payloads = append(c.payloads, state[4:4+n])
@@ -63,8 +64,6 @@ func (c *counter) Apply(entries []Entry) error {
 			c.payloads = append(c.payloads, abridged(e.Payload))
 		}
 	}
-	close(c.changed)
-	c.changed = make(chan struct{})
 	return nil
 }
 
@@ -121,25 +120,19 @@ func (c *counter) Adopt(index uint64, state []byte) error {
 	return c.Restore(index, state, nil)
 }
 
-func (c *counter) count() (int, <-chan struct{}) {
+func (c *counter) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.payloads), c.changed
+	return len(c.payloads)
 }
 
-func (c *counter) await(t *testing.T, n int) {
+// await waits until at least n payloads are applied.
+func (c *counter) await(t testing.TB, n int) {
 	t.Helper()
-	for {
-		got, changed := c.count()
-		if got >= n {
-			return
-		}
-		select {
-		case <-changed:
-		case <-time.After(patience):
-			t.Fatalf("%d payloads applied, want %d", got, n)
-		}
-	}
+	wait.For(t, "the payloads", func() error {
+		got := c.count()
+		return wait.That(got >= n, "%d payloads applied, want %d", got, n)
+	})
 }
 
 func open(t *testing.T, fs vfs.FS) (*Node, *counter) {
@@ -168,7 +161,9 @@ func openSegments(t *testing.T, fs vfs.FS, bytes int64) (*Node, *counter) {
 	return n, c
 }
 
-func TestProposeApplyRestart(t *testing.T) {
+func TestProposeApplyRestart(t *testing.T) { bubble.Test(t, testProposeApplyRestart) }
+
+func testProposeApplyRestart(t *testing.T) {
 	fs := memfs.New(1)
 	var want [][]byte
 	for life := range 4 {
@@ -312,8 +307,9 @@ func TestFolderChecks(t *testing.T) {
 }
 
 // TestDamagedCheckpoint: a start uses the previous checkpoint, and replays more entries.
-func TestDamagedCheckpoint(t *testing.T) {
-	t.Parallel()
+func TestDamagedCheckpoint(t *testing.T) { bubble.Test(t, testDamagedCheckpoint) }
+
+func testDamagedCheckpoint(t *testing.T) {
 	fs := memfs.New(1)
 	n, c := open(t, fs)
 	if _, err := n.Lead(context.Background()); err != nil {
@@ -333,6 +329,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 		}
 		total++
 		c.await(t, total)
+		time.Sleep(shortTimeout) // checkpoints wait for the stored commit index
 	}
 	if err := n.Close(); err != nil {
 		t.Fatal(err)

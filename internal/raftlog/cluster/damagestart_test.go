@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/wait"
 )
 
 // known waits until the next start of a node will know that all its applied entries are committed.
@@ -29,8 +32,9 @@ func (m *member) flip(segment uint64, offset int64) {
 // TestRemoveWhileDamaged: a node with a damaged log asks only a leader that has a majority without
 // it. If a removal would make the leader need that node, it must be refused, because the cluster
 // could never continue.
-func TestRemoveWhileDamaged(t *testing.T) {
-	t.Parallel()
+func TestRemoveWhileDamaged(t *testing.T) { bubble.Test(t, testRemoveWhileDamaged) }
+
+func testRemoveWhileDamaged(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))
@@ -49,7 +53,7 @@ func TestRemoveWhileDamaged(t *testing.T) {
 		r, up := leader.node.peers.reportOf(lost.node.id)
 		return up && r.Installing != nil
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	err := leader.node.Remove(ctx, third.name)
 	if !errors.Is(err, ErrUnsafe) {
@@ -73,8 +77,9 @@ func TestRemoveWhileDamaged(t *testing.T) {
 
 // TestTransferToNodeCatchingUp: a node that is catching up cannot lead yet. The leader must not drop
 // proposals while it is asked to hand over to that node.
-func TestTransferToNodeCatchingUp(t *testing.T) {
-	t.Parallel()
+func TestTransferToNodeCatchingUp(t *testing.T) { bubble.Test(t, testTransferToNodeCatchingUp) }
+
+func testTransferToNodeCatchingUp(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.Patience = shortTimeout }
@@ -125,7 +130,10 @@ func TestTransferToNodeCatchingUp(t *testing.T) {
 // The node must take part in Raft again, although the others have fewer entries and no new ones are
 // written.
 func TestDamagedWithUncommittedEntries(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testDamagedWithUncommittedEntries)
+}
+
+func testDamagedWithUncommittedEntries(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 20 {
 		g.propose(numbered(i, 1000))
@@ -150,8 +158,9 @@ func TestDamagedWithUncommittedEntries(t *testing.T) {
 // TestDamageBehindCommitIndex: a start finds damage in a sealed segment, in entries that the node
 // does not know to be committed yet. It must fetch them from a peer, like entries that it knows to
 // be committed.
-func TestDamageBehindCommitIndex(t *testing.T) {
-	t.Parallel()
+func TestDamageBehindCommitIndex(t *testing.T) { bubble.Test(t, testDamageBehindCommitIndex) }
+
+func testDamageBehindCommitIndex(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	m := g.others(g.leader())[0]
 	n := 0
@@ -195,7 +204,10 @@ func (m replaceGate) Replace(state []byte) error {
 // checkpoints. The peers no longer have the entries that follow. The power fails after the node has
 // reset its log, and before it has removed the old checkpoints.
 func TestCrashWhileDamagedLogBeginsAnew(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testCrashWhileDamagedLogBeginsAnew)
+}
+
+func testCrashWhileDamagedLogBeginsAnew(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.SegmentBytes = 16 << 10 }
@@ -266,8 +278,9 @@ func TestCrashWhileDamagedLogBeginsAnew(t *testing.T) {
 
 // TestLeaderLostWhileCatchingUp: a node that is catching up must not report a leader if there is
 // none.
-func TestLeaderLostWhileCatchingUp(t *testing.T) {
-	t.Parallel()
+func TestLeaderLostWhileCatchingUp(t *testing.T) { bubble.Test(t, testLeaderLostWhileCatchingUp) }
+
+func testLeaderLostWhileCatchingUp(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))
@@ -299,8 +312,7 @@ func TestLeaderLostWhileCatchingUp(t *testing.T) {
 // peer has them. A start does not read sealed segments at first, but Raft needs these entries.
 func TestDamagedSealedUncommitted(t *testing.T) {
 	for name, others := range map[string]int{"the peers have other entries": 60, "the peers have none": 0} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		bubble.Run(t, name, func(t *testing.T) {
 			g := newGroup(t, "n1", "n2", "n3").start()
 			for i := range 20 {
 				g.propose(numbered(i, 1000))

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+
+	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/wait"
 )
 
 // withoutTimeouts starts three nodes whose election timeouts never expire, and commits one entry.
@@ -11,7 +14,7 @@ func withoutTimeouts(t *testing.T) *group {
 	t.Helper()
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
-		m.change = func(c *Config) { c.Election = 100 * patience }
+		m.change = func(c *Config) { c.Election = 100 * wait.Limit() }
 	}
 	g.start().elect(g.nodes["n1"]) // the founder itself tries only once
 	g.propose(numbered(0, 100))
@@ -20,7 +23,9 @@ func withoutTimeouts(t *testing.T) *group {
 }
 
 // TestLeaderKilled: if the process of the leader ends, the others do not wait for an election timeout.
-func TestLeaderKilled(t *testing.T) {
+func TestLeaderKilled(t *testing.T) { bubble.Test(t, testLeaderKilled) }
+
+func testLeaderKilled(t *testing.T) {
 	g := withoutTimeouts(t)
 	old := g.leader()
 	old.crash(1)
@@ -33,7 +38,9 @@ func TestLeaderKilled(t *testing.T) {
 
 // TestReadsDeadLeader: the leader's process has ended, but a follower still reads what it has sent. Each
 // message makes Raft know that leader again, so the follower must not forget it before the end.
-func TestReadsDeadLeader(t *testing.T) {
+func TestReadsDeadLeader(t *testing.T) { bubble.Test(t, testReadsDeadLeader) }
+
+func testReadsDeadLeader(t *testing.T) {
 	g := withoutTimeouts(t)
 	old := g.leader()
 	id, slow := old.node.id, g.others(old)[0].node

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
 
@@ -28,7 +29,7 @@ func (m *failingMachine) Apply(entries []Entry) error {
 
 // TestApplyHereFails: an error of the state machine stops the node, on whichever goroutine it happens.
 func TestApplyHereFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &failingMachine{}
 		n, err := Open(Config{FS: memfs.New(1), Dir: "d", Machine: m, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {

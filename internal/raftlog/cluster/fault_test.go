@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/folder"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // TestBeginIsAtomic interrupts the creation of a folder at every call, followed by a power loss.
@@ -62,7 +64,9 @@ func TestBeginIsAtomic(t *testing.T) {
 
 // TestQuotaAfterRestart: entries that an earlier process proposed must not change the bytes in
 // flight of this process.
-func TestQuotaAfterRestart(t *testing.T) {
+func TestQuotaAfterRestart(t *testing.T) { bubble.Test(t, testQuotaAfterRestart) }
+
+func testQuotaAfterRestart(t *testing.T) {
 	fs := memfs.New(1)
 	n, c := open(t, fs)
 	if _, err := n.Lead(context.Background()); err != nil {
@@ -91,7 +95,9 @@ func TestQuotaAfterRestart(t *testing.T) {
 }
 
 // TestReplayInPieces: entries that are read back from disk must not all be in memory at once.
-func TestReplayInPieces(t *testing.T) {
+func TestReplayInPieces(t *testing.T) { bubble.Test(t, testReplayInPieces) }
+
+func testReplayInPieces(t *testing.T) {
 	fs := memfs.New(1)
 	n, c := openSegments(t, fs, 64<<20)
 	if _, err := n.Lead(context.Background()); err != nil {
@@ -145,9 +151,8 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 // TestFullDisk: while the disk is full, nothing is acknowledged, and the node does not fail. When
 // there is space again, it continues. The node can be stopped meanwhile.
 func TestFullDisk(t *testing.T) {
-	t.Parallel()
 	for _, stop := range []bool{false, true} {
-		t.Run(fmt.Sprintf("stop=%v", stop), func(t *testing.T) {
+		bubble.Run(t, fmt.Sprintf("stop=%v", stop), func(t *testing.T) {
 			fs := memfs.New(1)
 			log, full := told("disk is full")
 			c := &counter{}
@@ -192,8 +197,9 @@ func TestFullDisk(t *testing.T) {
 }
 
 // TestFullDiskCheckpoint: if there is no space for a checkpoint, it is written later.
-func TestFullDiskCheckpoint(t *testing.T) {
-	t.Parallel()
+func TestFullDiskCheckpoint(t *testing.T) { bubble.Test(t, testFullDiskCheckpoint) }
+
+func testFullDiskCheckpoint(t *testing.T) {
 	fs := memfs.New(1)
 	log, full := told("disk is full")
 	c := &counter{}
@@ -224,20 +230,20 @@ func TestFullDiskCheckpoint(t *testing.T) {
 	case <-n.Failed():
 		t.Fatal(n.Err())
 	}
-	for late := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
-		if got, _, err := onDisk(fs).NewestCheckpoint(1); err == nil && string(got.State) == "x" {
-			break
+	wait.For(t, "the checkpoint", func() error {
+		got, _, err := onDisk(fs).NewestCheckpoint(1)
+		if err != nil {
+			return err
 		}
-		if time.Now().After(late) {
-			t.Fatal("the checkpoint was never written")
-		}
-	}
+		return wait.That(string(got.State) == "x", "the newest checkpoint has the state %q", got.State)
+	})
 }
 
 // TestCheckpointsOutliveRelease: after segments were removed, a start must still have a second
 // checkpoint, in case the newest is damaged.
-func TestCheckpointsOutliveRelease(t *testing.T) {
-	t.Parallel()
+func TestCheckpointsOutliveRelease(t *testing.T) { bubble.Test(t, testCheckpointsOutliveRelease) }
+
+func testCheckpointsOutliveRelease(t *testing.T) {
 	fs := memfs.New(1)
 	n, c := open(t, fs)
 	if _, err := n.Lead(context.Background()); err != nil {
@@ -251,17 +257,16 @@ func TestCheckpointsOutliveRelease(t *testing.T) {
 		}
 		total++
 		c.await(t, total)
+		time.Sleep(shortTimeout) // checkpoints wait for the stored commit index
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.Release(found[1]+1, found[1])
-	late := time.Now().Add(patience)
-	for ; n.Status().FirstIndex <= folder.FirstIndex+1; time.Sleep(time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatal("no segment was removed")
-		}
-	}
+	wait.For(t, "the removal of a segment", func() error {
+		first := n.FirstIndex()
+		return wait.That(first > folder.FirstIndex+1, "the log begins with entry %d", first)
+	})
 	fs = fs.Crash(0)
 	if err := n.Close(); err != nil {
 		t.Fatal(err)

@@ -5,12 +5,15 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestFullDiskForDays: the leader keeps sending heartbeats to a node whose disk is full. The
 // answers wait for the disk, and must not pile up.
-func TestFullDiskForDays(t *testing.T) {
-	t.Parallel()
+func TestFullDiskForDays(t *testing.T) { bubble.Test(t, testFullDiskForDays) }
+
+func testFullDiskForDays(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	g.propose(numbered(0, 100))
 	g.converge(1)

@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // fillingMachine fills the disk when the log that a node fetches is complete, but not yet noted as such.
@@ -24,8 +26,9 @@ func (m fillingMachine) Adopt(index uint64, state []byte) error {
 
 // TestFullDiskAfterFetch: a node has fetched the whole log, and that has filled its disk. There is no room
 // for the checkpoint. Then the cluster purges these entries. The node must remove them, too, and continue.
-func TestFullDiskAfterFetch(t *testing.T) {
-	t.Parallel()
+func TestFullDiskAfterFetch(t *testing.T) { bubble.Test(t, testFullDiskAfterFetch) }
+
+func testFullDiskAfterFetch(t *testing.T) {
 	g := newGroup(t)
 	one := g.member("n1")
 	one.initial = []Member{{Name: "n1", Address: one.address}}
@@ -45,7 +48,7 @@ func TestFullDiskAfterFetch(t *testing.T) {
 	g.do(func(ctx context.Context, n *Node) error { return n.Add(ctx, "n2", two.address) })
 	select {
 	case <-full:
-	case <-time.After(patience):
+	case <-time.After(wait.Limit()):
 		t.Fatal("the disk did not become full")
 	}
 	purge := one.node.applied.Load()
@@ -89,8 +92,9 @@ func (c *crashingFS) record(err error) error {
 // log for a start. Meanwhile the cluster purges all of these entries. The node must give up its
 // log, and continue, also after a power loss at any step. It has begun the cluster alone, so its
 // settings name no peer.
-func TestFullDiskBeforeReset(t *testing.T) {
-	t.Parallel()
+func TestFullDiskBeforeReset(t *testing.T) { bubble.Test(t, testFullDiskBeforeReset) }
+
+func testFullDiskBeforeReset(t *testing.T) {
 	g := newGroup(t)
 	roomy := func(c *Config) { c.Window = 10 }
 	full := g.member("n1")

@@ -8,14 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,22 +21,20 @@ import (
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/vfs"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
-// patience is how long a test waits for an expected event. It is long because the machine may be
-// slow and busy. A test that passes never waits that long.
-const patience = 5 * time.Minute
-
 const (
-	// election is the election timeout of a group. It is longer than the stalls of a busy machine,
-	// so the leader changes only if a test causes that.
+	// election is the election timeout of a group. It is so long that the leader changes only if a
+	// test causes that.
 	election = 5 * time.Second
 	// shortTimeout replaces a timeout that a test has to wait for.
 	shortTimeout = 100 * time.Millisecond
 )
 
-// group is a cluster in this process, with real sockets.
+// group is a cluster in this process, on a network in memory. Its tests run in virtual time.
 type group struct {
 	t     testing.TB
 	net   *network
@@ -60,6 +56,7 @@ type member struct {
 	node    *Node
 	initial []Member
 	change  func(*Config)
+	socket  net.Listener // see onSockets
 }
 
 func newGroup(t testing.TB, names ...string) *group {
@@ -82,6 +79,21 @@ func newGroup(t testing.TB, names ...string) *group {
 		}
 		g.net.close()
 	})
+	return g
+}
+
+// onSockets connects the members by TCP, for a test in real time. They can start only once, and their
+// links cannot be cut. Call it before the group starts.
+func (g *group) onSockets() *group {
+	for _, m := range g.nodes {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			g.t.Fatal(err)
+		}
+		m.socket, m.address = l, l.Addr().String()
+		i := slices.IndexFunc(m.initial, func(other Member) bool { return other.Name == m.name })
+		m.initial[i].Address = m.address // all members share the list
+	}
 	return g
 }
 
@@ -131,21 +143,13 @@ func (o testOutput) Write(b []byte) (int, error) {
 }
 
 func (g *group) member(name string) *member {
-	// Each node has its own address, so that no other process takes the port while the node is
-	// down.
-	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 1+rand.IntN(254), 1+rand.IntN(254), 1+rand.IntN(254)))
-	if err != nil {
-		g.t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	m := &member{g: g, name: name, address: l.Addr().String(), fs: memfs.New(1)}
+	m := &member{g: g, name: name, address: g.net.newAddress(name), fs: memfs.New(1)}
 	g.nodes[name] = m
-	g.net.name(m.address, name)
 	return m
 }
 
 func (m *member) config() Config {
-	l, err := net.Listen("tcp", m.address)
+	l, err := m.g.net.Listen(m.address)
 	if err != nil {
 		m.g.t.Fatal(err)
 	}
@@ -167,6 +171,9 @@ func (m *member) config() Config {
 			Heartbeat: 10 * time.Millisecond,
 			Election:  election,
 		},
+	}
+	if m.socket != nil {
+		c.Listener, c.Dial = m.socket, nil
 	}
 	if m.g.short {
 		c.Election, c.Patience = shortTimeout, shortTimeout
@@ -230,20 +237,20 @@ func (g *group) leader() *member {
 }
 
 // lead is like leader. It also returns the context that ends with this leadership.
-func (g *group) lead() (*member, context.Context) {
+func (g *group) lead() (leader *member, lead context.Context) {
 	g.t.Helper()
-	for late := time.Now().Add(patience); time.Now().Before(late); time.Sleep(time.Millisecond) {
-		for _, m := range g.nodes {
-			if m.node == nil {
+	g.await("a leader", func() bool {
+		for _, leader = range g.nodes {
+			if leader.node == nil {
 				continue
 			}
-			if lead := m.node.Leading(); lead != nil {
-				return m, lead
+			if lead = leader.node.Leading(); lead != nil {
+				return true
 			}
 		}
-	}
-	g.t.Fatal("there is no leader")
-	return nil, nil
+		return false
+	})
+	return leader, lead
 }
 
 // campaign makes a member a candidate at once. The voters answer it as after an election timeout.
@@ -271,21 +278,32 @@ func (g *group) elect(members ...*member) {
 	})
 }
 
-// await waits for a condition.
+// await waits for a condition. If that never holds, the failure shows the state of all nodes.
 func (g *group) await(what string, ok func() bool) {
 	g.t.Helper()
-	for late := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(late) {
-			for _, m := range g.nodes {
-				if m.node != nil {
-					g.t.Logf("%s: %+v err %v", m.name, m.node.Status(), m.node.Err())
-				}
-			}
-			var stacks strings.Builder // they show whether a node is stuck, and where
-			_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1)
-			g.t.Fatalf("timeout while waiting for: %s\n%s", what, &stacks)
+	wait.For(g.t, what, func() error {
+		if ok() {
+			return nil
 		}
+		return groupState{g}
+	})
+}
+
+// groupState is an error that describes the nodes when it is printed.
+type groupState struct{ g *group }
+
+func (s groupState) Error() string {
+	var b strings.Builder
+	for _, m := range s.g.others(nil) {
+		if m.node == nil {
+			fmt.Fprintf(&b, "\n%s: stopped", m.name)
+			continue
+		}
+		fmt.Fprintf(&b, "\n%s: %d payloads, %+v, error %v", m.name, m.machine.count(), m.node.Status(), m.node.Err())
 	}
+	b.WriteString("\n")
+	_ = pprof.Lookup("goroutine").WriteTo(&b, 1) // the stacks show whether a node is stuck, and where
+	return b.String()
 }
 
 // propose proposes a payload to the current leader. In an impatient group, a new leader may lack
@@ -301,7 +319,7 @@ func (g *group) propose(payload []byte) {
 func (m *member) commits(payload []byte) bool {
 	m.g.t.Helper()
 	m.g.await("the payload is applied, or the leader deposed", func() bool { return m.node.queues().Proposals == 0 })
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	if err := m.node.CatchUp(ctx); err != nil { // the next leader may have committed it
 		m.g.t.Fatal(err)
@@ -311,20 +329,17 @@ func (m *member) commits(payload []byte) bool {
 }
 
 // submit returns the leader that has accepted a payload. The payload may not be committed yet.
-func (g *group) submit(payload []byte) *member {
+func (g *group) submit(payload []byte) (m *member) {
 	g.t.Helper()
-	for late := time.Now().Add(patience); time.Now().Before(late); {
-		m := g.leader()
+	wait.For(g.t, "a leader that accepts the payload", func() error {
+		m = g.leader()
 		err := m.node.Propose(context.Background(), payload)
-		if err == nil {
-			return m
+		if errors.Is(err, ErrDropped) || errors.Is(err, ErrClosed) {
+			return err
 		}
-		if !errors.Is(err, ErrDropped) && !errors.Is(err, ErrClosed) {
-			g.t.Fatal(err)
-		}
-	}
-	g.t.Fatal("no proposal was taken")
-	return nil
+		return wait.Abort(err)
+	})
+	return m
 }
 
 // converge waits until all running nodes have applied the same entries.
@@ -335,7 +350,7 @@ func (g *group) converge(n int) {
 			continue
 		}
 		g.await(fmt.Sprintf("%s has applied %d payloads", m.name, n),
-			func() bool { got, _ := m.machine.count(); return got >= n })
+			func() bool { return m.machine.count() >= n })
 	}
 	var first *member
 	for _, m := range g.nodes {
@@ -369,139 +384,28 @@ func numbered(i, size int) []byte {
 	return append(binary.LittleEndian.AppendUint64(nil, uint64(i)), b...)
 }
 
-// network connects the nodes. Links can be cut in one direction.
-type network struct {
-	mu    sync.Mutex
-	names map[string]string // by address
-	cut   map[[2]string]bool
-	conns map[*tapped]struct{}
-}
-
-func newNetwork() *network {
-	return &network{names: map[string]string{}, cut: map[[2]string]bool{}, conns: map[*tapped]struct{}{}}
-}
-
-func (w *network) name(address, name string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.names[address] = name
-}
-
-// tapped is a connection from one node to another. While the link is cut, its bytes are dropped,
-// and neither node gets an error.
-type tapped struct {
-	net.Conn
-	w        *network
-	from, to string
-	once     sync.Once
-}
-
-func (w *network) isCut(from, to string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.cut[[2]string{from, to}]
-}
-
-func (c *tapped) Write(b []byte) (int, error) {
-	if c.w.isCut(c.from, c.to) {
-		return len(b), nil
-	}
-	return c.Conn.Write(b)
-}
-
-// SyscallConn gives access to the socket, except while the link is cut.
-func (c *tapped) SyscallConn() (syscall.RawConn, error) {
-	raw, err := c.Conn.(*net.TCPConn).SyscallConn()
-	return tappedSocket{raw, c}, err
-}
-
-type tappedSocket struct {
-	syscall.RawConn
-	c *tapped
-}
-
-func (s tappedSocket) Control(f func(fd uintptr)) error {
-	if s.c.w.isCut(s.c.from, s.c.to) {
-		return net.ErrClosed
-	}
-	return s.RawConn.Control(f)
-}
-
-func (c *tapped) Read(b []byte) (int, error) {
-	for {
-		n, err := c.Conn.Read(b)
-		if err != nil || !c.w.isCut(c.to, c.from) {
-			return n, err
-		}
-	}
-}
-
-func (c *tapped) Close() error {
-	c.once.Do(func() {
-		c.w.mu.Lock()
-		delete(c.w.conns, c)
-		c.w.mu.Unlock()
-	})
-	return c.Conn.Close()
-}
-
-func (w *network) dialer(from string) func(context.Context, string, string) (net.Conn, error) {
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		w.mu.Lock()
-		to := w.names[address]
-		blocked := w.cut[[2]string{from, to}] || w.cut[[2]string{to, from}]
-		w.mu.Unlock()
-		if blocked {
-			return nil, fmt.Errorf("no route from %s to %s", from, to)
-		}
-		var d net.Dialer
-		c, err := d.DialContext(ctx, network, address)
-		if err != nil {
-			return nil, err
-		}
-		t := &tapped{Conn: c, w: w, from: from, to: to}
-		w.mu.Lock()
-		w.conns[t] = struct{}{}
-		w.mu.Unlock()
-		return t, nil
-	}
-}
-
-// set cuts or restores one direction. If a connection has lost bytes, it is useless, while a TCP
-// connection would continue. So restoring the link closes it.
-func (w *network) set(from, to string, cut bool) {
-	w.mu.Lock()
-	w.cut[[2]string{from, to}] = cut
-	var broken []*tapped
-	for c := range w.conns {
-		if !cut && (c.from == from && c.to == to || c.from == to && c.to == from) {
-			broken = append(broken, c)
-		}
-	}
-	w.mu.Unlock()
-	for _, c := range broken {
-		_ = c.Conn.Close()
-	}
-}
-
-func (w *network) close() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for c := range w.conns {
-		_ = c.Conn.Close()
-	}
-}
-
 func TestGroupBegins(t *testing.T) {
-	g := newGroup(t, "n1", "n2", "n3").start()
-	for i := range 200 {
-		g.propose(numbered(i, 100+i*10))
+	commit := func(g *group) {
+		for i := range 200 {
+			g.propose(numbered(i, 100+i*10))
+		}
+		g.converge(200)
 	}
-	g.converge(200)
+	bubble.Run(t, "in memory", func(t *testing.T) { commit(newGroup(t, "n1", "n2", "n3").start()) })
+	t.Run("on sockets", func(t *testing.T) {
+		g := newGroup(t, "n1", "n2", "n3").onSockets()
+		for _, m := range g.nodes {
+			m.change = func(c *Config) { c.Election = 100 * wait.Limit() } // no stall changes the leader
+		}
+		g.start().elect(g.nodes["n1"])
+		commit(g)
+	})
 }
 
 // TestAskWhileGroupBegins: a request to the leader waits for the first election.
-func TestAskWhileGroupBegins(t *testing.T) {
+func TestAskWhileGroupBegins(t *testing.T) { bubble.Test(t, testAskWhileGroupBegins) }
+
+func testAskWhileGroupBegins(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) {
@@ -511,7 +415,7 @@ func TestAskWhileGroupBegins(t *testing.T) {
 	g.start()
 	founder := g.nodes["n1"].node
 	g.await("the group has begun", func() bool { return len(founder.group().Members) == 3 })
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	if answer, repeated, err := founder.AskLeader(
 		ctx, json.RawMessage(`"x"`)); err != nil || string(answer) != `"x"` || repeated {
@@ -521,7 +425,9 @@ func TestAskWhileGroupBegins(t *testing.T) {
 
 // TestAskTwice: the leader carries out a request, and is deposed before it can answer. The next
 // leader answers, and the caller must know that the request may have been carried out before.
-func TestAskTwice(t *testing.T) {
+func TestAskTwice(t *testing.T) { bubble.Test(t, testAskTwice) }
+
+func testAskTwice(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	var asked atomic.Int32
 	for _, m := range g.nodes {

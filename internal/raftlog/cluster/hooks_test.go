@@ -1,13 +1,14 @@
 package cluster
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"kingbus/internal/hook"
+	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/wait"
 )
 
 // observed records the calls of a node's observer.
@@ -34,7 +35,9 @@ func (o *observed) AfterElection(e hook.Election) {
 }
 
 // TestHooks: every node reports what it has made durable, and the leader that it knows.
-func TestHooks(t *testing.T) {
+func TestHooks(t *testing.T) { bubble.Test(t, testHooks) }
+
+func testHooks(t *testing.T) {
 	g := newGroup(t, "a", "b", "c")
 	seen := map[string]*observed{}
 	for name, m := range g.nodes {
@@ -76,45 +79,36 @@ func TestHooks(t *testing.T) {
 }
 
 // TestQueues: the status shows work that waits for a disk or for a peer.
-func TestQueues(t *testing.T) {
+func TestQueues(t *testing.T) { bubble.Test(t, testQueues) }
+
+func testQueues(t *testing.T) {
 	g := newGroup(t, "a", "b", "c")
-	var stuck sync.RWMutex // while gate is locked, no node writes
+	disks := g.gateDisks()
+	g.start()
+	g.propose(numbered(0, 10))
+	g.converge(1)
+	time.Sleep(shortTimeout) // all messages are answered
+	leader := g.leader().node
+	gate := make(chan struct{})
+	open := sync.OnceFunc(func() { close(gate) })
+	defer open()
 	for _, m := range g.nodes {
-		m.change = func(c *Config) {
-			c.Pause = func() {
-				stuck.RLock()
-				defer stuck.RUnlock()
-			}
+		disks.set(m, gate)
+	}
+	const payloads, size = 5, 1000
+	for range payloads {
+		if err := leader.Propose(t.Context(), make([]byte, size)); err != nil {
+			t.Fatal(err)
 		}
 	}
-	g.start()
-	const payloads, size = 5, 1000
-	g.await("messages without an answer", func() bool {
-		leader := g.leader()
-		g.await("all voters",
-			func() bool { return leader.node.Status().Queues.Proposals == 0 && len(leader.node.Members()) == 3 })
-		stuck.Lock()
-		defer stuck.Unlock()
-		for range payloads {
-			if err := leader.node.Propose(context.Background(), make([]byte, size)); err != nil {
-				return false
-			}
-		}
-		q := leader.node.Status().Queues
+	wait.For(t, "messages without a response", func() error {
+		members := leader.Members()
 		idle := func(m MemberStatus) bool { return !m.Self && m.Inflight == 0 }
-		late := time.Now().Add(time.Second)
-		for slices.ContainsFunc(leader.node.Members(), idle) {
-			// Another node may lead now, because the disk of this one hangs. Or a follower has not
-			// answered a new leader yet, and cannot before its disk works again.
-			if leader.node.Leading() == nil || time.Now().After(late) {
-				return false
-			}
-			time.Sleep(time.Millisecond)
-		}
-		if q.Proposals != payloads || q.ProposalBytes != payloads*size {
-			t.Errorf("what is in flight: %+v", q)
-		}
-		return true
+		return wait.That(len(members) == 3 && !slices.ContainsFunc(members, idle), "the members are %+v", members)
 	})
-	g.await("what was stuck", func() bool { return g.leader().node.Status().Queues.Proposals == 0 })
+	if q := leader.Status().Queues; q.Proposals != payloads || q.ProposalBytes != payloads*size {
+		t.Errorf("what is in flight: %+v", q)
+	}
+	open()
+	g.await("what was stuck", func() bool { return leader.Status().Queues.Proposals == 0 })
 }

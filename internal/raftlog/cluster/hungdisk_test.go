@@ -3,6 +3,8 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"kingbus/test/kit/bubble"
 )
 
 // backdate makes the present work, if there is any, so old that it counts as hanging.
@@ -14,8 +16,9 @@ func (p *pulse) backdate() {
 
 // TestLeaderWithHungDisk: a leader whose disk hangs acknowledges nothing to the source, although a
 // quorum of other nodes has everything. It must transfer leadership to a node that can acknowledge.
-func TestLeaderWithHungDisk(t *testing.T) {
-	t.Parallel()
+func TestLeaderWithHungDisk(t *testing.T) { bubble.Test(t, testLeaderWithHungDisk) }
+
+func testLeaderWithHungDisk(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	disks := g.gateDisks()
 	g.start()
@@ -30,28 +33,21 @@ func TestLeaderWithHungDisk(t *testing.T) {
 	}
 	others := g.others(leader)
 	g.await("the others have committed it", func() bool {
-		a, _ := others[0].machine.count()
-		b, _ := others[1].machine.count()
+		a := others[0].machine.count()
+		b := others[1].machine.count()
 		return a == 2 && b == 2
 	})
-	late := time.Now().Add(patience)
-	for ; others[0].node.Leading() == nil && others[1].node.Leading() == nil; time.Sleep(10 * time.Millisecond) {
+	g.await("another node leads", func() bool {
 		leader.node.appending.backdate()
-		if time.Now().After(late) {
-			n, _ := leader.machine.count()
-			t.Fatalf(
-				"%s has led for minutes, and has applied %d of 2 payloads: nothing is acknowledged",
-				leader.name,
-				n,
-			)
-		}
-	}
+		return others[0].node.Leading() != nil || others[1].node.Leading() != nil
+	})
 }
 
 // TestElectedWithHungDisk: if a node's disk hangs right after its election, it has applied nothing
 // of its own term. Even so, it must transfer leadership.
-func TestElectedWithHungDisk(t *testing.T) {
-	t.Parallel()
+func TestElectedWithHungDisk(t *testing.T) { bubble.Test(t, testElectedWithHungDisk) }
+
+func testElectedWithHungDisk(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {

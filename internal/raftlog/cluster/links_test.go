@@ -10,12 +10,15 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/vfs"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // others returns all members except one.
@@ -33,11 +36,10 @@ func (g *group) others(m *member) (out []*member) {
 // receive from them, or both. The entries that it accepted meanwhile are void. When it is connected
 // again, it gets the entries of the others.
 func TestLeaderCutOff(t *testing.T) {
-	t.Parallel()
 	for name, cut := range map[string]struct{ out, in bool }{
 		"both": {true, true}, "cannot send": {true, false}, "cannot receive": {false, true},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			g := newGroup(t, "n1", "n2", "n3").impatient().start()
 			for i := range 10 {
 				g.propose(numbered(i, 100))
@@ -91,10 +93,12 @@ func TestLeaderCutOff(t *testing.T) {
 
 // TestCatchUp: a follower can ask for the commit index as often as it wants, without deposing the
 // leader.
-func TestCatchUp(t *testing.T) {
+func TestCatchUp(t *testing.T) { bubble.Test(t, testCatchUp) }
+
+func testCatchUp(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	_, lead := g.lead()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	for i := range 30 {
 		g.propose(numbered(i, 10))
@@ -111,7 +115,9 @@ func TestCatchUp(t *testing.T) {
 
 // TestMajorityLost: without a majority, committed entries stay readable, and no further entries are
 // committed.
-func TestMajorityLost(t *testing.T) {
+func TestMajorityLost(t *testing.T) { bubble.Test(t, testMajorityLost) }
+
+func testMajorityLost(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
@@ -129,7 +135,7 @@ func TestMajorityLost(t *testing.T) {
 	if err := m.node.Propose(context.Background(), numbered(1, 10)); !errors.Is(err, ErrDropped) {
 		t.Errorf("propose without a majority: %v", err)
 	}
-	if got, _ := m.machine.count(); got != 1 {
+	if got := m.machine.count(); got != 1 {
 		t.Errorf("%d payloads are there, want 1", got)
 	}
 }
@@ -175,7 +181,9 @@ func (g *group) interruptInstall(like *member, after uint64) *member {
 
 // TestInstallBrokenOff: a node that is far behind is killed again and again while it fetches its
 // log. It must still catch up.
-func TestInstallBrokenOff(t *testing.T) {
+func TestInstallBrokenOff(t *testing.T) { bubble.Test(t, testInstallBrokenOff) }
+
+func testInstallBrokenOff(t *testing.T) {
 	g := newGroup(t)
 	one := g.member("n1")
 	one.initial = []Member{{Name: "n1", Address: one.address}}
@@ -186,13 +194,28 @@ func TestInstallBrokenOff(t *testing.T) {
 		g.propose(numbered(i, 100<<10)) // three batches
 	}
 	g.converge(total)
-	two := g.interruptInstall(one, 10).start()
+	two := g.interruptInstall(one, 10)
+	var most atomic.Int64
+	most.Store(64 << 10) // otherwise the whole installation takes no virtual time
+	held := two.change
+	two.change = func(c *Config) {
+		held(c)
+		slowDown(c, &most)
+	}
+	two.start()
+	interrupted := 0
 	for seed := range uint64(6) {
 		last := two.node.segments.LastIndex()
 		g.await("it has got more",
 			func() bool { return two.node.segments.LastIndex() > last || two.node.Status().Applied > total })
+		if two.node.CatchingUp() {
+			interrupted++
+		}
 		two.crash(seed)
 		two.start()
+	}
+	if interrupted == 0 {
+		t.Error("the node had fetched everything before it lost power again")
 	}
 	g.promote("n2")
 	g.converge(total)
@@ -202,7 +225,9 @@ func TestInstallBrokenOff(t *testing.T) {
 }
 
 // TestRepair: a damaged entry is fetched from a peer, whichever reader finds the damage.
-func TestRepair(t *testing.T) {
+func TestRepair(t *testing.T) { bubble.Test(t, testRepair) }
+
+func testRepair(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 100 {
 		g.propose(numbered(i, 5000))
@@ -223,7 +248,7 @@ func TestRepair(t *testing.T) {
 	if flipped == "" {
 		t.Fatal("nothing to flip")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	v, err := m.node.Verify(ctx, func(_, _ uint64) {})
 	if err != nil || len(v.Differences) != 1 || v.Differences[0].Node != m.name {
@@ -238,9 +263,8 @@ func TestRepair(t *testing.T) {
 // TestMend: a node has damage at the end of its log, or in entries that it must replay. It must
 // take part only after it has fetched the lost entries.
 func TestMend(t *testing.T) {
-	t.Parallel()
 	for _, where := range []string{"the last segment", "a sealed segment", "the end is gone"} {
-		t.Run(where, func(t *testing.T) {
+		bubble.Run(t, where, func(t *testing.T) {
 			g := newGroup(t, "n1", "n2", "n3").start()
 			leader := g.leader()
 			for i := range 60 {
@@ -292,7 +316,7 @@ func TestMend(t *testing.T) {
 				return !slices.ContainsFunc(g.leader().node.Members(),
 					func(s MemberStatus) bool { return !s.Up || s.Installing != nil })
 			})
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+			ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 			defer cancel()
 			if v, err := g.leader().node.Verify(ctx, func(_, _ uint64) {}); err != nil || len(v.Differences) != 0 {
 				t.Errorf("verify: %+v, %v", v, err)
@@ -307,7 +331,9 @@ func TestMend(t *testing.T) {
 
 // TestRecover: one survivor continues alone with its whole log. The other nodes can never join its
 // new cluster with their old folders.
-func TestRecover(t *testing.T) {
+func TestRecover(t *testing.T) { bubble.Test(t, testRecover) }
+
+func testRecover(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 50 {
 		g.propose(numbered(i, 3000))
@@ -338,12 +364,12 @@ func TestRecover(t *testing.T) {
 	}
 	m.start()
 	g.propose(numbered(50, 10))
-	g.await("all is there", func() bool { got, _ := m.machine.count(); return got == 51 })
+	g.await("all is there", func() bool { return m.machine.count() == 51 })
 	if st := m.node.Status(); st.ClusterID != plan.NewClusterID || len(m.node.Members()) != 1 {
 		t.Errorf("%+v, members %+v", st, m.node.Members())
 	}
 	old := g.nodes["n1"].start()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	if err := m.node.Add(ctx, "n1", old.address); !errors.Is(err, ErrOtherCluster) {
 		t.Errorf("add a node of the old cluster: %v", err)
@@ -352,7 +378,7 @@ func TestRecover(t *testing.T) {
 	old.fs, old.initial = memfs.New(5), nil
 	g.add("n1")
 	g.promote("n1")
-	g.await("it has all", func() bool { got, _ := g.nodes["n1"].machine.count(); return got == 51 })
+	g.await("it has all", func() bool { return g.nodes["n1"].machine.count() == 51 })
 }
 
 // slowMachine applies entries after a certain index only when its gate opens.
@@ -371,7 +397,9 @@ func (m slowMachine) Apply(entries []Entry) error {
 
 // TestVoteAfterCatchUp: the leader dies while another node is catching up. The third node needs
 // that node's vote. It must get the vote as soon as both have the same entries.
-func TestVoteAfterCatchUp(t *testing.T) {
+func TestVoteAfterCatchUp(t *testing.T) { bubble.Test(t, testVoteAfterCatchUp) }
+
+func testVoteAfterCatchUp(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.Window = 10 }
@@ -388,7 +416,7 @@ func TestVoteAfterCatchUp(t *testing.T) {
 	for i := range 200 {
 		g.propose(numbered(50+i, 100))
 	}
-	g.await("the other one has it", func() bool { n, _ := other.machine.count(); return n == 250 })
+	g.await("the other one has it", func() bool { return other.machine.count() == 250 })
 	gate := make(chan struct{})
 	far.change = func(c *Config) {
 		c.Window, c.Machine = 10, slowMachine{c.Machine.(*counter), after, gate}
@@ -405,7 +433,9 @@ func TestVoteAfterCatchUp(t *testing.T) {
 // TestTermAfterCatchUp: a node that has fetched entries of later terms must have promised these
 // terms, also on disk, when it takes part in Raft again. Initial members begin with the term of the
 // first entry.
-func TestTermAfterCatchUp(t *testing.T) {
+func TestTermAfterCatchUp(t *testing.T) { bubble.Test(t, testTermAfterCatchUp) }
+
+func testTermAfterCatchUp(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient()
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.Window = 10 }
@@ -444,8 +474,9 @@ func TestTermAfterCatchUp(t *testing.T) {
 
 // TestFullDisks: a follower whose disk is full acknowledges nothing. A leader whose disk is full
 // transfers leadership to a node with free space. All nodes continue when there is space again.
-func TestFullDisks(t *testing.T) {
-	t.Parallel()
+func TestFullDisks(t *testing.T) { bubble.Test(t, testFullDisks) }
+
+func testFullDisks(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 10 {
 		g.propose(numbered(i, 1000))
@@ -457,8 +488,8 @@ func TestFullDisks(t *testing.T) {
 	for i := range 50 {
 		g.propose(numbered(10+i, 5000))
 	}
-	g.await("the other two go on", func() bool { got, _ := third.machine.count(); return got == 60 })
-	if got, _ := full.machine.count(); got == 60 {
+	g.await("the other two go on", func() bool { return third.machine.count() == 60 })
+	if got := full.machine.count(); got == 60 {
 		t.Error("a node without free space has accepted entries")
 	}
 	leader.node.SetFull(true)
@@ -475,9 +506,8 @@ func TestFullDisks(t *testing.T) {
 // TestFullDiskWhileInstalling: the disk becomes full while a node fetches missing entries. The node
 // waits for free space, and continues.
 func TestFullDiskWhileInstalling(t *testing.T) {
-	t.Parallel()
 	for _, size := range []int64{0, 200 << 10, 3 << 20} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
+		bubble.Run(t, fmt.Sprint(size), func(t *testing.T) {
 			g := newGroup(t)
 			one := g.member("n1")
 			one.initial = []Member{{Name: "n1", Address: one.address}}
@@ -495,7 +525,7 @@ func TestFullDiskWhileInstalling(t *testing.T) {
 			g.do(func(ctx context.Context, n *Node) error { return n.Add(ctx, "n2", two.address) })
 			select {
 			case <-full:
-			case <-time.After(patience):
+			case <-time.After(wait.Limit()):
 				t.Fatal("it did not log that the disk is full")
 			}
 			two.fs.SetLimit(-1)
@@ -507,7 +537,9 @@ func TestFullDiskWhileInstalling(t *testing.T) {
 
 // TestDamageWhileInstalling: an interrupted installation has left entries in the log, and one of
 // them is damaged. It must be repaired when the installation continues.
-func TestDamageWhileInstalling(t *testing.T) {
+func TestDamageWhileInstalling(t *testing.T) { bubble.Test(t, testDamageWhileInstalling) }
+
+func testDamageWhileInstalling(t *testing.T) {
 	g := newGroup(t)
 	one := g.member("n1")
 	one.initial = []Member{{Name: "n1", Address: one.address}}
@@ -532,7 +564,7 @@ func TestDamageWhileInstalling(t *testing.T) {
 	g.promote("n2")
 	g.converge(total)
 	g.await("the logs are equal", func() bool {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 		defer cancel()
 		v, err := g.leader().node.Verify(ctx, func(_, _ uint64) {})
 		return err == nil && len(v.Differences) == 0 && len(v.Nodes) == 1

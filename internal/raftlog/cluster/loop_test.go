@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/folder"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
 
@@ -39,7 +40,9 @@ func TestTurnsOfFollowers(t *testing.T) {
 
 // TestStopsWhileAsked: a leader stops while a peer's request waits for a proposal, and the leader
 // waits for the request. The stop must not block.
-func TestStopsWhileAsked(t *testing.T) {
+func TestStopsWhileAsked(t *testing.T) { bubble.Test(t, testStopsWhileAsked) }
+
+func testStopsWhileAsked(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	asked, goOn := make(chan struct{}, 16), make(chan struct{})
 	for _, m := range g.nodes {

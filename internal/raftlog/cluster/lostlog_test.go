@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/bubble"
 )
 
 // loseTail removes all segments except the first three, like a disk that loses synced writes.
@@ -34,8 +36,9 @@ func (m *member) loseTail() {
 // TestLostLog: a node has lost the end of its log. It must get back everything that it may have
 // acknowledged, not only the entries that are provably lost. If the leader dies then, the entries
 // that only those two nodes had must still exist.
-func TestLostLog(t *testing.T) {
-	t.Parallel()
+func TestLostLog(t *testing.T) { bubble.Test(t, testLostLog) }
+
+func testLostLog(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	disks := g.gateDisks()
 	g.start()
@@ -55,8 +58,8 @@ func TestLostLog(t *testing.T) {
 		g.propose(numbered(60+i, 5000))
 	}
 	g.await("two of three have all", func() bool {
-		n, _ := leader.machine.count()
-		k, _ := lost.machine.count()
+		n := leader.machine.count()
+		k := lost.machine.count()
 		return n == 100 && k == 100
 	})
 	lost.crash(1)
@@ -91,8 +94,9 @@ func TestLostLog(t *testing.T) {
 
 // TestRecoverWithLostLog: the last remaining node can become a new cluster even if its log was
 // damaged. The plan must show how much was lost.
-func TestRecoverWithLostLog(t *testing.T) {
-	t.Parallel()
+func TestRecoverWithLostLog(t *testing.T) { bubble.Test(t, testRecoverWithLostLog) }
+
+func testRecoverWithLostLog(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))
@@ -144,7 +148,9 @@ func TestRecoverWithLostLog(t *testing.T) {
 // TestFetchBeyondApplied: the asking node knows that an entry is committed. A peer that has the
 // entry must send all entries up to it, even if the peer does not know that they are committed.
 // There may be no other node left that knows.
-func TestFetchBeyondApplied(t *testing.T) {
+func TestFetchBeyondApplied(t *testing.T) { bubble.Test(t, testFetchBeyondApplied) }
+
+func testFetchBeyondApplied(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 5 {
 		g.propose(numbered(i, 100))

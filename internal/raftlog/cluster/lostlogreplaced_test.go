@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"testing"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestMendAfterReplacement: a node with a damaged log must find its peers, although all of them
 // were replaced since its last checkpoint. The sound part of the log contains the new members.
-func TestMendAfterReplacement(t *testing.T) {
-	t.Parallel()
+func TestMendAfterReplacement(t *testing.T) { bubble.Test(t, testMendAfterReplacement) }
+
+func testMendAfterReplacement(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 54 {
 		g.propose(numbered(i, 5000))

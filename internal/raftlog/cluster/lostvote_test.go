@@ -5,13 +5,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestVoteAfterLoss: a leader knows that a node has lost entries, but dies before the node gets them
 // back. The third node lacks them, too. The two must not elect a leader, or the entries would be
 // lost, although a majority has acknowledged them.
-func TestVoteAfterLoss(t *testing.T) {
-	t.Parallel()
+func TestVoteAfterLoss(t *testing.T) { bubble.Test(t, testVoteAfterLoss) }
+
+func testVoteAfterLoss(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	disks := g.gateDisks()
 	g.start()
@@ -29,8 +32,8 @@ func TestVoteAfterLoss(t *testing.T) {
 		g.propose(numbered(20+i, 100))
 	}
 	g.await("two of three have all", func() bool {
-		n, _ := leader.machine.count()
-		k, _ := lost.machine.count()
+		n := leader.machine.count()
+		k := lost.machine.count()
 		return n == 40 && k == 40
 	})
 	lost.close()

@@ -11,13 +11,15 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"kingbus/internal/raftlog/peer"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // do calls a function that changes the membership on the current leader.
 func (g *group) do(what func(context.Context, *Node) error) {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	if err := what(ctx, g.leader().node); err != nil {
 		g.t.Fatal(err)
@@ -38,7 +40,7 @@ func (g *group) add(name string) *member {
 func (g *group) promote(name string) {
 	g.t.Helper()
 	g.await(name+" may vote", func() bool {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 		defer cancel()
 		err := g.leader().node.Promote(ctx, name)
 		if err != nil && !errors.Is(err, ErrBehind) {
@@ -49,7 +51,9 @@ func (g *group) promote(name string) {
 }
 
 // TestGrow: a single node becomes a group and keeps its log, which is longer than the window.
-func TestGrow(t *testing.T) {
+func TestGrow(t *testing.T) { bubble.Test(t, testGrow) }
+
+func testGrow(t *testing.T) {
 	g := newGroup(t)
 	one := g.member("n1")
 	one.initial = []Member{{Name: "n1", Address: one.address}}
@@ -83,8 +87,9 @@ func TestGrow(t *testing.T) {
 
 // TestRemove: a removed node stops by itself, even if it was down during the removal. Its folder
 // can never join again, but an empty folder can.
-func TestRemove(t *testing.T) {
-	t.Parallel()
+func TestRemove(t *testing.T) { bubble.Test(t, testRemove) }
+
+func testRemove(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
@@ -123,14 +128,16 @@ func TestRemove(t *testing.T) {
 //
 // The simulation found this defect: the commit index is persisted late. A node that had forgotten
 // that the removal was committed still counted two voters.
-func TestRemoveAndCrash(t *testing.T) {
+func TestRemoveAndCrash(t *testing.T) { bubble.Test(t, testRemoveAndCrash) }
+
+func testRemoveAndCrash(t *testing.T) {
 	for seed := range uint64(5) {
 		g := newGroup(t, "n1", "n2").start()
 		g.propose(numbered(0, 10))
 		g.converge(1)
 		leader := g.leader()
 		other := g.nodes[map[string]string{"n1": "n2", "n2": "n1"}[leader.name]]
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 		err := leader.node.Remove(ctx, other.name)
 		cancel()
 		if err != nil {
@@ -146,8 +153,9 @@ func TestRemoveAndCrash(t *testing.T) {
 
 // TestUnsafeRemoval: a removal is refused if the remaining nodes that are up would not be a
 // majority, or if it would remove the last voter.
-func TestUnsafeRemoval(t *testing.T) {
-	t.Parallel()
+func TestUnsafeRemoval(t *testing.T) { bubble.Test(t, testUnsafeRemoval) }
+
+func testUnsafeRemoval(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
@@ -190,7 +198,9 @@ func TestUnsafeRemoval(t *testing.T) {
 
 // TestReplaced: the list of initial members causes no harm later. A node with an empty folder does
 // not bootstrap a cluster if a peer knows the existing one, and does not vote.
-func TestReplaced(t *testing.T) {
+func TestReplaced(t *testing.T) { bubble.Test(t, testReplaced) }
+
+func testReplaced(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
@@ -219,7 +229,9 @@ func TestReplaced(t *testing.T) {
 
 // TestStaleFolder: a node's folder was replaced by an old copy, and the leader knows that the node
 // had more entries. The node must get them back before it counts for a majority again.
-func TestStaleFolder(t *testing.T) {
+func TestStaleFolder(t *testing.T) { bubble.Test(t, testStaleFolder) }
+
+func testStaleFolder(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 20 {
 		g.propose(numbered(i, 100))
@@ -257,8 +269,9 @@ func TestStaleFolder(t *testing.T) {
 // TestForgedHeartbeat: an attacker that can impersonate the leader can claim that a node has lost
 // entries. A healthy node must then pause only for a moment. Its process and its data folder must
 // survive.
-func TestForgedHeartbeat(t *testing.T) {
-	t.Parallel()
+func TestForgedHeartbeat(t *testing.T) { bubble.Test(t, testForgedHeartbeat) }
+
+func testForgedHeartbeat(t *testing.T) {
 	// With two nodes, neither has a majority without the other.
 	for _, names := range [][]string{{"n1", "n2", "n3"}, {"n1", "n2"}} {
 		g := newGroup(t, names...)
@@ -291,7 +304,9 @@ func TestForgedHeartbeat(t *testing.T) {
 
 // TestManyCallers: without TLS, an attacker can call a node in the name of many other nodes, and
 // make it call arbitrary addresses. The node must neither stop nor run out of memory.
-func TestManyCallers(t *testing.T) {
+func TestManyCallers(t *testing.T) { bubble.Test(t, testManyCallers) }
+
+func testManyCallers(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	g.propose(numbered(0, 100))
 	g.converge(1)
@@ -329,9 +344,11 @@ func TestManyCallers(t *testing.T) {
 }
 
 // TestManyChanges: no membership change is lost, even if they follow each other closely.
-func TestManyChanges(t *testing.T) {
+func TestManyChanges(t *testing.T) { bubble.Test(t, testManyChanges) }
+
+func testManyChanges(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	leader := g.leader()
 	for range 300 {
@@ -342,15 +359,18 @@ func TestManyChanges(t *testing.T) {
 }
 
 // TestOtherCluster: a node of another cluster is refused by all nodes.
-func TestOtherCluster(t *testing.T) {
+func TestOtherCluster(t *testing.T) { bubble.Test(t, testOtherCluster) }
+
+func testOtherCluster(t *testing.T) {
 	a, b := newGroup(t), newGroup(t)
+	b.net = a.net
 	for i, g := range []*group{a, b} {
 		m := g.member(fmt.Sprintf("n%d", i))
 		m.initial = []Member{{Name: m.name, Address: m.address}}
 		m.start()
 	}
 	other := b.nodes["n1"]
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	if err := a.leader().node.Add(ctx, "n1", other.address); !errors.Is(err, ErrOtherCluster) {
 		t.Errorf("add a node of another cluster: %v", err)
@@ -358,7 +378,9 @@ func TestOtherCluster(t *testing.T) {
 }
 
 // TestNewNameAndAddress: a node may return with another name and address.
-func TestNewNameAndAddress(t *testing.T) {
+func TestNewNameAndAddress(t *testing.T) { bubble.Test(t, testNewNameAndAddress) }
+
+func testNewNameAndAddress(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
@@ -392,8 +414,9 @@ func TestNewNameAndAddress(t *testing.T) {
 
 // TestFormats: the group writes the highest format that all its members support. A node that does
 // not support this format is refused.
-func TestFormats(t *testing.T) {
-	t.Parallel()
+func TestFormats(t *testing.T) { bubble.Test(t, testFormats) }
+
+func testFormats(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient()
 	newer := func(c *Config) { c.MaxFormat = Format + 1 }
 	g.nodes["n3"].change = newer
@@ -432,7 +455,7 @@ func TestFormats(t *testing.T) {
 	// A new node that does not support the format is refused.
 	fresh := g.member("n4")
 	fresh.start()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	if err := g.leader().node.Add(ctx, "n4", fresh.address); !errors.Is(err, ErrFormat) {
 		t.Errorf("a new node that does not know the format: %v", err)
@@ -441,7 +464,9 @@ func TestFormats(t *testing.T) {
 
 // TestNewerState: a node reports that the format is too new before it reads the state, which it may be
 // unable to read.
-func TestNewerState(t *testing.T) {
+func TestNewerState(t *testing.T) { bubble.Test(t, testNewerState) }
+
+func testNewerState(t *testing.T) {
 	g := newGroup(t, "n1")
 	m := g.nodes["n1"]
 	m.change = func(c *Config) { c.MaxFormat = Format + 1 }
@@ -462,12 +487,14 @@ type olderMachine struct{ StateMachine }
 func (olderMachine) Restore(uint64, []byte, []uint64) error { return errors.New("unknown field") }
 
 // TestHandOver: a leader transfers leadership before it stops.
-func TestHandOver(t *testing.T) {
+func TestHandOver(t *testing.T) { bubble.Test(t, testHandOver) }
+
+func testHandOver(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	leader := g.leader()
 	g.propose(numbered(0, 10))
 	g.converge(1)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	if err := leader.node.HandOver(ctx); err != nil {
 		t.Fatal(err)
@@ -481,7 +508,9 @@ func TestHandOver(t *testing.T) {
 }
 
 // TestAddStartingNode adds a node that does not accept peers yet.
-func TestAddStartingNode(t *testing.T) {
+func TestAddStartingNode(t *testing.T) { bubble.Test(t, testAddStartingNode) }
+
+func testAddStartingNode(t *testing.T) {
 	g := newGroup(t, "n1").start()
 	leader, m := g.leader().node, g.member("n2")
 	added := make(chan error, 1)

@@ -1,11 +1,16 @@
 package cluster
 
-import "testing"
+import (
+	"testing"
+
+	"kingbus/test/kit/bubble"
+)
 
 // TestDamagedWithoutLeader: one of two nodes finds damage in its newest segment. There can be no leader
 // without that node, but the other one has the entries.
-func TestDamagedWithoutLeader(t *testing.T) {
-	t.Parallel()
+func TestDamagedWithoutLeader(t *testing.T) { bubble.Test(t, testDamagedWithoutLeader) }
+
+func testDamagedWithoutLeader(t *testing.T) {
 	g := newGroup(t, "n1", "n2").start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))

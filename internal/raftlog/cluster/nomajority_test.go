@@ -1,11 +1,16 @@
 package cluster
 
-import "testing"
+import (
+	"testing"
+
+	"kingbus/test/kit/bubble"
+)
 
 // TestDamagedWithoutMajority: one of three nodes is lost for good, and another one has lost the end of
 // its log. No leader can have a majority without that node. It must say what an operator can do.
-func TestDamagedWithoutMajority(t *testing.T) {
-	t.Parallel()
+func TestDamagedWithoutMajority(t *testing.T) { bubble.Test(t, testDamagedWithoutMajority) }
+
+func testDamagedWithoutMajority(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient().start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))

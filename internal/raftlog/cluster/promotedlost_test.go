@@ -4,12 +4,16 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/wait"
 )
 
 // TestPromotedAndLost: once the operator is told that there are three voters, any two of them must
 // be able to continue, even if the leader dies at that moment.
-func TestPromotedAndLost(t *testing.T) {
-	t.Parallel()
+func TestPromotedAndLost(t *testing.T) { bubble.Test(t, testPromotedAndLost) }
+
+func testPromotedAndLost(t *testing.T) {
 	g := newGroup(t, "n1", "n2")
 	disks := g.gateDisks()
 	g.start()
@@ -25,11 +29,13 @@ func TestPromotedAndLost(t *testing.T) {
 	before := leader.lastEntry()
 	answered := make(chan error, 1)
 	go func() {
-		err := ErrBehind
-		for errors.Is(err, ErrBehind) { // Raft may not have heard from the node recently
-			err = leader.node.Promote(t.Context(), "n3")
-		}
-		answered <- err
+		answered <- wait.Until(t.Context(), func() error {
+			err := leader.node.Promote(t.Context(), "n3")
+			if errors.Is(err, ErrBehind) { // Raft may not have heard from the node recently
+				return err
+			}
+			return wait.Abort(err)
+		})
 	}()
 	g.await("the change is on its way to the disk",
 		func() bool { return second.lastEntry() > before && third.lastEntry() > before })
@@ -47,17 +53,6 @@ func TestPromotedAndLost(t *testing.T) {
 		return // the operator got no confirmation and waits, so all nodes must stay
 	}
 	leader.crash(1) // the leader is lost for good
-	late := time.Now().Add(patience)
-	for ; second.node.Leading() == nil && third.node.Leading() == nil; time.Sleep(time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatalf(
-				"two of three voters are running, but none is elected: %s knows %d voters; %s considers itself a "+
-					"voter: %v",
-				second.name,
-				len(second.node.group().Voters),
-				third.name,
-				third.node.Status().Voter,
-			)
-		}
-	}
+	g.await("one of the other two voters is elected",
+		func() bool { return second.node.Leading() != nil || third.node.Leading() != nil })
 }

@@ -4,11 +4,14 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/folder"
+	"kingbus/test/kit/bubble"
 )
 
 // TestPurgeOfAnotherCluster: after kingbus recover, other entries get the indexes of purged ones.
 // The note must no longer count.
-func TestPurgeOfAnotherCluster(t *testing.T) {
+func TestPurgeOfAnotherCluster(t *testing.T) { bubble.Test(t, testPurgeOfAnotherCluster) }
+
+func testPurgeOfAnotherCluster(t *testing.T) {
 	g := newGroup(t, "n1")
 	one := g.nodes["n1"].start()
 	id := one.node.Status().ClusterID

@@ -3,12 +3,15 @@ package cluster
 import (
 	"fmt"
 	"testing"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestPurgedDamageWhileInstalling: an interrupted installation has left a damaged entry in the log, and
 // the peers have purged that entry since. The installation must begin again.
-func TestPurgedDamageWhileInstalling(t *testing.T) {
-	t.Parallel()
+func TestPurgedDamageWhileInstalling(t *testing.T) { bubble.Test(t, testPurgedDamageWhileInstalling) }
+
+func testPurgedDamageWhileInstalling(t *testing.T) {
 	g := newGroup(t)
 	one := g.member("n1")
 	one.initial = []Member{{Name: "n1", Address: one.address}}
@@ -20,7 +23,7 @@ func TestPurgedDamageWhileInstalling(t *testing.T) {
 			g.propose(numbered(n, 100<<10))
 			n++
 		}
-		g.await("everything is applied", func() bool { got, _ := one.machine.count(); return got == n })
+		g.await("everything is applied", func() bool { return one.machine.count() == n })
 		one.known()
 	}
 	write(200)

@@ -4,11 +4,14 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/segment"
+	"kingbus/test/kit/bubble"
 )
 
 // TestRecoverDamagedAfterJoin: the last node has joined lately. Its only checkpoint is that of the
 // state with which it joined, in the middle of a segment. An entry before it is damaged.
-func TestRecoverDamagedAfterJoin(t *testing.T) {
+func TestRecoverDamagedAfterJoin(t *testing.T) { bubble.Test(t, testRecoverDamagedAfterJoin) }
+
+func testRecoverDamagedAfterJoin(t *testing.T) {
 	recoverAfterJoin(t, 10, 10, func(m *member, file segment.Info, _ uint64) { m.flip(file.First, 10<<10) })
 }
 
@@ -26,8 +29,8 @@ func TestRecoverUnreadableCheckpoint(t *testing.T) {
 			m.g.t.Fatal(err)
 		}
 	}
-	t.Run("entries follow", func(t *testing.T) { recoverAfterJoin(t, 10, 0, spoil) })
-	t.Run("no entries follow", func(t *testing.T) { recoverAfterJoin(t, 0, 0, spoil) })
+	bubble.Run(t, "entries follow", func(t *testing.T) { recoverAfterJoin(t, 10, 0, spoil) })
+	bubble.Run(t, "no entries follow", func(t *testing.T) { recoverAfterJoin(t, 0, 0, spoil) })
 }
 
 // recoverAfterJoin recovers a node that has joined after 60 payloads, and has got more since. Then its
@@ -82,12 +85,12 @@ func recoverAfterJoin(t *testing.T, more, kept int, damage func(*member, segment
 	}
 	two.start()
 	g.await("it is the leader", func() bool { return two.node.Leading() != nil })
-	if got, _ := two.machine.count(); got != 60+kept {
+	if got := two.machine.count(); got != 60+kept {
 		t.Errorf("%d payloads are left", got)
 	}
 	g.propose(numbered(60+kept, 1000))
 	hasNew := func() bool {
-		got, _ := two.machine.count()
+		got := two.machine.count()
 		return got == 61+kept
 	}
 	g.await("it applies the new payload", hasNew) // a proposal that was only accepted may be lost

@@ -5,13 +5,16 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestRemovedStopsTooEarly: a removed node must run until its removal is settled. Here, a learner
 // applies the removal before the leader does, and the leader loses power. After its restart, the
 // leader still counts the removed node as a voter, and needs its vote.
-func TestRemovedStopsTooEarly(t *testing.T) {
-	t.Parallel()
+func TestRemovedStopsTooEarly(t *testing.T) { bubble.Test(t, testRemovedStopsTooEarly) }
+
+func testRemovedStopsTooEarly(t *testing.T) {
 	g := newGroup(t, "n1", "n2")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
@@ -54,11 +57,9 @@ func TestRemovedStopsTooEarly(t *testing.T) {
 		removed.change = nil
 		removed.start() // as a supervisor would do
 	}
-	for late := time.Now().Add(patience); leader.node.Leading() == nil; time.Sleep(shortTimeout) {
+	g.await("the node is elected again", func() bool {
 		leader.campaign(removed)
-		if time.Now().After(late) {
-			t.Fatalf("no node can be elected: %s counts with %d voters, %s has stopped (%v), and %s is a learner",
-				leader.name, len(leader.node.group().Voters), removed.name, removed.node.Err(), learner.name)
-		}
-	}
+		time.Sleep(shortTimeout)
+		return leader.node.Leading() != nil
+	})
 }

@@ -2,14 +2,16 @@ package cluster
 
 import (
 	"testing"
-	"time"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestRenewWithoutThird: while a node is catching up, the entries that it needs are purged, and the
 // third node is lost for good. The two remaining nodes are a majority, and one of them has all
 // entries. So the cluster must continue as soon as the other one has caught up.
-func TestRenewWithoutThird(t *testing.T) {
-	t.Parallel()
+func TestRenewWithoutThird(t *testing.T) { bubble.Test(t, testRenewWithoutThird) }
+
+func testRenewWithoutThird(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	for _, m := range g.nodes {
 		m.change = func(c *Config) { c.Window, c.SegmentBytes = 10, 64<<10 }
@@ -37,7 +39,7 @@ func TestRenewWithoutThird(t *testing.T) {
 	g.await("it catches up", behind.node.CatchingUp)
 	state := leader.node.applied.Load() // the node received this state or an older one
 	propose(200)
-	g.await("the others have it", func() bool { got, _ := third.machine.count(); return got == n })
+	g.await("the others have it", func() bool { return third.machine.count() == n })
 	g.await("the entries that the snapshot needs are purged", func() bool {
 		for _, m := range []*member{leader, third} {
 			last := m.node.applied.Load()
@@ -48,15 +50,5 @@ func TestRenewWithoutThird(t *testing.T) {
 	})
 	third.close() // lost for good
 	behind.fs.SetLimit(-1)
-	for late := time.Now().Add(patience); behind.node.CatchingUp(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatalf(
-				"after 20 s %s still catches up: the log begins with entry %d at %s, the first state was of entry %d",
-				behind.name,
-				leader.node.segments.FirstIndex(),
-				leader.name,
-				state,
-			)
-		}
-	}
+	g.await("it has caught up", func() bool { return !behind.node.CatchingUp() })
 }

@@ -4,12 +4,15 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/segment"
+	"kingbus/test/kit/bubble"
 )
 
 // TestRepairBeyondApplied: a node that is catching up has a damaged entry. The only other remaining
 // node has this entry on disk, but does not know that it is committed. It cannot know that before
 // the first node takes part again.
-func TestRepairBeyondApplied(t *testing.T) {
+func TestRepairBeyondApplied(t *testing.T) { bubble.Test(t, testRepairBeyondApplied) }
+
+func testRepairBeyondApplied(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 5 {
 		g.propose(numbered(i, 100))
@@ -29,8 +32,9 @@ func TestRepairBeyondApplied(t *testing.T) {
 
 // TestRepairOfPurged: an entry is purged on all nodes before it could be repaired. No reader waits
 // for it any more.
-func TestRepairOfPurged(t *testing.T) {
-	t.Parallel()
+func TestRepairOfPurged(t *testing.T) { bubble.Test(t, testRepairOfPurged) }
+
+func testRepairOfPurged(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	n := 0
 	g.await("the first entries are purged", func() bool {

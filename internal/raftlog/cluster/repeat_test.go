@@ -10,11 +10,12 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	pb "go.etcd.io/raft/v3/raftpb"
-
 	"kingbus/internal/raftlog/peer"
+	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/seed"
 )
 
 // repeater is a node's end of a connection. It delivers messages for Raft late, twice, and again
@@ -115,9 +116,11 @@ func (r *repeater) message() int {
 // TestRepeatedMessages: messages between nodes arrive late, twice, and again after newer ones.
 // Meanwhile, leadership changes, and members fall behind and return. The log must be the same
 // everywhere, with each payload in it once.
-func TestRepeatedMessages(t *testing.T) {
-	t.Parallel()
-	for seed := range uint64(3) {
+func TestRepeatedMessages(t *testing.T) { bubble.Test(t, testRepeatedMessages) }
+
+func testRepeatedMessages(t *testing.T) {
+	first := seed.Of(t)
+	for seed := first; seed < first+3; seed++ {
 		g := newGroup(t, "n1", "n2", "n3").impatient()
 		var again atomic.Int64
 		var conns atomic.Uint64
@@ -153,7 +156,7 @@ func TestRepeatedMessages(t *testing.T) {
 				}
 			}
 			for _, m := range g.nodes {
-				n, _ := m.machine.count()
+				n := m.machine.count()
 				seen = max(seen, n)
 			}
 			for _, a := range g.nodes {
@@ -199,7 +202,7 @@ func TestRepeatedMessages(t *testing.T) {
 func (g *group) sameNumber(all [][]byte) [][]byte {
 	g.await("all have the same number", func() bool {
 		for _, m := range g.nodes {
-			if n, _ := m.machine.count(); n != len(all) {
+			if n := m.machine.count(); n != len(all) {
 				all = m.machine.all()
 				return false
 			}

@@ -3,15 +3,15 @@ package cluster
 import (
 	"encoding/binary"
 	"encoding/json"
-	"math/rand/v2"
 	"testing"
 
+	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	pb "go.etcd.io/raft/v3/raftpb"
-
 	"kingbus/internal/raftlog/peer"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/mutate"
+	"kingbus/test/kit/seed"
 )
 
 // attacked is a node that accepts peers. An attacker plays the other member.
@@ -96,7 +96,7 @@ func (a *attacked) play(t testing.TB, b []byte) {
 	}
 }
 
-// FuzzSession sends whole sessions to a node over real sockets, from a member or from a stranger.
+// FuzzSession sends whole sessions to a node, from a member or from a stranger.
 func FuzzSession(f *testing.F) {
 	a := newAttacked(f)
 	for _, b := range a.sessions(f) {
@@ -106,9 +106,11 @@ func FuzzSession(f *testing.F) {
 }
 
 // TestChangedSessions sends recorded sessions with random changes.
-func TestChangedSessions(t *testing.T) {
+func TestChangedSessions(t *testing.T) { bubble.Test(t, testChangedSessions) }
+
+func testChangedSessions(t *testing.T) {
 	a := newAttacked(t)
-	all, rng := a.sessions(t), rand.New(rand.NewPCG(1, 1))
+	all, rng := a.sessions(t), seed.Rand(t)
 	for range 300 {
 		a.play(t, mutate.Bytes(rng, all))
 	}

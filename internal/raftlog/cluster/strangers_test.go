@@ -9,12 +9,14 @@ import (
 
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/peer"
+	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/wait"
 )
 
 // callAs connects to a member and pretends to be the node with the given Raft id.
 func callAs(t testing.TB, to *member, kind peer.Kind, id uint64, address string) (*peer.Conn, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	h := peer.Hello{
 		Kind:      kind,
@@ -26,16 +28,18 @@ func callAs(t testing.TB, to *member, kind peer.Kind, id uint64, address string)
 		MaxFormat: Format,
 		Last:      1 << 40,
 	}
-	c, _, err := peer.Dial(ctx, peer.Config{}, to.address, h)
+	c, _, err := peer.Dial(ctx, peer.Config{Dial: to.g.net.Dial}, to.address, h)
 	if err == nil {
-		c.SetReadTimeout(patience)
+		c.SetReadTimeout(wait.Limit())
 	}
 	return c, err
 }
 
 // TestStrangersGetNoData: the state and the entries of the log contain password hashes, so only
 // members may get them.
-func TestStrangersGetNoData(t *testing.T) {
+func TestStrangersGetNoData(t *testing.T) { bubble.Test(t, testStrangersGetNoData) }
+
+func testStrangersGetNoData(t *testing.T) {
 	g := newGroup(t, "n1").start()
 	g.propose(numbered(1, 100))
 	g.converge(1)
@@ -83,7 +87,9 @@ func TestStrangersGetNoData(t *testing.T) {
 // TestRefuseInsecure: a node that already accepted peers without TLS must start again, so that an
 // upgrade stops no node. It may also join a cluster, so that a lost node can be replaced. No other node
 // may begin a cluster without TLS, or accept peers. If a node is refused, its data folder must not change.
-func TestRefuseInsecure(t *testing.T) {
+func TestRefuseInsecure(t *testing.T) { bubble.Test(t, testRefuseInsecure) }
+
+func testRefuseInsecure(t *testing.T) {
 	g := newGroup(t, "n1", "n2").start()
 	g.propose(numbered(1, 100))
 	g.converge(1)

@@ -3,14 +3,17 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestTwoChangesAndCrash promotes two nodes, one right after the other. An old voter has both
 // changes in its log. It loses power before it has persisted that the first change is committed.
 // After its restart, it must not use the three old voters: two of the old three and three of the
 // new five have no node in common, so two leaders could be elected.
-func TestTwoChangesAndCrash(t *testing.T) {
-	t.Parallel()
+func TestTwoChangesAndCrash(t *testing.T) { bubble.Test(t, testTwoChangesAndCrash) }
+
+func testTwoChangesAndCrash(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	machines := map[string]*gated{}
 	for _, m := range g.nodes {
@@ -54,7 +57,7 @@ func TestTwoChangesAndCrash(t *testing.T) {
 	}
 	g.await("a majority of the five has committed it", func() bool {
 		for _, m := range []*member{leader, four, five} {
-			if n, _ := m.machine.count(); n != 3 {
+			if n := m.machine.count(); n != 3 {
 				return false
 			}
 		}

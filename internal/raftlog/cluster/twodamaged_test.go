@@ -1,12 +1,17 @@
 package cluster
 
-import "testing"
+import (
+	"testing"
+
+	"kingbus/test/kit/bubble"
+)
 
 // TestTwoDamagedHeaders: two entries of an old segment are damaged, and their lengths are not known
 // any more. A replica reads only the later one. It can be repaired only after the earlier one, which
 // nobody reads.
-func TestTwoDamagedHeaders(t *testing.T) {
-	t.Parallel()
+func TestTwoDamagedHeaders(t *testing.T) { bubble.Test(t, testTwoDamagedHeaders) }
+
+func testTwoDamagedHeaders(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	for i := range 60 {
 		g.propose(numbered(i, 5000))

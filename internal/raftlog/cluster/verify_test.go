@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/wait"
 )
 
 // damagedHeader flips a bit in the header of an entry, in a log that has not been read yet.
@@ -21,7 +24,9 @@ func (m *member) damagedHeader(index uint64) {
 
 // TestVerifyBehindDamage: the logs of nodes begin with different entries. Verify compares what all
 // of them have, whatever is damaged before that. Damage in what it compares is repaired.
-func TestVerifyBehindDamage(t *testing.T) {
+func TestVerifyBehindDamage(t *testing.T) { bubble.Test(t, testVerifyBehindDamage) }
+
+func testVerifyBehindDamage(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3")
 	short := g.nodes["n3"] // its segments are shorter, so its log may begin elsewhere
 	short.change = func(c *Config) { c.SegmentBytes = 16 << 10 }
@@ -40,7 +45,7 @@ func TestVerifyBehindDamage(t *testing.T) {
 	if first < 20 {
 		t.Fatalf("the log still begins with entry %d", first)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	g.await("all take part", func() bool {
 		v, err := short.node.Verify(ctx, func(_, _ uint64) {})
@@ -60,12 +65,14 @@ func TestVerifyBehindDamage(t *testing.T) {
 }
 
 // TestVerifyUnreachable: that a node does not answer is no difference.
-func TestVerifyUnreachable(t *testing.T) {
+func TestVerifyUnreachable(t *testing.T) { bubble.Test(t, testVerifyUnreachable) }
+
+func testVerifyUnreachable(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
 	m, lost := g.leader(), g.others(g.leader())[0]
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	g.await("all take part", func() bool {
 		v, err := m.node.Verify(ctx, func(_, _ uint64) {})
