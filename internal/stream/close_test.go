@@ -9,14 +9,16 @@ import (
 	"time"
 
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // TestCommandEndsWithNode closes the stream, or makes its node fail, while a command waits. The
 // command must return an error, although its own context never ends.
 func TestCommandEndsWithNode(t *testing.T) {
 	for _, how := range []string{"close", "fail"} {
-		t.Run(how, func(t *testing.T) {
+		bubble.Run(t, how, func(t *testing.T) {
 			fs := memfs.New(1)
 			r := newRig(t, fs)
 			if err := r.s.Close(); err != nil {
@@ -49,16 +51,14 @@ func TestCommandEndsWithNode(t *testing.T) {
 				<-full
 			}
 			done := make(chan error, 1)
-			waits := func() bool {
+			waits := func() error {
 				r.s.mu.RLock()
 				defer r.s.mu.RUnlock()
-				return len(r.s.waiters) > 0
+				return wait.That(len(r.s.waiters) > 0, "no command waits")
 			}
 			go func() { done <- r.s.Purge(context.Background(), r.name) }()
 			if how == "close" {
-				for !waits() {
-					time.Sleep(time.Millisecond)
-				}
+				wait.For(t, "the command", waits)
 				if err := r.s.Close(); err != nil {
 					t.Error(err)
 				}
@@ -68,7 +68,7 @@ func TestCommandEndsWithNode(t *testing.T) {
 				if !errors.Is(err, want) && !errors.Is(err, cluster.ErrClosed) { // or it was refused
 					t.Errorf("got %v, want %v", err, want)
 				}
-			case <-time.After(patience):
+			case <-time.After(wait.Limit()):
 				t.Fatal("the command waits forever")
 			}
 			<-r.link.Lost()
@@ -85,7 +85,9 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 // TestReaderErrors checks that a reader reports a purge and Close as such, even if they come after
 // it has looked at the state and before it reads the disk.
-func TestReaderErrors(t *testing.T) {
+func TestReaderErrors(t *testing.T) { bubble.Test(t, testReaderErrors) }
+
+func testReaderErrors(t *testing.T) {
 	r := newRig(t, memfs.New(1))
 	if err := r.s.Close(); err != nil {
 		t.Fatal(err)
@@ -111,11 +113,7 @@ func TestReaderErrors(t *testing.T) {
 	if err := r.s.Purge(context.Background(), r.name); err != nil {
 		t.Fatal(err)
 	}
-	for late := time.Now().Add(patience); r.s.Status().Node.FirstIndex <= before; time.Sleep(time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatal("the log was not released")
-		}
-	}
+	awaitRelease(t, r.s, before)
 	if _, err := old.readDisk(); !errors.Is(err, ErrPurgedAway) {
 		t.Errorf("after a purge: %v", err)
 	}

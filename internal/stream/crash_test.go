@@ -16,6 +16,8 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // script is the whole binlog of a source, generated in advance.
@@ -172,11 +174,8 @@ func (f *feeder) cut() int {
 // applied before, in order, and nothing else. It continues from there, and ends with the source's
 // bytes.
 func TestCrash(t *testing.T) {
-	seeds := 30
-	if testing.Short() {
-		seeds = 5
-	}
-	for seed := range uint64(seeds) {
+	need.NoRace(t)
+	for seed := range seeds(t, need.Size(t, 5, 30)) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { crashHistory(t, seed) })
 	}
 }
@@ -241,19 +240,13 @@ func crashHistory(t *testing.T, seed uint64) {
 
 func waitApplied(t *testing.T, l *Link, want binlog.Position) {
 	t.Helper()
-	for {
-		got, changed := l.Applied()
-		if got == want {
-			return
+	wait.For(t, "the applied position", func() error {
+		got, _ := l.Applied()
+		if err := l.Err(); got != want && err != nil {
+			return wait.Abort(err)
 		}
-		select {
-		case <-changed:
-		case <-l.Lost():
-			t.Fatal(l.Err())
-		case <-time.After(patience):
-			t.Fatalf("applied %v, want %v", got, want)
-		}
-	}
+		return wait.That(got == want, "applied %v, want %v", got, want)
+	})
 }
 
 // beginning is a writer that accepts only the beginning of a file, and keeps what is missing.

@@ -11,6 +11,8 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 // wrote is a transaction, or another part of a file that ends at a boundary.
@@ -77,7 +79,8 @@ func samePlace(a, b Place) bool {
 // TestFind compares each way to find a place with a linear search through all written transactions.
 // It does this before and after a restart, and with a lost index file.
 func TestFind(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	need.NoRace(t)
+	rng := seed.Rand(t)
 	r, all := findRig(t, rng)
 	checkFind(t, rng, r.s, all)
 	if err := r.s.Close(); err != nil {
@@ -155,7 +158,7 @@ func checkFind(t *testing.T, rng *rand.Rand, s *Stream, all []wrote) {
 
 func TestFindErrors(t *testing.T) {
 	ctx := context.Background()
-	r, all := findRig(t, rand.New(rand.NewPCG(1, 3)))
+	r, all := findRig(t, seed.Rand(t))
 	unknown := gtid.GTID{SID: gtid.SID{UUID: testUUID}, GNO: 1 << 20}
 	if _, err := r.s.FindGTID(ctx, unknown); !errors.Is(err, ErrNotYet) {
 		t.Errorf("an unknown GTID: %v", err)

@@ -6,12 +6,15 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/child"
 )
 
 // TestClusterOfFormat2 opens a cluster that 00c2ead has left in format 2. All nodes have everything, and
 // raise the format. Its single node is in cmd/kingbus.
-func TestClusterOfFormat2(t *testing.T) {
+func TestClusterOfFormat2(t *testing.T) { bubble.Test(t, testClusterOfFormat2) }
+
+func testClusterOfFormat2(t *testing.T) {
 	dir := t.TempDir()
 	if err := child.Unpack("testdata/format2/three-nodes.tar.zst", dir); err != nil {
 		t.Fatal(err)
@@ -29,8 +32,7 @@ func TestClusterOfFormat2(t *testing.T) {
 		}))
 	}
 	for _, s := range nodes {
-		await(t, "everything, in the present format", func() bool {
-			st := s.Status()
+		await(t, s, "everything, in the present format", func(st Status) bool {
 			return st.Executed.String() == "15da6849-ff49-11f1-beb3-02fc00000001:1-48" &&
 				st.Node.Format == cluster.Format
 		})

@@ -27,7 +27,10 @@ import (
 	"kingbus/internal/raftlog/peer"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/memnet"
+	"kingbus/test/kit/wait"
 )
 
 var update = flag.Bool("update", false, "write the data folders of the current version to testdata")
@@ -64,7 +67,9 @@ func fillGolden(r *rig) {
 
 // TestGoldenFolder opens a data folder from before kingbus had clusters. The node serves the same
 // bytes, gets its name and address, and accepts new members.
-func TestGoldenFolder(t *testing.T) {
+func TestGoldenFolder(t *testing.T) { bubble.Test(t, testGoldenFolder) }
+
+func testGoldenFolder(t *testing.T) {
 	want := wantGolden(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	if err := os.CopyFS(dir, os.DirFS(goldenFolder)); err != nil {
@@ -98,8 +103,10 @@ func TestGoldenFolder(t *testing.T) {
 	var hosts addressBook
 	cfg.Cluster.Peering = hosts.peering(t, "n1")
 	s = openGolden(t, cfg)
-	await(t, "it has its name and address",
-		func() bool { return slices.Equal(membersOf(s), self("n1", hosts.address("n1"))) })
+	wait.For(t, "its name and address", func() error {
+		got := membersOf(s)
+		return wait.That(slices.Equal(got, self("n1", hosts.address("n1"))), "the members are %+v", got)
+	})
 	want.of(s).check()
 	two := Config{FS: memfs.New(2), Dir: "data", Cluster: cluster.Config{Peering: hosts.peering(t, "n2")}}
 	want.grow(t, s, openGolden(t, two))
@@ -110,10 +117,10 @@ func TestGoldenGroup(t *testing.T) {
 	if *update {
 		makeGoldenGroup(t)
 	}
-	t.Run("format=1", func(t *testing.T) { testGoldenGroup(t, goldenFirst, 1) })
-	t.Run("format=3", func(t *testing.T) { testGoldenGroup(t, goldenThird, 3) })
-	t.Run("format=4", func(t *testing.T) { testGoldenGroup(t, goldenFourth, 4) })
-	t.Run("format=5", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 5) })
+	bubble.Run(t, "format=1", func(t *testing.T) { testGoldenGroup(t, goldenFirst, 1) })
+	bubble.Run(t, "format=3", func(t *testing.T) { testGoldenGroup(t, goldenThird, 3) })
+	bubble.Run(t, "format=4", func(t *testing.T) { testGoldenGroup(t, goldenFourth, 4) })
+	bubble.Run(t, "format=5", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 5) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {
@@ -165,7 +172,7 @@ func testGoldenGroup(t *testing.T, folder string, format uint16) {
 	}
 	want.of(four).wait()
 	want.of(four).check()
-	await(t, "the installation is over", func() bool { return !four.Cluster().CatchingUp() })
+	await(t, four, "the installation is over", func(Status) bool { return !four.Cluster().CatchingUp() })
 	if _, err := os.Stat(filepath.Join(dir, "n4", "install")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the file of the installation: %v", err)
 	}
@@ -198,7 +205,7 @@ func makeGoldenGroup(t *testing.T) {
 	if err := group.Add(t.Context(), "n2", hosts.address("n2")); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "n2 is a member", func() bool { return two.End() == r.s.End() && len(membersOf(two)) == 2 })
+	await(t, two, "n2 is a member", func(st Status) bool { return st.End == r.s.End() && len(membersOf(two)) == 2 })
 	if err := group.Remove(t.Context(), "n2"); err != nil {
 		t.Fatal(err)
 	}
@@ -277,12 +284,12 @@ func (r *rig) grow(t *testing.T, leader, s *Stream) {
 	}
 	r.of(s).wait()
 	r.of(s).check()
-	await(t, "it votes", func() bool {
+	wait.For(t, "its promotion", func() error {
 		err := leader.Cluster().Promote(t.Context(), st.Name)
-		if err != nil && !errors.Is(err, cluster.ErrBehind) {
-			t.Fatal(err)
+		if errors.Is(err, cluster.ErrBehind) {
+			return err
 		}
-		return err == nil
+		return wait.Abort(err)
 	})
 }
 
@@ -332,11 +339,13 @@ func removedIn(t *testing.T, dir string) uint64 {
 	return id
 }
 
-// addressBook translates the addresses of nodes, which are the same in every run, to the ports of
-// this run.
+// addressBook translates the addresses of nodes, which are the same in every run, to listeners on a
+// network in memory. A node gets a new listener at each start.
 type addressBook struct {
+	net   memnet.Network
 	mu    sync.Mutex
 	where map[string]string
+	ports int
 }
 
 func (b *addressBook) address(name string) string { return name + ".example:8407" }
@@ -344,12 +353,13 @@ func (b *addressBook) address(name string) string { return name + ".example:8407
 // peering returns the settings of a node that others can reach. A new node waits to be added.
 func (b *addressBook) peering(t *testing.T, name string) cluster.Peering {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.ports++
+	l, err := b.net.Listen(fmt.Sprintf("10.0.0.1:%d", b.ports))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	if b.where == nil {
 		b.where = map[string]string{}
 	}
@@ -372,18 +382,7 @@ func (b *addressBook) dial(ctx context.Context, network, address string) (net.Co
 	if !ok {
 		return nil, fmt.Errorf("no node is at %s", address)
 	}
-	var d net.Dialer
-	return d.DialContext(ctx, network, to)
-}
-
-// await waits for a condition.
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for late := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatalf("timeout: %s", what)
-		}
-	}
+	return b.net.Dial(ctx, network, to)
 }
 
 func goldenWriter() binlogtest.Writer {

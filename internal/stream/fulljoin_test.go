@@ -3,7 +3,9 @@ package stream
 import (
 	"testing"
 
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // TestPurgeForFullNewNode: the disk of a new node is too small for the whole binlog. An operator
@@ -11,7 +13,7 @@ import (
 // fetched some of the purged entries already.
 func TestPurgeForFullNewNode(t *testing.T) {
 	for name, keep := range map[string]int{"half of the files": 10, "all files": 1} {
-		t.Run(name, func(t *testing.T) { purgeForFullNewNode(t, keep) })
+		bubble.Run(t, name, func(t *testing.T) { purgeForFullNewNode(t, keep) })
 	}
 }
 
@@ -29,15 +31,15 @@ func purgeForFullNewNode(t *testing.T, keep int) {
 	if err := g.r.s.Cluster().Add(t.Context(), name, g.hosts.address(name)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "its disk is full", func() bool {
+	wait.For(t, "a full disk", func() error {
 		space, err := g.disks[name].Space("data")
-		return err == nil && space.Free < 64<<10
+		return wait.That(err == nil && space.Free < 64<<10, "%d bytes are free: %v", space.Free, err)
 	})
 	g.disks[name].SetLimit(0) // not even a small file fits
 	if err := g.r.s.Purge(t.Context(), g.r.s.Status().Files[20-keep].Name); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "it has removed something", func() bool { return s.Status().Node.Bytes < size/2 })
+	await(t, s, "it has removed something", func(st Status) bool { return st.Node.Bytes < size/2 })
 	g.disks[name].SetLimit(size * 7 / 10)
-	await(t, "it has caught up", func() bool { return caughtUp(s, g.r.s.End()) })
+	awaitCaughtUp(t, s, g.r.s)
 }

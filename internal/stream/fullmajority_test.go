@@ -3,22 +3,23 @@ package stream
 import (
 	"errors"
 	"testing"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestPurgeWithFullMajority: the disks of two of three nodes are full up to their reserve, and the
 // leader has space. Events must wait, because they would use up the reserve. A purge must still be
 // committed, and the events must continue when there is space again.
-func TestPurgeWithFullMajority(t *testing.T) {
+func TestPurgeWithFullMajority(t *testing.T) { bubble.Test(t, testPurgeWithFullMajority) }
+
+func testPurgeWithFullMajority(t *testing.T) {
 	g := newTrio(t)
 	g.fill(4)
 	others := []string{"n2", "n3"}
 	for _, name := range others {
 		g.disks[name].SetLimit(g.nodes[name].Status().Node.Bytes + 2<<20)
 	}
-	await(t, "the leader knows that the others have no space", func() bool {
-		_, most := g.r.s.Cluster().FullVoters()
-		return most
-	})
+	awaitFullMajority(t, g.r.s, true)
 	g.r.start() // a new link checks the space at once
 	err := g.r.link.Append(t.Context(), append(make([]byte, RunHeader), 1, 2, 3), &Summary{})
 	if !errors.Is(err, ErrDiskFull) {
@@ -28,29 +29,25 @@ func TestPurgeWithFullMajority(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range others {
-		await(t, name+" has purged", func() bool { return len(g.nodes[name].Status().Files) == 1 })
+		await(t, g.nodes[name], name+" has purged", func(st Status) bool { return len(st.Files) == 1 })
 		g.disks[name].SetLimit(-1)
 	}
-	await(t, "the others have space", func() bool {
-		_, most := g.r.s.Cluster().FullVoters()
-		return !most
-	})
+	awaitFullMajority(t, g.r.s, false)
 	g.r.transactions(5, 100)
 	g.r.wait()
 }
 
 // TestFullNodeWithoutThird: one of three nodes is down, and the disk of another one is full up to its
 // reserve. Commits need that disk, so events must wait there, too.
-func TestFullNodeWithoutThird(t *testing.T) {
+func TestFullNodeWithoutThird(t *testing.T) { bubble.Test(t, testFullNodeWithoutThird) }
+
+func testFullNodeWithoutThird(t *testing.T) {
 	g := newTrio(t)
 	g.fill(4)
 	g.stop("n2")
 	g.disks["n3"].SetLimit(g.nodes["n3"].Status().Node.Bytes + 2<<20)
 	defer g.disks["n3"].SetLimit(-1)
-	await(t, "the leader knows that no majority has space", func() bool {
-		_, most := g.r.s.Cluster().FullVoters()
-		return most
-	})
+	awaitFullMajority(t, g.r.s, true)
 	if err := g.r.s.Purge(t.Context(), g.r.name); err != nil {
 		t.Fatal(err)
 	}

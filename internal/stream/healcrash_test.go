@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/vfs"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
 
@@ -44,12 +45,11 @@ func TestPowerLossWhileHealing(t *testing.T) {
 			g.stop("n3")
 			g.lose(g.segments("n3")[2:])
 			first := g.r.s.Status().Node.FirstIndex
-			if err := g.r.s.Purge(t.Context(), g.r.name); err != nil {
-				t.Fatal(err)
+			if err := g.r.s.Purge(g.t.Context(), g.r.name); err != nil {
+				g.t.Fatal(err)
 			}
-			await(t, "the peers have purged", func() bool {
-				return g.r.s.Status().Node.FirstIndex > first && g.nodes["n2"].Status().Node.FirstIndex > first
-			})
+			awaitRelease(g.t, g.r.s, first)
+			awaitRelease(g.t, g.nodes["n2"], first)
 		},
 		"before all checkpoints": func(g *trio) {
 			g.fill(9)
@@ -60,7 +60,7 @@ func TestPowerLossWhileHealing(t *testing.T) {
 			g.fill(6)
 			g.stop("n3")
 			if !g.disks["n3"].Flip("data/log/"+g.segments("n3")[0], 300) {
-				t.Fatal("nothing to flip")
+				g.t.Fatal("nothing to flip")
 			}
 		},
 		"the first segments are gone": func(g *trio) {
@@ -73,7 +73,7 @@ func TestPowerLossWhileHealing(t *testing.T) {
 			g.stop("n3")
 			for _, name := range g.segments("n3") {
 				if !g.disks["n3"].Flip("data/log/"+name, 300) {
-					t.Fatal("nothing to flip")
+					g.t.Fatal("nothing to flip")
 				}
 			}
 		},
@@ -83,7 +83,7 @@ func TestPowerLossWhileHealing(t *testing.T) {
 			g.lose(g.segments("n3"))
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			g := newTrio(t)
 			damage(g)
 			before := g.plan(g.disks["n3"].Crash(0))
@@ -129,7 +129,7 @@ func (g *trio) heal(name string, disk vfs.FS) {
 	if err != nil {
 		g.t.Fatalf("the node does not start: %v", err)
 	}
-	await(g.t, "it has everything", func() bool { return caughtUp(s, g.r.s.End()) })
+	awaitCaughtUp(g.t, s, g.r.s)
 	if first := s.Status().Node.FirstIndex; s.state.files[0].first < first {
 		g.t.Errorf("the log begins at entry %d, the first file at %d", first, s.state.files[0].first)
 	}
@@ -156,7 +156,9 @@ func (g *trio) plan(disk vfs.FS) (plan RecoverPlan) {
 // TestPowerLossWhileRecovering: the last node of a cluster has a damaged log, and its power fails
 // while it becomes a new cluster. The operator repeats the command. Nothing else may be lost, and
 // the damaged segment must still be there.
-func TestPowerLossWhileRecovering(t *testing.T) {
+func TestPowerLossWhileRecovering(t *testing.T) { bubble.Test(t, testPowerLossWhileRecovering) }
+
+func testPowerLossWhileRecovering(t *testing.T) {
 	g := newTrio(t)
 	g.damageBeforePurge()
 	g.stop("n2")

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/need"
 )
 
 // first returns the set of the first n transactions of the test's source.
@@ -136,7 +137,8 @@ func TestLostIndex(t *testing.T) {
 // TestIndexModel compares seekGTID and seekPosition with a scan of all entries. It uses GTID sets
 // with holes, blocks that are lost or not in memory, purges, and restarts from files.
 func TestIndexModel(t *testing.T) {
-	for seed := range uint64(60) {
+	need.NoRace(t)
+	for seed := range seeds(t, need.Size(t, 15, 60)) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { indexHistory(t, rand.New(rand.NewPCG(seed, 2))) })
 	}
 }

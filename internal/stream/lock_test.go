@@ -5,6 +5,7 @@ import (
 
 	"kingbus/internal/hook"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // TestAppendsWhileLocked: a reader holds the lock while it reads an index file, which takes long on a busy disk.
@@ -30,6 +31,8 @@ func TestAppendsWhileLocked(t *testing.T) {
 		if err := s.node.Propose(t.Context(), entry); err != nil {
 			t.Fatal(err)
 		}
-		await(t, "the entry is on disk", func() bool { return n.syncs.Load() > syncs })
+		wait.For(t, "the entry on disk", func() error {
+			return wait.That(n.syncs.Load() > syncs, "the log was not synced again after %d syncs", syncs)
+		})
 	}
 }

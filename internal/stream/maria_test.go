@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
 
@@ -146,7 +147,7 @@ func (r *mariaRig) checkReplica(n, oldest int) {
 // domains and servers, gaps, numbers that are lower than those before, purges, restarts and lost index
 // files.
 func TestSeekMariaModel(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range seeds(t, 8) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 7))
 			r := newMariaRig(t, 0)
@@ -235,7 +236,9 @@ func TestSeekMariaBack(t *testing.T) {
 
 // TestMariaUpgrade: a stream that began before the cluster knew MariaDB's GTIDs knows them from the next
 // file on.
-func TestMariaUpgrade(t *testing.T) {
+func TestMariaUpgrade(t *testing.T) { bubble.Test(t, testMariaUpgrade) }
+
+func testMariaUpgrade(t *testing.T) {
 	r := newMariaRig(t, MariaFormat-1)
 	r.rotate()
 	for n := range int64(5) {
@@ -249,7 +252,7 @@ func TestMariaUpgrade(t *testing.T) {
 		t.Errorf("before the upgrade: %v", err)
 	}
 	r.reopen(0)
-	await(t, "the cluster has the new format", func() bool { return r.s.Status().Node.Format >= MariaFormat })
+	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= MariaFormat })
 	r.commit(0, 1, 6, 100)
 	r.wait()
 	if _, _, err := r.sent(r.position(6)); !errors.Is(err, ErrNoMariaGTIDs) || !r.s.Executed().IsEmpty() {

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/bubble"
 )
 
 // upgraded returns a stream whose first file is from before MariaFormat, and which knows the GTIDs of the
@@ -25,7 +26,7 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 	}
 	r.wait()
 	r.reopen(0)
-	await(t, "the cluster has the new format", func() bool { return r.s.Status().Node.Format >= MariaFormat })
+	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= MariaFormat })
 	r.relink()
 	r.rotate()
 	r.commit(0, 1, 4, 100)
@@ -37,7 +38,9 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 // TestFindBeforeUpgrade: a place in a file from before MariaFormat has the right position, or none.
 // A replica with a later one would miss transactions. If a domain were missing, it would get them
 // twice.
-func TestFindBeforeUpgrade(t *testing.T) {
+func TestFindBeforeUpgrade(t *testing.T) { bubble.Test(t, testFindBeforeUpgrade) }
+
+func testFindBeforeUpgrade(t *testing.T) {
 	r, ends := upgraded(t)
 	for n, at := range ends {
 		place, err := r.s.FindPosition(t.Context(), at)
@@ -57,7 +60,9 @@ func TestFindBeforeUpgrade(t *testing.T) {
 }
 
 // TestSeekMariaLostIndex: without an index, a replica gets nothing again from a file from before MariaFormat.
-func TestSeekMariaLostIndex(t *testing.T) {
+func TestSeekMariaLostIndex(t *testing.T) { bubble.Test(t, testSeekMariaLostIndex) }
+
+func testSeekMariaLostIndex(t *testing.T) {
 	r, ends := upgraded(t)
 	if err := r.s.Close(); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,9 @@ import (
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 // testLimits are limits of retention that a test can change. At first, there are none.
@@ -34,7 +36,7 @@ func (l *testLimits) retention() Retention {
 // waits until the leader has checked for files to remove. The next check comes ten seconds later.
 func (r *rig) ledForLong(l *testLimits) {
 	r.t.Helper()
-	await(r.t, "the leader has begun its work", l.asked.Load)
+	await(r.t, r.s, "the leader has begun its work", func(Status) bool { return l.asked.Load() })
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 	r.s.departed = nil
@@ -81,7 +83,9 @@ func (r *rig) keeps(t *testing.T, what, file, reason string) {
 // TestRetentionAfterRestart: retention keeps an old file, because a connected replica still reads
 // it. Then kingbus restarts, for example for an upgrade. The replica connects again after up to a
 // minute (SOURCE_CONNECT_RETRY is 60 s by default), and must find its file.
-func TestRetentionAfterRestart(t *testing.T) {
+func TestRetentionAfterRestart(t *testing.T) { bubble.Test(t, testRetentionAfterRestart) }
+
+func testRetentionAfterRestart(t *testing.T) {
 	r, limit := limitedRig(t, func(*Config) {})
 	replica, err := r.s.SeekPosition("binlog.000001", 4)
 	if err != nil {
@@ -96,7 +100,10 @@ func TestRetentionAfterRestart(t *testing.T) {
 	}
 	r.open()
 	// Either the new leader keeps everything, or it has removed the file by now.
-	await(t, "the leader does not remove anything", func() bool { return r.s.expired().Keep == "" })
+	wait.For(t, "a leader that removes nothing", func() error {
+		keep := r.s.expired().Keep
+		return wait.That(keep == "", "it would remove the files before %s", keep)
+	})
 	if !slices.ContainsFunc(r.s.Status().Files, func(f File) bool { return f.Name == "binlog.000001" }) {
 		t.Fatal("the file that the replica needs was removed after the restart")
 	}
@@ -105,7 +112,9 @@ func TestRetentionAfterRestart(t *testing.T) {
 
 // TestRetentionAfterRestartOfOther: the same if the replica reads from another node than the
 // leader, and that node restarts or is removed. Its new process does not know the replica.
-func TestRetentionAfterRestartOfOther(t *testing.T) {
+func TestRetentionAfterRestartOfOther(t *testing.T) { bubble.Test(t, testRetentionAfterRestartOfOther) }
+
+func testRetentionAfterRestartOfOther(t *testing.T) {
 	var hosts addressBook
 	r, limit := limitedRig(t, func(c *Config) {
 		c.FS, c.Cluster.Peering = memfs.New(2), hosts.peering(t, "n1")
@@ -121,12 +130,15 @@ func TestRetentionAfterRestartOfOther(t *testing.T) {
 	if err := r.s.Cluster().Add(t.Context(), "n2", hosts.address("n2")); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the second node has everything", func() bool { return two.End() == r.s.End() })
+	awaitSameEnd(t, two, r.s)
 	replica, err := two.SeekPosition("binlog.000001", 4)
 	if err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the leader knows of the replica", func() bool { return r.s.needed() == "binlog.000001" })
+	wait.For(t, "the leader to know of the replica", func() error {
+		needed := r.s.needed()
+		return wait.That(needed == "binlog.000001", "the oldest file that is needed is %q", needed)
+	})
 	limit(Retention{Bytes: 1})
 	r.keeps(t, "a replica reads", "binlog.000001", heldByReplica)
 
@@ -136,10 +148,11 @@ func TestRetentionAfterRestartOfOther(t *testing.T) {
 		t.Fatalf("while the node is down, the file of its replica would be removed: %s stays", before)
 	}
 	two = open()
-	await(t, "the leader hears from the new process", func() bool {
+	wait.For(t, "the leader to hear from the new process", func() error {
 		r.s.mu.RLock()
 		defer r.s.mu.RUnlock()
-		return r.s.peerNeeds["n2"].Process == two.process
+		heard := r.s.peerNeeds["n2"].Process
+		return wait.That(heard == two.process, "it has heard from process %v, want %v", heard, two.process)
 	})
 	r.keeps(t, "after the restart of the node", "binlog.000001", heldByDeparted)
 	if err := r.s.Cluster().Remove(t.Context(), "n2"); err != nil {
@@ -150,7 +163,9 @@ func TestRetentionAfterRestartOfOther(t *testing.T) {
 
 // TestRetentionAfterDisconnect: a file stays for a replica that has disconnected, unless an
 // operator ends its session, forces the removal or purges the file, or a disk is nearly full.
-func TestRetentionAfterDisconnect(t *testing.T) {
+func TestRetentionAfterDisconnect(t *testing.T) { bubble.Test(t, testRetentionAfterDisconnect) }
+
+func testRetentionAfterDisconnect(t *testing.T) {
 	disk := memfs.New(2)
 	r, limit := limitedRig(t, func(c *Config) { c.FS = disk })
 	limit(Retention{Bytes: 1})
@@ -176,13 +191,15 @@ func TestRetentionAfterDisconnect(t *testing.T) {
 		t.Errorf("an operator's purge keeps %+v, %v", plan, err)
 	}
 	disk.SetLimit(66 << 20)
-	await(t, "the file goes because space runs low", func() bool { return len(r.s.Status().Files) == 1 })
+	await(t, r.s, "the file goes because space runs low", func(st Status) bool { return len(st.Files) == 1 })
 }
 
 // TestRetentionOfDataInFlight: a reader is already in the next file, while the client still receives
 // the end of the previous one. If the connection ends now, the client requests the previous file
 // again.
-func TestRetentionOfDataInFlight(t *testing.T) {
+func TestRetentionOfDataInFlight(t *testing.T) { bubble.Test(t, testRetentionOfDataInFlight) }
+
+func testRetentionOfDataInFlight(t *testing.T) {
 	r, limit := limitedRig(t, func(*Config) {})
 	limit(Retention{Bytes: 1})
 	reader, err := r.s.SeekPosition("binlog.000001", 4)
@@ -206,7 +223,9 @@ func TestRetentionOfDataInFlight(t *testing.T) {
 
 // TestRetentionOfEmptyFile: the source has stopped without a ROTATE event. So a client does not know
 // the next file until it has events, and requests the previous one again, however long that takes.
-func TestRetentionOfEmptyFile(t *testing.T) {
+func TestRetentionOfEmptyFile(t *testing.T) { bubble.Test(t, testRetentionOfEmptyFile) }
+
+func testRetentionOfEmptyFile(t *testing.T) {
 	r, limit := limitedRig(t, func(*Config) {})
 	limit(Retention{Bytes: 1})
 	reader, err := r.s.SeekPosition("binlog.000004", 4)
@@ -303,7 +322,9 @@ func TestNeedsOfOlderRelease(t *testing.T) {
 
 // TestRetentionForArchive: expired files stay while the archive lacks them, up to a limit. When a disk is
 // nearly full, they go. A reader that yields, such as the archive's, does not keep them.
-func TestRetentionForArchive(t *testing.T) {
+func TestRetentionForArchive(t *testing.T) { bubble.Test(t, testRetentionForArchive) }
+
+func testRetentionForArchive(t *testing.T) {
 	disk, lacks := memfs.New(2), atomic.Pointer[string]{}
 	lacks.Store(new("binlog.000002"))
 	r, limit := limitedRig(t, func(c *Config) {
@@ -334,7 +355,7 @@ func TestRetentionForArchive(t *testing.T) {
 	}
 	reader.Yield()
 	disk.SetLimit(66 << 20)
-	await(t, "the files go because space runs low", func() bool { return len(r.s.Status().Files) == 1 })
+	await(t, r.s, "the files go because space runs low", func(st Status) bool { return len(st.Files) == 1 })
 	if _, err := reader.Next(); !errors.Is(err, ErrPurgedAway) {
 		t.Errorf("the reader of the archive: %v", err)
 	}
@@ -343,7 +364,9 @@ func TestRetentionForArchive(t *testing.T) {
 
 // TestRetentionAfterLoss: a file that the archive lacked had to go. The settings still name it, because the
 // store is away. The later files stay nevertheless.
-func TestRetentionAfterLoss(t *testing.T) {
+func TestRetentionAfterLoss(t *testing.T) { bubble.Test(t, testRetentionAfterLoss) }
+
+func testRetentionAfterLoss(t *testing.T) {
 	r, limit := limitedRig(t, func(c *Config) {
 		c.Unarchived = func(agreed.Settings) string { return "binlog.000001" }
 	})

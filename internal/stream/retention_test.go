@@ -5,12 +5,15 @@ import (
 	"testing"
 
 	"kingbus/internal/agreed"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
 
 // TestKept: retention and PURGE BINARY LOGS keep the files of slots. --retain-force ignores
 // connected replicas, but not slots.
-func TestKept(t *testing.T) {
+func TestKept(t *testing.T) { bubble.Test(t, testKept) }
+
+func testKept(t *testing.T) {
 	r := newRig(t, memfs.New(1))
 	if err := r.s.Close(); err != nil {
 		t.Fatal(err)

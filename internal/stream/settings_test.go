@@ -14,7 +14,9 @@ import (
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/wait"
 )
 
 func value(v any) json.RawMessage {
@@ -79,7 +81,9 @@ func TestSettings(t *testing.T) {
 
 // TestChangeSettings changes settings on all nodes at once, while the leadership moves. A node that
 // is added later must get the settings, and keep them over a restart.
-func TestChangeSettings(t *testing.T) {
+func TestChangeSettings(t *testing.T) { bubble.Test(t, testChangeSettings) }
+
+func testChangeSettings(t *testing.T) {
 	var hosts addressBook
 	dirs := map[string]string{}
 	open := func(name string, format uint16) *Stream {
@@ -113,10 +117,14 @@ func TestChangeSettings(t *testing.T) {
 		if err := one.Cluster().Add(t.Context(), name, hosts.address(name)); err != nil {
 			t.Fatal(err)
 		}
-		await(t, name+" votes",
-			func() bool { return one.Cluster().Promote(t.Context(), name) == nil && s.Status().Node.Voter })
+		wait.For(t, name+" votes", func() error {
+			if err := one.Cluster().Promote(t.Context(), name); err != nil {
+				return err
+			}
+			return wait.That(s.Status().Node.Voter, "it does not know of its promotion")
+		})
 	}
-	await(t, "the format is raised", func() bool { return one.Status().Node.Format == cluster.Format })
+	await(t, one, "the format is raised", func(st Status) bool { return st.Node.Format == cluster.Format })
 
 	const times = 15
 	var group sync.WaitGroup
@@ -132,21 +140,24 @@ func TestChangeSettings(t *testing.T) {
 	}
 	group.Wait()
 	want := fmt.Sprintf(`{"of 0":%d,"of 1":%d,"of 2":%d,"sum":%d}`, times, times, times, 3*times)
-	same := func(s *Stream) bool { return string(value(s.Settings().Values)) == want }
+	same := func(s *Stream) error {
+		got := string(value(s.Settings().Values))
+		return wait.That(got == want, "got %s, want %s", got, want)
+	}
 	for _, s := range nodes {
-		await(t, want, func() bool { return same(s) })
+		wait.For(t, "the settings", func() error { return same(s) })
 	}
 
 	four := open("n4", cluster.Format)
 	if err := one.Cluster().Add(t.Context(), "n4", hosts.address("n4")); err != nil {
 		t.Fatal(err)
 	}
-	await(t, want, func() bool { return same(four) })
+	wait.For(t, "the settings", func() error { return same(four) })
 	if err := four.Close(); err != nil {
 		t.Fatal(err)
 	}
 	four = open("n4", cluster.Format)
-	await(t, want, func() bool { return same(four) })
+	wait.For(t, "the settings", func() error { return same(four) })
 
 	// Without a majority nothing changes.
 	for _, s := range nodes {
@@ -157,7 +168,7 @@ func TestChangeSettings(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	err = four.ChangeSettings(ctx, four.Settings().Revision, map[string]json.RawMessage{"sum": nil})
-	if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, agreed.ErrUncertain) || !same(four) {
+	if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, agreed.ErrUncertain) || same(four) != nil {
 		t.Errorf("without a majority: %v", err)
 	}
 }
@@ -198,7 +209,9 @@ func countUp(t *testing.T, s *Stream, i, times int) {
 
 // TestSettingsBySnapshot adds a node that gets its state from a peer. The node must report the
 // settings in that state, also to callers that already wait for a change.
-func TestSettingsBySnapshot(t *testing.T) {
+func TestSettingsBySnapshot(t *testing.T) { bubble.Test(t, testSettingsBySnapshot) }
+
+func testSettingsBySnapshot(t *testing.T) {
 	var hosts addressBook
 	r := newRig(t, memfs.New(1))
 	_ = r.s.Close()
@@ -234,7 +247,9 @@ func TestSettingsBySnapshot(t *testing.T) {
 	if err := r.s.Cluster().Add(t.Context(), "n2", hosts.address("n2")); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the settings", func() bool { return told.Load() == want })
+	wait.For(t, "the settings", func() error {
+		return wait.That(told.Load() == want, "told of revision %d, want %d", told.Load(), want)
+	})
 	if got := <-awaited; got != want {
 		t.Errorf("AwaitSettings returned revision %d, want %d", got, want)
 	}

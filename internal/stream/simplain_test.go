@@ -1,11 +1,13 @@
 package stream
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
@@ -49,7 +51,7 @@ func withPlainClusters(t *testing.T, test func(*testing.T, *rand.Rand)) {
 	// In Go 1.26, all timers of a bubble share one context of the race detector. The process crashes if two threads
 	// run such timers at once.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	for seed := range uint64(10) {
+	for seed := range seeds(t, 10) {
 		synctest.Test(t, func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			test(t, rand.New(rand.NewPCG(seed, 12)))
@@ -107,17 +109,28 @@ func (c *plainCluster) others(except *plainNode) []*plainNode {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *plainNode) bool { return n == except || n.s == nil })
 }
 
-// leader waits until a node leads.
+// leader returns a node at the moment at which it leads. It does not poll, because tests measure that
+// moment.
 func (c *plainCluster) leader() *plainNode {
-	for late := time.Now().Add(time.Minute); time.Now().Before(late); time.Sleep(time.Millisecond) {
-		for _, n := range c.others(nil) {
-			if n.s.node.Leading() != nil {
-				return n
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	leaders := make(chan *plainNode, len(c.nodes))
+	for _, n := range c.others(nil) {
+		asking.Go(func() {
+			if _, err := n.s.node.Lead(ctx); err == nil {
+				leaders <- n
 			}
-		}
+		})
 	}
-	c.t.Fatal("there is no leader")
-	return nil
+	select {
+	case n := <-leaders:
+		return n
+	case <-ctx.Done():
+		c.t.Fatal("there is no leader")
+		return nil
+	}
 }
 
 // replace ends the leader, and returns the time until another node leads.

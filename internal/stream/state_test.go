@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/segment"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/need"
 )
 
 // TestStateModel applies random logs to a state, and compares the state with a simple model: a list
@@ -21,7 +22,8 @@ import (
 // and invalid runs. A second node sometimes restarts from a checkpoint. After every step both nodes
 // must have the same state.
 func TestStateModel(t *testing.T) {
-	for seed := range uint64(40) {
+	need.NoRace(t)
+	for seed := range seeds(t, need.Size(t, 10, 40)) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			h := stateHistory{
 				t:    t,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"os"
 	"testing"
@@ -18,14 +19,24 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/seed"
 )
 
-// patience is how long a test waits for an expected event. It is long because the machine may be
-// slow and busy. A test that passes never waits that long.
-const patience = 5 * time.Minute
-
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// seeds returns the seeds of a test that has several rounds.
+func seeds(t *testing.T, rounds int) iter.Seq[uint64] {
+	first := seed.Of(t)
+	return func(yield func(uint64) bool) {
+		for i := range uint64(rounds) {
+			if !yield(first + i) {
+				return
+			}
+		}
+	}
+}
 
 var testUUID = func() gtid.UUID {
 	u, err := gtid.ParseUUID("11111111-2222-3333-4444-555555555555")
@@ -138,19 +149,7 @@ func (r *rig) transactions(n, size int) {
 func (r *rig) wait() {
 	r.t.Helper()
 	want := binlog.Position{File: r.name, Pos: uint64(len(r.want[r.name])) + binlog.MagicSize}
-	for {
-		changed := r.s.Changed()
-		if got := r.s.Status().End; got == want {
-			return
-		}
-		select {
-		case <-changed:
-		case <-r.s.Failed():
-			r.t.Fatal(r.s.Err())
-		case <-time.After(patience):
-			r.t.Fatalf("end is %v, want %v", r.s.Status().End, want)
-		}
-	}
+	await(r.t, r.s, fmt.Sprint("the end at ", want), func(st Status) bool { return st.End == want })
 }
 
 // check compares every file with what was appended.
@@ -374,7 +373,9 @@ func TestSeekGTID(t *testing.T) {
 	r.s.index.blocks[len(r.s.index.blocks)-1].count = 0 // its file does not exist yet
 }
 
-func TestPurge(t *testing.T) {
+func TestPurge(t *testing.T) { bubble.Test(t, testPurge) }
+
+func testPurge(t *testing.T) {
 	r := newRig(t, memfs.New(1))
 	r.start()
 	for range 4 {
@@ -419,7 +420,7 @@ func TestPurge(t *testing.T) {
 	}
 	_ = old.Close()
 	// The log is released asynchronously, without an event of its own.
-	await(t, "the log is released", func() bool { return r.s.Status().Node.FirstIndex > before.Node.FirstIndex })
+	awaitRelease(t, r.s, before.Node.FirstIndex)
 	if err := r.s.Close(); err != nil {
 		t.Fatal(err)
 	}
