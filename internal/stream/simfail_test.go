@@ -21,6 +21,12 @@ func (m *sim) hangDisk(n *simNode) {
 	n.applyHangs.Store(m.rng.IntN(2) == 0)
 }
 
+// beforeAppend is called before the node writes entries.
+func (n *simNode) beforeAppend() {
+	n.noteActivity()
+	awaitDisk(&n.diskHangs)
+}
+
 // awaitDisk blocks while a flag says that the disk hangs.
 func awaitDisk(hangs interface{ Load() bool }) {
 	for hangs.Load() {

@@ -39,6 +39,7 @@ type simNet struct {
 	leaders   map[uint64]simLife       // the leader of each term
 	refuses   map[string]bool          // by node: only its process has ended, so its machine refuses connections
 	rejected  map[[2]string]bool       // by the two ends: a firewall refuses connections from the first one
+	observers map[string]func()        // by node: see observe
 	broken    error                    // the first message that breaks Raft's rules
 	conns     []*simConn               // connections that their node has not closed, oldest first
 }
@@ -65,6 +66,21 @@ func newSimNet(rng *rand.Rand) *simNet {
 		leaders:   map[uint64]simLife{},
 		refuses:   map[string]bool{},
 		rejected:  map[[2]string]bool{},
+		observers: map[string]func(){},
+	}
+}
+
+// observe makes the network call f whenever a node sends or receives data. f must not block.
+func (w *simNet) observe(name string, f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.observers[name] = f
+}
+
+// used calls the observer of a node. The caller holds the network's lock.
+func (w *simNet) used(name string) {
+	if f := w.observers[name]; f != nil {
+		f()
 	}
 }
 
@@ -295,6 +311,7 @@ func (p *simPipe) put(b []byte) int {
 	}
 	p.chunks = append(p.chunks, simChunk{len(b), p.due})
 	p.data.Write(b)
+	p.w.used(p.from)
 	p.wake()
 	return len(b)
 }
@@ -408,6 +425,7 @@ func (p *simPipe) take(b []byte) (n int, next time.Time, err error) {
 	}
 	p.chunks = slices.Delete(p.chunks, 0, whole)
 	_, _ = p.data.Read(b[:n])
+	p.w.used(p.to)
 	p.wake()
 	return n, next, nil
 }

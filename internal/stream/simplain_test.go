@@ -29,7 +29,6 @@ type plainCluster struct {
 	net     *simNet
 	initial []cluster.Member
 	nodes   []*plainNode
-	stall   func() // see cluster.Config.Stall
 }
 
 // plainNode is a node of a plainCluster. It observes hook.Raft.
@@ -63,12 +62,8 @@ func withPlainClusters(t *testing.T, test func(*testing.T, *rand.Rand)) {
 }
 
 func newPlainCluster(t *testing.T, rng *rand.Rand, size int) *plainCluster {
-	return newStallingCluster(t, rng, size, nil)
-}
-
-func newStallingCluster(t *testing.T, rng *rand.Rand, size int, stall func()) *plainCluster {
 	// The network uses its random numbers under its own lock.
-	c := &plainCluster{t: t, net: newSimNet(rand.New(rand.NewPCG(rng.Uint64(), 13))), stall: stall}
+	c := &plainCluster{t: t, net: newSimNet(rand.New(rand.NewPCG(rng.Uint64(), 13)))}
 	for i := range size {
 		name := fmt.Sprintf("n%d", i+1)
 		c.nodes = append(c.nodes, &plainNode{name: name, fs: memfs.New(rng.Uint64())})
@@ -91,7 +86,6 @@ func (c *plainCluster) start(n *plainNode) {
 	n.s, err = Open(Config{
 		FS: n.fs, Dir: "data", Log: slog.New(slog.DiscardHandler), Hooks: &hook.Set{Raft: []hook.Raft{n}},
 		Cluster: cluster.Config{
-			Stall: c.stall,
 			Pause: func() { time.Sleep(time.Duration(n.takes.Load())) },
 			Peering: cluster.Peering{
 				Name: n.name, Address: n.name, Listener: c.net.listen(n.name), Initial: c.initial,

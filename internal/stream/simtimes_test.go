@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"math/rand/v2"
 	"strconv"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -56,22 +55,24 @@ func TestSilentLeader(t *testing.T) {
 // timed out afterwards, so the first heartbeats are lost. The leader must stay.
 func TestAllNodesStopped(t *testing.T) {
 	withPlainClusters(t, func(t *testing.T, rng *rand.Rand) {
-		var until atomic.Int64
-		c := newStallingCluster(t, rng, 3, func() { time.Sleep(time.Until(time.Unix(0, until.Load()))) })
+		c := newPlainCluster(t, rng, 3)
 		leader := c.leader()
 		lead := leader.s.node.Leading()
 		for range 5 {
 			time.Sleep(2*time.Second + upTo(rng, time.Second))
-			end := time.Now().Add(3 * time.Second)
-			until.Store(end.UnixNano())
-			time.Sleep(time.Until(end) - time.Millisecond)
+			const pause = 3 * time.Second
+			for _, n := range c.nodes {
+				go stopRaft(n.s.node, pause)
+			}
+			time.Sleep(pause - time.Millisecond)
 			for _, on := range []bool{true, false} {
 				for _, n := range c.others(leader) {
 					c.net.reject(leader.name, n.name, on)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			if time.Sleep(plainElection); lead.Err() != nil {
+			time.Sleep(plainElection)
+			if lead.Err() != nil {
 				t.Fatal("the leader was deposed")
 			}
 		}

@@ -2,6 +2,9 @@ package cluster
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -82,6 +85,25 @@ func (m *member) lastEntry() (last uint64) {
 	return last
 }
 
+// checkMembers returns an error if Raft uses other members than the applied entries define, which
+// would be a bug in kingbus. It first waits until all committed entries are applied.
+func (n *Node) checkMembers() error {
+	return n.inApplier(func(a *applier) error {
+		var wrong error
+		n.onRaft(func(raw *raft.RawNode) {
+			conf, want := raw.Status().Config, a.group
+			voters, learners := slices.Sorted(maps.Keys(conf.Voters.IDs())), slices.Sorted(maps.Keys(conf.Learners))
+			if !slices.Equal(voters, slices.Sorted(slices.Values(want.Voters))) ||
+				!slices.Equal(learners, slices.Sorted(slices.Values(want.Learners))) {
+				wrong = fmt.Errorf(
+					"the voters in Raft are %x and the learners %x; after entry %d they should be %x and %x",
+					voters, learners, a.last.index, want.Voters, want.Learners)
+			}
+		})
+		return wrong
+	})
+}
+
 // TestChangeBehindSnapshot: a node finds out that it lacks entries while membership changes wait to
 // be applied. After it has caught up, Raft must use the members of the log.
 func TestChangeBehindSnapshot(t *testing.T) { bubble.Test(t, testChangeBehindSnapshot) }
@@ -134,7 +156,7 @@ func testChangeBehindSnapshot(t *testing.T) {
 	if voters := far.node.group().Voters; len(voters) != 5 {
 		t.Errorf("the group has the voters %d, not", voters)
 	}
-	if err := far.node.CheckMembers(); err != nil {
+	if err := far.node.checkMembers(); err != nil {
 		t.Error(err)
 	}
 	far.node.call(func() {
@@ -144,8 +166,8 @@ func testChangeBehindSnapshot(t *testing.T) {
 			},
 		)
 	})
-	if far.node.CheckMembers() == nil {
-		t.Error("Raft uses one voter less than the log has, and CheckMembers does not notice")
+	if far.node.checkMembers() == nil {
+		t.Error("Raft uses one voter less than the log has, and checkMembers does not notice")
 	}
 }
 

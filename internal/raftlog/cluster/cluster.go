@@ -74,8 +74,6 @@ type Config struct {
 	Locked func() bool
 	// Pause is called before entries are written. Tests use it for a slow disk.
 	Pause func()
-	// Stall is called in Raft's loop before it empties its queues. Tests use it for a busy machine.
-	Stall func()
 	// Hooks observe the node.
 	Hooks []hook.Raft
 	Peering

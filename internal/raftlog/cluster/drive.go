@@ -25,12 +25,8 @@ type offer struct {
 // continues after that.
 func (n *Node) drive(o offer) {
 	n.due.Store(true)
-	var claimed *pb.Message
-	took := false
-	if n.cfg.Stall == nil {
-		claimed, took = n.takeTurn(o)
-	}
-	if n.cfg.Stall != nil || took && n.due.Load() {
+	claimed, took := n.takeTurn(o)
+	if took && n.due.Load() {
 		n.wake.Set()
 	}
 	if claimed != nil {

@@ -59,7 +59,7 @@ func (n *Node) canTakeOver(m Member) bool {
 		return false
 	}
 	var match uint64
-	n.onRaft(func(raw *raft.RawNode) { match = raw.Status().Progress[m.ID].Match })
+	n.ViewRaft(func(st raft.Status) { match = st.Progress[m.ID].Match })
 	return n.segments.BytesAfter(match) <= 2*int64(n.cfg.InFlight)
 }
 

@@ -45,9 +45,6 @@ func (n *Node) loop(ctx context.Context) error {
 	defer n.leadership.close() // ends all waits for proposals of this leader
 	defer n.clock.Stop()
 	for {
-		if n.cfg.Stall != nil {
-			n.cfg.Stall()
-		}
 		first := func() {}
 		select {
 		case <-ctx.Done():
@@ -174,6 +171,13 @@ func (n *Node) onRaft(f func(*raft.RawNode)) bool {
 			f(n.raw)
 		}
 	})
+}
+
+// ViewRaft calls f in the loop with Raft's status, and waits for it. Raft and its clock stand still
+// until f returns, so f must not call the node. f is not called while the node is catching up, or after
+// it has stopped.
+func (n *Node) ViewRaft(f func(raft.Status)) {
+	n.onRaft(func(raw *raft.RawNode) { f(raw.Status()) })
 }
 
 // noteApplied moves the beginning of the window up to the entries that Raft knows to be applied.

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -64,8 +63,8 @@ type MemberStatus struct {
 // Members returns the members, sorted by name.
 func (n *Node) Members() []MemberStatus {
 	progress := map[uint64]tracker.Progress{}
-	n.onRaft(func(raw *raft.RawNode) {
-		if st := raw.Status(); st.RaftState == raft.StateLeader {
+	n.ViewRaft(func(st raft.Status) {
+		if st.RaftState == raft.StateLeader {
 			progress = st.Progress
 		}
 	})
@@ -95,25 +94,6 @@ func (n *Node) Members() []MemberStatus {
 		return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	return out
-}
-
-// CheckMembers returns an error if Raft uses other members than the applied entries define, which
-// would be a bug in kingbus. It first waits until all committed entries are applied.
-func (n *Node) CheckMembers() error {
-	return n.inApplier(func(a *applier) error {
-		var wrong error
-		n.onRaft(func(raw *raft.RawNode) {
-			conf, want := raw.Status().Config, a.group
-			voters, learners := slices.Sorted(maps.Keys(conf.Voters.IDs())), slices.Sorted(maps.Keys(conf.Learners))
-			if !slices.Equal(voters, slices.Sorted(slices.Values(want.Voters))) ||
-				!slices.Equal(learners, slices.Sorted(slices.Values(want.Learners))) {
-				wrong = fmt.Errorf(
-					"the voters in Raft are %x and the learners %x; after entry %d they should be %x and %x",
-					voters, learners, a.last.index, want.Voters, want.Learners)
-			}
-		})
-		return wrong
-	})
 }
 
 // linkTo returns the reason why there is no connection to a node, or "" if there is one. It also
