@@ -59,6 +59,9 @@ func (s sparse) write(off int64, w sparse) sparse {
 		clear(b[end:max(end, min(have, off+w.size))])
 		s.data = b
 	case len(w.data) > 0:
+		if end > int64(cap(s.data)) && end < 2<<20 { // append alone grows by a quarter, and copies too often
+			s.data = append(make([]byte, 0, 2*end), s.data...)
+		}
 		s.data = append(append(s.data, make([]byte, off-have)...), w.data...)
 	}
 	s.size = max(s.size, off+w.size)
