@@ -23,6 +23,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/streamtest"
 )
 
 // The tests run `kingbus serve` in separate processes. They start this test binary, which acts as
@@ -368,7 +369,7 @@ func makeFolder(t *testing.T) (dir string, files map[string][]byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, err := stream.NewFeed(l)
+	feed, err := streamtest.NewFeed(l)
 	if err != nil {
 		t.Fatal(err)
 	}

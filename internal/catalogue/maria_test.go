@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/streamtest"
 )
 
 // mariaFiles is a stream of a MariaDB with six files. The archive has the first five, except for the GTIDs
@@ -21,7 +22,7 @@ func mariaFiles(t *testing.T) (r *rig, all []gtid.GTID, ends []int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.feed, err = stream.NewFeed(link); err != nil {
+	if r.feed, err = streamtest.NewFeed(link); err != nil {
 		t.Fatal(err)
 	}
 	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 1, Time: 1700000000}}

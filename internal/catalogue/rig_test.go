@@ -21,6 +21,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/streamtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -98,7 +99,7 @@ func (a *fakeArchive) Read(_ context.Context, f archive.File, pos uint64) (io.Re
 type rig struct {
 	t       testing.TB
 	stream  *stream.Stream
-	feed    *stream.Feed
+	feed    *streamtest.Feed
 	w       binlogtest.Writer
 	names   []string
 	data    map[string][]byte   // whole files
@@ -137,7 +138,7 @@ func newRigIn(t testing.TB, fs vfs.FS, dir string) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.feed, err = stream.NewFeed(link); err != nil {
+	if r.feed, err = streamtest.NewFeed(link); err != nil {
 		t.Fatal(err)
 	}
 	return r

@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/streamtest"
 )
 
 // observer records its calls. It uses only what packages outside the replication path can use.
@@ -181,7 +182,7 @@ func store(ctx context.Context, t *testing.T, st *stream.Stream) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, err := stream.NewFeed(link)
+	feed, err := streamtest.NewFeed(link)
 	if err != nil {
 		t.Fatal(err)
 	}

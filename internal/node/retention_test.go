@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/settings/config"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/streamtest"
 )
 
 // TestKeptBeforeProgress: a new cluster has two files, and no leader has noted the archive's
@@ -33,7 +34,7 @@ func TestKeptBeforeProgress(t *testing.T) {
 		source := stream.Source{UUID: w.UUID.String(), ServerID: 7}
 		link, err := n.stream.StartLink(t.Context(), source)
 		must(err)
-		feed, err := stream.NewFeed(link)
+		feed, err := streamtest.NewFeed(link)
 		must(err)
 		for _, name := range []string{"binlog.000001", "binlog.000002"} {
 			must(feed.Rotate(t.Context(), name))

@@ -25,6 +25,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/streamtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -161,7 +162,7 @@ func (r *rig) follow(t *testing.T, source stream.Source, file string, events []b
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := stream.NewFeed(l)
+	f, err := streamtest.NewFeed(l)
 	if err == nil {
 		err = f.Rotate(t.Context(), file)
 	}

@@ -24,6 +24,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/streamtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -73,7 +74,7 @@ type rig struct {
 	stream *stream.Stream
 	server *Server
 	addr   string
-	link   *stream.Feed
+	link   *streamtest.Feed
 	name   string
 	size   uint64 // position in the current file
 }
@@ -177,7 +178,7 @@ func (r *rig) follow(src stream.Source) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if r.link, err = stream.NewFeed(l); err != nil {
+	if r.link, err = streamtest.NewFeed(l); err != nil {
 		r.t.Fatal(err)
 	}
 }

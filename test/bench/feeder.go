@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/stream"
 )
 
-// appender is the part of *stream.Feed that a feeder uses.
+// appender is the part of *streamtest.Feed that a feeder uses.
 type appender interface {
 	Rotate(ctx context.Context, name string) error
 	Append(ctx context.Context, run []byte) error

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/streamtest"
 )
 
 // restart measures how soon a node with a large log serves. Its kingbus has replicated the set, and
@@ -130,7 +131,7 @@ func (b *bench) grow(ctx context.Context, dir string, src *origin, gb float64) (
 	if err != nil {
 		return st, err
 	}
-	feed, err := stream.NewFeed(link)
+	feed, err := streamtest.NewFeed(link)
 	if err != nil {
 		return st, err
 	}

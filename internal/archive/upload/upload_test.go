@@ -27,6 +27,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/streamtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -38,7 +39,7 @@ const patience = 2 * time.Minute
 type source struct {
 	*stream.Stream
 	t    *testing.T
-	feed *stream.Feed
+	feed *streamtest.Feed
 	w    binlogtest.Writer
 	want map[string][]byte // contents of the files
 	name string            // of the current one
@@ -82,7 +83,7 @@ func newSourceWith(t *testing.T, keep stream.Retention) *source {
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, err := stream.NewFeed(link)
+	feed, err := streamtest.NewFeed(link)
 	if err != nil {
 		t.Fatal(err)
 	}
