@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Feed appends events to a link for callers that do not parse them. It makes the summaries itself.
+// Feed is streamtest.Feed for the tests of this package, which cannot import that package.
 type Feed struct {
 	link *Link
 	walk Walk
