@@ -70,7 +70,7 @@ func TestRefusals(t *testing.T) {
 		if err != nil && !strings.Contains(err.Error(), addr) {
 			t.Errorf("%s: %v does not name %s", tt.name, err, addr)
 		}
-		eventually(t, "it is logged", func() bool { return log.has("peer refused") })
+		log.await(t, "peer refused")
 	}
 }
 
@@ -211,7 +211,7 @@ func TestServerRefuses(t *testing.T) {
 		if err != nil || string(got) != tt.answer {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, got, err, tt.answer)
 		}
-		eventually(t, tt.name+" is logged", func() bool { return log.has("level=DEBUG") && log.has(tt.log) })
+		log.await(t, "level=DEBUG", tt.log)
 	}
 }
 
@@ -230,7 +230,7 @@ func TestSilentClient(t *testing.T) {
 				t.Errorf("got %q, %v", got, err)
 			}
 		})
-		eventually(t, "it is logged", func() bool { return log.has("timeout") })
+		log.await(t, "timeout")
 	}
 }
 

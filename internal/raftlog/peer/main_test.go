@@ -5,33 +5,27 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"kingbus/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func testContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// eventually waits for a condition.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
 }
 
 // closeAtEnd closes c when the test ends.
@@ -47,7 +41,7 @@ func within(t testing.TB, what string, do func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(30 * time.Second):
+	case <-time.After(wait.Limit()):
 		t.Fatalf("hangs: %s", what)
 	}
 }
@@ -71,6 +65,18 @@ func (r *rec) count(text string) int {
 }
 
 func (r *rec) has(text string) bool { return r.count(text) > 0 }
+
+// await waits until the log has all these texts.
+func (r *rec) await(t testing.TB, texts ...string) {
+	t.Helper()
+	wait.For(t, fmt.Sprintf("%q in the log", texts), func() error {
+		r.mu.Lock()
+		log := r.buf.String()
+		r.mu.Unlock()
+		lacks := slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(log, text) })
+		return wait.That(!lacks, "the log has:\n%s", log)
+	})
+}
 
 func (r *rec) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(r, &slog.HandlerOptions{Level: slog.LevelDebug}))

@@ -53,7 +53,7 @@ func TestSecret(t *testing.T) {
 			if err == nil {
 				echoes(t, c)
 			}
-			eventually(t, "the server logs "+tt.log, func() bool { return log.has(tt.log) })
+			log.await(t, tt.log)
 		})
 	}
 }

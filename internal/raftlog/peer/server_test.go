@@ -16,6 +16,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // TestCloseWhileServeBlocks: Serve waits for the end of its context, for a read, or for a write.
@@ -82,7 +85,10 @@ func TestCloseDuringHandshake(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeAtEnd(t, nc)
-	eventually(t, "it is accepted", func() bool { return s.open() == 1 })
+	wait.For(t, "it is accepted", func() error {
+		open := s.open()
+		return wait.That(open == 1, "%d connections are open", open)
+	})
 	within(t, "Close", func() { _ = s.Close() })
 }
 
@@ -144,8 +150,7 @@ func TestSilentStrangers(t *testing.T) {
 				}
 				closeAtEnd(t, c)
 			}
-			ctx, cancel := context.WithTimeout(testContext(t), 10*time.Second)
-			defer cancel()
+			ctx := testContext(t) // it ends long before a handshake times out
 			for range 4 {
 				c, _, err := Dial(ctx, cfg, addr, hello)
 				if err != nil {
@@ -174,7 +179,9 @@ func TestKnownHostKeepsItsPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeAtEnd(t, slow)
-	eventually(t, "the slow one is accepted", func() bool { return s.greets(slow) })
+	wait.For(t, "the slow one is accepted", func() error {
+		return wait.That(s.greets(slow), "it is not among the %d open connections", s.open())
+	})
 	var last net.Conn
 	for i := range 30 {
 		if last, err = dialFrom("127.0.0."+strconv.Itoa(2+i))(testContext(t), "tcp", addr); err != nil {
@@ -182,7 +189,9 @@ func TestKnownHostKeepsItsPlace(t *testing.T) {
 		}
 		closeAtEnd(t, last)
 	}
-	eventually(t, "the last one is accepted", func() bool { return s.greets(last) })
+	wait.For(t, "the last one is accepted", func() error {
+		return wait.That(s.greets(last), "it is not among the %d open connections", s.open())
+	})
 	if !s.greets(slow) {
 		t.Error("the connection of the known host was closed")
 	}
@@ -331,9 +340,10 @@ func TestGarbageFlood(t *testing.T) {
 			}
 			closeAtEnd(t, good)
 			var flood sync.WaitGroup
+			first := seed.Of(t)
 			for i := range 16 {
 				flood.Go(func() {
-					r := rand.New(rand.NewPCG(uint64(i), 1))
+					r := rand.New(rand.NewPCG(first, uint64(i)))
 					for range 20 {
 						garbage(t, addr, r)
 					}
@@ -348,7 +358,10 @@ func TestGarbageFlood(t *testing.T) {
 				}
 			}
 			flood.Wait()
-			eventually(t, "only the good one is left", func() bool { return s.open() == 1 })
+			wait.For(t, "only the good one is left", func() error {
+				open := s.open()
+				return wait.That(open == 1, "%d connections are open", open)
+			})
 		})
 	}
 }

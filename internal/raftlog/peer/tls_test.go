@@ -138,7 +138,7 @@ func TestTLS(t *testing.T) {
 				!strings.Contains(err.Error(), tt.dial) {
 				t.Errorf("got %v, want %v with %q", err, tt.want, tt.dial)
 			}
-			eventually(t, "the server logs "+tt.log, func() bool { return log.has(tt.log) })
+			log.await(t, tt.log)
 		})
 	}
 	if ours.ServerName != "" {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "run only this seed of the random tests")
@@ -58,16 +60,15 @@ type world struct {
 }
 
 func TestRandomOperations(t *testing.T) {
+	need.NoRace(t)
 	if *seedFlag != 0 {
 		runWorld(t, *seedFlag)
 		return
 	}
-	seeds := uint64(400)
-	if testing.Short() {
-		seeds = 60
-	}
-	for seed := uint64(1); seed <= seeds; seed++ {
-		if runWorld(t, seed); t.Failed() {
+	first := seed.Of(t)
+	for i := range need.Size[uint64](t, 60, 400) {
+		runWorld(t, first+i)
+		if t.Failed() {
 			return
 		}
 	}

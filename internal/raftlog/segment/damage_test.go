@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/need"
 )
 
 // long makes a log of five segments with entries 1 to 50, 10 in each, and returns the location of
@@ -235,6 +236,7 @@ var damagedLogs = map[string]damagedLog{
 // TestTruncateAtDamage: Open refuses a damaged log without the option. With it, Open truncates the
 // log, also if the power fails at any moment of that.
 func TestTruncateAtDamage(t *testing.T) {
+	need.NoRace(t)
 	for name, tc := range damagedLogs {
 		t.Run(name, func(t *testing.T) {
 			fs, opt, locs := long(t)
@@ -373,6 +375,7 @@ func TestTruncateAtDamageRefuses(t *testing.T) {
 // TestTruncateAtDamageFlippedBits flips bits everywhere. The entries that Open keeps must be a
 // prefix of those written, and Open must report the lost ones.
 func TestTruncateAtDamageFlippedBits(t *testing.T) {
+	need.NoRace(t)
 	fs, opt := base(t)
 	opt.Committed, opt.TruncateAtDamage = 30, true
 	for n := range 3 {

@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/need"
 )
 
 // base creates a log of three segments with entries 1 to 30, 10 in each, all of them synced.
@@ -52,6 +53,7 @@ func file(t testing.TB, fs vfs.FS, n int) string {
 // TestFlippedBits flips bits everywhere. Open or a reader must report each of them, and no reader
 // may return a wrong entry.
 func TestFlippedBits(t *testing.T) {
+	need.NoRace(t)
 	fs, opt := base(t)
 	want := baseEntries()
 	opt.Committed = 30

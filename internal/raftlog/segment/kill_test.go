@@ -5,11 +5,13 @@ import (
 
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/need"
 )
 
 // TestKilledThenPowerLoss kills the process at every moment of an operation. Then the power fails
 // at every moment of the next Open, which must not rely on data that was only in the cache.
 func TestKilledThenPowerLoss(t *testing.T) {
+	need.NoRace(t)
 	for name, tc := range map[string]struct {
 		do    func(l *Log) error
 		after []Entry // expected entries after the operation has finished

@@ -5,6 +5,7 @@ import (
 
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/seed"
 )
 
 // watched calls before ahead of every change of the disk.
@@ -46,10 +47,11 @@ func (f watchedFile) Truncate(size int64) error { f.before(); return f.File.Trun
 // each.
 func crashes(t testing.TB, fs *memfs.FS, do func(fs vfs.FS)) (after []*memfs.FS) {
 	t.Helper()
-	moments := 0
+	moments, first := 0, seed.Of(t)
 	cut := func() {
-		for seed := range uint64(25) {
-			after = append(after, fs.Crash(seed+seed*uint64(moments)))
+		after = append(after, fs.Crash(0))
+		for i := range uint64(24) {
+			after = append(after, fs.Crash((first+i)*uint64(1+moments)))
 		}
 		moments++
 	}

@@ -8,6 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 // TestDirect: large writes, mixed with small ones, leave what was written. It is the same if the
@@ -21,7 +24,7 @@ func TestDirect(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := createDirect(t)
 			prepare(&f.direct)
-			rng := rand.New(rand.NewPCG(7, 7))
+			rng := seed.Rand(t)
 			data := randomData(2*hugePage + 5*blockSize)
 			var want []byte
 			for i := range 15 {
@@ -76,7 +79,7 @@ func TestReadDuringDirect(t *testing.T) {
 			at += int64(len(p))
 		}
 	})
-	rng := rand.New(rand.NewPCG(8, 8))
+	rng := seed.Rand(t)
 	zeros := make([]byte, 256<<10)
 	for at := 0; at < len(data); {
 		n := min(len(data)-at, 1+rng.IntN(2<<20))
@@ -97,7 +100,7 @@ func createDirect(t *testing.T) *osFile {
 	t.Cleanup(func() { must(t, f.Close()) })
 	file := f.(*osFile)
 	if !file.direct.open(file.fd) {
-		t.Skip("the filesystem of the folder for tests does not support direct writes")
+		need.Lacks(t, "a temporary directory whose filesystem supports direct writes")
 	}
 	return file
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
+	"kingbus/test/kit/seed"
 )
 
 // each runs a test on both filesystems, which must behave the same.
@@ -362,7 +363,8 @@ func (f *memModel) onDisk() string {
 // TestStates runs random operations and compares FS with a model. What a crash or the end of
 // the process has left must not change later.
 func TestStates(t *testing.T) {
-	for seed := range uint64(30) {
+	first := seed.Of(t)
+	for seed := first; seed < first+30; seed++ {
 		rng := rand.New(rand.NewPCG(seed, 6))
 		m, model := New(seed), memModel{}
 		f, err := m.Create("f")
@@ -434,7 +436,7 @@ func TestStates(t *testing.T) {
 // TestAgainstOS runs the same random operations on both.
 func TestAgainstOS(t *testing.T) {
 	m, root := New(1), t.TempDir()
-	rng := rand.New(rand.NewPCG(5, 5))
+	rng := seed.Rand(t)
 	a, err := m.Create("f")
 	must(t, err)
 	b, err := vfs.OS{}.Create(filepath.Join(root, "f"))
