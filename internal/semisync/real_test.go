@@ -64,10 +64,10 @@ func newRigOf(t *testing.T, flavour mysqltest.Flavour, mode Mode, pause func()) 
 	var hooks hook.Set
 	st := stream.New(
 		stream.Config{
-			FS:      memfs.New(1),
+			FS:      memfs.Paused{FS: memfs.New(1), Pause: pause},
 			Dir:     "/kingbus",
 			Hooks:   &hooks,
-			Cluster: cluster.Config{Pause: pause, Peering: cluster.Peering{Heartbeat: 10 * time.Millisecond}},
+			Cluster: cluster.Config{Peering: cluster.Peering{Heartbeat: 10 * time.Millisecond}},
 		},
 	)
 	r.replica = NewReplica(mode, ChainSettings{}, st, slog.New(slog.DiscardHandler))
