@@ -21,10 +21,12 @@ func (m *sim) hangDisk(n *simNode) {
 	n.applyHangs.Store(m.rng.IntN(2) == 0)
 }
 
-// beforeAppend is called before the node writes entries.
+// beforeAppend is called before the node writes entries. A repair never hangs: see simDisk.wait.
 func (n *simNode) beforeAppend() {
 	n.noteActivity()
-	awaitDisk(&n.diskHangs)
+	if n.diskHangs.Load() && !calledBy("segment.(*Log).Repair") {
+		awaitDisk(&n.diskHangs)
+	}
 }
 
 // awaitDisk blocks while a flag says that the disk hangs.

@@ -84,9 +84,9 @@ func (c *plainCluster) start(n *plainNode) {
 	n.alive.Store(true)
 	var err error
 	n.s, err = Open(Config{
-		FS: n.fs, Dir: "data", Log: slog.New(slog.DiscardHandler), Hooks: &hook.Set{Raft: []hook.Raft{n}},
+		FS:  memfs.Paused{FS: n.fs, Pause: func() { time.Sleep(time.Duration(n.takes.Load())) }},
+		Dir: "data", Log: slog.New(slog.DiscardHandler), Hooks: &hook.Set{Raft: []hook.Raft{n}},
 		Cluster: cluster.Config{
-			Pause: func() { time.Sleep(time.Duration(n.takes.Load())) },
 			Peering: cluster.Peering{
 				Name: n.name, Address: n.name, Listener: c.net.listen(n.name), Initial: c.initial,
 				Heartbeat: plainElection / 4, Election: plainElection, Dial: c.net.dialer(n.name, n.alive.Load),

@@ -117,9 +117,6 @@ func (w *writer) flush(ctx context.Context, works []work) error {
 		}
 	}
 	if len(w.batch) > 0 {
-		if w.n.cfg.Pause != nil {
-			w.n.cfg.Pause()
-		}
 		began := time.Now()
 		at, err := w.append(ctx)
 		if err != nil {

@@ -72,8 +72,6 @@ type Config struct {
 	// Locked, if set, reports whether Machine.Apply would have to wait for a lock. The entries are then
 	// left to the apply goroutine. Locked must not block.
 	Locked func() bool
-	// Pause is called before entries are written. Tests use it for a slow disk.
-	Pause func()
 	// Hooks observe the node.
 	Hooks []hook.Raft
 	Peering

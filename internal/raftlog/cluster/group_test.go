@@ -115,14 +115,14 @@ func (g *group) gateDisks() *diskGates {
 	d := &diskGates{gates: map[string]chan struct{}{}}
 	for _, m := range g.nodes {
 		m.change = func(c *Config) {
-			c.Pause = func() {
+			c.FS = memfs.Paused{FS: c.FS, Pause: func() {
 				d.mu.Lock()
 				gate := d.gates[m.name]
 				d.mu.Unlock()
 				if gate != nil {
 					<-gate
 				}
-			}
+			}}
 		}
 	}
 	return d
