@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/budget"
@@ -104,10 +105,6 @@ func TestDump(t *testing.T) {
 	file := newOneFile(t)
 	whole := "Rotate Format_desc Previous_gtids Gtid Query Write_rows Xid Gtid Query Write_rows Xid Gtid Query " +
 		"Write_rows Xid EOF"
-	s := NewServer(Config{
-		Binlog: file, CatchUp: time.Minute, Refusal: func() *wire.Error { return nil },
-		LostSlot: func(string, uint32) string { return "The slot s is lost: it is" },
-	})
 	for name, tc := range map[string]struct {
 		req  Request
 		end  error // cause of the end
@@ -127,10 +124,15 @@ func TestDump(t *testing.T) {
 		"killed":       {Request{File: onlyFile, Pos: 4, ServerID: 9}, ErrKilled, "closed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := serve(t, s, tc.req, tc.end)
-			if !strings.HasPrefix(got, tc.want) {
-				t.Errorf("got %q, want %q", got, tc.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				s := NewServer(Config{
+					Binlog: newOneFile(t), CatchUp: time.Minute, Refusal: func() *wire.Error { return nil },
+					LostSlot: func(string, uint32) string { return "The slot s is lost: it is" },
+				})
+				if got := serve(t, s, tc.req, tc.end); !strings.HasPrefix(got, tc.want) {
+					t.Errorf("got %q, want %q", got, tc.want)
+				}
+			})
 		})
 	}
 }

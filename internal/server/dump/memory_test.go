@@ -5,11 +5,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/wait"
 )
 
 // chunks is a reader of some chunks. Only the first two are in memory.
@@ -42,7 +44,9 @@ func (r *chunks) Cached() bool {
 // It gets what is in memory, and waits before the disk is read.
 func TestAwaitMemory(t *testing.T) {
 	for name, inside := range map[string]int{"after an event": 0, "inside an event": 1000} {
-		t.Run(name, func(t *testing.T) { testAwaitMemory(t, inside) })
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testAwaitMemory(t, inside) })
+		})
 	}
 }
 
@@ -68,10 +72,9 @@ func testAwaitMemory(t *testing.T, inside int) {
 	d.binlog, d.client.Memory, d.at.pos = newOneFile(t), memory.Client(), three.Pos
 	ended := make(chan error, 1)
 	go func() { ended <- d.run(t.Context(), r) }()
-	for late := time.Now().Add(time.Minute); !strings.HasPrefix(d.Status().WaitsFor, "memory"); {
-		if time.Sleep(time.Millisecond); time.Now().After(late) || len(ended) > 0 {
-			t.Fatal("it does not wait")
-		}
+	synctest.Wait()
+	if got := d.Status().WaitsFor; !strings.HasPrefix(got, "memory") {
+		t.Fatalf("it waits for %q, want memory", got)
 	}
 	others.Close()
 	if err := <-ended; err != nil || r.waited != 2 || d.progress.Sent.Pos != end {
@@ -103,29 +106,31 @@ func (restless) Changed() <-chan struct{} {
 // no heartbeats: because it wants none, or because the source always writes.
 func TestCaughtUp(t *testing.T) {
 	for name, tc := range map[string]struct {
-		binlog Binlog
+		binlog func(*oneFile) Binlog
 		period time.Duration
 	}{
-		"without heartbeats": {newOneFile(t), 0},
-		"busy source":        {restless{newOneFile(t)}, time.Hour},
+		"without heartbeats": {func(f *oneFile) Binlog { return f }, 0},
+		"busy source":        {func(f *oneFile) Binlog { return restless{f} }, time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			memory, c := budget.New(0), madeChunk(t, 3, 300)
-			d := sinkSender(Request{ServerID: 1})
-			d.binlog, d.client.Memory, d.at.pos, d.req.period = tc.binlog, memory.Client(), c.Pos, tc.period
-			ctx, stop := context.WithCancel(t.Context())
-			ended := make(chan struct{})
-			go func() {
-				defer close(ended)
-				_ = d.run(ctx, &chunks{rest: []stream.Chunk{c}}) // until stop
-			}()
-			defer func() { stop(); <-ended }()
-			holds := func() bool { return d.Status().Sent.File == "" || memory.Status().ClientsUsed > 0 }
-			for late := time.Now().Add(time.Minute); holds(); {
-				if time.Sleep(time.Millisecond); time.Now().After(late) {
-					t.Fatalf("it still holds %d bytes", memory.Status().ClientsUsed)
-				}
-			}
+			synctest.Test(t, func(t *testing.T) { testCaughtUp(t, tc.binlog(newOneFile(t)), tc.period) })
 		})
 	}
+}
+
+func testCaughtUp(t *testing.T, file Binlog, period time.Duration) {
+	memory, c := budget.New(0), madeChunk(t, 3, 300)
+	d := sinkSender(Request{ServerID: 1})
+	d.binlog, d.client.Memory, d.at.pos, d.req.period = file, memory.Client(), c.Pos, period
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = d.run(ctx, &chunks{rest: []stream.Chunk{c}}) // until stop
+	}()
+	defer func() { stop(); <-ended }()
+	wait.For(t, "the memory of the dump", func() error {
+		sent, held := d.Status().Sent, memory.Status().ClientsUsed
+		return wait.That(sent.File != "" && held == 0, "it is at %v, and holds %d bytes", sent, held)
+	})
 }
