@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"kingbus/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -79,7 +81,7 @@ func TestForward(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = c.Close() })
-		_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(wait.Limit()))
 		return c, bufio.NewReader(c)
 	}
 	expect := func(in *bufio.Reader, want string) {
@@ -140,7 +142,7 @@ func TestTransfer(t *testing.T) {
 	}
 	_ = client.SetLinger(0)
 	_ = client.Close()
-	_ = server.SetWriteDeadline(time.Now().Add(time.Minute))
+	_ = server.SetWriteDeadline(time.Now().Add(wait.Limit()))
 	for err == nil {
 		_, err = server.Write([]byte("one"))
 	}
@@ -149,7 +151,7 @@ func TestTransfer(t *testing.T) {
 	}
 
 	client, server = connect()
-	_ = client.SetReadDeadline(time.Now().Add(time.Minute))
+	_ = client.SetReadDeadline(time.Now().Add(wait.Limit()))
 	for range 2 * sparePipes { // each one may take another pipe
 		got := make([]byte, 3)
 		fmt.Fprint(server, "two")

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 func noLogin(context.Context) error { return nil }
@@ -127,7 +129,7 @@ func TestInterruptedLogins(t *testing.T) {
 			return
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(time.Minute))
+		_ = c.SetDeadline(time.Now().Add(wait.Limit()))
 		greeting := make([]byte, 8)
 		_, err = io.ReadFull(c, greeting)
 		if login && err == nil {
