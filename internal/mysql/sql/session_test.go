@@ -6,6 +6,9 @@ import (
 	"math"
 	"strings"
 	"testing"
+	_ "time/tzdata" // as in kingbus itself, for machines without time zone files
+
+	"kingbus/test/kit/need"
 )
 
 // must runs a statement and returns the first value of its first row, if it has one.
@@ -30,6 +33,7 @@ func code(err error) uint16 {
 }
 
 func TestUserVariablesAreBounded(t *testing.T) {
+	need.NoRace(t)
 	s := testSession(t)
 	must(t, s, "set @a = '"+strings.Repeat("x", 1000)+"'")
 	var err error
@@ -187,6 +191,7 @@ func TestVariablesAreBounded(t *testing.T) {
 }
 
 func TestWorkIsBounded(t *testing.T) {
+	need.NoRace(t)
 	s := testSession(t)
 	must(t, s, "set @a = '"+strings.Repeat("x", MaxUserVariables/2)+"'")
 	if v := must(t, s, "select concat(@a, @a, @a)"); !v.IsNull() {
