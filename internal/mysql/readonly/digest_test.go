@@ -2,7 +2,6 @@ package readonly
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
@@ -12,11 +11,11 @@ import (
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 const rounds = 20_000 // for each SQL mode
-
-var mutations = flag.Uint64("mutations", 1, "seed of the statements that TestServerReadsTheSame makes")
 
 // hostile has pieces of text that change how a server parses a statement, or what the statement
 // does.
@@ -28,16 +27,24 @@ var hostile = []string{
 	" UNION ", " SELECT ", " FROM ", " mysql.user ", " WITH ", " PROCEDURE ANALYSE()", " ANALYZE ",
 }
 
+// Parts of a digest.
+var (
+	hint            = regexp.MustCompile(`/\*\+.*?\*/`)
+	quotedName      = regexp.MustCompile("`[^`]*`")
+	forbiddenClause = regexp.MustCompile(` INTO | FOR UPDATE| FOR SHARE|LOCK IN|:=|PROCEDURE ANALYSE|^EXPLAIN ANALYZE`)
+	functionCall    = regexp.MustCompile("(. )?`([^`]*)` \\( ")
+	accountTable    = regexp.MustCompile("(?i)(FROM|JOIN|TABLE) `mysql` \\. `user`")
+)
+
 // suspicious finds tokens that no read-only statement may contain in MySQL's digest of it. The
 // digest has names in backticks, ? for constants, and one space between all tokens.
 func suspicious(digest string) string {
-	digest = regexp.MustCompile(`/\*\+.*?\*/`).ReplaceAllString(digest, "")
-	plain := regexp.MustCompile("`[^`]*`").ReplaceAllString(digest, "`")
-	if found := regexp.MustCompile(
-		` INTO | FOR UPDATE| FOR SHARE|LOCK IN|:=|PROCEDURE ANALYSE|^EXPLAIN ANALYZE`).FindString(plain); found != "" {
+	digest = hint.ReplaceAllString(digest, "")
+	plain := quotedName.ReplaceAllString(digest, "`")
+	if found := forbiddenClause.FindString(plain); found != "" {
 		return found
 	}
-	for _, call := range regexp.MustCompile("(. )?`([^`]*)` \\( ").FindAllStringSubmatch(digest, -1) {
+	for _, call := range functionCall.FindAllStringSubmatch(digest, -1) {
 		if call[1] == ". " || !harmless(strings.ToUpper(call[2]), lexer.Dialect{}) {
 			return call[0]
 		}
@@ -48,7 +55,7 @@ func suspicious(digest string) string {
 		}
 		return ""
 	})
-	return regexp.MustCompile("(?i)(FROM|JOIN|TABLE) `mysql` \\. `user`").FindString(digest)
+	return accountTable.FindString(digest)
 }
 
 // columnFrom matches functions with a FROM between their arguments, before the column `user` of a
@@ -60,8 +67,9 @@ var columnFrom = regexp.MustCompile(
 // are still forwarded. MySQL's lexer and parser must not find anything in a statement that ours
 // have not seen.
 func TestServerReadsTheSame(t *testing.T) {
+	need.NoRace(t)
+	first := seed.Of(t)
 	_, c := shop(t, mysqltest.MySQL97)
-	random := rand.New(rand.NewPCG(*mutations, 0))
 	for mode, d := range map[string]lexer.Dialect{
 		"":                                 {},
 		"ANSI_QUOTES,IGNORE_SPACE":         {ANSIQuotes: true},
@@ -79,6 +87,7 @@ func TestServerReadsTheSame(t *testing.T) {
 				seeds = append(seeds, text)
 			}
 		}
+		random := rand.New(rand.NewPCG(first, uint64(len(mode)))) // whatever the order of the modes is
 		forwarded, understood := 0, 0
 		for range rounds {
 			text := mutate(random, seeds)

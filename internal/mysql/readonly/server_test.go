@@ -7,17 +7,19 @@ import (
 	"strings"
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
 // shop starts a server with the tables of testdata/shop.sql, and with functions that write.
 func shop(t *testing.T, flavour mysqltest.Flavour) (*mysqltest.Instance, *wire.Client) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs a real server")
-	}
 	i := mysqltest.Start(t, mysqltest.Options{
 		Flavour: flavour,
 		Args:    []string{"--log-bin-trust-function-creators=ON", "--max-digest-length=65536"},
@@ -64,6 +66,8 @@ var notHere = regexp.MustCompile("PACKAGE|TABLES FOR BACKUP|column_masking_polic
 // TestForwardedChangesNothing runs all forwarded statements with all privileges, and in a
 // transaction that may write. So only the statements themselves prevent changes.
 func TestForwardedChangesNothing(t *testing.T) {
+	need.NoRace(t)
+	need.Servers(t)
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MySQL56} {
 		t.Run(string(flavour), func(t *testing.T) {
 			i, c := shop(t, flavour)
@@ -135,6 +139,8 @@ func runRead(t *testing.T, c *wire.Client, r Statement) error {
 // TestHarmlessFunctions asks real servers whether the forwarded functions are their own. If a
 // server has no function of that name, it looks for a stored function.
 func TestHarmlessFunctions(t *testing.T) {
+	need.NoRace(t)
+	need.Servers(t)
 	for _, flavour := range mysqltest.Flavours() {
 		t.Run(string(flavour), func(t *testing.T) {
 			_, c := shop(t, flavour)
@@ -191,6 +197,7 @@ func hiddenTable(t *testing.T, c *wire.Client, d lexer.Dialect) {
 // TestReservedWords: a word that MySQL reserves is not a name. The exceptions are words that only
 // newer servers reserve, and that begin nothing in our grammar.
 func TestReservedWords(t *testing.T) {
+	need.NoRace(t)
 	_, c := shop(t, mysqltest.MySQL97)
 	rs, err := c.Query(t.Context(), "SELECT word FROM information_schema.keywords WHERE reserved = 1")
 	if err != nil {
