@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // archived puts all finished files of the stream into an archive, removes all but the last two from the
@@ -50,13 +51,13 @@ func archived(t *testing.T, r *rig) {
 	}
 	t.Cleanup(func() { _ = old.Close() })
 	both := catalogue.Catalogue{Stream: r.stream, Archived: old}
-	r.serve(Config{Stream: both, Log: slog.New(slog.DiscardHandler), CatchUp: patience, Hostname: "bus"})
+	r.serve(Config{Stream: both, Log: slog.New(slog.DiscardHandler), CatchUp: wait.Limit(), Hostname: "bus"})
 }
 
 // TestArchive: replicas that lack everything, and mysqlbinlog, get from an archive what was removed from
 // the disk.
 func TestArchive(t *testing.T) {
-	rec := newRecording(t)
+	rec := newRestartedRecording(t)
 	for range 3 {
 		exec(t, rec.inst, "FLUSH BINARY LOGS; INSERT INTO d.t (b) VALUES ('another file')")
 	}

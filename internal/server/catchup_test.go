@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/wait"
 )
 
 // lagging is the stream of a node that may lack events of the cluster.
@@ -105,7 +106,7 @@ func TestDoubt(t *testing.T) {
 			"no leader":   func(context.Context) error { return errors.New("no leader") },
 			"no answer":   never,
 		} {
-			t.Run(name+"/"+answer, func(t *testing.T) {
+			runVirtual(t, name+"/"+answer, func(t *testing.T) {
 				r, _, s := laggingRig(t, c.gtidMode, catchUp)
 				want, asked := c.want, int32(0)
 				if c.doubtful {
@@ -163,7 +164,7 @@ func TestDoubtResolved(t *testing.T) {
 			r.appendMade(w.Begin(nil))
 		}},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
 			asked, brought := make(chan struct{}), make(chan struct{})
 			r, w, s := laggingRig(t, c.gtidMode, func(ctx context.Context) error {
 				close(asked)
@@ -202,7 +203,9 @@ func TestDoubtResolved(t *testing.T) {
 
 // TestDoubtEnds: while the cluster is being asked, the replica may disconnect, and the server may
 // shut down. Both must take effect at once.
-func TestDoubtEnds(t *testing.T) {
+func TestDoubtEnds(t *testing.T) { virtual(t, testDoubtEnds) }
+
+func testDoubtEnds(t *testing.T) {
 	r, _, s := laggingRig(t, "ON", never, func(c *Config) { c.CatchUp = time.Hour })
 	ask := func() chan []string {
 		conn := r.dial()
@@ -216,9 +219,9 @@ func TestDoubtEnds(t *testing.T) {
 			}
 			out <- tr.lines
 		}()
-		for s.asked.Load() == before {
-			time.Sleep(time.Millisecond)
-		}
+		wait.For(t, "the question to the cluster", func() error {
+			return wait.That(s.asked.Load() > before, "it was asked only %d times", before)
+		})
 		return out
 	}
 	killed := ask()

@@ -3,11 +3,13 @@ package server
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
+	"kingbus/test/kit/mysqltest"
 )
 
 // newFollowRig returns a rig with an administrator and a source that can be changed. host is the
@@ -36,26 +38,26 @@ func newFollowRig(t *testing.T, host string) (*rig, *follow.Store) {
 
 // TestChangeSourceSame: kingbus answers the statements like a real MySQL 9.7.
 func TestChangeSourceSame(t *testing.T) {
-	rec := newRecording(t)
+	inst := mysqltest.Start(t, mysqltest.Options{Name: "source"})
 	r, _ := newFollowRig(t, "")
 	exec(
 		t,
-		rec.inst,
+		inst,
 		"CREATE USER root@'%' IDENTIFIED BY '"+strings.ReplaceAll(
 			testPassword,
 			"'",
 			"''",
 		)+"'; GRANT ALL ON *.* TO root@'%' WITH GRANT OPTION",
 	)
-	a, b := dial(t, rec.inst.Addr(), "root", testPassword, wire.TLSRequired), dial(
+	a, b := dial(t, inst.Addr(), "root", testPassword, wire.TLSRequired), dial(
 		t, r.addr, "root", testPassword, wire.TLSRequired,
 	)
 	for i, s := range []string{
 		"START REPLICA", "STOP REPLICA", "START REPLICA FOR CHANNEL 'c'", "STOP REPLICA FOR CHANNEL 'c'",
 		"RESET REPLICA ALL FOR CHANNEL 'c'",
 		"CHANGE REPLICATION SOURCE TO", "CHANGE REPLICATION SOURCE TO SOURCE_HOST", "START REPLICA IO_THREAD,",
-		"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=1, SOURCE_USER='u', " +
-			"SOURCE_PASSWORD='p', SOURCE_SSL=1, SOURCE_AUTO_POSITION=1",
+		"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=" + deadSource(t) +
+			", SOURCE_USER='u', SOURCE_PASSWORD='p', SOURCE_SSL=1, SOURCE_AUTO_POSITION=1",
 		"START REPLICA", "START REPLICA",
 		"START REPLICA UNTIL SQL_AFTER_GTIDS='3e11fa47-71ca-11e1-9e33-c80aa9429562:1'",
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.2'", "RESET REPLICA ALL",
@@ -92,6 +94,24 @@ func TestChangeSourceSame(t *testing.T) {
 	}
 }
 
+// deadSource returns the port of a listener that closes each connection at once.
+func deadSource(t *testing.T) string {
+	t.Helper()
+	var accepting sync.WaitGroup
+	t.Cleanup(accepting.Wait) // after the listener is closed
+	l := listen(t)
+	accepting.Go(func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			_ = c.Close()
+		}
+	})
+	return portOf(l.Addr().String())
+}
+
 // untilText returns the UNTIL columns of SHOW REPLICA STATUS.
 func untilText(t *testing.T, c *wire.Client) string {
 	t.Helper()
@@ -111,7 +131,9 @@ func untilText(t *testing.T, c *wire.Client) string {
 }
 
 // TestChangeSource: the effects of the options.
-func TestChangeSource(t *testing.T) { //nolint:funlen // most of it is a table
+func TestChangeSource(t *testing.T) { virtual(t, testChangeSource) }
+
+func testChangeSource(t *testing.T) { //nolint:funlen // most of it is a table
 	r, store := newFollowRig(t, "own")
 	root := dial(t, r.addr, "root", testPassword, wire.TLSRequired)
 	setting := func() follow.Setting {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -68,8 +67,8 @@ func TestChangeUserSame(t *testing.T) { //nolint:funlen // most of it is a table
 		var story [2]string
 		for i, addr := range addrs {
 			say := func(format string, args ...any) { story[i] += fmt.Sprintf(format, args...) + "\n" }
-			c, err := wire.Dial(
-				t.Context(),
+			c, err := tryLogin(
+				t,
 				wire.ClientConfig{
 					Address:            addr,
 					User:               "root",
@@ -135,14 +134,14 @@ func TestChangeUserSame(t *testing.T) { //nolint:funlen // most of it is a table
 			t.Errorf("%v %v %q:\n kingbus %s\n 9.7     %s", tc.mode, tc.changes, tc.raw, story[1], story[0])
 		}
 	}
-	r.await("the memory of all sessions", func(stream.Status) bool {
-		return r.server.cfg.Memory.Status().ClientsUsed == 0
-	})
+	r.awaitMemory(0)
 }
 
 // TestChangeUserGuesses: wrong passwords in a change of user are delayed like those of other
 // logins.
-func TestChangeUserGuesses(t *testing.T) {
+func TestChangeUserGuesses(t *testing.T) { virtual(t, testChangeUserGuesses) }
+
+func testChangeUserGuesses(t *testing.T) {
 	r := newRig(t)
 	began := time.Now()
 	for i := range 5 {
@@ -150,7 +149,7 @@ func TestChangeUserGuesses(t *testing.T) {
 		if err := c.ChangeUser(t.Context(), testUser, []byte("wrong"), ""); !wire.IsCode(err, wire.ErAccessDenied) {
 			t.Fatal(err)
 		}
-		r.await("the count", func(stream.Status) bool { return r.server.Counters().FailedLogins == uint64(i+1) })
+		r.awaitCounters("the count", func(n Counters) bool { return n.FailedLogins == uint64(i+1) })
 	}
 	if took := time.Since(began); took < 750*time.Millisecond { // for the fourth and the fifth
 		t.Errorf("five guesses took %v", took)
@@ -162,17 +161,15 @@ func TestChangeUserGuesses(t *testing.T) {
 
 // TestChangeUserCrowd: many connections from the same address that have not logged in must not keep
 // a session from changing its user.
-func TestChangeUserCrowd(t *testing.T) {
+func TestChangeUserCrowd(t *testing.T) { virtual(t, testChangeUserCrowd) }
+
+func testChangeUserCrowd(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.MaxConnections = 37 }) // and 3 for administrators
 	c := r.dial()
 	for range 40 {
-		silent, err := net.Dial("tcp", r.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = silent.Close() }()
+		dialSilent(t, "127.0.0.1", r.addr)
 	}
-	r.await("the crowd", func(stream.Status) bool { return r.server.Counters().Refused > 0 })
+	r.awaitCounters("the crowd", func(n Counters) bool { return n.Refused > 0 })
 	for range 2 {
 		if err := c.ChangeUser(t.Context(), testUser, []byte(testPassword), ""); err != nil {
 			t.Fatal(err)
@@ -223,7 +220,7 @@ func TestLoginSame(t *testing.T) { //nolint:funlen // most of it is a table
 				return &anyCollation{Conn: nc}, err
 			}
 		}
-		c, err := wire.Dial(t.Context(), cfg)
+		c, err := tryLogin(t, cfg)
 		if err == nil {
 			defer func() { _ = c.Close() }()
 			if change {
@@ -270,7 +267,7 @@ func TestLoginSame(t *testing.T) { //nolint:funlen // most of it is a table
 		same("u", "", id)
 	}
 	same("u", "", 9999)
-	r.await("an empty house", func(stream.Status) bool { return r.server.Counters().Open == len(addrs)-1 })
+	r.awaitCounters("an empty house", func(n Counters) bool { return n.Open == len(addrs)-1 })
 }
 
 // anyCollation replaces the collation in the login. The client itself allows only some collations.

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
-	"kingbus/test/kit/need"
 )
 
 // recording is a real source with its binlog files.
@@ -119,40 +117,49 @@ func exec(t testing.TB, inst *mysqltest.Instance, statements string) {
 const threeInserts = "INSERT INTO d.t (b) VALUES ('x');INSERT INTO d.t (b) VALUES ('x');" +
 	"INSERT INTO d.t (b) VALUES ('x');"
 
-// recordedSource is a stopped source with three binlog files. Most tests begin with a copy of it,
-// because each start of a server costs a second of CPU time.
-var recordedSource = sync.OnceValues(func() (inst *mysqltest.Instance, err error) {
-	ctx := context.Background()
-	if inst, err = mysqltest.Launch(ctx, mysqltest.Options{Name: "recorded source"}); err != nil {
-		return nil, err
-	}
-	if err := inst.CreateUser(
-		ctx, mysqltest.User{Name: testUser, Password: testPassword, Grants: "REPLICATION SLAVE, REPLICATION CLIENT"},
-	); err != nil {
-		return nil, err
-	}
-	if err := inst.Exec(ctx, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT, b LONGTEXT);"+
-		threeInserts+"FLUSH BINARY LOGS;"+
-		threeInserts+"BEGIN; INSERT INTO d.t (b) VALUES ('one'); INSERT INTO d.t (b) VALUES (REPEAT('y', 300000)); "+
-		"INSERT INTO d.t (b) VALUES ('three'); COMMIT;"+threeInserts+"FLUSH BINARY LOGS;"+threeInserts); err != nil {
-		return nil, err
-	}
-	return inst, inst.Stop()
-})
-
-// newRecording returns a source with four files: transactions of several kinds, a large row, and a
-// restart in between.
+// newRecording returns a source with four files: transactions of several kinds, and a large row.
 func newRecording(t *testing.T) *recording {
 	t.Helper()
-	need.Servers(t)
-	first, err := recordedSource()
-	if err != nil {
+	return record(t, (*recording).flush)
+}
+
+// newRestartedRecording is newRecording with a restart before the last file. That costs a second of
+// CPU time.
+func newRestartedRecording(t *testing.T) *recording {
+	t.Helper()
+	return record(t, (*recording).restart)
+}
+
+// record returns a source with four files. next begins the last one.
+func record(t *testing.T, next func(*recording, *testing.T)) *recording {
+	t.Helper()
+	rec := &recording{inst: mysqltest.Start(t, mysqltest.Options{Name: "source"})}
+	user := mysqltest.User{Name: testUser, Password: testPassword, Grants: "REPLICATION SLAVE, REPLICATION CLIENT"}
+	if err := rec.inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}
-	rec := &recording{inst: mysqltest.Start(t, mysqltest.Options{Name: "source", Copy: first})}
+	exec(t, rec.inst, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT, b LONGTEXT);"+
+		threeInserts+"FLUSH BINARY LOGS;"+
+		threeInserts+"BEGIN; INSERT INTO d.t (b) VALUES ('one'); INSERT INTO d.t (b) VALUES (REPEAT('y', 300000)); "+
+		"INSERT INTO d.t (b) VALUES ('three'); COMMIT;"+threeInserts+"FLUSH BINARY LOGS;"+threeInserts)
+	next(rec, t)
 	exec(t, rec.inst, threeInserts)
 	rec.reload(t)
 	return rec
+}
+
+// flush begins another binlog file.
+func (rec *recording) flush(t *testing.T) {
+	t.Helper()
+	exec(t, rec.inst, "FLUSH BINARY LOGS")
+}
+
+// restart restarts the source, which begins another binlog file.
+func (rec *recording) restart(t *testing.T) {
+	t.Helper()
+	if err := rec.inst.Restart(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 const (
@@ -381,7 +388,7 @@ func compare(t *testing.T, want, got []string) {
 }
 
 func TestConformance(t *testing.T) {
-	rec := newRecording(t)
+	rec := newRestartedRecording(t)
 	runs := map[string]int{"small runs": 1, "large runs": 1 << 20}
 	rigs := map[string]*rig{}
 	for name, limit := range runs {

@@ -14,11 +14,7 @@ import (
 // TestDecide: who answers a statement is known before it runs. An error in the table is kingbus's
 // answer.
 func TestDecide(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = listener.Close() })
+	listener := listen(t)
 	with := idleSession(t, func() (string, error) { return listener.Addr().String(), nil })
 	without := idleSession(t, func() (string, error) { return "", reads.ErrOff })
 	const kingbus, server = "kingbus", "the read server"
@@ -67,11 +63,13 @@ func TestDecide(t *testing.T) {
 	if !with.sql.UserVariable("a").IsNull() {
 		t.Error("a decision has set a variable")
 	}
-	if err := listener.(*net.TCPListener).SetDeadline(time.Now()); err != nil {
+	own := dialSilent(t, "127.0.0.1", listener.Addr().String())
+	first, err := listener.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
-	if conn, err := listener.Accept(); err == nil {
-		_ = conn.Close()
+	defer func() { _ = first.Close() }()
+	if first.RemoteAddr().String() != own.LocalAddr().String() {
 		t.Error("a decision has connected to the read server")
 	}
 }

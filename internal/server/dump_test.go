@@ -9,7 +9,9 @@ import (
 
 // TestCreated: a replica drops its temporary tables when it reads a format description with a creation
 // time. It gets that of every file except those whose first transaction it has already.
-func TestCreated(t *testing.T) {
+func TestCreated(t *testing.T) { virtual(t, testCreated) }
+
+func testCreated(t *testing.T) {
 	r, w := madeRig(t, 0, 0, 0)
 	w.Created = 1700000000
 	for file := range 3 { // with two transactions each

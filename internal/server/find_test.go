@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // TestFindPlace compares SHOW BINARY LOG STATUS FOR TIME with the first transaction that
@@ -95,15 +97,17 @@ func TestFindPlace(t *testing.T) {
 }
 
 // serverSecond waits until the seconds of the server's clock have changed.
-func serverSecond(t *testing.T, rec *recording, last int64) int64 {
+func serverSecond(t *testing.T, rec *recording, last int64) (now int64) {
 	t.Helper()
-	for {
-		text, err := rec.inst.QueryValue(t.Context(), "SELECT UNIX_TIMESTAMP() + SLEEP(0.02)")
+	wait.For(t, "the next second", func() error {
+		text, err := rec.inst.QueryValue(t.Context(), "SELECT UNIX_TIMESTAMP()")
 		if err != nil {
-			t.Fatal(err)
+			return wait.Abort(err)
 		}
-		if now, err := strconv.ParseInt(text, 10, 64); err != nil || now > last {
-			return now
+		if now, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return wait.Abort(err)
 		}
-	}
+		return wait.That(now > last, "the server's time is %d, want more than %d", now, last)
+	})
+	return now
 }

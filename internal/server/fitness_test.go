@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/catalogue"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // fitness is the reason why a node is unfit.
@@ -34,6 +35,23 @@ const (
 // replica forget its failed attempts. It never sends error 1236. Its answers to other statements
 // tell load balancers and connectors not to use this node.
 func TestUnfit(t *testing.T) {
+	for name, payload := range map[string][]byte{
+		"position": dumpPayload("binlog.000001", 4, 0, 9), "gtid": dumpGTIDPayload("", 4, 0, 9, encodeSet(t, "")),
+		"ahead":        dumpPayload("binlog.000001", 1<<20, 0, 9),
+		"unknown file": dumpPayload("other.000001", 4, 0, 9),
+		"position 3":   dumpPayload("binlog.000001", 3, 0, 9),
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			r, _ := madeRig(t, 1, 2, 100, func(c *Config) { c.Unfit = func() string { return fetching } })
+			conn := r.dial()
+			play(t, conn, []step{{setCRC, "OK"}})
+			compare(t, []string{errFetching, "closed"}, recordDump(t, conn, payload, nil).lines)
+		})
+	}
+	virtual(t, testUnfitSession)
+}
+
+func testUnfitSession(t *testing.T) {
 	var f fitness
 	r, _ := madeRig(t, 1, 2, 100, func(c *Config) { c.Unfit = f.unfit })
 	conn := r.dial()
@@ -47,18 +65,6 @@ func TestUnfit(t *testing.T) {
 		{"SHOW BINARY LOG STATUS", "binlog.000001"},
 		{"SHOW VARIABLES LIKE 'server_uuid'", r.stream.Status().Identity.ServerUUID},
 	})
-	for name, payload := range map[string][]byte{
-		"position": dumpPayload("binlog.000001", 4, 0, 9), "gtid": dumpGTIDPayload("", 4, 0, 9, encodeSet(t, "")),
-		"ahead":        dumpPayload("binlog.000001", 1<<20, 0, 9),
-		"unknown file": dumpPayload("other.000001", 4, 0, 9),
-		"position 3":   dumpPayload("binlog.000001", 3, 0, 9),
-	} {
-		t.Run(name, func(t *testing.T) {
-			conn := r.dial()
-			play(t, conn, []step{{setCRC, "OK"}})
-			compare(t, []string{errFetching, "closed"}, recordDump(t, conn, payload, nil).lines)
-		})
-	}
 	f.set("")
 	play(t, conn, []step{{"SELECT 1", "1"}})
 	if lines := recordDump(
@@ -70,7 +76,9 @@ func TestUnfit(t *testing.T) {
 
 // TestBecomesUnfit: if a node becomes unfit, running dumps end. Dumps that still wait for their
 // start position end without an event.
-func TestBecomesUnfit(t *testing.T) {
+func TestBecomesUnfit(t *testing.T) { virtual(t, testBecomesUnfit) }
+
+func testBecomesUnfit(t *testing.T) {
 	var f fitness
 	var seen tally
 	r, _ := madeRig(t, 1, 2, 100, func(c *Config) { c.Unfit, c.CatchUp, c.Hooks = f.unfit, time.Hour, seen.hooks() })
@@ -90,11 +98,10 @@ func TestBecomesUnfit(t *testing.T) {
 	tail := start(dumpPayload("binlog.000001", 4, 0, 9))
 	ahead := start(dumpPayload("binlog.000001", 1<<20, 0, 10))
 	waitReplicas(t, r, 2)
-	for deadline := time.Now().Add(patience); seen.events.Load() < 11; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d events", seen.events.Load())
-		}
-	}
+	wait.For(t, "all events", func() error {
+		n := seen.events.Load()
+		return wait.That(n >= 11, "%d were sent, want 11", n)
+	})
 	f.set(fetching)
 	lines := <-tail
 	if n := len(lines); n < 3 || lines[n-2] != errFetching || lines[n-1] != "closed" {
@@ -128,7 +135,9 @@ func (r *replacedReader) Next() (stream.Chunk, error) {
 	return r.Reader.Next()
 }
 
-func TestReplacedLog(t *testing.T) {
+func TestReplacedLog(t *testing.T) { virtual(t, testReplacedLog) }
+
+func testReplacedLog(t *testing.T) {
 	var f fitness
 	r, _ := madeRig(t, 1, 1, 100, func(c *Config) { c.Unfit, c.Stream = f.unfit, replaced{c.Stream, &f} })
 	conn := r.dial()
@@ -185,24 +194,19 @@ func TestFailover(t *testing.T) {
 	goesOn("fit", preferredAddr)
 
 	f.set(fetching)
-	awaitReplica(t, replica, "Source_Port", func(s string) bool { return s == portOf(spareAddr) })
+	awaitReplica(t, replica, "Source_Port", portOf(spareAddr))
 	goesOn("unfit", spareAddr)
 	// The replica's monitor sends SELECT 1 to every source with a higher weight every few seconds.
 	// It returns to the first one that answers.
 	asked := preferred.Counters()
-	deadline := time.Now().Add(patience)
-	for ; preferred.Counters().Queries < asked.Queries+2; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the monitor does not ask")
-		}
-	}
+	r.awaitCounters("the monitor's questions", func(n Counters) bool { return n.Queries >= asked.Queries+2 })
 	goesOn("still unfit", spareAddr)
 	if n := spare.Counters().Dumps; n != 1 {
 		t.Errorf("%d dumps from the spare node: the replica left it", n)
 	}
 
 	f.set("")
-	awaitReplica(t, replica, "Source_Port", func(s string) bool { return s == portOf(preferredAddr) })
+	awaitReplica(t, replica, "Source_Port", portOf(preferredAddr))
 	goesOn("fit again", preferredAddr)
 
 	_ = preferred.Close()
@@ -240,17 +244,14 @@ func TestUnfit56(t *testing.T) {
 	refused := func() { // twice, because there are two attempts
 		t.Helper()
 		start := r.server.Counters().Queries
-		deadline := time.Now().Add(patience)
-		for ; r.server.Counters().Queries < start+2; time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("the replica has given up: %q",
-					replicaStatus(t, replica, "Slave_IO_Running", "Last_IO_Error"))
-			}
-		}
+		wait.For(t, "the replica's attempts", func() error {
+			n := r.server.Counters().Queries - start
+			return wait.That(n >= 2, "%d statements; %s", n, replicaState(t, replica))
+		})
 	}
 	at := func() {
 		t.Helper()
-		awaitReplica(t, replica, "Exec_Master_Log_Pos", func(s string) bool { return s == fmt.Sprint(r.size) })
+		awaitReplica(t, replica, "Exec_Master_Log_Pos", fmt.Sprint(r.size))
 	}
 	refused()
 	f.set("")

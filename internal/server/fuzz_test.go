@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"os"
 	"strings"
@@ -24,6 +23,8 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/mutate"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // The first byte of an input says how the attacker begins the session.
@@ -113,12 +114,12 @@ func (a *attacked) connect(t testing.TB, kind byte) (*wire.Conn, error) {
 	}
 	cfg := wire.ClientConfig{
 		Address: a.addr, User: "u", Password: []byte("u"), TLSMode: wire.TLSDisabled, GetServerPublicKey: true,
-		Dial: d.DialContext, ConnectTimeout: patience,
+		Dial: d.DialContext,
 	}
 	if kind&compressed != 0 {
 		cfg.Compression = wire.Zlib
 	}
-	c, err := wire.Dial(t.Context(), cfg)
+	c, err := tryLogin(t, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +150,7 @@ func (a *attacked) play(t testing.TB, b []byte) {
 		send(c, b[0], b[1:])
 		_ = c.NetConn().(*net.TCPConn).CloseWrite() // fails if the server has closed it
 	}()
-	if err := c.NetConn().SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.NetConn().SetReadDeadline(time.Now().Add(wait.Limit())); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.Copy(io.Discard, c.NetConn()); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -289,7 +290,7 @@ func FuzzSession(f *testing.F) {
 // remain.
 func TestChangedSessions(t *testing.T) {
 	a, all := newAttacked(t), sessions(t)
-	rng := rand.New(rand.NewPCG(1, 1))
+	rng := seed.Rand(t)
 	for range 300 {
 		if b := mutate.Bytes(rng, all); !t.Failed() {
 			if a.play(t, b); t.Failed() {
@@ -298,10 +299,11 @@ func TestChangedSessions(t *testing.T) {
 		}
 	}
 	_ = a.honest.Close()
-	a.await("the end of all sessions", func(stream.Status) bool {
-		held := a.server.cfg.Memory.Status().ClientsUsed
-		return a.server.Counters().Open == 0 && held == 0 && a.server.prepared.Load() == 0
+	wait.For(t, "the end of all sessions", func() error {
+		open, prepared := a.server.Counters().Open, a.server.prepared.Load()
+		return wait.That(open == 0 && prepared == 0, "%d connections and %d prepared statements", open, prepared)
 	})
+	a.awaitMemory(0)
 	if n := a.server.Counters(); n.Dumps == 0 || n.Queries == 0 || n.FailedLogins == 0 {
 		t.Errorf("the changes are of one kind only: %+v", n)
 	}

@@ -48,7 +48,7 @@ func goldenFiles(t *testing.T) map[string][]byte {
 // GTID set. Heartbeats have a version that the file's server supports.
 func TestGoldenFiles(t *testing.T) {
 	for name, content := range goldenFiles(t) {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
 			r := newRig(t)
 			maria := strings.HasPrefix(name, "maria")
 			src := stream.Source{
@@ -129,7 +129,9 @@ func mustFormat(t *testing.T, events []byte) binlog.FormatDescription {
 
 // TestEveryBoundary: a client can request every event boundary of a file, and gets the rest of the
 // file. A client with the first n transactions gets exactly the others.
-func TestEveryBoundary(t *testing.T) {
+func TestEveryBoundary(t *testing.T) { virtual(t, testEveryBoundary) }
+
+func testEveryBoundary(t *testing.T) {
 	content := goldenFiles(t)["97-row"]
 	r := newRig(t)
 	r.follow(
@@ -142,7 +144,7 @@ func TestEveryBoundary(t *testing.T) {
 	)
 	r.addFile("binlog.000001", content, 1<<10)
 	for at := uint64(binlog.MagicSize); at < uint64(len(content)); {
-		c := r.dial()
+		c := r.dialPlain()
 		play(t, c, []step{{setCRC, "OK"}})
 		tr := recordDump(t, c, dumpPayload("binlog.000001", uint32(at), flagNonBlock, 9), nil)
 		skip := 2
@@ -171,7 +173,7 @@ func TestEveryBoundary(t *testing.T) {
 	gtids := positions(t, content, binlog.TypeGTID)
 	have := r.stream.Status().Purged
 	for n, at := range gtids {
-		c := r.dial()
+		c := r.dialPlain()
 		play(t, c, []step{{setCRC, "OK"}})
 		tr := recordDump(t, c, dumpGTIDPayload("", 4, flagNonBlock, 9, have.AppendBinary(nil)), nil)
 		h, err := binlog.ParseHeader(content[at:])

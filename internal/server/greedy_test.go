@@ -2,10 +2,8 @@ package server
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"runtime"
 	"strings"
 	"sync"
@@ -18,7 +16,6 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
-	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -34,7 +31,9 @@ func heap() int64 {
 
 // TestLongFileName: a request with a file name that is too long is refused, and the name is not
 // logged.
-func TestLongFileName(t *testing.T) {
+func TestLongFileName(t *testing.T) { virtual(t, testLongFileName) }
+
+func testLongFileName(t *testing.T) {
 	var mu sync.Mutex
 	logged := 0
 	r, _ := madeRig(t, 1, 1, 100, func(c *Config) {
@@ -78,7 +77,7 @@ func TestLargeResults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.await("an answer to all", func(stream.Status) bool { return r.server.Counters().Queries >= 20 })
+	r.awaitCounters("an answer to all", func(n Counters) bool { return n.Queries >= 20 })
 	if held, most := heap()-before, r.server.cfg.Memory.Status().Clients; held > most {
 		t.Errorf("%d bytes are held, more than %d", held, most)
 	}
@@ -88,7 +87,9 @@ func TestLargeResults(t *testing.T) {
 }
 
 // TestHalfCommands: commands that never become complete share the budget, too, and time out.
-func TestHalfCommands(t *testing.T) {
+func TestHalfCommands(t *testing.T) { virtual(t, testHalfCommands) }
+
+func testHalfCommands(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Memory, c.ReadTimeout = budget.New(0), 2*time.Second })
 	before := heap()
 	part := append([]byte{0xff, 0xff, 0xef, 0, wire.ComQuery}, bytes.Repeat([]byte{'x'}, 12<<20)...)
@@ -99,22 +100,18 @@ func TestHalfCommands(t *testing.T) {
 	if held, most := heap()-before-int64(len(part)), r.server.cfg.Memory.Status().Clients; held > most {
 		t.Errorf("%d bytes are held, more than %d", held, most)
 	}
-	r.await("the end of all", func(stream.Status) bool { return r.server.Counters().Open == 0 })
+	r.awaitCounters("the end of all", func(n Counters) bool { return n.Open == 0 })
 }
 
 // TestSilentConnections: connections that send nothing leave memory for others.
-func TestSilentConnections(t *testing.T) {
+func TestSilentConnections(t *testing.T) { virtual(t, testSilentConnections) }
+
+func testSilentConnections(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Memory = budget.New(0) })
-	for range r.server.cfg.MaxConnections - 1 {
-		nc, err := net.Dial("tcp", r.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = nc.Close() })
+	for i := range uint64(r.server.cfg.MaxConnections - 1) {
+		dialSilent(t, "127.0.0.1", r.addr)
+		r.awaitCounters("the connection", func(n Counters) bool { return n.Connections > i }) // the backlog is short
 	}
-	r.await("all connections", func(stream.Status) bool {
-		return r.server.Counters().Connections >= uint64(r.server.cfg.MaxConnections)-1
-	})
 	if _, err := r.dial().Query(t.Context(), "SELECT 1"); err != nil {
 		t.Error(err)
 	}
@@ -122,7 +119,9 @@ func TestSilentConnections(t *testing.T) {
 
 // TestLargeSets: the GTID sets of dumps share the budget, too. A replica with a small set is still
 // served.
-func TestLargeSets(t *testing.T) {
+func TestLargeSets(t *testing.T) { virtual(t, testLargeSets) }
+
+func testLargeSets(t *testing.T) {
 	r, _ := madeRig(t, 1, 1, 100, func(c *Config) { c.Memory = budget.New(0) })
 	var text strings.Builder
 	text.WriteString("99999999-2222-3333-4444-555555555555:1")
@@ -268,7 +267,9 @@ func TestSameUUID(t *testing.T) {
 
 // TestPlaces: one account may take all connections, unless there is a limit. Administrators can connect
 // when all are taken.
-func TestPlaces(t *testing.T) {
+func TestPlaces(t *testing.T) { virtual(t, testPlaces) }
+
+func testPlaces(t *testing.T) {
 	for limit, want := range map[int]struct {
 		u, v int
 		code uint16
@@ -303,11 +304,9 @@ func TestPlaces(t *testing.T) {
 func fill(t *testing.T, r *rig, user string) (n int, err error) {
 	t.Helper()
 	for range 41 {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		c, err := wire.Dial(ctx, wire.ClientConfig{
+		c, err := tryLogin(t, wire.ClientConfig{
 			Address: r.addr, User: user, Password: []byte("x"), TLSMode: wire.TLSRequired,
 		})
-		cancel()
 		if err != nil {
 			return n, err
 		}

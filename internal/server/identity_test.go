@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/wait"
 )
 
 // Connect attributes, as real programs send them.
@@ -60,25 +61,16 @@ func registerPayload(serverID uint32, host, user, password string) []byte {
 // the variables that replicas set.
 func replicaConn(r *rig, attributes map[string]string, statements ...string) *wire.Client {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
-	defer cancel()
-	c, err := wire.Dial(
-		ctx,
-		wire.ClientConfig{
-			Address:     r.addr,
-			User:        testUser,
-			Password:    []byte(testPassword),
-			TLSMode:     wire.TLSPreferred,
-			ReadTimeout: patience,
-			Attributes:  attributes,
-		},
-	)
+	c, err := tryLogin(r.t, wire.ClientConfig{
+		Address: r.addr, User: testUser, Password: []byte(testPassword), TLSMode: wire.TLSPreferred,
+		ReadTimeout: wait.Limit(), Attributes: attributes,
+	})
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() { _ = c.Close() })
 	for _, s := range append([]string{setCRC}, statements...) {
-		if _, err := c.Exec(ctx, s); err != nil {
+		if _, err := c.Exec(r.t.Context(), s); err != nil {
 			r.t.Fatal(err)
 		}
 	}
@@ -114,7 +106,7 @@ func TestLikeSource(t *testing.T) {
 			dumpPayload("binlog.000001", 4, 0, sourceID), ""},
 		"without attributes": {nil, []string{setCapability}, dumpPayload("binlog.000001", 4, 0, sourceID), ""},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
 			r, _ := madeRig(t, 1, 2, 100, func(c *Config) { c.CatchUp = time.Minute })
 			conn := replicaConn(r, c.attributes, c.set...)
 			lines := recordDump(
@@ -143,7 +135,9 @@ func TestLikeSource(t *testing.T) {
 }
 
 // TestLikeSourceInDoubt: a node that lags behind may still know an older source.
-func TestLikeSourceInDoubt(t *testing.T) {
+func TestLikeSourceInDoubt(t *testing.T) { virtual(t, testLikeSourceInDoubt) }
+
+func testLikeSourceInDoubt(t *testing.T) {
 	r, _, _ := laggingRig(t, "ON", never)
 	conn := replicaConn(r, attributesOf97, setUUID)
 	lines := recordDump(t, conn, dumpGTIDPayload("", 4, 0, 7, encodeSet(t, sourceUUID+":1-2")), nil).lines
@@ -156,15 +150,14 @@ func TestLikeSourceInDoubt(t *testing.T) {
 // have the server_id of kingbus, which is its source. Programs and other kingbus nodes get them
 // unchanged.
 func TestFormatServerID(t *testing.T) {
-	r, _ := madeRig(t, 2, 2, 100)
-	source, own := uint32(7), r.stream.Status().Identity.ServerID
-	byFile, byGTID := dumpPayload("binlog.000001", 4, flagNonBlock, 9), dumpGTIDPayload(
-		"", 4, flagNonBlock, 9, encodeSet(t, ""),
-	)
+	byFile := func(*rig) []byte { return dumpPayload("binlog.000001", 4, flagNonBlock, 9) }
+	byGTID := func(r *rig) []byte { return dumpGTIDPayload("", 4, flagNonBlock, 9, encodeSet(r.t, "")) }
+	fromEnd := func(r *rig) []byte { return dumpPayload("binlog.000002", uint32(r.size), flagNonBlock, 9) }
+	const source, own = false, true
 	for name, c := range map[string]struct {
 		attributes map[string]string
-		payload    []byte
-		want       uint32
+		payload    func(*rig) []byte
+		own        bool
 	}{
 		"9.7 by file":  {attributesOf97, byFile, own},
 		"9.7 by GTID":  {attributesOf97, byGTID, source},
@@ -172,11 +165,16 @@ func TestFormatServerID(t *testing.T) {
 		"CDC client":   {attributesOfCDC, byFile, source},
 		"kingbus":      {wire.ReplicaAttributes("mysqld", "9.7.4", ""), byFile, source},
 		"5.6 by file":  {attributesOf56, byFile, own},
-		"from its end": {attributesOf97, dumpPayload("binlog.000002", uint32(r.size), flagNonBlock, 9), own},
+		"from its end": {attributesOf97, fromEnd, own},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
+			r, _ := madeRig(t, 2, 2, 100)
+			want := uint32(7)
+			if c.own {
+				want = r.stream.Status().Identity.ServerID
+			}
 			formats := 0
-			for _, ev := range recordDump(t, replicaConn(r, c.attributes, setUUID), c.payload, nil).full {
+			for _, ev := range recordDump(t, replicaConn(r, c.attributes, setUUID), c.payload(r), nil).full {
 				h, err := binlog.ParseHeader(ev)
 				if err != nil {
 					t.Fatal(err)
@@ -186,8 +184,8 @@ func TestFormatServerID(t *testing.T) {
 				}
 				if h.Type == binlog.TypeFormatDescription {
 					formats++
-					if h.ServerID != c.want {
-						t.Errorf("server id %d, want %d", h.ServerID, c.want)
+					if h.ServerID != want {
+						t.Errorf("server id %d, want %d", h.ServerID, want)
 					}
 				}
 			}
@@ -198,11 +196,10 @@ func TestFormatServerID(t *testing.T) {
 	}
 }
 
-// TestFormerSource: a server that the stream followed before may replicate if it has all of its own
-// transactions that the stream has stored. It may also replicate if it has another server_id now,
-// because then it does not skip them.
-func TestFormerSource(t *testing.T) {
-	const formerID, newUUID = 7, "22222222-2222-2222-2222-222222222222"
+// switchedRig returns a rig that has followed one source, and follows another one now.
+func switchedRig(t *testing.T) *rig {
+	t.Helper()
+	const newUUID = "22222222-2222-2222-2222-222222222222"
 	r, _ := madeRig(t, 1, 4, 100) // transactions 1 to 4 of sourceUUID
 	u, err := gtid.ParseUUID(newUUID)
 	if err != nil {
@@ -219,6 +216,14 @@ func TestFormerSource(t *testing.T) {
 	)
 	r.begin(w, 2)
 	r.appendMade(w.Transaction(nil, 100))
+	return r
+}
+
+// TestFormerSource: a server that the stream followed before may replicate if it has all of its own
+// transactions that the stream has stored. It may also replicate if it has another server_id now,
+// because then it does not skip them.
+func TestFormerSource(t *testing.T) {
+	const formerID = 7
 	for name, c := range map[string]struct {
 		have     string
 		serverID uint32
@@ -230,8 +235,8 @@ func TestFormerSource(t *testing.T) {
 		"lacks one":          {sourceUUID + ":1-2:4", formerID, true},
 		"has another id now": {sourceUUID + ":1-3", 99, false},
 	} {
-		t.Run(name, func(t *testing.T) {
-			conn := replicaConn(r, attributesOf97, "SET @replica_uuid = '"+sourceUUID+"'")
+		runVirtual(t, name, func(t *testing.T) {
+			conn := replicaConn(switchedRig(t), attributesOf97, "SET @replica_uuid = '"+sourceUUID+"'")
 			if _, err := conn.Do(t.Context(), registerPayload(c.serverID, "", "", "")); err != nil {
 				t.Fatal(err)
 			}
@@ -286,21 +291,11 @@ func TestMoreThanSource(t *testing.T) {
 		"purged, and no answer": {":1:3-9", has(sourceUUID + ":1-12"), caughtUp,
 			"1236 (HY000): Cannot replicate because the source purged required binary logs.", ""},
 	} {
-		t.Run(name, func(t *testing.T) {
-			r, _, _ := laggingRig(t, "ON", c.catchUp, func(cfg *Config) {
-				if cfg.Source = c.source; c.want == sure { // the other cases wait until CatchUp ends
-					cfg.CatchUp = patience
-				}
-			})
+		runVirtual(t, name, func(t *testing.T) {
+			r, _, _ := laggingRig(t, "ON", c.catchUp, func(cfg *Config) { cfg.Source = c.source })
 			request := dumpGTIDPayload("", 4, 0, 9, encodeSet(t, sourceUUID+c.have))
-			var lines []string
-			var last string
-			// CatchUp can end before the source is asked. The replica then tries again.
-			eventually(t, "a question to the source", func() bool {
-				lines = recordDump(t, replicaConn(r, attributesOf97, setUUID), request, nil).lines
-				last = lines[len(lines)-2]
-				return !strings.Contains(last, "whether the source has them (context deadline exceeded)")
-			})
+			lines := recordDump(t, replicaConn(r, attributesOf97, setUUID), request, nil).lines
+			last := lines[len(lines)-2]
 			if !strings.HasPrefix(last, "MySQL error "+c.want) || !strings.Contains(last, c.reason) {
 				t.Errorf("got %q, want %q and %q", lines, c.want, c.reason)
 			}
@@ -338,10 +333,10 @@ func TestOldTransactions(t *testing.T) {
 		"another server's mode": {attributesOf97, "OFF",
 			func(context.Context) (stream.SourceNow, error) { return stream.SourceNow{GTIDMode: "OFF"}, nil }, false},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
 			r, _, _ := laggingRig(
 				t, c.known, func(context.Context) error { return nil },
-				func(cfg *Config) { cfg.Source, cfg.CatchUp = c.source, patience },
+				func(cfg *Config) { cfg.Source = c.source },
 			)
 			lines := recordDump(
 				t, replicaConn(r, c.attributes, setUUID), dumpPayload("binlog.000001", 4, flagNonBlock, 9),
@@ -362,7 +357,9 @@ func TestOldTransactions(t *testing.T) {
 
 // TestWaitsFor: while a replica is held, the status says what it waits for. When it is served, it
 // no longer counts as refused.
-func TestWaitsFor(t *testing.T) {
+func TestWaitsFor(t *testing.T) { virtual(t, testWaitsFor) }
+
+func testWaitsFor(t *testing.T) {
 	asked := make(chan struct{}, 100)
 	r, w, _ := laggingRig(t, "ON", func(context.Context) error { return nil }, func(cfg *Config) {
 		cfg.CatchUp = time.Minute
@@ -386,15 +383,7 @@ func TestWaitsFor(t *testing.T) {
 			"but kingbus has not received them yet",
 		sourceUUID,
 	)
-	for deadline := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
-		if now := r.server.Replicas(); len(now) == 1 && now[0].WaitsFor == want &&
-			now[0].State == "finding its place" {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("replicas: %+v, want %q", r.server.Replicas(), want)
-		}
-	}
+	r.awaitDump(want, func(d ReplicaStatus) bool { return d.WaitsFor == want && d.State == "finding its place" })
 	r.appendMade(w.Transaction(nil, 100))
 	if got := <-lines; !strings.HasPrefix(got[len(got)-2], "EOF") {
 		t.Errorf("got %q", got)

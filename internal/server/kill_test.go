@@ -26,7 +26,9 @@ func killingClock(victim *atomic.Pointer[session]) func() time.Time {
 
 // TestKillBeforeWait: KILL QUERY ends a statement that SHOW PROCESSLIST shows, but that has not
 // begun to wait yet.
-func TestKillBeforeWait(t *testing.T) {
+func TestKillBeforeWait(t *testing.T) { virtual(t, testKillBeforeWait) }
+
+func testKillBeforeWait(t *testing.T) {
 	var victim atomic.Pointer[session]
 	r, _ := madeRig(t, 1, 1, 100, func(cfg *Config) { cfg.Now = killingClock(&victim) })
 	c := r.dial()

@@ -34,7 +34,9 @@ func (r *leavingReader) Close() error {
 
 // TestLeavingReplica: retention keeps binlog for a replica that has disconnected, but not for one
 // whose session an operator has ended.
-func TestLeavingReplica(t *testing.T) {
+func TestLeavingReplica(t *testing.T) { virtual(t, testLeavingReplica) }
+
+func testLeavingReplica(t *testing.T) {
 	ends := make(chan string, 1)
 	r, _ := madeRig(t, 1, 1, 100, func(c *Config) { c.Stream = leaving{c.Stream, ends} })
 	for end, want := range map[string]string{"": "may come back", "KILL %d": "closed", "KILL QUERY %d": "closed"} {

@@ -12,35 +12,28 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/stream"
+	"kingbus/test/kit/wait"
 )
 
 // loginTo returns the configuration of a client that logs in to the rig from an address.
 func loginTo(r *rig, password string, from byte) wire.ClientConfig {
 	return wire.ClientConfig{
 		Address: r.addr, User: testUser, Password: []byte(password), TLSMode: wire.TLSRequired,
-		ConnectTimeout: patience,
-		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 1, from)}}
-			return d.DialContext(ctx, network, address)
-		},
+		ConnectTimeout: wait.Limit(), Dial: dialer(r.t, fmt.Sprint("127.0.1.", from)),
 	}
 }
 
 // dialFrom connects from 127.0.1.address.
 func dialFrom(t *testing.T, r *rig, address byte) net.Conn {
 	t.Helper()
-	nc, err := loginTo(r, "", address).Dial(t.Context(), "tcp", r.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = nc.Close() })
-	return nc
+	return dialSilent(t, fmt.Sprint("127.0.1.", address), r.addr)
 }
 
 // TestSharedAddress: clients with one address guess passwords and keep connections open. Another
 // client with the same address and the right password must be able to log in.
-func TestSharedAddress(t *testing.T) {
+func TestSharedAddress(t *testing.T) { virtual(t, testSharedAddress) }
+
+func testSharedAddress(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.MaxConnections = 40 })
 	ctx, cancel := context.WithCancel(t.Context())
 	var attackers sync.WaitGroup
@@ -57,9 +50,9 @@ func TestSharedAddress(t *testing.T) {
 			}
 		})
 	}
-	r.await("penalties", func(stream.Status) bool { return r.server.Counters().FailedLogins > 10 })
+	r.awaitCounters("penalties", func(n Counters) bool { return n.FailedLogins > 10 })
 	for i := range 5 {
-		c, err := wire.Dial(t.Context(), loginTo(r, testPassword, 1))
+		c, err := tryLogin(t, loginTo(r, testPassword, 1))
 		if err != nil {
 			t.Fatalf("login %d: %v", i, err)
 		}
@@ -70,40 +63,11 @@ func TestSharedAddress(t *testing.T) {
 	}
 }
 
-// awaitedConn is the server's end of a connection. It reports when the server waits for the client.
-type awaitedConn struct {
-	net.Conn
-	awaited func()
-}
-
-func (c awaitedConn) Read(p []byte) (int, error) {
-	c.awaited()
-	return c.Conn.Read(p)
-}
-
-// dialAwaited is dialFrom, but returns only when the server waits for the login. The greeting does
-// not show that, because the server's goroutine may stall after it.
-func dialAwaited(t *testing.T, r *rig, address byte) net.Conn {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	nc := dialFrom(t, &rig{addr: l.Addr().String()}, address)
-	accepted, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var awaited atomic.Bool
-	r.server.admit(r.server.ctx, awaitedConn{accepted, func() { awaited.Store(true) }}, new(sync.WaitGroup))
-	eventually(t, "the server's first read", awaited.Load)
-	return nc
-}
-
 // TestEvict: a new connection can evict connections that have not logged in. Logged-in connections
 // stay.
-func TestEvict(t *testing.T) {
+func TestEvict(t *testing.T) { virtual(t, testEvict) }
+
+func testEvict(t *testing.T) {
 	r := newRig(t, func(c *Config) {
 		c.MaxConnections = 37 // and 3 for administrators
 		c.HandshakeTimeout = time.Hour
@@ -111,9 +75,10 @@ func TestEvict(t *testing.T) {
 	first := r.dial()
 	refused := func(n uint64) { // a connection is counted when its goroutine starts
 		t.Helper()
-		r.await(fmt.Sprint(n, " refusals"), func(stream.Status) bool { return r.server.Counters().Refused == n })
+		r.awaitCounters(fmt.Sprint(n, " refusals"), func(c Counters) bool { return c.Refused == n })
 	}
-	oldest := dialAwaited(t, r, 1)
+	oldest := dialFrom(t, r, 1)
+	time.Sleep(time.Millisecond) // the server waits longest for this client
 	for i := 1; i < 39; i++ {
 		nc := dialFrom(t, r, byte(1+i%4))
 		if _, err := nc.Read(make([]byte, 1)); err != nil { // the greeting
@@ -138,7 +103,7 @@ func TestEvict(t *testing.T) {
 		r.dial()
 	}
 	refused(36)
-	if _, err := wire.Dial(t.Context(), loginTo(r, testPassword, 9)); !wire.IsCode(err, wire.ErConCount) {
+	if _, err := tryLogin(t, loginTo(r, testPassword, 9)); !wire.IsCode(err, wire.ErConCount) {
 		t.Errorf("one more than may log in: %v", err)
 	}
 }
@@ -160,7 +125,9 @@ func (c *heldConn) Write(p []byte) (int, error) {
 
 // TestBurst: many new connections from other addresses must not evict a client in the middle of its
 // login, and must not keep other clients out.
-func TestBurst(t *testing.T) {
+func TestBurst(t *testing.T) { virtual(t, testBurst) }
+
+func testBurst(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.MaxConnections = 40 })
 	held := &heldConn{held: make(chan struct{}), release: make(chan struct{})}
 	release := sync.OnceFunc(func() { close(held.release) })
@@ -173,7 +140,7 @@ func TestBurst(t *testing.T) {
 			held.Conn, err = dial(ctx, network, address)
 			return held, err
 		}
-		c, err := wire.Dial(t.Context(), cfg)
+		c, err := tryLogin(t, cfg)
 		if err == nil {
 			err = errors.Join(c.Ping(t.Context()), c.Close())
 		}
@@ -204,26 +171,28 @@ func TestBurst(t *testing.T) {
 // TestUnprovedPassword: a client is asked for the password itself, and disconnects. It may have
 // learned that its first answer was wrong. So this counts as a failed login, also for a user that
 // does not exist. Otherwise the delays would show which users exist.
-func TestUnprovedPassword(t *testing.T) {
+func TestUnprovedPassword(t *testing.T) { virtual(t, testUnprovedPassword) }
+
+func testUnprovedPassword(t *testing.T) {
 	for _, user := range []string{testUser, "nobody"} {
 		r := newRig(t)
 		cfg := loginTo(r, "wrong", 1)
 		cfg.User, cfg.TLSMode = user, wire.TLSDisabled
 		for range 200 { // some unknown users are asked for another plugin, too
-			if _, err := wire.Dial(t.Context(), cfg); errors.Is(err, wire.ErrInsecurePassword) {
+			if _, err := tryLogin(t, cfg); errors.Is(err, wire.ErrInsecurePassword) {
 				break
 			}
 			cfg.User += "x"
 		}
 		for range 3 {
-			if _, err := wire.Dial(t.Context(), cfg); !errors.Is(err, wire.ErrInsecurePassword) {
+			if _, err := tryLogin(t, cfg); !errors.Is(err, wire.ErrInsecurePassword) {
 				t.Fatal(err)
 			}
 		}
-		r.await("the count", func(stream.Status) bool { return r.server.Counters().FailedLogins >= 4 })
+		r.awaitCounters("the count", func(n Counters) bool { return n.FailedLogins >= 4 })
 		cfg.TLSMode = wire.TLSRequired
 		began := time.Now()
-		if _, err := wire.Dial(t.Context(), cfg); !wire.IsCode(err, wire.ErAccessDenied) {
+		if _, err := tryLogin(t, cfg); !wire.IsCode(err, wire.ErAccessDenied) {
 			t.Error(err)
 		}
 		if took := time.Since(began); took < 500*time.Millisecond {
@@ -234,7 +203,9 @@ func TestUnprovedPassword(t *testing.T) {
 
 // TestEvictRefreshing: wrong passwords that wait for the latest accounts must not keep out a client with
 // the right password from the same address.
-func TestEvictRefreshing(t *testing.T) {
+func TestEvictRefreshing(t *testing.T) { virtual(t, testEvictRefreshing) }
+
+func testEvictRefreshing(t *testing.T) {
 	var waiting atomic.Int32
 	r := newRig(t, func(c *Config) {
 		c.MaxConnections = 2
@@ -257,7 +228,10 @@ func TestEvictRefreshing(t *testing.T) {
 			_, _ = wire.Dial(ctx, cfg)
 		})
 	}
-	eventually(t, "all places to be taken", func() bool { return int(waiting.Load()) == places })
+	wait.For(t, "all places to be taken", func() error {
+		n := int(waiting.Load())
+		return wait.That(n == places, "%d of %d are taken", n, places)
+	})
 	c, err := wire.Dial(ctx, loginTo(r, testPassword, 1))
 	if err != nil {
 		t.Fatal(err)

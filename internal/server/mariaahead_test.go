@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/wait"
 )
 
 // madeMaria returns a rig with one file of a MariaDB, in which 0-7-11 to 0-7-13 follow 0-7-10. more adds
@@ -84,24 +84,18 @@ func TestMariaAhead(t *testing.T) {
 		},
 		"purged": {func(*Config) {}, "", "1236 (HY000): Could not find GTID state requested by slave"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			r, _ := madeMaria(t, tc.source, func(c *Config) {
-				if strings.HasPrefix(tc.want, "1236") { // CatchUp must not end before the source is asked
-					c.CatchUp = patience
-				}
-			})
+		runVirtual(t, name, func(t *testing.T) {
+			r, _ := madeMaria(t, tc.source)
 			if got := askMaria(t, r, tc.have); !strings.HasPrefix(got, "MySQL error "+tc.want) {
 				t.Errorf("got %s, want %s", got, tc.want)
 			}
 		})
 	}
-	t.Run("it arrives", func(t *testing.T) {
-		r, more := madeMaria(t, func(c *Config) { c.CatchUp = patience })
+	runVirtual(t, "it arrives", func(t *testing.T) {
+		r, more := madeMaria(t, func(c *Config) { c.CatchUp = wait.Limit() })
 		got := make(chan string, 1)
 		go func() { got <- askMaria(t, r, "0-7-14") }()
-		for len(r.server.Replicas()) == 0 || r.server.Replicas()[0].WaitsFor == "" {
-			time.Sleep(time.Millisecond)
-		}
+		r.awaitDump("a dump that waits", func(d ReplicaStatus) bool { return d.WaitsFor != "" })
 		more(mariaGTID(0, 7, 14), mariaGTID(0, 7, 15))
 		if got := <-got; strings.Count(got, "\nGtid ") != 1 || !strings.Contains(got, "EOF") {
 			t.Errorf("got %s, want one transaction", got)
@@ -111,7 +105,9 @@ func TestMariaAhead(t *testing.T) {
 
 // TestMariaPurged: a replica may be at a GTID that was purged, if it was the last one. It lacks purged
 // transactions if it was not, or if the replica does not have the domain.
-func TestMariaPurged(t *testing.T) {
+func TestMariaPurged(t *testing.T) { virtual(t, testMariaPurged) }
+
+func testMariaPurged(t *testing.T) {
 	r, _ := madeMaria(t)
 	for have, want := range map[string]string{
 		"0-7-10": "Rotate", "0-7-13": "Rotate", "0-7-10,5-5-5": "Rotate",
@@ -125,7 +121,9 @@ func TestMariaPurged(t *testing.T) {
 
 // TestMariaUnknownDomain: the binlog gets a domain that the replica has from another source. The replica
 // connects again, and then the source says whether it has the replica's GTID.
-func TestMariaUnknownDomain(t *testing.T) {
+func TestMariaUnknownDomain(t *testing.T) { virtual(t, testMariaUnknownDomain) }
+
+func testMariaUnknownDomain(t *testing.T) {
 	r, more := madeMaria(t)
 	c := r.dial()
 	play(t, c, []step{
@@ -137,9 +135,7 @@ func TestMariaUnknownDomain(t *testing.T) {
 		tr, _ := readDump(c, dumpPayload("", 4, 0, 99), nil)
 		got <- tr
 	}()
-	for len(r.server.Replicas()) == 0 || r.server.Replicas()[0].Sent.File == "" {
-		time.Sleep(time.Millisecond)
-	}
+	r.awaitDump("a dump that has begun", func(d ReplicaStatus) bool { return d.Sent.File != "" })
 	more(mariaGTID(0, 7, 14), mariaGTID(5, 5, 1))
 	if got := strings.Join((<-got).lines, "\n"); strings.Count(got, "\nGtid ") != 1 || !strings.Contains(got, "1053") {
 		t.Errorf("got %s, want one transaction, and to try again", got)
@@ -157,7 +153,9 @@ func (r requests) Start(d *hook.Dump) (hook.Transmission, error) {
 // TestMariaRequestAcknowledges: the request of a semi-sync replica is an acknowledgement if the
 // replica has all transactions. Its position names only the last server, although there may have
 // been others in the domain.
-func TestMariaRequestAcknowledges(t *testing.T) {
+func TestMariaRequestAcknowledges(t *testing.T) { virtual(t, testMariaRequestAcknowledges) }
+
+func testMariaRequestAcknowledges(t *testing.T) {
 	seen := make(requests, 1)
 	r, more := madeMaria(t, func(c *Config) { c.Hooks.Transmit = []hook.Transmit{seen} })
 	more(mariaGTID(0, 8, 14), mariaGTID(0, 8, 15))

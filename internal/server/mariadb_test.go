@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"fmt"
 	"net"
 	"os"
@@ -10,12 +11,15 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // Tests with MariaDB as source and as replica, by file and position.
 
-// newMariaRecording returns a MariaDB server with some binlog files.
-func newMariaRecording(t *testing.T, flavour mysqltest.Flavour, args ...string) *recording {
+// newMariaRecording returns a MariaDB server with some binlog files. next begins the last one.
+func newMariaRecording(
+	t *testing.T, flavour mysqltest.Flavour, next func(*recording, *testing.T), args ...string,
+) *recording {
 	t.Helper()
 	rec := &recording{inst: mysqltest.Start(t, mysqltest.Options{Name: "source", Flavour: flavour, Args: args})}
 	if err := rec.inst.CreateUser(
@@ -64,26 +68,28 @@ func newMariaRecording(t *testing.T, flavour mysqltest.Flavour, args ...string) 
 				"'b'; XA PREPARE 'much longer', 'b'; XA COMMIT 'much longer', 'b'",
 		)
 	}
-	if err := rec.inst.Restart(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	next(rec, t)
 	exec(t, rec.inst, "INSERT INTO d.t (b) VALUES ('last')")
 	// MariaDB writes a checkpoint at a time of its own choice.
 	rec.settle(t)
 	return rec
 }
 
-// settle waits until the files no longer grow, and reads them.
+// settle waits until the files no longer grow, and reads them. The last checkpoint names its own
+// file.
 func (rec *recording) settle(t *testing.T) {
 	t.Helper()
-	for last := -1; ; {
+	wait.For(t, "the last checkpoint", func() error {
 		rec.reload(t)
-		content := rec.files[rec.names[len(rec.names)-1]]
-		if len(content) == last && len(positions(t, content, binlog.TypeMariaBinlogCheckpoint)) > 0 {
-			return
+		name := rec.names[len(rec.names)-1]
+		for _, at := range positions(t, rec.files[name], binlog.TypeMariaBinlogCheckpoint) {
+			const nameAt = binlog.HeaderSize + 4 // behind its length
+			if bytes.HasPrefix(rec.files[name][at+nameAt:], []byte(name)) {
+				return nil
+			}
 		}
-		last = len(content)
-	}
+		return fmt.Errorf("%s has no checkpoint with its own name", name)
+	})
 }
 
 // TestMariaConformance compares kingbus with the MariaDB server whose binlog it has.
@@ -91,7 +97,7 @@ func TestMariaConformance(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		for _, checksum := range []string{"CRC32", "NONE"} {
 			t.Run(string(flavour)+" "+checksum, func(t *testing.T) {
-				rec := newMariaRecording(t, flavour, "--binlog-checksum="+checksum)
+				rec := newMariaRecording(t, flavour, (*recording).restart, "--binlog-checksum="+checksum)
 				r := newRig(t)
 				rec.feed(r, 1<<16)
 				for _, c := range rec.mariaCases(t) {
@@ -177,7 +183,7 @@ func (rec *recording) mariaCases(t *testing.T) []conformanceCase {
 // connection), started and restarted. At the end, they must have the source's tables.
 func TestMariaReplica(t *testing.T) {
 	for _, source := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
-		rec := newMariaRecording(t, source)
+		rec := newMariaRecording(t, source, (*recording).restart)
 		for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 			t.Run(fmt.Sprint(flavour, " under ", source), func(t *testing.T) { testMariaReplica(t, rec, flavour) })
 		}
@@ -212,14 +218,13 @@ func testMariaReplica(t *testing.T, rec *recording, flavour mysqltest.Flavour) {
 	)
 	at := func() {
 		t.Helper()
-		awaitReplica(t, replica, "Exec_Master_Log_Pos", func(s string) bool { return s == fmt.Sprint(r.size) })
+		awaitReplica(t, replica, "Exec_Master_Log_Pos", fmt.Sprint(r.size))
 	}
 	at()
 	equalTables(t, rec.inst, replica)
-	if st := r.server.Replicas(); len(st) != 1 || st[0].UUID != "" || st[0].ServerID != replica.ServerID ||
-		st[0].Mode != "position" {
-		t.Errorf("Replicas: %+v", st)
-	}
+	r.awaitDump("the replica's status", func(d ReplicaStatus) bool {
+		return d.UUID == "" && d.ServerID == replica.ServerID && d.Mode == "position"
+	})
 	exec(t, replica, "STOP SLAVE")
 	waitReplicas(t, r, 0)
 	rec.more(r, "INSERT INTO d.t (b) VALUES ('while stopped')")
@@ -261,7 +266,7 @@ func (r *rig) changeMaster(more string) string {
 func TestMariaTools(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
-			rec := newMariaRecording(t, flavour)
+			rec := newMariaRecording(t, flavour, (*recording).flush)
 			r := newRig(t)
 			rec.feed(r, 1<<16)
 			host, port, _ := net.SplitHostPort(r.addr)

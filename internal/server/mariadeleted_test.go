@@ -13,7 +13,9 @@ import (
 // TestMariaDeletedDomain: after FLUSH BINARY LOGS DELETE_DOMAIN_ID, the position of a dump no
 // longer names the domain. A replica with these data must not get the domain again. One that is
 // older must get it.
-func TestMariaDeletedDomain(t *testing.T) {
+func TestMariaDeletedDomain(t *testing.T) { virtual(t, testMariaDeletedDomain) }
+
+func testMariaDeletedDomain(t *testing.T) {
 	r := newRig(t)
 	r.follow(stream.Source{
 		ServerID: 7, Version: binlogtest.MariaVersion, Variables: map[string]string{"binlog_checksum": "CRC32"},

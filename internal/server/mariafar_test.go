@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"slices"
 	"strconv"
 	"testing"
@@ -42,7 +41,7 @@ func (r farReader) Next() (stream.Chunk, error) {
 func TestMariaHeartbeatsBeyond4GiB(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
-			rec := newMariaGTIDs(t, flavour)
+			rec := newMariaGTIDs(t, flavour, (*recording).flush)
 			r := newRig(t, func(c *Config) { c.Stream = farStream{c.Stream} })
 			rec.feed(r, 1<<16)
 			replica := mysqltest.Start(t, mysqltest.Options{Name: "replica", Flavour: flavour})
@@ -60,16 +59,5 @@ func TestMariaHeartbeatsBeyond4GiB(t *testing.T) {
 				t.Errorf("status %q", got)
 			}
 		})
-	}
-}
-
-// awaitValue waits until a query returns a value.
-func awaitValue(t *testing.T, inst *mysqltest.Instance, query, want string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	if rows, err := inst.Await(ctx, query, func(rows [][]string) bool { return rows[0][0] == want }); err != nil {
-		t.Fatalf("%s: %q, %v, want %s; status %q", query, rows, err, want,
-			replicaStatus(t, inst, "Slave_IO_Running", "Last_IO_Error", "Last_SQL_Error", "Read_Master_Log_Pos"))
 	}
 }

@@ -16,11 +16,12 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // newMariaGTIDs returns a MariaDB server whose binlog has GTIDs of several domains and servers, and a
-// gap in a sequence.
-func newMariaGTIDs(t *testing.T, flavour mysqltest.Flavour) *recording {
+// gap in a sequence. next begins the last file.
+func newMariaGTIDs(t *testing.T, flavour mysqltest.Flavour, next func(*recording, *testing.T)) *recording {
 	t.Helper()
 	rec := &recording{inst: mysqltest.Start(t, mysqltest.Options{Name: "source", Flavour: flavour})}
 	if err := rec.inst.CreateUser(
@@ -48,9 +49,7 @@ func newMariaGTIDs(t *testing.T, flavour mysqltest.Flavour) *recording {
 	} {
 		exec(t, rec.inst, statements)
 	}
-	if err := rec.inst.Restart(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	next(rec, t)
 	exec(t, rec.inst, insert+"SET gtid_domain_id = 1;"+insert)
 	rec.settle(t)
 	return rec
@@ -81,7 +80,7 @@ func (rec *recording) mariaGTIDs(t *testing.T) (out []gtid.GTID) {
 func TestMariaGTIDConformance(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
-			rec := newMariaGTIDs(t, flavour)
+			rec := newMariaGTIDs(t, flavour, (*recording).restart)
 			rigs := map[string]*rig{}
 			for name, limit := range map[string]int{"small runs": 1, "large runs": 1 << 20} {
 				rigs[name] = newRig(t, func(c *Config) { c.Source, c.CatchUp = rec.nowMaria, time.Minute })
@@ -206,7 +205,7 @@ func (rec *recording) mariaGTIDCases(t *testing.T) (out []conformanceCase) {
 func TestMariaPositions(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
-			rec := newMariaGTIDs(t, flavour)
+			rec := newMariaGTIDs(t, flavour, (*recording).restart)
 			r := newRig(t)
 			rec.feed(r, 1)
 			source, kingbus := dial(t, rec.inst.Addr(), testUser, testPassword, 0), r.dial()
@@ -264,7 +263,7 @@ func TestMariaPositions(t *testing.T) {
 // must have the source's tables and position.
 func TestMariaGTIDReplica(t *testing.T) {
 	for _, source := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
-		rec := newMariaGTIDs(t, source)
+		rec := newMariaGTIDs(t, source, (*recording).restart)
 		for flavour, mode := range map[mysqltest.Flavour]string{
 			mysqltest.MariaDB1011: "conservative", mysqltest.MariaDB118: "optimistic",
 		} {
@@ -288,21 +287,22 @@ func testMariaGTIDReplica(t *testing.T, rec *recording, flavour mysqltest.Flavou
 	has := func() {
 		t.Helper()
 		want := r.stream.Status().Position
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		defer cancel()
-		if _, err := replica.Await(ctx, "SELECT @@GLOBAL.gtid_slave_pos", func(rows [][]string) bool {
-			at, err := gtid.ParsePosition(rows[0][0])
-			return err == nil && at.Equal(want)
-		}); err != nil {
-			t.Fatalf("%v, want %s; status %q", err, want, replicaStatus(t, replica, "Slave_IO_Running",
-				"Slave_SQL_Running", "Last_IO_Error", "Last_SQL_Error", "Using_Gtid", "Gtid_IO_Pos"))
-		}
+		wait.For(t, "position "+want.String(), func() error {
+			text, err := replica.QueryValue(t.Context(), "SELECT @@GLOBAL.gtid_slave_pos")
+			if err != nil {
+				return wait.Abort(err)
+			}
+			if at, err := gtid.ParsePosition(text); err != nil || at.Equal(want) {
+				return err
+			}
+			return fmt.Errorf("the replica is at %s; %s", text, replicaState(t, replica))
+		})
 	}
 	has()
 	equalTables(t, rec.inst, replica)
-	if st := r.server.Replicas(); len(st) != 1 || st[0].ServerID != replica.ServerID || st[0].Mode != "gtid" {
-		t.Errorf("Replicas: %+v", st)
-	}
+	r.awaitDump("the replica's status", func(d ReplicaStatus) bool {
+		return d.ServerID == replica.ServerID && d.Mode == "gtid"
+	})
 
 	exec(t, replica, "STOP SLAVE")
 	waitReplicas(t, r, 0)
@@ -311,8 +311,8 @@ func testMariaGTIDReplica(t *testing.T, rec *recording, flavour mysqltest.Flavou
 	until := r.stream.Status().Position
 	rec.more(r, "INSERT INTO d.t (b) VALUES ('after it'); INSERT INTO d.t (b) VALUES ('after it')")
 	exec(t, replica, fmt.Sprintf("START SLAVE UNTIL master_gtid_pos = '%s'", until))
-	awaitReplica(t, replica, "Slave_SQL_Running", func(s string) bool { return s == "No" })
-	awaitReplica(t, replica, "Slave_IO_Running", func(s string) bool { return s == "No" })
+	awaitReplica(t, replica, "Slave_SQL_Running", "No")
+	awaitReplica(t, replica, "Slave_IO_Running", "No")
 	got, err := replica.QueryValue(t.Context(), "SELECT @@GLOBAL.gtid_slave_pos")
 	if err != nil || got != until.String() {
 		t.Errorf("until: at %s, %v, want %s", got, err, until)

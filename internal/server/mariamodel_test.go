@@ -10,14 +10,16 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/seed"
 )
 
 // TestMariaGTIDStreams: in random binlogs of MariaDB, a client gets exactly the transactions that it lacks in
 // each domain, up to its UNTIL position.
 func TestMariaGTIDStreams(t *testing.T) {
-	for seed := range uint64(6) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			random := rand.New(rand.NewPCG(seed, 1))
+	first := seed.Of(t)
+	for i := range uint64(6) {
+		runVirtual(t, fmt.Sprint("seed ", first-1+i), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(first-1+i, 1))
 			r := newRig(t)
 			r.follow(stream.Source{
 				ServerID: 7, Version: binlogtest.MariaVersion, Variables: map[string]string{"binlog_checksum": "CRC32"},
@@ -27,7 +29,7 @@ func TestMariaGTIDStreams(t *testing.T) {
 				have, until := randomPosition(all, random), randomPosition(all, random)
 				ends := random.IntN(2) == 0
 				want := lacking(all, have, until, ends)
-				c := r.dial()
+				c := r.dialPlain()
 				play(t, c, []step{
 					{setCRC, "OK"}, {"SET @mariadb_slave_capability = 4", "OK"},
 					{fmt.Sprintf("SET @slave_connect_state = '%s'", have), "OK"},

@@ -12,7 +12,7 @@ import (
 // TestMariaOutOfOrder: the sequence of a domain goes back. A replica with gtid_strict_mode stops at
 // the same transaction and with the same error, whether it follows kingbus or the source.
 func TestMariaOutOfOrder(t *testing.T) {
-	rec := newMariaGTIDs(t, mysqltest.MariaDB118)
+	rec := newMariaGTIDs(t, mysqltest.MariaDB118, (*recording).flush)
 	r := newRig(t)
 	rec.feed(r, 1<<16)
 	last := r.stream.Status().Position
@@ -24,7 +24,7 @@ func TestMariaOutOfOrder(t *testing.T) {
 	var refusals []string
 	for _, move := range []string{"DO 0", fmt.Sprintf("CHANGE MASTER TO MASTER_PORT=%d", rec.inst.Port)} {
 		exec(t, replica, move+"; START SLAVE")
-		awaitReplica(t, replica, "Slave_SQL_Running", func(s string) bool { return s == "No" })
+		awaitReplica(t, replica, "Slave_SQL_Running", "No")
 		refusal := strings.Join(replicaStatus(t, replica, "Last_SQL_Errno", "Last_SQL_Error"), " ")
 		refusals = append(refusals, refusal)
 		text, err := replica.QueryValue(t.Context(), "SELECT @@GLOBAL.gtid_slave_pos")

@@ -15,8 +15,8 @@ import (
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/reads"
-	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // arg is a value for a parameter: its type in COM_STMT_EXECUTE, and its bytes. nil means NULL.
@@ -467,7 +467,9 @@ func TestPreparedOdd(t *testing.T) {
 }
 
 // TestPreparedBounds: the limits of a session, and what frees the memory.
-func TestPreparedBounds(t *testing.T) {
+func TestPreparedBounds(t *testing.T) { virtual(t, testPreparedBounds) }
+
+func testPreparedBounds(t *testing.T) {
 	r := newRig(t)
 	c := r.dial()
 	var list []*prepared
@@ -545,7 +547,9 @@ func (r *rig) heldFor(use budget.Use) int64 {
 
 // TestPreparedBudget: prepared statements count with their allocated memory. It is given back when
 // a statement is closed, when its values have been used, and at the end of a session.
-func TestPreparedBudget(t *testing.T) {
+func TestPreparedBudget(t *testing.T) { virtual(t, testPreparedBudget) }
+
+func testPreparedBudget(t *testing.T) {
 	r := newRig(t)
 	count := &r.server.prepared
 	holds := func(c *wire.Client, what string, n, bytes int64) { // the ping waits for commands without an answer
@@ -606,8 +610,9 @@ func TestPreparedBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = a.Close()
-	r.await("the end of the session", func(stream.Status) bool {
-		return count.Load() == 0 && r.heldFor(budget.Statements) == 0
+	wait.For(t, "the end of the session", func() error {
+		n, held := count.Load(), r.heldFor(budget.Statements)
+		return wait.That(n == 0 && held == 0, "%d statements hold %d bytes", n, held)
 	})
 	if _, err := prepare(t, b, "SELECT 1"); err != nil {
 		t.Fatal(err)
@@ -620,7 +625,9 @@ func TestPreparedBudget(t *testing.T) {
 
 // TestRefusedMemory: a client that wants more memory than is left gets MySQL's error, and its
 // session ends.
-func TestRefusedMemory(t *testing.T) {
+func TestRefusedMemory(t *testing.T) { virtual(t, testRefusedMemory) }
+
+func testRefusedMemory(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Memory = budget.New(0) }) // statements have little of their own
 	other := r.server.cfg.Memory.Client()
 	defer other.Close()
@@ -681,9 +688,7 @@ func TestRefusedMemory(t *testing.T) {
 			t.Errorf("%s: the session continues", what)
 		}
 		_ = c.Close()
-		r.await("the memory of the session", func(stream.Status) bool {
-			return r.server.cfg.Memory.Status().ClientsUsed == st.Clients-st.Clients/4-left
-		})
+		r.awaitMemory(st.Clients - st.Clients/4 - left)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/reads"
+	"kingbus/test/kit/wait"
 )
 
 // failingLook is a connection to a read server. While instead is set, the server gets that statement
@@ -65,12 +66,12 @@ func (r *readsRig) lookEnds(t *testing.T, statement, code string) {
 	for client, sql := range map[*wire.Client]string{
 		c: "SELECT id FROM shop.orders", node.dial(): "SHOW CREATE TABLE shop.orders",
 	} {
-		eventually(t, "the error of the server", func() bool {
+		wait.For(t, "the error of the server", func() error {
 			got := says(t, client, sql)
 			if got == "OK" {
 				t.Fatalf("%s is answered by a server that may be behind", sql)
 			}
-			return strings.Contains(got, code)
+			return wait.That(strings.Contains(got, code), "got %s, want %s", got, code)
 		})
 	}
 }

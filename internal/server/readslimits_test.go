@@ -3,11 +3,12 @@ package server
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/wait"
 )
 
 // says returns the error of a statement, or OK.
@@ -110,19 +111,25 @@ func (r *readsRig) privileges(t *testing.T) {
 	}
 }
 
+// clearGeneralLog lets later tests use a server that has logged statements.
+const clearGeneralLog = "SET GLOBAL general_log = OFF; SET sql_log_bin = 0; TRUNCATE mysql.general_log"
+
 // refused: statements that could write, wait or read files never reach the read server.
 func (r *readsRig) refused(t *testing.T) {
 	exec(t, r.inst, "SET GLOBAL log_output = 'TABLE'; SET GLOBAL general_log = ON")
+	defer exec(t, r.inst, clearGeneralLog)
+	file := "'" + filepath.Join(t.TempDir(), "x") + "'"
 	c := r.as(t, "data")
 	bad := []string{
 		"DELETE FROM shop.orders", "/*!50000 DELETE */ FROM shop.orders", "SELECT 1 /*!; DELETE FROM shop.orders */",
-		"WITH x AS (SELECT 1) DELETE FROM shop.orders", "SELECT * FROM shop.orders INTO OUTFILE '/tmp/x'",
+		"WITH x AS (SELECT 1) DELETE FROM shop.orders", "SELECT * FROM shop.orders INTO OUTFILE " + file,
 		"SELECT * FROM shop.orders INTO @a", "SELECT * FROM shop.orders FOR UPDATE",
 		"SELECT GET_LOCK('x', 1) FROM shop.orders", "SELECT SLEEP(1) FROM shop.orders",
 		"SELECT BENCHMARK(1000, 1) FROM shop.orders", "SELECT shop.f() FROM shop.orders",
 		"EXPLAIN ANALYZE SELECT * FROM shop.orders", "CALL shop.p()", "DO SLEEP(1)", "DROP TABLE shop.orders",
-		"LOAD DATA INFILE '/etc/passwd' INTO TABLE shop.orders", "PREPARE s FROM 'DELETE FROM shop.orders'",
-		"SELECT LOAD_FILE('/etc/passwd') FROM shop.orders", "LOCK TABLES shop.orders WRITE", "SELECT * FROM mysql.user",
+		"LOAD DATA INFILE " + file + " INTO TABLE shop.orders", "PREPARE s FROM 'DELETE FROM shop.orders'",
+		"SELECT LOAD_FILE(" + file + ") FROM shop.orders", "LOCK TABLES shop.orders WRITE",
+		"SELECT * FROM mysql.user",
 		"START TRANSACTION; DELETE FROM shop.orders", "SELECT @@gtid_executed, id FROM shop.orders",
 	}
 	for _, sql := range bad {
@@ -160,7 +167,10 @@ func (r *readsRig) refused(t *testing.T) {
 // connection is free. No account can take all connections.
 func (r *readsRig) tooMany(t *testing.T) {
 	const sql = "SELECT table_name FROM information_schema.tables"
-	eventually(t, "the end of earlier sessions", func() bool { return r.server.cfg.Reads.Status().Connections == 0 })
+	wait.For(t, "the end of earlier sessions", func() error {
+		n := r.server.cfg.Reads.Status().Connections
+		return wait.That(n == 0, "%d connections to the read server", n)
+	})
 	var clients []*wire.Client
 	take := func(user string, n int) {
 		for range n {
@@ -187,19 +197,11 @@ func (r *readsRig) tooMany(t *testing.T) {
 	for _, c := range clients {
 		_ = c.Close()
 	}
-	eventually(
-		t,
-		"a free connection",
-		func() bool { return says(t, late, sql) == "OK" && says(t, greedy, sql) == "OK" },
-	)
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for late := time.Now().Add(patience); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatalf("timeout while waiting for %s", what)
-		}
+	for _, c := range []*wire.Client{late, greedy} {
+		wait.For(t, "a free connection", func() error {
+			_, err := c.Query(t.Context(), sql)
+			return err
+		})
 	}
 }
 
@@ -251,14 +253,8 @@ func (r *readsRig) slowClient(t *testing.T) {
 func (r *readsRig) killed(t *testing.T) {
 	const long = "SELECT COUNT(*) FROM information_schema.columns a, information_schema.columns b, " +
 		"information_schema.columns c"
-	runs := func() string {
-		rows, err := r.inst.Query(t.Context(), "SELECT COUNT(*) FROM information_schema.processlist WHERE user = '"+
-			readsUser+"' AND info LIKE '%columns a%'")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return rows[0][0]
-	}
+	const runs = "SELECT COUNT(*) FROM information_schema.processlist WHERE user = '" + readsUser +
+		"' AND info LIKE '%columns a%'"
 	for _, before := range []string{"COMMIT", "FLUSH TABLES WITH READ LOCK"} {
 		c := r.as(t, "data")
 		if got := says(t, c, before); got != "OK" {
@@ -270,14 +266,14 @@ func (r *readsRig) killed(t *testing.T) {
 			_, err := c.Query(t.Context(), long)
 			done <- fmt.Sprint(err)
 		}()
-		eventually(t, "the statement at the server", func() bool { return runs() == "1" })
+		awaitValue(t, r.inst, runs, "1")
 		if got := says(t, r.as(t, "data"), "KILL QUERY "+id); got != "OK" {
 			t.Fatal(got)
 		}
 		if got := <-done; !strings.Contains(got, "1317") {
 			t.Errorf("the statement ends with %s", got)
 		}
-		eventually(t, "the end of the statement at the server", func() bool { return runs() == "0" })
+		awaitValue(t, r.inst, runs, "0")
 		ends := before != "COMMIT"
 		if _, err := c.Query(t.Context(), "SELECT id FROM shop.orders"); (err != nil) != ends {
 			t.Errorf("after %s and KILL QUERY: %v", before, err)
@@ -330,7 +326,7 @@ func (r *readsRig) away(t *testing.T) {
 	if refusal := (*wire.Error)(nil); err == nil || errors.As(err, &refusal) {
 		t.Errorf("the session continues without its snapshot: %v", err)
 	}
-	c, err := wire.Dial(t.Context(), wire.ClientConfig{
+	c, err := tryLogin(t, wire.ClientConfig{
 		Address: r.addr, User: "data", Password: []byte("p"), Database: "shop", TLSMode: wire.TLSRequired,
 	})
 	if err != nil {

@@ -18,6 +18,8 @@ func TestReadsPlace(t *testing.T) {
 	r := newReadsRig(t)
 	uuid := r.inst.UUID
 	replica := newReadReplica(t, uuid+":1-5:8-9")
+	exec(t, replica, "SET GLOBAL log_output = 'TABLE'; SET GLOBAL general_log = ON")
+	defer exec(t, replica, clearGeneralLog)
 	c, idle, prepared := r.dial(), r.dial(), r.dial()
 	if _, err := prepare(t, prepared, "SELECT id FROM shop.orders"); err != nil {
 		t.Fatal(err)
@@ -109,8 +111,7 @@ func asked(t *testing.T, replica *mysqltest.Instance) int {
 	return n
 }
 
-// newReadReplica starts a server that has the given transactions, and one of its own. It logs all
-// statements.
+// newReadReplica starts a server that has the given transactions, and one of its own.
 func newReadReplica(t *testing.T, executed string) *mysqltest.Instance {
 	t.Helper()
 	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
@@ -119,8 +120,7 @@ func newReadReplica(t *testing.T, executed string) *mysqltest.Instance {
 		t.Fatal(err)
 	}
 	exec(t, replica, "RESET BINARY LOGS AND GTIDS; SET GLOBAL gtid_purged = '"+executed+"'; CREATE DATABASE shop; "+
-		"CREATE TABLE shop.orders (id INT PRIMARY KEY); INSERT INTO shop.orders VALUES (7); "+
-		"SET GLOBAL log_output = 'TABLE'; SET GLOBAL general_log = ON")
+		"CREATE TABLE shop.orders (id INT PRIMARY KEY); INSERT INTO shop.orders VALUES (7)")
 	return replica
 }
 

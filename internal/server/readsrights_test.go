@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/wait"
 )
 
 // TestReadsRights tests what a connection to the read server may do, and for how long.
@@ -33,8 +34,8 @@ func TestReadsRights(t *testing.T) {
 	}
 	writes := func(t *testing.T) {
 		t.Helper()
-		eventually(t, "writes at the server", func() bool {
-			return r.inst.Exec(t.Context(), "SET lock_wait_timeout = 1; UPDATE shop.customers SET note = NULL") == nil
+		wait.For(t, "writes at the server", func() error {
+			return r.inst.Exec(t.Context(), "SET lock_wait_timeout = 1; UPDATE shop.customers SET note = NULL")
 		})
 	}
 	t.Run("lock of some tables", func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/reads"
+	"kingbus/test/kit/wait"
 )
 
 // TestReadsSession tests settings that a session must not adopt from kingbus or from the read
@@ -126,9 +127,10 @@ func (r *readsRig) changedUser(t *testing.T) {
 	if got := says(t, c, "SELECT id FROM orders"); got != "OK" { // the former session has ended
 		t.Fatal(got)
 	}
-	eventually(t, "the memory of the connections", func() bool {
-		shares := r.server.cfg.Memory.Status().Shares
-		return shares[len(shares)-1].Used == int64(r.server.cfg.Reads.Status().Connections)*reads.Memory
+	wait.For(t, "the memory of the connections", func() error {
+		shares, n := r.server.cfg.Memory.Status().Shares, r.server.cfg.Reads.Status().Connections
+		used := shares[len(shares)-1].Used
+		return wait.That(used == int64(n)*reads.Memory, "%d connections hold %d bytes", n, used)
 	})
 }
 
@@ -157,7 +159,7 @@ func (r *readsRig) catchingUp(t *testing.T) {
 	r.cut(t)
 	exec(t, r.inst, "RESET BINARY LOGS AND GTIDS; SET GLOBAL gtid_purged = '"+first.String()+"'")
 	node := &rig{t: t} // it waits as long as this test needs to add the transactions
-	node.serve(Config{Stream: r.server.cfg.Stream, Reads: r.server.cfg.Reads, CatchUp: patience})
+	node.serve(Config{Stream: r.server.cfg.Stream, Reads: r.server.cfg.Reads, CatchUp: wait.Limit()})
 	c, done := node.dial(), make(chan string, 1)
 	go func() {
 		res, err := c.Query(t.Context(), "SHOW BINARY LOG STATUS")
@@ -167,10 +169,10 @@ func (r *readsRig) catchingUp(t *testing.T) {
 		}
 		done <- string(res.Rows[0][4])
 	}()
-	eventually(t, "the question", func() bool {
+	wait.For(t, "the question", func() error {
 		n, err := r.inst.QueryValue(t.Context(), "SELECT COUNT(*) FROM information_schema.processlist WHERE user = '"+
 			readsUser+"'")
-		return err == nil && n != "0" || len(done) > 0
+		return wait.That(err == nil && n != "0" || len(done) > 0, "%s connections, %v", n, err)
 	})
 	exec(t, r.inst, "SET GLOBAL gtid_purged = '+"+missing.String()+"'")
 	if got := <-done; got != executed.String() {
@@ -257,12 +259,12 @@ func (r *readsRig) laggingAfter(t *testing.T, reset string) {
 	}
 	exec(t, r.inst, reset)
 	r.cut(t)
-	eventually(t, "an error about the position", func() bool {
+	wait.For(t, "an error about the position", func() error {
 		got := says(t, c, "SELECT id FROM shop.orders")
 		if got == "OK" {
 			t.Fatal("the client reads data that are older than its position")
 		}
-		return strings.Contains(got, "behind the position")
+		return wait.That(strings.Contains(got, "behind the position"), "got %s", got)
 	})
 }
 
@@ -291,7 +293,7 @@ func (r *readsRig) cut(t *testing.T) {
 	t.Helper()
 	const ids = "SELECT /*+ MAX_EXECUTION_TIME(600000) */ id FROM information_schema.processlist " + // see lagging
 		"WHERE user = '" + readsUser + "'"
-	eventually(t, "the end of all connections to the read server", func() bool {
+	wait.For(t, "the end of all connections to the read server", func() error {
 		rows, err := r.inst.Query(t.Context(), ids)
 		if err != nil {
 			t.Fatal(err)
@@ -299,7 +301,7 @@ func (r *readsRig) cut(t *testing.T) {
 		for _, row := range rows {
 			_ = r.inst.Exec(t.Context(), "KILL "+row[0]) // it may have ended already
 		}
-		return len(rows) == 0
+		return wait.That(len(rows) == 0, "connections %q are left", rows)
 	})
 }
 
@@ -433,11 +435,8 @@ func (r *readsRig) deadlock(t *testing.T) {
 	go func() {
 		renamed <- r.inst.Exec(t.Context(), "SET sql_log_bin = 0; RENAME TABLE shop.a TO shop.a2, shop.b TO shop.b2")
 	}()
-	eventually(t, "the lock of the first table", func() bool {
-		n, err := r.inst.QueryValue(t.Context(), "SELECT COUNT(*) FROM information_schema.processlist WHERE state "+
-			"LIKE '%metadata lock'")
-		return err == nil && n != "0"
-	})
+	awaitValue(t, r.inst, "SELECT COUNT(*) > 0 FROM information_schema.processlist WHERE state LIKE '%metadata lock'",
+		"1")
 	if got := says(t, c, "SELECT id FROM shop.a"); !strings.Contains(got, "1213") {
 		t.Fatalf("no deadlock: %s", got)
 	}

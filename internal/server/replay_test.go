@@ -13,7 +13,9 @@ import (
 
 // TestReplayed: a server that is restored to a moment gets nothing after it, and does not count as a
 // replica that lags behind.
-func TestReplayed(t *testing.T) {
+func TestReplayed(t *testing.T) { virtual(t, testReplayed) }
+
+func testReplayed(t *testing.T) {
 	var users *account.Store
 	r, _ := madeRig(t, 2, 3, 100, func(c *Config) {
 		users = account.NewStore(c.Stream.(catalogue.Catalogue).Stream, slog.New(slog.DiscardHandler))

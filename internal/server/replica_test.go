@@ -13,6 +13,8 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // replicaStatus reads a column of SHOW REPLICA STATUS.
@@ -33,47 +35,44 @@ func replicaStatus(t *testing.T, inst *mysqltest.Instance, columns ...string) []
 	return got
 }
 
-// awaitReplica waits until a status column satisfies ok.
-func awaitReplica(t *testing.T, inst *mysqltest.Instance, column string, ok func(string) bool) {
+// replicaState describes the threads of a replica, for the error of a wait.
+func replicaState(t *testing.T, inst *mysqltest.Instance) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		got := replicaStatus(t, inst, column)[0]
-		if ok(got) {
-			return
+	return fmt.Sprintf("status %q", replicaStatus(t, inst, stateColumns...))
+}
+
+// stateColumns explain why a replica does not advance. Old servers have other names for some.
+var stateColumns = []string{
+	"Replica_IO_Running", "Replica_SQL_Running", "Slave_IO_Running", "Slave_SQL_Running", "Last_IO_Error",
+	"Last_SQL_Error", "Source_Log_File", "Read_Source_Log_Pos", "Master_Log_File", "Read_Master_Log_Pos",
+	"Executed_Gtid_Set", "Gtid_IO_Pos",
+}
+
+// awaitReplica waits until a status column has a value.
+func awaitReplica(t *testing.T, inst *mysqltest.Instance, column, want string) {
+	t.Helper()
+	wait.For(t, column, func() error {
+		got := replicaStatus(t, inst, append([]string{column}, stateColumns...)...)
+		return wait.That(got[0] == want, "got %q, want %q; status %q", got[0], want, got[1:])
+	})
+}
+
+// awaitValue waits until a query returns a value.
+func awaitValue(t *testing.T, inst *mysqltest.Instance, query, want string) {
+	t.Helper()
+	wait.For(t, query, func() error {
+		got, err := inst.QueryValue(t.Context(), query)
+		if err != nil || got == want {
+			return wait.Abort(err)
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			all := replicaStatus(
-				t, inst, "Replica_IO_Running", "Replica_SQL_Running", "Last_IO_Error", "Last_SQL_Error",
-				"Source_Log_File", "Read_Source_Log_Pos", "Executed_Gtid_Set", "Slave_IO_Running",
-				"Master_Log_File", "Read_Master_Log_Pos",
-			)
-			t.Fatalf("%s is %q; status %q", column, got, all)
-		}
-	}
+		return fmt.Errorf("got %q, want %q; %s", got, want, replicaState(t, inst))
+	})
 }
 
 // awaitGTIDs waits until the replica has executed all transactions of the source.
 func awaitGTIDs(t *testing.T, inst *mysqltest.Instance, want string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	if _, err := inst.Await(
-		ctx,
-		fmt.Sprintf("SELECT GTID_SUBSET('%s', @@GLOBAL.gtid_executed)", want),
-		func(rows [][]string) bool { return rows[0][0] == "1" },
-	); err != nil {
-		t.Fatalf(
-			"%v; status %q",
-			err,
-			replicaStatus(t, inst, "Replica_IO_Running", "Replica_SQL_Running", "Last_IO_Error", "Last_SQL_Error"),
-		)
-	}
+	awaitValue(t, inst, fmt.Sprintf("SELECT WAIT_FOR_EXECUTED_GTID_SET('%s', 1)", want), "0")
 }
 
 func changeSource(r *rig, more string) string {
@@ -138,7 +137,8 @@ func (rec *recording) executed(t *testing.T) string {
 // TestReplica97GTID: a MySQL 9.7 replica with auto-position replicates over TLS, and is stopped,
 // started and restarted. At the end, it must have the source's tables.
 func TestReplica97GTID(t *testing.T) {
-	rec := newRecording(t)
+	need.EachVersion(t)
+	rec := newRestartedRecording(t)
 	r := newRig(t)
 	rec.feed(r, 1<<16)
 	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
@@ -150,12 +150,9 @@ func TestReplica97GTID(t *testing.T) {
 	rec.more(r, "INSERT INTO d.t (b) VALUES ('live')")
 	awaitGTIDs(t, replica, rec.executed(t))
 
-	st := r.server.Replicas()
-	if len(st) != 1 || st[0].UUID != replica.UUID || st[0].Mode != "gtid" || !st[0].TLS ||
-		st[0].ServerID != replica.ServerID ||
-		st[0].LagBytes != 0 {
-		t.Errorf("Replicas: %+v", st)
-	}
+	r.awaitDump("the replica's status", func(d ReplicaStatus) bool {
+		return d.UUID == replica.UUID && d.Mode == "gtid" && d.TLS && d.ServerID == replica.ServerID && d.LagBytes == 0
+	})
 	exec(t, replica, "STOP REPLICA")
 	rec.more(r, "INSERT INTO d.t (b) VALUES ('while stopped')")
 	exec(t, replica, "START REPLICA")
@@ -172,7 +169,7 @@ func TestReplica97GTID(t *testing.T) {
 	equalTables(t, rec.inst, replica)
 
 	want := r.stream.Status().End
-	awaitReplica(t, replica, "Read_Source_Log_Pos", func(s string) bool { return s == fmt.Sprint(want.Pos) })
+	awaitReplica(t, replica, "Read_Source_Log_Pos", fmt.Sprint(want.Pos))
 	if got := replicaStatus(t, replica, "Source_Log_File", "Source_UUID", "Source_Server_Id"); got[0] != want.File ||
 		got[1] != r.stream.Status().Identity.ServerUUID || got[2] != fmt.Sprint(r.stream.Status().Identity.ServerID) {
 		t.Errorf("replica status: %q", got)
@@ -199,7 +196,7 @@ func checkLog(t *testing.T, inst *mysqltest.Instance) {
 // TestReplica97Position: the same with file and position, without TLS and with the RSA key. The
 // replica reconnects in the middle of transactions.
 func TestReplica97Position(t *testing.T) {
-	rec := newRecording(t)
+	rec := newRestartedRecording(t)
 	r := newRig(t)
 	rec.feed(r, 1<<16)
 	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
@@ -218,9 +215,7 @@ func TestReplica97Position(t *testing.T) {
 	)
 	awaitGTIDs(t, replica, rec.executed(t))
 	equalTables(t, rec.inst, replica)
-	if st := r.server.Replicas(); len(st) != 1 || st[0].Mode != "position" || st[0].TLS {
-		t.Errorf("Replicas: %+v", st)
-	}
+	r.awaitDump("the replica's status", func(d ReplicaStatus) bool { return d.Mode == "position" && !d.TLS })
 	// The replica has received a part of a transaction when the node stops.
 	file := r.name
 	size := r.size
@@ -243,7 +238,7 @@ func TestReplica97Position(t *testing.T) {
 		),
 	)
 	r.append(rec.files[file][size:], resumed(t, rec.files[file][:size]), 1)
-	awaitReplica(t, replica, "Read_Source_Log_Pos", func(s string) bool { return s == fmt.Sprint(r.size) })
+	awaitReplica(t, replica, "Read_Source_Log_Pos", fmt.Sprint(r.size))
 	if mid <= size {
 		t.Fatalf("rows at %d, transaction from %d", mid, size)
 	}
@@ -290,9 +285,9 @@ func TestReplicaPurged(t *testing.T) {
 	}
 	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
 	exec(t, replica, changeSource(r, ", SOURCE_AUTO_POSITION=1")+"; START REPLICA")
-	awaitReplica(t, replica, "Last_IO_Errno", func(s string) bool { return s == "13114" })
+	awaitReplica(t, replica, "Last_IO_Errno", "13114")
 	// The replica reports the error before its thread has ended.
-	awaitReplica(t, replica, "Replica_IO_Running", func(s string) bool { return s == "No" })
+	awaitReplica(t, replica, "Replica_IO_Running", "No")
 	if got := replicaStatus(t, replica, "Last_IO_Error"); !strings.Contains(got[0], "purged required binary logs") {
 		t.Errorf("replica status: %q", got)
 	}
@@ -322,17 +317,18 @@ func TestReplicaAhead(t *testing.T) {
 		fmt.Sprintf("SET GLOBAL gtid_purged='%s:1-14'", rec.uuid),
 	) // as if the source itself had sent the transactions
 	exec(t, replica, changeSource(r, ", SOURCE_AUTO_POSITION=1, SOURCE_RETRY_COUNT=2")+"; START REPLICA IO_THREAD")
-	dumps := func() uint64 { return r.server.Counters().Dumps }
-	for start := dumps(); dumps() < start+6; {
-		time.Sleep(10 * time.Millisecond)
-	}
-	if got := replicaStatus(t, replica, "Replica_IO_Running"); got[0] == "No" {
-		t.Fatalf("the replica has stopped: %q", replicaStatus(t, replica, "Last_IO_Error"))
-	}
+	start := r.server.Counters().Dumps
+	wait.For(t, "the replica's attempts", func() error {
+		n := r.server.Counters().Dumps - start
+		if got := replicaStatus(t, replica, "Replica_IO_Running", "Last_IO_Error"); got[0] == "No" {
+			t.Fatalf("the replica has stopped: %s", got[1])
+		}
+		return wait.That(n >= 6, "%d dumps, want 6", n)
+	})
 	for _, name := range rec.names[2:] {
 		r.addFile(name, rec.files[name], 1<<16)
 	}
-	awaitReplica(t, replica, "Retrieved_Gtid_Set", func(s string) bool { return s == rec.uuid+":15-18" })
+	awaitReplica(t, replica, "Retrieved_Gtid_Set", rec.uuid+":15-18")
 	if got := replicaStatus(t, replica, "Replica_IO_Running"); got[0] != "Yes" {
 		t.Errorf("replica: %q", got)
 	}
@@ -362,22 +358,17 @@ func TestReplicaFormerSource(t *testing.T) {
 			exec(t, old, fmt.Sprintf("SET GLOBAL gtid_purged='%s:1-16'", rec.uuid))
 			exec(t, old, changeSource(r, ", SOURCE_AUTO_POSITION=1")+"; START REPLICA IO_THREAD")
 			if !c.refused {
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
-				defer cancel()
 				got := fmt.Sprintf(
 					"SELECT GTID_SUBSET('%s:17-18,%s:1', RECEIVED_TRANSACTION_SET) FROM "+
 						"performance_schema.replication_connection_status",
 					rec.uuid,
 					next.uuid,
 				)
-				if _, err := old.Await(ctx, got,
-					func(rows [][]string) bool { return rows[0][0] == "1" }); err != nil {
-					t.Error(err)
-				}
+				awaitValue(t, old, got, "1")
 				return
 			}
-			awaitReplica(t, old, "Last_IO_Errno", func(s string) bool { return s == "13114" })
-			awaitReplica(t, old, "Replica_IO_Running", func(s string) bool { return s == "No" })
+			awaitReplica(t, old, "Last_IO_Errno", "13114")
+			awaitReplica(t, old, "Replica_IO_Running", "No")
 			want := "lacks transactions of its own that were replicated, " + rec.uuid + ":17 for one"
 			if got := replicaStatus(t, old, "Last_IO_Error"); !strings.Contains(got[0], want) {
 				t.Errorf("replica status: %q", got)
@@ -399,7 +390,10 @@ func TestReplicaClock(t *testing.T) {
 	}
 	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
 	exec(t, replica, changeSource(r, ", SOURCE_AUTO_POSITION=1, SOURCE_DELAY=1800")+"; START REPLICA")
-	awaitReplica(t, replica, "SQL_Remaining_Delay", func(s string) bool { return s != "NULL" && s != "" })
+	wait.For(t, "a delayed transaction", func() error {
+		delay := replicaStatus(t, replica, "SQL_Remaining_Delay")[0]
+		return wait.That(delay != "NULL" && delay != "", "SQL_Remaining_Delay is %q", delay)
+	})
 	text := replicaStatus(t, replica, "Seconds_Behind_Source")[0]
 	if behind, err := strconv.Atoi(text); err != nil || behind >= 1800 {
 		t.Errorf("%s s behind the source", text)
@@ -448,8 +442,7 @@ func TestReplica56(t *testing.T) {
 			)
 			at := func() {
 				t.Helper()
-				awaitReplica(t, replica, "Exec_Master_Log_Pos",
-					func(s string) bool { return s == fmt.Sprint(r.size) })
+				awaitReplica(t, replica, "Exec_Master_Log_Pos", fmt.Sprint(r.size))
 			}
 			at()
 			equalTables(t, source, replica)
@@ -486,7 +479,7 @@ func mysqlbinlog(r *rig, inst *mysqltest.Instance, dir string, args ...string) (
 }
 
 func TestMysqlbinlog(t *testing.T) { //nolint:funlen // each part starts where the one before ends
-	rec := newRecording(t)
+	rec := newRestartedRecording(t)
 	r := newRig(t)
 	rec.feed(r, 1<<16)
 	t.Run("raw", func(t *testing.T) {
@@ -574,19 +567,19 @@ func TestMysqlbinlog(t *testing.T) { //nolint:funlen // each part starts where t
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
+		defer func() {
+			cancel()
+			_ = cmd.Wait()
+		}()
 		rec.more(r, "INSERT INTO d.t (b) VALUES ('live')")
 		last := filepath.Join(dir, r.name)
-		for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
-			if info, err := os.Stat(last); err == nil && info.Size() == int64(r.size) {
-				break
+		wait.For(t, "what was written later", func() error {
+			info, err := os.Stat(last)
+			if err != nil {
+				return err
 			}
-			if time.Now().After(deadline) {
-				t.Error("the tool did not get what was written later")
-				break
-			}
-		}
-		cancel()
-		_ = cmd.Wait()
+			return wait.That(info.Size() == int64(r.size), "the tool has %d bytes, want %d", info.Size(), r.size)
+		})
 	})
 }
 

@@ -6,7 +6,9 @@ import (
 )
 
 // TestKillReplica: the session of a replica ends as with KILL. Other sessions are not replicas.
-func TestKillReplica(t *testing.T) {
+func TestKillReplica(t *testing.T) { virtual(t, testKillReplica) }
+
+func testKillReplica(t *testing.T) {
 	r, _ := madeRig(t, 1, 2, 100)
 	c, idle := r.dial(), r.dial()
 	play(t, c, []step{{setCRC, "OK"}})

@@ -5,9 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -24,17 +22,20 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/streamtest"
+	"kingbus/test/kit/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
 // material is created once, because RSA keys take a while.
 var material = sync.OnceValues(func() (*keys.Material, error) { return keys.New(nil, time.Now()) })
 
-// patience is how long a test waits for an expected event. It is long because the machine may be
-// slow and busy. A test that passes never waits that long.
-const patience = 5 * time.Minute
+// verifier is created once, because it hashes the password thousands of times.
+var verifier = sync.OnceValues(func() (wire.Verifier, error) {
+	return wire.NewVerifier([]byte(testPassword), wire.VerifierForms{Native: true, Digest: true})
+})
 
 const (
 	testUser     = "repl"
@@ -97,6 +98,7 @@ func newRig(t testing.TB, change ...func(*Config)) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
+	wait.Watch(t, s.Err)
 	r.stream = s
 	if _, err := s.Lead(t.Context()); err != nil {
 		t.Fatal(err)
@@ -111,7 +113,7 @@ func newRig(t testing.TB, change ...func(*Config)) *rig {
 type upToDate struct{ catalogue.Catalogue }
 
 func (u upToDate) CatchUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), wait.Limit())
 	defer cancel()
 	return u.Catalogue.CatchUp(ctx)
 }
@@ -119,7 +121,7 @@ func (u upToDate) CatchUp(ctx context.Context) error {
 // serve starts a server with the test's account.
 func (r *rig) serve(cfg Config, change ...func(*Config)) {
 	r.t.Helper()
-	v, err := wire.NewVerifier([]byte(testPassword), wire.VerifierForms{Native: true, Digest: true})
+	v, err := verifier()
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -138,10 +140,7 @@ func (r *rig) serve(cfg Config, change ...func(*Config)) {
 	if r.server, err = New(cfg); err != nil {
 		r.t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	l := listen(r.t)
 	r.addr = l.Addr().String()
 	done, server := make(chan error, 1), r.server
 	go func() { done <- server.Serve(context.Background(), l) }()
@@ -153,22 +152,41 @@ func (r *rig) serve(cfg Config, change ...func(*Config)) {
 	})
 }
 
-// await waits until the stream's status is as expected.
-func (r *rig) await(what string, ok func(stream.Status) bool) {
+// awaitEnd waits until everything that was appended is served.
+func (r *rig) awaitEnd() {
 	r.t.Helper()
-	deadline := time.After(patience)
-	for {
-		changed := r.stream.Changed()
-		if ok(r.stream.Status()) {
-			return
-		}
-		select {
-		case <-changed:
-		case <-time.After(5 * time.Millisecond): // some changes are not signalled
-		case <-deadline:
-			r.t.Fatalf("timeout while waiting for %s", what)
-		}
-	}
+	want := binlog.Position{File: r.name, Pos: r.size}
+	wait.For(r.t, "the end of the stream", func() error {
+		end := r.stream.Status().End
+		return wait.That(end == want, "it is at %v, want %v", end, want)
+	})
+}
+
+// awaitCounters waits until the server's counters are as expected.
+func (r *rig) awaitCounters(what string, ok func(Counters) bool) {
+	r.t.Helper()
+	wait.For(r.t, what, func() error {
+		n := r.server.Counters()
+		return wait.That(ok(n), "counters: %+v", n)
+	})
+}
+
+// awaitDump waits until the server has one dump, whose status is as expected.
+func (r *rig) awaitDump(what string, ok func(ReplicaStatus) bool) {
+	r.t.Helper()
+	wait.For(r.t, what, func() error {
+		list := r.server.Replicas()
+		return wait.That(len(list) == 1 && ok(list[0]), "replicas: %+v", list)
+	})
+}
+
+// awaitMemory waits until all clients together hold the given number of bytes.
+func (r *rig) awaitMemory(want int64) {
+	r.t.Helper()
+	wait.For(r.t, "the memory of ended sessions", func() error {
+		held := r.server.cfg.Memory.Status().ClientsUsed
+		return wait.That(held == want, "clients hold %d bytes, want %d", held, want)
+	})
 }
 
 // follow starts a link to a source.
@@ -241,8 +259,7 @@ func (r *rig) append(events []byte, tracker *binlog.Tracker, limit int) {
 		put(len(events))
 	}
 	if !tracker.InTransaction() {
-		want := binlog.Position{File: r.name, Pos: r.size}
-		r.await(fmt.Sprint(want), func(st stream.Status) bool { return st.End == want })
+		r.awaitEnd()
 	}
 }
 
@@ -268,20 +285,16 @@ func (r *rig) dial() *wire.Client {
 	return dial(r.t, r.addr, testUser, testPassword, wire.TLSPreferred)
 }
 
+// dialPlain logs in without TLS, whose handshake takes most of the time of a short session.
+func (r *rig) dialPlain() *wire.Client {
+	return dial(r.t, r.addr, testUser, testPassword, wire.TLSDisabled)
+}
+
 func dial(t testing.TB, addr, user, password string, mode wire.TLSMode) *wire.Client {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	c, err := wire.Dial(
-		ctx,
-		wire.ClientConfig{
-			Address:     addr,
-			User:        user,
-			Password:    []byte(password),
-			TLSMode:     mode,
-			ReadTimeout: patience,
-		},
-	)
+	c, err := tryLogin(t, wire.ClientConfig{
+		Address: addr, User: user, Password: []byte(password), TLSMode: mode, ReadTimeout: wait.Limit(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

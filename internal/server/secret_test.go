@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
+	"kingbus/test/kit/wait"
 )
 
 // heldKeeper delays changes of settings. Each change reports that it has arrived, and waits until
@@ -40,7 +41,9 @@ func (k *heldKeeper) ChangeSettings(ctx context.Context, revision uint64, values
 
 // TestPasswordsNotShown: while a statement with a password runs, other sessions see the statement
 // without the password. This includes prepared statements.
-func TestPasswordsNotShown(t *testing.T) {
+func TestPasswordsNotShown(t *testing.T) { virtual(t, testPasswordsNotShown) }
+
+func testPasswordsNotShown(t *testing.T) {
 	keeper := &heldKeeper{come: make(chan struct{}), let: make(chan struct{})}
 	r := newUsersRig(t, func(c *Config) {
 		keeper.Keeper = c.Stream.(catalogue.Catalogue).Stream
@@ -76,7 +79,7 @@ func TestPasswordsNotShown(t *testing.T) {
 			}
 			select {
 			case <-keeper.come:
-			case <-time.After(patience):
+			case <-time.After(wait.Limit()):
 				t.Fatalf("%s changes nothing", text)
 			}
 			for _, list := range []string{"SHOW PROCESSLIST", "SHOW FULL PROCESSLIST",

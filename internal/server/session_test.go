@@ -1,16 +1,15 @@
 package server
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/catalogue"
@@ -21,6 +20,8 @@ import (
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 const sourceUUID = "11111111-2222-3333-4444-555555555555"
@@ -74,8 +75,7 @@ func (r *rig) appendMade(events []byte) {
 		r.t.Fatal(err)
 	}
 	r.size += uint64(len(events))
-	want := binlog.Position{File: r.name, Pos: r.size}
-	r.await(fmt.Sprint(want), func(st stream.Status) bool { return st.End == want })
+	r.awaitEnd()
 }
 
 // step is a command of a scripted session and its expected answer: the first value of the first row
@@ -267,24 +267,26 @@ func TestSessions(t *testing.T) { //nolint:funlen // most of it is a table
 // TestNoSource: before kingbus has seen a source, sessions can read the status, and no answer makes
 // a replica stop for good.
 func TestNoSource(t *testing.T) {
-	r := newRig(t)
-	c := r.dial()
-	if got := c.Greeting().Version; got != firstVersion {
-		t.Errorf("version %q", got)
-	}
-	play(t, c, []step{
-		{"SELECT @@GLOBAL.SERVER_ID", fmt.Sprint(r.stream.Status().Identity.ServerID)},
-		{setCRC, "OK"},
-		{"SELECT @source_binlog_checksum", "CRC32"},
-		{"SELECT @@GLOBAL.GTID_MODE", "1053: kingbus: nothing was received from the source yet; try again"},
-		{"SHOW BINARY LOG STATUS", "no rows"}, {"SHOW BINARY LOGS", "no rows"},
+	virtual(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.dial()
+		if got := c.Greeting().Version; got != firstVersion {
+			t.Errorf("version %q", got)
+		}
+		play(t, c, []step{
+			{"SELECT @@GLOBAL.SERVER_ID", fmt.Sprint(r.stream.Status().Identity.ServerID)},
+			{setCRC, "OK"},
+			{"SELECT @source_binlog_checksum", "CRC32"},
+			{"SELECT @@GLOBAL.GTID_MODE", "1053: kingbus: nothing was received from the source yet; try again"},
+			{"SHOW BINARY LOG STATUS", "no rows"}, {"SHOW BINARY LOGS", "no rows"},
+		})
 	})
 	for name, payload := range map[string][]byte{
 		"position": dumpPayload("binlog.000003", 4711, 0, 9), "no file": dumpPayload("", 4, 0, 9),
 		"gtid": dumpGTIDPayload("", 4, 0, 9, encodeSet(t, "")),
 	} {
-		t.Run(name, func(t *testing.T) {
-			c := r.dial()
+		runVirtual(t, name, func(t *testing.T) {
+			c := newRig(t).dial()
 			play(t, c, []step{{setCRC, "OK"}})
 			tr := recordDump(t, c, payload, nil)
 			want := []string{
@@ -303,7 +305,9 @@ func TestNoSource(t *testing.T) {
 
 // TestFirstSource: a session that began before kingbus has seen the source must not report that
 // gtid_mode does not exist. A replica would take this for OFF, and stop.
-func TestFirstSource(t *testing.T) {
+func TestFirstSource(t *testing.T) { virtual(t, testFirstSource) }
+
+func testFirstSource(t *testing.T) {
 	r := newRig(t)
 	before := r.dial()
 	begun := []step{{"DO 1", "OK"}} // a client is logged in before its session has begun
@@ -337,17 +341,20 @@ func TestFirstSource(t *testing.T) {
 
 // TestAhead: if this node may only be behind, the error is never 1236.
 func TestAhead(t *testing.T) {
-	r, w := madeRig(t, 2, 2, 100, func(c *Config) { c.CatchUp = 20 * time.Millisecond })
 	const back = "MySQL error 1053 (08S01): kingbus: this node does not yet have what the replica requests; try again"
 	const more = "MySQL error 1053 (08S01): kingbus: the replica has transactions of the source that this " +
 		"node does not have, " + sourceUUID + ":5: they may arrive later; try again"
 	for name, payload := range map[string][]byte{
-		"position":  dumpPayload("binlog.000002", uint32(r.size)+10, 0, 9),
+		"position":  nil, // just behind the end
 		"next file": dumpPayload("binlog.000003", 4, 0, 9),
 		"much more": dumpPayload("binlog.000017", 12345, 0, 9),
 		"gtid":      dumpGTIDPayload("", 4, 0, 9, encodeSet(t, sourceUUID+":1-5")),
 	} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
+			r, _ := madeRig(t, 2, 2, 100)
+			if payload == nil {
+				payload = dumpPayload("binlog.000002", uint32(r.size)+10, 0, 9)
+			}
 			c := r.dial()
 			play(t, c, []step{{setCRC, "OK"}})
 			lines := recordDump(t, c, payload, nil).lines
@@ -360,7 +367,8 @@ func TestAhead(t *testing.T) {
 			}
 		})
 	}
-	t.Run("others' GTIDs", func(t *testing.T) {
+	runVirtual(t, "others' GTIDs", func(t *testing.T) {
+		r, _ := madeRig(t, 2, 2, 100)
 		c := r.dial()
 		play(t, c, []step{{setCRC, "OK"}})
 		lines := recordDump(
@@ -376,7 +384,7 @@ func TestAhead(t *testing.T) {
 			t.Errorf("got %q", lines)
 		}
 	})
-	t.Run("it comes", func(t *testing.T) {
+	runVirtual(t, "it comes", func(t *testing.T) {
 		r, w := madeRig(t, 1, 1, 100, func(c *Config) { c.CatchUp = time.Minute })
 		c := r.dial()
 		play(t, c, []step{{setCRC, "OK"}})
@@ -384,19 +392,18 @@ func TestAhead(t *testing.T) {
 		if err := c.Command(dumpPayload(r.name, uint32(r.size)+uint32(len(next)), flagNonBlock, 9)); err != nil {
 			t.Fatal(err)
 		}
-		for r.server.Counters().Dumps == 0 {
-			time.Sleep(time.Millisecond)
-		}
+		r.awaitCounters("the dump", func(n Counters) bool { return n.Dumps > 0 })
 		r.appendMade(next)
 		if p, err := c.Conn().ReadPacket(1 << 20); err != nil || wire.IsError(p) {
 			t.Errorf("%q, %v", p, err)
 		}
 	})
-	_ = w
 }
 
 // TestKick: a second dump of the same replica ends the first one.
-func TestKick(t *testing.T) {
+func TestKick(t *testing.T) { virtual(t, testKick) }
+
+func testKick(t *testing.T) {
 	r, _ := madeRig(t, 1, 2, 100)
 	start := func(set string, payload []byte) chan []string {
 		c := r.dial()
@@ -410,10 +417,12 @@ func TestKick(t *testing.T) {
 			}
 			out <- tr.lines
 		}()
-		eventually(t, "the dump at the end of the binlog", func() bool {
-			return slices.ContainsFunc(r.server.Replicas(), func(d ReplicaStatus) bool {
+		wait.For(t, "the dump at the end of the binlog", func() error {
+			list := r.server.Replicas()
+			there := slices.ContainsFunc(list, func(d ReplicaStatus) bool {
 				return d.Session == id && d.Sent.Pos == r.size
 			})
+			return wait.That(there, "replicas: %+v", list)
 		})
 		return out
 	}
@@ -438,7 +447,7 @@ func TestKick(t *testing.T) {
 	if lines := <-fourth; !strings.Contains(lines[len(lines)-2], textSameUUID) {
 		t.Errorf("without uuid: got %q", lines)
 	}
-	eventually(t, "three replicas, without those that were ended", func() bool { return len(r.server.Replicas()) == 3 })
+	waitReplicas(t, r, 3) // without those that were ended
 	// A clean shutdown sends EOF, so that replicas try again.
 	_ = r.server.Close()
 	for _, out := range []chan []string{second, third, fifth} {
@@ -452,10 +461,10 @@ func TestKick(t *testing.T) {
 // TestKillDump: KILL ends a dump without an answer, and KILL QUERY ends it with EOF. COM_PING is
 // not answered during a dump, and the server notices when the client disconnects.
 func TestKillDump(t *testing.T) {
-	r, _ := madeRig(t, 1, 2, 100)
 	for name, want := range map[string]string{"KILL %d": "", "KILL QUERY %d": "EOF fe00000200",
 		"ping": "EOF fe00000200", "leave": ""} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
+			r, _ := madeRig(t, 1, 2, 100)
 			c := r.dial()
 			play(t, c, []step{{setCRC, "OK"}})
 			id := c.Greeting().ConnectionID
@@ -502,21 +511,18 @@ func TestKillDump(t *testing.T) {
 
 func waitReplicas(t *testing.T, r *rig, n int) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); len(r.server.Replicas()) != n; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("replicas: %+v, want %d", r.server.Replicas(), n)
-		}
-	}
+	wait.For(t, fmt.Sprint(n, " replicas"), func() error {
+		list := r.server.Replicas()
+		return wait.That(len(list) == n, "replicas: %+v", list)
+	})
 }
 
 // TestLimits: too many connections, packets that are too large, idle sessions, and logins that take
 // too long.
-func TestLimits(t *testing.T) {
-	nc, err := net.Dial("tcp", newRig(t, func(c *Config) { c.HandshakeTimeout = time.Second }).addr) // never logs in
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = nc.Close() }()
+func TestLimits(t *testing.T) { virtual(t, testLimits) }
+
+func testLimits(t *testing.T) {
+	nc := dialSilent(t, "127.0.0.1", newRig(t, func(c *Config) { c.HandshakeTimeout = time.Second }).addr)
 	if _, err := io.Copy(io.Discard, nc); err != nil {
 		t.Errorf("a login that takes too long: %v, want the connection closed", err)
 	}
@@ -536,8 +542,8 @@ func TestLimits(t *testing.T) {
 	}
 	var open []*wire.Client
 	for range 3 {
-		c, err := wire.Dial(
-			t.Context(),
+		c, err := tryLogin(
+			t,
 			wire.ClientConfig{Address: r.addr, User: testUser, Password: []byte(testPassword)},
 		)
 		if err == nil {
@@ -602,7 +608,7 @@ func TestDamage(t *testing.T) {
 		"other": {errors.New("no luck"), "MySQL error 1053 (08S01): kingbus: no luck",
 			"MySQL error 1053 (08S01): kingbus: no luck"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
 			r, _ := madeRig(t, 1, 1, 100, func(cfg *Config) { cfg.Stream = brokenStream{cfg.Stream, c.err} })
 			conn := r.dial()
 			play(t, conn, []step{{setCRC, "OK"}})
@@ -623,7 +629,13 @@ func TestDamage(t *testing.T) {
 // TestSlowReplica: a replica that reads nothing is disconnected after the timeout, and does not
 // slow down others. A replica that reads slowly is not disconnected.
 func TestSlowReplica(t *testing.T) {
-	r, _ := madeRig(t, 1, 40, 1<<20, func(c *Config) { c.WriteTimeout = 3 * time.Second })
+	transactions := need.Size(t, 6, 40)
+	virtual(t, func(t *testing.T) { testSlowReplica(t, transactions) })
+}
+
+func testSlowReplica(t *testing.T, transactions int) {
+	const timeout = 3 * time.Second
+	r, _ := madeRig(t, 1, transactions, 1<<20, func(c *Config) { c.WriteTimeout = timeout })
 	stuck := r.dial()
 	play(t, stuck, []step{{setCRC, "OK"}})
 	if err := stuck.Command(dumpPayload("binlog.000001", 4, 0, 9)); err != nil {
@@ -637,12 +649,27 @@ func TestSlowReplica(t *testing.T) {
 	).lines; lines[len(lines)-2] != "EOF fe00000200" {
 		t.Errorf("the fast one: %q", lines[len(lines)-2:])
 	}
+	r.awaitDump("the stuck replica, after the fast one", func(d ReplicaStatus) bool { return d.ServerID == 9 })
 	waitReplicas(t, r, 0)
+	slow, pauses := r.dial(), 6
+	play(t, slow, []step{{setCRC, "OK"}})
+	lines := recordDump(t, slow, dumpPayload("binlog.000001", 4, flagNonBlock, 11), func(h binlog.Header) bool {
+		if h.Type == binlog.TypeXID && pauses > 0 {
+			pauses--
+			time.Sleep(timeout / 2)
+		}
+		return false
+	}).lines
+	if lines[len(lines)-2] != "EOF fe00000200" {
+		t.Errorf("the slow one: %q", lines[len(lines)-2:])
+	}
 }
 
 // TestLargeEvents: events that arrive in pieces, and events longer than a packet, are sent
 // completely.
-func TestLargeEvents(t *testing.T) {
+func TestLargeEvents(t *testing.T) { virtual(t, testLargeEvents) }
+
+func testLargeEvents(t *testing.T) {
 	r, w := madeRig(t, 1, 1, 100)
 	for _, size := range []int{binlog.MaxWhole, 1 << 20, 1<<24 - 1 - 20 - 4, 17 << 20} {
 		var want []byte
@@ -677,19 +704,18 @@ func (r *rig) cut(events []byte, limit int) {
 		events = events[n:]
 	}
 	r.size += size
-	want := binlog.Position{File: r.name, Pos: r.size}
-	r.await(fmt.Sprint(want), func(st stream.Status) bool { return st.End == want })
+	r.awaitEnd()
 }
 
 // TestManyTails: many replicas that wait at the end of the stream all get everything.
-func TestManyTails(t *testing.T) {
+func TestManyTails(t *testing.T) { virtual(t, testManyTails) }
+
+func testManyTails(t *testing.T) {
 	var sent tally
 	r, w := madeRig(t, 1, 1, 100, func(c *Config) { c.Hooks = sent.hooks() })
 	const replicas, transactions = 20, 50
 	size := r.size
 	var seen atomic.Int64
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
 	for i := range replicas {
 		c := r.dial()
 		play(t, c, []step{{setCRC, "OK"}})
@@ -710,9 +736,7 @@ func TestManyTails(t *testing.T) {
 	for range transactions {
 		r.appendMade(w.Transaction(nil, 300))
 	}
-	for seen.Load() < replicas*transactions && ctx.Err() == nil {
-		time.Sleep(time.Millisecond)
-	}
+	synctest.Wait()
 	if got := seen.Load(); got != replicas*transactions {
 		t.Errorf("%d transactions seen, want %d", got, replicas*transactions)
 	}
@@ -724,7 +748,9 @@ func TestManyTails(t *testing.T) {
 }
 
 // TestGuarded: a statement that triggers a bug ends its session, and nothing else.
-func TestGuarded(t *testing.T) {
+func TestGuarded(t *testing.T) { virtual(t, testGuarded) }
+
+func testGuarded(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Status = func() []sql.Variable { panic("a bug") } })
 	c, other := r.dial(), r.dial()
 	if _, err := c.Query(t.Context(), "SHOW STATUS"); !wire.IsCode(err, wire.ErUnknown) {

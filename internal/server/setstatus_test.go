@@ -19,7 +19,9 @@ func (s *countingStream) Status() stream.Status {
 }
 
 // TestSetIsCheap: applications send many SET statements, and there may be 100,000 binlog files.
-func TestSetIsCheap(t *testing.T) {
+func TestSetIsCheap(t *testing.T) { virtual(t, testSetIsCheap) }
+
+func testSetIsCheap(t *testing.T) {
 	var counting *countingStream
 	r := newRig(t, func(c *Config) {
 		counting = &countingStream{Stream: c.Stream}

@@ -240,7 +240,9 @@ func TestShowSame(t *testing.T) { //nolint:funlen // most of it is a table
 
 // TestOldWords: kingbus answers statements with MASTER and SLAVE, with the column names that belong to
 // them, although its source refuses such statements.
-func TestOldWords(t *testing.T) {
+func TestOldWords(t *testing.T) { virtual(t, testOldWords) }
+
+func testOldWords(t *testing.T) {
 	r, _ := madeRig(t, 1, 1, 100)
 	conn := r.dial()
 	for sql, column := range map[string]string{

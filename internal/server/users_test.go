@@ -60,8 +60,8 @@ func TestUsersSame(t *testing.T) { //nolint:funlen // most of it is a table
 	login := func(user, password string) [2]string {
 		var out [2]string
 		for i, addr := range []string{rec.inst.Addr(), r.addr} {
-			c, err := wire.Dial(
-				t.Context(),
+			c, err := tryLogin(
+				t,
 				wire.ClientConfig{Address: addr, User: user, Password: []byte(password), TLSMode: wire.TLSRequired},
 			)
 			if err != nil {
@@ -121,8 +121,8 @@ func TestUsersSame(t *testing.T) { //nolint:funlen // most of it is a table
 		var out [2]string
 		for i, addr := range []string{rec.inst.Addr(), r.addr} {
 			password := "one"
-			if c, err := wire.Dial(
-				t.Context(),
+			if c, err := tryLogin(
+				t,
 				wire.ClientConfig{Address: addr, User: "u", Password: []byte("three"), TLSMode: wire.TLSRequired},
 			); err == nil {
 				password = "three"
@@ -144,7 +144,9 @@ func TestUsersSame(t *testing.T) { //nolint:funlen // most of it is a table
 }
 
 // TestOwnPassword: an account without SUPER cannot fill the log with password changes.
-func TestOwnPassword(t *testing.T) {
+func TestOwnPassword(t *testing.T) { virtual(t, testOwnPassword) }
+
+func testOwnPassword(t *testing.T) {
 	r := newUsersRig(t)
 	root := dial(t, r.addr, "root", testPassword, wire.TLSRequired)
 	if _, got := answerText(t, root, "CREATE USER u IDENTIFIED BY 'u'"); got != "" {
@@ -163,7 +165,9 @@ func TestOwnPassword(t *testing.T) {
 }
 
 // TestUsers: answers that only kingbus gives, and the effects of privileges.
-func TestUsers(t *testing.T) {
+func TestUsers(t *testing.T) { virtual(t, testUsers) }
+
+func testUsers(t *testing.T) {
 	r := newUsersRig(t)
 	r.follow(stream.Source{UUID: "aaaaaaaa-1111-2222-3333-444444444444", Version: "9.7.0"})
 	root := dial(t, r.addr, "root", testPassword, wire.TLSRequired)

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestWaitExecuted: WAIT_FOR_EXECUTED_GTID_SET answers like a real MySQL 9.7. A session that waits
@@ -34,51 +34,41 @@ func TestWaitExecuted(t *testing.T) {
 		}
 	}
 
+	listed := func(what string, want bool) {
+		t.Helper()
+		wait.For(t, what, func() error {
+			_, list := answerText(t, b, "SHOW PROCESSLIST")
+			return wait.That(strings.Contains(list, "WAIT_FOR") == want, "sessions:\n%s", list)
+		})
+	}
 	waiting := func() *wire.Client {
 		t.Helper()
 		c := dial(t, r.addr, testUser, testPassword, wire.TLSRequired)
 		go func() { _, _ = c.Query(t.Context(), "SELECT WAIT_FOR_EXECUTED_GTID_SET('"+rec.uuid+":1-1000000')") }()
-		for late := time.Now().Add(patience); ; {
-			if _, list := answerText(t, b, "SHOW PROCESSLIST"); strings.Contains(list, "WAIT_FOR") {
-				return c
-			}
-			if time.Now().After(late) {
-				t.Fatal("it does not wait")
-			}
-		}
-	}
-	gone := func(what string) {
-		t.Helper()
-		for late := time.Now().Add(patience); ; {
-			if _, list := answerText(t, b, "SHOW PROCESSLIST"); !strings.Contains(list, "WAIT_FOR") {
-				return
-			}
-			if time.Now().After(late) {
-				t.Fatalf("%s, and it waits", what)
-			}
-		}
+		listed("a session that waits", true)
+		return c
 	}
 	c := waiting()
 	if _, got := answerText(t, b, fmt.Sprintf("KILL QUERY %d", c.Greeting().ConnectionID)); got != "" {
 		t.Error(got)
 	}
-	gone("killed the query")
+	listed("the end of a killed query", false)
 	_ = c.Close()
 	c = waiting()
 	if _, got := answerText(t, b, fmt.Sprintf("KILL %d", c.Greeting().ConnectionID)); got != "" {
 		t.Error(got)
 	}
-	gone("killed the session")
+	listed("the end of a killed session", false)
 	c = waiting()
 	_ = c.Close()
-	gone("the client has left")
+	listed("the end of a session whose client has left", false)
 }
 
 // TestMariaGTIDWait: MASTER_GTID_WAIT answers like a replica of MariaDB that has applied the same.
 func TestMariaGTIDWait(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
-			rec := newMariaGTIDs(t, flavour)
+			rec := newMariaGTIDs(t, flavour, (*recording).flush)
 			r := newRig(t)
 			rec.feed(r, 1<<16)
 			exec(t, rec.inst, "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_binlog_pos")
