@@ -12,11 +12,14 @@ import (
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/test/kit/wait"
 )
 
 // TestIdentityChanges: the link ends when the source has another gtid_mode or server_id than at its
 // beginning.
-func TestIdentityChanges(t *testing.T) {
+func TestIdentityChanges(t *testing.T) { bubble(t, testIdentityChanges) }
+
+func testIdentityChanges(t *testing.T) {
 	for variable, now := range map[string]string{"GTID_MODE": "ON_PERMISSIVE", "SERVER_ID": "12"} {
 		f, m := newFake(t, "9.7.4"), newModel(t)
 		f.files = someFiles(1, binlog.ChecksumCRC32, 10)
@@ -25,22 +28,22 @@ func TestIdentityChanges(t *testing.T) {
 		p, stop := start(t, cfg)
 		m.awaitFiles(p, f.files)
 		f.change(func() { f.answers["SELECT @@GLOBAL."+variable] = now })
-		await(t, "the end of the link", p, func() bool {
-			return strings.Contains(p.Status().Error, strings.ToLower(variable)+" has changed from ")
-		})
+		awaitError(t, p, strings.ToLower(variable)+" has changed from ")
 		stop()
 	}
 }
 
 // TestLook: a question goes over the asker's connection, if there is one.
-func TestLook(t *testing.T) {
+func TestLook(t *testing.T) { bubble(t, testLook) }
+
+func testLook(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 10)
 	var connections atomic.Int32
 	cfg := f.config(m)
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		connections.Add(1)
-		return new(net.Dialer).DialContext(ctx, network, address)
+		return f.network.Dial(ctx, network, address)
 	}
 	p, stop := start(t, cfg)
 	look := func() (connected bool) {
@@ -51,16 +54,18 @@ func TestLook(t *testing.T) {
 		}
 		return connections.Load() > before
 	}
-	await(t, "an answer over the asker's connection", p, func() bool { return !look() })
+	wait.For(t, "an answer over the asker's connection", func() error {
+		return wait.That(!look(), "Look has made a connection; status %+v", p.Status())
+	})
 	stop()
 	if !look() {
 		t.Error("the answer came over a connection that has ended")
 	}
 }
 
-// inBubble lets cfg connect within the bubble of a synctest. serve gets the connections, counted from
-// 1: the first one is for the binlog, and the second one for the asker.
-func inBubble(t *testing.T, cfg *Config, serve func(n int32, c net.Conn)) {
+// serveBy lets cfg connect within the bubble of a synctest. serve gets the connections, counted
+// from 1: the first one is for the binlog, and the second one for the asker.
+func serveBy(t *testing.T, cfg *Config, serve func(n int32, c net.Conn)) {
 	cfg.Heartbeat, cfg.Watch = 24*time.Hour, 24*time.Hour // the fake sends no heartbeats
 	var dialed atomic.Int32
 	var served sync.WaitGroup
@@ -98,7 +103,7 @@ func TestLookSilent(t *testing.T) {
 		m := newModel(t)
 		cfg := f.config(m)
 		var silent atomic.Bool
-		inBubble(t, &cfg, func(n int32, c net.Conn) {
+		serveBy(t, &cfg, func(n int32, c net.Conn) {
 			if n == 2 {
 				c = mute{c, &silent}
 			}
@@ -124,16 +129,14 @@ func TestSlowLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		cfg := f.config(m)
-		inBubble(t, &cfg, func(_ int32, c net.Conn) {
+		serveBy(t, &cfg, func(_ int32, c net.Conn) {
 			time.Sleep(8 * time.Second)
 			f.serve(c)
 		})
 		p, _ := start(t, cfg)
 		m.awaitFiles(p, f.files)
 		f.change(func() { f.answers["SELECT @@GLOBAL.SERVER_ID"] = "12" })
-		await(t, "the end of the link", p, func() bool {
-			return strings.Contains(p.Status().Error, "server_id has changed from 11 to 12")
-		})
+		awaitError(t, p, "server_id has changed from 11 to 12")
 	})
 }
 
@@ -147,7 +150,7 @@ func TestAddressMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		cfg := f.config(m)
-		inBubble(t, &cfg, func(n int32, c net.Conn) {
+		serveBy(t, &cfg, func(n int32, c net.Conn) {
 			if n <= 2 {
 				f.serve(c)
 			} else {
@@ -155,9 +158,7 @@ func TestAddressMoves(t *testing.T) {
 			}
 		})
 		p, _ := start(t, cfg)
-		await(t, "the end of the link", p, func() bool {
-			return strings.Contains(p.Status().Error, "server_id has changed from 11 to 12")
-		})
+		awaitError(t, p, "server_id has changed from 11 to 12")
 	})
 }
 
@@ -168,7 +169,7 @@ func TestRefusedLogins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := f.config(newModel(t))
 		var logins atomic.Int32
-		inBubble(t, &cfg, func(int32, net.Conn) { logins.Add(1) })
+		serveBy(t, &cfg, func(int32, net.Conn) { logins.Add(1) })
 		p, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -200,7 +201,7 @@ func TestRenewSilent(t *testing.T) {
 		cfg.Hooks.RelayIO = []hook.RelayIO{k}
 		f.change(func() { f.answers["SELECT CONNECTION_ID()"] = "1" })
 		var silent atomic.Bool
-		inBubble(t, &cfg, func(n int32, c net.Conn) {
+		serveBy(t, &cfg, func(n int32, c net.Conn) {
 			if n == 2 {
 				c = mute{c, &silent}
 			}

@@ -81,7 +81,9 @@ func transactionsOf(t *testing.T, file []byte) (previous gtid.Set, transactions 
 
 // TestCopyTransactions copies some transactions out of three files. Some of them are large, and the
 // last file has no checksums.
-func TestCopyTransactions(t *testing.T) {
+func TestCopyTransactions(t *testing.T) { bubble(t, testCopyTransactions) }
+
+func testCopyTransactions(t *testing.T) {
 	f := newFake(t, "9.7.4")
 	f.files = someFiles(3, binlog.ChecksumCRC32, 100, 300<<10, 17<<20)
 	f.files[2].data = withoutChecksums(t)
@@ -167,7 +169,7 @@ func TestCopyIncomplete(t *testing.T) {
 		"empty packet":      {func([][]byte) ([][]byte, bool) { return [][]byte{{}}, false }, "no event"},
 	}
 	for name, tc := range tests {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			f := newFake(t, "9.7.4")
 			f.files = someFiles(1, binlog.ChecksumCRC32, 100, 100)
 			f.sendsAll = true
@@ -180,7 +182,9 @@ func TestCopyIncomplete(t *testing.T) {
 }
 
 // TestCopyPurged asks for transactions whose binlog file was removed.
-func TestCopyPurged(t *testing.T) {
+func TestCopyPurged(t *testing.T) { bubble(t, testCopyPurged) }
+
+func testCopyPurged(t *testing.T) {
 	f := newFake(t, "9.7.4")
 	f.answers["SELECT @@GLOBAL.GTID_PURGED"] = fakeUUID + ":1-5"
 	_, err := copyFrom(t, f, fakeUUID+":5-6")
@@ -194,7 +198,9 @@ func TestCopyPurged(t *testing.T) {
 }
 
 // TestCopyRefused copies from a server that refuses the request.
-func TestCopyRefused(t *testing.T) {
+func TestCopyRefused(t *testing.T) { bubble(t, testCopyRefused) }
+
+func testCopyRefused(t *testing.T) {
 	f := newFake(t, "9.7.4")
 	f.files = []fakeFile{{name: fakeName(0)}} // too short for an error packet
 	_, err := copyFrom(t, f, fakeUUID+":1")

@@ -15,15 +15,18 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/memnet"
+	"kingbus/test/kit/wait"
 )
 
 // fake is a source whose behaviour a test defines. Its fields may be changed under mu while it
 // runs.
 type fake struct {
-	t   testing.TB
-	ln  net.Listener
-	acc *wire.Acceptor
-	wg  sync.WaitGroup
+	t       testing.TB
+	network *memnet.Network // nil if the fake listens on a real socket
+	ln      net.Listener
+	acc     *wire.Acceptor
+	wg      sync.WaitGroup
 
 	mu      sync.Mutex
 	conns   map[net.Conn]struct{}
@@ -47,6 +50,8 @@ type fakeFile struct {
 	name string
 	data []byte // with the magic number
 }
+
+func (f fakeFile) String() string { return fmt.Sprintf("%s (%d bytes)", f.name, len(f.data)) }
 
 type dumpRequest struct {
 	byGTID bool
@@ -72,17 +77,37 @@ func (fakeAccounts) Account(user, host string) (wire.Account, bool) {
 	return wire.Account{Verifier: fakeVerifier()}, user == replUser
 }
 
+// newFake returns a fake on a network in memory, for tests in virtual time.
 func newFake(t testing.TB, version string, changes ...func(*wire.AcceptorConfig)) *fake {
+	t.Helper()
+	network := &memnet.Network{}
+	ln, err := network.Listen("127.0.0.1:3306")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := serveFake(t, ln, version, changes...)
+	f.network = network
+	return f
+}
+
+// newSocketFake returns a fake on a real socket, for tests in real time. The receiver polls its
+// socket to decide where a run ends, and cannot poll a connection in memory.
+func newSocketFake(t testing.TB) *fake {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return serveFake(t, ln, "9.7.4")
+}
+
+func serveFake(t testing.TB, ln net.Listener, version string, changes ...func(*wire.AcceptorConfig)) *fake {
 	t.Helper()
 	cfg := wire.AcceptorConfig{Version: version, Accounts: fakeAccounts{}}
 	for _, change := range changes {
 		change(&cfg)
 	}
 	acc, err := wire.NewAcceptor(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,10 +144,16 @@ func newFake(t testing.TB, version string, changes ...func(*wire.AcceptorConfig)
 
 func (f *fake) config(s Stream) Config {
 	addr := f.ln.Addr().(*net.TCPAddr)
-	return Config{
+	cfg := Config{
 		Stream: s, Host: "127.0.0.1", Port: uint16(addr.Port), User: replUser, TLSMode: wire.TLSDisabled,
 		Password: func(context.Context) ([]byte, error) { return []byte(replPassword), nil },
 	}
+	if f.network != nil {
+		cfg.Dial = f.network.Dial
+	} else {
+		cfg.Heartbeat = wait.Limit() // the fake sends none, and a busy machine must not end the connection
+	}
+	return cfg
 }
 
 // change calls f under the lock, to change fields while the fake runs.
@@ -136,6 +167,15 @@ func (f *fake) requests() []dumpRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]dumpRequest(nil), f.dumps...)
+}
+
+// awaitRequests waits until the fake has had at least n requests for its binlog.
+func (f *fake) awaitRequests(p *Puller, n int) {
+	f.t.Helper()
+	wait.For(f.t, fmt.Sprint(n, " dumps"), func() error {
+		got := len(f.requests())
+		return wait.That(got >= n, "%d dumps; status %+v", got, p.Status())
+	})
 }
 
 // hangUp closes all connections.

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 func TestKeptBySettings(t *testing.T) {
@@ -83,10 +84,13 @@ func TestKeptInFact(t *testing.T) {
 		t.Errorf("before the source has removed any binlog: %+v", k)
 	}
 	files := r.files()
-	r.exec("PURGE BINARY LOGS TO '" + files[len(files)-1].Name + "'")
-	await(t, "the warning", r.p, func() bool { return kept().Warning != "" })
-	k := kept()
-	if k.Seconds < 1 || k.Seconds > patience.Seconds() || !strings.Contains(k.NextStep, "rds_set_configuration") {
+	r.purge(files[len(files)-1].Name)
+	var k *Kept
+	wait.For(t, "the warning", func() error {
+		k = kept()
+		return wait.That(k != nil && k.Warning != "", "%+v; status %+v", k, r.p.Status())
+	})
+	if k.Seconds < 1 || k.Seconds > 5*60 || !strings.Contains(k.NextStep, "rds_set_configuration") {
 		t.Errorf("after a purge: %+v", k)
 	}
 }

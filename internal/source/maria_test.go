@@ -13,13 +13,15 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/seed"
 )
 
 // followMaria follows a fake until the stream has its whole state.
 func followMaria(t *testing.T, st *stream.Stream, f *fake, state gtid.Set) {
 	t.Helper()
 	p, stop := start(t, f.config(Adapt(st)))
-	await(t, "everything of the source", p, func() bool { return st.Executed().ContainsSet(state) })
+	awaitStream(t, p, st, "the GTIDs "+state.String(),
+		func(s stream.Status) bool { return s.Executed.ContainsSet(state) })
 	stop()
 }
 
@@ -45,8 +47,7 @@ func TestMariaSecondSource(t *testing.T) {
 		"index, no checksums": {"0-1-1 0-1-2 1-1-1 1-1-2 | 0-1-3 0-1-4 0-2-5 | 0-2-6", "0-2-5 0-2-6", 0, true},
 		"nothing new yet":     {"0-1-1 0-1-2 1-1-1 | 0-1-3 1-1-2 0-1-4", "", 1, false},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		runBubble(t, name, func(t *testing.T) {
 			st := openStream(t)
 			files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, first)
 			followMaria(t, st, newFakeMaria(t, 1, state, files...), state)
@@ -68,9 +69,9 @@ func TestMariaSecondSource(t *testing.T) {
 			cfg := two.config(Adapt(st))
 			cfg.Heartbeat = 250 * time.Millisecond // the fake sends none, so a link that has everything ends by timeout
 			p, stop := start(t, cfg)
-			await(t, "the second source", p, func() bool {
-				return st.Executed().ContainsSet(state) && len(two.requests()) > cuts &&
-					p.Status().State == StateStreaming
+			two.awaitRequests(p, cuts+1)
+			awaitStream(t, p, st, "the second source", func(s stream.Status) bool {
+				return s.Executed.ContainsSet(state) && p.Status().State == StateStreaming
 			})
 			stop()
 			want := strings.Join(strings.Fields(strings.ReplaceAll(first, "|", "")+" "+tc.new), " ")
@@ -87,9 +88,10 @@ func TestMariaSecondSource(t *testing.T) {
 // TestMariaRandom follows several servers in turn. Each has the same transactions in each domain, and more,
 // but mixes the domains in its own way. Connections end anywhere.
 func TestMariaRandom(t *testing.T) {
-	for seed := range uint64(12) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			r := rand.New(rand.NewPCG(seed, 34))
+	base := seed.Of(t)
+	for round := range uint64(12) {
+		runBubble(t, fmt.Sprint(round), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(round, base))
 			st := openStream(t)
 			var domains [3][]string // the transactions of each domain
 			for server := uint32(1); server <= 4; server++ {
@@ -311,7 +313,9 @@ func TestMariaStart(t *testing.T) {
 
 // TestMariaNewEvents: events of a newer MariaDB are stored as parts of a transaction. Elsewhere, kingbus
 // cannot know what they mean.
-func TestMariaNewEvents(t *testing.T) {
+func TestMariaNewEvents(t *testing.T) { bubble(t, testMariaNewEvents) }
+
+func testMariaNewEvents(t *testing.T) {
 	retype := func(files []fakeFile, from, to binlog.EventType) {
 		for at := binlog.MagicSize; at < len(files[0].data); {
 			h, err := binlog.ParseHeader(files[0].data[at:])
@@ -348,7 +352,9 @@ func TestMariaNewEvents(t *testing.T) {
 }
 
 // TestMariaLongList: a GTID_LIST may be larger than the events that are stored in pieces.
-func TestMariaLongList(t *testing.T) {
+func TestMariaLongList(t *testing.T) { bubble(t, testMariaLongList) }
+
+func testMariaLongList(t *testing.T) {
 	w := &binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 1, Time: 1700000000, Checksum: binlog.ChecksumCRC32}}
 	var before []gtid.GTID
 	for server := range uint32(binlog.MaxWhole/16 + 1) {
@@ -358,7 +364,7 @@ func TestMariaLongList(t *testing.T) {
 	data := w.Transaction(w.Begin([]byte(binlog.Magic), "binlog.000001"), mariaGTID("0-1-2"), 300)
 	st := openStream(t)
 	p, stop := start(t, newFakeMaria(t, 1, w.State, fakeFile{"binlog.000001", data}).config(Adapt(st)))
-	await(t, "the transaction", p, func() bool { return st.Status().Transactions == 1 })
+	awaitStream(t, p, st, "the transaction", func(s stream.Status) bool { return s.Transactions == 1 })
 	stop()
 	if now := st.Status(); !now.Executed.Equal(w.State) || now.Position.String() != "0-1-2" {
 		t.Errorf("the stream is at %q, and has the GTIDs of %d servers", now.Position, len(now.Executed.SIDs()))

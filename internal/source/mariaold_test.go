@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/wait"
 )
 
 // upgrading is a stream whose cluster seems to have an older format, until a link of it begins its
@@ -45,14 +46,16 @@ func (l upgradingLink) Rotate(ctx context.Context, name, sourceName string) erro
 
 // TestMariaSourceAfterUpgrade: the link to the source is older than the end of a rolling upgrade,
 // as it always is. Then the source is lost, and another server takes its place.
-func TestMariaSourceAfterUpgrade(t *testing.T) {
+func TestMariaSourceAfterUpgrade(t *testing.T) { bubble(t, testMariaSourceAfterUpgrade) }
+
+func testMariaSourceAfterUpgrade(t *testing.T) {
 	st := openStream(t)
 	files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1 | 0-1-2 | 0-1-3")
 	u := &upgrading{Stream: Adapt(st)}
 	cfg := newFakeMaria(t, 1, state, files...).config(u)
-	cfg.Heartbeat = patience // the fake sends none
+	cfg.Heartbeat = wait.Limit() // the fake sends none
 	p, stop := start(t, cfg)
-	await(t, "the first source", p, func() bool { return st.Executed().ContainsSet(state) })
+	awaitStream(t, p, st, "the first source", func(s stream.Status) bool { return s.Executed.ContainsSet(state) })
 	stop()
 	if !sameFiles(t, st, files) || u.links.Load() != 2 {
 		t.Errorf("the stream must have the source's files after two links; it has had %d", u.links.Load())

@@ -3,7 +3,6 @@ package source
 import (
 	"crypto/sha256"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +10,9 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
 )
 
 // mariaWork writes to two more domains, with each kind of transaction.
@@ -36,6 +37,7 @@ func TestRealMariaSources(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			rng := seed.Rand(t)
 			args := append([]string{"--log-slave-updates=ON", "--sync-binlog=1", "--max-binlog-size=65536"}, tc.args...)
 			r := newRig(t, mysqltest.Options{Name: "first", Flavour: tc.flavour, Args: args},
 				func(c *Config) { c.Retry = Backoff{1e6, 1e7} }).start()
@@ -50,7 +52,7 @@ func TestRealMariaSources(t *testing.T) {
 			}
 			r.exec(strings.ReplaceAll(workload, rowsQueryWork, "") + mariaWork)
 			stop := r.writers(2)
-			r.await(100)
+			r.awaitMore(100)
 			r.inst.Kill()
 			stop()
 			if err := r.inst.Start(t.Context()); err != nil {
@@ -71,11 +73,11 @@ func TestRealMariaSources(t *testing.T) {
 			r.inst = second
 			r.cfg.Port = uint16(second.Port)
 			r.start()
-			await(t, "the second server is followed", r.p, func() bool { return r.p.Status().State == StateStreaming })
+			awaitState(t, r.p, StateStreaming)
 			r.exec("DROP DATABASE e")
 			stop = r.writers(2)
 			for range 8 {
-				r.await(rand.IntN(60))
+				r.awaitMore(rng.Uint64N(60))
 				if err := r.killDumps(t.Context()); err != nil {
 					t.Error(err)
 				}
@@ -87,11 +89,11 @@ func TestRealMariaSources(t *testing.T) {
 				t.Fatal(err)
 			}
 			stop = r.writers(2)
-			r.await(50)
+			r.awaitMore(50)
 			stop()
 			r.exec("INSERT INTO d.t (a) VALUES ('the last one')")
 			state = r.state(second)
-			await(t, "everything", r.p, func() bool { return r.st.Executed().String() == state.String() })
+			awaitBinlogState(t, r.p, r.st, state)
 			r.stop()
 			_ = checkMaria(t, r.st)
 			r.sameTransactions()
@@ -99,11 +101,11 @@ func TestRealMariaSources(t *testing.T) {
 	}
 }
 
-// await waits until the stream has n more transactions.
-func (r *rig) await(n int) {
-	r.t.Helper()
-	before := r.st.Status().Transactions
-	await(r.t, "transactions", r.p, func() bool { return r.st.Status().Transactions > before+uint64(n) })
+// awaitBinlogState waits until a stream has the binlog state of a MariaDB server.
+func awaitBinlogState(t *testing.T, p *Puller, s *stream.Stream, want gtid.Set) {
+	t.Helper()
+	awaitStream(t, p, s, "the state "+want.String(),
+		func(st stream.Status) bool { return st.Executed.String() == want.String() })
 }
 
 // state returns the binlog state of a MariaDB server.
@@ -205,12 +207,7 @@ func TestRealMariaPlace(t *testing.T) {
 			r.exec("SET @state = @@GLOBAL.gtid_binlog_state; RESET MASTER; SET GLOBAL gtid_binlog_state = @state; " +
 				"INSERT INTO d.t VALUES (4); FLUSH BINARY LOGS; INSERT INTO d.t VALUES (5)")
 			state := r.state(r.inst)
-			await(
-				t,
-				"the transactions after the reset",
-				r.p,
-				func() bool { return r.st.Executed().String() == state.String() },
-			)
+			awaitBinlogState(t, r.p, r.st, state)
 			_ = checkMaria(t, r.st)
 
 			for text, first := range map[string]string{
@@ -225,7 +222,7 @@ func TestRealMariaPlace(t *testing.T) {
 					t.Fatal(err)
 				}
 				p, stop := start(t, cfg)
-				await(t, "everything from "+text, p, func() bool { return st.Executed().String() == state.String() })
+				awaitBinlogState(t, p, st, state)
 				stop()
 				if files := st.Status().Files; files[0].Name != first {
 					t.Errorf("start at %s: the first file is %s, want %s", text, files[0].Name, first)

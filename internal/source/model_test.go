@@ -8,11 +8,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/wait"
 )
 
 // model is a Stream that keeps files in memory, and checks that runs follow the stream's rules.
@@ -91,30 +91,21 @@ func (m *model) setLead(ctx context.Context) {
 // awaitFiles waits until the model has exactly these files.
 func (m *model) awaitFiles(p *Puller, want []fakeFile) {
 	m.t.Helper()
-	deadline := time.After(patience)
-	for {
-		m.mu.Lock()
-		same := slices.EqualFunc(m.files, want,
-			func(a, b fakeFile) bool { return a.name == b.name && bytes.Equal(a.data, b.data) })
-		changed := m.changed
-		m.mu.Unlock()
-		if same {
-			return
+	wait.For(m.t, "the files of the source", func() error {
+		if err := m.hasFiles(want); err != nil {
+			return fmt.Errorf("%w; status %+v", err, p.Status())
 		}
-		select {
-		case <-changed:
-		case <-deadline:
-			m.mu.Lock()
-			for i, f := range m.files {
-				m.t.Logf("have %s with %d bytes", f.name, len(f.data))
-				if i < len(want) {
-					m.t.Logf("want %s with %d bytes", want[i].name, len(want[i].data))
-				}
-			}
-			m.mu.Unlock()
-			m.t.Fatalf("timeout: %d files were expected; status %+v", len(want), p.Status())
-		}
-	}
+		return nil
+	})
+}
+
+// hasFiles returns an error unless the model has exactly these files.
+func (m *model) hasFiles(want []fakeFile) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	same := slices.EqualFunc(m.files, want,
+		func(a, b fakeFile) bool { return a.name == b.name && bytes.Equal(a.data, b.data) })
+	return wait.That(same, "the stream has %v, want %v", m.files, want)
 }
 
 func (m *model) Status() stream.Status {

@@ -15,10 +15,13 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
+	"kingbus/test/kit/wait"
 )
 
 // TestProbe checks which sources a probe accepts, and that it never requests the binlog.
-func TestProbe(t *testing.T) {
+func TestProbe(t *testing.T) { bubble(t, testProbe) }
+
+func testProbe(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(2, binlog.ChecksumCRC32, 10)
 	probe := func(change func(*Config)) error {
@@ -31,7 +34,7 @@ func TestProbe(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 		defer cancel()
 		return p.Probe(ctx, time.Minute)
 	}
@@ -50,7 +53,7 @@ func TestProbe(t *testing.T) {
 		t.Errorf("%d probes asked for the binlog", n)
 	}
 	cfg := f.config(m)
-	cfg.Heartbeat = patience // the fake sends none
+	cfg.Heartbeat = wait.Limit() // the fake sends none
 	p, stop := start(t, cfg)
 	m.awaitFiles(p, f.files)
 	stop()
@@ -83,39 +86,44 @@ func TestProbe(t *testing.T) {
 }
 
 // TestRetryNow checks that RetryNow ends the delay before the next connection.
-func TestRetryNow(t *testing.T) {
+func TestRetryNow(t *testing.T) { bubble(t, testRetryNow) }
+
+func testRetryNow(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 10)
 	f.answers["SELECT VERSION()"] = wire.Errorf(wire.ErUnknown, "not now")
 	cfg := f.config(m)
 	cfg.Retry = Backoff{time.Hour, time.Hour}
 	p, _ := start(t, cfg)
-	await(t, "the delay", p, func() bool { return p.Status().State == StateRetrying })
+	awaitState(t, p, StateRetrying)
 	f.change(func() { f.answers["SELECT VERSION()"] = "9.7.4" })
-	await(t, "a link", p, func() bool {
-		p.RetryNow()
-		return p.Status().State == StateStreaming
-	})
+	synctest.Wait()
+	p.RetryNow()
+	awaitState(t, p, StateStreaming)
 	m.awaitFiles(p, f.files)
 }
 
 // TestEndSilent has a source that sends nothing more over its first connection, although that stays open.
-func TestEndSilent(t *testing.T) {
+func TestEndSilent(t *testing.T) { bubble(t, testEndSilent) }
+
+func testEndSilent(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 10)
 	cfg := f.config(m)
 	cfg.Heartbeat, cfg.Watch = time.Hour, time.Hour
 	p, _ := start(t, cfg)
 	m.awaitFiles(p, f.files)
-	await(t, "another connection", p, func() bool {
+	wait.For(t, "another connection", func() error {
 		p.EndSilent(10 * time.Millisecond)
-		return len(f.requests()) == 2
+		return wait.That(len(f.requests()) >= 2, "status %+v", p.Status())
 	})
 }
 
 // TestPinned connects to a source whose public key is not the one that the cluster remembers. The
 // problem must say how to accept the key. After that, the source is followed.
-func TestPinned(t *testing.T) {
+func TestPinned(t *testing.T) { bubble(t, testPinned) }
+
+func testPinned(t *testing.T) {
 	material, err := keys.New(nil, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -157,7 +165,7 @@ func TestProbeBusySource(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			cfg := f.config(newModel(t))
-			inBubble(t, &cfg, func(_ int32, c net.Conn) { f.serve(c) })
+			serveBy(t, &cfg, func(_ int32, c net.Conn) { f.serve(c) })
 			dial := cfg.Dial
 			cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 				c, err := dial(ctx, network, address)

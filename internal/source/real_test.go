@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,9 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // The tests of this file use real servers. Every file of the stream must have the same bytes as the
@@ -140,10 +142,14 @@ var workloadServers = []struct {
 func TestRealWorkload(t *testing.T) {
 	for _, tt := range workloadServers {
 		t.Run(tt.name, func(t *testing.T) {
+			need.NoRace(t)
+			if tt.name == "9.7" {
+				need.EachVersion(t)
+			}
 			t.Parallel()
 			// A busy machine may take seconds to sync 24 MB. SHOW BINARY LOGS counts them before
 			// the dump thread may send them. The watch must not react to that.
-			r := newRig(t, tt.opts, func(c *Config) { c.Watch, c.Heartbeat = patience, patience }).start()
+			r := newRig(t, tt.opts, func(c *Config) { c.Watch, c.Heartbeat = wait.Limit(), wait.Limit() }).start()
 			work := workload
 			maria := r.inst.Server.Flavour.MariaDB()
 			if maria {
@@ -188,7 +194,7 @@ func TestRealWorkload(t *testing.T) {
 			other := openStream(t)
 			r.stop()
 			r.st, r.cfg, r.equal = other, configFor(r.inst, other), nil
-			r.cfg.Watch = patience
+			r.cfg.Watch = wait.Limit()
 			r.start().compare("")
 		})
 	}
@@ -240,8 +246,7 @@ func TestRealRestarts(t *testing.T) {
 			r.compare("")
 			for round := range 2 {
 				stopWriters := r.writers(3)
-				before := r.st.Status().Transactions
-				await(t, "transactions", r.p, func() bool { return r.st.Status().Transactions > before+50 })
+				r.awaitMore(50)
 				r.inst.Kill()
 				stopWriters()
 				if err := r.inst.Start(t.Context()); err != nil {
@@ -260,6 +265,7 @@ func TestRealEncrypted(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
 			t.Parallel()
+			rng := seed.Rand(t)
 			key := filepath.Join(t.TempDir(), "keys")
 			if err := os.WriteFile(key, []byte("1;770A8A65DA156D24EE2A093277530142\n"), 0o600); err != nil {
 				t.Fatal(err)
@@ -276,9 +282,7 @@ func TestRealEncrypted(t *testing.T) {
 			for range 5 {
 				stopWriters := r.writers(3)
 				for range 5 {
-					before := r.st.Status().Transactions
-					await(t, "transactions", r.p,
-						func() bool { return r.st.Status().Transactions > before+uint64(rand.IntN(60)) })
+					r.awaitMore(rng.Uint64N(60))
 					if err := r.killDumps(t.Context()); err != nil {
 						t.Error(err)
 					}
@@ -342,15 +346,14 @@ func TestRealKills(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+			rng := seed.Rand(t)
 			r := newRig(t, tt.opts,
 				func(c *Config) { c.Retry = Backoff{time.Millisecond, 10 * time.Millisecond} }).start()
 			r.exec(
 				"CREATE DATABASE d; CREATE TABLE d.t (a INT AUTO_INCREMENT PRIMARY KEY, b VARCHAR(500)) ENGINE=InnoDB")
 			stopWriters := r.writers(3)
 			for r.links.Load() < 20 {
-				before := r.st.Status().Transactions
-				more := uint64(rand.IntN(60))
-				await(t, "transactions", r.p, func() bool { return r.st.Status().Transactions > before+more })
+				r.awaitMore(rng.Uint64N(60))
 				if err := r.killDumps(t.Context()); err != nil {
 					t.Error(err)
 				}
@@ -420,7 +423,7 @@ func TestRealResetKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the new transactions", r.p, func() bool { return r.st.Executed().Equal(mustSet(all)) })
+	awaitExecuted(t, r.p, r.st, mustSet(all))
 	checkFiles(t, r.st)
 }
 
@@ -461,19 +464,11 @@ func TestRealPurge(t *testing.T) {
 // until the files are gone.
 func (r *rig) purge(to string) {
 	r.t.Helper()
-	for late := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+	wait.For(r.t, "the purge up to "+to, func() error {
 		r.exec("PURGE BINARY LOGS TO '" + to + "'")
-		files, err := r.inst.BinlogFiles(r.t.Context())
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		if files[0].Name == to {
-			return
-		}
-		if time.Now().After(late) {
-			r.t.Fatalf("the source did not purge up to %s: it has %v", to, files)
-		}
-	}
+		files := r.files()
+		return wait.That(files[0].Name == to, "the source has %v", files)
+	})
 }
 
 func TestRealStart(t *testing.T) {
@@ -539,9 +534,9 @@ func TestRealLogin(t *testing.T) {
 					cfg.User, cfg.TLSMode, cfg.TLS = name, mode, withCA
 					cfg.Password = func(context.Context) ([]byte, error) { return []byte(password), nil }
 					p, stop := start(t, cfg)
-					await(t, fmt.Sprintf("streaming with %s, %v, password %q", plugin, mode, password), p,
-						func() bool { return p.Status().State == StateStreaming })
-					if got := p.Status().TLS; (got != "") != (mode != wire.TLSDisabled) {
+					what := fmt.Sprintf("streaming with %s, %v, password %q", plugin, mode, password)
+					got := awaitStatus(t, p, what, func(st Status) bool { return st.State == StateStreaming }).TLS
+					if (got != "") != (mode != wire.TLSDisabled) {
 						t.Errorf("%s, %v: TLS %q", plugin, mode, got)
 					}
 					stop()
@@ -605,7 +600,7 @@ func TestRealLogin56(t *testing.T) {
 		cfg := configFor(inst, st)
 		cfg.User, cfg.Password = "u", func(context.Context) ([]byte, error) { return []byte("x y"), nil }
 		p, stop := start(t, cfg)
-		await(t, "streaming with "+plugin, p, func() bool { return p.Status().State == StateStreaming })
+		awaitState(t, p, StateStreaming)
 		stop()
 		cfg.TLSMode = wire.TLSRequired
 		p, stop = start(t, cfg)

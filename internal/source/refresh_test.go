@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestRefresh: while kingbus is connected to the source, the stream has the present variables of
@@ -12,7 +13,7 @@ import (
 // is lost, a new one replaces it.
 func TestRefresh(t *testing.T) {
 	r := newRig(t, mysqltest.Options{}, func(c *Config) {
-		c.Refresh, c.Watch, c.Heartbeat = 20*time.Millisecond, patience, patience
+		c.Refresh, c.Watch, c.Heartbeat = 20*time.Millisecond, wait.Limit(), wait.Limit()
 	}).start()
 	r.exec("CREATE DATABASE d")
 	r.compare("")
@@ -20,9 +21,15 @@ func TestRefresh(t *testing.T) {
 	if got := image(); got != "FULL" {
 		t.Fatalf("the link begins with %q", got)
 	}
+	awaitImage := func(want string) {
+		t.Helper()
+		wait.For(t, "the value "+want, func() error {
+			return wait.That(image() == want, "got %q; status %+v", image(), r.p.Status())
+		})
+	}
 	last := r.st.Status().Node.LastIndex
 	r.exec("SET GLOBAL binlog_row_image = MINIMAL")
-	await(t, "the new value", r.p, func() bool { return image() == "MINIMAL" })
+	awaitImage("MINIMAL")
 	if got := r.st.Status().Source.Variables["binlog_row_image"]; got != "MINIMAL" {
 		t.Errorf("the status has %q", got)
 	}
@@ -38,7 +45,7 @@ func TestRefresh(t *testing.T) {
 		r.exec("KILL " + row[0])
 	}
 	r.exec("SET GLOBAL binlog_row_image = FULL")
-	await(t, "the old value", r.p, func() bool { return image() == "FULL" })
+	awaitImage("FULL")
 	if now := r.st.Status().Node.LastIndex; now != last {
 		t.Errorf("the log has grown from entry %d to %d", last, now)
 	}

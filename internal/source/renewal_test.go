@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"kingbus/internal/hook"
+	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // keeper is an observer that passes its link to the test.
@@ -44,40 +46,48 @@ func TestRenew(t *testing.T) {
 	r := newRig(t, mysqltest.Options{}, func(c *Config) {
 		c.Hooks.RelayIO = append(c.Hooks.RelayIO, k)
 		c.Refresh = 10 * time.Millisecond
-		c.Heartbeat = patience // a busy source may be silent for seconds
+		c.Heartbeat = wait.Limit() // a busy source may be silent for seconds
 	}).start()
 	r.exec("CREATE DATABASE d; CREATE TABLE d.t (id INT AUTO_INCREMENT PRIMARY KEY, b LONGBLOB)")
-	written := make(chan error, 1)
-	ctx, cancel := context.WithCancel(t.Context())
-	go func() {
-		s, err := r.inst.Session(t.Context())
-		if err != nil {
+	s, err := r.inst.Session(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	// renew renews a connection soon after the source has begun to write 9 MB.
+	renew := func(l *hook.Link, reasons ...string) {
+		t.Helper()
+		r.caughtUp()
+		had := r.st.Status().Transactions
+		written := make(chan error, 1)
+		go func() {
+			var err error
+			for n := 0; err == nil && n < 30; n++ {
+				err = s.Exec(t.Context(), fmt.Sprintf("INSERT INTO d.t (b) VALUES (REPEAT('x', %d))", n%7*100_000))
+			}
 			written <- err
-			return
+		}()
+		awaitStream(t, r.p, r.st, "transactions", func(st stream.Status) bool { return st.Transactions > had })
+		for _, reason := range reasons {
+			l.Renew(reason)
 		}
-		defer s.Close()
-		for n := 0; err == nil && ctx.Err() == nil; n++ {
-			err = s.Exec(t.Context(), fmt.Sprintf("INSERT INTO d.t (b) VALUES (REPEAT('x', %d))", n%7*100_000))
+		if err := <-written; err != nil {
+			t.Fatal(err)
 		}
-		written <- err
-	}()
+	}
 	for n := range 6 {
 		l := <-k.links
 		if n%2 == 0 {
-			l.Renew("a test")
-			l.Renew("once more")
+			renew(l, "a test", "once more")
 			continue
 		}
 		id := <-k.askers
-		l.Renew("a test")
-		await(t, "the dump over the connection "+id, r.p, func() bool {
+		renew(l, "a test")
+		wait.For(t, "the dump over the connection "+id, func() error {
 			rows, err := r.inst.Query(t.Context(), "SELECT command FROM information_schema.processlist WHERE id = "+id)
-			return err == nil && len(rows) == 1 && strings.HasPrefix(rows[0][0], "Binlog")
+			return wait.That(err == nil && len(rows) == 1 && strings.HasPrefix(rows[0][0], "Binlog"),
+				"its command is %v, %v; status %+v", rows, err, r.p.Status())
 		})
-	}
-	cancel()
-	if err := <-written; err != nil {
-		t.Fatal(err)
 	}
 	r.compare("")
 	if st := r.p.Status(); st.Error != "" || r.links.Load() != 7 {

@@ -114,13 +114,13 @@ func TestSecondSource(t *testing.T) {
 		{binlog.ChecksumCRC32, binlog.ChecksumNone, []int{200 << 10, 50}},
 		{binlog.ChecksumNone, binlog.ChecksumCRC32, []int{200 << 10, 50}},
 	} {
-		t.Run(fmt.Sprint(tc.first, tc.second), func(t *testing.T) {
+		runBubble(t, fmt.Sprint(tc.first, tc.second), func(t *testing.T) {
 			st := openStream(t)
 			one := newFake(t, "9.7.4")
 			one.checksums(tc.first)
 			one.files = someFiles(2, tc.first, 3000, 3000, 3000, 3000)
 			p, stop := start(t, one.config(Adapt(st)))
-			await(t, "the first source", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1-8")) })
+			awaitExecuted(t, p, st, mustSet(fakeUUID+":1-8"))
 			stop()
 			two := secondSource(t, tc.second, 6, tc.sizes...)
 			all := mustSet(two.answers["SELECT @@GLOBAL.GTID_EXECUTED"].(string))
@@ -136,7 +136,7 @@ func TestSecondSource(t *testing.T) {
 				return 300 + (n+1)*size/cuts/3
 			}
 			p, stop = start(t, two.config(Adapt(st)))
-			await(t, "the second source", p, func() bool { return st.Executed().Equal(all) })
+			awaitExecuted(t, p, st, all)
 			stop()
 			checkFiles(t, st)
 		})
@@ -145,7 +145,9 @@ func TestSecondSource(t *testing.T) {
 
 // TestBackToFirst follows another server, gets nothing from it, and returns to the first one. The
 // stream must continue where it was.
-func TestBackToFirst(t *testing.T) {
+func TestBackToFirst(t *testing.T) { bubble(t, testBackToFirst) }
+
+func testBackToFirst(t *testing.T) {
 	st := openStream(t)
 	one := newFake(t, "9.7.4")
 	files := someFiles(1, binlog.ChecksumCRC32, 3000, 3000, 3000, 3000)
@@ -160,7 +162,7 @@ func TestBackToFirst(t *testing.T) {
 	}
 	one.files = []fakeFile{{files[0].name, whole[:end]}}
 	p, stop := start(t, one.config(Adapt(st)))
-	await(t, "half of the file", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1-2")) })
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1-2"))
 	stop()
 	link, err := Adapt(st).StartLink(t.Context(), stream.Source{
 		UUID: secondUUID, ServerID: 12, Version: "9.7.4", Variables: map[string]string{"gtid_mode": "ON"},
@@ -170,7 +172,7 @@ func TestBackToFirst(t *testing.T) {
 	}
 	one.change(func() { one.files = files })
 	p, stop = start(t, one.config(Adapt(st)))
-	await(t, "the rest of the file", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1-4")) })
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1-4"))
 	stop()
 	checkFiles(t, st)
 	if got := export(t, st, files[0].name); !bytes.Equal(got, whole) {
@@ -187,12 +189,12 @@ func TestRenamedFiles(t *testing.T) {
 		"names from the start":  {"binlog.000001", "binlog.000002"},
 		"the current file only": {"binlog.000002"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			st := openStream(t)
 			f := newFake(t, "9.7.4")
 			f.files = someFiles(2, binlog.ChecksumCRC32, 3000, 3000, 3000, 3000)
 			p, stop := start(t, f.config(Adapt(st)))
-			await(t, "the first files", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1-8")) })
+			awaitExecuted(t, p, st, mustSet(fakeUUID+":1-8"))
 			stop()
 
 			u, _ := gtid.ParseUUID(fakeUUID)
@@ -223,7 +225,7 @@ func TestRenamedFiles(t *testing.T) {
 				}
 			})
 			p, stop = start(t, f.config(Adapt(st)))
-			await(t, "the renamed files", p, func() bool { return st.Executed().Equal(w.Executed) })
+			awaitExecuted(t, p, st, w.Executed)
 			stop()
 			checkFiles(t, st)
 			for i, file := range st.Status().Files {
@@ -236,12 +238,14 @@ func TestRenamedFiles(t *testing.T) {
 }
 
 // TestLeftOutFar lets the second source leave out more bytes than a 32-bit position can express.
-func TestLeftOutFar(t *testing.T) {
+func TestLeftOutFar(t *testing.T) { bubble(t, testLeftOutFar) }
+
+func testLeftOutFar(t *testing.T) {
 	st := openStream(t)
 	one := newFake(t, "9.7.4")
 	one.files = someFiles(1, binlog.ChecksumCRC32, 3000)
 	p, stop := start(t, one.config(Adapt(st)))
-	await(t, "the first source", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1")) })
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1"))
 	stop()
 
 	two := secondSource(t, binlog.ChecksumCRC32, 0)
@@ -258,12 +262,9 @@ func TestLeftOutFar(t *testing.T) {
 		return slices.Insert(payloads, 3, heartbeat("second.000001", from)), false
 	}
 	p, stop = start(t, two.config(Adapt(st)))
-	await(
-		t,
-		"the second source",
-		p,
-		func() bool { return st.Executed().Contains(gtid.GTID{SID: gtid.SID{UUID: second}, GNO: 1}) },
-	)
+	awaitStream(t, p, st, "the second source", func(s stream.Status) bool {
+		return s.Executed.Contains(gtid.GTID{SID: gtid.SID{UUID: second}, GNO: 1})
+	})
 	stop()
 	if got, want := st.Status().SourceEnd, (binlog.Position{File: "second.000001", Pos: w.Pos}); got != want {
 		t.Errorf("the stream ends at %s of the source, want %s", got, want)
@@ -273,12 +274,14 @@ func TestLeftOutFar(t *testing.T) {
 
 // TestSentTwice lets the second source send a transaction that the stream already has. It is
 // refused.
-func TestSentTwice(t *testing.T) {
+func TestSentTwice(t *testing.T) { bubble(t, testSentTwice) }
+
+func testSentTwice(t *testing.T) {
 	st := openStream(t)
 	one := newFake(t, "9.7.4")
 	one.files = someFiles(1, binlog.ChecksumCRC32, 3000, 3000)
 	p, stop := start(t, one.config(Adapt(st)))
-	await(t, "the first source", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1-2")) })
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1-2"))
 	stop()
 	two := secondSource(t, binlog.ChecksumCRC32, 2, 50)
 	two.sendsAll = true
@@ -293,12 +296,14 @@ func TestSentTwice(t *testing.T) {
 
 // TestLeftOutIdle: the second source has nothing new. What it leaves out must not count as received events that
 // are not committed yet: the status would show a lag that grows until the next write.
-func TestLeftOutIdle(t *testing.T) {
+func TestLeftOutIdle(t *testing.T) { bubble(t, testLeftOutIdle) }
+
+func testLeftOutIdle(t *testing.T) {
 	st := openStream(t)
 	one := newFake(t, "9.7.4")
 	one.files = someFiles(1, binlog.ChecksumCRC32, 3000, 3000, 3000, 3000)
 	p, stop := start(t, one.config(Adapt(st)))
-	await(t, "the first source", p, func() bool { return st.Executed().Equal(mustSet(fakeUUID + ":1-4")) })
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1-4"))
 	stop()
 	two := secondSource(t, binlog.ChecksumCRC32, 4)
 	two.files = two.files[:1]
@@ -308,7 +313,7 @@ func TestLeftOutIdle(t *testing.T) {
 		return append(p, heartbeat(end.File, end.Pos)), false
 	}
 	p, _ = start(t, two.config(Adapt(st)))
-	await(t, "an idle source without a lag", p, func() bool {
-		return p.Status().Received == end && p.Status().End == st.Status().SourceEnd
+	awaitStream(t, p, st, "an idle source without a lag", func(s stream.Status) bool {
+		return p.Status().Received == end && p.Status().End == s.SourceEnd
 	})
 }

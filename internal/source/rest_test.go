@@ -42,7 +42,7 @@ func TestRestsOnlyIfNothingWaits(t *testing.T) {
 
 // TestRestsAfterRun: the receiver rests when it has stored all that has arrived.
 func TestRestsAfterRun(t *testing.T) {
-	f := newFake(t, "9.7.4")
+	f := newSocketFake(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 10, 10)
 	cfg := f.config(Adapt(openStream(t)))
 	var rested atomic.Bool
@@ -52,5 +52,5 @@ func TestRestsAfterRun(t *testing.T) {
 	}
 	cfg.Retry = Backoff{time.Second, time.Second} // no other wait is as long as a rest
 	p, _ := start(t, cfg)
-	await(t, "a rest", p, rested.Load)
+	awaitStatus(t, p, "a rest", func(Status) bool { return rested.Load() })
 }

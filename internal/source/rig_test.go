@@ -12,24 +12,38 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/memfs"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
-// patience is how long a test waits for an expected event. It is long because the machine may be
-// slow and busy. A test that passes never waits that long.
-const patience = 5 * time.Minute
+// bubble runs a test in virtual time. The clock is set to a time after the events of the fakes.
+func bubble(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Unix(1800000000, 0)))
+		test(t)
+	})
+}
+
+// runBubble runs a subtest in virtual time.
+func runBubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { bubble(t, test) })
+}
 
 // testLog writes the Puller's log to the log of the test.
 func testLog(t testing.TB) *slog.Logger {
@@ -105,6 +119,7 @@ func start(t testing.TB, cfg Config) (p *Puller, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- p.Run(ctx) }()
+	wait.Watch(t, func() error { return wait.That(len(done) == 0, "the Puller has ended") })
 	stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
@@ -115,29 +130,50 @@ func start(t testing.TB, cfg Config) (p *Puller, stop func()) {
 	return p, stop
 }
 
-// await waits until ok returns true. It checks at every change of the stream, and every 10 ms.
-func await(t testing.TB, what string, p *Puller, ok func() bool) {
+// awaitStatus waits for a status of the Puller, and returns it.
+func awaitStatus(t testing.TB, p *Puller, what string, ok func(Status) bool) (st Status) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(patience)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("timeout: %s; status %+v", what, p.Status())
-		}
-	}
+	wait.For(t, what, func() error {
+		st = p.Status()
+		return wait.That(ok(st), "status %+v", st)
+	})
+	return st
+}
+
+// awaitState waits for a state of the Puller, and returns the status with that state.
+func awaitState(t testing.TB, p *Puller, want State) Status {
+	t.Helper()
+	return awaitStatus(t, p, "the state "+string(want), func(st Status) bool { return st.State == want })
+}
+
+// awaitError waits until a connection has ended with an error that contains text.
+func awaitError(t testing.TB, p *Puller, text string) {
+	t.Helper()
+	awaitStatus(t, p, "an error with "+text, func(st Status) bool { return strings.Contains(st.Error, text) })
+}
+
+// awaitStream waits for a status of the stream to which p appends.
+func awaitStream(t testing.TB, p *Puller, s *stream.Stream, what string, ok func(stream.Status) bool) {
+	t.Helper()
+	wait.For(t, what, func() error {
+		st := s.Status()
+		return wait.That(ok(st), "the stream ends at %v, with %d transactions and the GTIDs %q; status %+v",
+			st.SourceEnd, st.Transactions, st.Executed, p.Status())
+	})
+}
+
+// awaitExecuted waits until the stream has exactly these GTIDs.
+func awaitExecuted(t testing.TB, p *Puller, s *stream.Stream, want gtid.Set) {
+	t.Helper()
+	awaitStream(t, p, s, "the GTIDs "+want.String(), func(st stream.Status) bool { return st.Executed.Equal(want) })
 }
 
 // awaitProblem waits for a problem of that kind, and returns it.
 func awaitProblem(t testing.TB, p *Puller, kind Kind) *Problem {
 	t.Helper()
-	var pr *Problem // the status may soon have another one
-	await(t, "the problem "+string(kind), p, func() bool {
-		pr = p.Status().Problem
-		return pr != nil && pr.Kind == kind
-	})
+	pr := awaitStatus(t, p, "the problem "+string(kind), func(st Status) bool {
+		return st.Problem != nil && st.Problem.Kind == kind
+	}).Problem
 	if pr.Reason == "" || pr.Action == "" {
 		t.Errorf("problem without reason or action: %+v", pr)
 	}
@@ -238,12 +274,21 @@ func (r *rig) files() []mysqltest.BinlogFile {
 // caughtUp waits until the stream ends where the source's binlog ends.
 func (r *rig) caughtUp() {
 	r.t.Helper()
-	await(r.t, "the end of the source", r.p, func() bool {
+	wait.For(r.t, "the end of the source", func() error {
 		// Ask each time: MariaDB adds BINLOG_CHECKPOINT events at any time.
 		files := r.files()
 		last := files[len(files)-1]
-		return r.st.Status().SourceEnd == binlog.Position{File: last.Name, Pos: uint64(last.Size)}
+		got, want := r.st.Status().SourceEnd, binlog.Position{File: last.Name, Pos: uint64(last.Size)}
+		return wait.That(got == want, "the stream ends at %v, the source at %v; status %+v", got, want, r.p.Status())
 	})
+}
+
+// awaitMore waits until the stream has more than n further transactions.
+func (r *rig) awaitMore(n uint64) {
+	r.t.Helper()
+	want := r.st.Status().Transactions + n + 1
+	awaitStream(r.t, r.p, r.st, fmt.Sprint(want, " transactions"),
+		func(st stream.Status) bool { return st.Transactions >= want })
 }
 
 // file returns the content of a file of the source.
@@ -291,9 +336,9 @@ func (r *rig) compare(first string) {
 		// MariaDB may still add a checkpoint event. The stream is read first, so it never has more
 		// than the source's file.
 		var got, want []byte
-		await(r.t, "all of "+f.Name, r.p, func() bool {
+		wait.For(r.t, "all of "+f.Name, func() error {
 			got, want = export(r.t, r.st, f.Name), r.file(f.Name)
-			return len(got) >= len(want)
+			return wait.That(len(got) >= len(want), "%d of %d bytes; status %+v", len(got), len(want), r.p.Status())
 		})
 		want[4+17] &^= binlog.FlagInUse
 		if !bytes.Equal(got, want) {

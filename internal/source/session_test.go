@@ -4,16 +4,15 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"math/rand/v2"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/mutate"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // script is a source that sends the same bytes to each client, whatever the client says.
@@ -90,7 +89,7 @@ type victim struct {
 
 func newVictim(t testing.TB) *victim {
 	t.Helper()
-	v := &victim{honest: newFake(t, "9.7.4"), malicious: newScript(t)}
+	v := &victim{honest: newSocketFake(t), malicious: newScript(t)}
 	v.honest.files = someFiles(2, binlog.ChecksumCRC32, 50, 60)
 	return v
 }
@@ -134,7 +133,7 @@ func (v *victim) play(t testing.TB, b []byte) (stored bool) {
 	m := newModel(t)
 	cfg := v.honest.config(m)
 	cfg.Port = uint16(v.malicious.ln.Addr().(*net.TCPAddr).Port)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 	defer cancel()
 	if err := connect(ctx, t, cfg); ctx.Err() != nil {
 		t.Errorf("the connection does not end after the source has closed it: %v", err)
@@ -145,34 +144,24 @@ func (v *victim) play(t testing.TB, b []byte) (stored bool) {
 	ctx, cancel = context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- connect(ctx, t, v.honest.config(m)) }()
-	late := time.After(patience)
-	for {
-		m.mu.Lock()
-		same := slices.EqualFunc(m.files, v.honest.files, sameFile)
-		changed := m.changed
-		m.mu.Unlock()
-		if same {
-			break
+	limit, release := context.WithTimeout(ctx, wait.Limit())
+	defer release()
+	lacks := wait.Until(limit, func() error {
+		if len(done) > 0 {
+			return wait.Abort(m.hasFiles(v.honest.files))
 		}
-		select {
-		case <-changed:
-			continue
-		case err := <-done:
-			t.Errorf("the honest source is not followed: %v", err)
-			done <- err
-		case <-late:
-			t.Error("timeout: the honest source is not followed")
-		}
-		break
-	}
+		return m.hasFiles(v.honest.files)
+	})
 	cancel()
-	if <-done == nil {
+	ended := <-done
+	if lacks != nil {
+		t.Errorf("the honest source is not followed: %v; the connection has ended with: %v", lacks, ended)
+	}
+	if ended == nil {
 		t.Error("the connection has ended without a reason")
 	}
 	return stored
 }
-
-func sameFile(a, b fakeFile) bool { return a.name == b.name && bytes.Equal(a.data, b.data) }
 
 // lied reports whether the stream contains wrong data that only a human can recognize: the name of
 // a file, the identity of the server, or the purged transactions. Events have checksums, so the
@@ -202,7 +191,7 @@ func FuzzSession(f *testing.F) {
 // TestChangedSessions follows sources that send recorded sessions with random changes.
 func TestChangedSessions(t *testing.T) {
 	v := newVictim(t)
-	all, rng := v.sessions(t), rand.New(rand.NewPCG(1, 1))
+	all, rng := v.sessions(t), seed.Rand(t)
 	stored := 0
 	for range 200 {
 		b := mutate.Bytes(rng, all)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/hook"
@@ -16,6 +17,8 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // quiet is for tests that create many Pullers.
@@ -26,21 +29,24 @@ func quiet(cfg Config) Config {
 }
 
 // TestIdle checks LastEventAge: the age of the last event, or 0 once the source has no more.
-func TestIdle(t *testing.T) {
+func TestIdle(t *testing.T) { bubble(t, testIdle) }
+
+func testIdle(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 10)
 	end := binlog.Position{File: fakeName(0), Pos: uint64(len(f.files[0].data))}
 	f.edit = func(_ int, p [][]byte) ([][]byte, bool) { return append(p, heartbeat(end.File, end.Pos)), false }
 	p, _ := start(t, f.config(m))
 	m.awaitFiles(p, f.files)
-	await(t, "an idle source", p, func() bool {
-		st := p.Status()
+	awaitStatus(t, p, "an idle source", func(st Status) bool {
 		return st.Received == end && st.LastEvent.Unix() == 1700000010 && st.LastEventAge == 0
 	})
 }
 
 // TestClockAhead checks that the difference between the clocks of source and kingbus is recorded.
-func TestClockAhead(t *testing.T) {
+func TestClockAhead(t *testing.T) { bubble(t, testClockAhead) }
+
+func testClockAhead(t *testing.T) {
 	now := time.Unix(1700000000, 900000000)
 	for text, want := range map[string]int64{
 		"1700000000": 0, "1700000003": 0, "1699999998": 0, "1700003600": 3600, "1699996400": -3600,
@@ -64,7 +70,7 @@ func TestClockAhead(t *testing.T) {
 func TestFollow(t *testing.T) {
 	for _, sum := range []binlog.Checksum{binlog.ChecksumCRC32, binlog.ChecksumNone} {
 		for _, byGTID := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%v/gtid=%v", sum, byGTID), func(t *testing.T) {
+			runBubble(t, fmt.Sprintf("%v/gtid=%v", sum, byGTID), func(t *testing.T) {
 				f, m := newFake(t, "9.7.4"), newModel(t)
 				f.files, f.sum = someFiles(3, sum, 10, 2000, 10), sum
 				f.answers["SELECT @source_binlog_checksum"] = sum.String()
@@ -72,7 +78,7 @@ func TestFollow(t *testing.T) {
 					f.answers["SELECT @@GLOBAL.GTID_MODE"] = "OFF"
 				}
 				cfg, seen := f.config(m), &tally{}
-				cfg.Heartbeat = patience // the fake sends none
+				cfg.Heartbeat = wait.Limit() // the fake sends none
 				if byGTID {
 					cfg.Hooks.RelayIO = []hook.RelayIO{seen}
 				}
@@ -106,9 +112,9 @@ func TestFollow(t *testing.T) {
 				}
 				// Once more, from the middle of the last file.
 				cfg = f.config(m)
-				cfg.Heartbeat = patience
+				cfg.Heartbeat = wait.Limit()
 				p, _ = start(t, cfg)
-				await(t, "streaming", p, func() bool { return p.Status().State == StateStreaming })
+				awaitState(t, p, StateStreaming)
 				got = f.requests()[1:]
 				if end := m.end(); len(got) != 1 || got[0].file != end.File || got[0].pos != end.Pos ||
 					byGTID && !got[0].set.Equal(m.executed) {
@@ -122,8 +128,9 @@ func TestFollow(t *testing.T) {
 // TestCutEverywhere breaks the connection after every single byte of the dump. No event may be
 // missing or stored twice.
 func TestCutEverywhere(t *testing.T) {
+	need.NoRace(t)
 	for _, byGTID := range []bool{true, false} {
-		f := newFake(t, "9.7.4")
+		f := newSocketFake(t)
 		f.files = someFiles(2, binlog.ChecksumCRC32, 10, 30)
 		if !byGTID {
 			f.answers["SELECT @@GLOBAL.GTID_MODE"] = "OFF"
@@ -136,9 +143,9 @@ func TestCutEverywhere(t *testing.T) {
 		for _, p := range payloads {
 			total += 4 + len(p)
 		}
-		step := 1
-		if testing.Short() || !byGTID {
-			step = 37
+		step := 37
+		if byGTID {
+			step = need.Size(t, step, 1)
 		}
 		for at := 0; at <= total; at += step {
 			f.change(func() {
@@ -168,7 +175,7 @@ func TestCutEverywhere(t *testing.T) {
 // continues.
 func TestMalformed(t *testing.T) {
 	for _, e := range malformedEdits {
-		t.Run(e.name, func(t *testing.T) { testMalformed(t, e) })
+		runBubble(t, e.name, func(t *testing.T) { testMalformed(t, e) })
 	}
 }
 
@@ -217,7 +224,7 @@ func testMalformed(t *testing.T, e malformedEdit) {
 	m.mu.Unlock()
 	f.change(func() { f.edit = nil })
 	m.awaitFiles(p, f.files)
-	await(t, "the problem's end", p, func() bool { return p.Status().Problem == nil })
+	awaitStatus(t, p, "the problem's end", func(st Status) bool { return st.Problem == nil })
 }
 
 // Indexes of payloads in the dump of TestMalformed. It begins with: 0 artificial ROTATE, 1 format
@@ -423,7 +430,7 @@ var refusals = []struct {
 // TestRefusals checks what kingbus reports when a source refuses to send its binlog.
 func TestRefusals(t *testing.T) {
 	for _, tt := range refusals {
-		t.Run(tt.name, func(t *testing.T) {
+		runBubble(t, tt.name, func(t *testing.T) {
 			f, m := newFake(t, "9.7.4"), newModel(t)
 			f.files = someFiles(1, binlog.ChecksumCRC32, 50)
 			tt.setup(f)
@@ -470,7 +477,7 @@ func TestWithoutUUID(t *testing.T) {
 			f.answers["SELECT @source_binlog_checksum"] = "NONE"
 		}},
 	} {
-		t.Run(tt.version, func(t *testing.T) {
+		runBubble(t, tt.version, func(t *testing.T) {
 			f, m := newFake(t, tt.version), newModel(t)
 			f.sum, f.byGTID = tt.sum, false
 			f.files = someFiles(3, tt.sum, 50, 60)
@@ -525,6 +532,11 @@ func TestWithoutUUID(t *testing.T) {
 			_ = awaitProblem(t, p, KindOtherSource)
 		})
 	}
+	bubble(t, testStartOfOtherKind)
+}
+
+// testStartOfOtherKind asks a MariaDB server to start at GTIDs of MySQL's kind.
+func testStartOfOtherKind(t *testing.T) {
 	f, m := newFake(t, "10.11.19-MariaDB"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 50)
 	cfg := f.config(m)
@@ -544,7 +556,7 @@ func TestPassing(t *testing.T) {
 		"a bare close":   nil,
 		"out of memory?": errorPayload(1105, "Unknown error"),
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			f, m := newFake(t, "9.7.4"), newModel(t)
 			f.files = someFiles(2, binlog.ChecksumCRC32, 50, 60)
 			f.edit = func(n int, p [][]byte) ([][]byte, bool) {
@@ -566,7 +578,9 @@ func TestPassing(t *testing.T) {
 	}
 }
 
-func TestWrongFileOnResuming(t *testing.T) {
+func TestWrongFileOnResuming(t *testing.T) { bubble(t, testWrongFileOnResuming) }
+
+func testWrongFileOnResuming(t *testing.T) {
 	for _, byGTID := range []bool{true, false} {
 		f, m := newFake(t, "9.7.4"), newModel(t)
 		f.files = someFiles(1, binlog.ChecksumCRC32, 50, 60)
@@ -596,7 +610,9 @@ func TestWrongFileOnResuming(t *testing.T) {
 
 // TestUnreadableFormat: the stored format description is damaged, and no other node has it. The link
 // must continue, and pass on the one that the source sends.
-func TestUnreadableFormat(t *testing.T) {
+func TestUnreadableFormat(t *testing.T) { bubble(t, testUnreadableFormat) }
+
+func testUnreadableFormat(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 50)
 	p, stop := start(t, f.config(m))
@@ -613,7 +629,9 @@ func TestUnreadableFormat(t *testing.T) {
 }
 
 // TestBeyondFourGiB resumes at a position that COM_BINLOG_DUMP cannot carry.
-func TestBeyondFourGiB(t *testing.T) {
+func TestBeyondFourGiB(t *testing.T) { bubble(t, testBeyondFourGiB) }
+
+func testBeyondFourGiB(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.answers["SELECT @@GLOBAL.GTID_MODE"] = "OFF"
 	all := someFiles(2, binlog.ChecksumCRC32, 500, 600, 700)
@@ -628,7 +646,7 @@ func TestBeyondFourGiB(t *testing.T) {
 	f.change(func() { f.files = all })
 	cfg := f.config(m)
 	cfg.maxAsk = 500
-	cfg.Heartbeat = patience // the fake sends none
+	cfg.Heartbeat = wait.Limit() // the fake sends none
 	p, stop = start(t, cfg)
 	m.awaitFiles(p, all)
 	stop()
@@ -679,7 +697,7 @@ func TestSizes(t *testing.T) {
 		wire.MaxPacketPayload - overhead,
 		30,
 	}
-	f, m := newFake(t, "9.7.4"), newModel(t)
+	f, m := newSocketFake(t), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, sizes...)
 	p, stop := start(t, f.config(m))
 	m.awaitFiles(p, f.files)
@@ -690,7 +708,7 @@ func TestSizes(t *testing.T) {
 		}
 	}
 	// A large event whose last byte is wrong.
-	f2, m2 := newFake(t, "9.7.4"), newModel(t)
+	f2, m2 := newSocketFake(t), newModel(t)
 	f2.files = someFiles(1, binlog.ChecksumCRC32, 20, 3<<20, 20)
 	f2.edit = func(n int, p [][]byte) ([][]byte, bool) {
 		for _, b := range p {
@@ -716,7 +734,7 @@ func TestSizes(t *testing.T) {
 
 // TestBacklog checks that small transactions are collected in large runs.
 func TestBacklog(t *testing.T) {
-	f, m := newFake(t, "9.7.4"), newModel(t)
+	f, m := newSocketFake(t), newModel(t)
 	sizes := make([]int, 20000)
 	for i := range sizes {
 		sizes[i] = 100
@@ -732,7 +750,9 @@ func TestBacklog(t *testing.T) {
 }
 
 // TestLink checks how the Puller handles errors of the stream's link.
-func TestLink(t *testing.T) {
+func TestLink(t *testing.T) { bubble(t, testLink) }
+
+func testLink(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(3, binlog.ChecksumCRC32, 50, 60, 300000)
 	n := 0
@@ -765,13 +785,18 @@ func TestLink(t *testing.T) {
 
 // TestLeadership checks that kingbus connects only while it leads, and closes the socket when it no
 // longer does.
-func TestLeadership(t *testing.T) {
+func TestLeadership(t *testing.T) { bubble(t, testLeadership) }
+
+func testLeadership(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 50)
 	gone, lose := context.WithCancel(context.Background())
 	lose()
 	m.lead = gone
-	p, _ := start(t, f.config(m))
+	cfg := f.config(m)
+	cfg.Heartbeat = wait.Limit() // the fake sends none, and a timeout must not cause the last dump
+	p, _ := start(t, cfg)
+	synctest.Wait()
 	if got := p.Status().State; got != StateWaiting {
 		t.Errorf("state: got %q, want %q", got, StateWaiting)
 	}
@@ -780,31 +805,33 @@ func TestLeadership(t *testing.T) {
 	m.setLead(lead)
 	m.awaitFiles(p, f.files)
 	lose()
-	await(t, "the connections' end", p, func() bool {
+	wait.For(t, "the connections' end", func() error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return len(f.conns) == 0
+		return wait.That(len(f.conns) == 0, "%d connections", len(f.conns))
 	})
-	await(t, "the state", p, func() bool { return p.Status().State == StateWaiting })
+	awaitState(t, p, StateWaiting)
 	m.setLead(context.Background())
-	await(t, "streaming", p, func() bool { return p.Status().State == StateStreaming })
+	awaitState(t, p, StateStreaming)
 
 	// The loss of a link is noticed even while no events arrive.
 	before := len(f.requests())
 	m.mu.Lock()
 	m.link.lose(fmt.Errorf("%w: by the test", stream.ErrLinkLost))
 	m.mu.Unlock()
-	await(t, "another dump", p, func() bool { return len(f.requests()) > before })
+	f.awaitRequests(p, before+1)
 }
 
 // TestSilence connects to a source that sends no heartbeats. The connection must be closed.
-func TestSilence(t *testing.T) {
+func TestSilence(t *testing.T) { bubble(t, testSilence) }
+
+func testSilence(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(1, binlog.ChecksumCRC32, 50)
 	cfg := f.config(m)
 	cfg.Heartbeat = time.Millisecond
 	p, _ := start(t, cfg)
-	await(t, "a second dump", p, func() bool { return len(f.requests()) > 1 })
+	f.awaitRequests(p, 2)
 	if got := p.Status().Error; !strings.Contains(got, "timeout") {
 		t.Errorf("last error: got %q", got)
 	}
@@ -824,7 +851,9 @@ func (b *back) BeforeRequest(_ context.Context, l *hook.Link) error {
 }
 
 // TestAskedBack lets an observer request events that are already stored. They must be skipped.
-func TestAskedBack(t *testing.T) {
+func TestAskedBack(t *testing.T) { bubble(t, testAskedBack) }
+
+func testAskedBack(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
 	f.files = someFiles(2, binlog.ChecksumCRC32, 50, 60, 70)
 	cut := 0

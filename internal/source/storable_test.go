@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/seed"
 )
 
 // sameFiles reports whether the stream has exactly these files.
@@ -24,7 +25,9 @@ func sameFiles(t *testing.T, st *stream.Stream, want []fakeFile) bool {
 // TestNewEventType sends an event of a type that not all nodes of the cluster support. The link
 // must end with the type, the position and the next step. The stream keeps its content, and
 // continues once all nodes support the type.
-func TestNewEventType(t *testing.T) {
+func TestNewEventType(t *testing.T) { bubble(t, testNewEventType) }
+
+func testNewEventType(t *testing.T) {
 	const rows2 = 9 // as in TestMalformed
 	f, st := newFake(t, "9.7.4"), openStream(t)
 	f.files = someFiles(2, binlog.ChecksumCRC32, 50, 60, 70)
@@ -55,12 +58,12 @@ func TestNewEventType(t *testing.T) {
 		!strings.Contains(problem.Error(), "type 60") || strings.Contains(problem.Action, "finish the upgrade") {
 		t.Errorf("got %v, want %v", problem, want)
 	}
-	await(t, "what came before", p, func() bool { return st.Status().End.Pos == boundary })
+	awaitStream(t, p, st, "what came before", func(s stream.Status) bool { return s.End.Pos == boundary })
 	if err := st.Err(); err != nil {
 		t.Fatal(err)
 	}
 	f.change(func() { f.edit = nil })
-	await(t, "all files", p, func() bool { return sameFiles(t, st, f.files) })
+	awaitStream(t, p, st, "all files", func(stream.Status) bool { return sameFiles(t, st, f.files) })
 }
 
 // TestUnfinishedUpgrade: the next step depends on whether an upgrade of all nodes to this release helps.
@@ -77,15 +80,16 @@ func TestUnfinishedUpgrade(t *testing.T) {
 // must be able to apply everything that the receiver accepts. Otherwise all nodes of the cluster
 // would stop.
 func TestBrokenSource(t *testing.T) {
-	f := newFake(t, "9.7.4")
-	f.files = someFiles(2, binlog.ChecksumCRC32, 50, binlog.MaxWhole, 70, stream.MaxRun, 80)
-	whole, err := f.payloads(dumpRequest{byGTID: true, file: fakeName(0), pos: 4})
+	honest := &fake{sum: binlog.ChecksumCRC32}
+	honest.files = someFiles(2, binlog.ChecksumCRC32, 50, binlog.MaxWhole, 70, stream.MaxRun, 80)
+	whole, err := honest.payloads(dumpRequest{byGTID: true, file: fakeName(0), pos: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
 	stored, refused := 0, 0
-	for seed := range uint64(150) {
-		rng := rand.New(rand.NewPCG(seed, 1))
+	base := seed.Of(t)
+	for round := range uint64(150) {
+		rng := rand.New(rand.NewPCG(round, base))
 		sent := slices.Clone(whole)
 		for range 1 + rng.IntN(3) {
 			i := 1 + rng.IntN(len(sent)-1)
@@ -110,9 +114,7 @@ func TestBrokenSource(t *testing.T) {
 			binlog.UpdateChecksum(ev[1:])
 			sent[i] = ev
 		}
-		for i, p := range sent { // positions may have changed
-			p = bytes.Clone(p) // the source of the previous seed may still use it
-			sent[i] = p
+		for _, p := range sent { // positions may have changed
 			if h, err := binlog.ParseHeader(p[1:]); err == nil && h.Type != binlog.TypeFormatDescription &&
 				!h.Artificial() {
 				h.LogPos = 0
@@ -120,15 +122,15 @@ func TestBrokenSource(t *testing.T) {
 				binlog.UpdateChecksum(p[1:])
 			}
 		}
-		f.change(func() {
+		runBubble(t, fmt.Sprint("seed ", round), func(t *testing.T) {
+			f := newFake(t, "9.7.4")
+			f.files = honest.files
 			f.edit = func(int, [][]byte) ([][]byte, bool) { return sent, true }
-		})
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			st := openStream(t)
 			cfg := f.config(Adapt(st))
 			cfg.Retry, cfg.Slow = Backoff{time.Hour, time.Hour}, Backoff{time.Hour, time.Hour}
 			p, stop := start(t, cfg)
-			await(t, "the end of the connection", p, func() bool { return p.Status().Error != "" })
+			awaitStatus(t, p, "the end of the connection", func(st Status) bool { return st.Error != "" })
 			stop()
 			if p.Status().Problem != nil {
 				refused++
@@ -152,7 +154,9 @@ func TestBrokenSource(t *testing.T) {
 
 // TestOtherSourceWhenEmpty follows a source from which only a file name is stored. Then it follows
 // another source that has a file with the same name.
-func TestOtherSourceWhenEmpty(t *testing.T) {
+func TestOtherSourceWhenEmpty(t *testing.T) { bubble(t, testOtherSourceWhenEmpty) }
+
+func testOtherSourceWhenEmpty(t *testing.T) {
 	const other = "cccccccc-1111-2222-3333-444444444444"
 	st := openStream(t)
 	wrong := newFake(t, "9.7.4")
@@ -162,13 +166,13 @@ func TestOtherSourceWhenEmpty(t *testing.T) {
 	wrong.files = someFiles(3, binlog.ChecksumCRC32, 50)[1:]
 	wrong.edit = func(_ int, p [][]byte) ([][]byte, bool) { return p[:1], true } // the artificial ROTATE
 	p, stop := start(t, wrong.config(Adapt(st)))
-	await(t, "the name of a file", p, func() bool { return len(st.Status().Files) > 0 })
+	awaitStream(t, p, st, "the name of a file", func(s stream.Status) bool { return len(s.Files) > 0 })
 	stop()
 
 	right := newFake(t, "9.7.4")
 	right.files = someFiles(4, binlog.ChecksumCRC32, 50)
 	p, _ = start(t, right.config(Adapt(st)))
-	await(t, "all files of the second source", p, func() bool { return sameFiles(t, st, right.files) })
+	awaitStream(t, p, st, "the second source", func(stream.Status) bool { return sameFiles(t, st, right.files) })
 	if s := st.Status(); !s.Purged.IsEmpty() || !s.Executed.Equal(mustSet(fakeUUID+":1-4")) {
 		t.Errorf("executed %v, purged %v", s.Executed, s.Purged)
 	}

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 const untilUUID = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
@@ -100,7 +102,9 @@ func (l *slowLink) apply(at binlog.Position) {
 
 // TestFinish checks that an UNTIL is reported as reached only when everything is committed and the
 // source has its acknowledgement. If the link is lost before the commit, it is not reached.
-func TestFinish(t *testing.T) {
+func TestFinish(t *testing.T) { bubble(t, testFinish) }
+
+func testFinish(t *testing.T) {
 	end := binlog.Position{File: "b.000001", Pos: 300}
 	begin := func(asked binlog.Position) (*receiver, *slowLink, chan time.Time, <-chan error) {
 		l := &slowLink{changed: make(chan struct{}), lost: make(chan struct{})}
@@ -122,6 +126,7 @@ func TestFinish(t *testing.T) {
 	}
 	early := func(what string, done <-chan error) {
 		t.Helper()
+		synctest.Wait()
 		select {
 		case err := <-done:
 			t.Errorf("%s: %v", what, err)
@@ -217,7 +222,7 @@ func TestRealUntil(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 		if err := p.Run(ctx); !errors.Is(err, ErrUntilReached) {
 			t.Errorf("%s: %v", at, err)
 		}
