@@ -96,7 +96,13 @@ type Conn struct {
 type Dialer func(ctx context.Context, s Server) (Client, error)
 
 // Dial connects to a server, and logs in.
-func Dial(ctx context.Context, s Server) (Client, error) {
+func Dial(ctx context.Context, s Server) (Client, error) { return Network(nil).Dial(ctx, s) }
+
+// Network opens connections. nil is the real network; tests in virtual time have one in memory.
+type Network func(ctx context.Context, network, address string) (net.Conn, error)
+
+// Dial connects to a server over n, and logs in.
+func (n Network) Dial(ctx context.Context, s Server) (Client, error) {
 	files := wire.TLSFiles{CA: s.CA}
 	trust, err := wire.LoadClientTLS(files)
 	if err != nil {
@@ -108,7 +114,7 @@ func Dial(ctx context.Context, s Server) (Client, error) {
 	}
 	cfg := wire.ClientConfig{
 		Address: s.Address(), User: s.User, Password: []byte(s.Password), TLSMode: mode, TLS: trust,
-		ConnectTimeout: connectTime, ReadTimeout: answerTime, WriteTimeout: answerTime,
+		ConnectTimeout: connectTime, ReadTimeout: answerTime, WriteTimeout: answerTime, Dial: n,
 	}
 	c, err := wire.Dial(ctx, cfg)
 	for range 2 {
@@ -162,9 +168,6 @@ const session = "SET NAMES utf8mb4, SESSION sql_mode = '', SESSION autocommit = 
 
 // On connects to a server, and calls f with the connection.
 func On(ctx context.Context, s Server, f func(Conn) error) error { return Dialer(Dial).On(ctx, s, f) }
-
-// Probe asks a server for its state.
-func Probe(ctx context.Context, s Server) (State, error) { return Dialer(Dial).Probe(ctx, s) }
 
 // On connects to a server, and calls f with the connection.
 func (d Dialer) On(ctx context.Context, s Server, f func(Conn) error) error {

@@ -27,7 +27,7 @@ func TestFollowGrants(t *testing.T) {
 			if err != nil || examined.Unguarded == "" {
 				t.Errorf("with %s: %+v: %v", grants, examined, err)
 			}
-			st, err := Probe(t.Context(), s)
+			st, err := Dialer(Dial).Probe(t.Context(), s)
 			if err != nil || len(st.Limits) != 1 || !strings.Contains(st.Limits[0], "its account lacks ") {
 				t.Errorf("the limits are %q: %v", st.Limits, err)
 			}

@@ -112,7 +112,7 @@ func (r *Runner) followPromoted(ctx context.Context) {
 		return
 	}
 	r.seenAt = time.Now()
-	m := Manager{Store: r.store, Status: r.cfg.Stream.Status, CatchUp: r.cfg.Stream.CatchUp}
+	m := Manager{Store: r.store, Status: r.cfg.Stream.Status, CatchUp: r.cfg.Stream.CatchUp, dial: r.dial}
 	last := r.seen
 	var err error
 	if r.seen, err = m.Promoted(ctx); err != nil || r.seen == "" || r.seen != last {

@@ -28,6 +28,15 @@ type Manager struct {
 	Usable func() bool
 	// Replication does what Config.Attach does.
 	Replication func(ctx context.Context, name string) (managed.Replication, error)
+
+	dial managed.Dialer // replaces managed.Dial in tests
+}
+
+func (m *Manager) dialer() managed.Dialer {
+	if m.dial != nil {
+		return m.dial
+	}
+	return managed.Dial
 }
 
 // Promoted returns the managed server that accepts writes although it is not the source: another
@@ -53,7 +62,7 @@ func (m *Manager) Promoted(ctx context.Context) (string, error) {
 // Attach makes a managed server a replica of kingbus, for example the old source. It catches up
 // first, because this node may not know the present source yet.
 func (m *Manager) Attach(ctx context.Context, name string) error {
-	err := m.attach(ctx, managed.Dial, name)
+	err := m.attach(ctx, name)
 	if err == nil || errors.Is(err, ErrSurplus) {
 		m.awaitFenced(ctx, name)
 	}
@@ -74,7 +83,7 @@ func (m *Manager) awaitFenced(ctx context.Context, name string) {
 	}
 }
 
-func (m *Manager) attach(ctx context.Context, dial managed.Dialer, name string) error {
+func (m *Manager) attach(ctx context.Context, name string) error {
 	var s managed.Server
 	allowed := func(ctx context.Context) error {
 		err := m.idle(ctx)
@@ -91,7 +100,7 @@ func (m *Manager) attach(ctx context.Context, dial managed.Dialer, name string) 
 		return err
 	}
 	if s.Unguarded != "" { // it must not become read-only if the next steps would fail
-		err := dial.On(ctx, s, func(c managed.Conn) error {
+		err := m.dialer().On(ctx, s, func(c managed.Conn) error {
 			why, err := c.Unguarded(ctx)
 			if err == nil && why != "" {
 				err = errors.New("kingbus can only follow it: " + why)
@@ -102,7 +111,7 @@ func (m *Manager) attach(ctx context.Context, dial managed.Dialer, name string) 
 			return err
 		}
 	}
-	return m.Store.attach(ctx, dial, s, allowed, m.Replication, m.Status)
+	return m.Store.attach(ctx, m.dialer(), s, allowed, m.Replication, m.Status)
 }
 
 // replica returns the managed server with the given name. It returns an error for the source in the
@@ -148,7 +157,7 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 	if err != nil || !strings.EqualFold(s.UUID, managed.UUIDOf(m.Status().Source)) {
 		return nil //nolint:nilerr // this node did not know the server yet
 	}
-	err = managed.On(ctx, s, func(c managed.Conn) error {
+	err = m.dialer().On(ctx, s, func(c managed.Conn) error {
 		if s.Unguarded != "" { // this may have changed since the server was added
 			if why, err := c.Unguarded(ctx); err != nil || why != "" {
 				return err
@@ -194,7 +203,7 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	for i, s := range servers {
 		l := &out[i]
 		if l.State != nil && l.State.HasUpgradeChecks() {
-			wait.Go(func() { l.Upgrade = upgradeObstacles(ctx, s, *l.State) })
+			wait.Go(func() { l.Upgrade = m.upgradeObstacles(ctx, s, *l.State) })
 		}
 		switch {
 		case l.State == nil || l.Source:
@@ -209,8 +218,8 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 }
 
 // upgradeObstacles returns what stands in the way of an upgrade of a server, or why that is not known.
-func upgradeObstacles(ctx context.Context, s managed.Server, st managed.State) (out []string) {
-	err := managed.On(ctx, s, func(c managed.Conn) (err error) {
+func (m *Manager) upgradeObstacles(ctx context.Context, s managed.Server, st managed.State) (out []string) {
+	err := m.dialer().On(ctx, s, func(c managed.Conn) (err error) {
 		out, err = c.UpgradeObstacles(ctx, st)
 		return err
 	})
@@ -235,7 +244,7 @@ func (m *Manager) lookAll(ctx context.Context) ([]managed.Server, []Listed, erro
 func (m *Manager) look(ctx context.Context, s managed.Server) Listed {
 	l := Listed{Server: s}
 	l.Password = ""
-	st, err := managed.Probe(ctx, s)
+	st, err := m.dialer().Probe(ctx, s)
 	if err != nil {
 		l.Error = err.Error()
 		return l
@@ -248,9 +257,9 @@ func (m *Manager) look(ctx context.Context, s managed.Server) Listed {
 
 // judge adds why a server cannot replace the source, and what will not work if it does.
 func (m *Manager) judge(ctx context.Context, l *Listed, s, source managed.Server) {
-	l.refusal = managed.On(ctx, s, func(c managed.Conn) error {
+	l.refusal = m.dialer().On(ctx, s, func(c managed.Conn) error {
 		err := c.Obstacle(ctx, func() gtid.Set { return m.Status().Executed },
-			func() (managed.State, error) { return managed.Probe(ctx, source) })
+			func() (managed.State, error) { return m.dialer().Probe(ctx, source) })
 		if err == nil || errors.Is(err, managed.ErrLockedOut) || errors.Is(err, managed.ErrOlder) {
 			var failed error
 			l.Warnings, failed = c.Warnings(ctx)

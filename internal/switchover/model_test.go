@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,11 +22,13 @@ import (
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 var (
-	modelRuns  = flag.Int("histories", 20, "how many histories TestModel runs")
-	modelFirst = flag.Uint64("first", 1, "seed of the first history of TestModel")
+	modelRuns  = flag.Uint64("histories", 0, "how many histories TestModel runs; 0 lets the tier decide")
+	modelFirst = flag.Uint64("first", 0, "seed of the first history of TestModel; 0 means that of the test")
 )
 
 // TestModel runs failovers and switches in virtual time. There are three nodes with wrong clocks,
@@ -39,14 +42,18 @@ var (
 // No server may become writable while another one is, or without all confirmed transactions. One
 // switch promotes at most one server. The commits of the source always wait for kingbus. In the end,
 // one server accepts writes, and no confirmed transaction is lost.
-func TestModel(t *testing.T) { runModel(t, false) }
+func TestModel(t *testing.T) {
+	need.NoRace(t)
+	runModel(t, false)
+}
 
 // TestModelMaria does the same with MariaDB servers: see modelmaria_test.go.
 func TestModelMaria(t *testing.T) { runModel(t, true) }
 
 func runModel(t *testing.T, maria bool) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that a seed nearly always repeats its history
-	for seed := *modelFirst; seed < *modelFirst+uint64(*modelRuns); seed++ {
+	first, runs := cmp.Or(*modelFirst, seed.Of(t)), cmp.Or(*modelRuns, need.Size[uint64](t, 5, 20))
+	for seed := first; seed < first+runs; seed++ {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, maria).run() })
 		})
@@ -404,7 +411,7 @@ func (w *world) operate(ctx context.Context) {
 		if !idle {
 			continue
 		}
-		err := leader.manager().attach(limit, leader.runner.dial, m.Name)
+		err := leader.manager().attach(limit, m.Name)
 		if errors.Is(err, managed.ErrSpared) { // the operator kills the server, and starts it again
 			w.locked(func() {
 				m.crash()

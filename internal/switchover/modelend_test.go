@@ -166,14 +166,15 @@ func (w *world) change(ctx context.Context, with trouble) {
 // rejoinLate makes a server a replica that is one already. The network delays one of the statements until
 // the server is the source.
 func (w *world) rejoinLate(ctx context.Context, leader *member, m *machine, which int) {
-	dial := leader.runner.dial
-	_ = leader.manager().attach(ctx, func(ctx context.Context, s managed.Server) (managed.Client, error) {
+	dial, manager := leader.runner.dial, leader.manager()
+	manager.dial = func(ctx context.Context, s managed.Server) (managed.Client, error) {
 		c, err := dial(ctx, s)
 		if l, ok := c.(*line); ok {
 			l.slow = which
 		}
 		return c, err
-	}, m.Name)
+	}
+	_ = manager.attach(ctx, m.Name)
 }
 
 // replaceLeader elects another leader while a failover fences the source. The new leader still reaches the

@@ -169,6 +169,7 @@ func (m *member) address() string { return m.w.machine(followedIn(m.Settings()).
 
 func (m *member) manager() *Manager {
 	return &Manager{
+		dial:  m.runner.dial,
 		Store: m.runner.store, Status: m.Status, CatchUp: m.CatchUp, Source: m.address, Replication: m.attach,
 	}
 }

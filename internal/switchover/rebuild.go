@@ -58,7 +58,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	}
 	var st managed.State
 	copying := false
-	err = managed.On(ctx, s, func(c managed.Conn) (err error) {
+	err = m.dialer().On(ctx, s, func(c managed.Conn) (err error) {
 		if copying, err = c.Copying(ctx); err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	r := Rebuild{From: donor.Name}
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()
-	err = managed.On(limit, s, func(c managed.Conn) error { return c.CloneFrom(limit, donor) })
+	err = m.dialer().On(limit, s, func(c managed.Conn) error { return c.CloneFrom(limit, donor) })
 	switch {
 	case wire.IsCode(err, erRestartRefused):
 		r.Down = true
@@ -117,7 +117,7 @@ func (m *Manager) donor(
 		if other.Name == s.Name {
 			continue
 		}
-		err := managed.On(ctx, other, func(c managed.Conn) error {
+		err := m.dialer().On(ctx, other, func(c managed.Conn) error {
 			st, now, err := m.compare(ctx, c)
 			if err != nil {
 				return err

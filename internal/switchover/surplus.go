@@ -34,7 +34,7 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 		return err
 	}
 	var surplus gtid.Set
-	err = managed.On(ctx, s, func(c managed.Conn) error {
+	err = m.dialer().On(ctx, s, func(c managed.Conn) error {
 		st, now, err := m.compare(ctx, c)
 		if err != nil {
 			return err
@@ -55,5 +55,5 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 	if err != nil {
 		return err
 	}
-	return managed.On(ctx, s, func(c managed.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
+	return m.dialer().On(ctx, s, func(c managed.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
 }
