@@ -3,6 +3,7 @@ package switchover
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"kingbus/internal/mysql/wire"
 )
@@ -11,7 +12,9 @@ const uuidThree = "cccccccc-1111-2222-3333-444444444444"
 
 // TestNextCandidate loses the source while the disk of one replica is full. That replica cannot be
 // promoted. After the first failure, kingbus must choose the other one.
-func TestNextCandidate(t *testing.T) {
+func TestNextCandidate(t *testing.T) { synctest.Test(t, testNextCandidate) }
+
+func testNextCandidate(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	three := startFake(t, "db3", uuidThree)
 	_, r := newCluster(t, one, two, three)
@@ -33,7 +36,9 @@ func TestNextCandidate(t *testing.T) {
 }
 
 // TestCatchUpFirst switches to a server that lags. The source must stay writable.
-func TestCatchUpFirst(t *testing.T) {
+func TestCatchUpFirst(t *testing.T) { synctest.Test(t, testCatchUpFirst) }
+
+func testCatchUpFirst(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	two.rows = func(sql string) [][]any {

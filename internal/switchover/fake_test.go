@@ -9,7 +9,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
@@ -17,6 +22,8 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/memnet"
+	"kingbus/test/kit/mysqltest"
 )
 
 const (
@@ -78,6 +85,7 @@ func (s settings) show(sql, uuid, executed string) (columns []string, rows [][]s
 type fake struct {
 	managed.Server
 	accounts verifier
+	dial     managed.Dialer // reaches this server
 
 	mu sync.Mutex
 	settings
@@ -105,18 +113,57 @@ const (
 	secret           = "open sesame"
 )
 
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
+
+// runBubble runs a subtest in virtual time.
+func runBubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+}
+
+// network connects the fakes of all tests. Each fake has a port of its own.
+var (
+	network  memnet.Network
+	lastPort atomic.Uint32
+)
+
+// startFake starts a fake on the network in memory, for tests in virtual time.
 func startFake(t *testing.T, name, uuid string) *fake {
+	t.Helper()
+	l, err := network.Listen(fmt.Sprintf("127.0.0.1:%d", 10000+lastPort.Add(1)%50000))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := serveFake(t, l, managed.Network(dialFake).Dial, name, uuid)
+	f.Host = fakeHost
+	return f
+}
+
+// fakeHost is no valid host name, so a connection to a fake in memory never reaches a real socket.
+const fakeHost = "in..memory"
+
+func dialFake(ctx context.Context, kind, address string) (net.Conn, error) {
+	return network.Dial(ctx, kind, strings.Replace(address, fakeHost, "127.0.0.1", 1))
+}
+
+// startSocketFake starts a fake on a real socket, for code that connects with managed.Dial.
+func startSocketFake(t *testing.T, name, uuid string) *fake {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return serveFake(t, l, managed.Dial, name, uuid)
+}
+
+func serveFake(t *testing.T, l net.Listener, dial managed.Dialer, name, uuid string) *fake {
 	t.Helper()
 	v, err := wire.NewVerifier([]byte(secret), wire.VerifierForms{Digest: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fake{accounts: verifier{v}, executed: uuidOne + ":1-5", semiSyncName: "source"}
+	f := &fake{accounts: verifier{v}, dial: dial, executed: uuidOne + ":1-5", semiSyncName: "source"}
 	acceptor, err := wire.NewAcceptor(wire.AcceptorConfig{Version: "9.7.4", Accounts: f.accounts})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,6 +196,9 @@ func (f *fake) serve(acceptor *wire.Acceptor, c net.Conn) {
 		var p []byte
 		if cmd, p, err = s.ReadCommand(1 << 20); err != nil || cmd != wire.ComQuery {
 			return
+		}
+		if strings.Contains(string(p), "WAIT_FOR_EXECUTED_GTID_SET") {
+			time.Sleep(time.Millisecond) // a client repeats it until its deadline, so virtual time must pass
 		}
 		if err = f.answer(s, string(p)); err == nil {
 			err = s.Flush()
@@ -329,6 +379,9 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 			return managed.Replication{Nodes: []managed.Node{here}, User: "kingbus-" + name, Password: secret}, nil
 		},
 	})
+	if dial := servers[0].dial; dial != nil { // nil for a real server
+		r.dial = dial
+	}
 	for i, s := range servers {
 		s.readOnly, s.replicating = i > 0, i > 0
 		if err := r.store.Add(t.Context(), s.Server); err != nil {

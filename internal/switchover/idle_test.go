@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
@@ -15,6 +16,7 @@ import (
 // keepOnce makes the leader check its source after a new connection.
 func keepOnce(t *testing.T, r *Runner) {
 	t.Helper()
+	time.Sleep(time.Millisecond) // its start identifies a connection, so virtual time must pass
 	since := time.Now()
 	r.cfg.Link = func() Link { return Link{Since: since} }
 	if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
@@ -23,7 +25,9 @@ func keepOnce(t *testing.T, r *Runner) {
 }
 
 // TestSourceRestarts restarts the source, which is then read-only. The leader makes it writable.
-func TestSourceRestarts(t *testing.T) {
+func TestSourceRestarts(t *testing.T) { synctest.Test(t, testSourceRestarts) }
+
+func testSourceRestarts(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	keepOnce(t, r)
@@ -45,7 +49,9 @@ func TestSourceRestarts(t *testing.T) {
 // TestFollowPromoted follows a server that another tool has promoted. It may not do so at the first look,
 // because the tool may not be done. The leader looks each second, although it may have begun its last look some
 // milliseconds late.
-func TestFollowPromoted(t *testing.T) {
+func TestFollowPromoted(t *testing.T) { synctest.Test(t, testFollowPromoted) }
+
+func testFollowPromoted(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	r.cfg.Foreign = func() bool { return true }
@@ -63,7 +69,9 @@ func TestFollowPromoted(t *testing.T) {
 }
 
 // TestChainedSource has a source that replicates from another server. It must stay read-only.
-func TestChainedSource(t *testing.T) {
+func TestChainedSource(t *testing.T) { synctest.Test(t, testChainedSource) }
+
+func testChainedSource(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	_, r := newCluster(t, one)
 	one.readOnly, one.replicating = true, true
@@ -80,7 +88,9 @@ func TestChainedSource(t *testing.T) {
 
 // TestOpenedTooLate delays a leader's statement that makes the old source writable. Meanwhile,
 // another leader makes that server read-only. The delayed statement must have no effect.
-func TestOpenedTooLate(t *testing.T) {
+func TestOpenedTooLate(t *testing.T) { synctest.Test(t, testOpenedTooLate) }
+
+func testOpenedTooLate(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	_, r := newCluster(t, one)
 	one.readOnly = true
@@ -99,7 +109,9 @@ func TestOpenedTooLate(t *testing.T) {
 
 // TestDiesWhileShut loses an old source while kingbus makes it read-only, and commits still wait. It was lost
 // so soon after `kingbus server add` that it would start writable. It must start read-only.
-func TestDiesWhileShut(t *testing.T) {
+func TestDiesWhileShut(t *testing.T) { synctest.Test(t, testDiesWhileShut) }
+
+func testDiesWhileShut(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	_, r := newCluster(t, one)
 	one.refuse = func(sql string) *wire.Error {
@@ -122,7 +134,9 @@ func TestDiesWhileShut(t *testing.T) {
 
 // TestSilentSource loses a source that does not answer, while the leader checks it. The failover must not
 // wait for the end of the check.
-func TestSilentSource(t *testing.T) {
+func TestSilentSource(t *testing.T) { synctest.Test(t, testSilentSource) }
+
+func testSilentSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	began := make(chan struct{})
@@ -169,7 +183,7 @@ func TestSilentSource(t *testing.T) {
 // clients, so it must not come after the command: the operator's next step may be to load a dump.
 func TestRejoinAwaitsFence(t *testing.T) {
 	for name, executed := range map[string]string{"replica": uuidOne + ":1-5", "errant": uuidOne + ":1-6"} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 			c, r := newCluster(t, one, two)
 			c.follow(two.Server)
@@ -182,7 +196,7 @@ func TestRejoinAwaitsFence(t *testing.T) {
 				_, err := r.guard(ctx, c.Settings().Revision)
 				return err
 			}
-			m := Manager{Store: r.store, Status: c.Status, Replication: r.cfg.Attach, CatchUp: c.CatchUp}
+			m := Manager{Store: r.store, dial: r.dial, Status: c.Status, Replication: r.cfg.Attach, CatchUp: c.CatchUp}
 			if err := m.Attach(t.Context(), "db1"); (err != nil) != (name == "errant") {
 				t.Errorf("rejoin: %v", err)
 			}

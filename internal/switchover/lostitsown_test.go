@@ -36,12 +36,12 @@ func TestRejoinLostItsOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	source := startFake(t, "db2", uuidTwo)
+	source := startSocketFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, source, &fake{Server: old})
 	if c.status.Executed, err = gtid.ParseAnySet(all); err != nil {
 		t.Fatal(err)
 	}
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
 	m.Replication = func(context.Context, string) (managed.Replication, error) {
 		return managed.Replication{Nodes: []managed.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}

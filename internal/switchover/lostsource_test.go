@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
@@ -14,7 +15,9 @@ import (
 
 // TestReachEnds: the watch of the source ends with its context, even if no other node can take over
 // leadership.
-func TestReachEnds(t *testing.T) {
+func TestReachEnds(t *testing.T) { synctest.Test(t, testReachEnds) }
+
+func testReachEnds(t *testing.T) {
 	reports := &agreed.Reports{}
 	s, err := stream.Open(stream.Config{
 		FS: memfs.New(1), Dir: "data", Reports: reports,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
@@ -21,6 +22,10 @@ import (
 // TestOldSourceBeforeNewIsFollowed lets the old source answer again before kingbus follows the new
 // one. The old source must become read-only nevertheless.
 func TestOldSourceBeforeNewIsFollowed(t *testing.T) {
+	synctest.Test(t, testOldSourceBeforeNewIsFollowed)
+}
+
+func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	r.followTime, r.idleEvery = time.Millisecond, time.Millisecond
@@ -50,7 +55,9 @@ func (c *fakeCluster) set(t *testing.T, sw Switch) {
 
 // TestUndoOvertaken lets another leader finish an undo and promote the server, while this leader
 // creates an account for that server. The server must not become a replica.
-func TestUndoOvertaken(t *testing.T) {
+func TestUndoOvertaken(t *testing.T) { synctest.Test(t, testUndoOvertaken) }
+
+func testUndoOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.replicating = false
@@ -71,7 +78,9 @@ func TestUndoOvertaken(t *testing.T) {
 
 // TestLateAfterUndo: a former leader undoes a promotion that has failed, and the cluster follows the old source
 // again. The statement with which the present leader makes the new one writable arrives after that.
-func TestLateAfterUndo(t *testing.T) {
+func TestLateAfterUndo(t *testing.T) { synctest.Test(t, testLateAfterUndo) }
+
+func testLateAfterUndo(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Failover: true, Started: time.Now(), Seconds: 10}
@@ -87,10 +96,12 @@ func TestLateAfterUndo(t *testing.T) {
 }
 
 // TestRejoinOvertaken starts a switch to a server while an operator makes it a replica.
-func TestRejoinOvertaken(t *testing.T) {
+func TestRejoinOvertaken(t *testing.T) { synctest.Test(t, testRejoinOvertaken) }
+
+func testRejoinOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
 	m.Replication = func(ctx context.Context, name string) (managed.Replication, error) {
 		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepFollow})
 		return r.cfg.Attach(ctx, name)
@@ -101,11 +112,16 @@ func TestRejoinOvertaken(t *testing.T) {
 }
 
 // TestRejoinNewSource attaches the new source before kingbus follows it. That must be refused.
-func TestRejoinNewSource(t *testing.T) {
+func TestRejoinNewSource(t *testing.T) { synctest.Test(t, testRejoinNewSource) }
+
+func testRejoinNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach, Source: two.Address}
+	m := Manager{
+		Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach,
+		Source: two.Address,
+	}
 	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, errSource) || !two.writable() {
 		t.Errorf("the new source is read-only now: %v", err)
 	}
@@ -124,7 +140,9 @@ func (b behind) CatchUp(context.Context) error {
 
 // TestFailoverAfterAnotherLeader continues a failover. The leader before has stored a transaction of the lost
 // source, and may have acknowledged it. So the new source needs it.
-func TestFailoverAfterAnotherLeader(t *testing.T) {
+func TestFailoverAfterAnotherLeader(t *testing.T) { synctest.Test(t, testFailoverAfterAnotherLeader) }
+
+func testFailoverAfterAnotherLeader(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	all := uuidOne + ":1-6"
@@ -147,7 +165,7 @@ func TestRejoinLate(t *testing.T) {
 		"second":                   {late: 2},
 		"first, with open commits": {late: 1, error: wire.Errorf(erLockWaitTimeout, "Lock wait timeout exceeded")},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 			c, r := newCluster(t, one, two)
 			source, seen := one.Address(), 0
@@ -161,7 +179,7 @@ func TestRejoinLate(t *testing.T) {
 				source, two.semiSync = two.Address(), true
 				return tc.error
 			}
-			m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach}
+			m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach}
 			m.Source = func() string { return source }
 			err := m.Attach(t.Context(), "db2")
 			if !errors.Is(err, errSource) || two.heard("CHANGE REPLICATION") || two.heard("offline_mode = ON") {
@@ -178,12 +196,15 @@ func TestRejoinLate(t *testing.T) {
 
 // TestRejoinAhead attaches a replica with a transaction that this node has not received yet. The
 // replica got it from another node, so it is no surplus.
-func TestRejoinAhead(t *testing.T) {
+func TestRejoinAhead(t *testing.T) { synctest.Test(t, testRejoinAhead) }
+
+func testRejoinAhead(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.executed = uuidOne + ":1-6"
 	m := Manager{
 		Store:       r.store,
+		dial:        r.dial,
 		Status:      c.Status,
 		Replication: r.cfg.Attach,
 		CatchUp: func(context.Context) (err error) {
@@ -201,17 +222,20 @@ func TestRejoinAhead(t *testing.T) {
 // TestRebuildAhead rebuilds a server while applications write. The other replica then always has
 // transactions that this node has not received yet. It must be copied nevertheless, and not the
 // source.
-func TestRebuildAhead(t *testing.T) {
+func TestRebuildAhead(t *testing.T) { synctest.Test(t, testRebuildAhead) }
+
+func testRebuildAhead(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	three := startFake(t, "db3", "cccccccc-1111-2222-3333-444444444444")
 	c, r := newCluster(t, one, two, three)
 	two.executed, three.executed = uuidTwo+":1", uuidOne+":1-6"
-	m := Manager{Store: r.store, Status: c.Status, Replication: r.cfg.Attach, CatchUp: func(context.Context) error {
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, Replication: r.cfg.Attach}
+	m.CatchUp = func(context.Context) error {
 		if three.heard("AS log_updates") {
 			c.status.Executed = gtidSet(t, three.executed)
 		}
 		return nil
-	}}
+	}
 	if got, err := m.Rebuild(t.Context(), "db2", gtidSet(t, two.executed)); err != nil || got.From != "db3" {
 		t.Errorf("the server gets a copy of %q, want db3: %v", got.From, err)
 	}
@@ -219,11 +243,16 @@ func TestRebuildAhead(t *testing.T) {
 
 // TestRebuildNewSource rebuilds the new source before kingbus follows it. That must be refused,
 // because the new source may have confirmed commits that no other server has.
-func TestRebuildNewSource(t *testing.T) {
+func TestRebuildNewSource(t *testing.T) { synctest.Test(t, testRebuildNewSource) }
+
+func testRebuildNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.executed, two.replicating = uuidOne+":1-5,"+uuidTwo+":1", false // it has restarted, so it is read-only
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach, Source: two.Address}
+	m := Manager{
+		Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach,
+		Source: two.Address,
+	}
 	if _, err := m.Rebuild(
 		t.Context(),
 		"db2",
@@ -236,7 +265,9 @@ func TestRebuildNewSource(t *testing.T) {
 
 // TestRefollowRefused lets the cluster refuse once to follow the old source again after a failed
 // failover. The switch must not end before that, because no later step would repeat this.
-func TestRefollowRefused(t *testing.T) {
+func TestRefollowRefused(t *testing.T) { synctest.Test(t, testRefollowRefused) }
+
+func testRefollowRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	c.set(t, Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10})
@@ -260,7 +291,9 @@ func TestRefollowRefused(t *testing.T) {
 // TestReplicaIsOnlyReadOnly uses a replica with read_only = ON and super_read_only = OFF.
 // Applications cannot write to it, so it was not promoted by another tool, nor by a switch that has
 // failed.
-func TestReplicaIsOnlyReadOnly(t *testing.T) {
+func TestReplicaIsOnlyReadOnly(t *testing.T) { synctest.Test(t, testReplicaIsOnlyReadOnly) }
+
+func testReplicaIsOnlyReadOnly(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.onlyReadOnly = true
@@ -275,7 +308,7 @@ func TestReplicaIsOnlyReadOnly(t *testing.T) {
 	}
 	two.replicating = false
 	one.hangUp = func(string) bool { return true }
-	m := Manager{Store: r.store, Status: c.Status}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status}
 	if got, err := m.Promoted(t.Context()); err != nil || got != "" {
 		t.Errorf("%q seems to be promoted: %v", got, err)
 	}
@@ -283,7 +316,9 @@ func TestReplicaIsOnlyReadOnly(t *testing.T) {
 
 // TestTooOld switches to a MySQL 8.0.26, which lacks a function that a promotion needs. The switch
 // must be refused before the source becomes read-only.
-func TestTooOld(t *testing.T) {
+func TestTooOld(t *testing.T) { synctest.Test(t, testTooOld) }
+
+func testTooOld(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	for _, s := range []*fake{one, two} {
@@ -302,7 +337,9 @@ func TestTooOld(t *testing.T) {
 
 // TestStartDuringFailover lets an operator start replication from the lost source, after a failover
 // has stopped it. kingbus would acknowledge commits of the old source that the new one lacks.
-func TestStartDuringFailover(t *testing.T) {
+func TestStartDuringFailover(t *testing.T) { synctest.Test(t, testStartDuringFailover) }
+
+func testStartDuringFailover(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, _ := newCluster(t, one, two)
 	sw := Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepCatchUp}

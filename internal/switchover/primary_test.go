@@ -1,12 +1,17 @@
 package switchover
 
-import "testing"
+import (
+	"testing"
+	"testing/synctest"
+)
 
 // TestPrimaryWaits: while Usable waits, this node learns of a switch of the source.
-func TestPrimaryWaits(t *testing.T) {
+func TestPrimaryWaits(t *testing.T) { synctest.Test(t, testPrimaryWaits) }
+
+func testPrimaryWaits(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, Source: one.Address, Usable: func() bool {
+	m := Manager{Store: r.store, dial: r.dial, Source: one.Address, Usable: func() bool {
 		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepPromote})
 		return true
 	}}

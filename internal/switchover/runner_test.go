@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
@@ -37,7 +38,9 @@ func (r *Runner) run(t *testing.T, want Switch) Switch {
 }
 
 // TestSwitch makes another server the source.
-func TestSwitch(t *testing.T) {
+func TestSwitch(t *testing.T) { synctest.Test(t, testSwitch) }
+
+func testSwitch(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	one.semiSync = true
 	c, r := newCluster(t, one, two)
@@ -60,7 +63,9 @@ func TestSwitch(t *testing.T) {
 
 // TestOtherRows: a server whose binlog lacks columns cannot replace the source, unless the source is
 // lost.
-func TestOtherRows(t *testing.T) {
+func TestOtherRows(t *testing.T) { synctest.Test(t, testOtherRows) }
+
+func testOtherRows(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	one.rowImage, two.rowImage = "FULL", "MINIMAL"
 	_, r := newCluster(t, one, two)
@@ -77,7 +82,9 @@ func TestOtherRows(t *testing.T) {
 
 // TestAnswerToPromotionLost promotes a server whose answer gets lost. The old source must not take
 // writes, too.
-func TestAnswerToPromotionLost(t *testing.T) {
+func TestAnswerToPromotionLost(t *testing.T) { synctest.Test(t, testAnswerToPromotionLost) }
+
+func testAnswerToPromotionLost(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	lost := 0
@@ -101,7 +108,9 @@ func TestAnswerToPromotionLost(t *testing.T) {
 
 // TestPromotionRefused lets the new server refuse its promotion. The previous state must be
 // restored.
-func TestPromotionRefused(t *testing.T) {
+func TestPromotionRefused(t *testing.T) { synctest.Test(t, testPromotionRefused) }
+
+func testPromotionRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	two.refuse = func(sql string) *wire.Error {
@@ -118,7 +127,9 @@ func TestPromotionRefused(t *testing.T) {
 
 // TestPromotionNeverAnswered lets the new server die while it is promoted. The old source must take
 // writes again.
-func TestPromotionNeverAnswered(t *testing.T) {
+func TestPromotionNeverAnswered(t *testing.T) { synctest.Test(t, testPromotionNeverAnswered) }
+
+func testPromotionNeverAnswered(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	two.hangUp = func(string) bool { return true }
@@ -135,7 +146,9 @@ func TestPromotionNeverAnswered(t *testing.T) {
 
 // TestSourceDiesInSwitch lets the source die while it is read-only. A failover must be possible
 // then.
-func TestSourceDiesInSwitch(t *testing.T) {
+func TestSourceDiesInSwitch(t *testing.T) { synctest.Test(t, testSourceDiesInSwitch) }
+
+func testSourceDiesInSwitch(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	one.hangUp = func(string) bool { return true }
@@ -154,7 +167,9 @@ func TestSourceDiesInSwitch(t *testing.T) {
 
 // TestFailoverOfLivingSource starts a failover although the source answers, with an error. The
 // failover must be refused.
-func TestFailoverOfLivingSource(t *testing.T) {
+func TestFailoverOfLivingSource(t *testing.T) { synctest.Test(t, testFailoverOfLivingSource) }
+
+func testFailoverOfLivingSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	one.refuse = func(string) *wire.Error { return wire.Errorf(wire.ErConCount, "Too many connections") }
@@ -165,14 +180,17 @@ func TestFailoverOfLivingSource(t *testing.T) {
 
 // TestRejoin attaches servers on a node that does not know the new source yet. The node must catch
 // up first.
-func TestRejoin(t *testing.T) {
+func TestRejoin(t *testing.T) { synctest.Test(t, testRejoin) }
+
+func testRejoin(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	m := Manager{Store: r.store, Status: c.Status, Replication: r.cfg.Attach, CatchUp: func(context.Context) error {
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, Replication: r.cfg.Attach}
+	m.CatchUp = func(context.Context) error {
 		c.follow(two.Server)
 		return nil
-	}}
+	}
 	if err := m.Attach(t.Context(), "db2"); err == nil || !two.writable() {
 		t.Errorf("the source is read-only now: %v", err)
 	}
@@ -189,13 +207,16 @@ func TestRejoin(t *testing.T) {
 
 // TestRejoinOtherAddress attaches a server whose address now leads to the source. That must be
 // refused.
-func TestRejoinOtherAddress(t *testing.T) {
+func TestRejoinOtherAddress(t *testing.T) { synctest.Test(t, testRejoinOtherAddress) }
+
+func testRejoinOtherAddress(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.UUID = uuidOne
 	two.readOnly = false
 	m := Manager{
 		Store:       r.store,
+		dial:        r.dial,
 		Status:      c.Status,
 		Replication: r.cfg.Attach,
 		CatchUp:     func(context.Context) error { return nil },
@@ -207,10 +228,12 @@ func TestRejoinOtherAddress(t *testing.T) {
 
 // TestPromotedByOthers looks for a server that another tool has promoted, while the source does not
 // answer this node.
-func TestPromotedByOthers(t *testing.T) {
+func TestPromotedByOthers(t *testing.T) { synctest.Test(t, testPromotedByOthers) }
+
+func testPromotedByOthers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, Status: c.Status}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status}
 	one.hangUp = func(string) bool { return true }
 	two.readOnly = false
 	if got, err := m.Promoted(t.Context()); err != nil || got != "" {
@@ -224,7 +247,9 @@ func TestPromotedByOthers(t *testing.T) {
 
 // TestNewSourceNotFollowed lets the new source die before kingbus follows it. The switch must end,
 // and the old source must be able to take over again.
-func TestNewSourceNotFollowed(t *testing.T) {
+func TestNewSourceNotFollowed(t *testing.T) { synctest.Test(t, testNewSourceNotFollowed) }
+
+func testNewSourceNotFollowed(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	r.followTime = time.Millisecond
@@ -247,7 +272,9 @@ func TestNewSourceNotFollowed(t *testing.T) {
 
 // TestOldSemiSync uses a source that has semi-sync under its old name. The new source must use
 // semi-sync, too.
-func TestOldSemiSync(t *testing.T) {
+func TestOldSemiSync(t *testing.T) { synctest.Test(t, testOldSemiSync) }
+
+func testOldSemiSync(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	one.semiSync, one.semiSyncName = true, "master"
@@ -265,7 +292,9 @@ func TestOldSemiSync(t *testing.T) {
 
 // TestSemiSyncSince turns semi-sync on at the source after kingbus has connected. A failover must
 // keep it.
-func TestSemiSyncSince(t *testing.T) {
+func TestSemiSyncSince(t *testing.T) { synctest.Test(t, testSemiSyncSince) }
+
+func testSemiSyncSince(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	r.cfg.Link = func() Link { return Link{SemiSync: true} }
@@ -292,7 +321,9 @@ func (c *fakeCluster) loseUntilIdle(lost *fake) {
 
 // TestOldSourceComesBack lets the old source answer again after a failover. It must become
 // read-only, but only once.
-func TestOldSourceComesBack(t *testing.T) {
+func TestOldSourceComesBack(t *testing.T) { synctest.Test(t, testOldSourceComesBack) }
+
+func testOldSourceComesBack(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	r.idleEvery = time.Millisecond
@@ -310,7 +341,9 @@ func TestOldSourceComesBack(t *testing.T) {
 }
 
 // TestSlowHook runs a hook that takes as long as the time limit. The limit begins after the hook.
-func TestSlowHook(t *testing.T) {
+func TestSlowHook(t *testing.T) { synctest.Test(t, testSlowHook) }
+
+func testSlowHook(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	var took time.Duration // by the clock of the node
@@ -327,7 +360,9 @@ func TestSlowHook(t *testing.T) {
 }
 
 // TestNoPasswordInErrors lets the statement fail that contains the password of a replica.
-func TestNoPasswordInErrors(t *testing.T) {
+func TestNoPasswordInErrors(t *testing.T) { synctest.Test(t, testNoPasswordInErrors) }
+
+func testNoPasswordInErrors(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	one.refuse = func(sql string) *wire.Error {
@@ -344,7 +379,9 @@ func TestNoPasswordInErrors(t *testing.T) {
 
 // TestUndoKeepsAccount puts a switch back. A new server that still replicates must keep its
 // account.
-func TestUndoKeepsAccount(t *testing.T) {
+func TestUndoKeepsAccount(t *testing.T) { synctest.Test(t, testUndoKeepsAccount) }
+
+func testUndoKeepsAccount(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	one.refuse = func(sql string) *wire.Error {
@@ -363,7 +400,9 @@ func TestUndoKeepsAccount(t *testing.T) {
 
 // TestClocks starts switches on nodes whose clocks are wrong. That must not change how long a
 // switch may take.
-func TestClocks(t *testing.T) {
+func TestClocks(t *testing.T) { synctest.Test(t, testClocks) }
+
+func testClocks(t *testing.T) {
 	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
 		one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 		_, r := newCluster(t, one, two)
@@ -381,7 +420,9 @@ func TestClocks(t *testing.T) {
 }
 
 // TestHostileAnswers lets a server answer with too few columns, and with NULL.
-func TestHostileAnswers(t *testing.T) {
+func TestHostileAnswers(t *testing.T) { synctest.Test(t, testHostileAnswers) }
+
+func testHostileAnswers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	two.rows = func(sql string) [][]any {
@@ -396,7 +437,9 @@ func TestHostileAnswers(t *testing.T) {
 }
 
 // TestSwitchToOldPlugin switches between servers with the old semi-sync plugins.
-func TestSwitchToOldPlugin(t *testing.T) {
+func TestSwitchToOldPlugin(t *testing.T) { synctest.Test(t, testSwitchToOldPlugin) }
+
+func testSwitchToOldPlugin(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	one.semiSync, one.semiSyncName, two.semiSyncName = true, "master", "master"
 	_, r := newCluster(t, one, two)

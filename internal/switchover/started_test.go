@@ -9,12 +9,14 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestUnsafeSource: a lost MariaDB is replaced automatically only if it cannot start writable.
@@ -47,7 +49,9 @@ func TestUnsafeSource(t *testing.T) {
 
 // TestUnguarded has a source whose account may only replicate. kingbus changes nothing there, and does not
 // replace it automatically, until the account has the privileges.
-func TestUnguarded(t *testing.T) {
+func TestUnguarded(t *testing.T) { synctest.Test(t, testUnguarded) }
+
+func testUnguarded(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	one.Unguarded = "its account lacks something"
 	_, r := newCluster(t, one)
@@ -82,7 +86,7 @@ func TestUnguarded(t *testing.T) {
 // TestFollowedOnly has a source that kingbus can only follow, because the account lacks one of the privileges. Then
 // kingbus must not use the others, and must not replace the source automatically.
 func TestFollowedOnly(t *testing.T) {
-	one := startFake(t, "db1", uuidOne)
+	one := startSocketFake(t, "db1", uuidOne)
 	one.rows = func(sql string) (rows [][]any) {
 		for grant := range strings.SplitSeq(managed.Grants, ", ") {
 			if strings.Contains(sql, "privilege_type") && grant != "CONNECTION_ADMIN" {
@@ -147,7 +151,9 @@ func TestFollowedMaria(t *testing.T) {
 
 // TestRejoinFollowedOnly attaches a server that kingbus can only follow. If kingbus made it read-only, and then could
 // not connect it, applications of the server would have no way to write.
-func TestRejoinFollowedOnly(t *testing.T) {
+func TestRejoinFollowedOnly(t *testing.T) { synctest.Test(t, testRejoinFollowedOnly) }
+
+func testRejoinFollowedOnly(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	two.Unguarded = "its account lacks something"
 	c, r := newCluster(t, one, two)
@@ -158,7 +164,7 @@ func TestRejoinFollowedOnly(t *testing.T) {
 		}
 		return nil
 	}
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach}
 	if err := m.Attach(t.Context(), "db2"); !strings.Contains(fmt.Sprint(err), "its account lacks") || !two.writable() {
 		t.Errorf("the server accepts writes: %v; %v", two.writable(), err)
 	}
@@ -172,11 +178,13 @@ func TestRejoinFollowedOnly(t *testing.T) {
 
 // TestRemoveGuarded removes a source that kingbus makes start read-only, although it could not do so when the server
 // was added. The server must start writable again.
-func TestRemoveGuarded(t *testing.T) {
+func TestRemoveGuarded(t *testing.T) { synctest.Test(t, testRemoveGuarded) }
+
+func testRemoveGuarded(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	one.Unguarded = "its account lacks something"
 	c, r := newCluster(t, one)
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
 	if err := m.Remove(t.Context(), "db1"); err != nil || !one.heard("RESET PERSIST IF EXISTS read_only") {
 		t.Errorf("%v, %q", err, one.said)
 	}
@@ -185,7 +193,9 @@ func TestRemoveGuarded(t *testing.T) {
 // TestForgetfulServers has servers that ignore persisted variables, so they would start writable. `kingbus server
 // add` refuses them, but it could not check this with an account that may only replicate. kingbus must notice it
 // when the accounts have the privileges.
-func TestForgetfulServers(t *testing.T) {
+func TestForgetfulServers(t *testing.T) { synctest.Test(t, testForgetfulServers) }
+
+func testForgetfulServers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	one.Unguarded, two.Unguarded = "its account lacks something", "its account lacks something"
 	_, r := newCluster(t, one, two)
@@ -211,7 +221,9 @@ func TestForgetfulServers(t *testing.T) {
 
 // TestSilentReplica restarts the source while a managed MariaDB does not answer. The source must accept writes
 // before kingbus gives up on the other server.
-func TestSilentReplica(t *testing.T) {
+func TestSilentReplica(t *testing.T) { synctest.Test(t, testSilentReplica) }
+
+func testSilentReplica(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", "server-id-2")
 	_, r := newCluster(t, one, two)
 	one.readOnly = true
@@ -220,11 +232,10 @@ func TestSilentReplica(t *testing.T) {
 		if s.Name == "db1" {
 			return dial(ctx, s)
 		}
-		for late := time.Now().Add(10 * time.Second); !one.writable(); time.Sleep(time.Millisecond) {
-			if time.Now().After(late) {
-				t.Error("the source waits for a server that does not answer")
-				break
-			}
+		soon, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if err := wait.Until(soon, func() error { return wait.That(one.writable(), "db1 is read-only") }); err != nil {
+			t.Errorf("the source waits for a server that does not answer: %v", err)
 		}
 		return nil, errors.New("no answer")
 	}
@@ -232,7 +243,9 @@ func TestSilentReplica(t *testing.T) {
 }
 
 // TestAddDuringUpgrade: older nodes could not read the settings of servers that kingbus can only follow.
-func TestAddDuringUpgrade(t *testing.T) {
+func TestAddDuringUpgrade(t *testing.T) { synctest.Test(t, testAddDuringUpgrade) }
+
+func testAddDuringUpgrade(t *testing.T) {
 	c, r := newCluster(t, startFake(t, "db1", uuidOne))
 	whole := managed.Server{Name: "db2", Host: "h2", Port: 1, User: "u", Password: "p", UUID: uuidTwo}
 	limited := managed.Server{
@@ -243,7 +256,7 @@ func TestAddDuringUpgrade(t *testing.T) {
 		format  uint16
 		refused bool
 	}{{whole, 3, false}, {limited, limitedFormat - 1, true}, {limited, limitedFormat, false}} {
-		m := Manager{Store: r.store, Status: func() stream.Status {
+		m := Manager{Store: r.store, dial: r.dial, Status: func() stream.Status {
 			st := c.Status()
 			st.Node.Format = tc.format
 			return st
@@ -268,7 +281,7 @@ func TestCheckedBeforeChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	source := startFake(t, "db2", uuidTwo)
+	source := startSocketFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, source, &fake{Server: old})
 	set := func(key string, value any) {
 		t.Helper()
@@ -292,7 +305,7 @@ func TestCheckedBeforeChange(t *testing.T) {
 	if err := inst.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: c.CatchUp}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
 	m.Replication = func(context.Context, string) (managed.Replication, error) {
 		return managed.Replication{Nodes: []managed.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}

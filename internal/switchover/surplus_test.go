@@ -5,15 +5,18 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"kingbus/internal/mysql/gtid"
 )
 
 // TestSurplusRefused asks for the surplus of servers that have none, or may get more of it.
-func TestSurplusRefused(t *testing.T) {
+func TestSurplusRefused(t *testing.T) { synctest.Test(t, testSurplusRefused) }
+
+func testSurplusRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: func(context.Context) error { return nil }}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: func(context.Context) error { return nil }}
 	refused := func(name, want string) {
 		t.Helper()
 		var out bytes.Buffer
@@ -38,10 +41,12 @@ func TestSurplusRefused(t *testing.T) {
 }
 
 // TestRebuildRefused asks to replace the data of servers that must keep it.
-func TestRebuildRefused(t *testing.T) {
+func TestRebuildRefused(t *testing.T) { synctest.Test(t, testRebuildRefused) }
+
+func testRebuildRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, Status: c.Status, CatchUp: func(context.Context) error { return nil }}
+	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: func(context.Context) error { return nil }}
 	two.executed = uuidOne + ":1-5," + uuidTwo + ":1-2"
 	saved := gtidSet(t, uuidTwo+":1")
 	for _, tc := range []struct {
