@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	kitwait "kingbus/test/kit/wait"
 )
 
 // files is a Binlog with files but without transactions.
@@ -214,7 +216,9 @@ func TestHaveAll(t *testing.T) {
 }
 
 // TestTimeout: the source falls back by itself when the timeout has passed.
-func TestTimeout(t *testing.T) {
+func TestTimeout(t *testing.T) { synctest.Test(t, testTimeout) }
+
+func testTimeout(t *testing.T) {
 	s := NewAckReceiver(
 		WaitSettings{Enabled: true, Timeout: 20 * time.Millisecond, Replicas: 1, NoReplica: true},
 		files{"b.000001": 1},
@@ -224,14 +228,14 @@ func TestTimeout(t *testing.T) {
 	for range 3 {
 		s.AfterCommit(hook.Commit{Count: 2, At: at("b.000001", 300)})
 	}
-	late := time.After(patience)
-	for s.Status().On {
-		select {
-		case <-late:
-			t.Fatalf("it still waits: %+v", s.Status())
-		case <-time.After(time.Millisecond):
-		}
+	time.Sleep(19 * time.Millisecond)
+	synctest.Wait()
+	if st := s.Status(); !st.On {
+		t.Fatalf("it has fallen back before the timeout: %+v", st)
 	}
+	kitwait.For(t, "the fallback", func() error {
+		return kitwait.That(!s.Status().On, "it still waits: %+v", s.Status())
+	})
 	if st := s.Status(); st.NoTx != 6 || st.NoTimes != 1 || st.Waiting != 0 {
 		t.Errorf("%+v", st)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/test/kit/seed"
 )
 
 func at(file string, pos uint64) binlog.Position { return binlog.Position{File: file, Pos: pos} }
@@ -88,8 +89,9 @@ type slowRequest struct {
 // TestAcksModel compares acks with the model. A request is due once it and all requests before it
 // are durable, but only the newest such request is returned. No request is returned twice.
 func TestAcksModel(t *testing.T) {
-	for seed := range uint64(300) {
-		acksHistory(t, rand.New(rand.NewPCG(seed, 3)), 200)
+	rng := seed.Rand(t)
+	for range 300 {
+		acksHistory(t, rng, 200)
 	}
 }
 

@@ -3,12 +3,13 @@ package semisync
 import (
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"testing"
 	"time"
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 func second(n int) time.Time { return epoch.Add(time.Duration(n) * time.Second) }
@@ -272,8 +273,7 @@ func (m *slowChain) checkReleased(t *testing.T, step, first int) {
 }
 
 func TestChainModel(t *testing.T) {
-	seed := rand.Uint64()
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := seed.Rand(t)
 	for range 2000 {
 		steps := make([]byte, r.IntN(80))
 		for i := range steps {
@@ -284,8 +284,9 @@ func TestChainModel(t *testing.T) {
 			time.Duration(1+r.IntN(20)) * 100 * time.Millisecond,
 			[]Policy{PolicyDegrade, PolicyHold}[r.IntN(2)],
 		}
-		if playChain(t, settings, steps); t.Failed() {
-			t.Fatalf("seed %d", seed)
+		playChain(t, settings, steps)
+		if t.Failed() {
+			t.Fatalf("settings %+v, steps %v", settings, steps)
 		}
 	}
 }
@@ -303,6 +304,7 @@ func FuzzChain(f *testing.F) {
 
 // TestChainBounds: the number of replicas and of waiting transactions is bounded.
 func TestChainBounds(t *testing.T) {
+	need.NoRace(t)
 	c := newChain(ChainSettings{1, time.Second, PolicyHold})
 	for i := range 3 * maxReplicas {
 		c.has(fmt.Sprint("replica ", i), replica{at: place{1, uint64(i + 1)}}, epoch)

@@ -21,13 +21,12 @@ func TestMariaSource(t *testing.T) {
 			r := newRigOf(t, flavour, ModeAuto, func() { disk.RLock(); defer disk.RUnlock() })
 			hooks := hook.Set{Storage: []hook.Storage{r.replica}, RelayIO: []hook.RelayIO{r.replica}}
 			const forever = "SET GLOBAL ~wait_point = 'AFTER_SYNC'; " + switchOn
-			state := func(want State) func() bool { return func() bool { return r.replica.Status().State == want } }
 			// kingbus registers as a semi-sync replica although semi-sync is disabled, because it
 			// can be enabled at any time.
-			r.await("it is seen that semi-sync is off", state(StateDisabled))
+			r.awaitState(StateDisabled)
 			r.exec(makeTable + "; CREATE TABLE d.m (a INT) ENGINE=MyISAM")
 			r.exec(forever)
-			r.await("it is seen that the source waits", state(StateWaiting))
+			r.awaitState(StateWaiting)
 			for range 2 {
 				r.exec("SET GLOBAL ~enabled = 0")
 				r.commit("switched off")
@@ -48,29 +47,27 @@ func TestMariaSource(t *testing.T) {
 			r.stop()
 			committed := make(chan error, 1)
 			go func() { committed <- r.src.Exec(context.Background(), "INSERT INTO d.t (b) VALUES ('waits')") }()
-			r.await("a commit waits", func() bool { return r.count("wait_sessions") == "1" })
+			r.awaitCount("wait_sessions", "1")
 			r.follow(hooks)
-			if err := <-committed; err != nil {
-				t.Error(err)
-			}
+			r.awaitResult(committed)
 			if err := r.src.Restart(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			r.exec(forever)
-			r.await("a semi-sync replica again", func() bool { return r.count("clients") == "1" })
+			r.awaitCount("clients", "1")
 			r.concurrently(4, 10)
 
-			r.await("it is seen that the source waits", state(StateWaiting))
+			r.awaitState(StateWaiting)
 			r.exec("SET GLOBAL ~timeout = 300")
 			fell := r.replica.Status().FellBack
 			disk.Lock()
 			for i := range 3 {
 				r.exec(fmt.Sprintf("INSERT INTO d.t (b) VALUES ('%d')", i))
 			}
-			r.await("it is seen that the source has fallen back", state(StateAsync))
+			r.awaitState(StateAsync)
 			disk.Unlock()
-			r.await("the source waits again", func() bool { return r.count("status") == "ON" })
-			r.await("it is seen that the source waits", state(StateWaiting))
+			r.awaitCount("status", "ON")
+			r.awaitState(StateWaiting)
 			if got := r.replica.Status().FellBack; got != fell+1 {
 				t.Errorf("it fell back %d times", got-fell)
 			}

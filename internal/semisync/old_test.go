@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/catalogue"
@@ -23,6 +24,8 @@ import (
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/memnet"
+	kitwait "kingbus/test/kit/wait"
 )
 
 // MySQL 5.5 is not available. These tests use a source and a replica that behave like it, written
@@ -68,8 +71,9 @@ func oldEvents() (events [][]byte) {
 
 // oldServer is a MySQL 5.5 source.
 type oldServer struct {
-	t      *testing.T
-	events [][]byte
+	t       *testing.T
+	network memnet.Network
+	events  [][]byte
 	// asks reports whether an event asks for an acknowledgement. The number of the fake ROTATE is
 	// -1.
 	asks     func(n int) bool
@@ -100,7 +104,7 @@ func (o *oldServer) listen() (port uint16) {
 	if err != nil {
 		o.t.Fatal(err)
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := o.network.Listen("127.0.0.1:3306")
 	if err != nil {
 		o.t.Fatal(err)
 	}
@@ -240,7 +244,7 @@ func (o *oldServer) dump(s *wire.Session) {
 		}
 		s.SetWriteSequence(1)
 		s.SetReadSequence(0)
-		_ = s.SetDeadline(time.Now().Add(patience))
+		_ = s.SetDeadline(time.Now().Add(kitwait.Limit()))
 		answer, err := s.ReadPacket(1 << 10)
 		want := append(binary.LittleEndian.AppendUint64([]byte{magic}, pos), oldFile...)
 		if err != nil || !bytes.Equal(answer, want) {
@@ -250,6 +254,12 @@ func (o *oldServer) dump(s *wire.Session) {
 		o.answers.Add(1)
 	}
 	<-o.done
+}
+
+// runBubble runs a subtest in virtual time.
+func runBubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
 // TestOldForms: a MySQL 5.5 source gets each acknowledgement before it sends the next event,
@@ -262,7 +272,7 @@ func TestOldForms(t *testing.T) {
 			return n > 0 && n < len(oldEvents())-1 && (n == 1 || binlog.EventType(oldEvents()[n][4]) == binlog.TypeXID)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			o := &oldServer{t: t, events: oldEvents(), asks: asks, done: make(chan struct{})}
 			var total uint64
 			for n := -1; n < len(o.events); n++ {
@@ -304,7 +314,8 @@ func TestOldForms(t *testing.T) {
 				Hooks:     hooks,
 				Password:  func(context.Context) ([]byte, error) { return []byte("p"), nil },
 				TLSMode:   wire.TLSDisabled,
-				Heartbeat: patience,
+				Heartbeat: kitwait.Limit(),
+				Dial:      o.network.Dial,
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -314,9 +325,11 @@ func TestOldForms(t *testing.T) {
 			go func() { defer close(ran); _ = p.Run(ctx) }()
 			defer func() { cancel(); <-ran }()
 
-			r.await("all answers", func() bool { return o.answers.Load() == total })
-			r.await("the state of the source", func() bool { return r.replica.Status().State == StateWaiting })
-			r.await("all of the file", func() bool { return st.Status().Transactions == 4 })
+			kitwait.For(t, "all answers", func() error {
+				return kitwait.That(o.answers.Load() == total, "%d of %d", o.answers.Load(), total)
+			})
+			r.awaitState(StateWaiting)
+			r.awaitStream("all of the file", func(s stream.Status) bool { return s.Transactions == 4 })
 			if !o.announce.Load() {
 				t.Error("the replica did not say what it is")
 			}
@@ -342,19 +355,19 @@ func oldReplica(t *testing.T, st *stream.Stream, hooks hook.Set, waits *AckRecei
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	var network memnet.Network
+	ln, err := network.Listen("127.0.0.1:3307")
 	if err != nil {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(context.Background(), ln) }()
 	defer func() { _, _ = srv.Close(), <-served }()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), kitwait.Limit())
 	defer cancel()
-	c, err := wire.Dial(
-		ctx,
-		wire.ClientConfig{Address: ln.Addr().String(), User: "repl", Password: []byte("p"), TLSMode: wire.TLSDisabled},
-	)
+	c, err := wire.Dial(ctx, wire.ClientConfig{
+		Address: ln.Addr().String(), User: "repl", Password: []byte("p"), TLSMode: wire.TLSDisabled, Dial: network.Dial,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -385,14 +398,9 @@ func oldReplica(t *testing.T, st *stream.Stream, hooks hook.Set, waits *AckRecei
 		t.Fatal(err)
 	}
 	oldDump(t, c.Conn(), events)
-	late := time.After(patience)
-	for waits.Status().YesTx != 4 {
-		select {
-		case <-late:
-			t.Fatalf("the acknowledgements are not counted: %+v", waits.Status())
-		case <-time.After(time.Millisecond):
-		}
-	}
+	kitwait.For(t, "four acknowledgements", func() error {
+		return kitwait.That(waits.Status().YesTx == 4, "%+v", waits.Status())
+	})
 	if got := waits.Status(); got.NoTx != 0 || got.Clients != 1 || got.Refused != 0 || !got.On {
 		t.Errorf("%+v", got)
 	}
@@ -403,7 +411,7 @@ func oldReplica(t *testing.T, st *stream.Stream, hooks hook.Set, waits *AckRecei
 func oldDump(t *testing.T, conn *wire.Conn, events [][]byte) {
 	t.Helper()
 	conn.SplitSequence()
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(kitwait.Limit()))
 	pos := uint64(binlog.MagicSize)
 	for n := -1; n < len(events); n++ {
 		packet, err := conn.ReadPacket(1 << 20)

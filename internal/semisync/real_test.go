@@ -18,13 +18,11 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/memfs"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	kitwait "kingbus/test/kit/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// patience is how long a test waits for an expected event. It is long because the machine may be
-// slow and busy. A test that passes never waits that long.
-const patience = 5 * time.Minute
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
 // rig is a real source and a kingbus of one node that follows it.
 type rig struct {
@@ -127,17 +125,59 @@ func (r *rig) count(name string) string {
 	return rows[0][1]
 }
 
-func (r *rig) await(what string, ok func() bool) {
+// awaitCount waits until a status variable of the source has a value.
+func (r *rig) awaitCount(name, want string) {
 	r.t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(patience); !ok(); {
-		select {
-		case <-tick.C:
-		case <-late:
-			r.t.Fatalf("timeout while waiting for: %s; %+v", what, r.replica.Status())
-		}
+	kitwait.For(r.t, name+" = "+want, func() error {
+		got := r.count(name)
+		return kitwait.That(got == want, "got %s; status %+v", got, r.replica.Status())
+	})
+}
+
+// awaitState waits until kingbus has seen a state of semi-sync.
+func (r *rig) awaitState(want State) {
+	r.t.Helper()
+	kitwait.For(r.t, fmt.Sprint("the state ", want), func() error {
+		st := r.replica.Status()
+		return kitwait.That(st.State == want, "status %+v", st)
+	})
+}
+
+// awaitStream waits for a status of the stream.
+func (r *rig) awaitStream(what string, ok func(stream.Status) bool) {
+	r.t.Helper()
+	kitwait.For(r.t, what, func() error {
+		st := r.st.Status()
+		return kitwait.That(ok(st), "the stream ends at %v, with %d transactions and the GTIDs %q; status %+v",
+			st.SourceEnd, st.Transactions, st.Executed, r.replica.Status())
+	})
+}
+
+// awaitProcesses waits until n connections of the source meet a condition.
+func (r *rig) awaitProcesses(where, n string) {
+	r.t.Helper()
+	kitwait.For(r.t, n+" connections with "+where, func() error {
+		got, err := r.src.QueryValue(r.t.Context(), "SELECT COUNT(*) FROM information_schema.processlist WHERE "+where)
+		return kitwait.That(err == nil && got == n, "got %s, %v", got, err)
+	})
+}
+
+// awaitResult waits until a statement has sent its result to done, which must have a buffer.
+func (r *rig) awaitResult(done <-chan error) {
+	r.t.Helper()
+	kitwait.For(r.t, "the end of a statement", func() error {
+		return kitwait.That(len(done) > 0, "the source still waits; status %+v", r.replica.Status())
+	})
+	if err := <-done; err != nil {
+		r.t.Error(err)
 	}
+}
+
+func hasFile(st stream.Status) bool { return st.End.File != "" }
+
+// hasGTIDs returns the condition that a stream has at least n GTIDs.
+func hasGTIDs(n uint64) func(stream.Status) bool {
+	return func(st stream.Status) bool { return st.Executed.Count() >= n }
 }
 
 // variousEvents writes a large row, a rotation, a DDL and an XA transaction into the binlog.
@@ -149,12 +189,11 @@ const variousEvents = "INSERT INTO d.t (b) VALUES (REPEAT('x', 300000)); FLUSH L
 // acknowledgements from kingbus. This holds for all kinds of events, and after restarts of the
 // source and of kingbus. Everything that was acknowledged is in the stream.
 func TestRealSource(t *testing.T) {
+	need.EachVersion(t)
 	t.Parallel()
 	r := newRig(t, ModeAuto, nil)
-	r.await(
-		"the link is up without semi-sync",
-		func() bool { return r.replica.Status().State == StateOff && r.st.Status().End.File != "" },
-	)
+	r.awaitStream("the link", hasFile)
+	r.awaitState(StateOff)
 	if r.replica.Status().Offered {
 		t.Error("semi-sync is offered, but there is no plugin")
 	}
@@ -163,7 +202,7 @@ func TestRealSource(t *testing.T) {
 	hooks := hook.Set{Storage: []hook.Storage{r.replica}, RelayIO: []hook.RelayIO{r.replica}}
 	r.stop()
 	r.follow(hooks)
-	r.await("a semi-sync replica", func() bool { return r.count("clients") == "1" })
+	r.awaitCount("clients", "1")
 	r.exec(makeTable + "; CREATE TABLE d.m (a INT) ENGINE=MyISAM")
 	for i := range 20 {
 		r.exec(fmt.Sprintf("INSERT INTO d.t (b) VALUES ('%d'); INSERT INTO d.m VALUES (%d)", i, i))
@@ -188,21 +227,19 @@ func TestRealSource(t *testing.T) {
 	r.stop()
 	committed := make(chan error, 1)
 	go func() { committed <- r.src.Exec(context.Background(), "INSERT INTO d.t (b) VALUES ('waits')") }()
-	r.await("a commit waits", func() bool { return r.count("wait_sessions") == "1" })
+	r.awaitCount("wait_sessions", "1")
 	select {
 	case err := <-committed:
 		t.Errorf("a commit was confirmed while kingbus was away: %v", err)
 	default:
 	}
 	r.follow(hooks)
-	if err := <-committed; err != nil {
-		t.Error(err)
-	}
+	r.awaitResult(committed)
 	if err := r.src.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	r.exec("SET GLOBAL ~enabled = 1; SET GLOBAL ~timeout = 4294967295")
-	r.await("a semi-sync replica again", func() bool { return r.count("clients") == "1" })
+	r.awaitCount("clients", "1")
 	r.concurrently(4, 10)
 	if no := r.count("no_tx"); no != "0" {
 		t.Errorf("no_tx is %s after a restart", no)
@@ -252,9 +289,9 @@ func TestFallBack(t *testing.T) {
 	r.stop()
 	r.exec(install + "; " + switchOn)
 	r.follow(hook.Set{Storage: []hook.Storage{r.replica}, RelayIO: []hook.RelayIO{r.replica}})
-	r.await("a semi-sync replica", func() bool { return r.count("clients") == "1" })
+	r.awaitCount("clients", "1")
 	r.exec(makeTable)
-	r.await("the source waits", func() bool { return r.replica.Status().State == StateWaiting })
+	r.awaitState(StateWaiting)
 	disk.Lock()
 	r.exec("SET GLOBAL ~timeout = 300")
 	for i := range 5 {
@@ -263,16 +300,16 @@ func TestFallBack(t *testing.T) {
 	if got := r.count("status"); got != "OFF" {
 		t.Errorf("the source's status is %s while the disk hangs", got)
 	}
-	r.await("it is seen that the source has fallen back", func() bool { return r.replica.Status().State == StateAsync })
+	r.awaitState(StateAsync)
 	stored, sent := r.st.Status().End, r.replica.Status().Last
 	if sent.File != stored.File || sent.Pos > stored.Pos {
 		t.Errorf("%v was acknowledged while nothing after %v reached the disk", sent, stored)
 	}
 	r.exec("SET GLOBAL ~timeout = 4294967295")
 	disk.Unlock()
-	r.await("the source waits again", func() bool { return r.count("status") == "ON" })
+	r.awaitCount("status", "ON")
 	r.exec("INSERT INTO d.t (b) VALUES ('again')")
-	r.await("it is seen that the source waits", func() bool { return r.replica.Status().State == StateWaiting })
+	r.awaitState(StateWaiting)
 	if got := r.replica.Status().FellBack; got != 1 {
 		t.Errorf("it fell back %d times", got)
 	}
@@ -284,7 +321,7 @@ func TestModes(t *testing.T) {
 	r := newRig(t, ModeOff, nil)
 	r.exec(install)
 	r.exec("SET GLOBAL ~enabled = 1; SET GLOBAL ~timeout = 100")
-	r.await("the link is up", func() bool { return r.st.Status().End.File != "" })
+	r.awaitStream("the link", hasFile)
 	if got := r.count("clients"); got != "0" {
 		t.Errorf("mode off: the source has %s semi-sync clients", got)
 	}
@@ -310,7 +347,11 @@ func TestModes(t *testing.T) {
 	go func() { defer close(done); _ = p.Run(ctx) }()
 	defer func() { cancel(); <-done }()
 	var problem *source.Problem
-	r.await("it is a problem", func() bool { problem = p.Status().Problem; return problem != nil })
+	kitwait.For(t, "a problem", func() error {
+		st := p.Status()
+		problem = st.Problem
+		return kitwait.That(problem != nil, "status %+v", st)
+	})
 	if problem.Kind != source.KindSemiSync || !strings.Contains(problem.Action, "INSTALL PLUGIN") {
 		t.Errorf("mode on: %v", problem)
 	}
@@ -342,7 +383,7 @@ func TestUnanswered(t *testing.T) {
 	r.exec(makeTable)
 	r.exec("SET GLOBAL ~enabled = 1; SET GLOBAL ~timeout = 4294967295")
 	r.follow(hook.Set{RelayIO: []hook.RelayIO{mute{}}})
-	r.await("a semi-sync replica", func() bool { return r.count("clients") == "1" })
+	r.awaitCount("clients", "1")
 	const writers = 3
 	committed := make(chan error, writers)
 	for i := range writers {
@@ -350,27 +391,22 @@ func TestUnanswered(t *testing.T) {
 			committed <- r.src.Exec(context.Background(), fmt.Sprintf("INSERT INTO d.t (b) VALUES ('%d')", i))
 		}()
 	}
-	r.await("a commit waits", func() bool { return r.count("wait_sessions") != "0" }) // others may queue behind it
+	kitwait.For(t, "a commit that waits", func() error { // others may queue behind it
+		return kitwait.That(r.count("wait_sessions") != "0", "no session waits; status %+v", r.replica.Status())
+	})
 	rows, err := r.src.Query(t.Context(), "SELECT @@GLOBAL.GTID_OWNED, @@GLOBAL.GTID_EXECUTED")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("owned and executed: %v", rows)
-	r.await("kingbus has it", func() bool { return r.st.Status().Executed.Count() > 2 })
+	r.awaitStream("the commit", hasGTIDs(3))
 	r.stop()
 	if len(committed) > 0 {
 		t.Fatalf("a commit was confirmed: %v", <-committed)
 	}
 	r.follow(hook.Set{Storage: []hook.Storage{r.replica}, RelayIO: []hook.RelayIO{r.replica}})
 	for range writers {
-		select {
-		case err := <-committed:
-			if err != nil {
-				t.Error(err)
-			}
-		case <-time.After(patience):
-			t.Fatalf("the commits still wait: %+v", r.replica.Status())
-		}
+		r.awaitResult(committed)
 	}
 }
 
@@ -381,20 +417,14 @@ func TestRotationWaits(t *testing.T) {
 	r := newRig(t, ModeAuto, nil)
 	r.exec(install)
 	r.exec(makeTable)
-	r.await("kingbus has that", func() bool { return r.st.Status().Executed.Count() == 2 })
+	r.awaitStream("the table", hasGTIDs(2))
 	r.stop()
 	r.exec("SET GLOBAL ~enabled = 1; SET GLOBAL ~timeout = 4294967295")
 	done := make(chan error, 2)
 	go func() { done <- r.src.Exec(context.Background(), "INSERT INTO d.t (b) VALUES ('waits')") }()
-	r.await("a commit waits", func() bool { return r.count("wait_sessions") == "1" })
+	r.awaitCount("wait_sessions", "1")
 	go func() { done <- r.src.Exec(context.Background(), "FLUSH BINARY LOGS") }()
-	r.await("the rotation waits, too", func() bool {
-		rows, err := r.src.Query(
-			t.Context(),
-			"SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE 'FLUSH%'",
-		)
-		return err == nil && rows[0][0] == "1"
-	})
+	r.awaitProcesses("info LIKE 'FLUSH%'", "1") // the rotation waits, too
 	for _, sql := range []string{"SHOW GLOBAL VARIABLES", "SELECT @@GLOBAL.GTID_EXECUTED, @@GLOBAL.GTID_PURGED"} {
 		// The asker of package source must never wait for commits.
 		if _, err := r.src.Query(t.Context(), sql); err != nil || len(done) > 0 {
@@ -403,13 +433,6 @@ func TestRotationWaits(t *testing.T) {
 	}
 	r.follow(hook.Set{Storage: []hook.Storage{r.replica}, RelayIO: []hook.RelayIO{r.replica}})
 	for range cap(done) {
-		select {
-		case err := <-done:
-			if err != nil {
-				t.Error(err)
-			}
-		case <-time.After(patience):
-			t.Fatalf("it still waits: %+v", r.replica.Status())
-		}
+		r.awaitResult(done)
 	}
 }

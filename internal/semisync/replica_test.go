@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
+	kitwait "kingbus/test/kit/wait"
 )
 
 // TestHandshake is a table of sources, and of the statements that kingbus runs there.
@@ -166,7 +167,7 @@ func TestRequest(t *testing.T) {
 		"nothing is known":                       {nil, binlog.Position{}, two[1], 300, true},
 		"nothing was ever released":              {one, binlog.Position{}, one[0], 200, true},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			settings := ChainSettings{Replicas: 1, Timeout: time.Hour, Policy: PolicyHold}
 			r := NewReplica(ModeAuto, settings, numbers, slog.New(slog.DiscardHandler))
 			for _, c := range tc.commits {
@@ -194,7 +195,7 @@ func TestRequest(t *testing.T) {
 			if tc.deferred { // until now
 				select {
 				case <-renewed:
-				case <-time.After(patience):
+				case <-time.After(kitwait.Limit()):
 					t.Error("the replica has everything, and kingbus does not connect again")
 				}
 			}

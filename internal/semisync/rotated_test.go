@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"kingbus/internal/hook"
+	"kingbus/internal/stream"
+	kitwait "kingbus/test/kit/wait"
 )
 
 // TestReconnectAfterRotation: a transaction waits for a replica of kingbus. Meanwhile, the source
@@ -52,17 +54,18 @@ func TestReconnectAfterRotation(t *testing.T) {
 		r.replica.Configure(ModeAuto, ChainSettings{})
 		r.exec("SET GLOBAL ~wait_point = '" + tc.point + "'; SET GLOBAL ~enabled = 1")
 		r.follow(hooks)
-		r.await("a semi-sync replica", func() bool { return r.count("clients") == "1" })
+		r.awaitCount("clients", "1")
 		r.exec("INSERT INTO d.t VALUES (0)") // the quorum is enough so far
 		r.replica.Configure(ModeAuto, settings)
 
 		waits := insert(tc.table)
-		r.await("a transaction to wait for a replica", func() bool {
-			return r.count("wait_sessions") == "1" && r.replica.Status().Chain.Waiting == 1
+		kitwait.For(t, "a transaction to wait for a replica", func() error {
+			sessions, st := r.count("wait_sessions"), r.replica.Status()
+			return kitwait.That(sessions == "1" && st.Chain.Waiting == 1, "%s sessions wait; status %+v", sessions, st)
 		})
 		before := r.st.Status().SourceEnd.File
 		r.exec("FLUSH BINARY LOGS")
-		r.await("kingbus to be in the next file", func() bool { return r.st.Status().SourceEnd.File != before })
+		r.awaitStream("the next file", func(st stream.Status) bool { return st.SourceEnd.File != before })
 		r.stop()
 		if tc.restart {
 			r.replica.mu.Lock()
@@ -70,27 +73,19 @@ func TestReconnectAfterRotation(t *testing.T) {
 			r.replica.mu.Unlock()
 		}
 		r.follow(hooks)
-		r.await("kingbus to defer semi-sync", func() bool { return r.replica.Status().State == StateDeferred })
+		r.awaitState(StateDeferred)
 		had := r.st.Status().Transactions
 		later := insert("t") // the table uses MyISAM and is locked
-		r.await("the source to have taken the request", func() bool { return r.st.Status().Transactions > had })
+		r.awaitStream("the source to take the request", func(st stream.Status) bool { return st.Transactions > had })
 		select {
 		case err := <-waits:
 			t.Fatalf("the transaction was confirmed, though no replica has it: %v", err)
 		default:
 		}
 		r.replica.Has("r", "n1", r.st.Status().End)
-		for _, done := range []<-chan error{waits, later} {
-			select {
-			case err := <-done:
-				if err != nil {
-					t.Error(err)
-				}
-			case <-time.After(patience):
-				t.Fatalf("the source still waits, though the replica has everything: %+v", r.replica.Status())
-			}
-		}
-		r.await("a semi-sync replica again", func() bool { return r.replica.Status().State == StateWaiting })
+		r.awaitResult(waits)
+		r.awaitResult(later)
+		r.awaitState(StateWaiting)
 		r.stop()
 	}
 }

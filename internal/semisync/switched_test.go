@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	kitwait "kingbus/test/kit/wait"
 )
 
 // commit runs a transaction at the source. It returns after kingbus has acknowledged the
@@ -17,7 +18,7 @@ import (
 func (r *rig) commit(what string) {
 	r.t.Helper()
 	begun := time.Now()
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), kitwait.Limit())
 	defer cancel()
 	if err := r.src.Exec(ctx, "INSERT INTO d.t (b) VALUES ('x')"); err != nil {
 		r.t.Fatalf("%s: a commit is not released: %v; %+v", what, err, r.replica.Status())
@@ -37,10 +38,10 @@ func TestSwitchedOn(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, ModeAuto, nil)
 	r.exec(makeTable)
-	r.await("the link is up without semi-sync", func() bool { return r.st.Status().Executed.Count() == 2 })
+	r.awaitStream("the table", hasGTIDs(2))
 	r.exec(install + "; " + switchOn)
 	r.commit("installed and switched on")
-	r.await("it is seen that the source waits", func() bool { return r.replica.Status().State == StateWaiting })
+	r.awaitState(StateWaiting)
 	st := r.replica.Status()
 	if !strings.Contains(st.Noticed, "was installed") || st.NoticedAt.IsZero() || !st.Offered || !st.Enabled {
 		t.Errorf("status: %+v", st)
@@ -52,9 +53,9 @@ func TestSwitchedOn(t *testing.T) {
 		r.commit("switched on")
 	}
 	r.exec("SET GLOBAL ~enabled = 0")
-	r.await("it is seen that semi-sync is off", func() bool { return r.replica.Status().State == StateDisabled })
+	r.awaitState(StateDisabled)
 	r.exec("SET GLOBAL ~enabled = 1")
-	r.await("it is seen that semi-sync is on", func() bool { return r.replica.Status().State == StateWaiting })
+	r.awaitState(StateWaiting)
 	r.commit("switched on")
 
 	// The source refuses to remove the plugin while it has a semi-sync replica.
@@ -63,7 +64,7 @@ func TestSwitchedOn(t *testing.T) {
 		t.Errorf("%s: %v", remove, err)
 	}
 	r.replica.Configure(ModeOff, ChainSettings{})
-	r.await("kingbus to stop semi-sync", func() bool { return r.count("clients") == "0" })
+	r.awaitCount("clients", "0")
 	r.exec(remove)
 	r.commit("removed")
 	r.replica.Configure(ModeAuto, ChainSettings{})
@@ -79,10 +80,7 @@ func TestSwitchedOnWithoutConnections(t *testing.T) {
 	r := newRig(t, ModeAuto, nil)
 	r.exec(makeTable)
 	r.exec("SET GLOBAL max_connections = 20")
-	r.await("kingbus to look at the source", func() bool {
-		rows, err := r.src.Query(t.Context(), "SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'repl'")
-		return err == nil && rows[0][0] == "2"
-	})
+	r.awaitProcesses("user = 'repl'", "2") // kingbus looks at the source
 	var sessions []*mysqltest.Session
 	for {
 		s, err := r.src.Session(t.Context())
@@ -100,7 +98,7 @@ func TestSwitchedOnWithoutConnections(t *testing.T) {
 	if err := sessions[0].Exec(t.Context(), enable); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), kitwait.Limit())
 	defer cancel()
 	done := make(chan error, len(sessions))
 	for i, s := range sessions {
@@ -129,10 +127,12 @@ func TestSourceWithoutSemiSync(t *testing.T) {
 		}
 		return rows[0][1]
 	}
-	r.await("the link is up", func() bool { return r.st.Status().End.File != "" })
+	r.awaitStream("the link", hasFile)
 	for range 2 {
 		before := asked()
-		r.await("kingbus to look at the source", func() bool { return asked() != before })
+		kitwait.For(t, "kingbus to look at the source", func() error {
+			return kitwait.That(asked() != before, "Com_show_variables is still %s", before)
+		})
 	}
 	if st := r.replica.Status(); st.State != StateOff || st.Offered || st.Noticed != "" {
 		t.Errorf("status: %+v", st)

@@ -6,6 +6,9 @@ import (
 	"sort"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 var epoch = time.Unix(1_000_000, 0)
@@ -222,8 +225,10 @@ func (m *slowWaits) configure(was WaitSettings) {
 }
 
 func TestWaitsModel(t *testing.T) {
-	for seed := range uint64(300) {
-		waitsHistory(t, rand.New(rand.NewPCG(seed, 9)), 300)
+	need.NoRace(t)
+	rng := seed.Rand(t)
+	for range 300 {
+		waitsHistory(t, rng, 300)
 	}
 }
 
