@@ -77,7 +77,9 @@ func TestConfirm(t *testing.T) {
 
 // TestConfirmAgain: the same command continues a replay. It does not trust a backup that was
 // restored again.
-func TestConfirmAgain(t *testing.T) {
+func TestConfirmAgain(t *testing.T) { bubble(t, testConfirmAgain) }
+
+func testConfirmAgain(t *testing.T) {
 	r, to := newRig(t), at(8)
 	r.server.setBy, r.server.slow, to.Backup.GTIDs = "COMPILED", true, set(t, r.server.executed)
 	p, err := r.Plan(t.Context(), target, to)
@@ -99,7 +101,9 @@ func TestConfirmAgain(t *testing.T) {
 
 // TestBinlogOfFormerSource: the server still has binlog files from before a failover. They end with
 // the last transaction of the former source, and say nothing about those of the present one.
-func TestBinlogOfFormerSource(t *testing.T) {
+func TestBinlogOfFormerSource(t *testing.T) { bubble(t, testBinlogOfFormerSource) }
+
+func testBinlogOfFormerSource(t *testing.T) {
 	known := set(t, formerUUID+":1-9,"+sourceUUID+":1-20")
 	st := looked{Replayed: managed.Replayed{Executed: set(t, formerUUID+":1-9,"+sourceUUID+":1-4")}}
 	for purged, confirms := range map[string]bool{sourceUUID + ":1-4": false, formerUUID + ":1-9": true} {
@@ -111,7 +115,9 @@ func TestBinlogOfFormerSource(t *testing.T) {
 }
 
 // TestStepWithoutPlan: a client of the HTTP API skips the plan. The first step checks the same.
-func TestStepWithoutPlan(t *testing.T) {
+func TestStepWithoutPlan(t *testing.T) { bubble(t, testStepWithoutPlan) }
+
+func testStepWithoutPlan(t *testing.T) {
 	r := newRig(t)
 	r.server.setBy = "COMPILED"
 	for backup, want := range map[string]string{"": "nothing confirms", sourceUUID + ":1-4": "twice"} {

@@ -30,7 +30,9 @@ func (r *rig) readArchive(t *testing.T, a *archive.Archive, oldest string) {
 
 // TestGap: the archive lacks the second of four files. The errors must not say that the first one
 // is gone.
-func TestGap(t *testing.T) {
+func TestGap(t *testing.T) { bubble(t, testGap) }
+
+func testGap(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
 	for _, name := range []string{"binlog.000001", "binlog.000002", "binlog.000003", "binlog.000004"} {
 		r.write(t, sourceUUID, name, w)
@@ -52,7 +54,9 @@ func TestGap(t *testing.T) {
 }
 
 // TestWithoutKey: the archive has the binlog, but the node cannot decrypt it.
-func TestWithoutKey(t *testing.T) {
+func TestWithoutKey(t *testing.T) { bubble(t, testWithoutKey) }
+
+func testWithoutKey(t *testing.T) {
 	r := newRig(t)
 	a, _ := archived(t, r)
 	r.readArchive(t, archive.New(archive.Config{Store: a.Store}), "binlog.000002")
@@ -65,7 +69,9 @@ func TestWithoutKey(t *testing.T) {
 
 // TestDamagedDescription: the description of the second of four files is damaged. Later moments can
 // be restored. For earlier ones, the error names the object.
-func TestDamagedDescription(t *testing.T) {
+func TestDamagedDescription(t *testing.T) { bubble(t, testDamagedDescription) }
+
+func testDamagedDescription(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
 	for _, name := range []string{"binlog.000001", "binlog.000002", "binlog.000003", "binlog.000004"} {
 		r.write(t, sourceUUID, name, w)
@@ -96,7 +102,9 @@ func TestDamagedDescription(t *testing.T) {
 
 // TestFailureBesideDamage: the description of an old file is damaged, and the store fails to send
 // one that the restore needs. That may pass, so it is no refusal.
-func TestFailureBesideDamage(t *testing.T) {
+func TestFailureBesideDamage(t *testing.T) { bubble(t, testFailureBesideDamage) }
+
+func testFailureBesideDamage(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
 	for _, name := range []string{"binlog.000001", "binlog.000002", "binlog.000003", "binlog.000004"} {
 		r.write(t, sourceUUID, name, w)

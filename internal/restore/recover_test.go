@@ -80,7 +80,9 @@ func archived(t *testing.T, r *rig, missing ...string) (a *archive.Archive, owne
 }
 
 // TestRecover begins a new cluster with what the archive has of a lost one.
-func TestRecover(t *testing.T) {
+func TestRecover(t *testing.T) { bubble(t, testRecover) }
+
+func testRecover(t *testing.T) {
 	old := newRig(t)
 	a, owner := archived(t, old)
 	dir := t.TempDir()
@@ -139,7 +141,9 @@ func TestRecover(t *testing.T) {
 
 // TestRecoverFirstFile: the archive has only a part of the first file. Another source may have a file of the
 // same name, so it must be asked by GTID.
-func TestRecoverFirstFile(t *testing.T) {
+func TestRecoverFirstFile(t *testing.T) { bubble(t, testRecoverFirstFile) }
+
+func testRecoverFirstFile(t *testing.T) {
 	old := newRig(t)
 	in, err := store.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
@@ -176,7 +180,9 @@ func TestRecoverFirstFile(t *testing.T) {
 }
 
 // TestNothingToRecover: without an archive or an empty folder, nothing changes.
-func TestNothingToRecover(t *testing.T) {
+func TestNothingToRecover(t *testing.T) { bubble(t, testNothingToRecover) }
+
+func testNothingToRecover(t *testing.T) {
 	in, err := store.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -194,7 +200,9 @@ func TestNothingToRecover(t *testing.T) {
 }
 
 // TestRecoverAfterGap: the archive has only the beginning of the first file. A new cluster begins after it.
-func TestRecoverAfterGap(t *testing.T) {
+func TestRecoverAfterGap(t *testing.T) { bubble(t, testRecoverAfterGap) }
+
+func testRecoverAfterGap(t *testing.T) {
 	old := newRig(t)
 	in, err := store.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
@@ -299,7 +307,7 @@ func TestRecoverDamaged(t *testing.T) {
 			return bytes.NewReader(b)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			l, w := newLost(t), newWriter(t)
 			w.Checksum = binlog.ChecksumNone
 			l.put("binlog.000001", true, fiveTransactions(w))
@@ -333,7 +341,7 @@ func TestRecoverTwoOpenFiles(t *testing.T) {
 		}, 1},
 		"nothing shows its end": {withoutGTIDs, 1},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			l, w := newLost(t), newWriter(t)
 			l.put("binlog.000001", false, tc.first(t, w))
 			l.put("binlog.000002", false, fiveTransactions(w))
@@ -345,7 +353,9 @@ func TestRecoverTwoOpenFiles(t *testing.T) {
 }
 
 // TestRecoverMariaDB: the archive has only a part of the first file of a MariaDB.
-func TestRecoverMariaDB(t *testing.T) {
+func TestRecoverMariaDB(t *testing.T) { bubble(t, testRecoverMariaDB) }
+
+func testRecoverMariaDB(t *testing.T) {
 	old, l := emptyRig(t), newLost(t)
 	old.mariaFile(t)
 	l.put("binlog.000001", false, exported(t, old.stream, "binlog.000001")[binlog.MagicSize:])
@@ -358,7 +368,9 @@ func TestRecoverMariaDB(t *testing.T) {
 
 // TestRecoverWithoutGTIDs: the source's gtid_mode was ON before. Now it can only be asked by
 // position.
-func TestRecoverWithoutGTIDs(t *testing.T) {
+func TestRecoverWithoutGTIDs(t *testing.T) { bubble(t, testRecoverWithoutGTIDs) }
+
+func testRecoverWithoutGTIDs(t *testing.T) {
 	l, w := newLost(t), newWriter(t)
 	l.put("binlog.000001", true, fiveTransactions(w))
 	l.put("binlog.000002", true, withoutGTIDs(t, w))
@@ -397,7 +409,7 @@ func TestRecoverWithoutDescription(t *testing.T) {
 		"a wrong frame":       {archive.Zstd, binlog.ChecksumNone, false, false, "CRC"},
 		"a wrong chunk":       {"", binlog.ChecksumNone, true, false, "authenticate"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runBubble(t, name, func(t *testing.T) {
 			l, w := newLost(t), newWriter(t)
 			if l.Compression, w.Checksum = tc.compression, tc.checksum; tc.encrypted {
 				key, err := age.GenerateX25519Identity()

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -26,6 +27,7 @@ import (
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
 	"kingbus/test/kit/streamtest"
+	"kingbus/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -37,6 +39,21 @@ const (
 	serverUUID  = "dddddddd-1111-2222-3333-444444444444"
 	began       = 1700000000 // the second of the first transaction
 )
+
+// bubble runs a test in virtual time. The clock is set to a time after the transactions of the rig.
+func bubble(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Unix(began, 0).AddDate(1, 0, 0)))
+		test(t)
+	})
+}
+
+// runBubble runs a subtest in virtual time.
+func runBubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { bubble(t, test) })
+}
 
 // rig is a cluster with ten transactions in two files, one each second, and a server with a backup.
 type rig struct {
@@ -172,13 +189,10 @@ func (r *rig) follow(t *testing.T, source stream.Source, file string, events []b
 	if err != nil {
 		t.Fatal(err)
 	}
-	for {
-		changed := r.stream.Changed()
-		if r.stream.End() == (binlog.Position{File: file, Pos: binlog.MagicSize + uint64(len(events))}) {
-			return
-		}
-		<-changed
-	}
+	want := binlog.Position{File: file, Pos: binlog.MagicSize + uint64(len(events))}
+	wait.For(t, "the end of "+file, func() error {
+		return wait.That(r.stream.End() == want, "the stream ends at %v, want %v", r.stream.End(), want)
+	})
 }
 
 func set(t *testing.T, text string) gtid.Set {
@@ -445,7 +459,9 @@ func TestRefused(t *testing.T) {
 }
 
 // TestNoLogin: the error names the flags to check.
-func TestNoLogin(t *testing.T) {
+func TestNoLogin(t *testing.T) { bubble(t, testNoLogin) }
+
+func testNoLogin(t *testing.T) {
 	r := newRig(t)
 	r.dial = func(context.Context, managed.Server) (managed.Client, error) { return nil, errors.New("denied") }
 	_, err := r.Plan(t.Context(), target, at(5))
@@ -456,7 +472,9 @@ func TestNoLogin(t *testing.T) {
 
 // TestUnreachable: a server on another machine cannot replicate from a node that listens on this
 // one only.
-func TestUnreachable(t *testing.T) {
+func TestUnreachable(t *testing.T) { bubble(t, testUnreachable) }
+
+func testUnreachable(t *testing.T) {
 	r := newRig(t)
 	r.Nodes = func() []managed.Node { return []managed.Node{{Host: "127.0.0.1", Port: 3307}} }
 	if _, err := r.Plan(t.Context(), target, at(5)); err == nil || !strings.Contains(err.Error(), "own machine") {
@@ -469,7 +487,9 @@ func TestUnreachable(t *testing.T) {
 }
 
 // TestPurged: kingbus must have all that follows the backup.
-func TestPurged(t *testing.T) {
+func TestPurged(t *testing.T) { bubble(t, testPurged) }
+
+func testPurged(t *testing.T) {
 	r := newRig(t)
 	if err := r.stream.Purge(t.Context(), "binlog.000002"); err != nil {
 		t.Fatal(err)
@@ -491,7 +511,9 @@ func TestPurged(t *testing.T) {
 }
 
 // TestPlan names the transactions around each moment.
-func TestPlan(t *testing.T) {
+func TestPlan(t *testing.T) { bubble(t, testPlan) }
+
+func testPlan(t *testing.T) {
 	r := newRig(t)
 	number := func(tx *Transaction) int64 {
 		if tx == nil {
@@ -530,7 +552,9 @@ func TestPlan(t *testing.T) {
 }
 
 // TestOldestIsLast: the last transaction of a plan is the oldest one that kingbus has.
-func TestOldestIsLast(t *testing.T) {
+func TestOldestIsLast(t *testing.T) { bubble(t, testOldestIsLast) }
+
+func testOldestIsLast(t *testing.T) {
 	r := newRig(t)
 	if err := r.stream.Purge(t.Context(), "binlog.000002"); err != nil {
 		t.Fatal(err)
@@ -544,7 +568,9 @@ func TestOldestIsLast(t *testing.T) {
 
 // TestWithoutGTIDs: gtid_mode was set to ON after the backup. A replay by GTID would leave out the
 // transactions in between.
-func TestWithoutGTIDs(t *testing.T) {
+func TestWithoutGTIDs(t *testing.T) { bubble(t, testWithoutGTIDs) }
+
+func testWithoutGTIDs(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
 	r.follow(t, mysqlSource(sourceUUID), "binlog.000001", withoutGTIDs(t, w))
 	r.write(t, sourceUUID, "binlog.000002", w)
@@ -570,7 +596,9 @@ func TestWithoutGTIDs(t *testing.T) {
 }
 
 // TestMariaDB: both requests refuse the binlog of a MariaDB, and change nothing.
-func TestMariaDB(t *testing.T) {
+func TestMariaDB(t *testing.T) { bubble(t, testMariaDB) }
+
+func testMariaDB(t *testing.T) {
 	r := emptyRig(t)
 	r.mariaFile(t)
 	r.server.executed, r.server.tables = "", "0"
@@ -587,7 +615,9 @@ func TestMariaDB(t *testing.T) {
 }
 
 // TestClockAhead: the newest transaction is in the future, because the source's clock is ahead.
-func TestClockAhead(t *testing.T) {
+func TestClockAhead(t *testing.T) { bubble(t, testClockAhead) }
+
+func testClockAhead(t *testing.T) {
 	r := newRig(t)
 	u, err := gtid.ParseUUID(sourceUUID)
 	if err != nil {
@@ -605,7 +635,9 @@ func TestClockAhead(t *testing.T) {
 }
 
 // TestSteps restores a server, with an interruption after each step.
-func TestSteps(t *testing.T) {
+func TestSteps(t *testing.T) { bubble(t, testSteps) }
+
+func testSteps(t *testing.T) {
 	r := newRig(t)
 	was, persisted := maps.Clone(r.server.variables), maps.Clone(r.server.persisted)
 	p, err := r.Plan(t.Context(), target, at(7))
@@ -656,7 +688,9 @@ func TestSteps(t *testing.T) {
 
 // TestOtherMoment: a command with another moment replaces a running replay, unless the server has
 // applied more already.
-func TestOtherMoment(t *testing.T) {
+func TestOtherMoment(t *testing.T) { bubble(t, testOtherMoment) }
+
+func testOtherMoment(t *testing.T) {
 	r := newRig(t)
 	step := func(to Moment, executed string) (Progress, error) {
 		t.Helper()
@@ -686,7 +720,9 @@ func TestOtherMoment(t *testing.T) {
 
 // TestFilter: the account may not read the filters, so only the replay finds them. The server is
 // then as before.
-func TestFilter(t *testing.T) {
+func TestFilter(t *testing.T) { bubble(t, testFilter) }
+
+func testFilter(t *testing.T) {
 	r := newRig(t)
 	r.server.filter = "d"
 	was := maps.Clone(r.server.variables)

@@ -13,7 +13,7 @@ func TestSkips(t *testing.T) {
 		"replica_exec_mode is IDEMPOTENT": func(f *fake) { f.variables["replica_exec_mode"] = "IDEMPOTENT" },
 		"REPLICATE_DO_DB = d":             func(f *fake) { f.filter, f.showsFilter = "d", true },
 	} {
-		t.Run(want, func(t *testing.T) {
+		runBubble(t, want, func(t *testing.T) {
 			r := newRig(t)
 			r.server.variables["replica_skip_errors"], r.server.variables["replica_exec_mode"] = "OFF", "STRICT"
 			r.server.showsFilter = true
@@ -34,7 +34,9 @@ func TestSkips(t *testing.T) {
 
 // TestFilterDuringReplay: the server is restarted with a filter, and replays the rest by itself.
 // That is no success, even if the account may not read performance_schema.
-func TestFilterDuringReplay(t *testing.T) {
+func TestFilterDuringReplay(t *testing.T) { bubble(t, testFilterDuringReplay) }
+
+func testFilterDuringReplay(t *testing.T) {
 	r := newRig(t)
 	p, err := r.Plan(t.Context(), target, at(7))
 	if err == nil {
