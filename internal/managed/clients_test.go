@@ -9,9 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
 const secret = "open sesame"
 
@@ -36,11 +41,13 @@ func must(t *testing.T, inst *mysqltest.Instance, sql string) {
 // awaitValue waits until a query returns a value.
 func awaitValue(t *testing.T, inst *mysqltest.Instance, sql, want string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	if rows, err := inst.Await(ctx, sql, func(rows [][]string) bool { return rows[0][0] == want }); err != nil {
-		t.Fatalf("%s is %v, not %s: %v", sql, rows, want, err)
-	}
+	wait.For(t, sql, func() error {
+		got, err := inst.QueryValue(t.Context(), sql)
+		if err != nil {
+			return wait.Abort(err)
+		}
+		return wait.That(got == want, "got %q, want %q", got, want)
+	})
 }
 
 const waitingCommits = "SELECT variable_value FROM performance_schema.global_status " +
