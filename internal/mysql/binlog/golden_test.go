@@ -11,10 +11,12 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/test/kit/need"
 )
 
 // TestGolden checks the files that real servers wrote, see testdata/README.md.
 func TestGolden(t *testing.T) {
+	need.NoRace(t)
 	for _, g := range goldens(t) {
 		t.Run(g.name, func(t *testing.T) { checkGolden(t, g) })
 	}

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"testing"
+
+	"kingbus/test/kit/seed"
 )
 
 // TestMariaDummy: an event in pieces gets the same replacement as a whole event.
 func TestMariaDummy(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
+	random := seed.Rand(t)
 	for _, c := range []Checksum{ChecksumNone, ChecksumCRC32} {
 		for _, typ := range []EventType{TypeMariaAnnotateRows, TypeMariaGTIDList, TypeMariaBinlogCheckpoint} {
 			body := make([]byte, 5000+random.IntN(20000))

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
+
+	"kingbus/test/kit/need"
 )
 
 // checkPayload compares the events in a payload with the rows that a server's SHOW BINLOG EVENTS
@@ -51,6 +53,7 @@ func payloadEvent(packed []byte, uncompressed int) []byte {
 
 // TestLargePayload: a small payload with long events needs no more memory than Memory returns.
 func TestLargePayload(t *testing.T) {
+	need.NoRace(t)
 	const size, events = 60 << 20, 3
 	var packed bytes.Buffer
 	z, err := zstd.NewWriter(&packed, zstd.WithWindowSize(2<<20))
@@ -95,6 +98,7 @@ func TestLargePayload(t *testing.T) {
 
 // TestPayloadWindow: a short event must not cause a large allocation, so a large window is refused.
 func TestPayloadWindow(t *testing.T) {
+	need.NoRace(t)
 	var packed bytes.Buffer
 	z, err := zstd.NewWriter(&packed, zstd.WithWindowSize(64<<20))
 	if err != nil {

@@ -14,9 +14,13 @@ import (
 	"strings"
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
 var update = flag.Bool("update", false, "record the golden files again, from real servers")
 
@@ -241,6 +245,7 @@ func (r *recorder) statement(sql string) {
 // TestAgainstServers fills binlogs on real servers, and checks them in the same way as TestGolden
 // checks the golden files. With -update it records the golden files.
 func TestAgainstServers(t *testing.T) {
+	need.NoRace(t)
 	need.Servers(t)
 	gtid56 := []string{"--gtid-mode=ON", "--enforce-gtid-consistency", "--log-slave-updates"}
 	for _, tc := range []struct {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/test/kit/need"
 )
 
 // testFormat is the format description of MySQL 9.7.4.
@@ -409,6 +410,7 @@ func goldenEvents(t testing.TB, name string) (tr Tracker, events [][]byte, size 
 }
 
 func TestTrackerAllocatesNothing(t *testing.T) {
+	need.NoRace(t)
 	for _, name := range []string{"97-row", "97-statement-off", "97-xa", "56-mixed"} {
 		tr, events, _ := goldenEvents(t, name)
 		if n := testing.AllocsPerRun(10, func() {

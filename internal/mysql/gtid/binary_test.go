@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/need"
 )
 
 // u64 encodes little-endian numbers.
@@ -103,6 +105,7 @@ func TestAppendBinary(t *testing.T) {
 // TestHostileOrder parses text with descending numbers and UUIDs. The time must not be quadratic,
 // and the memory must stay small.
 func TestHostileOrder(t *testing.T) {
+	need.NoRace(t)
 	text := make([]byte, 0, 8<<20)
 	text = append(text, u1...)
 	for n := int64(600_000); n > 0; n -= 2 {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/need"
 )
 
 const (
@@ -203,6 +205,7 @@ func TestAddInvalid(t *testing.T) {
 }
 
 func TestAddConsecutiveAllocatesNothing(t *testing.T) {
+	need.NoRace(t)
 	s := mustSet(t, u1+":1:tag:1,"+u2+":1")
 	g, _ := ParseGTID(u1 + ":tag:1")
 	if n := testing.AllocsPerRun(1000, func() {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"kingbus/test/kit/need"
 )
 
 func mustAny(t testing.TB, text string) Set {
@@ -258,7 +260,7 @@ func TestAddAfter(t *testing.T) {
 // TestMissing compares what a replica gets with what it lacks. The binlog is random: several domains and
 // servers, gaps, and numbers that are lower than those of another server before.
 func TestMissing(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		var binlog []GTID
 		used := map[SID]int64{}
 		for range rapid.IntRange(0, 40).Draw(t, "length") {
@@ -343,7 +345,7 @@ func TestMariaModel(t *testing.T) {
 			t.Fatalf("%s: the text %q was parsed as %v, %v", what, s, back, err)
 		}
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		a, ma := draw(t, "a")
 		b, mb := draw(t, "b")
 		compare(t, "a", a, ma)
@@ -396,6 +398,7 @@ func FuzzParseAny(f *testing.F) {
 
 // TestAddMariaAllocatesNothing: a stream adds the GTID of every transaction.
 func TestAddMariaAllocatesNothing(t *testing.T) {
+	need.NoRace(t)
 	s, p := mustAny(t, "0-1-1,0-2-1"), mustPosition(t, "0-2-1,1-1-1")
 	g := mustGTID(t, "0-1-1")
 	if n := testing.AllocsPerRun(1000, func() {
@@ -411,6 +414,7 @@ func TestAddMariaAllocatesNothing(t *testing.T) {
 
 // TestManyDomains: no order of the domains makes parsing quadratic, which would take many minutes here.
 func TestManyDomains(t *testing.T) {
+	need.NoRace(t)
 	const n = 1 << 18
 	var text []byte
 	var list []GTID

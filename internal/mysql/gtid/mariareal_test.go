@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
 
 // positionCases are the inputs in testdata/position.golden. Each line there has the input and what
@@ -47,6 +48,7 @@ func TestPositionGolden(t *testing.T) {
 
 // TestAgainstMariaDB compares the golden file with a real server.
 func TestAgainstMariaDB(t *testing.T) {
+	need.NoRace(t)
 	s := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118})
 	var answers strings.Builder
 	for _, text := range positionCases {

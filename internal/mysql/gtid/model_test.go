@@ -1,9 +1,15 @@
 package gtid
 
 import (
+	"flag"
+	"strconv"
 	"testing"
 
+	"go.uber.org/goleak"
 	"pgregory.net/rapid"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
 )
 
 // model is a simple set to compare with. Its numbers are small, so intervals often touch.
@@ -76,8 +82,27 @@ func check(t *rapid.T, what string, s Set, m model) {
 	}
 }
 
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
+
+// checkProperty is rapid.Check with the seed of the test, unless -rapid.seed sets another one.
+// rapid takes its seed only from that flag, so the test must not be parallel.
+func checkProperty(t *testing.T, property func(*rapid.T)) {
+	t.Helper()
+	given := flag.Lookup("rapid.seed").Value
+	set := func(seed uint64) {
+		if err := given.Set(strconv.FormatUint(seed, 10)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if given.String() == "0" {
+		set(seed.Of(t))
+		defer set(0)
+	}
+	rapid.Check(t, property)
+}
+
 func TestModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		a, ma := drawSet(t, "a")
 		b, mb := drawSet(t, "b")
 		check(t, "a", a, ma)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 var update = flag.Bool("update", false, "write testdata/text.golden with the answers of a real MySQL 9.7")
@@ -164,6 +166,8 @@ func TestTextGolden(t *testing.T) {
 
 // TestAgainstMySQL compares the golden file and arithmetic with random sets with a real server.
 func TestAgainstMySQL(t *testing.T) {
+	need.NoRace(t)
+	r := seed.Rand(t)
 	s := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MySQL97})
 	answers := realAnswers(t, s)
 	if *update {
@@ -176,9 +180,6 @@ func TestAgainstMySQL(t *testing.T) {
 			goldenFile, err)
 	}
 
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
 	var sql strings.Builder
 	type pair struct{ a, b Set }
 	var pairs []pair

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/test/kit/mysqltest"
 )
@@ -175,18 +174,13 @@ func record(t *testing.T, f mysqltest.Flavour) *golden {
 	return g
 }
 
-// TestRecord records the golden files (-update).
-func TestRecord(t *testing.T) {
-	if !*update {
-		t.Skip("only with -update")
-	}
+// recordAll writes the golden files:
+//
+//	KINGBUS_TEST=all go test ./internal/mysql/rows -run TestGolden -update
+func recordAll(t *testing.T) {
 	for name, f := range map[string]mysqltest.Flavour{
 		"mysql97": mysqltest.MySQL97, "mysql56": mysqltest.MySQL56, "maria118": mysqltest.MariaDB118,
 	} {
-		t.Run(name, func(t *testing.T) {
-			began := time.Now()
-			record(t, f).write(t, filepath.Join("testdata", name+".golden.gz"))
-			t.Log(time.Since(began))
-		})
+		record(t, f).write(t, filepath.Join("testdata", name+".golden.gz"))
 	}
 }

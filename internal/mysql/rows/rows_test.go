@@ -34,6 +34,9 @@ func events(t testing.TB, file []byte, each func(h binlog.Header, ev []byte, c b
 
 // TestGolden compares decoded rows with what real servers returned for them.
 func TestGolden(t *testing.T) {
+	if *update {
+		recordAll(t)
+	}
 	paths, err := filepath.Glob("testdata/*.golden.gz")
 	if err != nil || len(paths) != 3 {
 		t.Fatalf("golden files: %v, %v", paths, err)

@@ -6,12 +6,15 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 // TestHalfPacket: a client may be silent for a long time between two commands, but not within a
 // command.
-func TestHalfPacket(t *testing.T) {
+func TestHalfPacket(t *testing.T) { synctest.Test(t, testHalfPacket) }
+
+func testHalfPacket(t *testing.T) {
 	command := frame(0, append([]byte{ComQuery}, pattern(100_000)...))
 	for _, how := range []Compression{{Algorithm: Uncompressed}, {Algorithm: Zlib, Level: zlibLevel}} {
 		for _, sent := range []int{2, 1000, 50_000} {

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // bytesConn is a net.Conn in memory. Reads return the bytes of in, and writes go to out.
@@ -61,6 +64,7 @@ var framingSizes = []int{0, 1, 300, minBuf - 5, minBuf - 4, minBuf - 3, 1000, by
 	MaxPacketPayload - 1, MaxPacketPayload, MaxPacketPayload + 1, 2 * MaxPacketPayload, 2*MaxPacketPayload + 1}
 
 func TestWriteFrames(t *testing.T) {
+	need.NoRace(t)
 	for _, size := range framingSizes {
 		payload := pattern(size)
 		want := append(frame(250, payload), frame(byte(250+size/MaxPacketPayload+1), []byte("next"))...)
@@ -92,6 +96,7 @@ func TestWriteFrames(t *testing.T) {
 }
 
 func TestReadFrames(t *testing.T) {
+	need.NoRace(t)
 	for _, size := range framingSizes {
 		payload := pattern(size)
 		stream := append(frame(250, payload), frame(byte(250+size/MaxPacketPayload+1), []byte("next"))...)
@@ -316,7 +321,7 @@ func TestTimeoutIsResumable(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.SetTimeouts(10*time.Second, 0)
+	c.SetTimeouts(wait.Limit(), 0)
 	got, err := c.ReadPacket(10)
 	if err != nil || string(got) != "hello" {
 		t.Fatalf("got %q, %v", got, err)

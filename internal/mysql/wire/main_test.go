@@ -11,12 +11,14 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/keys"
-
 	"go.uber.org/goleak"
+
+	"kingbus/internal/keys"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
 // testKeys are made once, because RSA keys take a while.
 var testKeys = sync.OnceValue(func() *rsa.PrivateKey {
@@ -56,7 +58,7 @@ func tcpPair(t testing.TB) (a, b net.Conn) {
 }
 
 func testContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	t.Cleanup(cancel)
 	return ctx
 }

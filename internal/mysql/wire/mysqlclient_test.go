@@ -6,15 +6,16 @@ import (
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 )
 
-// mysqlClient returns an installation of MySQL 9.7, which has the mysql client. The test is skipped
-// if there is none.
+// mysqlClient returns an installation of MySQL 9.7, which has the mysql client.
 func mysqlClient(t *testing.T) *mysqltest.Server {
 	t.Helper()
-	server, err := mysqltest.Find(testContext(t), mysqltest.MySQL97, nil)
+	need.Servers(t)
+	server, err := mysqltest.Find(t.Context(), mysqltest.MySQL97, nil)
 	if errors.Is(err, mysqltest.ErrUnavailable) {
-		t.Skip(err)
+		need.Lacks(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)

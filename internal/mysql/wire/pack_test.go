@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/need"
 )
 
 var packings = []Compression{{Zlib, zlibLevel}, {Zstd, 3}, {Zstd, 6}, {Zstd, 9}, {Zstd, 22}}
@@ -33,6 +35,7 @@ func pack(seq byte, size int, body []byte) []byte {
 // TestPacks sends payloads of all sizes through compression in both directions. It reads and writes
 // them whole and in pieces.
 func TestPacks(t *testing.T) {
+	need.NoRace(t)
 	noise := make([]byte, 100<<10) // too short to be compressed
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	for _, how := range packings {

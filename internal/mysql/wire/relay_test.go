@@ -5,6 +5,8 @@ import (
 	"errors"
 	"reflect"
 	"testing"
+
+	"kingbus/test/kit/need"
 )
 
 // relayed forwards an answer to a client, and returns the data that the client receives.
@@ -54,6 +56,7 @@ func answerOf(t testing.TB, caps uint32, n, size int) []byte {
 // TestRelay: the client reads the same result, whatever capabilities the server and the client
 // have. Rows may be longer than a packet.
 func TestRelay(t *testing.T) {
+	need.NoRace(t)
 	for _, from := range []uint32{0, ClientDeprecateEOF} {
 		for _, to := range []uint32{0, ClientDeprecateEOF} {
 			for _, size := range []int{0, 100, relayChunk, MaxPacketPayload - 6, MaxPacketPayload + 5} {
