@@ -10,8 +10,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"syscall"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
@@ -21,6 +21,7 @@ import (
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 const (
@@ -35,6 +36,9 @@ func Login() map[string]string {
 	return map[string]string{
 		"AWS_ACCESS_KEY_ID": accessKey, "AWS_SECRET_ACCESS_KEY": secretKey,
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull,
+		"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI": "", "AWS_CONTAINER_CREDENTIALS_FULL_URI": "",
+		"AWS_WEB_IDENTITY_TOKEN_FILE": "", "AWS_SESSION_TOKEN": "", "AWS_PROFILE": "", "AWS_DEFAULT_PROFILE": "",
+		"AWS_REGION": "", "AWS_DEFAULT_REGION": "", "AWS_ENDPOINT_URL": "", "AWS_ENDPOINT_URL_S3": "",
 	}
 }
 
@@ -81,7 +85,7 @@ func (s *Server) client() *s3.Client {
 	})
 }
 
-// VersityGW starts versitygw, which keeps objects as files. With -short, it skips the test.
+// VersityGW starts versitygw, which keeps objects as files. It calls need.Servers.
 func VersityGW(t testing.TB) *Server {
 	t.Helper()
 	return start(t, mysqltest.FindVersityGW, func(dir string, port int) []string {
@@ -119,7 +123,7 @@ func Launch(ctx context.Context, dir string, progress mysqltest.Progress) (*Serv
 	return run(ctx, exec.Command(program, args...), port)
 }
 
-// SeaweedFS starts SeaweedFS, which keeps objects in large volumes. With -short, it skips the test.
+// SeaweedFS starts SeaweedFS, which keeps objects in large volumes. It calls need.Servers.
 func SeaweedFS(t testing.TB) *Server {
 	t.Helper()
 	return start(t, mysqltest.FindSeaweedFS, func(dir string, port int) []string {
@@ -196,7 +200,20 @@ func start(t testing.TB, find func(context.Context, mysqltest.Progress) (string,
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.Watch(t, s.died)
 	return s
+}
+
+// died returns an error if the server has ended by itself. A test may kill it.
+func (s *Server) died() error {
+	if !s.Process.Ended() {
+		return nil
+	}
+	state := s.Process.Cmd.ProcessState
+	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signal() == syscall.SIGKILL {
+		return nil
+	}
+	return fmt.Errorf("the S3 server ended with %v", state)
 }
 
 // run starts a server, and creates its bucket.
@@ -216,15 +233,13 @@ func run(ctx context.Context, cmd *exec.Cmd, port int) (*Server, error) {
 // createBucket creates the bucket as soon as the server answers.
 func (s *Server) createBucket(ctx context.Context) error {
 	client := s.client()
-	for {
+	ctx, cancel := context.WithTimeout(ctx, wait.Limit())
+	defer cancel()
+	return wait.Until(ctx, func() error {
 		_, err := client.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: aws.String(bucket)})
-		if err == nil || s.Process.Ended() || ctx.Err() != nil {
-			return err
+		if s.Process.Ended() {
+			return wait.Abort(err)
 		}
-		select {
-		case <-s.Process.Done:
-		case <-ctx.Done():
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+		return err
+	})
 }
