@@ -11,9 +11,9 @@ import (
 // is lost. Without a majority, both get an error with the next step.
 func TestAdministrators(t *testing.T) {
 	t.Parallel()
-	n1 := newMember(t, "n1").start()
+	n1 := newMember(t, "n1", quickElections...).start()
 	n1.settled(1)
-	n2 := newMember(t, "n2", "--join").start()
+	n2 := newMember(t, "n2", append(quickElections, "--join")...).start()
 	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
 	// Through the follower, so that both nodes have the account when the command returns.
 	n2.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", writeFile(t, "pw", secret))

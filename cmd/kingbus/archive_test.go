@@ -14,18 +14,9 @@ import (
 	"kingbus/test/kit/s3test"
 )
 
-// loginToTestStores keeps this process and its children from looking for a login anywhere else, such as at
-// the metadata address of a cloud.
-func loginToTestStores(t *testing.T) {
-	t.Helper()
-	for name, value := range s3test.Login() {
-		t.Setenv(name, value)
-	}
-}
-
 // TestArchiveBucket: the archive is in a bucket, and the store goes away.
 func TestArchiveBucket(t *testing.T) {
-	loginToTestStores(t)
+	t.Parallel()
 	bucket := s3test.VersityGW(t)
 	dir, files := makeFolder(t)
 	d := serveNode(t, dir, "--archive", bucket.URL("a/b"), "--archive-lag", "200ms")
@@ -51,7 +42,7 @@ func TestArchiveBucket(t *testing.T) {
 // TestArchive: two nodes archive a binlog, whichever of them leads. The commands work on each node, and
 // without any. A third setting is wrong on one of them.
 func TestArchive(t *testing.T) {
-	loginToTestStores(t)
+	t.Parallel()
 	dir, files := makeFolder(t)
 	folder, key := t.TempDir(), filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte(call(t, nil, "archive", "key").stdout), 0o600); err != nil {
@@ -93,7 +84,7 @@ func TestArchive(t *testing.T) {
 	// The new setting is only on one node.
 	n2.start()
 	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
-	n1.want(0, nil, "node", "transfer", "n2")
+	n1.transferTo(n2)
 	for _, m := range []*member{n1, n2} {
 		m.awaitStatus("the difference", func(st admin.Status) bool {
 			return st.Archive != nil && strings.Contains(st.Archive.Error, "n2, has no --archive") &&
@@ -104,16 +95,14 @@ func TestArchive(t *testing.T) {
 	n2.stop()
 	n2.args = append(n2.args, "--archive", "s3:/backups/kingbus")
 	n2.start()
-	n1.settled(2)
-	n1.want(0, nil, "node", "transfer", "n2")
+	n1.transferTo(n2)
 	n1.awaitStatus("the wrong address", func(st admin.Status) bool {
 		return st.Ready && st.Archive != nil && strings.Contains(st.Archive.Error, "--archive: ")
 	})
 	n2.stop()
 	n2.args = append([]string{"--join"}, settings...)
 	n2.start()
-	n1.settled(2)
-	n1.want(0, nil, "node", "transfer", "n2")
+	n1.transferTo(n2)
 	n1.awaitStatus("the report of n2", func(st admin.Status) bool {
 		return st.Archive != nil && st.Archive.Node == "n2" && st.Archive.Files == 1
 	})
@@ -165,7 +154,7 @@ func verifyDamagedSettings(t *testing.T, folder string, flags []string) {
 // TestRecoverAsks: an archive that is not encrypted has no settings. On a terminal, the recovery asks for the most
 // important ones.
 func TestRecoverAsks(t *testing.T) {
-	loginToTestStores(t)
+	t.Parallel()
 	dir, _ := makeFolder(t)
 	url := "file://" + t.TempDir()
 	old := serveNode(t, dir, "--archive", url, "--archive-lag", "200ms")
@@ -173,13 +162,15 @@ func TestRecoverAsks(t *testing.T) {
 		return st.Archive != nil && st.Archive.Files == 1 && st.Archive.BehindBytes == 0
 	})
 	old.stop()
+	source := freeAddress(t)
+	_, port, _ := strings.Cut(source, ":")
 	for _, tc := range []struct {
 		answers    string
 		user, from string // the account and the source of the new cluster
 		unsaid     string // a step that is done already
 	}{
-		{"127.0.0.1:1\nrepl\nhunter2\nrep@10.%\nhunter3\n", "rep", "host 127.0.0.1, user repl, port 1, a password",
-			"source change"},
+		{source + "\nrepl\nhunter2\nrep@10.%\nhunter3\n", "rep",
+			"host 127.0.0.1, user repl, port " + port + ", a password", "source change"},
 		{"\n\n", "", "no settings", "Create the other"},
 	} {
 		keyboard, terminal := openTerminal(t)
@@ -217,7 +208,7 @@ func TestNoArchive(t *testing.T) {
 
 // TestArchiveSettings: `kingbus config check` finds mistakes. A node starts nevertheless.
 func TestArchiveSettings(t *testing.T) {
-	loginToTestStores(t)
+	t.Parallel()
 	key := writeFile(t, "key", call(t, nil, "archive", "key").stdout)
 	dir := t.TempDir()
 	for settings, want := range map[string]string{

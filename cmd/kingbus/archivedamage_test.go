@@ -18,6 +18,7 @@ import (
 
 // TestDamagedDescription: each command names a damaged description, and uses the other files.
 func TestDamagedDescription(t *testing.T) {
+	t.Parallel()
 	dir, _ := makeFolder(t)
 	folder := t.TempDir()
 	url := "file://" + folder
@@ -100,6 +101,7 @@ func TestDamagedDescription(t *testing.T) {
 
 // TestVerifyUnread: the store cannot send an object. That is neither damage nor success.
 func TestVerifyUnread(t *testing.T) {
+	t.Parallel()
 	dir, _ := makeFolder(t)
 	folder := t.TempDir()
 	d := serveNode(t, dir, "--archive", "file://"+folder, "--archive-lag", "200ms")

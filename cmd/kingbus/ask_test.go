@@ -10,10 +10,10 @@ import (
 	"kingbus/internal/keys"
 )
 
-// authority writes a new certificate authority and a certificate for this machine to files.
-func authority(t *testing.T) (ca, cert, key string) {
+// authority returns the files of a certificate authority and a certificate for this machine. It
+// creates them unless dir exists.
+func authority(t *testing.T, dir string) (ca, cert, key string) {
 	t.Helper()
-	dir := filepath.Join(t.TempDir(), "keys")
 	if _, err := keys.Ensure(dir, nil, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -23,8 +23,9 @@ func authority(t *testing.T) (ca, cert, key string) {
 // TestAdminTLS: with a certificate, the HTTP API can be used from other machines. Commands find
 // their own node with its settings, and another node with --admin.
 func TestAdminTLS(t *testing.T) {
-	ca, cert, key := authority(t)
-	otherCA, otherCert, otherKey := authority(t)
+	t.Parallel()
+	ca, cert, key := authority(t, filepath.Join(t.TempDir(), "keys"))
+	otherCA, otherCert, otherKey := authority(t, sharedKeys(t))
 	dir := t.TempDir()
 	settings := []string{"--admin-tls-ca", ca, "--admin-tls-cert", cert, "--admin-tls-key", key}
 	d := serveNode(t, dir, append([]string{"--admin-listen", "0.0.0.0:0", "--node-name", "n1"}, settings...)...)

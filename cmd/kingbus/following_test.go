@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // connectionStatus is the table in which MySQL and kingbus show the connection to the source.
@@ -25,6 +25,7 @@ type followers struct {
 // kingbus commands, on the leader and on the other node. Each step except the first begins with
 // both nodes following the source.
 func TestFollowByStatement(t *testing.T) {
+	t.Parallel()
 	f := startFollowers(t)
 	f.configureSource()
 	f.startUntil()
@@ -73,16 +74,14 @@ func (m *member) awaitAnswer(sql, want string) {
 	m.t.Helper()
 	c := m.mustLogin("dba")
 	defer c.Close()
-	late := time.Now().Add(patience)
-	for got := ""; got == "" || !strings.HasPrefix(got, want); time.Sleep(20 * time.Millisecond) {
+	wait.For(m.t, sql+", on "+m.name, func() error {
 		res, err := c.Query(m.t.Context(), sql)
-		if err != nil || time.Now().After(late) {
-			m.t.Fatalf("%s, on %s: %q, %v, want %q", sql, m.name, got, err, want)
+		if err != nil {
+			return wait.Abort(err)
 		}
-		if len(res.Rows) == 1 {
-			got = string(res.Rows[0][0])
-		}
-	}
+		return wait.That(len(res.Rows) == 1 && strings.HasPrefix(string(res.Rows[0][0]), want),
+			"got %q, want %q", res.Rows, want)
+	})
 }
 
 // exec runs a statement on the node.
@@ -163,8 +162,9 @@ func (f *followers) startUntil() {
 	} {
 		other.execOK("START REPLICA UNTIL " + tc.condition)
 		// The status may still show the last stop. The setting already shows the start.
-		eventually(f.t, "the stop at "+tc.condition, func() bool {
-			return strings.Contains(other.call("source", "show", "--json").stdout, `"stopped": true`)
+		wait.For(f.t, "the stop at "+tc.condition, func() error {
+			shown := other.call("source", "show", "--json").stdout
+			return wait.That(strings.Contains(shown, `"stopped": true`), "the setting is %s", shown)
 		})
 		for _, m := range f.all {
 			m.awaitStatus(tc.condition, func(st admin.Status) bool {

@@ -13,6 +13,8 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // format2 has data folders that 00c2ead has written: one of a single node that was killed within a
@@ -21,6 +23,8 @@ var format2 = filepath.Join("..", "..", "internal", "stream", "testdata", "forma
 
 // TestFormat2: data folders in format 2 still have their binlog files, accounts and settings.
 func TestFormat2(t *testing.T) {
+	need.NoRace(t) // one goroutine unpacks 450 MB
+	t.Parallel()
 	expected := filepath.Join(format2, "expected.txt")
 	if filepath.Base(*recordSurface) == "00c2ead" {
 		text := strings.Join(
@@ -79,7 +83,7 @@ func readFormat2(t *testing.T, program string) surface {
 		}
 	}
 	c, err := wire.Dial(t.Context(), wire.ClientConfig{
-		Address: d.mysql, User: "admin", Password: []byte("down"), TLSMode: wire.TLSRequired, ReadTimeout: patience,
+		Address: d.mysql, User: "admin", Password: []byte("down"), TLSMode: wire.TLSRequired, ReadTimeout: wait.Limit(),
 	})
 	if err != nil {
 		t.Fatal(err)

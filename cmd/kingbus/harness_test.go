@@ -1,29 +1,30 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"kingbus/internal/keys"
-	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/stream"
-	"kingbus/test/kit/binlogtest"
-	"kingbus/test/kit/streamtest"
+	"kingbus/test/kit/child"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/s3test"
+	"kingbus/test/kit/wait"
 )
 
 // The tests run `kingbus serve` in separate processes. They start this test binary, which acts as
@@ -42,59 +43,36 @@ func TestMain(m *testing.M) {
 				process{os.Stdin, os.Stdout, os.Stderr, os.Environ(), os.Getenv(testSettings)}),
 		)
 	}
-	code := m.Run()
-	if sharedKeys != "" {
-		_ = os.RemoveAll(sharedKeys)
+	code, err := runTests(m)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
 	}
 	os.Exit(code)
 }
 
-// sharedKeys is the folder with the keys of all nodes. To generate keys with the race detector takes
-// more CPU time than the rest of a start. TestSlowLog starts a node without them.
-var (
-	sharedKeys string
-	makeKeys   = sync.OnceValue(func() (err error) {
-		if sharedKeys, err = os.MkdirTemp("", "kingbus-keys-"); err == nil {
-			_, err = keys.Ensure(filepath.Join(sharedKeys, "keys"), nil, time.Now())
+// runTests prepares what all tests share, and runs them.
+func runTests(m *testing.M) (code int, err error) {
+	// Neither this process nor a node may look for a login at the metadata address of a cloud.
+	for name, value := range s3test.Login() {
+		if err := os.Setenv(name, value); err != nil {
+			return 0, err
 		}
-		return err
-	})
-)
-
-// giveKeys puts the shared keys into a data folder that has none.
-func giveKeys(t *testing.T, dir string) {
-	t.Helper()
-	err := makeKeys()
-	if _, missing := os.Stat(filepath.Join(dir, "keys")); err == nil && missing != nil {
-		err = exec.Command(
-			"sh",
-			"-c",
-			`mkdir -p "$1" && cp -Rp "$0" "$1"`,
-			filepath.Join(sharedKeys, "keys"),
-			dir,
-		).Run()
 	}
-	if err != nil {
-		t.Fatal(err)
+	// Most tests wait for the timers of nodes, so at least four of them run at once.
+	// The command line is parsed later, and overrides this value.
+	if err := flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0)))); err != nil {
+		return 0, err
 	}
+	if shared, err = os.MkdirTemp("", "kingbus-shared-"); err != nil {
+		return 0, err
+	}
+	code = mysqltest.Pooled(m).Run()
+	return code, os.RemoveAll(shared)
 }
 
 // secret is the password of all accounts in these tests. No output may contain it.
 const secret = "hunter2-never-shown"
-
-// patience is how long a test waits for an expected event. It is long because the machine may be
-// slow and busy. A test that passes never waits that long.
-const patience = 5 * time.Minute
-
-// eventually waits until ok returns true.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for late := time.Now().Add(patience); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatalf("timeout while waiting for %s", what)
-		}
-	}
-}
 
 // output collects what a process prints.
 type output struct {
@@ -141,7 +119,7 @@ func call(t *testing.T, env []string, args ...string) result {
 // callWith is call with a standard input, which may be nil.
 func callWith(t *testing.T, stdin io.Reader, env []string, args ...string) result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 	defer cancel()
 	if stdin == nil {
 		stdin = strings.NewReader("")
@@ -179,83 +157,86 @@ func callWith(t *testing.T, stdin io.Reader, env []string, args ...string) resul
 // daemon is a running `kingbus serve`.
 type daemon struct {
 	t            *testing.T
-	cmd          *exec.Cmd
+	process      *child.Process
+	ending       atomic.Bool // the test expects the process to end
 	log          output
 	dir          string
 	mysql, admin string // addresses
-	exited       chan struct{}
 }
 
 // serveNode starts `kingbus serve` on free ports and waits until it is ready.
 func serveNode(t *testing.T, dir string, args ...string) *daemon {
 	t.Helper()
-	giveKeys(t, dir)
 	return serveProgram(t, os.Args[0], dir, args...)
 }
 
 // serveProgram is serveNode for the program of any release.
 func serveProgram(t *testing.T, program, dir string, args ...string) *daemon {
 	t.Helper()
-	d := &daemon{t: t, dir: dir, exited: make(chan struct{})}
-	d.cmd = kingbus(
-		context.Background(),
-		append(
-			[]string{
-				"serve",
-				"--data-dir",
-				dir,
-				"--mysql-listen",
-				"127.0.0.1:0",
-				"--admin-listen",
-				"127.0.0.1:0",
-				"--log-format",
-				"json",
-				"--log-level",
-				"debug",
-			},
-			args...)...)
-	d.cmd.Path = program
-	r, w := io.Pipe()
-	d.cmd.Stderr = io.MultiWriter(&d.log, w)
-	if err := d.cmd.Start(); err != nil {
+	giveKeys(t, dir)
+	d := &daemon{t: t, dir: dir}
+	cmd := kingbus(context.Background(), append([]string{
+		"serve", "--data-dir", dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
+		"--log-format", "json", "--log-level", "debug",
+	}, args...)...)
+	cmd.Path, cmd.Stderr = program, &d.log
+	d.launch(cmd)
+	ready := d.awaitLogged("ready")[0]
+	d.mysql = fmt.Sprint(ready["mysql"])
+	_, d.admin, _ = strings.Cut(fmt.Sprint(ready["admin"]), "://")
+	return d
+}
+
+// launch starts the process. If it ends unexpectedly, each wait of the test fails at once.
+func (d *daemon) launch(cmd *exec.Cmd) {
+	t := d.t
+	t.Helper()
+	var err error
+	if d.process, err = child.Start(cmd); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = d.cmd.Process.Kill()
-		<-d.exited
+		d.process.Kill()
 		if strings.Contains(d.log.String(), secret) {
 			t.Error("the log shows a password")
+		}
+		if strings.Contains(d.log.String(), "WARNING: DATA RACE") { // a killed node has no exit code for it
+			t.Error("the node has a data race")
 		}
 		if t.Failed() {
 			t.Logf("log of the node:\n%s", d.log.String())
 		}
 	})
-	ready := make(chan struct{})
-	go func() {
-		scanner := bufio.NewScanner(r)
-		for scanner.Scan() {
-			var line struct{ Msg, MySQL, Admin string }
-			if json.Unmarshal(scanner.Bytes(), &line) == nil && line.Msg == "ready" {
-				d.mysql, d.admin = line.MySQL, line.Admin[strings.Index(line.Admin, "://")+3:]
-				close(ready)
-				break
-			}
+	wait.Watch(t, func() error {
+		if d.process.Ended() && !d.ending.Load() {
+			return fmt.Errorf("the node in %s ended with %v", d.dir, cmd.ProcessState)
 		}
-		_, _ = io.Copy(io.Discard, r)
-	}()
-	go func() {
-		_ = d.cmd.Wait()
-		_ = w.Close()
-		close(d.exited)
-	}()
-	select {
-	case <-ready:
-	case <-d.exited:
-		t.Fatalf("kingbus serve ended with %v:\n%s", d.cmd.ProcessState, d.log.String())
-	case <-time.After(patience):
-		t.Fatalf("kingbus serve does not get ready:\n%s", d.log.String())
+		return nil
+	})
+}
+
+// logged returns the log lines with the given message.
+func (d *daemon) logged(message string) (out []map[string]any) {
+	for line := range strings.Lines(d.log.String()) {
+		var m map[string]any
+		if strings.Contains(line, message) && json.Unmarshal([]byte(line), &m) == nil && m["msg"] == message {
+			out = append(out, m)
+		}
 	}
-	return d
+	return out
+}
+
+// awaitLogged waits for a log line with one of the messages, and returns all such lines. A line may
+// arrive after the status has shown the event.
+func (d *daemon) awaitLogged(messages ...string) (lines []map[string]any) {
+	d.t.Helper()
+	wait.For(d.t, "the log of the node in "+d.dir, func() error {
+		for _, message := range messages {
+			lines = append(lines, d.logged(message)...)
+		}
+		return wait.That(len(lines) > 0, "no line has the message %q", messages)
+	})
+	return lines
 }
 
 // tokenFile returns the path of the node's token.
@@ -288,6 +269,15 @@ func (d *daemon) want(code int, texts []string, args ...string) result {
 	return r
 }
 
+// awaitSuccess repeats a command that uses this node until it succeeds.
+func (d *daemon) awaitSuccess(args ...string) {
+	d.t.Helper()
+	wait.For(d.t, "kingbus "+strings.Join(args, " "), func() error {
+		r := d.call(args...)
+		return wait.That(r.code == 0, "exit code %d: %s%s", r.code, r.stdout, r.stderr)
+	})
+}
+
 // client returns an API client for the node.
 func (d *daemon) client() *client {
 	d.t.Helper()
@@ -298,33 +288,34 @@ func (d *daemon) client() *client {
 	return newClient("http://"+d.admin, token, nil)
 }
 
-// stop sends SIGTERM and returns the exit code.
-func (d *daemon) stop() int {
+// signal sends a signal that ends the process, and returns the exit code.
+func (d *daemon) signal(sig os.Signal) int {
 	d.t.Helper()
-	if err := d.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	d.ending.Store(true)
+	if err := d.process.Cmd.Process.Signal(sig); err != nil {
 		d.t.Fatal(err)
 	}
 	return d.wait()
 }
 
+// stop sends SIGTERM and returns the exit code.
+func (d *daemon) stop() int {
+	d.t.Helper()
+	return d.signal(syscall.SIGTERM)
+}
+
 // kill kills the process.
 func (d *daemon) kill() {
 	d.t.Helper()
-	if err := d.cmd.Process.Kill(); err != nil {
-		d.t.Fatal(err)
-	}
-	d.wait()
+	d.signal(syscall.SIGKILL)
 }
 
 // wait waits until the process has ended, and returns its exit code.
 func (d *daemon) wait() int {
 	d.t.Helper()
-	select {
-	case <-d.exited:
-	case <-time.After(patience):
-		d.t.Fatalf("kingbus did not end:\n%s", d.log.String())
-	}
-	return d.cmd.ProcessState.ExitCode()
+	d.ending.Store(true)
+	wait.For(d.t, "the end of the node in "+d.dir, func() error { return wait.That(d.process.Ended(), "it runs") })
+	return d.process.Cmd.ProcessState.ExitCode()
 }
 
 // writeFile writes a file that only its owner may read.
@@ -344,84 +335,4 @@ func read(t *testing.T, name string) []byte {
 		t.Fatal(err)
 	}
 	return b
-}
-
-// makeFolder creates a data folder with two binlog files, and returns their contents by name.
-func makeFolder(t *testing.T) (dir string, files map[string][]byte) {
-	t.Helper()
-	dir, files = t.TempDir(), map[string][]byte{}
-	ctx := t.Context()
-	s, err := stream.Open(stream.Config{Dir: dir, Cluster: cluster.Config{SegmentBytes: 64 << 10}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Lead(ctx); err != nil {
-		t.Fatal(err)
-	}
-	uuid, err := gtid.ParseUUID("11111111-2222-3333-4444-555555555555")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := s.StartLink(
-		ctx,
-		stream.Source{UUID: uuid.String(), ServerID: 7, Version: "9.7.4", Host: "db", Port: 3306},
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-	feed, err := streamtest.NewFeed(l)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := binlogtest.Writer{UUID: uuid, ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32}
-	var want binlog.Position
-	for _, name := range []string{"binlog.000001", "binlog.000002"} {
-		if err := feed.Rotate(ctx, name); err != nil {
-			t.Fatal(err)
-		}
-		content := []byte(binlog.Magic)
-		for i := range 300 {
-			var run []byte
-			if i == 0 {
-				run = w.Begin(nil)
-			}
-			run = w.Transaction(run, 400)
-			content = append(content, run...)
-			if err := feed.Append(ctx, append(make([]byte, stream.RunHeader), run...)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		files[name] = content
-		want = binlog.Position{File: name, Pos: uint64(len(content))}
-	}
-	for {
-		changed := s.Changed()
-		if s.Status().End == want {
-			break
-		}
-		select {
-		case <-changed:
-		case <-time.After(patience):
-			t.Fatalf("the stream ends at %v, not at %v", s.Status().End, want)
-		}
-	}
-	for began := time.Now(); ; time.Sleep(time.Millisecond) { // checkpoints are saved in the background
-		saved, err := filepath.Glob(filepath.Join(dir, "*.checkpoint"))
-		if err != nil || time.Since(began) > patience {
-			t.Fatalf("no checkpoint of the written log: %v, %v", saved, err)
-		}
-		if len(saved) > 0 && filepath.Base(saved[len(saved)-1]) > "00000000000000000001.checkpoint" {
-			break
-		}
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return dir, files
-}
-
-// eventOf returns bytes from the middle of an event in the first file that makeFolder creates.
-func eventOf(files map[string][]byte) []byte {
-	file := files["binlog.000001"]
-	return file[len(file)/2:][:64]
 }

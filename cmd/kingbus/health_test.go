@@ -5,7 +5,7 @@ import "testing"
 // TestHealth: the health of a node without a cluster is good, but it is not ready.
 func TestHealth(t *testing.T) {
 	d := serveNode(t, t.TempDir(), "--node-name", "n1", "--peer-listen", "127.0.0.1:0", "--peer-advertise",
-		"127.0.0.1:1", "--join")
+		freeAddress(t), "--join")
 	d.want(0, nil, "health")
 	d.want(exitFailed, []string{"not ready", "kingbus node add"}, "health", "--ready")
 	d.stop()

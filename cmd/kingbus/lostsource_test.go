@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // gate is a connection to the source that can be cut.
@@ -154,11 +155,11 @@ func TestLeaderCannotReachSource(t *testing.T) {
 		m.compareFiles(c.db)
 	}
 	c.all[0].want(0, []string{"no difference"}, "verify")
-	if !slices.ContainsFunc(c.all, func(m *member) bool {
-		return len(m.logged("the leader cannot reach the source; this node can")) > 0
-	}) {
-		t.Error("no voter reports that it can reach the source")
-	}
+	wait.For(t, "a voter to report that it can reach the source", func() error {
+		return wait.That(slices.ContainsFunc(c.all, func(m *member) bool {
+			return len(m.logged("the leader cannot reach the source; this node can")) > 0
+		}), "no log has the message")
+	})
 }
 
 func startGated(t *testing.T) *gated {
@@ -167,10 +168,10 @@ func startGated(t *testing.T) *gated {
 	password := writeFile(t, "source.pw", secret+"\n")
 	c.all = threeOf(t, func(name string) []string {
 		c.gates[name] = newGate(t, c.db.Addr())
-		return []string{
+		return append([]string{
 			"--source", "mysql://repl@" + c.gates[name].addr, "--source-password-file", password,
 			"--source-heartbeat", "500ms",
-		}
+		}, quickElections...)
 	})
 	return c
 }
@@ -183,11 +184,13 @@ func (c *gated) connectedLeader() *member {
 	return leader
 }
 
+const handedOver = "leadership handed over: this node cannot reach the source, the other one can"
+
 // handovers returns how often nodes have handed leadership over because they could not reach the
 // source.
 func handovers(nodes ...*member) (n int) {
 	for _, m := range nodes {
-		n += len(m.logged("leadership handed over: this node cannot reach the source, the other one can"))
+		n += len(m.logged(handedOver))
 	}
 	return n
 }
@@ -197,13 +200,12 @@ func handovers(nodes ...*member) (n int) {
 func (c *gated) followersStayAway() {
 	leader := c.connectedLeader()
 	for _, m := range others(c.all, leader.name) {
-		may := slices.ContainsFunc([]string{
-			"requesting the source's binlog",
-			"the leader cannot reach the source; this node can",
-			"the leader cannot reach the source; neither can this node",
-		}, func(text string) bool { return len(m.logged(text)) > 0 })
-		if used := c.gates[m.name].used(); !may && used != 0 {
-			c.t.Errorf("%s connected to the source %d times, and had no reason", m.name, used)
+		if c.gates[m.name].used() > 0 {
+			m.awaitLogged( // the reason
+				"requesting the source's binlog",
+				"the leader cannot reach the source; this node can",
+				"the leader cannot reach the source; neither can this node",
+			)
 		}
 	}
 }
@@ -252,7 +254,7 @@ func (c *gated) cutOffLeader() (next *member) {
 		}
 	}
 	c.db.insertAndAwait(c.all)
-	eventually(c.t, "the handover in the log of "+leader.name, func() bool { return handovers(leader) > 0 })
+	leader.awaitLogged(handedOver)
 	if n := handovers(leader); n != 1 {
 		c.t.Errorf("%s logged %d times that it handed leadership over, want once", leader.name, n)
 	}

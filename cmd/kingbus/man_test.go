@@ -1,10 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/need"
 )
 
 // TestMan: there is a manual page for each command, and groff finds no errors in them.
@@ -29,14 +32,15 @@ func TestMan(t *testing.T) {
 			}
 		}
 	}
-	if _, err := exec.LookPath("groff"); err != nil {
-		t.Skip("there is no groff")
-	}
-	for _, page := range pages {
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", `groff -Kutf8 -man -ww -Tutf8 "$0" 2>&1 >/dev/null`, page)
-		out, err := cmd.Output()
-		if err != nil || len(out) > 0 {
-			t.Errorf("%s: %v: %s", page, err, out)
+	t.Run("groff", func(t *testing.T) {
+		groff := need.Program(t, "groff")
+		for _, page := range pages {
+			var warnings bytes.Buffer
+			cmd := exec.CommandContext(t.Context(), groff, "-Kutf8", "-man", "-ww", "-Tutf8", page)
+			cmd.Stderr = &warnings
+			if err := cmd.Run(); err != nil || warnings.Len() > 0 {
+				t.Errorf("%s: %v: %s", page, err, &warnings)
+			}
 		}
-	}
+	})
 }

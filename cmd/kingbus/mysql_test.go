@@ -7,6 +7,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // testSource is a real MySQL server that the nodes follow.
@@ -72,7 +73,7 @@ func (d *daemon) login(user string) (*wire.Client, error) {
 		User:        user,
 		Password:    []byte(secret),
 		TLSMode:     wire.TLSRequired,
-		ReadTimeout: patience,
+		ReadTimeout: wait.Limit(),
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/wait"
 )
 
 // TestInsecurePeers: a cluster whose nodes listen beyond loopback does not start without TLS. The
@@ -58,9 +60,7 @@ func TestPeerSecret(t *testing.T) {
 		for _, other := range all {
 			other.settled(3)
 		}
-		if !strings.Contains(m.log.String(), log) {
-			t.Errorf("%s: the log lacks %q", step, log)
-		}
+		m.awaitInLog(log)
 	}
 	for _, m := range all {
 		restart(m, "without --peer-insecure", "neither authenticated nor encrypted")
@@ -81,10 +81,16 @@ func TestPeerSecret(t *testing.T) {
 		}
 		restart(all[0], "with another secret", "", "--peer-secret-file", file)
 	}
-	if !strings.Contains(all[1].log.String(), "using a new peer secret") {
-		t.Error("nodes that were not restarted did not log the new secret")
-	}
+	all[1].awaitInLog("using a new peer secret") // this node was not restarted
 	stranger := newMember(t, "n4", "--join", "--peer-secret-file", writeFile(t, "another", newSecret()))
 	stranger.start()
 	all[0].want(exitFailed, []string{"the same peer secret"}, "node", "add", "n4", stranger.addr)
+}
+
+// awaitInLog waits until the log of the node contains a text.
+func (m *member) awaitInLog(text string) {
+	m.t.Helper()
+	wait.For(m.t, "the log of "+m.name, func() error {
+		return wait.That(strings.Contains(m.log.String(), text), "it lacks %q", text)
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/need"
 )
 
 func TestUsageErrors(t *testing.T) {
@@ -135,26 +136,15 @@ func TestHelp(t *testing.T) {
 // A node without a source serves the binlog that it has. Two nodes can share neither a data folder
 // nor an address. A stop is clean.
 func TestServeStored(t *testing.T) {
+	t.Parallel()
 	dir, files := makeFolder(t)
 	pw := writeFile(t, "pw", secret+"\n")
 	d := serveNode(t, dir, "--replica-user", "repl", "--replica-password-file", pw)
 
-	r := call(t, nil, "serve", "--data-dir", dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
-	if r.code != exitFailed || !strings.Contains(r.stderr, "another kingbus process uses the data folder "+dir) {
-		t.Errorf("second node on the folder: %+v", r)
-	}
-	for _, flag := range []string{"mysql", "admin"} {
-		r = call(t, nil, "serve", "--data-dir", t.TempDir(), "--mysql-listen", "127.0.0.1:0", "--admin-listen",
-			"127.0.0.1:0", "--"+flag+"-listen", d.mysql)
-		if want := fmt.Sprintf("--%s-listen %s: another program already uses this address", flag,
-			d.mysql); r.code != exitFailed ||
-			!strings.Contains(r.stderr, want) {
-			t.Errorf("second node on the address: %+v", r)
-		}
-	}
+	checkSecondNode(t, d)
 
 	d.awaitLeadership()
-	r = call(t, nil, "status", "--admin-listen", d.admin, "--data-dir", dir)
+	r := call(t, nil, "status", "--admin-listen", d.admin, "--data-dir", dir)
 	for _, want := range []string{"ready", "leader", "not configured", "ends at binlog.000002:",
 		"11111111-2222-3333-4444-555555555555:1-600", "none connected", dir} {
 		if !strings.Contains(r.stdout, want) {
@@ -214,14 +204,30 @@ func TestServeStored(t *testing.T) {
 	}
 }
 
+// checkSecondNode checks that no other node starts with the data directory or an address of d.
+func checkSecondNode(t *testing.T, d *daemon) {
+	t.Helper()
+	r := call(t, nil, "serve", "--data-dir", d.dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
+	if r.code != exitFailed || !strings.Contains(r.stderr, "another kingbus process uses the data folder "+d.dir) {
+		t.Errorf("second node on the folder: %+v", r)
+	}
+	for _, flag := range []string{"mysql", "admin"} {
+		other := t.TempDir()
+		giveKeys(t, other)
+		r = call(t, nil, "serve", "--data-dir", other, "--mysql-listen", "127.0.0.1:0", "--admin-listen",
+			"127.0.0.1:0", "--"+flag+"-listen", d.mysql)
+		if want := fmt.Sprintf("--%s-listen %s: another program already uses this address", flag,
+			d.mysql); r.code != exitFailed ||
+			!strings.Contains(r.stderr, want) {
+			t.Errorf("second node on the address: %+v", r)
+		}
+	}
+}
+
 // An interrupt works like SIGTERM.
 func TestSignals(t *testing.T) {
 	d := serveNode(t, t.TempDir())
-	if err := d.cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
-	<-d.exited
-	if code := d.cmd.ProcessState.ExitCode(); code != 0 {
+	if code := d.signal(syscall.SIGINT); code != 0 {
 		t.Errorf("SIGINT: exit code %d", code)
 	}
 }
@@ -229,9 +235,7 @@ func TestSignals(t *testing.T) {
 // TestRecoverAsRoot: root must not run recover, because it would leave files that the node's own
 // user cannot read.
 func TestRecoverAsRoot(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("only root can try that")
-	}
+	need.Root(t)
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "node"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -252,12 +256,9 @@ func TestRecoverAsRoot(t *testing.T) {
 // TestCrash: when Go ends a node, for example after a panic, no exit code says that the settings are wrong.
 func TestCrash(t *testing.T) {
 	d := serveNode(t, t.TempDir())
-	if err := d.cmd.Process.Signal(syscall.SIGQUIT); err != nil { // Go ends the process as after a panic
-		t.Fatal(err)
-	}
-	d.wait()
-	if status := d.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGABRT ||
-		status.CoreDump() {
-		t.Errorf("the node ended with %v", d.cmd.ProcessState)
+	d.signal(syscall.SIGQUIT) // Go ends the process as after a panic
+	state := d.process.Cmd.ProcessState
+	if status := state.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGABRT || status.CoreDump() {
+		t.Errorf("the node ended with %v", state)
 	}
 }

@@ -19,6 +19,7 @@ import (
 // TestRecoverStale: the lost nodes have archived more than the last node has. Its recovery would
 // replace that.
 func TestRecoverStale(t *testing.T) {
+	t.Parallel()
 	dir, files := makeFolder(t)
 	folder := filepath.Join(t.TempDir(), "archive")
 	must := func(err error) {

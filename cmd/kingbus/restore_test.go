@@ -87,6 +87,7 @@ func TestRestorePlan(t *testing.T) {
 // TestRestoreRun repeats requests until the server is restored. It begins only once, and survives a
 // node that does not answer for a moment.
 func TestRestoreRun(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
 	r, asked := restoringWith(t, &out, restore.Plan{},
 		admin.Failure{Error: "no leader", Code: admin.CodeNoLeader}, restore.Progress{Left: 5},
@@ -109,6 +110,7 @@ func TestRestoreRun(t *testing.T) {
 
 // TestRestoreFails: the error says what happened, and that the same command continues.
 func TestRestoreFails(t *testing.T) {
+	t.Parallel()
 	r, _ := restoringWith(t, new(bytes.Buffer), restore.Progress{Left: 5},
 		admin.Failure{Error: "Duplicate entry", Code: admin.CodeConflict})
 	err := r.run(t.Context())

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,18 +24,6 @@ func (d *daemon) metrics() map[string]float64 {
 		}
 		if _, err := fmt.Sscan(line[i:], &value); err == nil {
 			out[strings.TrimPrefix(line[:i], "kingbus_")] = value
-		}
-	}
-	return out
-}
-
-// logged returns the log lines with the given message.
-func (d *daemon) logged(message string) (out []map[string]any) {
-	d.t.Helper()
-	for line := range strings.Lines(d.log.String()) {
-		var m map[string]any
-		if json.Unmarshal([]byte(line), &m) == nil && m["msg"] == message {
-			out = append(out, m)
 		}
 	}
 	return out
@@ -170,11 +157,7 @@ func (d *daemon) checkLogFields() {
 		"semi-synchronous replica connected": "session from replica server_id file pos",
 		"a transaction was slow":             "source file pos gtid entry took propose sync quorum",
 	} {
-		lines := d.logged(message)
-		if len(lines) == 0 {
-			d.t.Errorf("the log lacks %q", message)
-			continue
-		}
+		lines := d.awaitLogged(message)
 		for _, key := range strings.Fields(keys) {
 			// It is enough if one line has the key. A transaction that was committed before its
 			// proposer learned of it has no "propose".

@@ -11,7 +11,7 @@ import (
 func TestSlotCluster(t *testing.T) {
 	t.Parallel()
 	dir, _ := makeFolder(t)
-	n1, n2 := newMember(t, "n1"), newMember(t, "n2", "--join")
+	n1, n2 := newMember(t, "n1", quickElections...), newMember(t, "n2", append(quickElections, "--join")...)
 	n1.dir = dir
 	n1.start()
 	n2.start()
@@ -33,7 +33,7 @@ func TestSlotCluster(t *testing.T) {
 		}
 	}
 	held("the slot to hold a file back")
-	n1.want(0, nil, "node", "transfer", "n2")
+	n1.transferTo(n2)
 	held("the slot under another leader")
 	for _, m := range both {
 		m.kill()

@@ -1,18 +1,19 @@
 package main
 
 import (
+	"context"
 	"os"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/wait"
 )
 
 // TestSlowLog runs a node whose log output is not read, while logins with unknown names fail. The
 // node must still serve clients, and end after SIGTERM.
 func TestSlowLog(t *testing.T) {
+	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -20,27 +21,18 @@ func TestSlowLog(t *testing.T) {
 	defer r.Close()
 	dir := t.TempDir()
 	mysql, admin := freeAddress(t), freeAddress(t)
-	cmd := kingbus(t.Context(), "serve", "--data-dir", dir, "--mysql-listen", mysql, "--admin-listen", admin)
+	cmd := kingbus(context.Background(), "serve", "--data-dir", dir, "--mysql-listen", mysql, "--admin-listen", admin)
 	cmd.Stderr = w
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	_ = w.Close()
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	defer func() { _ = cmd.Process.Kill() }()
-
 	d := &daemon{t: t, dir: dir, mysql: mysql, admin: admin}
-	for deadline := time.Now().Add(patience); d.call("status").code != 0; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the node does not get ready")
-		}
-	}
+	d.launch(cmd)
+	_ = w.Close()
+
+	d.awaitSuccess("status")
 	// Each name has 70 KB, about the maximum for a login. A pipe takes only 64 KB.
 	for i := range 3 {
 		_, err := wire.Dial(t.Context(), wire.ClientConfig{
 			Address: mysql, User: strings.Repeat("x", 70_000), Password: []byte("wrong"), TLSMode: wire.TLSRequired,
-			ConnectTimeout: patience,
+			ConnectTimeout: wait.Limit(),
 		})
 		if !wire.IsCode(err, wire.ErAccessDenied) {
 			t.Fatalf("login %d: %.200v", i, err)
@@ -49,15 +41,7 @@ func TestSlowLog(t *testing.T) {
 	if got := d.call("status"); got.code != 0 {
 		t.Errorf("status: %s", got.stderr)
 	}
-	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case err := <-ended:
-		if err != nil {
-			t.Error(err)
-		}
-	case <-time.After(patience):
-		t.Fatal("SIGTERM does not end the node")
+	if code := d.stop(); code != 0 {
+		t.Errorf("stopped with code %d", code)
 	}
 }

@@ -2,8 +2,8 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,35 +11,28 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // awaitStatus requests the node's status until the condition holds.
-func (d *daemon) awaitStatus(what string, condition func(admin.Status) bool) admin.Status {
+func (d *daemon) awaitStatus(what string, condition func(admin.Status) bool) (st admin.Status) {
 	d.t.Helper()
-	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
-	defer cancel()
-	for {
-		var st admin.Status
-		text, err := d.client().read(ctx, statusPath, &st)
+	c := d.client()
+	wait.For(d.t, what, func() error {
+		st = admin.Status{}
+		text, err := c.read(d.t.Context(), statusPath, &st)
 		if err != nil {
-			d.t.Fatalf("waiting for %s: %v", what, err)
+			return wait.Abort(err)
 		}
 		if strings.Contains(string(text), secret) {
-			d.t.Fatal("the status shows a password")
+			return wait.Abort(errors.New("the status shows a password"))
 		}
-		if condition(st) {
-			return st
-		}
-		select {
-		case <-ctx.Done():
-			d.t.Fatalf("timeout while waiting for %s: %s", what, text)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
+		return wait.That(condition(st), "the status is %s", text)
+	})
+	return st
 }
 
 // awaitLeadership waits until the node leads. A single node may be ready before its election.
@@ -72,6 +65,7 @@ func (d *daemon) get(path string) (int, string) {
 // TestWithMySQL follows a real source through a wrong password and a restart, and serves
 // mysqlbinlog.
 func TestWithMySQL(t *testing.T) {
+	t.Parallel()
 	db := startSource(t, mysqltest.Options{})
 	db.insert()
 	db.mustExec("FLUSH BINARY LOGS")
@@ -231,6 +225,7 @@ func (d *daemon) compareFiles(db *testSource) {
 
 // With JSON logging, every line must be JSON.
 func TestJSONLogs(t *testing.T) {
+	t.Parallel()
 	d := serveNode(t, t.TempDir(), "--source", "mysql://repl@"+freeAddress(t), "--source-password-file",
 		writeFile(t, "pw", secret))
 	d.awaitStatus("a failed connection", func(st admin.Status) bool { return st.Source.Error != "" })

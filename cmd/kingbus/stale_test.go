@@ -58,12 +58,13 @@ func TestChangeCutOff(t *testing.T) {
 	password := writeFile(t, "pw", secret)
 	alone := func(stopped bool, statements ...string) *member {
 		n1 := newMember(t, "n1", "--source", "mysql://repl@"+freeAddress(t), "--source-password-file", password)
+		n1.args = append(n1.args, quickElections...)
 		n1.start().settled(1)
 		n1.want(0, []string{"added"}, "user", "add", "dba", "--super", "--password-file", password)
 		if stopped {
 			n1.want(0, nil, "source", "stop")
 		}
-		n2 := newMember(t, "n2", "--join").start()
+		n2 := newMember(t, "n2", append(quickElections, "--join")...).start()
 		n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
 		n2.kill()
 		for _, statement := range statements {

@@ -49,6 +49,7 @@ func serveStored(t *testing.T) *daemon {
 }
 
 func TestReplicaCommands(t *testing.T) {
+	t.Parallel()
 	d := serveStored(t)
 	d.want(0, []string{"no replica is connected to this node, n1"}, "replica", "list")
 	session, ended := d.dump("repl", "binlog.000001")
@@ -73,6 +74,7 @@ func TestReplicaCommands(t *testing.T) {
 }
 
 func TestBinlogCommands(t *testing.T) {
+	t.Parallel()
 	d := serveStored(t)
 	d.want(0,
 		[]string{"FILE           SIZE", "binlog.000001  ", "2023-11-14T22:13:20Z", "finished", "current", "2 files, "},
@@ -141,6 +143,7 @@ func TestBinlogCommands(t *testing.T) {
 }
 
 func TestSlotCommands(t *testing.T) {
+	t.Parallel()
 	d := serveStored(t)
 	d.want(0, []string{"there are no slots"}, "slot", "list")
 	d.want(exitUsage, []string{"--user"}, "slot", "create", "orders")

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"kingbus/internal/settings/config"
+	"kingbus/test/kit/wait"
 )
 
 // recordSurface names the source tree of a release, with its program in bin/. Its last element is the
@@ -37,6 +38,7 @@ func (s surface) add(format string, args ...any) { s[fmt.Sprintf(format, args...
 // TestSurface: whatever earlier releases offered still exists. testdata/surface/changed.txt lists the
 // exceptions, each with its reason.
 func TestSurface(t *testing.T) {
+	t.Parallel()
 	root := filepath.Join("..", "..")
 	if *recordSurface != "" {
 		s := surfaceOf(t, *recordSurface, filepath.Join(*recordSurface, "bin", "kingbus"))
@@ -212,7 +214,7 @@ func (s surface) addNode(t *testing.T, program string) {
 	c := d.mustLogin("root")
 	defer func() { _ = c.Close() }()
 	for _, sql := range surfaceLines(t, "statements.sql") {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 		result, err := c.Query(ctx, sql)
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) {

@@ -6,15 +6,17 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/wait"
 )
 
 // TestUserCommands creates accounts on one node, with commands and with statements, and logs in
 // with them on another node.
 func TestUserCommands(t *testing.T) {
 	t.Parallel()
-	n1 := newMember(t, "n1").start()
+	n1 := newMember(t, "n1", quickElections...).start()
 	n1.settled(1)
-	n2 := newMember(t, "n2", "--join").start()
+	n2 := newMember(t, "n2", append(quickElections, "--join")...).start()
 	n1.want(0, []string{"n2 is a voter now"}, "node", "add", "n2", n2.addr)
 	password := filepath.Join(t.TempDir(), "pw")
 	if err := os.WriteFile(password, []byte(secret+"\n"), 0o600); err != nil {
@@ -68,7 +70,7 @@ func TestUserCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 	defer cancel()
 	if _, err := c.Exec(ctx, "DROP USER dba"); err == nil || !strings.Contains(err.Error(), "a majority of") {
 		t.Errorf("without a majority: %v", err)

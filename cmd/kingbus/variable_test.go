@@ -5,6 +5,7 @@ import "testing"
 // TestConfigSet shows, changes and resets variables through any node. The changes must apply to all
 // nodes.
 func TestConfigSet(t *testing.T) {
+	t.Parallel()
 	n1 := newMember(t, "n1", "--retain-age=1h").start()
 	n1.settled(1)
 	n2 := newMember(t, "n2", "--join").start()
