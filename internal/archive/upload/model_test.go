@@ -2,6 +2,7 @@ package upload
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -26,11 +27,13 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 var (
-	modelRuns  = flag.Int("histories", 20, "how many histories TestModel runs")
-	modelFirst = flag.Uint64("first", 1, "seed of the first history of TestModel")
+	modelRuns  = flag.Int("histories", 0, "how many histories TestModel runs (default: 2, or 20 in the full tier)")
+	modelFirst = flag.Uint64("first", 0, "seed of the first history of TestModel (default: KINGBUS_SEED, or 1)")
 )
 
 // TestModel archives a binlog in virtual time, while a source writes into it. There are three nodes. The leader
@@ -42,13 +45,15 @@ var (
 // moment, every file is on the nodes or whole in the archive, and the archive gets the files in their order. Nodes
 // that are cut off remove nothing. In the end, the archive has everything, and nothing twice.
 func TestModel(t *testing.T) {
+	need.NoRace(t)
+	first, runs := cmp.Or(*modelFirst, seed.Of(t)), cmp.Or(*modelRuns, need.Size(t, 2, 20))
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that a seed nearly always repeats its history
-	for seed := *modelFirst; seed < *modelFirst+uint64(*modelRuns); seed++ {
-		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newModel(t, seed).run() })
+	for n := first; n < first+uint64(runs); n++ {
+		ok := t.Run(fmt.Sprint(n), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { newModel(t, n).run() })
 		})
 		if !ok {
-			t.Fatalf("run it again: go test ./internal/archive/upload -run TestModel -histories 1 -first %d", seed)
+			t.Fatalf("run it again: go test ./internal/archive/upload -run TestModel -histories 1 -first %d", n)
 		}
 	}
 }
@@ -68,10 +73,10 @@ type model struct {
 	leader *member
 }
 
-func newModel(t *testing.T, seed uint64) *model {
+func newModel(t *testing.T, history uint64) *model {
 	m := &model{
 		source: newSourceWith(t, stream.Retention{Bytes: 10_000, Unarchived: 1 << 40, Force: true}),
-		whole:  map[string]bool{}, rng: rand.New(rand.NewPCG(seed, 7)),
+		whole:  map[string]bool{}, rng: rand.New(rand.NewPCG(history, 7)),
 	}
 	m.vault = &vault{m: m, objects: map[string]object{}}
 	for i := range 3 {

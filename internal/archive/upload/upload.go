@@ -150,7 +150,7 @@ func (u *Uploader) lead(ctx context.Context) {
 		{taskSettings, poll, t.storeSettings},
 	} {
 		group.Go(func() error {
-			for u.persist(ctx, work.task, work.do) && wait(ctx, work.every) {
+			for u.persist(ctx, work.task, work.do) && sleep(ctx, work.every) {
 			}
 			return nil
 		})
@@ -190,7 +190,7 @@ func (u *Uploader) persist(ctx context.Context, what task, do func(context.Conte
 		if err == nil {
 			return true
 		}
-		if !wait(ctx, pause) {
+		if !sleep(ctx, pause) {
 			return false
 		}
 		if what != taskClaim { // another node may have written
@@ -201,7 +201,7 @@ func (u *Uploader) persist(ctx context.Context, what task, do func(context.Conte
 	}
 }
 
-func wait(ctx context.Context, d time.Duration) bool {
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false
