@@ -113,6 +113,33 @@ func refreshed(t *testing.T, c Config) *Archive {
 	return a
 }
 
+// checkReads reads a file from each position. Many positions have the same frame, so only the first
+// reader of a frame continues to the end of the file.
+func checkReads(t *testing.T, a *Archive, f File, data []byte, positions []uint64) {
+	t.Helper()
+	seen := map[uint64]bool{}
+	for _, pos := range positions {
+		r, from, err := a.Read(t.Context(), f, pos)
+		if err != nil {
+			t.Fatalf("read from %d: %v", pos, err)
+		}
+		want, limit := data[from:], int64(len(data))+1
+		if seen[from] {
+			limit = min(64<<10, int64(len(want)))
+			want = want[:limit]
+		}
+		seen[from] = true
+		got := bytes.NewBuffer(make([]byte, 0, len(want)+bytes.MinRead))
+		_, err = got.ReadFrom(io.LimitReader(r, limit))
+		if err := errors.Join(err, r.Close()); err != nil {
+			t.Fatalf("read from %d: %v", pos, err)
+		}
+		if from > pos || !bytes.Equal(got.Bytes(), want) {
+			t.Errorf("read from %d: %d bytes from %d on, which differ", pos, got.Len(), from)
+		}
+	}
+}
+
 func TestPutAndRead(t *testing.T) {
 	forms(t, func(t *testing.T, c Config) {
 		b := newBinlogs()
@@ -138,15 +165,7 @@ func TestPutAndRead(t *testing.T) {
 				t.Errorf("a frame begins at %d, not at a boundary: %v", frame.Pos, b.ends)
 			}
 		}
-		for _, pos := range append(b.ends, 0, 4, f.Frames[1].Pos-1) {
-			got, from, err := readFile(t.Context(), a, f, pos)
-			if err != nil {
-				t.Fatalf("read from %d: %v", pos, err)
-			}
-			if from > pos || !bytes.Equal(got, data[from:]) {
-				t.Errorf("read from %d: %d bytes from %d on, which differ", pos, len(got), from)
-			}
-		}
+		checkReads(t, a, f, data, append(b.ends, 0, 4, f.Frames[1].Pos-1))
 		if _, _, err := readFile(t.Context(), a, f, f.Size+1); err == nil {
 			t.Error("read after the end")
 		}

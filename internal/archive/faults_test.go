@@ -8,6 +8,7 @@ import (
 	"iter"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/archive/store"
@@ -102,30 +103,32 @@ func TestCleanWithWrongClock(t *testing.T) {
 
 // TestRefreshWaits: a store hangs. Whoever has waited long enough for another Refresh gives up.
 func TestRefreshWaits(t *testing.T) {
-	s, hangs := &odd{memory: newMemory()}, make(chan struct{}, 1)
-	s.list = func(ctx context.Context) {
-		hangs <- struct{}{}
-		<-ctx.Done()
-	}
-	a, ended := New(Config{Store: s}), make(chan error)
-	first, stop := context.WithCancel(t.Context())
-	go func() { ended <- a.Refresh(first) }()
-	<-hangs
-	second, giveUp := context.WithCancel(t.Context())
-	giveUp()
-	go func() { ended <- a.Refresh(second) }()
-	select {
-	case err := <-ended:
-		if !errors.Is(err, context.Canceled) {
+	synctest.Test(t, func(t *testing.T) {
+		s, hangs := &odd{memory: newMemory()}, make(chan struct{}, 1)
+		s.list = func(ctx context.Context) {
+			hangs <- struct{}{}
+			<-ctx.Done()
+		}
+		a, ended := New(Config{Store: s}), make(chan error)
+		first, stop := context.WithCancel(t.Context())
+		go func() { ended <- a.Refresh(first) }()
+		<-hangs
+		second, giveUp := context.WithCancel(t.Context())
+		giveUp()
+		go func() { ended <- a.Refresh(second) }()
+		select {
+		case err := <-ended:
+			if !errors.Is(err, context.Canceled) {
+				t.Error(err)
+			}
+		case <-time.After(time.Minute):
+			t.Error("it still waits for the other Refresh")
+		}
+		stop()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-	case <-time.After(time.Minute):
-		t.Error("it still waits for the other Refresh")
-	}
-	stop()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
+	})
 }
 
 // TestVanished: a folder is no longer mounted. The archive is not empty because of that.

@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -19,6 +18,7 @@ import (
 	"filippo.io/age"
 
 	"kingbus/internal/agreed"
+	"kingbus/test/kit/seed"
 )
 
 var update = flag.Bool("update", false, "write testdata/v1 again: only while no release has this format")
@@ -363,7 +363,7 @@ func TestWriters(t *testing.T) {
 // TestBadBodies checks that nothing is stored of what is no binlog file.
 func TestBadBodies(t *testing.T) {
 	good := newBinlogs().file(1000, 20)
-	random := rand.New(rand.NewPCG(1, 1))
+	random := seed.Rand(t)
 	for i := range 200 {
 		bad := bytes.Clone(good)
 		at := random.IntN(len(good))

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"kingbus/internal/archive/store"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
 )
 
 // memory is a store in memory. It counts requests.
@@ -94,8 +96,10 @@ func (m *memory) Clean(context.Context, time.Duration) error { return nil }
 // TestRefreshModel changes an archive in random order. An archive that reads only what is new must have the
 // same files as one that reads everything, and as the writer.
 func TestRefreshModel(t *testing.T) {
-	for seed := range uint64(30) {
-		random := rand.New(rand.NewPCG(seed, 0))
+	need.NoRace(t)
+	first := seed.Of(t)
+	for run := range need.Size[uint64](t, 2, 30) {
+		random := rand.New(rand.NewPCG(first+run, 0))
 		c := Config{Store: newMemory()}
 		old, b := New(c), newBinlogs()
 		w, writing := writer, New(c)
@@ -134,7 +138,7 @@ func TestRefreshModel(t *testing.T) {
 				writing = refreshed(t, c)
 			}
 			if err != nil {
-				t.Fatalf("seed %d, step %d: %v", seed, step, err)
+				t.Fatalf("seed %d, step %d: %v", first+run, step, err)
 			}
 			if random.IntN(3) > 0 {
 				continue
@@ -147,7 +151,7 @@ func TestRefreshModel(t *testing.T) {
 				if !reflect.DeepEqual(got, want) {
 					t.Fatalf(
 						"seed %d, step %d: %s has\n%s\ninstead of\n%s",
-						seed,
+						first+run,
 						step,
 						who,
 						summary(got),

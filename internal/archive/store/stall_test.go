@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // startFakeTLS is startFake with a server that offers HTTP/2, as proxies in front of stores do.
@@ -41,7 +43,7 @@ func TestStalledBody(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, s := start(t)
 			s.idle = 300 * time.Millisecond
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // a stalled request ends only with it
+			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit()) // a stalled request ends only with it
 			var others sync.WaitGroup
 			defer others.Wait()
 			defer cancel()
