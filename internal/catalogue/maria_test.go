@@ -72,75 +72,79 @@ func mariaFiles(t *testing.T) (r *rig, all []gtid.GTID, ends []int) {
 
 // TestSeekMaria: a replica of MariaDB gets exactly what it lacks, from the archive and from the disk.
 func TestSeekMaria(t *testing.T) {
-	r, all, ends := mariaFiles(t)
-	var have gtid.Position
-	for n := range len(all) + 1 {
-		if n > 0 {
-			have.Add(all[n-1])
-		}
-		var at stream.MariaStart
-		in, err := Await(t.Context(), func() (in Reader, err error) {
-			in, at, err = r.SeekMaria(have)
-			return in, err
-		})
-		if n < ends[0] {
-			if !errors.Is(err, stream.ErrPurged) {
-				t.Errorf("a replica at %q, which needs the file without GTIDs: %v", have, err)
+	inBubble(t, func(t *testing.T) {
+		r, all, ends := mariaFiles(t)
+		var have gtid.Position
+		for n := range len(all) + 1 {
+			if n > 0 {
+				have.Add(all[n-1])
 			}
-			continue
-		}
-		if err != nil {
-			t.Fatalf("a replica at %q: %v", have, err)
-		}
-		var got []gtid.GTID
-		for {
-			c, err := Await(t.Context(), in.Next)
-			if errors.Is(err, stream.ErrEnd) {
-				break
+			var at stream.MariaStart
+			in, err := Await(t.Context(), func() (in Reader, err error) {
+				in, at, err = r.SeekMaria(have)
+				return in, err
+			})
+			if n < ends[0] {
+				if !errors.Is(err, stream.ErrPurged) {
+					t.Errorf("a replica at %q, which needs the file without GTIDs: %v", have, err)
+				}
+				continue
 			}
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("a replica at %q: %v", have, err)
 			}
-			for b := c.Data; len(b) > 0; {
-				h, _ := binlog.ParseHeader(b)
-				if h.Type == binlog.TypeMariaGTID {
-					g, err := binlog.ParseMariaGTID(b[:h.Length], binlog.ChecksumNone)
-					if err != nil {
-						t.Fatal(err)
-					}
-					if skip, _ := at.Skip.Skip(g.GTID); !skip {
-						got = append(got, g.GTID)
-					}
+			var got []gtid.GTID
+			for {
+				c, err := Await(t.Context(), in.Next)
+				if errors.Is(err, stream.ErrEnd) {
+					break
 				}
-				b = b[h.Length:]
+				if err != nil {
+					t.Fatal(err)
+				}
+				for b := c.Data; len(b) > 0; {
+					h, _ := binlog.ParseHeader(b)
+					if h.Type == binlog.TypeMariaGTID {
+						g, err := binlog.ParseMariaGTID(b[:h.Length], binlog.ChecksumNone)
+						if err != nil {
+							t.Fatal(err)
+						}
+						if skip, _ := at.Skip.Skip(g.GTID); !skip {
+							got = append(got, g.GTID)
+						}
+					}
+					b = b[h.Length:]
+				}
+			}
+			_ = in.Close()
+			if !slices.Equal(got, all[n:]) {
+				t.Errorf("a replica at %q gets %v, want %v", have, got, all[n:])
 			}
 		}
-		_ = in.Close()
-		if !slices.Equal(got, all[n:]) {
-			t.Errorf("a replica at %q gets %v, want %v", have, got, all[n:])
-		}
-	}
+	})
 }
 
 // TestFindMaria finds places of a MariaDB in the archive.
 func TestFindMaria(t *testing.T) {
-	r, all, ends := mariaFiles(t)
-	for n := ends[0]; n < len(all); n++ {
-		place, err := r.Find(t.Context(), stream.Target{GTID: all[n]})
-		var want gtid.Position
-		for _, g := range all[:n] {
-			want.Add(g)
+	inBubble(t, func(t *testing.T) {
+		r, all, ends := mariaFiles(t)
+		for n := ends[0]; n < len(all); n++ {
+			place, err := r.Find(t.Context(), stream.Target{GTID: all[n]})
+			var want gtid.Position
+			for _, g := range all[:n] {
+				want.Add(g)
+			}
+			if err != nil || !place.Executed.Position().Equal(want) {
+				t.Errorf("%s: found %v with %v, %v, want %q", all[n], place.Position, place.Executed, err, want)
+			}
+			var set gtid.Set
+			for _, g := range all[:n] {
+				set.Add(g)
+			}
+			same, err := r.Find(t.Context(), stream.Target{Executed: set})
+			if err != nil || same.Position != place.Position {
+				t.Errorf("%v: found %v, %v, want %v", set, same.Position, err, place.Position)
+			}
 		}
-		if err != nil || !place.Executed.Position().Equal(want) {
-			t.Errorf("%s: found %v with %v, %v, want %q", all[n], place.Position, place.Executed, err, want)
-		}
-		var set gtid.Set
-		for _, g := range all[:n] {
-			set.Add(g)
-		}
-		same, err := r.Find(t.Context(), stream.Target{Executed: set})
-		if err != nil || same.Position != place.Position {
-			t.Errorf("%v: found %v, %v, want %v", set, same.Position, err, place.Position)
-		}
-	}
+	})
 }

@@ -2,36 +2,42 @@ package node
 
 import (
 	"encoding/json"
-	"net"
+	"fmt"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/memnet"
+	"kingbus/test/kit/wait"
 )
 
 // TestPrimaryAfterAbsence: while a node was down, the others have replaced the source. After its start, the
 // node hears from the leader before it has applied that change. Applications must not get to the old source,
 // which may still accept writes.
 func TestPrimaryAfterAbsence(t *testing.T) {
+	synctest.Test(t, testPrimaryAfterAbsence)
+}
+
+func testPrimaryAfterAbsence(t *testing.T) {
 	dir := t.TempDir()
-	listeners := map[string]net.Listener{}
+	var network memnet.Network
 	var members []cluster.Member
-	for _, name := range []string{"n1", "n2", "n3"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+	for i := range 3 {
+		members = append(members, cluster.Member{Name: fmt.Sprint("n", i+1), Address: fmt.Sprint("127.0.0.1:", i+1)})
+	}
+	open := func(m cluster.Member, apply func(agreed.Settings)) *stream.Stream {
+		l, err := network.Listen(m.Address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		listeners[name] = l
-		members = append(members, cluster.Member{Name: name, Address: l.Addr().String()})
-	}
-	open := func(name string, apply func(agreed.Settings)) *stream.Stream {
 		s, err := stream.Open(stream.Config{
-			Dir: filepath.Join(dir, name), ApplySettings: apply,
+			Dir: filepath.Join(dir, m.Name), ApplySettings: apply,
 			Cluster: cluster.Config{Peering: cluster.Peering{
-				Name: name, Listener: listeners[name], Initial: members, Heartbeat: 20 * time.Millisecond,
+				Name: m.Name, Listener: l, Dial: network.Dial, Initial: members, Heartbeat: 20 * time.Millisecond,
 			}},
 		})
 		if err != nil {
@@ -40,7 +46,7 @@ func TestPrimaryAfterAbsence(t *testing.T) {
 		t.Cleanup(func() { _ = s.Close() })
 		return s
 	}
-	n1, n2, n3 := open("n1", nil), open("n2", nil), open("n3", nil)
+	n1, n2, n3 := open(members[0], nil), open(members[1], nil), open(members[2], nil)
 	change := func(value string) {
 		err := agreed.Decide(t.Context(), n1, func(agreed.Settings) (map[string]json.RawMessage, error) {
 			return map[string]json.RawMessage{"x": json.RawMessage(value)}, nil
@@ -60,15 +66,10 @@ func TestPrimaryAfterAbsence(t *testing.T) {
 	}
 	change("2")
 
-	l, err := net.Listen("tcp", listeners["n3"].Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	listeners["n3"] = l
 	applying, applied := make(chan struct{}), make(chan struct{})
 	n := &Node{}
 	n.following.Store(&following{})
-	n.stream = open("n3", func(s agreed.Settings) {
+	n.stream = open(members[2], func(s agreed.Settings) {
 		if string(s.Values["x"]) == "2" {
 			close(applying)
 			<-applied
@@ -82,9 +83,5 @@ func TestPrimaryAfterAbsence(t *testing.T) {
 	if err := n.stream.CatchUp(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for late := time.Now().Add(time.Minute); !n.usable(); {
-		if time.Now().After(late) {
-			t.Fatal("the node has caught up, and names no source")
-		}
-	}
+	wait.For(t, "a source", func() error { return wait.That(n.usable(), "the node has caught up, and names none") })
 }

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/switchover"
+	"kingbus/test/kit/wait"
 )
 
 // TestHookLeavesProcess uses a hook that leaves a process behind. The switch must not wait for that
@@ -43,7 +44,7 @@ func TestHookLeavesProcess(t *testing.T) {
 		if err != nil {
 			t.Errorf("the hook succeeded, but: %v", err)
 		}
-	case <-time.After(3 * hookTime):
+	case <-time.After(wait.Limit()):
 		t.Error("the switch waits for the process that the hook left behind")
 	}
 }
