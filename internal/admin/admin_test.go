@@ -23,6 +23,7 @@ import (
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -409,7 +410,7 @@ func serve(t *testing.T, s *Server) string {
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(l) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 		defer cancel()
 		if err := errors.Join(s.Shutdown(ctx), s.Shutdown(ctx), <-done); err != nil {
 			t.Error(err)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"os"
 	"strings"
@@ -29,6 +28,8 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
 	"kingbus/test/kit/mutate"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // changes is a node that counts the requested changes, and applies none.
@@ -160,7 +161,7 @@ func newAttacked(t testing.TB) *attacked {
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(l) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 		defer cancel()
 		if err := errors.Join(s.Shutdown(ctx), <-done); err != nil {
 			t.Error(err)
@@ -186,7 +187,7 @@ func (a *attacked) exchange(t testing.TB, b []byte) []byte {
 		_, _ = nc.Write(b)                 // the server may have closed the connection
 		_ = nc.(*net.TCPConn).CloseWrite() // fails if the server has closed the connection
 	}()
-	if err := nc.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+	if err := nc.SetReadDeadline(time.Now().Add(wait.Limit())); err != nil {
 		t.Fatal(err)
 	}
 	answer, err := io.ReadAll(nc)
@@ -260,7 +261,7 @@ func FuzzSession(f *testing.F) {
 // TestChangedRequests sends recorded requests, first as they are, then with random changes.
 func TestChangedRequests(t *testing.T) {
 	a := newAttacked(t)
-	all, rng := a.requests(), rand.New(rand.NewPCG(1, 1))
+	all, rng := a.requests(), seed.Rand(t)
 	for _, b := range all {
 		a.play(t, b)
 	}

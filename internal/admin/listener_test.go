@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // TestSharedAddress: clients send wrong tokens over more connections than the server allows.
@@ -53,7 +55,7 @@ func TestSharedAddress(t *testing.T) {
 	}
 	select {
 	case <-evicted:
-	case <-time.After(time.Minute):
+	case <-time.After(wait.Limit()):
 		t.Fatal("the server did not close any connection")
 	}
 	for i := range 5 {
@@ -101,7 +103,7 @@ func TestPlaces(t *testing.T) {
 			silent()
 			select {
 			case <-closed:
-			case <-time.After(30 * time.Second):
+			case <-time.After(wait.Limit()):
 				t.Fatal("all places are taken, but no connection without a token is evicted")
 			}
 		}

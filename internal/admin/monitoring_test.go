@@ -23,6 +23,8 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/source"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
 )
 
 // metricFamily is a metric as Prometheus sees it.
@@ -219,9 +221,9 @@ func TestAlerts(t *testing.T) {
 
 // TestAlertRules: Prometheus evaluates the rules with the metrics of clusters in different states.
 func TestAlertRules(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fetches promtool")
-	}
+	need.NoRace(t)
+	need.Servers(t)
+	product.Track(t, "monitoring")
 	tool, err := mysqltest.FindPromtool(t.Context(), func(message string) { t.Log(message) })
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/managed"
@@ -70,22 +71,24 @@ func (silentSource) List(ctx context.Context) ([]switchover.Listed, error) {
 // TestReplicaWithoutSource checks a replica while the source does not answer. A load balancer that has
 // given up its request must not affect later answers.
 func TestReplicaWithoutSource(t *testing.T) {
-	s := newServer(t, sample(), exporter{})
-	s.cfg.Servers = silentSource{}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	gone, leave := context.WithCancel(t.Context())
-	leave()
-	for _, ctx := range []context.Context{gone, ctx} {
-		w := httptest.NewRecorder()
-		r := httptest.NewRequestWithContext(ctx, "GET", "/replica/db2:3306", nil)
-		r.Host = "localhost"
-		s.Handler().ServeHTTP(w, r)
-		if ctx.Err() == nil && w.Code != http.StatusOK {
-			t.Errorf("%d %s", w.Code, w.Body)
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t, sample(), exporter{})
+		s.cfg.Servers = silentSource{}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		gone, leave := context.WithCancel(t.Context())
+		leave()
+		for _, ctx := range []context.Context{gone, ctx} {
+			w := httptest.NewRecorder()
+			r := httptest.NewRequestWithContext(ctx, "GET", "/replica/db2:3306", nil)
+			r.Host = "localhost"
+			s.Handler().ServeHTTP(w, r)
+			if ctx.Err() == nil && w.Code != http.StatusOK {
+				t.Errorf("%d %s", w.Code, w.Body)
+			}
 		}
-	}
-	if ctx.Err() != nil {
-		t.Error("the answer waits for the source")
-	}
+		if ctx.Err() != nil {
+			t.Error("the answer waits for the source")
+		}
+	})
 }

@@ -3,10 +3,11 @@ package budget
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/fstest"
+
+	"kingbus/test/kit/seed"
 )
 
 // fill takes pieces until one is refused, and returns the number of bytes taken.
@@ -111,7 +112,7 @@ func TestFullOfReplicas(t *testing.T) {
 // TestSums: the sums always equal what the clients hold, and are zero after all have closed.
 func TestSums(t *testing.T) {
 	b := New(0)
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := seed.Rand(t)
 	var clients []*Client
 	for range 20_000 {
 		if len(clients) == 0 || rng.IntN(20) == 0 {

@@ -22,7 +22,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
-	"kingbus/test/kit/streamtest"
+	"kingbus/test/kit/wait"
 )
 
 // observer records its calls. It uses only what packages outside the replication path can use.
@@ -130,7 +130,7 @@ func checkCalls(t *testing.T, list []string) {
 // play stores a transaction, dumps it, and returns the packets of the dump.
 func play(t *testing.T, set hook.Set) [][]byte {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	st, err := stream.Open(stream.Config{
 		FS:      memfs.New(1),
@@ -182,7 +182,7 @@ func store(ctx context.Context, t *testing.T, st *stream.Stream) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, err := streamtest.NewFeed(link)
+	feed, err := stream.NewFeed(link)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,18 +195,10 @@ func store(ctx context.Context, t *testing.T, st *stream.Stream) {
 	if err := feed.Append(ctx, run); err != nil {
 		t.Fatal(err)
 	}
-	for {
-		changed := st.Changed()
-		if st.End().Pos == size {
-			return
-		}
-		select {
-		case <-changed:
-		case <-time.After(5 * time.Millisecond): // some changes are not signalled
-		case <-ctx.Done():
-			t.Fatal("the transaction is not served")
-		}
-	}
+	wait.For(t, "the transaction", func() error {
+		end := st.End()
+		return wait.That(end.Pos == size, "the stream ends at %v, want position %d", end, size)
+	})
 }
 
 // dump requests the file from a server, and returns the packets up to its end.
