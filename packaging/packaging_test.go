@@ -4,6 +4,7 @@ package packaging
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -12,6 +13,8 @@ import (
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
 )
 
 // command runs a command in the root of the repository, and returns its output.
@@ -47,6 +50,10 @@ func files(t *testing.T, folder string) map[string]fs.FileMode {
 // TestInstall: make install puts every file below DESTDIR and PREFIX, and make uninstall removes all of
 // them, but no files of others.
 func TestInstall(t *testing.T) {
+	need.NoRace(t)
+	need.Servers(t) // make
+	product.TrackCode(t)
+	product.Track(t, "Makefile", "README.md", "CHANGELOG.md", "LICENSE", "docs", "monitoring", "packaging")
 	to := t.TempDir()
 	other := filepath.Join(to, "opt/kb/share/man/man1/other.1")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(other), 0o755), os.WriteFile(other, nil, 0o644)); err != nil {
@@ -102,12 +109,12 @@ func TestInstall(t *testing.T) {
 
 // TestChart: the chart is valid, and packaging/kubernetes.yaml is what it renders.
 func TestChart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: no helm")
-	}
+	need.NoRace(t)
+	need.Servers(t)
+	product.Track(t, "Makefile", "packaging")
 	helm, err := mysqltest.FindHelm(t.Context(), func(m string) { t.Log(m) })
-	if errors.Is(err, mysqltest.ErrUnavailable) && os.Getenv("CI") == "" {
-		t.Skip(err)
+	if errors.Is(err, mysqltest.ErrUnavailable) {
+		need.Lacks(t, fmt.Sprintf("helm: %v", err))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -266,6 +273,8 @@ func TestInstallForeignProgram(t *testing.T) {
 // TestImageForOtherProcessor: the image names the processor of its program. Before version 4.4, make hides the
 // variables of its command line from $(shell).
 func TestImageForOtherProcessor(t *testing.T) {
+	need.Servers(t) // make
+	product.Track(t, "Makefile")
 	fake := filepath.Join(t.TempDir(), "go")
 	const script = "#!/bin/sh\nif [ $1 = env ]; then echo ${GOARCH:-amd64}; else echo go $*; fi\n"
 	if err := os.WriteFile(fake, []byte(script), 0o755); err != nil {

@@ -16,10 +16,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-// patience is how long a test waits for an expected event. A test that passes never waits that long.
-const patience = time.Minute
+	"kingbus/test/kit/child"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
+	"kingbus/test/kit/wait"
+)
 
 // build returns the image of the Dockerfile, with a program that was just built.
 func build(t *testing.T) *image {
@@ -28,11 +30,7 @@ func build(t *testing.T) *image {
 	if err := os.MkdirAll(filepath.Join(source, "bin/data"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "build", "-o", filepath.Join(source, "bin/kingbus"), "kingbus/cmd/kingbus")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	product.Build(t, filepath.Join(source, "bin/kingbus"))
 	if err := os.Chmod(filepath.Join(source, "bin/kingbus"), 0o700); err != nil { // as with umask 077
 		t.Fatal(err)
 	}
@@ -126,12 +124,9 @@ exec chroot --userspec="$user" "$root" "$@"`
 
 // TestContainer runs the image that this program writes.
 func TestContainer(t *testing.T) {
-	if os.Getuid() != 0 {
-		if os.Getenv("CI") != "" {
-			t.Fatal("this test needs root, for namespaces")
-		}
-		t.Skip("this test needs root, for namespaces")
-	}
+	need.NoRace(t)
+	need.Root(t)
+	need.Program(t, "ip")
 	var text bytes.Buffer
 	if err := build(t).write(&text); err != nil {
 		t.Fatal(err)
@@ -159,13 +154,21 @@ func runContainer(t *testing.T, root string, conf config) {
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
-		_ = node.Process.Kill()
-		_ = node.Wait()
+	process := &child.Process{Cmd: node, Done: make(chan struct{})} // child.Start would drop the namespaces
+	go func() {
+		defer close(process.Done)
+		process.Err = node.Wait()
 	}()
+	defer process.Kill()
+	wait.Watch(t, func() error {
+		if process.Ended() {
+			return fmt.Errorf("the container ended with %v:\n%s", node.ProcessState, &log)
+		}
+		return nil
+	})
 	pid := fmt.Sprint(node.Process.Pid)
 
-	await(t, "the health check", func() error {
+	wait.For(t, "the health check", func() error {
 		enter := strings.Fields("--mount --net --pid --root --setuid 65532 --setgid 65532 --target " + pid)
 		check := exec.Command("nsenter", append(enter, conf.Healthcheck.Test[1:]...)...)
 		check.Env = conf.Env
@@ -187,17 +190,14 @@ func runContainer(t *testing.T, root string, conf config) {
 	if out, err := orphan.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	await(t, "the end of the orphan", func() error {
+	wait.For(t, "the end of the orphan", func() error {
 		if now := children(t, pid); now != before {
 			return fmt.Errorf("process 1 has the children %s, and had %s", now, before)
 		}
 		return nil
 	})
 
-	if err := node.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Wait(); err != nil {
+	if err := process.Stop(wait.Limit()); err != nil {
 		t.Errorf("after SIGTERM: %v", err)
 	}
 	if !strings.Contains(log.String(), "stopping") {
@@ -218,20 +218,6 @@ func read(t *testing.T, name string) []byte {
 		t.Fatal(err)
 	}
 	return b
-}
-
-// await repeats f until it succeeds.
-func await(t *testing.T, what string, f func() error) {
-	t.Helper()
-	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Since(began) > patience {
-			t.Fatalf("timeout waiting for %s: %v", what, err)
-		}
-	}
 }
 
 // TestDockerfile: instructions that this program does not know are errors, not omissions.
