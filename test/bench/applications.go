@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // Each run has forwardRounds rounds. In each round, every forwarder gets the same work once.
@@ -115,16 +116,23 @@ func (b *bench) startHAProxy(ctx context.Context, server string) (*child.Process
 	if err != nil {
 		return nil, "", fmt.Errorf("start HAProxy: %w", err)
 	}
-	for late := time.Now().Add(startWait); ; time.Sleep(10 * time.Millisecond) {
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	err = wait.Until(ctx, func() error {
+		if p.Ended() {
+			return wait.Abort(fmt.Errorf("it ended with %v", p.Cmd.ProcessState))
+		}
 		conn, err := net.Dial("tcp", address)
-		if err == nil {
-			return p, address, conn.Close()
+		if err != nil {
+			return err
 		}
-		if ctx.Err() != nil || time.Now().After(late) {
-			p.Kill()
-			return nil, "", fmt.Errorf("HAProxy does not answer: %w", err)
-		}
+		return wait.Abort(conn.Close())
+	})
+	if err != nil {
+		p.Kill()
+		return nil, "", fmt.Errorf("HAProxy does not answer: %w", err)
 	}
+	return p, address, nil
 }
 
 // connectForwarder connects with the source, and does some work that does not count.

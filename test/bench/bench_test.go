@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
@@ -16,6 +15,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -123,15 +123,13 @@ func TestOwnProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for late := time.Now().Add(5 * time.Minute); ; {
+	wait.For(t, "more CPU time", func() error {
 		now, err := cpuTime(pid)
-		if err != nil || time.Now().After(late) {
-			t.Fatalf("the CPU time does not grow from %v: %v, %v", before, now, err)
+		if err != nil {
+			return wait.Abort(err)
 		}
-		if now > before {
-			break
-		}
-	}
+		return wait.That(now > before, "it is %v, and was %v", now, before)
+	})
 	if _, err := cpuTime(1 << 22); err == nil {
 		t.Error("CPU time of a process that does not exist: want an error")
 	}

@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/managed"
 	"kingbus/internal/switchover"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // Goals for a change of the source, in ms.
@@ -230,26 +231,34 @@ func (s *successors) change(ctx context.Context, ask admin.SwitchSource, want st
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
 	begun := false
-	for tick := time.NewTicker(10 * time.Millisecond); ; {
-		var sw switchover.Switch
+	err := wait.Until(ctx, func() error {
 		if !begun {
-			begun = s.c[0].change(ctx, http.MethodPost, switchPath, ask) == nil // or another switch runs
-		} else if body, code, err := s.c[0].get(ctx, switchPath); err == nil && code == http.StatusOK {
-			if err := json.Unmarshal(body, &sw); err != nil {
-				return err
+			if err := s.c[0].change(ctx, http.MethodPost, switchPath, ask); err != nil {
+				return err // another switch may still run
 			}
+			begun = true
 		}
-		if begun && sw.To == ask.To && sw.Ended() {
-			if (want == "") != (sw.Error == "") || !strings.Contains(sw.Error, want) {
-				return fmt.Errorf("the switch to %s has ended as %s: %q", sw.To, sw.Step, sw.Error)
-			}
-			return nil
+		body, code, err := s.c[0].get(ctx, switchPath)
+		if err != nil {
+			return err
 		}
-		select {
-		case <-ctx.Done():
-			tick.Stop()
-			return fmt.Errorf("the switch to %s does not end: %w", ask.To, ctx.Err())
-		case <-tick.C:
+		if code != http.StatusOK {
+			return fmt.Errorf("HTTP %d: %s", code, body)
 		}
+		var sw switchover.Switch
+		if err := json.Unmarshal(body, &sw); err != nil {
+			return wait.Abort(err)
+		}
+		if sw.To != ask.To || !sw.Ended() {
+			return fmt.Errorf("the switch to %s is at the step %s", sw.To, sw.Step)
+		}
+		if (want == "") != (sw.Error == "") || !strings.Contains(sw.Error, want) {
+			return wait.Abort(fmt.Errorf("it has ended as %s: %q", sw.Step, sw.Error))
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("switch to %s: %w", ask.To, err)
 	}
+	return nil
 }

@@ -20,6 +20,8 @@ import (
 
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
+	"kingbus/test/kit/wait"
 )
 
 // TestMain is also the process that TestOwnerKilled kills.
@@ -53,9 +55,7 @@ func (o *output) String() string {
 func buildKingbus(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "kingbus")
-	if out, err := exec.Command("go", "build", "-o", path, "kingbus/cmd/kingbus").CombinedOutput(); err != nil {
-		t.Fatalf("build kingbus: %v\n%s", err, out)
-	}
+	product.Build(t, path)
 	return path
 }
 
@@ -63,18 +63,19 @@ func buildKingbus(t *testing.T) string {
 // changes a replica, and the comparison must fail.
 func TestDemo(t *testing.T) {
 	need.Servers(t)
+	program := buildKingbus(t)
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("nodes=%d", nodes), func(t *testing.T) {
 			t.Parallel()
-			testDemo(t, nodes)
+			testDemo(t, program, nodes)
 		})
 	}
 }
 
-func testDemo(t *testing.T, nodes int) {
+func testDemo(t *testing.T, program string, nodes int) {
 	var out output
 	cfg := Config{
-		Kingbus:  buildKingbus(t),
+		Kingbus:  program,
 		Duration: 6 * time.Second,
 		Rate:     200,
 		Writers:  2,
@@ -292,13 +293,13 @@ func own(program string) {
 		delay:  time.Second,
 	}
 	go func() { _ = k.run(context.Background()) }()
-	for {
-		if p := k.process(); p.alive {
-			fmt.Println(p.pid, f.Path)
-			break
-		}
-		time.Sleep(time.Millisecond) // there is no event to wait for
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
+	defer cancel()
+	if err := wait.Until(ctx, func() error { return wait.That(k.process().alive, "it does not run") }); err != nil {
+		fmt.Println(err)
+		return
 	}
+	fmt.Println(k.process().pid, f.Path)
 	select {}
 }
 
@@ -327,17 +328,11 @@ func TestOwnerKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	for {
-		_, statErr := os.Stat(fields[1])
-		if ended(pid) && errors.Is(statErr, os.ErrNotExist) {
-			return
-		}
-		if !pause(ctx, 10*time.Millisecond) {
-			t.Fatalf("pid %d ended: %v; folder %s: %v", pid, ended(pid), fields[1], statErr)
-		}
-	}
+	wait.For(t, "the end of the process and the directory", func() error {
+		_, err := os.Stat(fields[1])
+		gone := ended(pid)
+		return wait.That(gone && errors.Is(err, os.ErrNotExist), "pid %d ended: %v; %s: %v", pid, gone, fields[1], err)
+	})
 }
 
 // ended says whether a process is gone, or a zombie that its new parent does not wait for.

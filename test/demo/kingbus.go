@@ -20,6 +20,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/keys"
+	"kingbus/test/kit/wait"
 )
 
 const (
@@ -226,29 +227,21 @@ func environment() []string {
 func (k *kingbus) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	err := wait.Until(ctx, func() error {
 		st, err := k.status(ctx)
-		if err == nil && st.Ready {
-			k.version = st.Version
-			return nil
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			err = errors.New(strings.Join(st.Reasons, "; "))
+		if !st.Ready {
+			return errors.New(strings.Join(st.Reasons, "; "))
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf(
-				"%s does not answer at %s: %w; its log says:\n%s",
-				k.name,
-				k.admin,
-				err,
-				lastLines(k.log, 5),
-			)
-		case <-tick.C:
-		}
+		k.version = st.Version
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("%s does not answer at %s: %w; its log says:\n%s", k.name, k.admin, err, lastLines(k.log, 5))
 	}
+	return nil
 }
 
 // status asks the running process.

@@ -2,11 +2,14 @@ package demo
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // A picture is an SVG with the output of a command, and notes behind its lines.
@@ -61,7 +64,11 @@ func (d *demo) takePictures(ctx context.Context) error {
 // awaitLeader returns the leader once its status is as wanted. until gets what is wrong with the
 // connection to the source, and the next step.
 func (d *demo) awaitLeader(ctx context.Context, until func(trouble, next string) bool) (*kingbus, error) {
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var leader *kingbus
+	err := wait.Until(ctx, func() error {
+		seen := errors.New("no node leads")
 		for _, k := range d.nodes {
 			st, err := k.status(ctx)
 			if err != nil || !st.Node.Leader {
@@ -72,14 +79,17 @@ func (d *demo) awaitLeader(ctx context.Context, until func(trouble, next string)
 				trouble = "no source, or no replica"
 			}
 			if until(trouble, st.Source.NextStep) {
-				return k, nil
+				leader = k
+				return nil
 			}
+			seen = fmt.Errorf("%s leads, with the trouble %q and the next step %q", k.name, trouble, st.Source.NextStep)
 		}
-		if !pause(ctx, redraw) {
-			return nil, ctx.Err()
-		}
+		return seen
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the cluster does not get into the state for the picture: %w", err)
 	}
-	return nil, fmt.Errorf("the cluster does not get into the state for the picture")
+	return leader, nil
 }
 
 // takePicture writes a picture of a command on a node.

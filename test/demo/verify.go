@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // exitDifferent is the exit code of kingbus verify if nodes differ or have damage.
@@ -73,16 +74,18 @@ func (d *demo) verifyWriters(ctx context.Context, inst *mysqltest.Instance) erro
 func (d *demo) verifyNodes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUp)
 	defer cancel()
-	for {
+	err := wait.Until(ctx, func() error {
 		err := d.nodes[0].command(ctx, "verify")
-		if err == nil {
-			return nil
-		}
 		var exit *exec.ExitError
-		if errors.As(err, &exit) && exit.ExitCode() == exitDifferent || !pause(ctx, redraw) {
-			return fmt.Errorf("%w: %w", ErrNotEqual, err)
+		if errors.As(err, &exit) && exit.ExitCode() == exitDifferent {
+			return wait.Abort(err)
 		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrNotEqual, err)
 	}
+	return nil
 }
 
 // awaitArrival waits until nodes and replicas have everything. It gives up after catchUp without
