@@ -54,6 +54,7 @@ func (d *demo) takePictures(ctx context.Context) error {
 		return err
 	}
 	d.source.Kill()
+	defer d.work.cancel() // otherwise close would wait until the writers give up on the source
 	leader, err = d.awaitLeader(ctx, func(_, next string) bool { return strings.Contains(next, "source failover") })
 	if err != nil {
 		return err
