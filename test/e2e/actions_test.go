@@ -49,7 +49,7 @@ func pick(r *rand.Rand) action {
 	panic("unreachable")
 }
 
-// between returns a random duration.
+// between returns a random duration of at least least, and less than most.
 func between(r *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(r.Int64N(int64(most-least)))
 }

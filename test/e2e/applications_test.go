@@ -14,6 +14,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // detour is a network path to a MySQL server. The server sees all connections as coming from
@@ -24,6 +25,7 @@ type detour struct {
 	running sync.WaitGroup
 }
 
+// newDetour starts a detour to an address. It ends with the test.
 func newDetour(t *testing.T, to string) *detour {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -48,8 +50,11 @@ func newDetour(t *testing.T, to string) *detour {
 	return d
 }
 
+// redirect sends new connections to another address.
+func (d *detour) redirect(to string) { d.to.Store(&to) }
+
 func (d *detour) pass(c net.Conn) {
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	s, err := from.Dial("tcp", *d.to.Load())
 	if err != nil {
@@ -94,6 +99,7 @@ func greet(address string) (string, error) {
 // TestHealthChecks connects to the source through kingbus without a login, more often than MySQL
 // allows a host to do that. The source must still accept applications, and kingbus itself.
 func TestHealthChecks(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	src := startSource(t, evidence(t), mysqltest.Options{Name: "source", ResolveNames: true})
 	p, d, address := startForwarding(t, src)
@@ -124,6 +130,7 @@ func TestHealthChecks(t *testing.T) {
 // TestImpostor replaces the source by another server, which has another key. With
 // --source-tls=pinned, kingbus must not forward applications to it.
 func TestImpostor(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	src := startSource(t, evidence(t), mysqltest.Options{Name: "source"})
 	other := startSource(t, evidence(t), mysqltest.Options{Name: "impostor", Flavour: mysqltest.MariaDB118})
@@ -136,17 +143,20 @@ func TestImpostor(t *testing.T) {
 		defer resp.Body.Close()
 		return resp.StatusCode == http.StatusOK
 	}
-	eventually(t, "applications reach the source", isPrimary)
+	wait.For(t, "applications to reach the source", func() error {
+		return wait.That(isPrimary(), "/primary does not accept %s", d.Addr())
+	})
 	if _, err := greet(address); err != nil {
 		t.Error(err)
 	}
-	to := other.Addr()
-	d.to.Store(&to)
+	d.redirect(other.Addr())
 	src.Kill()
 	p.await("kingbus refuses the impostor", func(s admin.Status) bool {
 		return strings.Contains(s.Source.Error, "impostor")
 	})
-	eventually(t, "the impostor is not the source", func() bool { return !isPrimary() })
+	wait.For(t, "the impostor not to be the source", func() error {
+		return wait.That(!isPrimary(), "/primary accepts %s", d.Addr())
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {

@@ -17,6 +17,7 @@ import (
 // TestArchivedBinlog removes all finished binlog files from the node. A new replica gets them from the
 // archive, and so do the commands, also after a restart.
 func TestArchivedBinlog(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source"})
@@ -53,7 +54,7 @@ func TestArchivedBinlog(t *testing.T) {
 	p.follow(t.Context(), replica, "SOURCE_AUTO_POSITION=1")
 	awaitReplica(t, replica, all)
 	execute(t, src, "INSERT INTO d.t (b) VALUES ('live')")
-	awaitReplica(t, replica, executedOf(t, src))
+	awaitCaughtUp(t, replica, src)
 	sameTables(t, src, replica)
 
 	p.stop()

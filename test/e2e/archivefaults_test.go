@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,6 +17,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/s3test"
+	"kingbus/test/kit/wait"
 )
 
 // TestArchiveFaults: a source waits for three nodes without a time limit, and they archive into a
@@ -23,6 +25,7 @@ import (
 // in the middle of the upload of a part. In the end, the archive has the source's binlog, and
 // nothing twice.
 func TestArchiveFaults(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	server := s3test.VersityGW(t)
@@ -38,12 +41,7 @@ func TestArchiveFaults(t *testing.T) {
 	l := startLedger(t, src, 4)
 	commit := func(transactions int) {
 		t.Helper()
-		goal := l.confirmed() + transactions
-		for late := time.Now().Add(patience); l.confirmed() < goal; time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(late) {
-				t.Fatal("the source confirms nothing any more")
-			}
-		}
+		l.awaitConfirmed(t, l.confirmed()+transactions)
 	}
 	awaitWholeFiles(c)
 
@@ -53,7 +51,7 @@ func TestArchiveFaults(t *testing.T) {
 		execute(t, src, "FLUSH BINARY LOGS")
 	}
 	commit(30)
-	c.awaitLeader().await("the status shows what the archive lacks", func(s admin.Status) bool {
+	c.awaitOnLeader("the status shows what the archive lacks", func(s admin.Status) bool {
 		return s.Archive != nil && s.Archive.BehindBytes > 0 && s.Archive.Files <= len(s.Stream.Files)-3
 	})
 	proxy.Resume()
@@ -95,7 +93,7 @@ func awaitStalled(t *testing.T, stalled <-chan string) string {
 	select {
 	case path := <-stalled:
 		return path
-	case <-time.After(patience):
+	case <-time.After(wait.Limit()):
 		t.Fatal("the store gets no such request")
 		return ""
 	}
@@ -105,7 +103,7 @@ func awaitStalled(t *testing.T, stalled <-chan string) string {
 // current one.
 func awaitWholeFiles(c *cluster) {
 	c.t.Helper()
-	c.awaitLeader().await("the archive has the finished files", func(s admin.Status) bool {
+	c.awaitOnLeader("the archive has the finished files", func(s admin.Status) bool {
 		return s.Archive != nil && s.Archive.Files == len(s.Stream.Files)-1 && s.Archive.BehindBytes < s.Stream.End.Pos
 	})
 }
@@ -124,20 +122,24 @@ func sameArchive(t *testing.T, src *mysqltest.Instance, address string) {
 			t.Fatal(err)
 		}
 		want[binlog.MagicSize+17] &^= binlog.FlagInUse
-		var got, out []byte
-		for late := time.Now().Add(patience); len(got) < len(want) && time.Now().Before(late); {
-			time.Sleep(50 * time.Millisecond)
+		wait.For(t, f.Name+" in the archive", paced(commandPause, func() error {
 			copied := filepath.Join(t.TempDir(), f.Name)
 			get := exec.CommandContext(t.Context(), program(t), "archive", "get", f.Name, "--archive", address,
 				"--out", copied)
-			if out, err = get.CombinedOutput(); err == nil {
-				got, err = os.ReadFile(copied)
+			if out, err := get.CombinedOutput(); err != nil {
+				return fmt.Errorf("%w: %s", err, out)
 			}
-		}
-		if !bytes.Equal(got, want) {
-			t.Fatalf("%s has %d bytes in the archive and %d at the source, different from byte %d on: %v: %s", f.Name,
-				len(got), len(want), differAt(got, want), err, out)
-		}
+			got, err := os.ReadFile(copied)
+			if err != nil || bytes.Equal(got, want) {
+				return err
+			}
+			err = fmt.Errorf("it has %d bytes there and %d at the source, different from byte %d on", len(got),
+				len(want), differAt(got, want))
+			if len(got) >= len(want) {
+				return wait.Abort(err)
+			}
+			return err
+		}))
 	}
 }
 
@@ -154,7 +156,7 @@ func storedOnce(t *testing.T, src *mysqltest.Instance, address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for late := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	wait.For(t, "each file to be stored once", paced(commandPause, func() error {
 		var names []string
 		for o, err := range s.List(t.Context(), "", "") {
 			if err != nil {
@@ -164,11 +166,7 @@ func storedOnce(t *testing.T, src *mysqltest.Instance, address string) {
 				names = append(names, o.Name)
 			}
 		}
-		if len(names) == 2*(len(files)-1) {
-			return
-		}
-		if time.Now().After(late) {
-			t.Fatalf("the archive has these objects for %d finished files: %q", len(files)-1, names)
-		}
-	}
+		return wait.That(len(names) == 2*(len(files)-1), "the archive has these objects for %d finished files: %q",
+			len(files)-1, names)
+	}))
 }

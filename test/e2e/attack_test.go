@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/admin"
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 var attackTime = flag.Duration("attack", 5*time.Second, "how long TestAttack attacks")
@@ -28,10 +29,10 @@ type attack struct {
 	do      func(ctx context.Context, n *node)
 }
 
-// login connects to a node's MySQL port.
-func login(ctx context.Context, n *node, user, secret string) (*mysql.Client, error) {
+// loginAs connects to a node's MySQL port.
+func (p *process) loginAs(ctx context.Context, user, secret string) (*mysql.Client, error) {
 	return mysql.Dial(ctx, mysql.ClientConfig{
-		Address:      fmt.Sprintf("127.0.0.1:%d", n.mysqlPort),
+		Address:      fmt.Sprintf("127.0.0.1:%d", p.mysqlPort),
 		User:         user,
 		Password:     []byte(secret),
 		TLSMode:      mysql.TLSRequired,
@@ -44,7 +45,7 @@ func login(ctx context.Context, n *node, user, secret string) (*mysql.Client, er
 func attacks(compressed string) map[string]attack {
 	small := func(f func(ctx context.Context, c *mysql.Client)) func(context.Context, *node) {
 		return func(ctx context.Context, n *node) {
-			c, err := login(ctx, n, "small", password)
+			c, err := n.loginAs(ctx, "small", password)
 			if err != nil {
 				return
 			}
@@ -59,12 +60,12 @@ func attacks(compressed string) map[string]attack {
 	half := append([]byte{0xff, 0xff, 0xef, 0, mysql.ComQuery}, bytes.Repeat([]byte{'x'}, 12<<20)...)
 	return map[string]attack{
 		"failed logins with long names": {2, func(ctx context.Context, n *node) {
-			if c, err := login(ctx, n, strings.Repeat("u", 70_000), "wrong"); err == nil {
+			if c, err := n.loginAs(ctx, strings.Repeat("u", 70_000), "wrong"); err == nil {
 				_ = c.Close()
 			}
 		}},
 		"wrong passwords from the replica's address": {2, func(ctx context.Context, n *node) {
-			if c, err := login(ctx, n, "replica", "wrong"); err == nil {
+			if c, err := n.loginAs(ctx, "replica", "wrong"); err == nil {
 				_ = c.Close()
 			}
 		}},
@@ -92,14 +93,12 @@ func attacks(compressed string) map[string]attack {
 	}
 }
 
-// hung is far longer than any successful operation takes, even on a busy machine.
-const hung = patience
-
 // TestAttack attacks all nodes at once, without an account and with the account small. Meanwhile, a
 // semi-synchronous source commits, and a replica follows. No commit hangs, the replica and an
 // administrator can always log in, and the nodes stay within their memory limits. The log shows the
 // times.
 func TestAttack(t *testing.T) {
+	declare(t)
 	ctx := context.Background()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{
@@ -148,13 +147,13 @@ func TestAttack(t *testing.T) {
 	if most > limit {
 		t.Errorf("a node has %d MiB, its limit is %d", most>>20, limit>>20)
 	}
-	if l.slowest > hung {
+	if l.slowest > wait.Limit() {
 		t.Errorf("a commit took %v", l.slowest)
 	}
 	for _, n := range c.nodes {
 		n.await("every node is ready", func(s admin.Status) bool { return s.Ready })
 	}
-	awaitReplica(t, replica, executedOf(t, src))
+	awaitCaughtUp(t, replica, src)
 	l.check(t, replica)
 }
 
@@ -227,7 +226,7 @@ func (l *loginTimes) check(ctx context.Context, t *testing.T, n *node) {
 	t.Helper()
 	port := func(user string) func() error {
 		return func() error {
-			c, err := login(ctx, n, user, password)
+			c, err := n.loginAs(ctx, user, password)
 			if err == nil {
 				_ = c.Close()
 			}
@@ -236,7 +235,11 @@ func (l *loginTimes) check(ctx context.Context, t *testing.T, n *node) {
 	}
 	for name, try := range map[string]func() error{
 		"the replica": port("replica"), "an administrator": port("dba"),
-		"the API": func() error { _, err := n.status(); return err },
+		"the API": func() error {
+			n.client.CloseIdleConnections()
+			_, err := n.status()
+			return err
+		},
 	} {
 		began := time.Now()
 		err := try()
@@ -244,11 +247,8 @@ func (l *loginTimes) check(ctx context.Context, t *testing.T, n *node) {
 			l.again++
 			t.Logf("%s, %s under attack: %v", n.name, name, err)
 		}
-		for err != nil && time.Since(began) < hung {
-			err = try()
-		}
 		if err != nil {
-			t.Errorf("%s, %s: no login in %v: %v", n.name, name, hung, err)
+			wait.For(t, "a login of "+name+" on "+n.name, try)
 		}
 		l.slowest = max(l.slowest, time.Since(began))
 	}

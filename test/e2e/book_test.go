@@ -13,12 +13,13 @@ import (
 
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
-// book has all rows that applications wrote, and which of them were confirmed.
+// book has all rows that applications wrote to the table d.t, and which of them were confirmed.
 type book struct {
 	t      *testing.T
-	x      *losses
+	ctx    context.Context // of the applications
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 
@@ -31,28 +32,52 @@ type book struct {
 	without   time.Duration  // the longest time without a confirmation
 }
 
-func newBook(t *testing.T, x *losses) (*book, context.Context) {
-	ctx, cancel := context.WithCancel(context.Background())
-	b := &book{t: t, x: x, cancel: cancel, confirmed: map[int]string{}, since: time.Now()}
+// newBook returns a book without applications. The test creates the table, with one integer column id
+// and without a unique key. It also creates the account app with the password app.
+func newBook(t *testing.T) *book {
+	b := &book{t: t, confirmed: map[int]string{}, since: time.Now()}
+	b.ctx, b.cancel = context.WithCancel(context.Background())
 	t.Cleanup(b.stop)
-	return b, ctx
+	return b
 }
 
+// startBook starts applications that write through the nodes, and one that writes directly to the source.
 func startBook(t *testing.T, x *losses) *book {
-	b, ctx := newBook(t, x)
+	b := newBook(t)
 	for i := range 3 {
-		b.group.Go(func() { b.write(ctx, func() string { return x.primary(x.c.names[(i+int(time.Now().Unix()))%3]) }) })
+		b.startApplication(func() string { return x.primary(x.c.names[(i+int(time.Now().Unix()))%3]) })
 	}
 	last := ""
-	b.group.Go(func() { // an application that does not notice a failover for a while
-		b.write(ctx, func() string {
-			if source := x.now(); source != nil {
-				last = source.Addr()
-			}
-			return last
-		})
+	b.startApplication(func() string { // an application that does not notice a failover for a while
+		if source := x.now(); source != nil {
+			last = source.Addr()
+		}
+		return last
 	})
 	return b
+}
+
+// startApplication starts an application that writes rows. It calls address for each new connection.
+func (b *book) startApplication(address func() string) {
+	b.startWriter(func(ctx context.Context) { b.write(ctx, address) })
+}
+
+// startWriter runs a function that inserts rows until its context ends.
+func (b *book) startWriter(write func(context.Context)) {
+	b.group.Go(func() { write(b.ctx) })
+}
+
+// hold waits for the running statements, and holds back all others until release is called.
+func (b *book) hold() (release func()) {
+	b.writes.Lock()
+	return b.writes.Unlock
+}
+
+// count returns the number of confirmed rows.
+func (b *book) count() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.confirmed)
 }
 
 func (b *book) write(ctx context.Context, address func() string) {
@@ -106,17 +131,16 @@ func (b *book) longest() time.Duration {
 // awaitNext waits for another confirmation.
 func (b *book) awaitNext() {
 	b.t.Helper()
-	began := time.Now()
-	eventually(b.t, "the next confirmed commit", func() bool {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		return b.since.After(began)
+	before := b.count()
+	wait.For(b.t, "the next confirmed commit", func() error {
+		return wait.That(b.count() > before, "there are still %d", before)
 	})
 }
 
 // clock is the format of times in messages.
 const clock = "15:04:05.000"
 
+// stop ends all applications, and waits for their last statements.
 func (b *book) stop() {
 	b.cancel()
 	b.group.Wait()

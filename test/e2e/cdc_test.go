@@ -1,5 +1,3 @@
-//go:build cdc
-
 package e2e
 
 import (
@@ -18,10 +16,44 @@ import (
 
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
-// cdcPrograms is the folder in which `make test-cdc` builds the clients of test/cdc.
-const cdcPrograms = "../../bin/cdc"
+// cdcPrograms is the directory in which test/cdc/build.sh builds the clients.
+const cdcPrograms = "../../../bin/cdc"
+
+// cdcClient is a directory of test/cdc, and the installed programs that build and run it.
+type cdcClient struct {
+	name     string
+	programs []string
+
+	once sync.Once
+	err  error
+}
+
+var (
+	javaClients  = &cdcClient{name: "java", programs: []string{"javac", "mvn"}}
+	pythonClient = &cdcClient{name: "python", programs: []string{"python3"}}
+	zongJiClient = &cdcClient{name: "zongji", programs: []string{"node", "npm"}}
+	goClient     = &cdcClient{name: "gomysql"}
+)
+
+// build declares the programs of the client, and builds it if it is missing or out of date.
+func (c *cdcClient) build(t *testing.T) {
+	t.Helper()
+	for _, name := range c.programs {
+		need.Program(t, name)
+	}
+	root := repository(t, "test/cdc")
+	c.once.Do(func() {
+		out, err := exec.Command(filepath.Join(root, "test/cdc/build.sh"), cdcPrograms, c.name).CombinedOutput()
+		c.err = wait.That(err == nil, "build the client %s: %v\n%s", c.name, err, out)
+	})
+	if c.err != nil {
+		t.Fatal(c.err)
+	}
+}
 
 // follower is a running CDC client. It prints each record as a line, and ends when its standard
 // input ends.
@@ -34,13 +66,12 @@ type follower struct {
 
 	mu      sync.Mutex
 	lines   []string
-	partial []byte        // the beginning of the next line
-	more    chan struct{} // closed and replaced when a line arrives
+	partial []byte // the beginning of the next line
 }
 
 func startFollower(t *testing.T, dir, name string, cmd *exec.Cmd) *follower {
 	t.Helper()
-	f := &follower{t: t, name: name, log: filepath.Join(dir, name+".log"), more: make(chan struct{})}
+	f := &follower{t: t, name: name, log: filepath.Join(dir, name+".log")}
 	log, err := os.OpenFile(f.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +82,7 @@ func startFollower(t *testing.T, dir, name string, cmd *exec.Cmd) *follower {
 		t.Fatal(err)
 	}
 	if f.Process, err = child.Start(cmd); err != nil {
-		t.Fatalf("%v; `make test-cdc` builds the clients", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		f.Kill()
@@ -75,30 +106,24 @@ func (f *follower) Write(text []byte) (int, error) {
 			return len(text), nil
 		}
 		f.lines, f.partial = append(f.lines, string(line)), rest
-		close(f.more)
-		f.more = make(chan struct{})
 	}
 }
 
 // await waits until a line contains text.
 func (f *follower) await(text string) {
 	f.t.Helper()
-	late := time.After(patience)
-	for {
+	wait.For(f.t, fmt.Sprintf("%s to print %q", f.name, text), func() error {
+		ended := f.Ended()
 		f.mu.Lock()
-		more, lines := f.more, f.lines
-		f.mu.Unlock()
-		if slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, text) }) {
-			return
+		defer f.mu.Unlock()
+		if slices.ContainsFunc(f.lines, func(line string) bool { return strings.Contains(line, text) }) {
+			return nil
 		}
-		select {
-		case <-more:
-		case <-f.Done:
-			f.t.Fatalf("%s ended before it printed %q; its log is %s", f.name, text, f.log)
-		case <-late:
-			f.t.Fatalf("%s did not print %q; its log is %s", f.name, text, f.log)
+		if ended {
+			return wait.Abort(fmt.Errorf("it has ended; its log is %s", f.log))
 		}
-	}
+		return fmt.Errorf("it has printed %d other lines; its log is %s", len(f.lines), f.log)
+	})
 }
 
 // stop ends the client, and returns what it has printed.
@@ -107,7 +132,7 @@ func (f *follower) stop() []string {
 	_ = f.input.Close()
 	select {
 	case <-f.Done:
-	case <-time.After(patience):
+	case <-time.After(wait.Limit()):
 		f.t.Fatalf("%s does not end with its input; its log is %s", f.name, f.log)
 	}
 	return f.lines

@@ -1,5 +1,3 @@
-//go:build cdc
-
 package e2e
 
 import (
@@ -41,11 +39,13 @@ func (r *cdcRig) position() string {
 // TestCDCPython: python-mysql-replication reads the same from kingbus as from the source, by
 // position and by GTID, while tables change.
 func TestCDCPython(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	pythonClient.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source", Args: []string{"--binlog-row-metadata=FULL"}}, 1)
 	python := func(setting string) func(target) *exec.Cmd {
 		return func(to target) *exec.Cmd {
-			program := exec.Command(filepath.Join(cdcPrograms, "python/bin/python"), "../cdc/python/follow.py")
+			program := exec.Command(filepath.Join(cdcPrograms, "python/bin/python"), "../../cdc/python/follow.py")
 			return withSettings(to, program, setting)
 		}
 	}
@@ -68,7 +68,9 @@ func TestCDCPython(t *testing.T) {
 // TestCDCZongJi: both packages of ZongJi read the same from kingbus as from the source. With
 // minimal metadata, they read the columns of each table.
 func TestCDCZongJi(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	zongJiClient.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source", Args: []string{"--binlog-row-metadata=MINIMAL"}}, 1)
 	for _, name := range []string{"@vlasky/zongji", "@powersync/mysql-zongji"} {
 		t.Run(filepath.Base(filepath.Dir(name)), func(t *testing.T) {
@@ -90,7 +92,9 @@ func TestCDCZongJi(t *testing.T) {
 // TestCDCGoMySQL: go-mysql's canal reads the same from kingbus as from the source, with and without
 // a dump before.
 func TestCDCGoMySQL(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	goClient.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source"}, 1)
 	dump := r.src.Tool(context.Background(), "mysqldump")
 	script := filepath.Join(r.dir, "mysqldump")

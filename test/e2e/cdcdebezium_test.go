@@ -1,5 +1,3 @@
-//go:build cdc
-
 package e2e
 
 import (
@@ -62,7 +60,7 @@ func java(name string, args ...string) *exec.Cmd {
 	first, _ := filepath.Glob(at + "/lib/flink-connector-*.jar")
 	path := append([]string{at + "/classes"}, first...)
 	return exec.Command("java", append([]string{
-		"-XX:TieredStopAtLevel=1", "--add-opens=java.base/java.util=ALL-UNNAMED",
+		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--add-opens=java.base/java.util=ALL-UNNAMED",
 		"--add-opens=java.base/java.lang=ALL-UNNAMED", "-cp", strings.Join(append(path, at+"/lib/*"), ":"), "Follow",
 	}, args...)...)
 }
@@ -101,7 +99,9 @@ func withoutTimes(lines []string) {
 // snapshot mode, and while tables change. It also does so after restarts of the connector, of its
 // node and of the whole cluster.
 func TestCDCDebezium(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	javaClients.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source"}, 3)
 	t.Run("initial", func(t *testing.T) {
 		r := r.in(t)
@@ -176,7 +176,9 @@ func (r *cdcRig) restart(names ...string) {
 // TestCDCNewSource: the MySQL server behind kingbus is replaced by its replica, and is then gone.
 // Debezium continues, while it runs and after a restart, and gets each change once.
 func TestCDCNewSource(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	javaClients.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "first"}, 1)
 	first, node := r.src, r.c.nodes["n1"]
 	second := startSource(t, r.dir, mysqltest.Options{Name: "second", Args: []string{"--log-bin=other-bin"}})
@@ -188,7 +190,7 @@ func TestCDCNewSource(t *testing.T) {
 	r.exec(changes[0])
 	f.await(r.mark())
 
-	awaitReplica(t, second, executedOf(t, first))
+	awaitCaughtUp(t, second, first)
 	execute(t, second, "STOP REPLICA; RESET REPLICA ALL")
 	node.insist("source", "stop")
 	node.insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",

@@ -1,5 +1,3 @@
-//go:build cdc
-
 package e2e
 
 import (
@@ -16,7 +14,9 @@ import (
 // TestCDCFlink: Flink CDC reads the same tables from kingbus as from the source, and then the same
 // changes.
 func TestCDCFlink(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	javaClients.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source"}, 1)
 	b := r.start("flink", flink)
 	for _, row := range []string{"mark-1.", lastRow, "王"} { // the last row of each table
@@ -45,7 +45,9 @@ func inAnyOrder(lines []string) {
 // TestCDCConnectorJ: MySQL's driver for Java gets the same answers from kingbus as from the source,
 // with the same metadata, whatever protocol it uses for them.
 func TestCDCConnectorJ(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	javaClients.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source"}, 1)
 	r.exec("ANALYZE TABLE shop.customers, shop.orders, shop.marks") // otherwise, the numbers of rows change later
 	b := r.start("connectorj", func(to target) *exec.Cmd { return withSettings(to, java("connectorj")) })
@@ -56,7 +58,9 @@ func TestCDCConnectorJ(t *testing.T) {
 // TestCDCOld: canal and Maxwell read the same from kingbus as from the source. Their versions in
 // Maven do not support the statements of MySQL 8.4 and later. So the source is MySQL 5.6.
 func TestCDCOld(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	javaClients.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source", Flavour: mysqltest.MySQL56}, 1)
 	t.Run("canal", func(t *testing.T) {
 		r := r.in(t)

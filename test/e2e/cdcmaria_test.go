@@ -1,5 +1,3 @@
-//go:build cdc
-
 package e2e
 
 import (
@@ -13,7 +11,9 @@ import (
 // TestCDCMariaDB: with a MariaDB source, CDC clients create the same records from kingbus as from the source.
 // Debezium uses GTIDs. It is restarted, and continues at another node when its node is lost.
 func TestCDCMariaDB(t *testing.T) {
+	declare(t)
 	t.Parallel()
+	javaClients.build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source", Flavour: mysqltest.MariaDB118}, 3)
 	t.Run("debezium", func(t *testing.T) {
 		r := r.in(t)

@@ -13,6 +13,7 @@ import (
 	protocol "kingbus/internal/mysql/wire"
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // waitingSource is a source that waits for kingbus without a time limit.
@@ -44,9 +45,9 @@ func commit(src *mysqltest.Instance, sql string) <-chan error {
 
 // say runs a statement on a node as the user dba. It returns the first column of the first row, or
 // "".
-func (p *process) say(sql string) string {
+func say(p *process, sql string) string {
 	p.t.Helper()
-	limit, cancel := context.WithTimeout(context.Background(), patience)
+	limit, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	conn, err := protocol.Dial(limit, protocol.ClientConfig{
 		Address:  fmt.Sprintf("127.0.0.1:%d", p.mysqlPort),
@@ -76,14 +77,14 @@ func finish(t *testing.T, what string, done <-chan error) {
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
-	case <-time.After(patience):
+	case <-time.After(wait.Limit()):
 		t.Fatalf("%s hangs", what)
 	}
 }
 
 // hangs waits until the leader waits for replicas, and checks that the source has not confirmed the
 // commit.
-func (c *cluster) hangs(what string, done <-chan error) {
+func hangs(c *cluster, what string, done <-chan error) {
 	c.t.Helper()
 	c.awaitOnLeader("a commit to wait for replicas: "+what, chained(semisync.ChainHolds, 1))
 	select {
@@ -106,6 +107,7 @@ func chained(state semisync.ChainState, waiting int) func(admin.Status) bool {
 // leader is killed while a commit waits for that replica. Then a replica moves to another node,
 // where it still counts as one replica.
 func TestChained(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -124,7 +126,7 @@ func TestChained(t *testing.T) {
 	a, b := semiSyncReplica(t, "replica-a"), semiSyncReplica(t, "replica-b")
 	followers[0].follow(ctx, a, "SOURCE_AUTO_POSITION=1")
 	first := commit(src, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT, b TEXT)")
-	c.hangs("with one replica", first)
+	hangs(c, "with one replica", first)
 	followers[1].follow(ctx, b, "SOURCE_AUTO_POSITION=1")
 	finish(t, "the first transactions", first)
 	for i := range 30 {
@@ -138,9 +140,9 @@ func TestChained(t *testing.T) {
 	leader.insist("node", "transfer", leader.name) // after an election, the leader may be the node of a replica
 	b.Pause()
 	waits := commit(src, "INSERT INTO d.t (b) VALUES ('waits')")
-	c.hangs("while a replica hangs", waits)
+	hangs(c, "while a replica hangs", waits)
 	leader.kill()
-	c.hangs("after the leader's death", waits)
+	hangs(c, "after the leader's death", waits)
 	b.Resume()
 	finish(t, "the commit that waited", waits)
 	leader.start()
@@ -150,7 +152,7 @@ func TestChained(t *testing.T) {
 		t.Fatal(err)
 	}
 	waits = commit(src, "INSERT INTO d.t (b) VALUES ('while it moves')")
-	c.hangs("without the second replica", waits)
+	hangs(c, "without the second replica", waits)
 	followers[0].follow(ctx, b, "SOURCE_AUTO_POSITION=1")
 	finish(t, "the commit that waited for it to move", waits)
 	for i := range 10 {
@@ -161,19 +163,13 @@ func TestChained(t *testing.T) {
 		t.Fatal(err)
 	}
 	waits = commit(src, "INSERT INTO d.t (b) VALUES ('one replica')")
-	c.hangs("with one replica again", waits)
+	hangs(c, "with one replica again", waits)
 	if err := a.Exec(ctx, "START REPLICA"); err != nil {
 		t.Fatal(err)
 	}
 	finish(t, "the last commit", waits)
 	for _, rep := range []*mysqltest.Instance{a, b} {
-		limit, cancel := context.WithTimeout(ctx, patience)
-		defer cancel()
-		if _, err := rep.Await(
-			limit, "SELECT COUNT(*) FROM d.t", func(rows [][]string) bool { return rows[0][0] == "43" },
-		); err != nil {
-			t.Error(err)
-		}
+		await(t, rep, "SELECT COUNT(*) FROM d.t", "43")
 	}
 }
 
@@ -181,6 +177,7 @@ func TestChained(t *testing.T) {
 // each transaction once, and kingbus refuses no answer. The next leader waits for no replica, although
 // the source's last file has no transaction yet.
 func TestChainedRotating(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := waitingSource(t, dir)
@@ -216,6 +213,7 @@ func TestChainedRotating(t *testing.T) {
 // TestChainedDegrade: kingbus stops waiting for a replica that takes too long, until the replica
 // has caught up.
 func TestChainedDegrade(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -249,6 +247,7 @@ func TestChainedDegrade(t *testing.T) {
 // TestChainedByStatement changes on any node what the acknowledgement waits for, while commits
 // continue. The setting also applies to the next leader, and after a restart.
 func TestChainedByStatement(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -272,7 +271,7 @@ func TestChainedByStatement(t *testing.T) {
 		commit(src, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT, b TEXT)"),
 	)
 
-	follower.say("SET PERSIST kingbus_acknowledge = 'quorum+1', PERSIST kingbus_acknowledge_timeout = 300, PERSIST" +
+	say(follower.process, "SET PERSIST kingbus_acknowledge = 'quorum+1', PERSIST kingbus_acknowledge_timeout = 300, PERSIST"+
 		" kingbus_acknowledge_on_timeout = 'hold'",
 	)
 	for i := range 20 {
@@ -281,39 +280,35 @@ func TestChainedByStatement(t *testing.T) {
 	c.awaitOnLeader("replicas to be waited for", chained(semisync.ChainWaits, 0))
 	a.Pause()
 	waits := commit(src, "INSERT INTO d.t (b) VALUES ('waits')")
-	c.hangs("while the replica hangs", waits)
-	follower.say("SET GLOBAL kingbus_acknowledge = 'quorum'")
+	hangs(c, "while the replica hangs", waits)
+	say(follower.process, "SET GLOBAL kingbus_acknowledge = 'quorum'")
 	finish(t, "the commit that waited for nothing any more", waits)
 	finish(t, "a commit with the quorum", commit(src, "INSERT INTO d.t (b) VALUES ('quorum')"))
-	leader.say("SET GLOBAL kingbus_acknowledge = 'quorum+1'")
+	say(leader.process, "SET GLOBAL kingbus_acknowledge = 'quorum+1'")
 	waits = commit(src, "INSERT INTO d.t (b) VALUES ('waits again')")
-	c.hangs("while the replica hangs", waits)
+	hangs(c, "while the replica hangs", waits)
 	leader.kill()
-	c.hangs("under another leader", waits)
+	hangs(c, "under another leader", waits)
 	leader.start()
-	c.hangs("with all nodes", waits)
-	eventually(t, "the setting on the node that was started again", func() bool {
-		return leader.say("SELECT @@global.kingbus_acknowledge") == "quorum+1"
-	})
-	follower.say("SET GLOBAL kingbus_acknowledge_on_timeout = 'degrade'")
+	hangs(c, "with all nodes", waits)
+	wait.For(t, "the setting on the node that was started again", paced(pollPause, func() error {
+		got := say(leader.process, "SELECT @@global.kingbus_acknowledge")
+		return wait.That(got == "quorum+1", "it is %q", got)
+	}))
+	say(follower.process, "SET GLOBAL kingbus_acknowledge_on_timeout = 'degrade'")
 	finish(t, "the commit that waited too long", waits)
 	a.Resume()
-	follower.say("SET GLOBAL kingbus_acknowledge_on_timeout = 'hold'")
+	say(follower.process, "SET GLOBAL kingbus_acknowledge_on_timeout = 'hold'")
 	for i := range 20 {
 		finish(t, "a commit", commit(src, fmt.Sprintf("INSERT INTO d.t (b) VALUES ('%d')", i)))
 	}
-	limit, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if _, err := a.Await(
-		limit, "SELECT COUNT(*) FROM d.t", func(rows [][]string) bool { return rows[0][0] == "43" },
-	); err != nil {
-		t.Error(err)
-	}
+	await(t, a, "SELECT COUNT(*) FROM d.t", "43")
 }
 
 // TestUntilWaited: a source waits without a time limit, and a replica stops at a transaction (START
 // REPLICA UNTIL). This transaction is acknowledged to the source.
 func TestUntilWaited(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)

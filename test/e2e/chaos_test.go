@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -12,13 +13,14 @@ import (
 	"time"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
 )
 
 var (
 	chaosTime = flag.Duration(
 		"chaos", time.Minute, "how long TestChaos causes faults; set -timeout accordingly",
 	)
-	chaosSeed = flag.Uint64("chaos-seed", 0, "seed of TestChaos; 0: use the clock")
+	chaosSeed = flag.Uint64("chaos-seed", 0, "seed of TestChaos; 0: that of KINGBUS_SEED")
 )
 
 // electionTimeout of the nodes in TestChaos.
@@ -31,16 +33,10 @@ const electionTimeout = 500 * time.Millisecond
 //
 // The seed determines the faults and their times, but not which node is the leader.
 func TestChaos(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
-	seed, length := *chaosSeed, *chaosTime
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Logf(
-		"run it again: go test -race -run TestChaos -v -timeout 1h ./test/e2e -chaos %v -chaos-seed %d",
-		length, seed,
-	)
+	seed, length := cmp.Or(*chaosSeed, seed.Of(t)), *chaosTime
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{"--max-binlog-size=4M"}})
 	c := newCluster(

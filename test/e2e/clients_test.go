@@ -13,6 +13,7 @@ import (
 
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // clientRig has a kingbus, a real source, a real replica, and an administrator. Tests use it with
@@ -31,6 +32,7 @@ const (
 
 // TestClients: kingbus answers real clients as a MySQL server does.
 func TestClients(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -119,7 +121,7 @@ func (r *clientRig) other(t *testing.T) (c *mysql.Client, id string) {
 			User:        opsUser,
 			Password:    []byte(password),
 			TLSMode:     mysql.TLSRequired,
-			ReadTimeout: patience,
+			ReadTimeout: wait.Limit(),
 		},
 	)
 	if err != nil {

@@ -3,14 +3,14 @@ package e2e
 import (
 	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // cluster is a set of nodes that follow one source, and the network between them.
@@ -93,16 +93,14 @@ func (c *cluster) add(name string, asked *node) {
 // can fail while leadership changes. All commands of the tests may be repeated.
 func (n *node) insist(args ...string) string {
 	n.t.Helper()
-	for late := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
-		out, err := n.run(args...)
-		if err == nil {
-			return out
+	var out string
+	wait.For(n.t, fmt.Sprintf("%v to succeed on %s", args, n.name), paced(commandPause, func() (err error) {
+		if out, err = n.run(args...); err != nil {
+			n.t.Logf("%v, sent to %s: %v: %s", args, n.name, err, out)
 		}
-		n.t.Logf("%v, sent to %s: %v: %s", args, n.name, err, out)
-		if time.Now().After(late) {
-			n.t.Fatal("it does not succeed")
-		}
-	}
+		return err
+	}))
+	return out
 }
 
 // awaitPeers waits until this node can be compared with all others. It knows them from their last
@@ -134,56 +132,71 @@ func (c *cluster) fit() []*node {
 // leader returns the leader, or nil. If several nodes report that they are the leader, the one with
 // the highest term is right. The others are cut off, and do not yet know about it.
 func (c *cluster) leader() *node {
-	var leader *node
-	var term uint64
-	for _, n := range c.fit() {
-		if s, err := n.status(); err == nil && s.Node.Leader && s.Node.Term > term {
-			leader, term = n, s.Node.Term
-		}
-	}
+	leader, _ := c.survey()
 	return leader
 }
+
+// survey returns the leader, or nil, and the status of each fit node that responds.
+func (c *cluster) survey() (leader *node, all map[*node]admin.Status) {
+	all = map[*node]admin.Status{}
+	for _, n := range c.fit() {
+		if s, err := n.status(); err == nil {
+			all[n] = s
+			if s.Node.Leader && s.Node.Term > all[leader].Node.Term {
+				leader = n
+			}
+		}
+	}
+	return leader, all
+}
+
+var errNoLeader = errors.New("no node is the leader")
 
 // awaitLeader waits for a leader that all fit nodes know, and that is connected to the source.
 func (c *cluster) awaitLeader() *node {
 	c.t.Helper()
-	for late := time.Now().Add(patience); time.Now().Before(late); time.Sleep(20 * time.Millisecond) {
-		leader := c.leader()
-		if leader == nil {
-			continue
+	var leader *node
+	wait.For(c.t, "a leader that all nodes know and that follows the source", paced(pollPause, func() error {
+		var all map[*node]admin.Status
+		if leader, all = c.survey(); leader == nil {
+			return errNoLeader
 		}
-		known := true
 		for _, n := range c.fit() {
-			s, err := n.status()
-			known = known && err == nil && s.Cluster.Leader == leader.name && (n != leader || s.Source.Connected)
+			if known := all[n].Cluster.Leader; known != leader.name {
+				return fmt.Errorf("%s is the leader, but %s reports %q", leader.name, n.name, known)
+			}
 		}
-		if known {
-			return leader
+		if !all[leader].Source.Connected {
+			return unwanted{leader.name, all[leader]}
 		}
-	}
-	c.t.Fatal("there is no leader that all know and that follows the source")
-	return nil
+		return nil
+	}))
+	return leader
 }
 
 // awaitOnLeader waits until ok returns true for the status of the leader, and returns that node.
 // Only the leader shows its connection to the source, and leadership may move meanwhile.
 func (c *cluster) awaitOnLeader(what string, ok func(admin.Status) bool) *node {
 	c.t.Helper()
-	n := c.awaitLeader()
-	for late := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+	return c.watchLeader(c.awaitLeader(), what, ok)
+}
+
+// watchLeader is awaitOnLeader for a leader that need not be connected to the source. It asks the node n
+// first, and other nodes only if n is not the leader.
+func (c *cluster) watchLeader(n *node, what string, ok func(admin.Status) bool) *node {
+	c.t.Helper()
+	wait.For(c.t, what+" on the leader", paced(pollPause, func() error {
 		s, err := n.status()
-		switch {
-		case err == nil && s.Node.Leader && ok(s):
-			return n
-		case n.died():
-			c.t.Fatalf("%s: %s ended by itself: %v", what, n.name, n.proc.Err)
-		case time.Now().After(late):
-			text, _ := json.MarshalIndent(s, "", "  ")
-			c.t.Fatalf("timeout while waiting for %s on the leader, %s: %v\n%s", what, n.name, err, text)
-		case !s.Node.Leader:
+		if err != nil || !s.Node.Leader {
 			n = cmp.Or(c.leader(), n)
+			return cmp.Or(err, errNoLeader)
 		}
-	}
+		if !ok(s) {
+			return unwanted{n.name, s}
+		}
+		return nil
+	}))
+	return n
 }
 
 // follow makes rep a replica of a node, and puts all nodes into the failover list of rep. It has

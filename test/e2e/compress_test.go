@@ -27,6 +27,7 @@ type compressionCase struct {
 // algorithms of real servers. Both are semi-synchronous if the server has the plugin. The plugin
 // restarts the packet numbers in the middle of the stream. This must not force a reconnect.
 func TestCompression(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	const (
 		newSource = "--plugin-load-add=semisync_source.so --rpl-semi-sync-source-enabled=1" +
@@ -102,13 +103,7 @@ func (tt compressionCase) run(t *testing.T) {
 		"INSERT INTO d.t (b) VALUES ('last'); FLUSH BINARY LOGS; INSERT INTO d.t (b) VALUES ('in the" +
 			" next file')",
 	)
-	limit, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if _, err := rep.Await(
-		limit, "SELECT COUNT(*) FROM d.t", func(rows [][]string) bool { return rows[0][0] == "45" },
-	); err != nil {
-		t.Fatal(err)
-	}
+	await(t, rep, "SELECT COUNT(*) FROM d.t", "45")
 	if diff, err := mysqltest.CompareTables(ctx, src, rep); err != nil || diff != "" {
 		t.Errorf("source and replica differ: %s %v", diff, err)
 	}
@@ -161,6 +156,7 @@ func binlogs(t *testing.T, p *process, src *mysqltest.Instance) {
 // this. The nodes stop and start one after another, so that each of them sends and fetches entries.
 // In the end, all have the same log.
 func TestPeerCompression(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source"})

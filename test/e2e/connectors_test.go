@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	mysql "kingbus/internal/mysql/wire"
+	"kingbus/test/kit/wait"
 )
 
 // variables are the statements of Connector/J when it connects (loadServerVariables of
@@ -83,7 +84,7 @@ func (r *clientRig) connectors(t *testing.T) {
 						User:        opsUser,
 						Password:    []byte(password),
 						TLSMode:     mysql.TLSRequired,
-						ReadTimeout: patience,
+						ReadTimeout: wait.Limit(),
 					},
 				)
 				if err != nil {

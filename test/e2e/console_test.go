@@ -2,11 +2,9 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +16,8 @@ import (
 	"kingbus/internal/mysql/gtid"
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 var consolePicture = flag.String("console-picture", "", "write the picture of the console for the docs to this file")
@@ -28,17 +28,11 @@ type browser struct {
 	ctx context.Context
 }
 
-func newBrowser(t *testing.T) *browser {
+func newBrowser(t *testing.T, path string) *browser {
 	t.Helper()
-	path, err := exec.LookPath("chromium")
-	if errors.Is(err, exec.ErrNotFound) && os.Getenv("CI") == "" {
-		t.Skip("this test needs chromium: apt-get install chromium")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath(path), chromedp.WindowSize(1280, 900), chromedp.DisableGPU, chromedp.StartTimeout(patience),
+		chromedp.ExecPath(path), chromedp.WindowSize(1280, 900), chromedp.DisableGPU,
+		chromedp.StartTimeout(wait.Limit()),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
@@ -73,18 +67,15 @@ func (b *browser) text() string {
 // await waits until the page shows all texts.
 func (b *browser) await(texts ...string) {
 	b.t.Helper()
-	var shown string
-	for late := time.Now().Add(patience); time.Now().Before(late); time.Sleep(50 * time.Millisecond) {
-		shown = b.text()
-		lacks := false
+	wait.For(b.t, fmt.Sprintf("a page with %q", texts), paced(pollPause, func() error {
+		shown := b.text()
 		for _, text := range texts {
-			lacks = lacks || !strings.Contains(shown, text)
+			if !strings.Contains(shown, text) {
+				return fmt.Errorf("it lacks %q:\n%s", text, shown)
+			}
 		}
-		if !lacks {
-			return
-		}
-	}
-	b.t.Fatalf("the page lacks one of %q:\n%s", texts, shown)
+		return nil
+	}))
 }
 
 func (b *browser) run(script string) string {
@@ -131,6 +122,8 @@ const evil = `<img src=x onerror="alert(1)">`
 // TestConsole looks at a cluster with a browser while the leader is killed and the source switched. Names and
 // values in the binlog try to run scripts.
 func TestConsole(t *testing.T) {
+	declare(t)
+	chromium := need.Program(t, "chromium")
 	t.Parallel()
 	dir := evidence(t)
 	options := func(name string) mysqltest.Options {
@@ -150,10 +143,10 @@ func TestConsole(t *testing.T) {
 	// MySQL allows only letters, digits and _ in the tag of a GTID.
 	execute(t, one, "CREATE DATABASE shop; CREATE TABLE shop.`"+evil+"` (id INT PRIMARY KEY, `<b>c</b>` TEXT, "+
 		"big LONGBLOB); SET gtid_next = 'AUTOMATIC:script'; INSERT INTO shop.`"+evil+"` VALUES (1, '"+evil+"', NULL)")
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 	execute(t, two, "SET PERSIST super_read_only = ON")
 
-	b := newBrowser(t)
+	b := newBrowser(t, chromium)
 	leader := c.awaitLeader()
 	watched := c.nodes["n1"]
 	if leader == watched {
@@ -230,7 +223,7 @@ func readAs(t *testing.T, address, user, file string) {
 	t.Helper()
 	c, err := mysql.Dial(t.Context(), mysql.ClientConfig{
 		Address: address, User: user, Password: []byte(password), TLSMode: mysql.TLSRequired,
-		ConnectTimeout: patience, ReadTimeout: patience,
+		ConnectTimeout: wait.Limit(), ReadTimeout: wait.Limit(),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -23,6 +22,7 @@ import (
 	"kingbus/internal/budget"
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // crowdSize is the number of connections of the crowd, if the limit for open files allows it.
@@ -57,7 +57,8 @@ func crowd(order string) int {
 					_, _ = io.Copy(io.Discard, nc)
 					_ = nc.Close()
 				}
-				time.Sleep(3*time.Second + rand.N(3*time.Second)) // a pause, so that this is no flood of connections
+				// A pause of three to six seconds, so that this is no flood of connections.
+				time.Sleep(3*time.Second + time.Duration(i)*3*time.Second/crowdSize)
 			}
 		}()
 	}
@@ -112,7 +113,7 @@ func startCrowd(t *testing.T, addr string, addresses int) (stop func()) {
 	case <-all:
 	case <-read:
 		t.Fatal("the crowd has ended")
-	case <-time.After(patience):
+	case <-time.After(wait.Limit()):
 		t.Fatal("the crowd does not connect")
 	}
 	return stop
@@ -122,6 +123,7 @@ func startCrowd(t *testing.T, addr string, addresses int) (stop func()) {
 // giant one. It also has replicas that read nothing. A node with the smallest memory limit stays below
 // it, and other clients can still log in.
 func TestCrowd(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -164,7 +166,7 @@ func TestCrowd(t *testing.T) {
 	for what, c := range closed {
 		select {
 		case <-c:
-		case <-time.After(patience):
+		case <-time.After(wait.Limit()):
 			t.Errorf("a connection that %s stays open", what)
 		}
 	}
@@ -204,6 +206,7 @@ func checkPeak(t *testing.T, peak int64) {
 // TestFallBehind has many replicas that have caught up, and then read nothing more. A node with the
 // smallest memory limit stays below it. It has no memory to serve all of them at the same time.
 func TestFallBehind(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := largeSource(t, dir)
@@ -244,6 +247,7 @@ func logInOften(t *testing.T, addr string) {
 	}
 }
 
+// logIn connects to a node with the account of replicas.
 func logIn(ctx context.Context, addr string) (*mysql.Client, error) {
 	return mysql.Dial(
 		ctx,
@@ -252,8 +256,8 @@ func logIn(ctx context.Context, addr string) (*mysql.Client, error) {
 			User:           "replica",
 			Password:       []byte(password),
 			TLSMode:        mysql.TLSRequired,
-			ConnectTimeout: patience,
-			ReadTimeout:    patience,
+			ConnectTimeout: wait.Limit(),
+			ReadTimeout:    wait.Limit(),
 		},
 	)
 }

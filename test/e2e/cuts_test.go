@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -19,12 +20,13 @@ import (
 	"kingbus/internal/semisync"
 	"kingbus/internal/switchover"
 	"kingbus/test/kit/mysqltest"
-	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 var (
 	cutCount = flag.Int("cuts", 3, "number of cuts in TestCuts")
-	cutSeed  = flag.Uint64("cut-seed", 0, "seed of TestCuts; 0: use the clock")
+	cutSeed  = flag.Uint64("cut-seed", 0, "seed of TestCuts; 0: that of KINGBUS_SEED")
 )
 
 // TestCuts cuts hosts off from each other: MySQL servers, nodes and applications. A cut has one or
@@ -36,16 +38,9 @@ var (
 //
 // The seed determines the cuts and their times, but not which node is the leader.
 func TestCuts(t *testing.T) {
+	declare(t)
 	t.Parallel()
-	need.Servers(t)
-	seed := *cutSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Logf(
-		"run it again: go test ./test/e2e -run 'TestCuts$' -v -timeout 2h -cuts %d -cut-seed %d",
-		*cutCount, seed,
-	)
+	seed := cmp.Or(*cutSeed, seed.Of(t))
 	x := newPartitions(t)
 	for round := range *cutCount {
 		x.round(rand.New(rand.NewPCG(seed, uint64(round))), round)
@@ -59,7 +54,7 @@ func TestCuts(t *testing.T) {
 	}
 	slices.Sort(x.without)
 	t.Logf("%d cuts, %d failovers, %d confirmed commits; none of them for %s (median of the cuts) to %s", *cutCount,
-		x.failovers, len(x.book.confirmed), x.without[len(x.without)/2], x.without[len(x.without)-1])
+		x.failovers, x.book.count(), x.without[len(x.without)/2], x.without[len(x.without)-1])
 }
 
 // partitions is a cluster on hosts that are cut off from each other.
@@ -72,7 +67,7 @@ type partitions struct {
 }
 
 func newPartitions(t *testing.T) *partitions {
-	ctx, dir := t.Context(), evidence(t)
+	dir := evidence(t)
 	servers, nodes, clients := []string{"db1", "db2", "db3"}, []string{"n1", "n2", "n3"}, []string{"a1", "a2"}
 	x := &partitions{losses: losses{t: t}, hosts: newHosts(t, slices.Concat(servers, nodes, clients)...)}
 	for i, name := range servers {
@@ -100,18 +95,18 @@ func newPartitions(t *testing.T) *partitions {
 		x.c.awaitLeader().insist("server", "add", inst.Name, inst.Addr(), "--user=manager", "--password-file", secret)
 	}
 	x.repair()
-	x.book, ctx = newBook(t, &x.losses)
+	x.book = newBook(t)
 	for i, name := range clients {
 		from := x.hosts.all[name]
 		for _, account := range []string{"app", "boss"} {
-			x.book.group.Go(func() {
+			x.book.startWriter(func(ctx context.Context) {
 				x.write(ctx, from, func(n int) (address, user string) {
 					return x.hosts.all[nodes[(n+i)%len(nodes)]].address + ":3306", account
 				})
 			})
 		}
 		for _, inst := range x.servers {
-			x.book.group.Go(func() {
+			x.book.startWriter(func(ctx context.Context) {
 				x.write(ctx, from, func(n int) (address, user string) {
 					return inst.Addr(), []string{"boss", "app", "super"}[(n+i)%3]
 				})
@@ -131,9 +126,9 @@ func (x *partitions) startNodes(dir string, names []string) {
 	}
 	for _, name := range names {
 		h := x.hosts.all[name]
-		n := &node{newProcess(x.t, dir, name, x.source, "--node-name", name, "--mysql-listen", h.address+":3307",
+		n := &node{process: newProcess(x.t, dir, name, x.source, "--node-name", name, "--mysql-listen", h.address+":3307",
 			"--peer-listen", h.address+":8407", "--initial-cluster", strings.Join(initial, ","), "--peer-insecure",
-			"--primary-listen", h.address+":3306", "--failover=auto"), "", ""}
+			"--primary-listen", h.address+":3306", "--failover=auto")}
 		n.host, x.c.nodes[name] = h, n
 		n.start()
 	}
@@ -277,18 +272,21 @@ func (x *partitions) moment(r *rand.Rand) string {
 		return "at a random time"
 	}
 	before := x.lastSwitch()
-	for late := time.Now().Add(10 * time.Second); time.Now().Before(late); time.Sleep(10 * time.Millisecond) {
-		now := x.lastSwitch()
-		if now.ID == before.ID || len(now.Took) < steps && !now.Ended() {
-			continue
-		}
-		pause(x.t.Context(), some/4)
-		if now.Step == switchover.StepFailed {
-			return fmt.Sprintf("after a failover that failed (%s)", now.Error)
-		}
-		return fmt.Sprintf("when a failover had reached the step %q", now.Step)
+	ctx, cancel := context.WithTimeout(x.t.Context(), 10*time.Second)
+	defer cancel()
+	var now switchover.Switch
+	err := wait.Until(ctx, func() error {
+		now = x.lastSwitch()
+		return wait.That(now.ID != before.ID && (len(now.Took) >= steps || now.Ended()), "the step is %q", now.Step)
+	})
+	if err != nil { // not each cut causes a failover
+		return "late"
 	}
-	return "late"
+	pause(x.t.Context(), some/4)
+	if now.Step == switchover.StepFailed {
+		return fmt.Sprintf("after a failover that failed (%s)", now.Error)
+	}
+	return fmt.Sprintf("when a failover had reached the step %q", now.Step)
 }
 
 // lastSwitch returns the newest switch that a node knows.
@@ -307,19 +305,14 @@ func (x *partitions) lastSwitch() (last switchover.Switch) {
 // settle waits until there is a source, and makes all other servers replicas.
 func (x *partitions) settle() {
 	x.t.Helper()
-	for late := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		source := x.c.awaitSource(x.servers)
-		out, err := x.c.awaitLeader().run("source", "switch", source.Name)
-		if err != nil && strings.Contains(out, "is the source already") {
-			x.mu.Lock()
-			x.source = source
-			x.mu.Unlock()
-			break
-		}
-		if time.Now().After(late) {
-			x.t.Fatalf("there is no source: %v\n%s", err, out)
-		}
-	}
+	var source *mysqltest.Instance
+	wait.For(x.t, "a source", paced(commandPause, func() error {
+		source = x.c.awaitSource(x.servers)
+		return x.isSource(source)
+	}))
+	x.mu.Lock()
+	x.source = source
+	x.mu.Unlock()
 	x.repair()
 }
 
@@ -327,8 +320,7 @@ func (x *partitions) settle() {
 // another commit meanwhile: after a cut, statements arrive whose clients have given up.
 func (x *partitions) equal() {
 	x.t.Helper()
-	x.book.writes.Lock()
-	defer x.book.writes.Unlock()
+	defer x.book.hold()()
 	for {
 		awaitCommits(x.t, x.source)
 		all := executedOf(x.t, x.source)
@@ -357,7 +349,7 @@ func (x *partitions) differences(all gtid.Set) (found []string) {
 		}
 	}
 	for _, inst := range x.servers {
-		await(x.t, inst, fmt.Sprintf("SELECT GTID_SUBSET('%s', @@GLOBAL.gtid_executed)", all), "1")
+		awaitAtLeast(x.t, inst, all)
 		if has := executedOf(x.t, inst); !has.Equal(all) {
 			found = append(found, fmt.Sprintf("%s has %s", inst.Name, has))
 		}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"kingbus/test/kit/wait"
 )
 
 // open returns a connection pool of the driver that most Go programs use.
@@ -92,10 +95,9 @@ func useDriver(t *testing.T, db *sql.DB) {
 		})
 	}
 	all.Wait()
-	eventually(
-		t, "the pool closes an old connection",
-		func() bool { return db.Ping() == nil && db.Stats().MaxLifetimeClosed > 0 },
-	)
+	wait.For(t, "the pool to close an old connection", func() error {
+		return cmp.Or(db.Ping(), wait.That(db.Stats().MaxLifetimeClosed > 0, "it has closed none"))
+	})
 }
 
 // driverValues checks that values of all types come back unchanged.
@@ -220,26 +222,16 @@ func driverTransaction(t *testing.T, db *sql.DB) {
 	}
 }
 
-// processes returns the sessions of the user whose statement has the given beginning.
-func processes(t *testing.T, db *sql.DB, statement string) int {
+// awaitProcesses waits for a number of sessions of the user whose statement has the given beginning.
+func awaitProcesses(t *testing.T, db *sql.DB, statement string, want int) {
 	t.Helper()
-	var n int
-	if err := db.QueryRow(
-		"SELECT COUNT(*) FROM information_schema.processlist WHERE INFO LIKE CONCAT(?, '%')", statement,
-	).Scan(&n); err != nil {
-		t.Fatal(err)
-	}
-	return n
-}
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for late := time.Now().Add(patience); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatalf("timeout while waiting for: %s", what)
-		}
-	}
+	wait.For(t, "sessions with "+statement, func() error {
+		var n int
+		err := db.QueryRow(
+			"SELECT COUNT(*) FROM information_schema.processlist WHERE INFO LIKE CONCAT(?, '%')", statement,
+		).Scan(&n)
+		return cmp.Or(wait.Abort(err), wait.That(n == want, "there are %d, want %d", n, want))
+	})
 }
 
 // cancel: if a context is cancelled, the wait ends at once. The driver does not send KILL, but
@@ -249,17 +241,17 @@ func (r *clientRig) cancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	failed := make(chan error, 1)
-	const wait = "SELECT WAIT_FOR_EXECUTED_GTID_SET(?)"
+	const waits = "SELECT WAIT_FOR_EXECUTED_GTID_SET(?)"
 	go func() {
 		var n int
-		failed <- db.QueryRowContext(ctx, wait, "11111111-1111-1111-1111-111111111111:1").Scan(&n)
+		failed <- db.QueryRowContext(ctx, waits, "11111111-1111-1111-1111-111111111111:1").Scan(&n)
 	}()
-	eventually(t, "the statement waits", func() bool { return processes(t, watch, wait) == 1 })
+	awaitProcesses(t, watch, waits, 1)
 	cancel()
 	if err := <-failed; !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
-	eventually(t, "the statement has ended", func() bool { return processes(t, watch, wait) == 0 })
+	awaitProcesses(t, watch, waits, 0)
 	if err := db.Ping(); err != nil {
 		t.Errorf("the pool after that: %v", err)
 	}
@@ -279,10 +271,7 @@ func (r *clientRig) killed(t *testing.T) {
 	if _, err := other.Exec("KILL ?", before); err == nil { // KILL allows no parameter
 		t.Error("KILL is prepared with a parameter")
 	}
-	eventually(
-		t, "another connection",
-		func() bool { return db.QueryRow("SELECT CONNECTION_ID()").Scan(&after) == nil },
-	)
+	wait.For(t, "another connection", func() error { return db.QueryRow("SELECT CONNECTION_ID()").Scan(&after) })
 	if after == before {
 		t.Error("the session still exists")
 	}

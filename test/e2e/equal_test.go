@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // everywhere waits until all nodes and replicas have what the source has. Then it compares GTID
@@ -64,29 +66,60 @@ func everywhere(t *testing.T, c *cluster, replicas ...*mysqltest.Instance) {
 	)
 }
 
-// awaitReplica waits until a replica has exactly what the source has. No client may write meanwhile.
+// awaitReplica waits until a replica has exactly the transactions of a set. No client may write meanwhile.
 func awaitReplica(t *testing.T, rep *mysqltest.Instance, executed gtid.Set) {
 	t.Helper()
-	ctx := context.Background()
-	limit, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	var got gtid.Set
-	_, err := rep.Await(limit, "SELECT @@GLOBAL.gtid_executed", func(rows [][]string) bool {
-		var err error
-		got, err = gtid.ParseSet(rows[0][0])
-		return err == nil && got.Equal(executed)
+	awaitGTIDs(t, rep, func(got gtid.Set) error {
+		if !executed.ContainsSet(got) {
+			return wait.Abort(fmt.Errorf("it has %v, which is more than %v", got, executed))
+		}
+		return wait.That(got.Equal(executed), "it has %v, want %v", got, executed)
 	})
-	if err != nil {
-		// Errors that stop replication for good are found here, too.
-		rows, _ := rep.Query(
-			ctx,
-			`SELECT service_state, last_error_number, last_error_message, last_error_timestamp
+}
+
+// awaitAtLeast waits until a replica has the transactions of a set. Clients may write meanwhile.
+func awaitAtLeast(t *testing.T, rep *mysqltest.Instance, least gtid.Set) {
+	t.Helper()
+	awaitGTIDs(t, rep, func(got gtid.Set) error {
+		return wait.That(got.ContainsSet(least), "it has %v, want at least %v", got, least)
+	})
+}
+
+// awaitCaughtUp waits until a replica has exactly the transactions of a source. Writes must have ended. A
+// statement whose client has given up may still commit, so each check asks the source again.
+func awaitCaughtUp(t *testing.T, rep, source *mysqltest.Instance) {
+	t.Helper()
+	awaitGTIDs(t, rep, func(got gtid.Set) error {
+		want, err := readExecuted(t.Context(), source)
+		return cmp.Or(err, wait.That(got.Equal(want), "it has %v, and %s has %v", got, source.Name, want))
+	})
+}
+
+// awaitGTIDs waits until check accepts the executed GTIDs of a replica. If the wait fails, it logs the
+// errors that have stopped replication.
+func awaitGTIDs(t *testing.T, rep *mysqltest.Instance, check func(gtid.Set) error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*wait.Limit())
+	defer cancel()
+	arrived := false
+	defer func() {
+		if arrived {
+			return
+		}
+		rows, err := rep.Query(ctx, `SELECT service_state, last_error_number, last_error_message, last_error_timestamp
 				FROM performance_schema.replication_connection_status;
 			SELECT service_state, last_error_number, last_error_message
-				FROM performance_schema.replication_applier_status_by_worker`,
-		)
-		t.Fatalf("%s did not get everything: %v\nit has    %v\nthe source %v\n%v", rep.Name, err, got, executed, rows)
-	}
+				FROM performance_schema.replication_applier_status_by_worker`)
+		t.Logf("the replication threads of %s: %v, %v", rep.Name, rows, err)
+	}()
+	wait.For(t, "the transactions on "+rep.Name, paced(pollPause, func() error {
+		got, err := readExecuted(ctx, rep)
+		if err != nil {
+			return err
+		}
+		return check(got)
+	}))
+	arrived = true
 }
 
 // sameFiles compares every file of the source, including the current one, with what each node
@@ -122,6 +155,7 @@ func sameFiles(t *testing.T, c *cluster) (size int) {
 	return size
 }
 
+// differAt returns the index of the first byte in which a and b differ.
 func differAt(a, b []byte) int {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
@@ -131,9 +165,9 @@ func differAt(a, b []byte) int {
 	return min(len(a), len(b))
 }
 
-// export runs `kingbus export`.
+// export returns a binlog file from `kingbus export`.
 func (p *process) export(file string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	var out, complaints bytes.Buffer
 	cmd := exec.CommandContext(

@@ -21,6 +21,7 @@ import (
 // has every confirmed commit. The old source is added again as a replica. TestFailovers has more
 // kinds of faults.
 func TestFailover(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -154,6 +155,7 @@ func insertThrough(t *testing.T, client *mysqltest.Instance, dir string) {
 // connections open, as a machine without power does. The replica lacks the last transaction, and must
 // get it from another node.
 func TestSilentNode(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	one := startSource(t, dir, mysqltest.Options{Name: "db1"})
@@ -169,7 +171,7 @@ func TestSilentNode(t *testing.T) {
 	manage(t, n, one, secret)
 	manage(t, n, two, secret)
 	execute(t, one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT)")
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 	silent.freeze()
 	execute(t, one, "INSERT INTO d.t VALUES ()")
 	last := executedOf(t, one)

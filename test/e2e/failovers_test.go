@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -16,12 +17,14 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 var (
 	failovers    = flag.Int("failovers", 4, "number of failovers in TestFailovers; each four have all kinds of faults")
 	switches     = flag.Int("switches", 3, "how often TestFailovers moves the role of the source after that")
-	failoverSeed = flag.Uint64("failover-seed", 0, "seed of TestFailovers; 0: use the clock")
+	failoverSeed = flag.Uint64("failover-seed", 0, "seed of TestFailovers; 0: that of KINGBUS_SEED")
 )
 
 // TestFailovers makes one source after the other fail: by kill -9, by freezing the process, or by
@@ -33,16 +36,9 @@ var (
 //
 // The seed determines the faults and their times, but not which node is the leader.
 func TestFailovers(t *testing.T) {
+	declare(t)
 	t.Parallel()
-	seed := *failoverSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Logf(
-		"run it again: go test ./test/e2e -run 'TestFailovers$' -timeout 2h -failovers %d -switches %d "+
-			"-failover-seed %d",
-		*failovers, *switches, seed,
-	)
+	seed := cmp.Or(*failoverSeed, seed.Of(t))
 	x := newLosses(t, true)
 	book := startBook(t, x)
 	var took []time.Duration
@@ -84,9 +80,8 @@ func (x *losses) finish(b *book) {
 	x.t.Helper()
 	b.stop()
 	awaitCommits(x.t, x.source)
-	all := executedOf(x.t, x.source)
 	for _, inst := range slices.Concat(x.servers, x.readers) {
-		awaitReplica(x.t, inst, all)
+		awaitCaughtUp(x.t, inst, x.source)
 		b.check(inst, true)
 	}
 }
@@ -130,7 +125,7 @@ func newLosses(t *testing.T, gated bool) *losses {
 	}
 	address := func(inst *mysqltest.Instance) string {
 		if gated {
-			return x.gates[inst].listener.Addr().String()
+			return x.gates[inst].addr()
 		}
 		return inst.Addr()
 	}
@@ -146,7 +141,7 @@ func newLosses(t *testing.T, gated bool) *losses {
 		createManager(t, inst)
 		if i > 0 {
 			x.c.follow(ctx, inst, x.c.names[i])
-			awaitReplica(t, inst, executedOf(t, x.source))
+			awaitCaughtUp(t, inst, x.source)
 			execute(t, inst, "SET PERSIST super_read_only = ON")
 		}
 		x.c.awaitLeader().insist("server", "add", inst.Name, address(inst), "--user=manager",
@@ -243,11 +238,15 @@ func (x *losses) cutOne(r *rand.Rand) {
 	}
 	x.undo = append(x.undo, x.gates[x.source].shutFor(n.proc.Cmd.Process.Pid))
 	began, busy := time.Now(), x.unanswered(n)
-	for same := true; leader == n && same; { // if the source is replaced, the leader may stay
+	wait.For(x.t, "another leader", paced(commandPause, func() error {
+		if leader != n {
+			return nil
+		}
 		leader = x.c.awaitLeader()
 		s, err := leader.status()
-		same = err != nil || strings.EqualFold(s.Source.ServerUUID, x.source.UUID)
-	}
+		replaced := err == nil && !strings.EqualFold(s.Source.ServerUUID, x.source.UUID) // then the leader may stay
+		return wait.That(leader != n || replaced, "%s still leads", n.name)
+	}))
 	x.t.Logf("%s is cut off from %s; %s leads after %s", x.source.Name, n.name, leader.name,
 		time.Since(began).Round(time.Millisecond))
 	s, err := leader.status()
@@ -289,15 +288,7 @@ func (x *losses) repair() {
 	}
 	// kingbus automatically fails over only once an hour, unless an operator has begun a switch
 	// since then.
-	for late := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
-		out, err := x.c.awaitLeader().run("source", "switch", x.source.Name)
-		if err != nil && strings.Contains(out, "is the source already") {
-			break
-		}
-		if time.Now().After(late) {
-			x.t.Fatalf("%s is not the source: %v\n%s", x.source.Name, err, out)
-		}
-	}
+	wait.For(x.t, x.source.Name+" to be the source", paced(commandPause, func() error { return x.isSource(x.source) }))
 	for _, inst := range x.servers {
 		if inst != x.source {
 			x.rejoin(inst)
@@ -305,8 +296,15 @@ func (x *losses) repair() {
 	}
 	all := executedOf(x.t, x.source)
 	for _, inst := range slices.Concat(x.servers, x.readers) { // they may have more rows
-		await(x.t, inst, fmt.Sprintf("SELECT GTID_SUBSET('%s', @@GLOBAL.gtid_executed)", all), "1")
+		awaitAtLeast(x.t, inst, all)
 	}
+}
+
+// isSource asks for a switch to a server. It returns nil if the reply is that the server is the source.
+func (x *losses) isSource(inst *mysqltest.Instance) error {
+	x.t.Helper()
+	out, err := x.c.awaitLeader().run("source", "switch", inst.Name)
+	return wait.That(err != nil && strings.Contains(out, "is the source already"), "switch: %v\n%s", err, out)
 }
 
 // rejoin makes a server a replica, and rebuilds it if necessary. It starts the server again after
@@ -330,24 +328,20 @@ func (x *losses) rejoin(inst *mysqltest.Instance) {
 	})
 	defer supervisor.Wait()
 	defer close(done)
-	for late := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
+	wait.For(x.t, inst.Name+" to rejoin", paced(commandPause, func() error {
 		_ = os.Remove(filepath.Join(x.c.dir, inst.Name+"-surplus.binlog"))
 		out, err := x.c.awaitLeader().run("server", "rejoin", inst.Name, "--rebuild")
-		if err == nil {
-			return
-		}
-		if time.Now().After(late) {
-			x.t.Errorf("%s does not rejoin: %v\n%s", inst.Name, err, out)
-			x.t.FailNow()
-		}
-	}
+		return wait.That(err == nil, "%v\n%s", err, out)
+	}))
 }
+
+// forwarding is the log line with the address of --primary-listen.
+var forwarding = regexp.MustCompile(`msg="forwarding connections of applications .* address=(127\.0\.0\.1:\d+)`)
 
 // primary returns the address on which a node forwards connections to the source.
 func (x *losses) primary(node string) string {
 	log, _ := os.ReadFile(filepath.Join(x.c.dir, node+".log"))
-	found := regexp.MustCompile(`msg="forwarding connections of applications .* address=(127\.0\.0\.1:\d+)`).
-		FindAllSubmatch(log, -1)
+	found := forwarding.FindAllSubmatch(log, -1)
 	if found == nil {
 		return "" // this cannot be dialed
 	}

@@ -25,7 +25,7 @@ func managedPair(t *testing.T, args ...string) (n *node, one, two *mysqltest.Ins
 	manage(t, n, two, secret)
 	execute(t, one, "SET autocommit = 1; CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT); "+
 		"INSERT INTO d.t VALUES (), (), ()")
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 	return n, one, two
 }
 
@@ -47,6 +47,7 @@ func session(t *testing.T, inst *mysqltest.Instance, user string) *mysql.Client 
 // kingbus may end the connection of one application. It may not end that of the other one, but there,
 // commits wait for kingbus.
 func TestSpecXASwitch(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		grants   string
@@ -74,7 +75,7 @@ func TestSpecXASwitch(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			awaitReplica(t, two, executedOf(t, one))
+			awaitCaughtUp(t, two, one)
 			done := make(chan string, 1)
 			go func() {
 				out, err := n.run("source", "switch", "db2")
@@ -101,6 +102,7 @@ func TestSpecXASwitch(t *testing.T) {
 // TestSpecDisabledEvent disables an event on the source. After a switch and after a failover, it must
 // still be disabled, and the other event must be enabled.
 func TestSpecDisabledEvent(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	n, one, two := managedPair(t)
 	execute(t, one, "CREATE USER app IDENTIFIED BY 'x'; GRANT ALL ON d.* TO app; "+
@@ -110,15 +112,12 @@ func TestSpecDisabledEvent(t *testing.T) {
 		execute(t, inst, "SET sql_log_bin = 0; GRANT SET_ANY_DEFINER ON *.* TO manager; "+
 			"SET GLOBAL event_scheduler = ON")
 	}
-	has := func(rep, source *mysqltest.Instance) { // at least this: the event may run at any moment
-		await(t, rep, fmt.Sprintf("SELECT GTID_SUBSET('%s', @@GLOBAL.gtid_executed)", executedOf(t, source)), "1")
-	}
-	has(two, one)
+	awaitAtLeast(t, two, executedOf(t, one)) // the event may run at any moment
 	const enabled = "SELECT COALESCE(GROUP_CONCAT(event_name), '') FROM information_schema.events " +
 		"WHERE status = 'ENABLED'"
 	n.insist("source", "switch", "db2")
 	await(t, two, enabled, "count")
-	has(one, two)
+	awaitAtLeast(t, one, executedOf(t, two))
 	two.Kill()
 	n.insist("source", "failover")
 	await(t, one, enabled, "count")
@@ -128,6 +127,7 @@ func TestSpecDisabledEvent(t *testing.T) {
 // TestSpecMaxExecutionTime switches to a replica that lags for longer than the time limit of both servers
 // for a SELECT.
 func TestSpecMaxExecutionTime(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	n, one, two := managedPair(t, "--max-execution-time=1000", "--autocommit=0", "--sql-mode=NO_BACKSLASH_ESCAPES")
 	s, err := two.Session(t.Context())
@@ -147,6 +147,7 @@ func TestSpecMaxExecutionTime(t *testing.T) {
 // TestSpecNoPersisted adds servers that do not load mysqld-auto.cnf. kingbus refuses a server that would
 // start writable after it was lost.
 func TestSpecNoPersisted(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	ignores := "--persisted-globals-load=OFF"
@@ -169,6 +170,7 @@ func TestSpecNoPersisted(t *testing.T) {
 // TestSpecChannels switches to a server that has a second replication channel, from another source. A
 // switch would delete it.
 func TestSpecChannels(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	n, one, two := managedPair(t)
 	execute(t, two, fmt.Sprintf("CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, "+

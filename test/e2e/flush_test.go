@@ -8,6 +8,7 @@ import (
 // TestFlushOnReplica runs FLUSH PRIVILEGES on a read-only replica, which writes that to its binlog. The
 // replica must still be able to replace a lost source, and the old source must get the statement.
 func TestFlushOnReplica(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	n, one, two := managedPair(t)
 	execute(t, two, "SET GLOBAL super_read_only = ON; FLUSH PRIVILEGES")
@@ -19,5 +20,5 @@ func TestFlushOnReplica(t *testing.T) {
 	execute(t, two, "INSERT INTO d.t VALUES ()")
 	restart(t, one)
 	n.insist("server", "rejoin", "db1")
-	awaitReplica(t, one, executedOf(t, two))
+	awaitCaughtUp(t, one, two)
 }

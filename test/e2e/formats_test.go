@@ -14,6 +14,7 @@ import (
 // TestFromOldSource moves from MySQL 5.6 to 9.7 while no client writes. The new server gets its
 // data from a dump. A replica of kingbus continues in the same binlog.
 func TestFromOldSource(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -69,6 +70,7 @@ func TestFromOldSource(t *testing.T) {
 // TestSourcesDiffer switches between servers whose binlogs differ: with tags in the GTIDs, with
 // compressed transactions, and without checksums.
 func TestSourcesDiffer(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -97,7 +99,7 @@ func TestSourcesDiffer(t *testing.T) {
 		execute(t, inst, sql)
 	}
 	write(one)
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 	execute(t, two, "SET PERSIST super_read_only = ON")
 	for _, to := range []*mysqltest.Instance{two, one, two} {
 		c.awaitLeader().insist("source", "switch", to.Name)

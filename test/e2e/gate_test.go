@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // gate is the only connection from kingbus to a MySQL server. While it is shut, it holds back the
@@ -28,6 +30,7 @@ type gate struct {
 	healed chan struct{}
 }
 
+// newGate starts an open gate in front of an address. It ends with the test.
 func newGate(t *testing.T, behind string) *gate {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -41,6 +44,9 @@ func newGate(t *testing.T, behind string) *gate {
 	t.Cleanup(g.close)
 	return g
 }
+
+// addr returns the address on which the gate listens.
+func (g *gate) addr() string { return g.listener.Addr().String() }
 
 func (g *gate) accept() {
 	for {
@@ -194,7 +200,7 @@ func TestGate(t *testing.T) {
 	g := newGate(t, behind.Addr().String())
 	dial := func() net.Conn {
 		t.Helper()
-		c, err := net.Dial("tcp", g.listener.Addr().String())
+		c, err := net.Dial("tcp", g.addr())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -223,7 +229,7 @@ func TestGate(t *testing.T) {
 	if c, err := behind.Accept(); err == nil {
 		t.Fatalf("the server got a connection from %s", c.RemoteAddr())
 	}
-	_ = behind.(*net.TCPListener).SetDeadline(time.Now().Add(patience))
+	_ = behind.(*net.TCPListener).SetDeadline(time.Now().Add(wait.Limit()))
 	heal()
 	serve()
 	expect(t, second, "hello")

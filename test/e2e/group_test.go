@@ -13,6 +13,7 @@ import (
 // TestGroupReplication has a group of three MySQL servers as the source. When its primary is
 // killed, the group elects another one, and kingbus automatically follows the new primary.
 func TestGroupReplication(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -37,7 +38,7 @@ func TestGroupReplication(t *testing.T) {
 	writes.awaitMore(t)
 	count := writes.stop()
 	t.Logf("writes were refused for %s", writes.refused)
-	awaitReplica(t, replica, executedOf(t, next))
+	awaitCaughtUp(t, replica, next)
 	if diff, err := mysqltest.CompareTables(ctx, next, replica); err != nil || diff != "" {
 		t.Errorf("%s and the replica differ: %s %v", next.Name, diff, err)
 	}
@@ -78,12 +79,7 @@ func startGroup(t *testing.T, dir string) []*mysqltest.Instance {
 		}
 	}
 	createManager(t, members[0])
-	if _, err := members[0].Await(
-		ctx,
-		"SELECT COUNT(*) FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE'",
-		func(rows [][]string) bool { return rows[0][0] == "3" },
-	); err != nil {
-		t.Fatal(err)
-	}
+	await(t, members[0],
+		"SELECT COUNT(*) FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE'", "3")
 	return members
 }

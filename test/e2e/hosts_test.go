@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"kingbus/test/kit/need"
 )
 
 // hosts are machines of a test. Each is a network namespace. Another namespace, the router, connects
@@ -78,22 +80,16 @@ ip -n %[2]s route add default via 198.18.%[4]d.1
 	return h
 }
 
-// needHosts skips the test if this machine cannot have hosts. In CI, the test fails.
+// needHosts declares what a test with hosts needs.
 func needHosts(t *testing.T) {
 	t.Helper()
-	lacks := t.Skipf
-	if os.Getenv("CI") != "" {
-		lacks = t.Fatalf
-	}
+	need.Root(t)
+	need.Program(t, "ip")
+	need.Program(t, "nft")
 	probe := exec.Command("true")
 	probe.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET}
 	if err := probe.Run(); err != nil {
-		lacks("only root can create network namespaces, outside of most containers: %v", err)
-	}
-	for program, of := range map[string]string{"ip": "iproute2", "nft": "nftables"} {
-		if _, err := exec.LookPath(program); err != nil {
-			lacks("install %s: %v", of, err)
-		}
+		need.Lacks(t, fmt.Sprintf("network namespaces, which most containers forbid: %v", err))
 	}
 }
 
@@ -146,6 +142,7 @@ func (h *hosts) cut(ways []way, refuse bool) {
 	h.rules(fmt.Sprintf("%s; add element ip cuts %s { %s }", noCut, set, strings.Join(pairs, ", ")))
 }
 
+// heal ends the cut.
 func (h *hosts) heal() {
 	h.t.Helper()
 	h.rules(noCut)

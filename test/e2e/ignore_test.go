@@ -1,11 +1,11 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestIgnoreServerIDs: a replica ignores the source's own events, but not the events that the
@@ -13,8 +13,8 @@ import (
 // source. The files have different checksums, so the replica needs the format description of each
 // file.
 func TestIgnoreServerIDs(t *testing.T) {
+	declare(t)
 	t.Parallel()
-	ctx := context.Background()
 	off := []string{"--gtid-mode=OFF", "--enforce-gtid-consistency=OFF"}
 	d := newPair(t, off...)
 	d.args, d.how = off, fmt.Sprintf(
@@ -41,18 +41,12 @@ func TestIgnoreServerIDs(t *testing.T) {
 	}
 	foreign(200)
 	for _, rep := range []*mysqltest.Instance{direct, behind} {
-		limit, cancel := context.WithTimeout(ctx, patience)
-		defer cancel()
-		if _, err := rep.Await(
-			limit, "SELECT GROUP_CONCAT(id ORDER BY id) FROM e2e.t",
-			func(rows [][]string) bool { return rows[0][0] == "100,110,120,200" },
-		); err != nil {
-			t.Fatalf("%v; %v", err, threads(t, rep))
-		}
-		eventually(t, rep.Name+" reads the last transaction, which it ignores", func() bool {
+		await(t, rep, "SELECT GROUP_CONCAT(id ORDER BY id) FROM e2e.t", "100,110,120,200")
+		wait.For(t, rep.Name+" to read the last transaction, which it ignores", paced(pollPause, func() error {
 			s := threads(t, rep)
-			return s["Source_Log_File"]+":"+s["Read_Source_Log_Pos"] == endOf(t, d.src)
-		})
+			got, want := s["Source_Log_File"]+":"+s["Read_Source_Log_Pos"], endOf(t, d.src)
+			return wait.That(got == want, "it is at %s, want %s", got, want)
+		}))
 	}
 	want, got := threads(t, direct), threads(t, behind)
 	for _, name := range append([]string{"Source_Log_File", "Read_Source_Log_Pos"}, shown...) {

@@ -15,6 +15,8 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // writers write to the source until stop is called. They continue after a restart of the source.
@@ -32,10 +34,11 @@ func startWriters(t *testing.T, src *mysqltest.Instance, n int) *writers {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &writers{cancel: cancel}
+	w, first := &writers{cancel: cancel}, seed.Of(t)
+	t.Cleanup(w.stop)
 	for i := range n {
 		w.wg.Go(func() {
-			rng := rand.New(rand.NewPCG(uint64(i), 7))
+			rng := rand.New(rand.NewPCG(first, 7<<32+uint64(i)))
 			var s *mysqltest.Session
 			for n := 0; ctx.Err() == nil; n++ {
 				if s == nil {
@@ -95,6 +98,7 @@ func (w *writers) stop() {
 // In the end, the replica has each transaction of the source exactly once, and the files of kingbus
 // are equal to those of the source.
 func TestKill(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	t.Run("gtid", func(t *testing.T) {
 		t.Parallel()
@@ -127,7 +131,7 @@ func kill(t *testing.T, kills int, position string, options ...string) {
 	p.start()
 	p.follow(ctx, rep, position)
 	w := startWriters(t, src, 3)
-	rng := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 1))
+	rng := seed.Rand(t)
 	for i := range kills {
 		p.await("streaming", func(s admin.Status) bool { return s.Source.Connected })
 		time.Sleep(time.Duration(rng.IntN(1500)) * time.Millisecond) // a random moment
@@ -157,10 +161,7 @@ func kill(t *testing.T, kills int, position string, options ...string) {
 // as executed.
 func awaitCommits(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
-	none := func(rows [][]string) bool { return rows[0][0] == "" }
-	if _, err := inst.Await(context.Background(), "SELECT @@GLOBAL.gtid_owned", none); err != nil {
-		t.Fatal(err)
-	}
+	await(t, inst, "SELECT @@GLOBAL.gtid_owned", "")
 }
 
 // awaitWriters waits until the sessions of stopped writers have ended. The last statement of a
@@ -194,7 +195,7 @@ func same(t *testing.T, p *process, src, rep *mysqltest.Instance) {
 		t.Errorf("kingbus has %v, the source %v", s.Stream.Executed, executed)
 	}
 	if n, err := rep.QueryValue(
-		ctx, fmt.Sprintf("SELECT SOURCE_POS_WAIT('%s', %s, %.0f)", end[0][0], end[0][1], patience.Seconds()),
+		ctx, fmt.Sprintf("SELECT SOURCE_POS_WAIT('%s', %s, %.0f)", end[0][0], end[0][1], wait.Limit().Seconds()),
 	); err != nil || n == "NULL" ||
 		n == "-1" {
 		rows, _ := rep.Query(

@@ -1,10 +1,10 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -60,6 +60,7 @@ func watchMemory(pid int) (stop func() int64) {
 // TestLarge sends large transactions through kingbus into a replica. One is larger than the memory
 // that kingbus may use, and another one has an event of 40 MB.
 func TestLarge(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -71,7 +72,7 @@ func TestLarge(t *testing.T) {
 		t,
 		mysqltest.Options{
 			Name: "replica",
-			Args: []string{"--max-allowed-packet=256M", "--replica-max-allowed-packet=1G"},
+			Args: []string{"--max-allowed-packet=256M", "--replica-max-allowed-packet=1G", "--skip-log-bin"},
 		},
 	)
 	p := newProcess(t, dir, "kingbus", src)
@@ -87,19 +88,18 @@ func TestLarge(t *testing.T) {
 	if err := src.Exec(ctx, sql); err != nil {
 		t.Fatal(err)
 	}
-	same(t, p, src, rep)
-	// Read it again from disk: another client starts at the beginning.
-	var out bytes.Buffer
-	if err := p.get("/api/v1/binlogs/"+firstFile(t, src), &out); err != nil {
-		t.Error(err)
-	}
+	same(t, p, src, rep) // it reads the binlog again from disk, as another client that starts at the beginning
 	peak := stop()
-	t.Logf("%d MB of binlog, %d MB of anonymous memory at the peak", out.Len()>>20, peak>>20)
+	file, err := os.Stat(filepath.Join(src.DataDir, firstFile(t, src)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%d MB of binlog, %d MB of anonymous memory at the peak", file.Size()>>20, peak>>20)
 	if peak > maxAnonymous {
 		t.Errorf("kingbus took %d MB of anonymous memory, more than %d", peak>>20, maxAnonymous>>20)
 	}
-	if out.Len() < maxAnonymous*3/2 {
-		t.Errorf("the binlog has %d MB only: the test is too small", out.Len()>>20)
+	if file.Size() < maxAnonymous*3/2 {
+		t.Errorf("the binlog has %d MB only: the test is too small", file.Size()>>20)
 	}
 	p.stop()
 }

@@ -13,12 +13,16 @@ import (
 	"time"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // ledger writes numbered transactions. It remembers their contents, and which of them the source
 // has confirmed. The table has no unique key, so a row that is replicated twice is visible twice.
 // Each writer also counts its transactions in a row of another table.
 type ledger struct {
+	seed   uint64
+	test   context.Context // ends before the cleanup of the test
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
@@ -53,7 +57,7 @@ func startLedger(t *testing.T, src *mysqltest.Instance, writers int) *ledger {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &ledger{cancel: cancel, written: map[int]entry{}, acked: map[int]bool{}}
+	l := &ledger{seed: seed.Of(t), test: t.Context(), cancel: cancel, written: map[int]entry{}, acked: map[int]bool{}}
 	for i := range writers {
 		l.wg.Go(func() { l.write(ctx, src, i) })
 	}
@@ -62,11 +66,11 @@ func startLedger(t *testing.T, src *mysqltest.Instance, writers int) *ledger {
 }
 
 func (l *ledger) write(ctx context.Context, src *mysqltest.Instance, writer int) {
-	rng := rand.New(rand.NewPCG(uint64(writer), 11))
+	rng := rand.New(rand.NewPCG(l.seed, 11<<32+uint64(writer)))
 	// The last statement gets some time, so that it does not commit during the final checks.
-	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	late, cancel := context.WithCancel(l.test)
 	defer cancel()
-	context.AfterFunc(ctx, func() { time.AfterFunc(10*time.Second, cancel) })
+	context.AfterFunc(ctx, func() { time.AfterFunc(wait.Limit(), cancel) })
 	var s *mysqltest.Session
 	for n := 1; ctx.Err() == nil; n++ {
 		if s == nil {
@@ -145,6 +149,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
+// stop ends the writers, and waits for their last transactions.
 func (l *ledger) stop() {
 	l.cancel()
 	l.wg.Wait()
@@ -201,4 +206,13 @@ func (l *ledger) check(t *testing.T, inst *mysqltest.Instance) {
 		"%s: %d transactions, of which %d were acknowledged to writers; wrong: %d", inst.Name, len(rows),
 		len(l.acked), wrong,
 	)
+}
+
+// awaitConfirmed waits until the source has confirmed at least a number of transactions.
+func (l *ledger) awaitConfirmed(t *testing.T, least int) {
+	t.Helper()
+	wait.For(t, "confirmed transactions", func() error {
+		got := l.confirmed()
+		return wait.That(got >= least, "%d are confirmed, want %d", got, least)
+	})
 }

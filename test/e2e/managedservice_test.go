@@ -31,6 +31,7 @@ const rdsGrants = `SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, PROCESS
 // all that RDS grants. On the other one, it may only replicate. The service replaces the server
 // behind the same address, and later promotes a server with another address.
 func TestManagedService(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx, dir := t.Context(), evidence(t)
 	names := []string{"--log-bin=mysql-bin-changelog", "--performance-schema=OFF"}
@@ -66,8 +67,7 @@ func TestManagedService(t *testing.T) {
 	// A blue/green upgrade.
 	c.awaitLeader()
 	promoteDirectly(t, green, blue)
-	to := green.Addr()
-	address.to.Store(&to)
+	address.redirect(green.Addr())
 	blue.SetArgs(append(names, "--super-read-only=ON")...)
 	if err := blue.Restart(ctx); err != nil { // the service ends all connections
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestManagedService(t *testing.T) {
 
 	count := writes.stop()
 	service.stop()
-	awaitReplica(t, replica, executedOf(t, blue))
+	awaitCaughtUp(t, replica, blue)
 	if diff, err := mysqltest.CompareTables(ctx, blue, replica); err != nil || diff != "" {
 		t.Errorf("the source and the replica differ: %s %v", diff, err)
 	}
@@ -146,7 +146,7 @@ func replicateDirectly(t *testing.T, replica, source *mysqltest.Instance) {
 func promoteDirectly(t *testing.T, replica, source *mysqltest.Instance) {
 	t.Helper()
 	execute(t, source, "SET GLOBAL super_read_only = ON")
-	awaitReplica(t, replica, executedOf(t, source))
+	awaitCaughtUp(t, replica, source)
 	execute(t, replica, "STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
 }
 

@@ -14,6 +14,7 @@ import (
 // acknowledgements: with one writer, while the replicas hang, and after that. In the end, files and
 // tables are equal.
 func TestMariaDB(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
@@ -91,13 +92,7 @@ func testMariaDB(t *testing.T, flavour mysqltest.Flavour) {
 	if err := under.Exec(ctx, "START SLAVE"); err != nil {
 		t.Fatal(err)
 	}
-	limit, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if _, err := under.Await(
-		limit, "SELECT COUNT(*) FROM d.t", func(rows [][]string) bool { return rows[0][0] == "58" },
-	); err != nil {
-		t.Fatal(err)
-	}
+	await(t, under, "SELECT COUNT(*) FROM d.t", "58")
 	if diff, err := mysqltest.CompareTables(ctx, src, under); err != nil || diff != "" {
 		t.Errorf("source and replica differ: %s %v", diff, err)
 	}

@@ -11,6 +11,7 @@ import (
 // TestMariaSwitchBack switches to a replica whose binlog has a statement of its own that changes no data, such as
 // FLUSH PRIVILEGES, and back. Nobody writes in between.
 func TestMariaSwitchBack(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	x := &losses{t: t, gates: map[*mysqltest.Instance]*gate{}}

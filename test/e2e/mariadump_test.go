@@ -17,6 +17,7 @@ import (
 // without a lock. The dump has a GTID position. A replica that begins there follows kingbus, and ends with
 // the source's data. kingbus has followed another server before, so its files differ from those of the source.
 func TestMariaDumpThroughKingbus(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
@@ -66,7 +67,7 @@ func TestMariaDumpThroughKingbus(t *testing.T) {
 				before := flushes()
 				var dump, problems bytes.Buffer
 				cmd.Stdout, cmd.Stderr = &dump, &problems
-				if err := cmd.Run(); err != nil || problems.Len() > 0 {
+				if err := writers.hurry(cmd.Run); err != nil || problems.Len() > 0 {
 					t.Fatalf("mariadb-dump %s: %v: %s", mode, err, &problems)
 				}
 				if locked := flushes() != before; locked != (mode == "--lock-all-tables") {

@@ -2,9 +2,9 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +14,8 @@ import (
 	"kingbus/internal/managed"
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 var mariaKills = flag.Int("maria-kills", 3, "how often TestMariaFailovers kills the source")
@@ -22,6 +24,7 @@ var mariaKills = flag.Int("maria-kills", 3, "how often TestMariaFailovers kills 
 // server replaces it: the first time automatically, and then by command. Every confirmed commit must be there
 // exactly once. The old source becomes a replica again. At the end, the source is switched twice.
 func TestMariaFailovers(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	x := &losses{t: t, gates: map[*mysqltest.Instance]*gate{}}
@@ -56,9 +59,9 @@ func TestMariaFailovers(t *testing.T) {
 	x.c.awaitOnLeader("the source to be safe", func(s admin.Status) bool {
 		return s.Source.SemiSync.State == semisync.StateWaiting && len(s.Source.SemiSync.Risks) == 0
 	})
-	book := startBook(t, x)
+	book, r := startBook(t, x), seed.Rand(t)
 	for round := range *mariaKills {
-		pause(t.Context(), time.Duration(200+rand.IntN(800))*time.Millisecond)
+		pause(t.Context(), time.Duration(200+r.IntN(800))*time.Millisecond)
 		x.replaceMaria(round)
 		book.awaitNext()
 		book.check(x.source, false)
@@ -143,8 +146,8 @@ func (x *losses) awaitMaria(inst *mysqltest.Instance) {
 	if err != nil {
 		x.t.Fatal(err)
 	}
-	eventually(x.t, inst.Name+" has "+position, func() bool { // kingbus may end the connection
+	wait.For(x.t, inst.Name+" to have "+position, func() error { // kingbus may end the connection
 		late, err := inst.QueryValue(x.t.Context(), "SELECT MASTER_GTID_WAIT('"+position+"', 1)")
-		return err == nil && late == "0"
+		return cmp.Or(err, wait.That(late == "0", "MASTER_GTID_WAIT returns %s", late))
 	})
 }

@@ -3,19 +3,21 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // TestMariaReplicas: MariaDB replicas with parallel appliers follow a cluster by GTID, while writers write.
 // Nodes are killed, leaders too, and the replicas restart and move to other nodes. In the end, they have the
 // source's tables and GTID position.
 func TestMariaReplicas(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -39,7 +41,7 @@ func TestMariaReplicas(t *testing.T) {
 		c.nodes[c.names[i]].followMaria(ctx, rep)
 	}
 	w := startWriters(t, src, 3)
-	rng := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 1))
+	rng := seed.Rand(t)
 	for round := range 9 {
 		pause(ctx, between(rng, 0, 2*time.Second)) // a random moment
 		n := c.nodes[c.names[rng.IntN(len(c.names))]]
@@ -100,7 +102,8 @@ func awaitPosition(t *testing.T, src, rep *mysqltest.Instance) {
 		}
 		return at
 	}
-	eventually(t, rep.Name+" has the position of the source", func() bool {
-		return position(rep, "gtid_slave_pos").Equal(position(src, "gtid_binlog_pos"))
-	})
+	wait.For(t, rep.Name+" to have the position of the source", paced(pollPause, func() error {
+		got, want := position(rep, "gtid_slave_pos"), position(src, "gtid_binlog_pos")
+		return wait.That(got.Equal(want), "it is at %v, the source at %v", got, want)
+	}))
 }

@@ -11,11 +11,13 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/keys"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestMariaDBVerifies connects MariaDB 11.8 as docs/move-replica.md says. Since version 11.4, MariaDB
 // verifies the certificate of a source, except that of 127.0.0.1.
 func TestMariaDBVerifies(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source", Flavour: mysqltest.MariaDB118})
@@ -41,13 +43,13 @@ func TestMariaDBVerifies(t *testing.T) {
 			"MASTER_LOG_FILE='binlog.000001', MASTER_LOG_POS=4%s; START SLAVE", port, password, c.how))
 		const running, errno = 10, 34 // columns of SHOW SLAVE STATUS
 		var got []string
-		eventually(t, "an answer to the replica", func() bool {
+		wait.For(t, "an answer to the replica", func() error {
 			rows, err := replica.Query(t.Context(), "SHOW SLAVE STATUS")
 			if err != nil {
 				t.Fatal(err)
 			}
 			got = rows[0]
-			return got[running] == "Yes" || got[errno] != "0"
+			return wait.That(got[running] == "Yes" || got[errno] != "0", "its status is %q", got)
 		})
 		if got[errno] != c.errno {
 			t.Errorf("with %q: error %s, want %s: %s", c.how, got[errno], c.errno, got[errno+1])

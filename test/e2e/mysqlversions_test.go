@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestNewMySQL moves a source and its replica from MySQL 8.0 to 8.4, as docs/mysql-8.4.md says: first the
@@ -19,6 +21,7 @@ import (
 // and a CDC client reads all the time. In the end, both servers and the client have every confirmed
 // row once.
 func TestNewMySQL(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx, dir := t.Context(), evidence(t)
 	options := func(name string) mysqltest.Options {
@@ -40,10 +43,10 @@ func TestNewMySQL(t *testing.T) {
 	execute(t, db1, "CREATE DATABASE d; CREATE TABLE d.t (id INT)")
 	c.follow(ctx, db2, "n1")
 	execute(t, db2, "SET PERSIST super_read_only = ON")
-	awaitReplica(t, db2, executedOf(t, db1))
+	awaitCaughtUp(t, db2, db1)
 	received := readRows(t, n)
-	writes, writing := newBook(t, nil)
-	writes.group.Go(func() { writes.write(writing, func() string { return applications }) })
+	writes := newBook(t)
+	writes.startApplication(func() string { return applications })
 	writes.awaitNext()
 
 	execute(t, db1, "CREATE USER old IDENTIFIED WITH mysql_native_password BY 'old'; "+
@@ -54,7 +57,7 @@ func TestNewMySQL(t *testing.T) {
 	execute(t, db1, "ALTER USER old IDENTIFIED WITH caching_sha2_password BY 'old'; "+
 		"SET sql_log_bin = 0; UNINSTALL PLUGIN rpl_semi_sync_slave")
 	// The application goes on writing, so db2 may never have exactly this set.
-	await(t, db2, "SELECT GTID_SUBSET('"+executedOf(t, db1).Line()+"', @@GLOBAL.gtid_executed)", "1")
+	awaitAtLeast(t, db2, executedOf(t, db1))
 
 	db2 = upgradeMySQL(t, db2, mysqltest.MySQL84)
 	wants(t, n.insist("server", "list", "--upgrade"), "db1: no setting, account or plugin", "db2: no setting")
@@ -84,7 +87,7 @@ func TestNewMySQL(t *testing.T) {
 	t.Logf("writes were refused for %s at most", writes.longest())
 	checkReceived(t, received, db1) // it commits one more transaction
 	for _, inst := range []*mysqltest.Instance{db1, db2} {
-		awaitReplica(t, inst, executedOf(t, db1))
+		awaitCaughtUp(t, inst, db1)
 		writes.check(inst, true)
 	}
 	if diff, err := mysqltest.CompareTables(ctx, db1, db2); err != nil || diff != "" {
@@ -123,10 +126,11 @@ func checkReceived(t *testing.T, file string, inst *mysqltest.Instance) {
 	t.Helper()
 	execute(t, inst, "CREATE DATABASE the_end")
 	var out []byte
-	eventually(t, "the end of the binlog at the client", func() bool {
-		out, _ = os.ReadFile(file) // the next try shows whether the error lasts
-		return bytes.Contains(out, []byte("the_end")) || bytes.Contains(out, []byte("ERROR"))
-	})
+	wait.For(t, "the end of the binlog at the client", paced(pollPause, func() (err error) {
+		out, err = os.ReadFile(file)
+		ended := bytes.Contains(out, []byte("the_end")) || bytes.Contains(out, []byte("ERROR"))
+		return cmp.Or(err, wait.That(ended, "its output ends with %q", out[max(0, len(out)-300):]))
+	}))
 	var got, want []string
 	for line := range strings.Lines(string(out)) {
 		if id, ok := strings.CutPrefix(line, "###   @1="); ok {

@@ -27,6 +27,7 @@ type network struct {
 // how describes in which way a direction is cut.
 type how int
 
+// The ways to cut a direction, from the mildest to the worst.
 const (
 	whole  how = iota
 	stall      // bytes arrive when the cut is healed, like packets that TCP sends again

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"testing"
-	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/gtid"
@@ -16,6 +15,7 @@ import (
 // Then the leader and the new source are killed under writes, too. The transactions have two domains. A
 // replica of kingbus stays connected. In the end it has every confirmed transaction, each of them once.
 func TestNewMariaSource(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
@@ -43,21 +43,21 @@ func testNewMariaSource(t *testing.T, flavour mysqltest.Flavour) {
 		"CREATE TABLE other.t (a INT AUTO_INCREMENT PRIMARY KEY, b TEXT)")
 
 	l := startLedger(t, first, 2)
-	stop := writeDomain(first)
+	stop := writeDomain(t.Context(), first)
 	awaitRows(t, first, 100)
 	first.Kill()
 	l.stop()
 	stop()
 	n1 := c.nodes["n1"]
 	n1.insist("source", "stop") // then n1 has the last transactions of the lost source
-	c.awaitDomains(second)
+	awaitDomains(c, second)
 	execute(t, second, "STOP SLAVE; RESET SLAVE ALL; SET GLOBAL rpl_semi_sync_master_enabled = ON")
 	n1.insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",
 		"--password-file", passwordFile(t, dir))
 	n1.insist("source", "start")
 
 	l.continueAt(t, second, 10, 2)
-	stop = writeDomain(second)
+	stop = writeDomain(t.Context(), second)
 	more := func(n int) { t.Helper(); awaitMore(t, second, n) }
 	more(100)
 	leader := c.awaitLeader()
@@ -73,8 +73,8 @@ func testNewMariaSource(t *testing.T, flavour mysqltest.Flavour) {
 	l.stop()
 	stop()
 	execute(t, second, "FLUSH BINARY LOGS; INSERT INTO other.t (b) VALUES ('the last one')")
-	c.awaitDomains(second)
-	c.awaitDomains(replica)
+	awaitDomains(c, second)
+	awaitDomains(c, replica)
 	sameTables(t, second, replica)
 	l.check(t, replica)
 	if out, err := c.awaitLeader().awaitPeers().run("verify"); err != nil {
@@ -84,8 +84,8 @@ func testNewMariaSource(t *testing.T, flavour mysqltest.Flavour) {
 }
 
 // writeDomain writes transactions of the domain 1 until the returned function is called.
-func writeDomain(inst *mysqltest.Instance) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
+func writeDomain(ctx context.Context, inst *mysqltest.Instance) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -101,7 +101,7 @@ func writeDomain(inst *mysqltest.Instance) (stop func()) {
 }
 
 // awaitDomains waits until every node and a MariaDB server have the same transactions.
-func (c *cluster) awaitDomains(inst *mysqltest.Instance) {
+func awaitDomains(c *cluster, inst *mysqltest.Instance) {
 	c.t.Helper()
 	for _, name := range c.names {
 		c.nodes[name].await("the transactions of "+inst.Name+" in "+name, func(s admin.Status) bool {
@@ -130,22 +130,9 @@ func (l *ledger) continueAt(t *testing.T, inst *mysqltest.Instance, from, writer
 // awaitMore waits until a server has n more transactions.
 func awaitMore(t *testing.T, inst *mysqltest.Instance, n int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	const count = "SELECT COUNT(DISTINCT id) FROM book.tx"
-	var from int
-	for {
-		text, err := inst.QueryValue(ctx, count)
-		now, _ := strconv.Atoi(text)
-		if err == nil && from == 0 {
-			from = now
-		}
-		if err == nil && now >= from+n {
-			return
-		}
-		if ctx.Err() != nil {
-			t.Fatalf("no %d more transactions at %s: %v", n, inst.Name, err)
-		}
-		pause(ctx, 100*time.Millisecond)
+	from, err := inst.QueryValue(t.Context(), "SELECT COUNT(DISTINCT id) FROM book.tx")
+	if err != nil {
+		t.Fatal(err)
 	}
+	await(t, inst, fmt.Sprintf("SELECT COUNT(DISTINCT id) >= %s + %d FROM book.tx", from, n), "1")
 }

@@ -16,6 +16,7 @@ import (
 // GTID, one by file and position. Both continue over the same connection. The new source has
 // transactions of its own among those that kingbus already has, and its files have other names.
 func TestNewSource(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -80,7 +81,7 @@ func TestNewSource(t *testing.T) {
 // two servers gets transactions that the other one lacks.
 func diverge(t *testing.T, first, second *mysqltest.Instance) {
 	t.Helper()
-	awaitReplica(t, second, executedOf(t, first))
+	awaitCaughtUp(t, second, first)
 	execute(t, second, "STOP REPLICA")
 	execute(t, first, "CREATE TABLE book.late (a INT PRIMARY KEY); INSERT INTO book.late VALUES (1), (2)")
 	execute(t, first, "FLUSH BINARY LOGS; INSERT INTO book.late VALUES (3)")
@@ -99,7 +100,7 @@ func replaceSource(t *testing.T, c *cluster, first, second *mysqltest.Instance) 
 	leader.insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",
 		"--password-file", passwordFile(t, c.dir))
 	leader.insist("source", "start")
-	leader.await("the refusal", func(s admin.Status) bool {
+	c.watchLeader(leader, "the refusal", func(s admin.Status) bool {
 		return strings.Contains(s.Source.Error, "lacks transactions that kingbus has: "+lacking.String())
 	})
 	execute(t, second, "START REPLICA")
@@ -117,6 +118,7 @@ func (c *cluster) awaitExecuted(all gtid.Set) {
 	}
 }
 
+// execute runs statements on a server as root, and fails the test if one of them fails.
 func execute(t *testing.T, inst *mysqltest.Instance, sql string) {
 	t.Helper()
 	if err := inst.Exec(t.Context(), sql); err != nil {
@@ -140,15 +142,20 @@ func endOf(t *testing.T, inst *mysqltest.Instance) string {
 	return rows[0][0] + ":" + rows[0][1]
 }
 
+// executedOf returns the executed GTIDs of a server.
 func executedOf(t *testing.T, inst *mysqltest.Instance) gtid.Set {
 	t.Helper()
-	rows, err := inst.Query(context.Background(), "SELECT @@GLOBAL.gtid_executed")
-	if err != nil {
-		t.Fatal(err)
-	}
-	set, err := gtid.ParseSet(rows[0][0])
+	set, err := readExecuted(context.Background(), inst)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return set
+}
+
+func readExecuted(ctx context.Context, inst *mysqltest.Instance) (gtid.Set, error) {
+	text, err := inst.QueryValue(ctx, "SELECT @@GLOBAL.gtid_executed")
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	return gtid.ParseSet(text)
 }

@@ -21,18 +21,19 @@ import (
 // TestLeaderStops: when the leader is stopped, another node becomes the leader without an election.
 // The election timeout is much longer than this takes.
 func TestLeaderStops(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source"})
-	const wait = 100 * time.Second
+	const timeout = 100 * time.Second
 	c := newCluster(
 		t,
 		dir,
 		src,
 		1,
 		"--election-timeout",
-		wait.String(),
+		timeout.String(),
 	) // start it alone, because the members of a list begin with an election
 	c.add("n2", c.nodes["n1"])
 	c.add("n3", c.nodes["n2"])
@@ -46,11 +47,11 @@ func TestLeaderStops(t *testing.T) {
 		old.stop()
 		stopped := time.Since(began)
 		leader := c.awaitLeader()
-		if took := time.Since(began); took > wait/2 {
+		if took := time.Since(began); took > timeout/2 {
 			t.Errorf("%s leads %v after %s was stopped: was there an election?", leader.name, took, old.name)
 		}
 		t.Logf("%s stopped within %v; %s leads and follows the source %v after SIGTERM, with an election timeout of %v",
-			old.name, stopped.Round(time.Millisecond), leader.name, time.Since(began).Round(time.Millisecond), wait)
+			old.name, stopped.Round(time.Millisecond), leader.name, time.Since(began).Round(time.Millisecond), timeout)
 		if err := src.Exec(ctx, fmt.Sprintf("INSERT INTO e2e.t VALUES (%d)", round)); err != nil {
 			t.Fatal(err)
 		}
@@ -62,6 +63,7 @@ func TestLeaderStops(t *testing.T) {
 // TestReplicaMoves moves a replica from one node to another while writers write. The replica
 // continues without a gap, by position and with GTIDs.
 func TestReplicaMoves(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -100,21 +102,7 @@ func TestReplicaMoves(t *testing.T) {
 // awaitRows waits until a replica has a number of the ledger's transactions.
 func awaitRows(t *testing.T, rep *mysqltest.Instance, least int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	// Before the table is replicated, there is no row in tables.
-	if _, err := rep.Await(
-		ctx, "SELECT 1 FROM information_schema.tables WHERE table_schema = 'book' AND table_name = 'tx'",
-		func(rows [][]string) bool { return len(rows) == 1 },
-	); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := rep.Await(ctx, "SELECT COUNT(*) FROM book.tx", func(rows [][]string) bool {
-		n, _ := strconv.Atoi(rows[0][0])
-		return n >= least
-	}); err != nil {
-		t.Fatal(err)
-	}
+	await(t, rep, fmt.Sprintf("SELECT COUNT(*) >= %d FROM book.tx", least), "1")
 }
 
 // applied returns up to which position a replica has applied the binlog, as values for CHANGE
@@ -135,6 +123,7 @@ func applied(t *testing.T, rep *mysqltest.Instance) string {
 // TestMajorityLost: a node without a majority serves all committed transactions to new clients, and
 // reports that it is stale. When the others are back, it continues.
 func TestMajorityLost(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -192,6 +181,7 @@ func TestMajorityLost(t *testing.T) {
 // TestOneMoreOneLess adds a fourth node while writers write, and then removes the first one. The
 // first one may be the leader. Its process ends by itself.
 func TestOneMoreOneLess(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{"--max-binlog-size=1M"}})
@@ -201,6 +191,7 @@ func TestOneMoreOneLess(t *testing.T) {
 	c.add("n4", c.nodes["n2"])
 	first := c.nodes["n1"]
 	t.Logf("%s is the leader, n1 is removed", c.awaitLeader().name)
+	first.expectEnd()
 	t.Log(c.nodes["n3"].insist("node", "remove", "n1"))
 	const refused = 6 // the exit code, see cmd/kingbus
 	var exit *exec.ExitError

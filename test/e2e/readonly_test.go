@@ -11,6 +11,7 @@ import (
 // TestStartsReadOnly restarts the source, which kingbus then makes writable again. After a
 // failover, the old source comes back while kingbus cannot reach it. It must not accept writes.
 func TestStartsReadOnly(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -37,7 +38,7 @@ func TestStartsReadOnly(t *testing.T) {
 		t.Error("kingbus has overruled an operator")
 	}
 	execute(t, one, "SET GLOBAL read_only = OFF; INSERT INTO d.t VALUES ()")
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 
 	one.Kill()
 	n.insist("source", "failover")
@@ -54,12 +55,13 @@ func TestStartsReadOnly(t *testing.T) {
 	}
 	awaitWritable(t, two)
 	execute(t, two, "INSERT INTO d.t VALUES ()")
-	awaitReplica(t, one, executedOf(t, two))
+	awaitCaughtUp(t, one, two)
 
 	n.insist("server", "remove", "db2")
 	awaitPersisted(t, two, "0")
 }
 
+// restart starts a server if it does not run.
 func restart(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
 	if err := inst.Start(t.Context()); err != nil {
@@ -89,15 +91,4 @@ func awaitPersisted(t *testing.T, inst *mysqltest.Instance, count string) {
 	t.Helper()
 	await(t, inst, "SELECT COUNT(*) FROM performance_schema.persisted_variables "+
 		"WHERE variable_name IN ('read_only', 'super_read_only') AND variable_value = 'ON'", count)
-}
-
-// await waits until a query returns one value.
-func await(t *testing.T, inst *mysqltest.Instance, sql, want string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	_, err := inst.Await(ctx, sql, func(rows [][]string) bool { return rows[0][0] == want })
-	if err != nil {
-		t.Fatalf("%s: %s is not %s: %v", inst.Name, sql, want, err)
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 var updateReadOnly = flag.Bool("update-read-only", false,
@@ -67,6 +68,7 @@ var readOnlyStatements = []string{
 // commit a transaction there with the table in testdata/read-only.md. A switch must not lose these
 // transactions.
 func TestReadOnlyStatements(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	const file = "testdata/read-only.md"
 	inst := mysqltest.Start(t, mysqltest.Options{})
@@ -97,7 +99,7 @@ func TestReadOnlyStatements(t *testing.T) {
 // onReadOnly returns whether a statement commits a transaction, or its error, or "-" for neither.
 func onReadOnly(t *testing.T, inst *mysqltest.Instance, sql string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 	defer cancel()
 	before := executedOf(t, inst)
 	err := inst.Exec(ctx, sql)

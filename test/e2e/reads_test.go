@@ -42,6 +42,7 @@ func readsAccounts(t *testing.T, dir string, src *mysqltest.Instance, grants ...
 // TestDumpThroughKingbus: mysqldump copies a database through kingbus while others write. A replica
 // is created from the dump, follows kingbus, and ends with the source's data.
 func TestDumpThroughKingbus(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source"})
@@ -67,7 +68,7 @@ func TestDumpThroughKingbus(t *testing.T) {
 		cmd := tool(src.Server, p.mysqlPort, "mysqldump", append(args, "--no-tablespaces", "--databases", "diary")...)
 		var problems bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &dump, &problems
-		if err := cmd.Run(); err != nil {
+		if err := writers.hurry(cmd.Run); err != nil {
 			t.Fatalf("mysqldump %v: %v: %s", args, err, &problems)
 		}
 	}

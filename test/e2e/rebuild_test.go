@@ -11,12 +11,16 @@ import (
 	"time"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // TestRebuild rebuilds an old source that has transactions which kingbus never received. kingbus
 // saves them, and replaces the data of the server with a copy of another one. No supervisor
 // restarts db1, so the test starts it.
 func TestRebuild(t *testing.T) {
+	need.EachVersion(t)
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -31,7 +35,7 @@ func TestRebuild(t *testing.T) {
 	manage(t, n, one, secret)
 	manage(t, n, two, secret)
 	execute(t, one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT); INSERT INTO d.t VALUES ()")
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 
 	rebuild := func(old, source *mysqltest.Instance) (string, error) {
 		old.Kill()
@@ -51,15 +55,15 @@ func TestRebuild(t *testing.T) {
 	if out, err := rebuild(one, two); err != nil {
 		t.Fatalf("rebuild without a supervisor: %v\n%s", err, out)
 	}
-	awaitReplica(t, one, executedOf(t, two))
+	awaitCaughtUp(t, one, two)
 	sameTables(t, two, one)
 
 	execute(t, two, "DELETE FROM d.t WHERE a > 1")
-	awaitReplica(t, one, executedOf(t, two))
+	awaitCaughtUp(t, one, two)
 	if out, err := rebuild(two, one); err != nil {
 		t.Fatalf("rebuild with a supervisor: %v\n%s", err, out)
 	}
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 	sameTables(t, one, two)
 	for _, name := range []string{"db1", "db2"} {
 		if saved := transactionsIn(t, one, filepath.Join(dir, name+"-surplus.binlog")); saved.Count() != 1 {
@@ -79,6 +83,7 @@ func writeInVain(t *testing.T, inst *mysqltest.Instance) (stop func()) {
 			if commits(inst, 3*time.Second) {
 				t.Errorf("%s has confirmed a commit while its data are being replaced", inst.Name)
 			}
+			pause(ctx, 5*time.Millisecond)
 		}
 	})
 	return func() {
@@ -87,6 +92,7 @@ func writeInVain(t *testing.T, inst *mysqltest.Instance) (stop func()) {
 	}
 }
 
+// sameTables compares the tables of two servers.
 func sameTables(t *testing.T, a, b *mysqltest.Instance) {
 	t.Helper()
 	if diff, err := mysqltest.CompareTables(t.Context(), a, b); err != nil || diff != "" {
@@ -95,12 +101,14 @@ func sameTables(t *testing.T, a, b *mysqltest.Instance) {
 }
 
 // startAgain starts a server once it has ended by itself.
-func startAgain(t *testing.T, inst *mysqltest.Instance) (wait func()) {
+func startAgain(t *testing.T, inst *mysqltest.Instance) (join func()) {
 	t.Helper()
 	var group sync.WaitGroup
 	group.Go(func() {
-		for late := time.Now().Add(patience); inst.Running() && time.Now().Before(late); {
-			time.Sleep(10 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
+		defer cancel()
+		if err := wait.Until(ctx, func() error { return wait.That(!inst.Running(), "it still runs") }); err != nil {
+			t.Errorf("waiting for %s to end: %v", inst.Name, err)
 		}
 		if err := inst.Start(context.Background()); err != nil {
 			t.Errorf("start %s again: %v", inst.Name, err)

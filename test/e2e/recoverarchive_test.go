@@ -15,6 +15,7 @@ import (
 // TestRecoverFromArchive loses the only node. A new one begins with the archive, which has the binlog
 // and the settings. It gets the last transactions from the source, and a replica continues with it.
 func TestRecoverFromArchive(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := t.Context()
 	dir := evidence(t)
@@ -43,7 +44,7 @@ func TestRecoverFromArchive(t *testing.T) {
 			"SOURCE_RETRY_COUNT=100000; START REPLICA", p.mysqlPort, password))
 	}
 	follow(replica)
-	awaitReplica(t, replica, executedOf(t, src))
+	awaitCaughtUp(t, replica, src)
 	all := executedOf(t, src)
 	p.await("the archive has everything", func(s admin.Status) bool {
 		return s.Stream.Executed.Equal(all) && s.Archive != nil && s.Archive.Files > 0 && s.Archive.BehindBytes == 0 &&
@@ -76,11 +77,11 @@ func TestRecoverFromArchive(t *testing.T) {
 			s.Cluster.ID != was.Cluster.ID
 	})
 	execute(t, src, "FLUSH BINARY LOGS; INSERT INTO d.t VALUES ()")
-	awaitReplica(t, replica, executedOf(t, src))
+	awaitCaughtUp(t, replica, src)
 	sameTables(t, src, replica)
 	fresh := mysqltest.Start(t, mysqltest.Options{Name: "fresh"})
 	follow(fresh)
-	awaitReplica(t, fresh, executedOf(t, src))
+	awaitCaughtUp(t, fresh, src)
 	sameTables(t, src, fresh)
 	p.await("the new cluster archives its binlog", func(s admin.Status) bool {
 		return s.Archive != nil && s.Archive.Error == "" && s.Archive.BehindBytes == 0 && s.Archive.MissingFiles == 0 &&

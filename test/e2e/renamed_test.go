@@ -13,6 +13,7 @@ import (
 // source is reset, and gets its gtid_purged back. Replicas of kingbus continue, one by GTID and one by
 // file and position.
 func TestRenamedFiles(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	d := newPair(t)
@@ -27,7 +28,7 @@ func TestRenamedFiles(t *testing.T) {
 		execute(t, d.src, fmt.Sprintf("INSERT INTO e2e.t (b) VALUES ('%s'), (REPEAT('x', 300000)); FLUSH BINARY LOGS;"+
 			" INSERT INTO e2e.t (b) VALUES ('%s, in the next file')", what, what))
 		for _, rep := range []*mysqltest.Instance{byGTID, byPosition} {
-			awaitReplica(t, rep, executedOf(t, d.src))
+			awaitCaughtUp(t, rep, d.src)
 			if diff, err := mysqltest.CompareTables(ctx, d.src, rep); err != nil || diff != "" {
 				t.Errorf("%s: the source and %s differ: %s %v", what, rep.Name, diff, err)
 			}

@@ -17,6 +17,8 @@ import (
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 var (
@@ -35,6 +37,7 @@ type moment struct {
 // copy. By then, most of the binlog is only in the archive. Some restores are interrupted, or lose the node
 // that does them, and continue on another node.
 func TestRestore(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	options := func(name string) mysqltest.Options {
@@ -58,11 +61,11 @@ func TestRestore(t *testing.T) {
 	before := executedOf(t, one)
 	execute(t, one, "INSERT INTO d.kept VALUES (0)")
 	gap := executedOf(t, one).Subtract(before)
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 	execute(t, two, "SET PERSIST super_read_only = ON")
 	old := backupOf(t, one)
 
-	h := startHistory(t, one, two)
+	h, r := startHistory(t, one, two), seed.Rand(t)
 	var moments []moment
 	servers := []*mysqltest.Instance{one, two}
 	each := max(1, (*restoreMoments+*restoreSwitches)/(*restoreSwitches+1))
@@ -72,27 +75,27 @@ func TestRestore(t *testing.T) {
 		}
 		h.temporary(t, servers[i%2], func() { moments = append(moments, h.copy(t, servers[i%2])) })
 		if i < *restoreSwitches {
-			c.switchSource(servers[(i+1)%2], i%4 == 3)
+			c.switchSource(r, servers[(i+1)%2], i%4 == 3)
 		}
 	}
 	h.more(t)
 	h.stop()
-	c.onlyArchive(servers[*restoreSwitches%2])
+	onlyArchive(c, servers[*restoreSwitches%2])
 
 	restored := mysqltest.Start(t, mysqltest.Options{Name: "restored", Args: []string{"--event-scheduler=ON"}})
 	names := []string{"n1", "n2", "n3"}
 	args := []string{"--server", restored.Addr(), "--user", "restorer", "--password-file", secret}
-	for i, j := range rand.Perm(len(moments)) {
+	for i, j := range r.Perm(len(moments)) {
 		load(t, restored, old, gap, i%2 == 1)
 		at := "--to=" + moments[j].at.UTC().Format("2006-01-02 15:04:05.000000")
 		node := c.nodes[names[i%3]]
 		switch again := append([]string{"restore", at}, args...); i % 3 {
 		case 1: // the next node continues while this one is down
-			node.interrupted(func(*os.Process) { node.kill() }, again...)
+			interrupted(node, r, func(*os.Process) { node.kill() }, again...)
 			c.awaitLeader()
 			node = c.nodes[names[2]]
 		case 2:
-			node.interrupted(func(p *os.Process) { _ = p.Signal(os.Interrupt) }, again...) // it may have ended
+			interrupted(node, r, func(p *os.Process) { _ = p.Signal(os.Interrupt) }, again...) // it may have ended
 			node = c.nodes[names[0]]
 		}
 		out, err := node.run(append([]string{"restore", at}, args...)...)
@@ -107,9 +110,11 @@ func TestRestore(t *testing.T) {
 		}
 		checkRestored(t, restored)
 	}
-	eventually(t, "no account of a restore is left", func() bool { // n may be behind the node that has dropped it
-		return !strings.Contains(n.insist("user", "list"), "kingbus-restore")
-	})
+	// n may be behind the node that has dropped the account.
+	wait.For(t, "no account of a restore to be left", paced(commandPause, func() error {
+		out := n.insist("user", "list")
+		return wait.That(!strings.Contains(out, "kingbus-restore"), "the accounts are\n%s", out)
+	}))
 	for _, inst := range servers {
 		args[1] = inst.Addr()
 		if out, err := n.run(append([]string{"restore", "--to=latest"}, args...)...); err == nil {
@@ -128,21 +133,23 @@ func checkRestored(t *testing.T, restored *mysqltest.Instance) {
 }
 
 // onlyArchive removes all binlog files from the nodes except for the newest, once they are archived.
-func (c *cluster) onlyArchive(source *mysqltest.Instance) {
+func onlyArchive(c *cluster, source *mysqltest.Instance) {
 	c.t.Helper()
 	execute(c.t, source, "FLUSH BINARY LOGS")
-	all, leader := executedOf(c.t, source), c.awaitLeader()
-	s := leader.await("the archive has all finished files", func(s admin.Status) bool {
+	all, last := executedOf(c.t, source), ""
+	leader := c.awaitOnLeader("the archive has all finished files", func(s admin.Status) bool {
+		last = s.Stream.End.File
 		return s.Stream.Executed.Equal(all) && s.Archive != nil && s.Archive.BehindBytes == 0 &&
 			s.Archive.Files >= len(s.Stream.Files)-1
 	})
-	eventually(c.t, "a purge", func() bool {
-		return !strings.Contains(leader.insist("binlog", "purge", "--to", s.Stream.End.File), "nothing")
-	})
+	wait.For(c.t, "a purge", paced(commandPause, func() error {
+		out := leader.insist("binlog", "purge", "--to", last)
+		return wait.That(!strings.Contains(out, "nothing"), "%s", out)
+	}))
 }
 
 // interrupted runs a command, and calls end after a moment.
-func (n *node) interrupted(end func(*os.Process), args ...string) {
+func interrupted(n *node, r *rand.Rand, end func(*os.Process), args ...string) {
 	n.t.Helper()
 	args = append(args, "--admin-listen", fmt.Sprintf("127.0.0.1:%d", n.adminPort), "--admin-token-file", n.tokenFile())
 	var out bytes.Buffer
@@ -151,7 +158,7 @@ func (n *node) interrupted(end func(*os.Process), args ...string) {
 	if err := cmd.Start(); err != nil {
 		n.t.Fatal(err)
 	}
-	time.Sleep(time.Duration(rand.IntN(1000)) * time.Millisecond)
+	time.Sleep(time.Duration(r.IntN(1000)) * time.Millisecond)
 	end(cmd.Process)
 	n.t.Logf("interrupted: %v\n%s", cmd.Wait(), out.String())
 }
@@ -205,21 +212,23 @@ type history struct {
 	group  sync.WaitGroup
 	mu     sync.Mutex // held during a statement
 	count  int
+	rand   *rand.Rand // of the goroutine of the test
 }
 
 func startHistory(t *testing.T, servers ...*mysqltest.Instance) *history {
 	ctx, cancel := context.WithCancel(context.Background())
-	h := &history{cancel: cancel}
+	h := &history{cancel: cancel, rand: seed.Rand(t)}
+	r := rand.New(rand.NewPCG(h.rand.Uint64(), 1))
 	t.Cleanup(h.stop)
 	h.group.Go(func() {
 		for ; ctx.Err() == nil; pause(ctx, 3*time.Millisecond) {
 			sql := []string{
 				"INSERT INTO d.t (b) VALUES (%d)", "INSERT INTO d.t (b) VALUES (%d)",
 				"UPDATE d.t SET b = b + 1 WHERE a = %d", "DELETE FROM d.t WHERE a = %d",
-			}[rand.IntN(4)]
+			}[r.IntN(4)]
 			for _, inst := range servers {
 				h.mu.Lock()
-				if inst.Exec(context.Background(), fmt.Sprintf(sql, 1+rand.IntN(h.count+10))) == nil {
+				if inst.Exec(context.Background(), fmt.Sprintf(sql, 1+r.IntN(h.count+10))) == nil {
 					h.count++
 				}
 				h.mu.Unlock()
@@ -238,12 +247,12 @@ func (h *history) stop() {
 func (h *history) more(t *testing.T) {
 	t.Helper()
 	h.mu.Lock()
-	want := h.count + 10 + rand.IntN(50)
+	want := h.count + 10 + h.rand.IntN(50)
 	h.mu.Unlock()
-	eventually(t, "more changes", func() bool {
+	wait.For(t, "more changes", func() error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return h.count >= want
+		return wait.That(h.count >= want, "there are %d, want %d", h.count, want)
 	})
 }
 

@@ -28,6 +28,7 @@ type backupRig struct {
 // and MySQL Shell: real servers get the states that the manuals of these tools describe. The binlog
 // has statements that succeed twice, so only the data show a transaction that was applied twice.
 func TestRestoreBackups(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source", Args: []string{"--binlog-format=STATEMENT"}})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -14,6 +15,9 @@ import (
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 var semiSyncKills = flag.Int(
@@ -26,6 +30,7 @@ var semiSyncKills = flag.Int(
 // source. In the end, the source and its disk are lost. Then a new replica reads from kingbus. It
 // must have every transaction that the source had confirmed, and none that no writer has written.
 func TestConfirmed(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -37,23 +42,17 @@ func TestConfirmed(t *testing.T) {
 	c := newCluster(t, dir, src, 3, "--semi-sync=on", "--election-timeout=500ms")
 	c.awaitLeader()
 	l := startLedger(t, src, 8)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 5))
+	rng := seed.Rand(t)
 	of := map[string]int{}
 	for range *semiSyncKills {
 		confirmed := l.confirmed()
 		time.Sleep(between(rng, 0, 700*time.Millisecond)) // a random moment
-		killed := c.killSomething(rng)
+		killed := killSomething(c, rng)
 		if killed == "" {
 			continue
 		}
 		of[killed]++
-		for late := time.Now().Add(patience); l.confirmed() == confirmed; time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(late) {
-				t.Fatal("the source confirms nothing any more")
-			}
-		}
+		l.awaitConfirmed(t, confirmed+1)
 	}
 	t.Logf("killed %v", of)
 	c.awaitOnLeader(
@@ -82,17 +81,20 @@ func TestConfirmed(t *testing.T) {
 	}
 	c.nodes["n1"].insist("source", "stop") // then n1 has the last transactions of the lost source
 	var end gtid.Set
-	for _, name := range c.names {
-		c.nodes[name].await("the same as on the leader", func(s admin.Status) bool {
-			leader := c.leader()
-			if leader == nil {
-				return false
+	wait.For(t, "the same transactions on all nodes", paced(pollPause, func() error {
+		for i, name := range c.names {
+			s, err := c.nodes[name].status()
+			if err != nil {
+				return err
 			}
-			lead, err := leader.status()
-			end = lead.Stream.Executed
-			return err == nil && s.Stream.Executed.Equal(end)
-		})
-	}
+			if i == 0 {
+				end = s.Stream.Executed
+			} else if !s.Stream.Executed.Equal(end) {
+				return fmt.Errorf("%s has %v, and %s has %v", c.names[0], end, name, s.Stream.Executed)
+			}
+		}
+		return nil
+	}))
 	fresh := mysqltest.Start(t, mysqltest.Options{Name: "fresh"})
 	c.nodes["n2"].follow(ctx, fresh, "SOURCE_AUTO_POSITION=1")
 	awaitReplica(t, fresh, end)
@@ -102,7 +104,7 @@ func TestConfirmed(t *testing.T) {
 
 // killSomething kills the source, the leader or any node, and starts it again. It returns the name
 // of the killed process, or "".
-func (c *cluster) killSomething(rng *rand.Rand) string {
+func killSomething(c *cluster, rng *rand.Rand) string {
 	switch n := rng.IntN(10); {
 	case n == 0:
 		c.src.Kill()
@@ -161,21 +163,16 @@ func agree(t *testing.T, src *mysqltest.Instance, p *process, when string, want 
 	if src.Server.Flavour.MariaDB() {
 		prefix = "Rpl_semi_sync_master_"
 	}
-	var a, b map[string]string
-	for late := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
-		a, b = counters(t, prefix, ask), counters(t, prefix, p.query)
-		ok := fmt.Sprint(a) == fmt.Sprint(b)
+	wait.For(t, fmt.Sprintf("the counters %v %s", want, when), paced(pollPause, func() error {
+		a, b := counters(t, prefix, ask), counters(t, prefix, func(sql string) ([][]string, error) {
+			return query(p, sql)
+		})
+		ok := maps.Equal(a, b)
 		for name, value := range want {
 			ok = ok && a[name] == value
 		}
-		if ok {
-			t.Logf("%s: %v", when, a)
-			return
-		}
-		if time.Now().After(late) {
-			t.Fatalf("%s: the source counts %v, kingbus %v; both should have %v", when, a, b, want)
-		}
-	}
+		return wait.That(ok, "the source counts %v, kingbus %v", a, b)
+	}))
 }
 
 // waitFor sets how many milliseconds a source and kingbus wait for an acknowledgement.
@@ -192,8 +189,8 @@ func waitFor(t *testing.T, src *mysqltest.Instance, p *process, timeout string) 
 }
 
 // query sends a statement to a node like a client.
-func (p *process) query(sql string) ([][]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func query(p *process, sql string) ([][]string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
 	defer cancel()
 	c, err := mysql.Dial(ctx, mysql.ClientConfig{
 		Address:  fmt.Sprintf("127.0.0.1:%d", p.mysqlPort),
@@ -223,6 +220,8 @@ func (p *process) query(sql string) ([][]string, error) {
 // TestSemiSyncSource: for a real semi-sync replica, kingbus behaves like a real source. Both count
 // the same: with one writer, while the replica hangs, and after that.
 func TestSemiSyncSource(t *testing.T) {
+	need.EachVersion(t)
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -299,7 +298,7 @@ func TestSemiSyncSource(t *testing.T) {
 		t.Fatal(err)
 	}
 	agree("again with one writer", map[string]string{"yes_tx": "56", "no_tx": "3", "status": "ON"})
-	awaitReplica(t, under, executedOf(t, src)) // a replica acknowledges a transaction before it applies it
+	awaitCaughtUp(t, under, src) // a replica acknowledges a transaction before it applies it
 	if diff, err := mysqltest.CompareTables(ctx, src, under); err != nil || diff != "" {
 		t.Errorf("source and replica differ: %s %v", diff, err)
 	}

@@ -9,13 +9,14 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/gtid"
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/internal/server"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // pair is a source with a kingbus behind it. It can attach replicas with the same settings to both.
@@ -126,13 +127,11 @@ var shown = []string{
 func settle(t *testing.T, rep *mysqltest.Instance) map[string]string {
 	t.Helper()
 	var s map[string]string
-	for late := time.Now().Add(patience); time.Now().Before(late); time.Sleep(50 * time.Millisecond) {
-		if s = threads(t, rep); s["Replica_IO_Running"] == "No" || s["Replica_SQL_Running"] == "No" {
-			return s
-		}
-	}
-	t.Fatalf("%s does not stop: %v", rep.Name, s)
-	return nil
+	wait.For(t, "a thread of "+rep.Name+" to stop", paced(pollPause, func() error {
+		s = threads(t, rep)
+		return wait.That(s["Replica_IO_Running"] == "No" || s["Replica_SQL_Running"] == "No", "its status is %v", s)
+	}))
+	return s
 }
 
 // sameEnd waits until both replicas have stopped, and compares their errors. differs has the fields
@@ -171,9 +170,10 @@ func (d *pair) sameData(replicas ...*mysqltest.Instance) {
 		if diff, err := mysqltest.CompareTables(ctx, d.src, rep); err != nil || diff != "" {
 			d.t.Errorf("%s: %s %v", rep.Name, diff, err)
 		}
-		eventually(d.t, "the threads of "+rep.Name+" run", func() bool {
+		wait.For(d.t, "the threads of "+rep.Name+" to run", func() error {
 			s := threads(d.t, rep)
-			return s["Replica_IO_Running"] == "Yes" && s["Replica_SQL_Running"] == "Yes"
+			running := s["Replica_IO_Running"] == "Yes" && s["Replica_SQL_Running"] == "Yes"
+			return wait.That(running, "its status is %v", s)
 		})
 	}
 }
@@ -184,6 +184,7 @@ const fatalRead = "13114"
 // TestWrongSettings: replicas with common wrong settings behave the same behind kingbus and behind
 // the source. They end with the same data, or with the same error.
 func TestWrongSettings(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	common := newPair(t)
 	with := common.with
@@ -289,15 +290,18 @@ func restored(t *testing.T, d *pair) {
 
 // TestWrongSources does the same for settings of the source.
 func TestWrongSources(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	// The replicas apply with a delay. So they are behind, and report by how much.
 	t.Run("the source's clock an hour off", func(t *testing.T) {
+		cc := need.Program(t, "cc")
+		repository(t, "test/e2e/replication/testdata/clock.c")
 		t.Parallel()
 		for _, offset := range []int{-3600, 3600} {
 			clock := filepath.Join(t.TempDir(), "clock.so")
 			if out, err := exec.Command(
-				"cc", "-shared", "-fPIC", "-nostdlib", fmt.Sprintf("-DOFFSET=%d", offset), "-o", clock,
+				cc, "-shared", "-fPIC", "-nostdlib", fmt.Sprintf("-DOFFSET=%d", offset), "-o", clock,
 				"testdata/clock.c",
 			).CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
@@ -307,10 +311,11 @@ func TestWrongSources(t *testing.T) {
 			direct, behind := d.attach("replica")
 			for _, rep := range []*mysqltest.Instance{direct, behind} {
 				var s map[string]string
-				eventually(t, rep.Name+" waits", func() bool {
+				wait.For(t, rep.Name+" to wait", paced(pollPause, func() error {
 					s = threads(t, rep)
-					return s["SQL_Remaining_Delay"] != "" && s["SQL_Remaining_Delay"] != "NULL"
-				})
+					left := s["SQL_Remaining_Delay"]
+					return wait.That(left != "" && left != "NULL", "its status is %v", s)
+				}))
 				if seconds, err := strconv.Atoi(s["Seconds_Behind_Source"]); err != nil || seconds > 1800 {
 					t.Errorf("with a clock of %+d s %s is %s s behind", offset, rep.Name, s["Seconds_Behind_Source"])
 				}
@@ -367,6 +372,7 @@ func TestWrongSources(t *testing.T) {
 // TestMoreThanSourceOnFollower: a replica has more transactions than the source, and connects to a
 // node that is not the leader. It gets the same error, because the leader queries the source.
 func TestMoreThanSourceOnFollower(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -398,8 +404,7 @@ func TestMoreThanSourceOnFollower(t *testing.T) {
 // awaitVariable waits until kingbus shows new sessions the source's value of a variable.
 func (d *pair) awaitVariable(name, want string) {
 	d.t.Helper()
-	got := ""
-	for late := time.Now().Add(patience); time.Now().Before(late); time.Sleep(50 * time.Millisecond) {
+	wait.For(d.t, name+" to be "+want, paced(pollPause, func() error {
 		c, err := mysql.Dial(
 			context.Background(),
 			mysql.ClientConfig{
@@ -407,7 +412,7 @@ func (d *pair) awaitVariable(name, want string) {
 				User:        "replica",
 				Password:    []byte(password),
 				TLSMode:     mysql.TLSRequired,
-				ReadTimeout: patience,
+				ReadTimeout: wait.Limit(),
 			},
 		)
 		if err != nil {
@@ -418,22 +423,18 @@ func (d *pair) awaitVariable(name, want string) {
 		if err != nil {
 			d.t.Fatal(err)
 		}
-		if got = string(res.Rows[0][1]); got == want {
-			return
-		}
-	}
-	d.t.Fatalf("%s is %s, want %s", name, got, want)
+		return wait.That(string(res.Rows[0][1]) == want, "it is %s", res.Rows[0][1])
+	}))
 }
 
 // turnedAway checks that an operator of kingbus can see why a replica has stopped.
 func (d *pair) turnedAway(rep *mysqltest.Instance, reason string) {
 	d.t.Helper()
-	s := d.p.await("the refusal in the status", func(s admin.Status) bool { return len(s.TurnedAway) > 0 })
-	if !slices.ContainsFunc(s.TurnedAway, func(r server.TurnedAway) bool {
-		return r.ReportHost == "" && r.Final && strings.Contains(r.Reason, reason)
-	}) {
-		d.t.Errorf("%s: %+v", rep.Name, s.TurnedAway)
-	}
+	d.p.await("the refusal of "+rep.Name, func(s admin.Status) bool {
+		return slices.ContainsFunc(s.TurnedAway, func(r server.TurnedAway) bool {
+			return r.ReportHost == "" && r.Final && strings.Contains(r.Reason, reason)
+		})
+	})
 	if out, err := d.p.run("status"); err != nil || !strings.Contains(out, reason) {
 		d.t.Errorf("%v: no %q in\n%s", err, reason, out)
 	}

@@ -76,6 +76,7 @@ func (r *slotRig) everywhere(what string, ok func(slot.Status) bool) {
 // restarts, alone and together, and another node becomes the leader. The replica then continues
 // without a gap.
 func TestSlot(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	r := newSlotRig(t)
 	held := func(s slot.Status) bool { return s.State() == "away" && s.HeldBytes > 0 }
@@ -110,6 +111,7 @@ func TestSlot(t *testing.T) {
 // TestSlotLost: the slot exceeds its limit while its consumer is away. The binlog files are
 // removed, and the consumer gets a clear error.
 func TestSlotLost(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	r := newSlotRig(t, "--max-size", "1000", "--max-age", "1s")
 	r.write()

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +20,8 @@ import (
 	"kingbus/internal/mysql/gtid"
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 var snapshots = flag.Int("snapshots", 20, "number of snapshots in TestSnapshots")
@@ -62,30 +65,41 @@ func scan(text, format string, into ...any) bool {
 	return err == nil && n == len(into)
 }
 
+// diarists are the writers of a diary.
+type diarists struct {
+	sync.WaitGroup
+	hurried atomic.Int32 // number of running calls of hurry
+}
+
+// hurry calls f while the writers write without a pause. So their commits fall between all statements of f.
+func (d *diarists) hurry(f func() error) error {
+	d.hurried.Add(1)
+	defer d.hurried.Add(-1)
+	time.Sleep(pace) // the last pause of the writers
+	return f()
+}
+
 // keepDiary writes until ctx ends.
-func keepDiary(ctx context.Context, t *testing.T, src *mysqltest.Instance, writers int) *sync.WaitGroup {
+func keepDiary(ctx context.Context, t *testing.T, src *mysqltest.Instance, writers int) *diarists {
 	t.Helper()
-	if err := src.Exec(
-		ctx,
-		"DROP DATABASE IF EXISTS diary; CREATE DATABASE diary; CREATE TABLE diary.log (id INT PRIMARY KEY); "+
-			"CREATE TABLE diary.state (k INT PRIMARY KEY, v INT)",
-	); err != nil {
-		t.Fatal(err)
-	}
-	var wg sync.WaitGroup
+	execute(t, src, "DROP DATABASE IF EXISTS diary; CREATE DATABASE diary; "+
+		"CREATE TABLE diary.log (id INT PRIMARY KEY); CREATE TABLE diary.state (k INT PRIMARY KEY, v INT)")
+	d, first := &diarists{}, seed.Of(t)
+	t.Cleanup(d.Wait)
 	for w := range writers {
-		wg.Go(func() {
+		d.Go(func() {
+			r := rand.New(rand.NewPCG(first, 1+uint64(w)))
 			s, err := src.Session(context.Background())
 			if err != nil {
 				t.Error(err)
 				return
 			}
 			defer s.Close()
-			if err := s.Exec(ctx, "SET SESSION binlog_format = STATEMENT"); err != nil {
+			if err := s.Exec(context.Background(), "SET SESSION binlog_format = STATEMENT"); err != nil {
 				t.Error(err)
 			}
 			for n := 1; ctx.Err() == nil; n++ {
-				id, k := n*writers+w, rand.IntN(50)
+				id, k := n*writers+w, r.IntN(50)
 				change := fmt.Sprintf(diaryReplace, k, id)
 				if n%5 == 0 {
 					change = fmt.Sprintf(diaryDelete, k)
@@ -97,10 +111,13 @@ func keepDiary(ctx context.Context, t *testing.T, src *mysqltest.Instance, write
 					t.Error(err)
 					return
 				}
+				if d.hurried.Load() == 0 {
+					pause(ctx, pace)
+				}
 			}
 		})
 	}
-	return &wg
+	return d
 }
 
 // snapshot is what a CDC tool reads first: the tables, and the position from which to read the
@@ -112,16 +129,9 @@ type snapshot struct {
 	executed gtid.Set
 }
 
-func (p *process) login(ctx context.Context) (*mysql.Client, error) {
-	return mysql.Dial(ctx, mysql.ClientConfig{
-		Address: fmt.Sprintf("127.0.0.1:%d", p.mysqlPort), User: cdcUser, Password: []byte(password),
-		TLSMode: mysql.TLSRequired,
-	})
-}
-
 // takeSnapshot reads all tables as Debezium does, with or without a read lock.
-func (p *process) takeSnapshot(ctx context.Context, locked bool) (*snapshot, error) {
-	c, err := p.login(ctx)
+func takeSnapshot(ctx context.Context, p *process, locked bool) (*snapshot, error) {
+	c, err := p.loginAs(ctx, cdcUser, password)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +197,7 @@ func (d diary) read(query func(sql string) ([][]byte, error)) error {
 // logs last. It returns what the tables then contain, and how many transactions were already in the
 // snapshot.
 func (s *snapshot) follow(ctx context.Context, p *process, byGTID bool, last int) (now diary, twice int, err error) {
-	c, err := p.login(ctx)
+	c, err := p.loginAs(ctx, cdcUser, password)
 	if err != nil {
 		return now, 0, err
 	}
@@ -234,9 +244,12 @@ func (s *snapshot) follow(ctx context.Context, p *process, byGTID bool, last int
 	}
 }
 
+// lastServerID makes the server ids of all dumps differ.
+var lastServerID atomic.Uint32
+
 // dump returns the command that requests the binlog.
 func (s *snapshot) dump(byGTID bool) []byte {
-	serverID := 4711 + rand.Uint32N(1_000_000)
+	serverID := 100_000 + lastServerID.Add(1)
 	le := binary.LittleEndian
 	if !byGTID {
 		command := le.AppendUint32([]byte{mysql.ComBinlogDump}, uint32(s.at.Pos))
@@ -252,6 +265,7 @@ func (s *snapshot) dump(byGTID bool) []byte {
 type snapshotting struct {
 	*cluster
 	faults map[string]int
+	rand   *rand.Rand // of the goroutine of the test
 
 	mu                                      sync.Mutex
 	compared, locked, failed, read, overlap int
@@ -261,10 +275,12 @@ type snapshotting struct {
 // while others write. Each client then reads the binlog from the position of its snapshot, and ends
 // with the source's data exactly. Meanwhile, nodes are restarted, and the leader changes.
 func TestSnapshots(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	dir := evidence(t)
 	src := startSource(t, dir, mysqltest.Options{Name: "source"})
-	x := &snapshotting{cluster: newCluster(t, dir, src, 3, readsAccounts(t, dir, src)...), faults: map[string]int{}}
+	c := newCluster(t, dir, src, 3, readsAccounts(t, dir, src)...)
+	x := &snapshotting{cluster: c, faults: map[string]int{}, rand: seed.Rand(t)}
 	x.awaitLeader()
 	pw := filepath.Join(dir, "n1.password")
 	x.nodes["n1"].insist("user", "add", cdcUser, "--privileges", "all", "--password-file", pw)
@@ -293,10 +309,12 @@ func (x *snapshotting) round(clients int) {
 	defer stop()
 	writers := keepDiary(ctx, x.t, x.src, 4)
 	taken := make([]*snapshot, clients)
-	x.meanwhile(clients, func(i int) {
-		x.insist(func(n *node) (err error) {
-			taken[i], err = n.takeSnapshot(x.t.Context(), i%2 == 0)
-			return err
+	x.meanwhile(clients, func(i int, r *rand.Rand) {
+		x.insist(r, func(n *node) error {
+			return writers.hurry(func() (err error) {
+				taken[i], err = takeSnapshot(x.t.Context(), n.process, i%2 == 0)
+				return err
+			})
 		})
 	})
 	stop()
@@ -313,33 +331,34 @@ func (x *snapshotting) round(clients int) {
 	}); err != nil {
 		x.t.Fatal(err)
 	}
-	x.meanwhile(clients, func(i int) {
+	x.meanwhile(clients, func(i int, r *rand.Rand) {
 		if s := taken[i]; s != nil {
-			x.insist(func(n *node) error { return x.compare(s, n, i%4 > 1, last, want) })
+			x.insist(r, func(n *node) error { return x.compare(s, n, i%4 > 1, last, want) })
 		}
 	})
 }
 
 // meanwhile runs all clients, each from a random moment on. Also at a random moment, nodes fail.
-func (x *snapshotting) meanwhile(clients int, run func(i int)) {
+func (x *snapshotting) meanwhile(clients int, run func(i int, r *rand.Rand)) {
 	x.t.Helper()
-	atRandom := func() { pause(x.t.Context(), rand.N(2*time.Second)) }
+	atRandom := func(r *rand.Rand) { pause(x.t.Context(), between(r, 0, 2*time.Second)) }
 	var all sync.WaitGroup
 	for i := range clients {
+		r := rand.New(rand.NewPCG(x.rand.Uint64(), 0))
 		all.Go(func() {
-			atRandom()
-			run(i)
+			atRandom(r)
+			run(i, r)
 		})
 	}
 	leader := x.awaitLeader()
-	atRandom()
+	atRandom(x.rand)
 	fault, nodes := "leader killed", []*node{leader}
-	switch rand.IntN(4) {
+	switch x.rand.IntN(4) {
 	case 0:
 		fault = "leader stopped"
 		leader.stop()
 	case 1:
-		fault, nodes = "node killed", []*node{x.nodes[x.names[rand.IntN(len(x.names))]]}
+		fault, nodes = "node killed", []*node{x.nodes[x.names[x.rand.IntN(len(x.names))]]}
 	case 2:
 		fault, nodes = "all killed", slices.Collect(maps.Values(x.nodes))
 	}
@@ -354,21 +373,22 @@ func (x *snapshotting) meanwhile(clients int, run func(i int)) {
 }
 
 // insist tries something with one node after the other until it succeeds.
-func (x *snapshotting) insist(try func(*node) error) {
-	for late := time.Now().Add(patience); ; {
-		n := x.nodes[x.names[rand.IntN(len(x.names))]]
+func (x *snapshotting) insist(r *rand.Rand, try func(*node) error) {
+	ctx, cancel := context.WithTimeout(x.t.Context(), wait.Limit())
+	defer cancel()
+	err := wait.Until(ctx, paced(pollPause, func() error {
+		n := x.nodes[x.names[r.IntN(len(x.names))]]
 		err := try(n)
 		if err == nil {
-			return
+			return nil
 		}
 		x.mu.Lock()
+		defer x.mu.Unlock()
 		x.failed++
-		x.mu.Unlock()
-		if time.Now().After(late) {
-			x.t.Errorf("%s: %v", n.name, err)
-			return
-		}
-		pause(x.t.Context(), 50*time.Millisecond)
+		return fmt.Errorf("%s: %w", n.name, err)
+	}))
+	if err != nil {
+		x.t.Error(err)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 // is being stopped refuses new connections at once, but still confirms commits for some time. Each time,
 // kingbus must make another server the source, which has all confirmed commits.
 func TestStoppedSource(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	x := newLosses(t, false)
 	book := startBook(t, x)

@@ -15,6 +15,7 @@ import (
 // TestSurplus writes to the old source after a failover. kingbus saves these transactions as a
 // binlog file. mysqlbinlog reads the file, and the new source gets the same rows from it.
 func TestSurplus(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -37,7 +38,7 @@ func TestSurplus(t *testing.T) {
 	}
 	must(one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY, b LONGTEXT); "+
 		"INSERT INTO d.t VALUES (1, 'all have it')")
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 
 	one.Kill()
 	n.insist("source", "failover")
@@ -45,16 +46,7 @@ func TestSurplus(t *testing.T) {
 	if err := one.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	limit, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	_, err := one.Await(
-		limit,
-		"SELECT @@GLOBAL.super_read_only",
-		func(rows [][]string) bool { return rows[0][0] == "1" },
-	)
-	if err != nil {
-		t.Fatalf("the old source still accepts writes: %v", err)
-	}
+	await(t, one, "SELECT @@GLOBAL.super_read_only", "1") // kingbus fences the old source
 	// The transactions are in three files. One is larger than a packet, and the last file has no
 	// checksums.
 	must(one, `SET GLOBAL super_read_only = OFF; SET GLOBAL read_only = OFF;

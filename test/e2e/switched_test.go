@@ -8,12 +8,14 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestSemiSyncSwitchedOn enables semi-sync on the source while three nodes follow it and replicas
 // read from them. The source has no time limit for its wait, but its commits are confirmed without
 // any action. Replicas do not notice that kingbus has connected to the source again.
 func TestSemiSyncSwitchedOn(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -22,7 +24,7 @@ func TestSemiSyncSwitchedOn(t *testing.T) {
 	leader := c.awaitLeader()
 	commit := func(sql string) {
 		t.Helper()
-		limit, cancel := context.WithTimeout(ctx, patience)
+		limit, cancel := context.WithTimeout(ctx, wait.Limit())
 		defer cancel()
 		if err := src.Exec(limit, sql); err != nil {
 			t.Fatalf("%s: %v", sql, err)

@@ -16,6 +16,9 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/managed"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
 )
 
 // manage creates the managing account on a server, and adds the server to the managed ones.
@@ -25,6 +28,7 @@ func manage(t *testing.T, n *node, inst *mysqltest.Instance, secret string) {
 	n.insist("server", "add", inst.Name, inst.Addr(), "--user=manager", "--password-file", secret)
 }
 
+// createManager creates the account with which kingbus manages a server.
 func createManager(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
 	err := inst.CreateUser(context.Background(), mysqltest.User{
@@ -49,6 +53,8 @@ func passwordFile(t *testing.T, dir string) string {
 // TestSwitchover makes two servers the source in turn while a client writes. It kills the leader in
 // the middle of a switch.
 func TestSwitchover(t *testing.T) {
+	need.EachVersion(t)
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -66,7 +72,7 @@ func TestSwitchover(t *testing.T) {
 	if err := one.Exec(ctx, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT)"); err != nil {
 		t.Fatal(err)
 	}
-	awaitReplica(t, two, executedOf(t, one))
+	awaitCaughtUp(t, two, one)
 	if err := two.Exec(ctx, "SET PERSIST super_read_only = ON"); err != nil {
 		t.Fatal(err)
 	}
@@ -89,14 +95,14 @@ func TestSwitchover(t *testing.T) {
 	execute(t, two, "SET GLOBAL binlog_row_metadata = 'MINIMAL'")
 
 	servers := []*mysqltest.Instance{one, two}
-	count, refused := 0, []time.Duration(nil)
+	count, refused, r := 0, []time.Duration(nil), seed.Rand(t)
 	for round := range 3 {
 		from, to := servers[round%2], servers[(round+1)%2]
 		writes := startWrites(t, count, from, to)
 		writes.awaitMore(t)
 		t.Logf("round %d: %s takes over from %s", round, to.Name, from.Name)
 		killed := round%3 == 2
-		c.switchSource(to, killed)
+		c.switchSource(r, to, killed)
 		if count = writes.stop(); !killed {
 			refused = append(refused, writes.refused)
 		}
@@ -124,12 +130,12 @@ func TestSwitchover(t *testing.T) {
 // switchSource makes a server the source, with a command to a follower. If killLeader is set, the
 // leader is killed in the meantime. The next leader completes the switch, and the old one starts
 // again.
-func (c *cluster) switchSource(to *mysqltest.Instance, killLeader bool) {
+func (c *cluster) switchSource(r *rand.Rand, to *mysqltest.Instance, killLeader bool) {
 	c.t.Helper()
 	leader := c.awaitLeader()
 	var killer sync.WaitGroup
 	if killLeader {
-		moment := time.Duration(rand.IntN(500)) * time.Millisecond
+		moment := time.Duration(r.IntN(500)) * time.Millisecond
 		killer.Go(func() {
 			time.Sleep(moment)
 			leader.kill()
@@ -171,7 +177,7 @@ func failToSwitch(t *testing.T, c *cluster, source, replica *mysqltest.Instance)
 	if err := s.Exec(ctx, "INSERT INTO d.t VALUES (); UNLOCK TABLES; INSERT INTO d.t VALUES ()"); err != nil {
 		t.Errorf("the source accepts no writes after a failed switch: %v", err)
 	}
-	awaitReplica(t, replica, executedOf(t, source))
+	awaitCaughtUp(t, replica, source)
 }
 
 // writes commits single rows, on whichever server accepts them.
@@ -185,14 +191,14 @@ type writes struct {
 // startWrites continues with a table that has count rows.
 func startWrites(t *testing.T, count int, servers ...*mysqltest.Instance) *writes {
 	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(t.Context())
 	w := &writes{cancel: cancel, done: make(chan struct{})}
 	w.count.Store(int64(count))
 	go func() {
 		defer close(w.done)
 		for last := time.Now(); ctx.Err() == nil; {
 			for _, inst := range servers {
-				if commits(inst, patience) { // a row that the writer gives up on may be committed, and not counted
+				if commits(inst, wait.Limit()) { // a row that the writer gives up on may be committed, and not counted
 					w.count.Add(1)
 					w.refused = max(w.refused, time.Since(last).Round(time.Millisecond))
 					last = time.Now()
@@ -223,5 +229,8 @@ func (w *writes) awaitMore(t *testing.T) {
 	t.Helper()
 	const some = 30
 	before := w.count.Load()
-	eventually(t, "more writes", func() bool { return w.count.Load() >= before+some })
+	wait.For(t, "more writes", func() error {
+		got := w.count.Load() - before
+		return wait.That(got >= some, "%d are confirmed, want %d", got, some)
+	})
 }

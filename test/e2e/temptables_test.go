@@ -12,6 +12,7 @@ import (
 // file that the source begins after its restart, behind kingbus as behind the source. They connect in
 // the middle of a file, before or after the source is back.
 func TestTemporaryTables(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	d := newPair(t, "--binlog-format=STATEMENT")
@@ -31,7 +32,7 @@ func TestTemporaryTables(t *testing.T) {
 	} {
 		d.exec("INSERT INTO e2e.t (b) VALUES ('the first transaction of a file')")
 		for _, rep := range replicas {
-			awaitReplica(t, rep, executedOf(t, d.src))
+			awaitCaughtUp(t, rep, d.src)
 		}
 		all(tc.before)
 		session, err := d.src.Session(ctx)
@@ -42,7 +43,7 @@ func TestTemporaryTables(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, rep := range replicas {
-			awaitReplica(t, rep, executedOf(t, d.src))
+			awaitCaughtUp(t, rep, d.src)
 			if n := temporaryTables(t, rep); n != "1" {
 				t.Fatalf("%s has %s temporary tables, want 1", rep.Name, n)
 			}
@@ -56,7 +57,7 @@ func TestTemporaryTables(t *testing.T) {
 		d.exec("INSERT INTO e2e.t (b) VALUES ('after the crash')")
 		all(tc.after)
 		for _, rep := range replicas {
-			awaitReplica(t, rep, executedOf(t, d.src))
+			awaitCaughtUp(t, rep, d.src)
 			if n := temporaryTables(t, rep); n != "0" {
 				t.Fatalf("%s: %s has %s temporary tables after a crash of its source, want 0", tc.name, rep.Name, n)
 			}

@@ -3,11 +3,6 @@ package e2e
 import (
 	"context"
 	"flag"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -23,6 +18,7 @@ var upgradeRestarts = flag.Bool("upgrade-restarts", false,
 // each step, nodes are stopped, killed and started again, so that both versions lead and follow. Nothing
 // may be lost.
 func TestUpgrade(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	for _, commit := range []string{"00c2ead", "8913496"} {
 		t.Run(commit, func(t *testing.T) {
@@ -67,6 +63,7 @@ func TestUpgrade(t *testing.T) {
 // write. The release did not know MariaDB's GTIDs. The nodes know them from the source's next binlog file
 // on, and keep what they had.
 func TestUpgradeMariaDB(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	release := buildRelease(t, "8913496")
 	dir := evidence(t)
@@ -139,6 +136,7 @@ func writeSteadily(t *testing.T, src *mysqltest.Instance) (stop func() int) {
 				return
 			}
 			written.Add(1)
+			pause(ctx, pace/3)
 		}
 	}()
 	t.Cleanup(func() { <-done })
@@ -147,32 +145,4 @@ func writeSteadily(t *testing.T, src *mysqltest.Instance) (stop func() int) {
 		<-done
 		return int(written.Load())
 	}
-}
-
-// buildRelease builds the program of a commit. Its source comes from the history of this repository. The
-// test is skipped if the clone lacks the commit, as a shallow one does.
-func buildRelease(t *testing.T, commit string) string {
-	t.Helper()
-	root := filepath.Join("..", "..", "..")
-	if out, err := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("the clone has no commit %s, run `git fetch --unshallow`: %s", commit, out)
-	}
-	dir := t.TempDir()
-	build := fmt.Sprintf(
-		"git -C '%s' archive %s | tar -x -C '%s' && cd '%s' && go build -trimpath -o kingbus ./cmd/kingbus",
-		root,
-		commit,
-		dir,
-		dir,
-	)
-	cmd := exec.Command("sh", "-c", build)
-	cmd.Env = append(
-		os.Environ(),
-		"GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -buildvcs=false"),
-		"CGO_ENABLED=0",
-	)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", commit, err, out)
-	}
-	return filepath.Join(dir, "kingbus")
 }

@@ -6,12 +6,14 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestSourceVariables: a variable changes on the source. Every node soon shows the new value, also
 // in existing sessions. The change adds no entry to the log. After a change of the leader, no node
 // returns to the old value.
 func TestSourceVariables(t *testing.T) {
+	declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := evidence(t)
@@ -22,7 +24,7 @@ func TestSourceVariables(t *testing.T) {
 	end := endOf(t, src)
 	for _, name := range c.names {
 		c.nodes[name].await("the first entries", func(s admin.Status) bool { return s.Stream.End.String() == end })
-		session, err := login(ctx, c.nodes[name], "replica", password)
+		session, err := c.nodes[name].loginAs(ctx, "replica", password)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +43,10 @@ func TestSourceVariables(t *testing.T) {
 	all := func(want string) {
 		t.Helper()
 		for _, name := range c.names {
-			eventually(t, name+" to show "+want, func() bool { return value[name]("global") == want })
+			wait.For(t, name+" to show "+want, func() error {
+				got := value[name]("global")
+				return wait.That(got == want, "it shows %s", got)
+			})
 		}
 	}
 	applied := leader.await("", func(admin.Status) bool { return true }).Node.Applied

@@ -8,6 +8,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // TestNetwork: cuts of the network have the effects that TestChaos needs.
@@ -99,7 +101,7 @@ func send(t *testing.T, c net.Conn, s string) {
 
 func expect(t *testing.T, c net.Conn, s string) {
 	t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(wait.Limit()))
 	got := make([]byte, len(s))
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != s {
 		t.Fatalf("got %q, %v, want %q", got, err, s)
@@ -119,7 +121,7 @@ func silent(t *testing.T, c net.Conn) {
 // closed waits until the connection is closed. Nothing may arrive before.
 func closed(t *testing.T, c net.Conn) {
 	t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(wait.Limit()))
 	rest, err := io.ReadAll(c)
 	if len(rest) > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("got %q, %v, want the end", rest, err)
