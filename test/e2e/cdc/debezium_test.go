@@ -1,0 +1,217 @@
+package cdc
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+)
+
+// debezium returns a client that runs Debezium's embedded engine. Its offsets and its history of
+// the tables are files in the folder of the client.
+func (r *cdcRig) debezium(settings map[string]string) func(target) *exec.Cmd {
+	return func(to target) *exec.Cmd {
+		r.t.Helper()
+		all := map[string]string{
+			"name":                                  "shop",
+			"topic.prefix":                          "shop",
+			"connector.class":                       "io.debezium.connector.mysql.MySqlConnector",
+			"database.hostname":                     "127.0.0.1",
+			"database.port":                         fmt.Sprint(to.port),
+			"database.user":                         cdcUser,
+			"database.password":                     rig.Password,
+			"database.server.id":                    fmt.Sprint(to.serverID),
+			"database.include.list":                 "shop",
+			"offset.storage":                        "org.apache.kafka.connect.storage.FileOffsetBackingStore",
+			"offset.storage.file.filename":          filepath.Join(to.dir, "offsets"),
+			"offset.flush.interval.ms":              "100",
+			"schema.history.internal":               "io.debezium.storage.file.history.FileSchemaHistory",
+			"schema.history.internal.file.filename": filepath.Join(to.dir, "history"),
+			"converter.schemas.enable":              "false",
+			"provide.transaction.metadata":          "true",
+			"connect.keep.alive.interval.ms":        "1000",
+		}
+		maps.Copy(all, settings)
+		var text strings.Builder
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			fmt.Fprintf(&text, "%s=%s\n", name, all[name])
+		}
+		file := filepath.Join(to.dir, "debezium.properties")
+		if err := os.WriteFile(file, []byte(text.String()), 0o600); err != nil {
+			r.t.Fatal(err)
+		}
+		return java("debezium", file)
+	}
+}
+
+// java returns a command that runs one of the Java clients.
+func java(name string, args ...string) *exec.Cmd {
+	at := filepath.Join(cdcPrograms, "java", name)
+	// The connectors of Flink CDC replace classes of Debezium, so they come first.
+	first, _ := filepath.Glob(at + "/lib/flink-connector-*.jar")
+	path := append([]string{at + "/classes"}, first...)
+	return exec.Command("java", append([]string{
+		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--add-opens=java.base/java.util=ALL-UNNAMED",
+		"--add-opens=java.base/java.lang=ALL-UNNAMED", "-cp", strings.Join(append(path, at+"/lib/*"), ":"), "Follow",
+	}, args...)...)
+}
+
+// historyTime is when Flink CDC has read the change of a table.
+var historyTime = regexp.MustCompile(`"ts_sec":\d+,`)
+
+// withoutTimes removes the time of their creation from Debezium's records. The time of the change
+// at the source remains.
+func withoutTimes(lines []string) {
+	for i, line := range lines {
+		var record map[string]any
+		if json.Unmarshal([]byte(line), &record) != nil {
+			continue // the comparison shows it
+		}
+		value, ok := record["value"].(map[string]any)
+		if !ok {
+			value = record
+		}
+		if history, ok := record["historyRecord"].(string); ok {
+			record["historyRecord"] = historyTime.ReplaceAllString(history, "")
+		}
+		source, _ := value["source"].(map[string]any)
+		for _, name := range []string{"ts_ms", "ts_us", "ts_ns"} {
+			delete(value, name)
+			if source["snapshot"] != "false" || record["historyRecord"] != nil {
+				delete(source, name)
+			}
+		}
+		b, _ := json.Marshal(record)
+		lines[i] = string(b)
+	}
+}
+
+// TestCDCDebezium: Debezium creates the same records from kingbus as from the source, in each
+// snapshot mode, and while tables change. It also does so after restarts of the connector, of its
+// node and of the whole cluster.
+func TestCDCDebezium(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	javaClients.build(t)
+	r := newCDCRig(t, mysqltest.Options{Name: "source"}, 3)
+	t.Run("initial", func(t *testing.T) {
+		r := r.in(t)
+		initial := r.debezium(map[string]string{"snapshot.mode": "initial"})
+		b := r.start("initial", initial)
+		b.await(lastRow)
+		b.step(changes[0])
+		b.step(changes[1])
+		b.stop(withoutTimes)
+
+		r.exec(changes[2]) // while the connector is away
+		b = r.start("initial", initial)
+		b.step(changes[3])
+		r.restart("n1")
+		b.step(changes[4])
+		r.restart(r.c.Names...)
+		b.step(changes[5])
+		b.stop(withoutTimes)
+		r.exec(undo)
+	})
+	t.Run("no_data", func(t *testing.T) {
+		r := r.in(t)
+		b := r.start("no_data", r.debezium(map[string]string{"snapshot.mode": "no_data"}))
+		b.await("CREATE TABLE `orders`")
+		for _, sql := range changes {
+			b.step(sql)
+		}
+		b.stop(withoutTimes)
+		r.exec(undo)
+	})
+	t.Run("when_needed", func(t *testing.T) {
+		r := r.in(t)
+		b := r.start("when_needed", r.debezium(map[string]string{
+			"snapshot.mode": "when_needed", "snapshot.locking.mode": "none",
+		}))
+		b.await(lastRow)
+		b.step(changes[0])
+		b.stop(withoutTimes)
+	})
+	t.Run("recovery", func(t *testing.T) {
+		r := r.in(t)
+		// The previous connector has left its offsets, but its history of the tables is lost.
+		lost, err := filepath.Glob(filepath.Join(r.dir, "when_needed-*", "history"))
+		if err != nil || len(lost) != 2 {
+			t.Fatalf("%d histories, %v", len(lost), err)
+		}
+		for _, file := range lost {
+			if err := os.Remove(file); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b := r.start("when_needed", r.debezium(map[string]string{"snapshot.mode": "recovery"}))
+		for _, sql := range changes[1:] {
+			b.step(sql)
+		}
+		b.stop(withoutTimes)
+	})
+}
+
+// restart kills nodes, writes to the source, and starts the nodes again.
+func (r *cdcRig) restart(names ...string) {
+	r.t.Helper()
+	for _, name := range names {
+		r.c.Nodes[name].Kill()
+	}
+	r.mark()
+	for _, name := range names {
+		r.c.Nodes[name].Start()
+	}
+}
+
+// TestCDCNewSource: the MySQL server behind kingbus is replaced by its replica, and is then gone.
+// Debezium continues, while it runs and after a restart, and gets each change once.
+func TestCDCNewSource(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	javaClients.build(t)
+	r := newCDCRig(t, mysqltest.Options{Name: "first"}, 1)
+	first, node := r.src, r.c.Nodes["n1"]
+	second := rig.StartSource(t, r.dir, mysqltest.Options{Name: "second", Args: []string{"--log-bin=other-bin"}})
+	rig.ReadsAccounts(t, r.dir, second)
+	node.Follow(t.Context(), second, "SOURCE_AUTO_POSITION=1")
+	command := r.debezium(map[string]string{"snapshot.mode": "initial"})(target{node.MySQLPort, r.dir, 1000})
+	f := startFollower(t, r.dir, "debezium", command)
+	f.await(lastRow)
+	r.exec(changes[0])
+	f.await(r.mark())
+
+	rig.AwaitCaughtUp(t, second, first)
+	rig.Execute(t, second, "STOP REPLICA; RESET REPLICA ALL")
+	node.Insist("source", "stop")
+	node.Insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",
+		"--password-file", rig.PasswordFile(t, r.dir))
+	node.Insist("source", "start")
+	first.Kill()
+	r.src = second
+	r.exec(changes[1])
+	f.await(r.mark())
+	records := f.stop()
+
+	r.exec(changes[2]) // while the connector is away
+	f = startFollower(t, r.dir, "debezium", exec.Command(command.Path, command.Args[1:]...))
+	r.exec(changes[3])
+	f.await(r.mark())
+	all := strings.Join(append(records, f.stop()...), "\n")
+	for n := range r.marks {
+		if mark := fmt.Sprintf(`"after":{"name":"mark-%d."}`, n+1); strings.Count(all, mark) != 1 {
+			t.Errorf("%s comes %d times", mark, strings.Count(all, mark))
+		}
+	}
+	rig.Wants(t, all, `"city":"Rome"`, `"what":"käse"`, `"remark":"remarked"`)
+}

@@ -1,0 +1,112 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// TestRebuild rebuilds an old source that has transactions which kingbus never received. kingbus
+// saves them, and replaces the data of the server with a copy of another one. No supervisor
+// restarts db1, so the test starts it.
+func TestRebuild(t *testing.T) {
+	need.EachVersion(t)
+	rig.Declare(t)
+	t.Parallel()
+	ctx := context.Background()
+	dir := rig.Dir(t)
+	clone := []string{"--plugin-load-add=mysql_clone.so"}
+	one := rig.StartSource(t, dir, mysqltest.Options{Name: "db1", Persist: true, Args: clone})
+	c := rig.NewCluster(t, dir, one, 1)
+	two := mysqltest.Start(t, mysqltest.Options{Name: "db2", Persist: true, Args: clone,
+		Env: []string{fmt.Sprintf("MYSQLD_PARENT_PID=%d", os.Getpid())}}) // tells mysqld that a supervisor restarts it
+	c.Follow(ctx, two, "n1")
+	n := c.AwaitLeader()
+	secret := rig.PasswordFile(t, dir)
+	rig.Manage(t, n, one, secret)
+	rig.Manage(t, n, two, secret)
+	rig.Execute(t, one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT); "+
+		"INSERT INTO d.t VALUES ()")
+	rig.AwaitCaughtUp(t, two, one)
+
+	rebuild := func(old, source *mysqltest.Instance) (string, error) {
+		old.Kill()
+		n.Insist("source", "failover")
+		rig.Execute(t, source, "INSERT INTO d.t VALUES (100), (101)")
+		rig.Restart(t, old)
+		rig.AwaitValue(t, old, "SELECT variable_source FROM performance_schema.variables_info WHERE "+
+			"variable_name = 'super_read_only'", "DYNAMIC") // kingbus fences it once
+		rig.Execute(t, old, "SET GLOBAL read_only = OFF; INSERT INTO d.t VALUES (99); SET GLOBAL super_read_only = ON")
+		if out, err := n.Run("server", "rejoin", old.Name); err == nil || !strings.Contains(out, "never got") {
+			t.Errorf("rejoin with a surplus: %v\n%s", err, out)
+		}
+		defer startAgain(t, old)()
+		defer writeInVain(t, old)()
+		return n.Run("server", "rejoin", old.Name, "--rebuild")
+	}
+	if out, err := rebuild(one, two); err != nil {
+		t.Fatalf("rebuild without a supervisor: %v\n%s", err, out)
+	}
+	rig.AwaitCaughtUp(t, one, two)
+	rig.SameTables(t, two, one)
+
+	rig.Execute(t, two, "DELETE FROM d.t WHERE a > 1")
+	rig.AwaitCaughtUp(t, one, two)
+	if out, err := rebuild(two, one); err != nil {
+		t.Fatalf("rebuild with a supervisor: %v\n%s", err, out)
+	}
+	rig.AwaitCaughtUp(t, two, one)
+	rig.SameTables(t, one, two)
+	for _, name := range []string{"db1", "db2"} {
+		if saved := transactionsIn(t, one, filepath.Join(dir, name+"-surplus.binlog")); saved.Count() != 1 {
+			t.Errorf("the file of %s has the transactions %s, want one", name, saved)
+		}
+	}
+}
+
+// writeInVain writes to a server as root until the test calls stop. The server must confirm nothing,
+// because its data are being replaced.
+func writeInVain(t *testing.T, inst *mysqltest.Instance) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	group.Go(func() {
+		for ctx.Err() == nil {
+			if commits(inst, 3*time.Second) {
+				t.Errorf("%s has confirmed a commit while its data are being replaced", inst.Name)
+			}
+			rig.Pause(ctx, 5*time.Millisecond)
+		}
+	})
+	return func() {
+		cancel()
+		group.Wait()
+	}
+}
+
+// startAgain starts a server once it has ended by itself.
+func startAgain(t *testing.T, inst *mysqltest.Instance) (join func()) {
+	t.Helper()
+	var group sync.WaitGroup
+	group.Go(func() {
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
+		defer cancel()
+		if err := wait.Until(ctx, func() error { return wait.That(!inst.Running(), "it still runs") }); err != nil {
+			t.Errorf("waiting for %s to end: %v", inst.Name, err)
+		}
+		if err := inst.Start(context.Background()); err != nil {
+			t.Errorf("start %s again: %v", inst.Name, err)
+		}
+	})
+	return group.Wait
+}

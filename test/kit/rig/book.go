@@ -1,0 +1,163 @@
+package rig
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	mysql "kingbus/internal/mysql/wire"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
+)
+
+// Book has all rows that applications wrote to the table d.t, and which of them were confirmed.
+type Book struct {
+	t      *testing.T
+	ctx    context.Context // of the applications
+	cancel context.CancelFunc
+	group  sync.WaitGroup
+
+	writes sync.RWMutex // locked while nobody may write
+
+	mu        sync.Mutex
+	last      int
+	confirmed map[int]string // who got the confirmation
+	since     time.Time      // the last confirmation
+	without   time.Duration  // the longest time without a confirmation
+}
+
+// NewBook returns a book without applications. The test creates the table, with one integer column id
+// and without a unique key. It also creates the account app with the password app.
+func NewBook(t *testing.T) *Book {
+	b := &Book{t: t, confirmed: map[int]string{}, since: time.Now()}
+	b.ctx, b.cancel = context.WithCancel(context.Background())
+	t.Cleanup(b.Stop)
+	return b
+}
+
+// StartApplication starts an application that writes rows. It calls address for each new connection.
+func (b *Book) StartApplication(address func() string) {
+	b.StartWriter(func(ctx context.Context) { b.write(ctx, address) })
+}
+
+// StartWriter runs a function that inserts rows until its context ends.
+func (b *Book) StartWriter(write func(context.Context)) {
+	b.group.Go(func() { write(b.ctx) })
+}
+
+// Hold waits for the running statements, and holds back all others until release is called.
+func (b *Book) Hold() (release func()) {
+	b.writes.Lock()
+	return b.writes.Unlock
+}
+
+// Count returns the number of confirmed rows.
+func (b *Book) Count() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.confirmed)
+}
+
+func (b *Book) write(ctx context.Context, address func() string) {
+	for ; ctx.Err() == nil; Pause(ctx, 100*time.Millisecond) {
+		c, err := mysql.Dial(ctx, mysql.ClientConfig{
+			Address: address(), User: "app", Password: []byte("app"), TLSMode: mysql.TLSPreferred,
+			ConnectTimeout: 3 * time.Second, ReadTimeout: 15 * time.Second, WriteTimeout: 3 * time.Second,
+		})
+		for err == nil && ctx.Err() == nil {
+			if err = b.Insert(ctx, c, "app"); err == nil {
+				Pause(ctx, Pace)
+			}
+		}
+		if c != nil {
+			_ = c.Close()
+		}
+	}
+}
+
+// Insert writes another row over a connection. by describes the client.
+func (b *Book) Insert(ctx context.Context, c *mysql.Client, by string) error {
+	b.writes.RLock()
+	defer b.writes.RUnlock()
+	b.mu.Lock()
+	b.last++
+	id := b.last
+	b.mu.Unlock()
+	began := time.Now()
+	// Without ctx: the last statement ends before the writer does, and not during the final checks.
+	if _, err := c.Exec(context.WithoutCancel(ctx), fmt.Sprintf("INSERT INTO d.t VALUES (%d)", id)); err != nil {
+		return err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	b.confirmed[id] = fmt.Sprintf("%s, %s to %s", by, began.UTC().Format(Clock), now.UTC().Format(Clock))
+	b.without, b.since = max(b.without, now.Sub(b.since)), now
+	return nil
+}
+
+// Longest returns the longest time without a confirmation since the last call.
+func (b *Book) Longest() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	longest := max(b.without, now.Sub(b.since))
+	b.without, b.since = 0, now
+	return longest
+}
+
+// AwaitNext waits for another confirmation.
+func (b *Book) AwaitNext() {
+	b.t.Helper()
+	before := b.Count()
+	wait.For(b.t, "the next confirmed commit", func() error {
+		return wait.That(b.Count() > before, "there are still %d", before)
+	})
+}
+
+// Clock is the format of times in messages.
+const Clock = "15:04:05.000"
+
+// Stop ends all applications, and waits for their last statements.
+func (b *Book) Stop() {
+	b.cancel()
+	b.group.Wait()
+}
+
+// Check compares the rows of a server with the confirmed ones. final means that no client writes
+// any more.
+func (b *Book) Check(inst *mysqltest.Instance, final bool) {
+	b.t.Helper()
+	b.mu.Lock()
+	confirmed := maps.Clone(b.confirmed)
+	b.mu.Unlock()
+	rows, err := inst.Query(b.t.Context(), "SELECT id, COUNT(*) FROM d.t GROUP BY id")
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	there, twice, lost := map[int]bool{}, 0, []string(nil)
+	for _, row := range rows {
+		id, _ := strconv.Atoi(row[0])
+		there[id] = true
+		if row[1] != "1" {
+			twice++
+		}
+	}
+	for id, by := range confirmed {
+		if !there[id] {
+			lost = append(lost, fmt.Sprintf("%d (%s)", id, by))
+		}
+	}
+	slices.Sort(lost)
+	if twice > 0 || len(lost) > 0 {
+		b.t.Fatalf("%s: %d rows are there twice, %d confirmed ones are lost: %s", inst.Name, twice, len(lost),
+			strings.Join(lost[:min(10, len(lost))], "; "))
+	}
+	b.t.Logf("%s has all of %d confirmed commits (final: %v)", inst.Name, len(confirmed), final)
+}

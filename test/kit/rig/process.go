@@ -1,0 +1,332 @@
+package rig
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/keys"
+	"kingbus/test/kit/child"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
+)
+
+// Process is a kingbus that can be killed, and started again on its data folder.
+type Process struct {
+	T         *testing.T
+	Name      string
+	Dir       string   // its data folder
+	Log       string   // path of its log
+	Release   string   // program of an earlier release; "" is the present one
+	Args      []string // of its next start
+	MySQLPort int
+	AdminPort int
+	Client    *http.Client // connects from Host
+	Host      *Host        // nil: this machine
+
+	Proc   *child.Process // nil: not started, or ended by the test
+	Frozen bool
+	before int64 // bytes in its log when it was started
+
+	watched atomic.Pointer[child.Process] // Proc, while its end is a failure of the test
+}
+
+// NewProcess prepares a kingbus that follows src. Start starts it.
+func NewProcess(t *testing.T, dir, name string, src *mysqltest.Instance, args ...string) *Process {
+	t.Helper()
+	p := &Process{
+		T:         t,
+		Name:      name,
+		Dir:       filepath.Join(dir, name+".data"),
+		Log:       filepath.Join(dir, name+".log"),
+		MySQLPort: FreePort(t),
+		AdminPort: FreePort(t),
+	}
+	p.Client = &http.Client{
+		Transport: &http.Transport{
+			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+				return p.Host.Dial(ctx, network, address)
+			},
+		},
+		Timeout: 20 * time.Second,
+	}
+	pw := filepath.Join(dir, name+".password")
+	if err := os.WriteFile(pw, []byte(Password+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	program(t) // creates the keys
+	out, err := exec.Command("sh", "-c", `mkdir "$1" && cp -Rp "$0" "$1"`,
+		built.dir.File("keys"), p.Dir).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	p.Args = append([]string{
+		"serve", "--data-dir", p.Dir, "--source", "mysql://repl@" + src.Addr(), "--source-password-file", pw,
+		"--replica-user", "replica", "--replica-password-file", pw, "--shutdown-timeout", "2m",
+		"--mysql-listen", fmt.Sprintf("127.0.0.1:%d", p.MySQLPort), "--admin-listen",
+		fmt.Sprintf("127.0.0.1:%d", p.AdminPort),
+	}, args...)
+	wait.Watch(t, p.crashed)
+	t.Cleanup(func() {
+		p.Kill()
+		p.Client.CloseIdleConnections()
+		text, err := os.ReadFile(p.Log)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			t.Error(err)
+		}
+		for _, bad := range []string{"panic: ", "fatal error: ", "WARNING: DATA RACE"} {
+			if _, rest, found := strings.Cut(string(text), bad); found {
+				t.Errorf("%s: %s%.4000s", name, bad, rest)
+			}
+		}
+		if t.Failed() {
+			lines := strings.Split(string(text), "\n")
+			t.Logf("the end of the log of %s:\n%s", name, strings.Join(lines[max(0, len(lines)-40):], "\n"))
+		}
+	})
+	return p
+}
+
+// Start starts the process.
+func (p *Process) Start() {
+	p.T.Helper()
+	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		p.T.Fatal(err)
+	}
+	defer func() { _ = log.Close() }()
+	if p.before, err = log.Seek(0, io.SeekEnd); err != nil {
+		p.T.Fatal(err)
+	}
+	binary := cmp.Or(p.Release, program(p.T))
+	cmd := child.Through(p.Host.Through(), commandOf(context.Background(), binary, p.Args...))
+	cmd.Stdout, cmd.Stderr = log, log
+	if p.Proc, err = child.Start(cmd); err != nil {
+		p.T.Fatal(err)
+	}
+	p.watched.Store(p.Proc)
+	p.Frozen = false
+}
+
+// crashed returns an error if the process has ended, and the test does not expect that.
+func (p *Process) crashed() error {
+	if proc := p.watched.Load(); proc != nil && proc.Ended() && p.watched.Load() == proc {
+		return fmt.Errorf("%s ended by itself: %v", p.Name, proc.Cmd.ProcessState)
+	}
+	return nil
+}
+
+// ExpectEnd announces that the process will end. Otherwise, its end makes the waits of the test fail.
+func (p *Process) ExpectEnd() { p.watched.Store(nil) }
+
+// Running reports whether the process was started, and was not ended by the test.
+func (p *Process) Running() bool { return p.Proc != nil }
+
+// Died reports whether the process has ended by itself.
+func (p *Process) Died() bool { return p.Proc != nil && p.Proc.Ended() }
+
+// Kill is kill -9.
+func (p *Process) Kill() {
+	if p.Proc != nil {
+		p.ExpectEnd()
+		p.Proc.Kill()
+		p.Proc = nil
+	}
+}
+
+// Stop sends SIGTERM. The process must then exit with code 0.
+func (p *Process) Stop() {
+	p.T.Helper()
+	// Before its first log line, the process may not handle the signal yet. Then the signal would
+	// kill it.
+	wait.For(p.T, "the first log line of "+p.Name, func() error {
+		info, err := os.Stat(p.Log)
+		if err != nil {
+			return err
+		}
+		return wait.That(info.Size() > p.before, "the log still has %d bytes", info.Size())
+	})
+	p.ExpectEnd()
+	p.Proc.Signal(syscall.SIGTERM)
+	if err := p.AwaitEnd(); err != nil {
+		p.T.Errorf("%s stopped with %v", p.Name, err)
+	}
+}
+
+// AwaitEnd waits until the process ends by itself, and returns its result.
+func (p *Process) AwaitEnd() error {
+	p.T.Helper()
+	p.ExpectEnd()
+	defer func() { p.Proc = nil }()
+	select {
+	case <-p.Proc.Done:
+		return p.Proc.Err
+	case <-time.After(wait.Limit()):
+		// This signal makes the process write its goroutines to its log.
+		p.Proc.Signal(syscall.SIGQUIT)
+		select {
+		case <-p.Proc.Done:
+		case <-time.After(20 * time.Second):
+			p.Proc.Kill()
+		}
+		return errors.New("the process did not end, and was killed; its log has the goroutines")
+	}
+}
+
+// Freeze stops the process until Thaw, as if its machine hung.
+func (p *Process) Freeze() {
+	p.Proc.Pause()
+	p.Frozen = true
+}
+
+// Thaw lets a frozen process continue.
+func (p *Process) Thaw() {
+	if p.Proc != nil {
+		p.Proc.Signal(syscall.SIGCONT)
+	}
+	p.Frozen = false
+}
+
+// TokenFile returns the path of the token for the HTTP API.
+func (p *Process) TokenFile() string { return filepath.Join(p.Dir, "keys", keys.TokenFile) }
+
+// Run runs a command of the program against this node, in the folder of the test. It returns
+// standard output and standard error.
+func (p *Process) Run(args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
+	defer cancel()
+	args = append(args, "--admin-listen", fmt.Sprintf("127.0.0.1:%d", p.AdminPort), "--admin-token-file", p.TokenFile())
+	cmd := child.Through(p.Host.Through(), Command(ctx, p.T, args...))
+	cmd.Dir = filepath.Dir(p.Dir)
+	out, err := cmd.CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+// Get copies the response of the HTTP API to a GET request.
+func (p *Process) Get(path string, into io.Writer) error {
+	client := *p.Client
+	if strings.HasPrefix(path, "/api/v1/binlogs/") {
+		client.Timeout = wait.Limit() // wait for the whole answer
+	}
+	req, err := http.NewRequestWithContext(
+		context.Background(), http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d%s", p.AdminPort, path), nil,
+	)
+	if err != nil {
+		return err
+	}
+	token, err := keys.ReadToken(p.TokenFile())
+	if err != nil {
+		return err // the first start creates the file
+	}
+	admin.Authorize(req, token)
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		b, _ := io.ReadAll(resp.Body)
+		return fmt.Errorf("%s: %s: %s", path, resp.Status, b)
+	}
+	_, err = io.Copy(into, resp.Body)
+	return err
+}
+
+// Status returns the status of the node.
+func (p *Process) Status() (admin.Status, error) {
+	var b bytes.Buffer
+	var s admin.Status
+	if err := p.Get("/api/v1/status", &b); err != nil {
+		return s, err
+	}
+	return s, json.Unmarshal(b.Bytes(), &s)
+}
+
+// Await waits until ok returns true for the status, and returns this status.
+func (p *Process) Await(what string, ok func(admin.Status) bool) admin.Status {
+	p.T.Helper()
+	var s admin.Status
+	wait.For(p.T, what+" on "+p.Name, Paced(PollPause, func() (err error) {
+		if s, err = p.Status(); err == nil && !ok(s) {
+			return unwanted{p.Name, s}
+		}
+		return err
+	}))
+	return s
+}
+
+// unwanted is the error for a status that a test does not wait for.
+type unwanted struct {
+	node   string
+	status admin.Status
+}
+
+func (u unwanted) Error() string {
+	text, err := json.MarshalIndent(u.status, "", "  ")
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprintf("the status of %s is\n%s", u.node, text)
+}
+
+// forwarding is the log line with the address of --primary-listen.
+var forwarding = regexp.MustCompile(`msg="forwarding connections of applications .* address=(127\.0\.0\.1:\d+)`)
+
+// Primary returns the address on which the node has last forwarded connections to the source. Before
+// the first time, it returns "", which cannot be dialed. It may be called from any goroutine.
+func (p *Process) Primary() string {
+	log, _ := os.ReadFile(p.Log) // the first start creates the file
+	found := forwarding.FindAllSubmatch(log, -1)
+	if found == nil {
+		return ""
+	}
+	return string(found[len(found)-1][1])
+}
+
+// Follow makes rep a replica of kingbus.
+func (p *Process) Follow(ctx context.Context, rep *mysqltest.Instance, more string) {
+	p.T.Helper()
+	err := rep.Exec(
+		ctx,
+		fmt.Sprintf(
+			"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, SOURCE_USER='replica',"+
+				" SOURCE_PASSWORD='%s', SOURCE_CONNECT_RETRY=1, SOURCE_RETRY_COUNT=100000, %s; START REPLICA",
+			p.MySQLPort, Password, more,
+		),
+	)
+	if err != nil {
+		p.T.Fatal(err)
+	}
+}
+
+// export returns a binlog file from `kingbus export`.
+func (p *Process) export(file string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit())
+	defer cancel()
+	var out, complaints bytes.Buffer
+	cmd := Command(
+		ctx, p.T, "export", "--file", file, "--out", "-", "--admin-listen",
+		fmt.Sprintf("127.0.0.1:%d", p.AdminPort), "--admin-token-file", p.TokenFile(),
+	)
+	cmd.Stdout, cmd.Stderr = &out, &complaints
+	if err := cmd.Run(); err != nil {
+		return nil, fmt.Errorf("%w: %s", err, strings.TrimSpace(complaints.String()))
+	}
+	return out.Bytes(), nil
+}
