@@ -40,10 +40,7 @@ func TestChaos(t *testing.T) {
 	seed, length := cmp.Or(*chaosSeed, seed.Of(t)), *chaosTime
 	dir := rig.Dir(t)
 	src := rig.StartSource(t, dir, mysqltest.Options{Name: "source", Args: []string{"--max-binlog-size=4M"}})
-	c := rig.NewCluster(
-		t, dir, src, 3, "--election-timeout",
-		electionTimeout.String(),
-	)
+	c := rig.NewClusterWithNetwork(t, dir, src, 3, "--election-timeout", electionTimeout.String())
 	byGTID, byPosition := mysqltest.Start(t, mysqltest.Options{Name: "by-gtid"}), mysqltest.Start(
 		t, mysqltest.Options{Name: "by-position"},
 	)

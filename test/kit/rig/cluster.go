@@ -23,7 +23,7 @@ type Cluster struct {
 	T        *testing.T
 	Dir      string
 	Source   *mysqltest.Instance
-	Net      *Network
+	Net      *Network // nil if the nodes connect directly
 	settings []string
 	release  string   // program of new nodes: see Process
 	Names    []string // the members, in the order in which they joined
@@ -34,7 +34,7 @@ type Cluster struct {
 type Node struct {
 	*Process
 	Listen  string // peer address that it listens on
-	address string // peer address that it advertises: a proxy of the network
+	address string // peer address that it advertises: Listen, or a proxy of the network
 }
 
 // NewCluster starts a cluster that follows src, and waits until it is ready.
@@ -46,15 +46,30 @@ func NewCluster(t *testing.T, dir string, src *mysqltest.Instance, size int, set
 // NewClusterOf is NewCluster with the program of an earlier release.
 func NewClusterOf(t *testing.T, release, dir string, src *mysqltest.Instance, size int, settings ...string) *Cluster {
 	t.Helper()
-	c := &Cluster{T: t, Dir: dir, Source: src, Net: newNetwork(t), settings: settings, release: release,
-		Nodes: map[string]*Node{}}
+	c := &Cluster{T: t, Dir: dir, Source: src, settings: settings, release: release}
+	c.start(size)
+	return c
+}
+
+// NewClusterWithNetwork is NewCluster with a Network between the nodes. Its proxies cost CPU time, so
+// use it only for cuts.
+func NewClusterWithNetwork(t *testing.T, dir string, src *mysqltest.Instance, size int, settings ...string) *Cluster {
+	t.Helper()
+	c := &Cluster{T: t, Dir: dir, Source: src, Net: newNetwork(t), settings: settings}
+	c.start(size)
+	return c
+}
+
+// start starts the first nodes, and waits until they are ready.
+func (c *Cluster) start(size int) {
+	c.T.Helper()
+	c.Nodes = map[string]*Node{}
 	listen, address := map[string]string{}, map[string]string{}
 	var initial []string
 	for i := range size {
 		name := fmt.Sprintf("n%d", i+1)
 		c.Names = append(c.Names, name)
-		listen[name] = fmt.Sprintf("127.0.0.1:%d", FreePort(t))
-		address[name] = c.Net.front(t, name, listen[name])
+		listen[name], address[name] = c.peerAddresses(name)
 		initial = append(initial, name+"="+address[name])
 	}
 	var founding []string
@@ -68,7 +83,16 @@ func NewClusterOf(t *testing.T, release, dir string, src *mysqltest.Instance, si
 	for _, name := range c.Names {
 		c.Nodes[name].Await(name+" is ready", func(s admin.Status) bool { return s.Ready })
 	}
-	return c
+}
+
+// peerAddresses returns the addresses on which a new node listens, and at which the others reach it.
+func (c *Cluster) peerAddresses(name string) (listen, advertise string) {
+	c.T.Helper()
+	listen = fmt.Sprintf("127.0.0.1:%d", FreePort(c.T))
+	if c.Net == nil {
+		return listen, listen
+	}
+	return listen, c.Net.front(c.T, name, listen)
 }
 
 func (c *Cluster) newNode(name, listen, address string, more ...string) *Node {
@@ -82,8 +106,8 @@ func (c *Cluster) newNode(name, listen, address string, more ...string) *Node {
 // voter.
 func (c *Cluster) Add(name string, asked *Node) {
 	c.T.Helper()
-	listen := fmt.Sprintf("127.0.0.1:%d", FreePort(c.T))
-	n := c.newNode(name, listen, c.Net.front(c.T, name, listen), "--join")
+	listen, address := c.peerAddresses(name)
+	n := c.newNode(name, listen, address, "--join")
 	c.Names, c.Nodes[name] = append(c.Names, name), n
 	n.Start()
 	n.Await("it waits to be added", func(s admin.Status) bool { return s.Cluster.Role == admin.RoleWaiting })

@@ -1,9 +1,9 @@
 // Package rig runs the kingbus binary with real servers, for the smoke test and the end-to-end tests.
 //
 // A [Process] is one kingbus that a test kills, freezes and starts again. A [Cluster] has several of
-// them, with a [Network] that the test cuts. [Gate] and [Detour] lie between kingbus and a server, and
-// [Hosts] are network namespaces. [Ledger] and [Book] write to a source, and remember the confirmed
-// commits. [Same] and [Everywhere] compare nodes and replicas with the source.
+// them, and may have a [Network] that the test cuts. [Gate] and [Detour] lie between kingbus and a
+// server, and [Hosts] are network namespaces. [Ledger] and [Book] write to a source, and remember the
+// confirmed commits. [Same] and [Everywhere] compare nodes and replicas with the source.
 //
 // A package of tests calls [Main] in its TestMain, and each test begins with [Declare].
 //
