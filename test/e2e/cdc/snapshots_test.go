@@ -269,6 +269,7 @@ type snapshotting struct {
 	*rig.Cluster
 	faults map[string]int
 	rand   *rand.Rand // of the goroutine of the test
+	turn   int        // number of faults so far
 
 	mu                                      sync.Mutex
 	compared, locked, failed, read, overlap int
@@ -356,7 +357,8 @@ func (x *snapshotting) meanwhile(clients int, run func(i int, r *rand.Rand)) {
 	leader := x.AwaitLeader()
 	atRandom(x.rand)
 	fault, nodes := "leader killed", []*rig.Node{leader}
-	switch x.rand.IntN(4) {
+	x.turn++ // four turns have all kinds of faults, with any seed
+	switch x.turn % 4 {
 	case 0:
 		fault = "leader stopped"
 		leader.Stop()

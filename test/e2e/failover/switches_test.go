@@ -25,7 +25,7 @@ func (x *losses) move(r *rand.Rand, round int) {
 		}
 	}
 	fault := func() {}
-	switch r.IntN(5) {
+	switch round % 5 { // four rounds have all kinds of faults, and none, with any seed
 	case 0:
 		what, fault = "a node, "+other.Name, kill(other)
 	case 1:

@@ -45,10 +45,11 @@ func TestConfirmed(t *testing.T) {
 	l := rig.StartLedger(t, src, 8)
 	rng := seed.Rand(t)
 	of := map[string]int{}
-	for range *semiSyncKills {
+	victims := rng.Perm(10) // so that ten kills have all kinds, with any seed
+	for i := range *semiSyncKills {
 		confirmed := l.Confirmed()
 		time.Sleep(rig.Between(rng, 0, 700*time.Millisecond)) // a random moment
-		killed := killSomething(c, rng)
+		killed := killSomething(c, rng, victims[i%len(victims)])
 		if killed == "" {
 			continue
 		}
@@ -104,9 +105,9 @@ func TestConfirmed(t *testing.T) {
 }
 
 // killSomething kills the source, the leader or any node, and starts it again. It returns the name
-// of the killed process, or "".
-func killSomething(c *rig.Cluster, rng *rand.Rand) string {
-	switch n := rng.IntN(10); {
+// of the killed process, or "". n, from 0 to 9, selects which.
+func killSomething(c *rig.Cluster, rng *rand.Rand, n int) string {
+	switch {
 	case n == 0:
 		c.Source.Kill()
 		time.Sleep(rig.Between(rng, 0, 500*time.Millisecond))
