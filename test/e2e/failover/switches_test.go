@@ -24,6 +24,7 @@ func (x *losses) move(r *rand.Rand, round int) {
 			x.undo = append(x.undo, n.Start)
 		}
 	}
+	const newSource = "the new source"
 	fault := func() {}
 	switch round % 5 { // four rounds have all kinds of faults, and none, with any seed
 	case 0:
@@ -34,7 +35,7 @@ func (x *losses) move(r *rand.Rand, round int) {
 			asked = other
 		}
 	case 2:
-		what, fault = "the new source", func() {
+		what, fault = newSource, func() {
 			to.Kill()
 			rig.Pause(x.t.Context(), time.Second)
 			rig.Restart(x.t, to)
@@ -51,7 +52,8 @@ func (x *losses) move(r *rand.Rand, round int) {
 	took := time.Since(began).Round(time.Millisecond)
 	<-done
 	next := x.c.AwaitSource(x.servers)
-	if err == nil && next != to {
+	// If the new source dies after the switch has completed, a failover may replace it.
+	if err == nil && next != to && what != newSource {
 		x.t.Errorf("%s should be the source, not %s: %s", to.Name, next.Name, out)
 	}
 	result := "completed"
