@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/streamtest"
 	"kingbus/test/kit/wait"
 )
 
@@ -115,7 +116,7 @@ func writeSample(t *testing.T, dir string) map[string][]byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, err := stream.NewFeed(l)
+	feed, err := streamtest.NewFeed(l)
 	if err != nil {
 		t.Fatal(err)
 	}

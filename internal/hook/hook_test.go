@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/streamtest"
 	"kingbus/test/kit/wait"
 )
 
@@ -182,7 +183,7 @@ func store(ctx context.Context, t *testing.T, st *stream.Stream) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, err := stream.NewFeed(link)
+	feed, err := streamtest.NewFeed(link)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/streamtest"
 	"kingbus/test/kit/wait"
 )
 
@@ -54,7 +55,7 @@ func TestOtherSourceFirst(t *testing.T) {
 		s.w.UUID[0]++
 		link, err := s.StartLink(t.Context(), stream.Source{UUID: s.w.UUID.String(), ServerID: 8})
 		if err == nil {
-			s.feed, err = stream.NewFeed(link)
+			s.feed, err = streamtest.NewFeed(link)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
+	"kingbus/test/kit/streamtest"
 	"kingbus/test/kit/wait"
 )
 
@@ -43,7 +44,7 @@ func inBubble(t *testing.T, test func(t *testing.T)) {
 type source struct {
 	*stream.Stream
 	t    *testing.T
-	feed *stream.Feed
+	feed *streamtest.Feed
 	w    binlogtest.Writer
 	want map[string][]byte // contents of the files
 	name string            // of the current one
@@ -87,7 +88,7 @@ func newSourceWith(t *testing.T, keep stream.Retention) *source {
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, err := stream.NewFeed(link)
+	feed, err := streamtest.NewFeed(link)
 	if err != nil {
 		t.Fatal(err)
 	}
