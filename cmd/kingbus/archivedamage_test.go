@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/test/kit/archivetest"
 	"kingbus/test/kit/binlogtest"
 )
 
@@ -59,7 +60,7 @@ func TestDamagedDescription(t *testing.T) {
 	}
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32}
 	content := binlog.Magic + string(w.Transaction(w.Begin(nil), 10))
-	f, err := archive.New(archive.Config{Store: in}).PutFile(t.Context(),
+	f, err := archivetest.PutFile(t.Context(), archive.New(archive.Config{Store: in}),
 		archive.Writer{Generation: 1, Term: 9, Node: "lost"}, "binlog.000003", time.Now(), archive.Source{},
 		strings.NewReader(content))
 	if err != nil {

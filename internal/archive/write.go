@@ -27,16 +27,6 @@ import (
 // work at the same time.
 const zstdWindow = 2 << 20
 
-// PutFile stores a whole binlog file: see PutContents and Describe.
-func (a *Archive) PutFile(ctx context.Context, w Writer, name string, ended time.Time, src Source,
-	body io.Reader) (File, error) {
-	f, err := a.PutContents(ctx, w, name, ended, src, body)
-	if err != nil {
-		return File{}, err
-	}
-	return a.Describe(ctx, w, f)
-}
-
 // PutContents stores the contents of a whole binlog file, which are in body. It returns the description. The
 // archive has the file only after Describe. The times, GTIDs, frames and checksums come from its events, unless
 // src has others. ended is when the file ended, by kingbus's clock.

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/archivetest"
 )
 
 // BenchmarkRead reads 300 MB of binlog from the disk, from an archive in a folder, and from the cache of
@@ -36,7 +37,7 @@ func BenchmarkRead(b *testing.B) {
 		total += int64(len(r.data[r.last()]))
 		w := archive.Writer{Generation: owner.Generation, Term: 1, Node: "k1"}
 		in := bytes.NewReader(r.data[r.last()])
-		if _, err := a.PutFile(b.Context(), w, r.last(), time.Now(), archive.Source{}, in); err != nil {
+		if _, err := archivetest.PutFile(b.Context(), a, w, r.last(), time.Now(), archive.Source{}, in); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/test/kit/archivetest"
 )
 
 // TestDamagedObject reads from a real archive without encryption. The events have no checksums, and
@@ -30,7 +31,7 @@ func TestDamagedObject(t *testing.T) {
 		if _, err := a.Claim(t.Context(), archive.Owner{ServerUUID: r.archive.owner}); err != nil {
 			t.Fatal(err)
 		}
-		f, err := a.PutFile(t.Context(), archive.Writer{Generation: 1}, name, time.Now(), archive.Source{},
+		f, err := archivetest.PutFile(t.Context(), a, archive.Writer{Generation: 1}, name, time.Now(), archive.Source{},
 			bytes.NewReader(data))
 		if err != nil {
 			t.Fatal(err)

@@ -21,6 +21,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/archivetest"
 	"kingbus/test/kit/binlogtest"
 )
 
@@ -62,7 +63,7 @@ func archived(t *testing.T, r *rig, missing ...string) (a *archive.Archive, owne
 		}
 		body := bytes.NewReader(exported(t, r.stream, f.Name))
 		if i < len(files)-1 {
-			_, err = a.PutFile(t.Context(), w, f.Name, time.Now(), archive.Source{UUID: formerUUID, ServerID: 7}, body)
+			_, err = archivetest.PutFile(t.Context(), a, w, f.Name, time.Now(), archive.Source{UUID: formerUUID, ServerID: 7}, body)
 		} else {
 			err = a.PutPart(t.Context(), w, f.Name, archive.Span{To: f.Size}, body)
 		}
@@ -219,7 +220,7 @@ func testRecoverAfterGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	two := bytes.NewReader(exported(t, old.stream, "binlog.000002"))
-	if _, err = a.PutFile(t.Context(), w, "binlog.000002", time.Now(), archive.Source{}, two); err != nil {
+	if _, err = archivetest.PutFile(t.Context(), a, w, "binlog.000002", time.Now(), archive.Source{}, two); err != nil {
 		t.Fatal(err)
 	}
 	found, err := (&Recovery{Archive: a}).Look(t.Context())
@@ -253,7 +254,7 @@ func (l lost) put(name string, whole bool, events []byte) {
 	w, body := archive.Writer{Generation: 1, Term: 1, Node: "n1"}, bytes.NewBufferString(binlog.Magic+string(events))
 	var err error
 	if whole {
-		_, err = l.PutFile(l.t.Context(), w, name, time.Now(), archive.Source{UUID: sourceUUID}, body)
+		_, err = archivetest.PutFile(l.t.Context(), l, w, name, time.Now(), archive.Source{UUID: sourceUUID}, body)
 	} else {
 		err = l.PutPart(l.t.Context(), w, name, archive.Span{To: uint64(body.Len())}, body)
 	}

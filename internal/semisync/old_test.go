@@ -23,9 +23,11 @@ import (
 	"kingbus/internal/server"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memfs"
 	"kingbus/test/kit/memnet"
 	kitwait "kingbus/test/kit/wait"
+	"kingbus/test/kit/wiretest"
 )
 
 // MySQL 5.5 is not available. These tests use a source and a replica that behave like it, written
@@ -51,7 +53,7 @@ func oldEvents() (events [][]byte) {
 		events = append(events, ev)
 	}
 	query := func(text string) { add(binlog.TypeQuery, append(make([]byte, 13+1), text...)) }
-	fd := binlog.AppendFormatDescription(
+	fd := binlogtest.AppendFormatDescription(
 		nil,
 		binlog.Header{Timestamp: 1500000000, ServerID: 5},
 		binlog.FormatDescription{BinlogVersion: 4, ServerVersion: oldVersion, HeaderLengths: lengths},
@@ -157,7 +159,7 @@ func (o *oldServer) query(s *wire.Session, sql string) error {
 	rows := func(columns int, values ...[]any) error {
 		cols := make([]wire.Column, columns)
 		for i := range cols {
-			cols[i] = wire.StringColumn("c", 1000)
+			cols[i] = wiretest.StringColumn("c", 1000)
 		}
 		w, err := s.TextResult(cols)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/test/kit/archivetest"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 )
@@ -38,7 +39,7 @@ func archived(t *testing.T, r *rig) {
 		if err := r.stream.Export(t.Context(), f.Name, &b); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := a.PutFile(t.Context(), w, f.Name, time.Now(), archive.Source{}, &b); err != nil {
+		if _, err := archivetest.PutFile(t.Context(), a, w, f.Name, time.Now(), archive.Source{}, &b); err != nil {
 			t.Fatal(err)
 		}
 	}

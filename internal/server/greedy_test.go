@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wiretest"
 )
 
 // Tests with clients that have an account, and ask for more than their share.
@@ -141,7 +142,7 @@ func testLargeSets(t *testing.T) {
 		switch p, err := c.Conn().ReadPacket(1 << 20); {
 		case err != nil:
 			t.Fatal(err)
-		case !wire.IsError(p):
+		case !wiretest.IsError(p):
 			served++
 		case !wire.IsCode(wire.ParseError(p), wire.ErServerShutdown, wire.ErConnLimit, wire.ErGlobalConnLimit):
 			t.Error(wire.ParseError(p))
@@ -235,7 +236,7 @@ func TestSameUUID(t *testing.T) {
 			go func() {
 				for {
 					p, err := c.Conn().ReadPacket(1 << 20)
-					if err == nil && wire.IsError(p) {
+					if err == nil && wiretest.IsError(p) {
 						err = wire.ParseError(p)
 					}
 					if err != nil {

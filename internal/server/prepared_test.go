@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/reads"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
+	"kingbus/test/kit/wiretest"
 )
 
 // arg is a value for a parameter: its type in COM_STMT_EXECUTE, and its bytes. nil means NULL.
@@ -52,7 +53,7 @@ func packet(t *testing.T, c *wire.Client) ([]byte, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if wire.IsError(p) {
+	if wiretest.IsError(p) {
 		return nil, wire.ParseError(p)
 	}
 	return bytes.Clone(p), nil

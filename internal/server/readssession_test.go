@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/reads"
 	"kingbus/test/kit/wait"
+	"kingbus/test/kit/wiretest"
 )
 
 // TestReadsSession tests settings that a session must not adopt from kingbus or from the read
@@ -323,7 +324,7 @@ func (r *readsRig) pipelined(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if wire.IsError(p) {
+		if wiretest.IsError(p) {
 			if err := wire.ParseError(p); !wire.IsCode(err, wire.ErQueryTimeout) {
 				t.Errorf("the first statement ends with %v", err)
 			}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/wiretest"
 )
 
 // TestReadsSnapshot: any statement may begin the snapshot of a transaction. The position that a
@@ -22,7 +22,7 @@ func TestReadsSnapshot(t *testing.T) {
 		} else if text, ok := strings.CutPrefix(sql, "EXECUTE "); ok {
 			if st, err := prepare(t, c, text); err != nil {
 				t.Error(err)
-			} else if answer := packets(t, c, st.payload(0)); wire.IsError([]byte(answer[0])) {
+			} else if answer := packets(t, c, st.payload(0)); wiretest.IsError([]byte(answer[0])) {
 				t.Errorf("%s: %q", sql, answer)
 			}
 		} else if got := says(t, c, sql); got != "OK" && !strings.Contains(sql, "fails") {

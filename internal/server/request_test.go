@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/server/dump"
+	"kingbus/test/kit/wiretest"
 )
 
 const (
@@ -93,7 +94,7 @@ func readDump(c *wire.Client, payload []byte, stop func(binlog.Header) bool) (tr
 			return tr, nil
 		case err != nil:
 			return tr, err
-		case wire.IsError(p):
+		case wiretest.IsError(p):
 			tr.lines = append(tr.lines, wire.ParseError(p).Error())
 			continue
 		case wire.IsEOF(p):

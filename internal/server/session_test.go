@@ -22,6 +22,7 @@ import (
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/wait"
+	"kingbus/test/kit/wiretest"
 )
 
 const sourceUUID = "11111111-2222-3333-4444-555555555555"
@@ -394,7 +395,7 @@ func TestAhead(t *testing.T) {
 		}
 		r.awaitCounters("the dump", func(n Counters) bool { return n.Dumps > 0 })
 		r.appendMade(next)
-		if p, err := c.Conn().ReadPacket(1 << 20); err != nil || wire.IsError(p) {
+		if p, err := c.Conn().ReadPacket(1 << 20); err != nil || wiretest.IsError(p) {
 			t.Errorf("%q, %v", p, err)
 		}
 	})
@@ -497,7 +498,7 @@ func TestKillDump(t *testing.T) {
 				if err != nil {
 					break
 				}
-				if wire.IsEOF(p) || wire.IsError(p) {
+				if wire.IsEOF(p) || wiretest.IsError(p) {
 					last = fmt.Sprintf("EOF %x", p)
 				}
 			}

@@ -17,6 +17,7 @@ import (
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/memnet"
 	"kingbus/test/kit/wait"
+	"kingbus/test/kit/wiretest"
 )
 
 // fake is a source whose behaviour a test defines. Its fields may be changed under mu while it
@@ -300,7 +301,7 @@ func (f *fake) query(s *wire.Session, sql string) error {
 func rows(s *wire.Session, columns int, values [][]any) error {
 	var cols []wire.Column
 	for i := range columns {
-		cols = append(cols, wire.StringColumn(fmt.Sprint("c", i), 1000))
+		cols = append(cols, wiretest.StringColumn(fmt.Sprint("c", i), 1000))
 	}
 	w, err := s.TextResult(cols)
 	if err != nil {

@@ -24,6 +24,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/memnet"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wiretest"
 )
 
 const (
@@ -242,7 +243,7 @@ func (f *fake) answer(s *wire.Session, sql string) error {
 	}
 	var list []wire.Column
 	for _, name := range columns {
-		list = append(list, wire.StringColumn(name, 1000))
+		list = append(list, wiretest.StringColumn(name, 1000))
 	}
 	w, err := s.TextResult(list)
 	for _, row := range rows {

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/wiretest"
 )
 
 // machine is a MySQL server of the model. The world's mutex guards it.
@@ -415,7 +416,7 @@ func (l *line) Query(ctx context.Context, sql string) (*wire.Result, error) {
 		}
 		res := &wire.Result{}
 		for _, name := range r.columns {
-			res.Columns = append(res.Columns, wire.StringColumn(name, 1000))
+			res.Columns = append(res.Columns, wiretest.StringColumn(name, 1000))
 		}
 		for _, row := range r.rows {
 			var out [][]byte

@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/test/kit/archivetest"
 	"kingbus/test/kit/binlogtest"
 )
 
@@ -64,7 +65,7 @@ func (b *busy) whole(i int) {
 	if b.node[name(i)] == nil {
 		b.write(i)
 	}
-	_, err := b.leader.PutFile(b.t.Context(), archive.Writer{Generation: 1}, name(i), time.Now(), archive.Source{},
+	_, err := archivetest.PutFile(b.t.Context(), b.leader, archive.Writer{Generation: 1}, name(i), time.Now(), archive.Source{},
 		bytes.NewReader(b.node[name(i)]))
 	b.must(err)
 }

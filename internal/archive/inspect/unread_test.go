@@ -21,6 +21,7 @@ import (
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/test/kit/archivetest"
 	"kingbus/test/kit/binlogtest"
 )
 
@@ -49,7 +50,7 @@ func filled(t *testing.T, dir, compression string, encrypted bool) *archive.Arch
 	for i := 1; i <= 3; i++ {
 		body := bytes.NewReader(w.Transaction(w.Begin([]byte(binlog.Magic)), 1000))
 		if i < 3 {
-			_, err = a.PutFile(t.Context(), by, name(i), time.Now(), archive.Source{}, body)
+			_, err = archivetest.PutFile(t.Context(), a, by, name(i), time.Now(), archive.Source{}, body)
 		} else {
 			err = a.PutPart(t.Context(), by, name(i), archive.Span{To: uint64(body.Len())}, body)
 		}

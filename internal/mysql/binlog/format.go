@@ -89,26 +89,6 @@ func ParseFormatDescription(ev []byte) (FormatDescription, error) {
 // events of higher types.
 func (f FormatDescription) Types() int { return len(f.HeaderLengths) }
 
-// AppendFormatDescription appends the event. It sets the Type and Length of h itself, and truncates
-// a ServerVersion that is too long.
-func AppendFormatDescription(dst []byte, h Header, f FormatDescription) []byte {
-	at := len(dst)
-	h.Type = TypeFormatDescription
-	dst = begin(dst)
-	dst = binary.LittleEndian.AppendUint16(dst, f.BinlogVersion)
-	var version [serverVersionSize]byte
-	copy(version[:], f.ServerVersion)
-	dst = append(dst, version[:]...)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Created)
-	dst = append(dst, HeaderSize)
-	dst = append(dst, f.HeaderLengths...)
-	if !f.HasChecksum {
-		return finish(dst, at, h, ChecksumNone)
-	}
-	dst = append(dst, byte(f.Checksum))
-	return finish(dst, at, h, ChecksumCRC32)
-}
-
 // knowsChecksums reports whether a server of this version writes the checksum algorithm into format
 // descriptions. MySQL does from 5.6.1 on, and MariaDB from 5.3 on. ok is false if the text is not a
 // version.

@@ -439,7 +439,7 @@ func TestEarlyError(t *testing.T) {
 
 // TestClientRefusesResults: the client refuses answers that violate the protocol.
 func TestClientRefusesResults(t *testing.T) {
-	col := StringColumn("c", 1)
+	col := stringColumn("c", 1)
 	def := col.appendTo(nil)
 	end := []byte{headerEOF, 0, 0, 2, 0, 0, 0}
 	for name, answer := range map[string][][]byte{

@@ -133,7 +133,7 @@ func (srv *testServer) answerStatements(ctx context.Context, s *Session) *Sessio
 		case ComQuery:
 			err = answerQuery(s, string(p))
 		case ComStmtPrepare:
-			err = s.WritePrepared(7, 2, []Column{StringColumn("s", 10), IntColumn("i", false)})
+			err = s.WritePrepared(7, 2, []Column{stringColumn("s", 10), IntColumn("i", false)})
 		default:
 			err = s.WriteError(Errorf(ErUnknownCom, "Unknown command"))
 		}
@@ -146,7 +146,7 @@ func (srv *testServer) answerStatements(ctx context.Context, s *Session) *Sessio
 func answerQuery(s *Session, sql string) error {
 	switch sql {
 	case "rows":
-		w, err := s.TextResult([]Column{StringColumn("name", 60), IntColumn("n", true)})
+		w, err := s.TextResult([]Column{stringColumn("name", 60), IntColumn("n", true)})
 		if err != nil {
 			return err
 		}
@@ -160,13 +160,13 @@ func answerQuery(s *Session, sql string) error {
 		}
 		return w.End(StatusAutocommit, 2)
 	case "empty":
-		w, err := s.TextResult([]Column{StringColumn("name", 60)})
+		w, err := s.TextResult([]Column{stringColumn("name", 60)})
 		if err != nil {
 			return err
 		}
 		return w.End(StatusAutocommit, 0)
 	case "big":
-		w, err := s.TextResult([]Column{StringColumn("blob", 60)})
+		w, err := s.TextResult([]Column{stringColumn("blob", 60)})
 		if err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func answerQuery(s *Session, sql string) error {
 		}
 		return w.End(StatusAutocommit, 0)
 	case "half":
-		w, err := s.TextResult([]Column{StringColumn("name", 60)})
+		w, err := s.TextResult([]Column{stringColumn("name", 60)})
 		if err != nil {
 			return err
 		}
@@ -389,4 +389,8 @@ func IntColumn(name string, unsigned bool) Column {
 		c.Flags |= FlagUnsigned
 	}
 	return c
+}
+
+func stringColumn(name string, length uint32) Column {
+	return Column{Name: name, Charset: CollationUTF8MB4, Length: 4 * length, Type: TypeVarString, Decimals: 31}
 }

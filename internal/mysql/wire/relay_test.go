@@ -38,7 +38,7 @@ func answerOf(t testing.TB, caps uint32, n, size int) []byte {
 	out := &bytesConn{in: bytes.NewReader(nil)}
 	s := &Session{Conn: NewConn(out, 0, 0), caps: caps}
 	s.SetWriteSequence(1)
-	w, err := s.TextResult([]Column{StringColumn("a", 10), IntColumn("b", true)})
+	w, err := s.TextResult([]Column{stringColumn("a", 10), IntColumn("b", true)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,9 +49,6 @@ func ParseOK(p []byte) (OK, error) {
 // dump, even with DeprecateEOF.
 func IsEOF(p []byte) bool { return len(p) > 0 && len(p) < 9 && p[0] == headerEOF }
 
-// IsError reports whether a payload is an error packet. ParseError decodes it.
-func IsError(p []byte) bool { return len(p) > 0 && p[0] == headerError }
-
 // ParseError decodes an error packet (Protocol::ERR_Packet): 0xff, u16 code,
 // ['#', SQLSTATE], text. The result is an *Error, or ErrMalformed.
 func ParseError(p []byte) error {
@@ -100,11 +97,6 @@ type Column struct {
 	Type                    byte   // TypeVarString, TypeLongLong, …
 	Flags                   uint16
 	Decimals                byte
-}
-
-// StringColumn returns a text column (utf8mb4) of up to length characters.
-func StringColumn(name string, length uint32) Column {
-	return Column{Name: name, Charset: CollationUTF8MB4, Length: 4 * length, Type: TypeVarString, Decimals: 31}
 }
 
 func (c *Column) appendTo(b []byte) []byte {

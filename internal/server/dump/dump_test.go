@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/wiretest"
 )
 
 const onlyFile = "binlog.000001"
@@ -185,7 +186,7 @@ func serve(t *testing.T, s *Server, r Request, end error) string {
 		switch {
 		case err != nil:
 			return "closed"
-		case wire.IsError(p):
+		case wiretest.IsError(p):
 			var e *wire.Error
 			if !errors.As(wire.ParseError(p), &e) {
 				t.Fatalf("%q is no error", p)

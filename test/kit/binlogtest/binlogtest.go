@@ -63,7 +63,7 @@ func (w *Writer) Begin(dst []byte) []byte {
 	at := len(dst)
 	h := w.header(binlog.TypeFormatDescription, 0)
 	h.LogPos = binlog.MagicSize + 19 + 2 + 50 + 4 + 1 + uint32(len(headerLengths)) + 1 + 4
-	dst = binlog.AppendFormatDescription(dst, h, binlog.FormatDescription{
+	dst = AppendFormatDescription(dst, h, binlog.FormatDescription{
 		BinlogVersion: 4, ServerVersion: "9.7.4", Created: w.Created, HeaderLengths: headerLengths,
 		HasChecksum: true, Checksum: w.Checksum,
 	})

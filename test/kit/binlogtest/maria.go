@@ -24,7 +24,7 @@ func (w *Maria) Begin(dst []byte, name string) []byte {
 	copy(lengths, headerLengths)
 	h := w.header(binlog.TypeFormatDescription, 0)
 	h.LogPos = binlog.MagicSize + 19 + 2 + 50 + 4 + 1 + uint32(len(lengths)) + 1 + 4
-	dst = binlog.AppendFormatDescription(dst, h, binlog.FormatDescription{
+	dst = AppendFormatDescription(dst, h, binlog.FormatDescription{
 		BinlogVersion: 4, ServerVersion: MariaVersion, Created: w.Created, HeaderLengths: lengths,
 		HasChecksum: true, Checksum: w.Checksum,
 	})
