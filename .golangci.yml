@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  build-tags: [cdc, buildah]
+  build-tags: [buildah]
 
 linters:
   default: none

@@ -86,6 +86,7 @@ func readImports(t *testing.T) map[string][]string {
 			return err
 		}
 		name := strings.TrimPrefix(path.Dir(filepath.ToSlash(file)), "../")
+		name = row(name)
 		imported := imports[name]
 		for _, spec := range source.Imports {
 			p, err := strconv.Unquote(spec.Path.Value)
@@ -93,7 +94,7 @@ func readImports(t *testing.T) map[string][]string {
 				return err
 			}
 			if other, ours := strings.CutPrefix(p, "kingbus/"); ours {
-				imported = append(imported, other)
+				imported = append(imported, row(other))
 			}
 		}
 		imports[name] = imported
@@ -103,4 +104,12 @@ func readImports(t *testing.T) map[string][]string {
 		t.Fatal(err)
 	}
 	return imports
+}
+
+// row returns the name of a package in ARCHITECTURE.md. All packages below test share one row.
+func row(name string) string {
+	if strings.HasPrefix(name, "test/") {
+		return "test"
+	}
+	return name
 }

@@ -2,7 +2,7 @@
 // Races between goroutines then show within minutes. `make soak` runs the end-to-end tests with this copy:
 //
 //	go run ./test/delay bin/kingbus-delayed
-//	KINGBUS_TEST=all KINGBUS_TEST_BINARY=$PWD/bin/kingbus-delayed go test ./test/e2e/...
+//	KINGBUS_TEST_TIER=all KINGBUS_TEST_BINARY=$PWD/bin/kingbus-delayed go test ./test/e2e/...
 //
 // The sources stay as they are, because Go reads the changed files from an overlay. Line numbers stay, too.
 package main

@@ -43,7 +43,7 @@ if [ "${1:-}" != inside ]; then
 	done
 	cache=${KINGBUS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kingbus}/mysqltest
 	mysql() { find "$cache" -maxdepth 1 -name 'mysql-9.7-*' -type d ! -name '*.tmp' 2>/dev/null | sort | tail -1; }
-	[ -n "$(mysql)" ] || { say "MySQL 9.7 into $cache"; KINGBUS_TEST=all go test -count=1 -run '^TestReplication$' ./test/kit/mysqltest; }
+	[ -n "$(mysql)" ] || { say "MySQL 9.7 into $cache"; KINGBUS_TEST_TIER=all go test -count=1 -run '^TestReplication$' ./test/kit/mysqltest; }
 	[ -n "$(mysql)" ] || fail "no MySQL 9.7 in $cache: unset KINGBUS_TEST_MYSQLD, and take mysqld out of PATH"
 	if wants kubernetes; then
 		out=$(make --no-print-directory image 2>&1) || fail "make image: $out"

@@ -33,7 +33,7 @@ import (
 
 var (
 	modelRuns  = flag.Int("histories", 0, "how many histories TestModel runs (default: 2, or 20 in the full tier)")
-	modelFirst = flag.Uint64("first", 0, "seed of the first history of TestModel (default: KINGBUS_SEED, or 1)")
+	modelFirst = flag.Uint64("first", 0, "seed of the first history of TestModel (default: KINGBUS_TEST_SEED, or 1)")
 )
 
 // TestModel archives a binlog in virtual time, while a source writes into it. There are three nodes. The leader

@@ -176,7 +176,7 @@ func record(t *testing.T, f mysqltest.Flavour) *golden {
 
 // recordAll writes the golden files:
 //
-//	KINGBUS_TEST=all go test ./internal/mysql/rows -run TestGolden -update
+//	KINGBUS_TEST_TIER=all go test ./internal/mysql/rows -run TestGolden -update
 func recordAll(t *testing.T) {
 	for name, f := range map[string]mysqltest.Flavour{
 		"mysql97": mysqltest.MySQL97, "mysql56": mysqltest.MySQL56, "maria118": mysqltest.MariaDB118,

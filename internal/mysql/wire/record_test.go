@@ -19,7 +19,7 @@ import (
 
 // update records the golden packets in testdata again, from real servers and clients:
 //
-//	KINGBUS_TEST=all go test ./internal/mysql/wire -run 'Replicas|OnMySQL|OnMaria|OnOur' -update
+//	KINGBUS_TEST_TIER=all go test ./internal/mysql/wire -run 'Replicas|OnMySQL|OnMaria|OnOur' -update
 var update = flag.Bool("update", false, "record the packets in testdata again")
 
 // recorder copies the bytes that are read from a connection.

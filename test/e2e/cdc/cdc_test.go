@@ -17,6 +17,7 @@ import (
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
@@ -46,7 +47,8 @@ func (c *cdcClient) build(t *testing.T) {
 	for _, name := range c.programs {
 		need.Program(t, name)
 	}
-	root := rig.Repository(t, "test/cdc")
+	product.Track(t, "test/cdc")
+	root := product.Root(t)
 	c.once.Do(func() {
 		out, err := exec.Command(filepath.Join(root, "test/cdc/build.sh"), cdcPrograms, c.name).CombinedOutput()
 		c.err = wait.That(err == nil, "build the client %s: %v\n%s", c.name, err, out)

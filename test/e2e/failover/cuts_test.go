@@ -27,7 +27,7 @@ import (
 
 var (
 	cutCount = flag.Int("cuts", 3, "number of cuts in TestCuts")
-	cutSeed  = flag.Uint64("cut-seed", 0, "seed of TestCuts; 0: that of KINGBUS_SEED")
+	cutSeed  = flag.Uint64("cut-seed", 0, "seed of TestCuts; 0: that of KINGBUS_TEST_SEED")
 )
 
 // TestCuts cuts hosts off from each other: MySQL servers, nodes and applications. A cut has one or

@@ -3,5 +3,5 @@
 //
 // TestFailovers and TestCuts cause random faults. They can run longer, and with another seed:
 //
-//	KINGBUS_TEST=all go test ./test/e2e/failover -run TestCuts -v -timeout 2h -cuts 50 -cut-seed 7
+//	KINGBUS_TEST_TIER=all go test ./test/e2e/failover -run TestCuts -v -timeout 2h -cuts 50 -cut-seed 7
 package failover

@@ -24,7 +24,7 @@ import (
 var (
 	failovers    = flag.Int("failovers", 4, "number of failovers in TestFailovers; each four have all kinds of faults")
 	switches     = flag.Int("switches", 4, "how often TestFailovers moves the role of the source after that")
-	failoverSeed = flag.Uint64("failover-seed", 0, "seed of TestFailovers; 0: that of KINGBUS_SEED")
+	failoverSeed = flag.Uint64("failover-seed", 0, "seed of TestFailovers; 0: that of KINGBUS_TEST_SEED")
 )
 
 // TestFailovers makes one source after the other fail: by kill -9, by freezing the process, or by

@@ -21,7 +21,7 @@ var (
 	chaosTime = flag.Duration(
 		"chaos", time.Minute, "how long TestChaos causes faults; set -timeout accordingly",
 	)
-	chaosSeed = flag.Uint64("chaos-seed", 0, "seed of TestChaos; 0: that of KINGBUS_SEED")
+	chaosSeed = flag.Uint64("chaos-seed", 0, "seed of TestChaos; 0: that of KINGBUS_TEST_SEED")
 )
 
 // electionTimeout of the nodes in TestChaos.

@@ -3,5 +3,5 @@
 //
 // TestChaos does that at random for a minute. It can run longer, and with another seed:
 //
-//	KINGBUS_TEST=all go test ./test/e2e/replication -run TestChaos -v -timeout 1h -chaos 10m -chaos-seed 7
+//	KINGBUS_TEST_TIER=all go test ./test/e2e/replication -run TestChaos -v -timeout 1h -chaos 10m -chaos-seed 7
 package replication

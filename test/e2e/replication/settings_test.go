@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/server"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
@@ -297,7 +298,7 @@ func TestWrongSources(t *testing.T) {
 	// The replicas apply with a delay. So they are behind, and report by how much.
 	t.Run("the source's clock an hour off", func(t *testing.T) {
 		cc := need.Program(t, "cc")
-		rig.Repository(t, "test/e2e/replication/testdata/clock.c")
+		product.Track(t, "test/e2e/replication/testdata/clock.c")
 		t.Parallel()
 		for _, offset := range []int{-3600, 3600} {
 			clock := filepath.Join(t.TempDir(), "clock.so")

@@ -1,7 +1,7 @@
 // Package need lets a test declare what it needs. The declarations decide in which tier the test
 // runs, so that no list of tests exists anywhere else.
 //
-// The environment variable KINGBUS_TEST selects the tier:
+// The environment variable KINGBUS_TEST_TIER selects the tier:
 //
 //	(not set)  tests that need only Go
 //	smoke      the same, and the smoke test
@@ -21,7 +21,7 @@ import (
 )
 
 // Variable is the environment variable that selects the tier.
-const Variable = "KINGBUS_TEST"
+const Variable = "KINGBUS_TEST_TIER"
 
 // The values of Variable.
 const (

@@ -4,7 +4,6 @@
 package product
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -16,10 +15,7 @@ import (
 // paths begin at the root of the repository.
 func Track(t testing.TB, paths ...string) {
 	t.Helper()
-	root, err := findRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
+	root := Root(t)
 	for _, path := range paths {
 		// For a directory that was opened, Go records the size and time of each entry.
 		err := filepath.WalkDir(filepath.Join(root, path), func(_ string, _ fs.DirEntry, err error) error {
@@ -48,16 +44,18 @@ func Build(t testing.TB, path string) {
 	}
 }
 
-// findRoot returns the nearest directory with a go.mod, from the working directory upwards.
-func findRoot() (string, error) {
-	dir, err := os.Getwd()
+// Root returns the root directory of the repository.
+func Root(t testing.TB) string {
+	t.Helper()
+	start, err := os.Getwd()
 	if err != nil {
-		return "", err
+		t.Fatal(err)
 	}
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+	for dir := start; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir, nil
+			return dir
 		}
 	}
-	return "", errors.New("the working directory is not in the repository")
+	t.Fatalf("there is no go.mod above %s", start)
+	return ""
 }

@@ -3,7 +3,6 @@ package rig
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"kingbus/internal/keys"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
 	"kingbus/test/kit/wait"
 )
 
@@ -37,8 +37,8 @@ func Command(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 	return commandOf(ctx, program(t), args...)
 }
 
-// commandOf returns a command that runs a kingbus binary. kingbus reads settings from variables that
-// begin with KINGBUS_, and refuses unknown ones such as KINGBUS_SEED. It ignores KINGBUS_TEST_*.
+// commandOf returns a command that runs a kingbus binary. It does not get the settings in the
+// environment of the person who runs the tests.
 func commandOf(ctx context.Context, binary string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool {
@@ -50,7 +50,10 @@ func commandOf(ctx context.Context, binary string, args ...string) *exec.Cmd {
 // program returns the path of the kingbus binary under test.
 func program(t *testing.T) string {
 	t.Helper()
-	built.once.Do(func() { built.err = prepare() })
+	built.once.Do(func() {
+		product.TrackCode(t)
+		built.err = prepare(product.Root(t))
+	})
 	if built.err != nil {
 		t.Fatal(built.err)
 	}
@@ -58,14 +61,7 @@ func program(t *testing.T) string {
 }
 
 // prepare fills built.
-func prepare() error {
-	root, err := findRoot()
-	if err != nil {
-		return err
-	}
-	if err := track(root, "go.mod", "go.sum", "cmd/kingbus", "internal"); err != nil {
-		return err
-	}
+func prepare(root string) (err error) {
 	if built.dir, err = child.NewFolder("", "kingbus-e2e-"); err != nil {
 		return err
 	}
@@ -95,51 +91,6 @@ func build(tree, file string, flags ...string) error {
 	return nil
 }
 
-// findRoot returns the root directory of the repository.
-func findRoot() (string, error) {
-	start, err := os.Getwd()
-	if err != nil {
-		return "", err
-	}
-	for dir := start; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir, nil
-		}
-	}
-	return "", fmt.Errorf("there is no go.mod above %s", start)
-}
-
-// track makes the cached result of `go test` depend on files and directory trees. Go only knows the
-// files that the test itself has looked at, and not those that a child process reads.
-func track(root string, paths ...string) error {
-	for _, path := range paths {
-		err := filepath.WalkDir(filepath.Join(root, path), func(name string, _ fs.DirEntry, err error) error {
-			if err == nil {
-				_, err = os.Lstat(name)
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Repository returns the root directory of the repository. inputs are the files and directories in it
-// that child processes of the test read. If one of them changes, `go test` does not use its cached result.
-func Repository(t *testing.T, inputs ...string) string {
-	t.Helper()
-	root, err := findRoot()
-	if err == nil {
-		err = track(root, inputs...)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return root
-}
-
 // releases has a function for each commit that builds its binary once.
 var releases sync.Map
 
@@ -147,7 +98,7 @@ var releases sync.Map
 // this repository, which a shallow clone lacks.
 func BuildRelease(t *testing.T, commit string) string {
 	t.Helper()
-	git, root := need.Program(t, "git"), Repository(t)
+	git, root := need.Program(t, "git"), product.Root(t)
 	if out, err := exec.Command(git, "-C", root, "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
 		need.Lacks(t, fmt.Sprintf("the commit %s in its clone, run `git fetch --unshallow`: %s", commit, out))
 	}

@@ -37,6 +37,7 @@ func Main(m *testing.M) {
 func Declare(t *testing.T) {
 	t.Helper()
 	need.NoRace(t)
+	t.Attr(need.Attribute, need.AttrSeed) // the writers and faults take theirs later
 	need.Servers(t)
 }
 

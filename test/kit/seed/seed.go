@@ -1,8 +1,9 @@
-// Package seed gives random tests their seeds. The seed is the same in each run, unless KINGBUS_SEED
+// Package seed gives random tests their seeds. The seed is the same in each run, unless KINGBUS_TEST_SEED
 // is a number or "random". `make soak` sets it.
 package seed
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -17,7 +18,7 @@ import (
 )
 
 // Variable is the environment variable that replaces the fixed seed.
-const Variable = "KINGBUS_SEED"
+const Variable = "KINGBUS_TEST_SEED"
 
 // fixed is the seed of CI.
 const fixed = 1
@@ -76,11 +77,11 @@ func Command(t testing.TB, seed uint64) string {
 	}
 	top, _, _ := strings.Cut(t.Name(), "/")
 	words = append(words, "-run", quote("^"+top+"$"))
-	for _, arg := range os.Args[1:] {
-		if !strings.HasPrefix(arg, "-test.") {
-			words = append(words, quote(arg))
+	flag.Visit(func(f *flag.Flag) {
+		if !strings.HasPrefix(f.Name, "test.") {
+			words = append(words, quote("-"+f.Name+"="+f.Value.String()))
 		}
-	}
+	})
 	return strings.Join(words, " ")
 }
 

@@ -16,7 +16,7 @@ func (*failed) Attr(_, _ string)             {}
 func (f *failed) Logf(_ string, args ...any) { f.log = append(f.log, args...) }
 
 func TestOf(t *testing.T) {
-	t.Setenv("KINGBUS_TEST", "all")
+	t.Setenv("KINGBUS_TEST_TIER", "all")
 	t.Setenv("KINGBUS_TEST_MYSQLD", "/it's here/mysqld")
 	var f *failed
 	for value, want := range map[string]uint64{"": fixed, "random": random(), "7": 7} {
@@ -32,7 +32,7 @@ func TestOf(t *testing.T) {
 		}
 	}
 	got := strings.Replace(Command(t, 7), " -race", "", 1)
-	if want := `KINGBUS_SEED=7 KINGBUS_TEST=all KINGBUS_TEST_MYSQLD='/it'\''s here/mysqld' ` +
+	if want := `KINGBUS_TEST_SEED=7 KINGBUS_TEST_TIER=all KINGBUS_TEST_MYSQLD='/it'\''s here/mysqld' ` +
 		`go test -count=1 ./test/kit/seed -run '^TestOf$'`; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
