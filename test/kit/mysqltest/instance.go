@@ -50,6 +50,9 @@ type Options struct {
 
 	// StartTimeout limits the wait until a started server answers; 4 minutes if zero.
 	StartTimeout time.Duration
+
+	// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.
+	doublewrite bool
 }
 
 // Instance is one server with a data folder, socket, port and uuid of its own. Its methods may be
@@ -66,12 +69,13 @@ type Instance struct {
 	UUID     string // server uuid; empty for MariaDB, which has none
 	ErrorLog string // path of the error log, which is appended to over restarts
 
-	timeout    time.Duration
-	compressed bool
-	persist    bool
-	resolve    bool
-	through    []string
-	folder     *child.Folder
+	timeout     time.Duration
+	compressed  bool
+	persist     bool
+	resolve     bool
+	doublewrite bool
+	through     []string
+	folder      *child.Folder
 
 	mu     sync.Mutex // serialises starting and stopping
 	args   []string
@@ -118,23 +122,24 @@ func newInstance(ctx context.Context, server *Server, opts Options) (*Instance, 
 	}
 	dir := folder.Path
 	inst := &Instance{
-		Server:     server,
-		Name:       opts.Name,
-		Dir:        dir,
-		DataDir:    filepath.Join(dir, "data"),
-		Socket:     filepath.Join(dir, "mysql.sock"),
-		ErrorLog:   filepath.Join(dir, "error.log"),
-		Host:       cmp.Or(opts.Host, "127.0.0.1"),
-		Port:       opts.Port,
-		UUID:       opts.UUID,
-		timeout:    opts.StartTimeout,
-		compressed: opts.Compressed,
-		persist:    opts.Persist,
-		resolve:    opts.ResolveNames,
-		through:    opts.Through,
-		args:       append([]string(nil), opts.Args...),
-		env:        opts.Env,
-		folder:     folder,
+		Server:      server,
+		Name:        opts.Name,
+		Dir:         dir,
+		DataDir:     filepath.Join(dir, "data"),
+		Socket:      filepath.Join(dir, "mysql.sock"),
+		ErrorLog:    filepath.Join(dir, "error.log"),
+		Host:        cmp.Or(opts.Host, "127.0.0.1"),
+		Port:        opts.Port,
+		UUID:        opts.UUID,
+		timeout:     opts.StartTimeout,
+		compressed:  opts.Compressed,
+		persist:     opts.Persist,
+		resolve:     opts.ResolveNames,
+		doublewrite: opts.doublewrite,
+		through:     opts.Through,
+		args:        append([]string(nil), opts.Args...),
+		env:         opts.Env,
+		folder:      folder,
 	}
 	if inst.Name == "" {
 		inst.Name = string(server.Flavour)
@@ -236,6 +241,9 @@ func (i *Instance) options() []string {
 		}
 	} else {
 		opts = append(opts, "--binlog-format=ROW")
+	}
+	if i.doublewrite {
+		opts = append(opts, "--innodb-doublewrite=ON")
 	}
 	if f == MariaDB118 {
 		opts = append(opts, "--ssl-cert="+i.certificate(), "--ssl-key="+i.certificate())

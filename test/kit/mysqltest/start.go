@@ -16,8 +16,7 @@ import (
 func Start(t testing.TB, opts Options) *Instance {
 	t.Helper()
 	need.Servers(t)
-	// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.
-	opts.Args = append([]string{"--innodb-doublewrite=ON"}, opts.Args...)
+	opts.doublewrite = true
 	if opts.Name == "" {
 		opts.Name = t.Name()
 	}
