@@ -19,15 +19,17 @@ in_root dpkg --purge kingbus >/dev/null 2>&1 || true
 rm -rf "$root/var/lib/kingbus"
 
 rm -f bin/kingbus_*.deb
-make --no-print-directory deb DEB_VERSION=1.0.0 >/dev/null
-make --no-print-directory deb DEB_VERSION=1.0.1 >/dev/null
-cp bin/kingbus_1.0.0_*.deb "$root/old.deb"
-cp bin/kingbus_1.0.1_*.deb "$root/new.deb"
+# Up to 0.3.0, packages had versions like this one.
+make --no-print-directory deb DEB_VERSION=0.0.0~202612261002.7d8d7cd1 >/dev/null
+mv bin/kingbus_*.deb "$root/old.deb"
+make --no-print-directory deb >/dev/null
+cp bin/kingbus_*.deb "$root/new.deb"
+version=$(bin/kingbus --version | cut -d ' ' -f 2)
 
 # The packages of earlier releases had the settings as a conffile.
 earlier=$(mktemp -d)
-dpkg-deb --raw-extract bin/kingbus_1.0.0_*.deb "$earlier"
-sed -i 's/^Version: .*/Version: 0.9.0/' "$earlier/DEBIAN/control"
+dpkg-deb --raw-extract "$root/old.deb" "$earlier"
+sed -i 's/^Version: .*/Version: 0.0.0~202612240000.8913496/' "$earlier/DEBIAN/control"
 mkdir -p "$earlier/etc/kingbus"
 { echo '# an earlier release'; cat packaging/kingbus.yaml; } >"$earlier/etc/kingbus/kingbus.yaml"
 echo /etc/kingbus/kingbus.yaml >"$earlier/DEBIAN/conffiles"
@@ -70,9 +72,9 @@ wait "$pid" || fail "it stopped with exit code $?"
 
 say upgrade
 echo '# changed by hand' >>"$root/etc/kingbus/kingbus.yaml"
-in_root dpkg --install /new.deb
+in_root dpkg --refuse-downgrade --install /new.deb
 grep -q 'changed by hand' "$root/etc/kingbus/kingbus.yaml" || fail "the settings were overwritten"
-[ "$(in_root dpkg-query -W -f '${Version}' kingbus)" = 1.0.1 ] || fail "the new version is not installed"
+[ "$(in_root dpkg-query -W -f '${Version}' kingbus)" = "$version" ] || fail "the new version is not installed"
 
 say remove
 in_root dpkg --remove kingbus

@@ -82,7 +82,7 @@ func checkConfig(p process, file string) error {
 	if err != nil {
 		return withCode(exitUsage, err)
 	}
-	if _, err := node.New(cfg, slog.New(slog.DiscardHandler), versionText()); err != nil {
+	if _, err := node.New(cfg, slog.New(slog.DiscardHandler), version); err != nil {
 		return withCode(exitUsage, err)
 	}
 	_, warning, err := node.OpenArchive(context.Background(), cfg.Archive, nil)

@@ -126,7 +126,7 @@ complete commands, flags, and the names of nodes, accounts and files.
   kingbus user add repl`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Version:       versionText(),
+		Version:       version,
 		Args:          cobra.ArbitraryArgs, // group checks them
 	}, serveCommand(p), statusCommand(p), healthCommand(p), instancesCommand(p), consoleCommand(p), sourceCommand(p),
 		serverCommand(p), replicaCommand(p), slotCommand(p), binlogCommand(p), archiveCommand(p), restoreCommand(p),

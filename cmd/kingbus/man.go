@@ -49,7 +49,7 @@ func documented(cmd *cobra.Command) bool {
 func manPage(cmd *cobra.Command) string {
 	var b strings.Builder
 	name := strings.ReplaceAll(cmd.CommandPath(), " ", "-")
-	fmt.Fprintf(&b, ".TH %s 1 \"\" %q\n.nh\n.ad l\n", strings.ToUpper(roff(name)), "kingbus "+versionText())
+	fmt.Fprintf(&b, ".TH %s 1 \"\" %q\n.nh\n.ad l\n", strings.ToUpper(roff(name)), "kingbus "+version)
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", roff(name), roff(cmd.Short))
 	if !cmd.HasParent() {
 		fmt.Fprintf(&b, ".SH SYNOPSIS\n\\fBkingbus\\fR \\fICOMMAND\\fR [\\fIARGUMENT\\fR...]\n.SH DESCRIPTION\n")

@@ -116,7 +116,7 @@ func TestVersion(t *testing.T) {
 
 // TestVersionFlag: most programs have this flag.
 func TestVersionFlag(t *testing.T) {
-	if r := call(t, nil, "--version"); r.code != 0 || r.stdout != "kingbus "+versionText()+"\n" {
+	if r := call(t, nil, "--version"); r.code != 0 || r.stdout != "kingbus "+version+"\n" {
 		t.Errorf("got %+v", r)
 	}
 }

@@ -112,8 +112,8 @@ func serve(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
 	}
 	crashBySignal()
 	sysmon.Slow()
-	log.Info("starting kingbus", "version", versionText(), "data_dir", cfg.DataDir)
-	n, err := node.New(cfg, log, versionText())
+	log.Info("starting kingbus", "version", version, "data_dir", cfg.DataDir)
+	n, err := node.New(cfg, log, version)
 	if err == nil {
 		err = n.Run(ctx)
 	}

@@ -10,27 +10,29 @@ import (
 	"kingbus/internal/raftlog/cluster"
 )
 
-// version is set by the linker (see the Makefile). If it is empty, the build information is used.
-var version string
+// version is the number of this release. The Makefile reads this line for the package, the image and
+// the chart. `make build VERSION=…` replaces the value.
+var version = "0.4.0"
 
-// versionText returns the version of the program, like "v1.2.3" or "devel
-// 71d1340c9a2b (changed)".
-func versionText() string {
-	if version != "" {
-		return version
-	}
+// buildInfo is what `kingbus version` prints.
+type buildInfo struct {
+	Version    string `json:"version"`
+	Commit     string `json:"commit,omitempty"` // only if the binary was built in a clone
+	GoVersion  string `json:"go_version"`
+	Platform   string `json:"platform"`
+	DataFormat uint32 `json:"data_format"`
+}
+
+// commit returns the commit that the binary was built from, such as "71d1340c9a2b (changed)", or "".
+func commit() (text string) {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
-		return "unknown"
+		return ""
 	}
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		return v
-	}
-	text := "devel"
 	for _, s := range info.Settings {
 		switch {
-		case s.Key == "vcs.revision" && len(s.Value) >= 12:
-			text += " " + s.Value[:12]
+		case s.Key == "vcs.revision":
+			text = fmt.Sprintf("%.12s", s.Value) + text
 		case s.Key == "vcs.modified" && s.Value == "true":
 			text += " (changed)"
 		}
@@ -39,15 +41,24 @@ func versionText() string {
 }
 
 func versionCommand(p process) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version of the program and of the newest data format that it writes",
+		Short:   "Print the version of the binary and of the newest data format that it writes",
 		Example: "  kingbus version",
 		Args:    cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			_, err := fmt.Fprintf(p.stdout, "kingbus %s\n%s %s/%s\ndata format %d\n", versionText(),
-				runtime.Version(), runtime.GOOS, runtime.GOARCH, cluster.Format)
-			return withCode(exitFailed, err)
-		},
 	}
+	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
+	cmd.RunE = func(*cobra.Command, []string) error {
+		b := buildInfo{version, commit(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH, cluster.Format}
+		if *asJSON {
+			return withCode(exitFailed, writeJSON(p.stdout, b))
+		}
+		text := fmt.Sprintf("kingbus %s\n%s %s\ndata format %d\n", b.Version, b.GoVersion, b.Platform, b.DataFormat)
+		if b.Commit != "" {
+			text += "commit " + b.Commit + "\n"
+		}
+		_, err := fmt.Fprint(p.stdout, text)
+		return withCode(exitFailed, err)
+	}
+	return cmd
 }

@@ -54,6 +54,8 @@ type manifest struct {
 	MediaType     string       `json:"mediaType"`
 	Config        descriptor   `json:"config"`
 	Layers        []descriptor `json:"layers"`
+
+	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
 type index struct {
@@ -88,7 +90,8 @@ func (im *image) write(out io.Writer) error {
 		Created: im.created.Format("2006-01-02T15:04:05Z"), Architecture: im.arch, OS: "linux", Config: im.config,
 		RootFS: rootfs{"layers", []string{digest(layer)}},
 	})
-	m := w.json(typeManifest, manifest{2, typeManifest, conf, layers})
+	m := w.json(typeManifest, manifest{2, typeManifest, conf, layers,
+		map[string]string{"org.opencontainers.image.version": im.version}})
 	name := im.name
 	_, tag, tagged := strings.Cut(path.Base(name), ":")
 	if !tagged { // docker load refuses a name without a tag

@@ -11,6 +11,7 @@ import (
 // image is an image with one layer.
 type image struct {
 	name, arch string
+	version    string // of kingbus
 	created    time.Time
 	source     string // the folder for /src
 	copies     []fileCopy

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"regexp"
+	"testing"
+
+	"kingbus/internal/raftlog/cluster"
+)
+
+func TestVersionJSON(t *testing.T) {
+	r := call(t, nil, "version", "--json")
+	var got buildInfo
+	if err := json.Unmarshal([]byte(r.stdout), &got); err != nil || got.Version != version ||
+		got.DataFormat != cluster.Format {
+		t.Errorf("got %+v, %v", r, err)
+	}
+}
+
+// TestVersionEverywhere: the files that cannot read the version have the same number.
+func TestVersionEverywhere(t *testing.T) {
+	for path, pattern := range map[string]string{
+		"cmd/kingbus/version.go":     `(?m)^var version = "(\d+\.\d+\.\d+)"$`, // as the Makefile reads it
+		"CHANGELOG.md":               `(?m)^## (\S+)`,
+		"packaging/chart/Chart.yaml": `(?m)^version: (.*)\nappVersion: "(.*)"$`, // `make manifests` writes it
+	} {
+		text, err := os.ReadFile("../../" + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := regexp.MustCompile(pattern).FindStringSubmatch(string(text))
+		if found == nil || found[1] != version || found[len(found)-1] != version {
+			t.Errorf("%s has %q, want version %s", path, found, version)
+		}
+	}
+}
