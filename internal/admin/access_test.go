@@ -14,13 +14,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/keys"
 	"kingbus/internal/loginlimit"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/test/kit/bubble"
 )
 
 // issue creates an authority and a certificate for hosts, and writes them to files in dir. It
@@ -169,7 +169,7 @@ func TestKept(t *testing.T) {
 // wrong token is delayed. This includes requests that need no token, because a fast reply would
 // show that the token was guessed.
 func TestRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		s := newServerWith(t, func(c *Config) {
 			c.Log, c.Now = slog.New(slog.NewTextHandler(&log, nil)), time.Now
@@ -252,7 +252,7 @@ func TestWithdrawn(t *testing.T) {
 
 // TestNewToken: the token is read for each request, so a new token counts at once.
 func TestNewToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		token := testToken
 		s := newServer(t, sample(), exporter{})
 		s.cfg.Token = func() string { return token }

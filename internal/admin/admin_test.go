@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -23,6 +22,7 @@ import (
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/wait"
 )
 
@@ -510,7 +510,7 @@ func protectedRequests(s *Server) []string {
 // TestToken: a protected route answers only requests with the token. Other clients learn where to
 // find the token.
 func TestToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // replies to a wrong token are delayed, so use a new address
+	bubble.Test(t, func(t *testing.T) { // replies to a wrong token are delayed, so use a new address
 		s := newServer(t, sample(), exporter{})
 		for _, request := range protectedRequests(s) {
 			for _, wrong := range []string{

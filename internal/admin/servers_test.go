@@ -6,12 +6,12 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/managed"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
+	"kingbus/test/kit/bubble"
 )
 
 // newServers returns a manager of servers that keeps its settings in memory.
@@ -71,7 +71,7 @@ func (silentSource) List(ctx context.Context) ([]switchover.Listed, error) {
 // TestReplicaWithoutSource checks a replica while the source does not answer. A load balancer that has
 // given up its request must not affect later answers.
 func TestReplicaWithoutSource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newServer(t, sample(), exporter{})
 		s.cfg.Servers = silentSource{}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

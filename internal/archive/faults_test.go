@@ -8,10 +8,10 @@ import (
 	"iter"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/archive/store"
+	"kingbus/test/kit/bubble"
 )
 
 // odd is a store that differs from others.
@@ -103,7 +103,7 @@ func TestCleanWithWrongClock(t *testing.T) {
 
 // TestRefreshWaits: a store hangs. Whoever has waited long enough for another Refresh gives up.
 func TestRefreshWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, hangs := &odd{memory: newMemory()}, make(chan struct{}, 1)
 		s.list = func(ctx context.Context) {
 			hangs <- struct{}{}

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/test/kit/bubble"
 )
 
 // TestAwait: who needs an archive that is away gets an error after a while, also a statement without a
@@ -15,7 +15,7 @@ import (
 func TestAwait(t *testing.T) {
 	for name, away := range map[string]error{"away": errors.New("no route to the store"), "slow": nil} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
 				began := time.Now()
@@ -37,7 +37,7 @@ func TestAwait(t *testing.T) {
 
 // TestAwaitDamage: waiting does not repair an object. The first error may come from an old list.
 func TestAwaitDamage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		tries, damage := 0, &archive.DamagedError{Object: "o", Err: errors.New("cut off")}
 		_, err := Await(t.Context(), func() (int, error) {
 			tries++

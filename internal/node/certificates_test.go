@@ -15,6 +15,7 @@ import (
 
 	"kingbus/internal/keys"
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/bubble"
 )
 
 // testLog collects log lines. It can be read and written at the same time.
@@ -39,7 +40,7 @@ func (l *testLog) String() string {
 // TestEndIsTold: the log has a daily warning for a certificate that expires soon, and no warning
 // for other certificates.
 func TestEndIsTold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ending := func(in time.Duration) *tls.Config {
 			return &tls.Config{Certificates: []tls.Certificate{{Leaf: &x509.Certificate{NotAfter: time.Now().Add(in)}}}}
 		}

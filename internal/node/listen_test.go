@@ -4,8 +4,9 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestAwaitAddresses: a start waits for addresses that appear late, but not for ever.
@@ -13,7 +14,7 @@ func TestAwaitAddresses(t *testing.T) {
 	for _, tt := range []struct{ after, want time.Duration }{
 		{0, 0}, {5 * time.Second, 5 * time.Second}, {time.Hour, addressPatience},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			began := time.Now()
 			awaitAddresses(t.Context(), slog.New(slog.DiscardHandler), []string{"", "db1:1", "db2:1"},
 				func(address string) error {

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memnet"
 	"kingbus/test/kit/wait"
 )
@@ -19,7 +19,7 @@ import (
 // node hears from the leader before it has applied that change. Applications must not get to the old source,
 // which may still accept writes.
 func TestPrimaryAfterAbsence(t *testing.T) {
-	synctest.Test(t, testPrimaryAfterAbsence)
+	bubble.Test(t, testPrimaryAfterAbsence)
 }
 
 func testPrimaryAfterAbsence(t *testing.T) {

@@ -30,7 +30,7 @@ func (r *rig) readArchive(t *testing.T, a *archive.Archive, oldest string) {
 
 // TestGap: the archive lacks the second of four files. The errors must not say that the first one
 // is gone.
-func TestGap(t *testing.T) { bubble(t, testGap) }
+func TestGap(t *testing.T) { inBubble(t, testGap) }
 
 func testGap(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
@@ -54,7 +54,7 @@ func testGap(t *testing.T) {
 }
 
 // TestWithoutKey: the archive has the binlog, but the node cannot decrypt it.
-func TestWithoutKey(t *testing.T) { bubble(t, testWithoutKey) }
+func TestWithoutKey(t *testing.T) { inBubble(t, testWithoutKey) }
 
 func testWithoutKey(t *testing.T) {
 	r := newRig(t)
@@ -69,7 +69,7 @@ func testWithoutKey(t *testing.T) {
 
 // TestDamagedDescription: the description of the second of four files is damaged. Later moments can
 // be restored. For earlier ones, the error names the object.
-func TestDamagedDescription(t *testing.T) { bubble(t, testDamagedDescription) }
+func TestDamagedDescription(t *testing.T) { inBubble(t, testDamagedDescription) }
 
 func testDamagedDescription(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
@@ -102,7 +102,7 @@ func testDamagedDescription(t *testing.T) {
 
 // TestFailureBesideDamage: the description of an old file is damaged, and the store fails to send
 // one that the restore needs. That may pass, so it is no refusal.
-func TestFailureBesideDamage(t *testing.T) { bubble(t, testFailureBesideDamage) }
+func TestFailureBesideDamage(t *testing.T) { inBubble(t, testFailureBesideDamage) }
 
 func testFailureBesideDamage(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)

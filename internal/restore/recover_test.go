@@ -81,7 +81,7 @@ func archived(t *testing.T, r *rig, missing ...string) (a *archive.Archive, owne
 }
 
 // TestRecover begins a new cluster with what the archive has of a lost one.
-func TestRecover(t *testing.T) { bubble(t, testRecover) }
+func TestRecover(t *testing.T) { inBubble(t, testRecover) }
 
 func testRecover(t *testing.T) {
 	old := newRig(t)
@@ -142,7 +142,7 @@ func testRecover(t *testing.T) {
 
 // TestRecoverFirstFile: the archive has only a part of the first file. Another source may have a file of the
 // same name, so it must be asked by GTID.
-func TestRecoverFirstFile(t *testing.T) { bubble(t, testRecoverFirstFile) }
+func TestRecoverFirstFile(t *testing.T) { inBubble(t, testRecoverFirstFile) }
 
 func testRecoverFirstFile(t *testing.T) {
 	old := newRig(t)
@@ -181,7 +181,7 @@ func testRecoverFirstFile(t *testing.T) {
 }
 
 // TestNothingToRecover: without an archive or an empty folder, nothing changes.
-func TestNothingToRecover(t *testing.T) { bubble(t, testNothingToRecover) }
+func TestNothingToRecover(t *testing.T) { inBubble(t, testNothingToRecover) }
 
 func testNothingToRecover(t *testing.T) {
 	in, err := store.Open(t.Context(), "file://"+t.TempDir())
@@ -201,7 +201,7 @@ func testNothingToRecover(t *testing.T) {
 }
 
 // TestRecoverAfterGap: the archive has only the beginning of the first file. A new cluster begins after it.
-func TestRecoverAfterGap(t *testing.T) { bubble(t, testRecoverAfterGap) }
+func TestRecoverAfterGap(t *testing.T) { inBubble(t, testRecoverAfterGap) }
 
 func testRecoverAfterGap(t *testing.T) {
 	old := newRig(t)
@@ -254,7 +254,7 @@ func (l lost) put(name string, whole bool, events []byte) {
 	w, body := archive.Writer{Generation: 1, Term: 1, Node: "n1"}, bytes.NewBufferString(binlog.Magic+string(events))
 	var err error
 	if whole {
-		_, err = archivetest.PutFile(l.t.Context(), l, w, name, time.Now(), archive.Source{UUID: sourceUUID}, body)
+		_, err = archivetest.PutFile(l.t.Context(), l.Archive, w, name, time.Now(), archive.Source{UUID: sourceUUID}, body)
 	} else {
 		err = l.PutPart(l.t.Context(), w, name, archive.Span{To: uint64(body.Len())}, body)
 	}
@@ -354,7 +354,7 @@ func TestRecoverTwoOpenFiles(t *testing.T) {
 }
 
 // TestRecoverMariaDB: the archive has only a part of the first file of a MariaDB.
-func TestRecoverMariaDB(t *testing.T) { bubble(t, testRecoverMariaDB) }
+func TestRecoverMariaDB(t *testing.T) { inBubble(t, testRecoverMariaDB) }
 
 func testRecoverMariaDB(t *testing.T) {
 	old, l := emptyRig(t), newLost(t)
@@ -369,7 +369,7 @@ func testRecoverMariaDB(t *testing.T) {
 
 // TestRecoverWithoutGTIDs: the source's gtid_mode was ON before. Now it can only be asked by
 // position.
-func TestRecoverWithoutGTIDs(t *testing.T) { bubble(t, testRecoverWithoutGTIDs) }
+func TestRecoverWithoutGTIDs(t *testing.T) { inBubble(t, testRecoverWithoutGTIDs) }
 
 func testRecoverWithoutGTIDs(t *testing.T) {
 	l, w := newLost(t), newWriter(t)

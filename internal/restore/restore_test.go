@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -25,6 +24,7 @@ import (
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 	"kingbus/test/kit/streamtest"
 	"kingbus/test/kit/wait"
@@ -40,10 +40,10 @@ const (
 	began       = 1700000000 // the second of the first transaction
 )
 
-// bubble runs a test in virtual time. The clock is set to a time after the transactions of the rig.
-func bubble(t *testing.T, test func(*testing.T)) {
+// inBubble runs a test in virtual time. The clock is set to a time after the transactions of the rig.
+func inBubble(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Unix(began, 0).AddDate(1, 0, 0)))
 		test(t)
 	})
@@ -52,7 +52,7 @@ func bubble(t *testing.T, test func(*testing.T)) {
 // runBubble runs a subtest in virtual time.
 func runBubble(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
-	t.Run(name, func(t *testing.T) { bubble(t, test) })
+	t.Run(name, func(t *testing.T) { inBubble(t, test) })
 }
 
 // rig is a cluster with ten transactions in two files, one each second, and a server with a backup.
@@ -459,7 +459,7 @@ func TestRefused(t *testing.T) {
 }
 
 // TestNoLogin: the error names the flags to check.
-func TestNoLogin(t *testing.T) { bubble(t, testNoLogin) }
+func TestNoLogin(t *testing.T) { inBubble(t, testNoLogin) }
 
 func testNoLogin(t *testing.T) {
 	r := newRig(t)
@@ -472,7 +472,7 @@ func testNoLogin(t *testing.T) {
 
 // TestUnreachable: a server on another machine cannot replicate from a node that listens on this
 // one only.
-func TestUnreachable(t *testing.T) { bubble(t, testUnreachable) }
+func TestUnreachable(t *testing.T) { inBubble(t, testUnreachable) }
 
 func testUnreachable(t *testing.T) {
 	r := newRig(t)
@@ -487,7 +487,7 @@ func testUnreachable(t *testing.T) {
 }
 
 // TestPurged: kingbus must have all that follows the backup.
-func TestPurged(t *testing.T) { bubble(t, testPurged) }
+func TestPurged(t *testing.T) { inBubble(t, testPurged) }
 
 func testPurged(t *testing.T) {
 	r := newRig(t)
@@ -511,7 +511,7 @@ func testPurged(t *testing.T) {
 }
 
 // TestPlan names the transactions around each moment.
-func TestPlan(t *testing.T) { bubble(t, testPlan) }
+func TestPlan(t *testing.T) { inBubble(t, testPlan) }
 
 func testPlan(t *testing.T) {
 	r := newRig(t)
@@ -552,7 +552,7 @@ func testPlan(t *testing.T) {
 }
 
 // TestOldestIsLast: the last transaction of a plan is the oldest one that kingbus has.
-func TestOldestIsLast(t *testing.T) { bubble(t, testOldestIsLast) }
+func TestOldestIsLast(t *testing.T) { inBubble(t, testOldestIsLast) }
 
 func testOldestIsLast(t *testing.T) {
 	r := newRig(t)
@@ -568,7 +568,7 @@ func testOldestIsLast(t *testing.T) {
 
 // TestWithoutGTIDs: gtid_mode was set to ON after the backup. A replay by GTID would leave out the
 // transactions in between.
-func TestWithoutGTIDs(t *testing.T) { bubble(t, testWithoutGTIDs) }
+func TestWithoutGTIDs(t *testing.T) { inBubble(t, testWithoutGTIDs) }
 
 func testWithoutGTIDs(t *testing.T) {
 	r, w := emptyRig(t), newWriter(t)
@@ -596,7 +596,7 @@ func testWithoutGTIDs(t *testing.T) {
 }
 
 // TestMariaDB: both requests refuse the binlog of a MariaDB, and change nothing.
-func TestMariaDB(t *testing.T) { bubble(t, testMariaDB) }
+func TestMariaDB(t *testing.T) { inBubble(t, testMariaDB) }
 
 func testMariaDB(t *testing.T) {
 	r := emptyRig(t)
@@ -615,7 +615,7 @@ func testMariaDB(t *testing.T) {
 }
 
 // TestClockAhead: the newest transaction is in the future, because the source's clock is ahead.
-func TestClockAhead(t *testing.T) { bubble(t, testClockAhead) }
+func TestClockAhead(t *testing.T) { inBubble(t, testClockAhead) }
 
 func testClockAhead(t *testing.T) {
 	r := newRig(t)
@@ -635,7 +635,7 @@ func testClockAhead(t *testing.T) {
 }
 
 // TestSteps restores a server, with an interruption after each step.
-func TestSteps(t *testing.T) { bubble(t, testSteps) }
+func TestSteps(t *testing.T) { inBubble(t, testSteps) }
 
 func testSteps(t *testing.T) {
 	r := newRig(t)
@@ -688,7 +688,7 @@ func testSteps(t *testing.T) {
 
 // TestOtherMoment: a command with another moment replaces a running replay, unless the server has
 // applied more already.
-func TestOtherMoment(t *testing.T) { bubble(t, testOtherMoment) }
+func TestOtherMoment(t *testing.T) { inBubble(t, testOtherMoment) }
 
 func testOtherMoment(t *testing.T) {
 	r := newRig(t)
@@ -720,7 +720,7 @@ func testOtherMoment(t *testing.T) {
 
 // TestFilter: the account may not read the filters, so only the replay finds them. The server is
 // then as before.
-func TestFilter(t *testing.T) { bubble(t, testFilter) }
+func TestFilter(t *testing.T) { inBubble(t, testFilter) }
 
 func testFilter(t *testing.T) {
 	r := newRig(t)

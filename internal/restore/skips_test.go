@@ -34,7 +34,7 @@ func TestSkips(t *testing.T) {
 
 // TestFilterDuringReplay: the server is restarted with a filter, and replays the rest by itself.
 // That is no success, even if the account may not read performance_schema.
-func TestFilterDuringReplay(t *testing.T) { bubble(t, testFilterDuringReplay) }
+func TestFilterDuringReplay(t *testing.T) { inBubble(t, testFilterDuringReplay) }
 
 func testFilterDuringReplay(t *testing.T) {
 	r := newRig(t)

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memnet"
 	"kingbus/test/kit/wait"
 )
@@ -28,7 +28,7 @@ var networks sync.Map
 // for a second takes its client for disconnected.
 func virtual(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		networks.Store(t, new(memory))
 		t.Cleanup(func() { networks.Delete(t) })
 		test(t)

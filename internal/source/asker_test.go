@@ -17,7 +17,7 @@ import (
 
 // TestIdentityChanges: the link ends when the source has another gtid_mode or server_id than at its
 // beginning.
-func TestIdentityChanges(t *testing.T) { bubble(t, testIdentityChanges) }
+func TestIdentityChanges(t *testing.T) { inBubble(t, testIdentityChanges) }
 
 func testIdentityChanges(t *testing.T) {
 	for variable, now := range map[string]string{"GTID_MODE": "ON_PERMISSIVE", "SERVER_ID": "12"} {
@@ -34,7 +34,7 @@ func testIdentityChanges(t *testing.T) {
 }
 
 // TestLook: a question goes over the asker's connection, if there is one.
-func TestLook(t *testing.T) { bubble(t, testLook) }
+func TestLook(t *testing.T) { inBubble(t, testLook) }
 
 func testLook(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)

@@ -81,7 +81,7 @@ func transactionsOf(t *testing.T, file []byte) (previous gtid.Set, transactions 
 
 // TestCopyTransactions copies some transactions out of three files. Some of them are large, and the
 // last file has no checksums.
-func TestCopyTransactions(t *testing.T) { bubble(t, testCopyTransactions) }
+func TestCopyTransactions(t *testing.T) { inBubble(t, testCopyTransactions) }
 
 func testCopyTransactions(t *testing.T) {
 	f := newFake(t, "9.7.4")
@@ -182,7 +182,7 @@ func TestCopyIncomplete(t *testing.T) {
 }
 
 // TestCopyPurged asks for transactions whose binlog file was removed.
-func TestCopyPurged(t *testing.T) { bubble(t, testCopyPurged) }
+func TestCopyPurged(t *testing.T) { inBubble(t, testCopyPurged) }
 
 func testCopyPurged(t *testing.T) {
 	f := newFake(t, "9.7.4")
@@ -198,7 +198,7 @@ func testCopyPurged(t *testing.T) {
 }
 
 // TestCopyRefused copies from a server that refuses the request.
-func TestCopyRefused(t *testing.T) { bubble(t, testCopyRefused) }
+func TestCopyRefused(t *testing.T) { inBubble(t, testCopyRefused) }
 
 func testCopyRefused(t *testing.T) {
 	f := newFake(t, "9.7.4")

@@ -313,7 +313,7 @@ func TestMariaStart(t *testing.T) {
 
 // TestMariaNewEvents: events of a newer MariaDB are stored as parts of a transaction. Elsewhere, kingbus
 // cannot know what they mean.
-func TestMariaNewEvents(t *testing.T) { bubble(t, testMariaNewEvents) }
+func TestMariaNewEvents(t *testing.T) { inBubble(t, testMariaNewEvents) }
 
 func testMariaNewEvents(t *testing.T) {
 	retype := func(files []fakeFile, from, to binlog.EventType) {
@@ -352,7 +352,7 @@ func testMariaNewEvents(t *testing.T) {
 }
 
 // TestMariaLongList: a GTID_LIST may be larger than the events that are stored in pieces.
-func TestMariaLongList(t *testing.T) { bubble(t, testMariaLongList) }
+func TestMariaLongList(t *testing.T) { inBubble(t, testMariaLongList) }
 
 func testMariaLongList(t *testing.T) {
 	w := &binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 1, Time: 1700000000, Checksum: binlog.ChecksumCRC32}}

@@ -46,7 +46,7 @@ func (l upgradingLink) Rotate(ctx context.Context, name, sourceName string) erro
 
 // TestMariaSourceAfterUpgrade: the link to the source is older than the end of a rolling upgrade,
 // as it always is. Then the source is lost, and another server takes its place.
-func TestMariaSourceAfterUpgrade(t *testing.T) { bubble(t, testMariaSourceAfterUpgrade) }
+func TestMariaSourceAfterUpgrade(t *testing.T) { inBubble(t, testMariaSourceAfterUpgrade) }
 
 func testMariaSourceAfterUpgrade(t *testing.T) {
 	st := openStream(t)

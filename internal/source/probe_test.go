@@ -19,7 +19,7 @@ import (
 )
 
 // TestProbe checks which sources a probe accepts, and that it never requests the binlog.
-func TestProbe(t *testing.T) { bubble(t, testProbe) }
+func TestProbe(t *testing.T) { inBubble(t, testProbe) }
 
 func testProbe(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -86,7 +86,7 @@ func testProbe(t *testing.T) {
 }
 
 // TestRetryNow checks that RetryNow ends the delay before the next connection.
-func TestRetryNow(t *testing.T) { bubble(t, testRetryNow) }
+func TestRetryNow(t *testing.T) { inBubble(t, testRetryNow) }
 
 func testRetryNow(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -104,7 +104,7 @@ func testRetryNow(t *testing.T) {
 }
 
 // TestEndSilent has a source that sends nothing more over its first connection, although that stays open.
-func TestEndSilent(t *testing.T) { bubble(t, testEndSilent) }
+func TestEndSilent(t *testing.T) { inBubble(t, testEndSilent) }
 
 func testEndSilent(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -121,7 +121,7 @@ func testEndSilent(t *testing.T) {
 
 // TestPinned connects to a source whose public key is not the one that the cluster remembers. The
 // problem must say how to accept the key. After that, the source is followed.
-func TestPinned(t *testing.T) { bubble(t, testPinned) }
+func TestPinned(t *testing.T) { inBubble(t, testPinned) }
 
 func testPinned(t *testing.T) {
 	material, err := keys.New(nil, time.Now())

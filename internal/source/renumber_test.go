@@ -145,7 +145,7 @@ func TestSecondSource(t *testing.T) {
 
 // TestBackToFirst follows another server, gets nothing from it, and returns to the first one. The
 // stream must continue where it was.
-func TestBackToFirst(t *testing.T) { bubble(t, testBackToFirst) }
+func TestBackToFirst(t *testing.T) { inBubble(t, testBackToFirst) }
 
 func testBackToFirst(t *testing.T) {
 	st := openStream(t)
@@ -238,7 +238,7 @@ func TestRenamedFiles(t *testing.T) {
 }
 
 // TestLeftOutFar lets the second source leave out more bytes than a 32-bit position can express.
-func TestLeftOutFar(t *testing.T) { bubble(t, testLeftOutFar) }
+func TestLeftOutFar(t *testing.T) { inBubble(t, testLeftOutFar) }
 
 func testLeftOutFar(t *testing.T) {
 	st := openStream(t)
@@ -274,7 +274,7 @@ func testLeftOutFar(t *testing.T) {
 
 // TestSentTwice lets the second source send a transaction that the stream already has. It is
 // refused.
-func TestSentTwice(t *testing.T) { bubble(t, testSentTwice) }
+func TestSentTwice(t *testing.T) { inBubble(t, testSentTwice) }
 
 func testSentTwice(t *testing.T) {
 	st := openStream(t)
@@ -296,7 +296,7 @@ func testSentTwice(t *testing.T) {
 
 // TestLeftOutIdle: the second source has nothing new. What it leaves out must not count as received events that
 // are not committed yet: the status would show a lag that grows until the next write.
-func TestLeftOutIdle(t *testing.T) { bubble(t, testLeftOutIdle) }
+func TestLeftOutIdle(t *testing.T) { inBubble(t, testLeftOutIdle) }
 
 func testLeftOutIdle(t *testing.T) {
 	st := openStream(t)

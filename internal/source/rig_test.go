@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -23,6 +22,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
@@ -30,10 +30,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
-// bubble runs a test in virtual time. The clock is set to a time after the events of the fakes.
-func bubble(t *testing.T, test func(*testing.T)) {
+// inBubble runs a test in virtual time. The clock is set to a time after the events of the fakes.
+func inBubble(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Unix(1800000000, 0)))
 		test(t)
 	})
@@ -42,7 +42,7 @@ func bubble(t *testing.T, test func(*testing.T)) {
 // runBubble runs a subtest in virtual time.
 func runBubble(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
-	t.Run(name, func(t *testing.T) { bubble(t, test) })
+	t.Run(name, func(t *testing.T) { inBubble(t, test) })
 }
 
 // testLog writes the Puller's log to the log of the test.

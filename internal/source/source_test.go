@@ -29,7 +29,7 @@ func quiet(cfg Config) Config {
 }
 
 // TestIdle checks LastEventAge: the age of the last event, or 0 once the source has no more.
-func TestIdle(t *testing.T) { bubble(t, testIdle) }
+func TestIdle(t *testing.T) { inBubble(t, testIdle) }
 
 func testIdle(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -44,7 +44,7 @@ func testIdle(t *testing.T) {
 }
 
 // TestClockAhead checks that the difference between the clocks of source and kingbus is recorded.
-func TestClockAhead(t *testing.T) { bubble(t, testClockAhead) }
+func TestClockAhead(t *testing.T) { inBubble(t, testClockAhead) }
 
 func testClockAhead(t *testing.T) {
 	now := time.Unix(1700000000, 900000000)
@@ -532,7 +532,7 @@ func TestWithoutUUID(t *testing.T) {
 			_ = awaitProblem(t, p, KindOtherSource)
 		})
 	}
-	bubble(t, testStartOfOtherKind)
+	inBubble(t, testStartOfOtherKind)
 }
 
 // testStartOfOtherKind asks a MariaDB server to start at GTIDs of MySQL's kind.
@@ -578,7 +578,7 @@ func TestPassing(t *testing.T) {
 	}
 }
 
-func TestWrongFileOnResuming(t *testing.T) { bubble(t, testWrongFileOnResuming) }
+func TestWrongFileOnResuming(t *testing.T) { inBubble(t, testWrongFileOnResuming) }
 
 func testWrongFileOnResuming(t *testing.T) {
 	for _, byGTID := range []bool{true, false} {
@@ -610,7 +610,7 @@ func testWrongFileOnResuming(t *testing.T) {
 
 // TestUnreadableFormat: the stored format description is damaged, and no other node has it. The link
 // must continue, and pass on the one that the source sends.
-func TestUnreadableFormat(t *testing.T) { bubble(t, testUnreadableFormat) }
+func TestUnreadableFormat(t *testing.T) { inBubble(t, testUnreadableFormat) }
 
 func testUnreadableFormat(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -629,7 +629,7 @@ func testUnreadableFormat(t *testing.T) {
 }
 
 // TestBeyondFourGiB resumes at a position that COM_BINLOG_DUMP cannot carry.
-func TestBeyondFourGiB(t *testing.T) { bubble(t, testBeyondFourGiB) }
+func TestBeyondFourGiB(t *testing.T) { inBubble(t, testBeyondFourGiB) }
 
 func testBeyondFourGiB(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -750,7 +750,7 @@ func TestBacklog(t *testing.T) {
 }
 
 // TestLink checks how the Puller handles errors of the stream's link.
-func TestLink(t *testing.T) { bubble(t, testLink) }
+func TestLink(t *testing.T) { inBubble(t, testLink) }
 
 func testLink(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -785,7 +785,7 @@ func testLink(t *testing.T) {
 
 // TestLeadership checks that kingbus connects only while it leads, and closes the socket when it no
 // longer does.
-func TestLeadership(t *testing.T) { bubble(t, testLeadership) }
+func TestLeadership(t *testing.T) { inBubble(t, testLeadership) }
 
 func testLeadership(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -823,7 +823,7 @@ func testLeadership(t *testing.T) {
 }
 
 // TestSilence connects to a source that sends no heartbeats. The connection must be closed.
-func TestSilence(t *testing.T) { bubble(t, testSilence) }
+func TestSilence(t *testing.T) { inBubble(t, testSilence) }
 
 func testSilence(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)
@@ -851,7 +851,7 @@ func (b *back) BeforeRequest(_ context.Context, l *hook.Link) error {
 }
 
 // TestAskedBack lets an observer request events that are already stored. They must be skipped.
-func TestAskedBack(t *testing.T) { bubble(t, testAskedBack) }
+func TestAskedBack(t *testing.T) { inBubble(t, testAskedBack) }
 
 func testAskedBack(t *testing.T) {
 	f, m := newFake(t, "9.7.4"), newModel(t)

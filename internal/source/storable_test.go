@@ -25,7 +25,7 @@ func sameFiles(t *testing.T, st *stream.Stream, want []fakeFile) bool {
 // TestNewEventType sends an event of a type that not all nodes of the cluster support. The link
 // must end with the type, the position and the next step. The stream keeps its content, and
 // continues once all nodes support the type.
-func TestNewEventType(t *testing.T) { bubble(t, testNewEventType) }
+func TestNewEventType(t *testing.T) { inBubble(t, testNewEventType) }
 
 func testNewEventType(t *testing.T) {
 	const rows2 = 9 // as in TestMalformed
@@ -154,7 +154,7 @@ func TestBrokenSource(t *testing.T) {
 
 // TestOtherSourceWhenEmpty follows a source from which only a file name is stored. Then it follows
 // another source that has a file with the same name.
-func TestOtherSourceWhenEmpty(t *testing.T) { bubble(t, testOtherSourceWhenEmpty) }
+func TestOtherSourceWhenEmpty(t *testing.T) { inBubble(t, testOtherSourceWhenEmpty) }
 
 func testOtherSourceWhenEmpty(t *testing.T) {
 	const other = "cccccccc-1111-2222-3333-444444444444"

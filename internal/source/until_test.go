@@ -102,7 +102,7 @@ func (l *slowLink) apply(at binlog.Position) {
 
 // TestFinish checks that an UNTIL is reported as reached only when everything is committed and the
 // source has its acknowledgement. If the link is lost before the commit, it is not reached.
-func TestFinish(t *testing.T) { bubble(t, testFinish) }
+func TestFinish(t *testing.T) { inBubble(t, testFinish) }
 
 func testFinish(t *testing.T) {
 	end := binlog.Position{File: "b.000001", Pos: 300}

@@ -3,16 +3,16 @@ package switchover
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/bubble"
 )
 
 const uuidThree = "cccccccc-1111-2222-3333-444444444444"
 
 // TestNextCandidate loses the source while the disk of one replica is full. That replica cannot be
 // promoted. After the first failure, kingbus must choose the other one.
-func TestNextCandidate(t *testing.T) { synctest.Test(t, testNextCandidate) }
+func TestNextCandidate(t *testing.T) { bubble.Test(t, testNextCandidate) }
 
 func testNextCandidate(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -36,7 +36,7 @@ func testNextCandidate(t *testing.T) {
 }
 
 // TestCatchUpFirst switches to a server that lags. The source must stay writable.
-func TestCatchUpFirst(t *testing.T) { synctest.Test(t, testCatchUpFirst) }
+func TestCatchUpFirst(t *testing.T) { bubble.Test(t, testCatchUpFirst) }
 
 func testCatchUpFirst(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -22,6 +21,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memnet"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wiretest"
@@ -119,7 +119,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 // runBubble runs a subtest in virtual time.
 func runBubble(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
-	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+	t.Run(name, func(t *testing.T) { bubble.Test(t, test) })
 }
 
 // network connects the fakes of all tests. Each fake has a port of its own.

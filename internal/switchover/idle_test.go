@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/bubble"
 )
 
 // keepOnce makes the leader check its source after a new connection.
@@ -25,7 +25,7 @@ func keepOnce(t *testing.T, r *Runner) {
 }
 
 // TestSourceRestarts restarts the source, which is then read-only. The leader makes it writable.
-func TestSourceRestarts(t *testing.T) { synctest.Test(t, testSourceRestarts) }
+func TestSourceRestarts(t *testing.T) { bubble.Test(t, testSourceRestarts) }
 
 func testSourceRestarts(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -49,7 +49,7 @@ func testSourceRestarts(t *testing.T) {
 // TestFollowPromoted follows a server that another tool has promoted. It may not do so at the first look,
 // because the tool may not be done. The leader looks each second, although it may have begun its last look some
 // milliseconds late.
-func TestFollowPromoted(t *testing.T) { synctest.Test(t, testFollowPromoted) }
+func TestFollowPromoted(t *testing.T) { bubble.Test(t, testFollowPromoted) }
 
 func testFollowPromoted(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -69,7 +69,7 @@ func testFollowPromoted(t *testing.T) {
 }
 
 // TestChainedSource has a source that replicates from another server. It must stay read-only.
-func TestChainedSource(t *testing.T) { synctest.Test(t, testChainedSource) }
+func TestChainedSource(t *testing.T) { bubble.Test(t, testChainedSource) }
 
 func testChainedSource(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
@@ -88,7 +88,7 @@ func testChainedSource(t *testing.T) {
 
 // TestOpenedTooLate delays a leader's statement that makes the old source writable. Meanwhile,
 // another leader makes that server read-only. The delayed statement must have no effect.
-func TestOpenedTooLate(t *testing.T) { synctest.Test(t, testOpenedTooLate) }
+func TestOpenedTooLate(t *testing.T) { bubble.Test(t, testOpenedTooLate) }
 
 func testOpenedTooLate(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
@@ -109,7 +109,7 @@ func testOpenedTooLate(t *testing.T) {
 
 // TestDiesWhileShut loses an old source while kingbus makes it read-only, and commits still wait. It was lost
 // so soon after `kingbus server add` that it would start writable. It must start read-only.
-func TestDiesWhileShut(t *testing.T) { synctest.Test(t, testDiesWhileShut) }
+func TestDiesWhileShut(t *testing.T) { bubble.Test(t, testDiesWhileShut) }
 
 func testDiesWhileShut(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
@@ -134,7 +134,7 @@ func testDiesWhileShut(t *testing.T) {
 
 // TestSilentSource loses a source that does not answer, while the leader checks it. The failover must not
 // wait for the end of the check.
-func TestSilentSource(t *testing.T) { synctest.Test(t, testSilentSource) }
+func TestSilentSource(t *testing.T) { bubble.Test(t, testSilentSource) }
 
 func testSilentSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)

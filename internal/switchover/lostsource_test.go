@@ -4,18 +4,18 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
 
 // TestReachEnds: the watch of the source ends with its context, even if no other node can take over
 // leadership.
-func TestReachEnds(t *testing.T) { synctest.Test(t, testReachEnds) }
+func TestReachEnds(t *testing.T) { bubble.Test(t, testReachEnds) }
 
 func testReachEnds(t *testing.T) {
 	reports := &agreed.Reports{}

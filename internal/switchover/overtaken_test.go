@@ -6,7 +6,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
@@ -14,6 +13,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
+	"kingbus/test/kit/bubble"
 )
 
 // In these tests, something happens earlier than a step expects: a server answers again, or another
@@ -22,7 +22,7 @@ import (
 // TestOldSourceBeforeNewIsFollowed lets the old source answer again before kingbus follows the new
 // one. The old source must become read-only nevertheless.
 func TestOldSourceBeforeNewIsFollowed(t *testing.T) {
-	synctest.Test(t, testOldSourceBeforeNewIsFollowed)
+	bubble.Test(t, testOldSourceBeforeNewIsFollowed)
 }
 
 func testOldSourceBeforeNewIsFollowed(t *testing.T) {
@@ -55,7 +55,7 @@ func (c *fakeCluster) set(t *testing.T, sw Switch) {
 
 // TestUndoOvertaken lets another leader finish an undo and promote the server, while this leader
 // creates an account for that server. The server must not become a replica.
-func TestUndoOvertaken(t *testing.T) { synctest.Test(t, testUndoOvertaken) }
+func TestUndoOvertaken(t *testing.T) { bubble.Test(t, testUndoOvertaken) }
 
 func testUndoOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -78,7 +78,7 @@ func testUndoOvertaken(t *testing.T) {
 
 // TestLateAfterUndo: a former leader undoes a promotion that has failed, and the cluster follows the old source
 // again. The statement with which the present leader makes the new one writable arrives after that.
-func TestLateAfterUndo(t *testing.T) { synctest.Test(t, testLateAfterUndo) }
+func TestLateAfterUndo(t *testing.T) { bubble.Test(t, testLateAfterUndo) }
 
 func testLateAfterUndo(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -96,7 +96,7 @@ func testLateAfterUndo(t *testing.T) {
 }
 
 // TestRejoinOvertaken starts a switch to a server while an operator makes it a replica.
-func TestRejoinOvertaken(t *testing.T) { synctest.Test(t, testRejoinOvertaken) }
+func TestRejoinOvertaken(t *testing.T) { bubble.Test(t, testRejoinOvertaken) }
 
 func testRejoinOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -112,7 +112,7 @@ func testRejoinOvertaken(t *testing.T) {
 }
 
 // TestRejoinNewSource attaches the new source before kingbus follows it. That must be refused.
-func TestRejoinNewSource(t *testing.T) { synctest.Test(t, testRejoinNewSource) }
+func TestRejoinNewSource(t *testing.T) { bubble.Test(t, testRejoinNewSource) }
 
 func testRejoinNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -140,7 +140,7 @@ func (b behind) CatchUp(context.Context) error {
 
 // TestFailoverAfterAnotherLeader continues a failover. The leader before has stored a transaction of the lost
 // source, and may have acknowledged it. So the new source needs it.
-func TestFailoverAfterAnotherLeader(t *testing.T) { synctest.Test(t, testFailoverAfterAnotherLeader) }
+func TestFailoverAfterAnotherLeader(t *testing.T) { bubble.Test(t, testFailoverAfterAnotherLeader) }
 
 func testFailoverAfterAnotherLeader(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -196,7 +196,7 @@ func TestRejoinLate(t *testing.T) {
 
 // TestRejoinAhead attaches a replica with a transaction that this node has not received yet. The
 // replica got it from another node, so it is no surplus.
-func TestRejoinAhead(t *testing.T) { synctest.Test(t, testRejoinAhead) }
+func TestRejoinAhead(t *testing.T) { bubble.Test(t, testRejoinAhead) }
 
 func testRejoinAhead(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -222,7 +222,7 @@ func testRejoinAhead(t *testing.T) {
 // TestRebuildAhead rebuilds a server while applications write. The other replica then always has
 // transactions that this node has not received yet. It must be copied nevertheless, and not the
 // source.
-func TestRebuildAhead(t *testing.T) { synctest.Test(t, testRebuildAhead) }
+func TestRebuildAhead(t *testing.T) { bubble.Test(t, testRebuildAhead) }
 
 func testRebuildAhead(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -243,7 +243,7 @@ func testRebuildAhead(t *testing.T) {
 
 // TestRebuildNewSource rebuilds the new source before kingbus follows it. That must be refused,
 // because the new source may have confirmed commits that no other server has.
-func TestRebuildNewSource(t *testing.T) { synctest.Test(t, testRebuildNewSource) }
+func TestRebuildNewSource(t *testing.T) { bubble.Test(t, testRebuildNewSource) }
 
 func testRebuildNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -265,7 +265,7 @@ func testRebuildNewSource(t *testing.T) {
 
 // TestRefollowRefused lets the cluster refuse once to follow the old source again after a failed
 // failover. The switch must not end before that, because no later step would repeat this.
-func TestRefollowRefused(t *testing.T) { synctest.Test(t, testRefollowRefused) }
+func TestRefollowRefused(t *testing.T) { bubble.Test(t, testRefollowRefused) }
 
 func testRefollowRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -291,7 +291,7 @@ func testRefollowRefused(t *testing.T) {
 // TestReplicaIsOnlyReadOnly uses a replica with read_only = ON and super_read_only = OFF.
 // Applications cannot write to it, so it was not promoted by another tool, nor by a switch that has
 // failed.
-func TestReplicaIsOnlyReadOnly(t *testing.T) { synctest.Test(t, testReplicaIsOnlyReadOnly) }
+func TestReplicaIsOnlyReadOnly(t *testing.T) { bubble.Test(t, testReplicaIsOnlyReadOnly) }
 
 func testReplicaIsOnlyReadOnly(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -316,7 +316,7 @@ func testReplicaIsOnlyReadOnly(t *testing.T) {
 
 // TestTooOld switches to a MySQL 8.0.26, which lacks a function that a promotion needs. The switch
 // must be refused before the source becomes read-only.
-func TestTooOld(t *testing.T) { synctest.Test(t, testTooOld) }
+func TestTooOld(t *testing.T) { bubble.Test(t, testTooOld) }
 
 func testTooOld(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -337,7 +337,7 @@ func testTooOld(t *testing.T) {
 
 // TestStartDuringFailover lets an operator start replication from the lost source, after a failover
 // has stopped it. kingbus would acknowledge commits of the old source that the new one lacks.
-func TestStartDuringFailover(t *testing.T) { synctest.Test(t, testStartDuringFailover) }
+func TestStartDuringFailover(t *testing.T) { bubble.Test(t, testStartDuringFailover) }
 
 func testStartDuringFailover(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)

@@ -2,11 +2,12 @@ package switchover
 
 import (
 	"testing"
-	"testing/synctest"
+
+	"kingbus/test/kit/bubble"
 )
 
 // TestPrimaryWaits: while Usable waits, this node learns of a switch of the source.
-func TestPrimaryWaits(t *testing.T) { synctest.Test(t, testPrimaryWaits) }
+func TestPrimaryWaits(t *testing.T) { bubble.Test(t, testPrimaryWaits) }
 
 func testPrimaryWaits(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/bubble"
 )
 
 // run carries out a switch until it has ended. Each call of lead acts as another leader.
@@ -38,7 +38,7 @@ func (r *Runner) run(t *testing.T, want Switch) Switch {
 }
 
 // TestSwitch makes another server the source.
-func TestSwitch(t *testing.T) { synctest.Test(t, testSwitch) }
+func TestSwitch(t *testing.T) { bubble.Test(t, testSwitch) }
 
 func testSwitch(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -63,7 +63,7 @@ func testSwitch(t *testing.T) {
 
 // TestOtherRows: a server whose binlog lacks columns cannot replace the source, unless the source is
 // lost.
-func TestOtherRows(t *testing.T) { synctest.Test(t, testOtherRows) }
+func TestOtherRows(t *testing.T) { bubble.Test(t, testOtherRows) }
 
 func testOtherRows(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -82,7 +82,7 @@ func testOtherRows(t *testing.T) {
 
 // TestAnswerToPromotionLost promotes a server whose answer gets lost. The old source must not take
 // writes, too.
-func TestAnswerToPromotionLost(t *testing.T) { synctest.Test(t, testAnswerToPromotionLost) }
+func TestAnswerToPromotionLost(t *testing.T) { bubble.Test(t, testAnswerToPromotionLost) }
 
 func testAnswerToPromotionLost(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -108,7 +108,7 @@ func testAnswerToPromotionLost(t *testing.T) {
 
 // TestPromotionRefused lets the new server refuse its promotion. The previous state must be
 // restored.
-func TestPromotionRefused(t *testing.T) { synctest.Test(t, testPromotionRefused) }
+func TestPromotionRefused(t *testing.T) { bubble.Test(t, testPromotionRefused) }
 
 func testPromotionRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -127,7 +127,7 @@ func testPromotionRefused(t *testing.T) {
 
 // TestPromotionNeverAnswered lets the new server die while it is promoted. The old source must take
 // writes again.
-func TestPromotionNeverAnswered(t *testing.T) { synctest.Test(t, testPromotionNeverAnswered) }
+func TestPromotionNeverAnswered(t *testing.T) { bubble.Test(t, testPromotionNeverAnswered) }
 
 func testPromotionNeverAnswered(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -146,7 +146,7 @@ func testPromotionNeverAnswered(t *testing.T) {
 
 // TestSourceDiesInSwitch lets the source die while it is read-only. A failover must be possible
 // then.
-func TestSourceDiesInSwitch(t *testing.T) { synctest.Test(t, testSourceDiesInSwitch) }
+func TestSourceDiesInSwitch(t *testing.T) { bubble.Test(t, testSourceDiesInSwitch) }
 
 func testSourceDiesInSwitch(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -167,7 +167,7 @@ func testSourceDiesInSwitch(t *testing.T) {
 
 // TestFailoverOfLivingSource starts a failover although the source answers, with an error. The
 // failover must be refused.
-func TestFailoverOfLivingSource(t *testing.T) { synctest.Test(t, testFailoverOfLivingSource) }
+func TestFailoverOfLivingSource(t *testing.T) { bubble.Test(t, testFailoverOfLivingSource) }
 
 func testFailoverOfLivingSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -180,7 +180,7 @@ func testFailoverOfLivingSource(t *testing.T) {
 
 // TestRejoin attaches servers on a node that does not know the new source yet. The node must catch
 // up first.
-func TestRejoin(t *testing.T) { synctest.Test(t, testRejoin) }
+func TestRejoin(t *testing.T) { bubble.Test(t, testRejoin) }
 
 func testRejoin(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -207,7 +207,7 @@ func testRejoin(t *testing.T) {
 
 // TestRejoinOtherAddress attaches a server whose address now leads to the source. That must be
 // refused.
-func TestRejoinOtherAddress(t *testing.T) { synctest.Test(t, testRejoinOtherAddress) }
+func TestRejoinOtherAddress(t *testing.T) { bubble.Test(t, testRejoinOtherAddress) }
 
 func testRejoinOtherAddress(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -228,7 +228,7 @@ func testRejoinOtherAddress(t *testing.T) {
 
 // TestPromotedByOthers looks for a server that another tool has promoted, while the source does not
 // answer this node.
-func TestPromotedByOthers(t *testing.T) { synctest.Test(t, testPromotedByOthers) }
+func TestPromotedByOthers(t *testing.T) { bubble.Test(t, testPromotedByOthers) }
 
 func testPromotedByOthers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -247,7 +247,7 @@ func testPromotedByOthers(t *testing.T) {
 
 // TestNewSourceNotFollowed lets the new source die before kingbus follows it. The switch must end,
 // and the old source must be able to take over again.
-func TestNewSourceNotFollowed(t *testing.T) { synctest.Test(t, testNewSourceNotFollowed) }
+func TestNewSourceNotFollowed(t *testing.T) { bubble.Test(t, testNewSourceNotFollowed) }
 
 func testNewSourceNotFollowed(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -272,7 +272,7 @@ func testNewSourceNotFollowed(t *testing.T) {
 
 // TestOldSemiSync uses a source that has semi-sync under its old name. The new source must use
 // semi-sync, too.
-func TestOldSemiSync(t *testing.T) { synctest.Test(t, testOldSemiSync) }
+func TestOldSemiSync(t *testing.T) { bubble.Test(t, testOldSemiSync) }
 
 func testOldSemiSync(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -292,7 +292,7 @@ func testOldSemiSync(t *testing.T) {
 
 // TestSemiSyncSince turns semi-sync on at the source after kingbus has connected. A failover must
 // keep it.
-func TestSemiSyncSince(t *testing.T) { synctest.Test(t, testSemiSyncSince) }
+func TestSemiSyncSince(t *testing.T) { bubble.Test(t, testSemiSyncSince) }
 
 func testSemiSyncSince(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -321,7 +321,7 @@ func (c *fakeCluster) loseUntilIdle(lost *fake) {
 
 // TestOldSourceComesBack lets the old source answer again after a failover. It must become
 // read-only, but only once.
-func TestOldSourceComesBack(t *testing.T) { synctest.Test(t, testOldSourceComesBack) }
+func TestOldSourceComesBack(t *testing.T) { bubble.Test(t, testOldSourceComesBack) }
 
 func testOldSourceComesBack(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -341,7 +341,7 @@ func testOldSourceComesBack(t *testing.T) {
 }
 
 // TestSlowHook runs a hook that takes as long as the time limit. The limit begins after the hook.
-func TestSlowHook(t *testing.T) { synctest.Test(t, testSlowHook) }
+func TestSlowHook(t *testing.T) { bubble.Test(t, testSlowHook) }
 
 func testSlowHook(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -360,7 +360,7 @@ func testSlowHook(t *testing.T) {
 }
 
 // TestNoPasswordInErrors lets the statement fail that contains the password of a replica.
-func TestNoPasswordInErrors(t *testing.T) { synctest.Test(t, testNoPasswordInErrors) }
+func TestNoPasswordInErrors(t *testing.T) { bubble.Test(t, testNoPasswordInErrors) }
 
 func testNoPasswordInErrors(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -379,7 +379,7 @@ func testNoPasswordInErrors(t *testing.T) {
 
 // TestUndoKeepsAccount puts a switch back. A new server that still replicates must keep its
 // account.
-func TestUndoKeepsAccount(t *testing.T) { synctest.Test(t, testUndoKeepsAccount) }
+func TestUndoKeepsAccount(t *testing.T) { bubble.Test(t, testUndoKeepsAccount) }
 
 func testUndoKeepsAccount(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -400,7 +400,7 @@ func testUndoKeepsAccount(t *testing.T) {
 
 // TestClocks starts switches on nodes whose clocks are wrong. That must not change how long a
 // switch may take.
-func TestClocks(t *testing.T) { synctest.Test(t, testClocks) }
+func TestClocks(t *testing.T) { bubble.Test(t, testClocks) }
 
 func testClocks(t *testing.T) {
 	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
@@ -420,7 +420,7 @@ func testClocks(t *testing.T) {
 }
 
 // TestHostileAnswers lets a server answer with too few columns, and with NULL.
-func TestHostileAnswers(t *testing.T) { synctest.Test(t, testHostileAnswers) }
+func TestHostileAnswers(t *testing.T) { bubble.Test(t, testHostileAnswers) }
 
 func testHostileAnswers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -437,7 +437,7 @@ func testHostileAnswers(t *testing.T) {
 }
 
 // TestSwitchToOldPlugin switches between servers with the old semi-sync plugins.
-func TestSwitchToOldPlugin(t *testing.T) { synctest.Test(t, testSwitchToOldPlugin) }
+func TestSwitchToOldPlugin(t *testing.T) { bubble.Test(t, testSwitchToOldPlugin) }
 
 func testSwitchToOldPlugin(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)

@@ -9,12 +9,12 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 )
@@ -49,7 +49,7 @@ func TestUnsafeSource(t *testing.T) {
 
 // TestUnguarded has a source whose account may only replicate. kingbus changes nothing there, and does not
 // replace it automatically, until the account has the privileges.
-func TestUnguarded(t *testing.T) { synctest.Test(t, testUnguarded) }
+func TestUnguarded(t *testing.T) { bubble.Test(t, testUnguarded) }
 
 func testUnguarded(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
@@ -151,7 +151,7 @@ func TestFollowedMaria(t *testing.T) {
 
 // TestRejoinFollowedOnly attaches a server that kingbus can only follow. If kingbus made it read-only, and then could
 // not connect it, applications of the server would have no way to write.
-func TestRejoinFollowedOnly(t *testing.T) { synctest.Test(t, testRejoinFollowedOnly) }
+func TestRejoinFollowedOnly(t *testing.T) { bubble.Test(t, testRejoinFollowedOnly) }
 
 func testRejoinFollowedOnly(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -178,7 +178,7 @@ func testRejoinFollowedOnly(t *testing.T) {
 
 // TestRemoveGuarded removes a source that kingbus makes start read-only, although it could not do so when the server
 // was added. The server must start writable again.
-func TestRemoveGuarded(t *testing.T) { synctest.Test(t, testRemoveGuarded) }
+func TestRemoveGuarded(t *testing.T) { bubble.Test(t, testRemoveGuarded) }
 
 func testRemoveGuarded(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
@@ -193,7 +193,7 @@ func testRemoveGuarded(t *testing.T) {
 // TestForgetfulServers has servers that ignore persisted variables, so they would start writable. `kingbus server
 // add` refuses them, but it could not check this with an account that may only replicate. kingbus must notice it
 // when the accounts have the privileges.
-func TestForgetfulServers(t *testing.T) { synctest.Test(t, testForgetfulServers) }
+func TestForgetfulServers(t *testing.T) { bubble.Test(t, testForgetfulServers) }
 
 func testForgetfulServers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -221,7 +221,7 @@ func testForgetfulServers(t *testing.T) {
 
 // TestSilentReplica restarts the source while a managed MariaDB does not answer. The source must accept writes
 // before kingbus gives up on the other server.
-func TestSilentReplica(t *testing.T) { synctest.Test(t, testSilentReplica) }
+func TestSilentReplica(t *testing.T) { bubble.Test(t, testSilentReplica) }
 
 func testSilentReplica(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", "server-id-2")
@@ -243,7 +243,7 @@ func testSilentReplica(t *testing.T) {
 }
 
 // TestAddDuringUpgrade: older nodes could not read the settings of servers that kingbus can only follow.
-func TestAddDuringUpgrade(t *testing.T) { synctest.Test(t, testAddDuringUpgrade) }
+func TestAddDuringUpgrade(t *testing.T) { bubble.Test(t, testAddDuringUpgrade) }
 
 func testAddDuringUpgrade(t *testing.T) {
 	c, r := newCluster(t, startFake(t, "db1", uuidOne))

@@ -5,13 +5,13 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/test/kit/bubble"
 )
 
 // TestSurplusRefused asks for the surplus of servers that have none, or may get more of it.
-func TestSurplusRefused(t *testing.T) { synctest.Test(t, testSurplusRefused) }
+func TestSurplusRefused(t *testing.T) { bubble.Test(t, testSurplusRefused) }
 
 func testSurplusRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -41,7 +41,7 @@ func testSurplusRefused(t *testing.T) {
 }
 
 // TestRebuildRefused asks to replace the data of servers that must keep it.
-func TestRebuildRefused(t *testing.T) { synctest.Test(t, testRebuildRefused) }
+func TestRebuildRefused(t *testing.T) { bubble.Test(t, testRebuildRefused) }
 
 func testRebuildRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -22,6 +21,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 	"kingbus/test/kit/streamtest"
 	"kingbus/test/kit/wait"
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func inBubble(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	now := time.Now().Round(0)
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now))
 		test(t)
 	})

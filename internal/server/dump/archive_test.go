@@ -3,13 +3,13 @@ package dump
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 )
 
 // archivedFile is a file that comes from an archive. The archive answers after a while, first a seek and
@@ -62,7 +62,7 @@ func TestArchive(t *testing.T) {
 		"interrupted": {0, never, "1053 kingbus: the replica needs binlog from the archive", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				file := &archivedFile{newOneFile(t), make(chan struct{}), make(chan struct{})}
 				s := NewServer(Config{
 					Binlog: file, CatchUp: 5 * time.Second, Refusal: func() *wire.Error { return nil },

@@ -8,7 +8,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/budget"
@@ -19,6 +18,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/wiretest"
 )
 
@@ -125,7 +125,7 @@ func TestDump(t *testing.T) {
 		"killed":       {Request{File: onlyFile, Pos: 4, ServerID: 9}, ErrKilled, "closed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := NewServer(Config{
 					Binlog: newOneFile(t), CatchUp: time.Minute, Refusal: func() *wire.Error { return nil },
 					LostSlot: func(string, uint32) string { return "The slot s is lost: it is" },

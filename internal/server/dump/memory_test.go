@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/wait"
 )
 
@@ -45,7 +46,7 @@ func (r *chunks) Cached() bool {
 func TestAwaitMemory(t *testing.T) {
 	for name, inside := range map[string]int{"after an event": 0, "inside an event": 1000} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testAwaitMemory(t, inside) })
+			bubble.Test(t, func(t *testing.T) { testAwaitMemory(t, inside) })
 		})
 	}
 }
@@ -113,7 +114,7 @@ func TestCaughtUp(t *testing.T) {
 		"busy source":        {func(f *oneFile) Binlog { return restless{f} }, time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testCaughtUp(t, tc.binlog(newOneFile(t)), tc.period) })
+			bubble.Test(t, func(t *testing.T) { testCaughtUp(t, tc.binlog(newOneFile(t)), tc.period) })
 		})
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/seed"
 	"kingbus/test/kit/wait"
+	"kingbus/test/kit/wiretest"
 )
 
 var snapshots = flag.Int("snapshots", 20, "number of snapshots in TestSnapshots")
@@ -218,7 +219,7 @@ func (s *snapshot) follow(
 		switch {
 		case err != nil:
 			return now, 0, err
-		case mysql.IsError(packet):
+		case wiretest.IsError(packet):
 			return now, 0, mysql.ParseError(packet)
 		}
 		event := packet[1:]
