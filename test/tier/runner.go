@@ -107,7 +107,7 @@ func (r *runner) run(ctx context.Context, j job) bool {
 		err = cmd.Run()
 		_ = to.Close() // a pipe in memory
 	})
-	t := &transcript{runner: r, job: j, pending: map[testID][]string{}}
+	t := newTranscript(r, j)
 	for lines := bufio.NewReader(from); ; {
 		line, err := lines.ReadBytes('\n')
 		t.add(line)
@@ -116,7 +116,7 @@ func (r *runner) run(ctx context.Context, j job) bool {
 		}
 	}
 	running.Wait()
-	if err != nil && !t.testFailed {
+	if err != nil && len(t.failed) == 0 {
 		r.results.markBroken(fmt.Sprintf("%s: %v", j, err))
 	}
 	return err == nil
@@ -126,10 +126,14 @@ func (j job) String() string { return strings.TrimSpace(j.label + " " + j.pkg) }
 
 // transcript turns the output of a job into results, and prints the part that people need.
 type transcript struct {
-	runner     *runner
-	job        job
-	pending    map[testID][]string // output of tests that have not ended; the name "" is a package
-	testFailed bool
+	runner  *runner
+	job     job
+	pending map[testID][]string // output of tests that have not ended; the name "" is a package
+	failed  map[string]bool     // packages whose failure is among the results
+}
+
+func newTranscript(r *runner, j job) *transcript {
+	return &transcript{runner: r, job: j, pending: map[testID][]string{}, failed: map[string]bool{}}
 }
 
 func (t *transcript) add(line []byte) {
@@ -149,7 +153,7 @@ func (t *transcript) add(line []byte) {
 	case e.Test != "":
 		t.runner.results.record(e, strings.TrimSpace(last(t.pending[id])))
 		if e.Action == "fail" {
-			t.testFailed = true
+			t.failed[e.Package] = true
 			t.runner.print(strings.Join(t.pending[id], ""))
 		}
 		if e.Action == "fail" || e.Action == "pass" || e.Action == "skip" {
@@ -158,6 +162,10 @@ func (t *transcript) add(line []byte) {
 	case e.Action == "pass":
 		t.runner.print(t.labelled(last(t.pending[id])))
 	case e.Action == "fail":
+		if !t.failed[e.Package] {
+			t.failed[e.Package] = true
+			t.runner.results.markBroken(job{label: t.job.label, pkg: e.Package}.String())
+		}
 		var text []string
 		for other, lines := range t.pending { // a panic or a timeout leaves tests unfinished
 			if other.pkg == id.pkg && other != id {

@@ -13,7 +13,7 @@ import (
 
 // play gives a runner the events of a job. A line is "ACTION TEST [VALUE]", and the test "-" is the package.
 func play(r *runner, script string) {
-	t := &transcript{runner: r, job: job{label: "race"}, pending: map[testID][]string{}}
+	t := newTranscript(r, job{label: "race"})
 	for line := range strings.Lines(strings.TrimSpace(script)) {
 		f := append(strings.SplitN(strings.TrimSpace(line), " ", 3), "")
 		t.add(fmt.Appendf(nil, `{"Action":%q,"Package":"p","Test":%q,"Key":%q,"Value":%q,"Output":%q}`,
@@ -123,6 +123,15 @@ func TestBrokenJob(t *testing.T) {
 		t.Error("the job has passed")
 	}
 	if err := r.finish(); err == nil || !strings.HasPrefix(out.String(), "broken\n") {
+		t.Errorf("got %v after %q", err, out)
+	}
+}
+
+// TestBrokenPackage: so does a package that fails without a failed test, as after a leak of goroutines.
+func TestBrokenPackage(t *testing.T) {
+	r, out := newRunner()
+	play(r, "pass TestGood\nfail -")
+	if err := r.finish(); err == nil || !strings.Contains(out.String(), "FAIL race p\n") {
 		t.Errorf("got %v after %q", err, out)
 	}
 }
