@@ -52,7 +52,9 @@ func TestRecoverStale(t *testing.T) {
 	second := string(w.Transaction(files["binlog.000002"], 10))
 	want(1, "has nothing that this node lacks")
 
-	_, err = archivetest.PutFile(t.Context(), a, lost, "binlog.000002", time.Now(), archive.Source{}, strings.NewReader(second))
+	_, err = archivetest.PutFile(
+		t.Context(), a, lost, "binlog.000002", time.Now(), archive.Source{}, strings.NewReader(second),
+	)
 	must(err)
 	want(1, "THE ARCHIVE HAS MORE")
 	want(1, "give --"+recoverFlag) // nodes are often a little behind

@@ -63,7 +63,9 @@ func archived(t *testing.T, r *rig, missing ...string) (a *archive.Archive, owne
 		}
 		body := bytes.NewReader(exported(t, r.stream, f.Name))
 		if i < len(files)-1 {
-			_, err = archivetest.PutFile(t.Context(), a, w, f.Name, time.Now(), archive.Source{UUID: formerUUID, ServerID: 7}, body)
+			_, err = archivetest.PutFile(
+				t.Context(), a, w, f.Name, time.Now(), archive.Source{UUID: formerUUID, ServerID: 7}, body,
+			)
 		} else {
 			err = a.PutPart(t.Context(), w, f.Name, archive.Span{To: f.Size}, body)
 		}
@@ -254,7 +256,9 @@ func (l lost) put(name string, whole bool, events []byte) {
 	w, body := archive.Writer{Generation: 1, Term: 1, Node: "n1"}, bytes.NewBufferString(binlog.Magic+string(events))
 	var err error
 	if whole {
-		_, err = archivetest.PutFile(l.t.Context(), l.Archive, w, name, time.Now(), archive.Source{UUID: sourceUUID}, body)
+		_, err = archivetest.PutFile(
+			l.t.Context(), l.Archive, w, name, time.Now(), archive.Source{UUID: sourceUUID}, body,
+		)
 	} else {
 		err = l.PutPart(l.t.Context(), w, name, archive.Span{To: uint64(body.Len())}, body)
 	}

@@ -140,10 +140,10 @@ func awaitStatus(t testing.TB, p *Puller, what string, ok func(Status) bool) (st
 	return st
 }
 
-// awaitState waits for a state of the Puller, and returns the status with that state.
-func awaitState(t testing.TB, p *Puller, want State) Status {
+// awaitState waits for a state of the Puller.
+func awaitState(t testing.TB, p *Puller, want State) {
 	t.Helper()
-	return awaitStatus(t, p, "the state "+string(want), func(st Status) bool { return st.State == want })
+	awaitStatus(t, p, "the state "+string(want), func(st Status) bool { return st.State == want })
 }
 
 // awaitError waits until a connection has ended with an error that contains text.

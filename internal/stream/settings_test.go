@@ -159,16 +159,21 @@ func testChangeSettings(t *testing.T) {
 	four = open("n4", cluster.Format)
 	wait.For(t, "the settings", func() error { return same(four) })
 
-	// Without a majority nothing changes.
-	for _, s := range nodes {
+	changeWithoutMajority(t, four, nodes, same)
+}
+
+// changeWithoutMajority stops the other nodes. A change must then fail, and leave the settings the same.
+func changeWithoutMajority(t *testing.T, left *Stream, others []*Stream, same func(*Stream) error) {
+	t.Helper()
+	for _, s := range others {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	err = four.ChangeSettings(ctx, four.Settings().Revision, map[string]json.RawMessage{"sum": nil})
-	if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, agreed.ErrUncertain) || same(four) != nil {
+	err := left.ChangeSettings(ctx, left.Settings().Revision, map[string]json.RawMessage{"sum": nil})
+	if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, agreed.ErrUncertain) || same(left) != nil {
 		t.Errorf("without a majority: %v", err)
 	}
 }

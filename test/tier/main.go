@@ -75,17 +75,17 @@ func run(ctx context.Context, command string, o options, out io.Writer) error {
 	r := &runner{options: o, out: out, results: newResults(), began: time.Now()}
 	switch command {
 	case "smoke":
-		r.run(ctx, firstPass(need.TierSmoke))
+		r.run(ctx, firstPass())
 	case "all":
 		if err := checkMachine(out); err != nil {
 			return err
 		}
-		if r.run(ctx, firstPass(need.TierSmoke)) {
+		if r.run(ctx, firstPass()) {
 			r.runAll(ctx, append(planRest(r.results), planVersions(r.results, versioned)...))
 			r.results.reportSkipped(out, inCI())
 		}
 	case "versions":
-		if r.run(ctx, firstPass(need.TierSmoke)) {
+		if r.run(ctx, firstPass()) {
 			r.runAll(ctx, planVersions(r.results, versioned))
 		}
 	case "soak":

@@ -23,8 +23,8 @@ type job struct {
 }
 
 // firstPass runs all packages. It has no -count=1, so Go repeats only the packages that have changed.
-func firstPass(tier string) job {
-	return job{pkg: "./...", env: []string{need.Variable + "=" + tier}}
+func firstPass() job {
+	return job{pkg: "./...", env: []string{need.Variable + "=" + need.TierSmoke}}
 }
 
 // pattern returns the value of -run for tests and subtests.
@@ -58,7 +58,11 @@ func plan(r *results, model job, selected func(testID, *test) bool) []job {
 		jobs[id.pkg] = j
 	}
 	return slices.SortedFunc(maps.Values(jobs), func(a, b job) int {
-		return cmp.Or(cmp.Compare(b.servers, a.servers), cmp.Compare(len(b.tests), len(a.tests)), cmp.Compare(a.pkg, b.pkg))
+		return cmp.Or(
+			cmp.Compare(b.servers, a.servers),
+			cmp.Compare(len(b.tests), len(a.tests)),
+			cmp.Compare(a.pkg, b.pkg),
+		)
 	})
 }
 

@@ -71,7 +71,9 @@ func (r *runner) command(ctx context.Context, j job) *exec.Cmd {
 	argv, cgo := j.command, "CGO_ENABLED=0"
 	if argv == nil {
 		// `make lint` runs go vet.
-		argv = []string{"go", "test", "-json", "-vet=off", "-p", strconv.Itoa(max(1, r.jobs)), "-timeout", r.timeout.String()}
+		argv = []string{
+			"go", "test", "-json", "-vet=off", "-p", strconv.Itoa(max(1, r.jobs)), "-timeout", r.timeout.String(),
+		}
 		if len(j.tests) > 0 {
 			argv = append(argv, "-run", pattern(j.tests))
 		}

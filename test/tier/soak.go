@@ -36,7 +36,7 @@ func soak(ctx context.Context, r *runner) error {
 	if err != nil {
 		return err
 	}
-	if !r.run(ctx, firstPass(need.TierSmoke)) ||
+	if !r.run(ctx, firstPass()) ||
 		!r.run(ctx, job{label: "build " + delayed, command: []string{"go", "run", "./test/delay", delayed}}) {
 		return nil
 	}

@@ -111,7 +111,8 @@ func TestOutput(t *testing.T) {
 	if want := "got 1, want 2\npanic: test timed out\nFAIL p\t(race)\n"; out.String() != want {
 		t.Errorf("got %q, want %q", out, want)
 	}
-	if err := r.finish(); err == nil || !strings.HasSuffix(out.String(), "FAIL p TestBad\n1 passed, 1 failed, 0 skipped\n") {
+	if err := r.finish(); err == nil ||
+		!strings.HasSuffix(out.String(), "FAIL p TestBad\n1 passed, 1 failed, 0 skipped\n") {
 		t.Errorf("got %v after %q", err, out)
 	}
 }

@@ -147,7 +147,9 @@ func TestVerify(t *testing.T) {
 			err = a.PutPart(t.Context(), writer, name(i), archive.Span{To: uint64(len(data))}, bytes.NewReader(data))
 			n[name(i)] = w.Transaction(bytes.Clone(data), 1000)
 		} else {
-			_, err = archivetest.PutFile(t.Context(), a, writer, name(i), time.Now(), archive.Source{}, bytes.NewReader(data))
+			_, err = archivetest.PutFile(
+				t.Context(), a, writer, name(i), time.Now(), archive.Source{}, bytes.NewReader(data),
+			)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -220,7 +222,9 @@ func TestDamagedDescription(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		body := bytes.NewReader(w.Transaction(w.Begin([]byte(binlog.Magic)), 1000))
 		by := archive.Writer{Generation: 1}
-		if _, err := archivetest.PutFile(t.Context(), writer, by, name(i), time.Now(), archive.Source{}, body); err != nil {
+		if _, err := archivetest.PutFile(
+			t.Context(), writer, by, name(i), time.Now(), archive.Source{}, body,
+		); err != nil {
 			t.Fatal(err)
 		}
 	}

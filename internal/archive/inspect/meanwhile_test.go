@@ -65,8 +65,10 @@ func (b *busy) whole(i int) {
 	if b.node[name(i)] == nil {
 		b.write(i)
 	}
-	_, err := archivetest.PutFile(b.t.Context(), b.leader, archive.Writer{Generation: 1}, name(i), time.Now(), archive.Source{},
-		bytes.NewReader(b.node[name(i)]))
+	_, err := archivetest.PutFile(
+		b.t.Context(), b.leader, archive.Writer{Generation: 1}, name(i), time.Now(), archive.Source{},
+		bytes.NewReader(b.node[name(i)]),
+	)
 	b.must(err)
 }
 

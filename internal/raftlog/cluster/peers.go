@@ -205,6 +205,7 @@ func (p *peers) Welcome(h peer.Hello) (peer.Hello, error) {
 	n := p.n
 	answer := n.hello(h.Kind, h.From)
 	log := n.log.With("peer", h.Name, "address", h.Address, "raft_id", h.From, "last_entry", h.Last)
+	//nolint:unparam // it has the results of Welcome
 	refuse := func(code, format string, args ...any) (peer.Hello, error) {
 		r := &peer.Refusal{Code: code, Text: fmt.Sprintf(format, args...)}
 		log.Warn("refused a peer", "reason", r.Text)

@@ -125,7 +125,11 @@ func TestUbuntu(t *testing.T) {
 	bin := bareMachine(t)
 	script := func(name, text string) {
 		t.Helper()
-		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\nPATH=/bin:/usr/bin\n"+text), 0o755); err != nil {
+		if err := os.WriteFile(
+			filepath.Join(bin, name),
+			[]byte("#!/bin/sh\nPATH=/bin:/usr/bin\n"+text),
+			0o755,
+		); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -55,7 +55,10 @@ func TestPool(t *testing.T) {
 // dirty does what tests do to servers. It leaves a commit waiting for semi-sync.
 func dirty(t *testing.T, source, replica *Instance) {
 	t.Helper()
-	if err := source.CreateUser(t.Context(), User{Name: "repl", Password: "s", Grants: "REPLICATION SLAVE"}); err != nil {
+	if err := source.CreateUser(
+		t.Context(),
+		User{Name: "repl", Password: "s", Grants: "REPLICATION SLAVE"},
+	); err != nil {
 		t.Fatal(err)
 	}
 	mustExec(t, replica, fmt.Sprintf("SET PERSIST super_read_only = ON; CHANGE REPLICATION SOURCE TO"+
