@@ -51,8 +51,7 @@ type Options struct {
 	// StartTimeout limits the wait until a started server answers; 4 minutes if zero.
 	StartTimeout time.Duration
 
-	// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.
-	doublewrite bool
+	forTest bool // set by Start
 }
 
 // Instance is one server with a data folder, socket, port and uuid of its own. Its methods may be
@@ -69,13 +68,13 @@ type Instance struct {
 	UUID     string // server uuid; empty for MariaDB, which has none
 	ErrorLog string // path of the error log, which is appended to over restarts
 
-	timeout     time.Duration
-	compressed  bool
-	persist     bool
-	resolve     bool
-	doublewrite bool
-	through     []string
-	folder      *child.Folder
+	timeout    time.Duration
+	compressed bool
+	persist    bool
+	resolve    bool
+	forTest    bool
+	through    []string
+	folder     *child.Folder
 
 	mu     sync.Mutex // serialises starting and stopping
 	args   []string
@@ -122,24 +121,24 @@ func newInstance(ctx context.Context, server *Server, opts Options) (*Instance, 
 	}
 	dir := folder.Path
 	inst := &Instance{
-		Server:      server,
-		Name:        opts.Name,
-		Dir:         dir,
-		DataDir:     filepath.Join(dir, "data"),
-		Socket:      filepath.Join(dir, "mysql.sock"),
-		ErrorLog:    filepath.Join(dir, "error.log"),
-		Host:        cmp.Or(opts.Host, "127.0.0.1"),
-		Port:        opts.Port,
-		UUID:        opts.UUID,
-		timeout:     opts.StartTimeout,
-		compressed:  opts.Compressed,
-		persist:     opts.Persist,
-		resolve:     opts.ResolveNames,
-		doublewrite: opts.doublewrite,
-		through:     opts.Through,
-		args:        append([]string(nil), opts.Args...),
-		env:         opts.Env,
-		folder:      folder,
+		Server:     server,
+		Name:       opts.Name,
+		Dir:        dir,
+		DataDir:    filepath.Join(dir, "data"),
+		Socket:     filepath.Join(dir, "mysql.sock"),
+		ErrorLog:   filepath.Join(dir, "error.log"),
+		Host:       cmp.Or(opts.Host, "127.0.0.1"),
+		Port:       opts.Port,
+		UUID:       opts.UUID,
+		timeout:    opts.StartTimeout,
+		compressed: opts.Compressed,
+		persist:    opts.Persist,
+		resolve:    opts.ResolveNames,
+		forTest:    opts.forTest,
+		through:    opts.Through,
+		args:       append([]string(nil), opts.Args...),
+		env:        opts.Env,
+		folder:     folder,
 	}
 	if inst.Name == "" {
 		inst.Name = string(server.Flavour)
@@ -242,8 +241,11 @@ func (i *Instance) options() []string {
 	} else {
 		opts = append(opts, "--binlog-format=ROW")
 	}
-	if i.doublewrite {
+	if i.forTest {
+		// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.
 		opts = append(opts, "--innodb-doublewrite=ON")
+		// The default of fs.aio-max-nr is enough for only about 25 servers on a machine.
+		opts = append(opts, "--innodb-use-native-aio=OFF")
 	}
 	if f == MariaDB118 {
 		opts = append(opts, "--ssl-cert="+i.certificate(), "--ssl-key="+i.certificate())

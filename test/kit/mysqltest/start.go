@@ -16,7 +16,7 @@ import (
 func Start(t testing.TB, opts Options) *Instance {
 	t.Helper()
 	need.Servers(t)
-	opts.doublewrite = true
+	opts.forTest = true
 	if opts.Name == "" {
 		opts.Name = t.Name()
 	}
