@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -46,7 +47,22 @@ func (b *limitedBuffer) Write(p []byte) (int, error) {
 // noChange matches statements that change no data. They may begin with comments.
 var noChange = regexp.MustCompile(`(?is)^(\s|/\*[^!+].*?\*/)*(FLUSH|ANALYZE|OPTIMIZE|REPAIR)\s|^(BEGIN|COMMIT)$`)
 
-// changesNothing returns an error that names the first change of data in a binlog file.
+// statementKind matches the keywords with which a statement begins. It matches no names or values.
+var statementKind = regexp.MustCompile(`(?is)^(?:\s|/\*[^!+].*?\*/)*(` +
+	`(?:ALTER|CREATE|DROP|RENAME)(?:\s+(?:DATABASE|EVENT|FUNCTION|INDEX|PROCEDURE|ROLE|TABLE|TRIGGER|USER|VIEW))?|` +
+	`XA(?:\s+(?:START|END|PREPARE|COMMIT|ROLLBACK))?|DELETE|GRANT|INSERT|REPLACE|REVOKE|SET|TRUNCATE|UPDATE)\b`)
+
+// describeStatement describes a statement without its text, which may contain data or a password.
+func describeStatement(text []byte) string {
+	m := statementKind.FindSubmatch(text)
+	if m == nil {
+		return "a statement that may change data"
+	}
+	return "a statement of the type " + strings.Join(strings.Fields(strings.ToUpper(string(m[1]))), " ")
+}
+
+// changesNothing returns an error that names the first change of data in a binlog file. The error
+// contains no data, because clients with the read-only token see it.
 func changesNothing(file []byte) error {
 	var checksum binlog.Checksum
 	for b := file[min(len(file), binlog.MagicSize):]; len(b) > 0; {
@@ -71,7 +87,7 @@ func changesNothing(file []byte) error {
 				return err
 			}
 			if !noChange.Match(q.Text) {
-				return fmt.Errorf("they contain the statement %.100q", q.Text)
+				return fmt.Errorf("they contain %s; `kingbus server surplus` saves them", describeStatement(q.Text))
 			}
 		default:
 			return fmt.Errorf("they contain an event of the type %s", h.Type)
