@@ -49,9 +49,25 @@ func Bool(s string) (bool, error) {
 	return false, fmt.Errorf("%.64q is neither true nor false", s)
 }
 
-// Address splits HOST:PORT. An empty host means all addresses.
+// errLogin is the error for an invalid address that looks like a DSN or a URL with a login.
+var errLogin = errors.New("the address is not HOST:PORT, like db1:3306: leave out the user, the password and all " +
+	"options (the address is not shown, because it may contain a password)")
+
+// withoutLogin returns err, or errLogin if the address in err may contain a password.
+func withoutLogin(address string, err error) error {
+	if err != nil && strings.ContainsAny(address, "@?;=") {
+		return errLogin
+	}
+	return err
+}
+
+// Address splits HOST:PORT. An empty host means all addresses. Errors contain no password.
 func Address(s string) (host string, port uint16, err error) {
-	s = strings.TrimSpace(s)
+	host, port, err = splitAddress(strings.TrimSpace(s))
+	return host, port, withoutLogin(s, err)
+}
+
+func splitAddress(s string) (host string, port uint16, err error) {
 	host, digits, err := net.SplitHostPort(s)
 	if scheme, _, ok := strings.Cut(s, "://"); ok {
 		return "", 0, fmt.Errorf("%.300q is not HOST:PORT: leave out %s://", s, scheme)
@@ -73,7 +89,7 @@ func Address(s string) (host string, port uint16, err error) {
 	return host, uint16(n), nil
 }
 
-// Server splits HOST:PORT or HOST, which has the port by default.
+// Server splits HOST:PORT or HOST, which has the port by default. Errors contain no password.
 func Server(s string, byDefault uint16) (host string, port uint16, err error) {
 	s = strings.TrimSpace(s)
 	if bare := strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"); net.ParseIP(bare) != nil {
@@ -84,8 +100,9 @@ func Server(s string, byDefault uint16) (host string, port uint16, err error) {
 	} else if host, port, err = Address(s); err != nil {
 		return "", 0, err
 	}
-	if host == "" || port == 0 || strings.ContainsAny(host, " \t\r\n\x00%,/?#@") {
-		return "", 0, fmt.Errorf("%.300q is not the address of a server: the form is HOST:PORT, like db1:3306", s)
+	if host == "" || port == 0 || strings.ContainsAny(host, " \t\r\n\x00%,/?#@;=") {
+		err = fmt.Errorf("%.300q is not the address of a server: the form is HOST:PORT, like db1:3306", s)
+		return "", 0, withoutLogin(s, err)
 	}
 	return host, port, nil
 }

@@ -199,3 +199,19 @@ func FuzzForms(f *testing.F) {
 		}
 	})
 }
+
+// TestAddressHidesPassword: people paste the connection strings of their drivers.
+func TestAddressHidesPassword(t *testing.T) {
+	for _, text := range []string{
+		"user:secret@tcp(db1)/", "user:secret@tcp(db1:3306)/shop", "mysql://user:secret@db1:3306", "user:secret@db1",
+		"user/secret@db1", "user:secret://x@db1", "jdbc:mysql://db1/shop?password=secret", "Server=db1;Pwd=secret",
+	} {
+		_, _, ofAddress := Address(text)
+		_, _, ofServer := Server(text, 3306)
+		for _, err := range []error{ofAddress, ofServer} {
+			if err == nil || strings.Contains(err.Error(), "secret") {
+				t.Errorf("%s: %v", text, err)
+			}
+		}
+	}
+}

@@ -485,7 +485,9 @@ func TestSecretHides(t *testing.T) {
 func TestNoExcerptOfPasswords(t *testing.T) {
 	for _, text := range []string{
 		"source-password: hunter2\n", "password: hunter2\n", "source-password: |\n  hunter2\n",
-		"source: mysql://u:hunter2@h:1\n",
+		"source: mysql://u:hunter2@h:1\n", "source: u:hunter2@tcp(h)/\n", "source: mariadb://u:hunter2@h\n",
+		"source: mysql://u:a hunter2@h\n", "source: u/hunter2@h\n", "source: Server=h;Pwd=hunter2\n",
+		"archive: s3://key:hunter2@bucket\nlog-level: loud\n",
 		"log-level: loud\nsource-password: hunter2\n", "replica_password: 'hunter2'\nstart: \"x\n",
 		"\"source-password\": hunter2\n",
 		"hunter2\n", "\"hunter2\n", "- hunter2\n", "{hunter2\n",

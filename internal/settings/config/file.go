@@ -34,14 +34,15 @@ func (f *settingsFile) explain(key string, err error) error {
 	return f.errorAt(f.values[key].line, fmt.Sprintf("%s: %v", key, err))
 }
 
-// secretRE matches text that looks like a password.
-var secretRE = regexp.MustCompile(`(?im)(password|secret)["']?\s*[:=]|mysql://[^@\s]*:[^@\s]*@`)
+// secretRE matches text that looks like a password: after its name, or before an @ as in
+// USER:PASSWORD@ and USER/PASSWORD@. Remove mysql:// from the text first.
+var secretRE = regexp.MustCompile(`(?im)(password|pwd|secret)["']?\s*[:=]|\S[:/]\S.*@`)
 
 // showable reports whether errors may quote the file. They may not if it seems to contain a
 // password. A file without any settings is not quoted either, because it may be a password file
 // that was given by mistake.
 func (f *settingsFile) showable() bool {
-	if secretRE.MatchString(f.text) {
+	if secretRE.MatchString(strings.ReplaceAll(f.text, "mysql://", "")) {
 		return false
 	}
 	for line := range strings.Lines(f.text) {

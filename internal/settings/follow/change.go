@@ -3,6 +3,7 @@ package follow
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"kingbus/internal/agreed"
@@ -75,6 +76,8 @@ func (c Change) apply(s Setting) (Setting, error) {
 	switch {
 	case c.Host != nil && *c.Host == "":
 		return s, &ValueError{errors.New("the host is empty")}
+	case c.Host != nil && strings.ContainsAny(*c.Host, "@?;="): // the status would show the password of a DSN
+		return s, &ValueError{errors.New("the host is not a name or an address: give user and password separately")}
 	case c.Port != nil && *c.Port == 0:
 		return s, &ValueError{errors.New("the port is 0")}
 	case c.Port != nil:
