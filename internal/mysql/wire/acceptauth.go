@@ -43,7 +43,7 @@ func (a *Acceptor) authenticate(ctx context.Context, s *Session, l *login, greet
 	}
 	given := proof{user: l.user, plugin: plugin, answer: answer, nonce: nonce[:]}
 	defer func() { clear(given.password) }()
-	good, err := a.check(ctx, s, &given, v)
+	good, err := a.check(ctx, s, &given, &acc)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,10 @@ type checked struct {
 
 // admits reports whether the login succeeds. A right password that lacks TLS takes the steps of a wrong
 // one, or the client could tell them apart.
-func (c checked) admits(s *Session) bool { return c.good && c.known && (!c.RequireTLS || s.secure()) }
+func (c checked) admits(s *Session) bool { return c.good && c.known && c.allows(s) }
+
+// allows reports whether the account may be used over the connection of a session.
+func (acc Account) allows(s *Session) bool { return !acc.RequireTLS || s.secure() }
 
 // checkAgain brings the accounts up to date after a check has failed, and checks the proof again if the
 // account has changed. If a refusal may be wrong, checkAgain returns an error after which clients try again.
@@ -138,10 +141,14 @@ type proof struct {
 //
 // Only existing accounts have a cached digest, so the client must not learn whether there is one.
 // That is why a wrong answer to a cached digest also leads to the request for the password.
-func (a *Acceptor) check(ctx context.Context, s *Session, p *proof, v *Verifier) (_ bool, err error) {
+//
+// The cache is not used if the account needs TLS and the client lacks it. Otherwise, the reply to
+// a matching answer would confirm the password before the login is refused.
+func (a *Acceptor) check(ctx context.Context, s *Session, p *proof, acc *Account) (_ bool, err error) {
+	v := &acc.Verifier
 	if s.Plugin == PluginCachingSHA2 {
 		digest, cached := a.cache.get(p.user, v)
-		if checkSHA2(p.answer, p.nonce, &digest) && cached {
+		if checkSHA2(p.answer, p.nonce, &digest) && cached && acc.allows(s) {
 			return true, s.WritePacket([]byte{headerMoreData, 3}) // fast_auth_success, then OK
 		}
 		if len(p.answer) != 32 {

@@ -63,7 +63,8 @@ func TestLoginInClear(t *testing.T) {
 			fail:   refusedWith(ErAccessDenied),
 		},
 		{name: "both", user: "both", client: askForKey, plugin: PluginCachingSHA2},
-		{name: "account wants TLS", user: "tlsonly", fail: refusedWith(ErAccessDenied)},
+		{name: "account wants TLS", user: "tlsonly", client: askForKey, fail: refusedWith(ErAccessDenied)},
+		{name: "account wants TLS, no key", user: "tlsonly", fail: failsWith(ErrInsecurePassword)},
 		{
 			name:   "server wants TLS",
 			user:   "digest",
