@@ -37,12 +37,12 @@ func (s *Server) consoleRoutes() []route {
 			"The commits of the last ten minutes, second by second, with the time of each step", nil, Commits{},
 		},
 		{
-			"GET", "/api/v1/transactions", false, s.transactions,
+			"GET", "/api/v1/transactions", false, s.bounded(s.transactions),
 			"Transactions in the binlog, with their tables: ?file=NAME&pos=N&count=N. The position must be one at " +
 				"which no transaction is open", nil, Transactions{},
 		},
 		{
-			"GET", "/api/v1/transactions/{file}/{pos}", false, s.transaction,
+			"GET", "/api/v1/transactions/{file}/{pos}", false, s.bounded(s.transaction),
 			"The events of the transaction at a position, with their rows. With the read-only token, without data",
 			nil, TransactionEvents{},
 		},
@@ -70,9 +70,13 @@ func (s *Server) pages() []route {
 		{"GET", "/console/{$}", true, s.overview, "The console", nil, page},
 		{"GET", "/console/files/{name}", true, s.asset, "A script, style or picture of the console", nil, plain},
 		{"GET", "/console/binlog", true, s.files, "The console: the binlog files", nil, page},
-		{"GET", "/console/binlog/{file}", true, s.fileView, "The console: transactions from ?pos=N on", nil, page},
 		{
-			"GET", "/console/binlog/{file}/{pos}", true, s.transactionView, "The console: one transaction", nil, page,
+			"GET", "/console/binlog/{file}", true, s.bounded(s.fileView), "The console: transactions from ?pos=N on",
+			nil, page,
+		},
+		{
+			"GET", "/console/binlog/{file}/{pos}", true, s.bounded(s.transactionView),
+			"The console: one transaction", nil, page,
 		},
 	}
 }
@@ -185,6 +189,27 @@ func (s *Server) viewing(ctx context.Context, f func(context.Context) error) err
 
 // maxViews limits how many clients look into the binlog at the same time.
 const maxViews = 2
+
+// maxResponses limits how many responses with a part of the binlog are in memory. Each has up to a
+// few megabytes, and stays until its client has read it.
+const maxResponses = 2 * maxViews
+
+// bounded makes a handler wait while maxResponses others are running. Clients without rights get
+// only the login page, so they do not count.
+func (s *Server) bounded(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if callerOf(r.Context()).rights > mayNothing {
+			select {
+			case s.responses <- struct{}{}:
+				defer func() { <-s.responses }()
+			case <-time.After(viewTime / 4):
+				s.fail(w, fail(CodeBusy, "too many pages read the binlog already"))
+				return
+			}
+		}
+		next(w, r)
+	}
+}
 
 // transactionsIn returns the transactions that a request asks for.
 func (s *Server) transactionsIn(r *http.Request, file string) (out Transactions, err error) {

@@ -74,20 +74,21 @@ const (
 
 // Server answers the requests. Create it with New, and run it with Serve.
 type Server struct {
-	cfg      Config
-	http     *http.Server
-	list     string // list of the routes, for people
-	refused  *refusals
-	sessions *sessions
-	live     *live
-	rates    rates
-	audit    *slog.Logger    // logs changes; it writes every line
-	stopping context.Context // done after stop; then no answer is delayed any more
-	stop     context.CancelFunc
-	views    chan struct{} // has one token for each client that looks into the binlog
-	exports  chan struct{} // has one token for each running export
-	verifies chan struct{} // has a token while a comparison of the nodes runs, which reads all disks
-	balanced struct {      // cached answers of isReplica
+	cfg       Config
+	http      *http.Server
+	list      string // list of the routes, for people
+	refused   *refusals
+	sessions  *sessions
+	live      *live
+	rates     rates
+	audit     *slog.Logger    // logs changes; it writes every line
+	stopping  context.Context // done after stop; then no answer is delayed any more
+	stop      context.CancelFunc
+	views     chan struct{} // has one token for each client that looks into the binlog
+	responses chan struct{} // has one token for each response with a part of the binlog
+	exports   chan struct{} // has one token for each running export
+	verifies  chan struct{} // has a token while a comparison of the nodes runs, which reads all disks
+	balanced  struct {      // cached answers of isReplica
 		sync.Mutex
 		at       time.Time
 		replicas map[string]bool // by address of the server
@@ -116,13 +117,14 @@ func New(cfg Config) (*Server, error) {
 		cfg.Now = time.Now
 	}
 	s := &Server{
-		cfg:      cfg,
-		refused:  newRefusals(cfg.Log, cfg.Now),
-		sessions: newSessions(cfg.Now, cfg.tokenFor),
-		audit:    logging.Complete(cfg.Log),
-		views:    make(chan struct{}, maxViews),
-		exports:  make(chan struct{}, maxExports),
-		verifies: make(chan struct{}, 1),
+		cfg:       cfg,
+		refused:   newRefusals(cfg.Log, cfg.Now),
+		sessions:  newSessions(cfg.Now, cfg.tokenFor),
+		audit:     logging.Complete(cfg.Log),
+		views:     make(chan struct{}, maxViews),
+		responses: make(chan struct{}, maxResponses),
+		exports:   make(chan struct{}, maxExports),
+		verifies:  make(chan struct{}, 1),
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.live = &live{s: s}

@@ -54,7 +54,7 @@ func Events(ctx context.Context, b Binlog, at binlog.Position) (list []Event, pa
 		return nil, false, err
 	}
 	defer func() { _ = w.r.Close() }() // always nil
-	room := budget{rows: maxRows, text: maxText}
+	room := budget{rows: maxRows, values: maxValues, text: maxText}
 	read := uint64(0)
 	err = w.transaction(func(e event) bool {
 		list = append(list, describe(&w.tables, e, &room))
@@ -68,27 +68,47 @@ func Events(ctx context.Context, b Binlog, at binlog.Position) (list []Event, pa
 }
 
 // budget is what may still be added to an answer.
-type budget struct{ rows, text int }
+type budget struct{ rows, values, text int }
+
+// spent reports whether there is no room for another row.
+func (b *budget) spent() bool { return b.rows <= 0 || b.values <= 0 || b.text <= 0 }
+
+// take counts a value, and returns as much of its text as there is room for.
+func (b *budget) take(text string) string {
+	text = short(text, min(max(b.text, minValue), maxValue))
+	b.values--
+	b.text -= escapedSize(text)
+	return text
+}
+
+// escapedSize returns how many bytes a text needs at most in JSON or HTML.
+func escapedSize(text string) int {
+	n := len(text)
+	for _, r := range text {
+		if r < ' ' || strings.ContainsRune("\"&'+<>\\\u2028\u2029", r) {
+			n += len(`\u003c`) - 1
+		}
+	}
+	return n
+}
 
 func describe(tables *tables, e event, room *budget) Event {
 	out := Event{Position: e.at.Pos, Type: e.header.Type.String(), Bytes: e.header.Length}
-	out.Info = short(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum))
-	room.text -= len(out.Info)
+	out.Info = room.take(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum))
 	out.Change = rows.ChangeOf(e.header.Type)
 	of := tables.of(e)
 	if out.Change == "" || of == nil {
 		return out
 	}
 	out.Info, out.Table = "", of.Schema+"."+of.Name
-	if out.Partial = room.rows <= 0 || room.text <= 0; out.Partial {
+	if out.Partial = room.spent(); out.Partial {
 		return out
 	}
 	for i, c := range of.Columns {
-		out.Columns = append(out.Columns, c.Label(i))
-		room.text -= len(out.Columns[i])
+		out.Columns = append(out.Columns, room.take(c.Label(i)))
 	}
 	err := rows.Parse(e.data, e.checksum, of, func(r rows.Row) bool {
-		if out.Partial = room.rows <= 0 || room.text <= 0; out.Partial {
+		if out.Partial = room.spent(); out.Partial {
 			return false
 		}
 		room.rows--
@@ -101,20 +121,18 @@ func describe(tables *tables, e event, room *budget) Event {
 
 func texts(values []rows.Value, room *budget) (out []Value) {
 	for _, v := range values {
-		text := short(v.Text)
-		room.text -= len(text) + 1 // values without a text need room, too
-		out = append(out, Value{Text: text, Null: v.Null, Absent: v.Absent, Unread: v.Cut})
+		out = append(out, Value{Text: room.take(v.Text), Null: v.Null, Absent: v.Absent, Unread: v.Cut})
 	}
 	return out
 }
 
-// short cuts a long text.
-func short(s string) string {
-	if len(s) <= maxValue {
+// short cuts a text that has more than most bytes.
+func short(s string, most int) string {
+	if len(s) <= most {
 		return strings.ToValidUTF8(s, "\uFFFD")
 	}
-	n := maxValue
-	for n > maxValue-utf8.UTFMax && !utf8.RuneStart(s[n]) {
+	n := most
+	for n > most-utf8.UTFMax && !utf8.RuneStart(s[n]) {
 		n--
 	}
 	return strings.ToValidUTF8(s[:n], "\uFFFD") + "…"

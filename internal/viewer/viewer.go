@@ -30,12 +30,18 @@ const (
 	maxTables = 200
 	// maxWhole is how many bytes of an event are decoded.
 	maxWhole = 1 << 20
-	// maxEvents and maxRows limit what Events returns, and maxText the texts in it.
+	// maxEvents and maxRows limit what Events returns. maxValues limits its values and names of
+	// columns: each needs about 60 bytes in a response, even without a text.
 	maxEvents = 1000
 	maxRows   = 500
-	maxText   = 1 << 20
-	// maxValue limits the text of one value or statement.
+	maxValues = 25_000
+	// maxText limits the bytes of the texts in a response, with their escapes.
+	maxText = 1 << 20
+	// maxValue limits the text of one value or statement. After maxText, minValue does.
 	maxValue = 4 << 10
+	minValue = 32
+	// tableSize is about the size of a Table in a response, without its names.
+	tableSize = 100
 )
 
 // Transaction describes a transaction in the binlog.
@@ -80,8 +86,8 @@ func List(ctx context.Context, b Binlog, from binlog.Position, most int) (
 	}
 	defer func() { _ = w.r.Close() }() // always nil
 	next = w.at
-	read := uint64(0)
-	for len(list) < most && (read < maxList || len(list) == 0) {
+	read, text := uint64(0), 0
+	for len(list) < most && (read < maxList && text < maxText || len(list) == 0) {
 		t := Transaction{Position: w.at}
 		err := w.transaction(func(e event) bool {
 			t.add(&w.tables, e)
@@ -104,11 +110,21 @@ func List(ctx context.Context, b Binlog, from binlog.Position, most int) (
 			t.End, t.Partial = w.at, t.Partial || w.skipped
 		}
 		read += min(t.Bytes, maxOne)
+		text += t.size()
 		if next = t.End; t.GTID != "" || len(t.Tables) > 0 || t.Statement != "" {
 			list = append(list, t)
 		}
 	}
 	return list, next, nil
+}
+
+// size returns about how many bytes the statement and the tables need in a response.
+func (t *Transaction) size() int {
+	n := escapedSize(t.Statement)
+	for _, table := range t.Tables {
+		n += tableSize + escapedSize(table.Schema) + escapedSize(table.Name)
+	}
+	return n
 }
 
 // add adds an event to the description of its transaction.
@@ -129,7 +145,7 @@ func (t *Transaction) add(tables *tables, e event) {
 		return
 	}
 	if text := statementOf(e); text != "" && t.Statement == "" {
-		t.Statement = short(text)
+		t.Statement = short(text, maxValue)
 	}
 	t.Partial = t.Partial || len(e.data) < int(e.header.Length)
 	change := rows.ChangeOf(e.header.Type)
@@ -151,11 +167,7 @@ func (t *Transaction) add(tables *tables, e event) {
 	if i == len(t.Tables) {
 		t.Tables = append(t.Tables, Table{Schema: of.Schema, Name: of.Name})
 	}
-	n := uint64(0)
-	_ = rows.Parse(e.data, e.checksum, of, func(rows.Row) bool { // what cannot be read is not counted
-		n++
-		return true
-	})
+	n, _ := rows.Count(e.data, e.checksum, of) // what cannot be read is not counted
 	switch change {
 	case rows.Insert:
 		t.Tables[i].Inserted += n

@@ -5,6 +5,7 @@ import (
 	"compress/zlib"
 	"fmt"
 	"io"
+	"slices"
 
 	"kingbus/internal/mysql/binlog"
 )
@@ -97,6 +98,21 @@ func TableID(head []byte) uint64 {
 //	     one bit for each column that the rows have; for updates, two times: before and after
 //	     rows: one bit for each of these columns that is NULL, then the other values
 func Parse(ev []byte, c binlog.Checksum, t *Table, each func(Row) bool) error {
+	return parse(ev, c, t, true, each)
+}
+
+// Count returns how many rows Parse would pass on, and the error of Parse. It needs neither time
+// nor memory for the columns that the rows lack.
+func Count(ev []byte, c binlog.Checksum, t *Table) (n uint64, err error) {
+	err = parse(ev, c, t, false, func(Row) bool {
+		n++
+		return true
+	})
+	return n, err
+}
+
+// parse implements Parse. If keep is false, the rows have no values.
+func parse(ev []byte, c binlog.Checksum, t *Table, keep bool, each func(Row) bool) error {
 	r, cut, err := body(ev, c)
 	if err != nil {
 		return err
@@ -113,10 +129,10 @@ func Parse(ev []byte, c binlog.Checksum, t *Table, each func(Row) bool) error {
 		return fmt.Errorf("%w: rows of %d columns for a table with %d", ErrMalformed, n, len(t.Columns))
 	}
 	width := uint64(len(t.Columns)+7) / 8
-	before := r.Bytes(width)
+	before := t.present(r.Bytes(width))
 	after := before
 	if change == Update {
-		after = r.Bytes(width)
+		after = t.present(r.Bytes(width))
 	}
 	if compressed && !r.Bad {
 		if r.Rest, err = inflate(r.Rest); err != nil && !cut {
@@ -128,14 +144,14 @@ func Parse(ev []byte, c binlog.Checksum, t *Table, each func(Row) bool) error {
 		var row Row
 		left := len(r.Rest)
 		if change != Insert {
-			row.Before = t.image(&r, before, nil)
+			row.Before = t.image(&r, before, nil, keep)
 		}
 		if change != Delete {
 			var changed *partialJSON
 			if partial {
 				changed = t.partialJSON(&r)
 			}
-			row.After = t.image(&r, after, changed)
+			row.After = t.image(&r, after, changed, keep)
 		}
 		if len(r.Rest) == left { // without any column, the next row would be the same, forever
 			r.Bad = true
@@ -171,32 +187,39 @@ func inflate(b []byte) ([]byte, error) {
 
 func has(bits []byte, n int) bool { return n/8 < len(bits) && bits[n/8]&(1<<(n%8)) != 0 }
 
-// image reads one image of a row. present has the columns that it has.
-func (t *Table) image(r *binlog.Reader, present []byte, partial *partialJSON) []Value {
-	count := 0
+// present returns the indexes of the columns whose bits are set.
+func (t *Table) present(bits []byte) (columns []int) {
 	for i := range t.Columns {
-		if has(present, i) {
-			count++
+		if has(bits, i) {
+			columns = append(columns, i)
 		}
 	}
-	null := r.Bytes(uint64(count+7) / 8)
-	out := make([]Value, len(t.Columns))
-	n := 0
-	for i := range t.Columns {
+	return columns
+}
+
+// image reads one image of a row. present has the indexes of its columns. If keep is false, image
+// returns nil.
+func (t *Table) image(r *binlog.Reader, present []int, partial *partialJSON, keep bool) (out []Value) {
+	if keep {
+		out = slices.Repeat([]Value{{Absent: true}}, len(t.Columns))
+	}
+	null := r.Bytes(uint64(len(present)+7) / 8)
+	for n, i := range present {
+		var v Value
 		switch {
-		case !has(present, i):
-			out[i].Absent = true
-			continue
 		case r.Bad:
 		case has(null, n):
-			out[i].Null = true
+			v.Null = true
 		case partial.changes(t, i):
-			out[i] = Value{Text: jsonChanges(r), Partial: true}
+			v = Value{Text: jsonChanges(r), Partial: true}
 		default:
-			out[i].Text = t.Columns[i].value(r)
+			v.Text = t.Columns[i].value(r)
 		}
-		if n++; r.Bad {
-			out[i] = Value{Cut: true}
+		if r.Bad {
+			v = Value{Cut: true}
+		}
+		if keep {
+			out[i] = v
 		}
 	}
 	return out
