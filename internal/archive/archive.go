@@ -25,6 +25,8 @@ type Config struct {
 	// Written reports whether the cluster has written into this archive before. Then an empty one is an
 	// error: its folder may not be mounted. nil = no.
 	Written func() bool
+	// MemoryLimit is that of the node in bytes, or 0 for none. It limits the size of manifests.
+	MemoryLimit int64
 }
 
 // Archive reads and writes the binlog files of a store. Its methods may be called concurrently.

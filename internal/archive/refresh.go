@@ -24,10 +24,20 @@ const (
 	version = 1
 	// maxDescription is the size in bytes of the longest description. GTID sets can be long.
 	maxDescription = 64 << 20
-	// readers is how many descriptions are read at a time, and readMemory limits their size in bytes.
-	readers    = 32
-	readMemory = maxDescription
+	// readers is how many descriptions are read at a time.
+	readers = 32
+	// memoryFactor is how many times smaller than the memory limit a manifest must be. Decoding needs
+	// up to about 20 times the size of the text.
+	memoryFactor = 64
 )
+
+// readMemory returns how many bytes of manifests may be decoded at a time.
+func (a *Archive) readMemory() int64 {
+	if a.MemoryLimit == 0 {
+		return maxDescription
+	}
+	return min(a.MemoryLimit/memoryFactor, maxDescription)
+}
 
 // Files appear in their order, and disappear from the oldest on. So most listings begin at the last few
 // files. Every fullListing-th one has all, and so have those after a newer generation has begun, up to its
@@ -202,7 +212,7 @@ func (a *Archive) readDescriptions(ctx context.Context, listed map[described]int
 		error
 	}
 	results := make(chan result)
-	memory := semaphore.NewWeighted(readMemory)
+	memory := semaphore.NewWeighted(a.readMemory())
 	go func() {
 		defer close(results)
 		var group errgroup.Group
@@ -210,7 +220,7 @@ func (a *Archive) readDescriptions(ctx context.Context, listed map[described]int
 		for _, d := range slices.SortedFunc(maps.Keys(listed), func(a, b described) int {
 			return strings.Compare(a.object(), b.object())
 		}) {
-			weight := min(max(listed[d], 1), readMemory)
+			weight := min(max(listed[d], 1), a.readMemory())
 			if memory.Acquire(ctx, weight) != nil {
 				break
 			}
@@ -241,8 +251,17 @@ func (a *Archive) readDescriptions(ctx context.Context, listed map[described]int
 }
 
 func (a *Archive) readDescription(ctx context.Context, d described) (File, error) {
+	most := a.readMemory()
+	text, err := a.readText(ctx, d.object(), most)
+	if err != nil {
+		return File{}, err
+	}
+	if int64(len(text)) > most && most < maxDescription { // it may be intact
+		return File{}, fmt.Errorf("the archive's manifest %s has more than %d bytes, which is too large for this "+
+			"node's memory: increase --memory-limit to %d times its size", d.object(), most, memoryFactor)
+	}
 	var f File
-	if err := a.readJSON(ctx, d.object(), maxDescription, &f); err != nil {
+	if err := decode(d.object(), text, maxDescription, &f); err != nil {
 		return File{}, err
 	}
 	if err := f.check(d); err != nil {
@@ -262,15 +281,24 @@ func (f *File) share() {
 
 // readJSON reads an object of at most limit bytes.
 func (a *Archive) readJSON(ctx context.Context, object string, limit int, into any) error {
-	r, err := a.get(ctx, object, 0, -1)
+	text, err := a.readText(ctx, object, int64(limit))
 	if err != nil {
 		return err
 	}
-	text, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
-	if err = errors.Join(err, r.Close()); err != nil {
-		return fmt.Errorf("read %s: %w", object, err)
-	}
 	return decode(object, text, limit, into)
+}
+
+// readText reads an object. If it has more than limit bytes, readText returns one byte more.
+func (a *Archive) readText(ctx context.Context, object string, limit int64) ([]byte, error) {
+	r, err := a.get(ctx, object, 0, -1)
+	if err != nil {
+		return nil, err
+	}
+	text, err := io.ReadAll(io.LimitReader(r, limit+1))
+	if err = errors.Join(err, r.Close()); err != nil {
+		return nil, fmt.Errorf("read %s: %w", object, err)
+	}
+	return text, nil
 }
 
 // decode parses JSON of this version.

@@ -101,6 +101,7 @@ func (n *Node) openArchive() {
 		},
 	)
 	if n.archive != nil {
+		n.archive.MemoryLimit = n.memory.Limit()
 		n.archive.Written = func() bool { return upload.Written(n.stream.Settings(), n.archive.Store.String()) }
 	}
 	if n.archiveError != nil {
