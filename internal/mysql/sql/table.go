@@ -70,11 +70,15 @@ func (s *Session) selectTable(ev *evaluation, q *Select) (*ResultSet, error) {
 	if rs.Columns, err = ev.describe(items, rs.Rows); err != nil {
 		return nil, err
 	}
-	if len(q.Order) > 0 {
+	if len(q.Order) > 0 && len(groups) > 0 {
+		columns, err := ev.orderColumns(q.Order, items)
+		if err != nil {
+			return nil, err
+		}
 		var keys [][]Value
 		for i, g := range groups {
 			ev.row, ev.group = g.row, g.rows
-			key, err := ev.order(q.Order, items, rs.Rows[i])
+			key, err := ev.order(q.Order, columns, rs.Rows[i])
 			if err != nil {
 				return nil, err
 			}
@@ -126,6 +130,10 @@ func (ev *evaluation) groups(by []Expr, items []SelectItem, rows [][]Value) (out
 func (ev *evaluation) groupBy(by []Expr, items []SelectItem, rows [][]Value) (out []group, err error) {
 	by = slices.Clone(by)
 	ev.clause = "group statement"
+	selected := 0
+	for _, item := range items {
+		selected += countNodes(item.Expr)
+	}
 	for i, e := range by {
 		name := items[0].Name
 		if n, ok := e.(*Literal); ok && (n.Value.kind == KindInt || n.Value.kind == KindUint) {
@@ -141,6 +149,9 @@ func (ev *evaluation) groupBy(by []Expr, items []SelectItem, rows [][]Value) (ou
 			} else if err != nil {
 				by[i], name = items[at].Expr, items[at].Name
 			}
+		}
+		if err := ev.spendComparisons(selected * countNodes(by[i])); err != nil { // those of ungrouped
+			return nil, err
 		}
 		if aggregated(by[i]) {
 			return nil, Errorf(1056, "42000", "Can't group on '%s'", clip(name, 64))
@@ -170,6 +181,19 @@ func (ev *evaluation) groupBy(by []Expr, items []SelectItem, rows [][]Value) (ou
 	}
 	return out, nil
 }
+
+// countNodes returns the number of operators and operands in an expression.
+func countNodes(e Expr) int {
+	n := 1
+	for _, x := range children(e) {
+		n += countNodes(x)
+	}
+	return n
+}
+
+// spendComparisons counts the work of comparing names or nodes of expressions. Four comparisons are
+// one step.
+func (ev *evaluation) spendComparisons(n int) error { return ev.spend(n * 256 / 4) }
 
 // fullGroupBy reports whether the session's sql_mode refuses columns that are neither grouped nor
 // aggregated. Otherwise, they have the value of any row.
@@ -313,10 +337,9 @@ func (ev *evaluation) describe(items []SelectItem, rows [][]Value) ([]Column, er
 	return out, nil
 }
 
-// order returns the values by which a row is sorted. ORDER BY names a column of the result, gives
-// its number, or has an expression.
-func (ev *evaluation) order(by []Order, items []SelectItem, row []Value) (key []Value, err error) {
-	ev.clause = "order clause"
+// orderColumns returns the column of the result that each part of ORDER BY means, by its name or its
+// number. For other expressions, it returns -1.
+func (ev *evaluation) orderColumns(by []Order, items []SelectItem) (columns []int, err error) {
 	for _, o := range by {
 		at := -1
 		switch e := o.By.(type) {
@@ -325,18 +348,33 @@ func (ev *evaluation) order(by []Order, items []SelectItem, row []Value) (key []
 				break
 			}
 			n, ok := e.Value.Uint64()
-			if !ok || n == 0 || n > uint64(len(row)) {
+			if !ok || n == 0 || n > uint64(len(items)) {
 				return nil, Errorf(1054, "42S22", "Unknown column '%s' in 'order clause'", clip(e.Value.Text(), 64))
 			}
 			at = int(n) - 1
 		case *ColumnRef:
+			if err := ev.spendComparisons(len(items)); err != nil {
+				return nil, err
+			}
 			at = slices.IndexFunc(
 				items,
 				func(i SelectItem) bool { return e.Table == "" && strings.EqualFold(i.Name, e.Name) },
 			)
 		}
+		columns = append(columns, at)
+	}
+	return columns, nil
+}
+
+// order returns the values by which a row is sorted. columns is the result of orderColumns.
+func (ev *evaluation) order(by []Order, columns []int, row []Value) (key []Value, err error) {
+	ev.clause = "order clause"
+	if err := ev.spendComparisons(len(by)); err != nil {
+		return nil, err
+	}
+	for i, o := range by {
 		var v Value
-		if at >= 0 {
+		if at := columns[i]; at >= 0 {
 			v = row[at]
 		} else if v, err = ev.eval(o.By); err != nil {
 			return nil, err

@@ -103,6 +103,24 @@ func TestSelectTable(t *testing.T) {
 	}
 }
 
+// TestLongLists: comparing GROUP BY or ORDER BY with the select list counts as work.
+func TestLongLists(t *testing.T) {
+	s := NewSession(tableEnv{}, testVariables(t))
+	list := func(item string, n int) string { return item + strings.Repeat(", "+item, n-1) }
+	for n, refused := range map[int]bool{100: false, 2400: true} {
+		for _, text := range []string{
+			"SELECT " + list("1", n) + " FROM t GROUP BY " + list("c", n),
+			"SELECT 1" + strings.Repeat(" + 1", n/10) + " FROM e GROUP BY " + list("1", n/10),
+			"SELECT " + list("a", n) + " FROM t ORDER BY " + list("c", n),
+		} {
+			_, err := selectText(s, text)
+			if (err != nil) != refused || refused && !strings.Contains(err.Error(), "so much work") {
+				t.Errorf("%.40s with %d expressions: %v", text, n, err)
+			}
+		}
+	}
+}
+
 // FuzzSelectTable builds statements from words.
 func FuzzSelectTable(f *testing.F) {
 	words := strings.Fields(
