@@ -359,16 +359,27 @@ func ParseHighest(text string) (Position, error) {
 func (s Set) Reached(p Position) bool {
 	for _, g := range p.last {
 		reached := g.GNO == 0
-		for _, e := range s.sids {
-			if domain, _, ok := e.sid.Maria(); ok && domain == g.SID.domain() && e.list[len(e.list)-1].end > g.GNO {
-				reached = true
-			}
+		for _, e := range s.ofDomain(g.SID.domain()) {
+			reached = reached || e.list[len(e.list)-1].end > g.GNO
 		}
 		if !reached {
 			return false
 		}
 	}
 	return true
+}
+
+// ofDomain returns the SIDs of a domain of MariaDB, by binary search.
+func (s Set) ofDomain(domain uint32) []sidSet {
+	if !s.IsMaria() {
+		return nil
+	}
+	from, _ := s.find(MariaSID(domain, 0))
+	to := from
+	for to < len(s.sids) && s.sids[to].sid.domain() == domain {
+		to++
+	}
+	return s.sids[from:to]
 }
 
 // Add makes g the last transaction of its domain. It ignores a GTID that is not MariaDB's.
