@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -22,7 +23,8 @@ const (
 	// sessionIdle and sessionTime are how long a session lasts without a request, and at all.
 	sessionIdle = time.Hour
 	sessionTime = 12 * time.Hour
-	// maxCodes and maxSessions limit the memory. The oldest ones are dropped first.
+	// maxCodes and maxSessions limit the memory. The oldest ones are dropped first. The read-only
+	// token has limits of its own, so that it cannot end the sessions of administrators.
 	maxCodes    = 100
 	maxSessions = 1000
 )
@@ -53,11 +55,19 @@ func newSessions(now func() time.Time, token func(rights) string) *sessions {
 
 func (s *sessions) tokenOf(may rights) [sha256.Size]byte { return sha256.Sum256([]byte(s.token(may))) }
 
-// add adds a login to a list, and returns its secret.
+// add adds a login to a list, and returns its secret. The list keeps at most that many logins with
+// the same rights.
 func (s *sessions) add(list *[]login, most int, may rights) string {
 	secret, now := rand.Text(), s.now()
-	if *list = append(*list, login{sha256.Sum256([]byte(secret)), s.tokenOf(may), may, now, now}); len(*list) > most {
-		*list = (*list)[1:]
+	*list = append(*list, login{sha256.Sum256([]byte(secret)), s.tokenOf(may), may, now, now})
+	for i, l := range slices.Backward(*list) {
+		if l.rights != may {
+			continue
+		}
+		if most--; most < 0 {
+			*list = slices.Delete(*list, i, i+1)
+			break
+		}
 	}
 	return secret
 }
