@@ -3,6 +3,7 @@ package admin
 import (
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -420,8 +421,13 @@ func unix(t time.Time) float64 {
 }
 
 // valid makes a label from a client's text. Prometheus accepts only UTF-8, and one invalid label
-// would break the whole scrape.
+// would break the whole scrape. Control characters are replaced, because terminals execute them.
 func valid(s string) string {
 	const most = 128
-	return strings.ToValidUTF8(s[:min(len(s), most)], "\uFFFD")
+	return strings.Map(func(r rune) rune {
+		if unicode.IsGraphic(r) {
+			return r
+		}
+		return unicode.ReplacementChar
+	}, strings.ToValidUTF8(s[:min(len(s), most)], "\uFFFD"))
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/console"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
 )
@@ -130,7 +131,7 @@ func (p *problems) servers(t Topology) {
 			p.add("server", l.Name, "it does not answer: "+l.Error, "start it, or fix the network")
 		case !l.Errant.IsEmpty():
 			p.add("server", l.Name, fmt.Sprintf("it has %d transactions that kingbus lacks", l.Errant.Count()),
-				"run `kingbus server rejoin "+l.Name+"`")
+				"run `kingbus server rejoin "+console.Command(l.Name)+"`")
 		case l.Obstacle != "" && t.Source.Alive: // without a source, only a failover is possible
 			p.add("server", l.Name, "it cannot become the source: "+l.Obstacle, "")
 		}

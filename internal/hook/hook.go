@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"kingbus/internal/mysql/binlog"
@@ -274,7 +275,8 @@ func (d *Dump) Name() string { return ReplicaName(d.UUID, d.ServerID) }
 // ReplicaName returns a name that identifies a replica across its connections: its uuid, or its
 // server id if it has no uuid. The name is valid UTF-8 and short, whatever the replica sends.
 func ReplicaName(uuid string, serverID uint32) string {
-	if uuid == "" || len(uuid) > maxName || !utf8.ValidString(uuid) {
+	control := func(r rune) bool { return !unicode.IsGraphic(r) }
+	if uuid == "" || len(uuid) > maxName || !utf8.ValidString(uuid) || strings.ContainsFunc(uuid, control) {
 		return fmt.Sprintf("server id %d", serverID)
 	}
 	return strings.ToLower(uuid)
