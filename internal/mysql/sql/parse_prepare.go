@@ -50,16 +50,24 @@ func (s *Session) Expand(text string, values []Value, most int) (string, error) 
 	noEscapes := s.Dialect().NoBackslashEscapes
 	var b strings.Builder
 	end, n := 0, 0
-	for _, t := range (lexer.Dialect{NoBackslashEscapes: noEscapes}).Tokens(text, lexer.MaxTokens) {
+	tokens := lexer.Dialect{NoBackslashEscapes: noEscapes}.Tokens(text, lexer.MaxTokens)
+	for i, t := range tokens {
 		if t.Kind != lexer.Op || t.Text != "?" {
 			continue
 		}
 		if n < len(values) {
 			b.WriteString(text[end:t.Start])
-			if t.Start > 0 && lexer.IsWord(text[t.Start-1]) { // LIMIT?
+			if t.Start > 0 && merges(text[t.Start-1]) { // LIMIT?
 				b.WriteByte(' ')
 			}
-			b.WriteString(quoted(values[n], noEscapes))
+			value := quoted(values[n], noEscapes)
+			if strings.HasSuffix(value, "'") && i+1 < len(tokens) && tokens[i+1].Kind == lexer.String {
+				value = "(" + value + ")" // the next string is an alias, and must not continue the value
+			}
+			b.WriteString(value)
+			if t.End < len(text) && merges(text[t.End]) { // ?e1
+				b.WriteByte(' ')
+			}
 		}
 		end = t.End
 		n++
@@ -69,6 +77,9 @@ func (s *Session) Expand(text string, values []Value, most int) (string, error) 
 	}
 	return b.String() + text[end:], nil
 }
+
+// merges reports whether a character beside a value could become a part of the value's token.
+func merges(c byte) bool { return lexer.IsWord(c) || strings.IndexByte(".'@?", c) >= 0 }
 
 // quoted returns a value as a constant in SQL.
 func quoted(v Value, noEscapes bool) string {

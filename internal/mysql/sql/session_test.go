@@ -493,6 +493,8 @@ func TestExpand(t *testing.T) {
 		{"SELECT 1", nil, "SELECT 1"},
 		{"SELECT ?", []Value{Null}, "SELECT NULL"},
 		{"SELECT? LIMIT?", []Value{Null, Int(1)}, "SELECT NULL LIMIT 1"},
+		{"SELECT ?e1, ?x, ?+1", []Value{Int(-1), Null, Int(2)}, "SELECT -1 e1, NULL x, 2+1"},
+		{"SELECT ?'a', ? 'b'", []Value{String("x"), String("y")}, "SELECT ('x') 'a', ('y') 'b'"},
 		{"SELECT ?", nil, "1210 (HY000): Incorrect arguments to EXECUTE"},
 		{"SELECT 1", []Value{Null}, "1210 (HY000): Incorrect arguments to EXECUTE"},
 		{"SELECT ?", []Value{String(strings.Repeat("x", 100))},
