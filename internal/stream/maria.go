@@ -80,11 +80,11 @@ func (s *Stream) passRemovedLocked(have gtid.Position) (oldest uint32, at MariaS
 	case len(st.files) == 0:
 		return 0, at, ErrNotYet
 	case st.listed == 0:
-		return 0, at, ErrNoMariaGTIDs
+		return 0, at, errNoMariaGTIDsYet
 	}
 	if at.Skip = have.Clone(); !at.Skip.Pass(st.purged) {
 		if st.files[0].number < st.listed {
-			return 0, at, ErrNoMariaGTIDs
+			return 0, at, errBeforeMariaGTIDs
 		}
 		var has gtid.Set
 		for _, g := range have.All() {

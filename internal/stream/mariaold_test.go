@@ -1,8 +1,10 @@
 package stream
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
@@ -56,6 +58,19 @@ func testFindBeforeUpgrade(t *testing.T) {
 	if place, err := r.s.FindPosition(t.Context(), at); err != nil || place.Unknown ||
 		place.Executed.String() != "0-1-3,7-1-1" {
 		t.Errorf("at the first known file: %v, %v", place.Executed, err)
+	}
+}
+
+// TestMariaOldFileAdvice: after the source has begun a new file, FLUSH BINARY LOGS cannot help a
+// replica whose position is in a file of an older release. A start by file and position can.
+func TestMariaOldFileAdvice(t *testing.T) { bubble.Test(t, testMariaOldFileAdvice) }
+
+func testMariaOldFileAdvice(t *testing.T) {
+	r, _ := upgraded(t)
+	_, _, err := r.sent(r.position(2))
+	if !errors.Is(err, ErrNoMariaGTIDs) || strings.Contains(err.Error(), "FLUSH BINARY LOGS") ||
+		!strings.Contains(err.Error(), "by file and position") {
+		t.Errorf("after FLUSH BINARY LOGS, the replica is told: %v", err)
 	}
 }
 

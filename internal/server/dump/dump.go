@@ -354,7 +354,7 @@ func (d *Dump) comeBack(why error) error {
 	case errors.As(why, &pending):
 		text = "kingbus: the replica needs binlog from the archive: " + pending.Error() + "; try again"
 	case errors.Is(why, stream.ErrNoMariaGTIDs):
-		text = stream.ErrNoMariaGTIDs.Error()
+		text = why.Error() // it has the next step
 	case errors.Is(why, errUnsure):
 		text = "kingbus: this node does not have what the replica requests, and cannot find out now whether " +
 			"the cluster has it; try again"
