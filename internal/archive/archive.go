@@ -45,6 +45,7 @@ type Archive struct {
 
 	mu       sync.Mutex
 	known    map[described]*File // every description that was read; most are elements of files
+	replaced []described         // the known descriptions that are not among the files
 	damaged  []Damage            // the descriptions that are damaged
 	parts    []part
 	files    []File
@@ -171,6 +172,30 @@ func arrange(whole map[described]*File, bad []Damage, parts []part) (files []Fil
 		}
 	}
 	return files, newest
+}
+
+// replacedOf returns the descriptions that arrange has left out of the files.
+func replacedOf(whole map[described]*File, files []File) (replaced []described) {
+	shown := 0
+	for i := range files {
+		if !files[i].Open {
+			shown++
+		}
+	}
+	if shown == len(whole) {
+		return nil
+	}
+	for d, f := range whole {
+		number, _ := numberOf(d.name) // the names were checked
+		i, found := slices.BinarySearchFunc(files, number, func(f File, number uint32) int {
+			n, _ := numberOf(f.Name)
+			return cmp.Compare(n, number)
+		})
+		if !found || files[i].Object != f.Object {
+			replaced = append(replaced, d)
+		}
+	}
+	return replaced
 }
 
 // join returns an open file from its parts, and the newest generation of them. It returns generation 0 if

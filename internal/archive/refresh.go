@@ -99,6 +99,7 @@ func (a *Archive) refresh(ctx context.Context, full bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.known, a.damaged, a.parts, a.files, a.generation, a.readable = whole, bad, parts, files, generation, fits
+	a.replaced = replacedOf(whole, files)
 	return errors.Join(failed, err)
 }
 
@@ -366,7 +367,13 @@ func (a *Archive) learn(change func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change()
+	a.rearrange()
+}
+
+// rearrange derives the files from the descriptions and parts. The caller holds refreshing and mu.
+func (a *Archive) rearrange() {
 	a.files, a.generation = arrange(a.known, a.damaged, a.parts)
+	a.replaced = replacedOf(a.known, a.files)
 }
 
 // know adds a description that is intact. Call it through learn.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -24,11 +23,11 @@ func (a *Archive) Remove(ctx context.Context, f File) error {
 	// What the file or an older one has replaced must not appear again.
 	number, _ := numberOf(f.Name) // the name was checked
 	var objects []string
+	gone := []described{d}
 	a.mu.Lock()
-	for old, replaced := range a.known {
-		if n, _ := numberOf(old.name); n <= number && old.generation < d.generation &&
-			!slices.ContainsFunc(a.files, func(f File) bool { return f.Object == replaced.Object }) {
-			objects = append(objects, old.object(), replaced.Object)
+	for _, old := range a.replaced {
+		if n, _ := numberOf(old.name); n <= number && old.generation < d.generation {
+			objects, gone = append(objects, old.object(), a.known[old].Object), append(gone, old)
 		}
 	}
 	for _, p := range a.parts {
@@ -43,12 +42,33 @@ func (a *Archive) Remove(ctx context.Context, f File) error {
 			return err
 		}
 	}
-	a.learn(func() {
-		maps.DeleteFunc(a.known, func(d described, _ *File) bool { return slices.Contains(objects, d.object()) })
-		delete(a.known, d)
-		a.parts = slices.DeleteFunc(a.parts, func(p part) bool { return slices.Contains(objects, p.object) })
-	})
+	a.forget(f, gone, objects)
 	return nil
+}
+
+// forget is learn for a removed file, with the descriptions and objects that went with it. For the
+// oldest file, the work does not depend on the number of files.
+func (a *Archive) forget(f File, gone []described, objects []string) {
+	a.refreshing <- struct{}{}
+	defer func() { <-a.refreshing }()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, d := range gone {
+		delete(a.known, d)
+	}
+	a.replaced = slices.DeleteFunc(a.replaced, func(d described) bool { return a.known[d] == nil })
+	a.parts = slices.DeleteFunc(a.parts, func(p part) bool { return slices.Contains(objects, p.object) })
+	if len(a.files) > 1 && a.files[0].Object == f.Object && !a.hidesBefore(a.files[1].Name) {
+		a.files = a.files[1:]
+		return
+	}
+	a.rearrange()
+}
+
+// hidesBefore reports whether a replaced description or a part belongs to a file before the named one.
+func (a *Archive) hidesBefore(name string) bool {
+	return slices.ContainsFunc(a.replaced, func(d described) bool { return later(name, d.name) }) ||
+		slices.ContainsFunc(a.parts, func(p part) bool { return later(name, p.name) })
 }
 
 // abandoned is the age from which an upload that has no description counts as interrupted.
