@@ -217,20 +217,31 @@ func (s *Server) guarded(need rights, next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
+// secondsQuery describes the duration of a profile, with the default of net/http/pprof.
+func secondsQuery(byDefault uint64) query {
+	return query{{"seconds", byDefault, false, "How long to record"}}
+}
+
 // profiles returns the routes of net/http/pprof, under the paths that Go's tools expect. Slow
 // profiles extend the server's write deadline themselves.
 func profiles() []route {
 	return []route{
 		{
-			"GET", "/debug/pprof/", false, pprof.Index,
+			"GET", "/debug/pprof/", "listProfiles", mayChange, pprof.Index,
 			"List of the profiles (goroutine, heap …). Each is available below this path", nil, media("text/html"),
 		},
 		{
-			"GET", "/debug/pprof/cmdline", false, pprof.Cmdline,
+			"GET", "/debug/pprof/cmdline", "getCommandLine", mayChange, pprof.Cmdline,
 			"Command line of the process. It contains no passwords", nil, plain,
 		},
-		{"GET", "/debug/pprof/profile", false, pprof.Profile, "CPU profile: ?seconds=N", nil, binary},
-		{"GET", "/debug/pprof/symbol", false, pprof.Symbol, "Names of program counters", nil, plain},
-		{"GET", "/debug/pprof/trace", false, pprof.Trace, "Execution trace: ?seconds=N", nil, binary},
+		{
+			"GET", "/debug/pprof/profile", "getCPUProfile", mayChange, pprof.Profile,
+			"CPU profile: ?seconds=N", secondsQuery(30), binary,
+		},
+		{"GET", "/debug/pprof/symbol", "getSymbols", mayChange, pprof.Symbol, "Names of program counters", nil, plain},
+		{
+			"GET", "/debug/pprof/trace", "getTrace", mayChange, pprof.Trace,
+			"Execution trace: ?seconds=N", secondsQuery(1), binary,
+		},
 	}
 }

@@ -500,7 +500,7 @@ func protectedRequests(s *Server) []string {
 	requests := []string{"GET /debug/pprof/heap", "GET /api/v1/binlogs/current"}
 	for _, r := range s.routes(nil) {
 		slow := strings.HasSuffix(r.path, "/profile") || strings.HasSuffix(r.path, "/trace") || r.path == streamPath
-		if !r.open && !slow {
+		if r.needs > mayNothing && !slow {
 			requests = append(requests, r.method+" "+examplePath.Replace(r.path))
 		}
 	}

@@ -28,38 +28,52 @@ const page media = "text/html"
 func (s *Server) consoleRoutes() []route {
 	return []route{
 		{
-			"GET", "/api/v1/topology", false, s.getTopology,
+			"GET", "/api/v1/topology", "getTopology", mayLook, s.getTopology,
 			"The whole replication: the source, the nodes, who reads from them, what is wrong, and what is lost if " +
 				"the source fails now", nil, Topology{},
 		},
 		{
-			"GET", "/api/v1/commits", false, s.commits,
+			"GET", "/api/v1/commits", "getCommits", mayLook, s.commits,
 			"The commits of the last ten minutes, second by second, with the time of each step", nil, Commits{},
 		},
 		{
-			"GET", "/api/v1/transactions", false, s.bounded(s.transactions),
+			"GET", "/api/v1/transactions", "listTransactions", mayLook, s.bounded(s.transactions),
 			"Transactions in the binlog, with their tables: ?file=NAME&pos=N&count=N. The position must be one at " +
-				"which no transaction is open", nil, Transactions{},
+				"which no transaction is open", transactionsQuery(), Transactions{},
 		},
 		{
-			"GET", "/api/v1/transactions/{file}/{pos}", false, s.bounded(s.transaction),
+			"GET", "/api/v1/transactions/{file}/{pos}", "getTransaction", mayLook, s.bounded(s.transaction),
 			"The events of the transaction at a position, with their rows. With the read-only token, without data",
 			nil, TransactionEvents{},
 		},
 		{
-			"POST", "/api/v1/console/code", false, s.answered(s.loginCode),
+			"POST", "/api/v1/console/code", "createLoginCode", mayLook, s.answered(s.loginCode),
 			"A code with which a browser can log in to the console once", nil, LoginCode{},
 		},
 		{
-			"POST", "/api/v1/console/session", true, s.login,
+			"POST", "/api/v1/console/session", "logIn", mayNothing, s.login,
 			"Log in to the console: exchange a code, the token or a certificate for a cookie that can only read",
 			Login{}, nil,
 		},
-		{"DELETE", "/api/v1/console/session", true, s.logout, "Log out of the console", nil, nil},
+		{"DELETE", "/api/v1/console/session", "logOut", mayNothing, s.logout, "Log out of the console", nil, nil},
 		{
-			"GET", streamPath, false, s.stream,
+			"GET", streamPath, "streamConsole", mayLook, s.stream,
 			"Server-sent events, each second: \"topology\" has /api/v1/topology as HTML, which may change in any " +
 				"release, and \"commits\" has what is new in /api/v1/commits", nil, media("text/event-stream"),
+		},
+	}
+}
+
+// defaultCount is how many transactions a request gets if it names no number.
+const defaultCount = 50
+
+func transactionsQuery() query {
+	return query{
+		{"file", "", false, "The name of the binlog file. If it is empty, the oldest file on the node"},
+		{"pos", uint64(binlog.MagicSize), false, "The position in the file. No transaction may be open there"},
+		{
+			"count", uint64(defaultCount), false,
+			fmt.Sprintf("The maximum number of transactions. A response has at most %d", viewer.MaxTransactions),
 		},
 	}
 }
@@ -67,15 +81,19 @@ func (s *Server) consoleRoutes() []route {
 // pages returns the pages of the console. They are no part of the API, but show what it answers.
 func (s *Server) pages() []route {
 	return []route{
-		{"GET", "/console/{$}", true, s.overview, "The console", nil, page},
-		{"GET", "/console/files/{name}", true, s.asset, "A script, style or picture of the console", nil, plain},
-		{"GET", "/console/binlog", true, s.files, "The console: the binlog files", nil, page},
+		{"GET", "/console/{$}", "showOverview", mayNothing, s.overview, "The console", nil, page},
 		{
-			"GET", "/console/binlog/{file}", true, s.bounded(s.fileView), "The console: transactions from ?pos=N on",
+			"GET", "/console/files/{name}", "getAsset", mayNothing, s.asset,
+			"A script, style or picture of the console", nil, plain,
+		},
+		{"GET", "/console/binlog", "showBinlogs", mayNothing, s.files, "The console: the binlog files", nil, page},
+		{
+			"GET", "/console/binlog/{file}", "showTransactions", mayNothing, s.bounded(s.fileView),
+			"The console: transactions from ?pos=N on",
 			nil, page,
 		},
 		{
-			"GET", "/console/binlog/{file}/{pos}", true, s.bounded(s.transactionView),
+			"GET", "/console/binlog/{file}/{pos}", "showTransaction", mayNothing, s.bounded(s.transactionView),
 			"The console: one transaction", nil, page,
 		},
 	}
@@ -222,7 +240,7 @@ func (s *Server) transactionsIn(r *http.Request, file string) (out Transactions,
 		}
 		return n
 	}
-	count := number("count", 50)
+	count := number("count", defaultCount)
 	if err != nil {
 		return out, err
 	}

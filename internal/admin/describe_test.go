@@ -84,21 +84,56 @@ func describe(t *testing.T, routes []route) object {
 	}
 }
 
-var parameter = regexp.MustCompile(`\{(\w+)\}`)
+// pathParameter matches a parameter in a path, and the segment before it.
+var pathParameter = regexp.MustCompile(`[^/]*/\{\w+\}`)
+
+// pathParameters describes the matches of pathParameter.
+var pathParameters = map[string]parameter{
+	"primary/{address}":   {"address", "", true, "HOST:PORT of the MySQL server"},
+	"replica/{address}":   {"address", "", true, "HOST:PORT of the MySQL server"},
+	"nodes/{name}":        {"name", "", true, "The name of the node"},
+	"servers/{name}":      {"name", "", true, "The name of the managed server"},
+	"binlogs/{name}":      {"name", "", true, `The name of the binlog file, or "current"`},
+	"archive/{name}":      {"name", "", true, "The name of the binlog file"},
+	"slots/{name}":        {"name", "", true, "The name of the slot"},
+	"replicas/{session}":  {"session", uint32(0), true, "The number of the session on this node"},
+	"users/{user}":        {"user", "", true, "The user name of the account"},
+	"/{host}":             {"host", "", true, "The host of the account, such as %"},
+	"transactions/{file}": {"file", "", true, "The name of the binlog file"},
+	"/{pos}":              {"pos", uint64(0), true, "The position at which the transaction begins"},
+}
+
+// parameters describes the parameters in the path and in the query of a route.
+func (d *describer) parameters(r route) (out []any) {
+	add := func(in string, p parameter) {
+		schema := d.schema(reflect.TypeOf(p.of))
+		if !p.required {
+			schema["default"] = p.of
+		}
+		out = append(out, object{
+			"name": p.name, "in": in, "required": p.required, "description": p.means, "schema": schema,
+		})
+	}
+	for _, match := range pathParameter.FindAllString(r.path, -1) {
+		p, ok := pathParameters[match]
+		if !ok {
+			d.t.Fatalf("%s: add %q to pathParameters", r.path, match)
+		}
+		add("path", p)
+	}
+	q, _ := r.takes.(query)
+	for _, p := range q {
+		add("query", p)
+	}
+	return out
+}
 
 func (d *describer) operation(r route) object {
-	op := object{"summary": r.does}
-	if r.open {
+	op := object{"operationId": r.id, "summary": r.does}
+	if r.needs == mayNothing {
 		op["security"] = []any{}
 	}
-	var parameters []any
-	for _, m := range parameter.FindAllStringSubmatch(r.path, -1) {
-		parameters = append(
-			parameters,
-			object{"name": m[1], "in": "path", "required": true, "schema": object{"type": "string"}},
-		)
-	}
-	if parameters != nil {
+	if parameters := d.parameters(r); parameters != nil {
 		op["parameters"] = parameters
 	}
 	takes := r.takes
@@ -106,7 +141,7 @@ func (d *describer) operation(r route) object {
 	if missing {
 		takes = may.of
 	}
-	if takes != nil {
+	if _, inURL := takes.(query); takes != nil && !inURL {
 		schema := d.schema(reflect.TypeOf(takes))
 		name := publishedName(reflect.TypeOf(takes))
 		d.schemas[name].(object)["additionalProperties"] = false // decode refuses unknown fields

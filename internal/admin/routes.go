@@ -4,7 +4,6 @@ import (
 	_ "embed" // for openapi.json
 	"net/http"
 	"slices"
-	"strings"
 
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/managed"
@@ -19,26 +18,12 @@ import (
 // A test writes openapi.json (make docs), and fails if the file is out of date.
 type route struct {
 	method, path string // in the syntax of http.ServeMux
-	open         bool   // accessible without the token
+	id           string // the operationId; generated clients name their methods after it, so it never changes
+	needs        rights // mayNothing makes the route accessible without the token
 	handle       http.HandlerFunc
 	does         string
-	takes        any // a value of the type of the JSON body, or an optional; nil if there is no body
+	takes        any // a value of the type of the JSON body, an optional or a query; nil if there is none
 	answers      any // a value of the type of the JSON answer, a media or a manyOf; nil if there is no answer (204)
-}
-
-// needs returns the rights that a request needs.
-func (r route) needs() rights {
-	switch {
-	case r.open:
-		return mayNothing
-	case r.path == "/api/v1/binlogs/find", r.path == "/api/v1/console/code":
-		return mayLook
-	case r.method != http.MethodGet, strings.HasPrefix(r.path, "/debug/"):
-		return mayChange
-	case r.answers == binary:
-		return mayRead
-	}
-	return mayLook
 }
 
 // media is the media type of an answer that is not JSON.
@@ -46,6 +31,17 @@ type media string
 
 // optional is a body that may be omitted.
 type optional struct{ of any }
+
+// query has the parameters of a request without a body, after the ? of its URL.
+type query []parameter
+
+// parameter is a parameter in the path or the query of a URL.
+type parameter struct {
+	name     string
+	of       any // a value of its type; in a query, the default unless the parameter is required
+	required bool
+	means    string
+}
 
 // manyOf is an answer with many lines. Each line is the JSON of a value of this type.
 type manyOf struct{ of any }
@@ -66,55 +62,62 @@ func (s *Server) routes(metrics http.HandlerFunc) []route {
 
 func (s *Server) generalRoutes(metrics http.HandlerFunc) []route {
 	return []route{
-		{"GET", "/{$}", true, s.index, "The version and the list of paths", nil, plain},
-		{"GET", "/healthz", true, s.healthz, "200 as long as the process is alive", nil, plain},
+		{"GET", "/{$}", "getIndex", mayNothing, s.index, "The version and the list of paths", nil, plain},
+		{"GET", "/healthz", "getHealth", mayNothing, s.healthz, "200 as long as the process is alive", nil, plain},
 		{
-			"GET", "/readyz", true, s.readyz,
+			"GET", "/readyz", "getReadiness", mayNothing, s.readyz,
 			"200 if the node is ready to serve replicas, else 503. With the token, the answer has the reasons", nil,
 			Readiness{},
 		},
 		{
-			"GET", "/primary/{address}", true, s.isPrimary,
+			"GET", "/primary/{address}", "checkPrimary", mayNothing, s.isPrimary,
 			"For load balancers: 200 if the MySQL server at HOST:PORT is the current source, else 503", nil, plain,
 		},
 		{
-			"GET", "/replica/{address}", true, s.isReplica,
+			"GET", "/replica/{address}", "checkReplica", mayNothing, s.isReplica,
 			"For load balancers: 200 if the managed MySQL server at HOST:PORT is a working replica, else 503", nil,
 			plain,
 		},
-		{"GET", "/api/v1/openapi.json", true, s.openAPI, "This description", nil, media("application/json")},
-		{"GET", "/metrics", false, metrics, "Metrics for Prometheus", nil, plain},
+		{
+			"GET", "/api/v1/openapi.json", "getOpenAPI", mayNothing, s.openAPI,
+			"This description", nil, media("application/json"),
+		},
+		{"GET", "/metrics", "getMetrics", mayLook, metrics, "Metrics for Prometheus", nil, plain},
 	}
 }
 
 func (s *Server) clusterRoutes() []route {
 	return []route{
 		{
-			"GET", "/api/v1/status", false, s.status,
+			"GET", "/api/v1/status", "getStatus", mayLook, s.status,
 			"The status of the node, with everything that `kingbus status` shows", nil, Status{},
 		},
 		{
-			"GET", "/api/v1/cluster", false, s.cluster,
+			"GET", "/api/v1/cluster", "getCluster", mayLook, s.cluster,
 			"The cluster from the point of view of this node. It is a part of the status", nil, Cluster{},
 		},
 		{
-			"POST", "/api/v1/cluster/nodes", false, s.change(s.addNode), "Add a node to the cluster, as a learner",
+			"POST", "/api/v1/cluster/nodes", "addNode", mayChange, s.change(s.addNode),
+			"Add a node to the cluster, as a learner",
 			NewNode{}, nil,
 		},
 		{
-			"DELETE", "/api/v1/cluster/nodes/{name}", false, s.changeNamed("remove %s", s.cfg.Group.Remove),
+			"DELETE", "/api/v1/cluster/nodes/{name}", "removeNode", mayChange,
+			s.changeNamed("remove %s", s.cfg.Group.Remove),
 			"Remove a node from the cluster. Its data folder cannot be used again", nil, nil,
 		},
 		{
-			"POST", "/api/v1/cluster/nodes/{name}/promote", false, s.changeNamed("promote %s", s.cfg.Group.Promote),
+			"POST", "/api/v1/cluster/nodes/{name}/promote", "promoteNode", mayChange,
+			s.changeNamed("promote %s", s.cfg.Group.Promote),
 			"Make a learner a voter. It must have caught up", nil, nil,
 		},
 		{
-			"POST", "/api/v1/cluster/nodes/{name}/lead", false,
-			s.changeNamed("make %s the leader", s.cfg.Group.Transfer), "Make a node the leader", nil, nil,
+			"POST", "/api/v1/cluster/nodes/{name}/lead", "transferLeadership", mayChange,
+			s.changeNamed("make %s the leader", s.cfg.Group.Transfer),
+			"Make a node the leader", nil, nil,
 		},
 		{
-			"POST", "/api/v1/cluster/verify", false, s.verify,
+			"POST", "/api/v1/cluster/verify", "verifyCluster", mayChange, s.verify,
 			"Compare the logs of all nodes, entry by entry. The answer has lines with the progress, " +
 				"and a last line with the result or the error",
 			nil, manyOf{VerifyLine{}},
@@ -125,25 +128,25 @@ func (s *Server) clusterRoutes() []route {
 func (s *Server) sourceRoutes() []route {
 	return []route{
 		{
-			"GET", "/api/v1/source", false, s.source,
+			"GET", "/api/v1/source", "getSource", mayLook, s.source,
 			"The source that the cluster follows, and the state of this node's connection", nil, Followed{},
 		},
 		{
-			"PATCH", "/api/v1/source", false, s.change(s.changeSource),
+			"PATCH", "/api/v1/source", "changeSource", mayChange, s.change(s.changeSource),
 			"Change the source or its settings. Replication must be stopped (CHANGE REPLICATION SOURCE TO)",
 			follow.Change{}, nil,
 		},
 		{
-			"DELETE", "/api/v1/source", false, s.change(s.resetSource),
+			"DELETE", "/api/v1/source", "resetSource", mayChange, s.change(s.resetSource),
 			"Remove the cluster's settings for the source. Replication must be stopped (RESET REPLICA ALL)", nil, nil,
 		},
 		{
-			"POST", "/api/v1/source/start", false, s.change(s.startSource),
+			"POST", "/api/v1/source/start", "startSource", mayChange, s.change(s.startSource),
 			"Start replication from the source (START REPLICA)",
 			optional{StartSource{}}, nil,
 		},
 		{
-			"POST", "/api/v1/source/stop", false, s.change(s.stopSource),
+			"POST", "/api/v1/source/stop", "stopSource", mayChange, s.change(s.stopSource),
 			"Stop replication on all nodes, until it is started again (STOP REPLICA)", nil, nil,
 		},
 	}
@@ -152,52 +155,54 @@ func (s *Server) sourceRoutes() []route {
 func (s *Server) serverRoutes() []route {
 	return []route{
 		{
-			"GET", "/api/v1/source/switch", false, s.lastSwitch,
+			"GET", "/api/v1/source/switch", "getSwitchover", mayLook, s.lastSwitch,
 			"The current or last switch of the source", nil, switchover.Switch{},
 		},
 		{
-			"POST", "/api/v1/source/switch", false, s.answered(s.switchSource),
+			"POST", "/api/v1/source/switch", "startSwitchover", mayChange, s.answered(s.switchSource),
 			"Start a switch that makes a managed server the source", SwitchSource{}, switchover.Switch{},
 		},
 		{
-			"GET", "/api/v1/servers", false, s.servers, "The managed MySQL servers, and their present state",
+			"GET", "/api/v1/servers", "listServers", mayLook, s.servers,
+			"The managed MySQL servers, and their present state",
 			nil, []switchover.Listed{},
 		},
 		{
-			"POST", "/api/v1/servers", false, s.change(s.addServer), "Add a MySQL server to the managed servers",
+			"POST", "/api/v1/servers", "addServer", mayChange, s.change(s.addServer),
+			"Add a MySQL server to the managed servers",
 			managed.Server{}, nil,
 		},
 		{
-			"POST", "/api/v1/servers/{name}/rejoin", false,
+			"POST", "/api/v1/servers/{name}/rejoin", "rejoinServer", mayChange,
 			s.changeNamed("make the server %s a replica of kingbus", s.cfg.Servers.Attach),
 			"Make a managed server a replica of kingbus", nil, nil,
 		},
 		{
-			"POST", "/api/v1/servers/{name}/rebuild", false, s.answered(s.rebuildServer),
+			"POST", "/api/v1/servers/{name}/rebuild", "rebuildServer", mayChange, s.answered(s.rebuildServer),
 			"Replace all data of a managed server by a copy of another one (CLONE), and make it a replica of " +
 				"kingbus. Repeat the request until the answer says that it is done",
 			RebuildServer{}, switchover.Rebuild{},
 		},
 		{
-			"GET", "/api/v1/servers/{name}/surplus", false, s.surplus,
+			"GET", "/api/v1/servers/{name}/surplus", "downloadErrantTransactions", mayRead, s.surplus,
 			"The errant transactions of a managed server, which kingbus lacks, as a binlog file. The server must be " +
 				"read-only. The trailer " + SizeTrailer + " has the file's size. If the trailer is missing, the file " +
 				"is incomplete",
 			nil, binary,
 		},
 		{
-			"DELETE", "/api/v1/servers/{name}", false,
+			"DELETE", "/api/v1/servers/{name}", "removeServer", mayChange,
 			s.changeNamed("remove the server %s from the managed servers", s.cfg.Servers.Remove),
 			"Remove a MySQL server from the managed servers", nil, nil,
 		},
 		{
-			"POST", "/api/v1/restore/plan", false, s.answered(s.planRestore),
+			"POST", "/api/v1/restore/plan", "planRestore", mayChange, s.answered(s.planRestore),
 			"Find a moment in the binlog, and check that a MySQL server on which a backup was restored can be " +
 				"brought to it. Changes nothing",
 			PlanRestore{}, restore.Plan{},
 		},
 		{
-			"POST", "/api/v1/restore", false, s.answered(s.restore),
+			"POST", "/api/v1/restore", "restoreServer", mayChange, s.answered(s.restore),
 			"Bring a MySQL server on which a backup was restored to the end of a plan. Repeat the request until the " +
 				"answer says that it is done",
 			RestoreServer{}, restore.Progress{},
@@ -207,35 +212,42 @@ func (s *Server) serverRoutes() []route {
 
 func (s *Server) binlogRoutes() []route {
 	return []route{
-		{"GET", "/api/v1/binlogs", false, s.binlogs, "The binlog files", nil, Binlogs{}},
+		{"GET", "/api/v1/binlogs", "listBinlogs", mayLook, s.binlogs, "The binlog files", nil, Binlogs{}},
 		{
-			"POST", "/api/v1/binlogs/purge", false, s.answered(s.purge),
+			"POST", "/api/v1/binlogs/purge", "purgeBinlogs", mayChange, s.answered(s.purge),
 			"Remove old binlog files, on all nodes (PURGE BINARY LOGS)", Purge{}, Purged{},
 		},
 		{
-			"POST", "/api/v1/binlogs/find", false, s.answered(s.findPlace),
+			"POST", "/api/v1/binlogs/find", "findPosition", mayLook, s.answered(s.findPlace),
 			"Find the place in the binlog that a time, a GTID or a position names (SHOW BINARY LOG STATUS FOR)",
 			Find{}, Place{},
 		},
 		{
-			"GET", "/api/v1/binlogs/{name}", false, s.binlog,
+			"GET", "/api/v1/binlogs/{name}", "downloadBinlog", mayRead, s.binlog,
 			"A binlog file with the same content as on a MySQL server. \"current\" is the newest file. The trailer " +
 				SizeTrailer +
 				" has the file's size. If the trailer is missing, the file is incomplete", nil, binary,
 		},
-		{"GET", "/api/v1/slots", false, s.slots, "The slots, and what they hold back", nil, []slot.Status{}},
 		{
-			"POST", "/api/v1/slots", false, s.change(s.createSlot),
+			"GET", "/api/v1/slots", "listSlots", mayLook, s.slots,
+			"The slots, and what they hold back", nil, []slot.Status{},
+		},
+		{
+			"POST", "/api/v1/slots", "createSlot", mayChange, s.change(s.createSlot),
 			"Create a slot: a consumer for which kingbus keeps binlog while it is away (CREATE SLOT)", NewSlot{}, nil,
 		},
 		{
-			"DELETE", "/api/v1/slots/{name}", false, s.changeNamed("slot dropped: %s", s.cfg.Slots.Drop),
+			"DELETE", "/api/v1/slots/{name}", "dropSlot", mayChange,
+			s.changeNamed("slot dropped: %s", s.cfg.Slots.Drop),
 			"Drop a slot (DROP SLOT)", nil, nil,
 		},
-		{"GET", "/api/v1/replicas", false, s.replicas, "The clients that read the binlog from this node", nil,
-			Replicas{}},
 		{
-			"DELETE", "/api/v1/replicas/{session}", false, s.change(s.killReplica),
+			"GET", "/api/v1/replicas", "listReplicas", mayLook, s.replicas,
+			"The clients that read the binlog from this node", nil,
+			Replicas{},
+		},
+		{
+			"DELETE", "/api/v1/replicas/{session}", "killReplica", mayChange, s.change(s.killReplica),
 			"End the session of a client that reads the binlog (KILL)", nil, nil,
 		},
 	}
@@ -243,14 +255,17 @@ func (s *Server) binlogRoutes() []route {
 
 func (s *Server) archiveRoutes() []route {
 	return []route{
-		{"GET", "/api/v1/archive", false, s.listArchive, "The binlog files in the archive", nil, inspect.Listing{}},
 		{
-			"GET", "/api/v1/archive/{name}", false, s.archived,
+			"GET", "/api/v1/archive", "listArchive", mayLook, s.listArchive,
+			"The binlog files in the archive", nil, inspect.Listing{},
+		},
+		{
+			"GET", "/api/v1/archive/{name}", "downloadArchivedBinlog", mayRead, s.archived,
 			"A binlog file from the archive, with the same content as on a MySQL server. The trailer " + SizeTrailer +
 				" has the file's size. If the trailer is missing, the file is incomplete", nil, binary,
 		},
 		{
-			"POST", "/api/v1/archive/verify", false, s.verifyArchive,
+			"POST", "/api/v1/archive/verify", "verifyArchive", mayChange, s.verifyArchive,
 			"Read everything in the archive back, and compare it with the binlog of all nodes. The answer has lines " +
 				"with the progress, and a last line with the result or the error",
 			nil, manyOf{ArchiveLine{}},
@@ -261,22 +276,28 @@ func (s *Server) archiveRoutes() []route {
 func (s *Server) settingRoutes() []route {
 	return []route{
 		{
-			"GET", "/api/v1/variables", false, s.variables,
+			"GET", "/api/v1/variables", "listVariables", mayLook, s.variables,
 			"The variables that apply to all nodes and can be changed, with their names in SHOW VARIABLES", nil,
 			[]variable.Shown{},
 		},
 		{
-			"PATCH", "/api/v1/variables", false, s.change(s.changeVariables),
+			"PATCH", "/api/v1/variables", "changeVariables", mayChange, s.change(s.changeVariables),
 			"Change or reset variables on all nodes (SET PERSIST, RESET PERSIST)",
 			VariablesChange{}, nil,
 		},
-		{"GET", "/api/v1/users", false, s.users, "The accounts", nil, []User{}},
-		{"POST", "/api/v1/users", false, s.change(s.addUser), "Create an account (CREATE USER)", UserChange{}, nil},
+		{"GET", "/api/v1/users", "listUsers", mayLook, s.users, "The accounts", nil, []User{}},
 		{
-			"PATCH", "/api/v1/users/{user}/{host}", false, s.change(s.changeUser),
+			"POST", "/api/v1/users", "createUser", mayChange, s.change(s.addUser),
+			"Create an account (CREATE USER)", UserChange{}, nil,
+		},
+		{
+			"PATCH", "/api/v1/users/{user}/{host}", "changeUser", mayChange, s.change(s.changeUser),
 			"Change an account (ALTER USER, GRANT, REVOKE)", UserChange{}, nil,
 		},
-		{"DELETE", "/api/v1/users/{user}/{host}", false, s.change(s.dropUser), "Drop an account (DROP USER)", nil, nil},
+		{
+			"DELETE", "/api/v1/users/{user}/{host}", "dropUser", mayChange, s.change(s.dropUser),
+			"Drop an account (DROP USER)", nil, nil,
+		},
 	}
 }
 
@@ -285,8 +306,8 @@ func (s *Server) mux(routes []route) http.Handler {
 	mux := http.NewServeMux()
 	for _, r := range routes {
 		handle := r.handle
-		if !r.open {
-			handle = s.guarded(r.needs(), handle)
+		if r.needs > mayNothing {
+			handle = s.guarded(r.needs, handle)
 		}
 		mux.HandleFunc(r.method+" "+r.path, handle)
 	}
