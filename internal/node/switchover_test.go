@@ -49,7 +49,8 @@ func TestHookLeavesProcess(t *testing.T) {
 	}
 }
 
-// TestHookEnvironment: the program of --switch-hook gets what a script needs, and no passwords.
+// TestHookEnvironment: the program of --switch-hook gets the operator's variables, but not the
+// secrets of kingbus. A hook that fails for lack of a variable would block every failover.
 func TestHookEnvironment(t *testing.T) {
 	dir := t.TempDir()
 	hook, seen := filepath.Join(dir, "hook"), filepath.Join(dir, "environment")
@@ -59,6 +60,7 @@ func TestHookEnvironment(t *testing.T) {
 	pass := map[string]string{
 		"HOME": "/home/x", "LC_ALL": "C", "https_proxy": "http://proxy:1", "KINGBUS_ADMIN_LISTEN": "127.0.0.1:1",
 		"KINGBUS_CONFIG": "/etc/x", "KINGBUS_SOURCE_PASSWORD_FILE": "/etc/y",
+		"CONSUL_HTTP_ADDR": "x", "CONSUL_HTTP_TOKEN_FILE": "x", "KUBECONFIG": "x", "AWS_REGION": "x",
 	}
 	for name, value := range pass {
 		t.Setenv(name, value)
@@ -68,7 +70,6 @@ func TestHookEnvironment(t *testing.T) {
 			t.Setenv(s.Env(), "hunter2")
 		}
 	}
-	t.Setenv("CLOUD_TOKEN", "hunter2")
 	n := &Node{cfg: &config.Config{}}
 	n.cfg.Source.SwitchHook = hook
 	if err := n.runHook(t.Context(), switchover.EventAfter, switchover.Switch{Failover: true}); err != nil {
