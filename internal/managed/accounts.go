@@ -60,45 +60,74 @@ func (c Conn) followedOnly(ctx context.Context) (string, error) {
 	return strings.Join(limits, "; "), err
 }
 
-// ErrLockedOut is returned for a server at which some accounts cannot log in, or perhaps not. A newer
+// ErrLockedOut is returned for a server at which some accounts cannot log in. A newer
 // MySQL may not have their authentication plugin on, such as mysql_native_password since 8.4.
 var ErrLockedOut = errors.New("some accounts may not be able to log in to it")
 
-// lockedOut returns ErrLockedOut and the names of the accounts with plugins that are active at the old
-// source, but not at this server. To see the accounts, kingbus needs a privilege that old managing
-// accounts lack.
+// lockedOut returns ErrLockedOut and the names of the accounts with plugins that are active at the
+// old source, but not at this server. It returns nil if kingbus cannot see the accounts: see
+// LoginWarning.
 func (c Conn) lockedOut(ctx context.Context, st, old State) error {
+	plugins := missingLogins(st, old)
+	accounts, err := c.accountsWith(ctx, plugins)
+	if wire.IsCode(err, wire.ErTableAccessDenied) {
+		return nil
+	}
+	if err != nil || len(accounts) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w: %s. The authentication plugin %s is not active there. "+
+		"ALTER USER … IDENTIFIED WITH caching_sha2_password BY …, or switch with --lock-out", ErrLockedOut,
+		strings.Join(accounts, ", "), plugins)
+}
+
+// LoginWarning returns a warning if the server lacks an authentication plugin of the source, and
+// the managing account may not see which accounts use it. Otherwise it returns "". source is the
+// state of the source.
+func (c Conn) LoginWarning(ctx context.Context, source State) (string, error) {
+	if source.logins == "" {
+		return "", nil
+	}
+	st, err := c.State(ctx)
+	if err != nil {
+		return "", err
+	}
+	plugins := missingLogins(st, source)
+	if _, err = c.accountsWith(ctx, plugins); !wire.IsCode(err, wire.ErTableAccessDenied) {
+		return "", err
+	}
+	return fmt.Sprintf("accounts with the authentication plugin %s cannot log in to it, and kingbus cannot see "+
+		"whether there are any: GRANT SELECT ON mysql.user TO the managing account", plugins), nil
+}
+
+// missingLogins returns the authentication plugins that are active in old but not in st, as a list
+// of SQL literals.
+func missingLogins(st, old State) string {
 	var missing []string
 	for _, plugin := range strings.Split(old.logins, ",") {
 		if plugin != "" && !strings.Contains(","+st.logins+",", ","+plugin+",") {
 			missing = append(missing, literal(plugin))
 		}
 	}
-	if len(missing) == 0 {
-		return nil
+	return strings.Join(missing, ", ")
+}
+
+// accountsWith returns up to 20 unlocked accounts that use one of the plugins, a list of SQL
+// literals.
+func (c Conn) accountsWith(ctx context.Context, plugins string) (accounts []string, err error) {
+	if plugins == "" {
+		return nil, nil
 	}
-	plugins := strings.Join(missing, ", ")
 	open := "account_locked = 'N'"
 	if c.MariaDB() { // its table does not have the column
 		open = "TRUE"
 	}
 	rows, err := c.rows(ctx, 1, "SELECT CONCAT(user, '@', host) AS account FROM mysql.user "+
 		"WHERE "+open+" AND plugin IN ("+plugins+") ORDER BY user, host LIMIT 20")
-	if wire.IsCode(err, wire.ErTableAccessDenied) {
-		return fmt.Errorf("%w: the authentication plugin %s is not active there, and kingbus cannot see which "+
-			"accounts use it. GRANT SELECT ON mysql.user TO the managing account, or switch with --lock-out",
-			ErrLockedOut, plugins)
-	}
-	if err != nil || len(rows) == 0 {
-		return err
-	}
-	var accounts []string
 	for _, row := range rows {
 		accounts = append(accounts, string(row[0]))
 	}
-	return fmt.Errorf("%w: %s. The authentication plugin %s is not active there. "+
-		"ALTER USER … IDENTIFIED WITH caching_sha2_password BY …, or switch with --lock-out", ErrLockedOut,
-		strings.Join(accounts, ", "), plugins)
+	return accounts, err
 }
 
 // Warnings returns what will not work after a switch to this server.

@@ -23,8 +23,22 @@ func TestLockedOut(t *testing.T) {
 			t.Errorf("got the error %v, want %q", err, want)
 		}
 	}
-	check("GRANT SELECT ON mysql.user")
+	warning := func() (got string) {
+		t.Helper()
+		on(t, s, func(c Conn) (err error) {
+			got, err = c.LoginWarning(t.Context(), State{logins: "caching_sha2_password,plugin_of_99"})
+			return err
+		})
+		return got
+	}
+	check("") // the grants that 0.2.0 asked for still allow a switchover
+	if got := warning(); !strings.Contains(got, "'plugin_of_99'") || !strings.Contains(got, "SELECT ON mysql.user") {
+		t.Errorf("without the grant, the warning is %q", got)
+	}
 	must(t, inst, "GRANT SELECT ON mysql.user TO u")
+	if got := warning(); got != "" {
+		t.Errorf("with the grant, the warning is %q", got)
+	}
 	check("log in to it: legacy@%. ")
 	must(t, inst, "DROP USER legacy")
 	check("")

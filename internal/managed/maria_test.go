@@ -273,6 +273,7 @@ func TestMariaAccounts(t *testing.T) {
 	}
 	on(t, s, func(c Conn) error { return c.EnableEvents(t.Context(), map[string]bool{"`d`.`e`": true}) })
 	awaitValue(t, inst, "SELECT CONCAT(status, ' ', definer) FROM information_schema.events", "ENABLED app@%")
+	must(t, inst, "GRANT SELECT ON mysql.user TO u")
 	on(t, s, func(c Conn) error {
 		err := c.lockedOut(t.Context(), State{logins: "ed25519"}, State{logins: "ed25519,mysql_native_password"})
 		if !errors.Is(err, ErrLockedOut) {

@@ -13,6 +13,8 @@ import (
 // TestOlderAndLockedOut: an older server is also checked for accounts that could not log in to it.
 func TestOlderAndLockedOut(t *testing.T) {
 	inst, s := startManaged(t, mysqltest.Options{})
+	must(t, inst, "GRANT SELECT ON mysql.user TO u; CREATE USER legacy; "+
+		"UPDATE mysql.user SET plugin = 'plugin_of_99' WHERE user = 'legacy'")
 	source, err := net.Listen("tcp", "127.0.0.1:0") // it never answers, so the server goes on connecting
 	if err != nil {
 		t.Fatal(err)

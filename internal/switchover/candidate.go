@@ -47,6 +47,22 @@ func (r *Runner) choose(
 	return name, nil
 }
 
+// admit returns why the new server of a switch cannot replace the source, unless the operator has
+// overruled that. old is the state of the source.
+func (r *Runner) admit(ctx context.Context, c managed.Conn, sw *Switch, old managed.State, from managed.Server) error {
+	if err := r.obstacle(ctx, c, old, from, sw.Failover); err != nil && !sw.allows(err) {
+		return err
+	}
+	if sw.Failover {
+		return nil
+	}
+	warning, err := c.LoginWarning(ctx, old)
+	if warning != "" {
+		r.cfg.Log.Warn("cannot check the accounts of the new source", "server", sw.To, "reason", warning)
+	}
+	return err
+}
+
 // obstacle returns the reason why a server cannot replace the source, or nil. old is the state of the source.
 func (r *Runner) obstacle(
 	ctx context.Context, c managed.Conn, old managed.State, from managed.Server, lost bool,

@@ -258,11 +258,14 @@ func (m *Manager) look(ctx context.Context, s managed.Server) Listed {
 // judge adds why a server cannot replace the source, and what will not work if it does.
 func (m *Manager) judge(ctx context.Context, l *Listed, s, source managed.Server) {
 	l.refusal = m.dialer().On(ctx, s, func(c managed.Conn) error {
-		err := c.Obstacle(ctx, func() gtid.Set { return m.Status().Executed },
-			func() (managed.State, error) { return m.dialer().Probe(ctx, source) })
+		var old managed.State
+		err := c.Obstacle(ctx, func() gtid.Set { return m.Status().Executed }, func() (_ managed.State, err error) {
+			old, err = m.dialer().Probe(ctx, source)
+			return old, err
+		})
 		if err == nil || errors.Is(err, managed.ErrLockedOut) || errors.Is(err, managed.ErrOlder) {
 			var failed error
-			l.Warnings, failed = c.Warnings(ctx)
+			l.Warnings, failed = warningsOf(ctx, c, old)
 			err = cmp.Or(err, failed)
 		}
 		return err
@@ -270,6 +273,19 @@ func (m *Manager) judge(ctx context.Context, l *Listed, s, source managed.Server
 	if l.refusal != nil {
 		l.Obstacle = strings.TrimPrefix(l.refusal.Error(), s.Name+": ")
 	}
+}
+
+// warningsOf returns what may not work after a switch to a server. old is the state of the source.
+func warningsOf(ctx context.Context, c managed.Conn, old managed.State) ([]string, error) {
+	warnings, err := c.Warnings(ctx)
+	if err != nil {
+		return warnings, err
+	}
+	logins, err := c.LoginWarning(ctx, old)
+	if logins != "" {
+		warnings = append(warnings, logins)
+	}
+	return warnings, err
 }
 
 // Examine calls managed.Examine.

@@ -61,10 +61,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []managed.Server
 	if err != nil {
 		return err
 	}
-	err = r.dial.On(ctx, to, func(c managed.Conn) error { return r.obstacle(ctx, c, old, from, sw.Failover) })
-	if sw.allows(err) {
-		err = nil
-	}
+	err = r.dial.On(ctx, to, func(c managed.Conn) error { return r.admit(ctx, c, sw, old, from) })
 	if err == nil && !sw.Failover {
 		err = r.approach(ctx, sw, old, from, to)
 	}
