@@ -112,7 +112,12 @@ again.`,
 			return err
 		}
 		var done admin.Purged
-		if err := c.answer(cmd.Context(), binlogsPath+"/purge", request, &done); err != nil {
+		err = c.answer(cmd.Context(), binlogsPath+"/purge", request, &done)
+		if request.SecondsAgo != nil && lacksField(err, "seconds_ago") {
+			request.Before, request.SecondsAgo = timeAgo(*request.SecondsAgo), nil
+			err = c.answer(cmd.Context(), binlogsPath+"/purge", request, &done)
+		}
+		if err != nil {
 			return withCode(exitFailed, err)
 		}
 		if *asJSON {
@@ -136,6 +141,11 @@ func parseTime(flag, s string) (at time.Time, secondsAgo *float64, err error) {
 	return at, nil, fmt.Errorf(
 		"--%s: %.64q is neither a time like 2026-01-31T00:00:00Z nor an age like 12h or 7d", flag, s,
 	)
+}
+
+// timeAgo returns the time for an age by this machine's clock. Nodes before 0.3.0 accept no ages.
+func timeAgo(seconds float64) time.Time {
+	return time.Now().Add(-time.Duration(seconds * float64(time.Second)))
 }
 
 // purgedText describes the removed files, or with dryRun the files that would be removed.

@@ -52,7 +52,12 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 			return err
 		}
 		var place admin.Place
-		if err := c.answer(cmd.Context(), binlogsPath+"/find", request, &place); err != nil {
+		err = c.answer(cmd.Context(), binlogsPath+"/find", request, &place)
+		if request.SecondsAgo != nil && lacksField(err, "seconds_ago") {
+			request.Time, request.SecondsAgo = timeAgo(*request.SecondsAgo), nil
+			err = c.answer(cmd.Context(), binlogsPath+"/find", request, &place)
+		}
+		if err != nil {
 			return withCode(exitFailed, err)
 		}
 		if *asJSON {

@@ -45,7 +45,20 @@ func newClient(base, token string, trust *tls.Config) *client {
 type answerError struct{ admin.Failure }
 
 func (e *answerError) Error() string {
-	return printable(strings.ReplaceAll(e.Failure.Error, "\n", "; ")) // for errors that are joined with others
+	text := printable(strings.ReplaceAll(e.Failure.Error, "\n", "; ")) // for errors that are joined with others
+	if e.Code == admin.CodeBadRequest && strings.Contains(text, unknownField) {
+		text += "; the node runs an older kingbus than this command: finish the upgrade, or leave out the new option"
+	}
+	return text
+}
+
+// unknownField is how all releases refuse a field of a request that they do not know.
+const unknownField = "json: unknown field "
+
+// lacksField reports whether err is from a node that is too old for a field of the request. Such a
+// node has changed nothing.
+func lacksField(err error, field string) bool {
+	return answered(err, admin.CodeBadRequest) && strings.Contains(err.Error(), unknownField+`"`+field+`"`)
 }
 
 // answered reports whether err is an error from the node with one of the codes.

@@ -162,7 +162,7 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	case !ask.Time.IsZero():
 		r.moment = "everything before " + zoned(ask.Time)
 	case ask.SecondsAgo != nil:
-		r.moment = "everything before " + zoned(time.Now().Add(-time.Duration(*ask.SecondsAgo*float64(time.Second))))
+		r.moment = "everything before " + zoned(timeAgo(*ask.SecondsAgo))
 		if r.found.Next != nil {
 			r.again = fmt.Sprintf(", with --before-gtid %s instead of --to", r.found.Next.GTID)
 		}

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+)
+
+// oldNode starts a fake of a node of 0.2.0, which refuses unknown fields. It returns its address,
+// and the times of the requests that it accepts.
+func oldNode(t *testing.T) (address string, times <-chan time.Time) {
+	t.Helper()
+	got := make(chan time.Time, 2)
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var body struct {
+			To           string
+			Seconds      float64
+			Before, Time time.Time
+		}
+		d := json.NewDecoder(r.Body)
+		d.DisallowUnknownFields()
+		var response any = struct{}{}
+		switch err := d.Decode(&body); {
+		case err != nil:
+			w.WriteHeader(http.StatusBadRequest)
+			response = admin.Failure{Code: admin.CodeBadRequest, Error: "the body is not a request: " + err.Error()}
+		case strings.HasSuffix(r.URL.Path, "/purge"):
+			got <- body.Before
+		default:
+			got <- body.Time
+		}
+		if err := json.NewEncoder(w).Encode(response); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(node.Close)
+	return node.Listener.Addr().String(), got
+}
+
+// TestAgeAtOldNode: a node that does not know ages gets a time, as from the command of its release.
+func TestAgeAtOldNode(t *testing.T) {
+	t.Parallel()
+	const age = 168 * time.Hour
+	for _, command := range []string{"binlog purge --before 168h", "binlog find --time 168h"} {
+		address, times := oldNode(t)
+		earliest := time.Now().Add(-age)
+		if r := call(t, nil, append(strings.Fields(command), "--admin-listen", address)...); r.code != 0 {
+			t.Fatalf("%s: %+v", command, r)
+		}
+		if got := <-times; got.Before(earliest) || got.After(time.Now().Add(-age)) {
+			t.Errorf("%s asks for %v, want about %v", command, got, earliest)
+		}
+	}
+}
+
+// TestNewOptionAtOldNode: the command says that the node is too old for an option.
+func TestNewOptionAtOldNode(t *testing.T) {
+	t.Parallel()
+	address, _ := oldNode(t)
+	r := call(t, nil, "source", "switch", "db2", "--older", "--admin-listen", address)
+	if r.code != exitFailed || !strings.Contains(r.stderr, "finish the upgrade") {
+		t.Errorf("got %+v", r)
+	}
+}
