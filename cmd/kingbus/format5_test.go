@@ -1,0 +1,148 @@
+package main
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/child"
+	"kingbus/test/kit/wait"
+)
+
+// TestFormat5: data directories and an archive of 7d8d7cd1 still have their binlog files, accounts
+// and settings. expected.txt in each has what 7d8d7cd1 itself reads there.
+func TestFormat5(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"mysql-archive", "mariadb-source"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			packed := filepath.Join("..", "..", "internal", "stream", "testdata", "format5", name+".tar.zst")
+			if err := child.Unpack(packed, dir); err != nil {
+				t.Fatal(err)
+			}
+			dir = filepath.Join(dir, name)
+			data, args := filepath.Join(dir, "data"), []string{"--node-name", "n1"}
+			printed(t, os.Args[0], nil, "inspect", data) // it fails if a checksum is wrong
+			if name == "mysql-archive" {
+				archive := []string{
+					"--archive", "file://" + filepath.Join(dir, "archive"),
+					"--archive-identity-file", filepath.Join(dir, "archive.key"),
+				}
+				printed(t, os.Args[0], nil, append([]string{"archive", "verify"}, archive...)...)
+				args = append(args, archive...)
+			}
+			d := serveProgram(t, os.Args[0], data, args...)
+			d.awaitLeadership()
+			want := strings.Split(strings.TrimRight(string(read(t, filepath.Join(dir, "expected.txt"))), "\n"), "\n")
+			if len(want) < 15 {
+				t.Errorf("only %d lines are expected", len(want))
+			}
+			wait.For(t, "what 7d8d7cd1 reads", func() error { // the node lists the archive after its start
+				now := surface{}
+				now.addStoredBinlog(d)
+				now.addStoredSettings(d)
+				for _, line := range want {
+					if !now[line] {
+						return fmt.Errorf("the node lacks %q; it has %v", line, now)
+					}
+				}
+				return nil
+			})
+			c, err := wire.Dial(t.Context(), wire.ClientConfig{
+				Address: d.mysql, User: "admin", Password: []byte("admin-secret"), TLSMode: wire.TLSRequired,
+				ReadTimeout: wait.Limit(),
+			})
+			if err != nil {
+				t.Fatalf("log in with the stored password: %v", err)
+			}
+			if err := c.Close(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// readJSON runs a command with --json at the node, and decodes its output into v.
+func (d *daemon) readJSON(command string, v any) {
+	d.t.Helper()
+	text := printed(d.t, os.Args[0], d.env(), append(strings.Fields(command), "--json")...)
+	if err := json.Unmarshal([]byte(text), v); err != nil {
+		d.t.Fatalf("%s: %v", command, err)
+	}
+}
+
+// addStoredBinlog adds the identity, the GTIDs and the binlog files of a node.
+func (s surface) addStoredBinlog(d *daemon) {
+	d.t.Helper()
+	var st admin.Status
+	d.readJSON("status", &st)
+	s.add("server_id %d", st.Node.ServerID)
+	s.add("server_uuid %s", st.Node.ServerUUID)
+	s.add("gtid_executed %s", st.Stream.Executed)
+	s.add("gtid_position %s", st.Stream.GTIDPosition)
+	for format := range st.Cluster.Format { // a later release raises the format at its start
+		s.add("format %d", format+1)
+	}
+	var list struct {
+		Files []struct {
+			Name              string
+			Current, Archived bool
+		}
+		Purged string `json:"gtid_purged"`
+	}
+	d.readJSON("binlog list", &list)
+	s.add("gtid_purged %s", list.Purged)
+	for _, f := range list.Files {
+		text := printed(d.t, os.Args[0], d.env(), "export", "--file", f.Name, "--out", "-")
+		note := ""
+		if f.Current {
+			note = " current"
+		} else if f.Archived {
+			note = " only in the archive"
+		}
+		s.add("file %s %d %x%s", f.Name, len(text), sha256.Sum256([]byte(text)), note)
+	}
+}
+
+// addStoredSettings adds the accounts, the slots and the variables of a node.
+func (s surface) addStoredSettings(d *daemon) {
+	d.t.Helper()
+	var accounts []struct {
+		User, Host, Plugin string
+		Privileges         []string
+		TLS                bool `json:"require_tls"`
+		Locked             bool
+	}
+	d.readJSON("user list", &accounts)
+	for _, a := range accounts {
+		s.add("account %s@%s %s tls=%v locked=%v: %s",
+			a.User, a.Host, a.Plugin, a.TLS, a.Locked, strings.Join(a.Privileges, ", "))
+	}
+	var slots []struct {
+		Name, User, File string
+		ServerID         uint32 `json:"server_id"`
+		MaxBytes         uint64 `json:"max_bytes"`
+		MaxSeconds       uint64 `json:"max_seconds"`
+	}
+	d.readJSON("slot list", &slots)
+	for _, slot := range slots {
+		id := "any"
+		if slot.ServerID != 0 {
+			id = fmt.Sprint(slot.ServerID)
+		}
+		s.add("slot %s user=%s server_id=%s from=%s max_bytes=%d max_seconds=%d",
+			slot.Name, slot.User, id, slot.File, slot.MaxBytes, slot.MaxSeconds)
+	}
+	var variables []struct{ Name, Value string }
+	d.readJSON("config show", &variables)
+	for _, v := range variables {
+		s.add("variable %s=%s", v.Name, v.Value)
+	}
+}
