@@ -7,8 +7,10 @@ import (
 	"reflect"
 	"testing"
 
+	"kingbus/internal/admin"
 	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
+	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/switchover"
@@ -18,7 +20,7 @@ import (
 // testdata has a report of each earlier release, in which all fields are set. This version must read all
 // of it, and write it with the same names and types.
 func TestReportsOfEarlierReleases(t *testing.T) {
-	for _, release := range []string{"00c2ead", "8913496"} {
+	for _, release := range []string{"00c2ead", "8913496", "7d8d7cd1"} {
 		b, err := os.ReadFile(filepath.Join("..", "stream", "testdata", "reports", release+".json"))
 		if err != nil {
 			t.Fatal(err)
@@ -38,6 +40,10 @@ func TestReportsOfEarlierReleases(t *testing.T) {
 		relay[*linkReport](&in, &out, "link")
 		relay[map[string]slot.Report](&in, &out, "slots")
 		relay[*switchover.ReachReport](&in, &out, "reach")
+		relay[*archiveReport](&in, &out, "archive")
+		relay[*bool](&in, &out, "console")
+		relay[*admin.NodeReport](&in, &out, "clients")
+		relay[[]meter.Second](&in, &out, "commits")
 		var want, got any
 		if err := json.Unmarshal(recorded.Told, &want); err != nil {
 			t.Fatal(err)

@@ -283,7 +283,7 @@ func TestDepartures(t *testing.T) {
 // TestReportsOfEarlierReleases: this version reads the part of the stream in the reports of earlier
 // releases, and writes it with the same names and types.
 func TestReportsOfEarlierReleases(t *testing.T) {
-	for _, release := range []string{"00c2ead", "8913496"} {
+	for _, release := range []string{"00c2ead", "8913496", "7d8d7cd1"} {
 		b, err := os.ReadFile(filepath.Join("testdata", "reports", release+".json"))
 		if err != nil {
 			t.Fatal(err)
