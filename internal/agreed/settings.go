@@ -5,9 +5,10 @@
 //   - Requests go from any node to the leader.
 //   - Reports go from each node to all others, twice a second.
 //
-// Each setting, kind of request and section of the reports belongs to one other package or part, such
-// as slot. This package does not interpret them. During an upgrade, nodes of two versions share them. So
-// their names and the fields of their JSON must not change.
+// Each setting, kind of request and section of the reports belongs to one other package or part,
+// such as slot. This package does not interpret them. During an upgrade, nodes of two versions
+// share them. So their names and the fields of their JSON must not change. Package formats declares
+// the settings and the reports.
 package agreed
 
 import (
@@ -34,6 +35,9 @@ const (
 	maxSize = 4 << 20
 )
 
+// oldFormat is the code of ErrOldFormat.
+const oldFormat = "old-format"
+
 var (
 	// ErrChanged is returned if the settings no longer have the revision that was to be changed.
 	ErrChanged error = &Refusal{Code: "settings-changed", Text: "the settings of the cluster were changed by " +
@@ -41,8 +45,9 @@ var (
 	// ErrUncertain is returned if the leader was lost while a change was on its way. The change may
 	// or may not have been made.
 	ErrUncertain = errors.New("it is not known whether the change was made: check, and repeat it if it was not")
-	// ErrOldFormat is returned while a node of the cluster does not support settings.
-	ErrOldFormat error = &Refusal{Code: "old-format", Text: "a node of the cluster is down, or runs an older " +
+	// ErrOldFormat is returned while a node of the cluster does not support settings, or a field
+	// of one: see Fit.
+	ErrOldFormat error = &Refusal{Code: oldFormat, Text: "a node of the cluster is down, or runs an older " +
 		"kingbus without cluster settings: start or upgrade the node, or remove it"}
 )
 

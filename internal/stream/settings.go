@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"kingbus/internal/agreed"
+	"kingbus/internal/raftlog/cluster"
 )
 
 // settingsFormat is the cluster format that introduced settings.
@@ -57,8 +58,13 @@ func (s *Stream) AwaitSettings(ctx context.Context, after uint64) (agreed.Settin
 
 // ChangeSettings changes the settings of a revision, all or none. The value null removes a setting.
 // It works on any node, and returns when this node has applied the change. If the settings have
-// another revision, nothing changes and the error is agreed.ErrChanged.
+// another revision, nothing changes and the error is agreed.ErrChanged. Values with fields that
+// the cluster's format lacks are treated as agreed.Fit says.
 func (s *Stream) ChangeSettings(ctx context.Context, revision uint64, values map[string]json.RawMessage) error {
+	values, err := s.fit(ctx, values)
+	if err != nil {
+		return fmt.Errorf("change the settings of the cluster: %w", err)
+	}
 	var done made
 	change := agreed.Change{Revision: revision, Number: randomNumber(), Values: values}
 	if err := s.cfg.Requests.Change(ctx, requestSettings, change, &done); err != nil {
@@ -72,6 +78,26 @@ func (s *Stream) ChangeSettings(ctx context.Context, revision uint64, values map
 		have = now.Revision
 	}
 	return nil
+}
+
+// fit calls agreed.Fit with the cluster's format. This node checks, because the leader may be
+// older.
+func (s *Stream) fit(ctx context.Context, values map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+	s.mu.RLock()
+	node := s.node
+	s.mu.RUnlock()
+	if node == nil { // the stream has not started yet
+		return nil, cluster.ErrNoLeader
+	}
+	out, err := agreed.Fit(ctx, node.Status().Format, values)
+	if err == nil {
+		return out, nil
+	}
+	// This node may not have applied the end of the upgrade yet.
+	if err := node.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	return agreed.Fit(ctx, node.Status().Format, values)
 }
 
 // The requests that the leader's stream answers.

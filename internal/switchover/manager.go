@@ -3,6 +3,7 @@ package switchover
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/agreed"
 	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
@@ -140,7 +142,19 @@ func (m *Manager) Start(ctx context.Context, want Switch, now time.Time) (Switch
 	if err := m.CatchUp(ctx); err != nil {
 		return Switch{}, err
 	}
+	if err := m.fits(ctx, want); err != nil {
+		return Switch{}, err
+	}
 	return m.Store.Start(ctx, want, now)
+}
+
+// fits returns agreed.ErrOldFormat if some nodes could not read an operator's switch.
+func (m *Manager) fits(ctx context.Context, want Switch) error {
+	if want.Automatic {
+		return nil
+	}
+	_, err := agreed.Fit(ctx, m.Status().Node.Format, map[string]json.RawMessage{switchKey: encodeSwitch(want)})
+	return err
 }
 
 // Remove stops managing a server. The source starts writable from then on, because kingbus no
@@ -316,6 +330,9 @@ func (m *Manager) Add(ctx context.Context, s managed.Server) error {
 
 // DryRun returns why a switch could not begin now, or nil. warnings are what will not work after the switch.
 func (m *Manager) DryRun(ctx context.Context, want Switch) (warnings []string, err error) {
+	if err := m.fits(ctx, want); err != nil {
+		return nil, err
+	}
 	to := want.To
 	list, err := m.List(ctx)
 	if err != nil {

@@ -43,8 +43,8 @@ func (s *Store) Servers() ([]managed.Server, error) { return serversOf(s.setting
 func serversOf(now agreed.Settings) (out []managed.Server, err error) {
 	for key, value := range now.Values {
 		if strings.HasPrefix(key, keyPrefix) {
-			var server managed.Server
-			if err := agreed.Decode(value, &server); err != nil {
+			server, err := decodeServer(value)
+			if err != nil {
 				return nil, fmt.Errorf("the server %s in the settings of the cluster: %w", key[len(keyPrefix):], err)
 			}
 			out = append(out, server)
@@ -72,7 +72,7 @@ func (s *Store) Add(ctx context.Context, server managed.Server) error {
 		if _, there := now.Values[key]; there {
 			return nil, fmt.Errorf("%s: %w", server.Name, ErrExists)
 		}
-		return map[string]json.RawMessage{key: agreed.Encode(server)}, nil
+		return map[string]json.RawMessage{key: encodeServer(server)}, nil
 	})
 }
 

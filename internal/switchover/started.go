@@ -118,10 +118,10 @@ func (r *Runner) unguarded(ctx context.Context, c managed.Conn, server managed.S
 	}
 	return true, agreed.Decide(ctx, r.cfg.Stream, func(now agreed.Settings) (map[string]json.RawMessage, error) {
 		key := keyPrefix + server.Name
-		if string(now.Values[key]) != string(agreed.Encode(was)) { // it was changed in the meantime
+		if string(now.Values[key]) != string(encodeServer(was)) { // it was changed in the meantime
 			return nil, nil
 		}
-		return map[string]json.RawMessage{key: agreed.Encode(server)}, nil
+		return map[string]json.RawMessage{key: encodeServer(server)}, nil
 	})
 }
 

@@ -150,8 +150,8 @@ func switchOf(now agreed.Settings) (*Switch, error) {
 	if len(value) == 0 {
 		return nil, nil //nolint:nilnil // no switch and no error
 	}
-	var s Switch
-	if err := agreed.Decode(value, &s); err != nil {
+	s, err := decodeSwitch(value)
+	if err != nil {
 		return nil, fmt.Errorf("the switch of the source in the settings of the cluster: %w", err)
 	}
 	return &s, nil
@@ -166,6 +166,9 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 		ID: binary.LittleEndian.Uint64(b[:]), To: want.To, Failover: want.Failover, Automatic: want.Automatic,
 		Promoted: want.Promoted, LockOut: want.LockOut, Older: want.Older,
 		Step: StepCheck, Started: now.UTC(), Seconds: want.Seconds,
+	}
+	if want.Automatic {
+		ctx = agreed.Automatic(ctx)
 	}
 	err = agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
 		servers, err := serversOf(now)
@@ -187,7 +190,7 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 			return nil, ErrBusy
 		}
 		started = fresh
-		values := map[string]json.RawMessage{switchKey: agreed.Encode(fresh)}
+		values := map[string]json.RawMessage{switchKey: encodeSwitch(fresh)}
 		if last != nil && !last.Ended() { // it is given up
 			fenceLater(values, last)
 		}
@@ -199,12 +202,13 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 // save replaces a switch by its next state. It changes nothing if the switch was changed in the
 // meantime, for example by another leader.
 func (s *Store) save(ctx context.Context, was Step, next Switch) error {
+	ctx = agreed.Automatic(ctx) // a switch that has begun must end
 	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
 		last, err := switchOf(now)
 		if err != nil || last == nil || last.ID != next.ID || last.Step != was {
 			return nil, err
 		}
-		values := map[string]json.RawMessage{switchKey: agreed.Encode(next)}
+		values := map[string]json.RawMessage{switchKey: encodeSwitch(next)}
 		if next.Ended() {
 			fenceLater(values, &next)
 		}

@@ -1,0 +1,48 @@
+package agreed
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"kingbus/internal/formats"
+)
+
+type automaticKey struct{}
+
+// Automatic returns the context for a change that no operator waits for, such as a step of a
+// failover. Such a change must go on during an upgrade: see Fit.
+func Automatic(ctx context.Context) context.Context {
+	return context.WithValue(ctx, automaticKey{}, true)
+}
+
+// Fit returns the values of a change as a cluster of a data format may store them. Older nodes
+// cannot read a setting with a field of a later format. Fit refuses such a change with
+// ErrOldFormat. If ctx is from Automatic, it leaves the field out instead. It does not modify
+// values.
+func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+	out := maps.Clone(values)
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		record, _ := formats.Find(formats.Setting, key)
+		var fields map[string]json.RawMessage
+		if len(record.Later) == 0 || json.Unmarshal(values[key], &fields) != nil {
+			continue // a removal has no fields
+		}
+		for _, name := range slices.Sorted(maps.Keys(fields)) {
+			needs := record.Later[name]
+			if needs <= format {
+				continue
+			}
+			if ctx.Value(automaticKey{}) == nil {
+				return nil, &Refusal{Code: oldFormat, Text: fmt.Sprintf(
+					"%s in the setting %.100q needs data format %d, but the cluster still writes format %d: "+
+						"finish the upgrade of all nodes, and try again", name, key, needs, format)}
+			}
+			delete(fields, name)
+			out[key] = Encode(fields)
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,45 @@
+package agreed
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+)
+
+// TestFit: an operator's change with a field of a later format is refused, and an automatic one
+// loses the field. All other values keep their bytes.
+func TestFit(t *testing.T) {
+	for _, tc := range []struct {
+		format     uint16
+		key, value string
+		automatic  string // "": the value fits
+	}{
+		{3, "switch", `{"to":"b","id":"1"}`, ""},
+		{5, "switch", `{"to":"b","older":true}`, ""},
+		{4, "switch", `{"to":"b","lock_out":true,"older":true}`, `{"to":"b"}`},
+		{2, "source", `{"host":"h","compression":"zstd"}`, `{"host":"h"}`},
+		{3, "source", `{"host":"h","compression":"zstd"}`, ""},
+		{3, "account/u@%", `{"user":"u","replay":{}}`, `{"user":"u"}`},
+		{3, "account/u@%", `null`, ""},
+		{3, "account/u@%", ``, ""},
+		{2, "events", `{"older":true}`, ""},
+	} {
+		values := map[string]json.RawMessage{tc.key: json.RawMessage(tc.value)}
+		got, err := Fit(t.Context(), tc.format, values)
+		want := tc.automatic
+		switch {
+		case want == "":
+			want = tc.value
+			if err != nil || string(got[tc.key]) != want {
+				t.Errorf("%+v: got %s, %v", tc, got, err)
+			}
+		case !errors.Is(err, ErrOldFormat) || !strings.Contains(err.Error(), "finish the upgrade"):
+			t.Errorf("%+v: got the error %v", tc, err)
+		}
+		got, err = Fit(Automatic(t.Context()), tc.format, values)
+		if err != nil || string(got[tc.key]) != want || string(values[tc.key]) != tc.value {
+			t.Errorf("%+v, automatic: got %s, %v; the argument is now %s", tc, got, err, values)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+// Package formats declares the JSON that nodes of different releases share: the settings of the
+// cluster, the reports between nodes, and the objects of the archive. Each Record names the data
+// format that introduced it, and the formats that added fields to it.
+//
+// The Go type of a record belongs to the package that uses it. A test in that package compares the
+// type with the recorded fields of each format: see test/kit/formattest. docs/format/records.md is
+// generated from the declarations, and says how to add a field.
+package formats
+
+import "strings"
+
+// Kind is where a record is kept or sent.
+type Kind string
+
+// The kinds of records.
+const (
+	// Setting is a value in the settings of the cluster. Nodes ignore unknown keys, but may refuse a
+	// value with an unknown field.
+	Setting Kind = "setting"
+	// Report is a part of the reports between nodes. Nodes ignore unknown parts and fields.
+	Report Kind = "report"
+	// Object is a JSON object in the archive. Readers ignore unknown fields.
+	Object Kind = "object"
+)
+
+// Record declares one JSON value.
+type Record struct {
+	Kind Kind
+	// Name is the key of a setting, the name of a section, or the directory in the archive. If it
+	// ends with a slash, it is a prefix.
+	Name string
+	// Since is the data format of the first release that had the record.
+	Since uint16
+	// Later are the fields that came after Since, with their formats. Dots separate the names of
+	// nested fields. A setting has only top-level fields here.
+	Later map[string]uint16
+	// Doc describes the record for docs/format/records.md.
+	Doc string
+}
+
+// Records returns all declarations.
+func Records() []Record { return append(append(settings(), reports()...), objects()...) }
+
+func settings() []Record {
+	return []Record{
+		{Setting, "account/", 2, map[string]uint16{"replay": 5}, "an account, by `USER@HOST`"},
+		{Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3}, "the source to follow"},
+		{Setting, "variables", 2, nil, "the values of `SET GLOBAL`, by name"},
+		{Setting, "reads/", 3, nil, "the privileges of an account for forwarded reads, by `USER@HOST`"},
+		{Setting, "source-public-key", 3, nil, "the fingerprint of the source's RSA key"},
+		{Setting, "slots/", 3, nil, "a slot, by name"},
+		{Setting, "server/", 3, map[string]uint16{"unguarded": 5}, "a managed server, by name"},
+		{Setting, "fence/", 3, nil, "`true` for a managed server that must become read-only once it answers"},
+		{
+			Setting, "switch", 3,
+			map[string]uint16{"lock_out": 5, "older": 5},
+			"the current or last switchover or failover",
+		},
+		{Setting, "events", 5, nil, "whether each scheduled event of the source is enabled, by name"},
+		{Setting, "started/", 5, nil, "what the configuration of a managed MariaDB lacks, by name"},
+		{Setting, "archive", 5, nil, "the progress of the archive"},
+	}
+}
+
+func reports() []Record {
+	return []Record{
+		{
+			Report, "extra", 2,
+			map[string]uint16{"departed": 5, "process": 5, "clock": 5, "low_space": 5, "variables": 3},
+			"the binlog files that a node needs, and the source's variables. `told` has the sections below",
+		},
+		{Report, "replicas", 2, nil, "the positions that semi-sync replicas have acknowledged"},
+		{
+			Report, "link", 2,
+			map[string]uint16{
+				"semi_sync.clients": 3, "semi_sync.noticed": 3, "semi_sync.noticed_at": 3,
+				"semi_sync.risks": 3, "semi_sync.wanted_replicas": 3, "key_refused": 5,
+				"oldest": 5, "semi_sync.chain.code": 5, "semi_sync.code": 5,
+			},
+			"the leader's connection to the source",
+		},
+		{Report, "address", 3, nil, "the address of a node for replicas"},
+		{Report, "slots", 3, nil, "the position of the consumer of each slot"},
+		{Report, "reach", 3, map[string]uint16{"refused": 5}, "whether a node reaches the source"},
+		{Report, "archive", 5, nil, "the status of the archive"},
+		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},
+		{Report, "clients", 5, nil, "the clients of a node, for the console"},
+		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
+	}
+}
+
+func objects() []Record {
+	return []Record{
+		{Object, "cluster/", 5, nil, "a cluster that writes into the archive"},
+		{Object, "binlog/", 5, nil, "the manifest of a binlog file"},
+		{Object, "settings/", 5, nil, "the settings of the cluster"},
+	}
+}
+
+// Find returns the declaration for a name, such as the key of a setting.
+func Find(kind Kind, name string) (Record, bool) {
+	for _, r := range Records() {
+		if r.Kind == kind && (r.Name == name || strings.HasSuffix(r.Name, "/") && strings.HasPrefix(name, r.Name)) {
+			return r, true
+		}
+	}
+	return Record{}, false
+}
+
+// FormatOf returns the data format that introduced a field. A nested field is not older than the
+// field that contains it.
+func (r Record) FormatOf(field string) uint16 {
+	format := r.Since
+	for name, since := range r.Later {
+		if field == name || strings.HasPrefix(field, name+".") {
+			format = max(format, since)
+		}
+	}
+	return format
+}

@@ -1,0 +1,34 @@
+package node
+
+import (
+	"encoding/json"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/archive/upload"
+	"kingbus/internal/formats"
+	"kingbus/internal/managed"
+	"kingbus/internal/meter"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/settings/follow"
+	"kingbus/internal/settings/slot"
+	"kingbus/internal/settings/variable"
+	"kingbus/test/kit/formattest"
+)
+
+// TestRecords: the types that other releases read have the fields of the recorded data formats.
+func TestRecords(t *testing.T) {
+	formattest.Check[follow.Setting](t, formats.Setting, follow.Key)
+	formattest.Check[string](t, formats.Setting, follow.PinnedKey)
+	formattest.Check[slot.Slot](t, formats.Setting, slot.KeyPrefix)
+	formattest.Check[map[string]json.RawMessage](t, formats.Setting, variable.Key)
+	formattest.Check[upload.Progress](t, formats.Setting, upload.Key)
+	formattest.Check[map[string]binlog.Position](t, formats.Report, "replicas")
+	formattest.Check[*linkReport](t, formats.Report, "link")
+	formattest.Check[*managed.Node](t, formats.Report, "address")
+	formattest.Check[map[string]slot.Report](t, formats.Report, "slots")
+	formattest.Check[*archiveReport](t, formats.Report, "archive")
+	formattest.Check[*bool](t, formats.Report, "console")
+	formattest.Check[*admin.NodeReport](t, formats.Report, "clients")
+	formattest.Check[[]meter.Second](t, formats.Report, "commits")
+}
