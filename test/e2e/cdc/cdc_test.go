@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -119,7 +118,7 @@ func (f *follower) await(text string) {
 		ended := f.Ended()
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if slices.ContainsFunc(f.lines, func(line string) bool { return strings.Contains(line, text) }) {
+		if hasCommitted(f.lines, text) {
 			return nil
 		}
 		if ended {
@@ -127,6 +126,20 @@ func (f *follower) await(text string) {
 		}
 		return fmt.Errorf("it has printed %d other lines; its log is %s", len(f.lines), f.log)
 	})
+}
+
+// hasCommitted reports whether a line has the text. Debezium prints the beginning and the end of each
+// transaction. Then the end must be there too, or a client that is stopped now would lack it.
+func hasCommitted(lines []string, text string) bool {
+	found, open := false, false
+	for _, line := range lines {
+		found = found || strings.Contains(line, text)
+		open = (open || strings.Contains(line, `"status":"BEGIN"`)) && !strings.Contains(line, `"status":"END"`)
+		if found && !open {
+			return true
+		}
+	}
+	return false
 }
 
 // stop ends the client, and returns what it has printed.
