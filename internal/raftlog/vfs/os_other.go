@@ -2,10 +2,7 @@
 
 package vfs
 
-import (
-	"errors"
-	"os"
-)
+import "errors"
 
 // kingbus runs on Linux. These functions only let it build elsewhere, and its tools read files
 // there.
