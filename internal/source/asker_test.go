@@ -147,6 +147,10 @@ func TestAddressMoves(t *testing.T) {
 	f.files = someFiles(2, binlog.ChecksumCRC32, 10)
 	other.files = f.files
 	other.answers["SELECT @@GLOBAL.SERVER_ID"] = "12"
+	f.edit = func(_ int, payloads [][]byte) ([][]byte, bool) {
+		time.Sleep(5 * time.Second) // the files must begin after the asker's first login
+		return payloads, false
+	}
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		cfg := f.config(m)
