@@ -1,6 +1,6 @@
-// Package forward passes TCP connections of applications on to the MySQL server that is currently
+// Package primaryproxy passes TCP connections of applications on to the MySQL server that is currently
 // the source.
-package forward
+package primaryproxy
 
 import (
 	"context"

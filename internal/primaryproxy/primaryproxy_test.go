@@ -1,4 +1,4 @@
-package forward
+package primaryproxy
 
 import (
 	"bufio"
