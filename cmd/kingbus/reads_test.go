@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 )
 
 // TestStatusOfReads: the status warns of an account that can write, and of a server that is away.
 func TestStatusOfReads(t *testing.T) {
 	now := time.Now()
 	var out strings.Builder
-	if err := printStatus(&out, admin.Status{Now: now, Reads: &reads.Status{
+	if err := printStatus(&out, admin.Status{Now: now, Reads: &readproxy.Status{
 		Address: "db1:3306", Connections: 3, Limit: 64, Refused: 2, Error: "connection refused",
 		Writes: []string{"INSERT", "SUPER"}, Checked: now.Add(-time.Minute),
 	}}); err != nil {

@@ -16,7 +16,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/semisync"
 	"kingbus/internal/server"
 	"kingbus/internal/settings/config"
@@ -128,7 +128,7 @@ func printNode(row printRow, st admin.Status) {
 }
 
 // printReads prints which server answers forwarded reads, and what is wrong with it.
-func printReads(row printRow, now time.Time, r reads.Status) {
+func printReads(row printRow, now time.Time, r readproxy.Status) {
 	row("reads", "forwarded to %s; %d of %d connections in use", orNone(r.Address), r.Connections, r.Limit)
 	if r.Refused > 0 {
 		row("", "%d sessions got none: raise --reads-connections, or close sessions", r.Refused)

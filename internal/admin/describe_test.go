@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kingbus/internal/managed"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/switchover"
 )
 
@@ -222,6 +223,8 @@ func publishedName(t reflect.Type) string {
 	switch t {
 	case reflect.TypeFor[managed.Server](), reflect.TypeFor[managed.State]():
 		return "switchover." + t.Name()
+	case reflect.TypeFor[readproxy.Status]():
+		return "reads." + t.Name()
 	case reflect.TypeFor[switchover.Move]():
 		return t.Name()
 	}

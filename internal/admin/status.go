@@ -25,7 +25,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/semisync"
 	"kingbus/internal/server"
 	"kingbus/internal/settings/slot"
@@ -52,7 +52,7 @@ type Status struct {
 	Disk    Disk     `json:"disk"`
 	Clients Clients  `json:"clients"`
 	// Reads is the MySQL server to which this node forwards reads. nil: none.
-	Reads *reads.Status `json:"reads,omitempty"`
+	Reads *readproxy.Status `json:"reads,omitempty"`
 	// Memory describes the use of the node's memory.
 	Memory budget.Status `json:"memory"`
 	// Certificates are the certificates that the node uses.

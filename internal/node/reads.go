@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 )
 
 // startReads prepares the forwarding of reads to a MySQL server.
 func (n *Node) startReads() {
-	n.reads = reads.New(reads.Config{
+	n.reads = readproxy.New(readproxy.Config{
 		Address: n.readsAddress, Login: n.readsLogin, Max: n.cfg.Reads.Connections, Log: n.log.With("part", "reads"),
 		Source: func() map[string]string { return n.stream.SourceVariables() },
 	})
@@ -28,7 +28,7 @@ func (n *Node) readsAddress() (string, error) {
 	f := n.following.Load()
 	switch from := n.variables.Values().ReadsFrom; {
 	case n.cfg.Reads.User == "":
-		return "", reads.ErrOff
+		return "", readproxy.ErrOff
 	case from != "":
 		return from, nil
 	case f.source.Host == "":

@@ -13,7 +13,7 @@ import (
 )
 
 // kingbus has no tables. It answers statements about the binlog and its own state itself, and
-// forwards statements that read tables to a MySQL server, the read server: see package reads.
+// forwards statements that read tables to a MySQL server, the read server: see package readproxy.
 
 // decision says who answers a statement.
 type decision struct {

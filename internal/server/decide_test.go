@@ -8,7 +8,7 @@ import (
 
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 )
 
 // TestDecide: who answers a statement is known before it runs. An error in the table is kingbus's
@@ -16,7 +16,7 @@ import (
 func TestDecide(t *testing.T) {
 	listener := listen(t)
 	with := idleSession(t, func() (string, error) { return listener.Addr().String(), nil })
-	without := idleSession(t, func() (string, error) { return "", reads.ErrOff })
+	without := idleSession(t, func() (string, error) { return "", readproxy.ErrOff })
 	const kingbus, server = "kingbus", "the read server"
 	for _, tc := range []struct{ text, with, without string }{
 		{"SELECT 1", kingbus, kingbus},
@@ -77,7 +77,7 @@ func TestDecide(t *testing.T) {
 // idleSession returns a session that no goroutine runs. address returns the read server.
 func idleSession(t testing.TB, address func() (string, error)) *session {
 	t.Helper()
-	r := newRig(t, func(c *Config) { c.Reads = reads.New(reads.Config{Address: address}) })
+	r := newRig(t, func(c *Config) { c.Reads = readproxy.New(readproxy.Config{Address: address}) })
 	client, conn := net.Pipe()
 	t.Cleanup(func() { _, _ = client.Close(), conn.Close() })
 	pc := newClientConn(conn, time.Minute)
@@ -92,7 +92,7 @@ func idleSession(t testing.TB, address func() (string, error)) *session {
 
 // TestShows: a SHOW statement needs only its line in shows. The parser accepts all of their words.
 func TestShows(t *testing.T) {
-	c := idleSession(t, func() (string, error) { return "", reads.ErrOff })
+	c := idleSession(t, func() (string, error) { return "", readproxy.ErrOff })
 	for what := range shows() {
 		st, err := c.sql.Parse("SHOW " + string(what))
 		if got, ok := st.(*sql.Show); !ok || got.What != what {

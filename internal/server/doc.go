@@ -3,7 +3,7 @@
 //
 //	Server   accepts connections within limits, and keeps the list of sessions
 //	session  one client: commands and statements in, answers out
-//	decide   says who answers a statement: kingbus, or the MySQL server behind package reads
+//	decide   says who answers a statement: kingbus, or the MySQL server behind package readproxy
 //	dump     what follows COM_BINLOG_DUMP or COM_BINLOG_DUMP_GTID, in a package of its own
 //
 // If a node is unfit to serve (Config.Unfit), it makes replicas use the next source in their list

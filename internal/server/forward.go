@@ -7,11 +7,11 @@ import (
 
 	"kingbus/internal/mysql/readonly"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/settings/account"
 )
 
-// Privileges implements reads.Client. Without Config.Users, every account may read everything.
+// Privileges implements readproxy.Client. Without Config.Users, every account may read everything.
 func (c *session) Privileges() account.Privileges {
 	if c.server.cfg.Users == nil {
 		return ^account.Privileges(0)
@@ -28,7 +28,7 @@ func (c *session) forward(ctx context.Context, read readonly.Statement) error {
 }
 
 // forwarded ends a statement that was sent to the read server.
-func (c *session) forwarded(r reads.Result, err error) error {
+func (c *session) forwarded(r readproxy.Result, err error) error {
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (c *session) reply(err error) error {
 	return c.answer(c.notYet(err))
 }
 
-// Interruptible implements reads.Client.
+// Interruptible implements readproxy.Client.
 func (c *session) Interruptible(ctx context.Context) (_ context.Context, done func()) {
 	ctx, ended := c.untilKilled(ctx)
 	patience, own := c.sql.Own("net_write_timeout")
@@ -114,7 +114,7 @@ func (c *session) prepareThere(ctx context.Context, read readonly.Statement) err
 }
 
 // runThere forwards COM_STMT_EXECUTE, COM_STMT_FETCH or COM_STMT_RESET.
-func (c *session) runThere(ctx context.Context, cmd byte, st *reads.Prepared, payload []byte) error {
+func (c *session) runThere(ctx context.Context, cmd byte, st *readproxy.Prepared, payload []byte) error {
 	c.ctx = ctx
 	if cmd == wire.ComStmtExecute {
 		c.server.count.queries.Add(1)

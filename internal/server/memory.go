@@ -80,7 +80,7 @@ func (c *session) useRows(rs *sql.ResultSet) error {
 	return c.Use(all + longest)
 }
 
-// UseResult implements reads.Client.
+// UseResult implements readproxy.Client.
 func (c *session) UseResult(bytes int) error {
 	if bytes <= smallResult {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/budget"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 )
 
 // Limits for the prepared statements of a session, and of all sessions.
@@ -49,11 +49,11 @@ type statement struct {
 	name   string // of PREPARE, in lower case
 	text   string
 	params int
-	types  []uint16          // types of the parameters, as last sent; nil at first
-	long   map[uint16][]byte // values that arrived in pieces, for the next execution
-	broken error             // an error in these pieces, for the next execution, because pieces are not answered
-	there  *reads.Prepared   // set if the read server executes the statement
-	told   int               // bytes of long data that the read server has got for the next execution
+	types  []uint16            // types of the parameters, as last sent; nil at first
+	long   map[uint16][]byte   // values that arrived in pieces, for the next execution
+	broken error               // an error in these pieces, for the next execution, because pieces are not answered
+	there  *readproxy.Prepared // set if the read server executes the statement
+	told   int                 // bytes of long data that the read server has got for the next execution
 }
 
 // size returns the bytes that a statement counts, without its long data.

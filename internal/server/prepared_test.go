@@ -14,7 +14,7 @@ import (
 	"kingbus/internal/budget"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 	"kingbus/test/kit/wiretest"
@@ -698,7 +698,7 @@ func FuzzPrepared(f *testing.F) {
 	for _, o := range oddCommands() {
 		f.Add("SELECT ?, ? LIMIT ?", o.payload(func(cmd byte) []byte { return []byte{cmd, 1, 0, 0, 0} }))
 	}
-	c := idleSession(f, func() (string, error) { return "", reads.ErrOff })
+	c := idleSession(f, func() (string, error) { return "", readproxy.ErrOff })
 	f.Fuzz(func(t *testing.T, text string, payload []byte) {
 		_, params, err := c.sql.Prepare(text)
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -59,7 +59,7 @@ func (rec *recording) readsRig(
 	rec.reload(t)
 	var from atomic.Pointer[string]
 	from.Store(new(rec.inst.Addr()))
-	backend := reads.New(reads.Config{
+	backend := readproxy.New(readproxy.Config{
 		Max:     8,
 		Address: func() (string, error) { return *from.Load(), nil },
 		Login:   readsLogin(mode),

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/test/kit/wait"
 )
 
@@ -41,7 +41,7 @@ func (r *readsRig) lookFails(t *testing.T) {
 func (r *readsRig) lookEnds(t *testing.T, statement, code string) {
 	t.Helper()
 	var instead atomic.Pointer[string]
-	backend := reads.New(reads.Config{
+	backend := readproxy.New(readproxy.Config{
 		Address: func() (string, error) { return r.inst.Addr(), nil },
 		Login: func(address string) (wire.ClientConfig, error) {
 			cfg, err := readsLogin(wire.TLSDisabled)(address)

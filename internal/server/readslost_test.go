@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/test/kit/wait"
 )
 
@@ -17,7 +17,7 @@ import (
 // machine of its kingbus vanishes, the read server soon releases the lock.
 func (r *readsRig) lostNode(t *testing.T) {
 	path := &fadingPath{silence: time.Second}
-	backend := reads.New(reads.Config{
+	backend := readproxy.New(readproxy.Config{
 		Address: func() (string, error) { return r.inst.Addr(), nil },
 		Login: func(address string) (wire.ClientConfig, error) {
 			cfg, err := readsLogin(wire.TLSDisabled)(address)

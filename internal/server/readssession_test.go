@@ -7,7 +7,7 @@ import (
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/test/kit/wait"
 	"kingbus/test/kit/wiretest"
 )
@@ -131,7 +131,7 @@ func (r *readsRig) changedUser(t *testing.T) {
 	wait.For(t, "the memory of the connections", func() error {
 		shares, n := r.server.cfg.Memory.Status().Shares, r.server.cfg.Reads.Status().Connections
 		used := shares[len(shares)-1].Used
-		return wait.That(used == int64(n)*reads.Memory, "%d connections hold %d bytes", n, used)
+		return wait.That(used == int64(n)*readproxy.Memory, "%d connections hold %d bytes", n, used)
 	})
 }
 

@@ -21,7 +21,7 @@ import (
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/notify"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/server/dump"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
@@ -47,7 +47,7 @@ type Config struct {
 	Source func(ctx context.Context) (stream.SourceNow, error)
 	// Reads has connections to the read server, which executes the reads that kingbus cannot
 	// answer. If it is nil, no reads are forwarded. The caller closes it after the server.
-	Reads *reads.Backend
+	Reads *readproxy.Backend
 	// Globals manages the variables that SET GLOBAL changes. If it is nil, there are none.
 	Globals Globals
 	// Slots manages the slots. If it is nil, there are none.

@@ -22,7 +22,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/reads"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/server/dump"
 	"kingbus/internal/settings/account"
 )
@@ -47,7 +47,7 @@ type session struct {
 	more       bool            // another statement of the same query follows
 	timeLimit  string          // seconds for the running statement; "" if the client has set no limit
 	failed     bool            // the statement was answered with an error
-	reads      *reads.Session
+	reads      *readproxy.Session
 
 	// wasForwarded means that the read server has executed the last statement, so it also answers
 	// SHOW WARNINGS.
@@ -84,7 +84,7 @@ func (s *Server) open(pc *clientConn, ws *wire.Session) error {
 	if err := c.sql.SetCharset(ws.Collation); err != nil {
 		return asWireError(err)
 	}
-	c.reads = s.cfg.Reads.Session(reads.SessionConfig{
+	c.reads = s.cfg.Reads.Session(readproxy.SessionConfig{
 		Client: c, Wire: ws, SQL: c.sql, Memory: pc.memory, Binlog: s.cfg.Stream, Databases: databases[:],
 		CatchUp: s.cfg.CatchUp,
 	})

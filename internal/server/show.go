@@ -162,7 +162,7 @@ func nullable(c sql.Column) sql.Column {
 func result(columns ...sql.Column) *sql.ResultSet { return &sql.ResultSet{Columns: columns} }
 
 // showBinaryLogs ends with the place that matches the data that the session sees: see
-// reads.Session.
+// readproxy.Session.
 func (c *session) showBinaryLogs(*sql.Show) (*sql.ResultSet, error) {
 	place, err := c.reads.Place(c.ctx)
 	if err != nil {

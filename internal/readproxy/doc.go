@@ -1,4 +1,4 @@
-// Package reads forwards statements that read tables to a MySQL server, the read server. kingbus
+// Package readproxy forwards statements that read tables to a MySQL server, the read server. kingbus
 // itself has no tables.
 //
 //	Backend ── Session ──▶ Session, one for each client session ── connect ──▶ conn, if it needs one
@@ -18,4 +18,4 @@
 // the read server what it has executed, and then finds that place in the stream. A session never
 // reads older data after it got a position. While one session of an account has a snapshot or a
 // read lock, the account's other sessions on that node use the same read server.
-package reads
+package readproxy

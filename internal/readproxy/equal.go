@@ -1,4 +1,4 @@
-package reads
+package readproxy
 
 import (
 	"context"
