@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
 
@@ -32,7 +32,7 @@ command lists these transactions, and asks for confirmation. Then it saves them 
 file in the current folder. After that, MySQL's CLONE plugin replaces ALL DATA of the server
 with a copy of another one. Both servers need the plugin and the same version. The managing
 account also needs
-` + managed.CloneGrants + `.`,
+` + mysqlctl.CloneGrants + `.`,
 		Example: "  kingbus server rejoin db1\n  kingbus server rejoin db1 --rebuild",
 		Args:    cobra.ExactArgs(1),
 	}

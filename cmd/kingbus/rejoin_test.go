@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
 
@@ -59,7 +59,7 @@ func TestRejoin(t *testing.T) {
 			})
 			answer("GET /api/v1/servers", func() (int, any) {
 				return http.StatusOK, []switchover.Listed{
-					{Server: managed.Server{Name: "db1"}, State: &managed.State{}, Errant: surplus},
+					{Server: mysqlctl.Server{Name: "db1"}, State: &mysqlctl.State{}, Errant: surplus},
 				}
 			})
 			mux.HandleFunc("GET /api/v1/servers/db1/surplus", func(w http.ResponseWriter, _ *http.Request) {

@@ -17,8 +17,8 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/input"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 )
 
@@ -39,7 +39,7 @@ and its event scheduler is off. At the end, it replicates no more. If the comman
 interrupted, run it again.
 
 Times without an offset are UTC. The account needs these privileges ON *.*:
-` + managed.ReplayGrants + `.`,
+` + mysqlctl.ReplayGrants + `.`,
 		Example: `  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
   kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw
   kingbus restore --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 --server r1 --user root --password-file r1.pw`,
@@ -147,7 +147,7 @@ type restoring struct {
 }
 
 func (r *restoring) address() string {
-	return managed.Server{Host: r.on.Host, Port: r.on.Port}.Address()
+	return mysqlctl.Server{Host: r.on.Host, Port: r.on.Port}.Address()
 }
 
 // plan finds the moment, and prints what the server will have.

@@ -15,7 +15,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/input"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
 
@@ -30,11 +30,11 @@ kingbus that can replace it. ` + "`kingbus source switch`" + ` moves the role of
 between them.
 
 The account of each server needs these privileges ON *.*:
-` + managed.Grants + `.
+` + mysqlctl.Grants + `.
 On MariaDB, these are
-` + managed.MariaGrants + `.
+` + mysqlctl.MariaGrants + `.
 
-` + managed.FollowGrants + ` are enough if another tool or a managed
+` + mysqlctl.FollowGrants + ` are enough if another tool or a managed
 service decides which server is the source, and kingbus only follows it
 (kingbus_failover=follow).
 
@@ -56,7 +56,7 @@ func serverAddCommand(p process) *cobra.Command {
 		Example: "  kingbus server add db2 db2:3306 --user kingbus_admin --password-file admin.pw",
 		Args:    cobra.ExactArgs(2),
 	}
-	var s managed.Server
+	var s mysqlctl.Server
 	flags := cmd.Flags()
 	flags.StringVar(&s.User, "user", "", "account that manages the server")
 	password := flags.String("password-file", "",

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
 
@@ -56,13 +56,13 @@ func TestNoCandidate(t *testing.T) {
 
 // TestServerList shows what an operator must know about each server.
 func TestServerList(t *testing.T) {
-	server := func(name string) managed.Server { return managed.Server{Name: name, Host: name, Port: 3306} }
+	server := func(name string) mysqlctl.Server { return mysqlctl.Server{Name: name, Host: name, Port: 3306} }
 	var out bytes.Buffer
 	err := writeServers(&out, []switchover.Listed{
-		{Server: server("db1"), Source: true, State: &managed.State{SemiSync: true}},
-		{Server: server("db2"), State: &managed.State{}},
-		{Server: server("db3"), State: &managed.State{SemiSync: true}},
-		{Server: server("db4"), State: &managed.State{}, Obstacle: "it replicates with a delay of 5 s"},
+		{Server: server("db1"), Source: true, State: &mysqlctl.State{SemiSync: true}},
+		{Server: server("db2"), State: &mysqlctl.State{}},
+		{Server: server("db3"), State: &mysqlctl.State{SemiSync: true}},
+		{Server: server("db4"), State: &mysqlctl.State{}, Obstacle: "it replicates with a delay of 5 s"},
 		{Server: server("db5"), Error: "connection refused"},
 	})
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/readproxy"
 	"kingbus/internal/switchover"
 )
@@ -221,7 +221,7 @@ func (d *describer) schema(t reflect.Type) object {
 // keeps its name when it moves to another package.
 func publishedName(t reflect.Type) string {
 	switch t {
-	case reflect.TypeFor[managed.Server](), reflect.TypeFor[managed.State]():
+	case reflect.TypeFor[mysqlctl.Server](), reflect.TypeFor[mysqlctl.State]():
 		return "switchover." + t.Name()
 	case reflect.TypeFor[readproxy.Status]():
 		return "reads." + t.Name()

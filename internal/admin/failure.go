@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/catalogue"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/server"
 	"kingbus/internal/settings/account"
@@ -184,7 +184,7 @@ func known() []failure {
 		{CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
 		{CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},
 		{CodeSurplus, switchover.ErrSurplus, ""},
-		{CodeSurplus, managed.ErrCopying, ""},
+		{CodeSurplus, mysqlctl.ErrCopying, ""},
 		{
 			CodeConflict, ErrNoArchive,
 			"set --archive on all nodes; `kingbus status` shows which nodes have one, and what is wrong with it",

@@ -17,8 +17,8 @@ import (
 
 	"kingbus/internal/agreed"
 	"kingbus/internal/catalogue"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/server"
 	"kingbus/internal/settings/account"
@@ -68,12 +68,12 @@ func (c changedSlots) Create(context.Context, slot.Slot) error { return c.add() 
 func (c changedSlots) Drop(context.Context, string) error      { return c.add() }
 
 func (c changedServers) List(context.Context) ([]switchover.Listed, error) { return nil, nil }
-func (c changedServers) Examine(_ context.Context, s managed.Server) (managed.Server, error) {
+func (c changedServers) Examine(_ context.Context, s mysqlctl.Server) (mysqlctl.Server, error) {
 	return s, c.add()
 }
-func (c changedServers) Add(context.Context, managed.Server) error { return c.add() }
-func (c changedServers) Remove(context.Context, string) error      { return c.add() }
-func (c changedServers) Switch() (*switchover.Switch, error)       { return nil, nil }
+func (c changedServers) Add(context.Context, mysqlctl.Server) error { return c.add() }
+func (c changedServers) Remove(context.Context, string) error       { return c.add() }
+func (c changedServers) Switch() (*switchover.Switch, error)        { return nil, nil }
 func (c changedServers) Start(_ context.Context, s switchover.Switch, _ time.Time) (switchover.Switch, error) {
 	return s, c.add()
 }

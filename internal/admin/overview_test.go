@@ -14,7 +14,7 @@ import (
 
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
@@ -34,15 +34,15 @@ type listed struct {
 
 func (l listed) List(ctx context.Context) ([]switchover.Listed, error) {
 	if ctx.Err() != nil {
-		return []switchover.Listed{{Server: managed.Server{Name: "db2"}, Error: ctx.Err().Error()}}, nil
+		return []switchover.Listed{{Server: mysqlctl.Server{Name: "db2"}, Error: ctx.Err().Error()}}, nil
 	}
 	return l.list, nil
 }
 
 func twoServers() listed {
 	return listed{newServers(), []switchover.Listed{
-		{Server: managed.Server{Name: "db1", Host: "db", Port: 3306}, Source: true},
-		{Server: managed.Server{Name: "db2", Host: "other", Port: 3306, UUID: "two"}},
+		{Server: mysqlctl.Server{Name: "db1", Host: "db", Port: 3306}, Source: true},
+		{Server: mysqlctl.Server{Name: "db2", Host: "other", Port: 3306, UUID: "two"}},
 	}}
 }
 

@@ -7,18 +7,18 @@ import (
 	"net/http"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 	"kingbus/internal/stream"
 )
 
 // Restore restores MySQL servers to a moment in the past. *restore.Restorer implements it.
 type Restore interface {
-	Plan(ctx context.Context, s managed.Server, to restore.Moment) (restore.Plan, error)
+	Plan(ctx context.Context, s mysqlctl.Server, to restore.Moment) (restore.Plan, error)
 	Step(
-		ctx context.Context, s managed.Server, end binlog.Position, backup restore.Backup, begin bool,
+		ctx context.Context, s mysqlctl.Server, end binlog.Position, backup restore.Backup, begin bool,
 	) (restore.Progress, error)
 }
 
@@ -33,8 +33,8 @@ type RestoredServer struct {
 	CA string `json:"ca,omitempty"`
 }
 
-func (r RestoredServer) server() (managed.Server, error) {
-	s := managed.Server{Host: r.Host, Port: r.Port, User: r.User, Password: r.Password, CA: r.CA}
+func (r RestoredServer) server() (mysqlctl.Server, error) {
+	s := mysqlctl.Server{Host: r.Host, Port: r.Port, User: r.User, Password: r.Password, CA: r.CA}
 	s.Name = "server"
 	if err := s.Check(); err != nil {
 		return s, &failure{code: CodeBadRequest, err: err}

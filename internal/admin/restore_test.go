@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 	"kingbus/internal/stream"
 )
@@ -17,7 +17,7 @@ import (
 // restorer restores only the server old:3306.
 type restorer struct{}
 
-func (restorer) Plan(_ context.Context, s managed.Server, to restore.Moment) (restore.Plan, error) {
+func (restorer) Plan(_ context.Context, s mysqlctl.Server, to restore.Moment) (restore.Plan, error) {
 	switch {
 	case s.Name != "old:3306":
 		return restore.Plan{}, &restore.Refusal{Err: errors.New("no"), Next: "take another one"}
@@ -30,7 +30,7 @@ func (restorer) Plan(_ context.Context, s managed.Server, to restore.Moment) (re
 }
 
 func (restorer) Step(
-	_ context.Context, _ managed.Server, end binlog.Position, backup restore.Backup, begin bool,
+	_ context.Context, _ mysqlctl.Server, end binlog.Position, backup restore.Backup, begin bool,
 ) (restore.Progress, error) {
 	return restore.Progress{Left: end.Pos - backup.GTIDs.Count(), Done: !begin}, nil
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"kingbus/internal/archive/inspect"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
@@ -170,7 +170,7 @@ func (s *Server) serverRoutes() []route {
 		{
 			"POST", "/api/v1/servers", "addServer", mayChange, s.change(s.addServer),
 			"Add a MySQL server to the managed servers",
-			managed.Server{}, nil,
+			mysqlctl.Server{}, nil,
 		},
 		{
 			"POST", "/api/v1/servers/{name}/rejoin", "rejoinServer", mayChange,

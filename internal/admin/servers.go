@@ -8,16 +8,16 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
 
 // Servers manages the MySQL servers for the API. *switchover.Manager implements it.
 type Servers interface {
 	List(ctx context.Context) ([]switchover.Listed, error)
-	Examine(ctx context.Context, s managed.Server) (managed.Server, error)
-	Add(ctx context.Context, s managed.Server) error
+	Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error)
+	Add(ctx context.Context, s mysqlctl.Server) error
 	Remove(ctx context.Context, name string) error
 	Switch() (*switchover.Switch, error)
 	Start(ctx context.Context, want switchover.Switch, now time.Time) (switchover.Switch, error)
@@ -108,7 +108,7 @@ func (s *Server) servers(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) addServer(ctx context.Context, _ *http.Request, body []byte) (string, error) {
-	server, err := decode[managed.Server](body, "a server")
+	server, err := decode[mysqlctl.Server](body, "a server")
 	if err != nil {
 		return "", err
 	}

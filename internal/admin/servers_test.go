@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
 	"kingbus/test/kit/bubble"
@@ -60,12 +60,12 @@ func TestServers(t *testing.T) {
 type silentSource struct{ Servers }
 
 func (silentSource) List(ctx context.Context) ([]switchover.Listed, error) {
-	replica := switchover.Listed{Server: managed.Server{Host: "db2", Port: 3306}}
+	replica := switchover.Listed{Server: mysqlctl.Server{Host: "db2", Port: 3306}}
 	if ctx.Err() == nil {
-		replica.State = &managed.State{Replicating: true}
+		replica.State = &mysqlctl.State{Replicating: true}
 	}
 	<-ctx.Done()
-	return []switchover.Listed{{Server: managed.Server{Host: "db1", Port: 3306}}, replica}, nil
+	return []switchover.Listed{{Server: mysqlctl.Server{Host: "db1", Port: 3306}}, replica}, nil
 }
 
 // TestReplicaWithoutSource checks a replica while the source does not answer. A load balancer that has

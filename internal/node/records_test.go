@@ -7,9 +7,9 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/formats"
-	"kingbus/internal/managed"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
@@ -25,7 +25,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[upload.Progress](t, formats.Setting, upload.Key)
 	formattest.Check[map[string]binlog.Position](t, formats.Report, "replicas")
 	formattest.Check[*linkReport](t, formats.Report, "link")
-	formattest.Check[*managed.Node](t, formats.Report, "address")
+	formattest.Check[*mysqlctl.Node](t, formats.Report, "address")
 	formattest.Check[map[string]slot.Report](t, formats.Report, "slots")
 	formattest.Check[*archiveReport](t, formats.Report, "archive")
 	formattest.Check[*bool](t, formats.Report, "console")

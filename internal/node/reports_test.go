@@ -9,9 +9,9 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/switchover"
 )
@@ -36,7 +36,7 @@ func TestReportsOfEarlierReleases(t *testing.T) {
 			t.Fatal(err)
 		}
 		relay[map[string]binlog.Position](&in, &out, "replicas")
-		relay[*managed.Node](&in, &out, "address")
+		relay[*mysqlctl.Node](&in, &out, "address")
 		relay[*linkReport](&in, &out, "link")
 		relay[map[string]slot.Report](&in, &out, "slots")
 		relay[*switchover.ReachReport](&in, &out, "reach")

@@ -4,9 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 	"kingbus/internal/settings/account"
 )
@@ -16,14 +16,14 @@ func (n *Node) restorer() *restore.Restorer {
 	return restore.New(restore.Restorer{
 		Binlog: n.binlog, Users: n.users, Managed: n.servers.Servers, Source: n.lookAtSource,
 		Archive: n.archive,
-		Nodes:   func() []managed.Node { return n.replicaNodes("") },
+		Nodes:   func() []mysqlctl.Node { return n.replicaNodes("") },
 		Followed: func() string {
 			if f := n.following.Load(); !f.setting.Stopped {
 				return f.source.Addr()
 			}
 			return ""
 		},
-		Replication: func(ctx context.Context, a account.Account) (managed.Replication, error) {
+		Replication: func(ctx context.Context, a account.Account) (mysqlctl.Replication, error) {
 			return n.replicationWith(ctx, "", a)
 		},
 	})
@@ -31,8 +31,8 @@ func (n *Node) restorer() *restore.Restorer {
 
 // replicationWith creates an account for a server, or replaces it, and returns how the server
 // replicates with it. It sets a new password each time, because kingbus stores only hashes.
-func (n *Node) replicationWith(ctx context.Context, server string, a account.Account) (managed.Replication, error) {
-	how := managed.Replication{
+func (n *Node) replicationWith(ctx context.Context, server string, a account.Account) (mysqlctl.Replication, error) {
+	how := mysqlctl.Replication{
 		Nodes: n.replicaNodes(server), Here: n.replicaAddress(), User: a.User, Password: rand.Text(),
 	}
 	plugin := wire.PluginCachingSHA2

@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"strings"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 )
 
 // A server requests what its gtid_executed lacks. If the set lags behind the data, transactions are
@@ -83,7 +83,7 @@ func (st looked) replaying() bool {
 }
 
 // confirm asks a server how it has got its GTIDs, for Backup.confirm.
-func (r *Restorer) confirm(ctx context.Context, c managed.Conn, st looked, b Backup) error {
+func (r *Restorer) confirm(ctx context.Context, c mysqlctl.Conn, st looked, b Backup) error {
 	origin, err := c.Origin(ctx)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func (r *Restorer) confirm(ctx context.Context, c managed.Conn, st looked, b Bac
 
 // confirm refuses a server unless its gtid_executed describes its data. known has all transactions
 // that kingbus has or had.
-func (b Backup) confirm(st looked, origin managed.Origin, known gtid.Set) error {
+func (b Backup) confirm(st looked, origin mysqlctl.Origin, known gtid.Set) error {
 	const name = "give --backup-gtids with the backup's file: xtrabackup_binlog_info, @.json of MySQL Shell, or the " +
 		"file of mysqldump. "
 	switch has := st.Executed; {

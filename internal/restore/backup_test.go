@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 )
 
 func TestReadBackup(t *testing.T) {
@@ -105,9 +105,9 @@ func TestBinlogOfFormerSource(t *testing.T) { inBubble(t, testBinlogOfFormerSour
 
 func testBinlogOfFormerSource(t *testing.T) {
 	known := set(t, formerUUID+":1-9,"+sourceUUID+":1-20")
-	st := looked{Replayed: managed.Replayed{Executed: set(t, formerUUID+":1-9,"+sourceUUID+":1-4")}}
+	st := looked{Replayed: mysqlctl.Replayed{Executed: set(t, formerUUID+":1-9,"+sourceUUID+":1-4")}}
 	for purged, confirms := range map[string]bool{sourceUUID + ":1-4": false, formerUUID + ":1-9": true} {
-		err := Backup{}.confirm(st, managed.Origin{Purged: set(t, purged), HasTables: true}, known)
+		err := Backup{}.confirm(st, mysqlctl.Origin{Purged: set(t, purged), HasTables: true}, known)
 		if (err == nil) != confirms {
 			t.Errorf("gtid_purged %s: %v", purged, err)
 		}

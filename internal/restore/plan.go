@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kingbus/internal/catalogue"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
@@ -52,12 +52,12 @@ type Plan struct {
 
 // Plan finds a moment in the binlog, and checks that the server can be restored to it. It changes
 // nothing.
-func (r *Restorer) Plan(ctx context.Context, s managed.Server, to Moment) (Plan, error) {
+func (r *Restorer) Plan(ctx context.Context, s mysqlctl.Server, to Moment) (Plan, error) {
 	p, err := r.plan(ctx, s, to)
 	return p, r.explain(err)
 }
 
-func (r *Restorer) plan(ctx context.Context, s managed.Server, to Moment) (p Plan, err error) {
+func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Plan, err error) {
 	if err := r.Binlog.CatchUp(ctx); err != nil {
 		return p, err
 	}
@@ -81,7 +81,7 @@ func (r *Restorer) plan(ctx context.Context, s managed.Server, to Moment) (p Pla
 	}
 	p.End = place.Position
 	connected := false
-	err = r.dial.On(ctx, s, func(c managed.Conn) error {
+	err = r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		connected = true
 		st, err := r.look(ctx, c, s)
 		if err != nil {

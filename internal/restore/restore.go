@@ -11,9 +11,9 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/catalogue"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
 )
@@ -25,7 +25,7 @@ type Restorer struct {
 	// Archive explains why a part of the binlog cannot be had. It is nil if the node has none.
 	Archive *archive.Archive
 	// Managed returns the servers that the cluster manages.
-	Managed func() ([]managed.Server, error)
+	Managed func() ([]mysqlctl.Server, error)
 	// Followed returns host:port of the source in the settings, or "" if kingbus does not follow it
 	// now.
 	Followed func() string
@@ -33,16 +33,16 @@ type Restorer struct {
 	Source func(ctx context.Context) (stream.SourceNow, error)
 	// Nodes returns the addresses of kingbus's nodes for replicas, in the order in which a server
 	// should use them.
-	Nodes func() []managed.Node
+	Nodes func() []mysqlctl.Node
 	// Replication creates or replaces an account, and returns how a server replicates with it.
-	Replication func(ctx context.Context, a account.Account) (managed.Replication, error)
+	Replication func(ctx context.Context, a account.Account) (mysqlctl.Replication, error)
 
-	dial managed.Dialer
+	dial mysqlctl.Dialer
 }
 
 // New returns a Restorer with the fields of r.
 func New(r Restorer) *Restorer {
-	r.dial = managed.Dial
+	r.dial = mysqlctl.Dial
 	return &r
 }
 
@@ -76,7 +76,7 @@ type Progress struct {
 // is done. With begin, it starts or continues the replay. Without it, it only looks after a running
 // one. A replay begins only after the checks of Plan.
 func (r *Restorer) Step(
-	ctx context.Context, s managed.Server, end binlog.Position, backup Backup, begin bool,
+	ctx context.Context, s mysqlctl.Server, end binlog.Position, backup Backup, begin bool,
 ) (p Progress, err error) {
 	if err := r.Binlog.CatchUp(ctx); err != nil {
 		return p, err
@@ -84,7 +84,7 @@ func (r *Restorer) Step(
 	if err := r.supported(); err != nil {
 		return p, err
 	}
-	err = r.dial.On(ctx, s, func(c managed.Conn) error {
+	err = r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		st, err := r.look(ctx, c, s)
 		// A server that replays up to another end must not go on beyond this one.
 		other := err == nil && begin && st.replay != nil && st.From != "" && st.replay.End != end
@@ -138,10 +138,10 @@ func (r *Restorer) place(ctx context.Context, st looked, end binlog.Position) (s
 
 // looked is a server that can be restored.
 type looked struct {
-	managed.Replayed
+	mysqlctl.Replayed
 	uuid     string
-	serverID uint32         // that it has while it replays
-	nodes    []managed.Node // from which it replicates
+	serverID uint32          // that it has while it replays
+	nodes    []mysqlctl.Node // from which it replicates
 	// account is the one for this server. replay is nil if there is none.
 	account account.Account
 	replay  *account.Replay
@@ -151,7 +151,7 @@ type looked struct {
 const accountPrefix = "kingbus-restore-"
 
 // look returns the state of a server, unless the server must not be restored.
-func (r *Restorer) look(ctx context.Context, c managed.Conn, s managed.Server) (st looked, err error) {
+func (r *Restorer) look(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) (st looked, err error) {
 	if st.uuid, err = c.UUID(ctx); err != nil {
 		return st, err
 	}
@@ -166,7 +166,7 @@ func (r *Restorer) look(ctx context.Context, c managed.Conn, s managed.Server) (
 	}
 	const detach = "a copy has the replication settings of its original. If the server does not need them, run " +
 		"STOP REPLICA and RESET REPLICA ALL on it"
-	if st.Replayed, err = c.Replayed(ctx); errors.Is(err, managed.ErrChannel) {
+	if st.Replayed, err = c.Replayed(ctx); errors.Is(err, mysqlctl.ErrChannel) {
 		return st, &Refusal{err, detach}
 	} else if err != nil {
 		return st, &Refusal{err, "correct this on the server, and run the command again"}
@@ -198,7 +198,7 @@ func (r *Restorer) mayChange(uuid, address string) error {
 		return refuse(remove, "it has the server_uuid of the source")
 	case address == r.Followed():
 		return refuse("if the source is lost, run `kingbus source stop` first", "it has the address of the source")
-	case slices.ContainsFunc(servers, func(s managed.Server) bool {
+	case slices.ContainsFunc(servers, func(s mysqlctl.Server) bool {
 		return strings.EqualFold(s.UUID, uuid) || s.Address() == address
 	}):
 		return refuse("restore the backup on another server, or run `kingbus server remove` first",
@@ -258,7 +258,7 @@ func brief(s gtid.Set) string {
 }
 
 // replay makes the server replay the binlog up to a place.
-func (r *Restorer) replay(ctx context.Context, c managed.Conn, st looked, to stream.Place, begin bool) error {
+func (r *Restorer) replay(ctx context.Context, c mysqlctl.Conn, st looked, to stream.Place, begin bool) error {
 	attached := st.From != "" && st.replay != nil && st.replay.End == to.Position
 	switch {
 	case !attached && !begin:
@@ -304,7 +304,7 @@ func (r *Restorer) replay(ctx context.Context, c managed.Conn, st looked, to str
 	if err := c.Ready(ctx, st.serverID, now); err != nil {
 		return err
 	}
-	if err = c.Replay(ctx, from); errors.Is(err, managed.ErrFiltered) {
+	if err = c.Replay(ctx, from); errors.Is(err, mysqlctl.ErrFiltered) {
 		st.From, st.account, st.replay = a.User, a, a.Replay
 		_, undo := r.finish(ctx, c, st, true)
 		return errors.Join(refuse("remove the filter from its configuration", "%w", err), undo)
@@ -314,7 +314,7 @@ func (r *Restorer) replay(ctx context.Context, c managed.Conn, st looked, to str
 
 // reachable returns the addresses that a server can use. A node that listens on all addresses, and
 // has no others in its cluster, does not know one for itself.
-func reachable(ctx context.Context, c managed.Conn, nodes []managed.Node) ([]managed.Node, error) {
+func reachable(ctx context.Context, c mysqlctl.Conn, nodes []mysqlctl.Node) ([]mysqlctl.Node, error) {
 	seen, err := c.SeenAs(ctx)
 	if err != nil {
 		return nil, err
@@ -338,7 +338,7 @@ func reachable(ctx context.Context, c managed.Conn, nodes []managed.Node) ([]man
 
 // finish detaches the server, gives it its settings back, and drops its account. events says
 // whether scheduled events run again.
-func (r *Restorer) finish(ctx context.Context, c managed.Conn, st looked, events bool) (eventsOff bool, err error) {
+func (r *Restorer) finish(ctx context.Context, c mysqlctl.Conn, st looked, events bool) (eventsOff bool, err error) {
 	if st.From != "" {
 		if err := c.Leave(ctx); err != nil {
 			return false, err

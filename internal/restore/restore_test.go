@@ -16,10 +16,10 @@ import (
 	"go.uber.org/goleak"
 
 	"kingbus/internal/catalogue"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
@@ -91,25 +91,25 @@ func emptyRig(t *testing.T) *rig {
 	r.source.Executed = set(t, sourceUUID+":1-10")
 	r.Restorer = New(Restorer{
 		Binlog: catalogue.Catalogue{Stream: s}, Users: account.NewStore(s, slog.New(slog.DiscardHandler)),
-		Managed: func() ([]managed.Server, error) {
-			return []managed.Server{{Name: "db2", Host: "db2", Port: 3306, UUID: managedUUID}}, nil
+		Managed: func() ([]mysqlctl.Server, error) {
+			return []mysqlctl.Server{{Name: "db2", Host: "db2", Port: 3306, UUID: managedUUID}}, nil
 		},
 		Followed: func() string { return "db1:3306" },
-		Nodes:    func() []managed.Node { return []managed.Node{{Host: "0.0.0.0", Port: 3307}} },
+		Nodes:    func() []mysqlctl.Node { return []mysqlctl.Node{{Host: "0.0.0.0", Port: 3307}} },
 		Source:   func(context.Context) (stream.SourceNow, error) { return r.source, r.asked },
 	})
-	r.Replication = func(ctx context.Context, a account.Account) (managed.Replication, error) {
+	r.Replication = func(ctx context.Context, a account.Account) (mysqlctl.Replication, error) {
 		identity, err := account.NewIdentity("", "secret", "")
 		if err != nil {
-			return managed.Replication{}, err
+			return mysqlctl.Replication{}, err
 		}
 		identity.On(&a)
-		return managed.Replication{User: a.User, Password: "secret"},
+		return mysqlctl.Replication{User: a.User, Password: "secret"},
 			r.Users.Change(ctx, func(*account.Table) ([]account.Change, error) {
 				return []account.Change{{Account: a}}, nil
 			})
 	}
-	r.dial = func(context.Context, managed.Server) (managed.Client, error) { return r.server, nil }
+	r.dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) { return r.server, nil }
 	return r
 }
 
@@ -232,7 +232,7 @@ type fake struct {
 func newFake(s *stream.Stream) *fake {
 	return &fake{
 		stream: s, users: account.NewStore(s, slog.New(slog.DiscardHandler)),
-		uuid: serverUUID, version: "8.4.3", executed: sourceUUID + ":1-2", mode: "ON", grants: managed.ReplayGrants,
+		uuid: serverUUID, version: "8.4.3", executed: sourceUUID + ":1-2", mode: "ON", grants: mysqlctl.ReplayGrants,
 		seen: "k1:1234", setBy: "DYNAMIC", tables: "1",
 		variables: map[string]string{
 			"event_scheduler": "ON", "read_only": "OFF", "super_read_only": "OFF", "server_id": "1",
@@ -379,7 +379,7 @@ func (f *fake) CopyTransactions(context.Context, gtid.Set, io.Writer) error {
 func (f *fake) Close() error  { return nil }
 func (f *fake) MariaDB() bool { return false }
 
-var target = managed.Server{Name: "r1:3306", Host: "r1", Port: 3306, User: "root"}
+var target = mysqlctl.Server{Name: "r1:3306", Host: "r1", Port: 3306, User: "root"}
 
 // at is the moment a number of seconds after the first transaction.
 func at(seconds int64) Moment {
@@ -463,7 +463,7 @@ func TestNoLogin(t *testing.T) { inBubble(t, testNoLogin) }
 
 func testNoLogin(t *testing.T) {
 	r := newRig(t)
-	r.dial = func(context.Context, managed.Server) (managed.Client, error) { return nil, errors.New("denied") }
+	r.dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) { return nil, errors.New("denied") }
 	_, err := r.Plan(t.Context(), target, at(5))
 	if why := (*Refusal)(nil); !errors.As(err, &why) || !strings.Contains(why.Next, "--user") {
 		t.Errorf("got %v", err)
@@ -476,7 +476,7 @@ func TestUnreachable(t *testing.T) { inBubble(t, testUnreachable) }
 
 func testUnreachable(t *testing.T) {
 	r := newRig(t)
-	r.Nodes = func() []managed.Node { return []managed.Node{{Host: "127.0.0.1", Port: 3307}} }
+	r.Nodes = func() []mysqlctl.Node { return []mysqlctl.Node{{Host: "127.0.0.1", Port: 3307}} }
 	if _, err := r.Plan(t.Context(), target, at(5)); err == nil || !strings.Contains(err.Error(), "own machine") {
 		t.Errorf("got %v", err)
 	}
@@ -730,7 +730,7 @@ func testFilter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Step(t.Context(), target, p.End, Backup{}, true); !errors.Is(err, managed.ErrFiltered) {
+	if _, err := r.Step(t.Context(), target, p.End, Backup{}, true); !errors.Is(err, mysqlctl.ErrFiltered) {
 		t.Errorf("got %v", err)
 	}
 	if !maps.Equal(r.server.variables, was) || r.server.replica != nil || len(r.Users.Table().All()) > 0 {

@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"time"
 
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 )
 
 // choose returns the server with the most transactions among those that can become the source. It
 // prefers servers to which no switch has failed within failoverEvery, and then the one for which this was
 // longest ago.
 func (r *Runner) choose(
-	ctx context.Context, old managed.State, from managed.Server, servers []managed.Server,
+	ctx context.Context, old mysqlctl.State, from mysqlctl.Server, servers []mysqlctl.Server,
 ) (name string, err error) {
 	var least uint64
 	var failed time.Time
@@ -22,7 +22,7 @@ func (r *Runner) choose(
 		if s.Name == from.Name {
 			continue
 		}
-		err := r.dial.On(ctx, s, func(c managed.Conn) error {
+		err := r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 			if err := r.obstacle(ctx, c, old, from, true); err != nil {
 				return err
 			}
@@ -49,7 +49,13 @@ func (r *Runner) choose(
 
 // admit returns why the new server of a switch cannot replace the source, unless the operator has
 // overruled that. old is the state of the source.
-func (r *Runner) admit(ctx context.Context, c managed.Conn, sw *Switch, old managed.State, from managed.Server) error {
+func (r *Runner) admit(
+	ctx context.Context,
+	c mysqlctl.Conn,
+	sw *Switch,
+	old mysqlctl.State,
+	from mysqlctl.Server,
+) error {
 	if err := r.obstacle(ctx, c, old, from, sw.Failover); err != nil && !sw.allows(err) {
 		return err
 	}
@@ -65,9 +71,9 @@ func (r *Runner) admit(ctx context.Context, c managed.Conn, sw *Switch, old mana
 
 // obstacle returns the reason why a server cannot replace the source, or nil. old is the state of the source.
 func (r *Runner) obstacle(
-	ctx context.Context, c managed.Conn, old managed.State, from managed.Server, lost bool,
+	ctx context.Context, c mysqlctl.Conn, old mysqlctl.State, from mysqlctl.Server, lost bool,
 ) error {
-	return c.Obstacle(ctx, r.executed, func() (managed.State, error) {
+	return c.Obstacle(ctx, r.executed, func() (mysqlctl.State, error) {
 		if lost {
 			return old, nil
 		}

@@ -9,7 +9,7 @@
 // where the old one stopped.
 //
 // One MySQL server accepts writes. Each managed server starts read-only, and only the leader makes
-// one writable (managed.Conn.Open). A leader may not have noticed that it is no longer the leader, and
+// one writable (mysqlctl.Conn.Open). A leader may not have noticed that it is no longer the leader, and
 // the network may deliver its statement late. So the leader asks a majority before it changes a
 // server. The server itself refuses the statement after 5 s, or if read_only has changed in the
 // meantime. A server that could not be fenced stays in the settings until it has become read-only.
@@ -20,5 +20,5 @@
 // server, such as XA COMMIT. So a switch ends the link to the old source, and then reads its
 // transactions once more before it promotes the new one. To disable semi-sync confirms all commits
 // that wait. So kingbus first ends the connections of the clients, and lets no new write begin
-// (managed.Conn.Shut).
+// (mysqlctl.Conn.Shut).
 package switchover

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 )
 
 // Replication disables every scheduled event on replicas, and does not keep whether it was enabled at
@@ -23,7 +23,7 @@ const (
 	eventsEvery = 2 * time.Second
 )
 
-// eventsOf returns the events of the last source, like managed.Conn.Events.
+// eventsOf returns the events of the last source, like mysqlctl.Conn.Events.
 func eventsOf(now agreed.Settings) (out map[string]bool, err error) {
 	value := now.Values[eventsKey]
 	if len(value) == 0 {
@@ -52,9 +52,9 @@ func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
 		}
 		return nil
 	}}
-	err := r.dial.On(ctx, source, func(c managed.Conn) error {
+	err := r.dial.On(ctx, source, func(c mysqlctl.Conn) error {
 		uuid, err := c.UUID(ctx)
-		if err != nil || !strings.EqualFold(uuid, managed.UUIDOf(r.cfg.Stream.Status().Source)) {
+		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)) {
 			return err
 		}
 		return r.rememberEvents(ctx, settings, c)
@@ -65,7 +65,7 @@ func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
 }
 
 // rememberEvents stores which events of the source are enabled, if that has changed.
-func (r *Runner) rememberEvents(ctx context.Context, settings agreed.Keeper, source managed.Conn) error {
+func (r *Runner) rememberEvents(ctx context.Context, settings agreed.Keeper, source mysqlctl.Conn) error {
 	found, err := source.Events(ctx)
 	if err != nil {
 		return err

@@ -16,10 +16,10 @@ import (
 	"go.uber.org/goleak"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memnet"
@@ -84,14 +84,14 @@ func (s settings) show(sql, uuid, executed string) (columns []string, rows [][]s
 // fake is a MySQL server that supports the statements of this package. Its fields may be changed
 // under mu.
 type fake struct {
-	managed.Server
+	mysqlctl.Server
 	accounts verifier
-	dial     managed.Dialer // reaches this server
+	dial     mysqlctl.Dialer // reaches this server
 
 	mu sync.Mutex
 	settings
 	executed string
-	from     managed.Node // the source from which it replicates
+	from     mysqlctl.Node // the source from which it replicates
 	// semiSyncName is "source" or "master".
 	semiSyncName string
 	said         []string
@@ -135,7 +135,7 @@ func startFake(t *testing.T, name, uuid string) *fake {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := serveFake(t, l, managed.Network(dialFake).Dial, name, uuid)
+	f := serveFake(t, l, mysqlctl.Network(dialFake).Dial, name, uuid)
 	f.Host = fakeHost
 	return f
 }
@@ -147,17 +147,17 @@ func dialFake(ctx context.Context, kind, address string) (net.Conn, error) {
 	return network.Dial(ctx, kind, strings.Replace(address, fakeHost, "127.0.0.1", 1))
 }
 
-// startSocketFake starts a fake on a real socket, for code that connects with managed.Dial.
+// startSocketFake starts a fake on a real socket, for code that connects with mysqlctl.Dial.
 func startSocketFake(t *testing.T, name, uuid string) *fake {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return serveFake(t, l, managed.Dial, name, uuid)
+	return serveFake(t, l, mysqlctl.Dial, name, uuid)
 }
 
-func serveFake(t *testing.T, l net.Listener, dial managed.Dialer, name, uuid string) *fake {
+func serveFake(t *testing.T, l net.Listener, dial mysqlctl.Dialer, name, uuid string) *fake {
 	t.Helper()
 	v, err := wire.NewVerifier([]byte(secret), wire.VerifierForms{Digest: true})
 	if err != nil {
@@ -169,7 +169,7 @@ func serveFake(t *testing.T, l net.Listener, dial managed.Dialer, name, uuid str
 		t.Fatal(err)
 	}
 	port := uint16(l.Addr().(*net.TCPAddr).Port)
-	f.Server = managed.Server{Name: name, Host: "127.0.0.1", Port: port, User: "u", Password: secret, UUID: uuid}
+	f.Server = mysqlctl.Server{Name: name, Host: "127.0.0.1", Port: port, User: "u", Password: secret, UUID: uuid}
 	var group sync.WaitGroup
 	group.Go(func() {
 		for {
@@ -278,7 +278,7 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 				{"rpl_semi_sync_" + f.semiSyncName + "_enabled", map[bool]string{false: "OFF", true: "ON"}[f.semiSync]},
 			}
 	case has("privilege_type"):
-		for _, grant := range strings.Split(managed.Grants+", "+managed.CloneGrants, ", ") {
+		for _, grant := range strings.Split(mysqlctl.Grants+", "+mysqlctl.CloneGrants, ", ") {
 			rows = append(rows, []string{grant})
 		}
 		return []string{"privilege_type"}, rows
@@ -367,17 +367,17 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	c.follow(servers[0].Server)
 	r := NewRunner(Config{
 		Stream: c, Log: slog.New(slog.DiscardHandler),
-		Follow: func(_ context.Context, _ agreed.Keeper, s managed.Server) error {
+		Follow: func(_ context.Context, _ agreed.Keeper, s mysqlctl.Server) error {
 			c.follow(s)
 			return nil
 		},
 		Unfollow: func(context.Context, agreed.Keeper) error { return nil },
 		Refollow: func(context.Context, agreed.Keeper) error { return nil },
-		Nodes:    func() []managed.Node { return []managed.Node{{Host: "127.0.0.1", Port: 1}} },
-		Attach: func(_ context.Context, name string) (managed.Replication, error) {
+		Nodes:    func() []mysqlctl.Node { return []mysqlctl.Node{{Host: "127.0.0.1", Port: 1}} },
+		Attach: func(_ context.Context, name string) (mysqlctl.Replication, error) {
 			c.attached = append(c.attached, name)
-			here := managed.Node{Host: "127.0.0.1", Port: 1}
-			return managed.Replication{Nodes: []managed.Node{here}, User: "kingbus-" + name, Password: secret}, nil
+			here := mysqlctl.Node{Host: "127.0.0.1", Port: 1}
+			return mysqlctl.Replication{Nodes: []mysqlctl.Node{here}, User: "kingbus-" + name, Password: secret}, nil
 		},
 	})
 	if dial := servers[0].dial; dial != nil { // nil for a real server
@@ -392,7 +392,7 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	return c, r
 }
 
-func (c *fakeCluster) follow(s managed.Server) {
+func (c *fakeCluster) follow(s mysqlctl.Server) {
 	c.status.Source = stream.Source{UUID: s.UUID, Host: s.Host, Port: s.Port}
 	c.status.SourceEnd = binlog.Position{File: "binlog.000001", Pos: 4}
 }

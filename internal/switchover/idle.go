@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 )
 
@@ -86,7 +86,7 @@ func (r *Runner) guard(ctx context.Context, revision uint64) (done bool, err err
 	for _, name := range r.store.unfenced() {
 		s, err := find(servers, name)
 		if err == nil && (r.cfg.Source == nil || r.cfg.Source() != s.Address()) { // otherwise, an operator has decided
-			err = r.store.change(ctx, r.dial, s, func(c managed.Conn) error {
+			err = r.store.change(ctx, r.dial, s, func(c mysqlctl.Conn) error {
 				_, err := c.Shut(ctx, notSource(r.unchanged(revision), r.sourceUUID))
 				return err
 			})
@@ -166,7 +166,7 @@ func notSource(
 }
 
 // keep makes the source writable after a restart of the source, when kingbus follows it again. See
-// managed.Conn.Reopen.
+// mysqlctl.Conn.Reopen.
 func (r *Runner) keep(ctx context.Context, revision uint64) {
 	now := kept{r.link().Since, revision}
 	if now.linked.IsZero() || now == r.kept && !due(r.keptAt, keepEvery) {
@@ -178,12 +178,12 @@ func (r *Runner) keep(ctx context.Context, revision uint64) {
 		return
 	}
 	opened := false
-	err := r.dial.On(ctx, source, func(c managed.Conn) error {
+	err := r.dial.On(ctx, source, func(c mysqlctl.Conn) error {
 		unguarded, err := r.unguarded(ctx, c, source)
 		if err != nil || unguarded {
 			return err
 		}
-		opened, err = c.Reopen(ctx, managed.UUIDOf(r.cfg.Stream.Status().Source), r.cfg.Nodes(), r.unchanged(revision))
+		opened, err = c.Reopen(ctx, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source), r.cfg.Nodes(), r.unchanged(revision))
 		return err
 	})
 	if opened {

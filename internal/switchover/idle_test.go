@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/bubble"
 )
 
@@ -94,9 +94,9 @@ func testOpenedTooLate(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	_, r := newCluster(t, one)
 	one.readOnly = true
-	err := r.dial.On(t.Context(), one.Server, func(old managed.Conn) error {
+	err := r.dial.On(t.Context(), one.Server, func(old mysqlctl.Conn) error {
 		return old.Open(t.Context(), false, func(ctx context.Context) error {
-			return r.dial.On(ctx, one.Server, func(c managed.Conn) error {
+			return r.dial.On(ctx, one.Server, func(c mysqlctl.Conn) error {
 				_, err := c.Shut(ctx, func(context.Context, string) error { return nil })
 				return err
 			})
@@ -121,7 +121,7 @@ func testDiesWhileShut(t *testing.T) {
 		return nil
 	}
 	one.hangUp = func(sql string) bool { return sql == "FLUSH TABLES WITH READ LOCK" }
-	err := r.dial.On(t.Context(), one.Server, func(c managed.Conn) error {
+	err := r.dial.On(t.Context(), one.Server, func(c mysqlctl.Conn) error {
 		_, err := c.Shut(t.Context(), func(context.Context, string) error { return nil })
 		return err
 	})
@@ -153,7 +153,7 @@ func testSilentSource(t *testing.T) {
 	}
 	since, dial, first := time.Now(), r.dial, true
 	r.cfg.Link = func() Link { return Link{Since: since} }
-	r.dial = func(ctx context.Context, s managed.Server) (managed.Client, error) {
+	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if s.Name == "db2" {
 			return dial(ctx, s)
 		}

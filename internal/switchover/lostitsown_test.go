@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -15,7 +15,7 @@ import (
 // replica, the server would skip it, because of its own server_id. So it becomes one only if it has everything.
 func TestRejoinLostItsOwn(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--log-slave-updates"}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: managed.MariaGrants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: mysqlctl.MariaGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}
@@ -31,8 +31,8 @@ func TestRejoinLostItsOwn(t *testing.T) {
 		return state
 	}
 	before, all := create("kept"), create("lost")
-	old := managed.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
-	old, err := managed.Examine(t.Context(), old)
+	old := mysqlctl.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
+	old, err := mysqlctl.Examine(t.Context(), old)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,8 +42,8 @@ func TestRejoinLostItsOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
-	m.Replication = func(context.Context, string) (managed.Replication, error) {
-		return managed.Replication{Nodes: []managed.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
+	m.Replication = func(context.Context, string) (mysqlctl.Replication, error) {
+		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}
 	for _, tc := range []struct{ has, refusal string }{{before, "lost transactions of its own"}, {all, ""}} {
 		lose := "SET SESSION TRANSACTION READ WRITE; RESET MASTER; SET GLOBAL gtid_binlog_state = '" + tc.has + "'"

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/source"
@@ -211,7 +211,7 @@ func (r *Reach) considerFailover(ctx context.Context, l Link, failed error) (lef
 		}
 		return left
 	}
-	if left = store.unsafe(l.Address, managed.UUIDOf(r.cfg.Stream.Status().Source)); left != "" {
+	if left = store.unsafe(l.Address, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)); left != "" {
 		return left
 	}
 	want := Switch{Failover: true, Automatic: true, Seconds: failoverTime.Seconds()}

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
@@ -29,16 +29,16 @@ type Manager struct {
 	// Only Primary needs it.
 	Usable func() bool
 	// Replication does what Config.Attach does.
-	Replication func(ctx context.Context, name string) (managed.Replication, error)
+	Replication func(ctx context.Context, name string) (mysqlctl.Replication, error)
 
-	dial managed.Dialer // replaces managed.Dial in tests
+	dial mysqlctl.Dialer // replaces mysqlctl.Dial in tests
 }
 
-func (m *Manager) dialer() managed.Dialer {
+func (m *Manager) dialer() mysqlctl.Dialer {
 	if m.dial != nil {
 		return m.dial
 	}
-	return managed.Dial
+	return mysqlctl.Dial
 }
 
 // Promoted returns the managed server that accepts writes although it is not the source: another
@@ -86,7 +86,7 @@ func (m *Manager) awaitFenced(ctx context.Context, name string) {
 }
 
 func (m *Manager) attach(ctx context.Context, name string) error {
-	var s managed.Server
+	var s mysqlctl.Server
 	allowed := func(ctx context.Context) error {
 		err := m.idle(ctx)
 		if err != nil {
@@ -102,7 +102,7 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 		return err
 	}
 	if s.Unguarded != "" { // it must not become read-only if the next steps would fail
-		err := m.dialer().On(ctx, s, func(c managed.Conn) error {
+		err := m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
 			why, err := c.Unguarded(ctx)
 			if err == nil && why != "" {
 				err = errors.New("kingbus can only follow it: " + why)
@@ -118,7 +118,7 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 
 // replica returns the managed server with the given name. It returns an error for the source in the
 // settings, even if kingbus does not follow this source yet.
-func (m *Manager) replica(servers []managed.Server, name string) (managed.Server, error) {
+func (m *Manager) replica(servers []mysqlctl.Server, name string) (mysqlctl.Server, error) {
 	s, err := find(servers, name)
 	if err == nil && m.Source != nil && m.Source() == s.Address() {
 		err = fmt.Errorf("%s: %w", name, errSource)
@@ -168,10 +168,10 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		return err
 	}
 	s, err := find(servers, name)
-	if err != nil || !strings.EqualFold(s.UUID, managed.UUIDOf(m.Status().Source)) {
+	if err != nil || !strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.Status().Source)) {
 		return nil //nolint:nilerr // this node did not know the server yet
 	}
-	err = m.dialer().On(ctx, s, func(c managed.Conn) error {
+	err = m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
 		if s.Unguarded != "" { // this may have changed since the server was added
 			if why, err := c.Unguarded(ctx); err != nil || why != "" {
 				return err
@@ -188,12 +188,12 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 
 // Listed is the present state of a managed server.
 type Listed struct {
-	managed.Server // without the password
+	mysqlctl.Server // without the password
 	// Source reports whether kingbus follows the server.
 	Source bool `json:"source"`
 	// State is missing if the server does not answer. Error then says why.
-	State *managed.State `json:"state,omitempty"`
-	Error string         `json:"error,omitempty"`
+	State *mysqlctl.State `json:"state,omitempty"`
+	Error string          `json:"error,omitempty"`
 	// Lacks are the transactions that kingbus has and the server lacks. Errant are those that the
 	// server has and kingbus lacks. Errant transactions of the source are still on their way to
 	// kingbus.
@@ -232,8 +232,8 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 }
 
 // upgradeObstacles returns what stands in the way of an upgrade of a server, or why that is not known.
-func (m *Manager) upgradeObstacles(ctx context.Context, s managed.Server, st managed.State) (out []string) {
-	err := m.dialer().On(ctx, s, func(c managed.Conn) (err error) {
+func (m *Manager) upgradeObstacles(ctx context.Context, s mysqlctl.Server, st mysqlctl.State) (out []string) {
+	err := m.dialer().On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		out, err = c.UpgradeObstacles(ctx, st)
 		return err
 	})
@@ -244,7 +244,7 @@ func (m *Manager) upgradeObstacles(ctx context.Context, s managed.Server, st man
 }
 
 // lookAll asks all servers for their state, all at once.
-func (m *Manager) lookAll(ctx context.Context) ([]managed.Server, []Listed, error) {
+func (m *Manager) lookAll(ctx context.Context) ([]mysqlctl.Server, []Listed, error) {
 	servers, err := m.Servers()
 	out := make([]Listed, len(servers))
 	var wait sync.WaitGroup
@@ -255,7 +255,7 @@ func (m *Manager) lookAll(ctx context.Context) ([]managed.Server, []Listed, erro
 	return servers, out, err
 }
 
-func (m *Manager) look(ctx context.Context, s managed.Server) Listed {
+func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 	l := Listed{Server: s}
 	l.Password = ""
 	st, err := m.dialer().Probe(ctx, s)
@@ -264,20 +264,20 @@ func (m *Manager) look(ctx context.Context, s managed.Server) Listed {
 		return l
 	}
 	now := m.Status()
-	l.State, l.Source = &st, strings.EqualFold(st.UUID, managed.UUIDOf(now.Source))
+	l.State, l.Source = &st, strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
 	l.Lacks, l.Errant = st.Lacks(now.Executed), st.Executed.Subtract(now.Executed)
 	return l
 }
 
 // judge adds why a server cannot replace the source, and what will not work if it does.
-func (m *Manager) judge(ctx context.Context, l *Listed, s, source managed.Server) {
-	l.refusal = m.dialer().On(ctx, s, func(c managed.Conn) error {
-		var old managed.State
-		err := c.Obstacle(ctx, func() gtid.Set { return m.Status().Executed }, func() (_ managed.State, err error) {
+func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Server) {
+	l.refusal = m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
+		var old mysqlctl.State
+		err := c.Obstacle(ctx, func() gtid.Set { return m.Status().Executed }, func() (_ mysqlctl.State, err error) {
 			old, err = m.dialer().Probe(ctx, source)
 			return old, err
 		})
-		if err == nil || errors.Is(err, managed.ErrLockedOut) || errors.Is(err, managed.ErrOlder) {
+		if err == nil || errors.Is(err, mysqlctl.ErrLockedOut) || errors.Is(err, mysqlctl.ErrOlder) {
 			var failed error
 			l.Warnings, failed = warningsOf(ctx, c, old)
 			err = cmp.Or(err, failed)
@@ -290,7 +290,7 @@ func (m *Manager) judge(ctx context.Context, l *Listed, s, source managed.Server
 }
 
 // warningsOf returns what may not work after a switch to a server. old is the state of the source.
-func warningsOf(ctx context.Context, c managed.Conn, old managed.State) ([]string, error) {
+func warningsOf(ctx context.Context, c mysqlctl.Conn, old mysqlctl.State) ([]string, error) {
 	warnings, err := c.Warnings(ctx)
 	if err != nil {
 		return warnings, err
@@ -302,9 +302,9 @@ func warningsOf(ctx context.Context, c managed.Conn, old managed.State) ([]strin
 	return warnings, err
 }
 
-// Examine calls managed.Examine.
-func (m *Manager) Examine(ctx context.Context, s managed.Server) (managed.Server, error) {
-	return managed.Examine(ctx, s)
+// Examine calls mysqlctl.Examine.
+func (m *Manager) Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error) {
+	return mysqlctl.Examine(ctx, s)
 }
 
 // limitedFormat is the cluster format from which on all nodes know MariaDB servers, and servers that kingbus can
@@ -315,7 +315,7 @@ const limitedFormat = stream.MariaFormat
 var ErrUpgrade = errors.New("some nodes run an older version of kingbus, which cannot manage")
 
 // Add adds an examined server, unless some nodes cannot manage it yet.
-func (m *Manager) Add(ctx context.Context, s managed.Server) error {
+func (m *Manager) Add(ctx context.Context, s mysqlctl.Server) error {
 	kind := ""
 	if s.Maria() {
 		kind = "a MariaDB"

@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
 )
@@ -77,7 +77,7 @@ type world struct {
 	leader    *member
 	settings  agreed.Settings // the committed settings
 	stored    gtid.Set        // transactions in the stream
-	source    managed.Server  // the source that the stream followed last
+	source    mysqlctl.Server // the source that the stream followed last
 	machines  []*machine
 	confirmed gtid.Set
 	promoted  map[uint64]string // promoted server of each switch
@@ -204,7 +204,7 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 		m := &machine{w: w, up: true, cut: map[*member]bool{}, ahead: w.skew(), replica: i > 0}
 		m.waits = make(chan struct{})
 		m.settings = settings{readOnly: i > 0, startsReadOnly: i > 0, replicating: i > 0, semiSync: i == 0}
-		m.Server = managed.Server{
+		m.Server = mysqlctl.Server{
 			Name: name,
 			Host: name,
 			Port: 3306,
@@ -412,7 +412,7 @@ func (w *world) operate(ctx context.Context) {
 			continue
 		}
 		err := leader.manager().attach(limit, m.Name)
-		if errors.Is(err, managed.ErrSpared) { // the operator kills the server, and starts it again
+		if errors.Is(err, mysqlctl.ErrSpared) { // the operator kills the server, and starts it again
 			w.locked(func() {
 				m.crash()
 				m.start()

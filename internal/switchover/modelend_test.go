@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 )
 
 // ending checks, without other faults, that kingbus keeps applications writing:
@@ -167,7 +167,7 @@ func (w *world) change(ctx context.Context, with trouble) {
 // the server is the source.
 func (w *world) rejoinLate(ctx context.Context, leader *member, m *machine, which int) {
 	dial, manager := leader.runner.dial, leader.manager()
-	manager.dial = func(ctx context.Context, s managed.Server) (managed.Client, error) {
+	manager.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		c, err := dial(ctx, s)
 		if l, ok := c.(*line); ok {
 			l.slow = which

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 )
 
 // The MariaDB servers of the model differ from MySQL servers in these ways:
@@ -96,7 +96,7 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 		on := map[bool]string{false: "OFF", true: "ON"}[m.semiSync]
 		return row("Variable_name Value", "rpl_semi_sync_master_enabled", on)
 	case has("privilege_type"):
-		for _, grant := range strings.Split(managed.MariaGrants, ", ") {
+		for _, grant := range strings.Split(mysqlctl.MariaGrants, ", ") {
 			rows = append(rows, []string{grant})
 		}
 		return []string{"privilege_type"}, rows, nil

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 )
@@ -27,7 +27,7 @@ type member struct {
 	// The state that it has applied.
 	settings agreed.Settings
 	stored   gtid.Set
-	source   managed.Server
+	source   mysqlctl.Server
 
 	leads  context.Context // ends when the member notices that it is no longer the leader
 	cancel context.CancelFunc
@@ -187,7 +187,7 @@ func (m *member) newRunner() *Runner {
 	}
 	r := NewRunner(Config{
 		Stream: m, Log: m.w.log.With("node", m.name), Source: m.address, Attach: m.attach, Nodes: m.nodes,
-		Follow: func(ctx context.Context, settings agreed.Keeper, s managed.Server) error {
+		Follow: func(ctx context.Context, settings agreed.Keeper, s mysqlctl.Server) error {
 			return set(ctx, settings, func(f *followed) { *f = followed{Server: s.Name} })
 		},
 		Refollow: func(ctx context.Context, settings agreed.Keeper) error {
@@ -220,17 +220,17 @@ func (m *member) newRunner() *Runner {
 	return r
 }
 
-func (m *member) nodes() (out []managed.Node) {
+func (m *member) nodes() (out []mysqlctl.Node) {
 	for _, n := range m.w.members {
-		out = append(out, managed.Node{Host: n.name, Port: 3306})
+		out = append(out, mysqlctl.Node{Host: n.name, Port: 3306})
 	}
 	return out
 }
 
 // attach creates an account, which needs a majority.
-func (m *member) attach(ctx context.Context, name string) (managed.Replication, error) {
-	how := managed.Replication{
-		Nodes: m.nodes(), Here: managed.Node{Host: m.name, Port: 3306}, User: "r", Password: rand.Text(),
+func (m *member) attach(ctx context.Context, name string) (mysqlctl.Replication, error) {
+	how := mysqlctl.Replication{
+		Nodes: m.nodes(), Here: mysqlctl.Node{Host: m.name, Port: 3306}, User: "r", Password: rand.Text(),
 	}
 	return how, agreed.Decide(ctx, m, func(agreed.Settings) (map[string]json.RawMessage, error) {
 		return map[string]json.RawMessage{"account/" + name: agreed.Encode(how.Password)}, nil

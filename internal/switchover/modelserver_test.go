@@ -11,15 +11,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/wiretest"
 )
 
 // machine is a MySQL server of the model. The world's mutex guards it.
 type machine struct {
-	managed.Server
+	mysqlctl.Server
 	w    *world
 	up   bool
 	life int              // number of starts
@@ -221,7 +221,7 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 		on := map[bool]string{false: "OFF", true: "ON"}[m.semiSync]
 		return []string{"Variable_name", "Value"}, [][]string{{"rpl_semi_sync_source_enabled", on}}, nil
 	case has("privilege_type"):
-		for _, grant := range strings.Split(managed.Grants, ", ") {
+		for _, grant := range strings.Split(mysqlctl.Grants, ", ") {
 			rows = append(rows, []string{grant})
 		}
 		return []string{"privilege_type"}, rows, nil
@@ -353,8 +353,8 @@ type line struct {
 
 var errBroken = errors.New("the connection is broken")
 
-func (w *world) dial(from *member) managed.Dialer {
-	return func(ctx context.Context, s managed.Server) (managed.Client, error) {
+func (w *world) dial(from *member) mysqlctl.Dialer {
+	return func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		w.pause(100*time.Microsecond, 5*time.Millisecond)
 		for late := time.Now().Add(connectTime); ; w.pause(50*time.Millisecond, 60*time.Millisecond) {
 			w.mu.Lock()

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/follow"
 	"kingbus/test/kit/bubble"
 )
@@ -31,7 +31,7 @@ func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 	r.followTime, r.idleEvery = time.Millisecond, time.Millisecond
 	followed := one.Server
 	r.cfg.Source = func() string { return followed.Address() }
-	r.cfg.Follow = func(_ context.Context, _ agreed.Keeper, s managed.Server) error {
+	r.cfg.Follow = func(_ context.Context, _ agreed.Keeper, s mysqlctl.Server) error {
 		followed = s // kingbus does not reach the new source yet
 		return nil
 	}
@@ -64,7 +64,7 @@ func testUndoOvertaken(t *testing.T) {
 	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10}
 	c.set(t, undo)
 	attach := r.cfg.Attach
-	r.cfg.Attach = func(ctx context.Context, name string) (managed.Replication, error) {
+	r.cfg.Attach = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
 		c.set(t, Switch{ID: 2, From: "db1", To: "db2", Step: StepDone})
 		two.mu.Lock()
 		two.readOnly = false
@@ -84,7 +84,7 @@ func testLateAfterUndo(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Failover: true, Started: time.Now(), Seconds: 10}
-	err := r.dial.On(t.Context(), two.Server, func(conn managed.Conn) error {
+	err := r.dial.On(t.Context(), two.Server, func(conn mysqlctl.Conn) error {
 		return conn.Open(t.Context(), false, func(ctx context.Context) error {
 			c.set(t, undo)
 			return r.step(ctx, &undo)
@@ -102,7 +102,7 @@ func testRejoinOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
-	m.Replication = func(ctx context.Context, name string) (managed.Replication, error) {
+	m.Replication = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
 		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepFollow})
 		return r.cfg.Attach(ctx, name)
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
@@ -56,9 +56,9 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	if err != nil {
 		return Rebuild{}, err
 	}
-	var st managed.State
+	var st mysqlctl.State
 	copying := false
-	err = m.dialer().On(ctx, s, func(c managed.Conn) (err error) {
+	err = m.dialer().On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		if copying, err = c.Copying(ctx); err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	r := Rebuild{From: donor.Name}
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()
-	err = m.dialer().On(limit, s, func(c managed.Conn) error { return c.CloneFrom(limit, donor) })
+	err = m.dialer().On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor) })
 	switch {
 	case wire.IsCode(err, erRestartRefused):
 		r.Down = true
@@ -94,10 +94,10 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 }
 
 // mayRebuild returns an error unless only the transactions in lose would be lost.
-func mayRebuild(ctx context.Context, c managed.Conn, st managed.State, now stream.Status, lose gtid.Set) error {
+func mayRebuild(ctx context.Context, c mysqlctl.Conn, st mysqlctl.State, now stream.Status, lose gtid.Set) error {
 	more := st.Executed.Subtract(now.Executed).Subtract(lose)
 	switch {
-	case strings.EqualFold(st.UUID, managed.UUIDOf(now.Source)):
+	case strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)):
 		return errSource
 	case !st.ReadOnly:
 		return errors.New("it still accepts writes, which would be lost; `kingbus server rejoin` makes it read-only")
@@ -110,23 +110,23 @@ func mayRebuild(ctx context.Context, c managed.Conn, st managed.State, now strea
 // donor returns the server whose data is copied to s. It prefers a replica, to avoid load on the
 // source.
 func (m *Manager) donor(
-	ctx context.Context, s managed.Server, have managed.State, servers []managed.Server,
-) (best managed.Server, err error) {
+	ctx context.Context, s mysqlctl.Server, have mysqlctl.State, servers []mysqlctl.Server,
+) (best mysqlctl.Server, err error) {
 	var obstacles []error
 	for _, other := range servers {
 		if other.Name == s.Name {
 			continue
 		}
-		err := m.dialer().On(ctx, other, func(c managed.Conn) error {
+		err := m.dialer().On(ctx, other, func(c mysqlctl.Conn) error {
 			st, now, err := m.compare(ctx, c)
 			if err != nil {
 				return err
 			}
-			isSource := strings.EqualFold(st.UUID, managed.UUIDOf(now.Source))
+			isSource := strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
 			switch {
 			case !isSource && !st.Executed.Subtract(now.Executed).IsEmpty():
 				return ErrSurplus
-			case managed.Older(st.Version, have.Version) || managed.Older(have.Version, st.Version):
+			case mysqlctl.Older(st.Version, have.Version) || mysqlctl.Older(have.Version, st.Version):
 				return fmt.Errorf("its version is %s, not %s", st.Version, have.Version)
 			case other.User != s.User || other.Password != s.Password:
 				return errors.New("its managing account has another name or password, so kingbus could not log in " +
@@ -138,7 +138,7 @@ func (m *Manager) donor(
 			obstacles = append(obstacles, err)
 			continue
 		}
-		if best.Name == "" || strings.EqualFold(best.UUID, managed.UUIDOf(m.Status().Source)) {
+		if best.Name == "" || strings.EqualFold(best.UUID, mysqlctl.UUIDOf(m.Status().Source)) {
 			best = other
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
@@ -40,14 +40,14 @@ type Config struct {
 	// Follow makes the cluster follow a server. Like Unfollow and Refollow, it must change the
 	// settings through the Keeper that it gets. The Keeper refuses changes if the switch has made
 	// progress without this node.
-	Follow func(ctx context.Context, settings agreed.Keeper, s managed.Server) error
+	Follow func(ctx context.Context, settings agreed.Keeper, s mysqlctl.Server) error
 	// Unfollow ends the link between the cluster and the source. Refollow starts it again.
 	Unfollow, Refollow func(ctx context.Context, settings agreed.Keeper) error
 	// Attach returns how the managed server with that name can replicate from kingbus. It creates
 	// an account for it.
-	Attach func(ctx context.Context, name string) (managed.Replication, error)
+	Attach func(ctx context.Context, name string) (mysqlctl.Replication, error)
 	// Nodes returns the addresses of kingbus's nodes for replicas.
-	Nodes func() []managed.Node
+	Nodes func() []mysqlctl.Node
 	// Hook is called before a switch changes anything, and after the new source works. If the first
 	// call fails, the switch fails. Optional.
 	Hook func(ctx context.Context, event string, s Switch) error
@@ -63,7 +63,7 @@ const (
 type Runner struct {
 	cfg   Config
 	store *Store
-	dial  managed.Dialer
+	dial  mysqlctl.Dialer
 	now   func() time.Time // the clock of this node, which may be wrong
 	// followTime is how long a switch waits until the cluster follows the new source.
 	followTime time.Duration
@@ -88,7 +88,7 @@ func NewRunner(cfg Config) *Runner {
 	return &Runner{
 		cfg:        cfg,
 		store:      NewStore(cfg.Stream),
-		dial:       managed.Dial,
+		dial:       mysqlctl.Dial,
 		now:        time.Now,
 		followTime: 30 * time.Second,
 		idleEvery:  time.Second,
@@ -219,18 +219,18 @@ func (r *Runner) left(sw *Switch) time.Duration {
 func (r *Runner) executed() gtid.Set { return r.cfg.Stream.Status().Executed }
 
 // source returns the managed server that the cluster follows, or followed last.
-func (r *Runner) source() (s managed.Server, known bool) {
+func (r *Runner) source() (s mysqlctl.Server, known bool) {
 	servers, _ := r.store.Servers() // lead logs the error
 	i := -1
 	if r.cfg.Source != nil {
-		i = slices.IndexFunc(servers, func(s managed.Server) bool { return s.Address() == r.cfg.Source() })
+		i = slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == r.cfg.Source() })
 	}
 	if i < 0 { // the cluster may use another name for its host
-		uuid := managed.UUIDOf(r.cfg.Stream.Status().Source)
-		i = slices.IndexFunc(servers, func(s managed.Server) bool { return strings.EqualFold(s.UUID, uuid) })
+		uuid := mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)
+		i = slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
 	}
 	if i < 0 {
-		return managed.Server{}, false
+		return mysqlctl.Server{}, false
 	}
 	return servers[i], true
 }
@@ -241,7 +241,7 @@ func (r *Runner) sourceUUID() string {
 	if s, known := r.source(); known {
 		return s.UUID
 	}
-	return managed.UUIDOf(r.cfg.Stream.Status().Source)
+	return mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)
 }
 
 // still returns an error if the switch has made progress without this node, or if another node

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/bubble"
 )
 
@@ -255,7 +255,7 @@ func testNewSourceNotFollowed(t *testing.T) {
 	r.followTime = time.Millisecond
 	followed := one.Server
 	r.cfg.Source = func() string { return followed.Address() }
-	r.cfg.Follow = func(_ context.Context, _ agreed.Keeper, s managed.Server) error {
+	r.cfg.Follow = func(_ context.Context, _ agreed.Keeper, s mysqlctl.Server) error {
 		if followed = s; s.Name == "db1" {
 			c.follow(s)
 		}

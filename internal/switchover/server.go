@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 )
 
 const (
@@ -38,9 +38,9 @@ type Store struct{ settings agreed.Keeper }
 func NewStore(settings agreed.Keeper) *Store { return &Store{settings} }
 
 // Servers returns the managed servers, sorted by name.
-func (s *Store) Servers() ([]managed.Server, error) { return serversOf(s.settings.Settings()) }
+func (s *Store) Servers() ([]mysqlctl.Server, error) { return serversOf(s.settings.Settings()) }
 
-func serversOf(now agreed.Settings) (out []managed.Server, err error) {
+func serversOf(now agreed.Settings) (out []mysqlctl.Server, err error) {
 	for key, value := range now.Values {
 		if strings.HasPrefix(key, keyPrefix) {
 			server, err := decodeServer(value)
@@ -50,20 +50,20 @@ func serversOf(now agreed.Settings) (out []managed.Server, err error) {
 			out = append(out, server)
 		}
 	}
-	slices.SortFunc(out, func(a, b managed.Server) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b mysqlctl.Server) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil
 }
 
-func find(servers []managed.Server, name string) (managed.Server, error) {
-	i := slices.IndexFunc(servers, func(s managed.Server) bool { return s.Name == name })
+func find(servers []mysqlctl.Server, name string) (mysqlctl.Server, error) {
+	i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Name == name })
 	if i < 0 {
-		return managed.Server{}, fmt.Errorf("%.80q: %w", name, ErrNoServer)
+		return mysqlctl.Server{}, fmt.Errorf("%.80q: %w", name, ErrNoServer)
 	}
 	return servers[i], nil
 }
 
 // Add adds a managed server.
-func (s *Store) Add(ctx context.Context, server managed.Server) error {
+func (s *Store) Add(ctx context.Context, server mysqlctl.Server) error {
 	if err := server.Check(); err != nil {
 		return err
 	}

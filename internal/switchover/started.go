@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 )
 
 // A MariaDB persists no variables. So only its configuration can make it start read-only, and with semi-sync,
@@ -29,8 +29,8 @@ func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 		return wait.Wait
 	}
 	r.prepared, r.preparedAt = now, time.Now()
-	look := func(s managed.Server) {
-		err := r.dial.On(ctx, s, func(c managed.Conn) error {
+	look := func(s mysqlctl.Server) {
+		err := r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 			if unguarded, err := r.unguarded(ctx, c, s); err != nil || unguarded {
 				return err
 			}
@@ -52,7 +52,7 @@ func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 	return wait.Wait
 }
 
-func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c managed.Conn) error {
+func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c mysqlctl.Conn) error {
 	lacks, err := r.store.remember(ctx, name, c)
 	if lacks != "" {
 		r.cfg.Log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
@@ -72,7 +72,7 @@ func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c
 
 // remember stores what the configuration of a MariaDB lacks, and returns that. It does nothing if
 // kingbus has changed the server since its start.
-func (s *Store) remember(ctx context.Context, name string, c managed.Conn) (lacks string, err error) {
+func (s *Store) remember(ctx context.Context, name string, c mysqlctl.Conn) (lacks string, err error) {
 	lacks, fresh, err := c.Started(ctx)
 	if err != nil || !fresh {
 		return "", err
@@ -93,9 +93,9 @@ func (s *Store) remember(ctx context.Context, name string, c managed.Conn) (lack
 // change is dial.On for a function that may change the server. A MariaDB may have started since the
 // last call of prepare, and would no longer show its configuration after a change.
 func (s *Store) change(
-	ctx context.Context, dial managed.Dialer, server managed.Server, f func(managed.Conn) error,
+	ctx context.Context, dial mysqlctl.Dialer, server mysqlctl.Server, f func(mysqlctl.Conn) error,
 ) error {
-	return dial.On(ctx, server, func(c managed.Conn) error {
+	return dial.On(ctx, server, func(c mysqlctl.Conn) error {
 		if c.MariaDB() {
 			if _, err := s.remember(ctx, server.Name, c); err != nil {
 				return err
@@ -107,7 +107,7 @@ func (s *Store) change(
 
 // unguarded reports whether kingbus must leave a server alone. If it could only follow the server up to now, it
 // checks this again, because an operator may have granted the privileges meanwhile.
-func (r *Runner) unguarded(ctx context.Context, c managed.Conn, server managed.Server) (bool, error) {
+func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) (bool, error) {
 	if server.Unguarded == "" {
 		return false, nil
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/mysqltest"
@@ -24,7 +24,7 @@ func TestUnsafeSource(t *testing.T) {
 	c := &fakeCluster{}
 	s := NewStore(c)
 	for name, uuid := range map[string]string{"maria": "server-id-1", "mysql": uuidOne} {
-		server := managed.Server{Name: name, Host: name, Port: 3306, User: "u", UUID: uuid}
+		server := mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "u", UUID: uuid}
 		if err := s.Add(t.Context(), server); err != nil {
 			t.Fatal(err)
 		}
@@ -88,14 +88,14 @@ func testUnguarded(t *testing.T) {
 func TestFollowedOnly(t *testing.T) {
 	one := startSocketFake(t, "db1", uuidOne)
 	one.rows = func(sql string) (rows [][]any) {
-		for grant := range strings.SplitSeq(managed.Grants, ", ") {
+		for grant := range strings.SplitSeq(mysqlctl.Grants, ", ") {
 			if strings.Contains(sql, "privilege_type") && grant != "CONNECTION_ADMIN" {
 				rows = append(rows, []any{grant})
 			}
 		}
 		return rows
 	}
-	added, err := managed.Examine(t.Context(), one.Server)
+	added, err := mysqlctl.Examine(t.Context(), one.Server)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,12 +113,12 @@ func TestFollowedOnly(t *testing.T) {
 // TestFollowedMaria is TestFollowedOnly with a MariaDB. Its account lacks EVENT, until it gets that.
 func TestFollowedMaria(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--read-only"}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: strings.TrimSuffix(managed.MariaGrants, ", EVENT")}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: strings.TrimSuffix(mysqlctl.MariaGrants, ", EVENT")}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}
-	source := managed.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
-	source, err := managed.Examine(t.Context(), source)
+	source := mysqlctl.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
+	source, err := mysqlctl.Examine(t.Context(), source)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func testSilentReplica(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	one.readOnly = true
 	dial := r.dial
-	r.dial = func(ctx context.Context, s managed.Server) (managed.Client, error) {
+	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if s.Name == "db1" {
 			return dial(ctx, s)
 		}
@@ -247,12 +247,12 @@ func TestAddDuringUpgrade(t *testing.T) { bubble.Test(t, testAddDuringUpgrade) }
 
 func testAddDuringUpgrade(t *testing.T) {
 	c, r := newCluster(t, startFake(t, "db1", uuidOne))
-	whole := managed.Server{Name: "db2", Host: "h2", Port: 1, User: "u", Password: "p", UUID: uuidTwo}
-	limited := managed.Server{
+	whole := mysqlctl.Server{Name: "db2", Host: "h2", Port: 1, User: "u", Password: "p", UUID: uuidTwo}
+	limited := mysqlctl.Server{
 		Name: "db3", Host: "h3", Port: 1, User: "u", Password: "p", UUID: "u3", Unguarded: "its account lacks RELOAD",
 	}
 	for _, tc := range []struct {
-		managed.Server
+		mysqlctl.Server
 		format  uint16
 		refused bool
 	}{{whole, 3, false}, {limited, limitedFormat - 1, true}, {limited, limitedFormat, false}} {
@@ -272,12 +272,12 @@ func testAddDuringUpgrade(t *testing.T) {
 // that.
 func TestCheckedBeforeChange(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--log-slave-updates"}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: managed.MariaGrants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: mysqlctl.MariaGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}
-	old := managed.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
-	old, err := managed.Examine(t.Context(), old)
+	old := mysqlctl.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
+	old, err := mysqlctl.Examine(t.Context(), old)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -306,8 +306,8 @@ func TestCheckedBeforeChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
-	m.Replication = func(context.Context, string) (managed.Replication, error) {
-		return managed.Replication{Nodes: []managed.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
+	m.Replication = func(context.Context, string) (mysqlctl.Replication, error) {
+		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}
 	if err := m.Attach(t.Context(), old.Name); err != nil {
 		t.Fatal(err)

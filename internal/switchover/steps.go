@@ -8,15 +8,15 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
 // check finds the present source among the managed servers, and checks the server that will
 // replace it.
-func (r *Runner) check(ctx context.Context, sw *Switch, servers []managed.Server) error {
+func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Server) error {
 	now := r.cfg.Stream.Status()
 	from, known := r.source()
 	if !known {
@@ -33,7 +33,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []managed.Server
 		}
 		return r.promoted(ctx, to)
 	}
-	var old managed.State
+	var old mysqlctl.State
 	var err error
 	if !sw.Automatic { // an automatic failover has just tried to reach the source
 		old, err = r.dial.Probe(ctx, from)
@@ -45,7 +45,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []managed.Server
 		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or stop the server", err)
 	case sw.Failover:
 		had := now.Source.Variables
-		old = managed.State{Version: now.Source.Version}
+		old = mysqlctl.State{Version: now.Source.Version}
 		old.SemiSync = had["rpl_semi_sync_source_enabled"] == "ON" || had["rpl_semi_sync_master_enabled"] == "ON" ||
 			r.link().SemiSync // since the connection to the source began
 	case err != nil:
@@ -61,7 +61,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []managed.Server
 	if err != nil {
 		return err
 	}
-	err = r.dial.On(ctx, to, func(c managed.Conn) error { return r.admit(ctx, c, sw, old, from) })
+	err = r.dial.On(ctx, to, func(c mysqlctl.Conn) error { return r.admit(ctx, c, sw, old, from) })
 	if err == nil && !sw.Failover {
 		err = r.approach(ctx, sw, old, from, to)
 	}
@@ -76,15 +76,15 @@ const near = 500 * time.Millisecond
 
 // approach waits until the new server has nearly everything that the source has. It returns an error
 // if the server does not catch up in time. old is the state of the source.
-func (r *Runner) approach(ctx context.Context, sw *Switch, old managed.State, from, to managed.Server) error {
+func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, from, to mysqlctl.Server) error {
 	limit := time.Duration(sw.Seconds * float64(time.Second))
 	late := fmt.Errorf("it did not catch up within %g s; the source was not changed", sw.Seconds)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, late)
 	defer cancel()
 	for before := limit; ; {
 		began := time.Now()
-		err := r.store.change(ctx, r.dial, to, func(c managed.Conn) error { return c.Await(ctx, old.Executed, limit) })
-		if errors.Is(err, managed.ErrLags) {
+		err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return c.Await(ctx, old.Executed, limit) })
+		if errors.Is(err, mysqlctl.ErrLags) {
 			return fmt.Errorf("%s: %w", to.Name, late)
 		}
 		if err != nil {
@@ -102,7 +102,7 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old managed.State, fr
 }
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
-func (r *Runner) promoted(ctx context.Context, to managed.Server) error {
+func (r *Runner) promoted(ctx context.Context, to mysqlctl.Server) error {
 	st, err := r.dial.Probe(ctx, to)
 	lacks := st.Lacks(r.cfg.Stream.Status().Executed)
 	switch {
@@ -126,9 +126,9 @@ func (r *Runner) hook(ctx context.Context, event string, s Switch) error {
 // fence makes the old source read-only. If the old source is lost, kingbus stops following it
 // instead, and sends it no more acknowledgements. So the old source cannot confirm any more commits
 // to clients.
-func (r *Runner) fence(ctx context.Context, sw *Switch, from managed.Server) error {
+func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) error {
 	if !sw.Failover {
-		return r.store.change(ctx, r.dial, from, func(c managed.Conn) error {
+		return r.store.change(ctx, r.dial, from, func(c mysqlctl.Conn) error {
 			set, err := c.Fence(ctx, r.still(sw))
 			sw.Executed = set.Line()
 			if err != nil {
@@ -146,7 +146,7 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from managed.Server) err
 // Some statements commit although the old source is read-only, such as XA COMMIT. So catchUp asks the
 // old source for its transactions again after the end of the link. If it has new ones, kingbus follows
 // it again and gets them.
-func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to managed.Server) error {
+func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Server) error {
 	set, err := gtid.ParseAnySet(sw.Executed)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to managed.Serve
 			return err
 		}
 		var last gtid.Set
-		err := r.dial.On(ctx, from, func(c managed.Conn) (err error) {
+		err := r.dial.On(ctx, from, func(c mysqlctl.Conn) (err error) {
 			last, err = c.Executed(ctx)
 			return err
 		})
@@ -207,7 +207,7 @@ func hasAll(stored, source gtid.Set) bool {
 }
 
 // transfer waits until kingbus and then a server have the transactions in set.
-func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to managed.Server) error {
+func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mysqlctl.Server) error {
 	for {
 		changed := r.cfg.Stream.Changed()
 		if stored := r.cfg.Stream.Status().Executed; hasAll(stored, set) {
@@ -220,7 +220,7 @@ func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mana
 			return fmt.Errorf("kingbus does not have all transactions of the old source: %w", context.Cause(ctx))
 		}
 	}
-	return r.store.change(ctx, r.dial, to, func(c managed.Conn) error { return r.receive(ctx, sw, c, to, set) })
+	return r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return r.receive(ctx, sw, c, to, set) })
 }
 
 // receiveTime is how long a replica may receive nothing before it must connect to another node.
@@ -228,10 +228,10 @@ const receiveTime = time.Second
 
 // receive waits until the new server has applied all transactions in set. The server may replicate
 // from a node that no longer answers, and notice this late. Then receive connects it to this node.
-func (r *Runner) receive(ctx context.Context, sw *Switch, c managed.Conn, to managed.Server, set gtid.Set) error {
+func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysqlctl.Server, set gtid.Set) error {
 	for last := (gtid.Set{}); ; {
 		err := c.Await(ctx, set, min(receiveTime, r.left(sw)))
-		if !errors.Is(err, managed.ErrLags) || r.left(sw) <= 0 {
+		if !errors.Is(err, mysqlctl.ErrLags) || r.left(sw) <= 0 {
 			return err
 		}
 		received, err := c.Received(ctx, set)
@@ -243,7 +243,7 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c managed.Conn, to man
 		}
 		if received.Equal(last) {
 			r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
-			how := func(ctx context.Context, name string) (managed.Replication, error) {
+			how := func(ctx context.Context, name string) (mysqlctl.Replication, error) {
 				how, err := r.cfg.Attach(ctx, name)
 				return how.Nearest(), err
 			}
@@ -263,8 +263,8 @@ const promoteTime = 30 * time.Second
 // promote makes the new server writable. After a final error, the old source becomes writable
 // again. So promote returns such an error only if the new server is certainly not promoted, or has
 // not answered for too long. A lost answer proves nothing.
-func (r *Runner) promote(ctx context.Context, sw *Switch, to managed.Server) error {
-	err := r.store.change(ctx, r.dial, to, func(c managed.Conn) error {
+func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
+	err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error {
 		return c.Promote(ctx, sw.SemiSync, r.still(sw))
 	})
 	if err == nil {
@@ -284,7 +284,7 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to managed.Server) err
 // follow waits until the cluster follows the new source. From here on, the switch cannot be
 // cancelled. If the wait takes too long, the switch ends, so that another switch can begin. The
 // cluster still tries to follow the new source.
-func (r *Runner) follow(ctx context.Context, sw *Switch, to managed.Server) error {
+func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
 	if err := r.cfg.Follow(ctx, r.during(sw), to); err != nil {
 		return fmt.Errorf("%w: %w", errAgain, err)
 	}
@@ -292,7 +292,7 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to managed.Server) erro
 	for {
 		changed := r.cfg.Stream.Changed()
 		st := r.cfg.Stream.Status()
-		if strings.EqualFold(managed.UUIDOf(st.Source), to.UUID) && st.SourceEnd.File != "" {
+		if strings.EqualFold(mysqlctl.UUIDOf(st.Source), to.UUID) && st.SourceEnd.File != "" {
 			break
 		}
 		select {
@@ -317,10 +317,10 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to managed.Server) erro
 
 // enableEvents enables the scheduled events of the new source. With semi-sync, its commits wait for
 // kingbus, and perhaps for a replica. So both must be connected first.
-func (r *Runner) enableEvents(ctx context.Context, source managed.Server) error {
+func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error {
 	enabled, err := eventsOf(r.cfg.Stream.Settings())
 	if err == nil {
-		err = r.dial.On(ctx, source, func(c managed.Conn) error { return c.EnableEvents(ctx, enabled) })
+		err = r.dial.On(ctx, source, func(c mysqlctl.Conn) error { return c.EnableEvents(ctx, enabled) })
 	}
 	if err != nil {
 		return fmt.Errorf("%s is the source now. Some of its scheduled events are still disabled: %w", source.Name, err)
@@ -328,7 +328,7 @@ func (r *Runner) enableEvents(ctx context.Context, source managed.Server) error 
 	return nil
 }
 
-func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source managed.Server) error {
+func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl.Server) error {
 	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.cfg.Attach, r.cfg.Stream.Status)
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
@@ -347,14 +347,14 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source managed.
 // may make the server the source meanwhile. So attach also calls allowed after that statement.
 func (s *Store) attach(
 	ctx context.Context,
-	dial managed.Dialer,
-	server managed.Server,
+	dial mysqlctl.Dialer,
+	server mysqlctl.Server,
 	allowed func(context.Context) error,
-	how func(context.Context, string) (managed.Replication, error),
+	how func(context.Context, string) (mysqlctl.Replication, error),
 	now func() stream.Status,
 ) error {
-	return s.change(ctx, dial, server, func(c managed.Conn) error {
-		source := func() string { return managed.UUIDOf(now().Source) }
+	return s.change(ctx, dial, server, func(c mysqlctl.Conn) error {
+		source := func() string { return mysqlctl.UUIDOf(now().Source) }
 		st, err := c.Shut(ctx, notSource(allowed, source)) // from here on, no client may write to the server
 		if err == nil {
 			err = allowed(ctx)
@@ -396,8 +396,8 @@ func (s *Store) attach(
 // undo makes the old source writable again, and the new server a replica. Without the old source,
 // no client can write. So undo is repeated until the old source answers, or until a failover
 // begins.
-func (r *Runner) undo(ctx context.Context, sw *Switch, from, to managed.Server) error {
-	err := r.store.change(ctx, r.dial, to, func(c managed.Conn) error {
+func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server) error {
+	err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error {
 		st, err := c.State(ctx)
 		if err != nil {
 			return err
@@ -413,7 +413,7 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to managed.Server) 
 	if sw.Failover {
 		return err
 	}
-	wrote := r.store.change(ctx, r.dial, from, func(c managed.Conn) error {
+	wrote := r.store.change(ctx, r.dial, from, func(c mysqlctl.Conn) error {
 		if sw.SemiSync {
 			if err := c.SemiSyncOn(ctx); err != nil {
 				return err
@@ -429,6 +429,6 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to managed.Server) 
 
 // allows reports whether the operator has overruled the reasons why a server should not be the source.
 func (s *Switch) allows(reason error) bool {
-	older, lockedOut := errors.Is(reason, managed.ErrOlder), errors.Is(reason, managed.ErrLockedOut)
+	older, lockedOut := errors.Is(reason, mysqlctl.ErrOlder), errors.Is(reason, mysqlctl.ErrLockedOut)
 	return (older || lockedOut) && (s.Older || !older) && (s.LockOut || !lockedOut)
 }

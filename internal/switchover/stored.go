@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 )
 
-// Switch and managed.Server are types of the HTTP API, and may get new fields at any time. The
+// Switch and mysqlctl.Server are types of the HTTP API, and may get new fields at any time. The
 // settings of the cluster hold the types below. A new field there needs a new data format: see
 // package formats.
 
@@ -64,7 +64,7 @@ func decodeSwitch(value json.RawMessage) (Switch, error) {
 	return out, nil
 }
 
-// storedServer is the value of a key with keyPrefix. managed.Server describes the fields.
+// storedServer is the value of a key with keyPrefix. mysqlctl.Server describes the fields.
 type storedServer struct {
 	Name      string `json:"name"`
 	Host      string `json:"host"`
@@ -76,17 +76,17 @@ type storedServer struct {
 	Unguarded string `json:"unguarded,omitempty"`
 }
 
-func encodeServer(s managed.Server) json.RawMessage {
+func encodeServer(s mysqlctl.Server) json.RawMessage {
 	return agreed.Encode(storedServer{
 		Name: s.Name, Host: s.Host, Port: s.Port, User: s.User, Password: s.Password, CA: s.CA, UUID: s.UUID,
 		Unguarded: s.Unguarded,
 	})
 }
 
-func decodeServer(value json.RawMessage) (managed.Server, error) {
+func decodeServer(value json.RawMessage) (mysqlctl.Server, error) {
 	var s storedServer
 	err := agreed.Decode(value, &s)
-	return managed.Server{
+	return mysqlctl.Server{
 		Name: s.Name, Host: s.Host, Port: s.Port, User: s.User, Password: s.Password, CA: s.CA, UUID: s.UUID,
 		Unguarded: s.Unguarded,
 	}, err

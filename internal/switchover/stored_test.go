@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
@@ -56,7 +56,7 @@ func TestSwitchDuringUpgrade(t *testing.T) {
 				return st
 			},
 		}
-		if err := m.Add(t.Context(), managed.Server{Name: "r1", Host: "h", Port: 1, User: "u"}); err != nil {
+		if err := m.Add(t.Context(), mysqlctl.Server{Name: "r1", Host: "h", Port: 1, User: "u"}); err != nil {
 			t.Fatal(err)
 		}
 		_, err := m.Start(t.Context(), tc.want, time.Now())

@@ -7,14 +7,14 @@ import (
 	"io"
 	"strings"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
 // compare returns the state of a server, and then the status of the cluster. The server may have
 // transactions from a node that is ahead of this one. So this node catches up in between.
-func (m *Manager) compare(ctx context.Context, c managed.Conn) (managed.State, stream.Status, error) {
+func (m *Manager) compare(ctx context.Context, c mysqlctl.Conn) (mysqlctl.State, stream.Status, error) {
 	st, err := c.State(ctx)
 	if err == nil {
 		err = m.CatchUp(ctx)
@@ -34,14 +34,14 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 		return err
 	}
 	var surplus gtid.Set
-	err = m.dialer().On(ctx, s, func(c managed.Conn) error {
+	err = m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
 		st, now, err := m.compare(ctx, c)
 		if err != nil {
 			return err
 		}
 		surplus = st.Executed.Subtract(now.Executed)
 		switch {
-		case strings.EqualFold(st.UUID, managed.UUIDOf(now.Source)):
+		case strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)):
 			return errors.New("it is the source")
 		case !st.ReadOnly:
 			return fmt.Errorf("it still accepts writes, which the file would lack: "+
@@ -55,5 +55,5 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 	if err != nil {
 		return err
 	}
-	return m.dialer().On(ctx, s, func(c managed.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
+	return m.dialer().On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
 }

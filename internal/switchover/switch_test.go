@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"kingbus/internal/agreed"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 )
 
 // keeper holds the settings of a cluster in memory.
@@ -89,7 +89,9 @@ func TestLongError(t *testing.T) {
 func TestStore(t *testing.T) {
 	ctx, k := t.Context(), &keeper{}
 	s := NewStore(k)
-	db := func(name string) managed.Server { return managed.Server{Name: name, Host: name, Port: 3306, User: "u"} }
+	db := func(name string) mysqlctl.Server {
+		return mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "u"}
+	}
 	for _, name := range []string{"db2", "db1"} {
 		if err := s.Add(ctx, db(name)); err != nil {
 			t.Fatal(err)
@@ -98,7 +100,7 @@ func TestStore(t *testing.T) {
 	if err := s.Add(ctx, db("db1")); !errors.Is(err, ErrExists) {
 		t.Errorf("added twice: %v", err)
 	}
-	for _, bad := range []managed.Server{
+	for _, bad := range []mysqlctl.Server{
 		db(""), db("a b"), db("a/b"), {Name: "x", Port: 1, User: "u"}, {Name: "x", Host: "h", User: "u"},
 	} {
 		if err := s.Add(ctx, bad); err == nil {
@@ -161,16 +163,16 @@ func TestStore(t *testing.T) {
 
 // TestAllows: a switch overrules only the reasons that the operator has named.
 func TestAllows(t *testing.T) {
-	both := fmt.Errorf("%w; %w", managed.ErrOlder, managed.ErrLockedOut)
+	both := fmt.Errorf("%w; %w", mysqlctl.ErrOlder, mysqlctl.ErrLockedOut)
 	for _, tc := range []struct {
 		reason         error
 		older, lockOut bool
 		want           bool
 	}{
-		{managed.ErrOlder, true, false, true},
-		{managed.ErrOlder, false, true, false},
-		{managed.ErrLockedOut, false, true, true},
-		{managed.ErrLockedOut, true, false, false},
+		{mysqlctl.ErrOlder, true, false, true},
+		{mysqlctl.ErrOlder, false, true, false},
+		{mysqlctl.ErrLockedOut, false, true, true},
+		{mysqlctl.ErrLockedOut, true, false, false},
 		{both, true, false, false},
 		{both, false, true, false},
 		{both, true, true, true},

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/managed"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
@@ -94,7 +94,7 @@ func (s *successors) start(ctx context.Context) error {
 			return err
 		}
 		s.servers = append(s.servers, inst)
-		user := mysqltest.User{Name: account, Password: b.password, Grants: managed.Grants}
+		user := mysqltest.User{Name: account, Password: b.password, Grants: mysqlctl.Grants}
 		if err := inst.CreateUser(ctx, user); err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (s *successors) start(ctx context.Context) error {
 				return err
 			}
 		}
-		server := managed.Server{
+		server := mysqlctl.Server{
 			Name: inst.Name, Host: "127.0.0.1", Port: uint16(inst.Port), User: account, Password: b.password,
 		}
 		if err := s.c[0].change(ctx, http.MethodPost, "/api/v1/servers", server); err != nil {

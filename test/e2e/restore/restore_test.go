@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/seed"
@@ -121,7 +121,7 @@ func TestRestore(t *testing.T) {
 // createRestorer creates the account with which kingbus restores a server.
 func createRestorer(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
-	user := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: managed.ReplayGrants}
+	user := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: mysqlctl.ReplayGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

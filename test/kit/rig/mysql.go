@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/managed"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -142,7 +142,7 @@ func Manage(t *testing.T, n *Node, inst *mysqltest.Instance, secret string) {
 func CreateManager(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
 	err := inst.CreateUser(context.Background(), mysqltest.User{
-		Name: "manager", Password: Password, Grants: managed.Grants + ", " + managed.CloneGrants +
+		Name: "manager", Password: Password, Grants: mysqlctl.Grants + ", " + mysqlctl.CloneGrants +
 			", SYSTEM_USER", // the tests write as root
 	})
 	if err != nil {

@@ -1,0 +1,104 @@
+package mysqlctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// ErrCopying is returned for a server without complete data.
+var ErrCopying = errors.New("its data are being replaced with a copy of another server, or this has failed; " +
+	"`kingbus server rejoin --rebuild` waits for the end, or starts again")
+
+// Copying reports whether CLONE is replacing the data of the server, or has failed. In this state,
+// gtid_executed has no meaning. Only CloneFrom leaves a server in this state: with read_only, and
+// with super_read_only = OFF as the last setting. The restart at the end of the copy makes the
+// server completely read-only again.
+func (c Conn) Copying(ctx context.Context) (bool, error) {
+	if c.MariaDB() { // it has no CLONE
+		return false, nil
+	}
+	v, err := c.row(ctx, `SELECT @@GLOBAL.read_only AND NOT @@GLOBAL.super_read_only AND COUNT(*) > 0 AS copying
+		FROM performance_schema.variables_info WHERE variable_name = 'super_read_only'
+		AND variable_source = 'DYNAMIC' AND set_user = SUBSTRING_INDEX(USER(), '@', 1)
+		AND set_time > COALESCE((SELECT set_time FROM performance_schema.variables_info
+			WHERE variable_name = 'read_only'), 0)`)
+	return v["copying"] == "1", err
+}
+
+// Cloneable returns the reason why a server can neither be copied nor receive a copy, or nil.
+func (c Conn) Cloneable(ctx context.Context) error {
+	if c.MariaDB() {
+		return errors.New("MariaDB has no CLONE plugin. Copy the data of another server with mariadb-backup, and " +
+			"then run `kingbus server rejoin` again")
+	}
+	missing, err := c.missingGrants(ctx, CloneGrants)
+	if err != nil {
+		return err
+	}
+	plugin, err := c.row(
+		ctx,
+		"SELECT plugin_status AS status FROM information_schema.plugins WHERE plugin_name = 'clone'",
+	)
+	switch {
+	case err != nil:
+		return err
+	case plugin["status"] != "ACTIVE":
+		return errors.New("it lacks the CLONE plugin: INSTALL PLUGIN clone SONAME 'mysql_clone.so'")
+	case len(missing) > 0:
+		return fmt.Errorf("its account lacks %s: GRANT %s ON *.* TO …", strings.Join(missing, ", "), CloneGrants)
+	}
+	return nil
+}
+
+// CloneFrom replaces all data of the server with a copy of another server. It first disables
+// semi-sync, because no replica would acknowledge the changes of CLONE. It also disables
+// super_read_only, which would prevent CLONE from removing the old data. Applications must not write
+// meanwhile, because all of it would be lost. Most accounts cannot, because of read_only. The others
+// get read-only transactions. At the end, the server stops or restarts, and is then as read-only as
+// before.
+func (c Conn) CloneFrom(ctx context.Context, donor Server) error {
+	if err := c.semiSyncOff(ctx, ""); err != nil {
+		return err
+	}
+	if err := c.exec(ctx, "STOP REPLICA"); err != nil {
+		return err
+	}
+	if err := c.refuseWrites(ctx); err != nil {
+		return errors.Join(err, c.exec(ctx, ended("transaction_read_only")))
+	}
+	return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = "+literal(donor.Address()),
+		"SET GLOBAL super_read_only = OFF", fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s REQUIRE SSL",
+			literal(donor.User), literal(donor.Host), donor.Port, literal(donor.Password)))
+}
+
+// refuseWrites gives all sessions of applications read-only transactions, and ends those that began
+// before. A session has the setting from the start of its connection, so refuseWrites also waits for the
+// clients that still log in.
+func (c Conn) refuseWrites(ctx context.Context) error {
+	err := c.exec(ctx, "SET GLOBAL transaction_read_only = ON", "SET SESSION transaction_read_only = OFF")
+	if err != nil {
+		return err
+	}
+	later, err := c.again(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = later.Close() }()
+	newest, err := Conn{Client: later}.row(ctx, "SELECT CONNECTION_ID() AS id")
+	for err == nil {
+		var v map[string]string
+		v, err = c.row(ctx, "SELECT COUNT(*) AS logins FROM performance_schema.processlist "+
+			"WHERE user = 'unauthenticated user' AND id < "+newest["id"])
+		if err == nil {
+			err = c.disconnect(ctx, map[string]bool{})
+		}
+		if v["logins"] == "0" {
+			break
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return err
+}

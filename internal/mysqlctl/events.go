@@ -1,0 +1,78 @@
+package mysqlctl
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+)
+
+// maxEvents limits how many events are read, because the settings of the cluster hold them.
+const maxEvents = 5000
+
+// Events returns the scheduled events of the server, and whether each is enabled. The names are quoted,
+// like `d`.`e`.
+func (c Conn) Events(ctx context.Context) (map[string]bool, error) {
+	rows, err := c.rows(ctx, 3, "SELECT event_schema, event_name, status = 'ENABLED' AS enabled "+
+		"FROM information_schema.events ORDER BY event_schema, event_name")
+	if err != nil {
+		return nil, err
+	}
+	found := map[string]bool{}
+	for _, row := range rows[:min(len(rows), maxEvents)] {
+		found[identifier(row[0])+"."+identifier(row[1])] = string(row[2]) == "1"
+	}
+	return found, nil
+}
+
+// EnableEvents enables the scheduled events that replication has disabled, if they were enabled at the
+// old source. It returns an error for the events that it cannot enable, and for those that the old
+// source may have had since the leader last asked.
+func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
+	rows, err := c.rows(ctx, 5, `SELECT event_schema, event_name, definer, character_set_client, collation_connection
+		FROM information_schema.events WHERE status IN ('REPLICA_SIDE_DISABLED', 'SLAVESIDE_DISABLED')`)
+	if err != nil {
+		return err
+	}
+	var refused []error
+	for _, row := range rows {
+		name := identifier(row[0]) + "." + identifier(row[1])
+		enabled, known := old[name]
+		switch {
+		case !known:
+			err = fmt.Errorf("it is not known whether the event %s was enabled at the old source", name)
+		case enabled:
+			err = c.enableEvent(ctx, name, string(row[2]), string(row[3]), string(row[4]))
+		default:
+			continue
+		}
+		if err != nil {
+			refused = append(refused, err)
+		}
+	}
+	return errors.Join(refused...)
+}
+
+// enableEvent enables one event. An event runs with the privileges of its definer, and ALTER EVENT
+// without DEFINER would make the managing account the definer. ALTER EVENT also replaces the event's
+// character set and collation by those of the session, although the body remains in the old ones. So the
+// session first takes those of the event, and the statement must be in that character set, too.
+func (c Conn) enableEvent(ctx context.Context, name, definer, charset, collation string) error {
+	sql := fmt.Sprintf("ALTER DEFINER = %s EVENT %s ENABLE", account(definer), name)
+	v, err := c.row(ctx, fmt.Sprintf("SELECT HEX(CONVERT(%s USING %s)) AS converted", literal(sql),
+		identifier([]byte(charset))))
+	if err != nil {
+		return err
+	}
+	converted, err := hex.DecodeString(v["converted"])
+	if err != nil {
+		return fmt.Errorf("the server answers with %.80q instead of hexadecimal digits", v["converted"])
+	}
+	err = c.exec(ctx, "SET character_set_client = "+literal(charset)+", collation_connection = "+literal(collation))
+	if err == nil {
+		if _, err = c.Exec(ctx, string(converted)); err != nil {
+			err = fmt.Errorf("%s: %w", sql, err)
+		}
+	}
+	return errors.Join(err, c.exec(ctx, "SET NAMES utf8mb4"))
+}

@@ -1,0 +1,206 @@
+package mysqlctl
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+)
+
+// MariaDB needs other statements than MySQL for nearly everything in this package. The files that begin with
+// maria have them.
+//
+// MariaDB has no server_uuid. Its server_id takes that place, because replication needs a different one on
+// each server.
+
+// MariaFollowGrants and MariaGrants are FollowGrants and Grants for MariaDB.
+const MariaFollowGrants = "REPLICATION SLAVE, BINLOG MONITOR, SLAVE MONITOR"
+
+// MariaGrants are the privileges that the managing account needs on MariaDB.
+const MariaGrants = "REPLICATION SLAVE, BINLOG MONITOR, REPLICATION SLAVE ADMIN, REPLICATION MASTER ADMIN, " +
+	"SLAVE MONITOR, READ_ONLY ADMIN, CONNECTION ADMIN, SUPER, RELOAD, PROCESS, EVENT"
+
+func mariaUUID(serverID string) string { return "server-id-" + serverID }
+
+// UUIDOf returns the UUID that a source has as a managed server. If the server_id of a MariaDB has
+// changed, the stream still has the old one in s.UUID.
+func UUIDOf(s stream.Source) string {
+	if (s.UUID == "" || binlog.IsMariaDB(s.Version)) && s.ServerID != 0 {
+		return mariaUUID(strconv.FormatUint(uint64(s.ServerID), 10))
+	}
+	return s.UUID
+}
+
+// Maria reports whether the server is a MariaDB.
+func (s Server) Maria() bool { return strings.HasPrefix(s.UUID, mariaUUID("")) }
+
+// mariaRows are those of rowVariables that MariaDB has.
+var mariaRows = rowVariables[:3]
+
+// mariaState is State for MariaDB.
+func (c Conn) mariaState(ctx context.Context) (State, error) {
+	v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id, VERSION() AS version, @@GLOBAL.read_only AS read_only, "+
+		"@@GLOBAL.log_bin AS log_bin, @@GLOBAL.log_slave_updates AS log_updates, "+
+		"@@GLOBAL.gtid_binlog_state AS executed, @@GLOBAL.gtid_slave_pos AS applied, "+
+		"@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, "+
+		"(SELECT GROUP_CONCAT(plugin_name) FROM information_schema.plugins "+
+		"WHERE plugin_type = 'AUTHENTICATION' AND plugin_status = 'ACTIVE') AS logins, @@GLOBAL."+
+		strings.Join(mariaRows, ", @@GLOBAL."))
+	if err != nil {
+		return State{}, fmt.Errorf("ask the server for its state (MariaDB 10.6 or later is required): %w", err)
+	}
+	s := State{
+		UUID: mariaUUID(v["id"]), Version: v["version"], ReadOnly: closedMaria(v["read_only"]),
+		SemiSync: v["semi_sync"] == "1", logs: map[string]string{}, logins: v["logins"],
+	}
+	for _, name := range mariaRows {
+		s.logs[name] = v["@@GLOBAL."+name]
+	}
+	if s.Executed, err = gtid.ParseAnySet(v["executed"]); err != nil {
+		return State{}, err
+	}
+	if s.applied, err = gtid.ParsePosition(v["applied"]); err != nil {
+		return State{}, err
+	}
+	obstacle := func(when bool, text string) {
+		if when {
+			s.Obstacles = append(s.Obstacles, text)
+		}
+	}
+	obstacle(v["log_bin"] != "1", "it writes no binlog (log_bin)")
+	obstacle(v["log_updates"] != "1", "log_slave_updates is OFF")
+	return s, c.replicaState(ctx, &s)
+}
+
+// closedMaria reports whether a value of read_only means that applications cannot write. MariaDB 12 has
+// names for several kinds of it.
+func closedMaria(readOnly string) bool { return readOnly != "0" && readOnly != "OFF" }
+
+// mariaWords gives the columns of SHOW ALL SLAVES STATUS their names of MySQL.
+var mariaWords = strings.NewReplacer("Master_", "Source_", "Slave_", "Replica_", "Connection_name", "Channel_Name")
+
+// Lacks returns which of the transactions in set the server has not applied. A MariaDB whose data come from a
+// backup knows only the last transaction of each domain, and not the last ones of earlier sources.
+func (s State) Lacks(set gtid.Set) gtid.Set {
+	lacks := set.Subtract(s.Executed)
+	var had gtid.Set
+	for _, sid := range lacks.SIDs() {
+		domain, _, maria := sid.Maria()
+		if last, known := s.applied.Last(domain); maria && known && s.Executed.Last(sid).GNO == 0 {
+			had.Add(gtid.GTID{SID: sid, GNO: min(last.GNO, lacks.Last(sid).GNO)})
+		}
+	}
+	return lacks.Subtract(had)
+}
+
+// reached returns the last transaction that a MariaDB has in each domain, from its binlog or as a
+// replica. gtid_current_pos is not always that: it ignores transactions in the binlog that have
+// another server_id, as those have that mariadb-binlog replays.
+func (s State) reached() gtid.Position {
+	reached := s.Executed.Position().Clone()
+	for _, g := range s.applied.All() {
+		domain, _, _ := g.SID.Maria()
+		if last, _ := reached.Last(domain); g.GNO >= last.GNO && !s.Executed.Contains(g) {
+			reached.Add(g)
+		}
+	}
+	return reached
+}
+
+// LostItsOwn returns which of the transactions in set a MariaDB has written itself, and lost in a crash. As a
+// replica, it would skip them, because they have its server_id. The nodes themselves refuse a MySQL server
+// that lacks its own.
+func (s State) LostItsOwn(set gtid.Set) (lost gtid.Set) {
+	lacks := s.Lacks(set)
+	for _, sid := range lacks.SIDs() {
+		if _, server, maria := sid.Maria(); maria && mariaUUID(strconv.FormatUint(uint64(server), 10)) == s.UUID {
+			lost.AddSet(lacks.FilterUUID(sid.UUID))
+		}
+	}
+	return lost
+}
+
+// mariaReceived is Received for MariaDB.
+func (c Conn) mariaReceived(ctx context.Context, position string, set gtid.Set) (gtid.Set, error) {
+	st, err := c.mariaState(ctx)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	received, err := gtid.ParseAnySet(position)
+	st.Executed.AddSet(received)
+	return set.Subtract(st.Lacks(set)), err
+}
+
+// Unblock makes a MariaDB apply what it receives. With the configuration of a source, a replica starts with
+// semi-sync. Then its own commits wait for semi-sync replicas, and it has none.
+func (c Conn) Unblock(ctx context.Context) error {
+	st, err := c.State(ctx)
+	if err != nil {
+		return err
+	}
+	return c.unblock(ctx, st)
+}
+
+func (c Conn) unblock(ctx context.Context, st State) error {
+	if !st.Replicating || !st.ReadOnly || !st.SemiSync {
+		return nil
+	}
+	return c.semiSyncOff(ctx, "")
+}
+
+// mariaAwait waits until the server has applied all transactions in set, or until the time limit.
+func (c Conn) mariaAwait(ctx context.Context, set gtid.Set, limit time.Duration) error {
+	st, err := c.State(ctx)
+	if err != nil || !st.Replicating && st.Lacks(set).IsEmpty() { // MASTER_GTID_WAIT ignores what a source has written
+		return err
+	}
+	if err := c.unblock(ctx, st); err != nil {
+		return err
+	}
+	for end := time.Now().Add(limit); ; time.Sleep(time.Millisecond) {
+		left := min(time.Until(end), answerTime/2) // a single query must end before the connection's time limit
+		if left <= 0 {
+			return ErrLags
+		}
+		v, err := c.row(ctx, fmt.Sprintf("SELECT MASTER_GTID_WAIT('%s', %.3f) AS late", set.Position(), left.Seconds()))
+		if err != nil || v["late"] != "0" {
+			if err != nil {
+				return err
+			}
+			continue
+		}
+		st, err := c.mariaState(ctx) // sequence numbers can go back, unless gtid_strict_mode is on
+		if err != nil || st.Lacks(set).IsEmpty() {
+			return err
+		}
+	}
+}
+
+// grants returns the privileges that the managing account needs.
+func (c Conn) grants() string {
+	if c.MariaDB() {
+		return MariaGrants
+	}
+	return Grants
+}
+
+// processes returns the table with the connections.
+func (c Conn) processes() string {
+	if c.MariaDB() {
+		return "information_schema.processlist"
+	}
+	return "performance_schema.processlist"
+}
+
+// closeServer returns the statement that makes the server read-only.
+func (c Conn) closeServer() string {
+	if c.MariaDB() {
+		return closeMaria
+	}
+	return closeServer
+}

@@ -1,0 +1,98 @@
+package mysqlctl
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/stream"
+	"kingbus/test/kit/mysqltest"
+)
+
+// TestMariaFormerSource takes a source through a switch that fails, and through one that succeeds.
+func TestMariaFormerSource(t *testing.T) {
+	inst, s := startMaria(t, mysqltest.MariaDB118, "--log-slave-updates")
+	must(t, inst, "CREATE DATABASE d; CREATE TABLE d.t (a INT); CREATE USER app IDENTIFIED BY '"+secret+"'; "+
+		"GRANT ALL ON d.* TO app")
+	uuid := fmt.Sprintf("server-id-%d", inst.ServerID)
+	fence := func(c Conn) error {
+		_, err := c.Fence(t.Context(), always)
+		return err
+	}
+	// pooled connects as an application does whose connection has ended. The returned function
+	// checks that the connection can write, or has ended, too.
+	pooled := func(t *testing.T) (check func()) {
+		t.Helper()
+		login := wire.ClientConfig{Address: s.Address(), User: "app", Password: []byte(secret)}
+		app, err := wire.Dial(t.Context(), login)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = app.Close() })
+		return func() {
+			t.Helper()
+			res, err := app.Query(t.Context(), "SELECT @@SESSION.tx_read_only")
+			if err == nil && string(res.Rows[0][0]) != "0" {
+				t.Error("a connection of an application can never write again")
+			}
+		}
+	}
+
+	t.Run("an operator makes it read-only", func(t *testing.T) {
+		on(t, s, func(c Conn) error { return c.Remembered(t.Context()) }) // it has started writable
+		for _, sql := range []string{"DO 0", "SET GLOBAL read_only = ON"} {
+			must(t, inst, sql)
+			on(t, s, func(c Conn) error {
+				opened, err := c.Reopen(t.Context(), uuid, nil, always)
+				if opened {
+					t.Error("kingbus has overruled the operator")
+				}
+				return err
+			})
+		}
+		must(t, inst, "SET GLOBAL read_only = OFF")
+	})
+	t.Run("a switch is undone", func(t *testing.T) {
+		on(t, s, fence)
+		check := pooled(t)
+		on(t, s, func(c Conn) error { return c.Open(t.Context(), false, always) })
+		writes(t, inst, true)
+		check()
+	})
+
+	// As when the output of mariadb-binlog is replayed, the last transactions have the id of
+	// another server.
+	must(t, inst, "SET server_id = 77; INSERT INTO d.t VALUES (1); SET gtid_domain_id = 1; INSERT INTO d.t VALUES (2)")
+	must(t, inst, "SET GLOBAL gtid_slave_pos = '2-9-9'")
+	all, err := gtid.ParseAnySet(value(t, inst, "SELECT @@GLOBAL.gtid_binlog_state") + ",2-9-9")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Run("it has its own transactions", func(t *testing.T) {
+		on(t, s, func(c Conn) error { return c.Await(t.Context(), all, answerTime) })
+	})
+	t.Run("it becomes a replica", func(t *testing.T) {
+		on(t, s, fence)
+		check := pooled(t)
+		how := func(context.Context, string) (Replication, error) { //nolint:unparam // the type that Attach needs
+			return Replication{Nodes: []Node{{s.Host, s.Port}}, User: "nobody"}, nil // so nothing arrives
+		}
+		on(t, s, func(c Conn) error { return c.Attach(t.Context(), "db1", always, how) })
+		check()
+		got, err := gtid.ParsePosition(value(t, inst, "SELECT @@GLOBAL.gtid_slave_pos"))
+		if err != nil || !got.Equal(all.Position()) {
+			t.Errorf("it asks for what comes after %q, but has everything up to %q: %v", got, all.Position(), err)
+		}
+	})
+}
+
+// TestUUIDOf: the stream keeps its name for a MariaDB whose server_id has changed. The managed
+// server has the new one.
+func TestUUIDOf(t *testing.T) {
+	source := stream.Source{UUID: "server-id-1", ServerID: 5, Version: "11.8.3-MariaDB"}
+	if got := UUIDOf(source); got != "server-id-5" {
+		t.Errorf("got %s", got)
+	}
+}

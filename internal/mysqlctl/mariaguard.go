@@ -1,0 +1,202 @@
+package mysqlctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysql/wire"
+)
+
+// MariaDB has no super_read_only and no offline_mode. It persists nothing, and cannot say who has set a
+// variable, or when. So kingbus does this instead:
+//
+//   - It counts its own changes of the server, in a variable that nothing else uses: that of a key cache
+//     without memory. The number is 0 after a start. It is odd if kingbus has made the server read-only, and
+//     even if it has made it writable, or has found the source writable.
+//   - A statement that must not arrive late is a block, which checks this number.
+//   - Accounts with READ_ONLY ADMIN may write although the server is read-only. So all new sessions get
+//     read-only transactions, until the server is the source or a replica.
+const mariaChanges = "(@@GLOBAL.kingbus.key_cache_age_threshold DIV 100)"
+
+// mariaSessions is ON while new sessions get read-only transactions. MariaDB 11.1 has renamed the
+// variable.
+const mariaSessions = "(SELECT MAX(variable_value) FROM information_schema.global_variables " +
+	"WHERE variable_name IN ('tx_read_only', 'transaction_read_only'))"
+
+// endSessions ends the connections of applications, after new sessions have stopped getting
+// read-only transactions. The older sessions keep them, so a pool of connections could never write
+// again. The server must be read-only, so that no commit waits: see mariaKillOrder.
+func (c Conn) endSessions(ctx context.Context) error {
+	if err := c.disconnect(ctx, map[string]bool{}); !errors.Is(err, ErrSpared) {
+		return err
+	}
+	return nil
+}
+
+// mariaBlock returns a block that counts a change and executes a statement, if a condition holds. Two of
+// them never run at the same time. closes means that the statement makes the server read-only.
+func mariaBlock(what, condition string, closes bool, statement string) string {
+	next := "2 - "
+	if closes {
+		next = "1 + "
+	}
+	return fmt.Sprintf("/* %[1]s */ BEGIN NOT ATOMIC IF GET_LOCK('kingbus', 5) = 1 AND %[2]s THEN "+
+		"SET GLOBAL kingbus.key_cache_age_threshold = 100 * (%[3]s + %[4]s%[3]s MOD 2); %[5]s; "+
+		"DO RELEASE_LOCK('kingbus'); ELSE DO RELEASE_LOCK('kingbus'); SIGNAL SQLSTATE 'HY000' "+
+		"SET MYSQL_ERRNO = %[6]d, MESSAGE_TEXT = 'its state does not allow this'; END IF; END",
+		what, condition, mariaChanges, next, statement, wire.ErWrongValueForVar)
+}
+
+// closeMaria makes a MariaDB read-only. A replica must keep writable transactions, because its own threads take
+// the same default when they start.
+var closeMaria = mariaBlock("make the server read-only", "TRUE", true, "SET GLOBAL read_only = ON; "+
+	"IF NOT EXISTS (SELECT * FROM information_schema.processlist WHERE command = 'Slave_SQL') THEN "+
+	"SET GLOBAL TRANSACTION READ ONLY; END IF")
+
+// startMariaReplica starts replication. It is a block, so that closeMaria cannot come in between.
+var startMariaReplica = mariaBlock("start replication", "TRUE", true,
+	"SET GLOBAL TRANSACTION READ WRITE; START SLAVE")
+
+// mariaOpen is Open for MariaDB.
+func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
+	v, err := c.row(ctx, fmt.Sprintf("SELECT %s AS changed, SYSDATE(6) + INTERVAL %d SECOND AS late, "+
+		"IF(@@GLOBAL.read_only, %s, 'OFF') AS sessions", mariaChanges, int(openTime.Seconds()), mariaSessions))
+	if err == nil {
+		err = allowed(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaChanges, literal(v["changed"]), literal(v["late"]))
+	if semiSync {
+		condition += " AND @@GLOBAL.rpl_semi_sync_master_enabled"
+	}
+	const writable = "SET GLOBAL TRANSACTION READ WRITE"
+	if v["sessions"] != "ON" {
+		return c.exec(ctx, mariaBlock("make the server writable", condition, false,
+			writable+"; SET GLOBAL read_only = OFF"))
+	}
+	err = c.exec(ctx, mariaBlock("allow writes in new sessions", condition, true, writable))
+	if err == nil {
+		err = c.endSessions(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return c.mariaOpen(ctx, semiSync, allowed)
+}
+
+// mariaReopen is Reopen for MariaDB.
+func (c Conn) mariaReopen(
+	ctx context.Context, uuid string, nodes []Node, allowed func(context.Context) error,
+) (opened bool, err error) {
+	v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id, @@GLOBAL.read_only AS read_only, "+
+		mariaChanges+" AS changed")
+	if err != nil || mariaUUID(v["id"]) != uuid {
+		return false, err
+	}
+	replica, others, err := c.channels(ctx)
+	if err == nil && replica != nil && ofNode(replica, nodes) {
+		if err = allowed(ctx); err == nil {
+			err = c.exec(ctx, "STOP SLAVE", "RESET SLAVE ALL")
+		}
+		replica = nil
+	}
+	if err != nil || replica != nil || len(others) > 0 {
+		return false, err
+	}
+	changed, err := strconv.Atoi(v["changed"])
+	switch {
+	case err != nil:
+		return false, err
+	case !closedMaria(v["read_only"]):
+		if changed%2 == 1 { // it has started writable, or an operator has promoted it
+			err = c.exec(ctx, mariaBlock("note that the server is writable", "NOT @@GLOBAL.read_only", false, "DO 0"))
+		}
+		return false, err
+	case changed == 0: // otherwise, Started would see nothing
+		return false, errors.New("kingbus has not checked its configuration yet")
+	case changed%2 == 0:
+		return false, nil // an operator has made it read-only
+	}
+	err = c.mariaOpen(ctx, false, allowed)
+	return err == nil, err
+}
+
+// mariaShut makes a MariaDB read-only, and ends the connections of applications. It does that while another
+// session has the global read lock, or waits for it. Then no commit begins, and no new write. The commits that
+// wait for kingbus end with their connections, unconfirmed. The server has all statements of that session by
+// then, so it runs them even if kingbus dies.
+func (c Conn) mariaShut(ctx context.Context) error {
+	locker, err := c.again(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = locker.Close() }() // this releases the lock
+	v, err := Conn{Client: locker}.row(ctx, "SELECT CONNECTION_ID() AS id")
+	if err != nil {
+		return err
+	}
+	id, locked := v["id"], make(chan error, 1)
+	go func() {
+		locked <- locker.ExecAll(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", int(lockTime.Seconds())),
+			"FLUSH TABLES WITH READ LOCK", closeMaria)
+	}()
+	gone := map[string]bool{}
+	for {
+		select {
+		case err := <-locked:
+			if err != nil {
+				return fmt.Errorf("FLUSH TABLES WITH READ LOCK: %w", err)
+			}
+			return c.disconnect(ctx, gone)
+		case <-time.After(lockEvery):
+		}
+		v, err := c.row(ctx, "SELECT COUNT(*) AS waits FROM information_schema.processlist "+
+			"WHERE info LIKE 'FLUSH TABLES%' AND state LIKE 'Waiting%' AND id = "+id)
+		if err == nil && v["waits"] == "1" {
+			err = c.disconnect(ctx, gone)
+		}
+		if err != nil { // then the session must not block the server for longer
+			_ = c.exec(ctx, "KILL "+id)
+			return cmp.Or(err, <-locked)
+		}
+	}
+}
+
+// lockEvery is how often mariaShut looks whether a session waits for the global read lock.
+const lockEvery = 5 * time.Millisecond
+
+// mariaKillOrder puts the commits that wait for kingbus last. In a group of commits, only the first one waits.
+// If its connection ends, the server confirms the others whose connections have not ended before.
+const mariaKillOrder = " AND command <> 'Killed' ORDER BY state LIKE 'Waiting for semi-sync ACK%'"
+
+// mariaOff returns the statement that disables semi-sync: see semiSyncOff. gone are the ended connections.
+func mariaOff(gone map[string]bool) string {
+	const processes = "NOT EXISTS (SELECT * FROM information_schema.processlist WHERE "
+	return mariaBlock("disable semi-sync", "@@GLOBAL.read_only AND ("+processes+"user <> 'system user' AND "+
+		"state LIKE 'Waiting for semi-sync ACK%') OR "+processes+except(gone)+"))", true,
+		"SET GLOBAL rpl_semi_sync_master_enabled = OFF")
+}
+
+// mariaWriters returns a warning of accounts that can write to a replica although it is read-only, or "". The
+// managing account sees them only if it may read the schema mysql.
+func (c Conn) mariaWriters(ctx context.Context) (string, error) {
+	rows, err := c.rows(ctx, 1, `SELECT grantee FROM information_schema.user_privileges
+		WHERE privilege_type = 'READ_ONLY ADMIN' AND grantee NOT LIKE '%@''localhost'''
+		AND grantee <> CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''') ORDER BY grantee LIMIT 20`)
+	if err != nil || len(rows) == 0 {
+		return "", err
+	}
+	var accounts []string
+	for _, row := range rows {
+		accounts = append(accounts, string(row[0]))
+	}
+	return "these accounts can write to replicas: " + strings.Join(accounts, ", ") +
+		". REVOKE READ_ONLY ADMIN ON *.* FROM those of applications", nil
+}

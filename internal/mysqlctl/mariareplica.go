@@ -1,0 +1,66 @@
+package mysqlctl
+
+import (
+	"context"
+	"fmt"
+)
+
+// mariaSession does for MariaDB what session does for MySQL.
+var mariaSession = []string{
+	"SET NAMES utf8mb4, SESSION sql_mode = '', SESSION autocommit = ON, SESSION max_statement_time = 0, " +
+		"SESSION sql_select_limit = 18446744073709551615, SESSION completion_type = NO_CHAIN, " +
+		"SESSION sql_big_selects = ON, SESSION group_concat_max_len = 65536, SESSION wait_timeout = 600, " +
+		"SESSION net_read_timeout = 30, SESSION net_write_timeout = 60",
+	"SET SESSION TRANSACTION READ WRITE",
+}
+
+// mariaPromote is Promote for MariaDB.
+func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
+	if err := c.exec(ctx, "STOP SLAVE"); err != nil {
+		return err
+	}
+	if semiSync {
+		const variable = "SET GLOBAL rpl_semi_sync_master_"
+		err := c.exec(ctx, variable+"timeout = 4294967295", variable+"wait_no_slave = ON",
+			variable+"wait_point = AFTER_SYNC", variable+"enabled = ON")
+		if err != nil {
+			return err
+		}
+	}
+	if err := c.exec(ctx, "RESET SLAVE ALL"); err != nil {
+		return err
+	}
+	return c.Open(ctx, semiSync, allowed)
+}
+
+// mariaDemote makes a read-only MariaDB a replica of kingbus. A former source has to learn where its own
+// binlog ends, because gtid_slave_pos has only what it has replicated. MariaDB does not fail over between
+// nodes by itself.
+func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
+	replica, _, err := c.channels(ctx)
+	if err != nil {
+		return err
+	}
+	statements := []string{"STOP SLAVE"}
+	if replica == nil {
+		st, err := c.mariaState(ctx)
+		if err != nil {
+			return err
+		}
+		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+literal(st.reached().String()))
+	}
+	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions")
+	if err != nil {
+		return err
+	}
+	first := from.Nodes[0]
+	err = c.exec(ctx, append(statements, fmt.Sprintf(
+		"CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, MASTER_PASSWORD = %s, "+
+			"MASTER_USE_GTID = slave_pos, MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 0, "+
+			"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", literal(first.Host), first.Port,
+		literal(from.User), literal(from.Password)), startMariaReplica)...)
+	if err != nil || v["sessions"] != "ON" {
+		return err
+	}
+	return c.endSessions(ctx)
+}

@@ -1,0 +1,235 @@
+package mysqlctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
+)
+
+// A server on which a backup was restored replays the binlog of kingbus up to a moment in the past.
+// It is a replica meanwhile, but not a managed server. Afterwards it replicates no more, and has
+// its own settings again.
+
+// ReplayGrants are the privileges that the account needs on such a server.
+const ReplayGrants = "REPLICATION CLIENT, REPLICATION_SLAVE_ADMIN, SYSTEM_VARIABLES_ADMIN, " +
+	"PERSIST_RO_VARIABLES_ADMIN, RELOAD"
+
+// Replayed is the state of such a server.
+type Replayed struct {
+	Version  string
+	Executed gtid.Set
+	// From is the account with which the server replicates, and Source its source. Both are "" if
+	// it does not replicate.
+	From, Source string
+	// Running reports whether it applies what it receives. Otherwise, Failed says why it has
+	// stopped.
+	Running bool
+	Failed  string
+	// Receives reports whether it receives the binlog, or tries to connect. Waits says why it is
+	// not connected.
+	Receives bool
+	Waits    string
+
+	filters []string // of its replication
+}
+
+// ErrChannel is returned for a server with a named replication channel.
+var ErrChannel = errors.New("it has the replication channel")
+
+const erSourceFatal = "1236" // ER_SOURCE_FATAL_ERROR_READING_BINLOG
+
+// Replayed asks the server for its state. It returns an error if the server cannot replay the
+// binlog.
+func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
+	v, err := c.row(ctx, "SELECT VERSION() AS version, @@GLOBAL.gtid_mode AS gtid_mode, "+
+		"@@GLOBAL.gtid_executed AS executed, @@GLOBAL.performance_schema AS performance")
+	if err != nil {
+		return st, fmt.Errorf("ask the server for its state (MySQL 8.0.27 or later is required): %w", err)
+	}
+	missing, err := c.missingGrants(ctx, ReplayGrants)
+	switch {
+	case err != nil:
+		return st, err
+	case v["gtid_mode"] != "ON":
+		return st, fmt.Errorf("its gtid_mode is %s, so nobody knows which transactions its data contain: set "+
+			"gtid_mode=ON and enforce_gtid_consistency=ON in its configuration, and restore the backup again",
+			v["gtid_mode"])
+	case v["performance"] != "1":
+		return st, errors.New("its performance_schema is OFF; kingbus needs it")
+	case len(missing) > 0:
+		return st, fmt.Errorf("the account lacks %s: GRANT %s ON *.* TO it", strings.Join(missing, ", "), ReplayGrants)
+	}
+	st.Version = v["version"]
+	if st.Executed, err = gtid.ParseSet(v["executed"]); err != nil {
+		return st, err
+	}
+	replica, others, err := c.channels(ctx)
+	switch {
+	case err != nil:
+		return st, err
+	case len(others) > 0:
+		return st, fmt.Errorf("%w %s", ErrChannel, literal(others[0]))
+	case replica == nil:
+		return st, nil
+	}
+	st.From, st.Source = replica["Source_User"], net.JoinHostPort(replica["Source_Host"], replica["Source_Port"])
+	st.filters = filtersOf(replica)
+	st.Running = replica["Replica_SQL_Running"] == "Yes"
+	st.Receives = replica["Replica_IO_Running"] != "No"
+	if replica["Replica_IO_Running"] != "Yes" {
+		st.Waits = replica["Last_IO_Error"]
+	}
+	if replica["Last_SQL_Errno"] != "0" {
+		st.Failed = c.applierError(ctx, replica["Last_SQL_Error"])
+	} else if replica["Last_IO_Errno"] == erSourceFatal {
+		st.Running, st.Failed = false, st.Waits
+	}
+	return st, nil
+}
+
+// applierError returns the error of the thread that could not apply a transaction. said is the text
+// of SHOW REPLICA STATUS, which only names the transaction. Not every account may read the table.
+func (c Conn) applierError(ctx context.Context, said string) string {
+	v, err := c.row(ctx, "SELECT last_error_message AS text "+
+		"FROM performance_schema.replication_applier_status_by_worker "+
+		"WHERE channel_name = '' AND last_error_number <> 0 ORDER BY last_error_timestamp LIMIT 1")
+	if err == nil && v["text"] != "" {
+		return v["text"]
+	}
+	return said
+}
+
+// replaying returns the variables with the values that a server needs while it replays the binlog,
+// in the order in which they are set. Nobody else may write, and no scheduled event may run. No
+// commit may wait for semi-sync replicas, and no commit at the source may wait for this server. A
+// server skips events with its own server_id, so it gets one that no other server has. It applies
+// transactions in parallel, with at least MySQL's default number of workers.
+func replaying(serverID uint32) [][2]string {
+	return [][2]string{
+		{"rpl_semi_sync_source_enabled", "OFF"}, {"rpl_semi_sync_master_enabled", "OFF"},
+		{"rpl_semi_sync_replica_enabled", "OFF"}, {"rpl_semi_sync_slave_enabled", "OFF"},
+		{"event_scheduler", "OFF"}, {"read_only", "ON"}, {"super_read_only", "ON"},
+		{"server_id", fmt.Sprint(serverID)}, {workersVariable, strconv.Itoa(replayWorkers)},
+	}
+}
+
+const (
+	workersVariable = "replica_parallel_workers"
+	replayWorkers   = 4
+)
+
+// Unready returns the variables that the server must change before it replays the binlog, with
+// their present values, and those values that SET PERSIST has stored.
+func (c Conn) Unready(ctx context.Context, serverID uint32) (now, persisted map[string]string, err error) {
+	var names []string
+	want := map[string]string{}
+	for _, v := range replaying(serverID) {
+		names, want[v[0]] = append(names, literal(v[0])), v[1]
+	}
+	in := " WHERE variable_name IN (" + strings.Join(names, ", ") + ")"
+	rows, err := c.rows(ctx, 2, "SHOW GLOBAL VARIABLES"+in)
+	if err != nil {
+		return nil, nil, err
+	}
+	now, persisted = map[string]string{}, map[string]string{}
+	for _, row := range rows {
+		name, value := strings.ToLower(string(row[0])), string(row[1])
+		if workers, _ := strconv.Atoi(value); name == workersVariable && workers > replayWorkers {
+			continue
+		}
+		if value != want[name] && value != "DISABLED" { // the event scheduler cannot be turned on then
+			now[name] = value
+		}
+	}
+	rows, err = c.rows(ctx, 2, "SELECT variable_name, variable_value FROM performance_schema.persisted_variables"+in)
+	for _, row := range rows {
+		persisted[strings.ToLower(string(row[0]))] = string(row[1])
+	}
+	return now, persisted, err
+}
+
+// Ready sets the variables in now, also for the next start of the server.
+func (c Conn) Ready(ctx context.Context, serverID uint32, now map[string]string) error {
+	for _, v := range replaying(serverID) {
+		if _, other := now[v[0]]; !other {
+			continue
+		}
+		if err := c.exec(ctx, "SET PERSIST "+v[0]+" = "+v[1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ErrFiltered is returned for a server with replication filters.
+var ErrFiltered = errors.New("it would leave out transactions, because it has a replication filter")
+
+// Replay makes the server a replica of kingbus, from the transactions on that it has.
+func (c Conn) Replay(ctx context.Context, from Replication) error {
+	if err := c.Leave(ctx); err != nil {
+		return err
+	}
+	if err := c.exec(ctx, followStatements(from)...); err != nil {
+		return err
+	}
+	replica, _, err := c.channels(ctx)
+	if err != nil {
+		return err
+	}
+	if filters := filtersOf(replica); len(filters) > 0 {
+		return fmt.Errorf("%w: %s", ErrFiltered, filters[0])
+	}
+	return c.exec(ctx, "START REPLICA")
+}
+
+// Resume continues an interrupted replay.
+func (c Conn) Resume(ctx context.Context) error { return c.exec(ctx, "START REPLICA") }
+
+// Pause interrupts a replay.
+func (c Conn) Pause(ctx context.Context) error { return c.exec(ctx, "STOP REPLICA") }
+
+// Leave ends replication for good.
+func (c Conn) Leave(ctx context.Context) error {
+	return c.exec(ctx, "STOP REPLICA", "DO asynchronous_connection_failover_reset()", "RESET REPLICA ALL")
+}
+
+// Return gives the server the values back that Unready has returned. Without events, the event
+// scheduler stays off until the next start, because its events would change the data.
+func (c Conn) Return(ctx context.Context, was, persisted map[string]string, events bool) error {
+	all := replaying(0)
+	slices.Reverse(all)
+	for _, v := range all {
+		value, changed := was[v[0]]
+		if !changed {
+			continue
+		}
+		statements := []string{"RESET PERSIST IF EXISTS " + v[0]}
+		if stored, there := persisted[v[0]]; there {
+			statements = []string{"SET PERSIST_ONLY " + v[0] + " = " + stored}
+		}
+		if v[0] != "event_scheduler" || events {
+			statements = append(statements, "SET GLOBAL "+v[0]+" = "+value)
+		}
+		if err := c.exec(ctx, statements...); err != nil && !wire.IsCode(err, wire.ErUnknownSystemVariable) {
+			return err
+		}
+	}
+	return nil
+}
+
+// SeenAs returns the host of this node as the server sees it.
+func (c Conn) SeenAs(ctx context.Context) (string, error) {
+	v, err := c.row(ctx, "SELECT host FROM performance_schema.processlist WHERE id = CONNECTION_ID()")
+	if err != nil {
+		return "", err
+	}
+	host, _, err := net.SplitHostPort(v["host"])
+	return host, err
+}

@@ -1,0 +1,137 @@
+package mysqlctl
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Promote turns a replica into the source. With semi-sync, it confirms no commit until kingbus
+// follows it. kingbus is its only semi-sync replica, so the commits must not wait for more. They wait
+// before other clients see them, because these clients would rely on a commit that may be lost. The
+// caller must still have the right to promote it when allowed is called.
+func (c Conn) Promote(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
+	if c.MariaDB() {
+		return c.mariaPromote(ctx, semiSync, allowed)
+	}
+	if err := c.exec(ctx, "STOP REPLICA"); err != nil {
+		return err
+	}
+	if semiSync {
+		_, name, err := c.semiSync(ctx)
+		if err == nil {
+			replica := map[string]string{"source": "replica", "master": "slave"}[name]
+			variable := "PERSIST rpl_semi_sync_" + name
+			err = c.exec(ctx, "SET "+strings.Join([]string{ // one statement, because each writes a file
+				variable + "_timeout = 4294967295",
+				variable + "_wait_no_" + replica + " = ON",
+				variable + "_wait_for_" + replica + "_count = 1",
+				variable + "_wait_point = AFTER_SYNC",
+				variable + "_enabled = ON",
+			}, ", "))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	// Another leader may have made it writable already, so the present value does not change here.
+	err := c.exec(ctx, "DO asynchronous_connection_failover_reset()", "RESET REPLICA ALL", startReadOnly)
+	if err != nil {
+		return err
+	}
+	return c.Open(ctx, semiSync, allowed)
+}
+
+// silentAfter is how long a replica waits for a sign of life from a node before it connects again, in
+// seconds. MySQL's default of 60 s is too long, because commits may wait for the replica.
+const silentAfter = 5
+
+// demote makes a read-only server a replica of kingbus. As soon as the node with the highest weight
+// answers, MySQL moves to it. If that node fails later, MySQL tries the next one. But if the server had
+// begun with it, MySQL would first try the same node again, for 5 s. So the server begins with the node
+// that gets the lowest weight, unless it must stay there.
+func (c Conn) demote(ctx context.Context, from Replication) error {
+	if err := c.semiSyncOff(ctx, ""); err != nil {
+		return err
+	}
+	if c.MariaDB() {
+		return c.mariaDemote(ctx, from)
+	}
+	statements := append([]string{
+		"STOP REPLICA", "DO asynchronous_connection_failover_reset()",
+		fmt.Sprintf("SET PERSIST replica_net_timeout = CAST(LEAST(@@GLOBAL.replica_net_timeout, %d) AS UNSIGNED)",
+			silentAfter),
+	}, followStatements(from)...)
+	return c.exec(ctx, append(statements, "START REPLICA")...)
+}
+
+// followStatements returns the statements that tell a server how it can replicate from kingbus.
+func followStatements(from Replication) []string {
+	first := from.Nodes[0]
+	statements := []string{fmt.Sprintf(
+		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = %s, SOURCE_PORT = %d, SOURCE_USER = %s, SOURCE_PASSWORD = %s, "+
+			"SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1, "+
+			"SOURCE_CONNECTION_AUTO_FAILOVER = 1", literal(first.Host), first.Port, literal(from.User),
+		literal(from.Password))}
+	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
+	for i, n := range from.Nodes {
+		weight := max(1, 100-i)
+		if i == 0 && !from.stay {
+			weight = 1
+		}
+		statements = append(statements, fmt.Sprintf(add, literal(n.Host), n.Port, weight))
+	}
+	return statements
+}
+
+// Replication describes how a MySQL server can replicate from kingbus.
+type Replication struct {
+	// Nodes are the addresses of kingbus's nodes, at least one. The server connects to the first one, and
+	// fails over between them in this order.
+	Nodes []Node
+	// Here is the address of this node.
+	Here           Node
+	User, Password string
+	// stay reports whether the server stays with the first node while that answers. Otherwise, it moves to
+	// the second one.
+	stay bool
+}
+
+// Nearest returns the same for a server that stays with this node.
+func (r Replication) Nearest() Replication {
+	others := slices.DeleteFunc(slices.Clone(r.Nodes), func(n Node) bool { return n == r.Here })
+	r.Nodes, r.stay = append([]Node{r.Here}, others...), true
+	return r
+}
+
+// Node is the address of a kingbus node for replicas.
+type Node struct {
+	Host string `json:"host"`
+	Port uint16 `json:"port"`
+}
+
+// Attach makes the server a replica of kingbus. how creates an account for it, which takes time. So
+// Attach calls allowed after that, and once more when the server is read-only: the network may
+// delay the statement for that.
+func (c Conn) Attach(
+	ctx context.Context,
+	name string,
+	allowed func(context.Context) error,
+	how func(context.Context, string) (Replication, error),
+) error {
+	from, err := how(ctx, name)
+	if err == nil {
+		err = allowed(ctx)
+	}
+	if err == nil {
+		err = c.exec(ctx, c.closeServer())
+	}
+	if err == nil {
+		err = allowed(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return c.demote(ctx, from)
+}
