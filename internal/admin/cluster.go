@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 )
 
@@ -192,7 +192,7 @@ func (s *Server) answered(
 			s.fail(w, err)
 			return
 		}
-		ctx, cancel := context.WithTimeout(agreed.WithCatchUp(r.Context(), s.cfg.CatchUp), changeTime)
+		ctx, cancel := context.WithTimeout(meta.WithCatchUp(r.Context(), s.cfg.CatchUp), changeTime)
 		defer cancel()
 		answer, what, err := do(ctx, r, b)
 		if err != nil {

@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"strings"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/server"
@@ -139,7 +139,7 @@ func known() []failure {
 	return []failure{
 		{CodeUnavailable, ErrArchiveAway, "check the store of the archive, and the network to it"},
 		{CodeNoLeader, cluster.ErrNoLeader, ""},
-		{CodeUncertain, agreed.ErrUncertain, ""},
+		{CodeUncertain, meta.ErrUncertain, ""},
 		{CodeUncertain, cluster.ErrDeposed, ""},
 		{CodeUncertain, context.DeadlineExceeded, ""},
 		{CodeUncertain, context.Canceled, ""},
@@ -148,10 +148,10 @@ func known() []failure {
 		{CodeConflict, account.ErrOwn, "change it in the settings of the node, or choose another name"},
 		{
 			CodeConflict,
-			agreed.ErrOldFormat,
+			meta.ErrOldFormat,
 			"upgrade the node, start it, or remove it (`kingbus node list` shows which nodes are up)",
 		},
-		{CodeConflict, agreed.ErrChanged, "check the current settings, and try again"},
+		{CodeConflict, meta.ErrChanged, "check the current settings, and try again"},
 		{CodeConflict, cluster.ErrNameTaken, "choose another name, or remove that node first"},
 		{
 			CodeConflict,

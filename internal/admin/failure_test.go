@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
@@ -29,7 +29,7 @@ func TestFailureOf(t *testing.T) {
 			&failure{code: CodeUncertain, err: cluster.ErrNoMember}, 503, CodeUncertain, "was applied",
 		}, // the outer error counts, not the wrapped one
 		{fmt.Errorf("n4: %w", cluster.ErrNoLeader), 503, CodeNoLeader, "kingbus node list"},
-		{errors.Join(agreed.ErrUncertain, cluster.ErrClosed), 503, CodeUncertain, "was applied"},
+		{errors.Join(meta.ErrUncertain, cluster.ErrClosed), 503, CodeUncertain, "was applied"},
 		{cluster.ErrDropped, 503, CodeUnavailable, "try again"},
 		{cluster.ErrDeposed, 503, CodeUncertain, ""},
 		{context.DeadlineExceeded, 503, CodeUncertain, ""},

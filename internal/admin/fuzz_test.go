@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
@@ -37,7 +37,7 @@ type changes struct{ atomic.Int64 }
 
 func (c *changes) add() error {
 	c.Add(1)
-	return agreed.ErrUncertain
+	return meta.ErrUncertain
 }
 
 // changedGroup, changedUsers and the other types are the parts of the node.
@@ -105,9 +105,9 @@ func (c changedBinlog) PlanPurge(string, stream.When) (stream.PurgePlan, error) 
 }
 func (c changedBinlog) Remove(context.Context, stream.PurgePlan) error { return c.add() }
 
-func (c changedKeeper) Settings() agreed.Settings { return agreed.Settings{} }
-func (c changedKeeper) AwaitSettings(context.Context, uint64) (agreed.Settings, error) {
-	return agreed.Settings{}, nil
+func (c changedKeeper) Settings() meta.Settings { return meta.Settings{} }
+func (c changedKeeper) AwaitSettings(context.Context, uint64) (meta.Settings, error) {
+	return meta.Settings{}, nil
 }
 func (c changedKeeper) ChangeSettings(context.Context, uint64, map[string]json.RawMessage) error {
 	return c.add()

@@ -6,19 +6,19 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/settings/follow"
 )
 
 // keeper stores the settings of the cluster in memory.
-type keeper struct{ now agreed.Settings }
+type keeper struct{ now meta.Settings }
 
-func (k *keeper) Settings() agreed.Settings { return k.now }
+func (k *keeper) Settings() meta.Settings { return k.now }
 
-func (k *keeper) AwaitSettings(context.Context, uint64) (agreed.Settings, error) { return k.now, nil }
+func (k *keeper) AwaitSettings(context.Context, uint64) (meta.Settings, error) { return k.now, nil }
 
 func (k *keeper) ChangeSettings(_ context.Context, _ uint64, values map[string]json.RawMessage) error {
-	k.now = agreed.Settings{Revision: k.now.Revision + 1, Values: values}
+	k.now = meta.Settings{Revision: k.now.Revision + 1, Values: values}
 	return nil
 }
 

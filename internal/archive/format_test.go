@@ -17,7 +17,7 @@ import (
 
 	"filippo.io/age"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/test/kit/seed"
 )
 
@@ -86,7 +86,7 @@ var (
 		ServerUUID: "0b7a4b3c-5d44-4c56-9f0e-1a2b3c4d5e6f",
 		Began:      ended,
 	}
-	goldenSettings = agreed.Settings{
+	goldenSettings = meta.Settings{
 		Revision: 311, Values: map[string]json.RawMessage{"slot/a": json.RawMessage(`{"b":1}`)},
 	}
 )
@@ -174,7 +174,7 @@ func TestSettings(t *testing.T) {
 	).PutSettings(
 		t.Context(),
 		writer,
-		agreed.Settings{},
+		meta.Settings{},
 	); !errors.Is(err, ErrNoRecipient) ||
 		len(m.objects) > 0 {
 		t.Errorf("settings without a recipient: %v", err)
@@ -184,7 +184,7 @@ func TestSettings(t *testing.T) {
 		t.Errorf("no settings: %v", err)
 	}
 	for _, revision := range []uint64{9, 10, 100} {
-		s := agreed.Settings{
+		s := meta.Settings{
 			Revision: revision,
 			Values:   map[string]json.RawMessage{"account/root": json.RawMessage(`{"password":"secret"}`)},
 		}

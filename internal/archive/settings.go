@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/meta"
 )
 
 // ErrNoRecipient is returned by PutSettings if there is nobody to encrypt for.
@@ -51,7 +51,7 @@ func parseSettingsObject(o store.Object) (settingsObject, bool) {
 }
 
 // PutSettings stores the settings of the cluster, encrypted, and removes older ones.
-func (a *Archive) PutSettings(ctx context.Context, w Writer, s agreed.Settings) error {
+func (a *Archive) PutSettings(ctx context.Context, w Writer, s meta.Settings) error {
 	if len(a.Recipients) == 0 {
 		return ErrNoRecipient
 	}
@@ -97,10 +97,10 @@ func (a *Archive) settingsObjects(ctx context.Context) ([]settingsObject, error)
 }
 
 // Settings returns the newest settings in the archive. Errors: ErrNoSettings, ErrNoIdentity.
-func (a *Archive) Settings(ctx context.Context) (agreed.Settings, error) {
+func (a *Archive) Settings(ctx context.Context) (meta.Settings, error) {
 	all, err := a.settingsObjects(ctx)
 	if err != nil {
-		return agreed.Settings{}, err
+		return meta.Settings{}, err
 	}
 	var newest settingsObject
 	for _, o := range all {
@@ -109,27 +109,27 @@ func (a *Archive) Settings(ctx context.Context) (agreed.Settings, error) {
 		}
 	}
 	if newest.name == "" {
-		return agreed.Settings{}, ErrNoSettings
+		return meta.Settings{}, ErrNoSettings
 	}
 	if len(a.Identities) == 0 {
-		return agreed.Settings{}, fmt.Errorf("%s: %w", newest.name, explainKey(&age.NoIdentityMatchError{}))
+		return meta.Settings{}, fmt.Errorf("%s: %w", newest.name, explainKey(&age.NoIdentityMatchError{}))
 	}
 	body, err := a.get(ctx, newest.name, 0, -1)
 	if err != nil {
-		return agreed.Settings{}, err
+		return meta.Settings{}, err
 	}
 	defer func() { _ = body.Close() }() // only read
 	plain, err := age.Decrypt(body, a.Identities...)
 	if err != nil {
-		return agreed.Settings{}, fmt.Errorf("read %s: %w", newest.name, explainKey(err))
+		return meta.Settings{}, fmt.Errorf("read %s: %w", newest.name, explainKey(err))
 	}
 	text, err := io.ReadAll(io.LimitReader(plain, maxSettings+1))
 	if err != nil {
-		return agreed.Settings{}, damaged(newest.name, err)
+		return meta.Settings{}, damaged(newest.name, err)
 	}
 	var s savedSettings
 	if err := decode(newest.name, text, maxSettings, &s); err != nil {
-		return agreed.Settings{}, err
+		return meta.Settings{}, err
 	}
-	return agreed.Settings{Revision: s.Revision, Values: s.Values}, nil
+	return meta.Settings{Revision: s.Revision, Values: s.Values}, nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/meter"
 )
 
@@ -16,8 +16,8 @@ import (
 // Clients are reported only while a page is open somewhere.
 type consoles struct {
 	n      *Node
-	looked atomic.Int64          // when this node was last asked for the reports, in Unix time
-	looks  agreed.Section[*bool] // true while a page is open there
+	looked atomic.Int64        // when this node was last asked for the reports, in Unix time
+	looks  meta.Section[*bool] // true while a page is open there
 	ration ration
 
 	mu     sync.Mutex
@@ -34,7 +34,7 @@ const (
 
 func newConsoles(n *Node) *consoles {
 	c := &consoles{
-		n: n, looks: agreed.NewSection[*bool](&n.reports, "console"),
+		n: n, looks: meta.NewSection[*bool](&n.reports, "console"),
 		others: map[string]admin.NodeReport{}, heard: map[string]time.Time{},
 	}
 	c.looks.Report(func() *bool {
@@ -43,7 +43,7 @@ func newConsoles(n *Node) *consoles {
 		}
 		return new(true)
 	})
-	clients := agreed.NewSection[*admin.NodeReport](&n.reports, "clients")
+	clients := meta.NewSection[*admin.NodeReport](&n.reports, "clients")
 	clients.Report(c.own)
 	clients.Watch(func(node string, r *admin.NodeReport) {
 		if r != nil {
@@ -52,7 +52,7 @@ func newConsoles(n *Node) *consoles {
 			c.others[node], c.heard[node] = *r, time.Now()
 		}
 	})
-	commits := agreed.NewSection[[]meter.Second](&n.reports, "commits")
+	commits := meta.NewSection[[]meter.Second](&n.reports, "commits")
 	commits.Report(n.meter.Seconds)
 	commits.Watch(func(_ string, seconds []meter.Second) {
 		for _, s := range seconds {

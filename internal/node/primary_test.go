@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
@@ -29,7 +29,7 @@ func testPrimaryAfterAbsence(t *testing.T) {
 	for i := range 3 {
 		members = append(members, cluster.Member{Name: fmt.Sprint("n", i+1), Address: fmt.Sprint("127.0.0.1:", i+1)})
 	}
-	open := func(m cluster.Member, apply func(agreed.Settings)) *stream.Stream {
+	open := func(m cluster.Member, apply func(meta.Settings)) *stream.Stream {
 		l, err := network.Listen(m.Address)
 		if err != nil {
 			t.Fatal(err)
@@ -48,7 +48,7 @@ func testPrimaryAfterAbsence(t *testing.T) {
 	}
 	n1, n2, n3 := open(members[0], nil), open(members[1], nil), open(members[2], nil)
 	change := func(value string) {
-		err := agreed.Decide(t.Context(), n1, func(agreed.Settings) (map[string]json.RawMessage, error) {
+		err := meta.Decide(t.Context(), n1, func(meta.Settings) (map[string]json.RawMessage, error) {
 			return map[string]json.RawMessage{"x": json.RawMessage(value)}, nil
 		})
 		if err != nil {
@@ -69,7 +69,7 @@ func testPrimaryAfterAbsence(t *testing.T) {
 	applying, applied := make(chan struct{}), make(chan struct{})
 	n := &Node{}
 	n.following.Store(&following{})
-	n.stream = open(members[2], func(s agreed.Settings) {
+	n.stream = open(members[2], func(s meta.Settings) {
 		if string(s.Values["x"]) == "2" {
 			close(applying)
 			<-applied

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysqlctl"
@@ -31,7 +31,7 @@ func TestReportsOfEarlierReleases(t *testing.T) {
 		if err := json.Unmarshal(b, &recorded); err != nil {
 			t.Fatal(err)
 		}
-		var in, out agreed.Reports
+		var in, out meta.Reports
 		if err := in.Receive("n2", recorded.Told); err != nil {
 			t.Fatal(err)
 		}
@@ -56,9 +56,9 @@ func TestReportsOfEarlierReleases(t *testing.T) {
 }
 
 // relay reports what another node has reported.
-func relay[T any](in, out *agreed.Reports, name string) {
-	agreed.NewSection[T](out, name).Report(func() T {
-		value, _ := agreed.NewSection[T](in, name).Of("n2")
+func relay[T any](in, out *meta.Reports, name string) {
+	meta.NewSection[T](out, name).Report(func() T {
+		value, _ := meta.NewSection[T](in, name).Of("n2")
 		return value
 	})
 }

@@ -1,12 +1,12 @@
 package node
 
 import (
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/settings/variable"
 )
 
 // applySettings applies the variables of the cluster whenever they change.
-func (n *Node) applySettings(s agreed.Settings) {
+func (n *Node) applySettings(s meta.Settings) {
 	v, err := variable.Effective(n.cfg.Variables, s)
 	if err != nil {
 		n.log.Error("this node cannot read a variable of the cluster", "error", err, "next_step", sameVersion)

@@ -18,9 +18,9 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/source"
@@ -53,7 +53,7 @@ type Archived struct {
 	Written  time.Time
 	Executed gtid.Set
 	// Settings are those of the cluster. They are missing if NoSettings says why.
-	Settings   agreed.Settings
+	Settings   meta.Settings
 	NoSettings error
 	// Damaged has the files whose descriptions are damaged. Only the newest are among the Files.
 	Damaged []archive.Damage

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -20,7 +20,7 @@ type Globals interface {
 	// SetGlobal sets checked values. It sets all of them or none, and ignores unknown names.
 	SetGlobal(ctx context.Context, values []sql.GlobalValue) error
 	// Reset resets one variable to its default value, or all variables if name is "". For a
-	// variable that was not set, the error is an agreed.Already.
+	// variable that was not set, the error is an meta.Already.
 	Reset(ctx context.Context, name string) error
 }
 
@@ -83,7 +83,7 @@ func (c *session) resetPersist(ctx context.Context, st *sql.ResetPersist) error 
 	ctx, cancel := c.beginChange(ctx)
 	defer cancel()
 	err := c.server.cfg.Globals.Reset(ctx, name)
-	switch notSet := errors.As(err, new(agreed.Already)); {
+	switch notSet := errors.As(err, new(meta.Already)); {
 	case err == nil:
 		c.log.Info("variables reset to the settings of each node", "variable", name)
 	case notSet && st.Tolerant:

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
@@ -21,7 +21,7 @@ import (
 // heldKeeper delays changes of settings. Each change reports that it has arrived, and waits until
 // it may continue.
 type heldKeeper struct {
-	agreed.Keeper
+	meta.Keeper
 	come, let chan struct{}
 	hold      atomic.Bool
 }

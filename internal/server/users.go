@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -81,7 +81,7 @@ func (c *session) change(
 
 // beginChange returns the context for a change of the settings of the cluster.
 func (c *session) beginChange(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(agreed.WithCatchUp(ctx, c.server.cfg.Stream.CatchUp), changeTimeout)
+	return context.WithTimeout(meta.WithCatchUp(ctx, c.server.cfg.Stream.CatchUp), changeTimeout)
 }
 
 // changed returns the error that the client gets for a change that failed.
@@ -90,7 +90,7 @@ func (c *session) changed(err error) error {
 	switch {
 	case err == nil, errors.As(err, &w):
 		return err
-	case errors.Is(err, agreed.ErrUncertain),
+	case errors.Is(err, meta.ErrUncertain),
 		errors.Is(err, context.DeadlineExceeded),
 		errors.Is(err, context.Canceled):
 		c.log.Warn("the cluster could not carry out a statement", "error", err)

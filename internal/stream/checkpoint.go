@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -136,7 +136,7 @@ func decodeState(b []byte) (*state, error) {
 		deleted:      in.Deleted,
 	}
 	if in.Settings != nil {
-		s.settings = agreed.Settings{Revision: in.Settings.Revision, Values: in.Settings.Values}
+		s.settings = meta.Settings{Revision: in.Settings.Revision, Values: in.Settings.Values}
 		s.change = in.Settings.Change
 	}
 	var err error

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/vfs"
@@ -92,7 +92,7 @@ func (w *Walker) Entry(index uint64, payload []byte) (Description, error) {
 			Text: fmt.Sprintf("server id %d, server uuid %s", c.Identity.ServerID, c.Identity.ServerUUID),
 		}, err
 	case kindSettings:
-		var c agreed.Change
+		var c meta.Change
 		_, err := parseCommand(payload, &c)
 		return Description{
 			Kind: "settings",

@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/peer"
@@ -448,7 +448,7 @@ func FuzzStateApply(f *testing.F) {
 	link, _ := encodeCommand(kindLink, 1, linkCommand{Source: Source{UUID: testUUID.String()}})
 	purge, _ := encodeCommand(kindPurge, 1, purgeCommand{Before: "binlog.000001"})
 	settings, _ := encodeCommand(kindSettings, 1,
-		agreed.Change{Number: 7, Values: map[string]json.RawMessage{"k": json.RawMessage(`{"a":1}`)}})
+		meta.Change{Number: 7, Values: map[string]json.RawMessage{"k": json.RawMessage(`{"a":1}`)}})
 	events := eventsAt(2, 4, begin)
 	summarized := slices.Clone(events)
 	eventsHeader{version: summaryVersion, file: 1, epoch: 2, pos: 4, sourceEnd: uint64(4 + len(begin))}.put(summarized)

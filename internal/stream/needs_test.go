@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
@@ -328,7 +328,7 @@ func testRetentionForArchive(t *testing.T) {
 	disk, lacks := memfs.New(2), atomic.Pointer[string]{}
 	lacks.Store(new("binlog.000002"))
 	r, limit := limitedRig(t, func(c *Config) {
-		c.FS, c.Unarchived = disk, func(agreed.Settings) string { return *lacks.Load() }
+		c.FS, c.Unarchived = disk, func(meta.Settings) string { return *lacks.Load() }
 	})
 	files := r.s.Status().Files
 	limit(Retention{Bytes: 1, Unarchived: 1 << 20})
@@ -368,7 +368,7 @@ func TestRetentionAfterLoss(t *testing.T) { bubble.Test(t, testRetentionAfterLos
 
 func testRetentionAfterLoss(t *testing.T) {
 	r, limit := limitedRig(t, func(c *Config) {
-		c.Unarchived = func(agreed.Settings) string { return "binlog.000001" }
+		c.Unarchived = func(meta.Settings) string { return "binlog.000001" }
 	})
 	if err := r.s.Purge(t.Context(), "binlog.000002"); err != nil {
 		t.Fatal(err)

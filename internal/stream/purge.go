@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 // PurgePlan is what PURGE BINARY LOGS removes.
@@ -72,11 +72,11 @@ func (s *Stream) needed() string {
 }
 
 // Remove carries out a plan, on all nodes. If a slot has been created since that needs a file of the
-// plan, nothing is removed, and the error is agreed.ErrChanged.
+// plan, nothing is removed, and the error is meta.ErrChanged.
 func (s *Stream) Remove(ctx context.Context, plan PurgePlan) error {
 	for {
 		err := s.purgeFiles(ctx, purgeCommand{Before: plan.Keep, Settings: &plan.settings})
-		if !errors.Is(err, agreed.ErrChanged) {
+		if !errors.Is(err, meta.ErrChanged) {
 			return err
 		}
 		// This node is behind, or the settings have changed.

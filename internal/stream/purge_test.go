@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 func TestPlanPurge(t *testing.T) {
@@ -84,7 +84,7 @@ func TestRemoveAfterNewSlot(t *testing.T) {
 				tc.refused, tc.left = false, tc.old
 			}
 			err = r.s.Remove(t.Context(), plan)
-			if errors.Is(err, agreed.ErrChanged) != tc.refused || err != nil && !tc.refused {
+			if errors.Is(err, meta.ErrChanged) != tc.refused || err != nil && !tc.refused {
 				t.Errorf("format %d, %s = %s: %v", format, tc.key, tc.value, err)
 			}
 			if got := r.s.Status().Files[0].Name; got != tc.left {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/formats"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/formattest"
@@ -31,10 +31,10 @@ func testSettingsDuringUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	values := map[string]json.RawMessage{"switch": json.RawMessage(`{"to":"b","older":true}`)}
-	if err := s.ChangeSettings(t.Context(), 0, values); !errors.Is(err, agreed.ErrOldFormat) {
+	if err := s.ChangeSettings(t.Context(), 0, values); !errors.Is(err, meta.ErrOldFormat) {
 		t.Fatalf("an operator's change: %v", err)
 	}
-	if err := s.ChangeSettings(agreed.Automatic(t.Context()), 0, values); err != nil {
+	if err := s.ChangeSettings(meta.Automatic(t.Context()), 0, values); err != nil {
 		t.Fatalf("an automatic change: %v", err)
 	}
 	if got := string(s.Settings().Values["switch"]); got != `{"to":"b"}` {

@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -28,7 +28,7 @@ type RecoverPlan struct {
 	Unreadable []Gap
 	// Identity and Settings are those of the cluster. The recovery keeps them.
 	Identity Identity
-	Settings agreed.Settings
+	Settings meta.Settings
 }
 
 // Gap is a part of the log that stays, although it cannot be read. Nobody had read it since it was

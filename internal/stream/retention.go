@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 // Retention limits how much binlog is kept. Whole files are removed, oldest first. The current file
@@ -43,7 +43,7 @@ func (s *Stream) retain(ctx context.Context) error {
 	for {
 		if plan := s.expired(); plan.Keep != "" {
 			err := s.Remove(ctx, plan)
-			if errors.Is(err, agreed.ErrChanged) {
+			if errors.Is(err, meta.ErrChanged) {
 				continue
 			}
 			if err != nil {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
 )
@@ -20,7 +20,7 @@ func testKept(t *testing.T) {
 	}
 	var kept []string
 	var limits testLimits
-	r.cfg.Kept = func(agreed.Settings) []string { return kept }
+	r.cfg.Kept = func(meta.Settings) []string { return kept }
 	r.cfg.Retention = limits.retention
 	r.open()
 	r.start()

@@ -5,14 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 )
 
 // settingsFormat is the cluster format that introduced settings.
 const settingsFormat = 2
 
-func (s *state) applySettings(index uint64, c agreed.Change, e effect) effect {
+func (s *state) applySettings(index uint64, c meta.Change, e effect) effect {
 	if c.Number != 0 && c.Number == s.change {
 		e.changed = s.settings.Revision // a repeated request: its first answer was lost
 		return e
@@ -28,7 +28,7 @@ func (s *state) applySettings(index uint64, c agreed.Change, e effect) effect {
 }
 
 // Settings returns the cluster's settings, as of the last entry that this node has applied.
-func (s *Stream) Settings() agreed.Settings {
+func (s *Stream) Settings() meta.Settings {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.state.settings
@@ -36,7 +36,7 @@ func (s *Stream) Settings() agreed.Settings {
 
 // AwaitSettings waits until the settings have another revision than after, and returns them. The
 // error is that of ctx, or ErrClosed.
-func (s *Stream) AwaitSettings(ctx context.Context, after uint64) (agreed.Settings, error) {
+func (s *Stream) AwaitSettings(ctx context.Context, after uint64) (meta.Settings, error) {
 	for {
 		changed := s.settingsChanged.Wait()
 		s.mu.RLock()
@@ -58,15 +58,15 @@ func (s *Stream) AwaitSettings(ctx context.Context, after uint64) (agreed.Settin
 
 // ChangeSettings changes the settings of a revision, all or none. The value null removes a setting.
 // It works on any node, and returns when this node has applied the change. If the settings have
-// another revision, nothing changes and the error is agreed.ErrChanged. Values with fields that
-// the cluster's format lacks are treated as agreed.Fit says.
+// another revision, nothing changes and the error is meta.ErrChanged. Values with fields that
+// the cluster's format lacks are treated as meta.Fit says.
 func (s *Stream) ChangeSettings(ctx context.Context, revision uint64, values map[string]json.RawMessage) error {
 	values, err := s.fit(ctx, values)
 	if err != nil {
 		return fmt.Errorf("change the settings of the cluster: %w", err)
 	}
 	var done made
-	change := agreed.Change{Revision: revision, Number: randomNumber(), Values: values}
+	change := meta.Change{Revision: revision, Number: randomNumber(), Values: values}
 	if err := s.cfg.Requests.Change(ctx, requestSettings, change, &done); err != nil {
 		return fmt.Errorf("change the settings of the cluster: %w", err)
 	}
@@ -80,7 +80,7 @@ func (s *Stream) ChangeSettings(ctx context.Context, revision uint64, values map
 	return nil
 }
 
-// fit calls agreed.Fit with the cluster's format. This node checks, because the leader may be
+// fit calls meta.Fit with the cluster's format. This node checks, because the leader may be
 // older.
 func (s *Stream) fit(ctx context.Context, values map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 	s.mu.RLock()
@@ -89,7 +89,7 @@ func (s *Stream) fit(ctx context.Context, values map[string]json.RawMessage) (ma
 	if node == nil { // the stream has not started yet
 		return nil, cluster.ErrNoLeader
 	}
-	out, err := agreed.Fit(ctx, node.Status().Format, values)
+	out, err := meta.Fit(ctx, node.Status().Format, values)
 	if err == nil {
 		return out, nil
 	}
@@ -97,12 +97,12 @@ func (s *Stream) fit(ctx context.Context, values map[string]json.RawMessage) (ma
 	if err := node.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	return agreed.Fit(ctx, node.Status().Format, values)
+	return meta.Fit(ctx, node.Status().Format, values)
 }
 
 // The requests that the leader's stream answers.
 const (
-	requestSettings = "settings" // agreed.Change
+	requestSettings = "settings" // meta.Change
 	requestPurge    = "purge"    // purgeCommand
 )
 
@@ -114,14 +114,14 @@ type made struct {
 // answerRequests begins to answer requests of other nodes. They may be repeated. A change of the
 // settings has a number, and names a revision. A second purge changes nothing more.
 func (s *Stream) answerRequests() {
-	agreed.Handle(s.cfg.Requests, requestSettings, func(ctx context.Context, c agreed.Change) (done made, err error) {
+	meta.Handle(s.cfg.Requests, requestSettings, func(ctx context.Context, c meta.Change) (done made, err error) {
 		if s.node.Status().Format < settingsFormat {
-			return done, agreed.ErrOldFormat
+			return done, meta.ErrOldFormat
 		}
 		done.Index, err = s.command(ctx, kindSettings, c)
 		return done, err
 	})
-	agreed.Handle(s.cfg.Requests, requestPurge, func(ctx context.Context, c purgeCommand) (done made, err error) {
+	meta.Handle(s.cfg.Requests, requestPurge, func(ctx context.Context, c purgeCommand) (done made, err error) {
 		if s.node.Status().Format < clockFormat {
 			c.Settings = nil // older nodes do not know this field
 		}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/memfs"
@@ -32,7 +32,7 @@ func TestSettings(t *testing.T) {
 	s := &state{}
 	index := uint64(10)
 	for i, tc := range []struct {
-		command agreed.Change
+		command meta.Change
 		refused string
 		values  string // afterwards, as JSON
 	}{
@@ -101,7 +101,7 @@ func testChangeSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := one.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"k": value(1)})
-	if !errors.Is(err, agreed.ErrOldFormat) {
+	if !errors.Is(err, meta.ErrOldFormat) {
 		t.Fatalf("in a cluster of format 1: %v", err)
 	}
 	if err := one.Close(); err != nil {
@@ -173,7 +173,7 @@ func changeWithoutMajority(t *testing.T, left *Stream, others []*Stream, same fu
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	err := left.ChangeSettings(ctx, left.Settings().Revision, map[string]json.RawMessage{"sum": nil})
-	if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, agreed.ErrUncertain) || same(left) != nil {
+	if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, meta.ErrUncertain) || same(left) != nil {
 		t.Errorf("without a majority: %v", err)
 	}
 }
@@ -192,7 +192,7 @@ func countUp(t *testing.T, s *Stream, i, times int) {
 			if n++; string(s.Settings().Values[fmt.Sprint("of ", i)]) != fmt.Sprint(n) {
 				t.Errorf("node %d does not have its own change", i)
 			}
-		case errors.Is(err, agreed.ErrUncertain): // the leader changed
+		case errors.Is(err, meta.ErrUncertain): // the leader changed
 			if err := s.Cluster().CatchUp(t.Context()); err != nil {
 				t.Error(err)
 				return
@@ -200,7 +200,7 @@ func countUp(t *testing.T, s *Stream, i, times int) {
 			if string(s.Settings().Values[fmt.Sprint("of ", i)]) == fmt.Sprint(n+1) {
 				n++
 			}
-		case !errors.Is(err, agreed.ErrChanged):
+		case !errors.Is(err, meta.ErrChanged):
 			t.Errorf("node %d: %v", i, err)
 			return
 		default: // the node is behind, or another node was faster
@@ -241,7 +241,7 @@ func testSettingsBySnapshot(t *testing.T) {
 		FS:            memfs.New(3),
 		Dir:           "data",
 		Cluster:       cluster.Config{SegmentBytes: 1 << 20, Peering: hosts.peering(t, "n2")},
-		ApplySettings: func(s agreed.Settings) { told.Store(s.Revision) },
+		ApplySettings: func(s meta.Settings) { told.Store(s.Revision) },
 	}
 	two := openGolden(t, cfg)
 	awaited := make(chan uint64, 1)
@@ -260,6 +260,6 @@ func testSettingsBySnapshot(t *testing.T) {
 	}
 }
 
-func change(revision, number uint64, values map[string]json.RawMessage) agreed.Change {
-	return agreed.Change{Revision: revision, Number: number, Values: values}
+func change(revision, number uint64, values map[string]json.RawMessage) meta.Change {
+	return meta.Change{Revision: revision, Number: number, Values: values}
 }

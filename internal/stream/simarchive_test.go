@@ -14,9 +14,9 @@ import (
 
 	"filippo.io/age"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/meta"
 )
 
 // In some histories each node runs the uploader of the archive, with a store that has faults
@@ -34,7 +34,7 @@ import (
 // SimUpload has the functions of the package upload that the simulation uses. That package imports
 // this one, so simupload_test.go sets them.
 var SimUpload struct {
-	Unarchived func(agreed.Settings) string
+	Unarchived func(meta.Settings) string
 	Guard      func(store.Store, func(context.Context) error, *slog.Logger) store.Store
 	Run        func(ctx context.Context, on *Stream, node string, c archive.Config, log *slog.Logger)
 }

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 // SimSlots has the functions of the package slot that the simulation uses. That package imports this
 // one, so simslots_test.go sets them.
 var SimSlots struct {
-	Kept   func(agreed.Settings) []string
+	Kept   func(meta.Settings) []string
 	Create func(ctx context.Context, on *Stream, name, file string) error
 	Drop   func(ctx context.Context, on *Stream, name string) error
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/meta"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/stream"
 )
@@ -15,7 +15,7 @@ import (
 func init() {
 	store := func(s *stream.Stream) *slot.Store {
 		files := func() catalogue.Files { return catalogue.Files{Files: s.Status().Files} }
-		return slot.NewStore(s, &agreed.Reports{}, slot.NewReaders(nil), files, slog.New(slog.DiscardHandler))
+		return slot.NewStore(s, &meta.Reports{}, slot.NewReaders(nil), files, slog.New(slog.DiscardHandler))
 	}
 	stream.SimSlots.Kept = slot.Kept
 	stream.SimSlots.Create = func(ctx context.Context, on *stream.Stream, name, file string) error {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -52,7 +52,7 @@ type state struct {
 	transactions uint64
 	lastTime     uint32
 
-	settings agreed.Settings
+	settings meta.Settings
 	change   uint64 // random number of the last change of the settings
 }
 
@@ -188,7 +188,7 @@ func (s *state) apply(index uint64, payload []byte) (effect, error) {
 			e = s.applyPurge(c, e)
 		}
 	case kindSettings:
-		var c agreed.Change
+		var c meta.Change
 		if e.request, err = parseCommand(payload, &c); err == nil {
 			e = s.applySettings(index, c, e)
 		}
@@ -355,7 +355,7 @@ func (s *state) applyLink(index uint64, c linkCommand, e effect) effect {
 // applyPurge removes the oldest files. The current file always stays.
 func (s *state) applyPurge(c purgeCommand, e effect) effect {
 	if c.Settings != nil && *c.Settings != s.settings.Revision && !s.reindexing { // a reindex has no settings
-		e.err = agreed.ErrChanged
+		e.err = meta.ErrChanged
 		return e
 	}
 	n := slices.IndexFunc(s.files, func(f file) bool { return f.name == c.Before })

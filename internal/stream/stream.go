@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/hook"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/notify"
@@ -36,10 +36,10 @@ type Config struct {
 	Retention func() Retention
 	// Kept names files that must stay whatever Retention says, with all files after them. Names of
 	// files that do not exist have no effect. The result depends only on the settings. Optional.
-	Kept func(agreed.Settings) []string
+	Kept func(meta.Settings) []string
 	// Unarchived names the oldest file that the archive lacks. It stays with all later files, within the
 	// limits of Retention. The result depends only on the settings. Optional.
-	Unarchived func(agreed.Settings) string
+	Unarchived func(meta.Settings) string
 	// Cluster configures the Raft node, except for what the stream provides: see Open. Optional.
 	Cluster cluster.Config
 	// TailBytes is how much of the newest log stays in memory; 0 = 16 MiB.
@@ -56,11 +56,11 @@ type Config struct {
 	// ApplySettings receives the cluster's settings whenever they may have changed, from Open on.
 	// It is called after the entry that changed them, and before any later entry, on every
 	// node. It must not block. Optional.
-	ApplySettings func(agreed.Settings)
+	ApplySettings func(meta.Settings)
 	// Requests and Reports are those of the node. The stream connects them with the cluster.
 	// Optional.
-	Requests *agreed.Requests
-	Reports  *agreed.Reports
+	Requests *meta.Requests
+	Reports  *meta.Reports
 
 	// eventTypes replaces the table of that name in tests of clusters with several releases.
 	eventTypes []binlog.Types
@@ -131,7 +131,7 @@ func (s *Stream) Executed() gtid.Set {
 var (
 	// ErrNoFile is returned for a binlog file that the stream does not have and, judging by its
 	// name, never will.
-	ErrNoFile error = &agreed.Refusal{Code: "no-file", Text: "no such binlog file"}
+	ErrNoFile error = &meta.Refusal{Code: "no-file", Text: "no such binlog file"}
 	// ErrNotYet is returned for coordinates beyond the end of this node's binlog.
 	ErrNotYet = errors.New("these coordinates are beyond the end of the binlog that this node has")
 	// ErrEnd is returned by Reader.Next at the last boundary.
@@ -250,10 +250,10 @@ func New(cfg Config) *Stream {
 		cfg.Hooks = &hook.Set{}
 	}
 	if cfg.Requests == nil {
-		cfg.Requests = &agreed.Requests{}
+		cfg.Requests = &meta.Requests{}
 	}
 	if cfg.Reports == nil {
-		cfg.Reports = &agreed.Reports{}
+		cfg.Reports = &meta.Reports{}
 	}
 	s := &Stream{
 		cfg: cfg, log: cfg.Log, state: &state{types: cfg.typesOf(0)},

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/test/kit/memfs"
 )
 
@@ -31,7 +31,7 @@ func clockRig(t *testing.T, format uint16, future bool) (*rig, *testClock) {
 	r.cfg.FS, r.cfg.Now, r.cfg.Cluster.Peering.MaxFormat = memfs.New(2), clock.now, format
 	var limits testLimits
 	r.cfg.Retention = limits.retention
-	r.cfg.Kept = func(now agreed.Settings) []string { return []string{strings.Trim(string(now.Values["slot"]), `"`)} }
+	r.cfg.Kept = func(now meta.Settings) []string { return []string{strings.Trim(string(now.Values["slot"]), `"`)} }
 	r.open()
 	if _, err := r.s.Lead(t.Context()); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -24,12 +24,12 @@ const (
 )
 
 // eventsOf returns the events of the last source, like mysqlctl.Conn.Events.
-func eventsOf(now agreed.Settings) (out map[string]bool, err error) {
+func eventsOf(now meta.Settings) (out map[string]bool, err error) {
 	value := now.Values[eventsKey]
 	if len(value) == 0 {
 		return nil, nil // the leader has not asked for them yet
 	}
-	if err := agreed.Decode(value, &out); err != nil {
+	if err := meta.Decode(value, &out); err != nil {
 		return nil, fmt.Errorf("the events of the source in the settings of the cluster: %w", err)
 	}
 	return out, nil
@@ -46,7 +46,7 @@ func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
 	if !known {
 		return
 	}
-	settings := guarded{r.cfg.Stream, func(now agreed.Settings, _ map[string]json.RawMessage) error {
+	settings := guarded{r.cfg.Stream, func(now meta.Settings, _ map[string]json.RawMessage) error {
 		if now.Revision != revision {
 			return errChanged
 		}
@@ -65,15 +65,15 @@ func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
 }
 
 // rememberEvents stores which events of the source are enabled, if that has changed.
-func (r *Runner) rememberEvents(ctx context.Context, settings agreed.Keeper, source mysqlctl.Conn) error {
+func (r *Runner) rememberEvents(ctx context.Context, settings meta.Keeper, source mysqlctl.Conn) error {
 	found, err := source.Events(ctx)
 	if err != nil {
 		return err
 	}
-	return agreed.Decide(ctx, settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if known, err := eventsOf(now); err != nil || known != nil && maps.Equal(known, found) {
 			return nil, err
 		}
-		return map[string]json.RawMessage{eventsKey: agreed.Encode(found)}, nil
+		return map[string]json.RawMessage{eventsKey: meta.Encode(found)}, nil
 	})
 }

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
@@ -342,7 +342,7 @@ type fakeCluster struct {
 
 var errIdle = errors.New("no switch is under way")
 
-func (c *fakeCluster) AwaitSettings(ctx context.Context, _ uint64) (agreed.Settings, error) {
+func (c *fakeCluster) AwaitSettings(ctx context.Context, _ uint64) (meta.Settings, error) {
 	err := errIdle
 	if c.idle != nil {
 		err = c.idle(ctx)
@@ -367,12 +367,12 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	c.follow(servers[0].Server)
 	r := NewRunner(Config{
 		Stream: c, Log: slog.New(slog.DiscardHandler),
-		Follow: func(_ context.Context, _ agreed.Keeper, s mysqlctl.Server) error {
+		Follow: func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
 			c.follow(s)
 			return nil
 		},
-		Unfollow: func(context.Context, agreed.Keeper) error { return nil },
-		Refollow: func(context.Context, agreed.Keeper) error { return nil },
+		Unfollow: func(context.Context, meta.Keeper) error { return nil },
+		Refollow: func(context.Context, meta.Keeper) error { return nil },
 		Nodes:    func() []mysqlctl.Node { return []mysqlctl.Node{{Host: "127.0.0.1", Port: 1}} },
 		Attach: func(_ context.Context, name string) (mysqlctl.Replication, error) {
 			c.attached = append(c.attached, name)

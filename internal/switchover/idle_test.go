@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/bubble"
@@ -188,7 +188,7 @@ func TestRejoinAwaitsFence(t *testing.T) {
 			c, r := newCluster(t, one, two)
 			c.follow(two.Server)
 			one.executed = executed
-			pending := map[string]json.RawMessage{fencePrefix + "db1": agreed.Encode(true)}
+			pending := map[string]json.RawMessage{fencePrefix + "db1": meta.Encode(true)}
 			if err := c.ChangeSettings(t.Context(), c.Settings().Revision, pending); err != nil {
 				t.Fatal(err)
 			}

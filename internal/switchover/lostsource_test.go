@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
@@ -18,7 +18,7 @@ import (
 func TestReachEnds(t *testing.T) { bubble.Test(t, testReachEnds) }
 
 func testReachEnds(t *testing.T) {
-	reports := &agreed.Reports{}
+	reports := &meta.Reports{}
 	s, err := stream.Open(stream.Config{
 		FS: memfs.New(1), Dir: "data", Reports: reports,
 		Cluster: cluster.Config{Peering: cluster.Peering{Heartbeat: 10 * time.Millisecond}},

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
@@ -148,12 +148,12 @@ func (m *Manager) Start(ctx context.Context, want Switch, now time.Time) (Switch
 	return m.Store.Start(ctx, want, now)
 }
 
-// fits returns agreed.ErrOldFormat if some nodes could not read an operator's switch.
+// fits returns meta.ErrOldFormat if some nodes could not read an operator's switch.
 func (m *Manager) fits(ctx context.Context, want Switch) error {
 	if want.Automatic {
 		return nil
 	}
-	_, err := agreed.Fit(ctx, m.Status().Node.Format, map[string]json.RawMessage{switchKey: encodeSwitch(want)})
+	_, err := meta.Fit(ctx, m.Status().Node.Format, map[string]json.RawMessage{switchKey: encodeSwitch(want)})
 	return err
 }
 

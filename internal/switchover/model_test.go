@@ -18,7 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
@@ -75,7 +75,7 @@ type world struct {
 	rng       *rand.Rand
 	members   []*member
 	leader    *member
-	settings  agreed.Settings // the committed settings
+	settings  meta.Settings   // the committed settings
 	stored    gtid.Set        // transactions in the stream
 	source    mysqlctl.Server // the source that the stream followed last
 	machines  []*machine
@@ -98,14 +98,14 @@ type followed struct {
 
 const followKey = "follow"
 
-func followedIn(s agreed.Settings) followed {
+func followedIn(s meta.Settings) followed {
 	name := strings.Trim(string(s.Values[followKey]), `"`)
 	server, stopped := strings.CutSuffix(name, " stopped")
 	return followed{server, stopped}
 }
 
 func (f followed) value() json.RawMessage {
-	return agreed.Encode(f.Server + map[bool]string{true: " stopped"}[f.Stopped])
+	return meta.Encode(f.Server + map[bool]string{true: " stopped"}[f.Stopped])
 }
 
 // pause sleeps for a random time.
@@ -214,10 +214,10 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 		if maria {
 			m.UUID = fmt.Sprintf("server-id-%d", i+1)
 		}
-		w.machines, values[keyPrefix+name] = append(w.machines, m), agreed.Encode(m.Server)
+		w.machines, values[keyPrefix+name] = append(w.machines, m), meta.Encode(m.Server)
 		w.members = append(w.members, &member{w: w, name: fmt.Sprintf("n%d", i+1), ahead: w.skew()})
 	}
-	w.settings, w.source = agreed.Settings{Revision: 1, Values: values}, w.machines[0].Server
+	w.settings, w.source = meta.Settings{Revision: 1, Values: values}, w.machines[0].Server
 	return w
 }
 

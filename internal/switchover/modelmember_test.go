@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
@@ -25,7 +25,7 @@ type member struct {
 	runner *Runner
 
 	// The state that it has applied.
-	settings agreed.Settings
+	settings meta.Settings
 	stored   gtid.Set
 	source   mysqlctl.Server
 
@@ -175,8 +175,8 @@ func (m *member) manager() *Manager {
 }
 
 func (m *member) newRunner() *Runner {
-	set := func(ctx context.Context, settings agreed.Keeper, change func(*followed)) error {
-		return agreed.Decide(ctx, settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	set := func(ctx context.Context, settings meta.Keeper, change func(*followed)) error {
+		return meta.Decide(ctx, settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 			f := followedIn(now)
 			was := f
 			if change(&f); f == was {
@@ -187,13 +187,13 @@ func (m *member) newRunner() *Runner {
 	}
 	r := NewRunner(Config{
 		Stream: m, Log: m.w.log.With("node", m.name), Source: m.address, Attach: m.attach, Nodes: m.nodes,
-		Follow: func(ctx context.Context, settings agreed.Keeper, s mysqlctl.Server) error {
+		Follow: func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error {
 			return set(ctx, settings, func(f *followed) { *f = followed{Server: s.Name} })
 		},
-		Refollow: func(ctx context.Context, settings agreed.Keeper) error {
+		Refollow: func(ctx context.Context, settings meta.Keeper) error {
 			return set(ctx, settings, func(f *followed) { f.Stopped = false })
 		},
-		Unfollow: func(ctx context.Context, settings agreed.Keeper) error {
+		Unfollow: func(ctx context.Context, settings meta.Keeper) error {
 			if err := set(ctx, settings, func(f *followed) { f.Stopped = true }); err != nil {
 				return err
 			}
@@ -232,8 +232,8 @@ func (m *member) attach(ctx context.Context, name string) (mysqlctl.Replication,
 	how := mysqlctl.Replication{
 		Nodes: m.nodes(), Here: mysqlctl.Node{Host: m.name, Port: 3306}, User: "r", Password: rand.Text(),
 	}
-	return how, agreed.Decide(ctx, m, func(agreed.Settings) (map[string]json.RawMessage, error) {
-		return map[string]json.RawMessage{"account/" + name: agreed.Encode(how.Password)}, nil
+	return how, meta.Decide(ctx, m, func(meta.Settings) (map[string]json.RawMessage, error) {
+		return map[string]json.RawMessage{"account/" + name: meta.Encode(how.Password)}, nil
 	})
 }
 
@@ -297,14 +297,14 @@ func (m *member) Changed() <-chan struct{} {
 }
 
 // Settings implements Stream.
-func (m *member) Settings() agreed.Settings {
+func (m *member) Settings() meta.Settings {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	return m.settings
 }
 
 // AwaitSettings implements Stream.
-func (m *member) AwaitSettings(ctx context.Context, after uint64) (agreed.Settings, error) {
+func (m *member) AwaitSettings(ctx context.Context, after uint64) (meta.Settings, error) {
 	for {
 		if now := m.Settings(); now.Revision != after {
 			return now, nil
@@ -336,7 +336,7 @@ func (m *member) ChangeSettings(ctx context.Context, revision uint64, values map
 		w.elect(next)
 	}
 	if w.chance(0.03) {
-		return agreed.ErrUncertain
+		return meta.ErrUncertain
 	}
 	return ctx.Err()
 }
@@ -349,7 +349,7 @@ func (m *member) commit(revision uint64, values map[string]json.RawMessage) erro
 		return errCut
 	}
 	if revision != w.settings.Revision {
-		return agreed.ErrChanged
+		return meta.ErrChanged
 	}
 	next := maps.Clone(w.settings.Values)
 	for key, value := range values {
@@ -357,7 +357,7 @@ func (m *member) commit(revision uint64, values map[string]json.RawMessage) erro
 			delete(next, key)
 		}
 	}
-	w.settings = agreed.Settings{Revision: revision + 1, Values: next}
+	w.settings = meta.Settings{Revision: revision + 1, Values: next}
 	m.applyLocked()
 	return nil
 }

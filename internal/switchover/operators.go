@@ -5,7 +5,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/settings/follow"
 )
 
@@ -13,8 +13,8 @@ import (
 // change of the source with ErrBusy while a switch depends on the source. For example, a failover
 // stops replication from the lost source. If it started again, kingbus would acknowledge commits
 // that the new source lacks.
-func ForOperators(settings agreed.Keeper) agreed.Keeper {
-	return guarded{settings, func(now agreed.Settings, values map[string]json.RawMessage) error {
+func ForOperators(settings meta.Keeper) meta.Keeper {
+	return guarded{settings, func(now meta.Settings, values map[string]json.RawMessage) error {
 		if _, changes := values[follow.Key]; !changes {
 			return nil
 		}
@@ -27,14 +27,14 @@ func ForOperators(settings agreed.Keeper) agreed.Keeper {
 
 // guarded refuses changes of the settings for which check returns an error.
 type guarded struct {
-	agreed.Keeper
-	check func(now agreed.Settings, values map[string]json.RawMessage) error
+	meta.Keeper
+	check func(now meta.Settings, values map[string]json.RawMessage) error
 }
 
 func (g guarded) ChangeSettings(ctx context.Context, revision uint64, values map[string]json.RawMessage) error {
 	now := g.Settings()
 	if now.Revision != revision {
-		return agreed.ErrChanged
+		return meta.ErrChanged
 	}
 	if err := g.check(now, values); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
@@ -31,7 +31,7 @@ func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 	r.followTime, r.idleEvery = time.Millisecond, time.Millisecond
 	followed := one.Server
 	r.cfg.Source = func() string { return followed.Address() }
-	r.cfg.Follow = func(_ context.Context, _ agreed.Keeper, s mysqlctl.Server) error {
+	r.cfg.Follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
 		followed = s // kingbus does not reach the new source yet
 		return nil
 	}
@@ -47,7 +47,7 @@ func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 // set stores a switch in the settings of the cluster.
 func (c *fakeCluster) set(t *testing.T, sw Switch) {
 	t.Helper()
-	values := map[string]json.RawMessage{switchKey: agreed.Encode(sw)}
+	values := map[string]json.RawMessage{switchKey: meta.Encode(sw)}
 	if err := c.ChangeSettings(t.Context(), c.Settings().Revision, values); err != nil {
 		t.Fatal(err)
 	}
@@ -272,9 +272,9 @@ func testRefollowRefused(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	c.set(t, Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10})
 	calls := 0
-	r.cfg.Refollow = func(context.Context, agreed.Keeper) error {
+	r.cfg.Refollow = func(context.Context, meta.Keeper) error {
 		if calls++; calls == 1 {
-			return agreed.ErrUncertain
+			return meta.ErrUncertain
 		}
 		return nil
 	}

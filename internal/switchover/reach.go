@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
@@ -84,7 +84,7 @@ type ReachConfig struct {
 	Name    string // of this node
 	Log     *slog.Logger
 	Stream  *stream.Stream
-	Reports *agreed.Reports
+	Reports *meta.Reports
 	// Link returns how this node follows the source now.
 	Link func() Link
 	// Replace reports whether kingbus may replace a lost source by itself.
@@ -94,7 +94,7 @@ type ReachConfig struct {
 // Reach knows which nodes can reach the source.
 type Reach struct {
 	cfg    ReachConfig
-	others agreed.Section[*ReachReport]
+	others meta.Section[*ReachReport]
 	asks   notify.Signal // receives a value when another node asks
 
 	mu sync.Mutex
@@ -113,7 +113,7 @@ type Reach struct {
 
 // NewReach returns a Reach, and begins the exchange of reports about the source.
 func NewReach(cfg ReachConfig) *Reach {
-	r := &Reach{cfg: cfg, others: agreed.NewSection[*ReachReport](cfg.Reports, "reach"), asks: notify.NewSignal()}
+	r := &Reach{cfg: cfg, others: meta.NewSection[*ReachReport](cfg.Reports, "reach"), asks: notify.NewSignal()}
 	r.others.Report(func() *ReachReport { return r.report(time.Now(), r.leads()) })
 	r.others.Watch(func(node string, t *ReachReport) { r.receive(time.Now(), node, t) })
 	return r

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/source"
@@ -78,14 +78,14 @@ func TestSuccessor(t *testing.T) {
 type reachGroup struct {
 	t       *testing.T
 	now     time.Time
-	reports map[string]*agreed.Reports
+	reports map[string]*meta.Reports
 	leader  string
 }
 
 func newReachGroup(t *testing.T) (g *reachGroup, n1, n2 *Reach) {
-	g = &reachGroup{t, time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), map[string]*agreed.Reports{"old": {}}, ""}
+	g = &reachGroup{t, time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), map[string]*meta.Reports{"old": {}}, ""}
 	join := func(name string) *Reach {
-		reports := &agreed.Reports{Now: func() time.Time { return g.now }}
+		reports := &meta.Reports{Now: func() time.Time { return g.now }}
 		r := NewReach(ReachConfig{Name: name, Reports: reports})
 		r.others.Report(func() *ReachReport { return r.report(g.now, name == g.leader) })
 		r.others.Watch(func(node string, t *ReachReport) { r.receive(g.now, node, t) })
@@ -199,7 +199,7 @@ func TestReachMove(t *testing.T) {
 // TestOlderReport: after a downgrade of a node, its report without this part removes its earlier
 // answers.
 func TestOlderReport(t *testing.T) {
-	var reports agreed.Reports
+	var reports meta.Reports
 	r := NewReach(ReachConfig{Name: "n1", Reports: &reports})
 	receive := func(report string) {
 		if err := reports.Receive("n2", json.RawMessage(report)); err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
@@ -17,7 +17,7 @@ import (
 
 // Stream is the part of *stream.Stream that a Runner needs.
 type Stream interface {
-	agreed.Keeper
+	meta.Keeper
 	CatchUp(ctx context.Context) error
 	Lead(ctx context.Context) (context.Context, error)
 	Status() stream.Status
@@ -40,9 +40,9 @@ type Config struct {
 	// Follow makes the cluster follow a server. Like Unfollow and Refollow, it must change the
 	// settings through the Keeper that it gets. The Keeper refuses changes if the switch has made
 	// progress without this node.
-	Follow func(ctx context.Context, settings agreed.Keeper, s mysqlctl.Server) error
+	Follow func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error
 	// Unfollow ends the link between the cluster and the source. Refollow starts it again.
-	Unfollow, Refollow func(ctx context.Context, settings agreed.Keeper) error
+	Unfollow, Refollow func(ctx context.Context, settings meta.Keeper) error
 	// Attach returns how the managed server with that name can replicate from kingbus. It creates
 	// an account for it.
 	Attach func(ctx context.Context, name string) (mysqlctl.Replication, error)
@@ -260,7 +260,7 @@ func (r *Runner) still(sw *Switch) func(context.Context) error {
 }
 
 // current returns an error if the settings have another switch, or if the switch is in another step.
-func (s *Switch) current(now agreed.Settings) error {
+func (s *Switch) current(now meta.Settings) error {
 	last, err := switchOf(now)
 	if err == nil && (last == nil || last.ID != s.ID || last.Step != s.Step) {
 		err = errChanged
@@ -270,8 +270,8 @@ func (s *Switch) current(now agreed.Settings) error {
 
 // during returns the settings for a step of a switch. They change only while the switch is in that
 // step.
-func (r *Runner) during(sw *Switch) agreed.Keeper {
-	return guarded{r.cfg.Stream, func(now agreed.Settings, _ map[string]json.RawMessage) error {
+func (r *Runner) during(sw *Switch) meta.Keeper {
+	return guarded{r.cfg.Stream, func(now meta.Settings, _ map[string]json.RawMessage) error {
 		return sw.current(now)
 	}}
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/bubble"
@@ -153,7 +153,7 @@ func testSourceDiesInSwitch(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	one.hangUp = func(string) bool { return true }
 	dying := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10}
-	values := map[string]json.RawMessage{switchKey: agreed.Encode(dying)}
+	values := map[string]json.RawMessage{switchKey: meta.Encode(dying)}
 	if err := c.ChangeSettings(t.Context(), 0, values); err != nil {
 		t.Fatal(err)
 	}
@@ -255,7 +255,7 @@ func testNewSourceNotFollowed(t *testing.T) {
 	r.followTime = time.Millisecond
 	followed := one.Server
 	r.cfg.Source = func() string { return followed.Address() }
-	r.cfg.Follow = func(_ context.Context, _ agreed.Keeper, s mysqlctl.Server) error {
+	r.cfg.Follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
 		if followed = s; s.Name == "db1" {
 			c.follow(s)
 		}

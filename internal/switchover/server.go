@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -32,15 +32,15 @@ var (
 )
 
 // Store reads and changes the managed servers and the switch. It is safe for concurrent use.
-type Store struct{ settings agreed.Keeper }
+type Store struct{ settings meta.Keeper }
 
 // NewStore returns a Store that uses the settings of a cluster.
-func NewStore(settings agreed.Keeper) *Store { return &Store{settings} }
+func NewStore(settings meta.Keeper) *Store { return &Store{settings} }
 
 // Servers returns the managed servers, sorted by name.
 func (s *Store) Servers() ([]mysqlctl.Server, error) { return serversOf(s.settings.Settings()) }
 
-func serversOf(now agreed.Settings) (out []mysqlctl.Server, err error) {
+func serversOf(now meta.Settings) (out []mysqlctl.Server, err error) {
 	for key, value := range now.Values {
 		if strings.HasPrefix(key, keyPrefix) {
 			server, err := decodeServer(value)
@@ -67,7 +67,7 @@ func (s *Store) Add(ctx context.Context, server mysqlctl.Server) error {
 	if err := server.Check(); err != nil {
 		return err
 	}
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		key := keyPrefix + server.Name
 		if _, there := now.Values[key]; there {
 			return nil, fmt.Errorf("%s: %w", server.Name, ErrExists)
@@ -78,7 +78,7 @@ func (s *Store) Add(ctx context.Context, server mysqlctl.Server) error {
 
 // Remove removes a managed server from the settings.
 func (s *Store) Remove(ctx context.Context, name string) error {
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		servers, err := serversOf(now)
 		if err == nil {
 			_, err = find(servers, name)

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -77,8 +77,8 @@ func (s *Store) remember(ctx context.Context, name string, c mysqlctl.Conn) (lac
 	if err != nil || !fresh {
 		return "", err
 	}
-	err = agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
-		value, was := agreed.Encode(lacks), now.Values[startedPrefix+name]
+	err = meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+		value, was := meta.Encode(lacks), now.Values[startedPrefix+name]
 		if _, there := now.Values[keyPrefix+name]; !there || string(was) == string(value) {
 			return nil, nil
 		}
@@ -116,7 +116,7 @@ func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl
 	if server.Unguarded, err = c.Unguarded(ctx); err != nil || server.Unguarded == was.Unguarded {
 		return true, err
 	}
-	return true, agreed.Decide(ctx, r.cfg.Stream, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return true, meta.Decide(ctx, r.cfg.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		key := keyPrefix + server.Name
 		if string(now.Values[key]) != string(encodeServer(was)) { // it was changed in the meantime
 			return nil, nil
@@ -139,7 +139,7 @@ func (s *Store) unsafe(address, uuid string) string {
 			lacks = "kingbus has not checked its configuration since it was added"
 		}
 		if value := now.Values[startedPrefix+server.Name]; len(value) > 0 && server.Unguarded == "" {
-			if err := agreed.Decode(value, &lacks); err != nil {
+			if err := meta.Decode(value, &lacks); err != nil {
 				lacks = err.Error()
 			}
 		}

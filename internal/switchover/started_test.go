@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
@@ -38,7 +38,7 @@ func TestUnsafeSource(t *testing.T) {
 	check("mysql:3306", uuidOne, "")
 	check("maria:3306", "server-id-1", "has not checked")
 	for _, lacks := range []string{"its configuration lacks read_only = ON", ""} {
-		values := map[string]json.RawMessage{startedPrefix + "maria": agreed.Encode(lacks)}
+		values := map[string]json.RawMessage{startedPrefix + "maria": meta.Encode(lacks)}
 		if err := c.ChangeSettings(t.Context(), c.Settings().Revision, values); err != nil {
 			t.Fatal(err)
 		}
@@ -285,7 +285,7 @@ func TestCheckedBeforeChange(t *testing.T) {
 	c, r := newCluster(t, source, &fake{Server: old})
 	set := func(key string, value any) {
 		t.Helper()
-		values := map[string]json.RawMessage{key: agreed.Encode(value)}
+		values := map[string]json.RawMessage{key: meta.Encode(value)}
 		if err := c.ChangeSettings(t.Context(), c.Settings().Revision, values); err != nil {
 			t.Fatal(err)
 		}

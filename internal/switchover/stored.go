@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -45,12 +45,12 @@ func encodeSwitch(s Switch) json.RawMessage {
 	for _, took := range s.Took {
 		out.Took = append(out.Took, storedStep(took))
 	}
-	return agreed.Encode(out)
+	return meta.Encode(out)
 }
 
 func decodeSwitch(value json.RawMessage) (Switch, error) {
 	var s storedSwitch
-	if err := agreed.Decode(value, &s); err != nil {
+	if err := meta.Decode(value, &s); err != nil {
 		return Switch{}, err
 	}
 	out := Switch{
@@ -77,7 +77,7 @@ type storedServer struct {
 }
 
 func encodeServer(s mysqlctl.Server) json.RawMessage {
-	return agreed.Encode(storedServer{
+	return meta.Encode(storedServer{
 		Name: s.Name, Host: s.Host, Port: s.Port, User: s.User, Password: s.Password, CA: s.CA, UUID: s.UUID,
 		Unguarded: s.Unguarded,
 	})
@@ -85,7 +85,7 @@ func encodeServer(s mysqlctl.Server) json.RawMessage {
 
 func decodeServer(value json.RawMessage) (mysqlctl.Server, error) {
 	var s storedServer
-	err := agreed.Decode(value, &s)
+	err := meta.Decode(value, &s)
 	return mysqlctl.Server{
 		Name: s.Name, Host: s.Host, Port: s.Port, User: s.User, Password: s.Password, CA: s.CA, UUID: s.UUID,
 		Unguarded: s.Unguarded,

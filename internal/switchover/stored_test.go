@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
@@ -67,11 +67,11 @@ func TestSwitchDuringUpgrade(t *testing.T) {
 			}
 			continue
 		}
-		refused := errors.Is(err, agreed.ErrOldFormat) && strings.Contains(err.Error(), "finish the upgrade")
+		refused := errors.Is(err, meta.ErrOldFormat) && strings.Contains(err.Error(), "finish the upgrade")
 		if !refused || stored != nil {
 			t.Errorf("%+v: got %v, and stored %s", tc, err, stored)
 		}
-		if _, err := m.DryRun(t.Context(), tc.want); !errors.Is(err, agreed.ErrOldFormat) {
+		if _, err := m.DryRun(t.Context(), tc.want); !errors.Is(err, meta.ErrOldFormat) {
 			t.Errorf("%+v: the dry run returns %v", tc, err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 // Step is the current step of a switch, or its last one.
@@ -145,7 +145,7 @@ func (s Switch) next(err error, took time.Duration) Switch {
 // Switch returns the current or last switch, or nil if there was none.
 func (s *Store) Switch() (*Switch, error) { return switchOf(s.settings.Settings()) }
 
-func switchOf(now agreed.Settings) (*Switch, error) {
+func switchOf(now meta.Settings) (*Switch, error) {
 	value := now.Values[switchKey]
 	if len(value) == 0 {
 		return nil, nil //nolint:nilnil // no switch and no error
@@ -168,9 +168,9 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 		Step: StepCheck, Started: now.UTC(), Seconds: want.Seconds,
 	}
 	if want.Automatic {
-		ctx = agreed.Automatic(ctx)
+		ctx = meta.Automatic(ctx)
 	}
-	err = agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	err = meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		servers, err := serversOf(now)
 		if err == nil && (want.To != "" || !want.Failover) {
 			_, err = find(servers, want.To)
@@ -202,8 +202,8 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 // save replaces a switch by its next state. It changes nothing if the switch was changed in the
 // meantime, for example by another leader.
 func (s *Store) save(ctx context.Context, was Step, next Switch) error {
-	ctx = agreed.Automatic(ctx) // a switch that has begun must end
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	ctx = meta.Automatic(ctx) // a switch that has begun must end
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		last, err := switchOf(now)
 		if err != nil || last == nil || last.ID != next.ID || last.Step != was {
 			return nil, err
@@ -223,7 +223,7 @@ func fenceLater(values map[string]json.RawMessage, s *Switch) {
 		values[fencePrefix+s.To] = nil // it is the source
 	}
 	if name := s.unfenced(); name != "" {
-		values[fencePrefix+name] = agreed.Encode(true)
+		values[fencePrefix+name] = meta.Encode(true)
 	}
 }
 
@@ -242,7 +242,7 @@ func (s *Store) unfenced() (names []string) {
 // revision than when the leader decided.
 func (s *Store) fenced(ctx context.Context, name string, revision uint64) error {
 	err := s.settings.ChangeSettings(ctx, revision, map[string]json.RawMessage{fencePrefix + name: nil})
-	if errors.Is(err, agreed.ErrChanged) {
+	if errors.Is(err, meta.ErrChanged) {
 		return nil // the leader looks at them again
 	}
 	return err

@@ -11,23 +11,23 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 )
 
 // keeper holds the settings of a cluster in memory.
 type keeper struct {
 	mu  sync.Mutex
-	now agreed.Settings
+	now meta.Settings
 }
 
-func (k *keeper) Settings() agreed.Settings {
+func (k *keeper) Settings() meta.Settings {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.now
 }
 
-func (k *keeper) AwaitSettings(context.Context, uint64) (agreed.Settings, error) {
+func (k *keeper) AwaitSettings(context.Context, uint64) (meta.Settings, error) {
 	return k.Settings(), nil
 }
 
@@ -43,7 +43,7 @@ func (k *keeper) ChangeSettings(_ context.Context, _ uint64, values map[string]j
 			delete(next, key)
 		}
 	}
-	k.now = agreed.Settings{Revision: k.now.Revision + 1, Values: next}
+	k.now = meta.Settings{Revision: k.now.Revision + 1, Values: next}
 	return nil
 }
 

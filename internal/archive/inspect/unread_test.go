@@ -16,9 +16,9 @@ import (
 
 	"filippo.io/age"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/archivetest"
@@ -44,7 +44,7 @@ func filled(t *testing.T, dir, compression string, encrypted bool) *archive.Arch
 		key, err := age.GenerateX25519Identity()
 		must(err)
 		a.Recipients, a.Identities = []age.Recipient{key.Recipient()}, []age.Identity{key}
-		must(a.PutSettings(t.Context(), by, agreed.Settings{}))
+		must(a.PutSettings(t.Context(), by, meta.Settings{}))
 	}
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_700_000_000}
 	for i := 1; i <= 3; i++ {

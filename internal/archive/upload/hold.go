@@ -3,7 +3,7 @@ package upload
 import (
 	"sync/atomic"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 // Hold tells the retention of a node with an archive which files to keep. The zero value is ready
@@ -15,7 +15,7 @@ type Hold struct {
 
 // Unarchived returns the oldest file that the archive lacks, for stream.Config. Until a leader has
 // noted the progress, the archive lacks all files.
-func (h *Hold) Unarchived(s agreed.Settings) string {
+func (h *Hold) Unarchived(s meta.Settings) string {
 	if _, known := s.Values[Key]; known {
 		return Unarchived(s)
 	}

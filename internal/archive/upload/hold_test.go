@@ -5,14 +5,14 @@ import (
 	"encoding/json"
 	"testing"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 // oldFormat is a cluster that cannot store settings.
 type oldFormat struct{ Stream }
 
 func (oldFormat) ChangeSettings(context.Context, uint64, map[string]json.RawMessage) error {
-	return agreed.ErrOldFormat
+	return meta.ErrOldFormat
 }
 
 // TestHoldWithoutSettings: the cluster cannot store the progress. Retention on the leader still

@@ -23,9 +23,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/meta"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
@@ -260,7 +260,7 @@ type member struct {
 // seen is the state of the cluster at some moment.
 type seen struct {
 	status   stream.Status
-	settings agreed.Settings
+	settings meta.Settings
 	at       time.Time
 }
 
@@ -366,7 +366,7 @@ func (n *member) Status() stream.Status {
 }
 
 // Settings implements Stream.
-func (n *member) Settings() agreed.Settings {
+func (n *member) Settings() meta.Settings {
 	if old := n.saw(); old != nil {
 		return old.settings
 	}
@@ -381,7 +381,7 @@ func (n *member) ChangeSettings(ctx context.Context, revision uint64, values map
 	}
 	err := n.Stream.ChangeSettings(ctx, revision, values)
 	if n.m.chance(0.05) {
-		return agreed.ErrUncertain
+		return meta.ErrUncertain
 	}
 	return err
 }

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
+	"kingbus/internal/meta"
 	"kingbus/internal/stream"
 )
 
@@ -26,19 +26,19 @@ type Progress struct {
 // name, so retention keeps all of them: see stream.Files.From.
 const firstFile = "(first)"
 
-func progressIn(s agreed.Settings) (p Progress) {
+func progressIn(s meta.Settings) (p Progress) {
 	_ = json.Unmarshal(s.Values[Key], &p) // a missing or unknown value means nothing
 	return p
 }
 
 // Unarchived returns the oldest file that the archive lacks, or "" if no leader has noted that.
-func Unarchived(s agreed.Settings) string { return progressIn(s).Next }
+func Unarchived(s meta.Settings) string { return progressIn(s).Next }
 
 // Address returns the archive into which the cluster has written last, or "".
-func Address(s agreed.Settings) string { return progressIn(s).Address }
+func Address(s meta.Settings) string { return progressIn(s).Address }
 
 // Written reports whether the cluster has written last into the archive at an address.
-func Written(s agreed.Settings, address string) bool { return progressIn(s).Address == address }
+func Written(s meta.Settings, address string) bool { return progressIn(s).Address == address }
 
 // reserve makes retention keep all files from now on, unless the progress is known.
 func (u *Uploader) reserve(ctx context.Context, st stream.Status) error {
@@ -70,14 +70,14 @@ func (u *Uploader) progress(ctx context.Context, next string) error {
 }
 
 func (u *Uploader) store(ctx context.Context, p Progress) error {
-	value := agreed.Encode(p)
-	err := agreed.Decide(ctx, u.Stream, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	value := meta.Encode(p)
+	err := meta.Decide(ctx, u.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if string(now.Values[Key]) == string(value) {
 			return nil, nil
 		}
 		return map[string]json.RawMessage{Key: value}, nil
 	})
-	if errors.Is(err, agreed.ErrOldFormat) { // retention of older nodes does not know the archive
+	if errors.Is(err, meta.ErrOldFormat) { // retention of older nodes does not know the archive
 		if u.Hold != nil {
 			u.Hold.next.Store(&p.Next)
 		}
@@ -87,8 +87,8 @@ func (u *Uploader) store(ctx context.Context, p Progress) error {
 }
 
 // Forget removes the progress, so that retention keeps nothing for the archive.
-func Forget(ctx context.Context, settings agreed.Keeper) error {
-	return agreed.Decide(ctx, settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+func Forget(ctx context.Context, settings meta.Keeper) error {
+	return meta.Decide(ctx, settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if _, known := now.Values[Key]; !known {
 			return nil, nil
 		}

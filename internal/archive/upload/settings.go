@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
+	"kingbus/internal/meta"
 	"kingbus/internal/settings/slot"
 )
 
@@ -49,7 +49,7 @@ func (t *term) storeSettings(ctx context.Context) error {
 }
 
 // lasting returns the settings without positions, as text.
-func lasting(s agreed.Settings) string {
+func lasting(s meta.Settings) string {
 	values := maps.Clone(s.Values)
 	delete(values, Key)
 	for key := range values {

@@ -18,14 +18,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
+	"kingbus/internal/meta"
 	"kingbus/internal/stream"
 )
 
 // Stream is the binlog to archive. *stream.Stream implements it.
 type Stream interface {
-	agreed.Keeper
+	meta.Keeper
 	Status() stream.Status
 	WouldKeep() string
 	SeekPosition(file string, pos uint64) (*stream.Reader, error)

@@ -14,8 +14,8 @@ import (
 
 	"filippo.io/age"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/settings/slot"
 	"kingbus/test/kit/wait"
@@ -249,7 +249,7 @@ func TestSettings(t *testing.T) {
 		change := func(name, value string) {
 			t.Helper()
 			// The uploader changes the settings, too.
-			if err := agreed.Decide(t.Context(), s.Stream, func(agreed.Settings) (map[string]json.RawMessage, error) {
+			if err := meta.Decide(t.Context(), s.Stream, func(meta.Settings) (map[string]json.RawMessage, error) {
 				return map[string]json.RawMessage{name: json.RawMessage(value)}, nil
 			}); err != nil {
 				t.Fatal(err)

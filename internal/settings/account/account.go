@@ -16,7 +16,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
@@ -208,7 +208,7 @@ type stored struct {
 // privileges in Reads.
 func (a Account) Encode() json.RawMessage {
 	names := (a.Privileges &^ Reads).Names()
-	return agreed.Encode(stored{
+	return meta.Encode(stored{
 		a.User, a.Host, a.Plugin, a.Verifier.Strings(), names, a.RequireTLS, a.Locked, a.ID, a.Replay,
 	})
 }
@@ -235,7 +235,7 @@ func (a Account) EncodeReads() json.RawMessage {
 	if a.Privileges&Reads == 0 {
 		return nil
 	}
-	return agreed.Encode(storedReads{a.ID, (a.Privileges & Reads).Names()})
+	return meta.Encode(storedReads{a.ID, (a.Privileges & Reads).Names()})
 }
 
 // addReads adds the privileges that EncodeReads has stored.
@@ -261,7 +261,7 @@ func (a *Account) addReads(b json.RawMessage) error {
 // Decode parses an account from the settings.
 func Decode(b json.RawMessage) (Account, error) {
 	var s stored
-	if err := agreed.Decode(b, &s); err != nil {
+	if err := meta.Decode(b, &s); err != nil {
 		return Account{}, fmt.Errorf("account: %w", err)
 	}
 	a := Account{

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -86,13 +86,13 @@ func TestCheckName(t *testing.T) {
 // time.
 type settings struct {
 	mu       sync.Mutex
-	now      agreed.Settings
+	now      meta.Settings
 	overtake func()
 }
 
-func (s *settings) Settings() agreed.Settings { s.mu.Lock(); defer s.mu.Unlock(); return s.now }
+func (s *settings) Settings() meta.Settings { s.mu.Lock(); defer s.mu.Unlock(); return s.now }
 
-func (s *settings) AwaitSettings(context.Context, uint64) (agreed.Settings, error) {
+func (s *settings) AwaitSettings(context.Context, uint64) (meta.Settings, error) {
 	return s.Settings(), nil
 }
 
@@ -104,7 +104,7 @@ func (s *settings) ChangeSettings(_ context.Context, revision uint64, values map
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if revision != s.now.Revision {
-		return agreed.ErrChanged
+		return meta.ErrChanged
 	}
 	next := map[string]json.RawMessage{}
 	for k, v := range s.now.Values {
@@ -115,7 +115,7 @@ func (s *settings) ChangeSettings(_ context.Context, revision uint64, values map
 			delete(next, k)
 		}
 	}
-	s.now = agreed.Settings{Revision: revision + 1, Values: next}
+	s.now = meta.Settings{Revision: revision + 1, Values: next}
 	return nil
 }
 
@@ -180,7 +180,7 @@ func TestStore(t *testing.T) {
 	}
 	// If an older version cannot read an account, this account cannot log in, and other accounts
 	// work.
-	s.now = agreed.Settings{
+	s.now = meta.Settings{
 		Revision: 99,
 		Values: map[string]json.RawMessage{
 			"account/x@%":    []byte(`{"user":"x","host":"%","only_on_mondays":true}`),

@@ -9,33 +9,33 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 )
 
 // Store has the accounts of the cluster that this node has applied, and the accounts in the node's
 // own settings. It is safe for concurrent use, and need not be closed.
 type Store struct {
-	settings agreed.Keeper
+	settings meta.Keeper
 	own      []Account
 	log      *slog.Logger
-	table    *agreed.View[*Table]
+	table    *meta.View[*Table]
 }
 
 var _ wire.Accounts = (*Store)(nil)
 
 // NewStore returns a Store. own has the accounts in the node's settings. An account of the cluster
 // replaces an own account with the same name.
-func NewStore(settings agreed.Keeper, log *slog.Logger, own ...Account) *Store {
+func NewStore(settings meta.Keeper, log *slog.Logger, own ...Account) *Store {
 	s := &Store{settings: settings, own: own, log: log}
-	s.table = agreed.NewView(settings, s.read)
+	s.table = meta.NewView(settings, s.read)
 	return s
 }
 
 // Table returns the current accounts.
 func (s *Store) Table() *Table { return s.table.Now() }
 
-func (s *Store) read(now agreed.Settings) *Table {
+func (s *Store) read(now meta.Settings) *Table {
 	accounts := append([]Account(nil), s.own...)
 	for key, value := range now.Values {
 		if !strings.HasPrefix(key, KeyPrefix) {
@@ -97,7 +97,7 @@ type Change struct {
 // or none. If another caller changes accounts at the same time, Change calls decide again. It
 // returns errors of decide unchanged.
 func (s *Store) Change(ctx context.Context, decide func(*Table) ([]Change, error)) error {
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		changes, err := decide(s.read(now))
 		if err != nil {
 			return nil, err

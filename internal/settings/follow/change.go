@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -16,9 +16,9 @@ var (
 	// ErrRunning is returned for a change that needs replication to be stopped.
 	ErrRunning = errors.New("replication from the source is running: stop it first")
 	// ErrFollowed is returned by Start if replication is running. Nothing was changed.
-	ErrFollowed error = agreed.Already("replication from the source is running already")
+	ErrFollowed error = meta.Already("replication from the source is running already")
 	// ErrStopped is returned by Stop if replication is stopped.
-	ErrStopped error = agreed.Already("replication from the source is stopped")
+	ErrStopped error = meta.Already("replication from the source is stopped")
 	// ErrNoSource is returned by Start if no setting names a source.
 	ErrNoSource = errors.New("no source is configured: neither by the cluster nor in the settings of this node")
 	// ErrBegun is returned for a change of Start if the binlog is no longer empty.
@@ -168,7 +168,7 @@ func (s *Store) Configured() (bool, error) {
 func (s *Store) configured(now Setting) bool { return s.own || now.Host != "" }
 
 // Change changes the source or the options of the connection. Replication stays stopped until
-// Start. The errors are ErrRunning, ErrBegun, *ValueError, and those of agreed.Decide.
+// Start. The errors are ErrRunning, ErrBegun, *ValueError, and those of meta.Decide.
 func (s *Store) Change(ctx context.Context, c Change) error {
 	key := c.AcceptKey
 	c.AcceptKey = nil
@@ -204,7 +204,7 @@ func (s *Store) changeSource(ctx context.Context, c Change) error {
 
 // Start starts replication on the leader. until says where replication stops by itself, in the
 // format of ParseUntil. The errors are ErrFollowed, ErrNoSource, *ValueError, and those of
-// agreed.Decide.
+// meta.Decide.
 func (s *Store) Start(ctx context.Context, until string) error {
 	if _, err := ParseUntil(until); err != nil {
 		return &ValueError{err}
@@ -225,7 +225,7 @@ func (s *Store) Start(ctx context.Context, until string) error {
 }
 
 // Stop stops replication for the whole cluster. The errors are ErrStopped, and those of
-// agreed.Decide.
+// meta.Decide.
 func (s *Store) Stop(ctx context.Context) error {
 	return s.decide(ctx, func(now Setting) (Setting, error) {
 		if now.Stopped {
@@ -236,7 +236,7 @@ func (s *Store) Stop(ctx context.Context) error {
 	})
 }
 
-// StopIf stops replication if the setting still equals as. The errors are those of agreed.Decide.
+// StopIf stops replication if the setting still equals as. The errors are those of meta.Decide.
 func (s *Store) StopIf(ctx context.Context, as Setting) error {
 	return s.decide(ctx, func(now Setting) (Setting, error) {
 		if now == as {
@@ -247,7 +247,7 @@ func (s *Store) StopIf(ctx context.Context, as Setting) error {
 }
 
 // Replace follows another server at once and without an end. Fields that are nil in c stay as they
-// are. The errors are *ValueError, and those of agreed.Decide.
+// are. The errors are *ValueError, and those of meta.Decide.
 func (s *Store) Replace(ctx context.Context, c Change) error {
 	return s.decide(ctx, func(old Setting) (Setting, error) {
 		next, err := c.apply(old)
@@ -257,7 +257,7 @@ func (s *Store) Replace(ctx context.Context, c Change) error {
 }
 
 // Reset removes the cluster's setting. After the next Start, the leader follows the source in its
-// own settings. The errors are ErrRunning, and those of agreed.Decide.
+// own settings. The errors are ErrRunning, and those of meta.Decide.
 func (s *Store) Reset(ctx context.Context) error {
 	return s.decide(ctx, func(now Setting) (Setting, error) {
 		if !now.Stopped && s.configured(now) {

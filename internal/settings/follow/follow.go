@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -128,7 +128,7 @@ func Decode(b json.RawMessage) (Setting, error) {
 	if len(b) == 0 {
 		return s, nil
 	}
-	if err := agreed.Decode(b, &s); err != nil {
+	if err := meta.Decode(b, &s); err != nil {
 		return s, fmt.Errorf("the source in the settings of the cluster: %w", err)
 	}
 	return s, s.Check()
@@ -139,24 +139,24 @@ func (s Setting) Encode() json.RawMessage {
 	if s == (Setting{}) {
 		return nil
 	}
-	return agreed.Encode(s)
+	return meta.Encode(s)
 }
 
 // Store reads and changes the setting. It is safe for concurrent use.
 type Store struct {
-	settings agreed.Keeper
+	settings meta.Keeper
 	own      bool
 	begun    func() bool
 }
 
 // NewStore returns a Store. own means that this node's settings name a source. begun reports
 // whether the binlog has files.
-func NewStore(settings agreed.Keeper, own bool, begun func() bool) *Store {
+func NewStore(settings meta.Keeper, own bool, begun func() bool) *Store {
 	return &Store{settings, own, begun}
 }
 
 // With returns a Store that uses another way to the same settings.
-func (s *Store) With(settings agreed.Keeper) *Store { return &Store{settings, s.own, s.begun} }
+func (s *Store) With(settings meta.Keeper) *Store { return &Store{settings, s.own, s.begun} }
 
 // Setting returns the current setting, and the revision of the cluster's settings.
 func (s *Store) Setting() (Setting, uint64, error) {
@@ -174,7 +174,7 @@ func (s *Store) Await(ctx context.Context, after uint64) error {
 // decide replaces the setting with the result of change. If the settings were changed at the same
 // time, it calls change again. It returns errors of change unchanged.
 func (s *Store) decide(ctx context.Context, change func(Setting) (Setting, error)) error {
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		old, err := Decode(now.Values[Key])
 		if err != nil {
 			return nil, err

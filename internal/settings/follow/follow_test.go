@@ -8,22 +8,22 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 )
 
 // keeper stores the settings of the cluster in memory.
-type keeper struct{ now agreed.Settings }
+type keeper struct{ now meta.Settings }
 
-func (k *keeper) Settings() agreed.Settings { return k.now }
+func (k *keeper) Settings() meta.Settings { return k.now }
 
-func (k *keeper) AwaitSettings(context.Context, uint64) (agreed.Settings, error) { return k.now, nil }
+func (k *keeper) AwaitSettings(context.Context, uint64) (meta.Settings, error) { return k.now, nil }
 
 func (k *keeper) ChangeSettings(_ context.Context, revision uint64, values map[string]json.RawMessage) error {
 	if revision != k.now.Revision {
-		return agreed.ErrChanged
+		return meta.ErrChanged
 	}
-	k.now = agreed.Settings{Revision: revision + 1, Values: values}
+	k.now = meta.Settings{Revision: revision + 1, Values: values}
 	return nil
 }
 

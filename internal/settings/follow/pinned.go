@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"regexp"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 )
 
 // PinnedKey is the key under which the cluster's settings store the fingerprint of the source's
@@ -23,7 +23,7 @@ func (e *KeyError) Error() string {
 	return fmt.Sprintf("its certificate has the public key %s, but the cluster remembers %s", e.Shown, e.Remembered)
 }
 
-func pinned(now agreed.Settings) (fingerprint string, err error) {
+func pinned(now meta.Settings) (fingerprint string, err error) {
 	if value := now.Values[PinnedKey]; len(value) > 0 {
 		if err = json.Unmarshal(value, &fingerprint); err != nil {
 			err = fmt.Errorf("the public key of the source in the settings of the cluster: %w", err)
@@ -36,7 +36,7 @@ func pinned(now agreed.Settings) (fingerprint string, err error) {
 // none, the cluster remembers this key. CheckKey returns after this node has applied the change, so
 // no two nodes trust different sources. For a different key, it returns a *KeyError.
 func (s *Store) CheckKey(ctx context.Context, fingerprint string) error {
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		switch known, err := pinned(now); {
 		case err != nil:
 			return nil, err
@@ -51,7 +51,7 @@ func (s *Store) CheckKey(ctx context.Context, fingerprint string) error {
 
 // acceptKey makes the cluster remember another key, or none.
 func (s *Store) acceptKey(ctx context.Context, fingerprint string) error {
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if known, err := pinned(now); err == nil && known == fingerprint {
 			return nil, nil
 		}
@@ -63,7 +63,7 @@ func pin(fingerprint string) map[string]json.RawMessage {
 	if fingerprint == "" {
 		return map[string]json.RawMessage{PinnedKey: nil}
 	}
-	return map[string]json.RawMessage{PinnedKey: agreed.Encode(fingerprint)}
+	return map[string]json.RawMessage{PinnedKey: meta.Encode(fingerprint)}
 }
 
 var fingerprints = regexp.MustCompile(`^(sha256:[0-9a-f]{64})?$`)

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/meta"
 )
 
 const (
@@ -110,7 +110,7 @@ func (s *Store) Review(ctx context.Context) error {
 	b := s.binlog()
 	consumers, now := s.consumers(b), s.readers.now()
 	var lost []Slot
-	err := agreed.Decide(ctx, s.settings, func(settings agreed.Settings) (map[string]json.RawMessage, error) {
+	err := meta.Decide(ctx, s.settings, func(settings meta.Settings) (map[string]json.RawMessage, error) {
 		lost = nil
 		values := map[string]json.RawMessage{}
 		for _, was := range s.read(settings) {
@@ -124,7 +124,7 @@ func (s *Store) Review(ctx context.Context) error {
 			if slot == was {
 				continue
 			}
-			values[KeyPrefix+slot.Name] = agreed.Encode(slot)
+			values[KeyPrefix+slot.Name] = meta.Encode(slot)
 			if slot.Lost != "" {
 				lost = append(lost, slot)
 			}

@@ -12,24 +12,24 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/hook"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 )
 
 // cluster imitates the settings of a cluster, its clock and its binlog.
 type cluster struct {
-	settings agreed.Settings
+	settings meta.Settings
 	now      time.Time
 	binlog   catalogue.Files
-	reports  map[*Store]*agreed.Reports
+	reports  map[*Store]*meta.Reports
 }
 
-func (c *cluster) Settings() agreed.Settings { return c.settings }
+func (c *cluster) Settings() meta.Settings { return c.settings }
 
-func (c *cluster) AwaitSettings(context.Context, uint64) (agreed.Settings, error) {
+func (c *cluster) AwaitSettings(context.Context, uint64) (meta.Settings, error) {
 	return c.settings, errors.New("not expected")
 }
 
@@ -43,14 +43,14 @@ func (c *cluster) ChangeSettings(_ context.Context, _ uint64, values map[string]
 			delete(all, key)
 		}
 	}
-	c.settings = agreed.Settings{Revision: c.settings.Revision + 1, Values: all}
+	c.settings = meta.Settings{Revision: c.settings.Revision + 1, Values: all}
 	return nil
 }
 
 // newCluster returns a cluster with ten files of 100 bytes, one for each hour. The last file is the
 // current one.
 func newCluster() *cluster {
-	c := &cluster{now: time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC), reports: map[*Store]*agreed.Reports{}}
+	c := &cluster{now: time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC), reports: map[*Store]*meta.Reports{}}
 	for n := range 10 {
 		ended := c.now.Add(time.Duration(n-9) * time.Hour)
 		c.binlog.Files = append(c.binlog.Files, stream.File{Name: file(n), Size: 100, Ended: ended.Unix()})
@@ -62,7 +62,7 @@ func file(n int) string { return fmt.Sprintf("b.%06d", n) }
 
 func (c *cluster) node() *Store {
 	now := func() time.Time { return c.now }
-	reports := &agreed.Reports{Now: now}
+	reports := &meta.Reports{Now: now}
 	s := NewStore(c, reports, NewReaders(now), c.files, slog.New(slog.DiscardHandler))
 	c.reports[s] = reports
 	return s
@@ -197,7 +197,7 @@ func TestSlotFromLateNode(t *testing.T) {
 	connect(t, leader, "cdc", file(9)).Stop(nil)
 	c.now = c.now.Add(2 * time.Minute)
 	late := NewReaders(func() time.Time { return c.now.Add(-time.Hour) })
-	s := NewStore(c, &agreed.Reports{}, late, c.files, slog.New(slog.DiscardHandler))
+	s := NewStore(c, &meta.Reports{}, late, c.files, slog.New(slog.DiscardHandler))
 	if err := s.Create(t.Context(), Slot{Name: "s", User: "cdc", File: file(2)}); err != nil {
 		t.Fatal(err)
 	}

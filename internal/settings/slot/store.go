@@ -12,20 +12,20 @@ import (
 	"strings"
 	"sync"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/meta"
 	"kingbus/internal/stream"
 )
 
 // Store has the slots of the cluster, as of the last log entry that this node has applied. It is
 // safe for concurrent use.
 type Store struct {
-	settings agreed.Keeper
+	settings meta.Keeper
 	binlog   func() catalogue.Files
 	log      *slog.Logger
 	readers  *Readers
-	reported agreed.Section[map[string]Report] // by slot
-	slots    *agreed.View[[]Slot]
+	reported meta.Section[map[string]Report] // by slot
+	slots    *meta.View[[]Slot]
 
 	mu     sync.Mutex
 	absent map[string]absence // consumers that are away, by slot
@@ -33,18 +33,18 @@ type Store struct {
 
 // NewStore returns a Store. binlog returns the present binlog files. The store reports the clients of
 // this node, and reads those of the others from reports.
-func NewStore(settings agreed.Keeper, reports *agreed.Reports, readers *Readers, binlog func() catalogue.Files,
+func NewStore(settings meta.Keeper, reports *meta.Reports, readers *Readers, binlog func() catalogue.Files,
 	log *slog.Logger,
 ) *Store {
 	s := &Store{
 		settings: settings,
 		readers:  readers,
-		reported: agreed.NewSection[map[string]Report](reports, "slots"),
+		reported: meta.NewSection[map[string]Report](reports, "slots"),
 		binlog:   binlog,
 		log:      log,
 		absent:   map[string]absence{},
 	}
-	s.slots = agreed.NewView(settings, s.read)
+	s.slots = meta.NewView(settings, s.read)
 	s.reported.Report(s.report)
 	return s
 }
@@ -52,7 +52,7 @@ func NewStore(settings agreed.Keeper, reports *agreed.Reports, readers *Readers,
 // Slots returns the slots, by name. Do not change the slice.
 func (s *Store) Slots() []Slot { return s.slots.Now() }
 
-func (s *Store) read(now agreed.Settings) (slots []Slot) {
+func (s *Store) read(now meta.Settings) (slots []Slot) {
 	for _, key := range slices.Sorted(maps.Keys(now.Values)) {
 		if !strings.HasPrefix(key, KeyPrefix) {
 			continue
@@ -70,7 +70,7 @@ func (s *Store) read(now agreed.Settings) (slots []Slot) {
 
 // Kept returns the files that the slots in the settings of a cluster keep. stream.Retention calls
 // it.
-func Kept(settings agreed.Settings) (files []string) {
+func Kept(settings meta.Settings) (files []string) {
 	for key, value := range settings.Values {
 		var slot Slot
 		if strings.HasPrefix(key, KeyPrefix) && json.Unmarshal(value, &slot) == nil && slot.Lost == "" {
@@ -101,8 +101,8 @@ func (s *Store) Create(ctx context.Context, slot Slot) error {
 		return fmt.Errorf("%.64q: %w", slot.File, stream.ErrNoFile)
 	}
 	slot.Moved = b.Now.UTC()
-	key, value := KeyPrefix+slot.Name, agreed.Encode(slot)
-	err := agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	key, value := KeyPrefix+slot.Name, meta.Encode(slot)
+	err := meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if _, there := now.Values[key]; there {
 			return nil, fmt.Errorf("%s: %w", slot.Name, ErrExists)
 		}
@@ -113,7 +113,7 @@ func (s *Store) Create(ctx context.Context, slot Slot) error {
 	}
 	// The file was removed just before the slot was created. Later purges respect the slot: see
 	// stream.Remove.
-	err = agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	err = meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if !bytes.Equal(now.Values[key], value) {
 			return nil, nil
 		}
@@ -124,7 +124,7 @@ func (s *Store) Create(ctx context.Context, slot Slot) error {
 
 // Drop removes a slot.
 func (s *Store) Drop(ctx context.Context, name string) error {
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if _, there := now.Values[KeyPrefix+name]; !there {
 			return nil, fmt.Errorf("%.64q: %w", name, ErrNoSlot)
 		}

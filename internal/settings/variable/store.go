@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/agreed"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/sql"
 )
 
@@ -18,7 +18,7 @@ const Key = "variables"
 
 // Effective returns the values in effect on a node: its own values, overridden by those of the
 // cluster. It ignores values that this version cannot read, and returns an error about them.
-func Effective(own Values, settings agreed.Settings) (Values, error) {
+func Effective(own Values, settings meta.Settings) (Values, error) {
 	set, err := decode(settings.Values[Key])
 	errs := []error{err}
 	for _, d := range Definitions() {
@@ -68,14 +68,14 @@ func (d Definition) decodeText(raw []byte) (sql.Value, error) {
 
 // Store reads and changes the variables. It is safe for concurrent use.
 type Store struct {
-	settings agreed.Keeper
+	settings meta.Keeper
 	own      Values
-	values   *agreed.View[Values]
+	values   *meta.View[Values]
 }
 
 // NewStore returns a Store. own has the values from the node's own settings.
-func NewStore(settings agreed.Keeper, own Values) *Store {
-	return &Store{settings, own, agreed.NewView(settings, func(now agreed.Settings) Values {
+func NewStore(settings meta.Keeper, own Values) *Store {
+	return &Store{settings, own, meta.NewView(settings, func(now meta.Settings) Values {
 		v, _ := Effective(own, now) // the caller of Effective logs the error
 		return v
 	})}
@@ -94,7 +94,7 @@ func (s *Store) Variables() []sql.Variable {
 }
 
 // ErrNotSet is returned by Reset if the cluster has no value for the variable.
-var ErrNotSet error = agreed.Already("the variable is not set for the cluster")
+var ErrNotSet error = meta.Already("the variable is not set for the cluster")
 
 // Set returns the variables for which the cluster has a value, in the order of Definitions.
 func (s *Store) Set() (names []string, values []sql.Value) {
@@ -158,7 +158,7 @@ func lookup(name string) (Definition, bool) {
 }
 
 func (s *Store) change(ctx context.Context, do func(set map[string]json.RawMessage) error) error {
-	return agreed.Decide(ctx, s.settings, func(now agreed.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		set, err := decode(now.Values[Key])
 		if err != nil {
 			return nil, err

@@ -110,7 +110,7 @@ func (d Definition) parse(text string) (sql.Value, error) {
 
 // Change sets and resets several variables. Either all changes are applied, or none. Values have
 // the format that Show returns. The errors are ErrNoVariable, *ValueError, and those of
-// agreed.Decide.
+// meta.Decide.
 func (s *Store) Change(ctx context.Context, set map[string]string, reset []string) error {
 	return s.change(ctx, func(values map[string]json.RawMessage) error {
 		for _, name := range reset {

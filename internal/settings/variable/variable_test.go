@@ -9,25 +9,25 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/agreed"
 	"kingbus/internal/archive"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/semisync"
 	"kingbus/internal/stream"
 )
 
 // keeper stores the settings of the cluster in memory.
-type keeper struct{ now agreed.Settings }
+type keeper struct{ now meta.Settings }
 
-func (k *keeper) Settings() agreed.Settings { return k.now }
+func (k *keeper) Settings() meta.Settings { return k.now }
 
-func (k *keeper) AwaitSettings(context.Context, uint64) (agreed.Settings, error) { return k.now, nil }
+func (k *keeper) AwaitSettings(context.Context, uint64) (meta.Settings, error) { return k.now, nil }
 
 func (k *keeper) ChangeSettings(_ context.Context, revision uint64, values map[string]json.RawMessage) error {
 	if revision != k.now.Revision {
-		return agreed.ErrChanged
+		return meta.ErrChanged
 	}
-	k.now = agreed.Settings{Revision: revision + 1, Values: values}
+	k.now = meta.Settings{Revision: revision + 1, Values: values}
 	return nil
 }
 
@@ -169,14 +169,14 @@ func TestEffective(t *testing.T) {
 		`{"kingbus_retain_size": 5, "kingbus_retain_force": "yes"}`:       "kingbus_retain_force",
 		`{"kingbus_retain_size": 5, "kingbus_acknowledge_on_timeout":""}`: "kingbus_acknowledge_on_timeout",
 	} {
-		v, err := Effective(own(), agreed.Settings{Values: map[string]json.RawMessage{Key: json.RawMessage(text)}})
+		v, err := Effective(own(), meta.Settings{Values: map[string]json.RawMessage{Key: json.RawMessage(text)}})
 		want := own()
 		want.Retention.Bytes = 5
 		if v != want || (err == nil) != (complaint == "") || err != nil && !strings.Contains(err.Error(), complaint) {
 			t.Errorf("%s: %+v, %v", text, v, err)
 		}
 	}
-	v, err := Effective(own(), agreed.Settings{Values: map[string]json.RawMessage{Key: []byte(`[]`)}})
+	v, err := Effective(own(), meta.Settings{Values: map[string]json.RawMessage{Key: []byte(`[]`)}})
 	if v != own() || err == nil {
 		t.Errorf("%+v, %v", v, err)
 	}
@@ -186,7 +186,7 @@ func FuzzEffective(f *testing.F) {
 	f.Add([]byte(`{"binlog_expire_logs_seconds":3600,"kingbus_acknowledge":"quorum+1"}`))
 	f.Add([]byte(`{"rpl_semi_sync_source_wait_for_replica_count":2}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, _ := Effective(own(), agreed.Settings{Values: map[string]json.RawMessage{Key: b}})
+		v, _ := Effective(own(), meta.Settings{Values: map[string]json.RawMessage{Key: b}})
 		if v.Waits.Replicas < 1 || v.Waits.Timeout < 0 || v.Acknowledge.Timeout <= 0 || v.Acknowledge.Replicas < 0 ||
 			v.Retention.Age < 0 {
 			t.Errorf("%s: %+v", b, v)

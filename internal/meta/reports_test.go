@@ -1,4 +1,4 @@
-package agreed
+package meta
 
 import (
 	"encoding/json"

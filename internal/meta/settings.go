@@ -1,4 +1,4 @@
-// Package agreed holds what the nodes of a cluster share beside the binlog.
+// Package meta holds what the nodes of a cluster share beside the binlog.
 //
 //   - Settings are entries of the same log as the binlog, so all nodes have them in the same order. Any
 //     node accepts a change.
@@ -9,7 +9,7 @@
 // such as slot. This package does not interpret them. During an upgrade, nodes of two versions
 // share them. So their names and the fields of their JSON must not change. Package formats declares
 // the settings and the reports.
-package agreed
+package meta
 
 import (
 	"bytes"
