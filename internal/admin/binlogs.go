@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"time"
 
+	"kingbus/internal/console/viewer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
-	"kingbus/internal/viewer"
 )
 
 // Binlog manages the binlog files. catalogue.Catalogue implements it.

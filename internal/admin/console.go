@@ -16,10 +16,10 @@ import (
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/console"
+	"kingbus/internal/console/viewer"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
-	"kingbus/internal/viewer"
 )
 
 // page is the media type of the console's pages.

@@ -67,7 +67,7 @@ func (r *reader) Next() (stream.Chunk, error) {
 // recorded returns a binlog file that package rows has recorded.
 func recorded(t *testing.T, name string) []byte {
 	t.Helper()
-	b, err := os.ReadFile("../mysql/rows/testdata/" + name + ".golden.gz")
+	b, err := os.ReadFile("../../mysql/rows/testdata/" + name + ".golden.gz")
 	if err != nil {
 		t.Fatal(err)
 	}
