@@ -15,12 +15,15 @@ import (
 )
 
 // newServers returns a manager of servers that keeps its settings in memory.
-func newServers() Servers {
-	return &switchover.Manager{
-		Store: switchover.NewStore(&keeper{}), Status: func() stream.Status { return stream.Status{} },
-		CatchUp: func(context.Context) error { return nil },
-	}
-}
+func newServers() Servers { return switchover.NewManager(&idleStream{}, nil) }
+
+// idleStream is a stream with settings and without a binlog.
+type idleStream struct{ keeper }
+
+func (*idleStream) CatchUp(context.Context) error                     { return nil }
+func (*idleStream) Lead(ctx context.Context) (context.Context, error) { return ctx, nil }
+func (*idleStream) Status() stream.Status                             { return stream.Status{} }
+func (*idleStream) Changed() <-chan struct{}                          { return nil }
 
 // TestServers sends requests that need no MySQL server. Other tests with real servers cover the
 // rest.

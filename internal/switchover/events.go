@@ -38,7 +38,7 @@ func eventsOf(now meta.Settings) (out map[string]bool, err error) {
 // observeEvents remembers the events of the source, if it is time for that. Errors are no reason to
 // stop: the source may have just been lost.
 func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
-	if r.link().Since.IsZero() || !due(r.eventsAt, eventsEvery) {
+	if r.cfg.Host.Link().Since.IsZero() || !due(r.eventsAt, eventsEvery) {
 		return
 	}
 	r.eventsAt = time.Now()

@@ -334,6 +334,8 @@ func (f *fake) heard(text string) bool {
 // fakeCluster is a stream that follows a server at once.
 type fakeCluster struct {
 	keeper
+	// catchUp is what CatchUp does, if it is not nil.
+	catchUp  func() error
 	status   stream.Status
 	attached []string // names of the servers for which accounts were created
 	// idle waits for the next switch. If nil, errIdle is returned at once.
@@ -350,8 +352,14 @@ func (c *fakeCluster) AwaitSettings(ctx context.Context, _ uint64) (meta.Setting
 	return c.Settings(), err
 }
 
+func (c *fakeCluster) CatchUp(context.Context) error {
+	if c.catchUp != nil {
+		return c.catchUp()
+	}
+	return nil
+}
+
 func (c *fakeCluster) Lead(ctx context.Context) (context.Context, error) { return ctx, nil }
-func (c *fakeCluster) CatchUp(context.Context) error                     { return nil }
 func (c *fakeCluster) Status() stream.Status                             { return c.status }
 func (c *fakeCluster) Changed() <-chan struct{}                          { return make(chan struct{}) }
 
@@ -365,21 +373,7 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	}
 	c.status.Executed = executed
 	c.follow(servers[0].Server)
-	r := NewRunner(Config{
-		Stream: c, Log: slog.New(slog.DiscardHandler),
-		Follow: func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
-			c.follow(s)
-			return nil
-		},
-		Unfollow: func(context.Context, meta.Keeper) error { return nil },
-		Refollow: func(context.Context, meta.Keeper) error { return nil },
-		Nodes:    func() []mysqlctl.Node { return []mysqlctl.Node{{Host: "127.0.0.1", Port: 1}} },
-		Attach: func(_ context.Context, name string) (mysqlctl.Replication, error) {
-			c.attached = append(c.attached, name)
-			here := mysqlctl.Node{Host: "127.0.0.1", Port: 1}
-			return mysqlctl.Replication{Nodes: []mysqlctl.Node{here}, User: "kingbus-" + name, Password: secret}, nil
-		},
-	})
+	r := NewRunner(Config{Stream: c, Host: newStubHost(c), Log: slog.New(slog.DiscardHandler)})
 	if dial := servers[0].dial; dial != nil { // nil for a real server
 		r.dial = dial
 	}

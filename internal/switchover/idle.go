@@ -9,20 +9,17 @@ import (
 
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
+	"kingbus/internal/settings/variable"
 )
 
 // idle does the remaining work between two switches. It returns when the settings have changed.
 func (r *Runner) idle(ctx context.Context, revision uint64) error {
 	for {
-		guarded, err := r.tend(ctx, revision)
+		err := r.tend(ctx, revision)
 		if err != nil {
 			return err
 		}
-		wait, cancel := context.WithCancel(ctx)
-		if !guarded || r.cfg.Link != nil {
-			cancel()
-			wait, cancel = context.WithTimeout(ctx, notify.Next(r.idleEvery))
-		}
+		wait, cancel := context.WithTimeout(ctx, notify.Next(r.idleEvery))
 		_, err = r.cfg.Stream.AwaitSettings(wait, revision)
 		late := wait.Err() != nil && ctx.Err() == nil
 		cancel()
@@ -39,8 +36,8 @@ func due(last time.Time, every time.Duration) bool {
 }
 
 // tend looks after the servers. It gives up when a switch begins, which must not wait for a server that
-// does not answer. It reports whether guard has no work left.
-func (r *Runner) tend(ctx context.Context, revision uint64) (guarded bool, err error) {
+// does not answer.
+func (r *Runner) tend(ctx context.Context, revision uint64) error {
 	work, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -58,8 +55,9 @@ func (r *Runner) tend(ctx context.Context, revision uint64) (guarded bool, err e
 			after = now.Revision
 		}
 	})
-	if guarded, err = r.guard(work, revision); err == nil {
-		if r.cfg.Foreign != nil && r.cfg.Foreign() {
+	err := r.guard(work, revision)
+	if err == nil {
+		if r.cfg.Host.Failover() == variable.FailoverFollow {
 			r.followPromoted(work)
 		} else {
 			others := r.prepare(work, revision) // first, because keep changes the source
@@ -69,38 +67,36 @@ func (r *Runner) tend(ctx context.Context, revision uint64) (guarded bool, err e
 		r.observeEvents(work, revision)
 	}
 	if work.Err() != nil {
-		return false, ctx.Err()
+		return ctx.Err()
 	}
-	return guarded, err
+	return err
 }
 
 // guard fences the servers that a switch could not fence, as soon as they answer again. Such a
 // server may have run all the time without a connection to kingbus. guard fences each of them only
-// once. It reports whether no work remains.
-func (r *Runner) guard(ctx context.Context, revision uint64) (done bool, err error) {
+// once.
+func (r *Runner) guard(ctx context.Context, revision uint64) error {
 	servers, err := r.store.Servers()
 	if err != nil {
-		return false, err
+		return err
 	}
-	done = true
 	for _, name := range r.store.unfenced() {
 		s, err := find(servers, name)
-		if err == nil && (r.cfg.Source == nil || r.cfg.Source() != s.Address()) { // otherwise, an operator has decided
+		if err == nil && r.cfg.Host.Source() != s.Address() { // otherwise, an operator has decided
 			err = r.store.change(ctx, r.dial, s, func(c mysqlctl.Conn) error {
 				_, err := c.Shut(ctx, notSource(r.unchanged(revision), r.sourceUUID))
 				return err
 			})
 			if err != nil && !errors.Is(err, errSource) {
-				done = false
 				continue // the server does not answer yet
 			}
 			if err == nil {
 				r.cfg.Log.Info("fenced a server that a switch could not reach", "server", name)
 			}
 		}
-		return true, r.store.fenced(ctx, name, revision) // this change of the settings wakes idle
+		return r.store.fenced(ctx, name, revision) // this change of the settings wakes idle
 	}
-	return done, nil
+	return nil
 }
 
 // promotedEvery is the time between two looks for a server that another tool has promoted.
@@ -112,7 +108,7 @@ func (r *Runner) followPromoted(ctx context.Context) {
 		return
 	}
 	r.seenAt = time.Now()
-	m := Manager{Store: r.store, Status: r.cfg.Stream.Status, CatchUp: r.cfg.Stream.CatchUp, dial: r.dial}
+	m := r.manager()
 	last := r.seen
 	var err error
 	if r.seen, err = m.Promoted(ctx); err != nil || r.seen == "" || r.seen != last {
@@ -123,6 +119,11 @@ func (r *Runner) followPromoted(ctx context.Context) {
 		r.cfg.Log.Warn("cannot follow the promoted server yet", "server", last, "error", err)
 	}
 	r.seen = ""
+}
+
+// manager returns a Manager for the same servers.
+func (r *Runner) manager() *Manager {
+	return &Manager{Store: r.store, stream: r.cfg.Stream, host: r.cfg.Host, dial: r.dial}
 }
 
 // kept identifies the connection to the source and the settings for which keep has done its work.
@@ -168,7 +169,7 @@ func notSource(
 // keep makes the source writable after a restart of the source, when kingbus follows it again. See
 // mysqlctl.Conn.Reopen.
 func (r *Runner) keep(ctx context.Context, revision uint64) {
-	now := kept{r.link().Since, revision}
+	now := kept{r.cfg.Host.Link().Since, revision}
 	if now.linked.IsZero() || now == r.kept && !due(r.keptAt, keepEvery) {
 		return
 	}
@@ -183,7 +184,12 @@ func (r *Runner) keep(ctx context.Context, revision uint64) {
 		if err != nil || unguarded {
 			return err
 		}
-		opened, err = c.Reopen(ctx, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source), r.cfg.Nodes(), r.unchanged(revision))
+		opened, err = c.Reopen(
+			ctx,
+			mysqlctl.UUIDOf(r.cfg.Stream.Status().Source),
+			r.cfg.Host.Nodes(),
+			r.unchanged(revision),
+		)
 		return err
 	})
 	if opened {

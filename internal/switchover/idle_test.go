@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/bubble"
 )
 
@@ -18,7 +19,7 @@ func keepOnce(t *testing.T, r *Runner) {
 	t.Helper()
 	time.Sleep(time.Millisecond) // its start identifies a connection, so virtual time must pass
 	since := time.Now()
-	r.cfg.Link = func() Link { return Link{Since: since} }
+	hostOf(r).link = func() Link { return Link{Since: since} }
 	if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 		t.Fatal(err)
 	}
@@ -54,7 +55,7 @@ func TestFollowPromoted(t *testing.T) { bubble.Test(t, testFollowPromoted) }
 func testFollowPromoted(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	r.cfg.Foreign = func() bool { return true }
+	hostOf(r).failover = variable.FailoverFollow
 	one.hangUp = func(string) bool { return true }
 	two.readOnly, two.replicating = false, false
 	for look, want := range []string{uuidOne, uuidOne, uuidTwo} {
@@ -79,7 +80,7 @@ func testChainedSource(t *testing.T) {
 	if one.writable() {
 		t.Error("the source accepts writes, although it replicates from another server")
 	}
-	one.from = r.cfg.Nodes()[0] // a late statement has made it a replica of kingbus
+	one.from = hostOf(r).nodes()[0] // a late statement has made it a replica of kingbus
 	keepOnce(t, r)
 	if !one.writable() || one.replicating {
 		t.Errorf("the source accepts writes: %v; it replicates from kingbus: %v", one.writable(), one.replicating)
@@ -152,7 +153,7 @@ func testSilentSource(t *testing.T) {
 		return nil
 	}
 	since, dial, first := time.Now(), r.dial, true
-	r.cfg.Link = func() Link { return Link{Since: since} }
+	hostOf(r).link = func() Link { return Link{Since: since} }
 	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if s.Name == "db2" {
 			return dial(ctx, s)
@@ -193,10 +194,9 @@ func TestRejoinAwaitsFence(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.idle = func(ctx context.Context) error {
-				_, err := r.guard(ctx, c.Settings().Revision)
-				return err
+				return r.guard(ctx, c.Settings().Revision)
 			}
-			m := Manager{Store: r.store, dial: r.dial, Status: c.Status, Replication: r.cfg.Attach, CatchUp: c.CatchUp}
+			m := r.manager()
 			if err := m.Attach(t.Context(), "db1"); (err != nil) != (name == "errant") {
 				t.Errorf("rejoin: %v", err)
 			}

@@ -41,8 +41,8 @@ func TestRejoinLostItsOwn(t *testing.T) {
 	if c.status.Executed, err = gtid.ParseAnySet(all); err != nil {
 		t.Fatal(err)
 	}
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
-	m.Replication = func(context.Context, string) (mysqlctl.Replication, error) {
+	m := r.manager()
+	hostOf(r).attach = func(context.Context, string) (mysqlctl.Replication, error) {
 		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}
 	for _, tc := range []struct{ has, refusal string }{{before, "lost transactions of its own"}, {all, ""}} {

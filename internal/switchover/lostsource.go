@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/source"
 )
 
@@ -22,7 +23,7 @@ func (r *Reach) Run(ctx context.Context) error {
 			return nil //nolint:nilerr // closing, or failed
 		}
 		for own := (ownCheck{}); ctx.Err() == nil && lead.Err() == nil; {
-			l := r.cfg.Link()
+			l := r.cfg.Host.Link()
 			if lost, since, closed := l.lost(); r.lead(time.Now(), lost, since, closed) {
 				r.lostLink(ctx, l, &own)
 			}
@@ -46,7 +47,7 @@ func (r *Reach) answerLeaders(ctx context.Context) {
 			again = time.After(reachEvery)
 		}
 		if asked && !r.leads() {
-			r.answerLeader(ctx, r.cfg.Link(), leader)
+			r.answerLeader(ctx, r.cfg.Host.Link(), leader)
 		} else {
 			r.answer(ReachReport{})
 		}
@@ -194,7 +195,7 @@ const leftToOperator = "the source is lost, and kingbus has already replaced a s
 // the source. It is called on a leader without a link to the source. failed is the result of the leader's
 // own check. If only an operator may replace the lost source, considerFailover returns the next step.
 func (r *Reach) considerFailover(ctx context.Context, l Link, failed error) (left string) {
-	if !r.cfg.Replace() || l.Puller == nil || !silent(failed) {
+	if r.cfg.Host.Failover() != variable.FailoverAuto || l.Puller == nil || !silent(failed) {
 		return ""
 	}
 	lost, _, closed := l.lost() // the source may have sent something during the checks

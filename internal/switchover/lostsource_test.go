@@ -33,13 +33,13 @@ func testReachEnds(t *testing.T) {
 	watched := make(chan struct{}, 1)
 	r := NewReach(ReachConfig{
 		Log: slog.New(slog.DiscardHandler), Stream: s, Reports: reports,
-		Link: func() Link {
+		Host: &stubHost{link: func() Link {
 			select {
 			case watched <- struct{}{}:
 			default:
 			}
 			return Link{}
-		},
+		}},
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)

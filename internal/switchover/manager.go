@@ -20,25 +20,14 @@ import (
 // Manager answers requests of operators about the managed servers. It works on any node.
 type Manager struct {
 	*Store
-	Status func() stream.Status
-	// CatchUp waits until this node has applied everything that was committed.
-	CatchUp func(ctx context.Context) error
-	// Source returns host:port of the server that the cluster should follow. Optional.
-	Source func() string
-	// Usable reports whether applications may connect to the source, as far as this node knows.
-	// Only Primary needs it.
-	Usable func() bool
-	// Replication does what Config.Attach does.
-	Replication func(ctx context.Context, name string) (mysqlctl.Replication, error)
-
-	dial mysqlctl.Dialer // replaces mysqlctl.Dial in tests
+	stream Stream
+	host   Host
+	dial   mysqlctl.Dialer
 }
 
-func (m *Manager) dialer() mysqlctl.Dialer {
-	if m.dial != nil {
-		return m.dial
-	}
-	return mysqlctl.Dial
+// NewManager returns a Manager.
+func NewManager(s Stream, h Host) *Manager {
+	return &Manager{Store: NewStore(s), stream: s, host: h, dial: mysqlctl.Dial}
 }
 
 // Promoted returns the managed server that accepts writes although it is not the source: another
@@ -102,7 +91,7 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 		return err
 	}
 	if s.Unguarded != "" { // it must not become read-only if the next steps would fail
-		err := m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
+		err := m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 			why, err := c.Unguarded(ctx)
 			if err == nil && why != "" {
 				err = errors.New("kingbus can only follow it: " + why)
@@ -113,14 +102,14 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return m.Store.attach(ctx, m.dialer(), s, allowed, m.Replication, m.Status)
+	return m.Store.attach(ctx, m.dial, s, allowed, m.host.Attach, m.stream.Status)
 }
 
 // replica returns the managed server with the given name. It returns an error for the source in the
 // settings, even if kingbus does not follow this source yet.
 func (m *Manager) replica(servers []mysqlctl.Server, name string) (mysqlctl.Server, error) {
 	s, err := find(servers, name)
-	if err == nil && m.Source != nil && m.Source() == s.Address() {
+	if err == nil && m.host.Source() == s.Address() {
 		err = fmt.Errorf("%s: %w", name, errSource)
 	}
 	return s, err
@@ -128,7 +117,7 @@ func (m *Manager) replica(servers []mysqlctl.Server, name string) (mysqlctl.Serv
 
 // idle returns ErrBusy during a switch. It asks a majority of the nodes.
 func (m *Manager) idle(ctx context.Context) error {
-	if err := m.CatchUp(ctx); err != nil {
+	if err := m.stream.CatchUp(ctx); err != nil {
 		return err
 	}
 	if sw, err := m.Switch(); err != nil || sw != nil && !sw.Ended() {
@@ -139,7 +128,7 @@ func (m *Manager) idle(ctx context.Context) error {
 
 // Start calls Store.Start. It catches up first, because this node may not know the last switch yet.
 func (m *Manager) Start(ctx context.Context, want Switch, now time.Time) (Switch, error) {
-	if err := m.CatchUp(ctx); err != nil {
+	if err := m.stream.CatchUp(ctx); err != nil {
 		return Switch{}, err
 	}
 	if err := m.fits(ctx, want); err != nil {
@@ -153,7 +142,7 @@ func (m *Manager) fits(ctx context.Context, want Switch) error {
 	if want.Automatic {
 		return nil
 	}
-	_, err := meta.Fit(ctx, m.Status().Node.Format, map[string]json.RawMessage{switchKey: encodeSwitch(want)})
+	_, err := meta.Fit(ctx, m.stream.Status().Node.Format, map[string]json.RawMessage{switchKey: encodeSwitch(want)})
 	return err
 }
 
@@ -168,10 +157,10 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		return err
 	}
 	s, err := find(servers, name)
-	if err != nil || !strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.Status().Source)) {
+	if err != nil || !strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.stream.Status().Source)) {
 		return nil //nolint:nilerr // this node did not know the server yet
 	}
-	err = m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
+	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		if s.Unguarded != "" { // this may have changed since the server was added
 			if why, err := c.Unguarded(ctx); err != nil || why != "" {
 				return err
@@ -233,7 +222,7 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 
 // upgradeObstacles returns what stands in the way of an upgrade of a server, or why that is not known.
 func (m *Manager) upgradeObstacles(ctx context.Context, s mysqlctl.Server, st mysqlctl.State) (out []string) {
-	err := m.dialer().On(ctx, s, func(c mysqlctl.Conn) (err error) {
+	err := m.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		out, err = c.UpgradeObstacles(ctx, st)
 		return err
 	})
@@ -258,12 +247,12 @@ func (m *Manager) lookAll(ctx context.Context) ([]mysqlctl.Server, []Listed, err
 func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 	l := Listed{Server: s}
 	l.Password = ""
-	st, err := m.dialer().Probe(ctx, s)
+	st, err := m.dial.Probe(ctx, s)
 	if err != nil {
 		l.Error = err.Error()
 		return l
 	}
-	now := m.Status()
+	now := m.stream.Status()
 	l.State, l.Source = &st, strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
 	l.Lacks, l.Errant = st.Lacks(now.Executed), st.Executed.Subtract(now.Executed)
 	return l
@@ -271,12 +260,16 @@ func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 
 // judge adds why a server cannot replace the source, and what will not work if it does.
 func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Server) {
-	l.refusal = m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
+	l.refusal = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		var old mysqlctl.State
-		err := c.Obstacle(ctx, func() gtid.Set { return m.Status().Executed }, func() (_ mysqlctl.State, err error) {
-			old, err = m.dialer().Probe(ctx, source)
-			return old, err
-		})
+		err := c.Obstacle(
+			ctx,
+			func() gtid.Set { return m.stream.Status().Executed },
+			func() (_ mysqlctl.State, err error) {
+				old, err = m.dial.Probe(ctx, source)
+				return old, err
+			},
+		)
 		if err == nil || errors.Is(err, mysqlctl.ErrLockedOut) || errors.Is(err, mysqlctl.ErrOlder) {
 			var failed error
 			l.Warnings, failed = warningsOf(ctx, c, old)
@@ -322,7 +315,7 @@ func (m *Manager) Add(ctx context.Context, s mysqlctl.Server) error {
 	} else if s.Unguarded != "" {
 		kind = "a server with few privileges"
 	}
-	if kind != "" && m.Status().Node.Format < limitedFormat {
+	if kind != "" && m.stream.Status().Node.Format < limitedFormat {
 		return fmt.Errorf("%s: %w %s", s.Name, ErrUpgrade, kind)
 	}
 	return m.Store.Add(ctx, s)

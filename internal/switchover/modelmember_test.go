@@ -167,12 +167,7 @@ func (m *member) watch(ctx context.Context) {
 // address returns host:port of the server that the cluster should follow.
 func (m *member) address() string { return m.w.machine(followedIn(m.Settings()).Server).Address() }
 
-func (m *member) manager() *Manager {
-	return &Manager{
-		dial:  m.runner.dial,
-		Store: m.runner.store, Status: m.Status, CatchUp: m.CatchUp, Source: m.address, Replication: m.attach,
-	}
-}
+func (m *member) manager() *Manager { return m.runner.manager() }
 
 func (m *member) newRunner() *Runner {
 	set := func(ctx context.Context, settings meta.Keeper, change func(*followed)) error {
@@ -185,15 +180,16 @@ func (m *member) newRunner() *Runner {
 			return map[string]json.RawMessage{followKey: f.value()}, nil
 		})
 	}
-	r := NewRunner(Config{
-		Stream: m, Log: m.w.log.With("node", m.name), Source: m.address, Attach: m.attach, Nodes: m.nodes,
-		Follow: func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error {
+	host := &stubHost{
+		source: m.address, attach: m.attach, nodes: m.nodes,
+		hook: func(context.Context, string, Switch) error { return nil },
+		follow: func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error {
 			return set(ctx, settings, func(f *followed) { *f = followed{Server: s.Name} })
 		},
-		Refollow: func(ctx context.Context, settings meta.Keeper) error {
+		refollow: func(ctx context.Context, settings meta.Keeper) error {
 			return set(ctx, settings, func(f *followed) { f.Stopped = false })
 		},
-		Unfollow: func(ctx context.Context, settings meta.Keeper) error {
+		unfollow: func(ctx context.Context, settings meta.Keeper) error {
 			if err := set(ctx, settings, func(f *followed) { f.Stopped = true }); err != nil {
 				return err
 			}
@@ -207,7 +203,7 @@ func (m *member) newRunner() *Runner {
 				time.Sleep(10 * time.Millisecond)
 			}
 		},
-		Link: func() Link {
+		link: func() Link {
 			m.w.mu.Lock()
 			defer m.w.mu.Unlock()
 			if m.linked == nil {
@@ -215,7 +211,8 @@ func (m *member) newRunner() *Runner {
 			}
 			return Link{Since: m.since}
 		},
-	})
+	}
+	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name)})
 	r.dial, r.now = m.w.dial(m), m.clock
 	return r
 }

@@ -30,8 +30,8 @@ func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	r.followTime, r.idleEvery = time.Millisecond, time.Millisecond
 	followed := one.Server
-	r.cfg.Source = func() string { return followed.Address() }
-	r.cfg.Follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
+	hostOf(r).source = func() string { return followed.Address() }
+	hostOf(r).follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
 		followed = s // kingbus does not reach the new source yet
 		return nil
 	}
@@ -63,8 +63,8 @@ func testUndoOvertaken(t *testing.T) {
 	two.replicating = false
 	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10}
 	c.set(t, undo)
-	attach := r.cfg.Attach
-	r.cfg.Attach = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
+	attach := hostOf(r).attach
+	hostOf(r).attach = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
 		c.set(t, Switch{ID: 2, From: "db1", To: "db2", Step: StepDone})
 		two.mu.Lock()
 		two.readOnly = false
@@ -101,10 +101,11 @@ func TestRejoinOvertaken(t *testing.T) { bubble.Test(t, testRejoinOvertaken) }
 func testRejoinOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
-	m.Replication = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
+	m := r.manager()
+	attach := hostOf(r).attach
+	hostOf(r).attach = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
 		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepFollow})
-		return r.cfg.Attach(ctx, name)
+		return attach(ctx, name)
 	}
 	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, ErrBusy) || two.heard("CHANGE REPLICATION") {
 		t.Errorf("the server that is being promoted became a replica: %v", err)
@@ -116,12 +117,10 @@ func TestRejoinNewSource(t *testing.T) { bubble.Test(t, testRejoinNewSource) }
 
 func testRejoinNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-	c, r := newCluster(t, one, two)
+	_, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	m := Manager{
-		Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach,
-		Source: two.Address,
-	}
+	m := r.manager()
+	hostOf(r).source = two.Address
 	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, errSource) || !two.writable() {
 		t.Errorf("the new source is read-only now: %v", err)
 	}
@@ -167,7 +166,7 @@ func TestRejoinLate(t *testing.T) {
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-			c, r := newCluster(t, one, two)
+			_, r := newCluster(t, one, two)
 			source, seen := one.Address(), 0
 			two.refuse = func(sql string) *wire.Error {
 				if sql != closeServer {
@@ -179,8 +178,8 @@ func TestRejoinLate(t *testing.T) {
 				source, two.semiSync = two.Address(), true
 				return tc.error
 			}
-			m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach}
-			m.Source = func() string { return source }
+			m := r.manager()
+			hostOf(r).source = func() string { return source }
 			err := m.Attach(t.Context(), "db2")
 			if !errors.Is(err, errSource) || two.heard("CHANGE REPLICATION") || two.heard("offline_mode = ON") {
 				t.Errorf("the new source became a replica: %v", err)
@@ -202,17 +201,12 @@ func testRejoinAhead(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.executed = uuidOne + ":1-6"
-	m := Manager{
-		Store:       r.store,
-		dial:        r.dial,
-		Status:      c.Status,
-		Replication: r.cfg.Attach,
-		CatchUp: func(context.Context) (err error) {
-			if two.heard("super_read_only = ON") { // the transaction is committed after the first check
-				c.status.Executed, err = gtid.ParseSet(two.executed)
-			}
-			return err
-		},
+	m := r.manager()
+	c.catchUp = func() (err error) {
+		if two.heard("super_read_only = ON") { // the transaction is committed after the first check
+			c.status.Executed, err = gtid.ParseSet(two.executed)
+		}
+		return err
 	}
 	if err := m.Attach(t.Context(), "db2"); err != nil {
 		t.Error(err)
@@ -229,8 +223,8 @@ func testRebuildAhead(t *testing.T) {
 	three := startFake(t, "db3", "cccccccc-1111-2222-3333-444444444444")
 	c, r := newCluster(t, one, two, three)
 	two.executed, three.executed = uuidTwo+":1", uuidOne+":1-6"
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, Replication: r.cfg.Attach}
-	m.CatchUp = func(context.Context) error {
+	m := r.manager()
+	c.catchUp = func() error {
 		if three.heard("AS log_updates") {
 			c.status.Executed = gtidSet(t, three.executed)
 		}
@@ -247,12 +241,10 @@ func TestRebuildNewSource(t *testing.T) { bubble.Test(t, testRebuildNewSource) }
 
 func testRebuildNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-	c, r := newCluster(t, one, two)
+	_, r := newCluster(t, one, two)
 	two.executed, two.replicating = uuidOne+":1-5,"+uuidTwo+":1", false // it has restarted, so it is read-only
-	m := Manager{
-		Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach,
-		Source: two.Address,
-	}
+	m := r.manager()
+	hostOf(r).source = two.Address
 	if _, err := m.Rebuild(
 		t.Context(),
 		"db2",
@@ -272,7 +264,7 @@ func testRefollowRefused(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	c.set(t, Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10})
 	calls := 0
-	r.cfg.Refollow = func(context.Context, meta.Keeper) error {
+	hostOf(r).refollow = func(context.Context, meta.Keeper) error {
 		if calls++; calls == 1 {
 			return meta.ErrUncertain
 		}
@@ -295,7 +287,7 @@ func TestReplicaIsOnlyReadOnly(t *testing.T) { bubble.Test(t, testReplicaIsOnlyR
 
 func testReplicaIsOnlyReadOnly(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-	c, r := newCluster(t, one, two)
+	_, r := newCluster(t, one, two)
 	two.onlyReadOnly = true
 	two.refuse = func(sql string) *wire.Error {
 		if strings.HasPrefix(sql, "RESET REPLICA") {
@@ -308,7 +300,7 @@ func testReplicaIsOnlyReadOnly(t *testing.T) {
 	}
 	two.replicating = false
 	one.hangUp = func(string) bool { return true }
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status}
+	m := r.manager()
 	if got, err := m.Promoted(t.Context()); err != nil || got != "" {
 		t.Errorf("%q seems to be promoted: %v", got, err)
 	}

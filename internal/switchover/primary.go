@@ -6,19 +6,19 @@ import (
 )
 
 // Primary returns the address of the server that accepts writes. It returns "" during a switch of the
-// source, and while applications must not connect to the source: see Manager.Usable.
+// source, and while applications must not connect to the source: see Host.Usable.
 func (m *Manager) Primary() (string, error) {
-	if !m.Usable() { // first, because Usable may wait for newer settings
+	if !m.host.Usable() { // first, because Usable may wait for newer settings
 		return "", nil
 	}
 	last, err := m.Switch()
 	if err != nil || last != nil && last.Fenced() {
 		return "", err
 	}
-	return m.Source(), nil
+	return m.host.Source(), nil
 }
 
-// usableEvery is how often WatchPrimary calls Manager.Usable. A switch changes the settings, so
+// usableEvery is how often WatchPrimary calls Host.Usable. A switch changes the settings, so
 // WatchPrimary notices it at once.
 const usableEvery = 100 * time.Millisecond
 

@@ -12,10 +12,12 @@ func TestPrimaryWaits(t *testing.T) { bubble.Test(t, testPrimaryWaits) }
 func testPrimaryWaits(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, dial: r.dial, Source: one.Address, Usable: func() bool {
+	m := r.manager()
+	hostOf(r).source = one.Address
+	hostOf(r).usable = func() bool {
 		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepPromote})
 		return true
-	}}
+	}
 	if at, err := m.Primary(); at != "" || err != nil {
 		t.Errorf("during the switch, applications write to %q, %v", at, err)
 	}

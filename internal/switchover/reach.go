@@ -85,10 +85,7 @@ type ReachConfig struct {
 	Log     *slog.Logger
 	Stream  *stream.Stream
 	Reports *meta.Reports
-	// Link returns how this node follows the source now.
-	Link func() Link
-	// Replace reports whether kingbus may replace a lost source by itself.
-	Replace func() bool
+	Host    Host
 }
 
 // Reach knows which nodes can reach the source.

@@ -45,7 +45,7 @@ const (
 // get lost: those that kingbus never received. If the server has others, too, Rebuild changes
 // nothing.
 func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebuild, error) {
-	if err := m.CatchUp(ctx); err != nil {
+	if err := m.stream.CatchUp(ctx); err != nil {
 		return Rebuild{}, err
 	}
 	servers, err := m.Servers()
@@ -58,7 +58,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	}
 	var st mysqlctl.State
 	copying := false
-	err = m.dialer().On(ctx, s, func(c mysqlctl.Conn) (err error) {
+	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		if copying, err = c.Copying(ctx); err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	if err != nil {
 		return Rebuild{}, err
 	}
-	if !copying && st.Executed.Subtract(m.Status().Executed).IsEmpty() {
+	if !copying && st.Executed.Subtract(m.stream.Status().Executed).IsEmpty() {
 		return Rebuild{Done: true}, m.Attach(ctx, name)
 	}
 	donor, err := m.donor(ctx, s, st, servers)
@@ -81,7 +81,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	r := Rebuild{From: donor.Name}
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()
-	err = m.dialer().On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor) })
+	err = m.dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor) })
 	switch {
 	case wire.IsCode(err, erRestartRefused):
 		r.Down = true
@@ -117,7 +117,7 @@ func (m *Manager) donor(
 		if other.Name == s.Name {
 			continue
 		}
-		err := m.dialer().On(ctx, other, func(c mysqlctl.Conn) error {
+		err := m.dial.On(ctx, other, func(c mysqlctl.Conn) error {
 			st, now, err := m.compare(ctx, c)
 			if err != nil {
 				return err
@@ -138,7 +138,7 @@ func (m *Manager) donor(
 			obstacles = append(obstacles, err)
 			continue
 		}
-		if best.Name == "" || strings.EqualFold(best.UUID, mysqlctl.UUIDOf(m.Status().Source)) {
+		if best.Name == "" || strings.EqualFold(best.UUID, mysqlctl.UUIDOf(m.stream.Status().Source)) {
 			best = other
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"kingbus/internal/stream"
 )
 
-// Stream is the part of *stream.Stream that a Runner needs.
+// Stream is the part of *stream.Stream that a Runner and a Manager need.
 type Stream interface {
 	meta.Keeper
 	CatchUp(ctx context.Context) error
@@ -27,37 +27,9 @@ type Stream interface {
 // Config has what a Runner needs.
 type Config struct {
 	Stream Stream
+	Host   Host
 	Log    *slog.Logger
-	// Source returns host:port of the server that the cluster should follow. If Source is nil, this
-	// is the server that it followed last.
-	Source func() string
-	// Link returns how this node follows the source. If it is nil, the leader leaves the source alone
-	// between two switches.
-	Link func() Link
-	// Foreign reports whether another tool decides which server accepts writes. The leader then
-	// follows the server that the tool promotes, and makes none writable. Optional.
-	Foreign func() bool
-	// Follow makes the cluster follow a server. Like Unfollow and Refollow, it must change the
-	// settings through the Keeper that it gets. The Keeper refuses changes if the switch has made
-	// progress without this node.
-	Follow func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error
-	// Unfollow ends the link between the cluster and the source. Refollow starts it again.
-	Unfollow, Refollow func(ctx context.Context, settings meta.Keeper) error
-	// Attach returns how the managed server with that name can replicate from kingbus. It creates
-	// an account for it.
-	Attach func(ctx context.Context, name string) (mysqlctl.Replication, error)
-	// Nodes returns the addresses of kingbus's nodes for replicas.
-	Nodes func() []mysqlctl.Node
-	// Hook is called before a switch changes anything, and after the new source works. If the first
-	// call fails, the switch fails. Optional.
-	Hook func(ctx context.Context, event string, s Switch) error
 }
-
-// The events that Config.Hook receives.
-const (
-	EventBefore = "before"
-	EventAfter  = "after"
-)
 
 // Runner carries out switches while this node leads.
 type Runner struct {
@@ -202,13 +174,6 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 	return fmt.Errorf("this version of kingbus does not support the step %q", sw.Step)
 }
 
-func (r *Runner) link() Link {
-	if r.cfg.Link == nil {
-		return Link{}
-	}
-	return r.cfg.Link()
-}
-
 // left returns how much time the steps before the promotion still have.
 func (r *Runner) left(sw *Switch) time.Duration {
 	now := r.now()
@@ -221,10 +186,8 @@ func (r *Runner) executed() gtid.Set { return r.cfg.Stream.Status().Executed }
 // source returns the managed server that the cluster follows, or followed last.
 func (r *Runner) source() (s mysqlctl.Server, known bool) {
 	servers, _ := r.store.Servers() // lead logs the error
-	i := -1
-	if r.cfg.Source != nil {
-		i = slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == r.cfg.Source() })
-	}
+	address := r.cfg.Host.Source()
+	i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == address })
 	if i < 0 { // the cluster may use another name for its host
 		uuid := mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)
 		i = slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })

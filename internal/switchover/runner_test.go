@@ -186,8 +186,8 @@ func testRejoin(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, Replication: r.cfg.Attach}
-	m.CatchUp = func(context.Context) error {
+	m := r.manager()
+	c.catchUp = func() error {
 		c.follow(two.Server)
 		return nil
 	}
@@ -211,16 +211,10 @@ func TestRejoinOtherAddress(t *testing.T) { bubble.Test(t, testRejoinOtherAddres
 
 func testRejoinOtherAddress(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-	c, r := newCluster(t, one, two)
+	_, r := newCluster(t, one, two)
 	two.UUID = uuidOne
 	two.readOnly = false
-	m := Manager{
-		Store:       r.store,
-		dial:        r.dial,
-		Status:      c.Status,
-		Replication: r.cfg.Attach,
-		CatchUp:     func(context.Context) error { return nil },
-	}
+	m := r.manager()
 	if err := m.Attach(t.Context(), "db2"); err == nil || !two.writable() {
 		t.Errorf("the source is read-only now: %v", err)
 	}
@@ -232,8 +226,8 @@ func TestPromotedByOthers(t *testing.T) { bubble.Test(t, testPromotedByOthers) }
 
 func testPromotedByOthers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status}
+	_, r := newCluster(t, one, two)
+	m := r.manager()
 	one.hangUp = func(string) bool { return true }
 	two.readOnly = false
 	if got, err := m.Promoted(t.Context()); err != nil || got != "" {
@@ -254,8 +248,8 @@ func testNewSourceNotFollowed(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	r.followTime = time.Millisecond
 	followed := one.Server
-	r.cfg.Source = func() string { return followed.Address() }
-	r.cfg.Follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
+	hostOf(r).source = func() string { return followed.Address() }
+	hostOf(r).follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
 		if followed = s; s.Name == "db1" {
 			c.follow(s)
 		}
@@ -297,7 +291,7 @@ func TestSemiSyncSince(t *testing.T) { bubble.Test(t, testSemiSyncSince) }
 func testSemiSyncSince(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	r.cfg.Link = func() Link { return Link{SemiSync: true} }
+	hostOf(r).link = func() Link { return Link{SemiSync: true} }
 	one.hangUp = func(string) bool { return true }
 	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || !two.semiSync {
 		t.Errorf("the failover has ended as %+v; semi-sync there: %v", sw, two.semiSync)
@@ -308,7 +302,7 @@ func testSemiSyncSince(t *testing.T) {
 func (c *fakeCluster) loseUntilIdle(lost *fake) {
 	lost.hangUp = func(string) bool { return true }
 	c.idle = func(ctx context.Context) error {
-		if _, limited := ctx.Deadline(); !limited {
+		if len(NewStore(c).unfenced()) == 0 {
 			return errIdle
 		}
 		lost.mu.Lock()
@@ -348,7 +342,7 @@ func testSlowHook(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	var took time.Duration // by the clock of the node
 	r.now = func() time.Time { return time.Now().Add(took) }
-	r.cfg.Hook = func(_ context.Context, event string, _ Switch) error {
+	hostOf(r).hook = func(_ context.Context, event string, _ Switch) error {
 		if event == EventBefore {
 			took = time.Minute
 		}

@@ -23,7 +23,7 @@ const startedPrefix = "started/"
 // has looked after the source, which must not wait for a server that does not answer. others waits for the rest.
 func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 	var wait sync.WaitGroup
-	now := kept{r.link().Since, revision}
+	now := kept{r.cfg.Host.Link().Since, revision}
 	servers, err := r.store.Servers()
 	if err != nil || now == r.prepared && !due(r.preparedAt, keepEvery) {
 		return wait.Wait

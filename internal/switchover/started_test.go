@@ -13,7 +13,6 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
@@ -156,7 +155,7 @@ func TestRejoinFollowedOnly(t *testing.T) { bubble.Test(t, testRejoinFollowedOnl
 func testRejoinFollowedOnly(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	two.Unguarded = "its account lacks something"
-	c, r := newCluster(t, one, two)
+	_, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
 	two.rows = func(sql string) [][]any {
 		if strings.Contains(sql, "privilege_type") {
@@ -164,7 +163,7 @@ func testRejoinFollowedOnly(t *testing.T) {
 		}
 		return nil
 	}
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp, Replication: r.cfg.Attach}
+	m := r.manager()
 	if err := m.Attach(t.Context(), "db2"); !strings.Contains(fmt.Sprint(err), "its account lacks") || !two.writable() {
 		t.Errorf("the server accepts writes: %v; %v", two.writable(), err)
 	}
@@ -183,8 +182,8 @@ func TestRemoveGuarded(t *testing.T) { bubble.Test(t, testRemoveGuarded) }
 func testRemoveGuarded(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	one.Unguarded = "its account lacks something"
-	c, r := newCluster(t, one)
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
+	_, r := newCluster(t, one)
+	m := r.manager()
 	if err := m.Remove(t.Context(), "db1"); err != nil || !one.heard("RESET PERSIST IF EXISTS read_only") {
 		t.Errorf("%v, %q", err, one.said)
 	}
@@ -256,11 +255,8 @@ func testAddDuringUpgrade(t *testing.T) {
 		format  uint16
 		refused bool
 	}{{whole, 3, false}, {limited, limitedFormat - 1, true}, {limited, limitedFormat, false}} {
-		m := Manager{Store: r.store, dial: r.dial, Status: func() stream.Status {
-			st := c.Status()
-			st.Node.Format = tc.format
-			return st
-		}}
+		c.status.Node.Format = tc.format
+		m := r.manager()
 		if err := m.Add(t.Context(), tc.Server); errors.Is(err, ErrUpgrade) != tc.refused || !tc.refused && err != nil {
 			t.Errorf("%s in format %d: %v", tc.Name, tc.format, err)
 		}
@@ -305,8 +301,8 @@ func TestCheckedBeforeChange(t *testing.T) {
 	if err := inst.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: c.CatchUp}
-	m.Replication = func(context.Context, string) (mysqlctl.Replication, error) {
+	m := r.manager()
+	hostOf(r).attach = func(context.Context, string) (mysqlctl.Replication, error) {
 		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}
 	if err := m.Attach(t.Context(), old.Name); err != nil {

@@ -47,7 +47,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		had := now.Source.Variables
 		old = mysqlctl.State{Version: now.Source.Version}
 		old.SemiSync = had["rpl_semi_sync_source_enabled"] == "ON" || had["rpl_semi_sync_master_enabled"] == "ON" ||
-			r.link().SemiSync // since the connection to the source began
+			r.cfg.Host.Link().SemiSync // since the connection to the source began
 	case err != nil:
 		return fmt.Errorf("the source does not answer: %w; if it is lost, use `kingbus source failover`", err)
 	}
@@ -68,7 +68,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	if err != nil {
 		return err
 	}
-	return r.hook(ctx, EventBefore, *sw)
+	return r.cfg.Host.Hook(ctx, EventBefore, *sw)
 }
 
 // near is how long the new server may need for the last transactions. Writes are refused meanwhile.
@@ -116,13 +116,6 @@ func (r *Runner) promoted(ctx context.Context, to mysqlctl.Server) error {
 	return nil
 }
 
-func (r *Runner) hook(ctx context.Context, event string, s Switch) error {
-	if r.cfg.Hook == nil {
-		return nil
-	}
-	return r.cfg.Hook(ctx, event, s)
-}
-
 // fence makes the old source read-only. If the old source is lost, kingbus stops following it
 // instead, and sends it no more acknowledgements. So the old source cannot confirm any more commits
 // to clients.
@@ -137,7 +130,7 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) er
 			return r.rememberEvents(ctx, r.during(sw), c)
 		})
 	}
-	return r.cfg.Unfollow(ctx, r.during(sw))
+	return r.cfg.Host.Unfollow(ctx, r.during(sw))
 }
 
 // catchUp waits until kingbus and the new server have all transactions, and ends the link to the old
@@ -174,7 +167,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 			break // the new server may lack the last ones
 		}
 		set = last
-		if err := r.cfg.Refollow(ctx, r.during(sw)); err != nil {
+		if err := r.cfg.Host.Refollow(ctx, r.during(sw)); err != nil {
 			return err
 		}
 	}
@@ -190,7 +183,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 // node still stored transactions of the old source. So this node ends its own link, and then makes sure
 // that it leads. After that, no node can store another one.
 func (r *Runner) unfollow(ctx context.Context, sw *Switch) error {
-	if err := r.cfg.Unfollow(ctx, r.during(sw)); err != nil {
+	if err := r.cfg.Host.Unfollow(ctx, r.during(sw)); err != nil {
 		return err
 	}
 	return r.still(sw)(ctx)
@@ -244,7 +237,7 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 		if received.Equal(last) {
 			r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
 			how := func(ctx context.Context, name string) (mysqlctl.Replication, error) {
-				how, err := r.cfg.Attach(ctx, name)
+				how, err := r.cfg.Host.Attach(ctx, name)
 				return how.Nearest(), err
 			}
 			if err := c.Attach(ctx, to.Name, r.still(sw), how); err != nil {
@@ -285,7 +278,7 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) er
 // cancelled. If the wait takes too long, the switch ends, so that another switch can begin. The
 // cluster still tries to follow the new source.
 func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	if err := r.cfg.Follow(ctx, r.during(sw), to); err != nil {
+	if err := r.cfg.Host.Follow(ctx, r.during(sw), to); err != nil {
 		return fmt.Errorf("%w: %w", errAgain, err)
 	}
 	late := time.After(r.followTime)
@@ -309,7 +302,7 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) err
 			r.cfg.Log.Error("some scheduled events of the new source are still disabled", "error", err)
 		}
 	}
-	if err := r.hook(ctx, EventAfter, *sw); err != nil {
+	if err := r.cfg.Host.Hook(ctx, EventAfter, *sw); err != nil {
 		r.cfg.Log.Error("the source was switched, but the hook after the switch failed", "error", err)
 	}
 	return nil
@@ -329,7 +322,7 @@ func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error
 }
 
 func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl.Server) error {
-	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.cfg.Attach, r.cfg.Stream.Status)
+	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.cfg.Host.Attach, r.cfg.Stream.Status)
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
 			"`kingbus server rejoin %s` tries again", source.Name, err, old.Name)
@@ -405,9 +398,9 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 		if st.Replicating { // another leader may still be promoting it
 			return c.Bar(ctx, r.still(sw))
 		}
-		return c.Attach(ctx, to.Name, r.still(sw), r.cfg.Attach)
+		return c.Attach(ctx, to.Name, r.still(sw), r.cfg.Host.Attach)
 	})
-	if refused := r.cfg.Refollow(ctx, r.during(sw)); refused != nil {
+	if refused := r.cfg.Host.Refollow(ctx, r.during(sw)); refused != nil {
 		return fmt.Errorf("kingbus does not follow the old source again: %w: %w", errAgain, refused)
 	}
 	if sw.Failover {

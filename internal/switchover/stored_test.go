@@ -1,7 +1,6 @@
 package switchover
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -9,7 +8,6 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/stream"
 )
 
 // TestStoredBytes: a switch and a server of 0.3.0 with all fields are stored again with the same
@@ -47,15 +45,9 @@ func TestSwitchDuringUpgrade(t *testing.T) {
 		{Switch{To: "r1", Older: true}, 4, true},
 		{Switch{To: "r1", LockOut: true, Older: true}, 5, false},
 	} {
-		k := &keeper{}
-		m := Manager{
-			Store:   NewStore(k),
-			CatchUp: func(context.Context) error { return nil },
-			Status: func() (st stream.Status) {
-				st.Node.Format = tc.format
-				return st
-			},
-		}
+		k := &fakeCluster{}
+		k.status.Node.Format = tc.format
+		m := NewManager(k, newStubHost(k))
 		if err := m.Add(t.Context(), mysqlctl.Server{Name: "r1", Host: "h", Port: 1, User: "u"}); err != nil {
 			t.Fatal(err)
 		}

@@ -17,9 +17,9 @@ import (
 func (m *Manager) compare(ctx context.Context, c mysqlctl.Conn) (mysqlctl.State, stream.Status, error) {
 	st, err := c.State(ctx)
 	if err == nil {
-		err = m.CatchUp(ctx)
+		err = m.stream.CatchUp(ctx)
 	}
-	return st, m.Status(), err
+	return st, m.stream.Status(), err
 }
 
 // WriteSurplus writes the transactions of a managed server that kingbus lacks to w, as a binlog
@@ -34,7 +34,7 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 		return err
 	}
 	var surplus gtid.Set
-	err = m.dialer().On(ctx, s, func(c mysqlctl.Conn) error {
+	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		st, now, err := m.compare(ctx, c)
 		if err != nil {
 			return err
@@ -55,5 +55,5 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 	if err != nil {
 		return err
 	}
-	return m.dialer().On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
+	return m.dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
 }

@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"bytes"
-	"context"
 	"strings"
 	"testing"
 
@@ -15,8 +14,8 @@ func TestSurplusRefused(t *testing.T) { bubble.Test(t, testSurplusRefused) }
 
 func testSurplusRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: func(context.Context) error { return nil }}
+	_, r := newCluster(t, one, two)
+	m := r.manager()
 	refused := func(name, want string) {
 		t.Helper()
 		var out bytes.Buffer
@@ -45,8 +44,8 @@ func TestRebuildRefused(t *testing.T) { bubble.Test(t, testRebuildRefused) }
 
 func testRebuildRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-	c, r := newCluster(t, one, two)
-	m := Manager{Store: r.store, dial: r.dial, Status: c.Status, CatchUp: func(context.Context) error { return nil }}
+	_, r := newCluster(t, one, two)
+	m := r.manager()
 	two.executed = uuidOne + ":1-5," + uuidTwo + ":1-2"
 	saved := gtidSet(t, uuidTwo+":1")
 	for _, tc := range []struct {
