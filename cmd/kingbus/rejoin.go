@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
@@ -107,8 +108,11 @@ func (c *client) rebuild(ctx context.Context, out io.Writer, name string) error 
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the copy continues; run `kingbus server rejoin %s` when the server is up: %w", name,
-				ctx.Err())
+			return fmt.Errorf(
+				"the copy continues; run `kingbus server rejoin %s` when the server is up: %w",
+				input.Shell(name),
+				ctx.Err(),
+			)
 		case <-time.After(every):
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
@@ -292,7 +293,7 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) err
 		case <-changed:
 		case <-late:
 			return fmt.Errorf("%s accepts writes, but kingbus does not follow it yet: see `kingbus status`. "+
-				"`kingbus server rejoin %s` makes the old source a replica", to.Name, sw.From)
+				"`kingbus server rejoin %s` makes the old source a replica", to.Name, input.Shell(sw.From))
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -325,7 +326,7 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl
 	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.cfg.Host.Attach, r.cfg.Stream.Status)
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
-			"`kingbus server rejoin %s` tries again", source.Name, err, old.Name)
+			"`kingbus server rejoin %s` tries again", source.Name, err, input.Shell(old.Name))
 		if sw.Failover {
 			err = fmt.Errorf("%w. If %s still runs, kill it (kill -9): a normal stop would confirm commits "+
 				"that only %[2]s has", err, old.Name)
@@ -375,12 +376,12 @@ func (s *Store) attach(
 		if !surplus.IsEmpty() {
 			return fmt.Errorf("%w: %s. If semi-sync was on, no client got a confirmation for them. "+
 				"`kingbus server surplus %s` saves them, and `kingbus server rejoin %[3]s` can rebuild the server "+
-				"from a copy of another one", ErrSurplus, surplus.Line(), server.Name)
+				"from a copy of another one", ErrSurplus, surplus.Line(), input.Shell(server.Name))
 		}
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
 				"As a replica, it would skip them, because they have its server_id. Run RESET MASTER on it, copy the "+
-				"data of another server to it, and then run `kingbus server rejoin %s` again", lost.Line(), server.Name)
+				"data of another server to it, and then run `kingbus server rejoin %s` again", lost.Line(), input.Shell(server.Name))
 		}
 		return c.Attach(ctx, server.Name, allowed, how)
 	})

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 
+	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
@@ -45,10 +46,10 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 			return errors.New("it is the source")
 		case !st.ReadOnly:
 			return fmt.Errorf("it still accepts writes, which the file would lack: "+
-				"`kingbus server rejoin %s` makes it read-only", s.Name)
+				"`kingbus server rejoin %s` makes it read-only", input.Shell(s.Name))
 		case surplus.IsEmpty():
 			return fmt.Errorf("kingbus has all of its transactions: `kingbus server rejoin %s` makes it a replica",
-				s.Name)
+				input.Shell(s.Name))
 		}
 		return nil
 	})

@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"bytes"
+	"io"
 	"strings"
 	"testing"
 
@@ -75,4 +76,23 @@ func gtidSet(t *testing.T, text string) gtid.Set {
 		t.Fatal(err)
 	}
 	return set
+}
+
+// TestQuotedNames: the commands in errors can be copied into a shell, whatever the server's name is.
+func TestQuotedNames(t *testing.T) { bubble.Test(t, testQuotedNames) }
+
+func testQuotedNames(t *testing.T) {
+	const name, want = "db2;$x", "`kingbus server rejoin 'db2;$x'`"
+	one, two := startFake(t, "db1", uuidOne), startFake(t, name, uuidTwo)
+	_, r := newCluster(t, one, two)
+	m := r.manager()
+	complete := m.WriteSurplus(t.Context(), name, io.Discard)
+	two.readOnly = false
+	writable := m.WriteSurplus(t.Context(), name, io.Discard)
+	two.executed = uuidOne + ":1-5," + uuidTwo + ":1"
+	for _, err := range []error{complete, writable, m.Attach(t.Context(), name)} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
 }
