@@ -38,6 +38,8 @@ func TestServers(t *testing.T) {
 		{"GET", "/api/v1/servers", "", http.StatusOK, "[]"},
 		{"POST", "/api/v1/servers", `{"name":"a b","host":"h","port":1,"user":"u"}`, http.StatusBadRequest,
 			"without spaces"},
+		{"POST", "/api/v1/servers", `{"name":"db1","host":"u:secret@tcp(h)/","port":1,"user":"u"}`,
+			http.StatusBadRequest, "give user and password separately"},
 		{"POST", "/api/v1/servers", `{"name":"db1","host":"127.0.0.1","port":1,"user":"u"}`, http.StatusConflict,
 			"connection refused"},
 		{"GET", "/primary/db1:3306", "", http.StatusOK, "yes"},

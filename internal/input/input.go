@@ -53,9 +53,13 @@ func Bool(s string) (bool, error) {
 var errLogin = errors.New("the address is not HOST:PORT, like db1:3306: leave out the user, the password and all " +
 	"options (the address is not shown, because it may contain a password)")
 
+// HasLogin reports whether a host or an address looks like a DSN or a URL with a login. No message may
+// repeat it, because it may contain a password.
+func HasLogin(address string) bool { return strings.ContainsAny(address, "@?;=") }
+
 // withoutLogin returns err, or errLogin if the address in err may contain a password.
 func withoutLogin(address string, err error) error {
-	if err != nil && strings.ContainsAny(address, "@?;=") {
+	if err != nil && HasLogin(address) {
 		return errLogin
 	}
 	return err

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"kingbus/internal/input"
 )
 
 // Server is a MySQL server that the cluster manages.
@@ -54,6 +56,8 @@ func (s Server) Check() error {
 			s.Name, maxName)
 	case s.Host == "" || len(s.Host) > 255 || s.Port == 0:
 		return errors.New("a server needs a host and a port")
+	case input.HasLogin(s.Host):
+		return errors.New("the host is not a name or an address: give user and password separately")
 	case s.User == "" || len(s.User) > 96 || len(s.Password) > 256 || len(s.CA) > 1024:
 		return errors.New("a server needs a user of at most 96 bytes; " +
 			"its password may have 256 bytes, and the path of its CA 1024")

@@ -3,9 +3,9 @@ package follow
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
+	"kingbus/internal/input"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 )
@@ -76,7 +76,7 @@ func (c Change) apply(s Setting) (Setting, error) {
 	switch {
 	case c.Host != nil && *c.Host == "":
 		return s, &ValueError{errors.New("the host is empty")}
-	case c.Host != nil && strings.ContainsAny(*c.Host, "@?;="): // the status would show the password of a DSN
+	case c.Host != nil && input.HasLogin(*c.Host): // the status would show the password of a DSN
 		return s, &ValueError{errors.New("the host is not a name or an address: give user and password separately")}
 	case c.Port != nil && *c.Port == 0:
 		return s, &ValueError{errors.New("the port is 0")}
