@@ -233,6 +233,9 @@ With SET PERSIST kingbus_failover = 'auto', kingbus does this automatically.`,
 // watchSwitch prints the steps of a switch until it has ended.
 func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.Switch) error {
 	const every, patience = 200 * time.Millisecond, 15 * time.Second
+	for _, warning := range sw.Warnings {
+		fmt.Fprintf(out, "warning: %s\n", printable(warning))
+	}
 	printed, answered := 0, time.Now()
 	for {
 		for ; printed < len(sw.Took); printed++ {

@@ -276,3 +276,5 @@ func TestChangedRequests(t *testing.T) {
 		}
 	}
 }
+
+func (c changedServers) Warnings(context.Context, string) []string { return nil }

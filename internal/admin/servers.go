@@ -25,6 +25,7 @@ type Servers interface {
 	Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error)
 	WriteSurplus(ctx context.Context, name string, w io.Writer) error
 	DryRun(ctx context.Context, want switchover.Switch) (warnings []string, err error)
+	Warnings(ctx context.Context, name string) []string
 }
 
 // SwitchSource is the body of a request to switch the source.
@@ -96,6 +97,8 @@ func (s *Server) verdict(w http.ResponseWriter, yes bool, otherwise string) {
 const (
 	defaultSwitch = 10 * time.Second
 	maxSwitch     = time.Hour
+	// warningsTime limits how long a switchover waits for its warnings.
+	warningsTime = 3 * time.Second
 )
 
 func (s *Server) servers(w http.ResponseWriter, r *http.Request) {
@@ -180,8 +183,17 @@ func (s *Server) switchSource(ctx context.Context, _ *http.Request, body []byte)
 		if err != nil {
 			return nil, "", &failure{code: CodeConflict, err: err}
 		}
-		return switchover.Switch{To: ask.To, Step: switchover.StepCheck, Error: strings.Join(warnings, "; ")}, "", nil
+		return switchover.Switch{
+			To: ask.To, Step: switchover.StepCheck, Error: strings.Join(warnings, "; "), Warnings: warnings,
+		}, "", nil
+	}
+	var warnings []string
+	if !ask.Failover && !ask.Promoted { // otherwise, applications wait
+		ctx, cancel := context.WithTimeout(ctx, warningsTime)
+		warnings = s.cfg.Servers.Warnings(ctx, ask.To)
+		cancel()
 	}
 	started, err := s.cfg.Servers.Start(ctx, want, time.Now())
+	started.Warnings = warnings
 	return started, fmt.Sprintf("switch the source to %q, failover: %v", ask.To, ask.Failover), err
 }

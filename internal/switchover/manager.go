@@ -282,6 +282,21 @@ func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Serve
 	}
 }
 
+// Warnings returns what may not work after a switch to a server. It returns nothing if that server or the
+// source does not answer: the switch then fails with the reason.
+func (m *Manager) Warnings(ctx context.Context, name string) []string {
+	servers, _ := m.Servers() // without them, find fails
+	to, err := find(servers, name)
+	uuid := mysqlctl.UUIDOf(m.stream.Status().Source)
+	source := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
+	if err != nil || source < 0 {
+		return nil
+	}
+	var l Listed
+	m.judge(ctx, &l, to, servers[source])
+	return l.Warnings
+}
+
 // warningsOf returns what may not work after a switch to a server. old is the state of the source.
 func warningsOf(ctx context.Context, c mysqlctl.Conn, old mysqlctl.State) ([]string, error) {
 	warnings, err := c.Warnings(ctx)

@@ -73,6 +73,9 @@ type Switch struct {
 	Error string `json:"error,omitempty"`
 	// Took lists the finished steps and their times.
 	Took []StepTime `json:"took,omitempty"`
+	// Warnings are what may not work after the switch. Only the response to the request for a switch has
+	// them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // StepTime is the time that a step took.

@@ -64,7 +64,10 @@ func TestNewMySQL(t *testing.T) {
 	rig.Wants(t, n.Insist("server", "list", "--upgrade"), "db1: no setting, account or plugin", "db2: no setting")
 	writes.AwaitNext()
 	n.Insist("source", "switch", "db2", "--dry-run")
-	n.Insist("source", "switch", "db2")
+	rig.Execute(t, db2, "SET sql_log_bin = 0; SET GLOBAL super_read_only = OFF; "+
+		"REVOKE SELECT ON mysql.user FROM manager; SET GLOBAL super_read_only = ON")
+	rig.Wants(t, n.Insist("source", "switch", "db2"), "warning: accounts with", "GRANT SELECT ON mysql.user")
+	rig.Execute(t, db2, "SET sql_log_bin = 0; GRANT SELECT ON mysql.user TO manager")
 	writes.AwaitNext()
 	if out, err := n.Run("source", "switch", "db1"); err == nil || !strings.Contains(out, "--older") {
 		t.Errorf("back without the flag: %v\n%s", err, out)
