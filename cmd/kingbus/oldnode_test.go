@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -65,5 +66,38 @@ func TestNewOptionAtOldNode(t *testing.T) {
 	r := call(t, nil, "source", "switch", "db2", "--older", "--admin-listen", address)
 	if r.code != exitFailed || !strings.Contains(r.stderr, "finish the upgrade") {
 		t.Errorf("got %+v", r)
+	}
+}
+
+// nodeOfFormat starts a fake of a node whose newest data format is format. It manages one server,
+// and knows no other paths. nodeOfFormat returns its address.
+func nodeOfFormat(t *testing.T, format int) string {
+	t.Helper()
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case serversPath:
+			fmt.Fprint(w, `[{"name": "db1", "state": {"version": "8.0.33"}}]`)
+		case clusterPath:
+			fmt.Fprintf(w, `{"name": "n2", "format": 3, "members": [{"name": "n1", "max_format": 3},
+				{"name": "n2", "max_format": %d}, {"name": "n3", "max_format": 5}]}`, format)
+		default:
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprintf(w, `{"code": "not_found", "error": "unknown path: %s"}`, r.URL.Path)
+		}
+	}))
+	t.Cleanup(node.Close)
+	return node.Listener.Addr().String()
+}
+
+// TestUpgradeCheckAtOldNode: a node of 0.2.0 checks nothing, so its empty list is not a result.
+func TestUpgradeCheckAtOldNode(t *testing.T) {
+	t.Parallel()
+	r := call(t, nil, "server", "list", "--upgrade", "--admin-listen", nodeOfFormat(t, 3))
+	if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, "older kingbus") {
+		t.Errorf("at an old node: %+v", r)
+	}
+	r = call(t, nil, "server", "list", "--upgrade", "--admin-listen", nodeOfFormat(t, 5))
+	if r.code != 0 || !strings.Contains(r.stdout, "db1: no setting, account or plugin stands in the way") {
+		t.Errorf("at an upgraded node: %+v", r)
 	}
 }

@@ -81,12 +81,30 @@ func serverListCommand(p process) *cobra.Command {
 	}
 	upgrade := cmd.Flags().Bool("upgrade", false,
 		"list the settings, accounts and plugins that stand in the way of an upgrade to MySQL 8.4 or 9.7")
-	return listing(p, cmd, serversPath, func(_ context.Context, _ *client, list []switchover.Listed) error {
-		if *upgrade && len(list) > 0 {
-			return writeUpgrades(p.stdout, list)
+	return listing(p, cmd, serversPath, func(ctx context.Context, c *client, list []switchover.Listed) error {
+		if !*upgrade || len(list) == 0 {
+			return writeServers(p.stdout, list)
 		}
-		return writeServers(p.stdout, list)
+		if err := c.needUpgradeChecks(ctx); err != nil {
+			return err
+		}
+		return writeUpgrades(p.stdout, list)
 	})
+}
+
+// needUpgradeChecks returns an error for a node before 0.3.0. Such a node does not check the servers,
+// and its response looks as if it had found nothing.
+func (c *client) needUpgradeChecks(ctx context.Context) error {
+	const firstFormat = 5 // the data format of 0.3.0
+	var group admin.Cluster
+	if _, err := c.read(ctx, clusterPath, &group); err != nil {
+		return err
+	}
+	if node, ok := group.Member(group.Name); ok && node.MaxFormat < firstFormat {
+		return errors.New("the servers were not checked, because the node runs an older kingbus than this command: " +
+			"upgrade the node, or ask an upgraded node with --admin")
+	}
+	return nil
 }
 
 func writeServers(out io.Writer, list []switchover.Listed) error {
