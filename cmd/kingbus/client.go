@@ -49,8 +49,14 @@ func (e *answerError) Error() string {
 	if e.Code == admin.CodeBadRequest && strings.Contains(text, unknownField) {
 		text += "; the node runs an older kingbus than this command: finish the upgrade, or leave out the new option"
 	}
+	if e.Code == admin.CodeNotFound && strings.HasPrefix(text, unknownPath) {
+		text += "; the node may run an older kingbus than this command: finish the upgrade, and try again"
+	}
 	return text
 }
+
+// unknownPath is how all releases refuse a path that they do not know.
+const unknownPath = "unknown path: "
 
 // unknownField is how all releases refuse a field of a request that they do not know.
 const unknownField = "json: unknown field "

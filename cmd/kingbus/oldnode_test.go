@@ -101,3 +101,15 @@ func TestUpgradeCheckAtOldNode(t *testing.T) {
 		t.Errorf("at an upgraded node: %+v", r)
 	}
 }
+
+// TestNewCommandAtOldNode: the command says that the node may be too old for it.
+func TestNewCommandAtOldNode(t *testing.T) {
+	t.Parallel()
+	address := nodeOfFormat(t, 3)
+	for _, command := range []string{"archive list", "archive verify", "console"} {
+		r := call(t, nil, append(strings.Fields(command), "--admin-listen", address)...)
+		if r.code != exitFailed || !strings.Contains(r.stderr, "finish the upgrade") {
+			t.Errorf("%s: %+v", command, r)
+		}
+	}
+}
