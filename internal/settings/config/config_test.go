@@ -492,6 +492,10 @@ func TestNoExcerptOfPasswords(t *testing.T) {
 		"\"source-password\": hunter2\n",
 		"hunter2\n", "\"hunter2\n", "- hunter2\n", "{hunter2\n",
 		"log-level: info\nsource-password = hunter2\n", "log-level: info\nsource-password=hunter2\n",
+		"log-level: info\nsource-password hunter2\n", "log-level: info\npeer-secret hunter2\n",
+		"log-level: info\nsource-passwd: hunter2\n", "log-level: info\nsource-pass: hunter2\n",
+		"log-level: info\nadmin-token: hunter2\n", "log-level: info\nAWS_SECRET_ACCESS_KEY: hunter2\n",
+		"log-level: info\narchive-identity: AGE-SECRET-KEY-1hunter2\n",
 	} {
 		_, err := Load(Input{File: write(t, "k.yaml", text, 0o600)})
 		if err == nil || strings.Contains(err.Error(), "hunter2") {

@@ -34,9 +34,16 @@ func (f *settingsFile) explain(key string, err error) error {
 	return f.errorAt(f.values[key].line, fmt.Sprintf("%s: %v", key, err))
 }
 
-// secretRE matches text that looks like a password: after its name, or before an @ as in
-// USER:PASSWORD@ and USER/PASSWORD@. Remove mysql:// from the text first.
-var secretRE = regexp.MustCompile(`(?im)(password|pwd|secret)["']?\s*[:=]|\S[:/]\S.*@`)
+// secretName matches the end of a name whose value is a secret.
+const secretName = `(password|passwd|pass|pwd|secret|token|access_key)["']?`
+
+// secretRE matches text that looks like a secret. Remove mysql:// from the text first.
+var secretRE = regexp.MustCompile(`(?im)` + strings.Join([]string{
+	secretName + `\s*[:=]`,                      // NAME: SECRET and NAME=SECRET
+	`^[ \t]*["'\w-]*` + secretName + `[ \t]+\S`, // a setting without its colon
+	`\S[:/]\S.*@`,                               // USER:PASSWORD@ and USER/PASSWORD@
+	`AGE-SECRET-KEY-`,                           // the key of an archive
+}, "|"))
 
 // showable reports whether errors may quote the file. They may not if it seems to contain a
 // password. A file without any settings is not quoted either, because it may be a password file
