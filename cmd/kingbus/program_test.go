@@ -60,6 +60,8 @@ func TestUsageErrors(t *testing.T) {
 		{"mistyped subcommand", []string{"user", "lst"}, nil, exitUsage, "did you mean `kingbus user list`?"},
 		{"near and another name", []string{"binlog", "ls"}, nil, exitUsage, "did you mean `kingbus binlog list`?"},
 		{"too many arguments", []string{"status", "all"}, nil, exitUsage, `"all" is one argument too many`},
+		{"a DSN as an argument", []string{"serve", "u:hunter2@tcp(h)/"}, nil, exitUsage,
+			"kingbus: the last argument is one too many"},
 		{"half an account", []string{"user", "drop", "'bob"}, nil, exitUsage, "no closing quote"},
 		{"no such command for nodes", []string{"node", "delete", "n1"}, nil, exitUsage,
 			`unknown command "delete" for "kingbus node"`},

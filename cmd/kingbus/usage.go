@@ -30,6 +30,9 @@ func explainUsage(cmd *cobra.Command) {
 			what = "an argument is missing"
 		} else if len(args) > 0 && check(cmd, args[:len(args)-1]) == nil {
 			what = fmt.Sprintf("%.64q is one argument too many", args[len(args)-1])
+			if input.HasLogin(args[len(args)-1]) {
+				what = "the last argument is one too many (it is not shown, because it may contain a password)"
+			}
 		}
 		return fmt.Errorf("%s: the form is `%s`; see `%s --help`", what, cmd.UseLine(), cmd.CommandPath())
 	}
