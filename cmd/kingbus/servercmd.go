@@ -282,6 +282,8 @@ func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.S
 	switch {
 	case sw.Step == switchover.StepFailed && sw.To == "": // a failover has found no server
 		return fmt.Errorf("the source was not replaced: %s", printable(sw.Error))
+	case sw.Step == switchover.StepFailed && sw.Error == sw.To+" is the source already":
+		return errors.New(printable(sw.Error))
 	case sw.Step == switchover.StepFailed:
 		return fmt.Errorf("%s is not the source: %s", sw.To, printable(sw.Error))
 	}

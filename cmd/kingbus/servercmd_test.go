@@ -54,6 +54,15 @@ func TestNoCandidate(t *testing.T) {
 	}
 }
 
+// TestSourceAlready: a switchover to the source must not say that the server is not the source.
+func TestSourceAlready(t *testing.T) {
+	sw := switchover.Switch{Step: switchover.StepFailed, To: "db2", Error: "db2 is the source already"}
+	err := newClient("", "", nil).watchSwitch(t.Context(), io.Discard, sw)
+	if err == nil || err.Error() != sw.Error {
+		t.Errorf("got %v, want %s", err, sw.Error)
+	}
+}
+
 // TestServerList shows what an operator must know about each server.
 func TestServerList(t *testing.T) {
 	server := func(name string) mysqlctl.Server { return mysqlctl.Server{Name: name, Host: name, Port: 3306} }
