@@ -56,6 +56,7 @@ func describe(t *testing.T, routes []route) object {
 			"description": "The HTTP API of a kingbus node. Changes can be sent to any node; the leader applies " +
 				"them. " +
 				"A change needs the header Content-Type: application/json, with or without a body. " +
+				"A change without fields has the body {} here, so that generated clients send the header. " +
 				"New fields and codes may be added, but their meaning never changes. " +
 				"Times are in RFC 3339 format, and durations in nanoseconds.",
 		},
@@ -137,17 +138,15 @@ func (d *describer) operation(r route) object {
 	if parameters := d.parameters(r); parameters != nil {
 		op["parameters"] = parameters
 	}
-	takes := r.takes
-	may, missing := takes.(optional)
-	if missing {
-		takes = may.of
-	}
-	if _, inURL := takes.(query); takes != nil && !inURL {
-		schema := d.schema(reflect.TypeOf(takes))
-		name := publishedName(reflect.TypeOf(takes))
+	schema := object{"type": "object", "properties": object{}}
+	if _, inURL := r.takes.(query); r.takes != nil && !inURL {
+		schema = d.schema(reflect.TypeOf(r.takes))
+		name := publishedName(reflect.TypeOf(r.takes))
 		d.schemas[name].(object)["additionalProperties"] = false // decode refuses unknown fields
+	}
+	if r.method != "GET" { // without a body, a generated client omits Content-Type
 		op["requestBody"] = object{
-			"required": !missing,
+			"required": true,
 			"content":  object{"application/json": object{"schema": schema}},
 		}
 	}

@@ -237,7 +237,7 @@ func (a *attacked) requests() (all [][]byte) {
 			continue
 		}
 		for _, token := range []string{testToken, "wrong", ""} {
-			all = append(all, request(r.method, fill.Replace(r.path), bodyFor(r.path), token))
+			all = append(all, request(r.method, fill.Replace(r.path), bodyFor(r.method, r.path), token))
 		}
 	}
 	chunked := "Host: [::1]\r\nTransfer-Encoding: chunked\r\nContent-Type: application/json\r\n\r\n2\r\n{}\r\n0\r\n\r\n"

@@ -36,7 +36,8 @@ type operation struct {
 		Content map[string]struct{ Schema object }
 	}
 	RequestBody struct {
-		Content map[string]struct{ Schema object }
+		Required bool
+		Content  map[string]struct{ Schema object }
 	}
 }
 
@@ -93,8 +94,24 @@ func TestDescribedErrors(t *testing.T) {
 	}
 }
 
-// bodyFor returns a body for a path, with every field set.
-func bodyFor(path string) string {
+// TestDescribedChanges: a generated client sends Content-Type only with a body, and a node refuses a
+// change without that header. So the description must require a body for each change.
+func TestDescribedChanges(t *testing.T) {
+	for path, operations := range readDescription(t).Paths {
+		for method, op := range operations {
+			_, isJSON := op.RequestBody.Content[asJSON]
+			if method != "get" && (!isJSON || !op.RequestBody.Required) {
+				t.Errorf("%s %s does not require a JSON body", method, path)
+			}
+		}
+	}
+}
+
+// bodyFor returns a body for an operation, with every field set.
+func bodyFor(method, path string) string {
+	if strings.EqualFold(method, http.MethodDelete) {
+		return "{}"
+	}
 	switch path {
 	case "/api/v1/cluster/nodes":
 		return `{"name": "n4", "address": "d:1"}`
@@ -130,7 +147,7 @@ func bodyFor(path string) string {
 	case "/api/v1/users/{user}/{host}":
 		return `{"locked": true}`
 	}
-	return ""
+	return "{}"
 }
 
 func verified(_ context.Context, step func(entry, last uint64)) (cluster.Verified, error) {
@@ -194,7 +211,7 @@ func TestDescribedRoutes(t *testing.T) {
 					ctx,
 					strings.ToUpper(method),
 					target,
-					strings.NewReader(bodyFor(path)),
+					strings.NewReader(bodyFor(method, path)),
 				)
 				r.Host = "localhost"
 				r.Header.Set("Content-Type", asJSON)
@@ -211,7 +228,7 @@ func TestDescribedRoutes(t *testing.T) {
 				body := op.RequestBody.Content["application/json"].Schema
 				if body != nil && w.Code != http.StatusNotFound {
 					var v any
-					if err := json.Unmarshal([]byte(bodyFor(path)), &v); err != nil {
+					if err := json.Unmarshal([]byte(bodyFor(method, path)), &v); err != nil {
 						t.Fatalf("%s: %v", at, err)
 					}
 					for _, wrong := range o.check(body, v, "body") {

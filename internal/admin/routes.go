@@ -22,15 +22,12 @@ type route struct {
 	needs        rights // mayNothing makes the route accessible without the token
 	handle       http.HandlerFunc
 	does         string
-	takes        any // a value of the type of the JSON body, an optional or a query; nil if there is none
+	takes        any // a value of the type of the JSON body, or a query; nil if there is none
 	answers      any // a value of the type of the JSON answer, a media or a manyOf; nil if there is no answer (204)
 }
 
 // media is the media type of an answer that is not JSON.
 type media string
-
-// optional is a body that may be omitted.
-type optional struct{ of any }
 
 // query has the parameters of a request without a body, after the ? of its URL.
 type query []parameter
@@ -143,7 +140,7 @@ func (s *Server) sourceRoutes() []route {
 		{
 			"POST", "/api/v1/source/start", "startSource", mayChange, s.change(s.startSource),
 			"Start replication from the source (START REPLICA)",
-			optional{StartSource{}}, nil,
+			StartSource{}, nil,
 		},
 		{
 			"POST", "/api/v1/source/stop", "stopSource", mayChange, s.change(s.stopSource),
