@@ -179,6 +179,7 @@ func testConfig() Config {
 		Status:    sample,
 		Binlog:    exporter{},
 		Group:     &group{},
+		Console:   func(context.Context, Answers) Console { return noPages{} },
 		Version:   "v1",
 		GoVersion: "go9",
 		Now:       func() time.Time { return time.Unix(2000, 0) },

@@ -58,7 +58,7 @@ func (s *Server) verifyArchive(w http.ResponseWriter, r *http.Request) {
 			line(ArchiveLine{Done: done, Total: total})
 		})
 		if err != nil {
-			_, f := failureOf(err)
+			_, f := FailureOf(err)
 			line(ArchiveLine{Failure: &f})
 			return
 		}

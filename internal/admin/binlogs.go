@@ -61,13 +61,13 @@ func (s *Stream) all() stream.Files { return slices.Concat(s.Archived, s.Files) 
 func (s *Server) binlogs(w http.ResponseWriter, _ *http.Request) {
 	st := s.snapshot()
 	s.json(w, http.StatusOK, Binlogs{
-		Files: binlogFiles(st), Bytes: st.Stream.Bytes, ArchivedBytes: st.Stream.Archived.Bytes(),
+		Files: st.BinlogFiles(), Bytes: st.Stream.Bytes, ArchivedBytes: st.Stream.Archived.Bytes(),
 		Purged: st.Stream.Purged,
 	})
 }
 
-// binlogFiles describes the files that can be had.
-func binlogFiles(st Status) []BinlogFile {
+// BinlogFiles describes the files that can be had.
+func (st Status) BinlogFiles() []BinlogFile {
 	out, files := []BinlogFile{}, st.Stream.all()
 	at := func(seconds int64) (t time.Time) {
 		if seconds != 0 {

@@ -203,7 +203,7 @@ func (s *Server) answered(
 						err),
 				}
 			}
-			if _, f := failureOf(err); what != "" && f.Code == CodeUncertain {
+			if _, f := FailureOf(err); what != "" && f.Code == CodeUncertain {
 				s.audit.Warn("API change may have been applied",
 					append([]any{"change", what, "error", err}, callerOf(r.Context()).attributes()...)...)
 			}
@@ -240,7 +240,7 @@ func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
 			func(entry, last uint64) { line(VerifyLine{Entry: entry, Last: last}) },
 		)
 		if err != nil {
-			_, f := failureOf(err)
+			_, f := FailureOf(err)
 			line(VerifyLine{Failure: &f})
 			return
 		}

@@ -133,6 +133,10 @@ var errLogin = errors.New("the code or the token is not valid; a code is valid f
 // fail returns a failure with a text.
 func fail(code Code, text string) error { return &failure{code: code, err: errors.New(text)} }
 
+// NewError returns an error whose Failure has a code and a next step. If next is "", the next step
+// of the code applies.
+func NewError(code Code, text, next string) error { return &failure{code, errors.New(text), next} }
+
 // known lists errors of other packages with their code and next step. The first entry that matches
 // an error applies.
 func known() []failure {
@@ -206,8 +210,8 @@ func known() []failure {
 	}
 }
 
-// failureOf converts an error into the HTTP status and body of an answer. No other function does.
-func failureOf(err error) (status int, out Failure) {
+// FailureOf converts an error into the HTTP status and body of an answer. No other function does.
+func FailureOf(err error) (status int, out Failure) {
 	f := failure{code: CodeInternal, err: err}
 	var value *follow.ValueError
 	var set *variable.ValueError
@@ -245,7 +249,7 @@ func failureOf(err error) (status int, out Failure) {
 
 // fail answers with an error.
 func (s *Server) fail(w http.ResponseWriter, err error) {
-	status, f := failureOf(err)
+	status, f := FailureOf(err)
 	s.json(w, status, f)
 }
 

@@ -39,7 +39,7 @@ func TestFailureOf(t *testing.T) {
 		{account.ErrOwn, 409, CodeConflict, "settings of the node"},
 		{errors.New("the disk is gone"), 500, CodeInternal, "log of the node"},
 	} {
-		status, f := failureOf(tc.err)
+		status, f := FailureOf(tc.err)
 		if status != tc.status || f.Code != tc.code || f.Error != tc.err.Error() || f.Next == "" ||
 			!strings.Contains(f.Next, tc.next) {
 			t.Errorf("%v: got %d %+v, want %d %s %q", tc.err, status, f, tc.status, tc.code, tc.next)

@@ -147,6 +147,7 @@ func newAttacked(t testing.TB) *attacked {
 		Slots:     changedSlots{c},
 		Archive:   oneFile{},
 		Restore:   restorer{},
+		Console:   func(context.Context, Answers) Console { return noPages{} },
 		Log:       slog.New(slog.NewTextHandler(a, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive/upload"
-	"kingbus/internal/console"
+	"kingbus/internal/input"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
 )
@@ -131,7 +131,7 @@ func (p *problems) servers(t Topology) {
 			p.add("server", l.Name, "it does not answer: "+l.Error, "start it, or fix the network")
 		case !l.Errant.IsEmpty():
 			p.add("server", l.Name, fmt.Sprintf("it has %d transactions that kingbus lacks", l.Errant.Count()),
-				"run `kingbus server rejoin "+console.Command(l.Name)+"`")
+				"run `kingbus server rejoin "+input.Shell(l.Name)+"`")
 		case l.Obstacle != "" && t.Source.Alive: // without a source, only a failover is possible
 			p.add("server", l.Name, "it cannot become the source: "+l.Obstacle, "")
 		}
@@ -147,14 +147,14 @@ func (p *problems) readers(all []Reader) {
 		p.add("replica", "", fmt.Sprintf("%d replicas and clients lag or wait", len(late)), "")
 		return
 	}
-	slices.SortFunc(late, byName)
+	slices.SortFunc(late, Reader.Compare)
 	for _, r := range late {
-		*p = append(*p, r.problem())
+		*p = append(*p, r.Problem())
 	}
 }
 
-// problem says why a client is late.
-func (r Reader) problem() Problem {
+// Problem says why a client is late.
+func (r Reader) Problem() Problem {
 	if r.WaitsFor != "" {
 		return Problem{"replica", r.Name, "it waits for " + r.WaitsFor, ""}
 	}
@@ -164,6 +164,7 @@ func (r Reader) problem() Problem {
 	}
 }
 
-func byName(a, b Reader) int {
-	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Session, b.Session))
+// Compare orders clients by name, and then by session.
+func (r Reader) Compare(other Reader) int {
+	return cmp.Or(cmp.Compare(r.Name, other.Name), cmp.Compare(r.Session, other.Session))
 }

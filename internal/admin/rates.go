@@ -65,5 +65,5 @@ func (r *rates) fill(t *Topology, binlog uint64, reports map[string]NodeReport) 
 		newest = max(newest, m.Applied)
 	}
 	r.applied = r.applied.next(t.Now, newest)
-	t.applied = r.applied.before
+	t.Applied = r.applied.before
 }

@@ -7,8 +7,17 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kingbus/internal/catalogue"
 	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/viewertest"
 )
+
+// oneInsert is a binlog with one row.
+type oneInsert struct{ exporter }
+
+func (oneInsert) SeekPosition(string, uint64) (catalogue.Reader, error) {
+	return viewertest.OneInsert(), nil
+}
 
 // slowClient reads nothing until its channel is closed.
 type slowClient struct {
@@ -26,7 +35,7 @@ func TestUnreadResponses(t *testing.T) { bubble.Test(t, testUnreadResponses) }
 
 func testUnreadResponses(t *testing.T) {
 	const path = "/api/v1/transactions/b.000001/4"
-	s := newServerWith(t, func(cfg *Config) { cfg.Binlog = oneInsert() })
+	s := newServerWith(t, func(cfg *Config) { cfg.Binlog = oneInsert{} })
 	reads := make(chan struct{})
 	var clients sync.WaitGroup
 	for range maxResponses {

@@ -44,6 +44,8 @@ type Config struct {
 	Slots     Slots
 	Archive   Archive
 	Others    Others // optional
+	// Console returns the web pages. New calls it once. stopping is done when Shutdown begins.
+	Console func(stopping context.Context, api Answers) Console
 	// Flags are the flags with which commands on this machine reach the node. They may be empty.
 	Flags []string
 	// Metrics has further metrics, in addition to those from Status. It may be nil.
@@ -79,7 +81,8 @@ type Server struct {
 	list      string // list of the routes, for people
 	refused   *refusals
 	sessions  *sessions
-	live      *live
+	console   Console
+	managed   *managedServers
 	rates     rates
 	audit     *slog.Logger    // logs changes; it writes every line
 	stopping  context.Context // done after stop; then no answer is delayed any more
@@ -100,7 +103,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Status == nil || cfg.Binlog == nil || cfg.Group == nil || cfg.Users == nil || cfg.Follow == nil ||
 		cfg.Dumps == nil ||
 		cfg.Variables == nil || cfg.Servers == nil || cfg.Slots == nil || cfg.Archive == nil ||
-		cfg.Primary == nil || cfg.Restore == nil {
+		cfg.Primary == nil || cfg.Restore == nil || cfg.Console == nil {
 		return nil, errors.New("admin: the configuration lacks a part of the node")
 	}
 	if cfg.Token == nil || cfg.Token() == "" {
@@ -127,7 +130,8 @@ func New(cfg Config) (*Server, error) {
 		verifies:  make(chan struct{}, 1),
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.live = &live{s: s}
+	s.managed = &managedServers{servers: cfg.Servers, now: cfg.Now, stopping: s.stopping}
+	s.console = cfg.Console(s.stopping, Answers{s})
 	registry := prometheus.NewPedanticRegistry()
 	all := []prometheus.Collector{
 		collectors.NewGoCollector(),
@@ -183,7 +187,16 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	err := s.http.Shutdown(ctx)
-	s.live.close(ctx)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		s.managed.close()
+		s.console.Wait()
+	}()
+	select {
+	case <-ended: // nothing uses the parts of the node any more
+	case <-ctx.Done():
+	}
 	if err != nil {
 		return s.http.Close()
 	}

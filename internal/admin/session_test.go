@@ -3,13 +3,11 @@ package admin
 import (
 	"net/http"
 	"testing"
-	"time"
 )
 
 // TestSeparateLoginLimits: logins with the read-only token displace only each other.
 func TestSeparateLoginLimits(t *testing.T) {
-	now := time.Unix(2000, 0)
-	s := newConsole(t, sample(), &now)
+	s := newServerWith(t, func(cfg *Config) { cfg.ReadToken = func() string { return readToken } })
 	administrator, reader := enter(t, s, code(t, s, testToken)), enter(t, s, code(t, s, readToken))
 	unused := code(t, s, testToken)
 	for range maxSessions {

@@ -1,6 +1,7 @@
 // Package admin implements the HTTP API of a node: health checks, metrics, the status as JSON,
 // complete binlog files, and changes of the cluster. routes.go lists all requests. openapi.json is
-// generated from this list and from the types of this package.
+// generated from this list and from the types of this package. The web pages are in package
+// console: see Console and Answers.
 //
 // A successful change returns 204. An error returns a Failure: the error, a code for programs, and
 // the next step for people. Changes can be sent to any node, and the leader applies them. Every

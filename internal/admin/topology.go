@@ -121,7 +121,8 @@ type Topology struct {
 	// Problems has what is wrong, with the next step.
 	Problems []Problem `json:"problems"`
 
-	applied uint64 // the newest entry that a node had applied a moment ago
+	// Applied is the newest entry that a node had applied a moment ago. Only the console shows it.
+	Applied uint64 `json:"-"`
 }
 
 // SourceSummary describes the source for the Topology.
@@ -179,7 +180,7 @@ func (s *Server) topology(servers []switchover.Listed) Topology {
 	}
 	reports := s.reports(st)
 	t.Source = summary(st.Source, reports[t.Leader])
-	s.live.sawSource(t.Source)
+	s.managed.sawSource(t.Source)
 	if semi := semiSyncOf(st.Source); semi != nil {
 		t.Loss = LossOf(*semi)
 	}
@@ -244,7 +245,7 @@ func summary(s Source, leader NodeReport) SourceSummary {
 }
 
 func (s *Server) getTopology(w http.ResponseWriter, _ *http.Request) {
-	s.json(w, http.StatusOK, s.topology(s.live.managed()))
+	s.json(w, http.StatusOK, s.topology(s.managed.current()))
 }
 
 // Commits are the commits of the last minutes.

@@ -1,96 +1,100 @@
-// Package console has the web pages of a node: their templates, styles and scripts, which are embedded in
-// the program. Package admin serves them, and fills them with what its API answers.
+// Package console has the web pages of a node. Their templates, styles and scripts are embedded in
+// the binary. Package admin routes the requests and checks the logins. The pages show only what its
+// API answers (admin.Answers), and change nothing.
 //
-// The pages come as HTML. Names from the binlog and from clients pass through html/template, which escapes
-// them. The script replaces the parts that change, draws lines and a graph, and copies commands. Nothing is
-// loaded from elsewhere.
+// The pages come as HTML. Names from the binlog and from clients pass through html/template, which
+// escapes them. The script replaces the parts that change, draws lines and a graph, and copies
+// commands. Nothing is loaded from elsewhere.
 package console
 
 import (
-	"embed"
-	"fmt"
-	"html/template"
-	"io"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
 	"io/fs"
-	"path"
-	"regexp"
-	"strings"
-	"time"
+	"log/slog"
+	"net/http"
 
-	"kingbus/internal/settings/config"
+	"kingbus/internal/admin"
 )
 
-//go:embed pages
-var pages embed.FS
-
-// uplot.js and uplot.css are uPlot 1.6.32 (uplot-license.txt), unchanged.
-//
-//go:embed files
-var files embed.FS
-
-var parsed = template.Must(template.New("").Funcs(template.FuncMap{
-	"size": size, "ms": milliseconds, "short": short,
-}).ParseFS(pages, "pages/*.html"))
-
-// Write writes a page.
-func Write(w io.Writer, name string, data any) error { return parsed.ExecuteTemplate(w, name, data) }
-
-// Asset returns a file that the pages load, and its media type. The error is fs.ErrNotExist.
-func Asset(name string) (b []byte, kind string, err error) {
-	kinds := map[string]string{
-		".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml",
-		".txt": "text/plain; charset=utf-8",
-	}
-	if !fs.ValidPath(name) || strings.Contains(name, "/") {
-		return nil, "", fs.ErrNotExist
-	}
-	b, err = files.ReadFile("files/" + name)
-	return b, kinds[path.Ext(name)], err
+// Console implements admin.Console.
+type Console struct {
+	api  admin.Answers
+	live *live
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
-
-// Command returns a command that a user can copy into a shell, whatever the words contain.
-func Command(words ...any) string {
-	out := make([]string, len(words))
-	for i, w := range words {
-		if out[i] = fmt.Sprint(w); !plainWord.MatchString(out[i]) {
-			out[i] = "'" + strings.ReplaceAll(out[i], "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(out, " ")
+// New returns the console of a node. Open pages get no more updates when stopping is done.
+func New(stopping context.Context, api admin.Answers, log *slog.Logger) *Console {
+	return &Console{api: api, live: &live{api: api, stopping: stopping, log: log}}
 }
 
-// size formats a number of bytes.
-func size(bytes any) string {
-	var n uint64
-	_, _ = fmt.Sscan(fmt.Sprint(bytes), &n) // a negative size counts as 0
-	return config.FormatSize(n)
+// policy allows the pages to load only what this node serves.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+
+// view is what a page of the console needs.
+type view struct {
+	Title string
+	Node  string
+	Page  any
+	// Session is true if the browser can log out. With a certificate, it cannot.
+	Session bool
+	// Error is shown instead of the page. Asked is what the user wanted to find.
+	Error  *admin.Failure
+	Asked  string
+	status int
 }
 
-// Span formats seconds with a precision that suits people.
-func Span(s float64) string {
-	d := time.Duration(s * float64(time.Second))
-	switch {
-	case d < time.Second:
-		return "0 s"
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%d min", int(d.Minutes()))
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", int(d.Hours()))
+// fail makes the view show an error, if there is one.
+func (v *view) fail(err error) {
+	if err != nil {
+		status, f := admin.FailureOf(err)
+		v.status, v.Error = status, &f
 	}
-	return fmt.Sprintf("%d days", int(d.Hours()/24))
 }
 
-func milliseconds(us uint64) string { return fmt.Sprintf("%.1f ms", float64(us)/1000) }
-
-// short cuts a long text.
-func short(most int, text string) string {
-	r := []rune(text)
-	if len(r) <= most {
-		return string(r)
+// html answers with a page. Without a login, it is the login page.
+func (c *Console) html(w http.ResponseWriter, r *http.Request, name string, v view) error {
+	visitor := c.api.Visitor(r)
+	if !visitor.LoggedIn {
+		name, v = "login", view{Title: "Log in"}
 	}
-	return string(r[:most]) + "…"
+	v.Session = visitor.Session
+	if v.Error != nil {
+		name = "error"
+	}
+	var b bytes.Buffer
+	if err := render(&b, name, v); err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Content-Security-Policy", policy)
+	w.Header().Set("Referrer-Policy", "no-referrer")
+	w.WriteHeader(cmp.Or(v.status, http.StatusOK))
+	_, _ = w.Write(b.Bytes()) // an error means that the client has disconnected
+	return nil
+}
+
+// Asset sends the script, style or picture {name}.
+func (c *Console) Asset(w http.ResponseWriter, r *http.Request) error {
+	b, kind, err := asset(r.PathValue("name"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return admin.NewError(admin.CodeNotFound, "unknown path: "+r.URL.Path, "")
+	}
+	w.Header().Set("Content-Type", kind)
+	w.Header().Set("Cache-Control", "no-cache")
+	_, _ = w.Write(b) // an error means that the client has disconnected
+	return nil
+}
+
+// Overview shows the topology and the slowest commits.
+func (c *Console) Overview(w http.ResponseWriter, r *http.Request) error {
+	v := view{Title: "Overview"}
+	if c.api.Visitor(r).LoggedIn {
+		t := c.api.Topology()
+		v.Node, v.Page = t.Node, newOverview(t, c.api.Commits(0))
+	}
+	return c.html(w, r, "overview", v)
 }

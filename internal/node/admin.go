@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/console"
 	"kingbus/internal/keys"
 )
 
@@ -36,6 +37,7 @@ func (n *Node) startAdmin() error {
 		}
 		n.shown = append(n.shown, shown{"clients of the HTTP API", tlsConfig})
 	}
+	log := n.log.With("part", "admin")
 	n.admin, err = admin.New(admin.Config{
 		Token:     token.Value,
 		ReadToken: readToken.Value,
@@ -53,12 +55,15 @@ func (n *Node) startAdmin() error {
 		Status:    n.status,
 		Binlog:    n.binlog,
 		Group:     n.stream.Cluster(),
-		Log:       n.log.With("part", "admin"),
+		Log:       log,
 		Metrics:   n.meter,
 		Version:   n.version,
 		GoVersion: runtime.Version(),
 		Flags:     n.cfg.CommandFlags,
 		CatchUp:   n.stream.CatchUp,
+		Console: func(stopping context.Context, api admin.Answers) admin.Console {
+			return console.New(stopping, api, log)
+		},
 	})
 	if err != nil {
 		return err

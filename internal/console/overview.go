@@ -1,4 +1,4 @@
-package admin
+package console
 
 import (
 	"cmp"
@@ -7,63 +7,73 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/console"
+	"kingbus/internal/admin"
+	"kingbus/internal/input"
 	"kingbus/internal/meter"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/switchover"
 )
 
-// Overview is what the first page of the console shows: a Topology as boxes, and the slowest commits.
-type Overview struct {
-	Topology
-	SourceBox                                      Box
-	ServerBoxes, NodeBoxes, ReaderBoxes, SlotBoxes []Box
-	Slowest                                        []SlowCommit
+// overview is what the first page of the console shows: a Topology as boxes, and the slowest
+// commits.
+type overview struct {
+	admin.Topology
+	SourceBox                                      box
+	ServerBoxes, NodeBoxes, ReaderBoxes, SlotBoxes []box
+	Slowest                                        []slowCommit
 }
 
-// Box is a part of the topology. Its Name and State are always shown, and the rest after a click.
-type Box struct {
+// box is a part of the topology. Its Name and State are always shown, and the rest after a click.
+type box struct {
 	ID, Name, State string
 	Level           string // good, warn, bad, or "" if there is nothing to judge
 	// From is the ID of the box that sends the binlog to this one. Edge has the rate and the lag.
 	From, Edge string
 	Child      bool // drawn below From, not beside it
-	Problems   []Problem
+	Problems   []admin.Problem
 	Facts      []string
-	Actions    []Action
-	Rows       []ReaderRow // the clients of a group
+	Actions    []action
+	Rows       []readerRow // the clients of a group
 }
 
-// Action is a command to copy. Result is what its dry run says.
-type Action struct{ Label, Command, Result string }
+// action is a command to copy. Result is what its dry run says.
+type action struct{ Label, Command, Result string }
 
-// ReaderRow is a client in a group.
-type ReaderRow struct {
+// readerRow is a client in a group.
+type readerRow struct {
 	ID, Name, Lag, State, Command string
 	Late                          bool
 }
 
+// topology draws the parts of an admin.Topology as boxes.
+type topology admin.Topology
+
 // action returns a command for the machine of the node that shows the page.
-func (t Topology) action(label string, words ...any) Action {
+func (t topology) action(label string, words ...any) action {
 	return t.actionOn(t.Node, label, words...)
 }
 
 // actionOn returns a command for the machine of a node, which may have several nodes.
-func (t Topology) actionOn(node, label string, words ...any) Action {
-	for _, flag := range t.Flags[node] {
-		words = append(words, flag)
+func (t topology) actionOn(node, label string, words ...any) action {
+	command := "kingbus"
+	for _, word := range words {
+		command += " " + input.Shell(fmt.Sprint(word))
 	}
-	return Action{Label: label, Command: "kingbus " + console.Command(words...)}
+	for _, flag := range t.Flags[node] {
+		command += " " + input.Shell(flag)
+	}
+	return action{Label: label, Command: command}
 }
 
 // flow describes an edge.
 func flow(rate uint64, behind float64) string {
-	return config.FormatSize(rate) + "/s, " + console.Span(behind) + " behind"
+	return config.FormatSize(rate) + "/s, " + span(behind) + " behind"
 }
 
-func newOverview(t Topology, seconds []meter.Second) Overview {
-	o := Overview{Topology: t, SourceBox: t.sourceBox(), Slowest: slowestOf(seconds)}
+func newOverview(of admin.Topology, seconds []meter.Second) overview {
+	t := topology(of)
+	o := overview{Topology: of, SourceBox: t.sourceBox(), Slowest: slowestOf(seconds)}
 	for _, l := range t.Servers {
 		if !l.Source && l.Name != t.Source.Name {
 			o.ServerBoxes = append(o.ServerBoxes, t.serverBox(l))
@@ -84,11 +94,11 @@ func newOverview(t Topology, seconds []meter.Second) Overview {
 	return o
 }
 
-func (t Topology) leads(m cluster.MemberStatus) bool { return m.Leader && m.Up }
+func (t topology) leads(m cluster.MemberStatus) bool { return m.Leader && m.Up }
 
 // box returns a box with its problems.
-func (t Topology) box(about, name, state string) Box {
-	b := Box{ID: about + "-" + name, Name: name, State: state, Level: "good"}
+func (t topology) box(about, name, state string) box {
+	b := box{ID: about + "-" + name, Name: name, State: state, Level: "good"}
 	for _, p := range t.Problems {
 		if p.About == about && p.Name == name {
 			b.Problems, b.Level = append(b.Problems, p), "warn"
@@ -97,7 +107,7 @@ func (t Topology) box(about, name, state string) Box {
 	return b
 }
 
-func (t Topology) sourceBox() Box {
+func (t topology) sourceBox() box {
 	s := t.Source
 	b := t.box("source", cmp.Or(s.Name, s.Address), "connected")
 	b.ID = "source"
@@ -112,14 +122,14 @@ func (t Topology) sourceBox() Box {
 			b.State += ", with a problem"
 		}
 		b.Facts = append(b.Facts, "Semi-sync: "+s.SemiSync)
-		b.Actions = []Action{t.action("Stop following it", "source", "stop")}
-	case s.State == SourceStopped:
+		b.Actions = []action{t.action("Stop following it", "source", "stop")}
+	case s.State == admin.SourceStopped:
 		b.State, b.Level = s.State, "bad"
-		b.Actions = []Action{t.action("Follow it again", "source", "start")}
+		b.Actions = []action{t.action("Follow it again", "source", "start")}
 	default:
 		b.State, b.Level = "not connected", "bad"
 		if len(t.Servers) > 1 {
-			b.Actions = []Action{t.action("If it is lost, replace it", "source", "failover")}
+			b.Actions = []action{t.action("If it is lost, replace it", "source", "failover")}
 		}
 	}
 	if sw := t.Switch; sw != nil && sw.Ended() {
@@ -129,7 +139,7 @@ func (t Topology) sourceBox() Box {
 	return b
 }
 
-func (t Topology) serverBox(l switchover.Listed) Box {
+func (t topology) serverBox(l switchover.Listed) box {
 	b := t.box("server", l.Name, "can take over")
 	b.Facts = []string{l.Address()}
 	dry := t.action("Check a switch", "source", "switch", l.Name, "--dry-run")
@@ -139,11 +149,11 @@ func (t Topology) serverBox(l switchover.Listed) Box {
 		return b
 	case !l.Errant.IsEmpty():
 		b.State = "has errant transactions"
-		b.Actions = []Action{t.action("Make it a replica again", "server", "rejoin", l.Name)}
+		b.Actions = []action{t.action("Make it a replica again", "server", "rejoin", l.Name)}
 		return b
 	case !t.Source.Alive:
 		b.State, b.Level = "answers", ""
-		b.Actions = []Action{t.action("If the source is lost, replace it", "source", "failover", "--to", l.Name)}
+		b.Actions = []action{t.action("If the source is lost, replace it", "source", "failover", "--to", l.Name)}
 		return b
 	case l.Obstacle != "":
 		b.State, dry.Result = "cannot take over", l.Name+" cannot become the source: "+l.Obstacle
@@ -152,11 +162,11 @@ func (t Topology) serverBox(l switchover.Listed) Box {
 	default:
 		dry.Result = l.Name + " can become the source"
 	}
-	b.Actions = []Action{dry, t.action("Make it the source", "source", "switch", l.Name)}
+	b.Actions = []action{dry, t.action("Make it the source", "source", "switch", l.Name)}
 	return b
 }
 
-func (t Topology) nodeBox(m cluster.MemberStatus) Box {
+func (t topology) nodeBox(m cluster.MemberStatus) box {
 	b := t.box("node", m.Name, "voter")
 	if m.Address != "" {
 		b.Facts = []string{m.Address}
@@ -174,13 +184,13 @@ func (t Topology) nodeBox(m cluster.MemberStatus) Box {
 	case m.Learner:
 		b.State = "learner"
 	default:
-		b.Actions = []Action{t.action("Make it the leader", "node", "transfer", m.Name)}
+		b.Actions = []action{t.action("Make it the leader", "node", "transfer", m.Name)}
 	}
 	if !t.leads(m) && slices.ContainsFunc(t.Nodes, t.leads) {
 		b.From, b.Child = "node-"+t.Leader, true
 	}
 	// The nodes report only twice a second. So one that has what was there a moment ago is up to date.
-	switch lag := t.applied - min(t.applied, m.Applied); {
+	switch lag := t.Applied - min(t.Applied, m.Applied); {
 	case !m.Up:
 	case m.Hangs:
 		b.State, b.Level = b.State+", disk hangs", "bad"
@@ -197,11 +207,11 @@ func (t Topology) nodeBox(m cluster.MemberStatus) Box {
 	return b
 }
 
-func (t Topology) archiveBox() Box {
+func (t topology) archiveBox() box {
 	a := t.Archive
-	b := t.box("archive", "", config.FormatSize(a.Bytes)+", "+console.Span(a.BehindSeconds)+" behind")
+	b := t.box("archive", "", config.FormatSize(a.Bytes)+", "+span(a.BehindSeconds)+" behind")
 	b.Name, b.Facts = "Archive", []string{a.URL}
-	b.Actions = []Action{t.action("List its files", "archive", "list")}
+	b.Actions = []action{t.action("List its files", "archive", "list")}
 	if slices.ContainsFunc(t.Nodes, t.leads) {
 		b.From, b.Child = "node-"+t.Leader, true
 	}
@@ -220,42 +230,42 @@ const maxBoxes = 5
 
 // readerBoxes returns the clients of a node. Their order does not follow the lag, because a button
 // must not move away under the pointer.
-func (t Topology) readerBoxes(node string) (out []Box) {
-	readers := slices.DeleteFunc(slices.Clone(t.Readers), func(r Reader) bool { return r.Node != node })
-	slices.SortFunc(readers, byName)
+func (t topology) readerBoxes(node string) (out []box) {
+	readers := slices.DeleteFunc(slices.Clone(t.Readers), func(r admin.Reader) bool { return r.Node != node })
+	slices.SortFunc(readers, admin.Reader.Compare)
 	if len(readers) > maxBoxes {
-		return []Box{t.groupBox(node, readers)}
+		return []box{t.groupBox(node, readers)}
 	}
 	for _, r := range readers {
-		b := Box{
-			ID: r.id(), Name: r.Name, State: "reads from " + node, Level: "good", From: "node-" + node,
+		b := box{
+			ID: readerID(r), Name: r.Name, State: "reads from " + node, Level: "good", From: "node-" + node,
 			Edge: flow(r.Rate, float64(r.LagSeconds)),
 			Facts: []string{
 				fmt.Sprintf("%s, account %s, server id %d", r.Address, r.User, r.ServerID),
 				fmt.Sprintf("State: %s, %s behind", r.State, config.FormatSize(r.LagBytes)),
 			},
-			Actions: []Action{t.actionOn(node, "End its session, on "+node, "replica", "kill", r.Session)},
+			Actions: []action{t.actionOn(node, "End its session, on "+node, "replica", "kill", r.Session)},
 		}
 		if r.Late() {
-			b.State, b.Level, b.Problems = "lags or waits at "+node, "warn", []Problem{r.problem()}
+			b.State, b.Level, b.Problems = "lags or waits at "+node, "warn", []admin.Problem{r.Problem()}
 		}
 		out = append(out, b)
 	}
 	return out
 }
 
-func (r Reader) id() string { return fmt.Sprintf("reader-%s-%d", r.Node, r.Session) }
+func readerID(r admin.Reader) string { return fmt.Sprintf("reader-%s-%d", r.Node, r.Session) }
 
 // groupBox returns one box for many clients. The late ones come first.
-func (t Topology) groupBox(node string, readers []Reader) Box {
-	var late, others []ReaderRow
+func (t topology) groupBox(node string, readers []admin.Reader) box {
+	var late, others []readerRow
 	var rate uint64
 	var lag uint32
 	for _, r := range readers {
 		rate, lag = rate+r.Rate, max(lag, r.LagSeconds)
-		row := ReaderRow{
-			ID: r.id(), Name: r.Name + " (" + r.User + ")", State: r.State, Late: r.Late(),
-			Lag:     console.Span(float64(r.LagSeconds)) + ", " + config.FormatSize(r.LagBytes),
+		row := readerRow{
+			ID: readerID(r), Name: r.Name + " (" + r.User + ")", State: r.State, Late: r.Late(),
+			Lag:     span(float64(r.LagSeconds)) + ", " + config.FormatSize(r.LagBytes),
 			Command: t.actionOn(node, "", "replica", "kill", r.Session).Command,
 		}
 		if r.WaitsFor != "" {
@@ -267,7 +277,7 @@ func (t Topology) groupBox(node string, readers []Reader) Box {
 			others = append(others, row)
 		}
 	}
-	b := Box{
+	b := box{
 		ID: "readers-" + node, Name: fmt.Sprintf("%d at %s", len(readers), node), State: "none lags", Level: "good",
 		From: "node-" + node, Edge: flow(rate, float64(lag)), Rows: append(late, others...),
 		Facts: []string{"To end a session, run its command on " + node + "."},
@@ -278,18 +288,18 @@ func (t Topology) groupBox(node string, readers []Reader) Box {
 	return b
 }
 
-func (t Topology) slotBoxes() (out []Box) {
+func (t topology) slotBoxes() (out []box) {
 	for _, s := range t.Slots {
 		b := t.box("slot", s.Name, s.State())
 		b.Facts = []string{"Account " + s.User + ", keeps the binlog from " + s.File + " on"}
-		b.Actions = []Action{t.action("Drop it", "slot", "drop", s.Name)}
+		b.Actions = []action{t.action("Drop it", "slot", "drop", s.Name)}
 		switch {
 		case s.Lost != "":
 			b.Level, b.Facts = "bad", nil
 		case !s.Connected:
 			b.Level = "warn"
 			b.Facts = append(b.Facts, "Its consumer is not connected. The slot is lost at "+
-				config.FormatSize(s.MaxBytes)+" or "+console.Span(float64(s.MaxSeconds)))
+				config.FormatSize(s.MaxBytes)+" or "+span(float64(s.MaxSeconds)))
 		}
 		if s.HeldBytes > 0 {
 			b.State += ", holds back " + config.FormatSize(s.HeldBytes)
@@ -299,8 +309,8 @@ func (t Topology) slotBoxes() (out []Box) {
 	return out
 }
 
-// SlowCommit is one of the slowest commits.
-type SlowCommit struct {
+// slowCommit is one of the slowest commits.
+type slowCommit struct {
 	Time string
 	meter.Commit
 	// Slow is false if the commit is only among the slowest because all were fast.
@@ -311,19 +321,19 @@ type SlowCommit struct {
 const (
 	// maxSlowest is how many of the slowest commits are shown.
 	maxSlowest = 10
-	// slowCommit is the time from which a commit is marked as slow, in microseconds.
-	slowCommit = 100_000
+	// slowTime is the time from which a commit is marked as slow, in microseconds.
+	slowTime = 100_000
 )
 
-func slowestOf(seconds []meter.Second) (out []SlowCommit) {
+func slowestOf(seconds []meter.Second) (out []slowCommit) {
 	worst := slices.Clone(seconds)
 	slices.SortStableFunc(worst, func(a, b meter.Second) int {
 		return cmp.Compare(b.Slowest.Steps.Sum(), a.Slowest.Steps.Sum())
 	})
 	for _, s := range worst[:min(len(worst), maxSlowest)] {
 		steps := s.Slowest.Steps
-		out = append(out, SlowCommit{
-			time.Unix(s.At, 0).UTC().Format(time.TimeOnly), s.Slowest, steps.Sum() >= slowCommit, why(steps),
+		out = append(out, slowCommit{
+			time.Unix(s.At, 0).UTC().Format(time.TimeOnly), s.Slowest, steps.Sum() >= slowTime, why(steps),
 		})
 	}
 	return out

@@ -1,0 +1,94 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"kingbus/internal/switchover"
+)
+
+const (
+	// serversEvery is how often the managed servers are asked, and serversWait how long a request
+	// waits for them.
+	serversEvery = 5 * time.Second
+	serversWait  = 2 * time.Second
+)
+
+// managedServers has the managed servers as they were last seen. All topologies share it.
+type managedServers struct {
+	servers  Servers
+	now      func() time.Time
+	stopping context.Context
+
+	mu     sync.Mutex
+	at     time.Time
+	asking bool
+	list   []switchover.Listed
+	source string         // see sawSource
+	closed bool           // the server stops, so ask starts nothing
+	tasks  sync.WaitGroup // the goroutine that asks
+}
+
+// current returns the managed servers. If they were not seen a moment ago, it asks them again, and
+// waits at most serversWait for that.
+func (m *managedServers) current() []switchover.Listed {
+	if done := m.ask(); done != nil {
+		select {
+		case <-done:
+		case <-time.After(serversWait):
+		}
+	}
+	return m.last()
+}
+
+func (m *managedServers) last() []switchover.Listed {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.list
+}
+
+// ask begins to ask the managed servers if that is due, and returns nil if not. All clients get the
+// result, so it does not depend on the request of one of them.
+func (m *managedServers) ask() (done chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := m.now()
+	if m.closed || m.asking || now.Sub(m.at) < serversEvery {
+		return nil
+	}
+	m.at, m.asking, done = now, true, make(chan struct{})
+	m.tasks.Go(func() {
+		defer close(done)
+		ctx, cancel := context.WithTimeout(m.stopping, changeTime) // as for a dry run
+		defer cancel()
+		found, err := m.servers.List(ctx)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.asking = false
+		if err == nil {
+			m.list = found
+		}
+	})
+	return done
+}
+
+// sawSource makes the next ask due if the source has changed, is lost, or is back.
+func (m *managedServers) sawSource(s SourceSummary) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := fmt.Sprint(s.Address, s.Alive)
+	if m.source != "" && m.source != now {
+		m.at = time.Time{}
+	}
+	m.source = now
+}
+
+// close waits until nothing asks the servers any more. The Server must be stopping.
+func (m *managedServers) close() {
+	m.mu.Lock()
+	m.closed = true
+	m.mu.Unlock()
+	m.tasks.Wait()
+}

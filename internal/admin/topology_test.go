@@ -1,0 +1,61 @@
+package admin
+
+import (
+	"context"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/switchover"
+)
+
+// listed has managed servers without MySQL. They do not answer after the end of a request.
+type listed struct {
+	Servers
+	list []switchover.Listed
+}
+
+func (l listed) List(ctx context.Context) ([]switchover.Listed, error) {
+	if ctx.Err() != nil {
+		return []switchover.Listed{{Server: mysqlctl.Server{Name: "db2"}, Error: ctx.Err().Error()}}, nil
+	}
+	return l.list, nil
+}
+
+func twoServers() listed {
+	return listed{newServers(), []switchover.Listed{
+		{Server: mysqlctl.Server{Name: "db1", Host: "db", Port: 3306}, Source: true},
+		{Server: mysqlctl.Server{Name: "db2", Host: "other", Port: 3306, UUID: "two"}},
+	}}
+}
+
+// TestTopologyRates: the API has the rates that the page shows.
+func TestTopologyRates(t *testing.T) {
+	st, now := sample(), time.Unix(2000, 0)
+	s := newServerWith(t, func(cfg *Config) {
+		cfg.Status, cfg.Now = func() Status { return st }, func() time.Time { return now }
+	})
+	get(s, "/api/v1/topology")
+	now = now.Add(2 * time.Second)
+	st.Stream.Bytes += 1000
+	st.Replicas[0].Bytes += 600
+	text := get(s, "/api/v1/topology").Body.String()
+	if !strings.Contains(text, `"bytes_per_second": 500`) || !strings.Contains(text, `"bytes_per_second": 300`) {
+		t.Error("the answer lacks the rates")
+	}
+}
+
+// TestTopologyLeft: a client that leaves does not make the servers look dead for the others.
+func TestTopologyLeft(t *testing.T) {
+	s := newServerWith(t, func(cfg *Config) { cfg.Servers = twoServers() })
+	gone, leave := context.WithCancel(t.Context())
+	leave()
+	r := httptest.NewRequestWithContext(gone, "GET", "http://localhost/api/v1/topology", nil)
+	Authorize(r, testToken)
+	s.Handler().ServeHTTP(httptest.NewRecorder(), r)
+	if strings.Contains(get(s, "/api/v1/topology").Body.String(), "canceled") {
+		t.Error("the next client gets the error of the first one")
+	}
+}

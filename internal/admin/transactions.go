@@ -1,0 +1,169 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"kingbus/internal/catalogue"
+	"kingbus/internal/console/viewer"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/stream"
+)
+
+// defaultCount is how many transactions a request gets if it names no number.
+const defaultCount = 50
+
+func transactionsQuery() query {
+	return query{
+		{"file", "", false, "The name of the binlog file. If it is empty, the oldest file on the node"},
+		{"pos", uint64(binlog.MagicSize), false, "The position in the file. No transaction may be open there"},
+		{
+			"count", uint64(defaultCount), false,
+			fmt.Sprintf("The maximum number of transactions. A response has at most %d", viewer.MaxTransactions),
+		},
+	}
+}
+
+// Transactions is a part of the binlog.
+type Transactions struct {
+	Transactions []viewer.Transaction `json:"transactions"`
+	// Next is where to continue.
+	Next binlog.Position `json:"next"`
+}
+
+// TransactionEvents has the events of a transaction.
+type TransactionEvents struct {
+	Events []viewer.Event `json:"events"`
+	// Partial is true if there are more events than these.
+	Partial bool `json:"partial,omitempty"`
+	// Hidden is true if the client may not read data: statements and rows are missing.
+	Hidden bool `json:"hidden,omitempty"`
+}
+
+// viewTime limits the time for reading a part of the binlog.
+const viewTime = 10 * time.Second
+
+// viewing runs f if not too many clients read the binlog already.
+func (s *Server) viewing(ctx context.Context, f func(context.Context) error) error {
+	select {
+	case s.views <- struct{}{}:
+		defer func() { <-s.views }()
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(viewTime / 2):
+		return fail(CodeBusy, "too many pages read the binlog already")
+	}
+	ctx, cancel := context.WithTimeout(ctx, viewTime)
+	defer cancel()
+	err := f(ctx)
+	if pending := (*catalogue.Pending)(nil); errors.Is(err, context.DeadlineExceeded) && !errors.As(err, &pending) {
+		return &failure{
+			CodeUnavailable, fmt.Errorf("reading this part of the binlog takes longer than %s", viewTime),
+			"read it with mysqlbinlog, or go to a later place",
+		}
+	}
+	return err
+}
+
+// maxViews limits how many clients look into the binlog at the same time.
+const maxViews = 2
+
+// maxResponses limits how many responses with a part of the binlog are in memory. Each has up to a
+// few megabytes, and stays until its client has read it.
+const maxResponses = 2 * maxViews
+
+// bounded makes a handler wait while maxResponses others are running. Clients without rights get
+// only the login page, so they do not count.
+func (s *Server) bounded(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if callerOf(r.Context()).rights > mayNothing {
+			select {
+			case s.responses <- struct{}{}:
+				defer func() { <-s.responses }()
+			case <-time.After(viewTime / 4):
+				s.fail(w, fail(CodeBusy, "too many pages read the binlog already"))
+				return
+			}
+		}
+		next(w, r)
+	}
+}
+
+// transactionsIn returns the transactions that a request asks for.
+func (s *Server) transactionsIn(r *http.Request, file string) (out Transactions, err error) {
+	q := r.URL.Query()
+	number := func(name string, otherwise uint64) (n uint64) {
+		if n = otherwise; q.Get(name) != "" {
+			if n, err = strconv.ParseUint(strings.TrimSpace(q.Get(name)), 10, 64); err != nil {
+				err = fail(CodeBadRequest, name+" must be a number")
+			}
+		}
+		return n
+	}
+	count := number("count", defaultCount)
+	if err != nil {
+		return out, err
+	}
+	at := binlog.Position{File: file, Pos: number("pos", binlog.MagicSize)}
+	if err != nil {
+		return out, err
+	}
+	err = s.viewing(r.Context(), func(ctx context.Context) (err error) {
+		out.Transactions, out.Next, err = viewer.List(ctx, s.cfg.Binlog, at, int(min(count, viewer.MaxTransactions)))
+		return err
+	})
+	if out.Transactions == nil {
+		out.Transactions = []viewer.Transaction{}
+	}
+	if callerOf(r.Context()).rights < mayRead {
+		for i := range out.Transactions {
+			out.Transactions[i].Statement = ""
+		}
+	}
+	return out, err
+}
+
+func (s *Server) transactions(w http.ResponseWriter, r *http.Request) {
+	out, err := s.transactionsIn(r, r.URL.Query().Get("file"))
+	if err != nil {
+		s.fail(w, err)
+		return
+	}
+	s.json(w, http.StatusOK, out)
+}
+
+// events returns the events of the transaction that a request names.
+func (s *Server) events(r *http.Request) (out TransactionEvents, err error) {
+	pos, err := strconv.ParseUint(r.PathValue("pos"), 10, 64)
+	if err != nil {
+		return out, fail(CodeBadRequest, "the position must be a number")
+	}
+	err = s.viewing(r.Context(), func(ctx context.Context) (err error) {
+		at := binlog.Position{File: r.PathValue("file"), Pos: pos}
+		out.Events, out.Partial, err = viewer.Events(ctx, s.cfg.Binlog, at)
+		return err
+	})
+	if errors.Is(err, stream.ErrEnd) {
+		err = fail(CodeNotFound, "no transaction begins there yet")
+	}
+	if out.Hidden = callerOf(r.Context()).rights < mayRead; out.Hidden {
+		for i := range out.Events {
+			out.Events[i].Info, out.Events[i].Rows = "", nil
+		}
+	}
+	return out, err
+}
+
+func (s *Server) transaction(w http.ResponseWriter, r *http.Request) {
+	out, err := s.events(r)
+	if err != nil {
+		s.fail(w, err)
+		return
+	}
+	s.json(w, http.StatusOK, out)
+}

@@ -1,0 +1,145 @@
+package console
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/archive/inspect"
+	"kingbus/internal/archive/upload"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/semisync"
+	"kingbus/internal/server"
+	"kingbus/internal/source"
+)
+
+// TestOverview: the first page says what is wrong and what to do, on the leader and on a follower.
+func TestOverview(t *testing.T) {
+	waiting := semisync.Status{State: semisync.StateWaiting}
+	follower := func(st *admin.Status) {
+		st.Source.Connection = source.Connection{State: admin.SourceFollowed}
+		st.Source.SemiSync.State = semisync.StateOff
+	}
+	for _, tc := range []struct {
+		name       string
+		change     func(*admin.Status)
+		has, lacks []string
+	}{
+		{"a follower, and the source is lost", func(st *admin.Status) {
+			follower(st)
+			st.Source.Error, st.Source.NextStep = "connection refused", "start it"
+		}, []string{"! not connected", "connection refused What to do: start it", "source failover"},
+			[]string{"db1 ✓ connected", "db:3306 ✓ connected"}},
+		{"a former leader", func(st *admin.Status) {
+			follower(st)
+			st.Source.SemiSync.Risks = []string{"an old risk"}
+		}, []string{"not known: there is no connection"}, []string{"an old risk"}},
+		{"a follower", func(st *admin.Status) {
+			follower(st)
+			st.Source.LeaderSemiSync = &waiting
+		}, []string{"db1 ✓ connected", "nothing is lost"}, nil},
+		{"a new connection", func(st *admin.Status) { st.Source.SemiSync.State = semisync.StateUnknown },
+			[]string{"not known"}, []string{"no connection"}},
+		{"stopped", func(st *admin.Status) { st.Source.Connection = source.Connection{State: admin.SourceStopped} },
+			[]string{"kingbus source start"}, []string{"kingbus source stop"}},
+		{"commits hang", func(st *admin.Status) {
+			st.Source.SemiSync.Chain = &semisync.ChainStatus{State: semisync.ChainHolds}
+		}, []string{"commits at the source hang", "start the replicas that lag"}, nil},
+		{"a lost slot", func(*admin.Status) {}, []string{"slot old : it is lost: too much"}, nil},
+		{"a gap in the archive", func(st *admin.Status) {
+			st.Archive = &upload.Status{Missing: []inspect.Gap{{After: "b.7", Before: "b.9"}}, Differs: []string{"n2"}}
+		}, []string{"Archive !", "between b.7 and b.9", "n2 has another archive"}, nil},
+		{"a node that lags", func(st *admin.Status) {
+			st.Cluster.Members[0].Applied, st.Cluster.Members[1].Applied = 900, 100
+		}, []string{"800 entries behind"}, nil},
+		{"a replica that waits", func(st *admin.Status) {
+			st.Replicas[0].UUID, st.Replicas[0].WaitsFor = "two", "the archive"
+		}, []string{"replica db2 : it waits for the archive"}, []string{"10 s behind"}},
+		{"a dry run", func(*admin.Status) {},
+			[]string{"--dry-run Copy Its result now: db2 can become the source"}, nil},
+	} {
+		st := sample()
+		tc.change(&st)
+		s := newServerWith(t, func(cfg *admin.Config) {
+			cfg.Status, cfg.Servers = func() admin.Status { return st }, twoServers()
+		})
+		text := textOf(get(s, "/console/").Body.String())
+		for _, want := range tc.has {
+			if !strings.Contains(text, want) {
+				t.Errorf("%s: the page lacks %q", tc.name, want)
+			}
+		}
+		for _, wrong := range tc.lacks {
+			if strings.Contains(text, wrong) {
+				t.Errorf("%s: the page has %q", tc.name, wrong)
+			}
+		}
+	}
+}
+
+// reported are the reports of other nodes.
+type reported struct {
+	others
+	all map[string]admin.NodeReport
+}
+
+func (r reported) Reports() map[string]admin.NodeReport { return r.all }
+
+// TestCommandsNameTheirNode: a command must not go to another node on the same machine.
+func TestCommandsNameTheirNode(t *testing.T) {
+	st := sample()
+	st.Cluster.Members = append(st.Cluster.Members, cluster.MemberStatus{Up: true})
+	st.Cluster.Members[len(st.Cluster.Members)-1].Name = "far"
+	s := newServerWith(t, func(cfg *admin.Config) {
+		cfg.Status, cfg.Flags = func() admin.Status { return st }, []string{"--data-dir", "/my data"}
+		cfg.Others = reported{all: map[string]admin.NodeReport{
+			"far": {Readers: []admin.Reader{{Node: "far", Session: 77}}, Flags: []string{"--instance", "shop"}},
+		}}
+	})
+	text := textOf(browse(s, "/console/", enter(t, s, testToken)).Body.String())
+	for _, want := range []string{
+		"kingbus source stop --data-dir '/my data'", "kingbus replica kill 77 --instance shop",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q: %s", want, text)
+		}
+	}
+}
+
+// TestKill: sessions of two nodes can have the same number, so a command says where it belongs.
+func TestKill(t *testing.T) {
+	now := time.Unix(2000, 0)
+	s := newServerWith(t, func(cfg *admin.Config) { cfg.Others, cfg.Now = far{}, func() time.Time { return now } })
+	text := browse(s, "/console/", enter(t, s, testToken)).Body.String()
+	if strings.Count(text, "End its session, on n2") != 1 || strings.Contains(text, "End its session, on n3") {
+		t.Errorf("the page does not say where to run `kingbus replica kill`: %s", text)
+	}
+}
+
+// TestOthers: a page shows the refused replicas of other nodes, and the lag that the leader knows.
+func TestOthers(t *testing.T) {
+	st := sample()
+	st.Cluster.Leader, st.Cluster.Members[0].Leader, st.Cluster.Members[1].Leader = "n2", false, true
+	st.Source.Connected, st.Source.LeaderSemiSync = false, &semisync.Status{}
+	s := newServerWith(t, func(cfg *admin.Config) { cfg.Others, cfg.Status = far{}, func() admin.Status { return st } })
+	text := textOf(get(s, "/console/").Body.String())
+	for _, want := range []string{"db7 : it was stopped by n2 with error 1236", "leader 0 B/s, 1 min behind"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q: %s", want, text)
+		}
+	}
+}
+
+// far has a client of another node.
+type far struct{ others }
+
+func (far) Reports() map[string]admin.NodeReport {
+	return map[string]admin.NodeReport{
+		"n2": {
+			Readers: []admin.Reader{{Node: "n2", Session: 4}}, SecondsBehind: new(90.0),
+			TurnedAway: []server.TurnedAway{{ReportHost: "db7", Final: true, Reason: "the binlog was purged"}},
+		},
+		"n3": {Readers: []admin.Reader{{Node: "n3", Session: 4}}}, // the node is down
+	}
+}
