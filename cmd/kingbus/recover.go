@@ -72,7 +72,7 @@ binlog and the settings in the archive. Replicas continue with it.`,
 		if cfg.DataDir == "" {
 			return usageError("no data folder: give --data-dir DIR")
 		}
-		r := recovery{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON, discard: *discard}
+		r := recoverer{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON, discard: *discard}
 		if *url != "" {
 			if err := checkOwner(cfg.DataDir); err != nil {
 				return withCode(exitFailed, err)
@@ -86,7 +86,7 @@ binlog and the settings in the archive. Replicas continue with it.`,
 }
 
 // fromFolder makes a new cluster of the data folder of a stopped node.
-func (r *recovery) fromFolder(ctx context.Context, cfg *config.Config) error {
+func (r *recoverer) fromFolder(ctx context.Context, cfg *config.Config) error {
 	// Do not even create a lock in a folder that is not a data folder.
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, "node")); err != nil {
 		return fmt.Errorf("%s is not a data folder of kingbus", cfg.DataDir)
@@ -145,7 +145,7 @@ func checkOwner(path string) error {
 }
 
 // recovery shows the plan and asks for confirmation.
-type recovery struct {
+type recoverer struct {
 	p         process
 	dir       string
 	confirmed bool // confirmed by the flag
@@ -156,7 +156,7 @@ type recovery struct {
 	refusal   error // the reason why the plan was not confirmed
 }
 
-func (r *recovery) confirm(plan stream.RecoverPlan) bool {
+func (r *recoverer) confirm(plan stream.RecoverPlan) bool {
 	r.plan = plan
 	if !r.asJSON {
 		if _, err := io.WriteString(r.p.stdout, planText(r.dir, plan)+r.archive.text()); err != nil {
@@ -173,7 +173,7 @@ func (r *recovery) confirm(plan stream.RecoverPlan) bool {
 }
 
 // agreed reports whether the user confirms the plan. Otherwise, refusal says why not.
-func (r *recovery) agreed() bool {
+func (r *recoverer) agreed() bool {
 	switch {
 	case r.confirmed:
 		return true
@@ -228,7 +228,7 @@ type recovered struct {
 	Archive archiveEnd `json:"archive,omitzero"`
 }
 
-func (r *recovery) report(done bool) recovered {
+func (r *recoverer) report(done bool) recovered {
 	p := r.plan
 	if !done {
 		p.NewClusterID = 0
@@ -339,7 +339,7 @@ func memberText(m cluster.Member) string {
 }
 
 // next writes the next steps for the operator.
-func (r *recovery) next(w io.Writer) error {
+func (r *recoverer) next(w io.Writer) error {
 	var others []string
 	for _, m := range r.plan.Members {
 		if m.ID != r.plan.RaftID {

@@ -13,19 +13,19 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
+	"kingbus/internal/archive/recovery"
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/node"
-	"kingbus/internal/restore"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
 )
 
 // fromArchive begins a new cluster in an empty data folder with what an archive has.
-func (r *recovery) fromArchive(ctx context.Context, settings config.Archive) error {
-	if err := restore.CheckEmpty(r.dir); err != nil {
+func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) error {
+	if err := recovery.CheckEmpty(r.dir); err != nil {
 		return err
 	}
 	from, warning, err := node.OpenArchive(ctx, settings, nil)
@@ -40,11 +40,11 @@ func (r *recovery) fromArchive(ctx context.Context, settings config.Archive) err
 	}
 	shown := newProgress(r.p.stderr, "")
 	defer shown.end()
-	recovery := restore.Recovery{
+	job := recovery.Recovery{
 		Archive: from, Dir: r.dir, Progress: func(done, all uint64) { shown.show("loading the binlog", done, all) },
 	}
 	shown.show("reading the archive", 0, 0)
-	found, err := recovery.Look(ctx)
+	found, err := job.Look(ctx)
 	if shown.end(); err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
@@ -65,7 +65,7 @@ func (r *recovery) fromArchive(ctx context.Context, settings config.Archive) err
 			}
 			found.Settings.Values = report.given
 		}
-		begun, err := recovery.Begin(ctx, found)
+		begun, err := job.Begin(ctx, found)
 		if err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ type recoveredArchive struct {
 
 // askSettings asks for what a cluster needs first if the archive has no settings: the source, and an account for
 // replicas. It returns them as settings of the cluster.
-func (r *recovery) askSettings() (map[string]json.RawMessage, error) {
+func (r *recoverer) askSettings() (map[string]json.RawMessage, error) {
 	fmt.Fprint(r.p.stderr, "\nThe archive has no settings of the cluster. Give the source and an account for replicas "+
 		"here,\nor press Enter to leave one out.\n\n")
 	values := map[string]json.RawMessage{}
@@ -158,13 +158,13 @@ func (r *recovery) askSettings() (map[string]json.RawMessage, error) {
 }
 
 // ask asks for a line of text.
-func (r *recovery) ask(what string) (string, error) {
+func (r *recoverer) ask(what string) (string, error) {
 	fmt.Fprint(r.p.stderr, what)
 	line, err := bufio.NewReader(r.p.stdin).ReadString('\n')
 	return strings.TrimSpace(line), err
 }
 
-func archivedText(r recoveredArchive, found restore.Archived) string {
+func archivedText(r recoveredArchive, found recovery.Archived) string {
 	var b strings.Builder
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-15s%s\n", name, fmt.Sprintf(format, args...))

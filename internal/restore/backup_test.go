@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysqlctl"
+	"kingbus/test/kit/historytest"
 )
 
 func TestReadBackup(t *testing.T) {
@@ -77,7 +78,7 @@ func TestConfirm(t *testing.T) {
 
 // TestConfirmAgain: the same command continues a replay. It does not trust a backup that was
 // restored again.
-func TestConfirmAgain(t *testing.T) { inBubble(t, testConfirmAgain) }
+func TestConfirmAgain(t *testing.T) { historytest.InBubble(t, testConfirmAgain) }
 
 func testConfirmAgain(t *testing.T) {
 	r, to := newRig(t), at(8)
@@ -101,7 +102,7 @@ func testConfirmAgain(t *testing.T) {
 
 // TestBinlogOfFormerSource: the server still has binlog files from before a failover. They end with
 // the last transaction of the former source, and say nothing about those of the present one.
-func TestBinlogOfFormerSource(t *testing.T) { inBubble(t, testBinlogOfFormerSource) }
+func TestBinlogOfFormerSource(t *testing.T) { historytest.InBubble(t, testBinlogOfFormerSource) }
 
 func testBinlogOfFormerSource(t *testing.T) {
 	known := set(t, formerUUID+":1-9,"+sourceUUID+":1-20")
@@ -115,7 +116,7 @@ func testBinlogOfFormerSource(t *testing.T) {
 }
 
 // TestStepWithoutPlan: a client of the HTTP API skips the plan. The first step checks the same.
-func TestStepWithoutPlan(t *testing.T) { inBubble(t, testStepWithoutPlan) }
+func TestStepWithoutPlan(t *testing.T) { historytest.InBubble(t, testStepWithoutPlan) }
 
 func testStepWithoutPlan(t *testing.T) {
 	r := newRig(t)

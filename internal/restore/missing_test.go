@@ -11,6 +11,8 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/archivetest"
+	"kingbus/test/kit/historytest"
 )
 
 // readArchive lets the rig read an archive, as a node does. The stream keeps only the files from
@@ -30,14 +32,14 @@ func (r *rig) readArchive(t *testing.T, a *archive.Archive, oldest string) {
 
 // TestGap: the archive lacks the second of four files. The errors must not say that the first one
 // is gone.
-func TestGap(t *testing.T) { inBubble(t, testGap) }
+func TestGap(t *testing.T) { historytest.InBubble(t, testGap) }
 
 func testGap(t *testing.T) {
-	r, w := emptyRig(t), newWriter(t)
+	r, w := emptyRig(t), historytest.NewWriter(t)
 	for _, name := range []string{"binlog.000001", "binlog.000002", "binlog.000003", "binlog.000004"} {
-		r.write(t, sourceUUID, name, w)
+		historytest.Write(t, r.stream, sourceUUID, name, w)
 	}
-	a, _ := archived(t, r, "binlog.000002")
+	a, _ := historytest.Archived(t, r.stream, "binlog.000002")
 	r.readArchive(t, a, "binlog.000004")
 	for _, seconds := range []int64{4, 7, 13} { // before the gap, in it, and after it with a backup from before
 		_, err := r.Plan(t.Context(), target, at(seconds))
@@ -54,11 +56,11 @@ func testGap(t *testing.T) {
 }
 
 // TestWithoutKey: the archive has the binlog, but the node cannot decrypt it.
-func TestWithoutKey(t *testing.T) { inBubble(t, testWithoutKey) }
+func TestWithoutKey(t *testing.T) { historytest.InBubble(t, testWithoutKey) }
 
 func testWithoutKey(t *testing.T) {
 	r := newRig(t)
-	a, _ := archived(t, r)
+	a, _ := historytest.Archived(t, r.stream)
 	r.readArchive(t, archive.New(archive.Config{Store: a.Store}), "binlog.000002")
 	for _, seconds := range []int64{4, 8} {
 		if _, err := r.Plan(t.Context(), target, at(seconds)); err == nil || !strings.Contains(err.Error(), "no key") {
@@ -69,17 +71,17 @@ func testWithoutKey(t *testing.T) {
 
 // TestDamagedDescription: the description of the second of four files is damaged. Later moments can
 // be restored. For earlier ones, the error names the object.
-func TestDamagedDescription(t *testing.T) { inBubble(t, testDamagedDescription) }
+func TestDamagedDescription(t *testing.T) { historytest.InBubble(t, testDamagedDescription) }
 
 func testDamagedDescription(t *testing.T) {
-	r, w := emptyRig(t), newWriter(t)
+	r, w := emptyRig(t), historytest.NewWriter(t)
 	for _, name := range []string{"binlog.000001", "binlog.000002", "binlog.000003", "binlog.000004"} {
-		r.write(t, sourceUUID, name, w)
+		historytest.Write(t, r.stream, sourceUUID, name, w)
 	}
-	a, _ := archived(t, r)
+	a, _ := historytest.Archived(t, r.stream)
 	const object = "binlog/0000000002-binlog.000002.g1.json"
 	c := a.Config
-	c.Store = changing{c.Store, object, func(b []byte) io.Reader { return bytes.NewReader(b[:20]) }}
+	c.Store = archivetest.Changing(c.Store, object, func(b []byte) io.Reader { return bytes.NewReader(b[:20]) })
 	r.readArchive(t, archive.New(c), "binlog.000004")
 	r.server.executed = sourceUUID + ":1-10"
 	for _, seconds := range []int64{11, 13, 17} {
@@ -102,24 +104,24 @@ func testDamagedDescription(t *testing.T) {
 
 // TestFailureBesideDamage: the description of an old file is damaged, and the store fails to send
 // one that the restore needs. That may pass, so it is no refusal.
-func TestFailureBesideDamage(t *testing.T) { inBubble(t, testFailureBesideDamage) }
+func TestFailureBesideDamage(t *testing.T) { historytest.InBubble(t, testFailureBesideDamage) }
 
 func testFailureBesideDamage(t *testing.T) {
-	r, w := emptyRig(t), newWriter(t)
+	r, w := emptyRig(t), historytest.NewWriter(t)
 	for _, name := range []string{"binlog.000001", "binlog.000002", "binlog.000003", "binlog.000004"} {
-		r.write(t, sourceUUID, name, w)
+		historytest.Write(t, r.stream, sourceUUID, name, w)
 	}
-	a, _ := archived(t, r)
+	a, _ := historytest.Archived(t, r.stream)
 	c, failures := a.Config, 2
-	c.Store = changing{c.Store, "binlog/0000000001-binlog.000001.g1.json", func(b []byte) io.Reader {
+	c.Store = archivetest.Changing(c.Store, "binlog/0000000001-binlog.000001.g1.json", func(b []byte) io.Reader {
 		return bytes.NewReader(b[:20])
-	}}
-	c.Store = changing{c.Store, "binlog/0000000003-binlog.000003.g1.json", func(b []byte) io.Reader {
+	})
+	c.Store = archivetest.Changing(c.Store, "binlog/0000000003-binlog.000003.g1.json", func(b []byte) io.Reader {
 		if failures--; failures >= 0 {
 			return iotest.ErrReader(errors.New("503 SlowDown"))
 		}
 		return bytes.NewReader(b)
-	}}
+	})
 	r.readArchive(t, archive.New(c), "binlog.000004")
 	r.server.executed = sourceUUID + ":1-10"
 	if p, err := r.Plan(t.Context(), target, at(13)); err != nil || p.Left != 3 {

@@ -20,40 +20,21 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
-	"kingbus/test/kit/bubble"
-	"kingbus/test/kit/memfs"
-	"kingbus/test/kit/streamtest"
-	"kingbus/test/kit/wait"
+	"kingbus/test/kit/historytest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const (
-	sourceUUID  = "aaaaaaaa-1111-2222-3333-444444444444"
-	formerUUID  = "bbbbbbbb-1111-2222-3333-444444444444"
+	sourceUUID  = historytest.SourceUUID
+	formerUUID  = historytest.FormerUUID
 	managedUUID = "cccccccc-1111-2222-3333-444444444444"
 	serverUUID  = "dddddddd-1111-2222-3333-444444444444"
-	began       = 1700000000 // the second of the first transaction
+	began       = historytest.Began
 )
-
-// inBubble runs a test in virtual time. The clock is set to a time after the transactions of the rig.
-func inBubble(t *testing.T, test func(*testing.T)) {
-	t.Helper()
-	bubble.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(time.Unix(began, 0).AddDate(1, 0, 0)))
-		test(t)
-	})
-}
-
-// runBubble runs a subtest in virtual time.
-func runBubble(t *testing.T, name string, test func(*testing.T)) {
-	t.Helper()
-	t.Run(name, func(t *testing.T) { inBubble(t, test) })
-}
 
 // rig is a cluster with ten transactions in two files, one each second, and a server with a backup.
 type rig struct {
@@ -66,27 +47,15 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	r, w := emptyRig(t), newWriter(t)
-	for i, uuid := range []string{formerUUID, sourceUUID} {
-		r.write(t, uuid, fmt.Sprintf("binlog.%06d", i+1), w)
-	}
+	r := emptyRig(t)
+	historytest.WriteTen(t, r.stream)
 	return r
 }
 
 // emptyRig returns a rig without binlog.
 func emptyRig(t *testing.T) *rig {
 	t.Helper()
-	s, err := stream.Open(stream.Config{
-		FS: memfs.New(1), Dir: "data",
-		Cluster: cluster.Config{SegmentBytes: 4 << 20, Peering: cluster.Peering{Heartbeat: 10 * time.Millisecond}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	if _, err := s.Lead(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	s := historytest.Empty(t)
 	r := &rig{stream: s, server: newFake(s)}
 	r.source.Executed = set(t, sourceUUID+":1-10")
 	r.Restorer = New(Restorer{
@@ -111,88 +80,6 @@ func emptyRig(t *testing.T) *rig {
 	}
 	r.dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) { return r.server, nil }
 	return r
-}
-
-func newWriter(t *testing.T) *binlogtest.Writer {
-	t.Helper()
-	u, err := gtid.ParseUUID(sourceUUID)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &binlogtest.Writer{UUID: u, ServerID: 7, Time: began, Checksum: binlog.ChecksumCRC32}
-}
-
-func mysqlSource(uuid string) stream.Source {
-	return stream.Source{UUID: uuid, ServerID: 7, Version: "9.7.4", Variables: map[string]string{"gtid_mode": "ON"}}
-}
-
-// fiveTransactions returns the events of a file with five transactions.
-func fiveTransactions(w *binlogtest.Writer) []byte {
-	b := w.Begin(nil)
-	for range 5 {
-		b = w.Transaction(b, 10)
-		w.Time++
-	}
-	return b
-}
-
-// withoutGTIDs is fiveTransactions for gtid_mode=OFF.
-func withoutGTIDs(t *testing.T, w *binlogtest.Writer) []byte {
-	t.Helper()
-	gno, executed := w.GNO, w.Executed.Clone()
-	events := fiveTransactions(w)
-	w.GNO, w.Executed = gno, executed
-	for b := events; len(b) > 0; {
-		h, err := binlog.ParseHeader(b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if h.Type == binlog.TypeGTID {
-			h.Type = binlog.TypeAnonymousGTID
-			h.Put(b)
-			clear(b[binlog.HeaderSize+1:][:16+8]) // UUID and number
-			binlog.UpdateChecksum(b[:h.Length])
-		}
-		b = b[h.Length:]
-	}
-	return events
-}
-
-// mariaFile lets the rig follow a MariaDB, which writes a file with one transaction.
-func (r *rig) mariaFile(t *testing.T) {
-	t.Helper()
-	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Time: began, Checksum: binlog.ChecksumCRC32}}
-	events := m.Transaction(m.Begin(nil, "binlog.000001"), gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: 1}, 10)
-	r.follow(t, stream.Source{ServerID: 7, Version: binlogtest.MariaVersion}, "binlog.000001", events)
-}
-
-// write follows a source that writes a file with five transactions.
-func (r *rig) write(t *testing.T, uuid, file string, w *binlogtest.Writer) {
-	t.Helper()
-	r.follow(t, mysqlSource(uuid), file, fiveTransactions(w))
-}
-
-// follow follows a source that writes a file.
-func (r *rig) follow(t *testing.T, source stream.Source, file string, events []byte) {
-	t.Helper()
-	l, err := r.stream.StartLink(t.Context(), source)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f, err := streamtest.NewFeed(l)
-	if err == nil {
-		err = f.Rotate(t.Context(), file)
-	}
-	if err == nil {
-		err = f.Append(t.Context(), append(make([]byte, stream.RunHeader), events...))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := binlog.Position{File: file, Pos: binlog.MagicSize + uint64(len(events))}
-	wait.For(t, "the end of "+file, func() error {
-		return wait.That(r.stream.End() == want, "the stream ends at %v, want %v", r.stream.End(), want)
-	})
 }
 
 func set(t *testing.T, text string) gtid.Set {
@@ -459,7 +346,7 @@ func TestRefused(t *testing.T) {
 }
 
 // TestNoLogin: the error names the flags to check.
-func TestNoLogin(t *testing.T) { inBubble(t, testNoLogin) }
+func TestNoLogin(t *testing.T) { historytest.InBubble(t, testNoLogin) }
 
 func testNoLogin(t *testing.T) {
 	r := newRig(t)
@@ -472,7 +359,7 @@ func testNoLogin(t *testing.T) {
 
 // TestUnreachable: a server on another machine cannot replicate from a node that listens on this
 // one only.
-func TestUnreachable(t *testing.T) { inBubble(t, testUnreachable) }
+func TestUnreachable(t *testing.T) { historytest.InBubble(t, testUnreachable) }
 
 func testUnreachable(t *testing.T) {
 	r := newRig(t)
@@ -487,7 +374,7 @@ func testUnreachable(t *testing.T) {
 }
 
 // TestPurged: kingbus must have all that follows the backup.
-func TestPurged(t *testing.T) { inBubble(t, testPurged) }
+func TestPurged(t *testing.T) { historytest.InBubble(t, testPurged) }
 
 func testPurged(t *testing.T) {
 	r := newRig(t)
@@ -511,7 +398,7 @@ func testPurged(t *testing.T) {
 }
 
 // TestPlan names the transactions around each moment.
-func TestPlan(t *testing.T) { inBubble(t, testPlan) }
+func TestPlan(t *testing.T) { historytest.InBubble(t, testPlan) }
 
 func testPlan(t *testing.T) {
 	r := newRig(t)
@@ -552,7 +439,7 @@ func testPlan(t *testing.T) {
 }
 
 // TestOldestIsLast: the last transaction of a plan is the oldest one that kingbus has.
-func TestOldestIsLast(t *testing.T) { inBubble(t, testOldestIsLast) }
+func TestOldestIsLast(t *testing.T) { historytest.InBubble(t, testOldestIsLast) }
 
 func testOldestIsLast(t *testing.T) {
 	r := newRig(t)
@@ -568,12 +455,18 @@ func testOldestIsLast(t *testing.T) {
 
 // TestWithoutGTIDs: gtid_mode was set to ON after the backup. A replay by GTID would leave out the
 // transactions in between.
-func TestWithoutGTIDs(t *testing.T) { inBubble(t, testWithoutGTIDs) }
+func TestWithoutGTIDs(t *testing.T) { historytest.InBubble(t, testWithoutGTIDs) }
 
 func testWithoutGTIDs(t *testing.T) {
-	r, w := emptyRig(t), newWriter(t)
-	r.follow(t, mysqlSource(sourceUUID), "binlog.000001", withoutGTIDs(t, w))
-	r.write(t, sourceUUID, "binlog.000002", w)
+	r, w := emptyRig(t), historytest.NewWriter(t)
+	historytest.Follow(
+		t,
+		r.stream,
+		historytest.MySQLSource(sourceUUID),
+		"binlog.000001",
+		historytest.WithoutGTIDs(t, w),
+	)
+	historytest.Write(t, r.stream, sourceUUID, "binlog.000002", w)
 	r.server.executed, r.server.tables = "", "0"
 	for seconds, want := range map[int64]string{3: "has no GTID", 8: "transactions that have none"} {
 		if p, err := r.Plan(t.Context(), target, at(seconds)); err == nil || !strings.Contains(err.Error(), want) {
@@ -596,11 +489,11 @@ func testWithoutGTIDs(t *testing.T) {
 }
 
 // TestMariaDB: both requests refuse the binlog of a MariaDB, and change nothing.
-func TestMariaDB(t *testing.T) { inBubble(t, testMariaDB) }
+func TestMariaDB(t *testing.T) { historytest.InBubble(t, testMariaDB) }
 
 func testMariaDB(t *testing.T) {
 	r := emptyRig(t)
-	r.mariaFile(t)
+	historytest.MariaFile(t, r.stream)
 	r.server.executed, r.server.tables = "", "0"
 	_, plan := r.Plan(t.Context(), target, Moment{Latest: true})
 	_, step := r.Step(t.Context(), target, r.stream.End(), Backup{}, true)
@@ -615,7 +508,7 @@ func testMariaDB(t *testing.T) {
 }
 
 // TestClockAhead: the newest transaction is in the future, because the source's clock is ahead.
-func TestClockAhead(t *testing.T) { inBubble(t, testClockAhead) }
+func TestClockAhead(t *testing.T) { historytest.InBubble(t, testClockAhead) }
 
 func testClockAhead(t *testing.T) {
 	r := newRig(t)
@@ -627,7 +520,7 @@ func testClockAhead(t *testing.T) {
 		UUID: u, ServerID: 7, Time: uint32(time.Now().Add(time.Hour).Unix()), Checksum: binlog.ChecksumCRC32,
 		GNO: 10, Executed: r.stream.Executed(),
 	}
-	r.write(t, sourceUUID, "binlog.000003", w)
+	historytest.Write(t, r.stream, sourceUUID, "binlog.000003", w)
 	p, err := r.Plan(t.Context(), target, Moment{Latest: true})
 	if err != nil || p.Last == nil || p.Last.GTID != sourceUUID+":15" {
 		t.Errorf("%+v, %v", p, err)
@@ -635,7 +528,7 @@ func testClockAhead(t *testing.T) {
 }
 
 // TestSteps restores a server, with an interruption after each step.
-func TestSteps(t *testing.T) { inBubble(t, testSteps) }
+func TestSteps(t *testing.T) { historytest.InBubble(t, testSteps) }
 
 func testSteps(t *testing.T) {
 	r := newRig(t)
@@ -688,7 +581,7 @@ func testSteps(t *testing.T) {
 
 // TestOtherMoment: a command with another moment replaces a running replay, unless the server has
 // applied more already.
-func TestOtherMoment(t *testing.T) { inBubble(t, testOtherMoment) }
+func TestOtherMoment(t *testing.T) { historytest.InBubble(t, testOtherMoment) }
 
 func testOtherMoment(t *testing.T) {
 	r := newRig(t)
@@ -720,7 +613,7 @@ func testOtherMoment(t *testing.T) {
 
 // TestFilter: the account may not read the filters, so only the replay finds them. The server is
 // then as before.
-func TestFilter(t *testing.T) { inBubble(t, testFilter) }
+func TestFilter(t *testing.T) { historytest.InBubble(t, testFilter) }
 
 func testFilter(t *testing.T) {
 	r := newRig(t)

@@ -3,6 +3,8 @@ package restore
 import (
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/historytest"
 )
 
 // TestSkips: a server would count transactions as executed without all their changes. The plan and
@@ -13,7 +15,7 @@ func TestSkips(t *testing.T) {
 		"replica_exec_mode is IDEMPOTENT": func(f *fake) { f.variables["replica_exec_mode"] = "IDEMPOTENT" },
 		"REPLICATE_DO_DB = d":             func(f *fake) { f.filter, f.showsFilter = "d", true },
 	} {
-		runBubble(t, want, func(t *testing.T) {
+		historytest.RunBubble(t, want, func(t *testing.T) {
 			r := newRig(t)
 			r.server.variables["replica_skip_errors"], r.server.variables["replica_exec_mode"] = "OFF", "STRICT"
 			r.server.showsFilter = true
@@ -34,7 +36,7 @@ func TestSkips(t *testing.T) {
 
 // TestFilterDuringReplay: the server is restarted with a filter, and replays the rest by itself.
 // That is no success, even if the account may not read performance_schema.
-func TestFilterDuringReplay(t *testing.T) { inBubble(t, testFilterDuringReplay) }
+func TestFilterDuringReplay(t *testing.T) { historytest.InBubble(t, testFilterDuringReplay) }
 
 func testFilterDuringReplay(t *testing.T) {
 	r := newRig(t)

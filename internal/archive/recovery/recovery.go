@@ -1,4 +1,10 @@
-package restore
+// Package recovery begins a new cluster from the archive, after all nodes were lost. It implements
+// `kingbus recover --from-archive`.
+//
+// Look reads the archive, and changes nothing. Begin builds a node with the newest binlog files and
+// the settings in a subdirectory of an empty data directory. Then it claims the archive, so that
+// the lost cluster cannot write there any more, and moves the node into place.
+package recovery
 
 import (
 	"bufio"

@@ -1,21 +1,19 @@
-package restore
+package recovery
 
 import (
 	"bytes"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
 
 	"filippo.io/age"
+	"go.uber.org/goleak"
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
@@ -23,78 +21,27 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/archivetest"
 	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/historytest"
 )
 
-// exported returns a file of a stream.
-func exported(t *testing.T, s *stream.Stream, name string) []byte {
-	t.Helper()
-	var b bytes.Buffer
-	if err := s.Export(t.Context(), name, &b); err != nil {
-		t.Fatal(err)
-	}
-	return b.Bytes()
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// archived stores the binlog of a rig, the last file as a part, and settings. It leaves out the
-// missing files.
-func archived(t *testing.T, r *rig, missing ...string) (a *archive.Archive, owner archive.Owner) {
-	t.Helper()
-	key, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
-	in, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	a = archive.New(archive.Config{
-		Store: in, Recipients: []age.Recipient{key.Recipient()}, Identities: []age.Identity{key}, Compression: "zstd",
-	})
-	id := r.stream.Status().Identity
-	owner, err = a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerID: id.ServerID, ServerUUID: id.ServerUUID})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := archive.Writer{Generation: owner.Generation, Term: 1, Node: "n1"}
-	files := r.stream.Status().Files
-	for i, f := range files {
-		if slices.Contains(missing, f.Name) {
-			continue
-		}
-		body := bytes.NewReader(exported(t, r.stream, f.Name))
-		if i < len(files)-1 {
-			_, err = archivetest.PutFile(
-				t.Context(), a, w, f.Name, time.Now(), archive.Source{UUID: formerUUID, ServerID: 7}, body,
-			)
-		} else {
-			err = a.PutPart(t.Context(), w, f.Name, archive.Span{To: f.Size}, body)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := r.stream.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"x": []byte(`{"a":1}`)}); err != nil {
-		t.Fatal(err)
-	}
-	if err := a.PutSettings(t.Context(), w, r.stream.Settings()); err != nil {
-		t.Fatal(err)
-	}
-	return a, owner
-}
+const serverUUID = "dddddddd-1111-2222-3333-444444444444"
 
 // TestRecover begins a new cluster with what the archive has of a lost one.
-func TestRecover(t *testing.T) { inBubble(t, testRecover) }
+func TestRecover(t *testing.T) { historytest.InBubble(t, testRecover) }
 
 func testRecover(t *testing.T) {
-	old := newRig(t)
-	a, owner := archived(t, old)
+	old := historytest.Empty(t)
+	historytest.WriteTen(t, old)
+	a, owner := historytest.Archived(t, old)
 	dir := t.TempDir()
 	recovery := Recovery{Archive: a, Dir: dir, Progress: func(uint64, uint64) {}}
 	found, err := recovery.Look(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	was := old.stream.Status()
+	was := old.Status()
 	if found.End != was.End || found.Oldest != "binlog.000001" || found.NoSettings != nil {
 		t.Errorf("found %+v, want the end %v", found, was.End)
 	}
@@ -129,7 +76,7 @@ func testRecover(t *testing.T) {
 		t.Errorf("replicas that connect at once would get the checksum %q", sum)
 	}
 	for _, f := range was.Files {
-		if !bytes.Equal(exported(t, s, f.Name), exported(t, old.stream, f.Name)) {
+		if !bytes.Equal(historytest.Exported(t, s, f.Name), historytest.Exported(t, old, f.Name)) {
 			t.Errorf("%s differs", f.Name)
 		}
 	}
@@ -144,15 +91,16 @@ func testRecover(t *testing.T) {
 
 // TestRecoverFirstFile: the archive has only a part of the first file. Another source may have a file of the
 // same name, so it must be asked by GTID.
-func TestRecoverFirstFile(t *testing.T) { inBubble(t, testRecoverFirstFile) }
+func TestRecoverFirstFile(t *testing.T) { historytest.InBubble(t, testRecoverFirstFile) }
 
 func testRecoverFirstFile(t *testing.T) {
-	old := newRig(t)
+	old := historytest.Empty(t)
+	historytest.WriteTen(t, old)
 	in, err := store.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, st := archive.New(archive.Config{Store: in}), old.stream.Status()
+	a, st := archive.New(archive.Config{Store: in}), old.Status()
 	owner, err := a.Claim(t.Context(), archive.Owner{
 		ClusterID: 7, ServerID: st.Identity.ServerID, ServerUUID: st.Identity.ServerUUID,
 	})
@@ -160,7 +108,7 @@ func testRecoverFirstFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	w, f := archive.Writer{Generation: owner.Generation, Term: 1, Node: "n1"}, st.Files[0]
-	body := bytes.NewReader(exported(t, old.stream, f.Name))
+	body := bytes.NewReader(historytest.Exported(t, old, f.Name))
 	if err := a.PutPart(t.Context(), w, f.Name, archive.Span{To: f.Size}, body); err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +131,7 @@ func testRecoverFirstFile(t *testing.T) {
 }
 
 // TestNothingToRecover: without an archive or an empty folder, nothing changes.
-func TestNothingToRecover(t *testing.T) { inBubble(t, testNothingToRecover) }
+func TestNothingToRecover(t *testing.T) { historytest.InBubble(t, testNothingToRecover) }
 
 func testNothingToRecover(t *testing.T) {
 	in, err := store.Open(t.Context(), "file://"+t.TempDir())
@@ -203,10 +151,11 @@ func testNothingToRecover(t *testing.T) {
 }
 
 // TestRecoverAfterGap: the archive has only the beginning of the first file. A new cluster begins after it.
-func TestRecoverAfterGap(t *testing.T) { inBubble(t, testRecoverAfterGap) }
+func TestRecoverAfterGap(t *testing.T) { historytest.InBubble(t, testRecoverAfterGap) }
 
 func testRecoverAfterGap(t *testing.T) {
-	old := newRig(t)
+	old := historytest.Empty(t)
+	historytest.WriteTen(t, old)
 	in, err := store.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -216,12 +165,12 @@ func testRecoverAfterGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := archive.Writer{Generation: 1, Term: 1, Node: "n1"}
-	one := exported(t, old.stream, "binlog.000001")[:200]
+	one := historytest.Exported(t, old, "binlog.000001")[:200]
 	err = a.PutPart(t.Context(), w, "binlog.000001", archive.Span{To: 200}, bytes.NewReader(one))
 	if err != nil {
 		t.Fatal(err)
 	}
-	two := bytes.NewReader(exported(t, old.stream, "binlog.000002"))
+	two := bytes.NewReader(historytest.Exported(t, old, "binlog.000002"))
 	if _, err = archivetest.PutFile(t.Context(), a, w, "binlog.000002", time.Now(), archive.Source{}, two); err != nil {
 		t.Fatal(err)
 	}
@@ -257,7 +206,7 @@ func (l lost) put(name string, whole bool, events []byte) {
 	var err error
 	if whole {
 		_, err = archivetest.PutFile(
-			l.t.Context(), l.Archive, w, name, time.Now(), archive.Source{UUID: sourceUUID}, body,
+			l.t.Context(), l.Archive, w, name, time.Now(), archive.Source{UUID: historytest.SourceUUID}, body,
 		)
 	} else {
 		err = l.PutPart(l.t.Context(), w, name, archive.Span{To: uint64(body.Len())}, body)
@@ -284,22 +233,6 @@ func (l lost) begin() (stream.Status, error) {
 	return s.Status(), s.Close()
 }
 
-// changing is a store that changes what is read from one object.
-type changing struct {
-	store.Store
-	object string
-	change func([]byte) io.Reader
-}
-
-func (c changing) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	r, err := c.Store.Get(ctx, name, offset, length)
-	if err != nil || name != c.object {
-		return r, err
-	}
-	b, err := io.ReadAll(r)
-	return io.NopCloser(c.change(b)), errors.Join(err, r.Close())
-}
-
 // TestRecoverDamaged: a file cannot be read as it was stored. No cluster begins with a part of it.
 func TestRecoverDamaged(t *testing.T) {
 	for name, change := range map[string]func([]byte) io.Reader{
@@ -312,12 +245,12 @@ func TestRecoverDamaged(t *testing.T) {
 			return bytes.NewReader(b)
 		},
 	} {
-		runBubble(t, name, func(t *testing.T) {
-			l, w := newLost(t), newWriter(t)
+		historytest.RunBubble(t, name, func(t *testing.T) {
+			l, w := newLost(t), historytest.NewWriter(t)
 			w.Checksum = binlog.ChecksumNone
-			l.put("binlog.000001", true, fiveTransactions(w))
-			l.put("binlog.000002", false, fiveTransactions(w))
-			l.Store = changing{l.Store, l.Files()[0].Object, change}
+			l.put("binlog.000001", true, historytest.FiveTransactions(w))
+			l.put("binlog.000002", false, historytest.FiveTransactions(w))
+			l.Store = archivetest.Changing(l.Store, l.Files()[0].Object, change)
 			if st, err := l.begin(); err == nil {
 				t.Errorf("a cluster began with %v; it lacks %q", st.Files, st.Purged)
 			}
@@ -335,21 +268,23 @@ func TestRecoverTwoOpenFiles(t *testing.T) {
 		first func(*testing.T, *binlogtest.Writer) []byte
 		want  int // files
 	}{
-		"the source has changed": {func(_ *testing.T, w *binlogtest.Writer) []byte { return fiveTransactions(w) }, 2},
+		"the source has changed": {func(_ *testing.T, w *binlogtest.Writer) []byte {
+			return historytest.FiveTransactions(w)
+		}, 2},
 		"it ends with ROTATE": {func(t *testing.T, w *binlogtest.Writer) []byte {
-			return w.Rotate(withoutGTIDs(t, w), "binlog.000002")
+			return w.Rotate(historytest.WithoutGTIDs(t, w), "binlog.000002")
 		}, 2},
 		"a transaction is missing": {func(_ *testing.T, w *binlogtest.Writer) []byte {
-			events := fiveTransactions(w)
+			events := historytest.FiveTransactions(w)
 			w.Transaction(nil, 10)
 			return events
 		}, 1},
-		"nothing shows its end": {withoutGTIDs, 1},
+		"nothing shows its end": {historytest.WithoutGTIDs, 1},
 	} {
-		runBubble(t, name, func(t *testing.T) {
-			l, w := newLost(t), newWriter(t)
+		historytest.RunBubble(t, name, func(t *testing.T) {
+			l, w := newLost(t), historytest.NewWriter(t)
 			l.put("binlog.000001", false, tc.first(t, w))
-			l.put("binlog.000002", false, fiveTransactions(w))
+			l.put("binlog.000002", false, historytest.FiveTransactions(w))
 			if st, err := l.begin(); err != nil || len(st.Files) != tc.want || !st.Executed.Equal(w.Executed) {
 				t.Errorf("files %v with %v, want %d: %v", st.Files, st.Executed, tc.want, err)
 			}
@@ -358,14 +293,14 @@ func TestRecoverTwoOpenFiles(t *testing.T) {
 }
 
 // TestRecoverMariaDB: the archive has only a part of the first file of a MariaDB.
-func TestRecoverMariaDB(t *testing.T) { inBubble(t, testRecoverMariaDB) }
+func TestRecoverMariaDB(t *testing.T) { historytest.InBubble(t, testRecoverMariaDB) }
 
 func testRecoverMariaDB(t *testing.T) {
-	old, l := emptyRig(t), newLost(t)
-	old.mariaFile(t)
-	l.put("binlog.000001", false, exported(t, old.stream, "binlog.000001")[binlog.MagicSize:])
+	old, l := historytest.Empty(t), newLost(t)
+	historytest.MariaFile(t, old)
+	l.put("binlog.000001", false, historytest.Exported(t, old, "binlog.000001")[binlog.MagicSize:])
 	st, err := l.begin()
-	if err != nil || !st.Executed.Equal(old.stream.Executed()) || st.Source.Version != binlogtest.MariaVersion ||
+	if err != nil || !st.Executed.Equal(old.Executed()) || st.Source.Version != binlogtest.MariaVersion ||
 		st.SourceEnd.File != "" {
 		t.Errorf("%v of %+v, which would be asked from %v: %v", st.Executed, st.Source, st.SourceEnd, err)
 	}
@@ -373,12 +308,12 @@ func testRecoverMariaDB(t *testing.T) {
 
 // TestRecoverWithoutGTIDs: the source's gtid_mode was ON before. Now it can only be asked by
 // position.
-func TestRecoverWithoutGTIDs(t *testing.T) { inBubble(t, testRecoverWithoutGTIDs) }
+func TestRecoverWithoutGTIDs(t *testing.T) { historytest.InBubble(t, testRecoverWithoutGTIDs) }
 
 func testRecoverWithoutGTIDs(t *testing.T) {
-	l, w := newLost(t), newWriter(t)
-	l.put("binlog.000001", true, fiveTransactions(w))
-	l.put("binlog.000002", true, withoutGTIDs(t, w))
+	l, w := newLost(t), historytest.NewWriter(t)
+	l.put("binlog.000001", true, historytest.FiveTransactions(w))
+	l.put("binlog.000002", true, historytest.WithoutGTIDs(t, w))
 	l.put("binlog.000003", false, w.Begin(nil))
 	if st, err := l.begin(); err != nil || st.SourceEnd != st.End || st.Source.Variables["gtid_mode"] == "ON" {
 		t.Errorf("the source would be asked from %v, with %v: %v", st.SourceEnd, st.Source.Variables, err)
@@ -414,8 +349,8 @@ func TestRecoverWithoutDescription(t *testing.T) {
 		"a wrong frame":       {archive.Zstd, binlog.ChecksumNone, false, false, "CRC"},
 		"a wrong chunk":       {"", binlog.ChecksumNone, true, false, "authenticate"},
 	} {
-		runBubble(t, name, func(t *testing.T) {
-			l, w := newLost(t), newWriter(t)
+		historytest.RunBubble(t, name, func(t *testing.T) {
+			l, w := newLost(t), historytest.NewWriter(t)
 			if l.Compression, w.Checksum = tc.compression, tc.checksum; tc.encrypted {
 				key, err := age.GenerateX25519Identity()
 				if err != nil {
@@ -423,15 +358,19 @@ func TestRecoverWithoutDescription(t *testing.T) {
 				}
 				l.Recipients, l.Identities = []age.Recipient{key.Recipient()}, []age.Identity{key}
 			}
-			l.put("binlog.000001", true, fiveTransactions(w))
-			l.put("binlog.000002", true, fiveTransactions(w))
+			l.put("binlog.000001", true, historytest.FiveTransactions(w))
+			l.put("binlog.000002", true, historytest.FiveTransactions(w))
 			c := l.Config
-			c.Store = changing{c.Store, description, func(b []byte) io.Reader { return bytes.NewReader(b[:20]) }}
+			c.Store = archivetest.Changing(
+				c.Store,
+				description,
+				func(b []byte) io.Reader { return bytes.NewReader(b[:20]) },
+			)
 			if !tc.intact {
-				c.Store = changing{c.Store, l.Files()[1].Object, func(b []byte) io.Reader {
+				c.Store = archivetest.Changing(c.Store, l.Files()[1].Object, func(b []byte) io.Reader {
 					b[len(b)-1]++
 					return bytes.NewReader(b)
-				}}
+				})
 			}
 			l.Archive = archive.New(c)
 			st, err := l.begin()
