@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/archive/store/s3"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/archivetest"
@@ -54,7 +55,7 @@ func TestDamagedDescription(t *testing.T) {
 	want(exitFailed, `"damaged"`, fromArchive("--json")...)
 
 	// The description of the newest file is damaged. No recovery replaces the file without a word.
-	in, err := store.Open(t.Context(), url)
+	in, err := store.Open(t.Context(), url, s3.Open)
 	if err != nil {
 		t.Fatal(err)
 	}

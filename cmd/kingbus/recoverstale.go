@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/archive/store/s3"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
@@ -62,7 +63,7 @@ func compareArchive(ctx context.Context, url string, plan stream.RecoverPlan) (e
 // those that it could read. Damaged descriptions matter only after the last intact one: such a
 // file counts with its beginning, and is an error.
 func archivedEnds(ctx context.Context, url string, of stream.Identity) (ends []binlog.Position, err error) {
-	in, err := store.Open(ctx, url)
+	in, err := store.Open(ctx, url, s3.Open)
 	if err != nil {
 		return nil, err
 	}

@@ -43,8 +43,7 @@ func TestRecoverStale(t *testing.T) {
 		}
 	}
 
-	in, err := store.Open(t.Context(), "file://"+folder)
-	must(err)
+	in := store.Folder(folder)
 	a, lost := archive.New(archive.Config{Store: in}), archive.Writer{Generation: 1, Term: 9, Node: "lost"}
 	must(a.Refresh(t.Context()))
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32}
@@ -52,7 +51,7 @@ func TestRecoverStale(t *testing.T) {
 	second := string(w.Transaction(files["binlog.000002"], 10))
 	want(1, "has nothing that this node lacks")
 
-	_, err = archivetest.PutFile(
+	_, err := archivetest.PutFile(
 		t.Context(), a, lost, "binlog.000002", time.Now(), archive.Source{}, strings.NewReader(second),
 	)
 	must(err)

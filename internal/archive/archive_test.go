@@ -73,10 +73,7 @@ func forms(t *testing.T, test func(t *testing.T, c Config)) {
 
 func openStore(t *testing.T, dir string) store.Store {
 	t.Helper()
-	s, err := store.Open(t.Context(), "file://"+dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := store.Folder(dir)
 	return s
 }
 

@@ -8,6 +8,7 @@ import (
 	"filippo.io/age"
 
 	"kingbus/internal/archive/store"
+	"kingbus/internal/archive/store/s3"
 	"kingbus/test/kit/s3test"
 )
 
@@ -21,7 +22,7 @@ func TestS3(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := store.Open(t.Context(), server.URL("cluster-1"))
+	s, err := store.Open(t.Context(), server.URL("cluster-1"), s3.Open)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,10 +18,7 @@ import (
 // the archive.
 func BenchmarkRead(b *testing.B) {
 	r := newRigIn(b, vfs.OS{}, b.TempDir())
-	folder, err := store.Open(b.Context(), "file://"+b.TempDir())
-	if err != nil {
-		b.Fatal(err)
-	}
+	folder := store.Folder(b.TempDir())
 	a := archive.New(archive.Config{Store: folder, Compression: archive.Zstd})
 	owner, err := a.Claim(b.Context(), archive.Owner{ClusterID: 1, ServerUUID: r.archive.owner, Began: time.Now()})
 	if err != nil {

@@ -23,10 +23,7 @@ func TestDamagedObject(t *testing.T) {
 		r.file(500<<10, 500<<10, 500<<10, 500<<10)
 		r.file(100)
 		name, data := r.names[0], r.data[r.names[0]]
-		s, err := store.Open(t.Context(), "file://"+dir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		s := store.Folder(dir)
 		a := archive.New(archive.Config{Store: s})
 		if _, err := a.Claim(t.Context(), archive.Owner{ServerUUID: r.archive.owner}); err != nil {
 			t.Fatal(err)

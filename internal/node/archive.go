@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/archive/store/s3"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
@@ -67,7 +68,7 @@ func OpenArchive(ctx context.Context, c config.Archive, guard func(store.Store) 
 		}
 		out.Recipients = append(out.Recipients, recipients...)
 	}
-	if out.Store, err = store.Open(ctx, c.URL); err != nil {
+	if out.Store, err = store.Open(ctx, c.URL, s3.Open); err != nil {
 		return nil, "", fmt.Errorf("--archive: %w", err)
 	}
 	if guard != nil {

@@ -21,10 +21,7 @@ import (
 // disk, and starts a server that reads from both.
 func archived(t *testing.T, r *rig) {
 	t.Helper()
-	folder, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	folder := store.Folder(t.TempDir())
 	st := r.stream.Status()
 	a := archive.New(archive.Config{Store: folder, Compression: archive.Zstd})
 	owner, err := a.Claim(t.Context(), archive.Owner{

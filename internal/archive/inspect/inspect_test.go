@@ -133,16 +133,14 @@ func (l late) CatchUp(context.Context) error {
 // TestVerify: files that are damaged, missing or different in the archive.
 func TestVerify(t *testing.T) {
 	dir := t.TempDir()
-	s, err := store.Open(t.Context(), "file://"+dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := store.Folder(dir)
 	a, n := archive.New(archive.Config{Store: s}), node{}
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_800_000_000, Checksum: binlog.ChecksumCRC32}
 	writer := archive.Writer{Generation: 1, Term: 1, Node: "n1"}
 	for i := 1; i <= 5; i++ {
 		data := w.Transaction(w.Begin([]byte(binlog.Magic)), 1000)
 		n[name(i)] = data
+		var err error
 		if i == 5 { // the current file
 			err = a.PutPart(t.Context(), writer, name(i), archive.Span{To: uint64(len(data))}, bytes.NewReader(data))
 			n[name(i)] = w.Transaction(bytes.Clone(data), 1000)
@@ -213,10 +211,7 @@ func TestVerify(t *testing.T) {
 // TestDamagedDescription: the commands name the object, and go on with the other files.
 func TestDamagedDescription(t *testing.T) {
 	dir := t.TempDir()
-	s, err := store.Open(t.Context(), "file://"+dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := store.Folder(dir)
 	writer := archive.New(archive.Config{Store: s})
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_800_000_000}
 	for i := 1; i <= 3; i++ {

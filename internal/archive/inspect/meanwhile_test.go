@@ -33,8 +33,7 @@ const current = 15 // the archive has a part of this file, and the earlier files
 func newBusy(t *testing.T) *busy {
 	t.Helper()
 	b := &busy{t: t, dir: t.TempDir(), node: node{}}
-	s, err := store.Open(t.Context(), "file://"+b.dir)
-	b.must(err)
+	s := store.Folder(b.dir)
 	b.leader = archive.New(archive.Config{Store: s})
 	b.w = binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_700_000_000}
 	for i := 1; i < current; i++ {

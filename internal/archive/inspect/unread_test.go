@@ -35,10 +35,9 @@ func filled(t *testing.T, dir, compression string, encrypted bool) *archive.Arch
 			t.Fatal(err)
 		}
 	}
-	s, err := store.Open(t.Context(), "file://"+dir)
-	must(err)
+	s := store.Folder(dir)
 	a, by := archive.New(archive.Config{Store: s, Compression: compression}), archive.Writer{Generation: 1}
-	_, err = a.Claim(t.Context(), archive.Owner{ClusterID: 7})
+	_, err := a.Claim(t.Context(), archive.Owner{ClusterID: 7})
 	must(err)
 	if encrypted {
 		key, err := age.GenerateX25519Identity()

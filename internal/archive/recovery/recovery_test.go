@@ -96,10 +96,7 @@ func TestRecoverFirstFile(t *testing.T) { historytest.InBubble(t, testRecoverFir
 func testRecoverFirstFile(t *testing.T) {
 	old := historytest.Empty(t)
 	historytest.WriteTen(t, old)
-	in, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	in := store.Folder(t.TempDir())
 	a, st := archive.New(archive.Config{Store: in}), old.Status()
 	owner, err := a.Claim(t.Context(), archive.Owner{
 		ClusterID: 7, ServerID: st.Identity.ServerID, ServerUUID: st.Identity.ServerUUID,
@@ -134,10 +131,7 @@ func testRecoverFirstFile(t *testing.T) {
 func TestNothingToRecover(t *testing.T) { historytest.InBubble(t, testNothingToRecover) }
 
 func testNothingToRecover(t *testing.T) {
-	in, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	in := store.Folder(t.TempDir())
 	r := Recovery{Archive: archive.New(archive.Config{Store: in}), Dir: t.TempDir()}
 	if _, err := r.Look(t.Context()); !errors.Is(err, archive.ErrNoOwner) {
 		t.Errorf("an empty archive: %v", err)
@@ -156,17 +150,14 @@ func TestRecoverAfterGap(t *testing.T) { historytest.InBubble(t, testRecoverAfte
 func testRecoverAfterGap(t *testing.T) {
 	old := historytest.Empty(t)
 	historytest.WriteTen(t, old)
-	in, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	in := store.Folder(t.TempDir())
 	a := archive.New(archive.Config{Store: in})
 	if _, err := a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerUUID: serverUUID}); err != nil {
 		t.Fatal(err)
 	}
 	w := archive.Writer{Generation: 1, Term: 1, Node: "n1"}
 	one := historytest.Exported(t, old, "binlog.000001")[:200]
-	err = a.PutPart(t.Context(), w, "binlog.000001", archive.Span{To: 200}, bytes.NewReader(one))
+	err := a.PutPart(t.Context(), w, "binlog.000001", archive.Span{To: 200}, bytes.NewReader(one))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,10 +179,7 @@ type lost struct {
 
 func newLost(t *testing.T) lost {
 	t.Helper()
-	in, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	in := store.Folder(t.TempDir())
 	a := archive.New(archive.Config{Store: in})
 	if _, err := a.Claim(t.Context(), archive.Owner{ClusterID: 7, ServerID: 9, ServerUUID: serverUUID}); err != nil {
 		t.Fatal(err)

@@ -33,8 +33,11 @@ func openFolder(u *url.URL) (Store, error) {
 		return nil, fmt.Errorf("the archive's address is %q; a folder needs the form file:///FOLDER",
 			Redacted(u.String()))
 	}
-	return &folder{filepath.Clean(u.Path)}, nil
+	return Folder(u.Path), nil
 }
+
+// Folder returns the store in a directory, whose path must be absolute.
+func Folder(dir string) Store { return &folder{filepath.Clean(dir)} }
 
 func (f *folder) String() string { return (&url.URL{Scheme: "file", Path: f.dir}).String() }
 
@@ -72,7 +75,7 @@ func (f *folder) explain(err error) error {
 }
 
 func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
-	if err := checkName(name); err != nil {
+	if err := CheckName(name); err != nil {
 		return err
 	}
 	root, err := f.open()
@@ -215,7 +218,7 @@ func syncFolder(root *os.Root, name string) error {
 }
 
 func (f *folder) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	if err := checkName(name); err != nil {
+	if err := CheckName(name); err != nil {
 		return nil, err
 	}
 	root, err := f.open()
@@ -253,7 +256,7 @@ type section struct {
 }
 
 func (f *folder) Delete(_ context.Context, name string) error {
-	if err := checkName(name); err != nil {
+	if err := CheckName(name); err != nil {
 		return err
 	}
 	root, err := f.open()

@@ -1,5 +1,5 @@
 // Package store keeps objects in an S3-compatible store or in a folder. An object has a name and
-// bytes, and never changes.
+// bytes, and never changes. The implementation for S3 is in package s3.
 package store
 
 import (
@@ -57,8 +57,10 @@ var (
 //	s3://BUCKET/PREFIX?endpoint=URL&region=NAME&path-style=true
 //	file:///FOLDER
 //
-// It does not connect.
-func Open(ctx context.Context, address string) (Store, error) {
+// It does not connect. openBucket is s3.Open: this package must not link the AWS SDK.
+func Open(
+	ctx context.Context, address string, openBucket func(context.Context, *url.URL) (Store, error),
+) (Store, error) {
 	u, err := url.Parse(address)
 	if err != nil && strings.Contains(address, "@") { // err may quote a part of a password
 		return nil, errors.New("the archive's address is no URL, and must not have a login")
@@ -105,9 +107,9 @@ func Redacted(address string) string {
 	return address + "?" + strings.Join(options, "&")
 }
 
-// checkName refuses names that could lead out of the store's prefix or folder, or that the folder uses
-// for itself.
-func checkName(name string) error {
+// CheckName refuses names that could lead out of the store's prefix or folder, or that the folder
+// uses for itself.
+func CheckName(name string) error {
 	for part := range strings.SplitSeq(name, "/") {
 		if part == "" || part[0] == '.' || strings.Contains(part, "\x00") {
 			return fmt.Errorf("%q is no name of an object", name)

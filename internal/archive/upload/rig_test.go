@@ -150,10 +150,7 @@ type faulty struct {
 
 func newStore(t *testing.T) *faulty {
 	t.Helper()
-	s, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := store.Folder(t.TempDir())
 	f := &faulty{Store: s}
 	f.set(func(context.Context, string, string) error { return nil })
 	return f

@@ -13,6 +13,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/archive/store/s3"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
@@ -152,7 +153,7 @@ func storedOnce(t *testing.T, src *mysqltest.Instance, address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := store.Open(t.Context(), address)
+	s, err := store.Open(t.Context(), address, s3.Open)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -178,10 +178,7 @@ func Archived(t *testing.T, s *stream.Stream, missing ...string) (a *archive.Arc
 	if err != nil {
 		t.Fatal(err)
 	}
-	in, err := store.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	in := store.Folder(t.TempDir())
 	a = archive.New(archive.Config{
 		Store: in, Recipients: []age.Recipient{key.Recipient()}, Identities: []age.Identity{key}, Compression: "zstd",
 	})

@@ -1,4 +1,4 @@
-package store
+package s3
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"kingbus/internal/archive/store"
 )
 
 // download reads a range of an object. If the connection fails, it requests the rest.
@@ -34,7 +36,7 @@ func (d *download) open() error {
 		}
 		out, err := d.bucket.client.GetObject(ctx, in)
 		if statusOf(err) == http.StatusRequestedRangeNotSatisfiable {
-			return fmt.Errorf("%s: %w: it ends before %d", d.name, ErrShort, d.at)
+			return fmt.Errorf("%s: %w: it ends before %d", d.name, store.ErrShort, d.at)
 		}
 		if err != nil {
 			return err
@@ -44,7 +46,7 @@ func (d *download) open() error {
 		case d.left < 0:
 			d.left = size
 		case size < d.left:
-			err = fmt.Errorf("%s: %w: it ends at %d", d.name, ErrShort, d.at+size)
+			err = fmt.Errorf("%s: %w: it ends at %d", d.name, store.ErrShort, d.at+size)
 		case size > d.left:
 			err = errors.New("the store does not support ranges")
 		}

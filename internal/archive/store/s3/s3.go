@@ -1,4 +1,8 @@
-package store
+// Package s3 implements store.Store for a bucket of an S3-compatible store.
+//
+// It is the only package of the product that imports the AWS SDK, which is slow to compile and to
+// link. So only the code that opens the archive of a node imports it.
+package s3
 
 import (
 	"bytes"
@@ -24,6 +28,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
+
+	"kingbus/internal/archive/store"
 )
 
 // bucket is a bucket of an S3-compatible store, with a prefix.
@@ -52,10 +58,11 @@ const (
 	maxParts = 10000
 )
 
-func openBucket(ctx context.Context, u *url.URL) (Store, error) {
+// Open returns the bucket at an s3:// URL. It does not connect. Pass it to store.Open.
+func Open(ctx context.Context, u *url.URL) (store.Store, error) {
 	b := &bucket{name: u.Host, prefix: strings.Trim(u.Path, "/"), retry: patient, idle: time.Minute,
 		turns: make(chan struct{}, partsAtOnce)}
-	shown := Redacted(u.String())
+	shown := store.Redacted(u.String())
 	if u.User != nil {
 		return nil, errors.New("the archive's address must not have a login: set AWS_ACCESS_KEY_ID and " +
 			"AWS_SECRET_ACCESS_KEY, or use a profile, a role or another way to log in to AWS")
@@ -65,7 +72,7 @@ func openBucket(ctx context.Context, u *url.URL) (Store, error) {
 			"s3://BUCKET/PREFIX?endpoint=URL&region=NAME", shown)
 	}
 	if b.prefix != "" {
-		if err := checkName(b.prefix); err != nil {
+		if err := store.CheckName(b.prefix); err != nil {
 			return nil, fmt.Errorf("the archive's address is %q: %w", shown, err)
 		}
 		b.prefix += "/"
@@ -153,7 +160,7 @@ func (b *bucket) String() string { return b.address }
 func (b *bucket) key(name string) *string { return aws.String(b.prefix + name) }
 
 func (b *bucket) Put(ctx context.Context, name string, body io.Reader) error {
-	if err := checkName(name); err != nil {
+	if err := store.CheckName(name); err != nil {
 		return err
 	}
 	part, last, err := readPart(body, make([]byte, 64<<10))
@@ -202,7 +209,7 @@ func (b *bucket) ifNone(ctx context.Context, name string) (*string, error) {
 		return nil, nil
 	}
 	if err == nil {
-		err = ErrExists
+		err = store.ErrExists
 	}
 	return nil, err
 }
@@ -241,13 +248,13 @@ func (b *bucket) confirm(ctx context.Context, name string, want receipt, earlier
 	case err == nil:
 		earlier.confirmed = true
 		return b.verify(ctx, name, want)
-	case errors.Is(err, ErrExists) || statusOf(err) == http.StatusPreconditionFailed:
+	case errors.Is(err, store.ErrExists) || statusOf(err) == http.StatusPreconditionFailed:
 		if earlier.confirmed || earlier.failed {
 			if err := b.verify(ctx, name, want); err == nil || earlier.confirmed {
 				return err
 			}
 		}
-		return fmt.Errorf("%s: %w", name, ErrExists)
+		return fmt.Errorf("%s: %w", name, store.ErrExists)
 	case !b.plain.Load() && unsupported(err):
 		b.plain.Store(true)
 		return errAgain
@@ -438,7 +445,7 @@ func (b *bucket) verify(ctx context.Context, name string, want receipt) error {
 var errLost = errors.New("the store has confirmed an object that it does not have")
 
 func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	if err := checkName(name); err != nil {
+	if err := store.CheckName(name); err != nil {
 		return nil, err
 	}
 	r := &download{ctx: ctx, bucket: b, name: name, at: offset, left: length}
@@ -448,8 +455,8 @@ func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (io
 	return r, b.explain("read "+name, r.open())
 }
 
-func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
-	return func(yield func(Object, error) bool) {
+func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[store.Object, error] {
+	return func(yield func(store.Object, error) bool) {
 		in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: b.key(prefix)}
 		if after != "" {
 			in.StartAfter = b.key(after)
@@ -461,7 +468,7 @@ func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Objec
 				return err
 			}, b.renew)
 			if err != nil {
-				yield(Object{}, b.explain("list "+prefix, err))
+				yield(store.Object{}, b.explain("list "+prefix, err))
 				return
 			}
 			for _, o := range page.Contents {
@@ -469,7 +476,8 @@ func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Objec
 				if !ours || name <= after || strings.HasSuffix(name, "/") { // consoles create "folders"
 					continue
 				}
-				if !yield(Object{name, aws.ToInt64(o.Size), aws.ToTime(o.LastModified)}, nil) {
+				found := store.Object{Name: name, Size: aws.ToInt64(o.Size), Written: aws.ToTime(o.LastModified)}
+				if !yield(found, nil) {
 					return
 				}
 			}
@@ -478,7 +486,7 @@ func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Objec
 			}
 			next := aws.ToString(page.NextContinuationToken)
 			if next == "" || next == aws.ToString(in.ContinuationToken) {
-				yield(Object{}, fmt.Errorf("list %s: the store repeats itself", b))
+				yield(store.Object{}, fmt.Errorf("list %s: the store repeats itself", b))
 				return
 			}
 			in.ContinuationToken = &next
@@ -487,7 +495,7 @@ func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Objec
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	if err := checkName(name); err != nil {
+	if err := store.CheckName(name); err != nil {
 		return err
 	}
 	return b.explain("remove "+name, b.retry.do(ctx, func(ctx context.Context) error {

@@ -1,4 +1,4 @@
-package store
+package s3
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/test/kit/storetest"
 	"kingbus/test/kit/wait"
 )
 
@@ -69,7 +70,7 @@ func TestStalledBody(t *testing.T) {
 				<-ctx.Done()
 				panic(http.ErrAbortHandler)
 			}))
-			if got, err := read(ctx, s, "a", 0, -1); err != nil || !bytes.Equal(got, data) {
+			if got, err := storetest.Read(ctx, s, "a", 0, -1); err != nil || !bytes.Equal(got, data) {
 				t.Errorf("get: %d bytes, %v", len(got), err)
 			}
 		})

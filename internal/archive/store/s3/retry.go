@@ -1,4 +1,4 @@
-package store
+package s3
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
+
+	"kingbus/internal/archive/store"
 )
 
 // retry says how often a request is tried, and the pause after the first try. It doubles each time.
@@ -115,7 +117,8 @@ func unsupported(err error) bool {
 
 // explain adds to an error of the store what to do about it.
 func (b *bucket) explain(what string, err error) error {
-	if err == nil || errors.Is(err, ErrExists) || errors.Is(err, context.Canceled) || errors.Is(err, ErrShort) {
+	if err == nil || errors.Is(err, store.ErrExists) || errors.Is(err, context.Canceled) ||
+		errors.Is(err, store.ErrShort) {
 		return err
 	}
 	code, status := codeOf(err), statusOf(err)
@@ -124,7 +127,7 @@ func (b *bucket) explain(what string, err error) error {
 	case code == "NoSuchBucket":
 		hint = "the bucket does not exist: create it, or correct its name"
 	case code == "NoSuchKey", status == http.StatusNotFound:
-		return fmt.Errorf("%s: %s: %w", b, what, ErrNotFound)
+		return fmt.Errorf("%s: %s: %w", b, what, store.ErrNotFound)
 	case code == "RequestTimeTooSkewed":
 		hint = "this machine's clock differs from that of the store: synchronize it"
 	case code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch":

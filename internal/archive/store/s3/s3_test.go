@@ -1,4 +1,4 @@
-package store
+package s3
 
 import (
 	"bytes"
@@ -10,6 +10,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kingbus/internal/archive/store"
+	"kingbus/test/kit/storetest"
 )
 
 // times returns a fault that the first n matching requests meet.
@@ -66,19 +69,20 @@ func TestTemporaryFaults(t *testing.T) {
 			f.objects["some/prefix/old"], f.etags["some/prefix/old"] = data[:1000], `"x"`
 			f.set(fault)
 			if name == "cut" {
-				if got := get(t, s, "old", 0, -1); !bytes.Equal(got[:10], data[:10]) {
+				if got := storetest.Get(t, s, "old", 0, -1); !bytes.Equal(got[:10], data[:10]) {
 					t.Errorf("%.20q", got)
 				}
 				return
 			}
-			put(t, s, "small", "text")
-			put(t, s, "long", string(data))
+			storetest.Put(t, s, "small", "text")
+			storetest.Put(t, s, "long", string(data))
 			for range 2 {
-				if !bytes.Equal(get(t, s, "long", 0, -1), data) || string(get(t, s, "small", 0, -1)) != "text" {
+				if !bytes.Equal(storetest.Get(t, s, "long", 0, -1), data) ||
+					string(storetest.Get(t, s, "small", 0, -1)) != "text" {
 					t.Error("an object has changed")
 				}
 			}
-			if got := listed(t, s, "", ""); len(got) != 3 {
+			if got := storetest.Listed(t, s, "", ""); len(got) != 3 {
 				t.Errorf("list: %q", got)
 			}
 			if err := s.Delete(t.Context(), "long"); err != nil {
@@ -111,8 +115,8 @@ func TestUnclearAnswer(t *testing.T) {
 			f.ServeHTTP(&unheard{}, r)
 			panic(http.ErrAbortHandler)
 		})
-		put(t, s, name, strings.Repeat("x", size))
-		if err := s.Put(t.Context(), name, strings.NewReader("other")); !errors.Is(err, ErrExists) {
+		storetest.Put(t, s, name, strings.Repeat("x", size))
+		if err := s.Put(t.Context(), name, strings.NewReader("other")); !errors.Is(err, store.ErrExists) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -194,7 +198,7 @@ func TestLastingFaults(t *testing.T) {
 				f.requests = nil
 			}
 			check("put", s.Put(t.Context(), "a", strings.NewReader("x")))
-			check("put much", s.Put(t.Context(), "a", &failing{partSize + 1, io.EOF}))
+			check("put much", s.Put(t.Context(), "a", bytes.NewReader(make([]byte, partSize+1))))
 			_, err := s.Get(t.Context(), "a", 0, -1)
 			check("get", err)
 			check("delete", s.Delete(t.Context(), "a"))
@@ -229,7 +233,7 @@ func TestEmptyAnswers(t *testing.T) {
 		w.WriteHeader(http.StatusOK)
 		panic(http.ErrAbortHandler)
 	})
-	if b, err := read(t.Context(), s, "a", 0, -1); err == nil {
+	if b, err := storetest.Read(t.Context(), s, "a", 0, -1); err == nil {
 		t.Errorf("read %d bytes", len(b))
 	}
 }
@@ -281,16 +285,23 @@ echo '"Expiration":"2100-01-01T00:00:00Z"}'
 		}
 		return old
 	})
-	put(t, s, "a", "text")
+	storetest.Put(t, s, "a", "text")
 }
 
 // TestNoRanges checks a store, or a proxy in front of it, that always sends the whole object.
 func TestNoRanges(t *testing.T) {
 	f, s := startFake(t)
-	put(t, s, "a", "0123456789")
+	storetest.Put(t, s, "a", "0123456789")
 	f.set(func(_ http.ResponseWriter, r *http.Request) bool { r.Header.Del("Range"); return false })
 	for _, length := range []int64{-1, 3} {
-		if b, err := read(t.Context(), s, "a", 5, length); err == nil || !strings.Contains(err.Error(), "ranges") {
+		if b, err := storetest.Read(
+			t.Context(),
+			s,
+			"a",
+			5,
+			length,
+		); err == nil ||
+			!strings.Contains(err.Error(), "ranges") {
 			t.Errorf("%q, %v", b, err)
 		}
 	}
