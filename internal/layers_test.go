@@ -15,7 +15,8 @@ import (
 )
 
 // TestLayers checks that packages import only packages from lower layers. The table of packages in
-// ARCHITECTURE.md has a row for each layer, from top to bottom. Tests may import any package.
+// ARCHITECTURE.md has a row for each layer, from top to bottom. Its headings are rows without a
+// package, so the order also holds across them. Tests may import any package.
 func TestLayers(t *testing.T) {
 	layers := readLayers(t)
 	imports := readImports(t)
