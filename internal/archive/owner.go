@@ -131,7 +131,7 @@ func (a *Archive) Claim(ctx context.Context, o Owner) (Owner, error) {
 		}
 		// If another cluster was faster, or a store without conditional writes let it replace the object,
 		// the next turn shows that.
-		err = a.Store.Put(ctx, ownerObject(o.Generation), bytes.NewReader(text))
+		err = a.putObject(ctx, ownerObject(o.Generation), bytes.NewReader(text))
 		if err != nil && !errors.Is(err, store.ErrExists) {
 			return Owner{}, fmt.Errorf("write into the archive: %w", err)
 		}

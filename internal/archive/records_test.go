@@ -1,6 +1,8 @@
 package archive
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"kingbus/internal/formats"
@@ -12,4 +14,11 @@ func TestRecords(t *testing.T) {
 	formattest.Check[Owner](t, formats.Object, "cluster/")
 	formattest.Check[File](t, formats.Object, "binlog/")
 	formattest.Check[savedSettings](t, formats.Object, "settings/")
+}
+
+func TestUndeclaredObject(t *testing.T) {
+	a := New(Config{Store: openStore(t, t.TempDir())})
+	if err := a.putObject(t.Context(), "undeclared/1", strings.NewReader("x")); !errors.Is(err, formats.ErrUndeclared) {
+		t.Errorf("got %v", err)
+	}
 }

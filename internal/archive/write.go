@@ -20,6 +20,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"kingbus/internal/archive/store"
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 )
 
@@ -95,7 +96,7 @@ func (a *Archive) describe(ctx context.Context, d described, f File) (File, erro
 	if err != nil {
 		return File{}, err
 	}
-	err = a.Store.Put(ctx, d.object(), bytes.NewReader(seal(text)))
+	err = a.putObject(ctx, d.object(), bytes.NewReader(seal(text)))
 	if errors.Is(err, store.ErrExists) {
 		has, err := a.readDescription(ctx, d)
 		if err != nil {
@@ -179,6 +180,15 @@ type stored struct {
 	blocks []byte // as in File.StoredCRC32C
 }
 
+// putObject writes an object into the store, if package formats declares its directory. All writes
+// of this package use it.
+func (a *Archive) putObject(ctx context.Context, name string, contents io.Reader) error {
+	if err := formats.Check(formats.Object, name); err != nil {
+		return err
+	}
+	return a.Store.Put(ctx, name, contents)
+}
+
 // put stores an object with the bytes that write produces.
 func (a *Archive) put(ctx context.Context, object, compression string, write func(*packer) error) (stored, error) {
 	pr, pw := io.Pipe()
@@ -190,7 +200,7 @@ func (a *Archive) put(ctx context.Context, object, compression string, write fun
 	}()
 	var blocks blockSums
 	in := &measured{from: io.TeeReader(pr, &blocks), sum: sha256.New()}
-	err := a.Store.Put(ctx, object, in)
+	err := a.putObject(ctx, object, in)
 	_ = pr.CloseWithError(io.ErrClosedPipe) // always nil; ends write
 	if failed := <-packed; err == nil {
 		err = failed

@@ -7,7 +7,11 @@
 // generated from the declarations, and says how to add a field.
 package formats
 
-import "strings"
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
 
 // Kind is where a record is kept or sent.
 type Kind string
@@ -19,7 +23,7 @@ const (
 	Setting Kind = "setting"
 	// Report is a part of the reports between nodes. Nodes ignore unknown parts and fields.
 	Report Kind = "report"
-	// Object is a JSON object in the archive. Readers ignore unknown fields.
+	// Object is an object in the archive. Readers ignore unknown fields of its JSON.
 	Object Kind = "object"
 )
 
@@ -92,7 +96,8 @@ func reports() []Record {
 func objects() []Record {
 	return []Record{
 		{Object, "cluster/", 5, nil, "a cluster that writes into the archive"},
-		{Object, "binlog/", 5, nil, "the manifest of a binlog file"},
+		{Object, "binlog/", 5, nil, "the manifest of a binlog file, beside its contents"},
+		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
 		{Object, "settings/", 5, nil, "the settings of the cluster"},
 	}
 }
@@ -105,6 +110,18 @@ func Find(kind Kind, name string) (Record, bool) {
 		}
 	}
 	return Record{}, false
+}
+
+// ErrUndeclared is the error for a name that has no Record.
+var ErrUndeclared = errors.New("this is a bug in kingbus: package formats has no declaration")
+
+// Check returns ErrUndeclared unless a name is declared. Each path that writes records calls it.
+// Readers do not, because other releases may know other names.
+func Check(kind Kind, name string) error {
+	if _, declared := Find(kind, name); !declared {
+		return fmt.Errorf("%w of the %s %.100q", ErrUndeclared, kind, name)
+	}
+	return nil
 }
 
 // FormatOf returns the data format that introduced a field. A nested field is not older than the

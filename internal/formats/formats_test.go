@@ -43,25 +43,28 @@ func TestDeclarations(t *testing.T) {
 	}
 }
 
-// TestSectionsAreDeclared: each section of the reports in the code has a declaration.
-func TestSectionsAreDeclared(t *testing.T) {
-	section := regexp.MustCompile(`agreed\.NewSection\[.*\]\([^,]+, "([^"]+)"\)`)
-	found, code := 0, os.DirFS("..")
+// TestTypesAreChecked: the tests call formattest.Check once for each record that is JSON.
+func TestTypesAreChecked(t *testing.T) {
+	records, calls := 0, 0
+	for f := range formattest.Recorded(t) {
+		if f.Path == formattest.Whole && f.Type != "bytes" {
+			records++
+		}
+	}
+	call, code := regexp.MustCompile(`(?m)^\tformattest\.Check\[`), os.DirFS("..")
 	err := fs.WalkDir(code, ".", func(file string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
+		if err != nil || !strings.HasSuffix(file, "_test.go") {
 			return err
 		}
 		text, err := fs.ReadFile(code, file)
-		for _, m := range section.FindAllSubmatch(text, -1) {
-			found++
-			if _, declared := formats.Find(formats.Report, string(m[1])); !declared {
-				t.Errorf("%s: the section %s is not declared", file, m[1])
-			}
-		}
+		calls += len(call.FindAll(text, -1))
 		return err
 	})
-	if err != nil || found == 0 {
-		t.Fatalf("%d sections: %v", found, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if calls != records {
+		t.Errorf("the lists have %d records, but the tests have %d calls of formattest.Check", records, calls)
 	}
 }
 
@@ -89,7 +92,8 @@ Older nodes ignore unknown keys of the settings, and unknown fields of reports a
    that only the commands that need it are refused.
 4. Run ~make docs~.
 
-A new record also needs a call of ~formattest.Check~ in the package that has its type.
+A new record also needs a call of ~formattest.Check~ in the package that has its type. A node refuses
+to write a setting, a report or an archive object whose name is not declared.
 `
 
 // TestPage: docs/format/records.md matches the declarations.

@@ -10,7 +10,10 @@ import (
 	"kingbus/internal/formats"
 )
 
-type automaticKey struct{}
+type (
+	automaticKey struct{}
+	verbatimKey  struct{}
+)
 
 // Automatic returns the context for a change that no operator waits for, such as a step of a
 // failover. Such a change must go on during an upgrade: see Fit.
@@ -18,17 +21,31 @@ func Automatic(ctx context.Context) context.Context {
 	return context.WithValue(ctx, automaticKey{}, true)
 }
 
+// Verbatim returns the context for a change that copies stored settings, as a recovery from the
+// archive does. A newer release may have written them, so Fit accepts undeclared keys.
+func Verbatim(ctx context.Context) context.Context {
+	return context.WithValue(ctx, verbatimKey{}, true)
+}
+
 // Fit returns the values of a change as a cluster of a data format may store them. Older nodes
 // cannot read a setting with a field of a later format. Fit refuses such a change with
 // ErrOldFormat. If ctx is from Automatic, it leaves the field out instead. It does not modify
 // values.
+//
+// Fit also refuses a key that package formats does not declare, unless the change removes it.
 func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 	out := maps.Clone(values)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if removes(values[key]) {
+			continue
+		}
+		if err := formats.Check(formats.Setting, key); err != nil && ctx.Value(verbatimKey{}) == nil {
+			return nil, err
+		}
 		record, _ := formats.Find(formats.Setting, key)
 		var fields map[string]json.RawMessage
 		if len(record.Later) == 0 || json.Unmarshal(values[key], &fields) != nil {
-			continue // a removal has no fields
+			continue
 		}
 		for _, name := range slices.Sorted(maps.Keys(fields)) {
 			needs := record.Later[name]

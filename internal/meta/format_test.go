@@ -1,10 +1,13 @@
 package meta
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
+
+	"kingbus/internal/formats"
 )
 
 // TestFit: an operator's change with a field of a later format is refused, and an automatic one
@@ -40,6 +43,26 @@ func TestFit(t *testing.T) {
 		got, err = Fit(Automatic(t.Context()), tc.format, values)
 		if err != nil || string(got[tc.key]) != want || string(values[tc.key]) != tc.value {
 			t.Errorf("%+v, automatic: got %s, %v; the argument is now %s", tc, got, err, values)
+		}
+	}
+}
+
+// TestFitUndeclared: only a copy of stored settings may write an undeclared key. Any change may
+// remove one.
+func TestFitUndeclared(t *testing.T) {
+	for name, tc := range map[string]struct {
+		ctx   context.Context
+		value string
+		want  error
+	}{
+		"operator":  {t.Context(), `1`, formats.ErrUndeclared},
+		"automatic": {Automatic(t.Context()), `1`, formats.ErrUndeclared},
+		"copy":      {Verbatim(t.Context()), `1`, nil},
+		"removal":   {t.Context(), `null`, nil},
+	} {
+		got, err := Fit(tc.ctx, 5, map[string]json.RawMessage{"undeclared": json.RawMessage(tc.value)})
+		if !errors.Is(err, tc.want) || err == nil && string(got["undeclared"]) != tc.value {
+			t.Errorf("%s: got %s, %v", name, got, err)
 		}
 	}
 }

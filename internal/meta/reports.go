@@ -5,6 +5,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"kingbus/internal/formats"
 )
 
 // Reports are what the nodes of a cluster report to each other, twice a second. A report is a JSON
@@ -83,8 +85,14 @@ type Section[T any] struct {
 	name    string
 }
 
-// NewSection returns the section with a name. To report something in it, call Report.
-func NewSection[T any](r *Reports, name string) Section[T] { return Section[T]{r, name} }
+// NewSection returns the section with a name. To report something in it, call Report. It panics
+// if package formats does not declare the name.
+func NewSection[T any](r *Reports, name string) Section[T] {
+	if err := formats.Check(formats.Report, name); err != nil {
+		panic(err)
+	}
+	return Section[T]{r, name}
+}
 
 // Report adds the section to the reports of this node. own returns the present value, and must not
 // block. If it is nil or empty, the report does not have the section.

@@ -2,10 +2,13 @@ package meta
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"testing"
 	"time"
+
+	"kingbus/internal/formats"
 )
 
 // TestReports follows two sections of one node, as another node receives them.
@@ -15,7 +18,7 @@ func TestReports(t *testing.T) {
 	one, two := Reports{Now: clock}, Reports{Now: clock}
 	has := map[string]int{}
 	name := "first"
-	numbers, names := NewSection[map[string]int](&two, "numbers"), NewSection[*string](&two, "name")
+	numbers, names := NewSection[map[string]int](&two, "slots"), NewSection[*string](&two, "address")
 	var watched []string
 	numbers.Watch(func(node string, value map[string]int) { watched = append(watched, fmt.Sprint(node, value)) })
 	send := func() {
@@ -37,11 +40,11 @@ func TestReports(t *testing.T) {
 	}
 	send()
 	want("no part has started", nil, "")
-	NewSection[map[string]int](&one, "numbers").Report(func() map[string]int { return has })
+	NewSection[map[string]int](&one, "slots").Report(func() map[string]int { return has })
 	send()
 	want("an empty section", nil, "")
 	has["a"] = 1
-	NewSection[*string](&one, "name").Report(func() *string { return &name })
+	NewSection[*string](&one, "address").Report(func() *string { return &name })
 	send()
 	want("both", has, "first")
 	now = now.Add(reportAge)
@@ -52,7 +55,7 @@ func TestReports(t *testing.T) {
 	want("reported again", has, "first")
 
 	// The node restarts. It does not know its name yet.
-	if err := two.Receive("n1", json.RawMessage(`{"numbers":"of a later version"}`)); err != nil {
+	if err := two.Receive("n1", json.RawMessage(`{"slots":"of a later version","undeclared":1}`)); err != nil {
 		t.Fatal(err)
 	}
 	want("restarted", nil, "")
@@ -68,4 +71,13 @@ func TestReports(t *testing.T) {
 	if two.Receive("n1", json.RawMessage(`7`)) == nil {
 		t.Error("a report that is no object was accepted")
 	}
+}
+
+func TestUndeclaredSection(t *testing.T) {
+	defer func() {
+		if err, _ := recover().(error); !errors.Is(err, formats.ErrUndeclared) {
+			t.Errorf("got the panic %v", err)
+		}
+	}()
+	NewSection[int](&Reports{}, "undeclared")
 }

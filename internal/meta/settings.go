@@ -70,7 +70,7 @@ func (s Settings) Apply(index uint64, c Change) (Settings, error) {
 		values = map[string]json.RawMessage{}
 	}
 	for key, value := range c.Values {
-		if len(value) == 0 || string(value) == "null" {
+		if removes(value) {
 			delete(values, key)
 			continue
 		}
@@ -81,6 +81,9 @@ func (s Settings) Apply(index uint64, c Change) (Settings, error) {
 	}
 	return Settings{index, values}, nil
 }
+
+// removes reports whether a value of a Change removes its setting.
+func removes(value json.RawMessage) bool { return len(value) == 0 || string(value) == "null" }
 
 func check(values map[string]json.RawMessage) error {
 	size := 0

@@ -49,7 +49,7 @@ func testPrimaryAfterAbsence(t *testing.T) {
 	n1, n2, n3 := open(members[0], nil), open(members[1], nil), open(members[2], nil)
 	change := func(value string) {
 		err := meta.Decide(t.Context(), n1, func(meta.Settings) (map[string]json.RawMessage, error) {
-			return map[string]json.RawMessage{"x": json.RawMessage(value)}, nil
+			return map[string]json.RawMessage{"fence/x": json.RawMessage(value)}, nil
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -70,7 +70,7 @@ func testPrimaryAfterAbsence(t *testing.T) {
 	n := &Node{}
 	n.following.Store(&following{})
 	n.stream = open(members[2], func(s meta.Settings) {
-		if string(s.Values["x"]) == "2" {
+		if string(s.Values["fence/x"]) == "2" {
 			close(applying)
 			<-applied
 		}

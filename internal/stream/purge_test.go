@@ -68,9 +68,9 @@ func TestRemoveAfterNewSlot(t *testing.T) {
 			refused        bool
 			left, old      string // the oldest file after the purge, with the newest format and with an older one
 		}{
-			{"binlog.000002", "variable", `1`, false, "binlog.000002", "binlog.000002"},
-			{"binlog.000004", "slot", `"binlog.000003"`, true, "binlog.000002", "binlog.000004"},
-			{"binlog.000004", "slot", `"binlog.000004"`, false, "binlog.000003", "binlog.000004"},
+			{"binlog.000002", "variables", `1`, false, "binlog.000002", "binlog.000002"},
+			{"binlog.000004", "slots/s", `"binlog.000003"`, true, "binlog.000002", "binlog.000004"},
+			{"binlog.000004", "slots/s", `"binlog.000004"`, false, "binlog.000003", "binlog.000004"},
 		} {
 			plan, err := r.s.PlanPurge(tc.to, When{})
 			if err != nil {

@@ -30,6 +30,10 @@ func testSettingsDuringUpgrade(t *testing.T) {
 	if _, err := s.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	undeclared := map[string]json.RawMessage{"undeclared": json.RawMessage(`1`)}
+	if err := s.ChangeSettings(t.Context(), 0, undeclared); !errors.Is(err, formats.ErrUndeclared) {
+		t.Fatalf("an undeclared key: %v", err)
+	}
 	values := map[string]json.RawMessage{"switch": json.RawMessage(`{"to":"b","older":true}`)}
 	if err := s.ChangeSettings(t.Context(), 0, values); !errors.Is(err, meta.ErrOldFormat) {
 		t.Fatalf("an operator's change: %v", err)

@@ -100,7 +100,7 @@ func testChangeSettings(t *testing.T) {
 	if _, err := one.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	err := one.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"k": value(1)})
+	err := one.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"slots/k": value(1)})
 	if !errors.Is(err, meta.ErrOldFormat) {
 		t.Fatalf("in a cluster of format 1: %v", err)
 	}
@@ -139,7 +139,7 @@ func testChangeSettings(t *testing.T) {
 		}
 	}
 	group.Wait()
-	want := fmt.Sprintf(`{"of 0":%d,"of 1":%d,"of 2":%d,"sum":%d}`, times, times, times, 3*times)
+	want := fmt.Sprintf(`{"slots/of 0":%d,"slots/of 1":%d,"slots/of 2":%d,"slots/sum":%d}`, times, times, times, 3*times)
 	same := func(s *Stream) error {
 		got := string(value(s.Settings().Values))
 		return wait.That(got == want, "got %s, want %s", got, want)
@@ -172,7 +172,7 @@ func changeWithoutMajority(t *testing.T, left *Stream, others []*Stream, same fu
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	err := left.ChangeSettings(ctx, left.Settings().Revision, map[string]json.RawMessage{"sum": nil})
+	err := left.ChangeSettings(ctx, left.Settings().Revision, map[string]json.RawMessage{"slots/sum": nil})
 	if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, meta.ErrUncertain) || same(left) != nil {
 		t.Errorf("without a majority: %v", err)
 	}
@@ -184,12 +184,12 @@ func countUp(t *testing.T, s *Stream, i, times int) {
 	for n := 0; n < times; {
 		now := s.Settings()
 		var sum int
-		_ = json.Unmarshal(now.Values["sum"], &sum)
+		_ = json.Unmarshal(now.Values["slots/sum"], &sum)
 		err := s.ChangeSettings(t.Context(), now.Revision,
-			map[string]json.RawMessage{"sum": value(sum + 1), fmt.Sprint("of ", i): value(n + 1)})
+			map[string]json.RawMessage{"slots/sum": value(sum + 1), fmt.Sprint("slots/of ", i): value(n + 1)})
 		switch {
 		case err == nil:
-			if n++; string(s.Settings().Values[fmt.Sprint("of ", i)]) != fmt.Sprint(n) {
+			if n++; string(s.Settings().Values[fmt.Sprint("slots/of ", i)]) != fmt.Sprint(n) {
 				t.Errorf("node %d does not have its own change", i)
 			}
 		case errors.Is(err, meta.ErrUncertain): // the leader changed
@@ -197,7 +197,7 @@ func countUp(t *testing.T, s *Stream, i, times int) {
 				t.Error(err)
 				return
 			}
-			if string(s.Settings().Values[fmt.Sprint("of ", i)]) == fmt.Sprint(n+1) {
+			if string(s.Settings().Values[fmt.Sprint("slots/of ", i)]) == fmt.Sprint(n+1) {
 				n++
 			}
 		case !errors.Is(err, meta.ErrChanged):
@@ -225,7 +225,7 @@ func testSettingsBySnapshot(t *testing.T) {
 	r.cfg.Cluster.Peering.Join = false
 	r.open()
 	r.start()
-	if err := r.s.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"k": value(1)}); err != nil {
+	if err := r.s.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"slots/k": value(1)}); err != nil {
 		t.Fatal(err)
 	}
 	for range 4 {

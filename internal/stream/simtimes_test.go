@@ -105,7 +105,7 @@ func TestReaderOnRemovedNode(t *testing.T) {
 // commit commits a small entry, and returns how long that took.
 func (c *plainCluster) commit(leader *plainNode) time.Duration {
 	began, revision := time.Now(), leader.s.Settings().Revision
-	values := map[string]json.RawMessage{"test": json.RawMessage(strconv.FormatUint(revision, 10))}
+	values := map[string]json.RawMessage{"slots/test": json.RawMessage(strconv.FormatUint(revision, 10))}
 	if err := leader.s.ChangeSettings(c.t.Context(), revision, values); err != nil {
 		c.t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ type testClock struct{ seconds atomic.Int64 }
 func (c *testClock) now() time.Time { return time.Unix(c.seconds.Load(), 0) }
 
 // clockRig returns a rig with five files, whose events are an hour old. One file ends each minute.
-// With future, the second file has an event of next year. The setting "slot" keeps a file.
+// With future, the second file has an event of next year. The setting "slots/s" keeps a file.
 func clockRig(t *testing.T, format uint16, future bool) (*rig, *testClock) {
 	t.Helper()
 	r, clock := newRig(t, memfs.New(1)), new(testClock)
@@ -31,7 +31,9 @@ func clockRig(t *testing.T, format uint16, future bool) (*rig, *testClock) {
 	r.cfg.FS, r.cfg.Now, r.cfg.Cluster.Peering.MaxFormat = memfs.New(2), clock.now, format
 	var limits testLimits
 	r.cfg.Retention = limits.retention
-	r.cfg.Kept = func(now meta.Settings) []string { return []string{strings.Trim(string(now.Values["slot"]), `"`)} }
+	r.cfg.Kept = func(now meta.Settings) []string {
+		return []string{strings.Trim(string(now.Values["slots/s"]), `"`)}
+	}
 	r.open()
 	if _, err := r.s.Lead(t.Context()); err != nil {
 		t.Fatal(err)

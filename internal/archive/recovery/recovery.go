@@ -251,7 +251,7 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 	}
 	if values := maps.Clone(from.Settings.Values); len(values) > 0 {
 		delete(values, upload.Key) // the new cluster finds out what the archive has
-		if err := s.ChangeSettings(ctx, s.Settings().Revision, values); err != nil {
+		if err := s.ChangeSettings(meta.Verbatim(ctx), s.Settings().Revision, values); err != nil {
 			return b, err
 		}
 	}

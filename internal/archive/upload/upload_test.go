@@ -256,14 +256,14 @@ func TestSettings(t *testing.T) {
 			}
 		}
 		s.file(10)
-		change("accounts", `{"password":"hunter2"}`)
+		change("account/u@%", `{"password":"hunter2"}`)
 		n := s.node("n1", c)
 		saved := func(account string) []string {
 			t.Helper()
 			wait.For(t, "the settings in the archive", func() error {
 				got, err := n.Archive.Settings(t.Context())
 				var text bytes.Buffer
-				if err := errors.Join(err, json.Compact(&text, got.Values["accounts"])); err != nil {
+				if err := errors.Join(err, json.Compact(&text, got.Values["account/u@%"])); err != nil {
 					return err
 				}
 				state := n.Status().Settings
@@ -273,7 +273,7 @@ func TestSettings(t *testing.T) {
 		}
 		saved(`{"password":"hunter2"}`)
 		change(slot.KeyPrefix+"s", `{"file":"binlog.000001"}`)
-		change("accounts", `{}`)
+		change("account/u@%", `{}`)
 		last := saved(`{}`)
 		change(slot.KeyPrefix+"s", `{"file":"binlog.000002"}`)
 		s.file(10)

@@ -14,6 +14,7 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -205,7 +206,11 @@ func Archived(t *testing.T, s *stream.Stream, missing ...string) (a *archive.Arc
 			t.Fatal(err)
 		}
 	}
-	if err := s.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"x": []byte(`{"a":1}`)}); err != nil {
+	if err := s.ChangeSettings(
+		meta.Verbatim(t.Context()),
+		0,
+		map[string]json.RawMessage{"x": []byte(`{"a":1}`)},
+	); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.PutSettings(t.Context(), w, s.Settings()); err != nil {
