@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/formats"
 )
 
 // TestInspect reads a healthy folder, as text and as JSON. It must change nothing.
@@ -17,7 +17,7 @@ func TestInspect(t *testing.T) {
 	dir, _ := makeFolder(t)
 	before := snapshot(t, dir)
 	r := call(t, nil, "inspect", "--entries", dir)
-	for _, want := range []string{"folder format 1", fmt.Sprintf("data format %d, ", cluster.Format),
+	for _, want := range []string{"folder format 1", fmt.Sprintf("data format %d, ", formats.Newest),
 		"the stream ends at", "binlog.000002", "link epoch", "identity server id", "last entry    term 2, entry 60",
 		"rotate file 1: binlog.000001", "Xid", "healthy"} {
 		if !strings.Contains(r.stdout, want) {
@@ -38,7 +38,7 @@ func TestInspect(t *testing.T) {
 	}
 	segment, checkpoint := found.Segments[len(found.Segments)-1], found.Checkpoints[len(found.Checkpoints)-1]
 	if found.Format != 1 || found.LastTerm != 2 || found.Segments[0].First == 0 || found.LastEntry != segment.Last ||
-		checkpoint.End.File == "" || checkpoint.Format != cluster.Format ||
+		checkpoint.End.File == "" || checkpoint.Format != formats.Newest ||
 		found.Events == 0 || len(found.Damage) > 0 || found.Index.Files == 0 {
 		t.Errorf("as JSON: %s", r.stdout)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/formats"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/need"
 )
@@ -111,7 +111,7 @@ func freeAddress(t *testing.T) string {
 func TestVersion(t *testing.T) {
 	r := call(t, nil, "version")
 	if r.code != 0 || !strings.HasPrefix(r.stdout, "kingbus ") ||
-		!strings.Contains(r.stdout, fmt.Sprint("data format ", cluster.Format)) {
+		!strings.Contains(r.stdout, fmt.Sprint("data format ", formats.Newest)) {
 		t.Errorf("got %+v", r)
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/formats"
 )
 
 // version is the number of this release. The Makefile reads this line for the package, the image and
@@ -49,7 +49,7 @@ func versionCommand(p process) *cobra.Command {
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
 	cmd.RunE = func(*cobra.Command, []string) error {
-		b := buildInfo{version, commit(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH, cluster.Format}
+		b := buildInfo{version, commit(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH, formats.Newest}
 		if *asJSON {
 			return withCode(exitFailed, writeJSON(p.stdout, b))
 		}

@@ -6,14 +6,14 @@ import (
 	"regexp"
 	"testing"
 
-	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/formats"
 )
 
 func TestVersionJSON(t *testing.T) {
 	r := call(t, nil, "version", "--json")
 	var got buildInfo
 	if err := json.Unmarshal([]byte(r.stdout), &got); err != nil || got.Version != version ||
-		got.DataFormat != cluster.Format {
+		got.DataFormat != formats.Newest {
 		t.Errorf("got %+v, %v", r, err)
 	}
 }

@@ -1,6 +1,6 @@
-// Package formats declares the JSON that nodes of different releases share: the settings of the
-// cluster, the reports between nodes, and the objects of the archive. Each Record names the data
-// format that introduced it, and the formats that added fields to it.
+// Package formats declares the data formats, and the records that nodes of different releases
+// share: the settings of the cluster, the reports between nodes, and the objects of the archive.
+// Each Record names the data format that introduced it, and the formats that added fields to it.
 //
 // The Go type of a record belongs to the package that uses it. A test in that package compares the
 // type with the recorded fields of each format: see test/kit/formattest. docs/format/records.md is

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"kingbus/internal/formats"
-	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/formattest"
 )
 
@@ -35,10 +34,22 @@ func TestDeclarations(t *testing.T) {
 			}
 		}
 		for field, format := range r.Later {
-			if r.Kind == formats.Setting && (format > cluster.Format || strings.Contains(field, ".")) {
-				t.Errorf("%s of the setting %s must be a top-level field, of a format up to cluster.Format",
+			if r.Kind == formats.Setting && (format > formats.Newest || strings.Contains(field, ".")) {
+				t.Errorf("%s of the setting %s must be a top-level field, of a format up to formats.Newest",
 					field, r.Name)
 			}
+		}
+	}
+}
+
+func TestVersions(t *testing.T) {
+	versions := formats.Versions()
+	if len(versions) != formats.Newest {
+		t.Errorf("Versions describes %d formats, but the newest is %d", len(versions), formats.Newest)
+	}
+	for i, v := range versions {
+		if int(v.Number) != i+1 {
+			t.Errorf("format %d is in row %d", v.Number, i+1)
 		}
 	}
 }
@@ -72,9 +83,8 @@ const pageHead = `# Settings, reports and archive objects
 
 <!-- Generated from internal/formats by "make docs". -->
 
-Nodes of different releases share these JSON values. Each field has the
-[data format](folder.md) of the first release that knew it: 2 for 0.1.0, 3 for 0.2.0, and 5 for
-0.3.0. A name that ends with a slash is a prefix.
+Nodes of different releases share these values. Each field has the [data format](#data-formats) of
+the first release that knew it. A name that ends with a slash is a prefix.
 
 Older nodes may refuse a setting with an unknown field. While the cluster's format lacks a field:
 
@@ -88,8 +98,9 @@ Older nodes ignore unknown keys of the settings, and unknown fields of reports a
 1. Declare the field in ~internal/formats~, with a format that is not released yet.
 2. Add the line that the failing test prints to that format's list in
    ~test/kit/formattest/recorded~. The list of a released format never changes.
-3. For a field of a setting, raise ~cluster.Format~ to that format. Give the field ~omitempty~, so
-   that only the commands that need it are refused.
+3. For a field of a setting, raise ~formats.Newest~ to that format, and describe it in
+   ~formats.Versions~. Give the field ~omitempty~, so that only the commands that need it are
+   refused.
 4. Run ~make docs~.
 
 A new record also needs a call of ~formattest.Check~ in the package that has its type. A node refuses
@@ -106,6 +117,11 @@ func TestPage(t *testing.T) {
 	recorded := formattest.Recorded(t)
 	var page strings.Builder
 	page.WriteString(strings.ReplaceAll(pageHead, "~", "`"))
+	page.WriteString("\n## Data formats\n\n| format | first release | added to the log and the checkpoints |\n" +
+		"| --- | --- | --- |\n")
+	for _, v := range formats.Versions() {
+		fmt.Fprintf(&page, "| %d | %s | %s |\n", v.Number, v.Release, v.Added)
+	}
 	var kind formats.Kind
 	for _, r := range formats.Records() {
 		if r.Kind != kind {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/stream"
@@ -25,7 +26,7 @@ func TestNewerFolder(t *testing.T) {
 		dir := t.TempDir()
 		peering := cluster.Peering{}
 		if name == "" {
-			peering.MaxFormat = cluster.Format + 1
+			peering.MaxFormat = formats.Newest + 1
 		}
 		s, err := stream.Open(stream.Config{Dir: dir, Cluster: cluster.Config{Peering: peering}})
 		if err != nil {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/stream"
 )
 
 // This file decides how to follow a MariaDB server. It is pure code, like plan.go.
@@ -48,31 +48,31 @@ func (f *facts) id() string {
 // it is the same server, even if its server_id has changed.
 func (f *facts) linkID(s standing, p plan) string {
 	switch {
-	case f.maria && s.format < stream.MariaFormat:
+	case f.maria && s.format < formats.MariaGTIDs:
 		return ""
 	case f.maria && !s.fresh && !p.anew && s.at.File != "":
-		return cmp.Or(s.source.UUID, MariaUUID(s.source.ServerID)) // links before MariaFormat had no UUID
+		return cmp.Or(s.source.UUID, MariaUUID(s.source.ServerID)) // links before formats.MariaGTIDs had no UUID
 	}
 	return f.id()
 }
 
-// errUpgraded ends a link to a MariaDB server that began before MariaFormat, at the first file
-// after the upgrade. Only a newer link names the source. Without that name, no other server could
-// take its place.
+// errUpgraded ends a link to a MariaDB server that began before formats.MariaGTIDs, at the first
+// file after the upgrade. Only a newer link names the source. Without that name, no other server
+// could take its place.
 var errUpgraded = fmt.Errorf("%w, because all nodes know the GTIDs of MariaDB now", errRenewed)
 
 // upgraded returns errUpgraded if it is time for that.
 func (r *receiver) upgraded() error {
-	if r.unnamed && r.s.cfg.Stream.Status().Node.Format >= stream.MariaFormat {
+	if r.unnamed && r.s.cfg.Stream.Status().Node.Format >= formats.MariaGTIDs {
 		return errUpgraded
 	}
 	return nil
 }
 
 // knowsDomains reports whether it is known up to where the stream has the transactions of a MariaDB
-// server. A stream from before MariaFormat learns that from the next file of the source.
+// server. A stream from before formats.MariaGTIDs learns that from the next file of the source.
 func (s *standing) knowsDomains() bool {
-	return s.format >= stream.MariaFormat && (s.transactions == 0 || !s.executed.IsEmpty())
+	return s.format >= formats.MariaGTIDs && (s.transactions == 0 || !s.executed.IsEmpty())
 }
 
 // mariaPlan returns the plan for a MariaDB server, if the stream knows its own GTIDs and is not empty.

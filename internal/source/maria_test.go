@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -222,7 +223,7 @@ var mariaPlans = map[string]struct {
 	}, KindReset, "", false, false},
 	"older nodes": {"0-1-120,1-1-5", "0-1-100,1-1-5", "", func(f *facts, s *standing) {
 		anewMaria(f, s)
-		s.format = stream.MariaFormat - 1
+		s.format = formats.MariaGTIDs - 1
 	}, KindReset, "", false, false},
 }
 
@@ -242,7 +243,7 @@ func TestMariaPlan(t *testing.T) {
 			return mariaPosition(tc.before), true, nil
 		}
 		s := standing{
-			format: stream.MariaFormat, at: at, transactions: 105, executed: mariaState("0-1-100,1-1-5"),
+			format: formats.MariaGTIDs, at: at, transactions: 105, executed: mariaState("0-1-100,1-1-5"),
 			source: stream.Source{UUID: MariaUUID(1), ServerID: 1, Version: binlogtest.MariaVersion},
 		}
 		if tc.change != nil {

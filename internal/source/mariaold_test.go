@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/wait"
@@ -21,7 +22,7 @@ type upgrading struct {
 func (u *upgrading) Status() stream.Status {
 	st := u.Stream.Status()
 	if !u.done.Load() {
-		st.Node.Format = stream.MariaFormat - 1
+		st.Node.Format = formats.MariaGTIDs - 1
 	}
 	return st
 }
@@ -71,7 +72,7 @@ func testMariaSourceAfterUpgrade(t *testing.T) {
 // answers may be another one, which only the format description of its file shows.
 func TestMariaLinkID(t *testing.T) {
 	s := standing{
-		format: stream.MariaFormat, at: binlog.Position{File: "binlog.000008", Pos: 550},
+		format: formats.MariaGTIDs, at: binlog.Position{File: "binlog.000008", Pos: 550},
 		source: stream.Source{ServerID: 1, Version: "11.8.3-MariaDB"},
 	}
 	f := &facts{maria: true, serverID: 2}

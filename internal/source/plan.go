@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -244,7 +245,7 @@ func checkServer(f *facts, s standing) error {
 // which say what the stream already has.
 func canFollow(f *facts, s standing) bool {
 	return !f.maria && f.atLeast5(7) && f.gtidMode == "ON" && s.source.Variables["gtid_mode"] == "ON" &&
-		s.format >= stream.RenumberFormat
+		s.format >= formats.Renumbering
 }
 
 // identify describes a server for messages.

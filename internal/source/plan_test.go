@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -129,11 +130,11 @@ var resumePlans = []struct {
 		"", 0, false},
 	{"another server", func(f *facts, s *standing) { f.uuid = otherUUID }, KindOtherSource, "", 0, false},
 	{"another server that is still applying what kingbus has", func(f *facts, s *standing) {
-		f.uuid, s.format = otherUUID, stream.RenumberFormat
+		f.uuid, s.format = otherUUID, formats.Renumbering
 		f.executed, f.owned = mustSet(fakeUUID+":1-59"), mustSet(fakeUUID+":60")
 	}, KindBehind, "", 0, false},
 	{"another server that has everything", func(f *facts, s *standing) {
-		f.uuid, s.format = otherUUID, stream.RenumberFormat
+		f.uuid, s.format = otherUUID, formats.Renumbering
 	}, "", ":4", 4, true},
 	{"reset", func(f *facts, s *standing) { f.files = []logFile{{"binlog.000001", 1000}} }, KindReset, "", 0,
 		false},
@@ -228,7 +229,7 @@ func TestSameServerNewNames(t *testing.T) {
 		f := sane()
 		f.uuid, f.purged, f.files = tc.uuid, mustSet(fakeUUID+":"+tc.purged), tc.files
 		s := standing{
-			format: stream.RenumberFormat, at: at, executed: mustSet(fakeUUID + ":1-60"),
+			format: formats.Renumbering, at: at, executed: mustSet(fakeUUID + ":1-60"),
 			source: stream.Source{UUID: fakeUUID, Variables: map[string]string{"gtid_mode": "ON"}},
 		}
 		if tc.replaced {

@@ -43,7 +43,7 @@ type receiver struct {
 	// MariaDB it is GTID_LIST or START_ENCRYPTION; a dump can only resume after that event.
 	hasPrevious bool
 	// unnamed means that the source is a MariaDB, and that the link began before
-	// stream.MariaFormat.
+	// formats.MariaGTIDs.
 	unnamed bool
 
 	numbers  *renumbering    // nil if the stream has the source's own files and positions

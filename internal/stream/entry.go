@@ -38,12 +38,13 @@ const (
 	kindLink
 	kindIdentity
 	kindPurge
-	kindSettings // from settingsFormat on
+	kindSettings // from formats.Settings on
 )
 
 const (
 	entryVersion = 1
-	// summaryVersion is the version of events entries with a summary, used from summaryFormat on.
+	// summaryVersion is the version of events entries with a summary, used from formats.Summaries
+	// on.
 	summaryVersion    = 2
 	eventsHeaderSize  = 32
 	commandHeaderSize = 16
@@ -126,10 +127,10 @@ type rotateCommand struct {
 	Pos        uint64 `json:"pos"`
 	Name       string `json:"name"`
 	SourceName string `json:"source_name"`
-	// Source is the UUID of the server that wrote the file. Used from summaryFormat on.
+	// Source is the UUID of the server that wrote the file. Used from formats.Summaries on.
 	Source string `json:"source,omitempty"`
 	// Time is when the current file ended, by kingbus's clock, in Unix seconds. Used from
-	// clockFormat on.
+	// formats.Clock on.
 	Time int64 `json:"time,omitempty"`
 }
 
@@ -138,24 +139,9 @@ type linkCommand struct {
 	Source Source `json:"source"`
 	// Restart allows another source to replace the present one if no event is stored yet. Each node
 	// decides that when it applies the command, because the previous link's proposals may be
-	// applied first. Used from restartFormat on.
+	// applied first. Used from formats.Restart on.
 	Restart bool `json:"restart,omitempty"`
 }
-
-// restartFormat is the cluster format that introduced linkCommand.Restart.
-const restartFormat = 2
-
-// summaryFormat is the cluster format that introduced summaries of runs.
-const summaryFormat = 3
-
-// RenumberFormat is the cluster format from which on a stream can follow several servers in turn.
-const RenumberFormat = summaryFormat
-
-// MariaFormat is the cluster format from which on summaries name the GTIDs of MariaDB.
-const MariaFormat = 5
-
-// clockFormat is the cluster format that introduced rotateCommand.Time and purgeCommand.Settings.
-const clockFormat = 4
 
 // identityCommand sets the cluster's identity. Only the first one counts.
 type identityCommand struct {
@@ -167,7 +153,7 @@ type purgeCommand struct {
 	Before string `json:"before"`
 	// Settings is the revision of the settings for which the purge was planned. If the settings have
 	// another one, the command is refused: a new slot may need the files. nil: any revision will do.
-	// Used from clockFormat on.
+	// Used from formats.Clock on.
 	Settings *uint64 `json:"settings,omitempty"`
 }
 

@@ -6,7 +6,7 @@ import "kingbus/internal/mysql/binlog"
 // no other types, so a release never finds an unknown event in the log. docs/format/entry.md has
 // the same table.
 //
-// To add a type, raise cluster.Format and add a line here for the new format.
+// To add a type, raise formats.Newest and add a line here for the new format.
 var eventTypes = []binlog.Types{
 	1: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
 	2: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/child"
@@ -34,7 +35,7 @@ func testClusterOfFormat2(t *testing.T) {
 	for _, s := range nodes {
 		await(t, s, "everything, in the present format", func(st Status) bool {
 			return st.Executed.String() == "15da6849-ff49-11f1-beb3-02fc00000001:1-48" &&
-				st.Node.Format == cluster.Format
+				st.Node.Format == formats.Newest
 		})
 		if st := s.Status(); len(s.Settings().Values) != 4 {
 			t.Errorf("%s has the settings %v", st.Node.Name, s.Settings().Values)

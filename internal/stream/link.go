@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -34,7 +35,7 @@ type Resume struct {
 	End      binlog.Position
 	Executed gtid.Set
 	// Position is the last GTID of each domain, if the source is a MariaDB. It is not known before the first
-	// GTID_LIST event from MariaFormat on: then Listed is false.
+	// GTID_LIST event from formats.MariaGTIDs on: then Listed is false.
 	Position gtid.Position
 	Listed   bool
 	// Renumbered reports whether the file names and positions of the stream are its own: see
@@ -86,11 +87,11 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 	format := s.node.Status().Format
 	// The difference was measured with this node's clock, which may be wrong.
 	src.ClockAhead += int64(s.cfg.Now().Sub(s.clock()).Round(time.Second) / time.Second)
-	if format < settingsFormat {
+	if format < formats.Settings {
 		src.ClockAhead = 0 // older nodes do not know this field
 	}
 	s.mu.RLock()
-	restart := format >= restartFormat && s.state.empty()
+	restart := format >= formats.Restart && s.state.empty()
 	executed := s.state.executed
 	other := !s.state.empty() && !executed.IsEmpty() && executed.IsMaria() != binlog.IsMariaDB(src.Version)
 	s.mu.RUnlock()
@@ -114,7 +115,7 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 		pos:       s.state.end,
 		sourcePos: s.state.sourceEnd,
 	}
-	if l.version = entryVersion; format >= summaryFormat {
+	if l.version = entryVersion; format >= formats.Summaries {
 		l.version, l.writer = summaryVersion, src.UUID
 	}
 	l.resume.Executed = s.state.executed.Clone()
@@ -206,7 +207,7 @@ func (l *Link) Rotate(ctx context.Context, name, sourceName string) error {
 	c := rotateCommand{
 		Epoch: l.epoch, File: l.file, Pos: l.pos, Name: name, SourceName: sourceName, Source: l.writer,
 	}
-	if l.s.node.Status().Format >= clockFormat {
+	if l.s.node.Status().Format >= formats.Clock {
 		c.Time = l.s.clock().Unix()
 	}
 	_, err := l.s.command(ctx, kindRotate, c)
@@ -232,7 +233,8 @@ func (l *Link) Buffer() []byte { return l.s.spare.get() }
 // least that many bytes. The stream owns run after the call; the caller keeps sum.
 //
 // The entry names MariaDB's GTIDs from the first GTID_LIST event on that comes when every node of the
-// cluster knows them (MariaFormat). Before that, it is not known which transactions are missing.
+// cluster knows them (formats.MariaGTIDs). Before that, it is not known which transactions are
+// missing.
 //
 // Append returns when the leader's log has taken the run, which does not mean that it is committed.
 // It blocks while too many bytes are in flight.
@@ -254,7 +256,7 @@ func (l *Link) Append(ctx context.Context, run []byte, sum *Summary) error {
 	eventsHeader{version: l.version, file: l.file, epoch: l.epoch, pos: l.pos, sourceEnd: source}.put(run)
 	if l.version == summaryVersion {
 		if !l.maria && sum.Listed {
-			l.maria = l.s.node.Status().Format >= MariaFormat
+			l.maria = l.s.node.Status().Format >= formats.MariaGTIDs
 		}
 		if l.maria {
 			run = sum.encode(run)

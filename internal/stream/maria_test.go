@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
@@ -239,7 +240,7 @@ func TestSeekMariaBack(t *testing.T) {
 func TestMariaUpgrade(t *testing.T) { bubble.Test(t, testMariaUpgrade) }
 
 func testMariaUpgrade(t *testing.T) {
-	r := newMariaRig(t, MariaFormat-1)
+	r := newMariaRig(t, formats.MariaGTIDs-1)
 	r.rotate()
 	for n := range int64(5) {
 		r.commit(0, 1, n+1, 100)
@@ -252,7 +253,7 @@ func testMariaUpgrade(t *testing.T) {
 		t.Errorf("before the upgrade: %v", err)
 	}
 	r.reopen(0)
-	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= MariaFormat })
+	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
 	r.commit(0, 1, 6, 100)
 	r.wait()
 	if _, _, err := r.sent(r.position(6)); !errors.Is(err, ErrNoMariaGTIDs) || !r.s.Executed().IsEmpty() {

@@ -7,16 +7,17 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/bubble"
 )
 
-// upgraded returns a stream whose first file is from before MariaFormat, and which knows the GTIDs of the
-// second one. ends has the places before and after the transactions of the first file.
+// upgraded returns a stream whose first file is from before formats.MariaGTIDs, and which knows the
+// GTIDs of the second one. ends has the places before and after the transactions of the first file.
 func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
-	r = newMariaRig(t, MariaFormat-1)
+	r = newMariaRig(t, formats.MariaGTIDs-1)
 	r.rotate()
 	at := func() binlog.Position {
 		return binlog.Position{File: r.name, Pos: uint64(len(r.want[r.name])) + binlog.MagicSize}
@@ -28,7 +29,7 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 	}
 	r.wait()
 	r.reopen(0)
-	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= MariaFormat })
+	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
 	r.relink()
 	r.rotate()
 	r.commit(0, 1, 4, 100)
@@ -37,9 +38,9 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 	return r, ends
 }
 
-// TestFindBeforeUpgrade: a place in a file from before MariaFormat has the right position, or none.
-// A replica with a later one would miss transactions. If a domain were missing, it would get them
-// twice.
+// TestFindBeforeUpgrade: a place in a file from before formats.MariaGTIDs has the right position,
+// or none. A replica with a later one would miss transactions. If a domain were missing, it would
+// get them twice.
 func TestFindBeforeUpgrade(t *testing.T) { bubble.Test(t, testFindBeforeUpgrade) }
 
 func testFindBeforeUpgrade(t *testing.T) {
@@ -74,7 +75,8 @@ func testMariaOldFileAdvice(t *testing.T) {
 	}
 }
 
-// TestSeekMariaLostIndex: without an index, a replica gets nothing again from a file from before MariaFormat.
+// TestSeekMariaLostIndex: without an index, a replica gets nothing again from a file from before
+// formats.MariaGTIDs.
 func TestSeekMariaLostIndex(t *testing.T) { bubble.Test(t, testSeekMariaLostIndex) }
 
 func testSeekMariaLostIndex(t *testing.T) {

@@ -5,12 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 )
-
-// settingsFormat is the cluster format that introduced settings.
-const settingsFormat = 2
 
 func (s *state) applySettings(index uint64, c meta.Change, e effect) effect {
 	if c.Number != 0 && c.Number == s.change {
@@ -115,14 +113,14 @@ type made struct {
 // settings has a number, and names a revision. A second purge changes nothing more.
 func (s *Stream) answerRequests() {
 	meta.Handle(s.cfg.Requests, requestSettings, func(ctx context.Context, c meta.Change) (done made, err error) {
-		if s.node.Status().Format < settingsFormat {
+		if s.node.Status().Format < formats.Settings {
 			return done, meta.ErrOldFormat
 		}
 		done.Index, err = s.command(ctx, kindSettings, c)
 		return done, err
 	})
 	meta.Handle(s.cfg.Requests, requestPurge, func(ctx context.Context, c purgeCommand) (done made, err error) {
-		if s.node.Status().Format < clockFormat {
+		if s.node.Status().Format < formats.Clock {
 			c.Settings = nil // older nodes do not know this field
 		}
 		done.Index, err = s.command(ctx, kindPurge, c)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/bubble"
@@ -107,8 +108,8 @@ func testChangeSettings(t *testing.T) {
 	if err := one.Close(); err != nil {
 		t.Fatal(err)
 	}
-	one = open("n1", cluster.Format)
-	nodes := []*Stream{one, open("n2", cluster.Format), open("n3", cluster.Format)}
+	one = open("n1", formats.Newest)
+	nodes := []*Stream{one, open("n2", formats.Newest), open("n3", formats.Newest)}
 	if _, err := one.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +125,7 @@ func testChangeSettings(t *testing.T) {
 			return wait.That(s.Status().Node.Voter, "it does not know of its promotion")
 		})
 	}
-	await(t, one, "the format is raised", func(st Status) bool { return st.Node.Format == cluster.Format })
+	await(t, one, "the format is raised", func(st Status) bool { return st.Node.Format == formats.Newest })
 
 	const times = 15
 	var group sync.WaitGroup
@@ -148,7 +149,7 @@ func testChangeSettings(t *testing.T) {
 		wait.For(t, "the settings", func() error { return same(s) })
 	}
 
-	four := open("n4", cluster.Format)
+	four := open("n4", formats.Newest)
 	if err := one.Cluster().Add(t.Context(), "n4", hosts.address("n4")); err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +157,7 @@ func testChangeSettings(t *testing.T) {
 	if err := four.Close(); err != nil {
 		t.Fatal(err)
 	}
-	four = open("n4", cluster.Format)
+	four = open("n4", formats.Newest)
 	wait.For(t, "the settings", func() error { return same(four) })
 
 	changeWithoutMajority(t, four, nodes, same)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 )
 
@@ -14,7 +15,7 @@ func (a *simEnv) server() Source { return Source{UUID: testUUID.String(), Purged
 // name of a file. It reports whether it did so. Older formats cannot forget such a source again.
 func (m *sim) detour(ctx context.Context, rng *rand.Rand, s *Stream) bool {
 	st := s.Status()
-	if m.env.detours == 0 || !st.Empty() || st.Node.Format < restartFormat || rng.IntN(3) == 0 {
+	if m.env.detours == 0 || !st.Empty() || st.Node.Format < formats.Restart || rng.IntN(3) == 0 {
 		return false
 	}
 	m.env.detours--

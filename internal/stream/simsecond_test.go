@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"strings"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 )
 
@@ -20,7 +21,7 @@ const (
 // server chooses the server that the next link follows.
 func (m *sim) server(rng *rand.Rand, s *Stream) (src Source, second bool) {
 	st := s.Status()
-	if m.seed%3 > 0 || st.Empty() || st.Node.Format < RenumberFormat || rng.IntN(2) == 0 {
+	if m.seed%3 > 0 || st.Empty() || st.Node.Format < formats.Renumbering || rng.IntN(2) == 0 {
 		return m.env.server(), false
 	}
 	src = m.env.server()

@@ -131,7 +131,7 @@ func TestLeaderWithWrongClock(t *testing.T) {
 }
 
 // TestEnded: when files ended, with leaders whose clocks are wrong, and for files from before
-// clockFormat.
+// formats.Clock.
 func TestEnded(t *testing.T) {
 	const now = 1000
 	for _, tc := range []struct {

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/stream"
 )
 
 // Manager answers requests of operators about the managed servers. It works on any node.
@@ -317,7 +317,7 @@ func (m *Manager) Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Serv
 
 // limitedFormat is the cluster format from which on all nodes know MariaDB servers, and servers that kingbus can
 // only follow. Older nodes could not read the settings of any managed server.
-const limitedFormat = stream.MariaFormat
+const limitedFormat = formats.LimitedServers
 
 // ErrUpgrade is returned for a server that older nodes of the cluster do not know.
 var ErrUpgrade = errors.New("some nodes run an older version of kingbus, which cannot manage")

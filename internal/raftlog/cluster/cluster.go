@@ -22,6 +22,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/hook"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/folder"
@@ -114,14 +115,10 @@ type Peering struct {
 	// or until a former leader has noticed that it has no majority. 0 means Election, but at least 1 s.
 	Patience time.Duration
 	// MinFormat and MaxFormat are the format versions of log and folder that this node supports. 0
-	// means all versions, from 1 to Format. A group writes the highest version that all its members
-	// support.
+	// means all versions, from 1 to formats.Newest. A group writes the highest version that all its
+	// members support.
 	MinFormat, MaxFormat uint16
 }
-
-// Format is the newest format version of log and data folder that this kingbus writes.
-// docs/format/folder.md lists the changes of each version.
-const Format = 5
 
 func (c *Config) setDefaults() error {
 	if c.SegmentBytes == 0 {
@@ -153,7 +150,7 @@ func (c *Config) setDefaults() error {
 		c.MinFormat = 1
 	}
 	if c.MaxFormat == 0 {
-		c.MaxFormat = Format
+		c.MaxFormat = formats.Newest
 	}
 	if len(c.Initial) > 0 {
 		i := slices.IndexFunc(c.Initial, func(m Member) bool { return m.Name == c.Name })

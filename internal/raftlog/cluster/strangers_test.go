@@ -7,6 +7,7 @@ import (
 	"errors"
 	"testing"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/peer"
 	"kingbus/test/kit/bubble"
@@ -25,7 +26,7 @@ func callAs(t testing.TB, to *member, kind peer.Kind, id uint64, address string)
 		Name:      "stranger",
 		Address:   address,
 		MinFormat: 1,
-		MaxFormat: Format,
+		MaxFormat: formats.Newest,
 		Last:      1 << 40,
 	}
 	c, _, err := peer.Dial(ctx, peer.Config{Dial: to.g.net.Dial}, to.address, h)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"kingbus/internal/formats"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/wait"
 )
@@ -15,14 +16,14 @@ func TestFormats(t *testing.T) { bubble.Test(t, testFormats) }
 
 func testFormats(t *testing.T) {
 	g := newGroup(t, "n1", "n2", "n3").impatient()
-	newer := func(c *Config) { c.MaxFormat = Format + 1 }
+	newer := func(c *Config) { c.MaxFormat = formats.Newest + 1 }
 	g.nodes["n3"].change = newer
 	g.start()
 	g.propose(numbered(0, 10))
 	g.converge(1)
 	for _, m := range g.nodes {
-		if f := m.node.Status().Format; f != Format {
-			t.Errorf("%s: the group writes format %d while two nodes know only %d", m.name, f, Format)
+		if f := m.node.Status().Format; f != formats.Newest {
+			t.Errorf("%s: the group writes format %d while two nodes know only %d", m.name, f, formats.Newest)
 		}
 	}
 	for _, name := range []string{"n1", "n2"} { // one after the other, as in an upgrade
@@ -34,7 +35,7 @@ func testFormats(t *testing.T) {
 	}
 	g.await("the format is raised", func() bool {
 		for _, m := range g.nodes {
-			if m.node.Status().Format != Format+1 {
+			if m.node.Status().Format != formats.Newest+1 {
 				return false
 			}
 		}
@@ -66,7 +67,7 @@ func TestNewerState(t *testing.T) { bubble.Test(t, testNewerState) }
 func testNewerState(t *testing.T) {
 	g := newGroup(t, "n1")
 	m := g.nodes["n1"]
-	m.change = func(c *Config) { c.MaxFormat = Format + 1 }
+	m.change = func(c *Config) { c.MaxFormat = formats.Newest + 1 }
 	g.start()
 	m.close()
 	m.change = func(c *Config) { c.Machine = olderMachine{c.Machine} }

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
-	raftcluster "kingbus/internal/raftlog/cluster"
+	"kingbus/internal/formats"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
@@ -83,7 +83,7 @@ func TestUpgradeMariaDB(t *testing.T) {
 	for _, name := range c.Names { // the upgrade ends some time after the last node
 		c.Nodes[name].Await(
 			"the new format",
-			func(s admin.Status) bool { return s.Cluster.Format == raftcluster.Format },
+			func(s admin.Status) bool { return s.Cluster.Format == formats.Newest },
 		)
 	}
 	rig.Execute(t, src, "FLUSH BINARY LOGS")

@@ -1,0 +1,45 @@
+package formats
+
+// Newest is the newest data format that this kingbus writes.
+const Newest = 5
+
+// The data formats that introduced each feature. A node uses a feature only when its cluster
+// writes that format.
+const (
+	// Settings is for the settings of the cluster.
+	Settings = 2
+	// Restart is for links that begin an empty stream again.
+	Restart = 2
+	// Summaries is for the summaries of runs, and the server UUID of each file.
+	Summaries = 3
+	// Renumbering is for streams that follow several servers in turn.
+	Renumbering = 3
+	// Clock is for the time at which a file ended, and for purges that check the settings.
+	Clock = 4
+	// MariaGTIDs is for the GTIDs of MariaDB in summaries.
+	MariaGTIDs = 5
+	// LimitedServers is for managed servers that are a MariaDB, or that kingbus can only follow.
+	LimitedServers = 5
+)
+
+// Version describes a data format for docs/format/records.md.
+type Version struct {
+	Number uint16
+	// Release is the first release that wrote the format. It is empty if releases skipped it.
+	Release string
+	// Added is what the format added to the log and the checkpoints.
+	Added string
+}
+
+// Versions returns the data formats from 1 to Newest.
+func Versions() []Version {
+	return []Version{
+		{1, "", "the first format"},
+		{2, "0.1.0", "entries of kind 6 (settings); `restart` in entries of kind 3; `settings` and the source's " +
+			"`clock_ahead` in the state"},
+		{3, "0.2.0", "summaries in entries of kind 1; several sources in turn"},
+		{4, "", "`time` in entries of kind 2 and `settings` in entries of kind 5; `ended` of the files in the state"},
+		{5, "0.3.0", "MariaDB's GTIDs in summaries, and its unknown event types; `listed` and `deleted` in the " +
+			"state; managed servers that are a MariaDB, or that kingbus only follows"},
+	}
+}
