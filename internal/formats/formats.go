@@ -10,6 +10,7 @@ package formats
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -122,6 +123,12 @@ func Check(kind Kind, name string) error {
 		return fmt.Errorf("%w of the %s %.100q", ErrUndeclared, kind, name)
 	}
 	return nil
+}
+
+// Binding reports whether a setting only works if every node knows its key. An older leader would
+// purge the files of a slot. An older cluster cannot follow the server that a switchover promotes.
+func (r Record) Binding() bool {
+	return r.Kind == Setting && slices.Contains([]string{"slots/", "server/", "switch"}, r.Name)
 }
 
 // FormatOf returns the data format that introduced a field. A nested field is not older than the

@@ -92,6 +92,8 @@ Older nodes may refuse a setting with an unknown field. While the cluster's form
 - An automatic action, such as a failover, leaves the field out and goes on.
 
 Older nodes ignore unknown keys of the settings, and unknown fields of reports and archive objects.
+Slots, managed servers and switchovers only work if all nodes know them. So commands that create
+them are refused in a cluster of format 2.
 
 ## Add a field
 

@@ -32,7 +32,8 @@ func Verbatim(ctx context.Context) context.Context {
 // ErrOldFormat. If ctx is from Automatic, it leaves the field out instead. It does not modify
 // values.
 //
-// Fit also refuses a key that package formats does not declare, unless the change removes it.
+// Fit also refuses a key that package formats does not declare, and an operator's change of a
+// binding setting that the format lacks. It accepts the removal of any key.
 func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 	out := maps.Clone(values)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -43,6 +44,9 @@ func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) 
 			return nil, err
 		}
 		record, _ := formats.Find(formats.Setting, key)
+		if record.Binding() && record.Since > format && byOperator(ctx) {
+			return nil, tooEarly(fmt.Sprintf("the setting %.100q", key), record.Since, format)
+		}
 		var fields map[string]json.RawMessage
 		if len(record.Later) == 0 || json.Unmarshal(values[key], &fields) != nil {
 			continue
@@ -53,13 +57,23 @@ func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) 
 				continue
 			}
 			if ctx.Value(automaticKey{}) == nil {
-				return nil, &Refusal{Code: oldFormat, Text: fmt.Sprintf(
-					"%s in the setting %.100q needs data format %d, but the cluster still writes format %d: "+
-						"finish the upgrade of all nodes, and try again", name, key, needs, format)}
+				return nil, tooEarly(fmt.Sprintf("%s in the setting %.100q", name, key), needs, format)
 			}
 			delete(fields, name)
 			out[key] = Encode(fields)
 		}
 	}
 	return out, nil
+}
+
+// byOperator reports whether an operator waits for the change. Upkeep of an existing setting, such
+// as moving a slot, has no context from WithCatchUp.
+func byOperator(ctx context.Context) bool {
+	return ctx.Value(catchUpKey{}) != nil && ctx.Value(automaticKey{}) == nil
+}
+
+// tooEarly returns the ErrOldFormat for something that needs a later format.
+func tooEarly(what string, needs, format uint16) error {
+	return &Refusal{Code: oldFormat, Text: fmt.Sprintf("%s needs data format %d, but the cluster still writes "+
+		"format %d: finish the upgrade of all nodes, and try again", what, needs, format)}
 }
