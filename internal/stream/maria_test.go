@@ -253,7 +253,7 @@ func testMariaUpgrade(t *testing.T) {
 		t.Errorf("before the upgrade: %v", err)
 	}
 	r.reopen(0)
-	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
+	await(t, r.s, "the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
 	r.commit(0, 1, 6, 100)
 	r.wait()
 	if _, _, err := r.sent(r.position(6)); !errors.Is(err, ErrNoMariaGTIDs) || !r.s.Executed().IsEmpty() {

@@ -29,7 +29,7 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 	}
 	r.wait()
 	r.reopen(0)
-	await(t, r.s, "the cluster has the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
+	await(t, r.s, "the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
 	r.relink()
 	r.rotate()
 	r.commit(0, 1, 4, 100)

@@ -140,7 +140,8 @@ func testChangeSettings(t *testing.T) {
 		}
 	}
 	group.Wait()
-	want := fmt.Sprintf(`{"slots/of 0":%d,"slots/of 1":%d,"slots/of 2":%d,"slots/sum":%d}`, times, times, times, 3*times)
+	want := fmt.Sprintf(`{"slots/of 0":%d,"slots/of 1":%d,"slots/of 2":%d,"slots/sum":%d}`,
+		times, times, times, 3*times)
 	same := func(s *Stream) error {
 		got := string(value(s.Settings().Values))
 		return wait.That(got == want, "got %s, want %s", got, want)

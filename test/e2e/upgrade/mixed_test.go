@@ -1,56 +1,217 @@
 package upgrade
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/formats"
+	"kingbus/internal/keys"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
-// TestMixedCluster sends changes to the only upgraded node of a cluster of 0.2.0. It refuses those
-// that the older nodes could not read. After the others, an older leader still fails over.
+// TestMixedCluster sends all Changes to the only upgraded node of a cluster of each release. The node
+// refuses those that the older nodes could not read or carry out. After each command, the older
+// nodes still work. At the end, an older leader fails over.
 func TestMixedCluster(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	release, dir := rig.BuildRelease(t, "8913496"), rig.Dir(t)
+	for _, release := range []struct {
+		commit string
+		format uint16
+	}{{"00c2ead", 2}, {"8913496", 3}, {"7d8d7cd1", 5}} {
+		t.Run(release.commit, func(t *testing.T) {
+			m := newMixed(t, release.commit, release.format)
+			for _, change := range Changes() {
+				m.send(change)
+				m.checkOldNodes(change.Command)
+			}
+			old := m.Nodes["n1"]
+			old.Await("n1 leads", func(s admin.Status) bool { return s.Node.Leader && s.Source.Connected })
+			old.Insist("binlog", "purge", "--before", "168h") // the command is always the new one
+			source := m.db1
+			if release.format >= formats.Renumbering {
+				old.Insist("binlog", "find", "--time", "0s")
+				source = m.db2
+			}
+			rig.Execute(t, source, "INSERT INTO d.t VALUES (1)")
+			m.AwaitExecuted(rig.ExecutedOf(t, source))
+		})
+	}
+}
+
+// mixed is a cluster in which n1 and n2 run an earlier release. It begins with the source db1.
+type mixed struct {
+	*rig.Cluster
+	format   uint16
+	upgraded *rig.Node
+	db1, db2 *mysqltest.Instance
+	values   map[string]string // for $NAME in a command
+}
+
+func newMixed(t *testing.T, commit string, format uint16) *mixed {
+	release, dir := rig.BuildRelease(t, commit), rig.Dir(t)
 	db1 := rig.StartSource(t, dir, mysqltest.Options{Name: "db1", Persist: true})
 	db2 := rig.StartSource(t, dir, mysqltest.Options{Name: "db2", Persist: true})
+	rig.CreateManager(t, db1)
+	rig.CreateManager(t, db2)
+	restorer := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: "ALL"}
+	if err := db2.CreateUser(t.Context(), restorer); err != nil {
+		t.Fatal(err)
+	}
 	c := rig.NewClusterOf(t, release, dir, db1, 3)
-	old, upgraded := c.Nodes["n1"], c.Nodes["n3"]
-	upgraded.Stop()
-	upgraded.Release = ""
-	upgraded.Start()
+	m := &mixed{Cluster: c, format: format, upgraded: c.Nodes["n3"], db1: db1, db2: db2}
+	m.upgraded.Stop()
+	m.upgraded.Release = ""
+	m.upgraded.Start()
 	c.AwaitReady("n3 was upgraded")
+	rig.Execute(t, db1, "CREATE DATABASE d; FLUSH BINARY LOGS; CREATE TABLE d.t (a INT)")
+	c.AwaitExecuted(rig.ExecutedOf(t, db1))
 
-	secret := rig.PasswordFile(t, dir)
-	rig.Manage(t, upgraded, db1, secret)
-	rig.Manage(t, upgraded, db2, secret)
-	rig.Execute(t, db1, "CREATE DATABASE d")
-	c.Follow(t.Context(), db2, "n1")
-	rig.Execute(t, db2, "SET PERSIST super_read_only = ON")
-	rig.AwaitCaughtUp(t, db2, db1)
-	upgraded.Insist("user", "add", "cdc", "--require-tls", "--password-file", secret)
-	upgraded.Insist("slot", "create", "orders", "--user", "cdc")
-	old.Insist("binlog", "purge", "--before", "168h") // the command is always the new one
-	old.Insist("binlog", "find", "--time", "0s")
-	for _, flags := range []string{"--lock-out", "--older", "--older --dry-run"} {
-		out, err := upgraded.Run(strings.Fields("source switch db2 " + flags)...)
-		if err == nil || !strings.Contains(out, "finish the upgrade") {
-			t.Fatalf("%s: %v\n%s", flags, err, out)
+	hash := filepath.Join(dir, "hash")
+	if err := os.WriteFile(hash, []byte("*"+strings.Repeat("A", 40)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, port, err := net.SplitHostPort(db1.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, _, _ := strings.Cut(rig.EndOf(t, db1), ":")
+	key := func(name string) string { return filepath.Join(m.upgraded.Dir, "keys", name) }
+	m.values = map[string]string{
+		"PASSWORD": rig.PasswordFile(t, dir), "HASH": hash, "FINGERPRINT": "sha256:" + strings.Repeat("a", 64),
+		"CA": key(keys.CAFile), "CERT": key(keys.CertFile), "KEY": key(keys.KeyFile),
+		"DB1": db1.Addr(), "DB1_CA": filepath.Join(db1.DataDir, "ca.pem"), "PORT": port,
+		"DB2": db2.Addr(), "DB2_CA": filepath.Join(db2.DataDir, "ca.pem"),
+		"FILE": file, "GTID": db1.UUID + ":2", // CREATE TABLE
+		"N4": "127.0.0.1:" + strconv.Itoa(rig.FreePort(t)),
+	}
+	return m
+}
+
+// send runs a command, and checks that it works or is refused, as the cluster's format requires.
+func (m *mixed) send(c Change) {
+	args := strings.Fields(c.Command)
+	for i := range args {
+		args[i] = os.Expand(args[i], func(name string) string { return m.values[name] })
+	}
+	if m.format >= c.Needs {
+		m.prepare(c.Prepare)
+		m.upgraded.Insist(args...)
+		return
+	}
+	want := cmp.Or(c.Refusal, "finish the upgrade")
+	if out, err := m.upgraded.Run(args...); err == nil || !strings.Contains(out, want) {
+		m.T.Errorf("%s must fail with %q: %v\n%s", c.Command, want, err, out)
+	}
+}
+
+// prepare does what Change.Prepare names.
+func (m *mixed) prepare(what string) {
+	t := m.T
+	switch what {
+	case "":
+	case "start n4":
+		n4 := rig.NewProcess(t, m.Dir, "n4", m.db1, "--node-name", "n4", "--peer-listen", m.values["N4"], "--join")
+		n4.Start()
+		n4.Await("it waits to be added", func(s admin.Status) bool { return s.Cluster.Role == admin.RoleWaiting })
+		n4.ExpectEnd() // a removed node ends by itself
+	case "catch up":
+		m.catchUp()
+	case "promote db1":
+		m.catchUp()
+		rig.Execute(t, m.db2, "SET GLOBAL super_read_only = ON")
+		rig.Execute(t, m.db1, "STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
+	case "kill db1":
+		m.catchUp()
+		m.Nodes["n1"].Await("n1 leads", func(s admin.Status) bool { return s.Node.Leader && s.Source.Connected })
+		m.db1.Kill()
+	default:
+		t.Fatalf("unknown preparation %q", what)
+	}
+}
+
+// catchUp commits a transaction at the source, and waits until all nodes and servers have it.
+func (m *mixed) catchUp() {
+	source := m.AwaitSource([]*mysqltest.Instance{m.db1, m.db2})
+	rig.Execute(m.T, source, "INSERT INTO d.t VALUES (0)")
+	m.AwaitExecuted(rig.ExecutedOf(m.T, source))
+	if m.format >= formats.Renumbering { // else db2 is no replica
+		rig.AwaitCaughtUp(m.T, m.db1, source)
+		rig.AwaitCaughtUp(m.T, m.db2, source)
+	}
+}
+
+// checkOldNodes waits until the older nodes have applied the last change. They must be ready, and
+// read the settings as the upgraded node does.
+func (m *mixed) checkOldNodes(command string) {
+	now := m.upgraded.Await("its status", func(admin.Status) bool { return true })
+	if now.Cluster.Format != m.format {
+		m.T.Fatalf("after %s, the cluster writes format %d", command, now.Cluster.Format)
+	}
+	for _, old := range []*rig.Node{m.Nodes["n1"], m.Nodes["n2"]} {
+		old.Await("ready after "+command, func(s admin.Status) bool {
+			return s.Ready && s.Node.Applied >= now.Node.Applied
+		})
+		wait.For(m.T, "the settings of "+old.Name+" after "+command, rig.Paced(rig.PollPause, func() error {
+			want, err := m.viewOf(m.upgraded)
+			if err != nil {
+				return err
+			}
+			got, err := m.viewOf(old)
+			return cmp.Or(err, wait.That(reflect.DeepEqual(got, want), "got %+v, want %+v", got, want))
+		}))
+		log, err := os.ReadFile(old.Log)
+		if err != nil || bytes.Contains(log, []byte("unknown field")) {
+			m.T.Fatalf("after %s, the log of %s reports an unknown field (%v)", command, old.Name, err)
 		}
 	}
-	upgraded.Insist("source", "switch", "db2")
-	rig.Execute(t, db2, "CREATE TABLE d.t (a INT)")
-	rig.AwaitCaughtUp(t, db1, db2)
+}
 
-	old.Insist("node", "transfer", "n1")
-	old.Await("n1 leads", func(s admin.Status) bool { return s.Node.Leader && s.Source.Connected })
-	rig.Wants(t, old.Insist("user", "list"), "cdc")
-	rig.Wants(t, old.Insist("slot", "list"), "orders")
-	db2.Kill()
-	old.Insist("source", "failover")
-	rig.Execute(t, db1, "INSERT INTO d.t VALUES (1)")
-	c.AwaitExecuted(rig.ExecutedOf(t, db1))
+// view is what a node reads in the settings of the cluster.
+type view struct {
+	Source struct {
+		Said struct {
+			Host, User string
+			Port       int
+		}
+		Stopped bool
+	}
+	Users []struct {
+		User, Host, Plugin string
+		Locked             bool
+	}
+	Slots  []struct{ Name, User string }
+	Switch struct{ ID, To, Step string }
+}
+
+func (m *mixed) viewOf(n *rig.Node) (v view, err error) {
+	parts := map[string]any{"source": &v.Source, "users": &v.Users}
+	if m.format >= formats.Renumbering {
+		parts["slots"], parts["source/switch"] = &v.Slots, &v.Switch
+	}
+	for path, into := range parts {
+		var text bytes.Buffer
+		if err := n.Get("/api/v1/"+path, &text); err != nil {
+			if path == "source/switch" && strings.Contains(err.Error(), "404 Not Found") { // none yet
+				continue
+			}
+			return v, err
+		}
+		if err := json.Unmarshal(text.Bytes(), into); err != nil {
+			return v, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return v, nil
 }

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"kingbus/test/e2e/upgrade"
+)
+
+// harmless returns the commands and flags that change nothing in a cluster, by reason. A command
+// stands for its flags and the commands below it. A flag stands for that flag of all commands.
+func harmless() map[string][]string {
+	connection := []string{"--instance", "--config"}
+	for _, key := range askSettings {
+		connection = append(connection, "--"+key)
+	}
+	return map[string][]string{
+		"only reads": {
+			"archive get", "archive list", "archive verify", "binlog find", "binlog list", "config show", "export",
+			"health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
+			"source show", "status", "user list", "verify",
+		},
+		"needs no running node": {
+			"archive key", "completion", "config check", "config docs", "help", "inspect", "man", "node secret",
+			"recover", "version",
+		},
+		"changes only the memory of one node":   {"console", "replica kill"},
+		"runs a node, which TestUpgrade covers": {"serve"},
+		"selects the node to connect to":        connection,
+		"changes only the output":               {"--help", "--json"},
+	}
+}
+
+// TestMixedClusterIsComplete: each command and each flag runs in TestMixedCluster, or is harmless.
+func TestMixedClusterIsComplete(t *testing.T) {
+	root := rootCommand(process{stdout: io.Discard, stderr: io.Discard})
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	nameOf := func(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "kingbus ") }
+	runs := map[string]bool{}
+	for _, change := range upgrade.Changes() {
+		cmd, args, err := root.Find(strings.Fields(change.Command))
+		if err != nil {
+			t.Fatalf("%s: %v", change.Command, err)
+		}
+		runs[nameOf(cmd)] = true
+		for _, arg := range args {
+			name, _, _ := strings.Cut(arg, "=")
+			runs[nameOf(cmd)+" "+name] = true
+		}
+	}
+	var exempt []string
+	for _, names := range harmless() {
+		exempt = append(exempt, names...)
+	}
+	const advice = "add it to Changes in test/e2e/upgrade, or to harmless with a reason"
+	for todo := root.Commands(); len(todo) > 0; todo = todo[1:] {
+		cmd, name := todo[0], nameOf(todo[0])
+		switch {
+		case slices.Contains(exempt, name):
+		case cmd.HasSubCommands():
+			todo = append(slices.Clip(todo), cmd.Commands()...)
+		case !runs[name]:
+			t.Errorf("TestMixedCluster does not run `kingbus %s`: %s", name, advice)
+		default:
+			cmd.Flags().VisitAll(func(f *pflag.Flag) {
+				if !runs[name+" --"+f.Name] && !slices.Contains(exempt, "--"+f.Name) {
+					t.Errorf("TestMixedCluster does not run `kingbus %s --%s`: %s", name, f.Name, advice)
+				}
+			})
+		}
+	}
+}

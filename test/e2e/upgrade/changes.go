@@ -1,0 +1,84 @@
+package upgrade
+
+import "math"
+
+// Change is a command that TestMixedCluster sends to the only upgraded node.
+type Change struct {
+	// Command has the arguments. $NAME is a value of the test: see mixed.values.
+	Command string
+	// Needs is the data format from which on the command works. Before it, the command must fail.
+	Needs uint16
+	// Refusal is a part of that error. If it is empty, the error must advise to finish the upgrade.
+	Refusal string
+	// Prepare names what the test does first, unless the command must fail: see mixed.prepare.
+	Prepare string
+}
+
+// Changes returns each command that changes a cluster, with each of its flags, in the order in which
+// they run. TestMixedClusterIsComplete in cmd/kingbus compares them with the command tree.
+func Changes() []Change {
+	const (
+		restore  = "restore --server $DB2 --user restorer --password-file $PASSWORD --backup-gtids server "
+		manager  = " --user manager --password-file $PASSWORD"
+		noServer = "no such server"
+		never    = math.MaxUint16
+	)
+	return []Change{
+		// An older node leads.
+		{Command: "node transfer n1"},
+		{Command: "user add cdc --password-file $PASSWORD --require-tls --privileges select,reload"},
+		{Command: "user add boss@10.% --hash-file $HASH --native --super --locked"},
+		{Command: "user alter cdc --hash-file $HASH --native --super --locked --require-tls=false"},
+		{Command: "user alter boss@10.% --password-file $PASSWORD --privileges references"},
+		{Command: "user drop boss@10.%"},
+		{Command: "config set binlog_expire_logs_seconds=604800 kingbus_archive_retain_age=604800"},
+		{Command: "config reset binlog_expire_logs_seconds kingbus_archive_retain_age"},
+		{Command: "slot create a --user cdc --server-id 7 --from $FILE --max-size 1GiB --max-age 1h", Needs: 3},
+		{Command: "slot create b --user replica", Needs: 3},
+		{Command: "slot drop a", Needs: 3, Refusal: "no such slot"},
+
+		{Command: restore + "--before-gtid $GTID --dry-run"},
+		{Command: restore + "--before-gtid $GTID --ssl-ca $DB2_CA", Needs: 5},
+		{Command: restore + "--to latest", Needs: 5},
+
+		{Command: "source stop"},
+		{Command: "source change --host 127.0.0.1 --port $PORT --user repl --password-file $PASSWORD"},
+		{Command: "source change --heartbeat 2s --get-public-key"},
+		{Command: "source change --start oldest", Needs: never, Refusal: "the binlog is not empty"},
+		{Command: "source change --ssl --ssl-verify --ssl-ca $CA --ssl-cert $CERT --ssl-key $KEY"},
+		{Command: "source change --accept-key $FINGERPRINT"},
+		{Command: "source change --accept-key="},
+		{Command: "source change --compression zstd", Needs: 3},
+		{Command: "source change --zstd-level 5", Needs: 3},
+		{Command: "source reset"},
+		{Command: "source start --until after:$GTID"},
+		{Command: "source stop"},
+		{Command: "source start"},
+
+		{Command: "node add n4 $N4 --learner", Prepare: "start n4"},
+		{Command: "node promote n4"},
+		{Command: "node remove n4 --verify"},
+
+		{Command: "server add db1 $DB1 --ssl-ca $DB1_CA" + manager, Needs: 3},
+		{Command: "server add db2 $DB2" + manager, Needs: 3},
+		{Command: "server rejoin db2", Needs: 3, Refusal: noServer},
+
+		// The upgraded node leads, and writes each step of the switchovers.
+		{Command: "node transfer n3"},
+		{Command: "source switch db2 --dry-run", Needs: 3, Prepare: "catch up"},
+		{Command: "source switch db2 --timeout 1m", Needs: 3},
+		{Command: "source switch db1 --older --dry-run", Needs: 5, Prepare: "catch up"},
+		{Command: "source switch db1 --lock-out --timeout 1m", Needs: 5},
+		{Command: "source switch db2 --older --timeout 1m", Needs: 5, Prepare: "catch up"},
+		{Command: "source switch db1 --promoted --timeout 1m", Needs: 3, Prepare: "promote db1"},
+		{Command: "server rejoin db2 --rebuild", Needs: 3, Refusal: noServer},
+		{Command: "binlog purge --to $FILE --dry-run", Prepare: "catch up"},
+		{Command: "binlog purge --to $FILE"},
+
+		// An older node leads, and fails over.
+		{Command: "node transfer n1"},
+		{Command: "binlog purge --before 168h"},
+		{Command: "source failover --to db2 --timeout 1m", Needs: 3, Prepare: "kill db1"},
+		{Command: "server remove db1", Needs: 3, Refusal: noServer},
+	}
+}
