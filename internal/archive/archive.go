@@ -25,7 +25,7 @@ type Config struct {
 	// Written reports whether the cluster has written into this archive before. Then an empty one is an
 	// error: its folder may not be mounted. nil = no.
 	Written func() bool
-	// MemoryLimit is that of the node in bytes, or 0 for none. It limits the size of manifests.
+	// MemoryLimit is that of the node in bytes, or 0 for none. It limits the memory of manifests.
 	MemoryLimit int64
 }
 
@@ -35,6 +35,7 @@ type Archive struct {
 
 	decoders   sync.Pool     // of *zstd.Decoder, each with megabytes of memory
 	encoders   sync.Pool     // of *zstd.Encoder, likewise
+	previous   sharedText    // of the retained File.Previous
 	claimed    atomic.Bool   // this node's cluster owns the archive
 	refreshing chan struct{} // has a value during Refresh; taken before mu. It guards:
 	refreshes  int
@@ -47,6 +48,7 @@ type Archive struct {
 	known    map[described]*File // every description that was read; most are elements of files
 	replaced []described         // the known descriptions that are not among the files
 	damaged  []Damage            // the descriptions that are damaged
+	partial  error               // see Partial
 	parts    []part
 	files    []File
 	readable bool

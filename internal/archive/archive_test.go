@@ -150,7 +150,7 @@ func TestPutAndRead(t *testing.T) {
 		}
 		f := a.Files()[0]
 		if f.Name != put.Name || f.Size != uint64(len(data)) || f.SHA256 != put.SHA256 || !f.Ended.Equal(ended) ||
-			f.Source != origin || f.Written.Unix() != int64(b.Time) || !f.Previous.Equal(before) ||
+			f.Source != origin || f.Written.Unix() != int64(b.Time) || !f.Previous.Unpack().Equal(before) ||
 			f.Added.String() != "3e11fa47-71ca-11e1-9e33-c80aa9429562:3-9" {
 			t.Errorf("%+v", f)
 		}

@@ -154,13 +154,18 @@ const checksumField = ",\n \"checksum\": "
 // seal adds the checksum to what encode has returned.
 func seal(text []byte) []byte {
 	text = bytes.TrimSuffix(text, []byte("\n}\n"))
-	return fmt.Appendf(text, "%s\"%08x\"\n}\n", checksumField, crc32.Checksum(text, castagnoli()))
+	return append(text, sealOf(text)...)
+}
+
+// sealOf returns the end of a manifest that begins with text.
+func sealOf(text []byte) string {
+	return fmt.Sprintf("%s\"%08x\"\n}\n", checksumField, crc32.Checksum(text, castagnoli()))
 }
 
 // checkSeal checks the checksum of a description, if it has one.
 func checkSeal(text []byte) error {
 	at := bytes.LastIndex(text, []byte(checksumField))
-	if at >= 0 && !bytes.Equal(seal(text[:at:at]), text) {
+	if at >= 0 && string(text[at:]) != sealOf(text[:at]) {
 		return errors.New("its checksum is wrong")
 	}
 	return nil

@@ -38,9 +38,9 @@ type File struct {
 	Ended   time.Time `json:"ended"`
 	// Previous are the transactions before the file, Added those in it. Descriptions by older releases lack
 	// the GTIDs of MariaDB.
-	Previous gtid.Set `json:"previous_gtids"`
-	Added    gtid.Set `json:"added_gtids"`
-	Source   Source   `json:"source"`
+	Previous PackedSet `json:"previous_gtids"`
+	Added    gtid.Set  `json:"added_gtids"`
+	Source   Source    `json:"source"`
 	// Frames are places at which reading can begin. The first one is at position 0.
 	Frames []Frame `json:"frames"`
 	// Open reports that the archive does not have the whole file yet. It then consists of parts, and has
@@ -50,6 +50,7 @@ type File struct {
 	Generation int `json:"-"`
 
 	pieces []piece // of an open file, one for each frame
+	memory int64   // bytes that the retained manifest needs: see Archive.compact
 }
 
 // Following returns the name of the file after this one, or "" if there can be none. A source may

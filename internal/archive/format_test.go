@@ -49,7 +49,7 @@ func TestGolden(t *testing.T) {
 			t.Errorf("%+v", f)
 		}
 		if !f.Open &&
-			(!f.Ended.Equal(ended) || f.Source != origin || !f.Previous.Equal(before) ||
+			(!f.Ended.Equal(ended) || f.Source != origin || !f.Previous.Unpack().Equal(before) ||
 				f.Written.Unix() != int64(b.Time)) {
 			t.Errorf("%+v", f)
 		}

@@ -25,7 +25,7 @@ func TestMaria(t *testing.T) {
 		t.Error(err)
 	}
 	old := f
-	old.Previous, old.Added = gtid.Set{}, gtid.Set{}
+	old.Previous, old.Added = PackedSet{}, gtid.Set{}
 	if err := a.Verify(t.Context(), old); err != nil {
 		t.Errorf("without GTIDs: %v", err)
 	}

@@ -16,6 +16,9 @@ func (a *Archive) Remove(ctx context.Context, f File) error {
 	if f.Open {
 		return fmt.Errorf("%s has not ended: it stays in the archive", f.Name)
 	}
+	if err := a.Partial(); err != nil { // older files would stay behind a gap
+		return err
+	}
 	d, ok := parseContents(f.Object)
 	if !ok || d.name != f.Name {
 		return fmt.Errorf("%s would be in %q", f.Name, f.Object)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 )
 
 // frameSize is how many bytes of a binlog file a frame has at least, except for the last one. To read
@@ -42,9 +43,10 @@ type scanner struct {
 	in      *bufio.Reader
 	out     io.Writer
 	frame   func(pos uint64) error
-	began   uint64 // the frame
-	stamp   uint32 // the last timestamp
-	closed  bool   // the last event is one with which a server ends a file
+	began   uint64   // the frame
+	stamp   uint32   // the last timestamp
+	closed  bool     // the last event is one with which a server ends a file
+	before  gtid.Set // Previous, unpacked
 	tracker binlog.Tracker
 	hash    binlog.Hash
 }
@@ -156,7 +158,7 @@ func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
 	if err != nil {
 		return 0, err
 	}
-	s.Added.AddAfter(effect.GTID, s.Previous)
+	s.Added.AddAfter(effect.GTID, s.before)
 	s.closed = h.Type == binlog.TypeRotate || h.Type == binlog.TypeStop
 	s.time(h)
 	c, _ := s.tracker.Checksum()
@@ -203,7 +205,7 @@ func (s *scanner) previous(h binlog.Header, c binlog.Checksum) error {
 	if c == binlog.ChecksumCRC32 && !binlog.VerifyChecksum(ev) {
 		return errChecksum
 	}
-	s.Previous = set
+	s.Previous, s.before = Pack(set), set
 	s.Size += uint64(len(ev))
 	_, err = s.out.Write(ev)
 	return err

@@ -82,7 +82,7 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 		{"SHA-256 of the binlog file", f.SHA256, hex.EncodeToString(plain.Sum(nil))},
 		{"time of the first event", f.Created.Unix(), found.Created.Unix()},
 		{"time of the newest event", f.Written.Unix(), found.Written.Unix()},
-		{"GTIDs before the file", f.Previous.String(), found.Previous.String()},
+		{"GTIDs before the file", f.Previous.Unpack().String(), found.Previous.String()},
 		{"GTIDs in the file", f.Added.String(), found.Added.String()},
 	} {
 		if !reflect.DeepEqual(c.stored, c.found) {

@@ -133,7 +133,7 @@ func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, a
 		files = files[1:]
 	}
 	at.Skip = have.Clone()
-	if len(files) == 0 || !at.Skip.Pass(files[0].Previous) {
+	if len(files) == 0 || !at.Skip.Pass(files[0].Previous.Unpack()) {
 		last := number(st.Files[0].Name)
 		if len(files) > 0 {
 			last = number(files[0].Name)
@@ -145,7 +145,7 @@ func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, a
 	}
 	for _, f := range files {
 		if !at.Skip.Pass(f.Added) {
-			at.Before = f.Previous
+			at.Before = f.Previous.Unpack()
 			return f.Name, at, nil
 		}
 	}

@@ -129,7 +129,7 @@ func (s archiveSearch) find(ctx context.Context, i int, removed error) (stream.P
 			executed = executed.Subtract(f.Added)
 		}
 		if i < len(s.before) && s.files[i].Previous.IsMaria() {
-			executed = s.files[i].Previous.Clone() // this also has the last one of each domain
+			executed = s.files[i].Previous.Unpack() // this also has the last one of each domain
 		}
 		if i > 0 {
 			f := s.files[i-1]

@@ -34,7 +34,12 @@ func mariaFiles(t *testing.T) (r *rig, all []gtid.GTID, ends []int) {
 		}
 		r.names = append(r.names, name)
 		r.data[name], r.frames[name] = []byte(binlog.Magic), []uint64{0}
-		f := archive.File{Name: name, Object: name + ".object", Previous: m.State.Clone(), Frames: []archive.Frame{{}}}
+		f := archive.File{
+			Name:     name,
+			Object:   name + ".object",
+			Previous: archive.Pack(m.State),
+			Frames:   []archive.Frame{{}},
+		}
 		r.put(m.Begin(nil, name))
 		for k := range []int{5, 4, 0, 6, 1, 3}[i] {
 			domain, server := uint32(k%2), uint32(1+(i+k)%3)

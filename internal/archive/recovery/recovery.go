@@ -92,7 +92,7 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 	}
 	for _, f := range found.Files { // the last one may have no event
 		found.Written = cmp.Or(f.Written, found.Written)
-		found.Executed.AddSet(f.Previous)
+		found.Executed.AddSet(f.Previous.Unpack())
 		found.Executed.AddSet(f.Added)
 	}
 	last := all[len(all)-1]
@@ -153,7 +153,7 @@ func (r *Recovery) examine(ctx context.Context, files []archive.File) ([]archive
 // hasAllBefore reports whether the GTIDs show that a has all transactions before b. A file has no
 // last event after a crash or a change of the source.
 func hasAllBefore(a, b archive.File) bool {
-	return !b.Previous.IsEmpty() && b.Previous.Subtract(a.Previous).Subtract(a.Added).IsEmpty()
+	return !b.Previous.IsEmpty() && b.Previous.Unpack().Subtract(a.Previous.Unpack()).Subtract(a.Added).IsEmpty()
 }
 
 // half is the folder in the data folder that has the new node until it is complete.
@@ -387,7 +387,7 @@ func (r *Recovery) beginsWithoutGTID(ctx context.Context, f archive.File) (bool,
 func sourceOf(f archive.File, gtids bool) stream.Source {
 	src := stream.Source{
 		UUID: f.Source.UUID, ServerID: f.Source.ServerID, Version: f.Source.Version, Variables: map[string]string{},
-		Purged: f.Previous.Clone(),
+		Purged: f.Previous.Unpack(),
 	}
 	if f.Open && !binlog.IsMariaDB(src.Version) {
 		src.Version = "" // with a version and no UUID, the same MySQL would count as another server

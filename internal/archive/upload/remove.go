@@ -11,6 +11,9 @@ const cleanEvery = 24 * time.Hour
 
 // remove removes the files that have expired, oldest first.
 func (t *term) remove(ctx context.Context) (failed error) {
+	if err := t.Archive.Partial(); err != nil {
+		return err
+	}
 	if time.Since(t.cleaned) >= cleanEvery {
 		if failed = t.Archive.Clean(ctx); failed == nil {
 			t.cleaned = time.Now()

@@ -176,7 +176,16 @@ func (t *term) begin(ctx context.Context) error {
 	}
 	t.owner.Store(&owner)
 	t.writer = archive.Writer{Generation: owner.Generation, Term: st.Node.Term, Node: t.Node}
-	return t.Archive.RefreshIntact(ctx)
+	return t.refresh(ctx)
+}
+
+// refresh reads what is new in the archive. Uploads need only the newest files. If the older ones do
+// not fit into memory, taskRemove reports that.
+func (u *Uploader) refresh(ctx context.Context) error {
+	if err := u.Archive.RefreshIntact(ctx); !errors.Is(err, archive.ErrTooMany) {
+		return err
+	}
+	return nil
 }
 
 // persist repeats a task until it succeeds. It returns false if ctx has ended.
@@ -194,7 +203,7 @@ func (u *Uploader) persist(ctx context.Context, what task, do func(context.Conte
 			return false
 		}
 		if what != taskClaim { // another node may have written
-			if err := u.Archive.RefreshIntact(ctx); err != nil && ctx.Err() == nil {
+			if err := u.refresh(ctx); err != nil && ctx.Err() == nil {
 				u.note(what, err)
 			}
 		}
