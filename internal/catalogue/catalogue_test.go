@@ -273,7 +273,7 @@ func TestCertain(t *testing.T) {
 						t.Errorf("%s: %v", what, err)
 					}
 				}
-				// Whoever needs only what is on the disk is not concerned.
+				// A reader of a file on the disk does not depend on the archive.
 				r.archive.set(func() { r.archive.reads = 0 })
 				in, err := r.SeekPosition(r.names[2], binlog.MagicSize)
 				if err != nil {
