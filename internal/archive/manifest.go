@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -67,6 +68,9 @@ func (a *Archive) readManifests(ctx context.Context, all []manifest) (fit int) {
 		}
 		group.Go(func() error {
 			defer decoding.Release(weight)
+			if m.size > weight { // the garbage of several such manifests would fill the memory limit
+				defer debug.FreeOSMemory()
+			}
 			f, err := a.readDescription(ctx, m.described)
 			if m.err = err; err == nil {
 				a.compact(&f)
@@ -104,6 +108,9 @@ func (a *Archive) readDescription(ctx context.Context, d described) (File, error
 	}
 	if err := a.checkSize(d.object(), text); err != nil {
 		return File{}, err
+	}
+	if int64(len(text)) > a.fraction(decodeFactor) {
+		debug.FreeOSMemory() // reading has left a second copy of the text
 	}
 	var f File
 	if err := decode(d.object(), text, maxDescription, &f); err != nil {

@@ -70,7 +70,7 @@ func (s *jsonSize) UnmarshalJSON(text []byte) error {
 
 // What a retained manifest needs in bytes, apart from its texts.
 const (
-	// fileCopies counts the list of files, the list that replaces it, and a list that a reader holds.
+	// fileCopies counts the list of files, its replacement, and an old list that a reader holds.
 	fileCopies = 3
 	// fileOverhead is for the entries in maps and in the catalogue.
 	fileOverhead = 256

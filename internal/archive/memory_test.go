@@ -45,7 +45,7 @@ func putManifest(t *testing.T, s store.Store, number int, previous string) {
 	}
 }
 
-// longSet returns a set of many servers. Every 500th server has written the transactions up to last.
+// longSet returns a set of many servers. Every 500th has the transactions up to last.
 func longSet(servers, last int) string {
 	var s gtid.Set
 	for i := range servers {
@@ -87,8 +87,8 @@ func TestLongSetsInManyManifests(t *testing.T) {
 	}
 }
 
-// TestTooManyManifests: the newest files stay readable without a gap, also when more arrive. No file
-// is removed, because older ones are unknown.
+// TestTooManyManifests: the newest files stay readable without a gap, also when more arrive.
+// No file is removed, because older ones are unknown.
 func TestTooManyManifests(t *testing.T) {
 	a := New(Config{Store: openStore(t, t.TempDir()), MemoryLimit: 128 << 10})
 	for i := 1; i <= 200; i++ {

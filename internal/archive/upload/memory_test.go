@@ -6,7 +6,7 @@ import (
 	"kingbus/internal/archive"
 )
 
-// TestTooManyManifests: a new leader cannot retain all manifests. It says so, and goes on archiving.
+// TestTooManyManifests: a new leader cannot retain all manifests. It says so, and uploads go on.
 func TestTooManyManifests(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		s, c := newSource(t), archive.Config{Store: newStore(t)}

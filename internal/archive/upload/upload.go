@@ -179,8 +179,8 @@ func (t *term) begin(ctx context.Context) error {
 	return t.refresh(ctx)
 }
 
-// refresh reads what is new in the archive. Uploads need only the newest files. If the older ones do
-// not fit into memory, taskRemove reports that.
+// refresh reads what is new in the archive. Uploads need only the newest files. If the older ones
+// do not fit into memory, taskRemove reports that.
 func (u *Uploader) refresh(ctx context.Context) error {
 	if err := u.Archive.RefreshIntact(ctx); !errors.Is(err, archive.ErrTooMany) {
 		return err
