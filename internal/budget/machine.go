@@ -10,6 +10,10 @@ import (
 	"strings"
 )
 
+// uncounted is the least room in bytes for memory that Go does not count. The resident pages of the
+// binary alone need about 21 MiB.
+const uncounted = 32 << 20
+
 // Start returns the budget of this process for a limit in bytes. 0 means the default limit. Start
 // also sets Go's memory limit, so that garbage is collected early enough, unless GOMEMLIMIT is set.
 func Start(limit uint64) *Budget {
@@ -18,7 +22,7 @@ func Start(limit uint64) *Budget {
 	}
 	b := New(int64(min(limit, math.MaxInt64)))
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(b.limit / 20 * 19) // the rest is for memory that Go does not count
+		debug.SetMemoryLimit(b.limit - max(b.limit/20, uncounted))
 	}
 	return b
 }
