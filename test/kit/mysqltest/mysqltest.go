@@ -28,6 +28,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // Flavour names a kind of server. The zero value is MySQL97.
@@ -199,7 +200,19 @@ func (s *Server) AtLeast(major, minor int) bool {
 
 var versionRE = regexp.MustCompile(`Ver (\d+\.\d+\.\d+\S*)`)
 
+// versions has the version of each mysqld that this process has asked, by the path and the state of
+// its file. Asking loads the whole server.
+var versions sync.Map
+
 func (s *Server) readVersion(ctx context.Context) error {
+	key := s.mysqld
+	if info, err := os.Stat(s.mysqld); err == nil {
+		key = fmt.Sprint(key, " ", info.Size(), " ", info.ModTime().UnixNano())
+	}
+	if version, known := versions.Load(key); known {
+		s.Version = version.(string)
+		return nil
+	}
 	out, err := s.command(ctx, "--no-defaults", "--version").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s --version: %w: %s", s.mysqld, err, lastLines(string(out), 5))
@@ -209,6 +222,7 @@ func (s *Server) readVersion(ctx context.Context) error {
 		return fmt.Errorf("%s --version: no version in %q", s.mysqld, out)
 	}
 	s.Version = string(m[1])
+	versions.Store(key, s.Version)
 	return nil
 }
 
