@@ -229,17 +229,29 @@ func (i *Instance) options() []string {
 			"--innodb-doublewrite=OFF", "--innodb-buffer-pool-dump-at-shutdown=OFF")
 		// While a server waits for its last clients to end, the thread for events uses a whole processor.
 		opts = append(opts, "--event-scheduler=OFF")
-		// The default sizes of these buffers cost 160 MB of memory, and a quarter of the CPU time of
-		// a start.
+		// The default sizes of these buffers cost 200 MB of memory, which a start has to clear.
 		opts = append(opts, "--innodb-log-buffer-size=4M", "--performance-schema-digests-size=100",
-			"--performance-schema-error-size=0",
-			"--performance-schema-events-statements-history-long-size=10",
-			"--performance-schema-events-transactions-history-long-size=10")
+			"--performance-schema-error-size=0", "--performance-schema-max-digest-length=0",
+			"--performance-schema-max-sql-text-length=0", smallDoublewrite)
+		for _, kind := range []string{"stages", "statements", "transactions", "waits"} {
+			history := "--performance-schema-events-" + kind + "-history"
+			opts = append(opts, history+"-size=0", history+"-long-size=0")
+		}
 		for _, class := range []string{"cond", "file", "memory", "mutex", "rwlock", "socket", "stage", "statement"} {
 			opts = append(opts, "--performance-schema-max-"+class+"-classes=0") // measure nothing
 		}
 	} else {
 		opts = append(opts, "--binlog-format=ROW")
+	}
+	if f == MySQL56 {
+		// By default, each start clears 400 MB for these measurements.
+		for _, size := range []string{
+			"max-cond-classes", "max-file-classes", "max-mutex-classes", "max-rwlock-classes", "max-socket-classes",
+			"max-stage-classes", "max-statement-classes", "max-table-instances", "max-table-handles", "digests-size",
+			"events-stages-history-long-size", "events-statements-history-long-size", "events-waits-history-long-size",
+		} {
+			opts = append(opts, "--performance-schema-"+size+"=0")
+		}
 	}
 	if i.forTest {
 		// kill -9 can tear a page that InnoDB is writing. Without its copy, the server would not start again.

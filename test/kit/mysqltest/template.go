@@ -15,7 +15,11 @@ import (
 )
 
 // templateVersion is part of the cached template's name; raise it when the recipe below changes.
-const templateVersion = "2"
+const templateVersion = "3"
+
+// smallDoublewrite keeps the doublewrite files small, because each start reads them into memory.
+// The default is 4 in MySQL 8.0, and 128 since 8.4.
+const smallDoublewrite = "--innodb-doublewrite-pages=16"
 
 var unsafeRE = regexp.MustCompile(`[^A-Za-z0-9.-]+`)
 
@@ -28,41 +32,41 @@ func (s *Server) template(ctx context.Context, progress Progress) (string, error
 	)
 	dir, err := cached(ctx, name, progress, func(dir string) error {
 		progress.say("initialising a data folder for %s", s.Flavour)
-		data := filepath.Join(dir, "data")
-		var err error
-		switch {
-		case s.datadir != "":
-			err = s.adoptData(ctx, data)
-		case s.Flavour.MariaDB():
-			err = s.bootstrapMariaDB(ctx, data)
-		default:
-			err = s.initialize(ctx, data)
-		}
-		if err != nil {
+		if err := s.makeTemplate(ctx, filepath.Join(dir, "data")); err != nil {
 			return fmt.Errorf("mysqltest: initialise %s: %w", s.Flavour, err)
-		}
-		// Every instance gets a uuid of its own.
-		if err := os.Remove(filepath.Join(data, "auto.cnf")); err != nil && !os.IsNotExist(err) {
-			return fmt.Errorf("mysqltest: %w", err)
 		}
 		return nil
 	})
 	return filepath.Join(dir, "data"), err
 }
 
-// initialize creates the data directory of a MySQL. The server works in the temporary directory, because
-// AppArmor keeps an installed server out of the user's home.
-func (s *Server) initialize(ctx context.Context, data string) (err error) {
+// makeTemplate creates a data directory. The server works in the temporary directory, because
+// AppArmor keeps an installed server out of the user's home. The copy is sparse, so later copies
+// need not read its zeros.
+func (s *Server) makeTemplate(ctx context.Context, template string) (err error) {
 	tmp, err := child.NewFolder("", "kingbus-mysql-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, tmp.Remove()) }()
-	if err := s.runOnce(ctx, "", "--initialize-insecure", "--datadir="+tmp.File("data"), "--skip-log-bin",
-		"--innodb-flush-method=nosync", "--innodb-redo-log-capacity=16M"); err != nil {
+	data := tmp.File("data")
+	switch {
+	case s.datadir != "":
+		err = s.adoptData(ctx, data)
+	case s.Flavour.MariaDB():
+		err = s.bootstrapMariaDB(ctx, data)
+	default:
+		err = s.runOnce(ctx, "", "--initialize-insecure", "--datadir="+data, "--skip-log-bin",
+			"--innodb-flush-method=nosync", "--innodb-redo-log-capacity=16M", smallDoublewrite)
+	}
+	if err != nil {
 		return err
 	}
-	return copyTree(ctx, tmp.File("data"), data)
+	// Every instance gets a uuid of its own.
+	if err := os.Remove(filepath.Join(data, "auto.cnf")); err != nil && !os.IsNotExist(err) {
+		return err
+	}
+	return copyTree(ctx, data, template)
 }
 
 // bootstrapMariaDB does what mariadb-install-db does: it pipes the SQL files that come with the
