@@ -35,7 +35,10 @@ zongji() {
 	npm ci --prefix "$out/zongji" --no-audit --no-fund --loglevel=error
 }
 
-gomysql() { (cd "$here/gomysql" && go build -o "$out/gomysql/" .); }
+# The client parses few statements, and optimizing its generated SQL parser takes long.
+gomysql() {
+	go -C "$here/gomysql" build -gcflags='github.com/pingcap/tidb/pkg/parser=-dwarf=false -N -l' -o "$out/gomysql/" .
+}
 
 [ $# -gt 0 ] || set -- java python zongji gomysql
 for client; do
