@@ -50,7 +50,7 @@ func settings() []Record {
 	return []Record{
 		{Setting, "account/", 2, map[string]uint16{"replay": 5}, "an account, by `USER@HOST`"},
 		{Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3}, "the source to follow"},
-		{Setting, "variables", 2, nil, "the values of `SET GLOBAL`, by name"},
+		{Setting, VariablesKey, 2, nil, "the values of the [variables](#variables), by name"},
 		{Setting, "reads/", 3, nil, "the privileges of an account for forwarded reads, by `USER@HOST`"},
 		{Setting, "source-public-key", 3, nil, "the fingerprint of the source's RSA key"},
 		{Setting, "slots/", 3, nil, "a slot, by name"},

@@ -109,6 +109,17 @@ A new record also needs a call of ~formattest.Check~ in the package that has its
 to write a setting, a report or an archive object whose name is not declared.
 `
 
+const variablesHead = `
+## Variables
+
+~SET GLOBAL~ and ~kingbus config set~ refuse a variable until the cluster writes its format. A
+stored value can always be reset. Declare a new variable in ~formats.Variables~. If it joins a
+released format, name the releases that ignore it.
+
+| name | format | ignored by |
+| --- | --- | --- |
+`
+
 // TestPage: docs/format/records.md matches the declarations.
 func TestPage(t *testing.T) {
 	const file = "../../docs/format/records.md"
@@ -132,6 +143,10 @@ func TestPage(t *testing.T) {
 				"| --- | --- | --- | --- | --- |\n", titles[kind])
 		}
 		page.WriteString(row(r, recorded))
+	}
+	page.WriteString(strings.ReplaceAll(variablesHead, "~", "`"))
+	for _, v := range formats.Variables() {
+		fmt.Fprintf(&page, "| `%s` | %d | %s |\n", v.Name, v.Since, v.IgnoredBy)
 	}
 	if *update {
 		if err := os.WriteFile(file, []byte(page.String()), 0o644); err != nil { //nolint:gosec // a page of the docs

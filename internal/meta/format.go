@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -64,6 +65,28 @@ func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) 
 		}
 	}
 	return out, nil
+}
+
+// CheckVariables returns ErrOldFormat if a change gives a new value to a variable of a later format.
+// A variable that is stored already may keep its value, or be removed.
+func CheckVariables(format uint16, stored Settings, values map[string]json.RawMessage) error {
+	before, after := variables(stored.Values), variables(values)
+	for _, v := range formats.Variables() {
+		if value, set := after[v.Name]; set && v.Since > format && !bytes.Equal(value, before[v.Name]) {
+			return tooEarly("the variable "+v.Name, v.Since, format)
+		}
+	}
+	return nil
+}
+
+// variables returns the variables among the values of settings. It returns nil if they are missing
+// or unreadable.
+func variables(values map[string]json.RawMessage) map[string]json.RawMessage {
+	var set map[string]json.RawMessage
+	if json.Unmarshal(values[formats.VariablesKey], &set) != nil {
+		return nil
+	}
+	return set
 }
 
 // byOperator reports whether an operator waits for the change. Upkeep of an existing setting, such

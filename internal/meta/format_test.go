@@ -88,3 +88,30 @@ func TestFitBinding(t *testing.T) {
 		}
 	}
 }
+
+// TestCheckVariables: a variable of a later format gets no new value. If it is stored already, it
+// blocks neither its own removal nor other changes.
+func TestCheckVariables(t *testing.T) {
+	const late = `{"kingbus_archive_hold":1}`
+	for _, tc := range []struct {
+		format        uint16
+		before, after string
+		want          error
+	}{
+		{3, ``, late, ErrOldFormat},
+		{5, ``, late, nil},
+		{2, ``, `{"kingbus_failover":"auto"}`, ErrOldFormat},
+		{3, ``, `{"kingbus_failover":"auto"}`, nil},
+		{3, late, `{"kingbus_archive_hold":2}`, ErrOldFormat},
+		{3, late, `{"kingbus_archive_hold":1,"kingbus_archive_retain_age":1}`, ErrOldFormat},
+		{3, late, `{"kingbus_archive_hold":1,"kingbus_retain_size":1}`, nil},
+		{3, late, `{"kingbus_retain_size":1}`, nil},
+		{3, late, ``, nil},
+	} {
+		stored := Settings{Values: map[string]json.RawMessage{formats.VariablesKey: json.RawMessage(tc.before)}}
+		change := map[string]json.RawMessage{formats.VariablesKey: json.RawMessage(tc.after)}
+		if err := CheckVariables(tc.format, stored, change); !errors.Is(err, tc.want) {
+			t.Errorf("%+v: got %v", tc, err)
+		}
+	}
+}

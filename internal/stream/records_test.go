@@ -34,6 +34,10 @@ func testSettingsDuringUpgrade(t *testing.T) {
 	if err := s.ChangeSettings(t.Context(), 0, undeclared); !errors.Is(err, formats.ErrUndeclared) {
 		t.Fatalf("an undeclared key: %v", err)
 	}
+	late := map[string]json.RawMessage{formats.VariablesKey: json.RawMessage(`{"kingbus_archive_retain_age":1}`)}
+	if err := s.ChangeSettings(t.Context(), 0, late); !errors.Is(err, meta.ErrOldFormat) {
+		t.Fatalf("a variable of format 5: %v", err)
+	}
 	values := map[string]json.RawMessage{"switch": json.RawMessage(`{"to":"b","older":true}`)}
 	if err := s.ChangeSettings(t.Context(), 0, values); !errors.Is(err, meta.ErrOldFormat) {
 		t.Fatalf("an operator's change: %v", err)

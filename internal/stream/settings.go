@@ -57,9 +57,9 @@ func (s *Stream) AwaitSettings(ctx context.Context, after uint64) (meta.Settings
 // ChangeSettings changes the settings of a revision, all or none. The value null removes a setting.
 // It works on any node, and returns when this node has applied the change. If the settings have
 // another revision, nothing changes and the error is meta.ErrChanged. Values with fields that
-// the cluster's format lacks are treated as meta.Fit says.
+// the cluster's format lacks are treated as meta.Fit and meta.CheckVariables say.
 func (s *Stream) ChangeSettings(ctx context.Context, revision uint64, values map[string]json.RawMessage) error {
-	values, err := s.fit(ctx, values)
+	values, err := s.fit(ctx, revision, values)
 	if err != nil {
 		return fmt.Errorf("change the settings of the cluster: %w", err)
 	}
@@ -78,16 +78,27 @@ func (s *Stream) ChangeSettings(ctx context.Context, revision uint64, values map
 	return nil
 }
 
-// fit calls meta.Fit with the cluster's format. This node checks, because the leader may be
+// fit checks a change against the cluster's format. This node checks, because the leader may be
 // older.
-func (s *Stream) fit(ctx context.Context, values map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+func (s *Stream) fit(
+	ctx context.Context, revision uint64, values map[string]json.RawMessage,
+) (map[string]json.RawMessage, error) {
 	s.mu.RLock()
 	node := s.node
 	s.mu.RUnlock()
 	if node == nil { // the stream has not started yet
 		return nil, cluster.ErrNoLeader
 	}
-	out, err := meta.Fit(ctx, node.Status().Format, values)
+	check := func() (map[string]json.RawMessage, error) {
+		format := node.Status().Format
+		if stored := s.Settings(); stored.Revision == revision { // the leader refuses any other revision
+			if err := meta.CheckVariables(format, stored, values); err != nil {
+				return nil, err
+			}
+		}
+		return meta.Fit(ctx, format, values)
+	}
+	out, err := check()
 	if err == nil {
 		return out, nil
 	}
@@ -95,7 +106,7 @@ func (s *Stream) fit(ctx context.Context, values map[string]json.RawMessage) (ma
 	if err := node.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	return meta.Fit(ctx, node.Status().Format, values)
+	return check()
 }
 
 // The requests that the leader's stream answers.

@@ -8,13 +8,14 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/sql"
 )
 
 // Key is the key under which the cluster's settings store the variables. The value is a JSON object
 // with the variables that were set.
-const Key = "variables"
+const Key = formats.VariablesKey
 
 // Effective returns the values in effect on a node: its own values, overridden by those of the
 // cluster. It ignores values that this version cannot read, and returns an error about them.

@@ -2,7 +2,7 @@
 // GLOBAL and SET PERSIST store a value in the settings of the cluster, where it overrides the
 // settings of each node. This package defines names, values and limits, also of these settings. Other
 // packages put the values into effect: package node gives them what Store.Values returns. So a new
-// variable needs a field in Values, a Definition, and a line in package node.
+// variable needs a field in Values, a Definition, and a line in the packages node and formats.
 package variable
 
 import (

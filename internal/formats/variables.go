@@ -1,0 +1,38 @@
+package formats
+
+// VariablesKey is the key of the setting that holds the variables.
+const VariablesKey = "variables"
+
+// Variable declares a variable of SET GLOBAL. Older nodes log an error for an unknown variable, and
+// ignore its value.
+type Variable struct {
+	Name string
+	// Since is the data format from which on an operator may set the variable. It is the format of
+	// the first release that had the variable.
+	Since uint16
+	// IgnoredBy names the releases that write the format Since, but lack the variable. Such a
+	// variable can be set while they run, so it must be safe for a node to ignore it.
+	IgnoredBy string
+}
+
+// Variables returns the declarations of all variables.
+func Variables() []Variable {
+	return []Variable{
+		{Name: "binlog_expire_logs_seconds", Since: 2},
+		{Name: "kingbus_retain_size", Since: 2},
+		{Name: "kingbus_retain_force", Since: 2},
+		{Name: "rpl_semi_sync_replica_enabled", Since: 2},
+		{Name: "kingbus_acknowledge", Since: 2},
+		{Name: "kingbus_acknowledge_timeout", Since: 2},
+		{Name: "kingbus_acknowledge_on_timeout", Since: 2},
+		{Name: "rpl_semi_sync_source_enabled", Since: 2},
+		{Name: "rpl_semi_sync_source_timeout", Since: 2},
+		{Name: "rpl_semi_sync_source_wait_for_replica_count", Since: 2},
+		{Name: "rpl_semi_sync_source_wait_no_replica", Since: 2},
+		{Name: "kingbus_failover", Since: 3},
+		{Name: "kingbus_reads_from", Since: 3},
+		{Name: "kingbus_archive_hold", Since: 5},
+		{Name: "kingbus_archive_retain_age", Since: 5},
+		{Name: "kingbus_archive_retain_size", Since: 5},
+	}
+}
