@@ -203,10 +203,11 @@ func (r *restoring) run(ctx context.Context) error {
 	shown := newProgress(r.p.stderr, "transactions")
 	defer shown.end()
 	far, well := restore.Progress{Left: r.found.Left}, time.Now()
-	for begin := true; ; {
+	for begin, first := true, true; ; first = false {
 		var now restore.Progress
 		ask := admin.RestoreServer{Server: r.on, End: r.found.End, Begin: begin, BackupGTIDs: r.backup}
 		err := r.c.answer(ctx, restorePath, ask, &now)
+		refused := answered(err, admin.CodeConflict, admin.CodeBadRequest, admin.CodeUnauthorized, admin.CodeNotFound)
 		switch {
 		case ctx.Err() != nil:
 			return r.interrupted(begin)
@@ -222,8 +223,9 @@ func (r *restoring) run(ctx context.Context) error {
 			if time.Since(well) > patience {
 				return fmt.Errorf("%s cannot read from kingbus: %s", r.address(), printable(far.Waits))
 			}
-		case answered(err, admin.CodeConflict, admin.CodeBadRequest, admin.CodeUnauthorized, admin.CodeNotFound),
-			time.Since(well) > patience:
+		case refused && first:
+			return fmt.Errorf("%w; this command has not started a replay on %s", err, r.address())
+		case refused, time.Since(well) > patience:
 			return fmt.Errorf("%w; %s is not restored completely. The same command continues%s", err, r.address(),
 				r.again)
 		}

@@ -124,3 +124,13 @@ func TestRestoreFails(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// TestRestoreRefused: the refusal of the first request does not claim that a replay has begun.
+func TestRestoreRefused(t *testing.T) {
+	t.Parallel()
+	r, _ := restoringWith(t, new(bytes.Buffer), admin.Failure{Error: "it has a filter", Code: admin.CodeConflict})
+	const want = "it has a filter; this command has not started a replay on r1:3306"
+	if err := r.run(t.Context()); err == nil || err.Error() != want {
+		t.Errorf("got %v", err)
+	}
+}

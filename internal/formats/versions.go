@@ -20,6 +20,8 @@ const (
 	MariaGTIDs = 5
 	// LimitedServers is for managed servers that are a MariaDB, or that kingbus can only follow.
 	LimitedServers = 5
+	// Replay is for the accounts of servers that are restored.
+	Replay = 5
 )
 
 // Version describes a data format for docs/format/records.md.

@@ -46,7 +46,7 @@ func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) 
 		}
 		record, _ := formats.Find(formats.Setting, key)
 		if record.Binding() && record.Since > format && byOperator(ctx) {
-			return nil, tooEarly(fmt.Sprintf("the setting %.100q", key), record.Since, format)
+			return nil, TooEarly(fmt.Sprintf("the setting %.100q", key), record.Since, format)
 		}
 		var fields map[string]json.RawMessage
 		if len(record.Later) == 0 || json.Unmarshal(values[key], &fields) != nil {
@@ -58,7 +58,7 @@ func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) 
 				continue
 			}
 			if ctx.Value(automaticKey{}) == nil {
-				return nil, tooEarly(fmt.Sprintf("%s in the setting %.100q", name, key), needs, format)
+				return nil, TooEarly(fmt.Sprintf("%s in the setting %.100q", name, key), needs, format)
 			}
 			delete(fields, name)
 			out[key] = Encode(fields)
@@ -73,7 +73,7 @@ func CheckVariables(format uint16, stored Settings, values map[string]json.RawMe
 	before, after := variables(stored.Values), variables(values)
 	for _, v := range formats.Variables() {
 		if value, set := after[v.Name]; set && v.Since > format && !bytes.Equal(value, before[v.Name]) {
-			return tooEarly("the variable "+v.Name, v.Since, format)
+			return TooEarly("the variable "+v.Name, v.Since, format)
 		}
 	}
 	return nil
@@ -95,8 +95,8 @@ func byOperator(ctx context.Context) bool {
 	return ctx.Value(catchUpKey{}) != nil && ctx.Value(automaticKey{}) == nil
 }
 
-// tooEarly returns the ErrOldFormat for something that needs a later format.
-func tooEarly(what string, needs, format uint16) error {
+// TooEarly returns the ErrOldFormat for something that needs a later format.
+func TooEarly(what string, needs, format uint16) error {
 	return &Refusal{Code: oldFormat, Text: fmt.Sprintf("%s needs data format %d, but the cluster still writes "+
 		"format %d: finish the upgrade of all nodes, and try again", what, needs, format)}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"kingbus/internal/catalogue"
+	"kingbus/internal/formats"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
@@ -91,10 +93,14 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 			return err
 		}
 		lacks, err := r.fits(ctx, st, place)
-		if p.Version, p.Executed, p.Left = st.Version, st.Executed, lacks.Count(); err == nil && p.Left > 0 {
-			err = r.available(ctx, st)
+		p.Version, p.Executed, p.Left = st.Version, st.Executed, lacks.Count()
+		if err != nil || p.Left == 0 {
+			return err
 		}
-		return err
+		if format := r.Binlog.Status().Node.Format; format < formats.Replay && !st.attached(p.End) {
+			return meta.TooEarly("a restore", formats.Replay, format) // older nodes cannot read its account
+		}
+		return r.available(ctx, st)
 	})
 	if err != nil && !connected {
 		err = &Refusal{err, "check --server, --user and the password. The node connects to the server, and the " +

@@ -257,9 +257,14 @@ func brief(s gtid.Set) string {
 	return s.Line()
 }
 
+// attached reports whether the server is set up to replay up to end.
+func (st looked) attached(end binlog.Position) bool {
+	return st.From != "" && st.replay != nil && st.replay.End == end
+}
+
 // replay makes the server replay the binlog up to a place.
 func (r *Restorer) replay(ctx context.Context, c mysqlctl.Conn, st looked, to stream.Place, begin bool) error {
-	attached := st.From != "" && st.replay != nil && st.replay.End == to.Position
+	attached := st.attached(to.Position)
 	switch {
 	case !attached && !begin:
 		return refuse("run the command again", "the replay was ended on the server, or by another restore")

@@ -39,7 +39,7 @@ func Changes() []Change {
 		{Command: "slot create b --user replica", Needs: 3},
 		{Command: "slot drop a", Needs: 3, Refusal: "no such slot"},
 
-		{Command: restore + "--before-gtid $GTID --dry-run"},
+		{Command: restore + "--before-gtid $GTID --dry-run", Needs: 5},
 		{Command: restore + "--before-gtid $GTID --ssl-ca $DB2_CA", Needs: 5},
 		{Command: restore + "--to latest", Needs: 5},
 
