@@ -66,12 +66,21 @@ func changing(p process, cmd *cobra.Command, first names, of func(args []string)
 // unchanged. Otherwise, show prints it.
 func listing[T any](p process, cmd *cobra.Command, path string,
 	show func(ctx context.Context, c *client, v T) error) *cobra.Command {
+	return checkedListing(p, cmd, path, func(context.Context, *client, T) error { return nil }, show)
+}
+
+// checkedListing is like listing. If check fails, it prints nothing, also with --json.
+func checkedListing[T any](p process, cmd *cobra.Command, path string,
+	check, show func(ctx context.Context, c *client, v T) error) *cobra.Command {
 	cmd.Args = cobra.NoArgs
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
 		var v T
 		text, err := c.read(ctx, path, &v)
 		if err != nil {
+			return err
+		}
+		if err := check(ctx, c, v); err != nil {
 			return err
 		}
 		if *asJSON {

@@ -96,6 +96,14 @@ func TestUpgradeCheckAtOldNode(t *testing.T) {
 	if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, "older kingbus") {
 		t.Errorf("at an old node: %+v", r)
 	}
+	r = call(t, nil, "server", "list", "--upgrade", "--json", "--admin-listen", nodeOfFormat(t, 3))
+	if r.code != exitFailed || strings.Contains(r.stdout, "db1") || !strings.Contains(r.stderr, "older kingbus") {
+		t.Errorf("with --json at an old node: %+v", r)
+	}
+	r = call(t, nil, "server", "list", "--json", "--admin-listen", nodeOfFormat(t, 3))
+	if r.code != 0 || !strings.Contains(r.stdout, "db1") {
+		t.Errorf("without --upgrade at an old node: %+v", r)
+	}
 	r = call(t, nil, "server", "list", "--upgrade", "--admin-listen", nodeOfFormat(t, 5))
 	if r.code != 0 || !strings.Contains(r.stdout, "db1: no setting, account or plugin stands in the way") {
 		t.Errorf("at an upgraded node: %+v", r)

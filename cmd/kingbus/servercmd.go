@@ -81,15 +81,19 @@ func serverListCommand(p process) *cobra.Command {
 	}
 	upgrade := cmd.Flags().Bool("upgrade", false,
 		"list the settings, accounts and plugins that stand in the way of an upgrade to MySQL 8.4 or 9.7")
-	return listing(p, cmd, serversPath, func(ctx context.Context, c *client, list []switchover.Listed) error {
+	check := func(ctx context.Context, c *client, list []switchover.Listed) error {
+		if !*upgrade || len(list) == 0 {
+			return nil
+		}
+		return c.needUpgradeChecks(ctx)
+	}
+	show := func(_ context.Context, _ *client, list []switchover.Listed) error {
 		if !*upgrade || len(list) == 0 {
 			return writeServers(p.stdout, list)
 		}
-		if err := c.needUpgradeChecks(ctx); err != nil {
-			return err
-		}
 		return writeUpgrades(p.stdout, list)
-	})
+	}
+	return checkedListing(p, cmd, serversPath, check, show)
 }
 
 // needUpgradeChecks returns an error for a node before 0.3.0. Such a node does not check the servers,
