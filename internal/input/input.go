@@ -46,21 +46,25 @@ func Bool(s string) (bool, error) {
 	case "false", "no", "off", "n", "f", "0":
 		return false, nil
 	}
+	if HasLogin(s) { // such as an address after join:
+		return false, errors.New("the value is neither true nor false (it is not shown, because it may contain a " +
+			"password)")
+	}
 	return false, fmt.Errorf("%.64q is neither true nor false", s)
 }
 
-// errLogin is the error for an invalid address that looks like a DSN or a URL with a login.
-var errLogin = errors.New("the address is not HOST:PORT, like db1:3306: leave out the user, the password and all " +
+// ErrLogin is the error for an invalid address that looks like a DSN or a URL with a login.
+var ErrLogin = errors.New("the address is not HOST:PORT, like db1:3306: leave out the user, the password and all " +
 	"options (the address is not shown, because it may contain a password)")
 
 // HasLogin reports whether a host or an address looks like a DSN or a URL with a login. No message may
 // repeat it, because it may contain a password.
 func HasLogin(address string) bool { return strings.ContainsAny(address, "@?;=") }
 
-// withoutLogin returns err, or errLogin if the address in err may contain a password.
+// withoutLogin returns err, or ErrLogin if the address in err may contain a password.
 func withoutLogin(address string, err error) error {
 	if err != nil && HasLogin(address) {
-		return errLogin
+		return ErrLogin
 	}
 	return err
 }

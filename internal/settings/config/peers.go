@@ -45,11 +45,15 @@ var nodeNameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 // CheckNodeName returns an error if name is not a valid name for a node.
 func CheckNodeName(name string) error {
-	if !nodeNameRE.MatchString(name) {
-		return fmt.Errorf("%.80q is not valid as the name of a node: use 1 to 64 letters, digits, dots, underscores "+
-			"and dashes, beginning with a letter or digit", name)
+	if nodeNameRE.MatchString(name) {
+		return nil
 	}
-	return nil
+	shown := fmt.Sprintf("%.80q", name)
+	if input.HasLogin(name) {
+		shown = "the text (not shown, because it may contain a password)"
+	}
+	return fmt.Errorf("%s is not valid as the name of a node: use 1 to 64 letters, digits, dots, underscores "+
+		"and dashes, beginning with a letter or digit", shown)
 }
 
 func nodeName(c *Config, text string) error {
@@ -83,11 +87,13 @@ func CheckPeerAddress(s string) error {
 	switch {
 	case err != nil:
 		return err
+	case input.HasLogin(s):
+		return input.ErrLogin
 	case isWildcard(host):
 		return fmt.Errorf("%q is not the address of one machine, so other nodes cannot connect to it", s)
 	case port == 0:
 		return fmt.Errorf("%q has no port, so other nodes cannot connect to it", s)
-	case len(s) > 255 || strings.ContainsAny(s, " \t\r\n\x00,="):
+	case len(s) > 255 || strings.ContainsAny(s, " \t\r\n\x00,"):
 		return fmt.Errorf("%.80q is not HOST:PORT, like db1.example:8407", s)
 	}
 	return nil
@@ -110,6 +116,26 @@ func peerAddress(c *Config, text string) error {
 }
 
 func initialCluster(c *Config, text string) error {
+	err := setMembers(c, text)
+	if err != nil && listHasLogin(text) {
+		return errors.New("the list is not NAME=HOST:PORT,NAME=HOST:PORT,…: leave out users, passwords and all " +
+			"options (the list is not shown, because it may contain a password)")
+	}
+	return err
+}
+
+// listHasLogin reports whether a list of members may contain a password. A password may contain
+// commas, so an error must not repeat any part of such a list.
+func listHasLogin(list string) bool {
+	for part := range strings.SplitSeq(list, ",") {
+		if input.HasLogin(strings.Replace(part, "=", "", 1)) {
+			return true
+		}
+	}
+	return secretRE.MatchString(list)
+}
+
+func setMembers(c *Config, text string) error {
 	members, err := cluster.ParseMembers(text)
 	if err != nil {
 		return err

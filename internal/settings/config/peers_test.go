@@ -159,3 +159,22 @@ func TestPeerSecret(t *testing.T) {
 		}
 	}
 }
+
+// TestPeersHidePasswords: a login is refused in the settings of the peers, and no error repeats it.
+func TestPeersHidePasswords(t *testing.T) {
+	for _, key := range []string{"initial-cluster", "join", "node-name", "peer-advertise"} {
+		for _, text := range []string{
+			"u:hunter2@h:1", "u/hunter2@h:1", "n1=u/hunter2@h:1", "u:hunter2=x@h:1", "n1=u:hunter2,x@h:1",
+			"n1=h:1,u:hunter2@tcp(h)/", "https://u:hunter2@h:1", "host=h:1,password=hunter2", "u:hunter2@h=h:1",
+		} {
+			for _, in := range []Input{
+				{Flags: map[string]string{key: text}},
+				{File: write(t, "k.yaml", key+": "+text+"\n", 0o600)},
+			} {
+				if _, err := Load(in); err == nil || strings.Contains(err.Error(), "hunter2") {
+					t.Errorf("%s: %s: got %v", key, text, err)
+				}
+			}
+		}
+	}
+}
