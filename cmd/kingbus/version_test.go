@@ -23,6 +23,8 @@ func TestVersionEverywhere(t *testing.T) {
 	for path, pattern := range map[string]string{
 		"cmd/kingbus/version.go":     `(?m)^var version = "(\d+\.\d+\.\d+)"$`, // as the Makefile reads it
 		"CHANGELOG.md":               `(?m)^## (\S+)`,
+		"docs/upgrade.md":            `(?m)^ +kingbus\t(.*)$`,
+		"docs/kubernetes.md":         `helm upgrade .* image=REGISTRY/kingbus:(\d\S*)`,
 		"packaging/chart/Chart.yaml": `(?m)^version: (.*)\nappVersion: "(.*)"$`, // `make manifests` writes it
 	} {
 		text, err := os.ReadFile("../../" + path)

@@ -34,11 +34,15 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . test/docs/cdc.sh
 . test/docs/kubernetes.sh
 
+# docs/upgrade.md upgrades from the first version to the second. Both packages have the same binary.
+old_version=0.3.0
+new_version=$(sed -n 's/^var version = "\(.*\)"$/\1/p' cmd/kingbus/version.go)
+
 if [ "${1:-}" != inside ]; then
 	debian=${1:-/var/tmp/kingbus-debian}
 	debian "$debian"
 	rm -f bin/kingbus_*.deb
-	for version in 1.0.0 1.0.1; do
+	for version in "$old_version" "$new_version"; do
 		out=$(make --no-print-directory deb DEB_VERSION=$version 2>&1) || fail "make deb: $out"
 	done
 	cache=${KINGBUS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kingbus}/mysqltest
@@ -238,8 +242,8 @@ world() {
 	wait
 	for name in k1 k2 k3; do
 		mkdir "/mnt/$name/root/new"
-		cp "$package"/kingbus_1.0.0_*.deb "/mnt/$name/root/"
-		cp "$package"/kingbus_1.0.1_*.deb "/mnt/$name/root/new/"
+		cp "$package/kingbus_$old_version"_*.deb "/mnt/$name/root/"
+		cp "$package/kingbus_$new_version"_*.deb "/mnt/$name/root/new/"
 	done
 	cdc_host
 	ln -sfn "$PWD" /mnt/c1/root/kingbus
