@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kingbus/internal/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -354,7 +355,7 @@ func (r *recoverer) next(w io.Writer) error {
 			purge += "run FLUSH BINARY LOGS on the source, and "
 			to = "FILE` with the name of the new file"
 		} else {
-			to += "`"
+			to = input.Shell(to) + "`"
 		}
 		steps = append(steps, purge+"`kingbus binlog purge --to "+to+".")
 	}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kingbus/internal/stream"
 )
 
 // TestRecoverDamagedNode: a single node does not start, because a byte on its disk has changed. The
@@ -73,5 +75,15 @@ func TestRecoverUnreadDamage(t *testing.T) {
 		if r.code != 0 || !strings.Contains(r.stdout, want) {
 			t.Errorf("code %d, the output lacks %q:\n%s%s", r.code, want, r.stdout, r.stderr)
 		}
+	}
+}
+
+// TestRecoverQuotesFile: people paste the next step into a shell, and the source names the files.
+func TestRecoverQuotesFile(t *testing.T) {
+	var r recoverer
+	r.plan.Unreadable = []stream.Gap{{Next: "my log$1.000002"}}
+	var out strings.Builder
+	if err := r.next(&out); err != nil || !strings.Contains(out.String(), "purge --to 'my log$1.000002'`") {
+		t.Errorf("got %q, %v", out.String(), err)
 	}
 }
