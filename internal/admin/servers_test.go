@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
@@ -22,8 +23,12 @@ type idleStream struct{ keeper }
 
 func (*idleStream) CatchUp(context.Context) error                     { return nil }
 func (*idleStream) Lead(ctx context.Context) (context.Context, error) { return ctx, nil }
-func (*idleStream) Status() stream.Status                             { return stream.Status{} }
 func (*idleStream) Changed() <-chan struct{}                          { return nil }
+
+func (*idleStream) Status() (st stream.Status) {
+	st.Node.Format = formats.Newest
+	return st
+}
 
 // TestServers sends requests that need no MySQL server. Other tests with real servers cover the
 // rest.
