@@ -43,8 +43,15 @@ groups:
         expr: kingbus_source_needs_failover == 1
         labels: {severity: critical}
         annotations:
-          summary: "the source is lost again within an hour, and kingbus does not replace it by itself"
-          next_step: "find out why; then start the source, or run kingbus source failover"
+          summary: "the source is lost, and kingbus does not replace it by itself"
+          next_step: "kingbus source show says why; start the source, or run kingbus source failover"
+      - alert: KingbusFailoverNotReady
+        expr: count by (job) (kingbus_verdict_info{writes="free", failover=~"blocked|after_crash"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "kingbus_failover is auto, but kingbus would not replace a lost source"
+          next_step: "kingbus source show says why, in the line failover"
       - alert: KingbusSourceSilent
         expr: kingbus_source_connected == 1 and time() - kingbus_source_last_heard_timestamp_seconds > 60
         for: 1m

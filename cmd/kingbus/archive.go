@@ -301,7 +301,7 @@ func archiveVerdict(v inspect.Verified) error {
 		return withCode(exitDamage, errors.New("the archive has gaps: make a new backup, if there is none from "+
 			"after the last gap"))
 	case v.Nodes != nil && slices.ContainsFunc(v.Nodes.Differences, compared):
-		return verdict(*v.Nodes)
+		return verifyError(*v.Nodes)
 	case len(v.Unread) > 0:
 		return errors.New("the store has not sent everything, so the archive is not verified. What it has sent is " +
 			"intact. Check the store and the network to it, and run the command again")

@@ -211,7 +211,7 @@ func TestVerdict(t *testing.T) {
 		}
 		code := 0
 		var e *exitError
-		if errors.As(verdict(tc.v), &e) {
+		if errors.As(verifyError(tc.v), &e) {
 			code = e.code
 		}
 		if code != tc.code || (code == 0) != strings.Contains(b.String(), "no difference") {

@@ -298,7 +298,7 @@ func verifyWithout(ctx context.Context, p process, c *client, group admin.Cluste
 	if err := printVerified(p.stdout, v); err != nil {
 		return err
 	}
-	return verdict(v)
+	return verifyError(v)
 }
 
 func nodeTransferCommand(p process) *cobra.Command {

@@ -215,11 +215,7 @@ shows the progress.`,
 			return err
 		}
 		if *dry {
-			fmt.Fprintf(p.stdout, "%s can become the source; nothing was changed\n", args[0])
-			if sw.Error != "" {
-				fmt.Fprintf(p.stdout, "but: %s\n", printable(sw.Error))
-			}
-			return nil
+			return writeDryRun(p.stdout, sw)
 		}
 		return c.watchSwitch(ctx, p.stdout, sw)
 	})
@@ -237,19 +233,32 @@ If the old source may still run, kill it (kill -9), and do not stop it: a MySQL 
 that stops confirms all commits that wait for kingbus.
 
 With SET PERSIST kingbus_failover = 'auto', kingbus does this automatically.`,
-		Example: "  kingbus source failover\n  kingbus source failover --to db3",
+		Example: "  kingbus source failover --dry-run\n  kingbus source failover\n  kingbus source failover --to db3",
 		Args:    cobra.NoArgs,
 	}
 	to := cmd.Flags().String("to", "", "the server that becomes the source")
 	limit := durationFlag(cmd.Flags(), "timeout", time.Minute, "how long the new server may take to catch up")
+	dry := cmd.Flags().Bool("dry-run", false, "only show which server would become the source, and what may be lost")
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
 		var sw switchover.Switch
-		body := admin.SwitchSource{To: *to, Failover: true, Seconds: limit.Seconds()}
+		body := admin.SwitchSource{To: *to, Failover: true, Seconds: limit.Seconds(), DryRun: *dry}
 		if err := c.answer(ctx, switchPath, body, &sw); err != nil {
 			return err
 		}
+		if *dry {
+			return writeDryRun(p.stdout, sw)
+		}
 		return c.watchSwitch(ctx, p.stdout, sw)
 	})
+}
+
+func writeDryRun(out io.Writer, sw switchover.Switch) error {
+	text := printable(sw.To) + " can become the source; nothing was changed\n"
+	if sw.Error != "" {
+		text += "but: " + printable(sw.Error) + "\n"
+	}
+	_, err := io.WriteString(out, text)
+	return err
 }
 
 // watchSwitch prints the steps of a switch until it has ended.

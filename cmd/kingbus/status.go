@@ -21,6 +21,7 @@ import (
 	"kingbus/internal/server"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/source"
+	"kingbus/internal/verdict"
 )
 
 func statusCommand(p process) *cobra.Command {
@@ -372,6 +373,9 @@ func printSource(row printRow, st admin.Status) {
 	} else if s.LeaderSemiSync != nil {
 		printSemiSync(row, st.Now, *s.LeaderSemiSync)
 	}
+	if s.Address != "" {
+		printVerdict(row, admin.VerdictOf(s))
+	}
 	if s.Coordinates.File != "" {
 		row("  committed", "up to %s of the source", s.Coordinates)
 	}
@@ -397,11 +401,24 @@ func printSource(row printRow, st admin.Status) {
 	}
 }
 
+func printVerdict(row printRow, v verdict.Verdict) {
+	if v.Writes.Code == verdict.WritesBlocked {
+		row("  WRITES", "%s", printable(v.Writes.Text))
+	}
+	row("  if it fails", "%s", printable(v.Loss.Text))
+	if v.Loss.Except != "" {
+		row("", "%s", printable(v.Loss.Except))
+	}
+	if v.Failover.Text != "" {
+		row("  failover", "%s", printable(v.Failover.Text))
+	}
+	if v.Failover.Next != "" && v.Writes.Code == verdict.WritesFree { // otherwise, "what to do" has it
+		row("", "%s", printable(v.Failover.Next))
+	}
+}
+
 func printSemiSync(row printRow, now time.Time, s semisync.Status) {
 	row("  semi-sync", "%s", semiSyncText(now, s))
-	if loss := admin.LossOf(s); loss.Code != admin.LossUnknown {
-		row("  if it fails", "%s", printable(loss.Text))
-	}
 	if s.Chain == nil {
 		return
 	}

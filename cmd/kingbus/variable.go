@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -47,17 +48,37 @@ If one of them cannot be changed, none is. ` + "`kingbus config show`" + ` lists
   kingbus config set kingbus_acknowledge=quorum+1`,
 		Args: cobra.MinimumNArgs(1),
 	}
-	return changing(p, cmd, nil, func(args []string) (request, error) {
-		set := map[string]string{}
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
+		set, failover := map[string]string{}, false
 		for _, arg := range args {
 			name, value, ok := strings.Cut(arg, "=")
 			if _, twice := set[name]; !ok || name == "" || twice {
-				return request{}, usageError("%q is not NAME=VALUE, or was given twice", arg)
+				return usageError("%q is not NAME=VALUE, or was given twice", arg)
 			}
 			set[name] = value
+			failover = failover || strings.Contains(strings.ToLower(name), "failover")
 		}
-		return request{http.MethodPatch, variablesPath, admin.VariablesChange{Set: set}, "changed on all nodes"}, nil
+		if err := c.change(ctx, http.MethodPatch, variablesPath, admin.VariablesChange{Set: set}); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintln(p.stdout, "changed on all nodes")
+		if failover {
+			c.warnOfFailover(ctx, p.stderr)
+		}
+		return err
 	})
+}
+
+// warnOfFailover says why an automatic failover would not happen. The change has succeeded, so a node
+// that does not answer now is no error.
+func (c *client) warnOfFailover(ctx context.Context, out io.Writer) {
+	var st admin.Status
+	if _, err := c.read(ctx, statusPath, &st); err != nil {
+		return
+	}
+	if v := admin.VerdictOf(st.Source).Failover; v.Next != "" {
+		fmt.Fprintf(out, "warning: failover: %s\nwhat to do: %s\n", printable(v.Text), printable(v.Next))
+	}
 }
 
 func configResetCommand(p process) *cobra.Command {

@@ -39,7 +39,7 @@ be compared.`,
 		if err != nil {
 			return err
 		}
-		return verdict(v)
+		return verifyError(v)
 	})
 }
 
@@ -80,8 +80,8 @@ func printVerified(out io.Writer, v cluster.Verified) error {
 	return err
 }
 
-// verdict returns the error for the result, with its exit code.
-func verdict(v cluster.Verified) error {
+// verifyError returns the error for the result, with its exit code.
+func verifyError(v cluster.Verified) error {
 	different, missing := 0, 0
 	for _, d := range v.Differences {
 		if compared(d) {

@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
+	"kingbus/internal/verdict"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/wait"
 )
@@ -130,6 +131,7 @@ func sample() Status {
 			},
 		},
 		Source: Source{
+			Verdict:    new(verdict.Of(verdict.Facts{Linked: true})),
 			Address:    "db:3306",
 			Connection: source.Connection{State: "streaming", Connected: true},
 			Progress: source.Progress{

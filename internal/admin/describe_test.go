@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/readproxy"
 	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
 )
 
 // object is a JSON object of an OpenAPI 3.1 description.
@@ -224,7 +225,7 @@ func publishedName(t reflect.Type) string {
 		return "switchover." + t.Name()
 	case reflect.TypeFor[readproxy.Status]():
 		return "reads." + t.Name()
-	case reflect.TypeFor[switchover.Move]():
+	case reflect.TypeFor[switchover.Move](), reflect.TypeFor[verdict.Loss]():
 		return t.Name()
 	}
 	return strings.TrimPrefix(t.String(), "admin.")

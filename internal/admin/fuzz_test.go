@@ -81,8 +81,8 @@ func (c changedServers) Attach(context.Context, string) error { return c.add() }
 func (c changedServers) Rebuild(context.Context, string, gtid.Set) (switchover.Rebuild, error) {
 	return switchover.Rebuild{}, c.add()
 }
-func (c changedServers) DryRun(context.Context, switchover.Switch) ([]string, error) {
-	return nil, c.add()
+func (c changedServers) DryRun(context.Context, switchover.Switch) (switchover.Switch, error) {
+	return switchover.Switch{}, c.add()
 }
 func (c changedServers) WriteSurplus(_ context.Context, name string, w io.Writer) error {
 	_, err := io.WriteString(w, name)

@@ -187,12 +187,17 @@ func (m *scrape) source() {
 		[]string{"address", "state", "server_uuid", "version"},
 		func(give giver) { give(1, valid(s.Address), valid(s.State), valid(s.ServerUUID), valid(s.Version)) })
 	m.gauge("source_connected", "1 if this node is receiving the source's binlog.", truth(s.Connected))
-	m.gauge(
-		"source_needs_failover",
-		"1 if the source is lost, and only an operator can replace it, because kingbus has replaced another one "+
-			"within the last hour.",
-		truth(s.NeedsFailover),
-	)
+	m.gauge("source_needs_failover",
+		"1 if the source is lost, and kingbus does not replace it by itself, although kingbus_failover is auto.",
+		truth(s.NeedsFailover))
+	m.gauges("verdict_info", "Always 1. The labels have the codes of the verdict: writes (free, blocked, unknown), "+
+		"loss (nothing, possible, unknown) and failover (manual, follow, ready, after_crash, blocked).",
+		[]string{"writes", "loss", "failover"},
+		func(give giver) {
+			if v := s.Verdict; v != nil {
+				give(1, string(v.Writes.Code), string(v.Loss.Code), string(v.Failover.Code))
+			}
+		})
 	m.gauges(
 		"source_behind_seconds",
 		"How far the committed binlog is behind the source: the age of the newest event when it arrived, or "+

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/input"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
+	"kingbus/internal/verdict"
 )
 
 // Problem is something that an operator should look at.
@@ -67,6 +68,12 @@ func (p *problems) source(s Source, t Topology) {
 	}
 	if sw := t.Switch; sw != nil && !sw.Ended() {
 		add(fmt.Sprintf("kingbus is making %s the source; step: %s", cmp.Or(sw.To, "another server"), sw.Step), "")
+	}
+	if v := s.Verdict; v != nil && v.Writes.Code == verdict.WritesBlocked && (t.Switch == nil || t.Switch.Ended()) {
+		add(v.Writes.Text, "")
+	}
+	if t.Source.Alive && t.Failover.Next != "" { // otherwise, NextStep has it
+		add("failover: "+t.Failover.Text, t.Failover.Next)
 	}
 	if semi := semiSyncOf(s); semi != nil {
 		if semi.Enabled && semi.Wanted > max(semi.Clients, 1) {

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
 )
 
 // Servers manages the MySQL servers for the API. *switchover.Manager implements it.
@@ -24,7 +25,7 @@ type Servers interface {
 	Attach(ctx context.Context, name string) error
 	Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error)
 	WriteSurplus(ctx context.Context, name string, w io.Writer) error
-	DryRun(ctx context.Context, want switchover.Switch) (warnings []string, err error)
+	DryRun(ctx context.Context, want switchover.Switch) (switchover.Switch, error)
 	Warnings(ctx context.Context, name string) []string
 }
 
@@ -178,16 +179,19 @@ func (s *Server) switchSource(ctx context.Context, _ *http.Request, body []byte)
 		To: ask.To, Failover: ask.Failover, Promoted: ask.Promoted, LockOut: ask.LockOut, Older: ask.Older,
 		Seconds: limit.Seconds(),
 	}
+	var warnings []string
+	if v := s.snapshot().Source.Verdict; ask.Failover && v != nil && v.Loss.Code != verdict.LossNothing {
+		warnings = []string{"what the failover loses: " + v.Loss.Text}
+	}
 	if ask.DryRun {
-		warnings, err := s.cfg.Servers.DryRun(ctx, want)
+		sw, err := s.cfg.Servers.DryRun(ctx, want)
 		if err != nil {
 			return nil, "", &failure{code: CodeConflict, err: err}
 		}
-		return switchover.Switch{
-			To: ask.To, Step: switchover.StepCheck, Error: strings.Join(warnings, "; "), Warnings: warnings,
-		}, "", nil
+		sw.Warnings = append(sw.Warnings, warnings...)
+		sw.Error = strings.Join(sw.Warnings, "; ")
+		return sw, "", nil
 	}
-	var warnings []string
 	if !ask.Failover && !ask.Promoted { // otherwise, applications wait
 		ctx, cancel := context.WithTimeout(ctx, warningsTime)
 		warnings = s.cfg.Servers.Warnings(ctx, ask.To)

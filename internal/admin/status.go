@@ -33,6 +33,7 @@ import (
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
 )
 
 // Status is the answer of /api/v1/status, and has everything that `kingbus status` shows. New
@@ -118,8 +119,11 @@ type Source struct {
 	meter.Counts
 	// Moved is set if this leader took over from a node that could not reach the source.
 	Moved *switchover.Move `json:"moved,omitempty"`
-	// NeedsFailover means that the source is lost, and that this leader does not replace it by itself,
-	// because it has replaced another one within the last hour.
+	// Verdict says whether commits are protected, and whether kingbus would fail over. It is missing if no
+	// source is configured.
+	Verdict *verdict.Verdict `json:"verdict,omitempty"`
+	// NeedsFailover means that the source is lost, and that this leader does not replace it by itself.
+	// NextStep says why.
 	NeedsFailover bool `json:"needs_failover,omitempty"`
 }
 

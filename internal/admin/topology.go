@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/server"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
 )
 
 // Others knows what the other nodes report for the console.
@@ -101,10 +102,12 @@ type Topology struct {
 	// Node is the node that answers.
 	Node string `json:"node"`
 	// Loss says what is lost if the source fails now.
-	Loss   Loss                   `json:"loss"`
-	Source SourceSummary          `json:"source"`
-	Leader string                 `json:"leader,omitempty"`
-	Nodes  []cluster.MemberStatus `json:"nodes"`
+	Loss verdict.Loss `json:"loss"`
+	// Failover says whether kingbus would replace the source. It is missing without a source.
+	Failover verdict.Failover       `json:"failover,omitzero"`
+	Source   SourceSummary          `json:"source"`
+	Leader   string                 `json:"leader,omitempty"`
+	Nodes    []cluster.MemberStatus `json:"nodes"`
 	// Flags has, by node, the flags with which commands on its machine reach it.
 	Flags map[string][]string `json:"flags"`
 	// Readers are the clients of all nodes.
@@ -143,47 +146,30 @@ type SourceSummary struct {
 	Rate uint64 `json:"bytes_per_second,omitempty"`
 }
 
-// Loss is what happens to confirmed commits if the source fails now.
-type Loss struct {
-	Code LossCode `json:"code"`
-	Text string   `json:"text"`
-}
-
-// LossCode is a Loss for programs.
-type LossCode string
-
-// The codes of a Loss.
-const (
-	LossNothing  LossCode = "nothing"
-	LossPossible LossCode = "possible"
-	LossUnknown  LossCode = "unknown"
-)
-
-// LossOf describes the loss in the words of `kingbus status`, while kingbus is connected to the source.
-func LossOf(s semisync.Status) Loss {
-	switch {
-	case s.State == semisync.StateWaiting && len(s.Risks) == 0:
-		return Loss{LossNothing, "nothing is lost: kingbus has every commit that the source has confirmed"}
-	case len(s.Risks) > 0:
-		return Loss{LossPossible, "CONFIRMED COMMITS CAN BE LOST: " + strings.Join(s.Risks, "; ")}
+// VerdictOf returns the verdict in a status. A node before 0.4.0 has none, so only the loss is known then.
+func VerdictOf(s Source) verdict.Verdict {
+	if s.Verdict != nil {
+		return *s.Verdict
 	}
-	return Loss{LossUnknown, "not known; semi-sync: " + string(s.State)}
+	var f verdict.Facts
+	if semi := semiSyncOf(s); semi != nil {
+		f.Linked, f.Guarantee = true, semi.Guarantee()
+	}
+	return verdict.Verdict{Loss: verdict.Of(f).Loss}
 }
 
 // topology returns the topology. servers are the managed servers as they were last seen.
 func (s *Server) topology(servers []switchover.Listed) Topology {
 	st := s.snapshot()
+	judged := VerdictOf(st.Source)
 	t := Topology{
 		Now: st.Now, Node: st.Cluster.Name, Leader: st.Cluster.Leader, Nodes: st.Cluster.Members,
 		Servers: servers, Slots: st.Slots, Archive: st.Archive, End: st.Stream.End, Executed: st.Stream.Executed,
-		Readers: []Reader{}, Loss: Loss{LossUnknown, "not known: there is no connection to the source"},
+		Readers: []Reader{}, Loss: judged.Loss, Failover: judged.Failover,
 	}
 	reports := s.reports(st)
 	t.Source = summary(st.Source, reports[t.Leader])
 	s.managed.sawSource(t.Source)
-	if semi := semiSyncOf(st.Source); semi != nil {
-		t.Loss = LossOf(*semi)
-	}
 	names := map[string]string{}
 	for _, l := range servers {
 		if l.UUID != "" {

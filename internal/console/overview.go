@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
 )
 
 // overview is what the first page of the console shows: a Topology as boxes, and the slowest
@@ -140,7 +141,11 @@ func (t topology) sourceBox() box {
 }
 
 func (t topology) serverBox(l switchover.Listed) box {
-	b := t.box("server", l.Name, "can take over")
+	state := "can take over"
+	if t.Failover.Code == verdict.FailoverBlocked {
+		state += ", but not automatically"
+	}
+	b := t.box("server", l.Name, state)
 	b.Facts = []string{l.Address()}
 	dry := t.action("Check a switch", "source", "switch", l.Name, "--dry-run")
 	switch {

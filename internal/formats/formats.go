@@ -64,6 +64,9 @@ func settings() []Record {
 		{Setting, "events", 5, nil, "whether each scheduled event of the source is enabled, by name"},
 		{Setting, "started/", 5, nil, "what the configuration of a managed MariaDB lacks, by name"},
 		{Setting, "archive", 5, nil, "the progress of the archive"},
+		{Setting, "guarantee", 6, nil, "whether a managed source confirms commits only after kingbus has them"},
+		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
+		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 	}
 }
 
@@ -91,6 +94,7 @@ func reports() []Record {
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},
 		{Report, "clients", 5, nil, "the clients of a node, for the console"},
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
+		{Report, "watch", 6, nil, "how a node has seen the source end, and which server the leader would promote"},
 	}
 }
 

@@ -27,7 +27,7 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 	if !f.configured() {
 		return out
 	}
-	out.Address = f.source.Addr()
+	out.Address, out.Verdict = f.source.Addr(), new(n.monitor.Verdict())
 	if m := n.reach.LastMove(); m != nil && m.To == group.Leader {
 		out.Moved = m
 	}

@@ -89,7 +89,8 @@ type Status struct {
 	FellBack uint64    `json:"fell_back"`
 	// Risks lists reasons why a confirmed transaction could be lost with the source. It is empty in
 	// StateWaiting if kingbus has every confirmed transaction.
-	Risks []string `json:"risks,omitempty"`
+	Risks    []string `json:"risks,omitempty"`
+	bypasses []string // see Guarantee
 	// Asked counts events that asked for an acknowledgement. Acknowledged counts the
 	// acknowledgements. One acknowledgement can cover many events.
 	Asked        uint64 `json:"asked"`
@@ -246,6 +247,7 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 	if c.off {
 		r.status.Risks = []string{"kingbus sends no acknowledgements (--semi-sync)"}
 	}
+	r.status.bypasses = r.status.Risks
 	r.mu.Unlock()
 	if c.off {
 		return nil
@@ -257,6 +259,7 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 	r.mu.Lock()
 	if r.status.Offered, r.status.Enabled = offered, value == "1" || value == "ON"; !offered {
 		r.status.Risks = []string{"the source has no semi-sync plugin"}
+		r.status.bypasses = r.status.Risks
 	}
 	r.mu.Unlock()
 	if !offered {

@@ -2,8 +2,11 @@ package semisync
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
+
+	"kingbus/internal/verdict"
 )
 
 // enough is the smallest rpl_semi_sync_source_timeout that counts as waiting forever.
@@ -11,34 +14,31 @@ const enough = 24 * time.Hour
 
 // risks returns the reasons why a transaction that the source has confirmed to a client could be
 // lost with the source. has contains the source's variables. If there are no reasons, kingbus has
-// every confirmed transaction.
-func (o *offer) risks(has map[string]string) (out []string) {
+// every confirmed transaction. bypasses are the reasons that let the source confirm a commit without
+// kingbus.
+func (o *offer) risks(has map[string]string) (all, bypasses []string) {
 	prefix := "rpl_semi_sync_" + o.name + "_"
 	risk := func(when bool, format string, args ...any) {
 		if when {
-			out = append(out, fmt.Sprintf(format, args...))
+			all = append(all, fmt.Sprintf(format, args...))
 		}
 	}
-	switch o.state() {
-	case StateDisabled:
-		return []string{"semi-sync is off at the source (" + prefix + "enabled)"}
-	case StateAsync:
-		risk(true, "the source has stopped waiting for acknowledgements")
+	if o.state() == StateDisabled {
+		risk(true, "semi-sync is off at the source (%senabled)", prefix)
+		return all, all
 	}
+	risk(o.state() == StateAsync, "the source has stopped waiting for acknowledgements")
 	if ms, err := strconv.ParseInt(has[prefix+"timeout"], 10, 64); err == nil {
 		wait := time.Duration(ms) * time.Millisecond
 		risk(wait < enough, "the source waits for an acknowledgement for only %s (%stimeout)", wait, prefix)
 	}
 	risk(has[prefix+"wait_no_replica"] == "OFF" || has[prefix+"wait_no_slave"] == "OFF",
 		"the source does not wait while kingbus is not connected (%swait_no_replica)", prefix)
-	point := has[prefix+"wait_point"]
-	risk(
-		point != "" && point != "AFTER_SYNC",
-		"other sessions see transactions before kingbus has them (%swait_point = %s)",
-		prefix,
-		point,
-	)
 	risk(o.clients > o.wanted, "another semi-sync replica of the source can acknowledge what kingbus lacks")
+	bypasses = slices.Clone(all)
+	point := has[prefix+"wait_point"]
+	risk(point != "" && point != "AFTER_SYNC",
+		"other sessions see transactions before kingbus has them (%swait_point = %s)", prefix, point)
 	for _, name := range []string{"sync_binlog", "innodb_flush_log_at_trx_commit"} {
 		value := has[name]
 		risk(
@@ -48,5 +48,14 @@ func (o *offer) risks(has map[string]string) (out []string) {
 			value,
 		)
 	}
-	return out
+	return all, bypasses
+}
+
+// Guarantee returns what the source promises for a confirmed commit, or nil if that is not known yet. It
+// is valid only while the link lasts.
+func (s Status) Guarantee() *verdict.Guarantee {
+	if s.State != StateWaiting && len(s.Risks) == 0 {
+		return nil
+	}
+	return &verdict.Guarantee{SemiSync: s.Enabled, Risks: s.Risks, Bypasses: s.bypasses}
 }

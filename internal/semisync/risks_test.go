@@ -1,6 +1,7 @@
 package semisync
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -13,8 +14,9 @@ func TestRisks(t *testing.T) {
 			"rpl_semi_sync_source_wait_no_replica": "ON", "sync_binlog": "1", "innodb_flush_log_at_trx_commit": "1",
 		}
 	}
-	if o, has := safe(); o.risks(has) != nil {
-		t.Errorf("a safe source: %q", o.risks(has))
+	o, has := safe()
+	if all, _ := o.risks(has); all != nil {
+		t.Errorf("a safe source: %q", all)
 	}
 	set := func(variable, value string) func(*offer, map[string]string) {
 		return func(_ *offer, has map[string]string) { has[variable] = value }
@@ -31,8 +33,13 @@ func TestRisks(t *testing.T) {
 	} {
 		o, has := safe()
 		change(o, has)
-		if got := o.risks(has); len(got) != 1 || !strings.Contains(got[0], want) {
+		got, bypasses := o.risks(has)
+		if len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("%q: got %q", want, got)
+		}
+		harmless := regexp.MustCompile(`wait_point|sync_binlog|flush_log`).MatchString(strings.Join(got, ""))
+		if harmless != (bypasses == nil) {
+			t.Errorf("%q has the bypasses %q", got, bypasses)
 		}
 	}
 }

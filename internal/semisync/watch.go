@@ -61,7 +61,7 @@ func (r *Replica) saw(now *offer) {
 		return
 	}
 	r.status.Enabled, r.status.Wanted, r.status.Clients = now.enabled, now.wanted, now.clients
-	r.status.Risks = now.risk
+	r.status.Risks, r.status.bypasses = now.risk, now.bypasses
 	if !r.link.deferred {
 		r.changeLocked(now.state())
 	}
@@ -83,14 +83,14 @@ func (r *Replica) saw(now *offer) {
 
 // offer is the semi-sync status of the source.
 type offer struct {
-	name    string // "source" or "master", as in the names of its variables; "" without semi-sync
-	enabled bool
-	on      bool   // commits wait for replicas
-	fell    uint64 // how often it has fallen back since its start
-	wanted  int    // how many replicas must acknowledge a transaction
-	count   string // name of the variable with that number; "" if there is none, and 1 replica is enough
-	clients int    // how many semi-sync replicas it has
-	risk    []string
+	name           string // "source" or "master", as in the names of its variables; "" without semi-sync
+	enabled        bool
+	on             bool     // commits wait for replicas
+	fell           uint64   // how often it has fallen back since its start
+	wanted         int      // how many replicas must acknowledge a transaction
+	count          string   // name of the variable with that number; "" if there is none, and 1 replica is enough
+	clients        int      // how many semi-sync replicas it has
+	risk, bypasses []string // see risks
 }
 
 // changed returns the reason why kingbus must connect again, or "". variable is the name that the
@@ -155,6 +155,6 @@ func askOffer(l *hook.Look) (*offer, error) {
 	o.on = status[prefix+"status"] == "ON"
 	o.fell, _ = strconv.ParseUint(status[prefix+"no_times"], 10, 64) // 0 if it is missing
 	o.clients, _ = strconv.Atoi(status[prefix+"clients"])
-	o.risk = o.risks(has)
+	o.risk, o.bypasses = o.risks(has)
 	return o, nil
 }

@@ -89,6 +89,7 @@ type receiver struct {
 	fresh    bool   // events have arrived
 	idle     bool   // the source has reported that it has no more events
 	lastTime uint32 // timestamp of the newest event
+	quiet    lull
 }
 
 // stage is what the source must send next.
@@ -130,6 +131,9 @@ func (r *receiver) next(ctx context.Context) error {
 			return err
 		}
 		r.s.renewal.resting.Store(between)
+		if between && r.quiet.at != r.position() {
+			r.quiet = lull{r.position(), r.s.cfg.Now()}
+		}
 	}
 	err := r.conn.NextPayload()
 	if r.s.renewal.resting.Load() {
@@ -238,6 +242,9 @@ func (r *receiver) end(head []byte) error {
 		}
 		return fmt.Errorf("the source ended the link: %w", wire.ParseError(p))
 	case head[0] == 0xfe && n < 9:
+		if r.quiet.at == r.position() && r.s.cfg.Now().Sub(r.quiet.since) >= drainedAfter {
+			return errDrained
+		}
 		return errSourceEnded
 	}
 	return r.malformedf("a packet of %d bytes that is no event: %x", n, head)
@@ -246,6 +253,21 @@ func (r *receiver) end(head []byte) error {
 // errSourceEnded is returned for an EOF packet, which the source sends on shutdown and for KILL
 // QUERY.
 var errSourceEnded = errors.New("the source ended the link (it is shutting down, or the dump was killed)")
+
+// errDrained is errSourceEnded after a pause between two transactions. MySQL also ends a dump that
+// lags, but then the EOF packet follows an event at once.
+var errDrained = fmt.Errorf("%w", errSourceEnded)
+
+// drainedAfter is the shortest pause for errDrained.
+const drainedAfter = 200 * time.Millisecond
+
+// lull is where, and since when, the receiver has waited for the next transaction.
+type lull struct {
+	at    binlog.Position
+	since time.Time
+}
+
+func (r *receiver) position() binlog.Position { return binlog.Position{File: r.file, Pos: r.pos} }
 
 // errClosed is returned if the connection was closed without a packet that ends the binlog.
 var errClosed = errors.New("the source closed the connection")

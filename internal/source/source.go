@@ -404,6 +404,9 @@ func (p *Puller) failed(err error, failures int) time.Duration {
 	if errors.Is(err, errClosed) {
 		st.Closed = now
 	}
+	if errors.Is(err, errDrained) {
+		st.Drained = now
+	}
 	st.Error, st.ErrorAt, st.NextTry = err.Error(), now, now.Add(wait)
 	p.mu.Unlock()
 	switch {

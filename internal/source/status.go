@@ -41,6 +41,9 @@ type Status struct {
 	// does for a process that was killed. It is zero once the source answers again. A MySQL server that
 	// is being stopped first ends the binlog: see errSourceEnded.
 	Closed time.Time
+	// Drained is when the source ended a link on which it had nothing more to send, as it does at the end
+	// of a shutdown. It is zero once the source answers again.
+	Drained time.Time
 	// NeedsFailover means that only an operator can replace the lost source.
 	NeedsFailover bool
 	// LastEventAge is how old the newest event was when it arrived, by this node's clock and the
@@ -160,7 +163,7 @@ func (p *Puller) setState(s State) {
 			st.Since = time.Time{}
 		}
 		if s == StateChecking { // the source has accepted the login
-			st.Closed = time.Time{}
+			st.Closed, st.Drained = time.Time{}, time.Time{}
 		}
 	})
 }

@@ -6,46 +6,74 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 )
 
-// choose returns the server with the most transactions among those that can become the source. It
-// prefers servers to which no switch has failed within failoverEvery, and then the one for which this was
-// longest ago.
-func (r *Runner) choose(
-	ctx context.Context, old mysqlctl.State, from mysqlctl.Server, servers []mysqlctl.Server,
+// choose returns the server with the most transactions among those that can replace a lost source. failed
+// has the time of the last failed switch to each server. choose prefers servers without one within
+// failoverEvery, and then the one for which it was longest ago.
+func (m *Manager) choose(
+	ctx context.Context, old mysqlctl.State, from mysqlctl.Server, failed map[string]time.Time,
 ) (name string, err error) {
+	servers, err := m.Servers()
+	if err != nil {
+		return "", err
+	}
 	var least uint64
-	var failed time.Time
+	var earliest time.Time
 	var obstacles []error
 	for _, s := range servers {
 		if s.Name == from.Name {
 			continue
 		}
-		err := r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-			if err := r.obstacle(ctx, c, old, from, true); err != nil {
+		err := m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+			if err := m.obstacle(ctx, c, old, from, true); err != nil {
 				return err
 			}
 			st, err := c.State(ctx)
 			if err != nil {
 				return err
 			}
-			lacks, last := st.Lacks(r.cfg.Stream.Status().Executed).Count(), r.failed[s.Name]
+			lacks, last := st.Lacks(m.executed()).Count(), failed[s.Name]
 			if time.Since(last) >= failoverEvery {
 				last = time.Time{}
 			}
-			if name == "" || last.Before(failed) || last.Equal(failed) && lacks < least {
-				name, least, failed = s.Name, lacks, last
+			if name == "" || last.Before(earliest) || last.Equal(earliest) && lacks < least {
+				name, least, earliest = s.Name, lacks, last
 			}
 			return nil
 		})
 		obstacles = append(obstacles, err)
+	}
+	if len(obstacles) == 0 {
+		obstacles = append(obstacles, errors.New("there is no other one; add a replica with `kingbus server add`"))
 	}
 	if name == "" {
 		return "", fmt.Errorf("no managed server can replace the source: %w", errors.Join(obstacles...))
 	}
 	return name, nil
 }
+
+// lostState returns what the cluster remembers of a source that does not answer.
+func (m *Manager) lostState(source mysqlctl.Server) mysqlctl.State {
+	last := m.stream.Status().Source // as it was when the last link began
+	stored, known := guaranteeOf(m.stream.Settings(), source.UUID)
+	return mysqlctl.State{
+		Version: last.Version,
+		SemiSync: last.Variables["rpl_semi_sync_source_enabled"] == "ON" ||
+			last.Variables["rpl_semi_sync_master_enabled"] == "ON" || known && stored.SemiSync || m.host.Link().SemiSync,
+	}
+}
+
+// judgeForFailover adds why a server cannot replace a source that does not answer.
+func (m *Manager) judgeForFailover(ctx context.Context, l *Listed, s, lost mysqlctl.Server) {
+	old := m.lostState(lost)
+	l.refuse(m.dial.On(ctx, s, func(c mysqlctl.Conn) error { return m.obstacle(ctx, c, old, lost, true) }))
+}
+
+// executed returns the transactions that kingbus has.
+func (m *Manager) executed() gtid.Set { return m.stream.Status().Executed }
 
 // admit returns why the new server of a switch cannot replace the source, unless the operator has
 // overruled that. old is the state of the source.
@@ -56,7 +84,7 @@ func (r *Runner) admit(
 	old mysqlctl.State,
 	from mysqlctl.Server,
 ) error {
-	if err := r.obstacle(ctx, c, old, from, sw.Failover); err != nil && !sw.allows(err) {
+	if err := r.manager().obstacle(ctx, c, old, from, sw.Failover); err != nil && !sw.allows(err) {
 		return err
 	}
 	if sw.Failover {
@@ -70,13 +98,13 @@ func (r *Runner) admit(
 }
 
 // obstacle returns the reason why a server cannot replace the source, or nil. old is the state of the source.
-func (r *Runner) obstacle(
+func (m *Manager) obstacle(
 	ctx context.Context, c mysqlctl.Conn, old mysqlctl.State, from mysqlctl.Server, lost bool,
 ) error {
-	return c.Obstacle(ctx, r.executed, func() (mysqlctl.State, error) {
+	return c.Obstacle(ctx, m.executed, func() (mysqlctl.State, error) {
 		if lost {
 			return old, nil
 		}
-		return r.dial.Probe(ctx, from)
+		return m.dial.Probe(ctx, from)
 	})
 }

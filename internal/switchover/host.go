@@ -5,6 +5,7 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/variable"
 )
 
 // Host is the node in which this package runs. All methods are safe for concurrent use. Those without
@@ -18,8 +19,8 @@ type Host interface {
 	Source() string
 	// Link returns how this node follows the source.
 	Link() Link
-	// Failover returns the value of kingbus_failover.
-	Failover() string
+	// Variables returns the variables that are in effect.
+	Variables() variable.Values
 	// Usable reports whether applications may connect to the source, as far as this node knows. It
 	// may wait a second for newer settings.
 	Usable() bool

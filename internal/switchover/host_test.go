@@ -5,6 +5,7 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/variable"
 )
 
 // stubHost is a Host whose methods a test can replace.
@@ -42,11 +43,11 @@ func newStubHost(c *fakeCluster) *stubHost {
 	}
 }
 
-func (h *stubHost) Source() string         { return h.source() }
-func (h *stubHost) Link() Link             { return h.link() }
-func (h *stubHost) Failover() string       { return h.failover }
-func (h *stubHost) Usable() bool           { return h.usable() }
-func (h *stubHost) Nodes() []mysqlctl.Node { return h.nodes() }
+func (h *stubHost) Source() string             { return h.source() }
+func (h *stubHost) Link() Link                 { return h.link() }
+func (h *stubHost) Variables() variable.Values { return variable.Values{Failover: h.failover} }
+func (h *stubHost) Usable() bool               { return h.usable() }
+func (h *stubHost) Nodes() []mysqlctl.Node     { return h.nodes() }
 
 func (h *stubHost) Follow(ctx context.Context, k meta.Keeper, s mysqlctl.Server) error {
 	return h.follow(ctx, k, s)

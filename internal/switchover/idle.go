@@ -57,7 +57,7 @@ func (r *Runner) tend(ctx context.Context, revision uint64) error {
 	})
 	err := r.guard(work, revision)
 	if err == nil {
-		if r.cfg.Host.Failover() == variable.FailoverFollow {
+		if r.cfg.Host.Variables().Failover == variable.FailoverFollow {
 			r.followPromoted(work)
 		} else {
 			others := r.prepare(work, revision) // first, because keep changes the source

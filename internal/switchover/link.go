@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/source"
+	"kingbus/internal/verdict"
 )
 
 // Link is how this node follows the source.
@@ -26,6 +27,12 @@ type Link struct {
 	Since time.Time
 	// SemiSync reports whether semi-sync was on at the source when this node last saw it.
 	SemiSync bool
+	// Followed reports that the leader receives the binlog. The leader may be another node.
+	Followed bool
+	// Guarantee is what the leader sees over its link now, or nil. Only the leader has its bypasses.
+	Guarantee *verdict.Guarantee
+	// Drained is source.Status.Drained if all that this node has received is committed, or zero.
+	Drained time.Time
 }
 
 // name is used in logs.

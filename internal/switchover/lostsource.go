@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/variable"
@@ -26,6 +25,8 @@ func (r *Reach) Run(ctx context.Context) error {
 			l := r.cfg.Host.Link()
 			if lost, since, closed := l.lost(); r.lead(time.Now(), lost, since, closed) {
 				r.lostLink(ctx, l, &own)
+			} else {
+				own.life = lifeCheck{}
 			}
 			select {
 			case <-ctx.Done():
@@ -75,11 +76,11 @@ func (r *Reach) lostLink(ctx context.Context, l Link, own *ownCheck) {
 	if own.err == nil || !early { // otherwise, the source may just restart
 		advice = r.seekSuccessor(ctx, l, own.err)
 	}
-	left := r.considerFailover(ctx, l, own.err)
+	left, operator := r.considerFailover(ctx, l, own)
 	if left != "" {
 		advice = left
 	}
-	if r.advise(advice, left != "") && advice != "" {
+	if r.advise(advice, operator) && advice != "" {
 		r.cfg.Log.Warn("no link to the source; leadership stays here", "source", l.name(), "next_step", advice)
 	}
 }
@@ -89,6 +90,7 @@ type ownCheck struct {
 	of    *source.Puller
 	err   error
 	ended time.Time
+	life  lifeCheck
 }
 
 // answerLeader checks whether this node can follow the source, if a leader that cannot reach it has
@@ -186,41 +188,36 @@ func (e *evidence) count(members []cluster.MemberStatus, reports map[string]*Rea
 	}
 }
 
-// leftToOperator is the next step if kingbus does not replace a lost source by itself.
-const leftToOperator = "the source is lost, and kingbus has already replaced a source within the last hour, so it " +
-	"leaves this one to you: find out why, then start the source, or make another server the source with " +
-	"`kingbus source failover`"
-
-// considerFailover begins a failover if that is allowed, and if a majority of the voters has lost
-// the source. It is called on a leader without a link to the source. failed is the result of the leader's
-// own check. If only an operator may replace the lost source, considerFailover returns the next step.
-func (r *Reach) considerFailover(ctx context.Context, l Link, failed error) (left string) {
-	if r.cfg.Host.Failover() != variable.FailoverAuto || l.Puller == nil || !silent(failed) {
-		return ""
+// considerFailover begins a failover if a majority of the voters has lost the source, and if the verdict
+// allows it. It is called on a leader without a link to the source. If no failover begins, it may return
+// the next step, and whether only an operator may replace the source.
+func (r *Reach) considerFailover(ctx context.Context, l Link, own *ownCheck) (next string, operator bool) {
+	failed := own.err
+	if r.cfg.Host.Variables().Failover != variable.FailoverAuto || l.Puller == nil || !silent(failed) {
+		return "", false
 	}
 	lost, _, closed := l.lost() // the source may have sent something during the checks
 	e := evidence{linked: !lost, since: r.lacked(time.Now()), closed: closed && refused(failed)}
 	e.count(r.cfg.Stream.Cluster().Members(), r.others.All(), ReachReport{Silent: true, Refused: refused(failed)})
 	if !e.lost() {
-		return ""
+		return "", false
 	}
-	store := NewStore(r.cfg.Stream)
-	last, err := store.Switch()
-	if err != nil || !mayFailOver(last, time.Now()) {
-		if err == nil && leaveToOperator(last, time.Now()) {
-			left = leftToOperator
-		}
-		return left
+	if err := r.cfg.Monitor.alive(ctx, &own.life, l.Address, refused(failed)); err != nil {
+		return err.Error(), false
 	}
-	if left = store.unsafe(l.Address, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)); left != "" {
-		return left
+	last, err := unattended(r.cfg.Stream.Settings())
+	if err != nil || !mayFailOver(last, time.Now()) && !leaveToOperator(last, time.Now()) {
+		return "", false // a switch is in progress, or has just failed
+	}
+	if err := r.cfg.Monitor.Objection(); err != nil {
+		return err.Error(), true
 	}
 	want := Switch{Failover: true, Automatic: true, Seconds: failoverTime.Seconds()}
-	if _, err := store.Start(ctx, want, time.Now()); err != nil {
+	if _, err := NewStore(r.cfg.Stream).Start(ctx, want, time.Now()); err != nil {
 		r.cfg.Log.Error("the source is lost, but no failover can begin", "source", l.name(), "error", err)
-		return ""
+		return "", false
 	}
 	r.cfg.Log.Warn("the source is lost; starting a failover", "source", l.name(), "lost_by", e.silent,
 		"after", e.since.Round(time.Millisecond))
-	return ""
+	return "", false
 }

@@ -30,6 +30,24 @@ func NewManager(s Stream, h Host) *Manager {
 	return &Manager{Store: NewStore(s), stream: s, host: h, dial: mysqlctl.Dial}
 }
 
+// source returns the managed server that the cluster follows, or followed last.
+func (m *Manager) source() (s mysqlctl.Server, known bool) {
+	servers, _ := m.Servers() // the Runner logs the error
+	if len(servers) == 0 {
+		return mysqlctl.Server{}, false
+	}
+	address := m.host.Source()
+	i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == address })
+	if i < 0 { // the cluster may use another name for its host
+		uuid := mysqlctl.UUIDOf(m.stream.Status().Source)
+		i = slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
+	}
+	if i < 0 {
+		return mysqlctl.Server{}, false
+	}
+	return servers[i], true
+}
+
 // Promoted returns the managed server that accepts writes although it is not the source: another
 // tool has promoted it. It returns "" if the source accepts writes, or if several other servers do.
 // It also returns "" until the promoted server has applied everything that kingbus has.
@@ -56,6 +74,9 @@ func (m *Manager) Attach(ctx context.Context, name string) error {
 	err := m.attach(ctx, name)
 	if err == nil || errors.Is(err, ErrSurplus) {
 		m.awaitFenced(ctx, name)
+	}
+	if err == nil {
+		err = m.attend(ctx)
 	}
 	return err
 }
@@ -203,6 +224,7 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	servers, out, err := m.lookAll(ctx)
 	var wait sync.WaitGroup
 	source := slices.IndexFunc(out, func(l Listed) bool { return l.Source })
+	lost, managed := m.source()
 	for i, s := range servers {
 		l := &out[i]
 		if l.State != nil && l.State.HasUpgradeChecks() {
@@ -210,8 +232,10 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 		}
 		switch {
 		case l.State == nil || l.Source:
+		case source < 0 && managed && lost.Name != s.Name:
+			wait.Go(func() { m.judgeForFailover(ctx, l, s, lost) })
 		case source < 0:
-			l.Obstacle = "the present source does not answer, or is not a managed server"
+			l.Obstacle = "the present source is not a managed server, or kingbus does not follow it yet"
 		default:
 			wait.Go(func() { m.judge(ctx, l, s, servers[source]) })
 		}
@@ -260,11 +284,11 @@ func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 
 // judge adds why a server cannot replace the source, and what will not work if it does.
 func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Server) {
-	l.refusal = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+	l.refuse(m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		var old mysqlctl.State
 		err := c.Obstacle(
 			ctx,
-			func() gtid.Set { return m.stream.Status().Executed },
+			m.executed,
 			func() (_ mysqlctl.State, err error) {
 				old, err = m.dial.Probe(ctx, source)
 				return old, err
@@ -276,25 +300,14 @@ func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Serve
 			err = cmp.Or(err, failed)
 		}
 		return err
-	})
-	if l.refusal != nil {
-		l.Obstacle = strings.TrimPrefix(l.refusal.Error(), s.Name+": ")
-	}
+	}))
 }
 
-// Warnings returns what may not work after a switch to a server. It returns nothing if that server or the
-// source does not answer: the switch then fails with the reason.
-func (m *Manager) Warnings(ctx context.Context, name string) []string {
-	servers, _ := m.Servers() // without them, find fails
-	to, err := find(servers, name)
-	uuid := mysqlctl.UUIDOf(m.stream.Status().Source)
-	source := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
-	if err != nil || source < 0 {
-		return nil
+// refuse records why the server cannot become the source, unless err is nil.
+func (l *Listed) refuse(err error) {
+	if l.refusal = err; err != nil {
+		l.Obstacle = strings.TrimPrefix(err.Error(), l.Name+": ")
 	}
-	var l Listed
-	m.judge(ctx, &l, to, servers[source])
-	return l.Warnings
 }
 
 // warningsOf returns what may not work after a switch to a server. old is the state of the source.
@@ -334,30 +347,4 @@ func (m *Manager) Add(ctx context.Context, s mysqlctl.Server) error {
 		return fmt.Errorf("%s: %w %s", s.Name, ErrUpgrade, kind)
 	}
 	return m.Store.Add(ctx, s)
-}
-
-// DryRun returns why a switch could not begin now, or nil. warnings are what will not work after the switch.
-func (m *Manager) DryRun(ctx context.Context, want Switch) (warnings []string, err error) {
-	if err := m.fits(ctx, want); err != nil {
-		return nil, err
-	}
-	to := want.To
-	list, err := m.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, l := range list {
-		switch {
-		case l.Name != to:
-		case l.Source:
-			return nil, fmt.Errorf("%s is the source already", to)
-		case l.Error != "":
-			return nil, fmt.Errorf("%s does not answer: %s", to, l.Error)
-		case l.Obstacle != "" && !want.allows(l.refusal):
-			return nil, fmt.Errorf("%s cannot become the source: %s", to, l.Obstacle)
-		default:
-			return l.Warnings, nil
-		}
-	}
-	return nil, fmt.Errorf("%.80q: %w", to, ErrNoServer)
 }

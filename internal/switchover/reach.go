@@ -86,6 +86,7 @@ type ReachConfig struct {
 	Stream  *stream.Stream
 	Reports *meta.Reports
 	Host    Host
+	Monitor *Monitor
 }
 
 // Reach knows which nodes can reach the source.

@@ -14,5 +14,9 @@ func TestRecords(t *testing.T) {
 	formattest.Check[bool](t, formats.Setting, fencePrefix)
 	formattest.Check[map[string]bool](t, formats.Setting, eventsKey)
 	formattest.Check[string](t, formats.Setting, startedPrefix)
+	formattest.Check[storedGuarantee](t, formats.Setting, guaranteeKey)
+	formattest.Check[storedShutdown](t, formats.Setting, shutdownKey)
+	formattest.Check[uint64](t, formats.Setting, attendedKey)
+	formattest.Check[*watchReport](t, formats.Report, "watch")
 	formattest.Check[*ReachReport](t, formats.Report, "reach")
 }

@@ -5,12 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"time"
 
 	"kingbus/internal/meta"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
@@ -29,6 +26,8 @@ type Config struct {
 	Stream Stream
 	Host   Host
 	Log    *slog.Logger
+	// Objection is Monitor.Objection. An automatic failover asks it until its fence. Optional.
+	Objection func() error
 }
 
 // Runner carries out switches while this node leads.
@@ -180,23 +179,8 @@ func (r *Runner) left(sw *Switch) time.Duration {
 	return sw.deadline(now).Sub(now)
 }
 
-// executed returns the transactions that kingbus has.
-func (r *Runner) executed() gtid.Set { return r.cfg.Stream.Status().Executed }
-
 // source returns the managed server that the cluster follows, or followed last.
-func (r *Runner) source() (s mysqlctl.Server, known bool) {
-	servers, _ := r.store.Servers() // lead logs the error
-	address := r.cfg.Host.Source()
-	i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == address })
-	if i < 0 { // the cluster may use another name for its host
-		uuid := mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)
-		i = slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
-	}
-	if i < 0 {
-		return mysqlctl.Server{}, false
-	}
-	return servers[i], true
-}
+func (r *Runner) source() (s mysqlctl.Server, known bool) { return r.manager().source() }
 
 // sourceUUID returns the server_uuid of the source. The stream still names the previous source
 // until kingbus follows the new one.

@@ -3,7 +3,6 @@ package switchover
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"sync"
 	"time"
 
@@ -125,28 +124,16 @@ func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl
 	})
 }
 
-// unsafe returns why kingbus must not replace a lost source automatically, or "". The cluster may use another
-// address for the source than for the managed server.
-func (s *Store) unsafe(address, uuid string) string {
-	now := s.settings.Settings()
-	servers, _ := serversOf(now) // the check of the switch returns the error
-	for _, server := range servers {
-		if server.Address() != address && server.UUID != uuid {
-			continue
-		}
-		lacks := server.Unguarded
-		if server.Maria() && lacks == "" {
-			lacks = "kingbus has not checked its configuration since it was added"
-		}
-		if value := now.Values[startedPrefix+server.Name]; len(value) > 0 && server.Unguarded == "" {
-			if err := meta.Decode(value, &lacks); err != nil {
-				lacks = err.Error()
-			}
-		}
-		if lacks != "" {
-			return fmt.Sprintf("the source is lost, but it could accept writes when it starts again: %s. So kingbus "+
-				"leaves it to you: start it, or make sure that it stays down and run `kingbus source failover`", lacks)
+// unguardedOf returns why a server could accept writes when it starts again, or "".
+func unguardedOf(now meta.Settings, server mysqlctl.Server) string {
+	lacks := server.Unguarded
+	if server.Maria() && lacks == "" {
+		lacks = "kingbus has not checked its configuration since it was added"
+	}
+	if value := now.Values[startedPrefix+server.Name]; len(value) > 0 && server.Unguarded == "" {
+		if err := meta.Decode(value, &lacks); err != nil {
+			lacks = err.Error()
 		}
 	}
-	return ""
+	return lacks
 }

@@ -30,7 +30,11 @@ func TestUnsafeSource(t *testing.T) {
 	}
 	check := func(address, uuid, want string) {
 		t.Helper()
-		if got := s.unsafe(address, uuid); (got == "") != (want == "") || !strings.Contains(got, want) {
+		host := newStubHost(c)
+		host.source = func() string { return address }
+		c.status.Source.UUID = uuid
+		source, _ := NewManager(c, host).source()
+		if got := unguardedOf(c.Settings(), source); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("the source at %s with the UUID %s: %q, want %q", address, uuid, got, want)
 		}
 	}
@@ -63,7 +67,7 @@ func testUnguarded(t *testing.T) {
 	}
 	keepOnce(t, r)
 	const lacks = "lacks REPLICATION_SLAVE_ADMIN, SYSTEM_VARIABLES_ADMIN"
-	if got := r.store.unsafe(one.Address(), uuidOne); !strings.Contains(got, lacks) {
+	if got := unguardedIn(t, r, one.Name); !strings.Contains(got, lacks) {
 		t.Errorf("without the privilege: %q", got)
 	}
 	if one.writable() || one.heard("PERSIST") {
@@ -73,7 +77,7 @@ func testUnguarded(t *testing.T) {
 	one.rows = nil
 	one.mu.Unlock()
 	keepOnce(t, r)
-	if got := r.store.unsafe(one.Address(), uuidOne); got != "" {
+	if got := unguardedIn(t, r, one.Name); got != "" {
 		t.Errorf("with the privilege: %q", got)
 	}
 	keepOnce(t, r)
@@ -104,7 +108,7 @@ func TestFollowedOnly(t *testing.T) {
 	if one.heard("PERSIST ") || one.heard("PERSIST_ONLY") {
 		t.Errorf("kingbus has changed the server: %q", one.said)
 	}
-	if got := r.store.unsafe(one.Address(), uuidOne); !strings.Contains(got, "lacks CONNECTION_ADMIN") {
+	if got := unguardedIn(t, r, one.Name); !strings.Contains(got, "lacks CONNECTION_ADMIN") {
 		t.Errorf("a lost source would be replaced automatically: %q", got)
 	}
 }
@@ -131,7 +135,7 @@ func TestFollowedMaria(t *testing.T) {
 	if err != nil || changed != "0" {
 		t.Errorf("kingbus has changed the server: %s, %v", changed, err)
 	}
-	if got := r.store.unsafe(source.Address(), source.UUID); !strings.Contains(got, "lacks EVENT") {
+	if got := unguardedIn(t, r, source.Name); !strings.Contains(got, "lacks EVENT") {
 		t.Errorf("a lost source would be replaced automatically: %q", got)
 	}
 	if log.Len() > 0 {
@@ -143,7 +147,7 @@ func TestFollowedMaria(t *testing.T) {
 	for range 2 {
 		keepOnce(t, r)
 	}
-	if got := r.store.unsafe(source.Address(), source.UUID); !strings.Contains(got, "its configuration lacks") {
+	if got := unguardedIn(t, r, source.Name); !strings.Contains(got, "its configuration lacks") {
 		t.Errorf("with the privilege: %q", got)
 	}
 }
@@ -200,7 +204,7 @@ func testForgetfulServers(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	one.forgetful = true
 	keepOnce(t, r)
-	if got := r.store.unsafe(one.Address(), uuidOne); !strings.Contains(got, "persisted_globals_load is OFF") {
+	if got := unguardedIn(t, r, one.Name); !strings.Contains(got, "persisted_globals_load is OFF") {
 		t.Errorf("a lost source would be replaced automatically: %q", got)
 	}
 	for _, forgetful := range []*fake{one, two} {
@@ -289,7 +293,7 @@ func TestCheckedBeforeChange(t *testing.T) {
 	check := func(after string) {
 		t.Helper()
 		keepOnce(t, r)
-		if got := r.store.unsafe(old.Address(), old.UUID); !strings.Contains(got, "lacks read_only = ON") {
+		if got := unguardedIn(t, r, old.Name); !strings.Contains(got, "lacks read_only = ON") {
 			t.Errorf("after %s, the server would be replaced automatically: %q", after, got)
 		}
 	}
@@ -309,4 +313,18 @@ func TestCheckedBeforeChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("it has rejoined")
+}
+
+// unguardedIn returns why a managed server could accept writes after a start.
+func unguardedIn(t *testing.T, r *Runner, name string) string {
+	t.Helper()
+	servers, err := r.store.Servers()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := find(servers, name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return unguardedOf(r.cfg.Stream.Settings(), s)
 }

@@ -1,16 +1,17 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
@@ -18,11 +19,10 @@ import (
 // check finds the present source among the managed servers, and checks the server that will
 // replace it.
 func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Server) error {
-	now := r.cfg.Stream.Status()
+	m := r.manager()
 	from, known := r.source()
 	if !known {
-		return fmt.Errorf("the present source, %s:%d, is not a managed server; `kingbus server add` adds it",
-			now.Source.Host, now.Source.Port)
+		return m.errUnmanaged()
 	}
 	if sw.From = from.Name; sw.From == sw.To {
 		return fmt.Errorf("%s is the source already", sw.To)
@@ -38,23 +38,16 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	var err error
 	if !sw.Automatic { // an automatic failover has just tried to reach the source
 		old, err = r.dial.Probe(ctx, from)
+		if err := fitsSource(sw.Failover, from, err); err != nil {
+			return err
+		}
 	}
-	switch {
-	case sw.Failover && !sw.Automatic && err == nil:
-		return fmt.Errorf("the source, %s, answers: use `kingbus source switch`, which loses no writes", from.Name)
-	case sw.Failover && wire.Alive(err):
-		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or stop the server", err)
-	case sw.Failover:
-		had := now.Source.Variables
-		old = mysqlctl.State{Version: now.Source.Version}
-		old.SemiSync = had["rpl_semi_sync_source_enabled"] == "ON" || had["rpl_semi_sync_master_enabled"] == "ON" ||
-			r.cfg.Host.Link().SemiSync // since the connection to the source began
-	case err != nil:
-		return fmt.Errorf("the source does not answer: %w; if it is lost, use `kingbus source failover`", err)
+	if sw.Failover {
+		old = m.lostState(from)
 	}
 	sw.SemiSync = old.SemiSync
 	if sw.To == "" {
-		if sw.To, err = r.choose(ctx, old, from, servers); err != nil {
+		if sw.To, err = m.choose(ctx, old, from, r.failed); err != nil {
 			return err
 		}
 	}
@@ -63,13 +56,53 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		return err
 	}
 	err = r.dial.On(ctx, to, func(c mysqlctl.Conn) error { return r.admit(ctx, c, sw, old, from) })
-	if err == nil && !sw.Failover {
+	if err == nil && sw.Failover {
+		err = r.awaitCandidate(ctx, sw, to)
+	} else if err == nil {
 		err = r.approach(ctx, sw, old, from, to)
 	}
 	if err != nil {
 		return err
 	}
 	return r.cfg.Host.Hook(ctx, EventBefore, *sw)
+}
+
+// errBack ends a failover that has changed nothing yet.
+var errBack = errors.New("the source answers again, and stays the source")
+
+// awaitCandidate waits until the new server of a failover has what kingbus has. This comes before the
+// fence, so a source that restarts meanwhile accepts writes again at once.
+func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
+	began := r.cfg.Host.Link().Since
+	late := fmt.Errorf("%s did not catch up within %g s", to.Name, sw.Seconds)
+	ctx, stop := context.WithTimeoutCause(ctx, time.Duration(sw.Seconds*float64(time.Second)), late)
+	defer stop()
+	ctx, cancel := context.WithCancelCause(ctx)
+	obsolete := func() error {
+		if since := r.cfg.Host.Link().Since; !since.IsZero() && !since.Equal(began) {
+			return errBack
+		}
+		if sw.Automatic && r.cfg.Objection != nil {
+			return r.cfg.Objection()
+		}
+		return nil
+	}
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer cancel(nil)
+	watch.Go(func() {
+		for pause(ctx, reachEvery) {
+			if err := obsolete(); err != nil {
+				cancel(err)
+			}
+		}
+	})
+	sw.Started = r.now().UTC() // for the time limits of transfer
+	err := r.transfer(ctx, sw, r.cfg.Stream.Status().Executed, to)
+	if errors.Is(err, mysqlctl.ErrLags) {
+		err = late
+	}
+	return cmp.Or(obsolete(), err)
 }
 
 // near is how long the new server may need for the last transactions. Writes are refused meanwhile.

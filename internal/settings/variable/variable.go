@@ -34,6 +34,8 @@ type Values struct {
 	Waits semisync.WaitSettings
 	// Failover is FailoverOff, FailoverFollow or FailoverAuto.
 	Failover string
+	// FailoverAcceptLoss allows an automatic failover that can lose confirmed commits.
+	FailoverAcceptLoss bool
 	// ReadsFrom is host:port of the server to which kingbus forwards reads. If it is empty, this is
 	// the source.
 	ReadsFrom string
@@ -272,6 +274,14 @@ func failover() []Definition {
 			get: func(v Values) sql.Value { return sql.String(v.Failover) },
 			set: func(v *Values, x sql.Value) { v.Failover = x.Text() },
 		},
+		flag(Definition{
+			Name: "kingbus_failover_accept_loss",
+			Setting: Setting{
+				Key: "failover-accept-loss", Default: "false", Before: "switch-hook",
+				Help: "fail over automatically even if that can lose confirmed commits, or leave two servers that " +
+					"confirm writes: without strict semi-sync, or after a shutdown that kingbus could not read",
+			},
+		}, func(v *Values) *bool { return &v.FailoverAcceptLoss }),
 	}
 }
 

@@ -80,7 +80,8 @@ func Changes() []Change {
 		// An older node leads, and fails over.
 		{Command: "node transfer n1"},
 		{Command: "binlog purge --before 168h"},
-		{Command: "source failover --to db2 --timeout 1m", Needs: 3, Prepare: "kill db1"},
+		{Command: "source failover --to db2 --dry-run", Needs: 3, Prepare: "kill db1"},
+		{Command: "source failover --to db2 --timeout 1m", Needs: 3},
 		{Command: "server remove db1", Needs: 3, Refusal: noServer},
 	}
 }

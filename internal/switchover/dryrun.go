@@ -1,0 +1,89 @@
+package switchover
+
+import (
+	"context"
+	"fmt"
+
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
+)
+
+// DryRun returns why a switch could not begin now. Otherwise it returns the switch with its new server
+// and its warnings.
+func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
+	if err := m.fits(ctx, want); err != nil {
+		return Switch{}, err
+	}
+	sw := Switch{To: want.To, Failover: want.Failover, Step: StepCheck}
+	servers, err := m.Servers()
+	if err == nil && (sw.To != "" || !sw.Failover) {
+		_, err = find(servers, sw.To)
+	}
+	if err != nil {
+		return Switch{}, err
+	}
+	from, known := m.source()
+	if !known {
+		return Switch{}, m.errUnmanaged()
+	}
+	_, probe := m.dial.Probe(ctx, from)
+	if err := fitsSource(want.Failover, from, probe); err != nil && !want.Promoted {
+		return Switch{}, err
+	}
+	if sw.To == "" {
+		sw.To, err = m.choose(ctx, m.lostState(from), from, nil)
+		return sw, err
+	}
+	to, _ := find(servers, sw.To) // it was found above
+	l := m.look(ctx, to)
+	switch {
+	case l.Source:
+		return Switch{}, fmt.Errorf("%s is the source already", sw.To)
+	case l.Error != "":
+		return Switch{}, fmt.Errorf("%s does not answer: %s", sw.To, l.Error)
+	case sw.Failover:
+		m.judgeForFailover(ctx, &l, to, from)
+	default:
+		m.judge(ctx, &l, to, from)
+	}
+	if l.Obstacle != "" && !want.allows(l.refusal) {
+		return Switch{}, fmt.Errorf("%s cannot become the source: %s", sw.To, l.Obstacle)
+	}
+	sw.Warnings = l.Warnings
+	return sw, nil
+}
+
+// Warnings returns what may not work after a switchover to a server. It returns nothing if that server or
+// the source does not answer: the switchover then fails with the reason.
+func (m *Manager) Warnings(ctx context.Context, name string) []string {
+	servers, _ := m.Servers() // without them, find fails
+	to, err := find(servers, name)
+	from, known := m.source()
+	if err != nil || !known {
+		return nil
+	}
+	var l Listed
+	m.judge(ctx, &l, to, from)
+	return l.Warnings
+}
+
+// errUnmanaged is the error for a switch away from a server that is not managed.
+func (m *Manager) errUnmanaged() error {
+	source := m.stream.Status().Source
+	return fmt.Errorf("the present source, %s:%d, is not a managed server; `kingbus server add` adds it",
+		source.Host, source.Port)
+}
+
+// fitsSource returns an error if the source needs the other kind of switch. probe is the result of a
+// login to the source.
+func fitsSource(failover bool, from mysqlctl.Server, probe error) error {
+	switch {
+	case failover && probe == nil:
+		return fmt.Errorf("the source, %s, answers: use `kingbus source switch`, which loses no writes", from.Name)
+	case failover && wire.Alive(probe):
+		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or stop the server", probe)
+	case !failover && probe != nil:
+		return fmt.Errorf("the source does not answer: %w; if it is lost, use `kingbus source failover`", probe)
+	}
+	return nil
+}

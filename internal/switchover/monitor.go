@@ -1,0 +1,208 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"kingbus/internal/meta"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/variable"
+	"kingbus/internal/verdict"
+)
+
+// Monitor collects the facts for the verdict. Each node watches how a managed source ends (witness.go).
+// The leader also stores the source's guarantee, and checks which server could replace it (survey.go).
+type Monitor struct {
+	cfg     MonitorConfig
+	manager *Manager
+	others  meta.Section[*watchReport]
+	// witness opens the sessions with the source. direct is that of mysqlctl.Witness.
+	witness func(context.Context, mysqlctl.Server) (w witness, direct bool, err error)
+
+	mu  sync.Mutex
+	own watchReport
+}
+
+// MonitorConfig has what a Monitor needs.
+type MonitorConfig struct {
+	Stream  Stream
+	Host    Host
+	Reports *meta.Reports
+	Log     *slog.Logger
+	// ReportNow sends this node's report to the others without delay.
+	ReportNow func()
+}
+
+// watchReport is a node's report about the source.
+type watchReport struct {
+	// UUID is the server_uuid of the source to which the other fields belong.
+	UUID string `json:"uuid"`
+	// Open means that the node has the sessions of a witness. Direct is that of mysqlctl.Witness.
+	Open   bool `json:"open,omitempty"`
+	Direct bool `json:"direct,omitempty"`
+	// Crash and Shutdown are how these sessions have ended. Shutdown is set until the settings have it.
+	Crash    bool `json:"crash,omitempty"`
+	Shutdown bool `json:"shutdown,omitempty"`
+	// Candidate and NoCandidate are those of verdict.Facts. Only the leader sets them.
+	Candidate   string `json:"candidate,omitempty"`
+	NoCandidate string `json:"no_candidate,omitempty"`
+}
+
+// NewMonitor returns a Monitor, and begins the exchange of its reports.
+func NewMonitor(cfg MonitorConfig) *Monitor {
+	m := &Monitor{
+		cfg:     cfg,
+		manager: NewManager(cfg.Stream, cfg.Host),
+		others:  meta.NewSection[*watchReport](cfg.Reports, "watch"),
+		witness: func(ctx context.Context, s mysqlctl.Server) (witness, bool, error) {
+			w, err := mysqlctl.Network(nil).Witness(ctx, s)
+			return w, err == nil && w.Direct, err
+		},
+	}
+	m.others.Report(m.report)
+	return m
+}
+
+// Run collects facts until ctx ends.
+func (m *Monitor) Run(ctx context.Context) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() { m.watch(ctx) })
+	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey} {
+		group.Go(func() { m.whileLeading(ctx, work) })
+	}
+	return nil
+}
+
+// whileLeading calls work for each leadership of this node. work must run until its context ends.
+func (m *Monitor) whileLeading(ctx context.Context, work func(context.Context)) {
+	for ctx.Err() == nil {
+		lead, err := m.cfg.Stream.Lead(ctx)
+		if err != nil {
+			return // closing, or failed
+		}
+		leading, cancel := context.WithCancel(lead)
+		stop := context.AfterFunc(ctx, cancel)
+		work(leading)
+		stop()
+		cancel()
+	}
+}
+
+func (m *Monitor) report() *watchReport {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if own := m.own; own != (watchReport{UUID: own.UUID}) {
+		return &own
+	}
+	return nil
+}
+
+// update changes this node's report about a source.
+func (m *Monitor) update(uuid string, change func(*watchReport)) {
+	m.mu.Lock()
+	was := m.own
+	if m.own.UUID != uuid {
+		m.own = watchReport{UUID: uuid}
+	}
+	change(&m.own)
+	changed := m.own != was
+	m.mu.Unlock()
+	if changed {
+		m.cfg.ReportNow()
+	}
+}
+
+// seen combines the reports of all nodes about a source.
+func (m *Monitor) seen(uuid string) (all watchReport) {
+	add := func(r *watchReport) {
+		if r == nil || r.UUID != uuid {
+			return
+		}
+		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
+		all.Crash, all.Shutdown = all.Crash || r.Crash, all.Shutdown || r.Shutdown
+		if r.Candidate != "" || r.NoCandidate != "" {
+			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
+		}
+	}
+	for _, r := range m.others.All() {
+		add(r)
+	}
+	add(m.report()) // last, because the report of an old leader stays for a while
+	return all
+}
+
+// Verdict returns the verdict from what this node knows now.
+func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.facts()) }
+
+// Objection returns why kingbus must not replace the source by itself, now that it is lost. The error has
+// the next step.
+func (m *Monitor) Objection() error {
+	f := m.facts()
+	f.Linked, f.NoCandidate = false, "" // the failover checks the servers anew
+	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
+		why := strings.TrimPrefix(v.Text, verdict.NotAutomatic)
+		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
+			cmp.Or(v.Next, "`kingbus source failover`"))
+	}
+	return nil
+}
+
+func (m *Monitor) facts() verdict.Facts {
+	link, values := m.cfg.Host.Link(), m.cfg.Host.Variables()
+	source, managed := m.manager.source()
+	seen := m.seen(source.UUID) // before the settings: a shutdown leaves the reports when it is stored
+	now := m.cfg.Stream.Settings()
+	last, _ := unattended(now) // the Runner logs the error
+	f := verdict.Facts{
+		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
+		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
+		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: m.cfg.Stream.Status().Executed.IsMaria(),
+		Guarantee: link.Guarantee, Witnessed: seen.Direct, Replaced: leaveToOperator(last, time.Now()),
+		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate,
+	}
+	if !managed {
+		return f
+	}
+	f.Unguarded = unguardedOf(now, source)
+	f.Guarantee = guaranteeFrom(now, source.UUID, link)
+	switch stop, stopped := shutdownOf(now, source.UUID); {
+	case seen.Shutdown, stopped && !stop.Read:
+		f.Ending = verdict.EndShutdown
+	case stopped:
+		f.Ending = verdict.EndRead
+	case seen.Crash:
+		f.Ending = verdict.EndCrash
+	}
+	return f
+}
+
+// guaranteeFrom returns the guarantee of a managed source, or nil. The link has newer risks than the
+// settings. Only the settings have the bypasses on all nodes.
+func guaranteeFrom(now meta.Settings, uuid string, link Link) *verdict.Guarantee {
+	stored, known := guaranteeOf(now, uuid)
+	g := verdict.Guarantee{SemiSync: stored.SemiSync, Risks: stored.Risks, Bypasses: stored.Bypasses}
+	switch live := link.Guarantee; {
+	case live != nil && known:
+		g.SemiSync, g.Risks = live.SemiSync, live.Risks
+	case live != nil && link.Followed:
+		g = verdict.Guarantee{SemiSync: live.SemiSync, Risks: live.Risks, Bypasses: live.Risks}
+	case !known:
+		return nil
+	}
+	return &g
+}
+
+// pause waits for the next regular moment. It reports whether ctx is still alive.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,226 @@
+package switchover
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kingbus/internal/meta"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/variable"
+	"kingbus/internal/verdict"
+	"kingbus/test/kit/bubble"
+)
+
+// fakeWitness ends as a test tells it.
+type fakeWitness chan verdict.Ending
+
+func (fakeWitness) Close() {}
+
+func (w fakeWitness) Wait(ctx context.Context) (e verdict.Ending) {
+	select {
+	case e = <-w:
+	case <-ctx.Done():
+	}
+	return e
+}
+
+// watched is a leader with a link to db1, which has strict semi-sync.
+type watched struct {
+	*Monitor
+	one, two *fake
+	r        *Runner
+	link     atomic.Pointer[Link]
+	end      fakeWitness
+	stop     func()
+}
+
+func newWatched(t *testing.T) *watched {
+	w := &watched{one: startFake(t, "db1", uuidOne), two: startFake(t, "db2", uuidTwo), end: make(fakeWitness)}
+	w.one.semiSync = true
+	_, w.r = newCluster(t, w.one, w.two)
+	hostOf(w.r).failover = variable.FailoverAuto
+	hostOf(w.r).link = func() Link { return *w.link.Load() }
+	w.connect()
+	w.start(t)
+	t.Cleanup(func() { w.stop() })
+	return w
+}
+
+func (w *watched) connect() {
+	w.link.Store(&Link{Since: time.Now(), Followed: true, Guarantee: &verdict.Guarantee{SemiSync: true}})
+}
+
+// start begins a Monitor that knows only the settings, as after a restart of all nodes.
+func (w *watched) start(t *testing.T) {
+	w.Monitor = NewMonitor(MonitorConfig{
+		Stream: w.r.cfg.Stream, Host: w.r.cfg.Host, Reports: &meta.Reports{}, Log: slog.New(slog.DiscardHandler),
+		ReportNow: func() {},
+	})
+	w.manager.dial = w.r.dial
+	w.witness = func(context.Context, mysqlctl.Server) (witness, bool, error) {
+		if !w.link.Load().Followed {
+			return nil, false, errors.New("refused")
+		}
+		return w.end, true, nil
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	group.Go(func() { _ = w.Run(ctx) })
+	w.stop = func() { cancel(); group.Wait() }
+	elapse(3 * time.Second)
+}
+
+func elapse(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func (w *watched) wants(t *testing.T, objection string) {
+	t.Helper()
+	elapse(3 * time.Second)
+	if err := w.Objection(); (err == nil) != (objection == "") ||
+		err != nil && !strings.Contains(err.Error(), objection) {
+		t.Errorf("the objection is %v, want %q", err, objection)
+	}
+}
+
+// TestShutdownStays: a shutdown without a link blocks the failover, also after a restart of all nodes, and
+// after the source's restart until kingbus has the commits that the shutdown has confirmed.
+func TestShutdownStays(t *testing.T) { bubble.Test(t, testShutdownStays) }
+
+func testShutdownStays(t *testing.T) {
+	w := newWatched(t)
+	if v := w.Verdict(); v.Failover.Code != verdict.FailoverReady || v.Failover.To != "db2" {
+		t.Errorf("beforehand: %+v", v)
+	}
+	executed := func(set string) {
+		w.one.mu.Lock()
+		defer w.one.mu.Unlock()
+		w.one.executed = uuidOne + set
+	}
+	w.link.Store(&Link{Drained: time.Now()}) // KILL QUERY has ended the link just before
+	w.end <- verdict.EndShutdown
+	w.wants(t, "stopped normally")
+	w.stop()
+	w.start(t)
+	w.wants(t, "stopped normally")
+	executed(":1-6")
+	w.connect()
+	w.wants(t, "stopped normally")
+	executed(":1-5")
+	elapse(slowTime)
+	w.wants(t, "")
+}
+
+// TestShutdownRead: a link that outlives the shutdown has all confirmed commits.
+func TestShutdownRead(t *testing.T) { bubble.Test(t, testShutdownRead) }
+
+func testShutdownRead(t *testing.T) {
+	w := newWatched(t)
+	w.link.Store(&Link{})
+	w.end <- verdict.EndShutdown
+	elapse(holdTime)
+	w.link.Store(&Link{Drained: time.Now()})
+	w.wants(t, "")
+}
+
+// TestCrashExpires: a crash allows the failover of a source without semi-sync. It says nothing about the
+// next loss of that source.
+func TestCrashExpires(t *testing.T) { bubble.Test(t, testCrashExpires) }
+
+func testCrashExpires(t *testing.T) {
+	w := newWatched(t)
+	unsafe := func() *Link {
+		return &Link{Since: time.Now(), Followed: true, Guarantee: &verdict.Guarantee{Bypasses: []string{"it is off"}}}
+	}
+	w.link.Store(unsafe())
+	w.wants(t, "it is off")
+	w.link.Store(&Link{})
+	w.end <- verdict.EndCrash
+	w.wants(t, "")
+	w.link.Store(unsafe())
+	w.wants(t, "it is off")
+}
+
+// TestSemiSyncOffWithoutLink: an operator frees the commits that wait for kingbus. Then the source crashes.
+func TestSemiSyncOffWithoutLink(t *testing.T) { bubble.Test(t, testSemiSyncOffWithoutLink) }
+
+func testSemiSyncOffWithoutLink(t *testing.T) {
+	w := newWatched(t)
+	w.link.Store(&Link{})
+	w.wants(t, "")
+	w.one.mu.Lock()
+	w.one.semiSync = false
+	w.one.mu.Unlock()
+	w.wants(t, "was turned off")
+	w.end <- verdict.EndCrash
+	w.wants(t, "")
+	if loss := w.Verdict().Loss; loss.Code != verdict.LossPossible {
+		t.Errorf("the loss is %+v", loss)
+	}
+}
+
+// TestSemiSyncStored: a failover after a restart of all nodes keeps semi-sync.
+func TestSemiSyncStored(t *testing.T) { bubble.Test(t, testSemiSyncStored) }
+
+func testSemiSyncStored(t *testing.T) {
+	w := newWatched(t)
+	w.stop()
+	w.link.Store(&Link{})
+	w.one.hangUp = func(string) bool { return true }
+	if sw := w.r.run(t, Switch{Failover: true}); sw.Step != StepDone || !w.two.semiSync {
+		t.Errorf("the failover has ended as %+v; semi-sync there: %v", sw, w.two.semiSync)
+	}
+}
+
+// TestSourceBackInTime: the source restarts while the new server of a failover lags. The failover ends
+// without a fence.
+func TestSourceBackInTime(t *testing.T) { bubble.Test(t, testSourceBackInTime) }
+
+func testSourceBackInTime(t *testing.T) {
+	w := newWatched(t)
+	w.stop()
+	w.link.Store(&Link{})
+	hostOf(w.r).unfollow = func(context.Context, meta.Keeper) error {
+		t.Error("the failover has ended the link to the source")
+		return nil
+	}
+	w.two.rows = func(sql string) [][]any {
+		if !strings.Contains(sql, "WAIT_FOR_EXECUTED_GTID_SET") {
+			return nil
+		}
+		w.connect()
+		return [][]any{{"0"}}
+	}
+	sw := w.r.run(t, Switch{Failover: true, Automatic: true})
+	if sw.Step != StepFailed || sw.Error != errBack.Error() || w.two.writable() {
+		t.Errorf("the failover has ended as %+v", sw)
+	}
+}
+
+// TestPatient: a server that hangs for 12 hours gets fewer interrupted logins than MySQL allows.
+func TestPatient(t *testing.T) { bubble.Test(t, testPatient) }
+
+func testPatient(t *testing.T) {
+	logins := 0
+	dial := patient(func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) {
+		logins++
+		return nil, context.DeadlineExceeded
+	})
+	for range 12 * time.Hour / surveyEvery {
+		if _, err := dial(t.Context(), mysqlctl.Server{}); err == nil {
+			t.Fatal("no error")
+		}
+		time.Sleep(surveyEvery)
+	}
+	if logins >= 100 {
+		t.Errorf("%d logins", logins)
+	}
+}

@@ -1,0 +1,132 @@
+package switchover
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"kingbus/internal/meta"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/notify"
+	"kingbus/internal/settings/variable"
+)
+
+// keepGuarantee runs on the leader. It stores the guarantee of a managed source.
+func (m *Monitor) keepGuarantee(ctx context.Context) {
+	for asked := time.Now(); ctx.Err() == nil; pause(ctx, notify.Next(reachEvery)) {
+		source, managed := m.manager.source()
+		if !managed {
+			continue
+		}
+		var err error
+		link := m.cfg.Host.Link()
+		switch followed := mysqlctl.UUIDOf(m.cfg.Stream.Status().Source); {
+		case !link.Since.IsZero() && link.Guarantee != nil && strings.EqualFold(followed, source.UUID):
+			g := link.Guarantee
+			value := meta.Encode(storedGuarantee{source.UUID, g.SemiSync, g.Risks, g.Bypasses})
+			linked := func(meta.Settings) bool { return m.cfg.Host.Link().Since.Equal(link.Since) }
+			err, asked = m.manager.put(ctx, guaranteeKey, value, linked), time.Now()
+		case !link.Followed && time.Since(asked) >= askAfter && m.seen(source.UUID).Open:
+			err, asked = m.noticeSemiSyncOff(ctx, source), time.Now()
+		}
+		if err != nil {
+			m.cfg.Log.Debug("cannot store the semi-sync settings of the source", "error", err)
+		}
+	}
+}
+
+// noticeSemiSyncOff asks a source that runs without a link. Its commits hang, so an operator may have
+// turned semi-sync off.
+func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	defer cancel()
+	before := m.cfg.Stream.Settings()
+	g, known := guaranteeOf(before, source.UUID)
+	if last, err := switchOf(before); err != nil || last != nil && !last.Ended() || !known || len(g.Bypasses) > 0 {
+		return err // a switch turns it off, too
+	}
+	st, err := m.stateOf(ctx, source)
+	if err != nil || st.SemiSync {
+		return err
+	}
+	off := "semi-sync was turned off at the source while kingbus was not connected"
+	g.Risks, g.Bypasses = append(g.Risks, off), []string{off}
+	unchanged := func(now meta.Settings) bool { return now.Revision == before.Revision }
+	return m.manager.put(ctx, guaranteeKey, meta.Encode(g), unchanged)
+}
+
+// stateOf asks a server for its state.
+func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st mysqlctl.State, err error) {
+	err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+		st, err = c.State(ctx)
+		return err
+	})
+	if err == nil && !strings.EqualFold(st.UUID, s.UUID) {
+		err = fmt.Errorf("another server than %s answers at %s", s.Name, s.Address())
+	}
+	return st, err
+}
+
+// surveyEvery is the time between two checks of the servers that could replace the source. A change of
+// the settings causes one within a second.
+const surveyEvery = 10 * time.Second
+
+// survey runs on the leader. It reports which server a failover would choose.
+func (m *Monitor) survey(ctx context.Context) {
+	var source mysqlctl.Server
+	set := func(candidate, none string) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if m.own.UUID == source.UUID {
+			m.own.Candidate, m.own.NoCandidate = candidate, strings.ToValidUTF8(none[:min(len(none), maxText)], "")
+		}
+	}
+	defer func() { set("", "") }()
+	manager := *m.manager
+	manager.dial = patient(manager.dial)
+	var revision uint64
+	var next time.Time
+	for pause(ctx, notify.Next(time.Second)) {
+		now, managed := m.cfg.Stream.Settings(), false
+		if now.Revision == revision && time.Now().Before(next) {
+			continue
+		}
+		revision, next = now.Revision, time.Now().Add(surveyEvery)
+		last, _ := switchOf(now) // the Runner logs the error
+		source, managed = manager.source()
+		if !managed || last != nil && !last.Ended() || m.cfg.Host.Variables().Failover == variable.FailoverFollow {
+			set("", "")
+			continue
+		}
+		if name, err := manager.choose(ctx, manager.lostState(source), source, nil); err != nil {
+			set("", strings.ReplaceAll(err.Error(), "\n", "; "))
+			next = time.Now().Add(surveyEvery / 5) // a new replica needs a moment to connect
+		} else {
+			set(name, "")
+		}
+	}
+}
+
+// patient returns a Dialer that logs in to a server that hangs ever more rarely, because MySQL blocks a
+// host after 100 interrupted logins. It is not safe for concurrent use.
+func patient(dial mysqlctl.Dialer) mysqlctl.Dialer {
+	type failure struct {
+		err  error
+		at   time.Time
+		wait time.Duration
+	}
+	failures := map[mysqlctl.Server]failure{}
+	return func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+		last := failures[s]
+		if time.Since(last.at) < last.wait {
+			return nil, last.err
+		}
+		delete(failures, s)
+		c, err := dial(ctx, s)
+		if silent(err) && !refused(err) {
+			failures[s] = failure{err, time.Now(), min(max(2*last.wait, time.Second), witnessRetry)}
+		}
+		return c, err
+	}
+}

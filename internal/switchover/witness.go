@@ -1,0 +1,172 @@
+package switchover
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"kingbus/internal/meta"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/notify"
+	"kingbus/internal/settings/variable"
+	"kingbus/internal/verdict"
+)
+
+// MySQL confirms the commits that wait for kingbus when it is stopped normally without a link. So each
+// node keeps a witness at a managed source, and stores a shutdown in the settings of the cluster. No
+// automatic failover begins until the leader has settled it.
+
+// witness is a *mysqlctl.Witness.
+type witness interface {
+	Wait(ctx context.Context) verdict.Ending
+	Close()
+}
+
+const (
+	// witnessRetry is the longest pause after failed logins of a witness. MySQL blocks a host after 100
+	// interrupted logins.
+	witnessRetry = 10 * time.Minute
+	// crashAge is the age from which a link to the source outdates a crash. The report of a link can be
+	// older than the crash.
+	crashAge = 10 * time.Second
+	// holdTime is how long a witness keeps its idle session in a shutdown. MySQL ends the link only after
+	// its other sessions, so the link is quiet by then: see source.Status.Drained.
+	holdTime = time.Second
+)
+
+// watch keeps a witness at the source until ctx ends. It logs in only while the leader has a link, and
+// once when the source has changed.
+func (m *Monitor) watch(ctx context.Context) {
+	var last mysqlctl.Server
+	var next, ended time.Time
+	wait := time.Second
+	for ; ctx.Err() == nil; pause(ctx, notify.Next(reachEvery)) {
+		source, wanted := m.watched()
+		if source.Name == "" {
+			continue
+		}
+		followed := m.cfg.Host.Link().Followed
+		if followed && time.Since(ended) > crashAge {
+			m.update(source.UUID, func(r *watchReport) { r.Crash = false })
+		}
+		if !followed { // the next link may be to a server that has restarted
+			next, wait = time.Time{}, time.Second
+		}
+		if !wanted || source == last && (!followed || time.Now().Before(next)) {
+			continue
+		}
+		if source != last {
+			last, wait = source, time.Second
+		}
+		if err := m.observe(ctx, source); err != nil {
+			m.cfg.Log.Debug("cannot watch the source for a shutdown", "server", source.Name, "error", err)
+			next, wait = time.Now().Add(wait), min(2*wait, witnessRetry)
+			continue
+		}
+		ended, wait = time.Now(), time.Second
+		next = ended.Add(wait)
+	}
+}
+
+// watched returns the source, and whether it needs a witness.
+func (m *Monitor) watched() (source mysqlctl.Server, wanted bool) {
+	source, managed := m.manager.source()
+	return source, managed && source.Unguarded == "" && m.cfg.Host.Variables().Failover != variable.FailoverFollow
+}
+
+// observe opens a witness, and reports how it ends. It returns an error if the witness cannot be opened.
+func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		defer cancel()
+		for pause(ctx, notify.Next(reachEvery)) {
+			if now, wanted := m.watched(); !wanted || now != source {
+				return
+			}
+		}
+	}()
+	w, direct, err := m.witness(ctx, source)
+	if err != nil {
+		return err
+	}
+	m.update(source.UUID, func(r *watchReport) { r.Open, r.Direct, r.Crash = true, direct, false })
+	ending := w.Wait(ctx)
+	m.update(source.UUID, func(r *watchReport) {
+		r.Open, r.Direct, r.Crash, r.Shutdown = false, false, ending == verdict.EndCrash, ending == verdict.EndShutdown
+	})
+	if ending == verdict.EndShutdown {
+		m.cfg.Log.Warn("the source is shutting down, or has ended a session of kingbus", "server", source.Name)
+		pause(ctx, holdTime)
+	}
+	w.Close()
+	if ending == verdict.EndShutdown {
+		m.storeShutdown(ctx, source.UUID)
+	}
+	return nil
+}
+
+// storeShutdown tries until the settings have the shutdown, or until ctx ends.
+func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
+	value := meta.Encode(storedShutdown{UUID: uuid, ID: rand.Text()})
+	isSource := func(meta.Settings) bool {
+		source, _ := m.manager.source()
+		return source.UUID == uuid
+	}
+	for m.manager.put(ctx, shutdownKey, value, isSource) != nil && pause(ctx, reachEvery) {
+	}
+	m.update(uuid, func(r *watchReport) { r.Shutdown = false })
+}
+
+// settleShutdowns runs on the leader. It marks a shutdown as read if the link has outlived it. It removes
+// a shutdown when the source runs again, and kingbus has caught up with it.
+func (m *Monitor) settleShutdowns(ctx context.Context) {
+	var began, asked time.Time // when this node learned of the shutdown, and last asked the source
+	for pause(ctx, notify.Next(reachEvery)) {
+		source, managed := m.manager.source()
+		if !managed {
+			continue
+		}
+		reported := m.seen(source.UUID).Shutdown
+		stop, stored := shutdownOf(m.cfg.Stream.Settings(), source.UUID)
+		if !reported && !stored {
+			began = time.Time{}
+		} else if began.IsZero() {
+			began = time.Now()
+		}
+		unchanged := func(now meta.Settings) bool {
+			present, _ := shutdownOf(now, source.UUID)
+			return present.ID == stop.ID
+		}
+		var err error
+		switch link := m.cfg.Host.Link(); {
+		case !stored:
+		case link.Drained.After(began):
+			stop.Read = true
+			err = m.manager.put(ctx, shutdownKey, meta.Encode(stop), unchanged)
+		case !link.Since.IsZero() && time.Since(asked) >= time.Second:
+			asked = time.Now()
+			if err = m.caughtUp(ctx, source); err == nil {
+				err = m.manager.put(ctx, shutdownKey, nil, unchanged)
+			}
+		}
+		if err != nil {
+			m.cfg.Log.Debug("the shutdown of the source is not settled", "server", source.Name, "error", err)
+		}
+	}
+}
+
+// caughtUp returns nil when kingbus has all that the source has now. A server that is shutting down
+// refuses the login.
+func (m *Monitor) caughtUp(ctx context.Context, source mysqlctl.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, slowTime)
+	defer cancel()
+	st, err := m.stateOf(ctx, source)
+	for err == nil && !hasAll(m.cfg.Stream.Status().Executed, st.Executed) {
+		pause(ctx, reachEvery)
+		err = ctx.Err()
+	}
+	return err
+}

@@ -1,0 +1,112 @@
+package verdict
+
+import (
+	"cmp"
+	"strings"
+)
+
+// Failover says whether kingbus replaces a lost source by itself.
+type Failover struct {
+	Code FailoverCode `json:"code"`
+	Text string       `json:"text"`
+	// To is the server that would become the source. It is missing if there is none, or if that is not
+	// known.
+	To string `json:"to,omitempty"`
+	// Next is what an operator can do if the code is "blocked" or "after_crash".
+	Next string `json:"next,omitempty"`
+}
+
+// FailoverCode is a Failover for programs.
+type FailoverCode string
+
+// The codes of a Failover.
+const (
+	// FailoverManual and FailoverFollow: kingbus_failover is off or follow.
+	FailoverManual FailoverCode = "manual"
+	FailoverFollow FailoverCode = "follow"
+	// FailoverReady: kingbus replaces the source when a majority of the nodes has lost it.
+	FailoverReady FailoverCode = "ready"
+	// FailoverAfterCrash: kingbus replaces the source only if it sees the crash of its process.
+	FailoverAfterCrash FailoverCode = "after_crash"
+	// FailoverBlocked: kingbus_failover is auto, but kingbus would not act.
+	FailoverBlocked FailoverCode = "blocked"
+)
+
+// NotAutomatic begins the text of a blocked Failover.
+const NotAutomatic = "NOT AUTOMATIC: "
+
+const (
+	byHand     = "start the source, or make sure that it stays down and run `kingbus source failover`"
+	bypassNext = "change that at the source, or accept the loss with " +
+		"`kingbus config set kingbus_failover_accept_loss=true`"
+)
+
+func failoverOf(f Facts) Failover {
+	switch {
+	case f.Follow:
+		return Failover{Code: FailoverFollow, Text: "by another tool; kingbus follows the server that it promotes"}
+	case !f.Auto && f.Candidate != "":
+		return Failover{Code: FailoverManual, To: f.Candidate, Text: "manual, to " + f.Candidate}
+	case !f.Auto && f.NoCandidate != "":
+		return Failover{Code: FailoverManual, Text: "manual, but " + f.NoCandidate}
+	case !f.Auto:
+		return Failover{Code: FailoverManual, Text: "manual"}
+	}
+	if why, next := obstacle(f); why != "" {
+		return Failover{Code: FailoverBlocked, To: f.Candidate, Text: NotAutomatic + why, Next: next}
+	}
+	text := "automatic, to " + cmp.Or(f.Candidate, "the managed server with the most transactions")
+	if bypass := bypassOf(f); bypass != "" && f.Linked {
+		text += ", but ONLY AFTER A CRASH of the source's process: " + bypass
+		return Failover{Code: FailoverAfterCrash, To: f.Candidate, Text: text, Next: bypassNext}
+	}
+	return Failover{Code: FailoverReady, To: f.Candidate, Text: text}
+}
+
+// obstacle returns why kingbus must not fail over by itself, and the next step.
+func obstacle(f Facts) (why, next string) {
+	// beforehand is the next step while the source still works.
+	beforehand := func(next string) string {
+		if f.Linked {
+			return next
+		}
+		return byHand
+	}
+	bypass := bypassOf(f)
+	switch {
+	case !f.Managed:
+		return "the source is not a managed server", "add it and a replica with `kingbus server add`; both need GTIDs"
+	case f.Stopped && !f.Switching:
+		return "replication from the source is stopped", "run `kingbus source start`"
+	case f.Unguarded != "":
+		return "the source could accept writes when it starts again: " + f.Unguarded,
+			beforehand("change that at the source")
+	case f.Replaced:
+		return "kingbus has already replaced a source within the last hour",
+			beforehand("find out why, and run `kingbus server rejoin` for the old source")
+	case f.Ending == EndShutdown && !f.AcceptLoss:
+		return unreadShutdown, "start the source, which loses nothing. `kingbus source failover` replaces it " +
+			"without these commits, and `kingbus server rejoin` saves them later"
+	case bypass != "" && f.Linked && !f.Witnessed:
+		return bypass + ". No node has a direct connection that would show a crash", bypassNext
+	case bypass != "" && !f.Linked && f.Ending != EndCrash:
+		return "no node has seen a crash, and " + bypass, byHand
+	case f.NoCandidate != "":
+		return f.NoCandidate, "`kingbus server list` shows what each server lacks"
+	}
+	return "", ""
+}
+
+// bypassOf returns why a source that kingbus has lost could go on confirming commits. It returns "" if it
+// cannot, or if the operator accepts that.
+func bypassOf(f Facts) string {
+	switch {
+	case f.AcceptLoss:
+		return ""
+	case f.Guarantee == nil:
+		return "kingbus has not seen whether the source waits for it"
+	case len(f.Guarantee.Bypasses) > 0:
+		return "the source can confirm commits without kingbus: " + strings.Join(f.Guarantee.Bypasses, "; ")
+	}
+	return ""
+}

@@ -1,0 +1,71 @@
+package verdict
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestOf(t *testing.T) {
+	timeout := func(f *Facts) { f.Guarantee = &Guarantee{true, []string{"a timeout"}, []string{"a timeout"}} }
+	lost := func(how Ending) func(*Facts) {
+		return func(f *Facts) { f.Linked, f.Witnessed, f.Ending = false, false, how }
+	}
+	accept := func(f *Facts) { f.AcceptLoss = true }
+	unseen := func(f *Facts) { f.Guarantee = nil }
+	type changes []func(*Facts)
+	for name, tc := range map[string]struct {
+		changes
+		want string // the codes of writes, loss and failover
+	}{
+		"all is well":         {nil, "free nothing ready"},
+		"no direct session":   {changes{func(f *Facts) { f.Witnessed = false }}, "free nothing ready"},
+		"failover is off":     {changes{func(f *Facts) { f.Auto = false }}, "free nothing manual"},
+		"another tool":        {changes{func(f *Facts) { f.Auto, f.Follow = false, true }}, "free nothing follow"},
+		"not managed":         {changes{func(f *Facts) { f.Managed = false }}, "free nothing blocked"},
+		"starts writable":     {changes{func(f *Facts) { f.Unguarded = "why" }}, "free nothing blocked"},
+		"within the hour":     {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
+		"no candidate":        {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
+		"stopped":             {changes{lost(EndUnknown), func(f *Facts) { f.Stopped = true }}, "blocked unknown blocked"},
+		"in a switch":         {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
+		"silent":              {changes{lost(EndUnknown)}, "blocked unknown ready"},
+		"crash":               {changes{lost(EndCrash)}, "blocked nothing ready"},
+		"shutdown, read":      {changes{lost(EndRead)}, "blocked nothing ready"},
+		"shutdown":            {changes{lost(EndShutdown)}, "blocked possible blocked"},
+		"shutdown, accepted":  {changes{lost(EndShutdown), accept}, "blocked possible ready"},
+		"sync_binlog, silent": {changes{func(f *Facts) { f.Guarantee.Risks = []string{"x"} }, lost(EndUnknown)}, "blocked possible ready"},
+		"timeout":             {changes{timeout}, "free possible after_crash"},
+		"timeout, a proxy":    {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
+		"timeout, silent":     {changes{timeout, lost(EndUnknown)}, "unknown possible blocked"},
+		"timeout, shutdown":   {changes{timeout, lost(EndRead)}, "blocked possible blocked"},
+		"timeout, crash":      {changes{timeout, lost(EndCrash)}, "blocked possible ready"},
+		"timeout, accepted":   {changes{timeout, lost(EndUnknown), accept}, "unknown possible ready"},
+		"never seen, silent":  {changes{unseen, lost(EndUnknown)}, "unknown unknown blocked"},
+		"never seen, crash":   {changes{unseen, lost(EndCrash)}, "blocked unknown ready"},
+	} {
+		f := Facts{
+			Auto:      true,
+			Linked:    true,
+			Managed:   true,
+			Guarantee: &Guarantee{SemiSync: true},
+			Witnessed: true,
+			Candidate: "r1",
+		}
+		for _, change := range tc.changes {
+			change(&f)
+		}
+		v := Of(f)
+		if got := strings.Join(
+			[]string{string(v.Writes.Code), string(v.Loss.Code), string(v.Failover.Code)},
+			" ",
+		); got != tc.want {
+			t.Errorf("%s: %s, want %s: %+v", name, got, tc.want, v)
+		}
+		hindered := v.Failover.Code == FailoverBlocked || v.Failover.Code == FailoverAfterCrash
+		if hindered != (v.Failover.Next != "") {
+			t.Errorf("%s: the next step is %q", name, v.Failover.Next)
+		}
+		if running := v.Loss.Code == LossNothing && f.Ending == EndUnknown; running != (v.Loss.Except != "") {
+			t.Errorf("%s: the exception is %q", name, v.Loss.Except)
+		}
+	}
+}
