@@ -32,7 +32,9 @@ func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func(
 	if err != nil {
 		return err
 	}
-	errant := st.Executed.Subtract(old.Executed).Subtract(stored())
+	known := old.Executed.Clone()
+	known.AddSet(stored())
+	errant := st.Errant(known)
 	var harmful error
 	if !errant.IsEmpty() {
 		harmful = c.Harmless(ctx, errant)

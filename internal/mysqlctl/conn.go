@@ -33,6 +33,8 @@ type State struct {
 	logins string
 	// applied is the last transaction that a MariaDB has applied in each domain.
 	applied gtid.Position
+	// serverID is the server_id of a MariaDB.
+	serverID uint32
 	// Obstacles are reasons why the server cannot become the source, apart from missing
 	// transactions.
 	Obstacles []string `json:"obstacles,omitempty"`

@@ -42,11 +42,23 @@ func (s Server) Maria() bool { return strings.HasPrefix(s.UUID, mariaUUID("")) }
 // mariaRows are those of rowVariables that MariaDB has.
 var mariaRows = rowVariables[:3]
 
+// mariaLogged selects the arguments of gtid.ParseBinlogState.
+const mariaLogged = "@@GLOBAL.gtid_binlog_state AS executed, @@GLOBAL.gtid_binlog_pos AS last"
+
+// mariaExecuted is Executed for MariaDB.
+func (c Conn) mariaExecuted(ctx context.Context) (gtid.Set, error) {
+	v, err := c.row(ctx, "SELECT "+mariaLogged)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	return gtid.ParseBinlogState(v["executed"], v["last"])
+}
+
 // mariaState is State for MariaDB.
 func (c Conn) mariaState(ctx context.Context) (State, error) {
 	v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id, VERSION() AS version, @@GLOBAL.read_only AS read_only, "+
 		"@@GLOBAL.log_bin AS log_bin, @@GLOBAL.log_slave_updates AS log_updates, "+
-		"@@GLOBAL.gtid_binlog_state AS executed, @@GLOBAL.gtid_slave_pos AS applied, "+
+		"@@GLOBAL.gtid_slave_pos AS applied, "+mariaLogged+", "+
 		"@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, "+
 		"(SELECT GROUP_CONCAT(plugin_name) FROM information_schema.plugins "+
 		"WHERE plugin_type = 'AUTHENTICATION' AND plugin_status = 'ACTIVE') AS logins, @@GLOBAL."+
@@ -61,7 +73,12 @@ func (c Conn) mariaState(ctx context.Context) (State, error) {
 	for _, name := range mariaRows {
 		s.logs[name] = v["@@GLOBAL."+name]
 	}
-	if s.Executed, err = gtid.ParseAnySet(v["executed"]); err != nil {
+	id, err := strconv.ParseUint(v["id"], 10, 32)
+	if err != nil {
+		return State{}, fmt.Errorf("the server_id: %w", err)
+	}
+	s.serverID = uint32(id)
+	if s.Executed, err = gtid.ParseBinlogState(v["executed"], v["last"]); err != nil {
 		return State{}, err
 	}
 	if s.applied, err = gtid.ParsePosition(v["applied"]); err != nil {
@@ -84,32 +101,28 @@ func closedMaria(readOnly string) bool { return readOnly != "0" && readOnly != "
 // mariaWords gives the columns of SHOW ALL SLAVES STATUS their names of MySQL.
 var mariaWords = strings.NewReplacer("Master_", "Source_", "Slave_", "Replica_", "Connection_name", "Channel_Name")
 
-// Lacks returns which of the transactions in set the server has not applied. A MariaDB whose data come from a
-// backup knows only the last transaction of each domain, and not the last ones of earlier sources.
+// progress returns which transactions the server has.
+func (s State) progress() gtid.Progress { return gtid.Progress{Logged: s.Executed, Applied: s.applied} }
+
+// Lacks returns which of the transactions in set the server does not have.
 func (s State) Lacks(set gtid.Set) gtid.Set {
-	lacks := set.Subtract(s.Executed)
-	var had gtid.Set
-	for _, sid := range lacks.SIDs() {
-		domain, _, maria := sid.Maria()
-		if last, known := s.applied.Last(domain); maria && known && s.Executed.Last(sid).GNO == 0 {
-			had.Add(gtid.GTID{SID: sid, GNO: min(last.GNO, lacks.Last(sid).GNO)})
+	lacks := s.progress().Lacks(set)
+	// A MariaDB replica skips transactions with its own server_id, and counts them as applied.
+	for _, sid := range s.Executed.SIDs() {
+		if s.own(sid) {
+			lacks.AddSet(set.FilterUUID(sid.UUID).Subtract(s.Executed))
 		}
 	}
-	return lacks.Subtract(had)
+	return lacks
 }
 
-// reached returns the last transaction that a MariaDB has in each domain, from its binlog or as a
-// replica. gtid_current_pos is not always that: it ignores transactions in the binlog that have
-// another server_id, as those have that mariadb-binlog replays.
-func (s State) reached() gtid.Position {
-	reached := s.Executed.Position().Clone()
-	for _, g := range s.applied.All() {
-		domain, _, _ := g.SID.Maria()
-		if last, _ := reached.Last(domain); g.GNO >= last.GNO && !s.Executed.Contains(g) {
-			reached.Add(g)
-		}
-	}
-	return reached
+// Errant returns the transactions of the server that known does not have.
+func (s State) Errant(known gtid.Set) gtid.Set { return s.progress().Beyond(known, s.serverID) }
+
+// own reports whether a SID has the server_id of this MariaDB.
+func (s State) own(sid gtid.SID) bool {
+	_, server, maria := sid.Maria()
+	return maria && server == s.serverID
 }
 
 // LostItsOwn returns which of the transactions in set a MariaDB has written itself, and lost in a crash. As a
@@ -118,7 +131,7 @@ func (s State) reached() gtid.Position {
 func (s State) LostItsOwn(set gtid.Set) (lost gtid.Set) {
 	lacks := s.Lacks(set)
 	for _, sid := range lacks.SIDs() {
-		if _, server, maria := sid.Maria(); maria && mariaUUID(strconv.FormatUint(uint64(server), 10)) == s.UUID {
+		if s.own(sid) {
 			lost.AddSet(lacks.FilterUUID(sid.UUID))
 		}
 	}
@@ -131,9 +144,12 @@ func (c Conn) mariaReceived(ctx context.Context, position string, set gtid.Set) 
 	if err != nil {
 		return gtid.Set{}, err
 	}
-	received, err := gtid.ParseAnySet(position)
-	st.Executed.AddSet(received)
-	return set.Subtract(st.Lacks(set)), err
+	received, err := gtid.ParsePosition(position)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	later := gtid.Progress{Logged: st.Executed, Applied: received} // when it has applied its relay log
+	return set.Subtract(st.Lacks(set).Intersect(later.Lacks(set))), nil
 }
 
 // Unblock makes a MariaDB apply what it receives. With the configuration of a source, a replica starts with
@@ -153,30 +169,39 @@ func (c Conn) unblock(ctx context.Context, st State) error {
 	return c.semiSyncOff(ctx, "")
 }
 
-// mariaAwait waits until the server has applied all transactions in set, or until the time limit.
+// mariaAwait waits until the server has all transactions in set, or until the time limit.
+//
+// MASTER_GTID_WAIT only saves polling, and the state decides. The function ignores what the server has
+// written itself. It also compares only numbers, which can go back unless gtid_strict_mode is on.
 func (c Conn) mariaAwait(ctx context.Context, set gtid.Set, limit time.Duration) error {
-	st, err := c.State(ctx)
-	if err != nil || !st.Replicating && st.Lacks(set).IsEmpty() { // MASTER_GTID_WAIT ignores what a source has written
+	st, err := c.mariaState(ctx)
+	if err != nil {
 		return err
 	}
 	if err := c.unblock(ctx, st); err != nil {
 		return err
 	}
-	for end := time.Now().Add(limit); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(limit); ; {
+		lacks := st.Lacks(set)
+		if lacks.IsEmpty() {
+			return nil
+		}
 		left := min(time.Until(end), answerTime/2) // a single query must end before the connection's time limit
 		if left <= 0 {
 			return ErrLags
 		}
-		v, err := c.row(ctx, fmt.Sprintf("SELECT MASTER_GTID_WAIT('%s', %.3f) AS late", set.Position(), left.Seconds()))
-		if err != nil || v["late"] != "0" {
-			if err != nil {
-				return err
-			}
-			continue
-		}
-		st, err := c.mariaState(ctx) // sequence numbers can go back, unless gtid_strict_mode is on
-		if err != nil || st.Lacks(set).IsEmpty() {
+		_, err := c.row(
+			ctx,
+			fmt.Sprintf("SELECT MASTER_GTID_WAIT('%s', %.3f) AS late", lacks.Position(), left.Seconds()),
+		)
+		if err != nil {
 			return err
+		}
+		if st, err = c.mariaState(ctx); err != nil {
+			return err
+		}
+		if !st.Lacks(set).IsEmpty() {
+			time.Sleep(time.Millisecond)
 		}
 	}
 }

@@ -197,7 +197,13 @@ func TestMariaReplica(t *testing.T) {
 		if got, err := c.Received(t.Context(), all); err != nil || !got.Equal(all) {
 			t.Errorf("the replica has received %s of %s: %v", got, all, err)
 		}
+		// As with MASTER_USE_GTID = current_pos, a domain of its own is only in its binlog.
+		must(t, one, "SET gtid_domain_id = 7; CREATE DATABASE own")
 		more := all.Clone()
+		more.Add(gtid.GTID{SID: gtid.MariaSID(7, one.ServerID), GNO: 1})
+		if err := c.Await(t.Context(), more, answerTime); err != nil {
+			t.Errorf("waiting for a transaction of the replica itself: %v", err)
+		}
 		more.Add(gtid.GTID{SID: gtid.MariaSID(0, two.ServerID), GNO: 1000})
 		if err := c.Await(t.Context(), more, 100*time.Millisecond); !errors.Is(err, ErrLags) {
 			t.Errorf("waiting for a transaction that does not exist: %v", err)

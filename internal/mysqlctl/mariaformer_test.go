@@ -62,11 +62,16 @@ func TestMariaFormerSource(t *testing.T) {
 		check()
 	})
 
+	// With ten entries, gtid_binlog_state does not end each domain with its last transaction.
+	for _, id := range []int{115, 114, 113, 112} {
+		must(t, inst, fmt.Sprintf("SET server_id = %d; SET gtid_domain_id = 1; INSERT INTO d.t VALUES (0); "+
+			"SET gtid_domain_id = 0; INSERT INTO d.t VALUES (0)", id))
+	}
 	// As when the output of mariadb-binlog is replayed, the last transactions have the id of
 	// another server.
 	must(t, inst, "SET server_id = 77; INSERT INTO d.t VALUES (1); SET gtid_domain_id = 1; INSERT INTO d.t VALUES (2)")
 	must(t, inst, "SET GLOBAL gtid_slave_pos = '2-9-9'")
-	all, err := gtid.ParseAnySet(value(t, inst, "SELECT @@GLOBAL.gtid_binlog_state") + ",2-9-9")
+	all, err := gtid.ParseAnySet(value(t, inst, "SELECT @@GLOBAL.gtid_binlog_pos") + ",2-9-9")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,6 +91,22 @@ func TestMariaFormerSource(t *testing.T) {
 			t.Errorf("it asks for what comes after %q, but has everything up to %q: %v", got, all.Position(), err)
 		}
 	})
+}
+
+// TestLacksItsOwn: a replica has skipped a transaction with its own server_id, which it had lost in a
+// crash. Its position is that of the source.
+func TestLacksItsOwn(t *testing.T) {
+	all, err := gtid.ParseAnySet("0-1-9,0-2-12")
+	if err != nil {
+		t.Fatal(err)
+	}
+	st := State{serverID: 1, applied: all.Position()}
+	if st.Executed, err = gtid.ParseAnySet("0-1-8,0-2-12"); err != nil {
+		t.Fatal(err)
+	}
+	if got := st.LostItsOwn(all).String(); got != "0-1-9-9" {
+		t.Errorf("the server has lost %q", got)
+	}
 }
 
 // TestUUIDOf: the stream keeps its name for a MariaDB whose server_id has changed. The managed

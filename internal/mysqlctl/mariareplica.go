@@ -47,7 +47,7 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 		if err != nil {
 			return err
 		}
-		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+literal(st.reached().String()))
+		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+literal(st.progress().Position().String()))
 	}
 	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions")
 	if err != nil {

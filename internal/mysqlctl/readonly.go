@@ -184,15 +184,14 @@ func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (g
 
 // Executed returns the executed transactions.
 func (c Conn) Executed(ctx context.Context) (gtid.Set, error) {
-	variable := "gtid_executed"
 	if c.MariaDB() {
-		variable = "gtid_binlog_state"
+		return c.mariaExecuted(ctx)
 	}
-	v, err := c.row(ctx, "SELECT @@GLOBAL."+variable+" AS executed")
+	v, err := c.row(ctx, "SELECT @@GLOBAL.gtid_executed AS executed")
 	if err != nil {
 		return gtid.Set{}, err
 	}
-	return gtid.ParseAnySet(v["executed"])
+	return gtid.ParseSet(v["executed"])
 }
 
 // Shut makes the server read-only, and returns its new state. allowed gets the server's UUID. It

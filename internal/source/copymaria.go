@@ -16,11 +16,7 @@ import (
 // MariaDB can send from a GTID on, too. But that GTID must be the one before the first in want, which nobody
 // knows.
 func (t *talk) requestMaria(want gtid.Set) (others gtid.Set, err error) {
-	state, _, err := t.value("SELECT @@GLOBAL.gtid_binlog_state")
-	if err != nil {
-		return others, err
-	}
-	executed, err := gtid.ParseAnySet(state)
+	executed, err := t.binlogState()
 	if err != nil {
 		return others, err
 	}

@@ -35,6 +35,7 @@ func newFakeMaria(t testing.TB, server uint32, state gtid.Set, files ...fakeFile
 	f.answers["SELECT @@GLOBAL.SERVER_ID"] = fmt.Sprint(server)
 	f.answers["SELECT @@GLOBAL.gtid_slave_pos"] = ""
 	f.answers["SELECT @@GLOBAL.gtid_binlog_state"] = state.String()
+	f.answers["SELECT @@GLOBAL.gtid_binlog_pos"] = state.Position().String()
 	return f
 }
 

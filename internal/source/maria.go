@@ -209,30 +209,29 @@ func checkDomains(f *facts, s standing) error {
 	return nil
 }
 
+// progress returns which transactions the server has.
+func (f *facts) progress() gtid.Progress {
+	return gtid.Progress{Logged: f.executed, Applied: f.applied}
+}
+
 // lacks returns the last ones of the stream's transactions that the server does not have.
-//
-// In a domain, all servers have the same order. So a server that has the last transaction has all of
-// them, even if it was made from a backup and knows nothing of the servers from before. But if it names
-// one of those servers, its state must not be older than the stream's.
 func (f *facts) lacks(s standing) gtid.Set {
-	var lacking gtid.Set
 	ends := s.executed.Position().All()
 	if !s.other(f) {
 		ends = f.ends(s)
 	}
+	var lacking gtid.Set
+	has := f.progress()
+	all := has.Lacks(s.executed).BinlogState()
 	for _, last := range ends {
-		if slices.Contains(f.applied.All(), last) {
-			continue
-		}
-		if !f.executed.Contains(last) {
-			lacking.Add(last)
-		}
 		domain, _, _ := last.SID.Maria()
-		for _, sid := range f.executed.SIDs() {
-			d, _, _ := sid.Maria()
-			if g := s.executed.Last(sid); d == domain && !g.IsZero() && !f.executed.Contains(g) {
+		for _, g := range all {
+			if d, _, _ := g.SID.Maria(); d == domain {
 				lacking.Add(g)
 			}
+		}
+		if !has.Has(last) {
+			lacking.Add(last)
 		}
 	}
 	return lacking
@@ -252,7 +251,7 @@ func (f *facts) last(file string) (gtid.Set, error) {
 // nothing.
 func (f *facts) startingAt(p gtid.Position) (string, error) {
 	for _, g := range p.All() {
-		if !f.executed.Contains(g) && !slices.Contains(f.applied.All(), g) {
+		if !f.progress().Has(g) {
 			return "", &Problem{
 				Kind:   KindStart,
 				Reason: "the source does not have the transaction " + g.String() + " to start after",

@@ -292,14 +292,25 @@ func (t *talk) askDomains(f *facts) error {
 	if f.applied, err = gtid.ParsePosition(applied); err != nil {
 		return fmt.Errorf("gtid_slave_pos of the source: %w", err)
 	}
+	f.executed, err = t.binlogState()
+	return err
+}
+
+// binlogState returns the transactions in the binlog of a MariaDB server.
+func (t *talk) binlogState() (gtid.Set, error) {
 	state, _, err := t.value("SELECT @@GLOBAL.gtid_binlog_state")
 	if err != nil {
-		return err
+		return gtid.Set{}, err
 	}
-	if f.executed, err = gtid.ParseAnySet(state); err != nil {
-		return fmt.Errorf("gtid_binlog_state of the source: %w", err)
+	position, _, err := t.value("SELECT @@GLOBAL.gtid_binlog_pos")
+	if err != nil {
+		return gtid.Set{}, err
 	}
-	return nil
+	set, err := gtid.ParseBinlogState(state, position)
+	if err != nil {
+		return gtid.Set{}, fmt.Errorf("gtid_binlog_state and gtid_binlog_pos of the source: %w", err)
+	}
+	return set, nil
 }
 
 func tooOld(version, uuid string) error {

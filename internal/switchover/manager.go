@@ -278,7 +278,7 @@ func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 	}
 	now := m.stream.Status()
 	l.State, l.Source = &st, strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
-	l.Lacks, l.Errant = st.Lacks(now.Executed), st.Executed.Subtract(now.Executed)
+	l.Lacks, l.Errant = st.Lacks(now.Executed), st.Errant(now.Executed)
 	return l
 }
 

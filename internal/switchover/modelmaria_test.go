@@ -19,6 +19,7 @@ import (
 //   - Accounts with all privileges write to a read-only server, unless new sessions have read-only
 //     transactions.
 //   - A commit that waits ends with its connection, unconfirmed.
+//   - They print gtid_binlog_state in any order.
 
 // Beginnings of blocks: see managed.mariaBlock.
 const (
@@ -51,10 +52,10 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	case strings.HasPrefix(sql, "/*"), strings.HasPrefix(sql, "SET SESSION lock_wait_timeout = 8"): // with a block
 		return nil, nil, m.changeMaria(sql, clock)
 	case has("AS log_updates"):
-		return row("id version read_only log_bin log_updates executed applied semi_sync", id, "11.8.9-MariaDB",
-			bit[m.readOnly], "1", "1", executed.String(), m.position(), bit[m.semiSync])
+		return row("id version read_only log_bin log_updates executed last applied semi_sync", id, "11.8.9-MariaDB",
+			bit[m.readOnly], "1", "1", m.binlogState(executed), newest(executed), newest(m.executed), bit[m.semiSync])
 	case has("AS executed"):
-		return row("executed", executed.String())
+		return row("executed last", m.binlogState(executed), newest(executed))
 	case has("LOWER(variable_name)"):
 		for _, v := range []string{
 			"read_only ON", "log_slave_updates ON", "rpl_semi_sync_master_enabled ON",
@@ -80,7 +81,7 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	case has("SHOW ALL SLAVES STATUS"):
 		word := map[bool]string{false: "No", true: "Yes"}[m.replicating]
 		if m.replica {
-			rows = [][]string{{word, word, "n1", "3306", m.position()}}
+			rows = [][]string{{word, word, "n1", "3306", newest(m.executed)}}
 		}
 		return []string{"Slave_IO_Running", "Slave_SQL_Running", "Master_Host", "Master_Port", "Gtid_IO_Pos"}, rows, nil
 	case has("AS client"):
@@ -104,11 +105,18 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	return nil, nil, m.changeMaria(sql, clock)
 }
 
-// position returns gtid_slave_pos.
-func (m *machine) position() string {
+// binlogState returns gtid_binlog_state.
+func (m *machine) binlogState(logged gtid.Set) string {
+	entries := strings.Split(logged.String(), ",")
+	m.w.rng.Shuffle(len(entries), func(i, j int) { entries[i], entries[j] = entries[j], entries[i] })
+	return strings.Join(entries, ",")
+}
+
+// newest returns the position after the transactions of a set.
+func newest(set gtid.Set) string {
 	var last gtid.GTID
-	for _, sid := range m.executed.SIDs() {
-		if g := m.executed.Last(sid); g.GNO > last.GNO {
+	for _, sid := range set.SIDs() {
+		if g := set.Last(sid); g.GNO > last.GNO {
 			last = g
 		}
 	}

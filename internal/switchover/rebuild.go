@@ -71,7 +71,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	if err != nil {
 		return Rebuild{}, err
 	}
-	if !copying && st.Executed.Subtract(m.stream.Status().Executed).IsEmpty() {
+	if !copying && st.Errant(m.stream.Status().Executed).IsEmpty() {
 		return Rebuild{Done: true}, m.Attach(ctx, name)
 	}
 	donor, err := m.donor(ctx, s, st, servers)

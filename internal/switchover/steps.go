@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -230,7 +229,7 @@ func hasAll(stored, source gtid.Set) bool {
 	if !source.IsMaria() {
 		return stored.ContainsSet(source)
 	}
-	return !slices.ContainsFunc(source.Position().All(), func(last gtid.GTID) bool { return !stored.Contains(last) })
+	return gtid.Progress{Logged: stored}.HasPosition(source.Position())
 }
 
 // transfer waits until kingbus and then a server have the transactions in set.
@@ -399,7 +398,7 @@ func (s *Store) attach(
 			return err
 		}
 		stored := now().Executed
-		surplus := st.Executed.Subtract(stored)
+		surplus := st.Errant(stored)
 		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
 		// replicated if it is a replica already. kingbus must have that one.
 		known := c.MariaDB() && (st.Replicating || hasAll(stored, st.Executed))
