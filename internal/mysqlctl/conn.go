@@ -35,6 +35,8 @@ type State struct {
 	applied gtid.Position
 	// serverID is the server_id of a MariaDB.
 	serverID uint32
+	// paused is set if kingbus has paused the event scheduler of a MariaDB.
+	paused bool
 	// Obstacles are reasons why the server cannot become the source, apart from missing
 	// transactions.
 	Obstacles []string `json:"obstacles,omitempty"`

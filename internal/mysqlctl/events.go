@@ -27,7 +27,7 @@ func (c Conn) Events(ctx context.Context) (map[string]bool, error) {
 
 // EnableEvents enables the scheduled events that replication has disabled, if they were enabled at the
 // old source. It returns an error for the events that it cannot enable, and for those that the old
-// source may have had since the leader last asked.
+// source may have had since the leader last asked. It also ends a pause of MariaDB's event scheduler.
 func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
 	rows, err := c.rows(ctx, 5, `SELECT event_schema, event_name, definer, character_set_client, collation_connection
 		FROM information_schema.events WHERE status IN ('REPLICA_SIDE_DISABLED', 'SLAVESIDE_DISABLED')`)
@@ -35,6 +35,9 @@ func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
 		return err
 	}
 	var refused []error
+	if c.MariaDB() {
+		refused = append(refused, c.resumeScheduler(ctx))
+	}
 	for _, row := range rows {
 		name := identifier(row[0]) + "." + identifier(row[1])
 		enabled, known := old[name]

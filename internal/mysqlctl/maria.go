@@ -59,7 +59,7 @@ func (c Conn) mariaState(ctx context.Context) (State, error) {
 	v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id, VERSION() AS version, @@GLOBAL.read_only AS read_only, "+
 		"@@GLOBAL.log_bin AS log_bin, @@GLOBAL.log_slave_updates AS log_updates, "+
 		"@@GLOBAL.gtid_slave_pos AS applied, "+mariaLogged+", "+
-		"@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, "+
+		"@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, "+mariaPause+" AS pause, "+
 		"(SELECT GROUP_CONCAT(plugin_name) FROM information_schema.plugins "+
 		"WHERE plugin_type = 'AUTHENTICATION' AND plugin_status = 'ACTIVE') AS logins, @@GLOBAL."+
 		strings.Join(mariaRows, ", @@GLOBAL."))
@@ -68,7 +68,7 @@ func (c Conn) mariaState(ctx context.Context) (State, error) {
 	}
 	s := State{
 		UUID: mariaUUID(v["id"]), Version: v["version"], ReadOnly: closedMaria(v["read_only"]),
-		SemiSync: v["semi_sync"] == "1", logs: map[string]string{}, logins: v["logins"],
+		SemiSync: v["semi_sync"] == "1", logs: map[string]string{}, logins: v["logins"], paused: v["pause"] == "1",
 	}
 	for _, name := range mariaRows {
 		s.logs[name] = v["@@GLOBAL."+name]
@@ -153,13 +153,17 @@ func (c Conn) mariaReceived(ctx context.Context, position string, set gtid.Set) 
 }
 
 // Unblock makes a MariaDB apply what it receives. With the configuration of a source, a replica starts with
-// semi-sync. Then its own commits wait for semi-sync replicas, and it has none.
+// semi-sync. Then its own commits wait for semi-sync replicas, and it has none. Unblock also ends a
+// pause of the event scheduler that is no longer needed.
 func (c Conn) Unblock(ctx context.Context) error {
 	st, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
-	return c.unblock(ctx, st)
+	if err := c.unblock(ctx, st); err != nil || !st.paused {
+		return err
+	}
+	return c.resumeScheduler(ctx)
 }
 
 func (c Conn) unblock(ctx context.Context, st State) error {

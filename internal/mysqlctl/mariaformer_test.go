@@ -2,6 +2,7 @@ package mysqlctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -81,16 +82,63 @@ func TestMariaFormerSource(t *testing.T) {
 	t.Run("it becomes a replica", func(t *testing.T) {
 		on(t, s, fence)
 		check := pooled(t)
-		how := func(context.Context, string) (Replication, error) { //nolint:unparam // the type that Attach needs
-			return Replication{Nodes: []Node{{s.Host, s.Port}}, User: "nobody"}, nil // so nothing arrives
-		}
-		on(t, s, func(c Conn) error { return c.Attach(t.Context(), "db1", always, how) })
+		attachToNothing(t, s)
 		check()
 		got, err := gtid.ParsePosition(value(t, inst, "SELECT @@GLOBAL.gtid_slave_pos"))
 		if err != nil || !got.Equal(all.Position()) {
 			t.Errorf("it asks for what comes after %q, but has everything up to %q: %v", got, all.Position(), err)
 		}
 	})
+	t.Run("its events do not run on a replica", func(t *testing.T) { formerEvents(t, inst, s) })
+}
+
+// attachToNothing makes a server a replica that cannot log in, so that nothing arrives.
+func attachToNothing(t *testing.T, s Server) {
+	t.Helper()
+	how := func(context.Context, string) (Replication, error) { //nolint:unparam // the type that Attach needs
+		return Replication{Nodes: []Node{{s.Host, s.Port}}, User: "nobody"}, nil
+	}
+	on(t, s, func(c Conn) error { return c.Attach(t.Context(), "db1", always, how) })
+}
+
+// formerEvents promotes and demotes a replica that has an event of root.
+func formerEvents(t *testing.T, inst *mysqltest.Instance, s Server) {
+	t.Helper()
+	scheduler := func(want, when string) {
+		t.Helper()
+		if got := value(t, inst, "SELECT @@GLOBAL.event_scheduler"); got != want {
+			t.Errorf("the event scheduler is %s %s", got, when)
+		}
+	}
+	unblock := func(c Conn) error { return c.Unblock(t.Context()) }
+	promote := func(c Conn) error {
+		return errors.Join(c.Promote(t.Context(), false, always), c.EnableEvents(t.Context(), nil))
+	}
+	must(t, inst, "CREATE EVENT d.e ON SCHEDULE EVERY 1 DAY DO DO 1")
+	on(t, s, promote)
+	attachToNothing(t, s)
+	on(t, s, promote)
+	scheduler("OFF", "although the operator has not turned it on")
+
+	must(t, inst, "SET GLOBAL event_scheduler = ON")
+	attachToNothing(t, s)
+	on(t, s, unblock)
+	scheduler("OFF", "on a replica with an enabled event")
+	on(t, s, promote)
+	scheduler("ON", "on the source")
+
+	attachToNothing(t, s)
+	must(t, inst, "STOP SLAVE; RESET SLAVE ALL; SET GLOBAL read_only = OFF")
+	on(t, s, func(c Conn) error {
+		_, err := c.Reopen(t.Context(), fmt.Sprintf("server-id-%d", inst.ServerID), nil, always)
+		return err
+	})
+	scheduler("ON", "on a source that an operator has promoted")
+
+	attachToNothing(t, s)
+	must(t, inst, "ALTER EVENT d.e DISABLE ON SLAVE") // as replication does
+	on(t, s, unblock)
+	scheduler("ON", "on a replica without enabled events")
 }
 
 // TestLacksItsOwn: a replica has skipped a transaction with its own server_id, which it had lost in a

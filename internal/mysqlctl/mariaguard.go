@@ -96,7 +96,7 @@ func (c Conn) mariaReopen(
 	ctx context.Context, uuid string, nodes []Node, allowed func(context.Context) error,
 ) (opened bool, err error) {
 	v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id, @@GLOBAL.read_only AS read_only, "+
-		mariaChanges+" AS changed")
+		mariaChanges+" AS changed, "+mariaPause+" AS pause")
 	if err != nil || mariaUUID(v["id"]) != uuid {
 		return false, err
 	}
@@ -117,6 +117,9 @@ func (c Conn) mariaReopen(
 	case !closedMaria(v["read_only"]):
 		if changed%2 == 1 { // it has started writable, or an operator has promoted it
 			err = c.exec(ctx, mariaBlock("note that the server is writable", "NOT @@GLOBAL.read_only", false, "DO 0"))
+		}
+		if err == nil && v["pause"] == "1" { // its switchover has ended before EnableEvents
+			err = c.resumeScheduler(ctx)
 		}
 		return false, err
 	case changed == 0: // otherwise, Started would see nothing

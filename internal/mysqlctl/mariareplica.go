@@ -41,6 +41,10 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	if err != nil {
 		return err
 	}
+	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions, "+eventsRun+" AS events")
+	if err != nil {
+		return err
+	}
 	statements := []string{"STOP SLAVE"}
 	if replica == nil {
 		st, err := c.mariaState(ctx)
@@ -48,10 +52,9 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 			return err
 		}
 		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+literal(st.progress().Position().String()))
-	}
-	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions")
-	if err != nil {
-		return err
+		if v["events"] == "1" {
+			statements = append(statements, pauseScheduler)
+		}
 	}
 	first := from.Nodes[0]
 	err = c.exec(ctx, append(statements, fmt.Sprintf(
