@@ -290,6 +290,8 @@ func semiSyncText(now time.Time, s semisync.Status) string {
 		text = "off, as configured"
 	case s.State == semisync.StateOff:
 		text = "not offered by the source"
+	case s.State == semisync.StateAside:
+		text = string(s.State)
 	default:
 		text = fmt.Sprintf("%s, since %s; %d acknowledgements", s.State, ago(now, s.Since), s.Acknowledged)
 	}
@@ -299,7 +301,13 @@ func semiSyncText(now time.Time, s semisync.Status) string {
 	if s.Noticed != "" {
 		text += fmt.Sprintf("; connected again %s: %s", ago(now, s.NoticedAt), printable(s.Noticed))
 	}
-	if s.Enabled && s.Wanted > max(s.Clients, 1) {
+	if s.Starved() {
+		text += fmt.Sprintf(
+			"; COMMITS WAIT for %d of them until the source's timeout, and it has %d",
+			s.Wanted,
+			s.Clients,
+		)
+	} else if s.Enabled && s.Wanted > max(s.Clients, 1) {
 		text += fmt.Sprintf(
 			"; THE SOURCE WANTS %d REPLICAS to acknowledge and has %d. kingbus counts as one, however many "+
 				"replicas it has: SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1 at the source, "+
@@ -419,6 +427,9 @@ func printVerdict(row printRow, v verdict.Verdict) {
 
 func printSemiSync(row printRow, now time.Time, s semisync.Status) {
 	row("  semi-sync", "%s", semiSyncText(now, s))
+	if advice := s.Advice(); advice != "" {
+		row("", "%s", advice)
+	}
 	if s.Chain == nil {
 		return
 	}

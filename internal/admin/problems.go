@@ -76,7 +76,10 @@ func (p *problems) source(s Source, t Topology) {
 		add("failover: "+t.Failover.Text, t.Failover.Next)
 	}
 	if semi := semiSyncOf(s); semi != nil {
-		if semi.Enabled && semi.Wanted > max(semi.Clients, 1) {
+		if semi.Starved() {
+			add(fmt.Sprintf("its commits wait for %d semi-sync replicas of its own, and it has %d", semi.Wanted,
+				semi.Clients), semi.Advice())
+		} else if semi.Enabled && semi.Wanted > max(semi.Clients, 1) {
 			add(fmt.Sprintf("it wants %d replicas to acknowledge, and has %d", semi.Wanted, semi.Clients),
 				"SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1 at the source, and "+
 					"kingbus_acknowledge = 'quorum+N' here")

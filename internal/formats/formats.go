@@ -64,6 +64,7 @@ func settings() []Record {
 		{Setting, "events", 5, nil, "whether each scheduled event of the source is enabled, by name"},
 		{Setting, "started/", 5, nil, "what the configuration of a managed MariaDB lacks, by name"},
 		{Setting, "archive", 5, nil, "the progress of the archive"},
+		{Setting, "semi-sync", 6, nil, "`acknowledge`, or `aside` if the source has semi-sync replicas of its own"},
 		{Setting, "guarantee", 6, nil, "whether a managed source confirms commits only after kingbus has them"},
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},

@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/semisync"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
@@ -20,6 +21,7 @@ import (
 func TestRecords(t *testing.T) {
 	formattest.Check[follow.Setting](t, formats.Setting, follow.Key)
 	formattest.Check[string](t, formats.Setting, follow.PinnedKey)
+	formattest.Check[semisync.Role](t, formats.Setting, roleKey)
 	formattest.Check[slot.Slot](t, formats.Setting, slot.KeyPrefix)
 	formattest.Check[map[string]json.RawMessage](t, formats.Setting, variable.Key)
 	formattest.Check[upload.Progress](t, formats.Setting, upload.Key)

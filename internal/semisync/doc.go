@@ -13,6 +13,9 @@
 // acknowledge to the source. waits.go decides which transactions wait for replicas, as in MySQL.
 // replicas.go has what both need: up to where each replica has everything, and what waits for that.
 //
+// role.go decides once whether kingbus acknowledges at all, if the source has other semi-sync replicas.
+// others.go counts them.
+//
 // An acknowledgement names the end of the event that asked for it. It is sent when the last
 // boundary at or before that position is applied, and never earlier. Acknowledgements are sent in
 // order, and a newer one covers older ones. Reading from the source never waits for them. A

@@ -193,7 +193,8 @@ func (o *oldServer) query(s *wire.Session, sql string) error {
 	case "SHOW GLOBAL VARIABLES":
 		return rows(2, []any{"version", oldVersion}, []any{"rpl_semi_sync_master_enabled", "ON"})
 	case "SHOW GLOBAL STATUS WHERE Variable_name IN ('rpl_semi_sync_master_status', " +
-		"'rpl_semi_sync_master_no_times', 'rpl_semi_sync_master_clients')":
+		"'rpl_semi_sync_master_no_times', 'rpl_semi_sync_master_clients', 'rpl_semi_sync_master_yes_tx', " +
+		"'rpl_semi_sync_master_wait_sessions')":
 		return rows(2, []any{"Rpl_semi_sync_master_status", "ON"}, []any{"Rpl_semi_sync_master_no_times", "0"})
 	case "SET @rpl_semi_sync_replica = 1, @rpl_semi_sync_slave = 1":
 		o.announce.Store(true)

@@ -59,6 +59,14 @@ func newRigOf(t *testing.T, flavour mysqltest.Flavour, mode Mode, pause func()) 
 	); err != nil {
 		t.Fatal(err)
 	}
+	r.open(mode, pause, nil)
+	return r
+}
+
+// open starts kingbus. joined may be nil.
+func (r *rig) open(mode Mode, pause func(), joined Cluster) {
+	t := r.t
+	t.Helper()
 	var hooks hook.Set
 	st := stream.New(
 		stream.Config{
@@ -69,6 +77,7 @@ func newRigOf(t *testing.T, flavour mysqltest.Flavour, mode Mode, pause func()) 
 		},
 	)
 	r.replica = NewReplica(mode, ChainSettings{}, st, slog.New(slog.DiscardHandler))
+	r.replica.Join(joined)
 	r.replica.Observe(&hooks)
 	if err := st.Open(); err != nil {
 		t.Fatal(err)
@@ -80,7 +89,6 @@ func newRigOf(t *testing.T, flavour mysqltest.Flavour, mode Mode, pause func()) 
 		}
 	})
 	r.follow(hooks)
-	return r
 }
 
 // follow follows the source until stop is called or the test ends.

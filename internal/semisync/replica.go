@@ -22,7 +22,7 @@ type Mode string
 
 // The modes.
 const (
-	// ModeAuto uses semi-sync if the source has it.
+	// ModeAuto uses semi-sync if the source has it, unless the cluster has RoleAside.
 	ModeAuto Mode = "auto"
 	// ModeOn always uses semi-sync. kingbus does not follow a source without it.
 	ModeOn Mode = "on"
@@ -53,17 +53,19 @@ type Replica struct {
 	hook.NoTransaction
 	hook.NoRelayIO
 	hook.NoStorage
-	stream Binlog
-	log    *slog.Logger
-	now    func() time.Time
+	stream  Binlog
+	cluster Cluster // may be nil
+	log     *slog.Logger
+	now     func() time.Time
 
-	mu      sync.Mutex
-	conn    *connection // nil if not connected
-	link    *answers    // state of conn; nil if not connected, or if the source has no semi-sync
-	chain   *chain
-	durable binlog.Position // the source's position up to which everything is durable
-	held    bool            // whether it was logged that the source waits for replicas
-	status  Status
+	mu       sync.Mutex
+	conn     *connection // nil if not connected
+	link     *answers    // state of conn; nil if not connected, or if the source has no semi-sync
+	chain    *chain
+	durable  binlog.Position // the source's position up to which everything is durable
+	held     bool            // whether it was logged that the source waits for replicas
+	status   Status
+	decision decision
 }
 
 // Status describes a Replica for operators.
@@ -76,7 +78,7 @@ type Status struct {
 	Code    Code  `json:"code"` // State for programs
 	// Wanted is how many replicas must acknowledge a transaction at the source. Clients is how many
 	// semi-sync replicas the source has. kingbus counts as one, however many replicas it has
-	// itself.
+	// itself, and its stale links do not count.
 	Wanted  int `json:"wanted_replicas"`
 	Clients int `json:"clients"`
 	// Noticed is the last change at the source for which kingbus connected again, to begin or end
@@ -244,6 +246,7 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 	r.conn = c
 	r.status.Offered, r.status.Enabled, r.status.Wanted, r.status.Clients = false, false, 0, 0
 	r.status.Risks = nil
+	r.changeLocked(StateOff)
 	if c.off {
 		r.status.Risks = []string{"kingbus sends no acknowledgements (--semi-sync)"}
 	}
@@ -256,8 +259,9 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 	if err != nil {
 		return fmt.Errorf("ask the source for semi-synchronous replication: %w", err)
 	}
+	enabled := value == "1" || value == "ON"
 	r.mu.Lock()
-	if r.status.Offered, r.status.Enabled = offered, value == "1" || value == "ON"; !offered {
+	if r.status.Offered, r.status.Enabled = offered, enabled; !offered {
 		r.status.Risks = []string{"the source has no semi-sync plugin"}
 		r.status.bypasses = r.status.Risks
 	}
@@ -269,8 +273,17 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 		return nil
 	}
 	c.name = name
+	if r.cluster != nil {
+		c.uuid = r.cluster.ServerUUID()
+	}
+	if aside, err := r.standsAside(ctx, c, enabled); aside || err != nil {
+		return err
+	}
 	a := r.begin(c)
 	if !a.deferred {
+		if err := c.mark(ctx); err != nil {
+			return err
+		}
 		// MySQL 9.7 reads the new name only, and sources before 8.0.26 read the old one only.
 		if _, err := l.Query(ctx, "SET @rpl_semi_sync_replica = 1, @rpl_semi_sync_slave = 1"); err != nil {
 			return fmt.Errorf("announce a semi-synchronous replica: %w", err)
@@ -574,6 +587,8 @@ func (r *Replica) changeLocked(s State) {
 	case StateDeferred:
 		r.hereLocked().Info("the replicas lack transactions of earlier files;"+
 			" kingbus acknowledges nothing to the source until they have caught up", "replicas", r.chain.Replicas)
+	case StateAside:
+		r.log.Info("connected without semi-sync, because the source has relied on other semi-sync replicas")
 	case StateWaiting:
 		r.hereLocked().Info("the source waits for kingbus before it confirms commits")
 	default:

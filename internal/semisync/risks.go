@@ -34,7 +34,7 @@ func (o *offer) risks(has map[string]string) (all, bypasses []string) {
 	}
 	risk(has[prefix+"wait_no_replica"] == "OFF" || has[prefix+"wait_no_slave"] == "OFF",
 		"the source does not wait while kingbus is not connected (%swait_no_replica)", prefix)
-	risk(o.clients > o.wanted, "another semi-sync replica of the source can acknowledge what kingbus lacks")
+	risk(o.covered(), "another semi-sync replica of the source can acknowledge what kingbus lacks")
 	bypasses = slices.Clone(all)
 	point := has[prefix+"wait_point"]
 	risk(point != "" && point != "AFTER_SYNC",
@@ -57,5 +57,5 @@ func (s Status) Guarantee() *verdict.Guarantee {
 	if s.State != StateWaiting && len(s.Risks) == 0 {
 		return nil
 	}
-	return &verdict.Guarantee{SemiSync: s.Enabled, Risks: s.Risks, Bypasses: s.bypasses}
+	return &verdict.Guarantee{SemiSync: s.Enabled && s.State != StateAside, Risks: s.Risks, Bypasses: s.bypasses}
 }

@@ -27,7 +27,7 @@ func TestRisks(t *testing.T) {
 		"for only 10s":         set("rpl_semi_sync_source_timeout", "10000"),
 		"while kingbus is not": set("rpl_semi_sync_source_wait_no_replica", "OFF"),
 		"other sessions see":   set("rpl_semi_sync_source_wait_point", "AFTER_COMMIT"),
-		"another semi-sync":    func(o *offer, _ map[string]string) { o.clients = 2 },
+		"another semi-sync":    func(o *offer, _ map[string]string) { o.others = 1 },
 		"(sync_binlog = 0)":    set("sync_binlog", "0"),
 		"_at_trx_commit = 2)":  set("innodb_flush_log_at_trx_commit", "2"),
 	} {

@@ -58,6 +58,9 @@ const (
 	StateAsync State = "the source has fallen back to asynchronous replication"
 	// StateDisabled means that semi-sync is disabled at the source.
 	StateDisabled State = "semi-sync is disabled at the source"
+	// StateAside means that kingbus has connected without semi-sync: see RoleAside. It lasts until the
+	// next connection.
+	StateAside State = "kingbus leaves the acknowledgements to the source's own replicas"
 )
 
 // Code is a State for programs.
@@ -71,11 +74,12 @@ const (
 	CodeWaiting  Code = "waiting"
 	CodeAsync    Code = "asynchronous"
 	CodeDisabled Code = "disabled"
+	CodeAside    Code = "aside"
 )
 
 var codes = map[State]Code{
 	StateOff: CodeOff, StateDeferred: CodeDeferred, StateUnknown: CodeUnknown, StateWaiting: CodeWaiting,
-	StateAsync: CodeAsync, StateDisabled: CodeDisabled,
+	StateAsync: CodeAsync, StateDisabled: CodeDisabled, StateAside: CodeAside,
 }
 
 // UnmarshalJSON also reads what an older version has written, which has no codes.

@@ -10,10 +10,11 @@ func TestCodes(t *testing.T) {
 	for state, want := range map[State]Code{
 		"off": "off",
 		"kingbus acknowledges nothing until its replicas have all stored transactions": "deferred",
-		"not known yet":                                          "unknown",
-		"the source waits for kingbus":                           "waiting",
-		"semi-sync is disabled at the source":                    "disabled",
-		"the source has fallen back to asynchronous replication": "asynchronous",
+		"not known yet":                                                    "unknown",
+		"the source waits for kingbus":                                     "waiting",
+		"semi-sync is disabled at the source":                              "disabled",
+		"the source has fallen back to asynchronous replication":           "asynchronous",
+		"kingbus leaves the acknowledgements to the source's own replicas": "aside",
 	} {
 		r := &Replica{status: Status{State: state}, chain: newChain(ChainSettings{})}
 		if got := r.Status().Code; got != want {

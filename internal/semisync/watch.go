@@ -2,7 +2,6 @@ package semisync
 
 import (
 	"strconv"
-	"strings"
 	"sync"
 
 	"kingbus/internal/hook"
@@ -13,6 +12,8 @@ type connection struct {
 	*hook.Link
 	off     bool   // the mode was ModeOff when the connection began
 	name    string // "source" or "master", as in the names of the source's variables; "" without semi-sync
+	uuid    string // the cluster's server_uuid; "" without a cluster
+	aside   bool   // the source has semi-sync, but kingbus does not use it: see Role
 	renewed bool   // a new connection was requested
 	last    *offer // the previous offer on this connection, or nil
 	short   bool   // at the last query, the source wanted more replicas than it had
@@ -35,21 +36,31 @@ func (r *Replica) againLocked(c *connection, reason string) {
 // asks for an acknowledgement.
 func (r *Replica) AfterLook(_ *hook.Link, l *hook.Look) error {
 	r.mu.Lock()
-	off := r.conn.off
+	c, last, own := r.conn, r.conn.last, 0
+	if r.link != nil && !r.link.deferred {
+		own = 1
+	}
 	r.mu.Unlock()
-	if off {
+	if c.off {
 		return nil
 	}
 	now, err := askOffer(l)
 	if err != nil {
 		return err
 	}
-	r.saw(now)
+	if err := now.countOthers(l, c.uuid, own, last); err != nil {
+		return err
+	}
+	now.risk, now.bypasses = now.risks(l.Variables)
+	r.saw(now, own)
+	if now.name != "" && now.name == c.name {
+		r.decide(c, last, now)
+	}
 	return nil
 }
 
-// saw handles the semi-sync status of the source.
-func (r *Replica) saw(now *offer) {
+// saw handles the semi-sync status of the source. own is 1 if the link is a semi-sync replica.
+func (r *Replica) saw(now *offer, own int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.conn
@@ -57,10 +68,18 @@ func (r *Replica) saw(now *offer) {
 		r.againLocked(c, reason)
 		return
 	}
-	if r.link == nil {
+	if r.link == nil && !c.aside {
 		return
 	}
-	r.status.Enabled, r.status.Wanted, r.status.Clients = now.enabled, now.wanted, now.clients
+	r.status.Enabled, r.status.Wanted, r.status.Clients = now.enabled, now.wanted, now.others+own
+	if c.aside {
+		if r.status.Starved() && !c.short && r.decision.role == RoleAside {
+			r.log.Warn("the source lacks semi-sync replicas, and kingbus does not acknowledge in their place",
+				"wanted", now.wanted, "has", now.others, "next_step", r.status.Advice())
+		}
+		c.last, c.short = now, r.status.Starved()
+		return
+	}
 	r.status.Risks, r.status.bypasses = now.risk, now.bypasses
 	if !r.link.deferred {
 		r.changeLocked(now.state())
@@ -90,6 +109,10 @@ type offer struct {
 	wanted         int      // how many replicas must acknowledge a transaction
 	count          string   // name of the variable with that number; "" if there is none, and 1 replica is enough
 	clients        int      // how many semi-sync replicas it has
+	others         int      // those of them that are not links of this cluster
+	waiting        int      // how many commits wait for an acknowledgement
+	confirmed      uint64   // how many commits were acknowledged since its start
+	kingbus        bool     // it is another kingbus, which promotes no standby and may count on this one
 	risk, bypasses []string // see risks
 }
 
@@ -141,20 +164,15 @@ func askOffer(l *hook.Look) (*offer, error) {
 			o.wanted, o.count = n, name
 		}
 	}
-	rows, err := l.Query("SHOW GLOBAL STATUS WHERE Variable_name IN ('" + prefix + "status', '" +
-		prefix + "no_times', '" + prefix + "clients')")
+	_, o.kingbus = has["kingbus_acknowledge"]
+	status, err := statusOf(l.Query, o.name)
 	if err != nil {
 		return nil, err
 	}
-	status := map[string]string{}
-	for _, row := range rows {
-		if len(row) >= 2 {
-			status[strings.ToLower(string(row[0]))] = string(row[1])
-		}
-	}
-	o.on = status[prefix+"status"] == "ON"
-	o.fell, _ = strconv.ParseUint(status[prefix+"no_times"], 10, 64) // 0 if it is missing
-	o.clients, _ = strconv.Atoi(status[prefix+"clients"])
-	o.risk, o.bypasses = o.risks(has)
+	o.on = status["status"] == "ON"
+	o.fell, _ = strconv.ParseUint(status["no_times"], 10, 64) // 0 if it is missing
+	o.confirmed, _ = strconv.ParseUint(status["yes_tx"], 10, 64)
+	o.waiting, _ = strconv.Atoi(status["wait_sessions"])
+	o.clients, _ = strconv.Atoi(status["clients"])
 	return o, nil
 }

@@ -149,8 +149,8 @@ func acknowledgement() []Definition {
 			Setting: Setting{
 				Key: "semi-sync", Value: "MODE", Default: "auto", Before: "start",
 				Help: "whether kingbus is a semi-synchronous replica, which acknowledges a transaction when a quorum " +
-					"of nodes has it on disk: auto (if the source supports it), on (a source without it is not " +
-					"followed) or off",
+					"of nodes has it on disk: auto (if the source supports it, and does not rely on semi-sync " +
+					"replicas of its own), on (a source without it is not followed) or off",
 				Set: func(v *Values, text string) (err error) {
 					v.SemiSync, err = semisync.ParseMode(text)
 					return err
