@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,7 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/semisync"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/verdict"
 )
 
 func sourceCommand(p process) *cobra.Command {
@@ -210,14 +214,57 @@ func sourceStopCommand(p process) *cobra.Command {
 		Short:   "Stop replication from the source until `kingbus source start`",
 		Example: "  kingbus source stop",
 		Long: `Stop replication from the source until ` + "`kingbus source start`" + `, also after restarts of nodes.
-Replicas are still served. With semi-synchronous replication, commits at the source
-wait until its timeout.`,
+Replicas are still served.
+
+With semi-synchronous replication, all commits at the source then wait until its timeout.
+In that case, the command asks for confirmation at a terminal. In a script, it prints a
+warning and stops replication.`,
 		Args: cobra.NoArgs,
 	}
-	return changing(p, cmd, nil, func([]string) (request, error) {
-		return request{http.MethodPost, sourcePath + "/stop", nil,
-			"replication from the source is stopped until `kingbus source start`"}, nil
+	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
+		st, err := c.status(ctx)
+		if err == nil && awaited(st.Source) { // the request below reports a node that does not reply
+			fmt.Fprintln(p.stderr, stopWarning)
+			if !*yes && isTerminal(p.stdin) && isTerminal(p.stderr) && !confirmStop(p) {
+				return errors.New("nothing was changed")
+			}
+		}
+		if err := c.change(ctx, http.MethodPost, sourcePath+"/stop", nil); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(p.stdout, "replication from the source is stopped until `kingbus source start`")
+		return err
 	})
+}
+
+const stopWarning = `WARNING: with semi-sync, ALL COMMITS AT THE SOURCE WAIT while replication is stopped: until the
+source's timeout, or until ` + "`kingbus source start`" + `. To avoid that, first turn off semi-sync at the source.`
+
+// awaited reports whether commits at the source would wait for kingbus after a stop of replication.
+func awaited(s admin.Source) bool {
+	semi := s.LeaderSemiSync
+	if s.Connected {
+		semi = &s.SemiSync
+	}
+	switch {
+	case s.Address == "" || s.State == admin.SourceStopped:
+		return false
+	case semi != nil:
+		return semi.Enabled && semi.State != semisync.StateAside && semi.State != semisync.StateAsync
+	}
+	// Without a link, only the verdict and the node's last connection are known.
+	return admin.VerdictOf(s).Writes.Code == verdict.WritesBlocked ||
+		s.SemiSync.Enabled && s.SemiSync.State != semisync.StateAside
+}
+
+// stopWord is the answer that confirms a stop of replication.
+const stopWord = "stop"
+
+func confirmStop(p process) bool {
+	fmt.Fprintf(p.stderr, "Type %q to confirm: ", stopWord)
+	answer, _ := bufio.NewReader(p.stdin).ReadString('\n') // if reading fails, the answer differs from the word
+	return strings.TrimSpace(answer) == stopWord
 }
 
 func sourceResetCommand(p process) *cobra.Command {

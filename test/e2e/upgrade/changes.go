@@ -54,7 +54,7 @@ func Changes() []Change {
 		{Command: "source change --zstd-level 5", Needs: 3},
 		{Command: "source reset"},
 		{Command: "source start --until after:$GTID"},
-		{Command: "source stop"},
+		{Command: "source stop --yes"},
 		{Command: "source start"},
 
 		{Command: "node add n4 $N4 --learner", Prepare: "start n4"},
