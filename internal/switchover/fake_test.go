@@ -92,6 +92,8 @@ type fake struct {
 	settings
 	executed string
 	from     mysqlctl.Node // the source from which it replicates
+	// receiver replaces the state of its replication until START REPLICA IO_THREAD.
+	receiver *receiver
 	// semiSyncName is "source" or "master".
 	semiSyncName string
 	said         []string
@@ -264,6 +266,10 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 	}
 	has := func(text string) bool { return strings.Contains(sql, text) }
 	switch {
+	case has("SHOW REPLICA STATUS") && f.receiver != nil:
+		return f.receiver.show(f.from)
+	case has("START REPLICA IO_THREAD"):
+		f.receiver = nil
 	case has("SHOW REPLICA STATUS"):
 		if !f.replicating {
 			return []string{"Replica_IO_Running", "Replica_SQL_Running"}, nil

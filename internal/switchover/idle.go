@@ -62,6 +62,7 @@ func (r *Runner) tend(ctx context.Context, revision uint64) error {
 		} else {
 			others := r.prepare(work, revision) // first, because keep changes the source
 			r.keep(work, revision)
+			r.tendReceivers(work)
 			others()
 		}
 		r.observeEvents(work, revision)

@@ -52,6 +52,8 @@ type Runner struct {
 	seenAt   time.Time
 	// failed has the time of the last switch to each server that this node could not complete.
 	failed map[string]time.Time
+	// receivers has the state of tendReceivers for each replica.
+	receivers map[mysqlctl.Server]*receiverCheck
 }
 
 // NewRunner returns a Runner.
@@ -138,7 +140,7 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 		return err
 	}
 	if sw.Step == StepCheck {
-		err := r.check(ctx, sw, servers)
+		err := r.checkAfterRestarts(ctx, sw, servers)
 		sw.Started = r.now().UTC() // until here no client was kept from writing
 		return err
 	}

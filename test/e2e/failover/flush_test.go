@@ -4,11 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/admin"
 	"kingbus/test/kit/rig"
 )
 
 // TestFlushOnReplica runs FLUSH PRIVILEGES on a read-only replica, which writes that to its binlog. The
 // replica must still be able to replace a lost source, and the old source must get the statement.
+// The receiver of the replica has also stopped after a failed login, and the failover must start it.
 func TestFlushOnReplica(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -17,6 +19,14 @@ func TestFlushOnReplica(t *testing.T) {
 	if out := n.Insist("server", "list"); strings.Contains(out, "no other server") {
 		t.Error(out)
 	}
+	rig.Execute(t, two, "STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_USER = 'later', SOURCE_SSL = 1, "+
+		"SOURCE_RETRY_COUNT = 1, SOURCE_CONNECTION_AUTO_FAILOVER = 0; START REPLICA")
+	rig.AwaitValue(t, two, "SELECT COUNT(*) FROM performance_schema.replication_connection_status "+
+		"WHERE service_state = 'OFF' AND last_error_number = 1045", "1")
+	rig.Execute(t, one, "INSERT INTO d.t VALUES ()")
+	last := rig.ExecutedOf(t, one)
+	n.Await("the last transaction", func(s admin.Status) bool { return s.Stream.Executed.ContainsSet(last) })
+	n.Insist("user", "add", "later", "--password-file", rig.PasswordFile(t, rig.Dir(t)))
 	one.Kill()
 	n.Insist("source", "failover")
 	rig.Execute(t, two, "INSERT INTO d.t VALUES ()")

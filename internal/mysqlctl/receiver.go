@@ -1,0 +1,48 @@
+package mysqlctl
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+)
+
+// The receiver is the thread of a replica that reads the binlog. MySQL also calls it the I/O thread.
+
+// networkErrors are the errors after which MySQL fails over to the next node without end
+// (is_network_error in sql/rpl_replica.cc). Another failed login stops the receiver, unless a network
+// error came before it.
+var networkErrors = []string{"1040", "1053", "1159", "1161", "2002", "2003", "2006", "2013"}
+
+// failedLogin matches the error of a receiver that could not log in, and the number of the attempt.
+// Older versions of MySQL 8.0 have the second form.
+var failedLogin = regexp.MustCompile(`(?i)^error (?:re)?connecting to .*?(?:This was attempt|retries:) (\d+)`)
+
+// gaveUp reports whether a row of SHOW REPLICA STATUS shows a receiver that has stopped by itself
+// after a failed login.
+//
+// MySQL does not show who has stopped a thread, and keeps the last error. But STOP REPLICA also
+// stops the applier. And a receiver that had attempts left, or a network error, would still run
+// without STOP REPLICA IO_THREAD. One case looks the same: that statement in a series of other
+// failed logins that began with a network error.
+func gaveUp(replica map[string]string) bool {
+	attempt := failedLogin.FindStringSubmatch(replica["Last_IO_Error"])
+	return replica["Replica_IO_Running"] == "No" && replica["Replica_SQL_Running"] == "Yes" &&
+		attempt != nil && attempt[1] == replica["Source_Retry_Count"] &&
+		!slices.Contains(networkErrors, replica["Last_IO_Errno"])
+}
+
+// RestartReceiver starts the receiver of a MySQL server if it has stopped after a failed login at
+// one of the nodes. It returns the error of that login, or "" if it has changed nothing.
+//
+// The statement does no harm if it arrives late: a promoted server has no channel, and refuses it.
+func (c Conn) RestartReceiver(ctx context.Context, nodes []Node) (cause string, err error) {
+	replica, _, err := c.channels(ctx)
+	if err != nil || !gaveUp(replica) || !ofNode(replica, nodes) {
+		return "", err
+	}
+	if _, err := c.Exec(ctx, "START REPLICA IO_THREAD FOR CHANNEL ''"); err != nil {
+		return "", fmt.Errorf("START REPLICA IO_THREAD: %w", err)
+	}
+	return replica["Last_IO_Error"], nil
+}
