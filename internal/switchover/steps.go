@@ -367,7 +367,7 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl
 	return errors.Join(err, r.enableEvents(ctx, source))
 }
 
-// attach makes a server a replica of kingbus. It refuses a server with transactions that kingbus
+// attach makes a server a replica of kingbus. It refuses a server with changes of data that kingbus
 // lacks, and a MariaDB that would skip some. It calls allowed to check that the caller still has the
 // right to do this. The network may delay the statement that makes the server read-only, and a switch
 // may make the server the source meanwhile. So attach also calls allowed after that statement.
@@ -399,9 +399,10 @@ func (s *Store) attach(
 		}
 		stored := now().Executed
 		surplus := st.Errant(stored)
+		// A server keeps harmless transactions, and kingbus gets them if the server becomes the source.
 		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
 		// replicated if it is a replica already. kingbus must have that one.
-		known := c.MariaDB() && (st.Replicating || hasAll(stored, st.Executed))
+		known := !c.MariaDB() || st.Replicating || hasAll(stored, st.Executed)
 		if known && !surplus.IsEmpty() && c.Harmless(ctx, surplus) == nil {
 			surplus = gtid.Set{}
 		}

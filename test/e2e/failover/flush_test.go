@@ -11,6 +11,9 @@ import (
 // TestFlushOnReplica runs FLUSH PRIVILEGES on a read-only replica, which writes that to its binlog. The
 // replica must still be able to replace a lost source, and the old source must get the statement.
 // The receiver of the replica has also stopped after a failed login, and the failover must start it.
+//
+// The old source then runs FLUSH PRIVILEGES, too. It must rejoin without a copy, and become the
+// source again. The other server then gets that statement.
 func TestFlushOnReplica(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -31,6 +34,11 @@ func TestFlushOnReplica(t *testing.T) {
 	n.Insist("source", "failover")
 	rig.Execute(t, two, "INSERT INTO d.t VALUES ()")
 	rig.Restart(t, one)
+	rig.Execute(t, one, "FLUSH PRIVILEGES")
 	n.Insist("server", "rejoin", "db1")
-	rig.AwaitCaughtUp(t, one, two)
+	rig.Execute(t, two, "INSERT INTO d.t VALUES ()")
+	rig.AwaitAtLeast(t, one, rig.ExecutedOf(t, two))
+	n.Insist("source", "switch", "db1")
+	rig.Execute(t, one, "INSERT INTO d.t VALUES ()")
+	rig.AwaitCaughtUp(t, two, one)
 }
