@@ -135,12 +135,16 @@ spec:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
           env:
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: KINGBUS_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: KINGBUS_INITIAL_CLUSTER
               valueFrom: {configMapKeyRef: {name: kingbus, key: initial-cluster}}
             - name: KINGBUS_ADMIN_TOKEN_FILE
               value: "/etc/kingbus/secret/admin-token"
+            - name: KINGBUS_MYSQL_ADVERTISE
+              value: "kingbus.$(POD_NAMESPACE).svc:3307"
             - name: KINGBUS_PEER_LISTEN
               value: "0.0.0.0:8407"
             - name: KINGBUS_PEER_SECRET_FILE

@@ -170,6 +170,9 @@ func chartValues(t *testing.T, helm string) {
 		{"settings: {source: 'mysql://u@db1', source-password-file: /other}", `value: "/other"`, 1},
 		{"settings: {source-compression: [zstd, zlib]}", `value: "zstd,zlib"`, 1},
 		{"envFrom: [{secretRef: {name: s3-keys}}]", "name: s3-keys", 1},
+		{"service: {port: 3306}", `value: "shop.$(POD_NAMESPACE).svc:3306"`, 1},
+		{"settings: {mysql-advertise: 'lb:3307'}", "MYSQL_ADVERTISE", 1},
+		{"settings: {mysql-advertise: ''}", "MYSQL_ADVERTISE", 0},
 		{monitoring, "release: prometheus", 2},
 	} {
 		if out, err := render(tc.values); err != nil || strings.Count(out, tc.text) != tc.times {

@@ -221,7 +221,8 @@ func (r *restoring) run(ctx context.Context) error {
 			far = now
 			shown.show("replaying", r.found.Left-min(far.Left, r.found.Left), r.found.Left)
 			if time.Since(well) > patience {
-				return fmt.Errorf("%s cannot read from kingbus: %s", r.address(), printable(far.Waits))
+				return fmt.Errorf("%s cannot read from kingbus: %s. If it cannot reach that address, set "+
+					"--mysql-advertise on the nodes", r.address(), printable(far.Waits))
 			}
 		case refused && first:
 			return fmt.Errorf("%w; this command has not started a replay on %s", err, r.address())

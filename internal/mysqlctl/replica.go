@@ -76,6 +76,9 @@ func followStatements(from Replication) []string {
 		literal(from.Password))}
 	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
 	for i, n := range from.Nodes {
+		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
+			continue
+		}
 		weight := max(1, 100-i)
 		if i == 0 && !from.stay {
 			weight = 1

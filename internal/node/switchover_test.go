@@ -105,3 +105,11 @@ func TestReplicaUser(t *testing.T) {
 		t.Errorf("accounts: %v", seen)
 	}
 }
+
+// TestAdvertisedAddress: MySQL servers get the address of --mysql-advertise.
+func TestAdvertisedAddress(t *testing.T) {
+	n := &Node{cfg: &config.Config{MySQLAdvertise: "[fd00::1]:3306"}}
+	if got := n.replicaAddress(); got.Host != "fd00::1" || got.Port != 3306 {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -335,7 +335,7 @@ func reachable(ctx context.Context, c mysqlctl.Conn, nodes []mysqlctl.Node) ([]m
 		}
 	}
 	if local == len(all) && !here(seen) {
-		return nil, refuse("set --mysql-listen to an address that the server can reach",
+		return nil, refuse("set --mysql-listen to an address that the server can reach, and check --mysql-advertise",
 			"the server cannot reach kingbus, which accepts replicas only from its own machine")
 	}
 	return all, nil

@@ -31,7 +31,8 @@ resources:
   requests: {cpu: 100m, memory: 512Mi}
   limits: {memory: 1Gi}
 
-# For replicas, mysqlbinlog and CDC clients.
+# For replicas, mysqlbinlog and CDC clients. kingbus gives managed servers the name of this service. For
+# servers outside of Kubernetes, set settings.mysql-advertise to its external address.
 service:
   type: ClusterIP
   port: 3307

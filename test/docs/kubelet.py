@@ -11,6 +11,7 @@ import base64
 import glob
 import json
 import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -117,13 +118,14 @@ class Pod:
         for v in self.container["env"]:
             source = v.get("valueFrom", {})
             if "fieldRef" in source:
-                out[v["name"]] = {"metadata.name": self.name}[source["fieldRef"]["fieldPath"]]
+                fields = {"metadata.name": self.name, "metadata.namespace": self.namespace}
+                out[v["name"]] = fields[source["fieldRef"]["fieldPath"]]
             elif "configMapKeyRef" in source:
                 ref = source["configMapKeyRef"]
                 data = api("GET", f"/api/v1/namespaces/{self.namespace}/configmaps/{ref['name']}")["data"]
                 out[v["name"]] = data[ref["key"]]
             else:
-                out[v["name"]] = v.get("value", "")
+                out[v["name"]] = re.sub(r"\$\((\w+)\)", lambda m: out.get(m[1], m[0]), v.get("value", ""))
         return out
 
     def start(self):
@@ -237,7 +239,7 @@ def names(pods):
         if spec.get("clusterIP") == "None":
             lines += [f"{p.ip} {p.name}.{name}" for p in found]
         elif found:
-            lines.append(f"{found[0].ip} {name}")
+            lines.append(f"{found[0].ip} {name} {name}.{found[0].namespace}.svc")
     with open("/mnt/hosts") as f:
         text = f.read() + "".join(line + "\n" for line in lines)
     for file in [p.dir + "/hosts" for p in pods] + glob.glob("/mnt/*/etc/hosts"):

@@ -24,6 +24,8 @@ import (
 type Config struct {
 	DataDir     string
 	MySQLListen string // host:port
+	// MySQLAdvertise is the host:port at which MySQL servers reach this node, or "".
+	MySQLAdvertise string
 	// PrimaryListen is the address where applications reach the source; "" if there is none.
 	PrimaryListen string
 

@@ -3,7 +3,9 @@ package config
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -76,6 +78,12 @@ func nodeSettings() []Setting {
 			set:  input.AddressField(func(c *Config) *string { return &c.MySQLListen }),
 		},
 		{
+			Key: "mysql-advertise", Value: "HOST:PORT",
+			Help: "address at which MySQL servers reach this node after a switchover, a rejoin or during a restore; " +
+				"if not given, --mysql-listen, with the host of --peer-advertise instead of 0.0.0.0",
+			set: input.Optional(mysqlAdvertise),
+		},
+		{
 			Key: "primary-listen", Value: "ADDR",
 			Help: "address for applications: kingbus forwards their connections to the MySQL server that is the " +
 				"current source; if not given, this is disabled",
@@ -123,6 +131,21 @@ func nodeSettings() []Setting {
 			set: input.Optional(adminURL),
 		},
 	}
+}
+
+func mysqlAdvertise(c *Config, text string) error {
+	if _, _, err := input.Address(text); err != nil { // input.Server would accept a text without a port
+		return err
+	}
+	host, port, err := input.Server(text, 0)
+	if err != nil {
+		return err
+	}
+	if isWildcard(host) {
+		return fmt.Errorf("%q is not the address of one machine, so MySQL servers cannot connect to it", text)
+	}
+	c.MySQLAdvertise = net.JoinHostPort(host, strconv.Itoa(int(port)))
+	return nil
 }
 
 // peerSettings define how this node takes part in a cluster.

@@ -19,6 +19,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "kingbus.settings" -}}
 {{- $all := dict "peer-listen" "0.0.0.0:8407" }}
 {{- $_ := set $all "peer-secret-file" "/etc/kingbus/secret/peer-secret" }}
+{{- $_ = set $all "mysql-advertise" (printf "%s.$(POD_NAMESPACE).svc:%d" .Release.Name (int .Values.service.port)) }}
 {{- $_ = set $all "admin-token-file" "/etc/kingbus/secret/admin-token" }}
 {{- if and .Values.settings.source (not (index .Values.settings "source-password-command")) }}
 {{- $_ = set $all "source-password-file" "/etc/kingbus/secret/source-password" }}

@@ -66,6 +66,8 @@ spec:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
           env:
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: KINGBUS_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: KINGBUS_INITIAL_CLUSTER
