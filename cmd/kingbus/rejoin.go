@@ -99,6 +99,8 @@ func (c *client) rebuild(ctx context.Context, out io.Writer, name string) error 
 				fmt.Fprintf(out, "%s gets a copy of %s\n", name, far.From)
 				said = true
 			}
+		case strings.Contains(err.Error(), mysqlctl.ErrNotReceiving.Error()): // the copy is complete
+			return err
 		case !said || errors.As(err, &refused) && refused.Code == admin.CodeSurplus || time.Since(answered) > patience:
 			return err
 		case !hinted && time.Since(answered) > silence: // the server ends after the copy

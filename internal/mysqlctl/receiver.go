@@ -2,9 +2,13 @@ package mysqlctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"regexp"
 	"slices"
+	"strings"
+	"time"
 )
 
 // The receiver is the thread of a replica that reads the binlog. MySQL also calls it the I/O thread.
@@ -45,4 +49,50 @@ func (c Conn) RestartReceiver(ctx context.Context, nodes []Node) (cause string, 
 		return "", fmt.Errorf("START REPLICA IO_THREAD: %w", err)
 	}
 	return replica["Last_IO_Error"], nil
+}
+
+// ErrNotReceiving is returned for a server that is set up as a replica of kingbus, but gets no
+// binlog.
+var ErrNotReceiving = errors.New("it is set up as a replica, but does not receive the binlog")
+
+// connectWait is how long a new replica may take to connect. It may first try a node that is silent.
+const connectWait = (silentAfter + 3) * time.Second
+
+// AwaitReceiver waits until a new replica receives the binlog. START REPLICA succeeds before the
+// server has tried to connect.
+func (c Conn) AwaitReceiver(ctx context.Context) error {
+	for end := time.Now().Add(connectWait); ; {
+		replica, _, err := c.channels(ctx)
+		if err != nil {
+			return err
+		}
+		state, late := replica["Replica_IO_Running"], time.Now().After(end)
+		// After the login, a node may still refuse the dump. It may also have to wait for the archive.
+		if state == "Yes" && (replica["Source_Log_File"] != "" || late) {
+			return nil
+		}
+		if state == "No" || late {
+			return notReceiving(replica)
+		}
+		select {
+		case <-ctx.Done():
+			return notReceiving(replica)
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+// notReceiving returns ErrNotReceiving with the cause in a row of SHOW REPLICA STATUS.
+func notReceiving(replica map[string]string) error {
+	const advice = "If it cannot reach kingbus at that address, set --mysql-advertise on the nodes"
+	address, cause := net.JoinHostPort(replica["Source_Host"], replica["Source_Port"]), replica["Last_IO_Error"]
+	switch {
+	case cause == "" && replica["Replica_IO_Running"] == "Connecting":
+		return fmt.Errorf("%w from %s: the address does not respond. %s", ErrNotReceiving, address, advice)
+	case cause == "":
+		return fmt.Errorf("%w: its replication was stopped", ErrNotReceiving)
+	case failedLogin.MatchString(cause):
+		return fmt.Errorf("%w from %s: %s. %s", ErrNotReceiving, address, strings.TrimSuffix(cause, "."), advice)
+	}
+	return fmt.Errorf("%w from %s: %s", ErrNotReceiving, address, cause)
 }

@@ -274,8 +274,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 		if !f.replicating {
 			return []string{"Replica_IO_Running", "Replica_SQL_Running"}, nil
 		}
-		return []string{"Replica_IO_Running", "Replica_SQL_Running", "Source_Host", "Source_Port"},
-			[][]string{{"Yes", "Yes", f.from.Host, fmt.Sprint(f.from.Port)}}
+		return []string{"Replica_IO_Running", "Replica_SQL_Running", "Source_Host", "Source_Port", "Source_Log_File"},
+			[][]string{{"Yes", "Yes", f.from.Host, fmt.Sprint(f.from.Port), "binlog.000001"}}
 	case has("SHOW GLOBAL VARIABLES LIKE"):
 		return []string{"Variable_name", "Value"}, nil
 	case has("SHOW GLOBAL VARIABLES"):

@@ -72,7 +72,7 @@ func (m *Manager) Promoted(ctx context.Context) (string, error) {
 // first, because this node may not know the present source yet.
 func (m *Manager) Attach(ctx context.Context, name string) error {
 	err := m.attach(ctx, name)
-	if err == nil || errors.Is(err, ErrSurplus) {
+	if err == nil || errors.Is(err, ErrSurplus) || errors.Is(err, mysqlctl.ErrNotReceiving) {
 		m.awaitFenced(ctx, name)
 	}
 	if err == nil {

@@ -81,9 +81,10 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	case has("SHOW ALL SLAVES STATUS"):
 		word := map[bool]string{false: "No", true: "Yes"}[m.replicating]
 		if m.replica {
-			rows = [][]string{{word, word, "n1", "3306", newest(m.executed)}}
+			rows = [][]string{{word, word, "n1", "3306", newest(m.executed), "binlog.000001"}}
 		}
-		return []string{"Slave_IO_Running", "Slave_SQL_Running", "Master_Host", "Master_Port", "Gtid_IO_Pos"}, rows, nil
+		return strings.Fields("Slave_IO_Running Slave_SQL_Running Master_Host Master_Port Gtid_IO_Pos Master_Log_File"),
+			rows, nil
 	case has("AS client"):
 		if m.client != 0 {
 			rows = [][]string{{strconv.Itoa(m.client), "app@%"}}

@@ -203,9 +203,10 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 	case has("SHOW REPLICA STATUS"):
 		word := map[bool]string{false: "No", true: "Yes"}[m.replicating]
 		if m.replica {
-			rows = [][]string{{word, word, "n1", "3306"}}
+			rows = [][]string{{word, word, "n1", "3306", "binlog.000001"}}
 		}
-		return []string{"Replica_IO_Running", "Replica_SQL_Running", "Source_Host", "Source_Port"}, rows, nil
+		return strings.Fields("Replica_IO_Running Replica_SQL_Running Source_Host Source_Port Source_Log_File"),
+			rows, nil
 	case has("AS client"):
 		if m.client != 0 {
 			rows = [][]string{{strconv.Itoa(m.client), "app@%"}}

@@ -126,3 +126,43 @@ func TestChecksOfSilentReplica(t *testing.T) {
 		})
 	}
 }
+
+// TestNewReplicaGetsNothing: a switchover and a rejoin report it if the old source receives no
+// binlog. The new source accepts writes while kingbus waits for that.
+func TestNewReplicaGetsNothing(t *testing.T) {
+	const advice, purged = "set --mysql-advertise", "Got fatal error 1236 from source"
+	for name, tc := range map[string]struct {
+		receiver
+		want string
+	}{
+		"unknown host":  {receiver{"No", "Yes", "2005", lastAttempt, "1"}, advice},
+		"closed port":   {receiver{"Connecting", "Yes", "2003", lastAttempt, "1"}, advice},
+		"no response":   {receiver{"Connecting", "Yes", "0", "", "1"}, advice},
+		"purged binlog": {receiver{"No", "Yes", "13114", purged, "1"}, purged},
+	} {
+		runBubble(t, name, func(t *testing.T) {
+			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+			_, r := newCluster(t, one, two)
+			one.hangUp = func(sql string) bool {
+				if sql == "START REPLICA" {
+					one.receiver = &tc.receiver
+					if sw, err := r.store.Switch(); err != nil || sw.Fenced() || !two.writable() {
+						t.Errorf("writes are still refused: %+v, %v", sw, err)
+					}
+				}
+				return false
+			}
+			if _, err := r.store.Start(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
+				t.Fatal(err)
+			}
+			idleFor(t, r, time.Second)
+			if sw, err := r.store.Switch(); err != nil || sw.Step != StepDone || !strings.Contains(sw.Error, tc.want) {
+				t.Errorf("the switchover: %+v, %v; want %q", sw, err, tc.want)
+			}
+			err := r.manager().Attach(t.Context(), "db1")
+			if !errors.Is(err, mysqlctl.ErrNotReceiving) || !strings.Contains(err.Error(), tc.want) {
+				t.Errorf("the rejoin: %v, want %q", err, tc.want)
+			}
+		})
+	}
+}

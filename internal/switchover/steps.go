@@ -359,7 +359,7 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
 			"`kingbus server rejoin %s` tries again", source.Name, err, input.Shell(old.Name))
-		if sw.Failover {
+		if sw.Failover && !errors.Is(err, mysqlctl.ErrNotReceiving) {
 			err = fmt.Errorf("%w. If %s still runs, kill it (kill -9): a normal stop would confirm commits "+
 				"that only %[2]s has", err, old.Name)
 		}
@@ -367,10 +367,12 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl
 	return errors.Join(err, r.enableEvents(ctx, source))
 }
 
-// attach makes a server a replica of kingbus. It refuses a server with changes of data that kingbus
-// lacks, and a MariaDB that would skip some. It calls allowed to check that the caller still has the
-// right to do this. The network may delay the statement that makes the server read-only, and a switch
-// may make the server the source meanwhile. So attach also calls allowed after that statement.
+// attach makes a server a replica of kingbus, and waits until it is connected. It refuses a server with
+// changes of data that kingbus lacks, and a MariaDB that would skip some.
+//
+// It calls allowed to check that the caller still has the right to do this. The network may delay the
+// statement that makes the server read-only, and a switch may make the server the source meanwhile.
+// So attach also calls allowed after that statement.
 func (s *Store) attach(
 	ctx context.Context,
 	dial mysqlctl.Dialer,
@@ -416,7 +418,10 @@ func (s *Store) attach(
 				"As a replica, it would skip them, because they have its server_id. Run RESET MASTER on it, copy the "+
 				"data of another server to it, and then run `kingbus server rejoin %s` again", lost.Line(), input.Shell(server.Name))
 		}
-		return c.Attach(ctx, server.Name, allowed, how)
+		if err := c.Attach(ctx, server.Name, allowed, how); err != nil {
+			return err
+		}
+		return c.AwaitReceiver(ctx)
 	})
 }
 
