@@ -28,7 +28,7 @@ func serverRejoinCommand(p process) *cobra.Command {
 		Long: `Make a managed server a replica of kingbus, for example the old source after a failover.
 The server becomes read-only.
 
-If the server has transactions that kingbus never received, it has to be rebuilt. The
+If the server has changes of data that kingbus never received, it has to be rebuilt. The
 command lists these transactions, and asks for confirmation. Then it saves them as a binlog
 file in the current folder. After that, MySQL's CLONE plugin replaces ALL DATA of the server
 with a copy of another one. Both servers need the plugin and the same version. The managing
@@ -47,10 +47,11 @@ account also needs
 				err = c.rebuild(ctx, p.stdout, name)
 			}
 		}
-		if err == nil {
-			_, err = fmt.Fprintf(p.stdout, "%s is a replica of kingbus\n", name)
+		if err != nil {
+			return err
 		}
-		return err
+		server, unknown := c.describeServer(ctx, name)
+		return writeChanges(p.stdout, name+" is a replica of kingbus", server.rejoined(), unknown)
 	})
 }
 

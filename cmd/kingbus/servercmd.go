@@ -53,6 +53,10 @@ func serverAddCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "add NAME HOST[:PORT]",
 		Short:   "Add a MySQL server, and check its account",
+		Long: `Add a MySQL server, and check its account.
+
+A MySQL server that is the source starts read-only from now on, and kingbus makes it
+writable after each start. So a source that was replaced accepts no writes when it returns.`,
 		Example: "  kingbus server add db2 db2:3306 --user kingbus_admin --password-file admin.pw",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -63,13 +67,19 @@ func serverAddCommand(p process) *cobra.Command {
 		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
 	flags.StringVar(&s.CA, "ssl-ca", "",
 		"file with the CA certificates (PEM) that may sign the server's certificate; it must exist on each node")
-	return changing(p, cmd, nil, func(args []string) (_ request, err error) {
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) (err error) {
 		s.Name = args[0]
 		if s.Host, s.Port, err = input.Server(args[1], 3306); err != nil {
-			return request{}, withCode(exitUsage, err)
+			return withCode(exitUsage, err)
 		}
-		s.Password, err = readSecret(p, *password)
-		return request{http.MethodPost, serversPath, s, s.Name + " was added"}, err
+		if s.Password, err = readSecret(p, *password); err != nil {
+			return err
+		}
+		if err := c.change(ctx, http.MethodPost, serversPath, s); err != nil {
+			return err
+		}
+		server, unknown := c.describeServer(ctx, s.Name)
+		return writeChanges(p.stdout, s.Name+" was added", server.added(), unknown)
 	})
 }
 
@@ -172,8 +182,12 @@ func serverRemoveCommand(p process) *cobra.Command {
 		Example: "  kingbus server remove db1",
 		Args:    cobra.ExactArgs(1),
 	}
-	return changing(p, cmd, serverNames, func(args []string) (request, error) {
-		return request{http.MethodDelete, serverPath(args[0]), nil, args[0] + " is no longer managed"}, nil
+	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
+		server, unknown := c.describeServer(ctx, args[0])
+		if err := c.change(ctx, http.MethodDelete, serverPath(args[0]), nil); err != nil {
+			return err
+		}
+		return writeChanges(p.stdout, args[0]+" is no longer managed", server.removed(), unknown)
 	})
 }
 

@@ -410,8 +410,9 @@ func (s *Store) attach(
 		}
 		if !surplus.IsEmpty() {
 			return fmt.Errorf("%w: %s. If semi-sync was on, no client got a confirmation for them. "+
-				"`kingbus server surplus %s` saves them, and `kingbus server rejoin %[3]s` can rebuild the server "+
-				"from a copy of another one", ErrSurplus, surplus.Line(), input.Shell(server.Name))
+				"The server is read-only now. "+
+				"`kingbus server surplus %s` saves the transactions, and `kingbus server rejoin %[3]s` can rebuild "+
+				"the server from a copy of another one", ErrSurplus, surplus.Line(), input.Shell(server.Name))
 		}
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+

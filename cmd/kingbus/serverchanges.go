@@ -1,0 +1,115 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/settings/variable"
+	"kingbus/internal/switchover"
+)
+
+// The commands that add, remove and rejoin a server print what kingbus changes on it.
+
+// describeTime limits how long such a command waits for the state of the servers.
+const describeTime = 5 * time.Second
+
+// managedServer is what the changes on a server depend on.
+type managedServer struct {
+	switchover.Listed
+	// follow reports whether kingbus_failover is "follow".
+	follow bool
+}
+
+// describeServer asks the node about a managed server.
+func (c *client) describeServer(ctx context.Context, name string) (managedServer, error) {
+	ctx, cancel := context.WithTimeout(ctx, describeTime)
+	defer cancel()
+	var list []switchover.Listed
+	if _, err := c.read(ctx, serversPath, &list); err != nil {
+		return managedServer{}, err
+	}
+	i := slices.IndexFunc(list, func(l switchover.Listed) bool { return l.Name == name })
+	if i < 0 || list[i].State == nil {
+		return managedServer{}, fmt.Errorf("%s does not answer", name)
+	}
+	var variables []variable.Shown
+	_, err := c.read(ctx, variablesPath, &variables)
+	follow := slices.ContainsFunc(variables, func(v variable.Shown) bool {
+		return v.Name == "kingbus_failover" && strings.EqualFold(v.Value, variable.FailoverFollow)
+	})
+	return managedServer{list[i], follow}, err
+}
+
+// writeChanges writes the result of a command, and below it the changes on the server. unknown is
+// the error of describeServer.
+func writeChanges(out io.Writer, result string, changes []string, unknown error) error {
+	if unknown != nil {
+		changes = []string{"the changes on the server are unknown: " + unknown.Error()}
+	}
+	for _, line := range changes {
+		result += "\n  " + printable(line)
+	}
+	_, err := fmt.Fprintln(out, result)
+	return err
+}
+
+// added returns what the leader changes on a server from now on.
+func (s managedServer) added() []string {
+	switch {
+	case s.Unguarded != "":
+		return []string{"kingbus changes nothing on it, and can only follow it: " + s.Unguarded}
+	case s.follow:
+		return []string{"kingbus changes nothing on it while kingbus_failover is follow"}
+	case s.Maria() && s.Source:
+		return []string{"if it starts read-only, kingbus makes it writable when it follows it"}
+	case s.Maria():
+		return []string{"kingbus turns rpl_semi_sync_master_enabled off while it is a read-only replica"}
+	case s.Source && s.State.Replicating:
+		return []string{"kingbus changes nothing on it while it replicates from another server"}
+	case s.Source:
+		return []string{
+			"kingbus persists read_only = ON and super_read_only = ON on it, for its next start",
+			"after each start, it refuses writes until kingbus follows it again",
+			"if no node runs then, make it writable with SET GLOBAL read_only = OFF",
+		}
+	}
+	return []string{"nothing was changed on it; kingbus restarts its replication after a failed login at a node"}
+}
+
+// removed returns what the removal has changed on a server.
+func (s managedServer) removed() []string {
+	switch {
+	case s.Source && !s.Maria() && s.Unguarded == "":
+		return []string{"read_only and super_read_only are no longer persisted, so it starts writable, " +
+			"unless its configuration file sets them"}
+	case s.Source && s.Maria():
+		return []string{"nothing was changed on it; if it starts read-only, kingbus no longer makes it writable"}
+	}
+	return []string{"nothing was changed on it; its replication and its read_only setting stay as they are"}
+}
+
+// rejoined returns what a rejoin has changed on a server.
+func (s managedServer) rejoined() []string {
+	changes := []string{
+		"read_only and super_read_only are ON and persisted, and semi-sync as a source is off",
+		"it replicates with an account that kingbus has created, and replica_net_timeout is at most 5 s",
+	}
+	if s.Maria() {
+		changes = []string{
+			"read_only is ON, and semi-sync as a source is off",
+			"it replicates with an account that kingbus has created",
+		}
+	}
+	uuid, err := gtid.ParseUUID(s.UUID)
+	own := s.Errant.FilterUUID(uuid) // others may have come from a node that is ahead of this one
+	if err == nil && !own.IsEmpty() {
+		changes = append(changes, "it keeps errant transactions that change no data: "+own.Line(),
+			"it can become the source as long as its binlog has them")
+	}
+	return changes
+}
