@@ -51,8 +51,8 @@ mysql.user, to check whether accounts can log in to a newer server.`,
 
 func serverAddCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "add NAME HOST[:PORT]",
-		Short:   "Add a MySQL server, and check its account",
+		Use:   "add NAME HOST[:PORT]",
+		Short: "Add a MySQL server, and check its account",
 		Long: `Add a MySQL server, and check its account.
 
 A MySQL server that is the source starts read-only from now on, and kingbus makes it

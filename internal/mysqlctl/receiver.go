@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// The receiver is the thread of a replica that reads the binlog. MySQL also calls it the I/O thread.
+// The receiver is the thread of a replica that reads the binlog: its I/O thread.
 
 // networkErrors are the errors after which MySQL fails over to the next node without end
-// (is_network_error in sql/rpl_replica.cc). Another failed login stops the receiver, unless a network
-// error came before it.
+// (is_network_error in sql/rpl_replica.cc). Another failed login stops the receiver, unless a
+// network error came before it.
 var networkErrors = []string{"1040", "1053", "1159", "1161", "2002", "2003", "2006", "2013"}
 
 // failedLogin matches the error of a receiver that could not log in, and the number of the attempt.

@@ -11,9 +11,9 @@ import (
 	"kingbus/internal/mysqlctl"
 )
 
-// A MySQL replica stops for good if its first login after a start fails, unless the cause is a network
-// error. A node that dies during the TLS handshake is enough. Such a replica cannot replace the
-// source, so the leader starts its receiver again. A MariaDB tries again by itself.
+// A MySQL replica stops for good if its first login after a start fails, unless the cause is a
+// network error. A node that dies during the TLS handshake is enough. Such a replica cannot replace
+// the source, so the leader starts its receiver again. A MariaDB tries again by itself.
 
 // receiversEvery is the time between two checks of a replica.
 const receiversEvery = 10 * time.Second

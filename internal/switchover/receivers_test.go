@@ -22,8 +22,9 @@ type receiver struct {
 
 // show returns the answer to SHOW REPLICA STATUS.
 func (r receiver) show(from mysqlctl.Node) (columns []string, rows [][]string) {
-	return strings.Fields("Replica_IO_Running Replica_SQL_Running Last_IO_Errno Last_IO_Error Source_Retry_Count " +
-		"Source_Host Source_Port"), [][]string{{r.io, r.sql, r.errno, r.text, r.retries, from.Host, fmt.Sprint(from.Port)}}
+	columns = strings.Fields("Replica_IO_Running Replica_SQL_Running Last_IO_Errno Last_IO_Error " +
+		"Source_Retry_Count Source_Host Source_Port")
+	return columns, [][]string{{r.io, r.sql, r.errno, r.text, r.retries, from.Host, fmt.Sprint(from.Port)}}
 }
 
 const (

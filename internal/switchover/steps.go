@@ -401,7 +401,7 @@ func (s *Store) attach(
 		}
 		stored := now().Executed
 		surplus := st.Errant(stored)
-		// A server keeps harmless transactions, and kingbus gets them if the server becomes the source.
+		// A server keeps harmless transactions, and kingbus gets them if it becomes the source.
 		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
 		// replicated if it is a replica already. kingbus must have that one.
 		known := !c.MariaDB() || st.Replicating || hasAll(stored, st.Executed)

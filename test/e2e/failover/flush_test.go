@@ -10,7 +10,7 @@ import (
 
 // TestFlushOnReplica runs FLUSH PRIVILEGES on a read-only replica, which writes that to its binlog. The
 // replica must still be able to replace a lost source, and the old source must get the statement.
-// The receiver of the replica has also stopped after a failed login, and the failover must start it.
+// Its receiver has also stopped after a failed login, and the failover must start it.
 //
 // The old source then runs FLUSH PRIVILEGES, too. It must rejoin without a copy, and become the
 // source again. The other server then gets that statement.
