@@ -138,6 +138,9 @@ func (n Network) Dial(ctx context.Context, s Server) (Client, error) {
 			}
 		}
 	}
+	if source.IsFull(err) {
+		err = fmt.Errorf("%w; %s", err, source.FullAdvice)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s at %s: %w", s.Name, s.Address(), err)
 	}

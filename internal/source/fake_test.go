@@ -281,6 +281,10 @@ func (f *fake) query(s *wire.Session, sql string) error {
 		return s.WriteError(wire.Errorf(wire.ErUnknownSystemVariable, "Unknown system variable"))
 	case strings.HasPrefix(sql, "SET "):
 		return s.WriteOK(wire.OK{})
+	case sql == "SELECT @@max_user_connections":
+		return rows(s, 1, [][]any{{"0"}})
+	case sql == "SHOW GLOBAL STATUS LIKE 'Threads_connected'":
+		return rows(s, 2, [][]any{{"Threads_connected", fmt.Sprint(len(f.conns))}})
 	case sql == "SHOW BINARY LOGS":
 		var out [][]any
 		for _, file := range f.files {

@@ -30,6 +30,9 @@ func (p *Puller) Probe(ctx context.Context, first time.Duration) error {
 	here := standingOf(p.cfg.Stream.Status())
 	// Only an empty stream needs the list of files, which a busy source may have locked.
 	f, err := look(ctx, &cfg, !here.fresh)
+	if IsFull(err) && p.standby.alive() { // its session is with the server that the stream follows
+		return nil
+	}
 	if err != nil {
 		return err
 	}

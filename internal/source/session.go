@@ -48,7 +48,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	s.p.setState(StateConnecting)
 	if s.c = s.ready; s.c == nil || !answers(ctx, s.c) {
-		if s.c, err = dial(ctx, s.cfg); err != nil {
+		if s.c, err = s.p.connect(ctx); err != nil {
 			return err
 		}
 	}

@@ -25,6 +25,9 @@
 //	Puller.Probe   checks whether this node can log in now, also while it follows nothing
 //	Puller.Login   the same
 //
+// Each voter also keeps an idle session (standby.go). It becomes the link if the source has no free
+// connection (full.go).
+//
 // There are two kinds of errors. After a temporary one, such as a network failure or a restart, the
 // Puller retries with a growing delay. A *Problem needs a human. It is reported together with the
 // next step, and retried slowly until it is solved.
@@ -88,6 +91,13 @@ type Config struct {
 	// anyway.
 	Compression wire.Algorithms
 	ZstdLevel   int
+
+	// Standby reports whether this node should keep an idle session with the source, and whether it may
+	// open one now. nil means no session.
+	Standby func() (keep, open bool)
+	// Administrator returns the account for a source without a free connection, if there is no idle
+	// session either. The function and its result may be nil.
+	Administrator func() *Administrator
 
 	// Start is where the very first connection begins. Later ones continue where the stream ends.
 	Start follow.Start
@@ -205,6 +215,7 @@ type Puller struct {
 	locked   bool            // the last connection got no list of files
 	replaced binlog.Position // see standing
 
+	standby   standby
 	retry     chan struct{}                 // see RetryNow
 	questions chan chan<- *stream.SourceNow // of Look, to the asker
 }
@@ -261,6 +272,7 @@ func New(cfg Config) (*Puller, error) {
 		log:       cfg.Log.With("source", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port)))),
 	}
 	p.status.State = StateWaiting
+	p.standby.p, p.standby.requests = p, make(chan standbyRequest)
 	return p, nil
 }
 
@@ -278,6 +290,13 @@ var errNotLeading = errors.New("this node no longer leads")
 // the error of ctx, ErrUntilReached, or the stream's error.
 func (p *Puller) Run(ctx context.Context) error {
 	defer p.setState(StateStopped)
+	var group sync.WaitGroup
+	defer group.Wait()
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	if p.cfg.Standby != nil {
+		group.Go(func() { p.standby.run(ctx) })
+	}
 	for {
 		p.setState(StateWaiting)
 		lead, err := p.cfg.Stream.Lead(ctx)

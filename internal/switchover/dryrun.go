@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/source"
 )
 
 // DryRun returns why a switch could not begin now. Otherwise it returns the switch with its new server
@@ -69,19 +70,23 @@ func (m *Manager) Warnings(ctx context.Context, name string) []string {
 
 // errUnmanaged is the error for a switch away from a server that is not managed.
 func (m *Manager) errUnmanaged() error {
-	source := m.stream.Status().Source
+	present := m.stream.Status().Source
 	return fmt.Errorf("the present source, %s:%d, is not a managed server; `kingbus server add` adds it",
-		source.Host, source.Port)
+		present.Host, present.Port)
 }
 
 // fitsSource returns an error if the source needs the other kind of switch. probe is the result of a
 // login to the source.
 func fitsSource(failover bool, from mysqlctl.Server, probe error) error {
 	switch {
+	case source.IsFull(probe): // the error has the next step
+		return fmt.Errorf("the source runs, but has no free connection: %w", probe)
 	case failover && probe == nil:
 		return fmt.Errorf("the source, %s, answers: use `kingbus source switch`, which loses no writes", from.Name)
 	case failover && wire.Alive(probe):
 		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or stop the server", probe)
+	case !failover && wire.Alive(probe):
+		return fmt.Errorf("the source refuses kingbus: %w; fix this first", probe)
 	case !failover && probe != nil:
 		return fmt.Errorf("the source does not answer: %w; if it is lost, use `kingbus source failover`", probe)
 	}

@@ -140,6 +140,9 @@ func (r *Reach) seekSuccessor(ctx context.Context, l Link, failed error) (advice
 		members: group.Members(), applied: applied, reaches: r.answers(),
 		movedJustNow: last != nil && now.Sub(last.At) < moveEvery,
 	}.successor()
+	if to == "" && source.IsFull(failed) {
+		return "the source has no free connection: " + source.FullAdvice
+	}
 	if to == "" {
 		return advice
 	}

@@ -24,7 +24,7 @@ import (
 // If the source's side has closed the link without a word, the leader asks at once, because the source
 // may have been killed: see evidence.
 //
-// While the leader hears from the source, no other node connects to it.
+// While the leader hears from the source, no other node checks it.
 const (
 	reachEvery = 250 * time.Millisecond
 	// askAfter is also how long a connection may be silent. The source sends something each second.

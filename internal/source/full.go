@@ -1,0 +1,87 @@
+package source
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"time"
+
+	"kingbus/internal/mysql/wire"
+)
+
+// Commits that wait for kingbus keep their connections, and can fill max_connections within a second.
+// Only an acknowledgement frees one. So the link must not depend on a free connection.
+
+// FullAdvice is the next step if a server has no free connection.
+const FullAdvice = "log in there as an administrator, for whom one connection is reserved, and raise the limit: " +
+	"SET GLOBAL max_connections = @@max_connections + 1000"
+
+// IsFull reports whether a server has refused a login because it has no free connection.
+func IsFull(err error) bool { return wire.IsCode(err, wire.ErConCount) }
+
+// Administrator is an account that may use the connection which the source reserves.
+type Administrator struct {
+	User, Password string
+	TLSMode        wire.TLSMode
+	TLS            *tls.Config
+}
+
+const (
+	// reservedTries is how often to ask for the reserved connection. Each login that the source refuses
+	// occupies it for a moment, including the one that kingbus has just tried.
+	reservedTries = 5
+	reservedPause = 20 * time.Millisecond
+)
+
+// connect returns a session for the link. It prefers a new one, which has the present password and
+// the present server behind the address, and cannot have died unnoticed.
+func (p *Puller) connect(ctx context.Context) (*wire.Client, error) {
+	c, err := dial(ctx, &p.cfg)
+	if !IsFull(err) {
+		return c, err
+	}
+	using := "standby session"
+	if c = p.standby.take(ctx); c == nil {
+		using = "reserved connection"
+		c = p.reserved(ctx)
+	}
+	if c == nil {
+		return nil, fmt.Errorf("%w; %s", err, FullAdvice)
+	}
+	p.here().Warn("the source has reached max_connections; following it nevertheless", "using", using)
+	p.locked = true // the wait for the list of files could end this session: see errLocked
+	return c, nil
+}
+
+// reserved logs in as Config.Administrator. It returns nil if that fails.
+func (p *Puller) reserved(ctx context.Context) *wire.Client {
+	if p.cfg.Administrator == nil {
+		return nil
+	}
+	admin := p.cfg.Administrator()
+	if admin == nil {
+		return nil
+	}
+	cfg := p.cfg
+	cfg.User, cfg.TLSMode, cfg.TLS, cfg.ClearPassword = admin.User, admin.TLSMode, admin.TLS, false
+	cfg.Password = func(context.Context) ([]byte, error) { return []byte(admin.Password), nil }
+	for try := 1; ; try++ {
+		c, err := dial(ctx, &cfg)
+		if err == nil {
+			return c
+		}
+		if !IsFull(err) || try == reservedTries || !pause(ctx, reservedPause) {
+			p.here().Debug("cannot use the reserved connection of the source", "error", err)
+			return nil
+		}
+	}
+}
+
+// pause waits for some time. It reports whether ctx is still alive.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}
