@@ -26,7 +26,7 @@ func TestCompressionWithTheSource(t *testing.T) {
 		f := newFake(t, "9.7.4", func(c *wire.AcceptorConfig) { c.Compression = tt.source })
 		cfg := f.config(nil)
 		cfg.Compression = tt.ours
-		c, err := dial(context.Background(), &cfg)
+		c, err := dialAs(context.Background(), cfg)
 		if tt.want == 0 {
 			var p *Problem
 			if !errors.As(err, &p) || p.Kind != KindLogin ||

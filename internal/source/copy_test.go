@@ -19,7 +19,7 @@ var endOfDump = []byte{0xfe, 0, 0, 2, 0}
 func copyFrom(t *testing.T, f *fake, want string) ([]byte, error) {
 	t.Helper()
 	cfg := f.config(nil)
-	c, err := dial(t.Context(), &cfg)
+	c, err := dialAs(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

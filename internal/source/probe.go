@@ -20,11 +20,7 @@ func (p *Puller) Probe(ctx context.Context, first time.Duration) error {
 	defer silent.Stop()
 	cfg := p.cfg
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-		dial := p.cfg.Dial
-		if dial == nil {
-			dial = new(net.Dialer).DialContext
-		}
-		c, err := dial(ctx, network, address)
+		c, err := p.cfg.Dial(ctx, network, address)
 		return firstRead{c, silent}, err
 	}
 	here := standingOf(p.cfg.Stream.Status())

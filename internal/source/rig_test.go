@@ -130,6 +130,16 @@ func start(t testing.TB, cfg Config) (p *Puller, stop func()) {
 	return p, stop
 }
 
+// dialAs logs in as a Puller with that configuration does.
+func dialAs(ctx context.Context, cfg Config) (*wire.Client, error) {
+	cfg.Stream = adapter{} // a login needs none
+	p, err := New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	return dial(ctx, &p.cfg)
+}
+
 // awaitStatus waits for a status of the Puller, and returns it.
 func awaitStatus(t testing.TB, p *Puller, what string, ok func(Status) bool) (st Status) {
 	t.Helper()

@@ -39,6 +39,10 @@ func (c *Config) grants() string {
 
 // dial connects and logs in.
 func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
+	address := net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port)))
+	if err := cfg.logins.await(ctx); err != nil {
+		return nil, fmt.Errorf("log in to %s: %w", address, err)
+	}
 	var password []byte
 	if cfg.Password != nil {
 		var err error
@@ -51,7 +55,6 @@ func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 			}
 		}
 	}
-	address := net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port)))
 	how := wire.ClientConfig{
 		Address:            address,
 		Dial:               cfg.Dial,
@@ -70,10 +73,10 @@ func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 		Compression:        cfg.Compression,
 		ZstdLevel:          cfg.ZstdLevel,
 	}
-	c, err := wire.Dial(ctx, how)
+	c, err := cfg.logins.dial(ctx, how)
 	if wire.IsCode(err, wire.ErWrongCompression) && how.Compression&^wire.Uncompressed == 0 {
 		how.Compression = wire.Zstd | wire.Zlib
-		c, err = wire.Dial(ctx, how)
+		c, err = cfg.logins.dial(ctx, how)
 	}
 	if err != nil {
 		return nil, loginProblem(cfg, err)
