@@ -7,18 +7,29 @@ import (
 	"time"
 )
 
+// probeTime limits a Probe of a busy source.
+const probeTime = 10 * time.Second
+
 // Probe checks whether this node could follow the source now. It logs in over its own connection
 // and compares the source with the stream, as a link does, but requests no binlog. It returns nil
 // if the source can be followed, a *Problem if the source answers but cannot be followed, and any
 // other error if it cannot be reached. first limits the wait for the first bytes of the source. A
-// busy source may need longer for the rest. Probe may be called while Run runs, and also when it does
-// not.
+// busy source may take probeTime in all. The time of Config.Password counts for neither limit. Probe
+// may be called while Run runs, and also when it does not.
 func (p *Puller) Probe(ctx context.Context, first time.Duration) error {
+	password, err := p.cfg.password(ctx)
+	if err != nil {
+		return err
+	}
+	late := fmt.Errorf("the source did not complete its answer within %s", probeTime)
+	ctx, stop := context.WithTimeoutCause(ctx, probeTime, late)
+	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silent := time.AfterFunc(first, func() { cancel(fmt.Errorf("the source did not answer within %s", first)) })
 	defer silent.Stop()
 	cfg := p.cfg
+	cfg.Password = func(context.Context) ([]byte, error) { return password, nil }
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := p.cfg.Dial(ctx, network, address)
 		return firstRead{c, silent}, err

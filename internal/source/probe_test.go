@@ -196,3 +196,27 @@ func (c *slowConn) Read(b []byte) (int, error) {
 	}
 	return c.Conn.Read(b)
 }
+
+// TestProbeWithSlowPassword: the time of a password command does not count as silence of the source.
+func TestProbeWithSlowPassword(t *testing.T) { inBubble(t, testProbeWithSlowPassword) }
+
+func testProbeWithSlowPassword(t *testing.T) {
+	f := newFake(t, "9.7.4")
+	f.files = someFiles(2, binlog.ChecksumCRC32, 10)
+	cfg := f.config(newModel(t))
+	cfg.Password = func(ctx context.Context) ([]byte, error) {
+		pause(ctx, 9900*time.Millisecond)
+		return []byte(replPassword), ctx.Err()
+	}
+	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		time.Sleep(time.Second)
+		return f.network.Dial(ctx, network, address)
+	}
+	p, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := p.Probe(t.Context(), 2*time.Second); err != nil {
+		t.Errorf("the source is healthy, and the probe says: %v", err)
+	}
+}

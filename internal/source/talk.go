@@ -37,23 +37,32 @@ func (c *Config) grants() string {
 		strings.ReplaceAll(c.User, "'", "''"))
 }
 
+// password returns the password for the next login, or a *Problem.
+func (c *Config) password(ctx context.Context) ([]byte, error) {
+	if c.Password == nil {
+		return nil, nil
+	}
+	password, err := c.Password(ctx)
+	if err != nil {
+		return nil, &Problem{
+			Kind:   KindLogin,
+			Reason: "cannot read the password for the source",
+			Action: "check the configuration",
+			Err:    err,
+		}
+	}
+	return password, nil
+}
+
 // dial connects and logs in.
 func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 	address := net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port)))
 	if err := cfg.logins.await(ctx); err != nil {
 		return nil, fmt.Errorf("log in to %s: %w", address, err)
 	}
-	var password []byte
-	if cfg.Password != nil {
-		var err error
-		if password, err = cfg.Password(ctx); err != nil {
-			return nil, &Problem{
-				Kind:   KindLogin,
-				Reason: "cannot read the password for the source",
-				Action: "check the configuration",
-				Err:    err,
-			}
-		}
+	password, err := cfg.password(ctx)
+	if err != nil {
+		return nil, err
 	}
 	how := wire.ClientConfig{
 		Address:            address,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"syscall"
 	"time"
 
@@ -79,9 +78,6 @@ func (l Link) check(ctx context.Context) error {
 	case l.Puller == nil:
 		return errors.New("no source is configured on this node, or it is stopped")
 	}
-	late := fmt.Errorf("the source did not complete its answer within %s", slowTime)
-	ctx, cancel := context.WithTimeoutCause(ctx, slowTime, late)
-	defer cancel()
 	return l.Puller.Probe(ctx, checkTime)
 }
 

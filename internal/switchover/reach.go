@@ -37,7 +37,7 @@ const (
 	checkEvery = 3 * time.Second
 	ownEvery   = time.Second
 	// checkTime limits the wait for the source's first answer in a check. A busy source may take
-	// slowTime for the whole check.
+	// slowTime for several statements.
 	checkTime = 2 * time.Second
 	slowTime  = 10 * time.Second
 	// moveEvery keeps leadership from moving back and forth if several nodes lose the source from
