@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"kingbus/internal/mysql/wire"
@@ -97,7 +98,9 @@ func (b *standby) run(ctx context.Context) {
 			retry.Max = lookSlowly
 		}
 		next = time.Now().Add(retry.delay(failures, 0))
-		if failures++; failures == blindAfter && ctx.Err() == nil {
+		failures++
+		stopping := ctx.Err() != nil || errors.Is(err, syscall.ECONNREFUSED) // the link outlives MySQL's port
+		if failures == blindAfter && !stopping {
 			b.p.log.Warn("no standby session with the source, so this node needs a free connection to follow it",
 				"error", err)
 		}
