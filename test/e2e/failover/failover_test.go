@@ -73,9 +73,8 @@ func TestFailover(t *testing.T) {
 		rig.AwaitReplica(t, inst, all)
 		checkRows(t, inst, count)
 	}
-	rejoin(t, c, one, all)
 
-	source.Kill() // kingbus replaces only one source in an hour
+	source.Kill() // kingbus replaces only one source in an hour, unless an operator rejoins a server
 	for _, name := range c.Names {
 		c.Nodes[name].Await("advice for the next lost source", func(s admin.Status) bool {
 			return strings.Contains(s.Source.NextStep, "kingbus source failover")
@@ -83,7 +82,7 @@ func TestFailover(t *testing.T) {
 	}
 	n.Insist("source", "failover")
 	left := slices.DeleteFunc(candidates, func(inst *mysqltest.Instance) bool { return inst == source })
-	c.AwaitSource(append(left, one))
+	rejoin(t, c, one, rig.ExecutedOf(t, c.AwaitSource(left)))
 }
 
 // checkRows checks that a server has at least the confirmed rows. It may have more: a commit can
