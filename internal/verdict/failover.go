@@ -84,6 +84,8 @@ func obstacle(f Facts) (why, next string) {
 	case f.Replaced:
 		return "kingbus has already replaced a source within the last hour",
 			beforehand("find out why, and run `kingbus server rejoin` for the old source")
+	case f.Ending == EndShutdown && !f.AcceptLoss && f.Linked:
+		return unsettledShutdown, "wait until kingbus has read it"
 	case f.Ending == EndShutdown && !f.AcceptLoss:
 		return unreadShutdown, "start the source, which loses nothing. `kingbus source failover` replaces it " +
 			"without these commits, and `kingbus server rejoin` saves them later"

@@ -93,6 +93,8 @@ func writesOf(f Facts) Writes {
 		return Writes{WritesBlocked, "writes are refused until the switch of the source has ended"}
 	case f.Linked:
 		return Writes{WritesFree, "kingbus receives the binlog"}
+	case f.Ending == EndCrash && f.MariaDB: // both look the same
+		return Writes{WritesBlocked, "no writes are possible: the source has crashed, or was stopped"}
 	case f.Ending == EndCrash:
 		return Writes{WritesBlocked, "no writes are possible: the source has crashed"}
 	case f.Ending != EndUnknown:
@@ -128,11 +130,17 @@ const (
 const unreadShutdown = "the source was stopped normally while kingbus could not read its binlog, " +
 	"and MySQL then confirms the commits that wait"
 
+// unsettledShutdown is EndShutdown while the link works.
+const unsettledShutdown = "the source is shutting down, has restarted, or has ended a session of kingbus, " +
+	"and kingbus has not read its binlog to the end yet"
+
 func lossOf(f Facts) Loss {
 	possible := func(reasons ...string) Loss {
 		return Loss{Code: LossPossible, Text: "CONFIRMED COMMITS CAN BE LOST: " + strings.Join(reasons, "; ")}
 	}
 	switch {
+	case f.Ending == EndShutdown && f.Linked:
+		return possible(unsettledShutdown)
 	case f.Ending == EndShutdown:
 		return possible(unreadShutdown)
 	case f.Guarantee == nil && f.Linked:

@@ -5,6 +5,13 @@ import (
 	"testing"
 )
 
+// TestMariaDBEnds: a MariaDB closes its sessions at a shutdown as it does in a crash.
+func TestMariaDBEnds(t *testing.T) {
+	if text := Of(Facts{MariaDB: true, Ending: EndCrash}).Writes.Text; !strings.Contains(text, "or was stopped") {
+		t.Errorf("the verdict says %q", text)
+	}
+}
+
 func TestOf(t *testing.T) {
 	timeout := func(f *Facts) { f.Guarantee = &Guarantee{true, []string{"a timeout"}, []string{"a timeout"}} }
 	lost := func(how Ending) func(*Facts) {
@@ -17,30 +24,31 @@ func TestOf(t *testing.T) {
 		changes
 		want string // the codes of writes, loss and failover
 	}{
-		"all is well":         {nil, "free nothing ready"},
-		"no direct session":   {changes{func(f *Facts) { f.Witnessed = false }}, "free nothing ready"},
-		"failover is off":     {changes{func(f *Facts) { f.Auto = false }}, "free nothing manual"},
-		"another tool":        {changes{func(f *Facts) { f.Auto, f.Follow = false, true }}, "free nothing follow"},
-		"not managed":         {changes{func(f *Facts) { f.Managed = false }}, "free nothing blocked"},
-		"starts writable":     {changes{func(f *Facts) { f.Unguarded = "why" }}, "free nothing blocked"},
-		"within the hour":     {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
-		"no candidate":        {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
-		"stopped":             {changes{lost(EndUnknown), func(f *Facts) { f.Stopped = true }}, "blocked unknown blocked"},
-		"in a switch":         {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
-		"silent":              {changes{lost(EndUnknown)}, "blocked unknown ready"},
-		"crash":               {changes{lost(EndCrash)}, "blocked nothing ready"},
-		"shutdown, read":      {changes{lost(EndRead)}, "blocked nothing ready"},
-		"shutdown":            {changes{lost(EndShutdown)}, "blocked possible blocked"},
-		"shutdown, accepted":  {changes{lost(EndShutdown), accept}, "blocked possible ready"},
-		"sync_binlog, silent": {changes{func(f *Facts) { f.Guarantee.Risks = []string{"x"} }, lost(EndUnknown)}, "blocked possible ready"},
-		"timeout":             {changes{timeout}, "free possible after_crash"},
-		"timeout, a proxy":    {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
-		"timeout, silent":     {changes{timeout, lost(EndUnknown)}, "unknown possible blocked"},
-		"timeout, shutdown":   {changes{timeout, lost(EndRead)}, "blocked possible blocked"},
-		"timeout, crash":      {changes{timeout, lost(EndCrash)}, "blocked possible ready"},
-		"timeout, accepted":   {changes{timeout, lost(EndUnknown), accept}, "unknown possible ready"},
-		"never seen, silent":  {changes{unseen, lost(EndUnknown)}, "unknown unknown blocked"},
-		"never seen, crash":   {changes{unseen, lost(EndCrash)}, "blocked unknown ready"},
+		"all is well":          {nil, "free nothing ready"},
+		"no direct session":    {changes{func(f *Facts) { f.Witnessed = false }}, "free nothing ready"},
+		"failover is off":      {changes{func(f *Facts) { f.Auto = false }}, "free nothing manual"},
+		"another tool":         {changes{func(f *Facts) { f.Auto, f.Follow = false, true }}, "free nothing follow"},
+		"not managed":          {changes{func(f *Facts) { f.Managed = false }}, "free nothing blocked"},
+		"starts writable":      {changes{func(f *Facts) { f.Unguarded = "why" }}, "free nothing blocked"},
+		"within the hour":      {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
+		"no candidate":         {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
+		"stopped":              {changes{lost(EndUnknown), func(f *Facts) { f.Stopped = true }}, "blocked unknown blocked"},
+		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
+		"silent":               {changes{lost(EndUnknown)}, "blocked unknown ready"},
+		"crash":                {changes{lost(EndCrash)}, "blocked nothing ready"},
+		"shutdown, read":       {changes{lost(EndRead)}, "blocked nothing ready"},
+		"shutdown":             {changes{lost(EndShutdown)}, "blocked possible blocked"},
+		"shutdown, accepted":   {changes{lost(EndShutdown), accept}, "blocked possible ready"},
+		"shutdown with a link": {changes{func(f *Facts) { f.Ending = EndShutdown }}, "free possible blocked"},
+		"sync_binlog, silent":  {changes{func(f *Facts) { f.Guarantee.Risks = []string{"x"} }, lost(EndUnknown)}, "blocked possible ready"},
+		"timeout":              {changes{timeout}, "free possible after_crash"},
+		"timeout, a proxy":     {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
+		"timeout, silent":      {changes{timeout, lost(EndUnknown)}, "unknown possible blocked"},
+		"timeout, shutdown":    {changes{timeout, lost(EndRead)}, "blocked possible blocked"},
+		"timeout, crash":       {changes{timeout, lost(EndCrash)}, "blocked possible ready"},
+		"timeout, accepted":    {changes{timeout, lost(EndUnknown), accept}, "unknown possible ready"},
+		"never seen, silent":   {changes{unseen, lost(EndUnknown)}, "unknown unknown blocked"},
+		"never seen, crash":    {changes{unseen, lost(EndCrash)}, "blocked unknown ready"},
 	} {
 		f := Facts{
 			Auto:      true,
@@ -63,6 +71,10 @@ func TestOf(t *testing.T) {
 		hindered := v.Failover.Code == FailoverBlocked || v.Failover.Code == FailoverAfterCrash
 		if hindered != (v.Failover.Next != "") {
 			t.Errorf("%s: the next step is %q", name, v.Failover.Next)
+		}
+		if said := v.Loss.Text + v.Failover.Text + v.Failover.Next; f.Linked &&
+			(strings.Contains(said, "could not read") || strings.Contains(said, "start the source")) {
+			t.Errorf("%s: the link works, but the verdict is %+v", name, v)
 		}
 		if running := v.Loss.Code == LossNothing && f.Ending == EndUnknown; running != (v.Loss.Except != "") {
 			t.Errorf("%s: the exception is %q", name, v.Loss.Except)
