@@ -24,6 +24,8 @@ type Link struct {
 	// then makes the source writable if the source has restarted, and remembers which scheduled events
 	// are enabled there.
 	Since time.Time
+	// Heard is when the source last sent something on that connection, or zero.
+	Heard time.Time
 	// SemiSync reports whether semi-sync was on at the source when this node last saw it.
 	SemiSync bool
 	// Followed reports that the leader receives the binlog. The leader may be another node.
@@ -36,6 +38,9 @@ type Link struct {
 
 // name is used in logs.
 func (l Link) name() string { return cmp.Or(l.Address, "-") }
+
+// hears reports whether the source has sent something on this node's link within askAfter.
+func (l Link) hears() bool { return time.Since(l.Heard) < askAfter }
 
 // lost reports whether a leader with this link should ask other nodes about the source. since is
 // the time of the source's last sign of life, or zero. closed means that its side has closed the link

@@ -37,6 +37,8 @@ type watched struct {
 	one, two *fake
 	r        *Runner
 	link     atomic.Pointer[Link]
+	runs     atomic.Bool // db1 accepts a witness although there is no link
+	logins   atomic.Int32
 	end      fakeWitness
 	stop     func()
 }
@@ -65,7 +67,8 @@ func (w *watched) start(t *testing.T) {
 	})
 	w.manager.dial = w.r.dial
 	w.witness = func(context.Context, mysqlctl.Server) (witness, bool, error) {
-		if !w.link.Load().Followed {
+		w.logins.Add(1)
+		if !w.link.Load().Followed && !w.runs.Load() {
 			return nil, false, errors.New("refused")
 		}
 		return w.end, true, nil
@@ -149,6 +152,29 @@ func testCrashExpires(t *testing.T) {
 	w.wants(t, "it is off")
 }
 
+// TestKilledWitness: commits hang without a link, so an operator kills all sessions. That looks like a
+// crash. Then the operator stops the source, which confirms the commits that wait.
+func TestKilledWitness(t *testing.T) { bubble.Test(t, testKilledWitness) }
+
+func testKilledWitness(t *testing.T) {
+	w := newWatched(t)
+	w.link.Store(&Link{})
+	w.runs.Store(true)
+	w.end <- verdict.EndCrash
+	elapse(3 * time.Second)
+	if v := w.Verdict(); v.Loss.Code != verdict.LossUnknown {
+		t.Fatalf("after KILL: %+v", v)
+	}
+	w.runs.Store(false)
+	w.end <- verdict.EndShutdown
+	w.wants(t, "stopped normally")
+	logins := w.logins.Load()
+	elapse(time.Hour)
+	if more := w.logins.Load() - logins; more > 0 {
+		t.Errorf("%d more logins without a link", more)
+	}
+}
+
 // TestSemiSyncOffWithoutLink: an operator frees the commits that wait for kingbus. Then the source crashes.
 func TestSemiSyncOffWithoutLink(t *testing.T) { bubble.Test(t, testSemiSyncOffWithoutLink) }
 
@@ -180,28 +206,53 @@ func testSemiSyncStored(t *testing.T) {
 	}
 }
 
-// TestSourceBackInTime: the source restarts while the new server of a failover lags. The failover ends
-// without a fence.
-func TestSourceBackInTime(t *testing.T) { bubble.Test(t, testSourceBackInTime) }
-
-func testSourceBackInTime(t *testing.T) {
-	w := newWatched(t)
-	w.stop()
-	w.link.Store(&Link{})
-	hostOf(w.r).unfollow = func(context.Context, meta.Keeper) error {
-		t.Error("the failover has ended the link to the source")
-		return nil
+// TestSourceBackInTime: the source answers again while the new server of a failover lags. The failover
+// ends without a fence.
+func TestSourceBackInTime(t *testing.T) {
+	linked := func(silence time.Duration) Link {
+		return Link{Since: time.Now().Add(-time.Hour), Heard: time.Now().Add(-silence), Followed: true}
 	}
-	w.two.rows = func(sql string) [][]any {
-		if !strings.Contains(sql, "WAIT_FOR_EXECUTED_GTID_SET") {
-			return nil
-		}
-		w.connect()
-		return [][]any{{"0"}}
+	resume := func(l Link) Link {
+		l.Heard = time.Now()
+		return l
 	}
-	sw := w.r.run(t, Switch{Failover: true, Automatic: true})
-	if sw.Step != StepFailed || sw.Error != errBack.Error() || w.two.writable() {
-		t.Errorf("the failover has ended as %+v", sw)
+	frozen := func() Link { return linked(2 * askAfter) }
+	works := func() Link { return linked(0) }
+	for name, tc := range map[string]struct {
+		before          func() Link
+		then            func(Link) Link
+		automatic, back bool
+	}{
+		"it restarts":              {func() Link { return Link{} }, func(Link) Link { return works() }, true, true},
+		"it resumes":               {frozen, resume, true, true},
+		"it resumes, by hand":      {frozen, resume, false, true},
+		"it was back at the check": {works, resume, true, true},
+		"it stays frozen":          {frozen, func(l Link) Link { return l }, true, false},
+		"the link works, by hand":  {works, resume, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w := newWatched(t)
+				w.stop()
+				w.link.Store(new(tc.before()))
+				w.one.hangUp = func(string) bool { return true }
+				fenced := false
+				hostOf(w.r).unfollow = func(context.Context, meta.Keeper) error {
+					fenced = true
+					return nil
+				}
+				w.two.rows = func(sql string) [][]any {
+					if strings.Contains(sql, "WAIT_FOR_EXECUTED_GTID_SET") {
+						w.link.Store(new(tc.then(*w.link.Load())))
+					}
+					return nil
+				}
+				sw := w.r.run(t, Switch{Failover: true, Automatic: tc.automatic})
+				if (sw.Error == errBack.Error()) != tc.back || fenced == tc.back || w.two.writable() == tc.back {
+					t.Errorf("the failover has ended as %+v; fenced: %v", sw, fenced)
+				}
+			})
+		})
 	}
 }
 

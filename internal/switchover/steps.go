@@ -70,15 +70,18 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 var errBack = errors.New("the source answers again, and stays the source")
 
 // awaitCandidate waits until the new server of a failover has what kingbus has. This comes before the
-// fence, so a source that restarts meanwhile accepts writes again at once.
+// fence, so a source that restarts or resumes meanwhile accepts writes again at once.
 func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	began := r.cfg.Host.Link().Since
+	began := r.cfg.Host.Link()
+	// An operator may replace a source whose link works, if it does not answer at its managed address.
+	wasLost := sw.Automatic || !began.hears()
 	late := fmt.Errorf("%s did not catch up within %g s", to.Name, sw.Seconds)
 	ctx, stop := context.WithTimeoutCause(ctx, time.Duration(sw.Seconds*float64(time.Second)), late)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	obsolete := func() error {
-		if since := r.cfg.Host.Link().Since; !since.IsZero() && !since.Equal(began) {
+		link := r.cfg.Host.Link()
+		if !link.Since.IsZero() && !link.Since.Equal(began.Since) || wasLost && link.hears() {
 			return errBack
 		}
 		if sw.Automatic && r.cfg.Objection != nil {

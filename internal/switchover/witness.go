@@ -34,12 +34,13 @@ const (
 	holdTime = time.Second
 )
 
-// watch keeps a witness at the source until ctx ends. It logs in only while the leader has a link, and
-// once when the source has changed.
+// watch keeps a witness at the source until ctx ends. It logs in while the leader has a link. Without a
+// link, it logs in once when the source has changed, and once when a witness has ended: KILL of both
+// sessions looks like a crash.
 func (m *Monitor) watch(ctx context.Context) {
 	var last mysqlctl.Server
 	var next, ended time.Time
-	wait := time.Second
+	wait, reopen := time.Second, false
 	for ; ctx.Err() == nil; pause(ctx, notify.Next(reachEvery)) {
 		source, wanted := m.watched()
 		if source.Name == "" {
@@ -49,22 +50,25 @@ func (m *Monitor) watch(ctx context.Context) {
 		if followed && time.Since(ended) > crashAge {
 			m.update(source.UUID, func(r *watchReport) { r.Crash = false })
 		}
-		if !followed { // the next link may be to a server that has restarted
+		due := followed || reopen
+		if !due { // the next link may be to a server that has restarted
 			next, wait = time.Time{}, time.Second
 		}
-		if !wanted || source == last && (!followed || time.Now().Before(next)) {
+		if !wanted || source == last && (!due || time.Now().Before(next)) {
 			continue
 		}
 		if source != last {
 			last, wait = source, time.Second
 		}
-		if err := m.observe(ctx, source); err != nil {
+		began := time.Now()
+		err := m.observe(ctx, source)
+		if reopen = err == nil; !reopen {
 			m.cfg.Log.Debug("cannot watch the source for a shutdown", "server", source.Name, "error", err)
 			next, wait = time.Now().Add(wait), min(2*wait, witnessRetry)
 			continue
 		}
 		ended, wait = time.Now(), time.Second
-		next = ended.Add(wait)
+		next = began.Add(wait)
 	}
 }
 
