@@ -22,7 +22,7 @@ type Host interface {
 	// Variables returns the variables that are in effect.
 	Variables() variable.Values
 	// Usable reports whether applications may connect to the source, as far as this node knows. It
-	// may wait a second for newer settings.
+	// may wait two seconds for an election, and for newer settings.
 	Usable() bool
 	// Nodes returns the addresses of all nodes for replicas.
 	Nodes() []mysqlctl.Node

@@ -127,6 +127,18 @@ func (p *peers) reportOf(id uint64) (receivedReport, bool) {
 	return r, ok && time.Since(r.at) < peerSilence
 }
 
+// HearsMajority reports whether this node has recent reports of a majority of the voters. The node
+// itself counts if it is a voter.
+func (n *Node) HearsMajority() bool {
+	voters, count := n.group().Voters, 0
+	for _, id := range voters {
+		if _, heard := n.peers.reportOf(id); heard || id == n.id {
+			count++
+		}
+	}
+	return 2*count > len(voters)
+}
+
 // SetFull records whether the disk has no space for events. If so, a leader transfers leadership to
 // a node that has space.
 func (n *Node) SetFull(full bool) {
