@@ -35,6 +35,7 @@ type exporter struct {
 	begun chan struct{} // if not nil, called for every export, which then blocks
 	wait  chan struct{}
 
+	behind error   // the result of CatchUp
 	purged *string // if not nil, the file before which the others were removed
 }
 
@@ -72,6 +73,8 @@ func (e exporter) Find(_ context.Context, t stream.Target) (stream.Place, error)
 	}
 	return p, nil
 }
+
+func (e exporter) CatchUp(context.Context) error { return e.behind }
 
 func (e exporter) PlanPurge(to string, before stream.When) (stream.PurgePlan, error) {
 	files := sample().Stream.Files

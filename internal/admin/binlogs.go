@@ -18,12 +18,11 @@ import (
 // Binlog manages the binlog files. catalogue.Catalogue implements it.
 type Binlog interface {
 	viewer.Binlog
+	stream.Purger
 	// Export writes a file as a standard binlog file.
 	Export(ctx context.Context, file string, w io.Writer) error
 	// Find finds the place that a time, a GTID, a position or a GTID set names.
 	Find(ctx context.Context, t stream.Target) (stream.Place, error)
-	PlanPurge(to string, before stream.When) (stream.PurgePlan, error)
-	Remove(ctx context.Context, plan stream.PurgePlan) error
 }
 
 // Binlogs lists the binlog files, oldest first.
@@ -121,19 +120,16 @@ func (s *Server) purge(ctx context.Context, _ *http.Request, body []byte) (answe
 				`with a time like 2026-01-31T00:00:00Z`,
 		)
 	}
-	plan, err := s.cfg.Binlog.PlanPurge(p.To, before)
-	if err != nil {
-		return nil, "", err
-	}
+	plan, err := stream.PurgeRequest{To: p.To, Before: before, DryRun: p.DryRun}.Run(ctx, s.cfg.Binlog)
 	out := Purged{Removed: []string{}, Oldest: plan.Keep, HeldBack: plan.HeldBack}
 	for _, f := range plan.Remove {
 		out.Removed = append(out.Removed, f.Name)
 		out.Bytes += f.Size
 	}
 	if p.DryRun || len(plan.Remove) == 0 {
-		return out, "", nil
+		return out, "", err
 	}
-	return out, "remove the binlog files before " + plan.Keep, s.cfg.Binlog.Remove(ctx, plan)
+	return out, "remove the binlog files before " + plan.Keep, err
 }
 
 // binlog sends a binlog file.

@@ -71,6 +71,17 @@ func TestPurge(t *testing.T) {
 	}
 }
 
+// TestPurgeBehind: a node that cannot catch up must not claim that there is nothing to remove.
+func TestPurgeBehind(t *testing.T) {
+	s := newServer(t, sample(), exporter{behind: cluster.ErrNoLeader})
+	for _, body := range []string{`{"to":"b.000001"}`, `{"to":"b.9"}`, `{"to":"b.000001","dry_run":true}`} {
+		w := send(s, "POST", "/api/v1/binlogs/purge", asJSON, body)
+		if w.Code != 503 || !strings.Contains(w.Body.String(), `"code": "no_leader"`) {
+			t.Errorf("%s: %d: %s", body, w.Code, w.Body)
+		}
+	}
+}
+
 func TestFindPlace(t *testing.T) {
 	for _, tc := range []struct {
 		body   string

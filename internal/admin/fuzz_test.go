@@ -100,6 +100,7 @@ func (c changedBinlog) Export(_ context.Context, file string, w io.Writer) error
 func (c changedBinlog) Find(context.Context, stream.Target) (stream.Place, error) {
 	return stream.Place{}, nil
 }
+func (c changedBinlog) CatchUp(context.Context) error { return nil }
 func (c changedBinlog) PlanPurge(string, stream.When) (stream.PurgePlan, error) {
 	return stream.PurgePlan{Remove: sample().Stream.Files[:1], Keep: "b.000002"}, nil
 }

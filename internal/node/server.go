@@ -98,20 +98,20 @@ func (n *Node) statusVariables() []sql.Variable {
 // password, it is less than the time that a login may take.
 const refreshWait = 3 * time.Second
 
-// refreshAccounts lets a follower apply what the leader has committed. A replica may come with a new
-// password sooner than the follower learns of it, and MySQL stops for good after error 1045. So a
-// node that stays behind answers with an error after which MySQL tries again. Without a leader, the node
-// decides by the accounts that it has.
+// refreshAccounts lets this node apply what the cluster has committed. A replica may come with a
+// new password sooner than this node learns of it, and MySQL stops for good after error 1045. So a
+// node that cannot catch up answers with an error after which MySQL tries again. A leader checks,
+// too, because it may have been replaced.
 func (n *Node) refreshAccounts(ctx context.Context) *wire.Error {
 	group := n.stream.Cluster()
-	if group.Leading() != nil || group.Waiting() {
+	if group.Waiting() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, refreshWait)
 	defer cancel()
-	if group.CatchUp(ctx) == nil || group.Leader() == 0 && !group.CatchingUp() {
+	if group.CatchUp(ctx) == nil {
 		return nil
 	}
-	return wire.Errorf(wire.ErServerShutdown, "kingbus: this node does not accept the password, but it is behind "+
-		"the cluster, and may lack the latest accounts; try again, or use another node")
+	return wire.Errorf(wire.ErServerShutdown, "kingbus: this node denies the access, but it is behind the cluster "+
+		"or has no leader, and may lack the latest accounts; try again, or use another node")
 }

@@ -14,6 +14,7 @@ import (
 // and describes the methods.
 type Stream interface {
 	dump.Binlog
+	stream.Purger
 	SourceVariables() map[string]string
 	SourceVersion() string
 	LastTransaction() (stream.Transaction, bool)
@@ -22,8 +23,6 @@ type Stream interface {
 	FindExecuted(ctx context.Context, set gtid.Set) (stream.Place, error)
 	FindPosition(ctx context.Context, at binlog.Position) (stream.Place, error)
 	Find(ctx context.Context, t stream.Target) (stream.Place, error)
-	PlanPurge(to string, before stream.When) (stream.PurgePlan, error)
-	Remove(ctx context.Context, plan stream.PurgePlan) error
 }
 
 // closeQuietly closes something that is no longer used. An error would not matter.

@@ -56,6 +56,20 @@ func (c *session) may(p account.Privileges) error {
 	)
 }
 
+// mayReplicate is may for the commands of a replica. A refusal may stop the replica for good, so it
+// needs the latest accounts.
+func (c *session) mayReplicate(ctx context.Context) error {
+	refusal := c.may(account.ReplicationSlave)
+	if refusal == nil || c.server.cfg.RefreshAccounts == nil {
+		return refusal
+	}
+	doubt := c.server.cfg.RefreshAccounts(ctx)
+	if refusal = c.may(account.ReplicationSlave); refusal != nil && doubt != nil {
+		return doubt
+	}
+	return refusal
+}
+
 // change applies a change of accounts.
 func (c *session) change(
 	ctx context.Context,
@@ -352,21 +366,20 @@ func (c *session) purge(ctx context.Context, st *sql.Purge) error {
 	} else if st.To == "" { // which is not the name of a file
 		return errNoLog
 	}
-	plan, err := c.server.cfg.Stream.PlanPurge(st.To, before)
-	if err != nil {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	plan, err := stream.PurgeRequest{To: st.To, Before: before}.Run(ctx, c.server.cfg.Stream)
+	if errors.Is(err, stream.ErrNoFile) && len(plan.Remove) == 0 {
 		return errNoLog
 	}
 	if plan.HeldBack {
 		c.log.Warn("PURGE BINARY LOGS kept files that a connected replica, the archive or a slot still needs",
 			"asked", st.To, "before", plan.Keep)
 	}
-	if len(plan.Remove) == 0 {
-		return nil
+	if len(plan.Remove) > 0 {
+		c.log.Info("PURGE BINARY LOGS", "before", plan.Keep)
 	}
-	c.log.Info("PURGE BINARY LOGS", "before", plan.Keep)
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
-	return c.changed(c.server.cfg.Stream.Remove(ctx, plan))
+	return c.changed(err)
 }
 
 var errNoLog = wire.Errorf(errTargetLogNotFound, "Target log not found in binlog index")

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kingbus/internal/meta"
+	"kingbus/internal/raftlog/cluster"
 )
 
 // PurgePlan is what PURGE BINARY LOGS removes.
@@ -20,6 +22,57 @@ type PurgePlan struct {
 	HeldBack bool
 
 	settings uint64 // revision of the settings, which name the files that slots keep
+}
+
+// Purger plans purges, and carries them out: see the methods of Stream.
+type Purger interface {
+	CatchUp(ctx context.Context) error
+	PlanPurge(to string, before When) (PurgePlan, error)
+	Remove(ctx context.Context, plan PurgePlan) error
+}
+
+// PurgeRequest is a purge that an operator has asked for. PlanPurge describes To and Before.
+type PurgeRequest struct {
+	To     string
+	Before When
+	DryRun bool // remove nothing
+}
+
+// purgeCatchUp limits how long a purge waits for this node to catch up before it removes files.
+const purgeCatchUp = 2 * time.Second
+
+// Run carries out the request, and returns what it has removed. A node that is behind does not know
+// all files, so Run catches up first. But a node with a full disk may catch up only after the purge.
+// So if catching up takes long, Run removes the files that this node knows, and then tries again.
+func (r PurgeRequest) Run(ctx context.Context, p Purger) (PurgePlan, error) {
+	soon, cancel := context.WithTimeout(ctx, purgeCatchUp)
+	behind := p.CatchUp(soon) != nil
+	cancel()
+	first, err := r.once(ctx, p)
+	some := len(first.Remove) > 0
+	if !behind || some && (err != nil || r.DryRun || first.Keep == r.To) {
+		return first, err
+	}
+	if p.CatchUp(ctx) != nil {
+		if some {
+			return first, fmt.Errorf("the files before %s were removed, but this node is behind, and may not "+
+				"know later ones: %w", first.Keep, meta.ErrUncertain)
+		}
+		return first, fmt.Errorf("this node finds nothing to remove, but its list of files may be old: %w",
+			cluster.ErrNoLeader)
+	}
+	rest, err := r.once(ctx, p)
+	rest.Remove = slices.Concat(first.Remove, rest.Remove)
+	return rest, err
+}
+
+// once carries out the request for the files that this node knows.
+func (r PurgeRequest) once(ctx context.Context, p Purger) (PurgePlan, error) {
+	plan, err := p.PlanPurge(r.To, r.Before)
+	if err != nil || r.DryRun || len(plan.Remove) == 0 {
+		return plan, err
+	}
+	return plan, p.Remove(ctx, plan)
 }
 
 // PlanPurge returns the files that PURGE BINARY LOGS removes, by MySQL's rules. With a file name in

@@ -1,12 +1,14 @@
 package stream
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"testing"
 	"time"
 
 	"kingbus/internal/meta"
+	"kingbus/internal/raftlog/cluster"
 )
 
 func TestPlanPurge(t *testing.T) {
@@ -90,6 +92,60 @@ func TestRemoveAfterNewSlot(t *testing.T) {
 			if got := r.s.Status().Files[0].Name; got != tc.left {
 				t.Errorf("format %d, %s = %s: the oldest file is %s, want %s", format, tc.key, tc.value, got, tc.left)
 			}
+		}
+	}
+}
+
+// laggard is a node that knows the first files of the cluster until it has caught up.
+type laggard struct {
+	files   Files // of the cluster
+	unknown int   // the number of newest files that the node does not know
+	fails   int   // the number of attempts to catch up that fail
+}
+
+func (l *laggard) CatchUp(context.Context) error {
+	if l.fails > 0 {
+		l.fails--
+		return context.DeadlineExceeded
+	}
+	l.unknown = 0
+	return nil
+}
+
+func (l *laggard) PlanPurge(to string, before When) (PurgePlan, error) {
+	return planPurge(l.files[:len(l.files)-l.unknown], "", to, before, time.Unix(3000, 0))
+}
+
+func (l *laggard) Remove(_ context.Context, plan PurgePlan) error {
+	l.files = l.files[l.files.Index(plan.Keep):]
+	return nil
+}
+
+// TestPurgeBehind: a purge through a node that is behind removes all that was requested, or fails.
+func TestPurgeBehind(t *testing.T) {
+	files := Files{{Name: "b.1", Written: 1, Ended: 1}, {Name: "b.2", Written: 2, Ended: 2}, {Name: "b.3"}}
+	all := PurgeRequest{Before: At(time.Unix(3000, 0))}
+	for name, tc := range map[string]struct {
+		request        PurgeRequest
+		unknown, fails int
+		removed        int
+		err            error
+	}{
+		"catches up":                 {all, 2, 0, 2, nil},
+		"catches up late":            {all, 2, 1, 2, nil},
+		"catches up after a removal": {all, 1, 1, 2, nil},
+		"learns the name":            {PurgeRequest{To: "b.3"}, 2, 1, 2, nil},
+		"no such name":               {PurgeRequest{To: "b.9"}, 2, 1, 0, ErrNoFile},
+		"stays behind":               {all, 2, 2, 0, cluster.ErrNoLeader},
+		"stays without the name":     {PurgeRequest{To: "b.3"}, 2, 2, 0, cluster.ErrNoLeader},
+		"stays with the name":        {PurgeRequest{To: "b.2"}, 1, 2, 1, nil},
+		"stays with some files":      {all, 1, 2, 1, meta.ErrUncertain},
+	} {
+		l := &laggard{files, tc.unknown, tc.fails}
+		plan, err := tc.request.Run(t.Context(), l)
+		removed := len(files) - len(l.files)
+		if !errors.Is(err, tc.err) || removed != tc.removed || len(plan.Remove) != removed {
+			t.Errorf("%s: removed %d files, and reports %d: %v", name, removed, len(plan.Remove), err)
 		}
 	}
 }
