@@ -30,6 +30,7 @@ type model struct {
 	source   stream.Source
 	identity stream.Identity
 	link     *modelLink
+	space    chan struct{} // see HasSpace
 	runs     []int         // sizes of all runs
 	changed  chan struct{} // closed and replaced at every change
 	lead     context.Context
@@ -129,6 +130,8 @@ func (m *model) end() binlog.Position {
 }
 
 func (m *model) RefreshVariables(uint64, map[string]string) {}
+
+func (m *model) HasSpace() <-chan struct{} { return m.space }
 
 func (m *model) StartLink(ctx context.Context, src stream.Source) (Link, error) {
 	m.mu.Lock()

@@ -170,6 +170,8 @@ type Stream interface {
 	StartLink(ctx context.Context, src stream.Source) (Link, error)
 	// RefreshVariables takes the present variables of the source, read for the link of an epoch.
 	RefreshVariables(epoch uint64, now map[string]string)
+	// HasSpace returns a channel that is closed once events can be stored after stream.ErrDiskFull.
+	HasSpace() <-chan struct{}
 }
 
 // Link appends to the stream: see stream.Link.
@@ -393,9 +395,19 @@ func (p *Puller) follow(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-p.cfg.After(wait):
 		case <-p.retry:
+		case <-p.spaceAfter(err):
 		}
 	}
 	return nil
+}
+
+// spaceAfter returns a channel that is closed when a full disk has space again. For other errors,
+// it returns nil. A short delay would not do, because each attempt uses up some of the reserve.
+func (p *Puller) spaceAfter(err error) <-chan struct{} {
+	if !errors.Is(err, stream.ErrDiskFull) {
+		return nil
+	}
+	return p.cfg.Stream.HasSpace()
 }
 
 // here returns the logger for messages about the connection. They contain the position up to which

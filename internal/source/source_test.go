@@ -774,11 +774,15 @@ func testLink(t *testing.T) {
 		}
 		return nil
 	}
-	p, stop = start(t, f.config(m))
+	m.space = make(chan struct{})
+	cfg := f.config(m)
+	cfg.Slow = Backoff{Min: time.Hour} // free space must end the delay
+	p, stop = start(t, cfg)
 	_ = awaitProblem(t, p, KindDiskFull)
 	m.mu.Lock()
 	full = false
 	m.mu.Unlock()
+	close(m.space)
 	m.awaitFiles(p, f.files)
 	stop()
 }

@@ -3,8 +3,10 @@ package stream
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/wait"
 )
 
 // TestPurgeWithFullMajority: the disks of two of three nodes are full up to their reserve, and the
@@ -25,6 +27,12 @@ func testPurgeWithFullMajority(t *testing.T) {
 	if !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("append while a majority has no space: %v", err)
 	}
+	space := g.r.s.HasSpace()
+	select {
+	case <-space:
+		t.Fatal("the leader announces space while a majority has none")
+	case <-time.After(5 * time.Second):
+	}
 	if err := g.r.s.Purge(t.Context(), g.r.name); err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +40,11 @@ func testPurgeWithFullMajority(t *testing.T) {
 		await(t, g.nodes[name], name+" has purged", func(st Status) bool { return len(st.Files) == 1 })
 		g.disks[name].SetLimit(-1)
 	}
-	awaitFullMajority(t, g.r.s, false)
+	select {
+	case <-space:
+	case <-time.After(wait.Limit()):
+		t.Fatal("the leader does not announce the free space")
+	}
 	g.r.transactions(5, 100)
 	g.r.wait()
 }

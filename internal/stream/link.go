@@ -281,10 +281,9 @@ func (l *Link) Append(ctx context.Context, run []byte, sum *Summary) error {
 	return nil
 }
 
-// checkSpace returns ErrDiskFull if less than the reserve is free, on this node or on so many others
-// that the rest is no majority. If events used up the reserve there, not even a purge could be
-// committed. checkSpace checks once a second and every 8 MiB, and more often near the reserve. The
-// bytes that can be in flight between two checks are fewer than the reserve.
+// checkSpace returns the error of checkReserves. It checks once a second and every 8 MiB, and more
+// often near the reserve. The bytes that can be in flight between two checks are fewer than the
+// reserve.
 func (l *Link) checkSpace(n int) error {
 	l.unchecked += n
 	now := l.s.cfg.Now()
@@ -295,15 +294,25 @@ func (l *Link) checkSpace(n int) error {
 	if err != nil {
 		return fmt.Errorf("look at the free space of %s: %w", l.s.cfg.Dir, err)
 	}
-	if space.Free < l.s.cfg.DiskReserve {
-		return fmt.Errorf("%s has %d bytes free, the reserve is %d: %w",
-			l.s.cfg.Dir, space.Free, l.s.cfg.DiskReserve, ErrDiskFull)
+	if err := l.s.checkReserves(space.Free); err != nil {
+		return err
 	}
-	if full, most := l.s.node.FullVoters(); most {
+	l.checked, l.unchecked, l.room = now, 0, int(min(8<<20, (space.Free-l.s.cfg.DiskReserve)/2))
+	return nil
+}
+
+// checkReserves returns ErrDiskFull if less than the reserve is free, on this node or on so many
+// others that the rest is no majority. If events used up the reserve there, not even a purge could
+// be committed. free is the free space of this node.
+func (s *Stream) checkReserves(free uint64) error {
+	if free < s.cfg.DiskReserve {
+		return fmt.Errorf("%s has %d bytes free, the reserve is %d: %w",
+			s.cfg.Dir, free, s.cfg.DiskReserve, ErrDiskFull)
+	}
+	if full, most := s.node.FullVoters(); most {
 		return fmt.Errorf("no majority of the nodes has space; too little is free on %s: %w",
 			strings.Join(full, ", "), ErrDiskFull)
 	}
-	l.checked, l.unchecked, l.room = now, 0, int(min(8<<20, (space.Free-l.s.cfg.DiskReserve)/2))
 	return nil
 }
 

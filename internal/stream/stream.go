@@ -211,7 +211,8 @@ type Stream struct {
 	peerNeeds    map[string]peerNeeds // by the name of the node
 	lowSpace     bool
 	learned      learnedFormat
-	spaceRunsLow notify.Signal // wakes the leader's retention
+	spaceRunsLow notify.Signal    // wakes the leader's retention
+	hasSpace     notify.Broadcast // see HasSpace
 
 	identified chan struct{} // closed when this node has led and the cluster has its identity
 
@@ -499,6 +500,10 @@ func (s *Stream) Cluster() *cluster.Node { return s.node }
 // a majority it blocks until ctx ends.
 func (s *Stream) CatchUp(ctx context.Context) error { return s.node.CatchUp(ctx) }
 
+// HasSpace returns a channel that is closed when the next check finds space for events. The stream
+// checks at least once a second. It is for callers that have got ErrDiskFull.
+func (s *Stream) HasSpace() <-chan struct{} { return s.hasSpace.Wait() }
+
 // watchSpace reports to the Raft node whether this node's disk has space for events. When space runs
 // low, it tells retention and the Raft node, which both keep binlog for others.
 func (s *Stream) watchSpace(ctx context.Context) error {
@@ -506,6 +511,9 @@ func (s *Stream) watchSpace(ctx context.Context) error {
 		again := time.Second
 		if space, err := s.cfg.FS.Space(s.cfg.Dir); err == nil {
 			s.node.SetFull(space.Free < s.cfg.DiskReserve)
+			if s.checkReserves(space.Free) == nil {
+				s.hasSpace.Notify()
+			}
 			low := space.Free < s.cfg.DiskReserve+min(space.Total/20, 1<<30)
 			s.mu.Lock()
 			s.lowSpace = low
