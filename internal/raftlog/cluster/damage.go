@@ -205,10 +205,14 @@ func (n *Node) repairAtStart(corrupt *segment.CorruptError) error {
 		return errors.New("there is no peer; `kingbus recover` keeps the log before the damage")
 	}
 	err := n.repairer.repair(ctx, corrupt)
+	if err == nil {
+		n.repairRest(corrupt.At)
+		return nil
+	}
 	var answer *fetchError
-	if err == nil || !n.gaps && !errors.As(err, &answer) && !errors.Is(err, segment.ErrRange) &&
+	if !n.gaps && !errors.As(err, &answer) && !errors.Is(err, segment.ErrRange) &&
 		!errors.Is(err, segment.ErrRefused) {
-		return err // nil, or no peer is up yet
+		return err // no peer is up yet
 	}
 	n.logDamage(errors.Join(corrupt, err))
 	last := n.segments.LastIndex()
@@ -217,4 +221,33 @@ func (n *Node) repairAtStart(corrupt *segment.CorruptError) error {
 	}
 	n.catcher.lostLog.UpTo = max(n.catcher.lostLog.UpTo, last)
 	return nil
+}
+
+// repairRest repairs the damaged entries from a location to the end of its segment. The start would
+// find them, too, but it replays the log again for each one. repairRest stops at the first entry that
+// it cannot repair, and leaves that entry to repairAtStart.
+func (n *Node) repairRest(from segment.Location) {
+	r, err := n.segments.NewReader(from)
+	if err != nil {
+		return
+	}
+	defer r.Close()
+	var repaired uint64 // the index of the last repaired entry
+	for {
+		_, at, err := r.Next()
+		if err == nil && at.Segment == from.Segment {
+			continue
+		}
+		var corrupt *segment.CorruptError
+		if !errors.As(err, &corrupt) || corrupt.Index <= repaired {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), fetchPatience)
+		err = n.repairer.repair(ctx, corrupt)
+		cancel()
+		if err != nil {
+			return
+		}
+		repaired = corrupt.Index
+	}
 }
