@@ -86,7 +86,8 @@
 //
 // A leader that cannot acknowledge gives up leadership. If its disk is full, or has not finished an
 // operation for four election timeouts, it hands over to a node whose disk responds. Raft alone
-// would keep it, because heartbeats need no disk.
+// would keep it, because heartbeats need no disk. It also hands over if its heartbeats reach the
+// other nodes, and its entries do not (stall.go).
 //
 // A node that lacks entries takes no part in Raft: it cannot acknowledge entries, so its vote would
 // not help to commit. It gets committed entries and the state after them from any peer, into its

@@ -92,9 +92,10 @@ func (n *Node) HandOver(ctx context.Context) error {
 
 // maintain does the regular work of a leader until ctx ends. It updates names, addresses and the
 // format in the log, settles changes of the voters, and transfers leadership if this node's disk
-// does not work.
+// does not work, or if its entries do not arrive.
 func (n *Node) maintain(ctx context.Context) error {
 	hung := false
+	var stalled stall
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,6 +106,7 @@ func (n *Node) maintain(ctx context.Context) error {
 			}
 		}
 		n.giveUpLeadership(ctx, &hung)
+		n.watchCommits(&stalled)
 		if n.Leading() == nil {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -57,6 +58,7 @@ type peers struct {
 	reporting, sending map[uint64]*peer.Conn
 	// disconnected is set when a connection of a peer has ended, or could not be opened.
 	disconnected notify.Signal
+	received     atomic.Uint64 // see report.Received
 }
 
 func newPeers(n *Node) *peers {

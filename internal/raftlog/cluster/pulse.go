@@ -28,8 +28,11 @@ func (p *pulse) age() time.Duration {
 // hangs returns how long this node has been unable to append or to apply. It returns 0 unless that
 // is so long that another node should lead.
 func (n *Node) hangs() time.Duration {
-	if age := max(n.appending.age(), n.applying.age()); age > max(4*n.cfg.Election, time.Second) {
+	if age := max(n.appending.age(), n.applying.age()); age > n.cfg.hangLimit() {
 		return age
 	}
 	return 0
 }
+
+// hangLimit returns how long an append or an apply may take before the disk counts as hanging.
+func (p *Peering) hangLimit() time.Duration { return max(4*p.Election, time.Second) }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -122,7 +123,7 @@ func (p *peers) readPayloads(ctx context.Context, c *peer.Conn, m *pb.Message) (
 	in.payloads = make(map[handle][]byte, len(handles))
 	for _, h := range handles {
 		b := p.n.cfg.Buffer(int(h.length))
-		err := c.ReadPayload(b)
+		err := p.readPayload(c, b)
 		if err == nil && crc32.Checksum(b, castagnoli) != h.crc {
 			err = errors.New("the checksum of a payload is wrong")
 		}
@@ -133,6 +134,17 @@ func (p *peers) readPayloads(ctx context.Context, c *peer.Conn, m *pb.Message) (
 		in.payloads[h] = b
 	}
 	return in, nil
+}
+
+// readPayload reads a payload in pieces, so that reports show the progress of a large one.
+func (p *peers) readPayload(c *peer.Conn, b []byte) error {
+	for piece := range slices.Chunk(b, 256<<10) {
+		if err := c.ReadPayload(piece); err != nil {
+			return err
+		}
+		p.received.Add(uint64(len(piece)))
+	}
+	return nil
 }
 
 // parse decodes a message for Raft. It refuses messages in the name of other nodes, and types of

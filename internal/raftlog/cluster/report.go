@@ -22,6 +22,9 @@ type report struct {
 	// its disk refuses a part of the log.
 	Hangs      bool      `json:"hangs,omitempty"`
 	Installing *Progress `json:"installing,omitempty"`
+	// Received counts the bytes of payloads that leaders have sent to this process. It is nil in the
+	// reports of older versions.
+	Received *uint64 `json:"received,omitempty"`
 	// Addresses has the addresses that members reported when they last connected to this node, by
 	// Raft id. If two nodes have both moved, they find each other through a third one.
 	Addresses map[uint64]string `json:"addresses,omitempty"`
@@ -42,6 +45,7 @@ func (n *Node) report() report {
 		First: n.segments.FirstIndex(), Last: n.segments.LastIndex(), Applied: n.applied.Load(),
 		Full: n.full.Load(), Hangs: n.hangs() > 0 || refused != nil, Installing: n.catcher.progress(),
 	}
+	r.Received = new(n.peers.received.Load())
 	r.Addresses = n.peers.announcedAddresses()
 	if n.cfg.Extra != nil {
 		r.Extra = n.cfg.Extra()
