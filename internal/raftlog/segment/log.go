@@ -111,6 +111,7 @@ type Log struct {
 	dirty    bool       // written and not synced
 	syncedTo int64      // offset up to which the active file is synced
 	zeroedTo int64      // offset up to which the active file is allocated, with zeros after the last record
+	proven   proven     // the end of the last record whose header Repair has written
 	rest     rest       // what the folder of a damaged log holds besides the log
 	scratch  []byte     // of Append: record headers and small payloads
 	bufs     [][]byte   // scratch of Append

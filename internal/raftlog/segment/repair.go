@@ -20,7 +20,8 @@ import (
 //     must be sound, and lead to this place and to e.Index. Otherwise, the error also wraps a
 //     *CorruptError with the first damaged header. The record must end where the next
 //     sound header begins, which holds the next index, or where the segment ends if e is its last
-//     entry. The term of e must lie between those of its neighbours.
+//     entry. The term of e must lie between those of its neighbours. If the previous call has proved
+//     and written the header before this one, the headers up to it are not read again.
 //   - Several headers in a row are damaged. Then they must be repaired front to back. The bytes to
 //     be written hold no sound header, and leave room for the other damaged records before the next
 //     sound header or the end of the segment.
@@ -66,7 +67,7 @@ func (l *Log) Repair(at Location, e Entry) (err error) {
 	if err := file.DropCache(); err != nil {
 		return fmt.Errorf("repair entry %d: %w", e.Index, err)
 	}
-	p.w = newWindow(file, p.seg.end)
+	p.w, p.start = newWindow(file, p.seg.end), l.provenBefore(p)
 	from, err := p.firstToWrite()
 	if err != nil || from == p.end {
 		return err
@@ -87,6 +88,9 @@ func (l *Log) Repair(at Location, e Entry) (err error) {
 	if err := p.verify(); err != nil {
 		return err
 	}
+	if from == p.off {
+		l.proven = proven{p.seg, l.truncations.Load(), p.end, e.Index + 1, e.Term}
+	}
 	l.opt.Logger.Warn("repaired a damaged entry of the log", "file", p.seg.name, "offset", p.off, "index", e.Index)
 	return nil
 }
@@ -100,6 +104,25 @@ type repair struct {
 	seg      *segment // its end, last and header do not change while writeMu is held
 	lastTerm uint64   // of the segment's last entry
 	w        *window  // reads the segment
+	start    proven   // where proveBounds begins
+}
+
+// proven is a place in a segment to which sound headers have led from the start of the segment.
+type proven struct {
+	seg         *segment
+	truncations uint64 // value of Log.truncations
+	off         int64
+	next, term  uint64 // the index of the entry at off, and the term of the one before it
+}
+
+// provenBefore returns where the proof for a record with a damaged header begins. That is the record
+// itself if the previous repair has ended there. Otherwise a range of damaged entries would read the
+// segment once for each entry. The caller holds writeMu.
+func (l *Log) provenBefore(p *repair) proven {
+	if last := l.proven; last.seg == p.seg && last.off == p.off && last.truncations == l.truncations.Load() {
+		return last
+	}
+	return proven{off: headerSize, next: p.seg.First, term: p.seg.PrevTerm}
 }
 
 // newRepair finds the segment, and checks everything that can be checked without reading. The
@@ -188,7 +211,7 @@ func (p *repair) firstToWrite() (from int64, err error) {
 // proveBounds proves that a record whose header is damaged begins and ends where e would.
 func (p *repair) proveBounds() error {
 	s, e, w := p.seg, p.e, p.w
-	off, next, term := int64(headerSize), s.First, s.PrevTerm
+	off, next, term := p.start.off, p.start.next, p.start.term
 	for off < p.off {
 		r, err := w.header(&s.Header, off)
 		if err == nil && r.index != next {

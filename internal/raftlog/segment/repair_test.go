@@ -419,3 +419,20 @@ func TestRepairRunWrong(t *testing.T) {
 		}
 	}
 }
+
+// TestRepairContinues: the second repair of a range does not read the earlier headers again. So it
+// does not notice that one of them was damaged meanwhile.
+func TestRepairContinues(t *testing.T) {
+	fs, opt := base(t)
+	l, _ := mustOpen(t, fs, opt)
+	locs, want := locate(t, l), baseEntries()
+	flip(t, fs, locs[2], atIndex)
+	flip(t, fs, locs[3], atIndex)
+	if err := l.Repair(locs[2], want[1]); err != nil {
+		t.Fatal(err)
+	}
+	flip(t, fs, locs[1], atIndex)
+	if err := l.Repair(locs[3], want[2]); err != nil || locs[3].Segment != locs[1].Segment {
+		t.Errorf("repair at %v, after damage at %v: %v", locs[3], locs[1], err)
+	}
+}
