@@ -39,7 +39,10 @@ func TestServerChanges(t *testing.T) {
 		{add, listed{Source: true, State: up}, "off", "db1 was added\n  kingbus persists read_only = ON"},
 		{add, listed{Source: true, State: up}, "follow", "changes nothing"},
 		{add, listed{Source: true, State: up, Server: mysqlctl.Server{Unguarded: "x"}}, "off", "can only follow it: x"},
-		{add, listed{Source: true, State: up, Server: mysqlctl.Server{UUID: "server-id-1"}}, "off", "makes it writable"},
+		{
+			add, listed{Source: true, State: up, Server: mysqlctl.Server{UUID: "server-id-1"}}, "off",
+			"makes it writable",
+		},
 		{add, listed{State: up}, "off", "nothing was changed"},
 		{add, listed{}, "off", "are unknown: db1 does not answer"},
 		{"remove db1", listed{Source: true, State: up}, "off", "no longer managed\n  read_only and super_read_only"},

@@ -68,7 +68,8 @@ func (w *Witness) prepare(ctx context.Context, session binlogClient, s Server) e
 		return fmt.Errorf("another server than %s answers at %s", s.Name, s.Address())
 	}
 	v, err := c.row(ctx, "SELECT host, (SELECT COUNT(*) FROM "+c.processes()+" WHERE command <> 'Daemon' AND "+
-		"user <> 'system user') > @@GLOBAL.max_connections AS crowded FROM "+c.processes()+" WHERE id = CONNECTION_ID()")
+		"user <> 'system user') > @@GLOBAL.max_connections AS crowded FROM "+c.processes()+
+		" WHERE id = CONNECTION_ID()")
 	if err != nil {
 		return err
 	}

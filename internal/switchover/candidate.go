@@ -62,7 +62,8 @@ func (m *Manager) lostState(source mysqlctl.Server) mysqlctl.State {
 	return mysqlctl.State{
 		Version: last.Version,
 		SemiSync: last.Variables["rpl_semi_sync_source_enabled"] == "ON" ||
-			last.Variables["rpl_semi_sync_master_enabled"] == "ON" || known && stored.SemiSync || m.host.Link().SemiSync,
+			last.Variables["rpl_semi_sync_master_enabled"] == "ON" ||
+			known && stored.SemiSync || m.host.Link().SemiSync,
 	}
 }
 

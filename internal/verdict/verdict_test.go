@@ -19,6 +19,8 @@ func TestOf(t *testing.T) {
 	}
 	accept := func(f *Facts) { f.AcceptLoss = true }
 	unseen := func(f *Facts) { f.Guarantee = nil }
+	stopped := func(f *Facts) { f.Stopped = true }
+	unsynced := func(f *Facts) { f.Guarantee.Risks = []string{"sync_binlog"} }
 	type changes []func(*Facts)
 	for name, tc := range map[string]struct {
 		changes
@@ -32,7 +34,7 @@ func TestOf(t *testing.T) {
 		"starts writable":      {changes{func(f *Facts) { f.Unguarded = "why" }}, "free nothing blocked"},
 		"within the hour":      {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
 		"no candidate":         {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
-		"stopped":              {changes{lost(EndUnknown), func(f *Facts) { f.Stopped = true }}, "blocked unknown blocked"},
+		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
 		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
 		"silent":               {changes{lost(EndUnknown)}, "blocked unknown ready"},
 		"crash":                {changes{lost(EndCrash)}, "blocked nothing ready"},
@@ -40,7 +42,7 @@ func TestOf(t *testing.T) {
 		"shutdown":             {changes{lost(EndShutdown)}, "blocked possible blocked"},
 		"shutdown, accepted":   {changes{lost(EndShutdown), accept}, "blocked possible ready"},
 		"shutdown with a link": {changes{func(f *Facts) { f.Ending = EndShutdown }}, "free possible blocked"},
-		"sync_binlog, silent":  {changes{func(f *Facts) { f.Guarantee.Risks = []string{"x"} }, lost(EndUnknown)}, "blocked possible ready"},
+		"sync_binlog, silent":  {changes{unsynced, lost(EndUnknown)}, "blocked possible ready"},
 		"timeout":              {changes{timeout}, "free possible after_crash"},
 		"timeout, a proxy":     {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
 		"timeout, silent":      {changes{timeout, lost(EndUnknown)}, "unknown possible blocked"},
