@@ -144,7 +144,7 @@ func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.facts()) }
 // the next step.
 func (m *Monitor) Objection() error {
 	f := m.facts()
-	f.Linked, f.NoCandidate = false, "" // the failover checks the servers anew
+	f.Linked, f.NoCandidate = false, "" // the failover checks the servers again
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
 		why := strings.TrimPrefix(v.Text, verdict.NotAutomatic)
 		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
