@@ -84,10 +84,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Ser
 		if !link.Since.IsZero() && !link.Since.Equal(began.Since) || wasLost && link.hears() {
 			return errBack
 		}
-		if sw.Automatic && r.cfg.Objection != nil {
-			return r.cfg.Objection()
-		}
-		return nil
+		return r.objection(sw)
 	}
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -105,6 +102,14 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Ser
 		err = late
 	}
 	return cmp.Or(obsolete(), err)
+}
+
+// objection returns why an automatic failover must not go on.
+func (r *Runner) objection(sw *Switch) error {
+	if !sw.Automatic || r.cfg.Objection == nil {
+		return nil
+	}
+	return r.cfg.Objection()
 }
 
 // near is how long the new server may need for the last transactions. Writes are refused meanwhile.
@@ -165,6 +170,9 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) er
 			}
 			return r.rememberEvents(ctx, r.during(sw), c)
 		})
+	}
+	if err := r.objection(sw); err != nil { // the hook or a change of the leader may have taken long
+		return err
 	}
 	return r.cfg.Host.Unfollow(ctx, r.during(sw))
 }
