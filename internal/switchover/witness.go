@@ -39,7 +39,7 @@ const (
 // sessions looks like a crash.
 func (m *Monitor) watch(ctx context.Context) {
 	var last mysqlctl.Server
-	var next, ended time.Time
+	var next, ended, joined time.Time
 	wait, reopen := time.Second, false
 	for ; ctx.Err() == nil; pause(ctx, notify.Next(reachEvery)) {
 		source, wanted := m.watched()
@@ -47,7 +47,7 @@ func (m *Monitor) watch(ctx context.Context) {
 			continue
 		}
 		followed := m.cfg.Host.Link().Followed
-		if followed && time.Since(ended) > crashAge {
+		if followed && time.Since(ended) > crashAge || m.missedLinks(ctx, &joined) {
 			m.update(source.UUID, func(r *watchReport) { r.Crash = false })
 		}
 		due := followed || reopen
@@ -68,8 +68,22 @@ func (m *Monitor) watch(ctx context.Context) {
 			continue
 		}
 		ended, wait = time.Now(), time.Second
-		next = began.Add(wait)
+		next, joined = began.Add(wait), ended
 	}
+}
+
+// missedLinks reports whether this node has seen a crash, and was then frozen or without a majority
+// for crashAge. The source may have run again meanwhile. joined is its last contact with a majority.
+func (m *Monitor) missedLinks(ctx context.Context, joined *time.Time) bool {
+	if own := m.report(); own == nil || !own.Crash {
+		return false
+	}
+	ctx, cancel := context.WithDeadline(ctx, joined.Add(crashAge))
+	defer cancel()
+	if ctx.Err() == nil && m.cfg.Stream.CatchUp(ctx) == nil && time.Since(*joined) < crashAge {
+		*joined = time.Now()
+	}
+	return time.Since(*joined) >= crashAge
 }
 
 // watched returns the source, and whether it needs a witness.
