@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/verdict"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
 )
@@ -35,13 +36,15 @@ var (
 // and three MySQL servers. The network delays statements and loses answers, and the leader changes
 // after every fourth step. An old leader may notice this only minutes later, and go on until then.
 // The link to the source ends some time after its setting has changed. The nodes run the real
-// Runner. Some applications write to a server in offline mode, or commit with XA COMMIT on a
-// read-only source, and kingbus cannot end all of their connections. Some sources are stopped while
-// applications write, and some refuse the connections of kingbus although they work.
+// Runner and Monitor. Some applications write to a server in offline mode, or commit with XA COMMIT
+// on a read-only source, and kingbus cannot end all of their connections. Some sources are stopped
+// while applications write, with or without a link. Some refuse the connections of kingbus although
+// they work, and some have a timeout for semi-sync.
 //
 // No server may become writable while another one is, or without all confirmed transactions. One
 // switch promotes at most one server. The commits of the source always wait for kingbus. In the end,
-// one server accepts writes, and no confirmed transaction is lost.
+// one server accepts writes, and no confirmed transaction is lost. world.replaces has the rules for
+// commits that a source has confirmed without kingbus.
 func TestModel(t *testing.T) {
 	need.NoRace(t)
 	runModel(t, false)
@@ -53,14 +56,20 @@ func TestModelMaria(t *testing.T) { runModel(t, true) }
 func runModel(t *testing.T, maria bool) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that a seed nearly always repeats its history
 	first, runs := cmp.Or(*modelFirst, seed.Of(t)), cmp.Or(*modelRuns, need.Size[uint64](t, 5, 20))
+	excepted := 0
 	for seed := first; seed < first+runs; seed++ {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, maria).run() })
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, seed, maria)
+				w.run()
+				excepted += w.excepted
+			})
 		})
 		if !ok {
 			t.Fatalf("run it again: go test ./internal/switchover -run '%s$' -histories 1 -first %d", t.Name(), seed)
 		}
 	}
+	t.Logf("%d failovers in %d histories have lost commits under the documented exception", excepted, runs)
 }
 
 // world has the real state, which the members may not know.
@@ -88,6 +97,11 @@ type world struct {
 	faithful  bool              // replicas stay with a node that does not answer, as with MySQL's defaults
 	wrong     error
 	maria     bool // whether the servers are MariaDB
+
+	semiSync bool             // of the source, when the last link began
+	said     verdict.LossCode // the verdict that last allowed an automatic failover
+	excepted int              // failovers that have lost commits under the documented exception
+	hook     func()           // runs as the hook before a switch; may be nil
 }
 
 // followed is the setting of the source.
@@ -170,6 +184,7 @@ func (w *world) opens(m *machine) {
 		w.failed("%s is promoted, and %q was: %+v", m.Name, first, sw)
 	}
 	w.promoted[sw.ID] = m.Name
+	w.replaces(m, sw)
 	if from := w.machine(sw.From); sw.Failover && !followedIn(w.settings).Stopped || !sw.Failover && !from.readOnly {
 		w.failed("%s is promoted, but %s is not fenced: %+v", m.Name, sw.From, sw)
 	}
@@ -197,13 +212,20 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 		rng:      rand.New(rand.NewPCG(seed, 7)),
 		promoted: map[uint64]string{},
 		maria:    maria,
+		semiSync: true,
 	}
 	values := map[string]json.RawMessage{followKey: followed{Server: "db1"}.value()}
 	for i := range 3 {
 		name := fmt.Sprintf("db%d", i+1)
 		m := &machine{w: w, up: true, cut: map[*member]bool{}, ahead: w.skew(), replica: i > 0}
 		m.waits = make(chan struct{})
-		m.settings = settings{readOnly: i > 0, startsReadOnly: i > 0, replicating: i > 0, semiSync: i == 0}
+		m.timesOut = w.rng.IntN(4) == 0
+		m.settings = settings{
+			readOnly:       i > 0,
+			startsReadOnly: i > 0 || m.timesOut,
+			replicating:    i > 0,
+			semiSync:       i == 0,
+		}
 		m.Server = mysqlctl.Server{
 			Name: name,
 			Host: name,
@@ -215,7 +237,9 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 			m.UUID = fmt.Sprintf("server-id-%d", i+1)
 		}
 		w.machines, values[keyPrefix+name] = append(w.machines, m), meta.Encode(m.Server)
-		w.members = append(w.members, &member{w: w, name: fmt.Sprintf("n%d", i+1), ahead: w.skew()})
+		w.members = append(w.members, &member{
+			w: w, name: fmt.Sprintf("n%d", i+1), ahead: w.skew(), elected: make(chan struct{}),
+		})
 	}
 	w.settings, w.source = meta.Settings{Revision: 1, Values: values}, w.machines[0].Server
 	return w
@@ -236,10 +260,16 @@ func (w *world) run() {
 	w.elect(w.members[0])
 	for _, m := range w.members {
 		m.runner = m.newRunner()
+	}
+	w.locked(func() { w.boot(ctx) })
+	for _, m := range w.members {
 		w.group.Go(func() { _ = m.runner.Run(ctx) })
-		w.repeat(ctx, 5*time.Millisecond, 50*time.Millisecond, m.apply)
-		w.repeat(ctx, 5*time.Millisecond, 50*time.Millisecond, m.pull)
+		w.repeat(ctx, 5*time.Millisecond, 50*time.Millisecond, func() {
+			m.pull() // first, so that the link learns of a change later than the Runner
+			m.apply()
+		})
 		w.repeat(ctx, 400*time.Millisecond, 600*time.Millisecond, func() { m.watch(ctx) })
+		w.repeat(ctx, time.Second, 3*time.Second, m.report) // changes are sent at once
 	}
 	for _, m := range w.machines {
 		w.repeat(ctx, 20*time.Millisecond, 200*time.Millisecond, func() { w.locked(m.write) })
@@ -339,7 +369,7 @@ func (w *world) fault(ctx context.Context) {
 	if w.rng.IntN(2) == 0 {
 		m = w.machine(followedIn(w.settings).Server)
 	}
-	kind, length := w.rng.IntN(9), time.Duration(w.rng.Int64N(int64(90*time.Second)))
+	kind, length := w.rng.IntN(10), time.Duration(w.rng.Int64N(int64(90*time.Second)))
 	if w.rng.IntN(2) == 0 {
 		length /= 20
 	}
@@ -379,7 +409,12 @@ func (w *world) fault(ctx context.Context) {
 		m = w.machines[(slices.Index(w.machines, m)+1)%3] // rather not the source
 		_, _ = n.runner.store.Start(ctx, Switch{To: m.Name, Seconds: 10}, n.clock())
 	case 8:
-		w.locked(m.stop)
+		w.locked(func() { m.stop(length / 4) })
+	case 9: // the link ends first
+		w.locked(func() { n, m.cut[w.leader] = w.leader, true })
+		w.pause(0, 4*time.Second)
+		w.locked(func() { m.stop(length / 4) })
+		later(func() { delete(m.cut, n) })
 	}
 	w.log.Info("fault", "kind", kind, "server", m.Name, "node", n.name, "length", length)
 }
@@ -412,6 +447,9 @@ func (w *world) operate(ctx context.Context) {
 			continue
 		}
 		err := leader.manager().attach(limit, m.Name)
+		if err == nil {
+			_ = leader.runner.store.attend(limit)
+		}
 		if errors.Is(err, mysqlctl.ErrSpared) { // the operator kills the server, and starts it again
 			w.locked(func() {
 				m.crash()
@@ -436,9 +474,11 @@ func (m *machine) replicate() {
 		}
 		m.feeder = nil // any other node
 	}
-	own := m.executed.Subtract(m.w.stored).Subtract(m.w.flushed)
 	blocked := m.w.maria && m.semiSync // its own commits wait
-	if m.up && !m.stopping && m.replicating && !m.lags && !blocked && own.IsEmpty() {
+	if !m.up || m.stopping || !m.replicating || m.lags || blocked || m.executed.ContainsSet(m.w.stored) {
+		return
+	}
+	if own := m.executed.Subtract(m.w.stored); m.w.flushed.ContainsSet(own) {
 		m.executed = plus(m.executed, m.w.stored)
 	}
 }

@@ -17,13 +17,21 @@ import (
 //   - Applications commit all the time, also with XA COMMIT on a source that has become read-only. Neither
 //     planned switches nor a source that was cut off lose anything that was confirmed, whatever trouble
 //     there is.
+//   - kingbus fails over by itself when that is safe, and only then: see guards.
 //   - A switch to a server that lags leaves the source writable.
 //   - The source is lost, together with the node that feeds a replica. Another replica cannot be
 //     promoted, because its disk is full. The first one has run FLUSH PRIVILEGES. It must become the
 //     source.
 func (w *world) ending(ctx context.Context) {
+	w.locked(func() {
+		for _, m := range w.machines {
+			m.timesOut = false
+		}
+	})
 	time.Sleep(90 * time.Second) // until the last statement has arrived that the network has delayed
-	if w.busy(ctx); !w.good() {
+	w.busy(ctx)
+	w.guards(ctx)
+	if !w.good() {
 		return
 	}
 	w.mu.Lock()

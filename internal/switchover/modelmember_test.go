@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/stream"
 )
 
@@ -24,22 +25,30 @@ type member struct {
 	ahead  time.Duration // error of its clock
 	runner *Runner
 
+	// What a restart replaces: see boot.
+	monitor *Monitor
+	reports *meta.Reports
+	halt    context.CancelFunc
+
 	// The state that it has applied.
 	settings meta.Settings
 	stored   gtid.Set
 	source   mysqlctl.Server
 
-	leads  context.Context // ends when the member notices that it is no longer the leader
-	cancel context.CancelFunc
-	cut    bool     // reports from the other members
-	frozen bool     // its process is stopped
-	linked *machine // the source that it follows
-	since  time.Time
+	leads   context.Context // ends when the member notices that it is no longer the leader
+	cancel  context.CancelFunc
+	elected chan struct{} // closed and replaced when it becomes the leader
+	cut     bool          // reports from the other members
+	frozen  bool          // its process is stopped
+	linked  *machine      // the source that it follows
+	since   time.Time
 	// unlinked is the time since which it is the leader without a connection to the source. closed means
 	// that the source's side has closed the connection without a word.
 	unlinked time.Time
 	closed   bool
 	said     ReachReport // its report about the source
+	drained  time.Time   // see Link
+	heard    bool        // another member reports a link
 }
 
 func (m *member) clock() time.Time { return time.Now().Add(m.ahead) }
@@ -74,6 +83,8 @@ func (w *world) elect(m *member) {
 	m.applyLocked()
 	m.leads, m.cancel = context.WithCancel(context.Background())
 	m.unlinked = time.Now()
+	close(m.elected)
+	m.elected = make(chan struct{})
 	w.log.Info("leader", "node", m.name)
 }
 
@@ -117,7 +128,7 @@ func (m *member) pull() {
 		f.Stopped, s = false, m.linked
 	}
 	if w.leader != m || f.Stopped || !s.up || s.cut[m] && !s.stopping || // see stop
-		!plus(s.executed, s.waiting).ContainsSet(w.stored) {
+		m.linked != s && !plus(s.executed, s.waiting).ContainsSet(w.stored) {
 		if m.linked != nil || w.leader != m {
 			m.closed = w.leader == m && m.linked == s && s.refuses(m) && !s.ended
 			m.linked, m.unlinked = nil, time.Now()
@@ -128,13 +139,20 @@ func (m *member) pull() {
 		return
 	}
 	if m.linked != s {
-		m.linked, m.since = s, time.Now()
-		w.source = s.Server
+		m.linked, m.since, m.drained = s, time.Now(), time.Time{}
+		w.source, w.semiSync = s.Server, s.semiSync
+	}
+	if time.Now().Before(s.slowUntil) {
+		return
 	}
 	if !s.waiting.IsEmpty() && w.stored.ContainsSet(s.waiting) {
 		s.finish()
 	}
-	w.stored = plus(w.stored, plus(s.executed, s.waiting))
+	for _, set := range []gtid.Set{s.executed, s.waiting} {
+		if !w.stored.ContainsSet(set) {
+			w.stored = plus(w.stored, set)
+		}
+	}
 	m.applyLocked()
 }
 
@@ -144,6 +162,7 @@ func (m *member) watch(ctx context.Context) {
 	m.awake()
 	w := m.w
 	w.mu.Lock()
+	m.heard = !m.cut && w.leader != m && w.leader.linked != nil
 	s := w.machine(followedIn(m.settings).Server)
 	m.said = ReachReport{Silent: s.refuses(m) || s.cut[m], Refused: s.refuses(m)}
 	leads := m.leads != nil && m.leads.Err() == nil
@@ -156,9 +175,13 @@ func (m *member) watch(ctx context.Context) {
 	}
 	e.count(members, reports, m.said)
 	begin := leads && m.said.Silent && !followedIn(m.settings).Stopped && e.lost()
+	monitor, refused := m.monitor, m.said.Refused
 	w.mu.Unlock()
-	last, err := m.runner.store.Switch()
-	if err != nil || !begin || !mayFailOver(last, m.clock()) {
+	if !begin || monitor.alive(ctx, &lifeCheck{}, s.Address(), refused) != nil {
+		return
+	}
+	last, err := unattended(m.Settings())
+	if err != nil || !mayFailOver(last, m.clock()) || m.objection() != nil {
 		return
 	}
 	_, _ = m.runner.store.Start(ctx, Switch{Failover: true, Automatic: true, Seconds: 60}, m.clock())
@@ -181,8 +204,8 @@ func (m *member) newRunner() *Runner {
 		})
 	}
 	host := &stubHost{
-		source: m.address, attach: m.attach, nodes: m.nodes,
-		hook: func(context.Context, string, Switch) error { return nil },
+		source: m.address, attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook,
+		failover: variable.FailoverAuto,
 		follow: func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error {
 			return set(ctx, settings, func(f *followed) { *f = followed{Server: s.Name} })
 		},
@@ -203,18 +226,29 @@ func (m *member) newRunner() *Runner {
 				time.Sleep(10 * time.Millisecond)
 			}
 		},
-		link: func() Link {
-			m.w.mu.Lock()
-			defer m.w.mu.Unlock()
-			if m.linked == nil {
-				return Link{}
-			}
-			return Link{Since: m.since}
-		},
 	}
-	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name)})
+	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name), Objection: m.objection})
 	r.dial, r.now = m.w.dial(m), m.clock
 	return r
+}
+
+func (m *member) link() Link {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	l := Link{Stopped: followedIn(m.settings).Stopped, Followed: m.heard && m.w.leader != m, Drained: m.drained}
+	if m.linked != nil {
+		l.Since, l.Followed, l.Guarantee = m.since, true, m.linked.guarantee()
+	}
+	return l
+}
+
+func (m *member) hook(_ context.Context, event string, _ Switch) error {
+	var hook func()
+	m.w.locked(func() { hook = m.w.hook })
+	if hook != nil && event == EventBefore {
+		hook()
+	}
+	return nil
 }
 
 func (m *member) nodes() (out []mysqlctl.Node) {
@@ -238,12 +272,16 @@ func (m *member) attach(ctx context.Context, name string) (mysqlctl.Replication,
 func (m *member) Lead(ctx context.Context) (context.Context, error) {
 	for ctx.Err() == nil {
 		m.w.mu.Lock()
-		leads := m.leads
+		leads, elected := m.leads, m.elected
 		m.w.mu.Unlock()
 		if leads != nil && leads.Err() == nil {
 			return leads, nil
 		}
-		m.w.pause(time.Millisecond, 200*time.Millisecond)
+		select {
+		case <-elected:
+			m.w.pause(time.Millisecond, 200*time.Millisecond)
+		case <-ctx.Done():
+		}
 	}
 	return nil, ctx.Err()
 }
@@ -277,11 +315,15 @@ func (m *member) Status() stream.Status {
 	if m.w.maria {
 		version, name = "11.8.9-MariaDB", "master"
 	}
+	enabled := "OFF"
+	if m.w.semiSync {
+		enabled = "ON"
+	}
 	return stream.Status{
 		Executed: m.stored, SourceEnd: sourceEnd(),
 		Source: stream.Source{
 			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: version,
-			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": "ON"},
+			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": enabled},
 		},
 	}
 }

@@ -49,46 +49,19 @@ type machine struct {
 	waits       chan struct{} // closed as soon as semi-sync is set to ON
 	last        int64         // sequence number among the server's own transactions
 	crashes     int           // after how many more statements it crashes and starts again; 0 for never
+
+	// timesOut means that a commit waits only for ackTimeout, counted from wrote.
+	timesOut  bool
+	wrote     time.Time
+	alone     alone
+	witnesses []*session
+	slowUntil time.Time // a link receives nothing before this time
 }
 
 func plus(a, b gtid.Set) gtid.Set {
 	a = a.Clone()
 	a.AddSet(b)
 	return a
-}
-
-// crash ends the server. After the next start, it has all transactions of its binlog.
-func (m *machine) crash() { m.up, m.stopping = false, false }
-
-// stop stops the source as MySQL stops: it refuses new connections at once, but commits that have begun
-// go on for seconds. It ends the link only after them. If the link ends before that, the source confirms
-// what waits, and nobody can prevent it. Therefore, no source is stopped that is cut off or in a switch,
-// and the network does not cut the link of a source that is being stopped.
-func (m *machine) stop() {
-	w := m.w
-	sw, _ := switchOf(w.settings)
-	if !m.up || m.stopping || w.leader.linked != m || sw != nil && !sw.Ended() {
-		return
-	}
-	m.stopping = true
-	m.life++ // the sessions of kingbus end, too
-	began, length := time.Now(), time.Duration(w.rng.Int64N(int64(8*time.Second)))
-	w.group.Go(func() {
-		for stopped := false; !stopped; {
-			w.pause(time.Millisecond, 100*time.Millisecond)
-			w.locked(func() {
-				linked := w.leader.linked == m
-				stopped = !m.stopping || !linked || time.Since(began) > length && m.waiting.IsEmpty()
-				if m.stopping && stopped {
-					m.finish()
-					m.crash()
-					m.ended = linked
-				}
-			})
-		}
-		w.pause(0, 20*time.Second)
-		w.locked(m.start)
-	})
 }
 
 // refuses reports whether the server, or a firewall, refuses new connections of a member.
@@ -135,6 +108,7 @@ func (m *machine) finish() {
 // source that has become read-only. Without semi-sync, kingbus only gets such a commit if it comes before
 // the end of the link.
 func (m *machine) write() {
+	m.timeOut()
 	if !m.up || m.locker != 0 || !m.waiting.IsEmpty() || m.offline && m.w.rng.IntN(2) == 0 {
 		return
 	}
@@ -151,6 +125,7 @@ func (m *machine) write() {
 	if m.semiSync {
 		m.connections++
 		m.waiting, m.client, m.spared = one, m.connections, m.w.rng.IntN(4) == 0
+		m.wrote = time.Now()
 		return
 	}
 	m.executed = plus(m.executed, one)
@@ -350,6 +325,8 @@ type line struct {
 	id     int
 	broken atomic.Bool // Close may run beside Query
 	slow   int         // which closeServer it delays until the server accepts writes; 0 for none
+	// steady means that the network neither delays its statements nor loses their answers.
+	steady bool
 }
 
 var errBroken = errors.New("the connection is broken")
@@ -466,6 +443,9 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 	if strings.HasPrefix(sql, "SET GLOBAL read_only") || strings.HasPrefix(sql, opensMaria) { // this promotes a server
 		trouble = 0.1
 	}
+	if l.steady {
+		trouble = 0
+	}
 	if w.chance(trouble) {
 		w.pause(0, 20*time.Second)
 	}
@@ -501,8 +481,9 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 		answers <- reply{err: l.lock(sql)}
 		return
 	}
-	if found := awaitRE.FindStringSubmatch(sql); found != nil {
+	if strings.Contains(sql, "WAIT_FOR_EXECUTED_GTID_SET(") || strings.Contains(sql, "MASTER_GTID_WAIT(") {
 		w.mu.Unlock()
+		found := awaitRE.FindStringSubmatch(sql)
 		answers <- l.await(found[1], found[2])
 		return
 	}

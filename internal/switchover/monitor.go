@@ -23,6 +23,8 @@ type Monitor struct {
 	others  meta.Section[*watchReport]
 	// witness opens the sessions with the source. direct is that of mysqlctl.Witness.
 	witness func(context.Context, mysqlctl.Server) (w witness, direct bool, err error)
+	// every is the time between two looks at the link and the settings.
+	every time.Duration
 
 	mu  sync.Mutex
 	own watchReport
@@ -57,6 +59,7 @@ type watchReport struct {
 func NewMonitor(cfg MonitorConfig) *Monitor {
 	m := &Monitor{
 		cfg:     cfg,
+		every:   reachEvery,
 		manager: NewManager(cfg.Stream, cfg.Host),
 		others:  meta.NewSection[*watchReport](cfg.Reports, "watch"),
 		witness: func(ctx context.Context, s mysqlctl.Server) (witness, bool, error) {

@@ -14,7 +14,7 @@ import (
 
 // keepGuarantee runs on the leader. It stores the guarantee of a managed source.
 func (m *Monitor) keepGuarantee(ctx context.Context) {
-	for asked := time.Now(); ctx.Err() == nil; pause(ctx, notify.Next(reachEvery)) {
+	for asked := time.Now(); ctx.Err() == nil; pause(ctx, notify.Next(m.every)) {
 		source, managed := m.manager.source()
 		if !managed {
 			continue

@@ -41,7 +41,7 @@ func (m *Monitor) watch(ctx context.Context) {
 	var last mysqlctl.Server
 	var next, ended, joined time.Time
 	wait, reopen := time.Second, false
-	for ; ctx.Err() == nil; pause(ctx, notify.Next(reachEvery)) {
+	for ; ctx.Err() == nil; pause(ctx, notify.Next(m.every)) {
 		source, wanted := m.watched()
 		if source.Name == "" {
 			continue
@@ -100,7 +100,7 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	go func() {
 		defer close(done)
 		defer cancel()
-		for pause(ctx, notify.Next(reachEvery)) {
+		for pause(ctx, notify.Next(m.every)) {
 			if now, wanted := m.watched(); !wanted || now != source {
 				return
 			}
@@ -142,7 +142,7 @@ func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
 // a shutdown when the source runs again, and kingbus has caught up with it.
 func (m *Monitor) settleShutdowns(ctx context.Context) {
 	var began, asked time.Time // when this node learned of the shutdown, and last asked the source
-	for pause(ctx, notify.Next(reachEvery)) {
+	for pause(ctx, notify.Next(m.every)) {
 		source, managed := m.manager.source()
 		if !managed {
 			continue
