@@ -71,8 +71,18 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	return m
 }
 
-// Run collects facts until ctx ends.
+// Run collects facts until ctx ends. It begins with the first managed server, so that other clusters
+// have no timers for this.
 func (m *Monitor) Run(ctx context.Context) error {
+	for now := m.cfg.Stream.Settings(); ; {
+		servers, err := serversOf(now)
+		if err != nil || len(servers) > 0 {
+			break
+		}
+		if now, err = m.cfg.Stream.AwaitSettings(ctx, now.Revision); err != nil {
+			return nil //nolint:nilerr // closing, or failed
+		}
+	}
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
