@@ -45,13 +45,16 @@ func TestRejoinLostItsOwn(t *testing.T) {
 	hostOf(r).attach = func(context.Context, string) (mysqlctl.Replication, error) {
 		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}
-	for _, tc := range []struct{ has, refusal string }{{before, "lost transactions of its own"}, {all, ""}} {
+	for _, tc := range []struct{ has, want string }{
+		{before, "lost transactions of its own"},
+		{all, "it is set up as a replica"}, // the fake node sends no binlog
+	} {
 		lose := "SET SESSION TRANSACTION READ WRITE; RESET MASTER; SET GLOBAL gtid_binlog_state = '" + tc.has + "'"
 		if err := inst.Exec(t.Context(), lose); err != nil {
 			t.Fatal(err)
 		}
 		err := m.Attach(t.Context(), "db1")
-		if (err == nil) != (tc.refusal == "") || !strings.Contains(fmt.Sprint(err), tc.refusal) {
+		if !strings.Contains(fmt.Sprint(err), tc.want) {
 			t.Errorf("kingbus has %s, and the old source has %s: %v", all, tc.has, err)
 		}
 	}
