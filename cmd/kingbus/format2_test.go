@@ -84,6 +84,7 @@ func readFormat2(t *testing.T, program string) surface {
 	}
 	c, err := wire.Dial(t.Context(), wire.ClientConfig{
 		Address: d.mysql, User: "admin", Password: []byte("down"), TLSMode: wire.TLSRequired, ReadTimeout: wait.Limit(),
+		ConnectTimeout: wait.Limit(),
 	})
 	if err != nil {
 		t.Fatal(err)
