@@ -10,7 +10,7 @@ import (
 // faults reach some of them too rarely. world.opens finds a failover that is not safe, and replaced
 // finds one that is missing.
 func (w *world) guards(ctx context.Context) {
-	scenes := []func(context.Context, *machine){w.restartOfAll, w.cutWithTimeout, w.oldCrash}
+	scenes := []func(context.Context, *machine){w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash}
 	if !w.maria { // MariaDB confirms nothing when it stops
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
 	}
@@ -121,7 +121,7 @@ func (w *world) cutWithTimeout(ctx context.Context, source *machine) {
 }
 
 // oldCrash: a node sees the crash of a source with a timeout, and misses its start. The source stays
-// when it is cut off later.
+// when it is cut off a moment later.
 func (w *world) oldCrash(_ context.Context, source *machine) {
 	var absent *member
 	w.locked(func() {
@@ -131,9 +131,27 @@ func (w *world) oldCrash(_ context.Context, source *machine) {
 		source.start()
 		w.leader.linked, source.cut[absent] = nil, true
 	})
-	time.Sleep(crashAge + 2*monitorEvery)
+	time.Sleep(3 * monitorEvery)
 	w.cutOff(source, 2)
 	w.locked(func() { absent.cut = false })
+	time.Sleep(decideTime)
+	w.heal()
+	w.locked(func() { source.timesOut = false })
+}
+
+// lateCrash is oldCrash with a frozen node, which notices the crash only when the source is cut off.
+func (w *world) lateCrash(_ context.Context, source *machine) {
+	var absent *member
+	w.locked(func() {
+		absent = w.members[(slices.Index(w.members, w.leader)+1)%len(w.members)]
+		absent.frozen, source.timesOut = true, true
+		source.crash()
+		source.start()
+		w.leader.linked = nil
+	})
+	time.Sleep(4 * monitorEvery)
+	w.cutOff(source, 2)
+	w.locked(func() { absent.frozen = false })
 	time.Sleep(decideTime)
 	w.heal()
 	w.locked(func() { source.timesOut = false })

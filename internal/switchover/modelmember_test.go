@@ -34,6 +34,7 @@ type member struct {
 	settings meta.Settings
 	stored   gtid.Set
 	source   mysqlctl.Server
+	epoch    uint64
 
 	leads   context.Context // ends when the member notices that it is no longer the leader
 	cancel  context.CancelFunc
@@ -106,7 +107,9 @@ func (m *member) awake() {
 	}
 }
 
-func (m *member) applyLocked() { m.settings, m.stored, m.source = m.w.settings, m.w.stored, m.w.source }
+func (m *member) applyLocked() {
+	m.settings, m.stored, m.source, m.epoch = m.w.settings, m.w.stored, m.w.source, m.w.epoch
+}
 
 // apply applies the committed changes.
 func (m *member) apply() {
@@ -141,6 +144,7 @@ func (m *member) pull() {
 	if m.linked != s {
 		m.linked, m.since, m.drained = s, time.Now(), time.Time{}
 		w.source, w.semiSync = s.Server, s.semiSync
+		w.epoch++
 	}
 	if time.Now().Before(s.slowUntil) {
 		return
@@ -204,7 +208,11 @@ func (m *member) newRunner() *Runner {
 		})
 	}
 	host := &stubHost{
-		source: m.address, attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook,
+		source: func() string {
+			m.awake()
+			return m.address()
+		},
+		attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook,
 		failover: variable.FailoverAuto,
 		follow: func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error {
 			return set(ctx, settings, func(f *followed) { *f = followed{Server: s.Name} })
@@ -320,7 +328,7 @@ func (m *member) Status() stream.Status {
 		enabled = "ON"
 	}
 	return stream.Status{
-		Executed: m.stored, SourceEnd: sourceEnd(),
+		Epoch: m.epoch, Executed: m.stored, SourceEnd: sourceEnd(),
 		Source: stream.Source{
 			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: version,
 			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": enabled},

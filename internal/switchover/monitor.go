@@ -50,6 +50,8 @@ type watchReport struct {
 	// Crash and Shutdown are how these sessions have ended. Shutdown is set until the settings have it.
 	Crash    bool `json:"crash,omitempty"`
 	Shutdown bool `json:"shutdown,omitempty"`
+	// Epoch is that of the stream when the sessions ended. A crash counts only until the next epoch.
+	Epoch uint64 `json:"epoch,omitempty"`
 	// Candidate and NoCandidate are those of verdict.Facts. Only the leader sets them.
 	Candidate   string `json:"candidate,omitempty"`
 	NoCandidate string `json:"no_candidate,omitempty"`
@@ -133,12 +135,13 @@ func (m *Monitor) update(uuid string, change func(*watchReport)) {
 
 // seen combines the reports of all nodes about a source.
 func (m *Monitor) seen(uuid string) (all watchReport) {
+	epoch := m.cfg.Stream.Status().Epoch
 	add := func(r *watchReport) {
 		if r == nil || r.UUID != uuid {
 			return
 		}
 		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
-		all.Crash, all.Shutdown = all.Crash || r.Crash, all.Shutdown || r.Shutdown
+		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
 		if r.Candidate != "" || r.NoCandidate != "" {
 			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
 		}

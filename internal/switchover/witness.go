@@ -26,7 +26,7 @@ const (
 	// witnessRetry is the longest pause after failed logins of a witness. MySQL blocks a host after 100
 	// interrupted logins.
 	witnessRetry = 10 * time.Minute
-	// crashAge is the age from which a link to the source outdates a crash. The report of a link can be
+	// crashAge is the age from which a link that goes on outdates a crash. The report of a link can be
 	// older than the crash.
 	crashAge = 10 * time.Second
 	// holdTime is how long a witness keeps its idle session in a shutdown. MySQL ends the link only after
@@ -39,7 +39,7 @@ const (
 // sessions looks like a crash.
 func (m *Monitor) watch(ctx context.Context) {
 	var last mysqlctl.Server
-	var next, ended, joined time.Time
+	var next, ended time.Time
 	wait, reopen := time.Second, false
 	for ; ctx.Err() == nil; pause(ctx, notify.Next(m.every)) {
 		source, wanted := m.watched()
@@ -47,7 +47,7 @@ func (m *Monitor) watch(ctx context.Context) {
 			continue
 		}
 		followed := m.cfg.Host.Link().Followed
-		if followed && time.Since(ended) > crashAge || m.missedLinks(ctx, &joined) {
+		if followed && time.Since(ended) > crashAge {
 			m.update(source.UUID, func(r *watchReport) { r.Crash = false })
 		}
 		due := followed || reopen
@@ -68,22 +68,8 @@ func (m *Monitor) watch(ctx context.Context) {
 			continue
 		}
 		ended, wait = time.Now(), time.Second
-		next, joined = began.Add(wait), ended
+		next = began.Add(wait)
 	}
-}
-
-// missedLinks reports whether this node has seen a crash, and was then frozen or without a majority
-// for crashAge. The source may have run again meanwhile. joined is its last contact with a majority.
-func (m *Monitor) missedLinks(ctx context.Context, joined *time.Time) bool {
-	if own := m.report(); own == nil || !own.Crash {
-		return false
-	}
-	ctx, cancel := context.WithDeadline(ctx, joined.Add(crashAge))
-	defer cancel()
-	if ctx.Err() == nil && m.cfg.Stream.CatchUp(ctx) == nil && time.Since(*joined) < crashAge {
-		*joined = time.Now()
-	}
-	return time.Since(*joined) >= crashAge
 }
 
 // watched returns the source, and whether it needs a witness.
@@ -95,6 +81,7 @@ func (m *Monitor) watched() (source mysqlctl.Server, wanted bool) {
 // observe opens a witness, and reports how it ends. It returns an error if the witness cannot be opened.
 func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	ctx, cancel := context.WithCancel(ctx)
+	clock := newEpochClock(func() uint64 { return m.cfg.Stream.Status().Epoch }, m.every)
 	done := make(chan struct{})
 	defer func() { cancel(); <-done }()
 	go func() {
@@ -104,6 +91,7 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 			if now, wanted := m.watched(); !wanted || now != source {
 				return
 			}
+			clock.tick()
 		}
 	}()
 	w, direct, err := m.witness(ctx, source)
@@ -112,7 +100,9 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	}
 	m.update(source.UUID, func(r *watchReport) { r.Open, r.Direct, r.Crash = true, direct, false })
 	ending := w.Wait(ctx)
+	epoch := clock.read()
 	m.update(source.UUID, func(r *watchReport) {
+		r.Epoch = epoch
 		r.Open, r.Direct, r.Crash, r.Shutdown = false, false, ending == verdict.EndCrash, ending == verdict.EndShutdown
 	})
 	if ending == verdict.EndShutdown {
