@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kingbus/internal/mysql/gtid"
@@ -34,6 +35,10 @@ func (m *Manager) choose(
 			st, err := c.State(ctx)
 			if err != nil {
 				return err
+			}
+			if !st.ReadOnly && slices.Contains(m.unfenced(), s.Name) { // its fence could arrive after the promotion
+				return errors.New("it still accepts writes after an earlier switch; kingbus makes it read-only, " +
+					"so try again in a moment")
 			}
 			lacks, last := st.Lacks(m.executed()).Count(), failed[s.Name]
 			if time.Since(last) >= failoverEvery {

@@ -4,7 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/bubble"
 )
 
@@ -53,5 +55,24 @@ func testCatchUpFirst(t *testing.T) {
 	}
 	if one.heard("super_read_only = ON") {
 		t.Error("the source was read-only for a switch that could not succeed")
+	}
+}
+
+// TestUnfencedCandidate: a failed promotion has left a server writable. A failover does not choose it
+// before its fence, which would turn semi-sync off if it arrived late.
+func TestUnfencedCandidate(t *testing.T) { bubble.Test(t, testUnfencedCandidate) }
+
+func testUnfencedCandidate(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	_, r := newCluster(t, one, two)
+	always := func(meta.Settings) bool { return true }
+	if err := r.store.put(t.Context(), fencePrefix+"db2", []byte("true"), always); err != nil {
+		t.Fatal(err)
+	}
+	for _, two.readOnly = range []bool{false, true} {
+		name, err := r.manager().choose(t.Context(), mysqlctl.State{}, one.Server, nil)
+		if (err == nil) != two.readOnly {
+			t.Errorf("read-only: %v; the choice is %q, %v", two.readOnly, name, err)
+		}
 	}
 }
