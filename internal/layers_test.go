@@ -38,6 +38,25 @@ func TestLayers(t *testing.T) {
 	}
 }
 
+// TestLogins checks that no part of a node logs in to a MySQL server without the node's dialer.
+func TestLogins(t *testing.T) {
+	direct := regexp.MustCompile(`\b(wire\.Dial|mysqlctl\.(Dial|On)|Network\(nil\)\.Dial)\b`)
+	allowed := map[string]bool{"mysql/dialer/dialer.go": true, "mysqlctl/conn.go": true}
+	err := filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || allowed[name] || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			return err
+		}
+		text, err := os.ReadFile(name)
+		if call := direct.Find(text); call != nil {
+			t.Errorf("%s uses %s: use the node's dialer.Dialer", name, call)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestPaths checks that the files and folders in ARCHITECTURE.md exist.
 func TestPaths(t *testing.T) {
 	text, err := os.ReadFile("../ARCHITECTURE.md")

@@ -16,7 +16,7 @@ import (
 )
 
 // newServers returns a manager of servers that keeps its settings in memory.
-func newServers() Servers { return switchover.NewManager(&idleStream{}, nil) }
+func newServers() Servers { return switchover.NewManager(&idleStream{}, nil, nil) }
 
 // idleStream is a stream with settings and without a binlog.
 type idleStream struct{ keeper }

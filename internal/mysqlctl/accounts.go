@@ -12,8 +12,8 @@ import (
 // Examine checks that a new server answers, and that its account has the privileges to follow it. If the
 // account has those to change its role, too, Examine checks that kingbus can make the server start read-only. It
 // returns the server with its UUID.
-func Examine(ctx context.Context, s Server) (Server, error) {
-	err := On(ctx, s, func(c Conn) error {
+func (d Dialer) Examine(ctx context.Context, s Server) (Server, error) {
+	err := d.On(ctx, s, func(c Conn) error {
 		st, err := c.State(ctx)
 		if err != nil {
 			return err

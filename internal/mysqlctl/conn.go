@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/source"
@@ -99,14 +100,21 @@ type Conn struct {
 // Dialer connects to a managed server.
 type Dialer func(ctx context.Context, s Server) (Client, error)
 
-// Dial connects to a server, and logs in.
+// Dial connects to a server, and logs in. A node uses Network.Through instead.
 func Dial(ctx context.Context, s Server) (Client, error) { return Network(nil).Dial(ctx, s) }
 
 // Network opens connections. nil is the real network; tests in virtual time have one in memory.
 type Network func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Dial connects to a server over n, and logs in.
-func (n Network) Dial(ctx context.Context, s Server) (Client, error) {
+func (n Network) Dial(ctx context.Context, s Server) (Client, error) { return n.dial(ctx, nil, s) }
+
+// Through returns a Dialer that connects over n, and logs in through the dialer of a node.
+func (n Network) Through(d *dialer.Dialer) Dialer {
+	return func(ctx context.Context, s Server) (Client, error) { return n.dial(ctx, d, s) }
+}
+
+func (n Network) dial(ctx context.Context, d *dialer.Dialer, s Server) (Client, error) {
 	files := wire.TLSFiles{CA: s.CA}
 	trust, err := wire.LoadClientTLS(files)
 	if err != nil {
@@ -120,10 +128,10 @@ func (n Network) Dial(ctx context.Context, s Server) (Client, error) {
 		Address: s.Address(), User: s.User, Password: []byte(s.Password), TLSMode: mode, TLS: trust,
 		ConnectTimeout: connectTime, ReadTimeout: answerTime, WriteTimeout: answerTime, Dial: n,
 	}
-	c, err := wire.Dial(ctx, cfg)
+	c, err := d.Dial(ctx, cfg)
 	for range 2 {
 		if mixedUp(err) {
-			c, err = wire.Dial(ctx, cfg)
+			c, err = d.Dial(ctx, cfg)
 		}
 	}
 	if err == nil {

@@ -23,7 +23,7 @@ func TestFollowGrants(t *testing.T) {
 				}
 			}
 			s := Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "follower", Password: "secret"}
-			examined, err := Examine(t.Context(), s)
+			examined, err := Dialer(Dial).Examine(t.Context(), s)
 			if err != nil || examined.Unguarded == "" {
 				t.Errorf("with %s: %+v: %v", grants, examined, err)
 			}
@@ -32,7 +32,7 @@ func TestFollowGrants(t *testing.T) {
 				t.Errorf("the limits are %q: %v", st.Limits, err)
 			}
 			s.User = "nobody"
-			if _, err := Examine(t.Context(), s); err == nil || !strings.Contains(err.Error(), last) &&
+			if _, err := Dialer(Dial).Examine(t.Context(), s); err == nil || !strings.Contains(err.Error(), last) &&
 				!strings.Contains(err.Error(), "denied") {
 				t.Errorf("with %s: %v", first, err)
 			}
@@ -42,7 +42,7 @@ func TestFollowGrants(t *testing.T) {
 			}
 			must(t, inst, "CREATE ROLE r; GRANT "+last+" ON *.* TO r; GRANT r TO nobody")
 			must(t, inst, "SET DEFAULT ROLE r "+to+" nobody")
-			if _, err := Examine(t.Context(), s); err != nil {
+			if _, err := Dialer(Dial).Examine(t.Context(), s); err != nil {
 				t.Errorf("with %s from a role: %v", last, err)
 			}
 		})

@@ -54,7 +54,7 @@ func TestMariaSource(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
 			inst, s := startMaria(t, flavour, mariaArgs...)
-			s, err := Examine(t.Context(), s)
+			s, err := Dialer(Dial).Examine(t.Context(), s)
 			if err != nil || !s.Maria() || s.UUID != fmt.Sprintf("server-id-%d", inst.ServerID) {
 				t.Fatalf("the server is %+v: %v", s, err)
 			}

@@ -41,11 +41,11 @@ const (
 // errFull is returned if a session has got the connection that MySQL reserves for administrators.
 var errFull = errors.New("the server has reached max_connections")
 
-// Witness opens the sessions of a Witness.
-func (n Network) Witness(ctx context.Context, s Server) (*Witness, error) {
+// Witness opens the sessions of a Witness. d must connect over a Network.
+func (d Dialer) Witness(ctx context.Context, s Server) (*Witness, error) {
 	w := &Witness{Direct: true}
 	for _, session := range []*binlogClient{&w.sleeper, &w.idler} {
-		c, err := n.Dial(ctx, s)
+		c, err := d(ctx, s)
 		if err == nil {
 			*session, _ = c.(binlogClient)
 			err = w.prepare(ctx, *session, s)

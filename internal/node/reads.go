@@ -14,7 +14,7 @@ import (
 func (n *Node) startReads() {
 	n.reads = readproxy.New(readproxy.Config{
 		Address: n.readsAddress, Login: n.readsLogin, Max: n.cfg.Reads.Connections, Log: n.log.With("part", "reads"),
-		Source: func() map[string]string { return n.stream.SourceVariables() },
+		Dialer: &n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
 	})
 	n.stops = append(n.stops, stage{"reads", func(context.Context) error {
 		n.reads.Close()
@@ -48,7 +48,7 @@ func (n *Node) readsLogin(address string) (login wire.ClientConfig, err error) {
 			return login, fmt.Errorf("the key of %s is not known, and --source-tls=pinned works only for the source: "+
 				"use verify-ca or verify-identity, or read from the source", address)
 		}
-		login.CheckKey = n.follow.CheckKey
+		login.CheckKey = n.checkKeyOf(address)
 	}
 	if login.TLS, err = wire.LoadClientTLS(f.source.TLSFiles); err != nil {
 		return login, fmt.Errorf("TLS towards %s: %w", address, err)

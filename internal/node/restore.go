@@ -15,8 +15,8 @@ import (
 func (n *Node) restorer() *restore.Restorer {
 	return restore.New(restore.Restorer{
 		Binlog: n.binlog, Users: n.users, Managed: n.servers.Servers, Source: n.lookAtSource,
-		Archive: n.archive,
-		Nodes:   func() []mysqlctl.Node { return n.replicaNodes("") },
+		Archive: n.archive, Dialer: &n.dialer,
+		Nodes: func() []mysqlctl.Node { return n.replicaNodes("") },
 		Followed: func() string {
 			if f := n.following.Load(); !f.setting.Stopped {
 				return f.source.Addr()

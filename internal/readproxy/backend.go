@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -40,6 +41,8 @@ type Config struct {
 	Address func() (string, error)
 	// Login returns the account and the TLS settings for that server.
 	Login func(address string) (wire.ClientConfig, error)
+	// Dialer is that of the node. It may be nil.
+	Dialer *dialer.Dialer
 	// Source returns the variables of the source, by lower-case name. It may be nil.
 	Source func() map[string]string
 	Max    int          // largest number of connections; 0: DefaultMax
@@ -206,7 +209,7 @@ func (b *Backend) dial(ctx context.Context, login wire.ClientConfig) (*conn, err
 	login.ConnectTimeout = connectTime
 	login.ReadTimeout, login.WriteTimeout, login.ReadBuffer = answerTime, answerTime, readBuffer
 	login.Attributes = map[string]string{"program_name": "kingbus", "_client_name": "kingbus"}
-	client, err := wire.Dial(ctx, login)
+	client, err := b.cfg.Dialer.Dial(ctx, login)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +231,7 @@ func (b *Backend) end(login wire.ClientConfig, id uint32) {
 	b.wait.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), connectTime)
 		defer cancel()
-		client, err := wire.Dial(ctx, login)
+		client, err := b.cfg.Dialer.Dial(ctx, login)
 		if err == nil {
 			_, err = client.Exec(ctx, fmt.Sprintf("KILL %d", id))
 			_ = client.Close()

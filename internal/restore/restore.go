@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/account"
@@ -36,13 +37,15 @@ type Restorer struct {
 	Nodes func() []mysqlctl.Node
 	// Replication creates or replaces an account, and returns how a server replicates with it.
 	Replication func(ctx context.Context, a account.Account) (mysqlctl.Replication, error)
+	// Dialer is that of the node. It may be nil.
+	Dialer *dialer.Dialer
 
 	dial mysqlctl.Dialer
 }
 
 // New returns a Restorer with the fields of r.
 func New(r Restorer) *Restorer {
-	r.dial = mysqlctl.Dial
+	r.dial = mysqlctl.Network(nil).Through(r.Dialer)
 	return &r
 }
 

@@ -56,6 +56,9 @@ type firstRead struct {
 	timer *time.Timer
 }
 
+// NetConn returns the socket, whose options dialer.Dialer sets.
+func (c firstRead) NetConn() net.Conn { return c.Conn }
+
 func (c firstRead) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {

@@ -26,7 +26,7 @@
 //	Puller.Login   the same
 //
 // Each voter also keeps an idle session (standby.go). It becomes the link if the source has no free
-// connection (full.go). All logins wait for each other while the source hangs (login.go).
+// connection (full.go).
 //
 // There are two kinds of errors. After a temporary one, such as a network failure or a restart, the
 // Puller retries with a growing delay. A *Problem needs a human. It is reported together with the
@@ -58,6 +58,7 @@ import (
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
@@ -121,6 +122,8 @@ type Config struct {
 	// from Min to Max. A random part of up to half the delay is subtracted.
 	Retry, Slow Backoff
 
+	// Dialer is that of the node. It may be nil.
+	Dialer *dialer.Dialer
 	// Hooks observe the connections.
 	Hooks hook.Set
 
@@ -133,8 +136,6 @@ type Config struct {
 
 	// maxAsk is the highest position that COM_BINLOG_DUMP can request. Tests use a small value.
 	maxAsk uint64
-	// logins is shared by all copies of a Puller's Config.
-	logins *logins
 }
 
 // Backoff sets the limits of a growing delay.
@@ -272,7 +273,6 @@ func New(cfg Config) (*Puller, error) {
 	if cfg.Dial == nil {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
-	cfg.logins = new(logins)
 	p := &Puller{
 		cfg:       cfg,
 		retry:     make(chan struct{}),
@@ -298,8 +298,6 @@ var errNotLeading = errors.New("this node no longer leads")
 // the error of ctx, ErrUntilReached, or the stream's error.
 func (p *Puller) Run(ctx context.Context) error {
 	defer p.setState(StateStopped)
-	disable := p.cfg.logins.enable()
-	defer disable()
 	var group sync.WaitGroup
 	defer group.Wait()
 	ctx, end := context.WithCancel(ctx)

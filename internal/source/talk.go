@@ -57,9 +57,6 @@ func (c *Config) password(ctx context.Context) ([]byte, error) {
 // dial connects and logs in.
 func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 	address := net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port)))
-	if err := cfg.logins.await(ctx); err != nil {
-		return nil, fmt.Errorf("log in to %s: %w", address, err)
-	}
 	password, err := cfg.password(ctx)
 	if err != nil {
 		return nil, err
@@ -82,10 +79,10 @@ func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 		Compression:        cfg.Compression,
 		ZstdLevel:          cfg.ZstdLevel,
 	}
-	c, err := cfg.logins.dial(ctx, how)
+	c, err := cfg.Dialer.Dial(ctx, how)
 	if wire.IsCode(err, wire.ErWrongCompression) && how.Compression&^wire.Uncompressed == 0 {
 		how.Compression = wire.Zstd | wire.Zlib
-		c, err = cfg.logins.dial(ctx, how)
+		c, err = cfg.Dialer.Dial(ctx, how)
 	}
 	if err != nil {
 		return nil, loginProblem(cfg, err)

@@ -12,9 +12,8 @@ import (
 // lifeCheck asks a source at its managed address, during one loss of the link. The zero value is ready to
 // use.
 type lifeCheck struct {
-	dial mysqlctl.Dialer
-	err  error // of the last login
-	at   time.Time
+	err error // of the last login
+	at  time.Time
 }
 
 // alive returns an error if the source's process still runs, although kingbus cannot follow it at address.
@@ -22,13 +21,10 @@ type lifeCheck struct {
 func (m *Monitor) alive(ctx context.Context, last *lifeCheck, address string, unheard bool) error {
 	source, managed := m.manager.source()
 	if managed && source.Address() != address { // a proxy may have failed
-		if last.dial == nil {
-			last.dial = patient(m.manager.dial)
-		}
 		if time.Since(last.at) >= ownEvery {
 			ctx, cancel := context.WithTimeout(ctx, checkTime)
 			defer cancel()
-			last.err, last.at = last.dial.On(ctx, source, func(mysqlctl.Conn) error { return nil }), time.Now()
+			last.err, last.at = m.manager.dial.On(ctx, source, func(mysqlctl.Conn) error { return nil }), time.Now()
 		}
 		if !silent(last.err) {
 			return fmt.Errorf("the source is not replaced, because it answers at %s: repair the way to %s, or follow "+

@@ -32,7 +32,7 @@ func TestRejoinLostItsOwn(t *testing.T) {
 	}
 	before, all := create("kept"), create("lost")
 	old := mysqlctl.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
-	old, err := mysqlctl.Examine(t.Context(), old)
+	old, err := mysqlctl.Dialer(mysqlctl.Dial).Examine(t.Context(), old)
 	if err != nil {
 		t.Fatal(err)
 	}

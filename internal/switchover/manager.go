@@ -13,6 +13,7 @@ import (
 
 	"kingbus/internal/formats"
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 )
@@ -25,9 +26,9 @@ type Manager struct {
 	dial   mysqlctl.Dialer
 }
 
-// NewManager returns a Manager.
-func NewManager(s Stream, h Host) *Manager {
-	return &Manager{Store: NewStore(s), stream: s, host: h, dial: mysqlctl.Dial}
+// NewManager returns a Manager. d is the dialer of the node, and may be nil.
+func NewManager(s Stream, h Host, d *dialer.Dialer) *Manager {
+	return &Manager{Store: NewStore(s), stream: s, host: h, dial: mysqlctl.Network(nil).Through(d)}
 }
 
 // source returns the managed server that the cluster follows, or followed last.
@@ -323,9 +324,9 @@ func warningsOf(ctx context.Context, c mysqlctl.Conn, old mysqlctl.State) ([]str
 	return warnings, err
 }
 
-// Examine calls mysqlctl.Examine.
+// Examine calls mysqlctl.Dialer.Examine.
 func (m *Manager) Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error) {
-	return mysqlctl.Examine(ctx, s)
+	return m.dial.Examine(ctx, s)
 }
 
 // limitedFormat is the cluster format from which on all nodes know MariaDB servers, and servers that kingbus can

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/verdict"
@@ -36,6 +37,8 @@ type MonitorConfig struct {
 	Host    Host
 	Reports *meta.Reports
 	Log     *slog.Logger
+	// Dialer is that of the node. Optional.
+	Dialer *dialer.Dialer
 	// ReportNow sends this node's report to the others without delay.
 	ReportNow func()
 }
@@ -62,10 +65,10 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	m := &Monitor{
 		cfg:     cfg,
 		every:   reachEvery,
-		manager: NewManager(cfg.Stream, cfg.Host),
+		manager: NewManager(cfg.Stream, cfg.Host, cfg.Dialer),
 		others:  meta.NewSection[*watchReport](cfg.Reports, "watch"),
 		witness: func(ctx context.Context, s mysqlctl.Server) (witness, bool, error) {
-			w, err := mysqlctl.Network(nil).Witness(ctx, s)
+			w, err := mysqlctl.Network(nil).Through(cfg.Dialer).Witness(ctx, s)
 			return w, err == nil && w.Direct, err
 		},
 	}

@@ -255,23 +255,3 @@ func TestSourceBackInTime(t *testing.T) {
 		})
 	}
 }
-
-// TestPatient: a server that hangs for 12 hours gets fewer interrupted logins than MySQL allows.
-func TestPatient(t *testing.T) { bubble.Test(t, testPatient) }
-
-func testPatient(t *testing.T) {
-	logins := 0
-	dial := patient(func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) {
-		logins++
-		return nil, context.DeadlineExceeded
-	})
-	for range 12 * time.Hour / surveyEvery {
-		if _, err := dial(t.Context(), mysqlctl.Server{}); err == nil {
-			t.Fatal("no error")
-		}
-		time.Sleep(surveyEvery)
-	}
-	if logins >= 100 {
-		t.Errorf("%d logins", logins)
-	}
-}

@@ -1,13 +1,9 @@
 package switchover
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"net"
-	"os"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -93,38 +89,6 @@ func testFailoverRestartsReceiver(t *testing.T) {
 	idleFor(t, r, time.Second)
 	if sw, err := r.store.Switch(); err != nil || !two.writable() {
 		t.Errorf("db2 is not the source: %+v, %v", sw, err)
-	}
-}
-
-// TestChecksOfSilentReplica counts the logins at a replica within an hour. MySQL blocks a host
-// after 100 interrupted ones. A server that is down counts none, and is still checked.
-func TestChecksOfSilentReplica(t *testing.T) {
-	for name, tc := range map[string]struct {
-		op          string
-		err         error
-		least, most int
-	}{
-		"it hangs":   {"read", os.ErrDeadlineExceeded, 1, 20},
-		"it is down": {"dial", syscall.ECONNREFUSED, 300, 360},
-	} {
-		runBubble(t, name, func(t *testing.T) {
-			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
-			_, r := newCluster(t, one, two)
-			logins := 0
-			r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
-				logins++
-				return mysqlctl.Network(func(context.Context, string, string) (net.Conn, error) {
-					return nil, &net.OpError{Op: tc.op, Err: tc.err}
-				}).Dial(ctx, s)
-			}
-			for range time.Hour / time.Second {
-				r.tendReceivers(t.Context())
-				time.Sleep(time.Second)
-			}
-			if logins < tc.least || logins > tc.most {
-				t.Errorf("%d logins, want %d to %d", logins, tc.least, tc.most)
-			}
-		})
 	}
 }
 

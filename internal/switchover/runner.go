@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
@@ -26,6 +27,8 @@ type Config struct {
 	Stream Stream
 	Host   Host
 	Log    *slog.Logger
+	// Dialer is that of the node. Optional.
+	Dialer *dialer.Dialer
 	// Objection is Monitor.Objection. An automatic failover asks it until its fence. Optional.
 	Objection func() error
 }
@@ -52,8 +55,8 @@ type Runner struct {
 	seenAt   time.Time
 	// failed has the time of the last switch to each server that this node could not complete.
 	failed map[string]time.Time
-	// receivers has the state of tendReceivers for each replica.
-	receivers map[mysqlctl.Server]*receiverCheck
+	// receiversAt is when tendReceivers has last checked the replicas.
+	receiversAt time.Time
 }
 
 // NewRunner returns a Runner.
@@ -61,7 +64,7 @@ func NewRunner(cfg Config) *Runner {
 	return &Runner{
 		cfg:        cfg,
 		store:      NewStore(cfg.Stream),
-		dial:       mysqlctl.Dial,
+		dial:       mysqlctl.Network(nil).Through(cfg.Dialer),
 		now:        time.Now,
 		followTime: 30 * time.Second,
 		idleEvery:  time.Second,

@@ -33,7 +33,7 @@ func TestUnsafeSource(t *testing.T) {
 		host := newStubHost(c)
 		host.source = func() string { return address }
 		c.status.Source.UUID = uuid
-		source, _ := NewManager(c, host).source()
+		source, _ := NewManager(c, host, nil).source()
 		if got := unguardedOf(c.Settings(), source); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("the source at %s with the UUID %s: %q, want %q", address, uuid, got, want)
 		}
@@ -98,7 +98,7 @@ func TestFollowedOnly(t *testing.T) {
 		}
 		return rows
 	}
-	added, err := mysqlctl.Examine(t.Context(), one.Server)
+	added, err := mysqlctl.Dialer(mysqlctl.Dial).Examine(t.Context(), one.Server)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func TestFollowedMaria(t *testing.T) {
 		t.Fatal(err)
 	}
 	source := mysqlctl.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
-	source, err := mysqlctl.Examine(t.Context(), source)
+	source, err := mysqlctl.Dialer(mysqlctl.Dial).Examine(t.Context(), source)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -277,7 +277,7 @@ func TestCheckedBeforeChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := mysqlctl.Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
-	old, err := mysqlctl.Examine(t.Context(), old)
+	old, err := mysqlctl.Dialer(mysqlctl.Dial).Examine(t.Context(), old)
 	if err != nil {
 		t.Fatal(err)
 	}

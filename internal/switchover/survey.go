@@ -83,8 +83,6 @@ func (m *Monitor) survey(ctx context.Context) {
 		}
 	}
 	defer func() { set("", "") }()
-	manager := *m.manager
-	manager.dial = patient(manager.dial)
 	var revision uint64
 	var next time.Time
 	for pause(ctx, notify.Next(time.Second)) {
@@ -94,39 +92,16 @@ func (m *Monitor) survey(ctx context.Context) {
 		}
 		revision, next = now.Revision, time.Now().Add(surveyEvery)
 		last, _ := switchOf(now) // the Runner logs the error
-		source, managed = manager.source()
+		source, managed = m.manager.source()
 		if !managed || last != nil && !last.Ended() || m.cfg.Host.Variables().Failover == variable.FailoverFollow {
 			set("", "")
 			continue
 		}
-		if name, err := manager.choose(ctx, manager.lostState(source), source, nil); err != nil {
+		if name, err := m.manager.choose(ctx, m.manager.lostState(source), source, nil); err != nil {
 			set("", strings.ReplaceAll(err.Error(), "\n", "; "))
 			next = time.Now().Add(surveyEvery / 5) // a new replica needs a moment to connect
 		} else {
 			set(name, "")
 		}
-	}
-}
-
-// patient returns a Dialer that logs in to a server that hangs ever more rarely, because MySQL blocks a
-// host after 100 interrupted logins. It is not safe for concurrent use.
-func patient(dial mysqlctl.Dialer) mysqlctl.Dialer {
-	type failure struct {
-		err  error
-		at   time.Time
-		wait time.Duration
-	}
-	failures := map[mysqlctl.Server]failure{}
-	return func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
-		last := failures[s]
-		if time.Since(last.at) < last.wait {
-			return nil, last.err
-		}
-		delete(failures, s)
-		c, err := dial(ctx, s)
-		if silent(err) && !refused(err) {
-			failures[s] = failure{err, time.Now(), min(max(2*last.wait, time.Second), witnessRetry)}
-		}
-		return c, err
 	}
 }

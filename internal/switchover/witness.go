@@ -23,8 +23,7 @@ type witness interface {
 }
 
 const (
-	// witnessRetry is the longest pause after failed logins of a witness. MySQL blocks a host after 100
-	// interrupted logins.
+	// witnessRetry is the longest pause after failed logins of a witness.
 	witnessRetry = 10 * time.Minute
 	// crashAge is the age from which a link that goes on outdates a crash. The report of a link can be
 	// older than the crash.

@@ -1,0 +1,245 @@
+// Package dialer keeps a node from being blocked by a MySQL server that hangs. All logins of a node
+// pass through its one Dialer.
+//
+// The kernel of such a server still accepts connections. MySQL later counts each one that was closed
+// as an interrupted login, and blocks the host after max_connect_errors of them (error 1129).
+//
+// So a login stays pending when its caller gives up. Other callers wait for the pending logins at that
+// address, and do not connect. Those logins end as soon as the server runs again, and their success
+// resets MySQL's count.
+//
+// A proxy may have lost a pending login without closing it. So one caller may connect each time the
+// length of the hang has doubled. Its login replaces the previous retry: about 17 in a day.
+package dialer
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kingbus/internal/mysql/wire"
+)
+
+const (
+	// loginTime is how long a caller waits for a login, unless it sets a ConnectTimeout. Pending
+	// logins get the same time after the end of a hang.
+	loginTime = 10 * time.Second
+	// pendingTime limits a login for which no caller waits any more.
+	pendingTime = 7 * 24 * time.Hour
+	// retryHung is the shortest time between two retries at a server that hangs.
+	retryHung = 2 * time.Second
+)
+
+// Dialer logs in to MySQL servers. The zero value is ready to use, and must be closed. A nil Dialer
+// only calls wire.Dial. The methods are safe for concurrent use.
+type Dialer struct {
+	mu      sync.Mutex
+	closed  bool
+	hangs   map[string]*hang    // by address
+	pending map[*login]struct{} // at most the callers at the start of each hang, and one retry
+	group   sync.WaitGroup
+}
+
+// hang is a period in which a server has completed no login.
+type hang struct {
+	since   time.Time
+	next    time.Time     // when the next retry may begin
+	over    chan struct{} // closed at the end
+	retried *login        // the pending retry, or nil
+}
+
+// login is one call of wire.Dial.
+type login struct {
+	address string
+	retry   bool // it began during a hang
+	cancel  context.CancelFunc
+	socket  atomic.Pointer[net.Conn] // nil until the server's machine has accepted the connection
+	done    chan struct{}            // closed when client and err are set
+	client  *wire.Client
+	err     error
+}
+
+type noWaitKey struct{}
+
+// NoWait returns a context whose logins fail at once where they would wait for a pending login. It
+// is for regular checks that hold up other work.
+func NoWait(ctx context.Context) context.Context { return context.WithValue(ctx, noWaitKey{}, true) }
+
+// Dial is wire.Dial. If the server hangs, Dial first waits for the end of the hang, for at most
+// cfg.ConnectTimeout. A pending login uses cfg, and may call cfg.CheckKey, after Dial has returned.
+func (d *Dialer) Dial(ctx context.Context, cfg wire.ClientConfig) (*wire.Client, error) {
+	if d == nil {
+		return wire.Dial(ctx, cfg)
+	}
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("connect to %s: %w", cfg.Address, context.Cause(ctx))
+	}
+	limit := cmp.Or(cfg.ConnectTimeout, loginTime)
+	h, retry := d.admit(cfg.Address)
+	if h != nil && !retry {
+		if err := h.await(ctx, limit); err != nil {
+			return nil, fmt.Errorf("log in to %s: no reply to a login since %s: %w",
+				cfg.Address, h.since.UTC().Format(time.RFC3339), err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	in := begin(context.WithoutCancel(ctx), cfg, retry)
+	select {
+	case <-in.done:
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.endLocked(cfg.Address)
+		return in.client, in.err
+	case <-ctx.Done():
+	}
+	if !d.adopt(in) {
+		in.cancel()
+		in.discard()
+	}
+	if in.socket.Load() == nil {
+		return nil, fmt.Errorf("connect to %s: %w", cfg.Address, context.Cause(ctx))
+	}
+	return nil, fmt.Errorf("log in to %s as %q: %w", cfg.Address, cfg.User, context.Cause(ctx))
+}
+
+// Close ends the pending logins, and waits for them. No login stays pending afterwards.
+func (d *Dialer) Close() {
+	d.mu.Lock()
+	d.closed = true
+	for in := range d.pending {
+		in.cancel()
+	}
+	d.mu.Unlock()
+	d.group.Wait()
+}
+
+// admit returns the hang of a server, or nil. retry means that the caller may connect nevertheless.
+func (d *Dialer) admit(address string) (h *hang, retry bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	h, now := d.hangs[address], time.Now()
+	if h == nil || now.Before(h.next) {
+		return h, false
+	}
+	h.next = now.Add(max(retryHung, now.Sub(h.since)))
+	return h, true
+}
+
+// await returns nil when the hang is over.
+func (h *hang) await(ctx context.Context, limit time.Duration) error {
+	if ctx.Value(noWaitKey{}) != nil {
+		return context.DeadlineExceeded
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	select {
+	case <-h.over:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// adopt keeps a login pending. It reports whether it has done so.
+func (d *Dialer) adopt(in *login) bool {
+	socket := in.socket.Load()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	h := d.hangs[in.address]
+	if socket == nil || d.closed {
+		if h != nil && in.retry { // the server has not seen this retry, so it does not count
+			h.next = time.Time{}
+		}
+		return false
+	}
+	watchPeer(*socket)
+	if d.hangs == nil {
+		d.hangs, d.pending = map[string]*hang{}, map[*login]struct{}{}
+	}
+	if h == nil {
+		h = &hang{since: time.Now(), over: make(chan struct{})}
+		d.hangs[in.address] = h
+	}
+	if in.retry {
+		if h.retried != nil {
+			delete(d.pending, h.retried)
+			h.retried.cancel()
+		}
+		h.retried = in
+	}
+	d.pending[in] = struct{}{}
+	d.group.Go(func() { d.finish(in, h) })
+	return true
+}
+
+// finish waits for a pending login, and then ends its hang.
+func (d *Dialer) finish(in *login, h *hang) {
+	select {
+	case <-in.done:
+	case <-h.over:
+		late := time.AfterFunc(loginTime, in.cancel)
+		defer late.Stop()
+	}
+	in.discard()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, current := d.pending[in]; current && d.hangs[in.address] == h {
+		d.endLocked(in.address)
+	}
+	delete(d.pending, in)
+}
+
+func (d *Dialer) endLocked(address string) {
+	if h := d.hangs[address]; h != nil {
+		close(h.over)
+		delete(d.hangs, address)
+	}
+}
+
+func begin(ctx context.Context, cfg wire.ClientConfig, retry bool) *login {
+	ctx, cancel := context.WithCancel(ctx)
+	in := &login{address: cfg.Address, retry: retry, cancel: cancel, done: make(chan struct{})}
+	connect := cfg.Dial
+	if connect == nil {
+		connect = new(net.Dialer).DialContext
+	}
+	cfg.ConnectTimeout = pendingTime
+	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := connect(ctx, network, address)
+		if err == nil {
+			in.socket.Store(&c)
+		}
+		return c, err
+	}
+	go func() {
+		defer close(in.done)
+		defer cancel()
+		in.client, in.err = wire.Dial(ctx, cfg)
+	}()
+	return in
+}
+
+// discard waits for the end of the login, and ends its session.
+func (in *login) discard() {
+	<-in.done
+	if in.err == nil {
+		_ = in.client.Quit()
+	}
+}
+
+// watchPeer makes a connection fail within seconds if the other machine has restarted, or is
+// unreachable. The kernel of a server that hangs answers these probes.
+func watchPeer(c net.Conn) {
+	if wrapped, ok := c.(interface{ NetConn() net.Conn }); ok {
+		c = wrapped.NetConn()
+	}
+	if tcp, ok := c.(*net.TCPConn); ok {
+		often := net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3}
+		_ = tcp.SetKeepAliveConfig(often) // otherwise, the default probes find it later
+	}
+}
