@@ -214,6 +214,8 @@ type Stream struct {
 	spaceRunsLow notify.Signal    // wakes the leader's retention
 	hasSpace     notify.Broadcast // see HasSpace
 
+	ballast *ballast
+
 	identified chan struct{} // closed when this node has led and the cluster has its identity
 
 	stop  context.CancelFunc
@@ -261,6 +263,7 @@ func New(cfg Config) *Stream {
 		readers: map[*Reader]struct{}{}, waiters: map[uint64]chan<- applied{},
 		process: randomNumber(), peerNeeds: map[string]peerNeeds{}, spaceRunsLow: notify.NewSignal(),
 		identified: make(chan struct{}),
+		ballast:    &ballast{fs: cfg.FS, dir: cfg.Dir, reserve: cfg.DiskReserve, log: cfg.Log},
 	}
 	s.tail.limit, s.tail.spare = cfg.TailBytes, &s.spare
 	s.index.load = s.loadBlock
@@ -289,7 +292,7 @@ func (s *Stream) Open() error {
 	c.FS, c.Dir, c.Log, c.Hooks = cfg.FS, cfg.Dir, cfg.Log, cfg.Hooks.Raft
 	c.Machine, c.Buffer = machine{s}, s.spare.sized
 	c.Watched = func() bool { return s.reading.Load() > 0 || s.changed.Waited() }
-	c.Locked = s.locked
+	c.Locked, c.Full = s.locked, s.ballast.release
 	c.Extra, c.Heard, c.Answer = s.reportToPeers, s.receivePeerReport, cfg.Requests.Answer
 	node, err := cluster.Open(c)
 	if err != nil {
@@ -507,9 +510,11 @@ func (s *Stream) HasSpace() <-chan struct{} { return s.hasSpace.Wait() }
 // watchSpace reports to the Raft node whether this node's disk has space for events. When space runs
 // low, it tells retention and the Raft node, which both keep binlog for others.
 func (s *Stream) watchSpace(ctx context.Context) error {
+	defer s.ballast.release()
 	for {
 		again := time.Second
 		if space, err := s.cfg.FS.Space(s.cfg.Dir); err == nil {
+			s.ballast.keep(space.Free)
 			s.node.SetFull(space.Free < s.cfg.DiskReserve)
 			if s.checkReserves(space.Free) == nil {
 				s.hasSpace.Notify()

@@ -70,6 +70,8 @@ type Config struct {
 	// tells the node at once what is committed, and otherwise with the next entries, or within some
 	// milliseconds. Watched must not block.
 	Watched func() bool
+	// Full, if set, is called when a write has failed because the disk is full. It may free space.
+	Full func()
 	// Locked, if set, reports whether Machine.Apply would have to wait for a lock. The entries are then
 	// left to the apply goroutine. Locked must not block.
 	Locked func() bool

@@ -38,6 +38,9 @@ func (n *Node) PurgedTo() uint64 {
 
 // diskFull is called whenever a write fails because the disk is full.
 func (n *Node) diskFull() {
+	if n.cfg.Full != nil {
+		n.cfg.Full()
+	}
 	n.saver.needSpace()
 	n.purges.wake.Set()
 }

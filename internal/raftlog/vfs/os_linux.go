@@ -69,6 +69,21 @@ func (f *osFile) DropCache() error {
 	return f.wrap("fadvise", unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED))
 }
 
+// Allocate implements [Allocator]. Some filesystems, such as NFS, do not support it.
+func (OS) Allocate(dir string, size int64) (io.Closer, error) {
+	f, err := os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+		err = unix.Fallocate(int(f.Fd()), 0, 0, size)
+	}
+	if err != nil {
+		return nil, errors.Join(&os.PathError{Op: "fallocate", Path: dir, Err: err}, f.Close())
+	}
+	return f, nil
+}
+
 func space(dir string) (Space, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {

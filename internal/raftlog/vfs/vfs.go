@@ -55,6 +55,13 @@ type FS interface {
 	Space(dir string) (Space, error)
 }
 
+// Allocator is an FS that can set disk space aside.
+type Allocator interface {
+	// Allocate takes size bytes of the filesystem that holds dir, without a visible file. Closing
+	// the result frees them, and so does the end of the process.
+	Allocate(dir string, size int64) (io.Closer, error)
+}
+
 // IsFull reports whether an operation has failed because the disk, or the quota, is full.
 func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
