@@ -22,13 +22,12 @@ var networkErrors = []string{"1040", "1053", "1159", "1161", "2002", "2003", "20
 // Older versions of MySQL 8.0 have the second form.
 var failedLogin = regexp.MustCompile(`(?i)^error (?:re)?connecting to .*?(?:This was attempt|retries:) (\d+)`)
 
-// gaveUp reports whether a row of SHOW REPLICA STATUS shows a receiver that has stopped by itself
-// after a failed login.
+// gaveUp reports whether a row of SHOW REPLICA STATUS shows a receiver that may have stopped by
+// itself after a failed login.
 //
-// MySQL does not show who has stopped a thread, and keeps the last error. But STOP REPLICA also
-// stops the applier. And a receiver that had attempts left, or a network error, would still run
-// without STOP REPLICA IO_THREAD. One case looks the same: that statement in a series of other
-// failed logins that began with a network error.
+// MySQL does not show who has stopped a thread, and keeps the last error. But a receiver that had
+// attempts left, or a network error, would still run. STOP REPLICA IO_THREAD in a series of other
+// failed logins leaves the same row: see neverStopped.
 func gaveUp(replica map[string]string) bool {
 	attempt := failedLogin.FindStringSubmatch(replica["Last_IO_Error"])
 	return replica["Replica_IO_Running"] == "No" && replica["Replica_SQL_Running"] == "Yes" &&
@@ -36,13 +35,25 @@ func gaveUp(replica map[string]string) bool {
 		!slices.Contains(networkErrors, replica["Last_IO_Errno"])
 }
 
-// RestartReceiver starts the receiver of a MySQL server if it has stopped after a failed login at
-// one of the nodes. It returns the error of that login, or "" if it has changed nothing.
+// neverStopped reports whether no account has run STOP REPLICA since the start of the server. A
+// receiver gives up only at its first login, which usually follows that start. FLUSH STATUS does not
+// reset the counter, and reading it needs no privilege.
+func (c Conn) neverStopped(ctx context.Context) (bool, error) {
+	v, err := c.row(ctx, "SHOW GLOBAL STATUS LIKE 'Com_replica_stop'")
+	return v["Value"] == "0", err
+}
+
+// RestartReceiver starts the receiver of a MySQL server if it has stopped by itself after a
+// failed login at one of the nodes. It returns the error of that login, or "" if it has changed
+// nothing.
 //
 // The statement does no harm if it arrives late: a promoted server has no channel, and refuses it.
 func (c Conn) RestartReceiver(ctx context.Context, nodes []Node) (cause string, err error) {
 	replica, _, err := c.channels(ctx)
 	if err != nil || !gaveUp(replica) || !ofNode(replica, nodes) {
+		return "", err
+	}
+	if certain, err := c.neverStopped(ctx); err != nil || !certain {
 		return "", err
 	}
 	if _, err := c.Exec(ctx, "START REPLICA IO_THREAD FOR CHANNEL ''"); err != nil {

@@ -94,6 +94,7 @@ type fake struct {
 	from     mysqlctl.Node // the source from which it replicates
 	// receiver replaces the state of its replication until START REPLICA IO_THREAD.
 	receiver *receiver
+	stops    int // Com_replica_stop
 	// semiSyncName is "source" or "master".
 	semiSyncName string
 	said         []string
@@ -268,6 +269,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 	switch {
 	case has("SHOW REPLICA STATUS") && f.receiver != nil:
 		return f.receiver.show(f.from)
+	case has("Com_replica_stop"):
+		return []string{"Variable_name", "Value"}, [][]string{{"Com_replica_stop", fmt.Sprint(f.stops)}}
 	case has("START REPLICA IO_THREAD"):
 		f.receiver = nil
 	case has("SHOW REPLICA STATUS"):

@@ -48,11 +48,13 @@ func TestStoppedReceiver(t *testing.T) {
 	for name, tc := range map[string]struct {
 		receiver
 		elsewhere, want bool
+		stops           int
 	}{
 		"broken handshake":      {receiver: brokenHandshake, want: true},
 		"older MySQL":           {receiver: receiver{"No", "Yes", "2026", lastAttemptOld, "1"}, want: true},
 		"unknown host":          {receiver: receiver{"No", "Yes", "2005", lastAttempt, "1"}, want: true},
 		"another source":        {receiver: brokenHandshake, elsewhere: true},
+		"stopped in handshakes": {receiver: brokenHandshake, stops: 1},
 		"stopped after that":    {receiver: receiver{"No", "No", "2026", lastAttempt, "1"}},
 		"stopped":               {receiver: receiver{"No", "Yes", "0", "", "1"}},
 		"stopped in a failover": {receiver: receiver{"No", "Yes", "2003", lastAttempt, "1"}},
@@ -62,7 +64,7 @@ func TestStoppedReceiver(t *testing.T) {
 		runBubble(t, name, func(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 			_, r := newCluster(t, one, two)
-			two.receiver, two.from = &tc.receiver, hostOf(r).nodes()[0]
+			two.receiver, two.from, two.stops = &tc.receiver, hostOf(r).nodes()[0], tc.stops
 			if tc.elsewhere {
 				two.from.Port++
 			}
