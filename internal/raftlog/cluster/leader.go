@@ -19,18 +19,20 @@ func (n *Node) transferTo(ctx context.Context, m Member) error {
 	}
 	timeout := time.NewTimer(3 * n.cfg.Patience)
 	defer timeout.Stop()
-	tick := time.NewTicker(n.cfg.tick())
+	tick := time.NewTicker(min(n.cfg.tick(), reportEvery/5))
 	defer tick.Stop()
 	var asked time.Time
+	began := time.Now()
 	// The other node may need this node's vote, so this node runs until the other one leads.
 	for {
 		changed := n.contact.changed.Wait()
 		if leader := n.Leader(); leader != 0 && leader != n.id {
 			return nil
 		}
-		// Raft gives up after an election timeout. Also, a new voter may not know yet that it can
-		// vote, and then ignores the first request.
-		if time.Since(asked) > n.cfg.Election+n.cfg.Heartbeat && n.canTakeOver(m) {
+		// A voter ignores the request until it has applied the last membership change. Raft then drops
+		// all proposals for an election timeout, and gives up. So wait a while for the voter's report.
+		ready := n.appliedChanges(m) || time.Since(began) > min(n.cfg.Election, n.cfg.Patience)/2
+		if ready && time.Since(asked) > n.cfg.Election+n.cfg.Heartbeat && n.canTakeOver(m) {
 			asked = time.Now()
 			n.onRaft(func(raw *raft.RawNode) { raw.TransferLeader(m.ID) })
 		}
@@ -48,6 +50,14 @@ func (n *Node) transferTo(ctx context.Context, m Member) error {
 			return ErrClosed
 		}
 	}
+}
+
+// appliedChanges reports whether a member is known to have applied all membership changes.
+func (n *Node) appliedChanges(m Member) bool {
+	var last uint64
+	n.onRaft(func(*raft.RawNode) { last = n.lastChange })
+	r, _ := n.peers.reportOf(m.ID)
+	return r.Applied >= last
 }
 
 // canTakeOver reports whether a voter can lead within a moment. While a transfer waits for the voter
