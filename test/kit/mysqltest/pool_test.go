@@ -38,6 +38,9 @@ func TestPool(t *testing.T) {
 		"grant of root": func(t *testing.T, i *Instance) {
 			mustExec(t, i, "REVOKE BACKUP_ADMIN ON *.* FROM root@localhost")
 		},
+		"gtid_purged": func(t *testing.T, i *Instance) {
+			mustExec(t, i, "SET GLOBAL gtid_purged = 'aaaaaaaa-1111-2222-3333-444444444444:1'")
+		},
 		"options": func(_ *testing.T, i *Instance) { i.SetArgs("--server-id=8") },
 		"paused":  func(_ *testing.T, i *Instance) { i.Pause() },
 	} {
@@ -49,6 +52,11 @@ func TestPool(t *testing.T) {
 		if inst != nil && inst.Running() {
 			t.Errorf("%s: the server stays in the pool", name)
 		}
+	}
+	var closed *Instance
+	t.Run("starts read-only", func(t *testing.T) { closed = Start(t, Options{Args: []string{"--super-read-only"}}) })
+	if closed != nil && closed.Running() {
+		t.Error("a server whose read_only was set by the reset stays in the pool")
 	}
 }
 

@@ -38,6 +38,11 @@ var traceQueries = []string{
 	"SHOW REPLICAS",
 	"SELECT * FROM performance_schema.replication_applier_global_filters",
 	"SELECT * FROM performance_schema.persisted_variables",
+	// kingbus reads how these variables were set, and only a restart forgets that.
+	"SELECT VARIABLE_NAME FROM performance_schema.variables_info" +
+		" WHERE VARIABLE_NAME = 'gtid_purged' AND VARIABLE_SOURCE = 'DYNAMIC'" +
+		" OR VARIABLE_NAME IN ('read_only', 'super_read_only') AND VARIABLE_SOURCE NOT IN ('COMPILED', 'DYNAMIC')" +
+		" ORDER BY 1",
 	"SHOW BINARY LOGS",
 	"SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync%' OR Variable_name LIKE '%open_temp_tables'" +
 		" OR Variable_name LIKE 'Current_tls%' OR Variable_name LIKE 'Ssl_server%'",
