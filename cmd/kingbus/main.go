@@ -147,7 +147,7 @@ complete commands, flags, and the names of nodes, accounts and files.
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 			return unknownCommand(cmd, args[0]) // the flags belong to that command
 		}
-		return fmt.Errorf("%w; see `%s --help`", err, cmd.CommandPath())
+		return fmt.Errorf("%w; see `%s --help`", withoutValue(err), cmd.CommandPath())
 	})
 	return root
 }

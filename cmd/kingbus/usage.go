@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -36,6 +37,21 @@ func explainUsage(cmd *cobra.Command) {
 		}
 		return fmt.Errorf("%s: the form is `%s`; see `%s --help`", what, cmd.UseLine(), cmd.CommandPath())
 	}
+}
+
+// withoutValue returns an error about a flag that does not exist without the text after its name. That
+// text may be a password, as in the -pSECRET of the mysql client.
+func withoutValue(err error) error {
+	var unknown *pflag.NotExistError
+	var syntax *pflag.InvalidSyntaxError
+	switch {
+	case errors.As(err, &unknown) && unknown.GetSpecifiedShortnames() != "":
+		return fmt.Errorf("unknown shorthand flag: -%s", unknown.GetSpecifiedName())
+	case errors.As(err, &syntax):
+		name, _, _ := strings.Cut(syntax.GetSpecifiedFlag(), "=")
+		return fmt.Errorf("bad flag syntax: %s", name)
+	}
+	return err
 }
 
 // otherNames has words that people use for subcommands.
