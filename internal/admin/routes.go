@@ -101,7 +101,7 @@ func (s *Server) clusterRoutes() []route {
 		{
 			"DELETE", "/api/v1/cluster/nodes/{name}", "removeNode", mayChange,
 			s.changeNamed("remove %s", s.cfg.Group.Remove),
-			"Remove a node from the cluster. Its data folder cannot be used again", nil, nil,
+			"Remove a node from the cluster. Its data directory cannot be used again", nil, nil,
 		},
 		{
 			"POST", "/api/v1/cluster/nodes/{name}/promote", "promoteNode", mayChange,
