@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"kingbus/internal/meta"
-	"kingbus/internal/mysqlctl"
 	"kingbus/internal/semisync"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/switchover"
@@ -69,12 +68,10 @@ func (c semiCluster) roleFacts() roleFacts {
 			values.SemiSync == semisync.ModeAuto && slices.Contains(set, "rpl_semi_sync_replica_enabled"),
 	}
 	_ = json.Unmarshal(c.stream.Settings().Values[roleKey], &f.stored) // undecided if it is missing
-	store, address := switchover.NewStore(c.stream), c.sourceAddress()
-	servers, _ := store.Servers() // the Runner logs both errors
-	last, _ := store.Switch()
-	if i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == address }); i >= 0 {
+	last, _ := switchover.NewStore(c.stream).Switch()                  // the Runner logs the error
+	if source, managed := c.servers.Source(); managed {
 		f.managed = true
-		f.switched = last != nil && last.SemiSync && !last.Promoted && last.To == servers[i].Name
+		f.switched = last != nil && last.SemiSync && !last.Promoted && last.To == source.Name
 	}
 	return f
 }

@@ -2,6 +2,7 @@
 package notify
 
 import (
+	"context"
 	"sync"
 	"time"
 )
@@ -10,6 +11,15 @@ import (
 // same moments in all parts of the program, so an idle process rarely wakes up.
 func Next(every time.Duration) time.Duration {
 	return every - time.Duration(time.Now().UnixNano())%every
+}
+
+// Pause waits for some time, or until ctx ends. It reports whether ctx is still alive.
+func Pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
 }
 
 // Signal wakes one goroutine, which receives from it. Several changes before that count as one.

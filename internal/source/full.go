@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/notify"
 )
 
 // Commits that wait for kingbus keep their connections, and can fill max_connections within a second.
@@ -21,6 +22,9 @@ func IsFull(err error) bool { return wire.IsCode(err, wire.ErConCount) }
 
 // Administrator is an account that may use the connection which the source reserves.
 type Administrator struct {
+	// Host and Port are the address at which the account logs in.
+	Host           string
+	Port           uint16
 	User, Password string
 	TLSMode        wire.TLSMode
 	TLS            *tls.Config
@@ -63,6 +67,7 @@ func (p *Puller) reserved(ctx context.Context) *wire.Client {
 		return nil
 	}
 	cfg := p.cfg
+	cfg.Host, cfg.Port = admin.Host, admin.Port
 	cfg.User, cfg.TLSMode, cfg.TLS, cfg.ClearPassword = admin.User, admin.TLSMode, admin.TLS, false
 	cfg.Password = func(context.Context) ([]byte, error) { return []byte(admin.Password), nil }
 	for try := 1; ; try++ {
@@ -70,18 +75,9 @@ func (p *Puller) reserved(ctx context.Context) *wire.Client {
 		if err == nil {
 			return c
 		}
-		if !IsFull(err) || try == reservedTries || !pause(ctx, reservedPause) {
+		if !IsFull(err) || try == reservedTries || !notify.Pause(ctx, reservedPause) {
 			p.here().Debug("cannot use the reserved connection of the source", "error", err)
 			return nil
 		}
 	}
-}
-
-// pause waits for some time. It reports whether ctx is still alive.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

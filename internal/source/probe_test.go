@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/keys"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/notify"
 	"kingbus/internal/settings/follow"
 	"kingbus/test/kit/wait"
 )
@@ -205,7 +206,7 @@ func testProbeWithSlowPassword(t *testing.T) {
 	f.files = someFiles(2, binlog.ChecksumCRC32, 10)
 	cfg := f.config(newModel(t))
 	cfg.Password = func(ctx context.Context) ([]byte, error) {
-		pause(ctx, 9900*time.Millisecond)
+		notify.Pause(ctx, 9900*time.Millisecond)
 		return []byte(replPassword), ctx.Err()
 	}
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {

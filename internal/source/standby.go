@@ -77,7 +77,7 @@ func (b *standby) take(ctx context.Context) *wire.Client {
 func (b *standby) run(ctx context.Context) {
 	var next time.Time
 	failures := 0
-	for pause(ctx, notify.Next(standbyPing)) {
+	for notify.Pause(ctx, notify.Next(standbyPing)) {
 		if keep, open := b.p.cfg.Standby(); !keep || !open {
 			next, failures = time.Time{}, 0 // the next link may be to a server that has restarted
 			continue

@@ -137,7 +137,9 @@ func TestFullSource(t *testing.T) {
 		c.followed.Store(false)
 		c.cfg.User = "nobody"
 		c.cfg.Administrator = func() *Administrator {
-			return &Administrator{User: replUser, Password: replPassword, TLSMode: wire.TLSDisabled}
+			return &Administrator{
+				Host: c.cfg.Host, Port: c.cfg.Port, User: replUser, Password: replPassword, TLSMode: wire.TLSDisabled,
+			}
 		}
 		p := c.start(0)
 		c.refusals.Store(3) // other logins occupy the connection at first

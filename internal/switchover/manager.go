@@ -49,6 +49,17 @@ func (m *Manager) source() (s mysqlctl.Server, known bool) {
 	return servers[i], true
 }
 
+// Source returns the managed server at the address that the cluster should follow. That address may
+// be another name of the server, or a proxy. Unlike source, it never returns a former source.
+func (m *Manager) Source() (s mysqlctl.Server, known bool) {
+	s, known = m.source()
+	address, last := m.host.Source(), m.stream.Status().Source
+	if address != s.Address() && address != (mysqlctl.Server{Host: last.Host, Port: last.Port}).Address() {
+		return mysqlctl.Server{}, false
+	}
+	return s, known
+}
+
 // Promoted returns the managed server that accepts writes although it is not the source: another
 // tool has promoted it. It returns "" if the source accepts writes, or if several other servers do.
 // It also returns "" until the promoted server has applied everything that kingbus has.

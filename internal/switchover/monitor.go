@@ -216,12 +216,3 @@ func guaranteeFrom(now meta.Settings, uuid string, link Link) *verdict.Guarantee
 	}
 	return &g
 }
-
-// pause waits for the next regular moment. It reports whether ctx is still alive.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}

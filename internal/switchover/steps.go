@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/notify"
 	"kingbus/internal/stream"
 )
 
@@ -90,7 +91,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Ser
 	defer watch.Wait()
 	defer cancel(nil)
 	watch.Go(func() {
-		for pause(ctx, reachEvery) {
+		for notify.Pause(ctx, reachEvery) {
 			if err := obsolete(); err != nil {
 				cancel(err)
 			}

@@ -14,7 +14,7 @@ import (
 
 // keepGuarantee runs on the leader. It stores the guarantee of a managed source.
 func (m *Monitor) keepGuarantee(ctx context.Context) {
-	for asked := time.Now(); ctx.Err() == nil; pause(ctx, notify.Next(m.every)) {
+	for asked := time.Now(); ctx.Err() == nil; notify.Pause(ctx, notify.Next(m.every)) {
 		source, managed := m.manager.source()
 		if !managed {
 			continue
@@ -85,7 +85,7 @@ func (m *Monitor) survey(ctx context.Context) {
 	defer func() { set("", "") }()
 	var revision uint64
 	var next time.Time
-	for pause(ctx, notify.Next(time.Second)) {
+	for notify.Pause(ctx, notify.Next(time.Second)) {
 		now, managed := m.cfg.Stream.Settings(), false
 		if now.Revision == revision && time.Now().Before(next) {
 			continue

@@ -40,7 +40,7 @@ func (m *Monitor) watch(ctx context.Context) {
 	var last mysqlctl.Server
 	var next, ended time.Time
 	wait, reopen := time.Second, false
-	for ; ctx.Err() == nil; pause(ctx, notify.Next(m.every)) {
+	for ; ctx.Err() == nil; notify.Pause(ctx, notify.Next(m.every)) {
 		source, wanted := m.watched()
 		if source.Name == "" {
 			continue
@@ -86,7 +86,7 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	go func() {
 		defer close(done)
 		defer cancel()
-		for pause(ctx, notify.Next(m.every)) {
+		for notify.Pause(ctx, notify.Next(m.every)) {
 			if now, wanted := m.watched(); !wanted || now != source {
 				return
 			}
@@ -106,7 +106,7 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	})
 	if ending == verdict.EndShutdown {
 		m.cfg.Log.Warn("the source is shutting down, or has ended a session of kingbus", "server", source.Name)
-		pause(ctx, holdTime)
+		notify.Pause(ctx, holdTime)
 	}
 	w.Close()
 	if ending == verdict.EndShutdown {
@@ -122,7 +122,7 @@ func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
 		source, _ := m.manager.source()
 		return source.UUID == uuid
 	}
-	for m.manager.put(ctx, shutdownKey, value, isSource) != nil && pause(ctx, reachEvery) {
+	for m.manager.put(ctx, shutdownKey, value, isSource) != nil && notify.Pause(ctx, reachEvery) {
 	}
 	m.update(uuid, func(r *watchReport) { r.Shutdown = false })
 }
@@ -131,7 +131,7 @@ func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
 // a shutdown when the source runs again, and kingbus has caught up with it.
 func (m *Monitor) settleShutdowns(ctx context.Context) {
 	var began, asked time.Time // when this node learned of the shutdown, and last asked the source
-	for pause(ctx, notify.Next(m.every)) {
+	for notify.Pause(ctx, notify.Next(m.every)) {
 		source, managed := m.manager.source()
 		if !managed {
 			continue
@@ -172,7 +172,7 @@ func (m *Monitor) caughtUp(ctx context.Context, source mysqlctl.Server) error {
 	defer cancel()
 	st, err := m.stateOf(ctx, source)
 	for err == nil && !hasAll(m.cfg.Stream.Status().Executed, st.Executed) {
-		pause(ctx, reachEvery)
+		notify.Pause(ctx, reachEvery)
 		err = ctx.Err()
 	}
 	return err
