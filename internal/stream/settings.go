@@ -59,6 +59,10 @@ func (s *Stream) AwaitSettings(ctx context.Context, after uint64) (meta.Settings
 // another revision, nothing changes and the error is meta.ErrChanged. Values with fields that
 // the cluster's format lacks are treated as meta.Fit and meta.CheckVariables say.
 func (s *Stream) ChangeSettings(ctx context.Context, revision uint64, values map[string]json.RawMessage) error {
+	// The leader refuses the change if it is for another revision.
+	if before := s.Settings(); s.cfg.AmendSettings != nil && before.Revision == revision {
+		values = s.cfg.AmendSettings(ctx, before, values)
+	}
 	values, err := s.fit(ctx, revision, values)
 	if err != nil {
 		return fmt.Errorf("change the settings of the cluster: %w", err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -57,6 +58,11 @@ type Config struct {
 	// It is called after the entry that changed them, and before any later entry, on every
 	// node. It must not block. Optional.
 	ApplySettings func(meta.Settings)
+	// AmendSettings returns the values to store for a change that begins at this node. before are
+	// the settings that it changes. It must not block, and must not modify values. Optional.
+	AmendSettings func(
+		ctx context.Context, before meta.Settings, values map[string]json.RawMessage,
+	) map[string]json.RawMessage
 	// Requests and Reports are those of the node. The stream connects them with the cluster.
 	// Optional.
 	Requests *meta.Requests
