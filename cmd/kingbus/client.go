@@ -163,6 +163,7 @@ const (
 	archivePath   = "/api/v1/archive"
 	replicasPath  = "/api/v1/replicas"
 	variablesPath = "/api/v1/variables"
+	eventsPath    = "/api/v1/events"
 	usersPath     = "/api/v1/users"
 )
 

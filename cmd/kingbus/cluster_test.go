@@ -123,6 +123,7 @@ func TestCluster(t *testing.T) {
 	all := three(t, quickElections...)
 	checkMembers(t, all)
 	transferLeadership(t, all)
+	causeEvents(t, all)
 	loseMajority(t, all)
 	n4 := addLearner(t, all)
 	promoteLearner(t, all, n4)
@@ -134,6 +135,7 @@ func TestCluster(t *testing.T) {
 		}
 		m.start()
 	}
+	checkEvents(t, all)
 	removeAllButOne(t, all)
 }
 

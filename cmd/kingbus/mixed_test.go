@@ -22,7 +22,7 @@ func harmless() map[string][]string {
 	return map[string][]string{
 		"only reads": {
 			"archive get", "archive list", "archive verify", "binlog find", "binlog list", "config show", "export",
-			"health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
+			"events", "health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
 			"source show", "status", "user list", "verify",
 		},
 		"needs no running node": {

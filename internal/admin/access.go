@@ -53,6 +53,15 @@ func (c caller) attributes() []any {
 	return out
 }
 
+// actor describes a caller that may change something, for the list of events.
+func (c caller) actor() string {
+	host, _, _ := net.SplitHostPort(c.from) // the address of a TCP connection has a port
+	if c.certificate != "" {
+		return "certificate " + c.certificate + " from " + host
+	}
+	return "admin token from " + host
+}
+
 type callerKey struct{}
 
 // callerOf returns the client that sent a request. authenticate must have handled the request

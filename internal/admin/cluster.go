@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 )
@@ -192,7 +193,8 @@ func (s *Server) answered(
 			s.fail(w, err)
 			return
 		}
-		ctx, cancel := context.WithTimeout(meta.WithCatchUp(r.Context(), s.cfg.CatchUp), changeTime)
+		ctx := history.WithActor(r.Context(), callerOf(r.Context()).actor())
+		ctx, cancel := context.WithTimeout(meta.WithCatchUp(ctx, s.cfg.CatchUp), changeTime)
 		defer cancel()
 		answer, what, err := do(ctx, r, b)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kingbus/internal/archive/inspect"
+	"kingbus/internal/history"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 	"kingbus/internal/settings/follow"
@@ -88,6 +89,11 @@ func (s *Server) clusterRoutes() []route {
 		{
 			"GET", "/api/v1/status", "getStatus", mayLook, s.status,
 			"The status of the node, with everything that `kingbus status` shows", nil, Status{},
+		},
+		{
+			"GET", "/api/v1/events", "listEvents", mayLook, s.listEvents,
+			"The last 1,000 events of the cluster, the newest last: failovers, changes of the leader and of " +
+				"settings, and more", eventsQuery(), []history.Event{},
 		},
 		{
 			"GET", "/api/v1/cluster", "getCluster", mayLook, s.cluster,

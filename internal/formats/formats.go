@@ -68,6 +68,7 @@ func settings() []Record {
 		{Setting, "guarantee", 6, nil, "whether a managed source confirms commits only after kingbus has them"},
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
+		{Setting, "history/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 	}
 }
 
@@ -96,6 +97,7 @@ func reports() []Record {
 		{Report, "clients", 5, nil, "the clients of a node, for the console"},
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
 		{Report, "watch", 6, nil, "how a node has seen the source end, and which server the leader would promote"},
+		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 	}
 }
 

@@ -87,6 +87,7 @@ func (n *Node) handOverFirst() error {
 		if group.Leading() == nil {
 			return nil
 		}
+		n.watcher.Announce(ctx, "handover, because "+n.cfg.Peers.Name+" is being stopped")
 		err := group.HandOver(ctx)
 		// HandOver returns when this node no longer leads. At that moment, this node has voted for
 		// its successor, but the vote may not be sent yet. The successor may need the vote, so

@@ -18,7 +18,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,6 +25,7 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -249,7 +249,8 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 	if err := r.load(ctx, s, from.Files); err != nil {
 		return b, err
 	}
-	if values := maps.Clone(from.Settings.Values); len(values) > 0 {
+	// A leader before 0.4.0 archives the list of events, too.
+	if values := history.Without(from.Settings.Values); len(values) > 0 {
 		delete(values, upload.Key) // the new cluster finds out what the archive has
 		if err := s.ChangeSettings(meta.Verbatim(ctx), s.Settings().Revision, values); err != nil {
 			return b, err

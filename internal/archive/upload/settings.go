@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/settings/slot"
 )
@@ -24,12 +25,14 @@ const (
 )
 
 // storeSettings stores the settings of the cluster after a change. Positions do not count: they change all
-// the time, and mean nothing to a cluster that is made from the archive.
+// the time, and mean nothing to a cluster that is made from the archive. The list of events is left out,
+// because each event would cause an upload.
 func (t *term) storeSettings(ctx context.Context) error {
 	now := t.Stream.Settings()
 	if now.Revision == t.revision {
 		return nil
 	}
+	now.Values = history.Without(now.Values)
 	if text := lasting(now); text != t.saved || t.revision == 0 {
 		t.noteSettings(SettingsPending)
 		err := t.Archive.PutSettings(ctx, t.writer, now)

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
 // TestFailover kills the source while a client writes. Another server automatically replaces it, and
@@ -80,9 +81,32 @@ func TestFailover(t *testing.T) {
 			return strings.Contains(s.Source.NextStep, "kingbus source failover")
 		})
 	}
+	awaitEvents(t, n, "setting_changed", "managed server db2 added", "semi_sync_started", "source_lost",
+		"automatic failover from", "loss: nothing is lost", source.Name+" is the source in place of db1",
+		"failover_declined", "within the last hour")
 	n.Insist("source", "failover")
 	left := slices.DeleteFunc(candidates, func(inst *mysqltest.Instance) bool { return inst == source })
 	rejoin(t, c, one, rig.ExecutedOf(t, c.AwaitSource(left)))
+	for _, node := range c.Nodes {
+		out = awaitEvents(t, node, "manual failover from", "by: admin token", "in place of "+source.Name)
+	}
+	t.Logf("the events:\n%s", out)
+	if got := strings.Count(out, "failover_declined"); got != 1 {
+		t.Errorf("%d declined failovers in one outage", got)
+	}
+}
+
+// awaitEvents waits until `kingbus events` prints all texts, and returns its output.
+func awaitEvents(t *testing.T, n *rig.Node, texts ...string) (out string) {
+	t.Helper()
+	wait.For(t, "the events of "+n.Name, func() (err error) {
+		if out, err = n.Run("events"); err != nil {
+			return err
+		}
+		lacks := slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out, text) })
+		return wait.That(!lacks, "want %q in:\n%s", texts, out)
+	})
+	return out
 }
 
 // checkRows checks that a server has at least the confirmed rows. It may have more: a commit can

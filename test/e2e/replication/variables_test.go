@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"kingbus/internal/admin"
@@ -50,6 +51,10 @@ func TestSourceVariables(t *testing.T) {
 			})
 		}
 	}
+	wait.For(t, "the entry about the election", func() error {
+		out, err := leader.Run("events")
+		return wait.That(err == nil && strings.Contains(out, "leader_changed"), "%v: %s", err, out)
+	})
 	applied := leader.Await("", func(admin.Status) bool { return true }).Node.Applied
 	if err := src.Exec(ctx, "SET GLOBAL binlog_row_image = MINIMAL"); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,114 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/history"
+	"kingbus/internal/history/observe"
+	"kingbus/internal/meta"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
+)
+
+// startHistory starts the parts that record the events of the cluster. They stop before the link to
+// the source, so its end is not an event.
+func (n *Node) startHistory() error {
+	n.watcher = observe.NewWatcher(observe.Config{
+		Group: n.stream.Cluster(), Reports: &n.reports, Recorder: n.history, Link: n.observedLink,
+		Moved: n.reach.LastMove,
+	})
+	n.background("list of events", n.history.Run)
+	n.background("watch for events", n.watcher.Run)
+	return nil
+}
+
+// withEvents implements stream.Config.AmendSettings.
+func (n *Node) withEvents(
+	ctx context.Context, before meta.Settings, values map[string]json.RawMessage,
+) map[string]json.RawMessage {
+	source := func() (string, verdict.Verdict) { return n.sourceAddress(), n.monitor.Verdict() }
+	return n.history.Attach(ctx, before, values, observe.Change(ctx, before, values, source))
+}
+
+// observedLink implements observe.Config.Link.
+func (n *Node) observedLink() observe.Link {
+	f := n.following.Load()
+	if !f.configured() || f.setting.Stopped {
+		return observe.Link{}
+	}
+	l := observe.Link{Address: f.source.Addr(), SemiSync: n.semi.Status()}
+	if f.puller == nil {
+		l.Error, l.ErrorAt = f.problem.Error(), time.Now()
+		return l
+	}
+	s := f.puller.Status()
+	l.Connected, l.Heard, l.Error, l.ErrorAt = s.Connected, s.LastHeard, s.Error, s.ErrorAt
+	if last, err := switchover.NewStore(n.stream).Switch(); err == nil && last != nil { // the Runner logs the error
+		l.Switching = !last.Ended()
+	}
+	if advice, operator := n.reach.Advice(); operator {
+		l.Objection = advice
+	}
+	return l
+}
+
+// note records the event of a command, unless the command has failed. It returns err.
+func (n *Node) note(ctx context.Context, err error, kind history.Kind, format string, args ...any) error {
+	if err == nil {
+		n.history.Note(ctx, history.Event{Kind: kind, What: fmt.Sprintf(format, args...)})
+	}
+	return err
+}
+
+// recordedGroup records the changes of the members that operators ask for.
+type recordedGroup struct {
+	*cluster.Node
+	n *Node
+}
+
+func (g recordedGroup) Add(ctx context.Context, name, address string) error {
+	return g.n.note(ctx, g.Node.Add(ctx, name, address), history.NodeAdded, "node %s at %s was added", name, address)
+}
+
+func (g recordedGroup) Promote(ctx context.Context, name string) error {
+	return g.n.note(ctx, g.Node.Promote(ctx, name), history.NodePromoted, "node %s became a voter", name)
+}
+
+func (g recordedGroup) Remove(ctx context.Context, name string) error {
+	return g.n.note(ctx, g.Node.Remove(ctx, name), history.NodeRemoved, "node %s was removed", name)
+}
+
+func (g recordedGroup) Transfer(ctx context.Context, name string) error {
+	already := slices.ContainsFunc(g.Members(), func(m cluster.MemberStatus) bool { return m.Leader && m.Name == name })
+	withdraw := g.n.watcher.Announce(ctx, "transfer by an operator")
+	err := g.Node.Transfer(ctx, name)
+	if err != nil || already {
+		withdraw()
+	}
+	return err
+}
+
+// recordedServers records the commands for managed servers that change no setting.
+type recordedServers struct {
+	admin.Servers
+	n *Node
+}
+
+func (s recordedServers) Attach(ctx context.Context, name string) error {
+	return s.n.note(ctx, s.Servers.Attach(ctx, name), history.ServerRejoined, "%s became a replica of kingbus", name)
+}
+
+func (s recordedServers) Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error) {
+	far, err := s.Servers.Rebuild(ctx, name, lose)
+	if !far.Done {
+		return far, err
+	}
+	return far, s.n.note(ctx, err, history.ServerRebuilt, "%s was rebuilt, and became a replica of kingbus", name)
+}
