@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/history"
 	"kingbus/internal/input"
+	"kingbus/internal/journal"
 )
 
 func eventsCommand(p process) *cobra.Command {
@@ -42,7 +42,7 @@ can take some seconds to appear.`,
 		return err
 	}
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
-		var events []history.Event
+		var events []journal.Event
 		text, err := c.read(ctx, eventsPath+"?"+query.Encode(), &events)
 		switch {
 		case err != nil:
@@ -78,7 +78,7 @@ func eventsQuery(since, kind string, limit int, now time.Time) (url.Values, erro
 }
 
 // writeEvents writes the table of the events. The details of an event have their own lines.
-func writeEvents(out io.Writer, events []history.Event) error {
+func writeEvents(out io.Writer, events []journal.Event) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "TIME (UTC)\tKIND\tNODE\tEVENT")
 	for _, e := range events {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/test/kit/wait"
 )
 
@@ -49,10 +49,10 @@ func checkEvents(t *testing.T, all []*member) {
 		}
 	}
 	t.Logf("the events:\n%s", all[0].awaitEvents())
-	var events []history.Event
+	var events []journal.Event
 	r := all[0].want(0, nil, "events", "--json", "--kind", "setting,failover", "--limit", "1", "--since", "1d")
 	if err := json.Unmarshal([]byte(r.stdout), &events); err != nil || len(events) != 1 ||
-		events[0].Kind != history.SettingChanged {
+		events[0].Kind != journal.SettingChanged {
 		t.Errorf("%v:\n%s", err, r.stdout)
 	}
 	all[0].want(0, []string{"no events"}, "events", "--since", "2999-01-01")

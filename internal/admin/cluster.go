@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 )
@@ -193,7 +193,7 @@ func (s *Server) answered(
 			s.fail(w, err)
 			return
 		}
-		ctx := history.WithActor(r.Context(), callerOf(r.Context()).actor())
+		ctx := journal.WithActor(r.Context(), callerOf(r.Context()).actor())
 		ctx, cancel := context.WithTimeout(meta.WithCatchUp(ctx, s.cfg.CatchUp), changeTime)
 		defer cancel()
 		answer, what, err := do(ctx, r, b)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 )
 
 // eventsQuery describes the parameters of the list of events.
@@ -28,7 +28,7 @@ func (s *Server) listEvents(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, &failure{code: CodeBadRequest, err: err})
 		return
 	}
-	var all []history.Event
+	var all []journal.Event
 	if s.cfg.Events != nil {
 		all = s.cfg.Events()
 	}
@@ -37,7 +37,7 @@ func (s *Server) listEvents(w http.ResponseWriter, r *http.Request) {
 
 // EventFilter returns the filter that the query of a request for events describes. The text of an
 // error begins with the name of the parameter.
-func EventFilter(q url.Values) (f history.Filter, err error) {
+func EventFilter(q url.Values) (f journal.Filter, err error) {
 	if text := q.Get("since"); text != "" {
 		if f.Since, err = time.Parse(time.RFC3339, text); err != nil {
 			return f, fmt.Errorf("since: %.64q is not a time such as 2026-03-01T03:00:00Z", text)
@@ -50,9 +50,9 @@ func EventFilter(q url.Values) (f history.Filter, err error) {
 	}
 	for name := range strings.FieldsFuncSeq(strings.Join(q["kind"], ","), func(r rune) bool { return r == ',' }) {
 		name = strings.ReplaceAll(strings.TrimSpace(name), "-", "_")
-		if !slices.ContainsFunc(history.Kinds(), func(k history.Kind) bool { return k.Is(name) }) {
+		if !slices.ContainsFunc(journal.Kinds(), func(k journal.Kind) bool { return k.Is(name) }) {
 			var kinds []string
-			for _, k := range history.Kinds() {
+			for _, k := range journal.Kinds() {
 				kinds = append(kinds, string(k))
 			}
 			return f, fmt.Errorf("kind: %.64q is none of %s, nor the first words of one", name,

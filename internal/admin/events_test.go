@@ -5,16 +5,16 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 )
 
 func TestListEvents(t *testing.T) {
 	s := newServerWith(t, func(cfg *Config) {
-		cfg.Events = func() []history.Event {
-			return []history.Event{
-				{Time: time.Unix(10, 0).UTC(), Kind: history.SourceLost},
-				{Time: time.Unix(20, 0).UTC(), Kind: history.FailoverBegun},
-				{Time: time.Unix(30, 0).UTC(), Kind: history.FailoverDone},
+		cfg.Events = func() []journal.Event {
+			return []journal.Event{
+				{Time: time.Unix(10, 0).UTC(), Kind: journal.SourceLost},
+				{Time: time.Unix(20, 0).UTC(), Kind: journal.FailoverBegun},
+				{Time: time.Unix(30, 0).UTC(), Kind: journal.FailoverDone},
 			}
 		}
 	})

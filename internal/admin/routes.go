@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"kingbus/internal/archive/inspect"
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 	"kingbus/internal/settings/follow"
@@ -93,7 +93,7 @@ func (s *Server) clusterRoutes() []route {
 		{
 			"GET", "/api/v1/events", "listEvents", mayLook, s.listEvents,
 			"The last 1,000 events of the cluster, the newest last: failovers, changes of the leader and of " +
-				"settings, and more", eventsQuery(), []history.Event{},
+				"settings, and more", eventsQuery(), []journal.Event{},
 		},
 		{
 			"GET", "/api/v1/cluster", "getCluster", mayLook, s.cluster,

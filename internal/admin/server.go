@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/logging"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/stream"
@@ -46,7 +46,7 @@ type Config struct {
 	Archive   Archive
 	Others    Others // optional
 	// Events returns the events of the cluster, sorted by time. It may be nil.
-	Events func() []history.Event
+	Events func() []journal.Event
 	// Console returns the web pages. New calls it once. stopping is done when Shutdown begins.
 	Console func(stopping context.Context, api Answers) Console
 	// Flags are the flags with which commands on this machine reach the node. They may be empty.

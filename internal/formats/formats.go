@@ -68,7 +68,7 @@ func settings() []Record {
 		{Setting, "guarantee", 6, nil, "whether a managed source confirms commits only after kingbus has them"},
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
-		{Setting, "history/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
+		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 	}
 }
 

@@ -55,7 +55,7 @@ func (n *Node) startAdmin() error {
 		Status:    n.status,
 		Binlog:    n.binlog,
 		Group:     recordedGroup{n.stream.Cluster(), n},
-		Events:    n.history.List,
+		Events:    n.journal.List,
 		Log:       log,
 		Metrics:   n.meter,
 		Version:   n.version,

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/history"
-	"kingbus/internal/history/observe"
+	"kingbus/internal/journal"
+	"kingbus/internal/journal/observe"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -17,14 +17,14 @@ import (
 	"kingbus/internal/verdict"
 )
 
-// startHistory starts the parts that record the events of the cluster. They stop before the link to
+// startJournal starts the parts that record the events of the cluster. They stop before the link to
 // the source, so its end is not an event.
-func (n *Node) startHistory() error {
+func (n *Node) startJournal() error {
 	n.watcher = observe.NewWatcher(observe.Config{
-		Group: n.stream.Cluster(), Reports: &n.reports, Recorder: n.history, Link: n.observedLink,
+		Group: n.stream.Cluster(), Reports: &n.reports, Recorder: n.journal, Link: n.observedLink,
 		Moved: n.reach.LastMove,
 	})
-	n.background("list of events", n.history.Run)
+	n.background("list of events", n.journal.Run)
 	n.background("watch for events", n.watcher.Run)
 	return nil
 }
@@ -34,7 +34,7 @@ func (n *Node) withEvents(
 	ctx context.Context, before meta.Settings, values map[string]json.RawMessage,
 ) map[string]json.RawMessage {
 	source := func() (string, verdict.Verdict) { return n.sourceAddress(), n.monitor.Verdict() }
-	return n.history.Attach(ctx, before, values, observe.Change(ctx, before, values, source))
+	return n.journal.Attach(ctx, before, values, observe.Change(ctx, before, values, source))
 }
 
 // observedLink implements observe.Config.Link.
@@ -60,9 +60,9 @@ func (n *Node) observedLink() observe.Link {
 }
 
 // note records the event of a command, unless the command has failed. It returns err.
-func (n *Node) note(ctx context.Context, err error, kind history.Kind, format string, args ...any) error {
+func (n *Node) note(ctx context.Context, err error, kind journal.Kind, format string, args ...any) error {
 	if err == nil {
-		n.history.Note(ctx, history.Event{Kind: kind, What: fmt.Sprintf(format, args...)})
+		n.journal.Note(ctx, journal.Event{Kind: kind, What: fmt.Sprintf(format, args...)})
 	}
 	return err
 }
@@ -74,15 +74,15 @@ type recordedGroup struct {
 }
 
 func (g recordedGroup) Add(ctx context.Context, name, address string) error {
-	return g.n.note(ctx, g.Node.Add(ctx, name, address), history.NodeAdded, "node %s at %s was added", name, address)
+	return g.n.note(ctx, g.Node.Add(ctx, name, address), journal.NodeAdded, "node %s at %s was added", name, address)
 }
 
 func (g recordedGroup) Promote(ctx context.Context, name string) error {
-	return g.n.note(ctx, g.Node.Promote(ctx, name), history.NodePromoted, "node %s became a voter", name)
+	return g.n.note(ctx, g.Node.Promote(ctx, name), journal.NodePromoted, "node %s became a voter", name)
 }
 
 func (g recordedGroup) Remove(ctx context.Context, name string) error {
-	return g.n.note(ctx, g.Node.Remove(ctx, name), history.NodeRemoved, "node %s was removed", name)
+	return g.n.note(ctx, g.Node.Remove(ctx, name), journal.NodeRemoved, "node %s was removed", name)
 }
 
 func (g recordedGroup) Transfer(ctx context.Context, name string) error {
@@ -102,7 +102,7 @@ type recordedServers struct {
 }
 
 func (s recordedServers) Attach(ctx context.Context, name string) error {
-	return s.n.note(ctx, s.Servers.Attach(ctx, name), history.ServerRejoined, "%s became a replica of kingbus", name)
+	return s.n.note(ctx, s.Servers.Attach(ctx, name), journal.ServerRejoined, "%s became a replica of kingbus", name)
 }
 
 func (s recordedServers) Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error) {
@@ -110,5 +110,5 @@ func (s recordedServers) Rebuild(ctx context.Context, name string, lose gtid.Set
 	if !far.Done {
 		return far, err
 	}
-	return far, s.n.note(ctx, err, history.ServerRebuilt, "%s was rebuilt, and became a replica of kingbus", name)
+	return far, s.n.note(ctx, err, journal.ServerRebuilt, "%s was rebuilt, and became a replica of kingbus", name)
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
@@ -96,7 +96,7 @@ func (c *session) change(
 
 // beginChange returns the context for a change of the settings of the cluster.
 func (c *session) beginChange(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx = history.WithActor(ctx, "account "+c.ws.User+"@"+c.ws.AccountHost)
+	ctx = journal.WithActor(ctx, "account "+c.ws.User+"@"+c.ws.AccountHost)
 	return context.WithTimeout(meta.WithCatchUp(ctx, c.server.cfg.Stream.CatchUp), changeTimeout)
 }
 

@@ -25,7 +25,7 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/upload"
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -250,7 +250,7 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 		return b, err
 	}
 	// A leader before 0.4.0 archives the list of events, too.
-	if values := history.Without(from.Settings.Values); len(values) > 0 {
+	if values := journal.Without(from.Settings.Values); len(values) > 0 {
 		delete(values, upload.Key) // the new cluster finds out what the archive has
 		if err := s.ChangeSettings(meta.Verbatim(ctx), s.Settings().Revision, values); err != nil {
 			return b, err

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/archive"
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/settings/slot"
 )
@@ -32,7 +32,7 @@ func (t *term) storeSettings(ctx context.Context) error {
 	if now.Revision == t.revision {
 		return nil
 	}
-	now.Values = history.Without(now.Values)
+	now.Values = journal.Without(now.Values)
 	if text := lasting(now); text != t.saved || t.revision == 0 {
 		t.noteSettings(SettingsPending)
 		err := t.Archive.PutSettings(ctx, t.writer, now)

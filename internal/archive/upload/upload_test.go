@@ -15,7 +15,7 @@ import (
 	"filippo.io/age"
 
 	"kingbus/internal/archive"
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/settings/slot"
@@ -274,15 +274,15 @@ func TestSettings(t *testing.T) {
 		}
 		saved(`{"password":"hunter2"}`)
 		change(slot.KeyPrefix+"s", `{"file":"binlog.000001"}`)
-		change(history.KeyPrefix+"1", `{}`)
+		change(journal.KeyPrefix+"1", `{}`)
 		change("account/u@%", `{}`)
 		last := saved(`{}`)
 		change(slot.KeyPrefix+"s", `{"file":"binlog.000002"}`)
-		change(history.KeyPrefix+"2", `{}`)
+		change(journal.KeyPrefix+"2", `{}`)
 		s.file(10)
 		n.await(t)
 		s.awaitKept(s.name)
-		if got, err := n.Archive.Settings(t.Context()); err != nil || got.Values[history.KeyPrefix+"1"] != nil {
+		if got, err := n.Archive.Settings(t.Context()); err != nil || got.Values[journal.KeyPrefix+"1"] != nil {
 			t.Errorf("the archive has the list of events: %v", err)
 		}
 		if got := saved(`{}`); !slices.Equal(got, last) || len(got) != 1 {

@@ -1,4 +1,4 @@
-package history
+package journal
 
 import (
 	"cmp"
@@ -122,7 +122,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 		} else if r.store(ctx, b) {
 			b = batch{}
 		} else {
-			sleep(ctx, maxDelay)
+			notify.Pause(ctx, maxDelay)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTime)
@@ -155,7 +155,7 @@ func (r *Recorder) awaitBatch(ctx context.Context) batch {
 	}
 	for began := time.Now(); ; {
 		revision := r.settings.Settings().Revision
-		alive := sleep(ctx, quiet)
+		alive := notify.Pause(ctx, quiet)
 		b := r.waiting()
 		if !alive || len(b.events) == 0 {
 			return b
@@ -192,13 +192,4 @@ func (r *Recorder) store(ctx context.Context, b batch) bool {
 	defer r.mu.Unlock()
 	r.dropLocked(b.end - r.dropped)
 	return true
-}
-
-// sleep reports whether ctx is still alive after a time.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/formats"
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/cluster"
@@ -112,7 +112,7 @@ func newWorld(t *testing.T) *world {
 		w.with(func() {
 			w.members = append(w.members, cluster.MemberStatus{Member: cluster.Member{ID: id, Name: name}, Up: true})
 		})
-		recorder := history.NewRecorder(w, name, slog.New(slog.DiscardHandler))
+		recorder := journal.NewRecorder(w, name, slog.New(slog.DiscardHandler))
 		w.watchers[i] = NewWatcher(Config{
 			Group: node{w, id}, Reports: &meta.Reports{}, Recorder: recorder, Link: w.look,
 			Moved: func() (m *switchover.Move) {
@@ -166,7 +166,7 @@ func TestLeader(t *testing.T) {
 		const second, first = "leader_changed | n2 became the leader in place of n1 | ",
 			"leader_changed | n1 became the leader in place of n2 | "
 		w := newWorld(t)
-		w.watchers[0].Announce(history.WithActor(t.Context(), "root"), "transfer")
+		w.watchers[0].Announce(journal.WithActor(t.Context(), "root"), "transfer")
 		w.elect(2)
 		w.expect(second + "transfer | root")
 

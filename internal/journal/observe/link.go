@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/semisync"
 )
 
@@ -38,39 +38,39 @@ type linkWatch struct {
 	semiSync semisync.Status
 }
 
-// look returns the events that have happened since the last look. last is history.Recorder.Last.
-func (w *linkWatch) look(now time.Time, l Link, last func(...history.Kind) history.Kind) (events []history.Event) {
+// look returns the events that have happened since the last look. last is journal.Recorder.Last.
+func (w *linkWatch) look(now time.Time, l Link, last func(...journal.Kind) journal.Kind) (events []journal.Event) {
 	before := w.semiSync
 	w.semiSync = semisync.Status{}
 	works := l.Connected && now.Sub(l.Heard) < silentAfter
 	if works || l.Address == "" || w.good.IsZero() {
 		w.good = now
 	}
-	lost := last(history.SourceLost, history.SourceBack) == history.SourceLost
+	lost := last(journal.SourceLost, journal.SourceBack) == journal.SourceLost
 	switch {
 	case l.Address == "":
 		return nil
 	case !works:
 		return w.broken(now, l, lost, last)
 	case lost:
-		events = append(events, history.Event{
-			Kind: history.SourceBack, What: "kingbus receives the binlog again, from " + l.Address,
+		events = append(events, journal.Event{
+			Kind: journal.SourceBack, What: "kingbus receives the binlog again, from " + l.Address,
 		})
 	}
 	if l.Switching { // it turns semi-sync off at one server, and on at another
 		return events
 	}
 	w.semiSync = l.SemiSync
-	waited := last(history.SemiSyncStarted, history.SemiSyncStopped) == history.SemiSyncStarted
+	waited := last(journal.SemiSyncStarted, journal.SemiSyncStopped) == journal.SemiSyncStarted
 	return append(events, semiSyncEvents(l.Address, before, l.SemiSync, waited)...)
 }
 
 // broken returns the events of a link that does not work. lost means that the list says so already.
 func (w *linkWatch) broken(
-	now time.Time, l Link, lost bool, last func(...history.Kind) history.Kind,
-) (events []history.Event) {
+	now time.Time, l Link, lost bool, last func(...journal.Kind) journal.Kind,
+) (events []journal.Event) {
 	if !lost {
-		e := history.Event{Kind: history.SourceLost, What: "no link to the source " + l.Address}
+		e := journal.Event{Kind: journal.SourceLost, What: "no link to the source " + l.Address}
 		switch {
 		case l.Connected:
 			e.Time, e.Cause = l.Heard, "the source has sent nothing for "+silentAfter.String()
@@ -83,9 +83,9 @@ func (w *linkWatch) broken(
 		}
 		events = append(events, e)
 	}
-	if l.Objection != "" && (!lost || last(history.SourceLost, history.FailoverDeclined) == history.SourceLost) {
-		events = append(events, history.Event{
-			Kind: history.FailoverDeclined, What: "no automatic failover from " + l.Address, Cause: l.Objection,
+	if l.Objection != "" && (!lost || last(journal.SourceLost, journal.FailoverDeclined) == journal.SourceLost) {
+		events = append(events, journal.Event{
+			Kind: journal.FailoverDeclined, What: "no automatic failover from " + l.Address, Cause: l.Objection,
 		})
 	}
 	return events
@@ -93,10 +93,10 @@ func (w *linkWatch) broken(
 
 // semiSyncEvents returns the events between two states of semi-sync. waited means that the list
 // says that the source waits for kingbus.
-func semiSyncEvents(address string, before, now semisync.Status, waited bool) []history.Event {
-	started := history.Event{Kind: history.SemiSyncStarted, What: "commits at " + address + " wait for kingbus"}
-	stopped := history.Event{
-		Kind: history.SemiSyncStopped, What: "commits at " + address + " no longer wait for kingbus",
+func semiSyncEvents(address string, before, now semisync.Status, waited bool) []journal.Event {
+	started := journal.Event{Kind: journal.SemiSyncStarted, What: "commits at " + address + " wait for kingbus"}
+	stopped := journal.Event{
+		Kind: journal.SemiSyncStopped, What: "commits at " + address + " no longer wait for kingbus",
 		Cause: string(now.State),
 	}
 	switch now.State {
@@ -104,11 +104,11 @@ func semiSyncEvents(address string, before, now semisync.Status, waited bool) []
 		return nil
 	case semisync.StateWaiting:
 		if !waited {
-			return []history.Event{started}
+			return []journal.Event{started}
 		}
 		if before.State == semisync.StateWaiting && now.FellBack > before.FellBack { // between two looks
 			stopped.Cause = string(semisync.StateAsync)
-			return []history.Event{stopped, started}
+			return []journal.Event{stopped, started}
 		}
 		return nil
 	case semisync.StateOff:
@@ -120,5 +120,5 @@ func semiSyncEvents(address string, before, now semisync.Status, waited bool) []
 	if !waited || before.State != now.State { // a new connection passes through other states
 		return nil
 	}
-	return []history.Event{stopped}
+	return []journal.Event{stopped}
 }

@@ -1,4 +1,4 @@
-// Package observe derives the events for package history from what a node can see: the settings
+// Package observe derives the events for package journal from what a node can see: the settings
 // before and after a change, leadership, and the link to the source. The parts that cause events
 // know nothing of it.
 package observe
@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/cluster"
@@ -29,7 +29,7 @@ type Group interface {
 type Config struct {
 	Group    Group
 	Reports  *meta.Reports
-	Recorder *history.Recorder
+	Recorder *journal.Recorder
 	// Link returns this node's link to the source. It must not block.
 	Link func() Link
 	// Moved is switchover.Reach.LastMove.

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
 )
@@ -26,10 +26,10 @@ func switchOf(value json.RawMessage) (s switchover.Switch) {
 
 // switchEvents returns the events between two states of the last switch. Only its beginning and its
 // result are events.
-func switchEvents(before, now switchover.Switch, source Source) []history.Event {
-	begun, done, failed := history.SwitchoverBegun, history.SwitchoverDone, history.SwitchoverFailed
+func switchEvents(before, now switchover.Switch, source Source) []journal.Event {
+	begun, done, failed := journal.SwitchoverBegun, journal.SwitchoverDone, journal.SwitchoverFailed
 	if now.Failover {
-		begun, done, failed = history.FailoverBegun, history.FailoverDone, history.FailoverFailed
+		begun, done, failed = journal.FailoverBegun, journal.FailoverDone, journal.FailoverFailed
 	}
 	switch {
 	case now.Step == "":
@@ -37,27 +37,27 @@ func switchEvents(before, now switchover.Switch, source Source) []history.Event 
 	case now.ID != before.ID:
 		e := beginning(now, source)
 		e.Kind = begun
-		return []history.Event{e}
+		return []journal.Event{e}
 	case now.Step == switchover.StepDone && before.Step != now.Step:
 		what := now.To + " is the source"
 		if now.From != "" {
 			what += " in place of " + now.From
 		}
-		return []history.Event{{Kind: done, What: what, Next: now.Error}}
+		return []journal.Event{{Kind: done, What: what, Next: now.Error}}
 	case now.Error != before.Error: // at once, because restoring the old state may take until a server answers
 		what := nameOf(now) + route(now.From, now.To) + " was given up"
 		if before.Step == switchover.StepUndo {
 			what = "the state before the " + nameOf(now) + " could not be restored"
 		}
-		return []history.Event{{Kind: failed, What: what, Cause: now.Error}}
+		return []journal.Event{{Kind: failed, What: what, Cause: now.Error}}
 	}
 	return nil
 }
 
 // beginning returns the event of a switch that begins, without its kind.
-func beginning(s switchover.Switch, source Source) history.Event {
+func beginning(s switchover.Switch, source Source) journal.Event {
 	address, v := source()
-	e := history.Event{What: nameOf(s) + route(cmp.Or(s.From, address), s.To)}
+	e := journal.Event{What: nameOf(s) + route(cmp.Or(s.From, address), s.To)}
 	switch {
 	case s.Promoted:
 		e.Cause = "another tool has promoted " + s.To

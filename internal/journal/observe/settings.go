@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"kingbus/internal/formats"
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 )
 
@@ -60,12 +60,12 @@ const maxPerChange = 20
 // Change returns the events of a change of the settings. They contain no secret.
 func Change(
 	ctx context.Context, before meta.Settings, values map[string]json.RawMessage, source Source,
-) (events []history.Event) {
+) (events []journal.Event) {
 	last := switchOf(before.Values[switchKey])
 	if value, changes := values[switchKey]; changes {
 		events = switchEvents(last, switchOf(value), source)
 	}
-	if last.Step != "" && !last.Ended() && history.Actor(ctx) == "" {
+	if last.Step != "" && !last.Ended() && journal.Actor(ctx) == "" {
 		return events // the other changes are steps of the switch
 	}
 	var texts []string
@@ -76,7 +76,7 @@ func Change(
 		texts = append(texts[:maxPerChange-1], fmt.Sprintf("%d more settings were changed at the same time", more+1))
 	}
 	for _, what := range texts {
-		events = append(events, history.Event{Kind: history.SettingChanged, What: what})
+		events = append(events, journal.Event{Kind: journal.SettingChanged, What: what})
 	}
 	return events
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/formats"
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
@@ -23,7 +23,7 @@ func crashed() (string, verdict.Verdict) {
 }
 
 // lines returns each event as one line.
-func lines(events []history.Event) (out []string) {
+func lines(events []journal.Event) (out []string) {
 	for _, e := range events {
 		parts := []string{string(e.Kind), e.What, e.Cause, e.Loss, e.Next, e.By}
 		out = append(out, strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), " | "))
@@ -51,7 +51,7 @@ func TestSettings(t *testing.T) {
 		{"semi-sync", ``, `"aside"`, "role of kingbus in semi-sync: (not set) -> aside"},
 		{"archive", `{"next":"b.1"}`, `{"next":"b.2"}`, ""},
 		{"guarantee", ``, `{"semi_sync":true}`, ""},
-		{"history/1", ``, `{"what":"x"}`, ""},
+		{"journal/1", ``, `{"what":"x"}`, ""},
 	} {
 		before := meta.Settings{Values: values{c.key: json.RawMessage(c.old)}}
 		got := strings.Join(lines(Change(t.Context(), before, values{c.key: json.RawMessage(c.now)}, crashed)), "\n")

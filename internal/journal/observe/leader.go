@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/history"
+	"kingbus/internal/journal"
 	"kingbus/internal/raftlog/cluster"
 )
 
@@ -35,7 +35,7 @@ func (w *Watcher) Announce(ctx context.Context, cause string) (withdraw func()) 
 		w.mu.Unlock()
 		w.cfg.Group.ReportToAll()
 	}
-	set(&handover{Term: w.cfg.Group.Status().Term, Cause: cause, By: history.Actor(ctx)})
+	set(&handover{Term: w.cfg.Group.Status().Term, Cause: cause, By: journal.Actor(ctx)})
 	return func() { set(nil) }
 }
 
@@ -71,8 +71,8 @@ func (w *Watcher) recordLeader(ctx context.Context, t *term, final bool) {
 		what += " in place of " + old.Name
 	}
 	t.recorded = true
-	w.cfg.Recorder.Note(ctx, history.Event{
-		Time: t.began, Kind: history.LeaderChanged, What: what, By: by,
+	w.cfg.Recorder.Note(ctx, journal.Event{
+		Time: t.began, Kind: journal.LeaderChanged, What: what, By: by,
 		Cause: cmp.Or(cause, "not known: the previous leader is up, and has given no reason; its log may have one"),
 	})
 }

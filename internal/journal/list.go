@@ -1,4 +1,4 @@
-package history
+package journal
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 
 // KeyPrefix is the prefix of the keys of events in the settings of the cluster. A number follows,
 // which rises with each stored event.
-const KeyPrefix = "history/"
+const KeyPrefix = "journal/"
 
 const (
 	// maxEvents is the length of the list.

@@ -1,4 +1,4 @@
-// Package history keeps the list of the cluster's last events, such as failovers and changes of the
+// Package journal keeps the list of the cluster's last events, such as failovers and changes of the
 // leader. Package observe finds the events.
 //
 // Each event is a setting of the cluster. So all nodes have the same list, it survives restarts,
@@ -8,7 +8,7 @@
 //     costs no entry of the log and no revision, and is stored exactly if the change is.
 //   - Any other event waits in memory for a moment without other changes: see Recorder.Note. It is
 //     lost if its node is killed before that.
-package history
+package journal
 
 import (
 	"context"
