@@ -85,7 +85,7 @@ const lockTime = 8 * time.Second
 // let semiSyncOff end the commits. After that, the session gets the lock, and makes the server read-only
 // before it releases the lock. The server has both statements by then, so it runs them even if kingbus
 // dies.
-func (c Conn) force(ctx context.Context) error {
+func (c Conn) force(ctx context.Context, allowed func(context.Context) error) error {
 	locker, err := c.again(ctx)
 	if err != nil {
 		return err
@@ -100,8 +100,8 @@ func (c Conn) force(ctx context.Context) error {
 		locked <- locker.ExecAll(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", int(lockTime.Seconds())),
 			"FLUSH TABLES WITH READ LOCK", closeServer)
 	}()
-	err = c.semiSyncOff(ctx, id) // the server refuses this until the session waits for the lock
-	if err != nil {              // then the session must not block the server for longer
+	err = c.semiSyncOff(ctx, id, allowed) // the server refuses this until the session waits for the lock
+	if err != nil {                       // then the session must not block the server for longer
 		_ = c.exec(ctx, "KILL "+id)
 	}
 	locking := <-locked
@@ -111,37 +111,56 @@ func (c Conn) force(ctx context.Context) error {
 	return err
 }
 
-// SemiSyncOff disables semi-sync on a former source that is read-only.
-func (c Conn) SemiSyncOff(ctx context.Context) error { return c.semiSyncOff(ctx, "") }
+// SemiSyncOff disables semi-sync on a former source that is read-only. allowed must return an
+// error if the server is the source, or if a switch may promote it.
+func (c Conn) SemiSyncOff(ctx context.Context, allowed func(context.Context) error) error {
+	return c.semiSyncOff(ctx, "", allowed)
+}
 
 // semiSyncOff disables semi-sync on a former source. As a replica, the server would otherwise wait
 // for semi-sync replicas with its own commits, and it has none.
 //
 // The statement also confirms waiting commits. So while commits wait, semiSyncOff first ends the
 // connections of all clients, and the server refuses the statement if it has other clients by then. It
-// also refuses the statement while it accepts writes: in this case, another switch has made it the
-// source. locker is the connection that waits for the global read lock, or "".
-func (c Conn) semiSyncOff(ctx context.Context, locker string) error {
+// also refuses the statement while it accepts writes. locker is the connection that waits for the
+// global read lock, or "".
+//
+// A late fence can make a new source read-only, so that state does not prove that the server is a
+// former source. Therefore semiSyncOff reads a token that each promotion changes, and then calls
+// allowed. The server refuses the statement if the token has changed.
+func (c Conn) semiSyncOff(ctx context.Context, locker string, allowed func(context.Context) error) error {
 	on, name, err := c.semiSync(ctx)
 	if err != nil || !on {
 		return err
 	}
-	off := func(gone map[string]bool) string { return offStatement(name, locker, gone) }
+	token := "(SELECT COALESCE(MAX(set_time), '') FROM performance_schema.variables_info " +
+		"WHERE variable_name = 'rpl_semi_sync_" + name + "_enabled')"
+	off := func(same string, gone map[string]bool) string { return offStatement(name, locker, same, gone) }
 	if c.MariaDB() {
-		off = mariaOff
+		token, off = mariaChanges, mariaOff
 	}
 	const attempts = 100
 	gone := map[string]bool{"0": true}
 	for attempt := 1; ; attempt++ {
-		err := c.exec(ctx, off(gone))
-		if !wire.IsCode(err, wire.ErWrongValueForVar) || attempt == attempts {
+		v, err := c.row(ctx, "SELECT "+token+" AS token")
+		if err == nil {
+			err = allowed(ctx)
+		}
+		if err != nil {
 			return err
 		}
-		if err := c.disconnect(ctx, gone); err != nil {
+		if attempt > 1 {
+			err = c.disconnect(ctx, gone)
+		}
+		if err != nil {
 			return fmt.Errorf("commits wait for kingbus, which may lack them, so no client may get a confirmation: "+
 				"%w. Or kill the server, and start it again; do not stop it, because this confirms the commits", err)
 		}
-		time.Sleep(time.Duration(attempt) * time.Millisecond)
+		err = c.exec(ctx, off(literal(v["token"])+" = "+token, gone))
+		if !wire.IsCode(err, wire.ErWrongValueForVar) || attempt == attempts {
+			return err
+		}
+		time.Sleep(time.Duration(attempt-1) * time.Millisecond)
 	}
 }
 
@@ -152,16 +171,17 @@ func closing(locker string) string {
 		" AND info LIKE 'FLUSH TABLES WITH READ LOCK%'))"
 }
 
-// offStatement returns the statement that disables semi-sync. gone are the ended connections.
-func offStatement(name, locker string, gone map[string]bool) string {
+// offStatement returns the statement that disables semi-sync. same is the condition that the server
+// was not promoted. gone are the ended connections.
+func offStatement(name, locker, same string, gone map[string]bool) string {
 	closed, idle := closing(locker), "FALSE"
 	if locker == "" {
 		closed, idle = "@@GLOBAL.super_read_only", "NOT EXISTS (SELECT * FROM performance_schema.global_status "+
 			"WHERE variable_value > 0 AND variable_name = 'Rpl_semi_sync_"+name+"_wait_sessions')"
 	}
-	return fmt.Sprintf("SET PERSIST rpl_semi_sync_%s_enabled = (SELECT IF(%s AND (%s OR NOT EXISTS ("+
+	return fmt.Sprintf("SET PERSIST rpl_semi_sync_%s_enabled = (SELECT IF(%s AND %s AND (%s OR NOT EXISTS ("+
 		"SELECT * FROM performance_schema.processlist WHERE %s)), 'OFF', 'OFF while clients wait'))",
-		name, closed, idle, except(gone))
+		name, same, closed, idle, except(gone))
 }
 
 // except is the condition for the connections of applications whose connections were not ended.

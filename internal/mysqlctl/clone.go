@@ -58,9 +58,9 @@ func (c Conn) Cloneable(ctx context.Context) error {
 // super_read_only, which would prevent CLONE from removing the old data. Applications must not write
 // meanwhile, because all of it would be lost. Most accounts cannot, because of read_only. The others
 // get read-only transactions. At the end, the server stops or restarts, and is then as read-only as
-// before.
-func (c Conn) CloneFrom(ctx context.Context, donor Server) error {
-	if err := c.semiSyncOff(ctx, ""); err != nil {
+// before. allowed is that of SemiSyncOff.
+func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.Context) error) error {
+	if err := c.SemiSyncOff(ctx, allowed); err != nil {
 		return err
 	}
 	if err := c.exec(ctx, "STOP REPLICA"); err != nil {

@@ -2,6 +2,7 @@ package mysqlctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -170,7 +171,18 @@ func (c Conn) unblock(ctx context.Context, st State) error {
 	if !st.Replicating || !st.ReadOnly || !st.SemiSync {
 		return nil
 	}
-	return c.semiSyncOff(ctx, "")
+	errPromoted := errors.New("it no longer replicates")
+	err := c.SemiSyncOff(ctx, func(ctx context.Context) error { // a promotion begins with STOP SLAVE
+		st, err := c.mariaState(ctx)
+		if err == nil && !st.Replicating {
+			return errPromoted
+		}
+		return err
+	})
+	if errors.Is(err, errPromoted) {
+		return nil
+	}
+	return err
 }
 
 // mariaAwait waits until the server has all transactions in set, or until the time limit.

@@ -148,7 +148,8 @@ func TestMariaShutBeforeRelease(t *testing.T) {
 		if _, err := c.Shut(t.Context(), func(context.Context, string) error { return nil }); err != nil {
 			return err
 		}
-		return c.SemiSyncOff(t.Context())
+		checkLateSemiSyncOff(t, s)
+		return c.SemiSyncOff(t.Context(), always)
 	})
 	for range clients {
 		if err := <-answers; err == nil {

@@ -179,10 +179,10 @@ const lockEvery = 5 * time.Millisecond
 // If its connection ends, the server confirms the others whose connections have not ended before.
 const mariaKillOrder = " AND command <> 'Killed' ORDER BY state LIKE 'Waiting for semi-sync ACK%'"
 
-// mariaOff returns the statement that disables semi-sync: see semiSyncOff. gone are the ended connections.
-func mariaOff(gone map[string]bool) string {
+// mariaOff returns the statement that disables semi-sync: see offStatement.
+func mariaOff(same string, gone map[string]bool) string {
 	const processes = "NOT EXISTS (SELECT * FROM information_schema.processlist WHERE "
-	return mariaBlock("disable semi-sync", "@@GLOBAL.read_only AND ("+processes+"user <> 'system user' AND "+
+	return mariaBlock("disable semi-sync", same+" AND @@GLOBAL.read_only AND ("+processes+"user <> 'system user' AND "+
 		"state LIKE 'Waiting for semi-sync ACK%') OR "+processes+except(gone)+"))", true,
 		"SET GLOBAL rpl_semi_sync_master_enabled = OFF")
 }

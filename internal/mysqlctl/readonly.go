@@ -233,7 +233,7 @@ func (c Conn) Shut(ctx context.Context, allowed func(ctx context.Context, uuid s
 			err = c.exec(ctx, startReadOnly, "SET GLOBAL offline_mode = ON")
 		}
 		if err == nil {
-			err = c.force(ctx)
+			err = c.force(ctx, func(ctx context.Context) error { return allowed(ctx, st.UUID) })
 		}
 	}
 	if err == nil {

@@ -52,9 +52,6 @@ const silentAfter = 5
 // begun with it, MySQL would first try the same node again, for 5 s. So the server begins with the node
 // that gets the lowest weight, unless it must stay there.
 func (c Conn) demote(ctx context.Context, from Replication) error {
-	if err := c.semiSyncOff(ctx, ""); err != nil {
-		return err
-	}
 	if c.MariaDB() {
 		return c.mariaDemote(ctx, from)
 	}
@@ -129,6 +126,9 @@ func (c Conn) Attach(
 	}
 	if err == nil {
 		err = c.exec(ctx, c.closeServer())
+	}
+	if err == nil {
+		err = c.SemiSyncOff(ctx, allowed)
 	}
 	if err == nil {
 		err = allowed(ctx)

@@ -59,7 +59,7 @@ func testCatchUpFirst(t *testing.T) {
 }
 
 // TestUnfencedCandidate: a failed promotion has left a server writable. A failover does not choose it
-// before its fence, which would turn semi-sync off if it arrived late.
+// before its fence, which would interrupt writes if it arrived late.
 func TestUnfencedCandidate(t *testing.T) { bubble.Test(t, testUnfencedCandidate) }
 
 func testUnfencedCandidate(t *testing.T) {

@@ -21,4 +21,8 @@
 // transactions once more before it promotes the new one. To disable semi-sync confirms all commits
 // that wait. So kingbus first ends the connections of the clients, and lets no new write begin
 // (mysqlctl.Conn.Shut).
+//
+// A fence may arrive after a promotion of the same server. The server then refuses to disable semi-sync
+// (mysqlctl.Conn.SemiSyncOff). The other statements of a fence confirm nothing, and the leader reverts
+// them (mysqlctl.Conn.Reopen).
 package switchover

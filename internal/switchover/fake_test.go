@@ -295,6 +295,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 		return []string{"Grants"}, nil
 	case has("plugin_status"):
 		return []string{"status"}, [][]string{{"ACTIVE"}}
+	case has("AS token"):
+		return []string{"token"}, [][]string{{""}}
 	case has("AS changed"):
 		return []string{"changed", "late"}, [][]string{{fmt.Sprint(f.changes), "later"}}
 	case has("WAIT_FOR_EXECUTED_GTID_SET"):

@@ -109,15 +109,8 @@ func (m *Manager) awaitFenced(ctx context.Context, name string) {
 
 func (m *Manager) attach(ctx context.Context, name string) error {
 	var s mysqlctl.Server
-	allowed := func(ctx context.Context) error {
-		err := m.idle(ctx)
-		if err != nil {
-			return err
-		}
-		servers, err := m.Servers()
-		if err == nil {
-			s, err = m.replica(servers, name)
-		}
+	allowed := func(ctx context.Context) (err error) {
+		s, err = m.idleReplica(ctx, name)
 		return err
 	}
 	if err := allowed(ctx); err != nil {
@@ -146,6 +139,18 @@ func (m *Manager) replica(servers []mysqlctl.Server, name string) (mysqlctl.Serv
 		err = fmt.Errorf("%s: %w", name, errSource)
 	}
 	return s, err
+}
+
+// idleReplica is replica, but returns ErrBusy during a switch. It asks a majority of the nodes.
+func (m *Manager) idleReplica(ctx context.Context, name string) (mysqlctl.Server, error) {
+	if err := m.idle(ctx); err != nil {
+		return mysqlctl.Server{}, err
+	}
+	servers, err := m.Servers()
+	if err != nil {
+		return mysqlctl.Server{}, err
+	}
+	return m.replica(servers, name)
 }
 
 // idle returns ErrBusy during a switch. It asks a majority of the nodes.

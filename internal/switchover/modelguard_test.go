@@ -10,9 +10,10 @@ import (
 // faults reach some of them too rarely. world.opens finds a failover that is not safe, and replaced
 // finds one that is missing.
 func (w *world) guards(ctx context.Context) {
-	scenes := []func(context.Context, *machine){w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash}
+	scenes := []func(context.Context, *machine){w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash, w.lateOff}
 	if !w.maria { // MariaDB confirms nothing when it stops
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
+		scenes = append(scenes, w.lateFence)
 	}
 	for _, scene := range scenes {
 		if source := w.repair(ctx); w.good() {

@@ -51,6 +51,8 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	switch {
 	case strings.HasPrefix(sql, "/*"), strings.HasPrefix(sql, "SET SESSION lock_wait_timeout = 8"): // with a block
 		return nil, nil, m.changeMaria(sql, clock)
+	case has("AS token"):
+		return row("token", changes)
 	case has("AS log_updates"):
 		return row("id version read_only log_bin log_updates executed last applied semi_sync", id, "11.8.9-MariaDB",
 			bit[m.readOnly], "1", "1", m.binlogState(executed), newest(executed), newest(m.executed), bit[m.semiSync])
@@ -162,7 +164,8 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 		m.readOnly, m.readOnlySessions = true, true
 	case has(offMaria):
 		gone := goneRE.FindStringSubmatch(sql)
-		if !m.readOnly || m.client != 0 && !slices.Contains(strings.Split(gone[1], ", "), strconv.Itoa(m.client)) {
+		if !m.readOnly || outdated(sql, m.changes) ||
+			m.client != 0 && !slices.Contains(strings.Split(gone[1], ", "), strconv.Itoa(m.client)) {
 			return refused
 		}
 		if f := followedIn(m.w.settings); f.Server == m.Name && !f.Stopped {

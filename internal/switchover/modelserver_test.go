@@ -33,6 +33,7 @@ type machine struct {
 	settings
 	switched int     // how often semi-sync was set; survives a restart
 	closed   int     // how often it was made read-only
+	quiet    bool    // applications do not write to it
 	lags     bool    // it applies nothing
 	broken   bool    // it cannot persist settings, because its disk is full
 	feeder   *member // the node from which it replicates; nil for any node that answers
@@ -109,7 +110,7 @@ func (m *machine) finish() {
 // the end of the link.
 func (m *machine) write() {
 	m.timeOut()
-	if !m.up || m.locker != 0 || !m.waiting.IsEmpty() || m.offline && m.w.rng.IntN(2) == 0 {
+	if !m.up || m.quiet || m.locker != 0 || !m.waiting.IsEmpty() || m.offline && m.w.rng.IntN(2) == 0 {
 		return
 	}
 	if m.readOnlySessions && m.w.rng.IntN(4) > 0 { // the others commit with XA COMMIT
@@ -152,6 +153,7 @@ func (m *machine) next() gtid.Set {
 
 var (
 	openRE  = regexp.MustCompile(`SET GLOBAL read_only = \(SELECT IF\(.* = '(\d+)' AND UTC_TIMESTAMP\(6\) < '(\d+)'`)
+	tokenRE = regexp.MustCompile(`'(\d+)' = \(`)
 	killRE  = regexp.MustCompile(`^KILL (\d+)$`)
 	limitRE = regexp.MustCompile(`(?:INTERVAL|lock_wait_timeout =) (\d+)`)
 	goneRE  = regexp.MustCompile(`id NOT IN \((.*?)\)`)
@@ -201,6 +203,8 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 			rows = append(rows, []string{grant})
 		}
 		return []string{"privilege_type"}, rows, nil
+	case has("AS token"):
+		return []string{"token"}, [][]string{{strconv.Itoa(m.switched)}}, nil
 	case has("AS changed"):
 		return []string{"changed", "late"},
 			[][]string{{m.changed(sql), strconv.FormatInt(clock.Add(seconds(sql)).UnixNano(), 10)}}, nil
@@ -270,7 +274,7 @@ func (m *machine) change(sql string, clock time.Time) error {
 		close(m.waits)
 		m.waits = make(chan struct{})
 	case has("source_enabled = (SELECT"):
-		refused := has("super_read_only") && !m.closing(sql)
+		refused := has("super_read_only") && !m.closing(sql) || outdated(sql, m.switched)
 		if gone := goneRE.FindStringSubmatch(sql); gone != nil && m.client != 0 {
 			refused = refused || !slices.Contains(strings.Split(gone[1], ", "), strconv.Itoa(m.client))
 		}
@@ -304,6 +308,12 @@ func (m *machine) changed(sql string) string {
 	return strconv.Itoa(m.changes)
 }
 
+// outdated reports whether a statement requires another token than the present one.
+func outdated(sql string, token int) bool {
+	found := tokenRE.FindStringSubmatch(sql)
+	return found != nil && found[1] != strconv.Itoa(token)
+}
+
 // closing evaluates the condition of the same name in a statement.
 func (m *machine) closing(sql string) bool {
 	return m.readOnly || m.locker != 0 && strings.Contains(sql, fmt.Sprintf("id = %d AND info LIKE 'FLUSH", m.locker))
@@ -327,6 +337,8 @@ type line struct {
 	slow   int         // which closeServer it delays until the server accepts writes; 0 for none
 	// steady means that the network neither delays its statements nor loses their answers.
 	steady bool
+	// before runs before a statement is sent. It may be nil.
+	before func(sql string)
 }
 
 var errBroken = errors.New("the connection is broken")
@@ -378,6 +390,9 @@ type reply struct {
 // server then executes the statement, although the client has given up.
 func (l *line) Query(ctx context.Context, sql string) (*wire.Result, error) {
 	l.from.awake()
+	if l.before != nil {
+		l.before(sql)
+	}
 	if l.broken.Load() {
 		return nil, errBroken
 	}

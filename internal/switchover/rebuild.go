@@ -81,12 +81,16 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	r := Rebuild{From: donor.Name}
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()
-	err = m.dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor) })
+	allowed := func(ctx context.Context) error {
+		_, err := m.idleReplica(ctx, name)
+		return err
+	}
+	err = m.dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor, allowed) })
 	switch {
 	case wire.IsCode(err, erRestartRefused):
 		r.Down = true
 	case wire.IsCode(err, wire.ErOptionPreventsStatement): // the leader has just fenced the old source, see guard
-	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning):
+	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning), errors.Is(err, ErrBusy), errors.Is(err, errSource):
 		return Rebuild{}, err
 	}
 	r.Started = limit.Err() != nil

@@ -400,7 +400,7 @@ func (s *Store) attach(
 			err = allowed(ctx)
 		}
 		if err == nil && st.SemiSync { // commits that still wait belong to the surplus
-			if err = c.SemiSyncOff(ctx); err == nil {
+			if err = c.SemiSyncOff(ctx, allowed); err == nil {
 				st, err = c.State(ctx)
 			}
 		}
