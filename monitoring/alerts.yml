@@ -45,6 +45,12 @@ groups:
         annotations:
           summary: "the source is lost, and kingbus does not replace it by itself"
           next_step: "kingbus source show says why; start the source, or run kingbus source failover"
+      - alert: KingbusSourceCommitsStalled
+        expr: max by (job) (kingbus_source_commits_stalled) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "commits at the source make no progress, and do not wait for kingbus"
+          next_step: "free space on the disk of the source, or run kingbus source failover --force"
       - alert: KingbusFailoverNotReady
         expr: count by (job) (kingbus_verdict_info{writes="free", failover=~"blocked|after_crash"}) > 0
         for: 5m

@@ -246,16 +246,22 @@ semi-sync, that includes every commit that the old source has confirmed.
 If the old source may still run, kill it (kill -9), and do not stop it: a MySQL server
 that stops confirms all commits that wait for kingbus.
 
-With SET PERSIST kingbus_failover = 'auto', kingbus does this automatically.`,
+--force replaces a source that still answers, for example if its commits hang on a full
+disk. kingbus stops its acknowledgements, and makes it read-only after the promotion.
+Without strict semi-sync, both servers can confirm writes in between; --dry-run says so.
+
+With SET PERSIST kingbus_failover = 'auto', kingbus does this automatically
+for a lost source.`,
 		Example: "  kingbus source failover --dry-run\n  kingbus source failover\n  kingbus source failover --to db3",
 		Args:    cobra.NoArgs,
 	}
 	to := cmd.Flags().String("to", "", "the server that becomes the source")
 	limit := durationFlag(cmd.Flags(), "timeout", time.Minute, "how long the new server may take to catch up")
 	dry := cmd.Flags().Bool("dry-run", false, "only show which server would become the source, and what may be lost")
+	force := cmd.Flags().Bool("force", false, "replace the source although it answers")
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
 		var sw switchover.Switch
-		body := admin.SwitchSource{To: *to, Failover: true, Seconds: limit.Seconds(), DryRun: *dry}
+		body := admin.SwitchSource{To: *to, Failover: true, Force: *force, Seconds: limit.Seconds(), DryRun: *dry}
 		if err := c.answer(ctx, switchPath, body, &sw); err != nil {
 			return err
 		}

@@ -413,6 +413,9 @@ func printVerdict(row printRow, v verdict.Verdict) {
 	if v.Writes.Code == verdict.WritesBlocked {
 		row("  WRITES", "%s", printable(v.Writes.Text))
 	}
+	if v.Writes.Next != "" {
+		row("", "%s", printable(v.Writes.Next))
+	}
 	row("  if it fails", "%s", printable(v.Loss.Text))
 	if v.Loss.Except != "" {
 		row("", "%s", printable(v.Loss.Except))

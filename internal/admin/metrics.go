@@ -190,6 +190,9 @@ func (m *scrape) source() {
 	m.gauge("source_needs_failover",
 		"1 if the source is lost, and kingbus does not replace it by itself, although kingbus_failover is auto.",
 		truth(s.NeedsFailover))
+	m.gauge("source_commits_stalled",
+		"1 if commits hang in a managed source, and do not wait for kingbus. Its disk may be full.",
+		truth(s.Verdict != nil && s.Verdict.Writes.Stalled))
 	m.gauges("verdict_info", "Always 1. The labels have the codes of the verdict: writes (free, blocked, unknown), "+
 		"loss (nothing, possible, unknown) and failover (manual, follow, ready, after_crash, blocked).",
 		[]string{"writes", "loss", "failover"},

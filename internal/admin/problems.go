@@ -70,7 +70,7 @@ func (p *problems) source(s Source, t Topology) {
 		add(fmt.Sprintf("kingbus is making %s the source; step: %s", cmp.Or(sw.To, "another server"), sw.Step), "")
 	}
 	if v := s.Verdict; v != nil && v.Writes.Code == verdict.WritesBlocked && (t.Switch == nil || t.Switch.Ended()) {
-		add(v.Writes.Text, "")
+		add(v.Writes.Text, v.Writes.Next)
 	}
 	if t.Source.Alive && t.Failover.Next != "" { // otherwise, NextStep has it
 		add("failover: "+t.Failover.Text, t.Failover.Next)

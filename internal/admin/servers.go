@@ -36,6 +36,8 @@ type SwitchSource struct {
 	To string `json:"to,omitempty"`
 	// Failover means that the present source is lost. kingbus does not try to contact it.
 	Failover bool `json:"failover,omitempty"`
+	// Force lets a failover replace a source that still answers, for example because its disk is full.
+	Force bool `json:"force,omitempty"`
 	// Promoted means that another tool has already made the server the source. kingbus only follows
 	// it.
 	Promoted bool `json:"promoted,omitempty"`
@@ -175,9 +177,12 @@ func (s *Server) switchSource(ctx context.Context, _ *http.Request, body []byte)
 		return nil, "", fail(CodeBadRequest,
 			"the request names no server, or its time limit is negative or more than an hour")
 	}
+	if ask.Force && (!ask.Failover || ask.Promoted) {
+		return nil, "", fail(CodeBadRequest, "force is only for a failover")
+	}
 	want := switchover.Switch{
 		To: ask.To, Failover: ask.Failover, Promoted: ask.Promoted, LockOut: ask.LockOut, Older: ask.Older,
-		Seconds: limit.Seconds(),
+		Force: ask.Force, Seconds: limit.Seconds(),
 	}
 	var warnings []string
 	if v := s.snapshot().Source.Verdict; ask.Failover && v != nil && v.Loss.Code != verdict.LossNothing {
@@ -198,6 +203,6 @@ func (s *Server) switchSource(ctx context.Context, _ *http.Request, body []byte)
 		cancel()
 	}
 	started, err := s.cfg.Servers.Start(ctx, want, time.Now())
-	started.Warnings = warnings
+	started.Warnings = append(started.Warnings, warnings...)
 	return started, fmt.Sprintf("switch the source to %q, failover: %v", ask.To, ask.Failover), err
 }

@@ -69,6 +69,7 @@ func settings() []Record {
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
+		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
 	}
 }
 

@@ -144,6 +144,8 @@ func TestMariaShutBeforeRelease(t *testing.T) {
 	}
 	awaitValue(t, inst, "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE 'INSERT%'",
 		fmt.Sprint(clients))
+	awaitValue(t, inst, "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for semi%'", "1")
+	wantNoCommit(t, s)
 	on(t, s, func(c Conn) error {
 		if _, err := c.Shut(t.Context(), func(context.Context, string) error { return nil }); err != nil {
 			return err

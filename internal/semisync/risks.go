@@ -39,6 +39,8 @@ func (o *offer) risks(has map[string]string) (all, bypasses []string) {
 	point := has[prefix+"wait_point"]
 	risk(point != "" && point != "AFTER_SYNC",
 		"other sessions see transactions before kingbus has them (%swait_point = %s)", prefix, point)
+	risk(has["binlog_error_action"] == "IGNORE_ERROR",
+		"after an error of its disk, the source commits without a binlog (binlog_error_action = IGNORE_ERROR)")
 	for _, name := range []string{"sync_binlog", "innodb_flush_log_at_trx_commit"} {
 		value := has[name]
 		risk(

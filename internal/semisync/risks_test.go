@@ -28,6 +28,7 @@ func TestRisks(t *testing.T) {
 		"while kingbus is not": set("rpl_semi_sync_source_wait_no_replica", "OFF"),
 		"other sessions see":   set("rpl_semi_sync_source_wait_point", "AFTER_COMMIT"),
 		"another semi-sync":    func(o *offer, _ map[string]string) { o.others = 1 },
+		"without a binlog":     set("binlog_error_action", "IGNORE_ERROR"),
 		"(sync_binlog = 0)":    set("sync_binlog", "0"),
 		"_at_trx_commit = 2)":  set("innodb_flush_log_at_trx_commit", "2"),
 	} {
@@ -37,7 +38,7 @@ func TestRisks(t *testing.T) {
 		if len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("%q: got %q", want, got)
 		}
-		harmless := regexp.MustCompile(`wait_point|sync_binlog|flush_log`).MatchString(strings.Join(got, ""))
+		harmless := regexp.MustCompile(`wait_point|_action|sync_binlog|flush_log`).MatchString(strings.Join(got, ""))
 		if harmless != (bypasses == nil) {
 			t.Errorf("%q has the bypasses %q", got, bypasses)
 		}

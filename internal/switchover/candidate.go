@@ -108,6 +108,9 @@ func (m *Manager) obstacle(
 	ctx context.Context, c mysqlctl.Conn, old mysqlctl.State, from mysqlctl.Server, lost bool,
 ) error {
 	return c.Obstacle(ctx, m.executed, func() (mysqlctl.State, error) {
+		if lost && m.rehearses {
+			return old, m.stream.CatchUp(ctx)
+		}
 		if lost {
 			return old, nil
 		}

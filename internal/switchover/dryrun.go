@@ -10,12 +10,12 @@ import (
 )
 
 // DryRun returns why a switch could not begin now. Otherwise it returns the switch with its new server
-// and its warnings.
+// and its warnings. A failover can be rehearsed while the source answers.
 func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	if err := m.fits(ctx, want); err != nil {
 		return Switch{}, err
 	}
-	sw := Switch{To: want.To, Failover: want.Failover, Step: StepCheck}
+	sw := Switch{To: want.To, Failover: want.Failover, Force: want.Force, Step: StepCheck}
 	servers, err := m.Servers()
 	if err == nil && (sw.To != "" || !sw.Failover) {
 		_, err = find(servers, sw.To)
@@ -28,9 +28,19 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 		return Switch{}, m.errUnmanaged()
 	}
 	_, probe := m.dial.Probe(ctx, from)
-	if err := fitsSource(want.Failover, from, probe); err != nil && !want.Promoted {
+	switch err := fitsSource(want.Failover, from, probe); {
+	case err == nil || want.Promoted:
+	case !want.Failover:
 		return Switch{}, err
+	default:
+		rehearsal := *m
+		rehearsal.rehearses = true
+		m = &rehearsal
+		if !want.Force {
+			sw.Warnings = []string{"a failover would not begin now: " + err.Error()}
+		}
 	}
+	sw.Warnings = append(sw.Warnings, m.forceWarnings(want)...)
 	if sw.To == "" {
 		sw.To, err = m.choose(ctx, m.lostState(from), from, nil)
 		return sw, err
@@ -50,7 +60,7 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	if l.Obstacle != "" && !want.allows(l.refusal) {
 		return Switch{}, fmt.Errorf("%s cannot become the source: %s", sw.To, l.Obstacle)
 	}
-	sw.Warnings = l.Warnings
+	sw.Warnings = append(sw.Warnings, l.Warnings...)
 	return sw, nil
 }
 
@@ -75,6 +85,9 @@ func (m *Manager) errUnmanaged() error {
 		present.Host, present.Port)
 }
 
+// forceAdvice ends the refusal of a switch because of a source that answers.
+const forceAdvice = "If its commits hang, for example on a full disk, `kingbus source failover --force` replaces it"
+
 // fitsSource returns an error if the source needs the other kind of switch. probe is the result of a
 // login to the source.
 func fitsSource(failover bool, from mysqlctl.Server, probe error) error {
@@ -82,9 +95,10 @@ func fitsSource(failover bool, from mysqlctl.Server, probe error) error {
 	case source.IsFull(probe): // the error has the next step
 		return fmt.Errorf("the source runs, but has no free connection: %w", probe)
 	case failover && probe == nil:
-		return fmt.Errorf("the source, %s, answers: use `kingbus source switch`, which loses no writes", from.Name)
+		return fmt.Errorf("the source, %s, answers: use `kingbus source switch`, which loses no writes. %s",
+			from.Name, forceAdvice)
 	case failover && wire.Alive(probe):
-		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or stop the server", probe)
+		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or add --force", probe)
 	case !failover && wire.Alive(probe):
 		return fmt.Errorf("the source refuses kingbus: %w; fix this first", probe)
 	case !failover && probe != nil:

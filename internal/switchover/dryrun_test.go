@@ -5,9 +5,12 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/verdict"
+	"kingbus/test/kit/bubble"
 )
 
 // TestRefusalIsNoCircle: if the source refuses a login, neither command recommends the other one.
@@ -27,5 +30,49 @@ func TestRefusalIsNoCircle(t *testing.T) {
 				t.Errorf("error %d, failover %v: %v", code, failover, err)
 			}
 		}
+	}
+}
+
+// TestRehearsal: a dry run shows the failover while the source answers, on a node that is behind the replica.
+func TestRehearsal(t *testing.T) { bubble.Test(t, testRehearsal) }
+
+func testRehearsal(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	c, r := newCluster(t, one, two)
+	behind, ahead := c.status.Executed.Subtract(c.status.Executed), c.status.Executed
+	c.catchUp = func() error {
+		c.status.Executed = ahead
+		return nil
+	}
+	for _, to := range []string{"", "db2"} {
+		c.status.Executed = behind
+		sw, err := r.manager().DryRun(t.Context(), Switch{Failover: true, To: to})
+		if err != nil || sw.To != "db2" || len(sw.Warnings) != 1 || !strings.Contains(sw.Warnings[0], "--force") {
+			t.Errorf("--to %q: %+v, %v", to, sw, err)
+		}
+	}
+}
+
+// TestForceWarns: a forced failover says if the source can confirm commits without kingbus.
+func TestForceWarns(t *testing.T) {
+	timeout := []string{"a timeout"}
+	for name, g := range map[string]*verdict.Guarantee{
+		"strict": {SemiSync: true}, "timeout": {SemiSync: true, Risks: timeout, Bypasses: timeout}, "unknown": nil,
+	} {
+		runBubble(t, name, func(t *testing.T) {
+			_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
+			hostOf(r).link = func() Link { return Link{Followed: true, Guarantee: g} }
+			want := Switch{Failover: true, Force: true}
+			dry, err := r.manager().DryRun(t.Context(), want)
+			started, failed := r.manager().Start(t.Context(), want, time.Now())
+			if err != nil || failed != nil {
+				t.Fatal(err, failed)
+			}
+			for _, sw := range []Switch{dry, started} {
+				if strings.Contains(strings.Join(sw.Warnings, ""), "TWO SERVERS") == (name == "strict") {
+					t.Errorf("the warnings are %q", sw.Warnings)
+				}
+			}
+		})
 	}
 }

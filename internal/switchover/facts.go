@@ -15,6 +15,9 @@ const (
 	shutdownKey  = "shutdown"
 	// attendedKey has the ID of the automatic failover after which an operator has rejoined a server.
 	attendedKey = "attended"
+	// forcedKey has the ID of the last switch with Switch.Force. An older leader ignores it, and refuses
+	// to replace a source that answers.
+	forcedKey = "forced"
 )
 
 // storedGuarantee is the value of guaranteeKey: the source's verdict.Guarantee when a leader last had a

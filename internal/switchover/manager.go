@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/verdict"
 )
 
 // Manager answers requests of operators about the managed servers. It works on any node.
@@ -24,6 +25,9 @@ type Manager struct {
 	stream Stream
 	host   Host
 	dial   mysqlctl.Dialer
+	// rehearses means that a source which counts as lost may still write. A replica can then be ahead of
+	// this node.
+	rehearses bool
 }
 
 // NewManager returns a Manager. d is the dialer of the node, and may be nil.
@@ -172,7 +176,21 @@ func (m *Manager) Start(ctx context.Context, want Switch, now time.Time) (Switch
 	if err := m.fits(ctx, want); err != nil {
 		return Switch{}, err
 	}
-	return m.Store.Start(ctx, want, now)
+	started, err := m.Store.Start(ctx, want, now)
+	started.Warnings = m.forceWarnings(want)
+	return started, err
+}
+
+// forceWarnings returns a warning if the source could go on confirming commits after a forced failover.
+func (m *Manager) forceWarnings(want Switch) []string {
+	if !want.Force {
+		return nil
+	}
+	source, _ := m.source() // the failover refuses a source that is not managed
+	if warning := verdict.Forced(guaranteeFrom(m.stream.Settings(), source.UUID, m.host.Link())); warning != "" {
+		return []string{warning}
+	}
+	return nil
 }
 
 // fits returns meta.ErrOldFormat if some nodes could not read an operator's switch.

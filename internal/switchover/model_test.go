@@ -484,4 +484,7 @@ func (m *machine) replicate() {
 	}
 }
 
-func sourceEnd() binlog.Position { return binlog.Position{File: "binlog.000001", Pos: 4} }
+// sourceEnd returns the position after a set of transactions.
+func sourceEnd(set gtid.Set) binlog.Position {
+	return binlog.Position{File: "binlog.000001", Pos: 4 + set.Count()}
+}

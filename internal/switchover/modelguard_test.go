@@ -4,13 +4,17 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"kingbus/internal/verdict"
 )
 
 // guards leads the source into each situation for which the automatic failover has a guard. Random
 // faults reach some of them too rarely. world.opens finds a failover that is not safe, and replaced
 // finds one that is missing.
 func (w *world) guards(ctx context.Context) {
-	scenes := []func(context.Context, *machine){w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash, w.lateOff}
+	scenes := []func(context.Context, *machine){
+		w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash, w.lateOff, w.fullDisk,
+	}
 	if !w.maria { // MariaDB confirms nothing when it stops
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
 		scenes = append(scenes, w.lateFence)
@@ -156,6 +160,30 @@ func (w *world) lateCrash(_ context.Context, source *machine) {
 	time.Sleep(decideTime)
 	w.heal()
 	w.locked(func() { source.timesOut = false })
+}
+
+// fullDisk: commits hang in the source. All nodes say so, and only a forced failover replaces the source.
+// The source confirms nothing when it has space again.
+func (w *world) fullDisk(ctx context.Context, source *machine) {
+	w.locked(func() { source.full = true })
+	time.Sleep(stallAfter + 4*stallEvery)
+	for _, n := range w.members {
+		if v := n.monitor.Verdict(); !v.Writes.Stalled || v.Failover.Code != verdict.FailoverBlocked {
+			w.locked(func() { w.failed("commits hang, and the verdict of %s is %+v", n.name, v) })
+		}
+	}
+	for _, force := range []bool{false, true} {
+		if sw := w.finish(ctx, Switch{Failover: true, Force: force, Seconds: 60}); (sw.Step == StepDone) != force {
+			w.locked(func() { w.failed("the failover of a source with a full disk has ended as %+v", sw) })
+		}
+	}
+	w.locked(func() { source.full = false })
+	time.Sleep(decideTime)
+	w.locked(func() {
+		if lost := w.confirmed.Subtract(w.stored); !lost.IsEmpty() {
+			w.failed("%s has confirmed %s after a forced failover", source.Name, lost)
+		}
+	})
 }
 
 // stopWithoutLink: the source stays after a shutdown that no link has read. It also stays after a

@@ -146,7 +146,7 @@ func (m *member) pull() {
 		w.source, w.semiSync = s.Server, s.semiSync
 		w.epoch++
 	}
-	if time.Now().Before(s.slowUntil) {
+	if s.full || time.Now().Before(s.slowUntil) {
 		return
 	}
 	if !s.waiting.IsEmpty() && w.stored.ContainsSet(s.waiting) {
@@ -328,7 +328,7 @@ func (m *member) Status() stream.Status {
 		enabled = "ON"
 	}
 	return stream.Status{
-		Epoch: m.epoch, Executed: m.stored, SourceEnd: sourceEnd(),
+		Epoch: m.epoch, Executed: m.stored, SourceEnd: sourceEnd(m.stored),
 		Source: stream.Source{
 			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: version,
 			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": enabled},

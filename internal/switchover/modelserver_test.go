@@ -33,6 +33,7 @@ type machine struct {
 	settings
 	switched int     // how often semi-sync was set; survives a restart
 	closed   int     // how often it was made read-only
+	full     bool    // the commit that waits is not in the binlog, because the disk is full
 	quiet    bool    // applications do not write to it
 	lags     bool    // it applies nothing
 	broken   bool    // it cannot persist settings, because its disk is full
@@ -168,6 +169,12 @@ func seconds(sql string) time.Duration {
 
 // run executes a statement.
 func (m *machine) run(sql string) (columns []string, rows [][]string, err error) {
+	if strings.Contains(sql, "AS committing") {
+		if m.full && !m.waiting.IsEmpty() {
+			rows = [][]string{{"7", strconv.Itoa(int(time.Since(m.wrote).Seconds())), "1"}}
+		}
+		return []string{"committing", "time", "rows"}, rows, nil
+	}
 	if m.w.maria {
 		return m.runMaria(sql)
 	}

@@ -58,6 +58,8 @@ type watchReport struct {
 	// Candidate and NoCandidate are those of verdict.Facts. Only the leader sets them.
 	Candidate   string `json:"candidate,omitempty"`
 	NoCandidate string `json:"no_candidate,omitempty"`
+	// Stalled is that of verdict.Facts. Only the leader sets it.
+	Stalled bool `json:"stalled,omitempty"`
 }
 
 // NewMonitor returns a Monitor, and begins the exchange of its reports.
@@ -91,7 +93,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
-	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey} {
+	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey, m.watchCommits} {
 		group.Go(func() { m.whileLeading(ctx, work) })
 	}
 	return nil
@@ -145,6 +147,7 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 		}
 		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
 		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
+		all.Stalled = all.Stalled || r.Stalled && r.Open
 		if r.Candidate != "" || r.NoCandidate != "" {
 			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
 		}
@@ -163,7 +166,8 @@ func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.facts()) }
 // the next step.
 func (m *Monitor) Objection() error {
 	f := m.facts()
-	f.Linked, f.NoCandidate = false, "" // the failover checks the servers again
+	f.Linked, f.Stalled = false, false
+	f.NoCandidate = "" // the failover checks the servers again
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
 		why := strings.TrimPrefix(v.Text, verdict.NotAutomatic)
 		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
@@ -183,7 +187,7 @@ func (m *Monitor) facts() verdict.Facts {
 		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
 		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: m.cfg.Stream.Status().Executed.IsMaria(),
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Replaced: leaveToOperator(last, time.Now()),
-		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate,
+		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
 	}
 	if !managed {
 		return f

@@ -17,6 +17,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedGuarantee](t, formats.Setting, guaranteeKey)
 	formattest.Check[storedShutdown](t, formats.Setting, shutdownKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)
+	formattest.Check[uint64](t, formats.Setting, forcedKey)
 	formattest.Check[*watchReport](t, formats.Report, "watch")
 	formattest.Check[*ReachReport](t, formats.Report, "reach")
 }

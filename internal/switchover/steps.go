@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/stream"
@@ -36,7 +37,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	}
 	var old mysqlctl.State
 	var err error
-	if !sw.Automatic { // an automatic failover has just tried to reach the source
+	if !sw.Automatic && !sw.Force { // an automatic failover has just tried to reach the source
 		old, err = r.dial.Probe(ctx, from)
 		if err := fitsSource(sw.Failover, from, err); err != nil {
 			return err
@@ -82,7 +83,8 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Ser
 	ctx, cancel := context.WithCancelCause(ctx)
 	obsolete := func() error {
 		link := r.cfg.Host.Link()
-		if !link.Since.IsZero() && !link.Since.Equal(began.Since) || wasLost && link.hears() {
+		back := !link.Since.IsZero() && !link.Since.Equal(began.Since) || wasLost && link.hears()
+		if back && !sw.Force {
 			return errBack
 		}
 		return r.objection(sw)
@@ -126,6 +128,11 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, f
 	for before := limit; ; {
 		began := time.Now()
 		err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return c.Await(ctx, old.Executed, limit) })
+		lags := errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late)
+		if lags && !hasAll(r.cfg.Stream.Status().Executed, old.Executed) {
+			return fmt.Errorf("%s: %w. The source has transactions that kingbus has not received. %s", to.Name, late,
+				forceAdvice)
+		}
 		if errors.Is(err, mysqlctl.ErrLags) {
 			return fmt.Errorf("%s: %w", to.Name, late)
 		}
@@ -158,7 +165,7 @@ func (r *Runner) promoted(ctx context.Context, to mysqlctl.Server) error {
 	return nil
 }
 
-// fence makes the old source read-only. If the old source is lost, kingbus stops following it
+// fence makes the old source read-only. In a failover, kingbus stops following it
 // instead, and sends it no more acknowledgements. So the old source cannot confirm any more commits
 // to clients.
 func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) error {
@@ -166,6 +173,9 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) er
 		return r.store.change(ctx, r.dial, from, func(c mysqlctl.Conn) error {
 			set, err := c.Fence(ctx, r.still(sw))
 			sw.Executed = set.Line()
+			if wire.Alive(err) {
+				return fmt.Errorf("%w; try again when the source has finished its commits. %s", err, forceAdvice)
+			}
 			if err != nil {
 				return err
 			}
@@ -371,7 +381,10 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
 			"`kingbus server rejoin %s` tries again", source.Name, err, input.Shell(old.Name))
-		if sw.Failover && !errors.Is(err, mysqlctl.ErrNotReceiving) {
+		if sw.Force && old.Maria() && errors.Is(err, ErrSurplus) {
+			err = fmt.Errorf("%w. If its disk was full, MariaDB has rolled them back, but still lists their GTIDs: "+
+				"kill %s (kill -9), start it, and rejoin it", err, old.Name)
+		} else if sw.Failover && !errors.Is(err, mysqlctl.ErrNotReceiving) {
 			err = fmt.Errorf("%w. If %s still runs, kill it (kill -9): a normal stop would confirm commits "+
 				"that only %[2]s has", err, old.Name)
 		}

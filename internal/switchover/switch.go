@@ -47,6 +47,8 @@ type Switch struct {
 	// began the failover.
 	Failover  bool `json:"failover,omitempty"`
 	Automatic bool `json:"automatic,omitempty"`
+	// Force allows a failover although the old source answers.
+	Force bool `json:"force,omitempty"`
 	// Promoted reports that another tool has already promoted the new server. kingbus then only
 	// follows it.
 	Promoted bool `json:"promoted,omitempty"`
@@ -157,6 +159,7 @@ func switchOf(now meta.Settings) (*Switch, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the switch of the source in the settings of the cluster: %w", err)
 	}
+	s.Force = string(now.Values[forcedKey]) == string(meta.Encode(s.ID))
 	return &s, nil
 }
 
@@ -167,7 +170,7 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	fresh := Switch{
 		ID: binary.LittleEndian.Uint64(b[:]), To: want.To, Failover: want.Failover, Automatic: want.Automatic,
-		Promoted: want.Promoted, LockOut: want.LockOut, Older: want.Older,
+		Promoted: want.Promoted, LockOut: want.LockOut, Older: want.Older, Force: want.Force,
 		Step: StepCheck, Started: now.UTC(), Seconds: want.Seconds,
 	}
 	if want.Automatic {
@@ -194,6 +197,9 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 		}
 		started = fresh
 		values := map[string]json.RawMessage{switchKey: encodeSwitch(fresh)}
+		if fresh.Force {
+			values[forcedKey] = meta.Encode(fresh.ID)
+		}
 		if last != nil && !last.Ended() { // it is given up
 			fenceLater(values, last)
 		}

@@ -78,6 +78,8 @@ func obstacle(f Facts) (why, next string) {
 		return "the source is not a managed server", "add it and a replica with `kingbus server add`; both need GTIDs"
 	case f.Stopped && !f.Switching:
 		return "replication from the source is stopped", "run `kingbus source start`"
+	case f.Stalled:
+		return "the source still answers", stalledNext
 	case f.Unguarded != "":
 		return "the source could accept writes when it starts again: " + f.Unguarded,
 			beforehand("change that at the source")
@@ -97,6 +99,17 @@ func obstacle(f Facts) (why, next string) {
 		return f.NoCandidate, "`kingbus server list` shows what each server lacks"
 	}
 	return "", ""
+}
+
+// Forced returns a warning for a failover that replaces a source which still runs. It returns "" if that
+// source confirms no commit once kingbus stops its acknowledgements.
+func Forced(g *Guarantee) string {
+	bypass := bypassOf(Facts{Guarantee: g})
+	if bypass == "" {
+		return ""
+	}
+	return "TWO SERVERS CAN CONFIRM WRITES until the old source is read-only, because " + bypass +
+		". To prevent that, kill the old source (kill -9)"
 }
 
 // bypassOf returns why a source that kingbus has lost could go on confirming commits. It returns "" if it

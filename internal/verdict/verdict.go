@@ -1,5 +1,5 @@
-// Package verdict says whether kingbus holds up the writes of applications, what a loss of the source
-// would lose, and whether kingbus would fail over.
+// Package verdict says whether applications can write, what a loss of the source would lose,
+// and whether kingbus would fail over.
 //
 // Of does no I/O. The decision to fail over, the status, the console and the metrics all call it, so
 // they cannot disagree.
@@ -14,6 +14,9 @@ type Facts struct {
 	Auto, Follow, AcceptLoss bool
 	// Linked means that the leader receives the binlog. Stopped means that replication is stopped.
 	Linked, Stopped bool
+	// Stalled means that the source answers, but that its commits make no progress. They do not wait for
+	// kingbus.
+	Stalled bool
 	// Switching means that a switch has fenced the source, and has no new one yet.
 	Switching bool
 	// Managed means that the source is a managed server. Unguarded is why it could accept writes after a
@@ -70,10 +73,14 @@ type Verdict struct {
 // Of returns the verdict.
 func Of(f Facts) Verdict { return Verdict{writesOf(f), lossOf(f), failoverOf(f)} }
 
-// Writes says whether kingbus holds up the writes of applications.
+// Writes says whether applications can write, as far as kingbus knows.
 type Writes struct {
 	Code WritesCode `json:"code"`
 	Text string     `json:"text"`
+	// Stalled means that commits hang in the source itself, for example because its disk is full.
+	Stalled bool `json:"stalled,omitempty"`
+	// Next is what an operator can do about stalled commits.
+	Next string `json:"next,omitempty"`
 }
 
 // WritesCode is Writes for programs.
@@ -86,27 +93,41 @@ const (
 	WritesUnknown WritesCode = "unknown"
 )
 
+const stalledNext = "check the disk of the source, and free space there. " +
+	"Or replace the source with `kingbus source failover --force`"
+
 func writesOf(f Facts) Writes {
+	if f.Stalled && !f.Switching {
+		return Writes{
+			Code: WritesBlocked, Stalled: true, Next: stalledNext,
+			Text: "commits at the source make no progress, and do not wait for kingbus: its disk may be full, or hang",
+		}
+	}
+	code, text := writesByLink(f)
+	return Writes{Code: code, Text: text}
+}
+
+func writesByLink(f Facts) (code WritesCode, text string) {
 	waits := f.Guarantee != nil && f.Guarantee.SemiSync
 	switch {
 	case f.Switching:
-		return Writes{WritesBlocked, "writes are refused until the switch of the source has ended"}
+		return WritesBlocked, "writes are refused until the switch of the source has ended"
 	case f.Linked:
-		return Writes{WritesFree, "kingbus receives the binlog"}
+		return WritesFree, "kingbus receives the binlog"
 	case f.Ending == EndCrash && f.MariaDB: // both look the same
-		return Writes{WritesBlocked, "no writes are possible: the source has crashed, or was stopped"}
+		return WritesBlocked, "no writes are possible: the source has crashed, or was stopped"
 	case f.Ending == EndCrash:
-		return Writes{WritesBlocked, "no writes are possible: the source has crashed"}
+		return WritesBlocked, "no writes are possible: the source has crashed"
 	case f.Ending != EndUnknown:
-		return Writes{WritesBlocked, "no writes are possible: the source was stopped"}
+		return WritesBlocked, "no writes are possible: the source was stopped"
 	case !waits:
-		return Writes{WritesUnknown, "not known: there is no connection to the source"}
+		return WritesUnknown, "not known: there is no connection to the source"
 	case len(f.Guarantee.Bypasses) > 0:
-		return Writes{WritesUnknown, "commits at the source wait for kingbus, or are confirmed without it"}
+		return WritesUnknown, "commits at the source wait for kingbus, or are confirmed without it"
 	case f.Stopped:
-		return Writes{WritesBlocked, "commits at the source wait for kingbus until `kingbus source start`"}
+		return WritesBlocked, "commits at the source wait for kingbus until `kingbus source start`"
 	}
-	return Writes{WritesBlocked, "commits at the source wait until kingbus is connected again"}
+	return WritesBlocked, "commits at the source wait until kingbus is connected again"
 }
 
 // Loss is what happens to confirmed commits if the source fails now.

@@ -36,6 +36,7 @@ func TestOf(t *testing.T) {
 		"no candidate":         {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
 		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
 		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
+		"stalled":              {changes{func(f *Facts) { f.Stalled = true }, accept}, "blocked nothing blocked"},
 		"silent":               {changes{lost(EndUnknown)}, "blocked unknown ready"},
 		"crash":                {changes{lost(EndCrash)}, "blocked nothing ready"},
 		"shutdown, read":       {changes{lost(EndRead)}, "blocked nothing ready"},

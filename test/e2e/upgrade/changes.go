@@ -80,8 +80,9 @@ func Changes() []Change {
 		// An older node leads, and fails over.
 		{Command: "node transfer n1"},
 		{Command: "binlog purge --before 168h"},
+		{Command: "source failover --force --dry-run", Needs: 3, Prepare: "catch up"},
 		{Command: "source failover --to db2 --dry-run", Needs: 3, Prepare: "kill db1"},
-		{Command: "source failover --to db2 --timeout 1m", Needs: 3},
+		{Command: "source failover --to db2 --timeout 1m --force", Needs: 3},
 		{Command: "server remove db1", Needs: 3, Refusal: noServer},
 	}
 }
