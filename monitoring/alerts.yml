@@ -44,7 +44,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the source is lost, and kingbus does not replace it by itself"
-          next_step: "kingbus source show says why; start the source, or run kingbus source failover"
+          next_step: "kingbus source show says why, and has the next step"
       - alert: KingbusSourceCommitsStalled
         expr: max by (job) (kingbus_source_commits_stalled) == 1
         labels: {severity: critical}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/verdict"
 )
 
 // lifeCheck asks a source at its managed address, during one loss of the link. The zero value is ready to
@@ -14,6 +15,15 @@ import (
 type lifeCheck struct {
 	err error // of the last login
 	at  time.Time
+}
+
+// errAnswers is returned for a source that kingbus cannot follow, but that answers at its managed address.
+var errAnswers = errors.New("the source is not replaced")
+
+// noteAnswer puts the result of alive into this node's report. An answer counts for slowTime, because
+// nothing asks the source once the link is back, or once this node no longer leads.
+func (m *Monitor) noteAnswer(source mysqlctl.Server, answers bool) {
+	m.update(source.UUID, func(r *watchReport) { r.Answers, m.answered = answers, time.Now() })
 }
 
 // alive returns an error if the source's process still runs, although kingbus cannot follow it at address.
@@ -26,9 +36,11 @@ func (m *Monitor) alive(ctx context.Context, last *lifeCheck, address string, un
 			defer cancel()
 			last.err, last.at = m.manager.dial.On(ctx, source, func(mysqlctl.Conn) error { return nil }), time.Now()
 		}
-		if !silent(last.err) {
-			return fmt.Errorf("the source is not replaced, because it answers at %s: repair the way to %s, or follow "+
-				"the other address with `kingbus source change`", source.Address(), address)
+		answers := !silent(last.err)
+		m.noteAnswer(source, answers)
+		if answers {
+			why, next := verdict.Detour(source.Address())
+			return fmt.Errorf("%w, because %s. To go on: %s", errAnswers, why, next)
 		}
 		unheard = refused(last.err)
 	}

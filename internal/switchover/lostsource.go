@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -206,7 +207,7 @@ func (r *Reach) considerFailover(ctx context.Context, l Link, own *ownCheck) (ne
 		return "", false
 	}
 	if err := r.cfg.Monitor.alive(ctx, &own.life, l.Address, refused(failed)); err != nil {
-		return err.Error(), false
+		return err.Error(), errors.Is(err, errAnswers)
 	}
 	last, err := unattended(r.cfg.Stream.Settings())
 	if err != nil || !mayFailOver(last, time.Now()) && !leaveToOperator(last, time.Now()) {

@@ -102,6 +102,7 @@ type world struct {
 	said     verdict.LossCode // the verdict that last allowed an automatic failover
 	excepted int              // failovers that have lost commits under the documented exception
 	hook     func()           // runs as the hook before a switch; may be nil
+	noProxy  bool             // the proxy for the link has failed
 	epoch    uint64           // counts the links
 }
 

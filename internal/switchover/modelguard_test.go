@@ -3,6 +3,7 @@ package switchover
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/verdict"
@@ -13,7 +14,7 @@ import (
 // finds one that is missing.
 func (w *world) guards(ctx context.Context) {
 	scenes := []func(context.Context, *machine){
-		w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash, w.lateOff, w.fullDisk,
+		w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash, w.lateOff, w.fullDisk, w.deadProxy,
 	}
 	if !w.maria { // MariaDB confirms nothing when it stops
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
@@ -160,6 +161,24 @@ func (w *world) lateCrash(_ context.Context, source *machine) {
 	time.Sleep(decideTime)
 	w.heal()
 	w.locked(func() { source.timesOut = false })
+}
+
+// deadProxy: the source stays while it answers at its managed address, and all nodes say so. It is
+// replaced when it crashes.
+func (w *world) deadProxy(_ context.Context, source *machine) {
+	w.locked(func() { w.noProxy = true })
+	time.Sleep(decideTime)
+	for _, n := range w.members {
+		if v := n.monitor.Verdict().Failover; !strings.Contains(v.Text, "answers at "+source.Address()) {
+			w.locked(func() { w.failed("only the proxy has failed, and the verdict of %s is %+v", n.name, v) })
+		}
+	}
+	w.locked(source.crash)
+	w.until("a failover begins", func() bool {
+		sw, _ := switchOf(w.settings)
+		return sw.Automatic && sw.From == source.Name
+	})
+	w.locked(func() { w.noProxy = false })
 }
 
 // fullDisk: commits hang in the source. All nodes say so, and only a forced failover replaces the source.

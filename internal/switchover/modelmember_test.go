@@ -130,7 +130,7 @@ func (m *member) pull() {
 	if m.linked != nil && (f.Stopped || s != m.linked) && w.rng.IntN(4) > 0 { // the link ends a little later
 		f.Stopped, s = false, m.linked
 	}
-	if w.leader != m || f.Stopped || !s.up || s.cut[m] && !s.stopping || // see stop
+	if w.leader != m || f.Stopped || w.noProxy || !s.up || s.cut[m] && !s.stopping || // see stop
 		m.linked != s && !plus(s.executed, s.waiting).ContainsSet(w.stored) {
 		if m.linked != nil || w.leader != m {
 			m.closed = w.leader == m && m.linked == s && s.refuses(m) && !s.ended
@@ -169,6 +169,10 @@ func (m *member) watch(ctx context.Context) {
 	m.heard = !m.cut && w.leader != m && w.leader.linked != nil
 	s := w.machine(followedIn(m.settings).Server)
 	m.said = ReachReport{Silent: s.refuses(m) || s.cut[m], Refused: s.refuses(m)}
+	address := s.Address()
+	if w.noProxy {
+		address, m.said = "proxy:3306", ReachReport{Silent: true, Refused: true}
+	}
 	leads := m.leads != nil && m.leads.Err() == nil
 	e := evidence{linked: m.linked != nil, since: time.Since(m.unlinked), closed: m.closed && m.said.Refused}
 	var members []cluster.MemberStatus
@@ -181,7 +185,7 @@ func (m *member) watch(ctx context.Context) {
 	begin := leads && m.said.Silent && !followedIn(m.settings).Stopped && e.lost()
 	monitor, refused := m.monitor, m.said.Refused
 	w.mu.Unlock()
-	if !begin || monitor.alive(ctx, &lifeCheck{}, s.Address(), refused) != nil {
+	if !begin || monitor.alive(ctx, &lifeCheck{}, address, refused) != nil {
 		return
 	}
 	last, err := unattended(m.Settings())

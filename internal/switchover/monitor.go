@@ -27,8 +27,9 @@ type Monitor struct {
 	// every is the time between two looks at the link and the settings.
 	every time.Duration
 
-	mu  sync.Mutex
-	own watchReport
+	mu       sync.Mutex
+	own      watchReport
+	answered time.Time // when own.Answers was set
 }
 
 // MonitorConfig has what a Monitor needs.
@@ -60,6 +61,9 @@ type watchReport struct {
 	NoCandidate string `json:"no_candidate,omitempty"`
 	// Stalled is that of verdict.Facts. Only the leader sets it.
 	Stalled bool `json:"stalled,omitempty"`
+	// Answers means that the source answers at its managed address, while a majority cannot follow it. Only
+	// the leader sets it.
+	Answers bool `json:"answers,omitempty"`
 }
 
 // NewMonitor returns a Monitor, and begins the exchange of its reports.
@@ -117,7 +121,9 @@ func (m *Monitor) whileLeading(ctx context.Context, work func(context.Context)) 
 func (m *Monitor) report() *watchReport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if own := m.own; own != (watchReport{UUID: own.UUID}) {
+	own := m.own
+	own.Answers = own.Answers && time.Since(m.answered) < slowTime
+	if own != (watchReport{UUID: own.UUID}) {
 		return &own
 	}
 	return nil
@@ -147,7 +153,7 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 		}
 		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
 		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
-		all.Stalled = all.Stalled || r.Stalled && r.Open
+		all.Stalled, all.Answers = all.Stalled || r.Stalled && r.Open, all.Answers || r.Answers
 		if r.Candidate != "" || r.NoCandidate != "" {
 			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
 		}
@@ -167,7 +173,7 @@ func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.facts()) }
 func (m *Monitor) Objection() error {
 	f := m.facts()
 	f.Linked, f.Stalled = false, false
-	f.NoCandidate = "" // the failover checks the servers again
+	f.NoCandidate, f.AnswersAt = "", "" // the failover checks the servers again, and alive has just asked the source
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
 		why := strings.TrimPrefix(v.Text, verdict.NotAutomatic)
 		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
@@ -193,6 +199,9 @@ func (m *Monitor) facts() verdict.Facts {
 		return f
 	}
 	f.Unguarded = unguardedOf(now, source)
+	if seen.Answers {
+		f.AnswersAt = source.Address()
+	}
 	f.Guarantee = guaranteeFrom(now, source.UUID, link)
 	switch stop, stopped := shutdownOf(now, source.UUID); {
 	case seen.Shutdown, stopped && !stop.Read:

@@ -80,6 +80,9 @@ func obstacle(f Facts) (why, next string) {
 		return "replication from the source is stopped", "run `kingbus source start`"
 	case f.Stalled:
 		return "the source still answers", stalledNext
+	case f.AnswersAt != "" && !f.Linked:
+		why, next = Detour(f.AnswersAt)
+		return "the source is not lost, because " + why, next
 	case f.Unguarded != "":
 		return "the source could accept writes when it starts again: " + f.Unguarded,
 			beforehand("change that at the source")
@@ -99,6 +102,13 @@ func obstacle(f Facts) (why, next string) {
 		return f.NoCandidate, "`kingbus server list` shows what each server lacks"
 	}
 	return "", ""
+}
+
+// Detour returns why kingbus does not replace a source that answers at its managed address, and the next
+// step.
+func Detour(address string) (why, next string) {
+	return "it answers at " + address + ", its address in `kingbus server list`",
+		"repair the proxy or the network, or follow " + address + " with `kingbus source change`"
 }
 
 // Forced returns a warning for a failover that replaces a source which still runs. It returns "" if that

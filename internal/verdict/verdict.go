@@ -17,6 +17,9 @@ type Facts struct {
 	// Stalled means that the source answers, but that its commits make no progress. They do not wait for
 	// kingbus.
 	Stalled bool
+	// AnswersAt is the managed address of a source that answers there, although no node can follow it at
+	// its address in the settings. Otherwise it is "".
+	AnswersAt string
 	// Switching means that a switch has fenced the source, and has no new one yet.
 	Switching bool
 	// Managed means that the source is a managed server. Unguarded is why it could accept writes after a

@@ -18,6 +18,7 @@ func TestOf(t *testing.T) {
 		return func(f *Facts) { f.Linked, f.Witnessed, f.Ending = false, false, how }
 	}
 	accept := func(f *Facts) { f.AcceptLoss = true }
+	answers := func(f *Facts) { f.AnswersAt = "db1:3306" }
 	unseen := func(f *Facts) { f.Guarantee = nil }
 	stopped := func(f *Facts) { f.Stopped = true }
 	unsynced := func(f *Facts) { f.Guarantee.Risks = []string{"sync_binlog"} }
@@ -37,6 +38,8 @@ func TestOf(t *testing.T) {
 		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
 		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
 		"stalled":              {changes{func(f *Facts) { f.Stalled = true }, accept}, "blocked nothing blocked"},
+		"a dead proxy":         {changes{lost(EndUnknown), answers, accept}, "blocked unknown blocked"},
+		"the proxy is back":    {changes{answers}, "free nothing ready"},
 		"silent":               {changes{lost(EndUnknown)}, "blocked unknown ready"},
 		"crash":                {changes{lost(EndCrash)}, "blocked nothing ready"},
 		"shutdown, read":       {changes{lost(EndRead)}, "blocked nothing ready"},

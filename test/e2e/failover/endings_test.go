@@ -21,7 +21,8 @@ func TestEndings(t *testing.T) {
 	t.Log("a proxy hangs, and the source answers at its managed address")
 	heal := x.proxy.Shut()
 	x.c.WatchLeader(x.c.Nodes["n1"], "advice about the proxy", func(s admin.Status) bool {
-		return strings.Contains(s.Source.NextStep, "because it answers at "+db1.Addr())
+		return strings.Contains(s.Source.NextStep, "because it answers at "+db1.Addr()) &&
+			s.Source.NeedsFailover && s.Source.Verdict.Failover.Code == verdict.FailoverBlocked
 	})
 
 	t.Log("the source is stopped normally without a link, and confirms the commit that waits")
