@@ -178,6 +178,9 @@ type Look struct {
 	// Query runs a statement and returns its rows, with nil for NULL. It must not wait for commits,
 	// because they may wait for kingbus.
 	Query func(sql string) ([][][]byte, error)
+	// Mark asks the source for the commits that it has completed. stored reports whether the stream has
+	// them all. It does not block, and may be called in later looks of the same link.
+	Mark func() (stored func() bool, err error)
 }
 
 // HeadSize is how many bytes of a packet AfterRead can see.

@@ -188,7 +188,7 @@ func (o *oldServer) query(s *wire.Session, sql string) error {
 		return rows(1, []any{oldVersion})
 	case "SELECT @@GLOBAL.LOG_BIN", "SELECT @@global.rpl_semi_sync_master_enabled":
 		return rows(1, []any{"1"})
-	case "SHOW BINARY LOGS":
+	case "SHOW BINARY LOGS", "SHOW MASTER STATUS":
 		return rows(2, []any{oldFile, size})
 	case "SHOW GLOBAL VARIABLES":
 		return rows(2, []any{"version", oldVersion}, []any{"rpl_semi_sync_master_enabled", "ON"})

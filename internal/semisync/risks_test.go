@@ -2,8 +2,11 @@ package semisync
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"kingbus/internal/hook"
 )
 
 // TestRisks starts with a source that can lose nothing, and changes one setting at a time.
@@ -42,5 +45,42 @@ func TestRisks(t *testing.T) {
 		if harmless != (bypasses == nil) {
 			t.Errorf("%q has the bypasses %q", got, bypasses)
 		}
+	}
+}
+
+// allStored is the hook.Look.Mark of a stream that has everything.
+func allStored() (func() bool, error) { return func() bool { return true }, nil }
+
+// TestUnread: commits from before the source waited for kingbus are a risk until the stream has them.
+func TestUnread(t *testing.T) {
+	var c connection
+	var last *offer
+	var source, stream int // numbers of commits
+	look := &hook.Look{Mark: func() (func() bool, error) {
+		marked := source
+		return func() bool { return stream >= marked }, nil
+	}}
+	for _, step := range []struct {
+		what           string
+		source, stream int
+		fell           uint64
+		off, unread    bool
+	}{
+		{what: "a link begins behind", source: 9, stream: 1, unread: true},
+		{what: "it has caught up, and later commits wait", source: 12, stream: 9},
+		{what: "semi-sync is off", source: 20, stream: 12, off: true},
+		{what: "semi-sync is on again", source: 30, stream: 29, unread: true},
+		{what: "it has caught up again", source: 31, stream: 30},
+		{what: "the source has fallen back between two looks", source: 40, stream: 35, fell: 1, unread: true},
+	} {
+		source, stream = step.source, step.stream
+		now := &offer{name: "source", enabled: !step.off, on: true, wanted: 1, fell: step.fell}
+		now.risk, now.bypasses = now.risks(nil)
+		err := c.addUnread(look, last, now)
+		if err != nil || slices.Contains(now.risk, unreadRisk) != step.unread ||
+			slices.Contains(now.bypasses, unreadRisk) != step.unread {
+			t.Errorf("%s: the risks are %q, and the bypasses %q; %v", step.what, now.risk, now.bypasses, err)
+		}
+		last = now
 	}
 }

@@ -177,7 +177,9 @@ func TestNoticed(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, has := range tc.looks {
-				look := &hook.Look{Variables: has, Query: func(string) ([][][]byte, error) { return nil, nil }}
+				look := &hook.Look{
+					Variables: has, Mark: allStored, Query: func(string) ([][][]byte, error) { return nil, nil },
+				}
 				if err := r.AfterLook(l, look); err != nil {
 					t.Fatal(err)
 				}

@@ -17,6 +17,9 @@ type connection struct {
 	renewed bool   // a new connection was requested
 	last    *offer // the previous offer on this connection, or nil
 	short   bool   // at the last query, the source wanted more replicas than it had
+	// earlier reports whether the stream has the commits from before the source waited for kingbus. It is
+	// nil while the source can confirm commits without kingbus.
+	earlier func() bool
 	group   sync.WaitGroup
 }
 
@@ -52,9 +55,40 @@ func (r *Replica) AfterLook(_ *hook.Link, l *hook.Look) error {
 		return err
 	}
 	now.risk, now.bypasses = now.risks(l.Variables)
+	if err := c.addUnread(l, last, now); err != nil {
+		return err
+	}
 	r.saw(now, own)
 	if now.name != "" && now.name == c.name {
 		r.decide(c, last, now)
+	}
+	return nil
+}
+
+// unreadRisk is a bypass, too: until it ends, a failover loses what it would have lost before.
+const unreadRisk = "kingbus has not read all commits yet that the source confirmed before it waited for kingbus"
+
+// addUnread adds unreadRisk to the status of a source that waits for kingbus, until the stream has its earlier
+// commits. last is the previous status on this connection, or nil. Only AfterLook uses c.earlier.
+func (c *connection) addUnread(l *hook.Look, last, now *offer) error {
+	bypassed := len(now.bypasses) > 0 || now.name == "" || c.aside
+	if bypassed || last != nil && now.fell > last.fell {
+		c.earlier = nil
+	}
+	if bypassed {
+		return nil
+	}
+	if c.earlier == nil {
+		stored, err := l.Mark()
+		if err != nil {
+			return err
+		}
+		c.earlier = stored
+	}
+	if c.earlier() {
+		c.earlier = func() bool { return true } // the source may renumber its files later
+	} else {
+		now.risk, now.bypasses = append(now.risk, unreadRisk), []string{unreadRisk}
 	}
 	return nil
 }

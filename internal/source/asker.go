@@ -118,6 +118,7 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 	l := hook.Look{
 		Variables: variables,
 		Query:     func(sql string) ([][][]byte, error) { return query(ctx, a.client, sql) },
+		Mark:      func() (func() bool, error) { return a.mark(ctx) },
 	}
 	for _, h := range a.cfg.Hooks.RelayIO {
 		if err := h.AfterLook(&a.link, &l); err != nil {

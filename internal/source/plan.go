@@ -39,14 +39,17 @@ type logFile struct {
 }
 
 // atLeast5 reports whether the version is 5.minor or later.
-func (f *facts) atLeast5(minor int) bool {
+func (f *facts) atLeast5(minor int) bool { return f.atLeast(5, minor) }
+
+// atLeast reports whether the version is major.minor or later.
+func (f *facts) atLeast(major, minor int) bool {
 	parts := strings.SplitN(f.version, ".", 3)
 	if len(parts) < 2 {
 		return false
 	}
 	a, _ := strconv.Atoi(parts[0])
 	b, _ := strconv.Atoi(parts[1])
-	return a > 5 || a == 5 && b >= minor
+	return a > major || a == major && b >= minor
 }
 
 func (f *facts) file(name string) (logFile, bool) {
