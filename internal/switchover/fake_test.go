@@ -295,6 +295,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 		return []string{"Grants"}, nil
 	case has("plugin_status"):
 		return []string{"status"}, [][]string{{"ACTIVE"}}
+	case has("SHOW BINARY LOG STATUS"):
+		return []string{"File", "Position"}, [][]string{{"binlog.000001", "1000"}}
 	case has("AS token"):
 		return []string{"token"}, [][]string{{""}}
 	case has("AS changed"):

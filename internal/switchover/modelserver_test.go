@@ -210,6 +210,9 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 			rows = append(rows, []string{grant})
 		}
 		return []string{"privilege_type"}, rows, nil
+	case has("SHOW BINARY LOG STATUS"):
+		end := sourceEnd(plus(m.executed, m.waiting))
+		return []string{"File", "Position"}, [][]string{{end.File, fmt.Sprint(end.Pos)}}, nil
 	case has("AS token"):
 		return []string{"token"}, [][]string{{strconv.Itoa(m.switched)}}, nil
 	case has("AS changed"):

@@ -3,6 +3,7 @@ package switchover
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -118,6 +119,34 @@ func testShutdownStays(t *testing.T) {
 	w.connect()
 	w.wants(t, "stopped normally")
 	executed(":1-5")
+	elapse(slowTime)
+	w.wants(t, "")
+}
+
+// TestShutdownWithPurged: after its restart, the source gets GTIDs by SET gtid_purged. They are in no binlog,
+// so the position settles the shutdown.
+func TestShutdownWithPurged(t *testing.T) { bubble.Test(t, testShutdownWithPurged) }
+
+func testShutdownWithPurged(t *testing.T) {
+	w := newWatched(t)
+	w.link.Store(&Link{})
+	w.end <- verdict.EndShutdown
+	elapse(2 * holdTime)
+	endsAt := func(file string, pos int) {
+		w.one.mu.Lock()
+		defer w.one.mu.Unlock()
+		w.one.executed = uuidOne + ":1-5," + uuidTwo + ":1-9"
+		w.one.rows = func(sql string) [][]any {
+			return map[string][][]any{"SHOW BINARY LOG STATUS": {{file, fmt.Sprint(pos)}}}[sql]
+		}
+	}
+	endsAt("binlog.000001", 5) // kingbus is at 4
+	w.connect()
+	w.wants(t, "stopped normally")
+	endsAt("other.000001", 4)
+	elapse(slowTime)
+	w.wants(t, "stopped normally")
+	endsAt("binlog.000001", 4)
 	elapse(slowTime)
 	w.wants(t, "")
 }

@@ -3,12 +3,15 @@ package switchover
 import (
 	"context"
 	"crypto/rand"
+	"strings"
 	"time"
 
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/source"
 	"kingbus/internal/verdict"
 )
 
@@ -167,11 +170,26 @@ func (m *Monitor) settleShutdowns(ctx context.Context) {
 
 // caughtUp returns nil when kingbus has all that the source has now. A server that is shutting down
 // refuses the login.
-func (m *Monitor) caughtUp(ctx context.Context, source mysqlctl.Server) error {
+//
+// SET gtid_purged adds GTIDs that are in no binlog, and that kingbus never gets. So it is also enough
+// that kingbus has read the binlog of this server up to its end.
+func (m *Monitor) caughtUp(ctx context.Context, s mysqlctl.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, slowTime)
 	defer cancel()
-	st, err := m.stateOf(ctx, source)
-	for err == nil && !hasAll(m.cfg.Stream.Status().Executed, st.Executed) {
+	st, err := m.stateOf(ctx, s)
+	var end binlog.Position
+	reached := func() bool {
+		now := m.cfg.Stream.Status()
+		return hasAll(now.Executed, st.Executed) || strings.EqualFold(mysqlctl.UUIDOf(now.Source), s.UUID) &&
+			end.File != "" && end.File == now.SourceEnd.File && !end.After(now.SourceEnd)
+	}
+	if err == nil && !reached() {
+		err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+			end, err = source.BinlogEnd(ctx, c, st.Version)
+			return err
+		})
+	}
+	for err == nil && !reached() {
 		notify.Pause(ctx, reachEvery)
 		err = ctx.Err()
 	}
