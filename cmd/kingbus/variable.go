@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
 	"kingbus/internal/settings/variable"
 )
 
@@ -72,13 +75,33 @@ If one of them cannot be changed, none is. ` + "`kingbus config show`" + ` lists
 // warnOfFailover says why an automatic failover would not happen. The change has succeeded, so a node
 // that does not answer now is no error.
 func (c *client) warnOfFailover(ctx context.Context, out io.Writer) {
-	var st admin.Status
-	if _, err := c.read(ctx, statusPath, &st); err != nil {
-		return
+	v := c.failoverVerdict(ctx)
+	// The verdict has the leader's last survey of the servers, which can be older than a rejoin.
+	if v.Next != "" && v.To == "" && c.hasCandidate(ctx) {
+		const every, attempts = 250 * time.Millisecond, 20
+		for i := 0; i < attempts && v.Next != "" && v.To == ""; i++ {
+			time.Sleep(every)
+			v = c.failoverVerdict(ctx)
+		}
 	}
-	if v := admin.VerdictOf(st.Source).Failover; v.Next != "" {
+	if v.Next != "" {
 		fmt.Fprintf(out, "warning: failover: %s\nwhat to do: %s\n", printable(v.Text), printable(v.Next))
 	}
+}
+
+// failoverVerdict returns whether kingbus would fail over, or zero if the node does not answer.
+func (c *client) failoverVerdict(ctx context.Context) verdict.Failover {
+	var st admin.Status
+	if _, err := c.read(ctx, statusPath, &st); err != nil {
+		return verdict.Failover{}
+	}
+	return admin.VerdictOf(st.Source).Failover
+}
+
+// hasCandidate reports whether a rehearsal finds a server that can replace the source now.
+func (c *client) hasCandidate(ctx context.Context) bool {
+	var sw switchover.Switch
+	return c.answer(ctx, switchPath, admin.SwitchSource{Failover: true, DryRun: true}, &sw) == nil
 }
 
 func configResetCommand(p process) *cobra.Command {

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
+)
+
+// TestWarningAfterRejoin: the leader's survey has no candidate. `config set` warns only if a rehearsal finds
+// none either.
+func TestWarningAfterRejoin(t *testing.T) {
+	token := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(token, []byte("0123456789abcdef0123456789abcdef"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, rejoined := range []bool{false, true} {
+		var surveyed atomic.Bool
+		mux := http.NewServeMux()
+		mux.HandleFunc("PATCH "+variablesPath, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusNoContent)
+		})
+		mux.HandleFunc("GET "+statusPath, func(w http.ResponseWriter, _ *http.Request) {
+			f := verdict.Facts{Auto: true, Linked: true, Managed: true, Guarantee: &verdict.Guarantee{SemiSync: true}}
+			f.Candidate = "r1"
+			if !surveyed.Swap(rejoined) {
+				f.Candidate, f.NoCandidate = "", "r1 does not replicate"
+			}
+			if err := writeJSON(w, admin.Status{Source: admin.Source{Verdict: new(verdict.Of(f))}}); err != nil {
+				t.Error(err)
+			}
+		})
+		mux.HandleFunc("POST "+switchPath, func(w http.ResponseWriter, _ *http.Request) {
+			if !rejoined {
+				w.WriteHeader(http.StatusConflict)
+			} else if err := writeJSON(w, switchover.Switch{To: "r1"}); err != nil {
+				t.Error(err)
+			}
+		})
+		node := httptest.NewServer(mux)
+		var stderr bytes.Buffer
+		args := []string{"config", "set", "kingbus_failover=auto", "--admin", node.URL, "--admin-token-file", token}
+		code := run(t.Context(), args, process{stdin: strings.NewReader(""), stdout: io.Discard, stderr: &stderr})
+		node.Close()
+		if code != 0 || strings.Contains(stderr.String(), "does not replicate") == rejoined {
+			t.Errorf("rejoined: %v; exit code %d, output %q", rejoined, code, &stderr)
+		}
+	}
+}
