@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"math/rand/v2"
 	"runtime"
@@ -54,7 +55,9 @@ func TestModel(t *testing.T) {
 func TestModelMaria(t *testing.T) { runModel(t, true) }
 
 func runModel(t *testing.T, maria bool) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that a seed nearly always repeats its history
+	// A seed nearly always repeats its history: see pauseOf and pollEvery. The runtime still chooses among
+	// the ready cases of a select at random, and may preempt a goroutine.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	first, runs := cmp.Or(*modelFirst, seed.Of(t)), cmp.Or(*modelRuns, need.Size[uint64](t, 5, 20))
 	excepted := 0
 	for seed := first; seed < first+runs; seed++ {
@@ -79,6 +82,7 @@ type world struct {
 	text  *bytes.Buffer // everything that log has written
 	group sync.WaitGroup
 	over  chan struct{}
+	seed  uint64
 
 	mu        sync.Mutex
 	rng       *rand.Rand
@@ -130,6 +134,14 @@ func (w *world) pause(least, most time.Duration) {
 	d := least + time.Duration(w.rng.Int64N(int64(most-least)))
 	w.mu.Unlock()
 	time.Sleep(d)
+}
+
+// pauseOf is pause for goroutines that may wake at the same time. The timers of all nodes fire at full
+// seconds, and the runtime orders such goroutines at random. So each pause depends only on the time and
+// on who waits, not on the order of the calls.
+func (w *world) pauseOf(who string, least, most time.Duration) {
+	own := rand.NewPCG(w.seed<<32|uint64(crc32.ChecksumIEEE([]byte(who))), uint64(time.Now().UnixNano()))
+	time.Sleep(least + time.Duration(own.Uint64()%uint64(most-least)))
 }
 
 // chance returns true with the given probability, or false if faults have ended.
@@ -208,6 +220,7 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 	text := &bytes.Buffer{}
 	w := &world{
 		t:        t,
+		seed:     seed,
 		text:     text,
 		log:      slog.New(slog.NewTextHandler(text, nil)),
 		over:     make(chan struct{}),
@@ -296,6 +309,7 @@ func (w *world) run() {
 	if w.good() {
 		w.ending(ctx)
 	}
+	w.locked(func() { w.t.Logf("fingerprint of the history: %016x", w.rng.Uint64()) })
 	cancel()
 	close(w.over)
 	w.group.Wait()
@@ -318,9 +332,11 @@ func (w *world) good() bool {
 }
 
 func (w *world) repeat(ctx context.Context, least, most time.Duration, f func()) {
+	var own *rand.Rand
+	w.locked(func() { own = rand.New(rand.NewPCG(w.rng.Uint64(), 7)) })
 	w.group.Go(func() {
 		for ctx.Err() == nil {
-			w.pause(least, most)
+			time.Sleep(least + time.Duration(own.Int64N(int64(most-least))))
 			f()
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -51,6 +52,10 @@ type member struct {
 	drained  time.Time   // see Link
 	heard    bool        // another member reports a link
 }
+
+// pollEvery is no divisor of a second. Otherwise, a poll and a time limit could end at the same time,
+// in a random order.
+const pollEvery = 20*time.Millisecond + 14*time.Nanosecond
 
 func (m *member) clock() time.Time { return time.Now().Add(m.ahead) }
 
@@ -102,7 +107,7 @@ func (m *member) awake() {
 	for frozen := true; frozen; {
 		m.w.locked(func() { frozen = m.frozen })
 		if frozen {
-			m.w.sleep(100 * time.Millisecond)
+			m.w.sleep(5 * pollEvery)
 		}
 	}
 }
@@ -235,12 +240,12 @@ func (m *member) newRunner() *Runner {
 				if ended || ctx.Err() != nil {
 					return ctx.Err()
 				}
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(pollEvery / 2)
 			}
 		},
 	}
 	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name), Objection: m.objection})
-	r.dial, r.now = m.w.dial(m), m.clock
+	r.dial, r.now = m.w.dial(m, "runner"), m.clock
 	return r
 }
 
@@ -291,7 +296,7 @@ func (m *member) Lead(ctx context.Context) (context.Context, error) {
 		}
 		select {
 		case <-elected:
-			m.w.pause(time.Millisecond, 200*time.Millisecond)
+			m.w.pauseOf(m.name+"lead", time.Millisecond, 200*time.Millisecond)
 		case <-ctx.Done():
 		}
 	}
@@ -302,7 +307,7 @@ func (m *member) Lead(ctx context.Context) (context.Context, error) {
 func (m *member) CatchUp(ctx context.Context) error {
 	m.awake()
 	for ctx.Err() == nil {
-		m.w.pause(time.Millisecond, 20*time.Millisecond)
+		m.w.pauseOf(m.name+"catch up", time.Millisecond, 20*time.Millisecond)
 		m.w.mu.Lock()
 		cut := m.cut
 		if !cut {
@@ -343,7 +348,7 @@ func (m *member) Status() stream.Status {
 // Changed implements Stream.
 func (m *member) Changed() <-chan struct{} {
 	changed := make(chan struct{})
-	time.AfterFunc(20*time.Millisecond, func() { close(changed) })
+	time.AfterFunc(pollEvery, func() { close(changed) })
 	return changed
 }
 
@@ -363,7 +368,7 @@ func (m *member) AwaitSettings(ctx context.Context, after uint64) (meta.Settings
 		if ctx.Err() != nil {
 			return m.Settings(), context.Cause(ctx)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(pollEvery)
 	}
 }
 
@@ -373,7 +378,7 @@ var errCut = errors.New("there is no leader")
 func (m *member) ChangeSettings(ctx context.Context, revision uint64, values map[string]json.RawMessage) error {
 	w := m.w
 	m.awake()
-	w.pause(time.Millisecond, 20*time.Millisecond)
+	w.pauseOf(fmt.Sprint(m.name, slices.Sorted(maps.Keys(values))), time.Millisecond, 20*time.Millisecond)
 	if err := m.commit(revision, values); err != nil {
 		if errors.Is(err, errCut) {
 			w.pause(time.Second, 5*time.Second)

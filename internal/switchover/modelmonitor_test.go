@@ -36,7 +36,7 @@ func (w *world) boot(ctx context.Context) {
 // dialSteady connects the Monitor. It sends so many statements that lost answers would keep the
 // leader cut off from the servers most of the time.
 func (m *member) dialSteady(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
-	c, err := m.w.dial(m)(ctx, s)
+	c, err := m.w.dial(m, "monitor")(ctx, s)
 	if l, ok := c.(*line); ok {
 		l.steady = true
 	}
@@ -78,7 +78,7 @@ type session struct {
 
 func (m *member) witness(ctx context.Context, server mysqlctl.Server) (witness, bool, error) {
 	m.awake()
-	c, err := m.w.dial(m)(ctx, server)
+	c, err := m.w.dial(m, "witness")(ctx, server)
 	if err != nil {
 		return nil, false, err
 	}

@@ -353,9 +353,10 @@ type line struct {
 
 var errBroken = errors.New("the connection is broken")
 
-func (w *world) dial(from *member) mysqlctl.Dialer {
+// dial connects a part of a member, such as its Runner.
+func (w *world) dial(from *member, part string) mysqlctl.Dialer {
 	return func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
-		w.pause(100*time.Microsecond, 5*time.Millisecond)
+		w.pauseOf(from.name+part+s.Name, 100*time.Microsecond, 5*time.Millisecond)
 		for late := time.Now().Add(connectTime); ; w.pause(50*time.Millisecond, 60*time.Millisecond) {
 			w.mu.Lock()
 			to := w.machine(s.Name)
@@ -448,7 +449,7 @@ func (l *line) repeat(sql string) {
 	w.mu.Unlock()
 	select {
 	case <-enabled:
-		w.pause(0, 50*time.Millisecond)
+		w.pauseOf(fmt.Sprint(l.id, sql[:10]), 0, 50*time.Millisecond)
 	case <-time.After(time.Minute):
 		return
 	case <-w.over:
@@ -463,7 +464,7 @@ func (l *line) repeat(sql string) {
 
 func (l *line) deliver(sql string, answers chan<- reply) {
 	w := l.to.w
-	w.pause(100*time.Microsecond, 3*time.Millisecond)
+	w.pauseOf(fmt.Sprint(l.from.name, l.to.Name, len(sql)), 100*time.Microsecond, 3*time.Millisecond)
 	trouble := 0.01
 	if strings.HasPrefix(sql, "SET GLOBAL read_only") || strings.HasPrefix(sql, opensMaria) { // this promotes a server
 		trouble = 0.1
