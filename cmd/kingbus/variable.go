@@ -7,15 +7,15 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
-	"kingbus/internal/settings/variable"
 )
 
 func configShowCommand(p process) *cobra.Command {

@@ -256,6 +256,7 @@ func TestSourceBackInTime(t *testing.T) {
 		"it resumes":               {frozen, resume, true, true},
 		"it resumes, by hand":      {frozen, resume, false, true},
 		"it was back at the check": {works, resume, true, true},
+		"it resumes, with --force": {frozen, resume, false, false},
 		"it stays frozen":          {frozen, func(l Link) Link { return l }, true, false},
 		"the link works, by hand":  {works, resume, false, false},
 	} {
@@ -276,7 +277,10 @@ func TestSourceBackInTime(t *testing.T) {
 					}
 					return nil
 				}
-				sw := w.r.run(t, Switch{Failover: true, Automatic: tc.automatic})
+				sw := w.r.run(
+					t,
+					Switch{Failover: true, Automatic: tc.automatic, Force: strings.Contains(name, "--force")},
+				)
 				if (sw.Error == errBack.Error()) != tc.back || fenced == tc.back || w.two.writable() == tc.back {
 					t.Errorf("the failover has ended as %+v; fenced: %v", sw, fenced)
 				}
