@@ -25,7 +25,9 @@ func (w *world) lateOff(ctx context.Context, _ *machine) {
 	if w.maria {
 		statement = offMaria
 	}
-	w.overtake(ctx, statement, func(m *machine) { m.semiSync = true }, func(m *machine) {
+	w.overtake(ctx, statement, func(m *machine) {
+		m.semiSync, m.quiet = true, true // a commit that waits would also prevent the statement
+	}, func(m *machine) {
 		m.readOnly = true
 		m.changes++
 	})
@@ -41,7 +43,7 @@ func (w *world) overtake(ctx context.Context, text string, prepare, promoted fun
 		source, m, leader = old, others[0], w.leader
 		source.quiet = true // a commit that waits would prevent the switchover
 	})
-	defer w.locked(func() { source.quiet = false })
+	defer w.locked(func() { source.quiet, m.quiet = false, false })
 	time.Sleep(time.Second)
 	w.locked(func() { prepare(m) })
 	switchover := sync.OnceFunc(func() {
