@@ -313,23 +313,7 @@ func (x *losses) isSource(inst *mysqltest.Instance) error {
 // the rebuild.
 func (x *losses) rejoin(inst *mysqltest.Instance) {
 	x.t.Helper()
-	done := make(chan struct{})
-	var supervisor sync.WaitGroup
-	supervisor.Go(func() {
-		for {
-			select {
-			case <-done:
-				return
-			case <-time.After(200 * time.Millisecond):
-			}
-			if err := inst.Start(x.t.Context()); err != nil {
-				x.t.Errorf("start %s after the copy: %v", inst.Name, err)
-				return
-			}
-		}
-	})
-	defer supervisor.Wait()
-	defer close(done)
+	defer rig.Supervise(x.t, inst)()
 	wait.For(x.t, inst.Name+" to rejoin", rig.Paced(rig.CommandPause, func() error {
 		_ = os.Remove(filepath.Join(x.c.Dir, inst.Name+"-surplus.binlog"))
 		out, err := x.c.AwaitLeader().Run("server", "rejoin", inst.Name, "--rebuild")

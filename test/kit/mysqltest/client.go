@@ -68,7 +68,7 @@ func (i *Instance) QueryRow(ctx context.Context, sql string) (map[string]string,
 	return first, err
 }
 
-// connection is one connection of root. To start a mysql client for each statement would cost 30 ms
+// connection is one connection. To start a mysql client for each statement would cost 30 ms
 // of CPU time, more than most statements that tests run.
 type connection struct {
 	driver.Conn
@@ -79,6 +79,11 @@ type connection struct {
 func (i *Instance) connect(ctx context.Context) (*connection, error) {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Net, cfg.Addr = "root", "unix", i.Socket
+	return i.connectWith(ctx, cfg)
+}
+
+// connectWith connects with the account and the address in cfg.
+func (i *Instance) connectWith(ctx context.Context, cfg *mysql.Config) (*connection, error) {
 	cfg.MultiStatements = true
 	cfg.MaxAllowedPacket = 1 << 30
 	cfg.Logger = &mysql.NopLogger{} // the caller gets the error

@@ -390,6 +390,15 @@ func (i *Instance) kill() {
 	i.proc = nil
 }
 
+// Terminate sends SIGTERM, and does not wait. A paused server gets the signal after Resume.
+func (i *Instance) Terminate() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.running() {
+		i.proc.Signal(syscall.SIGTERM)
+	}
+}
+
 // Pause stops the server's threads without ending it (SIGSTOP), as if the machine hung. When it
 // returns, all of them stand still. Resume continues them.
 func (i *Instance) Pause() {

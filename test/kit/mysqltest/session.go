@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"os"
 	"sync"
+
+	"github.com/go-sql-driver/mysql"
 )
 
-// Session is a connection of root that stays open between statements. Transactions, variables and
+// Session is a connection that stays open between statements. Transactions, variables and
 // temporary tables persist. Its methods may be used from several goroutines, and one call runs at a
 // time. Every call fails after the connection was lost, or after a context was cancelled while a
 // statement ran.
@@ -18,11 +20,22 @@ type Session struct {
 	c  *connection // nil after Close
 }
 
-// Session opens a connection. The caller has to Close it.
+// Session opens a connection of root. The caller has to Close it.
 func (i *Instance) Session(ctx context.Context) (*Session, error) {
 	c, err := i.connect(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("mysqltest: session on %s: %w", i.Name, err)
+	}
+	return &Session{name: i.Name, c: c}, nil
+}
+
+// SessionAs opens a TCP connection of an account, as an application does. The caller has to Close it.
+func (i *Instance) SessionAs(ctx context.Context, u User) (*Session, error) {
+	cfg := mysql.NewConfig()
+	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = u.Name, u.Password, "tcp", i.Addr()
+	c, err := i.connectWith(ctx, cfg)
+	if err != nil {
+		return nil, fmt.Errorf("mysqltest: session of %s on %s: %w", u.Name, i.Name, err)
 	}
 	return &Session{name: i.Name, c: c}, nil
 }

@@ -14,7 +14,9 @@ import (
 // Gate is the only connection from kingbus to a MySQL server. While it is shut, it holds back the
 // data of both sides, like a network that loses packets. When it opens, the data arrives late.
 type Gate struct {
-	listener net.Listener
+	t        *testing.T
+	address  string
+	listener net.Listener // nil while the gate refuses connections; guarded by mu
 	behind   string
 	running  sync.WaitGroup
 
@@ -30,24 +32,51 @@ type Gate struct {
 // NewGate starts an open gate in front of an address. It ends with the test.
 func NewGate(t *testing.T, behind string) *Gate {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	g := &Gate{listener: l, behind: behind, open: make(chan struct{}), conns: map[net.Conn]struct{}{},
-		ended: make(chan struct{})}
+	g := &Gate{t: t, address: fmt.Sprintf("127.0.0.1:%d", FreePort(t)), behind: behind, open: make(chan struct{}),
+		conns: map[net.Conn]struct{}{}, ended: make(chan struct{})}
 	close(g.open)
-	g.running.Go(g.accept)
+	g.listen()
 	t.Cleanup(g.close)
 	return g
 }
 
 // Addr returns the address on which the gate listens.
-func (g *Gate) Addr() string { return g.listener.Addr().String() }
+func (g *Gate) Addr() string { return g.address }
 
-func (g *Gate) accept() {
+// listen accepts connections, unless the gate does that already.
+func (g *Gate) listen() {
+	g.t.Helper()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.listener != nil {
+		return
+	}
+	l, err := net.Listen("tcp", g.address)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	g.listener = l
+	g.running.Go(func() { g.accept(l) })
+}
+
+// Refuse closes all connections and refuses new ones, like a proxy that has died. The returned function
+// starts the proxy again.
+func (g *Gate) Refuse() (heal func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.listener != nil {
+		_ = g.listener.Close()
+		g.listener = nil
+	}
+	for c := range g.conns {
+		_ = c.Close()
+	}
+	return g.listen
+}
+
+func (g *Gate) accept(l net.Listener) {
 	for {
-		c, err := g.listener.Accept()
+		c, err := l.Accept()
 		if err != nil {
 			return
 		}
@@ -159,13 +188,11 @@ func connectedBy(pid int, c net.Conn) bool {
 func (g *Gate) add(c net.Conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	select {
-	case <-g.ended:
+	if g.listener == nil {
 		return false
-	default:
-		g.conns[c] = struct{}{}
-		return true
 	}
+	g.conns[c] = struct{}{}
+	return true
 }
 
 func (g *Gate) drop(c net.Conn) {
@@ -177,12 +204,7 @@ func (g *Gate) drop(c net.Conn) {
 
 // close ends all connections.
 func (g *Gate) close() {
-	_ = g.listener.Close()
-	g.mu.Lock()
+	g.Refuse()
 	close(g.ended)
-	for c := range g.conns {
-		_ = c.Close()
-	}
-	g.mu.Unlock()
 	g.running.Wait()
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
@@ -108,6 +109,24 @@ func Restart(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
 	if err := inst.Start(t.Context()); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// Supervise starts a server whenever it has ended, as systemd does, until stop is called.
+func Supervise(t *testing.T, inst *mysqltest.Instance) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var supervisor sync.WaitGroup
+	supervisor.Go(func() {
+		for ; ctx.Err() == nil; Pause(ctx, CommandPause) {
+			if err := inst.Start(t.Context()); err != nil {
+				t.Errorf("start %s again: %v", inst.Name, err)
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		supervisor.Wait()
 	}
 }
 

@@ -71,7 +71,7 @@ func NewProcess(t *testing.T, dir, name string, src *mysqltest.Instance, args ..
 		t.Fatal(err)
 	}
 	program(t) // creates the keys
-	out, err := exec.Command("sh", "-c", `mkdir "$1" && cp -Rp "$0" "$1"`,
+	out, err := exec.Command("sh", "-c", `mkdir -p "$1" && cp -Rp "$0" "$1"`,
 		built.dir.File("keys"), p.Dir).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
