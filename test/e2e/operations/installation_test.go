@@ -1,0 +1,114 @@
+package operations
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+)
+
+// installation is a cluster with its servers and applications. All rounds of a test use the same one.
+type installation struct {
+	t       *testing.T
+	cluster *rig.Cluster
+	disks   map[*rig.Node]*rig.Disk
+	servers []*server
+	ledger  *ledger
+	secret  string // the file with the password of all accounts
+	// lastLeader is the node that status asks first.
+	lastLeader *rig.Node
+}
+
+// newInstallation starts three nodes with the default settings, and two or three servers. With half of the
+// seeds, the last server is behind a proxy.
+func newInstallation(t *testing.T, flavour mysqltest.Flavour, base uint64) *installation {
+	dir := rig.Dir(t)
+	x := &installation{t: t, secret: rig.PasswordFile(t, dir), disks: map[*rig.Node]*rig.Disk{}}
+	for i := range 3 - base%2 {
+		x.servers = append(x.servers, startServer(t, dir, fmt.Sprintf("db%d", i+1), flavour))
+	}
+	x.servers[len(x.servers)-1].proxied = base/2%2 == 1
+	disks := map[string]*rig.Disk{}
+	for _, name := range []string{"n1", "n2", "n3"} {
+		disks[name] = rig.NewDisk(t, filepath.Join(dir, name+".data"))
+	}
+	db1 := x.servers[0]
+	db1.setSemiSync("enabled", on)
+	x.cluster = rig.NewCluster(t, dir, db1.Instance, len(disks), "--failover=auto")
+	for name, n := range x.cluster.Nodes {
+		x.disks[n] = disks[name]
+	}
+	n := x.cluster.AwaitLeader()
+	db1.query("CREATE DATABASE IF NOT EXISTS d; CREATE TABLE IF NOT EXISTS d.t (id BIGINT PRIMARY KEY)")
+	for _, s := range x.servers {
+		n.Insist("server", "add", s.Name, s.managedAddr(), "--user=manager", "--password-file", x.secret)
+	}
+	for _, s := range x.servers[1:] {
+		n.Insist("server", "rejoin", s.Name)
+	}
+	x.lastLeader, x.ledger = n, startLedger(t, x.servers, base)
+	return x
+}
+
+func (x *installation) String() string {
+	last := x.servers[len(x.servers)-1]
+	text := fmt.Sprintf("%d servers %s", len(x.servers), last.Server.Version)
+	if last.proxied {
+		text += ", " + last.Name + " behind a proxy"
+	}
+	return text
+}
+
+func (x *installation) mariaDB() bool { return x.servers[0].Server.Flavour.MariaDB() }
+
+// status returns the status of the leader, and sets lastLeader.
+func (x *installation) status() (admin.Status, error) {
+	for range 2 {
+		if slices.Contains(x.cluster.Fit(), x.lastLeader) {
+			s, err := x.lastLeader.Status()
+			if err == nil && s.Node.Leader && s.Source.Verdict != nil {
+				return s, nil
+			}
+		}
+		if n := x.cluster.Leader(); n != nil {
+			x.lastLeader = n
+		} else {
+			break
+		}
+	}
+	return admin.Status{}, errors.New("no node is the leader")
+}
+
+// get decodes a response of the leader's HTTP API.
+func (x *installation) get(path string, into any) error {
+	var b bytes.Buffer
+	if err := x.lastLeader.Get(path, &b); err != nil {
+		return err
+	}
+	return json.Unmarshal(b.Bytes(), into)
+}
+
+// sourceIn returns the server that a status shows as the source.
+func (x *installation) sourceIn(s admin.Status) *server {
+	return x.find(func(db *server) bool { return db.ServerID == s.Source.ServerID })
+}
+
+func (x *installation) named(name string) *server {
+	return x.find(func(db *server) bool { return db.Name == name })
+}
+
+func (x *installation) find(is func(*server) bool) *server {
+	x.t.Helper()
+	i := slices.IndexFunc(x.servers, is)
+	if i < 0 {
+		x.t.Fatal("kingbus names a server that does not exist")
+	}
+	return x.servers[i]
+}

@@ -1,0 +1,126 @@
+package operations
+
+import (
+	"net"
+	"slices"
+	"strings"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// command runs a command of kingbus until it succeeds, or until its output has one of the expected
+// refusals. It can fail while leadership moves. The summary counts the failures.
+func (r *round) command(line string, refusals ...string) (out string, refused bool) {
+	r.t.Helper()
+	wait.For(r.t, "`kingbus "+line+"` to succeed", rig.Paced(rig.CommandPause, func() error {
+		if _, err := r.status(); err != nil {
+			return err
+		}
+		var err error
+		out, err = r.lastLeader.Run(strings.Fields(line)...)
+		r.note("kingbus %s: %s", line, strings.ReplaceAll(out, "\n", "\n\t"))
+		refused = err != nil && slices.ContainsFunc(refusals, func(s string) bool { return strings.Contains(out, s) })
+		if err == nil || refused {
+			return nil
+		}
+		r.total.repeated++
+		r.t.Logf("round %d: `kingbus %s` is repeated: %s", r.plan.number, line, out)
+		return wait.That(false, "%v: %s", err, out)
+	}))
+	return out, refused
+}
+
+// follow makes kingbus follow the source at another address.
+func (r *round) follow(address string) {
+	r.t.Helper()
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.command("source stop")
+	r.command("source change --host " + host + " --port " + port + " --password-file " + r.secret)
+	r.command("source start")
+}
+
+// names reports whether the status names a command as the next step.
+func names(s admin.Status, command string) bool {
+	return strings.Contains(s.Source.NextStep+s.Source.Verdict.Failover.Next, "`kingbus "+command+"`")
+}
+
+// needsOperator reports whether the status says that kingbus does not replace the source by itself.
+func needsOperator(s admin.Status) bool {
+	return s.Source.Verdict.Failover.Code == verdict.FailoverBlocked || names(s, "source change")
+}
+
+// act runs the command that the status names, if there is one. Writes must then resume before the repair.
+func (r *round) act(s admin.Status) {
+	var line string
+	switch {
+	case names(s, "source change") && !r.plan.has(source, sigterm, sigkill, sigstop, fullDisk):
+		line = "source change"
+		r.follow(r.source.Addr())
+	case s.Source.NeedsFailover && names(s, "source failover") && r.hasCandidate():
+		line = "source failover"
+		r.keepDown()
+		out, _ := r.command(line + " --dry-run")
+		r.warned = strings.Contains(out, "CAN BE LOST")
+		r.command(line)
+	default:
+		return
+	}
+	r.total.commands[line]++
+	r.result("`%s`", line)
+	r.awaitWrites("after `kingbus " + line + "`")
+}
+
+// keepDown makes sure that the source stays down, as the status asks.
+func (r *round) keepDown() {
+	r.note("the operator kills %s", r.source.Name)
+	r.source.Kill()
+	r.later(startServers, func() { rig.Restart(r.t, r.source.Instance) })
+}
+
+// rejoinAll makes each former source a replica.
+func (r *round) rejoinAll() {
+	var list []switchover.Listed
+	r.await("the list of servers", func(admin.Status) error {
+		list = nil
+		if err := r.get("/api/v1/servers", &list); err != nil {
+			return err
+		}
+		for _, l := range list {
+			if l.State == nil {
+				return wait.That(false, "%s: %s", l.Name, l.Error)
+			}
+		}
+		return nil
+	})
+	for _, l := range list {
+		// A source that answered at the end of its failover is a replica already. The rejoin ends the hour.
+		if s := r.named(l.Name); s != r.current && (s == r.source || !l.State.Replicating) {
+			r.rejoin(s)
+		}
+	}
+}
+
+// rejoin makes a server a replica. It replaces the data of the server if kingbus asks for that.
+func (r *round) rejoin(s *server) {
+	line := "server rejoin " + s.Name
+	r.total.commands["server rejoin"]++
+	if _, refused := r.command(line, "errant transactions", "has lost transactions of its own"); !refused {
+		return
+	}
+	r.total.rebuilds++
+	r.result("rebuild")
+	if r.mariaDB() {
+		s.copyFrom(r.current)
+		r.command(line)
+		return
+	}
+	defer rig.Supervise(r.t, s.Instance)()
+	r.command(line + " --rebuild")
+}

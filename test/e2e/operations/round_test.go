@@ -1,0 +1,237 @@
+package operations
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
+)
+
+// round is one pair of faults, from the verdict before them to the checks after their repair.
+type round struct {
+	*installation
+	plan  plan
+	total *summary
+
+	// These fields are from before the faults.
+	start             time.Time
+	before            verdict.Verdict
+	source, candidate *server
+	nodes             map[role]*rig.Node
+
+	began   map[fault]time.Time
+	repairs [stages][]func()
+	current *server // the source in the last status
+	history
+}
+
+// statusPause is the time between two requests for the status.
+const statusPause = 100 * time.Millisecond
+
+func (r *round) run() {
+	started := time.Now()
+	defer func() {
+		if r.t.Failed() {
+			r.t.Logf("round %d has failed: %s\n%s\nto repeat only this round: %s -first-round=%[1]d -rounds=1",
+				r.plan.number, r.plan, strings.Join(r.notes, "\n"), seed.Command(r.t, seed.Of(r.t)))
+		}
+	}()
+	r.start, r.began = started, map[fault]time.Time{}
+	r.prepare()
+	r.ledger.setPace(fastPace)
+	rig.Pause(r.t.Context(), slowPace)
+	r.apply(r.plan.faults[0])
+	rig.Pause(r.t.Context(), r.plan.gap)
+	r.apply(r.plan.faults[1])
+	r.ledger.setPace(slowPace)
+	r.observe()
+	r.note("repair")
+	r.repair(unblock, startNodes, startServers)
+	r.awaitWrites("after the repair")
+	r.checkDecision()
+	r.repair(afterResume)
+	r.restore()
+	r.total.rounds++
+	r.t.Logf("round %d: %s: %s (%s)", r.plan.number, r.plan, cmp.Or(strings.Join(r.results, ", "), "no failover"),
+		time.Since(started).Round(100*time.Millisecond))
+}
+
+// await asks the leader for its status until check accepts it. It records the verdicts.
+func (r *round) await(what string, check func(admin.Status) error) {
+	r.t.Helper()
+	wait.For(r.t, what, rig.Paced(statusPause, func() error {
+		s, err := r.look()
+		if err != nil {
+			return err
+		}
+		return check(s)
+	}))
+}
+
+// look returns the status of the leader, and records its verdict.
+func (r *round) look() (admin.Status, error) {
+	asked := time.Now()
+	s, err := r.status()
+	if err == nil {
+		r.current = r.sourceIn(s)
+		r.record(asked, r.current, s)
+	}
+	return s, err
+}
+
+// lastSwitch returns the last switch. It returns an error while one is in progress.
+func (r *round) lastSwitch() (sw switchover.Switch, err error) {
+	err = r.get("/api/v1/source/switch", &sw)
+	if err != nil && strings.Contains(err.Error(), "404 Not Found") { // there was none yet
+		return sw, nil
+	}
+	return sw, cmp.Or(err, wait.That(sw.Ended(), "a switch is in the step %q: %s", sw.Step, sw.Error))
+}
+
+// writable returns nil if kingbus follows a server that has confirmed a commit since a time.
+func (r *round) writable(s admin.Status, since time.Time) error {
+	if !s.Source.Connected || !r.ledger.accepts(r.current, since) {
+		return fmt.Errorf("%s confirms no commits, or kingbus does not follow it", r.current.Name)
+	}
+	_, err := r.lastSwitch()
+	return err
+}
+
+func (r *round) awaitWrites(when string) {
+	r.t.Helper()
+	since := time.Now()
+	r.await("writes "+when, func(s admin.Status) error { return r.writable(s, since) })
+	r.note("%s confirms commits", r.current.Name)
+}
+
+// prepare configures the source, and waits for the verdict that the docs promise for this configuration.
+func (r *round) prepare() {
+	r.awaitWrites("before the faults")
+	db := r.current
+	if r.plan.has(source, proxyDies, proxyHangs) && !db.proxied {
+		r.follow(db.proxy.Addr())
+	}
+	switch r.plan.semiSync {
+	case async:
+		db.setSemiSync("enabled", off)
+	case timeout:
+		db.setSemiSync("timeout", "1000")
+		r.later(afterResume, func() { db.setSemiSync("timeout", noTimeout) })
+	case strict:
+	}
+	since := time.Now()
+	r.await("the verdict for "+string(r.plan.semiSync), func(s admin.Status) error {
+		r.before, r.source = *s.Source.Verdict, r.current
+		return cmp.Or(r.checkBefore(), allFit(s), r.writable(s, since))
+	})
+	r.candidate = r.named(r.before.Failover.To)
+	others := slices.DeleteFunc(r.cluster.Fit(), func(n *rig.Node) bool { return n == r.lastLeader })
+	r.nodes = map[role]*rig.Node{leader: r.lastLeader, follower1: others[0], follower2: others[1]}
+	r.promised = time.Time{} // an earlier verdict was for another configuration
+}
+
+func allFit(s admin.Status) error {
+	for _, m := range s.Cluster.Members {
+		if !m.Up || m.Full || m.Installing != nil {
+			return fmt.Errorf("%s is not back yet", m.Name)
+		}
+	}
+	return nil
+}
+
+// steady is how long kingbus must leave the source to an operator before the operator believes it.
+const steady = 2 * time.Second
+
+// observe waits until writes work although the faults last, or until kingbus says why they do not. Then the
+// operator may act.
+func (r *round) observe() {
+	since := time.Now()
+	if r.plan.brief || r.plan.losesMajority() {
+		for ; time.Since(since) < r.plan.duration; rig.Pause(r.t.Context(), statusPause) {
+			_, _ = r.look() // there may be no leader
+		}
+		return
+	}
+	var stuck admin.Status
+	quiet := since // the last time at which kingbus did not ask for an operator
+	r.await("writes, or a reason why there are none", func(s admin.Status) error {
+		if !r.plan.losesSource() || r.current != r.source {
+			return r.writable(s, since)
+		}
+		if r.mustFailOver() {
+			return errors.New("the verdict was ready, and the source is lost, but kingbus does not fail over")
+		}
+		if !needsOperator(s) {
+			quiet = time.Now()
+		}
+		if time.Since(quiet) < steady {
+			return errors.New("kingbus does not fail over, and does not ask for an operator")
+		}
+		stuck = s
+		return nil
+	})
+	if stuck.Source.Verdict == nil {
+		return
+	}
+	r.result("kingbus waits")
+	if r.plan.acts {
+		r.act(stuck)
+	}
+}
+
+// restore makes all other servers replicas and turns on semi-sync. When all servers have the same rows, it
+// checks the ledger. On a busy machine, kingbus may replace another source meanwhile.
+func (r *round) restore() {
+	for {
+		db := r.current
+		r.rejoinAll()
+		r.await("the address of the source", func(s admin.Status) error {
+			if !r.current.proxied && s.Source.Address == r.current.proxy.Addr() {
+				r.follow(r.current.Addr())
+			}
+			return nil
+		})
+		if r.current == db {
+			db.setSemiSync("enabled", on)
+		}
+		r.ledger.hold()
+		r.await("the same rows on all servers", func(admin.Status) error {
+			if r.current != db {
+				return nil
+			}
+			return r.converged(db)
+		})
+		if r.current == db {
+			r.checkLedger(db)
+			r.ledger.setPace(slowPace)
+			return
+		}
+		r.ledger.setPace(slowPace)
+		r.awaitWrites("after another failover")
+		r.total.automatic++
+		r.result("another failover")
+	}
+}
+
+// converged returns an error unless all servers have the rows of the source.
+func (r *round) converged(db *server) error {
+	const sum = "SELECT COUNT(*), BIT_XOR(CRC32(id)) FROM d.t"
+	want := db.query(sum)[0]
+	for _, s := range r.servers {
+		if got := s.query(sum)[0]; !slices.Equal(got, want) {
+			state, err := s.QueryRow(r.t.Context(), "SHOW REPLICA STATUS")
+			return errors.Join(err, fmt.Errorf("%s has the count and checksum %v, and %s has %v: %v", s.Name, got,
+				db.Name, want, state))
+		}
+	}
+	return nil
+}

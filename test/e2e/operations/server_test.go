@@ -1,0 +1,123 @@
+package operations
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"kingbus/internal/mysqlctl"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// server is a managed server.
+type server struct {
+	*mysqltest.Instance
+	t       *testing.T
+	binlogs *rig.Disk
+	proxy   *rig.Gate
+	// proxied means that kingbus knows only the address of the proxy, so it cannot see how the server ends.
+	proxied bool
+}
+
+// application is the account of the applications. It has no privilege that overrides read_only.
+var application = mysqltest.User{Name: "app", Password: rig.Password, Grants: "INSERT"}
+
+// Values of semi-sync variables.
+const (
+	on, off   = "1", "0"
+	noTimeout = "4294967295"
+)
+
+// startServer starts a server with the configuration and the grants of the docs.
+func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour) *server {
+	s := &server{t: t, binlogs: rig.NewDisk(t, filepath.Join(dir, name+".binlogs"))}
+	args := []string{
+		"--log-bin=" + filepath.Join(s.binlogs.Dir, "binlog"), "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
+		"--innodb-buffer-pool-size=16M",
+	}
+	app, manager := application, mysqltest.User{Name: "manager", Password: rig.Password}
+	accounts := "mysql.user"
+	if flavour.MariaDB() {
+		args = append(args, "--read-only=ON", "--log-slave-updates", "--rpl-semi-sync-master-enabled=ON",
+			"--rpl-semi-sync-master-timeout="+noTimeout, "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
+			"--innodb-log-file-size=8M")
+		app.Grants += ", BINLOG REPLAY" // to choose the GTID domain and the server id
+		manager.Grants, accounts = mysqlctl.MariaGrants+", SET USER", "mysql.*"
+	} else {
+		args = append(args, "--plugin-load-add=semisync_source.so", "--plugin-load-add=mysql_clone.so",
+			"--rpl-semi-sync-source-timeout="+noTimeout, "--innodb-redo-log-capacity=8M")
+		manager.Grants = mysqlctl.Grants + ", " + mysqlctl.CloneGrants
+	}
+	s.Instance = rig.StartSource(t, dir, mysqltest.Options{
+		Name: name, Flavour: flavour, Args: args, Persist: true, Own: true,
+	})
+	for _, u := range []mysqltest.User{app, manager} {
+		if err := s.CreateUser(t.Context(), u); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.query("SET sql_log_bin = 0; GRANT SELECT ON " + accounts + " TO manager")
+	s.proxy = rig.NewGate(t, s.Addr())
+	return s
+}
+
+// managedAddr returns the address in `kingbus server list`.
+func (s *server) managedAddr() string {
+	if s.proxied {
+		return s.proxy.Addr()
+	}
+	return s.Addr()
+}
+
+// query runs statements as root. It repeats them after an error: kingbus ends connections when it fences a
+// server, and may use the one connection that a full server reserves.
+func (s *server) query(sql string) (rows [][]string) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Limit())
+	defer cancel()
+	wait.For(s.t, sql, func() (err error) {
+		rows, err = s.Query(ctx, sql)
+		return err
+	})
+	return rows
+}
+
+// setSemiSync sets a variable of a semi-sync source, as the docs do. It sets no value again, because
+// kingbus could then not see the configuration of a MariaDB.
+func (s *server) setSemiSync(name, value string) {
+	s.t.Helper()
+	scope, prefix := "PERSIST", "rpl_semi_sync_source_"
+	if s.Server.Flavour.MariaDB() {
+		scope, prefix = "GLOBAL", "rpl_semi_sync_master_"
+	}
+	if s.query("SELECT @@GLOBAL." + prefix + name)[0][0] != value {
+		s.query(fmt.Sprintf("SET %s %s%s = %s", scope, prefix, name, value))
+	}
+}
+
+// copyFrom replaces the data of a MariaDB, with the statements of docs/failover.md.
+func (s *server) copyFrom(other *server) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Limit())
+	defer cancel()
+	dump, err := other.Tool(ctx, "mysqldump", "--socket="+other.Socket, "--user=root", "--all-databases",
+		"--add-drop-database", "--single-transaction", "--master-data", "--gtid", "--events").Output()
+	if err != nil {
+		s.t.Fatalf("dump %s: %v", other.Name, err)
+	}
+	load := s.Tool(ctx, "mysql", "--socket="+s.Socket, "--user=root")
+	load.Stdin = bytes.NewReader(fmt.Appendf(nil, `SET sql_log_bin = 0; SET SESSION TRANSACTION READ WRITE;
+SET GLOBAL event_scheduler = OFF; STOP SLAVE; RESET SLAVE ALL; RESET MASTER;
+%s
+UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED';`, dump))
+	if out, err := load.CombinedOutput(); err != nil {
+		s.t.Fatalf("load the dump into %s: %v\n%s", s.Name, err, out)
+	}
+	if err := s.Restart(ctx); err != nil {
+		s.t.Fatal(err)
+	}
+}
