@@ -78,6 +78,11 @@ func (r *round) checkDecision() {
 	if !allowed && !r.plan.has(source, semiSyncOn) {
 		r.t.Fatalf("kingbus has failed over by itself, although the verdict was: %s", r.before.Failover.Text)
 	}
+	for _, b := range r.blocks {
+		if sw.Started.After(b.from) && sw.Started.Before(b.to) {
+			r.t.Fatalf("kingbus has decided to fail over at %s, while the verdict was: %s", clock(sw.Started), b.text)
+		}
+	}
 }
 
 // cause is why a confirmed commit was lost.

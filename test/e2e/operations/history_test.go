@@ -16,8 +16,17 @@ type history struct {
 	// promised is when the leader was last asked, and said "nothing is lost" about promisedFor.
 	promised    time.Time
 	promisedFor *server
+	// blocks are the periods in which the verdict has ruled out an automatic failover.
+	blocks  []block
+	blocked bool // the last verdict belongs to the last block
 	// warned means that the operator has run a failover, although its dry run said that commits can be lost.
 	warned bool
+}
+
+// block is a series of verdicts with the code "blocked" and the same text.
+type block struct {
+	text     string
+	from, to time.Time
 }
 
 func (h *history) note(format string, args ...any) {
@@ -35,6 +44,15 @@ func (h *history) record(asked time.Time, about *server, s admin.Status) {
 	if v.Loss.Code == verdict.LossNothing && (h.promisedFor == about || h.promised.IsZero()) {
 		h.promised, h.promisedFor = asked, about
 	}
+	// A failover looks for a candidate itself, so it may find one before the verdict shows it.
+	if v.Failover.Code == verdict.FailoverBlocked && !names(s, "server list") {
+		if last := len(h.blocks) - 1; last >= 0 && h.blocks[last].text == v.Failover.Text && h.blocked {
+			h.blocks[last].to = asked
+		} else {
+			h.blocks = append(h.blocks, block{text: v.Failover.Text, from: time.Now()})
+		}
+	}
+	h.blocked = v.Failover.Code == verdict.FailoverBlocked
 	said := fmt.Sprintf("%s about %s:\n\twrites %s: %s\n\tloss %s: %s %s\n\tfailover %s: %s %s\n\tnext step: %s",
 		s.Cluster.Leader, about.Name, v.Writes.Code, v.Writes.Text, v.Loss.Code, v.Loss.Text, v.Loss.Except,
 		v.Failover.Code, v.Failover.Text, v.Failover.Next, s.Source.NextStep)

@@ -53,7 +53,8 @@ func names(s admin.Status, command string) bool {
 
 // needsOperator reports whether the status says that kingbus does not replace the source by itself.
 func needsOperator(s admin.Status) bool {
-	return s.Source.Verdict.Failover.Code == verdict.FailoverBlocked || names(s, "source change")
+	blocked := s.Source.Verdict.Failover.Code == verdict.FailoverBlocked
+	return blocked && !s.Source.Connected || s.Source.NeedsFailover || names(s, "source change")
 }
 
 // act runs the command that the status names, if there is one. Writes must then resume before the repair.

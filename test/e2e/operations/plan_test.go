@@ -107,8 +107,12 @@ func drawPlan(base uint64, number int) plan {
 	if a, b := p.faults[0], p.faults[1]; a.at == b.at && (a.kind == sigkill || a.isSignal() && !b.isSignal()) {
 		p.faults = [2]fault{b, a}
 	}
-	if p.has(source, semiSyncOn) && !p.has(source, semiSyncOff) {
-		p.semiSync = async
+	for _, f := range slices.Backward(p.faults[:]) { // the first change of semi-sync must change something
+		if f.kind == semiSyncOn {
+			p.semiSync = async
+		} else if f.kind == semiSyncOff {
+			p.semiSync = strict
+		}
 	}
 	return p
 }
