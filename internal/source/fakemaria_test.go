@@ -21,6 +21,9 @@ type fakeMaria struct {
 	indexed bool
 	state   map[*wire.Session]string // @slave_connect_state
 	asked   []string                 // the value for each dump, "-" if there was none
+	// earlier is the connection that has the lock of the link, or nil. replaced has the statements about it.
+	earlier  any
+	replaced []string
 }
 
 // newFakeMaria returns a fake MariaDB server with the files.
@@ -47,6 +50,13 @@ var (
 
 // query answers a statement that only MariaDB knows.
 func (m *fakeMaria) query(s *wire.Session, sql string) (known bool, err error) {
+	if strings.HasPrefix(sql, "SELECT IS_USED_LOCK(") {
+		return true, rows(s, 1, [][]any{{m.earlier}})
+	}
+	if strings.HasPrefix(sql, "KILL ") || strings.HasPrefix(sql, "DO GET_LOCK(") {
+		m.replaced = append(m.replaced, fmt.Sprintf("%s after %d dumps", sql, len(m.asked)))
+		return true, s.WriteOK(wire.OK{})
+	}
 	if p := askState.FindStringSubmatch(sql); p != nil {
 		m.state[s] = p[1]
 		return true, s.WriteOK(wire.OK{})

@@ -35,15 +35,21 @@ func (p *Puller) Probe(ctx context.Context, first time.Duration) error {
 		return firstRead{c, silent}, err
 	}
 	here := standingOf(p.cfg.Stream.Status())
-	// Only an empty stream needs the list of files, which a busy source may have locked.
-	f, err := look(ctx, &cfg, !here.fresh)
+	c, err := dial(ctx, &cfg)
 	if IsFull(err) && p.standby.alive() { // its session is with the server that the stream follows
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if here.fresh { // nothing is stored yet that could be compared
+	defer func() { _ = c.Quit() }() // the result does not depend on it
+	// Only an empty stream needs the list of files, which a busy source may have locked.
+	f, err := factsOver(ctx, c, &cfg, !here.fresh)
+	if err != nil {
+		return err
+	}
+	f.quick = !here.other(f) // a source that reads a large file would seem to be lost
+	if here.fresh {          // nothing is stored yet that could be compared
 		return checkServer(f, here)
 	}
 	_, err = makePlan(f, here, p.cfg.Start, p.cfg.maxAsk)

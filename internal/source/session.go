@@ -118,6 +118,11 @@ func (s *session) run(ctx context.Context) (err error) {
 	if err := t.skipTo(pl); err != nil {
 		return err
 	}
+	if f.maria {
+		if err := t.replaceLink(identity.ServerID); err != nil {
+			return err
+		}
+	}
 	return s.stream(ctx, f, resume, identity, &r)
 }
 

@@ -85,6 +85,11 @@ func look(ctx context.Context, cfg *Config, locked bool) (*facts, error) {
 		return nil, err
 	}
 	defer func() { _ = c.Command([]byte{wire.ComQuit}); _ = c.Close() }()
+	return factsOver(ctx, c, cfg, locked)
+}
+
+// factsOver is look over a connection. A plan can ask further questions while the connection is open.
+func factsOver(ctx context.Context, c *wire.Client, cfg *Config, locked bool) (*facts, error) {
 	f, err := (&talk{ctx: ctx, c: c, cfg: cfg, patience: queryTimeout, locked: locked}).facts()
 	if err == nil && len(f.files) == 0 && !locked {
 		err = errors.New("the source lists no binlog file")
