@@ -73,6 +73,10 @@ func (r *round) checkDecision() {
 	}
 	r.total.automatic++
 	r.result("automatic failover")
+	if !r.plan.has(source, sigterm, sigkill, sigstop, fullDisk) && !(r.source.proxied && r.plan.losesSource()) {
+		r.total.needless++ // no failure, because a source on a busy machine can be silent for seconds
+		r.result("the source was healthy")
+	}
 	code := r.before.Failover.Code
 	allowed := code == verdict.FailoverReady || code == verdict.FailoverAfterCrash && r.crashed()
 	if !allowed && !r.plan.has(source, semiSyncOn) {

@@ -218,6 +218,7 @@ func (r *round) restore() {
 		r.ledger.setPace(slowPace)
 		r.awaitWrites("after another failover")
 		r.total.automatic++
+		r.total.needless++
 		r.result("another failover")
 	}
 }

@@ -9,6 +9,7 @@ import (
 // summary has the totals of all rounds.
 type summary struct {
 	rounds, confirmed, automatic, rebuilds int
+	needless                               int // automatic failovers of a source that no fault has hit
 	repeated                               int // commands that failed, and were run again
 	faults                                 map[fault]int
 	commands                               map[string]int
@@ -23,6 +24,7 @@ func (s *summary) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d rounds\nfaults: %s\nconfirmed commits: %d\nautomatic failovers: %d\n", s.rounds,
 		counts(s.faults), s.confirmed, s.automatic)
+	fmt.Fprintf(&b, "of these, with a healthy source: %d\n", s.needless)
 	fmt.Fprintf(&b, "commands needed: %s\ncommands repeated after a failure: %d\nrebuilds: %d", counts(s.commands),
 		s.repeated, s.rebuilds)
 	for _, why := range []cause{announced, excepted, unnoticed, splitBrain, unannounced} {
