@@ -110,6 +110,8 @@ func (n *Node) showOwn(s *source.Status, committed binlog.Position) {
 		s.NextStep = ""
 	case operator:
 		s.NextStep, s.NeedsFailover = advice, true
+	case s.Connected && advice != "": // the connection is silent, and has not timed out yet
+		s.NextStep = advice
 	case s.Problem == nil && s.Error != "" && !s.Connected:
 		s.NextStep = cmp.Or(advice, "wait: kingbus tries again by itself. "+
 			"If that does not help, check that the source runs and that this node can reach it")

@@ -195,6 +195,9 @@ func (m *Monitor) facts() verdict.Facts {
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Replaced: leaveToOperator(last, time.Now()),
 		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
 	}
+	if !link.Heard.IsZero() && !link.hears() { // the connection times out only much later
+		f.Linked = false
+	}
 	if !managed {
 		return f
 	}

@@ -151,6 +151,23 @@ func testShutdownWithPurged(t *testing.T) {
 	w.wants(t, "")
 }
 
+// TestSilentLink: a connection over which nothing arrives does not let applications write.
+func TestSilentLink(t *testing.T) { bubble.Test(t, testSilentLink) }
+
+func testSilentLink(t *testing.T) {
+	w := newWatched(t)
+	link := *w.link.Load()
+	link.Heard = time.Now()
+	w.link.Store(&link)
+	if v := w.Verdict(); v.Writes.Code != verdict.WritesFree {
+		t.Errorf("after a sign of life: %+v", v)
+	}
+	elapse(askAfter)
+	if v := w.Verdict(); v.Writes.Code != verdict.WritesBlocked || v.Loss.Code != verdict.LossUnknown {
+		t.Errorf("after %s of silence: %+v", askAfter, v)
+	}
+}
+
 // TestShutdownRead: a link that outlives the shutdown has all confirmed commits.
 func TestShutdownRead(t *testing.T) { bubble.Test(t, testShutdownRead) }
 
