@@ -78,7 +78,7 @@ func (r *round) checkDecision() {
 		r.result("the source was healthy")
 	}
 	code := r.before.Failover.Code
-	allowed := code == verdict.FailoverReady || code == verdict.FailoverAfterCrash && r.crashed()
+	allowed := code == verdict.FailoverReady || code == verdict.FailoverAfterCrash && (r.crashed() || r.killed)
 	if !allowed && !r.plan.has(source, semiSyncOn) {
 		r.t.Fatalf("kingbus has failed over by itself, although the verdict was: %s", r.before.Failover.Text)
 	}
@@ -133,10 +133,12 @@ func (r *round) causeOf(c commit, confirmed []commit) cause {
 	switch {
 	case after(sigterm) && !r.mariaDB() && !r.warned && (r.plan.has(source, sigstop) || r.source.proxied):
 		return excepted
-	case after(semiSyncOff) && r.before.Loss.Code == verdict.LossNothing && !r.warned:
+	case after(semiSyncOff) && r.doubted != c.by:
 		return unnoticed
 	case second:
 		return splitBrain
+	case after(semiSyncOff):
+		return announced
 	case promised && !r.warned || c.confirmed.Before(r.start):
 		return unannounced
 	}

@@ -19,6 +19,10 @@ type history struct {
 	// blocks are the periods in which the verdict has ruled out an automatic failover.
 	blocks  []block
 	blocked bool // the last verdict belongs to the last block
+	// killed means that the operator has killed the source.
+	killed bool
+	// doubted is the first server about which the verdict has said, since the faults, that commits can be lost.
+	doubted *server
 	// warned means that the operator has run a failover, although its dry run said that commits can be lost.
 	warned bool
 }
@@ -43,6 +47,9 @@ func (h *history) record(asked time.Time, about *server, s admin.Status) {
 	v := s.Source.Verdict
 	if v.Loss.Code == verdict.LossNothing && (h.promisedFor == about || h.promised.IsZero()) {
 		h.promised, h.promisedFor = asked, about
+	}
+	if v.Loss.Code == verdict.LossPossible && h.doubted == nil {
+		h.doubted = about
 	}
 	// A failover looks for a candidate itself, so it may find one before the verdict shows it.
 	if v.Failover.Code == verdict.FailoverBlocked && !names(s, "server list") {

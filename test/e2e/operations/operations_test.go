@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"regexp"
+	"slices"
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
@@ -14,16 +15,20 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 0, "number of rounds; 0: a few with the fixed seed, and more with another seed")
+	rounds = flag.Int("rounds", 0, "number of rounds; 0: a few with the fixed seed, and 25 with another seed")
 	first  = flag.Int("first-round", 1, "number of the first round; each round has a seed of its own")
 	only   = flag.String("faults", "", "run only the rounds whose description matches this regular expression")
 )
 
-// The default numbers of rounds.
-const (
-	fixedRounds = 4
-	soakRounds  = 25
-)
+const soakRounds = 25
+
+// fixedRounds select the rounds for the fixed seed. The first four would have no failover.
+var fixedRounds = []string{
+	`^strict.*; SIGSTOP at the leader, then full connection pool.*operator`,
+	`^no semi-sync; SIGSTOP at the source, then SIGKILL at the leader.*operator repairs`,
+	`^strict.*; dead proxy at the source, then SIGTERM at the source.*operator acts`,
+	`^strict.*; SIGKILL at the source, then SIGKILL at the leader.*operator`,
+}
 
 func TestMySQL(t *testing.T)   { soak(t, mysqltest.MySQL97) }
 func TestMariaDB(t *testing.T) { soak(t, mysqltest.MariaDB118) }
@@ -32,12 +37,12 @@ func soak(t *testing.T, flavour mysqltest.Flavour) {
 	rig.Declare(t)
 	need.Root(t)
 	t.Parallel()
-	count := cmp.Or(*rounds, soakRounds)
-	if os.Getenv(seed.Variable) == "" {
-		count = cmp.Or(*rounds, fixedRounds)
-	}
 	base := seed.Of(t)
-	plans := drawPlans(t, base, count)
+	patterns := slices.Repeat([]string{*only}, cmp.Or(*rounds, soakRounds))
+	if os.Getenv(seed.Variable) == "" && *rounds == 0 && *only == "" {
+		patterns = fixedRounds
+	}
+	plans := drawPlans(t, base, patterns)
 	x := newInstallation(t, flavour, base)
 	total := newSummary()
 	t.Cleanup(func() { t.Logf("%s, seed %d: %s", x, base, total) })
@@ -50,19 +55,22 @@ func soak(t *testing.T, flavour mysqltest.Flavour) {
 	}
 }
 
-// drawPlans returns the plans of the rounds that the flags select.
-func drawPlans(t *testing.T, base uint64, count int) (plans []plan) {
-	wanted, err := regexp.Compile(*only)
-	if err != nil {
-		t.Fatalf("-faults: %v", err)
-	}
+// drawPlans returns a plan for each pattern: that of the next round whose description matches.
+func drawPlans(t *testing.T, base uint64, patterns []string) (plans []plan) {
 	const patience = 100_000
-	for number := *first; len(plans) < count; number++ {
-		if p := drawPlan(base, number); wanted.MatchString(p.String()) {
-			plans = append(plans, p)
-		} else if len(plans) == 0 && number > *first+patience {
-			t.Fatalf("-faults matches no description such as %q", p)
+	number := *first
+	for _, pattern := range patterns {
+		wanted, err := regexp.Compile(pattern)
+		if err != nil {
+			t.Fatalf("-faults: %v", err)
 		}
+		p := drawPlan(base, number)
+		for !wanted.MatchString(p.String()) {
+			if p = drawPlan(base, p.number+1); p.number > number+patience {
+				t.Fatalf("%q matches no description such as %q", pattern, p)
+			}
+		}
+		plans, number = append(plans, p), p.number+1
 	}
 	return plans
 }

@@ -67,9 +67,7 @@ func (r *round) act(s admin.Status) {
 	case s.Source.NeedsFailover && names(s, "source failover") && r.hasCandidate():
 		line = "source failover"
 		r.keepDown()
-		out, _ := r.command(line + " --dry-run")
-		r.warned = strings.Contains(out, "CAN BE LOST")
-		r.command(line)
+		r.failOver(line)
 	default:
 		return
 	}
@@ -78,10 +76,21 @@ func (r *round) act(s admin.Status) {
 	r.awaitWrites("after `kingbus " + line + "`")
 }
 
+// failOver runs a failover after its dry run. kingbus may be faster, if the operator has killed the source.
+func (r *round) failOver(line string) {
+	const replaced = "answers: use `kingbus source switch`"
+	out, refused := r.command(line+" --dry-run", replaced)
+	r.warned = strings.Contains(out, "CAN BE LOST")
+	if !refused {
+		r.command(line, replaced)
+	}
+}
+
 // keepDown makes sure that the source stays down, as the status asks.
 func (r *round) keepDown() {
 	r.note("the operator kills %s", r.source.Name)
 	r.source.Kill()
+	r.killed = true
 	r.later(startServers, func() { rig.Restart(r.t, r.source.Instance) })
 }
 

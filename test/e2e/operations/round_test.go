@@ -136,7 +136,7 @@ func (r *round) prepare() {
 	r.candidate = r.named(r.before.Failover.To)
 	others := slices.DeleteFunc(r.cluster.Fit(), func(n *rig.Node) bool { return n == r.lastLeader })
 	r.nodes = map[role]*rig.Node{leader: r.lastLeader, follower1: others[0], follower2: others[1]}
-	r.promised = time.Time{} // an earlier verdict was for another configuration
+	r.promised, r.doubted = time.Time{}, nil // an earlier verdict was for another configuration
 }
 
 func allFit(s admin.Status) error {
