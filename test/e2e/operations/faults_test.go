@@ -105,7 +105,15 @@ func (r *round) hitServer(k kind, s *server) {
 	case fullPool:
 		r.later(unblock, r.fillPool(s))
 	case fullDisk:
+		s.ExpectCrash() // MySQL aborts if a commit that waits for space is ended
 		r.later(unblock, s.binlogs.Fill())
+		r.later(startServers, restart)
+		r.later(afterResume, func() {
+			if s != r.current { // as docs/failover.md asks
+				s.Kill()
+				restart()
+			}
+		})
 	case lag:
 		r.later(unblock, r.lockTable(s))
 	case stopReplica:

@@ -12,6 +12,8 @@ import (
 	"kingbus/test/kit/wait"
 )
 
+const forced = "source failover --force"
+
 // command runs a command of kingbus until it succeeds, or until its output has one of the expected
 // refusals. It can fail while leadership moves. The summary counts the failures.
 func (r *round) command(line string, refusals ...string) (out string, refused bool) {
@@ -54,7 +56,8 @@ func names(s admin.Status, command string) bool {
 // needsOperator reports whether the status says that kingbus does not replace the source by itself.
 func needsOperator(s admin.Status) bool {
 	blocked := s.Source.Verdict.Failover.Code == verdict.FailoverBlocked
-	return blocked && !s.Source.Connected || s.Source.NeedsFailover || names(s, "source change")
+	return blocked && !s.Source.Connected || s.Source.NeedsFailover || names(s, "source change") ||
+		names(s, forced)
 }
 
 // act runs the command that the status names, if there is one. Writes must then resume before the repair.
@@ -67,6 +70,13 @@ func (r *round) act(s admin.Status) {
 	case s.Source.NeedsFailover && names(s, "source failover") && r.hasCandidate():
 		line = "source failover"
 		r.keepDown()
+		r.failOver(line)
+	case names(s, forced) && r.hasCandidate():
+		line = forced
+		if out, _ := r.command(line + " --dry-run"); strings.Contains(out, "kill the old source") {
+			line = "source failover"
+			r.keepDown()
+		}
 		r.failOver(line)
 	default:
 		return

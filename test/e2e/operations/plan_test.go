@@ -53,6 +53,7 @@ func (f fault) isSignal() bool { return f.kind == sigterm || f.kind == sigkill |
 var faults = slices.Concat(
 	weighted(5, source, sigterm, sigkill, sigstop),
 	weighted(3, source, proxyDies, proxyHangs, fullPool, semiSyncOff, semiSyncOn),
+	weighted(1, source, fullDisk), // the servers try a failed write again only after a minute
 	weighted(1, replica, sigterm, sigkill, sigstop, lag, lag, stopReplica, stopReplica),
 	weighted(3, leader, sigterm, sigkill, sigstop, fullDisk),
 	weighted(1, follower1, sigterm, sigkill, sigstop, fullDisk),

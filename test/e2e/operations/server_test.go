@@ -49,7 +49,8 @@ func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour) *ser
 		manager.Grants, accounts = mysqlctl.MariaGrants+", SET USER", "mysql.*"
 	} else {
 		args = append(args, "--plugin-load-add=semisync_source.so", "--plugin-load-add=mysql_clone.so",
-			"--rpl-semi-sync-source-timeout="+noTimeout, "--innodb-redo-log-capacity=8M")
+			"--rpl-semi-sync-source-timeout="+noTimeout, "--innodb-redo-log-capacity=8M",
+			"--performance-schema-max-stage-classes=300") // otherwise, the process list shows no states
 		manager.Grants = mysqlctl.Grants + ", " + mysqlctl.CloneGrants
 	}
 	s.Instance = rig.StartSource(t, dir, mysqltest.Options{

@@ -81,6 +81,7 @@ type Instance struct {
 	env    []string
 	proc   *child.Process // nil when stopped
 	paused bool
+	doomed bool // see ExpectCrash
 	closed bool
 
 	logFrom int64 // length of the error log when the server was last started
@@ -301,7 +302,7 @@ func (i *Instance) start(ctx context.Context) error {
 	cmd := child.Through(i.through, i.Server.command(context.WithoutCancel(ctx), i.options()...))
 	cmd.Dir, cmd.Env = i.Dir, append(cmd.Env, i.env...)
 	cmd.Stdout, cmd.Stderr = log, log
-	i.paused = false
+	i.paused, i.doomed = false, false
 	if i.proc, err = child.Start(cmd); err != nil {
 		return fmt.Errorf("mysqltest: start %s: %w", i.Name, err)
 	}
@@ -332,10 +333,18 @@ func (i *Instance) died() error {
 		return nil
 	}
 	defer i.mu.Unlock()
-	if i.proc == nil || !i.proc.Ended() || i.proc.Err == nil {
+	if i.proc == nil || !i.proc.Ended() || i.proc.Err == nil || i.doomed {
 		return nil
 	}
 	return fmt.Errorf("the server %s has died: %w; from its error log:\n%s", i.Name, i.proc.Err, i.logTail())
+}
+
+// ExpectCrash announces that the server may crash before its next start. Otherwise, a crash makes the waits
+// of the test fail.
+func (i *Instance) ExpectCrash() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.doomed = true
 }
 
 func exitErr(err error) error {
