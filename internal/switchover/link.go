@@ -42,6 +42,9 @@ func (l Link) name() string { return cmp.Or(l.Address, "-") }
 // hears reports whether the source has sent something on this node's link within askAfter.
 func (l Link) hears() bool { return time.Since(l.Heard) < askAfter }
 
+// silent reports whether this node has a link on which nothing arrives. It times out only much later.
+func (l Link) silent() bool { return !l.Heard.IsZero() && !l.hears() }
+
 // lost reports whether a leader with this link should ask other nodes about the source. since is
 // the time of the source's last sign of life, or zero. closed means that its side has closed the link
 // without a word.

@@ -61,6 +61,8 @@ type watchReport struct {
 	NoCandidate string `json:"no_candidate,omitempty"`
 	// Stalled is that of verdict.Facts. Only the leader sets it.
 	Stalled bool `json:"stalled,omitempty"`
+	// Silent is Link.silent. Only the leader sets it.
+	Silent bool `json:"silent,omitempty"`
 	// Answers means that the source answers at its managed address, while a majority cannot follow it. Only
 	// the leader sets it.
 	Answers bool `json:"answers,omitempty"`
@@ -154,6 +156,7 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
 		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
 		all.Stalled, all.Answers = all.Stalled || r.Stalled && r.Open, all.Answers || r.Answers
+		all.Silent = all.Silent || r.Silent
 		if r.Candidate != "" || r.NoCandidate != "" {
 			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
 		}
@@ -172,7 +175,7 @@ func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.facts()) }
 // the next step.
 func (m *Monitor) Objection() error {
 	f := m.facts()
-	f.Linked, f.Stalled = false, false
+	f.Linked, f.Stalled, f.Promoting = false, false, false
 	f.NoCandidate, f.AnswersAt = "", "" // the failover checks the servers again, and alive has just asked the source
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
 		why := strings.TrimPrefix(v.Text, verdict.NotAutomatic)
@@ -195,7 +198,8 @@ func (m *Monitor) facts() verdict.Facts {
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Replaced: leaveToOperator(last, time.Now()),
 		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
 	}
-	if !link.Heard.IsZero() && !link.hears() { // the connection times out only much later
+	f.Promoting = f.Switching && last.Step != StepUndo
+	if link.silent() || seen.Silent && link.Heard.IsZero() {
 		f.Linked = false
 	}
 	if !managed {

@@ -166,6 +166,11 @@ func testSilentLink(t *testing.T) {
 	if v := w.Verdict(); v.Writes.Code != verdict.WritesBlocked || v.Loss.Code != verdict.LossUnknown {
 		t.Errorf("after %s of silence: %+v", askAfter, v)
 	}
+	elapse(time.Second)
+	w.link.Store(&Link{Followed: true}) // a follower has only the report of the leader
+	if r := w.report(); r == nil || !r.Silent || w.Verdict().Writes.Code != verdict.WritesBlocked {
+		t.Errorf("with the report %+v: %+v", r, w.Verdict())
+	}
 }
 
 // TestShutdownRead: a link that outlives the shutdown has all confirmed commits.

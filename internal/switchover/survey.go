@@ -12,8 +12,14 @@ import (
 	"kingbus/internal/settings/variable"
 )
 
-// keepGuarantee runs on the leader. It stores the guarantee of a managed source.
+// keepGuarantee runs on the leader. It stores the guarantee of a managed source, and tells the
+// other nodes if its link is silent.
 func (m *Monitor) keepGuarantee(ctx context.Context) {
+	defer func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.own.Silent = false
+	}()
 	for asked := time.Now(); ctx.Err() == nil; notify.Pause(ctx, notify.Next(m.every)) {
 		source, managed := m.manager.source()
 		if !managed {
@@ -21,6 +27,7 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 		}
 		var err error
 		link := m.cfg.Host.Link()
+		m.update(source.UUID, func(r *watchReport) { r.Silent = link.silent() })
 		switch followed := mysqlctl.UUIDOf(m.cfg.Stream.Status().Source); {
 		case !link.Since.IsZero() && link.Guarantee != nil && strings.EqualFold(followed, source.UUID):
 			g := link.Guarantee

@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"cmp"
+	"net"
 	"strings"
 )
 
@@ -30,6 +31,8 @@ const (
 	FailoverAfterCrash FailoverCode = "after_crash"
 	// FailoverBlocked: kingbus_failover is auto, but kingbus would not act.
 	FailoverBlocked FailoverCode = "blocked"
+	// FailoverSwitching: a failover or a switchover is replacing the source now.
+	FailoverSwitching FailoverCode = "switching"
 )
 
 // NotAutomatic begins the text of a blocked Failover.
@@ -43,6 +46,8 @@ const (
 
 func failoverOf(f Facts) Failover {
 	switch {
+	case f.Promoting:
+		return Failover{Code: FailoverSwitching, Text: "the source is being replaced now"}
 	case f.Follow:
 		return Failover{Code: FailoverFollow, Text: "by another tool; kingbus follows the server that it promotes"}
 	case !f.Auto && f.Candidate != "":
@@ -107,8 +112,10 @@ func obstacle(f Facts) (why, next string) {
 // Detour returns why kingbus does not replace a source that answers at its managed address, and the next
 // step.
 func Detour(address string) (why, next string) {
+	host, port, _ := net.SplitHostPort(address) // a managed server has both
 	return "it answers at " + address + ", its address in `kingbus server list`",
-		"repair the proxy or the network, or follow " + address + " with `kingbus source change`"
+		"repair the proxy or the network. Or follow that address: `kingbus source stop`, `kingbus source change " +
+			"--host " + host + " --port " + port + " --password-file FILE`, `kingbus source start`"
 }
 
 // Forced returns a warning for a failover that replaces a source which still runs. It returns "" if that

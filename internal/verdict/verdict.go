@@ -22,6 +22,8 @@ type Facts struct {
 	AnswersAt string
 	// Switching means that a switch has fenced the source, and has no new one yet.
 	Switching bool
+	// Promoting means that this switch still goes forward. It is false while a failed one is undone.
+	Promoting bool
 	// Managed means that the source is a managed server. Unguarded is why it could accept writes after a
 	// start, or "".
 	Managed   bool

@@ -20,6 +20,7 @@ func TestOf(t *testing.T) {
 	accept := func(f *Facts) { f.AcceptLoss = true }
 	answers := func(f *Facts) { f.AnswersAt = "db1:3306" }
 	unseen := func(f *Facts) { f.Guarantee = nil }
+	promoting := func(f *Facts) { f.Switching, f.Promoting = true, true }
 	stopped := func(f *Facts) { f.Stopped = true }
 	unsynced := func(f *Facts) { f.Guarantee.Risks = []string{"sync_binlog"} }
 	type changes []func(*Facts)
@@ -36,6 +37,7 @@ func TestOf(t *testing.T) {
 		"within the hour":      {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
 		"no candidate":         {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
 		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
+		"promoting":            {changes{lost(EndUnknown), stopped, timeout, promoting}, "blocked possible switching"},
 		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
 		"stalled":              {changes{func(f *Facts) { f.Stalled = true }, accept}, "blocked nothing blocked"},
 		"a dead proxy":         {changes{lost(EndUnknown), answers, accept}, "blocked unknown blocked"},

@@ -63,7 +63,9 @@ func Change(
 ) (events []journal.Event) {
 	last := switchOf(before.Values[switchKey])
 	if value, changes := values[switchKey]; changes {
-		events = switchEvents(last, switchOf(value), source)
+		now := switchOf(value)
+		now.Force = values[forcedKey] != nil
+		events = switchEvents(last, now, source)
 	}
 	if last.Step != "" && !last.Ended() && journal.Actor(ctx) == "" {
 		return events // the other changes are steps of the switch

@@ -129,3 +129,14 @@ func TestSwitch(t *testing.T) {
 		now.Values[switchKey] = change[switchKey]
 	}
 }
+
+func TestForcedFailover(t *testing.T) {
+	values := map[string]json.RawMessage{
+		switchKey: json.RawMessage(`{"id":"7","step":"check","failover":true}`), forcedKey: json.RawMessage(`7`),
+	}
+	source := func() (string, verdict.Verdict) { return "db1:3306", verdict.Verdict{} }
+	events := Change(t.Context(), meta.Settings{}, values, source)
+	if len(events) != 1 || events[0].What != "forced failover from db1:3306" {
+		t.Errorf("events: %+v", events)
+	}
+}

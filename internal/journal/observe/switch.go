@@ -13,7 +13,11 @@ import (
 // Source returns the address of the source, and the verdict about it. It must not block.
 type Source func() (address string, v verdict.Verdict)
 
-const switchKey = "switch"
+const (
+	switchKey = "switch"
+	// forcedKey is set in the change that begins a forced failover.
+	forcedKey = "forced"
+)
 
 // switchOf returns the switch in a value of the settings. It returns the zero value if there is
 // none.
@@ -83,6 +87,8 @@ func nameOf(s switchover.Switch) string {
 		return "change to a promoted server"
 	case s.Failover && s.Automatic:
 		return "automatic failover"
+	case s.Force:
+		return "forced failover"
 	case s.Failover:
 		return "manual failover"
 	}
