@@ -15,10 +15,11 @@ import (
 type stage int
 
 const (
-	unblock      stage = iota // processes continue, and proxies, disks and pools work again
-	startNodes                // after unblock, because a frozen process cannot end
-	startServers              // after startNodes, because a source may wait for kingbus before it ends
-	afterResume               // when writes work again
+	unblock    stage = iota // processes continue, and proxies, disks and pools work again
+	startNodes              // after unblock, because a frozen process cannot end
+	endServers              // after startNodes, because a source may wait for kingbus before it ends
+	startServers
+	afterResume // when writes work again
 	stages
 )
 
@@ -88,10 +89,10 @@ func (r *round) hitServer(k kind, s *server) {
 	switch k {
 	case sigterm:
 		s.Terminate()
-		r.later(startServers, func() {
+		r.later(endServers, func() {
 			wait.For(r.t, "the shutdown of "+s.Name, func() error { return wait.That(!s.Running(), "it still runs") })
-			restart()
 		})
+		r.later(startServers, restart)
 	case sigkill:
 		s.Kill()
 		r.later(startServers, restart)

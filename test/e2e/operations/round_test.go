@@ -55,7 +55,7 @@ func (r *round) run() {
 	r.ledger.setPace(slowPace)
 	r.observe()
 	r.note("repair")
-	r.repair(unblock, startNodes, startServers)
+	r.repair(unblock, startNodes, endServers, startServers)
 	r.awaitWrites("after the repair")
 	r.checkDecision()
 	r.repair(afterResume)
