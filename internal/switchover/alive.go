@@ -20,8 +20,8 @@ type lifeCheck struct {
 // errAnswers is returned for a source that kingbus cannot follow, but that answers at its managed address.
 var errAnswers = errors.New("the source is not replaced")
 
-// noteAnswer puts the result of alive into this node's report. An answer counts for slowTime, because
-// nothing asks the source once the link is back, or once this node no longer leads.
+// noteAnswer puts the result of alive into this node's report. An answer counts until the link is back,
+// and at most for slowTime, because nothing asks the source once this node no longer leads.
 func (m *Monitor) noteAnswer(source mysqlctl.Server, answers bool) {
 	m.update(source.UUID, func(r *watchReport) { r.Answers, m.answered = answers, time.Now() })
 }

@@ -310,3 +310,23 @@ func TestSourceBackInTime(t *testing.T) {
 		})
 	}
 }
+
+// TestAnswerExpires: the answer of a source behind a dead proxy says nothing about the loss of a later link.
+func TestAnswerExpires(t *testing.T) { bubble.Test(t, testAnswerExpires) }
+
+func testAnswerExpires(t *testing.T) {
+	w := newWatched(t)
+	w.link.Store(&Link{})
+	source, _ := w.manager.source()
+	w.noteAnswer(source, true)
+	elapse(time.Second)
+	if v := w.Verdict().Failover; v.Code != verdict.FailoverBlocked {
+		t.Errorf("while the source answers: %+v", v)
+	}
+	w.connect()
+	elapse(time.Second)
+	w.link.Store(&Link{})
+	if v := w.Verdict().Failover; v.Code != verdict.FailoverReady {
+		t.Errorf("after another link: %+v", v)
+	}
+}

@@ -27,7 +27,10 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 		}
 		var err error
 		link := m.cfg.Host.Link()
-		m.update(source.UUID, func(r *watchReport) { r.Silent = link.silent() })
+		m.update(source.UUID, func(r *watchReport) {
+			r.Silent = link.silent()
+			r.Answers = r.Answers && (r.Silent || !link.Followed) // see noteAnswer
+		})
 		switch followed := mysqlctl.UUIDOf(m.cfg.Stream.Status().Source); {
 		case !link.Since.IsZero() && link.Guarantee != nil && strings.EqualFold(followed, source.UUID):
 			g := link.Guarantee
