@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/url"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -32,13 +33,13 @@ can take some seconds to appear.`,
 	}
 	since := cmd.Flags().String("since", "", "only events within a duration such as 12h, or from a time on; "+
 		"a time without a zone is UTC")
-	kind := cmd.Flags().String("kind", "", "only these kinds, separated by commas: failover, switchover, source, "+
-		"semi_sync, leader, setting, server, node, or a full kind such as failover_done")
+	kinds := cmd.Flags().StringSlice("kind", nil, "only these kinds, separated by commas: failover, switchover, "+
+		"source, commits, semi_sync, leader, setting, server, node, or a full kind such as failover_done")
 	limit := cmd.Flags().Int("limit", 0, "only this many events, the newest ones; 0 means all")
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
 	var query url.Values
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
-		query, err = eventsQuery(*since, *kind, *limit, time.Now())
+		query, err = eventsQuery(*since, strings.Join(*kinds, ","), *limit, time.Now())
 		return err
 	}
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {

@@ -50,7 +50,8 @@ func checkEvents(t *testing.T, all []*member) {
 	}
 	t.Logf("the events:\n%s", all[0].awaitEvents())
 	var events []journal.Event
-	r := all[0].want(0, nil, "events", "--json", "--kind", "setting,failover", "--limit", "1", "--since", "1d")
+	r := all[0].want(0, nil, "events", "--json", "--kind", "setting,source", "--kind", "failover", "--limit", "1",
+		"--since", "1d")
 	if err := json.Unmarshal([]byte(r.stdout), &events); err != nil || len(events) != 1 ||
 		events[0].Kind != journal.SettingChanged {
 		t.Errorf("%v:\n%s", err, r.stdout)

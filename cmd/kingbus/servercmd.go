@@ -308,7 +308,7 @@ func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.S
 			continue
 		}
 		if answered = time.Now(); now.ID != sw.ID {
-			return errors.New("another switch has begun in the meantime")
+			return errors.New("another switch has begun in the meantime: `kingbus events` shows the result of this one")
 		}
 		sw = now
 	}

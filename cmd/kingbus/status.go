@@ -362,7 +362,11 @@ func printSource(row printRow, st admin.Status) {
 		row("  new leader", "%s took over from %s %s: %s could not reach the source (%s)", printable(m.To),
 			printable(m.From), ago(st.Now, m.At), printable(m.From), printable(m.Error))
 	}
-	if s.Version != "" {
+	switch {
+	case s.Version == "":
+	case s.ServerUUID == "": // MariaDB has none
+		row("  server", "%s", printable(s.Version))
+	default:
 		row("  server", "%s, uuid %s", printable(s.Version), printable(s.ServerUUID))
 	}
 	if s.Connected {

@@ -97,7 +97,7 @@ func kinds() []kind {
 		{CodeConflict, http.StatusConflict, "check the current state with `kingbus status`, and try again"},
 		{
 			CodeSurplus, http.StatusConflict,
-			"save the transactions with `kingbus server surplus`, and rebuild the server with `kingbus server rejoin`",
+			"save the transactions with `kingbus server surplus`, and rebuild the server as the error says",
 		},
 		{
 			CodeUnsupportedMedia,

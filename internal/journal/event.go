@@ -55,6 +55,8 @@ const (
 	SwitchoverFailed Kind = "switchover_failed"
 	SourceLost       Kind = "source_lost"
 	SourceBack       Kind = "source_back"
+	CommitsStalled   Kind = "commits_stalled"
+	CommitsResumed   Kind = "commits_resumed"
 	SemiSyncStarted  Kind = "semi_sync_started"
 	SemiSyncStopped  Kind = "semi_sync_stopped"
 	LeaderChanged    Kind = "leader_changed"
@@ -70,8 +72,8 @@ const (
 func Kinds() []Kind {
 	return []Kind{
 		FailoverBegun, FailoverDone, FailoverFailed, FailoverDeclined, SwitchoverBegun, SwitchoverDone,
-		SwitchoverFailed, SourceLost, SourceBack, SemiSyncStarted, SemiSyncStopped, LeaderChanged, SettingChanged,
-		ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted, NodeRemoved,
+		SwitchoverFailed, SourceLost, SourceBack, CommitsStalled, CommitsResumed, SemiSyncStarted, SemiSyncStopped,
+		LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted, NodeRemoved,
 	}
 }
 

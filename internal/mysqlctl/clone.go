@@ -28,11 +28,14 @@ func (c Conn) Copying(ctx context.Context) (bool, error) {
 	return v["copying"] == "1", err
 }
 
+// MariaRebuild says how an operator rebuilds a MariaDB.
+const MariaRebuild = "Replace its data with a dump of another server (docs/failover.md, \"Rebuild the old source\"), " +
+	"and then run `kingbus server rejoin` again"
+
 // Cloneable returns the reason why a server can neither be copied nor receive a copy, or nil.
 func (c Conn) Cloneable(ctx context.Context) error {
 	if c.MariaDB() {
-		return errors.New("MariaDB has no CLONE plugin. Copy the data of another server with mariadb-backup, and " +
-			"then run `kingbus server rejoin` again")
+		return errors.New("MariaDB has no CLONE plugin. " + MariaRebuild)
 	}
 	missing, err := c.missingGrants(ctx, CloneGrants)
 	if err != nil {

@@ -43,7 +43,7 @@ func (n *Node) observedLink() observe.Link {
 	if !f.configured() || f.setting.Stopped {
 		return observe.Link{}
 	}
-	l := observe.Link{Address: f.source.Addr(), SemiSync: n.semi.Status()}
+	l := observe.Link{Address: f.source.Addr(), SemiSync: n.semi.Status(), Stalled: n.monitor.Stalled()}
 	if f.puller == nil {
 		l.Error, l.ErrorAt = f.problem.Error(), time.Now()
 		return l

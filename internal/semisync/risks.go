@@ -59,5 +59,7 @@ func (s Status) Guarantee() *verdict.Guarantee {
 	if s.State != StateWaiting && len(s.Risks) == 0 {
 		return nil
 	}
-	return &verdict.Guarantee{SemiSync: s.Enabled && s.State != StateAside, Risks: s.Risks, Bypasses: s.bypasses}
+	return &verdict.Guarantee{
+		SemiSync: s.Enabled && s.State != StateAside, Risks: s.Risks, Bypasses: s.bypasses, Starved: s.Starved(),
+	}
 }

@@ -34,6 +34,9 @@ func (e evidence) lost() bool {
 	return !e.linked && e.since >= grace && 2*e.silent > e.voters
 }
 
+// resultTime is how long a command needs to see the result of its switch.
+const resultTime = time.Second
+
 // mayFailOver reports whether the leader may begin an automatic failover because the source is lost. last
 // is the last switch. now is the leader's clock, which may be wrong.
 func mayFailOver(last *Switch, now time.Time) bool {
@@ -42,8 +45,8 @@ func mayFailOver(last *Switch, now time.Time) bool {
 		return true
 	case !last.Ended():
 		return false
-	case !last.Automatic:
-		return true
+	case !last.Automatic: // an operator's command must first read why its failover has failed
+		return !last.Failover || last.Step != StepFailed || now.Sub(last.Started).Abs() >= resultTime
 	}
 	since := now.Sub(last.Started)
 	if since < -failoverEvery { // the clock was far ahead when that switch began

@@ -17,6 +17,12 @@ func TestMayFailOver(t *testing.T) {
 		"a switch is in progress":         {&Switch{Step: StepCatchUp}, false},
 		"the source has died in a switch": {&Switch{Step: StepUndo}, true},
 		"an operator has switched":        {&Switch{Step: StepDone, Started: minute}, true},
+		"an operator's failover has just failed": {&Switch{
+			Step: StepFailed, Failover: true, Started: now,
+		}, false},
+		"an operator's failover failed a minute ago": {&Switch{
+			Step: StepFailed, Failover: true, Started: minute,
+		}, true},
 		"a failover a minute ago": {&Switch{
 			Step: StepDone, Automatic: true, Started: minute,
 		}, false},

@@ -228,9 +228,9 @@ func guaranteeFrom(now meta.Settings, uuid string, link Link) *verdict.Guarantee
 	g := verdict.Guarantee{SemiSync: stored.SemiSync, Risks: stored.Risks, Bypasses: stored.Bypasses}
 	switch live := link.Guarantee; {
 	case live != nil && known:
-		g.SemiSync, g.Risks = live.SemiSync, live.Risks
+		g.SemiSync, g.Risks, g.Starved = live.SemiSync, live.Risks, live.Starved
 	case live != nil && link.Followed:
-		g = verdict.Guarantee{SemiSync: live.SemiSync, Risks: live.Risks, Bypasses: live.Risks}
+		g = verdict.Guarantee{SemiSync: live.SemiSync, Risks: live.Risks, Bypasses: live.Risks, Starved: live.Starved}
 	case !known:
 		return nil
 	}

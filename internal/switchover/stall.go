@@ -64,6 +64,12 @@ func (m *Monitor) watchCommits(ctx context.Context) {
 	}
 }
 
+// Stalled reports whether this node leads, and finds that the commits of the source hang.
+func (m *Monitor) Stalled() bool {
+	own := m.report()
+	return own != nil && own.Stalled
+}
+
 // witnesses reports whether this node has a witness at a source.
 func (m *Monitor) witnesses(uuid string) bool {
 	own := m.report()

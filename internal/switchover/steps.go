@@ -434,10 +434,7 @@ func (s *Store) attach(
 			surplus = gtid.Set{}
 		}
 		if !surplus.IsEmpty() {
-			return fmt.Errorf("%w: %s. If semi-sync was on, no client got a confirmation for them. "+
-				"The server is read-only now. "+
-				"`kingbus server surplus %s` saves the transactions, and `kingbus server rejoin %[3]s` can rebuild "+
-				"the server from a copy of another one", ErrSurplus, surplus.Line(), input.Shell(server.Name))
+			return errSurplus(server.Name, c.MariaDB(), surplus)
 		}
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
@@ -450,6 +447,19 @@ func (s *Store) attach(
 		}
 		return c.AwaitReceiver(ctx)
 	})
+}
+
+// errSurplus returns the error for a server that has errant transactions.
+func errSurplus(name string, maria bool, surplus gtid.Set) error {
+	rebuild := ", and `kingbus server rejoin " + input.Shell(
+		name,
+	) + "` can rebuild the server from a copy of another one"
+	if maria {
+		rebuild = ". " + mysqlctl.MariaRebuild
+	}
+	return fmt.Errorf("%w: %s. If semi-sync was on, no client got a confirmation for them. "+
+		"The server is read-only now. `kingbus server surplus %s` saves the transactions%s",
+		ErrSurplus, surplus.Line(), input.Shell(name), rebuild)
 }
 
 // undo makes the old source writable again, and the new server a replica. Without the old source,

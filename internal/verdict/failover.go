@@ -38,11 +38,17 @@ const (
 // NotAutomatic begins the text of a blocked Failover.
 const NotAutomatic = "NOT AUTOMATIC: "
 
-const (
-	byHand     = "start the source, or make sure that it stays down and run `kingbus source failover`"
-	bypassNext = "change that at the source, or accept the loss with " +
-		"`kingbus config set kingbus_failover_accept_loss=true`"
-)
+const bypassNext = "change that at the source, or accept the loss with " +
+	"`kingbus config set kingbus_failover_accept_loss=true`"
+
+// byHand returns the next step once the source is lost.
+func byHand(f Facts) string {
+	next := "start the source, or make sure that it stays down and run `kingbus source failover`"
+	if f.NoCandidate != "" {
+		next += ". No server is ready for that yet: `kingbus server list` shows what each one lacks"
+	}
+	return next
+}
 
 func failoverOf(f Facts) Failover {
 	switch {
@@ -75,7 +81,7 @@ func obstacle(f Facts) (why, next string) {
 		if f.Linked {
 			return next
 		}
-		return byHand
+		return byHand(f)
 	}
 	bypass := bypassOf(f)
 	switch {
@@ -102,7 +108,7 @@ func obstacle(f Facts) (why, next string) {
 	case bypass != "" && f.Linked && !f.Witnessed:
 		return bypass + ". No node has a direct connection that would show a crash", bypassNext
 	case bypass != "" && !f.Linked && f.Ending != EndCrash:
-		return "no node has seen a crash, and " + bypass, byHand
+		return "no node has seen a crash, and " + bypass, byHand(f)
 	case f.NoCandidate != "":
 		return f.NoCandidate, "`kingbus server list` shows what each server lacks"
 	}

@@ -51,6 +51,8 @@ type Guarantee struct {
 	Risks []string
 	// Bypasses are those risks that let the source confirm a commit without kingbus.
 	Bypasses []string
+	// Starved means that the source waits for semi-sync replicas of its own, and has too few.
+	Starved bool
 }
 
 // Ending is how the source's process has ended.
@@ -106,6 +108,12 @@ func writesOf(f Facts) Writes {
 		return Writes{
 			Code: WritesBlocked, Stalled: true, Next: stalledNext,
 			Text: "commits at the source make no progress, and do not wait for kingbus: its disk may be full, or hang",
+		}
+	}
+	if f.Linked && !f.Switching && f.Guarantee != nil && f.Guarantee.Starved {
+		return Writes{
+			Code: WritesBlocked, Next: "start the source's semi-sync replicas",
+			Text: "commits at the source wait for its own semi-sync replicas, until its timeout",
 		}
 	}
 	code, text := writesByLink(f)

@@ -13,7 +13,9 @@ func TestMariaDBEnds(t *testing.T) {
 }
 
 func TestOf(t *testing.T) {
-	timeout := func(f *Facts) { f.Guarantee = &Guarantee{true, []string{"a timeout"}, []string{"a timeout"}} }
+	timeout := func(f *Facts) {
+		f.Guarantee = &Guarantee{SemiSync: true, Risks: []string{"a timeout"}, Bypasses: []string{"a timeout"}}
+	}
 	lost := func(how Ending) func(*Facts) {
 		return func(f *Facts) { f.Linked, f.Witnessed, f.Ending = false, false, how }
 	}
@@ -38,6 +40,7 @@ func TestOf(t *testing.T) {
 		"no candidate":         {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
 		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
 		"promoting":            {changes{lost(EndUnknown), stopped, timeout, promoting}, "blocked possible switching"},
+		"starved":              {changes{func(f *Facts) { f.Guarantee.Starved = true }}, "blocked nothing ready"},
 		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
 		"stalled":              {changes{func(f *Facts) { f.Stalled = true }, accept}, "blocked nothing blocked"},
 		"a dead proxy":         {changes{lost(EndUnknown), answers, accept}, "blocked unknown blocked"},

@@ -70,6 +70,9 @@ func (w *Watcher) recordLeader(ctx context.Context, t *term, final bool) {
 	if old.Name != "" && !old.Self {
 		what += " in place of " + old.Name
 	}
+	if t.previous != 0 && t.vacancy >= causeWait {
+		what += ", after " + t.vacancy.Round(time.Second).String() + " without a leader"
+	}
 	t.recorded = true
 	w.cfg.Recorder.Note(ctx, journal.Event{
 		Time: t.began, Kind: journal.LeaderChanged, What: what, By: by,

@@ -20,6 +20,8 @@ type Link struct {
 	ErrorAt time.Time
 	// SemiSync is the state of semi-sync on the connection.
 	SemiSync semisync.Status
+	// Stalled means that commits at the source make no progress.
+	Stalled bool
 	// Switching means that a switchover or a failover is in progress.
 	Switching bool
 	// Objection is why kingbus does not replace a lost source by itself, or "".
@@ -36,6 +38,8 @@ type linkWatch struct {
 	good time.Time // when the link last worked or was not wanted, or else the first look
 	// semiSync is the state at the last look. It is the zero value if the link did not work.
 	semiSync semisync.Status
+	// stalled is the address of the source whose commits made no progress at the last look, or "".
+	stalled string
 }
 
 // look returns the events that have happened since the last look. last is journal.Recorder.Last.
@@ -60,9 +64,29 @@ func (w *linkWatch) look(now time.Time, l Link, last func(...journal.Kind) journ
 	if l.Switching { // it turns semi-sync off at one server, and on at another
 		return events
 	}
+	events = append(events, w.stallEvents(l)...)
 	w.semiSync = l.SemiSync
 	waited := last(journal.SemiSyncStarted, journal.SemiSyncStopped) == journal.SemiSyncStarted
 	return append(events, semiSyncEvents(l.Address, before, l.SemiSync, waited)...)
+}
+
+// stallEvents returns the events of commits that hang in the source.
+func (w *linkWatch) stallEvents(l Link) []journal.Event {
+	was := w.stalled == l.Address
+	w.stalled = ""
+	if l.Stalled {
+		w.stalled = l.Address
+	}
+	switch {
+	case l.Stalled && !was:
+		return []journal.Event{{
+			Kind: journal.CommitsStalled, What: "commits at " + l.Address + " make no progress",
+			Cause: "its disk may be full, or hang",
+		}}
+	case !l.Stalled && was:
+		return []journal.Event{{Kind: journal.CommitsResumed, What: "no commit hangs at " + l.Address + " any more"}}
+	}
+	return nil
 }
 
 // broken returns the events of a link that does not work. lost means that the list says so already.

@@ -65,6 +65,8 @@ func beginning(s switchover.Switch, source Source) journal.Event {
 	switch {
 	case s.Promoted:
 		e.Cause = "another tool has promoted " + s.To
+	case v.Writes.Stalled:
+		e.Cause = v.Writes.Text
 	case s.Automatic:
 		e.Cause = "a majority of the nodes has lost the source"
 		if ending, known := strings.CutPrefix(v.Writes.Text, "no writes are possible: "); known {

@@ -4,6 +4,7 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -67,14 +68,31 @@ type term struct {
 	lead     context.Context
 	number   uint64 // of Raft
 	began    time.Time
-	previous uint64 // the last leader that this node knew; 0 if it has known none since its start
-	recorded bool   // the change of the leader is recorded
+	previous uint64        // the last leader that this node knew; 0 if it has known none since its start
+	vacancy  time.Duration // how long this node knew no leader before
+	looked   time.Time     // the last look at the link
+	recorded bool          // the change of the leader is recorded
 	link     linkWatch
+}
+
+// lookAtLink records the events of the link. A node that was frozen has heard nothing meanwhile,
+// and may no longer lead. So it skips its first look.
+func (w *Watcher) lookAtLink(ctx context.Context, t *term) {
+	now := time.Now()
+	frozen := !t.looked.IsZero() && now.Sub(t.looked) >= silentAfter/2
+	t.looked = now
+	if frozen {
+		return
+	}
+	for _, e := range t.link.look(now, w.cfg.Link(), w.cfg.Recorder.Last) {
+		w.cfg.Recorder.Note(ctx, e)
+	}
 }
 
 // Run watches until ctx ends. A follower has no timer for this.
 func (w *Watcher) Run(ctx context.Context) error {
 	var previous uint64
+	var vacant time.Time // since when this node has known no leader
 	var t *term
 	for {
 		changed := w.cfg.Group.LeaderChanged()
@@ -85,15 +103,16 @@ func (w *Watcher) Run(ctx context.Context) error {
 		}
 		if t == nil && lead != nil {
 			t = &term{lead: lead, number: w.cfg.Group.Status().Term, began: time.Now(), previous: previous}
+			t.vacancy = t.began.Sub(cmp.Or(vacant, t.began))
 		}
 		if leader != 0 && (t != nil || leader != w.id) {
-			previous = leader
+			previous, vacant = leader, time.Time{}
+		} else if vacant.IsZero() {
+			vacant = time.Now()
 		}
 		if t != nil {
 			w.recordLeader(ctx, t, time.Since(t.began) >= causeWait)
-			for _, e := range t.link.look(time.Now(), w.cfg.Link(), w.cfg.Recorder.Last) {
-				w.cfg.Recorder.Note(ctx, e)
-			}
+			w.lookAtLink(ctx, t)
 		}
 		var again <-chan time.Time
 		if t != nil || leader == w.id {

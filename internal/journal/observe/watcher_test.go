@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/formats"
@@ -40,6 +41,7 @@ type world struct {
 	members  []cluster.MemberStatus
 	link     Link
 	silent   bool
+	frozen   chan struct{} // if set, the nodes stand still until it is closed
 	moved    *switchover.Move
 }
 
@@ -72,6 +74,11 @@ type node struct {
 func (n node) LeaderChanged() <-chan struct{} { return n.changed.Wait() }
 
 func (n node) Leader() (id uint64) {
+	var frozen chan struct{}
+	n.with(func() { frozen = n.frozen })
+	if frozen != nil {
+		<-frozen
+	}
 	n.with(func() { id = n.leader })
 	return id
 }
@@ -188,7 +195,7 @@ func TestLeader(t *testing.T) {
 		w.elect(0)
 		w.expect()
 		w.elect(1)
-		w.expect("leader_changed | n1 became the leader | elected again")
+		w.expect("leader_changed | n1 became the leader, after 1m0s without a leader | elected again")
 
 		w.elect(2)
 		time.Sleep(time.Second) // a short term is recorded, too
@@ -223,6 +230,19 @@ func TestLink(t *testing.T) {
 		w.with(func() { w.link.Connected = false }) // kingbus connects again, and the error is old
 		time.Sleep(time.Second)
 		w.with(func() { w.link.Connected = true })
+		w.expect()
+
+		w.with(func() { w.link.Stalled = true })
+		w.expect("commits_stalled | commits at a:1 make no progress")
+		w.with(func() { w.link.Stalled = false })
+		w.expect("commits_resumed")
+
+		thaw := make(chan struct{}) // the source is not lost if the leader was frozen
+		w.with(func() { w.silent, w.frozen = true, thaw })
+		time.Sleep(5 * silentAfter)
+		close(thaw)
+		synctest.Wait()
+		w.with(func() { w.silent = false })
 		w.expect()
 
 		w.with(func() { w.silent = true })
