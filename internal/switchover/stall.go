@@ -1,12 +1,15 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
+	"kingbus/internal/source"
 )
 
 // A source with a full disk answers and sends heartbeats, but its commits hang. The link cannot tell that
@@ -58,7 +61,7 @@ func (m *Monitor) watchCommits(ctx context.Context) {
 		var oldest mysqlctl.Commit
 		// An open witness shows that the source answers, so these logins cannot get the node blocked.
 		if source == wasSource && end == wasEnd && m.witnesses(source.UUID) {
-			oldest = m.oldestCommit(ctx, source)
+			oldest = m.oldestCommit(ctx, source, clock)
 		}
 		set(clock.stalled(time.Now(), oldest))
 	}
@@ -77,13 +80,19 @@ func (m *Monitor) witnesses(uuid string) bool {
 }
 
 // oldestCommit returns the oldest commit at the source. It returns none if the source does not answer.
-func (m *Monitor) oldestCommit(ctx context.Context, source mysqlctl.Server) (oldest mysqlctl.Commit) {
-	err := m.manager.dial.On(ctx, source, func(c mysqlctl.Conn) (err error) {
+//
+// Commits that hang soon use up all connections, also the one for administrators. A source in that state
+// commits nothing although the link works, so that counts as a commit that goes on hanging.
+func (m *Monitor) oldestCommit(ctx context.Context, s mysqlctl.Server, clock stallClock) (oldest mysqlctl.Commit) {
+	err := m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		oldest, err = c.OldestCommit(ctx)
 		return err
 	})
+	if source.IsFull(err) && m.cfg.Host.Link().hears() {
+		return mysqlctl.Commit{Connection: cmp.Or(clock.connection, "unknown"), Age: math.MaxInt64 / 2}
+	}
 	if err != nil {
-		m.cfg.Log.Debug("cannot ask the source for its commits", "server", source.Name, "error", err)
+		m.cfg.Log.Debug("cannot ask the source for its commits", "server", s.Name, "error", err)
 	}
 	return oldest
 }

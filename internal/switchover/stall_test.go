@@ -1,10 +1,13 @@
 package switchover
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
+	"kingbus/test/kit/bubble"
 )
 
 func TestStallClock(t *testing.T) {
@@ -36,5 +39,33 @@ func TestStallClock(t *testing.T) {
 		if got != tc.want {
 			t.Errorf("%s: the alarm comes after %s, want %s", name, got, tc.want)
 		}
+	}
+}
+
+// TestStalledAndFull: the commits that hang have used up all connections, so the leader cannot ask for them.
+func TestStalledAndFull(t *testing.T) { bubble.Test(t, testStalledAndFull) }
+
+func testStalledAndFull(t *testing.T) {
+	w := newWatched(t)
+	w.stop()
+	w.r.dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) {
+		return nil, &wire.Error{Code: wire.ErConCount, Message: "Too many connections"}
+	}
+	hostOf(w.r).link = func() Link {
+		l := *w.link.Load()
+		if l.Followed {
+			l.Heard = time.Now()
+		}
+		return l
+	}
+	w.start(t)
+	elapse(stallAfter + 4*stallEvery)
+	if v := w.Verdict().Writes; !v.Stalled {
+		t.Errorf("with a link: %+v", v)
+	}
+	w.link.Store(&Link{}) // now the commits may wait for kingbus
+	elapse(2 * stallEvery)
+	if v := w.Verdict().Writes; v.Stalled {
+		t.Errorf("without a link: %+v", v)
 	}
 }

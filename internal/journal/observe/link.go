@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/journal"
 	"kingbus/internal/semisync"
+	"kingbus/internal/verdict"
 )
 
 // Link is what the leader knows about its link to the source.
@@ -81,7 +82,7 @@ func (w *linkWatch) stallEvents(l Link) []journal.Event {
 	case l.Stalled && !was:
 		return []journal.Event{{
 			Kind: journal.CommitsStalled, What: "commits at " + l.Address + " make no progress",
-			Cause: "its disk may be full, or hang",
+			Cause: verdict.StalledCauses,
 		}}
 	case !l.Stalled && was:
 		return []journal.Event{{Kind: journal.CommitsResumed, What: "no commit hangs at " + l.Address + " any more"}}
