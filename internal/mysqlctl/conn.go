@@ -280,18 +280,30 @@ func (c Conn) execStopped(ctx context.Context, sql string) error {
 	return err
 }
 
+// activeLogins lists the authentication plugins. MySQL needs a temporary table on its disk for that.
+const activeLogins = `(SELECT GROUP_CONCAT(plugin_name) FROM information_schema.plugins
+	WHERE plugin_type = 'AUTHENTICATION' AND plugin_status = 'ACTIVE')`
+
+const errTableFull = 1114 // ER_RECORD_FILE_FULL
+
+// stateQuery returns the query of State for a MySQL. logins is the expression for its plugins.
+func stateQuery(logins string) string {
+	return `SELECT @@GLOBAL.server_uuid AS uuid, VERSION() AS version, @@GLOBAL.read_only AS read_only,
+		@@GLOBAL.gtid_mode AS gtid_mode, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.log_replica_updates AS log_updates,
+		@@GLOBAL.gtid_executed AS executed, @@GLOBAL.performance_schema AS performance, ` +
+		logins + " AS logins, @@GLOBAL." + strings.Join(rowVariables, ", @@GLOBAL.")
+}
+
 // State asks the server for everything that a switch depends on.
 func (c Conn) State(ctx context.Context) (State, error) {
 	if c.MariaDB() {
 		return c.mariaState(ctx)
 	}
-	v, err := c.row(ctx,
-		`SELECT @@GLOBAL.server_uuid AS uuid, VERSION() AS version, @@GLOBAL.read_only AS read_only,
-		@@GLOBAL.gtid_mode AS gtid_mode, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.log_replica_updates AS log_updates,
-		@@GLOBAL.gtid_executed AS executed, @@GLOBAL.performance_schema AS performance,
-		(SELECT GROUP_CONCAT(plugin_name) FROM information_schema.plugins
-			WHERE plugin_type = 'AUTHENTICATION' AND plugin_status = 'ACTIVE') AS logins, @@GLOBAL.`+
-			strings.Join(rowVariables, ", @@GLOBAL."))
+	v, err := c.row(ctx, stateQuery(activeLogins))
+	full := wire.IsCode(err, errTableFull)
+	if full { // the fence of a source with a full disk needs the rest
+		v, err = c.row(ctx, stateQuery("''"))
+	}
 	if err != nil {
 		return State{}, fmt.Errorf("ask the server for its state (MySQL 8.0.27 or later is required): %w", err)
 	}
@@ -310,6 +322,7 @@ func (c Conn) State(ctx context.Context) (State, error) {
 			s.Obstacles = append(s.Obstacles, text)
 		}
 	}
+	obstacle(full, "its disk is full: it cannot create a temporary table")
 	obstacle(strings.HasPrefix(s.Version, "8.0.26"), "it is MySQL 8.0.26, and 8.0.27 or later is required")
 	obstacle(v["gtid_mode"] != "ON", "gtid_mode is "+v["gtid_mode"]+", not ON")
 	obstacle(v["log_bin"] != "1", "it writes no binlog (log_bin)")
