@@ -37,6 +37,8 @@ const silentAfter = 2 * time.Second
 // leader does not repeat an event, and notices what has changed between two leaders.
 type linkWatch struct {
 	good time.Time // when the link last worked or was not wanted, or else the first look
+	// looked is the time of the last look. resumed is the first look after this node was frozen.
+	looked, resumed time.Time
 	// semiSync is the state at the last look. It is the zero value if the link did not work.
 	semiSync semisync.Status
 	// stalled is the address of the source whose commits made no progress at the last look, or "".
@@ -47,6 +49,10 @@ type linkWatch struct {
 func (w *linkWatch) look(now time.Time, l Link, last func(...journal.Kind) journal.Kind) (events []journal.Event) {
 	before := w.semiSync
 	w.semiSync = semisync.Status{}
+	if !w.looked.IsZero() && now.Sub(w.looked) >= silentAfter {
+		w.resumed = now
+	}
+	w.looked = now
 	works := l.Connected && now.Sub(l.Heard) < silentAfter
 	if works || l.Address == "" || w.good.IsZero() {
 		w.good = now
@@ -54,6 +60,8 @@ func (w *linkWatch) look(now time.Time, l Link, last func(...journal.Kind) journ
 	lost := last(journal.SourceLost, journal.SourceBack) == journal.SourceLost
 	switch {
 	case l.Address == "":
+		return nil
+	case !works && now.Sub(w.resumed) < silentAfter: // another node may lead, and have a link
 		return nil
 	case !works:
 		return w.broken(now, l, lost, last)
