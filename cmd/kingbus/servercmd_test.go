@@ -2,8 +2,11 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -83,5 +86,20 @@ func TestServerList(t *testing.T) {
 		if err != nil || len(lines) != 6 || !strings.HasSuffix(lines[i], end) {
 			t.Fatalf("line %d should end with %q: %v\n%s", i, end, err, out.String())
 		}
+	}
+}
+
+// TestWatchReplacedSwitch: an automatic failover can begin before the command has seen its own result.
+func TestWatchReplacedSwitch(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if err := json.NewEncoder(w).Encode(switchover.Switch{ID: 2}); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer node.Close()
+	sw := switchover.Switch{ID: 1, Step: switchover.StepCheck}
+	err := newClient(node.URL, "", nil).watchSwitch(t.Context(), io.Discard, sw)
+	if err == nil || !strings.Contains(err.Error(), "`kingbus events") {
+		t.Errorf("got %v, want the command that shows the result", err)
 	}
 }
