@@ -62,7 +62,7 @@ func TestUsageErrors(t *testing.T) {
 		{"too many arguments", []string{"status", "all"}, nil, exitUsage, `"all" is one argument too many`},
 		{"a DSN as an argument", []string{"serve", "u:hunter2@tcp(h)/"}, nil, exitUsage,
 			"kingbus: the last argument is one too many"},
-		{"the password flag of mysql", []string{"status", "-p" + secret}, nil, exitUsage, "unknown shorthand flag: -p;"},
+		{"the -p of mysql", []string{"status", "-p" + secret}, nil, exitUsage, "unknown shorthand flag: -p;"},
 		{"three dashes", []string{"serve", "---password=" + secret}, nil, exitUsage, "bad flag syntax: ---password;"},
 		{"half an account", []string{"user", "drop", "'bob"}, nil, exitUsage, "no closing quote"},
 		{"no such command for nodes", []string{"node", "delete", "n1"}, nil, exitUsage,

@@ -70,23 +70,8 @@ type term struct {
 	began    time.Time
 	previous uint64        // the last leader that this node knew; 0 if it has known none since its start
 	vacancy  time.Duration // how long this node knew no leader before
-	looked   time.Time     // the last look at the link
 	recorded bool          // the change of the leader is recorded
 	link     linkWatch
-}
-
-// lookAtLink records the events of the link. A node that was frozen has heard nothing meanwhile,
-// and may no longer lead. So it skips its first look.
-func (w *Watcher) lookAtLink(ctx context.Context, t *term) {
-	now := time.Now()
-	frozen := !t.looked.IsZero() && now.Sub(t.looked) >= silentAfter/2
-	t.looked = now
-	if frozen {
-		return
-	}
-	for _, e := range t.link.look(now, w.cfg.Link(), w.cfg.Recorder.Last) {
-		w.cfg.Recorder.Note(ctx, e)
-	}
 }
 
 // Run watches until ctx ends. A follower has no timer for this.
@@ -112,7 +97,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 		}
 		if t != nil {
 			w.recordLeader(ctx, t, time.Since(t.began) >= causeWait)
-			w.lookAtLink(ctx, t)
+			for _, e := range t.link.look(time.Now(), w.cfg.Link(), w.cfg.Recorder.Last) {
+				w.cfg.Recorder.Note(ctx, e)
+			}
 		}
 		var again <-chan time.Time
 		if t != nil || leader == w.id {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kingbus/internal/formats"
@@ -41,7 +40,6 @@ type world struct {
 	members  []cluster.MemberStatus
 	link     Link
 	silent   bool
-	frozen   chan struct{} // if set, the nodes stand still until it is closed
 	moved    *switchover.Move
 }
 
@@ -74,11 +72,6 @@ type node struct {
 func (n node) LeaderChanged() <-chan struct{} { return n.changed.Wait() }
 
 func (n node) Leader() (id uint64) {
-	var frozen chan struct{}
-	n.with(func() { frozen = n.frozen })
-	if frozen != nil {
-		<-frozen
-	}
 	n.with(func() { id = n.leader })
 	return id
 }
@@ -236,14 +229,6 @@ func TestLink(t *testing.T) {
 		w.expect("commits_stalled | commits at a:1 make no progress")
 		w.with(func() { w.link.Stalled = false })
 		w.expect("commits_resumed")
-
-		thaw := make(chan struct{}) // the source is not lost if the leader was frozen
-		w.with(func() { w.silent, w.frozen = true, thaw })
-		time.Sleep(5 * silentAfter)
-		close(thaw)
-		synctest.Wait()
-		w.with(func() { w.silent = false })
-		w.expect()
 
 		w.with(func() { w.silent = true })
 		time.Sleep(2 * silentAfter)
