@@ -34,8 +34,11 @@ func (c *connection) mark(ctx context.Context) error {
 	return nil
 }
 
-// refused reports whether the source has replied with an error.
-func refused(err error) bool { return errors.As(err, new(*wire.Error)) }
+// refused reports whether the source does not support a statement. A source that shuts down
+// interrupts any statement, and that says nothing about its replicas.
+func refused(err error) bool {
+	return errors.As(err, new(*wire.Error)) && !wire.IsCode(err, wire.ErServerShutdown, wire.ErQueryInterrupted)
+}
 
 // statusOf returns the semi-sync status variables of the source, by their names without the prefix.
 func statusOf(query func(string) ([][][]byte, error), name string) (map[string]string, error) {

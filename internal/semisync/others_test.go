@@ -1,8 +1,11 @@
 package semisync
 
 import (
+	"strings"
 	"testing"
 
+	"kingbus/internal/hook"
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 	kitwait "kingbus/test/kit/wait"
 )
@@ -36,5 +39,21 @@ func TestOthers(t *testing.T) {
 			await(0)
 			own.awaitCount("clients", "2")
 		})
+	}
+}
+
+// TestOthersAtShutdown: a query that a shutdown interrupts does not turn a stale link into another replica.
+func TestOthersAtShutdown(t *testing.T) {
+	for code, counts := range map[uint16]bool{wire.ErServerShutdown: false, wire.ErSpecificAccessDenied: true} {
+		look := &hook.Look{Query: func(sql string) ([][][]byte, error) {
+			if strings.Contains(sql, "PROCESSLIST") {
+				return nil, &wire.Error{Code: code}
+			}
+			return [][][]byte{{[]byte("Rpl_semi_sync_source_clients"), []byte("2")}}, nil
+		}}
+		o := &offer{name: "source", clients: 2}
+		if err := o.countOthers(look, "uuid", 1, nil); (err == nil && o.others == 1) != counts {
+			t.Errorf("error %d: %d others, %v", code, o.others, err)
+		}
 	}
 }
