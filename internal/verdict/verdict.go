@@ -150,7 +150,7 @@ func writesByLink(f Facts) (code WritesCode, text string) {
 type Loss struct {
 	Code LossCode `json:"code"`
 	Text string   `json:"text"`
-	// Except is the case in which a failover loses commits although the code is "nothing".
+	// Except names the cases in which a failover loses commits although the code is "nothing".
 	Except string `json:"except,omitempty"`
 }
 
@@ -170,6 +170,9 @@ const unreadShutdown = "the source was stopped normally while kingbus could not 
 // unsettledShutdown is EndShutdown while the link works.
 const unsettledShutdown = "the source is shutting down, has restarted, or has ended a session of kingbus, " +
 	"and kingbus has not read its binlog to the end yet"
+
+// unnoticed is a part of Loss.Except. The leader reads the settings of the source only every 2 s.
+const unnoticed = "is lost within seconds after its semi-sync is turned off"
 
 func lossOf(f Facts) Loss {
 	possible := func(reasons ...string) Loss {
@@ -192,12 +195,14 @@ func lossOf(f Facts) Loss {
 	}
 	loss := Loss{Code: LossNothing, Text: "nothing is lost: kingbus has every commit that the source has confirmed"}
 	switch {
-	case f.MariaDB || f.Ending != EndUnknown:
+	case f.Ending != EndUnknown:
+	case f.MariaDB:
+		loss.Except = "except if it " + unnoticed
 	case f.Witnessed:
-		loss.Except = "except if it is stopped normally while it is frozen or no node reaches it"
+		loss.Except = "except if it is stopped normally while it is frozen or no node reaches it, or " + unnoticed
 	default:
 		loss.Except = "except if it is stopped normally while kingbus is not connected, " +
-			"which kingbus sees only over a direct connection to a managed server"
+			"which kingbus sees only over a direct connection to a managed server, or " + unnoticed
 	}
 	return loss
 }
