@@ -80,7 +80,11 @@ type Dump struct {
 	sentAt   time.Time
 	wrote    bool // an event of the current chunk
 	scratch  []byte
-	zero     [1]byte
+
+	// header comes before each event: the status byte, and the header of each hook. headerEnds has
+	// the end of each of these.
+	header     []byte
+	headerEnds []int
 
 	observed atomic.Pointer[observation] // nil without observers; set by the goroutine of the dump
 
@@ -209,6 +213,7 @@ func (d *Dump) watch(cancel context.CancelCauseFunc) {
 // send finds the place to start, and sends the binlog from there.
 func (d *Dump) send(ctx context.Context) error {
 	cfg := &d.server.cfg
+	d.frame(cfg.Hooks)
 	if refusal := cfg.Refusal(); refusal != nil {
 		return refusal
 	}
