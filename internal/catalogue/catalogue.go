@@ -218,6 +218,7 @@ func (c Catalogue) Status() stream.Status {
 	if c.Archived == nil || len(st.Files) == 0 {
 		return st
 	}
+	st.Executed, st.Purged = st.Executed.Frozen(), st.Purged.Frozen()
 	if before, added := c.Archived.before(st); len(before) > 0 {
 		st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
 	}

@@ -1,7 +1,9 @@
 package catalogue
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -149,6 +151,47 @@ func TestFindMaria(t *testing.T) {
 			same, err := r.Find(t.Context(), stream.Target{Executed: set})
 			if err != nil || same.Position != place.Position {
 				t.Errorf("%v: found %v, %v, want %v", set, same.Position, err, place.Position)
+			}
+		}
+	})
+}
+
+// TestSetsNotShared: callers change the sets that they get, as a dump does. The catalogue does not
+// change.
+func TestSetsNotShared(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r, all, ends := mariaFiles(t)
+		var have gtid.Position
+		for _, g := range all[:ends[0]+1] {
+			have.Add(g)
+		}
+		var first string
+		for range 2 {
+			var at stream.MariaStart
+			in, err := Await(t.Context(), func() (in Reader, err error) {
+				in, at, err = r.SeekMaria(have)
+				return in, err
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = in.Close()
+			st := r.Status()
+			kept := func() string {
+				r.Archived.mu.Lock()
+				defer r.Archived.mu.Unlock()
+				had := r.Archived.had
+				return fmt.Sprint(had.disk.Executed, had.disk.Purged, had.added)
+			}
+			before, got := kept(), fmt.Sprint(in.Start(), at, st.Executed, st.Purged)
+			for _, set := range []gtid.Set{at.Before, st.Executed, st.Purged} {
+				set.Add(gtid.GTID{SID: all[0].SID, GNO: 1000})
+			}
+			if after := kept(); after != before {
+				t.Errorf("the catalogue had %s, and now has %s", before, after)
+			}
+			if first = cmp.Or(first, got); got != first {
+				t.Errorf("the second caller gets %s, the first one got %s", got, first)
 			}
 		}
 	})
