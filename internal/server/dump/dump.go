@@ -26,6 +26,7 @@ type Binlog interface {
 	Changed() <-chan struct{}
 	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
 	SeekGTID(have gtid.Set) (catalogue.Reader, error)
+	ChosenFile(have gtid.Set) string
 	SeekMaria(have gtid.Position) (catalogue.Reader, stream.MariaStart, error)
 	CatchUp(ctx context.Context) error
 }

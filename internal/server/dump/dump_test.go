@@ -58,6 +58,7 @@ func (f *oneFile) Status() stream.Status {
 }
 
 func (f *oneFile) Changed() <-chan struct{}      { return f.changed }
+func (f *oneFile) ChosenFile(gtid.Set) string    { return onlyFile }
 func (f *oneFile) CatchUp(context.Context) error { return nil }
 
 func (f *oneFile) SeekPosition(file string, pos uint64) (catalogue.Reader, error) {

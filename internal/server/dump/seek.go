@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 )
@@ -172,7 +173,7 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 			mode,
 		)
 	}
-	r, err := d.binlog.SeekGTID(have)
+	r, err := d.seekChosen(have)
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", purgedText(have, purged.Missing))
@@ -189,4 +190,20 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 		return nil, errComeBack
 	}
 	return r, err
+}
+
+// seekChosen returns a reader that begins no earlier than the file that MySQL would choose. Older
+// files may be from before GTIDs were turned on, and their transactions would stop the replica. In
+// the archive, SeekGTID already begins with that file.
+func (d *Dump) seekChosen(have gtid.Set) (catalogue.Reader, error) {
+	r, err := d.binlog.SeekGTID(have)
+	if err != nil {
+		return nil, err
+	}
+	chosen := binlog.Position{File: d.binlog.ChosenFile(have), Pos: binlog.MagicSize}
+	if chosen.File == "" || !chosen.After(r.Start()) {
+		return r, nil
+	}
+	defer func() { _ = r.Close() }() // always nil; until then, retention keeps the files
+	return d.binlog.SeekPosition(chosen.File, chosen.Pos)
 }
