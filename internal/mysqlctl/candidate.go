@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 )
 
 // ErrOlder is returned for a server with an older version than the source. MySQL does not support that an
@@ -65,7 +66,7 @@ func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func(
 	case old.UUID != "": // in a failover, it is better than no source
 		err = c.lockedOut(ctx, st, old)
 	}
-	if Older(st.Version, old.Version) && (err == nil || errors.Is(err, ErrLockedOut)) {
+	if version.Older(st.Version, old.Version) && (err == nil || errors.Is(err, ErrLockedOut)) {
 		older := fmt.Errorf("%w: %s after %s. To go back after an upgrade, switch with --older", ErrOlder, st.Version,
 			old.Version)
 		if err == nil {

@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/stream"
 )
 
@@ -68,7 +69,7 @@ func (c Conn) mariaState(ctx context.Context) (State, error) {
 		return State{}, fmt.Errorf("ask the server for its state (MariaDB 10.6 or later is required): %w", err)
 	}
 	s := State{
-		UUID: mariaUUID(v["id"]), Version: v["version"], ReadOnly: closedMaria(v["read_only"]),
+		UUID: mariaUUID(v["id"]), Version: version.OfMariaDB(v["version"]), ReadOnly: closedMaria(v["read_only"]),
 		SemiSync: v["semi_sync"] == "1", logs: map[string]string{}, logins: v["logins"], paused: v["pause"] == "1",
 	}
 	for _, name := range mariaRows {

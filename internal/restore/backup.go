@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -148,8 +149,8 @@ func (b Backup) compare(st looked, known gtid.Set) error {
 }
 
 // resetGTIDs returns the statement with which a server forgets its GTIDs. MySQL 8.2 has renamed it.
-func resetGTIDs(version string) string {
-	if strings.HasPrefix(version, "8.0.") || strings.HasPrefix(version, "8.1.") {
+func resetGTIDs(server string) string {
+	if v := version.Of(server); v.MariaDB || v.Major > 0 && !v.AtLeast(8, 2, 0) {
 		return "RESET MASTER"
 	}
 	return "RESET BINARY LOGS AND GTIDS"

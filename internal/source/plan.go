@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
 )
@@ -39,18 +40,7 @@ type logFile struct {
 }
 
 // atLeast5 reports whether the version is 5.minor or later.
-func (f *facts) atLeast5(minor int) bool { return f.atLeast(5, minor) }
-
-// atLeast reports whether the version is major.minor or later.
-func (f *facts) atLeast(major, minor int) bool {
-	parts := strings.SplitN(f.version, ".", 3)
-	if len(parts) < 2 {
-		return false
-	}
-	a, _ := strconv.Atoi(parts[0])
-	b, _ := strconv.Atoi(parts[1])
-	return a > major || a == major && b >= minor
-}
+func (f *facts) atLeast5(minor int) bool { return version.Of(f.version).AtLeast(5, minor, 0) }
 
 func (f *facts) file(name string) (logFile, bool) {
 	for _, l := range f.files {
@@ -252,11 +242,11 @@ func canFollow(f *facts, s standing) bool {
 }
 
 // identify describes a server for messages.
-func identify(version, uuid string) string {
+func identify(server, uuid string) string {
 	if uuid == "" {
-		return "a " + printable(version) + " without server_uuid"
+		return "a " + printable(server) + " without server_uuid"
 	}
-	return "a " + printable(version) + " with server_uuid " + uuid
+	return "a " + printable(server) + " with server_uuid " + uuid
 }
 
 // startingFile chooses the first file. begun is the file that an earlier connection chose without

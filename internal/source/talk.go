@@ -14,6 +14,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
@@ -265,7 +266,10 @@ func (t *talk) askServer(f *facts) error {
 	if f.version, _, err = t.value("SELECT VERSION()"); err != nil {
 		return err
 	}
-	f.maria = binlog.IsMariaDB(f.version)
+	if t.c.Greeting().IsMariaDB() {
+		f.version = version.OfMariaDB(f.version)
+	}
+	f.maria = version.IsMariaDB(f.version)
 	if f.maria || !f.atLeast5(6) { // neither a UUID nor GTIDs of MySQL's kind
 		f.gtidMode = "OFF"
 		if !f.atLeast5(5) {
@@ -322,11 +326,11 @@ func (t *talk) binlogState() (gtid.Set, error) {
 	return set, nil
 }
 
-func tooOld(version, uuid string) error {
+func tooOld(server, uuid string) error {
 	return &Problem{
 		Kind: KindVersion,
 		Reason: fmt.Sprintf("the source is version %s with server_uuid %q; "+
-			"kingbus follows MySQL 5.5 and later, and MariaDB", printable(version), printable(uuid)),
+			"kingbus follows MySQL 5.5 and later, and MariaDB", printable(server), printable(uuid)),
 		Action: "choose another server",
 	}
 }

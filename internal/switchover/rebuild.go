@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
@@ -130,7 +131,7 @@ func (m *Manager) donor(
 			switch {
 			case !isSource && !st.Executed.Subtract(now.Executed).IsEmpty():
 				return ErrSurplus
-			case mysqlctl.Older(st.Version, have.Version) || mysqlctl.Older(have.Version, st.Version):
+			case version.Older(st.Version, have.Version) || version.Older(have.Version, st.Version):
 				return fmt.Errorf("its version is %s, not %s", st.Version, have.Version)
 			case other.User != s.User || other.Password != s.Password:
 				return errors.New("its managing account has another name or password, so kingbus could not log in " +
