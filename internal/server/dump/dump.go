@@ -100,6 +100,9 @@ func (s *Server) New(client Client, r Request) *Dump {
 	st, req := s.cfg.Binlog.Status(), client.request(r)
 	client.Log = client.Log.With("replica", hook.ReplicaName(req.uuid, r.ServerID), "server_id", r.ServerID)
 	refusal := client.readMaria(&req, st.Source.Version)
+	if refusal == nil {
+		refusal = client.checkVariables(&req)
+	}
 	from := s.cfg.Binlog
 	if client.End.File != "" {
 		from = ending{from, client.End}

@@ -35,6 +35,8 @@ type mariaRequest struct {
 	// nothing from other domains. ends is false if there is no such limit.
 	until gtid.Position
 	ends  bool
+	// exclusive is @slave_gtid_until_before_gtids: the GTIDs in until are not sent.
+	exclusive bool
 	// strict is @slave_gtid_strict_mode: it is an error if the binlog has left out the number of a GTID in
 	// have.
 	strict bool
@@ -57,6 +59,7 @@ func (c *Client) readMaria(to *request, version string) error {
 	on := func(name string) bool { return c.Variable(name).Float64() != 0 }
 	r := &mariaRequest{
 		ends: !until.IsNull(), strict: on("slave_gtid_strict_mode"), duplicates: on("slave_gtid_ignore_duplicates"),
+		exclusive: on("slave_gtid_until_before_gtids"),
 	}
 	var err error
 	if r.have, err = gtid.ParsePosition(have.Text()); err == nil && r.ends {
@@ -79,9 +82,10 @@ func (c *Client) readMaria(to *request, version string) error {
 // mariaFilter decides which transactions the client of a mariaRequest gets.
 type mariaFilter struct {
 	stream.MariaStart
-	strict bool
-	until  gtid.Position // what the client still wants; used if ends is set
-	ends   bool
+	strict    bool
+	until     gtid.Position // what the client still wants; used if ends is set
+	ends      bool
+	exclusive bool // see mariaRequest
 	// unknown has the GTIDs in Skip whose domain the binlog did not have when the dump began.
 	unknown gtid.Position
 }
@@ -109,7 +113,8 @@ func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
 	send = !skip
 	if f.ends {
 		wanted, _ := f.until.Skip(g) // up to and including the last one
-		send = send && wanted
+		_, more := f.until.Last(domain)
+		send = send && wanted && (more || !f.exclusive)
 	}
 	return send, before && !still, nil
 }
@@ -117,7 +122,7 @@ func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
 // seekMaria returns the place for a mariaRequest.
 func (d *Dump) seekMaria() (found beginning, err error) {
 	st, r := d.binlog.Status(), d.req.maria
-	f := &mariaFilter{strict: r.strict, ends: r.ends, until: r.until.Clone()}
+	f := &mariaFilter{strict: r.strict, ends: r.ends, exclusive: r.exclusive, until: r.until.Clone()}
 	has := func(g gtid.GTID) bool {
 		last := st.Executed.Last(g.SID)
 		return !last.IsZero() && last.GNO >= g.GNO

@@ -1,0 +1,84 @@
+package server
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"kingbus/internal/mysql/binlog"
+)
+
+// sentMaria returns the GTIDs and incidents that a client at a position gets, and how the dump
+// ends. set has more assignments of user variables.
+func sentMaria(t *testing.T, r *rig, have string, set ...string) string {
+	t.Helper()
+	c := r.dialPlain()
+	defer closeQuietly(c)
+	steps := []step{
+		{setCRC, "OK"}, {"SET @mariadb_slave_capability = 4", "OK"},
+		{fmt.Sprintf("SET @slave_connect_state = '%s'", have), "OK"},
+	}
+	for _, assignment := range set {
+		steps = append(steps, step{"SET " + assignment, "OK"})
+	}
+	play(t, c, steps)
+	tr := recordDump(t, c, dumpPayload("", 4, flagNonBlock, 9), nil)
+	var got []string
+	for _, ev := range tr.full {
+		h, err := binlog.ParseHeader(ev)
+		if err != nil {
+			t.Fatal(err)
+		}
+		switch h.Type {
+		case binlog.TypeIncident:
+			got = append(got, "incident")
+		case binlog.TypeMariaGTID:
+			g, err := binlog.ParseMariaGTID(ev, binlog.ChecksumCRC32)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, g.GTID.String())
+		}
+	}
+	return strings.Join(append(got, tr.lines[len(tr.lines)-2]), " ") // the last line is "closed"
+}
+
+// wantMaria checks the beginning of the result of sentMaria.
+func wantMaria(t *testing.T, r *rig, have, want string, set ...string) {
+	t.Helper()
+	if got := sentMaria(t, r, have, set...); !strings.HasPrefix(got, want) {
+		t.Errorf("at %q with %q: got %s, want %s", have, set, got, want)
+	}
+}
+
+// TestMariaUntilBefore: with SQL_BEFORE_GTIDS, each domain ends before its GTID.
+func TestMariaUntilBefore(t *testing.T) { virtual(t, testMariaUntilBefore) }
+
+func testMariaUntilBefore(t *testing.T) {
+	r, more := madeMaria(t)
+	more(mariaGTID(1, 7, 1), mariaGTID(1, 7, 2), mariaGTID(0, 7, 20))
+	for until, want := range map[string]string{
+		"0-7-11":       "EOF",
+		"0-7-13":       "0-7-11 0-7-12 EOF",
+		"0-7-15":       "0-7-11 0-7-12 0-7-13 EOF",
+		"0-7-12,1-7-2": "0-7-11 1-7-1 EOF",
+	} {
+		wantMaria(t, r, "0-7-10", want, "@slave_until_gtid = '"+until+"'", "@slave_gtid_until_before_gtids = 1")
+	}
+	wantMaria(t, r, "0-7-10", "0-7-11 EOF", "@slave_until_gtid = '0-7-11'", "@slave_gtid_until_before_gtids = 0")
+}
+
+// TestMariaUnknownVariables: a dump is refused if an unknown variable selects transactions.
+func TestMariaUnknownVariables(t *testing.T) { virtual(t, testMariaUnknownVariables) }
+
+func testMariaUnknownVariables(t *testing.T) {
+	r, _ := madeMaria(t)
+	for set, want := range map[string]string{
+		"@Slave_Until_Time = '12:00'": "MySQL error 1236 (HY000): kingbus does not support @slave_until_time",
+		"@slave_gtid_new_mode = 1":    "MySQL error 1236 (HY000): kingbus does not support @slave_gtid_new_mode",
+		"@slave_gtid_new_mode = 0":    "0-7-13 EOF",
+		"@slave_colour = 'red'":       "0-7-13 EOF",
+	} {
+		wantMaria(t, r, "0-7-12", want, set)
+	}
+}
