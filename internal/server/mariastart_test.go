@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/stream"
+	"kingbus/test/kit/binlogtest"
 )
 
 // sentMaria returns the GTIDs and incidents that a client at a position gets, and how the dump
@@ -80,5 +82,33 @@ func testMariaUnknownVariables(t *testing.T) {
 		"@slave_colour = 'red'":       "0-7-13 EOF",
 	} {
 		wantMaria(t, r, "0-7-12", want, set)
+	}
+}
+
+// emptyMaria returns a rig that follows a MariaDB, and the writer of its files.
+func emptyMaria(t *testing.T, change ...func(*Config)) (*rig, *binlogtest.Maria) {
+	t.Helper()
+	r := newRig(t, change...)
+	r.follow(stream.Source{
+		ServerID: 7, Version: binlogtest.MariaVersion, Variables: map[string]string{"binlog_checksum": "CRC32"},
+	})
+	return r, &binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32}}
+}
+
+// TestMariaIncident: a replica gets the incidents after its last transaction, wherever the index
+// has its points.
+func TestMariaIncident(t *testing.T) {
+	for _, size := range []int{100, 255<<10 + 400, 255<<10 + 460, 255<<10 + 520, 255<<10 + 580, 300 << 10} {
+		runVirtual(t, fmt.Sprint(size, " bytes"), func(t *testing.T) {
+			r, w := emptyMaria(t)
+			content := w.Transaction(w.Begin([]byte(binlog.Magic), "binlog.000001"), mariaGTID(0, 7, 1), size)
+			r.addFile("binlog.000001", w.Incident(w.Incident(content)), 1)
+			wantMaria(t, r, "0-7-1", "incident incident EOF")
+			r.append(w.Transaction(nil, mariaGTID(0, 7, 2), 100), resumed(t, content), 1)
+			wantMaria(t, r, "0-7-1", "incident incident 0-7-2 EOF")
+			wantMaria(t, r, "0-7-2", "EOF")
+			r.addFile("binlog.000002", w.Incident(w.Begin([]byte(binlog.Magic), "binlog.000002")), 1)
+			wantMaria(t, r, "0-7-2", "incident EOF")
+		})
 	}
 }

@@ -1,6 +1,9 @@
 package stream
 
 import (
+	"cmp"
+	"context"
+
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -15,10 +18,61 @@ type MariaStart struct {
 }
 
 // SeekMaria returns a reader for a replica that has everything up to a position (gtid_slave_pos). The
-// reader begins at a boundary, before the first transaction that the replica lacks. A domain that is not in
+// reader begins at a boundary, before the first transaction or INCIDENT that the replica lacks.
+// A domain that is not in
 // the position begins at its first transaction. A GTID that the stream does not have counts as one that is
 // still to come. Errors: *PurgedError, ErrPurgedAway, ErrNoMariaGTIDs, or ErrNotYet if there is no file yet.
 func (s *Stream) SeekMaria(have gtid.Position) (*Reader, MariaStart, error) {
+	r, at, err := s.seekMaria(have)
+	if err != nil {
+		return nil, at, err
+	}
+	start := r.Start()
+	incident, err := s.incidentBefore(r.file, start.Pos)
+	if err == nil && incident == 0 {
+		return r, at, nil
+	}
+	_ = r.Close() // always nil
+	if err != nil {
+		return nil, at, err
+	}
+	r, err = s.SeekPosition(start.File, incident)
+	return r, at, err
+}
+
+// incidentBefore returns the position of the first INCIDENT between a boundary and the last GTID
+// before it, or 0. An INCIDENT of MariaDB has no GTID, so a replica at that GTID may lack it. Like
+// MariaDB, incidentBefore does not look into earlier files.
+func (s *Stream) incidentBefore(file uint32, pos uint64) (incident uint64, err error) {
+	for found := false; !found && pos > binlog.MagicSize; {
+		r, err := s.openFile(file, pos-1) // at the last point before pos
+		if err != nil {
+			return 0, err
+		}
+		var first uint64
+		q := search{file: file, pos: pos}
+		q.stop = func(t foundTransaction) bool {
+			if !t.gtid.IsZero() {
+				found, first = true, 0
+			} else if first == 0 {
+				first = q.place.Position.Pos
+			}
+			return false
+		}
+		pos = r.Start().Pos
+		q.begin(r.Start(), gtid.Set{})
+		err = q.run(context.Background(), r, r.number)
+		_ = r.Close() // always nil
+		if err != nil {
+			return 0, err
+		}
+		incident = cmp.Or(first, incident)
+	}
+	return incident, nil
+}
+
+// seekMaria is SeekMaria without regard to incidents.
+func (s *Stream) seekMaria(have gtid.Position) (*Reader, MariaStart, error) {
 	s.mu.Lock()
 	if end, at, is := s.atEndLocked(have); is {
 		s.mu.Unlock()
