@@ -116,6 +116,7 @@ func (c Catalogue) seekMaria(have gtid.Position) (Reader, stream.MariaStart, err
 	if inArchive != nil {
 		return nil, at, inArchive
 	}
+	at.State = at.Before.Clone()
 	return old, at, nil
 }
 
@@ -132,6 +133,7 @@ func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, a
 	for len(files) > 0 && files[0].Previous.IsEmpty() && files[0].Added.IsEmpty() {
 		files = files[1:]
 	}
+	files, have = fromMariaFile(files, have)
 	at.Skip = have.Clone()
 	if len(files) == 0 || !at.Skip.Pass(files[0].Previous.Unpack()) {
 		last := number(st.Files[0].Name)

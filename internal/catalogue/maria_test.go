@@ -196,3 +196,27 @@ func TestSetsNotShared(t *testing.T) {
 		}
 	})
 }
+
+// TestMariaDomainAgain: in the archive, a replica begins after the deletion of a domain if it can.
+func TestMariaDomainAgain(t *testing.T) {
+	set := func(text string) gtid.Set {
+		s, err := gtid.ParseAnySet(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	files := []archive.File{
+		{Name: "old", Added: set("0-1-2,5-1-5")},
+		{Name: "deleted", Previous: archive.Pack(set("0-1-2")), Added: set("0-1-3-4,5-1-2")},
+		{Name: "later", Previous: archive.Pack(set("0-1-4,5-1-2")), Added: set("5-1-3-3")},
+	}
+	for have, want := range map[string]string{
+		"0-1-1,5-1-1": "old 0-1-1,5-1-1", "0-1-2,5-1-4": "old 0-1-2,5-1-4", "0-1-2,5-1-5": "deleted 0-1-2",
+		"0-1-3": "deleted 0-1-3", "0-1-4,5-1-1": "deleted 0-1-4,5-1-1", "0-1-4,5-1-2": "later 0-1-4,5-1-2",
+	} {
+		if rest, at := fromMariaFile(files, set(have).Position()); rest[0].Name+" "+at.String() != want {
+			t.Errorf("a replica at %s begins in %s at %s, want %s", have, rest[0].Name, at, want)
+		}
+	}
+}

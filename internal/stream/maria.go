@@ -12,6 +12,8 @@ import (
 type MariaStart struct {
 	// Before is the binlog state at that place: all transactions before it, purged ones included.
 	Before gtid.Set
+	// State is Before without the transactions of deleted domains, as far as they are known.
+	State gtid.Set
 	// Skip has the GTIDs of the replica's position that come after the place. Ask Skip.Skip which of the
 	// following transactions the replica has already.
 	Skip gtid.Position
@@ -73,37 +75,48 @@ func (s *Stream) incidentBefore(file uint32, pos uint64) (incident uint64, err e
 
 // seekMaria is SeekMaria without regard to incidents.
 func (s *Stream) seekMaria(have gtid.Position) (*Reader, MariaStart, error) {
-	s.mu.Lock()
-	if end, at, is := s.atEndLocked(have); is {
-		s.mu.Unlock()
+	s.mu.RLock()
+	end, at, is := s.atEndLocked(have)
+	s.mu.RUnlock()
+	if is {
 		r, err := s.SeekPosition(end.File, end.Pos)
 		return r, at, err
 	}
-	r, at, oldest, err := s.seekMariaLocked(have)
+	from, err := s.chooseFile(have)
+	if err != nil {
+		return nil, at, err
+	}
+	s.mu.Lock()
+	if from.number == 0 {
+		from.number, at, err = s.passRemovedLocked(have)
+		from.list, from.skip = s.executedBeforeLocked(from.number), at.Skip
+	}
+	var r *Reader
+	if err == nil {
+		r, at, err = s.seekMariaLocked(from)
+	}
 	s.mu.Unlock()
 	if err == nil && r == nil {
-		r, err = s.openFile(oldest, binlog.MagicSize)
+		r, err = s.openFile(from.number, binlog.MagicSize)
 	}
 	return r, at, err
 }
 
-// seekMariaLocked is SeekMaria without what needs the disk. r is nil if the reader has to begin at the
-// oldest file, because the index of a segment is lost.
-func (s *Stream) seekMariaLocked(have gtid.Position) (r *Reader, at MariaStart, oldest uint32, err error) {
-	if oldest, at, err = s.passRemovedLocked(have); err != nil {
-		return nil, at, oldest, err
-	}
-	left := at.Skip.Clone()
-	if p, ok := s.index.seekMaria(&left, oldest); ok {
+// seekMariaLocked searches the index from the beginning of a file. r is nil if the reader has to
+// begin there, because the index of a segment is lost.
+func (s *Stream) seekMariaLocked(from mariaFile) (r *Reader, at MariaStart, err error) {
+	left := from.skip.Clone()
+	if p, ok := s.index.seekMaria(&left, from.number); ok {
 		if ended, known := s.index.endedIn(p); known {
-			at = MariaStart{Before: s.executedBeforeLocked(p.file), Skip: left}
+			at = MariaStart{Before: s.executedBeforeLocked(p.file), State: from.list, Skip: left}
 			at.Before.AddSet(ended)
+			at.State.AddSet(s.addedLocked(from.number, p.file))
+			at.State.AddSet(ended)
 			r, err = s.newReader(p)
-			return r, at, oldest, err
+			return r, at, err
 		}
 	}
-	at.Before = s.executedBeforeLocked(oldest)
-	return nil, at, oldest, nil
+	return nil, MariaStart{Before: s.executedBeforeLocked(from.number), State: from.list, Skip: from.skip}, nil
 }
 
 // atEndLocked reports whether a replica has the last transaction of each domain. It returns the end of the
@@ -122,6 +135,7 @@ func (s *Stream) atEndLocked(have gtid.Position) (end binlog.Position, at MariaS
 		at.Skip.Remove(domain)
 	}
 	at.Before = s.state.executed.Clone()
+	at.State = s.state.deleted.without(at.Before)
 	end, _ = s.state.coordinates()
 	return end, at, true
 }
@@ -167,4 +181,22 @@ func (s *Stream) unlisted(file uint32) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return binlog.IsMariaDB(s.state.source.Version) && (s.state.listed == 0 || file < s.state.listed)
+}
+
+// findMaria returns the last boundary before the first transaction that a replica lacks.
+func (s *Stream) findMaria(ctx context.Context, have gtid.Position) (Place, error) {
+	r, at, err := s.seekMaria(have)
+	if err != nil {
+		return Place{}, err
+	}
+	defer func() { _ = r.Close() }() // always nil
+	q := search{stop: func(t foundTransaction) bool {
+		has, _ := at.Skip.Skip(t.gtid)
+		return !has
+	}}
+	q.begin(r.Start(), gtid.Set{})
+	if err := q.run(ctx, r, r.number); err != nil {
+		return Place{}, err
+	}
+	return s.FindPosition(ctx, q.place.Position)
 }

@@ -121,6 +121,9 @@ func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
 
 // seekMaria returns the place for a mariaRequest.
 func (d *Dump) seekMaria() (found beginning, err error) {
+	if err := d.awaitReuse(); err != nil {
+		return found, err
+	}
 	st, r := d.binlog.Status(), d.req.maria
 	f := &mariaFilter{strict: r.strict, ends: r.ends, exclusive: r.exclusive, until: r.until.Clone()}
 	has := func(g gtid.GTID) bool {
@@ -170,7 +173,7 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 		return beginning{}, err
 	}
 	for _, g := range r.until.All() {
-		if domain, _, _ := g.SID.Maria(); f.Before.Contains(g) {
+		if domain, _, _ := g.SID.Maria(); f.State.Contains(g) {
 			f.until.Remove(domain)
 		}
 	}
