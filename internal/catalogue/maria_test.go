@@ -220,3 +220,21 @@ func TestMariaDomainAgain(t *testing.T) {
 		}
 	}
 }
+
+// TestFindMariaPosition: the end of an archived file has the right GTIDs, or unknown ones.
+func TestFindMariaPosition(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r, all, ends := mariaFiles(t)
+		for i, name := range r.names[:3] {
+			at := binlog.Position{File: name, Pos: uint64(len(r.data[name]))}
+			place, err := r.Find(t.Context(), stream.Target{Position: at})
+			want := gtid.FromBinlogState(all[:ends[i]]).Position()
+			if i == 0 { // archived without its GTIDs
+				want = gtid.Position{}
+			}
+			if err != nil || place.Unknown != (i == 0) || !place.Executed.Position().Equal(want) {
+				t.Errorf("%v: %v, unknown: %v, %v, want %q", at, place.Executed, place.Unknown, err, want)
+			}
+		}
+	})
+}

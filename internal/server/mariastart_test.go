@@ -1,11 +1,13 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 )
@@ -92,7 +94,9 @@ func emptyMaria(t *testing.T, change ...func(*Config)) (*rig, *binlogtest.Maria)
 	r.follow(stream.Source{
 		ServerID: 7, Version: binlogtest.MariaVersion, Variables: map[string]string{"binlog_checksum": "CRC32"},
 	})
-	return r, &binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32}}
+	return r, &binlogtest.Maria{
+		Writer: binlogtest.Writer{ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32},
+	}
 }
 
 // TestMariaIncident: a replica gets the incidents after its last transaction, wherever the index
@@ -110,5 +114,71 @@ func TestMariaIncident(t *testing.T) {
 			r.addFile("binlog.000002", w.Incident(w.Begin([]byte(binlog.Magic), "binlog.000002")), 1)
 			wantMaria(t, r, "0-7-2", "incident EOF")
 		})
+	}
+}
+
+// TestMariaPromotedSource: a replica may be at a GTID that the source has only in gtid_slave_pos.
+func TestMariaPromotedSource(t *testing.T) {
+	const diverged = "MySQL error 1236 (HY000): Error: connecting slave requested to start from GTID"
+	for name, tc := range map[string]struct {
+		logged     []int64 // of the source itself
+		have, want string
+	}{
+		"later writes":        {[]int64{101, 102}, "0-9-100", "0-7-101 0-7-102 EOF"},
+		"earlier writes":      {[]int64{5}, "0-9-100", "EOF"},
+		"both":                {[]int64{5, 101}, "0-9-100", "0-7-101 EOF"},
+		"a replica that lags": {[]int64{101}, "0-9-99", diverged},
+		"a replica with more": {[]int64{101}, "0-9-101", diverged},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			now := stream.SourceNow{ServerID: 7}
+			now.Applied.Add(mariaGTID(0, 9, 100))
+			for _, n := range tc.logged {
+				now.Executed.Add(mariaGTID(0, 7, n))
+			}
+			r, w := emptyMaria(t, func(c *Config) {
+				c.Source = func(context.Context) (stream.SourceNow, error) { return now, nil }
+			})
+			content := w.Begin([]byte(binlog.Magic), "binlog.000001")
+			for _, n := range tc.logged {
+				content = w.Transaction(content, mariaGTID(0, 7, n), 100)
+			}
+			r.addFile("binlog.000001", content, 1)
+			wantMaria(t, r, tc.have, tc.want, "@slave_gtid_strict_mode = 1")
+		})
+	}
+}
+
+// archivedPlace is a stream whose archive has one place.
+type archivedPlace struct {
+	Stream
+	place stream.Place
+}
+
+func (a archivedPlace) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
+	if t.Position == a.place.Position {
+		return a.place, nil
+	}
+	return a.Stream.Find(ctx, t)
+}
+
+// TestMariaArchivedPosition: BINLOG_GTID_POS also knows files that are only in the archive.
+func TestMariaArchivedPosition(t *testing.T) { virtual(t, testMariaArchivedPosition) }
+
+func testMariaArchivedPosition(t *testing.T) {
+	place := stream.Place{
+		Position: binlog.Position{File: "binlog.000008", Pos: 500},
+		Executed: gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 4)}),
+	}
+	r, _ := madeMaria(t, func(c *Config) { c.Stream = archivedPlace{c.Stream, place} })
+	c := r.dialPlain()
+	for file, want := range map[string]string{"binlog.000008": "0-7-4", "binlog.000007": ""} {
+		res, err := c.Query(t.Context(), "SELECT BINLOG_GTID_POS('"+file+"', 500)")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := res.Rows[0][0]; string(got) != want || (got == nil) != (want == "") {
+			t.Errorf("%s: got %q, want %q", file, got, want)
+		}
 	}
 }

@@ -102,6 +102,8 @@ type SourceNow struct {
 	GTIDMode string `json:"gtid_mode"`
 	// Executed includes the transactions that are being committed.
 	Executed gtid.Set `json:"executed"`
+	// Applied is gtid_slave_pos of a MariaDB, from before Executed. Leaders before 0.4.0 omit it.
+	Applied gtid.Position `json:"applied,omitzero"`
 }
 
 // same reports whether both are the same server, as far as can be known. MariaDB and MySQL 5.5 have

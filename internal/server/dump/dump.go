@@ -73,7 +73,9 @@ type Dump struct {
 	at      place
 	skip    skipped
 	filter  *mariaFilter // nil if the client has not sent a mariaRequest
-	started bool         // something was sent, so errors include the position
+	// promoted is set if the source has a GTID of the mariaRequest only in gtid_slave_pos.
+	promoted *promotion
+	started  bool // something was sent, so errors include the position
 
 	progress Progress
 	busy     bool   // the write buffer is a large one

@@ -3,6 +3,7 @@ package dump
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -87,7 +88,8 @@ type mariaFilter struct {
 	ends      bool
 	exclusive bool // see mariaRequest
 	// unknown has the GTIDs in Skip whose domain the binlog did not have when the dump began.
-	unknown gtid.Position
+	unknown  gtid.Position
+	invented []gtid.GTID // see promotion
 }
 
 // over reports whether the client wants nothing more.
@@ -105,7 +107,7 @@ func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
 	domain, _, _ := g.SID.Maria()
 	had, before := f.Skip.Last(domain)
 	skip, hole := f.Skip.Skip(g)
-	if hole && f.strict {
+	if hole && f.strict && !slices.Contains(f.invented, had) {
 		return false, false, &fatalError{text: fmt.Sprintf(textMariaGap, had), complete: true}
 	}
 	f.Before.Add(g)
@@ -126,12 +128,16 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 	}
 	st, r := d.binlog.Status(), d.req.maria
 	f := &mariaFilter{strict: r.strict, ends: r.ends, exclusive: r.exclusive, until: r.until.Clone()}
+	have := r.have
+	if d.promoted != nil {
+		have, f.invented = d.promoted.have, d.promoted.invented
+	}
 	has := func(g gtid.GTID) bool {
 		last := st.Executed.Last(g.SID)
 		return !last.IsZero() && last.GNO >= g.GNO
 	}
 	var more *aheadError
-	for _, g := range r.have.All() {
+	for _, g := range have.All() {
 		domain, _, _ := g.SID.Maria()
 		last, known := st.Position.Last(domain)
 		until, ends := r.until.Last(domain)
@@ -154,7 +160,7 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 			more.gtids.Add(g)
 		}
 	}
-	found.Reader, f.MariaStart, err = d.binlog.SeekMaria(st.Deleted.Complete(r.have))
+	found.Reader, f.MariaStart, err = d.binlog.SeekMaria(st.Deleted.Complete(have))
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", textMariaPurged)

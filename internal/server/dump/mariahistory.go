@@ -3,6 +3,7 @@ package dump
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"kingbus/internal/mysql/gtid"
@@ -42,4 +43,50 @@ func (d *Dump) awaitReuse() error {
 		}
 	}
 	return nil
+}
+
+// promotion translates the position of a client for a source that was a replica without
+// log_slave_updates, or was restored from a backup. Its binlog lacks the last GTIDs that it has
+// applied. Like MariaDB, kingbus accepts a client at exactly these GTIDs.
+type promotion struct {
+	have gtid.Position // replaces mariaRequest.have
+	// invented has the GTIDs in have that need not be in the binlog, even in strict mode.
+	invented []gtid.GTID
+}
+
+// promote returns the translation of a position, or nil if no GTID needs one.
+func promote(have gtid.Position, now stream.SourceNow) *promotion {
+	p := &promotion{have: have.Clone()}
+	for _, g := range have.All() {
+		if !slices.Contains(now.Applied.All(), g) || now.Executed.Contains(g) {
+			continue
+		}
+		domain, _, _ := g.SID.Maria()
+		own := gtid.GTID{SID: gtid.MariaSID(domain, now.ServerID), GNO: g.GNO}
+		last, logged := now.Executed.Position().Last(domain)
+		switch {
+		case now.Executed.Last(own.SID).GNO > g.GNO: // begin with the source's first write after g
+			p.have.Add(own)
+			p.invented = append(p.invented, own)
+		case logged: // everything in the binlog is older than g
+			p.have.Add(last)
+		default:
+			p.have.Remove(domain)
+		}
+	}
+	if p.have.Equal(have) {
+		return nil
+	}
+	return p
+}
+
+// adoptApplied translates the client's position with an answer of the source. It reports whether
+// the source then has all GTIDs that this node lacks.
+func (d *Dump) adoptApplied(e *aheadError, now stream.SourceNow) bool {
+	if d.req.maria == nil {
+		return false
+	}
+	d.promoted = promote(d.req.maria.have, now)
+	has := gtid.Progress{Logged: now.Executed, Applied: now.Applied}
+	return d.promoted != nil && has.HasPosition(e.gtids.Position())
 }
