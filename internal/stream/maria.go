@@ -105,6 +105,9 @@ func (s *Stream) seekMaria(have gtid.Position) (*Reader, MariaStart, error) {
 // seekMariaLocked searches the index from the beginning of a file. r is nil if the reader has to
 // begin there, because the index of a segment is lost.
 func (s *Stream) seekMariaLocked(from mariaFile) (r *Reader, at MariaStart, err error) {
+	if from.number < s.state.listed { // the index does not know the GTIDs of this file
+		return nil, MariaStart{Before: from.list.Clone(), State: from.list, Skip: from.skip}, nil
+	}
 	left := from.skip.Clone()
 	if p, ok := s.index.seekMaria(&left, from.number); ok {
 		if ended, known := s.index.endedIn(p); known {
@@ -151,9 +154,6 @@ func (s *Stream) passRemovedLocked(have gtid.Position) (oldest uint32, at MariaS
 		return 0, at, errNoMariaGTIDsYet
 	}
 	if at.Skip = have.Clone(); !at.Skip.Pass(st.purged) {
-		if st.files[0].number < st.listed {
-			return 0, at, errBeforeMariaGTIDs
-		}
 		var has gtid.Set
 		for _, g := range have.All() {
 			has.Add(g)

@@ -82,9 +82,11 @@ func (s *Stream) chooseFile(have gtid.Position) (mariaFile, error) {
 		added = append(added, f.added)
 	}
 	choice := NewMariaChoice(have, st.purged, added)
+	// Files from before formats.MariaGTIDs have negative indexes. Their GTIDs count as purged.
+	oldest := -int(first - st.files[0].number)
 	s.mu.RUnlock()
-	for i := choice.Newest; i >= 0; i-- {
-		f := mariaFile{number: first + uint32(i)}
+	for i := choice.Newest; i >= oldest; i-- {
+		f := mariaFile{number: uint32(int(first) + i)}
 		var listed, begins bool
 		var err error
 		if f.list, listed, err = s.gtidList(f.number); errors.Is(err, ErrPurgedAway) {
@@ -96,6 +98,9 @@ func (s *Stream) chooseFile(have gtid.Position) (mariaFile, error) {
 			continue
 		}
 		f.skip.Pass(f.list)
+		if i < 0 { // the state does not know the transactions of this file
+			return f, nil
+		}
 		if gap, err := s.gapAfter(f); gap || err != nil {
 			return mariaFile{}, err
 		}

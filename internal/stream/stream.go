@@ -155,9 +155,6 @@ var (
 	// errNoMariaGTIDsYet is ErrNoMariaGTIDs while no file has known GTIDs.
 	errNoMariaGTIDsYet = fmt.Errorf("%w. It knows those in all files that the source begins from now on: "+
 		"run FLUSH BINARY LOGS there", ErrNoMariaGTIDs)
-	// errBeforeMariaGTIDs is ErrNoMariaGTIDs for a position before the first file with known GTIDs.
-	errBeforeMariaGTIDs = fmt.Errorf("%w. Start the replica by file and position (MASTER_USE_GTID=no, "+
-		"MASTER_LOG_FILE, MASTER_LOG_POS). When it has caught up, it can use GTIDs again", ErrNoMariaGTIDs)
 	// ErrOtherGTIDs is returned by StartLink if the stream has GTIDs of MySQL and the source is a MariaDB,
 	// or the reverse.
 	ErrOtherGTIDs = errors.New("the binlog of this cluster has the other kind of GTIDs: MySQL and MariaDB " +
