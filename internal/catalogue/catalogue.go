@@ -214,15 +214,18 @@ func (c Catalogue) reader(r *stream.Reader, err error) (Reader, error) {
 }
 
 // Status returns the status of the stream. Its files include those that are only in the archive. Purged
-// has the transactions that cannot be had any more.
+// has the transactions that cannot be had any more. Executed and Purged include Imported, as at the source.
 func (c Catalogue) Status() stream.Status {
 	st := c.Stream.Status()
-	if c.Archived == nil || len(st.Files) == 0 {
-		return st
+	if c.Archived != nil && len(st.Files) > 0 {
+		st.Executed, st.Purged = st.Executed.Frozen(), st.Purged.Frozen()
+		if before, added := c.Archived.before(st); len(before) > 0 {
+			st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
+		}
 	}
-	st.Executed, st.Purged = st.Executed.Frozen(), st.Purged.Frozen()
-	if before, added := c.Archived.before(st); len(before) > 0 {
-		st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
+	if !st.Imported.IsEmpty() {
+		st.Executed, st.Purged = st.WithImported(), st.Purged.Clone()
+		st.Purged.AddSet(st.Imported)
 	}
 	return st
 }

@@ -16,7 +16,8 @@ var ErrOlder = errors.New("its version is older than that of the source")
 
 // Obstacle returns the reason why the server cannot replace the source, or nil. stored returns the
 // transactions that kingbus has. source returns the state of the source, of which a lost one has only the
-// version and SemiSync. An error can be both ErrOlder and ErrLockedOut, and is nothing else then.
+// version, SemiSync and its imported GTIDs. An error can be both ErrOlder and ErrLockedOut, and is
+// nothing else then.
 func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func() (State, error)) error {
 	st, err := c.State(ctx)
 	if err != nil {

@@ -89,7 +89,7 @@ func (r *Restorer) confirm(ctx context.Context, c mysqlctl.Conn, st looked, b Ba
 	if err != nil {
 		return err
 	}
-	return b.confirm(st, origin, r.Binlog.Status().Executed)
+	return b.confirm(st, origin, r.known())
 }
 
 // confirm refuses a server unless its gtid_executed describes its data. known has all transactions

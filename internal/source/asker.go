@@ -125,7 +125,7 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 			return nil, err
 		}
 	}
-	return nil, nil
+	return nil, a.noticeImport(ctx)
 }
 
 // changed returns an error if the source's gtid_mode or server_id is no longer what it was when the

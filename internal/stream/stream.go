@@ -448,11 +448,16 @@ func (s *Stream) command(ctx context.Context, k kind, c any) (uint64, error) {
 	return 0, context.Cause(lead)
 }
 
-// HasExecuted reports whether the stream has stored all transactions of a set.
+// HasExecuted reports whether the stream has stored all transactions of a set. Those in
+// Status.Imported count as stored.
 func (s *Stream) HasExecuted(set gtid.Set) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.state.executed.ContainsSet(set)
+	if s.state.executed.ContainsSet(set) {
+		return true
+	}
+	_, imported := s.state.imports()
+	return !imported.IsEmpty() && imported.ContainsSet(set.Subtract(s.state.executed))
 }
 
 // HasReached reports whether the stream has stored as much of each domain of MariaDB as p says: see
@@ -584,6 +589,10 @@ type Status struct {
 	Purged   gtid.Set
 	Position gtid.Position
 	Deleted  DeletedDomains
+	// Imports are those of all sources. Imported has the GTIDs among them that the present source has.
+	// They are neither in Executed nor in Purged.
+	Imports  Imports
+	Imported gtid.Set
 	Now      time.Time // by kingbus's clock
 	Files    Files
 	// End and SourceEnd are the last boundary, in the stream's and in the source's coordinates.
@@ -649,6 +658,7 @@ func (s *Stream) Status() Status {
 		Files:         st.list(now),
 	}
 	out.End, out.SourceEnd = st.coordinates()
+	out.Imports, out.Imported = st.imports()
 	out.Source.Variables = s.sourceVariablesLocked()
 	return out
 }

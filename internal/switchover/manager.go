@@ -76,7 +76,7 @@ func (m *Manager) Promoted(ctx context.Context) (string, error) {
 		case l.Source || name != "":
 			return "", nil
 		default:
-			if name = l.Name; !l.Lacks.IsEmpty() {
+			if name = l.Name; !m.stream.Status().Imported.ContainsSet(l.Lacks) {
 				return "", nil
 			}
 		}
@@ -313,13 +313,16 @@ func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 	}
 	now := m.stream.Status()
 	l.State, l.Source = &st, strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
-	l.Lacks, l.Errant = st.Lacks(now.Executed), st.Errant(now.Executed)
+	l.Lacks, l.Errant = st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l
 }
 
 // judge adds why a server cannot replace the source, and what will not work if it does.
 func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Server) {
 	l.refuse(m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		if err := m.lacksImported(ctx, c); err != nil {
+			return err
+		}
 		var old mysqlctl.State
 		err := c.Obstacle(
 			ctx,

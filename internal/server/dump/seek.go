@@ -163,6 +163,23 @@ func (d *Dump) insideEvent(e *stream.PositionError) (found beginning, err error)
 	return found, err
 }
 
+// seekSet is seekChosen, except that imported GTIDs count as purged. They do not for a server that
+// is restored: its moment may be before the import.
+func (d *Dump) seekSet(have, imported gtid.Set) (catalogue.Reader, error) {
+	r, err := d.seekChosen(have)
+	missing := imported.Subtract(have)
+	var purged *stream.PurgedError
+	switch {
+	case missing.IsEmpty() || d.client.End.File != "":
+		return r, err
+	case errors.As(err, &purged):
+		missing.AddSet(purged.Missing)
+	case err == nil:
+		_ = r.Close()
+	}
+	return nil, &stream.PurgedError{Missing: missing}
+}
+
 // seekGTID returns a reader for a request with a GTID set.
 func (d *Dump) seekGTID() (catalogue.Reader, error) {
 	st, have := d.binlog.Status(), d.req.Have
@@ -173,7 +190,7 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 			mode,
 		)
 	}
-	r, err := d.seekChosen(have)
+	r, err := d.seekSet(have, st.Imported)
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", purgedText(have, purged.Missing))
