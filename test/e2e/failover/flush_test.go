@@ -23,7 +23,9 @@ func TestFlushOnReplica(t *testing.T) {
 		t.Error(out)
 	}
 	rig.Execute(t, two, "STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_USER = 'later', SOURCE_SSL = 1, "+
-		"SOURCE_RETRY_COUNT = 1, SOURCE_CONNECTION_AUTO_FAILOVER = 0; START REPLICA")
+		"SOURCE_RETRY_COUNT = 1, SOURCE_CONNECTION_AUTO_FAILOVER = 0")
+	two.Kill() // after STOP REPLICA, kingbus starts no receiver until the server has restarted
+	rig.Restart(t, two)
 	rig.AwaitValue(t, two, "SELECT COUNT(*) FROM performance_schema.replication_connection_status "+
 		"WHERE service_state = 'OFF' AND last_error_number = 1045", "1")
 	rig.Execute(t, one, "INSERT INTO d.t VALUES ()")
