@@ -78,7 +78,10 @@ func (s *standing) other(f *facts) bool {
 	if s.otherKind(f) {
 		return true
 	}
-	return !strings.EqualFold(s.source.UUID, f.id()) && !(f.maria && s.source.UUID == "")
+	if f.maria {
+		return s.otherMaria(f)
+	}
+	return !strings.EqualFold(s.source.UUID, f.id())
 }
 
 // otherKind reports whether the stream has the binlog of MySQL servers and the server is a MariaDB, or

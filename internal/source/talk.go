@@ -238,6 +238,11 @@ func (t *talk) facts() (*facts, error) {
 		return nil, fmt.Errorf("%s: %w", showVariables, err)
 	}
 	f.variables = servableOf(rows)
+	if f.maria {
+		if err := t.askNode(f, rows); err != nil {
+			return nil, err
+		}
+	}
 	return f, nil
 }
 
@@ -553,7 +558,7 @@ func servable(name string) bool {
 		"innodb_", "performance_schema", "mysqlx", "wsrep_", "aria_", "spider_", "myisam_", "ssl_", "admin_ssl",
 		"admin_tls", "tls_", "report_", "init_", "group_replication", "caching_sha2", "sha256_password",
 		"validate_password", "relay_log", "replica_", "slave_", "ft_", "key_cache", "keyring", "authentication_",
-		"audit",
+		"audit", stream.NotePrefix,
 	} {
 		if strings.HasPrefix(name, prefix) {
 			return false

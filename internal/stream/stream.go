@@ -95,6 +95,9 @@ type Source struct {
 	ClockAhead int64 `json:"clock_ahead,omitempty"`
 }
 
+// NotePrefix begins the names in Source.Variables that kingbus has added. Clients do not see them.
+const NotePrefix = "kingbus_note_"
+
 // SourceNow is the source's state when it was asked.
 type SourceNow struct {
 	UUID     string `json:"uuid"`
