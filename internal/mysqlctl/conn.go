@@ -206,16 +206,22 @@ func (d Dialer) On(ctx context.Context, s Server, f func(Conn) error) error {
 // Probe asks a server for its state.
 func (d Dialer) Probe(ctx context.Context, s Server) (st State, err error) {
 	err = d.On(ctx, s, func(c Conn) error {
-		if st, err = c.State(ctx); err == nil {
-			st.Limits, err = c.limits(ctx, st)
-		}
-		if err == nil && len(st.Limits) == 0 {
-			if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
-				st.Limits, err = []string{err.Error()}, nil
-			}
-		}
+		st, err = c.probe(ctx)
 		return err
 	})
+	return st, err
+}
+
+func (c Conn) probe(ctx context.Context) (State, error) {
+	st, err := c.State(ctx)
+	if err == nil {
+		st.Limits, err = c.limits(ctx, st)
+	}
+	if err == nil && len(st.Limits) == 0 {
+		if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
+			st.Limits, err = []string{err.Error()}, nil
+		}
+	}
 	return st, err
 }
 

@@ -18,7 +18,7 @@ import (
 // maria have them.
 //
 // MariaDB has no server_uuid. Its server_id takes that place, because replication needs a different one on
-// each server.
+// each server. Only the nodes of a Galera cluster share one: see Member.
 
 // MariaFollowGrants and MariaGrants are FollowGrants and Grants for MariaDB.
 const MariaFollowGrants = "REPLICATION SLAVE, BINLOG MONITOR, SLAVE MONITOR"

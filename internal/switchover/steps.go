@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -152,8 +151,9 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, f
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, to mysqlctl.Server) error {
+	stored := r.cfg.Stream.Status().Executed // first, because the source and the server may both go on
 	st, err := r.dial.Probe(ctx, to)
-	lacks := st.Lacks(r.cfg.Stream.Status().Executed)
+	lacks := st.Lacks(stored)
 	switch {
 	case err != nil:
 		return err
@@ -340,7 +340,7 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) err
 	for {
 		changed := r.cfg.Stream.Changed()
 		st := r.cfg.Stream.Status()
-		if strings.EqualFold(mysqlctl.UUIDOf(st.Source), to.UUID) && st.SourceEnd.File != "" {
+		if follows(st, to) {
 			break
 		}
 		select {
