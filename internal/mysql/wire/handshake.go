@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"kingbus/internal/mysql/version"
 )
 
 // Limits of the login phase, in bytes.
@@ -24,7 +22,7 @@ const (
 //	u8 collation, u16 status, u16 capabilities (high), u8 length of nonce + NUL,
 //	10 reserved, nonce[8:] NUL, plugin NUL
 type Greeting struct {
-	Version      string // as "9.7.4" or "5.5.5-10.11.19-MariaDB"; see also version.OfMariaDB
+	Version      string // as "9.7.4" or "5.5.5-10.11.19-MariaDB"
 	ConnectionID uint32
 	Nonce        []byte // 20 bytes
 	Capabilities uint32
@@ -34,7 +32,7 @@ type Greeting struct {
 }
 
 // IsMariaDB reports whether the version names MariaDB.
-func (g *Greeting) IsMariaDB() bool { return version.IsMariaDB(g.Version) }
+func (g *Greeting) IsMariaDB() bool { return strings.Contains(g.Version, "MariaDB") }
 
 // ParseGreeting decodes a greeting. A server that refuses the connection sends an error instead.
 // ParseGreeting returns it as *Error.
@@ -59,12 +57,7 @@ func ParseGreeting(p []byte) (*Greeting, error) {
 	g.Status = c.U16()
 	g.Capabilities |= uint32(c.U16()) << 16
 	c.U8() // The length of the nonce is always 21, or 0 if the server has no plugins. So it is not needed.
-	c.Bytes(6)
-	// MariaDB clears ClientLongPassword, and has its own capabilities here, whatever version it
-	// shows.
-	if own := c.U32(); own != 0 && g.Capabilities&ClientLongPassword == 0 {
-		g.Version = version.OfMariaDB(g.Version)
-	}
+	c.Bytes(10)
 	if g.Capabilities&ClientSecureConnection != 0 {
 		g.Nonce = append(g.Nonce, c.Bytes(nonceSize-8)...)
 		c.U8()

@@ -26,10 +26,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
-
-	"kingbus/internal/mysql/version"
 )
 
 // Flavour names a kind of server. The zero value is MySQL97.
@@ -190,7 +189,13 @@ func local(ctx context.Context, path string) (*Server, error) {
 
 // AtLeast compares the server's version with major.minor.
 func (s *Server) AtLeast(major, minor int) bool {
-	return version.Of(s.Version).AtLeast(major, minor, 0)
+	parts := strings.SplitN(s.Version, ".", 3)
+	if len(parts) < 2 {
+		return false
+	}
+	gotMajor, _ := strconv.Atoi(parts[0])
+	gotMinor, _ := strconv.Atoi(parts[1])
+	return gotMajor > major || gotMajor == major && gotMinor >= minor
 }
 
 var versionRE = regexp.MustCompile(`Ver (\d+\.\d+\.\d+\S*)`)
@@ -204,8 +209,8 @@ func (s *Server) readVersion(ctx context.Context) error {
 	if info, err := os.Stat(s.mysqld); err == nil {
 		key = fmt.Sprint(key, " ", info.Size(), " ", info.ModTime().UnixNano())
 	}
-	if text, known := versions.Load(key); known {
-		s.Version = text.(string)
+	if version, known := versions.Load(key); known {
+		s.Version = version.(string)
 		return nil
 	}
 	out, err := s.command(ctx, "--no-defaults", "--version").CombinedOutput()
