@@ -173,6 +173,9 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	fmt.Fprintf(w, "last transaction\t%s\n", transactionText(r.found.Last, "none"))
 	fmt.Fprintf(w, "first one left out\t%s\n", transactionText(r.found.Next, "none: kingbus has no later one"))
 	fmt.Fprintf(w, "to replay\t%d transactions, up to %s\n", r.found.Left, printable(r.found.End.String()))
+	for _, warning := range r.found.Warnings {
+		fmt.Fprintf(w, "WARNING\t%s\n", printable(warning))
+	}
 	return w.Flush()
 }
 

@@ -35,3 +35,23 @@ func TestMaria(t *testing.T) {
 		t.Error("with a GTID that is not there, the description is right")
 	}
 }
+
+// TestSetsNotShared: a reader cannot change the GTIDs that the archive lists.
+func TestSetsNotShared(t *testing.T) {
+	a := New(Config{Store: openStore(t, t.TempDir())})
+	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 1, Time: 1_800_000_000, Checksum: binlog.ChecksumCRC32}}
+	sid := gtid.MariaSID(0, 1)
+	m.State.Add(gtid.GTID{SID: sid, GNO: 100})
+	data := m.Begin([]byte(binlog.Magic), "binlog.000042")
+	putFile(t, a, "binlog.000042", m.Transaction(data, gtid.GTID{SID: sid, GNO: 101}, 100))
+	if err := a.Refresh(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	f := a.Files()[0]
+	for _, set := range []gtid.Set{f.Previous.Unpack(), f.Added} {
+		set.AddAfter(gtid.GTID{SID: sid, GNO: 102}, gtid.Set{})
+	}
+	if f = a.Files()[0]; f.Previous.String() != "0-1-100" || f.Added.String() != "0-1-101-101" {
+		t.Errorf("previous %v, added %v", f.Previous, f.Added)
+	}
+}

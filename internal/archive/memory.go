@@ -82,7 +82,7 @@ const (
 // compact prepares a manifest for being retained, and estimates how much memory it then needs.
 func (a *Archive) compact(f *File) {
 	previous, bytes := a.previous.share(f.Previous)
-	f.Previous, f.Frames = previous, slices.Clone(f.Frames)
+	f.Previous, f.Added, f.Frames = previous, f.Added.Frozen(), slices.Clone(f.Frames)
 	bytes += fileCopies*int(reflect.TypeFor[File]().Size()) + fileOverhead
 	bytes += len(f.Next) + len(f.SHA256) + len(f.Object) + len(f.StoredSHA256) + len(f.StoredCRC32C)
 	bytes += len(f.Source.UUID) + len(f.Source.Version) + len(f.Frames)*frameMemory

@@ -167,7 +167,7 @@ func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
 		if err != nil {
 			return 0, err
 		}
-		s.Source.Version, s.Source.ServerID = f.ServerVersion, h.ServerID
+		s.Source.Version, s.Source.ServerID = f.Server(), h.ServerID
 		if f.HasChecksum {
 			c = binlog.ChecksumCRC32 // whatever the other events have
 		}

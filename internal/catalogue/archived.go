@@ -314,6 +314,7 @@ func (a *Archived) viewLocked(oldest string) view {
 			Ended: f.Ended.Unix(), Archived: true,
 		})
 	}
+	v.added = v.added.Frozen()
 	a.seen = v
 	return v
 }
@@ -342,7 +343,8 @@ func seconds(t time.Time) uint32 {
 }
 
 // before returns the files that are only in the archive, and the transactions in them. st is a
-// recent status of the stream, which has files.
+// recent status of the stream, which has files. before keeps st, so the sets of st must be frozen
+// if the caller passes them on.
 //
 // Retention removes files that are in the archive, but perhaps not in the list yet. Until there is a newer
 // list, they count as archived. Otherwise, clients would give up because of binlog that they can have.
@@ -361,13 +363,14 @@ func (a *Archived) before(st stream.Status) (files stream.Files, added gtid.Set)
 	}
 	if removed := was.disk.Files.Index(oldest); unlisted && removed >= 0 {
 		if files, added = was.before, was.added; removed > 0 {
-			files, added = slices.Concat(files, was.disk.Files[:removed]), added.Clone()
+			files = slices.Concat(files, was.disk.Files[:removed])
 			for i := range files {
 				files[i].Archived = true
 			}
 			added.AddSet(was.disk.Executed.Subtract(was.disk.Purged))
 		}
 	}
+	added = added.Frozen()
 	a.had = had{st, files, added}
 	return files, added
 }

@@ -116,6 +116,7 @@ func (c Catalogue) seekMaria(have gtid.Position) (Reader, stream.MariaStart, err
 	if inArchive != nil {
 		return nil, at, inArchive
 	}
+	at.State = at.Before.Clone()
 	return old, at, nil
 }
 
@@ -132,6 +133,7 @@ func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, a
 	for len(files) > 0 && files[0].Previous.IsEmpty() && files[0].Added.IsEmpty() {
 		files = files[1:]
 	}
+	files, have = fromMariaFile(files, have)
 	at.Skip = have.Clone()
 	if len(files) == 0 || !at.Skip.Pass(files[0].Previous.Unpack()) {
 		last := number(st.Files[0].Name)
@@ -212,14 +214,18 @@ func (c Catalogue) reader(r *stream.Reader, err error) (Reader, error) {
 }
 
 // Status returns the status of the stream. Its files include those that are only in the archive. Purged
-// has the transactions that cannot be had any more.
+// has the transactions that cannot be had any more. Executed and Purged include Imported, as at the source.
 func (c Catalogue) Status() stream.Status {
 	st := c.Stream.Status()
-	if c.Archived == nil || len(st.Files) == 0 {
-		return st
+	if c.Archived != nil && len(st.Files) > 0 {
+		st.Executed, st.Purged = st.Executed.Frozen(), st.Purged.Frozen()
+		if before, added := c.Archived.before(st); len(before) > 0 {
+			st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
+		}
 	}
-	if before, added := c.Archived.before(st); len(before) > 0 {
-		st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
+	if !st.Imported.IsEmpty() {
+		st.Executed, st.Purged = st.WithImported(), st.Purged.Clone()
+		st.Purged.AddSet(st.Imported)
 	}
 	return st
 }

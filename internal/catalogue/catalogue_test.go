@@ -130,6 +130,31 @@ func TestSeekGTID(t *testing.T) {
 	})
 }
 
+// TestChosenInArchive: as with MySQL, a replica does not begin in an archived file without GTIDs.
+func TestChosenInArchive(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r := newRig(t)
+		r.file()
+		r.file(100)
+		r.file()
+		r.file(100)
+		r.file(100)
+		r.upload(r.names[:4]...)
+		r.purge(r.names[4])
+		r.open(20)
+		for want, have := range map[string]gtid.Set{r.names[1]: {}, r.names[3]: r.added[r.names[1]]} {
+			in, err := Await(t.Context(), func() (Reader, error) { return r.SeekGTID(have) })
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, onDisk := in.Start().File, r.ChosenFile(have); got != want || onDisk != "" {
+				t.Errorf("with %q: begins in %s, and %q is chosen on the disk; want %s", have, got, onDisk, want)
+			}
+			_ = in.Close()
+		}
+	})
+}
+
 // TestPurgedWhileRead: files go from the disk while readers are in them, also inside an event.
 func TestPurgedWhileRead(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

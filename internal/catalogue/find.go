@@ -135,9 +135,15 @@ func (s archiveSearch) find(ctx context.Context, i int, removed error) (stream.P
 			f := s.files[i-1]
 			from = binlog.Position{File: f.Name, Pos: max(f.Frames[len(f.Frames)-1].Pos, binlog.MagicSize)}
 		}
+		// An older release has archived the file without its GTIDs, so executed includes them.
+		unknown := i < len(s.before) && executed.IsMaria() && s.files[i].Previous.IsEmpty() &&
+			s.files[i].Added.IsEmpty()
 		place, err := s.search(ctx, from, executed)
 		if err != nil {
 			return place, err
+		}
+		if unknown {
+			place.Executed, place.Unknown = gtid.Set{}, true
 		}
 		if i > 0 && place.Position.File == from.File && place.Position.Pos < s.before[i-1].Size {
 			continue // the place is in the file before

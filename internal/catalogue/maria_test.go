@@ -1,7 +1,9 @@
 package catalogue
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -149,6 +151,89 @@ func TestFindMaria(t *testing.T) {
 			same, err := r.Find(t.Context(), stream.Target{Executed: set})
 			if err != nil || same.Position != place.Position {
 				t.Errorf("%v: found %v, %v, want %v", set, same.Position, err, place.Position)
+			}
+		}
+	})
+}
+
+// TestSetsNotShared: callers change the sets that they get, as a dump does. The catalogue does not
+// change.
+func TestSetsNotShared(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r, all, ends := mariaFiles(t)
+		var have gtid.Position
+		for _, g := range all[:ends[0]+1] {
+			have.Add(g)
+		}
+		var first string
+		for range 2 {
+			var at stream.MariaStart
+			in, err := Await(t.Context(), func() (in Reader, err error) {
+				in, at, err = r.SeekMaria(have)
+				return in, err
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = in.Close()
+			st := r.Status()
+			kept := func() string {
+				r.Archived.mu.Lock()
+				defer r.Archived.mu.Unlock()
+				had := r.Archived.had
+				return fmt.Sprint(had.disk.Executed, had.disk.Purged, had.added)
+			}
+			before, got := kept(), fmt.Sprint(in.Start(), at, st.Executed, st.Purged)
+			for _, set := range []gtid.Set{at.Before, st.Executed, st.Purged} {
+				set.Add(gtid.GTID{SID: all[0].SID, GNO: 1000})
+			}
+			if after := kept(); after != before {
+				t.Errorf("the catalogue had %s, and now has %s", before, after)
+			}
+			if first = cmp.Or(first, got); got != first {
+				t.Errorf("the second caller gets %s, the first one got %s", got, first)
+			}
+		}
+	})
+}
+
+// TestMariaDomainAgain: in the archive, a replica begins after the deletion of a domain if it can.
+func TestMariaDomainAgain(t *testing.T) {
+	set := func(text string) gtid.Set {
+		s, err := gtid.ParseAnySet(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	files := []archive.File{
+		{Name: "old", Added: set("0-1-2,5-1-5")},
+		{Name: "deleted", Previous: archive.Pack(set("0-1-2")), Added: set("0-1-3-4,5-1-2")},
+		{Name: "later", Previous: archive.Pack(set("0-1-4,5-1-2")), Added: set("5-1-3-3")},
+	}
+	for have, want := range map[string]string{
+		"0-1-1,5-1-1": "old 0-1-1,5-1-1", "0-1-2,5-1-4": "old 0-1-2,5-1-4", "0-1-2,5-1-5": "deleted 0-1-2",
+		"0-1-3": "deleted 0-1-3", "0-1-4,5-1-1": "deleted 0-1-4,5-1-1", "0-1-4,5-1-2": "later 0-1-4,5-1-2",
+	} {
+		if rest, at := fromMariaFile(files, set(have).Position()); rest[0].Name+" "+at.String() != want {
+			t.Errorf("a replica at %s begins in %s at %s, want %s", have, rest[0].Name, at, want)
+		}
+	}
+}
+
+// TestFindMariaPosition: the end of an archived file has the right GTIDs, or unknown ones.
+func TestFindMariaPosition(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r, all, ends := mariaFiles(t)
+		for i, name := range r.names[:3] {
+			at := binlog.Position{File: name, Pos: uint64(len(r.data[name]))}
+			place, err := r.Find(t.Context(), stream.Target{Position: at})
+			want := gtid.FromBinlogState(all[:ends[i]]).Position()
+			if i == 0 { // archived without its GTIDs
+				want = gtid.Position{}
+			}
+			if err != nil || place.Unknown != (i == 0) || !place.Executed.Position().Equal(want) {
+				t.Errorf("%v: %v, unknown: %v, %v, want %q", at, place.Executed, place.Unknown, err, want)
 			}
 		}
 	})

@@ -70,6 +70,7 @@ func settings() []Record {
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
+		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 	}
 }
 

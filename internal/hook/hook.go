@@ -225,14 +225,20 @@ type Transmit interface {
 	Start(*Dump) (Transmission, error)
 }
 
+// Framer is a Transmit that adds a header to each event, between the status byte and the event.
+type Framer interface {
+	Transmit
+	// Header returns the header for a dump, or nil. It is called once, before the first event. From
+	// and Have are not set yet. A replica that is told to try again gets an event without a call of
+	// Start.
+	Header(*Dump) []byte
+}
+
 // Transmission observes one dump. All methods except Received and AfterAck are called on the
 // goroutine of the dump. If a method returns an error, the dump ends.
 type Transmission interface {
-	// ReserveHeader appends the bytes that this observer adds to each packet, between the status
-	// byte and the event. It is called once.
-	ReserveHeader(d *Dump, header []byte) []byte
-	// BeforeSend is called before an event is sent. It may change the observer's part of the
-	// header. Before each event, this part is reset to what ReserveHeader appended.
+	// BeforeSend is called before an event is sent. It may change the observer's header. Before
+	// each event, the header is reset to what Framer.Header returned.
 	BeforeSend(*Dump, *Sending) error
 	// AfterSend reports that an event was written. It may still be in a buffer, which is flushed as
 	// soon as no further event is waiting.
@@ -292,7 +298,7 @@ type Sending struct {
 	At binlog.Position
 	// Length is the length of the event in bytes.
 	Length uint64
-	// Header has the headers of all observers, as ReserveHeader returned them.
+	// Header is, in BeforeSend, the header of the observer that is called: see Framer.
 	Header []byte
 	// Restart means that packets are numbered from 1 again after this packet.
 	Restart bool

@@ -54,7 +54,7 @@ func (o observer) Start(d *hook.Dump) (hook.Transmission, error) {
 	return o, nil
 }
 
-func (o observer) ReserveHeader(_ *hook.Dump, header []byte) []byte { return append(header, o.name...) }
+func (o observer) Header(*hook.Dump) []byte { return []byte(o.name) }
 
 func (o observer) AfterSend(_ *hook.Dump, e *hook.Sending) error {
 	o.note("sent %d up to %v", e.Length, e.At)

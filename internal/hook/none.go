@@ -16,13 +16,12 @@ type (
 	NoTransmission struct{}
 )
 
-func (NoTransmission) ReserveHeader(_ *Dump, header []byte) []byte { return header }
-func (NoTransmission) BeforeSend(*Dump, *Sending) error            { return nil }
-func (NoTransmission) AfterSend(*Dump, *Sending) error             { return nil }
-func (NoTransmission) Received(*Dump, []byte)                      {}
-func (NoTransmission) AfterAck(*Dump, binlog.Position)             {}
-func (NoTransmission) AfterReset(*Dump)                            {}
-func (NoTransmission) Stop(*Dump)                                  {}
+func (NoTransmission) BeforeSend(*Dump, *Sending) error { return nil }
+func (NoTransmission) AfterSend(*Dump, *Sending) error  { return nil }
+func (NoTransmission) Received(*Dump, []byte)           {}
+func (NoTransmission) AfterAck(*Dump, binlog.Position)  {}
+func (NoTransmission) AfterReset(*Dump)                 {}
+func (NoTransmission) Stop(*Dump)                       {}
 
 func (NoTransaction) AfterCommit(Commit)     {}
 func (NoTransaction) AfterRollback(Rollback) {}

@@ -55,6 +55,7 @@ const (
 	SwitchoverFailed Kind = "switchover_failed"
 	SourceLost       Kind = "source_lost"
 	SourceBack       Kind = "source_back"
+	GTIDsImported    Kind = "gtids_imported"
 	CommitsStalled   Kind = "commits_stalled"
 	CommitsResumed   Kind = "commits_resumed"
 	SemiSyncStarted  Kind = "semi_sync_started"
@@ -72,8 +73,9 @@ const (
 func Kinds() []Kind {
 	return []Kind{
 		FailoverBegun, FailoverDone, FailoverFailed, FailoverDeclined, SwitchoverBegun, SwitchoverDone,
-		SwitchoverFailed, SourceLost, SourceBack, CommitsStalled, CommitsResumed, SemiSyncStarted, SemiSyncStopped,
-		LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted, NodeRemoved,
+		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
+		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
+		NodeRemoved,
 	}
 }
 

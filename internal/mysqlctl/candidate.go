@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 )
 
 // ErrOlder is returned for a server with an older version than the source. MySQL does not support that an
@@ -15,7 +16,8 @@ var ErrOlder = errors.New("its version is older than that of the source")
 
 // Obstacle returns the reason why the server cannot replace the source, or nil. stored returns the
 // transactions that kingbus has. source returns the state of the source, of which a lost one has only the
-// version and SemiSync. An error can be both ErrOlder and ErrLockedOut, and is nothing else then.
+// version, SemiSync and its imported GTIDs. An error can be both ErrOlder and ErrLockedOut, and is
+// nothing else then.
 func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func() (State, error)) error {
 	st, err := c.State(ctx)
 	if err != nil {
@@ -65,7 +67,7 @@ func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func(
 	case old.UUID != "": // in a failover, it is better than no source
 		err = c.lockedOut(ctx, st, old)
 	}
-	if Older(st.Version, old.Version) && (err == nil || errors.Is(err, ErrLockedOut)) {
+	if version.Older(st.Version, old.Version) && (err == nil || errors.Is(err, ErrLockedOut)) {
 		older := fmt.Errorf("%w: %s after %s. To go back after an upgrade, switch with --older", ErrOlder, st.Version,
 			old.Version)
 		if err == nil {

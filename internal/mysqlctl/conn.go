@@ -8,12 +8,12 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/source"
 )
@@ -206,16 +206,22 @@ func (d Dialer) On(ctx context.Context, s Server, f func(Conn) error) error {
 // Probe asks a server for its state.
 func (d Dialer) Probe(ctx context.Context, s Server) (st State, err error) {
 	err = d.On(ctx, s, func(c Conn) error {
-		if st, err = c.State(ctx); err == nil {
-			st.Limits, err = c.limits(ctx, st)
-		}
-		if err == nil && len(st.Limits) == 0 {
-			if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
-				st.Limits, err = []string{err.Error()}, nil
-			}
-		}
+		st, err = c.probe(ctx)
 		return err
 	})
+	return st, err
+}
+
+func (c Conn) probe(ctx context.Context) (State, error) {
+	st, err := c.State(ctx)
+	if err == nil {
+		st.Limits, err = c.limits(ctx, st)
+	}
+	if err == nil && len(st.Limits) == 0 {
+		if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
+			st.Limits, err = []string{err.Error()}, nil
+		}
+	}
 	return st, err
 }
 
@@ -323,7 +329,7 @@ func (c Conn) State(ctx context.Context) (State, error) {
 		}
 	}
 	obstacle(full, "its disk is full: it cannot create a temporary table")
-	obstacle(strings.HasPrefix(s.Version, "8.0.26"), "it is MySQL 8.0.26, and 8.0.27 or later is required")
+	obstacle(version.Of(s.Version).Number() == 80026, "it is MySQL 8.0.26, and 8.0.27 or later is required")
 	obstacle(v["gtid_mode"] != "ON", "gtid_mode is "+v["gtid_mode"]+", not ON")
 	obstacle(v["log_bin"] != "1", "it writes no binlog (log_bin)")
 	obstacle(v["log_updates"] != "1", "log_replica_updates is OFF")
@@ -474,17 +480,3 @@ func literal(text string) string {
 }
 
 func identifier(name []byte) string { return "`" + strings.ReplaceAll(string(name), "`", "``") + "`" }
-
-// Older reports whether version a is older than version b.
-func Older(a, b string) bool {
-	number := func(version string) [2]int {
-		parts := strings.SplitN(version, ".", 3)
-		var out [2]int
-		for i := range min(len(out), len(parts)) {
-			out[i], _ = strconv.Atoi(parts[i])
-		}
-		return out
-	}
-	x, y := number(a), number(b)
-	return x[0] < y[0] || x[0] == y[0] && x[1] < y[1]
-}

@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/stream"
 )
 
@@ -17,7 +18,7 @@ import (
 // maria have them.
 //
 // MariaDB has no server_uuid. Its server_id takes that place, because replication needs a different one on
-// each server.
+// each server. Only the nodes of a Galera cluster share one: see Member.
 
 // MariaFollowGrants and MariaGrants are FollowGrants and Grants for MariaDB.
 const MariaFollowGrants = "REPLICATION SLAVE, BINLOG MONITOR, SLAVE MONITOR"
@@ -68,7 +69,7 @@ func (c Conn) mariaState(ctx context.Context) (State, error) {
 		return State{}, fmt.Errorf("ask the server for its state (MariaDB 10.6 or later is required): %w", err)
 	}
 	s := State{
-		UUID: mariaUUID(v["id"]), Version: v["version"], ReadOnly: closedMaria(v["read_only"]),
+		UUID: mariaUUID(v["id"]), Version: version.OfMariaDB(v["version"]), ReadOnly: closedMaria(v["read_only"]),
 		SemiSync: v["semi_sync"] == "1", logs: map[string]string{}, logins: v["logins"], paused: v["pause"] == "1",
 	}
 	for _, name := range mariaRows {

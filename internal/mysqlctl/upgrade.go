@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -33,7 +34,7 @@ var upgradeChecks = []struct{ query, text string }{
 }
 
 // HasUpgradeChecks reports whether UpgradeObstacles can find something on the server: a MySQL before 9.0.
-func (s State) HasUpgradeChecks() bool { return Older(s.Version, "9.0") }
+func (s State) HasUpgradeChecks() bool { return version.Older(s.Version, "9.0") }
 
 // UpgradeObstacles returns the settings, accounts and plugins of a MySQL server that MySQL 8.4 or 9.7
 // no longer supports. It also names what it cannot check.

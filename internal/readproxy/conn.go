@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -144,8 +144,7 @@ func (c *conn) Version() string { return c.client.Greeting().Version }
 
 // old reports whether the server is a MariaDB, or older than MySQL 8.0.
 func (c *conn) old() bool {
-	version := c.Version()
-	return binlog.IsMariaDB(version) || strings.HasPrefix(version, "5.")
+	return !version.Of(c.Version()).MySQLAtLeast(8, 0, 0)
 }
 
 // charsets are the variables that a login and SET NAMES set together. The character set of results

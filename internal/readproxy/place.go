@@ -86,6 +86,9 @@ func (l *lacking) without(address string, set gtid.Set) gtid.Set {
 	return set.Subtract(l.transactions)
 }
 
+// logged returns the transactions for which a replica can wait. It never receives imported ones.
+func logged(st stream.Status) gtid.Set { return st.Executed.Subtract(st.Imported) }
+
 // lookFirst does the same as look. But when the client asks for the first time, lookFirst gives a
 // replica a short time to catch up with this node. After a restart, a client such as Debezium has a
 // position that it got from the binlog, and refuses a server that does not have this position yet.
@@ -95,7 +98,7 @@ func (r *Session) lookFirst(ctx context.Context) (*seen, error) {
 		return s, err
 	}
 	address := r.conn.Address()
-	missing := r.backend.lacking.without(address, r.cfg.Binlog.Status().Executed.Subtract(s.executed))
+	missing := r.backend.lacking.without(address, logged(r.cfg.Binlog.Status()).Subtract(s.executed))
 	if missing.IsEmpty() {
 		return s, nil
 	}
@@ -161,7 +164,7 @@ func (r *Session) awaitDefinitions(ctx context.Context) error {
 	if conn.Address() == net.JoinHostPort(st.Source.Host, strconv.Itoa(int(st.Source.Port))) {
 		return nil
 	}
-	wanted := r.backend.lacking.without(conn.Address(), st.Executed)
+	wanted := r.backend.lacking.without(conn.Address(), logged(st))
 	s, err := r.awaitServer(ctx, wanted, r.cfg.CatchUp)
 	if err != nil {
 		return r.broken(err)
@@ -285,7 +288,7 @@ func (r *Session) Place(ctx context.Context) (*stream.Place, error) {
 		case r.conn == nil && !r.ended && wire.IsCode(err, wire.ErServerShutdown):
 			// The client may only want to read the binlog. See awaitPromised for clients that read
 			// tables later.
-			r.promised = r.cfg.Binlog.Status().Executed.String()
+			r.promised = logged(r.cfg.Binlog.Status()).String()
 			return nil, nil
 		default:
 			return nil, r.broken(err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -88,7 +89,7 @@ func (r *Restorer) confirm(ctx context.Context, c mysqlctl.Conn, st looked, b Ba
 	if err != nil {
 		return err
 	}
-	return b.confirm(st, origin, r.Binlog.Status().Executed)
+	return b.confirm(st, origin, r.known())
 }
 
 // confirm refuses a server unless its gtid_executed describes its data. known has all transactions
@@ -148,8 +149,8 @@ func (b Backup) compare(st looked, known gtid.Set) error {
 }
 
 // resetGTIDs returns the statement with which a server forgets its GTIDs. MySQL 8.2 has renamed it.
-func resetGTIDs(version string) string {
-	if strings.HasPrefix(version, "8.0.") || strings.HasPrefix(version, "8.1.") {
+func resetGTIDs(server string) string {
+	if v := version.Of(server); v.MariaDB || v.Major > 0 && !v.AtLeast(8, 2, 0) {
 		return "RESET MASTER"
 	}
 	return "RESET BINARY LOGS AND GTIDS"

@@ -50,6 +50,8 @@ type Plan struct {
 	Executed gtid.Set `json:"gtid_executed"`
 	// Left is how many transactions the server has to replay.
 	Left uint64 `json:"left"`
+	// Warnings name rows that are in no binlog, and in which the server can differ from the source.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Plan finds a moment in the binlog, and checks that the server can be restored to it. It changes
@@ -94,6 +96,7 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 		}
 		lacks, err := r.fits(ctx, st, place)
 		p.Version, p.Executed, p.Left = st.Version, st.Executed, lacks.Count()
+		p.Warnings = importWarnings(r.importsUpTo(place), st.Executed, lacks)
 		if err != nil || p.Left == 0 {
 			return err
 		}

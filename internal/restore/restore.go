@@ -215,8 +215,8 @@ func (r *Restorer) mayChange(uuid, address string) error {
 
 // fits returns the transactions that the server lacks before a place. The server must have no others.
 func (r *Restorer) fits(ctx context.Context, st looked, place stream.Place) (lacks gtid.Set, err error) {
-	more := st.Executed.Subtract(place.Executed)
-	if own := more.Subtract(r.Binlog.Status().Executed); !own.IsEmpty() {
+	more := st.Executed.Subtract(place.Executed).Subtract(r.importsUpTo(place).GTIDs())
+	if own := more.Subtract(r.known()); !own.IsEmpty() {
 		return lacks, refuse("if they come from loading a dump or from creating an account, give --backup-gtids with "+
 			"the backup's file, such as @.json of MySQL Shell. Otherwise, restore the backup again",
 			"it has transactions that kingbus never had: %s", brief(own))

@@ -45,6 +45,8 @@ type AckReceiver struct {
 	have map[string]binlog.Position
 }
 
+var _ hook.Framer = (*AckReceiver)(nil)
+
 // Binlog is the part of the stream that AckReceiver and Replica use.
 type Binlog interface {
 	// FileNumber returns the number of a file of the stream. The next file has the next number.
@@ -65,7 +67,6 @@ type reader struct {
 	// asked is the last position for which an acknowledgement was requested, or up to which the
 	// replica's own request was one.
 	asked place
-	head  int // index of the semi-sync header in hook.Sending.Header
 }
 
 // NewAckReceiver returns an AckReceiver. Register it with Observe, and end it with Close.
@@ -240,7 +241,7 @@ func (a *AckReceiver) AfterCommit(c hook.Commit) {
 // the first packet on, whether or not the source is on. Its request acknowledges everything before
 // the requested position, or the GTIDs in the request.
 func (a *AckReceiver) Start(d *hook.Dump) (hook.Transmission, error) {
-	if !isSet(d.Variable("rpl_semi_sync_replica")) && !isSet(d.Variable("rpl_semi_sync_slave")) {
+	if !registered(d) {
 		return nil, nil
 	}
 	r := &reader{name: d.Name()}
@@ -280,6 +281,11 @@ func who(d *hook.Dump) []any {
 	}
 }
 
+// registered reports whether the client has registered as a semi-sync replica.
+func registered(d *hook.Dump) bool {
+	return isSet(d.Variable("rpl_semi_sync_replica")) || isSet(d.Variable("rpl_semi_sync_slave"))
+}
+
 func isSet(value string) bool { return value != "" && value != "0" }
 
 // ackLocked records an acknowledgement, and writes a log line if it switches the source on again.
@@ -292,12 +298,12 @@ func (a *AckReceiver) ackLocked(r *reader, at place) {
 	}
 }
 
-// ReserveHeader implements hook.Transmission.
-func (a *AckReceiver) ReserveHeader(d *hook.Dump, header []byte) []byte {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.dumps[d].head = len(header)
-	return append(header, magic, 0)
+// Header implements hook.Framer.
+func (a *AckReceiver) Header(d *hook.Dump) []byte {
+	if !registered(d) {
+		return nil
+	}
+	return []byte{magic, 0}
 }
 
 // BeforeSend implements hook.Transmission.
@@ -327,7 +333,7 @@ func (a *AckReceiver) BeforeSend(d *hook.Dump, e *hook.Sending) error {
 		r.sent = at
 	}
 	if a.asksLocked(r, at, last, e.Stored) {
-		e.Header[r.head+1] |= flagAsk
+		e.Header[1] |= flagAsk
 		e.Asked, e.Restart = true, true
 		r.asked = at
 	}

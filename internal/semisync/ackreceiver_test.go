@@ -45,7 +45,7 @@ func newDump(t *testing.T, s *AckReceiver, uuid string, from binlog.Position) *h
 	if err != nil || observe == nil {
 		t.Fatalf("start: %v, %v", observe, err)
 	}
-	if h := s.ReserveHeader(d, []byte{1}); len(h) != 1+headerSize || h[1] != magic || h[2] != 0 {
+	if h := s.Header(d); len(h) != headerSize || h[0] != magic || h[1] != 0 {
 		t.Fatalf("header %x", h)
 	}
 	return d
@@ -54,11 +54,11 @@ func newDump(t *testing.T, s *AckReceiver, uuid string, from binlog.Position) *h
 // sent sends an event, and reports whether it asks for an acknowledgement.
 func sent(t *testing.T, s *AckReceiver, d *hook.Dump, p binlog.Position) bool {
 	t.Helper()
-	e := hook.Sending{At: p, Header: []byte{1, magic, 0}, Stored: true}
+	e := hook.Sending{At: p, Header: []byte{magic, 0}, Stored: true}
 	if err := s.BeforeSend(d, &e); err != nil {
 		t.Fatal(err)
 	}
-	if asks := e.Header[2]&flagAsk != 0; asks != e.Restart {
+	if asks := e.Header[1]&flagAsk != 0; asks != e.Restart {
 		t.Errorf("the event asks: %v, packets are counted anew: %v", asks, e.Restart)
 	}
 	if e.Asked != e.Restart {
@@ -154,7 +154,7 @@ func TestAsks(t *testing.T) {
 		s.Begin(at("b.000001", 100))
 		d := newDump(t, s, "u", at("b.000001", 100))
 		heartbeat := func(p binlog.Position) bool {
-			e := hook.Sending{At: p, Header: []byte{1, magic, 0}}
+			e := hook.Sending{At: p, Header: []byte{magic, 0}}
 			if err := s.BeforeSend(d, &e); err != nil {
 				t.Fatal(err)
 			}

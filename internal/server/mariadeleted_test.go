@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -46,4 +47,77 @@ func testMariaDeletedDomain(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(map[string]int{"0-7-2": 3, "0-7-4,6-7-1": 0})
+}
+
+// TestMariaDomainAgain: a deleted domain counts from 1 when it is used again. A replica from after
+// the deletion gets nothing from before it. An older replica gets both histories.
+func TestMariaDomainAgain(t *testing.T) { virtual(t, testMariaDomainAgain) }
+
+func testMariaDomainAgain(t *testing.T) {
+	r, w := emptyMaria(t)
+	add := func(name string, list ...gtid.GTID) {
+		content := w.Begin([]byte(binlog.Magic), name)
+		for _, g := range list {
+			content = w.Transaction(content, g, 100<<10)
+		}
+		r.addFile(name, content, 1)
+	}
+	check := func(want map[string]string) {
+		t.Helper()
+		for have, sent := range want {
+			wantMaria(t, r, have, sent)
+		}
+	}
+	add("binlog.000001", mariaGTID(0, 7, 1), mariaGTID(5, 7, 1), mariaGTID(5, 7, 2), mariaGTID(5, 7, 3),
+		mariaGTID(0, 7, 2))
+	w.State = gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 2)})
+	add("binlog.000002", mariaGTID(0, 7, 3), mariaGTID(5, 7, 1))
+	add("binlog.000003", mariaGTID(5, 7, 2), mariaGTID(0, 7, 4))
+	check(map[string]string{
+		"0-7-1,5-7-2": "5-7-3 0-7-2 0-7-3 5-7-1 5-7-2 0-7-4 EOF",
+		"0-7-3,5-7-3": "5-7-1 5-7-2 0-7-4 EOF",
+		"0-7-3":       "5-7-1 5-7-2 0-7-4 EOF",
+		"0-7-3,5-7-1": "5-7-2 0-7-4 EOF",
+		"0-7-3,5-7-2": "0-7-4 EOF",
+	})
+	wantMaria(t, r, "0-7-3", "5-7-1 5-7-2 EOF", "@slave_until_gtid = '5-7-2'")
+	have := gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 3), mariaGTID(5, 7, 2)})
+	if place, err := r.stream.FindExecuted(t.Context(), have); err != nil || place.Position.File != "binlog.000003" {
+		t.Errorf("the place of %v is %v, %v", have, place.Position, err)
+	}
+	add("binlog.000004", mariaGTID(5, 7, 3), mariaGTID(5, 7, 4))
+	later := map[string]string{"0-7-3,5-7-1": "5-7-2 0-7-4 5-7-3 5-7-4 EOF", "0-7-4,5-7-3": "5-7-4 EOF"}
+	check(later)
+	for _, oldest := range []string{"binlog.000002", "binlog.000003"} {
+		if err := r.stream.Purge(t.Context(), oldest); err != nil {
+			t.Fatal(err)
+		}
+		check(later)
+		check(map[string]string{"0-7-1,5-7-2": "MySQL error 1236"})
+	}
+}
+
+// TestMariaAheadInDomainAgain: a replica has a GTID of a reused domain that this node knows only
+// from before the deletion. It must try again, and get nothing old.
+func TestMariaAheadInDomainAgain(t *testing.T) { virtual(t, testMariaAheadInDomainAgain) }
+
+func testMariaAheadInDomainAgain(t *testing.T) {
+	now := stream.SourceNow{
+		ServerID: 7, Executed: gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 1), mariaGTID(5, 7, 2)}),
+	}
+	r, w := emptyMaria(t, func(c *Config) {
+		c.Source = func(context.Context) (stream.SourceNow, error) { return now, nil }
+	})
+	content := w.Begin([]byte(binlog.Magic), "binlog.000001")
+	for _, g := range []gtid.GTID{mariaGTID(0, 7, 1), mariaGTID(5, 7, 2), mariaGTID(5, 7, 3)} {
+		content = w.Transaction(content, g, 100)
+	}
+	r.addFile("binlog.000001", content, 1)
+	w.State = gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 1)})
+	content = w.Begin([]byte(binlog.Magic), "binlog.000002")
+	r.addFile("binlog.000002", content, 1)
+	for n, want := range []string{"MySQL error 1053", "MySQL error 1053", "EOF"} {
+		wantMaria(t, r, "0-7-1,5-7-2", want)
+		r.append(w.Transaction(nil, mariaGTID(5, 7, int64(n+1)), 100), resumed(t, content), 1)
+	}
 }

@@ -86,7 +86,7 @@ func TestMariaGTIDConformance(t *testing.T) {
 				rigs[name] = newRig(t, func(c *Config) { c.Source, c.CatchUp = rec.nowMaria, time.Minute })
 				rec.feed(rigs[name], limit)
 			}
-			for _, c := range rec.mariaGTIDCases(t) {
+			for _, c := range rec.mariaGTIDCases(t, flavour != mysqltest.MariaDB1011) {
 				t.Run(c.name, func(t *testing.T) {
 					want := ask(t, rec.inst.Addr(), c)
 					for name, r := range rigs {
@@ -150,7 +150,8 @@ func (rec *recording) nowMaria(ctx context.Context) (now stream.SourceNow, err e
 	return now, err
 }
 
-func (rec *recording) mariaGTIDCases(t *testing.T) (out []conformanceCase) {
+// mariaGTIDCases returns requests by GTID. exclusive adds those with SQL_BEFORE_GTIDS.
+func (rec *recording) mariaGTIDCases(t *testing.T, exclusive bool) (out []conformanceCase) {
 	t.Helper()
 	add := func(name, from string, more ...string) {
 		set := append([]string{
@@ -188,6 +189,14 @@ func (rec *recording) mariaGTIDCases(t *testing.T) (out []conformanceCase) {
 	for i, place := range places {
 		add(fmt.Sprintf("until %d", i+1), "", until(place))
 		add(fmt.Sprintf("after 7 until %d", i+1), places[6], until(place))
+	}
+	if exclusive {
+		const before = "SET @slave_gtid_until_before_gtids = 1"
+		for i, place := range places {
+			add(fmt.Sprintf("before %d", i+1), "", until(place), before)
+			add(fmt.Sprintf("after 7 before %d", i+1), places[6], until(place), before)
+		}
+		add("before a gap", places[3], until(fmt.Sprintf("0-%d-50", id)), before)
 	}
 	add("until one domain", "", until(fmt.Sprintf("1-%d-2", id)))
 	add("until nothing", places[3], until(""))

@@ -26,10 +26,13 @@ func (c *session) MariaPosition(file string, pos uint64) (sql.Value, error) {
 	defer cancel()
 	at := binlog.Position{File: file, Pos: max(pos, binlog.MagicSize)}
 	place, err := s.FindPosition(ctx, at)
+	if errors.Is(err, stream.ErrNoFile) || errors.Is(err, stream.ErrPurged) || errors.Is(err, stream.ErrPurgedAway) {
+		place, err = s.Find(ctx, stream.Target{Position: at}) // only this may wait for the archive
+	}
 	var inside *stream.PositionError
 	switch {
 	case errors.Is(err, stream.ErrNoFile), errors.Is(err, stream.ErrPurged), errors.Is(err, stream.ErrNotYet),
-		errors.As(err, &inside):
+		errors.As(err, &inside), errors.As(err, new(*catalogue.Pending)):
 		return sql.Null, nil
 	case err != nil:
 		return sql.Null, err

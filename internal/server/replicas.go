@@ -134,6 +134,7 @@ func (c *session) status() ReplicaStatus {
 func (c *session) replica() dump.Client {
 	return dump.Client{
 		Conn: c.ws, Address: c.pc.RemoteAddr().String(), Variable: c.sql.UserVariable, Own: c.own, End: c.end(),
+		VariableNames:  c.sql.UserVariableNames(),
 		WithoutSkipped: c.withoutSkipped(),
 		Memory:         c.pc.memory, Log: c.log,
 		Finish: func() { c.pc.finishWithin(closingTimeout) },

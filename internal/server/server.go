@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,8 +16,8 @@ import (
 	"kingbus/internal/budget"
 	"kingbus/internal/hook"
 	"kingbus/internal/loginlimit"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/sql"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/notify"
 	"kingbus/internal/readproxy"
@@ -281,15 +280,8 @@ func (s *Server) version() string {
 	return v
 }
 
-// greeting returns the version for greetings. MariaDB puts 5.5.5- before version 10, because old
-// clients compare only the first character (RPL_VERSION_HACK in sql/sql_acl.cc).
-func (s *Server) greeting() string {
-	v := s.version()
-	if strings.HasPrefix(v, "10.") && binlog.IsMariaDB(v) {
-		return "5.5.5-" + v
-	}
-	return v
-}
+// greeting returns the version for greetings.
+func (s *Server) greeting() string { return version.Greeting(s.version()) }
 
 // ErrClosed is returned by Serve after Close.
 var ErrClosed = errors.New("server: closed")

@@ -55,6 +55,9 @@ func (s *Server) makeVariables(src stream.Source) *sql.Variables {
 	}
 	var rest []sql.Variable
 	for name, value := range src.Variables {
+		if strings.HasPrefix(name, stream.NotePrefix) {
+			continue
+		}
 		if known[name] || strings.HasPrefix(name, "rpl_semi_sync_") {
 			continue // the variables of kingbus's own semi-synchronous replication are in the lists above
 		}

@@ -105,12 +105,7 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 	if err != nil {
 		return nil, err
 	}
-	variables := make(map[string]string, len(rows))
-	for _, row := range rows {
-		if len(row) >= 2 {
-			variables[strings.ToLower(string(row[0]))] = string(row[1])
-		}
-	}
+	variables := byName(rows)
 	if changed = a.was.changed(variables); changed != nil {
 		return changed, nil
 	}
@@ -125,7 +120,18 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 			return nil, err
 		}
 	}
-	return nil, nil
+	return nil, a.noticeImport(ctx)
+}
+
+// byName returns the rows of SHOW VARIABLES or SHOW STATUS by lower-case name.
+func byName(rows [][][]byte) map[string]string {
+	values := make(map[string]string, len(rows))
+	for _, row := range rows {
+		if len(row) >= 2 {
+			values[strings.ToLower(string(row[0]))] = string(row[1])
+		}
+	}
+	return values
 }
 
 // changed returns an error if the source's gtid_mode or server_id is no longer what it was when the

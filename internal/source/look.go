@@ -45,5 +45,7 @@ func lookOver(ctx context.Context, c *wire.Client, cfg *Config) (stream.SourceNo
 		return stream.SourceNow{}, fmt.Errorf("ask the source: %w", err)
 	}
 	f.executed.AddSet(f.owned)
-	return stream.SourceNow{UUID: f.uuid, ServerID: f.serverID, GTIDMode: f.gtidMode, Executed: f.executed}, nil
+	return stream.SourceNow{
+		UUID: f.uuid, ServerID: f.serverID, GTIDMode: f.gtidMode, Executed: f.executed, Applied: f.applied,
+	}, nil
 }

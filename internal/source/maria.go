@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
@@ -30,10 +31,11 @@ type mariaFacts struct {
 	// quick means that a place in the files counts as valid without a call of before, for which the server
 	// may read a whole file.
 	quick bool
+	node  Node
 }
 
 // MariaUUID returns the text that takes the place of a server's UUID in the cluster's log. MariaDB servers
-// have no UUID, but each needs a server_id of its own.
+// have no UUID. For servers that share a server_id, see Node.
 func MariaUUID(serverID uint32) string { return fmt.Sprintf("server-id-%d", serverID) }
 
 // id returns the UUID under which the stream knows the server.
@@ -44,6 +46,12 @@ func (f *facts) id() string {
 	return f.uuid
 }
 
+// otherMaria is other for two MariaDB servers.
+func (s *standing) otherMaria(f *facts) bool {
+	id, _, _ := strings.Cut(s.source.UUID, "@") // see linkID
+	return id != "" && id != f.id() || s.peer(f)
+}
+
 // linkID returns the UUID of the source for a link with the plan p. While kingbus continues by position,
 // it is the same server, even if its server_id has changed.
 func (f *facts) linkID(s standing, p plan) string {
@@ -52,6 +60,8 @@ func (f *facts) linkID(s standing, p plan) string {
 		return ""
 	case f.maria && !s.fresh && !p.anew && s.at.File != "":
 		return cmp.Or(s.source.UUID, MariaUUID(s.source.ServerID)) // links before formats.MariaGTIDs had no UUID
+	case p.anew && f.node.Cluster != "": // the UUID tells the stream whose files its position refers to
+		return f.id() + "@" + f.node.ID
 	}
 	return f.id()
 }
@@ -77,6 +87,9 @@ func (s *standing) knowsDomains() bool {
 
 // mariaPlan returns the plan for a MariaDB server, if the stream knows its own GTIDs and is not empty.
 func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
+	if err := checkCluster(f, s); err != nil {
+		return plan{}, err
+	}
 	if there, err := f.continues(s); err != nil {
 		return plan{}, err
 	} else if there {
@@ -85,6 +98,9 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 			p.ask = binlog.MagicSize
 		}
 		return p, nil
+	}
+	if err := checkGalera(f, s); err != nil {
+		return plan{}, err
 	}
 	if err := checkDomains(f, s); err != nil {
 		return plan{}, err
@@ -114,8 +130,9 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 			Kind: KindReset,
 			At:   s.at,
 			Reason: fmt.Sprintf("the source's binlog files, %s to %s, are not those that kingbus has read: it was "+
-				"reset or restored, or log_bin was changed", oldest, f.files[len(f.files)-1].name),
-			Action: mariaBegunAnew,
+				"reset or restored, log_bin was changed, or this is another server with the same server_id",
+				oldest, f.files[len(f.files)-1].name),
+			Action: ownServerID + ". Otherwise, " + mariaBegunAnew,
 		}
 	}
 	if !there && !s.renumbered && precedes(s.at.File, oldest) {
@@ -138,7 +155,7 @@ const mariaBegunAnew = "kingbus cannot find its place in these files. If only lo
 // continues reports whether the stream's place in the source's files is still valid. If only that place
 // shows that this is the same binlog, the server must have the same GTIDs before it.
 func (f *facts) continues(s standing) (bool, error) {
-	if s.at.File == "" || s.replaced == s.at {
+	if s.at.File == "" || s.replaced == s.at || s.peer(f) {
 		return false, nil
 	}
 	if file, there := f.file(s.at.File); !f.locked && (!there || s.at.Pos > file.size) {

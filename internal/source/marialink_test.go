@@ -57,3 +57,19 @@ func testMariaProbe(t *testing.T) {
 		}
 	}
 }
+
+// TestMariaMasked: kingbus follows a MariaDB that shows the version of a MySQL.
+func TestMariaMasked(t *testing.T) {
+	for _, shown := range []string{"5.5.62", "5.7.99", "26.10.0"} {
+		runBubble(t, shown, func(t *testing.T) {
+			st := openStream(t)
+			files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1")
+			f := newFakeMaria(t, 1, state, files...)
+			f.answers["SELECT VERSION()"] = shown
+			followMaria(t, st, f, state)
+			if got, want := st.Status().Source.Version, shown+"-MariaDB-masked"; got != want {
+				t.Errorf("the source has version %q, want %q", got, want)
+			}
+		})
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -49,9 +50,9 @@ type Querier interface {
 }
 
 // BinlogEnd returns the end of a server's binlog, or zero if it has none.
-func BinlogEnd(ctx context.Context, c Querier, version string) (binlog.Position, error) {
+func BinlogEnd(ctx context.Context, c Querier, server string) (binlog.Position, error) {
 	show := "SHOW MASTER STATUS"
-	if f := (facts{version: version}); f.atLeast(8, 2) && !binlog.IsMariaDB(version) {
+	if version.Of(server).MySQLAtLeast(8, 2, 0) {
 		show = "SHOW BINARY LOG STATUS"
 	}
 	res, err := c.Query(ctx, show)

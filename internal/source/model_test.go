@@ -129,6 +129,10 @@ func (m *model) end() binlog.Position {
 	return binlog.Position{File: f.name, Pos: uint64(len(f.data))}
 }
 
+func (m *model) Executed() gtid.Set { return m.Status().Executed }
+
+func (m *model) HasExecuted(set gtid.Set) bool { return m.Executed().ContainsSet(set) }
+
 func (m *model) RefreshVariables(uint64, map[string]string) {}
 
 func (m *model) HasSpace() <-chan struct{} { return m.space }
@@ -177,6 +181,10 @@ func (l *modelLink) LearnFormat(ev []byte)          { l.m.learned = slices.Clone
 func (l *modelLink) Buffer() []byte                 { return make([]byte, stream.RunHeader+stream.MaxRun) }
 func (l *modelLink) Watched() bool                  { return true }
 func (l *modelLink) Epoch() uint64                  { return 1 }
+
+func (l *modelLink) Import(context.Context, gtid.Set, gtid.Set) error {
+	return errors.New("the model has no imports")
+}
 
 func (l *modelLink) Applied() (binlog.Position, <-chan struct{}) {
 	l.m.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
 )
@@ -39,18 +40,7 @@ type logFile struct {
 }
 
 // atLeast5 reports whether the version is 5.minor or later.
-func (f *facts) atLeast5(minor int) bool { return f.atLeast(5, minor) }
-
-// atLeast reports whether the version is major.minor or later.
-func (f *facts) atLeast(major, minor int) bool {
-	parts := strings.SplitN(f.version, ".", 3)
-	if len(parts) < 2 {
-		return false
-	}
-	a, _ := strconv.Atoi(parts[0])
-	b, _ := strconv.Atoi(parts[1])
-	return a > major || a == major && b >= minor
-}
+func (f *facts) atLeast5(minor int) bool { return version.Of(f.version).AtLeast(5, minor, 0) }
 
 func (f *facts) file(name string) (logFile, bool) {
 	for _, l := range f.files {
@@ -67,6 +57,7 @@ type standing struct {
 	source   stream.Source
 	at       binlog.Position // in the source's binlog; File is "" before the first file
 	executed gtid.Set
+	imported gtid.Set // by any source: see stream.Import
 	// fresh means that nothing was stored yet (stream.Status.Empty), so nothing can be missing.
 	fresh bool
 	// format is the data format of the cluster.
@@ -87,7 +78,10 @@ func (s *standing) other(f *facts) bool {
 	if s.otherKind(f) {
 		return true
 	}
-	return !strings.EqualFold(s.source.UUID, f.id()) && !(f.maria && s.source.UUID == "")
+	if f.maria {
+		return s.otherMaria(f)
+	}
+	return !strings.EqualFold(s.source.UUID, f.id())
 }
 
 // otherKind reports whether the stream has the binlog of MySQL servers and the server is a MariaDB, or
@@ -100,7 +94,7 @@ func standingOf(st stream.Status) standing {
 	return standing{
 		identity: st.Identity, source: st.Source, at: st.SourceEnd, executed: st.Executed,
 		fresh: st.Empty(), format: st.Node.Format, renumbered: st.Renumbered(),
-		transactions: st.Transactions,
+		transactions: st.Transactions, imported: st.Imports.GTIDs(),
 	}
 }
 
@@ -124,6 +118,8 @@ type plan struct {
 	// lost is a warning for the log: the source no longer has a file, or the rest of one. No
 	// transaction that the stream needs was in it.
 	lost string
+	// imported are GTIDs to adopt once the source has proved that it has the stream's current file.
+	imported gtid.Set
 }
 
 // askFrom moves the request back to pos, if that is earlier in the file. The request then goes by
@@ -158,7 +154,7 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 		if err := checkHistory(f, s); err != nil {
 			return plan{}, err
 		}
-		return planAnew(s), nil
+		return planAnew(f, s), checkPurged(f, s)
 	default:
 		var err error
 		if p, err = resumePlan(f, s); err != nil || p.anew {
@@ -186,12 +182,12 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 
 // planAnew returns a plan without a file and a position. The source chooses the file: the newest one
 // before which nothing is missing.
-func planAnew(s standing) plan {
+func planAnew(f *facts, s standing) plan {
 	return plan{
 		at:     binlog.Position{Pos: binlog.MagicSize},
 		ask:    binlog.MagicSize,
 		byGTID: true,
-		set:    s.executed,
+		set:    s.withImported(f), // without a file, the source requires its whole gtid_purged
 		anew:   true,
 	}
 }
@@ -252,11 +248,11 @@ func canFollow(f *facts, s standing) bool {
 }
 
 // identify describes a server for messages.
-func identify(version, uuid string) string {
+func identify(server, uuid string) string {
 	if uuid == "" {
-		return "a " + printable(version) + " without server_uuid"
+		return "a " + printable(server) + " without server_uuid"
 	}
-	return "a " + printable(version) + " with server_uuid " + uuid
+	return "a " + printable(server) + " with server_uuid " + uuid
 }
 
 // startingFile chooses the first file. begun is the file that an earlier connection chose without
@@ -310,7 +306,7 @@ func startingFile(f *facts, start follow.Start, begun string) (string, error) {
 	return oldest, nil
 }
 
-// checkHistory compares the transactions of the source with those of the stream.
+// checkHistory refuses a source that lacks transactions of the stream.
 func checkHistory(f *facts, s standing) error {
 	if f.gtidMode == "OFF" { // in that case, the sets of an old server may be empty
 		return nil
@@ -342,14 +338,6 @@ func checkHistory(f *facts, s standing) error {
 				"or start with an empty data folder",
 		}
 	}
-	if missing = f.purged.Subtract(s.executed); !missing.IsEmpty() {
-		return &Problem{
-			Kind:   KindLostHistory,
-			At:     s.at,
-			Reason: "the source no longer has history that kingbus does not have: it has purged " + clip(missing),
-			Action: restoreFiles,
-		}
-	}
 	return nil
 }
 
@@ -373,15 +361,19 @@ func resumePlan(f *facts, s standing) (plan, error) {
 		return plan{}, err
 	}
 	if f.locked { // the source itself checks the position
-		return p, nil
+		return continuePlan(f, s)
 	}
 	file, there := f.file(at.File)
+	if there && at.Pos <= file.size && !(s.replaced == at && beginsAfter(f, s)) {
+		return continuePlan(f, s)
+	}
+	if err := checkPurged(f, s); err != nil {
+		return plan{}, err
+	}
 	oldest, newest := f.files[0].name, f.files[len(f.files)-1].name
 	switch purged := !there && precedes(at.File, oldest); {
-	case there && at.Pos <= file.size && !(s.replaced == at && beginsAfter(f, s)):
-		return p, nil
 	case !purged && beginsAfter(f, s):
-		p = planAnew(s)
+		p = planAnew(f, s)
 		p.lost = fmt.Sprintf("the source's binlog files, %s to %s, do not continue the file %s that kingbus has "+
 			"read; kingbus has all transactions from before them, continues by GTID, and numbers its own files",
 			oldest, newest, at.File)
@@ -412,7 +404,7 @@ func resumePlan(f *facts, s standing) (plan, error) {
 			Action: restoreFiles,
 		}
 	}
-	// The stream has all transactions that the source has purged (checkHistory), and with them
+	// The stream has all transactions that the source has purged (checkPurged), and with them
 	// everything from before the oldest file. So no transaction is missing.
 	p.at = binlog.Position{File: oldest, Pos: binlog.MagicSize}
 	p.lost = fmt.Sprintf("the source has purged its files from %s on; kingbus has all their transactions, "+

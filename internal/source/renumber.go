@@ -25,6 +25,9 @@ type renumbering struct {
 	file     string // current file of the stream
 	pos      uint64 // of the next event in file
 	executed gtid.Set
+	// imported may be before the source's files: a new source can have logged what an earlier one
+	// has imported.
+	imported gtid.Set
 
 	maria bool
 	// unsure are the domains in which the source has to find the place where to begin. Their first
@@ -74,7 +77,7 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 			return r.malformed(cmp.Or(err, fmt.Errorf("%w: kingbus has %s already", binlog.ErrMalformed, g.GTID)))
 		}
 	case binlog.TypePreviousGTIDs:
-		if lacking := r.run.sum.Previous.Subtract(n.executed); !lacking.IsEmpty() {
+		if lacking := r.run.sum.Previous.Subtract(n.executed).Subtract(n.imported); !lacking.IsEmpty() {
 			return &Problem{
 				Kind:   KindLostHistory,
 				At:     binlog.Position{File: r.file, Pos: r.pos},

@@ -142,6 +142,7 @@ func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
 	// For MariaDB, the next plan decides what to do instead.
 	if r.canReplace = beginsAfter(f, here) || f.maria && here.knowsDomains(); resume.Renumbered {
 		r.numbers = newRenumbering(*resume, f.maria, r.plan)
+		r.numbers.imported = here.imported.Intersect(f.purged)
 	}
 }
 

@@ -59,6 +59,7 @@ import (
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
@@ -168,6 +169,8 @@ type Stream interface {
 	// the leadership.
 	Lead(ctx context.Context) (context.Context, error)
 	Status() stream.Status
+	Executed() gtid.Set
+	HasExecuted(set gtid.Set) bool
 	StartLink(ctx context.Context, src stream.Source) (Link, error)
 	// RefreshVariables takes the present variables of the source, read for the link of an epoch.
 	RefreshVariables(epoch uint64, now map[string]string)
@@ -180,6 +183,7 @@ type Link interface {
 	Resume() (stream.Resume, error)
 	LearnFormat(ev []byte)
 	Rotate(ctx context.Context, name, sourceName string) error
+	Import(ctx context.Context, gtids, before gtid.Set) error
 	Buffer() []byte
 	Append(ctx context.Context, run []byte, sum *stream.Summary) error
 	// Watched reports whether a reader on any node waits for transactions.
@@ -219,6 +223,9 @@ type Puller struct {
 	// These fields are used only by follow and its sessions.
 	locked   bool            // the last connection got no list of files
 	replaced binlog.Position // see standing
+	// beforeImport is what the stream had when the source last showed no new import.
+	beforeImport     gtid.Set
+	renewedForImport time.Time // see importPause
 
 	standby   standby
 	retry     chan struct{}                 // see RetryNow

@@ -14,6 +14,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
@@ -237,6 +238,11 @@ func (t *talk) facts() (*facts, error) {
 		return nil, fmt.Errorf("%s: %w", showVariables, err)
 	}
 	f.variables = servableOf(rows)
+	if f.maria {
+		if err := t.askNode(f, rows); err != nil {
+			return nil, err
+		}
+	}
 	return f, nil
 }
 
@@ -265,7 +271,10 @@ func (t *talk) askServer(f *facts) error {
 	if f.version, _, err = t.value("SELECT VERSION()"); err != nil {
 		return err
 	}
-	f.maria = binlog.IsMariaDB(f.version)
+	if t.c.Greeting().IsMariaDB() {
+		f.version = version.OfMariaDB(f.version)
+	}
+	f.maria = version.IsMariaDB(f.version)
 	if f.maria || !f.atLeast5(6) { // neither a UUID nor GTIDs of MySQL's kind
 		f.gtidMode = "OFF"
 		if !f.atLeast5(5) {
@@ -322,11 +331,11 @@ func (t *talk) binlogState() (gtid.Set, error) {
 	return set, nil
 }
 
-func tooOld(version, uuid string) error {
+func tooOld(server, uuid string) error {
 	return &Problem{
 		Kind: KindVersion,
 		Reason: fmt.Sprintf("the source is version %s with server_uuid %q; "+
-			"kingbus follows MySQL 5.5 and later, and MariaDB", printable(version), printable(uuid)),
+			"kingbus follows MySQL 5.5 and later, and MariaDB", printable(server), printable(uuid)),
 		Action: "choose another server",
 	}
 }
@@ -549,7 +558,7 @@ func servable(name string) bool {
 		"innodb_", "performance_schema", "mysqlx", "wsrep_", "aria_", "spider_", "myisam_", "ssl_", "admin_ssl",
 		"admin_tls", "tls_", "report_", "init_", "group_replication", "caching_sha2", "sha256_password",
 		"validate_password", "relay_log", "replica_", "slave_", "ft_", "key_cache", "keyring", "authentication_",
-		"audit",
+		"audit", stream.NotePrefix,
 	} {
 		if strings.HasPrefix(name, prefix) {
 			return false

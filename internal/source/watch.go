@@ -61,7 +61,7 @@ func (s *session) watch(ctx context.Context) error {
 		}
 		newest := f.files[len(f.files)-1]
 		ahead := newest.name != now.Received.File || newest.size > now.Received.Pos+encryptionHeader ||
-			f.gtidMode == "ON" && !here.executed.ContainsSet(f.executed)
+			f.gtidMode == "ON" && !here.withImported(f).ContainsSet(f.executed)
 		if s.p.Status().Received != now.Received {
 			suspect = false
 			continue // the check may concern events that have arrived since

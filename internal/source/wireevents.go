@@ -146,6 +146,9 @@ func (r *receiver) format(ctx context.Context, h binlog.Header) error {
 	} else if same, err = sameFormat(r.stored, ev); err != nil {
 		return r.malformed(err)
 	}
+	if err := r.adopt(ctx, same && r.stored != nil); err != nil {
+		return err
+	}
 	if !same && r.canReplace {
 		r.s.p.replaced = r.plan.at
 		return fmt.Errorf("the source's file %s is not the file that kingbus has read under that name", r.file)

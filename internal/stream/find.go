@@ -58,18 +58,7 @@ func (e *PurgedError) Is(target error) bool { return target == ErrPurged }
 // With a set of MariaDB, it returns the place for a replica at the position of the set: see SeekMaria.
 func (s *Stream) FindExecuted(ctx context.Context, set gtid.Set) (Place, error) {
 	if set.IsMaria() {
-		s.mu.RLock()
-		oldest, at, err := s.passRemovedLocked(set.Position())
-		if err != nil {
-			s.mu.RUnlock()
-			return Place{}, err
-		}
-		from, ok := s.index.seekMaria(&at.Skip, oldest)
-		s.mu.RUnlock()
-		if !ok {
-			from.file = oldest
-		}
-		return s.find(ctx, from, ok, search{have: set.Position()})
+		return s.findMaria(ctx, set.Position())
 	}
 	return s.findGTID(ctx, set, func(t foundTransaction) bool { return !set.Contains(t.gtid) })
 }

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -96,6 +97,7 @@ func (s *Stream) apply(entries []cluster.Entry) (done folded, err error) {
 	if s.last.at.File == "" {
 		s.last.at, _ = s.state.coordinates()
 	}
+	epoch, imports := s.state.epoch, s.state.settings.Values[ImportsKey]
 	for _, entry := range entries {
 		if done.settings {
 			break
@@ -115,7 +117,9 @@ func (s *Stream) apply(entries []cluster.Entry) (done folded, err error) {
 		done.moved = done.moved || e.moved
 		done.settings = e.changed != 0
 	}
-	if done.moved {
+	// A new link can change Status.Imported, too.
+	imported := !bytes.Equal(imports, s.state.settings.Values[ImportsKey]) || imports != nil && epoch != s.state.epoch
+	if done.moved || imported {
 		s.changed.Notify()
 	}
 	_, at := s.state.coordinates()

@@ -1,6 +1,9 @@
 package stream
 
 import (
+	"cmp"
+	"context"
+
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -9,47 +12,114 @@ import (
 type MariaStart struct {
 	// Before is the binlog state at that place: all transactions before it, purged ones included.
 	Before gtid.Set
+	// State is Before without the transactions of deleted domains, as far as they are known.
+	State gtid.Set
 	// Skip has the GTIDs of the replica's position that come after the place. Ask Skip.Skip which of the
 	// following transactions the replica has already.
 	Skip gtid.Position
 }
 
 // SeekMaria returns a reader for a replica that has everything up to a position (gtid_slave_pos). The
-// reader begins at a boundary, before the first transaction that the replica lacks. A domain that is not in
+// reader begins at a boundary, before the first transaction or INCIDENT that the replica lacks.
+// A domain that is not in
 // the position begins at its first transaction. A GTID that the stream does not have counts as one that is
 // still to come. Errors: *PurgedError, ErrPurgedAway, ErrNoMariaGTIDs, or ErrNotYet if there is no file yet.
 func (s *Stream) SeekMaria(have gtid.Position) (*Reader, MariaStart, error) {
-	s.mu.Lock()
-	if end, at, is := s.atEndLocked(have); is {
-		s.mu.Unlock()
+	r, at, err := s.seekMaria(have)
+	if err != nil {
+		return nil, at, err
+	}
+	start := r.Start()
+	incident, err := s.incidentBefore(r.file, start.Pos)
+	if err == nil && incident == 0 {
+		return r, at, nil
+	}
+	_ = r.Close() // always nil
+	if err != nil {
+		return nil, at, err
+	}
+	r, err = s.SeekPosition(start.File, incident)
+	return r, at, err
+}
+
+// incidentBefore returns the position of the first INCIDENT between a boundary and the last GTID
+// before it, or 0. An INCIDENT of MariaDB has no GTID, so a replica at that GTID may lack it. Like
+// MariaDB, incidentBefore does not look into earlier files.
+func (s *Stream) incidentBefore(file uint32, pos uint64) (incident uint64, err error) {
+	for found := false; !found && pos > binlog.MagicSize; {
+		r, err := s.openFile(file, pos-1) // at the last point before pos
+		if err != nil {
+			return 0, err
+		}
+		var first uint64
+		q := search{file: file, pos: pos}
+		q.stop = func(t foundTransaction) bool {
+			if !t.gtid.IsZero() {
+				found, first = true, 0
+			} else if first == 0 {
+				first = q.place.Position.Pos
+			}
+			return false
+		}
+		pos = r.Start().Pos
+		q.begin(r.Start(), gtid.Set{})
+		err = q.run(context.Background(), r, r.number)
+		_ = r.Close() // always nil
+		if err != nil {
+			return 0, err
+		}
+		incident = cmp.Or(first, incident)
+	}
+	return incident, nil
+}
+
+// seekMaria is SeekMaria without regard to incidents.
+func (s *Stream) seekMaria(have gtid.Position) (*Reader, MariaStart, error) {
+	s.mu.RLock()
+	end, at, is := s.atEndLocked(have)
+	s.mu.RUnlock()
+	if is {
 		r, err := s.SeekPosition(end.File, end.Pos)
 		return r, at, err
 	}
-	r, at, oldest, err := s.seekMariaLocked(have)
+	from, err := s.chooseFile(have)
+	if err != nil {
+		return nil, at, err
+	}
+	s.mu.Lock()
+	if from.number == 0 {
+		from.number, at, err = s.passRemovedLocked(have)
+		from.list, from.skip = s.executedBeforeLocked(from.number), at.Skip
+	}
+	var r *Reader
+	if err == nil {
+		r, at, err = s.seekMariaLocked(from)
+	}
 	s.mu.Unlock()
 	if err == nil && r == nil {
-		r, err = s.openFile(oldest, binlog.MagicSize)
+		r, err = s.openFile(from.number, binlog.MagicSize)
 	}
 	return r, at, err
 }
 
-// seekMariaLocked is SeekMaria without what needs the disk. r is nil if the reader has to begin at the
-// oldest file, because the index of a segment is lost.
-func (s *Stream) seekMariaLocked(have gtid.Position) (r *Reader, at MariaStart, oldest uint32, err error) {
-	if oldest, at, err = s.passRemovedLocked(have); err != nil {
-		return nil, at, oldest, err
+// seekMariaLocked searches the index from the beginning of a file. r is nil if the reader has to
+// begin there, because the index of a segment is lost.
+func (s *Stream) seekMariaLocked(from mariaFile) (r *Reader, at MariaStart, err error) {
+	if from.number < s.state.listed { // the index does not know the GTIDs of this file
+		return nil, MariaStart{Before: from.list.Clone(), State: from.list, Skip: from.skip}, nil
 	}
-	left := at.Skip.Clone()
-	if p, ok := s.index.seekMaria(&left, oldest); ok {
+	left := from.skip.Clone()
+	if p, ok := s.index.seekMaria(&left, from.number); ok {
 		if ended, known := s.index.endedIn(p); known {
-			at = MariaStart{Before: s.executedBeforeLocked(p.file), Skip: left}
+			at = MariaStart{Before: s.executedBeforeLocked(p.file), State: from.list, Skip: left}
 			at.Before.AddSet(ended)
+			at.State.AddSet(s.addedLocked(from.number, p.file))
+			at.State.AddSet(ended)
 			r, err = s.newReader(p)
-			return r, at, oldest, err
+			return r, at, err
 		}
 	}
-	at.Before = s.executedBeforeLocked(oldest)
-	return nil, at, oldest, nil
+	return nil, MariaStart{Before: s.executedBeforeLocked(from.number), State: from.list, Skip: from.skip}, nil
 }
 
 // atEndLocked reports whether a replica has the last transaction of each domain. It returns the end of the
@@ -68,6 +138,7 @@ func (s *Stream) atEndLocked(have gtid.Position) (end binlog.Position, at MariaS
 		at.Skip.Remove(domain)
 	}
 	at.Before = s.state.executed.Clone()
+	at.State = s.state.deleted.without(at.Before)
 	end, _ = s.state.coordinates()
 	return end, at, true
 }
@@ -83,9 +154,6 @@ func (s *Stream) passRemovedLocked(have gtid.Position) (oldest uint32, at MariaS
 		return 0, at, errNoMariaGTIDsYet
 	}
 	if at.Skip = have.Clone(); !at.Skip.Pass(st.purged) {
-		if st.files[0].number < st.listed {
-			return 0, at, errBeforeMariaGTIDs
-		}
 		var has gtid.Set
 		for _, g := range have.All() {
 			has.Add(g)
@@ -113,4 +181,22 @@ func (s *Stream) unlisted(file uint32) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return binlog.IsMariaDB(s.state.source.Version) && (s.state.listed == 0 || file < s.state.listed)
+}
+
+// findMaria returns the last boundary before the first transaction that a replica lacks.
+func (s *Stream) findMaria(ctx context.Context, have gtid.Position) (Place, error) {
+	r, at, err := s.seekMaria(have)
+	if err != nil {
+		return Place{}, err
+	}
+	defer func() { _ = r.Close() }() // always nil
+	q := search{stop: func(t foundTransaction) bool {
+		has, _ := at.Skip.Skip(t.gtid)
+		return !has
+	}}
+	q.begin(r.Start(), gtid.Set{})
+	if err := q.run(ctx, r, r.number); err != nil {
+		return Place{}, err
+	}
+	return s.FindPosition(ctx, q.place.Position)
 }

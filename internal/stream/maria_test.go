@@ -268,10 +268,7 @@ func testMariaUpgrade(t *testing.T) {
 		if st.Executed.String() != "0-1-7,0-2-8" || st.Purged.String() != "0-1-6" || st.Position.String() != "0-2-8" {
 			t.Errorf("after the next file: %v, purged %v, at %v", st.Executed, st.Purged, st.Position)
 		}
-		if _, _, err := r.sent(r.position(5)); !errors.Is(err, ErrNoMariaGTIDs) {
-			t.Errorf("a replica that needs the old file: %v", err)
-		}
-		for n := 6; n <= 8; n++ {
+		for n := 5; n <= 8; n++ {
 			if got, _, err := r.sent(r.position(n)); err != nil || !slices.Equal(got, r.all[n:]) {
 				t.Errorf("a replica with %d transactions gets %v, %v", n, got, err)
 			}

@@ -36,6 +36,19 @@ func (d DeletedDomains) Complete(have gtid.Position) gtid.Position {
 	return have
 }
 
+// without returns the binlog state of a set, without the deleted domains.
+func (d DeletedDomains) without(set gtid.Set) gtid.Set {
+	return gtid.FromBinlogState(slices.DeleteFunc(set.BinlogState(), func(g gtid.GTID) bool {
+		return d.index(domainOf(g)) >= 0
+	}))
+}
+
+// Inside reports whether g is in a deleted domain, and is not the last transaction of that domain.
+func (d DeletedDomains) Inside(g gtid.GTID) bool {
+	i := d.index(domainOf(g))
+	return i >= 0 && !slices.Contains(d[i].Last.All(), g)
+}
+
 // index returns where a domain is in the list, or -1.
 func (d DeletedDomains) index(domain uint32) int {
 	return slices.IndexFunc(d, func(deleted DeletedDomain) bool {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"kingbus/internal/formats"
@@ -62,16 +61,22 @@ func testFindBeforeUpgrade(t *testing.T) {
 	}
 }
 
-// TestMariaOldFileAdvice: after the source has begun a new file, FLUSH BINARY LOGS cannot help a
-// replica whose position is in a file of an older release. A start by file and position can.
-func TestMariaOldFileAdvice(t *testing.T) { bubble.Test(t, testMariaOldFileAdvice) }
+// TestSeekMariaOldFile: a replica whose position is in a file of an older release gets exactly what
+// it lacks. After a purge of that file, the error is final.
+func TestSeekMariaOldFile(t *testing.T) { bubble.Test(t, testSeekMariaOldFile) }
 
-func testMariaOldFileAdvice(t *testing.T) {
+func testSeekMariaOldFile(t *testing.T) {
 	r, _ := upgraded(t)
-	_, _, err := r.sent(r.position(2))
-	if !errors.Is(err, ErrNoMariaGTIDs) || strings.Contains(err.Error(), "FLUSH BINARY LOGS") ||
-		!strings.Contains(err.Error(), "by file and position") {
-		t.Errorf("after FLUSH BINARY LOGS, the replica is told: %v", err)
+	for n := range len(r.all) + 1 {
+		if got, _, err := r.sent(r.position(n)); err != nil || !slices.Equal(got, r.all[n:]) {
+			t.Errorf("a replica at %q gets %v, %v, want %v", r.position(n), got, err, r.all[n:])
+		}
+	}
+	if err := r.s.Purge(t.Context(), r.name); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := r.sent(r.position(2)); !errors.Is(err, ErrPurged) {
+		t.Errorf("after the purge: %v", err)
 	}
 }
 

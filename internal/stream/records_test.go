@@ -15,6 +15,7 @@ import (
 // TestRecords: the types that other releases read have the fields of the recorded data formats.
 func TestRecords(t *testing.T) {
 	formattest.Check[peerReport](t, formats.Report, "extra")
+	formattest.Check[Imports](t, formats.Setting, ImportsKey)
 }
 
 // TestSettingsDuringUpgrade: the log of a cluster of format 3 never gets a field of format 5.

@@ -95,6 +95,9 @@ type Source struct {
 	ClockAhead int64 `json:"clock_ahead,omitempty"`
 }
 
+// NotePrefix begins the names in Source.Variables that kingbus has added. Clients do not see them.
+const NotePrefix = "kingbus_note_"
+
 // SourceNow is the source's state when it was asked.
 type SourceNow struct {
 	UUID     string `json:"uuid"`
@@ -102,6 +105,8 @@ type SourceNow struct {
 	GTIDMode string `json:"gtid_mode"`
 	// Executed includes the transactions that are being committed.
 	Executed gtid.Set `json:"executed"`
+	// Applied is gtid_slave_pos of a MariaDB, from before Executed. Leaders before 0.4.0 omit it.
+	Applied gtid.Position `json:"applied,omitzero"`
 }
 
 // same reports whether both are the same server, as far as can be known. MariaDB and MySQL 5.5 have
@@ -153,9 +158,6 @@ var (
 	// errNoMariaGTIDsYet is ErrNoMariaGTIDs while no file has known GTIDs.
 	errNoMariaGTIDsYet = fmt.Errorf("%w. It knows those in all files that the source begins from now on: "+
 		"run FLUSH BINARY LOGS there", ErrNoMariaGTIDs)
-	// errBeforeMariaGTIDs is ErrNoMariaGTIDs for a position before the first file with known GTIDs.
-	errBeforeMariaGTIDs = fmt.Errorf("%w. Start the replica by file and position (MASTER_USE_GTID=no, "+
-		"MASTER_LOG_FILE, MASTER_LOG_POS). When it has caught up, it can use GTIDs again", ErrNoMariaGTIDs)
 	// ErrOtherGTIDs is returned by StartLink if the stream has GTIDs of MySQL and the source is a MariaDB,
 	// or the reverse.
 	ErrOtherGTIDs = errors.New("the binlog of this cluster has the other kind of GTIDs: MySQL and MariaDB " +
@@ -449,11 +451,16 @@ func (s *Stream) command(ctx context.Context, k kind, c any) (uint64, error) {
 	return 0, context.Cause(lead)
 }
 
-// HasExecuted reports whether the stream has stored all transactions of a set.
+// HasExecuted reports whether the stream has stored all transactions of a set. Those in
+// Status.Imported count as stored.
 func (s *Stream) HasExecuted(set gtid.Set) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.state.executed.ContainsSet(set)
+	if s.state.executed.ContainsSet(set) {
+		return true
+	}
+	_, imported := s.state.imports()
+	return !imported.IsEmpty() && imported.ContainsSet(set.Subtract(s.state.executed))
 }
 
 // HasReached reports whether the stream has stored as much of each domain of MariaDB as p says: see
@@ -585,6 +592,10 @@ type Status struct {
 	Purged   gtid.Set
 	Position gtid.Position
 	Deleted  DeletedDomains
+	// Imports are those of all sources. Imported has the GTIDs among them that the present source has.
+	// They are neither in Executed nor in Purged.
+	Imports  Imports
+	Imported gtid.Set
 	Now      time.Time // by kingbus's clock
 	Files    Files
 	// End and SourceEnd are the last boundary, in the stream's and in the source's coordinates.
@@ -650,6 +661,7 @@ func (s *Stream) Status() Status {
 		Files:         st.list(now),
 	}
 	out.End, out.SourceEnd = st.coordinates()
+	out.Imports, out.Imported = st.imports()
 	out.Source.Variables = s.sourceVariablesLocked()
 	return out
 }

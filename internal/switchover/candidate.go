@@ -40,7 +40,7 @@ func (m *Manager) choose(
 				return errors.New("it still accepts writes after an earlier switch; kingbus makes it read-only, " +
 					"so try again in a moment")
 			}
-			lacks, last := st.Lacks(m.executed()).Count(), failed[s.Name]
+			lacks, last := st.Lacks(m.stream.Status().WithImported()).Count(), failed[s.Name]
 			if time.Since(last) >= failoverEvery {
 				last = time.Time{}
 			}
@@ -62,10 +62,11 @@ func (m *Manager) choose(
 
 // lostState returns what the cluster remembers of a source that does not answer.
 func (m *Manager) lostState(source mysqlctl.Server) mysqlctl.State {
-	last := m.stream.Status().Source // as it was when the last link began
+	now := m.stream.Status()
+	last := now.Source // as it was when the last link began
 	stored, known := guaranteeOf(m.stream.Settings(), source.UUID)
 	return mysqlctl.State{
-		Version: last.Version,
+		Version: last.Version, Executed: now.Imported,
 		SemiSync: last.Variables["rpl_semi_sync_source_enabled"] == "ON" ||
 			last.Variables["rpl_semi_sync_master_enabled"] == "ON" ||
 			known && stored.SemiSync || m.host.Link().SemiSync,
@@ -80,6 +81,20 @@ func (m *Manager) judgeForFailover(ctx context.Context, l *Listed, s, lost mysql
 
 // executed returns the transactions that kingbus has.
 func (m *Manager) executed() gtid.Set { return m.stream.Status().Executed }
+
+// lacksImported returns an error if a server lacks GTIDs that the source has imported.
+func (m *Manager) lacksImported(ctx context.Context, c mysqlctl.Conn) error {
+	imported := m.stream.Status().Imported
+	if imported.IsEmpty() {
+		return nil
+	}
+	has, err := c.Executed(ctx)
+	if lacks := imported.Subtract(has); err == nil && !lacks.IsEmpty() {
+		return fmt.Errorf("it lacks transactions that the source has imported, and that are in no binlog: %s. "+
+			"Load the same dump on it, or copy the source's data to it", lacks.Line())
+	}
+	return err
+}
 
 // admit returns why the new server of a switch cannot replace the source, unless the operator has
 // overruled that. old is the state of the source.
@@ -107,6 +122,11 @@ func (r *Runner) admit(
 func (m *Manager) obstacle(
 	ctx context.Context, c mysqlctl.Conn, old mysqlctl.State, from mysqlctl.Server, lost bool,
 ) error {
+	if !lost { // in a failover, it is better than no source
+		if err := m.lacksImported(ctx, c); err != nil {
+			return err
+		}
+	}
 	return c.Obstacle(ctx, m.executed, func() (mysqlctl.State, error) {
 		if lost && m.rehearses {
 			return old, m.stream.CatchUp(ctx)

@@ -76,3 +76,42 @@ func testUnfencedCandidate(t *testing.T) {
 		}
 	}
 }
+
+// TestImported: the source has loaded a dump, and so has db3. db2 can replace only a lost source, and
+// only if db3 cannot.
+func TestImported(t *testing.T) { bubble.Test(t, testImported) }
+
+func testImported(t *testing.T) {
+	const dumped = "11111111-1111-1111-1111-111111111111:1-3"
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	three := startFake(t, "db3", uuidThree)
+	c, r := newCluster(t, one, two, three)
+	c.status.Imported = gtidSet(t, dumped)
+	one.executed += "," + dumped
+	three.executed += "," + dumped
+	m := r.manager()
+	list, err := m.List(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range list {
+		lacks := l.Name == "db2"
+		if !l.Errant.IsEmpty() || l.Lacks.IsEmpty() == lacks || strings.Contains(l.Obstacle, dumped) != lacks {
+			t.Errorf("%s lacks %q, has the errant %q, and the obstacle %q", l.Name, l.Lacks, l.Errant, l.Obstacle)
+		}
+	}
+	if name, err := m.choose(t.Context(), m.lostState(one.Server), one.Server, nil); name != "db3" {
+		t.Errorf("a failover chooses %q, %v", name, err)
+	}
+	if err := m.dial.On(t.Context(), two.Server, func(c mysqlctl.Conn) error {
+		return m.obstacle(t.Context(), c, m.lostState(one.Server), one.Server, true)
+	}); err != nil {
+		t.Errorf("a failover to db2: %v", err)
+	}
+	if sw := r.run(t, Switch{To: "db2", Seconds: 1}); sw.Step != StepFailed || !strings.Contains(sw.Error, dumped) {
+		t.Errorf("the switch to db2 has ended as %+v", sw)
+	}
+	if sw := r.run(t, Switch{To: "db3", Seconds: 1}); sw.Step != StepDone {
+		t.Errorf("the switch to db3 has ended as %+v", sw)
+	}
+}

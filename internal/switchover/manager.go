@@ -16,6 +16,8 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/source"
+	"kingbus/internal/stream"
 	"kingbus/internal/verdict"
 )
 
@@ -44,13 +46,23 @@ func (m *Manager) source() (s mysqlctl.Server, known bool) {
 	address := m.host.Source()
 	i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == address })
 	if i < 0 { // the cluster may use another name for its host
-		uuid := mysqlctl.UUIDOf(m.stream.Status().Source)
-		i = slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
+		i = indexOf(servers, m.stream.Status().Source)
 	}
 	if i < 0 {
 		return mysqlctl.Server{}, false
 	}
 	return servers[i], true
+}
+
+// indexOf returns the index of a stream's source among the servers, or -1. If several MariaDB servers have
+// its server_id, only the address can show which one it is.
+func indexOf(servers []mysqlctl.Server, last stream.Source) int {
+	same := func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, mysqlctl.UUIDOf(last)) }
+	i := slices.IndexFunc(servers, same)
+	if i < 0 || !servers[i].Maria() || !slices.ContainsFunc(servers[i+1:], same) {
+		return i
+	}
+	return slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Host == last.Host && s.Port == last.Port })
 }
 
 // Source returns the managed server at the address that the cluster should follow. That address may
@@ -62,26 +74,6 @@ func (m *Manager) Source() (s mysqlctl.Server, known bool) {
 		return mysqlctl.Server{}, false
 	}
 	return s, known
-}
-
-// Promoted returns the managed server that accepts writes although it is not the source: another
-// tool has promoted it. It returns "" if the source accepts writes, or if several other servers do.
-// It also returns "" until the promoted server has applied everything that kingbus has.
-func (m *Manager) Promoted(ctx context.Context) (string, error) {
-	_, list, err := m.lookAll(ctx)
-	name := ""
-	for _, l := range list {
-		switch {
-		case l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
-		case l.Source || name != "":
-			return "", nil
-		default:
-			if name = l.Name; !l.Lacks.IsEmpty() {
-				return "", nil
-			}
-		}
-	}
-	return name, err
 }
 
 // Attach makes a managed server a replica of kingbus, for example the old source. It catches up
@@ -252,6 +244,7 @@ type Listed struct {
 	Upgrade []string `json:"upgrade,omitempty"`
 	// refusal is the error behind Obstacle.
 	refusal error
+	member  mysqlctl.Member
 }
 
 // List asks all servers for their state, all at once.
@@ -306,20 +299,25 @@ func (m *Manager) lookAll(ctx context.Context) ([]mysqlctl.Server, []Listed, err
 func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 	l := Listed{Server: s}
 	l.Password = ""
-	st, err := m.dial.Probe(ctx, s)
+	st, member, err := m.dial.Look(ctx, s)
 	if err != nil {
 		l.Error = err.Error()
 		return l
 	}
 	now := m.stream.Status()
-	l.State, l.Source = &st, strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
-	l.Lacks, l.Errant = st.Lacks(now.Executed), st.Errant(now.Executed)
+	l.State, l.member = &st, member
+	l.Source = strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)) &&
+		!member.Node.Differs(source.NodeFollowed(now.Source))
+	l.Lacks, l.Errant = st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l
 }
 
 // judge adds why a server cannot replace the source, and what will not work if it does.
 func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Server) {
 	l.refuse(m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		if err := m.lacksImported(ctx, c); err != nil {
+			return err
+		}
 		var old mysqlctl.State
 		err := c.Obstacle(
 			ctx,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
@@ -71,7 +72,8 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	if err != nil {
 		return Rebuild{}, err
 	}
-	if !copying && st.Errant(m.stream.Status().Executed).IsEmpty() {
+	now := m.stream.Status()
+	if !copying && st.Errant(now.WithImported()).IsEmpty() && st.Executed.ContainsSet(now.Imported) {
 		return Rebuild{Done: true}, m.Attach(ctx, name)
 	}
 	donor, err := m.donor(ctx, s, st, servers)
@@ -99,7 +101,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 
 // mayRebuild returns an error unless only the transactions in lose would be lost.
 func mayRebuild(ctx context.Context, c mysqlctl.Conn, st mysqlctl.State, now stream.Status, lose gtid.Set) error {
-	more := st.Executed.Subtract(now.Executed).Subtract(lose)
+	more := st.Executed.Subtract(now.WithImported()).Subtract(lose)
 	switch {
 	case strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)):
 		return errSource
@@ -128,9 +130,11 @@ func (m *Manager) donor(
 			}
 			isSource := strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
 			switch {
-			case !isSource && !st.Executed.Subtract(now.Executed).IsEmpty():
+			case !isSource && !st.Executed.Subtract(now.WithImported()).IsEmpty():
 				return ErrSurplus
-			case mysqlctl.Older(st.Version, have.Version) || mysqlctl.Older(have.Version, st.Version):
+			case !st.Executed.ContainsSet(now.Imported):
+				return errors.New("it lacks transactions that the source has imported")
+			case version.Older(st.Version, have.Version) || version.Older(have.Version, st.Version):
 				return fmt.Errorf("its version is %s, not %s", st.Version, have.Version)
 			case other.User != s.User || other.Password != s.Password:
 				return errors.New("its managing account has another name or password, so kingbus could not log in " +

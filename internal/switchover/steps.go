@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -129,7 +128,7 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, f
 		began := time.Now()
 		err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return c.Await(ctx, old.Executed, limit) })
 		lags := errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late)
-		if lags && !hasAll(r.cfg.Stream.Status().Executed, old.Executed) {
+		if lags && !hasAll(r.cfg.Stream.Status().WithImported(), old.Executed) {
 			return fmt.Errorf("%s: %w. The source has transactions that kingbus has not received. %s", to.Name, late,
 				forceAdvice)
 		}
@@ -152,8 +151,9 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, f
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, to mysqlctl.Server) error {
+	stored := r.cfg.Stream.Status().Executed // first, because the source and the server may both go on
 	st, err := r.dial.Probe(ctx, to)
-	lacks := st.Lacks(r.cfg.Stream.Status().Executed)
+	lacks := st.Lacks(stored)
 	switch {
 	case err != nil:
 		return err
@@ -214,7 +214,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 		if err != nil {
 			return err
 		}
-		stored := r.cfg.Stream.Status().Executed
+		stored := r.cfg.Stream.Status().WithImported()
 		if hasAll(stored, last) {
 			if set.ContainsSet(stored) {
 				return nil
@@ -258,7 +258,7 @@ func hasAll(stored, source gtid.Set) bool {
 func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mysqlctl.Server) error {
 	for {
 		changed := r.cfg.Stream.Changed()
-		if stored := r.cfg.Stream.Status().Executed; hasAll(stored, set) {
+		if stored := r.cfg.Stream.Status().WithImported(); hasAll(stored, set) {
 			set = set.Intersect(stored)
 			break
 		}
@@ -340,7 +340,7 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) err
 	for {
 		changed := r.cfg.Stream.Changed()
 		st := r.cfg.Stream.Status()
-		if strings.EqualFold(mysqlctl.UUIDOf(st.Source), to.UUID) && st.SourceEnd.File != "" {
+		if follows(st, to) {
 			break
 		}
 		select {
@@ -424,7 +424,7 @@ func (s *Store) attach(
 		if err != nil {
 			return err
 		}
-		stored := now().Executed
+		stored := now().WithImported()
 		surplus := st.Errant(stored)
 		// A server keeps harmless transactions, and kingbus gets them if it becomes the source.
 		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has

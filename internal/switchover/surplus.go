@@ -40,7 +40,7 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 		if err != nil {
 			return err
 		}
-		surplus = st.Errant(now.Executed)
+		surplus = st.Errant(now.WithImported())
 		switch {
 		case strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)):
 			return errors.New("it is the source")

@@ -82,7 +82,8 @@ func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st mysqlctl.S
 // the settings causes one within a second.
 const surveyEvery = 10 * time.Second
 
-// survey runs on the leader. It reports which server a failover would choose.
+// survey runs on the leader. It reports which server a failover would choose. With
+// kingbus_failover=follow, it reports why kingbus follows none of the servers that accept writes.
 func (m *Monitor) survey(ctx context.Context) {
 	var source mysqlctl.Server
 	set := func(candidate, none string) {
@@ -103,8 +104,16 @@ func (m *Monitor) survey(ctx context.Context) {
 		revision, next = now.Revision, time.Now().Add(surveyEvery)
 		last, _ := switchOf(now) // the Runner logs the error
 		source, managed = m.manager.source()
-		if !managed || last != nil && !last.Ended() || m.cfg.Host.Variables().Failover == variable.FailoverFollow {
+		if !managed || last != nil && !last.Ended() {
 			set("", "")
+			continue
+		}
+		if m.cfg.Host.Variables().Failover == variable.FailoverFollow {
+			_, why, _ := m.manager.promoted(ctx) // the Runner logs the error
+			set("", why)
+			if why != "" || !m.cfg.Host.Link().Followed {
+				next = time.Now().Add(surveyEvery / 5)
+			}
 			continue
 		}
 		if name, err := m.manager.choose(ctx, m.manager.lostState(source), source, nil); err != nil {

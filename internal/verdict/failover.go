@@ -54,6 +54,11 @@ func failoverOf(f Facts) Failover {
 	switch {
 	case f.Promoting:
 		return Failover{Code: FailoverSwitching, Text: "the source is being replaced now"}
+	case f.Follow && f.NoCandidate != "":
+		return Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: " + f.NoCandidate}
+	case f.Follow && !f.Managed && !f.Linked && !f.Stopped:
+		return Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: the source is not " +
+			"a managed server. `kingbus server add` adds it, with the address at which kingbus follows it"}
 	case f.Follow:
 		return Failover{Code: FailoverFollow, Text: "by another tool; kingbus follows the server that it promotes"}
 	case !f.Auto && f.Candidate != "":

@@ -92,3 +92,16 @@ func TestOf(t *testing.T) {
 		}
 	}
 }
+
+// TestCannotFollow: with kingbus_failover=follow, the verdict says why kingbus stays at a lost source.
+func TestCannotFollow(t *testing.T) {
+	for want, f := range map[string]Facts{
+		"CANNOT FOLLOW: a, b accept writes":   {Follow: true, Managed: true, NoCandidate: "a, b accept writes"},
+		"the source is not a managed server":  {Follow: true},
+		"follows the server that it promotes": {Follow: true, Managed: true},
+	} {
+		if got := Of(f).Failover; got.Code != FailoverFollow || !strings.Contains(got.Text, want) {
+			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}

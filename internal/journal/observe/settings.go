@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/formats"
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
+	"kingbus/internal/stream"
 )
 
 // subject says how a change of a setting is described.
@@ -66,6 +67,13 @@ func Change(
 		now := switchOf(value)
 		now.Force = values[forcedKey] != nil
 		events = switchEvents(last, now, source)
+	}
+	if list := stream.ParseImports(values[stream.ImportsKey]); len(list) > 0 {
+		events = append(events, journal.Event{
+			Kind:  journal.GTIDsImported,
+			What:  "the source has GTIDs that are in no binlog; replicas do not get their rows",
+			Cause: "its gtid_purged has got " + list[len(list)-1].GTIDs.Line(),
+		})
 	}
 	if last.Step != "" && !last.Ended() && journal.Actor(ctx) == "" {
 		return events // the other changes are steps of the switch

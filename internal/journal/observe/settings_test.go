@@ -51,6 +51,9 @@ func TestSettings(t *testing.T) {
 		{"semi-sync", ``, `"aside"`, "role of kingbus in semi-sync: (not set) -> aside"},
 		{"archive", `{"next":"b.1"}`, `{"next":"b.2"}`, ""},
 		{"guarantee", ``, `{"semi_sync":true}`, ""},
+		{"imports", ``, `[{"gtids":"11111111-1111-1111-1111-111111111111:1"}]`, "gtids_imported | the source has " +
+			"GTIDs that are in no binlog; replicas do not get their rows | " +
+			"its gtid_purged has got 11111111-1111-1111-1111-111111111111:1"},
 		{"journal/1", ``, `{"what":"x"}`, ""},
 	} {
 		before := meta.Settings{Values: values{c.key: json.RawMessage(c.old)}}

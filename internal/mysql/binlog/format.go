@@ -3,8 +3,8 @@ package binlog
 import (
 	"bytes"
 	"encoding/binary"
-	"strconv"
-	"strings"
+
+	"kingbus/internal/mysql/version"
 )
 
 const serverVersionSize = 50
@@ -44,10 +44,10 @@ func ParseFormatDescription(ev []byte) (FormatDescription, error) {
 	if len(body) < fixed {
 		return FormatDescription{}, malformed(t, "%d bytes are too short", len(ev))
 	}
-	version, _, _ := bytes.Cut(body[2:2+serverVersionSize], []byte{0})
+	text, _, _ := bytes.Cut(body[2:2+serverVersionSize], []byte{0})
 	fd := FormatDescription{
 		BinlogVersion: binary.LittleEndian.Uint16(body),
-		ServerVersion: string(version),
+		ServerVersion: string(text),
 		Created:       binary.LittleEndian.Uint32(body[2+serverVersionSize:]),
 	}
 	if fd.BinlogVersion != 4 {
@@ -89,37 +89,19 @@ func ParseFormatDescription(ev []byte) (FormatDescription, error) {
 // events of higher types.
 func (f FormatDescription) Types() int { return len(f.HeaderLengths) }
 
+// Server returns the version of the server. Unlike ServerVersion, it shows a MariaDB that hides its
+// name.
+func (f FormatDescription) Server() string {
+	if f.Types() >= int(TypeMariaAnnotateRows) {
+		return version.OfMariaDB(f.ServerVersion)
+	}
+	return f.ServerVersion
+}
+
 // knowsChecksums reports whether a server of this version writes the checksum algorithm into format
 // descriptions. MySQL does from 5.6.1 on, and MariaDB from 5.3 on. ok is false if the text is not a
 // version.
-func knowsChecksums(version string) (known, ok bool) {
-	var v [3]int
-	rest := version
-	for i := range v {
-		end := 0
-		for end < len(rest) && rest[end] >= '0' && rest[end] <= '9' {
-			end++
-		}
-		n, err := strconv.ParseUint(rest[:end], 10, 16)
-		if err != nil {
-			return false, false
-		}
-		v[i] = int(n)
-		rest = rest[end:]
-		if i < len(v)-1 {
-			if rest, ok = strings.CutPrefix(rest, "."); !ok {
-				return false, false
-			}
-		}
-	}
-	least := [3]int{5, 6, 1}
-	if IsMariaDB(version) {
-		least = [3]int{5, 3, 0}
-	}
-	for i := range v {
-		if v[i] != least[i] {
-			return v[i] > least[i], true
-		}
-	}
-	return true, true
+func knowsChecksums(text string) (known, ok bool) {
+	v, ok := version.Parse(text)
+	return ok && (v.AtLeast(5, 6, 1) || v.MariaDB && v.AtLeast(5, 3, 0)), ok
 }

@@ -4,17 +4,17 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/version"
 )
 
 // This file handles what only MariaDB writes. The formats are described in MariaDB's
 // sql/log_event.h, and in its knowledge base under "Replication Protocol". All its transactions
 // begin with MariaDB's own GTID event, which also stands for BEGIN.
 
-// IsMariaDB reports whether version, the value of @@version, belongs to a MariaDB server.
-func IsMariaDB(version string) bool { return strings.Contains(version, "MariaDB") }
+// IsMariaDB is version.IsMariaDB.
+func IsMariaDB(text string) bool { return version.IsMariaDB(text) }
 
 // MariaGTIDEvent opens a transaction in MariaDB's binlog.
 type MariaGTIDEvent struct {

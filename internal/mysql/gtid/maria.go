@@ -73,6 +73,7 @@ func (s *Set) AddAfter(g GTID, before Set) {
 		s.Add(g)
 		return
 	}
+	s.thaw()
 	s.last.Add(g)
 	from := int64(MinGNO)
 	if list := before.list(g.SID); len(list) > 0 {
@@ -95,7 +96,12 @@ func (s *Set) AddAfter(g GTID, before Set) {
 // Position returns the last transaction of each domain of MariaDB: what was added last. It is
 // gtid_binlog_pos for the set of all transactions in a binlog. If Subtract or Intersect has removed the
 // last one of a domain, the result does not have the domain. Do not change the result, but its Clone.
-func (s Set) Position() Position { return s.last }
+func (s Set) Position() Position {
+	if s.frozen {
+		return s.last.Clone()
+	}
+	return s.last
+}
 
 // keepLast sets s.last to what is in the set of the given position.
 func (s *Set) keepLast(last Position) {

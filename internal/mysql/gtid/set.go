@@ -7,11 +7,30 @@ import "slices"
 // Like a slice, a Set is a small value that points to its contents, and copies share the contents.
 // Any number of goroutines may read them. Before you call Add or AddSet on a Set that has copies,
 // replace it with its Clone. The Sets that methods return share nothing with their operands.
+//
+// Keep a Set that several users get as Frozen. None of them can then change it for the others.
 type Set struct {
 	// sids is sorted by SID.Compare. Every list is canonical and not empty, so equal sets have
 	// equal contents.
 	sids []sidSet
 	last Position // see Position
+	// frozen means that the contents are copied before a change.
+	frozen bool
+}
+
+// Frozen returns s as a set whose contents never change. Each copy of the result behaves like a
+// Clone, but pays for that only at its first change. The caller must not change s itself
+// afterwards.
+func (s Set) Frozen() Set {
+	s.frozen = !s.IsEmpty()
+	return s
+}
+
+// thaw gives a frozen set contents of its own. Each method that changes a set calls it first.
+func (s *Set) thaw() {
+	if s.frozen {
+		*s = s.Clone()
+	}
 }
 
 type sidSet struct {
@@ -53,6 +72,7 @@ func (s *Set) Add(g GTID) bool {
 	if !g.Valid() {
 		return false
 	}
+	s.thaw()
 	maria := g.SID.Tag == mariaTag
 	s.last.Add(g)
 	i, ok := s.find(g.SID)
@@ -76,6 +96,7 @@ func (s *Set) AddSet(o Set) {
 	if len(o.sids) == 0 {
 		return
 	}
+	s.thaw()
 	out := make([]sidSet, 0, len(s.sids)+len(o.sids))
 	a, b := s.sids, o.sids
 	for len(a) > 0 || len(b) > 0 {

@@ -3,6 +3,8 @@ package lexer
 import (
 	"fmt"
 	"strings"
+
+	"kingbus/internal/mysql/version"
 )
 
 // Dialect has the settings that affect the meaning of a statement's text. The session that executes
@@ -22,21 +24,20 @@ func (d Dialect) SameText(other Dialect) bool {
 }
 
 func (d Dialect) lexer(text string) *lexer {
-	version, maria := d.Version()
+	number, maria := d.Version()
 	if maria {
-		version = 50699 // MariaDB ignores version comments for MySQL 5.7 and later
+		number = 50699 // MariaDB ignores version comments for MySQL 5.7 and later
 	}
-	return &lexer{text: text, version: version, ansiQuotes: d.ANSIQuotes, noEscapes: d.NoBackslashEscapes}
+	return &lexer{text: text, version: number, ansiQuotes: d.ANSIQuotes, noEscapes: d.NoBackslashEscapes}
 }
 
 // Version returns the server's version as a number, as in version comments.
 func (d Dialect) Version() (number int, maria bool) {
-	var major, minor, patch int
-	text := strings.TrimPrefix(d.Server, "5.5.5-") // MariaDB 10 has this prefix for old replicas
-	if n, _ := fmt.Sscanf(text, "%d.%d.%d", &major, &minor, &patch); n < 3 {
+	v, ok := version.Parse(d.Server)
+	if !ok {
 		return executableVersion, false
 	}
-	return major*10000 + minor*100 + patch, strings.Contains(text, "MariaDB")
+	return v.Number(), v.MariaDB
 }
 
 // Tokens returns up to limit+1 tokens of a text. The last one is an EOF or Bad, unless there are

@@ -3,6 +3,7 @@ package sql
 import (
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -118,6 +119,9 @@ func (s *Session) Reset() {
 
 // UserVariable returns @name. It is NULL if it was never set.
 func (s *Session) UserVariable(name string) Value { return s.user[strings.ToLower(name)] }
+
+// UserVariableNames returns the names of the user variables, sorted and in lower case.
+func (s *Session) UserVariableNames() []string { return slices.Sorted(maps.Keys(s.user)) }
 
 // setUser sets user variables. It sets all of them or none. The error is 1105 if the session's
 // variables would exceed MaxUserVariables, 3061 for an invalid name, or the error of Env.Hold.

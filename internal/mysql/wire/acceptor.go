@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"kingbus/internal/mysql/version"
 )
 
 // Account is what the server role needs to know about an account.
@@ -290,9 +292,7 @@ func (a *Acceptor) compression(caps uint32, l *login) (Compression, error) {
 // MariaDB and MySQL before 8.0.26 give the acknowledgement itself the number 0, so the next pack
 // has number 1.
 func (s *Session) numberBehindAck() byte {
-	var major, minor, patch int
-	_, err := fmt.Sscanf(s.Attribute("_client_version"), "%d.%d.%d", &major, &minor, &patch)
-	if err != nil || s.Attribute("_client_name") != "libmysql" || major < 8 || major == 8 && minor == 0 && patch < 26 {
+	if s.Attribute("_client_name") != "libmysql" || !version.Of(s.Attribute("_client_version")).AtLeast(8, 0, 26) {
 		return 1
 	}
 	return 0

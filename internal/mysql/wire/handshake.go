@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"kingbus/internal/mysql/version"
 )
 
 // Limits of the login phase, in bytes.
@@ -22,7 +24,7 @@ const (
 //	u8 collation, u16 status, u16 capabilities (high), u8 length of nonce + NUL,
 //	10 reserved, nonce[8:] NUL, plugin NUL
 type Greeting struct {
-	Version      string // as "9.7.4" or "5.5.5-10.11.19-MariaDB"
+	Version      string // as "9.7.4" or "5.5.5-10.11.19-MariaDB"; see also version.OfMariaDB
 	ConnectionID uint32
 	Nonce        []byte // 20 bytes
 	Capabilities uint32
@@ -32,7 +34,7 @@ type Greeting struct {
 }
 
 // IsMariaDB reports whether the version names MariaDB.
-func (g *Greeting) IsMariaDB() bool { return strings.Contains(g.Version, "MariaDB") }
+func (g *Greeting) IsMariaDB() bool { return version.IsMariaDB(g.Version) }
 
 // ParseGreeting decodes a greeting. A server that refuses the connection sends an error instead.
 // ParseGreeting returns it as *Error.
@@ -57,7 +59,12 @@ func ParseGreeting(p []byte) (*Greeting, error) {
 	g.Status = c.U16()
 	g.Capabilities |= uint32(c.U16()) << 16
 	c.U8() // The length of the nonce is always 21, or 0 if the server has no plugins. So it is not needed.
-	c.Bytes(10)
+	c.Bytes(6)
+	// MariaDB clears ClientLongPassword, and has its own capabilities here, whatever version it
+	// shows.
+	if own := c.U32(); own != 0 && g.Capabilities&ClientLongPassword == 0 {
+		g.Version = version.OfMariaDB(g.Version)
+	}
 	if g.Capabilities&ClientSecureConnection != 0 {
 		g.Nonce = append(g.Nonce, c.Bytes(nonceSize-8)...)
 		c.U8()

@@ -80,6 +80,8 @@ func (d *Dump) checkAhead(ctx context.Context, e *aheadError, came time.Time) er
 			"kingbus cannot find out whether the source has them (another server answers: %s)",
 			cmp.Or(now.UUID, fmt.Sprint("server_id ", now.ServerID)),
 		)
+	case d.adoptApplied(e, now):
+		e.why = "the source has applied them as a replica"
 	case !e.gtids.Subtract(now.Executed).IsEmpty():
 		return e.lost
 	default:

@@ -26,6 +26,7 @@ type Binlog interface {
 	Changed() <-chan struct{}
 	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
 	SeekGTID(have gtid.Set) (catalogue.Reader, error)
+	ChosenFile(have gtid.Set) string
 	SeekMaria(have gtid.Position) (catalogue.Reader, stream.MariaStart, error)
 	CatchUp(ctx context.Context) error
 }
@@ -72,7 +73,9 @@ type Dump struct {
 	at      place
 	skip    skipped
 	filter  *mariaFilter // nil if the client has not sent a mariaRequest
-	started bool         // something was sent, so errors include the position
+	// promoted is set if the source has a GTID of the mariaRequest only in gtid_slave_pos.
+	promoted *promotion
+	started  bool // something was sent, so errors include the position
 
 	progress Progress
 	busy     bool   // the write buffer is a large one
@@ -80,7 +83,11 @@ type Dump struct {
 	sentAt   time.Time
 	wrote    bool // an event of the current chunk
 	scratch  []byte
-	zero     [1]byte
+
+	// header comes before each event: the status byte, and the header of each hook. headerEnds has
+	// the end of each of these.
+	header     []byte
+	headerEnds []int
 
 	observed atomic.Pointer[observation] // nil without observers; set by the goroutine of the dump
 
@@ -95,6 +102,9 @@ func (s *Server) New(client Client, r Request) *Dump {
 	st, req := s.cfg.Binlog.Status(), client.request(r)
 	client.Log = client.Log.With("replica", hook.ReplicaName(req.uuid, r.ServerID), "server_id", r.ServerID)
 	refusal := client.readMaria(&req, st.Source.Version)
+	if refusal == nil {
+		refusal = client.checkVariables(&req)
+	}
 	from := s.cfg.Binlog
 	if client.End.File != "" {
 		from = ending{from, client.End}
@@ -209,6 +219,7 @@ func (d *Dump) watch(cancel context.CancelCauseFunc) {
 // send finds the place to start, and sends the binlog from there.
 func (d *Dump) send(ctx context.Context) error {
 	cfg := &d.server.cfg
+	d.frame(cfg.Hooks)
 	if refusal := cfg.Refusal(); refusal != nil {
 		return refusal
 	}

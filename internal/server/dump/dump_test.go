@@ -58,6 +58,7 @@ func (f *oneFile) Status() stream.Status {
 }
 
 func (f *oneFile) Changed() <-chan struct{}      { return f.changed }
+func (f *oneFile) ChosenFile(gtid.Set) string    { return onlyFile }
 func (f *oneFile) CatchUp(context.Context) error { return nil }
 
 func (f *oneFile) SeekPosition(file string, pos uint64) (catalogue.Reader, error) {
@@ -149,7 +150,8 @@ func TestNoneMissed(t *testing.T) {
 	}
 }
 
-// serve returns the types of the events that a replica gets, or the error at the end.
+// serve returns the types of the events that a replica gets, or the error at the end. If the server
+// has hooks, the replica uses semi-sync.
 func serve(t *testing.T, s *Server, r Request, end error) string {
 	t.Helper()
 	ours, theirs := net.Pipe()
@@ -157,6 +159,10 @@ func serve(t *testing.T, s *Server, r Request, end error) string {
 		"replica_uuid":            sql.String("22222222-2222-2222-2222-222222222222"),
 		"source_binlog_checksum":  sql.String("CRC32"),
 		"source_heartbeat_period": sql.Uint(uint64(10 * time.Second)),
+	}
+	header := "\x00"
+	if len(s.cfg.Hooks) > 0 {
+		variables["rpl_semi_sync_replica"], header = sql.Uint(1), "\x00\xef\x00"
 	}
 	refused := 0
 	d := s.New(Client{
@@ -198,7 +204,10 @@ func serve(t *testing.T, s *Server, r Request, end error) string {
 		case wire.IsEOF(p):
 			return strings.Join(append(got, "EOF"), " ")
 		}
-		h, err := binlog.ParseHeader(p[1:])
+		if !strings.HasPrefix(string(p), header) {
+			t.Fatalf("the packet %x does not begin with %x", p, header)
+		}
+		h, err := binlog.ParseHeader(p[len(header):])
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,6 +22,9 @@ func (e ending) SeekGTID(have gtid.Set) (catalogue.Reader, error) {
 	return e.reader(e.Binlog.SeekGTID(have))
 }
 
+// ChosenFile returns "". A restore must fail at a transaction without a GTID, and not leave it out.
+func (ending) ChosenFile(gtid.Set) string { return "" }
+
 func (e ending) SeekMaria(have gtid.Position) (catalogue.Reader, stream.MariaStart, error) {
 	r, at, err := e.Binlog.SeekMaria(have)
 	r, err = e.reader(r, err)

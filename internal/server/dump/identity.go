@@ -19,6 +19,8 @@ type Client struct {
 	Address string
 	// Variable returns a user variable that the client has set.
 	Variable func(name string) sql.Value
+	// VariableNames has the names of all these variables, in lower case.
+	VariableNames []string
 	// Own is the result of FormerSource when the client registered.
 	Own gtid.Set
 	// WithoutSkipped is MariaDB's @@skip_replication: the client does not want events that were written

@@ -3,6 +3,7 @@ package dump
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -35,6 +36,8 @@ type mariaRequest struct {
 	// nothing from other domains. ends is false if there is no such limit.
 	until gtid.Position
 	ends  bool
+	// exclusive is @slave_gtid_until_before_gtids: the GTIDs in until are not sent.
+	exclusive bool
 	// strict is @slave_gtid_strict_mode: it is an error if the binlog has left out the number of a GTID in
 	// have.
 	strict bool
@@ -57,6 +60,7 @@ func (c *Client) readMaria(to *request, version string) error {
 	on := func(name string) bool { return c.Variable(name).Float64() != 0 }
 	r := &mariaRequest{
 		ends: !until.IsNull(), strict: on("slave_gtid_strict_mode"), duplicates: on("slave_gtid_ignore_duplicates"),
+		exclusive: on("slave_gtid_until_before_gtids"),
 	}
 	var err error
 	if r.have, err = gtid.ParsePosition(have.Text()); err == nil && r.ends {
@@ -79,11 +83,13 @@ func (c *Client) readMaria(to *request, version string) error {
 // mariaFilter decides which transactions the client of a mariaRequest gets.
 type mariaFilter struct {
 	stream.MariaStart
-	strict bool
-	until  gtid.Position // what the client still wants; used if ends is set
-	ends   bool
+	strict    bool
+	until     gtid.Position // what the client still wants; used if ends is set
+	ends      bool
+	exclusive bool // see mariaRequest
 	// unknown has the GTIDs in Skip whose domain the binlog did not have when the dump began.
-	unknown gtid.Position
+	unknown  gtid.Position
+	invented []gtid.GTID // see promotion
 }
 
 // over reports whether the client wants nothing more.
@@ -101,7 +107,7 @@ func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
 	domain, _, _ := g.SID.Maria()
 	had, before := f.Skip.Last(domain)
 	skip, hole := f.Skip.Skip(g)
-	if hole && f.strict {
+	if hole && f.strict && !slices.Contains(f.invented, had) {
 		return false, false, &fatalError{text: fmt.Sprintf(textMariaGap, had), complete: true}
 	}
 	f.Before.Add(g)
@@ -109,21 +115,29 @@ func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
 	send = !skip
 	if f.ends {
 		wanted, _ := f.until.Skip(g) // up to and including the last one
-		send = send && wanted
+		_, more := f.until.Last(domain)
+		send = send && wanted && (more || !f.exclusive)
 	}
 	return send, before && !still, nil
 }
 
 // seekMaria returns the place for a mariaRequest.
 func (d *Dump) seekMaria() (found beginning, err error) {
+	if err := d.awaitReuse(); err != nil {
+		return found, err
+	}
 	st, r := d.binlog.Status(), d.req.maria
-	f := &mariaFilter{strict: r.strict, ends: r.ends, until: r.until.Clone()}
+	f := &mariaFilter{strict: r.strict, ends: r.ends, exclusive: r.exclusive, until: r.until.Clone()}
+	have := r.have
+	if d.promoted != nil {
+		have, f.invented = d.promoted.have, d.promoted.invented
+	}
 	has := func(g gtid.GTID) bool {
 		last := st.Executed.Last(g.SID)
 		return !last.IsZero() && last.GNO >= g.GNO
 	}
 	var more *aheadError
-	for _, g := range r.have.All() {
+	for _, g := range have.All() {
 		domain, _, _ := g.SID.Maria()
 		last, known := st.Position.Last(domain)
 		until, ends := r.until.Last(domain)
@@ -146,7 +160,7 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 			more.gtids.Add(g)
 		}
 	}
-	found.Reader, f.MariaStart, err = d.binlog.SeekMaria(st.Deleted.Complete(r.have))
+	found.Reader, f.MariaStart, err = d.binlog.SeekMaria(st.Deleted.Complete(have))
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", textMariaPurged)
@@ -165,7 +179,7 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 		return beginning{}, err
 	}
 	for _, g := range r.until.All() {
-		if domain, _, _ := g.SID.Maria(); f.Before.Contains(g) {
+		if domain, _, _ := g.SID.Maria(); f.State.Contains(g) {
 			f.until.Remove(domain)
 		}
 	}

@@ -1,6 +1,8 @@
 package dump
 
 import (
+	"slices"
+
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 )
@@ -9,15 +11,29 @@ import (
 type observation struct {
 	dump hook.Dump
 	by   []hook.Transmission
-	// reserved has the bytes that the observers add after the status byte of each packet.
-	reserved []byte
-	sending  hook.Sending
-	head     []byte // the status byte and reserved, for the current packet
+	// head has the status byte and the headers for the current packet. parts has the slice of head
+	// for each observer in by.
+	head    []byte
+	parts   [][]byte
+	sending hook.Sending
 }
 
-// describe describes the dump for the hooks.
-func (d *Dump) describe(from beginning) hook.Dump {
-	out := hook.Dump{
+// frame decides what comes before the event in each packet. Call it before the first event, also if
+// the dump cannot start: a semi-sync replica stops for good at an event without its header.
+func (d *Dump) frame(hooks []hook.Transmit) {
+	request := d.identify()
+	d.header, d.headerEnds = []byte{0}, []int{1}
+	for _, h := range hooks {
+		if f, ok := h.(hook.Framer); ok {
+			d.header = append(d.header, f.Header(&request)...)
+		}
+		d.headerEnds = append(d.headerEnds, len(d.header))
+	}
+}
+
+// identify describes the client for the hooks.
+func (d *Dump) identify() hook.Dump {
+	return hook.Dump{
 		Session:  d.client.Conn.ID,
 		User:     d.client.Conn.User,
 		ServerID: d.req.ServerID,
@@ -26,6 +42,11 @@ func (d *Dump) describe(from beginning) hook.Dump {
 		GTID:     !d.req.byPosition(),
 		Variable: func(name string) string { return d.client.Variable(name).Text() },
 	}
+}
+
+// describe describes the dump for the hooks.
+func (d *Dump) describe(from beginning) hook.Dump {
+	out := d.identify()
 	if out.From = from.Start(); out.GTID {
 		out.Have = d.req.Have
 		if from.filter != nil { // a position of MariaDB names only the last server of each domain
@@ -40,13 +61,13 @@ func (d *Dump) describe(from beginning) hook.Dump {
 
 // observe starts the hooks for a dump.
 func (d *Dump) observe(hooks []hook.Transmit, dump hook.Dump) error {
-	o := &observation{dump: dump}
+	o := &observation{dump: dump, head: slices.Clone(d.header)}
 	var failed error
-	for _, h := range hooks {
+	for i, h := range hooks {
 		by, err := h.Start(&o.dump)
 		if by != nil {
 			o.by = append(o.by, by)
-			o.reserved = by.ReserveHeader(&o.dump, o.reserved)
+			o.parts = append(o.parts, o.head[d.headerEnds[i]:d.headerEnds[i+1]])
 		}
 		if err != nil {
 			failed = err
@@ -84,14 +105,15 @@ func (d *Dump) unobserve(reset bool) {
 func (d *Dump) observeSend(length, end uint64, of binlog.EventType) ([]byte, error) {
 	o := d.observed.Load()
 	if o == nil {
-		return d.zero[:], nil
+		return d.header, nil
 	}
-	o.head = append(append(o.head[:0], d.zero[:]...), o.reserved...)
+	copy(o.head, d.header)
 	o.sending = hook.Sending{
-		At: binlog.Position{File: d.at.file, Pos: end}, Length: length, Header: o.head[1:],
+		At: binlog.Position{File: d.at.file, Pos: end}, Length: length,
 		Stored: of != notInFile, Begins: of.IsGTID() || of == binlog.TypeMariaGTID,
 	}
-	for _, h := range o.by {
+	for i, h := range o.by {
+		o.sending.Header = o.parts[i]
 		if err := h.BeforeSend(&o.dump, &o.sending); err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 )
@@ -162,6 +163,23 @@ func (d *Dump) insideEvent(e *stream.PositionError) (found beginning, err error)
 	return found, err
 }
 
+// seekSet is seekChosen, except that imported GTIDs count as purged. They do not for a server that
+// is restored: its moment may be before the import.
+func (d *Dump) seekSet(have, imported gtid.Set) (catalogue.Reader, error) {
+	r, err := d.seekChosen(have)
+	missing := imported.Subtract(have)
+	var purged *stream.PurgedError
+	switch {
+	case missing.IsEmpty() || d.client.End.File != "":
+		return r, err
+	case errors.As(err, &purged):
+		missing.AddSet(purged.Missing)
+	case err == nil:
+		_ = r.Close()
+	}
+	return nil, &stream.PurgedError{Missing: missing}
+}
+
 // seekGTID returns a reader for a request with a GTID set.
 func (d *Dump) seekGTID() (catalogue.Reader, error) {
 	st, have := d.binlog.Status(), d.req.Have
@@ -172,7 +190,7 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 			mode,
 		)
 	}
-	r, err := d.binlog.SeekGTID(have)
+	r, err := d.seekSet(have, st.Imported)
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", purgedText(have, purged.Missing))
@@ -189,4 +207,20 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 		return nil, errComeBack
 	}
 	return r, err
+}
+
+// seekChosen returns a reader that begins no earlier than the file that MySQL would choose. Older
+// files may be from before GTIDs were turned on, and their transactions would stop the replica. In
+// the archive, SeekGTID already begins with that file.
+func (d *Dump) seekChosen(have gtid.Set) (catalogue.Reader, error) {
+	r, err := d.binlog.SeekGTID(have)
+	if err != nil {
+		return nil, err
+	}
+	chosen := binlog.Position{File: d.binlog.ChosenFile(have), Pos: binlog.MagicSize}
+	if chosen.File == "" || !chosen.After(r.Start()) {
+		return r, nil
+	}
+	defer func() { _ = r.Close() }() // always nil; until then, retention keeps the files
+	return d.binlog.SeekPosition(chosen.File, chosen.Pos)
 }

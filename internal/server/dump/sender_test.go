@@ -104,6 +104,7 @@ func sinkSender(r Request) *Dump {
 		},
 		req:      request{Request: r, period: time.Hour},
 		serverID: 1,
+		header:   []byte{0},
 		at:       place{file: "binlog.000001", checksum: binlog.ChecksumCRC32, types: 42},
 		sentAt:   time.Now(),
 	}
@@ -150,7 +151,7 @@ func TestSkippedHeartbeats(t *testing.T) {
 	c := madeChunk(t, 10, 300)
 	var seen tally
 	d := sinkSender(Request{ServerID: 1, GTID: true, Have: mustSet(t, sourceUUID+":1-10")})
-	d.observed.Store(&observation{by: []hook.Transmission{&seen}})
+	d.observed.Store(&observation{by: []hook.Transmission{&seen}, head: []byte{0}, parts: [][]byte{nil}})
 	d.at.pos, d.req.period = c.Pos, time.Nanosecond
 	if err := d.chunk(c); err != nil {
 		t.Fatal(err)
@@ -161,7 +162,7 @@ func TestSkippedHeartbeats(t *testing.T) {
 	}
 	var none tally
 	d = sinkSender(Request{ServerID: 1, GTID: true, Have: mustSet(t, sourceUUID+":1-10")})
-	d.observed.Store(&observation{by: []hook.Transmission{&none}})
+	d.observed.Store(&observation{by: []hook.Transmission{&none}, head: []byte{0}, parts: [][]byte{nil}})
 	d.at.pos = c.Pos
 	if err := d.chunk(c); err != nil {
 		t.Fatal(err)

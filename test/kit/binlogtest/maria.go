@@ -65,6 +65,11 @@ func (w *Maria) Statement(dst []byte, g gtid.GTID, text string) []byte {
 	return w.query(w.gtid(dst, g, 1), text)
 }
 
+// Incident appends an INCIDENT, which has no GTID.
+func (w *Maria) Incident(dst []byte) []byte {
+	return w.event(dst, binlog.TypeIncident, 0, []byte("\x01\x00\x04lost"))
+}
+
 // gtid appends a GTID event with the given flags.
 func (w *Maria) gtid(dst []byte, g gtid.GTID, flags byte) []byte {
 	w.State.Add(g)

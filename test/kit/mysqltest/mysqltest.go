@@ -26,9 +26,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"sync"
+
+	"kingbus/internal/mysql/version"
 )
 
 // Flavour names a kind of server. The zero value is MySQL97.
@@ -189,13 +190,7 @@ func local(ctx context.Context, path string) (*Server, error) {
 
 // AtLeast compares the server's version with major.minor.
 func (s *Server) AtLeast(major, minor int) bool {
-	parts := strings.SplitN(s.Version, ".", 3)
-	if len(parts) < 2 {
-		return false
-	}
-	gotMajor, _ := strconv.Atoi(parts[0])
-	gotMinor, _ := strconv.Atoi(parts[1])
-	return gotMajor > major || gotMajor == major && gotMinor >= minor
+	return version.Of(s.Version).AtLeast(major, minor, 0)
 }
 
 var versionRE = regexp.MustCompile(`Ver (\d+\.\d+\.\d+\S*)`)
@@ -209,8 +204,8 @@ func (s *Server) readVersion(ctx context.Context) error {
 	if info, err := os.Stat(s.mysqld); err == nil {
 		key = fmt.Sprint(key, " ", info.Size(), " ", info.ModTime().UnixNano())
 	}
-	if version, known := versions.Load(key); known {
-		s.Version = version.(string)
+	if text, known := versions.Load(key); known {
+		s.Version = text.(string)
 		return nil
 	}
 	out, err := s.command(ctx, "--no-defaults", "--version").CombinedOutput()

@@ -1,0 +1,69 @@
+package failover
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/switchover"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// TestGalera follows one of three Galera nodes with the same server_id, and kills it while all of them
+// get writes. kingbus continues at another node, and its replica ends with the rows of the cluster.
+func TestGalera(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	dir := rig.Dir(t)
+	nodes := mysqltest.StartGalera(t, 3, mysqltest.Options{Flavour: mysqltest.MariaDB118})
+	rig.Execute(t, nodes[0], "CREATE USER repl IDENTIFIED BY '"+rig.Password+"'; GRANT "+mysqlctl.MariaFollowGrants+
+		" ON *.* TO repl; CREATE DATABASE d; CREATE TABLE d.t (id BIGINT PRIMARY KEY); "+
+		"CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app")
+	c := rig.NewCluster(t, dir, nodes[0], 1, "--failover=follow")
+	n, secret, book := c.AwaitLeader(), rig.PasswordFile(t, dir), rig.NewBook(t)
+	for _, inst := range nodes {
+		n.Insist("server", "add", inst.Name, inst.Addr(), "--user=repl", "--password-file", secret)
+		book.StartApplication(inst.Addr)
+	}
+	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica", Flavour: mysqltest.MariaDB118})
+	n.FollowMaria(t.Context(), replica)
+	rig.AwaitValue(t, replica, "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'd'", "1")
+	rig.AwaitValue(t, replica, "SELECT COUNT(*) > 20 FROM d.t", "1")
+	if got := sourcesOf(t, n); !slices.Equal(got, []string{"g1"}) {
+		t.Errorf("the sources are %q, want g1", got)
+	}
+
+	nodes[0].Kill()
+	n.Await("another node", func(s admin.Status) bool {
+		return s.Source.Address != nodes[0].Addr() && s.Source.State == "streaming"
+	})
+	book.AwaitNext()
+	book.Stop()
+	if got := sourcesOf(t, n); len(got) != 1 || got[0] == "g1" {
+		t.Errorf("the sources are %q, want g2 or g3", got)
+	}
+	wait.For(t, "the same rows", func() error {
+		diff, err := mysqltest.CompareTables(t.Context(), nodes[1], replica)
+		return wait.That(err == nil && diff == "", "g2 and the replica differ: %s %v", diff, err)
+	})
+	book.Check(replica, true)
+}
+
+// sourcesOf returns the names of the servers that `kingbus server list` shows as the source.
+func sourcesOf(t *testing.T, n *rig.Node) (names []string) {
+	t.Helper()
+	var list []switchover.Listed
+	if err := json.Unmarshal([]byte(n.Insist("server", "list", "--json")), &list); err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range list {
+		if l.Source {
+			names = append(names, l.Name)
+		}
+	}
+	return names
+}
