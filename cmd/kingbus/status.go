@@ -192,6 +192,10 @@ func printArchiveStatus(row printRow, st admin.Status) {
 	if !a.Newest.IsZero() {
 		row("  restorable", "%s to %s", timeText(a.Oldest), timeText(a.Newest))
 	}
+	if l := a.Locked; l != nil {
+		row("  locked", "%s up to %s: no node has the key that ends with %s. Add it to --archive-identity-file",
+			count(l.Files, "file"), printable(l.Newest), printable(strings.Join(l.Keys, " or ")))
+	}
 	if a.BehindBytes > 0 {
 		row("  behind", "%s, %s", span(time.Duration(a.BehindSeconds*float64(time.Second))),
 			config.FormatSize(a.BehindBytes))
@@ -202,6 +206,9 @@ func printArchiveStatus(row printRow, st admin.Status) {
 	}
 	if a.Settings != "" {
 		row("  settings", "%s", printable(a.Settings))
+	}
+	if len(a.Keys) > 0 {
+		row("  encrypted", "for age1…%s", printable(strings.Join(a.Keys, ", age1…")))
 	}
 	if a.Error != "" {
 		row(

@@ -195,7 +195,7 @@ func known() []failure {
 			"set --archive on all nodes; `kingbus status` shows which nodes have one, and what is wrong with it",
 		},
 		{CodeNotFound, inspect.ErrNoFile, "`kingbus archive list` shows the files"},
-		{CodeConflict, archive.ErrNoIdentity, "set --archive-identity-file on this node"},
+		{CodeConflict, archive.ErrNoIdentity, "add the key to the file of --archive-identity-file on this node"},
 		{CodeNotFound, slot.ErrNoSlot, "`kingbus slot list` shows the slots"},
 		{CodeConflict, slot.ErrExists, "choose another name, or drop that slot first"},
 		{CodeNotFound, variable.ErrNoVariable, "`kingbus config show` shows the variables"},

@@ -17,6 +17,7 @@ import (
 type Config struct {
 	Store store.Store
 	// Recipients are those for whom everything new is encrypted. Without them, nothing is.
+	// See also EncryptFor.
 	Recipients []age.Recipient
 	// Identities decrypt what is read. Without them, encrypted files can only be written.
 	Identities []age.Identity
@@ -32,6 +33,8 @@ type Config struct {
 // Archive reads and writes the binlog files of a store. Its methods may be called concurrently.
 type Archive struct {
 	Config
+
+	encryptFor atomic.Pointer[[]age.Recipient] // replaces Recipients
 
 	decoders   sync.Pool     // of *zstd.Decoder, each with megabytes of memory
 	encoders   sync.Pool     // of *zstd.Encoder, likewise
@@ -102,14 +105,6 @@ func (a *Archive) Readable() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.readable
-}
-
-// encryption returns the encryption of new objects.
-func (a *Archive) encryption() string {
-	if len(a.Recipients) > 0 {
-		return Age
-	}
-	return ""
 }
 
 // arrange returns the files of an archive from its descriptions and parts, and their newest generation. whole then

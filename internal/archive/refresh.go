@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"filippo.io/age"
 )
 
 const (
@@ -81,12 +79,12 @@ func (a *Archive) refresh(ctx context.Context, full bool) error {
 		return ctx.Err()
 	}
 	files, generation := arrange(whole, bad, parts)
-	fits, err := a.tryKey(ctx, files)
+	fits := a.tryKey(ctx, files)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.known, a.damaged, a.parts, a.files, a.generation, a.readable = whole, bad, parts, files, generation, fits
 	a.replaced, a.partial = replacedOf(whole, files), partial
-	return cmp.Or(errors.Join(failed, err), partial)
+	return cmp.Or(failed, partial)
 }
 
 func (a *Archive) listParts(ctx context.Context) (parts []part, err error) {
@@ -148,46 +146,6 @@ func (a *Archive) listDescriptions(ctx context.Context, full bool) (
 	}
 	return whole, listed, nil
 }
-
-// tryKey reports whether the newest files can be read. It tries the identities with each new file.
-func (a *Archive) tryKey(ctx context.Context, files []File) (bool, error) {
-	var newest content
-	for _, f := range slices.Backward(files) {
-		if !f.Open {
-			newest = f.content()
-			break
-		}
-		if p := f.pieces[len(f.pieces)-1]; newest.object == "" {
-			newest = p.content()
-		}
-	}
-	switch {
-	case newest.encryption == "":
-		return true, nil
-	case len(a.Identities) == 0:
-		return false, nil
-	case newest.object == a.tried.object:
-		return a.fits, nil
-	}
-	head, err := a.get(ctx, newest.object, 0, min(newest.size, maxHeader))
-	if IsStoreError(err) {
-		return a.fits, err
-	}
-	if err != nil { // the object is missing or short; readers of the file get the error
-		return a.fits, nil
-	}
-	defer func() { _ = head.Close() }() // only read
-	_, err = age.Decrypt(head, a.Identities...)
-	var wrong *age.NoIdentityMatchError
-	if err != nil && !errors.As(err, &wrong) { // says nothing about the key; readers of the file get the error
-		return a.fits, nil
-	}
-	a.tried, a.fits = newest, err == nil
-	return a.fits, nil
-}
-
-// maxHeader is the size in bytes of the longest header that age reads.
-const maxHeader = 2<<20 + 4096
 
 // learn changes what is known of the store after this archive has changed it. It waits for a Refresh, which
 // may not have seen the change.

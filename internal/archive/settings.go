@@ -50,9 +50,11 @@ func parseSettingsObject(o store.Object) (settingsObject, bool) {
 		folder && ok && err == nil && strings.HasPrefix(rest, "-t") && strings.HasSuffix(rest, ".json.age")
 }
 
-// PutSettings stores the settings of the cluster, encrypted, and removes older ones.
+// PutSettings stores the settings of the cluster, encrypted, and removes older ones. It keeps
+// older ones that are encrypted only for keys that this node does not know.
 func (a *Archive) PutSettings(ctx context.Context, w Writer, s meta.Settings) error {
-	if len(a.Recipients) == 0 {
+	to := a.recipients()
+	if len(to) == 0 {
 		return ErrNoRecipient
 	}
 	if err := a.fence(ctx, w.Generation); err != nil {
@@ -68,19 +70,31 @@ func (a *Archive) PutSettings(ctx context.Context, w Writer, s meta.Settings) er
 	if err != nil {
 		return err
 	}
-	object := fmt.Sprintf("%s%020d%s.json.age", settingsFolder, s.Revision, w.unique())
-	if _, err := a.put(ctx, object, "", func(p *packer) error {
+	object := fmt.Sprintf("%s%020d%s.json.age", settingsFolder, s.Revision, w.unique()+to.tag())
+	if _, err := a.put(ctx, object, "", to, func(p *packer) error {
 		_, err := p.Write(text.Bytes())
 		return err
 	}); err != nil {
 		return fmt.Errorf("archive the settings: %w", err)
 	}
 	for _, o := range older {
-		if o.generation < w.Generation || o.generation == w.Generation && o.revision <= s.Revision {
+		if o.generation > w.Generation || o.generation == w.Generation && o.revision > s.Revision {
+			continue
+		}
+		if a.knowsKey(ctx, o, to) {
 			err = errors.Join(err, a.Store.Delete(ctx, o.name))
 		}
 	}
 	return err
+}
+
+// knowsKey reports whether settings are encrypted for one of the recipients, or for an identity.
+func (a *Archive) knowsKey(ctx context.Context, o settingsObject, to recipients) bool {
+	if ShareKey(keysOf(o.name), KeyIDs(PublicKeys(to))) || len(to) > maxNamedKeys { // or they would pile up
+		return true
+	}
+	fits, _ := a.canDecrypt(ctx, o.name, o.size)
+	return fits
 }
 
 func (a *Archive) settingsObjects(ctx context.Context) ([]settingsObject, error) {

@@ -42,9 +42,10 @@ func (a *Archive) PutContents(ctx context.Context, w Writer, name string, ended 
 	}
 	var f File
 	var frames []Frame
-	object := binlogFolder + key + w.unique() + suffix(a.Compression, a.encryption())
+	to := a.recipients()
+	object := binlogFolder + key + w.unique() + to.tag() + suffix(a.Compression, to.encryption())
 	plain := &measured{from: body, sum: sha256.New()}
-	stored, err := a.put(ctx, object, a.Compression, func(p *packer) (err error) {
+	stored, err := a.put(ctx, object, a.Compression, to, func(p *packer) (err error) {
 		f, err = scan(plain, p, func(pos uint64) error {
 			offset, err := p.frame()
 			frames = append(frames, Frame{pos, offset})
@@ -58,7 +59,7 @@ func (a *Archive) PutContents(ctx context.Context, w Writer, name string, ended 
 	}
 	f.Version, f.Name, f.Ended, f.Frames = version, name, ended.UTC(), frames
 	f.Object, f.StoredSize, f.StoredSHA256 = object, stored.size, hex.EncodeToString(stored.sum)
-	if f.Compression, f.Encryption = a.Compression, a.encryption(); f.Encryption == "" {
+	if f.Compression, f.Encryption = a.Compression, to.encryption(); f.Encryption == "" {
 		f.StoredCRC32C = stored.blocks
 	}
 	f.Source = Source{
@@ -137,13 +138,13 @@ func (a *Archive) PutPart(ctx context.Context, w Writer, name string, span Span,
 	if err := a.fence(ctx, w.Generation); err != nil {
 		return err
 	}
-	compression := a.Compression
-	if a.encryption() == "" { // a part has no description, so its checksum is that of age or of zstd
+	compression, to := a.Compression, a.recipients()
+	if to.encryption() == "" { // a part has no description, so its checksum is that of age or of zstd
 		compression = Zstd
 	}
 	object := fmt.Sprintf("%s%s/%016d-%016d%s%s", partsFolder, key, span.From, span.To, w.unique(),
-		suffix(compression, a.encryption()))
-	stored, err := a.put(ctx, object, compression, func(p *packer) error {
+		to.tag()+suffix(compression, to.encryption()))
+	stored, err := a.put(ctx, object, compression, to, func(p *packer) error {
 		if _, err := p.frame(); err != nil {
 			return err
 		}
@@ -190,11 +191,12 @@ func (a *Archive) putObject(ctx context.Context, name string, contents io.Reader
 }
 
 // put stores an object with the bytes that write produces.
-func (a *Archive) put(ctx context.Context, object, compression string, write func(*packer) error) (stored, error) {
+func (a *Archive) put(ctx context.Context, object, compression string, to recipients,
+	write func(*packer) error) (stored, error) {
 	pr, pw := io.Pipe()
 	packed := make(chan error)
 	go func() {
-		err := a.pack(pw, compression, write)
+		err := a.pack(pw, compression, to, write)
 		_ = pw.CloseWithError(err) // always nil
 		packed <- err
 	}()
@@ -221,15 +223,15 @@ func (m *measured) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (a *Archive) pack(out io.Writer, compression string, write func(*packer) error) error {
+func (a *Archive) pack(out io.Writer, compression string, to recipients, write func(*packer) error) error {
 	var p packer
 	buffered := bufio.NewWriterSize(out, 64<<10) // most events are small
 	out = buffered
 	p.packed.out = out
 	var secret io.WriteCloser
-	if len(a.Recipients) > 0 {
+	if len(to) > 0 {
 		var err error
-		if secret, err = age.Encrypt(out, a.Recipients...); err != nil {
+		if secret, err = age.Encrypt(out, to...); err != nil {
 			return fmt.Errorf("encrypt: %w", err)
 		}
 		p.packed.out = secret

@@ -70,6 +70,7 @@ func settings() []Record {
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
+		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 	}
 }
@@ -94,7 +95,11 @@ func reports() []Record {
 		{Report, "address", 3, nil, "the address of a node for replicas"},
 		{Report, "slots", 3, nil, "the position of the consumer of each slot"},
 		{Report, "reach", 3, map[string]uint16{"refused": 5}, "whether a node reaches the source"},
-		{Report, "archive", 5, nil, "the status of the archive"},
+		{
+			Report, "archive", 5,
+			map[string]uint16{"own": 6, "status.keys": 6, "status.locked": 6},
+			"the status of the archive, and the node's own settings for it",
+		},
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},
 		{Report, "clients", 5, nil, "the clients of a node, for the console"},
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},

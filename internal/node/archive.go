@@ -47,7 +47,7 @@ func OpenArchive(ctx context.Context, c config.Archive, guard func(store.Store) 
 		}
 	}
 	if strings.Trim(c.Recipients, ", ") == "" {
-		out.Recipients = recipientsOf(out.Identities)
+		out.Recipients = archive.RecipientsOf(out.Identities)
 	}
 	for key := range strings.SplitSeq(c.Recipients, ",") {
 		if key = strings.TrimSpace(key); key == "" {
@@ -75,19 +75,6 @@ func OpenArchive(ctx context.Context, c config.Archive, guard func(store.Store) 
 		out.Store = guard(out.Store)
 	}
 	return archive.New(out), warning, nil
-}
-
-// recipientsOf returns the public keys that belong to private ones.
-func recipientsOf(identities []age.Identity) (out []age.Recipient) {
-	for _, identity := range identities {
-		switch i := identity.(type) {
-		case *age.X25519Identity:
-			out = append(out, i.Recipient())
-		case *age.HybridIdentity:
-			out = append(out, i.Recipient())
-		}
-	}
-	return out
 }
 
 // openArchive opens the archive. Wrong settings do not stop the node, because it can serve without the
@@ -142,6 +129,7 @@ func (n *Node) startArchive() error {
 		Archive: n.archive, Stream: n.stream, Node: n.cfg.Peers.Name, Lag: n.cfg.Archive.Lag, Hold: &n.hold,
 		Retention:   func() archive.Retention { return n.variables.Values().Archive },
 		CommitsWait: n.semi.Awaited,
+		Peers:       n.archivePeers,
 		Log:         n.log.With("part", "archive"),
 	})
 	n.archives.Watch(func(_ string, r *archiveReport) {
@@ -168,6 +156,8 @@ type archiveReport struct {
 	URL string `json:"url"`
 	// Reads says that replicas of the node get what is only in the archive.
 	Reads bool `json:"reads,omitempty"`
+	// Own is missing if the node cannot use its settings for the archive.
+	Own *upload.Own `json:"own,omitempty"`
 	// Status is only there if the node leads.
 	Status *upload.Status `json:"status,omitempty"`
 }
@@ -182,6 +172,9 @@ func (n *Node) reportArchive() {
 // ownArchive returns the report of this node, which has an archive.
 func (n *Node) ownArchive() *archiveReport {
 	r := &archiveReport{URL: store.Redacted(n.cfg.Archive.URL), Reads: n.readsArchive()}
+	if n.uploader != nil {
+		r.Own = new(n.uploader.Own())
+	}
 	if n.stream.Cluster().Leading() != nil {
 		st := upload.Status{URL: r.URL, Node: n.cfg.Peers.Name}
 		if n.uploader != nil {
@@ -196,6 +189,22 @@ func (n *Node) ownArchive() *archiveReport {
 		r.Status = &st
 	}
 	return r
+}
+
+// archivePeers returns the other nodes with their settings for the archive.
+func (n *Node) archivePeers() (peers []upload.Peer) {
+	reports := n.archives.All()
+	for _, m := range n.stream.Cluster().Members() {
+		if m.Name == n.cfg.Peers.Name {
+			continue
+		}
+		peer := upload.Peer{Name: m.Name}
+		if r := reports[m.Name]; r != nil && r.URL == store.Redacted(n.cfg.Archive.URL) {
+			peer.Own = r.Own
+		}
+		peers = append(peers, peer)
+	}
+	return peers
 }
 
 // maxReportGaps limits the gaps in a report.

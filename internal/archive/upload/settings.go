@@ -28,6 +28,9 @@ const (
 // the time, and mean nothing to a cluster that is made from the archive. The list of events is left out,
 // because each event would cause an upload.
 func (t *term) storeSettings(ctx context.Context) error {
+	if err := t.updateKeys(ctx); err != nil {
+		return err
+	}
 	now := t.Stream.Settings()
 	if now.Revision == t.revision {
 		return nil

@@ -35,6 +35,10 @@ type Status struct {
 	Missing      []inspect.Gap `json:"missing,omitempty"`
 	// Encrypted reports whether new files are encrypted.
 	Encrypted bool `json:"encrypted"`
+	// Keys are the last eight characters of the public keys for which they are encrypted.
+	Keys []string `json:"keys,omitempty"`
+	// Locked describes the files for which no node has a private key.
+	Locked *Locked `json:"locked,omitempty"`
 	// Settings says whether the archive has the settings of the cluster.
 	Settings string `json:"settings"`
 	// Error is what does not work at present, and what to do about it. Since is when that began.
@@ -45,10 +49,24 @@ type Status struct {
 	Differs []string `json:"differs,omitempty"`
 }
 
+// Locked describes the files that are encrypted for other keys than those of the nodes. They and all
+// older files do not count as restorable.
+type Locked struct {
+	Files int `json:"files"`
+	// Newest is the newest of them, and Keys are the ids of the keys that can read it.
+	Newest string   `json:"newest"`
+	Keys   []string `json:"keys"`
+}
+
 // Status returns the status of the archive, as far as this node knows it.
 func (u *Uploader) Status() Status {
 	st, files := u.Stream.Status(), u.Archive.Files()
-	out := Status{URL: u.Archive.Store.String(), Node: u.Node, Encrypted: len(u.Archive.Recipients) > 0}
+	nodes, _ := u.nodes()
+	keys := u.recipientsIn(u.Stream.Settings())
+	out := Status{
+		URL: u.Archive.Store.String(), Node: u.Node, Encrypted: len(keys)+len(u.own.Recipients) > 0,
+		Keys: archive.KeyIDs(keys),
+	}
 	for _, f := range files {
 		if !f.Open {
 			out.Files++
@@ -63,21 +81,51 @@ func (u *Uploader) Status() Status {
 	defer u.mu.Unlock()
 	out.Settings = u.settings
 	u.addProgress(&out, st, files)
+	out.leaveOutLocked(files, readingKeys(keys, nodes), st.Files)
 	for what, p := range u.problems {
 		if out.Error == "" || p.since.Before(out.Since) || what == taskFiles {
 			out.Error, out.Since = "cannot "+string(what)+": "+p.Error(), p.since.UTC()
 		}
 	}
+	if err := keysProblem(keys, nodes); err != nil && out.Error == "" {
+		out.Error = err.Error()
+	}
 	return out
+}
+
+// leaveOutLocked limits the restorable time to the files after the last one that the keys cannot read.
+func (s *Status) leaveOutLocked(archived []archive.File, ids []string, files stream.Files) {
+	var locked Locked
+	after := 0
+	for i := range archived {
+		if keys := archived[i].Needs(ids); keys != nil {
+			locked, after = Locked{locked.Files + 1, archived[i].Name, keys}, i+1
+		}
+	}
+	if locked.Files == 0 {
+		return
+	}
+	s.Locked = &locked
+	if after == len(archived) {
+		s.Oldest, s.Newest = time.Time{}, time.Time{}
+	} else if from := created(archived[after], files); from.After(s.Oldest) {
+		s.Oldest = from
+	}
+}
+
+// created returns the time of the first event of an archived file. Parts have no manifest, so the
+// time of an open file comes from the node's files.
+func created(f archive.File, files stream.Files) time.Time {
+	if i := files.Index(f.Name); f.Open && i >= 0 {
+		return time.Unix(int64(files[i].Created), 0).UTC()
+	}
+	return f.Created
 }
 
 // addProgress adds which moments can be restored, and what the archive lacks.
 func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive.File) {
 	if len(archived) > 0 {
-		out.Oldest = archived[0].Created
-		if i := st.Files.Index(archived[0].Name); archived[0].Open && i >= 0 { // parts have no description
-			out.Oldest = time.Unix(int64(st.Files[i].Created), 0).UTC()
-		}
+		out.Oldest = created(archived[0], st.Files)
 	}
 	if gaps := out.Missing; len(gaps) > 0 { // a restore gets nothing from before a gap
 		out.Oldest = gaps[len(gaps)-1].To

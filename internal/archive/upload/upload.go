@@ -45,6 +45,8 @@ type Config struct {
 	Retention func() archive.Retention
 	// CommitsWait reports whether the source waits for this node before it confirms commits. It may be nil.
 	CommitsWait func() bool
+	// Peers returns the other nodes of the cluster. It may be nil.
+	Peers func() []Peer
 	// Hold is that of the stream's retention. It may be nil.
 	Hold *Hold
 	Log  *slog.Logger
@@ -54,6 +56,7 @@ type Config struct {
 type Uploader struct {
 	Config
 
+	own   Own
 	owner atomic.Pointer[archive.Owner] // the cluster's generation; zero until the archive has answered
 
 	mu       sync.Mutex
@@ -66,6 +69,9 @@ type Uploader struct {
 func New(c Config) *Uploader {
 	u := &Uploader{Config: c, problems: map[task]problem{}}
 	u.owner.Store(&archive.Owner{})
+	if c.Archive != nil {
+		u.own = Own{Recipients: archive.PublicKeys(c.Archive.Recipients), Identities: c.Archive.IdentityIDs()}
+	}
 	return u
 }
 
@@ -100,6 +106,7 @@ type term struct {
 	cleaned  time.Time // when remove last cleaned up
 	revision uint64    // of the settings that storeSettings has seen
 	saved    string    // what it has stored, without positions
+	keys     []string  // for which it encrypts
 }
 
 // Run archives the binlog until ctx ends.
@@ -176,7 +183,10 @@ func (t *term) begin(ctx context.Context) error {
 	}
 	t.owner.Store(&owner)
 	t.writer = archive.Writer{Generation: owner.Generation, Term: st.Node.Term, Node: t.Node}
-	return t.refresh(ctx)
+	if err := t.refresh(ctx); err != nil {
+		return err
+	}
+	return t.beginKeys(ctx)
 }
 
 // refresh reads what is new in the archive. Uploads need only the newest files. If the older ones
