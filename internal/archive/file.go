@@ -43,6 +43,8 @@ type File struct {
 	Source   Source    `json:"source"`
 	// Frames are places at which reading can begin. The first one is at position 0.
 	Frames []Frame `json:"frames"`
+	// Index is the packed index of the frames, or empty. Files leaves it out: see Archive.Index.
+	Index []byte `json:"index,omitempty"`
 	// Open reports that the archive does not have the whole file yet. It then consists of parts, and has
 	// only Name, Size and Frames.
 	Open bool `json:"-"`

@@ -132,7 +132,7 @@ func TestPageNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, v := range []any{File{}, Source{}, Frame{}, Owner{}, savedSettings{}} {
+	for _, v := range []any{File{}, Source{}, Frame{}, FrameIndex{}, Owner{}, savedSettings{}} {
 		for _, field := range reflect.VisibleFields(reflect.TypeOf(v)) {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			if name != "" && name != "-" && !strings.Contains(string(page), "`"+name+"`") {
@@ -501,7 +501,7 @@ func FuzzScan(f *testing.F) {
 	f.Add([]byte("\xfebin"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var out bytes.Buffer
-		file, err := scan(bytes.NewReader(data), &out, func(uint64) error { return nil })
+		file, err := newScanner(bytes.NewReader(data), &out, func(uint64) error { return nil }).scan()
 		if err == nil && (file.Size != uint64(len(data)) || !bytes.Equal(out.Bytes(), data)) {
 			t.Errorf("%d bytes instead of %d", out.Len(), len(data))
 		}

@@ -81,6 +81,7 @@ const (
 
 // compact prepares a manifest for being retained, and estimates how much memory it then needs.
 func (a *Archive) compact(f *File) {
+	f.Index = nil
 	previous, bytes := a.previous.share(f.Previous)
 	f.Previous, f.Added, f.Frames = previous, f.Added.Frozen(), slices.Clone(f.Frames)
 	bytes += fileCopies*int(reflect.TypeFor[File]().Size()) + fileOverhead

@@ -17,16 +17,13 @@ const frameSize = 16 << 20
 // maxPrevious limits the PREVIOUS_GTIDS or GTID_LIST event, which is read as a whole.
 const maxPrevious = 64 << 20
 
-// scan reads a whole binlog file, and describes what is in its events. It passes the bytes on to out, and
+// newScanner returns a scanner for a whole binlog file. The scanner passes the bytes on to out, and
 // calls frame before the first byte of each frame.
-func scan(body io.Reader, out io.Writer, frame func(pos uint64) error) (File, error) {
-	return newScanner(body, out, frame).scan()
-}
-
 func newScanner(body io.Reader, out io.Writer, frame func(pos uint64) error) *scanner {
 	return &scanner{in: bufio.NewReaderSize(body, 2*binlog.MaxWhole), out: out, frame: frame}
 }
 
+// scan reads the file, and describes what is in its events.
 func (s *scanner) scan() (File, error) {
 	err := s.file()
 	if err == io.EOF { //nolint:errorlint // a wrapped EOF is that of a connection
@@ -35,6 +32,7 @@ func (s *scanner) scan() (File, error) {
 	if err != nil {
 		return File{}, fmt.Errorf("at position %d: %w", s.Size, err)
 	}
+	s.endFrame()
 	return s.File, nil
 }
 
@@ -49,6 +47,10 @@ type scanner struct {
 	before  gtid.Set // Previous, unpacked
 	tracker binlog.Tracker
 	hash    binlog.Hash
+
+	index     Index      // of the frames that have ended
+	current   FrameIndex // the times of the present frame
+	committed time.Time  // of the open transaction
 }
 
 func (s *scanner) file() error {
@@ -94,6 +96,7 @@ func (s *scanner) event(head []byte) error {
 	}
 	if s.frameIsFull() {
 		s.began = s.Size
+		s.endFrame()
 		if err := s.frame(s.Size); err != nil {
 			return err
 		}
@@ -162,6 +165,9 @@ func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
 	s.closed = h.Type == binlog.TypeRotate || h.Type == binlog.TypeStop
 	s.time(h)
 	c, _ := s.tracker.Checksum()
+	if err := s.transaction(effect, head, c); err != nil {
+		return 0, err
+	}
 	if h.Type == binlog.TypeFormatDescription {
 		f, err := binlog.ParseFormatDescription(head)
 		if err != nil {
@@ -173,6 +179,35 @@ func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
 		}
 	}
 	return c, nil
+}
+
+// transaction adds the time of an event's transaction to the present frame.
+func (s *scanner) transaction(e binlog.Effect, head []byte, c binlog.Checksum) error {
+	if e.Began || e.Header.Type.IsGTID() {
+		s.committed = time.Unix(int64(e.Header.Timestamp), 0)
+	}
+	if e.Header.Type.IsGTID() {
+		g, err := binlog.ParseGTID(head, c)
+		if err != nil {
+			return err
+		}
+		if g.ImmediateCommitTime != 0 {
+			s.committed = time.UnixMicro(int64(g.ImmediateCommitTime))
+		}
+	}
+	if e.Ended {
+		s.current.Last = s.committed.UTC()
+		if s.current.First.IsZero() {
+			s.current.First = s.current.Last
+		}
+	}
+	return nil
+}
+
+// endFrame adds the present frame to the index.
+func (s *scanner) endFrame() {
+	s.current.Added = s.Added.Clone()
+	s.index, s.current = append(s.index, s.current), FrameIndex{}
 }
 
 func (s *scanner) time(h binlog.Header) {

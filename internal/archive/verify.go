@@ -41,7 +41,8 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 	}
 	// f may come from memory, and the next reader needs the description in the store.
 	d, _ := parseContents(f.Object) // the name was checked
-	if _, err := a.readDescription(ctx, d); err != nil {
+	stored, err := a.readDescription(ctx, d)
+	if err != nil {
 		return fmt.Errorf("read the description of %s: %w", f.Name, err)
 	}
 	body, err := a.get(ctx, f.Object, 0, -1)
@@ -57,7 +58,8 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	plain := sha256.New()
-	found, err := scan(r, plain, func(uint64) error { return nil })
+	s := newScanner(r, plain, func(uint64) error { return nil })
+	found, err := s.scan()
 	if isDamaged(err) {
 		return err
 	}
@@ -89,5 +91,5 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 			return damaged(f.Object, fmt.Errorf("%s: its description says %v, but it is %v", c.what, c.stored, c.found))
 		}
 	}
-	return nil
+	return a.checkIndex(d, stored, s.index)
 }

@@ -46,12 +46,16 @@ func (a *Archive) PutContents(ctx context.Context, w Writer, name string, ended 
 	object := binlogFolder + key + w.unique() + to.tag() + suffix(a.Compression, to.encryption())
 	plain := &measured{from: body, sum: sha256.New()}
 	stored, err := a.put(ctx, object, a.Compression, to, func(p *packer) (err error) {
-		f, err = scan(plain, p, func(pos uint64) error {
+		s := newScanner(plain, p, func(pos uint64) error {
 			offset, err := p.frame()
 			frames = append(frames, Frame{pos, offset})
 			return err
 		})
+		if f, err = s.scan(); err != nil {
+			return err
+		}
 		f.SHA256 = hex.EncodeToString(plain.sum.Sum(nil)) // scan has read everything
+		f.Index, err = a.packIndex(s.index, to)
 		return err
 	})
 	if err != nil {

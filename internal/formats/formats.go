@@ -111,7 +111,7 @@ func reports() []Record {
 func objects() []Record {
 	return []Record{
 		{Object, "cluster/", 5, nil, "a cluster that writes into the archive"},
-		{Object, "binlog/", 5, nil, "the manifest of a binlog file, beside its contents"},
+		{Object, "binlog/", 5, map[string]uint16{"index": 6}, "the manifest of a binlog file, beside its contents"},
 		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
 		{Object, "settings/", 5, nil, "the settings of the cluster"},
 	}
