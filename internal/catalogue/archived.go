@@ -28,6 +28,7 @@ type Archive interface {
 	Files() []archive.File
 	Readable() bool
 	Read(ctx context.Context, f archive.File, pos uint64) (r io.ReadCloser, from uint64, err error)
+	Index(ctx context.Context, f archive.File) (archive.Index, error)
 	Owner(ctx context.Context) (archive.Owner, error)
 }
 
@@ -58,8 +59,9 @@ const (
 // Archived knows which files are in the archive, and reads them. Clients that need only what is on the
 // disk never wait for it.
 type Archived struct {
-	cfg   Config
-	cache *cache
+	cfg     Config
+	cache   *cache
+	indexes indexes
 
 	wanted notify.Signal    // somebody needs a newer list
 	listed notify.Broadcast // there is another list, or an error
@@ -479,7 +481,7 @@ func (a *Archived) open(name string, pos uint64) (*reader, error) {
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	r.at.readAhead()
+	r.at.begin(pos)
 	return r, nil
 }
 

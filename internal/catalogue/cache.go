@@ -27,6 +27,9 @@ const (
 	maxFetches = 4
 	// silence is how long the store may send nothing before the request is sent again.
 	silence = 30 * time.Second
+	// linger is how long pieces stay in memory after the last reader. The plan of a restore reads the
+	// same piece several times.
+	linger = 10 * time.Second
 	// A fetch that has failed is repeated after firstRetry, and then after twice the last delay.
 	firstRetry, lastRetry = time.Second / 4, 30 * time.Second
 )
@@ -64,6 +67,7 @@ type cache struct {
 	paused   int // fetches that wait inside a frame
 	// starving reports that a reader waits because there are too many fetches.
 	starving bool
+	idle     *time.Timer      // frees the memory; nil before the first reader has ended
 	moved    notify.Broadcast // a reader is in another piece or has ended, or a fetch has
 }
 
@@ -78,6 +82,8 @@ type fileCopy struct {
 	err   error // why the last fetch failed
 	delay time.Duration
 	retry time.Time
+	// format and previous are the first two events of the file: see cursor.head.
+	format, previous []byte
 }
 
 type piece struct {
@@ -109,6 +115,9 @@ func newCache(dir string, log *slog.Logger) (*cache, error) {
 func (c *cache) close() error {
 	c.mu.Lock()
 	c.stop()
+	if c.idle != nil {
+		c.idle.Stop()
+	}
 	c.mu.Unlock()
 	c.fetches.Wait()
 	c.mu.Lock()
@@ -322,8 +331,20 @@ func (c *cache) remove(i int) {
 	c.forget(p.of)
 }
 
-// rest frees the memory when no reader is left.
+// rest frees the memory some time after the last reader. The caller holds the lock.
 func (c *cache) rest() {
+	switch {
+	case len(c.cursors) > 0 || c.ctx.Err() != nil:
+	case c.idle == nil:
+		c.idle = time.AfterFunc(linger, c.freeMemory)
+	default:
+		c.idle.Reset(linger)
+	}
+}
+
+func (c *cache) freeMemory() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if len(c.cursors) > 0 {
 		return
 	}

@@ -8,6 +8,7 @@
 //
 //	Archived  which files are in the archive
 //	reader    reads archived files, and goes over to the stream
+//	indexes   in which frame of an archived file a search begins
 //	cache     the pieces of archived files on the disk of this node, for all readers
 package catalogue
 

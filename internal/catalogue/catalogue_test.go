@@ -246,6 +246,7 @@ func TestAlone(t *testing.T) {
 		})
 		_ = in.Close()
 		c.fetches.Wait()
+		time.Sleep(linger + time.Second)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if len(c.stored) > 0 || c.held > 0 || c.spare != nil {

@@ -19,14 +19,15 @@ type cursor struct {
 	// Guarded by cache.mu.
 	i     int
 	since uint64 // clock when the reader began to wait; 0 = it does not
-	alone bool   // nothing is read ahead, because the reader looks for its place
+	alone bool   // nothing is read ahead, because the reader may need only one piece
+	first int    // the piece in which the reader begins; -1 while it looks for its place
 }
 
 // open returns a cursor in a file. after is the next file to read ahead; it may be nil.
 func (c *cache) open(f archive.File, after *archive.File) *cursor {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	u := &cursor{cache: c, file: c.copyOf(f), alone: true, i: -1}
+	u := &cursor{cache: c, file: c.copyOf(f), alone: true, i: -1, first: -1}
 	if after != nil {
 		u.after = c.copyOf(*after)
 	}
@@ -52,6 +53,28 @@ func (u *cursor) close() {
 	c.rest()
 	c.moved.Notify()
 	c.schedule()
+}
+
+// begin says that the reader has found its place. The next pieces are fetched as soon as it leaves
+// the first one. A search seldom does.
+func (u *cursor) begin(pos uint64) {
+	u.cache.mu.Lock()
+	defer u.cache.mu.Unlock()
+	u.first = u.file.at(pos)
+}
+
+// head returns what another reader has passed to keepHead, or nil.
+func (u *cursor) head() (format, previous []byte) {
+	u.cache.mu.Lock()
+	defer u.cache.mu.Unlock()
+	return u.file.format, u.file.previous
+}
+
+// keepHead keeps the first two events of the file, as long as the cache has a piece of it.
+func (u *cursor) keepHead(format, previous []byte) {
+	u.cache.mu.Lock()
+	defer u.cache.mu.Unlock()
+	u.file.format, u.file.previous = format, previous
 }
 
 // readAhead fetches the next pieces from now on.
@@ -83,7 +106,7 @@ func (u *cursor) read(b []byte, pos uint64) (n int, err error) {
 		c.mu.Lock()
 		i := f.at(pos)
 		if n == 0 && u.i != i {
-			u.i = i
+			u.i, u.alone = i, u.alone && (u.first < 0 || i <= u.first)
 			c.moved.Notify()
 			c.schedule()
 		}
@@ -126,7 +149,7 @@ func (u *cursor) await() error {
 	if u.since == 0 {
 		u.since = c.clock
 	}
-	p := &Pending{Ready: f.changed.Wait(), Err: f.err}
+	p := &Pending{Ready: f.changed.Wait(), Err: f.err, far: Progress{f.file.Name, f.pieces[u.i].have, f.file.Size}}
 	c.schedule()
 	return p
 }

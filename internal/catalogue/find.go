@@ -5,15 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
+	"kingbus/internal/archive"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 )
 
-// Find finds a place, also in the archive. It may read a whole file for that. Errors: stream.ErrPurged,
-// stream.ErrNotYet, stream.ErrNoFile, *stream.PositionError.
+// Find finds a place, also in the archive. If an archived file has no index, Find reads it up to the
+// place: see WithProgress. Errors: stream.ErrPurged, stream.ErrNotYet, stream.ErrNoFile,
+// *stream.PositionError.
 func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
 	place, err := c.Stream.Find(ctx, t)
 	// A place before all transactions on the disk does not show that the archived ones are before a
@@ -22,7 +25,7 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 	first := err == nil && c.Archived != nil && place.Time.IsZero() &&
 		c.Stream.Status().Purged.ContainsSet(place.Executed)
 	if first && t.Time.IsZero() {
-		place.Time = c.timeBefore(ctx, place.Position)
+		place.Time = c.timeBefore(ctx)
 		return place, nil
 	}
 	if !first && !c.removed(err) {
@@ -35,56 +38,22 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 	if len(st.Files) == 0 {
 		return place, err
 	}
-	s := archiveSearch{c, c.Archived.view(st.Files[0].Name), st.Purged, t}
-	if len(s.before) == 0 && first {
+	s := archiveSearch{c, c.Archived.view(st.Files[0].Name), st.Purged}
+	switch {
+	case len(s.before) == 0 && first:
 		return place, nil
-	}
-	if !t.Time.IsZero() {
+	case !t.Time.IsZero():
 		at, _ := c.Timestamp(t.Time)
-		s.target = stream.Target{Time: stream.At(at)}
-		later := func(f stream.File) bool { return int64(f.Written) >= at.Unix() }
-		return s.find(ctx, slices.IndexFunc(s.before, later), err)
+		return s.findTime(ctx, at, err)
+	case t.Position.File != "":
+		return s.findPosition(ctx, t.Position, err)
 	}
-	if p := t.Position; p.File != "" {
-		i := s.before.Index(p.File)
-		if i >= 0 && (p.Pos < binlog.MagicSize || p.Pos > s.before[i].Size) {
-			return place, &stream.PositionError{At: p, Start: s.before[i].Size}
-		}
-		if i < 0 {
-			return place, err
-		}
-		return s.find(ctx, i, err)
-	}
-	have := t.Executed
-	if !t.GTID.IsZero() {
-		var one gtid.Set
-		one.AddAfter(t.GTID, st.Executed) // this transaction alone, also with MariaDB
-		have = st.Executed.Subtract(one)
-	}
-	var at stream.MariaStart
-	file, err := Await(ctx, func() (file string, e error) {
-		if t.Executed.IsMaria() {
-			file, at, e = c.holdsMaria(t.Executed.Position(), err)
-			return file, e
-		}
-		return c.holds(have, err)
-	})
-	if err != nil {
-		return place, err
-	}
-	if t.Executed.IsMaria() { // find searches from a place before the file, and cannot tell what a replica has there
-		place, e := s.search(ctx, binlog.Position{File: file, Pos: binlog.MagicSize}, at.Before.Clone())
-		if e != nil {
-			return place, e
-		}
-		s.target = stream.Target{Position: place.Position}
-	}
-	return s.find(ctx, s.before.Index(file), err)
+	return s.findGTID(ctx, t, st.Executed, err)
 }
 
-// timeBefore returns when the last transaction before a place on the disk was committed, if only the archive
-// has it. It returns zero if the archive does not answer soon: the place itself is known.
-func (c Catalogue) timeBefore(ctx context.Context, at binlog.Position) time.Time {
+// timeBefore returns when the last transaction before those on the disk was committed. It returns
+// zero if the archive does not answer soon.
+func (c Catalogue) timeBefore(ctx context.Context) time.Time {
 	st := c.Stream.Status()
 	if len(st.Files) == 0 {
 		return time.Time{}
@@ -95,74 +64,152 @@ func (c Catalogue) timeBefore(ctx context.Context, at binlog.Position) time.Time
 	}
 	ctx, cancel := context.WithTimeout(ctx, timePatience)
 	defer cancel()
-	place, err := archiveSearch{c, v, st.Purged, stream.Target{Position: at}}.find(ctx, len(v.before), nil)
+	last, err := archiveSearch{c, v, st.Purged}.lastTime(ctx, len(v.before))
 	if err != nil {
 		return time.Time{}
 	}
-	return place.Time
+	return last
 }
 
 // timePatience limits how long timeBefore waits for the archive.
 const timePatience = 5 * time.Second
 
-// archiveSearch finds a place in archived files.
+// archiveSearch finds a place in archived files. The argument removed of its methods is the error
+// for a place before the oldest file.
 type archiveSearch struct {
 	Catalogue
 	view
 	purged gtid.Set // transactions before the oldest file on the disk
-	target stream.Target
 }
 
-// find searches the archived file i, or what comes after the last one if i is negative. If the place is
-// the beginning of the file, the time of the transaction before it is in the file before. So the search
-// begins in the last frame there. removed is the error for a place before the oldest file.
-func (s archiveSearch) find(ctx context.Context, i int, removed error) (stream.Place, error) {
+// findPosition returns the last boundary at or before a position.
+func (s archiveSearch) findPosition(ctx context.Context, p binlog.Position, removed error) (stream.Place, error) {
+	i := s.before.Index(p.File)
+	if i < 0 {
+		return stream.Place{}, removed
+	}
+	f := s.files[i]
+	if p.Pos < binlog.MagicSize || p.Pos > f.Size {
+		return stream.Place{}, &stream.PositionError{At: p, Start: f.Size}
+	}
+	k := sort.Search(len(f.Frames), func(k int) bool { return f.Frames[k].Pos > p.Pos }) - 1
+	index, err := s.index(ctx, f, func(known archive.Index) bool { return len(known) >= k })
+	if err != nil {
+		return stream.Place{}, err
+	}
+	return s.from(ctx, i, index[:k], searchFor(stream.Target{Position: p}))
+}
+
+// findGTID returns the place for a GTID or a set. executed has all transactions of the stream.
+func (s archiveSearch) findGTID(
+	ctx context.Context, t stream.Target, executed gtid.Set, removed error,
+) (stream.Place, error) {
+	have := t.Executed
+	if !t.GTID.IsZero() {
+		var one gtid.Set
+		one.AddAfter(t.GTID, executed) // this transaction alone, also with MariaDB
+		have = executed.Subtract(one)
+	}
+	var at stream.MariaStart
+	file, err := Await(ctx, func() (file string, e error) {
+		if t.Executed.IsMaria() {
+			file, at, e = s.holdsMaria(t.Executed.Position(), removed)
+			return file, e
+		}
+		return s.holds(have, removed)
+	})
+	if err != nil {
+		return stream.Place{}, err
+	}
 	if len(s.before) == 0 {
 		return stream.Place{}, removed
 	}
+	i := s.before.Index(file)
 	if i < 0 {
-		i = len(s.before)
+		return s.from(ctx, len(s.before), nil, searchFor(t))
 	}
-	for ; ; i-- {
-		executed, from := s.purged.Clone(), binlog.Position{File: s.before[0].Name, Pos: binlog.MagicSize}
-		for _, f := range s.files[i:len(s.before)] {
-			executed = executed.Subtract(f.Added)
+	lacks := func(frame archive.FrameIndex) bool {
+		if !t.Executed.IsMaria() {
+			return !have.ContainsSet(frame.Added)
 		}
-		if i < len(s.before) && s.files[i].Previous.IsMaria() {
-			executed = s.files[i].Previous.Unpack() // this also has the last one of each domain
-		}
-		if i > 0 {
-			f := s.files[i-1]
-			from = binlog.Position{File: f.Name, Pos: max(f.Frames[len(f.Frames)-1].Pos, binlog.MagicSize)}
-		}
+		all, replica := at.Before.Clone(), t.Executed.Position().Clone()
+		all.AddSet(frame.Added)
+		return !replica.Pass(all)
+	}
+	f := s.files[i]
+	index, err := s.index(ctx, f, func(known archive.Index) bool { return slices.ContainsFunc(known, lacks) })
+	if err != nil {
+		return stream.Place{}, err
+	}
+	k := slices.IndexFunc(index, lacks)
+	if k < 0 {
+		k = len(f.Frames) - 1
+	}
+	return s.from(ctx, i, index[:k], searchFor(t))
+}
+
+// searcher finds a place in a binlog. executed has the transactions before the binlog.
+type searcher func(ctx context.Context, in stream.Binlog, executed gtid.Set) (stream.Place, error)
+
+func searchFor(t stream.Target) searcher {
+	return func(ctx context.Context, in stream.Binlog, executed gtid.Set) (stream.Place, error) {
+		return stream.Search(ctx, in, executed, t)
+	}
+}
+
+// from searches from the archived file i on, after the frames that skipped describes. If i is
+// len(s.before), the search begins with the oldest file on the disk.
+func (s archiveSearch) from(ctx context.Context, i int, skipped archive.Index, find searcher) (stream.Place, error) {
+	start := stream.Place{Position: binlog.Position{File: s.oldest, Pos: binlog.MagicSize}}
+	start.Executed = s.executedBefore(i)
+	if i < len(s.before) {
+		f := s.files[i]
+		start.Position = frameAt(f, len(skipped))
 		// An older release has archived the file without its GTIDs, so executed includes them.
-		unknown := i < len(s.before) && executed.IsMaria() && s.files[i].Previous.IsEmpty() &&
-			s.files[i].Added.IsEmpty()
-		place, err := s.search(ctx, from, executed)
-		if err != nil {
-			return place, err
-		}
-		if unknown {
-			place.Executed, place.Unknown = gtid.Set{}, true
-		}
-		if i > 0 && place.Position.File == from.File && place.Position.Pos < s.before[i-1].Size {
-			continue // the place is in the file before
-		}
-		if i > 0 && place.Time.IsZero() {
-			if place.Time, err = s.lastTime(ctx, i); err != nil {
-				return place, err
-			}
-			if at, _ := s.Timestamp(s.target.Time); !s.target.Time.IsZero() && !place.Time.Before(at) {
-				continue // that transaction began before the time, and was committed after it
-			}
-		}
-		first := s.before[0]
-		if !s.target.Time.IsZero() && place.Time.IsZero() && i == 0 && (!executed.IsEmpty() || number(first.Name) > 1) {
-			return place, fmt.Errorf("%w: the oldest file, %s, begins at %s", stream.ErrPurged, first.Name,
-				time.Unix(int64(first.Created), 0).UTC().Format(time.RFC3339))
-		}
-		return place, nil
+		start.Unknown = start.Executed.IsMaria() && f.Previous.IsEmpty() && f.Added.IsEmpty()
 	}
+	if len(skipped) > 0 {
+		start.Executed.AddSet(skipped[len(skipped)-1].Added)
+	}
+	place, err := readFrom(ctx, s.Catalogue, start.Position,
+		func(ctx context.Context, in stream.Binlog) (stream.Place, error) {
+			return find(ctx, in, start.Executed)
+		})
+	if err != nil {
+		return place, err
+	}
+	if start.Unknown {
+		place.Executed, place.Unknown = gtid.Set{}, true
+	}
+	if place.Time.IsZero() {
+		place.Time = lastIn(skipped)
+	}
+	if place.Time.IsZero() {
+		place.Time, err = s.lastTime(ctx, i)
+	}
+	return place, err
+}
+
+// executedBefore returns the transactions before the archived file i, which may be len(s.before).
+func (s archiveSearch) executedBefore(i int) gtid.Set {
+	if i < len(s.before) && s.files[i].Previous.IsMaria() {
+		return s.files[i].Previous.Unpack() // this also has the last one of each domain
+	}
+	var later gtid.Set
+	for _, f := range s.files[i:len(s.before)] {
+		later.AddSet(f.Added)
+	}
+	return s.purged.Subtract(later)
+}
+
+// lastIn returns when the last transaction of some frames was committed, or zero.
+func lastIn(frames archive.Index) time.Time {
+	for _, f := range slices.Backward(frames) {
+		if !f.Last.IsZero() {
+			return f.Last
+		}
+	}
+	return time.Time{}
 }
 
 // maxFramesBack limits how many frames lastTime reads.
@@ -173,10 +220,13 @@ const maxFramesBack = 100
 func (s archiveSearch) lastTime(ctx context.Context, i int) (time.Time, error) {
 	left := maxFramesBack
 	for _, f := range slices.Backward(s.files[:i]) {
-		s.target = stream.Target{Position: binlog.Position{File: f.Name, Pos: f.Size}}
-		for _, frame := range slices.Backward(f.Frames) {
-			from := binlog.Position{File: f.Name, Pos: max(frame.Pos, binlog.MagicSize)}
-			place, err := s.search(ctx, from, gtid.Set{})
+		index, err := s.Archived.storedIndex(ctx, f)
+		if last := lastIn(index); err != nil || len(index) == len(f.Frames) && !last.IsZero() {
+			return last, err
+		}
+		end := stream.Target{Position: binlog.Position{File: f.Name, Pos: f.Size}}
+		for k := range slices.Backward(f.Frames) {
+			place, err := s.search(ctx, frameAt(f, k), gtid.Set{}, end)
 			if left--; err != nil || !place.Time.IsZero() || left == 0 {
 				return place.Time, err
 			}
@@ -185,14 +235,26 @@ func (s archiveSearch) lastTime(ctx context.Context, i int) (time.Time, error) {
 	return time.Time{}, nil
 }
 
-func (s archiveSearch) search(ctx context.Context, from binlog.Position, executed gtid.Set) (stream.Place, error) {
-	r, err := Await(ctx, func() (Reader, error) { return s.SeekPosition(from.File, from.Pos) })
+// search finds a target after a boundary. executed has the transactions before the boundary.
+func (c Catalogue) search(
+	ctx context.Context, from binlog.Position, executed gtid.Set, t stream.Target,
+) (stream.Place, error) {
+	return readFrom(ctx, c, from, func(ctx context.Context, in stream.Binlog) (stream.Place, error) {
+		return stream.Search(ctx, in, executed, t)
+	})
+}
+
+// readFrom calls f with the binlog after a boundary. That binlog waits for the archive.
+func readFrom[T any](
+	ctx context.Context, c Catalogue, from binlog.Position, f func(context.Context, stream.Binlog) (T, error),
+) (result T, err error) {
+	r, err := Await(ctx, func() (Reader, error) { return c.SeekPosition(from.File, from.Pos) })
 	if errors.Is(err, stream.ErrNoFile) { // the archive has removed it
 		err = fmt.Errorf("%s: %w", from.File, stream.ErrPurged)
 	}
 	if err != nil {
-		return stream.Place{}, err
+		return result, err
 	}
 	defer func() { _ = r.Close() }() // always nil
-	return stream.Search(ctx, patient{r, ctx}, executed, s.target)
+	return f(ctx, patient{r, ctx})
 }

@@ -14,8 +14,9 @@ import (
 
 // TestFind compares each way to find a place with a linear search.
 func TestFind(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	withAndWithoutIndex(t, func(t *testing.T, indexed bool) {
 		r := manyFiles(t)
+		r.archive.indexed = indexed
 		r.open(40)
 		ctx := context.Background()
 		var want stream.Place

@@ -51,6 +51,9 @@ func mariaFiles(t *testing.T) (r *rig, all []gtid.GTID, ends []int) {
 			sid := gtid.MariaSID(domain, server)
 			used[sid] += int64(1 + 10*k)
 			g := gtid.GTID{SID: sid, GNO: used[sid]}
+			if k%2 == 1 {
+				f.Frames = append(f.Frames, archive.Frame{Pos: uint64(len(r.data[name]))})
+			}
 			f.Added.AddAfter(g, m.State)
 			r.put(m.Transaction(nil, g, 5000))
 			all = append(all, g)

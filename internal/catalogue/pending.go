@@ -15,6 +15,29 @@ import (
 type Pending struct {
 	Ready <-chan struct{}
 	Err   error // why the last attempt to read the archive failed, or nil
+
+	far Progress // zero unless a reader waits
+}
+
+// Progress says how much of an archived file has arrived.
+type Progress struct {
+	File      string
+	Pos, Size uint64
+}
+
+type progressKey struct{}
+
+// WithProgress returns a context with which Find and Await call f while they read from the archive.
+// They call it on the caller's goroutine, and f must not block.
+func WithProgress(ctx context.Context, f func(Progress)) context.Context {
+	return context.WithValue(ctx, progressKey{}, f)
+}
+
+// Report passes progress to the function of WithProgress, if ctx has one.
+func Report(ctx context.Context, p Progress) {
+	if f, ok := ctx.Value(progressKey{}).(func(Progress)); ok && p.File != "" {
+		f(p)
+	}
 }
 
 // Error implements error.
@@ -41,6 +64,7 @@ func Await[T any](ctx context.Context, f func() (T, error)) (T, error) {
 		switch {
 		case p.Err == nil:
 			failing = time.Time{}
+			Report(ctx, p.far)
 		case failing.IsZero():
 			failing = time.Now()
 		case time.Since(failing) >= patience, errors.As(p.Err, new(*archive.DamagedError)):

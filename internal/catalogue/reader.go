@@ -3,6 +3,7 @@ package catalogue
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kingbus/internal/archive"
@@ -170,6 +171,12 @@ func (r *reader) begin() error {
 
 // head reads the format description and, if there is one, the PREVIOUS_GTIDS event.
 func (r *reader) head() error {
+	// A reader that begins after the first frame needs both events, and nothing else from there.
+	later := r.frame() > binlog.MagicSize
+	if format, previous := r.at.head(); later && format != nil {
+		r.format, r.previous, r.pos, r.n = slices.Clone(format), slices.Clone(previous), r.frame(), 0
+		return nil
+	}
 	r.pos, r.n = binlog.MagicSize, 0
 	format, err := r.whole()
 	if err != nil {
@@ -183,6 +190,7 @@ func (r *reader) head() error {
 		if len(second) > 0 && binlog.EventType(second[typeAt]) == binlog.TypePreviousGTIDs {
 			r.previous = second
 		}
+		r.at.keepHead(slices.Clone(format), slices.Clone(r.previous))
 	}
 	r.format, r.pos, r.n = format, r.frame(), 0
 	return nil

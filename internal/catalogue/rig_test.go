@@ -48,6 +48,8 @@ type fakeArchive struct {
 	locked bool                      // there is no key
 	body   func(io.Reader) io.Reader // changes what is read
 	reads  int
+	// indexed gives the files an index. Otherwise they have none, like those of 0.3.0.
+	indexed bool
 }
 
 func (a *fakeArchive) set(change func()) {
