@@ -52,10 +52,10 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 			return err
 		}
 		var place admin.Place
-		err = c.answer(cmd.Context(), binlogsPath+"/find", request, &place)
+		err = c.search(cmd.Context(), p.stderr, binlogsPath+"/find", request, &place)
 		if request.SecondsAgo != nil && lacksField(err, "seconds_ago") {
 			request.Time, request.SecondsAgo = timeAgo(*request.SecondsAgo), nil
-			err = c.answer(cmd.Context(), binlogsPath+"/find", request, &place)
+			err = c.search(cmd.Context(), p.stderr, binlogsPath+"/find", request, &place)
 		}
 		if err != nil {
 			return withCode(exitFailed, err)

@@ -152,7 +152,7 @@ func (r *restoring) address() string {
 
 // plan finds the moment, and prints what the server will have.
 func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
-	if err := r.c.answer(ctx, restorePath+"/plan", ask, &r.found); err != nil {
+	if err := r.c.search(ctx, r.p.stderr, restorePath+"/plan", ask, &r.found); err != nil {
 		return err
 	}
 	r.backup, r.moment = ask.BackupGTIDs, "everything that kingbus has"
@@ -209,7 +209,7 @@ func (r *restoring) run(ctx context.Context) error {
 	for begin, first := true, true; ; first = false {
 		var now restore.Progress
 		ask := admin.RestoreServer{Server: r.on, End: r.found.End, Begin: begin, BackupGTIDs: r.backup}
-		err := r.c.answer(ctx, restorePath, ask, &now)
+		err := r.c.search(ctx, r.p.stderr, restorePath, ask, &now)
 		refused := answered(err, admin.CodeConflict, admin.CodeBadRequest, admin.CodeUnauthorized, admin.CodeNotFound)
 		switch {
 		case ctx.Err() != nil:

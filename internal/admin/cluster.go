@@ -184,8 +184,18 @@ func (s *Server) changeNamed(what string, do func(ctx context.Context, name stri
 
 // answered returns the handler of a change that may have an answer. do returns a description of the
 // change for the log, or "" if it changed nothing.
-func (s *Server) answered(
-	do func(ctx context.Context, r *http.Request, body []byte) (answer any, what string, err error),
+func (s *Server) answered(do action) http.HandlerFunc {
+	return s.limited(do, func(ctx context.Context, _ http.ResponseWriter, _ *http.Request) (context.Context, func()) {
+		return context.WithTimeout(ctx, changeTime)
+	})
+}
+
+// action does what a request asks for: see answered.
+type action func(ctx context.Context, r *http.Request, body []byte) (answer any, what string, err error)
+
+// limited is answered with another time limit. The function that limit returns releases the context.
+func (s *Server) limited(
+	do action, limit func(context.Context, http.ResponseWriter, *http.Request) (context.Context, func()),
 ) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		b, err := body(w, r)
@@ -194,7 +204,7 @@ func (s *Server) answered(
 			return
 		}
 		ctx := journal.WithActor(r.Context(), callerOf(r.Context()).actor())
-		ctx, cancel := context.WithTimeout(meta.WithCatchUp(ctx, s.cfg.CatchUp), changeTime)
+		ctx, cancel := limit(meta.WithCatchUp(ctx, s.cfg.CatchUp), w, r)
 		defer cancel()
 		answer, what, err := do(ctx, r, b)
 		if err != nil {

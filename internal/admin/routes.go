@@ -199,13 +199,13 @@ func (s *Server) serverRoutes() []route {
 			"Remove a MySQL server from the managed servers", nil, nil,
 		},
 		{
-			"POST", "/api/v1/restore/plan", "planRestore", mayChange, s.answered(s.planRestore),
+			"POST", "/api/v1/restore/plan", "planRestore", mayChange, s.searching(s.planRestore),
 			"Find a moment in the binlog, and check that a MySQL server on which a backup was restored can be " +
 				"brought to it. Changes nothing",
 			PlanRestore{}, restore.Plan{},
 		},
 		{
-			"POST", "/api/v1/restore", "restoreServer", mayChange, s.answered(s.restore),
+			"POST", "/api/v1/restore", "restoreServer", mayChange, s.searching(s.restore),
 			"Bring a MySQL server on which a backup was restored to the end of a plan. Repeat the request until the " +
 				"answer says that it is done",
 			RestoreServer{}, restore.Progress{},
@@ -221,7 +221,7 @@ func (s *Server) binlogRoutes() []route {
 			"Remove old binlog files, on all nodes (PURGE BINARY LOGS)", Purge{}, Purged{},
 		},
 		{
-			"POST", "/api/v1/binlogs/find", "findPosition", mayLook, s.answered(s.findPlace),
+			"POST", "/api/v1/binlogs/find", "findPosition", mayLook, s.searching(s.findPlace),
 			"Find the place in the binlog that a time, a GTID or a position names (SHOW BINARY LOG STATUS FOR)",
 			Find{}, Place{},
 		},
