@@ -20,6 +20,8 @@ import (
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/source"
+	"kingbus/internal/stream"
 )
 
 // OpenArchive returns the archive in the settings, or nil if there is none. It does not connect. guard may
@@ -129,12 +131,13 @@ func (n *Node) startArchive() error {
 		Archive: n.archive, Stream: n.stream, Node: n.cfg.Peers.Name, Lag: n.cfg.Archive.Lag, Hold: &n.hold,
 		Retention:   func() archive.Retention { return n.variables.Values().Archive },
 		CommitsWait: n.semi.Awaited,
+		Received:    n.receivedUntil,
 		Peers:       n.archivePeers,
 		Log:         n.log.With("part", "archive"),
 	})
 	n.archives.Watch(func(_ string, r *archiveReport) {
 		if r != nil && r.Status != nil && r.URL == store.Redacted(n.cfg.Archive.URL) {
-			n.uploader.Learn(r.Status.Newest)
+			n.uploader.Learn(*r.Status)
 		}
 	})
 	n.reportArchive()
@@ -149,6 +152,30 @@ func (n *Node) startArchive() error {
 		return nil
 	}})
 	return nil
+}
+
+// receivedUntil returns a time until which the stream has all that the source has committed, or zero.
+func (n *Node) receivedUntil() time.Time {
+	f := n.following.Load()
+	if f == nil || f.puller == nil {
+		return time.Time{}
+	}
+	link := f.puller.Status()
+	return receivedUntil(link, n.stream.Status())
+}
+
+func receivedUntil(link source.Status, st stream.Status) time.Time {
+	// The first events of a connection do not show yet how far the stream is behind.
+	settled := link.Heartbeats > 0 || link.LastHeard.Sub(link.Since) >= time.Second
+	switch last := time.Unix(int64(st.LastEventTime), 0); {
+	case !link.Connected:
+		return time.Time{}
+	case settled && link.End == st.SourceEnd:
+		return link.LastHeard.Add(-link.LastEventAge)
+	case st.LastEventTime > 0 && last.Before(link.LastHeard):
+		return last
+	}
+	return time.Time{}
 }
 
 // archiveReport is what a node reports about its archive.

@@ -281,15 +281,15 @@ func TestBehindAfterChange(t *testing.T) {
 		s.file(10)
 		one := s.node("n1", archive.Config{Store: store})
 		one.await(t)
-		last := one.Status().Newest
+		last := one.Status()
 		one.kill()
 		store.set(func(context.Context, string, string) error { return errors.New("away") })
 		s.transactions(10)
 		two := s.node("n2", archive.Config{Store: store})
 		two.Learn(last)
 		two.awaitStatus("an error", func(st Status) bool { return st.Error != "" })
-		if st := two.Status(); st.BehindSeconds >= 1800 || st.Newest.Before(last) {
-			t.Errorf("the archive had everything until %s, and is behind by %.0f s", last, st.BehindSeconds)
+		if st := two.Status(); st.BehindSeconds >= 1800 || st.Newest.Before(last.Newest) {
+			t.Errorf("the archive had everything until %s, and is behind by %.0f s", last.Newest, st.BehindSeconds)
 		}
 	})
 }

@@ -196,14 +196,14 @@ func (t *term) finish(ctx context.Context, f *transfer) error {
 	if err != nil {
 		return err
 	}
-	t.reached(time.Unix(f.Ended, 0))
+	t.reached(mark{at: time.Unix(f.Ended, 0)})
 	t.Log.Info("archived a binlog file", "file", f.Name, "took", time.Since(f.began).Round(time.Millisecond))
 	return nil
 }
 
 // storePart stores what is new since the last part.
 func (t *term) storePart(ctx context.Context) error {
-	now := time.Now()
+	now := t.mark()
 	files := t.Stream.Status().Files
 	lacks, parts := t.lacking(files)
 	for i, f := range lacks {
@@ -212,7 +212,7 @@ func (t *term) storePart(ctx context.Context) error {
 		if has.Size >= f.Size || f.Size <= binlog.MagicSize {
 			if current {
 				t.reached(now)
-				t.stored = now
+				t.stored = now.at
 			}
 			continue
 		}
@@ -222,7 +222,7 @@ func (t *term) storePart(ctx context.Context) error {
 			}
 			return nil // storeFiles comes to it, and the later ones are of no use without it
 		}
-		if current && f.Size-has.Size < maxTail && now.Sub(t.stored) < t.Lag/2 {
+		if current && f.Size-has.Size < maxTail && now.at.Sub(t.stored) < t.Lag/2 {
 			return nil // the file may end soon, and is then stored whole
 		}
 		span := archive.Span{From: join(has, f.Size), To: f.Size}
@@ -237,7 +237,7 @@ func (t *term) storePart(ctx context.Context) error {
 		}
 		if current {
 			t.reached(now)
-			t.stored = now
+			t.stored = now.at
 		}
 	}
 	return nil

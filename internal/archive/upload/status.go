@@ -15,7 +15,8 @@ type Status struct {
 	// Node is the node that writes into the archive.
 	Node string `json:"node"`
 	// Oldest and Newest are the oldest and the newest moment that can be restored, with a backup from
-	// before it. They are missing if there is none.
+	// before it. They are missing if there is none. Newest stands still while the source sends nothing,
+	// not even heartbeats.
 	Oldest time.Time `json:"oldest,omitzero"`
 	Newest time.Time `json:"newest,omitzero"`
 	// BehindSeconds is how long ago the archive last had everything, and 0 if it has everything now.
@@ -60,6 +61,7 @@ type Locked struct {
 
 // Status returns the status of the archive, as far as this node knows it.
 func (u *Uploader) Status() Status {
+	now := u.mark()
 	st, files := u.Stream.Status(), u.Archive.Files()
 	nodes, _ := u.nodes()
 	keys := u.recipientsIn(u.Stream.Settings())
@@ -73,14 +75,14 @@ func (u *Uploader) Status() Status {
 			out.Bytes += uint64(f.StoredSize)
 		}
 	}
-	out.Missing = inspect.Gaps(files, st.Files)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	out.Missing = u.gaps(files, st.Files)
 	for _, g := range out.Missing {
 		out.MissingFiles += g.Files
 	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
 	out.Settings = u.settings
-	u.addProgress(&out, st, files)
+	u.addProgress(&out, st, files, lastReceived(now, st))
 	out.leaveOutLocked(files, readingKeys(keys, nodes), st.Files)
 	for what, p := range u.problems {
 		if out.Error == "" || p.since.Before(out.Since) || what == taskFiles {
@@ -122,8 +124,9 @@ func created(f archive.File, files stream.Files) time.Time {
 	return f.Created
 }
 
-// addProgress adds which moments can be restored, and what the archive lacks.
-func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive.File) {
+// addProgress adds which moments can be restored, and what the archive lacks. newest is the time
+// until which the stream has everything.
+func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive.File, newest time.Time) {
 	if len(archived) > 0 {
 		out.Oldest = created(archived[0], st.Files)
 	}
@@ -132,7 +135,7 @@ func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive
 	}
 	next := st.Files.From(Unarchived(u.Stream.Settings()))
 	lacks, parts := u.lacking(st.Files)
-	if u.owner.Load().Generation == 0 && next > 0 { // the archive has not answered this leader yet
+	if !u.listed.Load() && next > 0 { // the archive has not answered this leader yet
 		lacks = st.Files[next:]
 	}
 	since := st.Now // when the archive last had everything
@@ -146,15 +149,17 @@ func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive
 			if i := st.Files.Index(f.Name); i > 0 {
 				since = time.Unix(st.Files[i-1].Ended, 0)
 			}
-			if u.complete.After(since) {
-				since = u.complete
-			}
+			since = latest(since, u.complete.at)
+			newest = latest(time.Unix(int64(f.Created), 0), u.complete.received)
 		}
 		out.BehindBytes += lack
 	}
 	out.BehindSeconds = max(0, st.Now.Sub(since).Seconds())
-	if len(archived) > 0 {
-		out.Newest = since.UTC().Truncate(time.Second)
+	if newest.After(since) { // the source's clock may be ahead
+		newest = since
+	}
+	if len(archived) > 0 && newest.Unix() > 0 {
+		out.Newest = newest.UTC().Truncate(time.Second)
 	}
 	kept := st.Files.Index(u.Stream.WouldKeep())
 	if next >= 0 && next < kept {

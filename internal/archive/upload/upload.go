@@ -45,6 +45,9 @@ type Config struct {
 	Retention func() archive.Retention
 	// CommitsWait reports whether the source waits for this node before it confirms commits. It may be nil.
 	CommitsWait func() bool
+	// Received returns a time until which the stream has all that the source has committed, or zero if
+	// there is no evidence now. If it is nil, the stream always has everything.
+	Received func() time.Time
 	// Peers returns the other nodes of the cluster. It may be nil.
 	Peers func() []Peer
 	// Hold is that of the stream's retention. It may be nil.
@@ -58,10 +61,14 @@ type Uploader struct {
 
 	own   Own
 	owner atomic.Pointer[archive.Owner] // the cluster's generation; zero until the archive has answered
+	// listed reports whether the archive was listed since this node leads.
+	listed atomic.Bool
 
 	mu       sync.Mutex
 	problems map[task]problem
-	complete time.Time // the archive has everything that was committed until then
+	complete mark      // the archive has everything that the stream had then
+	received time.Time // the latest result of Received, on any leader
+	former   Status    // the last one of another leader
 	settings string    // whether the archive has the settings of the cluster
 }
 
@@ -125,19 +132,6 @@ func (u *Uploader) Run(ctx context.Context) {
 	}
 }
 
-// reached notes that the archive has everything that was committed until then.
-func (u *Uploader) reached(at time.Time) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if at.After(u.complete) {
-		u.complete = at
-	}
-}
-
-// Learn takes from the leader until when the archive has everything that was committed. If this node becomes
-// the leader while the store is away, it cannot find that out.
-func (u *Uploader) Learn(until time.Time) { u.reached(until) }
-
 // lead archives the binlog until this node no longer leads.
 func (u *Uploader) lead(ctx context.Context) {
 	t := &term{Uploader: u}
@@ -186,6 +180,7 @@ func (t *term) begin(ctx context.Context) error {
 	if err := t.refresh(ctx); err != nil {
 		return err
 	}
+	t.listed.Store(true)
 	return t.beginKeys(ctx)
 }
 
@@ -276,5 +271,6 @@ func (u *Uploader) forget() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	clear(u.problems)
-	u.complete, u.settings = time.Time{}, ""
+	u.complete, u.settings, u.former = mark{}, "", Status{}
+	u.listed.Store(false)
 }

@@ -146,7 +146,7 @@ func TestGap(t *testing.T) {
 		two.awaitStatus("everything in the archive", func(st Status) bool { return st.BehindBytes == 0 })
 		gone(two)
 		two.kill()
-		if err := one.Archive.Refresh(t.Context()); err != nil {
+		if err := (&term{Uploader: one.Uploader}).begin(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		gone(one)
