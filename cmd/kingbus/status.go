@@ -196,6 +196,9 @@ func printArchiveStatus(row printRow, st admin.Status) {
 		row("  locked", "%s up to %s: no node has the key that ends with %s. Add it to --archive-identity-file",
 			count(l.Files, "file"), printable(l.Newest), printable(strings.Join(l.Keys, " or ")))
 	}
+	if a.Expiring != nil {
+		row("  EXPIRING", "%s", expiringText(*a.Expiring))
+	}
 	if a.BehindBytes > 0 {
 		row("  behind", "%s, %s", span(time.Duration(a.BehindSeconds*float64(time.Second))),
 			config.FormatSize(a.BehindBytes))

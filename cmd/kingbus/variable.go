@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/archive/upload"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
@@ -46,11 +47,15 @@ func configSetCommand(p process) *cobra.Command {
 		Use:   "set NAME=VALUE…",
 		Short: "Change variables on all nodes, without a restart (SET PERSIST)",
 		Long: `Change variables on all nodes, without a restart, as the statement SET PERSIST does.
-If one of them cannot be changed, none is. ` + "`kingbus config show`" + ` lists the variables.`,
+If one of them cannot be changed, none is. ` + "`kingbus config show`" + ` lists the variables.
+
+A shorter retention of the archive waits for an hour before it removes files. The command says
+how many.`,
 		Example: `  kingbus config set binlog_expire_logs_seconds=604800 kingbus_retain_size=500000000000
   kingbus config set kingbus_acknowledge=quorum+1`,
 		Args: cobra.MinimumNArgs(1),
 	}
+	yes := cmd.Flags().Bool("yes", false, "let a shorter retention of the archive apply without waiting for an hour")
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
 		set, failover := map[string]string{}, false
 		for _, arg := range args {
@@ -61,10 +66,17 @@ If one of them cannot be changed, none is. ` + "`kingbus config show`" + ` lists
 			set[name] = value
 			failover = failover || strings.Contains(strings.ToLower(name), "failover")
 		}
-		if err := c.change(ctx, http.MethodPatch, variablesPath, admin.VariablesChange{Set: set}); err != nil {
+		var before upload.Status
+		retention := slices.ContainsFunc(args, limitsArchive)
+		if retention && !*yes {
+			before = c.archiveStatus(ctx)
+		}
+		change := admin.VariablesChange{Set: set, Confirm: retention && *yes}
+		if err := c.change(ctx, http.MethodPatch, variablesPath, change); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintln(p.stdout, "changed on all nodes")
+		c.warnOfExpiring(ctx, p.stderr, before)
 		if failover {
 			c.warnOfFailover(ctx, p.stderr)
 		}

@@ -17,6 +17,8 @@ type Archive interface {
 	// Verify reads everything back, and compares it with the files of all nodes. progress gets how many
 	// bytes were verified, and their total.
 	Verify(ctx context.Context, progress func(done, total uint64)) (inspect.Verified, error)
+	// ConfirmRetention lets the present retention of the archive apply without waiting.
+	ConfirmRetention(ctx context.Context) error
 }
 
 var (

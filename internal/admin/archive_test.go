@@ -60,3 +60,5 @@ func TestArchive(t *testing.T) {
 		}
 	}
 }
+
+func (oneFile) ConfirmRetention(context.Context) error { return nil }

@@ -123,6 +123,10 @@ func (p *problems) archive(a *upload.Status) {
 	if a.Error != "" {
 		p.add("archive", "", a.Error, "")
 	}
+	if e := a.Expiring; e != nil {
+		p.add("archive", "", fmt.Sprintf("a shorter retention removes the files up to %s at %s", e.Newest,
+			e.At.UTC().Format(time.RFC3339)), "to keep them, undo the change before that time")
+	}
 	for _, name := range a.Differs {
 		p.add("archive", "", "node "+name+" has another archive or none", "give all nodes the same --archive")
 	}

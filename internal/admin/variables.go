@@ -20,6 +20,8 @@ type VariablesChange struct {
 	Set map[string]string `json:"set,omitempty"`
 	// Reset names variables that each node takes from its own settings again.
 	Reset []string `json:"reset,omitempty"`
+	// Confirm lets a shorter retention of the archive apply at once. Otherwise, it waits for an hour.
+	Confirm bool `json:"confirm,omitempty"`
 }
 
 func (s *Server) variables(w http.ResponseWriter, _ *http.Request) {
@@ -34,5 +36,8 @@ func (s *Server) changeVariables(ctx context.Context, _ *http.Request, body []by
 	if len(c.Set)+len(c.Reset) == 0 {
 		return "", fail(CodeBadRequest, "the request names no variable")
 	}
-	return "variables: " + brief(c), s.cfg.Variables.Change(ctx, c.Set, c.Reset)
+	if err = s.cfg.Variables.Change(ctx, c.Set, c.Reset); err == nil && c.Confirm {
+		err = s.cfg.Archive.ConfirmRetention(ctx)
+	}
+	return "variables: " + brief(c), err
 }

@@ -70,6 +70,7 @@ func settings() []Record {
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
+		{Setting, "archive-limits", 6, nil, "the retention that applies to the archive, and a shorter one that waits"},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 	}
@@ -97,7 +98,7 @@ func reports() []Record {
 		{Report, "reach", 3, map[string]uint16{"refused": 5}, "whether a node reaches the source"},
 		{
 			Report, "archive", 5,
-			map[string]uint16{"own": 6, "status.keys": 6, "status.locked": 6},
+			map[string]uint16{"own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6},
 			"the status of the archive, and the node's own settings for it",
 		},
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},

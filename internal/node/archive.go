@@ -20,6 +20,7 @@ import (
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
 )
@@ -201,6 +202,7 @@ func (n *Node) ownArchive() *archiveReport {
 	r := &archiveReport{URL: store.Redacted(n.cfg.Archive.URL), Reads: n.readsArchive()}
 	if n.uploader != nil {
 		r.Own = new(n.uploader.Own())
+		r.Own.Retention = n.cfg.Variables.Archive
 	}
 	if n.stream.Cluster().Leading() != nil {
 		st := upload.Status{URL: r.URL, Node: n.cfg.Peers.Name}
@@ -226,8 +228,11 @@ func (n *Node) archivePeers() (peers []upload.Peer) {
 			continue
 		}
 		peer := upload.Peer{Name: m.Name}
-		if r := reports[m.Name]; r != nil && r.URL == store.Redacted(n.cfg.Archive.URL) {
-			peer.Own = r.Own
+		if r := reports[m.Name]; r != nil && r.Own != nil && r.URL == store.Redacted(n.cfg.Archive.URL) {
+			// The variables of the cluster override the node's own settings. Its log has any error.
+			values, _ := variable.Effective(variable.Values{Archive: r.Own.Retention}, n.stream.Settings())
+			peer.Own = new(*r.Own)
+			peer.Retention = values.Archive
 		}
 		peers = append(peers, peer)
 	}
@@ -308,6 +313,13 @@ func (r archiveReader) open(ctx context.Context) (*archive.Archive, error) {
 		err = fmt.Errorf("%w: %w", admin.ErrArchiveAway, err)
 	}
 	return r.n.archive, err
+}
+
+func (r archiveReader) ConfirmRetention(ctx context.Context) error {
+	if err := r.n.stream.CatchUp(ctx); err != nil { // the change of the variables comes first
+		return err
+	}
+	return upload.Confirm(ctx, r.n.stream, r.n.variables.Values().Archive)
 }
 
 func (r archiveReader) List(ctx context.Context) (inspect.Listing, error) {

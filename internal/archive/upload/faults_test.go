@@ -318,6 +318,9 @@ func TestRemoveWithoutClean(t *testing.T) {
 		n.await(t)
 		n.kill()
 		n.Retention = func() archive.Retention { return archive.Retention{Bytes: 1} }
+		if err := Confirm(t.Context(), s.Stream, n.Retention()); err != nil {
+			t.Fatal(err)
+		}
 		if err := (&term{Uploader: n.Uploader}).remove(t.Context()); !errors.Is(err, errDenied) {
 			t.Error(err)
 		}

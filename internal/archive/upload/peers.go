@@ -1,6 +1,10 @@
 package upload
 
-import "slices"
+import (
+	"slices"
+
+	"kingbus/internal/archive"
+)
 
 // Own is what a node has in its own settings for the archive. Nodes report it to each other.
 type Own struct {
@@ -8,9 +12,11 @@ type Own struct {
 	Recipients []string `json:"recipients,omitempty"`
 	// Identities are the ids of the node's private keys.
 	Identities []string `json:"identities,omitempty"`
+	// Retention is the one that the node would apply.
+	Retention archive.Retention `json:"retention,omitzero"`
 }
 
-// Own returns the settings of this node.
+// Own returns the keys of this node.
 func (u *Uploader) Own() Own { return u.own }
 
 // Peer is a node of the cluster.
@@ -23,7 +29,11 @@ type Peer struct {
 // nodes returns the nodes whose settings are known, with this node first. all reports whether they
 // are the whole cluster.
 func (u *Uploader) nodes() (known []Peer, all bool) {
-	known = []Peer{{u.Node, &u.own}}
+	own := u.own
+	if u.Retention != nil {
+		own.Retention = u.Retention()
+	}
+	known = []Peer{{u.Node, &own}}
 	if u.Peers == nil {
 		return known, true
 	}

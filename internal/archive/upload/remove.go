@@ -19,7 +19,11 @@ func (t *term) remove(ctx context.Context) (failed error) {
 			t.cleaned = time.Now()
 		}
 	}
-	for _, f := range t.Retention().Expired(t.Archive.Files(), t.Stream.Status().Now) {
+	retention := t.retention()
+	for _, f := range retention.Expired(t.Archive.Files(), t.Stream.Status().Now) {
+		if t.retention() != retention { // the operator may have undone a mistake
+			break
+		}
 		if err := t.Archive.Remove(ctx, f); err != nil {
 			return errors.Join(failed, err)
 		}

@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"cmp"
 	"time"
 
 	"kingbus/internal/archive"
@@ -34,6 +35,8 @@ type Status struct {
 	// gaps between its files.
 	MissingFiles int           `json:"missing_files"`
 	Missing      []inspect.Gap `json:"missing,omitempty"`
+	// Expiring is there while a shorter retention waits to remove files.
+	Expiring *Expiring `json:"expiring,omitempty"`
 	// Encrypted reports whether new files are encrypted.
 	Encrypted bool `json:"encrypted"`
 	// Keys are the last eight characters of the public keys for which they are encrypted.
@@ -89,7 +92,9 @@ func (u *Uploader) Status() Status {
 			out.Error, out.Since = "cannot "+string(what)+": "+p.Error(), p.since.UTC()
 		}
 	}
-	if err := keysProblem(keys, nodes); err != nil && out.Error == "" {
+	out.Expiring = limitsIn(u.Stream.Settings()).expiring(files)
+	_, differ := u.wanted()
+	if err := cmp.Or(keysProblem(keys, nodes), differ); err != nil && out.Error == "" {
 		out.Error = err.Error()
 	}
 	return out

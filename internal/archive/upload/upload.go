@@ -41,7 +41,7 @@ type Config struct {
 	Node    string // name of this node
 	// Lag is how far the archive may be behind.
 	Lag time.Duration
-	// Retention returns the present limits of the archive.
+	// Retention returns this node's present limits of the archive. See also Limits.
 	Retention func() archive.Retention
 	// CommitsWait reports whether the source waits for this node before it confirms commits. It may be nil.
 	CommitsWait func() bool
@@ -100,6 +100,7 @@ const (
 	taskFiles    task = "archive finished files"
 	taskParts    task = "archive the newest transactions"
 	taskRemove   task = "remove old files from the archive"
+	taskLimits   task = "change the retention of the archive"
 	taskDamage   task = "use a file of the archive"
 	taskSettings task = "archive the settings of the cluster"
 )
@@ -146,6 +147,7 @@ func (u *Uploader) lead(ctx context.Context) {
 	}{
 		{taskFiles, poll, t.storeFiles},
 		{taskParts, min(poll, u.Lag/4), t.storePart},
+		{taskLimits, poll, t.updateLimits},
 		{taskRemove, time.Minute, t.remove},
 		{taskDamage, poll, t.reportDamage},
 		{taskSettings, poll, t.storeSettings},

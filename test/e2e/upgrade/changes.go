@@ -34,6 +34,7 @@ func Changes() []Change {
 		{Command: "config set binlog_expire_logs_seconds=604800"},
 		{Command: "config set kingbus_failover=off", Needs: 3},
 		{Command: "config set kingbus_archive_retain_age=604800", Needs: 5},
+		{Command: "config set kingbus_archive_retain_age=86400 --yes", Needs: 5},
 		{Command: "config reset binlog_expire_logs_seconds kingbus_failover kingbus_archive_retain_age"},
 		{Command: "slot create a --user cdc --server-id 7 --from $FILE --max-size 1GiB --max-age 1h", Needs: 3},
 		{Command: "slot create b --user replica", Needs: 3},

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/archive/upload"
+	"kingbus/internal/settings/config"
+)
+
+// limitsArchive reports whether a variable is a part of the archive's retention.
+func limitsArchive(name string) bool {
+	return strings.HasPrefix(strings.ToLower(name), "kingbus_archive_retain_")
+}
+
+func expiringText(e upload.Expiring) string {
+	return fmt.Sprintf("the shorter retention removes %s (%s, up to %s) from the archive at %s. To keep them, undo "+
+		"the change before that. To remove them now, run `kingbus config set` with --yes",
+		count(e.Files, "file"), config.FormatSize(e.Bytes), printable(e.Newest), timeText(e.At))
+}
+
+// archiveStatus returns the status of the archive. It is zero if the node does not answer.
+func (c *client) archiveStatus(ctx context.Context) upload.Status {
+	var st admin.Status
+	if _, err := c.read(ctx, statusPath, &st); err != nil || st.Archive == nil {
+		return upload.Status{}
+	}
+	return *st.Archive
+}
+
+// warnOfExpiring says which files a change of the retention will remove. before is the status from
+// before the change. The leader needs a moment to report the new one.
+func (c *client) warnOfExpiring(ctx context.Context, out io.Writer, before upload.Status) {
+	if before.Files < 2 { // the newest whole file always stays
+		return
+	}
+	const every, attempts = 250 * time.Millisecond, 8
+	var e *upload.Expiring
+	for range attempts {
+		time.Sleep(every)
+		if e = c.archiveStatus(ctx).Expiring; e != nil && (before.Expiring == nil || !e.At.Equal(before.Expiring.At)) {
+			break
+		}
+	}
+	if e != nil {
+		fmt.Fprintln(out, "warning:", expiringText(*e))
+	}
+}
