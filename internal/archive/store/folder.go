@@ -65,7 +65,8 @@ func (f *folder) explain(err error) error {
 		return fmt.Errorf("the archive's folder %s is read-only: mount it so that it can be written: %w", f.dir, err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf(
-			"kingbus (user id %d) lacks permissions for the archive's folder %s: change its owner or mode: %w",
+			"kingbus (user id %d) lacks permissions for the archive's folder %s: change its owner or mode. "+
+				"If the nodes have different user ids, let a common group write into it and its subdirectories: %w",
 			os.Geteuid(),
 			f.dir,
 			err,
@@ -93,6 +94,7 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 	sum := crc32.NewIEEE()
 	size, err := write(ctx, root, part, io.TeeReader(body, sum))
 	if err == nil {
+		share(root, part)
 		err = readBack(ctx, filepath.Join(f.dir, part), size, sum.Sum32())
 	}
 	if err == nil {
@@ -143,7 +145,7 @@ func (s source) Read(p []byte) (int, error) {
 }
 
 func write(ctx context.Context, root *os.Root, name string, body io.Reader) (size int64, err error) {
-	file, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	file, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
 		return 0, err
 	}
@@ -193,13 +195,14 @@ func makeFolder(root *os.Root, name string) error {
 	if name == "." {
 		return nil
 	}
-	if _, err := root.Stat(name); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
 	if err := makeFolder(root, path.Dir(name)); err != nil {
 		return err
 	}
-	if err := root.Mkdir(name, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
+	defer share(root, name) // also one that an older release has created
+	if _, err := root.Stat(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := root.Mkdir(name, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return syncFolder(root, path.Dir(name))

@@ -48,6 +48,8 @@ var (
 	ErrNotFound = errors.New("the archive has no such object")
 	// ErrExists is returned by Put if the object exists.
 	ErrExists = errors.New("the archive has this object already")
+	// ErrCold is returned by Get for an object in a storage class like Glacier.
+	ErrCold = errors.New("the object is in a cold storage class that cannot be read at once: restore it first")
 	// ErrShort is returned for an object that ends too early.
 	ErrShort = errors.New("the object is shorter than expected")
 )

@@ -128,6 +128,11 @@ func (b *bucket) explain(what string, err error) error {
 		hint = "the bucket does not exist: create it, or correct its name"
 	case code == "NoSuchKey", status == http.StatusNotFound:
 		return fmt.Errorf("%s: %s: %w", b, what, store.ErrNotFound)
+	case code == "InvalidObjectState":
+		return fmt.Errorf("%s: %s: %w", b, what, store.ErrCold)
+	case strings.HasPrefix(code, "KMS."), status == http.StatusForbidden && strings.Contains(err.Error(), "kms:"):
+		hint = "the bucket encrypts with a key of KMS: check that the key is enabled, and allow " +
+			"kms:GenerateDataKey and kms:Decrypt for it"
 	case code == "RequestTimeTooSkewed":
 		hint = "this machine's clock differs from that of the store: synchronize it"
 	case code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch":
@@ -149,8 +154,6 @@ func (b *bucket) explain(what string, err error) error {
 	case code == "AccessDenied", status == http.StatusForbidden:
 		hint = "access denied: allow s3:ListBucket, s3:ListBucketMultipartUploads, s3:GetObject, s3:PutObject, " +
 			"s3:DeleteObject and s3:AbortMultipartUpload for the bucket and its objects"
-	case code == "InvalidObjectState":
-		hint = "the object was moved to a storage class that cannot be read at once: restore it first"
 	case errors.Is(err, errLost):
 		hint = "check the store"
 	case strings.Contains(err.Error(), "get credentials"), strings.Contains(err.Error(), "get identity"):

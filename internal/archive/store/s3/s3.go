@@ -27,6 +27,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go/middleware"
 	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/archive/store"
@@ -117,8 +118,22 @@ func Open(ctx context.Context, u *url.URL) (store.Store, error) {
 	b.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
 		o.Retryer = aws.NopRetryer{} // retry does that
 		o.UsePathStyle = options.pathStyle
+		o.APIOptions = append(o.APIOptions, unsignedEncoding)
 	})
 	return b, nil
+}
+
+// unsignedEncoding makes the SDK set the header Accept-Encoding after it has signed a request.
+// Google Cloud Storage changes that header before it checks the signature.
+func unsignedEncoding(stack *middleware.Stack) error {
+	set, there := stack.Finalize.Get("DisableAcceptEncodingGzip")
+	if !there {
+		return nil
+	}
+	if _, err := stack.Finalize.Remove(set.ID()); err != nil {
+		return err
+	}
+	return stack.Finalize.Add(set, middleware.After)
 }
 
 type bucketOptions struct {

@@ -1,0 +1,48 @@
+package store
+
+import (
+	"io/fs"
+	"os"
+	"syscall"
+)
+
+// Modes of what kingbus creates in the directory of an archive.
+const (
+	fileMode   fs.FileMode = 0o640
+	dirMode    fs.FileMode = 0o750
+	groupWrite fs.FileMode = 0o020
+)
+
+// share gives a file or directory to the group of the archive's directory, if that group may write
+// there. NFS compares numeric ids, and the user ids of the nodes may differ.
+//
+// It ignores errors: the file may belong to another node, or its file system may have no modes. A
+// node that lacks permissions gets its own error.
+func share(root *os.Root, name string) {
+	top, err := root.Stat(".")
+	if err != nil || top.Mode()&groupWrite == 0 {
+		return
+	}
+	st, err := root.Stat(name)
+	if err != nil {
+		return
+	}
+	if group := groupOf(top); groupOf(st) != group && root.Chown(name, -1, group) != nil {
+		return
+	}
+	want := fileMode
+	if st.IsDir() {
+		want = dirMode | groupWrite
+	}
+	if st.Mode()&want != want {
+		_ = root.Chmod(name, st.Mode()|want)
+	}
+}
+
+// groupOf returns the id of a file's group, or -1.
+func groupOf(st fs.FileInfo) int {
+	if sys, ok := st.Sys().(*syscall.Stat_t); ok {
+		return int(sys.Gid)
+	}
+	return -1
+}
