@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -15,6 +17,8 @@ const (
 	maxDescription = 64 << 20
 	// readers is how many descriptions are read at a time.
 	readers = 32
+	// removers is how many parts are removed at a time.
+	removers = 16
 )
 
 // Files appear in their order, and disappear from the oldest on. So most listings begin at the last few
@@ -186,9 +190,11 @@ func (a *Archive) removeParts(ctx context.Context, w Writer, name string, span S
 			return covered
 		})
 	})
-	var failed error
+	// In a bucket with versions, a file may have thousands of parts.
+	var group errgroup.Group
+	group.SetLimit(removers)
 	for _, p := range remove {
-		failed = errors.Join(failed, a.Store.Delete(ctx, p.object))
+		group.Go(func() error { return a.Store.Delete(ctx, p.object) })
 	}
-	return failed
+	return group.Wait()
 }

@@ -36,6 +36,13 @@ type Store interface {
 	String() string
 }
 
+// Keeps reports whether a store keeps the objects that are removed, as a bucket with versions or
+// object lock does. A bucket knows that after its first Put.
+func Keeps(s Store) bool {
+	k, ok := s.(interface{ Keeps() bool })
+	return ok && k.Keeps()
+}
+
 // Object is an object in a listing.
 type Object struct {
 	Name    string // without the prefix of the store

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 )
@@ -225,7 +226,7 @@ func (t *term) storePart(ctx context.Context) error {
 		if current && f.Size-has.Size < maxTail && now.at.Sub(t.stored) < t.Lag/2 {
 			return nil // the file may end soon, and is then stored whole
 		}
-		span := archive.Span{From: join(has, f.Size), To: f.Size}
+		span := archive.Span{From: t.merger.begin(has, f.Size, store.Keeps(t.Archive.Store)), To: f.Size}
 		body, err := t.open(f.Name, span)
 		if err != nil {
 			return err
@@ -251,17 +252,4 @@ func (u *Uploader) passed(files stream.Files, name string) bool {
 		}
 	}
 	return false
-}
-
-// join returns where a new part that ends at a position begins. It replaces smaller ones before it.
-func join(has archive.File, to uint64) uint64 {
-	from := has.Size
-	for i := len(has.Frames) - 1; i >= 0; i-- {
-		last := has.Frames[i].Pos
-		if from-last > to-from || to-last > partSize {
-			break
-		}
-		from = last
-	}
-	return from
 }

@@ -36,3 +36,6 @@ func (g guarded) Delete(ctx context.Context, name string) error {
 	}
 	return err
 }
+
+// Keeps is for store.Keeps.
+func (g guarded) Keeps() bool { return store.Keeps(g.Store) }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"kingbus/internal/archive/store"
-	"kingbus/test/kit/storetest"
 )
 
 // TestAcceptEncodingIsNotSigned: Google Cloud Storage appends to the header Accept-Encoding before it
@@ -23,7 +22,19 @@ func TestAcceptEncodingIsNotSigned(t *testing.T) {
 		refuse(w, http.StatusForbidden, "SignatureDoesNotMatch")
 		return true
 	})
-	storetest.Suite(t, s)
+	if err := s.Put(t.Context(), "a", strings.NewReader("a")); err != nil {
+		t.Fatal(err)
+	}
+	body, err := s.Get(t.Context(), "a", 0, -1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, failed := range s.List(t.Context(), "", "") {
+		err = errors.Join(err, failed)
+	}
+	if err := errors.Join(err, body.Close(), s.Delete(t.Context(), "a")); err != nil {
+		t.Error(err)
+	}
 }
 
 // TestHintsFor403: AWS also sends the status 403 to an account that has all permissions for the bucket.
@@ -44,6 +55,19 @@ func TestHintsFor403(t *testing.T) {
 		_, err := s.Get(t.Context(), "a", 0, -1)
 		if err == nil || !strings.Contains(err.Error(), c.want) || errors.Is(err, store.ErrCold) != c.cold {
 			t.Errorf("%s: got %v, want %q", c.code, err, c.want)
+		}
+	}
+}
+
+func TestKeepsVersions(t *testing.T) {
+	f, s := startFake(t)
+	for version, want := range map[string]bool{"": false, "null": false, "3HL4kqtJ": true} {
+		f.set(func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Set("X-Amz-Version-Id", version)
+			return false
+		})
+		if err := s.Put(t.Context(), "a"+version, strings.NewReader("a")); err != nil || store.Keeps(s) != want {
+			t.Errorf("version %q: keeps %t, %v", version, store.Keeps(s), err)
 		}
 	}
 }

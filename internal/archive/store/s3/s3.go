@@ -43,7 +43,9 @@ type bucket struct {
 	region  string
 	// plain is set when the store has refused conditional writes.
 	plain atomic.Bool
-	retry retry
+	// versioned is set while the store gives new objects a version.
+	versioned atomic.Bool
+	retry     retry
 	// idle is how long a connection may be without progress.
 	idle time.Duration
 	// turns has a value for each part that is on its way.
@@ -171,6 +173,9 @@ func parseOptions(u *url.URL) (o bucketOptions, err error) {
 }
 
 func (b *bucket) String() string { return b.address }
+
+// Keeps is for store.Keeps.
+func (b *bucket) Keeps() bool { return b.versioned.Load() }
 
 func (b *bucket) key(name string) *string { return aws.String(b.prefix + name) }
 
@@ -427,6 +432,8 @@ func (b *bucket) verify(ctx context.Context, name string, want receipt) error {
 	if err != nil {
 		return err
 	}
+	version := aws.ToString(head.VersionId)
+	b.versioned.Store(version != "" && version != "null")
 	if size := aws.ToInt64(head.ContentLength); size != want.size {
 		return fmt.Errorf("%w: %s has %d bytes instead of %d", errLost, name, size, want.size)
 	}
