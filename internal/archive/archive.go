@@ -39,6 +39,7 @@ type Archive struct {
 	decoders   sync.Pool     // of *zstd.Decoder, each with megabytes of memory
 	encoders   sync.Pool     // of *zstd.Encoder, likewise
 	previous   sharedText    // of the retained File.Previous
+	unlogged   sharedText    // of the retained File.Unlogged
 	claimed    atomic.Bool   // this node's cluster owns the archive
 	refreshing chan struct{} // has a value during Refresh; taken before mu. It guards:
 	refreshes  int
@@ -112,7 +113,7 @@ func (a *Archive) Readable() bool {
 //
 // After a recovery, the new generation may have less of a file than the old one had. So its files
 // and parts replace those of older generations, from the first one on. So does a file whose
-// description is damaged.
+// description is damaged. A file that only repeats one of an older generation replaces no later ones.
 func arrange(whole map[described]*File, bad []Damage, parts []part) (files []File, newest int) {
 	type candidate struct {
 		number     uint32
@@ -158,7 +159,14 @@ func arrange(whole map[described]*File, bad []Damage, parts []part) (files []Fil
 		if c.generation < newest || i > 0 && c.number == last {
 			continue
 		}
-		newest, last = c.generation, c.number
+		origin := c
+		for _, older := range all[i+1:] {
+			if older.number != c.number || !repeats(origin.file, older.file) {
+				break
+			}
+			origin = older
+		}
+		newest, last = max(newest, cmp.Or(origin.file.Inherited, origin.generation)), c.number
 		if len(c.file.Frames) == 0 {
 			continue
 		}
@@ -169,6 +177,34 @@ func arrange(whole map[described]*File, bad []Damage, parts []part) (files []Fil
 		}
 	}
 	return files, newest
+}
+
+// repeats reports whether two manifests describe the same file, with the same file after it. Releases
+// before 0.4.0 stored such files again after a recovery.
+func repeats(a, b *File) bool {
+	return a.SHA256 != "" && a.SHA256 == b.SHA256 && a.Name == b.Name && a.Next == b.Next
+}
+
+// GenerationAt returns the generation of the oldest file that is not older than the named one, even
+// if its manifest is corrupt. It returns 0 if there is none.
+func (a *Archive) GenerationAt(name string) (generation int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, f := range slices.Backward(a.files) {
+		if later(name, f.Name) {
+			break
+		}
+		generation = f.Generation
+	}
+	if generation > 0 {
+		return generation
+	}
+	for _, d := range a.damaged {
+		if !later(name, d.Name) && d.Generation >= a.generation {
+			return d.Generation
+		}
+	}
+	return 0
 }
 
 // replacedOf returns the descriptions that arrange has left out of the files.

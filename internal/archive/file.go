@@ -40,7 +40,13 @@ type File struct {
 	// the GTIDs of MariaDB.
 	Previous PackedSet `json:"previous_gtids"`
 	Added    gtid.Set  `json:"added_gtids"`
-	Source   Source    `json:"source"`
+	// Unlogged has the other GTIDs that the cluster had before the file: see State.Before. MySQL leaves
+	// those of a backup or a CLONE out of PREVIOUS_GTIDS. Manifests before 0.4.0 lack them.
+	Unlogged PackedSet `json:"unlogged_gtids,omitzero"`
+	// Inherited is the older generation from which a recovery has taken this file and the next one. The
+	// file then does not replace later files of that generation. 0 means that it does.
+	Inherited int    `json:"inherited,omitempty"`
+	Source    Source `json:"source"`
 	// Frames are places at which reading can begin. The first one is at position 0.
 	Frames []Frame `json:"frames"`
 	// Index is the packed index of the frames, or empty. Files leaves it out: see Archive.Index.
@@ -100,4 +106,9 @@ type Owner struct {
 	ServerID   uint32    `json:"server_id"`
 	ServerUUID string    `json:"server_uuid"` // stays the same in all generations
 	Began      time.Time `json:"began"`
+	// Fork is the position up to which the binlog of this generation is that of the older ones. Only a
+	// recovery from the archive records it.
+	Fork binlog.Position `json:"fork,omitzero"`
+	// OwnFiles is the lowest number that this generation gives to a file: see stream.OwnFilesKey.
+	OwnFiles uint32 `json:"own_files,omitempty"`
 }

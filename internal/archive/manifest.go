@@ -196,6 +196,8 @@ func (f *File) check(d described) error {
 		return fmt.Errorf("unknown encryption %q", f.Encryption)
 	case len(f.Frames) == 0 || f.Frames[0] != Frame{}:
 		return errors.New("its first frame does not begin at 0")
+	case f.Inherited < 0 || f.Inherited >= d.generation:
+		return fmt.Errorf("it cannot be inherited from generation %d", f.Inherited)
 	case f.Size > 1<<62 || f.StoredSize < 0:
 		return errors.New("impossible size")
 	case len(f.StoredCRC32C) > 0 && int64(len(f.StoredCRC32C)) != (f.StoredSize+blockSize-1)/blockSize*crc32.Size:

@@ -84,6 +84,8 @@ func (a *Archive) compact(f *File) {
 	f.Index = nil
 	previous, bytes := a.previous.share(f.Previous)
 	f.Previous, f.Added, f.Frames = previous, f.Added.Frozen(), slices.Clone(f.Frames)
+	unlogged, more := a.unlogged.share(f.Unlogged)
+	f.Unlogged, bytes = unlogged, bytes+more
 	bytes += fileCopies*int(reflect.TypeFor[File]().Size()) + fileOverhead
 	bytes += len(f.Next) + len(f.SHA256) + len(f.Object) + len(f.StoredSHA256) + len(f.StoredCRC32C)
 	bytes += len(f.Source.UUID) + len(f.Source.Version) + len(f.Frames)*frameMemory

@@ -16,6 +16,7 @@ const (
 	binlogFolder   = "binlog/"
 	partsFolder    = "parts/"
 	settingsFolder = "settings/"
+	stateFolder    = "state/"
 )
 
 const describes = ".json" // the end of the name of a description

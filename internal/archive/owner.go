@@ -122,7 +122,7 @@ func (a *Archive) Claim(ctx context.Context, o Owner) (Owner, error) {
 					return Owner{}, &ForeignError{a.Store.String(), newest, o}
 				}
 			}
-			o.Generation = newest.Generation + 1
+			o.Generation, o.OwnFiles = newest.Generation+1, max(o.OwnFiles, newest.OwnFiles)
 		}
 		o.Version = version
 		text, err := encode(o)

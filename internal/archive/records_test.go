@@ -13,6 +13,7 @@ import (
 func TestRecords(t *testing.T) {
 	formattest.Check[Owner](t, formats.Object, "cluster/")
 	formattest.Check[File](t, formats.Object, "binlog/")
+	formattest.Check[State](t, formats.Object, "state/")
 	formattest.Check[savedSettings](t, formats.Object, "settings/")
 }
 

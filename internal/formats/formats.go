@@ -69,6 +69,7 @@ func settings() []Record {
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
+		{Setting, "own-files", 6, nil, "the lowest number that a recovered cluster gives to a binlog file"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
 		{Setting, "archive-limits", 6, nil, "the retention that applies to the archive, and a shorter one that waits"},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
@@ -111,10 +112,19 @@ func reports() []Record {
 
 func objects() []Record {
 	return []Record{
-		{Object, "cluster/", 5, nil, "a cluster that writes into the archive"},
-		{Object, "binlog/", 5, map[string]uint16{"index": 6}, "the manifest of a binlog file, beside its contents"},
+		{
+			Object, "cluster/", 5,
+			map[string]uint16{"fork": 6, "own_files": 6},
+			"a cluster that writes into the archive",
+		},
+		{
+			Object, "binlog/", 5,
+			map[string]uint16{"index": 6, "inherited": 6, "unlogged_gtids": 6},
+			"the manifest of a binlog file, beside its contents",
+		},
 		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
 		{Object, "settings/", 5, nil, "the settings of the cluster"},
+		{Object, "state/", 6, nil, "what the cluster knows about its binlog beyond the files; also its lease"},
 	}
 }
 

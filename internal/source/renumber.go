@@ -24,6 +24,7 @@ import (
 type renumbering struct {
 	file     string // current file of the stream
 	pos      uint64 // of the next event in file
+	lowest   uint32 // number of a new file: see stream.OwnFilesKey
 	executed gtid.Set
 	// imported may be before the source's files: a new source can have logged what an earlier one
 	// has imported.
@@ -40,6 +41,9 @@ func (n *renumbering) begin() (string, error) {
 	name, err := binlog.NextName(n.file)
 	if err != nil {
 		return "", fmt.Errorf("the binlog file after %s: %w", n.file, err)
+	}
+	if base, number := numberOf(name); number < uint64(n.lowest) {
+		name = fmt.Sprintf("%s%06d", base, n.lowest)
 	}
 	return name, nil
 }
@@ -197,6 +201,7 @@ func newRenumbering(from stream.Resume, maria bool, p plan) *renumbering {
 	n := &renumbering{
 		file:     from.End.File,
 		pos:      from.End.Pos,
+		lowest:   from.OwnFiles,
 		executed: from.Executed.Clone(),
 		maria:    maria,
 		unsure:   map[uint32]bool{},

@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -140,6 +141,34 @@ func TestSecondSource(t *testing.T) {
 			stop()
 			checkFiles(t, st)
 		})
+	}
+}
+
+// TestOwnFiles: a recovered cluster skips the names that the lost one may have used.
+func TestOwnFiles(t *testing.T) { inBubble(t, testOwnFiles) }
+
+func testOwnFiles(t *testing.T) {
+	st, one := openStream(t), newFake(t, "9.7.4")
+	one.files = someFiles(1, binlog.ChecksumCRC32, 3000)
+	p, stop := start(t, one.config(Adapt(st)))
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1"))
+	stop()
+	values := map[string]json.RawMessage{stream.OwnFilesKey: json.RawMessage("100001")}
+	if err := st.ChangeSettings(t.Context(), st.Settings().Revision, values); err != nil {
+		t.Fatal(err)
+	}
+	two := secondSource(t, binlog.ChecksumCRC32, 2)
+	p, stop = start(t, two.config(Adapt(st)))
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1-6"))
+	stop()
+	checkFiles(t, st)
+	var numbers []uint64
+	for _, f := range st.Status().Files {
+		_, number := numberOf(f.Name)
+		numbers = append(numbers, number)
+	}
+	if want := []uint64{1, 100001, 100002, 100003}; !slices.Equal(numbers, want) {
+		t.Errorf("the files have the numbers %v, want %v", numbers, want)
 	}
 }
 

@@ -41,6 +41,8 @@ type Resume struct {
 	// Renumbered reports whether the file names and positions of the stream are its own: see
 	// Status.Renumbered.
 	Renumbered bool
+	// OwnFiles is the lowest number for a file that the stream numbers itself: see OwnFilesKey.
+	OwnFiles uint32
 	// FormatDescription is the stored format description event of the current file. It is nil if
 	// there is none yet, or if it cannot be read: see Link.LearnFormat.
 	FormatDescription []byte
@@ -124,6 +126,7 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 	l.maria = l.resume.Listed
 	l.resume.End, l.resume.Source = s.state.coordinates()
 	l.resume.Renumbered = renumbered(s.state.followed, l.resume.End, l.resume.Source)
+	l.resume.OwnFiles = OwnFiles(s.state.settings)
 	if f := s.state.current(); f != nil {
 		l.name, l.sourceName = f.name, f.sourceName
 	}

@@ -15,6 +15,7 @@ import (
 // TestRecords: the types that other releases read have the fields of the recorded data formats.
 func TestRecords(t *testing.T) {
 	formattest.Check[peerReport](t, formats.Report, "extra")
+	formattest.Check[uint32](t, formats.Setting, OwnFilesKey)
 	formattest.Check[Imports](t, formats.Setting, ImportsKey)
 }
 

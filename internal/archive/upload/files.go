@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 )
 
@@ -27,8 +28,8 @@ const (
 // parts by the name of the file. Files that are older than all others in the archive were removed from it,
 // except for the one that the cluster still keeps for it.
 //
-// After a recovery, the archive may have more of the last file than the cluster. So only files that ended
-// before this generation count as those of an older one, and no parts do.
+// After a recovery, the archive may have more of the last file than the cluster. So only the files up
+// to the fork count from an older generation, and no parts do.
 func (u *Uploader) lacking(files stream.Files) (lacks stream.Files, parts map[string]archive.File) {
 	parts = map[string]archive.File{}
 	if len(files) == 0 {
@@ -63,9 +64,13 @@ func (u *Uploader) lacking(files stream.Files) (lacks stream.Files, parts map[st
 	if kept < from {
 		rest = append(stream.Files{files[kept]}, rest...)
 	}
-	for _, f := range rest {
+	for i, f := range rest {
+		next := ""
+		if i+1 < len(rest) {
+			next = rest[i+1].Name
+		}
 		has, ok := whole[f.Name]
-		if !ok || has.Size != f.Size || has.Generation < owner.Generation && f.Ended >= owner.Began.Unix() {
+		if !ok || !counts(has, f, next, owner) {
 			lacks = append(lacks, f)
 		}
 	}
@@ -86,8 +91,7 @@ func (t *term) storeFiles(ctx context.Context) (refused error) {
 	}()
 	for {
 		st := t.Stream.Status()
-		files := st.Files
-		lacks, _ := t.lacking(files)
+		lacks, _ := t.lacking(st.Files)
 		if len(lacks) > 0 && st.Empty() { // another source may still replace this one, and its files
 			return t.progress(ctx, firstFile)
 		}
@@ -96,7 +100,7 @@ func (t *term) storeFiles(ctx context.Context) (refused error) {
 				return err
 			}
 		}
-		if q.fill(ctx, files, lacks); len(q.sending) == 0 {
+		if q.fill(ctx, st, lacks); len(q.sending) == 0 {
 			return refused
 		}
 		first := q.sending[0]
@@ -106,7 +110,7 @@ func (t *term) storeFiles(ctx context.Context) (refused error) {
 			continue
 		}
 		if q.sending = q.sending[1:]; first.err == nil {
-			q.fill(ctx, files, lacks) // the description takes several requests
+			q.fill(ctx, st, lacks) // the description takes several requests
 		}
 		if err := t.finish(ctx, first); lasts(err) { // the others must not wait for this one
 			refused = errors.Join(refused, err)
@@ -125,15 +129,16 @@ type queue struct {
 }
 
 // fill begins to send the next finished files, as far as there is room. lacks is what the archive
-// lacks of files.
-func (q *queue) fill(ctx context.Context, files, lacks stream.Files) {
+// lacks of the stream's files.
+func (q *queue) fill(ctx context.Context, st stream.Status, lacks stream.Files) {
+	files := st.Files
 	after := files.Index(q.last)
 	for _, f := range lacks {
 		if len(q.sending) >= q.atOnce() {
 			return
 		}
 		if i := files.Index(f.Name); i > after && i < len(files)-1 && !q.blocked(f.Name) {
-			q.sending, q.last = append(q.sending, q.send(ctx, f, files[i+1].Name)), f.Name
+			q.sending, q.last = append(q.sending, q.send(ctx, f, files[i+1].Name, st.Purged)), f.Name
 		}
 	}
 }
@@ -163,8 +168,8 @@ type transfer struct {
 	err   error
 }
 
-// send stores the contents of a file. next is the file after it.
-func (t *term) send(ctx context.Context, f stream.File, next string) *transfer {
+// send stores the contents of a file. next is the file after it, and purged is the stream's set.
+func (t *term) send(ctx context.Context, f stream.File, next string, purged gtid.Set) *transfer {
 	s := &transfer{File: f, began: time.Now(), done: make(chan struct{})}
 	go func() {
 		defer close(s.done)
@@ -178,6 +183,8 @@ func (t *term) send(ctx context.Context, f stream.File, next string) *transfer {
 		if next != s.file.Following() && (binlog.Position{File: next}).After(binlog.Position{File: f.Name}) {
 			s.file.Next = next
 		}
+		s.file.Unlogged = archive.Pack(unlogged(purged, s.file.Previous.Unpack()))
+		s.file.Inherited = t.inherited(f.Name)
 	}()
 	return s
 }

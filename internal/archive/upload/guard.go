@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"kingbus/internal/archive/store"
@@ -11,7 +12,7 @@ import (
 
 // Guard returns a store that removes nothing before leads has confirmed that a majority follows this node.
 //
-// Parts of files, and settings, are only removed because others replace them, so they may also stay: some
+// Parts, settings and states are only removed because others replace them, so they may also stay: some
 // accounts may not delete, and later uploads and archive.Clean try again.
 func Guard(s store.Store, leads func(context.Context) error, log *slog.Logger) store.Store {
 	return guarded{s, leads, log}
@@ -30,7 +31,8 @@ func (g guarded) Delete(ctx context.Context, name string) error {
 	} else {
 		err = g.Store.Delete(ctx, name)
 	}
-	if err != nil && (strings.HasPrefix(name, "parts/") || strings.HasPrefix(name, "settings/")) {
+	folder, _, _ := strings.Cut(name, "/")
+	if err != nil && slices.Contains([]string{"parts", "settings", "state"}, folder) {
 		g.log.Debug("an object that was replaced stays in the archive", "object", name, "error", err)
 		return nil
 	}

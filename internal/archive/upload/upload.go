@@ -102,6 +102,7 @@ const (
 	taskRemove   task = "remove old files from the archive"
 	taskLimits   task = "change the retention of the archive"
 	taskDamage   task = "use a file of the archive"
+	taskState    task = "archive the state of the binlog"
 	taskSettings task = "archive the settings of the cluster"
 )
 
@@ -116,6 +117,7 @@ type term struct {
 	revision uint64    // of the settings that storeSettings has seen
 	saved    string    // what it has stored, without positions
 	keys     []string  // for which it encrypts
+	state    stateTask
 }
 
 // Run archives the binlog until ctx ends.
@@ -151,6 +153,7 @@ func (u *Uploader) lead(ctx context.Context) {
 		{taskLimits, poll, t.updateLimits},
 		{taskRemove, time.Minute, t.remove},
 		{taskDamage, poll, t.reportDamage},
+		{taskState, poll, t.storeState},
 		{taskSettings, poll, t.storeSettings},
 	} {
 		group.Go(func() error {
@@ -173,16 +176,22 @@ func (t *term) begin(ctx context.Context) error {
 	}
 	owner, err := t.Archive.Claim(ctx, archive.Owner{
 		ClusterID: st.Node.ClusterID, ServerID: st.Identity.ServerID, ServerUUID: st.Identity.ServerUUID,
-		Began: st.Now.UTC(),
+		Began: st.Now.UTC(), OwnFiles: stream.OwnFiles(t.Stream.Settings()),
 	})
 	if err != nil {
 		return err
 	}
-	t.owner.Store(&owner)
 	t.writer = archive.Writer{Generation: owner.Generation, Term: st.Node.Term, Node: t.Node}
+	t.state.writer = archive.StateWriter{Archive: t.Archive, Writer: t.writer}
 	if err := t.refresh(ctx); err != nil {
 		return err
 	}
+	if owner.Fork.File == "" {
+		if owner.Fork, err = t.findFork(ctx, owner.Generation); err != nil {
+			return err
+		}
+	}
+	t.owner.Store(&owner)
 	t.listed.Store(true)
 	return t.beginKeys(ctx)
 }

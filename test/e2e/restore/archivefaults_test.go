@@ -163,7 +163,8 @@ func storedOnce(t *testing.T, src *mysqltest.Instance, address string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !strings.HasPrefix(o.Name, "cluster/") && !strings.Contains(o.Name, files[len(files)-1].Name+"/") {
+			folder, _, _ := strings.Cut(o.Name, "/")
+			if folder != "cluster" && folder != "state" && !strings.Contains(o.Name, files[len(files)-1].Name+"/") {
 				names = append(names, o.Name)
 			}
 		}
