@@ -178,7 +178,7 @@ func TestRecoverAsks(t *testing.T) {
 			t.Fatal(err)
 		}
 		dir := filepath.Join(t.TempDir(), "new")
-		r := callWith(t, terminal, nil, "recover", "--data-dir", dir, "--from-archive", url)
+		r := callWith(t, terminal, nil, "recover", "--data-dir", dir, "--from-archive", url, "--"+takeOverFlag)
 		if r.code != 0 || strings.Contains(r.stdout, tc.unsaid) || !strings.Contains(r.stdout, "accounts again") {
 			t.Fatalf("%+v", r)
 		}

@@ -87,7 +87,7 @@ func TestDamagedDescription(t *testing.T) {
 	move(newest, outside, inside)
 
 	// The contents are intact. The new cluster gets them, and archives them again.
-	recovery := fromArchive("--" + recoverFlag)
+	recovery := fromArchive("--"+recoverFlag, "--"+takeOverFlag)
 	want(0, "gets the file nevertheless", recovery...)
 	d = serveNode(t, recovery[2], "--archive", url, "--archive-lag", "200ms")
 	d.awaitStatus("the file in the archive", func(admin.Status) bool {

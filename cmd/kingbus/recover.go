@@ -52,7 +52,12 @@ The new cluster replaces what the archive has after the end of this node. So the
 compares both, and refuses a data folder that lacks whole files of the archive.
 
 If all nodes are lost, --from-archive begins a new cluster in an empty data folder, with the
-binlog and the settings in the archive. Replicas continue with it.`,
+binlog and the settings in the archive. Replicas continue with it. The former cluster can
+never write into the archive again. So the command watches the archive for up to 75 seconds,
+and refuses if that cluster still runs. To rehearse, use ` + "`kingbus restore --archive`" + `.
+
+If the MySQL servers are lost too, --new-source names the server that replaces the source.
+The new cluster then has no managed servers, and follows no source until you start it.`,
 		Example: `  kingbus recover --data-dir /var/lib/kingbus
   kingbus recover --data-dir /var/lib/kingbus --json   # what it would do
   kingbus recover --data-dir /var/lib/kingbus --from-archive s3://backups/kingbus --archive-identity-file key.txt`,
@@ -65,6 +70,7 @@ binlog and the settings in the archive. Replicas continue with it.`,
 	url := cmd.Flags().String("from-archive", "", "all nodes are lost: begin with what this archive has, like "+
 		"s3://BUCKET/PREFIX or file:///DIR")
 	discard := cmd.Flags().Bool(discardFlag, false, "recover this data folder although the archive has later files")
+	lost := archiveFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := load()
 		if err != nil {
@@ -74,6 +80,9 @@ binlog and the settings in the archive. Replicas continue with it.`,
 			return usageError("no data folder: give --data-dir DIR")
 		}
 		r := recoverer{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON, discard: *discard}
+		if r.lost, err = lost(*url != ""); err != nil {
+			return err
+		}
 		if *url != "" {
 			if err := checkOwner(cfg.DataDir); err != nil {
 				return withCode(exitFailed, err)
@@ -152,6 +161,7 @@ type recoverer struct {
 	confirmed bool // confirmed by the flag
 	asJSON    bool // standard output is only for the report
 	discard   bool // later files in the archive may be replaced
+	lost      archiveOptions
 	plan      stream.RecoverPlan
 	archive   archiveEnd
 	refusal   error // the reason why the plan was not confirmed

@@ -42,6 +42,11 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	defer shown.end()
 	job := recovery.Recovery{
 		Archive: from, Dir: r.dir, Progress: func(done, all uint64) { shown.show("loading the binlog", done, all) },
+		Unlogged: r.lost.unlogged, SourceLost: r.lost.host != "", TakeOver: r.lost.takeOver,
+		Waiting: func(left time.Duration) {
+			fmt.Fprintf(r.p.stderr, "\nWatching the archive for %s, to be sure that the former cluster has stopped. "+
+				"--%s skips that.\n", left.Round(time.Second), takeOverFlag)
+		},
 	}
 	shown.show("reading the archive", 0, 0)
 	found, err := job.Look(ctx)
@@ -51,6 +56,8 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	report := recoveredArchive{
 		Dir: r.dir, Archive: settings.URL, First: found.Files[0].Name, Oldest: found.Oldest, End: found.End,
 		Written: found.Written, Executed: found.Executed, Settings: found.NoSettings == nil,
+		LastWrite: found.Activity.Last.UTC(), SourceNames: found.SourceNames, OwnFiles: found.OwnFiles,
+		NewSource: r.lost.address(),
 	}
 	for _, d := range found.Damaged {
 		report.Damaged = append(report.Damaged, inspect.Damage{File: d.Name, Error: d.Err.Error()})
@@ -59,17 +66,9 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 		fmt.Fprint(r.p.stdout, archivedText(report, found))
 	}
 	if report.Done = r.agreed(); report.Done {
-		if !report.Settings && !r.confirmed && isTerminal(r.p.stdin) {
-			if report.given, err = r.askSettings(); err != nil {
-				return fmt.Errorf("nothing was changed: %w", err)
-			}
-			found.Settings.Values = report.given
-		}
-		begun, err := job.Begin(ctx, found)
-		if err != nil {
+		if err := r.begin(ctx, &job, found, &report); err != nil {
 			return err
 		}
-		report.NewCluster, report.End, report.Written = begun.ClusterID, begun.End, begun.Written
 	}
 	shown.end()
 	if r.asJSON {
@@ -83,6 +82,27 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 		return r.refusal
 	}
 	_, err = io.WriteString(r.p.stdout, archivedSteps(report))
+	return err
+}
+
+// begin completes the settings, creates the new cluster, and adds it to the report.
+func (r *recoverer) begin(ctx context.Context, job *recovery.Recovery, found recovery.Archived,
+	report *recoveredArchive) (err error) {
+	if !report.Settings && !r.confirmed && isTerminal(r.p.stdin) {
+		if report.given, err = r.askSettings(); err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+		found.Settings.Values = report.given
+	}
+	if found.Settings.Values, err = r.lost.replaceSource(found.Settings.Values); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	begun, err := job.Begin(ctx, found)
+	if errors.Is(err, recovery.ErrRunning) {
+		return fmt.Errorf("%w. To rehearse, use `kingbus restore --archive`, which changes nothing in the archive. "+
+			"To replace that cluster, stop its nodes. If you cannot reach them, give --%s", err, takeOverFlag)
+	}
+	report.NewCluster, report.End, report.Written = begun.ClusterID, begun.End, begun.Written
 	return err
 }
 
@@ -104,6 +124,13 @@ type recoveredArchive struct {
 	Settings bool `json:"settings"`
 	// Damaged has the files whose descriptions are damaged.
 	Damaged []inspect.Damage `json:"damaged,omitempty"`
+	// LastWrite is when a cluster last showed in the archive that it runs.
+	LastWrite time.Time `json:"last_write,omitzero"`
+	// SourceNames reports that the cluster continues with the file names and positions of its source.
+	// Otherwise, or with another source, it numbers its files from OwnFiles on.
+	SourceNames bool   `json:"source_names"`
+	OwnFiles    uint32 `json:"own_files"`
+	NewSource   string `json:"new_source,omitempty"`
 
 	given map[string]json.RawMessage // settings that the user has given instead
 }
@@ -114,9 +141,12 @@ func (r *recoverer) askSettings() (map[string]json.RawMessage, error) {
 	fmt.Fprint(r.p.stderr, "\nThe archive has no settings of the cluster. Give the source and an account for replicas "+
 		"here,\nor press Enter to leave one out.\n\n")
 	values := map[string]json.RawMessage{}
-	address, err := r.ask("Source, as HOST:PORT (left out: that in the settings of the nodes): ")
-	if err != nil {
-		return nil, err
+	var err error
+	address := r.lost.address()
+	if address == "" {
+		if address, err = r.ask("Source, as HOST:PORT (left out: that in the settings of the nodes): "); err != nil {
+			return nil, err
+		}
 	}
 	if address != "" {
 		var source follow.Setting
@@ -190,28 +220,58 @@ func archivedText(r recoveredArchive, found recovery.Archived) string {
 	}
 	row("ends", "at %s, with an event from %s", printable(r.End.String()), timeText(found.Written))
 	row("gtid executed", "%s", setText(r.Executed))
-	if r.Settings {
-		row("settings", "accounts, source, managed servers, slots and variables")
+	if found.NoState != nil {
+		row("", "those of a backup or a CLONE from which the source was set up are unknown: %s. If there are any, "+
+			"give --%s", printable(found.NoState.Error()), unloggedFlag)
+	}
+	if r.SourceNames {
+		row("next files", "those of the source; with another source, from number %d on", r.OwnFiles)
 	} else {
+		row(
+			"next files",
+			"from number %d on. Clients by position that have read beyond the end get an error",
+			r.OwnFiles,
+		)
+	}
+	switch {
+	case !r.Settings:
 		row("settings", "none: %s", printable(found.NoSettings.Error()))
+	case r.NewSource != "":
+		row("settings", "accounts, slots and variables, without the managed servers")
+	default:
+		row("settings", "accounts, source, managed servers, slots and variables")
+	}
+	if r.NewSource != "" {
+		row("source", "%s, stopped until you run `kingbus source start`", printable(r.NewSource))
+	}
+	if !r.LastWrite.IsZero() {
+		row("last write", "%s, by the former cluster", timeText(r.LastWrite))
 	}
 	b.WriteString(`
 WHAT CAN BE MISSING: everything that the lost nodes received after this end. The new
 cluster gets it from the source, if the source still has it. If a node of the lost cluster
-still runs, stop it first: it must not write into the archive any more.
+still runs, stop it first: it can never write into the archive again.
+To rehearse, use "kingbus restore --archive" instead.
 `)
 	return b.String()
 }
 
 func archivedSteps(r recoveredArchive) string {
 	steps := []string{"Start this node with `kingbus serve`, and the settings of a lost node."}
+	if r.NewSource != "" {
+		steps = append(steps,
+			"Load the newest backup into an empty MySQL server at "+printable(r.NewSource)+".",
+			"Replay the binlog: `kingbus restore --to latest --server "+input.Shell(r.NewSource)+
+				" --user USER --backup-gtids BACKUP`.",
+			"Follow that server: `kingbus source start`.")
+	}
 	if !r.Settings {
 		again := "Create the accounts again"
 		if len(r.given) > 0 {
 			again = "Create the other accounts again"
 		}
 		steps = append(steps, again+", with `kingbus user add`.")
-		if r.given[follow.Key] == nil {
+		if r.given[follow.Key] == nil && r.NewSource == "" {
 			steps = append(steps,
 				"If the source is not in the settings of the node, set it with `kingbus source change`.")
 		}

@@ -1,9 +1,10 @@
 // Package recovery begins a new cluster from the archive, after all nodes were lost. It implements
 // `kingbus recover --from-archive`.
 //
-// Look reads the archive, and changes nothing. Begin builds a node with the newest binlog files and
-// the settings in a subdirectory of an empty data directory. Then it claims the archive, so that
-// the lost cluster cannot write there any more, and moves the node into place.
+// Look reads the archive, and changes nothing. Begin waits until the lease of the lost cluster has
+// ended. It builds a node with the newest binlog files and the settings in a subdirectory of an empty
+// data directory. Then it claims the archive, so that the lost cluster cannot write there any more,
+// and moves the node into place.
 package recovery
 
 import (
@@ -18,14 +19,13 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"kingbus/internal/archive"
-	"kingbus/internal/archive/upload"
-	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -41,6 +41,14 @@ const newest = 1 << 30
 type Recovery struct {
 	Archive *archive.Archive
 	Dir     string // the new data folder, empty or missing
+	// Unlogged has GTIDs that the operator adds to those of the archive: see archive.File.Unlogged.
+	Unlogged gtid.Set
+	// SourceLost means that another server will take the place of the source.
+	SourceLost bool
+	// TakeOver allows a recovery while another cluster may still write into the archive.
+	TakeOver bool
+	// Waiting is called before Begin waits for the lease, with the time that this takes. It may be nil.
+	Waiting func(time.Duration)
 	// Progress is called with the bytes that were loaded, and their total.
 	Progress func(done, all uint64)
 	Log      *slog.Logger
@@ -63,10 +71,26 @@ type Archived struct {
 	NoSettings error
 	// Damaged has the files whose descriptions are damaged. Only the newest are among the Files.
 	Damaged []archive.Damage
+	// State is what the lost cluster knew beyond its files. It is missing if NoState says why.
+	State   archive.State
+	NoState error
+	// SourceNames reports that the new cluster asks the source for End, and so gets the same files as
+	// the lost one. Otherwise it asks by GTID, and numbers its files from OwnFiles on.
+	SourceNames bool
+	OwnFiles    uint32
+	// Activity is what a cluster had written last.
+	Activity archive.Activity
+
+	looked time.Time // when Activity was listed
+	gtids  bool      // the newest transactions have GTIDs
 }
 
 // Look reads what the archive has. It changes nothing.
 func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
+	if found.Activity, err = r.Archive.Activity(ctx); err != nil {
+		return found, err
+	}
+	found.looked = time.Now()
 	if err := r.Archive.RefreshIntact(ctx); err != nil {
 		return found, err
 	}
@@ -98,6 +122,10 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 	last := all[len(all)-1]
 	found.Oldest = all[0].Name
 	found.End = binlog.Position{File: last.Name, Pos: last.Size}
+	if err := r.readState(ctx, &found); err != nil {
+		return found, err
+	}
+	found.OwnFiles = found.ownFiles()
 	found.Settings, found.NoSettings = r.Archive.Settings(ctx)
 	if found.NoSettings != nil && !errors.Is(found.NoSettings, archive.ErrNoSettings) &&
 		!errors.Is(found.NoSettings, archive.ErrNoIdentity) {
@@ -125,9 +153,15 @@ func (r *Recovery) files(ctx context.Context) ([]archive.File, error) {
 	return all, nil
 }
 
-// continues reports whether nothing is missing between two files. Whole files are stored in their order, so an
-// open file before a whole one may have lost its end.
-func continues(a, b archive.File) bool { return a.Following() == b.Name && (!a.Open || b.Open) }
+// continues reports whether two files may have nothing missing between them. Whole files are stored in
+// their order, so an open file before a whole one may have lost its end. An open file does not name
+// the next one, so examine has to check it.
+func continues(a, b archive.File) bool {
+	if a.Open {
+		return b.Open
+	}
+	return a.Following() == b.Name
+}
 
 // examine reads the open files, which have no description. It returns the files after the last one
 // whose end may be missing: the nodes may have removed a file before the archive had all its parts.
@@ -142,7 +176,7 @@ func (r *Recovery) examine(ctx context.Context, files []archive.File) ([]archive
 		if err != nil {
 			return nil, err
 		}
-		if !complete && !hasAllBefore(files[i-1], f) {
+		if i > 0 && (!complete || files[i-1].Following() != f.Name) && !hasAllBefore(files[i-1], f) {
 			first = i
 		}
 		files[i], complete = f, closed
@@ -177,6 +211,9 @@ func (r *Recovery) Begin(ctx context.Context, from Archived) (b Begun, err error
 	if err := CheckEmpty(r.Dir); err != nil {
 		return b, err
 	}
+	if err := r.awaitLease(ctx, from); err != nil {
+		return b, fmt.Errorf("nothing was changed: %w", err)
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, os.RemoveAll(dir))
@@ -185,8 +222,11 @@ func (r *Recovery) Begin(ctx context.Context, from Archived) (b Begun, err error
 	if b, err = r.fill(ctx, dir, from); err != nil {
 		return b, fmt.Errorf("nothing was changed: %w", err)
 	}
+	if err := r.checkSilent(ctx, from); err != nil {
+		return b, fmt.Errorf("nothing was changed: %w", err)
+	}
 	o := from.Owner
-	o.ClusterID, o.Began = b.ClusterID, time.Now().UTC()
+	o.ClusterID, o.Began, o.Fork, o.OwnFiles = b.ClusterID, time.Now().UTC(), b.End, from.OwnFiles
 	if _, err := r.Archive.Claim(ctx, o); err != nil {
 		return b, err
 	}
@@ -246,15 +286,11 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 	if _, err := s.Lead(ctx); err != nil {
 		return b, err
 	}
-	if err := r.load(ctx, s, from.Files); err != nil {
+	if err := r.load(ctx, s, from); err != nil {
 		return b, err
 	}
-	// A leader before 0.4.0 archives the list of events, too.
-	if values := journal.Without(from.Settings.Values); len(values) > 0 {
-		delete(values, upload.Key) // the new cluster finds out what the archive has
-		if err := s.ChangeSettings(meta.Verbatim(ctx), s.Settings().Revision, values); err != nil {
-			return b, err
-		}
+	if err := s.ChangeSettings(meta.Verbatim(ctx), s.Settings().Revision, from.settings()); err != nil {
+		return b, err
 	}
 	if err := s.CatchUp(ctx); err != nil {
 		return b, err
@@ -264,22 +300,23 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 }
 
 // load appends the files to an empty stream, as if it had followed their sources.
-func (r *Recovery) load(ctx context.Context, s *stream.Stream, files []archive.File) error {
+func (r *Recovery) load(ctx context.Context, s *stream.Stream, from Archived) error {
 	var all, done uint64
-	for _, f := range files {
+	for _, f := range from.Files {
 		all += f.Size
-	}
-	gtids, err := r.hasGTIDs(ctx, files)
-	if err != nil {
-		return err
 	}
 	var link *stream.Link
 	var last archive.Source
 	var src stream.Source
-	for _, f := range files {
-		if link == nil || f.Source != last && !f.Open { // the parts do not have the UUID of their source
+	for _, f := range from.Files {
+		if link == nil || f.Source != last && (!f.Open || f.Source.UUID != "") { // parts do not name their source
 			var err error
-			last, src = f.Source, sourceOf(f, gtids)
+			if link != nil { // another source could replace the first one until its events are applied
+				if _, err = s.StartLink(ctx, src); err != nil {
+					return err
+				}
+			}
+			last, src = f.Source, from.sourceOf(f)
 			if link, err = s.StartLink(ctx, src); err != nil {
 				return err
 			}
@@ -300,7 +337,7 @@ func (r *Recovery) load(ctx context.Context, s *stream.Stream, files []archive.F
 			src.Variables["binlog_checksum"] = sum
 		}
 		name := f.Name
-		if gtids { // the name at the source is not known, and the source is asked by GTID
+		if !from.SourceNames { // the source is asked by GTID
 			name = ""
 		}
 		if err := errors.Join(source.LoadFile(ctx, link, f.Name, name, in), body.Close()); err != nil {
@@ -310,7 +347,9 @@ func (r *Recovery) load(ctx context.Context, s *stream.Stream, files []archive.F
 			return err
 		}
 	}
-	_, err = s.StartLink(ctx, src) // when this is applied, all events are
+	maps.Copy(src.Variables, from.State.Variables)
+	src.Purged.AddSet(from.State.Imported)
+	_, err := s.StartLink(ctx, src) // when this is applied, all events are
 	return err
 }
 
@@ -382,21 +421,6 @@ func (r *Recovery) beginsWithoutGTID(ctx context.Context, f archive.File) (bool,
 		}
 		skip = int(h.Length)
 	}
-}
-
-// sourceOf returns the source that wrote a file.
-func sourceOf(f archive.File, gtids bool) stream.Source {
-	src := stream.Source{
-		UUID: f.Source.UUID, ServerID: f.Source.ServerID, Version: f.Source.Version, Variables: map[string]string{},
-		Purged: f.Previous.Unpack(),
-	}
-	if f.Open && !binlog.IsMariaDB(src.Version) {
-		src.Version = "" // with a version and no UUID, the same MySQL would count as another server
-	}
-	if gtids && !binlog.IsMariaDB(src.Version) {
-		src.Variables["gtid_mode"] = "ON"
-	}
-	return src
 }
 
 // checked reads a file from the archive, and computes its checksum. source.LoadFile accepts a file

@@ -311,7 +311,7 @@ func testRecoverWithoutGTIDs(t *testing.T) {
 // TestSourceOf: only MySQL has a gtid_mode.
 func TestSourceOf(t *testing.T) {
 	for version, want := range map[string]string{"8.4.2": "ON", "11.8.3-MariaDB-log": ""} {
-		src := sourceOf(archive.File{Source: archive.Source{Version: version}}, true)
+		src := Archived{gtids: true}.sourceOf(archive.File{Source: archive.Source{Version: version}})
 		if got := src.Variables["gtid_mode"]; got != want {
 			t.Errorf("%s: gtid_mode is %q, want %q", version, got, want)
 		}

@@ -67,7 +67,7 @@ func TestRecoverFromArchive(t *testing.T) {
 	if out, err := begin(); err == nil || !strings.Contains(out, "nothing was changed") {
 		t.Fatalf("without confirmation: %v\n%s", err, out)
 	}
-	out, err := begin("--yes-i-know-that-data-can-be-lost")
+	out, err := begin("--yes-i-know-that-data-can-be-lost", "--take-over-archive")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"encoding/json"
+	"maps"
+	"net"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/input"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/settings/follow"
+	"kingbus/internal/switchover"
+)
+
+// The flags of `kingbus recover` that need --from-archive.
+const (
+	takeOverFlag  = "take-over-archive"
+	unloggedFlag  = "unlogged-gtids"
+	newSourceFlag = "new-source"
+)
+
+// archiveOptions has the values of these flags.
+type archiveOptions struct {
+	takeOver bool
+	unlogged gtid.Set
+	host     string // of the new source; "" if the source stays
+	port     uint16
+}
+
+// archiveFlags adds the flags to a command. The result parses them.
+func archiveFlags(cmd *cobra.Command) func(fromArchive bool) (archiveOptions, error) {
+	takeOver := cmd.Flags().Bool(takeOverFlag, false, "do not check whether the former cluster still writes into "+
+		"the archive")
+	unlogged := cmd.Flags().String(unloggedFlag, "", "for an archive of 0.3.0: the GTID `set` of the backup or "+
+		"CLONE from which the source was set up")
+	source := cmd.Flags().String(newSourceFlag, "", "the MySQL servers are lost too: `HOST:PORT` of the server "+
+		"that replaces the source")
+	return func(fromArchive bool) (o archiveOptions, err error) {
+		for _, name := range []string{takeOverFlag, unloggedFlag, newSourceFlag} {
+			if cmd.Flags().Changed(name) && !fromArchive {
+				return o, usageError("--%s needs --from-archive", name)
+			}
+		}
+		o.takeOver = *takeOver
+		if o.unlogged, err = gtid.ParseAnySet(*unlogged); err != nil {
+			return o, usageError("--%s: %v", unloggedFlag, err)
+		}
+		if !cmd.Flags().Changed(newSourceFlag) {
+			return o, nil
+		}
+		if o.host, o.port, err = input.Server(*source, 3306); err != nil {
+			return o, usageError("--%s: %v", newSourceFlag, err)
+		}
+		return o, nil
+	}
+}
+
+// address returns the address of the new source, or "".
+func (o archiveOptions) address() string {
+	if o.host == "" {
+		return ""
+	}
+	return net.JoinHostPort(o.host, strconv.Itoa(int(o.port)))
+}
+
+// replaceSource returns the settings of a cluster with the new source, if there is one. The source is
+// stopped, because its data must be restored first. It keeps the account, which the backup has.
+func (o archiveOptions) replaceSource(old map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+	if o.host == "" {
+		return old, nil
+	}
+	source, err := follow.Decode(old[follow.Key])
+	if err != nil {
+		return nil, err
+	}
+	source.Host, source.Port, source.Stopped, source.Until = o.host, o.port, true, ""
+	values := map[string]json.RawMessage{}
+	maps.Copy(values, old)
+	switchover.ForgetServers(values)
+	delete(values, follow.PinnedKey)
+	values[follow.Key] = source.Encode()
+	return values, source.Check()
+}

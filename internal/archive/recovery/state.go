@@ -1,0 +1,117 @@
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/upload"
+	"kingbus/internal/journal"
+	"kingbus/internal/meta"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+)
+
+// skippedFiles is how many names a recovered cluster skips when it numbers its files itself. The
+// lost cluster may have used them while the store was down.
+const skippedFiles = 100_000
+
+// readState completes found with what the lost cluster knew beyond its files.
+func (r *Recovery) readState(ctx context.Context, found *Archived) (err error) {
+	found.State, found.NoState = r.Archive.State(ctx)
+	if err := found.NoState; err != nil && !errors.Is(err, archive.ErrNoState) &&
+		!errors.As(err, new(*archive.DamagedError)) {
+		return err
+	}
+	if err := checkUnlogged(r.Unlogged, found.Executed); err != nil {
+		return err
+	}
+	state := &found.State
+	state.Unlogged.AddSet(r.Unlogged)
+	found.Executed.AddSet(state.Before(found.Files[0]))
+
+	// The state says nothing about later files and generations: a leader before 0.4.0 may have stored them.
+	last := found.Files[len(found.Files)-1]
+	covers := state.File != "" && number(last.Name) <= number(state.File) && last.Generation <= state.Generation
+	sourceNames := covers && state.SourceNames
+	for i := range found.Files {
+		if f := &found.Files[i]; f.Open && covers && (sourceNames || f.Name == state.File) {
+			f.Source.UUID = state.Source.UUID
+		}
+	}
+	if !sourceNames && found.End.File != state.File {
+		state.Variables = nil // of another source
+	}
+	if found.gtids, err = r.hasGTIDs(ctx, found.Files); err != nil {
+		return err
+	}
+	found.gtids = found.gtids || state.Variables["gtid_mode"] == "ON"
+	if r.SourceLost && !found.gtids {
+		return errors.New("the binlog has no GTIDs, so no other server can take the place of the source. Recover " +
+			"without a new source to read the binlog, and create a new cluster for the new source")
+	}
+	found.SourceNames = !r.SourceLost && (sourceNames || !found.gtids)
+	return nil
+}
+
+// checkUnlogged refuses GTIDs that may be those of transactions after the end of the archive. The new
+// cluster would never ask the source for them.
+func checkUnlogged(given, executed gtid.Set) error {
+	if given.IsMaria() || executed.IsMaria() && !given.IsEmpty() {
+		return errors.New("only MySQL has unlogged GTIDs")
+	}
+	for _, sid := range given.SIDs() {
+		if last, has := given.Last(sid), executed.Last(sid); has.GNO > 0 && last.GNO > has.GNO {
+			return fmt.Errorf("%s is not an unlogged GTID: it follows %s, the last one in the archive. Give only the "+
+				"GTIDs of the backup from which the source was set up", last, has)
+		}
+	}
+	return nil
+}
+
+// ownFiles returns the value of stream.OwnFilesKey for the new cluster. An earlier recovery may have
+// begun a cluster that has used its own numbers, and archived nothing.
+func (from Archived) ownFiles() uint32 {
+	used := max(number(from.End.File), number(from.State.File), uint64(from.Owner.OwnFiles),
+		uint64(stream.OwnFiles(meta.Settings{Values: from.State.Settings})))
+	return uint32(min(used+skippedFiles, math.MaxInt32))
+}
+
+// settings returns the settings of the new cluster.
+func (from Archived) settings() map[string]json.RawMessage {
+	values := map[string]json.RawMessage{}
+	maps.Copy(values, journal.Without(from.Settings.Values)) // a leader before 0.4.0 archives the events, too
+	maps.Copy(values, from.State.Settings)
+	delete(values, upload.Key) // the new cluster finds out what the archive has
+	values[stream.OwnFilesKey] = meta.Encode(from.OwnFiles)
+	return values
+}
+
+// sourceOf returns the source that wrote a file.
+func (from Archived) sourceOf(f archive.File) stream.Source {
+	src := stream.Source{
+		UUID: f.Source.UUID, ServerID: f.Source.ServerID, Version: f.Source.Version, Variables: map[string]string{},
+		Purged: from.State.Before(f),
+	}
+	maria := binlog.IsMariaDB(src.Version)
+	if f.Open && src.UUID == "" && !maria {
+		src.Version = "" // with a version and no UUID, the same MySQL would count as another server
+	}
+	if from.gtids && !maria {
+		src.Variables["gtid_mode"] = "ON"
+	}
+	return src
+}
+
+// number returns the number in the name of a binlog file, or 0 if it has none.
+func number(name string) uint64 {
+	n, _ := strconv.ParseUint(name[strings.LastIndexByte(name, '.')+1:], 10, 32)
+	return n
+}
