@@ -42,7 +42,7 @@ const (
 // memory, and goes when the reader has passed it.
 //
 // A fetch reads from the archive as long as a reader wants the next piece. Most pieces begin at a
-// frame, so that a later fetch can begin there. Inside a frame, it waits for the readers.
+// frame, so that a later fetch can begin there. A few fetches may wait for slow readers.
 type cache struct {
 	piece uint64 // pieceSize, except in tests
 	read  func(ctx context.Context, f archive.File, pos uint64) (io.ReadCloser, uint64, error)
@@ -64,7 +64,7 @@ type cache struct {
 	clock    uint64   // counts uses
 	created  uint64   // numbers the files of the pieces
 	fetching int
-	paused   int // fetches that wait inside a frame
+	paused   int // fetches that wait for a reader
 	// starving reports that a reader waits because there are too many fetches.
 	starving bool
 	idle     *time.Timer      // frees the memory; nil before the first reader has ended
@@ -463,10 +463,11 @@ func (c *cache) proceed(done *piece) *piece {
 		if after := c.distance(p); after < ahead && c.begin(p, after) {
 			return p
 		}
-		if p.frame || c.paused == maxFetches || !c.followed(p) {
+		if p.frame && c.paused >= maxFetches/2 || c.paused == maxFetches || !c.followed(p) {
 			break
 		}
-		// To continue here later, a fetch would have to read the whole frame again.
+		// To continue inside a frame later, a fetch would have to read the whole frame again. At a
+		// frame, it would lose the megabytes that the store has sent already.
 		moved := c.moved.Wait()
 		p.busy = true
 		c.fetching--

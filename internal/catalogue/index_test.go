@@ -115,6 +115,26 @@ func TestFindCost(t *testing.T) {
 	})
 }
 
+// TestSlowReader: one request serves a reader that is slower than the store. Each further request
+// would fetch the bytes in the buffers of the last one again.
+func TestSlowReader(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r := newRig(t)
+		r.file(slices.Repeat([]int{65 << 10}, 20)...)
+		r.file(10)
+		r.upload(r.names[0])
+		r.purge(r.last())
+		r.open(8)
+		first := binlog.Position{File: r.names[0], Pos: binlog.MagicSize}
+		r.check(r.seek(first.File, first.Pos), first, func(binlog.Position) { time.Sleep(time.Second) })
+		r.archive.set(func() {
+			if r.archive.reads != 1 {
+				t.Errorf("%d requests", r.archive.reads)
+			}
+		})
+	})
+}
+
 func samePlace(a, b stream.Place) bool {
 	return a.Position == b.Position && a.Executed.String() == b.Executed.String() && a.Time.Equal(b.Time) &&
 		a.Unknown == b.Unknown
