@@ -40,6 +40,7 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 		"at which no transaction is open")
 	cmd.MarkFlagsOneRequired("time", "gtid", "executed", "position")
 	cmd.MarkFlagsMutuallyExclusive("time", "gtid", "executed", "position")
+	number := cmd.Flags().Int("history", 0, "the history in which to search, if several have the time or the GTID")
 	asJSON := cmd.Flags().Bool("json", false, "print the place as JSON")
 	ask := askFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -47,6 +48,7 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 		if err != nil {
 			return withCode(exitUsage, err)
 		}
+		request.History = *number
 		c, err := ask()
 		if err != nil {
 			return err

@@ -24,7 +24,15 @@ type workLine[R any] struct {
 func longWork[L, R any](
 	ctx context.Context, c *client, path, work string, convert func(L) workLine[R], progress func(done, total uint64),
 ) (result R, err error) {
-	resp, err := c.do(ctx, http.MethodPost, path, nil)
+	return longRequest(ctx, c, path, nil, work, convert, progress)
+}
+
+// longRequest is longWork with a body.
+func longRequest[L, R any](
+	ctx context.Context, c *client, path string, body any, work string, convert func(L) workLine[R],
+	progress func(done, total uint64),
+) (result R, err error) {
+	resp, err := c.do(ctx, http.MethodPost, path, body)
 	if err != nil {
 		return result, err
 	}

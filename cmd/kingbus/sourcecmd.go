@@ -34,7 +34,7 @@ REPLICA ALL do the same. They need the privilege SUPER.`,
   kingbus source start
   kingbus source show`,
 	}, sourceShowCommand(p), sourceChangeCommand(p), sourceStartCommand(p), sourceStopCommand(p),
-		sourceResetCommand(p), sourceSwitchCommand(p), sourceFailoverCommand(p))
+		sourceResetCommand(p), sourceSwitchCommand(p), sourceFailoverCommand(p), sourceNewHistoryCommand(p))
 }
 
 func sourceShowCommand(p process) *cobra.Command {
@@ -113,7 +113,7 @@ flag keep their values. Stop replication before with kingbus source stop, and st
 again afterwards with kingbus source start.
 
 Another server must have every transaction that kingbus has. Otherwise kingbus does not
-follow it, and lists what is missing.`,
+follow it, and lists what is missing. See kingbus source new-history for that case.`,
 		Example: `  kingbus source change --host db2 --port 3306 --user repl --password-file /root/repl.pw --ssl
   kingbus source change --password-file ""   # asks for it
   kingbus source change --accept-key sha256:…   # also while the source is followed`,
@@ -226,7 +226,7 @@ warning and stops replication.`,
 		st, err := c.status(ctx)
 		if err == nil && awaited(st.Source) { // the request below reports a node that does not reply
 			fmt.Fprintln(p.stderr, stopWarning)
-			if !*yes && isTerminal(p.stdin) && isTerminal(p.stderr) && !confirmStop(p) {
+			if !*yes && isTerminal(p.stdin) && isTerminal(p.stderr) && !confirmWord(p, stopWord) {
 				return errors.New("nothing was changed")
 			}
 		}
@@ -261,10 +261,11 @@ func awaited(s admin.Source) bool {
 // stopWord is the answer that confirms a stop of replication.
 const stopWord = "stop"
 
-func confirmStop(p process) bool {
-	fmt.Fprintf(p.stderr, "Type %q to confirm: ", stopWord)
+// confirmWord asks the operator to type a word.
+func confirmWord(p process, word string) bool {
+	fmt.Fprintf(p.stderr, "Type %q to confirm: ", word)
 	answer, _ := bufio.NewReader(p.stdin).ReadString('\n') // if reading fails, the answer differs from the word
-	return strings.TrimSpace(answer) == stopWord
+	return strings.TrimSpace(answer) == word
 }
 
 func sourceResetCommand(p process) *cobra.Command {

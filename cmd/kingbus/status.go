@@ -158,6 +158,9 @@ func printBinlog(row printRow, st admin.Status) {
 		row("gtid position", "%s", s.GTIDPosition)
 	}
 	row("gtid purged", "%s", setText(s.Purged))
+	for _, text := range historyTexts(s.Histories) {
+		row("history", "%s", text)
+	}
 	if n := len(s.Files); n > 0 {
 		row("files", "%d, %s to %s, %s", n, s.Files[0].Name, s.Files[n-1].Name, config.FormatSize(s.Bytes))
 	}

@@ -270,6 +270,11 @@ func (s *Server) sendLines(w http.ResponseWriter, r *http.Request, write func(li
 		s.fail(w, fail(CodeBusy, "another comparison of the nodes is running"))
 		return
 	}
+	s.writeLines(w, write)
+}
+
+// writeLines answers with a line of JSON for each call of line, without a time limit.
+func (s *Server) writeLines(w http.ResponseWriter, write func(line func(any))) {
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out := &patientWriter{w: w, control: http.NewResponseController(w)}
 	w.WriteHeader(http.StatusOK)

@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
@@ -181,7 +182,7 @@ func known() []failure {
 		{
 			CodeConflict,
 			follow.ErrBegun,
-			"leave out the start position; another start position needs empty data folders",
+			"leave out the start position. To continue with a later file, run `" + history.Command + " --start FILE`",
 		},
 		{CodeNotFound, switchover.ErrNoServer, "`kingbus server list` shows the servers"},
 		{CodeConflict, switchover.ErrExists, "choose another name, or remove that server first"},
@@ -205,6 +206,8 @@ func known() []failure {
 			server.ErrNoReplica,
 			"`kingbus replica list` shows the replicas of this node; each node has its own",
 		},
+		{CodeNotFound, stream.ErrNoHistory, "`kingbus status` shows the histories"},
+		{CodeConflict, stream.ErrHistoryOutdated, "run the command again"},
 		{CodeNotFound, stream.ErrNoFile, "`kingbus binlog list` shows the files"},
 		{CodeNotFound, stream.ErrPurged, "`kingbus binlog list` shows what is left; older binlog may be in a backup"},
 		{CodeNotFound, stream.ErrNotYet, "try again later, or use another node"},
@@ -225,6 +228,10 @@ func FailureOf(err error) (status int, out Failure) {
 		f.code, f.next = CodeBadRequest, "`kingbus config show` shows the variables with their units"
 	} else if errors.As(err, &pending) {
 		f.code, f.next = CodeUnavailable, "check the archive, and try again"
+	} else if errors.As(err, new(*history.AmbiguousError)) {
+		f.code, f.next = CodeConflict, "choose one with --history NUMBER"
+	} else if errors.As(err, new(*history.Refusal)) {
+		f.code, f.next = CodeConflict, "`kingbus status` shows the histories"
 	} else if errors.As(err, &inside) {
 		f.code, f.next = CodeBadRequest, "use the position at which an event begins"
 	} else if errors.As(err, &value) || errors.As(err, &noSlot) {

@@ -25,6 +25,9 @@ type Find struct {
 	Executed *gtid.Set `json:"gtid_executed,omitempty"`
 	// Position selects the last place at or before a position at which no transaction is open.
 	Position *binlog.Position `json:"position,omitempty"`
+	// History is the number of the history in which to search. It is needed only for a time or a GTID
+	// that several histories have.
+	History int `json:"history,omitempty"`
 }
 
 // Place is a place in the binlog at which no transaction is open.
@@ -58,6 +61,7 @@ func when(at time.Time, secondsAgo *float64) (w stream.When, ok bool) {
 // target returns the place that the request selects.
 func (f Find) target() (t stream.Target, err error) {
 	named := 0
+	t.History = f.History
 	var ok bool
 	if t.Time, ok = when(f.Time, f.SecondsAgo); !t.Time.IsZero() {
 		named++

@@ -143,13 +143,14 @@ func newAttacked(t testing.TB) *attacked {
 	s, err := New(Config{
 		Token: fixedToken, Status: sample, Primary: func() string { return "db1:3306" },
 		Users: changedUsers{c}, Servers: changedServers{c}, Binlog: changedBinlog{c}, Group: changedGroup{c}, Dumps: c,
-		Follow:    follow.NewStore(keeper, false, func() bool { return false }),
-		Variables: variable.NewStore(keeper, variable.Values{}),
-		Slots:     changedSlots{c},
-		Archive:   oneFile{},
-		Restore:   restorer{},
-		Console:   func(context.Context, Answers) Console { return noPages{} },
-		Log:       slog.New(slog.NewTextHandler(a, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Follow:     follow.NewStore(keeper, false, func() bool { return false }),
+		NewHistory: planHistory,
+		Variables:  variable.NewStore(keeper, variable.Values{}),
+		Slots:      changedSlots{c},
+		Archive:    oneFile{},
+		Restore:    restorer{},
+		Console:    func(context.Context, Answers) Console { return noPages{} },
+		Log:        slog.New(slog.NewTextHandler(a, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kingbus/internal/archive/inspect"
+	"kingbus/internal/history"
 	"kingbus/internal/journal"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
@@ -151,6 +152,12 @@ func (s *Server) sourceRoutes() []route {
 		{
 			"POST", "/api/v1/source/stop", "stopSource", mayChange, s.change(s.stopSource),
 			"Stop replication on all nodes, until it is started again (STOP REPLICA)", nil, nil,
+		},
+		{
+			"POST", "/api/v1/source/new-history", "beginHistory", mayChange, s.newHistory,
+			"Follow a source that does not continue the binlog, in a new history (START NEW HISTORY). The answer " +
+				"has one line with the plan or the error",
+			history.Request{}, manyOf{HistoryLine{}},
 		},
 	}
 }

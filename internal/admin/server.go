@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"kingbus/internal/history"
 	"kingbus/internal/journal"
 	"kingbus/internal/logging"
 	"kingbus/internal/raftlog/cluster"
@@ -37,7 +38,9 @@ type Config struct {
 	Users   Users
 	Follow  Follow
 	Servers Servers
-	Restore Restore
+	// NewHistory plans a new history, and begins it.
+	NewHistory func(context.Context, history.Request) (history.Plan, error)
+	Restore    Restore
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps

@@ -22,6 +22,7 @@ import (
 
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
+	"kingbus/internal/history"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -150,6 +151,8 @@ type Stream struct {
 	Held *stream.Held `json:"held,omitempty"`
 	// Followed has the server uuids of all sources so far, oldest first.
 	Followed []string `json:"followed"`
+	// Histories has the histories after the first one, oldest first.
+	Histories history.List `json:"histories,omitempty"`
 }
 
 // Disk describes the disk of the data folder.

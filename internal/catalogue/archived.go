@@ -259,7 +259,8 @@ type view struct {
 	oldest string         // the oldest file on the disk
 	files  []archive.File // oldest first; the last ones may also be on the disk
 	before stream.Files   // those before the oldest one on the disk
-	added  gtid.Set       // transactions in them
+	added  gtid.Set       // transactions in them, without abandoned ones
+	newest int            // the newest history
 }
 
 // base returns the name of a binlog file without its number. All files of a stream have the same.
@@ -288,10 +289,11 @@ func (a *Archived) viewLocked(oldest string) view {
 	if a.list.absent != "" || oldest == "" {
 		return view{list: a.lists, oldest: oldest}
 	}
-	if a.seen.oldest == oldest {
+	histories := a.cfg.Stream.Histories()
+	if a.seen.oldest == oldest && a.seen.newest == histories.Current() {
 		return a.seen
 	}
-	v := view{list: a.lists, oldest: oldest}
+	v := view{list: a.lists, oldest: oldest, newest: histories.Current()}
 	files, begin := a.list.files, number(oldest)
 	from := slices.IndexFunc(files, func(f archive.File) bool { return following(f) >= begin })
 	if from >= 0 && number(files[from].Name) <= begin {
@@ -308,7 +310,7 @@ func (a *Archived) viewLocked(oldest string) view {
 		if number(f.Name) >= begin {
 			break
 		}
-		v.added.AddSet(f.Added)
+		v.added.AddSet(histories.Kept(f.Name, f.Added))
 		v.before = append(v.before, stream.File{
 			Name: f.Name, Size: f.Size, Created: seconds(f.Created), Written: seconds(f.Written),
 			Ended: f.Ended.Unix(), Archived: true,

@@ -84,7 +84,7 @@ func (c Catalogue) seekGTID(have gtid.Set) (Reader, error) {
 	if !c.removed(err) {
 		return r, err
 	}
-	file, inArchive := c.holds(have, err)
+	file, inArchive := c.holds(0, have, err)
 	if inArchive != nil {
 		return nil, inArchive
 	}
@@ -108,7 +108,7 @@ func (c Catalogue) seekMaria(have gtid.Position) (Reader, stream.MariaStart, err
 	if !c.removed(err) {
 		return r, at, err
 	}
-	file, at, inArchive := c.holdsMaria(have, err)
+	file, at, inArchive := c.holdsMaria(0, have, err)
 	if inArchive != nil {
 		return nil, at, inArchive
 	}
@@ -122,12 +122,14 @@ func (c Catalogue) seekMaria(have gtid.Position) (Reader, stream.MariaStart, err
 
 // holdsMaria returns the first archived file with a transaction that a replica of MariaDB lacks, and what is
 // before that file. See holds.
-func (c Catalogue) holdsMaria(have gtid.Position, removed error) (file string, at stream.MariaStart, err error) {
+func (c Catalogue) holdsMaria(
+	n int, have gtid.Position, removed error,
+) (file string, at stream.MariaStart, err error) {
 	st := c.Stream.Status()
 	if len(st.Files) == 0 {
 		return "", at, removed
 	}
-	v := c.Archived.view(st.Files[0].Name)
+	v, _ := c.viewOf(st, n)
 	files := v.files
 	// Older releases did not know the GTIDs in the files that they have stored. So they may only be missing.
 	for len(files) > 0 && files[0].Previous.IsEmpty() && files[0].Added.IsEmpty() {
@@ -177,15 +179,15 @@ func (c Catalogue) elsewhere(err error) error {
 	return &Pending{Ready: ready, Err: why}
 }
 
-// holds returns the first archived file with a transaction that is not in have. removed is the error of
-// the stream. Errors: removed, *stream.PurgedError, *Pending.
-func (c Catalogue) holds(have gtid.Set, removed error) (file string, err error) {
+// holds returns the first archived file of history n with a transaction that is not in have. removed is the
+// error of the stream. Errors: removed, *stream.PurgedError, *Pending.
+func (c Catalogue) holds(n int, have gtid.Set, removed error) (file string, err error) {
 	st := c.Stream.Status()
 	if len(st.Files) == 0 {
 		return "", removed
 	}
-	v := c.Archived.view(st.Files[0].Name)
-	if gone := st.Purged.Subtract(v.added).Subtract(have); !gone.IsEmpty() {
+	v, purged := c.viewOf(st, n)
+	if gone := purged.Subtract(v.added).Subtract(have); !gone.IsEmpty() {
 		last := number(st.Files[0].Name)
 		if len(v.before) > 0 {
 			last = number(v.before[0].Name)
@@ -222,6 +224,9 @@ func (c Catalogue) Status() stream.Status {
 		if before, added := c.Archived.before(st); len(before) > 0 {
 			st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
 		}
+	}
+	if !st.Earlier.IsEmpty() {
+		st.Purged = st.Purged.Subtract(st.Earlier)
 	}
 	if !st.Imported.IsEmpty() {
 		st.Executed, st.Purged = st.WithImported(), st.Purged.Clone()

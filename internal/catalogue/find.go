@@ -1,6 +1,7 @@
 package catalogue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,15 +13,14 @@ import (
 	"kingbus/internal/stream"
 )
 
-// Find finds a place, also in the archive. It may read a whole file for that. Errors: stream.ErrPurged,
-// stream.ErrNotYet, stream.ErrNoFile, *stream.PositionError.
-func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
+// findIn is Find in the history of the target. It may read a whole file.
+func (c Catalogue) findIn(ctx context.Context, t stream.Target) (stream.Place, error) {
 	place, err := c.Stream.Find(ctx, t)
 	// A place before all transactions on the disk does not show that the archived ones are before a
 	// time. After a change of the source, the oldest file on the disk may have been created long
 	// before kingbus began to read it.
 	first := err == nil && c.Archived != nil && place.Time.IsZero() &&
-		c.Stream.Status().Purged.ContainsSet(place.Executed)
+		c.PurgedIn(t.History).ContainsSet(place.Executed)
 	if first && t.Time.IsZero() {
 		place.Time = c.timeBefore(ctx, place.Position)
 		return place, nil
@@ -35,7 +35,8 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 	if len(st.Files) == 0 {
 		return place, err
 	}
-	s := archiveSearch{c, c.Archived.view(st.Files[0].Name), st.Purged, t}
+	v, purged := c.viewOf(st, t.History)
+	s := archiveSearch{c, v, purged, t}
 	if len(s.before) == 0 && first {
 		return place, nil
 	}
@@ -58,16 +59,17 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 	have := t.Executed
 	if !t.GTID.IsZero() {
 		var one gtid.Set
-		one.AddAfter(t.GTID, st.Executed) // this transaction alone, also with MariaDB
-		have = st.Executed.Subtract(one)
+		executed := st.Histories.Executed(cmp.Or(t.History, st.Histories.Current()), st.Executed)
+		one.AddAfter(t.GTID, executed) // this transaction alone, also with MariaDB
+		have = executed.Subtract(one)
 	}
 	var at stream.MariaStart
 	file, err := Await(ctx, func() (file string, e error) {
 		if t.Executed.IsMaria() {
-			file, at, e = c.holdsMaria(t.Executed.Position(), err)
+			file, at, e = c.holdsMaria(t.History, t.Executed.Position(), err)
 			return file, e
 		}
-		return c.holds(have, err)
+		return c.holds(t.History, have, err)
 	})
 	if err != nil {
 		return place, err
@@ -89,13 +91,13 @@ func (c Catalogue) timeBefore(ctx context.Context, at binlog.Position) time.Time
 	if len(st.Files) == 0 {
 		return time.Time{}
 	}
-	v := c.Archived.view(st.Files[0].Name)
+	v, purged := c.viewOf(st, st.Histories.Of(at.File))
 	if len(v.before) == 0 {
 		return time.Time{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timePatience)
 	defer cancel()
-	place, err := archiveSearch{c, v, st.Purged, stream.Target{Position: at}}.find(ctx, len(v.before), nil)
+	place, err := archiveSearch{c, v, purged, stream.Target{Position: at}}.find(ctx, len(v.before), nil)
 	if err != nil {
 		return time.Time{}
 	}
@@ -194,5 +196,5 @@ func (s archiveSearch) search(ctx context.Context, from binlog.Position, execute
 		return stream.Place{}, err
 	}
 	defer func() { _ = r.Close() }() // always nil
-	return stream.Search(ctx, patient{r, ctx}, executed, s.target)
+	return stream.Search(ctx, s.oneHistory(patient{r, ctx}), executed, s.target)
 }

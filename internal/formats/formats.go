@@ -71,6 +71,7 @@ func settings() []Record {
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
+		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
 	}
 }
 

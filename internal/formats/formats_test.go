@@ -92,7 +92,7 @@ Older nodes may refuse a setting with an unknown field. While the cluster's form
 - An automatic action, such as a failover, leaves the field out and goes on.
 
 Older nodes ignore unknown keys of the settings, and unknown fields of reports and archive objects.
-So the records of format 6, which are new in 0.4.0, are also written in a cluster of format 5.
+So the records of format 6, except ~histories~, are also written in a cluster of format 5.
 Slots, managed servers and switchovers only work if all nodes know them. So commands that create
 them are refused in a cluster of format 2.
 

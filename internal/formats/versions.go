@@ -1,7 +1,7 @@
 package formats
 
 // Newest is the newest data format that this kingbus writes.
-const Newest = 5
+const Newest = 6
 
 // The data formats that introduced each feature. A node uses a feature only when its cluster
 // writes that format.
@@ -22,6 +22,8 @@ const (
 	LimitedServers = 5
 	// Replay is for the accounts of servers that are restored.
 	Replay = 5
+	// Histories is for links that begin a new history.
+	Histories = 6
 )
 
 // Version describes a data format for docs/format/records.md.
@@ -43,5 +45,6 @@ func Versions() []Version {
 		{4, "", "`time` in entries of kind 2 and `settings` in entries of kind 5; `ended` of the files in the state"},
 		{5, "0.3.0", "MariaDB's GTIDs in summaries, and its unknown event types; `listed` and `deleted` in the " +
 			"state; managed servers that are a MariaDB, or that kingbus only follows"},
+		{6, "0.4.0", "`history` in entries of kind 3; `older` in the state"},
 	}
 }

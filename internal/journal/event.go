@@ -56,6 +56,7 @@ const (
 	SourceLost       Kind = "source_lost"
 	SourceBack       Kind = "source_back"
 	GTIDsImported    Kind = "gtids_imported"
+	HistoryBegun     Kind = "history_begun"
 	CommitsStalled   Kind = "commits_stalled"
 	CommitsResumed   Kind = "commits_resumed"
 	SemiSyncStarted  Kind = "semi_sync_started"
@@ -75,7 +76,7 @@ func Kinds() []Kind {
 		FailoverBegun, FailoverDone, FailoverFailed, FailoverDeclined, SwitchoverBegun, SwitchoverDone,
 		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
 		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
-		NodeRemoved,
+		NodeRemoved, HistoryBegun,
 	}
 }
 

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"context"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,6 +114,28 @@ func (c *consoles) Reports() map[string]admin.NodeReport {
 		}
 	}
 	return maps.Clone(c.others)
+}
+
+// reportsTime is how long other nodes need to notice a look, and to report their clients.
+const reportsTime = 1500 * time.Millisecond
+
+// readers returns the clients of all nodes that answer.
+func (c *consoles) readers(ctx context.Context) ([]admin.Reader, error) {
+	c.Reports()
+	if len(c.n.stream.Cluster().Members()) > 1 {
+		select {
+		case <-time.After(reportsTime):
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	reports := c.Reports()
+	reports[c.n.cfg.Peers.Name] = admin.NewReport(c.n.cfg.Peers.Name, time.Now(), c.n.replicas(), nil)
+	var all []admin.Reader
+	for _, node := range slices.Sorted(maps.Keys(reports)) {
+		all = append(all, reports[node].Readers...)
+	}
+	return all, nil
 }
 
 // Commits implements admin.Others.

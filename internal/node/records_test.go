@@ -7,6 +7,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/formats"
+	"kingbus/internal/history"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysqlctl"
@@ -21,6 +22,7 @@ import (
 func TestRecords(t *testing.T) {
 	formattest.Check[follow.Setting](t, formats.Setting, follow.Key)
 	formattest.Check[string](t, formats.Setting, follow.PinnedKey)
+	formattest.Check[history.List](t, formats.Setting, history.Key)
 	formattest.Check[semisync.Role](t, formats.Setting, roleKey)
 	formattest.Check[slot.Slot](t, formats.Setting, slot.KeyPrefix)
 	formattest.Check[map[string]json.RawMessage](t, formats.Setting, variable.Key)

@@ -55,6 +55,7 @@ func (n *Node) startServer() error {
 		RefreshAccounts: n.refreshAccounts,
 		Users:           n.users,
 		Follow:          n.follow,
+		NewHistory:      n.newHistory,
 		TLS:             tlsConfig,
 		RSAKey:          material.Password,
 		AllowNative:     true,
@@ -77,6 +78,7 @@ func (n *Node) startServer() error {
 	if err != nil {
 		return err
 	}
+	n.consoles = newConsoles(n)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := n.run("server", func() error { return n.server.Serve(ctx, n.mysql) })
 	n.stops = append(n.stops, stage{"server", func(context.Context) error {

@@ -237,6 +237,8 @@ func (c *session) execute(ctx context.Context, st sql.Statement) (*sql.ResultSet
 		return nil, c.replicaThreads(ctx, st)
 	case *sql.ResetReplica:
 		return nil, c.resetReplica(ctx, st)
+	case *sql.NewHistory:
+		return c.newHistory(ctx, st)
 	case *sql.CreateSlot:
 		return nil, c.createSlot(ctx, st)
 	case *sql.DropSlot:

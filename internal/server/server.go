@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kingbus/internal/budget"
+	"kingbus/internal/history"
 	"kingbus/internal/hook"
 	"kingbus/internal/loginlimit"
 	"kingbus/internal/mysql/sql"
@@ -39,6 +40,8 @@ type Config struct {
 	// Follow manages the source that the cluster follows. If it is nil, statements cannot change
 	// the source.
 	Follow *follow.Store
+	// NewHistory plans a new history, and begins it. If it is nil, START NEW HISTORY is refused.
+	NewHistory func(context.Context, history.Request) (history.Plan, error)
 	// Flush makes the source begin another binlog file. If it is nil, FLUSH BINARY LOGS is refused.
 	Flush func(ctx context.Context) error
 	// Source queries the current state of the source. It is called when a replica has more

@@ -22,7 +22,6 @@ type Stream interface {
 	HasReached(p gtid.Position) bool
 	FindExecuted(ctx context.Context, set gtid.Set) (stream.Place, error)
 	FindPosition(ctx context.Context, at binlog.Position) (stream.Place, error)
-	Find(ctx context.Context, t stream.Target) (stream.Place, error)
 }
 
 // closeQuietly closes something that is no longer used. An error would not matter.

@@ -96,9 +96,12 @@ func (c *session) change(
 
 // beginChange returns the context for a change of the settings of the cluster.
 func (c *session) beginChange(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx = journal.WithActor(ctx, "account "+c.ws.User+"@"+c.ws.AccountHost)
+	ctx = journal.WithActor(ctx, c.actor())
 	return context.WithTimeout(meta.WithCatchUp(ctx, c.server.cfg.Stream.CatchUp), changeTimeout)
 }
+
+// actor names the account in events.
+func (c *session) actor() string { return "account " + c.ws.User + "@" + c.ws.AccountHost }
 
 // changed returns the error that the client gets for a change that failed.
 func (c *session) changed(err error) error {

@@ -14,6 +14,17 @@ import (
 // gaps.
 const dumpHeartbeatV2 = 1 << 1
 
+// dumpNonBlock is the flag that ends a dump at the end of the binlog.
+const dumpNonBlock = 1
+
+// flagsOffset returns where the flags are in a dump command.
+func flagsOffset(request []byte) int {
+	if request[0] == wire.ComBinlogDumpGTID {
+		return 1
+	}
+	return 5
+}
+
 // registration encodes COM_REGISTER_SLAVE: u8 0x15, u32 server id, then host, user and password,
 // each with a length byte, u16 port, u32 rank, u32 source id. The source reads it in
 // register_replica (sql/rpl_source.cc).

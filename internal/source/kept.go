@@ -45,7 +45,7 @@ func KeptBy(st stream.Status, oldest string) *Kept {
 		span = strings.TrimSuffix(kept.Round(time.Minute).String(), "0s")
 	}
 	k.Warning = "the source keeps its binlog for only " + span + ": if kingbus cannot reach it for longer, " +
-		"transactions can be missing, and the cluster must begin again with empty data folders"
+		"transactions can be missing, and all replicas that lack them need a new copy"
 	k.NextStep = next
 	return k
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/formats"
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -36,7 +37,7 @@ type mariaFacts struct {
 
 // MariaUUID returns the text that takes the place of a server's UUID in the cluster's log. MariaDB servers
 // have no UUID. For servers that share a server_id, see Node.
-func MariaUUID(serverID uint32) string { return fmt.Sprintf("server-id-%d", serverID) }
+func MariaUUID(serverID uint32) string { return history.MariaServer(serverID) }
 
 // id returns the UUID under which the stream knows the server.
 func (f *facts) id() string {
@@ -132,7 +133,7 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 			Reason: fmt.Sprintf("the source's binlog files, %s to %s, are not those that kingbus has read: it was "+
 				"reset or restored, log_bin was changed, or this is another server with the same server_id",
 				oldest, f.files[len(f.files)-1].name),
-			Action: ownServerID + ". Otherwise, " + mariaBegunAnew,
+			Action: ownServerID + ". " + begunAnew,
 		}
 	}
 	if !there && !s.renumbered && precedes(s.at.File, oldest) {
@@ -146,11 +147,6 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 		oldest, s.at.File)
 	return p, nil
 }
-
-// mariaBegunAnew is begunAnew for a MariaDB source.
-const mariaBegunAnew = "kingbus cannot find its place in these files. If only log_bin was changed, and nothing was " +
-	"written since, set it back. Otherwise let the replicas read what kingbus has, save its files with " +
-	"`kingbus export`, and start with an empty data folder"
 
 // continues reports whether the stream's place in the source's files is still valid. If only that place
 // shows that this is the same binlog, the server must have the same GTIDs before it.
@@ -193,9 +189,9 @@ func checkDomains(f *facts, s standing) error {
 			At:   s.at,
 			Reason: "this server cannot take the place of the source: it lacks transactions that kingbus has, up to " +
 				clip(lacking),
-			Action: "let the server fetch them from kingbus. Run on it: CHANGE MASTER TO a node of kingbus with " +
-				"MASTER_USE_GTID=slave_pos, START SLAVE, wait until it has them, STOP SLAVE. kingbus then retries " +
-				"by itself",
+			Action: onPurpose + "let the server fetch them from kingbus. Run on it: CHANGE MASTER TO a node of " +
+				"kingbus with MASTER_USE_GTID=slave_pos, START SLAVE, wait until it has them, STOP SLAVE. kingbus " +
+				"then retries by itself",
 		}
 	default:
 		return &Problem{
@@ -203,9 +199,8 @@ func checkDomains(f *facts, s standing) error {
 			At:   s.at,
 			Reason: "the source is behind kingbus: it was reset, restored, or lost the end of its binlog in a crash. " +
 				"It lacks transactions up to " + clip(lacking),
-			Action: "stop writes to the source: new transactions would get GTIDs that kingbus has stored for others. " +
-				"Copy the missing transactions from kingbus to the source " +
-				"(mariadb-binlog --read-from-remote-server), or start with an empty data folder",
+			Action: stopWrites + onPurpose + "copy the missing transactions from kingbus to the source " +
+				"(mariadb-binlog --read-from-remote-server)",
 		}
 	}
 	if f.locked || len(f.files) == 0 {

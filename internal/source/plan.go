@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kingbus/internal/formats"
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/version"
@@ -67,6 +68,11 @@ type standing struct {
 	// replaced is a position at which the source's file was found to be another one than the stored one.
 	replaced     binlog.Position
 	transactions uint64 // how many the stream has ever stored
+	// anonymous means that the source has refused a request by GTID at a transaction without one.
+	anonymous bool
+	histories history.List
+	// begins is the newest history while it has no file, and still has its first source.
+	begins history.History
 }
 
 // other reports whether the server is not the one that the stream followed last. Servers without a
@@ -91,11 +97,15 @@ func (s *standing) otherKind(f *facts) bool {
 }
 
 func standingOf(st stream.Status) standing {
-	return standing{
+	s := standing{
 		identity: st.Identity, source: st.Source, at: st.SourceEnd, executed: st.Executed,
 		fresh: st.Empty(), format: st.Node.Format, renumbered: st.Renumbered(),
-		transactions: st.Transactions, imported: st.Imports.GTIDs(),
+		transactions: st.Transactions, imported: st.Imports.GTIDs(), histories: st.Histories,
 	}
+	if h := st.Histories.Get(st.Histories.Current()); h.End == st.End && h.Server == st.Source.UUID {
+		s.begins = h
+	}
+	return s
 }
 
 // plan says what to request from the source.
@@ -139,8 +149,13 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 	if err := checkServer(f, s); err != nil {
 		return plan{}, err
 	}
+	if err := checkAbandoned(f, s); err != nil {
+		return plan{}, err
+	}
 	var p plan
 	switch {
+	case s.begins.Start != "" && !s.other(f):
+		return historyPlan(f, s)
 	case s.fresh:
 		file, err := startingFile(f, start, s.at.File)
 		if err != nil {
@@ -164,15 +179,7 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 	}
 	// MySQL 5.6 answers a GTID dump that begins inside its current file as if the file was corrupt.
 	// So it is asked by position.
-	p.byGTID = f.gtidMode == "ON" && f.atLeast5(7)
-	if s.renumbered && !p.byGTID {
-		return plan{}, &Problem{
-			Kind: KindOtherSource,
-			Reason: "kingbus has followed several servers, or the source's binlog files were renamed. So it needs " +
-				"GTIDs, but the source's gtid_mode is " + f.gtidMode,
-			Action: "set gtid_mode=ON on the source",
-		}
-	}
+	p.byGTID = f.gtidMode == "ON" && f.atLeast5(7) && !s.anonymous
 	p.ask = p.at.Pos
 	if !p.byGTID && p.ask > maxAsk {
 		p.ask = binlog.MagicSize
@@ -194,6 +201,22 @@ func planAnew(f *facts, s standing) plan {
 
 // checkServer checks everything that does not depend on positions.
 func checkServer(f *facts, s standing) error {
+	if err := checkUsable(f, s); err != nil || f.maria || !s.other(f) || canFollow(f, s) {
+		return err
+	}
+	return &Problem{
+		Kind: KindOtherSource,
+		Reason: fmt.Sprintf("this is another server than the one that kingbus followed: "+
+			"it is %s, the previous one was %s",
+			identify(f.version, f.uuid), identify(s.source.Version, s.source.UUID)),
+		Action: "check host and port. kingbus can continue with another server only if both have gtid_mode=ON, " +
+			"if the new one is MySQL 5.7 or later, and if all nodes of the cluster run this version. Otherwise, " +
+			newHistory,
+	}
+}
+
+// checkUsable refuses a server that no history can follow.
+func checkUsable(f *facts, s standing) error {
 	switch {
 	case !f.logBin:
 		return &Problem{Kind: KindBinlogOff, Reason: "the source writes no binlog (log_bin is OFF)",
@@ -220,15 +243,6 @@ func checkServer(f *facts, s standing) error {
 			Reason: fmt.Sprintf("kingbus has the binlog of a %s, and this server is a %s: their GTIDs differ",
 				printable(s.source.Version), printable(f.version)),
 			Action: "check host and port. To follow this server, create a new cluster",
-		}
-	case !f.maria && s.other(f) && !canFollow(f, s):
-		return &Problem{
-			Kind: KindOtherSource,
-			Reason: fmt.Sprintf("this is another server than the one that kingbus followed: "+
-				"it is %s, the previous one was %s",
-				identify(f.version, f.uuid), identify(s.source.Version, s.source.UUID)),
-			Action: "check host and port. kingbus can continue with another server only if both have gtid_mode=ON, " +
-				"if the new one is MySQL 5.7 or later, and if all nodes of the cluster run this version",
 		}
 	case len(f.files) == 0 && !(f.locked && !s.fresh):
 		return &Problem{
@@ -323,8 +337,8 @@ func checkHistory(f *facts, s standing) error {
 			At:   s.at,
 			Reason: "this server cannot take the place of the source: it lacks transactions that kingbus has: " +
 				clip(missing),
-			Action: "let the server fetch them from kingbus. Run on it: CHANGE REPLICATION SOURCE TO a node of " +
-				"kingbus with SOURCE_AUTO_POSITION=1, START REPLICA, wait until it has them, STOP REPLICA. " +
+			Action: onPurpose + "let the server fetch them from kingbus. Run on it: CHANGE REPLICATION SOURCE TO a " +
+				"node of kingbus with SOURCE_AUTO_POSITION=1, START REPLICA, wait until it has them, STOP REPLICA. " +
 				"kingbus then retries by itself",
 		}
 	} else if !missing.IsEmpty() {
@@ -333,9 +347,8 @@ func checkHistory(f *facts, s standing) error {
 			At:   s.at,
 			Reason: "the source is behind kingbus: it was reset, restored, or lost the end of its binlog in a crash. " +
 				"It lacks " + clip(missing),
-			Action: "stop writes to the source: new transactions would get GTIDs that kingbus has stored for others. " +
-				"Copy the missing transactions from kingbus to the source (mysqlbinlog --read-from-remote-server), " +
-				"or start with an empty data folder",
+			Action: stopWrites + onPurpose + "copy the missing transactions from kingbus to the source " +
+				"(mysqlbinlog --read-from-remote-server)",
 		}
 	}
 	return nil
@@ -344,12 +357,13 @@ func checkHistory(f *facts, s standing) error {
 // Next steps that several problems share.
 const (
 	// begunAnew is for a source whose files do not continue those that kingbus has read.
-	begunAnew = "kingbus cannot find its place in these files: that needs GTIDs, and a gtid_purged with everything " +
-		"that kingbus has. If only log_bin was changed, and nothing was written since, set it back. Otherwise let " +
-		"the replicas read what kingbus has, save its files with `kingbus export`, and start with an empty data folder"
-	restoreFiles = "restore the purged binlog files on the source if there are copies; " +
-		"otherwise start with an empty data folder"
-	newFolder = "to follow the source as it is now, start with an empty data folder"
+	begunAnew = "kingbus cannot find its place in these files. If only log_bin was changed, and nothing was " +
+		"written since, set it back. Otherwise, " + newHistory
+	restoreFiles = "restore the purged binlog files on the source if there are copies. Otherwise, " + newHistory
+	// onPurpose is for a server that lacks transactions of the stream. They may contain the mistake that a
+	// restore has undone, so it comes before the advice to fetch them.
+	onPurpose  = "if the server was restored or reset on purpose, " + newHistory + ". Otherwise, "
+	stopWrites = "stop writes to the source: new transactions would get GTIDs that kingbus has stored for others. Then, "
 )
 
 // resumePlan checks that the source still has the binlog that the stream holds, and what comes

@@ -63,6 +63,8 @@ type receiver struct {
 	// hold means that the run ends with a format description whose PREVIOUS_GTIDS will follow. The
 	// two are stored together.
 	hold bool
+	// repeated means that the present transaction is left out: see repeats.
+	repeated bool
 
 	// The next three fields are for the hooks. boundary is the position in file up to which the
 	// received events can be stored, even if nothing more arrives. effect and length (in bytes)
@@ -286,7 +288,7 @@ func (r *receiver) broken(err error) error {
 // current position.
 func (r *receiver) malformed(err error) error {
 	action := "none of the event was stored, and kingbus retries. If the error stays, check that position " +
-		"on the source with mysqlbinlog --verify-binlog-checksum"
+		"on the source with mysqlbinlog --verify-binlog-checksum. If the file is damaged, " + laterHistory
 	if errors.Is(err, binlog.ErrUnsupported) {
 		action = "none of the event was stored. Run a version of kingbus that supports this event"
 	}
@@ -320,7 +322,7 @@ func (r *receiver) tooNew(h binlog.Header) error {
 		p.Reason = fmt.Sprintf("the source sent a binlog event of type %d, which this version of kingbus does not know",
 			uint8(h.Type))
 		p.Action = "install a newer version that supports it. If there is none, turn off the feature of the source " +
-			"that writes such events, and start with an empty data folder. Until then, kingbus serves what it has"
+			"that writes such events, " + laterHistory + ". Until then, kingbus serves what it has"
 	}
 	return p
 }
@@ -350,7 +352,7 @@ func (r *receiver) event(ctx context.Context, h binlog.Header) error {
 		return r.malformedf("the %s event says that it ends at %d (modulo 2^32), but it ends at %d: "+
 			"events are missing or of another length", h.Type, h.LogPos, r.pos+uint64(h.Length))
 	}
-	if r.numbers.leavesOut(h.Type) {
+	if r.numbers.leavesOut(h.Type) || r.inRepeated(h) {
 		return r.skip(h)
 	}
 	if !r.types.Has(h.Type) && h.Flags&binlog.FlagIgnorable == 0 {
@@ -429,6 +431,10 @@ func (r *receiver) whole(ctx context.Context, h binlog.Header) error {
 			return ErrUntilReached
 		}
 		return r.malformed(err)
+	}
+	if r.repeats(h, ev) {
+		r.run.cutTo(begin)
+		return r.beginRepeated(ctx, h)
 	}
 	eff, err := r.tracker.Next(ev)
 	if err == nil && (h.Type == binlog.TypePreviousGTIDs || h.Type == binlog.TypeMariaGTIDList) {

@@ -82,7 +82,8 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 				Kind:   KindLostHistory,
 				At:     binlog.Position{File: r.file, Pos: r.pos},
 				Reason: "the source's binlog begins after transactions that kingbus does not have: " + clip(lacking),
-				Action: "check that the source has not purged them, and that its gtid_purged was not set by hand",
+				Action: "check that the source has not purged them, and that its gtid_purged was not set by hand. " +
+					"Otherwise, " + laterHistory,
 			}
 		}
 		h.LogPos = 0 // the new end depends on the new length
@@ -108,8 +109,8 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 				At:   binlog.Position{File: r.file, Pos: r.pos},
 				Reason: fmt.Sprintf("the source sends %s, but kingbus has a later transaction of the same domain and "+
 					"server: the sequence numbers have gone back", g.GTID),
-				Action: "use a server whose sequence numbers only ascend (gtid_strict_mode=ON), or start with an " +
-					"empty data folder",
+				Action: "use a server whose sequence numbers only ascend (gtid_strict_mode=ON). Otherwise, " +
+					newHistory,
 			}
 		}
 	}

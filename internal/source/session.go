@@ -78,6 +78,9 @@ func (s *session) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := s.checkRenamed(ctx, f, here); err != nil {
+		return err
+	}
 	checksum, err := t.present(f.maria)
 	if err != nil {
 		return err
@@ -85,7 +88,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	if err := t.register(identity); err != nil {
 		return err
 	}
-	src := s.source(f, f.linkID(here, pl))
+	src := sourceOf(s.cfg, f, f.linkID(here, pl))
 	link, err := s.cfg.Stream.StartLink(ctx, src)
 	if err != nil {
 		return err
@@ -101,6 +104,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	last := here.source
 	here = standingOf(s.cfg.Stream.Status())
 	here.at, here.executed, here.replaced = resume.Source, resume.Executed, s.p.replaced
+	here.anonymous, s.p.anonymous = s.p.anonymous, false
 	if here.at.File == "" { // otherwise the stream ends in a file of this server
 		here.source = last
 	}
@@ -126,10 +130,10 @@ func (s *session) run(ctx context.Context) (err error) {
 	return s.stream(ctx, f, resume, identity, &r)
 }
 
-// source describes the server for the stream, which knows it by the UUID.
-func (s *session) source(f *facts, uuid string) stream.Source {
+// sourceOf describes the server for the stream, which knows it by the UUID.
+func sourceOf(cfg *Config, f *facts, uuid string) stream.Source {
 	return stream.Source{
-		UUID: uuid, ServerID: f.serverID, Version: f.version, Host: s.cfg.Host, Port: s.cfg.Port,
+		UUID: uuid, ServerID: f.serverID, Version: f.version, Host: cfg.Host, Port: cfg.Port,
 		Variables: f.variables, Purged: f.purged, ClockAhead: f.clockAhead,
 	}
 }
@@ -364,7 +368,9 @@ func (s *session) explain(err error, r *receiver) error {
 		return fmt.Errorf("%w: %w", errSameIdentity, err)
 	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && r.plan.byGTID &&
 		strings.Contains(refusal.Message, "anonymous transaction when AUTO_POSITION = 1"):
-		return fmt.Errorf("the source's gtid_mode is no longer ON, so kingbus continues by file and position: %w", err)
+		s.p.anonymous = true
+		return fmt.Errorf("the source has transactions without a GTID, so kingbus continues by file and position: %w",
+			err)
 	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && !r.good && r.plan.at.Pos > binlog.MagicSize &&
 		(strings.Contains(refusal.Message, "truncated in the middle of event") ||
 			strings.Contains(refusal.Message, "position > file size")):
@@ -373,7 +379,7 @@ func (s *session) explain(err error, r *receiver) error {
 			At:     r.plan.at,
 			Reason: "no event begins there any more: the source was reset or restored, or the file is damaged",
 			Err:    err,
-			Action: "check that position on the source with mysqlbinlog; " + newFolder,
+			Action: "check that position on the source with mysqlbinlog. If it was, " + newHistory,
 		}
 	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && r.plan.byDomain &&
 		strings.Contains(refusal.Message, "required binlog files have been purged"):
@@ -390,14 +396,14 @@ func (s *session) explain(err error, r *receiver) error {
 			Kind:   KindBehind,
 			Reason: "the source lacks a transaction that kingbus has",
 			Err:    err,
-			Action: "let the server fetch it from kingbus (CHANGE MASTER TO …, MASTER_USE_GTID=slave_pos), or follow " +
-				"another server",
+			Action: onPurpose + "let the server fetch it from kingbus (CHANGE MASTER TO …, " +
+				"MASTER_USE_GTID=slave_pos), or follow another server",
 		}
 	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog):
 		return &Problem{
 			Kind:   KindRefused,
 			Reason: "the source refuses to send its binlog",
-			Action: "check the source's error log; kingbus retries",
+			Action: "check the source's error log; kingbus retries. If its binlog is damaged for good, " + laterHistory,
 			Err:    err,
 		}
 	}

@@ -69,6 +69,8 @@ import (
 type Config struct {
 	Stream Stream
 	Log    *slog.Logger
+	// Stored reads the stream's transactions for a comparison with a server. Compare needs it.
+	Stored Stored
 
 	Host string
 	Port uint16 // 3306 if zero
@@ -221,8 +223,9 @@ type Puller struct {
 	ends   time.Time  // the deadline of the last EndSilent
 
 	// These fields are used only by follow and its sessions.
-	locked   bool            // the last connection got no list of files
-	replaced binlog.Position // see standing
+	locked    bool            // the last connection got no list of files
+	replaced  binlog.Position // see standing
+	anonymous bool            // see standing
 	// beforeImport is what the stream had when the source last showed no new import.
 	beforeImport     gtid.Set
 	renewedForImport time.Time // see importPause

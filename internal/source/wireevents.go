@@ -70,7 +70,7 @@ func (r *receiver) rotate(ctx context.Context, h binlog.Header) error {
 		return err
 	}
 	r.run.drop()
-	r.hold = false
+	r.hold, r.repeated = false, false
 	// The stream may already be in that file, at this very position.
 	if to.Name != r.atFile.File {
 		name, err := r.nextFile(to.Name)

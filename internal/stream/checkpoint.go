@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -38,6 +39,8 @@ type storedState struct {
 	// Listed and Deleted are written from formats.MariaGTIDs on.
 	Listed  uint32         `json:"listed,omitempty"`
 	Deleted DeletedDomains `json:"deleted,omitempty"`
+	// Older is written from formats.Histories on.
+	Older string `json:"older,omitempty"`
 }
 
 type storedSettings struct {
@@ -82,7 +85,7 @@ func (s *state) encode() ([]byte, error) {
 		Tracker:  s.walk.tracker.AppendBinary(nil), Rest: s.walk.rest,
 		Held: storedEffect{Boundary: s.walk.held.Boundary, Ended: s.walk.held.Ended}, OpenFrom: s.openFrom,
 		Executed: s.executed.String(), Purged: s.purged.String(), Transactions: s.transactions, LastTime: s.lastTime,
-		Listed: s.listed, Deleted: s.deleted,
+		Listed: s.listed, Deleted: s.deleted, Older: s.older.String(),
 	}
 	if len(s.files) == 0 {
 		out.Begun = s.begun
@@ -154,26 +157,35 @@ func decodeState(b []byte) (*state, error) {
 	if s.purged, err = gtid.ParseAnySet(in.Purged); err != nil {
 		return nil, fmt.Errorf("stream state: purged: %w", err)
 	}
-	for i, f := range in.Files {
+	if s.older, err = gtid.ParseAnySet(in.Older); err != nil {
+		return nil, fmt.Errorf("stream state: older: %w", err)
+	}
+	if s.histories, err = history.Parse(s.settings.Values[history.Key]); err != nil {
+		return nil, fmt.Errorf("stream state: %w", err)
+	}
+	for _, r := range in.Dead {
+		s.dead = append(s.dead, indexRange{r[0], r[1]})
+	}
+	if err := s.addStored(in.Files); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// addStored adds the files of a checkpoint.
+func (s *state) addStored(files []storedFile) error {
+	for i, f := range files {
 		added, err := gtid.ParseAnySet(f.Added)
 		if err != nil {
-			return nil, fmt.Errorf("stream state: file %s: %w", f.Name, err)
+			return fmt.Errorf("stream state: file %s: %w", f.Name, err)
 		}
-		if i > 0 && f.Number != in.Files[i-1].Number+1 {
-			return nil, fmt.Errorf(
-				"stream state: file %s has number %d after %d",
-				f.Name,
-				f.Number,
-				in.Files[i-1].Number,
-			)
+		if i > 0 && f.Number != files[i-1].Number+1 {
+			return fmt.Errorf("stream state: file %s has number %d after %d", f.Name, f.Number, files[i-1].Number)
 		}
 		s.begun = f.Number
 		s.add(file{
 			f.Number, f.Name, f.SourceName, f.Source, f.First, f.Size, added, f.Created, f.Written, f.Ended,
 		})
 	}
-	for _, r := range in.Dead {
-		s.dead = append(s.dead, indexRange{r[0], r[1]})
-	}
-	return s, nil
+	return nil
 }

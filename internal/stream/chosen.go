@@ -11,7 +11,7 @@ import "kingbus/internal/mysql/gtid"
 func (s *Stream) ChosenFile(have gtid.Set) string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	st := s.state
+	st := s.state.part(0)
 	if len(st.files) == 0 || !have.ContainsSet(st.purged) {
 		return ""
 	}
@@ -20,5 +20,5 @@ func (s *Stream) ChosenFile(have gtid.Set) string {
 			return f.name
 		}
 	}
-	return st.current().name
+	return st.files[len(st.files)-1].name
 }

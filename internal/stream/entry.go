@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 )
 
@@ -141,6 +142,8 @@ type linkCommand struct {
 	// decides that when it applies the command, because the previous link's proposals may be
 	// applied first. Used from formats.Restart on.
 	Restart bool `json:"restart,omitempty"`
+	// History begins a new history with the source. Used from formats.Histories on.
+	History *history.History `json:"history,omitempty"`
 }
 
 // identityCommand sets the cluster's identity. Only the first one counts.

@@ -105,16 +105,16 @@ func (s *Stream) Oldest() string {
 	return s.state.files[0].name
 }
 
-// hasRestLocked returns nil if the files of this node have all transactions that are not in have. Errors:
+// hasRestLocked returns nil if the files of a history have all transactions that are not in have. Errors:
 // ErrNotYet if there is no file yet, *PurgedError, ErrPurgedAway.
 //
 // A node with a full disk removes purged files before it applies the purge, and until then its state
 // lists them. ErrPurgedAway means that a transaction was in such a file. The replica comes back
 // later, or finds the transaction on another node.
-func (s *Stream) hasRestLocked(have gtid.Set) error {
-	st := s.state
+func (s *Stream) hasRestLocked(n int, have gtid.Set) error {
+	st := s.state.part(n)
 	if len(st.files) == 0 {
-		return ErrNotYet
+		return s.state.noFiles(n)
 	}
 	if !have.ContainsSet(st.purged) {
 		return &PurgedError{Missing: st.purged.Subtract(have)}

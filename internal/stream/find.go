@@ -1,9 +1,12 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"sort"
 	"time"
 
@@ -30,19 +33,33 @@ type Target struct {
 	GTID     gtid.GTID       // see FindGTID
 	Position binlog.Position // see FindPosition
 	Executed gtid.Set        // see FindExecuted; used only if no other field is set
+	// History is the history in which to search, except for a position. 0 is the newest one.
+	History int
+	// Fork modifies Executed: a transaction without a GTID counts as a part of the set if the set has a
+	// later transaction.
+	Fork bool
 }
 
 // Find finds a place. Errors: ErrPurged, ErrNotYet, ErrNoFile, *PositionError.
 func (s *Stream) Find(ctx context.Context, t Target) (Place, error) {
 	switch {
+	case t.History < 0 || t.History > s.Histories().Current():
+		return Place{}, fmt.Errorf("history %d: %w", t.History, ErrNoHistory)
 	case !t.Time.IsZero():
-		return s.FindTime(ctx, t.Time)
+		return s.findTime(ctx, t.History, t.Time)
 	case !t.GTID.IsZero():
-		return s.FindGTID(ctx, t.GTID)
+		return s.findTransaction(ctx, t.History, t.GTID)
 	case t.Position.File != "":
 		return s.FindPosition(ctx, t.Position)
 	}
-	return s.FindExecuted(ctx, t.Executed)
+	return s.findExecuted(ctx, t)
+}
+
+// lastFile returns the number of the last file of history n, or 0 if the history has not ended.
+func (s *Stream) lastFile(n int) uint32 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.state.part(n).last
 }
 
 // ErrPurged is returned for a place in files that were purged.
@@ -57,23 +74,33 @@ func (e *PurgedError) Is(target error) bool { return target == ErrPurged }
 //
 // With a set of MariaDB, it returns the place for a replica at the position of the set: see SeekMaria.
 func (s *Stream) FindExecuted(ctx context.Context, set gtid.Set) (Place, error) {
-	if set.IsMaria() {
-		return s.findMaria(ctx, set.Position())
+	return s.findExecuted(ctx, Target{Executed: set})
+}
+
+func (s *Stream) findExecuted(ctx context.Context, t Target) (Place, error) {
+	if t.Executed.IsMaria() {
+		return s.findMaria(ctx, t.History, t.Executed.Position())
 	}
-	return s.findGTID(ctx, set, func(t foundTransaction) bool { return !set.Contains(t.gtid) })
+	return s.findGTID(ctx, t.History, t.Executed, searchAfter(t))
 }
 
 // FindGTID returns the boundary at which a transaction begins. If MariaDB has left out the number, it is
 // the next transaction of the same domain and server. Errors: *PurgedError, ErrNotYet if the stream does
 // not have the transaction.
 func (s *Stream) FindGTID(ctx context.Context, g gtid.GTID) (Place, error) {
+	return s.findTransaction(ctx, 0, g)
+}
+
+func (s *Stream) findTransaction(ctx context.Context, n int, g gtid.GTID) (Place, error) {
 	var one gtid.Set
-	executed := s.Executed()
+	s.mu.RLock()
+	executed := s.state.part(n).executed.Clone()
+	s.mu.RUnlock()
 	one.AddAfter(g, executed) // g alone, also with MariaDB
 	if !executed.Contains(g) {
 		return Place{}, fmt.Errorf("transaction %s: %w", g, ErrNotYet)
 	}
-	return s.findGTID(ctx, executed.Subtract(one), begins(g))
+	return s.findGTID(ctx, n, executed.Subtract(one), search{stop: begins(g)})
 }
 
 // begins returns the condition that ends a search for a transaction: see FindGTID.
@@ -85,15 +112,17 @@ func begins(g gtid.GTID) func(foundTransaction) bool {
 
 // findGTID searches from the last known boundary at which all transactions before it are in the
 // set.
-func (s *Stream) findGTID(ctx context.Context, have gtid.Set, stop func(foundTransaction) bool) (Place, error) {
+func (s *Stream) findGTID(ctx context.Context, n int, have gtid.Set, q search) (Place, error) {
 	s.mu.RLock()
-	if err := s.hasRestLocked(have); err != nil {
+	if err := s.hasRestLocked(n, have); err != nil {
 		s.mu.RUnlock()
 		return Place{}, err
 	}
-	from, ok := s.index.seekGTID(have)
+	in := s.state.part(n)
+	from, ok := s.pointForLocked(in, have)
 	s.mu.RUnlock()
-	return s.find(ctx, from, ok, search{stop: stop})
+	q.last = in.last
+	return s.find(ctx, from, ok, q)
 }
 
 // FindPosition returns the last boundary at or before a position of the stream. Errors: ErrNoFile,
@@ -110,6 +139,7 @@ func (s *Stream) FindPosition(ctx context.Context, at binlog.Position) (Place, e
 	}
 	s.mu.RLock()
 	from, ok := s.index.seekPosition(number, at.Pos)
+	ok = ok && s.state.partOf(number).has(from.file)
 	s.mu.RUnlock()
 	return s.find(ctx, from, ok, search{file: number, pos: at.Pos})
 }
@@ -119,6 +149,10 @@ func (s *Stream) FindPosition(ctx context.Context, at binlog.Position) (Place, e
 // new source has a slower clock, several boundaries may match. FindTime then returns one of them.
 // Errors: ErrPurged, ErrNotYet if the time is in the future.
 func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
+	return s.findTime(ctx, 0, w)
+}
+
+func (s *Stream) findTime(ctx context.Context, n int, w When) (Place, error) {
 	t, now := s.Timestamp(w)
 	if t.After(now) {
 		return Place{}, fmt.Errorf("%s is in the future: %w", t.Format(time.RFC3339), ErrNotYet)
@@ -131,9 +165,16 @@ func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
 		return !at.Before(t), err
 	}
 	s.mu.RLock()
+	in := s.state.part(n)
+	if len(in.files) == 0 {
+		defer s.mu.RUnlock()
+		return Place{}, s.state.noFiles(n)
+	}
+	oldest, newest := in.files[0].number, cmp.Or(in.last, math.MaxUint32)
+	outside := func(p point) bool { return p.file < oldest || p.file > newest }
 	var firsts []point
 	for _, b := range s.index.blocks {
-		if b.count > 0 && s.state.file(b.first.file) != nil {
+		if b.count > 0 && !outside(b.first) {
 			firsts = append(firsts, b.first)
 		}
 	}
@@ -144,15 +185,20 @@ func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
 	}
 	if ok {
 		s.mu.RLock()
-		points := s.index.pointsIn(from.at.Segment)
+		points := slices.DeleteFunc(slices.Clone(s.index.pointsIn(from.at.Segment)), outside)
 		s.mu.RUnlock()
 		if from, ok, err = lastBefore(points, later); err != nil {
 			return Place{}, err
 		}
 	}
-	place, err := s.find(ctx, from, ok, search{stop: func(tx foundTransaction) bool { return !tx.time.Before(t) }})
+	if !ok {
+		from.file = oldest
+	}
+	place, err := s.find(ctx, from, ok, search{
+		last: in.last, stop: func(tx foundTransaction) bool { return !tx.time.Before(t) },
+	})
 	if err == nil && place.Time.IsZero() {
-		err = s.wasPurged(t)
+		err = s.wasPurged(n, t)
 	}
 	return place, err
 }
@@ -160,11 +206,15 @@ func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
 // wasPurged returns an error if no stored transaction was committed before t, but purged ones may have
 // been committed later than t. All of them were committed before the second in which the oldest file
 // was created, or in it.
-func (s *Stream) wasPurged(t time.Time) error {
+func (s *Stream) wasPurged(n int, t time.Time) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	first := s.state.files[0]
-	if s.state.purged.IsEmpty() && first.number == 1 || t.Unix() > int64(first.created) {
+	in := s.state.part(n)
+	if len(in.files) == 0 {
+		return s.state.noFiles(n)
+	}
+	first := in.files[0]
+	if in.purged.IsEmpty() && first.number == 1 || t.Unix() > int64(first.created) {
 		return nil
 	}
 	return fmt.Errorf("%s: %w: the oldest file, %s, begins at %s", t.Format(time.RFC3339), ErrPurged,

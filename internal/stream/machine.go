@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -174,7 +175,7 @@ func (s *Stream) callTransactionHooks() {
 // applied updates everything of this node that depends on an entry, except the state.
 func (s *Stream) applied(entry cluster.Entry, e effect) {
 	if e.void {
-		if e.err != nil {
+		if e.err != nil && !errors.Is(e.err, ErrHistoryOutdated) {
 			at, _ := s.state.coordinates()
 			s.log.Error("every node refused an entry of the log; the link restarts",
 				"entry", entry.Index, "file", at.File, "pos", at.Pos, "error", e.err)

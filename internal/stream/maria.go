@@ -25,7 +25,7 @@ type MariaStart struct {
 // the position begins at its first transaction. A GTID that the stream does not have counts as one that is
 // still to come. Errors: *PurgedError, ErrPurgedAway, ErrNoMariaGTIDs, or ErrNotYet if there is no file yet.
 func (s *Stream) SeekMaria(have gtid.Position) (*Reader, MariaStart, error) {
-	r, at, err := s.seekMaria(have)
+	r, at, err := s.seekMaria(0, have)
 	if err != nil {
 		return nil, at, err
 	}
@@ -73,22 +73,22 @@ func (s *Stream) incidentBefore(file uint32, pos uint64) (incident uint64, err e
 	return incident, nil
 }
 
-// seekMaria is SeekMaria without regard to incidents.
-func (s *Stream) seekMaria(have gtid.Position) (*Reader, MariaStart, error) {
+// seekMaria is SeekMaria in history n, without regard to incidents.
+func (s *Stream) seekMaria(n int, have gtid.Position) (*Reader, MariaStart, error) {
 	s.mu.RLock()
-	end, at, is := s.atEndLocked(have)
+	end, at, is := s.atEndLocked(n, have)
 	s.mu.RUnlock()
 	if is {
 		r, err := s.SeekPosition(end.File, end.Pos)
 		return r, at, err
 	}
-	from, err := s.chooseFile(have)
+	from, err := s.chooseFile(n, have)
 	if err != nil {
 		return nil, at, err
 	}
 	s.mu.Lock()
 	if from.number == 0 {
-		from.number, at, err = s.passRemovedLocked(have)
+		from.number, at, err = s.passRemovedLocked(n, have)
 		from.list, from.skip = s.executedBeforeLocked(from.number), at.Skip
 	}
 	var r *Reader
@@ -109,7 +109,7 @@ func (s *Stream) seekMariaLocked(from mariaFile) (r *Reader, at MariaStart, err 
 		return nil, MariaStart{Before: from.list.Clone(), State: from.list, Skip: from.skip}, nil
 	}
 	left := from.skip.Clone()
-	if p, ok := s.index.seekMaria(&left, from.number); ok {
+	if p, ok := s.index.seekMaria(&left, from.number); ok && s.state.partOf(from.number).has(p.file) {
 		if ended, known := s.index.endedIn(p); known {
 			at = MariaStart{Before: s.executedBeforeLocked(p.file), State: from.list, Skip: left}
 			at.Before.AddSet(ended)
@@ -125,8 +125,8 @@ func (s *Stream) seekMariaLocked(from mariaFile) (r *Reader, at MariaStart, err 
 // atEndLocked reports whether a replica has the last transaction of each domain. It returns the end of the
 // stream. So it does not matter for such a replica whether something was purged, or whether a sequence has
 // gone back.
-func (s *Stream) atEndLocked(have gtid.Position) (end binlog.Position, at MariaStart, is bool) {
-	if s.state.listed == 0 {
+func (s *Stream) atEndLocked(n int, have gtid.Position) (end binlog.Position, at MariaStart, is bool) {
+	if in := s.state.part(n); s.state.listed == 0 || len(in.files) == 0 || in.last != 0 {
 		return end, at, false
 	}
 	at.Skip = have.Clone()
@@ -145,12 +145,12 @@ func (s *Stream) atEndLocked(have gtid.Position) (end binlog.Position, at MariaS
 
 // passRemovedLocked checks that a replica has everything that was removed. It returns the number of the
 // oldest file with known GTIDs that this node still has, and which GTIDs come after its beginning. See hasRestLocked.
-func (s *Stream) passRemovedLocked(have gtid.Position) (oldest uint32, at MariaStart, err error) {
-	st := s.state
+func (s *Stream) passRemovedLocked(n int, have gtid.Position) (oldest uint32, at MariaStart, err error) {
+	st, listed := s.state.part(n), s.state.listed
 	switch {
 	case len(st.files) == 0:
-		return 0, at, ErrNotYet
-	case st.listed == 0:
+		return 0, at, s.state.noFiles(n)
+	case listed == 0:
 		return 0, at, errNoMariaGTIDsYet
 	}
 	if at.Skip = have.Clone(); !at.Skip.Pass(st.purged) {
@@ -163,7 +163,7 @@ func (s *Stream) passRemovedLocked(have gtid.Position) (oldest uint32, at MariaS
 	first := s.node.FirstIndex()
 	for i := range st.files {
 		f := &st.files[i]
-		if f.number < st.listed { // its transactions count as purged
+		if f.number < listed { // its transactions count as purged
 			continue
 		}
 		if f.first >= first || i == len(st.files)-1 {
@@ -184,13 +184,13 @@ func (s *Stream) unlisted(file uint32) bool {
 }
 
 // findMaria returns the last boundary before the first transaction that a replica lacks.
-func (s *Stream) findMaria(ctx context.Context, have gtid.Position) (Place, error) {
-	r, at, err := s.seekMaria(have)
+func (s *Stream) findMaria(ctx context.Context, n int, have gtid.Position) (Place, error) {
+	r, at, err := s.seekMaria(n, have)
 	if err != nil {
 		return Place{}, err
 	}
 	defer func() { _ = r.Close() }() // always nil
-	q := search{stop: func(t foundTransaction) bool {
+	q := search{last: s.lastFile(n), stop: func(t foundTransaction) bool {
 		has, _ := at.Skip.Skip(t.gtid)
 		return !has
 	}}

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -68,15 +69,15 @@ type mariaFile struct {
 	skip   gtid.Position // the replica's GTIDs after its beginning
 }
 
-// chooseFile returns the newest file whose GTID_LIST a replica has.
-func (s *Stream) chooseFile(have gtid.Position) (mariaFile, error) {
+// chooseFile returns the newest file of history n whose GTID_LIST a replica has.
+func (s *Stream) chooseFile(n int, have gtid.Position) (mariaFile, error) {
 	s.mu.RLock()
-	st := s.state
-	if st.listed == 0 || len(st.files) == 0 {
+	st, listed := s.state.part(n), s.state.listed
+	if listed == 0 || len(st.files) == 0 || !st.has(max(listed, st.files[0].number)) {
 		s.mu.RUnlock()
 		return mariaFile{}, nil
 	}
-	first := max(st.listed, st.files[0].number)
+	first := max(listed, st.files[0].number)
 	var added []gtid.Set
 	for _, f := range st.files[first-st.files[0].number:] {
 		added = append(added, f.added)
@@ -112,7 +113,8 @@ func (s *Stream) chooseFile(have gtid.Position) (mariaFile, error) {
 // gapAfter reports whether a later GTID_LIST has transactions that the stream never had.
 func (s *Stream) gapAfter(f mariaFile) (bool, error) {
 	s.mu.RLock()
-	missing, newest := s.state.purged.Subtract(f.list), s.state.begun
+	in := s.state.partOf(f.number)
+	missing, newest := in.purged.Subtract(f.list), cmp.Or(in.last, s.state.begun)
 	missing = missing.Subtract(s.addedLocked(f.number, newest+1))
 	s.mu.RUnlock()
 	for n := newest; n > f.number && !missing.IsEmpty(); n-- {

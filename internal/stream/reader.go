@@ -140,21 +140,22 @@ func laterName(name, last string) bool {
 }
 
 // SeekGTID returns a reader for a replica that has the transactions in have. It begins at a
-// boundary. All transactions before that boundary, in that file and in older ones, are in have.
+// boundary. All transactions before that boundary, in that file and in older ones of the newest history,
+// are in have.
 // Errors: *PurgedError, ErrPurgedAway, or ErrNotYet if there is no file yet.
 func (s *Stream) SeekGTID(have gtid.Set) (*Reader, error) {
 	s.mu.Lock()
-	if err := s.hasRestLocked(have); err != nil {
+	if err := s.hasRestLocked(0, have); err != nil {
 		s.mu.Unlock()
 		return nil, err
 	}
-	if p, ok := s.index.seekGTID(have); ok && s.state.file(p.file) != nil {
+	p, ok := s.pointForLocked(s.state.part(0), have)
+	if ok {
 		defer s.mu.Unlock()
 		return s.newReader(p)
 	}
-	first := s.state.files[0].number
 	s.mu.Unlock()
-	return s.openFile(first, binlog.MagicSize)
+	return s.openFile(p.file, binlog.MagicSize)
 }
 
 func (s *Stream) newReader(p point) (*Reader, error) {

@@ -17,10 +17,14 @@ type search struct {
 	stop func(foundTransaction) bool
 	// have replaces stop: the first transaction comes after the place that a replica at this position lacks.
 	have gtid.Position
+	// common replaces stop, too: see Target.Fork.
+	common gtid.Set
 	// The search ends at the latest at this position. If file is 0, it can reach the end of the
 	// stream.
 	file uint32
 	pos  uint64
+	// last is the last file of the history, or 0 if the history has not ended.
+	last uint32
 	// formats has format descriptions by the number of their file. Several searches may share it.
 	formats map[uint32][]byte
 
@@ -50,7 +54,7 @@ func (s *Stream) find(ctx context.Context, from point, ok bool, q search) (Place
 		// No transaction ended after the point. The search from the previous point finds the time.
 		s.mu.RLock()
 		earlier, found := s.index.before(from)
-		found = found && s.state.file(earlier.file) != nil &&
+		found = found && s.state.partOf(from.file).has(earlier.file) &&
 			(earlier.file >= s.state.listed || from.file < s.state.listed)
 		s.mu.RUnlock()
 		if !found {
@@ -84,6 +88,20 @@ func (q *search) begin(at binlog.Position, executed gtid.Set) {
 			return !has
 		}
 	}
+	if !q.common.IsEmpty() {
+		q.stop = func(t foundTransaction) bool {
+			return !q.common.Contains(t.gtid) && (!t.gtid.IsZero() || q.place.Executed.ContainsSet(q.common))
+		}
+	}
+}
+
+// searchAfter returns the search for a target with a GTID set of MySQL.
+func searchAfter(t Target) search {
+	q := search{stop: func(tx foundTransaction) bool { return !t.Executed.Contains(tx.gtid) }}
+	if t.Fork {
+		q.common = t.Executed
+	}
+	return q
 }
 
 // Binlog is binlog that can be searched. *Reader implements it, and describes the methods.
@@ -108,7 +126,7 @@ func Search(ctx context.Context, in Binlog, executed gtid.Set, t Target) (Place,
 	case t.Executed.IsMaria():
 		q.have = t.Executed.Position()
 	default:
-		q.stop = func(tx foundTransaction) bool { return !t.Executed.Contains(tx.gtid) }
+		q = searchAfter(t)
 	}
 	q.begin(in.Start(), executed)
 	err := q.run(ctx, in, func(file string) uint32 {
@@ -147,15 +165,16 @@ func (s *Stream) searchFrom(from point, ok bool, number uint32) (*Reader, gtid.S
 	return r, executed, err
 }
 
-// executedBeforeLocked returns the transactions in the files before the given one, including purged
+// executedBeforeLocked returns the transactions before a file in its history, including purged
 // ones. Before the first file whose GTIDs of MariaDB are known, it returns none: the purged ones then
 // include those of the file itself.
 func (s *Stream) executedBeforeLocked(number uint32) gtid.Set {
 	if number < s.state.listed {
 		return gtid.Set{}
 	}
-	set := s.state.purged.Clone()
-	for _, f := range s.state.files {
+	in := s.state.partOf(number)
+	set := in.purged.Clone()
+	for _, f := range in.files {
 		if f.number < number {
 			set.AddSet(f.added)
 		}
@@ -167,6 +186,7 @@ func (s *Stream) executedBeforeLocked(number uint32) gtid.Set {
 // transaction, it returns a time far in the future.
 func (s *Stream) timeAfter(ctx context.Context, p point, formats map[uint32][]byte) (time.Time, error) {
 	s.mu.Lock()
+	last := s.state.partOf(p.file).last
 	r, err := s.newReader(p)
 	s.mu.Unlock()
 	if err != nil {
@@ -174,7 +194,7 @@ func (s *Stream) timeAfter(ctx context.Context, p point, formats map[uint32][]by
 	}
 	defer func() { _ = r.Close() }() // always nil
 	found := time.Unix(1<<40, 0)
-	q := search{formats: formats, stop: func(t foundTransaction) bool {
+	q := search{formats: formats, last: last, stop: func(t foundTransaction) bool {
 		found = t.time
 		return true
 	}}
@@ -219,7 +239,7 @@ func (q *search) run(ctx context.Context, r Binlog, number func(file string) uin
 
 // chunk searches a chunk of the file with the given number.
 func (q *search) chunk(number uint32, c Chunk) (done bool, err error) {
-	if q.file != 0 && number > q.file {
+	if q.file != 0 && number > q.file || q.last != 0 && number > q.last {
 		return true, nil
 	}
 	if c.NewFile() {

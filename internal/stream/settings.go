@@ -6,23 +6,29 @@ import (
 	"fmt"
 
 	"kingbus/internal/formats"
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 )
 
-func (s *state) applySettings(index uint64, c meta.Change, e effect) effect {
+func (s *state) applySettings(index uint64, c meta.Change, e effect) (effect, error) {
 	if c.Number != 0 && c.Number == s.change {
 		e.changed = s.settings.Revision // a repeated request: its first answer was lost
-		return e
+		return e, nil
 	}
 	now, err := s.settings.Apply(index, c)
 	if err != nil {
 		e.err = err
-		return e
+		return e, nil
+	}
+	if _, set := c.Values[history.Key]; set { // by a recovery from the archive
+		if s.histories, err = history.Parse(now.Values[history.Key]); err != nil {
+			return effect{}, err
+		}
 	}
 	s.settings, s.change = now, c.Number
 	e.changed = index
-	return e
+	return e, nil
 }
 
 // Settings returns the cluster's settings, as of the last entry that this node has applied.
@@ -125,13 +131,18 @@ type made struct {
 }
 
 // answerRequests begins to answer requests of other nodes. They may be repeated. A change of the
-// settings has a number, and names a revision. A second purge changes nothing more.
+// settings has a number, and names a revision. A second purge changes nothing more. A history names
+// the end of the previous one.
 func (s *Stream) answerRequests() {
 	meta.Handle(s.cfg.Requests, requestSettings, func(ctx context.Context, c meta.Change) (done made, err error) {
 		if s.node.Status().Format < formats.Settings {
 			return done, meta.ErrOldFormat
 		}
 		done.Index, err = s.command(ctx, kindSettings, c)
+		return done, err
+	})
+	meta.Handle(s.cfg.Requests, requestHistory, func(ctx context.Context, c linkCommand) (done made, err error) {
+		done.Index, err = s.command(ctx, kindLink, c)
 		return done, err
 	})
 	meta.Handle(s.cfg.Requests, requestPurge, func(ctx context.Context, c purgeCommand) (done made, err error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -45,6 +46,10 @@ type state struct {
 	summary  Summary // reused by apply
 	executed gtid.Set
 	purged   gtid.Set
+	// histories is the value of a setting. older is purged for the history of the oldest file, if that
+	// is not the newest history.
+	histories history.List
+	older     gtid.Set
 	// listed is the number of the first file whose GTID_LIST event is known. From there on, MariaDB's GTIDs
 	// are known. 0: there is none. The source is not a MariaDB, or all files are from before
 	// formats.MariaGTIDs.
@@ -122,14 +127,14 @@ func (s *state) empty() bool {
 }
 
 // coordinates returns the last boundary, in the stream and in the binlog of the current source.
-// source is empty if nothing of the current source is stored.
+// source is empty if nothing of the current source, or of the newest history, is stored.
 func (s *state) coordinates() (stream, source binlog.Position) {
 	f := s.current()
 	if f == nil {
 		return
 	}
 	stream = binlog.Position{File: f.name, Pos: s.boundary.pos}
-	if s.writer(f) == s.source.UUID {
+	if s.writer(f) == s.source.UUID && s.histories.Of(f.name) == s.histories.Current() {
 		source = binlog.Position{File: f.sourceName, Pos: s.boundary.sourcePos}
 	}
 	return stream, source
@@ -191,7 +196,7 @@ func (s *state) apply(index uint64, payload []byte) (effect, error) {
 	case kindSettings:
 		var c meta.Change
 		if e.request, err = parseCommand(payload, &c); err == nil {
-			e = s.applySettings(index, c, e)
+			e, err = s.applySettings(index, c, e)
 		}
 	}
 	if err != nil {
@@ -334,6 +339,13 @@ func (s *state) applyLink(index uint64, c linkCommand, e effect) effect {
 		e.void, e.err = true, errStoredMeanwhile
 		return e
 	}
+	if c.History != nil && !s.reindexing { // a reindex has no settings, and skips refused links
+		if e.err = s.beginHistory(index, *c.History); e.err != nil {
+			e.void = true
+			return e
+		}
+		e.changed, e.moved = index, true
+	}
 	s.abort(index)
 	s.epoch = index
 	if len(s.files) == 0 || c.Restart && s.empty() && !s.source.same(c.Source) {
@@ -377,8 +389,8 @@ func (s *state) applyPurge(c purgeCommand, e effect) effect {
 // drop removes the n oldest files. Their transactions become purged.
 func (s *state) drop(n int) {
 	var last int64
-	for _, f := range s.files[:n] {
-		s.purged.AddSet(f.added)
+	for i, f := range s.files[:n] {
+		s.dropFirst(&s.files[i], s.file(f.number+1))
 		delete(s.numbers, f.name)
 		last = max(last, f.ended)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kingbus/internal/history"
 	"kingbus/internal/hook"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
@@ -596,8 +597,12 @@ type Status struct {
 	// They are neither in Executed nor in Purged.
 	Imports  Imports
 	Imported gtid.Set
-	Now      time.Time // by kingbus's clock
-	Files    Files
+	// Executed and Purged describe the newest of the Histories. Earlier has those of its purged
+	// transactions that are stored in files of earlier histories.
+	Histories history.List
+	Earlier   gtid.Set
+	Now       time.Time // by kingbus's clock
+	Files     Files
 	// End and SourceEnd are the last boundary, in the stream's and in the source's coordinates.
 	// They are zero before the first file.
 	End, SourceEnd binlog.Position
@@ -662,6 +667,7 @@ func (s *Stream) Status() Status {
 	}
 	out.End, out.SourceEnd = st.coordinates()
 	out.Imports, out.Imported = st.imports()
+	out.Histories, out.Earlier = st.histories, st.earlier()
 	out.Source.Variables = s.sourceVariablesLocked()
 	return out
 }

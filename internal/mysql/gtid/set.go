@@ -245,6 +245,25 @@ func (s Set) Last(sid SID) GTID {
 	return GTID{sid, list[len(list)-1].end - 1}
 }
 
+// First returns the GTID of a SID with the lowest number, or the zero GTID if there is none.
+func (s Set) First(sid SID) GTID {
+	list := s.list(sid)
+	if len(list) == 0 {
+		return GTID{}
+	}
+	return GTID{sid, list[0].start}
+}
+
+// From returns the GTIDs that have the SID of g, and its number or a higher one.
+func (s Set) From(g GTID) Set {
+	return s.each(func(e sidSet) intervals {
+		if e.sid != g.SID {
+			return nil
+		}
+		return e.list.subtract(intervals{{0, g.GNO}})
+	})
+}
+
 // builder collects intervals in any order, and sorts them once at the end. So no order of the input
 // can make parsing quadratic.
 type builder struct {

@@ -87,6 +87,11 @@ type (
 	// kingbus has no tables with transactions.
 	Transaction struct{ Verb string } // "BEGIN", "COMMIT" or "ROLLBACK"
 
+	// NewHistory is START NEW HISTORY, one of kingbus's own statements.
+	NewHistory struct {
+		From, Reused string
+		DryRun       bool
+	}
 	// CreateSlot is CREATE SLOT, one of kingbus's own statements.
 	CreateSlot struct {
 		Name, User string
@@ -179,6 +184,7 @@ func (*Kill) statement()           {}
 func (*Use) statement()            {}
 func (*Transaction) statement()    {}
 func (*Flush) statement()          {}
+func (*NewHistory) statement()     {}
 func (*CreateSlot) statement()     {}
 func (*DropSlot) statement()       {}
 func (*Users) statement()          {}

@@ -14,12 +14,27 @@ func (p *parser) replicaStatement() Statement {
 		return p.changeSource()
 	case p.Accept("START REPLICA", "START SLAVE"):
 		return p.replicaThreads(&ReplicaThreads{})
+	case p.Accept("START NEW HISTORY"):
+		return p.newHistory()
 	case p.Accept("STOP REPLICA", "STOP SLAVE"):
 		return p.replicaThreads(&ReplicaThreads{Stop: true})
 	case p.Accept("RESET REPLICA", "RESET SLAVE"):
 		return &ResetReplica{All: p.Accept("ALL"), Channel: p.channel()}
 	}
 	return nil
+}
+
+// newHistory parses the rest of START NEW HISTORY [FROM 'file'] [REUSED 'set'] [DRY RUN].
+func (p *parser) newHistory() Statement {
+	st := &NewHistory{}
+	if p.Accept("FROM") {
+		st.From = p.Take(lexer.String)
+	}
+	if p.Accept("REUSED") {
+		st.Reused = p.Take(lexer.String)
+	}
+	st.DryRun = p.Accept("DRY RUN")
+	return st
 }
 
 // channel parses FOR CHANNEL name, if it is there.

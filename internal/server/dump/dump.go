@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/catalogue"
+	"kingbus/internal/history"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -28,6 +29,8 @@ type Binlog interface {
 	SeekGTID(have gtid.Set) (catalogue.Reader, error)
 	ChosenFile(have gtid.Set) string
 	SeekMaria(have gtid.Position) (catalogue.Reader, stream.MariaStart, error)
+	Histories() history.List
+	Find(ctx context.Context, t stream.Target) (stream.Place, error)
 	CatchUp(ctx context.Context) error
 }
 
@@ -72,6 +75,7 @@ type Dump struct {
 	refusal error // of the request, whatever the binlog has
 	at      place
 	skip    skipped
+	lineage lineage
 	filter  *mariaFilter // nil if the client has not sent a mariaRequest
 	// promoted is set if the source has a GTID of the mariaRequest only in gtid_slave_pos.
 	promoted *promotion

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/budget"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/sql"
@@ -57,8 +58,13 @@ func (f *oneFile) Status() stream.Status {
 	}
 }
 
-func (f *oneFile) Changed() <-chan struct{}      { return f.changed }
-func (f *oneFile) ChosenFile(gtid.Set) string    { return onlyFile }
+func (f *oneFile) Changed() <-chan struct{}   { return f.changed }
+func (f *oneFile) ChosenFile(gtid.Set) string { return onlyFile }
+func (f *oneFile) Histories() history.List    { return nil }
+
+func (f *oneFile) Find(context.Context, stream.Target) (stream.Place, error) {
+	return stream.Place{}, stream.ErrNoHistory
+}
 func (f *oneFile) CatchUp(context.Context) error { return nil }
 
 func (f *oneFile) SeekPosition(file string, pos uint64) (catalogue.Reader, error) {

@@ -1,6 +1,7 @@
 package dump
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -122,11 +123,12 @@ func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
 }
 
 // seekMaria returns the place for a mariaRequest.
-func (d *Dump) seekMaria() (found beginning, err error) {
+func (d *Dump) seekMaria(ctx context.Context, st stream.Status) (found beginning, err error) {
 	if err := d.awaitReuse(); err != nil {
 		return found, err
 	}
-	st, r := d.binlog.Status(), d.req.maria
+	r := d.req.maria
+	st.Executed = st.Histories.Executed(d.lineage.list.Current(), st.Executed)
 	f := &mariaFilter{strict: r.strict, ends: r.ends, exclusive: r.exclusive, until: r.until.Clone()}
 	have := r.have
 	if d.promoted != nil {
@@ -139,7 +141,7 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 	var more *aheadError
 	for _, g := range have.All() {
 		domain, _, _ := g.SID.Maria()
-		last, known := st.Position.Last(domain)
+		last, known := st.Executed.Position().Last(domain)
 		until, ends := r.until.Last(domain)
 		switch {
 		case has(g):
@@ -160,7 +162,7 @@ func (d *Dump) seekMaria() (found beginning, err error) {
 			more.gtids.Add(g)
 		}
 	}
-	found.Reader, f.MariaStart, err = d.binlog.SeekMaria(st.Deleted.Complete(have))
+	found.Reader, f.MariaStart, err = d.seekDomains(ctx, st, st.Deleted.Complete(have))
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", textMariaPurged)

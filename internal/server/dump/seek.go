@@ -40,7 +40,7 @@ func (d *Dump) seek(ctx context.Context) (beginning, error) {
 	var judged *aheadError // transactions about which the source was asked
 	for {
 		changed := d.binlog.Changed()
-		found, err := d.seekNow()
+		found, err := d.seekNow(ctx)
 		var f *fatalError
 		var more *aheadError
 		var pending *catalogue.Pending
@@ -90,13 +90,16 @@ func (d *Dump) seek(ctx context.Context) (beginning, error) {
 // cluster: where events begin, where a finished file ends, and what was purged. Errors about them
 // are certain. If this node lacks something, another node may have it. Such errors are doubtful, or
 // errComeBack if the cluster may still receive it.
-func (d *Dump) seekNow() (found beginning, err error) {
+func (d *Dump) seekNow(ctx context.Context) (found beginning, err error) {
 	st := d.binlog.Status()
 	if err := d.sameAsSource(st.Source); err != nil {
 		return found, err
 	}
+	if err := d.admitRequest(st); err != nil {
+		return found, err
+	}
 	if d.req.maria != nil {
-		return d.seekMaria()
+		return d.seekMaria(ctx, st)
 	}
 	// MariaDB and MySQL 5.5 do not have this command.
 	if d.req.GTID && (st.Source.UUID == "" && st.Source.Version != "" || binlog.IsMariaDB(st.Source.Version)) {
@@ -105,7 +108,7 @@ func (d *Dump) seekNow() (found beginning, err error) {
 	if !d.req.bySet() {
 		return d.seekPosition(d.req.File)
 	}
-	found.Reader, err = d.seekGTID()
+	found.Reader, err = d.seekGTID(ctx, st)
 	if err != nil || !d.req.byPosition() {
 		return found, err
 	}
@@ -165,12 +168,12 @@ func (d *Dump) insideEvent(e *stream.PositionError) (found beginning, err error)
 
 // seekSet is seekChosen, except that imported GTIDs count as purged. They do not for a server that
 // is restored: its moment may be before the import.
-func (d *Dump) seekSet(have, imported gtid.Set) (catalogue.Reader, error) {
-	r, err := d.seekChosen(have)
-	missing := imported.Subtract(have)
+func (d *Dump) seekSet(ctx context.Context, st stream.Status, have gtid.Set) (catalogue.Reader, error) {
+	r, err := d.seekChosen(ctx, st, have)
+	missing := st.Imported.Subtract(have)
 	var purged *stream.PurgedError
 	switch {
-	case missing.IsEmpty() || d.client.End.File != "":
+	case missing.IsEmpty() || d.restores():
 		return r, err
 	case errors.As(err, &purged):
 		missing.AddSet(purged.Missing)
@@ -181,8 +184,8 @@ func (d *Dump) seekSet(have, imported gtid.Set) (catalogue.Reader, error) {
 }
 
 // seekGTID returns a reader for a request with a GTID set.
-func (d *Dump) seekGTID() (catalogue.Reader, error) {
-	st, have := d.binlog.Status(), d.req.Have
+func (d *Dump) seekGTID(ctx context.Context, st stream.Status) (catalogue.Reader, error) {
+	have := d.req.Have
 	if mode := st.Source.Variables["gtid_mode"]; mode != "" && !strings.EqualFold(mode, "ON") {
 		return nil, doubtful(
 			"The replication sender thread cannot start in AUTO_POSITION mode: this server has GTID_MODE = "+
@@ -190,13 +193,13 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 			mode,
 		)
 	}
-	r, err := d.seekSet(have, st.Imported)
+	r, err := d.seekSet(ctx, st, have)
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
 		err = fatal("%s", purgedText(have, purged.Missing))
 	}
 	// Like a source, report transactions that this node does not have first.
-	if more := ahead(have, st); !more.IsEmpty() && (err == nil || purged != nil) {
+	if more := ahead(have, st); !more.IsEmpty() && !d.restores() && (err == nil || purged != nil) {
 		if r != nil {
 			_ = r.Close()
 		}
@@ -212,7 +215,12 @@ func (d *Dump) seekGTID() (catalogue.Reader, error) {
 // seekChosen returns a reader that begins no earlier than the file that MySQL would choose. Older
 // files may be from before GTIDs were turned on, and their transactions would stop the replica. In
 // the archive, SeekGTID already begins with that file.
-func (d *Dump) seekChosen(have gtid.Set) (catalogue.Reader, error) {
+func (d *Dump) seekChosen(ctx context.Context, st stream.Status, have gtid.Set) (catalogue.Reader, error) {
+	if place, earlier, err := d.seekEarlier(ctx, st, have); err != nil {
+		return nil, err
+	} else if earlier {
+		return d.binlog.SeekPosition(place.Position.File, place.Position.Pos)
+	}
 	r, err := d.binlog.SeekGTID(have)
 	if err != nil {
 		return nil, err

@@ -39,6 +39,7 @@ type place struct {
 // skipped is what the client does not get, or not as it is.
 type skipped struct {
 	transaction bool // inside a transaction that the client already has
+	abandoned   bool // inside a transaction that a later history has abandoned
 	event       bool // inside an event that this client must not get
 	replaced    bool // inside an event that dummy replaces
 	dummy       binlog.MariaDummy
@@ -59,6 +60,9 @@ func (d *Dump) run(ctx context.Context, r catalogue.Reader) error {
 	var late time.Time          // until when the dump waits for the archive
 	for ctx.Err() == nil {
 		c, err := r.Next()
+		if refusal := d.readmit(); refusal != nil {
+			return refusal
+		}
 		var pending *catalogue.Pending
 		switch {
 		case errors.As(err, &pending):
@@ -302,9 +306,18 @@ func (d *Dump) maria(h binlog.Header, ev []byte) ([]byte, error) {
 	return d.scratch, nil
 }
 
-// decideSkip decides whether to skip the event because the client already has its transaction. A
-// ROTATE is never skipped.
+// decideSkip decides whether to skip the event because the client already has its transaction, or
+// because that was abandoned. A ROTATE is never skipped.
 func (d *Dump) decideSkip(h binlog.Header, ev []byte) error {
+	if d.lineage.earlier {
+		abandoned, err := d.isAbandoned(h, ev)
+		if abandoned || !d.req.GTID {
+			d.skip.transaction = abandoned
+		}
+		if abandoned || err != nil {
+			return err
+		}
+	}
 	switch {
 	case d.filter != nil:
 		return d.filterMaria(h, ev)

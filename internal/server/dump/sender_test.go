@@ -97,6 +97,7 @@ func TestSentBeforeSkipped(t *testing.T) {
 func sinkSender(r Request) *Dump {
 	return &Dump{
 		server: &Server{},
+		binlog: &oneFile{},
 		client: Client{
 			Conn:   &wire.Session{Conn: wire.NewConn(sink{}, 0, 0)},
 			Memory: budget.New(0).Client(),

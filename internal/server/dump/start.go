@@ -105,7 +105,8 @@ func head(r catalogue.Reader) (format, previous []byte, err error) {
 // previous file.
 func (d *Dump) enter(at binlog.Position) error {
 	d.at.file, d.at.pos, d.sentAt = at.File, at.Pos, time.Now()
-	d.skip.transaction, d.skip.owed = false, 0
+	d.skip.transaction, d.skip.abandoned, d.skip.owed = false, false, 0
+	d.lineage.enter(at.File)
 	if d.req.isServer {
 		d.at.mode = strings.ToUpper(d.binlog.Status().Source.Variables["gtid_mode"])
 	}

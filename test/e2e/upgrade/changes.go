@@ -56,6 +56,8 @@ func Changes() []Change {
 		{Command: "source start --until after:$GTID"},
 		{Command: "source stop --yes"},
 		{Command: "source start"},
+		{Command: "source new-history --dry-run --json", Needs: 6},
+		{Command: "source new-history --yes --start current --reused $GTID", Needs: 6},
 
 		{Command: "node add n4 $N4 --learner", Prepare: "start n4"},
 		{Command: "node promote n4"},

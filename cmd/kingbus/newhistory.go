@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/history"
+	"kingbus/internal/mysql/gtid"
+)
+
+func sourceNewHistoryCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "new-history",
+		Short: "Follow a source that was restored or reset, or has purged binlog that kingbus lacks",
+		Long: `Follow a source that does not continue the binlog of kingbus. It was restored to an earlier
+time, or reset. Or it has purged files that kingbus has not read. Or it is another server,
+and lacks transactions or GTIDs: set its address with kingbus source change first.
+
+The command shows the transactions that only kingbus has, those that it will never get, and
+what happens to each replica, managed server and slot. Then it asks for confirmation.
+
+Nodes, accounts, settings and the archive stay. The old history stays readable for export,
+archive get and restore. A client that has abandoned transactions, or would miss any, gets
+error 1236. All others continue.`,
+		Example: "  kingbus source new-history --dry-run\n  kingbus source new-history",
+		Args:    cobra.NoArgs,
+	}
+	var r history.Request
+	flags := cmd.Flags()
+	dry := flags.Bool("dry-run", false, "only show what differs, and what would happen")
+	yes := flags.Bool("yes", false, "do not ask for confirmation")
+	asJSON := flags.Bool("json", false, "print the plan as JSON")
+	flags.StringVar(&r.Start, "start", "", "the source's first file in the new history: oldest (default), current, "+
+		"or its name. kingbus never gets the transactions before it")
+	reused := flags.String("reused", "", "GTID set that stands for other data on the source, such as the "+
+		"transactions that a restore has skipped")
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) (err error) {
+		if r.Reused, err = gtid.ParseAnySet(*reused); err != nil {
+			return usageError("--reused: %w", err)
+		}
+		r.DryRun = true
+		plan, err := c.newHistory(ctx, r)
+		if err != nil {
+			return err
+		}
+		if !*asJSON {
+			err = printPlan(p.stdout, plan)
+		}
+		if err == nil && plan.Obstacle != "" {
+			err = errors.New(printable(plan.Obstacle))
+		}
+		if err == nil && !*dry {
+			r.DryRun, r.Confirm = false, plan.ID
+			plan, err = beginHistory(ctx, p, c, r, plan, *yes)
+		}
+		if *asJSON {
+			return errors.Join(err, writeJSON(p.stdout, plan))
+		}
+		if err == nil {
+			_, err = fmt.Fprintln(p.stdout, historyResult(plan, *dry))
+		}
+		return err
+	})
+}
+
+// historyWord is the answer that confirms a new history.
+const historyWord = "new history"
+
+// beginHistory asks for confirmation, and carries out a plan.
+func beginHistory(
+	ctx context.Context, p process, c *client, r history.Request, plan history.Plan, yes bool,
+) (history.Plan, error) {
+	switch {
+	case yes || plan.History == nil:
+	case !isTerminal(p.stdin) || !isTerminal(p.stderr):
+		return plan, errors.New("nothing was changed: without a terminal, confirm with --yes")
+	case !confirmWord(p, historyWord):
+		return plan, errors.New("nothing was changed")
+	}
+	done, err := c.newHistory(ctx, r)
+	if err != nil {
+		return plan, err
+	}
+	return done, nil
+}
+
+func historyResult(plan history.Plan, dry bool) string {
+	switch {
+	case dry:
+		return "nothing was changed"
+	case plan.Begun:
+		return fmt.Sprintf("history %d has begun; `kingbus status` shows the connection to the source",
+			plan.History.Number)
+	}
+	return "no new history is needed; `kingbus status` shows the connection to the source"
+}
+
+func (c *client) newHistory(ctx context.Context, r history.Request) (history.Plan, error) {
+	convert := func(l admin.HistoryLine) workLine[history.Plan] {
+		return workLine[history.Plan]{result: l.Plan, failure: l.Failure}
+	}
+	return longRequest(ctx, c, sourcePath+"/new-history", r, "comparison", convert, func(_, _ uint64) {})
+}
+
+func printPlan(out io.Writer, plan history.Plan) error {
+	w := tabwriter.NewWriter(out, 15, 8, 2, ' ', 0)
+	for _, row := range plan.Rows() {
+		fmt.Fprintf(w, "%s\t%s\n", printable(row[0]), printable(row[1]))
+	}
+	return w.Flush()
+}
+
+// maxShownHistories limits the histories in the status.
+const maxShownHistories = 5
+
+// historyTexts describes the newest histories after the first one.
+func historyTexts(list history.List) (texts []string) {
+	for _, h := range list[max(0, len(list)-maxShownHistories):] {
+		text := fmt.Sprintf("%d began at %s, after %s", h.Number, h.Began.UTC().Format(time.DateTime+" MST"), h.End)
+		if !h.Abandoned.IsEmpty() {
+			text += "; abandoned " + history.Brief(h.Abandoned)
+		}
+		if !h.Missing.IsEmpty() {
+			text += "; never received " + history.Brief(h.Missing)
+		}
+		texts = append(texts, printable(text))
+	}
+	return texts
+}

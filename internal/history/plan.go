@@ -1,0 +1,110 @@
+package history
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+
+	"kingbus/internal/mysql/gtid"
+)
+
+// Command begins a new history. Messages name it.
+const Command = "kingbus source new-history"
+
+// Request asks for a new history with the source in the settings.
+type Request struct {
+	// DryRun only returns the plan.
+	DryRun bool `json:"dry_run,omitempty"`
+	// Start is the server's first file in the new history: "oldest", which is the default,
+	// "current", or its name.
+	Start string `json:"start,omitempty"`
+	// Reused are GTIDs that stand for other data on the server, although no comparison shows it.
+	Reused gtid.Set `json:"reused,omitzero"`
+	// Confirm is the ID of a plan. If it is set, the request fails unless the plan is still the same.
+	Confirm string `json:"confirm,omitempty"`
+}
+
+// Plan says what a new history does.
+type Plan struct {
+	// Source is the address of the server.
+	Source string `json:"source"`
+	// History is missing if the cluster can follow the server without a new history.
+	History *History `json:"history,omitempty"`
+	// ID identifies the differences: see Request.Confirm.
+	ID string `json:"id"`
+	// Effects say what happens to each connected client, managed server and slot.
+	Effects []Effect `json:"effects,omitempty"`
+	// Obstacle is why the history cannot begin yet, with the next step.
+	Obstacle string `json:"obstacle,omitempty"`
+	// Begun means that the cluster now follows the server in this history.
+	Begun bool `json:"begun"`
+}
+
+// Effect is what happens to a user of the binlog.
+type Effect struct {
+	Kind      string `json:"kind"` // "replica", "server" or "slot"
+	Name      string `json:"name"`
+	Continues bool   `json:"continues"`
+	Text      string `json:"text"`
+}
+
+// ID returns the value for Plan.ID.
+func (h History) ID() string {
+	text := fmt.Appendln(nil, h.Number, h.Server, h.End, h.Abandoned, h.Missing, h.WithoutGTIDs, h.Start)
+	return fmt.Sprintf("%.8x", sha256.Sum256(text))
+}
+
+// Obstacle returns why the last history of a list must not begin, or "". A client sends only a GTID
+// set. So the next transactions of the server must not get GTIDs that abandoned ones have.
+func (l List) Obstacle() string {
+	server := l.Get(l.Current()).Server
+	if !Wrote(server, l.AbandonedAfter(1)) {
+		return ""
+	}
+	const why = " has written abandoned transactions, and the server would use their GTIDs again. "
+	if id, maria := strings.CutPrefix(server, mariaPrefix); maria {
+		id, _, _ = strings.Cut(id, "@")
+		return "the server_id " + id + why + "Give it a server_id that no server has had, with SET GLOBAL " +
+			"server_id and in its configuration. Reconnect its applications, and run the command again"
+	}
+	return "the server_uuid " + server + why + "Stop the server, remove auto.cnf from its data directory, and " +
+		"start it: it gets a new server_uuid. Then run the command again"
+}
+
+// Rows returns the plan for people, as pairs of a subject and a text.
+func (p Plan) Rows() (rows [][2]string) {
+	add := func(subject, format string, args ...any) {
+		rows = append(rows, [2]string{subject, fmt.Sprintf(format, args...)})
+	}
+	add("source", "%s", p.Source)
+	h := p.History
+	if h == nil {
+		add("history", "unchanged: the source continues the binlog of kingbus")
+		return rows
+	}
+	add("history", "%d; history %d ends at %s, and stays readable for export and restore", h.Number, h.Number-1, h.End)
+	set := func(s gtid.Set) string {
+		switch {
+		case h.WithoutGTIDs && s.IsEmpty():
+			return "unknown, because transactions have no GTIDs"
+		case s.IsEmpty():
+			return "none"
+		}
+		return fmt.Sprintf("%s (%d)", s.Line(), s.Count())
+	}
+	add("only in kingbus", "%s", set(h.Abandoned))
+	add("never received", "%s", set(h.Missing))
+	if !h.Reused.IsEmpty() {
+		add("reused GTIDs", "%s: the source has other transactions with these GTIDs", set(h.Reused))
+	}
+	if h.Start != "" {
+		add("first file", "%s of the source", h.Start)
+	}
+	for _, e := range p.Effects {
+		add(e.Kind+" "+e.Name, "%s", e.Text)
+	}
+	if h.WithoutGTIDs || !h.Missing.IsEmpty() {
+		add("backups", "older backups cannot be restored to a time in the new history: make a new backup")
+	}
+	return rows
+}

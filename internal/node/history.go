@@ -1,0 +1,183 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/formats"
+	"kingbus/internal/history"
+	"kingbus/internal/journal"
+	"kingbus/internal/meta"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/settings/follow"
+	"kingbus/internal/source"
+	"kingbus/internal/stream"
+	"kingbus/internal/switchover"
+)
+
+// changeTime limits each step of newHistory that needs a majority of the nodes.
+const changeTime = 10 * time.Second
+
+// newHistory plans a new history with the source in the settings, and begins it unless the request
+// is a dry run. It works on any node.
+func (n *Node) newHistory(ctx context.Context, r history.Request) (history.Plan, error) {
+	compared, plan, err := n.planHistory(ctx, r)
+	switch {
+	case err != nil || r.DryRun:
+		return plan, err
+	case plan.Obstacle != "":
+		return plan, admin.NewError(admin.CodeConflict, plan.Obstacle, "nothing was changed")
+	case r.Confirm != "" && r.Confirm != plan.ID:
+		return plan, stream.ErrHistoryOutdated
+	}
+	ctx, cancel := context.WithTimeout(meta.WithCatchUp(ctx, n.stream.CatchUp), changeTime)
+	defer cancel()
+	if h := plan.History; h != nil {
+		if err := n.stream.BeginHistory(ctx, compared.Source, *h); err != nil {
+			return plan, err
+		}
+		plan.History, plan.Begun = new(n.stream.Histories().Get(h.Number)), true
+		what := fmt.Sprintf("history %d began with %s after %s; abandoned: %s; never received: %s", h.Number,
+			plan.Source, h.End, cmp.Or(history.Brief(h.Abandoned), "none"), cmp.Or(history.Brief(h.Missing), "none"))
+		n.log.Warn("a new history has begun", "details", what)
+		n.journal.Note(ctx, journal.Event{Kind: journal.HistoryBegun, What: what})
+	}
+	if err := n.follow.Start(ctx, ""); err != nil && !errors.Is(err, follow.ErrFollowed) {
+		return plan, fmt.Errorf("start replication, as `kingbus source start` does: %w", err)
+	}
+	return plan, nil
+}
+
+// planHistory compares the source with the stream.
+func (n *Node) planHistory(ctx context.Context, r history.Request) (c source.Comparison, plan history.Plan, err error) {
+	start, err := follow.ParseStart(r.Start)
+	if err != nil {
+		return c, plan, admin.NewError(admin.CodeBadRequest, err.Error(), "give the name of a file of the source")
+	}
+	f, err := n.followingNow(ctx)
+	if err != nil {
+		return c, plan, err
+	}
+	puller, err := n.newPuller(f)
+	if err == nil {
+		c, err = puller.Compare(ctx, start, r.Reused)
+	}
+	if err != nil {
+		return c, plan, admin.NewError(
+			admin.CodeConflict,
+			fmt.Sprintf(
+				"cannot compare %s with the binlog of kingbus: %v",
+				f.source.Addr(),
+				err,
+			),
+			"nothing was changed",
+		)
+	}
+	plan.Source, plan.ID = f.source.Addr(), "none"
+	link := n.linkStatus(n.following.Load(), n.stream.Status(), n.clusterStatus())
+	if c.Continues && (link.Running == "Yes" || !strings.Contains(link.NextStep+link.IOError, history.Command)) {
+		return c, plan, nil
+	}
+	h := c.History
+	if h.Fork, err = n.fork(ctx, h); err != nil {
+		return c, plan, err
+	}
+	list := append(slices.Clip(n.stream.Histories()), h)
+	if list.Current() != h.Number {
+		return c, plan, stream.ErrHistoryOutdated
+	}
+	plan.History, plan.ID, plan.Obstacle = &h, h.ID(), list.Obstacle()
+	if link.Running == "Yes" && plan.Obstacle == "" {
+		plan.Obstacle = "kingbus follows the source now. Run `kingbus source stop` first"
+	}
+	plan.Effects, err = n.effects(ctx, list, plan.Source)
+	return c, plan, err
+}
+
+// followingNow returns the source as the cluster has it now, if a history can begin.
+func (n *Node) followingNow(ctx context.Context) (*following, error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTime)
+	defer cancel()
+	if err := n.stream.CatchUp(ctx); err != nil {
+		return nil, admin.NewError(admin.CodeNoLeader, "this node cannot reach a majority: "+err.Error(), "")
+	}
+	if format := n.stream.Cluster().Status().Format; format < formats.Histories {
+		return nil, meta.TooEarly("a new history", formats.Histories, format)
+	}
+	if last, err := switchover.NewStore(n.stream).Switch(); err != nil || last != nil && !last.Ended() {
+		return nil, cmp.Or(err, switchover.ErrBusy)
+	}
+	setting, _, err := n.follow.Setting()
+	f := &following{setting: setting, source: n.sourceOf(setting)}
+	if err == nil && !f.configured() {
+		err = follow.ErrNoSource
+	}
+	return f, err
+}
+
+// fork returns History.Fork.
+func (n *Node) fork(ctx context.Context, h history.History) (binlog.Position, error) {
+	if h.WithoutGTIDs {
+		return binlog.Position{}, nil
+	}
+	common := h.Before.Subtract(h.Abandoned)
+	if common.IsMaria() { // it needs the last transaction of each domain
+		common = h.Base.Intersect(common)
+	}
+	t := stream.Target{Executed: common, Fork: true, History: n.stream.Histories().Begin(common)}
+	place, err := n.binlog.Find(ctx, t)
+	switch {
+	case errors.Is(err, stream.ErrPurged):
+		return binlog.Position{}, nil
+	case errors.Is(err, stream.ErrNotYet), err == nil && h.Abandoned.IsEmpty() && common.IsMaria():
+		return h.End, nil
+	}
+	return place.Position, err
+}
+
+// effects returns what the last history of a list does to clients, managed servers and slots.
+// address is that of its source.
+func (n *Node) effects(ctx context.Context, list history.List, address string) ([]history.Effect, error) {
+	readers, err := n.consoles.readers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var out []history.Effect
+	for _, r := range readers {
+		out = append(out, list.ForPosition("replica", r.Name, r.Sent))
+	}
+	servers, err := n.servers.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range servers {
+		out = append(out, serverEffect(list, s, address))
+	}
+	for _, s := range n.slots.Status() {
+		out = append(out, list.ForSlot(s.Name, s.File))
+	}
+	return out, nil
+}
+
+// serverEffect returns what the last history of a list does to a managed server.
+func serverEffect(list history.List, s switchover.Listed, address string) history.Effect {
+	e := history.Effect{Kind: "server", Name: s.Name}
+	switch {
+	case s.Address() == address && s.State != nil && strings.EqualFold(s.State.UUID, s.UUID):
+		e.Continues, e.Text = true, "becomes the source"
+	case s.Address() == address:
+		e.Continues, e.Text = true, "becomes the source. If its identity has changed, remove it and add it again: "+
+			"`kingbus server remove "+s.Name+"`"
+	case s.State == nil:
+		e.Text = "unknown, because it does not answer. Make sure that no application writes to it"
+	default:
+		e = list.ForServer(s.Name, s.State.Executed)
+	}
+	return e
+}

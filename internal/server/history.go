@@ -1,0 +1,40 @@
+package server
+
+import (
+	"context"
+
+	"kingbus/internal/history"
+	"kingbus/internal/journal"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/sql"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/settings/account"
+)
+
+// newHistory executes START NEW HISTORY. Its rows are those that the command prints.
+func (c *session) newHistory(ctx context.Context, st *sql.NewHistory) (*sql.ResultSet, error) {
+	if err := c.may(account.Super); err != nil {
+		return nil, err
+	}
+	if c.server.cfg.NewHistory == nil {
+		return nil, notSupported("START NEW HISTORY")
+	}
+	reused, err := gtid.ParseAnySet(st.Reused)
+	if err != nil {
+		return nil, wire.Errorf(errWrongValueForOption, "Incorrect arguments to REUSED: %s", err)
+	}
+	plan, err := c.server.cfg.NewHistory(journal.WithActor(ctx, c.actor()),
+		history.Request{DryRun: st.DryRun, Start: st.From, Reused: reused})
+	if err != nil {
+		return nil, wire.Errorf(errWhenExecuting, "Error when executing command START NEW HISTORY: %s", err)
+	}
+	rows := plan.Rows()
+	if plan.Obstacle != "" {
+		rows = append(rows, [2]string{"obstacle", plan.Obstacle})
+	}
+	rs := result(text("Subject", 255), text("Text", 4096))
+	for _, row := range rows {
+		rs.Rows = append(rs.Rows, []sql.Value{sql.String(row[0]), sql.String(row[1])})
+	}
+	return rs, nil
+}

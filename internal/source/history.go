@@ -1,0 +1,254 @@
+package source
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"kingbus/internal/history"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/settings/follow"
+	"kingbus/internal/stream"
+)
+
+// newHistory is the next step of every problem that a new history solves.
+const newHistory = "`" + history.Command + "` shows what differs, and then follows the server as it is now"
+
+// laterHistory is the next step for a file that kingbus cannot get.
+const laterHistory = "run FLUSH BINARY LOGS there, and leave out the rest of the file with `" + history.Command +
+	" --start FILE`"
+
+// Comparison is the result of Compare.
+type Comparison struct {
+	Source stream.Source
+	// History would follow the server. It has no Fork yet.
+	History history.History
+	// Continues means that nothing is known against following the server in the present history.
+	Continues bool
+}
+
+// Compare compares the server with the stream, for a new history. It works on any node, and changes
+// nothing. start chooses the server's first file. reused are GTIDs that count as reused without a
+// check.
+func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Set) (Comparison, error) {
+	cfg := &p.cfg
+	c, err := dial(ctx, cfg)
+	if err != nil {
+		return Comparison{}, err
+	}
+	defer func() { _ = c.Quit() }() // the result does not depend on it
+	f, err := (&talk{ctx: ctx, c: c, cfg: cfg, patience: queryTimeout}).facts()
+	if err != nil {
+		return Comparison{}, err
+	}
+	st := cfg.Stream.Status()
+	here := standingOf(st)
+	if err := checkUsable(f, here); err != nil || here.fresh {
+		return Comparison{Continues: true}, err
+	}
+	file, err := startingFile(f, start, "")
+	if err != nil {
+		return Comparison{}, err
+	}
+	d := difference{f: f, here: here, st: st, start: file, compare: func(g gtid.GTID) (gtid.GTID, bool, error) {
+		theirs, same, err := compareAt(ctx, cfg, f, g)
+		return theirs.gtid, same, err
+	}}
+	h, err := d.history(reused)
+	if err != nil {
+		return Comparison{}, err
+	}
+	_, refusal := makePlan(f, here, cfg.Start, cfg.maxAsk)
+	here.at = binlog.Position{}
+	h.Server = f.linkID(here, plan{anew: !h.SameNames})
+	return Comparison{
+		Source: sourceOf(cfg, f, h.Server), History: h,
+		Continues: refusal == nil && h.Abandoned.IsEmpty() && file == f.files[0].name,
+	}, nil
+}
+
+// difference finds what a server and the stream have in common. It does no I/O of its own.
+type difference struct {
+	f       *facts
+	here    standing
+	st      stream.Status
+	start   string // the server's first file for the new history
+	compare probe
+}
+
+// history returns the next history, without Server and Fork.
+func (d difference) history(reused gtid.Set) (history.History, error) {
+	f, had := d.f, d.st.WithImported()
+	h := history.History{Number: d.st.Histories.Current() + 1, End: d.st.End, Before: d.st.Executed}
+	h.WithoutGTIDs = !(f.maria && d.here.knowsDomains()) && !canFollow(f, d.here)
+	gone, err := f.goneBefore(d.start)
+	if err != nil {
+		return h, err
+	}
+	common := had.Intersect(gone) // without GTIDs, kingbus takes the server's files whole
+	if !h.WithoutGTIDs {
+		if common, err = d.common(had, reused); err != nil {
+			return h, err
+		}
+	}
+	h.Abandoned = had.Subtract(common)
+	h.Reused = h.Abandoned.Intersect(f.executed)
+	h.Base = common.Subtract(d.st.Imported) // imports stay imports
+	if f.maria {
+		h.Base = d.withGone(h.Base, gone)
+	} else {
+		h.Base.AddSet(gone.Subtract(d.st.Imported.Intersect(common)))
+	}
+	h.Missing = h.Base.Subtract(common)
+	h.SameNames = !d.here.other(f) && !d.here.renumbered && precedes(h.End.File, d.start) &&
+		h.Abandoned.IsEmpty() && common.Intersect(f.executed).Subtract(gone).IsEmpty()
+	if h.SameNames || h.WithoutGTIDs {
+		h.Start = d.start
+	}
+	return h, nil
+}
+
+// goneBefore returns the server's transactions that are not in its files from the given one on.
+func (f *facts) goneBefore(file string) (gtid.Set, error) {
+	if !f.maria {
+		gone, _, err := f.previous(file)
+		gone.AddSet(f.purged)
+		return gone, err
+	}
+	if f.executed.IsEmpty() && f.applied.IsEmpty() { // MariaDB 5.5 cannot answer
+		return gtid.Set{}, nil
+	}
+	gone, err := f.begins(file)
+	if err != nil {
+		return gone, err
+	}
+	last, err := f.last(file)
+	gone.AddSet(last)
+	for _, g := range f.applied.All() { // as on a server that was made from a backup
+		if before, _ := gone.Position().Last(domainOf(g.SID)); !f.executed.Contains(g) && g.GNO > before.GNO {
+			gone.Add(g)
+		}
+	}
+	return gone, err
+}
+
+// withGone adds the domains of MariaDB in which the server's files begin after the common transactions.
+func (d difference) withGone(common, gone gtid.Set) gtid.Set {
+	base := common.Clone()
+	for _, g := range gone.BinlogState() {
+		last, _ := gone.Position().Last(domainOf(g.SID))
+		if has, _ := common.Position().Last(domainOf(g.SID)); last.GNO > has.GNO {
+			base.Add(g)
+		}
+	}
+	return base
+}
+
+// common returns the transactions of had that the server has, too.
+func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
+	f, oldest := d.f, d.f.files[0].name
+	gone, err := f.goneBefore(oldest)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	reused = reused.Clone()
+	both := had.Intersect(f.executed).Subtract(gone)
+	var shared []gtid.GTID // the last common transaction of each SID, if a comparison has shown it
+	for _, sid := range both.SIDs() {
+		first, last, err := firstReused(both, sid, d.compare)
+		if err != nil {
+			return gtid.Set{}, err
+		}
+		if _, number := numberOf(oldest); !first.IsZero() && last.IsZero() && number != 1 {
+			first.GNO = gtid.MinGNO // the reuse may have begun in the files that the server has purged
+		}
+		if !first.IsZero() {
+			reused.AddSet(had.From(first))
+		}
+		if !last.IsZero() {
+			shared = append(shared, last)
+		}
+	}
+	if !f.maria {
+		all := f.executed.Clone()
+		if !d.here.other(f) { // see checkHistory
+			all.AddSet(f.owned)
+		}
+		return had.Intersect(all).Subtract(reused), nil
+	}
+	for _, g := range slices.Concat(gone.BinlogState(), f.applied.All()) {
+		shared = append(shared, gtid.GTID{SID: g.SID, GNO: min(g.GNO, had.Last(g.SID).GNO)})
+	}
+	return d.commonDomains(had, reused, shared), nil
+}
+
+// commonDomains is common for MariaDB. All servers have the transactions of a domain in the same order,
+// so each domain is common up to one transaction. shared are transactions that both have, unless reused.
+func (d difference) commonDomains(had, reused gtid.Set, shared []gtid.GTID) (common gtid.Set) {
+	var ends gtid.Position
+	for _, g := range shared {
+		if end, _ := ends.Last(domainOf(g.SID)); g.GNO > end.GNO && !reused.Contains(g) {
+			ends.Add(g)
+		}
+	}
+	for _, g := range had.Position().All() { // its sequence may have gone back
+		inDomain := func(sid gtid.SID) bool { return domainOf(sid) == domainOf(g.SID) }
+		if d.f.progress().Has(g) && !slices.ContainsFunc(reused.SIDs(), inDomain) {
+			ends.Add(g)
+		}
+	}
+	for _, end := range d.st.Deleted.Complete(ends).All() {
+		last, _ := had.Position().Last(domainOf(end.SID))
+		for _, sid := range had.SIDs() {
+			g := had.Last(sid)
+			if domainOf(sid) != domainOf(end.SID) {
+				continue
+			}
+			if last == end { // the whole domain is common
+				common.Add(g)
+				continue
+			}
+			if named := d.f.executed.Last(g.SID); !named.IsZero() {
+				g.GNO = min(g.GNO, named.GNO)
+			}
+			if first := reused.First(g.SID); !first.IsZero() {
+				g.GNO = min(g.GNO, first.GNO-1)
+			}
+			common.Add(gtid.GTID{SID: sid, GNO: min(g.GNO, end.GNO)})
+		}
+		common.Add(end)
+	}
+	return common
+}
+
+// historyPlan returns the plan for the first file of a history that names it.
+func historyPlan(f *facts, s standing) (plan, error) {
+	if _, there := f.file(s.begins.Start); !there && !f.locked {
+		return plan{}, &Problem{
+			Kind: KindLostHistory,
+			Reason: fmt.Sprintf("the source no longer has the file %s, with which history %d was to begin",
+				s.begins.Start, s.begins.Number),
+			Action: newHistory,
+		}
+	}
+	at := binlog.Position{File: s.begins.Start, Pos: binlog.MagicSize}
+	return plan{at: at, ask: at.Pos, anew: !s.begins.SameNames}, nil
+}
+
+// checkAbandoned refuses another server that has transactions of an earlier history.
+func checkAbandoned(f *facts, s standing) error {
+	var abandoned gtid.Set
+	for _, h := range s.histories {
+		abandoned.AddSet(h.Abandoned.Subtract(h.Reused))
+	}
+	held := history.Holds(f.executed, abandoned).Subtract(s.executed).Subtract(s.imported)
+	if held.IsEmpty() || !s.other(f) {
+		return nil
+	}
+	return &Problem{
+		Kind:   KindOtherSource,
+		Reason: "this server has transactions that the cluster abandoned with an earlier history: " + clip(held),
+		Action: "follow a server of the present history, or: " + newHistory,
+	}
+}

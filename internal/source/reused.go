@@ -1,0 +1,92 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sort"
+
+	"kingbus/internal/history"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/stream"
+)
+
+// probe compares the transaction with a GTID at a server and in the stream. at is the server's GTID,
+// which is a later one if MariaDB has left out the number.
+type probe func(g gtid.GTID) (at gtid.GTID, same bool, err error)
+
+// compareAt returns the sample of a server's transaction, and whether the stream has the same one.
+func compareAt(ctx context.Context, cfg *Config, f *facts, g gtid.GTID) (theirs sample, same bool, err error) {
+	if theirs, err = serverSample(ctx, cfg, f, g); err == nil && theirs.gtid.IsZero() {
+		err = errors.New("the server did not send it")
+	}
+	if err != nil {
+		return theirs, false, fmt.Errorf("read the transaction %s at the server: %w", g, err)
+	}
+	st := cfg.Stream.Status()
+	ours, err := storedSample(ctx, cfg.Stored, st, g)
+	if errors.Is(err, stream.ErrPurged) && len(st.Files) > 0 { // then it is older than the oldest file
+		return theirs, theirs.began <= st.Files[0].Created, nil
+	}
+	if err != nil {
+		return theirs, false, fmt.Errorf("read the transaction %s in kingbus: %w", g, err)
+	}
+	return theirs, theirs.sameAs(ours), nil
+}
+
+// firstReused returns the first GTID of a SID that stands for different transactions, and the last one
+// before it that stands for the same. Each is zero if there is none. both are the GTIDs to compare. A
+// server that reuses a GTID also reuses all later ones, so a binary search finds it.
+func firstReused(both gtid.Set, sid gtid.SID, compare probe) (reused, common gtid.GTID, err error) {
+	differs := func(g gtid.GTID) bool {
+		if err != nil {
+			return true
+		}
+		var at gtid.GTID
+		var same bool
+		if at, same, err = compare(g); same && at.GNO > common.GNO {
+			common = at
+		}
+		return !same
+	}
+	first, last := both.First(sid), both.Last(sid)
+	if !differs(last) {
+		return gtid.GTID{}, common, nil
+	}
+	nth := func(i int) gtid.GTID { return both.From(gtid.GTID{SID: sid, GNO: first.GNO + int64(i)}).First(sid) }
+	n := sort.Search(int(last.GNO-first.GNO), func(i int) bool { return differs(nth(i)) })
+	return nth(n), common, err
+}
+
+// checkRenamed refuses the previous source under a new identity, if it has reused GTIDs before.
+// kingbus itself asks for a new identity in that case, and must not take the server for a replica
+// that was promoted.
+func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) error {
+	was := here.source
+	sameMachine := was.Host == s.cfg.Host && was.Port == s.cfg.Port || was.ServerID == f.serverID && !here.peer(f)
+	if s.cfg.Stored == nil || !here.other(f) || !sameMachine || f.locked {
+		return nil
+	}
+	gone, err := f.goneBefore(f.files[0].name)
+	if err != nil {
+		return err
+	}
+	both := here.executed.Intersect(f.executed).Subtract(gone)
+	for _, sid := range both.SIDs() {
+		if !history.Writes(was.UUID, sid) {
+			continue
+		}
+		theirs, same, err := compareAt(ctx, s.cfg, f, both.Last(sid))
+		if err != nil {
+			s.p.log.Warn("cannot check whether the new source has reused GTIDs", "error", err)
+		} else if !same && theirs.local {
+			return &Problem{
+				Kind: KindReset,
+				Reason: "the source was reset or restored, and has given GTIDs that kingbus has to other " +
+					"transactions, such as " + theirs.gtid.String(),
+				Action: "follow another server, or: " + newHistory,
+			}
+		}
+	}
+	return nil
+}
