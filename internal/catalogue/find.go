@@ -1,6 +1,7 @@
 package catalogue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,18 +15,17 @@ import (
 	"kingbus/internal/stream"
 )
 
-// Find finds a place, also in the archive. If an archived file has no index, Find reads it up to the
-// place: see WithProgress. Errors: stream.ErrPurged, stream.ErrNotYet, stream.ErrNoFile,
-// *stream.PositionError.
-func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
+// findIn is Find in the history of the target. If an archived file has no index, findIn reads it up to
+// the place: see WithProgress.
+func (c Catalogue) findIn(ctx context.Context, t stream.Target) (stream.Place, error) {
 	place, err := c.Stream.Find(ctx, t)
 	// A place before all transactions on the disk does not show that the archived ones are before a
 	// time. After a change of the source, the oldest file on the disk may have been created long
 	// before kingbus began to read it.
 	first := err == nil && c.Archived != nil && place.Time.IsZero() &&
-		c.Stream.Status().Purged.ContainsSet(place.Executed)
+		c.PurgedIn(t.History).ContainsSet(place.Executed)
 	if first && t.Time.IsZero() {
-		place.Time = c.timeBefore(ctx)
+		place.Time = c.timeBefore(ctx, t.History)
 		return place, nil
 	}
 	if !first && !c.removed(err) {
@@ -38,7 +38,8 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 	if len(st.Files) == 0 {
 		return place, err
 	}
-	s := archiveSearch{c, c.Archived.view(st.Files[0].Name), st.Purged}
+	v, purged := c.viewOf(st, t.History)
+	s := archiveSearch{c, v, purged}
 	switch {
 	case len(s.before) == 0 && first:
 		return place, nil
@@ -48,23 +49,23 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 	case t.Position.File != "":
 		return s.findPosition(ctx, t.Position, err)
 	}
-	return s.findGTID(ctx, t, st.Executed, err)
+	return s.findGTID(ctx, t, st.Histories.Executed(cmp.Or(t.History, st.Histories.Current()), st.Executed), err)
 }
 
-// timeBefore returns when the last transaction before those on the disk was committed. It returns
-// zero if the archive does not answer soon.
-func (c Catalogue) timeBefore(ctx context.Context) time.Time {
+// timeBefore returns when the last transaction of history n before those on the disk was committed. It
+// returns zero if the archive does not answer soon.
+func (c Catalogue) timeBefore(ctx context.Context, n int) time.Time {
 	st := c.Stream.Status()
 	if len(st.Files) == 0 {
 		return time.Time{}
 	}
-	v := c.Archived.view(st.Files[0].Name)
+	v, purged := c.viewOf(st, n)
 	if len(v.before) == 0 {
 		return time.Time{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timePatience)
 	defer cancel()
-	last, err := archiveSearch{c, v, st.Purged}.lastTime(ctx, len(v.before))
+	last, err := archiveSearch{c, v, purged}.lastTime(ctx, len(v.before))
 	if err != nil {
 		return time.Time{}
 	}
@@ -113,10 +114,10 @@ func (s archiveSearch) findGTID(
 	var at stream.MariaStart
 	file, err := Await(ctx, func() (file string, e error) {
 		if t.Executed.IsMaria() {
-			file, at, e = s.holdsMaria(t.Executed.Position(), removed)
+			file, at, e = s.holdsMaria(t.History, t.Executed.Position(), removed)
 			return file, e
 		}
-		return s.holds(have, removed)
+		return s.holds(t.History, have, removed)
 	})
 	if err != nil {
 		return stream.Place{}, err
@@ -161,6 +162,9 @@ func searchFor(t stream.Target) searcher {
 // len(s.before), the search begins with the oldest file on the disk.
 func (s archiveSearch) from(ctx context.Context, i int, skipped archive.Index, find searcher) (stream.Place, error) {
 	start := stream.Place{Position: binlog.Position{File: s.oldest, Pos: binlog.MagicSize}}
+	if last, list := s.before[len(s.before)-1], s.Histories(); list.Of(last.Name) != list.Of(s.oldest) {
+		start.Position = binlog.Position{File: last.Name, Pos: last.Size} // the history ends there
+	}
 	start.Executed = s.executedBefore(i)
 	if i < len(s.before) {
 		f := s.files[i]
@@ -256,5 +260,5 @@ func readFrom[T any](
 		return result, err
 	}
 	defer func() { _ = r.Close() }() // always nil
-	return f(ctx, patient{r, ctx})
+	return f(ctx, c.oneHistory(patient{r, ctx}))
 }

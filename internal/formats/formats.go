@@ -74,6 +74,7 @@ func settings() []Record {
 		{Setting, "archive-limits", 6, nil, "the retention that applies to the archive, and a shorter one that waits"},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
+		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
 	}
 }
 

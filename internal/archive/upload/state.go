@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -17,6 +18,7 @@ import (
 // so a recovery needs them even without a key. They must not contain secrets.
 func publicSettings() []string {
 	return []string{
+		history.Key,
 		stream.ImportsKey,
 		stream.OwnFilesKey,
 	}
@@ -79,6 +81,10 @@ func (t *term) findUnlogged(st stream.Status) {
 		return
 	}
 	for _, f := range st.Files[max(0, st.Files.From(Unarchived(t.Stream.Settings()))):] {
+		if st.Histories.Of(f.Name) != st.Histories.Current() {
+			t.state.file, t.state.unlogged = "", gtid.Set{}
+			continue
+		}
 		if f.Name == t.state.file {
 			return
 		}
