@@ -23,6 +23,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sort"
 	"time"
 
 	"kingbus/internal/archive"
@@ -105,6 +106,12 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 	if len(all) == 0 {
 		return found, errors.New("the archive has no binlog files")
 	}
+	found.Oldest = all[0].Name
+	histories, err := r.readHistories(ctx, &found, all[len(all)-1].Name)
+	if err != nil {
+		return found, err
+	}
+	all = all[sort.Search(len(all), func(i int) bool { return histories.Of(all[i].Name) == histories.Current() }):]
 	first, size := len(all)-1, all[len(all)-1].Size
 	for ; first > 0 && continues(all[first-1], all[first]); first-- {
 		if size += all[first-1].Size; size > newest && !all[first].Open {
@@ -120,7 +127,6 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 		found.Executed.AddSet(f.Added)
 	}
 	last := all[len(all)-1]
-	found.Oldest = all[0].Name
 	found.End = binlog.Position{File: last.Name, Pos: last.Size}
 	if err := r.readState(ctx, &found); err != nil {
 		return found, err

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/history"
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
@@ -23,13 +24,27 @@ import (
 // lost cluster may have used them while the store was down.
 const skippedFiles = 100_000
 
-// readState completes found with what the lost cluster knew beyond its files.
-func (r *Recovery) readState(ctx context.Context, found *Archived) (err error) {
+// readHistories sets found.State, and returns the histories up to that of the last archived file.
+// The new cluster continues in that one.
+func (r *Recovery) readHistories(ctx context.Context, found *Archived, last string) (history.List, error) {
 	found.State, found.NoState = r.Archive.State(ctx)
 	if err := found.NoState; err != nil && !errors.Is(err, archive.ErrNoState) &&
 		!errors.As(err, new(*archive.DamagedError)) {
-		return err
+		return nil, err
 	}
+	list, err := history.Parse(found.State.Settings[history.Key])
+	if err != nil || list.Of(last) == list.Current() {
+		return list, err
+	}
+	list = list.UpTo(list.Of(last))
+	settings := found.State.Settings
+	settings[history.Key] = meta.Encode(list)
+	found.State = archive.State{File: found.State.File, Settings: settings} // the rest is of a later history
+	return list, nil
+}
+
+// readState completes found with what the lost cluster knew beyond its files.
+func (r *Recovery) readState(ctx context.Context, found *Archived) (err error) {
 	if err := checkUnlogged(r.Unlogged, found.Executed); err != nil {
 		return err
 	}
@@ -55,7 +70,7 @@ func (r *Recovery) readState(ctx context.Context, found *Archived) (err error) {
 	found.gtids = found.gtids || state.Variables["gtid_mode"] == "ON"
 	if r.SourceLost && !found.gtids {
 		return errors.New("the binlog has no GTIDs, so no other server can take the place of the source. Recover " +
-			"without a new source to read the binlog, and create a new cluster for the new source")
+			"without a new source to read the binlog, and then follow the new source with `" + history.Command + "`")
 	}
 	found.SourceNames = !r.SourceLost && (sourceNames || !found.gtids)
 	return nil

@@ -138,7 +138,10 @@ func (q *queue) fill(ctx context.Context, st stream.Status, lacks stream.Files) 
 			return
 		}
 		if i := files.Index(f.Name); i > after && i < len(files)-1 && !q.blocked(f.Name) {
-			q.sending, q.last = append(q.sending, q.send(ctx, f, files[i+1].Name, st.Purged)), f.Name
+			q.sending, q.last = append(
+				q.sending,
+				q.send(ctx, f, files[i+1].Name, q.Stream.PurgedIn(st.Histories.Of(f.Name))),
+			), f.Name
 		}
 	}
 }

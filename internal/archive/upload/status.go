@@ -138,6 +138,11 @@ func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive
 	if gaps := out.Missing; len(gaps) > 0 { // a restore gets nothing from before a gap
 		out.Oldest = gaps[len(gaps)-1].To
 	}
+	for _, h := range st.Histories { // nor does it pass transactions that kingbus never received
+		if len(archived) > 0 && (h.WithoutGTIDs || !h.Missing.IsEmpty()) {
+			out.Oldest = latest(out.Oldest, h.Began.Truncate(time.Second))
+		}
+	}
 	next := st.Files.From(Unarchived(u.Stream.Settings()))
 	lacks, parts := u.lacking(st.Files)
 	if !u.listed.Load() && next > 0 { // the archive has not answered this leader yet
