@@ -20,11 +20,13 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 )
 
 // Stream is the binlog to archive. *stream.Stream implements it.
 type Stream interface {
+	PurgedIn(history int) gtid.Set
 	meta.Keeper
 	Status() stream.Status
 	WouldKeep() string
