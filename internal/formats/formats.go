@@ -69,7 +69,7 @@ func settings() []Record {
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
-		{Setting, "own-files", 6, nil, "the lowest number that a recovered cluster gives to a binlog file"},
+		{Setting, "own-files", 6, nil, "the lowest number for a binlog file that kingbus numbers itself"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
 		{Setting, "archive-limits", 6, nil, "the retention that applies to the archive, and a shorter one that waits"},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},

@@ -64,7 +64,7 @@ func firstReused(both gtid.Set, sid gtid.SID, compare probe) (reused, common gti
 func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) error {
 	was := here.source
 	sameMachine := was.Host == s.cfg.Host && was.Port == s.cfg.Port || was.ServerID == f.serverID && !here.peer(f)
-	if s.cfg.Stored == nil || !here.other(f) || !sameMachine || f.locked {
+	if s.cfg.Stored == nil || !sameMachine || f.locked {
 		return nil
 	}
 	gone, err := f.goneBefore(f.files[0].name)

@@ -78,7 +78,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := s.checkRenamed(ctx, f, here); err != nil {
+	if err := s.prepareOther(ctx, f, here); err != nil {
 		return err
 	}
 	checksum, err := t.present(f.maria)
@@ -129,6 +129,24 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	return s.stream(ctx, f, resume, identity, &r)
 }
+
+// prepareOther does what is needed before the stream follows another server.
+func (s *session) prepareOther(ctx context.Context, f *facts, here standing) error {
+	if !here.other(f) {
+		return nil
+	}
+	if err := s.checkRenamed(ctx, f, here); err != nil {
+		return err
+	}
+	// The clients of another kingbus come to this one with their positions, and may be in later files.
+	if _, kingbus := here.source.Variables[kingbusVariable]; kingbus && s.cfg.SkipFiles != nil {
+		return s.cfg.SkipFiles(ctx)
+	}
+	return nil
+}
+
+// kingbusVariable is a variable that every kingbus has, and no other server.
+const kingbusVariable = "kingbus_acknowledge"
 
 // sourceOf describes the server for the stream, which knows it by the UUID.
 func sourceOf(cfg *Config, f *facts, uuid string) stream.Source {

@@ -71,6 +71,8 @@ type Config struct {
 	Log    *slog.Logger
 	// Stored reads the stream's transactions for a comparison with a server. Compare needs it.
 	Stored Stored
+	// SkipFiles is stream.Stream.SkipFiles. It may be nil.
+	SkipFiles func(ctx context.Context) error
 
 	Host string
 	Port uint16 // 3306 if zero

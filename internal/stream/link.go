@@ -126,7 +126,7 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 	l.maria = l.resume.Listed
 	l.resume.End, l.resume.Source = s.state.coordinates()
 	l.resume.Renumbered = renumbered(s.state.followed, l.resume.End, l.resume.Source)
-	l.resume.OwnFiles = OwnFiles(s.state.settings)
+	l.resume.OwnFiles = s.state.lowestOwnFile()
 	if f := s.state.current(); f != nil {
 		l.name, l.sourceName = f.name, f.sourceName
 	}

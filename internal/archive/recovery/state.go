@@ -20,10 +20,6 @@ import (
 	"kingbus/internal/stream"
 )
 
-// skippedFiles is how many names a recovered cluster skips when it numbers its files itself. The
-// lost cluster may have used them while the store was down.
-const skippedFiles = 100_000
-
 // readHistories sets found.State, and returns the histories up to that of the last archived file.
 // The new cluster continues in that one.
 func (r *Recovery) readHistories(ctx context.Context, found *Archived, last string) (history.List, error) {
@@ -96,7 +92,7 @@ func checkUnlogged(given, executed gtid.Set) error {
 func (from Archived) ownFiles() uint32 {
 	used := max(number(from.End.File), number(from.State.File), uint64(from.Owner.OwnFiles),
 		uint64(stream.OwnFiles(meta.Settings{Values: from.State.Settings})))
-	return uint32(min(used+skippedFiles, math.MaxInt32))
+	return uint32(min(used+stream.SkippedFiles, math.MaxInt32))
 }
 
 // settings returns the settings of the new cluster.

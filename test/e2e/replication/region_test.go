@@ -24,6 +24,7 @@ func TestSecondRegion(t *testing.T) {
 	t.Run("the source survives", func(t *testing.T) {
 		r := startRegions(t)
 		r.pauseWest()
+		rig.Execute(t, r.source, "FLUSH BINARY LOGS") // the client is ahead in a later file
 		r.insert()
 		r.awaitEnd(r.east)
 		ahead := r.clientAhead()

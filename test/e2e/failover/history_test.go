@@ -1,0 +1,95 @@
+package failover
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// TestNewHistory tests docs/new-history.md with real replicas. A standby that lacks the last
+// transaction takes over. One replica has that transaction, and one is behind the standby.
+func TestNewHistory(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MariaDB118} {
+		t.Run(string(flavour), func(t *testing.T) {
+			t.Parallel()
+			testNewHistory(t, flavour)
+		})
+	}
+}
+
+func testNewHistory(t *testing.T, flavour mysqltest.Flavour) {
+	dir := rig.Dir(t)
+	options := func(name string) mysqltest.Options {
+		return mysqltest.Options{Name: name, Flavour: flavour, Args: []string{"--log-slave-updates=ON"}}
+	}
+	old, standby := rig.StartSource(t, dir, options("old")), rig.StartSource(t, dir, options("standby"))
+	ahead, behind := mysqltest.Start(t, options("ahead")), mysqltest.Start(t, options("behind"))
+	c := rig.NewCluster(t, dir, old, 3)
+	rig.Execute(t, old, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY); INSERT INTO d.t VALUES (1)")
+	for i, replica := range []*mysqltest.Instance{standby, ahead, behind} {
+		n := c.Nodes[c.Names[i]]
+		n.Await("the table", func(s admin.Status) bool { return s.Stream.Transactions >= 3 })
+		if flavour.MariaDB() {
+			n.FollowMaria(t.Context(), replica)
+		} else {
+			n.Follow(t.Context(), replica, "SOURCE_AUTO_POSITION=1")
+		}
+	}
+	const rows = "SELECT GROUP_CONCAT(a ORDER BY a) FROM d.t"
+	rig.AwaitValue(t, behind, rows, "1")
+	rig.Execute(t, behind, "STOP REPLICA")
+	rig.Execute(t, old, "INSERT INTO d.t VALUES (2); FLUSH BINARY LOGS; INSERT INTO d.t VALUES (3)")
+	rig.AwaitValue(t, standby, rows, "1,2,3")
+	rig.Execute(t, standby, "STOP REPLICA; RESET REPLICA ALL; INSERT INTO d.t VALUES (10)")
+	rig.Execute(t, old, "DELETE FROM d.t WHERE a < 3")
+	rig.AwaitValue(t, ahead, rows, "3")
+	old.Kill()
+
+	n := c.Nodes["n1"]
+	n.Insist("source", "stop")
+	n.Insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(standby.Port), "--user=repl",
+		"--password-file", rig.PasswordFile(t, dir))
+	n.Insist("source", "start")
+	n.Await("the advice", func(s admin.Status) bool {
+		return strings.Contains(s.Source.NextStep, "kingbus source new-history")
+	})
+	rig.Wants(t, n.Insist("source", "new-history", "--yes"), "only in kingbus", "(1)", "never received", "none",
+		"history 2 has begun")
+	rig.Execute(t, behind, "START REPLICA")
+	rig.AwaitValue(t, behind, rows, "1,2,3,10")
+	awaitStop(t, ahead, "abandoned when history 2 began")
+
+	leader := c.AwaitLeader()
+	leader.Kill()
+	leader.Start()
+	rig.Execute(t, standby, "INSERT INTO d.t VALUES (11)")
+	rig.Execute(t, behind, "STOP REPLICA; START REPLICA")
+	rig.AwaitValue(t, behind, rows, "1,2,3,10,11")
+	rig.Execute(t, ahead, "STOP REPLICA; START REPLICA")
+	awaitStop(t, ahead, "abandoned when history 2 began")
+	rig.AwaitValue(t, ahead, rows, "3")
+	if out, err := c.AwaitLeader().AwaitPeers().Run("verify"); err != nil {
+		t.Errorf("verify: %v\n%s", err, out)
+	}
+	rig.Inspect(t, c)
+}
+
+// awaitStop waits until a replica has got error 1236 with a text.
+func awaitStop(t *testing.T, replica *mysqltest.Instance, text string) {
+	t.Helper()
+	wait.For(t, "error 1236 at "+replica.Name, rig.Paced(rig.PollPause, func() error {
+		row, err := replica.QueryRow(t.Context(), "SHOW REPLICA STATUS")
+		if got := row["Last_IO_Error"]; err == nil && (!strings.Contains(got, "1236") || !strings.Contains(got, text)) {
+			err = fmt.Errorf("its last error is %q", got)
+		}
+		return err
+	}))
+}
