@@ -27,11 +27,12 @@ type debianSource struct {
 const layout = "-2"
 
 func debianSourceOf(f Flavour) debianSource {
+	maria := []string{"mariadb-server-core", "mariadb-client", "mariadb-backup"}
 	switch f {
 	case MariaDB1011:
-		return debianSource{"bookworm", []string{"mariadb-server-core", "mariadb-client"}, []string{"mariadb-server"}}
+		return debianSource{"bookworm", maria, []string{"mariadb-server"}}
 	case MariaDB118:
-		return debianSource{"trixie", []string{"mariadb-server-core", "mariadb-client"}, []string{"mariadb-server"}}
+		return debianSource{"trixie", maria, []string{"mariadb-server"}}
 	}
 	// mysql-server brings the plugins (semi-sync among them), the -core packages the programs.
 	return debianSource{"unstable", []string{"mysql-server-core", "mysql-server", "mysql-client-core"}, nil}
@@ -40,7 +41,11 @@ func debianSourceOf(f Flavour) debianSource {
 // findDebian returns a flavour from the cache, or from the Debian archive that this machine's apt
 // is configured for.
 func findDebian(ctx context.Context, flavour Flavour, progress Progress) (*Server, error) {
-	dir, err := cached(ctx, string(flavour)+"-"+runtime.GOARCH+layout, progress, func(dir string) error {
+	name := string(flavour) + "-" + runtime.GOARCH + layout
+	if flavour.MariaDB() {
+		name += "b" // with mariadb-backup
+	}
+	dir, err := cached(ctx, name, progress, func(dir string) error {
 		progress.say("fetching %s from the Debian archive", flavour)
 		if err := fetchDebian(ctx, dir, debianSourceOf(flavour), progress); err != nil {
 			return fmt.Errorf("mysqltest: %s: %w: %w", flavour, ErrUnavailable, err)
