@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"text/tabwriter"
@@ -17,29 +18,36 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/input"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
 )
 
-func restoreCommand(p process) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "restore --to TIME | --before-gtid GTID --server HOST[:PORT] --user NAME",
-		Short: "Bring a MySQL server with a restored backup to any later moment",
-		Long: `Bring a MySQL server with a restored backup to any later moment, by replaying the binlog
-up to exactly there. The backup may come from xtrabackup, CLONE, MySQL Shell or mysqldump.
+const restoreHelp = `Bring a MySQL or MariaDB server with a restored backup to any later moment, by replaying the
+binlog up to exactly there. The backup may come from xtrabackup, CLONE, MySQL Shell, mydumper,
+mysqldump, mariadb-dump or mariadb-backup. Load a dump only into an empty server.
 
-The server's gtid_executed must have exactly the transactions in the backup. --backup-gtids
-compares it with the backup's own description. Without the flag, the command refuses a
-server that cannot show where its GTIDs come from.
+The server's gtid_executed (MariaDB: gtid_slave_pos) must have exactly the transactions in the
+backup. --backup-gtids compares it with the backup's own description, and checks that a dump is
+complete. Without the flag, the command refuses a server that cannot show where its GTIDs come from.
 
 The command names the last transaction that the server will have, and the first one that it
 will not have. Then the server replicates from kingbus up to there. Meanwhile, it is read-only,
 and its event scheduler is off. At the end, it replicates no more. If the command is
-interrupted, run it again.
+interrupted, run it again. It keeps its end, also with an age like 2h.
 
 Times without an offset are UTC. The account needs these privileges ON *.*:
-` + mysqlctl.ReplayGrants + `.`,
+` + mysqlctl.ReplayGrants + `.
+With ` + mysqlctl.ReplayCheckGrants + `, the command also finds old tables, disabled events and
+open XA transactions. On MariaDB, the account needs these, and EVENT to find disabled events:
+` + mysqlctl.MariaReplayGrants + `.`
+
+func restoreCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore --to TIME | --before-gtid GTID --server HOST[:PORT] --user NAME",
+		Short: "Bring a MySQL server with a restored backup to any later moment",
+		Long:  restoreHelp,
 		Example: `  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
   kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw
   kingbus restore --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 --server r1 --user root --password-file r1.pw`,
@@ -57,7 +65,11 @@ Times without an offset are UTC. The account needs these privileges ON *.*:
 	flags.StringVar(&r.on.CA, "ssl-ca", "",
 		"file with the CA certificates (PEM) that may sign the server's certificate; it must exist on the node")
 	backup := flags.String("backup-gtids", "", "the GTIDs in the backup: its file xtrabackup_binlog_info, @.json or "+
-		"mysqldump's output; a GTID set; or \"server\" to confirm the server's gtid_executed")
+		"metadata, or a dump; a GTID set; or \"server\" to confirm the server's gtid_executed")
+	skip := flags.StringArray("skip-gtid", nil, "leave out this transaction or GTID set; can be repeated. The "+
+		"server's data then differ from those of all other servers")
+	flags.StringVar(&r.on.ReplicateFrom, "replicate-from", "", "HOST[:PORT] at which the server reaches kingbus, "+
+		"if it cannot use the nodes' own addresses, as behind NAT or outside of Kubernetes")
 	dry := flags.Bool("dry-run", false, "only check the server, and name both transactions")
 	cmd.MarkFlagsOneRequired("to", "before-gtid")
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
@@ -69,6 +81,9 @@ Times without an offset are UTC. The account needs these privileges ON *.*:
 		}
 		if plan.BackupGTIDs, err = backupGTIDs(*backup); err != nil {
 			return withCode(exitUsage, fmt.Errorf("--backup-gtids: %w", err))
+		}
+		if plan.SkipGTIDs, err = skipGTIDs(*skip); err != nil {
+			return withCode(exitUsage, fmt.Errorf("--skip-gtid: %w", err))
 		}
 		if *server == "" || r.on.User == "" {
 			return usageError("give the server on which the backup was restored, and an account on it: " +
@@ -102,7 +117,7 @@ func restoreRequest(to, before string) (r admin.PlanRestore, err error) {
 	switch {
 	case before != "":
 		r.BeforeGTID = before
-		if _, err = gtid.ParseGTID(before); err != nil {
+		if _, err = gtid.ParseAnyGTID(before); err != nil {
 			err = fmt.Errorf("--before-gtid: %w", err)
 		}
 	case strings.EqualFold(strings.TrimSpace(to), latest):
@@ -114,6 +129,15 @@ func restoreRequest(to, before string) (r admin.PlanRestore, err error) {
 		}
 	}
 	return r, err
+}
+
+// skipGTIDs returns the values of --skip-gtid as one set.
+func skipGTIDs(values []string) (string, error) {
+	if slices.ContainsFunc(values, func(v string) bool { return strings.Trim(v, ", \t\n") == "" }) {
+		return "", errors.New("the value is empty, so the replay would skip nothing")
+	}
+	set, err := gtid.ParseAnySet(strings.Join(values, ","))
+	return set.Line(), err
 }
 
 // backupGTIDs returns the value of --backup-gtids for the node. A file is replaced by the GTIDs in
@@ -141,6 +165,7 @@ type restoring struct {
 	on     admin.RestoredServer
 	found  restore.Plan
 	backup string // its GTIDs, as in the request for the plan
+	skip   string // likewise
 	moment string // for messages
 	// again is the flag with which the same command names the same moment later.
 	again string
@@ -155,8 +180,10 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	if err := r.c.search(ctx, r.p.stderr, restorePath+"/plan", ask, &r.found); err != nil {
 		return err
 	}
-	r.backup, r.moment = ask.BackupGTIDs, "everything that kingbus has"
+	r.backup, r.skip, r.moment = ask.BackupGTIDs, ask.SkipGTIDs, "everything that kingbus has"
 	switch {
+	case r.found.Kept:
+		r.moment = "everything up to the end of the unfinished restore"
 	case ask.BeforeGTID != "":
 		r.moment = "everything before " + ask.BeforeGTID
 	case !ask.Time.IsZero():
@@ -167,8 +194,15 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 			r.again = fmt.Sprintf(", with --before-gtid %s instead of --to", r.found.Next.GTID)
 		}
 	}
+	if r.skip != "" {
+		r.moment += ", except " + r.skip
+	}
+	flavour := "MySQL"
+	if binlog.IsMariaDB(r.found.Version) {
+		flavour = "MariaDB"
+	}
 	w := tabwriter.NewWriter(r.p.stdout, 0, 8, 2, ' ', 0)
-	fmt.Fprintf(w, "server\t%s, MySQL %s\n", r.address(), printable(r.found.Version))
+	fmt.Fprintf(w, "server\t%s, %s %s\n", r.address(), flavour, printable(r.found.Version))
 	fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", cmp.Or(r.found.Executed.Line(), "none"), r.moment)
 	fmt.Fprintf(w, "last transaction\t%s\n", transactionText(r.found.Last, "none"))
 	fmt.Fprintf(w, "first one left out\t%s\n", transactionText(r.found.Next, "none: kingbus has no later one"))
@@ -208,7 +242,9 @@ func (r *restoring) run(ctx context.Context) error {
 	far, well := restore.Progress{Left: r.found.Left}, time.Now()
 	for begin, first := true, true; ; first = false {
 		var now restore.Progress
-		ask := admin.RestoreServer{Server: r.on, End: r.found.End, Begin: begin, BackupGTIDs: r.backup}
+		ask := admin.RestoreServer{
+			Server: r.on, End: r.found.End, Begin: begin, BackupGTIDs: r.backup, SkipGTIDs: r.skip,
+		}
 		err := r.c.search(ctx, r.p.stderr, restorePath, ask, &now)
 		refused := answered(err, admin.CodeConflict, admin.CodeBadRequest, admin.CodeUnauthorized, admin.CodeNotFound)
 		switch {
@@ -224,8 +260,9 @@ func (r *restoring) run(ctx context.Context) error {
 			far = now
 			shown.show("replaying", r.found.Left-min(far.Left, r.found.Left), r.found.Left)
 			if time.Since(well) > patience {
-				return fmt.Errorf("%s cannot read from kingbus: %s. If it cannot reach that address, set "+
-					"--mysql-advertise on the nodes", r.address(), printable(far.Waits))
+				return fmt.Errorf("%s cannot read from kingbus: %s. If it cannot reach that address, name another "+
+					"one with --replicate-from, or set --mysql-advertise on the nodes",
+					r.address(), printable(far.Waits))
 			}
 		case refused && first:
 			return fmt.Errorf("%w; this command has not started a replay on %s", err, r.address())
@@ -253,6 +290,11 @@ func (r *restoring) done(out io.Writer, far restore.Progress) error {
 	_, err := fmt.Fprintf(out, "%s has %s, and replicates no more\n", r.address(), r.moment)
 	if err == nil && far.EventsOff {
 		_, err = fmt.Fprintln(out, "its event scheduler is off: SET GLOBAL event_scheduler = ON starts it")
+	}
+	for _, warning := range far.Warnings {
+		if err == nil {
+			_, err = fmt.Fprintf(out, "WARNING: %s\n", printable(warning))
+		}
 	}
 	return err
 }

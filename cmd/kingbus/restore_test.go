@@ -29,6 +29,8 @@ func TestRestoreFlags(t *testing.T) {
 		on + "--before-gtid=23":                 "--before-gtid",
 		on + "--to=2h --backup-gtids=no":        "neither a GTID set nor a file",
 		on + "--to=2h --backup-gtids=/dev/null": "has no GTIDs",
+		on + "--to=2h --skip-gtid=":             "skip nothing",
+		on + "--to=2h --skip-gtid=23":           "--skip-gtid",
 		"--user=u --server=a:b:c --to=2h":       "--server",
 	} {
 		r := call(t, nil, append([]string{"restore"}, strings.Fields(args)...)...)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"kingbus/internal/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
@@ -18,7 +19,7 @@ import (
 type Restore interface {
 	Plan(ctx context.Context, s mysqlctl.Server, to restore.Moment) (restore.Plan, error)
 	Step(
-		ctx context.Context, s mysqlctl.Server, end binlog.Position, backup restore.Backup, begin bool,
+		ctx context.Context, s mysqlctl.Server, end binlog.Position, how restore.Options, begin bool,
 	) (restore.Progress, error)
 }
 
@@ -31,6 +32,8 @@ type RestoredServer struct {
 	// CA is the path of a file that exists on the node. If set, the server's certificate must be
 	// signed by a CA in the file.
 	CA string `json:"ca,omitempty"`
+	// ReplicateFrom is HOST:PORT at which the server reaches kingbus, if not at the nodes' addresses.
+	ReplicateFrom string `json:"replicate_from,omitempty"`
 }
 
 func (r RestoredServer) server() (mysqlctl.Server, error) {
@@ -58,6 +61,25 @@ type PlanRestore struct {
 	// BackupGTIDs is the GTID set of the backup, or "server" to confirm the server's gtid_executed.
 	// It is required if the server cannot show that its gtid_executed describes its data.
 	BackupGTIDs string `json:"backup_gtids,omitempty"`
+	// SkipGTIDs is the GTID set of the transactions that the server leaves out.
+	SkipGTIDs string `json:"skip_gtids,omitempty"`
+}
+
+// options returns how the server is restored.
+func (r RestoredServer) options(backup, skip string) (how restore.Options, err error) {
+	if how.Backup, err = restore.ParseBackup(backup); err != nil {
+		return how, fail(CodeBadRequest, "backup_gtids: "+err.Error())
+	}
+	if how.Skip, err = gtid.ParseAnySet(skip); err != nil {
+		return how, fail(CodeBadRequest, "skip_gtids: "+err.Error())
+	}
+	if r.ReplicateFrom == "" {
+		return how, nil
+	}
+	if how.From.Host, how.From.Port, err = input.Server(r.ReplicateFrom, 3307); err != nil {
+		return how, fail(CodeBadRequest, "replicate_from: "+err.Error())
+	}
+	return how, nil
 }
 
 func (p PlanRestore) moment() (to restore.Moment, err error) {
@@ -68,13 +90,14 @@ func (p PlanRestore) moment() (to restore.Moment, err error) {
 	}
 	if p.BeforeGTID != "" {
 		named++
-		if to.GTID, err = gtid.ParseGTID(p.BeforeGTID); err != nil {
+		if to.GTID, err = gtid.ParseAnyGTID(p.BeforeGTID); err != nil {
 			return to, fail(CodeBadRequest, err.Error())
 		}
 	}
-	if to.Backup, err = restore.ParseBackup(p.BackupGTIDs); err != nil {
-		return to, fail(CodeBadRequest, "backup_gtids: "+err.Error())
+	if to.Options, err = p.Server.options(p.BackupGTIDs, p.SkipGTIDs); err != nil {
+		return to, err
 	}
+	to.Relative = p.SecondsAgo != nil
 	if to.Latest = p.Latest; to.Latest {
 		named++
 	}
@@ -112,6 +135,8 @@ type RestoreServer struct {
 	Begin bool `json:"begin,omitempty"`
 	// BackupGTIDs is the same as in the request for the plan. "begin" checks the server with it.
 	BackupGTIDs string `json:"backup_gtids,omitempty"`
+	// SkipGTIDs is the same as in the request for the plan. Each request needs it.
+	SkipGTIDs string `json:"skip_gtids,omitempty"`
 }
 
 func (s *Server) restore(ctx context.Context, _ *http.Request, body []byte) (_ any, what string, err error) {
@@ -126,11 +151,11 @@ func (s *Server) restore(ctx context.Context, _ *http.Request, body []byte) (_ a
 	if ask.End.File == "" {
 		return nil, "", fail(CodeBadRequest, `the body lacks "end", the end of the plan`)
 	}
-	backup, err := restore.ParseBackup(ask.BackupGTIDs)
+	how, err := ask.Server.options(ask.BackupGTIDs, ask.SkipGTIDs)
 	if err != nil {
-		return nil, "", fail(CodeBadRequest, "backup_gtids: "+err.Error())
+		return nil, "", err
 	}
-	far, err := s.cfg.Restore.Step(ctx, server, ask.End, backup, ask.Begin)
+	far, err := s.cfg.Restore.Step(ctx, server, ask.End, how, ask.Begin)
 	if ask.Begin || far.Done {
 		what = fmt.Sprintf("restore the server %s up to %s, done: %v", server.Address(), ask.End, far.Done)
 	}

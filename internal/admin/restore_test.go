@@ -30,9 +30,9 @@ func (restorer) Plan(_ context.Context, s mysqlctl.Server, to restore.Moment) (r
 }
 
 func (restorer) Step(
-	_ context.Context, _ mysqlctl.Server, end binlog.Position, backup restore.Backup, begin bool,
+	_ context.Context, _ mysqlctl.Server, end binlog.Position, how restore.Options, begin bool,
 ) (restore.Progress, error) {
-	return restore.Progress{Left: end.Pos - backup.GTIDs.Count(), Done: !begin}, nil
+	return restore.Progress{Left: end.Pos - how.Backup.GTIDs.Count(), Done: !begin}, nil
 }
 
 func TestRestore(t *testing.T) {

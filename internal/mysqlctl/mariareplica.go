@@ -1,9 +1,6 @@
 package mysqlctl
 
-import (
-	"context"
-	"fmt"
-)
+import "context"
 
 // mariaSession does for MariaDB what session does for MySQL.
 var mariaSession = []string{
@@ -56,12 +53,7 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 			statements = append(statements, pauseScheduler)
 		}
 	}
-	first := from.Nodes[0]
-	err = c.exec(ctx, append(statements, fmt.Sprintf(
-		"CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, MASTER_PASSWORD = %s, "+
-			"MASTER_USE_GTID = slave_pos, MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 0, "+
-			"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", literal(first.Host), first.Port,
-		literal(from.User), literal(from.Password)), startMariaReplica)...)
+	err = c.exec(ctx, append(statements, mariaFollow(from), startMariaReplica)...)
 	if err != nil || v["sessions"] != "ON" {
 		return err
 	}

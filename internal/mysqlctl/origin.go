@@ -18,11 +18,17 @@ type Origin struct {
 	Cloned gtid.Set
 	// HasTables reports whether the server has InnoDB tables beside those of MySQL itself.
 	HasTables bool
+	// Replicated reports whether the binlog of a MariaDB ends with its gtid_slave_pos. A MariaDB has
+	// none of the other fields.
+	Replicated bool
 }
 
 // Origin asks the server how it has got its gtid_executed. Every account may read the first two
 // tables. information_schema.tables would have only what the account has privileges for.
 func (c Conn) Origin(ctx context.Context) (o Origin, err error) {
+	if c.MariaDB() {
+		return c.mariaOrigin(ctx)
+	}
 	v, err := c.row(ctx, "SELECT @@GLOBAL.gtid_purged AS purged, "+
 		"(SELECT variable_source FROM performance_schema.variables_info "+
 		"WHERE variable_name = 'gtid_purged') AS set_by, "+

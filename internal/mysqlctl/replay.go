@@ -23,8 +23,13 @@ const ReplayGrants = "REPLICATION CLIENT, REPLICATION_SLAVE_ADMIN, SYSTEM_VARIAB
 
 // Replayed is the state of such a server.
 type Replayed struct {
-	Version  string
+	Version string
+	// Executed is gtid_executed, or the gtid_slave_pos of a MariaDB.
 	Executed gtid.Set
+	// OwnLogged has the transactions that a MariaDB has written itself.
+	OwnLogged gtid.Set
+	// Channels are the names of its other replication channels.
+	Channels []string
 	// From is the account with which the server replicates, and Source its source. Both are "" if
 	// it does not replicate.
 	From, Source string
@@ -40,44 +45,22 @@ type Replayed struct {
 	filters []string // of its replication
 }
 
-// ErrChannel is returned for a server with a named replication channel.
-var ErrChannel = errors.New("it has the replication channel")
-
 const erSourceFatal = "1236" // ER_SOURCE_FATAL_ERROR_READING_BINLOG
 
 // Replayed asks the server for its state. It returns an error if the server cannot replay the
 // binlog.
 func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
-	v, err := c.row(ctx, "SELECT VERSION() AS version, @@GLOBAL.gtid_mode AS gtid_mode, "+
-		"@@GLOBAL.gtid_executed AS executed, @@GLOBAL.performance_schema AS performance")
+	if c.MariaDB() {
+		st, err = c.mariaReplayed(ctx)
+	} else {
+		st, err = c.mysqlReplayed(ctx)
+	}
 	if err != nil {
-		return st, fmt.Errorf("ask the server for its state (MySQL 8.0.27 or later is required): %w", err)
-	}
-	missing, err := c.missingGrants(ctx, ReplayGrants)
-	switch {
-	case err != nil:
-		return st, err
-	case v["gtid_mode"] != "ON":
-		return st, fmt.Errorf("its gtid_mode is %s, so nobody knows which transactions its data contain: set "+
-			"gtid_mode=ON and enforce_gtid_consistency=ON in its configuration, and restore the backup again",
-			v["gtid_mode"])
-	case v["performance"] != "1":
-		return st, errors.New("its performance_schema is OFF; kingbus needs it")
-	case len(missing) > 0:
-		return st, fmt.Errorf("the account lacks %s: GRANT %s ON *.* TO it", strings.Join(missing, ", "), ReplayGrants)
-	}
-	st.Version = v["version"]
-	if st.Executed, err = gtid.ParseSet(v["executed"]); err != nil {
 		return st, err
 	}
-	replica, others, err := c.channels(ctx)
-	switch {
-	case err != nil:
+	var replica map[string]string
+	if replica, st.Channels, err = c.channels(ctx); err != nil || replica == nil {
 		return st, err
-	case len(others) > 0:
-		return st, fmt.Errorf("%w %s", ErrChannel, literal(others[0]))
-	case replica == nil:
-		return st, nil
 	}
 	st.From, st.Source = replica["Source_User"], net.JoinHostPort(replica["Source_Host"], replica["Source_Port"])
 	st.filters = filtersOf(replica)
@@ -94,9 +77,43 @@ func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
 	return st, nil
 }
 
+// mysqlReplayed returns the version and the GTIDs of a MySQL, for Replayed.
+func (c Conn) mysqlReplayed(ctx context.Context) (st Replayed, err error) {
+	v, err := c.row(ctx, "SELECT VERSION() AS version, @@GLOBAL.gtid_mode AS gtid_mode, "+
+		"@@GLOBAL.gtid_executed AS executed, @@GLOBAL.performance_schema AS performance")
+	if err != nil {
+		return st, fmt.Errorf("ask the server for its state (MySQL 8.0.27 or later is required): %w", err)
+	}
+	missing, err := c.missingGrants(ctx, ReplayGrants)
+	if err != nil {
+		return st, err
+	}
+	var unfit []string
+	if v["gtid_mode"] != "ON" {
+		unfit = append(unfit, "its gtid_mode is "+v["gtid_mode"]+", so nobody knows which transactions its data "+
+			"contain: set gtid_mode=ON and enforce_gtid_consistency=ON in its configuration, and restore the "+
+			"backup again")
+	}
+	if v["performance"] != "1" {
+		unfit = append(unfit, "its performance_schema is OFF; kingbus needs it")
+	}
+	if len(missing) > 0 {
+		unfit = append(unfit, "the account lacks "+strings.Join(missing, ", ")+": GRANT "+ReplayGrants+" ON *.* TO it")
+	}
+	if len(unfit) > 0 {
+		return st, errors.New(strings.Join(unfit, ". Also, "))
+	}
+	st.Version = v["version"]
+	st.Executed, err = gtid.ParseSet(v["executed"])
+	return st, err
+}
+
 // applierError returns the error of the thread that could not apply a transaction. said is the text
 // of SHOW REPLICA STATUS, which only names the transaction. Not every account may read the table.
 func (c Conn) applierError(ctx context.Context, said string) string {
+	if c.MariaDB() {
+		return said
+	}
 	v, err := c.row(ctx, "SELECT last_error_message AS text "+
 		"FROM performance_schema.replication_applier_status_by_worker "+
 		"WHERE channel_name = '' AND last_error_number <> 0 ORDER BY last_error_timestamp LIMIT 1")
@@ -148,6 +165,10 @@ func (c Conn) Unready(ctx context.Context, serverID uint32) (now, persisted map[
 			now[name] = value
 		}
 	}
+	if c.MariaDB() { // it has no SET PERSIST, and its server_id is its identity
+		delete(now, "server_id")
+		return now, nil, nil
+	}
 	rows, err = c.rows(ctx, 2, "SELECT variable_name, variable_value FROM performance_schema.persisted_variables"+in)
 	for _, row := range rows {
 		persisted[strings.ToLower(string(row[0]))] = string(row[1])
@@ -155,13 +176,17 @@ func (c Conn) Unready(ctx context.Context, serverID uint32) (now, persisted map[
 	return now, persisted, err
 }
 
-// Ready sets the variables in now, also for the next start of the server.
+// Ready sets the variables in now. A MySQL also keeps them for its next start.
 func (c Conn) Ready(ctx context.Context, serverID uint32, now map[string]string) error {
+	set := "SET PERSIST "
+	if c.MariaDB() {
+		set = "SET GLOBAL "
+	}
 	for _, v := range replaying(serverID) {
 		if _, other := now[v[0]]; !other {
 			continue
 		}
-		if err := c.exec(ctx, "SET PERSIST "+v[0]+" = "+v[1]); err != nil {
+		if err := c.exec(ctx, set+v[0]+" = "+v[1]); err != nil {
 			return err
 		}
 	}
@@ -173,17 +198,18 @@ var ErrFiltered = errors.New("it would leave out transactions, because it has a 
 
 // Replay makes the server a replica of kingbus, from the transactions on that it has.
 func (c Conn) Replay(ctx context.Context, from Replication) error {
-	if err := c.Leave(ctx); err != nil {
-		return err
+	statements := slices.Concat(leave, followStatements(from))
+	if c.MariaDB() {
+		statements = []string{"STOP REPLICA", mariaFollow(from)}
 	}
-	if err := c.exec(ctx, followStatements(from)...); err != nil {
+	if err := c.exec(ctx, statements...); err != nil {
 		return err
 	}
 	replica, _, err := c.channels(ctx)
 	if err != nil {
 		return err
 	}
-	if filters := filtersOf(replica); len(filters) > 0 {
+	if filters := harmful(filtersOf(replica)); len(filters) > 0 {
 		return fmt.Errorf("%w: %s", ErrFiltered, filters[0])
 	}
 	return c.exec(ctx, "START REPLICA")
@@ -195,9 +221,15 @@ func (c Conn) Resume(ctx context.Context) error { return c.exec(ctx, "START REPL
 // Pause interrupts a replay.
 func (c Conn) Pause(ctx context.Context) error { return c.exec(ctx, "STOP REPLICA") }
 
+// leave has the statements that end the replication of a MySQL.
+var leave = []string{"STOP REPLICA", "DO asynchronous_connection_failover_reset()", "RESET REPLICA ALL"}
+
 // Leave ends replication for good.
 func (c Conn) Leave(ctx context.Context) error {
-	return c.exec(ctx, "STOP REPLICA", "DO asynchronous_connection_failover_reset()", "RESET REPLICA ALL")
+	if c.MariaDB() {
+		return c.exec(ctx, "STOP REPLICA", "RESET REPLICA ALL")
+	}
+	return c.exec(ctx, leave...)
 }
 
 // Return gives the server the values back that Unready has returned. Without events, the event
@@ -210,9 +242,11 @@ func (c Conn) Return(ctx context.Context, was, persisted map[string]string, even
 		if !changed {
 			continue
 		}
-		statements := []string{"RESET PERSIST IF EXISTS " + v[0]}
+		var statements []string
 		if stored, there := persisted[v[0]]; there {
 			statements = []string{"SET PERSIST_ONLY " + v[0] + " = " + stored}
+		} else if !c.MariaDB() {
+			statements = []string{"RESET PERSIST IF EXISTS " + v[0]}
 		}
 		if v[0] != "event_scheduler" || events {
 			statements = append(statements, "SET GLOBAL "+v[0]+" = "+value)
@@ -226,10 +260,13 @@ func (c Conn) Return(ctx context.Context, was, persisted map[string]string, even
 
 // SeenAs returns the host of this node as the server sees it.
 func (c Conn) SeenAs(ctx context.Context) (string, error) {
-	v, err := c.row(ctx, "SELECT host FROM performance_schema.processlist WHERE id = CONNECTION_ID()")
+	v, err := c.row(ctx, "SELECT host FROM "+c.processes()+" WHERE id = CONNECTION_ID()")
 	if err != nil {
 		return "", err
 	}
-	host, _, err := net.SplitHostPort(v["host"])
-	return host, err
+	port := strings.LastIndexByte(v["host"], ':') // an IPv6 address has no brackets here
+	if port < 0 {
+		return v["host"], nil
+	}
+	return strings.Trim(v["host"][:port], "[]"), nil
 }

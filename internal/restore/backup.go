@@ -1,15 +1,9 @@
 package restore
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"io"
-	"regexp"
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -32,76 +26,40 @@ const AsServer = "server"
 // ParseBackup parses a GTID set, AsServer, or "".
 func ParseBackup(text string) (b Backup, err error) {
 	if b.AsServer = text == AsServer; !b.AsServer {
-		b.GTIDs, err = gtid.ParseSet(text)
+		b.GTIDs, err = gtid.ParseAnySet(text)
 	}
 	return b, err
-}
-
-// maxHead is how many bytes ReadBackup reads. A dump has its GTIDs before its data.
-const maxHead = 16 << 20
-
-var (
-	// descriptions match the GTID set in the files that describe backups.
-	descriptions = []*regexp.Regexp{
-		// xtrabackup_binlog_info
-		regexp.MustCompile(`\A\S+\t\d+\t([^\t]*)\z`),
-		// @.json of MySQL Shell
-		regexp.MustCompile(`(?s)\A\s*\{.*"gtidExecuted"\s*:\s*"([^"]*)"`),
-		// mysqldump
-		regexp.MustCompile(`(?m)^(?:/\* )?SET @@GLOBAL.GTID_PURGED=(?:/\*.*?\*/ )?'\+?([^']*)'`),
-	}
-	inconsistent = regexp.MustCompile(`(?s)\A\s*\{.*"gtidExecutedInconsistent"\s*:\s*true`)
-)
-
-// ReadBackup returns the GTIDs in xtrabackup_binlog_info, in @.json of MySQL Shell, or in a file of
-// mysqldump.
-func ReadBackup(file io.Reader) (gtid.Set, error) {
-	head, err := io.ReadAll(io.LimitReader(file, maxHead))
-	if err != nil {
-		return gtid.Set{}, err
-	}
-	if inconsistent.Match(head) {
-		return gtid.Set{}, errors.New("the dump is not consistent (gtidExecutedInconsistent), so no GTID set " +
-			"describes its data: use another backup")
-	}
-	for _, description := range descriptions {
-		if found := description.FindSubmatch(head); found != nil {
-			set, err := gtid.ParseSet(strings.ReplaceAll(string(found[1]), `\n`, ""))
-			if err != nil || !set.IsEmpty() {
-				return set, err
-			}
-		}
-	}
-	return gtid.Set{}, errors.New("it has no GTIDs: give xtrabackup_binlog_info, @.json of MySQL Shell, or an " +
-		"uncompressed file of mysqldump --set-gtid-purged=ON")
 }
 
 // replaying reports whether the server has got its newest transactions from a replay that has not
 // been finished. An account alone does not show that: the backup may have been restored again
 // since.
 func (st looked) replaying() bool {
-	return st.replay != nil && (st.From != "" || st.Executed.Equal(st.replay.Executed))
-}
-
-// confirm asks a server how it has got its GTIDs, for Backup.confirm.
-func (r *Restorer) confirm(ctx context.Context, c mysqlctl.Conn, st looked, b Backup) error {
-	origin, err := c.Origin(ctx)
-	if err != nil {
-		return err
+	switch {
+	case st.replay == nil:
+		return false
+	case st.maria:
+		return st.attached() || st.Executed.Position().Equal(st.replay.Executed.Position())
 	}
-	return b.confirm(st, origin, r.known())
+	return st.attached() || st.Executed.Subtract(st.how.Skip).Equal(st.replay.Executed)
 }
 
 // confirm refuses a server unless its gtid_executed describes its data. known has all transactions
 // that kingbus has or had.
 func (b Backup) confirm(st looked, origin mysqlctl.Origin, known gtid.Set) error {
-	const name = "give --backup-gtids with the backup's file: xtrabackup_binlog_info, @.json of MySQL Shell, or the " +
-		"file of mysqldump. "
+	const name = "give --backup-gtids with the backup's file: xtrabackup_binlog_info, @.json of MySQL Shell, " +
+		"metadata of mydumper, or the file of mysqldump. "
 	switch has := st.Executed; {
 	case b.AsServer || st.replaying():
 		return nil
 	case !b.GTIDs.IsEmpty():
-		return b.compare(st, known)
+		return b.compare(st)
+	case st.maria && !origin.Replicated:
+		return refuse("give --backup-gtids with the backup's file: the file of mariadb-dump, or "+
+			"mariadb_backup_binlog_info, which is xtrabackup_binlog_info before MariaDB 11.1. If the position is "+
+			"right, give --backup-gtids "+AsServer, "nothing confirms its gtid_slave_pos, '%s'", brief(has))
+	case st.maria:
+		return nil
 	case has.IsEmpty() && origin.HasTables:
 		return refuse(name+"If the backup is older than the first transaction, give --backup-gtids "+AsServer,
 			"it has tables, but no GTIDs, so nothing says which transactions its data contain")
@@ -130,13 +88,13 @@ func logsNewest(executed, purged, known gtid.Set) bool {
 }
 
 // compare refuses a server whose gtid_executed is not that of the backup.
-func (b Backup) compare(st looked, known gtid.Set) error {
-	if foreign := b.GTIDs.Subtract(known); !foreign.IsEmpty() {
-		return refuse("use a backup of this cluster's source or of its replicas",
-			"the backup has transactions that kingbus never had: %s", brief(foreign))
+func (b Backup) compare(st looked) error {
+	reset := "if its data are exactly those of the backup, run this on the server: " +
+		strings.Join(mysqlctl.SetGTIDs(st.Version, b.GTIDs), "; ") + ";"
+	if st.maria && !st.Executed.Equal(b.GTIDs) {
+		return refuse("if the server has replicated since, give --backup-gtids "+AsServer+". Otherwise, "+reset,
+			"its gtid_slave_pos is '%s', and the backup has %s", brief(st.Executed), brief(b.GTIDs))
 	}
-	reset := fmt.Sprintf("if its data are exactly those of the backup, run this on the server: %s; "+
-		"SET GLOBAL gtid_purged = '%s';", resetGTIDs(st.Version), b.GTIDs.Line())
 	if lacks := b.GTIDs.Subtract(st.Executed); !lacks.IsEmpty() {
 		return refuse(reset, "its gtid_executed lacks transactions of the backup, which would be applied twice: %s",
 			brief(lacks))
@@ -146,12 +104,4 @@ func (b Backup) compare(st looked, known gtid.Set) error {
 			reset, "its gtid_executed has more than the backup: %s", brief(more))
 	}
 	return nil
-}
-
-// resetGTIDs returns the statement with which a server forgets its GTIDs. MySQL 8.2 has renamed it.
-func resetGTIDs(server string) string {
-	if v := version.Of(server); v.MariaDB || v.Major > 0 && !v.AtLeast(8, 2, 0) {
-		return "RESET MASTER"
-	}
-	return "RESET BINARY LOGS AND GTIDS"
 }

@@ -8,30 +8,6 @@ import (
 	"kingbus/test/kit/historytest"
 )
 
-func TestReadBackup(t *testing.T) {
-	const one, two = sourceUUID + ":1-5", formerUUID + ":1-3:7"
-	for file, want := range map[string]string{ // "" means both sets
-		"binlog.000003\t157\t" + one + ",\n" + two + "\n":                                         "",
-		"{\n" + `"gtidExecuted": "` + one + `,\n` + two + `", "gtidExecutedInconsistent": false}`: "",
-		"-- dump\nSET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '" + one + ",\n" + two + "';\nUSE d;":   "",
-		"/* SET @@GLOBAL.GTID_PURGED='+" + one + ",\n" + two + "'; */":                            "",
-		"SET @@GLOBAL.GTID_PURGED='" + one + ",\n" + two + "';":                                   "",
-		`{"gtidExecuted": "` + one + `", "gtidExecutedInconsistent": true}`:                       "not consistent",
-		`{"gtidExecuted": ""}`:        "no GTIDs",
-		"binlog.000003\t157\n":        "no GTIDs",
-		"binlog.000003\t157\t\n":      "no GTIDs",
-		"binlog.000003\t157\t0-1-5\n": "0-1-5",
-		"INSERT INTO t VALUES ('SET @@GLOBAL.GTID_PURGED='" + one + "');": "no GTIDs",
-		"": "no GTIDs",
-	} {
-		got, err := ReadBackup(strings.NewReader(file))
-		if want == "" && (err != nil || !got.Equal(set(t, one+","+two))) ||
-			want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%q: got %v, %v, want %q", file, got, err, want)
-		}
-	}
-}
-
 // TestConfirm: a replay begins only if something confirms the server's gtid_executed, which is 1-4
 // here.
 func TestConfirm(t *testing.T) {
@@ -85,7 +61,7 @@ func testConfirmAgain(t *testing.T) {
 	r.server.setBy, r.server.slow, to.Backup.GTIDs = "COMPILED", true, set(t, r.server.executed)
 	p, err := r.Plan(t.Context(), target, to)
 	if err == nil {
-		_, err = r.Step(t.Context(), target, p.End, to.Backup, true)
+		_, err = r.Step(t.Context(), target, p.End, to.Options, true)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +98,7 @@ func testStepWithoutPlan(t *testing.T) {
 	r := newRig(t)
 	r.server.setBy = "COMPILED"
 	for backup, want := range map[string]string{"": "nothing confirms", sourceUUID + ":1-4": "twice"} {
-		_, err := r.Step(t.Context(), target, r.stream.End(), Backup{GTIDs: set(t, backup)}, true)
+		_, err := r.Step(t.Context(), target, r.stream.End(), Options{Backup: Backup{GTIDs: set(t, backup)}}, true)
 		if err == nil || !strings.Contains(err.Error(), want) || len(r.server.said) > 0 {
 			t.Fatalf("backup %q: %v, after %v", backup, err, r.server.said)
 		}
@@ -130,7 +106,8 @@ func testStepWithoutPlan(t *testing.T) {
 	// The client may repeat the same request, although the server has more than the backup by then.
 	backup := Backup{GTIDs: set(t, r.server.executed)}
 	for _, done := range []bool{false, true} {
-		if far, err := r.Step(t.Context(), target, r.stream.End(), backup, true); err != nil || far.Done != done {
+		far, err := r.Step(t.Context(), target, r.stream.End(), Options{Backup: backup}, true)
+		if err != nil || far.Done != done {
 			t.Fatalf("%+v, %v", far, err)
 		}
 	}

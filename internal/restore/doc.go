@@ -1,4 +1,5 @@
-// Package restore brings a MySQL server on which a backup was restored to a moment in the past.
+// Package restore brings a MySQL or MariaDB server on which a backup was restored to a moment in
+// the past.
 //
 // The server becomes a replica of kingbus, with an account of its own. Dumps with this account end
 // at a boundary (account.Replay), so the server applies exactly the transactions before it, in

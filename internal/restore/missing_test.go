@@ -97,7 +97,7 @@ func testDamagedDescription(t *testing.T) {
 		}
 	}
 	// The command repeats a step for a minute, unless it is refused.
-	if _, err := r.Step(t.Context(), target, r.stream.End(), Backup{}, true); !errors.As(err, new(*Refusal)) {
+	if _, err := r.Step(t.Context(), target, r.stream.End(), Options{}, true); !errors.As(err, new(*Refusal)) {
 		t.Errorf("step: %v", err)
 	}
 }

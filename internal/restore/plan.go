@@ -1,9 +1,11 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,8 +24,9 @@ type Moment struct {
 	stream.Target
 	// Latest means everything that kingbus has.
 	Latest bool
-	// Backup says where the replay begins.
-	Backup Backup
+	// Relative means that the time is an age, so the same request names a later moment each time.
+	Relative bool
+	Options
 }
 
 // Transaction identifies a transaction for people. If the clock of the source was set back, GTID
@@ -33,6 +36,7 @@ type Transaction struct {
 	// Committed is when the source committed it.
 	Committed time.Time `json:"committed"`
 
+	id        gtid.GTID
 	anonymous bool // the transaction has no GTID
 }
 
@@ -50,7 +54,10 @@ type Plan struct {
 	Executed gtid.Set `json:"gtid_executed"`
 	// Left is how many transactions the server has to replay.
 	Left uint64 `json:"left"`
-	// Warnings name rows that are in no binlog, and in which the server can differ from the source.
+	// Kept means that End is that of an unfinished restore. The age in the request names a later
+	// moment by now.
+	Kept bool `json:"kept,omitempty"`
+	// Warnings say how the server can differ from the source, and name open XA transactions.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -68,6 +75,37 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 	if err := r.supported(); err != nil {
 		return p, err
 	}
+	place, badMoment := r.locate(ctx, to, &p)
+	if badMoment != nil && !errors.As(badMoment, new(*Refusal)) {
+		return p, badMoment
+	}
+	connected := false
+	err = r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		connected = true
+		var found obstacles
+		st, err := r.look(ctx, c, s, to.Options, &found)
+		if err == nil && to.Relative && st.keepsEnd(place, badMoment) {
+			p.Kept = true
+			place, badMoment = r.unfinished(ctx, st, &p)
+		}
+		if err == nil && badMoment == nil {
+			err = r.planFor(ctx, c, st, place, &p, &found)
+		}
+		if err != nil || len(found) > 0 {
+			found.add(badMoment)
+		}
+		return found.and(err)
+	})
+	if err != nil && !connected {
+		found := obstacles{&Refusal{err, "check --server, --user and the password. The node connects to the " +
+			"server, and the restored backup may have replaced the server's accounts"}}
+		return p, found.and(badMoment)
+	}
+	return p, cmp.Or(err, badMoment)
+}
+
+// locate returns the boundary for a moment, and describes it in p.
+func (r *Restorer) locate(ctx context.Context, to Moment, p *Plan) (stream.Place, error) {
 	place, err := r.find(ctx, to)
 	if err == nil {
 		p.Last, p.Next, err = r.around(ctx, place)
@@ -80,48 +118,54 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 			p.Last, p.Next, err = r.around(ctx, place)
 		}
 	}
-	if err != nil {
-		return p, err
-	}
 	p.End = place.Position
-	connected := false
-	err = r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		connected = true
-		st, err := r.look(ctx, c, s)
-		if err != nil {
-			return err
-		}
-		if err := r.confirm(ctx, c, st, to.Backup); err != nil {
-			return err
-		}
-		lacks, err := r.fits(ctx, st, place)
-		p.Version, p.Executed, p.Left = st.Version, st.Executed, lacks.Count()
-		p.Warnings = importWarnings(r.importsUpTo(place), st.Executed, lacks)
-		if err != nil || p.Left == 0 {
-			return err
-		}
-		if format := r.Binlog.Status().Node.Format; format < formats.Replay && !st.attached(p.End) {
-			return meta.TooEarly("a restore", formats.Replay, format) // older nodes cannot read its account
-		}
-		return r.available(ctx, st)
-	})
-	if err != nil && !connected {
-		err = &Refusal{err, "check --server, --user and the password. The node connects to the server, and the " +
-			"restored backup may have replaced the server's accounts"}
+	return place, err
+}
+
+// keepsEnd reports whether the server has an unfinished restore that may end before the place which
+// an age names now. The replay must not go further, because the mistake follows its end.
+func (st looked) keepsEnd(now stream.Place, unknown error) bool {
+	if st.replay == nil {
+		return st.attached()
 	}
-	return p, err
+	unfinished := st.attached() || st.replay.Executed.ContainsSet(st.Executed.Subtract(st.how.Skip))
+	return unfinished && (unknown != nil || now.Position.After(st.replay.End))
+}
+
+// unfinished is locate for the end of an unfinished restore.
+func (r *Restorer) unfinished(ctx context.Context, st looked, p *Plan) (stream.Place, error) {
+	if st.replay == nil {
+		return stream.Place{}, refuse("name the moment with a time or with --before-gtid, as the first plan showed it",
+			"the end of the server's unfinished restore is unknown, and this age names a later moment by now")
+	}
+	return r.locate(ctx, Moment{Target: stream.Target{Position: st.replay.End}}, p)
+}
+
+// planFor describes the replay of a server in p, and adds its obstacles to found.
+func (r *Restorer) planFor(
+	ctx context.Context, c mysqlctl.Conn, st looked, place stream.Place, p *Plan, found *obstacles,
+) error {
+	k, err := r.check(ctx, c, st, place, found)
+	if err != nil || len(*found) > 0 {
+		return err
+	}
+	if format := r.Binlog.Status().Node.Format; format < formats.Replay && st.left(place) > 0 && !st.replays(place) {
+		return meta.TooEarly("a restore", formats.Replay, format) // older nodes cannot read its account
+	}
+	p.Version, p.Executed = st.Version, st.Executed
+	p.Left = st.left(place) + k.again.Count() - st.how.Skip.Subtract(st.Executed).Count()
+	p.Warnings = slices.Concat(importWarnings(r.importsUpTo(place), st.Executed, place.Executed.Subtract(st.Executed)),
+		k.warnings, r.endWarnings(ctx, place.Position), skipWarnings(st.how.Skip))
+	return nil
 }
 
 // byHand is the next step for binlog without GTIDs.
 const byHand = "replay the binlog with mysqlbinlog, from the file and position of the backup"
 
-// supported refuses a binlog whose transactions a MySQL server cannot request by GTID.
+// supported refuses a binlog whose transactions a server cannot request by GTID.
 func (r *Restorer) supported() error {
-	switch source := r.Binlog.Status().Source; {
-	case binlog.IsMariaDB(source.Version):
-		return refuse("replay the binlog with mariadb-binlog, from the file and position of the backup",
-			"the source is a MariaDB, and this command restores only MySQL servers")
-	case !strings.EqualFold(source.Variables["gtid_mode"], "ON"):
+	source := r.Binlog.Status().Source
+	if !binlog.IsMariaDB(source.Version) && !strings.EqualFold(source.Variables["gtid_mode"], "ON") {
 		return refuse(byHand, "the binlog has no GTIDs: the source's gtid_mode is not ON")
 	}
 	return nil
@@ -167,6 +211,9 @@ func (r *Restorer) find(ctx context.Context, to Moment) (stream.Place, error) {
 // around returns the last transaction before a place, and the first one after it. It refuses a
 // place that a replay by GTID cannot reach.
 func (r *Restorer) around(ctx context.Context, place stream.Place) (last, next *Transaction, err error) {
+	if place.Unknown {
+		return nil, nil, refuse(byHand, "an older release has stored this part of the binlog without MariaDB's GTIDs")
+	}
 	err = r.scan(ctx, place.Position, func(_ binlog.Position, t Transaction) bool {
 		next = &t
 		return false
@@ -205,89 +252,6 @@ func (r *Restorer) around(ctx context.Context, place stream.Place) (last, next *
 
 // maxBetween limits how many transactions around reads.
 const maxBetween = 10000
-
-// scan calls f for each transaction after a boundary, until f returns false. at is where it begins.
-func (r *Restorer) scan(
-	ctx context.Context, from binlog.Position, f func(at binlog.Position, t Transaction) bool,
-) error {
-	in, err := catalogue.Await(ctx, func() (catalogue.Reader, error) {
-		return r.Binlog.SeekPosition(from.File, from.Pos)
-	})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = in.Close() }() // always nil
-	var events scanner
-	if in.Start().Pos != binlog.MagicSize {
-		format, _, err := in.Head()
-		if err != nil {
-			return err
-		}
-		if err := events.learn(format); err != nil {
-			return err
-		}
-	}
-	for ctx.Err() == nil {
-		c, err := catalogue.Await(ctx, in.Next)
-		if errors.Is(err, stream.ErrEnd) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if more, err := events.chunk(c, f); err != nil || !more {
-			return err
-		}
-	}
-	return context.Cause(ctx)
-}
-
-// scanner finds the beginnings of transactions.
-type scanner struct {
-	checksum binlog.Checksum
-	rest     uint64 // bytes of an event that are in the next chunks
-}
-
-func (s *scanner) learn(format []byte) error {
-	f, err := binlog.ParseFormatDescription(format)
-	s.checksum = f.Checksum
-	return err
-}
-
-func (s *scanner) chunk(c stream.Chunk, f func(binlog.Position, Transaction) bool) (more bool, err error) {
-	for at, data := c.Pos, c.Data; len(data) > 0; {
-		if s.rest == 0 {
-			h, err := binlog.ParseHeader(data)
-			if err != nil {
-				return false, err
-			}
-			s.rest = uint64(h.Length)
-			event := data[:min(uint64(len(data)), s.rest)]
-			switch {
-			case h.Type == binlog.TypeFormatDescription:
-				err = s.learn(event)
-			case h.Type.IsGTID():
-				var g binlog.GTIDEvent
-				if g, err = binlog.ParseGTID(event, s.checksum); err == nil {
-					committed := time.UnixMicro(int64(g.ImmediateCommitTime))
-					if g.ImmediateCommitTime == 0 { // before MySQL 8.0
-						committed = time.Unix(int64(h.Timestamp), 0)
-					}
-					t := Transaction{GTID: g.GTID.String(), Committed: committed.UTC(), anonymous: g.GTID.IsZero()}
-					if !f(binlog.Position{File: c.File, Pos: at}, t) {
-						return false, nil
-					}
-				}
-			}
-			if err != nil {
-				return false, fmt.Errorf("%s:%d: %w", c.File, at, err)
-			}
-		}
-		n := min(s.rest, uint64(len(data)))
-		at, data, s.rest = at+n, data[n:], s.rest-n
-	}
-	return true, nil
-}
 
 // complete waits until kingbus has everything that the source has committed by now. Only then is it
 // certain that no transaction is missing before a moment after the last one.
@@ -335,4 +299,5 @@ type Binlog interface {
 	Find(ctx context.Context, t stream.Target) (stream.Place, error)
 	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
 	SeekGTID(have gtid.Set) (catalogue.Reader, error)
+	SeekMaria(have gtid.Position) (catalogue.Reader, stream.MariaStart, error)
 }

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kingbus/internal/archive"
-	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
@@ -49,18 +48,14 @@ func New(r Restorer) *Restorer {
 	return &r
 }
 
-// Refusal is why a server is not restored, and what the operator can do. Nothing was changed, or
-// the same request continues.
-type Refusal struct {
-	Err  error
-	Next string // "" if the error says it
-}
-
-func (r *Refusal) Error() string { return r.Err.Error() }
-func (r *Refusal) Unwrap() error { return r.Err }
-
-func refuse(next, format string, args ...any) error {
-	return &Refusal{fmt.Errorf(format, args...), next}
+// Options says how a server is restored. The plan and all steps of a restore need the same ones.
+type Options struct {
+	// Backup says where the replay begins.
+	Backup Backup
+	// Skip has the transactions that the server leaves out.
+	Skip gtid.Set
+	// From is the address at which the server reaches kingbus. Zero means those of the nodes.
+	From mysqlctl.Node
 }
 
 // Progress is how far a server is restored.
@@ -73,13 +68,15 @@ type Progress struct {
 	EventsOff bool `json:"events_off,omitempty"`
 	// Waits says why the server receives nothing now. It tries again by itself.
 	Waits string `json:"waits,omitempty"`
+	// Warnings say what the operator has to do on a server that is done.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Step does the next step of a restore up to a boundary. Repeat it until the progress says that it
 // is done. With begin, it starts or continues the replay. Without it, it only looks after a running
 // one. A replay begins only after the checks of Plan.
 func (r *Restorer) Step(
-	ctx context.Context, s mysqlctl.Server, end binlog.Position, backup Backup, begin bool,
+	ctx context.Context, s mysqlctl.Server, end binlog.Position, how Options, begin bool,
 ) (p Progress, err error) {
 	if err := r.Binlog.CatchUp(ctx); err != nil {
 		return p, err
@@ -88,46 +85,66 @@ func (r *Restorer) Step(
 		return p, err
 	}
 	err = r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		st, err := r.look(ctx, c, s)
-		// A server that replays up to another end must not go on beyond this one.
-		other := err == nil && begin && st.replay != nil && st.From != "" && st.replay.End != end
-		if other {
-			if err = c.Pause(ctx); err == nil {
-				st, err = r.look(ctx, c, s)
-			}
+		var found obstacles
+		st, err := r.look(ctx, c, s, how, &found)
+		if err := found.and(err); err != nil {
+			return err
+		}
+		place, err := r.place(ctx, st, end, begin)
+		if err != nil {
+			return err
+		}
+		var k checked
+		if begin {
+			st, k, err = r.begin(ctx, c, s, st, place)
+		} else {
+			err = r.fits(ctx, st, place)
 		}
 		if err != nil {
 			return err
 		}
-		place, err := r.place(ctx, st, end)
-		if err == nil && begin {
-			err = r.confirm(ctx, c, st, backup)
+		if p.Left, p.Waits = st.left(place), st.Waits; p.Left > 0 {
+			return r.replay(ctx, c, st, place, k.again, begin)
 		}
-		var lacks gtid.Set
-		if err == nil {
-			lacks, err = r.fits(ctx, st, place)
-		}
-		if err != nil && other {
-			err = errors.Join(err, c.Resume(ctx))
-		}
-		if err != nil {
+		if p.Warnings, err = remains(ctx, c); err != nil {
 			return err
 		}
-		if p.Left, p.Waits = lacks.Count(), st.Waits; p.Left > 0 {
-			return r.replay(ctx, c, st, place, begin)
-		}
-		p.Done, p.Waits = true, ""
+		p.Done, p.Waits, p.Warnings = true, "", append(p.Warnings, skipWarnings(how.Skip)...)
 		p.EventsOff, err = r.finish(ctx, c, st, false)
 		return err
 	})
 	return p, r.explain(err)
 }
 
+// begin does the checks of Plan, and returns the state of the server at that time. A server that
+// replays something else is paused first, so that it does not pass the place.
+func (r *Restorer) begin(
+	ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, st looked, to stream.Place,
+) (_ looked, k checked, err error) {
+	var found obstacles
+	other := st.attached() && !st.replays(to)
+	if other {
+		if err := c.Pause(ctx); err != nil {
+			return st, k, err
+		}
+		st, err = r.look(ctx, c, s, st.how, &found)
+	}
+	if err == nil {
+		k, err = r.check(ctx, c, st, to, &found)
+	}
+	if err = found.and(err); err != nil && other {
+		err = errors.Join(err, c.Resume(ctx))
+	}
+	return st, k, err
+}
+
 // place returns the place at which the binlog ends for a server. While the server replays, the account
 // has it, so the archive need not answer.
-func (r *Restorer) place(ctx context.Context, st looked, end binlog.Position) (stream.Place, error) {
-	if st.replay != nil && st.replay.End == end {
-		return stream.Place{Position: end, Executed: st.replay.Executed}, nil
+func (r *Restorer) place(ctx context.Context, st looked, end binlog.Position, begin bool) (stream.Place, error) {
+	if !begin && st.replay != nil && st.replay.End == end {
+		place := stream.Place{Position: end, Executed: st.replay.Executed.Clone()}
+		place.Executed.AddSet(st.how.Skip)
+		return place, nil
 	}
 	place, err := r.Binlog.Find(ctx, stream.Target{Position: end})
 	if err == nil && place.Position != end {
@@ -139,166 +156,66 @@ func (r *Restorer) place(ctx context.Context, st looked, end binlog.Position) (s
 	return place, err
 }
 
-// looked is a server that can be restored.
-type looked struct {
-	mysqlctl.Replayed
-	uuid     string
-	serverID uint32          // that it has while it replays
-	nodes    []mysqlctl.Node // from which it replicates
-	// account is the one for this server. replay is nil if there is none.
-	account account.Account
-	replay  *account.Replay
+// attached reports whether the server is a replica with the account of a restore.
+func (st looked) attached() bool { return st.From != "" && st.From == st.account.User }
+
+// replays reports whether the server is set up to replay up to a place, with its options.
+func (st looked) replays(to stream.Place) bool {
+	return st.attached() && st.replay != nil && st.replay.End == to.Position &&
+		st.replay.Executed.Equal(to.Executed.Subtract(st.how.Skip)) && st.Executed.ContainsSet(st.how.Skip)
 }
 
-// accountPrefix begins the names of the accounts with which servers are restored.
-const accountPrefix = "kingbus-restore-"
-
-// look returns the state of a server, unless the server must not be restored.
-func (r *Restorer) look(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) (st looked, err error) {
-	if st.uuid, err = c.UUID(ctx); err != nil {
-		return st, err
-	}
-	if err := r.mayChange(st.uuid, s.Address()); err != nil {
-		return st, err
-	}
-	hex := strings.ToLower(strings.ReplaceAll(st.uuid, "-", ""))
-	st.account.User, st.account.Host = accountPrefix+hex[:min(len(hex), account.MaxUser-len(accountPrefix))], "%"
-	st.serverID = 1<<31 | crc32.ChecksumIEEE([]byte(hex))>>1 // kingbus's own is lower
-	if known, there := r.Users.Table().Get(st.account.User, st.account.Host); there {
-		st.account, st.replay = known, known.Replay
-	}
-	const detach = "a copy has the replication settings of its original. If the server does not need them, run " +
-		"STOP REPLICA and RESET REPLICA ALL on it"
-	if st.Replayed, err = c.Replayed(ctx); errors.Is(err, mysqlctl.ErrChannel) {
-		return st, &Refusal{err, detach}
-	} else if err != nil {
-		return st, &Refusal{err, "correct this on the server, and run the command again"}
-	}
-	if st.From != "" && st.From != st.account.User {
-		return st, refuse(detach, "it is a replica of %s", st.Source)
-	}
-	if skips, err := c.Skips(ctx, st.Replayed); err != nil {
-		return st, err
-	} else if skips != "" {
-		return st, refuse("remove this setting from the server. If the server has replayed transactions with it, "+
-			"restore the backup again", "it can leave out changes without an error, because %s", skips)
-	}
-	st.nodes, err = reachable(ctx, c, r.Nodes())
-	return st, err
-}
-
-// mayChange refuses servers that others use.
-func (r *Restorer) mayChange(uuid, address string) error {
-	const remove = "restore the backup on another server. If this is one, it has a copy of auto.cnf: remove that " +
-		"file from its data folder, and start it again"
-	now := r.Binlog.Status()
-	switch servers, err := r.Managed(); {
-	case err != nil:
-		return err
-	case strings.EqualFold(uuid, now.Identity.ServerUUID):
-		return refuse("give the address of the server on which the backup was restored", "this is kingbus itself")
-	case strings.EqualFold(uuid, now.Source.UUID):
-		return refuse(remove, "it has the server_uuid of the source")
-	case address == r.Followed():
-		return refuse("if the source is lost, run `kingbus source stop` first", "it has the address of the source")
-	case slices.ContainsFunc(servers, func(s mysqlctl.Server) bool {
-		return strings.EqualFold(s.UUID, uuid) || s.Address() == address
-	}):
-		return refuse("restore the backup on another server, or run `kingbus server remove` first",
-			"it is a managed server")
-	case slices.ContainsFunc(now.Followed, func(u string) bool { return strings.EqualFold(u, uuid) }):
-		return refuse(remove, "it has the server_uuid of a former source, so its next transactions would get GTIDs "+
-			"that others have already")
-	}
-	return nil
-}
-
-// fits returns the transactions that the server lacks before a place. The server must have no others.
-func (r *Restorer) fits(ctx context.Context, st looked, place stream.Place) (lacks gtid.Set, err error) {
-	more := st.Executed.Subtract(place.Executed).Subtract(r.importsUpTo(place).GTIDs())
-	if own := more.Subtract(r.known()); !own.IsEmpty() {
-		return lacks, refuse("if they come from loading a dump or from creating an account, give --backup-gtids with "+
-			"the backup's file, such as @.json of MySQL Shell. Otherwise, restore the backup again",
-			"it has transactions that kingbus never had: %s", brief(own))
-	}
-	if !more.IsEmpty() {
-		when := ""
-		newest, err := r.Binlog.Find(ctx, stream.Target{Executed: st.Executed})
-		if err == nil && !newest.Time.IsZero() {
-			when = fmt.Sprintf(": its data are from %s", timeText(newest.Time))
-		}
-		return lacks, refuse("use an older backup, or a later moment",
-			"the backup is newer than this moment%s. It already has %s", when, brief(more))
-	}
-	return place.Executed.Subtract(st.Executed), nil
-}
-
-// available returns nil if kingbus has everything that follows the backup on a server.
-func (r *Restorer) available(ctx context.Context, st looked) error {
-	in, err := catalogue.Await(ctx, func() (catalogue.Reader, error) { return r.Binlog.SeekGTID(st.Executed) })
-	var purged *stream.PurgedError
-	switch {
-	case err == nil && st.Executed.IsEmpty():
-		return errors.Join(in.Close(), r.beginsWithGTIDs(ctx))
-	case err == nil:
-		return in.Close()
-	case errors.As(err, &purged) && st.Executed.IsEmpty():
-		return refuse("restore a backup first. If there is one, give --backup-gtids with its file", "%w",
-			reworded{err, "the server has no GTIDs, and kingbus no longer has the oldest transactions"})
-	case errors.As(err, &purged):
-		return refuse("use a newer backup", "%w. The first ones that are missing: %s",
-			reworded{err, "kingbus cannot send all transactions after this backup"}, brief(purged.Missing))
-	}
-	return err
-}
-
-func brief(s gtid.Set) string {
-	const most = 300
-	if text := s.Line(); len(text) > most {
-		return text[:most] + "…"
-	}
-	return s.Line()
-}
-
-// attached reports whether the server is set up to replay up to end.
-func (st looked) attached(end binlog.Position) bool {
-	return st.From != "" && st.replay != nil && st.replay.End == end
-}
-
-// replay makes the server replay the binlog up to a place.
-func (r *Restorer) replay(ctx context.Context, c mysqlctl.Conn, st looked, to stream.Place, begin bool) error {
-	attached := st.attached(to.Position)
+// replay makes the server replay the binlog up to a place. again is that of checked.
+func (r *Restorer) replay(
+	ctx context.Context, c mysqlctl.Conn, st looked, to stream.Place, again gtid.Set, begin bool,
+) error {
+	attached := st.replays(to)
 	switch {
 	case !attached && !begin:
 		return refuse("run the command again", "the replay was ended on the server, or by another restore")
 	case attached && !st.Running && !begin && st.Failed == "":
 		return refuse("run the command again", "the replay was stopped on the server")
 	case attached && !st.Running && !begin:
-		return refuse("fix the cause on the server, and run the same command again. It continues where the replay has "+
-			"stopped", "the server cannot continue: %s", st.Failed)
+		return refuse(st.remedy(), "the server cannot continue: %s", st.Failed)
 	}
 	now, persisted, err := c.Unready(ctx, st.serverID)
+	// A MySQL tries all nodes by itself, but only at the addresses that it was given.
+	moves := begin && st.Waits != "" && (st.maria || st.how.From.Host != "" || !slices.ContainsFunc(st.nodes, st.uses))
 	switch {
 	case err != nil:
 		return err
-	case attached && len(now) > 0: // the server was started again without its persisted variables
+	case !attached || moves:
+		return r.attach(ctx, c, st, again, account.Replay{
+			End: to.Position, Executed: to.Executed.Subtract(st.how.Skip), Was: now, Persisted: persisted,
+		})
+	case len(now) > 0: // the server was started again without its persisted variables
 		if err := c.Pause(ctx); err != nil {
 			return err
 		}
 		if err := c.Ready(ctx, st.serverID, now); err != nil {
 			return err
 		}
-		return c.Resume(ctx)
-	case attached && st.Running && st.Receives:
+	case st.Running && st.Receives:
 		return nil
-	case attached:
-		return c.Resume(ctx)
 	}
-	if err := r.available(ctx, st); err != nil {
-		return err
-	}
+	return c.Resume(ctx)
+}
+
+// uses reports whether the server replicates from a node.
+func (st looked) uses(n mysqlctl.Node) bool {
+	return st.Source == net.JoinHostPort(n.Host, strconv.Itoa(int(n.Port)))
+}
+
+// attach makes the server a replica. The replay has the variables that the server must change now.
+func (r *Restorer) attach(
+	ctx context.Context,
+	c mysqlctl.Conn,
+	st looked,
+	again gtid.Set,
+	replay account.Replay,
+) error {
 	// The account remembers the settings of the server, so it comes first.
-	replay := account.Replay{End: to.Position, Executed: to.Executed, Was: now, Persisted: persisted}
+	unready := replay.Was
 	if st.replay != nil {
 		replay.Was, replay.Persisted = st.replay.Was, st.replay.Persisted
 	}
@@ -308,8 +225,13 @@ func (r *Restorer) replay(ctx context.Context, c mysqlctl.Conn, st looked, to st
 	if err != nil {
 		return err
 	}
-	from.Nodes = st.nodes
-	if err := c.Ready(ctx, st.serverID, now); err != nil {
+	if from.Nodes = st.nodes; st.maria { // it tries only one node, so each attempt takes the next one
+		from.Nodes = st.nodes[(slices.IndexFunc(st.nodes, st.uses)+1)%len(st.nodes):]
+	}
+	if err := c.Ready(ctx, st.serverID, unready); err != nil {
+		return err
+	}
+	if err := c.Adjust(ctx, st.Replayed, again, st.how.Skip); err != nil {
 		return err
 	}
 	if err = c.Replay(ctx, from); errors.Is(err, mysqlctl.ErrFiltered) {
@@ -320,28 +242,47 @@ func (r *Restorer) replay(ctx context.Context, c mysqlctl.Conn, st looked, to st
 	return err
 }
 
-// reachable returns the addresses that a server can use. A node that listens on all addresses, and
-// has no others in its cluster, does not know one for itself.
-func reachable(ctx context.Context, c mysqlctl.Conn, nodes []mysqlctl.Node) ([]mysqlctl.Node, error) {
-	seen, err := c.SeenAs(ctx)
-	if err != nil {
+// remedy returns what the operator can do about the error of the replay.
+func (st looked) remedy() string {
+	const again = "run the same command again. It continues where the replay has stopped"
+	switch {
+	case strings.Contains(st.Failed, "XAER_NOTA"):
+		return "this XA transaction was prepared before the backup, which lacks its changes. Use a backup from " +
+			"before its XA PREPARE, or from after its end"
+	case !st.maria && strings.Contains(st.Failed, "Table 'mysql."):
+		return "if this table belongs to the provider of a managed service, run this on the server: STOP REPLICA; " +
+			mysqlctl.ProviderFilter() + "; Then " + again
+	case !st.how.Skip.IsEmpty():
+		return "this transaction may depend on a skipped one. Correct the rows on the server with sql_log_bin = OFF, " +
+			"or add the transaction to --skip-gtid. Then " + again
+	}
+	return "fix the cause on the server, and " + again
+}
+
+// remains returns what a replay leaves to the operator.
+func remains(ctx context.Context, c mysqlctl.Conn) (warnings []string, err error) {
+	events, known, err := c.DisabledEvents(ctx)
+	const enable = "If the server becomes a source, enable those that ran on the old one: " +
+		"ALTER DEFINER = … EVENT … ENABLE"
+	switch {
+	case err != nil:
 		return nil, err
+	case !known:
+		warnings = append(warnings, "replication disables each scheduled event that it creates or alters. It is "+
+			"unknown whether the server has such events, because the account lacks EVENT ON *.*. "+enable)
+	case len(events) > 0:
+		warnings = append(warnings, fmt.Sprintf("replication has disabled the scheduled events %s. %s", some(events),
+			enable))
 	}
-	here := func(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
-	all, local := slices.Clone(nodes), 0
-	for i := range all {
-		if ip := net.ParseIP(all[i].Host); ip != nil && ip.IsUnspecified() {
-			all[i].Host = seen
-		}
-		if here(all[i].Host) {
-			local++
-		}
+	xids, known, err := c.PreparedXA(ctx)
+	if !known {
+		warnings = append(warnings, "it is unknown whether XA transactions hold locks on the server, because the "+
+			"account lacks XA_RECOVER_ADMIN. XA RECOVER lists them")
 	}
-	if local == len(all) && !here(seen) {
-		return nil, refuse("set --mysql-listen to an address that the server can reach, and check --mysql-advertise",
-			"the server cannot reach kingbus, which accepts replicas only from its own machine")
+	for _, xid := range xids {
+		warnings = append(warnings, fmt.Sprintf("the XA transaction %s is open. %s", xid, endXA(xid)))
 	}
-	return all, nil
+	return warnings, err
 }
 
 // finish detaches the server, gives it its settings back, and drops its account. events says

@@ -113,6 +113,8 @@ type fake struct {
 	broken    string // the applier's error
 	slow      bool   // it applies nothing yet
 	said      []string
+	old       string // a table from before gtid_purged was set
+	newest    string // "1", "0" or "-1": the newest table is from after that second, from it, or from before
 
 	showsFilter bool // the account may read the filters in performance_schema
 }
@@ -157,6 +159,12 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 	switch {
 	case strings.Contains(sql, "server_uuid"):
 		return result("uuid", []string{f.uuid})
+	case strings.Contains(sql, "AS visible"):
+		return result("visible newest logs", []string{"1", f.newest, "1"})
+	case strings.Contains(sql, "SELECT table_schema") && f.old != "":
+		return result("schema name", []string{"d", f.old})
+	case strings.Contains(sql, "SELECT table_schema"):
+		return result("schema name")
 	case strings.Contains(sql, "variables_info"):
 		return result("purged set_by has_tables", []string{cmp.Or(f.purged, f.executed), f.setBy, f.tables})
 	case strings.Contains(sql, "clone_status") && f.cloned != "":
@@ -220,6 +228,8 @@ func (f *fake) Exec(_ context.Context, sql string) (ok wire.OK, err error) {
 		f.start()
 	case strings.HasPrefix(sql, "RESET PERSIST IF EXISTS"):
 		delete(f.persisted, words[4])
+	case strings.HasPrefix(sql, "SET GLOBAL gtid_purged = '+"):
+		f.executed += "," + strings.Trim(words[4], "'+")
 	case words[0] == "SET":
 		if words[1] != "PERSIST_ONLY" {
 			f.variables[words[2]] = words[4]
@@ -478,7 +488,7 @@ func testWithoutGTIDs(t *testing.T) {
 	for end, want := range map[binlog.Position]string{
 		{File: first.Name, Pos: first.Size}: "has no GTID", r.stream.End(): "transactions that have none",
 	} {
-		far, err := r.Step(t.Context(), target, end, Backup{}, true)
+		far, err := r.Step(t.Context(), target, end, Options{}, true)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("a step up to %v: %+v, %v, want %q", end, far, err, want)
 		}
@@ -489,7 +499,7 @@ func testWithoutGTIDs(t *testing.T) {
 	}
 }
 
-// TestMariaDB: both requests refuse the binlog of a MariaDB, and change nothing.
+// TestMariaDB: both requests refuse a MySQL for the binlog of a MariaDB, and change nothing.
 func TestMariaDB(t *testing.T) { historytest.InBubble(t, testMariaDB) }
 
 func testMariaDB(t *testing.T) {
@@ -497,7 +507,7 @@ func testMariaDB(t *testing.T) {
 	historytest.MariaFile(t, r.stream)
 	r.server.executed, r.server.tables = "", "0"
 	_, plan := r.Plan(t.Context(), target, Moment{Latest: true})
-	_, step := r.Step(t.Context(), target, r.stream.End(), Backup{}, true)
+	_, step := r.Step(t.Context(), target, r.stream.End(), Options{}, true)
 	for _, err := range []error{plan, step} {
 		if err == nil || !strings.Contains(err.Error(), "the source is a MariaDB") {
 			t.Errorf("got %v", err)
@@ -538,11 +548,11 @@ func testSteps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Step(t.Context(), target, p.End, Backup{}, false); err == nil || len(r.server.said) > 0 {
+	if _, err := r.Step(t.Context(), target, p.End, Options{}, false); err == nil || len(r.server.said) > 0 {
 		t.Fatalf("a request that only looks has begun: %v", err)
 	}
 	r.server.broken = "Duplicate entry"
-	if far, err := r.Step(t.Context(), target, p.End, Backup{}, true); err != nil || far.Left != 5 {
+	if far, err := r.Step(t.Context(), target, p.End, Options{}, true); err != nil || far.Left != 5 {
 		t.Fatalf("%+v %v", far, err)
 	}
 	for _, name := range []string{"read_only", "super_read_only"} {
@@ -553,15 +563,15 @@ func testSteps(t *testing.T) {
 	if r.server.variables["event_scheduler"] != "OFF" || r.server.variables["server_id"] == "1" {
 		t.Errorf("during the replay: %v", r.server.variables)
 	}
-	_, err = r.Step(t.Context(), target, p.End, Backup{}, false)
+	_, err = r.Step(t.Context(), target, p.End, Options{}, false)
 	if err == nil || !strings.Contains(err.Error(), "Duplicate") {
 		t.Errorf("with an error of the applier: %v", err)
 	}
 	r.server.broken = ""
-	if _, err := r.Step(t.Context(), target, p.End, Backup{}, true); err != nil {
+	if _, err := r.Step(t.Context(), target, p.End, Options{}, true); err != nil {
 		t.Fatal(err)
 	}
-	far, err := r.Step(t.Context(), target, p.End, Backup{}, false)
+	far, err := r.Step(t.Context(), target, p.End, Options{}, false)
 	if err != nil || !far.Done || !far.EventsOff {
 		t.Fatalf("%+v %v", far, err)
 	}
@@ -575,7 +585,7 @@ func testSteps(t *testing.T) {
 	if all := r.Users.Table().All(); len(all) > 0 {
 		t.Errorf("accounts are left: %v", all)
 	}
-	if far, err := r.Step(t.Context(), target, p.End, Backup{}, true); err != nil || !far.Done {
+	if far, err := r.Step(t.Context(), target, p.End, Options{}, true); err != nil || !far.Done {
 		t.Errorf("the same command again: %+v %v", far, err)
 	}
 }
@@ -594,7 +604,7 @@ func testOtherMoment(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.server.executed = sourceUUID + ":" + executed
-		return r.Step(t.Context(), target, p.End, Backup{}, true)
+		return r.Step(t.Context(), target, p.End, Options{}, true)
 	}
 	r.server.slow = true
 	if far, err := step(at(7), "1-2"); err != nil || far.Left != 5 {
@@ -624,7 +634,7 @@ func testFilter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Step(t.Context(), target, p.End, Backup{}, true); !errors.Is(err, mysqlctl.ErrFiltered) {
+	if _, err := r.Step(t.Context(), target, p.End, Options{}, true); !errors.Is(err, mysqlctl.ErrFiltered) {
 		t.Errorf("got %v", err)
 	}
 	if !maps.Equal(r.server.variables, was) || r.server.replica != nil || len(r.Users.Table().All()) > 0 {

@@ -27,7 +27,7 @@ func TestSkips(t *testing.T) {
 			if _, err := r.Plan(t.Context(), target, at(7)); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("plan: %v", err)
 			}
-			if _, err := r.Step(t.Context(), target, p.End, Backup{}, true); err == nil || len(r.server.said) > 0 {
+			if _, err := r.Step(t.Context(), target, p.End, Options{}, true); err == nil || len(r.server.said) > 0 {
 				t.Errorf("step: %v, after %v", err, r.server.said)
 			}
 		})
@@ -42,13 +42,13 @@ func testFilterDuringReplay(t *testing.T) {
 	r := newRig(t)
 	p, err := r.Plan(t.Context(), target, at(7))
 	if err == nil {
-		_, err = r.Step(t.Context(), target, p.End, Backup{}, true)
+		_, err = r.Step(t.Context(), target, p.End, Options{}, true)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.server.replica["Replicate_Do_DB"] = "d"
-	if got, err := r.Step(t.Context(), target, p.End, Backup{}, true); err == nil || got.Done {
+	if got, err := r.Step(t.Context(), target, p.End, Options{}, true); err == nil || got.Done {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -126,7 +126,7 @@ type Account struct {
 type Replay struct {
 	// End is the boundary at which the binlog ends for the server.
 	End binlog.Position `json:"end"`
-	// Executed has the transactions before End.
+	// Executed has the transactions before End, without those that the server skips.
 	Executed gtid.Set `json:"executed"`
 	// Was has the variables that were changed on the server, with their previous values. Persisted
 	// has those that SET PERSIST had stored.

@@ -1,8 +1,8 @@
 package restore
 
 import (
-	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,6 +21,7 @@ type backupRig struct {
 	node   *rig.Process
 	secret string
 	moment moment
+	end    string // the flag that names the moment
 	server *mysqltest.Instance
 }
 
@@ -46,9 +47,10 @@ func TestRestoreBackups(t *testing.T) {
 	rig.Execute(t, src, "CLONE LOCAL DATA DIRECTORY = '"+clone.DataDir+"'")
 	h.more(t)
 	h.mu.Lock()
-	dump, dumped := dumpWithoutGTIDs(t, src), rig.ExecutedOf(t, src)
+	dump, dumped := dumpOf(t, src, "--set-gtid-purged=OFF", "--databases", "d"), rig.ExecutedOf(t, src)
 	h.mu.Unlock()
 	b.moment = h.copy(t, src)
+	b.end = "--to=" + b.moment.at.Format(time.RFC3339Nano)
 	h.more(t)
 	h.stop()
 	all := rig.ExecutedOf(t, src)
@@ -134,8 +136,14 @@ func (b *backupRig) logical(dump []byte, dumped gtid.Set) {
 // session.
 func (b *backupRig) load(before string, dump []byte, after string) {
 	b.Helper()
+	b.source(before + "DROP DATABASE d;\n" + string(dump) + after)
+}
+
+// source runs a script on the server.
+func (b *backupRig) source(script string) {
+	b.Helper()
 	cmd := b.server.Tool(b.Context(), "mysql", "--socket="+b.server.Socket, "--user=root")
-	cmd.Stdin = strings.NewReader(before + "DROP DATABASE d;\n" + string(dump) + after)
+	cmd.Stdin = strings.NewReader(script)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		b.Fatalf("load the dump: %v: %s", err, out)
 	}
@@ -157,7 +165,7 @@ func (b *backupRig) file(name string, content []byte) string {
 
 func (b *backupRig) restore(more ...string) (string, error) {
 	return b.node.Run(append([]string{
-		"restore", "--to", b.moment.at.Format(time.RFC3339Nano), "--server", b.server.Addr(), "--user", "restorer",
+		"restore", b.end, "--server", b.server.Addr(), "--user", "restorer",
 		"--password-file", b.secret,
 	}, more...)...)
 }
@@ -175,7 +183,12 @@ func (b *backupRig) restored(flags ...string) {
 // refused checks that the command refuses the server, and changes nothing. It returns the output.
 func (b *backupRig) refused(want string, flags ...string) string {
 	b.Helper()
-	state := func() string { return rig.ExecutedOf(b.T, b.server).Line() + dataOf(b.T, b.server) }
+	state := func() string {
+		gtids, err := b.server.Query(b.Context(),
+			"SHOW GLOBAL VARIABLES WHERE variable_name IN ('gtid_executed', 'gtid_current_pos')")
+		b.must(err)
+		return fmt.Sprint(gtids) + dataOf(b.T, b.server)
+	}
 	was := state()
 	out, err := b.restore(flags...)
 	b.Log(out)
@@ -189,22 +202,9 @@ func (b *backupRig) refused(want string, flags ...string) string {
 // follow runs the statements that a refusal advises.
 func (b *backupRig) follow(refusal string) {
 	b.Helper()
-	from, to := strings.Index(refusal, "RESET "), strings.LastIndex(refusal, "';")
+	from, to := strings.LastIndex(refusal, "RESET "), strings.LastIndex(refusal, "';")
 	if from < 0 || to < from {
 		b.Fatal("the refusal has no statements")
 	}
 	rig.Execute(b.T, b.server, refusal[from:to+1])
-}
-
-func dumpWithoutGTIDs(t *testing.T, inst *mysqltest.Instance) []byte {
-	t.Helper()
-	cmd := inst.Tool(t.Context(), "mysqldump", "--socket="+inst.Socket, "--user=root", "--set-gtid-purged=OFF",
-		"--databases", "d")
-	var failed bytes.Buffer
-	cmd.Stderr = &failed
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("mysqldump: %v: %s", err, failed.String())
-	}
-	return out
 }

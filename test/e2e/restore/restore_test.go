@@ -170,8 +170,15 @@ func interrupted(n *rig.Node, r *rand.Rand, end func(*os.Process), args ...strin
 // backupOf dumps a server.
 func backupOf(t *testing.T, inst *mysqltest.Instance) []byte {
 	t.Helper()
-	cmd := inst.Tool(t.Context(), "mysqldump", "--socket="+inst.Socket, "--user=root", "--all-databases",
-		"--single-transaction", "--set-gtid-purged=ON", "--triggers", "--routines", "--events")
+	return dumpOf(t, inst, "--all-databases", "--single-transaction", "--source-data=2", "--set-gtid-purged=ON",
+		"--triggers", "--routines", "--events")
+}
+
+// dumpOf runs mysqldump.
+func dumpOf(t *testing.T, inst *mysqltest.Instance, options ...string) []byte {
+	t.Helper()
+	options = append([]string{"--socket=" + inst.Socket, "--user=root"}, options...)
+	cmd := inst.Tool(t.Context(), "mysqldump", options...)
 	var failed bytes.Buffer
 	cmd.Stderr = &failed
 	out, err := cmd.Output()

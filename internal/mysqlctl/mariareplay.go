@@ -1,0 +1,58 @@
+package mysqlctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"kingbus/internal/mysql/gtid"
+)
+
+// MariaReplayGrants are ReplayGrants for MariaDB.
+const MariaReplayGrants = "SLAVE MONITOR, REPLICATION SLAVE ADMIN, REPLICATION MASTER ADMIN, READ_ONLY ADMIN, " +
+	"SUPER, RELOAD"
+
+// mariaReplayed returns the version and the GTIDs of a MariaDB, for Replayed.
+func (c Conn) mariaReplayed(ctx context.Context) (Replayed, error) {
+	missing, err := c.missingGrants(ctx, MariaReplayGrants)
+	if err != nil {
+		return Replayed{}, err
+	}
+	if len(missing) > 0 {
+		return Replayed{}, fmt.Errorf("the account lacks %s: GRANT %s ON *.* TO it", strings.Join(missing, ", "),
+			MariaReplayGrants)
+	}
+	galera, err := c.row(ctx, "SHOW GLOBAL VARIABLES LIKE 'wsrep_on'")
+	if err != nil {
+		return Replayed{}, err
+	}
+	if galera["Value"] == "ON" {
+		return Replayed{}, errors.New("it is a node of a Galera cluster, and would send the replay to the other " +
+			"nodes: start it with wsrep_on=OFF")
+	}
+	s, err := c.mariaState(ctx)
+	st := Replayed{Version: s.Version, Executed: gtid.FromBinlogState(s.applied.All())}
+	for _, sid := range s.Executed.SIDs() {
+		if s.own(sid) {
+			st.OwnLogged.AddSet(s.Executed.FilterUUID(sid.UUID))
+		}
+	}
+	return st, err
+}
+
+// mariaOrigin is Origin for MariaDB.
+func (c Conn) mariaOrigin(ctx context.Context) (Origin, error) {
+	s, err := c.mariaState(ctx)
+	return Origin{Replicated: !s.applied.IsEmpty() && s.applied.Equal(s.Executed.Position())}, err
+}
+
+// mariaFollow returns the statement that tells a MariaDB how it can replicate from kingbus. It uses
+// only the first node.
+func mariaFollow(from Replication) string {
+	first := from.Nodes[0]
+	return fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, MASTER_PASSWORD = %s, "+
+		"MASTER_USE_GTID = slave_pos, MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 0, "+
+		"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", literal(first.Host), first.Port,
+		literal(from.User), literal(from.Password))
+}
