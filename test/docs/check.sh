@@ -31,6 +31,7 @@ fail() { printf 'docs-check: %s\n' "$*" >&2; exit 1; }
 # wants TEXT: succeeds if a page whose name contains TEXT will run.
 wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . packaging/debian.sh
+. test/docs/application.sh
 . test/docs/cdc.sh
 . test/docs/kubernetes.sh
 
@@ -66,7 +67,7 @@ docs=$PWD/docs
 tools=$PWD/bin/cdc
 
 # The hosts, each with the last part of its address.
-hosts="db1:1 k1:11 k2:12 k3:13 r1:21 r2:22 c1:31"
+hosts="db1:1 k1:11 k2:12 k3:13 r1:21 r2:22 r3:23 c1:31"
 names() { for h in $hosts; do echo "${h%:*}"; done; }
 
 # on HOST COMMAND…: runs a command there, as root after a login.
@@ -230,10 +231,10 @@ world() {
 		mkdir -p "/mnt/$name/srv/archive"
 		mount --bind /mnt/archive "/mnt/$name/srv/archive"
 	done
-	for name in db1 r1 r2 c1; do mysql_on "$name"; done
+	for name in db1 r1 r2 r3 c1; do mysql_on "$name"; done
 	printf '[mysqld]\nserver_id = 1\ngtid_mode = ON\nenforce_gtid_consistency = ON\n' | put db1 /etc/mysql/conf.d/gtid.cnf
 	on db1 mysqld --initialize-insecure >/mnt/initialize.log 2>&1 || fail "mysqld --initialize: $(tail -5 /mnt/initialize.log)"
-	for name in r1 r2 c1; do # each makes its own uuid and certificates
+	for name in r1 r2 r3 c1; do # each makes its own uuid and certificates
 		cp -a /mnt/db1/var/lib/mysql "/mnt/$name/var/lib/"
 		rm -f "/mnt/$name/var/lib/mysql"/{auto.cnf,*.pem}
 	done
@@ -361,7 +362,9 @@ cd - >/dev/null
 for name in $pages; do
 	say "$name (${SECONDS}s)"
 	[ "$name" != kubernetes.md ] || kubernetes
+	before_page "$name"
 	play "$docs/$name"
+	after_page "$name"
 	[ "$name" != kubernetes.md ] || stop_kubernetes
 done
 say "all $blocks blocks do what the pages say, in $SECONDS s"
