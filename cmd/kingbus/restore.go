@@ -70,6 +70,8 @@ func restoreCommand(p process) *cobra.Command {
 		"server's data then differ from those of all other servers")
 	flags.StringVar(&r.on.ReplicateFrom, "replicate-from", "", "HOST[:PORT] at which the server reaches kingbus, "+
 		"if it cannot use the nodes' own addresses, as behind NAT or outside of Kubernetes")
+	flags.IntVar(&r.on.History, "history", 0, "the history of the moment and of the backup, if several have the same "+
+		"time or GTIDs: see kingbus source new-history")
 	dry := flags.Bool("dry-run", false, "only check the server, and name both transactions")
 	cmd.MarkFlagsOneRequired("to", "before-gtid")
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")

@@ -34,6 +34,9 @@ type RestoredServer struct {
 	CA string `json:"ca,omitempty"`
 	// ReplicateFrom is HOST:PORT at which the server reaches kingbus, if not at the nodes' addresses.
 	ReplicateFrom string `json:"replicate_from,omitempty"`
+	// History is the number of the history of the moment and of the backup. It is needed only if several
+	// histories have the same time or GTIDs.
+	History int `json:"history,omitempty"`
 }
 
 func (r RestoredServer) server() (mysqlctl.Server, error) {
@@ -73,6 +76,7 @@ func (r RestoredServer) options(backup, skip string) (how restore.Options, err e
 	if how.Skip, err = gtid.ParseAnySet(skip); err != nil {
 		return how, fail(CodeBadRequest, "skip_gtids: "+err.Error())
 	}
+	how.History = r.History
 	if r.ReplicateFrom == "" {
 		return how, nil
 	}

@@ -51,8 +51,9 @@ func (c Catalogue) findTime(ctx context.Context, list history.List, t stream.Tar
 	followed := list.At(at)
 	if t.History != 0 {
 		place, err := c.findIn(ctx, t)
-		if err == nil && t.History > followed && place.Time.IsZero() {
-			err = fmt.Errorf("history %d has no transaction before this time: %w", t.History, stream.ErrPurged)
+		if t.History > followed && (err == nil && place.Time.IsZero() || errors.Is(err, stream.ErrPurged)) {
+			err = fmt.Errorf("history %d began later, and has no transaction before this time, or %w", t.History,
+				stream.ErrPurged)
 		}
 		return place, err
 	}

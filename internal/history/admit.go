@@ -15,6 +15,8 @@ type Client struct {
 	ByGTID bool
 	// At is a position before which it has everything, or zero.
 	At binlog.Position
+	// Known means that an operator has said that reused GTIDs in Have are those of the newest history.
+	Known bool
 }
 
 // Now describes the newest history.
@@ -25,7 +27,11 @@ type Now struct {
 }
 
 // Refusal says why a client cannot continue in the newest history. Its text fits into error 1236.
-type Refusal struct{ Reason, Next string }
+type Refusal struct {
+	Reason, Next string
+	// Ambiguous means that only Client.Known is missing.
+	Ambiguous bool
+}
 
 func (r *Refusal) Error() string { return r.Reason + ". " + r.Next }
 
@@ -36,7 +42,7 @@ const (
 )
 
 func refuse(next, format string, args ...any) error {
-	return &Refusal{fmt.Sprintf(format, args...), next}
+	return &Refusal{Reason: fmt.Sprintf(format, args...), Next: next, Ambiguous: next == newerCopy}
 }
 
 // Admit returns a *Refusal if a client has abandoned transactions, may have them, or would miss
@@ -44,7 +50,7 @@ func refuse(next, format string, args ...any) error {
 func (l List) Admit(c Client, now Now) error {
 	if c.ByGTID {
 		for _, h := range slices.Backward(l) {
-			if err := h.checkSet(c.Have, now); err != nil {
+			if err := h.checkSet(c, now); err != nil {
 				return err
 			}
 		}
@@ -75,6 +81,16 @@ func (l List) Begin(have gtid.Set) int {
 	return n
 }
 
+// Seek returns Begin, and the set with which to search that history. The client needs no abandoned
+// transactions there. A position of MariaDB cannot say that.
+func (l List) Seek(have gtid.Set) (n int, set gtid.Set) {
+	n, set = l.Begin(have), have.Clone()
+	if abandoned := l.AbandonedAfter(n); !abandoned.IsMaria() {
+		set.AddSet(abandoned)
+	}
+	return n, set
+}
+
 // Lacks returns the transactions of a set that a client does not have.
 func Lacks(have, set gtid.Set) gtid.Set {
 	if left := have.Position().Clone(); set.IsMaria() && left.Pass(set) {
@@ -99,14 +115,14 @@ func Holds(have, set gtid.Set) gtid.Set {
 }
 
 // checkSet refuses a GTID set with transactions that h has abandoned.
-func (h History) checkSet(have gtid.Set, now Now) error {
-	held := Holds(have, h.Abandoned)
+func (h History) checkSet(c Client, now Now) error {
+	held := Holds(c.Have, h.Abandoned)
 	if held.IsEmpty() {
 		return nil
 	}
 	// A GTID can belong to the newest history as well. The source may also have written it just now.
 	old := held.Subtract(now.Executed).Subtract(h.Reused)
-	passed := h.passedBy(have, now)
+	passed := c.Known && old.IsEmpty() || h.passedBy(c.Have, now)
 	switch {
 	case passed && !slices.ContainsFunc(old.SIDs(), func(sid gtid.SID) bool { return !Writes(now.Source, sid) }):
 		return nil

@@ -28,6 +28,9 @@ func (r *Restorer) check(
 	if err != nil {
 		return k, err
 	}
+	if err := r.checkHistory(st); err != nil {
+		return k, err
+	}
 	backup, known := st.how.Backup, r.known()
 	if foreign := backup.GTIDs.Subtract(known); !foreign.IsEmpty() && !st.replaying() {
 		return k, refuse("use a backup of this cluster's source or of its replicas",
@@ -48,6 +51,9 @@ func (r *Restorer) check(
 		} else if st.Executed.IsEmpty() {
 			return k, nil
 		}
+	}
+	if err := r.checkHistory(st); err != nil { // with the GTIDs of the backup
+		return k, err
 	}
 	if err := found.note(r.checkSkip(ctx, st, to)); err != nil {
 		return k, err
@@ -153,13 +159,7 @@ func (st looked) left(place stream.Place) (n uint64) {
 
 // available returns nil if kingbus has everything that follows the backup on a server.
 func (r *Restorer) available(ctx context.Context, st looked) error {
-	in, err := catalogue.Await(ctx, func() (catalogue.Reader, error) {
-		if !st.maria {
-			return r.Binlog.SeekGTID(st.Executed)
-		}
-		in, _, err := r.Binlog.SeekMaria(st.Executed.Position())
-		return in, err
-	})
+	in, err := catalogue.Await(ctx, func() (catalogue.Reader, error) { return r.seek(ctx, st) })
 	const lost = "kingbus cannot send all transactions after this backup"
 	var purged *stream.PurgedError
 	switch {

@@ -89,7 +89,7 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 			place, badMoment = r.unfinished(ctx, st, &p)
 		}
 		if err == nil && badMoment == nil {
-			err = r.planFor(ctx, c, st, place, &p, &found)
+			err = r.at(place.Position).planFor(ctx, c, st, place, &p, &found)
 		}
 		if err != nil || len(found) > 0 {
 			found.add(badMoment)
@@ -108,14 +108,14 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 func (r *Restorer) locate(ctx context.Context, to Moment, p *Plan) (stream.Place, error) {
 	place, err := r.find(ctx, to)
 	if err == nil {
-		p.Last, p.Next, err = r.around(ctx, place)
+		p.Last, p.Next, err = r.at(place.Position).around(ctx, place)
 	}
 	if err == nil && p.Next == nil && !to.Time.IsZero() { // the source may have committed more by then
 		if err = r.complete(ctx, place); err == nil {
 			place, err = r.find(ctx, to)
 		}
 		if err == nil {
-			p.Last, p.Next, err = r.around(ctx, place)
+			p.Last, p.Next, err = r.at(place.Position).around(ctx, place)
 		}
 	}
 	p.End = place.Position
@@ -192,8 +192,13 @@ var oldest = binlog.Position{Pos: binlog.MagicSize}
 // find returns the boundary for a moment.
 func (r *Restorer) find(ctx context.Context, to Moment) (stream.Place, error) {
 	if to.Latest {
-		return r.Binlog.Find(ctx, stream.Target{Position: r.Binlog.Status().End})
+		end, err := r.latest(to.Options.History)
+		if err != nil {
+			return stream.Place{}, err
+		}
+		return r.Binlog.Find(ctx, stream.Target{Position: end})
 	}
+	to.Target.History = to.Options.History
 	place, err := r.Binlog.Find(ctx, to.Target)
 	switch now := r.Binlog.Status(); {
 	case !errors.Is(err, stream.ErrNotYet) || len(now.Files) == 0:
@@ -256,6 +261,9 @@ const maxBetween = 10000
 // complete waits until kingbus has everything that the source has committed by now. Only then is it
 // certain that no transaction is missing before a moment after the last one.
 func (r *Restorer) complete(ctx context.Context, end stream.Place) error {
+	if err := r.endedBefore(end); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, sourceTime)
 	defer cancel()
 	now, err := r.Source(ctx)

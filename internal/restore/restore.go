@@ -56,6 +56,8 @@ type Options struct {
 	Skip gtid.Set
 	// From is the address at which the server reaches kingbus. Zero means those of the nodes.
 	From mysqlctl.Node
+	// History is the history of the moment and of the backup, or 0 if the operator has named none.
+	History int
 }
 
 // Progress is how far a server is restored.
@@ -84,6 +86,7 @@ func (r *Restorer) Step(
 	if err := r.supported(); err != nil {
 		return p, err
 	}
+	r = r.at(end)
 	err = r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		var found obstacles
 		st, err := r.look(ctx, c, s, how, &found)

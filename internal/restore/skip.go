@@ -52,5 +52,5 @@ func skipWarnings(skip gtid.Set) []string {
 	}
 	return []string{fmt.Sprintf("without %s, the server's data differ from those of the source and of all replicas, "+
 		"although its GTIDs are the same. Never let it follow kingbus. Copy rows from it, or make it the source with "+
-		"`kingbus source new-history`. Each replica then needs a new copy", brief(skip))}
+		"`kingbus source new-history --reused %s`. Each replica then needs a new copy", brief(skip), skip.Line())}
 }

@@ -84,13 +84,9 @@ func setOf(p gtid.Position) (set gtid.Set) {
 // seekEarlier returns the place for a client that lacks transactions of an earlier history, or that
 // is restored in one. ok is false for any other client.
 func (d *Dump) seekEarlier(ctx context.Context, st stream.Status, have gtid.Set) (p stream.Place, ok bool, err error) {
-	n := d.lineage.list.Begin(have)
+	n, have := d.lineage.list.Seek(have)
 	if n == st.Histories.Current() {
 		return p, false, nil
-	}
-	if !d.ofMaria {
-		have = have.Clone()
-		have.AddSet(d.lineage.list.AbandonedAfter(n))
 	}
 	p, err = d.binlog.Find(ctx, stream.Target{History: n, Executed: have})
 	switch {

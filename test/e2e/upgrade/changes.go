@@ -43,6 +43,7 @@ func Changes() []Change {
 		{Command: restore + "--before-gtid $GTID --dry-run", Needs: 5},
 		{Command: restore + "--to latest --skip-gtid $GTID --replicate-from 127.0.0.1:$PORT --dry-run", Needs: 5},
 		{Command: restore + "--before-gtid $GTID --ssl-ca $DB2_CA", Needs: 5},
+		{Command: restore + "--to latest --history 1 --dry-run", Needs: 5},
 		{Command: restore + "--to latest", Needs: 5},
 
 		{Command: "source stop"},
