@@ -424,3 +424,21 @@ func TestDeletedDomains(t *testing.T) {
 	r.commit(5, 1, 2, 100)
 	check("0-1-1,6-1-1")
 }
+
+// TestReachedAfterDeletion: the numbers that a domain had before its deletion are not reached again.
+func TestReachedAfterDeletion(t *testing.T) {
+	r := newMariaRig(t, 0)
+	r.rotate()
+	r.commit(5, 1, 9, 100)
+	r.m.State = gtid.Set{}
+	r.rotate()
+	r.commit(5, 1, 2, 100)
+	r.wait()
+	for number, want := range map[int64]bool{2: true, 3: false} {
+		var p gtid.Position
+		p.Add(gtid.GTID{SID: gtid.MariaSID(5, 1), GNO: number})
+		if got := r.s.HasReached(p); got != want {
+			t.Errorf("%s is reached: %v", p, got)
+		}
+	}
+}

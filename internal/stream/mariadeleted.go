@@ -75,6 +75,13 @@ func (s *state) noteUsed(g gtid.GTID) {
 	}
 }
 
+// wentBack reports whether the server of g has written the last transaction of its domain, with a lower
+// number. Higher numbers in that domain are then from before it began again.
+func (s *state) wentBack(g gtid.GTID) bool {
+	last, _ := s.executed.Position().Last(domainOf(g))
+	return last.GNO < g.GNO && last.SID == g.SID
+}
+
 func domainOf(g gtid.GTID) uint32 {
 	domain, _, _ := g.SID.Maria()
 	return domain

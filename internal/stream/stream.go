@@ -465,11 +465,11 @@ func (s *Stream) HasExecuted(set gtid.Set) bool {
 }
 
 // HasReached reports whether the stream has stored as much of each domain of MariaDB as p says: see
-// gtid.Set.Reached.
+// gtid.Set.Reached. A domain whose sequence has gone back, as after its deletion, counts from there.
 func (s *Stream) HasReached(p gtid.Position) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.state.executed.Reached(p)
+	return s.state.executed.Reached(p) && !slices.ContainsFunc(p.All(), s.state.wentBack)
 }
 
 // locked reports whether a goroutine holds mu. That may be a reader that waits for an index file.
