@@ -21,12 +21,15 @@ func TestImported(t *testing.T) {
 	}{
 		"has them":    {dumpGTIDPayload("", 4, flagNonBlock, 9, encodeSet(t, logged+","+dumped)), ""},
 		"by position": {dumpPayload("binlog.000001", 4, flagNonBlock, 9), ""},
+		"is promoted": {dumpGTIDPayload("", 4, flagNonBlock, 9, encodeSet(t, logged)), ""},
 		"lacks them":  {dumpGTIDPayload("", 4, flagNonBlock, 9, encodeSet(t, logged)), dumped},
 		"lacks more": {dumpGTIDPayload("", 4, flagNonBlock, 9, encodeSet(t, sourceUUID+":1")),
 			mustSet(t, dumped+","+sourceUUID+":2").String()},
 	} {
 		runVirtual(t, name, func(t *testing.T) {
-			r, _, s := laggingRig(t, "ON", func(context.Context) error { return nil })
+			r, _, s := laggingRig(t, "ON", func(context.Context) error { return nil }, func(c *Config) {
+				c.Promotes = func(string) bool { return name == "is promoted" }
+			})
 			r.awaitEnd()
 			source := laggingSource(t, "ON")
 			source.Purged.AddSet(mustSet(t, dumped))

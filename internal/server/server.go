@@ -47,6 +47,8 @@ type Config struct {
 	// Source queries the current state of the source. It is called when a replica has more
 	// transactions than this node. If it is nil, such replicas have to try again.
 	Source func(ctx context.Context) (stream.SourceNow, error)
+	// Promotes is dump.Config.Promotes.
+	Promotes func(uuid string) bool
 	// Reads has connections to the read server, which executes the reads that kingbus cannot
 	// answer. If it is nil, no reads are forwarded. The caller closes it after the server.
 	Reads *readproxy.Backend
@@ -245,7 +247,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.dumps = dump.NewServer(dump.Config{
 		Binlog: cfg.Stream, CatchUp: cfg.CatchUp, Source: cfg.Source, Refusal: s.refusal, LostSlot: s.lostSlot,
-		Hooks: cfg.Hooks.Transmit,
+		Hooks: cfg.Hooks.Transmit, Promotes: cfg.Promotes,
 	})
 	s.mu.listeners = map[net.Listener]struct{}{}
 	s.mu.sessions = map[uint32]*session{}

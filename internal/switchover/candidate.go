@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/mysql/gtid"
@@ -94,6 +95,36 @@ func (m *Manager) lacksImported(ctx context.Context, c mysqlctl.Conn) error {
 			"Load the same dump on it, or copy the source's data to it", lacks.Line())
 	}
 	return err
+}
+
+// unimported names the servers that lack GTIDs which the source has imported, or that do not answer.
+func (m *Manager) unimported(ctx context.Context, source mysqlctl.Server) string {
+	if m.stream.Status().Imported.IsEmpty() {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	defer cancel()
+	servers, _ := m.Servers() // the Runner logs the error
+	var names []string
+	for _, s := range servers {
+		check := func(c mysqlctl.Conn) error { return m.lacksImported(ctx, c) }
+		if s.Name != source.Name && m.dial.On(ctx, s, check) != nil {
+			names = append(names, s.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// Promotes reports whether a failover is making the server with a server_uuid the source.
+func (m *Manager) Promotes(uuid string) bool {
+	sw, err := m.Switch()
+	if err != nil || sw == nil || sw.Ended() || !sw.Failover {
+		return false
+	}
+	servers, _ := m.Servers() // the Runner logs the error
+	return slices.ContainsFunc(servers, func(s mysqlctl.Server) bool {
+		return (sw.To == "" || s.Name == sw.To) && strings.EqualFold(s.UUID, uuid)
+	})
 }
 
 // admit returns why the new server of a switch cannot replace the source, unless the operator has

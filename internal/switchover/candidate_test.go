@@ -100,6 +100,9 @@ func testImported(t *testing.T) {
 			t.Errorf("%s lacks %q, has the errant %q, and the obstacle %q", l.Name, l.Lacks, l.Errant, l.Obstacle)
 		}
 	}
+	if got := m.unimported(t.Context(), one.Server); got != "db2" {
+		t.Errorf("the verdict names %q", got)
+	}
 	if name, err := m.choose(t.Context(), m.lostState(one.Server), one.Server, nil); name != "db3" {
 		t.Errorf("a failover chooses %q, %v", name, err)
 	}

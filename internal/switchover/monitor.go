@@ -59,6 +59,8 @@ type watchReport struct {
 	// Candidate and NoCandidate are those of verdict.Facts. Only the leader sets them.
 	Candidate   string `json:"candidate,omitempty"`
 	NoCandidate string `json:"no_candidate,omitempty"`
+	// Unimported is that of verdict.Facts. Only the leader sets it.
+	Unimported string `json:"unimported,omitempty"`
 	// Stalled is that of verdict.Facts. Only the leader sets it.
 	Stalled bool `json:"stalled,omitempty"`
 	// Silent is Link.silent. Only the leader sets it.
@@ -157,6 +159,7 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
 		all.Stalled, all.Answers = all.Stalled || r.Stalled && r.Open, all.Answers || r.Answers
 		all.Silent = all.Silent || r.Silent
+		all.Unimported = cmp.Or(r.Unimported, all.Unimported)
 		if r.Candidate != "" || r.NoCandidate != "" {
 			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
 		}
@@ -189,14 +192,15 @@ func (m *Monitor) facts() verdict.Facts {
 	link, values := m.cfg.Host.Link(), m.cfg.Host.Variables()
 	source, managed := m.manager.source()
 	seen := m.seen(source.UUID) // before the settings: a shutdown leaves the reports when it is stored
-	now := m.cfg.Stream.Settings()
+	now, st := m.cfg.Stream.Settings(), m.cfg.Stream.Status()
 	last, _ := unattended(now) // the Runner logs the error
 	f := verdict.Facts{
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
 		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
-		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: m.cfg.Stream.Status().Executed.IsMaria(),
+		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: st.Executed.IsMaria(),
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Replaced: leaveToOperator(last, time.Now()),
 		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
+		Imported: !st.Imported.IsEmpty(), Unimported: seen.Unimported,
 	}
 	f.Promoting = f.Switching && last.Step != StepUndo
 	if link.silent() || seen.Silent && link.Heard.IsZero() {

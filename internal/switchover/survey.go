@@ -86,14 +86,19 @@ const surveyEvery = 10 * time.Second
 // kingbus_failover=follow, it reports why kingbus follows none of the servers that accept writes.
 func (m *Monitor) survey(ctx context.Context) {
 	var source mysqlctl.Server
+	var unimported string
 	set := func(candidate, none string) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.own.UUID == source.UUID {
+			m.own.Unimported = unimported
 			m.own.Candidate, m.own.NoCandidate = candidate, strings.ToValidUTF8(none[:min(len(none), maxText)], "")
 		}
 	}
-	defer func() { set("", "") }()
+	defer func() {
+		unimported = ""
+		set("", "")
+	}()
 	var revision uint64
 	var next time.Time
 	for notify.Pause(ctx, notify.Next(time.Second)) {
@@ -104,10 +109,12 @@ func (m *Monitor) survey(ctx context.Context) {
 		revision, next = now.Revision, time.Now().Add(surveyEvery)
 		last, _ := switchOf(now) // the Runner logs the error
 		source, managed = m.manager.source()
+		unimported = ""
 		if !managed || last != nil && !last.Ended() {
 			set("", "")
 			continue
 		}
+		unimported = m.manager.unimported(ctx, source)
 		if m.cfg.Host.Variables().Failover == variable.FailoverFollow {
 			_, why, _ := m.manager.promoted(ctx) // the Runner logs the error
 			set("", why)

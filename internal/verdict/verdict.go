@@ -41,6 +41,10 @@ type Facts struct {
 	// Candidate is the server that would become the source. NoCandidate is why there is none. Both are
 	// empty if the servers were not checked.
 	Candidate, NoCandidate string
+	// Imported means that the source has rows that are in no binlog. Unimported names the managed servers
+	// that are not known to have them.
+	Imported   bool
+	Unimported string
 }
 
 // Guarantee is what the settings of the source promise for a confirmed commit.
@@ -189,6 +193,11 @@ func lossOf(f Facts) Loss {
 		return Loss{Code: LossUnknown, Text: "not known: there is no connection to the source"}
 	case len(f.Guarantee.Risks) > 0:
 		return possible(f.Guarantee.Risks...)
+	case f.Unimported != "":
+		return possible(
+			"the source has imported rows without a binlog, and these servers are not known to have them: " +
+				f.Unimported + ". Load the same dump on them",
+		)
 	case !f.Linked && f.Ending == EndUnknown:
 		return Loss{Code: LossUnknown, Text: "not known: there is no connection to the source. Nothing is lost, " +
 			"unless it was stopped normally since, or its semi-sync was turned off"}
@@ -203,6 +212,10 @@ func lossOf(f Facts) Loss {
 	default:
 		loss.Except = "except if it is stopped normally while kingbus is not connected, " +
 			"which kingbus sees only over a direct connection to a managed server, or " + unnoticed
+	}
+	if f.Imported && !f.Managed {
+		loss.Except = strings.TrimPrefix(loss.Except+"; except rows that the source has imported without a binlog, "+
+			"unless its replicas have the same dump", "; ")
 	}
 	return loss
 }

@@ -46,6 +46,8 @@ type Config struct {
 	Refusal func() *wire.Error
 	// LostSlot returns why kingbus has not kept the binlog for a client, or "".
 	LostSlot func(user string, serverID uint32) string
+	// Promotes reports whether a failover is making the replica with a server_uuid the source. It may be nil.
+	Promotes func(uuid string) bool
 	Hooks    []hook.Transmit
 }
 

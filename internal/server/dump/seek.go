@@ -167,13 +167,14 @@ func (d *Dump) insideEvent(e *stream.PositionError) (found beginning, err error)
 }
 
 // seekSet is seekChosen, except that imported GTIDs count as purged. They do not for a server that
-// is restored: its moment may be before the import.
+// is restored: its moment may be before the import. Nor do they for the server that a failover
+// promotes: it needs the last transactions, even without the imported rows.
 func (d *Dump) seekSet(ctx context.Context, st stream.Status, have gtid.Set) (catalogue.Reader, error) {
 	r, err := d.seekChosen(ctx, st, have)
-	missing := st.Imported.Subtract(have)
+	missing, promotes := st.Imported.Subtract(have), d.server.cfg.Promotes
 	var purged *stream.PurgedError
 	switch {
-	case missing.IsEmpty() || d.restores():
+	case missing.IsEmpty() || d.restores() || promotes != nil && promotes(d.req.uuid):
 		return r, err
 	case errors.As(err, &purged):
 		missing.AddSet(purged.Missing)
@@ -196,7 +197,8 @@ func (d *Dump) seekGTID(ctx context.Context, st stream.Status) (catalogue.Reader
 	r, err := d.seekSet(ctx, st, have)
 	var purged *stream.PurgedError
 	if errors.As(err, &purged) {
-		err = fatal("%s", purgedText(have, purged.Missing))
+		// This node may not know of a failover yet: see seekSet.
+		err = &fatalError{text: purgedText(have, purged.Missing), doubtful: st.Imported.ContainsSet(purged.Missing)}
 	}
 	// Like a source, report transactions that this node does not have first.
 	if more := ahead(have, st); !more.IsEmpty() && !d.restores() && (err == nil || purged != nil) {
