@@ -43,20 +43,27 @@ type Archive struct {
 	claimed    atomic.Bool   // this node's cluster owns the archive
 	refreshing chan struct{} // has a value during Refresh; taken before mu. It guards:
 	refreshes  int
-	failed     bool    // the last one could not read some descriptions
-	generation int     // the newest one of files
-	tried      content // the last encrypted object with which the identities were tried
-	fits       bool    // false if none of them fits
+	failed     bool                // the last one could not read some descriptions
+	fetched    map[described]*File // what the last one had read when its context ended
+	tried      content             // the last encrypted object with which the identities were tried
+	fits       bool                // false if none of them fits
 
-	mu       sync.Mutex
-	known    map[described]*File // every description that was read; most are elements of files
-	replaced []described         // the known descriptions that are not among the files
-	damaged  []Damage            // the descriptions that are damaged
-	partial  error               // see Partial
-	parts    []part
-	files    []File
-	readable bool
-	surveys  []*survey // the newest last
+	mu        sync.Mutex
+	known     map[described]*File // every description that was read; most are elements of files
+	replaced  []described         // the known descriptions that are not among the files
+	damaged   []Damage            // the descriptions that are damaged
+	partial   error               // see Partial
+	parts     []part
+	refreshed bool      // a Refresh has ended
+	skipped   bool      // RefreshFrom may have skipped files, so the next listing must be full
+	missed    *[]func() // the changes since the running Refresh began, or nil: see apply
+	// These follow from known, damaged and parts.
+	generation int    // the newest one of the files
+	head, open []File // see Split
+	files      []File // head and open together, unless stale
+	stale      bool
+	readable   bool
+	surveys    []*survey // the newest last
 }
 
 // New returns the archive in a store. It reads nothing.
@@ -71,7 +78,7 @@ func New(c Config) *Archive {
 func (a *Archive) Files() []File {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.files
+	return a.current()
 }
 
 // Damage is a file whose description is damaged. The file is not among the Files.
@@ -94,9 +101,10 @@ func (a *Archive) Damaged() []Damage {
 func (a *Archive) DamagedEnd() []Damage {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	files := a.current()
 	return slices.DeleteFunc(slices.Clone(a.damaged), func(d Damage) bool {
 		replaced := d.Generation < a.generation
-		return replaced || len(a.files) > 0 && !later(d.Name, a.files[len(a.files)-1].Name)
+		return replaced || len(files) > 0 && !later(d.Name, files[len(files)-1].Name)
 	})
 }
 
@@ -190,7 +198,7 @@ func repeats(a, b *File) bool {
 func (a *Archive) GenerationAt(name string) (generation int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, f := range slices.Backward(a.files) {
+	for _, f := range slices.Backward(a.current()) {
 		if later(name, f.Name) {
 			break
 		}

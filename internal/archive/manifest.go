@@ -48,10 +48,11 @@ func newestFirst(known map[described]*File, listed map[described]int64) []manife
 	return all
 }
 
-// readManifests reads the manifests that are not known, until their memory is used up or ctx ends.
-// It returns how many of the first ones may be retained.
+// readManifests reads the manifests that are not known, until their memory is used up, one is
+// cold, or ctx ends. It returns how many of the first ones may be retained.
 func (a *Archive) readManifests(ctx context.Context, all []manifest) (fit int) {
 	var retained atomic.Int64
+	var cold atomic.Bool
 	var group errgroup.Group
 	group.SetLimit(readers)
 	defer func() { _ = group.Wait() }() // always nil
@@ -59,7 +60,7 @@ func (a *Archive) readManifests(ctx context.Context, all []manifest) (fit int) {
 	for i := range all {
 		m := &all[i]
 		weight := min(m.size, a.fraction(decodeFactor))
-		if decoding.Acquire(ctx, weight) != nil || a.full(retained.Load()) {
+		if decoding.Acquire(ctx, weight) != nil || a.full(retained.Load()) || cold.Load() {
 			return i
 		}
 		if m.file != nil {
@@ -76,6 +77,8 @@ func (a *Archive) readManifests(ctx context.Context, all []manifest) (fit int) {
 				a.compact(&f)
 				retained.Add(f.memory)
 				m.file = &f
+			} else if errors.Is(err, store.ErrCold) {
+				cold.Store(true)
 			}
 			return nil
 		})

@@ -12,7 +12,8 @@ import (
 // manifests do not fit into the memory limit. Files then has the newest ones, and writing works.
 var ErrTooMany = errors.New("the archive's manifests do not fit into this node's memory")
 
-// Partial returns ErrTooMany, wrapped, if the last Refresh has left out the oldest files.
+// Partial returns an error if Files lacks the oldest files. After a Refresh, the error wraps ErrTooMany
+// or store.ErrCold.
 func (a *Archive) Partial() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -171,7 +170,8 @@ func (a *Archive) fence(ctx context.Context, generation int) error {
 
 // hadFiles reports whether the archive had whole files. The newest of them always stays.
 func (a *Archive) hadFiles() bool {
-	return slices.ContainsFunc(a.Files(), func(f File) bool { return !f.Open })
+	head, _ := a.Split()
+	return len(head) > 0
 }
 
 // Vanished returns the error for an archive that has lost everything. A folder that is no longer mounted looks

@@ -5,9 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
+	"kingbus/internal/archive/store"
 )
 
 const (
@@ -17,8 +18,6 @@ const (
 	maxDescription = 64 << 20
 	// readers is how many descriptions are read at a time.
 	readers = 32
-	// removers is how many parts are removed at a time.
-	removers = 16
 )
 
 // Files appear in their order, and disappear from the oldest on. So most listings begin at the last few
@@ -31,7 +30,7 @@ const (
 
 // Refresh reads what is new in the store. If some descriptions cannot be read, the files of all others
 // are there afterwards, and the error names the first bad one. The next Refresh tries again.
-// The error is a *DamagedError or ErrTooMany only if nothing else has failed.
+// The error is a *DamagedError or that of Partial only if nothing else has failed.
 func (a *Archive) Refresh(ctx context.Context) error {
 	err := a.RefreshIntact(ctx)
 	if bad := a.Damaged(); err == nil && len(bad) > 0 {
@@ -43,6 +42,11 @@ func (a *Archive) Refresh(ctx context.Context) error {
 // RefreshIntact is Refresh for callers that can go on without some files. A damaged description is
 // no error: Damaged returns it.
 func (a *Archive) RefreshIntact(ctx context.Context) error {
+	return a.refresh(ctx, false)
+}
+
+// refresh is RefreshIntact. With full, it lists all files.
+func (a *Archive) refresh(ctx context.Context, full bool) error {
 	select {
 	case a.refreshing <- struct{}{}:
 	case <-ctx.Done(): // another Refresh waits for the store
@@ -50,49 +54,81 @@ func (a *Archive) RefreshIntact(ctx context.Context) error {
 	}
 	defer func() { <-a.refreshing }()
 	a.refreshes++
-	return a.refresh(ctx, a.refreshes%fullListing == 1 || a.failed)
-}
-
-func (a *Archive) refresh(ctx context.Context, full bool) error {
+	a.mu.Lock()
+	full = full || a.refreshes%fullListing == 1 || a.failed || !a.refreshed || a.skipped
+	generation := a.generation
+	a.missed = new([]func())
+	a.mu.Unlock()
+	defer func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.missed = nil
+	}()
 	// The parts come first. If a file becomes whole meanwhile, its description is in the second listing.
-	parts, err := a.listParts(ctx)
+	parts, err := a.listParts(ctx, "")
 	if err != nil {
 		return err
 	}
-	if err := a.fence(ctx, a.generation); errors.Is(err, ErrReplaced) {
+	if err := a.fence(ctx, generation); errors.Is(err, ErrReplaced) {
 		full = true
 	} else if err != nil {
 		return err
 	}
+	return a.refreshFiles(ctx, full, parts)
+}
+
+// refreshFiles reads the manifests that are new, and replaces what is known.
+func (a *Archive) refreshFiles(ctx context.Context, full bool, parts []part) error {
+	had := a.hadFiles() // before the listing, because a writer may add the first file meanwhile
 	whole, listed, err := a.listDescriptions(ctx, full)
 	if err != nil {
 		return err
 	}
-	if len(whole)+len(listed) == 0 && a.hadFiles() {
+	if len(whole)+len(listed) == 0 && had {
 		return a.Vanished()
 	}
 	all := newestFirst(whole, listed)
 	fit := a.readManifests(ctx, all)
-	whole, bad, failed := collect(all[:fit])
-	var partial error
-	if fit < len(all) {
-		partial = a.tooMany(fit, len(all))
-	}
-	a.failed = failed != nil || partial != nil || len(bad) > 0
-	if ctx.Err() != nil {
+	if ctx.Err() != nil { // the next Refresh continues
+		a.failed, a.fetched = true, map[described]*File{}
+		for _, m := range all {
+			if m.file != nil {
+				a.fetched[m.described] = m.file
+			}
+		}
 		return ctx.Err()
 	}
-	files, generation := arrange(whole, bad, parts)
-	fits := a.tryKey(ctx, files)
+	var partial error
+	if cold := slices.IndexFunc(all, func(m manifest) bool { return errors.Is(m.err, store.ErrCold) }); cold >= 0 {
+		fit, partial = cold, fmt.Errorf("%w. Until then, this node reads only the files after %s, and removes none. "+
+			"Keep manifests (binlog/*.json) out of cold storage classes", all[cold].err, all[cold].name)
+	} else if fit < len(all) {
+		partial = a.tooMany(fit, len(all))
+	}
+	whole, bad, failed := collect(all[:fit])
+	a.failed, a.fetched = failed != nil || partial != nil || len(bad) > 0, nil
+	fits := a.tryKey(ctx, a.publish(whole, bad, parts, partial))
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.known, a.damaged, a.parts, a.files, a.generation, a.readable = whole, bad, parts, files, generation, fits
-	a.replaced, a.partial = replacedOf(whole, files), partial
+	a.readable = fits
 	return cmp.Or(failed, partial)
 }
 
-func (a *Archive) listParts(ctx context.Context) (parts []part, err error) {
-	for o, err := range a.Store.List(ctx, partsFolder, "") {
+// publish replaces what is known, and returns the files.
+func (a *Archive) publish(whole map[described]*File, bad []Damage, parts []part, partial error) []File {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.known, a.damaged, a.parts, a.partial = whole, bad, parts, partial
+	a.refreshed, a.skipped = true, false
+	for _, change := range *a.missed {
+		change()
+	}
+	a.rearrange()
+	return a.files
+}
+
+func (a *Archive) listParts(ctx context.Context, after string) (parts []part, err error) {
+	for o, err := range a.Store.List(ctx, partsFolder, after) {
 		if err != nil {
 			return nil, fmt.Errorf("list the archive's parts: %w", err)
 		}
@@ -108,7 +144,7 @@ func (a *Archive) listParts(ctx context.Context) (parts []part, err error) {
 func (a *Archive) listDescriptions(ctx context.Context, full bool) (
 	whole map[described]*File, listed map[described]int64, err error) {
 	a.mu.Lock()
-	known, files := a.known, a.files // only learn changes known, and waits for this Refresh
+	known, files := maps.Clone(a.known), a.head
 	a.mu.Unlock()
 	after, oldest := "", ""
 	if whole := slices.IndexFunc(files, func(f File) bool { return f.Open }); whole < 0 {
@@ -144,57 +180,11 @@ func (a *Archive) listDescriptions(ctx context.Context, full bool) (
 		}
 		if f, ok := known[d]; ok {
 			whole[d] = f
+		} else if f, ok := a.fetched[d]; ok {
+			whole[d] = f
 		} else {
 			listed[d] = o.Size
 		}
 	}
 	return whole, listed, nil
-}
-
-// learn changes what is known of the store after this archive has changed it. It waits for a Refresh, which
-// may not have seen the change.
-func (a *Archive) learn(change func()) {
-	a.refreshing <- struct{}{}
-	defer func() { <-a.refreshing }()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	change()
-	a.rearrange()
-}
-
-// rearrange derives the files from the descriptions and parts. The caller holds refreshing and mu.
-func (a *Archive) rearrange() {
-	a.files, a.generation = arrange(a.known, a.damaged, a.parts)
-	a.replaced = replacedOf(a.known, a.files)
-}
-
-// know adds a description that is intact. Call it through learn.
-func (a *Archive) know(d described, f *File) {
-	a.compact(f)
-	a.known[d] = f
-	a.damaged = slices.DeleteFunc(slices.Clone(a.damaged), func(b Damage) bool {
-		return d == described{b.Name, b.Generation}
-	})
-}
-
-// removeParts removes the parts of a file that lie within a range, except for one.
-func (a *Archive) removeParts(ctx context.Context, w Writer, name string, span Span, except string) error {
-	var remove []part
-	a.learn(func() {
-		a.parts = slices.DeleteFunc(a.parts, func(p part) bool {
-			covered := p.name == name && p.generation <= w.Generation && p.object != except &&
-				p.span.From >= span.From && p.span.To <= span.To
-			if covered {
-				remove = append(remove, p)
-			}
-			return covered
-		})
-	})
-	// In a bucket with versions, a file may have thousands of parts.
-	var group errgroup.Group
-	group.SetLimit(removers)
-	for _, p := range remove {
-		group.Go(func() error { return a.Store.Delete(ctx, p.object) })
-	}
-	return group.Wait()
 }

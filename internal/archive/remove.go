@@ -52,17 +52,20 @@ func (a *Archive) Remove(ctx context.Context, f File) error {
 // forget is learn for a removed file, with the descriptions and objects that went with it. For the
 // oldest file, the work does not depend on the number of files.
 func (a *Archive) forget(f File, gone []described, objects []string) {
-	a.refreshing <- struct{}{}
-	defer func() { <-a.refreshing }()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, d := range gone {
-		delete(a.known, d)
-	}
+	a.apply(func() {
+		for _, d := range gone {
+			delete(a.known, d)
+		}
+		a.parts = slices.DeleteFunc(a.parts, func(p part) bool { return slices.Contains(objects, p.object) })
+	})
 	a.replaced = slices.DeleteFunc(a.replaced, func(d described) bool { return a.known[d] == nil })
-	a.parts = slices.DeleteFunc(a.parts, func(p part) bool { return slices.Contains(objects, p.object) })
-	if len(a.files) > 1 && a.files[0].Object == f.Object && !a.hidesBefore(a.files[1].Name) {
-		a.files = a.files[1:]
+	if len(a.head) > 1 && a.head[0].Object == f.Object && !a.hidesBefore(a.head[1].Name) {
+		a.head = a.head[1:]
+		if !a.stale {
+			a.files = a.files[1:]
+		}
 		return
 	}
 	a.rearrange()
@@ -98,10 +101,7 @@ func (a *Archive) clean(ctx context.Context, age time.Duration) error {
 			contents = append(contents, o)
 		}
 	}
-	a.refreshing <- struct{}{}
-	err := a.refresh(ctx, true)
-	<-a.refreshing
-	if err != nil {
+	if err := a.refresh(ctx, true); err != nil {
 		return errors.Join(failed, err) // a description that cannot be read protects its object, too
 	}
 	left := map[string]bool{}
@@ -118,11 +118,13 @@ func (a *Archive) clean(ctx context.Context, age time.Duration) error {
 		}
 	}
 	a.mu.Lock()
+	whole := make(map[string]bool, len(a.head))
+	for i := range a.head {
+		whole[a.head[i].Name] = !a.head[i].Open
+	}
 	for _, p := range a.parts {
-		for _, f := range a.files {
-			if f.Name == p.name && !f.Open {
-				left[p.object] = true
-			}
+		if whole[p.name] {
+			left[p.object] = true
 		}
 	}
 	a.mu.Unlock()
@@ -154,6 +156,6 @@ func (a *Archive) used(ctx context.Context, object string) (bool, error) {
 	if err != nil || f.Object != object {
 		return false, err
 	}
-	a.learn(func() { a.know(d, &f) })
+	a.learnFile(d, f)
 	return true, nil
 }

@@ -125,7 +125,7 @@ func (a *Archive) describe(ctx context.Context, d described, f File) (File, erro
 	if err := a.fence(ctx, d.generation); err != nil {
 		return File{}, err
 	}
-	a.learn(func() { a.know(d, &f) })
+	a.learnFile(d, f)
 	return f, nil
 }
 
@@ -170,8 +170,7 @@ func (a *Archive) PutPart(ctx context.Context, w Writer, name string, span Span,
 	}
 	p, _ := parsePart(object)
 	p.size = stored.size
-	whole := false
-	a.learn(func() { a.parts, whole = append(a.parts, p), a.known[described{name, w.Generation}] != nil })
+	whole := a.learnParts(described{name, w.Generation}, func() { a.knowParts(p) })
 	if whole { // the file was described meanwhile, and Describe may have missed this part
 		object = ""
 	}

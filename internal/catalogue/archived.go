@@ -359,7 +359,10 @@ func (a *Archived) before(st stream.Status) (files stream.Files, added gtid.Set)
 	v, was := a.viewLocked(oldest), &a.had
 	files, added = v.before, v.added
 	unlisted := len(files) == 0 && a.list.known && a.list.absent == "" && a.outdated(oldest)
-	if i := was.before.Index(oldest); i >= 0 { // a caller with a status from after the next purge came first
+	i, late := slices.BinarySearchFunc(was.before, number(oldest), func(f stream.File, n uint64) int {
+		return cmp.Compare(number(f.Name), n)
+	})
+	if late { // a caller with a status from after the next purge came first
 		if unlisted {
 			return was.before[:i:i], was.added
 		}

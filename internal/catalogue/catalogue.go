@@ -219,11 +219,27 @@ func (c Catalogue) reader(r *stream.Reader, err error) (Reader, error) {
 // Status returns the status of the stream. Its files include those that are only in the archive. Purged
 // has the transactions that cannot be had any more. Executed and Purged include Imported, as at the source.
 func (c Catalogue) Status() stream.Status {
-	st := c.Stream.Status()
+	st, archived := c.Split()
+	if len(archived) > 0 {
+		st.Files = slices.Concat(archived, st.Files)
+	}
+	return st
+}
+
+// Brief returns Status without the files that are only in the archive. There may be very many, so
+// frequent callers use it.
+func (c Catalogue) Brief() stream.Status {
+	st, _ := c.Split()
+	return st
+}
+
+// Split returns Brief, and the files that are only in the archive. Do not change them.
+func (c Catalogue) Split() (st stream.Status, archived stream.Files) {
+	st = c.Stream.Status()
 	if c.Archived != nil && len(st.Files) > 0 {
 		st.Executed, st.Purged = st.Executed.Frozen(), st.Purged.Frozen()
 		if before, added := c.Archived.before(st); len(before) > 0 {
-			st.Files, st.Purged = slices.Concat(before, st.Files), st.Purged.Subtract(added)
+			archived, st.Purged = slices.Clip(before), st.Purged.Subtract(added)
 		}
 	}
 	if !st.Earlier.IsEmpty() {
@@ -233,7 +249,7 @@ func (c Catalogue) Status() stream.Status {
 		st.Executed, st.Purged = st.WithImported(), st.Purged.Clone()
 		st.Purged.AddSet(st.Imported)
 	}
-	return st
+	return st, archived
 }
 
 // PlanPurge returns the files that PURGE BINARY LOGS removes from the disks. The archive keeps its own.
@@ -271,7 +287,6 @@ type Files struct {
 
 // Files returns the present files.
 func (c Catalogue) Files() Files {
-	st := c.Status()
-	onDisk := st.Files.OnDisk()
-	return Files{Files: onDisk, Now: st.Now, Kept: c.WouldKeep(), Archived: st.Files[:len(st.Files)-len(onDisk)]}
+	st, archived := c.Split()
+	return Files{Files: st.Files, Now: st.Now, Kept: c.WouldKeep(), Archived: archived}
 }

@@ -84,7 +84,7 @@ func (c *session) newEventList(st *sql.Show) (*eventList, error) {
 		}
 	}
 	s := c.server.cfg.Stream
-	if st.File == "" && s.Status().End.File == "" {
+	if st.File == "" && s.Brief().End.File == "" {
 		return l, nil
 	}
 	var err error

@@ -12,8 +12,8 @@ import (
 // lateNode is the stream on a node whose clock is an hour behind those of the other nodes.
 type lateNode struct{ Stream }
 
-func (s lateNode) Status() stream.Status {
-	st := s.Stream.Status()
+func (s lateNode) Brief() stream.Status {
+	st := s.Stream.Brief()
 	st.Now = st.Now.Add(time.Hour)
 	return st
 }

@@ -51,13 +51,13 @@ func (c *session) flush(ctx context.Context, st *sql.Flush) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	s := c.server.cfg.Stream
-	before := s.Status().End.File
+	before := s.Brief().End.File
 	if err := c.server.cfg.Flush(ctx); err != nil {
 		return c.changed(err)
 	}
 	for {
 		changed := s.Changed()
-		if s.Status().End.File != before {
+		if s.Brief().End.File != before {
 			return nil
 		}
 		select {

@@ -142,7 +142,7 @@ func (c *session) notYet(err error) error {
 		!strings.Contains(strings.ToLower(e.Message), "'gtid_mode'") {
 		return err
 	}
-	src := c.server.cfg.Stream.Status().Source
+	src := c.server.cfg.Stream.Brief().Source
 	if _, known := src.Variables["gtid_mode"]; src.Version != "" && !known {
 		return err
 	}

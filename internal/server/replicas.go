@@ -43,7 +43,7 @@ type ReplicaStatus struct {
 
 // Replicas lists the clients that read the binlog, by connection id.
 func (s *Server) Replicas() []ReplicaStatus {
-	st := s.cfg.Stream.Status()
+	st, archived := s.cfg.Stream.Brief(), false // archived: st has the files of the archive, too
 	var out []ReplicaStatus
 	for _, c := range s.list() {
 		r := c.status()
@@ -53,6 +53,9 @@ func (s *Server) Replicas() []ReplicaStatus {
 		case c.end().File != "":
 			r.State, r.LagSeconds = "being restored", 0
 		default:
+			if r.Sent.File != "" && !archived && st.Files.Index(r.Sent.File) < 0 {
+				st, archived = s.cfg.Stream.Status(), true
+			}
 			lag(&r, st)
 		}
 		out = append(out, r)

@@ -155,7 +155,7 @@ func (c *session) showReplicaStatus(st *sql.Show) (*sql.ResultSet, error) {
 		r = c.server.cfg.Replication()
 	}
 	shown := cmp.Or(r, &Replication{})
-	for _, col := range statusOf(shown, c.server.cfg.Stream.Status()) {
+	for _, col := range statusOf(shown, c.server.cfg.Stream.Brief()) {
 		if st.Old {
 			col.column.Name = oldWords.Replace(col.column.Name)
 		}

@@ -71,7 +71,7 @@ type session struct {
 // returns an error, the login is refused.
 func (s *Server) open(pc *clientConn, ws *wire.Session) error {
 	c := &session{server: s, ws: ws, pc: pc, since: s.cfg.Now()}
-	st := s.cfg.Stream.Status()
+	st := s.cfg.Stream.Brief()
 	wrong := time.Until(st.Now).Round(time.Second) // this node's clock
 	c.clockAhead = time.Duration(st.Source.ClockAhead)*time.Second + wrong
 	c.log = s.log.With("session", ws.ID, "user", ws.User, "from", pc.RemoteAddr().String())
@@ -85,7 +85,7 @@ func (s *Server) open(pc *clientConn, ws *wire.Session) error {
 		return asWireError(err)
 	}
 	c.reads = s.cfg.Reads.Session(readproxy.SessionConfig{
-		Client: c, Wire: ws, SQL: c.sql, Memory: pc.memory, Binlog: s.cfg.Stream, Databases: databases[:],
+		Client: c, Wire: ws, SQL: c.sql, Memory: pc.memory, Binlog: brief{s.cfg.Stream}, Databases: databases[:],
 		CatchUp: s.cfg.CatchUp,
 	})
 	if ws.Database != "" {
@@ -292,7 +292,7 @@ func (c *session) command(ctx context.Context, cmd byte, payload []byte) (again 
 			return true, c.ws.WriteError(refusal)
 		}
 		replica := c.replica()
-		c.own = replica.FormerSource(c.server.cfg.Stream.Status())
+		c.own = replica.FormerSource(c.server.cfg.Stream.Brief())
 		c.mu.Lock()
 		c.mu.reg = &reg
 		c.mu.Unlock()

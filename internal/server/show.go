@@ -193,7 +193,7 @@ func (c *session) showLogStatus(st *sql.Show) (*sql.ResultSet, error) {
 	if place != nil {
 		return logStatus(place.Position, mysqlText(place.Executed)), nil
 	}
-	now := c.server.cfg.Stream.Status()
+	now := c.server.cfg.Stream.Brief()
 	return logStatus(now.End, mysqlText(now.Executed)), nil
 }
 
@@ -228,7 +228,7 @@ func (c *session) showReplicas(st *sql.Show) *sql.ResultSet {
 		source, uuid = "Master_Id", "Slave_UUID"
 	}
 	rs := result(long("Server_Id", 11), text("Host", 255), long("Port", 8), long(source, 11), text(uuid, 36))
-	id := c.server.cfg.Stream.Status().Identity.ServerID
+	id := c.server.cfg.Stream.Brief().Identity.ServerID
 	for _, other := range c.server.list() {
 		other.mu.Lock()
 		reg := other.mu.reg
@@ -294,7 +294,7 @@ func (c *session) showSnapshot(st *sql.Show) (*sql.ResultSet, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := c.server.cfg.Stream.Status().End
+	at := c.server.cfg.Stream.Brief().End
 	if place != nil {
 		at = place.Position
 	}

@@ -15,6 +15,7 @@ import (
 type Stream interface {
 	dump.Binlog
 	stream.Purger
+	Brief() stream.Status
 	SourceVariables() map[string]string
 	SourceVersion() string
 	LastTransaction() (stream.Transaction, bool)
@@ -23,6 +24,12 @@ type Stream interface {
 	FindExecuted(ctx context.Context, set gtid.Set) (stream.Place, error)
 	FindPosition(ctx context.Context, at binlog.Position) (stream.Place, error)
 }
+
+// brief is a Stream whose status lacks the files that are only in the archive.
+type brief struct{ Stream }
+
+// Status implements Stream.
+func (b brief) Status() stream.Status { return b.Brief() }
 
 // closeQuietly closes something that is no longer used. An error would not matter.
 func closeQuietly(c io.Closer) { _ = c.Close() }

@@ -236,7 +236,7 @@ func underWay(name, first string) []cell {
 }
 
 func (c *session) connectionStatus(there bool, r *Replication) *sql.ResultSet {
-	st := c.server.cfg.Stream.Status()
+	st := c.server.cfg.Stream.Brief()
 	received := ""
 	if r.ByGTID {
 		received = executedText(st.Executed)

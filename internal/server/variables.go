@@ -16,7 +16,7 @@ import (
 // variables returns the system variables of a new session: those of the source, except for a few of
 // kingbus's own. The table is created again when the source's variables have changed.
 func (s *Server) variables() *sql.Variables {
-	src := s.cfg.Stream.Status().Source
+	src := s.cfg.Stream.Brief().Source
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.mu.variablesOf

@@ -22,8 +22,10 @@ const (
 // files by their numbers, which then begin again.
 func (t *term) checkName(file string) error {
 	earlier := t.Stream.Status().Files[0].Name
-	if archived := t.Archive.Files(); len(archived) > 0 {
-		earlier = archived[0].Name
+	if head, open := t.Archive.Split(); len(head) > 0 {
+		earlier = head[0].Name
+	} else if len(open) > 0 {
+		earlier = open[0].Name
 	}
 	if base := func(name string) string { return strings.TrimRight(name, "0123456789") }; base(file) != base(earlier) {
 		return fmt.Errorf("the source has changed the names of its files from %s to %s: purge the files with the "+

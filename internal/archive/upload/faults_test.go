@@ -321,6 +321,7 @@ func TestRemoveWithoutClean(t *testing.T) {
 		if err := Confirm(t.Context(), s.Stream, n.Retention()); err != nil {
 			t.Fatal(err)
 		}
+		n.listed.Store(true)
 		if err := (&term{Uploader: n.Uploader}).remove(t.Context()); !errors.Is(err, errDenied) {
 			t.Error(err)
 		}

@@ -35,27 +35,34 @@ func (u *Uploader) lacking(files stream.Files) (lacks stream.Files, parts map[st
 	if len(files) == 0 {
 		return nil, parts
 	}
-	whole, archived, owner := map[string]archive.File{}, u.Archive.Files(), u.owner.Load()
+	whole, owner := map[string]archive.File{}, u.owner.Load()
+	head, open := u.Archive.Split()
 	from := 0
-	if first := slices.IndexFunc(archived, func(f archive.File) bool { return !f.Open }); first >= 0 {
-		from = max(0, files.Index(archived[first].Name))
+	if first := slices.IndexFunc(head, func(f archive.File) bool { return !f.Open }); first >= 0 {
+		from = max(0, files.Index(head[first].Name))
 	}
-	for _, f := range slices.Backward(archived) { // there may be many older ones
-		if !f.Open {
-			whole[f.Name] = f
-		} else if f.Generation == owner.Generation {
-			parts[f.Name] = f
-		}
-		if f.Name == files[0].Name {
-			break
+	oldest := binlog.Position{File: files[0].Name}
+	for _, archived := range [][]archive.File{open, head} {
+		for _, f := range slices.Backward(archived) {
+			if oldest.After(binlog.Position{File: f.Name}) { // there may be many older ones
+				break
+			}
+			if !f.Open {
+				whole[f.Name] = f
+			} else if f.Generation == owner.Generation {
+				parts[f.Name] = f
+			}
 		}
 	}
-	rest := files[from:]
 	p := progressIn(u.Stream.Settings())
 	kept := from
 	if next := files.From(p.Next); next >= 0 && p.Address == u.Archive.Store.String() {
-		kept = min(kept, next)
+		if !u.listed.Load() || u.Archive.Partial() != nil { // the list may lack older files
+			from = max(from, next)
+		}
+		kept = min(from, next)
 	}
+	rest := files[from:]
 	for _, d := range u.Archive.Damaged() {
 		if i := files.Index(d.Name); i >= 0 {
 			kept = min(kept, i)
@@ -256,10 +263,6 @@ func (t *term) storePart(ctx context.Context) error {
 
 // passed reports whether the archive has a later file as a whole, so that this one was refused.
 func (u *Uploader) passed(files stream.Files, name string) bool {
-	for _, f := range slices.Backward(u.Archive.Files()) {
-		if !f.Open {
-			return files.Index(f.Name) > files.Index(name)
-		}
-	}
-	return false
+	head, _ := u.Archive.Split()
+	return len(head) > 0 && files.Index(head[len(head)-1].Name) > files.Index(name)
 }

@@ -11,6 +11,9 @@ const cleanEvery = 24 * time.Hour
 
 // remove removes the files that have expired, oldest first.
 func (t *term) remove(ctx context.Context) (failed error) {
+	if !t.listed.Load() {
+		return nil
+	}
 	if err := t.Archive.Partial(); err != nil {
 		return err
 	}
@@ -20,7 +23,8 @@ func (t *term) remove(ctx context.Context) (failed error) {
 		}
 	}
 	retention := t.retention()
-	for _, f := range retention.Expired(t.Archive.Files(), t.Stream.Status().Now) {
+	head, _ := t.Archive.Split()
+	for _, f := range retention.Expired(head, t.Stream.Status().Now) {
 		if t.retention() != retention { // the operator may have undone a mistake
 			break
 		}

@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"slices"
 	"time"
 
 	"kingbus/internal/archive"
@@ -51,19 +52,16 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-// gaps returns the gaps in the archive. The caller holds the lock.
+// gaps returns the gaps in the archive. recent is from summarize. The caller holds the lock.
 //
 // A list from before this node's leadership lacks the files that others have archived since. They
 // are not missing, as long as the nodes have the file with which the archive continues.
-func (u *Uploader) gaps(archived []archive.File, files stream.Files) []inspect.Gap {
+func (u *Uploader) gaps(recent []archive.File, files stream.Files) []inspect.Gap {
 	next := Unarchived(u.Stream.Settings())
 	if u.listed.Load() || next != "" && next != firstFile && files.Index(next) < 0 {
-		return inspect.Gaps(archived, files)
+		return slices.Concat(u.older.gaps, inspect.Gaps(recent, files))
 	}
-	if u.former.URL != "" {
-		return u.former.Missing
-	}
-	return inspect.Gaps(archived, nil)
+	return u.former.Missing
 }
 
 // lastReceived returns the time until which the stream has everything. If no leader has heard from

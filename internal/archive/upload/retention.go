@@ -95,7 +95,8 @@ func (t *term) updateLimits(ctx context.Context) error {
 	if err != nil || after.Due.Equal(before.Due) {
 		return err
 	}
-	if e := after.expiring(t.Archive.Files()); e != nil {
+	head, _ := t.Archive.Split()
+	if e := after.expiring(head); e != nil {
 		t.Log.Warn("a shorter retention will remove files from the archive", "files", e.Files, "at", e.At,
 			"next_step", "to keep them, undo the change before that time")
 	}

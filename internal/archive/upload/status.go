@@ -65,34 +65,38 @@ type Locked struct {
 // Status returns the status of the archive, as far as this node knows it.
 func (u *Uploader) Status() Status {
 	now := u.mark()
-	st, files := u.Stream.Status(), u.Archive.Files()
+	st := u.Stream.Status()
+	head, open := u.Archive.Split()
 	nodes, _ := u.nodes()
 	keys := u.recipientsIn(u.Stream.Settings())
 	out := Status{
 		URL: u.Archive.Store.String(), Node: u.Node, Encrypted: len(keys)+len(u.own.Recipients) > 0,
 		Keys: archive.KeyIDs(keys),
 	}
-	for _, f := range files {
-		if !f.Open {
-			out.Files++
-			out.Bytes += uint64(f.StoredSize)
-		}
-	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	out.Missing = u.gaps(files, st.Files)
+	all, recent := u.summarize(head, open, st.Files, readingKeys(keys, nodes))
+	out.Files, out.Bytes, out.Missing = all.files, all.bytes, u.gaps(recent, st.Files)
+	if len(head) > 0 {
+		out.Oldest = created(head[0], st.Files)
+	} else if len(open) > 0 {
+		out.Oldest = created(open[0], st.Files)
+	}
+	if !u.listed.Load() && u.former.Files > out.Files {
+		out.Files, out.Bytes, out.Oldest = u.former.Files, u.former.Bytes, u.former.Oldest
+	}
 	for _, g := range out.Missing {
 		out.MissingFiles += g.Files
 	}
 	out.Settings = u.settings
-	u.addProgress(&out, st, files, lastReceived(now, st))
-	out.leaveOutLocked(files, readingKeys(keys, nodes), st.Files)
+	u.addProgress(&out, st, recent, lastReceived(now, st))
+	out.leaveOutLocked(all, st.Files)
 	for what, p := range u.problems {
 		if out.Error == "" || p.since.Before(out.Since) || what == taskFiles {
 			out.Error, out.Since = "cannot "+string(what)+": "+p.Error(), p.since.UTC()
 		}
 	}
-	out.Expiring = limitsIn(u.Stream.Settings()).expiring(files)
+	out.Expiring = limitsIn(u.Stream.Settings()).expiring(head)
 	_, differ := u.wanted()
 	if err := cmp.Or(keysProblem(keys, nodes), differ); err != nil && out.Error == "" {
 		out.Error = err.Error()
@@ -100,41 +104,9 @@ func (u *Uploader) Status() Status {
 	return out
 }
 
-// leaveOutLocked limits the restorable time to the files after the last one that the keys cannot read.
-func (s *Status) leaveOutLocked(archived []archive.File, ids []string, files stream.Files) {
-	var locked Locked
-	after := 0
-	for i := range archived {
-		if keys := archived[i].Needs(ids); keys != nil {
-			locked, after = Locked{locked.Files + 1, archived[i].Name, keys}, i+1
-		}
-	}
-	if locked.Files == 0 {
-		return
-	}
-	s.Locked = &locked
-	if after == len(archived) {
-		s.Oldest, s.Newest = time.Time{}, time.Time{}
-	} else if from := created(archived[after], files); from.After(s.Oldest) {
-		s.Oldest = from
-	}
-}
-
-// created returns the time of the first event of an archived file. Parts have no manifest, so the
-// time of an open file comes from the node's files.
-func created(f archive.File, files stream.Files) time.Time {
-	if i := files.Index(f.Name); f.Open && i >= 0 {
-		return time.Unix(int64(files[i].Created), 0).UTC()
-	}
-	return f.Created
-}
-
 // addProgress adds which moments can be restored, and what the archive lacks. newest is the time
 // until which the stream has everything.
 func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive.File, newest time.Time) {
-	if len(archived) > 0 {
-		out.Oldest = created(archived[0], st.Files)
-	}
 	if gaps := out.Missing; len(gaps) > 0 { // a restore gets nothing from before a gap
 		out.Oldest = gaps[len(gaps)-1].To
 	}
@@ -145,9 +117,6 @@ func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive
 	}
 	next := st.Files.From(Unarchived(u.Stream.Settings()))
 	lacks, parts := u.lacking(st.Files)
-	if !u.listed.Load() && next > 0 { // the archive has not answered this leader yet
-		lacks = st.Files[next:]
-	}
 	since := st.Now // when the archive last had everything
 	for _, f := range lacks {
 		lack := f.Size - min(f.Size, parts[f.Name].Size)

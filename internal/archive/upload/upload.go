@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/store"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
@@ -63,15 +64,16 @@ type Uploader struct {
 
 	own   Own
 	owner atomic.Pointer[archive.Owner] // the cluster's generation; zero until the archive has answered
-	// listed reports whether the archive was listed since this node leads.
+	// listed reports whether the whole archive was listed since this node leads.
 	listed atomic.Bool
 
 	mu       sync.Mutex
 	problems map[task]problem
 	complete mark      // the archive has everything that the stream had then
 	received time.Time // the latest result of Received, on any leader
-	former   Status    // the last one of another leader
-	settings string    // whether the archive has the settings of the cluster
+	older    olderFiles
+	former   Status // the last one of another leader
+	settings string // whether the archive has the settings of the cluster
 }
 
 // New returns an Uploader.
@@ -99,6 +101,7 @@ type task string
 
 const (
 	taskClaim    task = "use the archive"
+	taskList     task = "read the manifests of the archive"
 	taskFiles    task = "archive finished files"
 	taskParts    task = "archive the newest transactions"
 	taskRemove   task = "remove old files from the archive"
@@ -150,6 +153,7 @@ func (u *Uploader) lead(ctx context.Context) {
 		every time.Duration
 		do    func(context.Context) error
 	}{
+		{taskList, time.Minute, t.listOnce},
 		{taskFiles, poll, t.storeFiles},
 		{taskParts, min(poll, u.Lag/4), t.storePart},
 		{taskLimits, poll, t.updateLimits},
@@ -194,17 +198,46 @@ func (t *term) begin(ctx context.Context) error {
 		}
 	}
 	t.owner.Store(&owner)
-	t.listed.Store(true)
 	return t.beginKeys(ctx)
 }
 
-// refresh reads what is new in the archive. Uploads need only the newest files. If the older ones
-// do not fit into memory, taskRemove reports that.
+// refresh reads what uploads need to know of the archive. In a large archive, they do not wait for
+// the older files: taskList reads those.
 func (u *Uploader) refresh(ctx context.Context) error {
-	if err := u.Archive.RefreshIntact(ctx); !errors.Is(err, archive.ErrTooMany) {
+	if u.listed.Load() {
+		return u.list(ctx)
+	}
+	large, err := u.Archive.Large(ctx)
+	if err != nil {
 		return err
 	}
+	if !large {
+		return u.list(ctx)
+	}
+	st, next := u.Stream.Status(), Unarchived(u.Stream.Settings())
+	if len(st.Files) > 0 && (next == firstFile || !Written(u.Stream.Settings(), u.Archive.Store.String())) {
+		next = st.Files[0].Name
+	}
+	return u.Archive.RefreshFrom(ctx, next)
+}
+
+// list reads all that is new in the archive. If the older manifests do not fit into memory or are
+// cold, taskRemove reports that.
+func (u *Uploader) list(ctx context.Context) error {
+	err := u.Archive.RefreshIntact(ctx)
+	if err != nil && !errors.Is(err, archive.ErrTooMany) && !errors.Is(err, store.ErrCold) {
+		return err
+	}
+	u.listed.Store(true)
 	return nil
+}
+
+// listOnce lists the archive, unless that was done since this node leads.
+func (u *Uploader) listOnce(ctx context.Context) error {
+	if u.listed.Load() {
+		return nil
+	}
+	return u.list(ctx)
 }
 
 // persist repeats a task until it succeeds. It returns false if ctx has ended.
@@ -285,6 +318,6 @@ func (u *Uploader) forget() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	clear(u.problems)
-	u.complete, u.settings, u.former = mark{}, "", Status{}
+	u.complete, u.settings, u.former, u.older = mark{}, "", Status{}, olderFiles{}
 	u.listed.Store(false)
 }
