@@ -36,12 +36,12 @@ type Archive struct {
 
 	encryptFor atomic.Pointer[[]age.Recipient] // replaces Recipients
 
-	decoders   sync.Pool     // of *zstd.Decoder, each with megabytes of memory
-	encoders   sync.Pool     // of *zstd.Encoder, likewise
-	previous   sharedText    // of the retained File.Previous
-	unlogged   sharedText    // of the retained File.Unlogged
-	claimed    atomic.Bool   // this node's cluster owns the archive
-	refreshing chan struct{} // has a value during Refresh; taken before mu. It guards:
+	decoders   sync.Pool             // of *zstd.Decoder, each with megabytes of memory
+	encoders   sync.Pool             // of *zstd.Encoder, likewise
+	previous   sharedText            // of the retained File.Previous
+	unlogged   sharedText            // of the retained File.Unlogged
+	claimed    atomic.Pointer[Owner] // this node's cluster, once it owns the archive
+	refreshing chan struct{}         // has a value during Refresh; taken before mu. It guards:
 	refreshes  int
 	failed     bool                // the last one could not read some descriptions
 	fetched    map[described]*File // what the last one had read when its context ended

@@ -129,6 +129,9 @@ func (f *File) Needs(ids []string) []string {
 	return nil
 }
 
+// RecordsKeys reports whether a whole file names its keys. Its writer has also archived the settings.
+func (f *File) RecordsKeys() bool { return keysOf(f.Object) != nil }
+
 // Encrypted reports whether the newest bytes of the file are encrypted.
 func (f *File) Encrypted() bool {
 	if f.Open {

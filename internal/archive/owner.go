@@ -1,15 +1,12 @@
 package archive
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
-
-	"kingbus/internal/archive/store"
 )
 
 // ErrNoOwner is returned for an archive into which no cluster has written.
@@ -51,22 +48,29 @@ func parseOwnerObject(object string) (generation int, ok bool) {
 }
 
 // Owner returns the cluster that writes into the archive: the one with the newest generation. The error
-// is ErrNoOwner if there is none.
+// is ErrNoOwner or ErrOwnerLost if there is none.
 func (a *Archive) Owner(ctx context.Context) (Owner, error) {
 	owners, err := a.owners(ctx)
 	if err != nil {
 		return Owner{}, err
 	}
-	if len(owners) == 0 && (a.hadFiles() || a.Written != nil && a.Written()) {
+	if len(owners) > 0 {
+		return owners[len(owners)-1], nil
+	}
+	generation, err := a.binlogGeneration(ctx)
+	switch {
+	case err != nil:
+		return Owner{}, err
+	case generation > 0:
+		return Owner{}, ErrOwnerLost
+	case a.hadFiles() || a.Written != nil && a.Written():
 		return Owner{}, a.Vanished()
 	}
-	if len(owners) == 0 {
-		return Owner{}, ErrNoOwner
-	}
-	return owners[len(owners)-1], nil
+	return Owner{}, ErrNoOwner
 }
 
-// owners returns the owners of all generations, the oldest first.
+// owners returns the owners of all generations, the oldest first. If their objects are gone, it
+// returns the owner in the newest State.
 func (a *Archive) owners(ctx context.Context) ([]Owner, error) {
 	var owners []Owner
 	for o, err := range a.Store.List(ctx, clusterFolder, "") {
@@ -84,7 +88,14 @@ func (a *Archive) owners(ctx context.Context) ([]Owner, error) {
 		owner.Generation = generation
 		owners = append(owners, owner)
 	}
-	return owners, nil
+	if len(owners) > 0 {
+		return owners, nil
+	}
+	last, err := a.ownerInState(ctx)
+	if err != nil || last.Generation == 0 {
+		return nil, err
+	}
+	return []Owner{last}, nil
 }
 
 func (a *Archive) foreign(object string) error {
@@ -98,13 +109,12 @@ func (a *Archive) foreign(object string) error {
 // or if a newer generation exists.
 func (a *Archive) Claim(ctx context.Context, o Owner) (Owner, error) {
 	for {
-		o.Generation = 1
 		owners, err := a.owners(ctx)
 		if err != nil {
 			return Owner{}, err
 		}
 		if len(owners) == 0 {
-			if err := a.empty(ctx); err != nil {
+			if o.Generation, err = a.firstGeneration(ctx); err != nil {
 				return Owner{}, err
 			}
 		} else {
@@ -113,7 +123,7 @@ func (a *Archive) Claim(ctx context.Context, o Owner) (Owner, error) {
 				return Owner{}, &ForeignError{a.Store.String(), newest, o}
 			}
 			if newest.ClusterID == o.ClusterID {
-				a.claimed.Store(true)
+				a.claimed.Store(&newest)
 				return newest, nil
 			}
 			for _, old := range owners {
@@ -123,18 +133,23 @@ func (a *Archive) Claim(ctx context.Context, o Owner) (Owner, error) {
 			}
 			o.Generation, o.OwnFiles = newest.Generation+1, max(o.OwnFiles, newest.OwnFiles)
 		}
-		o.Version = version
-		text, err := encode(o)
-		if err != nil {
-			return Owner{}, err
-		}
 		// If another cluster was faster, or a store without conditional writes let it replace the object,
 		// the next turn shows that.
-		err = a.putObject(ctx, ownerObject(o.Generation), bytes.NewReader(text))
-		if err != nil && !errors.Is(err, store.ErrExists) {
-			return Owner{}, fmt.Errorf("write into the archive: %w", err)
+		if err := a.putOwner(ctx, o); err != nil {
+			return Owner{}, err
 		}
 	}
+}
+
+// firstGeneration returns the generation for a cluster that finds no owner. A cluster that has written
+// into the archive continues. For others, the archive must be empty.
+func (a *Archive) firstGeneration(ctx context.Context) (int, error) {
+	if a.Written != nil && a.Written() {
+		if generation, err := a.binlogGeneration(ctx); generation > 0 || err != nil {
+			return generation, err
+		}
+	}
+	return 1, a.empty(ctx)
 }
 
 // empty checks that an archive without an owner has no objects.
@@ -150,7 +165,8 @@ func (a *Archive) empty(ctx context.Context) error {
 
 // fence checks that no newer generation has begun, and that a claimed archive is still there.
 func (a *Archive) fence(ctx context.Context, generation int) error {
-	found := generation == 0 || !a.claimed.Load()
+	claimed := a.claimed.Load()
+	found := generation == 0 || claimed == nil
 	for o, err := range a.Store.List(ctx, clusterFolder, ownerObject(max(0, generation-1))) {
 		if err != nil {
 			return fmt.Errorf("list the archive's owners: %w", err)
@@ -163,7 +179,7 @@ func (a *Archive) fence(ctx context.Context, generation int) error {
 		}
 	}
 	if !found {
-		return a.Vanished()
+		return a.restoreOwner(ctx, *claimed)
 	}
 	return nil
 }

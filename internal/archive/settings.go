@@ -110,6 +110,12 @@ func (a *Archive) settingsObjects(ctx context.Context) ([]settingsObject, error)
 	return all, nil
 }
 
+// HasSettings reports whether the store has settings.
+func (a *Archive) HasSettings(ctx context.Context) (bool, error) {
+	all, err := a.settingsObjects(ctx)
+	return len(all) > 0, err
+}
+
 // Settings returns the newest settings in the archive. Errors: ErrNoSettings, ErrNoIdentity.
 func (a *Archive) Settings(ctx context.Context) (meta.Settings, error) {
 	all, err := a.settingsObjects(ctx)

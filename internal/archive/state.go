@@ -19,6 +19,8 @@ type State struct {
 	Version int `json:"version"` // of this object: 1
 	// Generation is that of the writer.
 	Generation int `json:"generation"`
+	// Owner is a copy of its object in cluster/.
+	Owner Owner `json:"owner,omitzero"`
 	// File is the cluster's current binlog file, and Source is the server that writes it. The archive
 	// may not have File yet. It may also have later files, which the State says nothing about.
 	File   string `json:"file,omitempty"`
@@ -108,6 +110,9 @@ func (w *StateWriter) Put(ctx context.Context, s State) error {
 		w.older, w.listed = older, true
 	}
 	s.Version, s.Generation = version, w.Writer.Generation
+	if o := a.claimed.Load(); o != nil && o.Generation == s.Generation {
+		s.Owner = *o
+	}
 	text, err := encode(s)
 	if err != nil {
 		return err

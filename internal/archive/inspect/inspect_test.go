@@ -130,11 +130,21 @@ func (l late) CatchUp(context.Context) error {
 	return l.err
 }
 
+// claimed returns a new archive that has an owner.
+func claimed(t *testing.T, s store.Store) *archive.Archive {
+	t.Helper()
+	a := archive.New(archive.Config{Store: s})
+	if _, err := a.Claim(t.Context(), archive.Owner{ClusterID: 7}); err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
 // TestVerify: files that are damaged, missing or different in the archive.
 func TestVerify(t *testing.T) {
 	dir := t.TempDir()
 	s := store.Folder(dir)
-	a, n := archive.New(archive.Config{Store: s}), node{}
+	a, n := claimed(t, s), node{}
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_800_000_000, Checksum: binlog.ChecksumCRC32}
 	writer := archive.Writer{Generation: 1, Term: 1, Node: "n1"}
 	for i := 1; i <= 5; i++ {
@@ -212,7 +222,7 @@ func TestVerify(t *testing.T) {
 func TestDamagedDescription(t *testing.T) {
 	dir := t.TempDir()
 	s := store.Folder(dir)
-	writer := archive.New(archive.Config{Store: s})
+	writer := claimed(t, s)
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_800_000_000}
 	for i := 1; i <= 3; i++ {
 		body := bytes.NewReader(w.Transaction(w.Begin([]byte(binlog.Magic)), 1000))

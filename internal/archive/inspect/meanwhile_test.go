@@ -34,7 +34,7 @@ func newBusy(t *testing.T) *busy {
 	t.Helper()
 	b := &busy{t: t, dir: t.TempDir(), node: node{}}
 	s := store.Folder(b.dir)
-	b.leader = archive.New(archive.Config{Store: s})
+	b.leader = claimed(t, s)
 	b.w = binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_700_000_000}
 	for i := 1; i < current; i++ {
 		b.whole(i)

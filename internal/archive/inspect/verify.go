@@ -97,16 +97,27 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 			out.Compared++
 		}
 	}
-	// A recovery needs the owner and the settings, too. The leader may replace the settings
-	// meanwhile.
-	if _, err := a.Owner(ctx); errors.As(err, new(*archive.DamagedError)) || archive.IsStoreError(err) {
-		out.note("cluster", err)
-	}
-	if _, err := a.Settings(ctx); !errors.Is(err, archive.ErrNoSettings) &&
-		!errors.Is(err, archive.ErrNoIdentity) && !errors.Is(err, store.ErrNotFound) {
-		out.note("settings", err)
-	}
+	out.checkRecovery(ctx, a)
 	return out, ctx.Err()
+}
+
+// checkRecovery checks the owner and the settings, which a recovery needs. The leader may replace the
+// settings meanwhile.
+func (v *Verified) checkRecovery(ctx context.Context, a *archive.Archive) {
+	_, err := a.Owner(ctx)
+	if errors.As(err, new(*archive.DamagedError)) || archive.IsStoreError(err) || errors.Is(err, archive.ErrOwnerLost) {
+		v.note("cluster", err)
+	}
+	head, _ := a.Split()
+	switch _, err := a.Settings(ctx); {
+	case errors.Is(err, archive.ErrNoSettings):
+		if len(head) > 0 && head[len(head)-1].RecordsKeys() {
+			v.note("settings", fmt.Errorf("%w: check the lifecycle rules of the store. A running cluster stores "+
+				"them again within ten minutes", err))
+		}
+	case !errors.Is(err, archive.ErrNoIdentity) && !errors.Is(err, store.ErrNotFound):
+		v.note("settings", err)
+	}
 }
 
 // note records the error with which a file was read, if there is one.

@@ -61,6 +61,9 @@ func (u *Uploader) checkPresent(ctx context.Context) error {
 	if errors.Is(err, archive.ErrNoOwner) {
 		return u.Archive.Vanished()
 	}
+	if errors.Is(err, archive.ErrOwnerLost) { // Claim writes the owner again
+		return nil
+	}
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"kingbus/internal/archive"
 	"kingbus/internal/journal"
@@ -31,6 +32,9 @@ func (t *term) storeSettings(ctx context.Context) error {
 	if err := t.updateKeys(ctx); err != nil {
 		return err
 	}
+	if err := t.checkSettings(ctx); err != nil {
+		return err
+	}
 	now := t.Stream.Settings()
 	if now.Revision == t.revision {
 		return nil
@@ -48,9 +52,36 @@ func (t *term) storeSettings(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		t.saved = text
+		t.saved, t.savedAt = text, time.Now()
+		t.checkedAt = t.savedAt
 	}
 	t.revision = now.Revision
+	return nil
+}
+
+// A rule of the bucket may remove objects by their age. So the settings must never get old.
+const (
+	checkSettingsEvery = 10 * time.Minute
+	renewSettingsEvery = 12 * time.Hour
+)
+
+// checkSettings makes storeSettings store the settings again if they are old, or gone.
+func (t *term) checkSettings(ctx context.Context) error {
+	if len(t.keys) == 0 || t.revision == 0 || time.Since(t.checkedAt) < checkSettingsEvery {
+		return nil
+	}
+	has, err := t.Archive.HasSettings(ctx)
+	if err != nil {
+		return err
+	}
+	t.checkedAt = time.Now()
+	if !has {
+		t.Log.Warn("the settings of the cluster are gone from the archive; storing them again",
+			"next_step", "check the lifecycle rules of the store")
+	}
+	if !has || time.Since(t.savedAt) >= renewSettingsEvery {
+		t.revision = 0
+	}
 	return nil
 }
 

@@ -116,13 +116,15 @@ type term struct {
 	*Uploader
 	writer archive.Writer
 	// These belong to one task each.
-	stored   time.Time // when storePart last had nothing more to store
-	merger   merger    // of storePart
-	cleaned  time.Time // when remove last cleaned up
-	revision uint64    // of the settings that storeSettings has seen
-	saved    string    // what it has stored, without positions
-	keys     []string  // for which it encrypts
-	state    stateTask
+	stored    time.Time // when storePart last had nothing more to store
+	merger    merger    // of storePart
+	cleaned   time.Time // when remove last cleaned up
+	revision  uint64    // of the settings that storeSettings has seen
+	saved     string    // what it has stored, without positions
+	savedAt   time.Time // when it did that
+	checkedAt time.Time // when it last saw the settings in the store
+	keys      []string  // for which it encrypts
+	state     stateTask
 }
 
 // Run archives the binlog until ctx ends.
