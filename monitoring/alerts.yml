@@ -71,6 +71,13 @@ groups:
         annotations:
           summary: "kingbus is {{ $value | humanizeDuration }} behind the source"
           next_step: "it may be catching up; otherwise check the network to the source, and the disks of the nodes"
+      - alert: KingbusSourceStale
+        expr: max by (job) (kingbus_source_stale) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the source is a replica that has stopped or lags, or it has left its group"
+          next_step: "kingbus status says since when, and how to repair it"
       - alert: KingbusSourceBinlogShort
         expr: min by (job) (kingbus_source_binlog_kept_seconds) < 24 * 3600 - 60
         for: 15m

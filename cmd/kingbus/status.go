@@ -397,6 +397,7 @@ func printSource(row printRow, st admin.Status) {
 	if !s.LastHeard.IsZero() {
 		row("  last heard", "%s", ago(st.Now, s.LastHeard))
 	}
+	printUpstream(row, s.Upstream)
 	if s.Kept != nil && s.Kept.Warning != "" {
 		row("  WARNING", "%s", printable(s.Kept.Warning))
 		row("", "%s", printable(s.Kept.NextStep))
@@ -413,6 +414,20 @@ func printSource(row printRow, st admin.Status) {
 	}
 	if !s.NextTry.IsZero() {
 		row("  next try", "in %s", span(max(0, s.NextTry.Sub(st.Now))))
+	}
+}
+
+func printUpstream(row printRow, u *source.Upstream) {
+	switch {
+	case u == nil:
+		return
+	case u.Stale != "":
+		row("  STALE", "%s", printable(u.Text()))
+	default:
+		row("  upstream", "unknown: %s", printable(u.Unknown))
+	}
+	if u.NextStep != "" {
+		row("", "%s", printable(u.NextStep))
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/source"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
 )
@@ -211,6 +212,7 @@ func known() []failure {
 		{CodeNotFound, stream.ErrNoFile, "`kingbus binlog list` shows the files"},
 		{CodeNotFound, stream.ErrPurged, "`kingbus binlog list` shows what is left; older binlog may be in a backup"},
 		{CodeNotFound, stream.ErrNotYet, "try again later, or use another node"},
+		{CodeConflict, source.ErrStale, source.StaleStep},
 	}
 }
 

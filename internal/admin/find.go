@@ -98,5 +98,8 @@ func (s *Server) findPlace(ctx context.Context, _ *http.Request, body []byte) (a
 		return nil, "", err
 	}
 	p, err := s.cfg.Binlog.Find(ctx, target)
+	if err == nil && s.cfg.Vouch != nil {
+		err = s.cfg.Vouch(ctx, target.Time, p)
+	}
 	return Place{p.Position, p.Executed, p.Executed.Position(), p.Time.UTC()}, "", err
 }

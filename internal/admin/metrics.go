@@ -224,6 +224,12 @@ func (m *scrape) source() {
 			}
 		},
 	)
+	m.gauges("source_stale", "1 if the source is a replica that has stopped or lags, or a member that has left its "+
+		"group. Not there if the account may not see that.", nil, func(give giver) {
+		if u := s.Upstream; u == nil || u.Unknown == "" {
+			give(truth(u != nil))
+		}
+	})
 	m.gauge("source_last_event_timestamp_seconds",
 		"Creation time of the newest event received, by the source's clock; 0 if there is none.", unix(s.LastEvent))
 	m.gauge("source_last_heard_timestamp_seconds",

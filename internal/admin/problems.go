@@ -90,6 +90,9 @@ func (p *problems) source(s Source, t Topology) {
 			add("acknowledgements wait for "+string(c.State), "start the replicas that lag")
 		}
 	}
+	if u := s.Upstream; u != nil && u.Stale != "" {
+		add(u.Text(), u.NextStep)
+	}
 	if s.Kept != nil && s.Kept.Warning != "" {
 		add(s.Kept.Warning, s.Kept.NextStep)
 	}

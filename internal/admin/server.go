@@ -32,6 +32,8 @@ type Config struct {
 	Status func() Status
 	// CatchUp waits until this node has applied all that the cluster has committed. It may be nil.
 	CatchUp func(ctx context.Context) error
+	// Vouch refuses a time for which the source may lack transactions: see source.Witness. It may be nil.
+	Vouch func(context.Context, stream.When, stream.Place) error
 
 	Binlog  Binlog
 	Group   Group

@@ -126,6 +126,9 @@ type Source struct {
 	// NeedsFailover means that the source is lost, and that this leader does not replace it by itself.
 	// NextStep says why.
 	NeedsFailover bool `json:"needs_failover,omitempty"`
+	// Upstream is there if the source may lack transactions of the servers from which it replicates, or if
+	// that is not known.
+	Upstream *source.Upstream `json:"upstream,omitempty"`
 }
 
 // Stream is the replicated binlog.

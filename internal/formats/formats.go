@@ -66,6 +66,7 @@ func settings() []Record {
 		{Setting, "archive", 5, nil, "the progress of the archive"},
 		{Setting, "semi-sync", 6, nil, "`acknowledge`, or `aside` if the source has semi-sync replicas of its own"},
 		{Setting, "guarantee", 6, nil, "whether a managed source confirms commits only after kingbus has them"},
+		{Setting, "upstream", 6, nil, "why the source may lack transactions of the servers from which it replicates"},
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},

@@ -55,6 +55,7 @@ func (n *Node) startAdmin() error {
 		Archive:    archiveReader{n},
 		Status:     n.status,
 		Binlog:     n.binlog,
+		Vouch:      n.witness.Vouch,
 		Group:      recordedGroup{n.stream.Cluster(), n},
 		Events:     n.journal.List,
 		Log:        log,

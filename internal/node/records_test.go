@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/source"
 	"kingbus/test/kit/formattest"
 )
 
@@ -24,6 +25,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[string](t, formats.Setting, follow.PinnedKey)
 	formattest.Check[history.List](t, formats.Setting, history.Key)
 	formattest.Check[semisync.Role](t, formats.Setting, roleKey)
+	formattest.Check[source.Upstream](t, formats.Setting, source.UpstreamKey)
 	formattest.Check[slot.Slot](t, formats.Setting, slot.KeyPrefix)
 	formattest.Check[map[string]json.RawMessage](t, formats.Setting, variable.Key)
 	formattest.Check[upload.Progress](t, formats.Setting, upload.Key)

@@ -15,7 +15,7 @@ import (
 func (n *Node) restorer() *restore.Restorer {
 	return restore.New(restore.Restorer{
 		Binlog: n.binlog, Users: n.users, Managed: n.servers.Servers, Source: n.lookAtSource,
-		Archive: n.archive, Dialer: &n.dialer,
+		Archive: n.archive, Dialer: &n.dialer, Vouch: n.witness.Vouch,
 		Nodes: func() []mysqlctl.Node { return n.replicaNodes("") },
 		Followed: func() string {
 			if f := n.following.Load(); !f.setting.Stopped {

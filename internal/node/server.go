@@ -69,6 +69,7 @@ func (n *Node) startServer() error {
 		Slots:           n.slots,
 		Flush:           n.flushSource,
 		Source:          n.lookAtSource,
+		Vouch:           n.witness.Vouch,
 		Status:          n.statusVariables,
 		Replication:     n.replication,
 

@@ -83,6 +83,11 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 	if err != nil {
 		return p, err
 	}
+	if r.Vouch != nil {
+		if err := r.Vouch(ctx, to.Time, place); err != nil {
+			return p, err
+		}
+	}
 	p.End = place.Position
 	connected := false
 	err = r.dial.On(ctx, s, func(c mysqlctl.Conn) error {

@@ -32,6 +32,8 @@ type Restorer struct {
 	Followed func() string
 	// Source asks the source for its state.
 	Source func(ctx context.Context) (stream.SourceNow, error)
+	// Vouch refuses a time for which the source may lack transactions: see source.Witness. It may be nil.
+	Vouch func(context.Context, stream.When, stream.Place) error
 	// Nodes returns the addresses of kingbus's nodes for replicas, in the order in which a server
 	// should use them.
 	Nodes func() []mysqlctl.Node

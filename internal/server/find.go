@@ -21,6 +21,9 @@ func (c *session) showPlace(st *sql.Show) (*sql.ResultSet, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, changeTimeout)
 	defer cancel()
 	place, err := c.server.cfg.Stream.Find(ctx, target)
+	if vouch := c.server.cfg.Vouch; err == nil && vouch != nil {
+		err = vouch(ctx, target.Time, place)
+	}
 	if errors.Is(err, stream.ErrNoFile) {
 		return nil, errNoLog
 	}

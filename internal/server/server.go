@@ -47,6 +47,8 @@ type Config struct {
 	// Source queries the current state of the source. It is called when a replica has more
 	// transactions than this node. If it is nil, such replicas have to try again.
 	Source func(ctx context.Context) (stream.SourceNow, error)
+	// Vouch refuses a time for which the source may lack transactions: see source.Witness. It may be nil.
+	Vouch func(context.Context, stream.When, stream.Place) error
 	// Reads has connections to the read server, which executes the reads that kingbus cannot
 	// answer. If it is nil, no reads are forwarded. The caller closes it after the server.
 	Reads *readproxy.Backend

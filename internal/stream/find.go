@@ -25,6 +25,16 @@ type Place struct {
 	// Unknown means that the GTIDs of MariaDB before the place are not known, because an older
 	// release has stored its file. Executed is empty then.
 	Unknown bool
+	// Next is the transaction before which a search for a time or a GTID has ended, if there is one.
+	Next Following
+}
+
+// Following is the first transaction after a Place.
+type Following struct {
+	GTID gtid.GTID // zero if it has none
+	// Original is when another server committed it, from which the source has replicated it. It is zero for
+	// the source's own transactions, and unless both servers are MySQL 8.0 or later.
+	Original time.Time
 }
 
 // Target selects a place in one of four ways.

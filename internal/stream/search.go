@@ -36,8 +36,9 @@ type search struct {
 }
 
 type foundTransaction struct {
-	gtid gtid.GTID // GTID of the open transaction; zero if it has none
-	time time.Time // see Place.Time
+	gtid     gtid.GTID // GTID of the open transaction; zero if it has none
+	time     time.Time // see Place.Time
+	original time.Time // see Following
 }
 
 // maxStepsBack limits how many points find goes back to get the time of the last transaction.
@@ -296,6 +297,9 @@ func (q *search) event(data []byte) (done bool, err error) {
 		if g.ImmediateCommitTime == 0 {
 			q.open.time = time.Unix(int64(h.Timestamp), 0)
 		}
+		if g.OriginalCommitTime != 0 && g.OriginalCommitTime != g.ImmediateCommitTime {
+			q.open.original = time.UnixMicro(int64(g.OriginalCommitTime))
+		}
 	case h.Type == binlog.TypeMariaGTIDList && len(data) == int(h.Length):
 		sum, _ := q.tracker.Checksum()
 		set, err := binlog.ParsePreviousGTIDs(data, sum)
@@ -312,5 +316,8 @@ func (q *search) event(data []byte) (done bool, err error) {
 	default:
 		return false, nil
 	}
-	return q.stop != nil && q.stop(q.open), nil
+	if done = q.stop != nil && q.stop(q.open); done {
+		q.place.Next = Following{q.open.gtid, q.open.original}
+	}
+	return done, nil
 }
