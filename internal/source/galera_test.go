@@ -28,6 +28,22 @@ func galeraValues(host string, changes ...string) map[string]string {
 	return values
 }
 
+// galeraFacts returns the facts of a server with one file, binlog.000008, that has a size.
+func galeraFacts(values map[string]string, serverID uint32, state string, size uint64) *facts {
+	f := &facts{
+		version: binlogtest.MariaVersion, maria: true, serverID: serverID, logBin: true, gtidMode: "OFF",
+		executed: mariaState(state), files: []logFile{{"binlog.000008", size}},
+	}
+	f.node = NodeOf(values)
+	f.before = func(at binlog.Position) (gtid.Position, bool, error) {
+		if at.Pos == binlog.MagicSize {
+			return mariaPosition("1-11-50"), true, nil
+		}
+		return mariaPosition("1-11-100"), true, nil
+	}
+	return f
+}
+
 // TestGaleraPlans: the stream ends at binlog.000008:550 of a server with the server_id 11.
 func TestGaleraPlans(t *testing.T) {
 	const (
@@ -83,22 +99,7 @@ func TestGaleraPlans(t *testing.T) {
 		"stream of 0.3.0":             {now: g1, size: there, link: "server-id-11"},
 		"stream of 0.3.0, other node": {now: g2, size: gone, refusal: "a server_id of its own"},
 	} {
-		f := &facts{
-			version:  binlogtest.MariaVersion,
-			maria:    true,
-			serverID: max(tc.serverID, 11),
-			logBin:   true,
-			gtidMode: "OFF",
-			executed: mariaState(cmp.Or(tc.state, "1-11-120")),
-			files:    []logFile{{"binlog.000008", tc.size}},
-		}
-		f.node = NodeOf(tc.now)
-		f.before = func(at binlog.Position) (gtid.Position, bool, error) {
-			if at.Pos == binlog.MagicSize {
-				return mariaPosition("1-11-50"), true, nil
-			}
-			return mariaPosition("1-11-100"), true, nil
-		}
+		f := galeraFacts(tc.now, max(tc.serverID, 11), cmp.Or(tc.state, "1-11-120"), tc.size)
 		variables := map[string]string{}
 		maps.Copy(variables, tc.followed)
 		NodeOf(tc.followed).note(variables)

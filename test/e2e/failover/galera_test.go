@@ -36,6 +36,9 @@ func TestGalera(t *testing.T) {
 	if got := sourcesOf(t, n); !slices.Equal(got, []string{"g1"}) {
 		t.Errorf("the sources are %q, want g1", got)
 	}
+	if out, err := n.Run("binlog", "find", "--time", "0s"); err != nil {
+		t.Errorf("a synced node counts as stale: %v: %s", err, out)
+	}
 
 	nodes[0].Kill()
 	n.Await("another node", func(s admin.Status) bool {
