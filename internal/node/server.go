@@ -70,6 +70,7 @@ func (n *Node) startServer() error {
 		Flush:           n.flushSource,
 		Source:          n.lookAtSource,
 		Promotes:        n.servers.Promotes,
+		Vouch:           n.witness.Vouch,
 		Status:          n.statusVariables,
 		Replication:     n.replication,
 

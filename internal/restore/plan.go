@@ -118,6 +118,9 @@ func (r *Restorer) locate(ctx context.Context, to Moment, p *Plan) (stream.Place
 			p.Last, p.Next, err = r.at(place.Position).around(ctx, place)
 		}
 	}
+	if err == nil && r.Vouch != nil {
+		err = r.Vouch(ctx, to.Time, place)
+	}
 	p.End = place.Position
 	return place, err
 }

@@ -49,6 +49,8 @@ type Config struct {
 	Source func(ctx context.Context) (stream.SourceNow, error)
 	// Promotes is dump.Config.Promotes.
 	Promotes func(uuid string) bool
+	// Vouch refuses a time for which the source may lack transactions: see source.Witness. It may be nil.
+	Vouch func(context.Context, stream.When, stream.Place) error
 	// Reads has connections to the read server, which executes the reads that kingbus cannot
 	// answer. If it is nil, no reads are forwarded. The caller closes it after the server.
 	Reads *readproxy.Backend
