@@ -68,7 +68,7 @@ func (r *Recovery) readState(ctx context.Context, found *Archived) (err error) {
 		return errors.New("the binlog has no GTIDs, so no other server can take the place of the source. Recover " +
 			"without a new source to read the binlog, and then follow the new source with `" + history.Command + "`")
 	}
-	found.SourceNames = !r.SourceLost && (sourceNames || !found.gtids)
+	found.SourceNames = !r.SourceLost && (sourceNames || !covers && !found.gtids)
 	return nil
 }
 

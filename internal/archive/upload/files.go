@@ -243,6 +243,9 @@ func (t *term) storePart(ctx context.Context) error {
 		if current && f.Size-has.Size < maxTail && now.at.Sub(t.stored) < t.Lag/2 {
 			return nil // the file may end soon, and is then stored whole
 		}
+		if err := t.storeFirstState(ctx); err != nil {
+			return err
+		}
 		span := archive.Span{From: t.merger.begin(has, f.Size, store.Keeps(t.Archive.Store)), To: f.Size}
 		body, err := t.open(f.Name, span)
 		if err != nil {

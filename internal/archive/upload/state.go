@@ -26,6 +26,7 @@ func publicSettings() []string {
 
 // stateTask is the memory of storeState.
 type stateTask struct {
+	busy   chan struct{} // has a value during storeState
 	writer archive.StateWriter
 	text   string    // of the state that it has stored last
 	at     time.Time // when that upload began
@@ -36,6 +37,12 @@ type stateTask struct {
 
 // storeState stores the state of the binlog after a change, and when the lease must be renewed.
 func (t *term) storeState(ctx context.Context) error {
+	select {
+	case t.state.busy <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-t.state.busy }()
 	now, st := time.Now(), t.Stream.Status()
 	state := stateOf(st, t.Stream.Settings())
 	t.findUnlogged(st)
@@ -51,8 +58,20 @@ func (t *term) storeState(ctx context.Context) error {
 	return nil
 }
 
+// storeFirstState stores the state before a part, if the archive has no manifest yet. A recovery would
+// otherwise lack the unlogged GTIDs.
+func (t *term) storeFirstState(ctx context.Context) error {
+	if files := t.Archive.Files(); len(files) > 0 && !files[0].Open {
+		return nil
+	}
+	return t.storeState(ctx)
+}
+
 // stateOf returns the state without Unlogged.
 func stateOf(st stream.Status, settings meta.Settings) archive.State {
+	if st.Empty() { // another source may still replace this one, and its files
+		st = stream.Status{}
+	}
 	state := archive.State{
 		File: st.End.File, SourceNames: st.SourceEnd.File != "" && !st.Renumbered(), Imported: st.Imported,
 		Variables: map[string]string{}, Settings: map[string]json.RawMessage{},

@@ -190,7 +190,7 @@ func (t *term) begin(ctx context.Context) error {
 		return err
 	}
 	t.writer = archive.Writer{Generation: owner.Generation, Term: st.Node.Term, Node: t.Node}
-	t.state.writer = archive.StateWriter{Archive: t.Archive, Writer: t.writer}
+	t.state = stateTask{busy: make(chan struct{}, 1), writer: archive.StateWriter{Archive: t.Archive, Writer: t.writer}}
 	if err := t.refresh(ctx); err != nil {
 		return err
 	}
