@@ -37,6 +37,8 @@ var SimUpload struct {
 	Unarchived func(meta.Settings) string
 	Guard      func(store.Store, func(context.Context) error, *slog.Logger) store.Store
 	Run        func(ctx context.Context, on *Stream, node string, c archive.Config, log *slog.Logger)
+	// Recover makes a new cluster in a directory, even if the former one still runs.
+	Recover func(ctx context.Context, c archive.Config, dir string) error
 }
 
 // simArchive is the archive of a history.
@@ -45,6 +47,10 @@ type simArchive struct {
 	key      *age.X25519Identity
 	requests sync.WaitGroup // that are on their way to the store
 	ended    chan struct{}  // closed when all of them must arrive
+	// These are for noteLoss.
+	rng     *rand.Rand
+	moments int        // how many it has seen
+	lost    simObjects // the store at the chosen moment
 }
 
 // startArchive creates the store, if the history has an archive.
@@ -58,6 +64,7 @@ func (m *sim) startArchive() {
 	}
 	rng := rand.New(rand.NewPCG(m.seed, 40))
 	m.archive.key, m.archive.ended = key, make(chan struct{})
+	m.archive.rng = rand.New(rand.NewPCG(m.seed, 41))
 	m.archive.store = &simStore{
 		m: m, replaces: rng.IntN(3) == 0, odds: []int{20, 50, 500}[rng.IntN(3)], rng: rng, objects: simObjects{},
 		latency: []time.Duration{simStep / 50, simStep / 10, simStep / 2}[rng.IntN(3)],

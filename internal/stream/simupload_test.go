@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/recovery"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/stream"
 )
@@ -21,5 +22,13 @@ func init() {
 			Archive: archive.New(c), Stream: on, Node: node, Lag: time.Second, Log: log,
 			Retention: func() archive.Retention { return archive.Retention{} },
 		}).Run(ctx)
+	}
+	stream.SimUpload.Recover = func(ctx context.Context, c archive.Config, dir string) error {
+		r := recovery.Recovery{Archive: archive.New(c), Dir: dir, TakeOver: true, Progress: func(uint64, uint64) {}}
+		found, err := r.Look(ctx)
+		if err == nil {
+			_, err = r.Begin(ctx, found)
+		}
+		return err
 	}
 }
