@@ -41,7 +41,10 @@ func TestFork(t *testing.T) {
 // TestUnlogged: only MySQL leaves GTIDs out of the beginning of a file.
 func TestUnlogged(t *testing.T) {
 	const a, b = "aaaaaaaa-1111-2222-3333-444444444444", "bbbbbbbb-1111-2222-3333-444444444444"
-	for _, tc := range [][3]string{{a + ":1-9," + b + ":1-3", a + ":5-9," + b + ":1-7", a + ":1-4"}, {"0-1-9", "", ""}} {
+	for _, tc := range [][3]string{
+		{a + ":1-9," + b + ":1-3", a + ":5-9," + b + ":1-7", a + ":1-4"},
+		{"0-1-9", "", ""},
+	} {
 		var sets [3]gtid.Set
 		for i, text := range tc {
 			var err error
