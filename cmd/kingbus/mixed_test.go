@@ -32,7 +32,13 @@ func harmless() map[string][]string {
 		"changes only the memory of one node":   {"console", "replica kill"},
 		"runs a node, which TestUpgrade covers": {"serve"},
 		"selects the node to connect to":        connection,
-		"changes only the output":               {"--help", "--json"},
+		"restores without a node": {
+			"--archive",
+			"--archive-identity-file",
+			"--mysql-listen",
+			"--unlogged-gtids",
+		},
+		"changes only the output": {"--help", "--json"},
 	}
 }
 

@@ -37,6 +37,9 @@ will not have. Then the server replicates from kingbus up to there. Meanwhile, i
 and its event scheduler is off. At the end, it replicates no more. If the command is
 interrupted, run it again. It keeps its end, also with an age like 2h.
 
+With --archive, the command needs no node. It only reads the archive, and the server replicates
+from the command itself. After Ctrl-C, the command detaches the server.
+
 Times without an offset are UTC. The account needs these privileges ON *.*:
 ` + mysqlctl.ReplayGrants + `.
 With ` + mysqlctl.ReplayCheckGrants + `, the command also finds old tables, disabled events and
@@ -50,7 +53,9 @@ func restoreCommand(p process) *cobra.Command {
 		Long:  restoreHelp,
 		Example: `  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
   kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw
-  kingbus restore --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 --server r1 --user root --password-file r1.pw`,
+  kingbus restore --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 --server r1 --user root --password-file r1.pw
+  kingbus restore --archive s3://backups/kingbus --archive-identity-file archive.key --to latest \
+    --server r1 --user root --password-file r1.pw`,
 		Args: cobra.NoArgs,
 	}
 	flags := cmd.Flags()
@@ -75,7 +80,7 @@ func restoreCommand(p process) *cobra.Command {
 	dry := flags.Bool("dry-run", false, "only check the server, and name both transactions")
 	cmd.MarkFlagsOneRequired("to", "before-gtid")
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
-	ask := askFlags(cmd, p)
+	ask, fromArchive := askFlags(cmd, p), restoreArchiveFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		plan, err := restoreRequest(*to, *before)
 		if err != nil {
@@ -94,7 +99,11 @@ func restoreCommand(p process) *cobra.Command {
 		if r.on.Host, r.on.Port, err = input.Server(*server, 3306); err != nil {
 			return withCode(exitUsage, fmt.Errorf("--server: %w", err))
 		}
-		if r.c, err = ask(); err != nil {
+		direct, err := fromArchive.check(cmd, plan)
+		if err == nil && !direct {
+			r.c, err = ask()
+		}
+		if err != nil {
 			return err
 		}
 		if r.on.Password, err = readSecret(p, *password); err != nil {
@@ -103,6 +112,9 @@ func restoreCommand(p process) *cobra.Command {
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		plan.Server = r.on
+		if direct {
+			return fromArchive.run(ctx, &r, plan, *dry)
+		}
 		if err := r.plan(ctx, plan); err != nil || *dry {
 			return withCode(exitFailed, err)
 		}
@@ -163,7 +175,7 @@ func backupGTIDs(value string) (string, error) {
 // restoring is a restore of a server.
 type restoring struct {
 	p      process
-	c      *client
+	c      restorer
 	on     admin.RestoredServer
 	found  restore.Plan
 	backup string // its GTIDs, as in the request for the plan

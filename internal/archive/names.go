@@ -119,6 +119,9 @@ type part struct {
 	size        int64 // of the object
 }
 
+// IsPart reports whether an object is a part of a binlog file.
+func IsPart(object string) bool { return strings.HasPrefix(object, partsFolder) }
+
 func parsePart(o string) (part, bool) {
 	p := part{object: o}
 	text, folder := strings.CutPrefix(o, partsFolder)

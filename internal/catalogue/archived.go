@@ -441,6 +441,12 @@ func (a *Archived) first() (string, error) {
 	return "", nil
 }
 
+// AwaitList waits until the archive has been listed, if it can have files that the stream lacks.
+func (a *Archived) AwaitList(ctx context.Context) error {
+	_, err := Await(ctx, a.first)
+	return err
+}
+
 // find returns an archived file, and the next one if it is in the archive, too. Errors: *Pending,
 // stream.ErrNoFile.
 func (a *Archived) find(name string) (f archive.File, after *archive.File, err error) {

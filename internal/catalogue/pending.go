@@ -52,7 +52,8 @@ func (p *Pending) Error() string {
 const patience = time.Minute
 
 // Await calls f until it needs nothing more from the archive, ctx ends, or the archive fails for a minute.
-// Waiting does not repair a damaged object, so that error ends Await when it is repeated.
+// Waiting repairs neither a damaged object nor a missing key, so these errors end Await when they are
+// repeated.
 func Await[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	var failing time.Time // since when
 	for {
@@ -67,7 +68,8 @@ func Await[T any](ctx context.Context, f func() (T, error)) (T, error) {
 			Report(ctx, p.far)
 		case failing.IsZero():
 			failing = time.Now()
-		case time.Since(failing) >= patience, errors.As(p.Err, new(*archive.DamagedError)):
+		case time.Since(failing) >= patience, errors.As(p.Err, new(*archive.DamagedError)),
+			errors.Is(p.Err, archive.ErrNoIdentity):
 			return v, err
 		}
 		select {

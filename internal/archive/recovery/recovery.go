@@ -88,10 +88,25 @@ type Archived struct {
 
 // Look reads what the archive has. It changes nothing.
 func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
-	if found.Activity, err = r.Archive.Activity(ctx); err != nil {
+	activity, err := r.Archive.Activity(ctx)
+	if err != nil {
 		return found, err
 	}
-	found.looked = time.Now()
+	looked := time.Now()
+	if found, err = r.lookAtFiles(ctx); err != nil {
+		return found, err
+	}
+	found.Activity, found.looked = activity, looked
+	found.Settings, found.NoSettings = r.Archive.Settings(ctx)
+	if found.NoSettings != nil && !errors.Is(found.NoSettings, archive.ErrNoSettings) &&
+		!errors.Is(found.NoSettings, archive.ErrNoIdentity) {
+		return found, found.NoSettings
+	}
+	return found, nil
+}
+
+// lookAtFiles is Look without the settings and the activity.
+func (r *Recovery) lookAtFiles(ctx context.Context) (found Archived, err error) {
 	if err := r.Archive.RefreshIntact(ctx); err != nil {
 		return found, err
 	}
@@ -132,11 +147,6 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 		return found, err
 	}
 	found.OwnFiles = found.ownFiles()
-	found.Settings, found.NoSettings = r.Archive.Settings(ctx)
-	if found.NoSettings != nil && !errors.Is(found.NoSettings, archive.ErrNoSettings) &&
-		!errors.Is(found.NoSettings, archive.ErrNoIdentity) {
-		return found, found.NoSettings
-	}
 	return found, nil
 }
 

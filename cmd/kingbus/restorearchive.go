@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/store"
+	"kingbus/internal/catalogue"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/node"
+	"kingbus/internal/restore"
+	"kingbus/internal/restore/standalone"
+	"kingbus/internal/settings/config"
+)
+
+// restorer answers the requests of a restore: a node, or this process.
+type restorer interface {
+	search(ctx context.Context, out io.Writer, path string, body, v any) error
+}
+
+// archiveRestore has the flags of `kingbus restore --archive`.
+type archiveRestore struct {
+	settings config.Archive
+	listen   string
+	unlogged string
+}
+
+// restoreArchiveFlags adds these flags to a command.
+func restoreArchiveFlags(cmd *cobra.Command) *archiveRestore {
+	a, flags := &archiveRestore{}, cmd.Flags()
+	flags.StringVar(&a.settings.URL, "archive", "",
+		"restore straight from this archive, without a node: s3://BUCKET/PREFIX?region=NAME or file:///FOLDER")
+	flags.StringVar(&a.settings.IdentityFile, "archive-identity-file", "",
+		"with --archive: file with the private key for an encrypted archive")
+	flags.StringVar(&a.listen, "mysql-listen", "", "with --archive: `HOST:PORT` at which the server connects to "+
+		"this command; by default a free port at the address from which this machine reaches the server")
+	flags.StringVar(&a.unlogged, unloggedFlag, "", "with --archive of 0.3.0: the GTID `set` of the backup or CLONE "+
+		"from which the source was set up")
+	return a
+}
+
+// check refuses flags that do not fit together. It reports whether the restore needs no node.
+func (a *archiveRestore) check(cmd *cobra.Command, plan admin.PlanRestore) (direct bool, err error) {
+	if !cmd.Flags().Changed("archive") {
+		if *a != (archiveRestore{}) {
+			return false, usageError(
+				"--archive-identity-file, --mysql-listen and --%s need --archive URL",
+				unloggedFlag,
+			)
+		}
+		return false, nil
+	}
+	if a.settings.URL == "" {
+		return false, usageError("--archive is empty: give s3://BUCKET/PREFIX?region=NAME or file:///FOLDER")
+	}
+	if plan.SecondsAgo != nil { // no node remembers the end of an unfinished restore
+		return false, usageError("--archive needs a time instead of an age, because a second attempt would end "+
+			"later. This age is now --to %s", timeAgo(*plan.SecondsAgo).UTC().Format(time.RFC3339))
+	}
+	return true, nil
+}
+
+// run restores a server from the archive. With dry, it only prints the plan.
+func (a *archiveRestore) run(ctx context.Context, r *restoring, plan admin.PlanRestore, dry bool) error {
+	from, err := a.open(ctx, r)
+	if err != nil {
+		return err
+	}
+	r.c = directly{from}
+	if err = r.plan(ctx, plan); err == nil && !dry {
+		r.again = ", with --backup-gtids " + restore.AsServer
+		err = r.run(ctx)
+	}
+	if err == nil || ctx.Err() == nil {
+		return withCode(exitFailed, errors.Join(err, from.Close()))
+	}
+	text := "interrupted"
+	if from.Unfinished() {
+		fmt.Fprintf(r.p.stderr, "detaching %s\n", r.address())
+		text += fmt.Sprintf("; %s is not restored completely, and its event scheduler is off. The same command "+
+			"continues%s", r.address(), r.again)
+	}
+	return withCode(exitFailed, errors.Join(errors.New(text), from.Close()))
+}
+
+func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Restore, error) {
+	unlogged, err := gtid.ParseAnySet(a.unlogged)
+	if err != nil {
+		return nil, usageError("--%s: %v", unloggedFlag, err)
+	}
+	shown := newProgress(r.p.stderr, "")
+	defer shown.end()
+	from, err := standalone.Open(ctx, standalone.Config{
+		Archive: func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
+			from, warning, err := node.OpenArchive(ctx, a.settings, wrap)
+			if err != nil {
+				return nil, withCode(exitUsage, err)
+			}
+			if warning != "" {
+				fmt.Fprintln(r.p.stderr, warning)
+			}
+			shown.show("reading the archive", 0, 0)
+			return from, checkArchive(ctx, from)
+		},
+		Server: mysqlctl.Server{
+			Name: r.address(), Host: r.on.Host, Port: r.on.Port, User: r.on.User, Password: r.on.Password, CA: r.on.CA,
+		},
+		Listen: a.listen, Unlogged: unlogged,
+		Progress: func(step string, done, all uint64) {
+			if all == 0 {
+				step = fmt.Sprintf("%s: %d MiB", step, done>>20)
+			}
+			shown.show(step, done, all)
+		},
+	})
+	if err != nil && ctx.Err() != nil {
+		err = errors.New("interrupted")
+	}
+	return from, withCode(exitFailed, err)
+}
+
+// directly answers the requests of a restore in this process.
+type directly struct{ *standalone.Restore }
+
+func (d directly) search(ctx context.Context, out io.Writer, _ string, body, v any) error {
+	shown, began := newProgress(out, ""), time.Now()
+	defer shown.end()
+	ctx = catalogue.WithProgress(ctx, func(p catalogue.Progress) {
+		if time.Since(began) > time.Second {
+			showSearch(shown, p)
+		}
+	})
+	if err := admin.AnswerRestore(ctx, d.Restore, body, v); err != nil {
+		_, failure := admin.FailureOf(err)
+		return &answerError{failure}
+	}
+	return nil
+}

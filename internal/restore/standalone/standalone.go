@@ -1,0 +1,265 @@
+// Package standalone restores a MySQL server straight from an archive, without a node. It implements
+// `kingbus restore --archive`, and only reads the archive.
+//
+// It puts together the parts with which a node restores: a stream, a catalogue, a server for
+// replicas and a restore.Restorer. The stream is in a temporary directory, and has only the end of
+// the binlog. The server for replicas has one account, whose password only the restored server gets.
+//
+// That account remembers the settings of the restored server, and is lost with the directory. So
+// Close detaches a server whose restore is unfinished.
+package standalone
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/recovery"
+	"kingbus/internal/archive/store"
+	"kingbus/internal/catalogue"
+	"kingbus/internal/keys"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/restore"
+	"kingbus/internal/server"
+	"kingbus/internal/settings/account"
+	"kingbus/internal/stream"
+)
+
+// Config describes a restore.
+type Config struct {
+	// Archive opens the archive. It must read from the store that wrap returns.
+	Archive func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error)
+	// Server is the server that is restored.
+	Server mysqlctl.Server
+	// Listen is the address at which the server connects to this process. "" means a free port at
+	// the address from which this machine reaches the server.
+	Listen string
+	// Unlogged is recovery.Recovery.Unlogged.
+	Unlogged gtid.Set
+	// Progress is called during Open, with bytes. all is 0 while the total is not known.
+	Progress func(step string, done, all uint64)
+}
+
+// Restore is the restore of one server. Only one goroutine may use it.
+type Restore struct {
+	*restore.Restorer
+
+	cfg      Config
+	dir      string
+	listener net.Listener
+	stream   *stream.Stream
+	binlog   catalogue.Catalogue
+	serving  func() error // ends the server for replicas; nil until that runs
+}
+
+// Open reads where the archive ends now. The restore does not see what is archived later. Call
+// Close unless there is an error.
+func Open(ctx context.Context, cfg Config) (*Restore, error) {
+	r := &Restore{cfg: cfg}
+	if err := r.open(ctx); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+func (r *Restore) open(ctx context.Context) (err error) {
+	if r.listener, err = listen(ctx, r.cfg); err != nil {
+		return err
+	}
+	if r.dir, err = os.MkdirTemp("", "kingbus-restore-"); err != nil {
+		return fmt.Errorf("%w: set TMPDIR to a directory with room for two binlog files", err)
+	}
+	from, err := r.load(ctx)
+	if err != nil {
+		return err
+	}
+	if r.stream, err = stream.Open(stream.Config{Dir: filepath.Join(r.dir, "stream")}); err != nil {
+		return err
+	}
+	if _, err := r.stream.Lead(ctx); err != nil {
+		return err
+	}
+	r.binlog.Stream = r.stream
+	r.binlog.Archived, err = catalogue.OpenArchive(catalogue.Config{
+		Stream: r.stream, Archive: from, Dir: filepath.Join(r.dir, "cache"),
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.binlog.Archived.AwaitList(ctx); err != nil {
+		return err
+	}
+	r.Restorer = restore.New(restore.Restorer{
+		Binlog:   withSources{r.binlog, sourcesOf(from.Files())},
+		Users:    account.NewStore(r.stream, slog.New(slog.DiscardHandler)),
+		Archive:  from,
+		Managed:  func() ([]mysqlctl.Server, error) { return nil, nil },
+		Followed: func() string { return "" },
+		Source: func(context.Context) (stream.SourceNow, error) {
+			return stream.SourceNow{}, errors.New("this command reads only the archive")
+		},
+		Nodes:       func() []mysqlctl.Node { return []mysqlctl.Node{r.Address()} },
+		Replication: r.replication,
+	})
+	return nil
+}
+
+// load opens the archive, and creates the stream.
+func (r *Restore) load(ctx context.Context) (*archive.Archive, error) {
+	copies := filepath.Join(r.dir, "parts")
+	if err := os.Mkdir(copies, 0o700); err != nil {
+		return nil, err
+	}
+	var loaded atomic.Bool // the catalogue reads on goroutines of its own
+	defer loaded.Store(true)
+	fetched := uint64(0)
+	from, err := r.cfg.Archive(ctx, func(s store.Store) store.Store {
+		return readOnly{Store: s, copies: store.Folder(copies), fetched: func(bytes int) {
+			if !loaded.Load() {
+				fetched += uint64(bytes)
+				r.cfg.Progress("reading the archive", fetched, 0)
+			}
+		}}
+	})
+	if err != nil {
+		return nil, err
+	}
+	tail := recovery.Recovery{
+		Archive: from, Dir: filepath.Join(r.dir, "stream"), Unlogged: r.cfg.Unlogged,
+		Progress: func(done, all uint64) { r.cfg.Progress("loading the newest binlog file", done, all) },
+	}
+	if err = tail.LoadTail(ctx); errors.Is(err, stream.ErrDiskFull) {
+		return nil, fmt.Errorf("%s is full: set TMPDIR to a directory with room for two binlog files", os.TempDir())
+	}
+	return from, err
+}
+
+// listen opens the port for the restored server.
+func listen(ctx context.Context, cfg Config) (net.Listener, error) {
+	address := cfg.Listen
+	if address == "" {
+		route, err := new(net.Dialer).DialContext(ctx, "udp", cfg.Server.Address()) // sends nothing
+		if err != nil {
+			return nil, fmt.Errorf("find the route to the server: %w", err)
+		}
+		host, _, err := net.SplitHostPort(route.LocalAddr().String())
+		if err = errors.Join(err, route.Close()); err != nil {
+			return nil, err
+		}
+		address = net.JoinHostPort(host, "0")
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("%w: give another address with --mysql-listen", err)
+	}
+	return l, nil
+}
+
+// Address returns the address of the port for the restored server.
+func (r *Restore) Address() mysqlctl.Node {
+	at := r.listener.Addr().(*net.TCPAddr)
+	return mysqlctl.Node{Host: at.IP.String(), Port: uint16(at.Port)}
+}
+
+// replication creates the account of the restored server. Only then does the port accept logins.
+func (r *Restore) replication(ctx context.Context, a account.Account) (how mysqlctl.Replication, err error) {
+	if r.serving == nil {
+		if err := r.serve(); err != nil {
+			return how, err
+		}
+	}
+	how = mysqlctl.Replication{Nodes: r.Nodes(), Here: r.Address(), User: a.User}
+	how.Password, err = r.Users.PutReplica(ctx, a, binlog.IsMariaDB(r.stream.Status().Source.Version))
+	return how, err
+}
+
+// serve starts the server for replicas.
+func (r *Restore) serve() error {
+	material, err := keys.New([]string{r.Address().Host}, time.Now())
+	if err != nil {
+		return err
+	}
+	s, err := server.New(server.Config{
+		Stream: r.binlog, Accounts: r.Users, Users: r.Users, Port: r.Address().Port,
+		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{material.Server}},
+		RSAKey: material.Password, RequireTLS: true, AllowNative: true,
+	})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- s.Serve(ctx, r.listener) }()
+	r.serving = func() error {
+		cancel()
+		err := <-ended
+		return errors.Join(err, s.Close())
+	}
+	return nil
+}
+
+// Unfinished reports whether a replay may have begun, and has not ended.
+func (r *Restore) Unfinished() bool { return r.Restorer != nil && len(r.Users.Table().All()) > 0 }
+
+// detachTime limits how long Close waits for the restored server.
+const detachTime = 2 * time.Minute
+
+// Close detaches the server if its restore is unfinished, closes the port, and removes the temporary
+// directory. It is idempotent.
+func (r *Restore) Close() (err error) {
+	if r.Unfinished() {
+		ctx, cancel := context.WithTimeout(context.Background(), detachTime)
+		defer cancel()
+		if err = r.Abandon(ctx, r.cfg.Server); err != nil {
+			err = fmt.Errorf("%s may still be a read-only replica of this command: %w", r.cfg.Server.Address(), err)
+		}
+	}
+	if r.serving != nil {
+		err = errors.Join(err, r.serving())
+	} else if r.listener != nil {
+		err = errors.Join(err, r.listener.Close())
+	}
+	if r.binlog.Archived != nil {
+		err = errors.Join(err, r.binlog.Archived.Close())
+	}
+	if r.stream != nil {
+		err = errors.Join(err, r.stream.Close())
+	}
+	err = errors.Join(err, os.RemoveAll(r.dir))
+	*r = Restore{}
+	return err
+}
+
+// withSources is a binlog whose status also has the sources of the archived files. A restore must
+// refuse these servers, and the temporary stream has followed only the last one.
+type withSources struct {
+	catalogue.Catalogue
+	uuids []string
+}
+
+// Status implements restore.Binlog.
+func (b withSources) Status() stream.Status {
+	st := b.Catalogue.Status()
+	st.Followed = slices.Concat(st.Followed, b.uuids)
+	return st
+}
+
+func sourcesOf(files []archive.File) (uuids []string) {
+	for _, f := range files {
+		if f.Source.UUID != "" && !slices.Contains(uuids, f.Source.UUID) {
+			uuids = append(uuids, f.Source.UUID)
+		}
+	}
+	return uuids
+}
