@@ -65,7 +65,7 @@ func (c Catalogue) findIn(ctx context.Context, t stream.Target) (stream.Place, e
 	}
 	var at stream.MariaStart
 	file, err := Await(ctx, func() (file string, e error) {
-		if t.Executed.IsMaria() {
+		if t.ByDomain() {
 			file, at, e = c.holdsMaria(t.History, t.Executed.Position(), err)
 			return file, e
 		}
@@ -74,7 +74,7 @@ func (c Catalogue) findIn(ctx context.Context, t stream.Target) (stream.Place, e
 	if err != nil {
 		return place, err
 	}
-	if t.Executed.IsMaria() { // find searches from a place before the file, and cannot tell what a replica has there
+	if t.ByDomain() { // find searches from a place before the file, and cannot tell what a replica has there
 		place, e := s.search(ctx, binlog.Position{File: file, Pos: binlog.MagicSize}, at.Before.Clone())
 		if e != nil {
 			return place, e

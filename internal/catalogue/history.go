@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/history"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 )
@@ -39,6 +40,7 @@ func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, err
 			return stream.Place{}, err
 		}
 		t.History = list.Begin(t.Executed)
+		t.Executed = list.Unneeded(t.Executed, t.History)
 	}
 	return c.findIn(ctx, t)
 }
@@ -80,6 +82,25 @@ func (c Catalogue) findTime(ctx context.Context, list history.List, t stream.Tar
 		return stream.Place{}, &history.AmbiguousError{What: what, Numbers: numbers, List: list}
 	}
 	return found, nil
+}
+
+// Fork returns History.Fork for the next history.
+func (c Catalogue) Fork(ctx context.Context, h history.History) (binlog.Position, error) {
+	if h.WithoutGTIDs {
+		return binlog.Position{}, nil
+	}
+	list, common := c.Histories(), h.Before.Subtract(h.Abandoned)
+	if h.Abandoned.IsEmpty() && common.IsMaria() {
+		return h.End, nil
+	}
+	place, err := c.Find(ctx, stream.Target{Executed: common, Fork: true, History: list.Begin(common)})
+	switch {
+	case errors.Is(err, stream.ErrPurged):
+		return binlog.Position{}, nil
+	case errors.Is(err, stream.ErrNotYet):
+		return h.End, nil
+	}
+	return place.Position, err
 }
 
 // viewOf returns the archived files of history n, and its transactions before the files on the disk.

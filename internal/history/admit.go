@@ -56,7 +56,7 @@ func (l List) Admit(c Client, now Now) error {
 		from = l.Begin(c.Have)
 	}
 	for _, h := range l.after(from) {
-		if err := h.checkPassage(c, l.AbandonedAfter(h.Number)); err != nil {
+		if err := h.checkPassage(c, l.lacks(c.Have, h.Number, h.Missing)); err != nil {
 			return err
 		}
 	}
@@ -68,19 +68,50 @@ func (l List) Admit(c Client, now Now) error {
 func (l List) Begin(have gtid.Set) int {
 	n := l.Current()
 	for ; n > 1; n-- {
-		if Lacks(have, l.Get(n).Base.Subtract(l.AbandonedAfter(n))).IsEmpty() {
+		if l.Lacks(have, n).IsEmpty() {
 			break
 		}
 	}
 	return n
 }
 
-// Lacks returns the transactions of a set that a client does not have.
-func Lacks(have, set gtid.Set) gtid.Set {
-	if left := have.Position().Clone(); set.IsMaria() && left.Pass(set) {
-		return gtid.Set{}
+// Lacks returns the transactions from before history n that a client needs for the newest history.
+func (l List) Lacks(have gtid.Set, n int) gtid.Set { return l.lacks(have, n, l.Get(n).Base) }
+
+// lacks is Lacks for a part of the Base of history n.
+func (l List) lacks(have gtid.Set, n int, part gtid.Set) gtid.Set {
+	lacking := part.Subtract(l.AbandonedAfter(n)).Subtract(have)
+	for _, sid := range lacking.SIDs() {
+		if domain, _, maria := sid.Maria(); maria && l.hasDomain(have, n, domain) {
+			lacking = lacking.Subtract(lacking.From(lacking.First(sid)))
+		}
 	}
-	return set.Subtract(have)
+	return lacking
+}
+
+// hasDomain reports whether a client of MariaDB needs nothing of a domain from before history n. A
+// position is after a Base if it is the last transaction there, or if the Base does not have it.
+func (l List) hasDomain(have gtid.Set, n int, domain uint32) bool {
+	g, some := have.Position().Last(domain)
+	return slices.ContainsFunc(l.after(n-1), func(h History) bool {
+		last, used := h.Base.Position().Last(domain)
+		return !used || some && (g == last || !h.Base.Contains(g))
+	})
+}
+
+// Unneeded returns the set with which to search history n for the first transaction that a client
+// needs. It has the client's transactions, and the abandoned ones.
+func (l List) Unneeded(have gtid.Set, n int) gtid.Set {
+	set, all := have.Clone(), l.Get(n+1).Before
+	if !all.IsMaria() && !have.IsMaria() {
+		set.AddSet(l.AbandonedAfter(n))
+	}
+	for _, last := range all.Position().All() {
+		if domain, _, _ := last.SID.Maria(); l.hasDomain(have, n+1, domain) {
+			set.Add(last)
+		}
+	}
+	return set
 }
 
 // Holds returns the transactions of a set that a client has. A position of MariaDB names only the
@@ -128,11 +159,11 @@ func (h History) passedBy(have gtid.Set, now Now) bool {
 	})
 }
 
-// checkPassage refuses a client that cannot pass from the previous history into h. gone are the
-// transactions that later histories have abandoned.
-func (h History) checkPassage(c Client, gone gtid.Set) error {
+// checkPassage refuses a client that cannot pass from the previous history into h. missing are
+// the transactions of h.Missing that it needs.
+func (h History) checkPassage(c Client, missing gtid.Set) error {
 	const byPosition = newCopy + ". `kingbus export` writes the files of an earlier history"
-	switch missing := Lacks(c.Have, h.Missing.Subtract(gone)); {
+	switch {
 	case h.WithoutGTIDs:
 		return refuse(byPosition, "The replica is in the binlog up to %s, before history %d. That history began "+
 			"without GTIDs, so it is not known which transactions the replica lacks", h.End, h.Number)

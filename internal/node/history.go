@@ -14,7 +14,6 @@ import (
 	"kingbus/internal/history"
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
@@ -85,7 +84,7 @@ func (n *Node) planHistory(ctx context.Context, r history.Request) (c source.Com
 		return c, plan, nil
 	}
 	h := c.History
-	if h.Fork, err = n.fork(ctx, h); err != nil {
+	if h.Fork, err = n.binlog.Fork(ctx, h); err != nil {
 		return c, plan, err
 	}
 	list := append(slices.Clip(n.stream.Histories()), h)
@@ -119,26 +118,6 @@ func (n *Node) followingNow(ctx context.Context) (*following, error) {
 		err = follow.ErrNoSource
 	}
 	return f, err
-}
-
-// fork returns History.Fork.
-func (n *Node) fork(ctx context.Context, h history.History) (binlog.Position, error) {
-	if h.WithoutGTIDs {
-		return binlog.Position{}, nil
-	}
-	common := h.Before.Subtract(h.Abandoned)
-	if common.IsMaria() { // it needs the last transaction of each domain
-		common = h.Base.Intersect(common)
-	}
-	t := stream.Target{Executed: common, Fork: true, History: n.stream.Histories().Begin(common)}
-	place, err := n.binlog.Find(ctx, t)
-	switch {
-	case errors.Is(err, stream.ErrPurged):
-		return binlog.Position{}, nil
-	case errors.Is(err, stream.ErrNotYet), err == nil && h.Abandoned.IsEmpty() && common.IsMaria():
-		return h.End, nil
-	}
-	return place.Position, err
 }
 
 // effects returns what the last history of a list does to clients, managed servers and slots.

@@ -36,9 +36,12 @@ type Target struct {
 	// History is the history in which to search, except for a position. 0 is the newest one.
 	History int
 	// Fork modifies Executed: a transaction without a GTID counts as a part of the set if the set has a
-	// later transaction.
+	// later transaction. A set of MariaDB counts as a set, and not as a position.
 	Fork bool
 }
+
+// ByDomain reports whether the target is a position of MariaDB.
+func (t Target) ByDomain() bool { return t.Executed.IsMaria() && !t.Fork }
 
 // Find finds a place. Errors: ErrPurged, ErrNotYet, ErrNoFile, *PositionError.
 func (s *Stream) Find(ctx context.Context, t Target) (Place, error) {
@@ -78,7 +81,7 @@ func (s *Stream) FindExecuted(ctx context.Context, set gtid.Set) (Place, error) 
 }
 
 func (s *Stream) findExecuted(ctx context.Context, t Target) (Place, error) {
-	if t.Executed.IsMaria() {
+	if t.ByDomain() {
 		return s.findMaria(ctx, t.History, t.Executed.Position())
 	}
 	return s.findGTID(ctx, t.History, t.Executed, searchAfter(t))

@@ -123,7 +123,7 @@ func Search(ctx context.Context, in Binlog, executed gtid.Set, t Target) (Place,
 		q.stop = begins(t.GTID)
 	case t.Position.File != "":
 		q.file, q.pos = inside, t.Position.Pos
-	case t.Executed.IsMaria():
+	case t.ByDomain():
 		q.have = t.Executed.Position()
 	default:
 		q = searchAfter(t)

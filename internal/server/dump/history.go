@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/history"
@@ -88,14 +89,10 @@ func (d *Dump) seekEarlier(ctx context.Context, st stream.Status, have gtid.Set)
 	if n == st.Histories.Current() {
 		return p, false, nil
 	}
-	if !d.ofMaria {
-		have = have.Clone()
-		have.AddSet(d.lineage.list.AbandonedAfter(n))
-	}
-	p, err = d.binlog.Find(ctx, stream.Target{History: n, Executed: have})
+	p, err = d.binlog.Find(ctx, stream.Target{History: n, Executed: d.lineage.list.Unneeded(have, n)})
 	switch {
 	case errors.Is(err, stream.ErrPurged) && !errors.As(err, new(*stream.PurgedError)):
-		err = &stream.PurgedError{Missing: history.Lacks(have, st.Histories.Get(n+1).Base)}
+		err = &stream.PurgedError{Missing: st.Histories.Lacks(have, n+1)}
 	case ctx.Err() != nil: // the archive takes longer, and keeps what it has read
 		err = fmt.Errorf("%w: %w", errComeBack, context.Cause(ctx))
 	}
@@ -114,9 +111,31 @@ func (d *Dump) seekDomains(
 		return d.binlog.SeekMaria(have)
 	}
 	at := stream.MariaStart{Before: place.Executed, State: place.Executed.Clone(), Skip: have.Clone()}
-	at.Skip.Pass(place.Executed)
+	pass(&at.Skip, place.Executed, d.lineage.list.AbandonedAfter(d.lineage.list.Of(place.Position.File)))
 	r, err := d.binlog.SeekPosition(place.Position.File, place.Position.Pos)
 	return r, at, err
+}
+
+// pass removes the domains from a position in which the client lacks everything after a place, except
+// for abandoned transactions. before has the transactions before the place.
+func pass(p *gtid.Position, before, abandoned gtid.Set) {
+	for _, g := range slices.Clone(p.All()) {
+		domain, _, _ := g.SID.Maria()
+		last, _ := before.Position().Last(domain)
+		if before.Contains(g) && !abandoned.Contains(g) && (g == last || abandoned.Contains(last)) {
+			p.Remove(domain)
+		}
+	}
+}
+
+// enterHistory is called before the dump enters a file. A position of MariaDB may be a transaction
+// that kingbus never received, so the filter cannot wait for it.
+func (d *Dump) enterHistory(file string) {
+	l := &d.lineage
+	l.enter(file)
+	if n := l.list.Of(file); d.filter != nil && d.at.file != "" && n != l.list.Of(d.at.file) {
+		pass(&d.filter.Skip, l.list.Get(n).Base, l.abandoned)
+	}
 }
 
 // isAbandoned decides whether to skip an event of an earlier history because its transaction was

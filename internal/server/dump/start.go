@@ -104,9 +104,9 @@ func head(r catalogue.Reader) (format, previous []byte, err error) {
 // enter sends a fake ROTATE with the name of the next file. Its checksum algorithm is that of the
 // previous file.
 func (d *Dump) enter(at binlog.Position) error {
+	d.enterHistory(at.File)
 	d.at.file, d.at.pos, d.sentAt = at.File, at.Pos, time.Now()
 	d.skip.transaction, d.skip.abandoned, d.skip.owed = false, false, 0
-	d.lineage.enter(at.File)
 	if d.req.isServer {
 		d.at.mode = strings.ToUpper(d.binlog.Status().Source.Variables["gtid_mode"])
 	}
