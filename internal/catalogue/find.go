@@ -113,7 +113,7 @@ func (s archiveSearch) findGTID(
 	}
 	var at stream.MariaStart
 	file, err := Await(ctx, func() (file string, e error) {
-		if t.Executed.IsMaria() {
+		if t.ByDomain() {
 			file, at, e = s.holdsMaria(t.History, t.Executed.Position(), removed)
 			return file, e
 		}
@@ -130,7 +130,7 @@ func (s archiveSearch) findGTID(
 		return s.from(ctx, len(s.before), nil, searchFor(t))
 	}
 	lacks := func(frame archive.FrameIndex) bool {
-		if !t.Executed.IsMaria() {
+		if !t.ByDomain() {
 			return !have.ContainsSet(frame.Added)
 		}
 		all, replica := at.Before.Clone(), t.Executed.Position().Clone()

@@ -45,7 +45,8 @@ func (p pastBinlog) Status() stream.Status {
 func (p pastBinlog) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
 	t.History = p.list.Current()
 	if t.Time.IsZero() && t.GTID.IsZero() && t.Position.File == "" {
-		t.History, t.Executed = p.list.Seek(t.Executed)
+		t.History = p.list.Begin(t.Executed)
+		t.Executed = p.list.Unneeded(t.Executed, t.History)
 	}
 	return p.Binlog.Find(ctx, t)
 }
