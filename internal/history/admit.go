@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -13,6 +14,9 @@ type Client struct {
 	// Have is its GTID set, if ByGTID is set. For MariaDB, only the set's position counts.
 	Have   gtid.Set
 	ByGTID bool
+	// Named is the position that a client of MariaDB has sent. Have also has the deleted domains that it
+	// seems to have, which prove nothing about an abandoned position.
+	Named gtid.Set
 	// At is a position before which it has everything, or zero.
 	At binlog.Position
 }
@@ -44,7 +48,7 @@ func refuse(next, format string, args ...any) error {
 func (l List) Admit(c Client, now Now) error {
 	if c.ByGTID {
 		for _, h := range slices.Backward(l) {
-			if err := h.checkSet(c.Have, now); err != nil {
+			if err := cmp.Or(h.checkSet(c.Named, now), h.checkSet(c.Have, now)); err != nil {
 				return err
 			}
 		}
@@ -81,6 +85,19 @@ func Lacks(have, set gtid.Set) gtid.Set {
 		return gtid.Set{}
 	}
 	return set.Subtract(have)
+}
+
+// notReached is Lacks for transactions from the middle of a binlog. Nothing in such a set shows where the
+// GTIDs of other servers of MariaDB belong, so the sequence numbers decide.
+func notReached(have, set gtid.Set) gtid.Set {
+	has := have.Clone()
+	for _, sid := range set.SIDs() {
+		if domain, _, maria := sid.Maria(); maria {
+			last, _ := have.Position().Last(domain)
+			has.Add(gtid.GTID{SID: sid, GNO: last.GNO})
+		}
+	}
+	return set.Subtract(has)
 }
 
 // Holds returns the transactions of a set that a client has. A position of MariaDB names only the
@@ -132,7 +149,7 @@ func (h History) passedBy(have gtid.Set, now Now) bool {
 // transactions that later histories have abandoned.
 func (h History) checkPassage(c Client, gone gtid.Set) error {
 	const byPosition = newCopy + ". `kingbus export` writes the files of an earlier history"
-	switch missing := Lacks(c.Have, h.Missing.Subtract(gone)); {
+	switch missing := notReached(c.Have, h.Missing.Subtract(gone)); {
 	case h.WithoutGTIDs:
 		return refuse(byPosition, "The replica is in the binlog up to %s, before history %d. That history began "+
 			"without GTIDs, so it is not known which transactions the replica lacks", h.End, h.Number)

@@ -22,9 +22,13 @@ type lineage struct {
 	abandoned gtid.Set
 }
 
-// enter is called for each file of the dump.
-func (l *lineage) enter(file string) {
+// enterHistory is called for each file of the dump.
+func (d *Dump) enterHistory(file string) {
+	l := &d.lineage
 	n := l.list.Of(file)
+	if d.filter != nil && l.earlier { // the client may have transactions that kingbus never received
+		dropPassed(&d.filter.Skip, l.list.Get(n).Base)
+	}
 	l.earlier, l.abandoned = n < l.list.Current(), l.list.AbandonedAfter(n)
 }
 
@@ -41,7 +45,7 @@ func (d *Dump) admit(st stream.Status, at binlog.Position) error {
 	}
 	client := history.Client{Have: d.req.Have, ByGTID: d.req.GTID, At: at}
 	if d.req.maria != nil {
-		client.Have = setOf(st.Deleted.Complete(d.req.maria.have))
+		client.Have, client.Named = setOf(st.Deleted.Complete(d.req.maria.have)), setOf(d.req.maria.have)
 	}
 	var refusal *history.Refusal
 	if errors.As(st.Histories.Admit(client, st.HistoryNow()), &refusal) {
@@ -70,7 +74,7 @@ func (d *Dump) readmit() error {
 	if err := d.admit(d.binlog.Status(), binlog.Position{File: d.at.file, Pos: d.at.pos}); err != nil {
 		return err
 	}
-	d.lineage.enter(d.at.file)
+	d.enterHistory(d.at.file)
 	return nil
 }
 
@@ -114,9 +118,19 @@ func (d *Dump) seekDomains(
 		return d.binlog.SeekMaria(have)
 	}
 	at := stream.MariaStart{Before: place.Executed, State: place.Executed.Clone(), Skip: have.Clone()}
-	at.Skip.Pass(place.Executed)
+	dropPassed(&at.Skip, place.Executed)
 	r, err := d.binlog.SeekPosition(place.Position.File, place.Position.Pos)
 	return r, at, err
+}
+
+// dropPassed removes the GTIDs that are before a place from a client's position. before are the
+// transactions there. The dump would wait for these GTIDs, and leave out the rest of their domains.
+func dropPassed(skip *gtid.Position, before gtid.Set) {
+	for _, g := range skip.Clone().All() {
+		if domain, _, _ := g.SID.Maria(); before.Contains(g) {
+			skip.Remove(domain)
+		}
+	}
 }
 
 // isAbandoned decides whether to skip an event of an earlier history because its transaction was

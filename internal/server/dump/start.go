@@ -106,7 +106,7 @@ func head(r catalogue.Reader) (format, previous []byte, err error) {
 func (d *Dump) enter(at binlog.Position) error {
 	d.at.file, d.at.pos, d.sentAt = at.File, at.Pos, time.Now()
 	d.skip.transaction, d.skip.abandoned, d.skip.owed = false, false, 0
-	d.lineage.enter(at.File)
+	d.enterHistory(at.File)
 	if d.req.isServer {
 		d.at.mode = strings.ToUpper(d.binlog.Status().Source.Variables["gtid_mode"])
 	}
