@@ -153,7 +153,7 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 		return gtid.Set{}, err
 	}
 	reused = reused.Clone()
-	both := had.Intersect(f.executed).Subtract(gone)
+	both := inFiles(had.Intersect(f.executed), gone)
 	var shared []gtid.GTID // the last common transaction of each SID, if a comparison has shown it
 	for _, sid := range both.SIDs() {
 		first, last, err := firstReused(both, sid, d.compare)
@@ -181,6 +181,19 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 		shared = append(shared, gtid.GTID{SID: g.SID, GNO: min(g.GNO, had.Last(g.SID).GNO)})
 	}
 	return d.commonDomains(had, reused, shared), nil
+}
+
+// inFiles returns the transactions of a set that come after gone. A GTID of MariaDB stands for all lower
+// numbers, also for those that another server has written.
+func inFiles(set, gone gtid.Set) gtid.Set {
+	gone = gone.Clone()
+	ends := gone.Position().Clone()
+	for _, sid := range set.SIDs() {
+		if end, there := ends.Last(domainOf(sid)); there {
+			gone.Add(gtid.GTID{SID: sid, GNO: end.GNO})
+		}
+	}
+	return set.Subtract(gone)
 }
 
 // commonDomains is common for MariaDB. All servers have the transactions of a domain in the same order,

@@ -83,7 +83,9 @@ func (r *receiver) upgraded() error {
 // knowsDomains reports whether it is known up to where the stream has the transactions of a MariaDB
 // server. A stream from before formats.MariaGTIDs learns that from the next file of the source.
 func (s *standing) knowsDomains() bool {
-	return s.format >= formats.MariaGTIDs && (s.transactions == 0 || !s.executed.IsEmpty())
+	h := s.histories.Get(s.histories.Current()) // it may have begun with no transaction at all
+	return s.format >= formats.MariaGTIDs &&
+		(s.transactions == 0 || !s.executed.IsEmpty() || h.Number > 1 && !h.WithoutGTIDs)
 }
 
 // mariaPlan returns the plan for a MariaDB server, if the stream knows its own GTIDs and is not empty.
@@ -106,9 +108,9 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 	if err := checkDomains(f, s); err != nil {
 		return plan{}, err
 	}
-	p := plan{
-		at: binlog.Position{Pos: binlog.MagicSize}, ask: binlog.MagicSize, byDomain: true, after: s.executed.Position(),
-		anew: true,
+	p := plan{at: binlog.Position{Pos: binlog.MagicSize}, ask: binlog.MagicSize, byDomain: true, anew: true}
+	for _, g := range f.ends(s) {
+		p.after.Add(g)
 	}
 	if s.other(f) || s.at.File == "" {
 		return p, nil
@@ -161,21 +163,7 @@ func (f *facts) continues(s standing) (bool, error) {
 		return true, nil
 	}
 	last, there, err := f.before(s.at)
-	return there && slices.Equal(last.All(), f.ends(s)), err
-}
-
-// ends returns the last transactions of the stream, without domains that the source has forgotten: see
-// FLUSH BINARY LOGS DELETE_DOMAIN_ID.
-func (f *facts) ends(s standing) []gtid.GTID {
-	known := map[uint32]bool{}
-	for _, sid := range f.executed.SIDs() {
-		domain, _, _ := sid.Maria()
-		known[domain] = true
-	}
-	return slices.DeleteFunc(slices.Clone(s.executed.Position().All()), func(g gtid.GTID) bool {
-		domain, _, _ := g.SID.Maria()
-		return len(known) > 0 && !known[domain]
-	})
+	return there && f.endsAt(s, last), err
 }
 
 // checkDomains compares the transactions of a MariaDB server with those of the stream.
@@ -228,17 +216,13 @@ func (f *facts) progress() gtid.Progress {
 
 // lacks returns the last ones of the stream's transactions that the server does not have.
 func (f *facts) lacks(s standing) gtid.Set {
-	ends := s.executed.Position().All()
-	if !s.other(f) {
-		ends = f.ends(s)
-	}
 	var lacking gtid.Set
 	has := f.progress()
 	all := has.Lacks(s.executed).BinlogState()
-	for _, last := range ends {
+	for _, last := range f.ends(s) {
 		domain, _, _ := last.SID.Maria()
 		for _, g := range all {
-			if d, _, _ := g.SID.Maria(); d == domain {
+			if domainOf(g.SID) == domain && g.GNO <= last.GNO { // a higher one is from before a deletion
 				lacking.Add(g)
 			}
 		}

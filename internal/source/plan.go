@@ -71,6 +71,7 @@ type standing struct {
 	// anonymous means that the source has refused a request by GTID at a transaction without one.
 	anonymous bool
 	histories history.List
+	deleted   stream.DeletedDomains
 	// begins is the newest history while it has no file, and still has its first source.
 	begins history.History
 }
@@ -101,6 +102,7 @@ func standingOf(st stream.Status) standing {
 		identity: st.Identity, source: st.Source, at: st.SourceEnd, executed: st.Executed,
 		fresh: st.Empty(), format: st.Node.Format, renumbered: st.Renumbered(),
 		transactions: st.Transactions, imported: st.Imports.GTIDs(), histories: st.Histories,
+		deleted: st.Deleted,
 	}
 	if h := st.Histories.Get(st.Histories.Current()); h.End == st.End && h.Server == st.Source.UUID {
 		s.begins = h

@@ -33,6 +33,13 @@ type renumbering struct {
 	// unsure are the domains in which the source has to find the place where to begin. Their first
 	// transaction must be a new one.
 	unsure map[uint32]bool
+	// unlisted are the domains that the source's GTID_LIST may lack although they are not deleted. The
+	// source has yet to send their first transaction, or has only applied them.
+	unlisted map[uint32]bool
+	// listAt is the position of the GTID_LIST in file. listFollows means that the source sends its own list
+	// after the present format description.
+	listAt      uint64
+	listFollows bool
 }
 
 // begin returns the name of the next file.
@@ -90,6 +97,10 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 		b := binlog.AppendPreviousGTIDs(r.run.b[:begin], h, n.executed, n.executed.HasTags(), sum)
 		r.run.b, ev = b, b[begin:]
 		r.run.sum.Previous = n.executed.Clone()
+	case binlog.TypeMariaGTIDList:
+		n.learn(r.run.sum.Previous)
+		r.run.b, r.run.sum.Previous = r.run.b[:begin], gtid.Set{}
+		return r.appendList(h)
 	case binlog.TypeRotate:
 		next, err := n.begin()
 		if err != nil {
@@ -121,29 +132,19 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 	}
 	n.stored(uint32(len(ev)), e)
 	if h.Type == binlog.TypeFormatDescription && n.maria {
-		return r.beginList(h)
+		if n.listAt = n.pos; !n.listFollows {
+			return r.appendList(h)
+		}
 	}
 	return nil
 }
 
-// beginList appends the stream's own GTID_LIST to the format description of a file, which has the header
-// h. The two are stored together.
-func (r *receiver) beginList(h binlog.Header) error {
-	n, sum, begin := r.numbers, r.sum(), len(r.run.b)
-	h.Flags, h.LogPos = 0, 0
-	r.run.b = binlog.AppendGTIDList(r.run.b, h, n.executed.BinlogState(), false, sum)
-	ev := r.run.b[begin:]
-	if n.shift(ev, uint32(len(ev))) && sum == binlog.ChecksumCRC32 {
-		binlog.UpdateChecksum(ev)
-	}
-	n.pos += uint64(len(ev))
-	return r.run.sum.Head(ev, sum)
-}
-
 // leavesOut reports whether the stream's own files do not have the source's events of a type: those after
-// the format description, which describe only the source's files.
+// the format description, which describe only the source's files. The stream's own GTID_LIST takes the
+// place of the source's, unless the file has one already.
 func (n *renumbering) leavesOut(t binlog.EventType) bool {
-	return n != nil && n.maria && (t == binlog.TypeMariaGTIDList || t == binlog.TypeMariaStartEncryption)
+	return n != nil && n.maria &&
+		(t == binlog.TypeMariaGTIDList && n.pos != n.listAt || t == binlog.TypeMariaStartEncryption)
 }
 
 // isNew reports whether a transaction of MariaDB can be the next one of its domain. That is certain if the
@@ -201,6 +202,8 @@ func newRenumbering(from stream.Resume, maria bool, p plan) *renumbering {
 		executed: from.Executed.Clone(),
 		maria:    maria,
 		unsure:   map[uint32]bool{},
+		unlisted: map[uint32]bool{},
+		listAt:   binlog.MagicSize + uint64(len(from.FormatDescription)),
 	}
 	for _, g := range p.after.All() {
 		domain, _, _ := g.SID.Maria()

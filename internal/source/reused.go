@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 
 	"kingbus/internal/history"
@@ -60,20 +61,29 @@ func firstReused(both gtid.Set, sid gtid.SID, compare probe) (reused, common gti
 
 // checkRenamed refuses the previous source under a new identity, if it has reused GTIDs before.
 // kingbus itself asks for a new identity in that case, and must not take the server for a replica
-// that was promoted.
+// that was promoted. It also refuses an earlier source that has reused its GTIDs, and has written more.
 func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) error {
 	was := here.source
 	sameMachine := was.Host == s.cfg.Host && was.Port == s.cfg.Port || was.ServerID == f.serverID && !here.peer(f)
-	if s.cfg.Stored == nil || !here.other(f) || !sameMachine || f.locked {
+	if s.cfg.Stored == nil || !here.other(f) || f.locked {
+		return nil
+	}
+	suspect := func(sid gtid.SID) bool {
+		if history.Writes(f.id(), sid) && f.executed.Last(sid).GNO > here.executed.Last(sid).GNO {
+			return true // not so during a switchover, which the check would delay
+		}
+		return sameMachine && history.Writes(was.UUID, sid)
+	}
+	if !slices.ContainsFunc(here.executed.SIDs(), suspect) {
 		return nil
 	}
 	gone, err := f.goneBefore(f.files[0].name)
 	if err != nil {
 		return err
 	}
-	both := here.executed.Intersect(f.executed).Subtract(gone)
+	both := inFiles(here.executed.Intersect(f.executed), gone)
 	for _, sid := range both.SIDs() {
-		if !history.Writes(was.UUID, sid) {
+		if !suspect(sid) {
 			continue
 		}
 		theirs, same, err := compareAt(ctx, s.cfg, f, both.Last(sid))

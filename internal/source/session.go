@@ -147,6 +147,7 @@ func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
 	if r.canReplace = beginsAfter(f, here) || f.maria && here.knowsDomains(); resume.Renumbered {
 		r.numbers = newRenumbering(*resume, f.maria, r.plan)
 		r.numbers.imported = here.imported.Intersect(f.purged)
+		r.numbers.beginDomains(f, here, r.plan)
 	}
 }
 
@@ -238,7 +239,7 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 		r.stored = resume.FormatDescription
 	}
 	r.atFile, r.proposed, r.listed = resume.Source, resume.Source, f.files
-	r.hasPrevious = (f.atLeast5(7) || f.gtidMode != "OFF") && !(f.maria && r.numbers != nil)
+	r.hasPrevious = f.atLeast5(7) || f.gtidMode != "OFF"
 	s.p.update(func(st *Status) { st.ByGTID = pl.byGTID || pl.byDomain })
 
 	// These goroutines close the connection, which ends the receiver's read: when the link to the
@@ -398,6 +399,15 @@ func (s *session) explain(err error, r *receiver) error {
 			Err:    err,
 			Action: onPurpose + "let the server fetch it from kingbus (CHANGE MASTER TO …, " +
 				"MASTER_USE_GTID=slave_pos), or follow another server",
+		}
+	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) &&
+		strings.Contains(refusal.Message, "transaction when @@GLOBAL.GTID_MODE"):
+		return &Problem{
+			Kind:   KindRefused,
+			Reason: "the source's gtid_mode was changed before kingbus had read the earlier transactions",
+			Action: "set gtid_mode back by one step, to ON_PERMISSIVE or OFF_PERMISSIVE, until kingbus has them. " +
+				"Otherwise, " + laterHistory,
+			Err: err,
 		}
 	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog):
 		return &Problem{

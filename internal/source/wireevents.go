@@ -116,11 +116,16 @@ func (r *receiver) format(ctx context.Context, h binlog.Header) error {
 			return r.malformedf("the format description at the file's beginning ends at %d, not at %d",
 				h.LogPos, binlog.MagicSize+h.Length)
 		}
+		follows := r.hasPrevious
+		if n := r.numbers; n != nil && n.maria {
+			follows = follows && from == binlog.MagicSize && h.LogPos != 0
+			n.listFollows = follows
+		}
 		err := r.whole(ctx, h)
 		if from > binlog.MagicSize {
 			r.pos, r.boundary = from, from
 		}
-		if r.hold = r.hasPrevious; r.hold {
+		if r.hold = follows; r.hold {
 			r.boundary = binlog.MagicSize
 			if errors.Is(err, ErrUntilReached) { // stop after the next event, which is stored together with this one
 				err = nil

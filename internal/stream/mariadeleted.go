@@ -49,6 +49,9 @@ func (d DeletedDomains) Inside(g gtid.GTID) bool {
 	return i >= 0 && !slices.Contains(d[i].Last.All(), g)
 }
 
+// Has reports whether a domain is deleted.
+func (d DeletedDomains) Has(domain uint32) bool { return d.index(domain) >= 0 }
+
 // index returns where a domain is in the list, or -1.
 func (d DeletedDomains) index(domain uint32) int {
 	return slices.IndexFunc(d, func(deleted DeletedDomain) bool {

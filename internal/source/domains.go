@@ -1,0 +1,97 @@
+package source
+
+import (
+	"slices"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+)
+
+// FLUSH BINARY LOGS DELETE_DOMAIN_ID makes a MariaDB forget a domain. Its next GTID_LIST lacks the
+// domain, and that is how the stream learns of it. A stream that numbers its own files writes its own
+// lists, so these must lack the domain, too.
+
+// knows reports whether the server has a transaction of a domain, in its binlog state or applied.
+func (f *facts) knows(domain uint32) bool {
+	_, logged := f.executed.Position().Last(domain)
+	_, applied := f.applied.Last(domain)
+	return logged || applied
+}
+
+// forgot reports whether the server's binlog no longer has the domain of g, the stream's last GTID there.
+// A request must not name g then: the server would leave out new transactions with lower numbers.
+func (f *facts) forgot(s standing, g gtid.GTID) bool {
+	domain := domainOf(g.SID)
+	switch {
+	case s.deleted.Has(domain): // a deletion is not replicated, so another server may still have the domain
+		return !f.knows(domain) || !s.other(f) && !f.progress().Has(g)
+	case s.other(f) || f.executed.IsEmpty():
+		return false
+	}
+	_, logged := f.executed.Position().Last(domain)
+	return !logged
+}
+
+// ends returns the last transactions of the stream, without the domains that the server has deleted.
+func (f *facts) ends(s standing) []gtid.GTID {
+	return slices.DeleteFunc(
+		slices.Clone(s.executed.Position().All()),
+		func(g gtid.GTID) bool { return f.forgot(s, g) },
+	)
+}
+
+// endsAt reports whether a place in the server's files has the stream's transactions before it. last are
+// the server's transactions there. Deleted domains do not count.
+func (f *facts) endsAt(s standing, last gtid.Position) bool {
+	ours, theirs := s.executed.Position().Clone(), last.Clone()
+	for _, g := range s.executed.Position().All() {
+		if domain := domainOf(g.SID); s.deleted.Has(domain) || f.forgot(s, g) {
+			ours.Remove(domain)
+			theirs.Remove(domain)
+		}
+	}
+	return ours.Equal(theirs)
+}
+
+// beginDomains prepares the domains for a link with the plan p.
+func (n *renumbering) beginDomains(f *facts, s standing, p plan) {
+	for _, g := range s.executed.Position().All() {
+		if domain := domainOf(g.SID); s.deleted.Has(domain) || f.forgot(s, g) && !f.knows(domain) {
+			n.forget(domain)
+		}
+	}
+	for _, g := range slices.Concat(p.after.All(), f.applied.All()) {
+		n.unlisted[domainOf(g.SID)] = true
+	}
+}
+
+func (n *renumbering) forget(domain uint32) {
+	n.executed = gtid.FromBinlogState(slices.DeleteFunc(n.executed.BinlogState(), func(g gtid.GTID) bool {
+		return domainOf(g.SID) == domain
+	}))
+}
+
+// learn forgets the domains that a GTID_LIST of the source shows to be deleted.
+func (n *renumbering) learn(list gtid.Set) {
+	for _, g := range slices.Clone(n.executed.Position().All()) {
+		domain := domainOf(g.SID)
+		if _, listed := list.Position().Last(domain); listed {
+			delete(n.unlisted, domain)
+		} else if !n.unlisted[domain] {
+			n.forget(domain)
+		}
+	}
+}
+
+// appendList appends the stream's own GTID_LIST to the run. It has the time and the server_id in h.
+func (r *receiver) appendList(h binlog.Header) error {
+	n, sum, begin := r.numbers, r.sum(), len(r.run.b)
+	h.Flags, h.LogPos = 0, 0
+	r.run.b = binlog.AppendGTIDList(r.run.b, h, n.executed.BinlogState(), false, sum)
+	ev := r.run.b[begin:]
+	if n.shift(ev, uint32(len(ev))) && sum == binlog.ChecksumCRC32 {
+		binlog.UpdateChecksum(ev)
+	}
+	n.pos += uint64(len(ev))
+	return r.run.sum.Head(ev, sum)
+}
