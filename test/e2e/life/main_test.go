@@ -1,0 +1,9 @@
+package life
+
+import (
+	"testing"
+
+	"kingbus/test/kit/rig"
+)
+
+func TestMain(m *testing.M) { rig.Main(m) }

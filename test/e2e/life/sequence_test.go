@@ -1,0 +1,239 @@
+package life
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/source"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// sequence is one life of a source, and what the test knows about it.
+type sequence struct {
+	t               *testing.T
+	rand            *rand.Rand
+	source, standby *server
+	node            *rig.Node
+	total           counts
+	story           []string // the steps so far, for people
+	serial          int
+
+	ledger    ledger // of the source
+	abandoned ledger // what the source has lost, or has forgotten in a reset
+	clients   []client
+	backup    *snapshot
+	// stored has the entries that kingbus has passed, and missed those that it may never get.
+	stored, missed map[int]bool
+	suspect        map[int]bool   // entries that a server wrote before it got a new identity
+	uses           map[string]int // how many transactions have had a GTID
+	// histories counts the new histories, and resets how often the source has forgotten all GTIDs.
+	histories, resets int
+
+	everOff, everDeleted bool // GTIDs were off; a domain was deleted
+
+	pending
+	lastStep time.Time
+}
+
+// pending describes the steps since kingbus last had everything.
+type pending struct {
+	mayStop   bool // a step may have lost something
+	rewritten bool // the source has lost transactions, or their GTIDs
+	deleted   bool // a domain was deleted
+	promoted  bool // the source is another server
+	toggled   bool // GTIDs were turned on or off
+	unseen    bool // kingbus notices a step only after some seconds, or with its next connection
+}
+
+func newSequence(t *testing.T, r *rand.Rand, source, standby *server, total counts) *sequence {
+	source.t, standby.t = t, t
+	return &sequence{
+		t: t, rand: r, source: source, standby: standby, total: total,
+		stored: map[int]bool{}, missed: map[int]bool{}, suspect: map[int]bool{}, uses: map[string]int{},
+	}
+}
+
+func (s *sequence) tell(format string, args ...any) {
+	s.story = append(s.story, fmt.Sprintf(format, args...))
+}
+
+// next returns a new number for an entry or a client.
+func (s *sequence) next() int {
+	s.serial++
+	return s.serial
+}
+
+func (s *sequence) chance(percent int) bool { return s.rand.IntN(100) < percent }
+
+func (s *sequence) run() {
+	s.source.start() // a sequence that has failed may have left them stopped
+	s.standby.start()
+	s.source.setGTIDs(s.chance(80) || s.source.maria)
+	s.source.load(nil)
+	s.everOff = !s.source.gtids
+	s.tell("begin; GTIDs: %v", s.source.gtids)
+	s.node = &rig.Node{Process: rig.NewProcess(s.t, rig.Dir(s.t), "node", s.source.Instance)}
+	s.settle()
+	s.write()
+	s.settle()
+	for range 6 + s.rand.IntN(8) {
+		s.step()
+		if s.chance(60) {
+			s.write()
+		}
+		if s.chance(50) && (s.node.Running() || s.chance(40)) {
+			s.settle()
+			if s.chance(15) {
+				s.compare()
+			}
+		}
+	}
+	s.settle()
+	s.write()
+	s.settle()
+	s.compare()
+	s.node.Stop()
+	log, err := os.ReadFile(s.node.Log)
+	s.source.check(err)
+	s.checkAdvice(string(log))
+}
+
+// newHistory is the command that lets kingbus go on.
+const newHistory = "kingbus source new-history"
+
+// settle starts the node, does what its status says until it has everything, and records a client.
+func (s *sequence) settle() {
+	if !s.node.Running() {
+		s.tell("start the node")
+		s.node.Start()
+	}
+	st := s.look()
+	for commands := 0; !st.Source.Connected; commands++ {
+		if commands == 2 { // a new history, and a step of gtid_mode
+			s.t.Fatalf("kingbus still does not follow: %s; %s", st.Source.Error, st.Source.NextStep)
+		}
+		s.obey(st.Source)
+		s.lastStep = time.Now()
+		st = s.look()
+	}
+	for _, e := range s.ledger {
+		s.stored[e.id] = true
+	}
+	s.pending = pending{}
+	s.record(st.Stream.End)
+}
+
+// look is await, but returns no error that may be out of date, or from a dump that a reset has interrupted.
+func (s *sequence) look() admin.Status {
+	st := s.await()
+	if l := st.Source; !l.Connected && (l.ErrorAt.Before(s.lastStep) || strings.Contains(l.NextStep, "retries. If")) {
+		return s.retry()
+	}
+	return st
+}
+
+// retry makes kingbus connect now, and not after its delay of some seconds.
+func (s *sequence) retry() admin.Status {
+	s.node.Insist("source", "stop")
+	s.node.Await("the stop", func(st admin.Status) bool { return st.Source.State == admin.SourceStopped })
+	s.node.Insist("source", "start")
+	return s.await()
+}
+
+// await waits until kingbus has the whole binlog of the source, or has stopped with an error.
+func (s *sequence) await() admin.Status {
+	var st admin.Status
+	wait.For(s.t, "kingbus to follow or to stop", rig.Paced(rig.PollPause, func() (err error) {
+		if st, err = s.node.Status(); err != nil {
+			return err
+		}
+		link := st.Source
+		if link.State == source.StateProblem {
+			return nil
+		}
+		if !st.Ready || !link.Connected || link.Address != s.source.Addr() {
+			return fmt.Errorf("it is %s: %s; %s", link.State, link.Error, link.NextStep)
+		}
+		if s.unseen && link.Since.Before(s.lastStep) {
+			s.source.disconnect()
+			return fmt.Errorf("its connection is from %v", link.Since)
+		}
+		end := s.source.end()
+		// A source that is asked by GTID leaves out what kingbus has, so nothing may be stored at its end.
+		skipped := link.Received == end && link.Coordinates == link.Proposed && s.hasLast(st.Stream.Executed)
+		return wait.That(link.Coordinates == end || skipped,
+			"it has received %s and stored %s, and the source is at %s", link.Received, link.Coordinates, end)
+	}))
+	return st
+}
+
+// hasLast reports whether a set has the last transaction of the source, if kingbus is still to get that.
+func (s *sequence) hasLast(set gtid.Set) bool {
+	for _, e := range slices.Backward(s.ledger) {
+		if !e.imported && !s.stored[e.id] && (e.gtid != "" || !s.missed[e.id]) {
+			g, err := gtid.ParseAnyGTID(e.gtid)
+			return err == nil && set.Contains(g)
+		}
+	}
+	return true
+}
+
+// obey runs the command that the status of a stopped link names.
+func (s *sequence) obey(link admin.Source) {
+	s.tell("  kingbus has stopped: %s", link.Error)
+	s.checkAdvice(link.Error + "; " + link.NextStep)
+	switch {
+	case strings.Contains(link.NextStep, "set gtid_mode back by one step"):
+		s.tell("set gtid_mode back for a moment, as the status says")
+		s.source.permit(func() { s.retry() })
+		s.total["step of gtid_mode"]++
+		s.unseen = true
+		return
+	case !strings.Contains(link.NextStep, newHistory+"` shows"):
+		s.t.Fatalf("the status names no command: %s; %s", link.Error, link.NextStep)
+	}
+	if !s.mayStop && s.source.gtids && !(s.promoted && s.toggled) {
+		s.t.Fatalf("kingbus has stopped although nothing is missing: %s; %s", link.Error, link.NextStep)
+	}
+	out, err := s.command("source", "new-history", "--yes")
+	if err != nil && (strings.Contains(out, "auto.cnf") || strings.Contains(out, "SET GLOBAL server_id")) {
+		s.tell("give the source a new identity, as the command says")
+		s.total["new identity"]++
+		s.source.renew()
+		for _, e := range s.ledger {
+			s.suspect[e.id] = s.suspect[e.id] || !s.stored[e.id]
+		}
+		out, err = s.command("source", "new-history", "--yes")
+	}
+	if err != nil {
+		s.t.Fatalf("%s: %v: %s", newHistory, err, out)
+	}
+	s.histories++
+	s.mayStop, s.unseen = false, false
+	s.total["new history"]++
+}
+
+// command runs a command of kingbus.
+func (s *sequence) command(args ...string) (string, error) {
+	out, err := s.node.Run(args...)
+	s.tell("  kingbus %s: %s", strings.Join(args, " "), strings.ReplaceAll(out, "\n", "\n    "))
+	s.checkAdvice(out)
+	return out, err
+}
+
+var deadEnd = regexp.MustCompile(`.*empty data (folder|director).*`)
+
+func (s *sequence) checkAdvice(text string) {
+	if line := deadEnd.FindString(text); line != "" {
+		s.t.Errorf("kingbus advises an empty data directory: %s", line)
+	}
+}
