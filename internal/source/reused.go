@@ -69,8 +69,8 @@ func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) err
 		return nil
 	}
 	suspect := func(sid gtid.SID) bool {
-		if history.Writes(f.id(), sid) && f.executed.Last(sid).GNO > here.executed.Last(sid).GNO {
-			return true // not so during a switchover, which the check would delay
+		if history.Writes(f.id(), sid) { // a switchover is neither case, and the check would delay it
+			return sameMachine || f.executed.Last(sid).GNO > here.executed.Last(sid).GNO
 		}
 		return sameMachine && history.Writes(was.UUID, sid)
 	}

@@ -92,6 +92,11 @@ func (d *Dump) seekEarlier(ctx context.Context, st stream.Status, have gtid.Set)
 	if n == st.Histories.Current() {
 		return p, false, nil
 	}
+	if d.ofMaria && !d.restores() { // a domain that is used again has numbers below those of the Base
+		if _, err := d.binlog.Find(ctx, stream.Target{History: st.Histories.Current(), Executed: have}); err == nil {
+			return p, false, nil
+		}
+	}
 	if !d.ofMaria {
 		have = have.Clone()
 		have.AddSet(d.lineage.list.AbandonedAfter(n))
