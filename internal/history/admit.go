@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -13,6 +14,9 @@ type Client struct {
 	// Have is its GTID set, if ByGTID is set. For MariaDB, only the set's position counts.
 	Have   gtid.Set
 	ByGTID bool
+	// Named is the position that a client of MariaDB has sent. Have also has the deleted domains that it
+	// seems to have, which prove nothing about an abandoned position.
+	Named gtid.Set
 	// At is a position before which it has everything, or zero.
 	At binlog.Position
 	// Known means that an operator has said that reused GTIDs in Have are those of the newest history.
@@ -50,7 +54,7 @@ func refuse(next, format string, args ...any) error {
 func (l List) Admit(c Client, now Now) error {
 	if c.ByGTID {
 		for _, h := range slices.Backward(l) {
-			if err := h.checkSet(c, now); err != nil {
+			if err := cmp.Or(h.checkSet(c.Named, c.Known, now), h.checkSet(c.Have, c.Known, now)); err != nil {
 				return err
 			}
 		}
@@ -135,15 +139,15 @@ func Holds(have, set gtid.Set) gtid.Set {
 	return named.Intersect(set)
 }
 
-// checkSet refuses a GTID set with transactions that h has abandoned.
-func (h History) checkSet(c Client, now Now) error {
-	held := Holds(c.Have, h.Abandoned)
+// checkSet refuses a GTID set with transactions that h has abandoned. known is Client.Known.
+func (h History) checkSet(have gtid.Set, known bool, now Now) error {
+	held := Holds(have, h.Abandoned)
 	if held.IsEmpty() {
 		return nil
 	}
 	// A GTID can belong to the newest history as well. The source may also have written it just now.
 	old := held.Subtract(now.Executed).Subtract(h.Reused)
-	passed := c.Known && old.IsEmpty() || h.passedBy(c.Have, now)
+	passed := known && old.IsEmpty() || h.passedBy(have, now)
 	switch {
 	case passed && !slices.ContainsFunc(old.SIDs(), func(sid gtid.SID) bool { return !Writes(now.Source, sid) }):
 		return nil

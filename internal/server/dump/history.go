@@ -42,7 +42,7 @@ func (d *Dump) admit(st stream.Status, at binlog.Position) error {
 	}
 	client := history.Client{Have: d.req.Have, ByGTID: d.req.GTID, At: at}
 	if d.req.maria != nil {
-		client.Have = setOf(st.Deleted.Complete(d.req.maria.have))
+		client.Have, client.Named = setOf(st.Deleted.Complete(d.req.maria.have)), setOf(d.req.maria.have)
 	}
 	var refusal *history.Refusal
 	if errors.As(st.Histories.Admit(client, st.HistoryNow()), &refusal) {
@@ -88,6 +88,11 @@ func (d *Dump) seekEarlier(ctx context.Context, st stream.Status, have gtid.Set)
 	n := d.lineage.list.Begin(have)
 	if n == st.Histories.Current() {
 		return p, false, nil
+	}
+	if d.ofMaria && !d.restores() { // a domain that is used again has numbers below those of the Base
+		if _, err := d.binlog.Find(ctx, stream.Target{History: st.Histories.Current(), Executed: have}); err == nil {
+			return p, false, nil
+		}
 	}
 	p, err = d.binlog.Find(ctx, stream.Target{History: n, Executed: d.lineage.list.Unneeded(have, n)})
 	switch {
