@@ -112,6 +112,12 @@ func endXA(xid string) string {
 // after those in later.
 func (r *Restorer) openAt(ctx context.Context, end binlog.Position, later gtid.Set) (open []openXA, err error) {
 	from, err := r.Binlog.Find(ctx, stream.Target{Position: before(r.Binlog.Status().Files, end, xaWindow)})
+	if inside := (*stream.PositionError)(nil); errors.As(err, &inside) {
+		from, err = r.Binlog.Find(
+			ctx,
+			stream.Target{Position: binlog.Position{File: inside.At.File, Pos: inside.Start}},
+		)
+	}
 	if err != nil {
 		return nil, err
 	}
