@@ -118,6 +118,9 @@ func (from Archived) sourceOf(f archive.File) stream.Source {
 	if from.gtids && !maria {
 		src.Variables["gtid_mode"] = "ON"
 	}
+	if maria { // a replica stops unless its source has this variable, and ignores the value
+		src.Variables["gtid_domain_id"] = "0"
+	}
 	return src
 }
 

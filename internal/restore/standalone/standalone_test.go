@@ -1,6 +1,7 @@
 package standalone
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -17,10 +18,13 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/archivetest"
+	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/wait"
 )
@@ -123,6 +127,37 @@ func TestArchiveOf030(t *testing.T) {
 		}
 	}
 	checkEmpty(t, tmp)
+}
+
+// TestMariaDB: the stream has the variable that a replica of MariaDB asks for. The archive ends with
+// a whole file.
+func TestMariaDB(t *testing.T) {
+	const name = "binlog.000001"
+	var w binlogtest.Maria
+	last := gtid.GTID{SID: gtid.MariaSID(0, 1), GNO: 1}
+	data := w.Transaction(w.Begin([]byte(binlog.Magic), name), last, 10)
+	folder := store.Folder(t.TempDir())
+	a := archive.New(archive.Config{Store: folder})
+	if _, err := a.Claim(t.Context(), archive.Owner{ServerID: 9, ServerUUID: gtid.UUID{9}.String()}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := archivetest.PutFile(t.Context(), a, archive.Writer{Generation: 1}, name, time.Now(),
+		archive.Source{ServerID: 1}, bytes.NewReader(data))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg, b, _ := golden(t, false)
+	b.Store = folder
+	r, err := Open(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if st := r.Binlog.Status(); !st.Executed.Contains(last) || st.Source.Variables["gtid_domain_id"] == "" {
+		t.Errorf("%+v", st)
+	}
+	if err := r.Close(); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestWithoutKey(t *testing.T) {
