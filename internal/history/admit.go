@@ -15,6 +15,9 @@ type Client struct {
 	ByGTID bool
 	// At is a position before which it has everything, or zero.
 	At binlog.Position
+	// Admitted is the newest history with which its dump has begun, or 0. That dump has left out what
+	// the histories up to this one have abandoned.
+	Admitted int
 }
 
 // Now describes the newest history.
@@ -55,7 +58,7 @@ func (l List) Admit(c Client, now Now) error {
 	} else if c.ByGTID {
 		from = l.Begin(c.Have)
 	}
-	for _, h := range l.after(from) {
+	for _, h := range l.after(max(from, c.Admitted)) {
 		if err := h.checkPassage(c, l.lacks(c.Have, h.Number, h.Missing)); err != nil {
 			return err
 		}

@@ -36,11 +36,14 @@ func (d *Dump) restores() bool { return d.client.End.File != "" }
 // admit refuses a client that would get wrong data. at is a position before which it has everything,
 // or zero.
 func (d *Dump) admit(st stream.Status, at binlog.Position) error {
+	client := history.Client{Have: d.req.Have, ByGTID: d.req.GTID, At: at}
+	if d.started {
+		client.Admitted = d.lineage.list.Current()
+	}
 	if d.lineage.list = st.Histories; d.restores() {
 		d.lineage.list = st.Histories.UpTo(st.Histories.Of(d.client.End.File))
 		return nil
 	}
-	client := history.Client{Have: d.req.Have, ByGTID: d.req.GTID, At: at}
 	if d.req.maria != nil {
 		client.Have = setOf(st.Deleted.Complete(d.req.maria.have))
 	}
