@@ -138,7 +138,7 @@ func (c Catalogue) holdsMaria(
 	files, have = fromMariaFile(files, have)
 	at.Skip = have.Clone()
 	if len(files) == 0 || !at.Skip.Pass(files[0].Previous.Unpack()) {
-		last := number(st.Files[0].Name)
+		last := c.oldestFile(st)
 		if len(files) > 0 {
 			last = number(files[0].Name)
 		}
@@ -188,11 +188,7 @@ func (c Catalogue) holds(n int, have gtid.Set, removed error) (file string, err 
 	}
 	v, purged := c.viewOf(st, n)
 	if gone := purged.Subtract(v.added).Subtract(have); !gone.IsEmpty() {
-		last := number(st.Files[0].Name)
-		if len(v.before) > 0 {
-			last = number(v.before[0].Name)
-		}
-		if err := c.Archived.lacks(last-1, v); err != nil {
+		if err := c.Archived.lacks(c.oldestFile(st)-1, v); err != nil {
 			return "", err
 		}
 		return "", &stream.PurgedError{Missing: gone}

@@ -123,6 +123,15 @@ func (c Catalogue) viewOf(st stream.Status, n int) (v view, purged gtid.Set) {
 	return v, c.PurgedIn(n)
 }
 
+// oldestFile returns the number of the oldest file that can be had, in any history. st is a status
+// of the stream, which has files.
+func (c Catalogue) oldestFile(st stream.Status) uint64 {
+	if v := c.Archived.view(st.Files[0].Name); len(v.before) > 0 {
+		return number(v.before[0].Name)
+	}
+	return number(st.Files[0].Name)
+}
+
 // oneHistory is the binlog up to the end of the history in which it begins.
 type oneHistory struct {
 	stream.Binlog

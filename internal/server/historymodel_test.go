@@ -25,7 +25,9 @@ var worlds = flag.Uint64("worlds", 6, "number of random sources of each kind in 
 // its data into the source's, or error 1236. It continues if it has only common transactions, and
 // kingbus has all others.
 func TestHistories(t *testing.T) {
-	seeds := []uint64{22} // a later history abandons a whole domain, whose files are in the archive
+	// In world 22, a later history abandons a whole domain, whose files are in the archive. In world 70,
+	// the archive has no file of a history.
+	seeds := []uint64{22, 70}
 	for i := range *worlds {
 		seeds = append(seeds, seed.Of(t)+i)
 	}
@@ -118,22 +120,36 @@ func (w *world) request(c *wire.Client, h holder, flags uint16) []byte {
 	return dumpPayload(h.at.File, uint32(h.at.Pos), flags, id)
 }
 
+// errClosed stands for a connection that kingbus has closed without an error.
+var errClosed = &wire.Error{Message: "closed"}
+
 // receive sends a command, unless it is nil, and reads the dump. It returns the transactions, and
-// the error for the client.
+// the error for the client. A transaction counts from its first event on.
 func (w *world) receive(c *wire.Client, command []byte) (got changes, failure *wire.Error) {
+	commits := 0
 	defer func() { _ = c.Close() }()
-	defer time.AfterFunc(2*time.Second, func() { _ = c.Close() }).Stop() // the dump waits for more
+	ends := time.Now().Add(2 * time.Second)
+	defer time.AfterFunc(time.Until(ends), func() { _ = c.Close() }).Stop() // the dump may wait for more
 	if command != nil {
 		w.must(c.Command(command))
 	}
 	for {
 		p, err := c.Conn().ReadPacket(1 << 20)
+		if err != nil && time.Now().Before(ends) {
+			failure = errClosed
+		}
 		if err != nil || wire.IsEOF(p) || p[0] == 0xff && errors.As(wire.ParseError(p), &failure) {
+			if commits != len(got) && (failure == nil || commits != len(got)-1) {
+				w.fatalf("%d commits for %v", commits, got)
+			}
 			return got, failure
 		}
 		h, err := binlog.ParseHeader(p[1:])
 		w.must(err)
-		if h.Type != binlog.TypeXID {
+		if h.Type == binlog.TypeXID {
+			commits++
+		}
+		if h.Type != binlog.TypeGTID && h.Type != binlog.TypeMariaGTID {
 			continue
 		}
 		for _, line := range w.lines {
@@ -155,6 +171,7 @@ func (w *world) watch() (finish func()) {
 	w.must(c.Command(w.request(c, h, 0)))
 	time.Sleep(time.Second / 2)
 	w.tell("a client connects with %v at %v", h.data, h.at)
+	began := len(w.lines)
 	return func() {
 		got, failure := w.receive(c, nil)
 		now := holder{data: slices.Concat(h.data, got), at: h.at}
@@ -162,7 +179,17 @@ func (w *world) watch() (finish func()) {
 			now.at = got[len(got)-1].end
 		}
 		w.tell("the client with %v at %v has got %v", h.data, h.at, got)
-		w.judge(now, nil, failure)
+		withoutGTIDs := slices.ContainsFunc(w.stream.Histories()[began-1:], func(h history.History) bool {
+			return h.WithoutGTIDs
+		})
+		switch {
+		case failure == errClosed: // it has read nothing for too long after the refusal, and connects again
+			c := w.dialPlain()
+			got, failure = w.receive(c, w.request(c, now, flagNonBlock))
+			w.judge(now, got, failure)
+		case failure == nil || !withoutGTIDs:
+			w.judge(now, nil, failure)
+		}
 	}
 }
 
@@ -259,10 +286,14 @@ func (w *world) checkFind() {
 				targets = append(targets, stream.Target{Time: when}, stream.Target{Time: when, History: n + 1})
 			}
 			reused := slices.ContainsFunc(all, func(o *change) bool { return o != c && o.gtid == c.gtid })
+			// A set of MariaDB also has the numbers that other servers have used.
+			covered := w.maria && slices.ContainsFunc(all.without(line.data), func(o *change) bool {
+				return o.gtid.SID == c.gtid.SID && o.gtid.GNO > c.gtid.GNO
+			})
 			for _, target := range targets {
 				place, err := w.binlog.Find(w.t.Context(), target)
 				ambiguous := errors.As(err, new(*history.AmbiguousError))
-				if reused && target.History == 0 && !target.GTID.IsZero() {
+				if (reused || covered && ambiguous) && target.History == 0 && !target.GTID.IsZero() {
 					if !ambiguous {
 						w.fatalf("%v is in several histories, and is found at %v, %v", c, place.Position, err)
 					}
