@@ -32,7 +32,7 @@ type fake struct {
 	mu      sync.Mutex
 	conns   map[net.Conn]struct{}
 	files   []fakeFile
-	answers map[string]any // result by statement: a value, or a *wire.Error
+	answers map[string]any // result by statement: a value, a row as []any, or a *wire.Error
 	said    map[string]bool
 	dumps   []dumpRequest // the requests so far
 	sum     binlog.Checksum
@@ -273,6 +273,9 @@ func (f *fake) query(s *wire.Session, sql string) error {
 	if v, ok := f.answers[sql]; ok {
 		if e, ok := v.(*wire.Error); ok {
 			return s.WriteError(e)
+		}
+		if row, ok := v.([]any); ok {
+			return rows(s, len(row), [][]any{row})
 		}
 		return rows(s, 1, [][]any{{v}})
 	}

@@ -152,8 +152,8 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 	if err != nil {
 		return gtid.Set{}, err
 	}
-	reused = reused.Clone()
-	both := had.Intersect(f.executed).Subtract(gone)
+	reused = withLater(reused, had)
+	both := had.Intersect(f.executed).Subtract(gone).Subtract(reused)
 	var shared []gtid.GTID // the last common transaction of each SID, if a comparison has shown it
 	for _, sid := range both.SIDs() {
 		first, last, err := firstReused(both, sid, d.compare)
@@ -181,6 +181,20 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 		shared = append(shared, gtid.GTID{SID: g.SID, GNO: min(g.GNO, had.Last(g.SID).GNO)})
 	}
 	return d.commonDomains(had, reused, shared), nil
+}
+
+// withLater returns a set with the transactions of had that follow it in a domain of MariaDB. A domain
+// cannot be common again after a transaction that is not.
+func withLater(set, had gtid.Set) gtid.Set {
+	all := set.Clone()
+	for _, named := range set.SIDs() {
+		for _, sid := range had.SIDs() {
+			if had.IsMaria() && domainOf(sid) == domainOf(named) {
+				all.AddSet(had.From(gtid.GTID{SID: sid, GNO: set.First(named).GNO}))
+			}
+		}
+	}
+	return all
 }
 
 // commonDomains is common for MariaDB. All servers have the transactions of a domain in the same order,

@@ -1,0 +1,329 @@
+package source
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"kingbus/internal/catalogue"
+	"kingbus/internal/formats"
+	"kingbus/internal/history"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/settings/follow"
+	"kingbus/internal/stream"
+	"kingbus/test/kit/binlogtest"
+)
+
+// lettered parses a set in which A, B and C stand for server_uuids.
+func lettered(text string) gtid.Set {
+	const imported = "dddddddd-1111-2222-3333-444444444444"
+	return mariaState(strings.NewReplacer("A", fakeUUID, "B", otherUUID, "C", imported).Replace(text))
+}
+
+// differences are the cases of TestDifference. The stream ends in binlog.000008. Its source was A, or
+// the MariaDB with server_id 1.
+var differences = []struct {
+	name                   string
+	had, imported, deleted string // of the stream
+	// The server has executed, of which gone is before its only file. applied is gtid_slave_pos.
+	executed, gone, applied string
+	file                    int
+	other, noGTIDs          bool
+	differ, named           string // GTIDs of other transactions there; the value of --reused
+
+	abandoned, reused, missing, base string
+	sameNames                        bool
+}{
+	{name: "nothing differs", had: "A:1-9", executed: "A:1-12", file: 1, base: "A:1-9"},
+	{
+		name: "restored", had: "A:1-9", executed: "A:1-5,B:1", gone: "A:1-5", file: 1, other: true,
+		abandoned: "A:6-9", base: "A:1-5",
+	},
+	{
+		name: "restored, and has written on", had: "A:1-9", executed: "A:1-7", differ: "A:6-7", file: 1,
+		abandoned: "A:6-9", reused: "A:6-7", base: "A:1-5",
+	},
+	{
+		name: "reset", had: "A:1-9", executed: "A:1-12", differ: "A:1-12", file: 1,
+		abandoned: "A:1-9", reused: "A:1-9",
+	},
+	{
+		name: "the reuse may have begun in purged files", had: "A:1-9", executed: "A:1-7", gone: "A:1-3",
+		differ: "A:4-7", file: 2, abandoned: "A:1-9", reused: "A:1-7", missing: "A:1-3", base: "A:1-3",
+	},
+	{
+		name: "named as reused", had: "A:1-9", executed: "A:1-9", named: "A:7", file: 1, other: true,
+		abandoned: "A:7", reused: "A:7", base: "A:1-6:8-9",
+	},
+	{
+		name: "purged", had: "A:1-9", executed: "A:1-20", gone: "A:1-12", file: 10,
+		missing: "A:10-12", base: "A:1-12", sameNames: true,
+	},
+	{
+		name: "another server has purged", had: "A:1-9", executed: "A:1-20", gone: "A:1-12", file: 10, other: true,
+		missing: "A:10-12", base: "A:1-12",
+	},
+	{
+		name: "an import stays", had: "A:1-9", imported: "C:1-3", executed: "A:1-5,C:1-3", gone: "C:1-3", file: 1,
+		other: true, abandoned: "A:6-9", base: "A:1-5",
+	},
+	{
+		name: "restored to before an import", had: "A:1-9", imported: "C:1-3", executed: "A:1-5", file: 1,
+		other: true, abandoned: "A:6-9,C:1-3", base: "A:1-5",
+	},
+	{name: "without GTIDs", had: "A:1-9", file: 1, other: true, noGTIDs: true, abandoned: "A:1-9"},
+
+	{
+		name: "MariaDB that lacks the end of a domain", had: "0-1-9,1-1-4", executed: "0-1-5,0-2-6,1-1-4", file: 1,
+		other: true, abandoned: "0-1-6-9", base: "0-1-5,1-1-4",
+	},
+	{
+		name: "MariaDB from a backup", had: "0-1-9,1-1-4", applied: "0-1-5,1-1-4", file: 1, other: true,
+		abandoned: "0-1-6-9", base: "0-1-5,1-1-4",
+	},
+	{
+		name: "MariaDB from a backup that has written on", had: "0-1-9", executed: "0-2-7", applied: "0-1-5",
+		file: 1, other: true, abandoned: "0-1-6-9", base: "0-1-5",
+	},
+	{
+		name: "MariaDB from a newer backup", had: "0-1-9", applied: "0-1-12", file: 1, other: true,
+		missing: "0-1-10-12", base: "0-1-12",
+	},
+	{
+		name: "MariaDB from a backup after a switchover", had: "0-3-4,0-1-9", applied: "0-1-6", file: 1, other: true,
+		abandoned: "0-1-7-9", base: "0-3-4,0-1-6",
+	},
+	{
+		name: "MariaDB from a backup before a switchover", had: "0-3-4,0-1-9", applied: "0-3-2", file: 1, other: true,
+		abandoned: "0-3-3-4,0-1-3-9", base: "0-1-2,0-3-2",
+	},
+	{
+		name: "MariaDB that has written on", had: "0-1-9", executed: "0-1-12", differ: "0-1-6-12", file: 1,
+		abandoned: "0-1-6-9", reused: "0-1-6-9", base: "0-1-5",
+	},
+	{
+		name: "MariaDB after a reset", had: "0-1-9,1-1-4", executed: "0-1-2", differ: "0-1-2", file: 1,
+		abandoned: "0-1-9,1-1-4", reused: "0-1-2",
+	},
+	{
+		name: "MariaDB with GTIDs that are named as reused", had: "0-1-9", executed: "0-1-9", named: "0-1-6-9",
+		file: 1, other: true, abandoned: "0-1-6-9", reused: "0-1-6-9", base: "0-1-5",
+	},
+	{
+		name: "MariaDB with one GTID that is named as reused", had: "0-1-9,0-3-12", executed: "0-1-9,0-3-12",
+		named: "0-1-6-6", file: 1, other: true, abandoned: "0-1-6-9,0-3-6-12", reused: "0-1-6-9,0-3-6-12",
+		base: "0-3-5,0-1-5",
+	},
+	{
+		name: "MariaDB has purged", had: "0-1-9,1-1-4", executed: "0-1-20,1-1-4", gone: "0-1-12,1-1-4", file: 10,
+		missing: "0-1-10-12", base: "0-1-12,1-1-4", sameNames: true,
+	},
+	{
+		name: "MariaDB has purged after the fork", had: "0-1-9", executed: "0-1-5,0-2-9", gone: "0-1-5,0-2-7",
+		file: 10, other: true, abandoned: "0-1-6-9", missing: "0-2-7", base: "0-1-5,0-2-7",
+	},
+	{
+		name: "MariaDB with a deleted domain", had: "0-1-9,1-1-4", deleted: "1-1-4", executed: "0-1-5",
+		gone: "0-1-3", file: 4, other: true, abandoned: "0-1-6-9", base: "0-1-5,1-1-4",
+	},
+}
+
+func TestDifference(t *testing.T) {
+	for _, c := range differences {
+		gone, file := lettered(c.gone), fakeName(c.file-1)
+		f := sane()
+		f.executed, f.purged, f.files = lettered(c.executed), gone, []logFile{{file, 500}}
+		f.previous = func(string) (gtid.Set, bool, error) { return gone.Subtract(lettered(c.imported)), true, nil }
+		st := stream.Status{
+			Executed: lettered(
+				c.had,
+			),
+			Imported: lettered(c.imported),
+			End:      binlog.Position{File: fakeName(7), Pos: 550},
+			Source: stream.Source{
+				UUID:      fakeUUID,
+				Version:   f.version,
+				Variables: map[string]string{"gtid_mode": "ON"},
+			},
+		}
+		f.serverID = 1
+		if c.other {
+			f.uuid, f.serverID = otherUUID, 2
+		}
+		if c.noGTIDs {
+			f.gtidMode = "OFF"
+		}
+		if st.Executed.IsMaria() {
+			f.maria, f.uuid, f.version = true, "", binlogtest.MariaVersion
+			f.applied = mariaPosition(c.applied)
+			f.begins = func(string) (gtid.Set, error) { return gone.Clone(), nil }
+			f.before = func(binlog.Position) (gtid.Position, bool, error) { return gone.Position(), true, nil }
+			st.Source = stream.Source{UUID: MariaUUID(1), Version: f.version}
+		}
+		if c.deleted != "" {
+			st.Deleted = stream.DeletedDomains{{Last: mariaPosition(c.deleted), Before: gone}}
+		}
+		here := standing{source: st.Source, executed: st.Executed, format: formats.Histories}
+		compare := func(g gtid.GTID) (gtid.GTID, bool, error) { return g, !lettered(c.differ).Contains(g), nil }
+		h, err := difference{f: f, here: here, st: st, start: file, compare: compare}.history(lettered(c.named))
+		got := fmt.Sprintf("%q", []gtid.Set{h.Abandoned, h.Reused, h.Missing, h.Base})
+		want := fmt.Sprintf(
+			"%q",
+			[]gtid.Set{lettered(c.abandoned), lettered(c.reused), lettered(c.missing), lettered(c.base)},
+		)
+		if err != nil || got != want || h.SameNames != c.sameNames || h.WithoutGTIDs != c.noGTIDs {
+			t.Errorf("%s: abandoned, reused, missing and base are\n%s, want\n%s\n%+v, %v", c.name, got, want, h, err)
+		}
+		if (h.Start == file) != (c.sameNames || c.noGTIDs) {
+			t.Errorf("%s: starts with %q", c.name, h.Start)
+		}
+	}
+}
+
+// TestFirstReused tries each beginning of a reuse, in a set with holes.
+func TestFirstReused(t *testing.T) {
+	both := lettered("A:3-6:9:20-24")
+	sid := both.SIDs()[0]
+	for from := int64(1); from < 27; from++ {
+		reused, common, err := firstReused(both, sid, func(g gtid.GTID) (gtid.GTID, bool, error) {
+			if !both.Contains(g) {
+				t.Errorf("%s was compared", g)
+			}
+			return g, g.GNO < from, nil
+		})
+		later := both.From(gtid.GTID{SID: sid, GNO: from})
+		if err != nil || reused != later.First(sid) || common != both.Subtract(later).Last(sid) {
+			t.Errorf("reused from %d on: got %s after %s, %v", from, reused, common, err)
+		}
+	}
+	broken := errors.New("broken")
+	for calls := range 3 {
+		_, _, err := firstReused(both, sid, func(g gtid.GTID) (gtid.GTID, bool, error) {
+			if calls--; calls == -1 {
+				return g, false, broken
+			}
+			return g, false, nil
+		})
+		if !errors.Is(err, broken) {
+			t.Errorf("got %v, want the error of the comparison", err)
+		}
+	}
+}
+
+func TestSameSample(t *testing.T) {
+	g := mariaGTID("0-1-5")
+	stored := sample{gtid: g, began: 10, digest: 1}
+	for name, c := range map[string]struct {
+		theirs sample
+		same   bool
+	}{
+		"the same":               {sample{gtid: g, began: 10, digest: 1, local: true}, true},
+		"another GTID":           {sample{gtid: mariaGTID("0-1-6"), began: 10, digest: 1}, false},
+		"another time":           {sample{gtid: g, began: 11, digest: 1}, false},
+		"other rows":             {sample{gtid: g, began: 10, digest: 2, local: true}, false},
+		"logged by a replica":    {sample{gtid: g, began: 10, digest: 2}, true},
+		"skipped by an operator": {sample{gtid: g}, true},
+	} {
+		if c.theirs.sameAs(stored) != c.same {
+			t.Errorf("%s: got %v", name, !c.same)
+		}
+	}
+	stored.committed = 7
+	if (sample{gtid: g, began: 10, digest: 1, committed: 8}).sameAs(stored) {
+		t.Error("transactions with different commit times are the same")
+	}
+}
+
+// FuzzSampler gives the sampler the beginnings of arbitrary events.
+func FuzzSampler(f *testing.F) {
+	files, _ := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1 0-1-2 0-1-3 0-1-4 0-1-5")
+	f.Add(files[0].data[binlog.MagicSize:], true, uint8(3))
+	f.Add(files[0].data[binlog.MagicSize:], true, uint8(4))
+	f.Add(someFiles(1, binlog.ChecksumCRC32, 20, 5000)[0].data[binlog.MagicSize:], false, uint8(2))
+	f.Fuzz(func(t *testing.T, data []byte, maria bool, number uint8) {
+		s := sampler{want: gtid.GTID{SID: lettered("A:1").SIDs()[0], GNO: int64(number)}}
+		if maria {
+			s.want.SID = gtid.MariaSID(0, 1)
+		}
+		for done := false; !done; {
+			h, err := binlog.ParseHeader(data)
+			if err != nil {
+				break
+			}
+			n := min(len(data), int(h.Length))
+			if done, err = s.event(h, data[:min(n, sampleBytes)]); err != nil {
+				return
+			}
+			data = data[n:]
+		}
+		if !s.gtid.IsZero() && (s.gtid.SID != s.want.SID || s.gtid.GNO < s.want.GNO) || s.events > sampleEvents {
+			t.Fatalf("%+v", s)
+		}
+	})
+}
+
+// TestCompare: the source is restored, and gives two GTIDs to other transactions before it gets a new
+// server_uuid. The stream then follows it in a new history.
+func TestCompare(t *testing.T) { inBubble(t, testCompare) }
+
+func testCompare(t *testing.T) {
+	st := openStream(t)
+	one := newFake(t, "9.7.4")
+	one.files = someFiles(1, binlog.ChecksumCRC32, 100, 200, 300, 100<<10, 500, 600)
+	p, stop := start(t, one.config(Adapt(st)))
+	awaitExecuted(t, p, st, lettered("A:1-6"))
+	stop()
+
+	two := newFake(t, "9.7.4")
+	two.files = someFiles(1, binlog.ChecksumCRC32, 100, 200, 300, 50, 60)
+	two.answers["SELECT @@GLOBAL.SERVER_UUID"] = otherUUID
+	two.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = fakeUUID + ":1-5"
+	two.answers["SHOW BINLOG EVENTS IN 'binlog.000001' LIMIT 2"] = []any{"", "", "Previous_gtids", "", "", ""}
+	cfg := two.config(Adapt(st))
+	cfg.Stored = catalogue.Catalogue{Stream: st}
+	p, stop = start(t, cfg)
+	defer stop()
+	awaitStatus(t, p, "the advice", func(s Status) bool { return strings.Contains(s.NextStep, history.Command) })
+	c, err := p.Compare(t.Context(), follow.Start{}, gtid.Set{})
+	h := c.History
+	if err != nil || c.Continues || h.Server != otherUUID || !h.Abandoned.Equal(lettered("A:4-6")) ||
+		!h.Reused.Equal(lettered("A:4-5")) {
+		t.Fatalf("got %+v, %v", c, err)
+	}
+	if err := st.BeginHistory(t.Context(), c.Source, h); err != nil {
+		t.Fatal(err)
+	}
+	awaitExecuted(t, p, st, lettered("A:1-5"))
+	if files := st.Status().Files; len(files) != 2 || files[1].Name != fakeName(1) {
+		t.Errorf("the files are %+v", files)
+	}
+}
+
+// TestRepeated: a second source turns off its GTIDs before kingbus has read its binlog. It is then asked
+// by position, and also sends the transactions that the stream has from the first source.
+func TestRepeated(t *testing.T) { inBubble(t, testRepeated) }
+
+func testRepeated(t *testing.T) {
+	st := openStream(t)
+	one := newFake(t, "9.7.4")
+	one.files = someFiles(2, binlog.ChecksumCRC32, 3000, 3000, 3000, 3000)
+	p, stop := start(t, one.config(Adapt(st)))
+	awaitExecuted(t, p, st, lettered("A:1-8"))
+	stop()
+	two := secondSource(t, binlog.ChecksumCRC32, 6, 50, 200<<10, 700)
+	all, files := mustSet(two.answers["SELECT @@GLOBAL.GTID_EXECUTED"].(string)), two.files
+	two.files = files[:1]
+	p, stop = start(t, two.config(Adapt(st)))
+	awaitExecuted(t, p, st, lettered("A:1-8,B:1-3"))
+	stop()
+	two.change(func() {
+		two.files, two.byGTID, two.answers["SELECT @@GLOBAL.GTID_MODE"] = files, false, "ON_PERMISSIVE"
+		two.limit = func(n int) int { return 4000 * n * n } // also inside repeated transactions
+	})
+	p, stop = start(t, two.config(Adapt(st)))
+	awaitExecuted(t, p, st, all)
+	stop()
+	checkFiles(t, st)
+}
