@@ -43,7 +43,8 @@ const (
 	goldenFirst  = "testdata/folder-v2"
 	goldenThird  = "testdata/folder-v3"
 	goldenFourth = "testdata/folder-v4"
-	goldenGroup  = "testdata/folder-v5" // written by -update
+	goldenFifth  = "testdata/folder-v5"
+	goldenGroup  = "testdata/folder-v6" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -120,7 +121,8 @@ func TestGoldenGroup(t *testing.T) {
 	bubble.Run(t, "format=1", func(t *testing.T) { testGoldenGroup(t, goldenFirst, 1) })
 	bubble.Run(t, "format=3", func(t *testing.T) { testGoldenGroup(t, goldenThird, 3) })
 	bubble.Run(t, "format=4", func(t *testing.T) { testGoldenGroup(t, goldenFourth, 4) })
-	bubble.Run(t, "format=5", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 5) })
+	bubble.Run(t, "format=5", func(t *testing.T) { testGoldenGroup(t, goldenFifth, 5) })
+	bubble.Run(t, "format=6", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 6) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {

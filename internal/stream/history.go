@@ -38,6 +38,9 @@ func (s *Stream) BeginHistory(ctx context.Context, src Source, h history.History
 	}
 	h.Began = s.clock().UTC().Truncate(time.Millisecond)
 	err := s.cfg.Requests.Change(ctx, requestHistory, linkCommand{Source: src, History: &h}, &made{})
+	if errors.Is(err, ErrHistoryOutdated) && s.CatchUp(ctx) == nil && s.Histories().Get(h.Number).ID() == h.ID() {
+		return nil // the request was repeated, because its reply was lost
+	}
 	if err != nil {
 		return fmt.Errorf("begin history %d: %w", h.Number, err)
 	}
