@@ -115,7 +115,8 @@ func TestList(t *testing.T) {
 	// The second history has no file.
 	third := History{Number: 3, End: restored.End, Before: restored.Base, Began: time.Unix(2000, 0)}
 	list := List{restored, third}
-	for file, want := range map[string]int{"binlog.000001": 1, "binlog.000002": 1, "binlog.000003": 3, "binlog.1000000": 3} {
+	files := map[string]int{"binlog.000001": 1, "binlog.000002": 1, "binlog.000003": 3, "binlog.1000000": 3}
+	for file, want := range files {
 		if got := list.Of(file); got != want {
 			t.Errorf("%s is in history %d, want %d", file, got, want)
 		}

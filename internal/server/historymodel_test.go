@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
 )
 
@@ -25,6 +26,7 @@ var worlds = flag.Uint64("worlds", 6, "number of random sources of each kind in 
 // its data into the source's, or error 1236. It continues if it has only common transactions, and
 // kingbus has all others.
 func TestHistories(t *testing.T) {
+	need.NoRace(t)
 	// In world 22, a later history abandons a whole domain, whose files are in the archive. In world 70,
 	// the archive has no file of a history.
 	seeds := []uint64{22, 70}
