@@ -12,7 +12,6 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/history"
-	"kingbus/internal/mysql/gtid"
 )
 
 func sourceNewHistoryCommand(p process) *cobra.Command {
@@ -42,7 +41,7 @@ error 1236. All others continue.`,
 	reused := flags.String("reused", "", "GTID set that stands for other data on the source, such as the "+
 		"transactions that a restore has skipped")
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) (err error) {
-		if r.Reused, err = gtid.ParseAnySet(*reused); err != nil {
+		if r.Reused, err = history.ParseReused(*reused); err != nil {
 			return usageError("--reused: %w", err)
 		}
 		r.DryRun = true

@@ -21,6 +21,9 @@ type Client struct {
 	At binlog.Position
 	// Known means that an operator has said that reused GTIDs in Have are those of the newest history.
 	Known bool
+	// Admitted is the newest history with which its dump has begun, or 0. That dump has left out what
+	// the histories up to this one have abandoned.
+	Admitted int
 }
 
 // Now describes the newest history.
@@ -65,7 +68,7 @@ func (l List) Admit(c Client, now Now) error {
 	} else if c.ByGTID {
 		from = l.Begin(c.Have)
 	}
-	for _, h := range l.after(from) {
+	for _, h := range l.after(max(from, c.Admitted)) {
 		if err := h.checkPassage(c, l.lacks(c.Have, h.Number, h.Missing)); err != nil {
 			return err
 		}

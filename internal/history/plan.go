@@ -24,6 +24,21 @@ type Request struct {
 	Confirm string `json:"confirm,omitempty"`
 }
 
+// ParseReused parses Request.Reused as people type it. A GTID of MariaDB names one transaction, and not
+// all up to it.
+func ParseReused(text string) (gtid.Set, error) {
+	set, err := gtid.ParseAnySet(text)
+	position, notOne := gtid.ParsePosition(text)
+	if err != nil || notOne != nil {
+		return set, err
+	}
+	var named gtid.Set
+	for _, g := range position.All() {
+		named.AddSet(set.From(g))
+	}
+	return named, nil
+}
+
 // Plan says what a new history does.
 type Plan struct {
 	// Source is the address of the server.

@@ -5,7 +5,6 @@ import (
 
 	"kingbus/internal/history"
 	"kingbus/internal/journal"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -19,7 +18,7 @@ func (c *session) newHistory(ctx context.Context, st *sql.NewHistory) (*sql.Resu
 	if c.server.cfg.NewHistory == nil {
 		return nil, notSupported("START NEW HISTORY")
 	}
-	reused, err := gtid.ParseAnySet(st.Reused)
+	reused, err := history.ParseReused(st.Reused)
 	if err != nil {
 		return nil, wire.Errorf(errWrongValueForOption, "Incorrect arguments to REUSED: %s", err)
 	}

@@ -152,8 +152,8 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 	if err != nil {
 		return gtid.Set{}, err
 	}
-	reused = reused.Clone()
-	both := inFiles(had.Intersect(f.executed), gone)
+	reused = withLater(reused, had)
+	both := inFiles(had.Intersect(f.executed), gone).Subtract(reused)
 	var shared []gtid.GTID // the last common transaction of each SID, if a comparison has shown it
 	for _, sid := range both.SIDs() {
 		first, last, err := firstReused(both, sid, d.compare)
@@ -194,6 +194,20 @@ func inFiles(set, gone gtid.Set) gtid.Set {
 		}
 	}
 	return set.Subtract(gone)
+}
+
+// withLater returns a set with the transactions of had that follow it in a domain of MariaDB. A domain
+// cannot be common again after a transaction that is not.
+func withLater(set, had gtid.Set) gtid.Set {
+	all := set.Clone()
+	for _, named := range set.SIDs() {
+		for _, sid := range had.SIDs() {
+			if had.IsMaria() && domainOf(sid) == domainOf(named) {
+				all.AddSet(had.From(gtid.GTID{SID: sid, GNO: set.First(named).GNO}))
+			}
+		}
+	}
+	return all
 }
 
 // commonDomains is common for MariaDB. All servers have the transactions of a domain in the same order,
