@@ -47,6 +47,7 @@ type sequence struct {
 // pending describes the steps since kingbus last had everything.
 type pending struct {
 	mayStop   bool // a step may have lost something
+	removed   bool // the source lacks binlog files
 	rewritten bool // the source has lost transactions, or their GTIDs
 	deleted   bool // a domain was deleted
 	promoted  bool // the source is another server
@@ -123,7 +124,9 @@ func (s *sequence) settle() {
 		}
 		s.obey(st.Source)
 		s.lastStep = time.Now()
-		st = s.look()
+		if st = s.await(); !st.Source.Connected { // the attempt may have begun before the command
+			st = s.retry()
+		}
 	}
 	for _, e := range s.ledger {
 		s.stored[e.id] = true

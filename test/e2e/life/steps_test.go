@@ -106,6 +106,7 @@ func (s *sequence) removeFiles() {
 			s.missed[e.id], s.mayStop = true, true
 		}
 	}
+	s.removed = true
 	s.mayStop = s.mayStop || !s.source.gtids || s.toggled
 }
 
@@ -132,6 +133,9 @@ func (s *sequence) importDump() {
 	s.tell("  %d %s", e.id, e.gtid)
 	s.source.sql("SET GLOBAL gtid_purged = '+%s'", e.gtid)
 	s.ledger, s.unseen = append(s.ledger, e), true
+	if s.removed { // only the file that kingbus was reading proves that these GTIDs are no gap
+		s.missed[e.id], s.mayStop = true, true
+	}
 }
 
 func (s *sequence) toggleGTIDs() {
