@@ -116,6 +116,9 @@ func (s *Stream) gapAfter(f mariaFile) (bool, error) {
 	in := s.state.partOf(f.number)
 	missing, newest := in.purged.Subtract(f.list), cmp.Or(in.last, s.state.begun)
 	missing = missing.Subtract(s.addedLocked(f.number, newest+1))
+	if file := s.state.file(f.number); file != nil { // the list lacks the deleted domains of the Base
+		missing = missing.Subtract(s.state.histories.Get(s.state.histories.Of(file.name)).Base)
+	}
 	s.mu.RUnlock()
 	for n := newest; n > f.number && !missing.IsEmpty(); n-- {
 		if list, listed, err := s.gtidList(n); listed || err != nil {
