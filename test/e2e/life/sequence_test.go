@@ -124,7 +124,9 @@ func (s *sequence) settle() {
 		}
 		s.obey(st.Source)
 		s.lastStep = time.Now()
-		st = s.look()
+		if st = s.await(); !st.Source.Connected { // the attempt may have begun before the command
+			st = s.retry()
+		}
 	}
 	for _, e := range s.ledger {
 		s.stored[e.id] = true
