@@ -224,7 +224,7 @@ func (n *Node) ownArchive() *archiveReport {
 func (n *Node) archivePeers() (peers []upload.Peer) {
 	reports := n.archives.All()
 	for _, m := range n.stream.Cluster().Members() {
-		if m.Name == n.cfg.Peers.Name {
+		if m.Self {
 			continue
 		}
 		peer := upload.Peer{Name: m.Name}

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"log/slog"
 	"testing"
 	"time"
 
+	"kingbus/internal/settings/config"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
 )
@@ -26,5 +28,30 @@ func TestReceivedUntil(t *testing.T) {
 		if got := receivedUntil(link, stream.Status{LastEventTime: uint32(event.Unix())}); !got.Equal(c.want) {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}
+	}
+}
+
+// TestSingleNodeHasNoArchivePeers: a node without peers has no name among the members. If it took
+// itself for a silent peer, the archive's key would never change.
+func TestSingleNodeHasNoArchivePeers(t *testing.T) {
+	cfg, err := config.Load(config.Input{Flags: map[string]string{"data-dir": t.TempDir(), "node-name": "k1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, err := New(cfg, slog.New(slog.DiscardHandler), "")
+	if err == nil {
+		err = n.openStream()
+	}
+	if err == nil {
+		_, err = n.stream.Lead(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if peers := n.archivePeers(); len(peers) != 0 {
+		t.Errorf("the peers are %+v", peers)
+	}
+	if err := n.stop(true); err != nil {
+		t.Error(err)
 	}
 }
