@@ -97,6 +97,8 @@ func (r *recoverer) begin(ctx context.Context, job *recovery.Recovery, found rec
 	if found.Settings.Values, err = r.lost.replaceSource(found.Settings.Values); err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
+	source, err := follow.Decode(found.Settings.Values[follow.Key])
+	report.hasPassword = err == nil && source.Password != ""
 	begun, err := job.Begin(ctx, found)
 	if errors.Is(err, recovery.ErrRunning) {
 		return fmt.Errorf("%w. To rehearse, use `kingbus restore --archive`, which changes nothing in the archive. "+
@@ -132,7 +134,8 @@ type recoveredArchive struct {
 	OwnFiles    uint32 `json:"own_files"`
 	NewSource   string `json:"new_source,omitempty"`
 
-	given map[string]json.RawMessage // settings that the user has given instead
+	given       map[string]json.RawMessage // settings that the user has given instead
+	hasPassword bool                       // the settings of the cluster have the password for the source
 }
 
 // askSettings asks for what a cluster needs first if the archive has no settings: the source, and an account for
@@ -262,8 +265,12 @@ func archivedSteps(r recoveredArchive) string {
 		steps = append(steps,
 			"Load the newest backup into an empty MySQL server at "+printable(r.NewSource)+".",
 			"Replay the binlog: `kingbus restore --to latest --server "+input.Shell(r.NewSource)+
-				" --user USER --backup-gtids BACKUP`.",
-			"Follow that server: `kingbus source start`.")
+				" --user USER --backup-gtids BACKUP`.")
+		if !r.hasPassword {
+			steps = append(steps, "Unless that server is the --source in the settings of the node, give the "+
+				"password for it: `kingbus source change --password-file FILE`.")
+		}
+		steps = append(steps, "Follow that server: `kingbus source start`.")
 	}
 	if !r.Settings {
 		again := "Create the accounts again"
