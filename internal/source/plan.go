@@ -365,7 +365,8 @@ const (
 	// onPurpose is for a server that lacks transactions of the stream. They may contain the mistake that a
 	// restore has undone, so it comes before the advice to fetch them.
 	onPurpose  = "if the server was restored or reset on purpose, " + newHistory + ". Otherwise, "
-	stopWrites = "stop writes to the source: new transactions would get GTIDs that kingbus has stored for others. Then, "
+	stopWrites = "stop writes to the source: new transactions would get GTIDs that kingbus has stored for others. " +
+		"Then, "
 )
 
 // resumePlan checks that the source still has the binlog that the stream holds, and what comes

@@ -101,13 +101,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	if reached {
 		return ErrUntilReached
 	}
-	last := here.source
-	here = standingOf(s.cfg.Stream.Status())
-	here.at, here.executed, here.replaced = resume.Source, resume.Executed, s.p.replaced
-	here.anonymous, s.p.anonymous = s.p.anonymous, false
-	if here.at.File == "" { // otherwise the stream ends in a file of this server
-		here.source = last
-	}
+	here = s.resumed(resume, here.source)
 	if pl, err = makePlan(f, here, s.cfg.Start, s.cfg.maxAsk); err != nil {
 		return err
 	}
@@ -128,6 +122,17 @@ func (s *session) run(ctx context.Context) (err error) {
 		}
 	}
 	return s.stream(ctx, f, resume, identity, &r)
+}
+
+// resumed returns the standing after a link has started. last is the source before the link.
+func (s *session) resumed(resume stream.Resume, last stream.Source) standing {
+	here := standingOf(s.cfg.Stream.Status())
+	here.at, here.executed, here.replaced = resume.Source, resume.Executed, s.p.replaced
+	here.anonymous, s.p.anonymous = s.p.anonymous, false
+	if here.at.File == "" { // otherwise the stream ends in a file of this server
+		here.source = last
+	}
+	return here
 }
 
 // prepareOther does what is needed before the stream follows another server.

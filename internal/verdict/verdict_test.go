@@ -41,7 +41,7 @@ func TestOf(t *testing.T) {
 		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
 		"promoting":            {changes{lost(EndUnknown), stopped, timeout, promoting}, "blocked possible switching"},
 		"starved":              {changes{func(f *Facts) { f.Guarantee.Starved = true }}, "blocked nothing ready"},
-		"an import":            {changes{func(f *Facts) { f.Imported, f.Unimported = true, "db2" }}, "free possible ready"},
+		"an import":            {changes{func(f *Facts) { f.Unimported = "db2" }}, "free possible ready"},
 		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
 		"stalled":              {changes{func(f *Facts) { f.Stalled = true }, accept}, "blocked nothing blocked"},
 		"a dead proxy":         {changes{lost(EndUnknown), answers, accept}, "blocked unknown blocked"},
