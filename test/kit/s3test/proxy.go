@@ -9,15 +9,19 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
-// Proxy stands in front of a Server, and can stall its requests.
+// Proxy stands in front of a Server, and can delay or stall its requests.
 type Proxy struct {
 	// Server has the address of the proxy.
 	Server
 
 	forward *httputil.ReverseProxy
+	delay   atomic.Int64 // a time.Duration
+	sent    atomic.Int64 // bytes
 
 	mu      sync.Mutex
 	match   func(*http.Request) bool // nil: no request stalls
@@ -39,6 +43,10 @@ func (s *Server) Proxy(t testing.TB) *Proxy {
 		Transport:    &http.Transport{DisableKeepAlives: true, DisableCompression: true},
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}}
+	p.forward.ModifyResponse = func(r *http.Response) error {
+		r.Body = counted{r.Body, &p.sent}
+		return nil
+	}
 	front := httptest.NewServer(http.HandlerFunc(p.serve))
 	t.Cleanup(func() {
 		p.Resume()
@@ -47,6 +55,12 @@ func (s *Server) Proxy(t testing.TB) *Proxy {
 	p.Endpoint = front.URL
 	return p
 }
+
+// Delay makes each later request wait, as the distance to a real store does.
+func (p *Proxy) Delay(d time.Duration) { p.delay.Store(int64(d)) }
+
+// Sent returns how many bytes the bodies of all responses have had.
+func (p *Proxy) Sent() int64 { return p.sent.Load() }
 
 // Stall stalls the requests that match, until Resume. The server gets half of the body of such a
 // request, and nothing of a request without a body. The channel receives the path of the first one.
@@ -74,6 +88,7 @@ func IsPartUpload(r *http.Request) bool {
 }
 
 func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
+	time.Sleep(time.Duration(p.delay.Load()))
 	p.mu.Lock()
 	match, stalled, resumed := p.match, p.stalled, p.resumed
 	p.mu.Unlock()
@@ -103,4 +118,16 @@ type stalling func()
 func (s stalling) Read([]byte) (int, error) {
 	s()
 	return 0, io.ErrClosedPipe
+}
+
+// counted is a body that adds its bytes to a sum.
+type counted struct {
+	io.ReadCloser
+	sum *atomic.Int64
+}
+
+func (c counted) Read(b []byte) (int, error) {
+	n, err := c.ReadCloser.Read(b)
+	c.sum.Add(int64(n))
+	return n, err
 }
