@@ -90,6 +90,7 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 		}
 		if err == nil && badMoment == nil {
 			err = r.at(place.Position).planFor(ctx, c, st, place, &p, &found)
+			p.Warnings = append(p.Warnings, fractionWarnings(r.Binlog.Status().Source.Version, to.Time, place.Time)...)
 		}
 		if err != nil || len(found) > 0 {
 			found.add(badMoment)
@@ -160,6 +161,16 @@ func (r *Restorer) planFor(
 	p.Warnings = slices.Concat(importWarnings(r.importsUpTo(place), st.Executed, place.Executed.Subtract(st.Executed)),
 		k.warnings, r.endWarnings(ctx, place.Position), skipWarnings(st.how.Skip))
 	return nil
+}
+
+// fractionWarnings warns if the last transaction may be later than the time of the moment.
+func fractionWarnings(version string, to stream.When, last time.Time) []string {
+	if !binlog.IsMariaDB(version) || !to.InsideOf(last) {
+		return nil
+	}
+	return []string{"MariaDB's binlog has whole seconds, so the server gets ALL transactions of " +
+		last.UTC().Format(time.DateTime+" MST") + ", also those after this moment. To leave them out, give the " +
+		"time without its fraction, or use --before-gtid"}
 }
 
 // byHand is the next step for binlog without GTIDs.

@@ -663,3 +663,18 @@ func TestPlanDuringUpgrade(t *testing.T) {
 		t.Errorf("with nothing to replay: %+v, %v", p, err)
 	}
 }
+
+// TestMariaDBFraction: MariaDB's binlog has whole seconds. So a time inside of a second also gets
+// the later transactions of that second.
+func TestMariaDBFraction(t *testing.T) {
+	second := time.Unix(began, 0)
+	for after, want := range map[time.Duration]int{300 * time.Millisecond: 1, time.Second: 0, 1300 * time.Millisecond: 0} {
+		to := stream.At(second.Add(after))
+		if got := fractionWarnings(binlogtest.MariaVersion, to, second); len(got) != want {
+			t.Errorf("%v after the last transaction: %q", after, got)
+		}
+		if got := fractionWarnings("8.4.2", to, second); len(got) != 0 {
+			t.Errorf("MySQL: %q", got)
+		}
+	}
+}

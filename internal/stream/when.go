@@ -24,6 +24,11 @@ func Ago(age time.Duration) When { return When{age: age, named: true, isAge: tru
 // IsZero reports whether w names no time.
 func (w When) IsZero() bool { return !w.named }
 
+// InsideOf reports whether w is a point in time after the beginning of a second, and before its end.
+func (w When) InsideOf(second time.Time) bool {
+	return w.at.After(second) && w.at.Before(second.Add(time.Second))
+}
+
 // filesBefore returns how many of the oldest files are older than w. The current file never is.
 func (w When) filesBefore(files []File, now time.Time) int {
 	n := slices.IndexFunc(files, func(f File) bool {
