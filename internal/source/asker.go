@@ -31,6 +31,7 @@ type asker struct {
 	client *wire.Client // nil if not connected
 	last   time.Time    // when the last look began
 	anew   bool         // log in again before the next look
+	reset  resetWatch
 }
 
 // run looks at the source at once, at the interval Config.Refresh, and when a new binlog file has
@@ -119,6 +120,9 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 		if err := h.AfterLook(&a.link, &l); err != nil {
 			return nil, err
 		}
+	}
+	if changed, err = a.noticeReset(ctx); changed != nil || err != nil {
+		return changed, err
 	}
 	return nil, a.noticeImport(ctx)
 }

@@ -33,6 +33,29 @@ func testIdentityChanges(t *testing.T) {
 	}
 }
 
+// TestResetIsNoticedSoon: the dump thread of a source that was reset only sends heartbeats. Commits wait
+// meanwhile, so the link must end without Config.Watch.
+func TestResetIsNoticedSoon(t *testing.T) { inBubble(t, testResetIsNoticedSoon) }
+
+func testResetIsNoticedSoon(t *testing.T) {
+	st, f := openStream(t), newFake(t, "9.7.4")
+	f.files = someFiles(1, binlog.ChecksumCRC32, 3000)
+	f.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = fakeUUID + ":1"
+	cfg := f.config(Adapt(st))
+	cfg.Heartbeat, cfg.Watch, cfg.Refresh = time.Hour, time.Hour, time.Second
+	p, stop := start(t, cfg)
+	defer stop()
+	awaitExecuted(t, p, st, mustSet(fakeUUID+":1"))
+	time.Sleep(2 * cfg.Refresh)
+	f.change(func() { f.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = "" })
+	time.Sleep(3 * cfg.Refresh)
+	if now := p.Status(); now.State != StateStreaming {
+		t.Fatalf("the link has ended, although events may be on their way: %+v", now)
+	}
+	p.update(func(st *Status) { st.LastHeard = time.Now() }) // as a heartbeat does
+	_ = awaitProblem(t, p, KindBehind)
+}
+
 // TestLook: a question goes over the asker's connection, if there is one.
 func TestLook(t *testing.T) { inBubble(t, testLook) }
 

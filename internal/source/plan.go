@@ -364,7 +364,7 @@ const (
 	restoreFiles = "restore the purged binlog files on the source if there are copies. Otherwise, " + newHistory
 	// onPurpose is for a server that lacks transactions of the stream. They may contain the mistake that a
 	// restore has undone, so it comes before the advice to fetch them.
-	onPurpose  = "if the server was restored or reset on purpose, " + newHistory + ". Otherwise, "
+	onPurpose  = "if the server was reset, or restored on purpose, " + newHistory + ". Otherwise, "
 	stopWrites = "stop writes to the source: new transactions would get GTIDs that kingbus has stored for others. " +
 		"Then, "
 )

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -36,7 +37,7 @@ func (s *session) watch(ctx context.Context) error {
 		case <-s.cfg.After(s.cfg.Watch):
 		}
 		now := s.p.Status()
-		quiet := now.State == StateStreaming && now.Received == last.Received && now.LastHeard.After(last.LastHeard)
+		quiet := onlyHeartbeats(last, now)
 		last = now
 		if suspect = suspect && quiet; !quiet && s.cfg.Now().Sub(listed) < listAgain {
 			continue
@@ -75,6 +76,40 @@ func (s *session) watch(ctx context.Context) error {
 		}
 		suspect = ahead
 	}
+}
+
+// onlyHeartbeats reports whether the source has sent heartbeats between two states, and nothing else.
+func onlyHeartbeats(last, now Status) bool {
+	return now.State == StateStreaming && now.Received == last.Received && now.LastHeard.After(last.LastHeard)
+}
+
+// errReset means that the source's gtid_executed has lost GTIDs.
+var errReset = errors.New("the source's gtid_executed has lost GTIDs, so its binlog was reset")
+
+// resetWatch is what noticeReset has seen.
+type resetWatch struct {
+	executed gtid.Set // of the source, before a reset
+	status   Status
+}
+
+// noticeReset finds a RESET BINARY LOGS long before watch does, because commits may wait meanwhile. It keeps
+// the link while events arrive: the dump thread can still read a file that was removed.
+func (a *asker) noticeReset(ctx context.Context) (changed, err error) {
+	if a.was.gtidMode != "ON" {
+		return nil, nil
+	}
+	executed, err := (&talk{ctx: ctx, c: a.client, cfg: a.cfg}).gtids("SELECT @@GLOBAL.GTID_EXECUTED")
+	if err != nil {
+		return nil, err
+	}
+	last := a.reset.status
+	a.reset.status = a.p.Status()
+	if executed.ContainsSet(a.reset.executed) {
+		a.reset.executed = executed
+	} else if onlyHeartbeats(last, a.reset.status) {
+		return errReset, nil
+	}
+	return nil, nil
 }
 
 // look asks the source for its facts, over its own connection. If locked is set, it does not ask
