@@ -47,6 +47,9 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 	if err := checkUsable(f, here); err != nil || here.fresh {
 		return Comparison{Continues: true}, err
 	}
+	if err := checkReused(reused, st.WithImported()); err != nil {
+		return Comparison{}, err
+	}
 	file, err := startingFile(f, start, "")
 	if err != nil {
 		return Comparison{}, err
@@ -66,6 +69,18 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 		Source: sourceOf(cfg, f, h.Server), History: h,
 		Continues: refusal == nil && h.Abandoned.IsEmpty() && file == f.files[0].name,
 	}, nil
+}
+
+// checkReused refuses reused GTIDs of a SID if the stream has none of them. Otherwise a mistyped set would let
+// replicas continue with other data.
+func checkReused(reused, had gtid.Set) error {
+	for _, sid := range reused.SIDs() {
+		if reused.Intersect(had).First(sid).IsZero() {
+			return fmt.Errorf("kingbus does not have %s, which was named as reused; it has %s",
+				reused.First(sid), clip(had))
+		}
+	}
+	return nil
 }
 
 // difference finds what a server and the stream have in common. It does no I/O of its own.
