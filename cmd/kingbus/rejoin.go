@@ -33,7 +33,9 @@ command lists these transactions, and asks for confirmation. Then it saves them 
 file in the current folder. After that, MySQL's CLONE plugin replaces ALL DATA of the server
 with a copy of another one. Both servers need the plugin and the same version. The managing
 account also needs
-` + mysqlctl.CloneGrants + `.`,
+` + mysqlctl.CloneGrants + `.
+
+A server that lacks imported rows, or cannot continue in a new history, is rebuilt, too.`,
 		Example: "  kingbus server rejoin db1\n  kingbus server rejoin db1 --rebuild",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -60,7 +62,7 @@ const rebuildWord = "rebuild"
 
 func confirmRebuild(p process, name string) bool {
 	fmt.Fprintf(p.stderr,
-		"\nALL DATA of %s will be replaced with a copy of another server. The transactions above are "+
+		"\nALL DATA of %s will be replaced with a copy of another server. Its errant transactions are "+
 			"saved first.\nType %q to confirm: ", name, rebuildWord)
 	answer, _ := bufio.NewReader(p.stdin).ReadString('\n') // if reading fails, the answer differs from the word
 	return strings.TrimSpace(answer) == rebuildWord

@@ -189,6 +189,7 @@ func known() []failure {
 		{CodeConflict, switchover.ErrExists, "choose another name, or remove that server first"},
 		{CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
 		{CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},
+		{CodeSurplus, switchover.ErrNeedsCopy, "rebuild the server as the error says"},
 		{CodeConflict, mysqlctl.ErrNotReceiving, "fix the cause, and run `kingbus server rejoin` again"},
 		{CodeSurplus, switchover.ErrSurplus, ""},
 		{CodeSurplus, mysqlctl.ErrCopying, ""},

@@ -23,6 +23,15 @@ type Origin struct {
 	Replicated bool
 }
 
+// Purged returns the gtid_purged of a MySQL server.
+func (c Conn) Purged(ctx context.Context) (gtid.Set, error) {
+	v, err := c.row(ctx, "SELECT @@GLOBAL.gtid_purged AS purged")
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	return gtid.ParseSet(v["purged"])
+}
+
 // Origin asks the server how it has got its gtid_executed. Every account may read the first two
 // tables. information_schema.tables would have only what the account has privileges for.
 func (c Conn) Origin(ctx context.Context) (o Origin, err error) {

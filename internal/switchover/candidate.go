@@ -153,6 +153,9 @@ func (r *Runner) admit(
 func (m *Manager) obstacle(
 	ctx context.Context, c mysqlctl.Conn, old mysqlctl.State, from mysqlctl.Server, lost bool,
 ) error {
+	if err := m.inHistory(ctx, c); err != nil {
+		return err
+	}
 	if !lost { // in a failover, it is better than no source
 		if err := m.lacksImported(ctx, c); err != nil {
 			return err

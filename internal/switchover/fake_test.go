@@ -94,7 +94,8 @@ type fake struct {
 	from     mysqlctl.Node // the source from which it replicates
 	// receiver replaces the state of its replication until START REPLICA IO_THREAD.
 	receiver *receiver
-	stops    int // Com_replica_stop
+	purged   string // gtid_purged
+	stops    int    // Com_replica_stop
 	// semiSyncName is "source" or "master".
 	semiSyncName string
 	said         []string
@@ -269,6 +270,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 	switch {
 	case has("SHOW REPLICA STATUS") && f.receiver != nil:
 		return f.receiver.show(f.from)
+	case sql == "SELECT @@GLOBAL.gtid_purged AS purged":
+		return []string{"purged"}, [][]string{{f.purged}}
 	case has("Com_replica_stop"):
 		return []string{"Variable_name", "Value"}, [][]string{{"Com_replica_stop", fmt.Sprint(f.stops)}}
 	case has("START REPLICA IO_THREAD"):

@@ -73,7 +73,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 		return Rebuild{}, err
 	}
 	now := m.stream.Status()
-	if !copying && st.Errant(now.WithImported()).IsEmpty() && st.Executed.ContainsSet(now.Imported) {
+	if !copying && st.Errant(now.WithImported()).IsEmpty() && !needsCopy(now, st.Executed) {
 		return Rebuild{Done: true}, m.Attach(ctx, name)
 	}
 	donor, err := m.donor(ctx, s, st, servers)
@@ -134,6 +134,11 @@ func (m *Manager) donor(
 				return ErrSurplus
 			case !st.Executed.ContainsSet(now.Imported):
 				return errors.New("it lacks transactions that the source has imported")
+			case needsCopy(now, st.Executed) && isSource:
+				return errors.New("the nodes would refuse a copy of it, because it has reused GTIDs and none of its " +
+					"own yet: commit a transaction on it first")
+			case needsCopy(now, st.Executed):
+				return ErrNeedsCopy
 			case version.Older(st.Version, have.Version) || version.Older(have.Version, st.Version):
 				return fmt.Errorf("its version is %s, not %s", st.Version, have.Version)
 			case other.User != s.User || other.Password != s.Password:
@@ -151,7 +156,14 @@ func (m *Manager) donor(
 		}
 	}
 	if best.Name == "" {
-		return best, fmt.Errorf("no managed server can be copied: %w", errors.Join(obstacles...))
+		if _, managed := m.source(); !managed {
+			obstacles = append(
+				obstacles,
+				errors.New("the source is not a managed server: `kingbus server add` adds it"),
+			)
+		}
+		// The obstacles are those of other servers, so they must not decide the code of the answer.
+		return best, errors.New("no managed server can be copied: " + fmt.Sprint(errors.Join(obstacles...)))
 	}
 	return best, nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/history"
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
@@ -434,7 +435,7 @@ func (s *Store) attach(
 			surplus = gtid.Set{}
 		}
 		if !surplus.IsEmpty() {
-			return errSurplus(server.Name, c.MariaDB(), surplus)
+			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)
 		}
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
@@ -445,21 +446,27 @@ func (s *Store) attach(
 		if err := c.Attach(ctx, server.Name, allowed, how); err != nil {
 			return err
 		}
-		return c.AwaitReceiver(ctx)
+		err = c.AwaitReceiver(ctx)
+		if errors.Is(err, mysqlctl.ErrNotReceiving) && needsCopy(now(), st.Executed) {
+			return errNeedsCopy(server.Name, c.MariaDB(), err)
+		}
+		return err
 	})
 }
 
 // errSurplus returns the error for a server that has errant transactions.
-func errSurplus(name string, maria bool, surplus gtid.Set) error {
-	rebuild := ", and `kingbus server rejoin " + input.Shell(
-		name,
-	) + "` can rebuild the server from a copy of another one"
+func errSurplus(name string, maria bool, surplus gtid.Set, list history.List) error {
+	rebuild := ", and `kingbus server rejoin " + input.Shell(name) +
+		"` can rebuild the server from a copy of another one"
 	if maria {
 		rebuild = ". " + mysqlctl.MariaRebuild
 	}
-	return fmt.Errorf("%w: %s. If semi-sync was on, no client got a confirmation for them. "+
-		"The server is read-only now. `kingbus server surplus %s` saves the transactions%s",
-		ErrSurplus, surplus.Line(), input.Shell(name), rebuild)
+	kind, confirmed := ErrSurplus, "If semi-sync was on, no client got a confirmation for them"
+	if !surplus.Intersect(list.AbandonedAfter(1)).IsEmpty() {
+		kind, confirmed = abandonedError{}, "Clients may have got a confirmation for them"
+	}
+	return fmt.Errorf("%w: %s. %s. The server is read-only now. `kingbus server surplus %s` saves the transactions%s",
+		kind, surplus.Line(), confirmed, input.Shell(name), rebuild)
 }
 
 // undo makes the old source writable again, and the new server a replica. Without the old source,

@@ -51,7 +51,8 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 			return fmt.Errorf("kingbus has all of its transactions: `kingbus server rejoin %s` makes it a replica",
 				input.Shell(s.Name))
 		}
-		return nil
+		surplus, err = savable(ctx, c, surplus, now.Histories)
+		return err
 	})
 	if err != nil {
 		return err
