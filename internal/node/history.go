@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/formats"
 	"kingbus/internal/history"
+	"kingbus/internal/input"
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/settings/follow"
@@ -135,28 +136,41 @@ func (n *Node) effects(ctx context.Context, list history.List, address string) (
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range servers {
-		out = append(out, serverEffect(list, s, address))
-	}
+	out = append(out, serverEffects(list, servers, address)...)
 	for _, s := range n.slots.Status() {
 		out = append(out, list.ForSlot(s.Name, s.File))
 	}
 	return out, nil
 }
 
-// serverEffect returns what the last history of a list does to a managed server.
-func serverEffect(list history.List, s switchover.Listed, address string) history.Effect {
-	e := history.Effect{Kind: "server", Name: s.Name}
-	switch {
-	case s.Address() == address && s.State != nil && strings.EqualFold(s.State.UUID, s.UUID):
-		e.Continues, e.Text = true, "becomes the source"
-	case s.Address() == address:
-		e.Continues, e.Text = true, "becomes the source. If its identity has changed, remove it and add it again: "+
-			"`kingbus server remove "+s.Name+"`"
-	case s.State == nil:
-		e.Text = "unknown, because it does not answer. Make sure that no application writes to it"
-	default:
-		e = list.ForServer(s.Name, s.State.Executed)
+// serverEffects returns what the last history of a list does to the managed servers. address is that of its
+// source.
+func serverEffects(list history.List, servers []switchover.Listed, address string) (out []history.Effect) {
+	next, managed := list.Get(list.Current()).Server, false
+	for _, s := range servers {
+		e := history.Effect{Kind: "server", Name: s.Name}
+		switch {
+		case s.Address() == address || s.State != nil && strings.EqualFold(s.State.UUID, next):
+			managed, e.Continues, e.Text = true, true, "becomes the source"
+			if s.State == nil || !strings.EqualFold(s.State.UUID, s.UUID) {
+				e.Text += ". With a new identity, it gets no automatic failover until `kingbus server remove " +
+					input.Shell(s.Name) + "` and `kingbus server add`"
+			}
+		case s.State == nil:
+			e.Text = "unknown, because it does not answer. Make sure that no application writes to it"
+		default:
+			if e = list.ForServer(s.Name, s.State.Executed); !s.State.ReadOnly {
+				e.Text += ". It STILL ACCEPTS WRITES, which the new history will lack"
+			}
+		}
+		out = append(out, e)
 	}
-	return e
+	if len(servers) > 0 && !managed {
+		out = append(out, history.Effect{
+			Kind: "server", Name: address, Continues: true,
+			Text: "becomes the source, but is not managed. Until `kingbus server add`, kingbus can neither replace " +
+				"it nor rebuild other servers from it",
+		})
+	}
+	return out
 }
