@@ -85,6 +85,11 @@ func (s archiveSearch) timeIn(ctx context.Context, i int, t time.Time) (stream.P
 			return side(index[k].First, t), side(index[k].Last, t)
 		})
 		k, until = min(lo, len(f.Frames)-1), binlog.Position{File: f.Name, Pos: f.Size}
+		// MariaDB logs when a statement began. A large one often ends a frame, and its early time
+		// hides the transactions that were committed meanwhile.
+		if k > 0 && index[k-1].Added.IsMaria() {
+			k--
+		}
 		if hi+1 < len(index) { // a frame that the index lacks has not voted
 			until = frameAt(f, hi+1)
 		}
