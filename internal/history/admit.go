@@ -163,12 +163,13 @@ func (h History) checkSet(have gtid.Set, known bool, now Now) error {
 }
 
 // passedBy reports whether a GTID set proves that its client has replicated from h, or from a later
-// history. The proof is a transaction of one of their sources that has written nothing abandoned.
+// history. The proof is a later transaction of a source that has written nothing abandoned.
 func (h History) passedBy(have gtid.Set, now Now) bool {
-	newer := have.Subtract(h.Before)
-	later := append([]string{h.Server}, now.Followed[max(0, slices.Index(now.Followed, h.Server)):]...)
-	return slices.ContainsFunc(later, func(server string) bool {
-		return Wrote(server, newer) && !Wrote(server, h.Abandoned)
+	newer := have.Subtract(h.Before).Subtract(h.Base)
+	received := newer.Intersect(now.Executed)
+	return slices.ContainsFunc(append([]string{h.Server, now.Source}, now.Followed...), func(server string) bool {
+		recent := server == h.Server || server == now.Source // this node may lack its newest transactions
+		return (Wrote(server, received) || recent && Wrote(server, newer)) && !Wrote(server, h.Abandoned)
 	})
 }
 

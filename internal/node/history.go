@@ -47,6 +47,9 @@ func (n *Node) newHistory(ctx context.Context, r history.Request) (history.Plan,
 			plan.Source, h.End, cmp.Or(history.Brief(h.Abandoned), "none"), cmp.Or(history.Brief(h.Missing), "none"))
 		n.log.Warn("a new history has begun", "details", what)
 		n.journal.Note(ctx, journal.Event{Kind: journal.HistoryBegun, What: what})
+		if err := n.servers.Renew(ctx, plan.Source); err != nil {
+			return plan, fmt.Errorf("the history has begun, but remove the managed source and add it again: %w", err)
+		}
 	}
 	if err := n.follow.Start(ctx, ""); err != nil && !errors.Is(err, follow.ErrFollowed) {
 		return plan, fmt.Errorf("start replication, as `kingbus source start` does: %w", err)
@@ -152,7 +155,7 @@ func serverEffects(list history.List, servers []switchover.Listed, address strin
 		switch {
 		case s.Address() == address || s.State != nil && strings.EqualFold(s.State.UUID, next):
 			managed, e.Continues, e.Text = true, true, "becomes the source"
-			if s.State == nil || !strings.EqualFold(s.State.UUID, s.UUID) {
+			if s.Address() != address && !strings.EqualFold(next, s.UUID) {
 				e.Text += ". With a new identity, it gets no automatic failover until `kingbus server remove " +
 					input.Shell(s.Name) + "` and `kingbus server add`"
 			}

@@ -17,7 +17,7 @@ func TestServerEffects(t *testing.T) {
 		State:  &mysqlctl.State{UUID: "new"},
 	}}
 	for _, tc := range []struct{ address, uuid, want string }{
-		{"db1:3306", "new", "no automatic failover until `kingbus server remove db1`"},
+		{"db1:3306", "new", "becomes the source}"},
 		{"10.0.0.1:3306", "new", "no automatic failover until `kingbus server remove db1`"},
 		{"db2:3306", "other", "is not managed"},
 		{"db2:3306", "other", "STILL ACCEPTS WRITES"},

@@ -296,7 +296,7 @@ func testCompare(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitExecuted(t, p, st, lettered("A:1-5"))
-	if files := st.Status().Files; len(files) != 2 || files[1].Name != fakeName(1) {
+	if files := st.Status().Files; len(files) != 2 || files[1].Name != "binlog.100001" {
 		t.Errorf("the files are %+v", files)
 	}
 }

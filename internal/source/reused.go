@@ -59,17 +59,21 @@ func firstReused(both gtid.Set, sid gtid.SID, compare probe) (reused, common gti
 	return nth(n), common, err
 }
 
-// checkRenamed refuses the previous source under a new identity, if it has reused GTIDs before.
-// kingbus itself asks for a new identity in that case, and must not take the server for a replica
-// that was promoted. It also refuses an earlier source that has reused its GTIDs, and has written more.
+// checkRenamed refuses another server that has reused GTIDs, perhaps under an earlier identity. kingbus
+// itself asks for a new identity in that case, and must not take the server for a promoted replica.
+// The check would delay a switchover, so a managed server gets it only if something points to a reuse.
 func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) error {
 	was := here.source
 	sameMachine := was.Host == s.cfg.Host && was.Port == s.cfg.Port || was.ServerID == f.serverID && !here.peer(f)
 	if s.cfg.Stored == nil || f.locked {
 		return nil
 	}
+	managed := s.cfg.Managed != nil && s.cfg.Managed(f.id())
 	suspect := func(sid gtid.SID) bool {
-		if history.Writes(f.id(), sid) { // a switchover is neither case, and the check would delay it
+		if !managed && !here.peer(f) {
+			return true
+		}
+		if history.Writes(f.id(), sid) {
 			return sameMachine || f.executed.Last(sid).GNO > here.executed.Last(sid).GNO
 		}
 		return sameMachine && history.Writes(was.UUID, sid)

@@ -395,6 +395,9 @@ func (s *session) explain(err error, r *receiver) error {
 		s.p.anonymous = true
 		return fmt.Errorf("the source has transactions without a GTID, so kingbus continues by file and position: %w",
 			err)
+	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) &&
+		strings.Contains(refusal.Message, "cannot start in AUTO_POSITION mode"):
+		return fmt.Errorf("the source's gtid_mode changed while kingbus connected: %w", err)
 	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && !r.good && r.plan.at.Pos > binlog.MagicSize &&
 		(strings.Contains(refusal.Message, "truncated in the middle of event") ||
 			strings.Contains(refusal.Message, "position > file size")):

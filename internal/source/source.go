@@ -71,6 +71,8 @@ type Config struct {
 	Log    *slog.Logger
 	// Stored reads the stream's transactions for a comparison with a server. Compare needs it.
 	Stored Stored
+	// Managed reports whether a server has had this identity since it became a managed one. It may be nil.
+	Managed func(uuid string) bool
 	// SkipFiles is stream.Stream.SkipFiles. It may be nil.
 	SkipFiles func(ctx context.Context) error
 

@@ -83,8 +83,8 @@ func onlyHeartbeats(last, now Status) bool {
 	return now.State == StateStreaming && now.Received == last.Received && now.LastHeard.After(last.LastHeard)
 }
 
-// errReset means that the source's gtid_executed has lost GTIDs.
-var errReset = errors.New("the source's gtid_executed has lost GTIDs, so its binlog was reset")
+// errReset means that the source has lost GTIDs.
+var errReset = errors.New("the source has lost GTIDs, so its binlog may have been reset")
 
 // resetWatch is what noticeReset has seen.
 type resetWatch struct {
@@ -95,10 +95,13 @@ type resetWatch struct {
 // noticeReset finds a RESET BINARY LOGS long before watch does, because commits may wait meanwhile. It keeps
 // the link while events arrive: the dump thread can still read a file that was removed.
 func (a *asker) noticeReset(ctx context.Context) (changed, err error) {
-	if a.was.gtidMode != "ON" {
-		return nil, nil
+	var executed gtid.Set
+	switch t := (&talk{ctx: ctx, c: a.client, cfg: a.cfg}); {
+	case a.was.maria: // a deleted domain looks the same, and costs a new connection
+		executed, err = t.binlogState()
+	case a.was.gtidMode == "ON":
+		executed, err = t.gtids("SELECT @@GLOBAL.GTID_EXECUTED")
 	}
-	executed, err := (&talk{ctx: ctx, c: a.client, cfg: a.cfg}).gtids("SELECT @@GLOBAL.GTID_EXECUTED")
 	if err != nil {
 		return nil, err
 	}

@@ -156,6 +156,9 @@ func (m *Manager) obstacle(
 	if err := m.inHistory(ctx, c); err != nil {
 		return err
 	}
+	if !lost && m.host.Link().Diverged {
+		return errDiverged
+	}
 	if !lost { // in a failover, it is better than no source
 		if err := m.lacksImported(ctx, c); err != nil {
 			return err

@@ -2,11 +2,15 @@ package switchover
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"kingbus/internal/history"
 	"kingbus/internal/input"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
@@ -44,6 +48,33 @@ func (m *Manager) inHistory(ctx context.Context, c mysqlctl.Conn) error {
 		return fmt.Errorf("%w. %s", ErrNeedsCopy, refusal.Reason)
 	}
 	return nil
+}
+
+// errDiverged refuses a switchover from a source that kingbus does not follow any more. Its newest
+// transactions may have GTIDs that the other servers have for older ones.
+var errDiverged = errors.New("the source no longer continues the binlog of kingbus, so a switchover could lose " +
+	"its newest transactions. `kingbus status` says how to go on")
+
+// Knows reports whether a managed server has a UUID.
+func (s *Store) Knows(uuid string) bool {
+	servers, _ := s.Servers() // the Runner logs the error
+	return slices.ContainsFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
+}
+
+// Renew gives the managed server at an address the UUID of the stream's source. A new history may have
+// required another identity.
+func (m *Manager) Renew(ctx context.Context, address string) error {
+	uuid := mysqlctl.UUIDOf(m.stream.Status().Source)
+	return meta.Decide(ctx, m.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+		servers, err := serversOf(now)
+		for _, s := range servers {
+			if s.Address() == address && !strings.EqualFold(s.UUID, uuid) {
+				s.UUID = uuid
+				return map[string]json.RawMessage{keyPrefix + s.Name: encodeServer(s)}, nil
+			}
+		}
+		return nil, err
+	})
 }
 
 // errNeedsCopy adds the next step to the error of a server that the nodes have refused.

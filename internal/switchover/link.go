@@ -30,6 +30,8 @@ type Link struct {
 	SemiSync bool
 	// Followed reports that the leader receives the binlog. The leader may be another node.
 	Followed bool
+	// Diverged reports that the leader has stopped, and that a new history would let it continue.
+	Diverged bool
 	// Guarantee is what the leader sees over its link now, or nil. Only the leader has its bypasses.
 	Guarantee *verdict.Guarantee
 	// Drained is source.Status.Drained if all that this node has received is committed, or zero.

@@ -315,6 +315,9 @@ func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
 // judge adds why a server cannot replace the source, and what will not work if it does.
 func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Server) {
 	l.refuse(m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		if m.host.Link().Diverged {
+			return errDiverged
+		}
 		if err := m.inHistory(ctx, c); err != nil {
 			return err
 		}

@@ -172,7 +172,8 @@ func (s *sequence) await() admin.Status {
 		}
 		end := s.source.end()
 		// A source that is asked by GTID leaves out what kingbus has, so nothing may be stored at its end.
-		skipped := link.Received == end && link.Coordinates == link.Proposed && s.hasLast(st.Stream.Executed)
+		stored := link.Coordinates == link.Proposed || link.Proposed.File == "" // or nothing since the node's start
+		skipped := link.Received == end && stored && s.hasLast(st.Stream.Executed)
 		return wait.That(link.Coordinates == end || skipped,
 			"it has received %s and stored %s, and the source is at %s", link.Received, link.Coordinates, end)
 	}))
