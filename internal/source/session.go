@@ -390,17 +390,25 @@ func (s *session) explain(err error, r *receiver) error {
 		strings.Contains(refusal.Message, "with the same server_uuid"),
 		strings.Contains(refusal.Message, "same server_uuid/server_id"):
 		return fmt.Errorf("%w: %w", errSameIdentity, err)
-	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && r.plan.byGTID &&
-		strings.Contains(refusal.Message, "anonymous transaction when AUTO_POSITION = 1"):
+	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog):
+		return s.explainRefusal(err, refusal.Message, r)
+	}
+	return err
+}
+
+// explainRefusal explains error 1236. Only its message tells the causes apart.
+func (s *session) explainRefusal(err error, message string, r *receiver) error {
+	switch {
+	case r.plan.byGTID &&
+		strings.Contains(message, "anonymous transaction when AUTO_POSITION = 1"):
 		s.p.anonymous = true
 		return fmt.Errorf("the source has transactions without a GTID, so kingbus continues by file and position: %w",
 			err)
-	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) &&
-		strings.Contains(refusal.Message, "cannot start in AUTO_POSITION mode"):
+	case strings.Contains(message, "cannot start in AUTO_POSITION mode"):
 		return fmt.Errorf("the source's gtid_mode changed while kingbus connected: %w", err)
-	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && !r.good && r.plan.at.Pos > binlog.MagicSize &&
-		(strings.Contains(refusal.Message, "truncated in the middle of event") ||
-			strings.Contains(refusal.Message, "position > file size")):
+	case !r.good && r.plan.at.Pos > binlog.MagicSize &&
+		(strings.Contains(message, "truncated in the middle of event") ||
+			strings.Contains(message, "position > file size")):
 		return &Problem{
 			Kind:   KindReset,
 			At:     r.plan.at,
@@ -408,17 +416,17 @@ func (s *session) explain(err error, r *receiver) error {
 			Err:    err,
 			Action: "check that position on the source with mysqlbinlog. If it was, " + newHistory,
 		}
-	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && r.plan.byDomain &&
-		strings.Contains(refusal.Message, "required binlog files have been purged"):
+	case r.plan.byDomain &&
+		strings.Contains(message, "required binlog files have been purged"):
 		return &Problem{
 			Kind:   KindLostHistory,
 			Reason: "the source no longer has the binlog after " + r.plan.after.String() + ", where kingbus ends",
 			Err:    err,
 			Action: restoreFiles,
 		}
-	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && r.plan.byDomain &&
-		(strings.Contains(refusal.Message, "not in the master's binlog") ||
-			strings.Contains(refusal.Message, "is missing the GTID")):
+	case r.plan.byDomain &&
+		(strings.Contains(message, "not in the master's binlog") ||
+			strings.Contains(message, "is missing the GTID")):
 		return &Problem{
 			Kind:   KindBehind,
 			Reason: "the source lacks a transaction that kingbus has",
@@ -426,8 +434,7 @@ func (s *session) explain(err error, r *receiver) error {
 			Action: onPurpose + "let the server fetch it from kingbus (CHANGE MASTER TO …, " +
 				"MASTER_USE_GTID=slave_pos), or follow another server",
 		}
-	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog) &&
-		strings.Contains(refusal.Message, "transaction when @@GLOBAL.GTID_MODE"):
+	case strings.Contains(message, "transaction when @@GLOBAL.GTID_MODE"):
 		return &Problem{
 			Kind:   KindRefused,
 			Reason: "the source's gtid_mode was changed before kingbus had read the earlier transactions",
@@ -435,15 +442,13 @@ func (s *session) explain(err error, r *receiver) error {
 				"Otherwise, " + laterHistory,
 			Err: err,
 		}
-	case wire.IsCode(err, wire.ErSourceFatalReadingBinlog):
-		return &Problem{
-			Kind:   KindRefused,
-			Reason: "the source refuses to send its binlog",
-			Action: "check the source's error log; kingbus retries. If its binlog is damaged for good, " + laterHistory,
-			Err:    err,
-		}
 	}
-	return err
+	return &Problem{
+		Kind:   KindRefused,
+		Reason: "the source refuses to send its binlog",
+		Action: "check the source's error log; kingbus retries. If its binlog is damaged for good, " + laterHistory,
+		Err:    err,
+	}
 }
 
 // errSameIdentity means that another replica with kingbus's server id and uuid has requested the
