@@ -668,7 +668,9 @@ func TestPlanDuringUpgrade(t *testing.T) {
 // the later transactions of that second.
 func TestMariaDBFraction(t *testing.T) {
 	second := time.Unix(began, 0)
-	for after, want := range map[time.Duration]int{300 * time.Millisecond: 1, time.Second: 0, 1300 * time.Millisecond: 0} {
+	for after, want := range map[time.Duration]int{
+		300 * time.Millisecond: 1, time.Second: 0, 1300 * time.Millisecond: 0,
+	} {
 		to := stream.At(second.Add(after))
 		if got := fractionWarnings(binlogtest.MariaVersion, to, second); len(got) != want {
 			t.Errorf("%v after the last transaction: %q", after, got)

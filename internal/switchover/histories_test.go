@@ -89,3 +89,32 @@ func testAbandonedSurplus(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestDivergedSource: after a reset, the source's new transactions have GTIDs that the replica has for
+// old ones.
+func TestDivergedSource(t *testing.T) { bubble.Test(t, testDivergedSource) }
+
+func testDivergedSource(t *testing.T) {
+	_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
+	r.cfg.Host.(*stubHost).link = func() Link { return Link{Diverged: true} }
+	_, err := r.manager().DryRun(t.Context(), Switch{To: "db2"})
+	if err == nil || !strings.Contains(err.Error(), errDiverged.Error()) {
+		t.Errorf("a switchover gets %v", err)
+	}
+}
+
+func TestRenew(t *testing.T) { bubble.Test(t, testRenew) }
+
+func testRenew(t *testing.T) {
+	const renewed = "33333333-3333-3333-3333-333333333333"
+	one := startFake(t, "db1", uuidOne)
+	c, r := newCluster(t, one, startFake(t, "db2", uuidTwo))
+	c.status.Source.UUID = renewed
+	m := r.manager()
+	if err := m.Renew(t.Context(), one.Address()); err != nil {
+		t.Fatal(err)
+	}
+	if s, known := m.source(); !known || s.Name != "db1" || m.Knows(uuidOne) || !m.Knows(uuidTwo) {
+		t.Errorf("the source is %+v, managed: %v", s, known)
+	}
+}
