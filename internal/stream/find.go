@@ -185,6 +185,7 @@ func (s *Stream) findTime(ctx context.Context, n int, w When) (Place, error) {
 	}
 	oldest, newest := in.files[0].number, cmp.Or(in.last, math.MaxUint32)
 	outside := func(p point) bool { return p.file < oldest || p.file > newest }
+	maria := binlog.IsMariaDB(s.state.source.Version)
 	var firsts []point
 	for _, b := range s.index.blocks {
 		if b.count > 0 && !outside(b.first) {
@@ -207,9 +208,18 @@ func (s *Stream) findTime(ctx context.Context, n int, w When) (Place, error) {
 	if !ok {
 		from.file = oldest
 	}
-	place, err := s.find(ctx, from, ok, search{
-		last: in.last, stop: func(tx foundTransaction) bool { return !tx.time.Before(t) },
-	})
+	q := search{last: in.last, stop: func(tx foundTransaction) bool { return !tx.time.Before(t) }}
+	place, err := s.find(ctx, from, ok, q)
+	// The early time of a slow statement can lead the binary search too far. So earlier points must
+	// confirm the place.
+	for confirmed := !maria || !ok; !confirmed && err == nil; {
+		if from, ok = s.stepBack(from, maxStepsBack); !ok {
+			break
+		}
+		was := place.Position
+		place, err = s.find(ctx, from, true, q)
+		confirmed = place.Position == was
+	}
 	if err == nil && place.Time.IsZero() {
 		err = s.wasPurged(n, t)
 	}

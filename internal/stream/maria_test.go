@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
@@ -439,6 +440,31 @@ func TestReachedAfterDeletion(t *testing.T) {
 		p.Add(gtid.GTID{SID: gtid.MariaSID(5, 1), GNO: number})
 		if got := r.s.HasReached(p); got != want {
 			t.Errorf("%s is reached: %v", p, got)
+		}
+	}
+}
+
+// TestMariaSlowStatements: a statement of MariaDB has the time at which it began. Slow ones follow
+// transactions with a later time, and each fills the space between two points of the index.
+func TestMariaSlowStatements(t *testing.T) {
+	const began, count = 1700000000, 12
+	for slow := 4; slow < count-2; slow++ {
+		r := newMariaRig(t, 0)
+		r.rotate()
+		var want uint64
+		for i := range count {
+			if r.m.Time = began + uint32(i)*10; i >= slow && i < slow+3 {
+				r.m.Time = began
+			}
+			if i == 2 {
+				want = uint64(len(r.want[r.name])) + binlog.MagicSize
+			}
+			r.commit(0, 1, int64(i+1), pointEvery)
+			r.wait()
+		}
+		got, err := r.s.FindTime(t.Context(), At(time.Unix(began+15, 0)))
+		if err != nil || got.Position.Pos != want {
+			t.Errorf("slow from %d on: got %v, %v; want %d", slow, got.Position, err, want)
 		}
 	}
 }

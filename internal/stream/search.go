@@ -53,16 +53,26 @@ func (s *Stream) find(ctx context.Context, from point, ok bool, q search) (Place
 			return place, err
 		}
 		// No transaction ended after the point. The search from the previous point finds the time.
-		s.mu.RLock()
-		earlier, found := s.index.before(from)
-		found = found && s.state.partOf(from.file).has(earlier.file) &&
-			(earlier.file >= s.state.listed || from.file < s.state.listed)
-		s.mu.RUnlock()
-		if !found {
+		if from, ok = s.stepBack(from, 1); !ok {
 			return place, nil
 		}
-		from = earlier
 	}
+}
+
+// stepBack returns the point that is up to n points before p, in the same history. It reports whether
+// there is one.
+func (s *Stream) stepBack(p point, n int) (_ point, moved bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for range n {
+		earlier, found := s.index.before(p)
+		if !found || !s.state.partOf(p.file).has(earlier.file) ||
+			earlier.file < s.state.listed && p.file >= s.state.listed {
+			break
+		}
+		p, moved = earlier, true
+	}
+	return p, moved
 }
 
 func (s *Stream) findFrom(ctx context.Context, from point, ok bool, q search) (Place, error) {
