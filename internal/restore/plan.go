@@ -75,6 +75,7 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 	if err := r.supported(); err != nil {
 		return p, err
 	}
+	began := r.Binlog.Status()
 	place, badMoment := r.locate(ctx, to, &p)
 	if badMoment != nil && !errors.As(badMoment, new(*Refusal)) {
 		return p, badMoment
@@ -90,7 +91,7 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 		}
 		if err == nil && badMoment == nil {
 			err = r.at(place.Position).planFor(ctx, c, st, place, &p, &found)
-			p.Warnings = append(p.Warnings, fractionWarnings(r.Binlog.Status().Source.Version, to.Time, place.Time)...)
+			p.Warnings = append(p.Warnings, fractionWarnings(began, to.Time, place.Time)...)
 		}
 		if err != nil || len(found) > 0 {
 			found.add(badMoment)
@@ -164,13 +165,14 @@ func (r *Restorer) planFor(
 }
 
 // fractionWarnings warns if the last transaction may be later than the time of the moment.
-func fractionWarnings(version string, to stream.When, last time.Time) []string {
-	if !binlog.IsMariaDB(version) || !to.InsideOf(last) {
+func fractionWarnings(st stream.Status, to stream.When, last time.Time) []string {
+	now := st.Now.Add(time.Duration(st.Source.ClockAhead) * time.Second)
+	if !binlog.IsMariaDB(st.Source.Version) || !to.Before(last.Add(time.Second), now) {
 		return nil
 	}
 	return []string{"MariaDB's binlog has whole seconds, so the server gets ALL transactions of " +
-		last.UTC().Format(time.DateTime+" MST") + ", also those after this moment. To leave them out, give the " +
-		"time without its fraction, or use --before-gtid"}
+		last.UTC().Format(time.DateTime+" MST") + ", also those after this moment. To leave them out, give a " +
+		"time without a fraction, or use --before-gtid"}
 }
 
 // byHand is the next step for binlog without GTIDs.

@@ -671,12 +671,16 @@ func TestMariaDBFraction(t *testing.T) {
 	for after, want := range map[time.Duration]int{
 		300 * time.Millisecond: 1, time.Second: 0, 1300 * time.Millisecond: 0,
 	} {
-		to := stream.At(second.Add(after))
-		if got := fractionWarnings(binlogtest.MariaVersion, to, second); len(got) != want {
-			t.Errorf("%v after the last transaction: %q", after, got)
-		}
-		if got := fractionWarnings("8.4.2", to, second); len(got) != 0 {
-			t.Errorf("MySQL: %q", got)
+		st := stream.Status{Now: second.Add(time.Minute + after)}
+		for _, to := range []stream.When{stream.At(second.Add(after)), stream.Ago(time.Minute)} {
+			st.Source.Version = binlogtest.MariaVersion
+			if got := fractionWarnings(st, to, second); len(got) != want {
+				t.Errorf("%v after the last transaction: %q", after, got)
+			}
+			st.Source.Version = "8.4.2"
+			if got := fractionWarnings(st, to, second); len(got) != 0 {
+				t.Errorf("MySQL: %q", got)
+			}
 		}
 	}
 }

@@ -24,10 +24,8 @@ func Ago(age time.Duration) When { return When{age: age, named: true, isAge: tru
 // IsZero reports whether w names no time.
 func (w When) IsZero() bool { return !w.named }
 
-// InsideOf reports whether w is a point in time after the beginning of a second, and before its end.
-func (w When) InsideOf(second time.Time) bool {
-	return w.at.After(second) && w.at.Before(second.Add(time.Second))
-}
+// Before reports whether w names a time before t. now is the present time by the source's clock.
+func (w When) Before(t, now time.Time) bool { return w.named && w.timestamp(now).Before(t) }
 
 // filesBefore returns how many of the oldest files are older than w. The current file never is.
 func (w When) filesBefore(files []File, now time.Time) int {
