@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 
+	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
 	kitwait "kingbus/test/kit/wait"
 )
@@ -33,6 +34,9 @@ func TestRealUnread(t *testing.T) {
 			r.awaitState(StateDisabled)
 			if !flavour.MariaDB() { // kingbus never gets these
 				r.exec("SET GLOBAL gtid_purged = '+aaaaaaaa-1111-2222-3333-444444444444:1-9'")
+				// It adopts them over a new link, which cannot begin while the disk hangs.
+				r.awaitStream("the import", func(st stream.Status) bool { return !st.Imported.IsEmpty() })
+				r.awaitState(StateDisabled)
 			}
 			disk.Lock()
 			resume := sync.OnceFunc(disk.Unlock)
