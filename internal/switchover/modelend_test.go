@@ -113,6 +113,9 @@ func (w *world) busy(ctx context.Context) {
 	}
 	w.locked(func() {
 		w.with = ""
+		for _, m := range w.machines {
+			m.crashes = 0 // a crash that is still due would spoil a later scene
+		}
 		w.machine(followedIn(w.settings).Server).semiSync = true
 	})
 }
