@@ -34,7 +34,6 @@ func TestRestoreBackups(t *testing.T) {
 	dir := rig.Dir(t)
 	src := rig.StartSource(t, dir, mysqltest.Options{Name: "source", Args: []string{"--binlog-format=STATEMENT"}})
 	b := &backupRig{T: t, node: rig.NewProcess(t, dir, "n1", src), secret: rig.PasswordFile(t, dir)}
-	b.node.Start()
 	createRestorer(t, src)
 	rig.Execute(t, src, "INSTALL PLUGIN clone SONAME 'mysql_clone.so'; "+
 		"GRANT SELECT ON performance_schema.* TO restorer; CREATE DATABASE d; "+
@@ -45,6 +44,8 @@ func TestRestoreBackups(t *testing.T) {
 	h.more(t)
 	clone := &mysqltest.Instance{DataDir: filepath.Join(t.TempDir(), "clone"), ServerID: src.ServerID}
 	rig.Execute(t, src, "CLONE LOCAL DATA DIRECTORY = '"+clone.DataDir+"'")
+	rig.Execute(t, src, "RESET REPLICA ALL FOR CHANNEL 'old'") // with a stopped channel, the source is stale
+	b.node.Start()
 	h.more(t)
 	h.mu.Lock()
 	dump, dumped := dumpOf(t, src, "--set-gtid-purged=OFF", "--databases", "d"), rig.ExecutedOf(t, src)
