@@ -271,6 +271,11 @@ func (b *both) stop(comparable func(lines []string)) {
 		comparable(direct)
 		comparable(through)
 	}
+	for f, lines := range map[*follower][]string{b.direct: direct, b.through: through} { // kept if the test fails
+		if err := os.WriteFile(f.log+".records", []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
+			b.r.t.Fatal(err)
+		}
+	}
 	b.r.t.Logf("%s: %d records", b.through.name, len(through))
 	for i := range max(len(direct), len(through)) {
 		if i >= len(direct) || i >= len(through) || direct[i] != through[i] {

@@ -61,6 +61,7 @@ func java(name string, args ...string) *exec.Cmd {
 	first, _ := filepath.Glob(at + "/lib/flink-connector-*.jar")
 	path := append([]string{at + "/classes"}, first...)
 	return exec.Command("java", append([]string{
+		"-Xlog:disable", "-Xlog:all=warning:stderr", // otherwise, warnings of the JVM appear among the records
 		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--add-opens=java.base/java.util=ALL-UNNAMED",
 		"--add-opens=java.base/java.lang=ALL-UNNAMED", "-cp", strings.Join(append(path, at+"/lib/*"), ":"), "Follow",
 	}, args...)...)
