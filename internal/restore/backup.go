@@ -36,6 +36,8 @@ func ParseBackup(text string) (b Backup, err error) {
 // since.
 func (st looked) replaying() bool {
 	switch {
+	case st.noted():
+		return true
 	case st.replay == nil:
 		return false
 	case st.maria:

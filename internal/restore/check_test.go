@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/historytest"
 )
@@ -131,6 +133,67 @@ func testSkip(t *testing.T) {
 	if far, err := r.Step(t.Context(), target, p.End, to.Options, false); err != nil || !far.Done {
 		t.Errorf("%+v, %v", far, err)
 	}
+}
+
+// TestSkipWithoutAccount: a restore from the archive loses its account when the command ends. The
+// next attempt still knows what was skipped.
+func TestSkipWithoutAccount(t *testing.T) {
+	const own, mistake = "DO 1", sourceUUID + ":5"
+	stopped := func(t *testing.T, killed bool) (*rig, Moment) {
+		r, to := newRig(t), at(8)
+		to.Skip, to.Backup.GTIDs = set(t, mistake), set(t, r.server.executed)
+		r.server.variables["init_replica"], r.server.broken = own, "Duplicate entry"
+		r.start(t, to)
+		r.server.executed, r.server.broken = sourceUUID+":1-6", ""
+		var err error
+		if killed {
+			err = r.Users.Change(t.Context(), func(all *account.Table) ([]account.Change, error) {
+				return []account.Change{{Account: all.All()[0], Drop: true}}, nil
+			})
+		} else {
+			err = r.Abandon(t.Context(), target)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r, to
+	}
+	finishes := func(t *testing.T, r *rig, to Moment, warns bool) {
+		t.Helper()
+		far, err := r.Step(t.Context(), target, r.start(t, to).End, to.Options, false)
+		if err != nil || !far.Done || strings.Contains(strings.Join(far.Warnings, " "), "--reused "+mistake) != warns {
+			t.Errorf("%+v, %v", far, err)
+		}
+		if _, kept := r.server.persisted["init_replica"]; kept || r.server.variables["init_replica"] != own {
+			t.Errorf("the note is left: %v, %v", r.server.variables, r.server.persisted)
+		}
+	}
+	forgetful := at(8)
+	forgetful.Backup.AsServer = true
+	for name, killed := range map[string]bool{"detached": false, "killed": true} {
+		historytest.RunBubble(t, name, func(t *testing.T) {
+			r, to := stopped(t, killed)
+			r.refusedFor(t, at(8), "has skipped "+mistake)
+			r.refusedFor(t, forgetful, "has skipped "+mistake)
+			finishes(t, r, to, true)
+		})
+	}
+	historytest.RunBubble(t, "a transaction by hand", func(t *testing.T) {
+		r, to := stopped(t, false)
+		r.server.executed = sourceUUID + ":1-7"
+		r.refusedFor(t, forgetful, "have changed since")
+		to.Backup = forgetful.Backup
+		finishes(t, r, to, true)
+	})
+	historytest.RunBubble(t, "a backup with the mistake", func(t *testing.T) {
+		r, to := stopped(t, false)
+		r.server.executed, to.Backup = sourceUUID+":1-7", Backup{}
+		r.refusedFor(t, to, "have changed since")
+		to.Backup.GTIDs = set(t, r.server.executed)
+		r.refusedFor(t, to, "too late to skip")
+		to.Skip = gtid.Set{}
+		finishes(t, r, to, false)
+	})
 }
 
 // TestAddress: the server gets an address at which it reaches kingbus.

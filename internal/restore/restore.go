@@ -115,8 +115,10 @@ func (r *Restorer) Step(
 			return err
 		}
 		p.Done, p.Waits, p.Warnings = true, "", append(p.Warnings, skipWarnings(how.Skip)...)
-		p.EventsOff, err = r.finish(ctx, c, st, false)
-		return err
+		if p.EventsOff, err = r.finish(ctx, c, st, false); err != nil {
+			return err
+		}
+		return c.SetSkipNote(ctx, mysqlctl.SkipNote{})
 	})
 	return p, r.explain(err)
 }
@@ -234,6 +236,9 @@ func (r *Restorer) attach(
 		from.Nodes = st.nodes[(slices.IndexFunc(st.nodes, st.uses)+1)%len(st.nodes):]
 	}
 	if err := c.Ready(ctx, st.serverID, unready); err != nil {
+		return err
+	}
+	if err := noteSkip(ctx, c, st, again); err != nil {
 		return err
 	}
 	if err := c.Adjust(ctx, st.Replayed, again, st.how.Skip); err != nil {

@@ -159,6 +159,12 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 	switch {
 	case strings.Contains(sql, "server_uuid"):
 		return result("uuid", []string{f.uuid})
+	case strings.Contains(sql, "init_replica"):
+		persisted := "0"
+		if _, there := f.persisted["init_replica"]; there {
+			persisted = "1"
+		}
+		return result("text persisted", []string{f.variables["init_replica"], persisted})
 	case strings.Contains(sql, "AS visible"):
 		return result("visible newest logs", []string{"1", f.newest, "1"})
 	case strings.Contains(sql, "SELECT table_schema") && f.old != "":
@@ -231,6 +237,7 @@ func (f *fake) Exec(_ context.Context, sql string) (ok wire.OK, err error) {
 	case strings.HasPrefix(sql, "SET GLOBAL gtid_purged = '+"):
 		f.executed += "," + strings.Trim(words[4], "'+")
 	case words[0] == "SET":
+		words[4] = strings.Trim(strings.Join(words[4:], " "), "'")
 		if words[1] != "PERSIST_ONLY" {
 			f.variables[words[2]] = words[4]
 		}

@@ -25,6 +25,7 @@ type looked struct {
 	// account is the one for this server. replay is nil if there is none.
 	account account.Account
 	replay  *account.Replay
+	note    mysqlctl.SkipNote
 }
 
 // accountPrefix begins the names of the accounts with which servers are restored.
@@ -50,6 +51,9 @@ func (r *Restorer) look(
 	}
 	if st.Replayed, err = c.Replayed(ctx); err != nil {
 		return st, &Refusal{err, "correct this on the server, and run the command again"}
+	}
+	if st.note, err = c.SkipNote(ctx); err != nil {
+		return st, err
 	}
 	const detach = "a copy has the replication settings of its original. If the server does not need them, run " +
 		"STOP REPLICA and RESET REPLICA ALL on it"

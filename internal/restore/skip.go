@@ -5,12 +5,14 @@ import (
 	"fmt"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
 // A server skips a transaction because kingbus adds its GTID to gtid_purged before the replay. So
 // the server cannot send that transaction to a replica, not even as an empty one. The account of
-// the replay leaves these GTIDs out of account.Replay.Executed.
+// the replay leaves these GTIDs out of account.Replay.Executed. The account can be lost before
+// the restore is done, so the server also gets a mysqlctl.SkipNote.
 
 // checkSkip refuses a replay that would not leave out exactly the transactions of Options.Skip.
 func (r *Restorer) checkSkip(ctx context.Context, st looked, to stream.Place) error {
@@ -23,16 +25,9 @@ func (r *Restorer) checkSkip(ctx context.Context, st looked, to stream.Place) er
 		return refuse("check the GTID, or choose a later moment",
 			"--skip-gtid names transactions that are not before this moment: %s", brief(outside))
 	}
-	var skipped gtid.Set // by the unfinished replay
-	if st.replaying() && !st.maria {
-		end := to
-		if st.replay.End != to.Position {
-			var err error
-			if end, err = r.Binlog.Find(ctx, stream.Target{Position: st.replay.End}); err != nil {
-				return err
-			}
-		}
-		skipped = end.Executed.Subtract(st.replay.Executed).Intersect(st.Executed)
+	skipped, err := r.skipped(ctx, st, to)
+	if err != nil {
+		return err
 	}
 	if forgotten := skipped.Subtract(skip); !forgotten.IsEmpty() {
 		return refuse("name them in --skip-gtid again, or restore the backup again",
@@ -43,6 +38,56 @@ func (r *Restorer) checkSkip(ctx context.Context, st looked, to stream.Place) er
 			"leave them out of --skip-gtid", "it is too late to skip %s: the server has these GTIDs", brief(applied))
 	}
 	return nil
+}
+
+// skipped returns the transactions that an unfinished restore has skipped on the server.
+func (r *Restorer) skipped(ctx context.Context, st looked, to stream.Place) (skipped gtid.Set, err error) {
+	skipped = st.note.Skipped.Intersect(st.Executed)
+	if backup := st.how.Backup; !st.noted() { // the note may be from before the backup was restored again
+		skipped = skipped.Subtract(backup.GTIDs)
+		if !skipped.IsEmpty() && (!backup.AsServer || !st.how.Skip.ContainsSet(skipped)) {
+			return skipped, refuse("to continue it, name them in --skip-gtid, and give --backup-gtids "+AsServer+
+				". If a backup was restored since, give --backup-gtids with its file or its GTID set",
+				"an unfinished restore has skipped %s, and the server's GTIDs have changed since", brief(skipped))
+		}
+	}
+	if st.replay == nil || !st.replaying() || st.maria {
+		return skipped, nil
+	}
+	if st.replay.End != to.Position {
+		if to, err = r.Binlog.Find(ctx, stream.Target{Position: st.replay.End}); err != nil {
+			return skipped, err
+		}
+	}
+	skipped.AddSet(to.Executed.Subtract(st.replay.Executed).Intersect(st.Executed))
+	return skipped, nil
+}
+
+// noted reports whether the server has a note, and has got nothing but that replay since.
+func (st looked) noted() bool {
+	return !st.note.Skipped.IsEmpty() && (st.attached() || st.Executed.Equal(st.note.Executed))
+}
+
+// noteSkip writes the note for a replay that begins now. again is that of checked.
+func noteSkip(ctx context.Context, c mysqlctl.Conn, st looked, again gtid.Set) error {
+	note := mysqlctl.SkipNote{Skipped: st.how.Skip, Executed: st.Executed.Subtract(again)}
+	note.Executed.AddSet(st.how.Skip)
+	return c.SetSkipNote(ctx, note)
+}
+
+// noteStop stops the replay of a server with a note, and records how far the server has come.
+func noteStop(ctx context.Context, c mysqlctl.Conn, st looked) error {
+	if st.note.Skipped.IsEmpty() || !st.attached() {
+		return nil
+	}
+	if err := c.Pause(ctx); err != nil {
+		return err
+	}
+	now, err := c.Replayed(ctx)
+	if err != nil {
+		return err
+	}
+	return c.SetSkipNote(ctx, mysqlctl.SkipNote{Skipped: st.note.Skipped, Executed: now.Executed})
 }
 
 // skipWarnings says what follows from skipped transactions.

@@ -21,7 +21,7 @@ import (
 
 // TestRestoreFromArchive restores a server from an encrypted archive after its only node has died.
 // The backup is in a whole file, and the moment is in the parts of the next one. The first attempt
-// is interrupted.
+// is interrupted. A later restore skips the mistake.
 func TestRestoreFromArchive(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -46,6 +46,8 @@ func TestRestoreFromArchive(t *testing.T) {
 		"INSERT INTO d.kept VALUES (2)")
 	want, before := dataOf(t, src), rig.ExecutedOf(t, src)
 	rig.Execute(t, src, "DELETE FROM d.kept")
+	deleted := rig.ExecutedOf(t, src).Subtract(before).Line()
+	rig.Execute(t, src, "INSERT INTO d.kept VALUES (1)")
 	all := rig.ExecutedOf(t, src)
 	n.Await("the archive has everything", func(s admin.Status) bool {
 		return s.Stream.Executed.Equal(all) && s.Archive != nil && s.Archive.BehindBytes == 0 &&
@@ -62,7 +64,7 @@ func TestRestoreFromArchive(t *testing.T) {
 		cmd.Env = append(cmd.Env, "TMPDIR="+tmp)
 		return cmd
 	}
-	mistake := "--before-gtid=" + all.Subtract(before).Line()
+	mistake := "--before-gtid=" + deleted
 	interruptReplay(t, restore(restored, mistake), restored)
 	checkRestored(t, restored)
 	if out, err := restore(restored, mistake, "--backup-gtids=server").CombinedOutput(); err != nil {
@@ -72,6 +74,7 @@ func TestRestoreFromArchive(t *testing.T) {
 		t.Errorf("the data are %s, want %s", got, want)
 	}
 	checkRestored(t, restored)
+	skipAfterConflict(t, restored, deleted, func(args ...string) *exec.Cmd { return restore(restored, args...) })
 	out, _ := restore(src, "--to=latest").CombinedOutput() // the text shows the refusal
 	rig.Wants(t, string(out), "it has the server_uuid of the source")
 	if !maps.Equal(objects, objectsIn(t, bucket)) {
@@ -79,6 +82,31 @@ func TestRestoreFromArchive(t *testing.T) {
 	}
 	if left := objectsIn(t, tmp); len(left) > 1 {
 		t.Errorf("temporary files are left: %v", left)
+	}
+}
+
+// skipAfterConflict skips a DELETE, after which a row is inserted again. Only the server remembers
+// the skipped transaction between the attempts.
+func skipAfterConflict(t *testing.T, restored *mysqltest.Instance, deleted string, restore func(...string) *exec.Cmd) {
+	t.Helper()
+	says := func(succeeds bool, want string, args ...string) {
+		t.Helper()
+		out, err := restore(append(args, "--to=latest", "--backup-gtids=server")...).CombinedOutput()
+		if (err == nil) != succeeds || !strings.Contains(string(out), want) {
+			t.Fatalf("got %v, want %q: %s", err, want, out)
+		}
+	}
+	says(false, "depend on a skipped one", "--skip-gtid="+deleted)
+	says(false, "the unfinished restore has skipped "+deleted)
+	rig.Execute(t, restored, "SET sql_log_bin = OFF; DELETE FROM d.kept WHERE x = 1")
+	says(true, "--reused "+deleted, "--skip-gtid="+deleted)
+	got, err := restored.QueryValue(
+		t.Context(),
+		"SELECT CONCAT(GROUP_CONCAT(x ORDER BY x), @@GLOBAL.init_replica, ' ', "+
+			"(SELECT COUNT(*) FROM performance_schema.persisted_variables)) FROM d.kept",
+	)
+	if err != nil || got != "1,2 0" {
+		t.Errorf("the rows, init_replica and the number of persisted variables are %q: %v", got, err)
 	}
 }
 
