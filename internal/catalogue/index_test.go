@@ -165,7 +165,7 @@ func TestFindMariaByIndex(t *testing.T) {
 
 // timedFile writes a file with a transaction at each of some times, and a frame at every third one.
 // It returns where the transactions begin.
-func (r *rig) timedFile(name string, created uint32, times []uint32) (places []binlog.Position) {
+func (r *rig) timedFile(name string, created uint32, times []uint32, size int) (places []binlog.Position) {
 	r.t.Helper()
 	if err := r.feed.Rotate(r.t.Context(), name); err != nil {
 		r.t.Fatal(err)
@@ -180,7 +180,7 @@ func (r *rig) timedFile(name string, created uint32, times []uint32) (places []b
 			r.frames[name] = append(r.frames[name], pos)
 		}
 		places, r.w.Time = append(places, binlog.Position{File: name, Pos: pos}), at
-		r.put(r.w.Transaction(nil, 10))
+		r.put(r.w.Transaction(nil, size))
 	}
 	r.added[name] = r.w.Executed.Subtract(before)
 	r.upload(name)
@@ -189,49 +189,59 @@ func (r *rig) timedFile(name string, created uint32, times []uint32) (places []b
 }
 
 // TestFindWithWrongTime gives each transaction in turn a time a year later or earlier. The other
-// times are found all the same, unless the wrong one is next to their place.
+// times are found all the same, on the disk and in the archive, unless the wrong one is next to their
+// place. With the larger size, most transactions begin at a point of the stream's index.
 func TestFindWithWrongTime(t *testing.T) {
-	const files, each, first, step, year = 3, 7, 1700000000, 100, 365 * 86400
-	for wrong := range files * each {
-		for _, by := range []int{year, -year} {
-			inBubble(t, func(t *testing.T) {
-				r := newRig(t)
-				var places []binlog.Position
-				for f := range files {
-					times := make([]uint32, each)
-					for i := range times {
-						times[i] = uint32(first + (f*each+i)*step)
-					}
-					created := times[0] - 1
-					if wrong/each == f {
-						times[wrong%each] = uint32(int(times[wrong%each]) + by)
-					}
-					places = append(places, r.timedFile(fmt.Sprintf("binlog.%06d", f+1), created, times)...)
-				}
-				r.w.Time = first + files*each*step
-				r.file(10)
-				r.purge(r.last())
-				r.archive.indexed = wrong%2 == 0
-				r.open(8)
-				for i := 1; i < len(places); i++ {
-					if i >= wrong-1 && i <= wrong+1 {
-						continue
-					}
-					got, err := r.Find(t.Context(), stream.Target{Time: stream.At(time.Unix(int64(first+i*step), 0))})
-					if err != nil || got.Position != places[i] || got.Executed.Count() != uint64(i) {
-						t.Errorf(
-							"transaction %d is off by %d s: %d is at %v, %v; want %v",
-							wrong,
-							by,
-							i,
-							got,
-							err,
-							places[i],
-						)
-					}
-				}
-			})
+	const year = 365 * 86400
+	for wrong := range timedFiles * timedEach {
+		for i, by := range []int{year, -year} {
+			inBubble(t, func(t *testing.T) { testFindWithWrongTime(t, wrong, by, 10) })
+			if wrong%2 == i {
+				inBubble(t, func(t *testing.T) { testFindWithWrongTime(t, wrong, by, 256<<10) })
+			}
 		}
+	}
+}
+
+const timedFiles, timedEach = 3, 7
+
+func testFindWithWrongTime(t *testing.T, wrong, by, size int) {
+	const first, step = 1700000000, 100
+	r := newRig(t)
+	var places []binlog.Position
+	for f := range timedFiles {
+		times := make([]uint32, timedEach)
+		for i := range times {
+			times[i] = uint32(first + (f*timedEach+i)*step)
+		}
+		created := times[0] - 1
+		if wrong/timedEach == f {
+			times[wrong%timedEach] = uint32(int(times[wrong%timedEach]) + by)
+		}
+		places = append(places, r.timedFile(fmt.Sprintf("binlog.%06d", f+1), created, times, size)...)
+	}
+	r.w.Time = first + timedFiles*timedEach*step
+	r.file(10)
+	check := func(where string) {
+		for i := 1; i < len(places); i++ {
+			if i >= wrong-1 && i <= wrong+1 {
+				continue
+			}
+			got, err := r.Find(t.Context(), stream.Target{Time: stream.At(time.Unix(int64(first+i*step), 0))})
+			if err != nil || got.Position != places[i] || got.Executed.Count() != uint64(i) ||
+				got.Next.GTID.GNO != int64(i+1) {
+				t.Errorf("transaction %d of %d bytes is off by %d s: %s, %d is at %v, %v; want %v",
+					wrong, size, by, where, i, got, err, places[i])
+			}
+		}
+	}
+	r.Catalogue = Catalogue{Stream: r.stream}
+	check("on the disk")
+	if size < 1<<10 { // the size makes no difference in the archive
+		r.purge(r.last())
+		r.archive.indexed = wrong%2 == 0
+		r.open(8)
+		check("in the archive")
 	}
 }
 

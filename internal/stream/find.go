@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
-	"sort"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
@@ -158,8 +156,9 @@ func (s *Stream) FindPosition(ctx context.Context, at binlog.Position) (Place, e
 }
 
 // FindTime returns the boundary between the transactions that were committed before a time, and
-// those committed at this time or later: see Place.Time. If the source's clock was set back, or a
-// new source has a slower clock, several boundaries may match. FindTime then returns one of them.
+// those committed at this time or later: see Place.Time. A single transaction with a wrong time does
+// not mislead it: see SearchTime. If the source's clock was set back, or a new source has a slower
+// clock, several boundaries may match. FindTime then returns one of them.
 // Errors: ErrPurged, ErrNotYet if the time is in the future.
 func (s *Stream) FindTime(ctx context.Context, w When) (Place, error) {
 	return s.findTime(ctx, 0, w)
@@ -170,47 +169,26 @@ func (s *Stream) findTime(ctx context.Context, n int, w When) (Place, error) {
 	if t.After(now) {
 		return Place{}, fmt.Errorf("%s is in the future: %w", t.Format(time.RFC3339), ErrNotYet)
 	}
-	// A point in the index has no time, but the next transaction has one. So a binary search reads
-	// about twenty entries.
-	formats := map[uint32][]byte{}
-	later := func(p point) (bool, error) {
-		at, err := s.timeAfter(ctx, p, formats)
-		return !at.Before(t), err
-	}
 	s.mu.RLock()
 	in := s.state.part(n)
 	if len(in.files) == 0 {
 		defer s.mu.RUnlock()
 		return Place{}, s.state.noFiles(n)
 	}
-	oldest, newest := in.files[0].number, cmp.Or(in.last, math.MaxUint32)
-	outside := func(p point) bool { return p.file < oldest || p.file > newest }
-	maria := binlog.IsMariaDB(s.state.source.Version)
-	var firsts []point
-	for _, b := range s.index.blocks {
-		if b.count > 0 && !outside(b.first) {
-			firsts = append(firsts, b.first)
-		}
+	b := bisection{
+		s: s, target: t, oldest: in.files[0].number, newest: cmp.Or(in.last, math.MaxUint32),
+		until:   binlog.Position{File: in.files[len(in.files)-1].name, Pos: math.MaxUint64},
+		formats: map[uint32][]byte{}, probes: map[uint64]probe{},
 	}
+	maria := binlog.IsMariaDB(s.state.source.Version)
 	s.mu.RUnlock()
-	from, ok, err := lastBefore(firsts, later)
+	from, ok, err := b.run(ctx)
 	if err != nil {
 		return Place{}, err
 	}
-	if ok {
-		s.mu.RLock()
-		points := slices.DeleteFunc(slices.Clone(s.index.pointsIn(from.at.Segment)), outside)
-		s.mu.RUnlock()
-		if from, ok, err = lastBefore(points, later); err != nil {
-			return Place{}, err
-		}
-	}
-	if !ok {
-		from.file = oldest
-	}
-	q := search{last: in.last, stop: func(tx foundTransaction) bool { return !tx.time.Before(t) }}
+	q := search{last: in.last, time: t, until: b.until}
 	place, err := s.find(ctx, from, ok, q)
-	// The early time of a slow statement can lead the binary search too far. So earlier points must
+	// The early times of slow statements can lead the binary search too far. So earlier points must
 	// confirm the place.
 	for confirmed := !maria || !ok; !confirmed && err == nil; {
 		if from, ok = s.stepBack(from, maxStepsBack); !ok {
@@ -242,20 +220,4 @@ func (s *Stream) wasPurged(n int, t time.Time) error {
 	}
 	return fmt.Errorf("%s: %w: the oldest file, %s, begins at %s", t.Format(time.RFC3339), ErrPurged,
 		first.name, time.Unix(int64(first.created), 0).UTC().Format(time.RFC3339))
-}
-
-// lastBefore returns the last point that is not later. The points are in ascending order.
-func lastBefore(points []point, later func(point) (bool, error)) (found point, ok bool, err error) {
-	n := sort.Search(len(points), func(i int) bool {
-		if err != nil {
-			return true
-		}
-		var is bool
-		is, err = later(points[i])
-		return is
-	})
-	if err != nil || n == 0 {
-		return point{}, false, err
-	}
-	return points[n-1], true, nil
 }

@@ -19,6 +19,9 @@ type search struct {
 	have gtid.Position
 	// common replaces stop, too: see Target.Fork.
 	common gtid.Set
+	// time replaces stop, too. It and until are the arguments of SearchTime.
+	time  time.Time
+	until binlog.Position
 	// The search ends at the latest at this position. If file is 0, it can reach the end of the
 	// stream.
 	file uint32
@@ -83,7 +86,12 @@ func (s *Stream) findFrom(ctx context.Context, from point, ok bool, q search) (P
 	defer func() { _ = r.Close() }() // always nil
 	q.begin(r.Start(), executed)
 	q.place.Unknown = s.unlisted(r.file)
-	if err = q.run(ctx, r, r.number); q.place.Unknown { // it has only the GTIDs that the search has passed
+	if q.time.IsZero() {
+		err = q.run(ctx, r, r.number)
+	} else {
+		q.place, err = searchTime(ctx, q, r, r.number)
+	}
+	if q.place.Unknown { // it has only the GTIDs that the search has passed
 		q.place.Executed = gtid.Set{}
 	}
 	return q.place, err
@@ -191,25 +199,6 @@ func (s *Stream) executedBeforeLocked(number uint32) gtid.Set {
 		}
 	}
 	return set
-}
-
-// timeAfter returns when the first transaction after a point was committed. If there is no such
-// transaction, it returns a time far in the future.
-func (s *Stream) timeAfter(ctx context.Context, p point, formats map[uint32][]byte) (time.Time, error) {
-	s.mu.Lock()
-	last := s.state.partOf(p.file).last
-	r, err := s.newReader(p)
-	s.mu.Unlock()
-	if err != nil {
-		return time.Time{}, err
-	}
-	defer func() { _ = r.Close() }() // always nil
-	found := time.Unix(1<<40, 0)
-	q := search{formats: formats, last: last, stop: func(t foundTransaction) bool {
-		found = t.time
-		return true
-	}}
-	return found, q.run(ctx, r, r.number)
 }
 
 // run reads from a boundary until the search ends. After that, place is the last boundary before

@@ -24,10 +24,16 @@ const (
 func SearchTime(
 	ctx context.Context, in Binlog, executed gtid.Set, t time.Time, until binlog.Position,
 ) (Place, error) {
-	s := timeSearch{Binlog: in, target: t, until: until}
+	q := search{time: t, until: until}
+	q.begin(in.Start(), executed)
+	return searchTime(ctx, q, in, anyFile)
+}
+
+// searchTime runs a search for a time that has begun. number is that of search.run.
+func searchTime(ctx context.Context, q search, in Binlog, number func(file string) uint32) (Place, error) {
+	s := timeSearch{Binlog: in, q: q}
 	s.q.stop = s.transaction
-	s.q.begin(in.Start(), executed)
-	err := s.q.run(ctx, &s, anyFile)
+	err := s.q.run(ctx, &s, number)
 	if s.decided() {
 		return *s.best, err
 	}
@@ -37,9 +43,7 @@ func SearchTime(
 // timeSearch is the state of SearchTime.
 type timeSearch struct {
 	Binlog
-	q      search
-	target time.Time
-	until  binlog.Position
+	q search
 
 	best *Place // the best boundary so far, or nil
 	// lead is the number of transactions after best that are before the target, less the others.
@@ -54,7 +58,7 @@ func (s *timeSearch) decided() bool { return s.best != nil && s.lead <= 0 }
 func (s *timeSearch) done() bool {
 	at := s.q.place.Position
 	return s.best != nil && s.lead < 0 &&
-		(!s.until.After(at) || at.File == s.best.Position.File && at.Pos > s.best.Position.Pos+maxLookAhead)
+		(!s.q.until.After(at) || at.File == s.best.Position.File && at.Pos > s.best.Position.Pos+maxLookAhead)
 }
 
 // Next implements Binlog. It reads nothing that the search does not need.
@@ -70,14 +74,14 @@ func (s *timeSearch) transaction(tx foundTransaction) bool {
 	if s.done() {
 		return true
 	}
-	if tx.time.Before(s.target) {
+	if tx.time.Before(s.q.time) {
 		s.lead, s.earlier = s.lead+1, true
 		return false
 	}
-	plausible := tx.time.Before(s.target.Add(plausibleJump))
+	plausible := tx.time.Before(s.q.time.Add(plausibleJump))
 	if !s.decided() || plausible && s.earlier {
 		place := s.q.place
-		place.Executed = place.Executed.Clone()
+		place.Executed, place.Next = place.Executed.Clone(), Following{tx.gtid, tx.original}
 		s.best, s.lead = &place, 0
 	}
 	s.lead, s.earlier = s.lead-1, false
