@@ -64,6 +64,7 @@ type Archive struct {
 	stale      bool
 	readable   bool
 	surveys    []*survey // the newest last
+	ends       []*ends   // likewise
 }
 
 // New returns the archive in a store. It reads nothing.

@@ -46,6 +46,9 @@ func (b *blockSums) Write(p []byte) (int, error) {
 // it.
 func (a *Archive) getChecked(ctx context.Context, c content, offset int64) (io.ReadCloser, error) {
 	at := offset - offset%blockSize
+	if c.end > 0 { // the reader ends with the block of the last byte
+		c.size = min(c.size, (c.end+blockSize-1)/blockSize*blockSize)
+	}
 	body, err := a.get(ctx, c.object, at, c.size-at)
 	if err != nil {
 		return nil, err

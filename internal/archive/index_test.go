@@ -9,6 +9,7 @@ import (
 
 	"filippo.io/age"
 
+	"kingbus/internal/archive/store"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
@@ -88,6 +89,42 @@ func TestOtherIndex(t *testing.T) {
 		}
 		if err := a.Verify(t.Context(), f); isDamaged(err) != (packed != nil) || packed == nil && err != nil {
 			t.Errorf("with an index of %d bytes: %v", len(packed), err)
+		}
+	}
+}
+
+// TestReadFrames: a range of a file ends with its last frame, in each form of the contents.
+func TestReadFrames(t *testing.T) {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 1, Time: 1700000000}
+	data := w.Begin([]byte(binlog.Magic))
+	for _, size := range []int{frameSize, frameSize, 10} {
+		data = w.Transaction(data, size)
+	}
+	for _, cfg := range []Config{
+		{}, {Compression: Zstd}, {Identities: []age.Identity{key}, Recipients: []age.Recipient{key.Recipient()}},
+	} {
+		cfg.Store = store.Folder(t.TempDir())
+		a := New(cfg)
+		f, err := a.PutContents(t.Context(), Writer{}, "binlog.000001", time.Now(), Source{}, bytes.NewReader(data))
+		if err != nil {
+			t.Fatal(err)
+		}
+		ends := []uint64{0, f.Frames[1].Pos, f.Frames[2].Pos, f.Size}
+		for k := range f.Frames {
+			r, from, err := a.ReadFrames(t.Context(), f, Span{ends[k] + 1, ends[k+1] - 1})
+			if err != nil {
+				t.Fatal(err)
+			}
+			got := bytes.NewBuffer(make([]byte, 0, frameSize+1<<20))
+			_, err = got.ReadFrom(r)
+			if err = errors.Join(err, r.Close()); err != nil || from != ends[k] ||
+				!bytes.Equal(got.Bytes(), data[ends[k]:ends[k+1]]) {
+				t.Errorf("%s, frame %d: %d bytes from %d: %v", f.Object, k, got.Len(), from, err)
+			}
 		}
 	}
 }

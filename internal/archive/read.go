@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -24,21 +23,31 @@ var ErrNoIdentity = errors.New("no identity (private key) fits")
 // Of a whole file, r returns only bytes that it has checked. Damage in an open file may show as
 // late as at the end of a part: read up to io.EOF before using its bytes.
 func (a *Archive) Read(ctx context.Context, f File, pos uint64) (r io.ReadCloser, from uint64, err error) {
+	return a.ReadFrames(ctx, f, Span{pos, f.Size})
+}
+
+// ReadFrames is Read for the frames that have a range of the file. It asks the store for no others.
+func (a *Archive) ReadFrames(ctx context.Context, f File, span Span) (r io.ReadCloser, from uint64, err error) {
+	pos := span.From
 	if pos > f.Size || len(f.Frames) == 0 {
 		return nil, 0, fmt.Errorf("%s ends at %d in the archive, before %d", f.Name, f.Size, pos)
 	}
 	i := sort.Search(len(f.Frames), func(i int) bool { return f.Frames[i].Pos > pos }) - 1
+	next := max(i+1, sort.Search(len(f.Frames), func(i int) bool { return f.Frames[i].Pos >= span.To }))
 	from = f.Frames[i].Pos
 	if f.Open {
-		return &pieceReader{ctx: ctx, archive: a, left: f.pieces[i:]}, from, nil
+		return &pieceReader{ctx: ctx, archive: a, left: f.pieces[i:next]}, from, nil
 	}
-	c := f.content()
+	c, to := f.content(), f.Size
+	if next < len(f.Frames) {
+		c.end, to = f.Frames[next].Offset, f.Frames[next].Pos
+	}
 	if c.encryption == "" {
 		if c.sums, err = a.sumsOf(ctx, f); err != nil {
 			return nil, 0, explainRead(f.Object, err)
 		}
 	}
-	r, err = a.contents(ctx, c, f.Frames[i].Offset, f.Size-from)
+	r, err = a.contents(ctx, c, f.Frames[i].Offset, to-from)
 	return r, from, err
 }
 
@@ -49,6 +58,7 @@ type content struct {
 	compression string
 	encryption  string
 	sums        []byte // of its blocks, or nil
+	end         int64  // the Frame.Offset at which reading ends; 0 is the end of the object
 }
 
 func (f *File) content() content {
@@ -59,11 +69,19 @@ func (p part) content() content {
 	return content{object: p.object, size: p.size, compression: p.compression, encryption: p.encryption}
 }
 
+// limit ends a reader that begins at an offset where reading ends.
+func (c content) limit(r io.Reader, offset int64) io.Reader {
+	if c.end == 0 {
+		return r
+	}
+	return io.LimitReader(r, c.end-offset)
+}
+
 // contents returns the plain bytes from an offset on. There must be exactly length of them.
 func (a *Archive) contents(ctx context.Context, c content, offset int64, length uint64) (io.ReadCloser, error) {
 	r := &contentReader{object: c.object, left: length}
 	var err error
-	if c.encryption == Age && offset > 0 {
+	if c.encryption == Age && (offset > 0 || c.end > 0) {
 		err = a.unpackFrom(ctx, c, offset, r)
 	} else {
 		var body io.ReadCloser
@@ -74,7 +92,7 @@ func (a *Archive) contents(ctx context.Context, c content, offset int64, length 
 		}
 		if err == nil {
 			r.close = append(r.close, body.Close)
-			err = a.unpack(body, c.compression, c.encryption, r)
+			err = a.unpack(c.limit(body, offset), c.compression, c.encryption, r)
 		}
 	}
 	if err != nil {
@@ -118,25 +136,6 @@ func (a *Archive) decoder() (*zstd.Decoder, error) {
 	}
 	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxWindow(maxWindow))
-}
-
-// unpackFrom does the same for the middle of an encrypted object. offset is that of the encrypted bytes.
-func (a *Archive) unpackFrom(ctx context.Context, c content, offset int64, r *contentReader) error {
-	if len(a.Identities) == 0 {
-		return explainKey(&age.NoIdentityMatchError{})
-	}
-	at := &objectReader{ctx: ctx, archive: a, name: c.object, size: c.size}
-	r.close = append(r.close, at.Close)
-	plain, size, err := age.DecryptReaderAt(at, c.size, a.Identities...)
-	if err != nil {
-		return explainKey(err)
-	}
-	if offset > size {
-		return fmt.Errorf("%w: %d bytes", store.ErrShort, size)
-	}
-	at.inOrder = true
-	body := bufio.NewReaderSize(io.NewSectionReader(plain, offset, size-offset), 64<<10)
-	return a.unpack(body, c.compression, "", r)
 }
 
 func explainKey(err error) error {
@@ -201,55 +200,4 @@ func (r *contentReader) Close() error {
 	}
 	r.close = nil
 	return failed
-}
-
-// objectReader reads an object at any place.
-type objectReader struct {
-	ctx     context.Context
-	archive *Archive
-	name    string
-	size    int64
-	// inOrder says that most reads continue where the last one ended. They then share a request.
-	inOrder bool
-	body    io.ReadCloser
-	at      int64 // where body continues
-}
-
-func (r *objectReader) ReadAt(p []byte, offset int64) (int, error) {
-	n := min(int64(len(p)), r.size-offset)
-	if n <= 0 {
-		return 0, io.EOF
-	}
-	if r.body == nil || r.at != offset {
-		length := n
-		if r.inOrder {
-			length = r.size - offset
-		}
-		err := r.Close()
-		if err == nil {
-			r.body, err = r.archive.get(r.ctx, r.name, offset, length)
-		}
-		if err != nil {
-			return 0, err
-		}
-		r.at = offset
-	}
-	got, err := io.ReadFull(r.body, p[:n])
-	r.at += int64(got)
-	if err == nil && !r.inOrder {
-		err = r.Close()
-	}
-	if err == nil && got < len(p) {
-		err = io.EOF
-	}
-	return got, err
-}
-
-func (r *objectReader) Close() error {
-	if r.body == nil {
-		return nil
-	}
-	body := r.body
-	r.body = nil
-	return body.Close()
 }
