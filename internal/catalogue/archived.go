@@ -27,7 +27,7 @@ type Archive interface {
 	Refresh(ctx context.Context) error
 	Files() []archive.File
 	Readable() bool
-	Read(ctx context.Context, f archive.File, pos uint64) (r io.ReadCloser, from uint64, err error)
+	ReadFrames(ctx context.Context, f archive.File, span archive.Span) (r io.ReadCloser, from uint64, err error)
 	Index(ctx context.Context, f archive.File) (archive.Index, error)
 	Owner(ctx context.Context) (archive.Owner, error)
 }
@@ -65,6 +65,7 @@ type Archived struct {
 
 	wanted notify.Signal    // somebody needs a newer list
 	listed notify.Broadcast // there is another list, or an error
+	ctx    context.Context  // ends with Close
 	stop   context.CancelFunc
 	done   chan struct{}
 
@@ -110,26 +111,29 @@ func OpenArchive(cfg Config) (*Archived, error) {
 		cfg: cfg, cache: c, wanted: notify.NewSignal(), done: make(chan struct{}), waiting: map[*reader]struct{}{},
 	}
 	c.limit = a.cacheLimit
-	c.read = func(ctx context.Context, f archive.File, pos uint64) (io.ReadCloser, uint64, error) {
-		r, from, err := cfg.Archive.Read(ctx, f, pos)
+	c.read = func(ctx context.Context, f archive.File, span archive.Span) (io.ReadCloser, uint64, error) {
+		r, from, err := cfg.Archive.ReadFrames(ctx, f, span)
 		if errors.Is(err, store.ErrNotFound) { // the archive's own retention has removed the file
 			a.wanted.Set()
 		}
 		return r, from, err
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	a.stop = stop
+	a.indexes.asked = map[string]chan struct{}{}
+	a.ctx, a.stop = context.WithCancel(context.Background())
 	go func() {
 		defer close(a.done)
-		a.watch(ctx)
+		a.watch(a.ctx)
 	}()
 	return a, nil
 }
 
 // Close ends all reads from the archive, and removes the cache. Readers get stream.ErrClosed.
 func (a *Archived) Close() error {
+	a.indexes.mu.Lock() // no request begins after this
 	a.stop()
+	a.indexes.mu.Unlock()
 	<-a.done
+	a.indexes.requests.Wait()
 	return a.cache.close()
 }
 

@@ -27,8 +27,7 @@ const (
 	maxFetches = 4
 	// silence is how long the store may send nothing before the request is sent again.
 	silence = 30 * time.Second
-	// linger is how long pieces stay in memory after the last reader. The plan of a restore reads the
-	// same piece several times.
+	// linger is how long pieces stay in memory after the last reader.
 	linger = 10 * time.Second
 	// A fetch that has failed is repeated after firstRetry, and then after twice the last delay.
 	firstRetry, lastRetry = time.Second / 4, 30 * time.Second
@@ -41,11 +40,15 @@ const (
 // Writing them takes more processor time than everything else. So what a single reader needs stays in
 // memory, and goes when the reader has passed it.
 //
-// A fetch reads from the archive as long as a reader wants the next piece. Most pieces begin at a
+// A reader that begins in the middle of a file may be a search. Each of its first pieces is fetched
+// alone, and goes to the disk. A restore then finds the ends of its replay there, and reads no byte
+// twice.
+//
+// Any other fetch reads from the archive as long as a reader wants the next piece. Most pieces begin at a
 // frame, so that a later fetch can begin there. A few fetches may wait for slow readers.
 type cache struct {
 	piece uint64 // pieceSize, except in tests
-	read  func(ctx context.Context, f archive.File, pos uint64) (io.ReadCloser, uint64, error)
+	read  func(ctx context.Context, f archive.File, span archive.Span) (io.ReadCloser, uint64, error)
 	dir   string
 	limit func() uint64 // present limit in bytes
 	log   *slog.Logger
@@ -98,6 +101,10 @@ type piece struct {
 	used uint64 // clock at the last use
 	of   *fileCopy
 	i    int // index in of.pieces
+	// sought means that it was fetched alone: see cursor.alone. Nothing after it is read ahead until
+	// the reader leaves it, because a replay ends where its plan has searched.
+	sought bool
+	until  uint64 // where the request of its fetch ends
 }
 
 func newCache(dir string, log *slog.Logger) (*cache, error) {
@@ -211,12 +218,42 @@ func (c *cache) schedule() {
 				c.starving = after == 0
 				return
 			}
-			if !c.begin(p, after) {
-				continue
-			}
-			c.fetching++
-			c.fetches.Go(func() { c.fetch(p) })
+			c.start(p, after, u.alone && u.middle)
 		}
+	}
+}
+
+// start starts a fetch at a piece, if there is room for it. after is that of begin.
+func (c *cache) start(p *piece, after int, sought bool) {
+	if !c.begin(p, after, sought) {
+		return
+	}
+	// The request ends before the next piece that is there. A store sends megabytes that nobody has
+	// read yet, and they would be lost.
+	p.until = p.to
+	for _, next := range p.of.pieces[p.i+1:] {
+		if next.frame && (sought || next.data != nil) {
+			break
+		}
+		p.until = next.to
+	}
+	c.fetching++
+	c.fetches.Go(func() { c.fetch(p) })
+}
+
+// prefetch fetches the piece at a position for a reader that will soon begin there. It leaves room
+// for the fetches of readers that wait.
+func (c *cache) prefetch(f archive.File, pos uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	of := c.copyOf(f)
+	of.users--
+	defer c.forget(of)
+	if pos >= f.Size || c.ctx.Err() != nil || c.fetching >= maxFetches-1 || of.err != nil {
+		return
+	}
+	if p := of.pieces[of.at(pos)]; p.data == nil && !p.busy && !p.coming() {
+		c.start(p, ahead-1, true)
 	}
 }
 
@@ -225,7 +262,7 @@ func (p *piece) coming() bool {
 	for i := p.i - 1; i >= 0 && p.i-i <= ahead; i-- {
 		switch q := p.of.pieces[i]; {
 		case q.busy:
-			return true
+			return q.until > p.from
 		case q.have == q.to:
 			return false
 		}
@@ -248,12 +285,15 @@ func (c *cache) distance(p *piece) int {
 
 // begin prepares a piece for its fetch. It returns false if there is no room. after is the distance
 // to a reader that needs it.
-func (c *cache) begin(p *piece, after int) bool {
+func (c *cache) begin(p *piece, after int, sought bool) bool {
 	if p.data != nil {
 		p.busy = true
 		return true
 	}
 	size, alone := p.to-p.from, len(c.cursors) == 1
+	if sought && size <= c.limit() {
+		alone = alone && !c.makeRoom(size, after, &c.size, c.limit(), onDisk)
+	}
 	switch {
 	case alone && c.makeRoom(size, after, &c.held, memoryPieces*c.piece, inMemory):
 		p.data = c.newMemory(size)
@@ -278,7 +318,7 @@ func (c *cache) begin(p *piece, after int) bool {
 		c.size += size
 	}
 	c.clock++
-	p.busy, p.used = true, c.clock
+	p.busy, p.used, p.sought = true, c.clock, sought
 	c.stored = append(c.stored, p)
 	return true
 }
@@ -327,7 +367,7 @@ func (c *cache) remove(i int) {
 			c.log.Warn("cannot remove a file from the cache of the archive", "error", err)
 		}
 	}
-	p.data, p.have = nil, p.from
+	p.data, p.have, p.sought = nil, p.from, false
 	c.forget(p.of)
 }
 
@@ -407,7 +447,7 @@ func (c *cache) fill(next **piece) error {
 		}
 		return err
 	}
-	r, from, err := c.read(ctx, p.of.file, p.have)
+	r, from, err := c.read(ctx, p.of.file, archive.Span{From: p.have, To: p.until})
 	if err != nil {
 		return explain(err)
 	}
@@ -455,12 +495,13 @@ func (c *cache) proceed(done *piece) *piece {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	done.busy = false
-	if done.i+1 == len(done.of.pieces) {
+	if done.to == done.until {
 		return nil
 	}
 	p := done.of.pieces[done.i+1]
 	for c.ctx.Err() == nil && !p.busy && p.have == p.from && (!c.starving || !p.frame) {
-		if after := c.distance(p); after < ahead && c.begin(p, after) {
+		p.until = done.until
+		if after := c.distance(p); after < ahead && c.begin(p, after, false) {
 			return p
 		}
 		if p.frame && c.paused >= maxFetches/2 || c.paused == maxFetches || !c.followed(p) {

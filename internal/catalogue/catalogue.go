@@ -32,6 +32,8 @@ type Catalogue struct {
 	// Elsewhere returns why this node does not read the archive although another one does, or nil. What
 	// is missing here can then still be had. Optional.
 	Elsewhere func() error
+
+	inOrder bool // a search will go on to read the following frames, too
 }
 
 // Reader returns the bytes of the binlog. Only one goroutine may use it. stream.Reader describes the
@@ -89,7 +91,11 @@ func (c Catalogue) seekGTID(have gtid.Set) (Reader, error) {
 	if inArchive != nil {
 		return nil, inArchive
 	}
-	old, inArchive := c.Archived.open(file, binlog.MagicSize)
+	pos, inArchive := c.Archived.frameFor(file, have)
+	if inArchive != nil {
+		return nil, inArchive
+	}
+	old, inArchive := c.Archived.open(file, pos)
 	if inArchive != nil {
 		return nil, inArchive
 	}
@@ -113,7 +119,11 @@ func (c Catalogue) seekMaria(have gtid.Position) (Reader, stream.MariaStart, err
 	if inArchive != nil {
 		return nil, at, inArchive
 	}
-	old, inArchive := c.Archived.open(file, binlog.MagicSize)
+	pos, inArchive := c.Archived.mariaFrameFor(file, &at)
+	if inArchive != nil {
+		return nil, at, inArchive
+	}
+	old, inArchive := c.Archived.open(file, pos)
 	if inArchive != nil {
 		return nil, at, inArchive
 	}

@@ -15,19 +15,21 @@ type cursor struct {
 	cache *cache
 	file  *fileCopy
 	after *fileCopy // the next file, if it comes from the archive, too
+	// middle means that the reader begins in the middle of the file, as searches do.
+	middle bool
 
 	// Guarded by cache.mu.
 	i     int
 	since uint64 // clock when the reader began to wait; 0 = it does not
-	alone bool   // nothing is read ahead, because the reader may need only one piece
-	first int    // the piece in which the reader begins; -1 while it looks for its place
+	alone bool   // nothing is read ahead, because the reader may need only one or two pieces
+	last  int    // the last piece in which it is alone; -1 while it looks for its place
 }
 
 // open returns a cursor in a file. after is the next file to read ahead; it may be nil.
-func (c *cache) open(f archive.File, after *archive.File) *cursor {
+func (c *cache) open(f archive.File, after *archive.File, middle bool) *cursor {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	u := &cursor{cache: c, file: c.copyOf(f), alone: true, i: -1, first: -1}
+	u := &cursor{cache: c, file: c.copyOf(f), middle: middle, alone: true, i: -1, last: -1}
 	if after != nil {
 		u.after = c.copyOf(*after)
 	}
@@ -56,11 +58,13 @@ func (u *cursor) close() {
 }
 
 // begin says that the reader has found its place. The next pieces are fetched as soon as it leaves
-// the first one. A search seldom does.
+// the first one, or the first two in the middle of a file. A search seldom does.
 func (u *cursor) begin(pos uint64) {
 	u.cache.mu.Lock()
 	defer u.cache.mu.Unlock()
-	u.first = u.file.at(pos)
+	if u.last = u.file.at(pos); u.middle {
+		u.last++
+	}
 }
 
 // head returns what another reader has passed to keepHead, or nil.
@@ -87,9 +91,20 @@ func (u *cursor) readAhead() {
 
 // piece returns the piece that the reader needs after some others, or nil.
 func (u *cursor) piece(after int) *piece {
-	switch i := u.i + after; {
-	case u.i < 0 || after > 0 && u.alone:
+	if u.i < 0 || after > 0 && u.alone {
 		return nil
+	}
+	for before := range after {
+		if p := u.numbered(u.i + before); p == nil || p.sought {
+			return nil
+		}
+	}
+	return u.numbered(u.i + after)
+}
+
+// numbered returns a piece of the file, or nil. The numbers continue in the next file.
+func (u *cursor) numbered(i int) *piece {
+	switch {
 	case i < len(u.file.pieces):
 		return u.file.pieces[i]
 	case u.after != nil && i-len(u.file.pieces) < len(u.after.pieces):
@@ -106,7 +121,7 @@ func (u *cursor) read(b []byte, pos uint64) (n int, err error) {
 		c.mu.Lock()
 		i := f.at(pos)
 		if n == 0 && u.i != i {
-			u.i, u.alone = i, u.alone && (u.first < 0 || i <= u.first)
+			u.i, u.alone = i, u.alone && (u.last < 0 || i <= u.last)
 			c.moved.Notify()
 			c.schedule()
 		}

@@ -260,5 +260,8 @@ func readFrom[T any](
 		return result, err
 	}
 	defer func() { _ = r.Close() }() // always nil
+	if old, is := r.(*reader); is && old.at != nil && c.inOrder {
+		old.at.readAhead()
+	}
 	return f(ctx, c.oneHistory(patient{r, ctx}))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"kingbus/internal/archive"
 	"kingbus/internal/mysql/binlog"
@@ -19,6 +20,10 @@ const maxIndexes = 8
 type indexes struct {
 	mu   sync.Mutex
 	kept []keptIndex // the newest last
+	// asked has the requests of seeks, by the object of the file. A channel is closed when its request
+	// has ended.
+	asked    map[string]chan struct{}
+	requests sync.WaitGroup
 }
 
 type keptIndex struct {
@@ -69,9 +74,56 @@ func (a *Archived) storedIndex(ctx context.Context, f archive.File) (archive.Ind
 	return frames, nil
 }
 
+// indexNow is storedIndex for a caller that must not wait. Its error is *Pending. It returns nil if
+// the index cannot be read.
+func (a *Archived) indexNow(f archive.File) (archive.Index, error) {
+	x := &a.indexes
+	if frames, ok := x.get(f); ok || len(f.Frames) == 1 {
+		return frames, nil
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if a.ctx.Err() != nil {
+		return nil, stream.ErrClosed
+	}
+	ended, asked := x.asked[f.Object]
+	if !asked {
+		ended = make(chan struct{})
+		x.asked[f.Object] = ended
+		x.requests.Go(func() { a.askIndex(f, ended) })
+	}
+	select {
+	case <-ended:
+		return nil, nil
+	default:
+		return nil, &Pending{Ready: ended}
+	}
+}
+
+// askIndex does the request of indexNow. After a failure, seeks do without the index for a while.
+func (a *Archived) askIndex(f archive.File, ended chan struct{}) {
+	ctx, cancel := context.WithTimeout(a.ctx, indexPatience)
+	defer cancel()
+	_, _ = a.storedIndex(ctx, f) // readers of the file get the store's error
+	close(ended)
+	select {
+	case <-time.After(keptFor):
+	case <-a.ctx.Done():
+	}
+	a.indexes.mu.Lock()
+	defer a.indexes.mu.Unlock()
+	delete(a.indexes.asked, f.Object)
+}
+
+// indexPatience limits how long a seek waits for an index.
+const indexPatience = 5 * time.Second
+
 // index returns the index of a file, or at least its first frames for which enough is true. The
 // last frame may be missing, because no search begins after it.
 func (c Catalogue) index(ctx context.Context, f archive.File, enough func(archive.Index) bool) (archive.Index, error) {
+	if len(f.Frames) > 1 {
+		c.Archived.cache.prefetch(f, 0) // each reader needs the first events
+	}
 	frames, err := c.Archived.storedIndex(ctx, f)
 	for err == nil && len(frames) < len(f.Frames)-1 && !enough(frames) {
 		var next archive.FrameIndex
@@ -89,6 +141,7 @@ func (c Catalogue) indexFrame(
 	ctx context.Context, f archive.File, known archive.Index,
 ) (next archive.FrameIndex, err error) {
 	k := len(known)
+	c.inOrder = true
 	var added gtid.Set
 	if k > 0 {
 		added = known[k-1].Added.Clone()

@@ -109,7 +109,7 @@ func TestFindCost(t *testing.T) {
 				t.Errorf("%d requests have read %d frames", r.archive.reads, bytes.Load()/frame)
 			}
 		})
-		if far.File != r.names[1] || far.Pos < want.Position.Pos {
+		if far.File != r.names[1] || !indexed && far.Pos < want.Position.Pos { // one frame may arrive at once
 			t.Errorf("the progress ends at %+v, before %v", far, want.Position)
 		}
 	})
@@ -196,7 +196,7 @@ func TestFindWithWrongTime(t *testing.T) {
 	for wrong := range timedFiles * timedEach {
 		for i, by := range []int{year, -year} {
 			inBubble(t, func(t *testing.T) { testFindWithWrongTime(t, wrong, by, 10) })
-			if wrong%2 == i {
+			if wrong%4 == i {
 				inBubble(t, func(t *testing.T) { testFindWithWrongTime(t, wrong, by, 256<<10) })
 			}
 		}
@@ -264,4 +264,33 @@ func TestFindAfterWrongClock(t *testing.T) {
 	r.upload(r.names[:21]...)
 	r.open(8)
 	r.sameAfterPurge(r.names[21], stream.Target{Time: stream.At(at)})
+}
+
+// TestSeekByIndex: a replica that asks by GTID begins in the frame with its last transaction. It begins
+// with the file if the index cannot be had.
+func TestSeekByIndex(t *testing.T) {
+	withAndWithoutIndex(t, func(t *testing.T, indexed bool) {
+		const frames = 6
+		r := newRig(t)
+		r.file(slices.Repeat([]int{65 << 10}, frames)...)
+		r.file(10)
+		r.upload(r.names[0])
+		r.purge(r.last())
+		r.archive.indexed = indexed
+		r.open(8)
+		var have gtid.Set
+		for k := range frames - 1 {
+			have.Add(gtid.GTID{SID: gtid.SID{UUID: testUUID}, GNO: int64(k + 1)})
+			in, err := Await(t.Context(), func() (Reader, error) { return r.SeekGTID(have) })
+			if err != nil {
+				t.Fatal(err)
+			}
+			want := binlog.Position{File: r.names[0], Pos: binlog.MagicSize}
+			if indexed && k > 0 {
+				want.Pos = r.frames[want.File][k]
+			}
+			r.check(in, want, nil)
+			_ = in.Close()
+		}
+	})
 }

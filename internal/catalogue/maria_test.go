@@ -81,9 +81,12 @@ func mariaFiles(t *testing.T) (r *rig, all []gtid.GTID, ends []int) {
 }
 
 // TestSeekMaria: a replica of MariaDB gets exactly what it lacks, from the archive and from the disk.
+// With an index, some begin in the middle of an archived file.
 func TestSeekMaria(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	withAndWithoutIndex(t, func(t *testing.T, indexed bool) {
 		r, all, ends := mariaFiles(t)
+		r.archive.set(func() { r.archive.indexed = indexed })
+		middle := false
 		var have gtid.Position
 		for n := range len(all) + 1 {
 			if n > 0 {
@@ -102,6 +105,13 @@ func TestSeekMaria(t *testing.T) {
 			}
 			if err != nil {
 				t.Fatalf("a replica at %q: %v", have, err)
+			}
+			if start := in.Start(); start.File == r.names[1] && start.Pos > binlog.MagicSize {
+				middle = true
+				place, err := r.Find(t.Context(), stream.Target{Position: start})
+				if err != nil || !place.Executed.Position().Equal(at.State.Position()) {
+					t.Errorf("the state at %v is %v, want %v: %v", start, at.State, place.Executed, err)
+				}
 			}
 			var got []gtid.GTID
 			for {
@@ -130,6 +140,9 @@ func TestSeekMaria(t *testing.T) {
 			if !slices.Equal(got, all[n:]) {
 				t.Errorf("a replica at %q gets %v, want %v", have, got, all[n:])
 			}
+		}
+		if middle != indexed {
+			t.Errorf("a replica has begun in the middle of an archived file: %t", middle)
 		}
 	})
 }

@@ -33,7 +33,7 @@ type reader struct {
 
 // enter moves the reader into an archived file. A position inside an event is allowed.
 func (r *reader) enter(f archive.File, after *archive.File, pos uint64) {
-	at := r.archive.cache.open(f, after) // before it leaves, so that what was read ahead stays
+	at := r.archive.cache.open(f, after, pos > binlog.MagicSize) // before it leaves, so that what was read ahead stays
 	r.leave()
 	r.at = at
 	r.file, r.goal, r.rest, r.n, r.sent = f, pos, 0, 0, 0
@@ -179,6 +179,9 @@ func (r *reader) head() error {
 	}
 	r.pos, r.n = binlog.MagicSize, 0
 	format, err := r.whole()
+	if later && errors.As(err, new(*Pending)) {
+		r.archive.cache.prefetch(r.file, r.goal)
+	}
 	if err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func (a *fakeArchive) Owner(context.Context) (archive.Owner, error) {
 	return archive.Owner{ServerUUID: a.owner}, a.away
 }
 
-func (a *fakeArchive) Read(_ context.Context, f archive.File, pos uint64) (io.ReadCloser, uint64, error) {
+func (a *fakeArchive) ReadFrames(_ context.Context, f archive.File, span archive.Span) (io.ReadCloser, uint64, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.reads++
@@ -97,8 +97,10 @@ func (a *fakeArchive) Read(_ context.Context, f archive.File, pos uint64) (io.Re
 		return nil, 0, store.ErrNotFound
 	}
 	i := len(f.Frames) - 1
-	for f.Frames[i].Pos > pos {
-		i--
+	for ; f.Frames[i].Pos > span.From; i-- {
+		if f.Frames[i].Pos >= span.To {
+			data = data[:min(uint64(len(data)), f.Frames[i].Pos)]
+		}
 	}
 	var r io.Reader = bytes.NewReader(data[f.Frames[i].Pos:])
 	if a.body != nil {
