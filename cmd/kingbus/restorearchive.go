@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,6 +99,7 @@ func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Re
 	}
 	shown := newProgress(r.p.stderr, "")
 	defer shown.end()
+	var opened *archive.Archive
 	from, err := standalone.Open(ctx, standalone.Config{
 		Archive: func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
 			from, warning, err := node.OpenArchive(ctx, a.settings, wrap)
@@ -108,7 +110,8 @@ func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Re
 				fmt.Fprintln(r.p.stderr, warning)
 			}
 			shown.show("reading the archive", 0, 0)
-			return from, checkArchive(ctx, from)
+			opened = from
+			return from, nil
 		},
 		Server: mysqlctl.Server{
 			Name: r.address(), Host: r.on.Host, Port: r.on.Port, User: r.on.User, Password: r.on.Password, CA: r.on.CA,
@@ -121,6 +124,9 @@ func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Re
 			shown.show(step, done, all)
 		},
 	})
+	if errors.Is(err, archive.ErrNoOwner) {
+		err = cmp.Or(checkArchive(ctx, opened), err)
+	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}

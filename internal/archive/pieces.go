@@ -131,3 +131,11 @@ func (b *beginning) Read(p []byte) (int, error) {
 	b.left -= int64(n)
 	return n, err
 }
+
+// Parts returns the names of the objects that an open file consists of.
+func (f *File) Parts() (objects []string) {
+	for _, p := range f.pieces {
+		objects = append(objects, p.object)
+	}
+	return objects
+}

@@ -69,6 +69,9 @@ func (a *Archive) refresh(ctx context.Context, full bool) error {
 	if err != nil {
 		return err
 	}
+	if full && a.claimed.Load() == nil { // the owners could change nothing
+		return a.refreshFiles(ctx, full, parts)
+	}
 	if err := a.fence(ctx, generation); errors.Is(err, ErrReplaced) {
 		full = true
 	} else if err != nil {

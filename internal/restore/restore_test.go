@@ -56,7 +56,11 @@ func newRig(t *testing.T) *rig {
 // emptyRig returns a rig without binlog.
 func emptyRig(t *testing.T) *rig {
 	t.Helper()
-	s := historytest.Empty(t)
+	return rigOf(t, historytest.Empty(t))
+}
+
+func rigOf(t *testing.T, s *stream.Stream) *rig {
+	t.Helper()
 	r := &rig{stream: s, server: newFake(s)}
 	r.source.Executed = set(t, sourceUUID+":1-10")
 	r.Restorer = New(Restorer{

@@ -93,7 +93,14 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 		return found, err
 	}
 	looked := time.Now()
-	if found, err = r.lookAtFiles(ctx); err != nil {
+	if err := r.Archive.RefreshIntact(ctx); err != nil {
+		return found, err
+	}
+	owner, err := r.Archive.Owner(ctx)
+	if err != nil {
+		return found, err
+	}
+	if found, err = r.lookAtFiles(ctx, owner); err != nil {
 		return found, err
 	}
 	found.Activity, found.looked = activity, looked
@@ -105,15 +112,9 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 	return found, nil
 }
 
-// lookAtFiles is Look without the settings and the activity.
-func (r *Recovery) lookAtFiles(ctx context.Context) (found Archived, err error) {
-	if err := r.Archive.RefreshIntact(ctx); err != nil {
-		return found, err
-	}
-	found.Damaged = r.Archive.Damaged()
-	if found.Owner, err = r.Archive.Owner(ctx); err != nil {
-		return found, err
-	}
+// lookAtFiles is Look after the listing, without the settings and the activity.
+func (r *Recovery) lookAtFiles(ctx context.Context, owner archive.Owner) (found Archived, err error) {
+	found.Owner, found.Damaged = owner, r.Archive.Damaged()
 	all, err := r.files(ctx)
 	if err != nil {
 		return found, err

@@ -19,7 +19,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"kingbus/internal/archive"
@@ -103,7 +103,7 @@ func (r *Restore) open(ctx context.Context) (err error) {
 	r.Restorer = restore.New(restore.Restorer{
 		Binlog:   withSources{r.binlog, sourcesOf(from.Files())},
 		Users:    account.NewStore(r.stream, slog.New(slog.DiscardHandler)),
-		Archive:  from,
+		Archive:  from.Archive,
 		Managed:  func() ([]mysqlctl.Server, error) { return nil, nil },
 		Followed: func() string { return "" },
 		Source: func(context.Context) (stream.SourceNow, error) {
@@ -116,33 +116,60 @@ func (r *Restore) open(ctx context.Context) (err error) {
 }
 
 // load opens the archive, and creates the stream.
-func (r *Restore) load(ctx context.Context) (*archive.Archive, error) {
+func (r *Restore) load(ctx context.Context) (*listed, error) {
 	copies := filepath.Join(r.dir, "parts")
 	if err := os.Mkdir(copies, 0o700); err != nil {
 		return nil, err
 	}
-	var loaded atomic.Bool // the catalogue reads on goroutines of its own
-	defer loaded.Store(true)
-	fetched := uint64(0)
-	from, err := r.cfg.Archive(ctx, func(s store.Store) store.Store {
-		return readOnly{Store: s, copies: store.Folder(copies), fetched: func(bytes int) {
-			if !loaded.Load() {
-				fetched += uint64(bytes)
-				r.cfg.Progress("reading the archive", fetched, 0)
-			}
-		}}
+	shown := &progress{show: r.cfg.Progress}
+	defer shown.end() // the catalogue reads on goroutines of its own
+	source := &readOnly{copies: store.Folder(copies), fetched: shown.fetched}
+	opened, err := r.cfg.Archive(ctx, func(s store.Store) store.Store {
+		source.Store = s
+		return source
 	})
 	if err != nil {
 		return nil, err
 	}
-	tail := recovery.Recovery{
-		Archive: from, Dir: filepath.Join(r.dir, "stream"), Unlogged: r.cfg.Unlogged,
-		Progress: func(done, all uint64) { r.cfg.Progress("loading the newest binlog file", done, all) },
+	from, err := list(ctx, opened)
+	if err != nil {
+		return nil, err
 	}
-	if err = tail.LoadTail(ctx); errors.Is(err, stream.ErrDiskFull) {
+	defer source.prefetch(ctx, from.openParts())()
+	tail := recovery.Recovery{
+		Archive: opened, Dir: filepath.Join(r.dir, "stream"), Unlogged: r.cfg.Unlogged, Progress: shown.loaded,
+	}
+	if err = tail.LoadTail(ctx, from.owner); errors.Is(err, stream.ErrDiskFull) {
 		return nil, fmt.Errorf("%s is full: set TMPDIR to a directory with room for two binlog files", os.TempDir())
 	}
 	return from, err
+}
+
+// progress calls Config.Progress, from one goroutine at a time.
+type progress struct {
+	mu    sync.Mutex
+	show  func(step string, done, all uint64) // nil after end
+	bytes uint64
+}
+
+func (p *progress) fetched(bytes int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.bytes += uint64(bytes); p.show != nil {
+		p.show("reading the archive", p.bytes, 0)
+	}
+}
+
+func (p *progress) loaded(done, all uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.show("loading the newest binlog file", done, all)
+}
+
+func (p *progress) end() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.show = nil
 }
 
 // listen opens the port for the restored server.

@@ -26,6 +26,7 @@ import (
 	"kingbus/test/kit/archivetest"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/historytest"
 	"kingbus/test/kit/wait"
 )
 
@@ -53,8 +54,8 @@ func (b *bucket) Clean(context.Context, time.Duration) error  { return b.deny("c
 
 func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
 	b.reads[name]++
+	b.mu.Unlock()
 	return b.Store.Get(ctx, name, offset, length)
 }
 
@@ -157,6 +158,53 @@ func TestMariaDB(t *testing.T) {
 	}
 	if err := r.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestCostOfOpen: the number of requests in a row depends neither on the files nor on the parts, as
+// long as these can be read at the same time. No object is read twice.
+func TestCostOfOpen(t *testing.T) { historytest.InBubble(t, testCostOfOpen) }
+
+func testCostOfOpen(t *testing.T) {
+	const files, parts = 10, downloads
+	folder, w, by := store.Folder(t.TempDir()), historytest.NewWriter(t), archive.Writer{Generation: 1}
+	a := archive.New(archive.Config{Store: folder})
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, err := a.Claim(t.Context(), archive.Owner{ServerID: 9, ServerUUID: gtid.UUID{9}.String()})
+	must(err)
+	must((&archive.StateWriter{Archive: a, Writer: by}).Put(t.Context(), archive.State{}))
+	name := "binlog.000001"
+	for range files {
+		data := append([]byte(binlog.Magic), historytest.FiveTransactions(w)...)
+		_, err := archivetest.PutFile(t.Context(), a, by, name, time.Now(), archive.Source{}, bytes.NewReader(data))
+		must(err)
+		name, _ = binlog.NextName(name)
+	}
+	data, from := w.Begin([]byte(binlog.Magic)), 0
+	for range parts {
+		data = w.Transaction(data, 10)
+		span := archive.Span{From: uint64(from), To: uint64(len(data))}
+		must(a.PutPart(t.Context(), by, name, span, bytes.NewReader(data[from:])))
+		from = len(data)
+	}
+	cfg, b, _ := golden(t, false)
+	counting := &archivetest.Counting{Store: folder}
+	b.Store = counting
+	r, err := Open(t.Context(), cfg)
+	must(err)
+	if got := r.Binlog.Status(); !got.Executed.Equal(w.Executed) || len(got.Files) != files+1 {
+		t.Errorf("%+v", got)
+	}
+	must(r.Close())
+	// In a row: the listings of the parts and of the files, the manifests, the listing of the states,
+	// and the state.
+	if cost := counting.Take(); cost.InARow > 5 || cost.Requests > files+parts+6 {
+		t.Errorf("%+v", cost)
 	}
 }
 

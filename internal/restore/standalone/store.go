@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/archive"
@@ -19,37 +21,79 @@ type readOnly struct {
 	copies store.Store
 	// fetched is called with the size of each piece of a part that has arrived.
 	fetched func(bytes int)
+
+	parts sync.Map // of *part, by the name of the object
+}
+
+// part is the state of a copy.
+type part struct {
+	busy   chan struct{} // has a value during the download. It guards:
+	copied bool
 }
 
 // Put implements store.Store.
-func (readOnly) Put(context.Context, string, io.Reader) error { return errReadOnly }
+func (*readOnly) Put(context.Context, string, io.Reader) error { return errReadOnly }
 
 // Delete implements store.Store.
-func (readOnly) Delete(context.Context, string) error { return errReadOnly }
+func (*readOnly) Delete(context.Context, string) error { return errReadOnly }
 
 // Clean implements store.Store.
-func (readOnly) Clean(context.Context, time.Duration) error { return errReadOnly }
+func (*readOnly) Clean(context.Context, time.Duration) error { return errReadOnly }
 
 // Get implements store.Store.
-func (s readOnly) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+func (s *readOnly) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
 	if !archive.IsPart(name) {
 		return s.Store.Get(ctx, name, offset, length)
 	}
-	if r, err := s.copies.Get(ctx, name, offset, length); !errors.Is(err, store.ErrNotFound) {
-		return r, err
-	}
-	body, err := s.Store.Get(ctx, name, 0, -1)
-	if err != nil {
-		return nil, err
-	}
-	err = s.copies.Put(ctx, name, counting{body, s.fetched})
-	if errors.Is(err, store.ErrExists) { // another reader was faster
-		err = nil
-	}
-	if err = errors.Join(err, body.Close()); err != nil {
+	if err := s.copy(ctx, name); err != nil {
 		return nil, err
 	}
 	return s.copies.Get(ctx, name, offset, length)
+}
+
+// copy downloads a part, unless there is a copy. It waits for a download that has begun.
+func (s *readOnly) copy(ctx context.Context, name string) error {
+	known, _ := s.parts.LoadOrStore(name, &part{busy: make(chan struct{}, 1)})
+	p := known.(*part)
+	select {
+	case p.busy <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-p.busy }()
+	if p.copied {
+		return nil
+	}
+	body, err := s.Store.Get(ctx, name, 0, -1)
+	if err != nil {
+		return err
+	}
+	err = s.copies.Put(ctx, name, counting{body, s.fetched})
+	p.copied = err == nil
+	return errors.Join(err, body.Close())
+}
+
+// downloads is how many parts prefetch reads at a time.
+const downloads = 16
+
+// prefetch downloads parts in the background, until stop is called. After an error, Get tries again.
+func (s *readOnly) prefetch(ctx context.Context, names []string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var workers sync.WaitGroup
+	var taken atomic.Int64
+	for range downloads {
+		workers.Go(func() {
+			for i := taken.Add(1) - 1; i < int64(len(names)) && ctx.Err() == nil; i = taken.Add(1) - 1 {
+				if s.copy(ctx, names[i]) != nil {
+					return
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		workers.Wait()
+	}
 }
 
 type counting struct {
