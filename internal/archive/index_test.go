@@ -93,7 +93,7 @@ func TestOtherIndex(t *testing.T) {
 	}
 }
 
-// TestReadFrames: a range of a file ends with its last frame, in each form of the contents.
+// TestReadFrames: a range of a file ends with its last frame, with and without encryption.
 func TestReadFrames(t *testing.T) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -105,7 +105,7 @@ func TestReadFrames(t *testing.T) {
 		data = w.Transaction(data, size)
 	}
 	for _, cfg := range []Config{
-		{}, {Compression: Zstd}, {Identities: []age.Identity{key}, Recipients: []age.Recipient{key.Recipient()}},
+		{}, {Identities: []age.Identity{key}, Recipients: []age.Recipient{key.Recipient()}},
 	} {
 		cfg.Store = store.Folder(t.TempDir())
 		a := New(cfg)

@@ -196,7 +196,7 @@ func TestFindWithWrongTime(t *testing.T) {
 	for wrong := range timedFiles * timedEach {
 		for i, by := range []int{year, -year} {
 			inBubble(t, func(t *testing.T) { testFindWithWrongTime(t, wrong, by, 10) })
-			if wrong%4 == i {
+			if wrong%4 == 2*i {
 				inBubble(t, func(t *testing.T) { testFindWithWrongTime(t, wrong, by, 256<<10) })
 			}
 		}
