@@ -46,10 +46,17 @@ const (
 	newCopy = "Copy its data again from the source"
 	// newerCopy is for a client whose GTIDs may be right.
 	newerCopy = "Copy its data again from the source, after the source has committed a transaction"
+	// newIdentity replaces newerCopy if no transaction of the source can prove anything: see passedBy.
+	newIdentity = "Give the source a new server_uuid (MariaDB: server_id), commit a transaction there, and copy " +
+		"the replica's data again"
 )
 
 func refuse(next, format string, args ...any) error {
-	return &Refusal{Reason: fmt.Sprintf(format, args...), Next: next, Ambiguous: next == newerCopy}
+	return &Refusal{
+		Reason:    fmt.Sprintf(format, args...),
+		Next:      next,
+		Ambiguous: next == newerCopy || next == newIdentity,
+	}
 }
 
 // Admit returns a *Refusal if a client has abandoned transactions, may have them, or would miss
@@ -158,7 +165,11 @@ func (h History) checkSet(have gtid.Set, known bool, now Now) error {
 		return refuse(newCopy, "The replica has transactions that were abandoned when history %d began: %s",
 			h.Number, Brief(old))
 	}
-	return refuse(newerCopy, "The replica has GTIDs that stand for other transactions before and after the "+
+	next := newerCopy
+	if Wrote(now.Source, h.Abandoned) {
+		next = newIdentity
+	}
+	return refuse(next, "The replica has GTIDs that stand for other transactions before and after the "+
 		"beginning of history %d, so its data is not known: %s", h.Number, Brief(held))
 }
 

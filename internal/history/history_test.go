@@ -97,6 +97,22 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
+// TestEarlierSourceAgain: the source that wrote the abandoned transactions is back, and uses their GTIDs again.
+// None of its commits can prove what a client has, so the refusal asks for a new identity.
+func TestEarlierSourceAgain(t *testing.T) {
+	now := Now{Executed: set("A:1-12"), Source: serverA, Followed: []string{serverA, serverB}}
+	var refusal *Refusal
+	err := List{restored}.Admit(byGTID("A:1-12"), now)
+	if !errors.As(err, &refusal) || !refusal.Ambiguous || !strings.Contains(refusal.Next, "new server_uuid") {
+		t.Errorf("got %v", err)
+	}
+	const renewed = "cccccccc-1111-1111-1111-111111111111"
+	now.Source = renewed
+	if err := (List{restored}).Admit(byGTID("A:1-12,"+renewed+":1"), now); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestAdmitAgain: a dump that leaves out abandoned transactions is beyond their fork, but its client
 // does not have them.
 func TestAdmitAgain(t *testing.T) {
