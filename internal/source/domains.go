@@ -29,7 +29,19 @@ func (f *facts) forgot(s standing, g gtid.GTID) bool {
 		return false
 	}
 	_, logged := f.executed.Position().Last(domain)
-	return !logged
+	return !logged && (f.progress().Has(g) || f.mayContinue(s))
+}
+
+// mayContinue reports whether the server's files can be those that the stream has read, or later ones. Only
+// then does a deletion explain a missing domain. Otherwise, the server was reset or restored.
+func (f *facts) mayContinue(s standing) bool {
+	if s.at.File == "" || s.replaced == s.at {
+		return false
+	}
+	if file, there := f.file(s.at.File); there {
+		return s.at.Pos <= file.size
+	}
+	return f.locked || precedes(s.at.File, f.files[0].name)
 }
 
 // ends returns the last transactions of the stream, without the domains that the server has deleted.

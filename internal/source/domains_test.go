@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/formats"
 	"kingbus/internal/history"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
@@ -28,8 +29,14 @@ func TestEndsOfDeletedDomain(t *testing.T) {
 		"another server still has it":    {true, 2, "0-1-9,1-1-3", with},
 		"another server has a part only": {true, 2, "0-1-9,1-1-1", with},
 	} {
-		f := &facts{maria: true, serverID: c.serverID, executed: mariaState(c.state)}
+		f := &facts{
+			maria:    true,
+			serverID: c.serverID,
+			executed: mariaState(c.state),
+			files:    []logFile{{fakeName(8), 500}},
+		}
 		s := standing{
+			at:       binlog.Position{File: fakeName(7), Pos: 550},
 			executed: mariaState("0-1-9,1-1-3"),
 			source:   stream.Source{UUID: MariaUUID(1), Version: binlogtest.MariaVersion},
 		}

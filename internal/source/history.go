@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -47,7 +48,7 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 	if err := checkUsable(f, here); err != nil || here.fresh {
 		return Comparison{Continues: true}, err
 	}
-	if err := checkReused(reused, st.WithImported()); err != nil {
+	if err := cmp.Or(checkReused(reused, st.WithImported()), checkRising(st.Files)); err != nil {
 		return Comparison{}, err
 	}
 	file, err := startingFile(f, start, "")
@@ -58,11 +59,18 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 		theirs, same, err := compareAt(ctx, cfg, f, g)
 		return theirs.gtid, same, err
 	}}
+	d.hasRead = func(file string) (bool, error) { return hasRead(ctx, cfg, f, file) }
 	h, err := d.history(reused)
+	if err == nil && !f.maria && !h.WithoutGTIDs { // the server may lack the stream's last transactions
+		h.WithoutGTIDs, err = endsAnonymous(ctx, cfg)
+	}
 	if err != nil {
 		return Comparison{}, err
 	}
-	_, refusal := makePlan(f, here, cfg.Start, cfg.maxAsk)
+	next, refusal := makePlan(f, here, cfg.Start, cfg.maxAsk)
+	if refusal == nil && !f.maria {
+		refusal = checkLost(ctx, cfg, here, next)
+	}
 	here.at = binlog.Position{}
 	h.Server = f.linkID(here, plan{anew: !h.SameNames})
 	return Comparison{
@@ -83,6 +91,18 @@ func checkReused(reused, had gtid.Set) error {
 	return nil
 }
 
+// checkRising refuses files whose numbers begin again. Releases before 0.4.0 have stored such files after a
+// change of log_bin. The number of a file says to which history it belongs.
+func checkRising(files stream.Files) error {
+	for i := len(files) - 1; i > 0; i-- {
+		if last, next := files[i-1].Name, files[i].Name; !rises(last, next) {
+			return fmt.Errorf("the numbers of its files begin again after %s. Save the files up to that one with "+
+				"`kingbus export`, and remove them with PURGE BINARY LOGS TO '%s' on kingbus", last, next)
+		}
+	}
+	return nil
+}
+
 // difference finds what a server and the stream have in common. It does no I/O of its own.
 type difference struct {
 	f       *facts
@@ -90,6 +110,7 @@ type difference struct {
 	st      stream.Status
 	start   string // the server's first file for the new history
 	compare probe
+	hasRead func(file string) (bool, error) // see hasRead
 }
 
 // history returns the next history, without Server and Fork.
@@ -115,13 +136,28 @@ func (d difference) history(reused gtid.Set) (history.History, error) {
 	} else {
 		h.Base.AddSet(gone.Subtract(d.st.Imported.Intersect(common)))
 	}
-	h.Missing = h.Base.Subtract(common)
+	h.Missing = inFiles(h.Base, common)
 	h.SameNames = !d.here.other(f) && !d.here.renumbered && precedes(h.End.File, d.start) &&
 		h.Abandoned.IsEmpty() && common.Intersect(f.executed).Subtract(gone).IsEmpty()
+	if !h.WithoutGTIDs {
+		h.WithoutGTIDs, err = d.skipsAnonymous(h.Base)
+	}
 	if h.SameNames || h.WithoutGTIDs {
 		h.Start = d.start
 	}
-	return h, nil
+	return h, err
+}
+
+// skipsAnonymous reports whether the first file comes after transactions without a GTID that follow base.
+func (d difference) skipsAnonymous(base gtid.Set) (bool, error) {
+	start := d.f.index(d.start)
+	if d.f.maria || start == 0 {
+		return false, nil
+	}
+	have := base.Clone()
+	have.AddSet(d.f.purged)
+	file, err := d.f.anonymousAfter(have)
+	return file != "" && d.f.index(file) < start, err
 }
 
 // goneBefore returns the server's transactions that are not in its files from the given one on.
@@ -176,7 +212,13 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 			return gtid.Set{}, err
 		}
 		if _, number := numberOf(oldest); !first.IsZero() && last.IsZero() && number != 1 {
-			first.GNO = gtid.MinGNO // the reuse may have begun in the files that the server has purged
+			read, err := d.hasRead(oldest)
+			if err != nil {
+				return gtid.Set{}, err
+			}
+			if !read { // the reuse may have begun in the files that the server has purged
+				first.GNO = gtid.MinGNO
+			}
 		}
 		if !first.IsZero() {
 			reused.AddSet(had.From(first))

@@ -31,6 +31,7 @@ var differences = []struct {
 	executed, gone, applied string
 	file                    int
 	other, noGTIDs          bool
+	read                    bool   // the stream has read that file
 	differ, named           string // GTIDs of other transactions there; the value of --reused
 
 	abandoned, reused, missing, base string
@@ -52,6 +53,10 @@ var differences = []struct {
 	{
 		name: "the reuse may have begun in purged files", had: "A:1-9", executed: "A:1-7", gone: "A:1-3",
 		differ: "A:4-7", file: 2, abandoned: "A:1-9", reused: "A:1-7", missing: "A:1-3", base: "A:1-3",
+	},
+	{
+		name: "the reuse has begun after a file that the stream has read", had: "A:1-9", executed: "A:1-7",
+		gone: "A:1-3", differ: "A:4-7", file: 2, read: true, abandoned: "A:4-9", reused: "A:4-7", base: "A:1-3",
 	},
 	{
 		name: "named as reused", had: "A:1-9", executed: "A:1-9", named: "A:7", file: 1, other: true,
@@ -122,7 +127,7 @@ var differences = []struct {
 	},
 	{
 		name: "MariaDB has purged after the fork", had: "0-1-9", executed: "0-1-5,0-2-9", gone: "0-1-5,0-2-7",
-		file: 10, other: true, abandoned: "0-1-6-9", missing: "0-2-7", base: "0-1-5,0-2-7",
+		file: 10, other: true, abandoned: "0-1-6-9", missing: "0-2-6-7", base: "0-1-5,0-2-7",
 	},
 	{
 		name: "MariaDB with a deleted domain", had: "0-1-9,1-1-4", deleted: "1-1-4", executed: "0-1-5",
@@ -167,7 +172,9 @@ func TestDifference(t *testing.T) {
 		}
 		here := standing{source: st.Source, executed: st.Executed, format: formats.Histories}
 		compare := func(g gtid.GTID) (gtid.GTID, bool, error) { return g, !lettered(c.differ).Contains(g), nil }
-		h, err := difference{f: f, here: here, st: st, start: file, compare: compare}.history(lettered(c.named))
+		d := difference{f: f, here: here, st: st, start: file, compare: compare}
+		d.hasRead = func(string) (bool, error) { return c.read, nil }
+		h, err := d.history(lettered(c.named))
 		got := fmt.Sprintf("%q", []gtid.Set{h.Abandoned, h.Reused, h.Missing, h.Base})
 		want := fmt.Sprintf(
 			"%q",
@@ -298,6 +305,124 @@ func testCompare(t *testing.T) {
 	awaitExecuted(t, p, st, lettered("A:1-5"))
 	if files := st.Status().Files; len(files) != 2 || files[1].Name != "binlog.100001" {
 		t.Errorf("the files are %+v", files)
+	}
+}
+
+// TestCompareMissed: another server has transactions that kingbus never received. Only their time can show
+// that they are other ones.
+func TestCompareMissed(t *testing.T) { inBubble(t, testCompareMissed) }
+
+func testCompareMissed(t *testing.T) {
+	st := openStream(t)
+	one := newFake(t, "9.7.4")
+	files := someFiles(3, binlog.ChecksumCRC32, 100, 200)
+	one.files = files[:1]
+	p, stop := start(t, one.config(Adapt(st)))
+	awaitExecuted(t, p, st, lettered("A:1-2"))
+	stop()
+	h := history.History{
+		Number: 2, Server: fakeUUID, End: st.End(), Before: lettered("A:1-2"), Missing: lettered("A:3-4"),
+		Base: lettered("A:1-4"), Start: files[2].name, SameNames: true,
+	}
+	if err := st.BeginHistory(t.Context(), st.Status().Source, h); err != nil {
+		t.Fatal(err)
+	}
+	one.change(func() { one.files = files })
+	p, stop = start(t, one.config(Adapt(st)))
+	awaitExecuted(t, p, st, lettered("A:1-6"))
+	stop()
+
+	for reused, theirs := range map[string][]fakeFile{"": files[:2], "A:3-4": laterFiles(files[0], 2)} {
+		two := newFake(t, "9.7.4")
+		two.files = theirs
+		two.answers["SELECT @@GLOBAL.SERVER_UUID"] = otherUUID
+		two.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = fakeUUID + ":1-4"
+		two.describe(files[0].name, "", false)
+		c, err := comparer(t, two, st).Compare(t.Context(), follow.Start{}, gtid.Set{})
+		if err != nil || !c.History.Reused.Equal(lettered(reused)) {
+			t.Errorf("got %+v, %v, want the reused GTIDs %q", c.History, err, reused)
+		}
+	}
+}
+
+// laterFiles returns a file with the transactions up to A:n, and a much later file with two more.
+func laterFiles(first fakeFile, n int64) []fakeFile {
+	w := writerAfter(n)
+	return []fakeFile{first, {fakeName(1), w.Transaction(w.Transaction(w.Begin([]byte(binlog.Magic)), 50), 50)}}
+}
+
+// writerAfter returns a writer for files after those of someFiles. It continues after A:n.
+func writerAfter(n int64) *binlogtest.Writer {
+	w := &binlogtest.Writer{ServerID: 11, Time: 1700005000, Checksum: binlog.ChecksumCRC32, GNO: n}
+	w.UUID = lettered("A:1").SIDs()[0].UUID
+	if n > 0 {
+		w.Executed = lettered(fmt.Sprint("A:1-", n))
+	}
+	return w
+}
+
+// comparer returns a Puller that does not run.
+func comparer(t *testing.T, f *fake, st *stream.Stream) *Puller {
+	t.Helper()
+	p, err := New(f.reading(st))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// reading is config for a Puller that can read the stream.
+func (f *fake) reading(st *stream.Stream) Config {
+	cfg := f.config(Adapt(st))
+	cfg.Stored = catalogue.Catalogue{Stream: st}
+	return cfg
+}
+
+// describe sets what SHOW BINLOG EVENTS says about the beginning of a file.
+func (f *fake) describe(file, previous string, anonymous bool) {
+	show, third := "SHOW BINLOG EVENTS IN '"+file+"' LIMIT ", "Gtid"
+	if anonymous {
+		third = "Anonymous_Gtid"
+	}
+	f.answers[show+"2"] = []any{"", "", "Previous_gtids", "", "", lettered(previous).String()}
+	f.answers[show+"3"] = []any{"", "", third, "", "", ""}
+}
+
+// TestCompareSnapshot: the source is restored from a snapshot that lacks its first file, and reuses GTIDs. Its
+// oldest file shows that the purged transactions are common, if the stream has read that very file.
+func TestCompareSnapshot(t *testing.T) { inBubble(t, testCompareSnapshot) }
+
+func testCompareSnapshot(t *testing.T) {
+	st := openStream(t)
+	f := newFake(t, "9.7.4")
+	f.files = someFiles(2, binlog.ChecksumCRC32, 100, 200)
+	p, stop := start(t, f.config(Adapt(st)))
+	awaitExecuted(t, p, st, lettered("A:1-4"))
+	stop()
+	for reused, created := range map[string]uint32{"A:3-4": st.Status().Files[1].Created, "A:1-4": 1700005000} {
+		w := writerAfter(2)
+		w.Time = created
+		b := w.Begin([]byte(binlog.Magic))
+		w.Time += 100
+		f.change(func() {
+			f.files = []fakeFile{{fakeName(1), w.Transaction(w.Transaction(b, 50), 50)}}
+			f.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = fakeUUID + ":1-4"
+			f.describe(fakeName(1), "A:1-2", false)
+		})
+		c, err := comparer(t, f, st).Compare(t.Context(), follow.Start{}, gtid.Set{})
+		if err != nil || !c.History.Reused.Equal(lettered(reused)) {
+			t.Errorf("got %+v, %v, want the reused GTIDs %q", c.History, err, reused)
+		}
+	}
+}
+
+func TestCheckRising(t *testing.T) {
+	files := stream.Files{{Name: "a.000002"}, {Name: "b.000003"}, {Name: "c.000001"}, {Name: "c.000002"}}
+	if err := checkRising(files[:2]); err != nil {
+		t.Error(err)
+	}
+	if err := checkRising(files); err == nil || !strings.Contains(err.Error(), "TO 'c.000001'") {
+		t.Errorf("got %v", err)
 	}
 }
 

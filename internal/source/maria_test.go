@@ -86,6 +86,23 @@ func TestMariaSecondSource(t *testing.T) {
 	}
 }
 
+// TestMariaResetWhileRenumbered: a second source is reset, and reuses all GTIDs in a file with the old name. Asked
+// by GTID, it would begin with its next file.
+func TestMariaResetWhileRenumbered(t *testing.T) { inBubble(t, testMariaResetWhileRenumbered) }
+
+func testMariaResetWhileRenumbered(t *testing.T) {
+	st := openStream(t)
+	files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1")
+	followMaria(t, st, newFakeMaria(t, 1, state, files...), state)
+	files, state = mariaFiles("binlog", 2, 1700001000, binlog.ChecksumNone, "0-1-1 0-2-2")
+	two := newFakeMaria(t, 2, state, files...)
+	two.checksums(binlog.ChecksumNone) // so no event of the new file begins where the stream ends
+	followMaria(t, st, two, state)
+	files, state = mariaFiles("binlog", 2, 1700002000, binlog.ChecksumCRC32, "0-1-1 0-2-2 | 0-2-3")
+	p, _ := start(t, newFakeMaria(t, 2, state, files...).reading(st))
+	_ = awaitProblem(t, p, KindReset)
+}
+
 // TestMariaRandom follows several servers in turn. Each has the same transactions in each domain, and more,
 // but mixes the domains in its own way. Connections end anywhere.
 func TestMariaRandom(t *testing.T) {
@@ -212,6 +229,15 @@ var mariaPlans = map[string]struct {
 		"0-1-120", "", "0-1-100", func(_ *facts, s *standing) { s.renumbered = true },
 		"", "binlog.000008:550", false, false,
 	},
+	"restored to before a domain": {"0-1-100", "0-1-100", "", func(f *facts, _ *standing) {
+		f.files = []logFile{{"binlog.000001", 1000}}
+	}, KindBehind, "", false, false},
+	"restored to before a domain, a shorter file": {"1-1-5", "1-1-5", "", func(f *facts, _ *standing) {
+		f.files = []logFile{{"binlog.000008", 300}}
+	}, KindBehind, "", false, false},
+	"restored to before a domain, another file": {"1-1-5", "1-1-5", "", func(_ *facts, s *standing) {
+		s.replaced = s.at
+	}, KindBehind, "", false, false},
 	"MySQL": {"", "", "", func(f *facts, _ *standing) { f.maria, f.version, f.uuid = false, "9.7.4", fakeUUID },
 		KindOtherSource, "", false, false},
 	"GTIDs not known": {"0-1-120,1-1-5", "", "", func(_ *facts, s *standing) {

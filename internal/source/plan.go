@@ -1,7 +1,9 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -31,6 +33,8 @@ type facts struct {
 	variables  map[string]string
 	// previous returns the PREVIOUS_GTIDS of a file, or false if it has none.
 	previous func(file string) (gtid.Set, bool, error)
+	// anonymous reports whether a file begins with a transaction without a GTID.
+	anonymous func(file string) (bool, error)
 	mariaFacts
 }
 
@@ -43,11 +47,14 @@ type logFile struct {
 // atLeast5 reports whether the version is 5.minor or later.
 func (f *facts) atLeast5(minor int) bool { return version.Of(f.version).AtLeast(5, minor, 0) }
 
+// index returns the index of a file, or -1.
+func (f *facts) index(name string) int {
+	return slices.IndexFunc(f.files, func(l logFile) bool { return l.name == name })
+}
+
 func (f *facts) file(name string) (logFile, bool) {
-	for _, l := range f.files {
-		if l.name == name {
-			return l, true
-		}
+	if i := f.index(name); i >= 0 {
+		return f.files[i], true
 	}
 	return logFile{}, false
 }
@@ -70,6 +77,8 @@ type standing struct {
 	transactions uint64 // how many the stream has ever stored
 	// anonymous means that the source has refused a request by GTID at a transaction without one.
 	anonymous bool
+	// lastNamed is the last file of the source whose name the stream can keep: see receiver.checkNumber.
+	lastNamed string
 	histories history.List
 	deleted   stream.DeletedDomains
 	// begins is the newest history while it has no file, and still has its first source.
@@ -168,7 +177,7 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 	case f.maria && s.knowsDomains():
 		return mariaPlan(f, s, maxAsk)
 	case !f.maria && (s.other(f) || s.at.File == ""):
-		if err := checkHistory(f, s); err != nil {
+		if err := cmp.Or(checkMode(f), checkHistory(f, s)); err != nil {
 			return plan{}, err
 		}
 		return planAnew(f, s), checkPurged(f, s)
@@ -198,6 +207,19 @@ func planAnew(f *facts, s standing) plan {
 		byGTID: true,
 		set:    s.withImported(f), // without a file, the source requires its whole gtid_purged
 		anew:   true,
+	}
+}
+
+// checkMode refuses a server that cannot answer planAnew.
+func checkMode(f *facts) error {
+	if f.gtidMode == "ON" {
+		return nil
+	}
+	return &Problem{
+		Kind: KindOtherSource,
+		Reason: "the source's gtid_mode was changed to " + printable(f.gtidMode) + " before kingbus had found its " +
+			"place in the source's files",
+		Action: "set gtid_mode to ON again; kingbus then continues by itself. Otherwise, " + newHistory,
 	}
 }
 

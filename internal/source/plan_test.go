@@ -223,6 +223,9 @@ func TestSameServerNewNames(t *testing.T) {
 		"without GTIDs before": {fakeUUID, "1-60", renamed, false, func(_ *facts, s *standing) {
 			s.source.Variables = nil
 		}, KindReset, false},
+		"GTIDs are off before the first file": {fakeUUID, "1-60", renamed, false, func(f *facts, s *standing) {
+			f.gtidMode, s.at = "OFF", binlog.Position{}
+		}, KindOtherSource, false},
 		"older nodes": {fakeUUID, "1-60", renamed, false, func(_ *facts, s *standing) { s.format = 2 }, KindReset,
 			false},
 	} {

@@ -39,6 +39,8 @@ type receiver struct {
 	rotated bool
 	// canReplace means that the stream can continue if the source's file is not the stored one.
 	canReplace bool
+	// canRenumber means that the stream can begin to number its files itself with the present source.
+	canRenumber bool
 	// hasPrevious reports whether PREVIOUS_GTIDS follows the format description in every file. For
 	// MariaDB it is GTID_LIST or START_ENCRYPTION; a dump can only resume after that event.
 	hasPrevious bool

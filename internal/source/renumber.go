@@ -187,6 +187,21 @@ func (r *receiver) jump(h binlog.Header) bool {
 	return true
 }
 
+// checkNumber ends the connection if the number of the source's next file is not a higher one. That happens
+// if log_bin is changed, and the index of the files is kept. The numbers of the stream's files must rise, so
+// the next connection numbers them itself.
+func (r *receiver) checkNumber(next string) error {
+	if r.numbers != nil || !r.canRenumber || r.stage == stageRotate || rises(r.file, next) {
+		return nil
+	}
+	r.s.p.lastNamed = r.file
+	return fmt.Errorf("%w, because the source's file %s follows %s; kingbus numbers its own files from now on",
+		errRenewed, next, r.file)
+}
+
+// rises reports whether the file b has a higher number than the file a.
+func rises(a, b string) bool { return binlog.Position{File: b}.After(binlog.Position{File: a}) }
+
 // nextFile returns the name under which the stream stores a file of the source.
 func (r *receiver) nextFile(source string) (string, error) {
 	if r.numbers == nil {

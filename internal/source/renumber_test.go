@@ -266,6 +266,28 @@ func TestRenamedFiles(t *testing.T) {
 	}
 }
 
+// TestRenamedWithIndex: log_bin was changed, and the source still lists its old files. The numbers of the
+// stream's files rise all the same.
+func TestRenamedWithIndex(t *testing.T) { inBubble(t, testRenamedWithIndex) }
+
+func testRenamedWithIndex(t *testing.T) {
+	st := openStream(t)
+	f := newFake(t, "9.7.4")
+	w := writerAfter(4)
+	f.files = append(someFiles(2, binlog.ChecksumCRC32, 100, 200),
+		fakeFile{"other.000001", w.Rotate(w.Transaction(w.Begin([]byte(binlog.Magic)), 50), "other.000002")},
+		fakeFile{"other.000002", w.Transaction(w.Begin([]byte(binlog.Magic)), 50)})
+	p, stop := start(t, f.config(Adapt(st)))
+	awaitExecuted(t, p, st, w.Executed)
+	stop()
+	checkFiles(t, st)
+	for i, file := range st.Status().Files {
+		if file.Name != fakeName(i) {
+			t.Errorf("file %d is %s, want %s", i+1, file.Name, fakeName(i))
+		}
+	}
+}
+
 // TestLeftOutFar lets the second source leave out more bytes than a 32-bit position can express.
 func TestLeftOutFar(t *testing.T) { inBubble(t, testLeftOutFar) }
 

@@ -8,6 +8,7 @@ import (
 	"sort"
 
 	"kingbus/internal/history"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
 )
@@ -25,6 +26,9 @@ func compareAt(ctx context.Context, cfg *Config, f *facts, g gtid.GTID) (theirs 
 		return theirs, false, fmt.Errorf("read the transaction %s at the server: %w", g, err)
 	}
 	st := cfg.Stream.Status()
+	if latest, missed := missedUntil(st, g, theirs.gtid); missed {
+		return theirs, int64(theirs.began) <= latest, nil
+	}
 	ours, err := storedSample(ctx, cfg.Stored, st, g)
 	if errors.Is(err, stream.ErrPurged) && len(st.Files) > 0 { // then it is older than the oldest file
 		return theirs, theirs.began <= st.Files[0].Created, nil
@@ -33,6 +37,56 @@ func compareAt(ctx context.Context, cfg *Config, f *facts, g gtid.GTID) (theirs 
 		return theirs, false, fmt.Errorf("read the transaction %s in kingbus: %w", g, err)
 	}
 	return theirs, theirs.sameAs(ours), nil
+}
+
+// missedUntil reports whether kingbus never received the transactions from first to last. They are then
+// older than the history that lacks them. latest is its beginning by the source's clock, in Unix seconds.
+func missedUntil(st stream.Status, first, last gtid.GTID) (latest int64, missed bool) {
+	for _, h := range slices.Backward(st.Histories) {
+		missing := h.Missing.Subtract(st.Histories.AbandonedAfter(h.Number))
+		if !missing.Contains(first) || !missing.Contains(last) {
+			continue
+		}
+		for _, file := range st.Files {
+			if file.Created != 0 && st.Histories.Of(file.Name) == h.Number {
+				return int64(file.Created), true
+			}
+		}
+		return h.Began.Unix() + st.Source.ClockAhead, true
+	}
+	return 0, false
+}
+
+// hasRead reports whether a file of the server is one from which the newest history has read.
+func hasRead(ctx context.Context, cfg *Config, f *facts, name string) (bool, error) {
+	format, err := serverFormat(ctx, cfg, f, name)
+	if err != nil {
+		return false, err
+	}
+	h, err := binlog.ParseHeader(format)
+	st := cfg.Stream.Status()
+	return slices.ContainsFunc(st.Files, func(file stream.File) bool {
+		return file.SourceName == name && file.Created == h.Timestamp &&
+			st.Histories.Of(file.Name) == st.Histories.Current()
+	}), err
+}
+
+// checkFile compares the stream's current file with that of a MariaDB that is asked by GTID. The server may
+// begin with a later file, and then the receiver has nothing to compare. stored is the format description.
+func (s *session) checkFile(ctx context.Context, f *facts, p plan, stored []byte) error {
+	if !p.byDomain || p.anew || stored == nil {
+		return nil
+	}
+	format, err := serverFormat(ctx, s.cfg, f, p.at.File)
+	if err != nil {
+		s.p.log.Warn("cannot check whether the source was reset", "error", err)
+		return nil
+	}
+	if same, err := sameFormat(stored, format); same || err != nil {
+		return err
+	}
+	s.p.replaced = p.at
+	return replacedFile(p.at.File)
 }
 
 // firstReused returns the first GTID of a SID that stands for different transactions, and the last one

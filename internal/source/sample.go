@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 	"strings"
 
 	"kingbus/internal/catalogue"
@@ -172,50 +173,80 @@ func storedSample(ctx context.Context, in Stored, st stream.Status, g gtid.GTID)
 	return s.sample, err
 }
 
-// serverSample returns the sample of a transaction in the binlog of the server. It requests the
-// binlog as mysqlbinlog does, so it acknowledges nothing and replaces no replica.
+// serverSample returns the sample of a transaction in the binlog of the server.
 func serverSample(ctx context.Context, cfg *Config, f *facts, g gtid.GTID) (sample, error) {
+	s := sampler{want: g}
+	err := readServer(ctx, cfg, func(t *talk) (request []byte, err error) {
+		if s.checksum, err = t.present(f.maria); err != nil {
+			return nil, err
+		}
+		return t.requestFrom(f, g)
+	}, s.event)
+	return s.sample, err
+}
+
+// serverFormat returns the format description of a file of the server.
+func serverFormat(ctx context.Context, cfg *Config, f *facts, file string) (format []byte, err error) {
+	err = readServer(ctx, cfg, func(t *talk) ([]byte, error) {
+		_, err := t.present(f.maria)
+		return dumpPosition(0, file, binlog.MagicSize), err
+	}, func(h binlog.Header, head []byte) (bool, error) {
+		if h.Type == binlog.TypeFormatDescription {
+			format = slices.Clone(head)
+		}
+		return format != nil, nil
+	})
+	if err == nil && format == nil {
+		err = errors.New("the server did not send it")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the beginning of %s at the server: %w", file, err)
+	}
+	return format, nil
+}
+
+// readServer passes the beginning of each event to take, until that is done or the binlog ends. prepare
+// returns the request. It is sent as mysqlbinlog does, so it acknowledges nothing and replaces no replica.
+func readServer(
+	ctx context.Context, cfg *Config,
+	prepare func(*talk) ([]byte, error), take func(binlog.Header, []byte) (done bool, err error),
+) error {
 	c, err := dial(ctx, cfg)
 	if err != nil {
-		return sample{}, err
+		return err
 	}
 	defer func() { _ = c.Close() }()
 	defer c.Conn().CloseOn(ctx)()
-	t := &talk{ctx: ctx, c: c, cfg: cfg}
-	s := sampler{want: g}
-	if s.checksum, err = t.present(f.maria); err != nil {
-		return sample{}, err
-	}
-	request, err := t.requestFrom(f, g)
+	request, err := prepare(&talk{ctx: ctx, c: c, cfg: cfg})
 	if err != nil {
-		return sample{}, err
+		return err
 	}
 	binary.LittleEndian.PutUint16(request[flagsOffset(request):], dumpNonBlock)
 	if err := c.Command(request); err != nil {
-		return sample{}, err
+		return err
 	}
 	for conn, done := c.Conn(), false; !done; {
 		if err := conn.NextPayload(); err != nil {
-			return sample{}, err
+			return err
 		}
 		p, err := conn.Peek(1 + sampleBytes)
 		switch {
 		case err != nil && !errors.Is(err, io.EOF) || len(p) == 0:
-			return sample{}, fmt.Errorf("read the binlog: %w", err)
+			return fmt.Errorf("read the binlog: %w", err)
 		case p[0] == 0xff:
-			return sample{}, wire.ParseError(p)
+			return wire.ParseError(p)
 		case p[0] != 0:
-			return s.sample, nil
+			return nil
 		}
 		h, err := binlog.ParseHeader(p[1:])
 		if err == nil {
-			done, err = s.event(h, p[1:])
+			done, err = take(h, p[1:])
 		}
 		if err != nil {
-			return sample{}, err
+			return err
 		}
 	}
-	return s.sample, nil
+	return nil
 }
 
 // requestFrom prepares a request for the binlog from a transaction on.

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
@@ -102,11 +103,8 @@ func (s *session) run(ctx context.Context) (err error) {
 		return ErrUntilReached
 	}
 	here = s.resumed(resume, here.source)
-	if pl, err = makePlan(f, here, s.cfg.Start, s.cfg.maxAsk); err != nil {
+	if pl, err = s.finalPlan(ctx, f, here, resume); err != nil {
 		return err
-	}
-	if pl.lost != "" {
-		s.p.here().Warn(pl.lost)
 	}
 	r := receiver{
 		link: link, plan: pl, types: resume.Types, newest: resume.Newest, checksum: checksum,
@@ -124,11 +122,28 @@ func (s *session) run(ctx context.Context) (err error) {
 	return s.stream(ctx, f, resume, identity, &r)
 }
 
+// finalPlan is makePlan with the checks that read binlog, at the source or in the stream.
+func (s *session) finalPlan(ctx context.Context, f *facts, here standing, resume stream.Resume) (plan, error) {
+	p, err := makePlan(f, here, s.cfg.Start, s.cfg.maxAsk)
+	switch {
+	case err != nil || s.cfg.Stored == nil || f.locked:
+	case f.maria:
+		err = s.checkFile(ctx, f, p, resume.FormatDescription)
+	default:
+		p, err = s.withAnonymous(ctx, f, here, p)
+	}
+	if err == nil && p.lost != "" {
+		s.p.here().Warn(p.lost)
+	}
+	return p, err
+}
+
 // resumed returns the standing after a link has started. last is the source before the link.
 func (s *session) resumed(resume stream.Resume, last stream.Source) standing {
 	here := standingOf(s.cfg.Stream.Status())
 	here.at, here.executed, here.replaced = resume.Source, resume.Executed, s.p.replaced
 	here.anonymous, s.p.anonymous = s.p.anonymous, false
+	here.lastNamed = s.p.lastNamed
 	if here.at.File == "" { // otherwise the stream ends in a file of this server
 		here.source = last
 	}
@@ -165,6 +180,10 @@ func sourceOf(cfg *Config, f *facts, uuid string) stream.Source {
 func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
 	if r.plan.anew { // the stream's place in the source's former files means nothing in the present ones
 		resume.Source, resume.Renumbered = binlog.Position{}, true
+	}
+	r.canRenumber = here.format >= formats.Histories && (!f.maria || here.knowsDomains())
+	if here.lastNamed != "" && here.lastNamed == resume.Source.File {
+		resume.Renumbered = true
 	}
 	// For MariaDB, the next plan decides what to do instead.
 	if r.canReplace = beginsAfter(f, here) || f.maria && here.knowsDomains(); resume.Renumbered {

@@ -230,6 +230,7 @@ type Puller struct {
 	locked    bool            // the last connection got no list of files
 	replaced  binlog.Position // see standing
 	anonymous bool            // see standing
+	lastNamed string          // see standing
 	// beforeImport is what the stream had when the source last showed no new import.
 	beforeImport     gtid.Set
 	renewedForImport time.Time // see importPause

@@ -212,7 +212,7 @@ func (t *talk) set(sql string) error {
 
 // facts asks for everything that the plan needs.
 func (t *talk) facts() (*facts, error) {
-	f := &facts{previous: t.previous}
+	f := &facts{previous: t.previous, anonymous: t.anonymous}
 	clock, _, err := t.value("SELECT UNIX_TIMESTAMP()")
 	if err != nil {
 		return nil, err
@@ -452,6 +452,12 @@ func (t *talk) previous(file string) (gtid.Set, bool, error) {
 		return gtid.Set{}, false, fmt.Errorf("previous GTIDs of %s: %w", file, err)
 	}
 	return set, true, nil
+}
+
+// anonymous reports whether the event after PREVIOUS_GTIDS begins a transaction without a GTID.
+func (t *talk) anonymous(file string) (bool, error) {
+	info, err := t.info(file, binlog.TypeAnonymousGTID, 3)
+	return info != nil, err
 }
 
 // begins reads the GTID_LIST event of a MariaDB server's file. START_ENCRYPTION may precede it.

@@ -69,6 +69,9 @@ func (r *receiver) rotate(ctx context.Context, h binlog.Header) error {
 	if err := r.propose(ctx, false); err != nil {
 		return err
 	}
+	if err := r.checkNumber(to.Name); err != nil {
+		return err
+	}
 	r.run.drop()
 	r.hold, r.repeated = false, false
 	// The stream may already be in that file, at this very position.
@@ -157,7 +160,7 @@ func (r *receiver) format(ctx context.Context, h binlog.Header) error {
 	}
 	if !same && r.canReplace {
 		r.s.p.replaced = r.plan.at
-		return fmt.Errorf("the source's file %s is not the file that kingbus has read under that name", r.file)
+		return replacedFile(r.file)
 	}
 	if !same {
 		return &Problem{
@@ -177,6 +180,11 @@ func (r *receiver) format(ctx context.Context, h binlog.Header) error {
 	}
 	r.publish()
 	return nil
+}
+
+// replacedFile returns the error after which the next plan knows of standing.replaced.
+func replacedFile(name string) error {
+	return fmt.Errorf("the source's file %s is not the file that kingbus has read under that name", name)
 }
 
 // passing reports whether the next event lies before the position from which on events are stored.

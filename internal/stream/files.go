@@ -22,6 +22,8 @@ type File struct {
 	Archived bool `json:"archived,omitempty"`
 	// Writer is the UUID of the server that wrote the file, if that is known.
 	Writer string `json:"-"`
+	// SourceName is the name of the file at that server, if that is known.
+	SourceName string `json:"-"`
 }
 
 // Files lists binlog files, oldest first.
@@ -76,7 +78,10 @@ func (s *state) list(now time.Time) Files {
 	out := make(Files, len(s.files))
 	last := int64(1)
 	for i, f := range s.files {
-		out[i] = File{Name: f.name, Size: f.size, Created: f.created, Written: f.written, Writer: s.writer(&f)}
+		out[i] = File{
+			Name: f.name, Size: f.size, Created: f.created, Written: f.written,
+			Writer: s.writer(&f), SourceName: f.sourceName,
+		}
 		ended := f.ended
 		if ended == 0 {
 			ended = int64(f.written)
