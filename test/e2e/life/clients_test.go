@@ -17,6 +17,7 @@ type client struct {
 	atSource, atNode binlog.Position
 	// histories and resets are those of the sequence at that moment.
 	histories, resets int
+	beforeReuse       bool // a deleted domain was used again since
 }
 
 // record adds a client that has everything. end is where the binlog of kingbus ends.
@@ -123,7 +124,9 @@ func (s *sequence) mayRefuse(c client, by addressing) string {
 	switch {
 	case by == byGTID && reused:
 		return "its set ends among reused GTIDs"
-	case by == byGTID && s.histories > 0 && s.everDeleted && s.hasSecondDomain():
+	case by == byGTID && s.unproved(c):
+		return "it has reused GTIDs, and no transaction of a new identity"
+	case by == byGTID && s.histories > 0 && (s.everDeleted && s.hasSecondDomain() || c.beforeReuse):
 		return "a deleted domain is used again, and there are several histories"
 	case c.histories == s.histories:
 		return ""
@@ -135,4 +138,21 @@ func (s *sequence) mayRefuse(c client, by addressing) string {
 		return "it needs transactions that kingbus has missed"
 	}
 	return ""
+}
+
+// unproved reports whether a client has the GTID of an abandoned transaction, and nothing that shows which
+// transaction it means. That would be a later one that kingbus has got from a server with nothing abandoned.
+func (s *sequence) unproved(c client) bool {
+	wroteAbandoned := func(e entry) bool {
+		return slices.ContainsFunc(s.abandoned, func(a entry) bool {
+			return a.id < e.id && writerOf(a.gtid) == writerOf(e.gtid)
+		})
+	}
+	return slices.ContainsFunc(s.abandoned, func(a entry) bool {
+		reuses := func(e entry) bool { return e.gtid == a.gtid && e.id != a.id }
+		proves := func(e entry) bool {
+			return e.id > a.id && e.gtid != "" && !e.imported && !s.missed[e.id] && !wroteAbandoned(e)
+		}
+		return a.gtid != "" && slices.ContainsFunc(c.ledger, reuses) && !slices.ContainsFunc(c.ledger, proves)
+	})
 }

@@ -205,6 +205,7 @@ func (s *sequence) obey(link admin.Source) {
 	case !strings.Contains(link.NextStep, newHistory+"` shows"):
 		s.t.Fatalf("the status names no command: %s; %s", link.Error, link.NextStep)
 	}
+	s.allowImportGap(link)
 	if !s.mayStop && s.source.gtids && !(s.promoted && s.toggled) {
 		s.t.Fatalf("kingbus has stopped although nothing is missing: %s; %s", link.Error, link.NextStep)
 	}
@@ -224,6 +225,19 @@ func (s *sequence) obey(link admin.Source) {
 	s.histories++
 	s.mayStop, s.unseen = false, false
 	s.total["new history"]++
+}
+
+// allowImportGap lets kingbus stop for an import if it has stored nothing of its current file. Only the
+// beginning of that file could prove that the imported GTIDs are no gap.
+func (s *sequence) allowImportGap(link admin.Source) {
+	if !strings.Contains(link.Error, ":4 of the source)") {
+		return
+	}
+	for _, e := range s.ledger {
+		if e.imported && !s.stored[e.id] && strings.Contains(link.Error, e.gtid) {
+			s.missed[e.id], s.mayStop = true, true
+		}
+	}
 }
 
 // command runs a command of kingbus.

@@ -78,6 +78,9 @@ func (s *sequence) write() {
 				s.clients,
 				func(c client) bool { return slices.ContainsFunc(c.ledger, deleted) },
 			)
+			for i := range s.clients {
+				s.clients[i].beforeReuse = s.everDeleted
+			}
 		}
 		s.commit(domain)
 	}
@@ -92,14 +95,19 @@ func (s *sequence) commit(domain int) {
 	s.tell("write %d %s", e.id, e.gtid)
 }
 
+// catchUp precedes a step that would destroy the only evidence of an earlier one.
+func (s *sequence) catchUp() {
+	s.tell("  (first, kingbus catches up)")
+	s.settle()
+	s.tell("  (now the step)")
+}
+
 // removeFiles precedes a step after which the source lacks binlog files.
 func (s *sequence) removeFiles() {
 	// Without the files, nothing would show that GTIDs were reused, or that transactions had none.
 	hidden := func(e entry) bool { return e.gtid == "" && !s.stored[e.id] && !s.missed[e.id] && s.source.gtids }
 	if s.rewritten || s.deleted || s.promoted || slices.ContainsFunc(s.ledger, hidden) {
-		s.tell("  (first, kingbus catches up)")
-		s.settle()
-		s.tell("  (now the step)")
+		s.catchUp()
 	}
 	for _, e := range s.ledger {
 		if !s.stored[e.id] && !s.missed[e.id] {
@@ -107,7 +115,16 @@ func (s *sequence) removeFiles() {
 		}
 	}
 	s.removed = true
-	s.mayStop = s.mayStop || !s.source.gtids || s.toggled
+	s.mayStop = s.mayStop || !s.source.gtids || s.toggled || s.endsAnonymous()
+}
+
+// anonymous reports whether MySQL has written an entry while its GTIDs were off, and was not reset since.
+func (s *sequence) anonymous(e entry) bool { return !s.source.maria && e.gtid == "" && !e.reset }
+
+// endsAnonymous reports whether the last transaction has no GTID. Then only its file shows what comes next.
+func (s *sequence) endsAnonymous() bool {
+	logged := slices.DeleteFunc(slices.Clone(s.ledger), func(e entry) bool { return e.imported })
+	return len(logged) > 0 && s.anonymous(logged[len(logged)-1])
 }
 
 // rewrite gives the source a ledger that does not continue the present one.
@@ -139,6 +156,11 @@ func (s *sequence) importDump() {
 }
 
 func (s *sequence) toggleGTIDs() {
+	// With GTIDs on, nothing would show that the source has removed transactions without one.
+	removed := func(e entry) bool { return s.anonymous(e) && s.missed[e.id] && !s.stored[e.id] }
+	if !s.source.gtids && slices.ContainsFunc(s.ledger, removed) {
+		s.catchUp()
+	}
 	s.source.setGTIDs(!s.source.gtids)
 	s.unseen, s.toggled, s.everOff = true, true, true
 }
