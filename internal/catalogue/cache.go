@@ -218,7 +218,7 @@ func (c *cache) schedule() {
 				c.starving = after == 0
 				return
 			}
-			c.start(p, after, u.alone && u.middle)
+			c.start(p, after, u.alone && u.seeks)
 		}
 	}
 }

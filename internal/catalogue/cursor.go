@@ -15,21 +15,21 @@ type cursor struct {
 	cache *cache
 	file  *fileCopy
 	after *fileCopy // the next file, if it comes from the archive, too
-	// middle means that the reader begins in the middle of the file, as searches do.
-	middle bool
 
 	// Guarded by cache.mu.
-	i     int
-	since uint64 // clock when the reader began to wait; 0 = it does not
-	alone bool   // nothing is read ahead, because the reader may need only one or two pieces
-	last  int    // the last piece in which it is alone; -1 while it looks for its place
+	i      int
+	since  uint64 // clock when the reader began to wait; 0 = it does not
+	alone  bool   // nothing is read ahead, because the reader may need only one or two pieces
+	last   int    // the last piece in which it is alone; -1 while it looks for its place
+	middle bool   // the reader begins in the middle of this file, as searches do
+	seeks  bool   // it may be a search: see follow
 }
 
 // open returns a cursor in a file. after is the next file to read ahead; it may be nil.
 func (c *cache) open(f archive.File, after *archive.File, middle bool) *cursor {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	u := &cursor{cache: c, file: c.copyOf(f), middle: middle, alone: true, i: -1, last: -1}
+	u := &cursor{cache: c, file: c.copyOf(f), middle: middle, seeks: middle, alone: true, i: -1, last: -1}
 	if after != nil {
 		u.after = c.copyOf(*after)
 	}
@@ -86,6 +86,16 @@ func (u *cursor) readAhead() {
 	u.cache.mu.Lock()
 	defer u.cache.mu.Unlock()
 	u.alone = false
+	u.cache.schedule()
+}
+
+// follow takes over from the cursor in the previous file. The first piece is fetched alone if the
+// reader may still be a search.
+func (u *cursor) follow(previous *cursor) {
+	u.cache.mu.Lock()
+	defer u.cache.mu.Unlock()
+	u.seeks = previous.middle && previous.alone
+	u.alone, u.last = u.seeks, 0
 	u.cache.schedule()
 }
 

@@ -54,6 +54,7 @@ func (s archiveSearch) fileOf(ctx context.Context, t time.Time) (int, error) {
 	// has created its file long before it became the source. So their first transactions decide.
 	for lo < hi {
 		middle := (lo + hi + 1) / 2
+		s.Archived.prefetchFirst(s.files[middle])
 		first, err := readFrom(ctx, s.Catalogue, frameAt(s.files[middle], 0), stream.FirstTime)
 		if err != nil {
 			return 0, err

@@ -121,9 +121,7 @@ const indexPatience = 5 * time.Second
 // index returns the index of a file, or at least its first frames for which enough is true. The
 // last frame may be missing, because no search begins after it.
 func (c Catalogue) index(ctx context.Context, f archive.File, enough func(archive.Index) bool) (archive.Index, error) {
-	if len(f.Frames) > 1 {
-		c.Archived.cache.prefetch(f, 0) // each reader needs the first events
-	}
+	c.Archived.prefetchFirst(f) // each reader needs the first events
 	frames, err := c.Archived.storedIndex(ctx, f)
 	for err == nil && len(frames) < len(f.Frames)-1 && !enough(frames) {
 		var next archive.FrameIndex
@@ -134,6 +132,14 @@ func (c Catalogue) index(ctx context.Context, f archive.File, enough func(archiv
 		}
 	}
 	return frames, err
+}
+
+// prefetchFirst fetches the first frame of a large file for a search. A reader that begins there would
+// ask the store for the whole file.
+func (a *Archived) prefetchFirst(f archive.File) {
+	if len(f.Frames) > 1 {
+		a.cache.prefetch(f, 0)
+	}
 }
 
 // indexFrame reads the frame after the known ones. It must not be the last one.

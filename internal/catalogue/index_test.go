@@ -294,3 +294,34 @@ func TestSeekByIndex(t *testing.T) {
 		}
 	})
 }
+
+// TestCostAtFileEnd: searches near the end of a file ask for single frames, also in the next file.
+func TestCostAtFileEnd(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const frame = 65 << 10
+		r := newRig(t)
+		r.file(slices.Repeat([]int{frame}, 8)...)
+		at := time.Unix(int64(r.w.Time)+1, 0)
+		r.file(slices.Repeat([]int{frame}, 8)...)
+		r.file(10)
+		r.upload(r.names[:2]...)
+		r.purge(r.last())
+		r.archive.indexed = true
+		r.open(8)
+		last := binlog.Position{File: r.names[0], Pos: r.frames[r.names[0]][7]}
+		end := stream.Target{Position: binlog.Position{File: r.names[1], Pos: binlog.MagicSize}}
+		if _, err := r.search(t.Context(), last, gtid.Set{}, end); err != nil {
+			t.Fatal(err)
+		}
+		got, err := r.Find(t.Context(), stream.Target{Time: stream.At(at)})
+		if err != nil || got.Executed.Count() != 8 {
+			t.Errorf("%v, %v", got, err)
+		}
+		time.Sleep(time.Minute)
+		r.archive.set(func() {
+			if r.archive.reads > 4 || r.archive.asked > r.archive.reads*(frame+1000) {
+				t.Errorf("%d requests have asked for %d frames", r.archive.reads, r.archive.asked/frame)
+			}
+		})
+	})
+}

@@ -153,8 +153,9 @@ func (r *reader) nextFile() error {
 	if err != nil {
 		return err
 	}
+	previous := r.at
 	r.enter(f, after, binlog.MagicSize)
-	r.at.readAhead()
+	r.at.follow(previous)
 	return nil
 }
 

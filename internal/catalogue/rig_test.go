@@ -48,6 +48,7 @@ type fakeArchive struct {
 	locked bool                      // there is no key
 	body   func(io.Reader) io.Reader // changes what is read
 	reads  int
+	asked  int // bytes in these reads
 	// indexed gives the files an index. Otherwise they have none, like those of 0.3.0.
 	indexed bool
 }
@@ -102,6 +103,7 @@ func (a *fakeArchive) ReadFrames(_ context.Context, f archive.File, span archive
 			data = data[:min(uint64(len(data)), f.Frames[i].Pos)]
 		}
 	}
+	a.asked += len(data) - int(f.Frames[i].Pos)
 	var r io.Reader = bytes.NewReader(data[f.Frames[i].Pos:])
 	if a.body != nil {
 		r = a.body(r)
