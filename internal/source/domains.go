@@ -35,7 +35,10 @@ func (f *facts) forgot(s standing, g gtid.GTID) bool {
 // mayContinue reports whether the server's files can be those that the stream has read, or later ones. Only
 // then does a deletion explain a missing domain. Otherwise, the server was reset or restored.
 func (f *facts) mayContinue(s standing) bool {
-	if s.at.File == "" || s.replaced == s.at {
+	if s.at.File == "" {
+		return s.begins.Number > 1 // that history was compared with these files
+	}
+	if s.replaced == s.at {
 		return false
 	}
 	if file, there := f.file(s.at.File); there {

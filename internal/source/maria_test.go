@@ -238,6 +238,9 @@ var mariaPlans = map[string]struct {
 	"restored to before a domain, another file": {"1-1-5", "1-1-5", "", func(_ *facts, s *standing) {
 		s.replaced = s.at
 	}, KindBehind, "", false, false},
+	"a domain is deleted in the files of a new history": {"0-1-120", "0-1-100,1-1-5", "", func(_ *facts, s *standing) {
+		s.at, s.begins.Number = binlog.Position{}, 2
+	}, "", ":4", true, true},
 	"MySQL": {"", "", "", func(f *facts, _ *standing) { f.maria, f.version, f.uuid = false, "9.7.4", fakeUUID },
 		KindOtherSource, "", false, false},
 	"GTIDs not known": {"0-1-120,1-1-5", "", "", func(_ *facts, s *standing) {
