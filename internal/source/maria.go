@@ -235,7 +235,10 @@ func (f *facts) lacks(s standing) gtid.Set {
 
 // last returns the last transactions before a file, one for each domain, with all before them.
 func (f *facts) last(file string) (gtid.Set, error) {
-	before, _, err := f.before(binlog.Position{File: file, Pos: binlog.MagicSize})
+	before, there, err := f.before(binlog.Position{File: file, Pos: binlog.MagicSize})
+	if err == nil && !there { // the file has no GTID_LIST, or was purged just now; then this fails
+		_, err = f.begins(file)
+	}
 	var last gtid.Set
 	for _, g := range before.All() {
 		last.Add(g)

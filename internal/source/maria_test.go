@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -254,6 +255,24 @@ var mariaPlans = map[string]struct {
 		anewMaria(f, s)
 		s.format = formats.MariaGTIDs - 1
 	}, KindReset, "", false, false},
+}
+
+// TestMariaPurgedMeanwhile: the oldest file is purged after it was listed. That is no sign of a reset.
+func TestMariaPurgedMeanwhile(t *testing.T) {
+	f := &facts{
+		version: binlogtest.MariaVersion, maria: true, serverID: 1, logBin: true,
+		executed: mariaState("0-1-100"), files: []logFile{{"binlog.000009", 500}},
+	}
+	gone := errors.New("could not find target log")
+	f.begins = func(string) (gtid.Set, error) { return gtid.Set{}, gone }
+	f.before = func(binlog.Position) (gtid.Position, bool, error) { return gtid.Position{}, false, nil }
+	s := standing{
+		format: formats.MariaGTIDs, at: binlog.Position{File: "binlog.000008", Pos: 550}, executed: f.executed,
+		source: stream.Source{UUID: MariaUUID(1), ServerID: 1, Version: binlogtest.MariaVersion},
+	}
+	if _, err := makePlan(f, s, follow.Start{}, 1<<32-1); !errors.Is(err, gone) {
+		t.Errorf("got %v", err)
+	}
 }
 
 // TestMariaPlan: the stream ends at 0-1-100,1-1-5 and binlog.000008:550 of server 1.
