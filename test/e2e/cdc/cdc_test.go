@@ -128,13 +128,15 @@ func (f *follower) await(text string) {
 	})
 }
 
-// hasCommitted reports whether a line has the text. Debezium prints the beginning and the end of each
-// transaction. Then the end must be there too, or a client that is stopped now would lack it.
+// hasCommitted reports whether a line has the text. Debezium and canal print the beginning and the end
+// of each transaction. Then the end must be there too, or a client that is stopped now would lack it.
 func hasCommitted(lines []string, text string) bool {
 	found, open := false, false
 	for _, line := range lines {
 		found = found || strings.Contains(line, text)
-		open = (open || strings.Contains(line, `"status":"BEGIN"`)) && !strings.Contains(line, `"status":"END"`)
+		begins := strings.Contains(line, `"status":"BEGIN"`) || strings.HasPrefix(line, "TRANSACTIONBEGIN")
+		ends := strings.Contains(line, `"status":"END"`) || strings.HasPrefix(line, "TRANSACTIONEND")
+		open = (open || begins) && !ends
 		if found && !open {
 			return true
 		}

@@ -75,7 +75,7 @@ public final class Follow {
     }
 
     static void print(CanalEntry.Entry entry) {
-        String text = entry.getHeader() + " ";
+        String text = entry.getEntryType() + " " + entry.getHeader() + " ";
         try {
             if (entry.getEntryType() == CanalEntry.EntryType.ROWDATA) {
                 text += CanalEntry.RowChange.parseFrom(entry.getStoreValue());
