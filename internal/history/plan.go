@@ -109,7 +109,11 @@ func (p Plan) Rows() (rows [][2]string) {
 	}
 	add("only in kingbus", "%s", set(h.Abandoned))
 	add("never received", "%s", set(h.Missing))
-	if !h.Reused.IsEmpty() {
+	switch {
+	case h.Reused.IsEmpty():
+	case h.WithoutGTIDs: // then they are not always compared
+		add("reused GTIDs", "%s: the source may have other transactions with these GTIDs", set(h.Reused))
+	default:
 		add("reused GTIDs", "%s: the source has other transactions with these GTIDs", set(h.Reused))
 	}
 	if h.Start != "" {
