@@ -94,7 +94,9 @@ func (c Catalogue) Fork(ctx context.Context, h history.History) (binlog.Position
 	if h.Abandoned.IsEmpty() && common.IsMaria() {
 		return h.End, nil
 	}
-	place, err := c.Find(ctx, stream.Target{Executed: common, Fork: true, History: list.Begin(common)})
+	n := list.Begin(common)
+	common.AddSet(list.Get(n).Base.Intersect(list.AbandonedAfter(n))) // no client needs these any more
+	place, err := c.Find(ctx, stream.Target{Executed: common, Fork: true, History: n})
 	switch {
 	case errors.Is(err, stream.ErrPurged):
 		return binlog.Position{}, nil

@@ -28,8 +28,9 @@ var worlds = flag.Uint64("worlds", 6, "number of random sources of each kind in 
 func TestHistories(t *testing.T) {
 	need.NoRace(t)
 	// In world 22, a later history abandons a whole domain, whose files are in the archive. In world 70,
-	// the archive has no file of a history.
-	seeds := []uint64{22, 70}
+	// the archive has no file of a history. In world 1336, a history abandons transactions that kingbus
+	// never received.
+	seeds := []uint64{22, 70, 1336}
 	for i := range *worlds {
 		seeds = append(seeds, seed.Of(t)+i)
 	}
@@ -212,9 +213,9 @@ func (w *world) continues(h holder, n int) bool {
 		if h.at.File != "" {
 			before = list.Of(h.at.File) < next.Number
 		}
-		// A set with a reused GTID says nothing, unless it has a transaction of the newest source.
+		// A set with a reused GTID says nothing, unless it has a later transaction of the newest source.
 		unknown := h.at.File == "" && !history.Holds(h.data.set(), next.Abandoned).IsEmpty() &&
-			!history.Wrote(list.Get(n).Server, h.data.set())
+			!history.Wrote(list.Get(n).Server, h.data.set().Subtract(next.Base))
 		if next.WithoutGTIDs && before || unknown {
 			return false
 		}

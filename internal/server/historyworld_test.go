@@ -218,6 +218,9 @@ func (w *world) purge() string {
 // archive moves some files to an archive, and starts a server that reads it.
 func (w *world) archive() {
 	ctx, st := w.t.Context(), w.stream.Status()
+	if len(st.Files) == 1 { // clients would wait for the first upload, and this world has no uploader
+		return
+	}
 	a := archive.New(archive.Config{Store: store.Folder(w.t.TempDir())})
 	owner, err := a.Claim(ctx, archive.Owner{
 		ClusterID: 1, ServerID: st.Identity.ServerID, ServerUUID: st.Identity.ServerUUID, Began: time.Now(),
