@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
@@ -120,4 +122,76 @@ func testMariaAheadInDomainAgain(t *testing.T) {
 		wantMaria(t, r, "0-7-1,5-7-2", want)
 		r.append(w.Transaction(nil, mariaGTID(5, 7, int64(n+1)), 100), resumed(t, content), 1)
 	}
+}
+
+// mariaLife writes the files and histories of one MariaDB.
+type mariaLife struct {
+	*rig
+	w     *binlogtest.Maria
+	files int
+}
+
+func (l *mariaLife) file(list ...gtid.GTID) {
+	l.files++
+	name := fmt.Sprintf("binlog.%06d", l.files)
+	content := l.w.Begin([]byte(binlog.Magic), name)
+	for _, g := range list {
+		content = l.w.Transaction(content, g, 100)
+	}
+	l.addFile(name, content, 1)
+}
+
+// history begins a history that abandons nothing. kingbus never receives the missing transactions.
+func (l *mariaLife) history(missing ...gtid.GTID) {
+	st := l.stream.Status()
+	h := history.History{
+		Number: st.Histories.Current() + 1, Server: history.MariaServer(7), End: st.End, Fork: st.End,
+		Before: st.Executed, Base: st.Executed.Clone(),
+	}
+	for _, g := range missing {
+		h.Base.Add(g)
+		l.w.State.Add(g)
+	}
+	h.Missing = h.Base.Subtract(h.Before)
+	if err := l.stream.BeginHistory(l.t.Context(), st.Source, h); err != nil {
+		l.t.Fatal(err)
+	}
+	l.follow(st.Source)
+}
+
+// TestMariaDomainAgainInLaterHistory: a replica from between the deletion and the reuse of a domain
+// begins in its own history, and gets nothing twice.
+func TestMariaDomainAgainInLaterHistory(t *testing.T) { virtual(t, testMariaDomainAgainInLaterHistory) }
+
+func testMariaDomainAgainInLaterHistory(t *testing.T) {
+	r, w := emptyMaria(t)
+	l := &mariaLife{rig: r, w: w}
+	l.file(mariaGTID(5, 6, 1), mariaGTID(0, 7, 1))
+	l.history()
+	l.file(mariaGTID(0, 7, 2))
+	w.State = gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 2)})
+	l.file(mariaGTID(0, 7, 3), mariaGTID(0, 7, 4))
+	l.history()
+	l.file(mariaGTID(5, 7, 1))
+	wantMaria(t, r, "0-7-3", "0-7-4 5-7-1 EOF")
+	wantMaria(t, r, "0-7-1", "5-6-1 0-7-2 0-7-3 0-7-4 5-7-1 EOF")
+}
+
+// TestMariaDomainAgainUnread: a domain is no longer deleted if kingbus has missed its reuse.
+func TestMariaDomainAgainUnread(t *testing.T) { virtual(t, testMariaDomainAgainUnread) }
+
+func testMariaDomainAgainUnread(t *testing.T) {
+	now := stream.SourceNow{
+		ServerID: 7, Executed: gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 3), mariaGTID(5, 7, 2)}),
+	}
+	r, w := emptyMaria(t, func(c *Config) {
+		c.Source = func(context.Context) (stream.SourceNow, error) { return now, nil }
+	})
+	l := &mariaLife{rig: r, w: w}
+	l.file(mariaGTID(5, 6, 1), mariaGTID(0, 7, 1))
+	w.State = gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 1)})
+	l.file(mariaGTID(0, 7, 2))
+	l.history(mariaGTID(5, 7, 2))
+	l.file(mariaGTID(0, 7, 3))
+	wantMaria(t, r, "0-7-2,5-7-2", "0-7-3 EOF")
 }

@@ -78,6 +78,9 @@ func (s *state) beginHistory(index uint64, h history.History) error {
 	}
 	s.settings, s.histories = settings, list
 	s.executed, s.purged = h.Base.Clone(), h.Base.Clone()
+	for _, g := range h.Missing.BinlogState() {
+		s.noteUsed(g)
+	}
 	s.deleted = slices.DeleteFunc(slices.Clone(s.deleted), func(d DeletedDomain) bool {
 		return !slices.ContainsFunc(d.Last.All(), h.Base.Contains)
 	})

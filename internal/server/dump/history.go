@@ -92,9 +92,11 @@ func (d *Dump) seekEarlier(ctx context.Context, st stream.Status, have gtid.Set)
 	if n == st.Histories.Current() {
 		return p, false, nil
 	}
-	if d.ofMaria && !d.restores() { // a domain that is used again has numbers below those of the Base
-		if _, err := d.binlog.Find(ctx, stream.Target{History: st.Histories.Current(), Executed: have}); err == nil {
-			return p, false, nil
+	// A Base says too much if a domain was deleted and is used again. Then the files decide, as at the source.
+	for later := st.Histories.Current(); d.ofMaria && !d.restores() && later > n; later-- {
+		target := stream.Target{History: later, Executed: d.lineage.list.Unneeded(have, later)}
+		if p, err = d.binlog.Find(ctx, target); err == nil {
+			return p, later < st.Histories.Current(), nil
 		}
 	}
 	p, err = d.binlog.Find(ctx, stream.Target{History: n, Executed: d.lineage.list.Unneeded(have, n)})
