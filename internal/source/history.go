@@ -137,6 +137,12 @@ func (d difference) history(reused gtid.Set) (history.History, error) {
 		h.Base.AddSet(gone.Subtract(d.st.Imported.Intersect(common)))
 	}
 	h.Missing = inFiles(h.Base, common)
+	for _, g := range gone.BinlogState() { // a deleted domain counts from 1 when it is used again
+		if d.st.Deleted.Has(domainOf(g.SID)) && !common.Contains(g) {
+			h.Base.Add(g)
+			h.Missing.Add(g)
+		}
+	}
 	h.SameNames = !d.here.other(f) && !d.here.renumbered && precedes(h.End.File, d.start) &&
 		h.Abandoned.IsEmpty() && common.Intersect(f.executed).Subtract(gone).IsEmpty()
 	if !h.WithoutGTIDs {

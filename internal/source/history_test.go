@@ -133,6 +133,11 @@ var differences = []struct {
 		name: "MariaDB with a deleted domain", had: "0-1-9,1-1-4", deleted: "1-1-4", executed: "0-1-5",
 		gone: "0-1-3", file: 4, other: true, abandoned: "0-1-6-9", base: "0-1-5,1-1-4",
 	},
+	{
+		name: "MariaDB has reused a domain, and deleted it again", had: "0-1-9,1-2-4", deleted: "1-2-4",
+		executed: "0-1-20", gone: "0-1-12,1-1-1", file: 10, missing: "0-1-10-12,1-1-1",
+		base: "0-1-12,1-2-4,1-1-1", sameNames: true,
+	},
 }
 
 func TestDifference(t *testing.T) {
@@ -168,7 +173,7 @@ func TestDifference(t *testing.T) {
 			st.Source = stream.Source{UUID: MariaUUID(1), Version: f.version}
 		}
 		if c.deleted != "" {
-			st.Deleted = stream.DeletedDomains{{Last: mariaPosition(c.deleted), Before: gone}}
+			st.Deleted = stream.DeletedDomains{{Last: mariaPosition(c.deleted), Before: lettered("0-1-3")}}
 		}
 		here := standing{source: st.Source, executed: st.Executed, format: formats.Histories}
 		compare := func(g gtid.GTID) (gtid.GTID, bool, error) { return g, !lettered(c.differ).Contains(g), nil }
