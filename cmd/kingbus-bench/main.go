@@ -41,11 +41,11 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
   huge            one transaction of 2 GB
   restart         start with a large log
   cluster-ingest  store a binlog on three nodes
-  failover        interruption of commits when the leader is killed or moved
-  new-source      interruption of commits when another MySQL server becomes the source
+  leader          pause of a client's commits when the leader changes
+  switchover      the same during a planned change of the source
+  failover        the same when the source is killed or frozen
   applications    cost of --primary-listen, compared with HAProxy
   reads           read a table of 1 GB through kingbus, and with slow clients
-  join            copy the log to a new node
   semi-sync       latency of commits that wait for kingbus
   fan-out         commits per second of a source with up to 400 replicas
   archive         archive what is stored, and send a binlog from the archive
@@ -81,13 +81,7 @@ Exit codes:
 	flags.IntVar(&cfg.Runs, "runs", 3, "repetitions; the median counts")
 	flags.BoolVar(&cfg.Quick, "quick", false, "a tenth of the data, and fewer rounds")
 	flags.Float64Var(&cfg.RestartGB, "restart-gb", 10, "size of the log for restarts, in GB")
-	flags.Float64Var(&cfg.JoinGB, "join-gb", 5, "size of the log that a new node copies, in GB")
-	flags.IntVar(
-		&cfg.Rounds,
-		"rounds",
-		20,
-		"kills and transfers of the leader with failover, for each setting",
-	)
+	flags.IntVar(&cfg.Rounds, "rounds", 0, "rounds of each interruption (default: 2 to 10, by its duration)")
 	flags.BoolVar(&cfg.Fresh, "fresh", false, "make new binlogs")
 	flags.StringVar(
 		&cfg.Dir,

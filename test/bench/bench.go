@@ -36,11 +36,11 @@ func Phases() []string {
 		phaseHuge,
 		phaseRestart,
 		phaseCluster,
+		phaseLeader,
+		phaseSwitchover,
 		phaseFailover,
-		phaseNewSource,
 		phaseApplications,
 		phaseReads,
-		phaseJoin,
 		phaseSemiSync,
 		phaseFanOut,
 		phaseArchive,
@@ -60,15 +60,15 @@ const (
 	phaseHuge    = "huge"
 	phaseRestart = "restart"
 	// With a cluster of three nodes on this machine.
-	phaseCluster  = "cluster-ingest"
-	phaseFailover = "failover"
-	// Another MySQL server becomes the source.
-	phaseNewSource = "new-source"
+	phaseCluster = "cluster-ingest"
+	// The pause of an application when the leader changes, or the source.
+	phaseLeader     = "leader"
+	phaseSwitchover = "switchover"
+	phaseFailover   = "failover"
 	// Applications reach the source through kingbus.
 	phaseApplications = "applications"
 	// Clients read tables through kingbus.
 	phaseReads    = "reads"
-	phaseJoin     = "join"
 	phaseSemiSync = "semi-sync"
 	// Commits per second at a source with many replicas.
 	phaseFanOut = "fan-out"
@@ -80,7 +80,7 @@ const (
 	phaseConsole = "console"
 )
 
-// Config defines what to measure. Kingbus, Runs, Rounds, the sizes and Out are required.
+// Config defines what to measure. Kingbus, Runs, the sizes and Out are required.
 type Config struct {
 	Kingbus string   // path of the program
 	Runs    int      // repetitions of each measurement
@@ -89,9 +89,7 @@ type Config struct {
 	Fresh   bool     // generate the binlogs again
 	// RestartGB is the size in GB (10^9 bytes) of the log with which restarts are measured.
 	RestartGB float64
-	// JoinGB is the size in GB of the log that a fresh node takes in.
-	JoinGB float64
-	// Rounds is the number of kills and of transfers of the leader, for each setting.
+	// Rounds is the number of rounds of each interruption. If it is 0, each has its own number.
 	Rounds int
 	// Dir is where the temporary folder is made, and so the disk that is measured. If empty, it is
 	// the system's temporary folder.
@@ -114,11 +112,8 @@ func (c *Config) check() error {
 	if c.RestartGB < 0.1 || c.RestartGB > 1000 {
 		return fmt.Errorf("a log of %g GB: it must be from 0.1 to 1000", c.RestartGB)
 	}
-	if c.JoinGB < 0.1 || c.JoinGB > 1000 {
-		return fmt.Errorf("a log of %g GB to copy: it must be from 0.1 to 1000", c.JoinGB)
-	}
-	if c.Rounds < 1 || c.Rounds > 1000 {
-		return fmt.Errorf("%d rounds: it must be from 1 to 1000", c.Rounds)
+	if c.Rounds < 0 || c.Rounds > 1000 {
+		return fmt.Errorf("%d rounds: it must be from 0 to 1000", c.Rounds)
 	}
 	if c.Dir == "" {
 		c.Dir = os.TempDir()
@@ -236,9 +231,8 @@ func (b *bench) run(ctx context.Context) error {
 		phase string
 		run   func(context.Context) error
 	}{
-		{phaseFailover, b.failover}, {phaseNewSource, b.newSource}, {phaseApplications, b.applications},
-		{phaseReads, b.reads},
-		{phaseJoin, func(ctx context.Context) error { return b.join(ctx, oltp) }},
+		{phaseLeader, b.leader}, {phaseSwitchover, b.switchover}, {phaseFailover, b.failover},
+		{phaseApplications, b.applications}, {phaseReads, b.reads},
 		{phaseSemiSync, b.semiSync}, {phaseFanOut, b.fanOut}, {phaseArchive, b.archive}, {phaseIdle, b.idle},
 		{phaseConsole, b.console},
 	} {
@@ -257,12 +251,6 @@ func (b *bench) checkSpace() error {
 	if b.cfg.wants(phaseRestart) {
 		need = max(need, b.cfg.RestartGB*1.1+3)
 	}
-	if b.cfg.wants(phaseJoin) {
-		need = max(
-			need,
-			b.cfg.JoinGB*2.2+6,
-		) // the leader's log, the log of the new node or as much to measure the disk, and the newest file
-	}
 	if b.cfg.wants(phaseArchive) && !b.cfg.Quick {
 		need = max(need, archiveGB*float64(4+b.cfg.Runs))
 	}
@@ -273,7 +261,7 @@ func (b *bench) checkSpace() error {
 	if free < need*1e9 {
 		return fmt.Errorf(
 			"%s has %.1f GB free, and about %.0f GB are needed: name another folder with --dir, or a smaller "+
-				"--restart-gb or --join-gb",
+				"--restart-gb",
 			b.cfg.Dir,
 			free/1e9,
 			need,

@@ -223,7 +223,7 @@ func TestConfigCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := Config{Kingbus: self, Runs: 1, Rounds: 1, RestartGB: 1, JoinGB: 1, Out: io.Discard}
+	good := Config{Kingbus: self, Runs: 1, Rounds: 1, RestartGB: 1, Out: io.Discard}
 	for _, c := range []struct {
 		what   string
 		change func(*Config)
@@ -233,9 +233,8 @@ func TestConfigCheck(t *testing.T) {
 		{"a phase", func(c *Config) { c.Only = []string{"serve"} }, ""},
 		{"an unknown phase", func(c *Config) { c.Only = []string{"serf"} }, "no phase"},
 		{"no runs", func(c *Config) { c.Runs = 0 }, "runs"},
-		{"no rounds", func(c *Config) { c.Rounds = 0 }, "rounds"},
+		{"negative rounds", func(c *Config) { c.Rounds = -1 }, "rounds"},
 		{"no log", func(c *Config) { c.RestartGB = 0 }, "log of"},
-		{"no log to join", func(c *Config) { c.JoinGB = 0 }, "to copy"},
 		{"no program", func(c *Config) { c.Kingbus = "/does/not/exist" }, "make build"},
 	} {
 		cfg := good

@@ -205,17 +205,6 @@ func (c cluster) logTails() string {
 // nodesPath is where the API changes the nodes; see `kingbus node`.
 const nodesPath = "/api/v1/cluster/nodes"
 
-// add adds a node to the cluster of k, as `kingbus node add` does. It is a learner then, and copies
-// the log.
-func (k *kingbus) add(ctx context.Context, fresh *kingbus) error {
-	return k.change(ctx, http.MethodPost, nodesPath, admin.NewNode{Name: fresh.name, Address: fresh.peer})
-}
-
-// remove removes a node from the cluster of k.
-func (k *kingbus) remove(ctx context.Context, gone *kingbus) error {
-	return k.change(ctx, http.MethodDelete, nodesPath+"/"+url.PathEscape(gone.name), nil)
-}
-
 // transfer asks k to transfer leadership to another node.
 func (k *kingbus) transfer(ctx context.Context, to *kingbus) error {
 	return k.change(ctx, http.MethodPost, nodesPath+"/"+url.PathEscape(to.name)+"/lead", nil)

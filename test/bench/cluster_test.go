@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -13,10 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/child"
 )
 
@@ -103,90 +100,9 @@ func TestChange(t *testing.T) {
 	if want := "POST /api/v1/cluster/nodes/n2/lead application/json"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if err := k.remove(t.Context(), &kingbus{name: "n2"}); err == nil || !strings.Contains(err.Error(), "not now") {
+	err := k.change(t.Context(), http.MethodDelete, nodesPath, nil)
+	if err == nil || !strings.Contains(err.Error(), "not now") {
 		t.Errorf("got %v, want what the node said", err)
-	}
-}
-
-func TestMark(t *testing.T) {
-	w := writer{before: 40}
-	if got := w.mark(); got != 40 {
-		t.Errorf("got %d, want 40", got)
-	}
-	w.begun.Add(2)
-	if got := w.mark(); got != 42 {
-		t.Errorf("got %d, want 42: one that has begun counts", got)
-	}
-}
-
-// gtidEvent makes a GTID event with a commit time in µs; 0 is that of a server which tells none.
-func gtidEvent(micros uint64) (binlog.Header, []byte) {
-	body := append([]byte{0}, make([]byte, 16)...)
-	body[1] = 7 // of the uuid
-	body = binary.LittleEndian.AppendUint64(body, 5)
-	body = append(body, 2)
-	body = append(body, make([]byte, 16)...) // logical clock
-	if micros > 0 {
-		body = append(body, binary.LittleEndian.AppendUint64(nil, micros)[:7]...)
-		body = append(body, 200)                              // length of the transaction
-		body = binary.LittleEndian.AppendUint32(body, 90_704) // version
-	}
-	h := binlog.Header{Type: binlog.TypeGTID, Length: uint32(binlog.HeaderSize + len(body) + 4)}
-	ev := make([]byte, binlog.HeaderSize, h.Length)
-	h.Put(ev)
-	ev = append(append(ev, body...), 0, 0, 0, 0)
-	binlog.UpdateChecksum(ev)
-	return h, ev
-}
-
-func TestCommitTimer(t *testing.T) {
-	written := time.UnixMicro(1_700_000_000_123_456)
-	h, ev := gtidEvent(uint64(written.UnixMicro()))
-	var timer commitTimer
-	xid := binlog.Header{Type: binlog.TypeXID}
-	for i, c := range []struct {
-		h    binlog.Header
-		ev   []byte
-		took time.Duration // -1: no transaction ends
-	}{
-		{xid, nil, -1}, // of a transaction whose begin was not seen
-		{h, ev, -1},
-		{binlog.Header{Type: binlog.TypeTableMap}, nil, -1},
-		{xid, nil, 3 * time.Millisecond},
-		{xid, nil, -1},
-		{h, ev, -1}, // a statement, which has no XID
-		{h, ev, -1},
-		{xid, nil, 7 * time.Millisecond},
-	} {
-		got, ok, err := timer.event(c.h, c.ev, written.Add(max(c.took, time.Millisecond)))
-		if err != nil || ok != (c.took >= 0) || ok && got != (commit{written, c.took}) {
-			t.Errorf("event %d: got %v, %v, %v, want %v", i, got, ok, err, c.took)
-		}
-	}
-	h, ev = gtidEvent(0)
-	if _, _, err := timer.event(h, ev, written); err == nil {
-		t.Error("a GTID event without a commit time: want an error")
-	}
-}
-
-func TestLatencies(t *testing.T) {
-	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
-	all := []commit{
-		{at(9), time.Second},
-		{at(10), 2 * time.Millisecond},
-		{at(19), 40 * time.Second},
-		{at(20), time.Second},
-	}
-	got := latencies(all, span{at(10), at(20)})
-	if want := (series{2, 40_000}); !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v: what was written in the span, whenever it came", got, want)
-	}
-}
-
-func TestJoined(t *testing.T) {
-	j := joined{span{time.Unix(0, 0), time.Unix(4, 0)}, 1e9}
-	if got := j.rate(); got != 250 {
-		t.Errorf("got %v MB/s, want 250", got)
 	}
 }
 

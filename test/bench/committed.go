@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -23,26 +24,52 @@ func (b *bench) commitSpan() time.Duration {
 	return commitTime
 }
 
-// startCommitted starts a source that syncs each commit, with a table for the writers.
-func (b *bench) startCommitted(ctx context.Context, args ...string) (*mysqltest.Instance, error) {
-	args = append([]string{"--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1"}, args...)
-	inst, err := mysqltest.Launch(ctx, mysqltest.Options{Name: "source", Args: sourceArgs(args...)})
+// appSchema has the tables of the committers and of the applications.
+const appSchema = "CREATE DATABASE app; CREATE TABLE app.t (id BIGINT AUTO_INCREMENT PRIMARY KEY, v MEDIUMTEXT); " +
+	"CREATE TABLE app.ledger (id BIGINT PRIMARY KEY)"
+
+// writerAccount can only insert, so a read-only server refuses its commits.
+const writerAccount = "writer"
+
+// launchDurable starts a server that syncs each commit, as MySQL does by default. It has the accounts,
+// and no tables.
+func (b *bench) launchDurable(ctx context.Context, opts mysqltest.Options) (*mysqltest.Instance, error) {
+	opts.Args = append(sourceArgs("--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
+		"--innodb-flush-method=O_DIRECT", "--innodb-buffer-pool-size=128M", "--innodb-redo-log-capacity=100M",
+	), opts.Args...)
+	inst, err := mysqltest.Launch(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
 	for _, user := range []mysqltest.User{
-		{Name: account, Password: b.password, Grants: "REPLICATION SLAVE, REPLICATION CLIENT"},
-		{Name: "writer", Password: b.password, Grants: "ALL"},
+		{Name: account, Password: b.password, Grants: mysqlctl.Grants},
+		{Name: writerAccount, Password: b.password, Grants: "INSERT"},
 	} {
-		err = errors.Join(err, inst.CreateUser(ctx, user))
+		if err := inst.CreateUser(ctx, user); err != nil {
+			return nil, errors.Join(err, inst.Close())
+		}
 	}
-	if err == nil {
-		err = inst.Exec(ctx, "CREATE DATABASE semi; CREATE TABLE semi.t (id BIGINT AUTO_INCREMENT PRIMARY KEY, a INT)")
-	}
+	return inst, nil
+}
+
+// startCommitted starts a source that syncs each commit, with the tables for the writers.
+func (b *bench) startCommitted(ctx context.Context, args ...string) (*mysqltest.Instance, error) {
+	inst, err := b.launchDurable(ctx, mysqltest.Options{Name: "source", Args: args})
 	if err != nil {
+		return nil, err
+	}
+	if err := inst.Exec(ctx, appSchema); err != nil {
 		return nil, errors.Join(err, inst.Close())
 	}
 	return inst, nil
+}
+
+// writerConfig returns how a writer connects to a server.
+func (b *bench) writerConfig(inst *mysqltest.Instance) wire.ClientConfig {
+	return wire.ClientConfig{
+		Address: inst.Addr(), User: writerAccount, Password: []byte(b.password),
+		TLSMode: wire.TLSDisabled, GetServerPublicKey: true,
+	}
 }
 
 // committers are connections to a source that commit one row after the other.
@@ -51,10 +78,7 @@ type committers []*wire.Client
 // openCommitters connects n committers. The caller must close them.
 func (b *bench) openCommitters(ctx context.Context, inst *mysqltest.Instance, n int) (w committers, err error) {
 	for range n {
-		c, err := wire.Dial(ctx, wire.ClientConfig{
-			Address: inst.Addr(), User: "writer", Password: []byte(b.password),
-			TLSMode: wire.TLSPreferred, GetServerPublicKey: true,
-		})
+		c, err := wire.Dial(ctx, b.writerConfig(inst))
 		if err != nil {
 			w.close()
 			return nil, err
@@ -77,7 +101,7 @@ func (w committers) commit(ctx context.Context, span time.Duration) (series, err
 	for i, c := range w {
 		g.Go(func() error {
 			for began := time.Now(); len(took[i]) == 0 || began.Before(end); began = time.Now() {
-				if _, err := c.Exec(ctx, "INSERT INTO semi.t (a) VALUES (1)"); err != nil {
+				if _, err := c.Exec(ctx, "INSERT INTO app.t (v) VALUES ('')"); err != nil {
 					return fmt.Errorf("commit: %w", err)
 				}
 				took[i].add(float64(time.Since(began)) / 1e6)

@@ -216,3 +216,16 @@ func (c *crowd) end() {
 	c.cancel()
 	_ = c.group.Wait() // their connections were closed
 }
+
+// executed returns the number of transactions that a server has.
+func executed(ctx context.Context, inst *mysqltest.Instance) (uint64, error) {
+	text, err := inst.GTIDExecuted(ctx)
+	if err != nil {
+		return 0, err
+	}
+	set, err := gtid.ParseSet(text)
+	if err != nil {
+		return 0, fmt.Errorf("gtid_executed of the source: %w", err)
+	}
+	return set.Count(), nil
+}

@@ -11,28 +11,6 @@ import (
 	"kingbus/internal/stream"
 )
 
-// joinLog gives the leader a log of the wanted size, by feeding it a set again and again. It also
-// makes the set of a source that the leader can follow from there: only the newest file, with the
-// uuid of the source. To such a server, everything earlier is purged.
-func (b *bench) joinLog(ctx context.Context, leader *kingbus, sp spec) (*dataset, error) {
-	var next *dataset
-	err := b.withSource(ctx, sp, func(ctx context.Context, src *origin) error {
-		if _, err := b.ingestInto(ctx, leader, src, "prepare"); err != nil {
-			return err
-		}
-		if err := leader.stop(true); err != nil {
-			return err
-		}
-		grown, err := b.grow(ctx, leader.dir, src, b.cfg.JoinGB)
-		if err != nil {
-			return err
-		}
-		next, err = b.exported(ctx, leader, src.dataset, grown.Files[len(grown.Files)-1:])
-		return err
-	})
-	return next, err
-}
-
 // exported makes a set of files from the data folder of a stopped kingbus.
 func (b *bench) exported(ctx context.Context, k *kingbus, of *dataset, files stream.Files) (*dataset, error) {
 	dir := b.newDir("exported")

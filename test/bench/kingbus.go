@@ -40,6 +40,9 @@ type kingbus struct {
 	args   []string // more of them
 	env    []string // more variables of the environment
 	client *http.Client
+	// sourceTLS is whether the node encrypts its link to the source, as it does by default. Most
+	// references do not.
+	sourceTLS bool
 
 	proc    *child.Process // nil while no process runs
 	watched chan struct{}  // closed when its memory is no longer sampled
@@ -78,15 +81,10 @@ func (k *kingbus) startWith(source string) error {
 		"--replica-user", account, "--replica-password-file", k.b.passwordFile}
 	args = append(args, k.args...)
 	if source != "" {
-		args = append(
-			args,
-			"--source",
-			"mysql://"+account+"@"+source,
-			"--source-password-file",
-			k.b.passwordFile,
-			"--source-tls",
-			"disabled",
-		)
+		args = append(args, "--source", "mysql://"+account+"@"+source, "--source-password-file", k.b.passwordFile)
+		if !k.sourceTLS {
+			args = append(args, "--source-tls", "disabled")
+		}
 	}
 	cmd := exec.Command(k.b.cfg.Kingbus, args...)
 	cmd.Stdout, cmd.Stderr = log, log

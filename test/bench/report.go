@@ -83,7 +83,7 @@ type row struct {
 // report collects the lines of the table.
 type report struct{ rows []row }
 
-func verdict(ok bool) string {
+func passOrMiss(ok bool) string {
 	if ok {
 		return "PASS"
 	}
@@ -112,7 +112,7 @@ func (r *report) compare(phase, set, what, unit string, ours, theirs series, g g
 	ratio := ours.median() / theirs.median()
 	l.ratio = fmt.Sprintf("%.2f", ratio)
 	if g != noGoal {
-		l.goals, l.verdict = fmt.Sprintf("%s %g", g.sign, g.ratio), verdict(g.reached(ratio))
+		l.goals, l.verdict = fmt.Sprintf("%s %g", g.sign, g.ratio), passOrMiss(g.reached(ratio))
 	}
 	r.rows = append(r.rows, l)
 }
@@ -121,7 +121,7 @@ func (r *report) compare(phase, set, what, unit string, ours, theirs series, g g
 // empty.
 func (r *report) limit(phase, set, what, unit string, ours, theirs series, limit float64) {
 	l := row{phase: phase, set: set, what: what, ours: figure(ours.median(), unit),
-		goals: fmt.Sprintf("< %g %s", limit, unit), verdict: verdict(ours.median() < limit)}
+		goals: fmt.Sprintf("< %g %s", limit, unit), verdict: passOrMiss(ours.median() < limit)}
 	if len(theirs) > 0 {
 		l.theirs = figure(theirs.median(), unit)
 		l.ratio = fmt.Sprintf("%.3f", ours.median()/theirs.median())
@@ -174,11 +174,10 @@ func (r *report) String() string {
 	fmt.Fprintf(
 		&b,
 		"\n%d of %d goals reached. The ratio is kingbus / reference: mysqlbinlog --raw without any sync (ingest), "+
-			"the real source (serve, first), what the line says (%s, %s).\n",
+			"the real source (serve, first), what the line says (%s).\n",
 		passed,
 		goals,
 		phaseCluster,
-		phaseJoin,
 	)
 	return b.String()
 }

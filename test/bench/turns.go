@@ -109,7 +109,7 @@ func awaitReplica(ctx context.Context, source *mysqltest.Instance, waits bool) e
 	if err != nil {
 		return fmt.Errorf("the replica does not come: %w", err)
 	}
-	return source.Exec(ctx, "INSERT INTO semi.t (a) VALUES (0)")
+	return source.Exec(ctx, "INSERT INTO app.t (v) VALUES ('')")
 }
 
 // takeTurns lets a number of writers commit at each source in turn. It returns the results in the

@@ -1,0 +1,187 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
+)
+
+// habit is the way in which an application finds the source.
+type habit int
+
+const (
+	// movesOn keeps its connection. After an error, it connects to the next server.
+	movesOn habit = iota
+	// startsOver connects again for each commit, and tries the servers in the order of its list.
+	startsOver
+)
+
+const (
+	// commitTimeout is how long an application waits for the reply to a commit.
+	commitTimeout = 2 * time.Second
+	// loginTimeout is how long an application that moves on waits for a login. It bounds the time that
+	// a frozen server adds to a pause.
+	loginTimeout = 100 * time.Millisecond
+	// retryPause is the pause after each attempt that has failed.
+	retryPause = 2 * time.Millisecond
+	// warmUp is the number of commits before an event.
+	warmUp = 50
+	// aftermath is how long an application goes on after an event, in case the pause comes late.
+	aftermath = 500 * time.Millisecond
+)
+
+// receipt is a commit that a server has confirmed.
+type receipt struct {
+	id          int64
+	server      *mysqltest.Instance
+	began, done time.Time
+}
+
+// application commits one row after the other, at the server that accepts it.
+type application struct {
+	b       *bench
+	servers []*mysqltest.Instance // the source first
+	habit   habit
+
+	mu       sync.Mutex
+	receipts []receipt
+	failure  error // of the last attempt that has failed
+}
+
+// pause runs event while the application commits, and returns the longest time between two
+// confirmed commits, in ms. It fails if the server of the last commit lacks a confirmed one.
+func (a *application) pause(ctx context.Context, event func() error) (float64, error) {
+	running, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { a.run(running) })
+	began, err := a.observe(ctx, event)
+	stop()
+	wg.Wait()
+	if err != nil {
+		return 0, err
+	}
+	return milliseconds(longestGap(a.receipts, began)), a.verify(ctx)
+}
+
+// observe runs event once commits succeed, and returns when they succeed again. It returns the time
+// at which the event began.
+func (a *application) observe(ctx context.Context, event func() error) (time.Time, error) {
+	if err := a.await(ctx, warmUp, time.Time{}); err != nil {
+		return time.Time{}, err
+	}
+	began := time.Now()
+	if err := event(); err != nil {
+		return began, err
+	}
+	if err := a.await(ctx, 1, time.Now()); err != nil {
+		return began, err
+	}
+	return began, a.await(ctx, 1, time.Now().Add(aftermath))
+}
+
+// await waits until at least n commits are confirmed, and the last one began after a time.
+func (a *application) await(ctx context.Context, n int, after time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	return wait.Until(ctx, func() error {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		have := len(a.receipts)
+		return wait.That(have >= n && a.receipts[have-1].began.After(after),
+			"no further commit is confirmed after %d; the last error was: %v", have, a.failure)
+	})
+}
+
+// run commits until ctx ends.
+func (a *application) run(ctx context.Context) {
+	// The ids differ from those of earlier applications. No id is used twice, because an attempt that
+	// has failed may have committed.
+	id := time.Now().UnixNano()
+	for at := 0; ctx.Err() == nil; {
+		err := a.session(ctx, a.servers[at], &id)
+		if err == nil {
+			at = 0
+			continue
+		}
+		a.mu.Lock()
+		a.failure = err
+		a.mu.Unlock()
+		at = (at + 1) % len(a.servers)
+		time.Sleep(retryPause)
+	}
+}
+
+// session connects to a server, and commits as often as the habit says, or until an error.
+func (a *application) session(ctx context.Context, server *mysqltest.Instance, id *int64) error {
+	cfg := a.b.writerConfig(server)
+	cfg.ReadTimeout, cfg.ConnectTimeout = commitTimeout, loginTimeout
+	if a.habit == startsOver { // a short timeout would hide a server that delays logins
+		cfg.ConnectTimeout = commitTimeout
+	}
+	c, err := wire.Dial(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Quit() }() // each commit has had its reply, or counts as failed
+	for {
+		*id++
+		began := time.Now()
+		if _, err := c.Exec(ctx, fmt.Sprintf("INSERT INTO app.ledger VALUES (%d)", *id)); err != nil {
+			return err
+		}
+		a.mu.Lock()
+		a.receipts = append(a.receipts, receipt{*id, server, began, time.Now()})
+		a.mu.Unlock()
+		if a.habit == startsOver {
+			return nil
+		}
+	}
+}
+
+// verify checks that the server of the last commit has all confirmed commits.
+func (a *application) verify(ctx context.Context) error {
+	source := a.receipts[len(a.receipts)-1].server
+	rows, err := source.Query(ctx, fmt.Sprintf("SELECT id FROM app.ledger WHERE id >= %d", a.receipts[0].id))
+	if err != nil {
+		return err
+	}
+	if err := checkReceipts(a.receipts, rows); err != nil {
+		return fmt.Errorf("%s: %w", source.Name, err)
+	}
+	return nil
+}
+
+var errLost = errors.New("confirmed commits are lost")
+
+// checkReceipts returns errLost unless the id of each receipt is in the first column of a row.
+func checkReceipts(receipts []receipt, rows [][]string) error {
+	have := map[string]bool{}
+	for _, row := range rows {
+		have[row[0]] = true
+	}
+	lost := slices.DeleteFunc(slices.Clone(receipts), func(r receipt) bool { return have[strconv.FormatInt(r.id, 10)] })
+	if len(lost) > 0 {
+		return fmt.Errorf("%w: %d of %d, first the id %d", errLost, len(lost), len(receipts), lost[0].id)
+	}
+	return nil
+}
+
+// longestGap returns the longest time between two receipts, of which the second came after from.
+func longestGap(receipts []receipt, from time.Time) (longest time.Duration) {
+	for i := 1; i < len(receipts); i++ {
+		if receipts[i].done.After(from) {
+			longest = max(longest, receipts[i].done.Sub(receipts[i-1].done))
+		}
+	}
+	return longest
+}
+
+func milliseconds(d time.Duration) float64 { return float64(d) / 1e6 }

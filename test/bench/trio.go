@@ -1,0 +1,189 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
+)
+
+// trio is three MySQL servers. Either three nodes of kingbus or Group Replication protect their
+// commits.
+type trio struct {
+	b       *bench
+	servers []*mysqltest.Instance // the source first
+	nodes   cluster               // nil with Group Replication
+}
+
+// launch starts the servers at the same time. The caller must close the trio, even after an error.
+func (t *trio) launch(ctx context.Context, options func(i int) mysqltest.Options) error {
+	t.servers = make([]*mysqltest.Instance, 3)
+	var g errgroup.Group
+	for i := range t.servers {
+		opts := options(i)
+		opts.Name, opts.Persist = fmt.Sprintf("db%d", i+1), true
+		opts.Args = append(opts.Args, fmt.Sprintf("--server-id=%d", i+1))
+		g.Go(func() (err error) {
+			t.servers[i], err = t.b.launchDurable(ctx, opts)
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+func (t *trio) close() error {
+	err := t.nodes.discard()
+	for _, inst := range t.servers {
+		if inst != nil {
+			err = errors.Join(err, inst.Close())
+		}
+	}
+	return err
+}
+
+// setUp starts the servers of a trio, and what protects them.
+type setUp func(*trio, context.Context) error
+
+// withTrio runs f with a new trio.
+func (b *bench) withTrio(ctx context.Context, start setUp, f func(*trio) error) (err error) {
+	t := &trio{b: b}
+	defer func() { err = errors.Join(err, t.close()) }()
+	if err := start(t, ctx); err != nil {
+		return err
+	}
+	return f(t)
+}
+
+// startKingbus sets up strict semi-sync and automatic failover, as the docs do. All other settings of
+// kingbus have their defaults.
+func (t *trio) startKingbus(ctx context.Context) error {
+	err := t.launch(ctx, func(int) mysqltest.Options {
+		return mysqltest.Options{Args: []string{"--plugin-load-add=semisync_source.so"}}
+	})
+	if err != nil {
+		return err
+	}
+	source := t.servers[0]
+	err = source.Exec(ctx, appSchema+"; SET PERSIST rpl_semi_sync_source_timeout = 4294967295, "+
+		"PERSIST rpl_semi_sync_source_enabled = ON")
+	if err != nil {
+		return err
+	}
+	if t.nodes, err = t.b.newCluster(3, "--failover=auto"); err != nil {
+		return err
+	}
+	for _, k := range t.nodes {
+		k.sourceTLS = true
+	}
+	if err := t.nodes.start(ctx, source.Addr()); err != nil {
+		return err
+	}
+	if err := awaitReplica(ctx, source, true); err != nil {
+		return err
+	}
+	const serversPath = "/api/v1/servers"
+	for _, inst := range t.servers {
+		server := mysqlctl.Server{
+			Name: inst.Name, Host: inst.Host, Port: uint16(inst.Port), User: account, Password: t.b.password,
+		}
+		if err := t.nodes[0].change(ctx, http.MethodPost, serversPath, server); err != nil {
+			return err
+		}
+	}
+	for _, inst := range t.servers[1:] {
+		if err := t.nodes[0].change(ctx, http.MethodPost, serversPath+"/"+inst.Name+"/rejoin", nil); err != nil {
+			return err
+		}
+	}
+	return t.settle(ctx)
+}
+
+// settle waits until the replicas have all transactions, and each node is ready for a failover.
+func (t *trio) settle(ctx context.Context) error {
+	if err := t.catchUp(ctx); err != nil {
+		return err
+	}
+	for _, k := range t.nodes {
+		_, err := k.awaitStatus(ctx, k.name+" to be ready for a failover", pollEvery, func(st admin.Status) bool {
+			return st.Ready && st.Source.Verdict != nil && st.Source.Verdict.Failover.Code == verdict.FailoverReady
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// catchUp waits until the replicas have all transactions.
+func (t *trio) catchUp(ctx context.Context) error {
+	for _, inst := range t.servers[1:] {
+		if err := catchUp(ctx, inst, t.servers[0]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// catchUp waits until a replica has applied the transactions of its source.
+func catchUp(ctx context.Context, replica, source *mysqltest.Instance) error {
+	all, err := source.GTIDExecuted(ctx)
+	if err != nil {
+		return err
+	}
+	late, err := replica.QueryValue(ctx,
+		fmt.Sprintf("SELECT WAIT_FOR_EXECUTED_GTID_SET('%s', %.0f)", all, startWait.Seconds()))
+	if err == nil && late != "0" {
+		err = fmt.Errorf("%s has not caught up after %v", replica.Name, startWait)
+	}
+	return err
+}
+
+// pause returns the longest pause of an application during an event: see application.pause.
+func (t *trio) pause(ctx context.Context, h habit, event func() error) (float64, error) {
+	a := &application{b: t.b, servers: slices.Clone(t.servers), habit: h}
+	return a.pause(ctx, event)
+}
+
+// switchOver makes the second server the source, and waits until the switchover has ended.
+func (t *trio) switchOver(ctx context.Context) error {
+	const path = "/api/v1/source/switch"
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	to := t.servers[1].Name
+	if err := t.nodes[0].change(ctx, http.MethodPost, path, admin.SwitchSource{To: to}); err != nil {
+		return err
+	}
+	err := wait.Until(ctx, func() error {
+		body, code, err := t.nodes[0].get(ctx, path)
+		if err != nil {
+			return err
+		}
+		if code != http.StatusOK {
+			return fmt.Errorf("HTTP %d: %s", code, body)
+		}
+		var sw switchover.Switch
+		if err := json.Unmarshal(body, &sw); err != nil {
+			return wait.Abort(err)
+		}
+		if sw.To == to && sw.Error != "" && sw.Ended() {
+			return wait.Abort(errors.New(sw.Error))
+		}
+		return wait.That(sw.To == to && sw.Ended(), "the switchover to %s is at the step %s", sw.To, sw.Step)
+	})
+	if err != nil {
+		return fmt.Errorf("switch to %s: %w", to, err)
+	}
+	t.servers = slices.Concat(t.servers[1:], t.servers[:1])
+	return nil
+}
