@@ -32,12 +32,23 @@ func (r *Reach) Run(ctx context.Context) error {
 			select {
 			case <-ctx.Done():
 			case <-lead.Done():
-			case <-time.After(notify.Next(reachEvery)):
+			case <-r.lostByOther:
+			case <-time.After(r.nextLook(time.Now())):
 			}
 		}
 		r.lead(time.Now(), false, time.Time{}, false)
 	}
 	return nil
+}
+
+// nextLook returns when the leader looks at its link again. It does not wait beyond the moment at which a
+// source that was probably killed counts as lost.
+func (r *Reach) nextLook(now time.Time) time.Duration {
+	next := notify.Next(reachEvery)
+	if lacked := r.lacked(now); lacked > 0 && lacked < closedAfter {
+		next = min(next, closedAfter-lacked)
+	}
+	return next
 }
 
 // answerLeaders answers leaders that cannot reach the source, until ctx ends.

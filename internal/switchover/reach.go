@@ -94,8 +94,12 @@ type Reach struct {
 	cfg    ReachConfig
 	others meta.Section[*ReachReport]
 	asks   notify.Signal // receives a value when another node asks
+	// lostByOther receives a value when another node has lost the source.
+	lostByOther notify.Signal
 
 	mu sync.Mutex
+	// silent has the nodes that got no sign of life from the source in their last check.
+	silent map[string]bool
 	// lacks is the time of the last sign of life from the source, if this node leads without a
 	// connection. Otherwise, it is zero.
 	lacks time.Time
@@ -111,7 +115,10 @@ type Reach struct {
 
 // NewReach returns a Reach, and begins the exchange of reports about the source.
 func NewReach(cfg ReachConfig) *Reach {
-	r := &Reach{cfg: cfg, others: meta.NewSection[*ReachReport](cfg.Reports, "reach"), asks: notify.NewSignal()}
+	r := &Reach{
+		cfg: cfg, others: meta.NewSection[*ReachReport](cfg.Reports, "reach"),
+		asks: notify.NewSignal(), lostByOther: notify.NewSignal(), silent: map[string]bool{},
+	}
 	r.others.Report(func() *ReachReport { return r.report(time.Now(), r.leads()) })
 	r.others.Watch(func(node string, t *ReachReport) { r.receive(time.Now(), node, t) })
 	return r
@@ -136,14 +143,20 @@ func (r *Reach) report(now time.Time, leads bool) *ReachReport {
 
 // receive handles the report of another node.
 func (r *Reach) receive(now time.Time, node string, t *ReachReport) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if t == nil || !t.Silent {
+		delete(r.silent, node)
+	} else if !r.silent[node] {
+		r.silent[node] = true
+		r.lostByOther.Set()
+	}
 	if t == nil {
 		return
 	}
 	if t.Asks {
 		r.asks.Set()
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	if m := t.Moved; m != nil {
 		at := now.Add(-max(0, m.Ago))
 		if r.moved == nil || r.moved.From == node || at.After(r.moved.At) {

@@ -318,3 +318,31 @@ func TestCount(t *testing.T) {
 		}
 	}
 }
+
+// TestLeaderLooksInTime: the leader does not wait for its next regular look when another node has lost the
+// source, or when a source that was killed counts as lost.
+func TestLeaderLooksInTime(t *testing.T) {
+	r := NewReach(ReachConfig{Reports: new(meta.Reports)})
+	now := time.Now()
+	for i, tc := range []struct {
+		report *ReachReport
+		wakes  bool
+	}{
+		{&ReachReport{}, false},
+		{&ReachReport{Silent: true}, true},
+		{&ReachReport{Silent: true}, false},
+		{nil, false},
+		{&ReachReport{Silent: true}, true},
+	} {
+		r.receive(now, "n2", tc.report)
+		if woken := len(r.lostByOther) > 0; woken != tc.wakes {
+			t.Errorf("report %d wakes the leader: %t", i, woken)
+		} else if woken {
+			<-r.lostByOther
+		}
+	}
+	r.lead(now, true, now.Add(time.Microsecond-closedAfter), true)
+	if next := r.nextLook(now); next > time.Microsecond {
+		t.Errorf("the next look is in %v", next)
+	}
+}
