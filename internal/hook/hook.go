@@ -156,6 +156,9 @@ type Link struct {
 	// Answered tells all observers (AfterAnswer) up to where Send has acknowledged events to the
 	// source.
 	Answered func(at binlog.Position)
+	// Side logs in to the source's address once more. It is set before BeforeRequest. It is nil unless the
+	// source is MySQL 8.0.33 or later.
+	Side func(ctx context.Context) (Side, error)
 	// Epoch distinguishes the events of this connection from those of all other connections of all
 	// nodes. It is 0 before BeforeRequest.
 	Epoch uint64
@@ -170,6 +173,18 @@ type Link struct {
 	Fixed bool
 	// Ended is closed when the connection ends.
 	Ended <-chan struct{}
+}
+
+// Side is a second connection to the address of the source. It may have reached another server than the
+// link.
+type Side interface {
+	// Query runs a statement and returns its rows, with nil for NULL.
+	Query(ctx context.Context, sql string) ([][][]byte, error)
+	// Acknowledge requests the binlog as a semi-sync replica with the server ID of the link. The server
+	// takes that as an acknowledgement of everything before the position. Acknowledge closes the
+	// connection when the server has ended the dump, or when ctx ends.
+	Acknowledge(ctx context.Context, at binlog.Position) error
+	Close()
 }
 
 // Look is a look at the source while its binlog is received.

@@ -14,7 +14,7 @@
 // replicas.go has what both need: up to where each replica has everything, and what waits for that.
 //
 // role.go decides once whether kingbus acknowledges at all, if the source has other semi-sync replicas.
-// others.go counts them.
+// others.go counts them. repeat.go keeps commits going in the first second of a link.
 //
 // An acknowledgement names the end of the event that asked for it. It is sent when the last
 // boundary at or before that position is applied, and never earlier. Acknowledgements are sent in

@@ -27,7 +27,12 @@ func (c *connection) mark(ctx context.Context) error {
 	if c.uuid == "" {
 		return nil
 	}
-	_, err := c.Query(ctx, "DO GET_LOCK("+lockName(c.uuid, "CONNECTION_ID()")+", 0)")
+	return lock(ctx, c.Query, lockName(c.uuid, "CONNECTION_ID()"))
+}
+
+// lock takes a user-level lock, unless the source refuses that. name is an SQL expression.
+func lock(ctx context.Context, query func(context.Context, string) ([][][]byte, error), name string) error {
+	_, err := query(ctx, "DO GET_LOCK("+name+", 0)")
 	if err != nil && !refused(err) {
 		return fmt.Errorf("mark the connection to the source: %w", err)
 	}

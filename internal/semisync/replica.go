@@ -57,6 +57,8 @@ type Replica struct {
 	cluster Cluster // may be nil
 	log     *slog.Logger
 	now     func() time.Time
+	// repeatTime is the constant of that name, except in tests.
+	repeatTime time.Duration
 
 	mu       sync.Mutex
 	conn     *connection // nil if not connected
@@ -137,6 +139,9 @@ type answers struct {
 	packet   []byte        // of the last one
 	wake     notify.Signal // wakes answer, because an acknowledgement may be due
 	waits    notify.Signal // wakes expire, because the deadline of the replicas has changed
+	// acknowledged is the position in the last acknowledgement. sent wakes the repeater when it changes.
+	acknowledged binlog.Position
+	sent         notify.Signal
 }
 
 // Observe registers r with all hooks that it needs.
@@ -149,7 +154,7 @@ func (r *Replica) Observe(s *hook.Set) {
 // NewReplica returns a Replica. Observe registers it.
 func NewReplica(mode Mode, settings ChainSettings, stream Binlog, log *slog.Logger) *Replica {
 	return &Replica{
-		stream: stream, log: log, now: time.Now, chain: newChain(settings),
+		stream: stream, log: log, now: time.Now, repeatTime: repeatTime, chain: newChain(settings),
 		status: Status{Mode: mode, State: StateOff},
 	}
 }
@@ -288,6 +293,9 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 		if _, err := l.Query(ctx, "SET @rpl_semi_sync_replica = 1, @rpl_semi_sync_slave = 1"); err != nil {
 			return fmt.Errorf("announce a semi-synchronous replica: %w", err)
 		}
+		if err := r.beginRepeating(ctx, a); err != nil {
+			return err
+		}
 		c.group.Go(func() { r.answer(a) })
 	}
 	c.group.Go(func() { r.expire(a) })
@@ -311,7 +319,10 @@ func (r *Replica) begin(c *connection) *answers {
 	var served place
 	served.file, _ = r.stream.FileNumber(end.File) // 0 if nothing was ever stored
 	served.pos = end.Pos
-	a := &answers{connection: c, acks: newAcks(l.Durable), wake: notify.NewSignal(), waits: notify.NewSignal()}
+	a := &answers{
+		connection: c, acks: newAcks(l.Durable),
+		wake: notify.NewSignal(), waits: notify.NewSignal(), sent: notify.NewSignal(),
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.link, r.durable = a, l.Durable
@@ -621,17 +632,22 @@ func (r *Replica) acknowledge(a *answers) error {
 	if !ok {
 		return nil
 	}
-	// Format: u8 magic, u64 position, then the file's name up to the end of the packet.
-	a.packet = append(a.packet[:0], magic)
-	a.packet = binary.LittleEndian.AppendUint64(a.packet, at.Pos)
-	a.packet = append(a.packet, at.File[:min(len(at.File), maxFileName)]...)
+	a.packet = AppendAck(a.packet[:0], at)
 	if err := a.Send(a.packet); err != nil {
 		return err
 	}
 	r.mu.Lock()
 	r.status.Acknowledged++
-	r.status.Last, r.status.LastAt = at, r.now()
+	r.status.Last, r.status.LastAt, a.acknowledged = at, r.now(), at
 	r.mu.Unlock()
+	a.sent.Set()
 	a.Answered(at)
 	return nil
+}
+
+// AppendAck appends the payload of an acknowledgement: u8 magic, u64 position, then the file's name up to
+// the end of the packet.
+func AppendAck(b []byte, at binlog.Position) []byte {
+	b = binary.LittleEndian.AppendUint64(append(b, magic), at.Pos)
+	return append(b, at.File[:min(len(at.File), maxFileName)]...)
 }

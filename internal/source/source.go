@@ -24,6 +24,7 @@
 //	Puller.Flush   waits for commits, too
 //	Puller.Probe   checks whether this node can log in now, also while it follows nothing
 //	Puller.Login   the same
+//	hook.Side      repeats the first acknowledgements of a link (side.go)
 //
 // Each voter also keeps an idle session (standby.go). It becomes the link if the source has no free
 // connection (full.go).
