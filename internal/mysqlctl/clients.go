@@ -114,6 +114,8 @@ func (c Conn) force(ctx context.Context, allowed func(context.Context) error) er
 // SemiSyncOff disables semi-sync on a former source that is read-only. allowed must return an
 // error if the server is the source, or if a switch may promote it.
 func (c Conn) SemiSyncOff(ctx context.Context, allowed func(context.Context) error) error {
+	stop := c.wakeAckReceiver(ctx)
+	defer stop()
 	return c.semiSyncOff(ctx, "", allowed)
 }
 
