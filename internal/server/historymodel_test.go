@@ -29,8 +29,8 @@ func TestHistories(t *testing.T) {
 	need.NoRace(t)
 	// In world 22, a later history abandons a whole domain, whose files are in the archive. In world 70,
 	// the archive has no file of a history. In world 1336, a history abandons transactions that kingbus
-	// never received.
-	seeds := []uint64{22, 70, 1336}
+	// never received. In world 2292, it abandons those for which the previous one has refused a client.
+	seeds := []uint64{22, 70, 1336, 2292}
 	for i := range *worlds {
 		seeds = append(seeds, seed.Of(t)+i)
 	}
@@ -190,10 +190,26 @@ func (w *world) watch() (finish func()) {
 			c := w.dialPlain()
 			got, failure = w.receive(c, w.request(c, now, flagNonBlock))
 			w.judge(now, got, failure)
+		case failure != nil && failure.Code == wire.ErSourceFatalReadingBinlog && w.stoppedEarlier(now, began, got):
 		case failure == nil || !withoutGTIDs:
 			w.judge(now, nil, failure)
 		}
 	}
+}
+
+// stoppedEarlier reports whether a history before the newest one had to refuse a client. The client
+// has connected in history began, and has got some transactions since.
+func (w *world) stoppedEarlier(h holder, began int, got changes) bool {
+	first := began + 1
+	if len(got) > 0 {
+		first = max(first, w.stream.Histories().Of(got[len(got)-1].at.File)+1)
+	}
+	for n := first; n < len(w.lines); n++ {
+		if !w.continues(h, n) {
+			return true
+		}
+	}
+	return false
 }
 
 // stored reports whether kingbus can send a transaction.
