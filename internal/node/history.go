@@ -131,39 +131,71 @@ func (n *Node) effects(ctx context.Context, list history.List, address string) (
 	if err != nil {
 		return nil, err
 	}
-	var out []history.Effect
-	for _, r := range readers {
-		out = append(out, list.ForPosition("replica", r.Name, r.Sent))
-	}
 	servers, err := n.servers.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	out = append(out, serverEffects(list, servers, address)...)
+	out := append(readerEffects(list, servers, readers), serverEffects(list, servers, readers, address)...)
 	for _, s := range n.slots.Status() {
 		out = append(out, list.ForSlot(s.Name, s.File))
 	}
 	return out, nil
 }
 
+// readerEffects returns what the last history of a list does to the clients that are not managed servers.
+func readerEffects(list history.List, servers []switchover.Listed, readers []admin.Reader) (out []history.Effect) {
+	for _, r := range readers {
+		if !slices.ContainsFunc(servers, func(s switchover.Listed) bool { return isServer(r, s) }) {
+			out = append(out, list.ForPosition("replica", r.Name, r.Sent))
+		}
+	}
+	return out
+}
+
+// isServer reports whether a client is a managed server.
+func isServer(r admin.Reader, s switchover.Listed) bool {
+	uuid := s.UUID
+	if s.State != nil {
+		uuid = s.State.UUID
+	}
+	return strings.EqualFold(uuid, cmp.Or(r.UUID, history.MariaServer(r.ServerID)))
+}
+
+// serverEffect returns what the last history of a list does to a managed server that is not its source.
+// A connected server will also apply what it was sent.
+func serverEffect(list history.List, s switchover.Listed, readers []admin.Reader) history.Effect {
+	e := history.Effect{Kind: "server", Name: s.Name}
+	if s.State != nil {
+		e = list.ForServer(s.Name, s.State.Executed)
+	}
+	i := slices.IndexFunc(readers, func(r admin.Reader) bool { return isServer(r, s) })
+	if i >= 0 && (s.State == nil || e.Continues && readers[i].Sent.After(list.Get(list.Current()).Fork)) {
+		e = list.ForPosition(e.Kind, e.Name, readers[i].Sent)
+	}
+	switch {
+	case s.State == nil && i < 0:
+		e.Text = "unknown, because it does not answer. Make sure that no application writes to it"
+	case s.State == nil:
+		e.Text += ". It does not answer: make sure that no application writes to it"
+	case !s.State.ReadOnly:
+		e.Text += ". It STILL ACCEPTS WRITES, which the new history will lack"
+	}
+	return e
+}
+
 // serverEffects returns what the last history of a list does to the managed servers. address is that of its
 // source.
-func serverEffects(list history.List, servers []switchover.Listed, address string) (out []history.Effect) {
+func serverEffects(
+	list history.List, servers []switchover.Listed, readers []admin.Reader, address string,
+) (out []history.Effect) {
 	next, managed := list.Get(list.Current()).Server, false
 	for _, s := range servers {
-		e := history.Effect{Kind: "server", Name: s.Name}
-		switch {
-		case s.Address() == address || s.State != nil && strings.EqualFold(s.State.UUID, next):
+		e := serverEffect(list, s, readers)
+		if s.Address() == address || s.State != nil && strings.EqualFold(s.State.UUID, next) {
 			managed, e.Continues, e.Text = true, true, "becomes the source"
 			if s.Address() != address && !strings.EqualFold(next, s.UUID) {
 				e.Text += ". With a new identity, it gets no automatic failover until `kingbus server remove " +
 					input.Shell(s.Name) + "` and `kingbus server add`"
-			}
-		case s.State == nil:
-			e.Text = "unknown, because it does not answer. Make sure that no application writes to it"
-		default:
-			if e = list.ForServer(s.Name, s.State.Executed); !s.State.ReadOnly {
-				e.Text += ". It STILL ACCEPTS WRITES, which the new history will lack"
 			}
 		}
 		out = append(out, e)
