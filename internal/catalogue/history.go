@@ -85,8 +85,8 @@ func (c Catalogue) findTime(ctx context.Context, list history.List, t stream.Tar
 	return found, nil
 }
 
-// Fork returns History.Fork for the next history.
-func (c Catalogue) Fork(ctx context.Context, h history.History) (binlog.Position, error) {
+// fork returns History.Fork for the next history.
+func (c Catalogue) fork(ctx context.Context, h history.History) (binlog.Position, error) {
 	if h.WithoutGTIDs {
 		return binlog.Position{}, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
@@ -253,4 +254,24 @@ func TestFindMariaPosition(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestRepeatedInArchive: only an archived file shows that a domain was deleted.
+func TestRepeatedInArchive(t *testing.T) { inBubble(t, testRepeatedInArchive) }
+
+func testRepeatedInArchive(t *testing.T) {
+	r, _, _ := mariaFiles(t)
+	var h history.History
+	for _, domain := range []uint32{0, 9} {
+		h.Abandoned.Add(gtid.GTID{SID: gtid.MariaSID(domain, 1), GNO: 1})
+	}
+	r.archive.set(func() { r.archive.files[1].Added.Add(gtid.GTID{SID: gtid.MariaSID(9, 1), GNO: 1}) })
+	r.open(20)
+	if got, err := r.repeated(t.Context(), h); err != nil || !slices.Equal(got, []uint32{9}) {
+		t.Errorf("got %v, %v", got, err)
+	}
+	blind := Catalogue{Stream: r.stream, Elsewhere: func() error { return errors.New("no key") }}
+	if got, err := blind.repeated(t.Context(), h); err != nil || !slices.Equal(got, []uint32{0, 9}) {
+		t.Errorf("without the archive: got %v, %v", got, err)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -192,6 +193,9 @@ func (h History) checkPassage(c Client, missing gtid.Set) error {
 	case h.WithoutGTIDs:
 		return refuse(byPosition, "The replica is in the binlog up to %s, before history %d. That history began "+
 			"without GTIDs, so it is not known which transactions the replica lacks", h.End, h.Number)
+	case len(h.Repeated) > 0:
+		return refuse(byPosition, "The replica is in the binlog up to %s, before history %d. GTIDs may occur twice "+
+			"there, in %s, so it is not known which transactions were abandoned", h.End, h.Number, h.repeated())
 	case c.At.After(h.Fork) && h.Abandoned.IsEmpty():
 		return refuse(byPosition, "The replica's position %s is after transactions without a GTID, which "+
 			"history %d may lack", c.At, h.Number)
@@ -204,6 +208,19 @@ func (h History) checkPassage(c Client, missing gtid.Set) error {
 			h.Number, Brief(missing))
 	}
 	return nil
+}
+
+// repeated returns Repeated for a message.
+func (h History) repeated() string {
+	const most = 5
+	text := strings.ReplaceAll(strings.Trim(fmt.Sprint(h.Repeated[:min(len(h.Repeated), most)]), "[]"), " ", ", ")
+	switch {
+	case len(h.Repeated) == 1:
+		return "domain " + text
+	case len(h.Repeated) > most:
+		text += ", ..."
+	}
+	return "domains " + text
 }
 
 // Brief returns the text of a set, shortened for a message.

@@ -49,6 +49,9 @@ type History struct {
 	Missing gtid.Set `json:"missing"`
 	// Base has the transactions before the first file: the common ones, and the missing ones.
 	Base gtid.Set `json:"base"`
+	// Repeated are deleted domains of MariaDB into which the history goes back. Their GTIDs may occur
+	// twice, so Abandoned does not say which transactions to leave out. There is no Fork then.
+	Repeated []uint32 `json:"repeated,omitempty"`
 
 	// WithoutGTIDs means that transactions may have no GTID, so the sets are incomplete.
 	WithoutGTIDs bool `json:"without_gtids,omitempty"`

@@ -65,7 +65,7 @@ type Effect struct {
 
 // ID returns the value for Plan.ID.
 func (h History) ID() string {
-	text := fmt.Appendln(nil, h.Number, h.Server, h.End, h.Abandoned, h.Missing, h.WithoutGTIDs, h.Start)
+	text := fmt.Appendln(nil, h.Number, h.Server, h.End, h.Abandoned, h.Missing, h.WithoutGTIDs, h.Start, h.Repeated)
 	return fmt.Sprintf("%.8x", sha256.Sum256(text))
 }
 
@@ -116,13 +116,17 @@ func (p Plan) Rows() (rows [][2]string) {
 	default:
 		add("reused GTIDs", "%s: the source has other transactions with these GTIDs", set(h.Reused))
 	}
+	if len(h.Repeated) > 0 {
+		add("repeated GTIDs", "%s may have been deleted and used again: clients cannot continue from the old files",
+			h.repeated())
+	}
 	if h.Start != "" {
 		add("first file", "%s of the source", h.Start)
 	}
 	for _, e := range p.Effects {
 		add(e.Kind+" "+e.Name, "%s", e.Text)
 	}
-	if h.WithoutGTIDs || !h.Missing.IsEmpty() {
+	if h.WithoutGTIDs || !h.Missing.IsEmpty() || len(h.Repeated) > 0 {
 		add("backups", "older backups cannot be restored to a time in the new history: make a new backup")
 	}
 	return rows

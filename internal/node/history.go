@@ -88,7 +88,7 @@ func (n *Node) planHistory(ctx context.Context, r history.Request) (c source.Com
 		return c, plan, nil
 	}
 	h := c.History
-	if h.Fork, err = n.binlog.Fork(ctx, h); err != nil {
+	if err := n.binlog.Locate(ctx, &h); err != nil {
 		return c, plan, err
 	}
 	list := append(slices.Clip(n.stream.Histories()), h)

@@ -195,9 +195,7 @@ func (w *world) fork() (pending changes) {
 		WithoutGTIDs: kind == 3 && w.random.IntN(3) == 0,
 	}
 	h.Reused = h.Abandoned.Intersect(all.set())
-	var err error
-	h.Fork, err = w.binlog.Fork(w.t.Context(), h)
-	w.must(err)
+	w.must(w.binlog.Locate(w.t.Context(), &h))
 	w.tell("history %d: keeps %v, never receives %v; fork %v, reused %v, without GTIDs: %v",
 		h.Number, common, base[len(common):], h.Fork, h.Reused, h.WithoutGTIDs)
 	time.Sleep(time.Second / 2)

@@ -3,9 +3,12 @@ package server
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
+	"kingbus/internal/catalogue"
 	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -157,6 +160,72 @@ func (l *mariaLife) history(missing ...gtid.GTID) {
 		l.t.Fatal(err)
 	}
 	l.follow(st.Source)
+}
+
+// goBack begins a history with the server 8, which has only some transactions. It returns the history.
+func (l *mariaLife) goBack(common ...gtid.GTID) history.History {
+	st := l.stream.Status()
+	l.w.State = gtid.FromBinlogState(common)
+	h := history.History{
+		Number: st.Histories.Current() + 1, Server: history.MariaServer(8), End: st.End, Before: st.Executed,
+		Base: l.w.State.Clone(), Abandoned: st.Executed.Subtract(l.w.State),
+	}
+	if err := (catalogue.Catalogue{Stream: l.stream}).Locate(l.t.Context(), &h); err != nil {
+		l.t.Fatal(err)
+	}
+	if err := l.stream.BeginHistory(l.t.Context(), st.Source, h); err != nil {
+		l.t.Fatal(err)
+	}
+	l.follow(st.Source)
+	return h
+}
+
+// TestMariaBackInDomainAgain: a history abandons 5-7-2, which also stands for a transaction from before
+// the deletion of its domain. No replica loses that one without an error.
+func TestMariaBackInDomainAgain(t *testing.T) {
+	const refused = "MySQL error 1236"
+	for name, c := range map[string]struct {
+		last0, last5 int64  // of the new source
+		oldest       string // file of kingbus
+		want         map[string]string
+	}{
+		"into the domain": {4, 1, "binlog.000001", map[string]string{
+			"0-7-1": refused, "0-7-1,5-7-1": refused, "0-7-4,5-7-2": refused, "0-7-4,5-7-1": "0-8-9 EOF",
+		}},
+		"to before the deletion": {1, 3, "binlog.000001", map[string]string{"": refused}},
+		"in another domain": {3, 3, "binlog.000001", map[string]string{
+			"0-7-1": "5-7-1 5-7-2 5-7-3 0-7-2 0-7-3 5-7-1 5-7-2 5-7-3 0-8-9 EOF",
+		}},
+		"the old transactions are purged": {4, 1, "binlog.000002", map[string]string{
+			"0-7-2": "0-7-3 5-7-1 0-7-4 0-8-9 EOF",
+		}},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			r, w := emptyMaria(t)
+			l := &mariaLife{rig: r, w: w}
+			l.file(mariaGTID(0, 7, 1), mariaGTID(5, 7, 1), mariaGTID(5, 7, 2), mariaGTID(5, 7, 3), mariaGTID(0, 7, 2))
+			w.State = gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 2)})
+			l.file(mariaGTID(0, 7, 3), mariaGTID(5, 7, 1), mariaGTID(5, 7, 2), mariaGTID(5, 7, 3), mariaGTID(0, 7, 4))
+			if err := r.stream.Purge(t.Context(), c.oldest); err != nil {
+				t.Fatal(err)
+			}
+			place, err := r.stream.FindGTID(t.Context(), mariaGTID(5, 7, 2))
+			if err != nil || place.Position.File != "binlog.000002" {
+				t.Errorf("5-7-2 is found at %v, %v", place.Position, err)
+			}
+			h := l.goBack(mariaGTID(0, 7, c.last0), mariaGTID(5, 7, c.last5))
+			l.file(mariaGTID(0, 8, 9))
+			for have, want := range c.want {
+				wantMaria(t, r, have, want)
+			}
+			plan := fmt.Sprint(history.Plan{History: &h}.Rows())
+			byPosition := history.List{h}.ForPosition("replica", "r", binlog.Position{File: c.oldest, Pos: 4})
+			if shown := strings.Contains(plan, "domain 5"); shown != strings.Contains(byPosition.Text, "domain 5") ||
+				shown != slices.Contains(slices.Collect(maps.Values(c.want)), refused) {
+				t.Errorf("the plan is %s, and a client by position %s", plan, byPosition.Text)
+			}
+		})
+	}
 }
 
 // TestMariaDomainAgainInLaterHistory: a replica from between the deletion and the reuse of a domain

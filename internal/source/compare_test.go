@@ -1,6 +1,7 @@
 package source
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -51,5 +52,54 @@ func TestMariaAfterReset(t *testing.T) {
 	}
 	if p, err := makePlan(f, s, follow.Start{}, 1<<32-1); err != nil || !p.byDomain || !p.anew {
 		t.Errorf("got %+v, %v", p, err)
+	}
+}
+
+// followReuse lets a stream follow a MariaDB that deletes the domain 1 after 1-1-2, and then writes later.
+// It returns the file from after the deletion.
+func followReuse(t *testing.T, st *stream.Stream, later ...string) (fakeFile, gtid.Set) {
+	t.Helper()
+	w := &binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 1, Time: 1700000000, Checksum: binlog.ChecksumCRC32}}
+	file := func(name string, gtids ...string) fakeFile {
+		b := w.Begin([]byte(binlog.Magic), name)
+		for _, text := range gtids {
+			w.Time += 10
+			b = w.Transaction(b, mariaGTID(text), 300)
+		}
+		return fakeFile{name, b}
+	}
+	old := file("binlog.000001", "1-1-1", "1-1-2", "0-1-1")
+	old.data = w.Rotate(old.data, "binlog.000002")
+	w.State = mariaState("0-1-1")
+	again := file("binlog.000002", later...)
+	followMaria(t, st, newFakeMaria(t, 1, w.State, old, again), w.State)
+	return again, w.State
+}
+
+// TestCompareDomainAgain: the comparison takes the newer one of two transactions with the same GTID.
+func TestCompareDomainAgain(t *testing.T) { inBubble(t, testCompareDomainAgain) }
+
+func testCompareDomainAgain(t *testing.T) {
+	st := openStream(t)
+	file, state := followReuse(t, st, "1-1-1", "0-1-2")
+	c, err := comparer(t, newFakeMaria(t, 2, state, file), st).Compare(t.Context(), follow.Start{}, gtid.Set{})
+	if err != nil || !c.History.Abandoned.IsEmpty() {
+		t.Errorf("abandoned: %s, %v", c.History.Abandoned, err)
+	}
+}
+
+// TestOtherServerWithDomainAgain: another server has replicated a reuse that the stream lacks. Asked for
+// what follows the old 1-1-2, it would leave out the new transactions.
+func TestOtherServerWithDomainAgain(t *testing.T) { inBubble(t, testOtherServerWithDomainAgain) }
+
+func testOtherServerWithDomainAgain(t *testing.T) {
+	st := openStream(t)
+	followReuse(t, st, "0-1-2")
+	files, state := mariaFiles("binlog", 2, 1700005000, binlog.ChecksumCRC32, "0-1-2 | 1-1-1 1-1-2")
+	p, stop := start(t, newFakeMaria(t, 2, state, files[1]).reading(st))
+	defer stop()
+	awaitStream(t, p, st, "a problem", func(stream.Status) bool { return p.Status().State == StateProblem })
+	if text := fmt.Sprint(p.Status()); !strings.Contains(text, "such as 1-1-2") {
+		t.Errorf("got %s", text)
 	}
 }

@@ -70,6 +70,7 @@ func (f *facts) endsAt(s standing, last gtid.Position) bool {
 
 // beginDomains prepares the domains for a link with the plan p.
 func (n *renumbering) beginDomains(f *facts, s standing, p plan) {
+	n.compared = s.begins.Number > 1
 	for _, g := range s.executed.Position().All() {
 		if domain := domainOf(g.SID); s.deleted.Has(domain) || f.forgot(s, g) && !f.knows(domain) {
 			n.forget(domain)
@@ -81,9 +82,16 @@ func (n *renumbering) beginDomains(f *facts, s standing, p plan) {
 }
 
 func (n *renumbering) forget(domain uint32) {
-	n.executed = gtid.FromBinlogState(slices.DeleteFunc(n.executed.BinlogState(), func(g gtid.GTID) bool {
-		return domainOf(g.SID) == domain
-	}))
+	n.executed = withoutDomain(gtid.FromBinlogState(n.executed.BinlogState()), domain)
+}
+
+func withoutDomain(set gtid.Set, domain uint32) gtid.Set {
+	for _, sid := range set.SIDs() {
+		if domainOf(sid) == domain {
+			set = set.Subtract(set.From(set.First(sid)))
+		}
+	}
+	return set
 }
 
 // learn forgets the domains that a GTID_LIST of the source shows to be deleted.

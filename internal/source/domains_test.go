@@ -74,3 +74,18 @@ func TestEmptyHistory(t *testing.T) {
 		t.Error("the stream does not know its domains")
 	}
 }
+
+// TestIsNew: only a new history may continue a reused domain with a GTID from before its deletion.
+func TestIsNew(t *testing.T) {
+	for _, c := range []struct {
+		next    string
+		history int
+		want    bool
+	}{{"1-1-6", 0, true}, {"1-1-3", 0, false}, {"1-1-3", 2, true}, {"1-1-2", 2, false}, {"1-2-3", 2, false}} {
+		n := renumbering{executed: mariaState("1-2-4,1-1-5,1-1-2-2"), unsure: map[uint32]bool{1: true}}
+		n.beginDomains(&facts{}, standing{begins: history.History{Number: c.history}}, plan{})
+		if got := n.isNew(mariaGTID(c.next)); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

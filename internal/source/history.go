@@ -23,7 +23,7 @@ const laterHistory = "run FLUSH BINARY LOGS there, and leave out the rest of the
 // Comparison is the result of Compare.
 type Comparison struct {
 	Source stream.Source
-	// History would follow the server. It has no Fork yet.
+	// History would follow the server. It has no Fork and no Repeated yet.
 	History history.History
 	// Continues means that nothing is known against following the server in the present history.
 	Continues bool
@@ -60,6 +60,11 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 		return theirs.gtid, same, err
 	}}
 	d.hasRead = func(file string) (bool, error) { return hasRead(ctx, cfg, f, file) }
+	if f.maria {
+		if d.deletions, _, err = cfg.Stored.Deletions(ctx); err != nil {
+			return Comparison{}, err
+		}
+	}
 	h, err := d.history(reused)
 	if err == nil && !f.maria && !h.WithoutGTIDs { // the server may lack the stream's last transactions
 		h.WithoutGTIDs, err = endsAnonymous(ctx, cfg)
@@ -111,14 +116,16 @@ type difference struct {
 	start   string // the server's first file for the new history
 	compare probe
 	hasRead func(file string) (bool, error) // see hasRead
+	// deletions has the stream's first file after the deletion of each domain.
+	deletions map[uint32]stream.MariaFile
 }
 
-// history returns the next history, without Server and Fork.
+// history returns the next history, without Server, Fork and Repeated.
 func (d difference) history(reused gtid.Set) (history.History, error) {
 	f, had := d.f, d.st.WithImported()
 	h := history.History{Number: d.st.Histories.Current() + 1, End: d.st.End, Before: d.st.Executed}
 	h.WithoutGTIDs = !(f.maria && d.here.knowsDomains()) && !canFollow(f, d.here)
-	gone, err := f.goneBefore(d.start)
+	gone, err := d.goneBefore(d.start)
 	if err != nil {
 		return h, err
 	}
@@ -140,6 +147,11 @@ func (d difference) history(reused gtid.Set) (history.History, error) {
 	for _, g := range gone.BinlogState() { // a deleted domain counts from 1 when it is used again
 		if d.st.Deleted.Has(domainOf(g.SID)) && !common.Contains(g) {
 			h.Base.Add(g)
+			h.Missing.Add(g)
+		}
+	}
+	for _, g := range h.Base.Position().All() { // the stream may know the GTID from before the deletion
+		if last, _ := common.Position().Last(domainOf(g.SID)); g != last && common.Contains(g) {
 			h.Missing.Add(g)
 		}
 	}
@@ -205,12 +217,14 @@ func (d difference) withGone(common, gone gtid.Set) gtid.Set {
 // common returns the transactions of had that the server has, too.
 func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 	f, oldest := d.f, d.f.files[0].name
-	gone, err := f.goneBefore(oldest)
+	gone, err := d.goneBefore(oldest)
 	if err != nil {
 		return gtid.Set{}, err
 	}
-	reused = withLater(reused, had)
-	both := inFiles(had.Intersect(f.executed), gone).Subtract(reused)
+	if reused, err = d.withUndeleted(withLater(reused, had), gone); err != nil {
+		return gtid.Set{}, err
+	}
+	both := toCompare(had, f.executed, gone).Subtract(reused)
 	var shared []gtid.GTID // the last common transaction of each SID, if a comparison has shown it
 	for _, sid := range both.SIDs() {
 		first, last, err := firstReused(both, sid, d.compare)

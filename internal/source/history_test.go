@@ -30,9 +30,11 @@ var differences = []struct {
 	// The server has executed, of which gone is before its only file. applied is gtid_slave_pos.
 	executed, gone, applied string
 	file                    int
-	other, noGTIDs          bool
-	read                    bool   // the stream has read that file
-	differ, named           string // GTIDs of other transactions there; the value of --reused
+	// again is the stream's GTID_LIST after a deletion of the domain 1, and next that of the server's second file.
+	again, next    string
+	other, noGTIDs bool
+	read           bool   // the stream has read that file
+	differ, named  string // GTIDs of other transactions there; the value of --reused
 
 	abandoned, reused, missing, base string
 	sameNames                        bool
@@ -138,6 +140,31 @@ var differences = []struct {
 		executed: "0-1-20", gone: "0-1-12,1-1-1", file: 10, missing: "0-1-10-12,1-1-1",
 		base: "0-1-12,1-2-4,1-1-1", sameNames: true,
 	},
+	{
+		name: "MariaDB is ahead in a reused domain", had: "0-1-9,1-1-5,1-1-2-2", executed: "0-1-8,1-1-4",
+		differ: "1-1-3-4", file: 1, other: true, abandoned: "0-1-9-9", base: "0-1-8,1-1-5,1-1-2-2",
+	},
+	{
+		name: "MariaDB has not deleted a reused domain", had: "0-1-9,1-1-5,1-1-2-2", executed: "0-1-9,1-1-5",
+		gone: "0-1-1,1-1-2", file: 2, other: true, abandoned: "1-1-5,1-1-2-2", reused: "1-1-5,1-1-2-2",
+		missing: "1-1-2", base: "0-1-9,1-1-2",
+	},
+	{
+		name: "MariaDB from before the reuse of a domain", had: "0-1-9,1-1-3", executed: "0-1-9", gone: "0-1-4,1-1-3",
+		again: "0-1-4", next: "0-1-4", file: 2, abandoned: "1-1-3", base: "0-1-9",
+	},
+	{
+		name: "MariaDB inside a reused domain", had: "0-1-9,1-1-3,1-1-2-2", executed: "0-1-9,1-1-1",
+		gone: "0-1-4,1-1-3", again: "0-1-4", next: "0-1-4", file: 2, abandoned: "1-1-2-3,1-1-2-2", base: "0-1-9,1-1-1",
+	},
+	{
+		name: "MariaDB has deleted a domain twice", had: "0-1-9,1-1-3", executed: "0-1-8", gone: "0-1-7,1-1-3",
+		again: "0-1-4", next: "0-1-7", file: 2, abandoned: "0-1-9-9", base: "0-1-8,1-1-3",
+	},
+	{
+		name: "MariaDB has purged old GTIDs of a reused domain", had: "0-1-9,1-1-5,1-1-2-2", executed: "0-1-9,1-1-4",
+		gone: "0-1-9,1-1-4", file: 10, missing: "1-1-4", base: "0-1-9,1-1-5,1-1-4-4", sameNames: true,
+	},
 }
 
 func TestDifference(t *testing.T) {
@@ -179,6 +206,16 @@ func TestDifference(t *testing.T) {
 		compare := func(g gtid.GTID) (gtid.GTID, bool, error) { return g, !lettered(c.differ).Contains(g), nil }
 		d := difference{f: f, here: here, st: st, start: file, compare: compare}
 		d.hasRead = func(string) (bool, error) { return c.read, nil }
+		if c.again != "" {
+			d.deletions = map[uint32]stream.MariaFile{1: {List: lettered(c.again)}}
+			f.files = append(f.files, logFile{fakeName(c.file), 500})
+			f.begins = func(name string) (gtid.Set, error) {
+				if name == file {
+					return gone.Clone(), nil
+				}
+				return lettered(c.next), nil
+			}
+		}
 		h, err := d.history(lettered(c.named))
 		got := fmt.Sprintf("%q", []gtid.Set{h.Abandoned, h.Reused, h.Missing, h.Base})
 		want := fmt.Sprintf(

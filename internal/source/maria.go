@@ -138,6 +138,11 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 			Action: ownServerID + ". " + begunAnew,
 		}
 	}
+	for _, g := range begins.Position().All() { // the stream knows g from before a deletion of its domain
+		if last, _ := s.executed.Position().Last(domainOf(g.SID)); g != last {
+			return plan{}, lostHistory(s.at, gtid.FromBinlogState([]gtid.GTID{g}))
+		}
+	}
 	if !there && !s.renumbered && precedes(s.at.File, oldest) {
 		p = plan{at: binlog.Position{File: oldest, Pos: binlog.MagicSize}, ask: binlog.MagicSize}
 		p.lost = fmt.Sprintf("the source has purged its files from %s on; kingbus has all their transactions, "+
@@ -198,7 +203,11 @@ func checkDomains(f *facts, s standing) error {
 	if err != nil {
 		return err
 	}
-	if missing := begins.Subtract(s.executed); !missing.IsEmpty() {
+	missing := begins.Subtract(s.executed)
+	if len(s.begins.Repeated) > 0 { // the oldest file may be from before a deletion: see difference.goneBefore
+		missing = missing.Subtract(s.begins.Abandoned)
+	}
+	if !missing.IsEmpty() {
 		return &Problem{
 			Kind:   KindLostHistory,
 			At:     s.at,

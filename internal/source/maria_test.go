@@ -205,6 +205,12 @@ var mariaPlans = map[string]struct {
 	"purged too much": {"0-1-120,1-1-5", "0-1-101,1-1-5", "", func(f *facts, _ *standing) {
 		f.files = []logFile{{"binlog.000010", 900}}
 	}, KindLostHistory, "", false, false},
+	"purged old GTIDs of a reused domain": {"0-1-120,1-1-4", "0-1-100,1-1-4", "", func(f *facts, s *standing) {
+		f.files, s.executed = []logFile{{"binlog.000010", 900}}, mariaState("0-1-100,1-1-5,1-1-2-2")
+	}, KindLostHistory, "", false, false},
+	"purged the reuse of a domain": {"0-1-120,1-1-4", "0-1-100,1-1-4", "", func(f *facts, s *standing) {
+		f.files, s.deleted = []logFile{{"binlog.000010", 900}}, stream.DeletedDomains{{Last: mariaPosition("1-1-5")}}
+	}, KindLostHistory, "", false, false},
 	"another server":                {"0-1-100,1-1-5", "0-1-10", "0-1-50", otherMaria, "", ":4", true, true},
 	"another server, more":          {"0-1-100,0-2-120,1-1-5", "0-1-10", "0-1-50", otherMaria, "", ":4", true, true},
 	"another server lacks the end":  {"0-1-99,0-2-120,1-1-5", "", "0-1-50", otherMaria, KindBehind, "", false, false},

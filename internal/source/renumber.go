@@ -34,6 +34,9 @@ type renumbering struct {
 	// unsure are the domains in which the source has to find the place where to begin. Their first
 	// transaction must be a new one.
 	unsure map[uint32]bool
+	// compared means that a new history begins. So old GTIDs of a reused domain stand for new transactions: see
+	// difference.withUndeleted.
+	compared bool
 	// unlisted are the domains that the source's GTID_LIST may lack although they are not deleted. The
 	// source has yet to send their first transaction, or has only applied them.
 	unlisted map[uint32]bool
@@ -159,7 +162,8 @@ func (n *renumbering) isNew(g gtid.GTID) bool {
 		return true
 	}
 	delete(n.unsure, domain)
-	return g.GNO > n.executed.Last(g.SID).GNO
+	last, _ := n.executed.Position().Last(domain)
+	return g.GNO > n.executed.Last(g.SID).GNO || n.compared && g.SID == last.SID && g.GNO > last.GNO
 }
 
 // stored advances the position past an event that is complete.

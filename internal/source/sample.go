@@ -24,6 +24,7 @@ import (
 type Stored interface {
 	Find(ctx context.Context, t stream.Target) (stream.Place, error)
 	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
+	Deletions(ctx context.Context) (found map[uint32]stream.MariaFile, complete bool, err error)
 }
 
 // sample identifies a transaction. A replica logs it with other bytes, but with the same times.
@@ -133,11 +134,7 @@ func changeOf(h binlog.Header, head []byte, sum binlog.Checksum) ([]byte, error)
 // storedSample returns the sample of a transaction in the newest history that has it. Errors:
 // stream.ErrPurged, and those of reading.
 func storedSample(ctx context.Context, in Stored, st stream.Status, g gtid.GTID) (sample, error) {
-	t := stream.Target{GTID: g, History: st.Histories.Current()}
-	if numbers := st.Histories.Storing(g, st.Executed); len(numbers) > 0 {
-		t.History = numbers[len(numbers)-1]
-	}
-	place, err := in.Find(ctx, t)
+	place, err := findNewest(ctx, in, st, g)
 	if err != nil {
 		return sample{}, err
 	}
@@ -171,6 +168,22 @@ func storedSample(ctx context.Context, in Stored, st stream.Status, g gtid.GTID)
 		err = nil
 	}
 	return s.sample, err
+}
+
+// findNewest returns where a transaction begins. A history may have a GTID in its files although its
+// Base has the GTID, too: a deleted domain of MariaDB counts from 1 when it is used again.
+func findNewest(ctx context.Context, in Stored, st stream.Status, g gtid.GTID) (stream.Place, error) {
+	first := st.Histories.Current()
+	if numbers := st.Histories.Storing(g, st.Executed); len(numbers) > 0 {
+		first = numbers[len(numbers)-1]
+	}
+	for n := st.Histories.Current(); n > first && st.Executed.IsMaria(); n-- {
+		place, err := in.Find(ctx, stream.Target{GTID: g, History: n})
+		if !errors.Is(err, stream.ErrPurged) && !errors.Is(err, stream.ErrNotYet) {
+			return place, err
+		}
+	}
+	return in.Find(ctx, stream.Target{GTID: g, History: first})
 }
 
 // serverSample returns the sample of a transaction in the binlog of the server.

@@ -96,8 +96,8 @@ func (s *Stream) findExecuted(ctx context.Context, t Target) (Place, error) {
 }
 
 // FindGTID returns the boundary at which a transaction begins. If MariaDB has left out the number, it is
-// the next transaction of the same domain and server. Errors: *PurgedError, ErrNotYet if the stream does
-// not have the transaction.
+// the next transaction of the same domain and server. If a GTID of MariaDB occurs in several files, it is
+// the newest one. Errors: *PurgedError, ErrNotYet if the stream does not have the transaction.
 func (s *Stream) FindGTID(ctx context.Context, g gtid.GTID) (Place, error) {
 	return s.findTransaction(ctx, 0, g)
 }
@@ -105,8 +105,12 @@ func (s *Stream) FindGTID(ctx context.Context, g gtid.GTID) (Place, error) {
 func (s *Stream) findTransaction(ctx context.Context, n int, g gtid.GTID) (Place, error) {
 	var one gtid.Set
 	s.mu.RLock()
-	executed := s.state.part(n).executed.Clone()
+	in := s.state.part(n)
+	executed, again := in.executed.Clone(), in.repeats(g)
 	s.mu.RUnlock()
+	if again != 0 && isMaria(g) { // the index knows only the first occurrence
+		return s.find(ctx, point{file: again}, false, search{last: in.last, stop: begins(g)})
+	}
 	one.AddAfter(g, executed) // g alone, also with MariaDB
 	if !executed.Contains(g) {
 		return Place{}, fmt.Errorf("transaction %s: %w", g, ErrNotYet)

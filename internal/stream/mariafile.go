@@ -140,6 +140,48 @@ func (s *Stream) addedLocked(first, end uint32) gtid.Set {
 	return set
 }
 
+// MariaFile has the GTIDs of a file of MariaDB.
+type MariaFile struct {
+	Name        string
+	List, Added gtid.Set // its GTID_LIST, and its transactions
+}
+
+// MariaFiles returns the files of all histories that have a GTID_LIST, oldest first. It reads the
+// beginning of each file.
+func (s *Stream) MariaFiles() (files []MariaFile, err error) {
+	s.mu.RLock()
+	stored := slices.Clone(s.state.files)
+	for i := range stored {
+		stored[i].added = stored[i].added.Clone()
+	}
+	s.mu.RUnlock()
+	for _, f := range stored {
+		list, listed, err := s.gtidList(f.number)
+		if err != nil && !errors.Is(err, ErrPurgedAway) {
+			return nil, err
+		}
+		if listed {
+			files = append(files, MariaFile{f.name, list, f.added})
+		}
+	}
+	return files, nil
+}
+
+// repeats returns the number of the newest file with a transaction of MariaDB, if its GTID also
+// occurs before that file. Otherwise it returns 0.
+func (p part) repeats(g gtid.GTID) (number uint32) {
+	seen := p.purged.Contains(g)
+	for _, f := range p.files {
+		if f.added.Contains(g) {
+			if seen {
+				number = f.number
+			}
+			seen = true
+		}
+	}
+	return number
+}
+
 // gtidList reads the GTID_LIST of a file. listed is false if the file has none, or none yet.
 func (s *Stream) gtidList(file uint32) (list gtid.Set, listed bool, err error) {
 	r, err := s.openFile(file, binlog.MagicSize)
