@@ -126,7 +126,11 @@ func (s *sequence) mayRefuse(c client, by addressing) string {
 		return "its set ends among reused GTIDs"
 	case by == byGTID && s.unproved(c):
 		return "it has reused GTIDs, and no transaction of a new identity"
-	case by == byGTID && s.histories > 0 && (s.everDeleted && s.hasSecondDomain() || c.beforeReuse):
+	case by == byGTID && s.endsRetaken(c):
+		return "a history without GTIDs has stored its last transactions again"
+	case c.histories < s.repeatedIn:
+		return "a later history goes back into a domain that is used again"
+	case by == byGTID && s.histories > 0 && (s.everDeleted() && s.hasSecondDomain() || c.beforeReuse):
 		return "a deleted domain is used again, and there are several histories"
 	case c.histories == s.histories:
 		return ""
@@ -155,4 +159,11 @@ func (s *sequence) unproved(c client) bool {
 		}
 		return a.gtid != "" && slices.ContainsFunc(c.ledger, reuses) && !slices.ContainsFunc(c.ledger, proves)
 	})
+}
+
+// endsRetaken reports whether a client has nothing newer than a history that counts GTIDs as reused
+// without a comparison.
+func (s *sequence) endsRetaken(c client) bool {
+	logged := func(e entry) bool { return e.gtid != "" && !e.imported && !s.missed[e.id] }
+	return len(s.retaken) > 0 && !slices.ContainsFunc(c.ledger.without(s.retaken), logged)
 }

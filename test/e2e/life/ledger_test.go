@@ -3,6 +3,7 @@ package life
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +36,12 @@ func (l ledger) without(other ledger) ledger {
 
 // writerOf returns a GTID without its number.
 func writerOf(gtid string) string { return gtid[:max(0, strings.LastIndexAny(gtid, ":-"))] }
+
+// numberOf returns the number of a GTID, or 0.
+func numberOf(gtid string) int {
+	n, _ := strconv.Atoi(gtid[strings.LastIndexAny(gtid, ":-")+1:]) // 0 after an error
+	return n
+}
 
 // addressing is how a client says where to begin.
 type addressing string

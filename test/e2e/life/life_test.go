@@ -51,6 +51,8 @@ func live(t *testing.T, flavour mysqltest.Flavour) {
 				if t.Failed() {
 					t.Logf("the steps:\n%s\nto repeat: %s -first-sequence=%d -sequences=1",
 						strings.Join(s.story, "\n"), seed.Command(t, base), number)
+				} else if count == 1 {
+					t.Logf("the steps:\n%s", strings.Join(s.story, "\n"))
 				}
 			}()
 			s.run()

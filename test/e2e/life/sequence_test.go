@@ -38,7 +38,12 @@ type sequence struct {
 	// histories counts the new histories, and resets how often the source has forgotten all GTIDs.
 	histories, resets int
 
-	everOff, everDeleted bool // GTIDs were off; a domain was deleted
+	everOff bool   // GTIDs were off
+	erased  ledger // the entries of deleted domains, with their GTIDs
+	// repeatedIn is the value of histories after the last one that went back into a reused domain.
+	repeatedIn int
+	// retaken has the entries that kingbus has stored again, in a history that began without GTIDs.
+	retaken ledger
 
 	pending
 	lastStep time.Time
@@ -49,6 +54,7 @@ type pending struct {
 	mayStop   bool // a step may have lost something
 	removed   bool // the source lacks binlog files
 	rewritten bool // the source has lost transactions, or their GTIDs
+	intoReuse bool // the lost transactions include one of a domain that is used again
 	deleted   bool // a domain was deleted
 	promoted  bool // the source is another server
 	toggled   bool // GTIDs were turned on or off
@@ -129,7 +135,7 @@ func (s *sequence) settle() {
 		}
 	}
 	for _, e := range s.ledger {
-		s.stored[e.id] = true
+		s.stored[e.id] = s.stored[e.id] || !e.imported || s.source.gtids
 	}
 	s.pending = pending{}
 	s.record(st.Stream.End)
@@ -170,6 +176,9 @@ func (s *sequence) await() admin.Status {
 			s.source.disconnect()
 			return fmt.Errorf("its connection is from %v", link.Since)
 		}
+		if e, lacks := s.lacksImport(st.Stream.Executed); lacks {
+			return fmt.Errorf("it has not adopted %s", e.gtid)
+		}
 		end := s.source.end()
 		// A source that is asked by GTID leaves out what kingbus has, so nothing may be stored at its end.
 		stored := link.Coordinates == link.Proposed || link.Proposed.File == "" // or nothing since the node's start
@@ -178,6 +187,20 @@ func (s *sequence) await() admin.Status {
 			"it has received %s and stored %s, and the source is at %s", link.Received, link.Coordinates, end)
 	}))
 	return st
+}
+
+// lacksImport returns an import that is not in a set. A link is connected before it has adopted imports.
+func (s *sequence) lacksImport(set gtid.Set) (entry, bool) {
+	for _, e := range s.ledger {
+		if e.imported && e.gtid != "" && s.source.gtids {
+			imported, err := gtid.ParseSet(e.gtid)
+			s.source.check(err)
+			if !set.ContainsSet(imported) {
+				return e, true
+			}
+		}
+	}
+	return entry{}, false
 }
 
 // hasLast reports whether a set has the last transaction of the source, if kingbus is still to get that.
@@ -206,6 +229,8 @@ func (s *sequence) obey(link admin.Source) {
 		s.t.Fatalf("the status names no command: %s; %s", link.Error, link.NextStep)
 	}
 	s.allowImportGap(link)
+	// A server that is asked by GTID could also send the transaction from before the deletion.
+	s.mayStop = s.mayStop || s.lacksReuse(s.inErased) && strings.Contains(link.Error, "numbers have gone back")
 	if !s.mayStop && s.source.gtids && !(s.promoted && s.toggled) {
 		s.t.Fatalf("kingbus has stopped although nothing is missing: %s; %s", link.Error, link.NextStep)
 	}
@@ -223,6 +248,12 @@ func (s *sequence) obey(link admin.Source) {
 		s.t.Fatalf("%s: %v: %s", newHistory, err, out)
 	}
 	s.histories++
+	if s.intoReuse {
+		s.repeatedIn = s.histories
+	}
+	if s.everOff && strings.Contains(out, "the source may have other transactions with these GTIDs") {
+		s.retaken = slices.Clone(s.ledger)
+	}
 	s.mayStop, s.unseen = false, false
 	s.total["new history"]++
 }

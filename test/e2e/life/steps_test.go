@@ -67,7 +67,7 @@ func (s *sequence) write() {
 	for range 1 + s.rand.IntN(3) {
 		domain := 0
 		// Only a server that kingbus follows can show that a domain is a new one.
-		usable := s.hasSecondDomain() || !s.everDeleted || s.pending == pending{}
+		usable := s.hasSecondDomain() || !s.everDeleted() || s.pending == pending{}
 		if s.source.maria && s.chance(25) && usable {
 			domain = 1
 		}
@@ -79,7 +79,7 @@ func (s *sequence) write() {
 				func(c client) bool { return slices.ContainsFunc(c.ledger, deleted) },
 			)
 			for i := range s.clients {
-				s.clients[i].beforeReuse = s.everDeleted
+				s.clients[i].beforeReuse = s.everDeleted()
 			}
 		}
 		s.commit(domain)
@@ -106,7 +106,8 @@ func (s *sequence) catchUp() {
 func (s *sequence) removeFiles() {
 	// Without the files, nothing would show that GTIDs were reused, or that transactions had none.
 	hidden := func(e entry) bool { return e.gtid == "" && !s.stored[e.id] && !s.missed[e.id] && s.source.gtids }
-	if s.rewritten || s.deleted || s.promoted || slices.ContainsFunc(s.ledger, hidden) {
+	// A reused domain that is at its old last GTID looks like one that the server has never deleted.
+	if s.rewritten || s.deleted || s.promoted || slices.ContainsFunc(s.ledger, hidden) || s.lacksReuse(s.endsErased) {
 		s.catchUp()
 	}
 	for _, e := range s.ledger {
@@ -129,7 +130,9 @@ func (s *sequence) endsAnonymous() bool {
 
 // rewrite gives the source a ledger that does not continue the present one.
 func (s *sequence) rewrite(l ledger) {
-	s.abandoned = append(s.abandoned, s.ledger.without(l)...)
+	lost := s.ledger.without(l)
+	s.abandoned = append(s.abandoned, lost...)
+	s.intoReuse = s.intoReuse || s.everDeleted() && slices.ContainsFunc(lost, inSecondDomain)
 	s.ledger, s.rewritten, s.mayStop, s.unseen = slices.Clone(l), true, true, true
 }
 
@@ -179,8 +182,32 @@ func (s *sequence) deleteDomain() {
 	s.source.sql("FLUSH BINARY LOGS")
 	s.source.purge(s.source.end().File)
 	s.source.sql("FLUSH BINARY LOGS DELETE_DOMAIN_ID = (1)")
+	for _, e := range s.ledger {
+		if inSecondDomain(e) {
+			s.erased = append(s.erased, e)
+		}
+	}
 	s.forget(inSecondDomain)
-	s.deleted, s.everDeleted = true, true
+	s.deleted = true
+}
+
+func (s *sequence) everDeleted() bool { return len(s.erased) > 0 }
+
+// lacksReuse reports whether kingbus lacks a transaction of a reused domain for which old is true.
+func (s *sequence) lacksReuse(old func(entry) bool) bool {
+	return s.everDeleted() && slices.ContainsFunc(s.ledger, func(e entry) bool {
+		return inSecondDomain(e) && !s.stored[e.id] && old(e)
+	})
+}
+
+// endsErased reports whether an entry has the GTID with which its domain ended when it was deleted.
+func (s *sequence) endsErased(e entry) bool { return e.gtid == s.erased[len(s.erased)-1].gtid }
+
+// inErased reports whether the binlog state from before a deletion includes the GTID of an entry.
+func (s *sequence) inErased(e entry) bool {
+	return slices.ContainsFunc(s.erased, func(old entry) bool {
+		return writerOf(old.gtid) == writerOf(e.gtid) && numberOf(old.gtid) >= numberOf(e.gtid)
+	})
 }
 
 // forget removes GTIDs from the ledger. The rows stay.
@@ -219,10 +246,9 @@ func (s *sequence) recent(l ledger, n int) int {
 // goBack removes up to n transactions from the end of the ledger.
 func (s *sequence) goBack(n int) {
 	n = s.recent(s.ledger, n)
-	// A server without any transaction of a domain seems to have deleted it. In a domain that is used
-	// again, kingbus cannot tell which transactions a new history has abandoned.
+	// A server without any transaction of a domain seems to have deleted it.
 	for n > 0 && slices.ContainsFunc(s.ledger[len(s.ledger)-n:], inSecondDomain) &&
-		(s.everDeleted || !slices.ContainsFunc(s.ledger[:len(s.ledger)-n], inSecondDomain)) {
+		!slices.ContainsFunc(s.ledger[:len(s.ledger)-n], inSecondDomain) {
 		n--
 	}
 	if n > 0 {
@@ -242,6 +268,10 @@ func (s *sequence) restoreDump(n int) {
 
 // promote makes the standby the source. It lacks up to n transactions, and has a few in its own binlog.
 func (s *sequence) promote(n int) {
+	// A deletion is not replicated. So any old GTID of another server may be from before the deletion.
+	if s.lacksReuse(s.inErased) {
+		s.catchUp()
+	}
 	s.removeFiles()
 	s.goBack(n)
 	nextSecond()
