@@ -76,3 +76,17 @@ func (d difference) withUndeleted(reused, gone gtid.Set) (gtid.Set, error) {
 	}
 	return reused, nil
 }
+
+// surplus returns the transactions of a Base for which checkDomains would refuse the server, although it
+// has the last one of their domain. These are from before a deletion, and the new numbers have passed them.
+func (d difference) surplus(base gtid.Set) (set gtid.Set) {
+	has := d.f.progress()
+	lacking := has.Lacks(base)
+	for _, sid := range lacking.SIDs() {
+		last, maria := base.Position().Last(domainOf(sid))
+		if maria && has.Has(last) && lacking.Last(sid).GNO <= last.GNO {
+			set.AddSet(lacking.From(lacking.First(sid)))
+		}
+	}
+	return set
+}

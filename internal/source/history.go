@@ -155,6 +155,10 @@ func (d difference) history(reused gtid.Set) (history.History, error) {
 			h.Missing.Add(g)
 		}
 	}
+	if surplus := d.surplus(h.Base); !surplus.IsEmpty() {
+		h.Base = h.Base.Subtract(surplus)
+		h.Abandoned.AddSet(surplus)
+	}
 	h.SameNames = !d.here.other(f) && !d.here.renumbered && precedes(h.End.File, d.start) &&
 		h.Abandoned.IsEmpty() && common.Intersect(f.executed).Subtract(gone).IsEmpty()
 	if !h.WithoutGTIDs {

@@ -162,6 +162,10 @@ var differences = []struct {
 		again: "0-1-4", next: "0-1-7", file: 2, abandoned: "0-1-9-9", base: "0-1-8,1-1-3",
 	},
 	{
+		name: "MariaDB has passed the old numbers of a reused domain", had: "0-1-9,1-2-4,1-1-5",
+		executed: "0-1-9,1-2-2,1-1-5", file: 1, other: true, abandoned: "1-2-3-4", base: "0-1-9,1-2-2,1-1-5",
+	},
+	{
 		name: "MariaDB has purged old GTIDs of a reused domain", had: "0-1-9,1-1-5,1-1-2-2", executed: "0-1-9,1-1-4",
 		gone: "0-1-9,1-1-4", file: 10, missing: "1-1-4", base: "0-1-9,1-1-5,1-1-4-4", sameNames: true,
 	},

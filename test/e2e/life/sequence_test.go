@@ -141,11 +141,17 @@ func (s *sequence) settle() {
 	s.record(st.Stream.End)
 }
 
+// wentBack is in the error for a GTID that kingbus has from before the deletion of its domain.
+const wentBack = "the sequence numbers have gone back"
+
 // look is await, but returns no error that may be out of date, or from a dump that a reset has interrupted.
 func (s *sequence) look() admin.Status {
 	st := s.await()
 	if l := st.Source; !l.Connected && (l.ErrorAt.Before(s.lastStep) || strings.Contains(l.NextStep, "retries. If")) {
-		return s.retry()
+		st = s.retry()
+	}
+	if !st.Source.Connected && strings.Contains(st.Source.Error, wentBack) { // the next attempt may go by position
+		st = s.retry()
 	}
 	return st
 }
@@ -230,7 +236,10 @@ func (s *sequence) obey(link admin.Source) {
 	}
 	s.allowImportGap(link)
 	// A server that is asked by GTID could also send the transaction from before the deletion.
-	s.mayStop = s.mayStop || s.lacksReuse(s.inErased) && strings.Contains(link.Error, "numbers have gone back")
+	s.mayStop = s.mayStop || s.lacksReuse(s.inErased) && strings.Contains(link.Error, wentBack)
+	if s.outgrown() {
+		s.mayStop, s.intoReuse = s.mayStop || strings.Contains(link.Error, "lacks transactions"), true
+	}
 	if !s.mayStop && s.source.gtids && !(s.promoted && s.toggled) {
 		s.t.Fatalf("kingbus has stopped although nothing is missing: %s; %s", link.Error, link.NextStep)
 	}

@@ -210,6 +210,22 @@ func (s *sequence) inErased(e entry) bool {
 	})
 }
 
+// outgrown reports whether a reused domain has passed an old GTID of a server that has written fewer
+// transactions this time. The source then seems to lack that GTID.
+func (s *sequence) outgrown() bool {
+	reached, highest := map[string]int{}, 0
+	for _, e := range s.ledger {
+		if inSecondDomain(e) {
+			highest = numberOf(e.gtid)
+			reached[writerOf(e.gtid)] = highest
+		}
+	}
+	return slices.ContainsFunc(s.erased, func(e entry) bool {
+		n, again := reached[writerOf(e.gtid)]
+		return again && n < numberOf(e.gtid) && numberOf(e.gtid) <= highest
+	})
+}
+
 // forget removes GTIDs from the ledger. The rows stay.
 func (s *sequence) forget(which func(entry) bool) {
 	for i, e := range s.ledger {
