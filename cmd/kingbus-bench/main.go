@@ -1,5 +1,5 @@
-// Command kingbus-bench compares kingbus with a MySQL server and with mysqlbinlog, on the same
-// binlogs. `make bench` builds and runs it.
+// Command kingbus-bench measures kingbus beside MySQL, Group Replication and mysqlbinlog. `make bench`
+// builds and runs it.
 package main
 
 import (
@@ -30,31 +30,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	cfg := bench.Config{Out: stdout}
 	cmd := &cobra.Command{
 		Use:   "kingbus-bench",
-		Short: "Measure kingbus against a real MySQL source and mysqlbinlog",
-		Long: `Compare kingbus with a MySQL server and with mysqlbinlog, on the same binlogs:
+		Short: "Measure kingbus beside MySQL, Group Replication and mysqlbinlog",
+		Long: "Measure kingbus beside MySQL, Group Replication and mysqlbinlog. The phases are:\n\n" + phases() + `
+It prints the median and the single values of each figure. If a phase fails,
+the others still run. docs/performance.md explains the figures.
 
-  ingest          store a binlog, compared with mysqlbinlog --raw
-  serve           send a binlog, compared with the MySQL server
-  first           time until a reader gets its first event
-  compression     send a binlog over compressed connections
-  mariadb         the first two with a MariaDB, and mariadb-binlog
-  huge            one transaction of 2 GB
-  restart         start with a large log
-  cluster-ingest  store a binlog on three nodes
-  leader          pause of a client's commits when the leader changes
-  switchover      the same during a planned change of the source
-  failover        the same when the source is killed or frozen
-  applications    cost of --primary-listen, compared with HAProxy
-  reads           read a table of 1 GB through kingbus, and with slow clients
-  semi-sync       latency of commits that wait for kingbus
-  fan-out         commits per second of a source with up to 400 replicas
-  archive         archive what is stored, and send a binlog from the archive
-  idle            twenty nodes on one machine with nothing to do
-  console         cost of open pages of the console
-
-It prints medians and ratios. A missed goal is no error.
-
-The first run makes 4 GB of binlogs with a real server, which takes some
+The first run makes 3.5 GB of binlogs with a real server, which takes some
 minutes. They are kept in the user's cache folder ($KINGBUS_CACHE).
 
 Exit codes:
@@ -77,11 +58,11 @@ Exit codes:
 	cmd.SetErr(stderr)
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringSliceVar(&cfg.Only, "only", nil, "measure only these: "+strings.Join(bench.Phases(), ", "))
+	flags.StringSliceVar(&cfg.Only, "only", nil, "measure only these phases")
 	flags.IntVar(&cfg.Runs, "runs", 3, "repetitions; the median counts")
 	flags.BoolVar(&cfg.Quick, "quick", false, "a tenth of the data, and fewer rounds")
-	flags.Float64Var(&cfg.RestartGB, "restart-gb", 10, "size of the log for restarts, in GB")
-	flags.IntVar(&cfg.Rounds, "rounds", 0, "rounds of each interruption (default: 2 to 10, by its duration)")
+	flags.StringVar(&cfg.Publish, "publish", "", "root of a clone whose docs/performance.md gets the results")
+	flags.IntVar(&cfg.Rounds, "rounds", 0, "rounds of each interruption (default: 2 to 7, by its duration)")
 	flags.BoolVar(&cfg.Fresh, "fresh", false, "make new binlogs")
 	flags.StringVar(
 		&cfg.Dir,
@@ -102,19 +83,25 @@ Exit codes:
 	return exitFailed
 }
 
+// phases returns a line for each phase.
+func phases() string {
+	var b strings.Builder
+	for _, p := range bench.Phases() {
+		fmt.Fprintf(&b, "  %-16s%s\n", p.Name, p.What)
+	}
+	return b.String()
+}
+
 // bareCommand is a command that only the benchmark itself starts: see bench.RunBare.
 func bareCommand() *cobra.Command {
-	var pair bool
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use: "bare-replica SOURCE HAVE FILE", Hidden: true, Args: cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return bench.RunBare(cmd.Context(), bench.BareConfig{
-				Source: args[0], Have: args[1], File: args[2], Pair: pair, Password: cmd.InOrStdin(),
+				Source: args[0], Have: args[1], File: args[2], Password: cmd.InOrStdin(),
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&pair, "pair", false, "wait for a copy, too")
-	return cmd
 }
 
 // bareCopyCommand is a command that only the benchmark itself starts: see bench.RunBareCopy.

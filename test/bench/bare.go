@@ -17,7 +17,8 @@ import (
 
 // The bare replica is a minimal semi-sync replica that acknowledges only what is on its disk. One
 // goroutine reads an event, writes it, syncs, and acknowledges. It decodes nothing, keeps no state,
-// and has no other nodes. No store that syncs can be much faster on the same machine and disk.
+// and waits only for the copy of a second process (barepair.go). No store with two synced copies can
+// be much faster on the same machine and disk.
 
 const (
 	// bareSpace is the size of its file, which is written before it begins. Later syncs then write
@@ -34,7 +35,6 @@ type BareConfig struct {
 	Source   string // host:port
 	Have     string // GTID set that is not requested
 	File     string // file to write
-	Pair     bool   // a second process keeps a copy: see RunBareCopy
 	Password io.Reader
 }
 
@@ -64,9 +64,6 @@ func RunBare(ctx context.Context, cfg BareConfig) error {
 	}
 	if err := r.follow(have); err != nil {
 		return err
-	}
-	if !cfg.Pair {
-		return r.acknowledge(f, nil)
 	}
 	conn, err := openPartner()
 	if err != nil {
@@ -141,20 +138,7 @@ func (r *reader) acknowledge(f *os.File, second *partner) error {
 	}
 }
 
-// withBare starts a bare replica as the replica of an arrangement.
-func (b *bench) withBare(ctx context.Context, a *arrangement) error {
-	return b.startBareReplica(ctx, a, nil)
-}
-
-func (b *bench) startBareReplica(ctx context.Context, a *arrangement, partner *os.File, flags ...string) error {
-	have, err := a.source.GTIDExecuted(ctx)
-	if err != nil {
-		return err
-	}
-	return b.startBare(a, partner, append([]string{"bare-replica", a.source.Addr(), have}, flags...)...)
-}
-
-// startBare runs a command of this program, with a new file as its last argument. partner may be nil.
+// startBare runs a command of this program, with a new file as its last argument.
 func (b *bench) startBare(a *arrangement, partner *os.File, args ...string) error {
 	self, err := os.Executable()
 	if err != nil {

@@ -20,7 +20,7 @@ const pairFile = 3
 // pairMessage is the most bytes that the copy expects for one sync.
 const pairMessage = 1 << 20
 
-// partner is the connection of a bare replica to its copy. A nil one does nothing.
+// partner is the connection of a bare replica to its copy.
 type partner struct {
 	conn   net.Conn
 	events []byte // since the last sync
@@ -28,17 +28,10 @@ type partner struct {
 
 func openPartner() (net.Conn, error) { return net.FileConn(os.NewFile(pairFile, "partner")) }
 
-func (p *partner) add(event []byte) {
-	if p != nil {
-		p.events = append(p.events, event...)
-	}
-}
+func (p *partner) add(event []byte) { p.events = append(p.events, event...) }
 
 // syncBoth syncs a file, while the copy does the same.
 func (p *partner) syncBoth(f *os.File) error {
-	if p == nil {
-		return unix.Fdatasync(int(f.Fd()))
-	}
 	if _, err := p.conn.Write(p.events); err != nil {
 		return err
 	}
@@ -94,7 +87,11 @@ func (b *bench) withBarePair(ctx context.Context, a *arrangement) error {
 	if err := b.startBare(a, second, "bare-copy"); err != nil {
 		return err
 	}
-	return b.startBareReplica(ctx, a, first, "--pair")
+	have, err := a.source.GTIDExecuted(ctx)
+	if err != nil {
+		return err
+	}
+	return b.startBare(a, first, "bare-replica", a.source.Addr(), have)
 }
 
 // connectedFiles returns both ends of a TCP connection on this machine.

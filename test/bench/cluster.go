@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +23,11 @@ type cluster []*kingbus
 // newCluster returns n nodes that bootstrap a cluster when they are started. args are for each of
 // them.
 func (b *bench) newCluster(n int, args ...string) (cluster, error) {
+	return b.newClusterVia(nil, n, args...)
+}
+
+// newClusterVia is newCluster with nodes that reach each other through relays. via may be nil.
+func (b *bench) newClusterVia(via *relays, n int, args ...string) (cluster, error) {
 	var c cluster
 	var initial []string
 	for i := range n {
@@ -31,7 +35,11 @@ func (b *bench) newCluster(n int, args ...string) (cluster, error) {
 		if err != nil {
 			return nil, err
 		}
-		initial = append(initial, k.name+"="+k.peer)
+		address, err := via.to(k.peer)
+		if err != nil {
+			return nil, err
+		}
+		initial = append(initial, k.name+"="+address)
 		c = append(c, k)
 	}
 	for _, k := range c {
@@ -58,7 +66,7 @@ func (b *bench) newNode(name string, args ...string) (*kingbus, error) {
 // leader.
 func (c cluster) start(ctx context.Context, source string) error {
 	for _, k := range c {
-		if err := k.startWith(source); err != nil {
+		if err := k.start(source); err != nil {
 			return err
 		}
 	}
@@ -94,44 +102,21 @@ func (c cluster) discard() error {
 	return errors.Join(errs...)
 }
 
-// cpuTime returns the CPU time of all nodes together.
-func (c cluster) cpuTime() (sum time.Duration, err error) {
+// pids returns the ids of the processes. All nodes must run.
+func (c cluster) pids() (all []int) {
 	for _, k := range c {
-		cpu, err := cpuTime(k.pid())
-		if err != nil {
-			return 0, err
-		}
-		sum += cpu
+		all = append(all, k.pid())
 	}
-	return sum, nil
+	return all
 }
 
-// mallocs returns the number of allocations of all nodes together.
-func (c cluster) mallocs(ctx context.Context) (sum float64, err error) {
-	for _, k := range c {
-		body, _, err := k.get(ctx, "/metrics")
-		if err != nil {
-			return 0, err
-		}
-		_, after, found := strings.Cut(string(body), "\ngo_memstats_mallocs_total ")
-		line, _, _ := strings.Cut(after, "\n")
-		n, err := strconv.ParseFloat(line, 64)
-		if !found || err != nil {
-			return 0, fmt.Errorf("/metrics of %s: no go_memstats_mallocs_total", k.name)
-		}
-		sum += n
-	}
-	return sum, nil
-}
-
-// pollEvery is the interval at which nodes are asked when the moment of the answer is measured.
+// pollEvery is the interval at which nodes are asked for a change of their state.
 const pollEvery = 2 * time.Millisecond
 
-// sight is a status that was waited for, with the node and the time.
+// sight is a status that was waited for, with its node.
 type sight struct {
 	node   *kingbus
 	status admin.Status
-	at     time.Time
 }
 
 // first queries all running nodes until the status of one is ok. The queries run in parallel, so a
@@ -150,7 +135,7 @@ func (c cluster) first(ctx context.Context, what string, ok func(admin.Status) b
 		wg.Go(func() {
 			for waiting.Err() == nil {
 				if st, err := k.status(waiting); err == nil && ok(st) {
-					seen <- sight{k, st, time.Now()}
+					seen <- sight{k, st}
 					return
 				}
 				select {
@@ -175,20 +160,6 @@ func (c cluster) first(ctx context.Context, what string, ok func(admin.Status) b
 func (c cluster) leader(ctx context.Context) (*kingbus, error) {
 	s, err := c.first(ctx, "a leader", func(st admin.Status) bool { return st.Node.Leader })
 	return s.node, err
-}
-
-// caughtUp waits until all nodes are ready and have the given number of transactions. It returns
-// the leader.
-func (c cluster) caughtUp(ctx context.Context, transactions uint64) (*kingbus, error) {
-	for _, k := range c {
-		what := fmt.Sprintf("%s to have %d transactions", k.name, transactions)
-		if _, err := k.awaitStatus(ctx, what, 10*time.Millisecond, func(st admin.Status) bool {
-			return st.Ready && st.Stream.Executed.Count() >= transactions
-		}); err != nil {
-			return nil, err
-		}
-	}
-	return c.leader(ctx)
 }
 
 // after returns the node that follows k in the list. After the last comes the first.

@@ -106,33 +106,6 @@ func TestChange(t *testing.T) {
 	}
 }
 
-func TestDiskRate(t *testing.T) {
-	b := &bench{folder: folder{&child.Folder{Path: t.TempDir()}}}
-	rate, err := b.diskRate(t.Context(), sequential{files: 2, bytes: 100_001, piece: 4096})
-	if err != nil || rate <= 0 {
-		t.Errorf("got %v MB/s, %v", rate, err)
-	}
-	if left, err := os.ReadDir(b.folder.Path); err != nil || len(left) > 0 {
-		t.Errorf("%d files are left, %v", len(left), err)
-	}
-	dir := t.TempDir()
-	if err := writeSynced(t.Context(), dir, 100_001, make([]byte, 4096)); err != nil {
-		t.Fatal(err)
-	}
-	files, err := filepath.Glob(filepath.Join(dir, "*"))
-	if err != nil || len(files) != 1 {
-		t.Fatalf("got %v, %v, want one file", files, err)
-	}
-	if st, err := os.Stat(files[0]); err != nil || st.Size() != 100_001 {
-		t.Errorf("got %v, %v, want 100001 bytes", st, err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := b.diskRate(ctx, sequential{files: 1, bytes: 1, piece: 1}); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want that it was interrupted", err)
-	}
-}
-
 func TestKeepLogs(t *testing.T) {
 	f, keep := folder{&child.Folder{Path: t.TempDir()}}, t.TempDir()
 	if err := f.keepLogs(keep); err != nil {
@@ -173,22 +146,6 @@ func TestQuantile(t *testing.T) {
 	} {
 		if got := c.in.quantile(c.q); got != c.want {
 			t.Errorf("quantile %g of %d values: got %v, want %v", c.q, len(c.in), got, c.want)
-		}
-	}
-}
-
-func TestGoal(t *testing.T) {
-	tenTimes, half := atLeast.times(10), atMost.times(0.5)
-	for _, c := range []struct {
-		g     goal
-		ratio float64
-		want  bool
-	}{
-		{tenTimes, 10, true}, {tenTimes, 9.99, false}, {half, 0.5, true}, {half, 0.51, false}, {atLeast, 1, true},
-		{atMost, 1, true},
-	} {
-		if got := c.g.reached(c.ratio); got != c.want {
-			t.Errorf("%v with %v: got %v, want %v", c.g, c.ratio, got, c.want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,11 +16,14 @@ import (
 )
 
 // commitTime is how long commits are timed in one run.
-const commitTime = 5 * time.Second
+const commitTime = 2 * time.Second
+
+// smallRow is the size of a usual row, in bytes.
+const smallRow = 200
 
 func (b *bench) commitSpan() time.Duration {
 	if b.cfg.Quick {
-		return commitTime / 5
+		return commitTime / 4
 	}
 	return commitTime
 }
@@ -68,7 +72,7 @@ func (b *bench) startCommitted(ctx context.Context, args ...string) (*mysqltest.
 func (b *bench) writerConfig(inst *mysqltest.Instance) wire.ClientConfig {
 	return wire.ClientConfig{
 		Address: inst.Addr(), User: writerAccount, Password: []byte(b.password),
-		TLSMode: wire.TLSDisabled, GetServerPublicKey: true,
+		TLSMode: wire.TLSDisabled, GetServerPublicKey: true, ReadTimeout: startWait,
 	}
 }
 
@@ -95,16 +99,17 @@ func (w committers) close() {
 }
 
 // commit lets all of them commit for a while, and returns how long each commit took, in ms.
-func (w committers) commit(ctx context.Context, span time.Duration) (series, error) {
+func (w committers) commit(ctx context.Context, span time.Duration, rowSize int) (series, error) {
+	insert := "INSERT INTO app.t (v) VALUES ('" + strings.Repeat("x", rowSize) + "')"
 	took, end := make([]series, len(w)), time.Now().Add(span)
 	g, ctx := errgroup.WithContext(ctx)
 	for i, c := range w {
 		g.Go(func() error {
 			for began := time.Now(); len(took[i]) == 0 || began.Before(end); began = time.Now() {
-				if _, err := c.Exec(ctx, "INSERT INTO app.t (v) VALUES ('')"); err != nil {
+				if _, err := c.Exec(ctx, insert); err != nil {
 					return fmt.Errorf("commit: %w", err)
 				}
-				took[i].add(float64(time.Since(began)) / 1e6)
+				took[i].add(milliseconds(time.Since(began)))
 			}
 			return nil
 		})

@@ -18,27 +18,34 @@ import (
 type spec struct {
 	name         string
 	transactions int
-	what         string // for people
 	schema       string
 	// work makes the transactions: one script for each connection, run at the same time.
-	work    func(sp spec) []string
-	flavour mysqltest.Flavour // of the server that makes and serves it
+	work func(sp spec) []string
+	args []string // more options of the server that makes it
 }
 
 // specVersion is part of the name of a cached set. Increase it when the sets below change.
 const specVersion = "2"
 
-// specs returns the three sets: transactions of a shop, of a batch job, and a single huge one.
-func specs(quick bool) (oltp, batch, huge spec) {
-	oltp = spec{"oltp", 200_000, "200,000 transactions of about 5 KB", oltpSchema, oltpWork, mysqltest.MySQL97}
-	batch = spec{"batch", 1000, "1,000 transactions of about 1 MB", batchSchema, batchWork, mysqltest.MySQL97}
-	huge = spec{"huge", 2048, "one transaction of 2 GB", hugeSchema, hugeWork, mysqltest.MySQL97} // 2048 rows
+// The names of the sets.
+const (
+	smallSet = "small" // transactions of a shop, about 5 kB each
+	batchSet = "batch" // transactions of a batch job, about 1 MB each
+	hugeSet  = "huge"  // one transaction
+)
+
+// specs returns the sets, which have 0.5, 1 and 2 GB. If quick, they have a tenth of that.
+func specs(quick bool) []spec {
+	small, batch, rows, fileSize := 100_000, 1000, 2048, "50M"
 	if quick {
-		oltp = spec{"oltp", 20_000, "20,000 transactions of about 5 KB", oltpSchema, oltpWork, mysqltest.MySQL97}
-		batch = spec{"batch", 100, "100 transactions of about 1 MB", batchSchema, batchWork, mysqltest.MySQL97}
-		huge = spec{"huge", 205, "one transaction of 200 MB", hugeSchema, hugeWork, mysqltest.MySQL97}
+		small, batch, rows, fileSize = 10_000, 100, 205, "5M"
 	}
-	return oltp, batch, huge
+	return []spec{
+		// Retention removes whole files, so a reader of the archive needs several.
+		{smallSet, small, oltpSchema, oltpWork, []string{"--max-binlog-size=" + fileSize}},
+		{batchSet, batch, batchSchema, batchWork, nil},
+		{hugeSet, rows, hugeSchema, hugeWork, nil},
+	}
 }
 
 // All text is a part of one row of 64 KiB of hexadecimal digits.
@@ -157,34 +164,14 @@ func sourceArgs(more ...string) []string {
 	return append([]string{"--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--server-id=1"}, more...)
 }
 
-// serverArgs is sourceArgs for the server of a set.
-func (sp spec) serverArgs(more ...string) []string {
-	if sp.flavour.MariaDB() {
-		// The annotations would have the values of all variables of the procedures.
-		return append([]string{
-			"--server-id=1", "--max-recursive-iterations=10000", "--binlog-annotate-row-events=OFF",
-		}, more...)
-	}
-	return sourceArgs(more...)
-}
-
 // dataset returns the set, making it if it is not in the cache.
-func (b *bench) dataset(ctx context.Context, sp spec) (*dataset, error) {
+func (b *bench) dataset(ctx context.Context, sp spec, serverVersion string) (*dataset, error) {
 	cache, err := cacheDir()
 	if err != nil {
 		return nil, err
 	}
-	server, err := mysqltest.Find(ctx, sp.flavour, func(m string) { b.say("  %s", m) })
-	if err != nil {
-		return nil, err
-	}
-	name := fmt.Sprintf(
-		"%s-%d-%s-%s",
-		sp.name,
-		sp.transactions,
-		regexp.MustCompile(`[^0-9A-Za-z.-]+`).ReplaceAllString(server.Version, "_"),
-		specVersion,
-	)
+	serverVersion = regexp.MustCompile(`[^0-9A-Za-z.-]+`).ReplaceAllString(serverVersion, "_")
+	name := fmt.Sprintf("%s-%d-%s-%s", sp.name, sp.transactions, serverVersion, specVersion)
 	final := filepath.Join(cache, name)
 	if b.cfg.Fresh {
 		if err := os.RemoveAll(final); err != nil {
@@ -192,7 +179,7 @@ func (b *bench) dataset(ctx context.Context, sp spec) (*dataset, error) {
 		}
 	}
 	if _, err := os.Stat(final); err != nil {
-		b.say("making binlogs: %s (once; kept in %s)", sp.what, final)
+		b.say("making the binlogs of the set %s (once; kept in %s)", sp.name, final)
 		if err := b.makeSet(ctx, sp, final); err != nil {
 			return nil, fmt.Errorf("make the binlogs of set %s: %w", sp.name, err)
 		}
@@ -221,9 +208,6 @@ func openSet(sp spec, dir string) (*dataset, error) {
 		return nil, fmt.Errorf("no binlogs in %s: remove that folder", dir)
 	}
 	for _, path := range found { // sorted
-		if filepath.Ext(path) == ".idx" { // MariaDB's index of the GTIDs in a file
-			continue
-		}
 		st, err := os.Stat(path)
 		if err != nil {
 			return nil, err
@@ -238,15 +222,10 @@ func openSet(sp spec, dir string) (*dataset, error) {
 // complete.
 func (b *bench) makeSet(ctx context.Context, sp spec, dir string) (err error) {
 	began := time.Now()
-	redo := "--innodb-redo-log-capacity=1G"
-	if sp.flavour.MariaDB() {
-		redo = "--innodb-log-file-size=1G"
-	}
-	inst, err := mysqltest.Launch(ctx, mysqltest.Options{
-		Name: "maker of " + sp.name, Flavour: sp.flavour, Args: sp.serverArgs(
-			"--innodb-flush-log-at-trx-commit=0", redo, "--innodb-buffer-pool-size=512M", "--binlog-cache-size=4M",
-		),
-	})
+	inst, err := mysqltest.Launch(ctx, mysqltest.Options{Name: "maker of " + sp.name, Args: append(sourceArgs(
+		"--innodb-flush-log-at-trx-commit=0", "--innodb-redo-log-capacity=1G", "--innodb-buffer-pool-size=512M",
+		"--binlog-cache-size=4M",
+	), sp.args...)})
 	if err != nil {
 		return err
 	}
@@ -317,27 +296,31 @@ func linkOrCopy(from, to string) error {
 // reference.
 type origin struct {
 	*dataset
-	inst *mysqltest.Instance
-	pid  int
-	last string // its newest file
-	end  uint64 // and the position at its end
+	inst    *mysqltest.Instance
+	pid     int
+	last    string   // its newest file
+	end     uint64   // and the position at its end
+	content received // what a reader gets
 }
 
-// openSource starts a server on the binlogs of a set. Its tables are those of an empty server: no
-// client reads them, and the set stays small. The binlog files are links to the cached ones, since
-// a server never writes to older files.
-func (b *bench) openSource(ctx context.Context, s *dataset) (*origin, error) {
-	inst, err := mysqltest.Launch(ctx, mysqltest.Options{
-		Name: "source with " + s.name, Flavour: s.flavour, Args: s.serverArgs(),
-	})
+// withSource calls f with a server that has the binlogs of a set. Its tables are those of an empty
+// server: no client reads them, and the set stays small. The binlog files are links to the cached ones,
+// since a server never writes to older files.
+func (b *bench) withSource(ctx context.Context, set string, f func(*origin) error) (err error) {
+	inst, err := mysqltest.Launch(ctx, mysqltest.Options{Name: "source with " + set, Args: sourceArgs()})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	o := &origin{dataset: s, inst: inst}
+	defer func() { err = errors.Join(err, inst.Close()) }()
+	o := &origin{dataset: b.sets[set], inst: inst}
 	if err := o.prepare(ctx, b.password); err != nil {
-		return nil, errors.Join(fmt.Errorf("source with set %s: %w", s.name, err), inst.Close())
+		return fmt.Errorf("source with set %s: %w", set, err)
 	}
-	return o, nil
+	// This also brings the files into the page cache.
+	if o.content, _, err = b.readAll(ctx, o.addr()); err != nil {
+		return err
+	}
+	return f(o)
 }
 
 func (o *origin) prepare(ctx context.Context, password string) error {
@@ -360,11 +343,7 @@ func (o *origin) prepare(ctx context.Context, password string) error {
 			return err
 		}
 	}
-	own := "auto.cnf" // has the server's uuid
-	if o.flavour.MariaDB() {
-		own = "binlog.state" // has the last GTIDs
-	}
-	for _, name := range []string{"binlog.index", own} { // these are written to
+	for _, name := range []string{"binlog.index", "auto.cnf"} { // these are written to; the second has the uuid
 		text, err := os.ReadFile(filepath.Join(o.dir, name))
 		if err != nil {
 			return err
@@ -402,4 +381,3 @@ func serverPID(inst *mysqltest.Instance) (pid int, err error) {
 }
 
 func (o *origin) addr() string { return o.inst.Addr() }
-func (o *origin) close() error { return o.inst.Close() }

@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,35 +14,50 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// environment describes the machine and the programs, so that tables can be compared.
-func environment(cfg Config, server string) string {
-	version := "?"
-	if out, err := exec.Command(cfg.Kingbus, "version").Output(); err == nil {
-		version = strings.Join(strings.Fields(string(out)), " ")
+// setting says when, where and how something was measured.
+type setting struct {
+	Date    string  `json:"date"`
+	Commit  string  `json:"commit"`
+	MySQL   string  `json:"mysql"`
+	Machine string  `json:"machine"`
+	Sync    float64 `json:"sync_us"` // time of a synced append of 64 KiB
+	Runs    int     `json:"runs"`
+	Quick   bool    `json:"quick,omitempty"`
+}
+
+// describe returns the setting of a run with a version of MySQL.
+func describe(cfg Config, mysql string) (setting, error) {
+	dir, err := filepath.Abs(cfg.Dir)
+	if err != nil {
+		return setting{}, err
 	}
-	size := ""
-	if cfg.Quick {
-		size = ", --quick: a tenth of the data"
+	sync, err := syncTime(dir)
+	return setting{
+		Date: time.Now().UTC().Format(time.DateOnly), Commit: commit(), MySQL: mysql, Machine: machine(dir),
+		Sync: sync, Runs: cfg.Runs, Quick: cfg.Quick,
+	}, err
+}
+
+// commit returns the commit of the working directory, from which `make bench` has built kingbus.
+func commit() string {
+	head, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
+	if err != nil {
+		return "unknown"
 	}
-	return fmt.Sprintf("%s\n%s, MySQL %s; medians of %d%s", machine(cfg.Dir), version, server, cfg.Runs, size)
+	name := strings.TrimSpace(string(head))
+	if exec.Command("git", "diff", "--quiet", "HEAD", "--", ":/cmd", ":/internal", ":/test", ":/go.mod").Run() != nil {
+		name += " with changes"
+	}
+	return name
 }
 
 func machine(dir string) string {
 	var uts unix.Utsname
-	_ = unix.Uname(&uts) // then it reads ""
-	load, _, _ := strings.Cut(firstLine("/proc/loadavg", ""), " ")
-	model := firstLine("/proc/cpuinfo", "model name")
-	if model == "" {
-		model = runtime.GOARCH
-	}
-	return fmt.Sprintf(
-		"%d cores (%s), load %s, Linux %s, %s",
-		runtime.NumCPU(),
-		model,
-		load,
-		unix.ByteSliceToString(uts.Release[:]),
-		disk(dir),
-	)
+	_ = unix.Uname(&uts)                             // then it reads ""
+	memory, _ := sizeIn("/proc/meminfo", "MemTotal") // then it reads 0
+	return fmt.Sprintf("%d cores (%s), %.0f GB, Linux %s, %s", runtime.NumCPU(),
+		cmp.Or(firstLine("/proc/cpuinfo", "model name"), runtime.GOARCH), memory/1000,
+		unix.ByteSliceToString(uts.Release[:]), fileSystem(dir))
 }
 
 // firstLine returns the rest of the first line that begins with key and a colon, or "".
@@ -57,42 +74,37 @@ func firstLine(path, key string) string {
 	return ""
 }
 
-// disk describes the file system of dir, and how long a synced write of 64 KiB takes there.
-func disk(dir string) string {
-	path, err := filepath.Abs(dir)
-	if err != nil {
-		return dir
-	}
-	device, kind, best := "?", "?", ""
+// fileSystem returns the kind and the device of the file system of an absolute path.
+func fileSystem(path string) string {
+	name, best := "an unknown file system", ""
 	text, _ := os.ReadFile("/proc/mounts") // then it stays unknown
 	for line := range strings.Lines(string(text)) {
 		f := strings.Fields(line)
 		if len(f) >= 3 && len(f[1]) >= len(best) &&
 			(path == f[1] || strings.HasPrefix(path, strings.TrimSuffix(f[1], "/")+"/")) {
-			device, kind, best = f[0], f[2], f[1]
+			name, best = f[2]+" on "+f[0], f[1]
 		}
 	}
-	return fmt.Sprintf("%s on %s (%s), 64 KiB synced in %s", path, device, kind, syncTime(path))
+	return name
 }
 
-// syncTime returns the median time of 20 appends of 64 KiB with fdatasync.
-func syncTime(dir string) string {
+// syncTime returns the median time of 50 appends of 64 KiB with fdatasync, in µs.
+func syncTime(dir string) (micros float64, err error) {
 	f, err := os.CreateTemp(dir, "kingbus-bench-")
 	if err != nil {
-		return "?"
+		return 0, err
 	}
-	defer func() { _ = os.Remove(f.Name()) }()
-	defer func() { _ = f.Close() }()
+	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	var s series
-	for range 20 {
+	for range 50 {
 		began := time.Now()
 		if _, err := f.Write(make([]byte, 64<<10)); err != nil {
-			return "?"
+			return 0, err
 		}
 		if err := unix.Fdatasync(int(f.Fd())); err != nil {
-			return "?"
+			return 0, err
 		}
-		s.add(float64(time.Since(began)) / 1e3)
+		s.add(float64(time.Since(began).Microseconds()))
 	}
-	return fmt.Sprintf("%.0f µs", s.median())
+	return s.median(), nil
 }

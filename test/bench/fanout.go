@@ -9,104 +9,63 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kingbus/internal/admin"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
 )
 
-// fanOutWriters is how many connections commit at the same time.
-const fanOutWriters = 8
+const (
+	fanOutWriters  = 8
+	fanOutReplicas = 400
+)
 
-// fanOut measures what replicas cost the source: how many transactions it commits per second.
-func (b *bench) fanOut(ctx context.Context) error {
-	b.memory.enter(phaseFanOut)
-	b.say("\n%s, %d writers", phaseFanOut, fanOutWriters)
-	if err := b.noReplicas(ctx); err != nil {
-		return err
-	}
-	return b.manyReplicas(ctx)
-}
-
-// noReplicas measures what a node without replicas costs the source. A bare replica shows what a
-// simple store on the same disk costs.
-func (b *bench) noReplicas(ctx context.Context) error {
-	all := []*arrangement{
-		{name: "nothing"}, {name: "bare replica", attach: b.withBare}, {name: "one node", attach: b.withNodes(1)},
-	}
-	return b.arranged(ctx, all, func() error {
-		times, err := b.takeTurns(ctx, all, fanOutWriters)
-		if err != nil {
-			return err
-		}
-		const set, what = "0 replicas", "commits at the source, with kingbus / "
-		b.report.compare(phaseFanOut, set, what+"alone", "/s", times[2].rate, times[0].rate, atLeast)
-		b.report.compare(phaseFanOut, set, what+"with a bare replica", "/s", times[2].rate, times[1].rate, noGoal)
-		return nil
-	})
-}
-
-// manyReplicas attaches 100 and 400 replicas to the source itself, and then to a node of kingbus that
-// follows it. Every replica must receive every transaction. The output shows how long the last
-// replica took after the end.
-func (b *bench) manyReplicas(ctx context.Context) (err error) {
+// fanOut measures how many transactions a source commits per second while it has many replicas, and
+// while those follow a node instead.
+func (b *bench) fanOut(ctx context.Context) (err error) {
 	inst, err := b.startCommitted(ctx, "--max-connections=1000")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, inst.Close()) }()
 	node, err := b.newCluster(1)
+	defer func() { err = errors.Join(err, node.discard(), inst.Close()) }()
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, node.discard()) }()
-	counts := []int{100, 400}
-	if b.cfg.Quick {
-		counts = []int{20, 80}
-	}
-	direct, through := make([]series, len(counts)), make([]series, len(counts))
-	for range b.cfg.Runs {
-		for i, n := range counts {
-			if err := b.commitRate(ctx, inst, inst.Addr(), n, &direct[i]); err != nil {
-				return fmt.Errorf("%d replicas of the source: %w", n, err)
-			}
-			if err := b.commitRateThrough(ctx, inst, node, n, &through[i]); err != nil {
-				return fmt.Errorf("%d replicas of kingbus: %w", n, err)
-			}
-		}
-	}
-	for i, n := range counts {
-		b.report.compare(phaseFanOut, fmt.Sprintf("%d replicas", n), "commits at the source, by kingbus / directly",
-			"/s", through[i], direct[i], atLeast)
-	}
-	return nil
+	err = alternate(b.cfg.Runs,
+		func() error { return b.commitRate(ctx, "at the source", inst, inst.Addr()) },
+		func() error { return b.commitRateThrough(ctx, inst, node) })
+	b.figures.add("memory", megabytes, b.memory.take())
+	return err
 }
 
 // commitRateThrough is commitRate with replicas of a node that follows the source.
-func (b *bench) commitRateThrough(
-	ctx context.Context, inst *mysqltest.Instance, node cluster, n int, to *series,
-) (err error) {
+func (b *bench) commitRateThrough(ctx context.Context, inst *mysqltest.Instance, node cluster) (err error) {
 	if err := node.start(ctx, inst.Addr()); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.stop()) }()
-	count, err := executed(ctx, inst)
+	all, err := executed(ctx, inst)
 	if err != nil {
 		return err
 	}
-	if _, err := node.caughtUp(ctx, count); err != nil {
+	_, err = node.first(ctx, "the node to catch up", func(st admin.Status) bool {
+		return st.Stream.Executed.Count() >= all.Count()
+	})
+	if err != nil {
 		return err
 	}
-	return b.commitRate(ctx, inst, node[0].mysql, n, to)
+	return b.commitRate(ctx, "through kingbus", inst, node[0].mysql)
 }
 
-// commitRate attaches n replicas to addr, has writers commit at the source for a while, and waits
-// until every replica has received every transaction.
-func (b *bench) commitRate(ctx context.Context, inst *mysqltest.Instance, addr string, n int, to *series) error {
-	text, err := inst.GTIDExecuted(ctx)
-	if err != nil {
-		return err
+// commitRate attaches replicas to addr, and records how fast writers commit at the source. Every
+// replica must receive every transaction.
+func (b *bench) commitRate(ctx context.Context, name string, inst *mysqltest.Instance, addr string) error {
+	n := fanOutReplicas
+	if b.cfg.Quick {
+		n /= 10
 	}
-	have, err := gtid.ParseSet(text)
+	have, err := executed(ctx, inst)
 	if err != nil {
 		return err
 	}
@@ -120,23 +79,13 @@ func (b *bench) commitRate(ctx context.Context, inst *mysqltest.Instance, addr s
 		return err
 	}
 	defer w.close()
-	took, err := w.commit(ctx, b.commitSpan())
+	began := time.Now()
+	took, err := w.commit(ctx, b.commitSpan(), smallRow)
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	if err := replicas.await(ctx, int64(len(took))); err != nil {
-		return err
-	}
-	rate := float64(len(took)) / b.commitSpan().Seconds()
-	to.add(rate)
-	who := "kingbus"
-	if addr == inst.Addr() {
-		who = "the source"
-	}
-	b.say("  %3d replicas of %-10s  %5.0f commits/s; the last replica had all of them %v later",
-		n, who, rate, time.Since(began).Round(10*time.Millisecond))
-	return nil
+	b.figures.add(name, perSecond, float64(len(took))/time.Since(began).Seconds())
+	return replicas.await(ctx, int64(len(took)))
 }
 
 // crowd is a large number of replicas that discard what they receive.
@@ -217,15 +166,11 @@ func (c *crowd) end() {
 	_ = c.group.Wait() // their connections were closed
 }
 
-// executed returns the number of transactions that a server has.
-func executed(ctx context.Context, inst *mysqltest.Instance) (uint64, error) {
+// executed returns the transactions that a server has.
+func executed(ctx context.Context, inst *mysqltest.Instance) (gtid.Set, error) {
 	text, err := inst.GTIDExecuted(ctx)
 	if err != nil {
-		return 0, err
+		return gtid.Set{}, err
 	}
-	set, err := gtid.ParseSet(text)
-	if err != nil {
-		return 0, fmt.Errorf("gtid_executed of the source: %w", err)
-	}
-	return set.Count(), nil
+	return gtid.ParseSet(text)
 }

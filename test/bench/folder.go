@@ -56,21 +56,3 @@ func freeSpace(dir string) (float64, error) {
 	}
 	return float64(st.Bavail) * float64(st.Bsize), nil
 }
-
-// dropCache removes the files below dir from the page cache, and no others.
-func dropCache(dir string) error {
-	return filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
-			return err
-		}
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = f.Close() }()
-		if err := f.Sync(); err != nil { // pages that were not written out stay
-			return err
-		}
-		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
-	})
-}

@@ -61,17 +61,9 @@ func (b *bench) newKingbus() (*kingbus, error) {
 	return k, nil
 }
 
-// start starts a process that follows src, or no source if src is nil. It does not wait until the
-// process is ready.
-func (k *kingbus) start(src *origin) error {
-	if src == nil {
-		return k.startWith("")
-	}
-	return k.startWith(src.addr())
-}
-
-// startWith is start with the address of a source, "" for none.
-func (k *kingbus) startWith(source string) error {
+// start starts a process that follows the source at an address, or none if that is "". It does not
+// wait until the process is ready.
+func (k *kingbus) start(source string) error {
 	log, err := os.OpenFile(k.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -220,7 +212,7 @@ func (k *kingbus) awaitStatus(
 			last, progress = st, time.Now()
 		}
 		if time.Since(progress) > startWait {
-			return st, fmt.Errorf("timeout waiting for kingbus: %s (%w); its log says:\n%s", what, err, k.logTail())
+			return st, errors.Join(fmt.Errorf("timeout waiting for %s; the log says:\n%s", what, k.logTail()), err)
 		}
 		select {
 		case <-ctx.Done():

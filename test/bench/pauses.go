@@ -22,25 +22,19 @@ func (b *bench) rounds(n int) int {
 }
 
 // repeat measures a pause in rounds, and records the results under a name.
-func (b *bench) repeat(phase, name string, n int, round func() (float64, error)) error {
-	var all series
+func (b *bench) repeat(name string, n int, round func() (float64, error)) error {
 	for i := range b.rounds(n) {
 		pause, err := round()
 		if err != nil {
 			return fmt.Errorf("%s, round %d: %w", name, i+1, err)
 		}
-		all.add(pause)
+		b.figures.add(name, millis, pause)
 	}
-	b.say("  %s: median %.0f ms, worst %.0f ms of %.0f", name, all.median(), all.max(), all)
-	b.report.info(phase, "", name+", median", "ms", all)
-	b.report.info(phase, "", name+", worst", "ms", all.worst())
 	return nil
 }
 
 // leader measures the pause of an application's commits when another node becomes the leader.
 func (b *bench) leader(ctx context.Context) error {
-	b.say("\n%s", phaseLeader)
-	b.memory.enter(phaseLeader)
 	return b.withTrio(ctx, (*trio).startKingbus, func(t *trio) error {
 		for _, c := range []struct {
 			name  string
@@ -50,7 +44,7 @@ func (b *bench) leader(ctx context.Context) error {
 			{"SIGTERM", func(k *kingbus) error { return k.stop(true) }},
 			{"kill", func(k *kingbus) error { return k.stop(false) }},
 		} {
-			err := b.repeat(phaseLeader, c.name, 10, func() (float64, error) { return t.changeLeader(ctx, c.event) })
+			err := b.repeat(c.name, 7, func() (float64, error) { return t.changeLeader(ctx, c.event) })
 			if err != nil {
 				return err
 			}
@@ -70,7 +64,7 @@ func (t *trio) changeLeader(ctx context.Context, event func(leader *kingbus) err
 		return 0, err
 	}
 	if leader.proc == nil {
-		if err := leader.startWith(t.servers[0].Addr()); err != nil {
+		if err := leader.start(t.servers[0].Addr()); err != nil {
 			return 0, err
 		}
 	}
@@ -79,11 +73,9 @@ func (t *trio) changeLeader(ctx context.Context, event func(leader *kingbus) err
 
 // switchover measures the pause of an application's commits during a planned change of the source.
 func (b *bench) switchover(ctx context.Context) error {
-	b.say("\n%s", phaseSwitchover)
-	b.memory.enter(phaseSwitchover)
 	return b.withTrio(ctx, (*trio).startKingbus, func(t *trio) error {
 		for h, name := range []string{movesOn: "moves on", startsOver: "starts over"} {
-			err := b.repeat(phaseSwitchover, name, 7, func() (float64, error) {
+			err := b.repeat(name, 7, func() (float64, error) {
 				pause, err := t.pause(ctx, habit(h), func() error { return t.switchOver(ctx) })
 				if err != nil {
 					return 0, err
@@ -110,10 +102,8 @@ type loss struct {
 
 // failover measures the pause of an application's commits when kingbus replaces a lost source.
 func (b *bench) failover(ctx context.Context) error {
-	b.say("\n%s", phaseFailover)
-	b.memory.enter(phaseFailover)
 	start := (*trio).startKingbus
-	return b.losses(ctx, phaseFailover, []loss{
+	return b.losses(ctx, []loss{
 		{name: "killed", rounds: 5, start: start},
 		{name: "killed after a switchover", rounds: 3, start: start, switched: true},
 		{name: "frozen", rounds: 3, start: start, frozen: true},
@@ -122,9 +112,9 @@ func (b *bench) failover(ctx context.Context) error {
 
 // losses measures each loss. Each round has new servers, because a lost source can have errant
 // transactions.
-func (b *bench) losses(ctx context.Context, phase string, all []loss) error {
+func (b *bench) losses(ctx context.Context, all []loss) error {
 	for _, l := range all {
-		err := b.repeat(phase, l.name, l.rounds, func() (pause float64, err error) {
+		err := b.repeat(l.name, l.rounds, func() (pause float64, err error) {
 			err = b.withTrio(ctx, l.start, func(t *trio) (err error) {
 				pause, err = t.lose(ctx, l)
 				return err

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"time"
 
@@ -17,71 +16,63 @@ import (
 	"kingbus/test/kit/child"
 )
 
-// cpuTime returns the CPU time, user and system, of all threads of a process so far. It is the
+// cpuTime returns the CPU time, user and system, of all threads of some processes so far. It is the
 // clock behind utime and stime of /proc/PID/stat, in nanoseconds instead of ticks
 // (clock_getcpuclockid: the complement of the pid, three bits for the kind of clock, 2 =
 // CPUCLOCK_SCHED).
-func cpuTime(pid int) (time.Duration, error) {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(int32(^pid<<3|2), &ts); err != nil {
-		return 0, fmt.Errorf("CPU time of process %d: %w", pid, err)
-	}
-	return time.Duration(ts.Nano()), nil
-}
-
-// memory samples the anonymous memory of processes. Peaks are by the phase in which they were seen.
-type memory struct {
-	mu    sync.Mutex
-	phase string
-	order []string
-	peak  map[string]int64 // bytes
-}
-
-func newMemory() *memory { return &memory{peak: map[string]int64{}} }
-
-// enter sets the phase to which later samples belong.
-func (m *memory) enter(phase string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.phase = phase
-	if _, ok := m.peak[phase]; !ok {
-		m.order = append(m.order, phase)
-		m.peak[phase] = 0
-	}
-}
-
-func (m *memory) saw(size int64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.peak[m.phase] = max(m.peak[m.phase], size)
-}
-
-// peak is the largest anonymous memory, in bytes, of a phase.
-type peak struct {
-	phase string
-	bytes int64
-}
-
-func (m *memory) peaks() []peak {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	var out []peak
-	for _, p := range m.order {
-		if m.peak[p] > 0 {
-			out = append(out, peak{p, m.peak[p]})
+func cpuTime(pids ...int) (sum time.Duration, err error) {
+	for _, pid := range pids {
+		var ts unix.Timespec
+		if err := unix.ClockGettime(int32(^pid<<3|2), &ts); err != nil {
+			return 0, fmt.Errorf("CPU time of process %d: %w", pid, err)
 		}
+		sum += time.Duration(ts.Nano())
 	}
-	return out
+	return sum, nil
+}
+
+// cpuDuring returns the CPU time that some processes need during work.
+func cpuDuring(pids []int, work func() error) (time.Duration, error) {
+	before, err := cpuTime(pids...)
+	if err != nil {
+		return 0, err
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	after, err := cpuTime(pids...)
+	return after - before, err
+}
+
+// peak is the largest anonymous memory of any watched process. Several goroutines may use it.
+type peak struct {
+	mu sync.Mutex
+	mb float64
+}
+
+func (m *peak) saw(mb float64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mb = max(m.mb, mb)
+}
+
+// take returns the peak since the last call, in MB.
+func (m *peak) take() float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	mb := m.mb
+	m.mb = 0
+	return mb
 }
 
 const sampleEvery = 20 * time.Millisecond
 
 // watch samples a process until it ends.
-func (m *memory) watch(p *child.Process) {
+func (m *peak) watch(p *child.Process) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	for {
-		if size, ok := anonymous(p.Cmd.Process.Pid); ok {
+		if size, err := anonymous(p.Cmd.Process.Pid); err == nil { // otherwise it has just ended
 			m.saw(size)
 		}
 		select {
@@ -92,21 +83,24 @@ func (m *memory) watch(p *child.Process) {
 	}
 }
 
-// anonymous returns RssAnon of /proc/PID/status in bytes.
-func anonymous(pid int) (int64, bool) {
-	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil {
-		return 0, false
+// anonymous returns the anonymous memory of a process, in MB.
+func anonymous(pid int) (float64, error) {
+	return sizeIn(fmt.Sprintf("/proc/%d/status", pid), "RssAnon")
+}
+
+// proportional returns the memory of a process, in MB. It has its share of the pages that it shares
+// with others, such as those of the binary.
+func proportional(pid int) (float64, error) {
+	return sizeIn(fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss")
+}
+
+// sizeIn returns the size in a line "KEY: N kB" of a file, in MB.
+func sizeIn(path, key string) (float64, error) {
+	var kib float64
+	if _, err := fmt.Sscan(firstLine(path, key), &kib); err != nil {
+		return 0, fmt.Errorf("%s of %s: %w", key, path, err)
 	}
-	for line := range bytes.Lines(text) {
-		if rest, ok := bytes.CutPrefix(line, []byte("RssAnon:")); ok {
-			if f := bytes.Fields(rest); len(f) == 2 {
-				kib, err := strconv.ParseInt(string(f[0]), 10, 64)
-				return kib << 10, err == nil
-			}
-		}
-	}
-	return 0, false
+	return kib * 1024 / 1e6, nil
 }
 
 // profile records the whole machine with perf(1) until the returned function is called. perf would

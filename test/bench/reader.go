@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"time"
 
 	mathrand "math/rand/v2"
@@ -20,38 +19,25 @@ import (
 type reader struct {
 	client *wire.Client
 	id     uint32
-	maria  bool // the server is a MariaDB, or has the binlog of one
 }
 
 const readerBuffer = 256 << 10 // bytes
 
 // openReader logs in and sends what a replica sends before a dump.
 func (b *bench) openReader(ctx context.Context, addr string) (*reader, error) {
-	return b.openReaderWith(ctx, addr, wire.Uncompressed, nil)
-}
-
-// openReaderWith is openReader with a compressed connection, and its own way to dial. dial may be
-// nil.
-func (b *bench) openReaderWith(
-	ctx context.Context,
-	addr string,
-	how wire.Algorithms,
-	dial func(ctx context.Context, network, address string) (net.Conn, error),
-) (*reader, error) {
 	c, err := wire.Dial(ctx, wire.ClientConfig{
-		Address: addr, Dial: dial, Compression: how, User: account, Password: []byte(b.password),
+		Address: addr, User: account, Password: []byte(b.password),
 		TLSMode: wire.TLSDisabled, GetServerPublicKey: true, ReadBuffer: readerBuffer,
 		Attributes: wire.ReplicaAttributes("kingbus-bench", "9.7.0", ""),
 	})
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{client: c, id: 1<<29 | mathrand.Uint32()>>4, maria: binlog.IsMariaDB(c.Greeting().Version)}
+	r := &reader{client: c, id: 1<<29 | mathrand.Uint32()>>4}
 	// Each reader needs its own uuid: a second replica with the same one ends the dump of the
 	// first.
 	for _, sql := range []string{
 		"SET @master_binlog_checksum = @@global.binlog_checksum, @source_binlog_checksum = @@global.binlog_checksum",
-		"SET @mariadb_slave_capability = 4, @slave_connect_state = ''", // only MariaDB looks at these
 		fmt.Sprintf("SET @slave_uuid = '%s', @replica_uuid = @slave_uuid", gtid.UUID{0: 0xbe, 4: byte(r.id >> 24),
 			5: byte(r.id >> 16), 14: byte(r.id >> 8), 15: byte(r.id)}),
 	} {
@@ -72,14 +58,7 @@ const nonBlock = 1 // BINLOG_DUMP_NON_BLOCK
 
 // dump sends COM_BINLOG_DUMP_GTID (sql/rpl_source.cc): u8 0x1e, u16 flags, u32 server id, u32
 // length of the file name, u64 position, u32 length of the set, the set.
-//
-// MariaDB gets COM_BINLOG_DUMP (u8 0x12, u32 position, u16 flags, u32 server id, file name), and sends
-// everything that is not in @slave_connect_state.
 func (r *reader) dump(have gtid.Set, flags byte) error {
-	if r.maria {
-		b := binary.LittleEndian.AppendUint32([]byte{wire.ComBinlogDump}, binlog.MagicSize)
-		return r.client.Command(binary.LittleEndian.AppendUint32(append(b, flags, 0), r.id))
-	}
 	b := []byte{wire.ComBinlogDumpGTID, flags, 0}
 	b = binary.LittleEndian.AppendUint32(b, r.id)
 	b = binary.LittleEndian.AppendUint32(b, 0)
@@ -143,34 +122,6 @@ func (r *reader) drain() (received, error) {
 		if !h.Artificial() && !h.Type.IsHeartbeat() && h.Type != binlog.TypeFormatDescription {
 			got.events++
 			got.bytes += uint64(h.Length)
-		}
-	}
-}
-
-// latency is the time between a request and the first answer.
-type latency struct {
-	packet time.Duration // the first packet
-	event  time.Duration // the first transaction
-}
-
-// firstEvent starts a dump of what is not in have, and reads until a transaction begins.
-func (r *reader) firstEvent(have gtid.Set) (latency, error) {
-	var l latency
-	began := time.Now()
-	if err := r.request(have); err != nil {
-		return l, err
-	}
-	for {
-		h, err := r.next()
-		if err != nil {
-			return l, fmt.Errorf("wait for the first transaction: %w", err)
-		}
-		if l.packet == 0 {
-			l.packet = time.Since(began)
-		}
-		if h.Type.IsGTID() {
-			l.event = time.Since(began)
-			return l, nil
 		}
 	}
 }

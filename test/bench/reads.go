@@ -22,8 +22,8 @@ const (
 	// slowClients read slowPart bytes every slowPause, slowParts times.
 	slowClients = 8
 	slowPart    = 1 << 20
-	slowParts   = 100
-	slowPause   = 50 * time.Millisecond
+	slowParts   = 8
+	slowPause   = 200 * time.Millisecond
 )
 
 // bigTable creates a table that has n*n rows of about 250 bytes.
@@ -37,21 +37,18 @@ INSERT INTO bench.big (at, price, text) WITH RECURSIVE n (i) AS (SELECT 1 UNION 
 type tableServer struct {
 	name, address, user string
 	pid                 int // of the process whose CPU time counts
-	short, scan, cpu    series
 }
 
 // reads compares reads that kingbus forwards with reads at the MySQL server itself: the time for
-// one row, and the time and CPU time for a table of 1 GB. Then it measures the memory of kingbus
+// one row, and the time and CPU time for a table of 100 MB. Then it measures the memory of kingbus
 // while clients read slowly.
 func (b *bench) reads(ctx context.Context) (err error) {
-	n := 2100
+	n := 660
 	if b.cfg.Quick {
-		n = 660
+		n = 210
 	}
-	b.say("\n%s: a table of %d rows", phaseReads, n*n)
-	b.memory.enter(phaseReads)
 	inst, err := mysqltest.Launch(ctx, mysqltest.Options{
-		Name: "source", Args: sourceArgs("--innodb-buffer-pool-size=1500M", "--innodb-redo-log-capacity=2G"),
+		Name: "source", Args: sourceArgs("--innodb-buffer-pool-size=256M", "--innodb-redo-log-capacity=256M"),
 	})
 	if err != nil {
 		return err
@@ -84,16 +81,12 @@ func (b *bench) reads(ctx context.Context) (err error) {
 	}
 	through := &tableServer{name: "kingbus", address: node[0].mysql, user: tableReader, pid: node[0].pid()}
 	direct := &tableServer{name: "MySQL", address: inst.Addr(), user: account, pid: pid}
-	if err := alternate(
-		b.cfg.Runs,
-		func(int) error { return b.readTable(ctx, through) },
-		func(int) error { return b.readTable(ctx, direct) },
-	); err != nil {
+	err = alternate(b.cfg.Runs,
+		func() error { return b.readTable(ctx, through) },
+		func() error { return b.readTable(ctx, direct) })
+	if err != nil {
 		return err
 	}
-	b.report.compare(phaseReads, "", "one row, median / directly", "µs", through.short, direct.short, noGoal)
-	b.report.compare(phaseReads, "", "table scan / directly", "MB/s", through.scan, direct.scan, noGoal)
-	b.report.compare(phaseReads, "", "table scan, CPU / of MySQL", "ms/MB", through.cpu, direct.cpu, atMost)
 	return b.readSlowly(ctx, through)
 }
 
@@ -110,28 +103,20 @@ func (b *bench) readTable(ctx context.Context, s *tableServer) error {
 		if _, err := c.Query(ctx, shortRead); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
-		short.add(float64(time.Since(began)) / 1e3)
+		short.add(milliseconds(time.Since(began)))
 	}
-	before, err := cpuTime(s.pid)
-	if err != nil {
-		return err
-	}
+	b.figures.add("one row, "+s.name, millis, short.median())
+	var f flow
 	began := time.Now()
-	size, err := scan(ctx, c, nil)
-	took := time.Since(began)
+	f.cpu, err = cpuDuring([]int{s.pid}, func() (err error) {
+		f.bytes, err = scan(ctx, c, nil)
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.name, err)
 	}
-	after, err := cpuTime(s.pid)
-	if err != nil {
-		return err
-	}
-	mb := float64(size) / 1e6
-	s.short.add(short.median())
-	s.scan.add(mb / took.Seconds())
-	s.cpu.add((after - before).Seconds() * 1e3 / mb)
-	b.say("  %-8s one row %.0f µs; %.0f MB in %.1f s, %.2f CPU ms/MB",
-		s.name, short.median(), mb, took.Seconds(), s.cpu[len(s.cpu)-1])
+	f.took = time.Since(began)
+	b.recordFlow("table, "+s.name, f)
 	return nil
 }
 
@@ -144,7 +129,7 @@ func (b *bench) openTable(ctx context.Context, s *tableServer) (*wire.Client, er
 
 // readSlowly reads the table with several clients that are much slower than the server.
 func (b *bench) readSlowly(ctx context.Context, s *tableServer) error {
-	b.memory.enter(fmt.Sprintf("%s, %d slow clients", phaseReads, slowClients))
+	b.memory.take()
 	enough := errors.New("enough")
 	g, ctx := errgroup.WithContext(ctx)
 	for range slowClients {
@@ -174,7 +159,9 @@ func (b *bench) readSlowly(ctx context.Context, s *tableServer) error {
 			return err
 		})
 	}
-	return g.Wait()
+	err := g.Wait()
+	b.figures.add("memory", megabytes, b.memory.take())
+	return err
 }
 
 // scan reads the table, and returns the size of the answer in bytes. It calls progress, which may

@@ -89,7 +89,7 @@ func (t *trio) startKingbus(ctx context.Context) error {
 	if err := t.nodes.start(ctx, source.Addr()); err != nil {
 		return err
 	}
-	if err := awaitReplica(ctx, source, true); err != nil {
+	if err := awaitReplica(ctx, source); err != nil {
 		return err
 	}
 	const serversPath = "/api/v1/servers"

@@ -1,0 +1,107 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// load is what writers commit.
+type load struct {
+	name             string
+	writers, rowSize int
+}
+
+var loads = []load{{"1 writer", 1, smallRow}, {"16 writers", 16, smallRow}, {"100 kB", 4, 100_000}}
+
+// commits compares the commits per second of three servers with kingbus and with Group Replication.
+func (b *bench) commits(ctx context.Context) error {
+	return b.withTrio(ctx, (*trio).startKingbus, func(ours *trio) error {
+		return b.withTrio(ctx, startGroup(), func(theirs *trio) error {
+			for _, l := range loads {
+				err := alternate(2*b.cfg.Runs,
+					func() error { return ours.turn(ctx, l.name+", kingbus", l) },
+					func() error { return theirs.turn(ctx, l.name+", group", l) })
+				if err != nil {
+					return fmt.Errorf("%s: %w", l.name, err)
+				}
+			}
+			return errors.Join(ours.recordMemory("memory, kingbus"), theirs.recordMemory("memory, group"))
+		})
+	})
+}
+
+// turn records the rate of commits, and the CPU time that each costs until the replicas have applied
+// it.
+func (t *trio) turn(ctx context.Context, name string, l load) error {
+	w, err := t.b.openCommitters(ctx, t.servers[0], l.writers)
+	if err != nil {
+		return err
+	}
+	defer w.close()
+	roles, err := t.roles()
+	if err != nil {
+		return err
+	}
+	before := map[string]time.Duration{}
+	for role, pids := range roles {
+		if before[role], err = cpuTime(pids...); err != nil {
+			return err
+		}
+	}
+	began := time.Now()
+	took, err := w.commit(ctx, t.b.commitSpan(), l.rowSize)
+	if err != nil {
+		return err
+	}
+	commits := float64(len(took))
+	t.b.figures.add(name, perSecond, commits/time.Since(began).Seconds())
+	if err := t.catchUp(ctx); err != nil {
+		return err
+	}
+	for role, pids := range roles {
+		after, err := cpuTime(pids...)
+		if err != nil {
+			return err
+		}
+		t.b.figures.add(name+", CPU of the "+role, millis, milliseconds(after-before[role])/commits)
+	}
+	return nil
+}
+
+// roles returns the ids of all processes, by their role.
+func (t *trio) roles() (map[string][]int, error) {
+	roles := map[string][]int{}
+	for i, role := range []string{"source", "replicas", "replicas"} {
+		pid, err := serverPID(t.servers[i])
+		if err != nil {
+			return nil, err
+		}
+		roles[role] = append(roles[role], pid)
+	}
+	if t.nodes != nil {
+		roles["nodes"] = t.nodes.pids()
+	}
+	return roles, nil
+}
+
+// recordMemory records the anonymous memory of all processes together.
+func (t *trio) recordMemory(name string) error {
+	roles, err := t.roles()
+	if err != nil {
+		return err
+	}
+	var sum float64
+	for _, pids := range roles {
+		for _, pid := range pids {
+			size, err := anonymous(pid)
+			if err != nil {
+				return err
+			}
+			sum += size
+		}
+	}
+	t.b.figures.add(name, megabytes, sum)
+	return nil
+}

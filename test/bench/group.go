@@ -1,0 +1,78 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"kingbus/test/kit/child"
+	"kingbus/test/kit/mysqltest"
+)
+
+// fastestDetection expels a member as soon as it is suspected. The 5 s before that are fixed: see
+// "Expel Timeout" in MySQL's reference manual.
+const fastestDetection = "--loose-group-replication-member-expel-timeout=0"
+
+// startGroup returns the set-up of Group Replication with a single primary. Its settings have their
+// defaults, except for args.
+func startGroup(args ...string) setUp {
+	return func(t *trio, ctx context.Context) (err error) {
+		seeds, ports := make([]string, 3), make([]int, 3)
+		for i := range seeds {
+			if seeds[i], err = child.FreeAddress(); err != nil {
+				return err
+			}
+			if ports[i], err = child.FreePort(); err != nil {
+				return err
+			}
+		}
+		err = t.launch(ctx, func(i int) mysqltest.Options {
+			return mysqltest.Options{Port: ports[i], Args: append([]string{
+				"--plugin-load-add=group_replication.so",
+				"--report-host=127.0.0.1", fmt.Sprintf("--report-port=%d", ports[i]),
+				"--loose-group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa",
+				"--loose-group-replication-start-on-boot=OFF",
+				"--loose-group-replication-local-address=" + seeds[i],
+				"--loose-group-replication-group-seeds=" + strings.Join(seeds, ","),
+				"--loose-group-replication-recovery-get-public-key=ON",
+			}, args...)}
+		})
+		if err != nil {
+			return err
+		}
+		return t.formGroup(ctx)
+	}
+}
+
+// formGroup bootstraps a group at the first server, and lets the others join.
+func (t *trio) formGroup(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	for i, inst := range t.servers {
+		err := inst.Exec(ctx, fmt.Sprintf("SET GLOBAL group_replication_bootstrap_group = %v; "+
+			"START GROUP_REPLICATION USER = '%s', PASSWORD = '%s'; SET GLOBAL group_replication_bootstrap_group = OFF",
+			i == 0, account, t.b.password))
+		if err != nil {
+			return fmt.Errorf("%s joins the group: %w", inst.Name, err)
+		}
+	}
+	const online = "SELECT COUNT(*) = 3 AND NOT @@super_read_only " +
+		"FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE'"
+	if _, err := t.servers[0].Await(ctx, online, func(rows [][]string) bool { return rows[0][0] == "1" }); err != nil {
+		return fmt.Errorf("wait for three members: %w", err)
+	}
+	if err := t.servers[0].Exec(ctx, appSchema); err != nil {
+		return err
+	}
+	return t.catchUp(ctx)
+}
+
+// groupFailover measures the pause of an application's commits when a group replaces its primary.
+func (b *bench) groupFailover(ctx context.Context) error {
+	return b.losses(ctx, []loss{
+		{name: "killed", rounds: 2, start: startGroup()},
+		{name: "frozen", rounds: 2, start: startGroup(), frozen: true},
+		{name: "killed, fastest", rounds: 2, start: startGroup(fastestDetection)},
+		{name: "frozen, fastest", rounds: 2, start: startGroup(fastestDetection), frozen: true},
+	})
+}

@@ -1,0 +1,99 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"kingbus/test/kit/child"
+)
+
+// plainFile records how fast a new file of a size is written, with a sync after every syncEvery bytes.
+func (b *bench) plainFile(ctx context.Context, name string, size, syncEvery int64) (err error) {
+	if err := b.folder.settle(); err != nil {
+		return err
+	}
+	path := b.newDir("plain")
+	defer func() { err = errors.Join(err, os.Remove(path)) }()
+	began := time.Now()
+	if err := writeSynced(ctx, path, size, syncEvery); err != nil {
+		return err
+	}
+	b.figures.add(name, mbPerSec, float64(size)/1e6/time.Since(began).Seconds())
+	return nil
+}
+
+// writeSynced writes a new file in pieces of 1 MiB, and syncs it also at the end.
+func writeSynced(ctx context.Context, path string, size, syncEvery int64) (err error) {
+	// A disk below may compress, or not store zeros at all.
+	piece := make([]byte, 1<<20)
+	_, _ = mathrand.NewChaCha8([32]byte{1}).Read(piece) // it never fails
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	for written, synced := int64(0), int64(0); written < size; {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		n, err := f.Write(piece[:min(size-written, int64(len(piece)))])
+		if err != nil {
+			return err
+		}
+		written += int64(n)
+		if written-synced >= syncEvery || written == size {
+			if err := unix.Fdatasync(int(f.Fd())); err != nil {
+				return err
+			}
+			synced = written
+		}
+	}
+	return nil
+}
+
+// mysqlbinlog records how fast MySQL's own binary fetches a set. It does not sync.
+func (b *bench) mysqlbinlog(ctx context.Context, src *origin) (err error) {
+	dir := b.newDir("raw")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	if err := b.folder.settle(); err != nil {
+		return err
+	}
+	cmd := src.inst.Tool(ctx, "mysqlbinlog", "--raw", "--read-from-remote-server", "--to-last-log",
+		"--host=127.0.0.1", fmt.Sprintf("--port=%d", src.inst.Port), "--user="+account, "--result-file="+dir+"/",
+		"--ssl-mode=DISABLED", "--get-server-public-key", src.files[0])
+	cmd.Env = append(cmd.Env, "MYSQL_PWD="+b.password) // the account lives as long as this run
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	began := time.Now()
+	p, err := child.Start(cmd)
+	if err != nil {
+		return fmt.Errorf("mysqlbinlog: %w", err)
+	}
+	var memory peak
+	memory.watch(p)
+	took := time.Since(began)
+	if p.Err != nil {
+		return fmt.Errorf("mysqlbinlog: %w: %s", errors.Join(ctx.Err(), p.Err), stderr.String())
+	}
+	fetched, err := openSet(src.spec, dir)
+	if err != nil {
+		return err
+	}
+	if fetched.bytes < src.bytes {
+		return fmt.Errorf("mysqlbinlog fetched %d bytes, the set has %d", fetched.bytes, src.bytes)
+	}
+	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	b.recordFlow(src.name+", mysqlbinlog", flow{fetched.bytes, took, cpu})
+	b.figures.add(src.name+", memory of mysqlbinlog", megabytes, memory.take())
+	return nil
+}
