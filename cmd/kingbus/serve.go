@@ -17,7 +17,6 @@ import (
 	"kingbus/internal/logging"
 	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
-	"kingbus/internal/sysmon"
 )
 
 func serveCommand(p process) *cobra.Command {
@@ -111,7 +110,6 @@ func serve(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
 		debug.SetGCPercent(percent)
 	}
 	crashBySignal()
-	sysmon.Slow()
 	log.Info("starting kingbus", "version", version, "data_dir", cfg.DataDir)
 	n, err := node.New(cfg, log, version)
 	if err == nil {

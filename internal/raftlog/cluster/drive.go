@@ -2,8 +2,6 @@ package cluster
 
 import (
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"kingbus/internal/sysmon"
 )
 
 // Waking a goroutine costs more than a small transaction does. So the goroutine that has received
@@ -42,7 +40,6 @@ func (n *Node) takeTurn(o offer) (claimed *pb.Message, took bool) {
 		return nil, false
 	}
 	defer n.turn.Unlock()
-	sysmon.Exempt()
 	n.due.Store(false)
 	if n.over {
 		return nil, true

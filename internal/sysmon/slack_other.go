@@ -1,9 +1,0 @@
-//go:build !linux
-
-package sysmon
-
-// Slow does nothing outside of Linux.
-func Slow() {}
-
-// Exempt does nothing outside of Linux.
-func Exempt() {}
