@@ -31,6 +31,8 @@ type Reader struct {
 	finished departures
 	// first is a chunk that a seek has already read.
 	first  *Chunk
+	open   int  // bytes that were read of a transaction that has not ended
+	once   bool // see ReadOnce
 	yields bool // guarded by s.mu: see Yield
 	closed bool // guarded by s.mu
 }
@@ -298,6 +300,10 @@ func (r *Reader) Next() (Chunk, error) {
 					e.Index, h.file, h.pos, r.file, r.pos)
 			}
 			r.pos += uint64(len(h.events))
+			r.open += len(h.events)
+			if !h.endsInTransaction() {
+				r.open = 0
+			}
 			if r.reached != r.file {
 				r.s.mu.Lock()
 				r.finished = r.finished.with(r.reached, time.Now())
@@ -361,6 +367,10 @@ func (r *Reader) entry() (e cluster.Entry, more bool, err error) {
 	return e, r.next <= end, nil
 }
 
+// hugeTransaction is the size in bytes after which the rest of a transaction may be read past the
+// page cache. Replicas get a transaction only when it has ended, so they all wait for that read.
+const hugeTransaction = 16 << 20
+
 // readDisk reads entry r.next. It skips entries between r.at and r.next.
 func (r *Reader) readDisk() (cluster.Entry, error) {
 	if r.disk == nil {
@@ -370,6 +380,7 @@ func (r *Reader) readDisk() (cluster.Entry, error) {
 		}
 		r.disk = d
 	}
+	r.disk.AllowPrefetch(r.once || r.open >= hugeTransaction)
 	for {
 		stored, at, err := r.disk.Next()
 		if err != nil {
@@ -410,6 +421,9 @@ func (r *Reader) closeDisk() {
 		r.disk = nil
 	}
 }
+
+// ReadOnce declares that the page cache need not keep what the reader reads.
+func (r *Reader) ReadOnce() { r.once = true }
 
 // Yield lets retention remove files although the reader needs them. Next then returns ErrPurgedAway.
 func (r *Reader) Yield() {

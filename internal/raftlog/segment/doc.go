@@ -72,5 +72,6 @@
 // # Concurrency
 //
 // Calls that write exclude one another. Any number of Readers run beside them, each used by one
-// goroutine at a time. The package starts no goroutines.
+// goroutine at a time. The package starts no goroutines, but a Reader may use a
+// [vfs.Prefetcher], which runs until the end of the segment or until the Reader is closed.
 package segment

@@ -120,6 +120,9 @@ type Log struct {
 	// Readers load it without mu.
 	truncations atomic.Uint64
 
+	lastReader  atomic.Pointer[Reader] // the one that has read a file last
+	prefetching atomic.Bool            // only one Reader may prefetch at a time, which bounds the memory
+
 	mu       sync.Mutex
 	segs     []*segment // never empty before Close; the last one is active
 	tail     *segment   // the active segment; tail, its fields, last and lastTerm change only under writeMu and mu

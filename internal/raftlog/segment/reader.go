@@ -38,6 +38,8 @@ type Reader struct {
 	base  int64
 	err   error // a final error: ErrTruncated, ErrDropped or ErrClosed
 	large bool  // the last record was large
+
+	prefetch prefetch
 }
 
 // Record is an entry without its payload, as Skip returns it.
@@ -94,12 +96,13 @@ func (r *Reader) enter(s *segment, off int64, next uint64) error {
 	r.seen = len(s.truncatedAt)
 	r.truncations = r.l.truncations.Load()
 	r.limit = s.end
-	r.buf, r.base = r.buf[:0], r.off
+	r.discard()
 	return nil
 }
 
 // Close releases the file. A second Close does nothing.
 func (r *Reader) Close() {
+	r.stopPrefetch()
 	r.l.mu.Lock()
 	defer r.l.mu.Unlock()
 	if r.seg != nil {
@@ -217,7 +220,7 @@ func (r *Reader) refresh() error {
 		s := r.seg
 		r.truncations = l.truncations.Load()
 		for ; r.seen < len(s.truncatedAt); r.seen++ {
-			r.buf, r.base = r.buf[:0], r.off
+			r.discard()
 			if s.truncatedAt[r.seen] < r.off {
 				r.err = ErrTruncated
 				return r.err
@@ -278,7 +281,7 @@ func (r *Reader) fill(n, want int) ([]byte, error) {
 		}
 	}
 	end = int(min(int64(end), r.limit-r.off))
-	m, err := (&blocks{f: r.file}).ReadAt(b[have:end], r.off+int64(have))
+	m, err := r.readFile(b[have:end], r.off+int64(have))
 	b = b[:have+m]
 	r.buf, r.base = b, r.off
 	if len(b) < n {
@@ -299,7 +302,7 @@ func (r *Reader) classify(err error) error {
 	if r.truncations != r.l.truncations.Load() {
 		return nil
 	}
-	r.buf, r.base = r.buf[:0], r.off // the next try reads the disk, where the record may be repaired
+	r.discard() // the next try reads the disk, where the record may be repaired
 	if isBad(err) {
 		at := Location{Segment: r.seg.First, Offset: r.off}
 		if r.next == 0 {

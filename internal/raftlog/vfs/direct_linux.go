@@ -24,7 +24,7 @@ const (
 // of contiguous memory per request, and pieces of 4 KiB make them half as fast.
 type direct struct {
 	fd      int
-	buf     []byte // starts at a multiple of its size; nil if the file is not open
+	buf     []byte // starts at a multiple of hugePage; nil if the file is not open
 	mapped  []byte // contains buf
 	refused bool   // the filesystem cannot do it
 }
@@ -34,23 +34,29 @@ func (d *direct) open(fd int) bool {
 	if d.buf != nil || d.refused {
 		return !d.refused
 	}
-	d.refused = true
+	opened, err := openDirect(fd, unix.O_WRONLY, 1)
+	*d = opened
+	d.refused = err != nil
+	return !d.refused
+}
+
+// openDirect opens a file again for direct I/O, with a buffer of the given number of huge pages.
+func openDirect(fd, mode, pages int) (direct, error) {
 	// Unlike the name, this path also leads to a file that was renamed.
 	path := fmt.Sprintf("/proc/self/fd/%d", fd)
-	again, err := unix.Open(path, unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+	again, err := unix.Open(path, mode|unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return false
+		return direct{}, err
 	}
-	mapped, err := unix.Mmap(-1, 0, 2*hugePage, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	mapped, err := unix.Mmap(-1, 0, (pages+1)*hugePage, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
-		_ = unix.Close(again)
-		return false
+		return direct{}, errors.Join(err, unix.Close(again))
 	}
 	skip := -uintptr(unsafe.Pointer(&mapped[0])) % hugePage
-	buf := mapped[skip:][:hugePage]
+	buf := mapped[skip:][:pages*hugePage]
 	_ = unix.Madvise(buf, unix.MADV_HUGEPAGE) // small pages work, too
-	*d = direct{fd: again, buf: buf, mapped: mapped}
-	return true
+	return direct{fd: again, buf: buf, mapped: mapped}, nil
 }
 
 func (d *direct) close() {

@@ -91,6 +91,14 @@ type File interface {
 	Close() error
 }
 
+// Prefetcher is a File that can read ahead of its caller, past the page cache.
+type Prefetcher interface {
+	// Prefetch returns the bytes between two offsets. It returns nil if they seem to be in the page
+	// cache, or if the filesystem cannot bypass it. Only one goroutine may use the result, and must
+	// close it. Until then, the result holds 4 MiB of memory. It may miss later writes.
+	Prefetch(from, to int64) io.ReadCloser
+}
+
 // WriteFile writes data to the file name, durably. After a crash, the file has either its old or
 // its new content. WriteFile writes and syncs name+".tmp", renames it, and syncs the folder.
 func WriteFile(fs FS, name string, data []byte) error {
