@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"runtime"
 	"slices"
 	"time"
 
@@ -20,7 +21,7 @@ const (
 	// maxTail is the size of new binlog from which a part is stored at once. It also limits what is stored in
 	// parts of a finished file: of more, storing it whole is cheaper.
 	maxTail = 64 << 20
-	// sendAtOnce is how many whole files are on their way at the same time: see Uploader.atOnce.
+	// sendAtOnce is how many whole files are on their way at the same time: see term.atOnce.
 	sendAtOnce = 2
 )
 
@@ -98,6 +99,7 @@ func (t *term) storeFiles(ctx context.Context) (refused error) {
 	}()
 	for {
 		st := t.Stream.Status()
+		t.ingest.observe(time.Now(), st.Files)
 		lacks, _ := t.lacking(st.Files)
 		if len(lacks) > 0 && st.Empty() { // another source may still replace this one, and its files
 			return t.progress(ctx, firstFile)
@@ -139,9 +141,9 @@ type queue struct {
 // lacks of the stream's files.
 func (q *queue) fill(ctx context.Context, st stream.Status, lacks stream.Files) {
 	files := st.Files
-	after := files.Index(q.last)
+	after, atOnce := files.Index(q.last), q.atOnce()
 	for _, f := range lacks {
-		if len(q.sending) >= q.atOnce() {
+		if len(q.sending) >= atOnce {
 			return
 		}
 		if i := files.Index(f.Name); i > after && i < len(files)-1 && !q.blocked(f.Name) {
@@ -155,8 +157,9 @@ func (q *queue) fill(ctx context.Context, st stream.Status, lacks stream.Files) 
 
 // atOnce returns how many files may be on their way. The compression of each keeps a processor busy. If
 // none is free, Go notices the source's next transaction only after some 10 ms.
-func (u *Uploader) atOnce() int {
-	if u.CommitsWait != nil && u.CommitsWait() {
+// Heavy ingest also gets a processor first: the archive catches up afterwards.
+func (t *term) atOnce() int {
+	if t.CommitsWait != nil && t.CommitsWait() || t.ingest.heavy && runtime.GOMAXPROCS(0) <= sendAtOnce {
 		return 1
 	}
 	return sendAtOnce

@@ -117,6 +117,7 @@ type term struct {
 	writer archive.Writer
 	// These belong to one task each.
 	stored    time.Time // when storePart last had nothing more to store
+	ingest    ingest    // of storeFiles
 	merger    merger    // of storePart
 	cleaned   time.Time // when remove last cleaned up
 	revision  uint64    // of the settings that storeSettings has seen
