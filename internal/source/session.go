@@ -244,7 +244,7 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 	link, pl := r.link, r.plan
 	s.p.log.Info("requesting the source's binlog", "file", pl.at.File, "pos", pl.at.Pos,
 		"by_gtid", pl.byGTID || pl.byDomain, "version", f.version, "compression", s.c.Conn().Compression().Algorithm)
-	s.link.Epoch, s.link.Side = link.Epoch(), s.sides(ctx, f, id.ServerID)
+	s.link.Epoch, s.link.Side = link.Epoch(), s.sides(f, id.ServerID)
 	s.link.From = binlog.Position{File: pl.at.File, Pos: pl.ask}
 	s.link.Durable, s.link.Served, s.link.Fixed = resume.Source, s.cfg.Stream.Status().End, resume.Renumbered
 	for _, o := range s.cfg.Hooks.RelayIO {

@@ -18,19 +18,32 @@ import (
 // sides returns hook.Link.Side for a link to this server, or nil. MariaDB and kingbus need none,
 // and MariaDB ends a dump when another one has its server ID. MySQL before 8.0.33 was never tested with
 // many short dumps.
-func (s *session) sides(ctx context.Context, f *facts, serverID uint32) func(context.Context) (hook.Side, error) {
+func (s *session) sides(f *facts, serverID uint32) func(context.Context) (hook.Side, error) {
 	if _, kingbus := f.variables[kingbusVariable]; kingbus || !version.Of(f.version).MySQLAtLeast(8, 0, 33) {
 		return nil
 	}
 	cfg := *s.cfg
-	password := sync.OnceValues(func() ([]byte, error) { return s.cfg.password(ctx) }) // it may run a command
-	cfg.Password = func(context.Context) ([]byte, error) { return password() }
+	if cfg.Password != nil {
+		cfg.Password = readOnce(cfg.Password)
+	}
 	return func(ctx context.Context) (hook.Side, error) {
 		c, err := dial(ctx, &cfg)
 		if err != nil {
 			return nil, err
 		}
 		return side{c, serverID}, nil
+	}
+}
+
+// readOnce returns a function that repeats the first result of password, which may run a command. That
+// command gets the context of the first login, so it does not delay the end of the link.
+func readOnce(password func(context.Context) ([]byte, error)) func(context.Context) ([]byte, error) {
+	var once sync.Once
+	var result []byte
+	var err error
+	return func(ctx context.Context) ([]byte, error) {
+		once.Do(func() { result, err = password(ctx) })
+		return result, err
 	}
 }
 
