@@ -11,7 +11,7 @@ import (
 )
 
 // TestWakeConfirmsNothing: the source reads the packets that wake its thread for acknowledgements, and a
-// waiting commit goes on waiting.
+// waiting commit goes on waiting. The dump then ends, although the source writes no further event.
 func TestWakeConfirmsNothing(t *testing.T) {
 	need.EachVersion(t)
 	inst, s := startManaged(t, mysqltest.Options{Persist: true, Args: []string{"--plugin-load-add=semisync_source.so"}})
@@ -54,4 +54,5 @@ func TestWakeConfirmsNothing(t *testing.T) {
 	if err := <-committed; err != nil {
 		t.Error(err)
 	}
+	await("clients", "0")
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"sync"
+	"time"
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
@@ -80,6 +81,10 @@ func PoseAsSemiSyncReplica(ctx context.Context, c *wire.Client) error {
 	return requestSemiSync(ctx, c, math.MaxUint32, binlog.Position{Pos: binlog.MagicSize}, 0)
 }
 
+// sideHeartbeat is the heartbeat period of requestSemiSync. MySQL notices a closed connection only when it
+// sends something. Until then, it counts the dump as a semi-sync replica.
+const sideHeartbeat = 100 * time.Millisecond
+
 // requestSemiSync requests the binlog as a semi-sync replica. The server takes the request as an
 // acknowledgement of EVERYTHING BEFORE at. The request has a random UUID, so it ends no other dump.
 func requestSemiSync(ctx context.Context, c *wire.Client, serverID uint32, at binlog.Position, flags byte) error {
@@ -90,7 +95,9 @@ func requestSemiSync(ctx context.Context, c *wire.Client, serverID uint32, at bi
 	_, _ = rand.Read(uuid[:]) // it never fails
 	_, err := c.Exec(ctx, fmt.Sprintf("SET @slave_uuid = '%[1]s', @replica_uuid = '%[1]s', "+
 		"@rpl_semi_sync_replica = 1, @rpl_semi_sync_slave = 1, "+
-		"@master_binlog_checksum = @@global.binlog_checksum, @source_binlog_checksum = @@global.binlog_checksum", uuid))
+		"@master_heartbeat_period = %[2]d, @source_heartbeat_period = %[2]d, "+
+		"@master_binlog_checksum = @@global.binlog_checksum, @source_binlog_checksum = @@global.binlog_checksum",
+		uuid, sideHeartbeat.Nanoseconds()))
 	if err == nil {
 		request := dumpPosition(serverID, at.File, uint32(at.Pos))
 		request[flagsOffset(request)] |= flags
