@@ -26,7 +26,9 @@ import (
 //   - It has the server ID of the link, so both count as one replica.
 //
 // Each request keeps a connection of the source until the poll returns. If the source has few free
-// connections, kingbus sends none, and commits wait for the poll.
+// connections, kingbus sends none, and commits wait for the poll. It also sends none if the source has
+// other semi-sync replicas: their acknowledgements end the poll, and countOthers could miss one of them
+// among the requests.
 
 // PollTime is the longest time for which MySQL overlooks a new semi-sync replica.
 const PollTime = time.Second
@@ -45,6 +47,7 @@ const (
 // Reasons why kingbus repeats no acknowledgements.
 var (
 	errOtherServer = errors.New("the server at the address of the source does not have the link")
+	errOthers      = errors.New("the source has other semi-sync replicas")
 	errCrowded     = errors.New("the source has too few free connections")
 )
 
@@ -111,6 +114,11 @@ func (p *repeater) run(ctx context.Context) error {
 		case !waiting:
 			settled = at
 		case stuck:
+			if requested.IsZero() {
+				if err := p.checkAlone(ctx); err != nil {
+					return err
+				}
+			}
 			settled, requested = p.last(), time.Now()
 			p.request(settled)
 		}
@@ -176,6 +184,21 @@ func (p *repeater) observe(ctx context.Context) (waiting, stuck bool, err error)
 	now, err := statusOf(query, p.a.name)
 	waiting = isSet(now["wait_sessions"])
 	return waiting, waiting && now["yes_tx"] == before["yes_tx"], err
+}
+
+// checkAlone returns an error unless all semi-sync replicas of the source are links of this cluster.
+func (p *repeater) checkAlone(ctx context.Context) error {
+	look := hook.Look{Query: func(sql string) ([][][]byte, error) { return p.side.Query(ctx, sql) }}
+	status, err := statusOf(look.Query, p.a.name)
+	if err != nil {
+		return err
+	}
+	o := offer{name: p.a.name}
+	o.clients, _ = strconv.Atoi(status["clients"]) // 0 if it is missing
+	if err := o.countOthers(&look, p.a.uuid, 1, nil); err != nil || o.others == 0 {
+		return err
+	}
+	return errOthers
 }
 
 // request acknowledges a position with a dump request, which ends in the background.

@@ -27,6 +27,7 @@ type pollingSource struct {
 	// The settings of a world.
 	blind            time.Duration // how long acknowledgements stay unread
 	free, quota      int           // free connections; max_user_connections
+	others           int           // semi-sync replicas beside the link
 	moved            bool          // the address leads to another server
 	storing, chained time.Duration // the longest delays of the quorum and of the replica
 
@@ -66,6 +67,8 @@ func (s *pollingSource) query(sql string, side bool) ([][][]byte, error) {
 	}
 	lock := lockInSQL.FindStringSubmatch(sql)
 	switch {
+	case strings.Contains(sql, "PROCESSLIST"):
+		return [][][]byte{row(1)}, nil
 	case lock != nil && strings.HasPrefix(sql, "DO"):
 		s.locks[lock[1]] = true
 	case lock != nil && s.locks[lock[1]] && (!side || !s.moved):
@@ -78,6 +81,7 @@ func (s *pollingSource) query(sql string, side bool) ([][][]byte, error) {
 		return [][][]byte{
 			row("Rpl_semi_sync_source_wait_sessions", (s.written-s.confirmed)/100),
 			row("Rpl_semi_sync_source_yes_tx", s.confirmed/100),
+			row("Rpl_semi_sync_source_clients", 1+s.others),
 		}, nil
 	}
 	return [][][]byte{row(1)}, nil
@@ -201,6 +205,7 @@ func TestRepeat(t *testing.T) {
 		"few free connections":        {&pollingSource{blind: PollTime, free: 25}, 5, 5, PollTime, 0},
 		"no free connection":          {&pollingSource{blind: PollTime}, 0, 0, PollTime, PollTime},
 		"the account has few":         {&pollingSource{blind: PollTime, free: 90, quota: 10}, 0, 0, PollTime, PollTime},
+		"it has another replica":      {&pollingSource{blind: PollTime, free: 90, others: 1}, 0, 0, PollTime, PollTime},
 		"the address leads elsewhere": {&pollingSource{blind: PollTime, free: 90, moved: true}, 0, 0, PollTime, PollTime},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
