@@ -1,13 +1,11 @@
 package stream
 
 import (
-	"errors"
 	"io"
 	"slices"
 	"sync/atomic"
 	"testing"
 
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
 )
@@ -36,7 +34,7 @@ func (f prefetchFile) Prefetch(from, to int64) io.ReadCloser {
 	return io.NopCloser(io.NewSectionReader(f, from, to-from))
 }
 
-// TestPrefetch: only huge transactions and readers that ask for it bypass the page cache.
+// TestPrefetch: only huge transactions bypass the page cache.
 func TestPrefetch(t *testing.T) {
 	fs := &prefetchFS{FS: memfs.New(1)}
 	r := newRig(t, fs)
@@ -64,16 +62,6 @@ func TestPrefetch(t *testing.T) {
 	}
 	r.check()
 	want("smaller transactions", false)
-
-	once, err := r.s.SeekPosition("", binlog.MagicSize)
-	if err != nil {
-		t.Fatal(err)
-	}
-	once.ReadOnce()
-	if err := errors.Join(Write(t.Context(), r.name, once.Next, io.Discard), once.Close()); err != nil {
-		t.Fatal(err)
-	}
-	want("ReadOnce", true)
 
 	transaction(hugeTransaction + 4*MaxRun)
 	r.check()

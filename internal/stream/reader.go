@@ -32,7 +32,6 @@ type Reader struct {
 	// first is a chunk that a seek has already read.
 	first  *Chunk
 	open   int  // bytes that were read of a transaction that has not ended
-	once   bool // see ReadOnce
 	yields bool // guarded by s.mu: see Yield
 	closed bool // guarded by s.mu
 }
@@ -380,7 +379,7 @@ func (r *Reader) readDisk() (cluster.Entry, error) {
 		}
 		r.disk = d
 	}
-	r.disk.AllowPrefetch(r.once || r.open >= hugeTransaction)
+	r.disk.AllowPrefetch(r.open >= hugeTransaction)
 	for {
 		stored, at, err := r.disk.Next()
 		if err != nil {
@@ -421,9 +420,6 @@ func (r *Reader) closeDisk() {
 		r.disk = nil
 	}
 }
-
-// ReadOnce declares that the page cache need not keep what the reader reads.
-func (r *Reader) ReadOnce() { r.once = true }
 
 // Yield lets retention remove files although the reader needs them. Next then returns ErrPurgedAway.
 func (r *Reader) Yield() {
