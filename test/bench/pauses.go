@@ -75,7 +75,7 @@ func (t *trio) changeLeader(ctx context.Context, event func(leader *kingbus) err
 func (b *bench) switchover(ctx context.Context) error {
 	return b.withTrio(ctx, (*trio).startKingbus, func(t *trio) error {
 		for h, name := range []string{movesOn: "moves on", startsOver: "starts over"} {
-			err := b.repeat(name, 7, func() (float64, error) {
+			err := b.repeat(name, 5, func() (float64, error) {
 				pause, err := t.pause(ctx, habit(h), func() error { return t.switchOver(ctx) })
 				if err != nil {
 					return 0, err

@@ -43,13 +43,14 @@ func (t *trio) launch(ctx context.Context, options func(i int) mysqltest.Options
 }
 
 func (t *trio) close() error {
-	err := t.nodes.discard()
+	var g errgroup.Group
+	g.Go(t.nodes.discard)
 	for _, inst := range t.servers {
 		if inst != nil {
-			err = errors.Join(err, inst.Close())
+			g.Go(inst.Close)
 		}
 	}
-	return err
+	return g.Wait()
 }
 
 // setUp starts the servers of a trio, and what protects them.
