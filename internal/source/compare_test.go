@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/catalogue"
 	"kingbus/internal/formats"
 	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
@@ -101,5 +102,21 @@ func testOtherServerWithDomainAgain(t *testing.T) {
 	awaitStream(t, p, st, "a problem", func(stream.Status) bool { return p.Status().State == StateProblem })
 	if text := fmt.Sprint(p.Status()); !strings.Contains(text, "such as 1-1-2") {
 		t.Errorf("got %s", text)
+	}
+}
+
+// TestStoredAgain: only a transaction from after the gap replaces one that kingbus has missed.
+func TestStoredAgain(t *testing.T) { inBubble(t, testStoredAgain) }
+
+func testStoredAgain(t *testing.T) {
+	s := openStream(t)
+	followReuse(t, s, "1-1-1", "0-1-2")
+	in, st := catalogue.Catalogue{Stream: s}, s.Status()
+	if !storedAgain(t.Context(), in, st, mariaGTID("1-1-1")) || storedAgain(t.Context(), in, st, mariaGTID("1-1-3")) {
+		t.Error("want true for 1-1-1 only")
+	}
+	st.Histories = history.List{{Number: 2, End: st.End, Before: st.Executed, Base: st.Executed, Missing: st.Executed}}
+	if storedAgain(t.Context(), in, st, mariaGTID("1-1-1")) {
+		t.Error("a transaction from before the gap counts")
 	}
 }

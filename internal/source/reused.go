@@ -26,7 +26,7 @@ func compareAt(ctx context.Context, cfg *Config, f *facts, g gtid.GTID) (theirs 
 		return theirs, false, fmt.Errorf("read the transaction %s at the server: %w", g, err)
 	}
 	st := cfg.Stream.Status()
-	if latest, missed := missedUntil(st, g, theirs.gtid); missed {
+	if latest, missed := missedUntil(st, g, theirs.gtid); missed && !storedAgain(ctx, cfg.Stored, st, g) {
 		return theirs, int64(theirs.began) <= latest, nil
 	}
 	ours, err := storedSample(ctx, cfg.Stored, st, g)
@@ -55,6 +55,18 @@ func missedUntil(st stream.Status, first, last gtid.GTID) (latest int64, missed 
 		return h.Began.Unix() + st.Source.ClockAhead, true
 	}
 	return 0, false
+}
+
+// storedAgain reports whether kingbus has received a GTID of MariaDB after it has missed one. That is
+// possible in a domain that is used again.
+func storedAgain(ctx context.Context, in Stored, st stream.Status, g gtid.GTID) bool {
+	if !st.Executed.IsMaria() {
+		return false
+	}
+	place, err := findNewest(ctx, in, st, g)
+	later := st.Histories[st.Histories.Of(place.Position.File)-1:]
+	return err == nil && place.Next.GTID == g &&
+		!slices.ContainsFunc(later, func(h history.History) bool { return h.Missing.Contains(g) })
 }
 
 // hasRead reports whether a file of the server is one from which the newest history has read.
