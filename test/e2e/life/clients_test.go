@@ -128,6 +128,8 @@ func (s *sequence) mayRefuse(c client, by addressing) string {
 		return "it has reused GTIDs, and no transaction of a new identity"
 	case by == byGTID && s.endsRetaken(c):
 		return "a history without GTIDs has stored its last transactions again"
+	case c.histories < s.doubtedIn:
+		return "a reuse may have begun in files that the source has purged"
 	case c.histories < s.repeatedIn:
 		return "a later history goes back into a domain that is used again"
 	case by == byGTID && s.histories > 0 && (s.everDeleted() && s.hasSecondDomain() || c.beforeReuse):

@@ -42,6 +42,7 @@ type sequence struct {
 	erased  ledger // the entries of deleted domains, with their GTIDs
 	// repeatedIn is the value of histories after the last one that went back into a reused domain.
 	repeatedIn int
+	doubtedIn  int // the same for the last one that counts purged transactions as reused
 	// retaken has the entries that kingbus has stored again, in a history that began without GTIDs.
 	retaken ledger
 
@@ -235,11 +236,7 @@ func (s *sequence) obey(link admin.Source) {
 		s.t.Fatalf("the status names no command: %s; %s", link.Error, link.NextStep)
 	}
 	s.allowImportGap(link)
-	// A server that is asked by GTID could also send the transaction from before the deletion.
-	s.mayStop = s.mayStop || s.lacksReuse(s.inErased) && strings.Contains(link.Error, wentBack)
-	if s.outgrown() {
-		s.mayStop, s.intoReuse = s.mayStop || strings.Contains(link.Error, "lacks transactions"), true
-	}
+	s.allowOldGTIDs(link)
 	if !s.mayStop && s.source.gtids && !(s.promoted && s.toggled) {
 		s.t.Fatalf("kingbus has stopped although nothing is missing: %s; %s", link.Error, link.NextStep)
 	}
@@ -260,6 +257,9 @@ func (s *sequence) obey(link admin.Source) {
 	if s.intoReuse {
 		s.repeatedIn = s.histories
 	}
+	if s.doubtsPurged(out) {
+		s.doubtedIn = s.histories
+	}
 	if s.everOff && strings.Contains(out, "the source may have other transactions with these GTIDs") {
 		s.retaken = slices.Clone(s.ledger)
 	}
@@ -278,6 +278,41 @@ func (s *sequence) allowImportGap(link admin.Source) {
 			s.missed[e.id], s.mayStop = true, true
 		}
 	}
+}
+
+// allowOldGTIDs lets kingbus stop for the GTIDs that it has from before the deletion of a reused domain. The
+// new history may abandon them.
+func (s *sequence) allowOldGTIDs(link admin.Source) {
+	says := func(text string) bool { return strings.Contains(link.Error, text) }
+	if s.lacksReuse(s.inErased) {
+		s.mayStop, s.intoReuse = s.mayStop || says(wentBack) || says("such as "+secondDomain), true
+	}
+	if s.outgrown() {
+		s.mayStop, s.intoReuse = s.mayStop || says("lacks transactions"), true
+	}
+}
+
+var neverReceived = regexp.MustCompile(`never received +(\S+) \(`)
+
+// doubtsPurged reports whether a plan counts stored transactions as never received, because a reuse begins
+// right after them and the source has purged them.
+func (s *sequence) doubtsPurged(plan string) bool {
+	m := neverReceived.FindStringSubmatch(plan)
+	if m == nil || !strings.Contains(plan, "reused GTIDs") {
+		return false
+	}
+	missing, err := gtid.ParseAnySet(m[1])
+	s.source.check(err)
+	doubted := map[string]bool{} // by writer: its previous transaction
+	for _, e := range s.ledger {
+		g, err := gtid.ParseAnyGTID(e.gtid)
+		named := err == nil && missing.Contains(g)
+		if !named && doubted[writerOf(e.gtid)] && s.uses[e.gtid] > 1 {
+			return true
+		}
+		doubted[writerOf(e.gtid)] = named && s.stored[e.id] && !s.missed[e.id]
+	}
+	return false
 }
 
 // command runs a command of kingbus.
