@@ -15,21 +15,29 @@ type load struct {
 
 var loads = []load{{"1 writer", 1, smallRow}, {"16 writers", 16, smallRow}, {"100 kB", 4, 100_000}}
 
-// commits compares the commits per second of three servers with kingbus and with Group Replication.
+// commits compares the commits per second of three servers with kingbus, with Group Replication, and with
+// two bare processes.
 func (b *bench) commits(ctx context.Context) error {
 	return b.withTrio(ctx, (*trio).startKingbus, func(ours *trio) error {
-		return b.withTrio(ctx, startGroup(), func(theirs *trio) error {
-			for _, l := range loads {
-				err := alternate(2*b.cfg.Runs,
-					func() error { return ours.turn(ctx, l.name+", kingbus", l) },
-					func() error { return theirs.turn(ctx, l.name+", group", l) })
-				if err != nil {
-					return fmt.Errorf("%s: %w", l.name, err)
-				}
-			}
-			return errors.Join(ours.recordMemory("memory, kingbus"), theirs.recordMemory("memory, group"))
+		return b.withTrio(ctx, startGroup(), func(group *trio) error {
+			return b.withTrio(ctx, (*trio).startBarePair, func(bare *trio) error {
+				return b.compareCommits(ctx, ours, group, bare)
+			})
 		})
 	})
+}
+
+func (b *bench) compareCommits(ctx context.Context, ours, group, bare *trio) error {
+	for _, l := range loads {
+		err := alternate(2*b.cfg.Runs,
+			func() error { return ours.turn(ctx, l.name+", kingbus", l) },
+			func() error { return group.turn(ctx, l.name+", group", l) },
+			func() error { return bare.turn(ctx, l.name+", bare pair", l) })
+		if err != nil {
+			return fmt.Errorf("%s: %w", l.name, err)
+		}
+	}
+	return errors.Join(ours.recordMemory("memory, kingbus"), group.recordMemory("memory, group"))
 }
 
 // turn records the rate of commits, and the CPU time that each costs until the replicas have applied

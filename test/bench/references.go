@@ -58,7 +58,8 @@ func writeSynced(ctx context.Context, path string, size, syncEvery int64) (err e
 	return nil
 }
 
-// mysqlbinlog records how fast MySQL's own binary fetches a set. It does not sync.
+// mysqlbinlog records how fast MySQL's own binary fetches a set. It does not sync. So there is a second
+// figure, which includes a sync after its end.
 func (b *bench) mysqlbinlog(ctx context.Context, src *origin) (err error) {
 	dir := b.newDir("raw")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -85,6 +86,10 @@ func (b *bench) mysqlbinlog(ctx context.Context, src *origin) (err error) {
 	if p.Err != nil {
 		return fmt.Errorf("mysqlbinlog: %w: %s", errors.Join(ctx.Err(), p.Err), stderr.String())
 	}
+	if err := b.folder.settle(); err != nil {
+		return err
+	}
+	synced := time.Since(began)
 	fetched, err := openSet(src.spec, dir)
 	if err != nil {
 		return err
@@ -94,6 +99,7 @@ func (b *bench) mysqlbinlog(ctx context.Context, src *origin) (err error) {
 	}
 	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	b.recordFlow(src.name+", mysqlbinlog", flow{fetched.bytes, took, cpu})
+	b.figures.add(src.name+", mysqlbinlog and sync", mbPerSec, float64(fetched.bytes)/1e6/synced.Seconds())
 	b.figures.add(src.name+", memory of mysqlbinlog", megabytes, memory.take())
 	return nil
 }

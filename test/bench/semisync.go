@@ -41,8 +41,13 @@ func (b *bench) withStock(ctx context.Context, a *arrangement) (err error) {
 	if err != nil {
 		return err
 	}
-	return a.stock.Exec(ctx, fmt.Sprintf(
+	return b.replicate(ctx, a.stock, a.source)
+}
+
+// replicate makes a server a replica of another one.
+func (b *bench) replicate(ctx context.Context, replica, source *mysqltest.Instance) error {
+	return replica.Exec(ctx, fmt.Sprintf(
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, SOURCE_USER='%s', "+
 			"SOURCE_PASSWORD='%s', GET_SOURCE_PUBLIC_KEY=1, SOURCE_AUTO_POSITION=1; START REPLICA",
-		a.source.Port, account, b.password))
+		source.Port, account, b.password))
 }

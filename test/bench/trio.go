@@ -14,16 +14,18 @@ import (
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
+	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 )
 
-// trio is three MySQL servers. Either three nodes of kingbus or Group Replication protect their
-// commits.
+// trio is three MySQL servers. Three nodes of kingbus, Group Replication or two bare processes protect
+// their commits.
 type trio struct {
 	b       *bench
 	servers []*mysqltest.Instance // the source first
-	nodes   cluster               // nil with Group Replication
+	nodes   cluster               // nil without kingbus
+	bare    []*child.Process      // nil without the bare processes
 }
 
 // launch starts the servers at the same time. The caller must close the trio, even after an error.
@@ -45,6 +47,9 @@ func (t *trio) launch(ctx context.Context, options func(i int) mysqltest.Options
 func (t *trio) close() error {
 	var g errgroup.Group
 	g.Go(t.nodes.discard)
+	for _, p := range t.bare {
+		p.Kill()
+	}
 	for _, inst := range t.servers {
 		if inst != nil {
 			g.Go(inst.Close)
@@ -66,21 +71,44 @@ func (b *bench) withTrio(ctx context.Context, start setUp, f func(*trio) error) 
 	return f(t)
 }
 
-// startKingbus sets up strict semi-sync and automatic failover, as the docs do. All other settings of
-// kingbus have their defaults.
-func (t *trio) startKingbus(ctx context.Context) error {
+// launchSemiSync starts the servers, and turns on strict semi-sync at the source.
+func (t *trio) launchSemiSync(ctx context.Context) error {
 	err := t.launch(ctx, func(int) mysqltest.Options {
 		return mysqltest.Options{Args: []string{"--plugin-load-add=semisync_source.so"}}
 	})
 	if err != nil {
 		return err
 	}
-	source := t.servers[0]
-	err = source.Exec(ctx, appSchema+"; SET PERSIST rpl_semi_sync_source_timeout = 4294967295, "+
+	return t.servers[0].Exec(ctx, appSchema+"; SET PERSIST rpl_semi_sync_source_timeout = 4294967295, "+
 		"PERSIST rpl_semi_sync_source_enabled = ON")
+}
+
+// startBarePair lets two bare processes acknowledge. The other servers replicate from the source.
+func (t *trio) startBarePair(ctx context.Context) error {
+	if err := t.launchSemiSync(ctx); err != nil {
+		return err
+	}
+	source := t.servers[0]
+	pair := arrangement{source: source}
+	err := t.b.withBarePair(ctx, &pair)
+	t.bare = pair.bare
+	for _, inst := range t.servers[1:] {
+		err = errors.Join(err, t.b.replicate(ctx, inst, source))
+	}
 	if err != nil {
 		return err
 	}
+	return errors.Join(awaitReplica(ctx, source), t.catchUp(ctx))
+}
+
+// startKingbus sets up strict semi-sync and automatic failover, as the docs do. All other settings of
+// kingbus have their defaults.
+func (t *trio) startKingbus(ctx context.Context) error {
+	err := t.launchSemiSync(ctx)
+	if err != nil {
+		return err
+	}
+	source := t.servers[0]
 	if t.nodes, err = t.b.newCluster(3, "--failover=auto"); err != nil {
 		return err
 	}
