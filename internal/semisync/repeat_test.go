@@ -200,13 +200,13 @@ func TestRepeat(t *testing.T) {
 		least, most    int // requests
 		pause, atLeast time.Duration
 	}{
-		"it reads the link":           {&pollingSource{free: 90}, 0, 0, short, 0},
-		"it overlooks the link":       {&pollingSource{blind: PollTime, free: 90}, 15, 20, short, 0},
-		"few free connections":        {&pollingSource{blind: PollTime, free: 25}, 5, 5, PollTime, 0},
-		"no free connection":          {&pollingSource{blind: PollTime}, 0, 0, PollTime, PollTime},
-		"the account has few":         {&pollingSource{blind: PollTime, free: 90, quota: 10}, 0, 0, PollTime, PollTime},
-		"it has another replica":      {&pollingSource{blind: PollTime, free: 90, others: 1}, 0, 0, PollTime, PollTime},
-		"the address leads elsewhere": {&pollingSource{blind: PollTime, free: 90, moved: true}, 0, 0, PollTime, PollTime},
+		"it reads the link":      {&pollingSource{free: 90}, 0, 0, short, 0},
+		"it overlooks the link":  {&pollingSource{blind: PollTime, free: 90}, 15, 20, short, 0},
+		"few free connections":   {&pollingSource{blind: PollTime, free: 25}, 5, 5, PollTime, 0},
+		"no free connection":     {&pollingSource{blind: PollTime}, 0, 0, PollTime, PollTime},
+		"the account has few":    {&pollingSource{blind: PollTime, free: 90, quota: 10}, 0, 0, PollTime, PollTime},
+		"it has another replica": {&pollingSource{blind: PollTime, free: 90, others: 1}, 0, 0, PollTime, PollTime},
+		"the address has moved":  {&pollingSource{blind: PollTime, free: 90, moved: true}, 0, 0, PollTime, PollTime},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			s := tc.source
