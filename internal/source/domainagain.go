@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"slices"
 
 	"kingbus/internal/mysql/gtid"
@@ -89,4 +90,32 @@ func (d difference) surplus(base gtid.Set) (set gtid.Set) {
 		}
 	}
 	return set
+}
+
+// checkDeleted refuses a request that names the last GTID of a deleted domain, if the server has given that
+// GTID to a new transaction. The server would leave out the new transactions up to it.
+func (s *session) checkDeleted(ctx context.Context, f *facts, here standing, p plan) error {
+	for _, g := range p.after.All() {
+		if !here.deleted.Has(domainOf(g.SID)) {
+			continue
+		}
+		gone, err := f.goneBefore(f.files[0].name)
+		if err != nil {
+			return err
+		}
+		if !inFiles(f.executed, gone).Contains(g) {
+			continue
+		}
+		if _, same, err := compareAt(ctx, s.cfg, f, g); err != nil {
+			s.p.log.Warn("cannot check whether the source uses a deleted domain again", "error", err)
+		} else if !same {
+			return &Problem{
+				Kind: KindReset,
+				Reason: "the source uses a deleted domain again, and has given GTIDs that kingbus has to other " +
+					"transactions, such as " + g.String(),
+				Action: newHistory,
+			}
+		}
+	}
+	return nil
 }

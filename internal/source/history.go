@@ -307,6 +307,9 @@ func (d difference) commonDomains(had, reused gtid.Set, shared []gtid.GTID) (com
 		}
 	}
 	for _, end := range d.st.Deleted.Complete(ends).All() {
+		if reused.Contains(end) && d.f.progress().Has(end) { // a deleted domain has reached its old end again
+			continue
+		}
 		last, _ := had.Position().Last(domainOf(end.SID))
 		for _, sid := range had.SIDs() {
 			g := had.Last(sid)

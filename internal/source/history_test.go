@@ -166,6 +166,10 @@ var differences = []struct {
 		executed: "0-1-9,1-2-2,1-1-5", file: 1, other: true, abandoned: "1-2-3-4", base: "0-1-9,1-2-2,1-1-5",
 	},
 	{
+		name: "MariaDB uses a deleted domain again", had: "0-1-9,1-1-4", deleted: "1-1-4", executed: "0-1-9,1-1-4",
+		differ: "1-1-4", file: 1, abandoned: "1-1-4", reused: "1-1-4", base: "0-1-9",
+	},
+	{
 		name: "MariaDB has purged old GTIDs of a reused domain", had: "0-1-9,1-1-5,1-1-2-2", executed: "0-1-9,1-1-4",
 		gone: "0-1-9,1-1-4", file: 10, missing: "1-1-4", base: "0-1-9,1-1-5,1-1-4-4", sameNames: true,
 	},

@@ -159,7 +159,7 @@ func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) err
 		theirs, same, err := compareAt(ctx, s.cfg, f, both.Last(sid))
 		if err != nil {
 			s.p.log.Warn("cannot check whether the new source has reused GTIDs", "error", err)
-		} else if !same && (theirs.local || here.deleted.Has(domainOf(sid))) {
+		} else if !same && theirs.local {
 			return &Problem{
 				Kind: KindReset,
 				Reason: "the source was reset or restored, and has given GTIDs that kingbus has to other " +

@@ -128,7 +128,9 @@ func (s *session) finalPlan(ctx context.Context, f *facts, here standing, resume
 	switch {
 	case err != nil || s.cfg.Stored == nil || f.locked:
 	case f.maria:
-		err = s.checkFile(ctx, f, p, resume.FormatDescription)
+		if err = s.checkFile(ctx, f, p, resume.FormatDescription); err == nil {
+			err = s.checkDeleted(ctx, f, here, p)
+		}
 	default:
 		p, err = s.withAnonymous(ctx, f, here, p)
 	}
