@@ -14,8 +14,12 @@ import (
 )
 
 // hangDisk makes a node's disk hang until the machine is restarted: nothing is appended to the log
-// any more, and often nothing is applied either.
+// any more, and often nothing is applied either. A node with unread damage is spared: its repair would
+// wait for the mutex of the hanging append, and virtual time would stand still.
 func (m *sim) hangDisk(n *simNode) {
+	if n.damaged {
+		return
+	}
 	m.log.Info("SIM the disk hangs", "node", n.name)
 	n.diskHangs.Store(true)
 	n.applyHangs.Store(m.rng.IntN(2) == 0)
