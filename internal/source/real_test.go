@@ -632,7 +632,8 @@ func TestRealChecks(t *testing.T) {
 	cfg.Stream = identity{Adapt(r.st), r.st.Status().Identity}
 	r.cfg = cfg
 	r.start()
-	r.compare("")
+	// MySQL ends neither of two dumps that begin at the same moment.
+	awaitState(t, r.p, StateStreaming)
 	cfg.Stream = identity{Adapt(thief), r.st.Status().Identity}
 	other, _ := start(t, cfg)
 	_ = awaitProblem(t, r.p, KindIdentityUsed)
