@@ -44,7 +44,7 @@ func checkLost(ctx context.Context, cfg *Config, here standing, p plan) error {
 	if p.lost == "" {
 		return nil
 	}
-	if anonymous, err := endsAnonymous(ctx, cfg); !anonymous {
+	if anonymous, err := dataEndsAnonymous(ctx, cfg); !anonymous {
 		return err
 	}
 	return &Problem{
@@ -54,6 +54,16 @@ func checkLost(ctx context.Context, cfg *Config, here standing, p plan) error {
 			"no GTIDs, so it is not known whether the source continues them",
 		Action: restoreFiles,
 	}
+}
+
+// dataEndsAnonymous is endsAnonymous, but also counts the data with which a history without GTIDs has
+// begun.
+func dataEndsAnonymous(ctx context.Context, cfg *Config) (bool, error) {
+	st := cfg.Stream.Status()
+	if n := len(st.Histories); n > 0 && st.Histories[n-1].WithoutGTIDs && st.Executed.IsEmpty() {
+		return true, nil
+	}
+	return endsAnonymous(ctx, cfg)
 }
 
 // endsAnonymous reports whether the last transaction of the newest history has no GTID.

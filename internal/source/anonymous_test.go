@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -115,4 +116,27 @@ func testStartAfterAnonymous(t *testing.T) {
 			t.Errorf("from %s on: got %+v, %v", file, h, err)
 		}
 	}
+}
+
+// emptyHistory is a stream whose second history began without GTIDs, and has no transaction.
+type emptyHistory struct{ Stream }
+
+func (e emptyHistory) Status() stream.Status {
+	st := e.Stream.Status()
+	st.Histories = history.List{{Number: 2, WithoutGTIDs: true}}
+	return st
+}
+
+// TestResetInEmptyHistory: empty GTID sets do not prove that a source still has the data with which a history
+// without GTIDs has begun.
+func TestResetInEmptyHistory(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		cfg := newFake(t, "9.7.4").reading(openStream(t))
+		cfg.Stream = emptyHistory{cfg.Stream}
+		var problem *Problem
+		err := checkLost(t.Context(), &cfg, standing{}, plan{lost: "the files do not continue"})
+		if !errors.As(err, &problem) || problem.Kind != KindReset {
+			t.Errorf("got %v, want a reset", err)
+		}
+	})
 }

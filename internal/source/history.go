@@ -67,7 +67,7 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 	}
 	h, err := d.history(reused)
 	if err == nil && !f.maria && !h.WithoutGTIDs { // the server may lack the stream's last transactions
-		h.WithoutGTIDs, err = endsAnonymous(ctx, cfg)
+		h.WithoutGTIDs, err = dataEndsAnonymous(ctx, cfg)
 	}
 	if err != nil {
 		return Comparison{}, err
