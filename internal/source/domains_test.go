@@ -89,3 +89,14 @@ func TestIsNew(t *testing.T) {
 		}
 	}
 }
+
+// TestResetBetweenTwoStatements: RESET MASTER runs after kingbus has read gtid_binlog_state, and before it
+// reads gtid_binlog_pos. The domains must not count as deleted.
+func TestResetBetweenTwoStatements(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFakeMaria(t, 1, mariaState("0-1-9,1-1-3"))
+		f.answers["SELECT @@GLOBAL.gtid_binlog_pos"] = ""
+		p, _ := start(t, f.reading(openStream(t)))
+		awaitError(t, p, errStateChanged.Error())
+	})
+}

@@ -314,6 +314,9 @@ func (t *talk) askDomains(f *facts) error {
 	return err
 }
 
+// errStateChanged means that a MariaDB was reset, or has deleted a domain, between two statements.
+var errStateChanged = errors.New("gtid_binlog_state of the source has changed while kingbus read it")
+
 // binlogState returns the transactions in the binlog of a MariaDB server.
 func (t *talk) binlogState() (gtid.Set, error) {
 	state, _, err := t.value("SELECT @@GLOBAL.gtid_binlog_state")
@@ -327,6 +330,11 @@ func (t *talk) binlogState() (gtid.Set, error) {
 	set, err := gtid.ParseBinlogState(state, position)
 	if err != nil {
 		return gtid.Set{}, fmt.Errorf("gtid_binlog_state and gtid_binlog_pos of the source: %w", err)
+	}
+	for _, sid := range set.SIDs() {
+		if _, there := set.Position().Last(domainOf(sid)); !there { // it would count as a deleted domain
+			return gtid.Set{}, errStateChanged
+		}
 	}
 	return set, nil
 }
