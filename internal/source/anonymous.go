@@ -60,7 +60,7 @@ func checkLost(ctx context.Context, cfg *Config, here standing, p plan) error {
 // begun.
 func dataEndsAnonymous(ctx context.Context, cfg *Config) (bool, error) {
 	st := cfg.Stream.Status()
-	if n := len(st.Histories); n > 0 && st.Histories[n-1].WithoutGTIDs && st.Executed.IsEmpty() {
+	if h := st.Histories.Get(st.Histories.Current()); h.WithoutGTIDs && h.Base.ContainsSet(st.Executed) {
 		return true, nil
 	}
 	return endsAnonymous(ctx, cfg)

@@ -123,11 +123,12 @@ type emptyHistory struct{ Stream }
 
 func (e emptyHistory) Status() stream.Status {
 	st := e.Stream.Status()
-	st.Histories = history.List{{Number: 2, WithoutGTIDs: true}}
+	st.Executed = lettered("A:1-4")
+	st.Histories = history.List{{Number: 2, WithoutGTIDs: true, Base: lettered("A:1-4")}}
 	return st
 }
 
-// TestResetInEmptyHistory: empty GTID sets do not prove that a source still has the data with which a history
+// TestResetInEmptyHistory: equal GTID sets do not prove that a source still has the data with which a history
 // without GTIDs has begun.
 func TestResetInEmptyHistory(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
