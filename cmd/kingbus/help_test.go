@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -99,5 +100,20 @@ func TestRootHelp(t *testing.T) {
 		if !strings.Contains(r.stdout, "\n  "+string(rune('0'+code))+"  ") {
 			t.Errorf("no exit code %d in\n%s", code, r.stdout)
 		}
+	}
+}
+
+// TestRootHelpGroups: each command that works with a node or its data is in a group, and the first
+// group sets a node up.
+func TestRootHelpGroups(t *testing.T) {
+	for _, cmd := range commands(t)[0].Commands() {
+		if cmd.GroupID == "" && !cmd.Hidden && cmd.Name() != "version" {
+			t.Errorf("%s is in no group of helpGroups", cmd.Name())
+		}
+	}
+	help := call(t, nil, "--help").stdout
+	order := regexp.MustCompile(`(?s)\nSet up:\n.*  serve .*\nMonitor:\n  status .*\nAdditional Commands:\n  version `)
+	if !order.MatchString(help) {
+		t.Errorf("the help has another order:\n%s", help)
 	}
 }

@@ -128,10 +128,14 @@ complete commands, flags, and the names of nodes, accounts and files.
 		SilenceErrors: true,
 		Version:       version,
 		Args:          cobra.ArbitraryArgs, // group checks them
-	}, serveCommand(p), statusCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p), consoleCommand(p),
-		sourceCommand(p), serverCommand(p), replicaCommand(p), slotCommand(p), binlogCommand(p), archiveCommand(p),
-		restoreCommand(p), nodeCommand(p), verifyCommand(p), exportCommand(p), userCommand(p), configCommand(p),
-		inspectCommand(p), recoverCommand(p), versionCommand(p), manCommand())
+	})
+	addGrouped(root,
+		serveCommand(p), configCommand(p),
+		statusCommand(p), consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
+		sourceCommand(p), serverCommand(p), nodeCommand(p), userCommand(p), replicaCommand(p), slotCommand(p),
+		binlogCommand(p), exportCommand(p), archiveCommand(p), restoreCommand(p),
+		verifyCommand(p), inspectCommand(p), recoverCommand(p), versionCommand(p), manCommand(),
+	)
 	addInstanceFlag(root, p)
 	explainUsage(root)
 	root.SetOut(p.stdout)

@@ -136,7 +136,7 @@ func tableRows(page string) (rows [][]string) {
 }
 
 var (
-	helpCommand = regexp.MustCompile(`(?m)^  ([a-z]+) {2,}`)
+	helpCommand = regexp.MustCompile(`(?m)^  ([a-z-]+) +[A-Z]`)
 	helpFlag    = regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([\w-]+)`)
 	helpCode    = regexp.MustCompile(`(?m)^  (\d)  `)
 )
@@ -154,7 +154,7 @@ func (s surface) addHelp(run func(args ...string) string, command string) {
 	for _, m := range helpFlag.FindAllStringSubmatch(flags, -1) {
 		s.addFlag(command, m[1], m[2])
 	}
-	_, commands, _ := strings.Cut(help, "\nAvailable Commands:\n")
+	_, commands, _ := strings.Cut(help, "\nUsage:\n")
 	commands, _, _ = strings.Cut(commands, "\nFlags:\n")
 	for _, m := range helpCommand.FindAllStringSubmatch(commands, -1) {
 		s.addHelp(run, command+" "+m[1])

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+)
+
+// helpGroup is a heading of `kingbus --help`, with the names of its commands in their order.
+type helpGroup struct {
+	title    string
+	commands []string
+}
+
+func helpGroups() []helpGroup {
+	return []helpGroup{
+		{"Set up:", []string{"init", "join", "serve", "config"}},
+		{"Monitor:", []string{"status", "check", "console", "events", "health", "instances"}},
+		{"Operate:", []string{"source", "server", "node", "user", "replica", "slot"}},
+		{"Binlog and archive:", []string{"binlog", "export", "archive", "restore"}},
+		{"Verify and repair:", []string{"verify", "inspect", "recover"}},
+	}
+}
+
+// addGrouped adds commands to the root command, in the groups and the order of helpGroups. The help
+// lists all others last.
+func addGrouped(root *cobra.Command, commands ...*cobra.Command) {
+	for _, g := range helpGroups() {
+		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
+		for _, name := range g.commands {
+			if i := slices.IndexFunc(commands, func(c *cobra.Command) bool { return c.Name() == name }); i >= 0 {
+				commands[i].GroupID = g.title
+				root.AddCommand(commands[i])
+			}
+		}
+	}
+	root.AddCommand(slices.DeleteFunc(commands, (*cobra.Command).HasParent)...)
+}
+
+// Cobra has only a global switch for the order of commands.
+func init() { cobra.EnableCommandSorting = false }
