@@ -175,6 +175,11 @@ func TestStatusLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	head, err := os.ReadFile(filepath.Join(root, "cmd/kingbus/statusverdict.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	program = append(program, head...)
 	text, err := os.ReadFile("status.md")
 	if err != nil {
 		t.Fatal(err)

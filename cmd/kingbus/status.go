@@ -28,9 +28,11 @@ func statusCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the status of a running node: cluster, source, binlog, disk, replicas",
-		Long: `Show the status of a running node: its role in the cluster, the connection to the
-source, the end of the binlog, the disk, and its replicas with their lag. A problem is
-shown together with the next step.`,
+		Long: `Show the status of a running node. It begins with the verdict: whether applications can
+write, what a loss of the source would lose, whether kingbus would fail over, the last
+failover, and the range that can be restored. Then follow the node's role in the cluster,
+the connection to the source, the end of the binlog, the disk, and the replicas with their
+lag. A problem is shown together with the next step.`,
 		Example: `  kingbus status --data-dir /var/lib/kingbus
   kingbus status --json
   kingbus status --admin https://db1:8307 --admin-tls-ca ca.pem --admin-tls-cert me.pem --admin-tls-key me.key`,
@@ -67,6 +69,8 @@ func writeStatus(out io.Writer, st admin.Status) error {
 	w := tabwriter.NewWriter(out, names, 8, 2, ' ', 0)
 	row := func(name, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
 
+	printSummary(row, st.Now, admin.SummaryOf(st))
+	row("", "")
 	printNode(row, st)
 	if c := st.Cluster; c.Role != "" && (len(c.Members) != 1 || c.Stale) { // a single node has no table of members
 		row("cluster", "%s", clusterText(c, st.Now))
@@ -78,7 +82,7 @@ func writeStatus(out io.Writer, st admin.Status) error {
 		}
 	}
 	row("", "")
-	printSource(row, st)
+	printSource(row, st, nil)
 	row("", "")
 	printBinlog(row, st)
 	row("disk", "%s", diskText(st.Disk))
@@ -359,7 +363,8 @@ func falseSource(mode string) bool {
 	return err == nil && m < wire.TLSPinned
 }
 
-func printSource(row printRow, st admin.Status) {
+// printSource prints the link to the source. v is nil if the verdict is printed elsewhere.
+func printSource(row printRow, st admin.Status, v *verdict.Verdict) {
 	s := st.Source
 	if s.Address == "" {
 		row("source", "%s; the node serves what it has", s.State)
@@ -398,8 +403,8 @@ func printSource(row printRow, st admin.Status) {
 	} else if s.LeaderSemiSync != nil {
 		printSemiSync(row, st.Now, *s.LeaderSemiSync)
 	}
-	if s.Address != "" {
-		printVerdict(row, admin.VerdictOf(s))
+	if s.Address != "" && v != nil {
+		printVerdict(row, *v, s.NextStep != "")
 	}
 	if s.Coordinates.File != "" {
 		row("  committed", "up to %s of the source", s.Coordinates)
@@ -438,25 +443,6 @@ func printUpstream(row printRow, u *source.Upstream) {
 	}
 	if u.NextStep != "" {
 		row("", "%s", printable(u.NextStep))
-	}
-}
-
-func printVerdict(row printRow, v verdict.Verdict) {
-	if v.Writes.Code == verdict.WritesBlocked {
-		row("  WRITES", "%s", printable(v.Writes.Text))
-	}
-	if v.Writes.Next != "" {
-		row("", "%s", printable(v.Writes.Next))
-	}
-	row("  if it fails", "%s", printable(v.Loss.Text))
-	if v.Loss.Except != "" {
-		row("", "%s", printable(v.Loss.Except))
-	}
-	if v.Failover.Text != "" {
-		row("  failover", "%s", printable(v.Failover.Text))
-	}
-	if v.Failover.Next != "" && v.Writes.Code == verdict.WritesFree { // otherwise, "what to do" has it
-		row("", "%s", printable(v.Failover.Next))
 	}
 }
 

@@ -28,11 +28,15 @@ func (s *Server) listEvents(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, &failure{code: CodeBadRequest, err: err})
 		return
 	}
-	var all []journal.Event
-	if s.cfg.Events != nil {
-		all = s.cfg.Events()
+	s.json(w, http.StatusOK, filter.Apply(s.journal()))
+}
+
+// journal returns the events of the cluster, sorted by time.
+func (s *Server) journal() []journal.Event {
+	if s.cfg.Events == nil {
+		return nil
 	}
-	s.json(w, http.StatusOK, filter.Apply(all))
+	return s.cfg.Events()
 }
 
 // EventFilter returns the filter that the query of a request for events describes. The text of an

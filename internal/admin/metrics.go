@@ -194,7 +194,8 @@ func (m *scrape) source() {
 		"1 if commits hang in a managed source, and do not wait for kingbus. Its disk may be full.",
 		truth(s.Verdict != nil && s.Verdict.Writes.Stalled))
 	m.gauges("verdict_info", "Always 1. The labels have the codes of the verdict: writes (free, blocked, unknown), "+
-		"loss (nothing, possible, unknown) and failover (manual, follow, ready, after_crash, blocked, switching).",
+		"loss (nothing, possible, unknown) and failover (manual, follow, ready, after_crash, blocked, switching, "+
+		"unknown).",
 		[]string{"writes", "loss", "failover"},
 		func(give giver) {
 			if v := s.Verdict; v != nil {

@@ -28,7 +28,7 @@ import (
 // Config configures a Server. Metrics, TLS, Log and Now are optional.
 type Config struct {
 	// Status returns the status of the node. It is called for every request, possibly concurrently,
-	// and must not block for long. The server sets Ready and Now.
+	// and must not block for long. The server sets Ready, Now and the verdicts.
 	Status func() Status
 	// CatchUp waits until this node has applied all that the cluster has committed. It may be nil.
 	CatchUp func(ctx context.Context) error
@@ -228,6 +228,7 @@ func (s *Server) snapshot() Status {
 	st.Version = s.cfg.Version
 	st.Now = s.cfg.Now().UTC()
 	st.Ready = len(st.Reasons) == 0
+	judge(&st, s.journal(), false)
 	if st.Replicas == nil {
 		st.Replicas = []Replica{}
 	}

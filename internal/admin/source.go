@@ -42,7 +42,7 @@ func (s *Server) source(w http.ResponseWriter, _ *http.Request) {
 	}
 	s.json(w, http.StatusOK, Followed{
 		Said: now.Change(), HasPassword: now.Password != "", Stopped: now.Stopped, Until: now.Until,
-		Link: s.cfg.Status().Source,
+		Link: s.snapshot().Source,
 	})
 }
 

@@ -48,12 +48,14 @@ type Status struct {
 	Ready bool      `json:"ready"`
 	// Reasons has the reasons why the node is not ready.
 	Reasons []string `json:"reasons,omitempty"`
-	Node    Node     `json:"node"`
-	Cluster Cluster  `json:"cluster"`
-	Source  Source   `json:"source"`
-	Stream  Stream   `json:"stream"`
-	Disk    Disk     `json:"disk"`
-	Clients Clients  `json:"clients"`
+	// Verdict answers the first questions of an operator. Nodes before 0.4.0 have none.
+	Verdict *verdict.Summary `json:"verdict,omitempty"`
+	Node    Node             `json:"node"`
+	Cluster Cluster          `json:"cluster"`
+	Source  Source           `json:"source"`
+	Stream  Stream           `json:"stream"`
+	Disk    Disk             `json:"disk"`
+	Clients Clients          `json:"clients"`
 	// Reads is the MySQL server to which this node forwards reads. nil: none.
 	Reads *readproxy.Status `json:"reads,omitempty"`
 	// Memory describes the use of the node's memory.
@@ -123,6 +125,8 @@ type Source struct {
 	// Verdict says whether commits are protected, and whether kingbus would fail over. It is missing if no
 	// source is configured.
 	Verdict *verdict.Verdict `json:"verdict,omitempty"`
+	// Facts are the input of the verdicts, which the server sets. They are nil if no source is configured.
+	Facts *verdict.Facts `json:"-"`
 	// NeedsFailover means that the source is lost, and that this leader does not replace it by itself.
 	// NextStep says why.
 	NeedsFailover bool `json:"needs_failover,omitempty"`

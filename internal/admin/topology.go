@@ -146,22 +146,10 @@ type SourceSummary struct {
 	Rate uint64 `json:"bytes_per_second,omitempty"`
 }
 
-// VerdictOf returns the verdict in a status. A node before 0.4.0 has none, so only the loss is known then.
-func VerdictOf(s Source) verdict.Verdict {
-	if s.Verdict != nil {
-		return *s.Verdict
-	}
-	var f verdict.Facts
-	if semi := semiSyncOf(s); semi != nil {
-		f.Linked, f.Guarantee = true, semi.Guarantee()
-	}
-	return verdict.Verdict{Loss: verdict.Of(f).Loss}
-}
-
 // topology returns the topology. servers are the managed servers as they were last seen.
 func (s *Server) topology(servers []switchover.Listed) Topology {
 	st := s.snapshot()
-	judged := VerdictOf(st.Source)
+	judged := *st.Verdict
 	t := Topology{
 		Now: st.Now, Node: st.Cluster.Name, Leader: st.Cluster.Leader, Nodes: st.Cluster.Members,
 		Servers: servers, Slots: st.Slots, Archive: st.Archive, End: st.Stream.End, Executed: st.Stream.Executed,

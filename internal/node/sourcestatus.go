@@ -11,7 +11,6 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
-	"kingbus/internal/verdict"
 )
 
 // sourceStatus returns the link to the source for the HTTP API.
@@ -28,8 +27,8 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 	if !f.configured() {
 		return out
 	}
-	out.Address, out.Verdict = f.source.Addr(), new(n.monitor.Verdict())
-	if out.Verdict.Failover.Code == verdict.FailoverSwitching { // the switch has stopped the link, and starts it
+	out.Address, out.Facts = f.source.Addr(), new(n.monitor.Facts())
+	if out.Facts.Promoting { // the switch has stopped the link, and starts it
 		out.NextStep, out.NeedsFailover = "", false
 	}
 	if m := n.reach.LastMove(); m != nil && m.To == group.Leader {

@@ -174,6 +174,9 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 // Verdict returns the verdict from what this node knows now.
 func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.facts()) }
 
+// Facts returns the facts behind Verdict.
+func (m *Monitor) Facts() verdict.Facts { return m.facts() }
+
 // Objection returns why kingbus must not replace the source by itself, now that it is lost. The error has
 // the next step.
 func (m *Monitor) Objection() error {

@@ -33,6 +33,8 @@ const (
 	FailoverBlocked FailoverCode = "blocked"
 	// FailoverSwitching: a failover or a switchover is replacing the source now.
 	FailoverSwitching FailoverCode = "switching"
+	// FailoverUnknown: the node cannot tell, for example because it knows no leader.
+	FailoverUnknown FailoverCode = "unknown"
 )
 
 // NotAutomatic begins the text of a blocked Failover.

@@ -2,10 +2,13 @@
 // and whether kingbus would fail over.
 //
 // Of does no I/O. The decision to fail over, the status, the console and the metrics all call it, so
-// they cannot disagree.
+// they cannot disagree. Summarize adds what a node knows about the cluster, for people.
 package verdict
 
-import "strings"
+import (
+	"strings"
+	"time"
+)
 
 // Facts are what a node knows about the source.
 type Facts struct {
@@ -90,8 +93,11 @@ type Writes struct {
 	Text string     `json:"text"`
 	// Stalled means that commits hang in the source itself, for example because its disk is full.
 	Stalled bool `json:"stalled,omitempty"`
-	// Next is what an operator can do about stalled commits.
+	// Next is what an operator can do, if there is a certain step.
 	Next string `json:"next,omitempty"`
+	// Since is the earliest time at which the cause of blocked writes was seen. It is missing if that is not
+	// known.
+	Since time.Time `json:"since,omitzero"`
 }
 
 // WritesCode is Writes for programs.
@@ -127,6 +133,8 @@ func writesOf(f Facts) Writes {
 	return Writes{Code: code, Text: text}
 }
 
+const noWrites = "no writes are possible: "
+
 func writesByLink(f Facts) (code WritesCode, text string) {
 	waits := f.Guarantee != nil && f.Guarantee.SemiSync
 	switch {
@@ -135,11 +143,11 @@ func writesByLink(f Facts) (code WritesCode, text string) {
 	case f.Linked:
 		return WritesFree, "kingbus receives the binlog"
 	case f.Ending == EndCrash && f.MariaDB: // both look the same
-		return WritesBlocked, "no writes are possible: the source has crashed, or was stopped"
+		return WritesBlocked, noWrites + "the source has crashed, or was stopped"
 	case f.Ending == EndCrash:
-		return WritesBlocked, "no writes are possible: the source has crashed"
+		return WritesBlocked, noWrites + "the source has crashed"
 	case f.Ending != EndUnknown:
-		return WritesBlocked, "no writes are possible: the source was stopped"
+		return WritesBlocked, noWrites + "the source was stopped"
 	case !waits:
 		return WritesUnknown, "not known: there is no connection to the source"
 	case len(f.Guarantee.Bypasses) > 0:

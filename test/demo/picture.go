@@ -25,6 +25,7 @@ type note struct{ line, text string }
 // What the pictures explain.
 var (
 	healthyNotes = []note{
+		{"last failover", "the first lines are the verdict"},
 		{"node", "serves replicas"},
 		{"cluster", "the nodes, as this one sees them"},
 		{"source", "gets new transactions"},

@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/journal"
+	"kingbus/internal/semisync"
+	"kingbus/internal/source"
+	"kingbus/internal/verdict"
+)
+
+// SummaryOf returns the verdict of a status. For a node before 0.4.0, most of it is unknown.
+func SummaryOf(st Status) verdict.Summary {
+	if st.Verdict != nil {
+		return *st.Verdict
+	}
+	s := situationOf(st, nil)
+	s.Old = true
+	return verdict.Summarize(factsOf(st.Source), s)
+}
+
+// VerdictOf returns the verdict about a source. A node before 0.4.0 has none, so only the loss is known then.
+func VerdictOf(s Source) verdict.Verdict {
+	if s.Verdict != nil {
+		return *s.Verdict
+	}
+	return verdict.Verdict{Loss: verdict.Of(factsOf(s)).Loss}
+}
+
+// factsOf returns the facts about a source. Without those of the node, only the link is known.
+func factsOf(s Source) (f verdict.Facts) {
+	if s.Facts != nil {
+		return *s.Facts
+	}
+	if semi := semiSyncOf(s); semi != nil {
+		f.Linked, f.Guarantee = true, semi.Guarantee()
+	}
+	f.Stopped = s.State == SourceStopped
+	return f
+}
+
+// judge sets the verdicts of a status. readOnly means that the source was seen to refuse writes.
+func judge(st *Status, events []journal.Event, readOnly bool) {
+	s := situationOf(*st, events)
+	s.ReadOnly = readOnly
+	st.Verdict = new(verdict.Summarize(factsOf(st.Source), s))
+	if st.Source.Facts != nil {
+		st.Source.Verdict = &st.Verdict.Verdict
+	}
+}
+
+func situationOf(st Status, events []journal.Event) verdict.Situation {
+	s := verdict.Situation{
+		NoSource: st.Source.Address == "", Leaderless: leaderlessOf(st.Cluster), Full: fullOf(st.Cluster),
+		LinkNext: st.Source.NextStep, Since: troubleSince(st, events), Binlog: binlogOf(st),
+	}
+	if st.Source.State != source.StateWaiting && !st.Source.Connected { // otherwise, the error is an old one
+		s.LinkError = strings.TrimSuffix(st.Source.Error, "; "+s.LinkNext) // the leader reports both in one text
+	}
+	if semi := semiSyncOf(st.Source); semi != nil {
+		s.Deferred = semi.State == semisync.StateDeferred && semi.Enabled
+		if c := semi.Chain; c != nil && c.State == semisync.ChainHolds && semi.State == semisync.StateWaiting {
+			s.Held, s.Since = true, c.Since.UTC()
+		}
+	}
+	if e := newest(events, journal.FailoverDone, journal.FailoverFailed); e.Kind != "" {
+		s.Failover = &verdict.LastFailover{At: e.Time, Failed: e.Kind == journal.FailoverFailed, Text: e.What}
+	}
+	return s
+}
+
+func leaderlessOf(c Cluster) *verdict.Leaderless {
+	if !c.Stale {
+		return nil
+	}
+	l := &verdict.Leaderless{}
+	if c.Role == RoleWaiting {
+		return l
+	}
+	l.Voters = c.Voters()
+	for _, m := range c.Members {
+		if m.Learner || m.Self || m.Up {
+			continue
+		}
+		l.Down = append(l.Down, m.Name)
+		if strings.HasSuffix(m.Error, "connection refused") {
+			l.Ended++
+		}
+	}
+	return l
+}
+
+// fullOf returns the voters without disk space, if the others that are up are no majority.
+func fullOf(c Cluster) (names []string) {
+	storing := 0
+	for _, m := range c.Members {
+		switch {
+		case m.Learner || !m.Up:
+		case m.Full:
+			names = append(names, m.Name)
+		default:
+			storing++
+		}
+	}
+	if storing > c.Voters()/2 {
+		return nil
+	}
+	return names
+}
+
+func binlogOf(st Status) (b verdict.Binlog) {
+	if files := st.Stream.Files; len(files) > 0 && files[0].Created != 0 {
+		b.Oldest, b.Newest = time.Unix(int64(files[0].Created), 0), st.Stream.LastEvent
+	}
+	if a := st.Archive; a != nil {
+		b.Archive = &verdict.Archive{Oldest: a.Oldest, Newest: a.Newest, Missing: a.MissingFiles, Error: a.Error}
+	}
+	return b
+}
+
+// newest returns the last event of some kinds, or the zero value.
+func newest(events []journal.Event, kinds ...journal.Kind) journal.Event {
+	for _, e := range slices.Backward(events) {
+		if slices.Contains(kinds, e.Kind) {
+			return e
+		}
+	}
+	return journal.Event{}
+}
+
+// troubleSince returns when the oldest of the present causes for blocked writes began, or zero.
+func troubleSince(st Status, events []journal.Event) (since time.Time) {
+	note := func(present bool, at time.Time) {
+		if present && !at.IsZero() && (since.IsZero() || at.Before(since)) {
+			since = at
+		}
+	}
+	f := factsOf(st.Source)
+	note(st.Cluster.Stale, st.Cluster.StaleSince)
+	link := newest(events, journal.SourceLost, journal.SourceBack)
+	note(!f.Linked && link.Kind == journal.SourceLost, link.Time)
+	stall := newest(events, journal.CommitsStalled, journal.CommitsResumed)
+	note(f.Stalled && stall.Kind == journal.CommitsStalled, stall.Time)
+	note(f.Switching, newest(events, journal.FailoverBegun, journal.SwitchoverBegun).Time)
+	if f.Stopped && !f.Switching {
+		for _, e := range slices.Backward(events) {
+			if e.Kind == journal.SettingChanged && strings.HasPrefix(e.What, "source: stopped ") {
+				note(true, e.Time)
+				break
+			}
+		}
+	}
+	return since
+}

@@ -1,0 +1,63 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/journal"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/verdict"
+)
+
+// TestJudge: the verdict takes its evidence from the whole status and from the events.
+func TestJudge(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0).UTC() }
+	events := []journal.Event{
+		{Time: at(10), Kind: journal.SourceLost},
+		{Time: at(11), Kind: journal.FailoverDone, What: "db2 is the source"},
+		{Time: at(12), Kind: journal.SourceBack},
+		{Time: at(20), Kind: journal.SettingChanged, What: "source: stopped (none) -> true"},
+	}
+	alone := func(err string) func(*Status) {
+		return func(st *Status) {
+			st.Cluster.Stale, st.Cluster.StaleSince = true, at(40)
+			for i := range st.Cluster.Members[1:] {
+				st.Cluster.Members[1+i].Up, st.Cluster.Members[1+i].Error = false, err
+			}
+		}
+	}
+	for name, tc := range map[string]struct {
+		change func(*Status)
+		lost   bool
+		want   verdict.WritesCode
+		since  time.Time
+	}{
+		"healthy":         {func(*Status) {}, false, verdict.WritesFree, time.Time{}},
+		"the others died": {alone("dial tcp b:1: connect: connection refused"), false, verdict.WritesBlocked, at(40)},
+		"cut off":         {alone("dial tcp b:1: i/o timeout"), false, verdict.WritesUnknown, time.Time{}},
+		"lost":            {func(st *Status) { st.Source.Facts.Linked = false }, true, verdict.WritesBlocked, at(30)},
+		"stopped":         {func(st *Status) { st.Source.Facts.Stopped = true }, false, verdict.WritesBlocked, at(20)},
+		"one full disk":   {func(st *Status) { st.Cluster.Members[1].Full = true }, false, verdict.WritesFree, time.Time{}},
+		"two full disks": {
+			func(st *Status) { st.Cluster.Members[0].Full, st.Cluster.Members[1].Full = true, true },
+			false, verdict.WritesBlocked, time.Time{},
+		},
+	} {
+		st, list := sample(), events[:len(events):len(events)]
+		st.Cluster.Members = []cluster.MemberStatus{{Self: true, Up: true}, {Up: true}, {Up: true}}
+		st.Source.Facts = &verdict.Facts{Linked: true, Managed: true, Guarantee: &verdict.Guarantee{SemiSync: true}}
+		if tc.lost {
+			list = append(list, journal.Event{Time: at(30), Kind: journal.SourceLost})
+		}
+		tc.change(&st)
+		judge(&st, list, false)
+		v := st.Verdict
+		if v.Writes.Code != tc.want || !v.Writes.Since.Equal(tc.since) || *st.Source.Verdict != v.Verdict {
+			t.Errorf("%s: %+v, and of the source: %+v", name, v, st.Source.Verdict)
+		}
+		if last := v.LastFailover; !last.At.Equal(at(11)) || !strings.HasSuffix(last.Text, "db2 is the source") {
+			t.Errorf("%s: the last failover is %+v", name, last)
+		}
+	}
+}

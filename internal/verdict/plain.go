@@ -1,0 +1,37 @@
+package verdict
+
+import (
+	"regexp"
+	"strings"
+)
+
+// networkError matches a chain of wrapped errors that ends with an error of the network.
+var networkError = regexp.MustCompile(`((?:(?:\S+ at \S+:\d+|connect to \S+|dial peer \S+|` +
+	`(?:dial|read|write) (?:tcp|udp)[46]?(?: \S+)?|lookup \S+(?: on \S+)?|connect|read|write): )+)` +
+	`(connection refused|i/o timeout|connection timed out|context deadline exceeded|no route to host|` +
+	`network is unreachable|no such host|connection reset by peer|broken pipe|(?:unexpected )?EOF)`)
+
+// address matches the first address in a chain. Of a connection, it takes the remote end.
+var address = regexp.MustCompile(`(?:\S+->)?(\S+:\d+): |lookup ([^\s:]+)`)
+
+// Plain replaces each chain of network errors in a text by one statement. It keeps all else.
+func Plain(text string) string {
+	return networkError.ReplaceAllStringFunc(text, func(chain string) string {
+		parts := networkError.FindStringSubmatch(chain)
+		peer := "the server"
+		if found := address.FindStringSubmatch(parts[1]); found != nil {
+			peer = found[1] + found[2]
+		}
+		switch cause := parts[2]; {
+		case cause == "connection refused":
+			return peer + " refuses connections"
+		case cause == "no such host":
+			return "the name of " + peer + " is not in the DNS"
+		case cause == "no route to host" || cause == "network is unreachable":
+			return "there is no route to " + peer
+		case strings.Contains(cause, "time") || strings.Contains(cause, "deadline"):
+			return peer + " does not respond"
+		}
+		return peer + " has closed the connection"
+	})
+}

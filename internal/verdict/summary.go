@@ -1,0 +1,234 @@
+package verdict
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Summary is what an operator needs to know first. `kingbus status` and the console begin with it.
+type Summary struct {
+	// Headline says in a few words whether applications can write. Writes has the reason.
+	Headline string `json:"headline"`
+	Verdict
+	LastFailover LastFailover `json:"last_failover"`
+	Restorable   Restorable   `json:"restorable"`
+}
+
+// Situation is what a node knows in addition to the Facts about the source. No decision depends on it.
+type Situation struct {
+	// NoSource means that no source is configured. Old means that the node is older than 0.4.0, and has
+	// only Facts.Linked and Facts.Guarantee.
+	NoSource, Old bool
+	// Leaderless is nil while the node knows a leader.
+	Leaderless *Leaderless
+	// Full names the voters without disk space, if the cluster stores nothing because of them.
+	Full []string
+	// Held means that acknowledgements wait for replicas that take too long. Deferred means that kingbus
+	// sends none until its replicas have caught up.
+	Held, Deferred bool
+	// ReadOnly means that the source was seen to refuse writes.
+	ReadOnly bool
+	// LinkError is why the leader has no link, and LinkNext its next step.
+	LinkError, LinkNext string
+	// Since is when the present trouble began, or zero.
+	Since time.Time
+	// Failover is the last one. It is nil if none is recorded.
+	Failover *LastFailover
+	Binlog   Binlog
+}
+
+// Leaderless describes a node that knows no leader.
+type Leaderless struct {
+	// Voters is 0 if the node belongs to no cluster.
+	Voters int
+	// Down names the voters that do not answer. Ended counts those of them that refuse connections, which
+	// shows that their process does not run. The others may work behind a broken network.
+	Down  []string
+	Ended int
+}
+
+// minority reports whether the node reaches no majority.
+func (l *Leaderless) minority() bool { return l.Voters-len(l.Down) <= l.Voters/2 }
+
+// certain reports whether no node can have a majority.
+func (l *Leaderless) certain() bool { return l.Voters > 0 && l.Voters-l.Ended <= l.Voters/2 }
+
+// LastFailover describes the last failover that has ended.
+type LastFailover struct {
+	// At is missing if no failover is recorded.
+	At     time.Time `json:"at,omitzero"`
+	Failed bool      `json:"failed,omitempty"`
+	Text   string    `json:"text"`
+}
+
+// Summarize returns the summary. It corrects the verdict where the situation says more than the facts.
+func Summarize(f Facts, s Situation) Summary {
+	out := Summary{
+		Verdict: verdictIn(f, s), Restorable: restorableOf(s.Binlog),
+		LastFailover: LastFailover{Text: "none is recorded"},
+	}
+	switch last := s.Failover; {
+	case s.Old:
+		out.LastFailover.Text = tooOld
+	case last != nil:
+		out.LastFailover = *last
+		out.LastFailover.Text = moment(last.At) + " UTC: " + last.Text
+	}
+	switch out.Writes.Code {
+	case WritesFree:
+		out.Headline = "applications can write to the source"
+	case WritesBlocked:
+		out.Headline, out.Writes.Since = "applications cannot write", s.Since
+	default:
+		out.Headline = "not known whether applications can write"
+	}
+	return out
+}
+
+const tooOld = "not known: this node is older than 0.4.0"
+
+func unknown(writes, rest string) Verdict {
+	return Verdict{
+		Writes{Code: WritesUnknown, Text: writes}, Loss{Code: LossUnknown, Text: rest},
+		Failover{Code: FailoverUnknown, Text: rest},
+	}
+}
+
+func verdictIn(f Facts, s Situation) Verdict {
+	switch {
+	case s.Leaderless != nil && s.Leaderless.Voters == 0:
+		return unknown("this node belongs to no cluster yet", "not known: this node belongs to no cluster yet")
+	case s.NoSource:
+		return unknown("no source is configured", "not known: no source is configured")
+	case s.Old:
+		v := unknown("this node is older than 0.4.0", tooOld)
+		v.Loss = lossOf(f)
+		return v
+	case s.Leaderless != nil:
+		return withoutLeader(f, s.Leaderless)
+	}
+	v := Of(f)
+	v.Writes = writesIn(v, f, s)
+	return v
+}
+
+// strict reports whether the source confirms no commit without kingbus.
+func strict(f Facts) bool {
+	return f.Guarantee != nil && f.Guarantee.SemiSync && len(f.Guarantee.Bypasses) == 0
+}
+
+// unacknowledged returns the Writes while kingbus acknowledges nothing for a cause.
+func unacknowledged(f Facts, cause, next string) Writes {
+	w := Writes{Code: WritesUnknown, Next: next}
+	switch {
+	case strict(f):
+		w.Code, w.Text = WritesBlocked, "commits at the source wait for an acknowledgement, and "+cause
+	case f.Guarantee == nil:
+		w.Text = cause + ". With semi-sync, commits at the source wait"
+	case f.Guarantee.SemiSync:
+		w.Text = cause + ". Commits at the source wait for kingbus, or are confirmed without it"
+	default:
+		w.Text = cause + ". Commits at the source do not wait for kingbus"
+	}
+	return w
+}
+
+// writesIn returns the Writes of a node that knows a leader.
+func writesIn(v Verdict, f Facts, s Situation) Writes {
+	w := v.Writes
+	switch {
+	case f.Promoting:
+		w.Next = "wait: kingbus ends the switch by itself"
+	case f.Switching || w.Next != "":
+	case f.Ending != EndUnknown && !f.Linked:
+		w.Text, w.Next = strings.TrimPrefix(w.Text, noWrites), replacement(v.Failover, f)
+	case f.Stopped:
+		w = unacknowledged(f, "replication from the source is stopped", "run `kingbus source start`")
+	case len(s.Full) > 0:
+		w = unacknowledged(f, "kingbus stores nothing, because there is no disk space on "+list(s.Full),
+			"free space there, or remove old binlog with `kingbus binlog purge`")
+	case !f.Linked:
+		cause := "kingbus has no connection to the source"
+		if s.LinkError != "" {
+			cause += " (" + Plain(s.LinkError) + ")"
+		}
+		w = unacknowledged(f, cause, s.LinkNext)
+	case s.Held:
+		w = Writes{
+			Code: WritesBlocked, Text: "commits at the source wait for replicas of kingbus that take too long",
+			Next: "start the replicas that lag, or run `kingbus config set kingbus_acknowledge=quorum`",
+		}
+	case s.Deferred:
+		w = unacknowledged(f, "kingbus acknowledges nothing until its replicas have all stored transactions",
+			"start the replicas that lag")
+	case s.ReadOnly:
+		w = Writes{
+			Code: WritesBlocked, Text: "the source is read-only",
+			Next: "if that is not intended, run `SET GLOBAL read_only = OFF` on the source",
+		}
+	default:
+		w.Text += ", and sees nothing that blocks commits"
+	}
+	return w
+}
+
+// replacement returns the next step for a source whose process has ended.
+func replacement(v Failover, f Facts) string {
+	switch {
+	case v.Code == FailoverReady:
+		return "wait: kingbus replaces the source by itself"
+	case v.Code == FailoverFollow:
+		return "start the source, or let the other tool promote a server"
+	case v.Code == FailoverBlocked && f.Ending == EndShutdown:
+		return v.Next
+	}
+	return byHand(f)
+}
+
+// withoutLeader returns the verdict of a node that knows no leader. Its facts are old: other nodes may
+// have a majority, and may have replaced the source.
+func withoutLeader(f Facts, l *Leaderless) Verdict {
+	f.Linked, f.Stalled = false, false
+	v := Of(f)
+	if !l.certain() {
+		last := v.Loss
+		v = unknown("this node knows no leader; the nodes may be electing one", "not known: this node knows no leader")
+		if last.Code == LossPossible {
+			v.Loss = last
+		}
+		if l.minority() {
+			v.Writes.Text = fmt.Sprintf("this node does not reach %s, so it has no majority. If no other node has "+
+				"one, commits with semi-sync wait", list(l.Down))
+			v.Writes.Next = "run `kingbus status` on " + list(l.Down) + ". Start kingbus there, or repair the network"
+		}
+		return v
+	}
+	ended := v.Writes
+	cause := "kingbus has no majority without " + list(l.Down)
+	v.Writes = unacknowledged(f, cause, "start kingbus on "+list(l.Down)+", for example with "+
+		"`systemctl start kingbus`. If that is not possible, see `kingbus recover --help`")
+	if f.Ending != EndUnknown || f.Switching {
+		v.Writes.Code, v.Writes.Text = WritesBlocked, strings.TrimPrefix(ended.Text, noWrites)+", and "+cause
+	}
+	const why = "not possible without a majority"
+	switch {
+	case f.Auto:
+		v.Failover = Failover{Code: FailoverBlocked, Text: NotAutomatic + why, Next: v.Writes.Next}
+	case f.Follow:
+		v.Failover = Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: " + why}
+	default:
+		v.Failover = Failover{Code: FailoverManual, Text: "manual, but " + why}
+	}
+	return v
+}
+
+// list returns names as a part of a sentence.
+func list(names []string) string {
+	if len(names) < 2 {
+		return strings.Join(names, "")
+	}
+	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+}
+
+func moment(t time.Time) string { return t.UTC().Format(time.DateTime) }

@@ -1,0 +1,115 @@
+package verdict
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSummarize(t *testing.T) {
+	unlinked := func(f *Facts) { f.Linked = false }
+	crashed := func(f *Facts) { f.Linked, f.Ending = false, EndCrash }
+	ended := &Leaderless{Voters: 3, Down: []string{"k2", "k3"}, Ended: 2}
+	cutOff := &Leaderless{Voters: 3, Down: []string{"k2", "k3"}, Ended: 1}
+	for name, tc := range map[string]struct {
+		change func(*Facts)
+		Situation
+		codes, says string // says is in the text of Writes, or in its next step
+	}{
+		"all is well": {nil, Situation{}, "free nothing ready", "nothing that blocks"},
+		"no source":   {nil, Situation{NoSource: true}, "unknown unknown unknown", "no source"},
+		"an old node": {nil, Situation{Old: true}, "unknown nothing unknown", "older than"},
+		"no cluster":  {nil, Situation{Leaderless: &Leaderless{}}, "unknown unknown unknown", "no cluster"},
+		"an election": {nil, Situation{Leaderless: &Leaderless{Voters: 3}}, "unknown unknown unknown", "electing"},
+		"no majority": {nil, Situation{Leaderless: ended}, "blocked unknown blocked", "without k2 and k3"},
+		"no majority, no semi-sync": {
+			func(f *Facts) { f.Guarantee = &Guarantee{Risks: []string{"off"}} }, Situation{Leaderless: ended},
+			"unknown possible blocked", "do not wait",
+		},
+		"no majority, never seen": {
+			func(f *Facts) { f.Auto, f.Guarantee = false, nil }, Situation{Leaderless: ended},
+			"unknown unknown manual", "With semi-sync",
+		},
+		"no majority, crash": {crashed, Situation{Leaderless: ended}, "blocked nothing blocked", "crashed, and"},
+		"cut off":            {nil, Situation{Leaderless: cutOff}, "unknown unknown unknown", "does not reach k2 and"},
+		"cut off, crash":     {crashed, Situation{Leaderless: cutOff}, "unknown unknown unknown", "repair the network"},
+		"crash":              {crashed, Situation{}, "blocked nothing ready", "by itself"},
+		"crash, manual": {
+			func(f *Facts) { crashed(f); f.Auto = false }, Situation{}, "blocked nothing manual", "source failover",
+		},
+		"shutdown": {
+			func(f *Facts) { f.Linked, f.Ending = false, EndShutdown }, Situation{}, "blocked possible blocked",
+			"which loses nothing",
+		},
+		"stopped": {
+			func(f *Facts) { f.Linked, f.Stopped = false, true }, Situation{}, "blocked unknown blocked", "source start",
+		},
+		"the last step of a failover": {
+			func(f *Facts) { f.Linked, f.Stopped, f.Switching, f.Promoting = false, true, true, true }, Situation{},
+			"blocked unknown switching", "ends the switch by itself",
+		},
+		"no link": {
+			unlinked, Situation{LinkError: "dial tcp 1.2.3.4:5: i/o timeout", LinkNext: "look"},
+			"blocked unknown ready", "(1.2.3.4:5 does not respond) look",
+		},
+		"full disks": {nil, Situation{Full: []string{"k1"}}, "blocked nothing ready", "no disk space on k1"},
+		"held":       {nil, Situation{Held: true}, "blocked nothing ready", "replicas that lag"},
+		"deferred":   {nil, Situation{Deferred: true}, "blocked nothing ready", "replicas that lag"},
+		"read-only":  {nil, Situation{ReadOnly: true}, "blocked nothing ready", "read-only"},
+	} {
+		f := Facts{Auto: true, Linked: true, Managed: true, Guarantee: &Guarantee{SemiSync: true}, Candidate: "r1"}
+		if tc.change != nil {
+			tc.change(&f)
+		}
+		tc.Since = time.Unix(1000, 0)
+		s := Summarize(f, tc.Situation)
+		codes := fmt.Sprintf("%s %s %s", s.Writes.Code, s.Loss.Code, s.Failover.Code)
+		if codes != tc.codes || !strings.Contains(s.Writes.Text+" "+s.Writes.Next, tc.says) {
+			t.Errorf("%s: %+v, want %s and %q", name, s.Verdict, tc.codes, tc.says)
+		}
+		if blocked := s.Writes.Code == WritesBlocked; blocked == s.Writes.Since.IsZero() {
+			t.Errorf("%s: since %s", name, s.Writes.Since)
+		}
+		if tc.Leaderless != nil && s.Failover.To != "" {
+			t.Errorf("%s: a node without a leader names the candidate %s", name, s.Failover.To)
+		}
+	}
+}
+
+func TestRestorable(t *testing.T) {
+	at := func(hour int) time.Time { return time.Date(2026, 1, 31, hour, 0, 0, 0, time.UTC) }
+	for want, a := range map[string]*Archive{
+		"nodes 05:00:00 to 2026-01-31 09:00:00 UTC, from the nodes; there is no archive": nil,
+		"archive 01:00:00 to 2026-01-31 08:00:00 UTC, from the archive":                  {Oldest: at(1), Newest: at(8)},
+		"gaps 01:00:00 to 2026-01-31 08:00:00 UTC, WITH GAPS":                            {at(1), at(8), 2, ""},
+		"nodes the range of the archive is not known: no leader":                         {Error: "no leader"},
+		"nodes the archive has nothing yet":                                              {},
+	} {
+		code, text, _ := strings.Cut(want, " ")
+		if got := restorableOf(Binlog{at(5), at(9), a}); string(got.Code) != code || !strings.Contains(got.Text, text) {
+			t.Errorf("got %+v, want %s", got, want)
+		}
+	}
+	if got := restorableOf(Binlog{}); got.Code != RestorableNothing {
+		t.Errorf("without a binlog: %+v", got)
+	}
+}
+
+func TestPlain(t *testing.T) {
+	for _, tc := range [][2]string{
+		{
+			"db1 at db1:3306: connect to db1:3306: dial tcp 10.0.0.1:3306: connect: connection refused",
+			"db1:3306 refuses connections",
+		},
+		{"it is down: dial peer k2:8407: dial tcp 10.0.0.2:8407: i/o timeout", "it is down: k2:8407 does not respond"},
+		{"dial tcp [::1]:3306: connect: no route to host; wait", "there is no route to [::1]:3306; wait"},
+		{"dial tcp: lookup db9 on 10.0.0.53:53: no such host", "the name of db9 is not in the DNS"},
+		{"read tcp 1.1.1.1:4->2.2.2.2:3306: read: connection reset by peer", "2.2.2.2:3306 has closed the connection"},
+		{"error 1045: access denied", "error 1045: access denied"},
+	} {
+		if got := Plain(tc[0]); got != tc[1] {
+			t.Errorf("%q: got %q, want %q", tc[0], got, tc[1])
+		}
+	}
+}
