@@ -23,7 +23,7 @@ func (d Dialer) Examine(ctx context.Context, s Server) (Server, error) {
 		if c.MariaDB() {
 			needs = MariaFollowGrants
 		}
-		missing, err := c.missingGrants(ctx, needs)
+		missing, err := c.MissingGrants(ctx, needs)
 		if err == nil && len(missing) > 0 {
 			err = fmt.Errorf("the account %s lacks %s: GRANT %s ON *.* TO it. To switch the source, it needs %s",
 				s.User, strings.Join(missing, ", "), needs, c.grants())
@@ -34,7 +34,7 @@ func (d Dialer) Examine(ctx context.Context, s Server) (Server, error) {
 		if err != nil || s.Unguarded != "" { // for a MariaDB, the leader checks the rest: see Started
 			return err
 		}
-		return c.startsClosed(ctx)
+		return c.StartsClosed(ctx)
 	})
 	return s, err
 }
@@ -43,7 +43,7 @@ func (d Dialer) Examine(ctx context.Context, s Server) (Server, error) {
 func (c Conn) Unguarded(ctx context.Context) (string, error) {
 	why, err := c.followedOnly(ctx)
 	if err == nil && why == "" {
-		if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
+		if err = c.StartsClosed(ctx); errors.Is(err, ErrStartsWritable) {
 			return err.Error(), nil
 		}
 	}
@@ -106,7 +106,7 @@ func missingLogins(st, old State) string {
 	var missing []string
 	for _, plugin := range strings.Split(old.logins, ",") {
 		if plugin != "" && !strings.Contains(","+st.logins+",", ","+plugin+",") {
-			missing = append(missing, literal(plugin))
+			missing = append(missing, Literal(plugin))
 		}
 	}
 	return strings.Join(missing, ", ")
@@ -139,7 +139,7 @@ func (c Conn) Warnings(ctx context.Context) (out []string, err error) {
 	}
 	for _, row := range definers {
 		// The server checks the privileges before it looks for the event, and there is none of that name.
-		err := c.exec(ctx, "ALTER DEFINER = "+account(string(row[0]))+" EVENT mysql.`kingbus checks privileges` ENABLE")
+		err := c.exec(ctx, "ALTER DEFINER = "+QuoteAccount(string(row[0]))+" EVENT mysql.`kingbus checks privileges` ENABLE")
 		if wire.IsCode(err, wire.ErSpecificAccessDenied) {
 			out = append(out, fmt.Sprintf("the events of %s will stay disabled: %v", row[0], err))
 		}
@@ -154,11 +154,11 @@ func (c Conn) Warnings(ctx context.Context) (out []string, err error) {
 	return out, nil
 }
 
-// account quotes the name of an account.
-func account(name string) string {
+// QuoteAccount quotes the name of an account.
+func QuoteAccount(name string) string {
 	user, host := name, ""
 	if at := strings.LastIndexByte(name, '@'); at >= 0 {
 		user, host = name[:at], name[at+1:]
 	}
-	return literal(user) + "@" + literal(host)
+	return Literal(user) + "@" + Literal(host)
 }

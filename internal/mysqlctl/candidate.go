@@ -29,7 +29,7 @@ func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func(
 	}
 	limits, err := c.limits(ctx, st)
 	if err == nil && len(limits) == 0 && old.UUID != "" { // in a failover, it is better than no source
-		err = c.startsClosed(ctx)
+		err = c.StartsClosed(ctx)
 	}
 	if err != nil {
 		return err

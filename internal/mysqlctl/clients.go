@@ -158,7 +158,7 @@ func (c Conn) semiSyncOff(ctx context.Context, locker string, allowed func(conte
 			return fmt.Errorf("commits wait for kingbus, which may lack them, so no client may get a confirmation: "+
 				"%w. Or kill the server, and start it again; do not stop it, because this confirms the commits", err)
 		}
-		err = c.exec(ctx, off(literal(v["token"])+" = "+token, gone))
+		err = c.exec(ctx, off(Literal(v["token"])+" = "+token, gone))
 		if !wire.IsCode(err, wire.ErWrongValueForVar) || attempt == attempts {
 			return err
 		}

@@ -37,7 +37,7 @@ func (c Conn) Cloneable(ctx context.Context) error {
 	if c.MariaDB() {
 		return errors.New("MariaDB has no CLONE plugin. " + MariaRebuild)
 	}
-	missing, err := c.missingGrants(ctx, CloneGrants)
+	missing, err := c.MissingGrants(ctx, CloneGrants)
 	if err != nil {
 		return err
 	}
@@ -72,9 +72,9 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 	if err := c.refuseWrites(ctx); err != nil {
 		return errors.Join(err, c.exec(ctx, ended("transaction_read_only")))
 	}
-	return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = "+literal(donor.Address()),
+	return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = "+Literal(donor.Address()),
 		"SET GLOBAL super_read_only = OFF", fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s REQUIRE SSL",
-			literal(donor.User), literal(donor.Host), donor.Port, literal(donor.Password)))
+			Literal(donor.User), Literal(donor.Host), donor.Port, Literal(donor.Password)))
 }
 
 // refuseWrites gives all sessions of applications read-only transactions, and ends those that began

@@ -28,7 +28,7 @@ type State struct {
 	Replicating bool     `json:"replicating"`
 	// SemiSync reports whether commits wait for semi-sync replicas.
 	SemiSync bool `json:"semi_sync"`
-	// logs has the values of rowVariables.
+	// logs has the values of RowVariables.
 	logs map[string]string
 	// logins are the active authentication plugins, separated by commas.
 	logins string
@@ -47,13 +47,13 @@ type State struct {
 	blind bool
 }
 
-// rowVariables determine what the binlog contains of each changed row. CDC tools may stop, or miss
+// RowVariables determine what the binlog contains of each changed row. CDC tools may stop, or miss
 // columns, if the new source has other values than the old one.
-var rowVariables = []string{"binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options"}
+var RowVariables = []string{"binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options"}
 
 // logsOther describes how the binlogs of two servers differ, or returns "".
 func (s State) logsOther(old State) string {
-	for _, name := range rowVariables {
+	for _, name := range RowVariables {
 		if s.logs[name] != old.logs[name] {
 			return fmt.Sprintf("its %s is '%s', and that of the source is '%s': SET PERSIST %[1]s = '%[3]s' on it",
 				name, s.logs[name], old.logs[name])
@@ -218,7 +218,7 @@ func (c Conn) probe(ctx context.Context) (State, error) {
 		st.Limits, err = c.limits(ctx, st)
 	}
 	if err == nil && len(st.Limits) == 0 {
-		if err = c.startsClosed(ctx); errors.Is(err, errStartsWritable) {
+		if err = c.StartsClosed(ctx); errors.Is(err, ErrStartsWritable) {
 			st.Limits, err = []string{err.Error()}, nil
 		}
 	}
@@ -297,7 +297,7 @@ func stateQuery(logins string) string {
 	return `SELECT @@GLOBAL.server_uuid AS uuid, VERSION() AS version, @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.gtid_mode AS gtid_mode, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.log_replica_updates AS log_updates,
 		@@GLOBAL.gtid_executed AS executed, @@GLOBAL.performance_schema AS performance, ` +
-		logins + " AS logins, @@GLOBAL." + strings.Join(rowVariables, ", @@GLOBAL.")
+		logins + " AS logins, @@GLOBAL." + strings.Join(RowVariables, ", @@GLOBAL.")
 }
 
 // State asks the server for everything that a switch depends on.
@@ -317,7 +317,7 @@ func (c Conn) State(ctx context.Context) (State, error) {
 		UUID: v["uuid"], Version: v["version"], ReadOnly: v["read_only"] == "1", logs: map[string]string{},
 		logins: v["logins"], blind: v["performance"] != "1",
 	}
-	for _, name := range rowVariables {
+	for _, name := range RowVariables {
 		s.logs[name] = v["@@GLOBAL."+name]
 	}
 	if s.Executed, err = gtid.ParseSet(v["executed"]); err != nil {
@@ -342,17 +342,17 @@ func (c Conn) State(ctx context.Context) (State, error) {
 
 // replicaState adds to a state whether and how the server replicates.
 func (c Conn) replicaState(ctx context.Context, s *State) error {
-	replica, others, err := c.channels(ctx)
+	replica, others, err := c.Channels(ctx)
 	if err != nil {
 		return err
 	}
 	for _, name := range others {
 		s.Obstacles = append(s.Obstacles, fmt.Sprintf("it has another replication channel, %s, and a source must "+
-			"have none: STOP REPLICA FOR CHANNEL %[1]s; RESET REPLICA ALL FOR CHANNEL %[1]s", literal(name)))
+			"have none: STOP REPLICA FOR CHANNEL %[1]s; RESET REPLICA ALL FOR CHANNEL %[1]s", Literal(name)))
 	}
 	receives := replica["Replica_IO_Running"] // "Connecting" while it fails over to another node
 	s.Replicating = (receives == "Yes" || receives == "Connecting") && replica["Replica_SQL_Running"] == "Yes"
-	for _, filter := range filtersOf(replica) {
+	for _, filter := range FiltersOf(replica) {
 		s.Obstacles = append(s.Obstacles, "it has a replication filter, "+filter)
 	}
 	if delay := replica["SQL_Delay"]; delay != "" && delay != "0" {
@@ -362,8 +362,8 @@ func (c Conn) replicaState(ctx context.Context, s *State) error {
 	return nil
 }
 
-// filtersOf returns the replication filters in a row of SHOW REPLICA STATUS.
-func filtersOf(replica map[string]string) (out []string) {
+// FiltersOf returns the replication filters in a row of SHOW REPLICA STATUS.
+func FiltersOf(replica map[string]string) (out []string) {
 	for name, value := range replica {
 		if strings.HasPrefix(name, "Replicate_") && !strings.HasPrefix(name, "Replicate_Ignore_Server") && value != "" {
 			out = append(out, name+" = "+value)
@@ -382,8 +382,8 @@ func (c Conn) UUID(ctx context.Context) (string, error) {
 	return v["uuid"], err
 }
 
-// channels returns the status of the default replication channel, or nil, and the names of the others.
-func (c Conn) channels(ctx context.Context) (status map[string]string, others []string, err error) {
+// Channels returns the status of the default replication channel, or nil, and the names of the others.
+func (c Conn) Channels(ctx context.Context) (status map[string]string, others []string, err error) {
 	show := "SHOW REPLICA STATUS"
 	if c.MariaDB() {
 		show = "SHOW ALL SLAVES STATUS"
@@ -418,7 +418,7 @@ func (c Conn) semiSync(ctx context.Context) (on bool, name string, err error) {
 
 // limits returns why kingbus cannot change the role of a server with that state.
 func (c Conn) limits(ctx context.Context, st State) (out []string, err error) {
-	missing, err := c.missingGrants(ctx, c.grants())
+	missing, err := c.MissingGrants(ctx, c.grants())
 	if len(missing) > 0 {
 		out = append(out,
 			fmt.Sprintf("its account lacks %s: GRANT %s ON *.* TO …", strings.Join(missing, ", "), c.grants()))
@@ -436,7 +436,7 @@ var ErrLags = errors.New("it has not applied all transactions in time; check its
 
 // Received returns which of the transactions in set the server has applied, or has received as a replica.
 func (c Conn) Received(ctx context.Context, set gtid.Set) (gtid.Set, error) {
-	replica, _, err := c.channels(ctx)
+	replica, _, err := c.Channels(ctx)
 	if err != nil {
 		return gtid.Set{}, err
 	}
@@ -473,9 +473,9 @@ func (c Conn) Await(ctx context.Context, set gtid.Set, limit time.Duration) erro
 	}
 }
 
-// literal returns text as an SQL string. It is correct in every SQL mode except
+// Literal returns text as an SQL string. It is correct in every SQL mode except
 // NO_BACKSLASH_ESCAPES.
-func literal(text string) string {
+func Literal(text string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(text) + "'"
 }
 

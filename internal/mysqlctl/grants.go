@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// missingGrants returns which of the privileges in a list the account lacks.
-func (c Conn) missingGrants(ctx context.Context, list string) ([]string, error) {
+// MissingGrants returns which of the privileges in a list the account lacks.
+func (c Conn) MissingGrants(ctx context.Context, list string) ([]string, error) {
 	granted, err := c.rows(ctx, 1, `SELECT privilege_type FROM information_schema.user_privileges
 		WHERE grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')`)
 	if err != nil {

@@ -41,8 +41,8 @@ func UUIDOf(s stream.Source) string {
 // Maria reports whether the server is a MariaDB.
 func (s Server) Maria() bool { return strings.HasPrefix(s.UUID, mariaUUID("")) }
 
-// mariaRows are those of rowVariables that MariaDB has.
-var mariaRows = rowVariables[:3]
+// mariaRows are those of RowVariables that MariaDB has.
+var mariaRows = RowVariables[:3]
 
 // mariaLogged selects the arguments of gtid.ParseBinlogState.
 const mariaLogged = "@@GLOBAL.gtid_binlog_state AS executed, @@GLOBAL.gtid_binlog_pos AS last"

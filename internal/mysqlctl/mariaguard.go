@@ -72,7 +72,7 @@ func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context
 	if err != nil {
 		return err
 	}
-	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaChanges, literal(v["changed"]), literal(v["late"]))
+	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaChanges, Literal(v["changed"]), Literal(v["late"]))
 	if semiSync {
 		condition += " AND @@GLOBAL.rpl_semi_sync_master_enabled"
 	}
@@ -100,7 +100,7 @@ func (c Conn) mariaReopen(
 	if err != nil || mariaUUID(v["id"]) != uuid {
 		return false, err
 	}
-	replica, others, err := c.channels(ctx)
+	replica, others, err := c.Channels(ctx)
 	if err == nil && replica != nil && ofNode(replica, nodes) {
 		if err = allowed(ctx); err == nil {
 			err = c.exec(ctx, "STOP SLAVE", "RESET SLAVE ALL")

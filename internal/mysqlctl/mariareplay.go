@@ -15,7 +15,7 @@ const MariaReplayGrants = "SLAVE MONITOR, REPLICATION SLAVE ADMIN, REPLICATION M
 
 // mariaReplayed returns the version and the GTIDs of a MariaDB, for Replayed.
 func (c Conn) mariaReplayed(ctx context.Context) (Replayed, error) {
-	missing, err := c.missingGrants(ctx, MariaReplayGrants)
+	missing, err := c.MissingGrants(ctx, MariaReplayGrants)
 	if err != nil {
 		return Replayed{}, err
 	}
@@ -53,6 +53,6 @@ func mariaFollow(from Replication) string {
 	first := from.Nodes[0]
 	return fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, MASTER_PASSWORD = %s, "+
 		"MASTER_USE_GTID = slave_pos, MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 0, "+
-		"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", literal(first.Host), first.Port,
-		literal(from.User), literal(from.Password))
+		"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", Literal(first.Host), first.Port,
+		Literal(from.User), Literal(from.Password))
 }

@@ -34,7 +34,7 @@ func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(cont
 // binlog ends, because gtid_slave_pos has only what it has replicated. MariaDB does not fail over between
 // nodes by itself.
 func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
-	replica, _, err := c.channels(ctx)
+	replica, _, err := c.Channels(ctx)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 		if err != nil {
 			return err
 		}
-		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+literal(st.progress().Position().String()))
+		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+Literal(st.progress().Position().String()))
 		if v["events"] == "1" {
 			statements = append(statements, pauseScheduler)
 		}

@@ -28,26 +28,42 @@ var started = []struct {
 	{"rpl_semi_sync_master_wait_no_slave", "ON", is("ON")},
 }
 
+// MariaConfiguration returns the lines that the configuration of a managed MariaDB needs.
+func MariaConfiguration() (lines []string) {
+	for _, v := range started {
+		lines = append(lines, v.name+" = "+v.want)
+	}
+	return lines
+}
+
 func is(want string) func(string) bool { return func(value string) bool { return value == want } }
 
 // Started returns what the configuration of a MariaDB lacks, or "". It can see that only until kingbus
 // changes the server for the first time after a start. After that, fresh is false.
 func (c Conn) Started(ctx context.Context) (lacks string, fresh bool, err error) {
+	lacks, fresh, err = c.Configured(ctx)
+	if !fresh {
+		lacks = ""
+	}
+	return lacks, fresh, err
+}
+
+// Configured is Started, but also returns what is certainly missing after kingbus has changed the server.
+func (c Conn) Configured(ctx context.Context) (lacks string, fresh bool, err error) {
 	var names []string
 	for _, v := range started {
-		names = append(names, literal(v.name))
+		names = append(names, Literal(v.name))
 	}
 	rows, err := c.rows(ctx, 4, "SELECT LOWER(variable_name) AS name, global_value, global_value_origin, "+mariaChanges+
 		" AS changed FROM information_schema.system_variables WHERE variable_name IN ("+strings.Join(names, ", ")+")")
 	if err != nil {
 		return "", false, err
 	}
+	fresh = !slices.ContainsFunc(rows, func(row [][]byte) bool { return string(row[3]) != "0" })
 	var bad, unknown []string
 	for _, v := range started {
 		i := slices.IndexFunc(rows, func(row [][]byte) bool { return string(row[0]) == v.name })
 		switch {
-		case i >= 0 && string(rows[i][3]) != "0":
-			return "", false, nil
 		case i >= 0 && string(rows[i][2]) == "SQL":
 			unknown = append(unknown, v.name)
 		case i < 0 || !v.good(string(rows[i][1])):
@@ -57,14 +73,14 @@ func (c Conn) Started(ctx context.Context) (lacks string, fresh bool, err error)
 	if len(bad) > 0 {
 		lacks = "its configuration lacks " + strings.Join(bad, ", ")
 	}
-	if len(unknown) > 0 {
+	if len(unknown) > 0 && fresh {
 		if lacks != "" {
 			lacks += "; "
 		}
 		lacks += fmt.Sprintf("kingbus cannot see whether its configuration has %s, because that was set since the "+
 			"start of the server: restart it once", strings.Join(unknown, ", "))
 	}
-	return lacks, true, nil
+	return lacks, fresh, nil
 }
 
 // Remembered notes on a MariaDB that the result of Started was stored.

@@ -60,7 +60,7 @@ func (c Conn) Open(ctx context.Context, semiSync bool, allowed func(context.Cont
 	}
 	return c.exec(ctx, fmt.Sprintf("SET GLOBAL read_only = (SELECT IF(COALESCE(MAX(set_time), '') = %s "+
 		"AND UTC_TIMESTAMP(6) < %s, 'OFF', 'OFF any more') FROM performance_schema.variables_info WHERE %s)",
-		literal(v["changed"]), literal(v["late"]), settings))
+		Literal(v["changed"]), Literal(v["late"]), settings))
 }
 
 // Bar makes a replica read-only. If it is that already, this still prevents that a late statement of Open makes it
@@ -129,12 +129,13 @@ func ofNode(replica map[string]string, nodes []Node) bool {
 	})
 }
 
-var errStartsWritable = errors.New("it would start writable after it was lost, because persisted_globals_load is " +
+// ErrStartsWritable is the error of StartsClosed.
+var ErrStartsWritable = errors.New("it would start writable after it was lost, because persisted_globals_load is " +
 	"OFF: remove that setting, or set super_read_only = ON in its configuration, and restart it")
 
-// startsClosed returns errStartsWritable if kingbus cannot make the server start read-only, because the server
+// StartsClosed returns ErrStartsWritable if kingbus cannot make the server start read-only, because the server
 // ignores persisted variables. Its own configuration may do the same.
-func (c Conn) startsClosed(ctx context.Context) error {
+func (c Conn) StartsClosed(ctx context.Context) error {
 	if c.MariaDB() { // see Started
 		return nil
 	}
@@ -142,7 +143,7 @@ func (c Conn) startsClosed(ctx context.Context) error {
 		FROM performance_schema.variables_info WHERE variable_name = 'super_read_only'
 		AND variable_source NOT IN ('COMPILED', 'DYNAMIC')`)
 	if err == nil && v["closed"] != "1" {
-		err = errStartsWritable
+		err = ErrStartsWritable
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func (c Conn) neverStopped(ctx context.Context) (bool, error) {
 //
 // The statement does no harm if it arrives late: a promoted server has no channel, and refuses it.
 func (c Conn) RestartReceiver(ctx context.Context, nodes []Node) (cause string, err error) {
-	replica, _, err := c.channels(ctx)
+	replica, _, err := c.Channels(ctx)
 	if err != nil || !gaveUp(replica) || !ofNode(replica, nodes) {
 		return "", err
 	}
@@ -73,7 +73,7 @@ const connectWait = (silentAfter + 3) * time.Second
 // server has tried to connect.
 func (c Conn) AwaitReceiver(ctx context.Context) error {
 	for end := time.Now().Add(connectWait); ; {
-		replica, _, err := c.channels(ctx)
+		replica, _, err := c.Channels(ctx)
 		if err != nil {
 			return err
 		}

@@ -59,11 +59,11 @@ func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
 		return st, err
 	}
 	var replica map[string]string
-	if replica, st.Channels, err = c.channels(ctx); err != nil || replica == nil {
+	if replica, st.Channels, err = c.Channels(ctx); err != nil || replica == nil {
 		return st, err
 	}
 	st.From, st.Source = replica["Source_User"], net.JoinHostPort(replica["Source_Host"], replica["Source_Port"])
-	st.filters = filtersOf(replica)
+	st.filters = FiltersOf(replica)
 	st.Running = replica["Replica_SQL_Running"] == "Yes"
 	st.Receives = replica["Replica_IO_Running"] != "No"
 	if replica["Replica_IO_Running"] != "Yes" {
@@ -84,7 +84,7 @@ func (c Conn) mysqlReplayed(ctx context.Context) (st Replayed, err error) {
 	if err != nil {
 		return st, fmt.Errorf("ask the server for its state (MySQL 8.0.27 or later is required): %w", err)
 	}
-	missing, err := c.missingGrants(ctx, ReplayGrants)
+	missing, err := c.MissingGrants(ctx, ReplayGrants)
 	if err != nil {
 		return st, err
 	}
@@ -148,7 +148,7 @@ func (c Conn) Unready(ctx context.Context, serverID uint32) (now, persisted map[
 	var names []string
 	want := map[string]string{}
 	for _, v := range replaying(serverID) {
-		names, want[v[0]] = append(names, literal(v[0])), v[1]
+		names, want[v[0]] = append(names, Literal(v[0])), v[1]
 	}
 	in := " WHERE variable_name IN (" + strings.Join(names, ", ") + ")"
 	rows, err := c.rows(ctx, 2, "SHOW GLOBAL VARIABLES"+in)
@@ -205,11 +205,11 @@ func (c Conn) Replay(ctx context.Context, from Replication) error {
 	if err := c.exec(ctx, statements...); err != nil {
 		return err
 	}
-	replica, _, err := c.channels(ctx)
+	replica, _, err := c.Channels(ctx)
 	if err != nil {
 		return err
 	}
-	if filters := harmful(filtersOf(replica)); len(filters) > 0 {
+	if filters := harmful(FiltersOf(replica)); len(filters) > 0 {
 		return fmt.Errorf("%w: %s", ErrFiltered, filters[0])
 	}
 	return c.exec(ctx, "START REPLICA")

@@ -58,7 +58,7 @@ func qualified(rows [][][]byte) (names []string) {
 // DisabledEvents returns the scheduled events that replication has disabled. known is false if the
 // account may not see all events.
 func (c Conn) DisabledEvents(ctx context.Context) (names []string, known bool, err error) {
-	missing, err := c.missingGrants(ctx, "EVENT")
+	missing, err := c.MissingGrants(ctx, "EVENT")
 	if err != nil || len(missing) > 0 {
 		return nil, false, err
 	}
@@ -82,7 +82,7 @@ func (c Conn) PreparedXA(ctx context.Context) (xids []string, known bool, err er
 		}
 		return xids, true, err
 	}
-	missing, err := c.missingGrants(ctx, "XA_RECOVER_ADMIN")
+	missing, err := c.MissingGrants(ctx, "XA_RECOVER_ADMIN")
 	if err != nil || len(missing) > 0 {
 		return nil, false, err
 	}

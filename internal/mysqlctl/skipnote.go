@@ -73,11 +73,11 @@ func (c Conn) SetSkipNote(ctx context.Context, n SkipNote) error {
 		return err
 	case !n.Skipped.IsEmpty():
 		note := fmt.Sprintf(skipNoteForm, n.Skipped.Line(), n.Executed.Line(), v.persisted)
-		return c.exec(ctx, "SET PERSIST init_replica = "+literal(note+v.own))
+		return c.exec(ctx, "SET PERSIST init_replica = "+Literal(note+v.own))
 	case v.note.Skipped.IsEmpty():
 		return nil
 	case v.persisted == "1":
-		return c.exec(ctx, "SET PERSIST init_replica = "+literal(v.own))
+		return c.exec(ctx, "SET PERSIST init_replica = "+Literal(v.own))
 	}
-	return c.exec(ctx, "RESET PERSIST IF EXISTS init_replica", "SET GLOBAL init_replica = "+literal(v.own))
+	return c.exec(ctx, "RESET PERSIST IF EXISTS init_replica", "SET GLOBAL init_replica = "+Literal(v.own))
 }

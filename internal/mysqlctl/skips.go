@@ -40,7 +40,7 @@ func (c Conn) Skips(ctx context.Context, st Replayed) (settings []string, err er
 	return settings, nil
 }
 
-// globalFilters returns the filters that a new replication channel would get, like filtersOf.
+// globalFilters returns the filters that a new replication channel would get, like FiltersOf.
 func (c Conn) globalFilters(ctx context.Context) (filters []string, err error) {
 	sql := "SELECT filter_name, filter_rule FROM performance_schema.replication_applier_global_filters " +
 		"WHERE filter_rule <> ''"

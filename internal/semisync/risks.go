@@ -9,8 +9,8 @@ import (
 	"kingbus/internal/verdict"
 )
 
-// enough is the smallest rpl_semi_sync_source_timeout that counts as waiting forever.
-const enough = 24 * time.Hour
+// Forever is the smallest rpl_semi_sync_source_timeout that counts as waiting forever.
+const Forever = 24 * time.Hour
 
 // risks returns the reasons why a transaction that the source has confirmed to a client could be
 // lost with the source. has contains the source's variables. If there are no reasons, kingbus has
@@ -30,7 +30,7 @@ func (o *offer) risks(has map[string]string) (all, bypasses []string) {
 	risk(o.state() == StateAsync, "the source has stopped waiting for acknowledgements")
 	if ms, err := strconv.ParseInt(has[prefix+"timeout"], 10, 64); err == nil {
 		wait := time.Duration(ms) * time.Millisecond
-		risk(wait < enough, "the source waits for an acknowledgement for only %s (%stimeout)", wait, prefix)
+		risk(wait < Forever, "the source waits for an acknowledgement for only %s (%stimeout)", wait, prefix)
 	}
 	risk(has[prefix+"wait_no_replica"] == "OFF" || has[prefix+"wait_no_slave"] == "OFF",
 		"the source does not wait while kingbus is not connected (%swait_no_replica)", prefix)
