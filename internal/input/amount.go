@@ -12,8 +12,8 @@ import (
 // durationRE matches one number with its unit.
 var durationRE = regexp.MustCompile(`^\s*([0-9]+(?:\.[0-9]*)?|\.[0-9]+)\s*([A-Za-zµμ]+)`)
 
-// Duration parses a duration like 90s, 15m, 1h30m, 7d, 2w or "10 minutes". A number needs a unit,
-// except 0.
+// Duration parses a duration like 90s, 15m, 1h30m, 7d, 2w, 1y (365 days) or "10 minutes". A number
+// needs a unit, except 0.
 func Duration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
@@ -67,6 +67,8 @@ func durationUnit(name string) time.Duration {
 		return 24 * time.Hour
 	case "w", "week", "weeks":
 		return 7 * 24 * time.Hour
+	case "y", "yr", "year", "years":
+		return 365 * 24 * time.Hour
 	}
 	return 0
 }
@@ -84,20 +86,20 @@ func sizeUnit(name string) (uint64, bool) {
 		return 1e9, true
 	case "tb":
 		return 1e12, true
-	case "k", "kib":
+	case "k", "ki", "kib":
 		return 1 << 10, true
-	case "m", "mib":
+	case "m", "mi", "mib":
 		return 1 << 20, true
-	case "g", "gib":
+	case "g", "gi", "gib":
 		return 1 << 30, true
-	case "t", "tib":
+	case "t", "ti", "tib":
 		return 1 << 40, true
 	}
 	return 0, false
 }
 
 // Size parses a number of bytes: 1048576, 64MiB, 10 GB, 1.5TiB. kB, MB, GB and TB are powers of 1000.
-// KiB … and K, M, G, T are powers of 1024.
+// KiB …, Ki … and K, M, G, T are powers of 1024.
 func Size(s string) (uint64, error) {
 	bad := fmt.Errorf("%.64q is not a size like 10GB, 64MiB or 1048576", s)
 	text := strings.TrimSpace(s)
@@ -123,4 +125,36 @@ func Size(s string) (uint64, error) {
 		return 0, fmt.Errorf("%.64q is too large", s)
 	}
 	return uint64(f), nil
+}
+
+// LacksUnit reports whether a size is a bare number that is too small to mean bytes.
+func LacksUnit(size string) bool {
+	n, err := strconv.ParseFloat(strings.TrimSpace(size), 64)
+	return err == nil && n > 0 && n < 1<<16
+}
+
+// minutesRE matches a few minutes in the form that could also mean months.
+var minutesRE = regexp.MustCompile(`^\s*[1-9][0-9]?\s*m\s*$`)
+
+// MayMeanMonths reports whether a duration has the form 6m.
+func MayMeanMonths(duration string) bool { return minutesRE.MatchString(duration) }
+
+// FormatDuration returns a duration in the largest unit that divides it, like 14d or 250ms.
+func FormatDuration(d time.Duration) string {
+	for _, name := range []string{"d", "h", "min", "s", "ms"} {
+		if unit := durationUnit(name); d != 0 && d%unit == 0 {
+			return fmt.Sprintf("%d%s", d/unit, name)
+		}
+	}
+	return d.String()
+}
+
+// FormatSize returns a size in the largest unit that divides it, like 500GB or 64MiB.
+func FormatSize(n uint64) string {
+	for _, name := range []string{"TiB", "TB", "GiB", "GB", "MiB", "MB", "KiB", "kB"} {
+		if unit, _ := sizeUnit(name); n != 0 && n%unit == 0 {
+			return fmt.Sprintf("%d%s", n/unit, name)
+		}
+	}
+	return fmt.Sprintf("%dB", n)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"kingbus/internal/input"
 )
 
 // Position is a place between two events of a binlog file. The field or parameter that holds it
@@ -14,12 +16,12 @@ type Position struct {
 	Pos  uint64 `json:"pos"`
 }
 
-// ParsePosition reads the text form, "file:pos".
+// ParsePosition reads the text form, "file:pos". It ignores the directory that MySQL prints in errors.
 func ParsePosition(text string) (Position, error) {
 	i := strings.LastIndexByte(text, ':')
 	if i > 0 {
 		if pos, err := strconv.ParseUint(text[i+1:], 10, 64); err == nil {
-			return Position{File: text[:i], Pos: pos}, nil
+			return Position{File: input.FileName(text[:i]), Pos: pos}, nil
 		}
 	}
 	return Position{}, fmt.Errorf("%.64q is no position like binlog.000042:157", text)

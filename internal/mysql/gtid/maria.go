@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kingbus/internal/input"
 )
 
 // A GTID of MariaDB is written domain-server-sequence. Domain and server are its SID, and the
@@ -162,6 +164,7 @@ func (s Set) appendMaria(dst []byte) []byte {
 // ParseAnySet parses the text of a set, of MySQL (see ParseSet) or MariaDB (see Set.String). A mix of
 // both is an error.
 func ParseAnySet(text string) (Set, error) {
+	text = input.GTIDs(text)
 	set, err := ParseSet(text)
 	if err == nil || !maybeMaria(text) {
 		return set, err

@@ -66,7 +66,7 @@ type Change struct {
 func (c Change) apply(s Setting) (Setting, error) {
 	flag := map[bool]string{false: "0", true: "1"}
 	for _, text := range []struct{ from, to *string }{
-		{c.Host, &s.Host}, {c.User, &s.User}, {c.Password, &s.Password}, {c.Start, &s.Start},
+		{c.Host, &s.Host}, {c.User, &s.User}, {c.Password, &s.Password},
 		{c.SSLCA, &s.CA}, {c.SSLCert, &s.Cert}, {c.SSLKey, &s.Key},
 	} {
 		if text.from != nil {
@@ -110,6 +110,7 @@ func (c Change) apply(s Setting) (Setting, error) {
 		}
 	}
 	if c.Start != nil {
+		s.Start = plain(*c.Start)
 		if _, err := ParseStart(*c.Start); err != nil {
 			return s, &ValueError{err}
 		}
@@ -216,7 +217,7 @@ func (s *Store) Start(ctx context.Context, until string) error {
 		if !now.Stopped {
 			return now, ErrFollowed
 		}
-		now.Stopped, now.Until = false, until
+		now.Stopped, now.Until = false, plain(until)
 		if err := now.Check(); err != nil {
 			return now, &ValueError{err}
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"kingbus/internal/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -32,6 +33,7 @@ const (
 // ParseStart parses "" or "oldest", "current", "gtid:SET" with a GTID set of MySQL or a position of
 // MariaDB, or the name of a binlog file of the source.
 func ParseStart(text string) (Start, error) {
+	text = plain(text)
 	switch {
 	case text == "" || text == "oldest":
 		return Start{}, nil
@@ -54,6 +56,9 @@ func ParseStart(text string) (Start, error) {
 	}
 	return Start{Kind: StartFile, File: text}, nil
 }
+
+// plain returns a pasted start or end in the form that nodes of all releases read.
+func plain(text string) string { return input.FileName(input.GTIDs(text)) }
 
 // String returns the text that ParseStart parses.
 func (s Start) String() string {

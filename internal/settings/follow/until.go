@@ -32,6 +32,7 @@ const (
 func ParseUntil(text string) (Until, error) {
 	var u Until
 	var err error
+	text = plain(text)
 	if set, ok := strings.CutPrefix(text, untilAfter); ok {
 		u.After, err = gtid.ParseAnySet(set)
 	} else if set, ok := strings.CutPrefix(text, untilBefore); ok {
