@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
+	"kingbus/internal/input"
 	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
 )
@@ -37,7 +39,7 @@ its address with --archive, and the file with its private key with --archive-ide
 }
 
 func archiveKeyCommand(p process) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "key",
 		Short: "Create a key to encrypt the archive",
 		Long: `Create a private key for --archive-identity-file, and print it. The comment above it has the
@@ -46,14 +48,17 @@ public key, for --archive-recipient. It is a key of age: 'age-keygen' creates th
 Keep a copy outside of the nodes. Without the key, nobody can read the archive.`,
 		Example: "  (umask 077; kingbus archive key > archive.key)",
 		Args:    cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			key, err := age.GenerateX25519Identity()
-			if err == nil {
-				_, err = fmt.Fprintf(p.stdout, "# public key: %s\n%s\n", key.Recipient(), key)
-			}
-			return withCode(exitFailed, err)
-		},
 	}
+	out := jsonFlag(cmd, p)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		key, err := age.GenerateX25519Identity()
+		if err == nil {
+			err = out.result(map[string]string{"public_key": key.Recipient().String(), "private_key": key.String()},
+				fmt.Sprintf("# public key: %s\n%s", key.Recipient(), key))
+		}
+		return withCode(exitFailed, err)
+	}
+	return cmd
 }
 
 // archived is an archive that a command reads, through a node or directly.
@@ -207,27 +212,17 @@ decompressed. mysqlbinlog reads it.`,
   kingbus archive get binlog.000042 --out - | mysqlbinlog -`,
 		Args: cobra.ExactArgs(1),
 	}
-	out := cmd.Flags().String("out", "",
+	file := cmd.Flags().String("out", "",
 		"file to write, which must not exist; \"-\" is the standard output (default: FILE in the current folder)")
+	out := jsonFlag(cmd, p)
 	return archiving(p, cmd, func(ctx context.Context, a archived, args []string) error {
-		fetch := func(w io.Writer) error {
+		name := input.FileName(args[0])
+		return out.save(cmp.Or(*file, name), func(w io.Writer) error {
 			if a.direct != nil {
-				return inspect.Export(ctx, a.direct, args[0], w)
+				return inspect.Export(ctx, a.direct, name, w)
 			}
-			return a.node.file(ctx, archivePath+"/"+url.PathEscape(args[0]), w)
-		}
-		if *out == "-" {
-			return fetch(p.stdout)
-		}
-		name := *out
-		if name == "" {
-			name = args[0]
-		}
-		n, err := writeNew(name, fetch)
-		if err == nil {
-			_, err = fmt.Fprintf(p.stdout, "wrote %s, %d bytes\n", name, n)
-		}
-		return err
+			return a.node.file(ctx, archivePath+"/"+url.PathEscape(name), w)
+		})
 	})
 }
 

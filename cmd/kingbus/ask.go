@@ -29,6 +29,17 @@ var askSettings = []string{
 	"data-dir",
 }
 
+// askHelp returns the help text of a flag that selects a node. Flags without one are hidden, and only
+// the root help names them.
+func askHelp(name string) string {
+	return map[string]string{
+		"config":           "settings `FILE` of the node on this machine (default " + packaged + ")",
+		"admin":            "a node on another machine: https://HOST:PORT",
+		"admin-token-file": "file with the token for --admin",
+		"admin-tls-ca":     "CA certificate (PEM) for --admin",
+	}[name]
+}
+
 // askFlags defines the flags for askSettings, except those that the command already has. It returns
 // a function that creates the client.
 func askFlags(cmd *cobra.Command, p process) func() (*client, error) {
@@ -39,6 +50,11 @@ func askFlags(cmd *cobra.Command, p process) func() (*client, error) {
 		}
 	}
 	load := settingFlagsOr(cmd, p, p.settings, names...)
+	for _, name := range append(names, "config") {
+		f := cmd.Flags().Lookup(name)
+		f.Usage = askHelp(name)
+		f.Hidden = f.Usage == ""
+	}
 	return func() (*client, error) {
 		cfg, err := load()
 		if errors.Is(err, fs.ErrPermission) {
@@ -85,7 +101,9 @@ func clientOf(cfg *config.Config) (*client, error) {
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
 	}
-	return newClient("https://"+net.JoinHostPort(host, port), token, trust), err
+	c := newClient("https://"+net.JoinHostPort(host, port), token, trust)
+	c.listen = a.Listen
+	return c, err
 }
 
 // trustOnly trusts only the certificate in a file, whatever names it contains. The file is that of
@@ -132,7 +150,8 @@ func findToken(cfg *config.Config) (string, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return "", fmt.Errorf("%w; run this as the user of kingbus", err)
 	case errors.Is(err, fs.ErrNotExist) && cfg.Admin.TokenFile == "":
-		return "", fmt.Errorf("%w: a node creates this file when it starts for the first time", err)
+		return "", fmt.Errorf("%w: a node creates this file when it starts for the first time. If the node has "+
+			"a settings file, give that with --config instead of --data-dir", err)
 	}
 	return token, err
 }

@@ -16,14 +16,13 @@ import (
 func binlogCommand(p process) *cobra.Command {
 	return group(&cobra.Command{
 		Use:   "binlog",
-		Short: "List the binlog files, find a place in them, and remove old ones",
-		Long: `List the binlog files that kingbus keeps, find a place in them, and remove old ones, on
-all nodes. The settings --retain-size and --retain-age remove them automatically;
-` + "`kingbus export`" + ` writes one to a file.`,
+		Short: "List, search, fetch and purge the binlog files",
+		Long: `List, search, fetch and purge the binlog files that kingbus keeps. A purge applies to all nodes.
+The settings retain-size and retain-age purge files automatically.`,
 		Example: `  kingbus binlog list
   kingbus binlog find --time 2026-01-31T14:00:00Z
   kingbus binlog purge --before 7d --dry-run`,
-	}, binlogListCommand(p), binlogFindCommand(p), binlogPurgeCommand(p))
+	}, binlogListCommand(p), binlogFindCommand(p), binlogGetCommand(p), binlogPurgeCommand(p))
 }
 
 func binlogListCommand(p process) *cobra.Command {
@@ -100,7 +99,7 @@ again.`,
 		if (*to == "") == (*before == "") {
 			return usageError("give either --to FILE or --before TIME; `kingbus binlog list` shows the files")
 		}
-		request := admin.Purge{To: *to, DryRun: *dryRun}
+		request := admin.Purge{To: input.FileName(*to), DryRun: *dryRun}
 		if *before != "" {
 			var err error
 			if request.Before, request.SecondsAgo, err = parseTime("before", *before); err != nil {
@@ -132,15 +131,14 @@ again.`,
 // parseTime parses the value of a flag: a time, or an age like 7d in seconds. A time without an
 // offset is UTC. The node subtracts the age, because this machine's clock may differ.
 func parseTime(flag, s string) (at time.Time, secondsAgo *float64, err error) {
-	if ago, err := input.Duration(s); err == nil && ago >= 0 {
-		return at, new(ago.Seconds()), nil
+	m, err := input.ParseMoment(s, time.Local)
+	switch {
+	case err != nil:
+		return at, nil, fmt.Errorf("--%s: %w", flag, err)
+	case m.At.IsZero():
+		return at, new(m.Ago.Seconds()), nil
 	}
-	if at, err = input.Time(s, time.UTC); err == nil && !at.IsZero() {
-		return at, nil, nil
-	}
-	return at, nil, fmt.Errorf(
-		"--%s: %.64q is neither a time like 2026-01-31T00:00:00Z nor an age like 12h or 7d", flag, s,
-	)
+	return m.At, nil, nil
 }
 
 // timeAgo returns the time for an age by this machine's clock. Nodes before 0.3.0 accept no ages.

@@ -20,9 +20,11 @@ import (
 
 // client uses the HTTP API of a running node.
 type client struct {
-	base  string // http or https, host and port
-	token string
-	http  *http.Client
+	base string // http or https, host and port
+	// listen is the --admin-listen of a node on this machine that uses TLS, or "".
+	listen string
+	token  string
+	http   *http.Client
 }
 
 // newClient returns a client. trust is the TLS configuration for https.
@@ -163,6 +165,7 @@ const (
 	archivePath   = "/api/v1/archive"
 	replicasPath  = "/api/v1/replicas"
 	variablesPath = "/api/v1/variables"
+	settingsPath  = "/api/v1/settings"
 	eventsPath    = "/api/v1/events"
 	usersPath     = "/api/v1/users"
 )

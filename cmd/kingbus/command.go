@@ -2,9 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 )
@@ -49,6 +46,7 @@ type request struct {
 
 // changing returns a command that sends one request.
 func changing(p process, cmd *cobra.Command, first names, of func(args []string) (request, error)) *cobra.Command {
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, first, func(ctx context.Context, c *client, args []string) error {
 		r, err := of(args)
 		if err != nil {
@@ -57,8 +55,7 @@ func changing(p process, cmd *cobra.Command, first names, of func(args []string)
 		if err := c.change(ctx, r.method, r.path, r.body); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintln(p.stdout, r.done)
-		return err
+		return out.done(r.done)
 	})
 }
 
@@ -89,11 +86,4 @@ func checkedListing[T any](p process, cmd *cobra.Command, path string,
 		}
 		return show(ctx, c, v)
 	})
-}
-
-// writeJSON writes a value as JSON.
-func writeJSON(out io.Writer, v any) error {
-	e := json.NewEncoder(out)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
 }

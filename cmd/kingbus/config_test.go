@@ -60,3 +60,25 @@ func TestConfigCheck(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+// TestConfigCheckWarns: a value that a release has accepted, but that nobody means, gets a warning.
+// Without an argument, the command checks the packaged file.
+func TestConfigCheckWarns(t *testing.T) {
+	for text, want := range map[string]string{
+		"data-dir: d\nretain-size: 500\n":       ".yaml:2: retain-size 500 means 500 bytes",
+		"data-dir: d\narchive-retain-age: 6m\n": "means minutes",
+		"data-dir: d\ndisk-reserve: 64\n":       "64 bytes",
+		"data-dir: ~/data\n":                    "expands neither",
+		"data-dir: $HOME/data\n":                "expands neither",
+		"data-dir: d\nretain-size: 500Gi\nretain-age: 1y\nfailover: AUTO\nsemi-sync: true\nlog-format: JSON\n": "",
+	} {
+		r := call(t, []string{testSettings + "=" + writeFile(t, "k.yaml", text)}, "config", "check")
+		if r.code != 0 || !strings.Contains(r.stderr, want) || (want == "") != (r.stderr == "") {
+			t.Errorf("%q: %+v", text, r)
+		}
+	}
+	r := call(t, nil, "config", "check", writeFile(t, "k.yaml", "binlog_expire_logs_seconds: 60\n"))
+	if !strings.Contains(r.stderr, `did you mean "retain-age"?`) {
+		t.Errorf("%+v", r)
+	}
+}

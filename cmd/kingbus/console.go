@@ -1,10 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
+	"encoding/json"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,15 +32,68 @@ the port: ssh -L 8307:127.0.0.1:8307 HOST`,
 		Example: "  kingbus console\n  kingbus console --admin https://db1:8307 --admin-token-file token",
 		Args:    cobra.NoArgs,
 	}
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
-		var code admin.LoginCode
-		if err := c.answer(ctx, "/api/v1/console/code", nil, &code); err != nil {
+		resp, err := c.do(ctx, http.MethodPost, "/api/v1/console/code", nil)
+		if err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(p.stdout, "%s/console/#%s\nOpen this address in a browser within %d s. It works once.\n",
-			c.base, code.Code, code.Seconds)
-		return err
+		defer closeBody(resp)
+		var code admin.LoginCode
+		if err := json.NewDecoder(io.LimitReader(resp.Body, maxStatus)).Decode(&code); err != nil {
+			return err
+		}
+		base := c.base
+		if resp.TLS != nil && c.listen != "" {
+			machine, _ := os.Hostname() // without it, another name is chosen
+			address, covered := browserAddress(c.listen, machine, resp.TLS.PeerCertificates[0])
+			if base = "https://" + address; !covered {
+				fmt.Fprintf(p.stderr, "warning: the node's certificate does not cover %s, so a browser will warn\n",
+					address)
+			}
+		}
+		link := base + "/console/#" + code.Code
+		return out.result(map[string]any{"url": link, "seconds": code.Seconds},
+			fmt.Sprintf("%s\nOpen this address in a browser within %d s. It works once.", link, code.Seconds))
 	})
+}
+
+// browserAddress returns the HOST:PORT at which a browser opens a node that listens at listen. It
+// prefers a host that the certificate covers, and that other machines can reach.
+func browserAddress(listen, machine string, cert *x509.Certificate) (address string, covered bool) {
+	host, port, _ := net.SplitHostPort(listen) // package config has checked it
+	local := func(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+	everywhere := host == "" || net.ParseIP(host).IsUnspecified()
+	// Nodes can share a certificate, so the names of this machine come first.
+	var own, others []string
+	for _, name := range cert.DNSNames {
+		short, _, _ := strings.Cut(machine, ".")
+		if domain, wildcard := strings.CutPrefix(name, "*."); wildcard {
+			name = short + "." + domain
+		}
+		if strings.EqualFold(name, short) || strings.HasPrefix(strings.ToLower(name), strings.ToLower(short)+".") {
+			own = append(own, name)
+		} else if !local(name) {
+			others = append(others, name)
+		}
+	}
+	hosts := slices.Concat([]string{host}, own, others)
+	switch {
+	case local(host):
+		hosts = []string{host, "localhost"}
+	case everywhere:
+		for _, ip := range cert.IPAddresses {
+			if !ip.IsLoopback() {
+				hosts = append(hosts, ip.String())
+			}
+		}
+		hosts, host = append(hosts[1:], "localhost", "127.0.0.1"), cmp.Or(machine, "localhost")
+	}
+	i := slices.IndexFunc(hosts, func(h string) bool { return cert.VerifyHostname(h) == nil })
+	if i >= 0 {
+		host = hosts[i]
+	}
+	return net.JoinHostPort(host, port), i >= 0
 }
 
 // commandFlags returns those flags of `kingbus serve` that other commands need to reach its node.

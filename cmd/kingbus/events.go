@@ -62,13 +62,13 @@ can take some seconds to appear.`,
 func eventsQuery(since, kind string, limit int, now time.Time) (url.Values, error) {
 	q := url.Values{"kind": {kind}, "limit": {strconv.Itoa(limit)}}
 	if since != "" {
-		at, err := input.Time(since, time.UTC)
+		m, err := input.ParseMoment(since, time.Local)
 		if err != nil {
-			ago, notDuration := input.Duration(since)
-			if notDuration != nil || ago < 0 {
-				return nil, usageError("--since takes a duration such as 12h, or a time: %v", err)
-			}
-			at = now.Add(-ago)
+			return nil, usageError("--since: %v", err)
+		}
+		at := m.At
+		if at.IsZero() {
+			at = now.Add(-m.Ago)
 		}
 		q.Set("since", at.UTC().Format(time.RFC3339Nano))
 	}

@@ -68,8 +68,8 @@ func TestEventsQuery(t *testing.T) {
 	}{
 		{"2h", "semi-sync,leader", 5, "kind=semi-sync%2Cleader&limit=5&since=2026-03-01T01%3A00%3A00Z"},
 		{"2026-02-01 04:00+02:00", "", 0, "since=2026-02-01T02%3A00%3A00Z"},
-		{"tonight", "", 0, "--since takes a duration"},
-		{"-2h", "", 0, "--since takes a duration"},
+		{"tonight", "", 0, "nor an age like"},
+		{"-2h", "", 0, "nor an age like"},
 		{"", "fail", 0, `--kind: "fail" is none of failover_begun, `},
 		{"", "", -1, "--limit"},
 	} {

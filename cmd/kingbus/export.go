@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/input"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/stream"
@@ -39,51 +41,59 @@ node.`,
 	}
 	file := cmd.Flags().String("file", "",
 		"name of the binlog file; \"current\" is the newest one, up to the last committed transaction")
-	out := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output")
+	to := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output")
 	dir := cmd.Flags().String("data-dir", "", "data folder of a stopped node")
-	asJSON := cmd.Flags().Bool("json", false, "print what was written as JSON")
-	ask := askFlags(cmd, p)
+	out, ask := jsonFlag(cmd, p), askFlags(cmd, p)
 	completeWith(cmd, "file", ask, binlogNames)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *file == "" || *out == "" {
+		if *file == "" || *to == "" {
 			return usageError("both --file NAME and --out F are needed; `kingbus binlog list` shows the files")
 		}
-		if *asJSON && *out == "-" {
-			return usageError("--json and the binlog cannot both go to standard output: give --out a file")
-		}
-		var shown *progress // nil if no progress is shown
-		if isTerminal(p.stderr) && (*out != "-" || !isTerminal(p.stdout)) {
-			shown = newProgress(p.stderr, "")
-			defer shown.end()
-		}
-		fetch := func(w io.Writer) error { return exportFolder(cmd.Context(), *dir, *file, w, shown) }
-		if *dir == "" {
+		name := input.FileName(*file)
+		return withCode(exitFailed, saveBinlog(out, *to, func(w io.Writer, shown *progress) error {
+			if *dir != "" {
+				return exportFolder(cmd.Context(), *dir, name, w, shown)
+			}
 			c, err := ask()
 			if err != nil {
 				return err
 			}
-			fetch = func(w io.Writer) error { return c.export(cmd.Context(), *file, w, shown) }
-		}
-		if *out == "-" {
-			return withCode(exitFailed, fetch(p.stdout))
-		}
-		n, err := writeNew(*out, fetch)
-		shown.end()
-		switch {
-		case err == nil && *asJSON:
-			err = writeJSON(p.stdout, exported{*out, n})
-		case err == nil:
-			_, err = fmt.Fprintf(p.stdout, "wrote %s, %d bytes\n", *out, n)
-		}
-		return withCode(exitFailed, err)
+			return c.export(cmd.Context(), name, w, shown)
+		}))
 	}
 	return cmd
 }
 
-// exported is what `kingbus export --json` prints.
-type exported struct {
-	Out  string `json:"out"`
-	Size int64  `json:"size"` // bytes
+func binlogGetCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "get FILE",
+		Short: "Write a binlog file as MySQL would have it on disk",
+		Long: `Write a binlog file as MySQL would have it on disk. The FILE "current" is the newest one, up to
+the last committed transaction. For the data directory of a stopped node, use ` + "`kingbus export`.",
+		Example: "  kingbus binlog get binlog.000042\n  kingbus binlog get current --out - | mysqlbinlog -",
+		Args:    cobra.ExactArgs(1),
+	}
+	to := cmd.Flags().String("out", "",
+		"file to write, which must not exist; \"-\" is the standard output (default: FILE in the current directory)")
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, binlogNames, func(ctx context.Context, c *client, args []string) error {
+		name := input.FileName(args[0])
+		return saveBinlog(out, cmp.Or(*to, name), func(w io.Writer, shown *progress) error {
+			return c.export(ctx, name, w, shown)
+		})
+	})
+}
+
+// saveBinlog is printer.save with a progress bar at a terminal. Otherwise, fetch gets nil.
+func saveBinlog(out printer, to string, fetch func(io.Writer, *progress) error) error {
+	return out.save(to, func(w io.Writer) error {
+		if !isTerminal(out.p.stderr) || isTerminal(w) {
+			return fetch(w, nil)
+		}
+		shown := newProgress(out.p.stderr, "")
+		defer shown.end()
+		return fetch(w, shown)
+	})
 }
 
 // watched is a file that shows its progress while it is written.

@@ -21,18 +21,32 @@ node that is not ready: it waits for the other nodes, for example.`,
 		Args:    cobra.NoArgs,
 	}
 	ready := cmd.Flags().Bool("ready", false, "also check that the node is ready to serve replicas")
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
-		if !*ready {
-			resp, err := c.get(ctx, "/healthz")
-			if err == nil {
-				closeBody(resp)
-			}
-			return err
+		if err := c.checkHealth(ctx, *ready); err != nil {
+			return errors.Join(err, out.data(health{Error: err.Error()}))
 		}
-		st, err := c.status(ctx)
-		if err == nil && !st.Ready {
-			err = errors.New("not ready: " + printable(strings.Join(st.Reasons, "; ")))
+		return out.data(health{Healthy: true})
+	})
+}
+
+// health is what `kingbus health --json` prints.
+type health struct {
+	Healthy bool   `json:"healthy"`
+	Error   string `json:"error,omitempty"`
+}
+
+func (c *client) checkHealth(ctx context.Context, ready bool) error {
+	if !ready {
+		resp, err := c.get(ctx, "/healthz")
+		if err == nil {
+			closeBody(resp)
 		}
 		return err
-	})
+	}
+	st, err := c.status(ctx)
+	if err == nil && !st.Ready {
+		err = errors.New("not ready: " + printable(strings.Join(st.Reasons, "; ")))
+	}
+	return err
 }

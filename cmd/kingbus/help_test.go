@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 )
@@ -68,22 +69,44 @@ func TestEveryHelp(t *testing.T) {
 	}
 }
 
-// TestEveryListing: every command that lists something has --json.
-func TestEveryListing(t *testing.T) {
-	listings := 0
+// TestEveryCommandHasJSON: the root help promises --json.
+func TestEveryCommandHasJSON(t *testing.T) {
 	for _, cmd := range commands(t) {
-		switch name := cmd.Name(); name {
-		case "list", "show", "status", "verify", "inspect", "docs", "purge":
-			if cmd.HasSubCommands() {
-				continue
-			}
-			if listings++; cmd.Flags().Lookup("json") == nil {
-				t.Errorf("%s has no --json", cmd.CommandPath())
-			}
+		if !cmd.HasSubCommands() && !cmd.Hidden && cmd.Flags().Lookup("json") == nil {
+			t.Errorf("%s has no --json: add it with jsonFlag", cmd.CommandPath())
 		}
 	}
-	if listings < 9 {
-		t.Errorf("only %d listings", listings)
+}
+
+// TestHelpIsShort: no line of flags is longer than a wide terminal, and only `serve` has the texts of
+// a node's settings.
+func TestHelpIsShort(t *testing.T) {
+	for _, cmd := range commands(t) {
+		_, flags, _ := strings.Cut(cmd.UsageString(), "\nFlags:\n")
+		for line := range strings.Lines(flags) {
+			if utf8.RuneCountInString(line) > 121 {
+				t.Errorf("%s has a long line: %s", cmd.CommandPath(), line)
+			}
+		}
+		if cmd.Flags().Lookup("admin") != nil && strings.Contains(flags, "[$KINGBUS_ADMIN") {
+			t.Errorf("%s has the texts of serve:\n%s", cmd.CommandPath(), flags)
+		}
+	}
+}
+
+// TestFlagSuggestions: an unknown flag gets the name that this command has for it.
+func TestFlagSuggestions(t *testing.T) {
+	for line, want := range map[string]string{
+		"status --jsno":                          "did you mean --json?",
+		"server add a b --tls-ca=x":              "did you mean --ssl-ca?",
+		"serve --source-ssl-ca=x":                "did you mean --source-tls-ca?",
+		"serve --binlog_expire_logs_seconds=1":   "did you mean --retain-age?",
+		"source change --source-zstd-level=high": `"--zstd-level"`,
+		"source failover db2 --to db3":           "name one server",
+	} {
+		if r := call(t, nil, strings.Fields(line)...); r.code != exitUsage || !strings.Contains(r.stderr, want) {
+			t.Errorf("%s: %+v, want %q", line, r, want)
+		}
 	}
 }
 

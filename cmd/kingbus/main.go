@@ -108,15 +108,15 @@ func rootCommand(p process) *cobra.Command {
 		Long: `kingbus reads the binlog from a MySQL server like a replica, stores it, and serves
 it to replicas, mysqlbinlog and CDC clients like a source.
 
-` + "`kingbus serve`" + ` runs a node. The other commands use the HTTP API of a running node. To
-find the node on this machine, they need its settings: --data-dir, KINGBUS_DATA_DIR or
---config. Without any, they read ` + packaged + `. If this machine has several
-nodes, --instance NAME selects /etc/kingbus/NAME.yaml. For a node on another machine, give
---admin https://HOST:PORT.
-` + "`inspect`, `recover` and `export --data-dir`" + ` work on the data folder of a stopped node.
+` + "`kingbus serve`" + ` runs a node. Most other commands use the HTTP API of a running node:
+  on this machine     they read ` + packaged + `, or the file of --config or --instance.
+                      For a node without a file, give its --data-dir and --admin-listen.
+  on another machine  give --admin https://HOST:PORT, --admin-tls-ca, and --admin-token-file.
+                      --admin-tls-cert and --admin-tls-key can replace the token.
+Each of these flags but --instance is also an environment variable, such as KINGBUS_ADMIN.
 
-With --json, commands print JSON. ` + "`kingbus completion --help`" + ` explains how the shell can
-complete commands, flags, and the names of nodes, accounts and files.
+With --json, a command prints its result as JSON. Progress, warnings and errors go to standard
+error. ` + "`kingbus completion --help`" + ` explains how the shell can complete commands and names.
 
 ` + exitCodes,
 		Example: `  kingbus serve --data-dir /var/lib/kingbus --source mysql://repl@db1:3306 \
@@ -140,6 +140,7 @@ complete commands, flags, and the names of nodes, accounts and files.
 	explainUsage(root)
 	root.SetOut(p.stdout)
 	root.SetErr(p.stderr)
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 120 "))
 	root.SetVersionTemplate("kingbus {{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		for _, s := range config.Settings() {
@@ -151,7 +152,7 @@ complete commands, flags, and the names of nodes, accounts and files.
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 			return unknownCommand(cmd, args[0]) // the flags belong to that command
 		}
-		return fmt.Errorf("%w; see `%s --help`", withoutValue(err), cmd.CommandPath())
+		return fmt.Errorf("%w%s; see `%s --help`", withoutValue(err), nearFlag(cmd, err), cmd.CommandPath())
 	})
 	return root
 }

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/history"
+	"kingbus/internal/input"
 )
 
 func sourceNewHistoryCommand(p process) *cobra.Command {
@@ -44,7 +45,7 @@ error 1236. All others continue.`,
 		if r.Reused, err = history.ParseReused(*reused); err != nil {
 			return usageError("--reused: %w", err)
 		}
-		r.DryRun = true
+		r.Start, r.DryRun = input.FileName(r.Start), true
 		plan, err := c.newHistory(ctx, r)
 		if err != nil {
 			return err

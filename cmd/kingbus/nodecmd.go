@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -24,7 +23,7 @@ func nodeCommand(p process) *cobra.Command {
 		Short: "List, add, remove and promote the nodes of the cluster",
 		Long: `List, add, remove and promote the nodes of the cluster.
 
-Any node of the cluster can be used (--admin-listen); the leader makes the change. After
+Any node of the cluster can be used (--admin); the leader makes the change. After
 an interruption, run the same command again. ` + "`secret`" + ` needs no node.`,
 		Example: `  kingbus node list
   kingbus node add n4 10.0.0.4:8407
@@ -47,7 +46,7 @@ func nodeSubcommand(p process, cmd *cobra.Command,
 }
 
 func nodeSecretCommand(p process) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "secret",
 		Short: "Create a secret with which the nodes of a cluster authenticate each other",
 		Long: `Print a new secret. All nodes of a cluster need the same one, in the file that
@@ -61,11 +60,13 @@ the old secret, restart the nodes, one after the other.`,
 		Example: `  # Once. Then copy the file to the other nodes.
   (umask 077; kingbus node secret > /etc/kingbus/peer-secret)`,
 		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			_, err := fmt.Fprintln(p.stdout, peer.NewSecret())
-			return withCode(exitFailed, err)
-		},
 	}
+	out := jsonFlag(cmd, p)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		secret := peer.NewSecret()
+		return withCode(exitFailed, out.result(map[string]string{"secret": secret}, secret))
+	}
+	return cmd
 }
 
 func nodeListCommand(p process) *cobra.Command {
@@ -103,6 +104,7 @@ run it again to continue.`,
 		false,
 		"keep it a learner, until kingbus node promote makes it a voter",
 	)
+	out := jsonFlag(cmd, p)
 	return nodeSubcommand(p, cmd, func(ctx context.Context, c *client, args []string) error {
 		name, address := args[0], args[1]
 		if err := config.CheckPeerAddress(address); err != nil {
@@ -111,7 +113,7 @@ run it again to continue.`,
 		if err := c.change(ctx, http.MethodPost, nodesPath, admin.NewNode{Name: name, Address: address}); err != nil {
 			return err
 		}
-		a := addition{c: c, name: name, out: p.stdout, shown: newProgress(p.stderr, "")}
+		a := addition{c: c, name: name, out: out, shown: newProgress(p.stderr, "")}
 		defer a.shown.end()
 		if err := a.wait(ctx, !*learner); err != nil {
 			return fmt.Errorf("%w; run the same command again to continue", err)
@@ -124,7 +126,7 @@ run it again to continue.`,
 type addition struct {
 	c     *client
 	name  string
-	out   io.Writer
+	out   printer
 	shown *progress
 }
 
@@ -147,15 +149,16 @@ func (a *addition) wait(ctx context.Context, promote bool) error {
 		if is && !seen {
 			seen = true
 			if m.Learner {
-				a.say("%s (%s) is a learner of the cluster now, and copies the log", a.name, m.Address)
+				a.shown.end()
+				fmt.Fprintf(a.out.steps(), "%s (%s) is a learner of the cluster now, and copies the log\n", a.name,
+					m.Address)
 			}
 		}
 		behind, known := lag(group, m)
 		switch {
 		case !is: // the node that answers has not seen the new member yet
 		case !m.Learner:
-			a.say("%s is a voter now. %s", a.name, votersText(group.Voters()))
-			return nil
+			return a.done("%s is a voter now. %s", a.name, votersText(group.Voters()))
 		case !m.Up:
 			a.shown.show("waiting for "+a.name+": "+stateText(m), 0, 0)
 		case m.Installing != nil:
@@ -165,8 +168,8 @@ func (a *addition) wait(ctx context.Context, promote bool) error {
 		case behind > addBehind:
 			a.shown.show(fmt.Sprintf("%s is %d entries behind", a.name, behind), 0, 0)
 		case !promote:
-			a.say("%s has caught up, and stays a learner; `kingbus node promote %[1]s` makes it a voter", a.name)
-			return nil
+			return a.done("%s has caught up, and stays a learner; `kingbus node promote %[1]s` makes it a voter",
+				a.name)
 		default:
 			err := a.c.change(ctx, http.MethodPost, nodePath(a.name)+"/promote", nil)
 			if err == nil {
@@ -190,9 +193,9 @@ func (a *addition) wait(ctx context.Context, promote bool) error {
 // entries arrive all the time.
 const addBehind = 1000
 
-func (a *addition) say(format string, args ...any) {
+func (a *addition) done(format string, args ...any) error {
 	a.shown.end()
-	fmt.Fprintf(a.out, format+"\n", args...)
+	return a.out.done(fmt.Sprintf(format, args...))
 }
 
 // votersText says how many of n voters the cluster can lose.
@@ -240,6 +243,7 @@ if the others are sound. That takes as long as reading the whole binlog.`,
 	}
 	verify := cmd.Flags().Bool("verify", false, "first check the logs of the nodes that stay; if one has damage, "+
 		"remove nothing")
+	out := jsonFlag(cmd, p)
 	return nodeSubcommand(p, cmd, func(ctx context.Context, c *client, args []string) error {
 		name := args[0]
 		before, err := c.cluster(ctx)
@@ -247,7 +251,7 @@ if the others are sound. That takes as long as reading the whole binlog.`,
 			return err
 		}
 		if *verify {
-			if err := verifyWithout(ctx, p, c, before, name); err != nil {
+			if err := verifyWithout(ctx, out, c, before, name); err != nil {
 				return fmt.Errorf("%s was not removed: %w", name, err)
 			}
 		}
@@ -256,23 +260,15 @@ if the others are sound. That takes as long as reading the whole binlog.`,
 			return err
 		}
 		if !was {
-			_, err = fmt.Fprintf(p.stdout, "%s is not a member; nothing to do\n", name)
-			return err
+			return out.done(name + " is not a member; nothing to do")
 		}
 		voters := before.Voters()
 		if !m.Learner {
 			voters--
 		}
-		_, err = fmt.Fprintf(
-			p.stdout,
-			"%s was removed. %s\nIts process ends by itself with exit code %d, and starting it again does not help; "+
-				"remove its data folder before you add it again.\n%s",
-			m,
-			votersText(voters),
-			exitRefused,
-			removedHint(*verify),
-		)
-		return err
+		return out.done(fmt.Sprintf("%s was removed. %s\nIts process ends by itself with exit code %d, and starting "+
+			"it again does not help; remove its data folder before you add it again.%s",
+			m, votersText(voters), exitRefused, removedHint(*verify)))
 	})
 }
 
@@ -281,21 +277,21 @@ func removedHint(verified bool) string {
 	if verified {
 		return ""
 	}
-	return "To find damage on the remaining nodes that was not noticed yet, run `kingbus verify`.\n"
+	return "\nTo find damage on the remaining nodes that was not noticed yet, run `kingbus verify`."
 }
 
 // verifyWithout compares the logs of all nodes. It returns an error if a node is damaged or could
 // not be compared, except for the one that is to be removed.
-func verifyWithout(ctx context.Context, p process, c *client, group admin.Cluster, name string) error {
+func verifyWithout(ctx context.Context, out printer, c *client, group admin.Cluster, name string) error {
 	if group.Name == name {
 		return usageError("--verify needs a node that stays: choose it with --admin-listen")
 	}
-	v, err := c.verify(ctx, newProgress(p.stderr, "entries"))
+	v, err := c.verify(ctx, newProgress(out.p.stderr, "entries"))
 	if err != nil {
 		return err
 	}
 	v.Differences = slices.DeleteFunc(v.Differences, func(d cluster.Difference) bool { return d.Node == name })
-	if err := printVerified(p.stdout, v); err != nil {
+	if err := printVerified(out.steps(), v); err != nil {
 		return err
 	}
 	return verifyError(v)
@@ -308,17 +304,18 @@ func nodeTransferCommand(p process) *cobra.Command {
 		Example: "  kingbus node transfer n2",
 		Args:    cobra.ExactArgs(1),
 	}
+	out := jsonFlag(cmd, p)
 	return nodeSubcommand(p, cmd, func(ctx context.Context, c *client, args []string) error {
 		if err := c.change(ctx, http.MethodPost, nodePath(args[0])+"/lead", nil); err != nil {
 			return err
 		}
-		return awaitLeader(ctx, c, p.stdout, args[0])
+		return awaitLeader(ctx, c, out, args[0])
 	})
 }
 
 // awaitLeader waits until the node that answers knows the new leader. The new leader may be another
 // node than name.
-func awaitLeader(ctx context.Context, c *client, out io.Writer, name string) error {
+func awaitLeader(ctx context.Context, c *client, out printer, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	leader := ""
@@ -326,8 +323,7 @@ func awaitLeader(ctx context.Context, c *client, out io.Writer, name string) err
 		group, err := c.cluster(ctx)
 		switch {
 		case err == nil && group.Leader == name:
-			_, err = fmt.Fprintf(out, "%s is the leader now\n", name)
-			return err
+			return out.done(name + " is the leader now")
 		case err == nil:
 			leader = group.Leader
 		case ctx.Err() == nil:

@@ -64,6 +64,7 @@ The new cluster then has no managed servers, and follows no source until you sta
 		Args: cobra.NoArgs,
 	}
 	load := settingFlags(cmd, p, "data-dir", "node-name", "peer-listen", "peer-advertise", "archive-identity-file")
+	cmd.Flags().Lookup("data-dir").Usage = "data directory of the stopped node, or an empty one for --from-archive"
 	yes := cmd.Flags().Bool(recoverFlag, false, "do not ask for confirmation; for scripts")
 	asJSON := cmd.Flags().Bool("json", false, "print the plan, and whether it was done, as JSON, "+
 		"and the next steps on standard error; never ask for confirmation")

@@ -40,20 +40,21 @@ A server that lacks imported rows, or cannot continue in a new history, is rebui
 		Args:    cobra.ExactArgs(1),
 	}
 	rebuild := cmd.Flags().Bool("rebuild", false, "replace the data of the server without asking; for scripts")
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
 		name := args[0]
 		err := c.change(ctx, http.MethodPost, serverPath(name)+"/rejoin", nil)
 		if answered(err, admin.CodeSurplus) && (*rebuild || isTerminal(p.stdin)) {
 			fmt.Fprintln(p.stderr, err)
 			if *rebuild || confirmRebuild(p, name) {
-				err = c.rebuild(ctx, p.stdout, name)
+				err = c.rebuild(ctx, out.steps(), name)
 			}
 		}
 		if err != nil {
 			return err
 		}
 		server, unknown := c.describeServer(ctx, name)
-		return writeChanges(p.stdout, name+" is a replica of kingbus", server.rejoined(), unknown)
+		return writeChanges(out, name+" is a replica of kingbus", server.rejoined(), unknown)
 	})
 }
 

@@ -63,7 +63,7 @@ func restoreCommand(p process) *cobra.Command {
 		"or before so long ago, like 2h; \"latest\" keeps everything that kingbus has")
 	before := flags.String("before-gtid", "", "keep everything before this transaction")
 	server := flags.String("server", "", "the server on which the backup was restored, HOST[:PORT]")
-	r := restoring{p: p}
+	r := restoring{p: p, out: jsonFlag(cmd, p)}
 	flags.StringVar(&r.on.User, "user", "", "account on the server")
 	password := flags.String("password-file", "",
 		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
@@ -113,12 +113,11 @@ func restoreCommand(p process) *cobra.Command {
 		defer stop()
 		plan.Server = r.on
 		if direct {
-			return fromArchive.run(ctx, &r, plan, *dry)
+			err = fromArchive.run(ctx, &r, plan, *dry)
+		} else if err = r.plan(ctx, plan); err == nil && !*dry {
+			err = r.run(ctx)
 		}
-		if err := r.plan(ctx, plan); err != nil || *dry {
-			return withCode(exitFailed, err)
-		}
-		return withCode(exitFailed, r.run(ctx))
+		return withCode(exitFailed, r.report(err))
 	}
 	return cmd
 }
@@ -138,8 +137,7 @@ func restoreRequest(to, before string) (r admin.PlanRestore, err error) {
 		r.Latest = true
 	default:
 		if r.Time, r.SecondsAgo, err = parseTime("to", to); err != nil {
-			err = fmt.Errorf("--to: %.64q is neither a time like '2026-01-31 14:00:00' (UTC) or "+
-				"'2026-01-31 14:00:00 +01:00', nor an age like 10m or 2h, nor %q", to, latest)
+			err = fmt.Errorf("%w; --to also takes %q", err, latest)
 		}
 	}
 	return r, err
@@ -175,14 +173,32 @@ func backupGTIDs(value string) (string, error) {
 // restoring is a restore of a server.
 type restoring struct {
 	p      process
+	out    printer
 	c      restorer
 	on     admin.RestoredServer
 	found  restore.Plan
-	backup string // its GTIDs, as in the request for the plan
-	skip   string // likewise
-	moment string // for messages
+	far    *restore.Progress // set when the server is restored
+	backup string            // its GTIDs, as in the request for the plan
+	skip   string            // likewise
+	moment string            // for messages
 	// again is the flag with which the same command names the same moment later.
 	again string
+}
+
+// restored is what `kingbus restore --json` prints.
+type restored struct {
+	Server string            `json:"server"`
+	Done   bool              `json:"done"` // false after --dry-run
+	Plan   restore.Plan      `json:"plan"`
+	Result *restore.Progress `json:"result,omitempty"`
+}
+
+// report prints the JSON of a restore that has ended without an error, and otherwise returns err.
+func (r *restoring) report(err error) error {
+	if err != nil {
+		return err
+	}
+	return r.out.data(restored{r.address(), r.far != nil, r.found, r.far})
 }
 
 func (r *restoring) address() string {
@@ -215,7 +231,7 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	if binlog.IsMariaDB(r.found.Version) {
 		flavour = "MariaDB"
 	}
-	w := tabwriter.NewWriter(r.p.stdout, 0, 8, 2, ' ', 0)
+	w := tabwriter.NewWriter(r.out.steps(), 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "server\t%s, %s %s\n", r.address(), flavour, printable(r.found.Version))
 	fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", cmp.Or(r.found.Executed.Line(), "none"), r.moment)
 	fmt.Fprintf(w, "last transaction\t%s\n", transactionText(r.found.Last, "none"))
@@ -266,7 +282,8 @@ func (r *restoring) run(ctx context.Context) error {
 			return r.interrupted(begin)
 		case err == nil && now.Done:
 			shown.end()
-			return r.done(r.p.stdout, now)
+			r.far = &now
+			return r.done(r.out.steps(), now)
 		case err == nil:
 			if begin = false; now.Waits == "" || now.Left != far.Left {
 				well = time.Now()

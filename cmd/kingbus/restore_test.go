@@ -24,7 +24,7 @@ func TestRestoreFlags(t *testing.T) {
 		"--to=latest":                           "--server HOST:PORT",
 		on + "--to=yesterday":                   "neither a time like",
 		on + "--to=01/02/2026":                  "neither a time like",
-		on + "--to=now":                         `nor "latest"`,
+		on + "--to=soon":                        `also takes "latest"`,
 		on + "--to 2026-12-01 12:00:00":         `"12:00:00" is one argument too many`,
 		on + "--before-gtid=23":                 "--before-gtid",
 		on + "--to=2h --backup-gtids=no":        "neither a GTID set nor a file",
@@ -60,7 +60,7 @@ func restoringWith(t *testing.T, out *bytes.Buffer, answers ...any) (r *restorin
 	t.Cleanup(srv.Close)
 	return &restoring{
 		p: process{stdout: out, stderr: io.Discard}, c: newClient(srv.URL, "", nil),
-		on: admin.RestoredServer{Host: "r1", Port: 3306},
+		on: admin.RestoredServer{Host: "r1", Port: 3306}, out: textTo(out),
 	}, asked
 }
 

@@ -50,6 +50,7 @@ and its own name and address. To add a node later, start it with --join instead 
 		Args: cobra.NoArgs,
 	}
 	load := settingFlags(cmd, p)
+	asJSON := cmd.Flags().Bool("json", false, "the same as --log-format json")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if runtime.GOOS != "linux" { // no test covers the durability of a node there
 			return withCode(exitUsage, errors.New("a node runs on Linux only; the other commands work here, "+
@@ -69,6 +70,9 @@ and its own name and address. To add a node later, start it with --join instead 
 		cfg, err := load()
 		if err != nil {
 			return err
+		}
+		if *asJSON {
+			cfg.LogFormat = "json"
 		}
 		cfg.CommandFlags = commandFlags(cmd, p)
 		warnings, err := cfg.CheckServe()

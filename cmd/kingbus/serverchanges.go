@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -47,15 +46,11 @@ func (c *client) describeServer(ctx context.Context, name string) (managedServer
 
 // writeChanges writes the result of a command, and below it the changes on the server. unknown is
 // the error of describeServer.
-func writeChanges(out io.Writer, result string, changes []string, unknown error) error {
+func writeChanges(out printer, result string, changes []string, unknown error) error {
 	if unknown != nil {
 		changes = []string{"the changes on the server are unknown: " + unknown.Error()}
 	}
-	for _, line := range changes {
-		result += "\n  " + printable(line)
-	}
-	_, err := fmt.Fprintln(out, result)
-	return err
+	return out.done(result, changes...)
 }
 
 // added returns what the leader changes on a server from now on.

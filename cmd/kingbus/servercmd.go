@@ -67,6 +67,7 @@ writable after each start. So a source that was replaced accepts no writes when 
 		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
 	flags.StringVar(&s.CA, "ssl-ca", "",
 		"file with the CA certificates (PEM) that may sign the server's certificate; it must exist on each node")
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) (err error) {
 		s.Name = args[0]
 		if s.Host, s.Port, err = input.Server(args[1], 3306); err != nil {
@@ -79,7 +80,7 @@ writable after each start. So a source that was replaced accepts no writes when 
 			return err
 		}
 		server, unknown := c.describeServer(ctx, s.Name)
-		return writeChanges(p.stdout, s.Name+" was added", server.added(), unknown)
+		return writeChanges(out, s.Name+" was added", server.added(), unknown)
 	})
 }
 
@@ -182,12 +183,13 @@ func serverRemoveCommand(p process) *cobra.Command {
 		Example: "  kingbus server remove db1",
 		Args:    cobra.ExactArgs(1),
 	}
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
 		server, unknown := c.describeServer(ctx, args[0])
 		if err := c.change(ctx, http.MethodDelete, serverPath(args[0]), nil); err != nil {
 			return err
 		}
-		return writeChanges(p.stdout, args[0]+" is no longer managed", server.removed(), unknown)
+		return writeChanges(out, args[0]+" is no longer managed", server.removed(), unknown)
 	})
 }
 
@@ -213,34 +215,60 @@ shows the progress.`,
 		"allow a server with an older version, to go back after an upgrade of MySQL")
 	lockOut := cmd.Flags().Bool("lock-out", false,
 		"switch even if some accounts cannot log in to the new source, because it lacks their authentication plugin")
+	to := cmd.Flags().String("to", "", "the same as `NAME`")
 	dry := cmd.Flags().Bool("dry-run", false, "only check whether the switch is possible")
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
+		name, err := newSource(*to, args)
+		if err != nil {
+			return err
+		}
 		var sw switchover.Switch
-		if len(args) == 0 {
+		if len(args) == 0 && !cmd.Flags().Changed("to") {
 			if _, err := c.read(ctx, switchPath, &sw); err != nil {
 				return err
 			}
-			return c.watchSwitch(ctx, p.stdout, sw)
+			return c.reportSwitch(ctx, out, sw, false)
 		}
 		body := admin.SwitchSource{
-			To: args[0], Seconds: limit.Seconds(), DryRun: *dry, Promoted: *promoted, LockOut: *lockOut, Older: *older,
+			To: name, Seconds: limit.Seconds(), DryRun: *dry, Promoted: *promoted, LockOut: *lockOut, Older: *older,
 		}
 		if err := c.answer(ctx, switchPath, body, &sw); err != nil {
 			return err
 		}
-		if *dry {
-			return writeDryRun(p.stdout, sw)
-		}
-		return c.watchSwitch(ctx, p.stdout, sw)
+		return c.reportSwitch(ctx, out, sw, *dry)
 	})
+}
+
+// newSource returns the server that the argument or --to names, or "".
+func newSource(to string, args []string) (string, error) {
+	switch {
+	case len(args) == 0:
+		return to, nil
+	case to != "" || args[0] == "":
+		return "", usageError("name one server, either as NAME or with --to")
+	}
+	return args[0], nil
+}
+
+// reportSwitch prints the result of a dry run, or follows a switchover or a failover to its end.
+func (c *client) reportSwitch(ctx context.Context, out printer, sw switchover.Switch, dry bool) error {
+	if dry {
+		return errors.Join(writeDryRun(out.steps(), sw), out.data(sw))
+	}
+	sw, err := c.watchSwitch(ctx, out.steps(), sw)
+	if err != nil {
+		return err
+	}
+	return errors.Join(switchResult(out.steps(), sw), out.data(sw))
 }
 
 func sourceFailoverCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "failover",
+		Use:   "failover [NAME]",
 		Short: "Replace a lost source with another managed server",
 		Long: `Replace a lost source with another managed server: the one with the newest binlog, or the
-one that --to names. The new source first gets everything that kingbus has. With lossless
+one that you name. The new source first gets everything that kingbus has. With lossless
 semi-sync, that includes every commit that the old source has confirmed.
 
 If the old source may still run, kill it (kill -9), and do not stop it: a MySQL server
@@ -250,25 +278,26 @@ that stops confirms all commits that wait for kingbus.
 disk. kingbus stops its acknowledgements, and makes it read-only after the promotion.
 Without strict semi-sync, both servers can confirm writes in between; --dry-run says so.
 
-With SET PERSIST kingbus_failover = 'auto', kingbus does this automatically
-for a lost source.`,
-		Example: "  kingbus source failover --dry-run\n  kingbus source failover\n  kingbus source failover --to db3",
-		Args:    cobra.NoArgs,
+After kingbus config set failover=auto, kingbus does this automatically for a lost source.`,
+		Example: "  kingbus source failover --dry-run\n  kingbus source failover\n  kingbus source failover db3",
+		Args:    cobra.MaximumNArgs(1),
 	}
-	to := cmd.Flags().String("to", "", "the server that becomes the source")
+	to := cmd.Flags().String("to", "", "the same as `NAME`")
 	limit := durationFlag(cmd.Flags(), "timeout", time.Minute, "how long the new server may take to catch up")
 	dry := cmd.Flags().Bool("dry-run", false, "only show which server would become the source, and what may be lost")
 	force := cmd.Flags().Bool("force", false, "replace the source although it answers")
-	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
+		name, err := newSource(*to, args)
+		if err != nil {
+			return err
+		}
 		var sw switchover.Switch
-		body := admin.SwitchSource{To: *to, Failover: true, Force: *force, Seconds: limit.Seconds(), DryRun: *dry}
+		body := admin.SwitchSource{To: name, Failover: true, Force: *force, Seconds: limit.Seconds(), DryRun: *dry}
 		if err := c.answer(ctx, switchPath, body, &sw); err != nil {
 			return err
 		}
-		if *dry {
-			return writeDryRun(p.stdout, sw)
-		}
-		return c.watchSwitch(ctx, p.stdout, sw)
+		return c.reportSwitch(ctx, out, sw, *dry)
 	})
 }
 
@@ -281,8 +310,8 @@ func writeDryRun(out io.Writer, sw switchover.Switch) error {
 	return err
 }
 
-// watchSwitch prints the steps of a switch until it has ended.
-func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.Switch) error {
+// watchSwitch prints the steps of a switch until it has ended, and returns its last state.
+func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.Switch) (switchover.Switch, error) {
 	const every, patience = 200 * time.Millisecond, 15 * time.Second
 	for _, warning := range sw.Warnings {
 		fmt.Fprintf(out, "warning: %s\n", printable(warning))
@@ -293,25 +322,30 @@ func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.S
 			fmt.Fprintf(out, "%-8s  %.3f s\n", sw.Took[printed].Step, sw.Took[printed].Seconds)
 		}
 		if sw.Ended() {
-			break
+			return sw, nil
 		}
 		select {
 		case <-ctx.Done():
-			return ctx.Err()
+			return sw, ctx.Err()
 		case <-time.After(every):
 		}
 		now := sw
 		if _, err := c.read(ctx, switchPath, &now); err != nil { // there may be no leader for a short time
 			if time.Since(answered) > patience {
-				return fmt.Errorf("the switch continues, but its progress is not known: %w", err)
+				return sw, fmt.Errorf("the switch continues, but its progress is not known: %w", err)
 			}
 			continue
 		}
 		if answered = time.Now(); now.ID != sw.ID {
-			return errors.New("another switch has begun in the meantime: `kingbus events` shows the result of this one")
+			return sw, errors.New("another switch has begun in the meantime: " +
+				"`kingbus events` shows the result of this one")
 		}
 		sw = now
 	}
+}
+
+// switchResult prints how a switch has ended, or returns that as an error.
+func switchResult(out io.Writer, sw switchover.Switch) error {
 	switch {
 	case sw.Step == switchover.StepFailed && sw.To == "": // a failover has found no server
 		return fmt.Errorf("the source was not replaced: %s", printable(sw.Error))

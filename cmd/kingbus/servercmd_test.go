@@ -33,7 +33,7 @@ func TestSwitchEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			tc.sw.To = "db2"
 			var out bytes.Buffer
-			err := newClient("", "", nil).watchSwitch(t.Context(), &out, tc.sw)
+			err := newClient("", "", nil).reportSwitch(t.Context(), textTo(&out), tc.sw, false)
 			if (err != nil) != tc.failed {
 				t.Errorf("got %v", err)
 			}
@@ -51,7 +51,7 @@ func TestSwitchEnd(t *testing.T) {
 // TestNoCandidate: a failover that has found no server has no name to report.
 func TestNoCandidate(t *testing.T) {
 	sw := switchover.Switch{Step: switchover.StepFailed, Failover: true, Error: "no managed server can replace it"}
-	err := newClient("", "", nil).watchSwitch(t.Context(), io.Discard, sw)
+	err := newClient("", "", nil).reportSwitch(t.Context(), textTo(io.Discard), sw, false)
 	if want := "the source was not replaced: " + sw.Error; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -60,7 +60,7 @@ func TestNoCandidate(t *testing.T) {
 // TestSourceAlready: a switchover to the source must not say that the server is not the source.
 func TestSourceAlready(t *testing.T) {
 	sw := switchover.Switch{Step: switchover.StepFailed, To: "db2", Error: "db2 is the source already"}
-	err := newClient("", "", nil).watchSwitch(t.Context(), io.Discard, sw)
+	err := newClient("", "", nil).reportSwitch(t.Context(), textTo(io.Discard), sw, false)
 	if err == nil || err.Error() != sw.Error {
 		t.Errorf("got %v, want %s", err, sw.Error)
 	}
@@ -98,7 +98,7 @@ func TestWatchReplacedSwitch(t *testing.T) {
 	}))
 	defer node.Close()
 	sw := switchover.Switch{ID: 1, Step: switchover.StepCheck}
-	err := newClient(node.URL, "", nil).watchSwitch(t.Context(), io.Discard, sw)
+	err := newClient(node.URL, "", nil).reportSwitch(t.Context(), textTo(io.Discard), sw, false)
 	if err == nil || !strings.Contains(err.Error(), "`kingbus events") {
 		t.Errorf("got %v, want the command that shows the result", err)
 	}

@@ -22,7 +22,7 @@ func settingFlagsOr(cmd *cobra.Command, p process, fallback string, keys ...stri
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	file := flags.String("config", "",
-		"YAML file with settings, each under the name of its flag (or set KINGBUS_CONFIG)")
+		"YAML `FILE` with settings, each under the name of its flag (or set KINGBUS_CONFIG)")
 	values := map[string]*flagValue{}
 	for _, s := range config.Settings() {
 		if s.Secret || len(keys) > 0 && !slices.Contains(keys, s.Key) || len(keys) == 0 && s.Command {

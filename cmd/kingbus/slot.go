@@ -96,6 +96,7 @@ also give the server id. Without --from, the slot keeps the current file and all
 		"the slot is lost if it holds back more binlog while its consumer is away")
 	age := durationFlag(cmd.Flags(), "max-age", slot.DefaultMaxAge,
 		"the slot is lost if it holds back older binlog while its consumer is away")
+	out := jsonFlag(cmd, p)
 	ask := askFlags(cmd, p)
 	completeWith(cmd, "from", ask, binlogNames)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -114,13 +115,16 @@ also give the server id. Without --from, the slot keeps the current file and all
 			return err
 		}
 		err = c.change(cmd.Context(), http.MethodPost, slotsPath, admin.NewSlot{
-			Name: args[0], User: *user, ServerID: *serverID, File: *file, MaxBytes: bytes,
+			Name: args[0], User: *user, ServerID: *serverID, File: input.FileName(*file), MaxBytes: bytes,
 			MaxSeconds: uint64(*age / time.Second),
 		})
 		if err != nil {
 			return withCode(exitFailed, err)
 		}
-		fmt.Fprintf(p.stdout, "slot %s created\n", printable(args[0]))
+		if input.LacksUnit(*size) {
+			fmt.Fprintf(p.stderr, "warning: --max-size %s means %[1]s bytes, so the slot will be lost soon: "+
+				"drop it, and create it with a unit, like %[1]sGB\n", *size)
+		}
 		var users []admin.User
 		_, err = c.read(cmd.Context(), usersPath, &users)
 		if err == nil && !slices.ContainsFunc(users, func(u admin.User) bool { return u.User == *user }) {
@@ -130,7 +134,7 @@ also give the server id. Without --from, the slot keeps the current file and all
 				printable(*user),
 			)
 		}
-		return nil
+		return withCode(exitFailed, out.done(fmt.Sprintf("slot %s created", printable(args[0]))))
 	}
 	return cmd
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"kingbus/internal/admin"
 	"kingbus/internal/semisync"
@@ -110,7 +111,8 @@ func sourceChangeCommand(p process) *cobra.Command {
 		Short: "Change the source, or how the cluster connects to it",
 		Long: `Change the source, or how the cluster connects to it. Settings without a
 flag keep their values. Stop replication before with kingbus source stop, and start it
-again afterwards with kingbus source start.
+again afterwards with kingbus source start. The names of the settings, such as
+--source-tls-ca for --ssl-ca, also work.
 
 Another server must have every transaction that kingbus has. Otherwise kingbus does not
 follow it, and lists what is missing. See kingbus source new-history for that case.`,
@@ -120,6 +122,7 @@ follow it, and lists what is missing. See kingbus source new-history for that ca
 		Args: cobra.NoArgs,
 	}
 	change := changeFlags(cmd, p)
+	cmd.Flags().SetNormalizeFunc(sourceFlagName)
 	return changing(p, cmd, nil, func([]string) (request, error) {
 		ch, err := change()
 		done := "the source is changed on all nodes; `kingbus source start` starts replication"
@@ -128,6 +131,17 @@ follow it, and lists what is missing. See kingbus source new-history for that ca
 		}
 		return request{http.MethodPatch, sourcePath, ch, done}, err
 	})
+}
+
+// sourceFlagName lets sourceChangeCommand accept the names of the settings, such as --source-tls-ca.
+func sourceFlagName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+	switch name {
+	case "source-tls-ca", "source-tls-cert", "source-tls-key":
+		name = "ssl-" + strings.TrimPrefix(name, "source-tls-")
+	case "source-compression", "source-zstd-level", "source-heartbeat", "source-password-file":
+		name = strings.TrimPrefix(name, "source-")
+	}
+	return pflag.NormalizedName(name)
 }
 
 // changeFlags defines the flags of sourceChangeCommand, and returns a function that reads them.
@@ -222,6 +236,7 @@ warning and stops replication.`,
 		Args: cobra.NoArgs,
 	}
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
 		st, err := c.status(ctx)
 		if err == nil && awaited(st.Source) { // the request below reports a node that does not reply
@@ -233,8 +248,7 @@ warning and stops replication.`,
 		if err := c.change(ctx, http.MethodPost, sourcePath+"/stop", nil); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintln(p.stdout, "replication from the source is stopped until `kingbus source start`")
-		return err
+		return out.done("replication from the source is stopped until `kingbus source start`")
 	})
 }
 

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -21,23 +21,12 @@ mysqlbinlog reads it.`,
 		Example: "  kingbus server surplus db1\n  mysqlbinlog --verbose db1-surplus.binlog",
 		Args:    cobra.ExactArgs(1),
 	}
-	out := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output "+
+	file := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output "+
 		"(default NAME-surplus.binlog)")
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
-		fetch := func(w io.Writer) error {
+		return out.save(cmp.Or(*file, args[0]+"-surplus.binlog"), func(w io.Writer) error {
 			return c.file(ctx, serverPath(args[0])+"/surplus", w)
-		}
-		if *out == "-" {
-			return fetch(p.stdout)
-		}
-		name := *out
-		if name == "" {
-			name = args[0] + "-surplus.binlog"
-		}
-		n, err := writeNew(name, fetch)
-		if err == nil {
-			_, err = fmt.Fprintf(p.stdout, "wrote %s, %d bytes\n", name, n)
-		}
-		return err
+		})
 	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"kingbus/internal/input"
+	"kingbus/internal/settings/variable"
 )
 
 // explainUsage makes the errors of a command and its subcommands say how the command is used.
@@ -52,6 +54,26 @@ func withoutValue(err error) error {
 		return fmt.Errorf("bad flag syntax: %s", name)
 	}
 	return err
+}
+
+// nearFlag returns a suggestion if err is about an unknown flag that resembles one of cmd, or "".
+func nearFlag(cmd *cobra.Command, err error) string {
+	var unknown *pflag.NotExistError
+	if !errors.As(err, &unknown) || unknown.GetSpecifiedShortnames() != "" {
+		return ""
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	name := unknown.GetSpecifiedName()
+	if d, ok := variable.Lookup(name); ok {
+		name = d.Setting.Key
+	}
+	near := cmp.Or(input.Nearest(name, names), input.Nearest(strings.Replace(name, "tls", "ssl", 1), names),
+		input.Nearest(strings.Replace(name, "ssl", "tls", 1), names))
+	if near == "" {
+		return ""
+	}
+	return " (did you mean --" + near + "?)"
 }
 
 // otherNames has words that people use for subcommands.

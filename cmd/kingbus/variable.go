@@ -2,72 +2,49 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/input"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
 )
 
-func configShowCommand(p process) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "show",
-		Short:   "Show the variables that can be changed for all nodes without a restart",
-		Example: "  kingbus config show\n  kingbus config show --json",
-	}
-	return listing(p, cmd, variablesPath, func(_ context.Context, _ *client, list []variable.Shown) error {
-		w := tabwriter.NewWriter(p.stdout, 0, 8, 2, ' ', 0)
-		fmt.Fprintln(w, "VARIABLE\tVALUE\tUNIT\tSET BY")
-		for _, v := range list {
-			by := "this node, --" + v.Setting
-			if v.Set {
-				by = "the cluster"
-				if v.Own != v.Value {
-					by += "; this node has " + v.Own
-				}
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", printable(v.Name), printable(v.Value), v.Unit, printable(by))
-		}
-		return w.Flush()
-	})
-}
-
 func configSetCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME=VALUE…",
-		Short: "Change variables on all nodes, without a restart (SET PERSIST)",
-		Long: `Change variables on all nodes, without a restart, as the statement SET PERSIST does.
-If one of them cannot be changed, none is. ` + "`kingbus config show`" + ` lists the variables.
+		Short: "Change settings on all nodes, without a restart (SET PERSIST)",
+		Long: `Change settings on all nodes, without a restart, as the statement SET PERSIST does. If one of
+them cannot be changed, none is. ` + "`kingbus config show`" + ` lists the settings. Names and values are those
+of the settings file. The names of SQL, such as binlog_expire_logs_seconds, also work.
 
 A shorter retention of the archive waits for an hour before it removes files. The command says
 how many.`,
-		Example: `  kingbus config set binlog_expire_logs_seconds=604800 kingbus_retain_size=500000000000
-  kingbus config set kingbus_acknowledge=quorum+1`,
+		Example: `  kingbus config set retain-age=14d retain-size=500GB
+  kingbus config set acknowledge=quorum+1`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	yes := cmd.Flags().Bool("yes", false, "let a shorter retention of the archive apply without waiting for an hour")
+	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
-		set, failover := map[string]string{}, false
-		for _, arg := range args {
-			name, value, ok := strings.Cut(arg, "=")
-			if _, twice := set[name]; !ok || name == "" || twice {
-				return usageError("%q is not NAME=VALUE, or was given twice", arg)
-			}
-			set[name] = value
-			failover = failover || strings.Contains(strings.ToLower(name), "failover")
+		set, doubts, err := assignments(args)
+		if err != nil {
+			return err
 		}
+		names := slices.Collect(maps.Keys(set))
 		var before upload.Status
-		retention := slices.ContainsFunc(args, limitsArchive)
+		retention := slices.ContainsFunc(names, limitsArchive)
 		if retention && !*yes {
 			before = c.archiveStatus(ctx)
 		}
@@ -75,13 +52,62 @@ how many.`,
 		if err := c.change(ctx, http.MethodPatch, variablesPath, change); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintln(p.stdout, "changed on all nodes")
+		err = out.done("changed on all nodes")
+		for _, doubt := range doubts {
+			fmt.Fprintln(p.stderr, "warning:", doubt)
+		}
 		c.warnOfExpiring(ctx, p.stderr, before)
-		if failover {
+		if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, "failover") }) {
 			c.warnOfFailover(ctx, p.stderr)
 		}
 		return err
 	})
+}
+
+// assignments converts NAME=VALUE arguments to the names and values that nodes of all releases read.
+// doubts are warnings about values that are hardly meant.
+func assignments(args []string) (set map[string]string, doubts []string, err error) {
+	set = map[string]string{}
+	for i, arg := range args {
+		typed, value, ok := strings.Cut(arg, "=")
+		if !ok || typed == "" { // the argument may be a password
+			return nil, nil, usageError("argument %d is not NAME=VALUE, like retain-age=14d", i+1)
+		}
+		name, err := variableName(typed)
+		if err != nil {
+			return nil, nil, err
+		}
+		if _, twice := set[name]; twice {
+			return nil, nil, usageError("%.64q was given twice", typed)
+		}
+		if d, known := variable.Lookup(typed); known {
+			if doubt := d.Doubt(value); doubt != "" {
+				doubts = append(doubts, doubt)
+			}
+			if value, err = d.Translate(typed, value); err != nil {
+				return nil, nil, err
+			}
+		}
+		set[name] = value
+	}
+	return set, doubts, nil
+}
+
+// variableName returns the name of a setting in SQL. It returns an unknown name unchanged, because a
+// newer node may know it.
+func variableName(name string) (string, error) {
+	if d, known := variable.Lookup(name); known {
+		return d.Name, nil
+	}
+	key := input.Key(name)
+	switch {
+	case !slices.Contains(settingKeys(), key):
+		return name, nil
+	case key == "source":
+		return "", errors.New("`kingbus source change` changes the source on all nodes")
+	}
+	return "", fmt.Errorf("%s cannot be changed while a node runs: change it in the settings of each node, "+
+		"and restart one node at a time", key)
 }
 
 // warnOfFailover says why an automatic failover would not happen. The change has succeeded, so a node
@@ -118,15 +144,22 @@ func (c *client) hasCandidate(ctx context.Context) bool {
 
 func configResetCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reset NAME…", Short: "Reset variables, so that the settings of each node apply again (RESET PERSIST)",
-		Example: "  kingbus config reset binlog_expire_logs_seconds",
+		Use: "reset NAME…", Short: "Undo `config set`, so that the settings of each node apply again (RESET PERSIST)",
+		Example: "  kingbus config reset retain-age",
 		Args:    cobra.MinimumNArgs(1),
 	}
 	return changing(p, cmd, nil, func(args []string) (request, error) {
 		if slices.Contains(args, "") {
 			return request{}, usageError("the name of a variable is empty")
 		}
-		return request{http.MethodPatch, variablesPath, admin.VariablesChange{Reset: args},
-			"reset: the settings of each node apply"}, nil
+		var change admin.VariablesChange
+		for _, arg := range args {
+			name, err := variableName(arg)
+			if err != nil {
+				return request{}, err
+			}
+			change.Reset = append(change.Reset, name)
+		}
+		return request{http.MethodPatch, variablesPath, change, "reset: the settings of each node apply"}, nil
 	})
 }

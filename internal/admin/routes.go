@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/journal"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
+	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
@@ -285,6 +286,11 @@ func (s *Server) archiveRoutes() []route {
 
 func (s *Server) settingRoutes() []route {
 	return []route{
+		{
+			"GET", "/api/v1/settings", "listSettings", mayChange, s.settings,
+			"The settings with which this node has started, and where each comes from; without passwords", nil,
+			[]config.Given{},
+		},
 		{
 			"GET", "/api/v1/variables", "listVariables", mayLook, s.variables,
 			"The variables that apply to all nodes and can be changed, with their names in SHOW VARIABLES", nil,

@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/journal"
 	"kingbus/internal/logging"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/settings/config"
 	"kingbus/internal/stream"
 )
 
@@ -54,6 +55,8 @@ type Config struct {
 	Events func() []journal.Event
 	// Console returns the web pages. New calls it once. stopping is done when Shutdown begins.
 	Console func(stopping context.Context, api Answers) Console
+	// Settings are the node's own settings. They may be empty.
+	Settings []config.Given
 	// Flags are the flags with which commands on this machine reach the node. They may be empty.
 	Flags []string
 	// Metrics has further metrics, in addition to those from Status. It may be nil.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
 )
 
@@ -22,6 +23,10 @@ type VariablesChange struct {
 	Reset []string `json:"reset,omitempty"`
 	// Confirm lets a shorter retention of the archive apply at once. Otherwise, it waits for an hour.
 	Confirm bool `json:"confirm,omitempty"`
+}
+
+func (s *Server) settings(w http.ResponseWriter, _ *http.Request) {
+	s.json(w, http.StatusOK, append([]config.Given{}, s.cfg.Settings...))
 }
 
 func (s *Server) variables(w http.ResponseWriter, _ *http.Request) {

@@ -51,6 +51,7 @@ func (n *Node) startAdmin() error {
 		Restore:    n.restorer(),
 		Dumps:      n.server,
 		Variables:  n.variables,
+		Settings:   n.cfg.Given(),
 		Slots:      n.slots,
 		Archive:    archiveReader{n},
 		Status:     n.status,

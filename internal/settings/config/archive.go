@@ -35,7 +35,7 @@ func archiveSettings() []Setting {
 			Key: "archive-compression", Value: "ALGORITHM", Default: "zstd",
 			Help: "compression of what is archived from now on: zstd or none",
 			set: func(c *Config, text string) error {
-				switch text {
+				switch text = input.Word(text); text {
 				case "none":
 					c.Archive.Compression = ""
 				case "zstd":

@@ -58,6 +58,7 @@ type Config struct {
 
 	passwords map[string]setValue // secret settings, or the names of their files
 	warnings  []string            // found by Load
+	given     []Given
 }
 
 // Source is the server from which kingbus reads the binlog. Without a source, Host is "" and the

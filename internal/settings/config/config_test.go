@@ -148,6 +148,7 @@ func TestEverySettingEverywhere(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", s.Key, err)
 			}
+			c.given = plain.given // the origins differ
 			got = append(got, fmt.Sprintf("%+v", *c))
 		}
 		if got[0] != got[1] || got[1] != got[2] {
@@ -284,8 +285,9 @@ func TestFileForms(t *testing.T) {
 	load := func(text string) *Config {
 		c, err := Load(Input{File: write(t, "k.yaml", text, 0o600)})
 		if err != nil {
-			t.Errorf("%q: %v", text, err)
+			t.Fatalf("%q: %v", text, err)
 		}
+		c.given = nil // the texts differ
 		return c
 	}
 	want := load(text)

@@ -14,6 +14,7 @@ import (
 	"github.com/goccy/go-yaml/parser"
 
 	"kingbus/internal/input"
+	"kingbus/internal/settings/variable"
 )
 
 // fileValue is the value of a key in the YAML file.
@@ -243,40 +244,10 @@ func readFull(r io.Reader, b []byte) (int, error) {
 	return n, err
 }
 
-// suggest returns ` (did you mean "x"?)` if one of the names is similar.
-func suggest(wrong string, names []string) string {
-	fold := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", "-")) }
-	best, at := 3, ""
-	for _, n := range names {
-		if d := distance(fold(wrong), fold(n)); d < best {
-			best, at = d, n
-		}
+// suggest returns ` (did you mean "x"?)` for the setting that an unknown key may mean, or "".
+func suggest(wrong string, keys []string) string {
+	if d, ok := variable.Lookup(wrong); ok {
+		wrong = d.Setting.Key
 	}
-	if at == "" {
-		return ""
-	}
-	return fmt.Sprintf(" (did you mean %q?)", at)
-}
-
-// distance returns the Levenshtein distance of two names, or 64 for long ones.
-func distance(a, b string) int {
-	if len(a) > 64 || len(b) > 64 {
-		return 64
-	}
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-		}
-	}
-	return row[len(b)]
+	return input.Suggest(wrong, keys)
 }

@@ -425,6 +425,7 @@ func processSettings() []Setting {
 			Key: "log-format", Value: "FORMAT", Default: "text",
 			Help: "text or json",
 			set: func(c *Config, text string) error {
+				text = input.Word(text)
 				if text != "text" && text != "json" {
 					return fmt.Errorf("%q is neither text nor json", text)
 				}
@@ -466,7 +467,7 @@ func parseLevel(s string) (slog.Level, error) {
 		return slog.LevelDebug, nil
 	case "info":
 		return slog.LevelInfo, nil
-	case "warn":
+	case "warn", "warning":
 		return slog.LevelWarn, nil
 	case "error":
 		return slog.LevelError, nil

@@ -84,8 +84,8 @@ func setSource(c *Config, text string) error {
 }
 
 func parseTLSVersion(s string) (uint16, error) {
-	switch s {
-	case "1.0":
+	switch strings.TrimPrefix(input.Word(s), "tlsv") { // as in MySQL's tls_version
+	case "1.0", "1":
 		return tls.VersionTLS10, nil
 	case "1.1":
 		return tls.VersionTLS11, nil

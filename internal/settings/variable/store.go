@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"kingbus/internal/formats"
 	"kingbus/internal/meta"
@@ -113,7 +112,7 @@ func (s *Store) Set() (names []string, values []sql.Value) {
 func (s *Store) SetGlobal(ctx context.Context, values []sql.GlobalValue) error {
 	return s.change(ctx, func(set map[string]json.RawMessage) error {
 		for _, v := range values {
-			d, there := lookup(v.Name)
+			d, there := Lookup(v.Name)
 			switch {
 			case !there:
 			case v.Default:
@@ -137,25 +136,13 @@ func (s *Store) Reset(ctx context.Context, name string) error {
 			clear(set)
 			return nil
 		}
-		d, _ := lookup(name)
+		d, _ := Lookup(name)
 		if _, there := set[d.Name]; !there {
 			return ErrNotSet
 		}
 		delete(set, d.Name)
 		return nil
 	})
-}
-
-func lookup(name string) (Definition, bool) {
-	list := Definitions()
-	i := slices.IndexFunc(list, func(d Definition) bool {
-		return strings.EqualFold(d.Name, name) ||
-			slices.ContainsFunc(d.Aliases, func(a string) bool { return strings.EqualFold(a, name) })
-	})
-	if i < 0 {
-		return Definition{}, false
-	}
-	return list[i], true
 }
 
 func (s *Store) change(ctx context.Context, do func(set map[string]json.RawMessage) error) error {

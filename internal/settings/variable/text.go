@@ -78,6 +78,7 @@ func (d Definition) number(text string) (uint64, error) {
 // parse parses the text form of a value, and checks it.
 func (d Definition) parse(text string) (sql.Value, error) {
 	var v sql.Value
+	text = d.plain(text)
 	switch d.Type {
 	case sql.VarBool:
 		if on, err := input.Bool(text); err == nil {
@@ -108,22 +109,26 @@ func (d Definition) parse(text string) (sql.Value, error) {
 	return v, nil
 }
 
-// Change sets and resets several variables. Either all changes are applied, or none. Values have
-// the format that Show returns. The errors are ErrNoVariable, *ValueError, and those of
+// Change sets and resets several variables. Either all changes are applied, or none. Names are those
+// of Lookup, and values those of Translate. The errors are ErrNoVariable, *ValueError, and those of
 // meta.Decide.
 func (s *Store) Change(ctx context.Context, set map[string]string, reset []string) error {
 	return s.change(ctx, func(values map[string]json.RawMessage) error {
 		for _, name := range reset {
-			d, there := lookup(name)
+			d, there := Lookup(name)
 			if !there {
-				return fmt.Errorf("%.64q: %w", name, ErrNoVariable)
+				return unknown(name)
 			}
 			delete(values, d.Name)
 		}
 		for name, text := range set {
-			d, there := lookup(name)
+			d, there := Lookup(name)
 			if !there {
-				return fmt.Errorf("%.64q: %w", name, ErrNoVariable)
+				return unknown(name)
+			}
+			text, err := d.Translate(name, text)
+			if err != nil {
+				return err
 			}
 			v, err := d.parse(text)
 			if err != nil {

@@ -152,7 +152,7 @@ func acknowledgement() []Definition {
 					"of nodes has it on disk: auto (if the source supports it, and does not rely on semi-sync " +
 					"replicas of its own), on (a source without it is not followed) or off",
 				Set: func(v *Values, text string) (err error) {
-					v.SemiSync, err = semisync.ParseMode(text)
+					v.SemiSync, err = semisync.ParseMode(onOff(text))
 					return err
 				},
 			},
@@ -174,7 +174,7 @@ func acknowledgement() []Definition {
 					"transaction on disk), or quorum+N (and N semi-synchronous replicas of any nodes have received " +
 					"it); the same on all nodes",
 				Set: func(v *Values, text string) (err error) {
-					v.Acknowledge.Replicas, err = semisync.ParseAcknowledge(text)
+					v.Acknowledge.Replicas, err = semisync.ParseAcknowledge(input.Word(text))
 					return err
 				},
 			},
@@ -203,7 +203,7 @@ func acknowledgement() []Definition {
 				Help: "what happens after --acknowledge-timeout: degrade (the quorum is enough until the replicas " +
 					"have caught up) or hold (the source waits for the replicas without limit)",
 				Set: func(v *Values, text string) (err error) {
-					v.Acknowledge.Policy, err = semisync.ParsePolicy(text)
+					v.Acknowledge.Policy, err = semisync.ParsePolicy(input.Word(text))
 					return err
 				},
 			},
@@ -264,6 +264,7 @@ func failover() []Definition {
 					"follow (kingbus follows the managed server that another tool has promoted, " +
 					"for example Group Replication) or auto (kingbus promotes one of them)",
 				Set: func(v *Values, text string) error {
+					text = onOff(text)
 					if text != FailoverOff && text != FailoverFollow && text != FailoverAuto {
 						return errors.New("it must be off, follow or auto")
 					}
@@ -298,6 +299,9 @@ func reads() []Definition {
 			check: func(x sql.Value) (sql.Value, error) {
 				host, port, err := net.SplitHostPort(x.Text())
 				n, _ := strconv.ParseUint(port, 10, 16)
+				if input.HasLogin(x.Text()) && (err != nil || host == "" || n == 0) {
+					return sql.Null, sql.Errorf(1231, "42000", "Variable 'kingbus_reads_from': %v", input.ErrLogin)
+				}
 				if x.Text() != "" && (err != nil || host == "" || n == 0) {
 					const text = "Variable 'kingbus_reads_from' can't be set to the value of '%.64s': " +
 						"it is HOST:PORT, or '' for the source"
@@ -309,6 +313,18 @@ func reads() []Definition {
 			set: func(v *Values, x sql.Value) { v.ReadsFrom = x.Text() },
 		},
 	}
+}
+
+// onOff returns a keyword in lower case, with on and off for the other forms of a boolean.
+func onOff(text string) string {
+	on, err := input.Bool(input.Unquote(text))
+	switch {
+	case err != nil:
+		return input.Word(text)
+	case on:
+		return "on"
+	}
+	return "off"
 }
 
 // units are the units of durations.

@@ -32,6 +32,7 @@ func Changes() []Change {
 		{Command: "user alter boss@10.% --password-file $PASSWORD --privileges references"},
 		{Command: "user drop boss@10.%"},
 		{Command: "config set binlog_expire_logs_seconds=604800"},
+		{Command: "config set retain-age=14d"},
 		{Command: "config set kingbus_failover=off", Needs: 3},
 		{Command: "config set kingbus_archive_retain_age=604800", Needs: 5},
 		{Command: "config set kingbus_archive_retain_age=86400 --yes", Needs: 5},
@@ -72,7 +73,7 @@ func Changes() []Change {
 
 		// The upgraded node leads, and writes each step of the switchovers.
 		{Command: "node transfer n3"},
-		{Command: "source switch db2 --dry-run", Needs: 3, Prepare: "catch up"},
+		{Command: "source switch --to db2 --dry-run", Needs: 3, Prepare: "catch up"},
 		{Command: "source switch db2 --timeout 1m", Needs: 3},
 		{Command: "source switch db1 --older --dry-run", Needs: 5, Prepare: "catch up"},
 		{Command: "source switch db1 --lock-out --timeout 1m", Needs: 5},
