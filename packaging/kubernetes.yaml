@@ -17,7 +17,7 @@ spec:
       app.kubernetes.io/instance: kingbus
 ---
 # Source: kingbus/templates/statefulset.yaml
-# The members of the cluster. It has no effect once the cluster exists, so a change restarts no pod.
+# initial-cluster has no effect once the cluster exists, so a change restarts no pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -145,6 +145,7 @@ func TestChart(t *testing.T) {
 		t.Error("Prometheus does not get the read-only token")
 	}
 	t.Run("values", func(t *testing.T) { chartValues(t, helm) })
+	t.Run("existing", func(t *testing.T) { chartExisting(t, helm) })
 }
 
 // chartValues checks the variables and labels that the chart renders for a file of values.
@@ -173,6 +174,11 @@ func chartValues(t *testing.T, helm string) {
 		{"service: {port: 3306}", `value: "shop.$(POD_NAMESPACE).svc:3306"`, 1},
 		{"settings: {mysql-advertise: 'lb:3307'}", "MYSQL_ADVERTISE", 1},
 		{"settings: {mysql-advertise: ''}", "MYSQL_ADVERTISE", 0},
+		{"runAs: {user: 1000680000}", "runAsUser: 1000680000", 1},
+		{"runAs: {user: '', group: ''}", "65532", 0},
+		{"runAs: null", "65532", 3},
+		{"serviceAccountName: archive", `serviceAccountName: "archive"`, 1},
+		{"{}", "RETAIN_SIZE", 0}, // the manifest may be applied to an older installation
 		{monitoring, "release: prometheus", 2},
 	} {
 		if out, err := render(tc.values); err != nil || strings.Count(out, tc.text) != tc.times {

@@ -22,6 +22,7 @@ envFrom: []
 # the nodes, and other pods can use the HTTP API. Without it, only commands in the pods can.
 tlsSecret: ""
 
+# A new installation keeps half of this size as binlog, unless the settings have retain-size or retain-age.
 storage:
   size: 20Gi
   class: "" # the default class
@@ -40,6 +41,15 @@ service:
 
 # Two nodes on one machine are lost together. With false, this is only avoided if possible.
 separateMachines: true
+
+# With OnDelete, a pod is upgraded only when you delete it.
+updateStrategy: RollingUpdate
+
+# The user and group IDs of the pods. With "", the platform chooses them, as OpenShift requires.
+runAs: {user: 65532, group: 65532}
+
+# An existing service account, for example one with an IAM role for the archive.
+serviceAccountName: ""
 
 nodeSelector: {}
 tolerations: []

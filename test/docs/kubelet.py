@@ -224,7 +224,7 @@ def provision():
             "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
             "spec": {"capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
                      "accessModes": claim["spec"]["accessModes"], "hostPath": {"path": f"/mnt/volumes/{name}"},
-                     "persistentVolumeReclaimPolicy": "Retain",
+                     "persistentVolumeReclaimPolicy": "Retain", "storageClassName": claim["spec"]["storageClassName"],
                      "claimRef": {"namespace": claim["metadata"]["namespace"], "name": claim["metadata"]["name"]}}})
 
 

@@ -174,7 +174,14 @@ kubernetes() {
 			---
 		END
 	done | put c1 $k8s/machines.yaml
-	on c1 kubectl apply --filename $k8s/machines.yaml >/dev/null
+	put c1 $k8s/storage.yaml <<-END
+		apiVersion: storage.k8s.io/v1
+		kind: StorageClass
+		metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
+		provisioner: kubernetes.io/no-provisioner
+		allowVolumeExpansion: true
+	END
+	on c1 kubectl apply --filename $k8s/machines.yaml --filename $k8s/storage.yaml >/dev/null
 	for name in servicemonitors prometheusrules; do
 		on c1 kubectl create --filename \
 			"$(go env GOMODCACHE)/$prometheus_operator/example/prometheus-operator-crd/monitoring.coreos.com_$name.yaml" >/dev/null

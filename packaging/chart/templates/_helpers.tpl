@@ -15,12 +15,24 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
+{{- /* The bytes of a quantity such as 20Gi. */ -}}
+{{- define "kingbus.bytes" -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $number := regexFind "^[0-9.]+(e\\+?[0-9]+)?" (toString .) }}
+{{- $unit := trimPrefix $number (toString .) }}
+{{- if not (and $number (hasKey $units $unit)) }}
+{{- fail (printf "storage.size is %v: use a size such as 20Gi" .) }}
+{{- end }}
+{{- mulf $number (get $units $unit) | ceil | int64 }}
+{{- end }}
+
 {{- /* The settings of all nodes, as variables. Those of the values replace those of the chart. */ -}}
 {{- define "kingbus.settings" -}}
 {{- $all := dict "peer-listen" "0.0.0.0:8407" }}
 {{- $_ := set $all "peer-secret-file" "/etc/kingbus/secret/peer-secret" }}
 {{- $_ = set $all "mysql-advertise" (printf "%s.$(POD_NAMESPACE).svc:%d" .Release.Name (int .Values.service.port)) }}
 {{- $_ = set $all "admin-token-file" "/etc/kingbus/secret/admin-token" }}
+{{- $_ = set $all "retain-size" (include "kingbus.retainSize" .) }}
 {{- if and .Values.settings.source (not (index .Values.settings "source-password-command")) }}
 {{- $_ = set $all "source-password-file" "/etc/kingbus/secret/source-password" }}
 {{- end }}

@@ -1,4 +1,6 @@
-# The members of the cluster. It has no effect once the cluster exists, so a change restarts no pod.
+{{- include "kingbus.checkStorage" . }}
+{{- include "kingbus.checkPods" . -}}
+# initial-cluster has no effect once the cluster exists, so a change restarts no pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -6,6 +8,9 @@ metadata:
   labels: {{- include "kingbus.labels" . | nindent 4 }}
 data:
   initial-cluster: {{ include "kingbus.initial" . }}
+  {{- if include "kingbus.retainSize" . }}
+  retain-size: half of storage.size
+  {{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -16,20 +21,33 @@ spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ .Release.Name }}-nodes
   podManagementPolicy: Parallel # the first node is not ready before the others run
+  {{- if eq (.Values.updateStrategy | default "") "OnDelete" }}
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else if ne (.Values.updateStrategy | default "RollingUpdate") "RollingUpdate" }}
+  {{- fail (printf "updateStrategy is %q: use RollingUpdate or OnDelete" .Values.updateStrategy) }}
+  {{- end }}
   selector:
     matchLabels: {{- include "kingbus.selector" . | nindent 6 }}
   template:
     metadata:
       labels: {{- include "kingbus.labels" . | nindent 8 }}
     spec:
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        {{- /* With --reuse-values, the values of an older chart lack runAs. */}}
+        {{- with dig "user" 65532 (.Values.runAs | default dict) }}
+        runAsUser: {{ int64 . }}
+        {{- end }}
+        {{- with dig "group" 65532 (.Values.runAs | default dict) }}
+        runAsGroup: {{ int64 . }}
+        fsGroup: {{ int64 . }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       {{- with .Values.imagePullSecrets }}
