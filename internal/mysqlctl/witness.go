@@ -32,8 +32,9 @@ type Witness struct {
 
 const (
 	// witnessSleep must end within answerTime. DO SLEEP and SELECT SLEEP would report success at a
-	// shutdown.
-	witnessSleep = "SELECT /* kingbus watches for a shutdown */ 1 FROM (SELECT 1 UNION SELECT 2) a WHERE SLEEP(2.5)"
+	// shutdown. It sleeps only once, so a server that was frozen answers as soon as it runs again. A second
+	// sleep would let the witnesses of all nodes time out together, at a server that works.
+	witnessSleep = "SELECT /* kingbus watches for a shutdown */ 1 FROM (SELECT 5 AS s UNION SELECT 0) a WHERE SLEEP(s)"
 	// atOnce is how far apart the two connections may close in a crash.
 	atOnce = time.Second
 )
