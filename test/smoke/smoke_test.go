@@ -1,7 +1,6 @@
 package smoke
 
 import (
-	"sync"
 	"testing"
 
 	"kingbus/internal/admin"
@@ -29,8 +28,7 @@ func TestSmoke(t *testing.T) {
 	s.awaitSafe()
 	s.awaitCommits()
 	leader.Start()
-	release := sync.OnceFunc(s.book.Hold())
-	defer release()
+	release := s.book.Hold()
 	rig.Everywhere(t, s.Cluster, s.standby, s.replica)
 	s.book.Check(s.replica, false)
 	release()

@@ -51,10 +51,13 @@ func (b *Book) StartWriter(write func(context.Context)) {
 	b.group.Go(func() { write(b.ctx) })
 }
 
-// Hold waits for the running statements, and holds back all others until release is called.
+// Hold waits for the running statements, and holds back all others until release is called, or until the
+// test ends.
 func (b *Book) Hold() (release func()) {
 	b.writes.Lock()
-	return b.writes.Unlock
+	release = sync.OnceFunc(b.writes.Unlock)
+	b.t.Cleanup(release) // before Stop, which waits for the statements
+	return release
 }
 
 // Count returns the number of confirmed rows.

@@ -282,7 +282,9 @@ func (u unwanted) Error() string {
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("the status of %s is\n%s", u.node, text)
+	source := u.status.Source // the summary of a run has only the first line
+	return fmt.Sprintf("%s has the source %s (%s, next step %q, failover %q), and this status:\n%s",
+		u.node, source.Address, source.State, source.NextStep, source.Verdict.Failover.Text, text)
 }
 
 // forwarding is the log line with the address of --primary-listen.
