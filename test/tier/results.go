@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +29,7 @@ type test struct {
 	passed, failed, skipped bool            // in any pass
 	skippedBelow            bool            // it was skipped, or a subtest was
 	reason                  string          // for the last skip
+	messages                []string        // the last ones of a test that has failed or has not ended
 }
 
 // results collects the events of all passes. Its methods may be used from several goroutines.
@@ -74,6 +76,26 @@ func (r *results) record(e event, lastLine string) {
 	}
 }
 
+// message matches the first line of what a test logs.
+var message = regexp.MustCompile(`^\s*(\w+\.go:\d+: .*)`)
+
+// The summary repeats this many messages of a test, each up to this length.
+const keptMessages, messageLength = 3, 600
+
+// keepMessages notes the last messages of a test for the summary, because readers of a long output may get only
+// its end. Messages of the test's own files count, and not those of the cleanup by its kit.
+func (r *results) keepMessages(id testID, output []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := r.of(id)
+	for _, line := range output {
+		if m := message.FindStringSubmatch(line); m != nil && strings.Contains(m[1], "_test.go:") {
+			t.messages = append(t.messages, m[1][:min(len(m[1]), messageLength)])
+		}
+	}
+	t.messages = t.messages[max(0, len(t.messages)-keptMessages):]
+}
+
 func (r *results) markBroken(what string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -117,6 +139,9 @@ func (r *results) reportSkipped(out io.Writer, strict bool) {
 func (r *results) summary(out io.Writer) (failures int) {
 	count := map[string]int{}
 	for _, id := range r.sorted() {
+		for _, text := range r.tests[id].messages {
+			fmt.Fprintf(out, "%s: %s\n", id.name, text)
+		}
 		if id != id.top() {
 			continue
 		}

@@ -157,6 +157,7 @@ func (t *transcript) add(line []byte) {
 		if e.Action == "fail" {
 			t.failed[e.Package] = true
 			t.runner.print(strings.Join(t.pending[id], ""))
+			t.runner.results.keepMessages(id, t.pending[id])
 		}
 		if e.Action == "fail" || e.Action == "pass" || e.Action == "skip" {
 			delete(t.pending, id)
@@ -172,6 +173,7 @@ func (t *transcript) add(line []byte) {
 		for other, lines := range t.pending { // a panic or a timeout leaves tests unfinished
 			if other.pkg == id.pkg && other != id {
 				text = append(text, lines...)
+				t.runner.results.keepMessages(other, lines)
 			}
 		}
 		t.runner.print(t.labelled(strings.Join(append(text, t.pending[id]...), "")))

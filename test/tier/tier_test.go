@@ -117,6 +117,22 @@ func TestOutput(t *testing.T) {
 	}
 }
 
+// TestSummaryHasMessages: the end of the output says why a test has failed, also if it then hung.
+func TestSummaryHasMessages(t *testing.T) {
+	r, out := newRunner()
+	play(r, `output TestHung a_test.go:7: no failover; the status is
+		output TestHung {}
+		output TestHung pool.go:9: the server is not used again
+		output TestGood b_test.go:3: quiet
+		pass TestGood
+		fail -`)
+	out.Reset()
+	if err := r.finish(); err == nil || strings.Count(out.String(), ".go:") != 1 ||
+		!strings.Contains(out.String(), "TestHung: a_test.go:7: no failover; the status is\n") {
+		t.Errorf("got %v after %q", err, out)
+	}
+}
+
 // TestBrokenJob: a job that fails without a failed test, as after an error of the compiler, fails the run.
 func TestBrokenJob(t *testing.T) {
 	r, out := newRunner()
