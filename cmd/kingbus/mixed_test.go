@@ -30,9 +30,10 @@ func harmless() map[string][]string {
 			"archive key", "completion", "config check", "config docs", "help", "inspect", "man", "node secret",
 			"recover", "version",
 		},
-		"changes only the memory of one node":   {"console", "replica kill"},
-		"runs a node, which TestUpgrade covers": {"serve"},
-		"selects the node to connect to":        connection,
+		"needs a cluster from kingbus init, which earlier releases lack": {"init", "join", "node token"},
+		"changes only the memory of one node":                            {"console", "replica kill"},
+		"runs a node, which TestUpgrade covers":                          {"serve"},
+		"selects the node to connect to":                                 connection,
 		"restores without a node": {
 			"--archive",
 			"--archive-identity-file",
