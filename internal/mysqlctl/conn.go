@@ -103,18 +103,28 @@ type Dialer func(ctx context.Context, s Server) (Client, error)
 // Dial connects to a server, and logs in. A node uses Network.Through instead.
 func Dial(ctx context.Context, s Server) (Client, error) { return Network(nil).Dial(ctx, s) }
 
+// DialPatiently is Dial for a command that an operator can interrupt. Statements have no time limit.
+func DialPatiently(ctx context.Context, s Server) (Client, error) {
+	return Network(nil).dial(ctx, nil, s, timeLimits{connect: 30 * time.Second})
+}
+
+// timeLimits are the limits for a login, and for each response. 0 is no limit for a response.
+type timeLimits struct{ connect, answer time.Duration }
+
 // Network opens connections. nil is the real network; tests in virtual time have one in memory.
 type Network func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Dial connects to a server over n, and logs in.
-func (n Network) Dial(ctx context.Context, s Server) (Client, error) { return n.dial(ctx, nil, s) }
+func (n Network) Dial(ctx context.Context, s Server) (Client, error) { return n.Through(nil)(ctx, s) }
 
 // Through returns a Dialer that connects over n, and logs in through the dialer of a node.
 func (n Network) Through(d *dialer.Dialer) Dialer {
-	return func(ctx context.Context, s Server) (Client, error) { return n.dial(ctx, d, s) }
+	return func(ctx context.Context, s Server) (Client, error) {
+		return n.dial(ctx, d, s, timeLimits{connectTime, answerTime})
+	}
 }
 
-func (n Network) dial(ctx context.Context, d *dialer.Dialer, s Server) (Client, error) {
+func (n Network) dial(ctx context.Context, d *dialer.Dialer, s Server, limit timeLimits) (Client, error) {
 	files := wire.TLSFiles{CA: s.CA}
 	trust, err := wire.LoadClientTLS(files)
 	if err != nil {
@@ -126,7 +136,7 @@ func (n Network) dial(ctx context.Context, d *dialer.Dialer, s Server) (Client, 
 	}
 	cfg := wire.ClientConfig{
 		Address: s.Address(), User: s.User, Password: []byte(s.Password), TLSMode: mode, TLS: trust,
-		ConnectTimeout: connectTime, ReadTimeout: answerTime, WriteTimeout: answerTime, Dial: n,
+		ConnectTimeout: limit.connect, ReadTimeout: limit.answer, WriteTimeout: limit.answer, Dial: n,
 	}
 	c, err := d.Dial(ctx, cfg)
 	for range 2 {

@@ -22,22 +22,28 @@ func (c Conn) MissingGrants(ctx context.Context, list string) ([]string, error) 
 	if len(missing) == 0 {
 		return nil, nil
 	}
-	return c.missingInRoles(ctx, missing)
+	return c.missingInRoles(ctx, missing, "")
+}
+
+// Ungrantable returns which of the privileges in a list the account may not grant to others.
+func (c Conn) Ungrantable(ctx context.Context, list string) ([]string, error) {
+	return c.missingInRoles(ctx, strings.Split(list, ", "), " WITH GRANT OPTION")
 }
 
 // missingInRoles returns those privileges that the roles of the session do not have either.
 // information_schema leaves roles out, and the first account at Amazon RDS has everything from one.
-func (c Conn) missingInRoles(ctx context.Context, missing []string) ([]string, error) {
+// Only the grants that contain option count.
+func (c Conn) missingInRoles(ctx context.Context, missing []string, option string) ([]string, error) {
 	lines, err := c.rows(ctx, 1, "SHOW GRANTS")
 	if err != nil {
 		return nil, err
 	}
 	for _, line := range lines {
 		list, on, _ := strings.Cut(strings.TrimPrefix(string(line[0]), "GRANT "), " ON ")
-		if !strings.HasPrefix(on, "*.* TO ") {
+		if !strings.HasPrefix(on, "*.* TO ") || !strings.Contains(on, option) {
 			continue
 		}
-		if list == "ALL PRIVILEGES" && c.MariaDB() { // MySQL 8.0 names each privilege
+		if list == "ALL PRIVILEGES" && (c.MariaDB() || option != "") { // MySQL names each privilege since 8.0
 			return nil, nil
 		}
 		for granted := range strings.SplitSeq(list, ",") {

@@ -35,11 +35,8 @@ type Rebuild struct {
 // cloneTime limits how long a request waits for the end of a copy.
 const cloneTime = 5 * time.Second
 
-// Errors of CLONE (mysqld_error.h).
-const (
-	erCloneRunning   = 3634
-	erRestartRefused = 3707
-)
+// erCloneRunning is an error of CLONE (mysqld_error.h).
+const erCloneRunning = 3634
 
 // Rebuild replaces the data of a managed server with a copy of another one, and makes the server a
 // replica of kingbus. Repeat the call until the rebuild is done. lose has the transactions that may
@@ -89,7 +86,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	}
 	err = m.dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor, allowed) })
 	switch {
-	case wire.IsCode(err, erRestartRefused):
+	case wire.IsCode(err, wire.ErRestartRefused):
 		r.Down = true
 	case wire.IsCode(err, wire.ErOptionPreventsStatement): // the leader has just fenced the old source, see guard
 	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning), errors.Is(err, ErrBusy), errors.Is(err, errSource):

@@ -63,6 +63,7 @@ const (
 	ErQueryTimeout             uint16 = 3024
 	ErReplicaMustStop          uint16 = 3081 // ER_REPLICA_CHANNEL_MUST_STOP
 	ErSecureTransportRequired  uint16 = 3159
+	ErRestartRefused           uint16 = 3707 // ER_RESTART_SERVER_FAILED
 	ErWrongCompression         uint16 = 3922 // ER_WRONG_COMPRESSION_ALGORITHM_CLIENT
 	ErWrongCompressionLevel    uint16 = 3923 // ER_WRONG_COMPRESSION_LEVEL_CLIENT
 	ErClientInteractionTimeout uint16 = 4031
