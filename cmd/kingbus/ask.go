@@ -64,7 +64,11 @@ func askFlags(cmd *cobra.Command, p process) func() (*client, error) {
 			return nil, err
 		}
 		c, err := clientOf(cfg)
-		return c, withCode(exitUsage, err)
+		if err != nil {
+			return nil, withCode(exitUsage, err)
+		}
+		c.local = cfg
+		return c, nil
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/settings/config"
 )
 
 // client uses the HTTP API of a running node.
@@ -25,6 +26,8 @@ type client struct {
 	listen string
 	token  string
 	http   *http.Client
+	// local has the settings with which the client was made. It is nil unless askFlags has made it.
+	local *config.Config
 }
 
 // newClient returns a client. trust is the TLS configuration for https.
@@ -42,9 +45,6 @@ func newClient(base, token string, trust *tls.Config) *client {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
-
-// errNoNode is returned if nothing listens at the address of a client.
-var errNoNode = errors.New("no kingbus node answers")
 
 // answerError is an error from the node.
 type answerError struct{ admin.Failure }
@@ -104,8 +104,8 @@ func (c *client) do(ctx context.Context, method, path string, body any) (*http.R
 	}
 	resp, err := c.http.Do(req)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return nil, fmt.Errorf("%w at %s: start it with `kingbus serve`, "+
-			"or give the address of its HTTP API with --admin or --admin-listen", errNoNode, c.base)
+		return nil, fmt.Errorf("no kingbus node answers at %s: start it with `kingbus serve`, "+
+			"or give the address of its HTTP API with --admin or --admin-listen", c.base)
 	}
 	if unknown := (*tls.CertificateVerificationError)(nil); errors.As(err, &unknown) {
 		return nil, fmt.Errorf(

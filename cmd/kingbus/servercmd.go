@@ -41,12 +41,13 @@ service decides which server is the source, and kingbus only follows it
 It should also have SET_ANY_DEFINER (SET_USER_ID before MySQL 8.2), to enable scheduled events
 on a new source, SYSTEM_USER, to end connections of accounts such as root, and SELECT ON
 mysql.user, to check whether accounts can log in to a newer server.`,
-		Example: `  kingbus server add db1 db1:3306 --user kingbus_admin --password-file admin.pw
+		Example: `  kingbus server prepare db1 db2 --user dba
+  kingbus server add db1 db1:3306 --user kingbus_admin --password-file admin.pw
   kingbus server add db2 db2:3306 --user kingbus_admin --password-file admin.pw
   kingbus server list
   kingbus source switch db2`,
-	}, serverAddCommand(p), serverListCommand(p), serverRejoinCommand(p), serverSurplusCommand(p),
-		serverRemoveCommand(p))
+	}, serverPrepareCommand(p), serverAddCommand(p), serverListCommand(p), serverRejoinCommand(p),
+		serverSurplusCommand(p), serverRemoveCommand(p))
 }
 
 func serverAddCommand(p process) *cobra.Command {

@@ -19,6 +19,10 @@ const TokenFile = "admin-token"
 // ReadTokenFile is the name of the file with the read-only token for the HTTP API.
 const ReadTokenFile = "admin-read-token"
 
+// MySQLPasswordFile is the name of the file with the password of kingbus's account at the MySQL servers.
+// It is beside the token.
+const MySQLPasswordFile = "mysql.pw"
+
 // minToken is the minimum length of a token, in characters.
 const minToken = 16
 

@@ -1,4 +1,14 @@
 // Package prepare finds out what MySQL and MariaDB servers lack for kingbus, and removes it.
 //
 // Inspect reads the Facts of one server, and changes nothing. Facts.Lacks judges them without I/O.
+// NewPlan looks at a source, its replicas and the cluster, and returns the steps that are missing.
+// Plan.Apply runs them.
+//
+// The package keeps these rules:
+//
+//   - NewPlan changes nothing, and has all refusals that can be known beforehand.
+//   - There is no stored progress. After an interruption at any statement, a new plan has the rest.
+//   - Commits never wait for a replica that is not there: semi-sync begins when kingbus has caught up.
+//   - Only a server without tables gets a copy of the source. No password of an account is changed.
+//   - The administrator's password goes only to the servers. Steps and errors show no password.
 package prepare

@@ -1,0 +1,272 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/input"
+	"kingbus/internal/keys"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/prepare"
+	"kingbus/internal/settings/config"
+)
+
+// managingUser is the default name of kingbus's account at the MySQL servers.
+const managingUser = "kingbus_admin"
+
+// preparation is one run of `kingbus server prepare`.
+type preparation struct {
+	p    process
+	opts prepare.Options
+	// admin has the administrator's user, and the CA of the servers.
+	admin                  mysqlctl.Server
+	passwordFile           string
+	yes, confirmGTIDs, dry bool
+	out                    printer
+	// newPassword means that opts.PasswordFile does not exist yet.
+	newPassword bool
+	plan        *prepare.Plan
+}
+
+func serverPrepareCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "prepare [NAME=]HOST[:PORT]...",
+		Short: "Set up MySQL servers for the cluster: accounts, plugins, GTIDs, semi-sync and replicas",
+		Long: `Set up MySQL servers for the cluster while applications write. Name the source first, and
+then its replicas and empty servers. Run the command on a node.
+
+The command shows its steps, and runs them after a confirmation. It creates the accounts
+of kingbus, installs plugins, and turns GTIDs on. The cluster then follows the source with
+semi-sync, and manages all servers. An empty MySQL gets a copy of the source. At the end,
+the command prints what you have to do yourself, such as lines for the configuration.
+
+The administrator's login must work at all servers, and is not stored. After an error or
+an interruption, run the command again.`,
+		Example: `  kingbus server prepare db1 db2 --user dba
+  kingbus server prepare db1 db2 --user dba --password-file dba.pw --yes --confirm-gtids
+  kingbus server prepare db1 db2 --user dba --dry-run > prepare.sql`,
+		Args: cobra.MinimumNArgs(1),
+	}
+	r := &preparation{p: p}
+	flags := cmd.Flags()
+	flags.StringVar(&r.admin.User, "user", "root", "administrator of the MySQL servers")
+	flags.StringVar(&r.passwordFile, "password-file", "",
+		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
+	flags.StringVar(&r.admin.CA, "ssl-ca", "", "`FILE` on each node with the CA certificates (PEM) of the servers")
+	flags.BoolVar(&r.yes, "yes", false, "run the steps without asking")
+	flags.BoolVar(&r.confirmGTIDs, "confirm-gtids", false, "the applications run no statement that GTIDs forbid")
+	flags.BoolVar(&r.dry, "dry-run", false, "only print the SQL, with the passwords of kingbus's accounts")
+	flags.StringSliceVar(&r.opts.IgnoreClients, "ignore-client", nil,
+		"`USER` of binlog clients that need no change for GTIDs, such as a CDC tool")
+	flags.BoolVar(&r.opts.NoSemiSync, "no-semi-sync", false, "leave semi-sync and durability as they are")
+	flags.BoolVar(&r.opts.NoClone, "no-clone", false, "do not install the CLONE plugin, and copy no data")
+	flags.BoolVar(&r.opts.FollowOnly, "follow-only", false, "only create the accounts to follow the servers")
+	flags.StringVar(&r.opts.Account.User, "account", "",
+		"account of kingbus; default: that of the managed servers, or "+managingUser)
+	flags.StringVar(&r.opts.PasswordFile, "account-password-file", "",
+		"`FILE` with its password, generated if missing; default: "+keys.MySQLPasswordFile+" beside the admin token")
+	r.out = jsonFlag(cmd, p)
+	ask := askFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := r.setUp(cmd.Context(), ask, args); err != nil {
+			return withCode(exitFailed, err)
+		}
+		return withCode(exitFailed, r.run(cmd.Context()))
+	}
+	return cmd
+}
+
+// setUp completes r.opts.
+func (r *preparation) setUp(ctx context.Context, ask func() (*client, error), args []string) error {
+	for _, arg := range args {
+		s, err := parseServer(arg, r.admin)
+		if err != nil {
+			return withCode(exitUsage, err)
+		}
+		r.opts.Servers = append(r.opts.Servers, s)
+	}
+	c, err := ask()
+	var managed []mysqlctl.Server
+	if err == nil {
+		r.opts.Cluster = preparedCluster{c}
+		managed, err = r.opts.Cluster.Managed(ctx)
+	}
+	if err != nil && !r.dry {
+		return err
+	}
+	if err != nil {
+		fmt.Fprintf(r.p.stderr, "warning: the SQL is for a new cluster, because no node can be asked: %v\n", err)
+		r.opts.Cluster = newCluster{}
+	}
+	if len(managed) > 0 {
+		r.opts.Account.User = cmp.Or(r.opts.Account.User, managed[0].User)
+	}
+	r.opts.Account.User, r.opts.Dial = cmp.Or(r.opts.Account.User, managingUser), mysqlctl.DialPatiently
+	if c != nil {
+		if err := r.useSettings(c.local); err != nil {
+			return err
+		}
+	}
+	if err := r.readAccountPassword(); err != nil {
+		return err
+	}
+	password, err := readSecret(r.p, r.passwordFile)
+	for i := range r.opts.Servers {
+		r.opts.Servers[i].Password = password
+	}
+	return err
+}
+
+// parseServer returns a copy of login for [NAME=]HOST[:PORT].
+func parseServer(arg string, login mysqlctl.Server) (s mysqlctl.Server, err error) {
+	s = login
+	if name, address, named := strings.Cut(arg, "="); named && !input.HasLogin(name) {
+		s.Name, arg = name, address
+	}
+	s.Host, s.Port, err = input.Server(arg, 3306)
+	return s, err
+}
+
+// useSettings takes what it needs from the settings of the node on this machine.
+func (r *preparation) useSettings(cfg *config.Config) error {
+	if token := cfg.Admin.TokenFile; token != "" {
+		r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, filepath.Join(filepath.Dir(token), keys.MySQLPasswordFile))
+	} else if cfg.DataDir != "" {
+		r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, filepath.Join(cfg.DataDir, "keys", keys.MySQLPasswordFile))
+	}
+	r.opts.Plaintext = cfg.Source.TLS == wire.TLSDisabled
+	if cfg.Reads.User == "" {
+		return nil
+	}
+	password, err := cfg.ReadReadsPassword()
+	if err == nil && password.IsZero() {
+		err = errors.New("the settings have reads-user, but no reads-password-file")
+	}
+	r.opts.Reads = prepare.Login{User: cfg.Reads.User, Password: password.Reveal()}
+	return withCode(exitUsage, err)
+}
+
+// readAccountPassword reads the password of kingbus's account, or generates one.
+func (r *preparation) readAccountPassword() (err error) {
+	if r.opts.PasswordFile == "" || r.opts.PasswordFile == "-" {
+		return usageError(
+			"give --account-password-file FILE: the command keeps the password of kingbus's account there",
+		)
+	}
+	_, err = os.Stat(r.opts.PasswordFile)
+	if r.newPassword = errors.Is(err, fs.ErrNotExist); r.newPassword {
+		r.opts.Account.Password = prepare.NewPassword()
+		return nil
+	}
+	r.opts.Account.Password, err = readSecret(r.p, r.opts.PasswordFile)
+	return err
+}
+
+// saveAccountPassword stores a new password before any server or output has it.
+func (r *preparation) saveAccountPassword() error {
+	if !r.newPassword {
+		return nil
+	}
+	_, err := writeNew(r.opts.PasswordFile, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, r.opts.Account.Password)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("store the password of %s: %w. Nothing was changed; --account-password-file names "+
+			"another file", r.opts.Account.User, err)
+	}
+	return nil
+}
+
+func (r *preparation) run(ctx context.Context) (err error) {
+	if r.plan, err = prepare.NewPlan(ctx, r.opts); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if r.dry {
+		if err := r.saveAccountPassword(); err != nil {
+			return err
+		}
+		r.plan.Reveal()
+		return r.out.result(r.plan, planSQL(r.plan))
+	}
+	if len(r.plan.Steps) > 0 {
+		if err := r.apply(ctx); err != nil {
+			return err
+		}
+	} else {
+		writeWarnings(r.p.stderr, r.plan)
+	}
+	return r.out.result(r.plan, preparedText(r.plan))
+}
+
+// apply runs the steps if the operator agrees.
+func (r *preparation) apply(ctx context.Context) error {
+	if r.yes {
+		writeWarnings(r.p.stderr, r.plan)
+	} else {
+		writePlan(r.out.steps(), r.plan)
+		if !isTerminal(r.p.stdin) {
+			return usageError("nothing was changed: there is no terminal to ask, so give --yes")
+		}
+		if !r.confirmed(ctx, "yes") {
+			return errors.New("nothing was changed")
+		}
+	}
+	if err := r.saveAccountPassword(); err != nil {
+		return err
+	}
+	err := r.plan.Apply(ctx, r)
+	if err != nil && !errors.Is(err, errGTIDsUnconfirmed) {
+		err = fmt.Errorf("%w. The same command continues from here", err)
+	}
+	return err
+}
+
+// confirmed is confirmWord, but an interrupt ends the wait. The read then ends with the process.
+func (r *preparation) confirmed(ctx context.Context, word string) bool {
+	answer := make(chan bool, 1)
+	go func() { answer <- confirmWord(r.p, word) }()
+	select {
+	case yes := <-answer:
+		return yes
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Begin implements prepare.Operator.
+func (r *preparation) Begin(index int) error {
+	_, err := fmt.Fprintf(r.out.steps(), "[%d/%d] %s\n", index+1, len(r.plan.Steps), stepTitle(r.plan.Steps[index]))
+	return err
+}
+
+// Note implements prepare.Operator.
+func (r *preparation) Note(text string) { fmt.Fprintln(r.out.steps(), "      "+printable(text)) }
+
+var errGTIDsUnconfirmed = errors.New("GTIDs are not on yet, and the servers log each statement that GTIDs forbid. " +
+	"If their error logs show none after a typical period, run the same command with --confirm-gtids")
+
+// ConfirmGTIDs implements prepare.Operator. --yes does not answer this question.
+func (r *preparation) ConfirmGTIDs(ctx context.Context) error {
+	if r.confirmGTIDs {
+		return nil
+	}
+	if isTerminal(r.p.stdin) {
+		fmt.Fprintln(r.p.stderr, "From the next step on, such statements fail. Any other answer stops here, and you "+
+			"can continue another day.")
+		if r.confirmed(ctx, "gtids") {
+			return nil
+		}
+	}
+	return errGTIDsUnconfirmed
+}

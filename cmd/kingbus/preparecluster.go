@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/prepare"
+	"kingbus/internal/settings/follow"
+	"kingbus/internal/switchover"
+)
+
+// preparedCluster implements prepare.Cluster with the API of a node.
+type preparedCluster struct{ *client }
+
+func (c preparedCluster) View(ctx context.Context) (prepare.View, error) {
+	st, err := c.status(ctx)
+	if err != nil {
+		return prepare.View{}, err
+	}
+	var followed admin.Followed
+	_, err = c.read(ctx, sourcePath, &followed)
+	s := st.Source
+	view := prepare.View{
+		Source: s.Address, Stopped: followed.Stopped, Executed: st.Stream.Executed, Voters: st.Cluster.Voters(),
+		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "),
+	}
+	switch {
+	case s.Connected:
+		view.Connected, view.SemiSync = true, s.SemiSync
+	case s.LeaderSemiSync != nil:
+		view.Connected, view.SemiSync = true, *s.LeaderSemiSync
+	default:
+		view.SemiSync.Mode = s.SemiSync.Mode
+	}
+	return view, err
+}
+
+func (c preparedCluster) Clients(ctx context.Context) (clients []prepare.Client, err error) {
+	var topology admin.Topology
+	_, err = c.read(ctx, "/api/v1/topology", &topology)
+	for _, r := range topology.Readers {
+		clients = append(clients, prepare.Client{User: r.User, Address: r.Address, UUID: r.UUID})
+	}
+	return clients, err
+}
+
+func (c preparedCluster) Managed(ctx context.Context) (servers []mysqlctl.Server, err error) {
+	var list []switchover.Listed
+	_, err = c.read(ctx, serversPath, &list)
+	for _, l := range list {
+		servers = append(servers, l.Server)
+	}
+	return servers, err
+}
+
+func (c preparedCluster) SetSource(ctx context.Context, s mysqlctl.Server) error {
+	change := follow.Change{Host: &s.Host, Port: &s.Port, User: &s.User, Password: &s.Password}
+	if s.CA != "" {
+		change.SSL, change.SSLCA = new(true), &s.CA
+	}
+	return c.change(ctx, http.MethodPatch, sourcePath, change)
+}
+
+func (c preparedCluster) Start(ctx context.Context) error {
+	return c.change(ctx, http.MethodPost, sourcePath+"/start", nil)
+}
+
+func (c preparedCluster) Add(ctx context.Context, s mysqlctl.Server) error {
+	return c.change(ctx, http.MethodPost, serversPath, s)
+}
+
+func (c preparedCluster) Rejoin(ctx context.Context, name string) error {
+	err := c.change(ctx, http.MethodPost, serverPath(name)+"/rejoin", nil)
+	if answered(err, admin.CodeSurplus) {
+		return prepare.Final(err)
+	}
+	return err
+}
+
+// newCluster is a cluster that has nothing yet, for a plan that is not applied.
+type newCluster struct{ prepare.Cluster }
+
+func (newCluster) View(context.Context) (prepare.View, error)         { return prepare.View{}, nil }
+func (newCluster) Clients(context.Context) ([]prepare.Client, error)  { return nil, nil }
+func (newCluster) Managed(context.Context) ([]mysqlctl.Server, error) { return nil, nil }

@@ -1,0 +1,177 @@
+package prepare
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
+)
+
+// NewPassword returns a random password that MySQL's validate_password accepts.
+func NewPassword() string { return "Kb1-" + rand.Text() }
+
+// account is an account that kingbus needs at a server.
+type account struct {
+	Login
+	// global are its privileges on *.*. table is what it may also read, or "".
+	global, table string
+	// where says where its password comes from.
+	where string
+}
+
+// accountsOf returns the accounts that a server needs. events means that the source has scheduled events.
+func (p *Plan) accountsOf(s *server, events bool) []account {
+	own := account{Login: p.opts.Account, global: s.managingGrants(), table: "mysql.user", where: p.opts.PasswordFile}
+	definer := "SET_USER_ID"
+	switch {
+	case p.followsOnly(s):
+		own.global, own.table, events = s.followingGrants(), "", false
+	case s.Version.MariaDB:
+		own.table, definer = "mysql.*", "SET USER"
+	default:
+		own.global += ", " + mysqlctl.CloneGrants + ", SYSTEM_USER"
+	}
+	if s.Version.MySQLAtLeast(8, 2, 0) {
+		definer = "SET_ANY_DEFINER"
+	}
+	if events { // with this privilege, an account can run statements as any other one
+		own.global += ", " + definer
+	}
+	if p.opts.Reads.User == "" {
+		return []account{own}
+	}
+	reads := account{Login: p.opts.Reads, global: "SELECT, SHOW VIEW, RELOAD", where: "reads-password-file"}
+	if s.Version.MariaDB && s.manageable() {
+		reads.global += ", BINLOG MONITOR"
+	} else if !s.on("gtid_mode") && p.followsOnly(s) {
+		reads.global += ", REPLICATION CLIENT"
+	}
+	return []account{own, reads}
+}
+
+// checkAdministrator returns an error unless the administrator may run each step that a server can need.
+func (p *Plan) checkAdministrator(ctx context.Context, c mysqlctl.Conn, s *server) error {
+	grants, own := []string{"SELECT"}, "CREATE USER"
+	for _, a := range p.accountsOf(s, true) {
+		grants = append(grants, list(a.global)...)
+	}
+	advice := ""
+	if !p.followsOnly(s) {
+		own += ", INSERT" // for INSTALL PLUGIN
+		if s.Version.MariaDB {
+			own += ", BINLOG ADMIN"
+		}
+		advice = ". If the server cannot grant that, --follow-only creates only the accounts"
+	}
+	slices.Sort(grants)
+	ungrantable, err := c.Ungrantable(ctx, strings.Join(slices.Compact(grants), ", "))
+	if err != nil {
+		return err
+	}
+	missing, err := c.MissingGrants(ctx, own)
+	if missing = append(missing, ungrantable...); err != nil || len(missing) == 0 {
+		return err
+	}
+	return fmt.Errorf("the administrator lacks privileges, or may not grant them. Use another one, or run: "+
+		"GRANT %s ON *.* TO %s WITH GRANT OPTION%s", strings.Join(missing, ", "), s.Account, advice)
+}
+
+// lookAtAccounts sets s.accounts.
+func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
+	for _, a := range p.accountsOf(s, p.source().events) {
+		exists := false
+		err := p.on(ctx, s, func(c mysqlctl.Conn) error {
+			row, err := queryRow(ctx, c, "SELECT 1 FROM mysql.user WHERE user = "+mysqlctl.Literal(a.User))
+			exists = row != nil
+			return err
+		})
+		name := mysqlctl.QuoteAccount(a.User + "@%")
+		if err == nil && exists {
+			name, a, err = p.missingOf(ctx, s, a)
+		}
+		if err != nil {
+			return err
+		}
+		s.accounts = append(s.accounts, a.statements(name, p.source().tls && s.tls && !p.opts.Plaintext)...)
+	}
+	return nil
+}
+
+// missingOf logs in with an account. It returns its full name, and the account with only those privileges
+// that it lacks.
+func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string, _ account, err error) {
+	err = p.opts.Dial.On(ctx, s.as(a.Login), func(c mysqlctl.Conn) (err error) {
+		if name, err = currentAccount(ctx, c); err != nil {
+			return err
+		}
+		missing, err := c.MissingGrants(ctx, a.global)
+		if a.global = strings.Join(missing, ", "); err != nil || a.table == "" {
+			return err
+		}
+		if _, err = c.Query(ctx, "SELECT 1 FROM mysql.user LIMIT 0"); denied(err) {
+			return nil
+		}
+		a.table = ""
+		return err
+	})
+	if wire.IsCode(err, wire.ErAccessDenied) {
+		err = fmt.Errorf("%s has the account %s already, but refuses the password of %s from this machine. "+
+			"Another node or another cluster may have created it. Put its password into that file, or drop the "+
+			"account if nothing uses it", s.Name, a.User, a.where)
+	}
+	return name, a, err
+}
+
+// statements returns those that give an account its privileges. They always begin with its creation,
+// because a GRANT would stop a replica that lacks the account.
+func (a account) statements(name string, tls bool) []string {
+	if a.global == "" && a.table == "" {
+		return nil
+	}
+	create := "CREATE USER IF NOT EXISTS " + name + " IDENTIFIED BY " + mysqlctl.Literal(a.Password)
+	if tls {
+		create += " REQUIRE SSL"
+	}
+	statements := []string{create}
+	if a.global != "" {
+		statements = append(statements, "GRANT "+a.global+" ON *.* TO "+name)
+	}
+	if a.table != "" {
+		statements = append(statements, "GRANT SELECT ON "+a.table+" TO "+name)
+	}
+	return statements
+}
+
+// as returns the server with another login.
+func (s *server) as(l Login) mysqlctl.Server {
+	other := s.Server
+	other.User, other.Password = l.User, l.Password
+	return other
+}
+
+// planAccounts creates the accounts. Replicas get them outside of their binlog, so that no step waits for
+// replication. The binlog of the source has them for all other replicas.
+func (p *Plan) planAccounts() {
+	const what = "create the accounts of kingbus"
+	src := p.source()
+	// A commit would hang, or be an errant transaction.
+	logged := (!src.semiSyncOn() || src.clients > 0) && src.channel == nil
+	for _, s := range p.replicas() {
+		// A replica stops at a privilege that its version does not have.
+		logged = logged && p.accountsOf(s, src.events)[0] == p.accountsOf(src, src.events)[0]
+		if len(s.accounts) > 0 && !p.followsOnly(s) {
+			p.addSQL(s, what, s.unlogged(s.accounts...)...)
+		}
+	}
+	switch {
+	case len(src.accounts) == 0:
+	case logged || p.followsOnly(src):
+		p.addSQL(src, what, src.writing(src.accounts...)...)
+	default:
+		p.addSQL(src, what, src.unlogged(src.accounts...)...)
+	}
+}

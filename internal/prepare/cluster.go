@@ -1,0 +1,195 @@
+package prepare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysqlctl"
+)
+
+// This file has the steps that change the cluster, or wait for it.
+
+// login returns the flags that name kingbus's account at a server.
+func (p *Plan) login(s *server) []string {
+	flags := []string{"--user", p.opts.Account.User, "--password-file", p.opts.PasswordFile}
+	if s.CA != "" {
+		flags = append(flags, "--ssl-ca", s.CA)
+	}
+	return flags
+}
+
+// planFollow lets the cluster follow the source.
+func (p *Plan) planFollow() {
+	src := p.source()
+	if p.view.Source == "" {
+		args := []string{"source", "change", "--host", src.Host, "--port", strconv.Itoa(int(src.Port))}
+		p.add(Step{
+			What:     "make " + src.Name + " the source of the cluster",
+			Commands: []string{command(append(args, p.login(src)...)...)},
+			run: func(ctx context.Context, _ Operator) error {
+				return p.opts.Cluster.SetSource(ctx, src.as(p.opts.Account))
+			},
+		})
+	}
+	if p.view.Source == "" || p.view.Stopped {
+		p.add(Step{
+			What: "start replication from " + src.Name, Commands: []string{command("source", "start")},
+			run: func(ctx context.Context, op Operator) error { return await(ctx, op, p.opts.Cluster.Start) },
+		})
+	}
+	if !p.view.Connected && src.on("log_bin") {
+		p.addWait("wait until kingbus follows "+src.Name, func(ctx context.Context) error {
+			_, err := p.connected(ctx)
+			return err
+		})
+	}
+}
+
+// connected returns the state of the cluster, or an error unless it receives the binlog.
+func (p *Plan) connected(ctx context.Context) (View, error) {
+	view, err := p.opts.Cluster.View(ctx)
+	if err == nil && !view.Connected {
+		err = errors.New("kingbus does not follow the source: " + cmp.Or(view.Problem, "see `kingbus source show`"))
+	}
+	return view, err
+}
+
+// closeBehind is how far kingbus may be behind the source when commits begin to wait for it.
+const closeBehind = time.Second
+
+// catchUp waits until kingbus has all that the source has now, and is close behind it.
+func (p *Plan) catchUp(ctx context.Context, op Operator) error {
+	const rounds = 5 // a kingbus that is still further behind then is as fast as it gets
+	for range rounds {
+		var st mysqlctl.State
+		err := p.on(ctx, p.source(), func(c mysqlctl.Conn) (err error) {
+			st, err = c.State(ctx)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		err = await(ctx, op, func(ctx context.Context) error {
+			view, err := p.connected(ctx)
+			if lacks := st.Errant(view.Executed); err == nil && !lacks.IsEmpty() {
+				err = busyError(fmt.Sprintf("kingbus still lacks %d transactions of the source", lacks.Count()))
+			}
+			return err
+		})
+		if err != nil || time.Since(began) < closeBehind {
+			return err
+		}
+	}
+	return nil
+}
+
+// planAdd makes a server a managed one.
+func (p *Plan) planAdd(s *server) {
+	if s.managed || !s.manageable() {
+		return
+	}
+	what := "manage " + s.Name
+	if s == p.source() && !p.followsOnly(s) && !s.Version.MariaDB {
+		what += ": after each restart, it is read-only until kingbus follows it again"
+	}
+	p.add(Step{
+		What:     what,
+		Commands: []string{command(append([]string{"server", "add", s.Name, s.Address()}, p.login(s)...)...)},
+		run: func(ctx context.Context, op Operator) error {
+			// A replica of a managed service gets the account by replication.
+			return await(ctx, op, func(ctx context.Context) error {
+				err := p.opts.Cluster.Add(ctx, s.as(p.opts.Account))
+				if err == nil {
+					return nil
+				}
+				managed, unknown := p.opts.Cluster.Managed(ctx) // the reply to the change may have been lost
+				if slices.ContainsFunc(managed, func(m mysqlctl.Server) bool { return m.Address() == s.Address() }) {
+					return nil
+				}
+				return cmp.Or(unknown, err)
+			})
+		},
+	})
+}
+
+// fits reports whether a server could be a replica of kingbus that can take over.
+func (p *Plan) fits(s *server) bool {
+	lacks := p.lacksOf(s)
+	return p.controls(s) && (s.Version.MariaDB || s.persists() && (p.changesGTIDs() || !hasLack(lacks, "gtid_mode"))) &&
+		!hasLack(
+			lacks,
+			"other_version",
+			"performance_schema",
+			"other_channel",
+			"replication_filter",
+			"replication_delay",
+		)
+}
+
+// attaches reports whether the plan makes a server with data a replica of kingbus.
+func (p *Plan) attaches(s *server) bool {
+	src := p.source()
+	switch {
+	case s.empty || !p.fits(s) || s.channel["Last_SQL_Error"] != "":
+		return false
+	case s.channel == nil: // a copy of the source that no application writes to
+		executed := src.state.Executed
+		return s.state.ReadOnly && s.state.Lacks(executed).Count() < executed.Count()
+	case p.upstream(s) != nil: // the commits of the source may wait for this replica
+		_, replica, _ := src.semiSyncWords()
+		count := src.variables[src.semiSyncVariable("wait_for_"+replica+"_count")]
+		return !src.semiSyncOn() || (count == "" || count == "1") && refusesAcknowledgements(p.view) == nil
+	}
+	return !s.replicates() && strings.HasPrefix(s.channel["Source_User"], "kingbus-") // an interrupted rejoin
+}
+
+// planAttach makes a server with data a replica of kingbus.
+func (p *Plan) planAttach(s *server) {
+	if !p.attaches(s) {
+		if p.controls(s) && s.managed && s.replicates() && s.on("read_only") &&
+			s.variables["super_read_only"] == "OFF" {
+			p.addSQL(s, "make it read-only again after an interrupted step", refuseWrites)
+		}
+		if p.upstream(s) != nil && !p.followsOnly(s) {
+			p.warn("%s goes on replicating from %s. %s moves it to kingbus", s.Name, p.upstream(s).Name,
+				"`"+command("server", "rejoin", s.Name)+"`")
+		}
+		return
+	}
+	if p.upstream(s) == nil {
+		p.planRejoin(s, nil)
+		return
+	}
+	if p.source().semiSyncOn() {
+		p.planAcknowledging()
+	}
+	p.planRejoin(s, []string{"STOP REPLICA"}) // kingbus refuses a server that is ahead of it
+}
+
+// planRejoin makes a managed server a replica of kingbus. stop ends its present replication, and may be nil.
+func (p *Plan) planRejoin(s *server, stop []string) {
+	p.addAt(s, "make it a read-only replica of kingbus", stop, func(ctx context.Context, op Operator) error {
+		err := p.exec(ctx, s, stop...)
+		if err == nil {
+			err = p.catchUp(ctx, op)
+		}
+		if err == nil {
+			err = await(ctx, op, func(ctx context.Context) error { return p.opts.Cluster.Rejoin(ctx, s.Name) })
+		}
+		if err != nil && stop != nil {
+			err = errors.Join(err, p.undo(ctx, s, "START REPLICA"))
+		}
+		return err
+	})
+	p.Steps[len(p.Steps)-1].Commands = []string{command("server", "rejoin", s.Name)}
+}
+
+// Final marks an error of a Cluster that another attempt would get, too.
+func Final(err error) error { return finalError{err} }

@@ -1,0 +1,305 @@
+package prepare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/input"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/semisync"
+)
+
+// Login is an account and its password.
+type Login struct{ User, Password string }
+
+// Options say what to prepare.
+type Options struct {
+	// Servers have the administrator's login, and may lack a name. If the cluster has no source, the first
+	// one becomes the source. There must be at least one.
+	Servers []mysqlctl.Server
+	// Account follows and manages the servers. PasswordFile has its password.
+	Account      Login
+	PasswordFile string
+	// Reads is the account for forwarded reads. Its user may be "".
+	Reads Login
+	// Plaintext means that the nodes do not use TLS towards the source.
+	Plaintext bool
+	// FollowOnly changes nothing at the servers except the accounts. A managed service implies it.
+	FollowOnly          bool
+	NoSemiSync, NoClone bool
+	// IgnoreClients are accounts whose binlog clients need no change when GTIDs are turned on.
+	IgnoreClients []string
+	Dial          mysqlctl.Dialer
+	Cluster       Cluster
+}
+
+// Cluster is a running cluster. Each change may be repeated.
+type Cluster interface {
+	View(ctx context.Context) (View, error)
+	Clients(ctx context.Context) ([]Client, error)
+	// Managed returns the managed servers.
+	Managed(ctx context.Context) ([]mysqlctl.Server, error)
+	// SetSource names the source of a cluster that has none. Start starts replication from the source.
+	SetSource(ctx context.Context, s mysqlctl.Server) error
+	Start(ctx context.Context) error
+	Add(ctx context.Context, s mysqlctl.Server) error
+	Rejoin(ctx context.Context, name string) error
+}
+
+// View is the state of a cluster.
+type View struct {
+	// Source is the address of the source, or "".
+	Source             string
+	Stopped, Connected bool
+	// Problem is why the leader is not connected, if that is known.
+	Problem  string
+	Executed gtid.Set
+	// SemiSync is that of the leader.
+	SemiSync semisync.Status
+	Voters   int
+}
+
+// Client is a client that reads the binlog from a node.
+type Client struct{ User, Address, UUID string }
+
+// server is a server of a plan. Its login is that of the administrator.
+type server struct {
+	mysqlctl.Server
+	*Facts
+	state mysqlctl.State // zero if kingbus cannot manage this version
+	// tls means that the connection has TLS. empty means that the server has no data, and no part in
+	// replication.
+	tls, empty, events bool
+	// clone means that the CLONE plugin is active.
+	clone bool
+	// uncloned is a table whose rows CLONE would not copy, or "".
+	uncloned string
+	// clients is the number of its semi-sync replicas.
+	clients int
+	// managed means that the cluster manages it.
+	managed bool
+	// accounts has the statements that the accounts of kingbus still need.
+	accounts []string
+}
+
+// survey looks at all servers, and returns them with the source first.
+func (p *Plan) survey(ctx context.Context, managed []mysqlctl.Server) error {
+	for _, target := range p.opts.Servers {
+		s, err := p.look(ctx, target)
+		if err != nil {
+			return err
+		}
+		if i := p.indexOf(s); i >= 0 {
+			return fmt.Errorf("%s and %s are the same server: name it once", p.servers[i].Name, s.Name)
+		}
+		p.servers = append(p.servers, s)
+	}
+	if err := p.findSource(ctx); err != nil {
+		return err
+	}
+	taken := map[string]bool{}
+	for _, s := range p.servers {
+		for _, m := range managed {
+			// Two MariaDB servers can have the same server_id.
+			if m.Address() == s.Address() || !s.Version.MariaDB && m.UUID == s.variables["server_uuid"] {
+				s.Name, s.managed = m.Name, true
+			}
+		}
+		other := func(m mysqlctl.Server) bool { return m.Name == s.Name && !s.managed }
+		if taken[s.Name] || slices.ContainsFunc(managed, other) {
+			return fmt.Errorf("another server has the name %s: write NAME=%s to choose one", s.Name, s.Address())
+		}
+		taken[s.Name] = true
+	}
+	return nil
+}
+
+func (p *Plan) indexOf(s *server) int {
+	return slices.IndexFunc(p.servers, func(other *server) bool { return other.identity() == s.identity() })
+}
+
+// findSource moves the source of the cluster to the front, and adds it if it was not named.
+func (p *Plan) findSource(ctx context.Context) error {
+	if p.view.Source == "" {
+		return nil
+	}
+	i := slices.IndexFunc(p.servers, func(s *server) bool { return s.Address() == p.view.Source })
+	if i < 0 {
+		target := p.opts.Servers[0]
+		host, port, err := input.Server(p.view.Source, defaultPort)
+		if err != nil {
+			return fmt.Errorf("the source of the cluster: %w", err)
+		}
+		target.Name, target.Host, target.Port = "", host, port
+		s, err := p.look(ctx, target)
+		if err != nil {
+			return fmt.Errorf("the source of the cluster is needed, too: %w", err)
+		}
+		if i = p.indexOf(s); i < 0 {
+			i, p.servers = len(p.servers), append(p.servers, s)
+		}
+	}
+	p.servers = slices.Concat(p.servers[i:i+1], p.servers[:i], p.servers[i+1:])
+	return nil
+}
+
+const defaultPort = 3306
+
+// look reads all that a plan depends on from one server.
+func (p *Plan) look(ctx context.Context, target mysqlctl.Server) (*server, error) {
+	if target.Name == "" && target.Port != defaultPort {
+		target.Name = target.Host + "-" + strconv.Itoa(int(target.Port))
+	}
+	target.Name = cmp.Or(target.Name, target.Host)
+	if err := target.Check(); err != nil {
+		return nil, err
+	}
+	s := &server{Server: target}
+	err := p.opts.Dial.On(ctx, target, func(c mysqlctl.Conn) (err error) {
+		if s.Facts, err = Inspect(ctx, c); err != nil {
+			return err
+		}
+		if err := p.checkAdministrator(ctx, c, s); err != nil {
+			return err
+		}
+		return p.lookCloser(ctx, c, s)
+	})
+	if wire.IsCode(err, wire.ErAccessDenied, wire.ErHostNotPrivileged) {
+		err = fmt.Errorf("%w. The administrator must be able to log in from this machine: see docs/prepare.md", err)
+	}
+	return s, err
+}
+
+// followsOnly reports whether kingbus cannot change the role of a server, or should not.
+func (p *Plan) followsOnly(s *server) bool {
+	return p.opts.FollowOnly || s.Service != "" || !s.manageable()
+}
+
+func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error {
+	rows, err := query(ctx, c, "SHOW STATUS WHERE Variable_name IN ('Ssl_cipher', '"+s.semiSyncVariable("clients")+"')")
+	if err != nil {
+		return err
+	}
+	for _, row := range rows {
+		if row["Variable_name"] == "Ssl_cipher" {
+			s.tls = row["Value"] != ""
+		} else if s.clients, err = strconv.Atoi(row["Value"]); err != nil {
+			return err
+		}
+	}
+	if p.followsOnly(s) {
+		return nil
+	}
+	if s.state, err = c.State(ctx); err != nil {
+		return err
+	}
+	event, err := queryRow(ctx, c, "SELECT 1 FROM information_schema.events LIMIT 1")
+	if err != nil {
+		return err
+	}
+	s.events = event != nil
+	if _, s.clone = s.variables["clone_valid_donor_list"]; s.clone {
+		status, err := queryRow(ctx, c, cloneStatus)
+		if err != nil || status["state"] == cloneRunning {
+			return cmp.Or(err, errors.New("it is getting a copy of another server. Run this command again when it "+
+				"has restarted after the copy"))
+		}
+	}
+	table, err := queryRow(
+		ctx,
+		c,
+		"SELECT CONCAT(table_schema, '.', table_name) AS name FROM information_schema.tables "+
+			"WHERE engine NOT IN ('InnoDB', 'MEMORY', 'BLACKHOLE') AND table_schema NOT IN "+systemSchemas+" LIMIT 1",
+	)
+	if err != nil {
+		return err
+	}
+	s.uncloned = table["name"]
+	s.empty, err = isEmpty(ctx, c)
+	return err
+}
+
+const systemSchemas = "('mysql', 'sys', 'information_schema', 'performance_schema')"
+
+// isEmpty reports whether a server has no data of users, and no part in replication.
+func isEmpty(ctx context.Context, c mysqlctl.Conn) (bool, error) {
+	var exists []string
+	for _, table := range []string{"table", "routine", "event"} {
+		exists = append(
+			exists,
+			fmt.Sprintf("EXISTS (SELECT 1 FROM information_schema.%ss WHERE %[1]s_schema NOT IN %s)",
+				table, systemSchemas),
+		)
+	}
+	row, err := queryRow(ctx, c, "SELECT "+strings.Join(exists, " OR ")+" OR EXISTS (SELECT 1 "+fromDumps+") AS used")
+	if err != nil {
+		return false, err
+	}
+	channel, others, err := c.Channels(ctx)
+	return row["used"] == "0" && channel == nil && len(others) == 0, err
+}
+
+// fromDumps selects the connections that read the binlog of a server.
+const fromDumps = "FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"
+
+// upstream returns the named server from which s replicates, or nil.
+func (p *Plan) upstream(s *server) *server {
+	for _, other := range p.servers {
+		id, has := other.variables["server_uuid"], s.channel["Source_UUID"]
+		if s.Version.MariaDB {
+			id, has = other.variables["server_id"], s.channel["Source_Server_Id"]
+		}
+		// A MariaDB forgets the id of its source when it restarts.
+		address := s.channel["Source_Host"] == other.Host && s.channel["Source_Port"] == strconv.Itoa(int(other.Port))
+		if other != s && (has == id || address) {
+			return other
+		}
+	}
+	return nil
+}
+
+// checkSource refuses a first server that is hardly meant as the source.
+func (p *Plan) checkSource() error {
+	src := p.source()
+	if p.view.Source != "" {
+		return nil
+	}
+	const advice = "name the source first"
+	if other := p.upstream(src); other != nil {
+		return fmt.Errorf("%s replicates from %s: %s", src.Name, other.Name, advice)
+	}
+	for _, s := range p.replicas() {
+		if src.empty && !s.empty && !p.followsOnly(s) {
+			return fmt.Errorf("%s is empty, and %s is not: %s", src.Name, s.Name, advice)
+		}
+	}
+	if src.on("super_read_only") && src.channel == nil {
+		return fmt.Errorf("%s is read-only: %s, or run SET GLOBAL read_only = OFF there", src.Name, advice)
+	}
+	return nil
+}
+
+// warnOfOtherCluster warns if a kingbus follows the future source already. Its link holds a lock, which
+// only MySQL lists.
+func (p *Plan) warnOfOtherCluster(ctx context.Context) error {
+	src := p.source()
+	if p.view.Source != "" || src.Version.MariaDB || p.followsOnly(src) {
+		return nil
+	}
+	return p.on(ctx, src, func(c mysqlctl.Conn) error {
+		lock, err := queryRow(ctx, c, "SELECT 1 FROM performance_schema.metadata_locks "+
+			"WHERE object_type = 'USER LEVEL LOCK' AND object_name LIKE 'kingbus.%' LIMIT 1")
+		if lock != nil {
+			p.warn("another cluster of kingbus follows %s already. To add this machine to it, use `kingbus join`",
+				src.Name)
+		}
+		return err
+	})
+}
