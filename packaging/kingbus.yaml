@@ -16,7 +16,8 @@ mysql-listen: 127.0.0.1:3307
 #admin-tls-cert: /etc/kingbus/admin.pem
 #admin-tls-key: /etc/kingbus/admin.key
 
-# A cluster: see /usr/share/doc/kingbus/docs/cluster.md.
+# A cluster: `kingbus init` and `kingbus join` replace this file. For the way by hand,
+# see /usr/share/doc/kingbus/docs/cluster.md.
 #node-name: k1
 #peer-listen: k1:8407
 #initial-cluster: k1=k1:8407,k2=k2:8407,k3=k3:8407

@@ -46,6 +46,9 @@ func newClient(base, token string, trust *tls.Config) *client {
 	}}
 }
 
+// errNoNode is returned if nothing listens at the address of a client.
+var errNoNode = errors.New("no kingbus node answers")
+
 // answerError is an error from the node.
 type answerError struct{ admin.Failure }
 
@@ -104,8 +107,8 @@ func (c *client) do(ctx context.Context, method, path string, body any) (*http.R
 	}
 	resp, err := c.http.Do(req)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return nil, fmt.Errorf("no kingbus node answers at %s: start it with `kingbus serve`, "+
-			"or give the address of its HTTP API with --admin or --admin-listen", c.base)
+		return nil, fmt.Errorf("%w at %s: start it with `kingbus serve`, "+
+			"or give the address of its HTTP API with --admin or --admin-listen", errNoNode, c.base)
 	}
 	if unknown := (*tls.CertificateVerificationError)(nil); errors.As(err, &unknown) {
 		return nil, fmt.Errorf(

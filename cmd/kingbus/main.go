@@ -130,7 +130,7 @@ error. ` + "`kingbus completion --help`" + ` explains how the shell can complete
 		Args:          cobra.ArbitraryArgs, // group checks them
 	})
 	addGrouped(root,
-		serveCommand(p), configCommand(p),
+		initCommand(p), joinCommand(p), serveCommand(p), configCommand(p),
 		statusCommand(p), consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
 		sourceCommand(p), serverCommand(p), nodeCommand(p), userCommand(p), replicaCommand(p), slotCommand(p),
 		binlogCommand(p), exportCommand(p), archiveCommand(p), restoreCommand(p),

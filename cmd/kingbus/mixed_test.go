@@ -34,6 +34,7 @@ func harmless() map[string][]string {
 		"changes only the memory of one node":       {"console", "replica kill"},
 		"runs a node, which TestUpgrade covers":     {"serve"},
 		"selects the node to connect to":            connection,
+		"needs a cluster from init, new in 0.4.0":   {"init", "join", "node token"},
 		"restores without a node": {
 			"--archive",
 			"--archive-identity-file",

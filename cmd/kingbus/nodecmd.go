@@ -29,7 +29,7 @@ an interruption, run the same command again. ` + "`secret`" + ` needs no node.`,
   kingbus node add n4 10.0.0.4:8407
   kingbus node transfer n2`,
 	}, nodeListCommand(p), nodeAddCommand(p), nodePromoteCommand(p), nodeRemoveCommand(p), nodeTransferCommand(p),
-		nodeSecretCommand(p))
+		nodeTokenCommand(p), nodeSecretCommand(p))
 }
 
 func nodePath(name string) string { return nodesPath + "/" + url.PathEscape(name) }
@@ -115,10 +115,7 @@ run it again to continue.`,
 		}
 		a := addition{c: c, name: name, out: out, shown: newProgress(p.stderr, "")}
 		defer a.shown.end()
-		if err := a.wait(ctx, !*learner); err != nil {
-			return fmt.Errorf("%w; run the same command again to continue", err)
-		}
-		return nil
+		return again(a.wait(ctx, !*learner))
 	})
 }
 

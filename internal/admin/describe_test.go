@@ -204,6 +204,9 @@ func (d *describer) schema(t reflect.Type) object {
 	case reflect.Map: // structs are referenced by name
 		return object{"type": "object", "additionalProperties": d.schema(t.Elem())}
 	case reflect.Slice:
+		if t.Elem().Kind() == reflect.Uint8 { // base64
+			return object{"type": "string", "format": "byte"}
+		}
 		return object{"type": "array", "items": d.schema(t.Elem())}
 	case reflect.Struct:
 		name := publishedName(t)

@@ -115,6 +115,8 @@ func bodyFor(method, path string) string {
 	switch path {
 	case "/api/v1/cluster/nodes":
 		return `{"name": "n4", "address": "d:1"}`
+	case "/api/v1/cluster/join":
+		return `{"token": "t", "name": "n4", "claim": "0123456789abcdef"}`
 	case "/api/v1/console/session":
 		return `{"code": "", "token": "` + testToken + `"}`
 	case "/api/v1/source":

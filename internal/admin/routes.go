@@ -55,7 +55,7 @@ const (
 func (s *Server) routes(metrics http.HandlerFunc) []route {
 	return slices.Concat(
 		s.generalRoutes(metrics), s.clusterRoutes(), s.sourceRoutes(), s.serverRoutes(), s.binlogRoutes(),
-		s.archiveRoutes(),
+		s.archiveRoutes(), s.enrollRoutes(),
 		s.settingRoutes(), s.consoleRoutes(), profiles(),
 	)
 }

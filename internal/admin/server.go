@@ -51,6 +51,7 @@ type Config struct {
 	Slots     Slots
 	Archive   Archive
 	Others    Others // optional
+	Enroll    Enroll // nil if the node has no CA
 	// Events returns the events of the cluster, sorted by time. It may be nil.
 	Events func() []journal.Event
 	// Console returns the web pages. New calls it once. stopping is done when Shutdown begins.

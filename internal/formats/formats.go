@@ -75,6 +75,7 @@ func settings() []Record {
 		{Setting, "archive-limits", 6, nil, "the retention that applies to the archive, and a shorter one that waits"},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
+		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
 	}
 }

@@ -65,6 +65,8 @@ const (
 	SettingChanged   Kind = "setting_changed"
 	ServerRejoined   Kind = "server_rejoined"
 	ServerRebuilt    Kind = "server_rebuilt"
+	TokenCreated     Kind = "token_created"
+	TokenUsed        Kind = "token_used"
 	NodeAdded        Kind = "node_added"
 	NodePromoted     Kind = "node_promoted"
 	NodeRemoved      Kind = "node_removed"
@@ -76,7 +78,7 @@ func Kinds() []Kind {
 		FailoverBegun, FailoverDone, FailoverFailed, FailoverDeclined, SwitchoverBegun, SwitchoverDone,
 		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
 		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
-		NodeRemoved, HistoryBegun,
+		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed,
 	}
 }
 

@@ -1,6 +1,8 @@
 // Package keys generates and stores the keys that a server needs at its first start: its own
 // certificate authority, a TLS certificate, and an RSA key. Clients without TLS encrypt passwords
 // with the RSA key. MySQL does the same at its first start, under the same file names.
+//
+// An Authority is the CA that all nodes of a cluster share. It issues and renews their certificates.
 package keys
 
 import (
@@ -95,7 +97,7 @@ func New(hosts []string, now time.Time) (*Material, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make CA certificate: %w", err)
 	}
-	m.CAPEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: caDER})
+	m.CAPEM = certificatePEM(caDER)
 	leaf := template("kingbus server", now)
 	leaf.KeyUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment
 	leaf.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -178,11 +180,8 @@ type file struct {
 
 func (m *Material) files() (map[string]file, error) {
 	private := func(key crypto.PrivateKey) (file, error) {
-		if k, ok := key.(*rsa.PrivateKey); ok { // old programs can read this form, too
-			return file{
-				pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(k)}),
-				0o600,
-			}, nil
+		if k, ok := key.(*rsa.PrivateKey); ok {
+			return file{rsaPEM(k), 0o600}, nil
 		}
 		der, err := x509.MarshalPKCS8PrivateKey(key)
 		return file{pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600}, err
@@ -197,7 +196,7 @@ func (m *Material) files() (map[string]file, error) {
 	return map[string]file{
 		CAFile:         {m.CAPEM, 0o644},
 		CAKeyFile:      caKey,
-		CertFile:       {pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: m.Server.Certificate[0]}), 0o644},
+		CertFile:       {certificatePEM(m.Server.Certificate[0]), 0o644},
 		KeyFile:        serverKey,
 		PrivateKeyFile: password,
 		PublicKeyFile:  {pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}), 0o644},

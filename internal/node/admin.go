@@ -32,16 +32,17 @@ func (n *Node) startAdmin() error {
 	}
 	var tlsConfig *tls.Config
 	if n.cfg.Admin.TLS.Cert != "" {
-		if tlsConfig, err = n.serverTLS(n.cfg.Admin.TLS, "clients of the HTTP API"); err != nil {
+		if tlsConfig, err = n.serverTLS(n.cfg.Admin.TLS, toAPI); err != nil {
 			return err
 		}
-		n.shown = append(n.shown, shown{"clients of the HTTP API", tlsConfig})
+		n.shown = append(n.shown, shown{toAPI, tlsConfig})
 	}
 	log := n.log.With("part", "admin")
 	n.admin, err = admin.New(admin.Config{
 		Token:      token.Value,
 		ReadToken:  readToken.Value,
 		Others:     n.consoles,
+		Enroll:     n.enrolment(),
 		TLS:        tlsConfig,
 		Users:      n.users,
 		Follow:     n.follow,

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"slices"
 	"time"
 
 	"kingbus/internal/admin"
@@ -16,6 +17,9 @@ const (
 	// expiresSoon is how long before the expiry of a certificate the daily warnings begin.
 	expiresSoon = 30 * 24 * time.Hour
 	warnEvery   = 24 * time.Hour
+	renewEvery  = 6 * time.Hour
+
+	toAPI = "clients of the HTTP API"
 )
 
 // shown is a certificate that this node presents, and the kind of peers that see it.
@@ -73,4 +77,45 @@ func (n *Node) watchCertificates() error {
 		}
 	})
 	return nil
+}
+
+// renewCertificates renews the certificates that kingbus has issued, now and then regularly. A node may have
+// been down for long, so the first time is before any client can connect.
+func (n *Node) renewCertificates() error {
+	if n.cfg.CA.Cert == "" {
+		return nil
+	}
+	n.renew()
+	n.background("renewal of certificates", func(ctx context.Context) error {
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-time.After(renewEvery):
+				n.renew()
+			}
+		}
+	})
+	return nil
+}
+
+func (n *Node) renew() {
+	ca, err := n.authority()
+	if err != nil {
+		n.log.Error("this node can neither renew its certificates nor let machines join", "error", err,
+			"next_step", "copy the files of --ca-cert and --ca-key from another node")
+		return
+	}
+	for _, path := range slices.Compact([]string{n.cfg.TLS.Cert, n.cfg.Admin.TLS.Cert}) {
+		if path == "" {
+			continue
+		}
+		switch renewed, err := ca.Renew(path, time.Now()); {
+		case err != nil:
+			n.log.Error("cannot renew a certificate; trying again later", "error", err,
+				"next_step", "let the service write into the directory of the certificate")
+		case renewed:
+			n.log.Info("renewed a certificate", "path", path)
+		}
+	}
 }

@@ -40,6 +40,7 @@ type Config struct {
 	// Compression has the algorithms that clients and replicas may use.
 	Compression wire.Algorithms
 	Peers       Peers
+	CA          CA
 	Archive     Archive
 
 	DiskReserve        uint64 // bytes
@@ -57,6 +58,7 @@ type Config struct {
 	CommandFlags []string
 
 	passwords map[string]setValue // secret settings, or the names of their files
+	texts     map[string]string   // see Texts
 	warnings  []string            // found by Load
 	given     []Given
 }

@@ -89,6 +89,8 @@ var samples = map[string]string{
 	"reads-from":                      "db2:3306",
 	"reads-connections":               "7",
 	"tls-cert":                        "d",
+	"ca-cert":                         "e",
+	"ca-key":                          "e",
 	"tls-key":                         "e",
 	"max-connections":                 "12",
 	"max-user-connections":            "5",
@@ -148,7 +150,7 @@ func TestEverySettingEverywhere(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", s.Key, err)
 			}
-			c.given = plain.given // the origins differ
+			c.given, c.texts = plain.given, plain.texts // the origins differ
 			got = append(got, fmt.Sprintf("%+v", *c))
 		}
 		if got[0] != got[1] || got[1] != got[2] {
@@ -287,7 +289,7 @@ func TestFileForms(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
-		c.given = nil // the texts differ
+		c.given, c.texts = nil, nil // the texts differ
 		return c
 	}
 	want := load(text)

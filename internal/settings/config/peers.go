@@ -64,9 +64,9 @@ func nodeName(c *Config, text string) error {
 	return CheckNodeName(text)
 }
 
-// hostNodeName derives the name of a node from the first label of a host name. It replaces invalid
+// HostNodeName derives the name of a node from the first label of a host name. It replaces invalid
 // characters with dashes, so a node can start on any host.
-func hostNodeName(host string) string {
+func HostNodeName(host string) string {
 	label, _, _ := strings.Cut(host, ".")
 	name := strings.Map(func(r rune) rune {
 		if !nodeNameRE.MatchString("a" + string(r)) {
@@ -158,7 +158,7 @@ func (c *Config) checkPeers() (warnings []string, err error) {
 	p := &c.Peers
 	if p.Name == "" {
 		host, _ := os.Hostname() // if the host name cannot be read, the name is "node"
-		p.Name = hostNodeName(host)
+		p.Name = HostNodeName(host)
 	}
 	if p.Listen == "" {
 		given := ""

@@ -98,7 +98,7 @@ func TestHostNodeName(t *testing.T) {
 		"bücher": "b-cher", "_x": "x",
 		strings.Repeat("a", 80): strings.Repeat("a", 64),
 	} {
-		if got := hostNodeName(host); got != want || CheckNodeName(got) != nil {
+		if got := HostNodeName(host); got != want || CheckNodeName(got) != nil {
 			t.Errorf("%q: got %q, want %q", host, got, want)
 		}
 	}

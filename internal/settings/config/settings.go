@@ -50,7 +50,7 @@ const envPrefix = "KINGBUS_"
 // Settings returns all settings, in the order of the help text.
 func Settings() []Setting {
 	all := slices.Concat(
-		nodeSettings(), peerSettings(), sourceSettings(), failoverSettings(), replicaSettings(),
+		nodeSettings(), peerSettings(), caSettings(), sourceSettings(), failoverSettings(), replicaSettings(),
 		readsSettings(), retentionSettings(), archiveSettings(), processSettings(),
 	)
 	for _, d := range variable.Definitions() {

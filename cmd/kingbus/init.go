@@ -1,0 +1,260 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/archive/store"
+	"kingbus/internal/enroll"
+	"kingbus/internal/input"
+	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/variable"
+)
+
+// commonSettings are the flags of init that become settings of all nodes.
+var commonSettings = []string{"archive", "archive-retain-age", "failover", "retain-size", "retain-age", "source-tls"}
+
+// hostRE matches the names that a certificate can have.
+var hostRE = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_][A-Za-z0-9_.-]{0,250}$`)
+
+// initializer runs `kingbus init`.
+type initializer struct {
+	*setup
+	reads  bool
+	source firstSource
+	// answers reads from the terminal. It is nil if there is none.
+	answers *bufio.Reader
+}
+
+func initCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Begin a cluster on this machine: settings, CA, certificates and secrets",
+		Long: `Begin a new cluster on this machine. The command writes the settings, creates the CA, a
+certificate and the secrets, and starts the service. Other machines then use ` + "`kingbus join`" + `.
+
+All ports use TLS, the key of the source is pinned, and the binlog takes half of the free
+disk space. At a terminal, the command asks for the options that were not given.
+
+It never overwrites an installation. After an interruption, run it again. To replace a
+lost node, use ` + "`kingbus join`" + `: init would begin a second cluster.`,
+		Example: `  kingbus init
+  kingbus init --archive s3://backups/kingbus?region=eu-central-1 --reads --failover auto
+  kingbus init --source mysql://repl@db1:3306 --source-password-file source.pw`,
+		Args: cobra.NoArgs,
+	}
+	in := &initializer{}
+	f := cmd.Flags()
+	f.String("archive", "", "`URL` of an encrypted archive: s3://BUCKET/PREFIX?region=NAME, or file:///DIR for a "+
+		"directory that all nodes share")
+	f.String("archive-retain-age", "", "`DURATION` for which the archive keeps the binlog (default: no limit)")
+	f.BoolVar(&in.reads, "reads", false, "forward reads of tables to the source, as CDC tools need it")
+	f.String("failover", "", "`MODE` when the source is lost: off, follow or auto (default: off)")
+	f.String("retain-size", "", "`SIZE` of the binlog to keep (default: half of the free disk space)")
+	f.String("retain-age", "", "`DURATION` for which to keep the binlog (default: no limit)")
+	f.StringVar(&in.source.url, "source", "", "follow the source at once, with an account that exists: "+
+		"`URL` is mysql://USER@HOST:PORT")
+	f.StringVar(&in.source.passwordFile, "source-password-file", "", "`FILE` with the password for --source, or - "+
+		"for standard input")
+	f.String("source-tls", "pinned", "TLS `MODE` for the source: see kingbus serve --help")
+	in.setup = newSetup(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if isTerminal(p.stdin) && !*in.out.asJSON {
+			in.answers = bufio.NewReader(p.stdin)
+		}
+		return in.explain(in.run(cmd.Context()))
+	}
+	return cmd
+}
+
+func (in *initializer) run(ctx context.Context) error {
+	if err := in.inspect(); err != nil {
+		return err
+	}
+	if !in.progress.Installed {
+		if err := in.install(ctx); err != nil {
+			return err
+		}
+	}
+	cfg, c, err := in.start(ctx, func(group admin.Cluster) bool { return group.LeaderID != 0 })
+	if err != nil {
+		return again(err)
+	}
+	if c == nil {
+		return in.finish(cfg, false, "", nil)
+	}
+	if err := in.machine.Founded(); err != nil {
+		return again(err)
+	}
+	if err := in.follow(ctx, c, cfg); err != nil {
+		return again(err)
+	}
+	return in.finish(cfg, true, "The node "+cfg.Peers.Name+" runs, and has begun a new cluster.", in.next(cfg))
+}
+
+// install checks everything that it can before it writes the first file.
+func (in *initializer) install(ctx context.Context) error {
+	if err := in.interview(); err != nil {
+		return err
+	}
+	local, err := in.local()
+	if err != nil {
+		return err
+	}
+	free, err := enroll.FreeSpace(in.dataDir)
+	if err != nil {
+		return err
+	}
+	settings := in.flagTexts(commonSettings...)
+	if settings["retain-size"] == "" {
+		settings["retain-size"] = enroll.RetainSize(free)
+	}
+	cfg, err := config.Load(config.Input{Flags: settings})
+	if err == nil {
+		err = checkArchiveAddress(ctx, cfg.Archive.URL)
+	}
+	if err != nil {
+		return withCode(exitUsage, err)
+	}
+	for key, text := range in.flagTexts(commonSettings...) {
+		if d, is := variable.Lookup(key); is && d.Doubt(text) != "" {
+			return usageError("%s", d.Doubt(text))
+		}
+	}
+	if err := in.checkSource(ctx, cfg); err != nil {
+		return err
+	}
+	bundle, err := enroll.NewBundle(settings, in.reads, time.Now())
+	if err != nil {
+		return err
+	}
+	bundle.RetainSize = cfg.Variables.Retention.Bytes
+	in.warn(bundle.Warnings(free)...)
+	undo, err := in.machine.Begin(in.progress)
+	if err != nil {
+		return err
+	}
+	if err := in.machine.Install(bundle, local, time.Now()); err != nil {
+		return errors.Join(err, undo())
+	}
+	return nil
+}
+
+// checkArchiveAddress checks the address of an archive, without connecting to a bucket.
+func checkArchiveAddress(ctx context.Context, address string) error {
+	if address == "" {
+		return nil
+	}
+	_, err := store.Open(ctx, address, func(_ context.Context, u *url.URL) (store.Store, error) {
+		if u.Host == "" || u.User != nil {
+			return nil, errors.New("a bucket needs the form s3://BUCKET/PREFIX?region=NAME, without a login")
+		}
+		return nil, nil //nolint:nilnil // the store is not used
+	})
+	if dir := enroll.ArchiveDir(address); err == nil && dir != "" {
+		if _, err = os.Stat(dir); err != nil {
+			err = fmt.Errorf("%w: mount the directory on all nodes first", err)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("--archive: %w", err)
+	}
+	return nil
+}
+
+// interview asks at a terminal for the flags that were not given.
+func (in *initializer) interview() error {
+	if in.answers == nil {
+		return nil
+	}
+	hostname, _ := os.Hostname() // local reports the error
+	yesOrNo := func(yes, no string) func(string) (string, error) {
+		return func(answer string) (string, error) {
+			is, err := isYes(answer)
+			return map[bool]string{true: yes, false: no}[is], err
+		}
+	}
+	asIs := func(answer string) (string, error) { return answer, nil }
+	for _, q := range []struct {
+		flag, question string
+		value          func(answer string) (string, error)
+	}{
+		{"host", "Name or address at which nodes and clients reach this machine [" + hostname + "]", asIs},
+		{"archive", "Archive, as s3://BUCKET/PREFIX?region=NAME or file:///DIR [none]", func(a string) (string, error) {
+			if a == "none" {
+				return "", nil
+			}
+			return a, checkArchiveAddress(in.cmd.Context(), a)
+		}},
+		{"reads", "Will CDC tools such as Debezium connect? [y/N]", yesOrNo("true", "false")},
+		{"failover", "Fail over automatically when the source is lost? [y/N]", yesOrNo("auto", "")},
+	} {
+		for !in.cmd.Flags().Changed(q.flag) {
+			answer, err := in.ask(q.question)
+			if err != nil {
+				return err
+			}
+			if answer, err = q.value(answer); err == nil {
+				err = in.cmd.Flags().Set(q.flag, answer)
+			}
+			if err != nil {
+				fmt.Fprintln(in.p.stderr, err)
+			}
+		}
+	}
+	return nil
+}
+
+// errNoAnswer is returned if the operator ends the questions.
+var errNoAnswer = errors.New("not confirmed; nothing was changed")
+
+func (in *initializer) ask(question string) (string, error) {
+	fmt.Fprintf(in.p.stderr, "%s: ", question)
+	answer, err := in.answers.ReadString('\n')
+	if err != nil {
+		return "", errNoAnswer
+	}
+	return strings.TrimSpace(answer), nil
+}
+
+// isYes reads the answer to a question whose default is no.
+func isYes(answer string) (bool, error) {
+	switch strings.ToLower(answer) {
+	case "y", "yes":
+		return true, nil
+	case "", "n", "no":
+		return false, nil
+	}
+	return false, errors.New("answer y or n")
+}
+
+// next returns the commands that follow init.
+func (in *initializer) next(cfg *config.Config) []nextStep {
+	host, _, _ := net.SplitHostPort(cfg.Peers.Advertise) // Load has checked both
+	_, port, _ := net.SplitHostPort(cfg.Admin.Listen)
+	steps := []nextStep{
+		{
+			"Add two more machines. Install kingbus on each, and run this here",
+			in.command("node token") + " | ssh MACHINE " + joinLine(net.JoinHostPort(host, port)),
+		},
+		{"Then prepare the MySQL servers, the source first", in.command("server prepare HOST…")},
+	}
+	if key := cfg.Archive.IdentityFile; key != "" {
+		steps = append(steps, nextStep{
+			"Keep a copy of the archive's key outside of the nodes. Without it, nobody can read the archive",
+			"scp " + input.Shell(key) + " SAFE-MACHINE:",
+		})
+	}
+	return steps
+}

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/settings/config"
+)
+
+// TestInitBadInput: init checks its flags before it writes anything.
+func TestInitBadInput(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, "k1")
+	for text, flags := range map[string][]string{
+		"--failover":               {"--failover", "maybe"},
+		"--retain-size":            {"--retain-size", "much"},
+		"add a unit":               {"--retain-size", "500"},
+		"write file:///srv":        {"--archive", "/srv/archive"},
+		"mount the directory":      {"--archive", "file://" + m.path("missing")},
+		"without a login":          {"--archive", "s3://user:" + secret + "@bucket"},
+		"a port that is not 0":     {"--mysql-listen", "127.0.0.1:0"},
+		"address already in use":   {"--mysql-listen", m.api},
+		"the name of a node":       {"--node-name", "-k"},
+		"kingbus server prepare":   {"--source", "db1"},
+		"it contains a password":   {"--source", "mysql://repl:" + secret + "@127.0.0.1"},
+		"needs --source-password-": {"--source", "mysql://repl@" + m.api},
+		"needs --source\n":         {"--source-password-file", "-"},
+	} {
+		m.refused("", exitUsage, text, append([]string{"init"}, flags...)...)
+	}
+	m.refused(secret, exitFailed, "log in to the source", "init", "--source", "mysql://repl@"+m.api,
+		"--source-password-file", "-")
+}
+
+// TestInitReplacesPackagedSettings: the file of the package is no installation.
+func TestInitReplacesPackagedSettings(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, "k1")
+	text, err := os.ReadFile("../../packaging/kingbus.yaml")
+	if err := errors.Join(err, os.WriteFile(m.path("kingbus.yaml"), text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	r := m.call("", m.args("init", "--json", "--retain-size", "900000TB")...)
+	var got setupResult
+	if err := json.Unmarshal([]byte(r.stdout), &got); err != nil || got.Done || len(got.Next) != 1 ||
+		len(got.Warnings) != 1 {
+		t.Fatalf("%v: %+v", err, r)
+	}
+	m.expect(m.call("", "config", "check", m.path("kingbus.yaml")), 0, "is fine")
+}
+
+func TestInitInterview(t *testing.T) {
+	in := &initializer{setup: &setup{p: process{stderr: io.Discard}, cmd: initCommand(process{})}}
+	ask := func(cmd *cobra.Command, answers string) error {
+		in.cmd, in.answers = cmd, bufio.NewReader(strings.NewReader(answers))
+		return in.interview()
+	}
+	cmd := initCommand(process{})
+	if err := cmd.Flags().Set("host", "k1"); err != nil {
+		t.Fatal(err)
+	}
+	err := ask(cmd, "bucket\ns3://bucket/k\nperhaps\n\nY\n")
+	want := map[string]string{"host": "k1", "archive": "s3://bucket/k", "reads": "false", "failover": "auto"}
+	if got := in.flagTexts("host", "archive", "reads", "failover"); err != nil || !maps.Equal(got, want) {
+		t.Errorf("got %v, %v", got, err)
+	}
+	if err := ask(initCommand(process{}), "\n"); !errors.Is(err, errNoAnswer) {
+		t.Errorf("after the end of the input: %v", err)
+	}
+}
+
+func TestOtherReaders(t *testing.T) {
+	var rows [][][]byte
+	for _, line := range []string{
+		"1,repl,k1:1,,Binlog Dump GTID", "2,repl,k9:2,,Query", "3,kingbus,k2:3,,Binlog Dump",
+		"4,cdc,c1:4,,Binlog Dump", "5",
+	} {
+		var row [][]byte
+		for value := range strings.SplitSeq(line, ",") {
+			row = append(row, []byte(value))
+		}
+		rows = append(rows, row)
+	}
+	if got := otherReaders(rows, "repl"); !slices.Equal(got, []string{"kingbus@k2:3", "repl@k1:1"}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestWritableDirectories(t *testing.T) {
+	cfg := &config.Config{DataDir: "/data/king bus", Archive: config.Archive{URL: "file:///srv/100%25"}}
+	cfg.TLS.Cert = "/etc/kingbus/keys/tls/node.pem"
+	const want = `[Service]
+ReadWritePaths="-/data/king bus"
+ReadWritePaths="-/etc/kingbus/keys/tls"
+ReadWritePaths="-/srv/100%%"
+`
+	if got := string(writableDirectories(cfg)); !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%s", got)
+	}
+}

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/enroll"
+	"kingbus/internal/input"
+	"kingbus/internal/settings/config"
+)
+
+// serviceAccount returns the account of the package's service, if that service reads the settings and this
+// process may set it up. Otherwise it returns nil.
+func serviceAccount(settings string) *enroll.Account {
+	if os.Geteuid() != 0 || filepath.Dir(settings) != filepath.Dir(packaged) || filepath.Ext(settings) != instanceExt {
+		return nil
+	}
+	u, err := user.Lookup("kingbus")
+	if err != nil { // the package is not installed
+		return nil
+	}
+	uid, uidErr := strconv.Atoi(u.Uid)
+	gid, gidErr := strconv.Atoi(u.Gid)
+	if errors.Join(uidErr, gidErr) != nil {
+		return nil
+	}
+	return &enroll.Account{UID: uid, GID: gid}
+}
+
+// unitOf returns the systemd unit of a node, or "" if it has none.
+func unitOf(m enroll.Machine) string {
+	if _, err := os.Stat("/run/systemd/system"); err != nil || m.Service == nil {
+		return ""
+	}
+	return strings.TrimSuffix("kingbus@"+m.Instance(), "@")
+}
+
+// startCommand returns the command with which an operator starts a node.
+func startCommand(m enroll.Machine) string {
+	serve := "kingbus serve --config " + input.Shell(m.Settings)
+	switch unit := unitOf(m); {
+	case unit != "":
+		return "systemctl enable --now " + unit
+	case m.Service != nil:
+		return "runuser -u kingbus -- " + serve
+	}
+	return serve
+}
+
+// startService sets the unit of a node up, if it has one. Unless noStart is set, it also enables and starts
+// the unit.
+func startService(ctx context.Context, m enroll.Machine, cfg *config.Config, noStart bool) (started bool, err error) {
+	unit := unitOf(m)
+	if unit == "" {
+		return false, nil
+	}
+	dir := "/etc/systemd/system/" + unit + ".service.d"
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return false, err
+	}
+	if err := os.WriteFile(filepath.Join(dir, "directories.conf"), writableDirectories(cfg), 0o644); err != nil {
+		return false, err
+	}
+	if err := systemctl(ctx, "daemon-reload"); err != nil || noStart {
+		return false, err
+	}
+	return true, systemctl(ctx, "enable", "--now", unit)
+}
+
+// writableDirectories returns the drop-in that lets the unit write where the node has to. The minus lets the
+// node start while a directory is missing.
+func writableDirectories(cfg *config.Config) []byte {
+	text := []byte("# Written by kingbus init or kingbus join.\n[Service]\n")
+	for _, dir := range []string{cfg.DataDir, filepath.Dir(cfg.TLS.Cert), enroll.ArchiveDir(cfg.Archive.URL)} {
+		if filepath.IsAbs(dir) {
+			text = fmt.Appendf(text, "ReadWritePaths=%q\n", "-"+strings.ReplaceAll(dir, "%", "%%"))
+		}
+	}
+	return text
+}
+
+func systemctl(ctx context.Context, args ...string) error {
+	if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
+	}
+	return nil
+}

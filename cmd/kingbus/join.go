@@ -1,0 +1,214 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/enroll"
+	"kingbus/internal/input"
+	"kingbus/internal/keys"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/settings/config"
+)
+
+// joiner runs `kingbus join`.
+type joiner struct {
+	*setup
+	tokenFile string
+	base      string // the API of a node of the cluster
+}
+
+func joinCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "join HOST[:PORT]",
+		Short: "Make this machine a node of a cluster, with a token",
+		Long: `Make this machine a node of a cluster that ` + "`kingbus init`" + ` has begun. HOST is any node of
+that cluster, and PORT is that of its HTTP API.
+
+` + "`kingbus node token`" + ` on a node prints a token. It is never an argument, because all users
+of a machine can see those. The command asks for it, or reads it from --token-file or
+the standard input.
+
+The machine gets the common settings and secrets, and a certificate. The command starts
+the service, and ends when the node has copied the binlog and is a voter. After an
+interruption, run it again.`,
+		Example: `  kingbus join k1                                # asks for the token
+  kingbus join k1 --token-file token
+  kingbus node token | ssh k2 kingbus join k1    # on k1`,
+		Args: cobra.MinimumNArgs(1), // a second argument may be a token, which has its own error
+	}
+	j := &joiner{}
+	cmd.Flags().StringVar(&j.tokenFile, "token-file", "", "`FILE` with the token, or - for the standard input")
+	cmd.Flags().String("token", "", "refused")
+	cmd.Flags().Lookup("token").Hidden = true
+	j.setup = newSetup(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("token") || enroll.HasToken(j.tokenFile) || slices.ContainsFunc(args, enroll.HasToken) {
+			return withCode(exitUsage, errTokenArgument)
+		}
+		if len(args) > 1 {
+			return usageError("give only one node: the form is `%s`", cmd.UseLine())
+		}
+		return j.explain(j.run(cmd.Context(), args[0]))
+	}
+	return cmd
+}
+
+func (j *joiner) run(ctx context.Context, address string) error {
+	host, port, err := input.Server(address, defaultAdminPort)
+	if err != nil || input.HasLogin(address) {
+		return usageError("the argument must be HOST or HOST:PORT of a node, like k1 or k1:%d", defaultAdminPort)
+	}
+	j.base = "https://" + net.JoinHostPort(host, strconv.Itoa(int(port)))
+	if err := j.inspect(); err != nil {
+		return err
+	}
+	if !j.progress.Installed {
+		if err := j.install(ctx); err != nil {
+			return err
+		}
+	}
+	cfg, own, err := j.start(ctx, func(admin.Cluster) bool { return true })
+	if err != nil {
+		return again(err)
+	}
+	if own == nil {
+		return j.finish(cfg, false, "", nil)
+	}
+	group, err := j.add(ctx, cfg)
+	if err != nil {
+		return again(err)
+	}
+	var next []nextStep
+	for _, m := range group.Members {
+		if !m.Up && m.Name != cfg.Peers.Name {
+			name := printable(m.Name)
+			next = append(
+				next,
+				nextStep{name + " is down. If it is lost for good, remove it", j.command("node remove " + name)},
+			)
+		}
+	}
+	return j.finish(cfg, true, "The node "+cfg.Peers.Name+" runs, and has joined the cluster.", next)
+}
+
+// install checks everything that it can before it uses the token up.
+func (j *joiner) install(ctx context.Context) error {
+	local, err := j.local()
+	if err != nil {
+		return err
+	}
+	local.Join = true
+	free, err := enroll.FreeSpace(j.dataDir)
+	if err != nil {
+		return err
+	}
+	token, err := readJoinToken(j.p, j.tokenFile)
+	if err != nil {
+		return err
+	}
+	c, err := j.pinnedClient(ctx, token)
+	if err != nil {
+		return err
+	}
+	undo, err := j.machine.Begin(j.progress)
+	if err != nil {
+		return err
+	}
+	var bundle enroll.Bundle
+	q := enroll.Request{Token: token.Reveal(), Name: local.Settings["node-name"], Claim: j.progress.Claim}
+	err = c.answer(ctx, joinPath, q, &bundle)
+	if answered(err, admin.CodeUnauthorized, admin.CodeConflict, admin.CodeBadRequest) { // nothing has changed
+		return errors.Join(err, undo())
+	}
+	if err != nil {
+		return again(err)
+	}
+	j.warn(bundle.Warnings(free)...)
+	return again(j.machine.Install(bundle, local, time.Now()))
+}
+
+// pinnedClient returns a client that trusts only the CA that the token pins. It sends nothing secret before
+// it has verified the node.
+func (j *joiner) pinnedClient(ctx context.Context, token enroll.Token) (*client, error) {
+	unverified := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true} // the token verifies the answer
+	resp, err := newClient(j.base, "", unverified).get(ctx, caPath)
+	if err != nil && !errors.As(err, new(*answerError)) {
+		return nil, fmt.Errorf("cannot reach the HTTP API of a node: %w", withoutAdvice(err, j.base))
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer closeBody(resp)
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	if err != nil {
+		return nil, fmt.Errorf("read the answer of %s: %w", j.base, err)
+	}
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return nil, fmt.Errorf("the server at %s is not kingbus", j.base)
+	}
+	ca, err := x509.ParseCertificate(block.Bytes)
+	if err != nil || !token.Pins(ca) {
+		return nil, fmt.Errorf("the token belongs to a different cluster from the node at %s, and was not sent: "+
+			"check the host, or run `kingbus node token` on that node", j.base)
+	}
+	trust := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
+	trust.RootCAs.AddCert(ca)
+	if _, err := resp.TLS.PeerCertificates[0].Verify(x509.VerifyOptions{
+		Roots: trust.RootCAs, DNSName: resp.Request.URL.Hostname(),
+	}); err != nil {
+		return nil, fmt.Errorf("the certificate of %s is not valid, and the token was not sent: %w; "+
+			"use the host that `kingbus node token` prints, and check the clocks", j.base, err)
+	}
+	return newClient(j.base, "", trust), nil
+}
+
+// add makes the running node a voter, and returns the cluster.
+func (j *joiner) add(ctx context.Context, cfg *config.Config) (admin.Cluster, error) {
+	trust, err := wire.LoadClientTLS(wire.TLSFiles{CA: cfg.CA.Cert})
+	if err != nil {
+		return admin.Cluster{}, err
+	}
+	token, err := keys.ReadToken(cfg.Admin.TokenFile)
+	if err != nil {
+		return admin.Cluster{}, err
+	}
+	c := newClient(j.base, token, trust)
+	node := admin.NewNode{Name: cfg.Peers.Name, Address: cfg.Peers.Advertise}
+	if err := c.change(ctx, http.MethodPost, nodesPath, node); err != nil {
+		return admin.Cluster{}, fmt.Errorf("add %s, which the other nodes must reach at %s (peer-advertise): %w",
+			node.Name, node.Address, withoutAdvice(err, j.base))
+	}
+	asSteps := printer{process{stdout: j.out.steps()}, new(false)}
+	a := addition{c: c, name: node.Name, out: asSteps, shown: newProgress(j.p.stderr, "")}
+	defer a.shown.end()
+	if err := a.wait(ctx, true); err != nil {
+		return admin.Cluster{}, withoutAdvice(err, j.base)
+	}
+	return c.cluster(ctx)
+}
+
+// withoutAdvice replaces the errors of a client that name flags which join does not have.
+func withoutAdvice(err error, base string) error {
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		return fmt.Errorf("the node at %s belongs to a different cluster", base)
+	}
+	if errors.Is(err, errNoNode) {
+		return fmt.Errorf("%w at %s; check the host and the port, or name another node", errNoNode, base)
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/enroll"
+	"kingbus/internal/input"
+)
+
+// Paths of the API for new machines.
+const (
+	caPath     = clusterPath + "/ca"
+	tokensPath = clusterPath + "/tokens"
+	joinPath   = clusterPath + "/join"
+)
+
+func nodeTokenCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "token",
+		Short: "Create a token with which one machine can join the cluster",
+		Long: `Create a token for ` + "`kingbus join`" + `, and print it. It works once, at any node of this cluster.
+
+Keep it as secret as a password: until it is used or has expired, it gives all secrets
+of the nodes to its owner.`,
+		Example: `  kingbus node token
+  kingbus node token --valid-for 10m | ssh k2 kingbus join k1`,
+		Args: cobra.NoArgs,
+	}
+	validFor := cmd.Flags().String("valid-for", "1h", "`DURATION` after which the token expires, at most 7d")
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
+		lifetime, err := input.Duration(*validFor)
+		if err == nil && (lifetime < time.Second || lifetime > enroll.MaxLifetime) {
+			err = errors.New("it must be from 1s to 7d")
+		}
+		if err != nil {
+			return usageError("--valid-for: %w", err)
+		}
+		var token admin.JoinToken
+		if err := c.answer(
+			ctx,
+			tokensPath,
+			admin.NewJoinToken{Seconds: uint32(lifetime.Seconds())},
+			&token,
+		); err != nil {
+			return err
+		}
+		fmt.Fprintf(p.stderr, "This token works once, until %s. On the new machine, give it to `%s`.\n",
+			token.Expires.Format(time.RFC3339), printable(joinLine(token.Address)))
+		return out.result(token, printable(token.Token))
+	})
+}
+
+// joinLine returns the command that joins the cluster of the node with the API at address.
+func joinLine(address string) string {
+	if host, port, err := net.SplitHostPort(address); err == nil && port == strconv.Itoa(defaultAdminPort) {
+		address = host
+	}
+	return "kingbus join " + input.Shell(address)
+}
+
+var errTokenArgument = errors.New("a token must not be an argument, which other users of this machine can see: " +
+	"run the command without it, and paste it when asked, or give --token-file FILE. " +
+	"This token stays valid until it is used or has expired")
+
+// readJoinToken reads and checks a token.
+func readJoinToken(p process, file string) (enroll.Token, error) {
+	b, err := readTokenText(p, file)
+	if err != nil {
+		return enroll.Token{}, withCode(exitUsage, err)
+	}
+	text, err := input.Text(b)
+	if err != nil {
+		return enroll.Token{}, usageError("the token: %w", err)
+	}
+	token, err := enroll.ParseToken(text)
+	if err != nil {
+		return token, usageError("%w; give the whole line that `kingbus node token` prints on a node", err)
+	}
+	return token, nil
+}
+
+// readTokenText returns the text of a token from a file, the standard input or the terminal.
+func readTokenText(p process, file string) ([]byte, error) {
+	from := p.stdin
+	if file != "" && file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = f.Close() }() // the file was only read
+		from = f
+	}
+	if f, ok := from.(*os.File); ok && isTerminal(f) {
+		fmt.Fprint(p.stderr, "Token, from `kingbus node token` on a node: ")
+		defer fmt.Fprintln(p.stderr)
+		return term.ReadPassword(int(f.Fd()))
+	}
+	return io.ReadAll(io.LimitReader(from, 4<<10))
+}

@@ -1,0 +1,140 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"kingbus/internal/enroll"
+	"kingbus/internal/journal"
+	"kingbus/internal/settings/config"
+)
+
+// Enroll lets machines join the cluster. The methods block until the change is done or ctx ends.
+type Enroll interface {
+	// CA returns the certificate of the cluster's CA, in PEM form.
+	CA() ([]byte, error)
+	NewToken(ctx context.Context, lifetime time.Duration) (JoinToken, error)
+	Redeem(ctx context.Context, q enroll.Request) (enroll.Bundle, error)
+}
+
+// NewJoinToken is the body of a request for a token.
+type NewJoinToken struct {
+	// Seconds is how long the token is valid: from 1 to 604800. The default is 3600.
+	Seconds uint32 `json:"seconds,omitempty"`
+}
+
+// JoinToken allows one machine to join the cluster.
+type JoinToken struct {
+	Token   string    `json:"token"`
+	Expires time.Time `json:"expires"`
+	// Address is the HOST:PORT of this node's API, for `kingbus join`. Other nodes accept the token, too.
+	Address string `json:"address"`
+}
+
+// ByHand is the next step if a machine cannot join with a token.
+const ByHand = "copy the settings and keys to the new machine, start it with --join, and run `kingbus node add`"
+
+// ErrNoCA is returned by a node without the setting ca-cert.
+var ErrNoCA = NewError(
+	CodeConflict,
+	"this node has no --ca-cert, so `kingbus init` has not created its cluster",
+	ByHand,
+)
+
+func (s *Server) enrollRoutes() []route {
+	return []route{
+		{
+			"GET", "/api/v1/cluster/ca", "getCA", mayNothing, s.enrolling(s.authority),
+			"The certificate of the CA that `kingbus init` has created, in PEM form", nil, plain,
+		},
+		{
+			"POST", "/api/v1/cluster/tokens", "createJoinToken", mayChange, s.enrolling(s.answered(s.newJoinToken)),
+			"Create a token with which one machine can join the cluster", NewJoinToken{}, JoinToken{},
+		},
+		{
+			"POST", "/api/v1/cluster/join", "redeemJoinToken", mayNothing, s.enrolling(s.answered(s.redeem)),
+			"Exchange a join token for the common settings and secrets of the nodes, as `kingbus join` does",
+			enroll.Request{}, enroll.Bundle{},
+		},
+	}
+}
+
+// enrolling refuses a request if the node has no CA.
+func (s *Server) enrolling(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if s.cfg.Enroll == nil {
+			s.fail(w, ErrNoCA)
+			return
+		}
+		next(w, r)
+	}
+}
+
+func (s *Server) authority(w http.ResponseWriter, _ *http.Request) {
+	text, err := s.cfg.Enroll.CA()
+	if err != nil { // the client is not authorized to see the names of files
+		s.fail(
+			w,
+			&failure{
+				CodeUnavailable,
+				errors.New("this node cannot read its CA"),
+				"use another node, or look at its log",
+			},
+		)
+		return
+	}
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = w.Write(text) // an error means that the client has disconnected
+}
+
+func (s *Server) newJoinToken(ctx context.Context, _ *http.Request, body []byte) (any, string, error) {
+	q, err := decode[NewJoinToken](body, "a request for a token")
+	if err != nil {
+		return nil, "", err
+	}
+	lifetime := time.Duration(q.Seconds) * time.Second
+	if lifetime > enroll.MaxLifetime {
+		return nil, "", fail(CodeBadRequest, "a token can be valid for at most 7 days")
+	}
+	if lifetime == 0 {
+		lifetime = enroll.DefaultLifetime
+	}
+	token, err := s.cfg.Enroll.NewToken(ctx, lifetime)
+	if errors.Is(err, enroll.ErrTooMany) {
+		err = &failure{CodeConflict, err, "use an existing token, or wait until a day after old ones have expired"}
+	}
+	return token, fmt.Sprintf("create a join token for %s", lifetime), err
+}
+
+// redeem needs no rights, because the token in the body authorizes the client.
+func (s *Server) redeem(ctx context.Context, r *http.Request, body []byte) (any, string, error) {
+	q, err := decode[enroll.Request](body, "a request to join")
+	if err != nil {
+		return nil, "", err
+	}
+	if config.CheckNodeName(q.Name) != nil || len(q.Claim) < enroll.MinClaim {
+		return nil, "", fail(
+			CodeBadRequest,
+			"the request needs the name of a node, and a claim of at least 16 characters",
+		)
+	}
+	from := callerOf(r.Context()).from
+	host, _, _ := net.SplitHostPort(from) // the address of a TCP connection has a port
+	bundle, err := s.cfg.Enroll.Redeem(journal.WithActor(ctx, "join token from "+host), q)
+	if enroll.Refused(err) {
+		s.refused.note(refusedToken, from)
+		if conn := connOf(r.Context()); conn != nil {
+			conn.Failed(s.stopping)
+		}
+		return nil, "", &failure{
+			CodeUnauthorized,
+			err,
+			"run `kingbus node token` on a node, and join with the new token",
+		}
+	}
+	return bundle, "give the settings and secrets of the nodes to " + q.Name, err
+}
