@@ -49,13 +49,13 @@ func TestInitReplacesPackagedSettings(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(m.path("kingbus.yaml"), text, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	r := m.call("", m.args("init", "--json", "--retain-size", "900000TB")...)
+	r := m.run("", m.args("init", "--json", "--retain-size", "900000TB")...)
 	var got setupResult
 	if err := json.Unmarshal([]byte(r.stdout), &got); err != nil || got.Done || len(got.Next) != 1 ||
 		len(got.Warnings) != 1 {
 		t.Fatalf("%v: %+v", err, r)
 	}
-	m.expect(m.call("", "config", "check", m.path("kingbus.yaml")), 0, "is fine")
+	m.expect(m.run("", "config", "check", m.path("kingbus.yaml")), 0, "is fine")
 }
 
 func TestInitInterview(t *testing.T) {

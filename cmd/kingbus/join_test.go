@@ -19,17 +19,17 @@ import (
 
 // machine is a directory and some ports, in place of a machine with the package.
 type machine struct {
-	t           *testing.T
-	name, dir   string
-	api         string // address of the HTTP API
-	flags       []string
-	daemon      *daemon
-	transcripts *output // what all commands have printed, except tokens
+	t          *testing.T
+	name, dir  string
+	api        string // address of the HTTP API
+	flags      []string
+	daemon     *daemon
+	transcript string // what all commands have printed, except tokens
 }
 
 func newMachine(t *testing.T, name string) *machine {
 	t.Helper()
-	m := &machine{t: t, name: name, dir: t.TempDir(), transcripts: &output{}}
+	m := &machine{t: t, name: name, dir: t.TempDir()}
 	m.flags = []string{"--host", "127.0.0.1", "--node-name", name, "--data-dir", m.path("data")}
 	for _, flag := range []string{"--mysql-listen", "--peer-listen", "--admin-listen"} {
 		var err error
@@ -43,7 +43,8 @@ func newMachine(t *testing.T, name string) *machine {
 
 func (m *machine) path(name string) string { return filepath.Join(m.dir, name) }
 
-// run runs a command in a process of its own, which finds the settings as it would find the package's.
+// run runs a command that finds the settings as it would find the package's. It needs a process of its
+// own: init and join try their ports, and a child of the test could hold such a socket until its exec.
 func (m *machine) run(stdin string, args ...string) result {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), wait.Limit())
@@ -55,23 +56,15 @@ func (m *machine) run(stdin string, args ...string) result {
 	if err := cmd.Run(); cmd.ProcessState == nil || ctx.Err() != nil {
 		m.t.Fatalf("kingbus %s on %s: %v\n%s", args[0], m.name, err, &errs)
 	}
-	return m.record(result{cmd.ProcessState.ExitCode(), out.String(), errs.String()}, args)
-}
-
-// call is run in the process of the test, which is cheaper.
-func (m *machine) call(stdin string, args ...string) result {
-	m.t.Helper()
-	env := []string{testSettings + "=" + m.path("kingbus.yaml")}
-	return m.record(callWith(m.t, strings.NewReader(stdin), env, args...), args)
-}
-
-func (m *machine) record(r result, args []string) result {
-	text := r.stderr
+	text := errs.String()
 	if !slices.Contains(args, "token") {
-		text += r.stdout
+		text += out.String()
 	}
-	_, _ = m.transcripts.Write([]byte(text)) // never fails
-	return r
+	if strings.Contains(text, secret) {
+		m.t.Errorf("kingbus %s prints a password:\n%s", args[0], text)
+	}
+	m.transcript += text
+	return result{cmd.ProcessState.ExitCode(), out.String(), errs.String()}
 }
 
 func (m *machine) args(words ...string) []string { return slices.Concat(words[:1], m.flags, words[1:]) }
@@ -141,7 +134,7 @@ func files(t *testing.T, dir string) map[string]string {
 // refused checks that a command fails, and leaves the machine empty.
 func (m *machine) refused(stdin string, code int, text string, words ...string) {
 	m.t.Helper()
-	m.expect(m.call(stdin, m.args(words...)...), code, text)
+	m.expect(m.run(stdin, m.args(words...)...), code, text)
 	if left, err := os.ReadDir(m.dir); err != nil || len(left) > 0 {
 		m.t.Fatalf("after %q, %s has %v (%v)", text, m.name, left, err)
 	}
@@ -168,13 +161,13 @@ func TestInitAndJoin(t *testing.T) {
 	next.refused(tokens[2], exitFailed, "kingbus node remove k1", "join", k3.api)
 	k2.insist("", "node", "remove", "k1")
 	wait.For(t, "the removal of k1", func() error {
-		list := k3.call("", "node", "list").stdout
+		list := k3.run("", "node", "list").stdout
 		return wait.That(strings.HasPrefix(list, "2 nodes"), "%s", list)
 	})
 	next.expect(next.setUp(tokens[2], "join", k3.api), 0, "The cluster has 3 voters")
 	wait.For(t, "the new node", func() error {
 		var group admin.Cluster
-		if err := json.Unmarshal([]byte(next.call("", "node", "list", "--json").stdout), &group); err != nil {
+		if err := json.Unmarshal([]byte(next.run("", "node", "list", "--json").stdout), &group); err != nil {
 			return err
 		}
 		return wait.That(group.Voters() == 3 && group.LeaderID != 0, "%+v", group)
@@ -202,7 +195,7 @@ func TestInitAndJoin(t *testing.T) {
 		}
 	}
 	wait.For(t, "the event of the last token", func() error {
-		events := k3.call("", "events").stdout
+		events := k3.run("", "events").stdout
 		return wait.That(strings.Contains(events, "k1 got the settings and secrets"), "%s", events)
 	})
 	secrets := slices.Concat(tokens, []string{
@@ -219,7 +212,7 @@ func keepsSecrets(t *testing.T, secrets []string, machines ...*machine) {
 			m.daemon.kill()
 		}
 		texts := files(t, m.path("data"))
-		texts["the log"], texts["the output of commands"] = m.daemon.log.String(), m.transcripts.String()
+		texts["the log"], texts["the output of commands"] = m.daemon.log.String(), m.transcript
 		for name, text := range texts {
 			for i, s := range secrets {
 				if strings.Contains(text, strings.TrimSpace(s)) {
@@ -252,14 +245,14 @@ func TestJoinBadInput(t *testing.T) {
 		k2.refused("", exitUsage, "must not be an argument", append([]string{"join"}, words...)...)
 	}
 	wait.For(t, "the end of a token", func() error {
-		r := k2.call(short, k2.args("join", k1.api, "--node-name", "k1")...) // the name keeps the token unused
+		r := k2.run(short, k2.args("join", k1.api, "--node-name", "k1")...) // the name keeps the token unused
 		return wait.That(strings.Contains(r.stderr, "the token has expired"), "%s", r.stderr)
 	})
 	k2.refused(short, exitFailed, "kingbus node token", "join", k1.api)
 
 	before := files(t, other.path("keys"))
-	other.expect(other.call(token, other.args("join", k1.api)...), exitFailed, "is a node already")
-	other.expect(other.call("", other.args("init")...), exitFailed, "is a node already")
+	other.expect(other.run(token, other.args("join", k1.api)...), exitFailed, "is a node already")
+	other.expect(other.run("", other.args("init")...), exitFailed, "is a node already")
 	if !maps.Equal(before, files(t, other.path("keys"))) {
 		t.Error("a refused command has changed the keys")
 	}
@@ -269,7 +262,7 @@ func TestJoinBadInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait.For(t, "a join that cannot create its data directory", func() error {
-		r := k2.call(token, k2.args("join", k1.api)...)
+		r := k2.run(token, k2.args("join", k1.api)...)
 		return wait.That(r.code == exitFailed && strings.Contains(r.stderr, "mkdir"), "%d: %s", r.code, r.stderr)
 	})
 	if err := os.Remove(k2.path("data")); err != nil {
@@ -281,9 +274,9 @@ func TestJoinBadInput(t *testing.T) {
 	newMachine(t, "k2").refused(token, exitFailed, "used already", "join", k1.api)
 	k2.insist(token, k2.args("join", k1.api)...)
 	k2.start()
-	k2.expect(k2.call("", k2.args("join", other.api)...), exitFailed, "belongs to a different cluster")
+	k2.expect(k2.run("", k2.args("join", other.api)...), exitFailed, "belongs to a different cluster")
 	k2.expect(k2.insist("", k2.args("join", k1.api)...), 0, "k2 is a voter now")
-	k2.expect(k2.call("", k2.args("join", k1.api)...), exitFailed, "is a node already")
+	k2.expect(k2.run("", k2.args("join", k1.api)...), exitFailed, "is a node already")
 	keepsSecrets(t, []string{token, short}, k1, other, k2)
 }
 
