@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -141,6 +142,7 @@ func (in *initializer) install(ctx context.Context) error {
 	}
 	bundle.RetainSize = cfg.Variables.Retention.Bytes
 	in.warn(bundle.Warnings(free)...)
+	in.warnOfUsedArchive(enroll.ArchiveDir(cfg.Archive.URL))
 	undo, err := in.machine.Begin(in.progress)
 	if err != nil {
 		return err
@@ -149,6 +151,16 @@ func (in *initializer) install(ctx context.Context) error {
 		return errors.Join(err, undo())
 	}
 	return nil
+}
+
+// warnOfUsedArchive warns if the directory of the archive has files. It does not refuse, because
+// `kingbus recover` may follow.
+func (in *initializer) warnOfUsedArchive(dir string) {
+	found, _ := os.ReadDir(dir) // there may be no directory, or only the service may read it
+	if slices.ContainsFunc(found, func(f os.DirEntry) bool { return f.Name() != "lost+found" }) {
+		in.warn(dir + " is not empty, and a new cluster needs an empty archive. If the cluster of that archive " +
+			"still runs, use `kingbus join`. If all its nodes are lost, use `kingbus recover --from-archive`")
+	}
 }
 
 // checkArchiveAddress checks the address of an archive, without connecting to a bucket.

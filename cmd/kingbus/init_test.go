@@ -41,7 +41,8 @@ func TestInitBadInput(t *testing.T) {
 		"--source-password-file", "-")
 }
 
-// TestInitReplacesPackagedSettings: the file of the package is no installation.
+// TestInitReplacesPackagedSettings: the file of the package is no installation. A disk that is too small
+// and an archive that is in use get a warning.
 func TestInitReplacesPackagedSettings(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, "k1")
@@ -49,10 +50,10 @@ func TestInitReplacesPackagedSettings(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(m.path("kingbus.yaml"), text, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	r := m.run("", m.args("init", "--json", "--retain-size", "900000TB")...)
+	r := m.run("", m.args("init", "--json", "--retain-size", "900000TB", "--archive", "file://"+m.dir)...)
 	var got setupResult
 	if err := json.Unmarshal([]byte(r.stdout), &got); err != nil || got.Done || len(got.Next) != 1 ||
-		len(got.Warnings) != 1 {
+		len(got.Warnings) != 2 {
 		t.Fatalf("%v: %+v", err, r)
 	}
 	m.expect(m.run("", "config", "check", m.path("kingbus.yaml")), 0, "is fine")
