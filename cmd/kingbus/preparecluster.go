@@ -24,7 +24,8 @@ func (c preparedCluster) View(ctx context.Context) (prepare.View, error) {
 	_, err = c.read(ctx, sourcePath, &followed)
 	s := st.Source
 	view := prepare.View{
-		Source: s.Address, Stopped: followed.Stopped, Executed: st.Stream.Executed, Voters: st.Cluster.Voters(),
+		Source: s.Address, Stopped: followed.Stopped, Executed: st.Stream.Executed, Purged: st.Stream.Purged,
+		UUID: st.Node.ServerUUID, Voters: st.Cluster.Voters(),
 		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "),
 	}
 	switch {
@@ -56,8 +57,11 @@ func (c preparedCluster) Managed(ctx context.Context) (servers []mysqlctl.Server
 	return servers, err
 }
 
-func (c preparedCluster) SetSource(ctx context.Context, s mysqlctl.Server) error {
+func (c preparedCluster) SetSource(ctx context.Context, s mysqlctl.Server, start string) error {
 	change := follow.Change{Host: &s.Host, Port: &s.Port, User: &s.User, Password: &s.Password}
+	if start != "" {
+		change.Start = &start
+	}
 	if s.CA != "" {
 		change.SSL, change.SSLCA = new(true), &s.CA
 	}

@@ -14,6 +14,12 @@ import (
 // older server replicates from a newer one. It works as long as nobody uses what only the newer one has.
 var ErrOlder = errors.New("its version is older than that of the source")
 
+// installAdvice says how to install a plugin. A managed replica refuses INSTALL PLUGIN, because it is read-only.
+func installAdvice(plugin, library string) string {
+	return fmt.Sprintf("INSTALL PLUGIN %s SONAME '%s', with super_read_only = OFF for that moment. "+
+		"`kingbus server prepare` does this", plugin, library)
+}
+
 // Obstacle returns the reason why the server cannot replace the source, or nil. stored returns the
 // transactions that kingbus has. source returns the state of the source, of which a lost one has only the
 // version, SemiSync and its imported GTIDs. An error can be both ErrOlder and ErrLockedOut, and is
@@ -63,7 +69,7 @@ func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func(
 		return errors.New("it does not replicate; check SHOW REPLICA STATUS on it")
 	case old.SemiSync && semiSync == "":
 		return errors.New("it lacks the semi-sync plugin that the source uses: " +
-			"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'")
+			installAdvice("rpl_semi_sync_source", "semisync_source.so"))
 	case old.UUID != "": // in a failover, it is better than no source
 		err = c.lockedOut(ctx, st, old)
 	}

@@ -49,7 +49,7 @@ func (c Conn) Cloneable(ctx context.Context) error {
 	case err != nil:
 		return err
 	case plugin["status"] != "ACTIVE":
-		return errors.New("it lacks the CLONE plugin: INSTALL PLUGIN clone SONAME 'mysql_clone.so'")
+		return errors.New("it lacks the CLONE plugin: " + installAdvice("clone", "mysql_clone.so"))
 	case len(missing) > 0:
 		return fmt.Errorf("its account lacks %s: GRANT %s ON *.* TO …", strings.Join(missing, ", "), CloneGrants)
 	}

@@ -29,11 +29,16 @@ func (p *Plan) planFollow() {
 	src := p.source()
 	if p.view.Source == "" {
 		args := []string{"source", "change", "--host", src.Host, "--port", strconv.Itoa(int(src.Port))}
+		if p.start != "" {
+			args = append(args, "--start", p.start)
+			p.warn("kingbus will not get the older binlog of %s, which has transactions without GTIDs. A restore "+
+				"needs a newer backup", src.Name)
+		}
 		p.add(Step{
 			What:     "make " + src.Name + " the source of the cluster",
 			Commands: []string{command(append(args, p.login(src)...)...)},
 			run: func(ctx context.Context, _ Operator) error {
-				return p.opts.Cluster.SetSource(ctx, src.as(p.opts.Account))
+				return p.opts.Cluster.SetSource(ctx, src.as(p.opts.Account), p.start)
 			},
 		})
 	}
@@ -176,7 +181,11 @@ func (p *Plan) planAttach(s *server) {
 // planRejoin makes a managed server a replica of kingbus. stop ends its present replication, and may be nil.
 func (p *Plan) planRejoin(s *server, stop []string) {
 	p.addAt(s, "make it a read-only replica of kingbus", stop, func(ctx context.Context, op Operator) error {
-		err := p.exec(ctx, s, stop...)
+		err := await(ctx, op, func(ctx context.Context) error { return p.canContinue(ctx, s) })
+		if err != nil {
+			return err
+		}
+		err = p.exec(ctx, s, stop...)
 		if err == nil {
 			err = p.catchUp(ctx, op)
 		}
@@ -189,6 +198,19 @@ func (p *Plan) planRejoin(s *server, stop []string) {
 		return err
 	})
 	p.Steps[len(p.Steps)-1].Commands = []string{command("server", "rejoin", s.Name)}
+}
+
+// canContinue returns an error if a server lacks transactions that kingbus cannot send.
+func (p *Plan) canContinue(ctx context.Context, s *server) error {
+	view, err := p.connected(ctx)
+	if err == nil {
+		err = p.hasApplied(ctx, s, view.Purged)
+	}
+	if errors.Is(err, errStopped) {
+		err = Final(fmt.Errorf("%s lacks transactions that kingbus cannot send, and does not replicate: start its "+
+			"replication, or copy the data to it again", s.Name))
+	}
+	return err
 }
 
 // Final marks an error of a Cluster that another attempt would get, too.

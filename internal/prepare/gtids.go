@@ -78,15 +78,17 @@ func (p *Plan) strangersAt(ctx context.Context, s *server, view View) (clients [
 			return err
 		}
 		replicas, err := query(ctx, c, "SHOW REPLICAS")
+		own := slices.ContainsFunc(
+			dumps,
+			func(dump map[string]string) bool { return dump["user"] == p.opts.Account.User },
+		)
 		known := 0
 		for _, replica := range replicas {
 			if named := p.named(replica["Replica_UUID"]); named != nil && !p.ignores(named.channel["Source_User"]) {
 				known++
+			} else if replica["Replica_UUID"] == view.UUID && !own { // kingbus follows with another account
+				known++
 			}
-		}
-		own := func(dump map[string]string) bool { return dump["user"] == p.opts.Account.User }
-		if s == p.source() && view.Connected && !slices.ContainsFunc(dumps, own) { // kingbus has another account
-			known++
 		}
 		for _, dump := range dumps {
 			if !p.ignores(dump["user"]) {
@@ -104,6 +106,29 @@ func (p *Plan) strangersAt(ctx context.Context, s *server, view View) (clients [
 // ignores reports whether the binlog clients of an account need no change for GTIDs.
 func (p *Plan) ignores(user string) bool {
 	return user == p.opts.Account.User || slices.Contains(p.opts.IgnoreClients, user)
+}
+
+// findStart sets p.start for a new cluster. With GTIDs on, MySQL refuses to send the older files that have
+// transactions without them.
+func (p *Plan) findStart(ctx context.Context) error {
+	src := p.source()
+	if p.view.Source != "" || !p.view.Executed.IsEmpty() || !src.on("gtid_mode") || !src.on("log_bin") {
+		return nil
+	}
+	return p.on(ctx, src, func(c mysqlctl.Conn) error {
+		files, err := query(ctx, c, "SHOW BINARY LOGS")
+		for _, file := range files {
+			// The first transaction comes after the format and the previous GTIDs.
+			first, err := queryRow(ctx, c, "SHOW BINLOG EVENTS IN "+mysqlctl.Literal(file["Log_name"])+" LIMIT 2, 1")
+			if first["Event_type"] == "Anonymous_Gtid" {
+				p.start = "current"
+			}
+			if err != nil || p.start != "" {
+				return err
+			}
+		}
+		return err
+	})
 }
 
 func (p *Plan) planGTIDs() {
@@ -209,6 +234,8 @@ func (p *Plan) drain(ctx context.Context, op Operator) error {
 	return err
 }
 
+var errStopped = errors.New("it does not replicate; check SHOW REPLICA STATUS on it")
+
 // hasApplied returns an error unless a replica has a set of transactions.
 func (p *Plan) hasApplied(ctx context.Context, s *server, set gtid.Set) error {
 	return p.on(ctx, s, func(c mysqlctl.Conn) error {
@@ -217,7 +244,7 @@ func (p *Plan) hasApplied(ctx context.Context, s *server, set gtid.Set) error {
 		case err != nil || st.Lacks(set).IsEmpty():
 			return err
 		case !st.Replicating:
-			return errors.New("it does not replicate; check SHOW REPLICA STATUS on it")
+			return errStopped
 		}
 		return busyError("it has not applied all transactions yet")
 	})

@@ -24,6 +24,7 @@ type Plan struct {
 	opts    Options
 	view    View
 	servers []*server // the source comes first
+	start   string    // where the binlog of a new cluster begins; "" is the default of the nodes
 }
 
 // Step is one change of a server or of the cluster, or a wait.
@@ -74,6 +75,9 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 		}
 	}
 	if err := p.warnOfOtherCluster(ctx); err != nil {
+		return nil, err
+	}
+	if err := p.findStart(ctx); err != nil {
 		return nil, err
 	}
 	if p.changesGTIDs() {

@@ -46,8 +46,9 @@ type Cluster interface {
 	Clients(ctx context.Context) ([]Client, error)
 	// Managed returns the managed servers.
 	Managed(ctx context.Context) ([]mysqlctl.Server, error)
-	// SetSource names the source of a cluster that has none. Start starts replication from the source.
-	SetSource(ctx context.Context, s mysqlctl.Server) error
+	// SetSource names the source of a cluster that has none. start is where its binlog begins, or "".
+	// Start starts replication from the source.
+	SetSource(ctx context.Context, s mysqlctl.Server, start string) error
 	Start(ctx context.Context) error
 	Add(ctx context.Context, s mysqlctl.Server) error
 	Rejoin(ctx context.Context, name string) error
@@ -59,8 +60,11 @@ type View struct {
 	Source             string
 	Stopped, Connected bool
 	// Problem is why the leader is not connected, if that is known.
-	Problem  string
-	Executed gtid.Set
+	Problem string
+	// Executed are the transactions that the cluster has got. It cannot send those in Purged.
+	Executed, Purged gtid.Set
+	// UUID is the server_uuid of the cluster.
+	UUID string
 	// SemiSync is that of the leader.
 	SemiSync semisync.Status
 	Voters   int
@@ -179,7 +183,8 @@ func (p *Plan) look(ctx context.Context, target mysqlctl.Server) (*server, error
 
 // followsOnly reports whether kingbus cannot change the role of a server, or should not.
 func (p *Plan) followsOnly(s *server) bool {
-	return p.opts.FollowOnly || s.Service != "" || !s.manageable()
+	member := s.on("wsrep_on") || s.variables["group_replication_group_name"] != "" // its group decides its role
+	return p.opts.FollowOnly || s.Service != "" || !s.manageable() || member
 }
 
 func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error {

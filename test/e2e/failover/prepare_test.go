@@ -1,6 +1,8 @@
 package failover
 
 import (
+	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -60,7 +62,6 @@ func named(inst *mysqltest.Instance) string { return inst.Name + "=" + inst.Addr
 func (u unprepared) run(args ...string) (string, error) {
 	u.Helper()
 	out, err := u.node.Run(slices.Concat([]string{"server", "prepare"}, u.flags, args)...)
-	u.Logf("%s: %v\n%s", args, err, out)
 	log, _ := os.ReadFile(u.node.Log) // the node has started, so the file exists
 	secrets := []string{dbaPassword}
 	if generated, err := os.ReadFile(u.passwordFile()); err == nil && !slices.Contains(args, "--dry-run") {
@@ -82,7 +83,7 @@ func (u unprepared) succeeds(args ...string) string {
 	u.Helper()
 	out, err := u.run(args...)
 	if err != nil {
-		u.Fatalf("%s: %v", args, err)
+		u.Fatalf("%s: %v\n%s", args, err, out)
 	}
 	return out
 }
@@ -90,7 +91,7 @@ func (u unprepared) succeeds(args ...string) string {
 func (u unprepared) fails(want string, args ...string) {
 	u.Helper()
 	if out, err := u.run(args...); err == nil || !strings.Contains(out, want) {
-		u.Fatalf("%s: want an error with %q", args, want)
+		u.Fatalf("%s: want an error with %q, got %v\n%s", args, want, err, out)
 	}
 }
 
@@ -100,6 +101,51 @@ func (u unprepared) plan(args ...string) (plan prepare.Plan) {
 		u.Fatal(err)
 	}
 	return plan
+}
+
+// interrupt kills the command in each step that it reaches for the first time, until a run succeeds. A run
+// may fail, because a statement of the last one can still be running.
+func (u unprepared) interrupt(args ...string) {
+	u.Helper()
+	args = slices.Concat(
+		[]string{"server", "prepare"},
+		u.flags,
+		args,
+		[]string{
+			"--admin-listen",
+			fmt.Sprintf("127.0.0.1:%d", u.node.AdminPort),
+			"--admin-token-file",
+			u.node.TokenFile(),
+		},
+	)
+	seen := map[string]bool{}
+	for done := false; !done; {
+		wait.For(u.T, "a run reaches another step", func() error {
+			ctx, kill := context.WithTimeout(u.Context(), wait.Limit())
+			defer kill()
+			var failure strings.Builder
+			cmd := rig.Command(ctx, u.T, args...)
+			cmd.Stderr = &failure
+			out, err := cmd.StdoutPipe()
+			if err == nil {
+				err = cmd.Start()
+			}
+			if err != nil {
+				return err
+			}
+			known := len(seen)
+			for lines := bufio.NewScanner(out); lines.Scan(); {
+				if _, step, is := strings.Cut(lines.Text(), "] "); is && !seen[step] {
+					seen[step] = true
+					u.Log("killed in: " + step)
+					kill()
+				}
+			}
+			err = cmd.Wait()
+			done = err == nil && len(seen) == known
+			return wait.That(done || len(seen) > known, "%v: %s", err, &failure)
+		})
+	}
 }
 
 // awaitProtected waits until no commit can be lost, and a server can take over.
@@ -183,10 +229,10 @@ func TestPrepare(t *testing.T) {
 
 	stop := rig.Supervise(t, db3)
 	defer stop()
-	rig.Wants(t, u.succeeds(append(all, "--yes", "--confirm-gtids")...), "The servers are prepared.")
+	u.interrupt(append(all, "--yes", "--confirm-gtids")...)
 	rig.Wants(t, u.succeeds(named(db3)), "The servers were prepared already. The source is db1.")
 	u.awaitProtected()
-	u.node.Await("it forwards reads", func(s admin.Status) bool { return s.Reads != nil })
+	u.node.Await("it forwards reads", func(s admin.Status) bool { return s.Reads != nil && s.Reads.Error == "" })
 	book.AwaitNext()
 
 	db1.Kill()
@@ -198,6 +244,34 @@ func TestPrepare(t *testing.T) {
 	rig.AwaitCaughtUp(t, db2, db3)
 	book.Check(db3, true)
 	rig.SameTables(t, db3, db2)
+}
+
+// TestPrepareFollowOnly has an administrator with the privileges of a managed service. The source has got
+// GTIDs a moment ago, so MySQL refuses to send its oldest file.
+func TestPrepareFollowOnly(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	db1 := startDefault(t, "db1")
+	u := newUnprepared(t, db1)
+	rig.Execute(t, db1, ledgerTable+"; REVOKE ALL ON *.* FROM dba; "+
+		"GRANT SELECT, SHOW VIEW, RELOAD, CREATE USER, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO dba "+
+		"WITH GRANT OPTION; SET GLOBAL enforce_gtid_consistency = ON; SET GLOBAL gtid_mode = OFF_PERMISSIVE; "+
+		"SET GLOBAL gtid_mode = ON_PERMISSIVE; SET GLOBAL gtid_mode = ON")
+	u.fails("--follow-only creates only the accounts", named(db1), "--yes")
+	u.node.Stop()
+	rig.Wants(t, u.succeeds(named(db1), "--dry-run", "--follow-only"), "no node can be asked", "CREATE USER")
+	u.node.Start()
+	u.node.Await("it leads", func(s admin.Status) bool { return s.Node.Leader })
+	rig.Wants(
+		t,
+		u.succeeds(named(db1), "--yes", "--follow-only"),
+		"older binlog",
+		"Left to do at db1",
+		"INSTALL PLUGIN",
+	)
+	rig.Execute(t, db1, "INSERT INTO d.t VALUES (1)")
+	executed := rig.ExecutedOf(t, db1)
+	u.node.Await("it has the commit", func(s admin.Status) bool { return s.Stream.Executed.ContainsSet(executed) })
 }
 
 // TestPrepareMariaDB follows what the command prints, for a MariaDB at its defaults and an empty one.

@@ -1,0 +1,85 @@
+package prepare
+
+import (
+	"strings"
+	"testing"
+
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/semisync"
+)
+
+// pair returns a plan without steps for a source with semi-sync, and a replica that follows it directly.
+func pair() *Plan {
+	of := func(name string, variables map[string]string) *server {
+		variables["server_uuid"], variables["server_id"] = name, name
+		return &server{
+			Server: mysqlctl.Server{Name: name, Host: name, Port: 3306}, Facts: good().with(variables),
+			clone: true, managed: true, clients: 1,
+		}
+	}
+	db1, db2 := of("db1", map[string]string{}), of("db2", map[string]string{"rpl_semi_sync_source_enabled": "OFF"})
+	db2.channel = map[string]string{"Source_UUID": "db1", "Replica_IO_Running": "Yes", "Replica_SQL_Running": "Yes"}
+	view := View{Source: "db1:3306", Connected: true, Voters: 3}
+	view.SemiSync.State = semisync.StateWaiting
+	return &Plan{servers: []*server{db1, db2}, view: view, opts: Options{Account: Login{"kingbus", "it's secret"}}}
+}
+
+// TestPlan has the cases in which a wrong step would hang commits, or destroy data.
+func TestPlan(t *testing.T) {
+	const moves, copies = "STOP REPLICA", "CLONE INSTANCE"
+	empty := func(p *Plan) { p.servers[1].empty, p.servers[1].channel = true, nil }
+	for name, c := range map[string]struct {
+		change func(p *Plan)
+		want   []string // in this order
+		not    string
+	}{
+		"kingbus acknowledges before the replica leaves": {func(*Plan) {}, []string{"is a semi-sync replica", moves}, copies},
+		"the source relies on its replica": {
+			func(p *Plan) { p.view.SemiSync.State = semisync.StateAside }, []string{"goes on replicating"}, moves,
+		},
+		"the source waits for two replicas": {
+			func(p *Plan) { p.source().variables[idSemiSyncCount] = "2" }, []string{"goes on replicating"}, moves,
+		},
+		"kingbus sends no acknowledgements": {func(p *Plan) {
+			p.source().variables[idSemiSync], p.view.SemiSync.Mode = "OFF", semisync.ModeOff
+		}, []string{"semi-sync stays as it is"}, idSemiSync},
+		"the replica leaves before semi-sync begins": {
+			func(p *Plan) { p.source().variables[idSemiSync] = "OFF" }, []string{moves, "caught up", idSemiSync}, copies,
+		},
+		"commits wait, so an account must not be logged": {func(p *Plan) {
+			p.source().clients = 0
+			p.source().accounts = account{Login: p.opts.Account, global: "RELOAD"}.statements("'kingbus'", true)
+		}, []string{"sql_log_bin = 0", "CREATE USER", "<password>"}, "s secret"},
+		"an empty server":           {empty, []string{"PERSIST_ONLY super_read_only", copies, "<password>"}, "s secret"},
+		"--no-clone":                {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
+		"another patch of 8.0":      {func(p *Plan) { empty(p); older(p) }, nil, copies},
+		"a server with other data":  {func(p *Plan) { p.servers[1].channel = nil }, nil, "db2"},
+		"a delayed replica":         {func(p *Plan) { p.servers[1].channel["SQL_Delay"] = "60" }, nil, moves},
+		"a member of a MySQL group": {func(p *Plan) { p.servers[1].variables["group_replication_group_name"] = "g" }, nil, "db2"},
+	} {
+		p := pair()
+		c.change(p)
+		p.plan()
+		var lines []string
+		for _, step := range p.Steps {
+			lines = append(append(lines, step.Server+": "+step.What), step.SQL...)
+		}
+		text := strings.Join(append(lines, p.Warnings...), "\n")
+		rest, found := text, true
+		for _, want := range c.want {
+			if found {
+				_, rest, found = strings.Cut(rest, want)
+			}
+		}
+		if !found || strings.Contains(text, c.not) {
+			t.Errorf("%s: want %q, and not %q:\n%s", name, c.want, c.not, text)
+		}
+	}
+}
+
+// older gives the servers two versions between which CLONE does not work.
+func older(p *Plan) {
+	for i, s := range p.servers {
+		s.Version.Minor, s.Version.Patch = 0, 33+i
+	}
+}
