@@ -171,6 +171,7 @@ const (
 	archivePath   = "/api/v1/archive"
 	replicasPath  = "/api/v1/replicas"
 	variablesPath = "/api/v1/variables"
+	checkPath     = "/api/v1/check"
 	settingsPath  = "/api/v1/settings"
 	eventsPath    = "/api/v1/events"
 	usersPath     = "/api/v1/users"

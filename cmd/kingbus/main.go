@@ -24,6 +24,9 @@ const (
 	exitDamage  = 4 // inspect or verify found damage
 	exitKilled  = 5 // the shutdown took too long
 	exitRefused = 6 // the cluster does not accept this node
+
+	exitNotReached = 7 // check: a goal is not reached
+	exitUnknown    = 8 // check: a goal is unknown
 )
 
 const exitCodes = `Exit codes:
@@ -34,7 +37,9 @@ const exitCodes = `Exit codes:
   4  inspect, verify or archive verify found damage or a difference
   5  the stop took longer than --shutdown-timeout
   6  the cluster does not accept this node: it was removed, lost data that it had acknowledged, or its version
-     is too old; a restart does not help`
+     is too old; a restart does not help
+  7  check: a goal is not reached
+  8  check: it is unknown whether a goal is reached`
 
 // exitError is the error of a command, with its exit code.
 type exitError struct {
@@ -60,7 +65,7 @@ func usageError(format string, args ...any) error {
 	return withCode(exitUsage, fmt.Errorf(format, args...))
 }
 
-// errLogged is joined to errors that are already in the log.
+// errLogged is joined to errors that are already in the log, or in the output.
 var errLogged = errors.New("see the log")
 
 // process has the parts of the process that a command uses.
@@ -130,8 +135,8 @@ error. ` + "`kingbus completion --help`" + ` explains how the shell can complete
 		Args:          cobra.ArbitraryArgs, // group checks them
 	})
 	addGrouped(root,
-		initCommand(p), joinCommand(p), serveCommand(p), configCommand(p),
-		statusCommand(p), consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
+		initCommand(p), joinCommand(p), serveCommand(p), configCommand(p), statusCommand(p), checkCommand(p),
+		consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
 		sourceCommand(p), serverCommand(p), nodeCommand(p), userCommand(p), replicaCommand(p), slotCommand(p),
 		binlogCommand(p), exportCommand(p), archiveCommand(p), restoreCommand(p),
 		verifyCommand(p), inspectCommand(p), recoverCommand(p), versionCommand(p), manCommand(),

@@ -21,7 +21,8 @@ func harmless() map[string][]string {
 	}
 	return map[string][]string{
 		"only reads": {
-			"archive get", "archive list", "archive verify", "binlog find", "binlog get", "binlog list", "config show",
+			"archive get", "archive list", "archive verify", "binlog find", "binlog get", "binlog list", "check",
+			"config show",
 			"export",
 			"events", "health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
 			"source show", "status", "user list", "verify",

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kingbus/internal/archive/inspect"
+	"kingbus/internal/check"
 	"kingbus/internal/history"
 	"kingbus/internal/journal"
 	"kingbus/internal/mysqlctl"
@@ -172,6 +173,11 @@ func (s *Server) serverRoutes() []route {
 		{
 			"POST", "/api/v1/source/switch", "startSwitchover", mayChange, s.answered(s.switchSource),
 			"Start a switch that makes a managed server the source", SwitchSource{}, switchover.Switch{},
+		},
+		{
+			"GET", "/api/v1/check", "check", mayLook, s.check,
+			"Whether commits are safe, and failover, recovery and CDC would work; with all obstacles and their fixes",
+			nil, check.Report{},
 		},
 		{
 			"GET", "/api/v1/servers", "listServers", mayLook, s.servers,

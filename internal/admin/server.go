@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"kingbus/internal/check"
 	"kingbus/internal/history"
 	"kingbus/internal/journal"
 	"kingbus/internal/logging"
@@ -41,6 +42,8 @@ type Config struct {
 	Users   Users
 	Follow  Follow
 	Servers Servers
+	// Inspect asks the source and the managed servers what they lack. It may be nil.
+	Inspect func(context.Context) (check.Servers, error)
 	// NewHistory plans a new history, and begins it.
 	NewHistory func(context.Context, history.Request) (history.Plan, error)
 	Restore    Restore

@@ -97,6 +97,9 @@ type Conn struct {
 	again func(ctx context.Context) (Client, error)
 }
 
+// Over returns a Conn for a client that has logged in. It is only for methods that read.
+func Over(c *wire.Client) Conn { return Conn{Client: binlogClient{c}} }
+
 // Dialer connects to a managed server.
 type Dialer func(ctx context.Context, s Server) (Client, error)
 

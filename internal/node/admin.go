@@ -49,6 +49,7 @@ func (n *Node) startAdmin() error {
 		NewHistory: n.newHistory,
 		Primary:    n.primary,
 		Servers:    recordedServers{n.servers, n},
+		Inspect:    n.inspect,
 		Restore:    n.restorer(),
 		Dumps:      n.server,
 		Variables:  n.variables,

@@ -91,6 +91,10 @@ func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 	return c, nil
 }
 
+// Login connects to the source as a Puller does, for other statements. It uses only the fields of cfg
+// for a login.
+func Login(ctx context.Context, cfg Config) (*wire.Client, error) { return dial(ctx, &cfg) }
+
 // loginProblem turns the error of a login into a Problem, if a human has to solve it.
 func loginProblem(cfg *Config, err error) error {
 	switch {

@@ -1,0 +1,219 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/check"
+	"kingbus/internal/input"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/prepare"
+)
+
+// goalName has the names of a goal for --goal and for people.
+type goalName struct {
+	goal        prepare.Goal
+	flag, title string
+}
+
+func goalNames() []goalName {
+	return []goalName{
+		{prepare.NoLoss, "no-loss", "no lost commits"},
+		{prepare.Failover, "failover", "automatic failover"},
+		{prepare.Recovery, "recovery", "point-in-time recovery"},
+		{prepare.CDC, "cdc", "CDC"},
+	}
+}
+
+func checkCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check [SOURCE [REPLICA…]]",
+		Short: "Check that commits are safe, and that failover, recovery and CDC would work",
+		Long: `Check four goals: no lost commits, automatic failover, point-in-time recovery, and CDC. Each
+gets yes, no or unknown. The command lists all obstacles, each with the command or the statement
+that removes it, in an order that works. It changes nothing.
+
+Without arguments, the command asks a node, which inspects the source and the managed servers. With
+the HOST[:PORT] of MySQL servers, it checks only these, and needs no node.
+
+The exit code is 0 if all goals are reached, 7 if one is not, and otherwise 8 if one is unknown.
+Warnings do not change it.`,
+		Example: `  kingbus check
+  kingbus check --goal no-loss,failover --json
+  kingbus check db1 db2 --user dba     # before there is a node`,
+		Args: cobra.ArbitraryArgs,
+	}
+	flags := cmd.Flags()
+	selected := flags.StringSlice(
+		"goal",
+		nil,
+		"only these `GOALS`, separated by commas: no-loss, failover, recovery, cdc",
+	)
+	var login mysqlctl.Server
+	flags.StringVar(&login.User, "user", "root", "with SOURCE: account on the servers")
+	password := flags.String("password-file", "",
+		"with SOURCE: `FILE` with the password of --user, \"-\" for standard input; default: ask")
+	flags.StringVar(&login.CA, "ssl-ca", "", "with SOURCE: `FILE` with the CA certificates (PEM) of the servers")
+	out, ask := jsonFlag(cmd, p), askFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		goals, err := parseGoals(*selected)
+		if err != nil {
+			return err
+		}
+		var report check.Report
+		switch {
+		case len(args) > 0:
+			report, err = checkServers(cmd.Context(), p, args, login, *password)
+		case slices.ContainsFunc([]string{"user", "password-file", "ssl-ca"}, flags.Changed):
+			err = usageError("--user, --password-file and --ssl-ca need the address of a MySQL server; " +
+				"a node has its own accounts")
+		default:
+			report, err = checkCluster(cmd.Context(), ask)
+		}
+		if err != nil {
+			return withCode(exitFailed, err)
+		}
+		return printCheck(out, report.Only(goals))
+	}
+	return cmd
+}
+
+// parseGoals returns the goals that --goal names, or all. It also accepts the names in the JSON.
+func parseGoals(names []string) (goals []prepare.Goal, err error) {
+	if len(names) == 0 {
+		return prepare.Goals(), nil
+	}
+	var known []string
+	for _, n := range goalNames() {
+		known = append(known, n.flag)
+	}
+	for _, name := range names {
+		key := input.Key(name)
+		i := slices.IndexFunc(
+			goalNames(),
+			func(n goalName) bool { return key == n.flag || key == input.Key(string(n.goal)) },
+		)
+		if i < 0 {
+			return nil, usageError("--goal: %.64q is not one of %s%s", name, strings.Join(known, ", "),
+				input.Suggest(name, known))
+		}
+		if goal := goalNames()[i].goal; !slices.Contains(goals, goal) {
+			goals = append(goals, goal)
+		}
+	}
+	return goals, nil
+}
+
+func checkCluster(ctx context.Context, ask func() (*client, error)) (r check.Report, err error) {
+	c, err := ask()
+	if err == nil {
+		_, err = c.read(ctx, checkPath, &r)
+	}
+	if err == nil && len(r.Goals) == 0 { // no goal would mean yes
+		err = fmt.Errorf("the reply of %s has no goals", c.base)
+	}
+	return r, err
+}
+
+// checkServers checks MySQL servers without a node. The first one is the source.
+func checkServers(
+	ctx context.Context, p process, addresses []string, login mysqlctl.Server, passwordFile string,
+) (r check.Report, err error) {
+	var targets []check.Target
+	for _, address := range addresses {
+		s := login
+		if s.Host, s.Port, err = input.Server(address, 3306); err != nil {
+			return r, withCode(exitUsage, err)
+		}
+		s.Name = s.Address()
+		targets = append(targets, check.Target{
+			Server: check.Server{Name: s.Name, Address: s.Name},
+			On: func(ctx context.Context, do func(mysqlctl.Conn) error) error {
+				s.Password = login.Password
+				return mysqlctl.On(ctx, s, do)
+			},
+		})
+	}
+	if login.Password, err = readSecret(p, passwordFile); err != nil {
+		return r, err
+	}
+	return check.OfServers(check.Inspect(ctx, targets[0], targets[1:])), nil
+}
+
+// printCheck prints a report, and returns an error with its exit code unless all goals are reached.
+func printCheck(out printer, r check.Report) error {
+	err := out.data(r)
+	if !*out.asJSON {
+		err = printTrimmed(out.p.stdout, func(w io.Writer) error { return writeCheck(w, r) })
+	}
+	switch {
+	case err != nil || r.Answer == check.Yes:
+		return withCode(exitFailed, err)
+	case r.Answer == check.No:
+		return withCode(exitNotReached, errors.Join(errors.New("a goal is not reached"), errLogged))
+	}
+	return withCode(exitUnknown, errors.Join(errors.New("a goal is unknown"), errLogged))
+}
+
+func writeCheck(out io.Writer, r check.Report) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	for _, result := range r.Goals {
+		answer, text := string(result.Answer), result.Text
+		if result.Answer != check.Yes {
+			var numbers []string
+			for i, f := range r.Obstacles {
+				if f.Blocks(result.Goal) {
+					numbers = append(numbers, fmt.Sprint(i+1))
+				}
+			}
+			answer, text = strings.ToUpper(answer), "see "+strings.Join(numbers, ", ")
+		}
+		i := slices.IndexFunc(goalNames(), func(n goalName) bool { return n.goal == result.Goal })
+		fmt.Fprintf(w, "%s\t%s\t%s\n", goalNames()[i].title, answer, printable(text))
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	var b strings.Builder
+	for i, f := range r.Obstacles {
+		writeFinding(&b, fmt.Sprintf("%d.", i+1), f)
+	}
+	for _, f := range r.Warnings {
+		writeFinding(&b, "warning:", f)
+	}
+	_, err := io.WriteString(out, b.String())
+	return err
+}
+
+// writeFinding writes a finding, and below it each part of its fix.
+func writeFinding(b *strings.Builder, label string, f check.Finding) {
+	if f.Server != "" {
+		label += " " + printable(f.Server) + ":"
+	}
+	fmt.Fprintf(b, "\n%s %s\n", label, printable(f.Text))
+	block := func(heading, end string, lines ...string) {
+		if len(lines) > 0 && lines[0] != "" {
+			fmt.Fprintf(b, "   %s\n", heading)
+			for _, line := range lines {
+				fmt.Fprintf(b, "     %s%s\n", printable(line), end)
+			}
+		}
+	}
+	block("run on "+printable(f.Server)+":", ";", f.SQL...)
+	if len(f.SQL) > 0 {
+		block("and add to [mysqld] in its configuration:", "", f.Config...)
+	} else {
+		block("add to [mysqld] in its configuration, and restart it:", "", f.Config...)
+	}
+	block("run:", "", f.Command)
+	if f.Next != "" {
+		fmt.Fprintf(b, "   %s\n", printable(f.Next))
+	}
+}

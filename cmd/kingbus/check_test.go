@@ -1,0 +1,50 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/test/kit/wait"
+)
+
+// TestCheckWithoutSource: the read-only token is enough, and the exit code is that of the answer.
+func TestCheckWithoutSource(t *testing.T) {
+	t.Parallel()
+	d := serveNode(t, t.TempDir())
+	readOnly := filepath.Join(d.dir, "keys", "admin-read-token")
+	wait.For(t, "a leader", func() error {
+		r := d.call("check", "--admin-token-file", readOnly)
+		return wait.That(
+			r.code == exitNotReached && strings.Contains(r.stdout, "1. the cluster has no source"),
+			"%+v",
+			r,
+		)
+	})
+	r := d.want(exitNotReached, []string{"CDC  NO", "a single node", "no retention"}, "check", "--goal", "CDC")
+	if strings.Contains(r.stdout, "failover=auto") || r.stderr != "" {
+		t.Errorf("%+v", r)
+	}
+	d.want(exitUsage, []string{`did you mean "failover"?`}, "check", "--goal", "fail-over")
+	d.want(exitUsage, []string{"need the address"}, "check", "--user", "root")
+	d.want(exitUsage, []string{"not shown"}, "check", "root:"+secret+"@tcp(db1)/")
+	d.want(exitUnknown, []string{"UNKNOWN", "cannot be read"}, "check", d.mysql, "--user", "nobody",
+		"--password-file", writeFile(t, "pw", secret))
+}
+
+// TestCheckOldNode: a node that cannot check gives no answer.
+func TestCheckOldNode(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusNotFound)
+		if err := writeJSON(w, admin.Failure{Error: unknownPath + r.URL.Path, Code: admin.CodeNotFound}); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer node.Close()
+	if r := call(t, nil, "check", "--admin", node.URL); r.code != exitFailed || !strings.Contains(r.stderr, "older") {
+		t.Errorf("%+v", r)
+	}
+}

@@ -1,0 +1,45 @@
+package admin
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"kingbus/internal/check"
+	"kingbus/internal/settings/account"
+	"kingbus/internal/settings/variable"
+	"kingbus/internal/source"
+)
+
+func (s *Server) check(w http.ResponseWriter, r *http.Request) {
+	var servers check.Servers
+	if s.cfg.Inspect != nil {
+		var err error
+		if servers, err = s.cfg.Inspect(r.Context()); err != nil {
+			s.fail(w, err)
+			return
+		}
+	}
+	st := s.snapshot() // after the inspection, which can take seconds
+	c := check.Cluster{
+		Facts: factsOf(st.Source), Summary: *st.Verdict, Servers: servers, Leaderless: st.Cluster.Stale,
+		Members: st.Cluster.Members, LinkNext: st.Source.NextStep, SemiSync: semiSyncOf(st.Source),
+		Upstream: st.Source.Upstream, Archive: st.Archive, Reads: st.Reads, Slots: st.Slots,
+	}
+	if st.Source.State != source.StateWaiting { // otherwise, the error is an old one
+		c.LinkError = strings.TrimSuffix(st.Source.Error, "; "+c.LinkNext)
+	}
+	variables := s.cfg.Variables.Show()
+	is := func(setting, value string) bool {
+		return slices.ContainsFunc(
+			variables,
+			func(v variable.Shown) bool { return v.Setting == setting && v.Value == value },
+		)
+	}
+	c.Acknowledges, c.Retains = is("semi-sync", "ON"), !is("retain-age", "0") || !is("retain-size", "0")
+	c.CDCAccount = slices.ContainsFunc(s.cfg.Users.Table().All(), func(a account.Account) bool {
+		const needs = account.ReplicationSlave | account.ReplicationClient | account.Select
+		return !a.Locked && a.Privileges&needs == needs
+	})
+	s.json(w, http.StatusOK, check.OfCluster(c))
+}

@@ -1,0 +1,145 @@
+package check
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"kingbus/internal/archive/upload"
+	"kingbus/internal/prepare"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/readproxy"
+	"kingbus/internal/semisync"
+	"kingbus/internal/settings/slot"
+	"kingbus/internal/source"
+	"kingbus/internal/verdict"
+)
+
+// protected returns a cluster that reaches all goals, without its summary.
+func protected() Cluster {
+	return Cluster{
+		Facts: verdict.Facts{
+			Auto: true, Linked: true, Managed: true, Candidate: "db2", Guarantee: &verdict.Guarantee{SemiSync: true},
+		},
+		Servers: Servers{
+			Server{Name: "db1", Address: "db1:3306", Managed: true},
+			[]Server{{Name: "db2", Address: "db2:3306", Managed: true}},
+		},
+		Members:  []cluster.MemberStatus{{Up: true}, {Up: true}, {Up: true}},
+		SemiSync: &semisync.Status{Enabled: true, State: semisync.StateWaiting, Wanted: 1, Clients: 1},
+		Archive:  &upload.Status{}, Reads: &readproxy.Status{Checked: time.Unix(1, 0)},
+		Acknowledges: true, Retains: true, CDCAccount: true,
+	}
+}
+
+// brief returns the answers in the order of the goals, the obstacles, and the warnings.
+func brief(r Report) string {
+	var words []string
+	for _, result := range r.Goals {
+		words = append(words, string(result.Answer))
+	}
+	for _, list := range [][]Finding{r.Obstacles, r.Warnings} {
+		words = append(words, "|")
+		for _, f := range list {
+			words = append(words, f.ID)
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+func lack(id string, blocked ...prepare.Goal) []prepare.Lack {
+	return []prepare.Lack{{ID: id, Goals: blocked}}
+}
+
+func withoutSemiSync(c *Cluster) {
+	c.Facts.Guarantee = &verdict.Guarantee{Risks: []string{"off"}, Bypasses: []string{"off"}}
+	c.Servers.Source.Lacks = lack("semi_sync_plugin", prepare.NoLoss, prepare.Failover)
+}
+
+func TestOfCluster(t *testing.T) {
+	for _, tc := range []struct {
+		want   string
+		change func(*Cluster)
+	}{
+		{"yes yes yes yes | |", func(*Cluster) {}},
+		{"unknown unknown unknown unknown | no_leader |", func(c *Cluster) { c.Leaderless = true }},
+		{"no no no no | no_source |", func(c *Cluster) { c.Servers = Servers{} }},
+		{"yes yes yes yes | | few_nodes no_retention no_archive", func(c *Cluster) {
+			c.Members, c.Retains, c.Archive = c.Members[:1], false, nil
+		}},
+		{"unknown no no no | stopped verdict_loss | writes_blocked", func(c *Cluster) {
+			c.Facts.Linked, c.Facts.Stopped = false, true
+		}},
+		{"unknown unknown no no | not_connected not_inspected | writes_blocked", func(c *Cluster) {
+			c.Facts.Linked, c.Servers.Source.Error = false, "refused"
+		}},
+		{"unknown unknown unknown unknown | not_inspected |", func(c *Cluster) { c.Servers.Source.Error = "denied" }},
+		{"no no yes yes | semi_sync_plugin |", withoutSemiSync},
+		{"no yes yes yes | semi_sync_plugin |", func(c *Cluster) { withoutSemiSync(c); c.Facts.AcceptLoss = true }},
+		{"no unknown yes yes | semi_sync_plugin failover_follow |", func(c *Cluster) {
+			withoutSemiSync(c)
+			c.Facts.Auto, c.Facts.Follow = false, true
+		}},
+		{"no no yes yes | other_semi_sync_replica |", func(c *Cluster) { c.SemiSync.Clients = 2 }},
+		{"no no yes yes | no_acknowledgements |", func(c *Cluster) { c.SemiSync.State = semisync.StateAside }},
+		{"yes no no yes | gtid_mode |", func(c *Cluster) {
+			c.Servers.Source.Lacks = lack("gtid_mode", prepare.Failover)
+		}},
+		{"yes no yes yes | not_managed starts_writable |", func(c *Cluster) {
+			c.Servers.Source.Managed, c.Servers.Source.Lacks = false, lack("starts_writable", prepare.Failover)
+		}},
+		// No obstacle has a rule of its own here, so the verdict is quoted.
+		{"no yes yes yes | verdict_loss |", func(c *Cluster) { c.Facts.Unimported = "db2" }},
+		{"yes no yes yes | verdict_failover |", func(c *Cluster) { c.Facts.Unguarded = "why" }},
+		{"yes unknown yes yes | verdict_failover |", func(c *Cluster) { c.Facts.Candidate = "" }},
+		{"yes no yes yes | replaced failover_off |", func(c *Cluster) { c.Facts.Auto, c.Facts.Replaced = false, true }},
+		// One fit replica is enough.
+		{"yes yes yes yes | | not_inspected", func(c *Cluster) {
+			c.Servers.Replicas = append(c.Servers.Replicas, Server{Name: "db3", Managed: true, Error: "refused"})
+		}},
+		{"yes no yes yes | not_inspected |", func(c *Cluster) { c.Servers.Replicas[0].Error = "refused" }},
+		{"yes no yes yes | refused |", func(c *Cluster) {
+			c.Facts.Candidate, c.Servers.Replicas[0].Refusal = "", "why"
+		}},
+		{"yes no yes yes | errant_transactions |", func(c *Cluster) {
+			r := &c.Servers.Replicas[0]
+			c.Facts.Candidate, r.Refusal, r.Errant, r.Lacks = "", "why", 2, lack("replication", prepare.Failover)
+		}},
+		{"yes yes no no | stale_source |", func(c *Cluster) { c.Upstream = &source.Upstream{Stale: "it lags"} }},
+		{"yes yes no yes | archive_fails archive_differs | archive_gaps", func(c *Cluster) {
+			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, MissingFiles: 1}
+		}},
+		{"yes yes yes no | reads_fail slot_lost |", func(c *Cluster) {
+			c.Reads.Error, c.Slots = "denied", []slot.Status{{}}
+			c.Slots[0].Lost = "too old"
+		}},
+	} {
+		c := protected()
+		tc.change(&c)
+		c.Summary = verdict.Summarize(c.Facts, verdict.Situation{
+			Binlog: verdict.Binlog{Oldest: time.Unix(1, 0), Newest: time.Unix(2, 0)},
+		})
+		if got := brief(OfCluster(c)); got != tc.want {
+			t.Errorf("got  %s\nwant %s", got, tc.want)
+		}
+	}
+}
+
+// TestOnly: the answer and the findings are those of the selected goals.
+func TestOnly(t *testing.T) {
+	r := OfServers(Servers{Source: Server{Lacks: lack("binlog_format", prepare.CDC)}})
+	for _, tc := range []struct {
+		goals []prepare.Goal
+		want  string
+	}{
+		{prepare.Goals(), "no: yes unknown yes no | binlog_format no_replica |"},
+		{goals(prepare.NoLoss, prepare.Failover), "unknown: yes unknown | no_replica |"},
+		{goals(prepare.Recovery), "yes: yes | |"},
+	} {
+		only := r.Only(tc.goals)
+		if got := fmt.Sprint(only.Answer, ": ", brief(only)); got != tc.want {
+			t.Errorf("%v: got %s, want %s", tc.goals, got, tc.want)
+		}
+	}
+}
