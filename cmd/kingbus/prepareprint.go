@@ -69,8 +69,8 @@ func preparedText(plan *prepare.Plan) string {
 	return strings.Join(lines, "\n")
 }
 
-// leftLines describes what operators have to do: for each server its lacks, and then all lines for its
-// configuration.
+// leftLines describes what operators have to do: for each server its lacks, and then all lines for
+// its configuration.
 func leftLines(plan *prepare.Plan) (lines []string) {
 	var config []string
 	restart := false

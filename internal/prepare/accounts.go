@@ -23,7 +23,8 @@ type account struct {
 	where string
 }
 
-// accountsOf returns the accounts that a server needs. events means that the source has scheduled events.
+// accountsOf returns the accounts that a server needs. events means that the source has scheduled
+// events.
 func (p *Plan) accountsOf(s *server, events bool) []account {
 	own := account{Login: p.opts.Account, global: s.managingGrants(), table: "mysql.user", where: p.opts.PasswordFile}
 	definer := "SET_USER_ID"
@@ -53,7 +54,8 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 	return []account{own, reads}
 }
 
-// checkAdministrator returns an error unless the administrator may run each step that a server can need.
+// checkAdministrator returns an error unless the administrator may run each step that a server can
+// need.
 func (p *Plan) checkAdministrator(ctx context.Context, c mysqlctl.Conn, s *server) error {
 	grants, own := []string{"SELECT"}, "CREATE USER"
 	for _, a := range p.accountsOf(s, true) {
@@ -101,8 +103,8 @@ func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 	return nil
 }
 
-// missingOf logs in with an account. It returns its full name, and the account with only those privileges
-// that it lacks.
+// missingOf logs in with an account. It returns its full name, and the account with only those
+// privileges that it lacks.
 func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string, _ account, err error) {
 	err = p.opts.Dial.On(ctx, s.as(a.Login), func(c mysqlctl.Conn) (err error) {
 		if name, err = currentAccount(ctx, c); err != nil {
@@ -126,8 +128,8 @@ func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string
 	return name, a, err
 }
 
-// statements returns those that give an account its privileges. They always begin with its creation,
-// because a GRANT would stop a replica that lacks the account.
+// statements returns those that give an account its privileges. They always begin with its
+// creation, because a GRANT would stop a replica that lacks the account.
 func (a account) statements(name string, tls bool) []string {
 	if a.global == "" && a.table == "" {
 		return nil
@@ -153,8 +155,8 @@ func (s *server) as(l Login) mysqlctl.Server {
 	return other
 }
 
-// planAccounts creates the accounts. Replicas get them outside of their binlog, so that no step waits for
-// replication. The binlog of the source has them for all other replicas.
+// planAccounts creates the accounts. Replicas get them outside of their binlog, so that no step
+// waits for replication. The binlog of the source has them for all other replicas.
 func (p *Plan) planAccounts() {
 	const what = "create the accounts of kingbus"
 	src := p.source()

@@ -41,8 +41,8 @@ func (p *Plan) whyNoCopy(s *server) string {
 	return ""
 }
 
-// planCopy copies the source to an empty server, and makes that a replica of kingbus. The server restarts
-// read-only, so neither applications nor the source's scheduled events write to the copy.
+// planCopy copies the source to an empty server, and makes that a replica of kingbus. The server
+// restarts read-only, so neither applications nor the source's scheduled events write to the copy.
 func (p *Plan) planCopy(s *server) {
 	src := p.source()
 	before := []string{"SET GLOBAL read_only = ON", allowWrites} // CLONE has to remove the old data

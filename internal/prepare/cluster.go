@@ -178,7 +178,8 @@ func (p *Plan) planAttach(s *server) {
 	p.planRejoin(s, []string{"STOP REPLICA"}) // kingbus refuses a server that is ahead of it
 }
 
-// planRejoin makes a managed server a replica of kingbus. stop ends its present replication, and may be nil.
+// planRejoin makes a managed server a replica of kingbus. stop ends its present replication, and
+// may be nil.
 func (p *Plan) planRejoin(s *server, stop []string) {
 	p.addAt(s, "make it a read-only replica of kingbus", stop, func(ctx context.Context, op Operator) error {
 		err := await(ctx, op, func(ctx context.Context) error { return p.canContinue(ctx, s) })

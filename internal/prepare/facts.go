@@ -33,8 +33,8 @@ type Facts struct {
 	startsWritable string
 }
 
-// Inspect reads the facts of a server. It works with any account: Lacks reports what the account may
-// not see.
+// Inspect reads the facts of a server. It works with any account: Lacks reports what the account
+// may not see.
 func Inspect(ctx context.Context, c mysqlctl.Conn) (*Facts, error) {
 	f := &Facts{variables: map[string]string{}}
 	for _, read := range []func(context.Context, mysqlctl.Conn) error{f.readSettings, f.readReplication, f.readStart} {

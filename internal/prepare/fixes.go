@@ -9,8 +9,8 @@ import (
 
 // This file builds statements that work at a server as it is.
 
-// set returns the statement that gives a global variable the value of an expression, for good if the
-// server can do that.
+// set returns the statement that gives a global variable the value of an expression, for good if
+// the server can do that.
 func (f *Facts) set(name, expression string) string {
 	if f.persists() {
 		return "SET PERSIST " + name + " = " + expression
@@ -37,7 +37,8 @@ const (
 	refuseWrites = "SET GLOBAL super_read_only = ON"
 )
 
-// writing returns statements that write to system tables, in a form that works on a read-only server.
+// writing returns statements that write to system tables, in a form that works on a read-only
+// server.
 func (f *Facts) writing(statements ...string) []string {
 	if !f.on("super_read_only") {
 		return statements

@@ -11,8 +11,9 @@ import (
 	"kingbus/internal/mysqlctl"
 )
 
-// This file has MySQL's procedure that turns GTIDs on while clients write. Each server reaches a stage
-// before any server gets the next one. Otherwise, a replica would refuse the transactions of its source.
+// This file has MySQL's procedure that turns GTIDs on while clients write. Each server reaches a
+// stage before any server gets the next one. Otherwise, a replica would refuse the transactions of
+// its source.
 
 // changesGTIDs reports whether the plan turns GTIDs on.
 func (p *Plan) changesGTIDs() bool {
@@ -69,8 +70,8 @@ func (p *Plan) named(uuid string) *server {
 	return nil
 }
 
-// strangersAt returns the binlog clients of a server, if there are more than the plan knows. The server does
-// not show which connection belongs to which replica.
+// strangersAt returns the binlog clients of a server, if there are more than the plan knows. The
+// server does not show which connection belongs to which replica.
 func (p *Plan) strangersAt(ctx context.Context, s *server, view View) (clients []string, err error) {
 	err = p.on(ctx, s, func(c mysqlctl.Conn) error {
 		dumps, err := query(ctx, c, "SELECT user AS user, host AS host "+fromDumps+" ORDER BY id")
@@ -108,8 +109,8 @@ func (p *Plan) ignores(user string) bool {
 	return user == p.opts.Account.User || slices.Contains(p.opts.IgnoreClients, user)
 }
 
-// findStart sets p.start for a new cluster. With GTIDs on, MySQL refuses to send the older files that have
-// transactions without them.
+// findStart sets p.start for a new cluster. With GTIDs on, MySQL refuses to send the older files
+// that have transactions without them.
 func (p *Plan) findStart(ctx context.Context) error {
 	src := p.source()
 	if p.view.Source != "" || !p.view.Executed.IsEmpty() || !src.on("gtid_mode") || !src.on("log_bin") {
@@ -147,7 +148,8 @@ func (p *Plan) planGTIDs() {
 	src := p.source()
 	if src.needs(gtidOn) {
 		p.planNoAnonymous(src)
-		// Replicas apply in order. So one that has this transaction also has all those without a GTID.
+		// Replicas apply in order. So one that has this transaction also has all those without a
+		// GTID.
 		p.addSQL(src, "write a transaction with a GTID, which changes nothing", "FLUSH ENGINE LOGS")
 		p.add(Step{What: "wait until kingbus and all replicas have the gtid_executed of " + src.Name, run: p.drain})
 	}
@@ -186,8 +188,8 @@ func (p *Plan) confirmGTIDs(ctx context.Context, op Operator) error {
 	})
 }
 
-// checkViolations returns an error if the log of a server shows a statement that GTIDs forbid, since
-// enforce_gtid_consistency was last set.
+// checkViolations returns an error if the log of a server shows a statement that GTIDs forbid,
+// since enforce_gtid_consistency was last set.
 func checkViolations(ctx context.Context, c mysqlctl.Conn, s *server) error {
 	row, err := queryRow(ctx, c, `SELECT logged AS logged, data AS data FROM performance_schema.error_log
 		WHERE data LIKE '%violates GTID consistency%' AND logged >= COALESCE((SELECT set_time
@@ -197,7 +199,8 @@ func checkViolations(ctx context.Context, c mysqlctl.Conn, s *server) error {
 		return err
 	}
 	return fmt.Errorf("GTIDs would refuse a statement that ran at %s: %s Change the application. Then run %s "+
-		"there, which begins the observation again", row["logged"], row["data"], s.set(gtidWarn.variable, gtidWarn.value))
+		"there, which begins the observation again", row["logged"], row["data"],
+		s.set(gtidWarn.variable, gtidWarn.value))
 }
 
 // planNoAnonymous waits until a server has no open transaction without a GTID.

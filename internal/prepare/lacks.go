@@ -35,12 +35,13 @@ type Lack struct {
 	Goals []Goal `json:"goals"`
 	// Text is one sentence about the server.
 	Text string `json:"text"`
-	// Unknown means that the account may not see whether the server lacks this. The fix lets it see.
+	// Unknown means that the account may not see whether the server lacks this. The fix lets it
+	// see.
 	Unknown bool `json:"unknown,omitempty"`
 	// SQL are statements for one session of an administrator, in their order.
 	SQL []string `json:"sql,omitempty"`
-	// Config are lines for [mysqld]. Without SQL, they need a restart. With SQL, they keep its effect
-	// after a restart.
+	// Config are lines for [mysqld]. Without SQL, they need a restart. With SQL, they keep its
+	// effect after a restart.
 	Config []string `json:"config,omitempty"`
 	// Next is a command, or a step in words.
 	Next string `json:"next,omitempty"`
@@ -48,8 +49,8 @@ type Lack struct {
 
 // Role is what a server is for.
 type Role struct {
-	// Source is the source that the server should be able to replace. If it is nil, the server is the
-	// source.
+	// Source is the source that the server should be able to replace. If it is nil, the server is
+	// the source.
 	Source *Facts
 	// Managing means that Facts.Account is the account of kingbus, so its privileges count.
 	Managing bool
@@ -149,7 +150,7 @@ func (f *Facts) basicLacks(role Role) (lacks []Lack) {
 			Text: "it could accept writes after a restart: " + f.startsWritable,
 		}
 		if f.Version.MariaDB {
-			l.Config = mysqlctl.MariaConfiguration()
+			l.Config = append(mysqlctl.MariaConfiguration(), "sync_binlog = 1") // it may become the source
 			l.Next = "with these lines, the source accepts writes only after kingbus manages and follows it"
 		}
 		lacks = append(lacks, l)
@@ -243,8 +244,8 @@ func (f *Facts) differences(src *Facts) (lacks []Lack) {
 	return lacks
 }
 
-// serverIDLack returns the lack of a server that has the server_id of another one. The new id depends
-// only on the server, so each report names the same one.
+// serverIDLack returns the lack of a server that has the server_id of another one. The new id
+// depends only on the server, so each report names the same one.
 func (f *Facts) serverIDLack(other string) Lack {
 	const least = 1000 // people choose smaller ones
 	id := least + crc32.ChecksumIEEE([]byte(f.identity()))%(1<<31)

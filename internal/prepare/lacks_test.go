@@ -128,7 +128,8 @@ func (s *subject) fix(id string, setUp ...string) Lack {
 	return l
 }
 
-// fixSource does that for the lacks that MySQL and MariaDB have in common. word is that of semi-sync.
+// fixSource does that for the lacks that MySQL and MariaDB have in common. word is that of
+// semi-sync.
 func (s *subject) fixSource(word, replica string) {
 	s.Helper()
 	if l := s.fix("binlog_filter"); !l.Unknown {
@@ -210,7 +211,7 @@ func TestFixesOfMariaDB(t *testing.T) {
 	if err := s.inst.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if left := ids(s.facts().Lacks(Role{})); left != "sync_binlog innodb_flush_log_at_trx_commit" {
+	if left := ids(s.facts().Lacks(Role{})); left != "innodb_flush_log_at_trx_commit" {
 		t.Errorf("with the printed configuration, it lacks %s", left)
 	}
 }

@@ -91,9 +91,9 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 
 // plan adds the steps, without I/O.
 //
-// kingbus follows the source before GTIDs are on, because MySQL sends no older transaction afterwards.
-// Replicas move to kingbus before semi-sync begins, because they could acknowledge in its place. Copies come
-// last, because they can take hours.
+// kingbus follows the source before GTIDs are on, because MySQL sends no older transaction
+// afterwards. Replicas move to kingbus before semi-sync begins, because they could acknowledge in
+// its place. Copies come last, because they can take hours.
 func (p *Plan) plan() {
 	src := p.source()
 	p.Source = src.Name
@@ -181,8 +181,8 @@ func (p *Plan) phaseOf(s *server, l Lack) phase {
 		"rpl_semi_sync_source_wait_point":
 		when, possible = withSemiSync, p.controls(s) && !p.opts.NoSemiSync && refusesAcknowledgements(p.view) == nil
 	default:
-		// The binlog of a replica may change like that of its source. The format of the source is the
-		// operator's decision, because it concerns applications and other replicas.
+		// The binlog of a replica may change like that of its source. The format of the source is
+		// the operator's decision, because it concerns applications and other replicas.
 		if slices.Contains(mysqlctl.RowVariables, l.ID) && slices.Contains(l.Goals, Failover) {
 			when = withSettings
 		}

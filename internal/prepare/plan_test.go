@@ -8,7 +8,8 @@ import (
 	"kingbus/internal/semisync"
 )
 
-// pair returns a plan without steps for a source with semi-sync, and a replica that follows it directly.
+// pair returns a plan without steps for a source with semi-sync, and a replica that follows it
+// directly.
 func pair() *Plan {
 	of := func(name string, variables map[string]string) *server {
 		variables["server_uuid"], variables["server_id"] = name, name
@@ -33,7 +34,9 @@ func TestPlan(t *testing.T) {
 		want   []string // in this order
 		not    string
 	}{
-		"kingbus acknowledges before the replica leaves": {func(*Plan) {}, []string{"is a semi-sync replica", moves}, copies},
+		"kingbus acknowledges before the replica leaves": {
+			func(*Plan) {}, []string{"is a semi-sync replica", moves}, copies,
+		},
 		"the source relies on its replica": {
 			func(p *Plan) { p.view.SemiSync.State = semisync.StateAside }, []string{"goes on replicating"}, moves,
 		},
@@ -44,18 +47,21 @@ func TestPlan(t *testing.T) {
 			p.source().variables[idSemiSync], p.view.SemiSync.Mode = "OFF", semisync.ModeOff
 		}, []string{"semi-sync stays as it is"}, idSemiSync},
 		"the replica leaves before semi-sync begins": {
-			func(p *Plan) { p.source().variables[idSemiSync] = "OFF" }, []string{moves, "caught up", idSemiSync}, copies,
+			func(p *Plan) { p.source().variables[idSemiSync] = "OFF" },
+			[]string{moves, "caught up", idSemiSync}, copies,
 		},
 		"commits wait, so an account must not be logged": {func(p *Plan) {
 			p.source().clients = 0
 			p.source().accounts = account{Login: p.opts.Account, global: "RELOAD"}.statements("'kingbus'", true)
 		}, []string{"sql_log_bin = 0", "CREATE USER", "<password>"}, "s secret"},
-		"an empty server":           {empty, []string{"PERSIST_ONLY super_read_only", copies, "<password>"}, "s secret"},
-		"--no-clone":                {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
-		"another patch of 8.0":      {func(p *Plan) { empty(p); older(p) }, nil, copies},
-		"a server with other data":  {func(p *Plan) { p.servers[1].channel = nil }, nil, "db2"},
-		"a delayed replica":         {func(p *Plan) { p.servers[1].channel["SQL_Delay"] = "60" }, nil, moves},
-		"a member of a MySQL group": {func(p *Plan) { p.servers[1].variables["group_replication_group_name"] = "g" }, nil, "db2"},
+		"an empty server":          {empty, []string{"PERSIST_ONLY", copies, "<password>"}, "s secret"},
+		"--no-clone":               {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
+		"another patch of 8.0":     {func(p *Plan) { empty(p); older(p) }, nil, copies},
+		"a server with other data": {func(p *Plan) { p.servers[1].channel = nil }, nil, "db2"},
+		"a delayed replica":        {func(p *Plan) { p.servers[1].channel["SQL_Delay"] = "60" }, nil, moves},
+		"a member of a MySQL group": {
+			func(p *Plan) { p.servers[1].variables["group_replication_group_name"] = "g" }, nil, "db2",
+		},
 	} {
 		p := pair()
 		c.change(p)

@@ -15,8 +15,8 @@ const (
 	idSemiSyncCount  = "rpl_semi_sync_source_wait_for_replica_count"
 )
 
-// semiSyncWords returns how the semi-sync plugin of the server calls the two roles. installed is false
-// if the server lacks the plugin.
+// semiSyncWords returns how the semi-sync plugin of the server calls the two roles. installed is
+// false if the server lacks the plugin.
 func (f *Facts) semiSyncWords() (source, replica string, installed bool) {
 	_, modern := f.variables["rpl_semi_sync_source_enabled"]
 	_, old := f.variables["rpl_semi_sync_master_enabled"]
@@ -82,8 +82,8 @@ func (f *Facts) semiSyncLacks() (lacks []Lack) {
 	return lacks
 }
 
-// enableSemiSync returns the statement that turns semi-sync on. Commits would hang without a semi-sync
-// replica, so the statement fails then.
+// enableSemiSync returns the statement that turns semi-sync on. Commits would hang without a
+// semi-sync replica, so the statement fails then.
 func (f *Facts) enableSemiSync() string {
 	schema := "performance_schema"
 	if f.Version.MariaDB {
@@ -100,8 +100,8 @@ func (f *Facts) replicaSemiSyncLacks() []Lack {
 	switch {
 	case !installed:
 		return []Lack{f.pluginLack(Failover)}
-	// A MariaDB starts with semi-sync, and kingbus turns it off. At a former source, which has no channel,
-	// the statement would confirm the commits that wait.
+	// A MariaDB starts with semi-sync, and kingbus turns it off. At a former source, which has no
+	// channel, the statement would confirm the commits that wait.
 	case f.semiSyncOn() && !f.Version.MariaDB && f.channel != nil:
 		l := f.setting(f.semiSyncVariable("enabled"), "OFF",
 			"it waits for semi-sync replicas of its own, which can stop its replication", Failover)

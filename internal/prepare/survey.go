@@ -21,8 +21,8 @@ type Login struct{ User, Password string }
 
 // Options say what to prepare.
 type Options struct {
-	// Servers have the administrator's login, and may lack a name. If the cluster has no source, the first
-	// one becomes the source. There must be at least one.
+	// Servers have the administrator's login, and may lack a name. If the cluster has no source,
+	// the first one becomes the source. There must be at least one.
 	Servers []mysqlctl.Server
 	// Account follows and manages the servers. PasswordFile has its password.
 	Account      Login
@@ -46,8 +46,8 @@ type Cluster interface {
 	Clients(ctx context.Context) ([]Client, error)
 	// Managed returns the managed servers.
 	Managed(ctx context.Context) ([]mysqlctl.Server, error)
-	// SetSource names the source of a cluster that has none. start is where its binlog begins, or "".
-	// Start starts replication from the source.
+	// SetSource names the source of a cluster that has none. start is where its binlog begins, or
+	// "". Start starts replication from the source.
 	SetSource(ctx context.Context, s mysqlctl.Server, start string) error
 	Start(ctx context.Context) error
 	Add(ctx context.Context, s mysqlctl.Server) error
@@ -78,8 +78,8 @@ type server struct {
 	mysqlctl.Server
 	*Facts
 	state mysqlctl.State // zero if kingbus cannot manage this version
-	// tls means that the connection has TLS. empty means that the server has no data, and no part in
-	// replication.
+	// tls means that the connection has TLS. empty means that the server has no data, and no part
+	// in replication.
 	tls, empty, events bool
 	// clone means that the CLONE plugin is active.
 	clone bool
@@ -291,8 +291,8 @@ func (p *Plan) checkSource() error {
 	return nil
 }
 
-// warnOfOtherCluster warns if a kingbus follows the future source already. Its link holds a lock, which
-// only MySQL lists.
+// warnOfOtherCluster warns if a kingbus follows the future source already. Its link holds a lock,
+// which only MySQL lists.
 func (p *Plan) warnOfOtherCluster(ctx context.Context) error {
 	src := p.source()
 	if p.view.Source != "" || src.Version.MariaDB || p.followsOnly(src) {

@@ -103,8 +103,8 @@ func (u unprepared) plan(args ...string) (plan prepare.Plan) {
 	return plan
 }
 
-// interrupt kills the command in each step that it reaches for the first time, until a run succeeds. A run
-// may fail, because a statement of the last one can still be running.
+// interrupt kills the command in each step that it reaches for the first time, until a run
+// succeeds. A run may fail, because a statement of the last one can still be running.
 func (u unprepared) interrupt(args ...string) {
 	u.Helper()
 	args = slices.Concat(
@@ -168,7 +168,8 @@ func startDefault(t *testing.T, name string, args ...string) *mysqltest.Instance
 	})
 }
 
-// TestPrepare prepares a source without GTIDs, its replica and an empty server, while a client commits.
+// TestPrepare prepares a source without GTIDs, its replica and an empty server, while a client
+// commits.
 func TestPrepare(t *testing.T) {
 	need.EachVersion(t)
 	rig.Declare(t)
@@ -246,8 +247,8 @@ func TestPrepare(t *testing.T) {
 	rig.SameTables(t, db3, db2)
 }
 
-// TestPrepareFollowOnly has an administrator with the privileges of a managed service. The source has got
-// GTIDs a moment ago, so MySQL refuses to send its oldest file.
+// TestPrepareFollowOnly has an administrator with the privileges of a managed service. The source
+// has got GTIDs a moment ago, so MySQL refuses to send its oldest file.
 func TestPrepareFollowOnly(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -274,7 +275,8 @@ func TestPrepareFollowOnly(t *testing.T) {
 	u.node.Await("it has the commit", func(s admin.Status) bool { return s.Stream.Executed.ContainsSet(executed) })
 }
 
-// TestPrepareMariaDB follows what the command prints, for a MariaDB at its defaults and an empty one.
+// TestPrepareMariaDB follows what the command prints, for a MariaDB at its defaults and an empty
+// one.
 func TestPrepareMariaDB(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
