@@ -192,6 +192,9 @@ func (a *Archived) current() bool {
 	return a.list.oldest == a.cfg.Stream.Oldest()
 }
 
+// notJoined is why a node without a cluster serves nothing from the archive. That needs no warning.
+const notJoined = "this node belongs to no cluster yet"
+
 // refresh lists the archive. After an error, the list has what could be read, but nothing is certain.
 func (a *Archived) refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
@@ -208,7 +211,7 @@ func (a *Archived) refresh(ctx context.Context) error {
 	case err == nil && was.err != nil:
 		a.cfg.Log.Info("the archive can be listed again")
 	}
-	if next.absent != "" && next.absent != was.absent {
+	if next.absent != "" && next.absent != notJoined && next.absent != was.absent {
 		a.cfg.Log.Warn("replicas get nothing from the archive", "reason", next.absent)
 	}
 	if err != nil && was.known && !next.known {
@@ -230,7 +233,11 @@ func (a *Archived) read(ctx context.Context) (l list, err error) {
 	if err != nil {
 		return l, err
 	}
-	if own := a.cfg.Stream.Status().Identity.ServerUUID; !strings.EqualFold(owner.ServerUUID, own) {
+	own := a.cfg.Stream.Status().Identity.ServerUUID
+	if own == "" {
+		return list{known: true, oldest: oldest, absent: notJoined}, nil
+	}
+	if !strings.EqualFold(owner.ServerUUID, own) {
 		return list{
 			known: true, oldest: oldest,
 			absent: fmt.Sprintf("it belongs to a cluster with another server_uuid, %s", owner.ServerUUID),
