@@ -35,6 +35,7 @@ type preparation struct {
 	out                    printer
 	// newPassword means that opts.PasswordFile does not exist yet.
 	newPassword bool
+	peerSecret  config.Secret
 	plan        *prepare.Plan
 }
 
@@ -144,7 +145,8 @@ func (r *preparation) useSettings(cfg *config.Config) error {
 	} else if cfg.DataDir != "" {
 		r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, filepath.Join(cfg.DataDir, "keys", keys.MySQLPasswordFile))
 	}
-	r.opts.Plaintext = cfg.Source.TLS == wire.TLSDisabled
+	r.opts.Plaintext, r.opts.Pinned = cfg.Source.TLS == wire.TLSDisabled, cfg.Source.TLS == wire.TLSPinned
+	r.peerSecret, _ = cfg.ReadPeerSecret() // a user who may not read it gets a random password
 	if cfg.Reads.User == "" {
 		return nil
 	}
@@ -165,7 +167,7 @@ func (r *preparation) readAccountPassword() (err error) {
 	}
 	_, err = os.Stat(r.opts.PasswordFile)
 	if r.newPassword = errors.Is(err, fs.ErrNotExist); r.newPassword {
-		r.opts.Account.Password = prepare.NewPassword()
+		r.opts.Account.Password = prepare.NewPassword(r.peerSecret.Reveal())
 		return nil
 	}
 	r.opts.Account.Password, err = readSecret(r.p, r.opts.PasswordFile)

@@ -40,6 +40,8 @@ type Target struct {
 	// On calls a function with a connection to the server. For a managed server, it uses the managing
 	// account.
 	On func(context.Context, func(mysqlctl.Conn) error) error
+	// Pinned is that of prepare.Role. Only that of the source counts.
+	Pinned bool
 }
 
 // inspectTime limits an inspection.
@@ -67,7 +69,7 @@ func Inspect(ctx context.Context, source Target, replicas []Target) Servers {
 	}
 	asked.Wait()
 	for i := range servers {
-		role := prepare.Role{Managing: servers[i].Managed}
+		role := prepare.Role{Managing: servers[i].Managed, Pinned: source.Pinned}
 		if i > 0 {
 			role.Source = facts[0]
 		}

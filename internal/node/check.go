@@ -39,6 +39,7 @@ func (n *Node) inspect(ctx context.Context) (check.Servers, error) {
 			replicas = append(replicas, t)
 		}
 	}
+	src.Pinned = f.source.TLS == wire.TLSPinned
 	inspected := make(chan check.Servers, 1)
 	go func() { inspected <- check.Inspect(ctx, src, replicas) }()
 	list, err := n.servers.List(ctx)

@@ -2,7 +2,10 @@ package prepare
 
 import (
 	"context"
+	"crypto/hmac"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base32"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,8 +14,17 @@ import (
 	"kingbus/internal/mysqlctl"
 )
 
-// NewPassword returns a random password that MySQL's validate_password accepts.
-func NewPassword() string { return "Kb1-" + rand.Text() }
+// NewPassword returns a password that MySQL's validate_password accepts. It is derived from the peer secret,
+// so all nodes of a cluster get the same one. Without a peer secret, it is random.
+func NewPassword(peerSecret string) string {
+	const prefix, length = "Kb1-", 26
+	if peerSecret == "" {
+		return prefix + rand.Text()
+	}
+	mac := hmac.New(sha256.New, []byte(peerSecret))
+	mac.Write([]byte("kingbus: the account at the MySQL servers"))
+	return prefix + base32.StdEncoding.EncodeToString(mac.Sum(nil))[:length]
+}
 
 // account is an account that kingbus needs at a server.
 type account struct {

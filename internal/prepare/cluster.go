@@ -42,6 +42,9 @@ func (p *Plan) planFollow() {
 			},
 		})
 	}
+	if p.awaitsKey() {
+		return
+	}
 	if p.view.Source == "" || p.view.Stopped {
 		p.add(Step{
 			What: "start replication from " + src.Name, Commands: []string{command("source", "start")},

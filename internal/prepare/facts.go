@@ -120,6 +120,12 @@ func (f *Facts) manageable() bool {
 	return f.Version.MySQLAtLeast(8, 0, 27) || f.Version.MariaDB && f.Version.AtLeast(10, 6, 0)
 }
 
+// hasTemporaryKey reports whether the server has made its TLS key at its start. MariaDB does that since 11.4
+// if it has no certificate.
+func (f *Facts) hasTemporaryKey() bool {
+	return f.Version.MariaDB && f.variables["have_ssl"] == "YES" && f.variables["ssl_cert"] == ""
+}
+
 // persists reports whether SET PERSIST outlasts a restart.
 func (f *Facts) persists() bool { return f.on("persisted_globals_load") }
 

@@ -132,15 +132,19 @@ func (p *Plan) warn(format string, args ...any) {
 
 // controls reports whether the plan changes the replication of a server.
 func (p *Plan) controls(s *server) bool {
-	return !p.followsOnly(s) && !p.followsOnly(p.source()) && p.source().on("log_bin")
+	return !p.followsOnly(s) && !p.followsOnly(p.source()) && p.source().on("log_bin") && !p.awaitsKey()
 }
+
+// awaitsKey reports whether the cluster must not begin to follow the source, because it would remember a key
+// that the next restart replaces.
+func (p *Plan) awaitsKey() bool { return p.opts.Pinned && p.source().hasTemporaryKey() && !p.view.Connected }
 
 // lacksOf returns what a server lacks in its role.
 func (p *Plan) lacksOf(s *server) []Lack {
 	if s == p.source() {
-		return s.Lacks(Role{})
+		return s.Lacks(Role{Pinned: p.opts.Pinned})
 	}
-	lacks := s.Lacks(Role{Source: p.source().Facts})
+	lacks := s.Lacks(Role{Source: p.source().Facts, Pinned: p.opts.Pinned})
 	for _, other := range p.servers[1:slices.Index(p.servers, s)] {
 		if other.variables["server_id"] == s.variables["server_id"] && !hasLack(lacks, "server_id") {
 			lacks = append(lacks, s.serverIDLack(other.Name))

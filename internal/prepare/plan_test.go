@@ -54,6 +54,10 @@ func TestPlan(t *testing.T) {
 			p.source().clients = 0
 			p.source().accounts = account{Login: p.opts.Account, global: "RELOAD"}.statements("'kingbus'", true)
 		}, []string{"sql_log_bin = 0", "CREATE USER", "<password>"}, "s secret"},
+		"a temporary key must not be pinned": {func(p *Plan) {
+			p.opts.Pinned, p.view = true, View{}
+			p.source().Version.MariaDB, p.source().variables["have_ssl"] = true, "YES"
+		}, []string{"make db1 the source"}, "start replication"},
 		"an empty server":          {empty, []string{"PERSIST_ONLY", copies, "<password>"}, "s secret"},
 		"--no-clone":               {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
 		"another patch of 8.0":     {func(p *Plan) { empty(p); older(p) }, nil, copies},

@@ -31,6 +31,8 @@ type Options struct {
 	Reads Login
 	// Plaintext means that the nodes do not use TLS towards the source.
 	Plaintext bool
+	// Pinned is that of Role.
+	Pinned bool
 	// FollowOnly changes nothing at the servers except the accounts. A managed service implies it.
 	FollowOnly          bool
 	NoSemiSync, NoClone bool
