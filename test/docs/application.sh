@@ -53,6 +53,7 @@ before_page() {
 		first_order=$(($(wc -l <$ledger) + 1)) other_orders=$(ask db1 "$others")
 		start_application orders
 		;;
+	production*.md) before_production ;;
 	esac
 }
 
@@ -69,6 +70,7 @@ after_page() {
 		on r3 systemctl stop mysql
 		ask db1 "DROP TABLE shop.payments; DELETE FROM shop.orders WHERE what LIKE 'order %'"
 		;;
+	production*.md) after_production ;;
 	esac
 }
 

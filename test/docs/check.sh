@@ -11,12 +11,13 @@
 # Each host of the pages is a set of namespaces, which end with this script. It has its own network,
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
 # the real package of kingbus. The MySQL 9.7 servers and clients are real, too, from the cache of
-# test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. Three programs are
-# replaced:
+# test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. Each production page gets new
+# hosts, with MySQL 8.4 or MariaDB 11.8. Four programs are replaced:
 #
 #   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says
 #   journalctl   shows the output of the service
 #   scp          copies into the root of another host
+#   ssh          runs a command in the namespaces of another host
 #
 # The first line of a block of sh or sql names its hosts: "# on k1 k2" or "-- on r1". The block runs
 # on one host after the other. SQL is sent to the MySQL server of the host. Each host must print the
@@ -34,22 +35,45 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . test/docs/application.sh
 . test/docs/cdc.sh
 . test/docs/kubernetes.sh
+. test/docs/production.sh
+. test/docs/servers.sh
+
+# Each page needs what the pages before it have created.
+pages="install container kubernetes single-node cluster instances accounts new-replica move-replica retention slots backup archive
+	restore find-position replace-node lost-majority upgrade semi-sync managed-mysql monitoring status certificates
+	switch-source mysql-8.4 find-source orchestrator
+	cdc cdc/debezium cdc/flink-cdc cdc/canal cdc/maxwell cdc/go-mysql cdc/zongji cdc/python failover
+	production production-mariadb"
+pages=${DOCS_CHECK_PAGES:-$(printf '%s.md ' $pages)}
+
+# pages_of SERVER prints the pages that run with that server.
+pages_of() {
+	local name server
+	for name in $pages; do
+		case $name in
+		production.md) server=mysql-8.4 ;;
+		production-mariadb.md) server=mariadb-11.8 ;;
+		*) server=mysql-9.7 ;;
+		esac
+		[ $server != "$1" ] || echo "$name"
+	done
+}
 
 # docs/upgrade.md upgrades from the first version to the second. Both packages have the same binary.
 old_version=0.3.0
 new_version=$(sed -n 's/^var version = "\(.*\)"$/\1/p' cmd/kingbus/version.go)
 
 if [ "${1:-}" != inside ]; then
+	for name in $(cd docs && grep -lrE '^ *(#|--) on [a-z]+[0-9]' --include='*.md' . | sed 's|^\./||'); do
+		[ -n "${DOCS_CHECK_PAGES:-}" ] || [[ " $pages " == *" $name "* ]] || fail "$name has commands, but is not in the list of pages"
+	done
+	[ -z "${DOCS_CHECK_LOG:-}" ] || : >"$DOCS_CHECK_LOG"
 	debian=${1:-/var/tmp/kingbus-debian}
 	debian "$debian"
 	rm -f bin/kingbus_*.deb
 	for version in "$old_version" "$new_version"; do
 		out=$(make --no-print-directory deb DEB_VERSION=$version 2>&1) || fail "make deb: $out"
 	done
-	cache=${KINGBUS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kingbus}/mysqltest
-	mysql() { find "$cache" -maxdepth 1 -name 'mysql-9.7-*' -type d ! -name '*.tmp' 2>/dev/null | sort | tail -1; }
-	[ -n "$(mysql)" ] || { say "MySQL 9.7 into $cache"; KINGBUS_TEST_TIER=all go test -count=1 -run '^TestReplication$' ./test/kit/mysqltest; }
-	[ -n "$(mysql)" ] || fail "no MySQL 9.7 in $cache: unset KINGBUS_TEST_MYSQLD, and take mysqld out of PATH"
 	if wants kubernetes; then
 		out=$(make --no-print-directory image 2>&1) || fail "make image: $out"
 		fetch_kubernetes
@@ -58,10 +82,15 @@ if [ "${1:-}" != inside ]; then
 		test/cdc/build.sh bin/cdc
 		modules
 	fi
-	# The first process of the new PID namespace: with it, everything that was started ends.
-	exec unshare --mount --net --pid --fork --kill-child --mount-proc "$0" inside "$debian" "$(mysql)/root"
+	for server in mysql-9.7 mysql-8.4 mariadb-11.8; do
+		[ -n "$(pages_of $server)" ] || continue
+		fetch_server $server
+		# The first process of the new PID namespace: with it, everything that was started ends.
+		unshare --mount --net --pid --fork --kill-child --mount-proc "$0" inside "$debian" $server
+	done
+	exit
 fi
-debian=$2 mysql=$3
+debian=$2 server=$3 mysql=$(cached_server "$3")/root
 package=$PWD/bin
 docs=$PWD/docs
 tools=$PWD/bin/cdc
@@ -132,7 +161,7 @@ start() {
 	setsid "$0" supervise "$unit" >>"$log" 2>&1 </dev/null &
 	for _ in $(seq 600); do # a MySQL tells systemd when it is ready
 		[ -e "$state.code" ] && { echo "Job for $unit.service failed." >&2; exit 1; }
-		active && { [ "$unit" != mysql ] || mysqladmin ping >/dev/null 2>&1; } && return
+		active && { [[ $unit != @(mysql|mariadb) ]] || mysqladmin ping >/dev/null 2>&1; } && return
 		sleep 0.1
 	done
 	exit 1
@@ -181,38 +210,6 @@ host() { # name, last part of the address
 	printf '#!/bin/bash\nset -e\nto=${!#}\nexec cp "${@:1:$#-1}" "/srv/hosts/${to%%%%:*}${to#*:}"\n' | put "$name" /usr/local/bin/scp 755
 }
 
-mysql_on() { # name: installs the programs of MySQL and a service, which is not started
-	local name=$1 root=/mnt/$1 program folder
-	mkdir -p "$root/opt/mysql"
-	mount --bind "$mysql" "$root/opt/mysql"
-	folder=$(basename "$(ls -d "$mysql"/usr/lib/*-linux-gnu)")
-	for program in sbin/mysqld bin/mysql bin/mysqladmin bin/mysqldump bin/mysqlbinlog; do
-		printf '#!/bin/sh\nexec /opt/mysql/usr/lib64/ld-linux-x86-64.so.2 --library-path /opt/mysql/usr/lib/%s:/opt/mysql/usr/lib/%s/systemd /opt/mysql/usr/%s "$@"\n' \
-			"$folder" "$folder" "$program" | put "$name" "/usr/$program" 755
-	done
-	ln -s /opt/mysql/usr/share/mysql "$root/usr/share/mysql"
-	ln -s /opt/mysql/usr/lib/mysql "$root/usr/lib/mysql"
-	put "$name" /etc/mysql/my.cnf <<-END
-		[mysqld]
-		user = mysql
-		mysqlx = 0
-		innodb_redo_log_capacity = 64M
-		innodb_buffer_pool_size = 64M
-		!includedir /etc/mysql/conf.d/
-	END
-	put "$name" /usr/lib/systemd/system/mysql.service <<-END
-		[Service]
-		ExecStart=/usr/sbin/mysqld
-		User=mysql
-		UMask=0077
-		RestartSec=0.1
-		RestartPreventExitStatus=1
-	END
-	mkdir -p "$root/etc/mysql/conf.d"
-	on "$name" id mysql >/dev/null 2>&1 || on "$name" useradd --system --user-group --home-dir /var/lib/mysql --no-create-home mysql
-	on "$name" install -d -o mysql -g mysql /var/lib/mysql /var/run/mysqld /var/lib/mysql-files
-}
-
 world() {
 	mount --make-rprivate /
 	mount -t tmpfs docs-check /run
@@ -231,13 +228,13 @@ world() {
 		mkdir -p "/mnt/$name/srv/archive"
 		mount --bind /mnt/archive "/mnt/$name/srv/archive"
 	done
+	if [ "$server" != mysql-9.7 ]; then
+		production_world
+		return
+	fi
 	for name in db1 r1 r2 r3 c1; do mysql_on "$name"; done
 	printf '[mysqld]\nserver_id = 1\ngtid_mode = ON\nenforce_gtid_consistency = ON\n' | put db1 /etc/mysql/conf.d/gtid.cnf
-	on db1 mysqld --initialize-insecure >/mnt/initialize.log 2>&1 || fail "mysqld --initialize: $(tail -5 /mnt/initialize.log)"
-	for name in r1 r2 r3 c1; do # each makes its own uuid and certificates
-		cp -a /mnt/db1/var/lib/mysql "/mnt/$name/var/lib/"
-		rm -f "/mnt/$name/var/lib/mysql"/{auto.cnf,*.pem}
-	done
+	initialize db1 r1 r2 r3 c1
 	on c1 chown -R mysql: /var/lib/mysql # its user may have another number
 	for name in db1 r1 r2 c1; do on "$name" systemctl start mysql & done
 	wait
@@ -254,7 +251,7 @@ world() {
 run() {
 	case $1:$2 in
 	sh:*) timeout 120 bash -c "$(declare -f on); on \"\$@\"" sh "$2" bash -lec "$3" ;;
-	sql:*) timeout 120 bash -c "$(declare -f on); on \"\$@\"" sh "$2" mysql --commands --table <<<"$3" ;;
+	sql:*) timeout 120 bash -c "$(declare -f on); on \"\$@\"" sh "$2" mysql $([ "$server" != mysql-9.7 ] || echo --commands) --table <<<"$3" ;;
 	esac 2>&1 </dev/null
 }
 
@@ -317,6 +314,13 @@ perform() {
 	kind=''
 }
 
+before_section() {
+	case $page in
+	docs/kubernetes.md) kubernetes_heading "$1" ;;
+	docs/production*.md) production_heading "$1" ;;
+	esac
+}
+
 # play FILE: runs a page. A block in a list is indented; its lines lose that indentation.
 play() {
 	local text='' state='' n=0 how='' indent='' want=''
@@ -329,7 +333,7 @@ play() {
 		:'```sh' | :'```sql') perform '' ''; kind=${text#'```'} state=first line=$n commands='' ;;
 		:'```text'*) how=${text#'```text'} how=${how# } state=text want='' ;;
 		:'```'*) state=other ;;
-		:'## '*) perform '' ''; [ "$page" != docs/kubernetes.md ] || kubernetes_heading "$text" ;;
+		:'## '*) perform '' ''; before_section "$text" ;;
 		first:'# on '* | first:'-- on '*) where=${text#*on } state=commands ;;
 		first:*) fail "$page:$n: the first line of a block of commands says on which hosts: # on k1 k2" ;;
 		commands:'```' | other:'```') state='' ;;
@@ -344,22 +348,11 @@ play() {
 
 world
 say "the hosts are up (${SECONDS}s)"
-if [ -n "${DOCS_CHECK_LOG:-}" ]; then trap 'cp /mnt/log "$DOCS_CHECK_LOG"' EXIT; fi
+if [ -n "${DOCS_CHECK_LOG:-}" ]; then trap 'cat /mnt/log >>"$DOCS_CHECK_LOG"' EXIT; fi
 blocks=0
 cp -r "$docs" /mnt/docs # the original may change meanwhile
 docs=/mnt/docs
-# Each page needs what the pages before it have created.
-pages="install container kubernetes single-node cluster instances accounts new-replica move-replica retention slots backup archive
-	restore find-position replace-node lost-majority upgrade semi-sync managed-mysql monitoring status certificates
-	switch-source mysql-8.4 find-source orchestrator
-	cdc cdc/debezium cdc/flink-cdc cdc/canal cdc/maxwell cdc/go-mysql cdc/zongji cdc/python failover"
-pages=${DOCS_CHECK_PAGES:-$(printf '%s.md ' $pages)}
-cd "$docs"
-for name in $(grep -lrE '^ *(#|--) on [a-z]+[0-9]' --include='*.md' . | sed 's|^\./||'); do
-	[ -n "${DOCS_CHECK_PAGES:-}" ] || [[ " $pages " == *" $name "* ]] || fail "$name has commands, but is not in the list of pages"
-done
-cd - >/dev/null
-for name in $pages; do
+for name in $(pages_of "$server"); do
 	say "$name (${SECONDS}s)"
 	[ "$name" != kubernetes.md ] || kubernetes
 	before_page "$name"

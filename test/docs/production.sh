@@ -1,0 +1,71 @@
+# For check.sh: the hosts of the production pages. Their servers have the default settings. db1 has data, and an
+# application writes to it. r1 and r3 are empty. Afterwards, both must have each commit in its ledger.
+
+production_world() {
+	local name
+	for name in db1 r1 r3; do mysql_on "$name"; done
+	initialize db1 r1 r3
+	for name in db1 r1 r3; do on "$name" systemctl start "${server%-*}" & done
+	wait
+	for name in k1 k2 k3; do
+		cp "$package/kingbus_$new_version"_*.deb "/mnt/$name/root/"
+		(on "$name" sh -c 'echo $$ >/run/host.pid; exec sleep infinity' &) # for ssh
+	done
+	put k1 /usr/local/bin/ssh 755 <<-'END'
+		#!/bin/bash
+		host=$1
+		shift
+		exec nsenter --target "$(cat "/srv/hosts/$host/run/host.pid")" --mount --net --uts --root --wd bash -lc "$*"
+	END
+}
+
+# pay commits one number after the other, each over a new connection. After an error, it takes the next
+# number, and the next one of the servers in /mnt/application.runs.
+pay() {
+	local n servers errors=0
+	for ((n = 1; ; n++)); do
+		read -ra servers 2>/dev/null </mnt/application.runs || break
+		if on db1 mysql --host="${servers[errors % ${#servers[@]}]}" --user=shop --password=shop \
+			-e "INSERT INTO shop.payments VALUES ($n)" 2>/dev/null; then
+			echo $n
+		else
+			errors=$((errors + 1))
+		fi
+		sleep 0.1
+	done >>$ledger
+}
+
+before_production() {
+	ask db1 "CREATE DATABASE shop; CREATE TABLE shop.payments (n INT NOT NULL);
+		CREATE USER shop IDENTIFIED BY 'shop'; GRANT INSERT ON shop.* TO shop"
+	echo db1 >/mnt/application.runs
+	pay &
+	application=$!
+}
+
+# production_heading HEADING runs before each section of the page.
+production_heading() {
+	case $1 in
+	'## Test a failover') sed -i 's/$/ r1/' /mnt/application.runs ;;
+	'## Test a restore')
+		local before deadline=$((SECONDS + 120))
+		before=$(wc -l <$ledger)
+		until [ "$(wc -l <$ledger)" -gt "$before" ]; do
+			[ $SECONDS -lt $deadline ] || fail "$page: the application cannot write after the failover"
+			sleep 0.1
+		done
+		stop_application
+		;;
+	esac
+}
+
+after_production() {
+	local host lost
+	for host in r1 r3; do
+		lost=$(comm -23 <(sort $ledger) <(ask $host "$payments" | sort))
+		[ -z "$lost" ] || fail "$page: $host lacks confirmed commits: $lost"
+	done
+	[ -z "$(ask r1 "$payments" | uniq -d)" ] || fail "$page: r1 has commits twice"
+	[ "$(ask r1 "$payments")" = "$(ask r3 "$payments")" ] || fail "$page: the restored server differs from the new source"
+	say "the new source and the restored server have all $(wc -l <$ledger) confirmed commits"
+}
