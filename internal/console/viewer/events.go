@@ -94,7 +94,7 @@ func escapedSize(text string) int {
 
 func describe(tables *tables, e event, room *budget) Event {
 	out := Event{Position: e.at.Pos, Type: e.header.Type.String(), Bytes: e.header.Length}
-	out.Info = room.take(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum))
+	out.Info = room.take(hideSecrets(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)))
 	out.Change = rows.ChangeOf(e.header.Type)
 	of := tables.of(e)
 	if out.Change == "" || of == nil {

@@ -145,7 +145,7 @@ func (t *Transaction) add(tables *tables, e event) {
 		return
 	}
 	if text := statementOf(e); text != "" && t.Statement == "" {
-		t.Statement = short(text, maxValue)
+		t.Statement = short(hideSecrets(text), maxValue)
 	}
 	t.Partial = t.Partial || len(e.data) < int(e.header.Length)
 	change := rows.ChangeOf(e.header.Type)
