@@ -33,7 +33,7 @@ func printSummary(row printRow, now time.Time, s verdict.Summary) {
 // advised means that a later line has the next step.
 func printVerdict(row printRow, v verdict.Verdict, advised bool) {
 	if v.Writes.Code == verdict.WritesBlocked {
-		row("  WRITES", "%s", printable(v.Writes.Text))
+		row("  WRITES", "not possible: %s", printable(v.Writes.Text))
 		if v.Writes.Next != "" && !advised {
 			row("", "%s", printable(v.Writes.Next))
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"kingbus/internal/journal"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
@@ -16,6 +17,7 @@ import (
 // A method that returns an error has written nothing: the Server responds with the Failure.
 type Console interface {
 	Overview(w http.ResponseWriter, r *http.Request) error
+	Latency(w http.ResponseWriter, r *http.Request) error
 	Asset(w http.ResponseWriter, r *http.Request) error
 	Files(w http.ResponseWriter, r *http.Request) error
 	Transactions(w http.ResponseWriter, r *http.Request) error
@@ -59,7 +61,13 @@ func (a Answers) QuickTopology() Topology {
 	return t
 }
 
-// Commits returns the seconds of /api/v1/commits after a Unix time.
+// Flags returns the flags with which commands on this machine reach the node.
+func (a Answers) Flags() []string { return a.s.cfg.Flags }
+
+// Journal returns the response of /api/v1/events.
+func (a Answers) Journal() []journal.Event { return a.s.journal() }
+
+// Commits returns the seconds with commits after a Unix time, for up to an hour.
 func (a Answers) Commits(after int64) []meter.Second { return a.s.history(after) }
 
 // Find returns the position that a target names.
@@ -137,6 +145,10 @@ func (s *Server) consoleRoutes() []route {
 func (s *Server) pages() []route {
 	return []route{
 		{"GET", "/console/{$}", "showOverview", mayNothing, s.shown(s.console.Overview), "The console", nil, page},
+		{
+			"GET", "/console/latency", "showLatency", mayNothing, s.shown(s.console.Latency),
+			"The console: the latency of commits", nil, page,
+		},
 		{
 			"GET", "/console/files/{name}", "getAsset", mayNothing, s.shown(s.console.Asset),
 			"A script, style or picture of the console", nil, plain,

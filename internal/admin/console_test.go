@@ -16,6 +16,7 @@ const readToken = "the token that may only look"
 type noPages struct{}
 
 func (noPages) Overview(http.ResponseWriter, *http.Request) error     { return nil }
+func (noPages) Latency(http.ResponseWriter, *http.Request) error      { return nil }
 func (noPages) Asset(http.ResponseWriter, *http.Request) error        { return nil }
 func (noPages) Files(http.ResponseWriter, *http.Request) error        { return nil }
 func (noPages) Transactions(http.ResponseWriter, *http.Request) error { return nil }

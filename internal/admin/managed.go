@@ -22,13 +22,14 @@ type managedServers struct {
 	now      func() time.Time
 	stopping context.Context
 
-	mu     sync.Mutex
-	at     time.Time
-	asking bool
-	list   []switchover.Listed
-	source string         // see sawSource
-	closed bool           // the server stops, so ask starts nothing
-	tasks  sync.WaitGroup // the goroutine that asks
+	mu       sync.Mutex
+	at       time.Time
+	asking   bool
+	list     []switchover.Listed
+	source   string         // see sawSource
+	outdated bool           // list is from before the last change of source
+	closed   bool           // the server stops, so ask starts nothing
+	tasks    sync.WaitGroup // the goroutine that asks
 }
 
 // current returns the managed servers. If they were not seen a moment ago, it asks them again, and
@@ -68,21 +69,26 @@ func (m *managedServers) ask() (done chan struct{}) {
 		defer m.mu.Unlock()
 		m.asking = false
 		if err == nil {
-			m.list = found
+			m.list, m.outdated = found, m.at.IsZero()
 		}
 	})
 	return done
 }
 
-// sawSource makes the next ask due if the source has changed, is lost, or is back.
-func (m *managedServers) sawSource(s SourceSummary) {
+// sawSource makes the next ask due if the source has changed, is lost, or is back, or if a switch has
+// made a step. It reports whether the servers were asked since the last such change.
+func (m *managedServers) sawSource(s SourceSummary, sw *switchover.Switch) (current bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := fmt.Sprint(s.Address, s.Alive)
+	if sw != nil {
+		now += fmt.Sprint(sw.ID, sw.Step)
+	}
 	if m.source != "" && m.source != now {
-		m.at = time.Time{}
+		m.at, m.outdated = time.Time{}, true
 	}
 	m.source = now
+	return !m.outdated && (sw == nil || sw.Ended())
 }
 
 // close waits until nothing asks the servers any more. The Server must be stopping.

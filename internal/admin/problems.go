@@ -3,12 +3,11 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/archive/upload"
-	"kingbus/internal/input"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
 	"kingbus/internal/verdict"
@@ -22,63 +21,75 @@ type Problem struct {
 	Text  string `json:"text"`
 	// Next is the next step, if there is a certain one.
 	Next string `json:"next,omitempty"`
+	// Cause is set if the problem is a part or a consequence of something else. It is "verdict", or the About
+	// and the Name of another problem, with a blank between them.
+	Cause string `json:"cause,omitempty"`
 }
+
+// CauseVerdict is the Cause of a problem that the verdict explains.
+const CauseVerdict = "verdict"
+
+// Key is the Cause of the problem's consequences.
+func (p Problem) Key() string { return p.About + " " + p.Name }
 
 type problems []Problem
 
 func (p *problems) add(about, name, text, next string) {
-	*p = append(*p, Problem{about, name, text, next})
+	*p = append(*p, Problem{About: about, Name: name, Text: text, Next: next})
+}
+
+// follows gives the last problem a cause, if a condition holds.
+func (p problems) follows(cause string, when bool) {
+	if when {
+		p[len(p)-1].Cause = cause
+	}
 }
 
 // problemsOf lists what is wrong, from the source to the replicas.
 func problemsOf(st Status, t Topology, reports map[string]NodeReport) []Problem {
 	p := problems{}
 	p.source(st.Source, t)
-	p.nodes(st)
+	p.nodes(st, t)
 	if st.Archive != nil {
-		p.archive(st.Archive)
+		p.archive(st.Archive, st.Cluster.Stale)
 	}
 	p.servers(t)
-	for _, s := range st.Slots {
-		if s.Lost != "" {
-			p.add("slot", s.Name, "it is lost: "+s.Lost, "")
-		}
-	}
-	for _, node := range slices.Sorted(maps.Keys(reports)) {
-		for _, r := range reports[node].TurnedAway {
-			what := "is refused by " + node + ", and reconnects: "
-			if r.Final {
-				what = "was stopped by " + node + " with error 1236: "
-			}
-			p.add("replica", cmp.Or(r.ReportHost, r.Address), "it "+what+r.Reason, "")
-		}
-	}
+	p.slots(st.Slots)
+	p.refusals(t, reports)
 	p.readers(t.Readers)
 	return p
 }
 
 func (p *problems) source(s Source, t Topology) {
 	add := func(text, next string) { p.add("source", cmp.Or(t.Source.Name, s.Address), text, next) }
+	told := func(text, next string) {
+		add(text, next)
+		p.follows(CauseVerdict, true)
+	}
+	writes, switching := t.Verdict.Writes, t.Switch != nil && !t.Switch.Ended()
 	switch {
 	case t.Source.Alive || s.Address == "":
-	case s.Error == "" || s.State == source.StateWaiting: // the error is from an earlier leadership
-		add(t.Source.State, s.NextStep)
+	case switching: // it stops the link, and starts it again
+	case s.State == source.StateWaiting: // an error is from an earlier leadership
+		told("only a leader follows it", s.NextStep)
 	default:
-		add(s.Error, s.NextStep)
+		add(cmp.Or(s.Error, t.Source.State), s.NextStep)
+		p.follows(CauseVerdict, writes.Code != verdict.WritesFree)
 	}
-	if sw := t.Switch; sw != nil && !sw.Ended() {
-		add(fmt.Sprintf("kingbus is making %s the source; step: %s", cmp.Or(sw.To, "another server"), sw.Step), "")
-	}
-	if v := s.Verdict; v != nil && v.Writes.Code == verdict.WritesBlocked && (t.Switch == nil || t.Switch.Ended()) {
-		add(v.Writes.Text, v.Writes.Next)
+	if switching {
+		add(fmt.Sprintf("kingbus is making %s the source; step: %s", cmp.Or(t.Switch.To, "another server"),
+			t.Switch.Step), "")
+	} else if writes.Code == verdict.WritesBlocked {
+		told(writes.Text, writes.Next)
 	}
 	if t.Source.Alive && t.Failover.Next != "" { // otherwise, NextStep has it
-		add("failover: "+t.Failover.Text, t.Failover.Next)
+		told("failover: "+t.Failover.Text, t.Failover.Next)
 	}
 	if semi := semiSyncOf(s); semi != nil {
 		if semi.Starved() {
 			add(fmt.Sprintf("its commits wait for %d semi-sync replicas of its own, and it has %d", semi.Wanted,
 				semi.Clients), semi.Advice())
+			p.follows(CauseVerdict, writes.Code == verdict.WritesBlocked)
 		} else if semi.Enabled && semi.Wanted > max(semi.Clients, 1) {
 			add(fmt.Sprintf("it wants %d replicas to acknowledge, and has %d", semi.Wanted, semi.Clients),
 				"SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1 at the source, and "+
@@ -86,6 +97,7 @@ func (p *problems) source(s Source, t Topology) {
 		}
 		if c := semi.Chain; c != nil && c.State == semisync.ChainHolds {
 			add(string(c.State), "start the replicas that lag, or SET GLOBAL kingbus_acknowledge = 'quorum'")
+			p.follows(CauseVerdict, writes.Code == verdict.WritesBlocked)
 		} else if c != nil && c.State == semisync.ChainDegraded {
 			add("acknowledgements wait for "+string(c.State), "start the replicas that lag")
 		}
@@ -98,33 +110,42 @@ func (p *problems) source(s Source, t Topology) {
 	}
 }
 
-func (p *problems) nodes(st Status) {
+// NoLeader begins the reason why a node without a leader is not ready.
+const NoLeader = "no leader is known"
+
+func (p *problems) nodes(st Status, t Topology) {
 	self := st.Cluster.Name
 	for _, reason := range st.Reasons {
 		p.add("node", self, reason, "")
+		p.follows(CauseVerdict, strings.HasPrefix(reason, NoLeader))
 	}
 	for _, m := range st.Cluster.Members {
 		switch {
 		case !m.Self && !m.Up:
 			p.add("node", m.Name, "it is down: "+cmp.Or(m.Error, "not heard from"), "start it, or fix the network")
+			p.follows(CauseVerdict, st.Cluster.Stale && !m.Learner)
 		case m.Hangs:
 			p.add("node", m.Name, "its disk does not respond, or refuses a part of the log", "replace the disk")
 		case m.Full:
 			p.add("node", m.Name, "its disk is full", "free space on the disk, or run `kingbus binlog purge`")
+			p.follows(CauseVerdict, len(fullOf(st.Cluster)) > 0)
 		}
 	}
 	if d := st.Disk; d.Error == "" && d.Free < d.Reserve {
 		p.add("node", self, "its free space is below the reserve: kingbus receives nothing from the source",
 			"free space on the disk of "+d.Dir)
+		p.follows(CauseVerdict, len(fullOf(st.Cluster)) > 0)
 	}
 	if r := st.Reads; r != nil && r.Error != "" {
 		p.add("node", self, "it cannot forward reads: "+r.Error, "")
+		p.follows(CauseVerdict, r.Address == t.Source.Address && !t.Source.Alive)
 	}
 }
 
-func (p *problems) archive(a *upload.Status) {
+func (p *problems) archive(a *upload.Status, leaderless bool) {
 	if a.Error != "" {
 		p.add("archive", "", a.Error, "")
+		p.follows(CauseVerdict, leaderless)
 	}
 	if e := a.Expiring; e != nil {
 		p.add("archive", "", fmt.Sprintf("a shorter retention removes the files up to %s at %s", e.Newest,
@@ -140,21 +161,6 @@ func (p *problems) archive(a *upload.Status) {
 	}
 }
 
-func (p *problems) servers(t Topology) {
-	for _, l := range t.Servers {
-		switch {
-		case l.Source || l.Name == t.Source.Name:
-		case l.Error != "":
-			p.add("server", l.Name, "it does not answer: "+l.Error, "start it, or fix the network")
-		case !l.Errant.IsEmpty():
-			p.add("server", l.Name, fmt.Sprintf("it has %d transactions that kingbus lacks", l.Errant.Count()),
-				"run `kingbus server rejoin "+input.Shell(l.Name)+"`")
-		case l.Obstacle != "" && t.Source.Alive: // without a source, only a failover is possible
-			p.add("server", l.Name, "it cannot become the source: "+l.Obstacle, "")
-		}
-	}
-}
-
 // maxLate is how many late clients get a problem of their own.
 const maxLate = 3
 
@@ -167,17 +173,18 @@ func (p *problems) readers(all []Reader) {
 	slices.SortFunc(late, Reader.Compare)
 	for _, r := range late {
 		*p = append(*p, r.Problem())
+		p.followsServer(r.Server)
 	}
 }
 
 // Problem says why a client is late.
 func (r Reader) Problem() Problem {
 	if r.WaitsFor != "" {
-		return Problem{"replica", r.Name, "it waits for " + r.WaitsFor, ""}
+		return Problem{About: "replica", Name: r.Name, Text: "it waits for " + r.WaitsFor}
 	}
 	return Problem{
-		"replica", r.Name, fmt.Sprintf("it reads the binlog %d s behind its end", r.LagSeconds),
-		"if the lag does not fall, check the client and the network to it",
+		About: "replica", Name: r.Name, Text: fmt.Sprintf("it reads the binlog %d s behind its end", r.LagSeconds),
+		Next: "if the lag does not fall, check the client and the network to it",
 	}
 }
 

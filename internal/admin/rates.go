@@ -8,10 +8,11 @@ import (
 // rates remembers the counters of earlier topologies, to tell how fast they grow. The zero value is
 // ready to use.
 type rates struct {
-	mu      sync.Mutex
-	source  counter
-	applied counter
-	readers map[readerKey]counter
+	mu           sync.Mutex
+	source       counter
+	transactions counter
+	applied      counter
+	readers      map[readerKey]counter
 }
 
 type readerKey struct {
@@ -24,6 +25,7 @@ type counter struct {
 	at          time.Time
 	now, before uint64
 	rate        uint64 // in a second
+	known       bool   // rate is from two values
 }
 
 // Two values give a rate if the time between them is within these limits.
@@ -41,17 +43,21 @@ func (c counter) next(at time.Time, value uint64) counter {
 	case passed < minRateTime:
 		return c
 	case value < c.now: // for example, binlog files were removed
-		return counter{at, value, value, c.rate}
+		return counter{at, value, value, c.rate, c.known}
 	}
-	return counter{at, value, c.now, uint64(float64(value-c.now) / passed.Seconds())}
+	return counter{at, value, c.now, uint64(float64(value-c.now)/passed.Seconds() + 0.5), true}
 }
 
-// fill sets the rates of a topology. binlog is the size of the binlog.
-func (r *rates) fill(t *Topology, binlog uint64, reports map[string]NodeReport) {
+// fill sets the rates of a topology.
+func (r *rates) fill(t *Topology, reports map[string]NodeReport) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.source = r.source.next(t.Now, binlog)
+	r.source = r.source.next(t.Now, t.Stream.Bytes)
 	t.Source.Rate = r.source.rate
+	r.transactions = r.transactions.next(t.Now, t.Stream.Transactions)
+	if r.transactions.known {
+		t.Source.Transactions = new(r.transactions.rate)
+	}
 	readers := make(map[readerKey]counter, len(t.Readers))
 	for i := range t.Readers {
 		reader := &t.Readers[i]

@@ -151,6 +151,9 @@ type Stream struct {
 	// Bytes is the total size of the files.
 	Bytes uint64       `json:"bytes"`
 	Files stream.Files `json:"files"`
+	// RetainBytes and RetainSeconds are the limits of retention on the nodes. 0 means no limit.
+	RetainBytes   uint64 `json:"retain_bytes,omitempty"`
+	RetainSeconds uint64 `json:"retain_seconds,omitempty"`
 	// Archived has the older files, which are only in the archive.
 	Archived stream.Files `json:"-"`
 	// Held describes files that exceed the limits of retention, and stay nevertheless. nil: there

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/journal"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
+	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
 )
 
@@ -49,6 +50,21 @@ func judge(st *Status, events []journal.Event, readOnly bool) {
 	if st.Source.Facts != nil {
 		st.Source.Verdict = &st.Verdict.Verdict
 	}
+}
+
+// judgeServers sets the verdicts again, with what the managed servers have just said. The leader checks its
+// candidate less often.
+func (s *Server) judgeServers(st *Status, servers []switchover.Listed) {
+	readOnly := false
+	for _, l := range servers {
+		replicates := l.State != nil && l.State.Replicating
+		readOnly = readOnly || l.Source && l.State != nil && l.State.ReadOnly && !replicates
+		if f := st.Source.Facts; f != nil && f.Linked && f.Candidate == l.Name && !replicates {
+			st.Source.Facts = new(*f)
+			st.Source.Facts.Candidate = ""
+		}
+	}
+	judge(st, s.journal(), readOnly)
 }
 
 func situationOf(st Status, events []journal.Event) verdict.Situation {

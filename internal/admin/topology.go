@@ -12,10 +12,12 @@ import (
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/semisync"
 	"kingbus/internal/server"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
 )
@@ -26,7 +28,7 @@ type Others interface {
 	// so the first answer may lack them.
 	Reports() map[string]NodeReport
 	// Commits returns the seconds after a Unix time in which the cluster has committed something, at most
-	// those of the last ten minutes.
+	// those of the last hour.
 	Commits(after int64) []meter.Second
 }
 
@@ -38,6 +40,17 @@ type NodeReport struct {
 	// SecondsBehind is how far the node is behind the source, if it follows the source.
 	SecondsBehind *float64 `json:"seconds_behind,omitempty"`
 	Flags         []string `json:"flags,omitempty"` // see Topology.Flags
+	// Process is missing in the report of a node before 0.4.0.
+	Process *Process `json:"process,omitempty"`
+}
+
+// Process describes a running node.
+type Process struct {
+	Version string    `json:"version"`
+	Started time.Time `json:"started"`
+	// Free and Total are the space of its disk. Total is 0 if they are not known.
+	Free  uint64 `json:"free"`
+	Total uint64 `json:"total"`
 }
 
 // Reader is a client that reads the binlog from some node.
@@ -49,6 +62,8 @@ type Reader struct {
 	Address  string `json:"address"`
 	User     string `json:"user"`
 	ServerID uint32 `json:"server_id"`
+	// Server is the name of the managed server that the client is. The console uses it.
+	Server string `json:"-"`
 	// UUID is the server_uuid of a MySQL replica.
 	UUID     string          `json:"uuid,omitempty"`
 	State    string          `json:"state"`
@@ -101,6 +116,8 @@ type Topology struct {
 	Now time.Time `json:"now"`
 	// Node is the node that answers.
 	Node string `json:"node"`
+	// Verdict is that of the status. It also considers the state of the managed servers.
+	Verdict verdict.Summary `json:"verdict"`
 	// Loss says what is lost if the source fails now.
 	Loss verdict.Loss `json:"loss"`
 	// Failover says whether kingbus would replace the source. It is missing without a source.
@@ -110,6 +127,8 @@ type Topology struct {
 	Nodes    []cluster.MemberStatus `json:"nodes"`
 	// Flags has, by node, the flags with which commands on its machine reach it.
 	Flags map[string][]string `json:"flags"`
+	// Processes describes the nodes that have reported, by name.
+	Processes map[string]Process `json:"processes"`
 	// Readers are the clients of all nodes.
 	Readers []Reader `json:"readers"`
 	// Servers are the managed MySQL servers. Their state is some seconds old.
@@ -126,6 +145,8 @@ type Topology struct {
 
 	// Applied is the newest entry that a node had applied a moment ago. Only the console shows it.
 	Applied uint64 `json:"-"`
+	// Stream is the binlog on the node that answers. Only the console shows it.
+	Stream Stream `json:"-"`
 }
 
 // SourceSummary describes the source for the Topology.
@@ -144,47 +165,67 @@ type SourceSummary struct {
 	SemiSync string `json:"semi_sync,omitempty"`
 	// Rate is the bytes per second since the last request, if that was within a minute.
 	Rate uint64 `json:"bytes_per_second,omitempty"`
+	// Transactions is the transactions per second in the same time. It is missing at the first request.
+	Transactions *uint64 `json:"transactions_per_second,omitempty"`
 }
 
 // topology returns the topology. servers are the managed servers as they were last seen.
 func (s *Server) topology(servers []switchover.Listed) Topology {
 	st := s.snapshot()
-	judged := *st.Verdict
 	t := Topology{
 		Now: st.Now, Node: st.Cluster.Name, Leader: st.Cluster.Leader, Nodes: st.Cluster.Members,
 		Servers: servers, Slots: st.Slots, Archive: st.Archive, End: st.Stream.End, Executed: st.Stream.Executed,
-		Readers: []Reader{}, Loss: judged.Loss, Failover: judged.Failover,
+		Readers: []Reader{}, Stream: st.Stream, Flags: map[string][]string{}, Processes: map[string]Process{},
 	}
 	reports := s.reports(st)
 	t.Source = summary(st.Source, reports[t.Leader])
-	s.managed.sawSource(t.Source)
-	names := map[string]string{}
+	t.Switch, _ = s.cfg.Servers.Switch() // an error is in the status of the source
+	current := s.managed.sawSource(t.Source, t.Switch)
 	for _, l := range servers {
-		if l.UUID != "" {
-			names[strings.ToLower(l.UUID)] = l.Name
-		}
 		if l.Address() == t.Source.Address || l.Source && t.Source.Name == "" {
 			t.Source.Name = l.Name
 		}
 	}
-	t.Flags = map[string][]string{}
+	if current {
+		s.judgeServers(&st, servers)
+	}
+	t.Verdict, t.Loss = *st.Verdict, st.Verdict.Loss
+	if st.Source.Address != "" {
+		t.Failover = st.Verdict.Failover
+	}
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
-		t.Flags[node] = append([]string{}, reports[node].Flags...)
-		for _, r := range reports[node].Readers {
-			r.Name = cmp.Or(names[strings.ToLower(r.UUID)], r.Name)
+		report := reports[node]
+		t.Flags[node] = append([]string{}, report.Flags...)
+		if report.Process != nil {
+			t.Processes[node] = *report.Process
+		}
+		for _, r := range report.Readers {
+			r.Server = serverOf(servers, r.UUID, r.ServerID)
+			r.Name = cmp.Or(r.Server, r.Name)
 			t.Readers = append(t.Readers, r)
 		}
 	}
-	s.rates.fill(&t, st.Stream.Bytes, reports)
-	t.Switch, _ = s.cfg.Servers.Switch() // an error is in the status of the source
+	s.rates.fill(&t, reports)
 	t.Problems = problemsOf(st, t, reports)
 	return t
+}
+
+// serverOf returns the name of the managed server that a client is, or "". A MariaDB has no uuid.
+func serverOf(servers []switchover.Listed, uuid string, serverID uint32) string {
+	uuid = mysqlctl.UUIDOf(stream.Source{UUID: uuid, ServerID: serverID})
+	for _, l := range servers {
+		if uuid != "" && strings.EqualFold(l.UUID, uuid) {
+			return l.Name
+		}
+	}
+	return ""
 }
 
 // reports returns the reports of this node, and of the others that are up.
 func (s *Server) reports(st Status) map[string]NodeReport {
 	own := NewReport(st.Cluster.Name, st.Now, st.Replicas, st.TurnedAway)
 	own.Flags = s.cfg.Flags
+	own.Process = &Process{Version: st.Version, Started: st.Started, Free: st.Disk.Free, Total: st.Disk.Total}
 	out := map[string]NodeReport{st.Cluster.Name: own}
 	if s.cfg.Others == nil {
 		return out
@@ -227,8 +268,12 @@ type Commits struct {
 	Seconds []meter.Second `json:"seconds"`
 }
 
+// commitsTime is the time that the response with the Commits covers.
+const commitsTime = 10 * time.Minute
+
 func (s *Server) commits(w http.ResponseWriter, _ *http.Request) {
-	s.json(w, http.StatusOK, Commits{append([]meter.Second{}, s.history(0)...)})
+	after := s.cfg.Now().Add(-commitsTime).Unix() - 1
+	s.json(w, http.StatusOK, Commits{append([]meter.Second{}, s.history(after)...)})
 }
 
 // history returns the seconds with commits after a time.

@@ -2,6 +2,8 @@ package console
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -10,6 +12,8 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/console/viewer"
+	"kingbus/internal/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/stream"
@@ -51,57 +55,121 @@ func (c *Console) Files(w http.ResponseWriter, r *http.Request) error {
 
 // look finds the place that a text names.
 func (c *Console) look(ctx context.Context, text string) (binlog.Position, error) {
-	var t stream.Target
 	// The order matters: a date looks like a GTID of MariaDB, and a time or a GTID like a position.
-	if at, ok := parseTime(text); ok {
-		t.Time = stream.At(at)
-	} else if id, err := gtid.ParseAnyGTID(text); err == nil {
-		t.GTID = id
-	} else if at, err := binlog.ParsePosition(text); err == nil {
-		t.Position = at
-	} else {
-		return binlog.Position{}, admin.NewError(
-			admin.CodeBadRequest, "this is neither a time, nor a GTID, nor a position",
-			"write it like 2026-01-31 12:00:00, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or binlog.000042:157",
-		)
+	_, notDate := time.Parse(time.DateOnly, text)
+	if id, err := gtid.ParseAnyGTID(text); err == nil && notDate != nil {
+		return c.api.Find(ctx, stream.Target{GTID: id})
 	}
-	return c.api.Find(ctx, t)
+	if moment, err := input.ParseMoment(text, time.UTC); err == nil {
+		when := stream.At(moment.At)
+		if moment.At.IsZero() {
+			when = stream.Ago(moment.Ago)
+		}
+		return c.api.Find(ctx, stream.Target{Time: when})
+	}
+	if at, err := binlog.ParsePosition(text); err == nil {
+		return c.boundary(ctx, at)
+	}
+	return binlog.Position{}, admin.NewError(
+		admin.CodeBadRequest, "this is neither a time, nor a GTID, nor a position",
+		"write it like 2026-01-31 12:00:00, 10m, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or binlog.000042:157",
+	)
 }
 
-// parseTime parses a time as people and browsers write it. Without a zone, it is in UTC.
-func parseTime(text string) (time.Time, bool) {
-	for _, layout := range []string{
-		time.RFC3339, "2006-01-02 15:04:05", "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04",
-		"2006-01-02",
-	} {
-		if at, err := time.Parse(layout, text); err == nil {
-			return at, true
-		}
+// boundary returns the beginning of the transaction around a position, which may be inside an event.
+func (c *Console) boundary(ctx context.Context, at binlog.Position) (binlog.Position, error) {
+	found, err := c.api.Find(ctx, stream.Target{Position: at})
+	if inside := (*stream.PositionError)(nil); errors.As(err, &inside) && inside.Start < at.Pos {
+		at.Pos = inside.Start
+		return c.api.Find(ctx, stream.Target{Position: at})
 	}
-	return time.Time{}, false
+	return found, err
 }
 
 // fileView is a page with transactions.
 type fileView struct {
 	File string
 	admin.Transactions
+	// First is where the page begins. Backward means that it has the transactions before a position.
+	First    binlog.Position
+	Backward bool
 }
 
-// Transactions shows the transactions of {file} from ?pos= on.
+// Transactions shows the transactions of {file} from ?pos= on, or those before ?before=.
 func (c *Console) Transactions(w http.ResponseWriter, r *http.Request) error {
 	v := view{Title: r.PathValue("file")}
-	if c.api.Visitor(r).LoggedIn {
-		out, err := c.api.Transactions(r)
-		v.fail(err)
-		v.Node, v.Page = c.api.Status().Cluster.Name, fileView{r.PathValue("file"), out}
+	if !c.api.Visitor(r).LoggedIn {
+		return c.html(w, r, "", v)
 	}
+	st, page := c.api.Status(), fileView{File: r.PathValue("file")}
+	before, err := strconv.ParseUint(r.URL.Query().Get("before"), 10, 64)
+	if err == nil {
+		page, err = c.earlier(r, st.BinlogFiles(), binlog.Position{File: page.File, Pos: before})
+	} else {
+		page.Transactions, err = c.api.Transactions(r)
+	}
+	v.fail(err)
+	page.First = page.Next
+	if list := page.Transactions.Transactions; len(list) > 0 {
+		page.First = list[0].Position
+	}
+	v.Node, v.Page = st.Cluster.Name, page
 	return c.html(w, r, "transactions", v)
+}
+
+const (
+	// earlierBytes is how far earlier goes back. One response has room for all transactions in them.
+	earlierBytes = 16 << 10
+	// earlierFiles limits how many files without transactions it passes.
+	earlierFiles = 20
+)
+
+// earlier returns the transactions before a boundary. They can be in an earlier file.
+func (c *Console) earlier(r *http.Request, files []admin.BinlogFile, end binlog.Position) (fileView, error) {
+	i := slices.IndexFunc(files, func(f admin.BinlogFile) bool { return f.Name == end.File })
+	for oldest := max(0, i-earlierFiles); ; i-- {
+		from := binlog.Position{File: end.File, Pos: max(end.Pos, earlierBytes+binlog.MagicSize) - earlierBytes}
+		from, err := c.boundary(r.Context(), from)
+		if err != nil {
+			return fileView{}, err
+		}
+		ask := r.Clone(r.Context())
+		ask.SetPathValue("file", from.File)
+		ask.URL.RawQuery = fmt.Sprintf("pos=%d&count=%d", from.Pos, viewer.MaxTransactions)
+		out, err := c.api.Transactions(ask)
+		if n := slices.IndexFunc(out.Transactions, func(t viewer.Transaction) bool {
+			return t.Position.File != end.File || t.Position.Pos >= end.Pos
+		}); n >= 0 {
+			out.Transactions, out.Next = out.Transactions[:n], out.Transactions[n].Position
+		}
+		if err != nil || len(out.Transactions) > 0 || i <= oldest {
+			return fileView{File: end.File, Transactions: out, Backward: true}, err
+		}
+		end = binlog.Position{File: files[i-1].Name, Pos: files[i-1].Size}
+	}
 }
 
 // transactionView is a page with one transaction.
 type transactionView struct {
 	File, Pos string
 	admin.TransactionEvents
+	// Time is that of the first event. Restore is the command that restores the data before it, or "".
+	Time          time.Time
+	GTID, Restore string
+}
+
+// cell is a value after an UPDATE.
+type cell struct {
+	viewer.Value
+	Changed bool
+}
+
+// changed marks the values of a row that an UPDATE has changed.
+func changed(row viewer.Row) (out []cell) {
+	for i, v := range row.After {
+		out = append(out, cell{v, i < len(row.Before) && !v.Absent && v != row.Before[i]})
+	}
+	return out
 }
 
 // Transaction shows the transaction at {file} and {pos}.
@@ -110,7 +178,18 @@ func (c *Console) Transaction(w http.ResponseWriter, r *http.Request) error {
 	if c.api.Visitor(r).LoggedIn {
 		out, err := c.api.Events(r)
 		v.fail(err)
-		v.Node, v.Page = c.api.Status().Cluster.Name, transactionView{r.PathValue("file"), r.PathValue("pos"), out}
+		page := transactionView{File: r.PathValue("file"), Pos: r.PathValue("pos"), TransactionEvents: out}
+		if len(out.Events) > 0 {
+			page.Time, page.GTID = out.Events[0].Time, out.Events[0].GTID
+		}
+		if page.GTID != "" {
+			page.Restore = "kingbus restore --before-gtid " + input.Shell(page.GTID) +
+				" --backup-gtids BACKUP --server HOST --user USER --password-file FILE --dry-run"
+			for _, flag := range c.api.Flags() {
+				page.Restore += " " + input.Shell(flag)
+			}
+		}
+		v.Node, v.Page = c.api.Status().Cluster.Name, page
 	}
 	return c.html(w, r, "transaction", v)
 }

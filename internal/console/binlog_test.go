@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/console/viewer"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/viewertest"
@@ -45,7 +46,9 @@ type finder struct {
 }
 
 func (f finder) Find(_ context.Context, t stream.Target) (stream.Place, error) {
-	*f.asked = t
+	if *f.asked = t; t.Position.Pos == 160 {
+		return stream.Place{}, &stream.PositionError{At: t.Position, Start: 157}
+	}
 	return stream.Place{Position: binlog.Position{File: "b.000002", Pos: 9}}, nil
 }
 
@@ -55,8 +58,8 @@ func TestFind(t *testing.T) {
 	s := newServerWith(t, func(cfg *admin.Config) { cfg.Binlog = finder{asked: &asked} })
 	for text, want := range map[string]string{
 		"2026-01-31 12:00:00": "time", "2026-01-31T12:00": "time", "2026-01-31T12:00:00+01:00": "time",
-		"2026-01-31": "time", "0-1-100": "GTID", "3e11fa47-71ca-11e1-9e33-c80aa9429562:23": "GTID",
-		"b.000001:157": "position",
+		"10m": "time", "2026-01-31": "time", "0-1-100": "GTID", "3e11fa47-71ca-11e1-9e33-c80aa9429562:23": "GTID",
+		"b.000001:157": "position", "b.000001:160": "position",
 	} {
 		asked = stream.Target{}
 		w := get(s, "/console/binlog?find="+url.QueryEscape(text))
@@ -66,5 +69,15 @@ func TestFind(t *testing.T) {
 		if !is[want] || w.Header().Get("Location") != "/console/binlog/b.000002?pos=9" {
 			t.Errorf("%s is not taken for a %s: %d, %v", text, want, w.Code, is)
 		}
+	}
+}
+
+func TestChangedCells(t *testing.T) {
+	got := changed(viewer.Row{
+		Before: []viewer.Value{{Text: "1"}, {Text: "a"}, {Null: true}, {Text: "kept"}},
+		After:  []viewer.Value{{Text: "1"}, {Text: "b"}, {}, {Absent: true}},
+	})
+	if got[0].Changed || !got[1].Changed || !got[2].Changed || got[3].Changed {
+		t.Errorf("got %+v", got)
 	}
 }

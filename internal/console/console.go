@@ -3,7 +3,7 @@
 // API answers (admin.Answers), and change nothing.
 //
 // The pages come as HTML. Names from the binlog and from clients pass through html/template, which
-// escapes them. The script replaces the parts that change, draws lines and a graph, and copies
+// escapes them. The script replaces the parts that change, draws lines, and copies
 // commands. Nothing is loaded from elsewhere.
 package console
 
@@ -89,12 +89,12 @@ func (c *Console) Asset(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// Overview shows the topology and the slowest commits.
+// Overview shows the verdict, the topology and the last events.
 func (c *Console) Overview(w http.ResponseWriter, r *http.Request) error {
 	v := view{Title: "Overview"}
 	if c.api.Visitor(r).LoggedIn {
 		t := c.api.Topology()
-		v.Node, v.Page = t.Node, newOverview(t, c.api.Commits(0))
+		v.Node, v.Page = t.Node, newOverview(t, c.api.Journal())
 	}
 	return c.html(w, r, "overview", v)
 }

@@ -16,7 +16,8 @@ func TestPages(t *testing.T) {
 	s := newConsole(t, st, &now)
 	cookie := enter(t, s, testToken)
 	for path, want := range map[string]string{
-		"/console/": "writing to the leader&#39;s disk", "/console/binlog": "b.000002",
+		"/console/": "Position and GTID set", "/console/latency": "writing to the leader&#39;s disk",
+		"/console/binlog":          "b.000002",
 		"/console/binlog/b.000001": "no such binlog file", "/console/binlog/b.000001/4": "no such binlog file",
 		"/console/binlog?find=tomorrow": "neither a time",
 	} {
@@ -42,7 +43,7 @@ func TestPages(t *testing.T) {
 	if w := browse(s, "/console/stream", nil); w.Code != http.StatusUnauthorized {
 		t.Errorf("the stream without a login: %d", w.Code)
 	}
-	for name, want := range map[string]int{"console.js": 200, "uplot.css": 200, "no": 404, "..%2fconsole.go": 404} {
+	for name, want := range map[string]int{"console.js": 200, "console.css": 200, "no": 404, "..%2fconsole.go": 404} {
 		if w := browse(s, "/console/files/"+name, nil); w.Code != want {
 			t.Errorf("%s: %d", name, w.Code)
 		}

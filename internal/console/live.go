@@ -99,7 +99,7 @@ func (l *live) run() {
 // message returns two server-sent events: the topology as HTML, and the commits after last as JSON.
 func (l *live) message(last *int64) []byte {
 	var out, page bytes.Buffer
-	now := newOverview(l.api.QuickTopology(), l.api.Commits(0))
+	now := newOverview(l.api.QuickTopology(), l.api.Journal())
 	if err := render(&page, "topology", now); err != nil {
 		l.log.Error("cannot write a page of the console", "error", err)
 	}

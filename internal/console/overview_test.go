@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/semisync"
 	"kingbus/internal/server"
 	"kingbus/internal/source"
@@ -29,7 +30,7 @@ func TestOverview(t *testing.T) {
 		{"a follower, and the source is lost", func(st *admin.Status) {
 			follower(st)
 			st.Source.Error, st.Source.NextStep = "connection refused", "start it"
-		}, []string{"! not connected", "connection refused What to do: start it", "source failover"},
+		}, []string{"! not connected", "(connection refused)", "What to do: start it", "source failover"},
 			[]string{"db1 ✓ connected", "db:3306 ✓ connected"}},
 		{"a former leader", func(st *admin.Status) {
 			follower(st)
@@ -56,13 +57,26 @@ func TestOverview(t *testing.T) {
 		{"a replica that waits", func(st *admin.Status) {
 			st.Replicas[0].UUID, st.Replicas[0].WaitsFor = "two", "the archive"
 		}, []string{"replica db2 : it waits for the archive"}, []string{"10 s behind"}},
+		{"an absent consumer", func(st *admin.Status) { st.Slots[0].Connected = false },
+			[]string{"orders consumer not connected"}, []string{"slot orders :"}},
+		{"an absent consumer near its limit", func(st *admin.Status) {
+			st.Slots[0].Connected, st.Slots[0].HeldBytes = false, 3000
+		}, []string{"orders ! consumer not connected", "slot orders : its consumer"}, nil},
+		{"a node with a problem", func(st *admin.Status) {
+			st.Reads = &readproxy.Status{Error: "connect to r:1: dial tcp 1.2.3.4:1: connect: connection refused"}
+		}, []string{"n1 ! leader, cannot forward reads", "reads: r:1 refuses connections"}, []string{"dial tcp"}},
+		{"figures", func(st *admin.Status) {
+			st.Stream.RetainSeconds, st.Disk.Free, st.Disk.Total = 14*86400, 1<<30, 4<<30
+		}, []string{"b.000002:500", "1.5 KiB of the last 31 min retention: 14 days",
+			"1.0 GiB free of 4.0 GiB on n1, 75% used",
+			"0.4.0 · up", "db:3306 · 9.7.4"}, nil},
 		{"a dry run", func(*admin.Status) {},
 			[]string{"--dry-run Copy Its result now: db2 can become the source"}, nil},
 	} {
 		st := sample()
 		tc.change(&st)
 		s := newServerWith(t, func(cfg *admin.Config) {
-			cfg.Status, cfg.Servers = func() admin.Status { return st }, twoServers()
+			cfg.Status, cfg.Servers, cfg.Version = func() admin.Status { return st }, twoServers(), "0.4.0"
 		})
 		text := textOf(get(s, "/console/").Body.String())
 		for _, want := range tc.has {
@@ -70,7 +84,7 @@ func TestOverview(t *testing.T) {
 				t.Errorf("%s: the page lacks %q", tc.name, want)
 			}
 		}
-		for _, wrong := range tc.lacks {
+		for _, wrong := range append(tc.lacks, "`") {
 			if strings.Contains(text, wrong) {
 				t.Errorf("%s: the page has %q", tc.name, wrong)
 			}

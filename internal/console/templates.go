@@ -9,20 +9,20 @@ import (
 	"path"
 	"strings"
 	"time"
+	"unicode"
 
 	"kingbus/internal/settings/config"
+	"kingbus/internal/verdict"
 )
 
 //go:embed pages
 var pages embed.FS
 
-// uplot.js and uplot.css are uPlot 1.6.32 (uplot-license.txt), unchanged.
-//
 //go:embed files
 var files embed.FS
 
 var parsed = template.Must(template.New("").Funcs(template.FuncMap{
-	"size": size, "ms": milliseconds, "short": short,
+	"size": size, "ms": milliseconds, "short": short, "prose": prose, "visible": visible, "changed": changed,
 }).ParseFS(pages, "pages/*.html"))
 
 // render writes a page.
@@ -32,7 +32,6 @@ func render(w io.Writer, name string, data any) error { return parsed.ExecuteTem
 func asset(name string) (b []byte, kind string, err error) {
 	kinds := map[string]string{
 		".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml",
-		".txt": "text/plain; charset=utf-8",
 	}
 	if !fs.ValidPath(name) || strings.Contains(name, "/") {
 		return nil, "", fs.ErrNotExist
@@ -73,4 +72,47 @@ func short(most int, text string) string {
 		return string(r)
 	}
 	return string(r[:most]) + "…"
+}
+
+// count returns a number with a noun.
+func count(n uint64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// sentence capitalizes a text, unless it begins with the name kingbus.
+func sentence(text string) string {
+	if text == "" || strings.HasPrefix(text, "kingbus") {
+		return text
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
+}
+
+// piece is a part of a message.
+type piece struct {
+	Text string
+	Code bool
+}
+
+// prose prepares a message for a page. Backticks mark code, and network errors become one statement.
+func prose(text string) (out []piece) {
+	for i, part := range strings.Split(visible(short(1000, verdict.Plain(text))), "`") {
+		out = append(out, piece{part, i%2 == 1})
+	}
+	return out
+}
+
+// visible writes control characters as escapes, because a browser shows them as boxes.
+func visible(text string) string {
+	var out strings.Builder
+	for _, r := range text {
+		if unicode.IsControl(r) && !unicode.IsSpace(r) {
+			fmt.Fprintf(&out, `\x%02x`, r)
+		} else {
+			out.WriteRune(r)
+		}
+	}
+	return out.String()
 }

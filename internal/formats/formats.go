@@ -106,7 +106,7 @@ func reports() []Record {
 			"the status of the archive, and the node's own settings for it",
 		},
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},
-		{Report, "clients", 5, nil, "the clients of a node, for the console"},
+		{Report, "clients", 5, map[string]uint16{"process": 6}, "the clients of a node, for the console"},
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
 		{Report, "watch", 6, nil, "how a node has seen the source end, and which server the leader would promote"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},

@@ -60,7 +60,7 @@ type Commit struct {
 	Steps Steps           `json:"steps"`
 }
 
-// Timeline has the commits of the last minutes, second by second. The zero value is empty. It is safe for
+// Timeline has the commits of the last hour, second by second. The zero value is empty. It is safe for
 // concurrent use.
 type Timeline struct {
 	mu      sync.Mutex
@@ -68,7 +68,7 @@ type Timeline struct {
 }
 
 // timelineLength is how many seconds a Timeline keeps.
-const timelineLength = 600
+const timelineLength = 3600
 
 // Add adds a second. If it is there, the one with more transactions counts.
 func (t *Timeline) Add(s Second) {
@@ -83,7 +83,7 @@ func (t *Timeline) Add(s Second) {
 		return
 	}
 	if t.seconds = slices.Insert(t.seconds, i, s); len(t.seconds) > timelineLength {
-		t.seconds = slices.Delete(t.seconds, 0, len(t.seconds)-timelineLength)
+		t.seconds = t.seconds[len(t.seconds)-timelineLength:] // no copy: a commit may wait for this
 	}
 }
 
@@ -98,7 +98,7 @@ func (t *Timeline) After(second int64) []Second {
 	return slices.Clone(t.seconds[i:])
 }
 
-// Commits returns the seconds after a Unix time, of the last ten minutes.
+// Commits returns the seconds after a Unix time, of the last hour.
 func (m *Meter) Commits(after int64) []Second {
 	m.Seconds() // ends the present second if it is over
 	return m.Timeline.After(max(after, m.inbound.this.now().Unix()-timelineLength-1))

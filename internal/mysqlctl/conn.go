@@ -26,6 +26,8 @@ type State struct {
 	ReadOnly    bool     `json:"read_only"`
 	Executed    gtid.Set `json:"executed"`
 	Replicating bool     `json:"replicating"`
+	// Threads is missing if the server is not configured as a replica.
+	Threads *Threads `json:"threads,omitempty"`
 	// SemiSync reports whether commits wait for semi-sync replicas.
 	SemiSync bool `json:"semi_sync"`
 	// logs has the values of RowVariables.
@@ -363,8 +365,8 @@ func (c Conn) replicaState(ctx context.Context, s *State) error {
 		s.Obstacles = append(s.Obstacles, fmt.Sprintf("it has another replication channel, %s, and a source must "+
 			"have none: STOP REPLICA FOR CHANNEL %[1]s; RESET REPLICA ALL FOR CHANNEL %[1]s", Literal(name)))
 	}
-	receives := replica["Replica_IO_Running"] // "Connecting" while it fails over to another node
-	s.Replicating = (receives == "Yes" || receives == "Connecting") && replica["Replica_SQL_Running"] == "Yes"
+	s.Threads = threadsOf(replica)
+	s.Replicating = s.Threads != nil && s.Threads.Receiving && s.Threads.Applying
 	for _, filter := range FiltersOf(replica) {
 		s.Obstacles = append(s.Obstacles, "it has a replication filter, "+filter)
 	}

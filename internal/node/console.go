@@ -71,7 +71,9 @@ func (c *consoles) own() *admin.NodeReport {
 		return nil
 	}
 	r := admin.NewReport(c.n.cfg.Peers.Name, now, c.n.replicas(), c.n.server.TurnedAway())
+	space := c.n.stream.Space()
 	r.Flags = c.n.cfg.CommandFlags
+	r.Process = &admin.Process{Version: c.n.version, Started: c.n.started.UTC(), Free: space.Free, Total: space.Total}
 	if l := c.n.ownLink(); l != nil && l.LagKnown {
 		r.SecondsBehind = new(l.Lag.Seconds())
 	}

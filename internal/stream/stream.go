@@ -219,6 +219,7 @@ type Stream struct {
 	departed     departures
 	peerNeeds    map[string]peerNeeds // by the name of the node
 	lowSpace     bool
+	space        vfs.Space // at the last check
 	learned      learnedFormat
 	spaceRunsLow notify.Signal    // wakes the leader's retention
 	hasSpace     notify.Broadcast // see HasSpace
@@ -521,6 +522,13 @@ func (s *Stream) CatchUp(ctx context.Context) error { return s.node.CatchUp(ctx)
 // checks at least once a second. It is for callers that have got ErrDiskFull.
 func (s *Stream) HasSpace() <-chan struct{} { return s.hasSpace.Wait() }
 
+// Space returns the space of the disk at the last check. It never waits for the disk.
+func (s *Stream) Space() vfs.Space {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.space
+}
+
 // watchSpace reports to the Raft node whether this node's disk has space for events. When space runs
 // low, it tells retention and the Raft node, which both keep binlog for others.
 func (s *Stream) watchSpace(ctx context.Context) error {
@@ -535,7 +543,7 @@ func (s *Stream) watchSpace(ctx context.Context) error {
 			}
 			low := space.Free < s.cfg.DiskReserve+min(space.Total/20, 1<<30)
 			s.mu.Lock()
-			s.lowSpace = low
+			s.lowSpace, s.space = low, space
 			s.wakeRetentionLocked()
 			s.mu.Unlock()
 			if low {

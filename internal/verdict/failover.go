@@ -37,6 +37,11 @@ const (
 	FailoverUnknown FailoverCode = "unknown"
 )
 
+// Hindered reports whether the text names an obstacle, in any mode.
+func (f Failover) Hindered() bool {
+	return f.Code == FailoverBlocked || f.Code == FailoverAfterCrash || strings.Contains(f.Text, ", but ")
+}
+
 // NotAutomatic begins the text of a blocked Failover.
 const NotAutomatic = "NOT AUTOMATIC: "
 

@@ -5,24 +5,33 @@ import (
 	"strings"
 )
 
-// networkError matches a chain of wrapped errors that ends with an error of the network.
-var networkError = regexp.MustCompile(`((?:(?:\S+ at \S+:\d+|connect to \S+|dial peer \S+|` +
-	`(?:dial|read|write) (?:tcp|udp)[46]?(?: \S+)?|lookup \S+(?: on \S+)?|connect|read|write): )+)` +
+// networkError matches a chain of wrapped errors of the network, and its cause if that is a known one.
+var networkError = regexp.MustCompile(`((?:(?:(?:\S+ at \S+:\d+: )?connect to \S+|dial peer \S+|` +
+	`(?:dial|read|write) (?:tcp|udp)[46]?(?: \S+)?|lookup \S+(?: on \S+)?|\b(?:connect|read|write)): )+)` +
 	`(connection refused|i/o timeout|connection timed out|context deadline exceeded|no route to host|` +
-	`network is unreachable|no such host|connection reset by peer|broken pipe|(?:unexpected )?EOF)`)
+	`network is unreachable|no such host|connection reset by peer|broken pipe|(?:unexpected )?EOF)?`)
+
+// peerDetail matches what the errors of connections between nodes add to a complete statement.
+var peerDetail = regexp.MustCompile(` \(read from peer: [^)]*\)|(no longer answers): [^;]*`)
 
 // address matches the first address in a chain. Of a connection, it takes the remote end.
 var address = regexp.MustCompile(`(?:\S+->)?(\S+:\d+): |lookup ([^\s:]+)`)
 
 // Plain replaces each chain of network errors in a text by one statement. It keeps all else.
 func Plain(text string) string {
+	text = peerDetail.ReplaceAllString(text, "$1")
 	return networkError.ReplaceAllStringFunc(text, func(chain string) string {
 		parts := networkError.FindStringSubmatch(chain)
-		peer := "the server"
+		const unnamed = "the server"
+		peer := unnamed
 		if found := address.FindStringSubmatch(parts[1]); found != nil {
 			peer = found[1] + found[2]
 		}
 		switch cause := parts[2]; {
+		case cause == "" && peer == unnamed: // ordinary words
+			return chain
+		case cause == "":
+			return peer + ": "
 		case cause == "connection refused":
 			return peer + " refuses connections"
 		case cause == "no such host":

@@ -143,8 +143,10 @@ func writesIn(v Verdict, f Facts, s Situation) Writes {
 	case f.Switching || w.Next != "":
 	case f.Ending != EndUnknown && !f.Linked:
 		w.Text, w.Next = strings.TrimPrefix(w.Text, noWrites), replacement(v.Failover, f)
+		w.Command = failoverIn(w.Next, f)
 	case f.Stopped:
 		w = unacknowledged(f, "replication from the source is stopped", "run `kingbus source start`")
+		w.Command = "kingbus source start"
 	case len(s.Full) > 0:
 		w = unacknowledged(f, "kingbus stores nothing, because there is no disk space on "+list(s.Full),
 			"free space there, or remove old binlog with `kingbus binlog purge`")
@@ -154,10 +156,14 @@ func writesIn(v Verdict, f Facts, s Situation) Writes {
 			cause += " (" + Plain(s.LinkError) + ")"
 		}
 		w = unacknowledged(f, cause, s.LinkNext)
+		if v.Failover.Code != FailoverReady {
+			w.Command = failoverIn(w.Next, f)
+		}
 	case s.Held:
 		w = Writes{
 			Code: WritesBlocked, Text: "commits at the source wait for replicas of kingbus that take too long",
-			Next: "start the replicas that lag, or run `kingbus config set kingbus_acknowledge=quorum`",
+			Next:    "start the replicas that lag, or run `kingbus config set kingbus_acknowledge=quorum`",
+			Command: "kingbus config set kingbus_acknowledge=quorum",
 		}
 	case s.Deferred:
 		w = unacknowledged(f, "kingbus acknowledges nothing until its replicas have all stored transactions",
@@ -171,6 +177,15 @@ func writesIn(v Verdict, f Facts, s Situation) Writes {
 		w.Text += ", and sees nothing that blocks commits"
 	}
 	return w
+}
+
+// failoverIn returns the command for a failover if a next step names it, and if nothing speaks against it.
+func failoverIn(next string, f Facts) string {
+	const command = "kingbus source failover"
+	if !strings.Contains(next, "`"+command+"`") || !f.Managed || f.NoCandidate != "" || f.Ending == EndShutdown {
+		return ""
+	}
+	return command
 }
 
 // replacement returns the next step for a source whose process has ended.
@@ -208,6 +223,7 @@ func withoutLeader(f Facts, l *Leaderless) Verdict {
 	cause := "kingbus has no majority without " + list(l.Down)
 	v.Writes = unacknowledged(f, cause, "start kingbus on "+list(l.Down)+", for example with "+
 		"`systemctl start kingbus`. If that is not possible, see `kingbus recover --help`")
+	v.Writes.Command = "systemctl start kingbus"
 	if f.Ending != EndUnknown || f.Switching {
 		v.Writes.Code, v.Writes.Text = WritesBlocked, strings.TrimPrefix(ended.Text, noWrites)+", and "+cause
 	}

@@ -71,6 +71,9 @@ func TestSummarize(t *testing.T) {
 		if blocked := s.Writes.Code == WritesBlocked; blocked == s.Writes.Since.IsZero() {
 			t.Errorf("%s: since %s", name, s.Writes.Since)
 		}
+		if c := s.Writes.Command; c != "" && (!strings.Contains(s.Writes.Next, c) || f.Ending == EndShutdown) {
+			t.Errorf("%s: the command is %q", name, c)
+		}
 		if tc.Leaderless != nil && s.Failover.To != "" {
 			t.Errorf("%s: a node without a leader names the candidate %s", name, s.Failover.To)
 		}
@@ -106,6 +109,11 @@ func TestPlain(t *testing.T) {
 		{"dial tcp [::1]:3306: connect: no route to host; wait", "there is no route to [::1]:3306; wait"},
 		{"dial tcp: lookup db9 on 10.0.0.53:53: no such host", "the name of db9 is not in the DNS"},
 		{"read tcp 1.1.1.1:4->2.2.2.2:3306: read: connection reset by peer", "2.2.2.2:3306 has closed the connection"},
+		{"db at db:1: connect to db:1: dial tcp 1.1.1.1:1: operation was canceled", "db:1: operation was canceled"},
+		{"dial peer k2:1: the peer closed it (read from peer: unexpected EOF)", "k2:1: the peer closed it"},
+		{"the peer no longer answers: EOF", "the peer no longer answers"},
+		{"it cannot read: no disk", "it cannot read: no disk"},
+		{"read from the source at b.1:9: it has closed", "read from the source at b.1:9: it has closed"},
 		{"error 1045: access denied", "error 1045: access denied"},
 	} {
 		if got := Plain(tc[0]); got != tc[1] {

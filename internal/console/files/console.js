@@ -13,7 +13,7 @@ async function login(body) {
 			return;
 		}
 		const failure = await answer.json();
-		refused = failure.error + ": " + failure.next;
+		refused = (failure.error + ": " + failure.next).replaceAll("`", "");
 	} catch {
 		refused = "The node does not answer.";
 	}
@@ -67,7 +67,7 @@ function morph(old, fresh) {
 	for (const a of [...old.attributes]) {
 		if (a.name !== "open" && !fresh.hasAttribute(a.name)) old.removeAttribute(a.name);
 	}
-	if (!old.matches(".copy, #lines, #chart")) morphChildren(old, fresh); // the script fills these
+	if (!old.matches(".copy, #lines")) morphChildren(old, fresh); // the script fills these
 }
 
 function morphChildren(old, fresh) {
@@ -108,82 +108,49 @@ function draw() {
 	svg.replaceChildren(...paths);
 }
 
-// The graph shows when a commit has passed each step, in milliseconds.
-const steps = ["propose", "sync", "quorum", "acknowledge"];
-const names = ["in the leader's log", "on its disk", "on a quorum", "acknowledged"];
-const colours = ["#8b949e", "#3f7fd0", "#2f9e62", "#b07ad0"];
-const seconds = new Map(); // by their time
-const now = () => Number(byId("chart").dataset.now); // by the node's clock
-let plot;
-
-function addCommits(more) {
-	for (const s of more) seconds.set(s.at, s);
-	const times = [...seconds.keys()].sort((a, b) => a - b), rows = [];
-	for (const at of times) {
-		if (at < now() - 600) {
-			seconds.delete(at);
-			continue;
-		}
-		if (at - rows.at(-1)?.[0] > 1) rows.push([at - 1]); // no line crosses a time without commits
-		const s = seconds.get(at), until = [];
-		for (const step of steps) until.push((until.at(-1) ?? 0) + s.steps[step] / 1000);
-		const slowest = steps.reduce((sum, step) => sum + s.slowest.steps[step] / 1000, 0);
-		rows.push([at, ...until, s.send ? until[2] + s.send / 1000 : null, slowest]);
-	}
-	// The scale is logarithmic, so it has no 0.
-	plot.setData(plot.series.map((_, i) => rows.map((row) => row[i] || null)));
+// showOld marks a part of the page that has had no update since a time.
+function showOld(part, heard) {
+	const offline = byId("offline");
+	if (!offline.hidden) return;
+	offline.textContent = "This node has not answered since " + new Date(heard).toISOString().slice(11, 19) +
+		" UTC. The state below is out of date. Wait, or open the console of another node.";
+	offline.hidden = false;
+	part.className = "old";
 }
 
-function chart() {
-	const place = byId("chart"), size = () => ({ width: place.clientWidth, height: 220 });
-	const clock = (v) => new Date(v * 1000).toISOString().slice(11, 19);
-	const value = (_, v) => v == null ? "" : v.toFixed(1) + " ms";
-	const points = (stroke, size) => ({ show: true, size, fill: stroke });
-	const line = (label, stroke, dash) => ({ label, stroke, dash, value, width: 2, points: points(stroke, 3) });
-	const axis = { stroke: () => getComputedStyle(document.body).color, grid: { stroke: "#8883", width: 1 }, ticks: { show: false } };
-	const decades = (_, all) => all.map((v) => Number.isInteger(Math.log10(v)) ? v : null);
-	plot = new uPlot({
-		...size(),
-		padding: [10, 30, 0, 0],
-		scales: { x: { range: (_, from) => [Math.min(from ?? Infinity, now() - 30), now()] }, y: { distr: 3 } },
-		series: [
-			{ label: " ", value: (_, v) => v == null ? "" : clock(v) },
-			...names.map((label, i) => line(label, colours[i])),
-			line("sent to the leader's replicas", "#c09a10", [4, 4]),
-			{ label: "slowest commit", stroke: "#d06a2f", value, paths: () => null, points: points("#d06a2f", 5) },
-		],
-		axes: [
-			{ ...axis, size: 30, space: 90, values: (_, all) => all.map(clock) },
-			{ ...axis, size: 70, grid: { ...axis.grid, filter: decades }, values: (_, all) => all.map((v) => v == null ? "" : v + " ms") },
-		],
-	}, [[], [], [], [], [], [], []], place);
-	addEventListener("resize", () => plot.setSize(size()));
-	matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => plot.redraw(true, true));
-}
-
-// loadCommits gets the commits that the page has missed. It shows the login if the session has ended.
-async function loadCommits() {
-	const answer = await fetch("/api/v1/commits").catch(() => null);
+// checkSession shows the login if the session has ended.
+async function checkSession() {
+	const answer = await fetch("/api/v1/cluster").catch(() => null);
 	if (answer?.status === 401) location.reload();
-	if (answer?.ok) addCommits((await answer.json()).seconds);
+}
+
+// refresh loads the page with the latency again and again.
+async function refresh() {
+	const part = byId("latency"), every = 5000; // milliseconds
+	for (let heard = Date.now(); ;) {
+		await new Promise((done) => setTimeout(done, every));
+		if (document.hidden) continue;
+		try {
+			const answer = await fetch(location.href, { signal: AbortSignal.timeout(every) });
+			const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+			if (page.getElementById("login")) return location.reload();
+			morph(part, page.getElementById("latency"));
+			heard = Date.now();
+			byId("offline").hidden = true;
+		} catch {
+			showOld(part, heard);
+		}
+	}
 }
 
 function live() {
 	const part = byId("live"), offline = byId("offline");
 	const silence = 5000; // milliseconds without a message after which the page is out of date
 	let stream, opened, heard = Date.now();
-	const showOld = () => {
-		if (!offline.hidden) return;
-		offline.textContent = "This node has not answered since " + new Date(heard).toISOString().slice(11, 19) +
-			" UTC. The state below is out of date. Wait, or open the console of another node.";
-		offline.hidden = false;
-		part.className = "old";
-	};
 	const open = () => {
 		stream?.close();
 		opened = Date.now();
 		stream = new EventSource("/console/stream");
-		stream.addEventListener("open", loadCommits);
 		stream.addEventListener("topology", (e) => {
 			heard = Date.now();
 			offline.hidden = true;
@@ -192,17 +159,15 @@ function live() {
 			fresh.innerHTML = e.data;
 			morph(part, fresh);
 			draw();
-			addCommits([]);
 		});
-		stream.addEventListener("commits", (e) => addCommits(JSON.parse(e.data).seconds));
 		stream.addEventListener("error", () => {
-			if (stream.readyState === EventSource.CLOSED) loadCommits(); // the node has refused the stream
+			if (stream.readyState === EventSource.CLOSED) checkSession(); // the node has refused the stream
 		});
 	};
 	// A node that hangs, or a network that drops packets, causes no error.
 	setInterval(() => {
 		if (document.hidden || Date.now() - heard < silence) return;
-		showOld();
+		showOld(part, heard);
 		if (Date.now() - opened > 2 * silence) open();
 	}, 1000);
 	document.addEventListener("visibilitychange", () => { // a hidden page needs nothing
@@ -211,8 +176,8 @@ function live() {
 	addEventListener("resize", draw);
 	document.addEventListener("toggle", draw, true);
 	draw();
-	chart();
 	open();
 }
 
 if (byId("live")) live();
+if (byId("latency")) refresh();

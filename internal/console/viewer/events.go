@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"kingbus/internal/mysql/binlog"
@@ -15,7 +16,11 @@ type Event struct {
 	Position uint64 `json:"position"`
 	Type     string `json:"type"`
 	Bytes    uint32 `json:"bytes"`
-	// Info is what SHOW BINLOG EVENTS shows.
+	// Time is when the source wrote the event, by its clock.
+	Time time.Time `json:"time"`
+	// GTID is set for the event that names the transaction.
+	GTID string `json:"gtid,omitempty"`
+	// Info is what SHOW BINLOG EVENTS shows, without passwords and their hashes.
 	Info string `json:"info,omitempty"`
 	// Table is schema.table for an event with rows, and Change what happens to them: insert, update or
 	// delete.
@@ -94,6 +99,7 @@ func escapedSize(text string) int {
 
 func describe(tables *tables, e event, room *budget) Event {
 	out := Event{Position: e.at.Pos, Type: e.header.Type.String(), Bytes: e.header.Length}
+	out.Time, out.GTID = time.Unix(int64(e.header.Timestamp), 0).UTC(), gtidOf(e)
 	out.Info = room.take(hideSecrets(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)))
 	out.Change = rows.ChangeOf(e.header.Type)
 	of := tables.of(e)

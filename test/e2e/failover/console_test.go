@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -23,105 +22,11 @@ import (
 
 var consolePicture = flag.String("console-picture", "", "write the picture of the console for the docs to this file")
 
-// browser is a tab of a headless Chromium.
-type browser struct {
-	t   *testing.T
-	ctx context.Context
-}
-
-func newBrowser(t *testing.T, path string) *browser {
-	t.Helper()
-	ctx, cancel := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath(path), chromedp.WindowSize(1280, 900), chromedp.DisableGPU,
-		chromedp.StartTimeout(wait.Limit()),
-		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))...)
-	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewContext(ctx)
-	t.Cleanup(cancel)
-	b := &browser{t, ctx}
-	b.open("about:blank") // starts the browser, which lives as long as the context of this call
-	return b
-}
-
-func (b *browser) open(url string) {
-	b.t.Helper()
-	b.do(chromedp.Navigate(url))
-}
-
-func (b *browser) do(step chromedp.Action[chromedp.Void]) {
-	b.t.Helper()
-	if err := chromedp.Do(b.ctx, step); err != nil {
-		b.t.Fatal(err)
-	}
-}
-
-// text returns what the page shows, once it has its styles and scripts.
-func (b *browser) text() string {
-	const script = `document.readyState === "complete" ? document.body.innerText : ""`
-	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](script))
-	if err != nil {
-		return err.Error() // for example, while the next page loads
-	}
-	return text
-}
-
-// await waits until the page shows all texts.
-func (b *browser) await(texts ...string) {
-	b.t.Helper()
-	wait.For(b.t, fmt.Sprintf("a page with %q", texts), rig.Paced(rig.PollPause, func() error {
-		shown := b.text()
-		for _, text := range texts {
-			if !strings.Contains(shown, text) {
-				return fmt.Errorf("it lacks %q:\n%s", text, shown)
-			}
-		}
-		return nil
-	}))
-}
-
-func (b *browser) run(script string) string {
-	b.t.Helper()
-	out, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](script))
-	if err != nil {
-		b.t.Fatalf("%s: %v", script, err)
-	}
-	return out
-}
-
-// check checks that a script returns true.
-func (b *browser) check(what, script string) {
-	b.t.Helper()
-	if b.run("String(Boolean("+script+"))") != "true" {
-		b.t.Errorf("%s: not true: %s", what, script)
-	}
-}
-
-// inspect checks that no hostile name has become an element, and that the page fits on a phone.
-func (b *browser) inspect() {
-	b.t.Helper()
-	b.check("names are text", `!document.querySelector("img")`)
-	b.do(chromedp.EmulateViewport(375, 700))
-	b.run(`dispatchEvent(new Event("resize")), ""`) // the browser may send it later
-	b.check("it fits on a phone", `document.querySelector("main").scrollWidth <= 375`)
-	b.do(chromedp.EmulateViewport(1280, 900))
-}
-
-// console opens the console of a node with the address that `kingbus console` prints.
-func (b *browser) console(n *rig.Node) {
-	b.t.Helper()
-	address, _, _ := strings.Cut(n.Insist("console"), "\n")
-	b.run(fmt.Sprintf(`location.href = %q`, address)) // open would wait if only the code is new
-	b.await("seen from node " + n.Name)
-	if at := b.run("location.href"); strings.Contains(at, "#") {
-		b.t.Errorf("the code is still in the address: %s", at)
-	}
-}
-
 // evil is a name or value that tries to run a script.
 const evil = `<img src=x onerror="alert(1)">`
 
-// TestConsole looks at a cluster with a browser while the leader is killed and the source switched. Names and
-// values in the binlog try to run scripts.
+// TestConsole looks at a cluster with a browser while an applier stops, the majority is lost, and the source
+// is killed and replaced. Names and values in the binlog try to run scripts.
 func TestConsole(t *testing.T) {
 	rig.Declare(t)
 	chromium := need.Program(t, "chromium")
@@ -136,69 +41,152 @@ func TestConsole(t *testing.T) {
 	one := rig.StartSource(t, dir, options("db1"))
 	rig.Execute(t, one, "SET PERSIST rpl_semi_sync_source_timeout = 4294967295, "+
 		"PERSIST rpl_semi_sync_source_enabled = ON")
-	c := rig.NewCluster(t, dir, one, 3)
+	c := rig.NewCluster(t, dir, one, 3, "--archive=file://"+t.TempDir(), "--archive-lag=1s", "--retain-age=14d")
 	two := rig.StartSource(t, dir, options("db2"))
 	c.Follow(t.Context(), two, "n2")
 	secret := rig.PasswordFile(t, dir)
 	rig.Manage(t, c.AwaitLeader(), one, secret)
 	rig.Manage(t, c.AwaitLeader(), two, secret)
+	rig.Execute(t, one, "CREATE DATABASE shop; CREATE TABLE shop.customers (id INT PRIMARY KEY, name TEXT); "+
+		"CREATE USER app IDENTIFIED BY 'app'")
 	// MySQL allows only letters, digits and _ in the tag of a GTID.
-	rig.Execute(t, one, "CREATE DATABASE shop; CREATE TABLE shop.`"+evil+"` (id INT PRIMARY KEY, `<b>c</b>` TEXT, "+
+	rig.Execute(t, one, "CREATE TABLE shop.`"+evil+"` (id INT PRIMARY KEY, `<b>c</b>` TEXT, "+
 		"big LONGBLOB); SET gtid_next = 'AUTOMATIC:script'; INSERT INTO shop.`"+evil+"` VALUES (1, '"+evil+"', NULL)")
 	rig.AwaitCaughtUp(t, two, one)
 	rig.Execute(t, two, "SET PERSIST super_read_only = ON")
 
 	b := newBrowser(t, chromium)
-	leader := c.AwaitLeader()
-	watched := c.Nodes["n1"]
-	if leader == watched {
-		watched = c.Nodes["n2"]
+	watched, other := c.Nodes["n1"], c.Nodes["n2"]
+	if c.AwaitLeader() == watched {
+		watched, other = other, watched
 	}
 	b.console(watched)
-	b.await("nothing is lost", "n1", "n2", "n3", "✓ leader", "db1\n✓ connected", "db2\n✓ can take over")
-	b.await("db2\n✓ reads from n2")
+	b.banner("good", "Applications can write", "nothing is lost", "manual, to db2", "from the archive", "✓ leader",
+		"db1\n✓ connected", "db2\n✓ can take over\napply lag 0 s · reads from n2", "retention: 14 days")
 	if *consolePicture != "" {
 		takePicture(b, c, dir, one)
 		return
 	}
-
-	b.run(`document.querySelector("#source summary").focus(), ""`)
-	b.do(chromedp.KeyEvent("\r"))
-	b.await("kingbus source stop")
-	leader.Kill()
-	b.await("! down", "✓ leader", "What to do: start it")
-	b.check("a new problem leaves the rest", `document.querySelector("#chart canvas") && `+
-		`document.querySelector("#source[open] summary") === document.activeElement`)
-	leader.Start()
-	c.AwaitLeader().Insist("source", "switch", "db2")
-	b.await("db2\n✓ connected", two.Addr())
+	b.shoot("1-healthy")
+	showStoppedApplier(b, one, two)
+	showNoMajority(b, c, watched)
+	showFailover(b, watched, one)
 
 	rig.Execute(t, two, "INSERT INTO shop.`"+evil+"` VALUES (2, 'big', REPEAT('x', 100 << 20))")
 	last := rig.ExecutedOf(t, two)
 	watched.Await("the large transaction", func(s admin.Status) bool { return s.Stream.Executed.ContainsSet(last) })
 	home := fmt.Sprintf("http://127.0.0.1:%d/console/", watched.AdminPort)
-	for id, row := range map[string]string{
-		one.UUID + ":script:1": "1\t" + evil + "\tNULL", lastOf(t, two).String(): "2\tbig\tnot read",
-	} {
-		b.open(home + "binlog?find=" + id)
-		b.await(id, "shop."+evil+" +1 inserted", "100.0 MiB")
-		b.inspect()
-		b.run(`document.querySelector("tbody a").click(), ""`)
-		b.await("insert in shop."+evil, "<b>c</b>", "after\t"+row)
-		b.inspect()
-	}
+	showBinlog(b, home, one.UUID+":script:1", map[string]string{
+		one.UUID + ":script:1": "1 " + evil + " NULL", lastOf(t, two).String(): "2 big not read",
+	})
+	showLatency(b, home, two)
 	b.open(home)
 	b.run(`document.getElementById("logout").click(), ""`)
 	b.await("Log in")
 	b.console(watched)
 
-	showCrowd(b, leader, two, secret)
+	showCrowd(b, other, two, secret)
 
 	watched.Kill()
 	b.await("This node has not answered since")
 	if strings.Contains(b.text(), "If the source fails now") {
 		t.Error("a page that is out of date says what is lost now")
 	}
+}
+
+// showStoppedApplier stops the applier of a replica with a duplicate key, and repairs it.
+func showStoppedApplier(b *browser, source, replica *mysqltest.Instance) {
+	t := b.t
+	unlogged := func(sql string) {
+		rig.Execute(t, replica, "SET GLOBAL super_read_only = OFF; SET sql_log_bin = 0; "+sql+
+			"; SET sql_log_bin = 1; SET GLOBAL super_read_only = ON")
+	}
+	const insert = "INSERT INTO shop.customers VALUES (1, 'private')"
+	unlogged(insert)
+	rig.Execute(t, source, insert)
+	b.banner("good", "db2\n! applier stopped\nerror 1062 (duplicate key)", "lacks ")
+	b.check("the error has no data", `!document.body.textContent.includes("private")`)
+	b.shoot("2-stopped-applier")
+	unlogged("DELETE FROM shop.customers")
+	rig.Execute(t, replica, "START REPLICA")
+	rig.AwaitCaughtUp(t, replica, source)
+}
+
+// showNoMajority kills the other nodes one by one, and starts them again.
+func showNoMajority(b *browser, c *rig.Cluster, watched *rig.Node) {
+	var others []*rig.Node
+	for _, name := range c.Names {
+		if c.Nodes[name] != watched {
+			others = append(others, c.Nodes[name])
+		}
+	}
+	b.run(`document.querySelector("#source summary").focus(), ""`)
+	b.do(chromedp.KeyEvent("\r"))
+	b.await("kingbus source stop")
+	others[0].Kill()
+	b.await("! down", "✓ leader", "What to do: start it")
+	b.check(
+		"a new problem leaves the rest",
+		`document.querySelector("#source[open] summary") === document.activeElement`,
+	)
+	b.do(chromedp.KeyEvent("\r"))
+	b.run(`document.activeElement.blur(), ""`)
+	others[1].Kill()
+	b.banner("bad", "Applications cannot write since", "no majority without "+others[0].Name+" and "+others[1].Name,
+		"related problems")
+	b.shoot("3-no-majority")
+	b.inspect()
+	rig.Wants(b.t, watched.Insist("status"), "APPLICATIONS CANNOT WRITE since", "not possible without a majority")
+	for _, n := range others {
+		n.Start()
+	}
+	c.AwaitReady("after the loss of the majority")
+	b.banner("good", "manual, to db2", "db2\n✓ can take over")
+}
+
+// showFailover kills the source, and replaces it by db2.
+func showFailover(b *browser, n *rig.Node, source *mysqltest.Instance) {
+	source.Kill()
+	b.banner("bad", "Applications cannot write since", "db1\n! not connected", "kingbus source failover")
+	b.shoot("4-dead-source")
+	n.Insist("source", "failover")
+	b.banner("good", "db2\n✓ connected", "db2 is the source in place of db1 (", "kingbus server rejoin db1")
+	b.shoot("5-after-a-failover")
+}
+
+// showBinlog looks at the rows of some transactions, by GTID. afterAccounts is the GTID
+// of a transaction soon after a CREATE USER.
+func showBinlog(b *browser, home, afterAccounts string, rows map[string]string) {
+	for id, row := range rows {
+		b.open(home + "binlog?find=" + id)
+		b.await(id, "shop."+evil+" +1 inserted", "100.0 MiB")
+		b.inspect()
+		b.run(`document.querySelector("tbody a").click(), ""`)
+		b.await("insert in shop."+evil, "<b>c</b>", "after "+row, "kingbus restore --before-gtid "+id)
+		b.inspect()
+	}
+	b.open(home + "binlog?find=" + afterAccounts)
+	b.run(`document.querySelector("a[href*=before]").click(), ""`)
+	b.await("CREATE USER", "AS <secret>")
+	b.check("no hash is shown", `!document.body.textContent.includes("$A$")`)
+	b.shoot("6-binlog")
+}
+
+// showLatency opens the page with the latency, which must change without a reload. A slow follower can
+// miss the report of a commit, so the source goes on committing.
+func showLatency(b *browser, home string, source *mysqltest.Instance) {
+	b.open(home + "latency")
+	b.await("Commit latency", "This is the last hour")
+	before := b.text()
+	wait.For(b.t, "new commits on the page", rig.Paced(time.Second, func() error {
+		rig.Execute(b.t, source, "UPDATE shop.customers SET name = UUID()")
+		if shown := b.text(); shown == before || !strings.Contains(shown, "The slowest commits") {
+			return fmt.Errorf("it shows:\n%s", shown)
+		}
+		return nil
+	}))
+	b.shoot("7-latency")
+	b.inspect()
 }
 
 // showCrowd connects 200 replicas to a node, one of them with a hostile name. The open page must show them.
@@ -214,7 +202,7 @@ func showCrowd(b *browser, n *rig.Node, source *mysqltest.Instance, secret strin
 	address := fmt.Sprintf("127.0.0.1:%d", n.MySQLPort)
 	rig.SlowReaders(t, address, file, 199)
 	readAs(t, address, evil, file)
-	b.await("Replicas and clients: 201", "at "+n.Name) // with db1
+	b.await("Replicas and clients: 201", "at "+n.Name) // with the managed db1
 	b.run(`document.querySelectorAll("details").forEach((box) => { box.open = true; }), ""`)
 	b.await("("+evil+")", "kingbus replica kill ")
 	b.inspect()
@@ -258,16 +246,11 @@ func takePicture(b *browser, c *rig.Cluster, dir string, source *mysqltest.Insta
 		options := mysqltest.Options{Name: name, Args: []string{"--report-host=" + name}}
 		c.Follow(t.Context(), rig.StartSource(t, dir, options), node)
 	}
-	b.do(chromedp.EmulateViewport(1280, 672))
-	b.await("Replicas and clients: 3")
-	time.Sleep(35 * time.Second) // for the graph
-	picture, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(*consolePicture, picture, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	b.do(chromedp.EmulateViewport(1280, 720))
+	c.AwaitLeader().Insist("config", "set", "kingbus_failover=auto")
+	b.await("Replicas and clients: 3", "automatic, to db2")
+	time.Sleep(15 * time.Second) // for the rates
+	b.save(*consolePicture)
 }
 
 // lastOf returns the GTID of the last transaction that was first committed on a server.
