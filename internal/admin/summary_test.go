@@ -38,7 +38,9 @@ func TestJudge(t *testing.T) {
 		"cut off":         {alone("dial tcp b:1: i/o timeout"), false, verdict.WritesUnknown, time.Time{}},
 		"lost":            {func(st *Status) { st.Source.Facts.Linked = false }, true, verdict.WritesBlocked, at(30)},
 		"stopped":         {func(st *Status) { st.Source.Facts.Stopped = true }, false, verdict.WritesBlocked, at(20)},
-		"one full disk":   {func(st *Status) { st.Cluster.Members[1].Full = true }, false, verdict.WritesFree, time.Time{}},
+		"one full disk": {
+			func(st *Status) { st.Cluster.Members[1].Full = true }, false, verdict.WritesFree, time.Time{},
+		},
 		"two full disks": {
 			func(st *Status) { st.Cluster.Members[0].Full, st.Cluster.Members[1].Full = true, true },
 			false, verdict.WritesBlocked, time.Time{},

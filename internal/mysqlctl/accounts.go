@@ -139,7 +139,10 @@ func (c Conn) Warnings(ctx context.Context) (out []string, err error) {
 	}
 	for _, row := range definers {
 		// The server checks the privileges before it looks for the event, and there is none of that name.
-		err := c.exec(ctx, "ALTER DEFINER = "+QuoteAccount(string(row[0]))+" EVENT mysql.`kingbus checks privileges` ENABLE")
+		err := c.exec(
+			ctx,
+			"ALTER DEFINER = "+QuoteAccount(string(row[0]))+" EVENT mysql.`kingbus checks privileges` ENABLE",
+		)
 		if wire.IsCode(err, wire.ErSpecificAccessDenied) {
 			out = append(out, fmt.Sprintf("the events of %s will stay disabled: %v", row[0], err))
 		}

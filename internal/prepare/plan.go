@@ -137,7 +137,9 @@ func (p *Plan) controls(s *server) bool {
 
 // awaitsKey reports whether the cluster must not begin to follow the source, because it would remember a key
 // that the next restart replaces.
-func (p *Plan) awaitsKey() bool { return p.opts.Pinned && p.source().hasTemporaryKey() && !p.view.Connected }
+func (p *Plan) awaitsKey() bool {
+	return p.opts.Pinned && p.source().hasTemporaryKey() && !p.view.Connected
+}
 
 // lacksOf returns what a server lacks in its role.
 func (p *Plan) lacksOf(s *server) []Lack {

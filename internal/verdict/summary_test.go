@@ -43,7 +43,8 @@ func TestSummarize(t *testing.T) {
 			"which loses nothing",
 		},
 		"stopped": {
-			func(f *Facts) { f.Linked, f.Stopped = false, true }, Situation{}, "blocked unknown blocked", "source start",
+			func(f *Facts) { f.Linked, f.Stopped = false, true }, Situation{},
+			"blocked unknown blocked", "source start",
 		},
 		"the last step of a failover": {
 			func(f *Facts) { f.Linked, f.Stopped, f.Switching, f.Promoting = false, true, true, true }, Situation{},
@@ -84,7 +85,7 @@ func TestRestorable(t *testing.T) {
 	at := func(hour int) time.Time { return time.Date(2026, 1, 31, hour, 0, 0, 0, time.UTC) }
 	for want, a := range map[string]*Archive{
 		"nodes 05:00:00 to 2026-01-31 09:00:00 UTC, from the nodes; there is no archive": nil,
-		"archive 01:00:00 to 2026-01-31 08:00:00 UTC, from the archive":                  {Oldest: at(1), Newest: at(8)},
+		"archive 01:00:00 to 2026-01-31 08:00:00 UTC, from the archive":                  {at(1), at(8), 0, ""},
 		"gaps 01:00:00 to 2026-01-31 08:00:00 UTC, WITH GAPS":                            {at(1), at(8), 2, ""},
 		"nodes the range of the archive is not known: no leader":                         {Error: "no leader"},
 		"nodes the archive has nothing yet":                                              {},

@@ -13,7 +13,8 @@ const hidden = "<secret>"
 // withSecrets matches the statements that can have a password or its hash. The text of an event can have
 // a default database, a comment or a mark before the statement.
 var withSecrets = regexp.MustCompile("(?is)^(?:use `(?:[^`]|``)*`; |# |/\\*[^!].*?\\*/|/\\*!\\d*|\\s)*" +
-	`(?:SET\s+STATEMENT\s.*?\sFOR\s+)?(?:GRANT|SET\s+PASSWORD|(?:CREATE|ALTER)\s+(?:OR\s+REPLACE\s+)?(?:USER|SERVER))\b`)
+	`(?:SET\s+STATEMENT\s.*?\sFOR\s+)?` +
+	`(?:GRANT|SET\s+PASSWORD|(?:CREATE|ALTER)\s+(?:OR\s+REPLACE\s+)?(?:USER|SERVER))\b`)
 
 // hideSecrets replaces the passwords and their hashes in a statement about accounts. MySQL logs hashes,
 // and MariaDB also logs passwords.
