@@ -128,6 +128,9 @@ func (in *initializer) install(ctx context.Context) error {
 	if err != nil {
 		return withCode(exitUsage, err)
 	}
+	if err := in.checkVisible("--archive", enroll.ArchiveDir(cfg.Archive.URL)); err != nil {
+		return err
+	}
 	for key, text := range in.flagTexts(commonSettings...) {
 		if d, is := variable.Lookup(key); is && d.Doubt(text) != "" {
 			return usageError("%s", d.Doubt(text))

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +22,9 @@ func TestInitBadInput(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, "k1")
 	for text, flags := range map[string][]string{
+		"expands neither ~":        {"--data-dir=~/data"},
+		"--config: kingbus expand": {"--config=$HOME/kingbus.yaml"},
+		"--host 0.0.0.0 is not":    {"--host", "0.0.0.0"},
 		"--failover":               {"--failover", "maybe"},
 		"--retain-size":            {"--retain-size", "much"},
 		"add a unit":               {"--retain-size", "500"},
@@ -106,5 +110,25 @@ ReadWritePaths="-/srv/100%%"
 `
 	if got := string(writableDirectories(cfg)); !strings.HasSuffix(got, want) {
 		t.Errorf("got\n%s", got)
+	}
+}
+
+// TestHiddenFromService: the unit has ProtectHome and PrivateTmp. In a private /tmp, a node would lose its data
+// at each stop.
+func TestHiddenFromService(t *testing.T) {
+	link := filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink("/usr", link); err != nil {
+		t.Fatal(err)
+	}
+	if got := resolve(link + "/no/such"); got != "/usr/no/such" {
+		t.Errorf("the link is resolved to %s", got)
+	}
+	for dir, hidden := range map[string]bool{
+		"/home/mysql/kingbus": true, "/root": true, "/tmp/archive": true, "/var/tmp/k": true, "/run/user/0/k": true,
+		"/var/lib/kingbus": false, "/homes/k": false, "/srv/tmp": false, "": false,
+	} {
+		if err := checkVisible("--data-dir", dir); (err != nil) != hidden {
+			t.Errorf("%q: %v", dir, err)
+		}
 	}
 }

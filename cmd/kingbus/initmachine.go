@@ -83,6 +83,11 @@ func (s *setup) inspect() error {
 	if runtime.GOOS != "linux" {
 		return usageError("a node runs on Linux only")
 	}
+	for flag, path := range s.flagTexts("config", "data-dir") {
+		if input.Unexpanded(path) {
+			return usageError("--%s: kingbus expands neither ~ nor variables: write the full path", flag)
+		}
+	}
 	file, err := s.settingsFile()
 	if err != nil {
 		return withCode(exitUsage, err)
@@ -139,6 +144,12 @@ func (s *setup) local() (enroll.Local, error) {
 		if net.ParseIP(name) == nil && !hostRE.MatchString(name) {
 			return enroll.Local{}, usageError("--host and --tls-name need a host name or an IP address, without a port")
 		}
+	}
+	if net.ParseIP(host).IsUnspecified() {
+		return enroll.Local{}, usageError("--host %s is not the address of one machine: give its name or address", host)
+	}
+	if err := s.checkVisible("--data-dir", s.dataDir); err != nil {
+		return enroll.Local{}, err
 	}
 	settings := s.flagTexts(localSettings...)
 	settings["data-dir"] = s.dataDir

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,36 @@ func unitOf(m enroll.Machine) string {
 		return ""
 	}
 	return strings.TrimSuffix("kingbus@"+m.Instance(), "@")
+}
+
+// checkVisible refuses a directory that the unit of the node would not see, if it has a unit.
+func (s *setup) checkVisible(flag, dir string) error {
+	if unitOf(s.machine) == "" {
+		return nil
+	}
+	return cmp.Or(checkVisible(flag, dir), checkVisible(flag, resolve(dir)))
+}
+
+// checkVisible refuses a directory that ProtectHome or PrivateTmp hides. ReadWritePaths overrides neither.
+func checkVisible(flag, dir string) error {
+	for _, hidden := range []string{"/home", "/root", "/run/user", "/tmp", "/var/tmp"} {
+		if strings.HasPrefix(filepath.Clean(dir)+"/", hidden+"/") {
+			return usageError("%s: systemd hides %s from the service: choose another directory, "+
+				"or bind-mount this one below /srv", flag, hidden)
+		}
+	}
+	return nil
+}
+
+// resolve returns a path without symbolic links. Its end need not exist.
+func resolve(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(resolve(parent), filepath.Base(path))
+	}
+	return path
 }
 
 // startCommand returns the command with which an operator starts a node.

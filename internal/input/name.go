@@ -27,6 +27,9 @@ func FileName(s string) string {
 	return s
 }
 
+// Unexpanded reports whether a path has a ~ or a variable, which only a shell expands.
+func Unexpanded(s string) bool { return strings.HasPrefix(s, "~") || strings.Contains(s, "$") }
+
 // Key returns the name of a setting as the settings file has it. It accepts the flag, the
 // environment variable, and underscores.
 func Key(s string) string {

@@ -62,7 +62,7 @@ func (s Setting) doubt(text string) string {
 	switch {
 	case s.Value == "SIZE" && input.LacksUnit(text):
 		return fmt.Sprintf("%s is %s bytes: add a unit, like %[2]sMB", s.Key, text)
-	case isPath && (strings.HasPrefix(text, "~") || strings.Contains(text, "$")) && s.shown(text) == text:
+	case isPath && input.Unexpanded(text) && s.shown(text) == text:
 		return fmt.Sprintf("%s is the path %q, because kingbus expands neither ~ nor variables: write the full path. "+
 			"If a node has run with this path, first move its files there", s.Key, text)
 	}
