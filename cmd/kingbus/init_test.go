@@ -107,9 +107,16 @@ func TestWritableDirectories(t *testing.T) {
 ReadWritePaths="-/data/king bus"
 ReadWritePaths="-/etc/kingbus/keys/tls"
 ReadWritePaths="-/srv/100%%"
+# For a directory that the nodes share through a group.
+RestrictSUIDSGID=no
+SystemCallFilter=@chown
 `
 	if got := string(writableDirectories(cfg)); !strings.HasSuffix(got, want) {
 		t.Errorf("got\n%s", got)
+	}
+	cfg.Archive.URL = "s3://bucket/k"
+	if got := string(writableDirectories(cfg)); !strings.HasSuffix(got, "/keys/tls\"\n") {
+		t.Errorf("with a bucket, got\n%s", got)
 	}
 }
 

@@ -115,6 +115,12 @@ func writableDirectories(cfg *config.Config) []byte {
 			text = fmt.Appendf(text, "ReadWritePaths=%q\n", "-"+strings.ReplaceAll(dir, "%", "%%"))
 		}
 	}
+	if enroll.ArchiveDir(cfg.Archive.URL) != "" {
+		// The store gives its files to the group of the archive, and keeps the setgid bit of its
+		// directories. The unit forbids both.
+		text = append(text, "# For a directory that the nodes share through a group.\n"+
+			"RestrictSUIDSGID=no\nSystemCallFilter=@chown\n"...)
+	}
 	return text
 }
 
