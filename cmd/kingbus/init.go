@@ -145,6 +145,7 @@ func (in *initializer) install(ctx context.Context) error {
 	}
 	bundle.RetainSize = cfg.Variables.Retention.Bytes
 	in.warn(bundle.Warnings(free)...)
+	in.warn(in.machine.ArchiveWarnings(cfg.Archive.URL)...)
 	in.warnOfUsedArchive(enroll.ArchiveDir(cfg.Archive.URL))
 	undo, err := in.machine.Begin(in.progress)
 	if err != nil {

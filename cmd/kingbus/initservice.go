@@ -33,7 +33,14 @@ func serviceAccount(settings string) *enroll.Account {
 	if errors.Join(uidErr, gidErr) != nil {
 		return nil
 	}
-	return &enroll.Account{UID: uid, GID: gid}
+	account := &enroll.Account{UID: uid, GID: gid}
+	groups, _ := u.GroupIds() // only a warning depends on them
+	for _, group := range groups {
+		if id, err := strconv.Atoi(group); err == nil {
+			account.Groups = append(account.Groups, id)
+		}
+	}
+	return account
 }
 
 // unitOf returns the systemd unit of a node, or "" if it has none.

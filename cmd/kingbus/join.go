@@ -138,6 +138,7 @@ func (j *joiner) install(ctx context.Context) error {
 		return again(err)
 	}
 	j.warn(bundle.Warnings(free)...)
+	j.warn(j.machine.ArchiveWarnings(bundle.Settings["archive"])...)
 	return again(j.machine.Install(bundle, local, time.Now()))
 }
 

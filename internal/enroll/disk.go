@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
+	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 )
 
@@ -40,4 +42,44 @@ func ArchiveDir(address string) string {
 		return ""
 	}
 	return u.Path
+}
+
+// ArchiveWarnings warns if the modes of an archive's directories do not let the service write. Only the
+// leader writes there, so a node that joins would notice that only after the loss of another one.
+func (m Machine) ArchiveWarnings(address string) []string {
+	top := ArchiveDir(address)
+	if top == "" || m.Service == nil {
+		return nil
+	}
+	dirs := []string{top}
+	found, _ := os.ReadDir(top) // there may be no directory, or only the service may read it
+	for _, f := range found {
+		if f.IsDir() && f.Name() != "lost+found" && f.Name()[0] != '.' {
+			dirs = append(dirs, filepath.Join(top, f.Name()))
+		}
+	}
+	for _, dir := range dirs {
+		if info, err := os.Stat(dir); err == nil && !m.Service.mayWrite(info) {
+			return []string{fmt.Sprintf("the owner and the mode of %s do not let the user kingbus (id %d) write, so "+
+				"the archive fails while this node leads. On all nodes, add that user to a group with the same id. "+
+				"Give %s and all its files to that group, with the mode 2770 for directories, and restart the nodes "+
+				"one at a time", dir, m.Service.UID, top)}
+		}
+	}
+	return nil
+}
+
+// mayWrite reports whether the mode of a directory lets the account list and create files.
+func (a Account) mayWrite(dir fs.FileInfo) bool {
+	owner, ok := dir.Sys().(*syscall.Stat_t)
+	mode := dir.Mode().Perm()
+	switch {
+	case !ok:
+		return true
+	case int(owner.Uid) == a.UID:
+		mode >>= 6
+	case int(owner.Gid) == a.GID || slices.Contains(a.Groups, int(owner.Gid)):
+		mode >>= 3
+	}
+	return mode&0o7 == 0o7
 }

@@ -22,7 +22,11 @@ type Machine struct {
 }
 
 // Account is a user and its group.
-type Account struct{ UID, GID int }
+type Account struct {
+	UID, GID int
+	// Groups are the other groups of the user.
+	Groups []int
+}
 
 // Instance returns the name of the node among several on this machine, or "" for kingbus.yaml.
 func (m Machine) Instance() string {
