@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"text/tabwriter"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"kingbus/internal/input"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/settings/variable"
 )
 
 func slotCommand(p process) *cobra.Command {
@@ -125,6 +127,7 @@ also give the server id. Without --from, the slot keeps the current file and all
 			fmt.Fprintf(p.stderr, "warning: --max-size %s means %[1]s bytes, so the slot will be lost soon: "+
 				"drop it, and create it with a unit, like %[1]sGB\n", *size)
 		}
+		c.warnOfLargeSlot(cmd.Context(), p.stderr, bytes)
 		var users []admin.User
 		_, err = c.read(cmd.Context(), usersPath, &users)
 		if err == nil && !slices.ContainsFunc(users, func(u admin.User) bool { return u.User == *user }) {
@@ -137,6 +140,41 @@ also give the server id. Without --from, the slot keeps the current file and all
 		return withCode(exitFailed, out.done(fmt.Sprintf("slot %s created", printable(args[0]))))
 	}
 	return cmd
+}
+
+// warnOfLargeSlot warns if a slot can fill the disk. It prints nothing if the node does not answer.
+func (c *client) warnOfLargeSlot(ctx context.Context, out io.Writer, limit uint64) {
+	st, err := c.status(ctx)
+	if err != nil {
+		return
+	}
+	var variables []variable.Shown
+	if _, err := c.read(ctx, variablesPath, &variables); err != nil {
+		return
+	}
+	if room, limited := slotRoom(st.Disk, variables); limited && limit > room {
+		const text = "warning: the slot may hold back %s, but the disk has only %s beside the retention. " +
+			"A consumer that stays away can fill it, and with semi-sync, commits then wait. " +
+			"Drop the slot, and create it with a smaller --max-size\n"
+		fmt.Fprintf(out, text, config.FormatSize(limit), config.FormatSize(room))
+	}
+}
+
+// slotRoom returns the disk space that retention leaves to slots. limited is false if the space is unknown,
+// or if there is no retention from which a slot could hold files back.
+func slotRoom(disk admin.Disk, variables []variable.Shown) (room uint64, limited bool) {
+	room = disk.Free + uint64(disk.Used)
+	for _, v := range variables {
+		n, _ := strconv.ParseUint(v.Value, 10, 64) // both variables are numbers
+		switch d, _ := variable.Lookup(v.Name); d.Setting.Key {
+		case "retain-size":
+			room -= min(room, n)
+			limited = limited || n > 0
+		case "retain-age":
+			limited = limited || n > 0
+		}
+	}
+	return room, limited && disk.Total > 0
 }
 
 func slotDropCommand(p process) *cobra.Command {

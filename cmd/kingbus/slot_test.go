@@ -1,10 +1,36 @@
 package main
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"kingbus/internal/admin"
 )
+
+// TestLargeSlot: init gives half of the disk to the retention, and the default limit of a slot may not fit
+// into the other half.
+func TestLargeSlot(t *testing.T) {
+	t.Parallel()
+	n := newMember(t, "n1")
+	n.dir, _ = makeFolder(t)
+	n.start().settled(1)
+	for i, tc := range []struct {
+		retain, limit string
+		warns         bool
+	}{
+		{"retain-size=0", "900000TB", false},
+		{"retain-size=1MiB", "900000TB", true},
+		{"retain-size=1MiB", "1KiB", false},
+		{"retain-size=900000TB", "1KiB", true},
+	} {
+		n.want(0, nil, "config", "set", tc.retain)
+		r := n.call("slot", "create", fmt.Sprint("s", i), "--user", fmt.Sprint("u", i), "--max-size", tc.limit)
+		if r.code != 0 || strings.Contains(r.stderr, "smaller --max-size") != tc.warns {
+			t.Errorf("%+v: %+v", tc, r)
+		}
+	}
+}
 
 // TestSlotCluster: two nodes keep a file for a slot, whichever of them leads and after both have
 // restarted. Once the slot is lost or dropped, retention removes the file.
