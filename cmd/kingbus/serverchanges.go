@@ -59,7 +59,7 @@ func (s managedServer) added() []string {
 	case s.Unguarded != "":
 		return []string{"kingbus changes nothing on it, and can only follow it: " + s.Unguarded}
 	case s.follow:
-		return []string{"kingbus changes nothing on it while kingbus_failover is follow"}
+		return []string{"kingbus changes nothing on it while the setting failover is follow"}
 	case s.Maria() && s.Source:
 		return []string{"if it starts read-only, kingbus makes it writable when it follows it"}
 	case s.Maria():

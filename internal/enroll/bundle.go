@@ -156,7 +156,7 @@ func (b Bundle) check() error {
 func (b Bundle) Warnings(free uint64) (out []string) {
 	if b.RetainSize > free/4*3 {
 		out = append(out, fmt.Sprintf("the cluster keeps %d MiB of binlog, but this machine has only %d MiB free. "+
-			"Give it a larger disk, or run `kingbus config set kingbus_retain_size=%s`",
+			"Give it a larger disk, or run `kingbus config set retain-size=%s`",
 			b.RetainSize>>20, free>>20, RetainSize(free)))
 	}
 	for _, key := range []string{"switch-hook", "source-password-command"} {

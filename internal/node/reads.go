@@ -32,7 +32,7 @@ func (n *Node) readsAddress() (string, error) {
 	case from != "":
 		return from, nil
 	case f.source.Host == "":
-		return "", errors.New("there is no source, and kingbus_reads_from is not set")
+		return "", errors.New("there is no source, and reads-from is not set")
 	default:
 		return f.source.Addr(), nil
 	}

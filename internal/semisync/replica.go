@@ -446,7 +446,7 @@ func (r *Replica) expire(a *answers) {
 				r.hereLocked().Warn("the replicas take too long; commits at the source hang until they have caught up",
 					"replicas", r.chain.Replicas, "timeout", r.chain.Timeout,
 					"next_step", "find the replicas that lag with `kingbus status`,"+
-						" or SET GLOBAL kingbus_acknowledge = 'quorum' on any node")
+						" or run `kingbus config set acknowledge=quorum`")
 			}
 			timer.Reset(r.chain.Timeout)
 		}

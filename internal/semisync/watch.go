@@ -129,7 +129,7 @@ func (r *Replica) saw(now *offer, own int) {
 		r.hereLocked().Warn("the source waits for more semi-sync replicas than it has; kingbus counts as one",
 			"wanted", now.wanted, "has", now.clients,
 			"next_step", "SET GLOBAL "+now.count+" = 1 at the source; to wait for replicas of kingbus,"+
-				" SET GLOBAL kingbus_acknowledge = 'quorum+N' on any node")
+				" run `kingbus config set acknowledge=quorum+N`")
 	}
 	c.short = now.short()
 }
