@@ -14,6 +14,9 @@ func group(cmd *cobra.Command, commands ...*cobra.Command) *cobra.Command {
 		}
 		return cmd.Help()
 	}
+	// Without this flag, `kingbus --json status` would take the command as the value of --json.
+	cmd.Flags().Bool("json", false, "")
+	cmd.Flags().Lookup("json").Hidden = true
 	cmd.AddCommand(commands...)
 	return cmd
 }

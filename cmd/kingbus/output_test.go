@@ -44,6 +44,9 @@ func TestJSON(t *testing.T) {
 	} {
 		wantJSON(t, tc[0], n.call(append(strings.Fields(tc[0]), "--json")...), tc[1])
 	}
+	for _, line := range []string{"--json node secret", "node --json secret"} {
+		wantJSON(t, line, n.call(strings.Fields(line)...), "secret")
+	}
 }
 
 // TestJSONOfSteps: commands that describe their steps print these on standard error with --json.
