@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -93,6 +94,29 @@ func (p *Plan) checkAdministrator(ctx context.Context, c mysqlctl.Conn, s *serve
 	return fmt.Errorf("the administrator lacks privileges, or may not grant them. Use another one, or run: "+
 		"GRANT %s ON *.* TO %s WITH GRANT OPTION%s", strings.Join(missing, ", "), s.Account, advice)
 }
+
+// checkSeesAll returns an error if partial revokes hide a database from the administrator. The server
+// could then look empty, and a copy would replace its data.
+func checkSeesAll(ctx context.Context, c mysqlctl.Conn, account string) error {
+	grants, err := c.Query(ctx, "SHOW GRANTS")
+	if err != nil {
+		return err
+	}
+	var fixes []string
+	for _, row := range grants.Rows {
+		if m := hidingRevoke.FindSubmatch(row[0]); m != nil && !strings.Contains(systemSchemas, "'"+string(m[1])+"'") {
+			fixes = append(fixes, fmt.Sprintf("GRANT SELECT, EVENT ON `%s`.* TO %s", m[1], account))
+		}
+	}
+	if len(fixes) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the administrator lacks privileges to see all databases. Use another one, or run: %s",
+		strings.Join(fixes, "; "))
+}
+
+// hidingRevoke matches a partial revoke that can hide tables, routines or events, and its database.
+var hidingRevoke = regexp.MustCompile("^REVOKE [A-Z, ]*(?:SELECT|EVENT)[A-Z, ]* ON [`\"](.+)[`\"]\\.\\* FROM ")
 
 // lookAtAccounts sets s.accounts.
 func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {

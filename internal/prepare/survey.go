@@ -204,6 +204,9 @@ func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error
 	if p.followsOnly(s) {
 		return nil
 	}
+	if err := checkSeesAll(ctx, c, s.Account); err != nil {
+		return err
+	}
 	if s.state, err = c.State(ctx); err != nil {
 		return err
 	}

@@ -202,6 +202,14 @@ func TestPrepare(t *testing.T) {
 	rig.Execute(t, db3, "SET sql_log_bin = 0; REVOKE CLONE_ADMIN ON *.* FROM dba")
 	u.fails("GRANT CLONE_ADMIN ON *.* TO 'dba'@'%' WITH GRANT OPTION", append(all, "--yes")...)
 	rig.Execute(t, db3, "SET sql_log_bin = 0; GRANT CLONE_ADMIN ON *.* TO 'dba'@'%' WITH GRANT OPTION")
+	// db3 looks empty to an administrator who may not see its only database.
+	rig.Execute(t, db3, "SET sql_log_bin = 0; CREATE DATABASE hr; CREATE TABLE hr.t (id INT); "+
+		"SET GLOBAL partial_revokes = ON; REVOKE ALL ON hr.* FROM dba")
+	const reveal = "GRANT SELECT, EVENT ON `hr`.* TO 'dba'@'%'"
+	u.fails(reveal, append(all, "--yes")...)
+	rig.Execute(t, db3, "SET sql_log_bin = 0; "+reveal+"; DROP DATABASE hr")
+	u.plan(all...)
+	rig.Execute(t, db3, "SET sql_log_bin = 0; GRANT ALL ON *.* TO dba; SET GLOBAL partial_revokes = OFF")
 	for line := range strings.Lines(u.succeeds(append(all, "--dry-run")...)) {
 		if line = strings.TrimSpace(
 			line,
