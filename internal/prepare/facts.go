@@ -120,10 +120,10 @@ func (f *Facts) manageable() bool {
 	return f.Version.MySQLAtLeast(8, 0, 27) || f.Version.MariaDB && f.Version.AtLeast(10, 6, 0)
 }
 
-// hasTemporaryKey reports whether the server has made its TLS key at its start. MariaDB does that since 11.4
-// if it has no certificate.
-func (f *Facts) hasTemporaryKey() bool {
-	return f.Version.MariaDB && f.variables["have_ssl"] == "YES" && f.variables["ssl_cert"] == ""
+// lacksCertificate reports whether the server has no TLS key that outlasts a restart. Without a
+// certificate, MariaDB makes a key at each start since 11.4, and older versions have no TLS.
+func (f *Facts) lacksCertificate() bool {
+	return f.Version.MariaDB && f.variables["ssl_cert"] == ""
 }
 
 // persists reports whether SET PERSIST outlasts a restart.

@@ -160,19 +160,22 @@ func (f *Facts) basicLacks(role Role) (lacks []Lack) {
 	if !f.Version.MariaDB && !f.on("gtid_mode") {
 		lacks = append(lacks, f.gtidLack())
 	}
-	if role.Pinned && f.hasTemporaryKey() {
-		lacks = append(lacks, temporaryKeyLack(role))
+	if role.Pinned && f.lacksCertificate() {
+		lacks = append(lacks, f.certificateLack(role))
 	}
 	return lacks
 }
 
-func temporaryKeyLack(role Role) Lack {
+func (f *Facts) certificateLack(role Role) Lack {
 	const cert, key = "/etc/mysql/server-cert.pem", "/etc/mysql/server-key.pem"
 	l := Lack{
 		ID: "ssl_cert", Goals: role.blocked(), Config: []string{"ssl_cert = " + cert, "ssl_key = " + key},
 		Text: "it makes a new TLS key at each start, and with source-tls: pinned, kingbus then refuses it",
 		Next: "before the restart, create the files there: `openssl req -x509 -newkey rsa:3072 -nodes -days 3650 " +
 			"-subj /CN=$(hostname) -keyout " + key + " -out " + cert + " && chown mysql " + key + " " + cert + "`",
+	}
+	if f.variables["have_ssl"] != "YES" {
+		l.Text = "it has no TLS, which source-tls: pinned needs"
 	}
 	if role.Source == nil {
 		l.Next += ". Just after the restart, run `kingbus source change --accept-key ''` and `kingbus source start`"

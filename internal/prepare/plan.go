@@ -135,10 +135,10 @@ func (p *Plan) controls(s *server) bool {
 	return !p.followsOnly(s) && !p.followsOnly(p.source()) && p.source().on("log_bin") && !p.awaitsKey()
 }
 
-// awaitsKey reports whether the cluster must not begin to follow the source, because it would remember a key
-// that the next restart replaces.
+// awaitsKey reports whether the cluster must not begin to follow the source, because the
+// source has no key that the cluster could remember across a restart.
 func (p *Plan) awaitsKey() bool {
-	return p.opts.Pinned && p.source().hasTemporaryKey() && !p.view.Connected
+	return p.opts.Pinned && p.source().lacksCertificate() && !p.view.Connected
 }
 
 // lacksOf returns what a server lacks in its role.

@@ -58,6 +58,10 @@ func TestPlan(t *testing.T) {
 			p.opts.Pinned, p.view = true, View{}
 			p.source().Version.MariaDB, p.source().variables["have_ssl"] = true, "YES"
 		}, []string{"make db1 the source"}, "start replication"},
+		"a source without TLS cannot be pinned": {func(p *Plan) {
+			p.opts.Pinned, p.view = true, View{}
+			p.source().Version.MariaDB, p.source().variables["have_ssl"] = true, "DISABLED"
+		}, []string{"make db1 the source"}, "wait until kingbus follows"},
 		"an empty server":          {empty, []string{"PERSIST_ONLY", copies, "<password>"}, "s secret"},
 		"--no-clone":               {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
 		"another patch of 8.0":     {func(p *Plan) { empty(p); older(p) }, nil, copies},
