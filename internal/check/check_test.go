@@ -106,6 +106,9 @@ func TestOfCluster(t *testing.T) {
 			r := &c.Servers.Replicas[0]
 			c.Facts.Candidate, r.Refusal, r.Errant, r.Lacks = "", "why", 2, lack("replication", prepare.Failover)
 		}},
+		{"yes no yes yes | errant_transactions |", func(c *Cluster) { // the leader has not seen them yet
+			c.Servers.Replicas[0].Refusal, c.Servers.Replicas[0].Errant = "why", 1
+		}},
 		{"yes yes no no | stale_source |", func(c *Cluster) { c.Upstream = &source.Upstream{Stale: "it lags"} }},
 		{"yes yes no yes | archive_fails archive_differs | archive_gaps", func(c *Cluster) {
 			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, MissingFiles: 1}

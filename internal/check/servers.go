@@ -135,7 +135,8 @@ func (f *findings) replicas(s Servers, chosen string) {
 	fit := false
 	for _, r := range s.Replicas {
 		found := findingsOfReplica(r, sourceFits)
-		fit = fit || r.Error == "" && r.Name == chosen || answerFor(prepare.Failover, found) == Yes
+		// The cluster's choice can be some seconds older than the inspection.
+		fit = fit || r.Error == "" && !r.errant() && r.Name == chosen || answerFor(prepare.Failover, found) == Yes
 		all = append(all, found...)
 	}
 	for _, found := range all {
@@ -147,6 +148,9 @@ func (f *findings) replicas(s Servers, chosen string) {
 	}
 }
 
+// errant reports whether errant transactions keep a replica from becoming the source. Empty ones do not.
+func (s Server) errant() bool { return s.Errant > 0 && s.Refusal != "" }
+
 func findingsOfReplica(r Server, sourceFits bool) (all []Finding) {
 	failover, rejoin := goals(prepare.Failover), "kingbus server rejoin "+input.Shell(r.Name)
 	if r.Error != "" {
@@ -155,18 +159,17 @@ func findingsOfReplica(r Server, sourceFits bool) (all []Finding) {
 			Text: "it does not answer: " + r.Error, Next: "check the server, the login and the network",
 		}}
 	}
-	errant := r.Errant > 0 && r.Refusal != "" // empty transactions do no harm
 	for _, l := range r.Lacks {
 		found := findingOf(r, l)
 		if r.Managed && l.ID == "replication" && !l.Unknown && len(l.SQL) == 0 {
-			if errant {
+			if r.errant() {
 				continue
 			}
 			found.Command, found.Next = rejoin, "it needs a copy of the data first"
 		}
 		all = append(all, found)
 	}
-	if errant {
+	if r.errant() {
 		all = append(all, Finding{
 			ID: "errant_transactions", Server: r.Name, Goals: failover, Command: rejoin,
 			Text: fmt.Sprintf("it has %d errant transactions, which no other server has", r.Errant),
