@@ -28,6 +28,12 @@ func TestCheckWithoutSource(t *testing.T) {
 	if strings.Contains(r.stdout, "failover=auto") || r.stderr != "" {
 		t.Errorf("%+v", r)
 	}
+	d.want(exitNotReached, []string{"kingbus config set failover=auto"}, "check")
+	d.want(0, nil, "config", "set", "failover=auto")
+	wait.For(t, "the obstacle is gone", func() error {
+		r := d.call("check")
+		return wait.That(r.code == exitNotReached && !strings.Contains(r.stdout, "failover=auto"), "%+v", r)
+	})
 	d.want(exitUsage, []string{`did you mean "failover"?`}, "check", "--goal", "fail-over")
 	d.want(exitUsage, []string{"need the address"}, "check", "--user", "root")
 	d.want(exitUsage, []string{"not shown"}, "check", "root:"+secret+"@tcp(db1)/")

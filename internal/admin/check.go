@@ -36,6 +36,9 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request) {
 			func(v variable.Shown) bool { return v.Setting == setting && v.Value == value },
 		)
 	}
+	if st.Source.Facts == nil { // without a source, the facts lack the settings
+		c.Facts.Auto, c.Facts.Follow = is("failover", variable.FailoverAuto), is("failover", variable.FailoverFollow)
+	}
 	c.Acknowledges, c.Retains = is("semi-sync", "ON"), !is("retain-age", "0") || !is("retain-size", "0")
 	c.CDCAccount = slices.ContainsFunc(s.cfg.Users.Table().All(), func(a account.Account) bool {
 		const needs = account.ReplicationSlave | account.ReplicationClient | account.Select
