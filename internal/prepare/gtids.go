@@ -134,8 +134,7 @@ func (p *Plan) findStart(ctx context.Context) error {
 
 func (p *Plan) planGTIDs() {
 	p.planStage(gtidWarn, "log each statement that GTIDs forbid")
-	// A server without data has no applications, and those of a replica write at the source.
-	if p.source().needs(gtidEnforce) && !p.source().empty {
+	if slices.ContainsFunc(p.servers, func(s *server) bool { return s.needs(gtidEnforce) && p.takesWrites(s) }) {
 		p.add(Step{
 			What: "STOP until the applications have run all their kinds of statements, and the error logs have no " +
 				"\"Statement violates GTID consistency\"",
@@ -167,6 +166,12 @@ func (p *Plan) planStage(stage gtidStage, what string) {
 			p.addSQL(s, what, s.set(stage.variable, stage.value))
 		}
 	}
+}
+
+// takesWrites reports whether applications may write to a server. A server without data has none, and
+// those of a replica write at the source.
+func (p *Plan) takesWrites(s *server) bool {
+	return !s.empty && (s == p.source() || s.channel == nil && !s.on("read_only"))
 }
 
 // confirmGTIDs is the stop at WARN. It can take days, so it checks the replicas again.

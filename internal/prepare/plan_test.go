@@ -62,6 +62,10 @@ func TestPlan(t *testing.T) {
 			p.opts.Pinned, p.view = true, View{}
 			p.source().Version.MariaDB, p.source().variables["have_ssl"] = true, "DISABLED"
 		}, []string{"make db1 the source"}, "wait until kingbus follows"},
+		"a server with applications of its own gets GTIDs": {func(p *Plan) {
+			s := p.servers[1]
+			s.channel, s.variables["gtid_mode"], s.variables["enforce_gtid_consistency"] = nil, "OFF", "OFF"
+		}, []string{"= WARN", "STOP until", "enforce_gtid_consistency = ON"}, copies},
 		"an empty server":          {empty, []string{"PERSIST_ONLY", copies, "<password>"}, "s secret"},
 		"--no-clone":               {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
 		"another patch of 8.0":     {func(p *Plan) { empty(p); older(p) }, nil, copies},
