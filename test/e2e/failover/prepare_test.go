@@ -211,10 +211,8 @@ func TestPrepare(t *testing.T) {
 	u.plan(all...)
 	rig.Execute(t, db3, "SET sql_log_bin = 0; GRANT ALL ON *.* TO dba; SET GLOBAL partial_revokes = OFF")
 	for line := range strings.Lines(u.succeeds(append(all, "--dry-run")...)) {
-		if line = strings.TrimSpace(
-			line,
-		); line != "" && !strings.HasPrefix(line, "--") &&
-			!strings.HasSuffix(line, ";") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "--") && !strings.HasSuffix(line, ";") {
 			t.Errorf("--dry-run prints %q, which is not SQL", line)
 		}
 	}
@@ -224,11 +222,7 @@ func TestPrepare(t *testing.T) {
 	u.fails("with --confirm-gtids", append(all, "--yes")...)
 	rig.AwaitValue(t, db1, "SELECT @@enforce_gtid_consistency", "WARN")
 	u.fails("refuses the password", append(all, "--yes", "--account-password-file", u.passwordFile()+".other")...)
-	rig.Execute(
-		t,
-		db1,
-		"CREATE TABLE d.once (id INT) ENGINE = MyISAM SELECT 1 AS id",
-	)
+	rig.Execute(t, db1, "CREATE TABLE d.once (id INT) ENGINE = MyISAM SELECT 1 AS id")
 	u.fails("GTIDs would refuse a statement", append(all, "--yes", "--confirm-gtids")...)
 	rig.Execute(t, db1, "DROP TABLE d.once, d.old")
 	for _, inst := range []*mysqltest.Instance{db1, db2} {
