@@ -24,6 +24,7 @@ type event struct {
 type tables struct {
 	known   map[uint64]*rows.Table
 	columns int // of all of them
+	mariaDB bool
 }
 
 // maxColumns limits the memory for the tables of a transaction. Each statement names its tables again before
@@ -35,10 +36,11 @@ func (t *tables) of(e event) *rows.Table { return t.known[rows.TableID(e.data)] 
 
 // note remembers the table in a TABLE_MAP event.
 func (t *tables) note(e event) {
+	t.mariaDB = t.mariaDB || e.header.Type == binlog.TypeMariaGTID
 	if e.header.Type != binlog.TypeTableMap {
 		return
 	}
-	if m, err := rows.ParseTable(e.data, e.checksum); err == nil {
+	if m, err := rows.ParseTable(e.data, e.checksum, t.mariaDB); err == nil {
 		if t.columns += len(m.Columns); t.known == nil || t.columns > maxColumns {
 			t.known, t.columns = map[uint64]*rows.Table{}, len(m.Columns)
 		}

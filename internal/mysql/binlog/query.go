@@ -1,6 +1,11 @@
 package binlog
 
-import "encoding/binary"
+import (
+	"bytes"
+	"compress/zlib"
+	"encoding/binary"
+	"io"
+)
 
 const queryHeader = 13
 
@@ -33,6 +38,35 @@ func ParseQuery(head []byte, c Checksum) (Query, error) {
 	if h.Type != TypeQuery {
 		return Query{}, malformed(h.Type, "not a Query event")
 	}
+	return parseQuery(h, head, c)
+}
+
+// ParseStatement is ParseQuery for QUERY events and for MariaDB's QUERY_COMPRESSED events. Of a compressed
+// statement, Text has at most the first MaxWhole bytes. ev may be longer than MaxWhole bytes.
+func ParseStatement(ev []byte, c Checksum) (Query, error) {
+	h, err := ParseHeader(ev)
+	if err != nil || h.Type != TypeMariaQueryCompressed {
+		return ParseQuery(ev, c)
+	}
+	q, err := parseQuery(h, ev, c)
+	if err != nil {
+		return Query{}, err
+	}
+	whole := len(q.Text) == q.TextLength
+	r := Reader{Rest: q.Text}
+	q.TextLength = int(r.High(r.Uint(1) & 7))
+	z, err := zlib.NewReader(bytes.NewReader(r.Rest))
+	if err != nil {
+		return Query{}, malformed(h.Type, "%v", err)
+	}
+	q.Text, err = io.ReadAll(io.LimitReader(z, int64(min(q.TextLength, MaxWhole))))
+	if err != nil && whole {
+		return Query{}, malformed(h.Type, "%v", err)
+	}
+	return q, nil
+}
+
+func parseQuery(h Header, head []byte, c Checksum) (Query, error) {
 	if err := fits(h, head); err != nil {
 		return Query{}, err
 	}

@@ -20,7 +20,7 @@ func insert(columns byte, present, rows []byte) []byte {
 
 // TestNoColumns: rows without columns need no bytes, so bytes after them cannot be more such rows.
 func TestNoColumns(t *testing.T) {
-	table := &Table{Columns: make([]Column, 1)}
+	table := &Table{Columns: []Column{{Type: TypeTiny}}}
 	n := 0
 	err := Parse(insert(1, []byte{0}, []byte("rest")), binlog.ChecksumNone, table, func(Row) bool {
 		n++
@@ -46,7 +46,7 @@ func TestSharedJSON(t *testing.T) {
 	}
 	doc = append([]byte{jsonSmallArray}, doc...)
 	row := append([]byte{0, byte(len(doc)), byte(len(doc) >> 8)}, doc...)
-	table := &Table{Columns: []Column{{kind: typeJSON, meta: 2}}}
+	table := &Table{Columns: []Column{{Type: TypeJSON, Meta: 2}}}
 	ev, text := insert(1, []byte{1}, bytes.Repeat(row, 3)), 0
 	if err := Parse(ev, binlog.ChecksumNone, table, func(r Row) bool {
 		text += len(r.After[0].Text)
@@ -59,14 +59,14 @@ func TestSharedJSON(t *testing.T) {
 	}
 	// What MySQL writes stays readable, also where its text is much longer.
 	null := append([]byte{jsonSmallArray, 100, 0, 48, 1}, bytes.Repeat([]byte{jsonLiteral, 2, 0}, 100)...)
-	if got, want := jsonText(null), "["+strings.Repeat("false, ", 99)+"false]"; got != want {
+	if got, want := jsonValue(null).Text, "["+strings.Repeat("false, ", 99)+"false]"; got != want {
 		t.Errorf("got %s", got)
 	}
 }
 
 // TestCutRow: the beginning of an event gives the values before a huge one.
 func TestCutRow(t *testing.T) {
-	table := &Table{Columns: []Column{{kind: typeTiny}, {kind: typeBlob, meta: 1}, {kind: typeTiny}}}
+	table := &Table{Columns: []Column{{Type: TypeTiny}, {Type: TypeBlob, Meta: 1}, {Type: TypeTiny}}}
 	ev := insert(3, []byte{7}, append([]byte{0, 42, 200}, make([]byte, 201)...))
 	var got []Value
 	err := Parse(ev[:len(ev)-100], binlog.ChecksumNone, table, func(r Row) bool {

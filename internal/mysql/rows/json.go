@@ -1,12 +1,9 @@
 package rows
 
 import (
-	"encoding/base64"
-	"encoding/json"
-	"fmt"
+	"bytes"
+	"encoding/binary"
 	"math"
-	"strconv"
-	"strings"
 
 	"kingbus/internal/mysql/binlog"
 )
@@ -27,165 +24,68 @@ const (
 	jsonDouble      = 11
 	jsonString      = 12
 	jsonOpaque      = 15
+	jsonInvalid     = 255 // marks a malformed node
 )
 
-const (
-	// maxDepth is the maximum depth of a document in MySQL.
-	maxDepth = 100
-	// maxJSON limits the text of a document in bytes, and maxGrowth how many times longer than the document
-	// it may be. Several places of a document may point to the same value, so a short one could have a huge
-	// text. What servers write grows to less than 8 times its length.
-	maxJSON   = 4 << 20
-	maxGrowth = 16
-)
+// maxDepth is the maximum depth of a document in MySQL.
+const maxDepth = 100
 
-// jsonText returns the text of a binary JSON document.
-func jsonText(b []byte) string {
-	if len(b) == 0 { // an invalid default, as an ALTER TABLE leaves it
-		return "null"
-	}
-	w := jsonWriter{most: min(maxJSON, maxGrowth*len(b))}
-	w.value(b[0], b[1:], 0)
-	if w.bad {
-		return hexText(b)
-	}
-	return w.out.String()
+// node is a value in a binary JSON document. data has exactly its bytes, which do not depend on its place.
+type node struct {
+	kind byte
+	data []byte
 }
 
-// jsonWriter writes the text of a document. bad means that the document is malformed, or too long.
-type jsonWriter struct {
-	out  strings.Builder
-	most int // how long the text may be
-	bad  bool
+// member is an element of an array, or a member of an object with its key.
+type member struct {
+	key []byte
+	node
 }
 
-// value writes the value of a type at the beginning of b.
-func (w *jsonWriter) value(kind byte, b []byte, depth int) {
-	if w.bad = w.bad || depth > maxDepth || w.out.Len() > w.most; w.bad {
-		return
+// document returns the root of a document: a byte with its type, and its bytes.
+func document(b []byte) node {
+	if len(b) == 0 { // an invalid default, as an ALTER TABLE leaves it; SELECT returns null
+		return node{jsonLiteral, []byte{0}}
 	}
+	return nodeAt(b[0], b[1:])
+}
+
+// nodeAt returns the value of a type at the beginning of b.
+func nodeAt(kind byte, b []byte) node {
 	r := binlog.Reader{Rest: b}
 	switch kind {
 	case jsonSmallObject, jsonLargeObject, jsonSmallArray, jsonLargeArray:
-		w.container(kind, b, depth)
+		size := node{kind: kind}.offsetSize()
+		r.Bytes(size)
+		r.Bytes(r.Uint(size) - 2*size)
 	case jsonLiteral:
-		w.literal(r.Uint(1))
-	case jsonInt16:
-		w.print(strconv.FormatInt(int64(int16(r.Uint(2))), 10))
-	case jsonUint16:
-		w.print(strconv.FormatUint(r.Uint(2), 10))
-	case jsonInt32:
-		w.print(strconv.FormatInt(int64(int32(r.Uint(4))), 10))
-	case jsonUint32:
-		w.print(strconv.FormatUint(r.Uint(4), 10))
-	case jsonInt64:
-		w.print(strconv.FormatInt(int64(r.Uint(8)), 10))
-	case jsonUint64:
-		w.print(strconv.FormatUint(r.Uint(8), 10))
-	case jsonDouble:
-		w.double(math.Float64frombits(r.Uint(8)))
+		r.Bad = r.Uint(1) > 2 || r.Bad
+	case jsonInt16, jsonUint16:
+		r.Bytes(2)
+	case jsonInt32, jsonUint32:
+		r.Bytes(4)
+	case jsonInt64, jsonUint64, jsonDouble:
+		r.Bytes(8)
 	case jsonString:
-		w.quote(r.Bytes(varint(&r)))
+		r.Bytes(varint(&r))
 	case jsonOpaque:
-		w.opaque(byte(r.Uint(1)), r.Bytes(varint(&r)))
+		r.Bytes(1)
+		r.Bytes(varint(&r))
 	default:
-		w.bad = true
+		r.Bad = true
 	}
-	w.bad = w.bad || r.Bad
-}
-
-func (w *jsonWriter) print(text string) { w.out.WriteString(text) }
-
-func (w *jsonWriter) quote(b []byte) {
-	var text strings.Builder
-	e := json.NewEncoder(&text)
-	e.SetEscapeHTML(false) // MySQL does not escape these characters
-	w.bad = w.bad || e.Encode(string(b)) != nil
-	w.print(strings.TrimSuffix(text.String(), "\n"))
-}
-
-func (w *jsonWriter) double(f float64) {
-	text := strconv.FormatFloat(f, 'g', -1, 64)
-	if !strings.ContainsAny(text, ".eIN") { // MySQL prints doubles so that they stay doubles
-		text += ".0"
+	if r.Bad {
+		return node{kind: jsonInvalid}
 	}
-	w.print(text)
-}
-
-func (w *jsonWriter) literal(v uint64) {
-	switch v {
-	case 0:
-		w.print("null")
-	case 1:
-		w.print("true")
-	case 2:
-		w.print("false")
-	default:
-		w.bad = true
-	}
-}
-
-// container writes an object or an array: the number of elements and the size in bytes, the places of the
-// keys and of the values, and then these themselves. Places count from the beginning of b. Short values
-// stand directly where their place would be.
-func (w *jsonWriter) container(kind byte, b []byte, depth int) {
-	size, object := uint64(2), kind == jsonSmallObject || kind == jsonLargeObject
-	if kind == jsonLargeObject || kind == jsonLargeArray {
-		size = 4
-	}
-	r := binlog.Reader{Rest: b}
-	count, length := r.Uint(size), r.Uint(size)
-	if r.Bad || length > uint64(len(b)) || count > length {
-		w.bad = true
-		return
-	}
-	b = b[:length]
-	keys := binlog.Reader{Rest: r.Rest}
-	if object {
-		r.Bytes(count * (size + 2))
-	}
-	w.print(map[bool]string{true: "{", false: "["}[object])
-	for i := range count {
-		if i > 0 {
-			w.print(", ")
-		}
-		if object {
-			key := binlog.Reader{Rest: b}
-			key.Bytes(keys.Uint(size))
-			w.quote(key.Bytes(keys.Uint(2)))
-			w.bad = w.bad || key.Bad || keys.Bad
-			w.print(": ")
-		}
-		w.element(&r, b, size, depth)
-		if w.bad = w.bad || r.Bad; w.bad {
-			return
-		}
-	}
-	w.print(map[bool]string{true: "}", false: "]"}[object])
-}
-
-// element writes the next value of a container with the bytes b.
-func (w *jsonWriter) element(r *binlog.Reader, b []byte, size uint64, depth int) {
-	kind := byte(r.Uint(1))
-	place := r.Bytes(size)
-	inline := kind == jsonLiteral || kind == jsonInt16 || kind == jsonUint16 ||
-		size == 4 && (kind == jsonInt32 || kind == jsonUint32)
-	if inline || r.Bad {
-		w.value(kind, place, depth+1)
-		return
-	}
-	at := binlog.Reader{Rest: place}
-	value := binlog.Reader{Rest: b}
-	value.Bytes(at.Uint(size))
-	w.bad = w.bad || value.Bad
-	w.value(kind, value.Rest, depth+1)
+	return node{kind, b[:len(b)-len(r.Rest)]}
 }
 
 // varint reads a number of up to 5 bytes, of which each has 7 bits. The high bit means that more follow.
 func varint(r *binlog.Reader) (v uint64) {
 	for i := range 5 {
 		b := r.Uint(1)
-		if v |= b & 0x7f << (7 * i); b&0x80 == 0 {
+		v |= b & 0x7f << (7 * i)
+		if b&0x80 == 0 {
 			return v
 		}
 	}
@@ -193,85 +93,150 @@ func varint(r *binlog.Reader) (v uint64) {
 	return 0
 }
 
-// opaque writes a value of a type that JSON does not have.
-func (w *jsonWriter) opaque(kind byte, b []byte) {
-	r := binlog.Reader{Rest: b}
-	switch kind {
-	case typeNewDecimal:
-		precision := int(r.Uint(1))
-		w.print(r.Decimal(precision, int(r.Uint(1))))
-		w.bad = w.bad || r.Bad
-	case typeDate, typeDateTime, typeTimestamp, typeTime:
-		v := int64(r.Uint(8))
-		sign := ""
-		if v < 0 {
-			sign, v = "-", -v
+func (n node) object() bool { return n.kind == jsonSmallObject || n.kind == jsonLargeObject }
+func (n node) array() bool  { return n.kind == jsonSmallArray || n.kind == jsonLargeArray }
+
+// offsetSize returns the size of the counts and offsets in an object or an array.
+func (n node) offsetSize() uint64 {
+	if n.kind == jsonLargeObject || n.kind == jsonLargeArray {
+		return 4
+	}
+	return 2
+}
+
+// inline reports whether a value stands in the place of its offset, which has that size.
+func (n node) inline(size uint64) bool {
+	return n.kind == jsonLiteral || n.kind == jsonInt16 || n.kind == jsonUint16 ||
+		size == 4 && (n.kind == jsonInt32 || n.kind == jsonUint32)
+}
+
+// text returns the bytes of a string, or of an opaque value after its type.
+func (n node) text() []byte {
+	r := binlog.Reader{Rest: n.data}
+	if n.kind == jsonOpaque {
+		r.Bytes(1)
+	}
+	return r.Bytes(varint(&r))
+}
+
+// each calls visit with the members of an object or an array. It returns false if visit does, or if the
+// node is malformed.
+//
+// The node has the number of members and its size in bytes, the offset and length of each key, the type and
+// offset of each value, and then the keys and values. Offsets count from the beginning of the node.
+func (n node) each(visit func(i int, m member) bool) bool {
+	size := n.offsetSize()
+	values := binlog.Reader{Rest: n.data}
+	count := values.Uint(size)
+	values.Bytes(size)
+	var keys binlog.Reader
+	if n.object() {
+		keys.Rest = values.Bytes(count * (size + 2))
+	}
+	room := len(values.Rest) - int(count*(size+1))
+	for i := range int(count) {
+		var m member
+		in := binlog.Reader{Rest: n.data}
+		if n.object() {
+			in.Bytes(keys.Uint(size))
+			m.key = in.Bytes(keys.Uint(2))
 		}
-		part, t, d := v&(1<<24-1), v>>24&(1<<17-1), v>>41
-		switch kind {
-		case typeDate:
-			w.print(fmt.Sprintf(`"%04d-%02d-%02d"`, d>>5/13, d>>5%13, d&31))
-		case typeTime:
-			w.print(fmt.Sprintf(`"%s%02d:%02d:%02d.%06d"`, sign, v>>24>>12&1023, t>>6&63, t&63, part))
+		m.kind = byte(values.Uint(1))
+		if m.inline(size) {
+			m.node = nodeAt(m.kind, values.Bytes(size))
+		} else {
+			m.node = nodeAt(m.kind, n.data[min(values.Uint(size), uint64(len(n.data))):])
+			room -= len(m.data)
+		}
+		// Members that share their bytes could give a short document a huge text.
+		room -= len(m.key)
+		if room < 0 || in.Bad || values.Bad || m.kind == jsonInvalid || !visit(i, m) {
+			return false
+		}
+	}
+	return true
+}
+
+func (n node) members() (list []member, ok bool) {
+	ok = n.each(func(_ int, m member) bool {
+		list = append(list, m)
+		return true
+	})
+	return list, ok
+}
+
+// container returns an object or an array. As in MySQL, it is small if it fits into 64 KiB.
+func container(object bool, members []member) node {
+	n := node{kind: jsonSmallArray}
+	if object {
+		n.kind = jsonSmallObject
+	}
+	head, total := n.sizeOf(members)
+	if total > math.MaxUint16 {
+		n.kind++ // the large type
+		head, total = n.sizeOf(members)
+	}
+	size := n.offsetSize()
+	n.data = make([]byte, head, total)
+	entries := n.data[:0]
+	put := func(v, size uint64) {
+		var b [8]byte
+		binary.LittleEndian.PutUint64(b[:], v)
+		entries = append(entries, b[:size]...)
+	}
+	put(uint64(len(members)), size)
+	put(total, size)
+	if object {
+		for _, m := range members {
+			put(uint64(len(n.data)), size)
+			put(uint64(len(m.key)), 2)
+			n.data = append(n.data, m.key...)
+		}
+	}
+	for _, m := range members {
+		put(uint64(m.kind), 1)
+		switch {
+		case m.kind == jsonInt16:
+			put(uint64(signed(m.data)), size)
+		case m.inline(size):
+			put(unsigned(m.data), size)
 		default:
-			w.print(fmt.Sprintf(`"%04d-%02d-%02d %02d:%02d:%02d.%06d"`,
-				d>>5/13, d>>5%13, d&31, t>>12, t>>6&63, t&63, part))
-		}
-	default:
-		w.print(fmt.Sprintf(`"base64:type%d:%s"`, kind, base64.StdEncoding.EncodeToString(b)))
-	}
-}
-
-// partialJSON says which JSON columns of a row have only their changes in the event
-// (binlog_row_value_options=PARTIAL_JSON).
-type partialJSON struct{ bits []byte }
-
-// partialJSON reads the beginning of the second image of a row in a PARTIAL_UPDATE_ROWS event: options,
-// and, if bit 0 is set, one bit for each JSON column of the table.
-func (t *Table) partialJSON(r *binlog.Reader) *partialJSON {
-	if r.Lenenc()&1 == 0 {
-		return nil
-	}
-	n := 0
-	for i := range t.Columns {
-		if t.Columns[i].kind == typeJSON {
-			n++
+			put(uint64(len(n.data)), size)
+			n.data = append(n.data, m.data...)
 		}
 	}
-	return &partialJSON{r.Bytes(uint64(n+7) / 8)}
+	return n
 }
 
-func (p *partialJSON) changes(t *Table, column int) bool {
-	if p == nil || t.Columns[column].kind != typeJSON {
+// sizeOf returns the bytes that a container of n's type needs before the keys and values, and with them.
+func (n node) sizeOf(members []member) (head, total uint64) {
+	size := n.offsetSize()
+	head = 2*size + uint64(len(members))*(1+size)
+	if n.object() {
+		head += uint64(len(members)) * (size + 2)
+	}
+	total = head
+	for _, m := range members {
+		total += uint64(len(m.key))
+		if !m.inline(size) {
+			total += uint64(len(m.data))
+		}
+	}
+	return head, total
+}
+
+// equalJSON compares two values. It ignores the unused bytes that an update in place leaves.
+func equalJSON(a, b node, depth int) bool {
+	switch {
+	case depth > maxDepth || a.kind == jsonInvalid || a.object() != b.object() || a.array() != b.array():
 		return false
+	case !a.object() && !a.array():
+		return a.kind == b.kind && bytes.Equal(a.data, b.data)
 	}
-	n := 0
-	for i := range column {
-		if t.Columns[i].kind == typeJSON {
-			n++
-		}
-	}
-	return has(p.bits, n)
-}
-
-// jsonChanges reads the changes of a document: 4 bytes with their length, then each: u8 replace, insert or
-// remove, the path, and, unless it removes something, the value.
-func jsonChanges(r *binlog.Reader) string {
-	in := binlog.Reader{Rest: r.Bytes(r.Uint(4))}
-	var out []string
-	for len(in.Rest) > 0 && !in.Bad {
-		op := in.Uint(1)
-		path := string(in.Bytes(in.Lenenc()))
-		switch op {
-		case 0, 1:
-			name := [...]string{"JSON_REPLACE", "JSON_INSERT"}[op]
-			out = append(out, fmt.Sprintf("%s(%s, %s)", name, path, jsonText(in.Bytes(in.Lenenc()))))
-		case 2:
-			out = append(out, fmt.Sprintf("JSON_REMOVE(%s)", path))
-		default:
-			in.Bad = true
-		}
-	}
-	r.Bad = r.Bad || in.Bad
-	return strings.Join(out, ", ")
+	others, ok := b.members()
+	count := 0
+	return ok && a.each(func(i int, m member) bool {
+		count++
+		return i < len(others) && bytes.Equal(m.key, others[i].key) && equalJSON(m.node, others[i].node, depth+1)
+	}) && count == len(others)
 }

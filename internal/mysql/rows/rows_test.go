@@ -50,7 +50,7 @@ func TestGolden(t *testing.T) {
 				switch {
 				case h.Type == binlog.TypeTableMap:
 					var err error
-					if table, err = ParseTable(ev, c); err != nil {
+					if table, err = ParseTable(ev, c, binlog.IsMariaDB(g.Version)); err != nil {
 						t.Fatal(err)
 					}
 				case ChangeOf(h.Type) != "":
@@ -94,6 +94,9 @@ func compare(t *testing.T, g *golden, table *Table, n int, v Value, want string)
 		got = "NULL"
 	}
 	c := table.Columns[n]
+	if c.Type == TypeDouble { // the test's driver has printed the number again
+		want = strings.Replace(want, "e+", "e", 1)
+	}
 	if c.Name == "" { // MySQL 5.6 tells neither signs nor members
 		switch columns("mysql-5.6")[n].name {
 		case "e", "st":
@@ -107,7 +110,7 @@ func compare(t *testing.T, g *golden, table *Table, n int, v Value, want string)
 		}
 	}
 	if got != want {
-		t.Errorf("%s, column %d %s (type %d, %d): got %q, the server returns %q", g.Version, n, c.Name, c.kind, c.meta,
+		t.Errorf("%s, column %d %s (type %d, %d): got %q, the server returns %q", g.Version, n, c.Name, c.Type, c.Meta,
 			got, want)
 	}
 }
@@ -126,7 +129,7 @@ func FuzzParse(f *testing.F) {
 		})
 	}
 	f.Fuzz(func(t *testing.T, table, ev []byte) {
-		m, err := ParseTable(table, binlog.ChecksumCRC32)
+		m, err := ParseTable(table, binlog.ChecksumCRC32, len(ev)%2 == 0)
 		if err != nil {
 			return
 		}

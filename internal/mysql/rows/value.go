@@ -1,213 +1,266 @@
 package rows
 
 import (
+	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"math"
+	"net/netip"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"kingbus/internal/mysql/binlog"
 )
 
-// value reads a value, and returns its text.
-func (c *Column) value(r *binlog.Reader) string {
-	switch c.kind {
-	case typeTiny:
-		return c.whole(r, 1)
-	case typeShort:
-		return c.whole(r, 2)
-	case typeInt24:
-		return c.whole(r, 3)
-	case typeLong:
-		return c.whole(r, 4)
-	case typeLongLong:
-		return c.whole(r, 8)
-	case typeFloat:
-		return strconv.FormatFloat(float64(math.Float32frombits(uint32(r.Uint(4)))), 'g', -1, 32)
-	case typeDouble:
-		return strconv.FormatFloat(math.Float64frombits(r.Uint(8)), 'g', -1, 64)
-	case typeNewDecimal:
-		return r.Decimal(int(c.meta>>8), int(c.meta&0xff))
-	case typeYear:
-		if y := r.Uint(1); y > 0 {
-			return strconv.FormatUint(1900+y, 10)
-		}
-		return "0000"
-	case typeBit:
-		size := uint64(c.meta >> 8)
-		if c.meta&0xff > 0 {
-			size++
-		}
-		return "b'" + strconv.FormatUint(r.High(size), 2) + "'"
-	case typeEnum:
-		return c.member(r.Uint(max(1, uint64(c.meta&0xff))))
-	case typeSet:
-		return c.memberSet(r.Uint(max(1, uint64(c.meta&0xff))))
-	case typeJSON:
-		return jsonText(r.Bytes(r.Uint(uint64(c.meta))))
-	case typeVector:
-		return vector(r.Bytes(r.Uint(uint64(c.meta))))
-	case typeGeometry, typeMariaBlob:
-		return hexText(r.Bytes(r.Uint(uint64(c.meta))))
-	case typeBlob, typeTinyBlob, typeMediumBlob, typeLongBlob:
-		return c.text(r.Bytes(r.Uint(uint64(c.meta))))
-	case typeVarchar, typeVarString, typeString:
-		size := uint64(1)
-		if c.meta > 255 {
-			size = 2
-		}
-		return c.text(r.Bytes(r.Uint(size)))
-	case typeMariaVarchar:
-		size := uint64(1)
-		if c.meta > 255 {
-			size = 2
-		}
-		return hexText(r.Bytes(r.Uint(size)))
-	}
-	return c.moment(r)
+// Value is the value of a column, for people.
+type Value struct {
+	// Text is the value as SELECT returns it, in UTF-8. It can have control characters. Binary strings and
+	// spatial values are hexadecimal, after 0x. A TIMESTAMP is in UTC. FLOAT and VECTOR have as many digits
+	// as tell them from their neighbors. Numbers are not padded for ZEROFILL or DOUBLE(M,D).
+	Text string
+	// Inexact says why Text may differ from what SELECT returns. It is "" for exact values.
+	Inexact string
+	Null    bool
+	Absent  bool // the event does not have the column
+	Cut     bool // the given part of the event ends in this value, or before it
+	// Partial means that Text lists the changes of a JSON document, not the whole document.
+	Partial bool
 }
 
-// whole reads an integer of n bytes. If the value depends on whether the column is unsigned, and
-// that is not known, it returns both values as mysqlbinlog does: "-1 (255)".
-func (c *Column) whole(r *binlog.Reader, n uint64) string {
-	v := r.Uint(n)
-	if c.Unsigned {
-		return strconv.FormatUint(v, 10)
+// Reasons in Value.Inexact.
+const (
+	inexactSign    = "the binlog does not say whether the column is unsigned"
+	inexactCharset = "the binlog does not have the character set"
+	inexactMembers = "the binlog has only the number of the value"
+	inexactPartial = "the binlog has only the changes of the document"
+	inexactBytes   = "the stored bytes are not valid for the type"
+)
+
+// Value decodes a cell of the column.
+func (c *Column) Value(cell Cell) Value {
+	if cell.Null || cell.Absent || cell.Cut {
+		return Value{Null: cell.Null, Absent: cell.Absent, Cut: cell.Cut}
 	}
-	shift := 64 - 8*n
-	signed := int64(v<<shift) >> shift
-	if signed < 0 && !c.signed {
-		return fmt.Sprintf("%d (%d)", signed, v)
+	b, err := c.Content(cell)
+	switch {
+	case err != nil:
+		return Value{Text: hexText(cell.Raw), Inexact: err.Error()}
+	case cell.Partial:
+		return diffsValue(b)
+	case c.integer():
+		return c.integerValue(b)
+	case c.textual():
+		return c.stringValue(b)
 	}
-	return strconv.FormatInt(signed, 10)
+	r := binlog.Reader{Rest: b}
+	switch c.Type {
+	case TypeNull:
+		return Value{Null: true}
+	case TypeFloat:
+		return Value{Text: string(appendFloat(nil, float(b), 32))}
+	case TypeDouble:
+		return Value{Text: string(appendFloat(nil, float(b), 64))}
+	case TypeNewDecimal:
+		return Value{Text: r.Decimal(int(c.Meta>>8), int(c.Meta&0xff))}
+	case TypeYear:
+		if b[0] == 0 {
+			return Value{Text: "0000"}
+		}
+		return Value{Text: strconv.Itoa(1900 + int(b[0]))}
+	case TypeBit:
+		return Value{Text: "b'" + strconv.FormatUint(r.High(uint64(len(b))), 2) + "'"}
+	case TypeEnum:
+		return c.enumValue(unsigned(b))
+	case TypeSet:
+		return c.setValue(unsigned(b))
+	case TypeJSON:
+		return jsonValue(b)
+	case TypeVector:
+		return vectorValue(b)
+	case TypeGeometry:
+		return Value{Text: hexText(b)}
+	}
+	return Value{Text: c.temporal(b)}
 }
 
-func (c *Column) member(n uint64) string {
-	if n > 0 && n <= uint64(len(c.Members)) {
-		return c.Members[n-1]
+// Content returns the bytes of a value without its length. It decompresses them, and adds the zeros at the end
+// of a BINARY value, which the binlog omits.
+func (c *Column) Content(cell Cell) ([]byte, error) {
+	b, l := cell.Raw, c.layout()
+	switch {
+	case l >= 0 && int(l) == len(b):
+		return b, nil
+	case l >= 0 || l <= layoutUnknown || len(b) < int(-l):
+		return nil, fmt.Errorf("%w: the cell is not one of this column", ErrMalformed)
 	}
-	return strconv.FormatUint(n, 10) // 0 is the empty text of a value that was not valid
+	b = b[-l:]
+	switch {
+	case c.compressed():
+		return inflateValue(b)
+	case c.Type == TypeString && c.Charset.Binary() && len(b) < int(c.Meta):
+		padded := make([]byte, c.Meta)
+		copy(padded, b)
+		return padded, nil
+	}
+	return b, nil
 }
 
-func (c *Column) memberSet(bits uint64) string {
-	if len(c.Members) == 0 {
-		return strconv.FormatUint(bits, 10)
+func unsigned(b []byte) uint64 {
+	r := binlog.Reader{Rest: b}
+	return r.Uint(uint64(len(b)))
+}
+
+func signed(b []byte) int64 {
+	shift := 64 - 8*len(b)
+	return int64(unsigned(b)<<shift) >> shift
+}
+
+// float returns the FLOAT in 4 bytes, or the DOUBLE in 8.
+func float(b []byte) float64 {
+	if len(b) == 4 {
+		return float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
 	}
-	var names []string
-	for i, name := range c.Members {
-		if i < 64 && bits&(1<<i) != 0 {
-			names = append(names, name)
+	return math.Float64frombits(binary.LittleEndian.Uint64(b))
+}
+
+// integerValue returns an integer. If the value depends on the unknown sign of the column, the text has
+// both values as in mysqlbinlog: "-1 (255)".
+func (c *Column) integerValue(b []byte) Value {
+	switch {
+	case c.Sign == Unsigned:
+		return Value{Text: strconv.FormatUint(unsigned(b), 10)}
+	case c.Sign == SignUnknown && signed(b) < 0:
+		return Value{Text: fmt.Sprintf("%d (%d)", signed(b), unsigned(b)), Inexact: inexactSign}
+	}
+	return Value{Text: strconv.FormatInt(signed(b), 10)}
+}
+
+// appendFloat appends the shortest digits that identify a number, in the notation that the servers choose
+// (my_gcvt in strings/dtoa.cc).
+func appendFloat(dst []byte, f float64, bits int) []byte {
+	const maxZeros = 15
+	text := strconv.FormatFloat(f, 'e', -1, bits)
+	mantissa, power, finite := strings.Cut(text, "e")
+	if !finite {
+		return append(dst, text...)
+	}
+	exponent, _ := strconv.Atoi(power) // FormatFloat has written it
+	_, decimals, _ := strings.Cut(mantissa, ".")
+	if exponent >= -maxZeros && (exponent < maxZeros || len(decimals) > exponent) {
+		return strconv.AppendFloat(dst, f, 'f', -1, bits)
+	}
+	return fmt.Appendf(dst, "%se%d", mantissa, exponent)
+}
+
+func (c *Column) enumValue(n uint64) Value {
+	switch {
+	case n == 0: // a server stores 0 for a value that is not a member
+		return Value{}
+	case n > uint64(len(c.Members)):
+		return Value{Text: strconv.FormatUint(n, 10), Inexact: inexactMembers}
+	}
+	return c.text([]byte(c.Members[n-1]))
+}
+
+func (c *Column) setValue(bits uint64) (out Value) {
+	if bits>>len(c.Members) != 0 {
+		return Value{Text: strconv.FormatUint(bits, 10), Inexact: inexactMembers}
+	}
+	var text []byte
+	for i, member := range c.Members[:min(len(c.Members), 64)] {
+		if bits&(1<<i) == 0 {
+			continue
+		}
+		v := c.text([]byte(member))
+		if len(text) > 0 { // as in the servers, no comma follows an empty first member
+			text = append(text, ',')
+		}
+		text = append(text, v.Text...)
+		if v.Inexact != "" {
+			out.Inexact = v.Inexact
 		}
 	}
-	return strings.Join(names, ",")
+	out.Text = string(text)
+	return out
 }
 
-// text returns a string as it is if it is text, and in hexadecimal form if not.
-func (c *Column) text(b []byte) string {
-	if c.binary || !utf8.Valid(b) {
-		return hexText(b)
+func (c *Column) stringValue(b []byte) Value {
+	switch {
+	case c.Format == FormatVector:
+		return vectorValue(b)
+	case c.Format == FormatUUID && len(b) == 16:
+		return Value{Text: fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])}
+	case c.Format == FormatINET4 && len(b) == 4:
+		return Value{Text: netip.AddrFrom4([4]byte(b)).String()}
+	case c.Format == FormatINET6 && len(b) == 16:
+		return Value{Text: inet6Text(b)}
 	}
-	for _, r := range string(b) {
-		if unicode.IsControl(r) && r != '\n' && r != '\t' && r != '\r' {
-			return hexText(b)
-		}
+	return c.text(b)
+}
+
+// text converts a string from the column's character set.
+func (c *Column) text(b []byte) Value {
+	switch {
+	case c.Charset.Binary():
+		return Value{Text: hexText(b)}
+	case c.Charset == nil && printable(b):
+		return Value{Text: string(b), Inexact: inexactCharset + "; the bytes are shown as UTF-8"}
+	case c.Charset == nil:
+		return Value{Text: hexText(b), Inexact: inexactCharset}
 	}
-	return string(b)
+	if text, ok := c.Charset.Decode(b); ok {
+		return Value{Text: text}
+	}
+	return Value{Text: hexText(b), Inexact: "some of these bytes have no Unicode character in " + c.Charset.Name}
+}
+
+func printable(b []byte) bool {
+	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool {
+		return unicode.IsControl(r) && r != '\n' && r != '\t' && r != '\r'
+	})
 }
 
 func hexText(b []byte) string { return "0x" + strings.ToUpper(hex.EncodeToString(b)) }
 
-func vector(b []byte) string {
-	r := binlog.Reader{Rest: b}
-	var parts []string
-	for len(r.Rest) >= 4 {
-		parts = append(parts, strconv.FormatFloat(float64(math.Float32frombits(uint32(r.Uint(4)))), 'e', 5, 32))
+func vectorValue(b []byte) Value {
+	if len(b)%4 != 0 {
+		return Value{Text: hexText(b), Inexact: inexactBytes}
 	}
-	return "[" + strings.Join(parts, ",") + "]"
-}
-
-// moment reads a date or a time.
-func (c *Column) moment(r *binlog.Reader) string {
-	switch c.kind {
-	case typeDate, typeNewDate:
-		v := r.Uint(3)
-		return fmt.Sprintf("%04d-%02d-%02d", v>>9, v>>5&15, v&31)
-	case typeTime:
-		v := int64(r.Uint(3)<<40) >> 40
-		sign := ""
-		if v < 0 {
-			sign, v = "-", -v
+	text := []byte{'['}
+	for i := 0; i < len(b); i += 4 {
+		if i > 0 {
+			text = append(text, ',')
 		}
-		return fmt.Sprintf("%s%02d:%02d:%02d", sign, v/10000, v/100%100, v%100)
-	case typeDateTime:
-		v := r.Uint(8)
-		d, t := v/1000000, v%1000000
-		return fmt.Sprintf("%04d-%02d-%02d %02d:%02d:%02d", d/10000, d/100%100, d%100, t/10000, t/100%100, t%100)
-	case typeTimestamp:
-		return timestamp(int64(r.Uint(4)), "")
-	case typeTimestamp2:
-		seconds := int64(r.High(4))
-		return timestamp(seconds, fraction(r, c.meta))
-	case typeDateTime2:
-		const signBit = 1 << 39
-		v := r.High(5) - signBit
-		d, t := v>>17, v&(1<<17-1)
-		return fmt.Sprintf("%04d-%02d-%02d %02d:%02d:%02d%s",
-			d>>5/13, d>>5%13, d&31, t>>12, t>>6&63, t&63, fraction(r, c.meta))
-	case typeTime2:
-		return time2(r, c.meta)
-	case typeNull:
-		return "NULL"
+		text = appendFloat(text, float(b[i:i+4]), 32)
 	}
-	r.Bad = true
-	return ""
+	return Value{Text: string(text) + "]"}
 }
 
-// timestamp returns a time in UTC. A server prints it in the time zone of the session.
-func timestamp(seconds int64, fraction string) string {
-	if seconds == 0 {
-		return "0000-00-00 00:00:00" + fraction
+// inet6Text returns an address as MariaDB prints it. Unlike netip, MariaDB also shortens a single group of
+// zeros, and prints the IPv4 address after 96 zero bits.
+func inet6Text(b []byte) string {
+	groups := make([]string, 8)
+	start, length, run := 0, 0, 0 // the first of the longest runs of zeros
+	for i := range groups {
+		groups[i] = strconv.FormatUint(uint64(binary.BigEndian.Uint16(b[2*i:])), 16)
+		run++
+		if groups[i] != "0" {
+			run = 0
+		}
+		if run > length {
+			start, length = i+1-run, run
+		}
 	}
-	return time.Unix(seconds, 0).UTC().Format("2006-01-02 15:04:05") + fraction
-}
-
-// fraction reads the part of a second with that many digits.
-func fraction(r *binlog.Reader, digits uint16) string {
-	if digits == 0 || digits > 6 {
-		r.Bad = r.Bad || digits > 6
-		return ""
+	switch v4 := netip.AddrFrom4([4]byte(b[12:])); {
+	case length == 0:
+		return strings.Join(groups, ":")
+	case start == 0 && length == 6:
+		return "::" + v4.String()
+	case start == 0 && length == 5 && groups[5] == "ffff":
+		return "::ffff:" + v4.String()
 	}
-	v := r.High(uint64(digits+1) / 2)
-	if digits%2 != 0 {
-		v /= 10
-	}
-	return fmt.Sprintf(".%0*d", digits, v)
-}
-
-// time2 reads a TIME with digits for parts of a second. Negative values are the two's complement of the
-// whole number, with the fraction.
-func time2(r *binlog.Reader, digits uint16) string {
-	if digits > 6 {
-		r.Bad = true
-		return ""
-	}
-	size := uint64(digits+1) / 2 // of the fraction
-	v := int64(r.High(3+size)) - 1<<(8*(3+size)-1)
-	sign := ""
-	if v < 0 {
-		sign, v = "-", -v
-	}
-	t, part := v>>(8*size), v&(1<<(8*size)-1)
-	out := fmt.Sprintf("%s%02d:%02d:%02d", sign, t>>12&1023, t>>6&63, t&63)
-	if digits == 0 {
-		return out
-	}
-	if digits%2 != 0 {
-		part /= 10
-	}
-	return out + fmt.Sprintf(".%0*d", digits, part)
+	return strings.Join(groups[:start], ":") + "::" + strings.Join(groups[start+length:], ":")
 }

@@ -1,0 +1,119 @@
+package rows
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"strconv"
+	"strings"
+)
+
+// Equal reports whether two cells of the column have the same value. Strings are compared by their bytes,
+// not by the collation. A cell that is Absent, Cut or Partial equals no other cell.
+func (c *Column) Equal(a, b Cell) bool {
+	switch {
+	case !a.plain() || !b.plain():
+		return a.Null && b.Null
+	case bytes.Equal(a.Raw, b.Raw):
+		return true
+	case c.Type != TypeJSON && !c.compressed():
+		return false
+	}
+	x, errX := c.Content(a)
+	y, errY := c.Content(b)
+	switch {
+	case errX != nil || errY != nil:
+		return false
+	case c.Type == TypeJSON:
+		return equalJSON(document(x), document(y), 0)
+	}
+	return bytes.Equal(x, y)
+}
+
+// Matcher returns a function that reports whether a cell of the column has the value that a person typed.
+// NULL matches no text. The function is for one goroutine.
+//
+//   - Every value matches its Value.Text. The case of letters matters.
+//   - Numbers match by value, so 1.5 matches 1.50. An integer of unknown sign matches both of its values.
+//   - Times match without the zeros at the end of their fraction.
+//   - Strings also match their bytes after 0x. Binary strings also match the bytes of the text.
+func (c *Column) Matcher(text string) func(Cell) bool {
+	match := c.matcher(text)
+	return func(cell Cell) bool { return cell.plain() && match(cell) }
+}
+
+func (c *Column) matcher(text string) func(Cell) bool {
+	switch {
+	case c.integer():
+		want := c.encodeInteger(text)
+		return func(cell Cell) bool { return want != nil && bytes.Equal(cell.Raw, want) }
+	case c.textual():
+		return c.stringMatcher(text)
+	}
+	normal := func(s string) string { return s }
+	switch c.Type {
+	case TypeFloat, TypeDouble:
+		size := int(c.layout())
+		want, err := strconv.ParseFloat(text, 8*size)
+		return func(cell Cell) bool { return err == nil && len(cell.Raw) == size && float(cell.Raw) == want }
+	case TypeBit:
+		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+			text = "b'" + strconv.FormatUint(n, 2) + "'"
+		}
+	case TypeNewDecimal, TypeTime, TypeTime2, TypeDateTime, TypeDateTime2, TypeTimestamp, TypeTimestamp2:
+		normal = trimFraction
+	}
+	text = normal(text)
+	return func(cell Cell) bool { return normal(c.Value(cell).Text) == text }
+}
+
+// encodeInteger returns the bytes of a number in the column, or nil if the column cannot have it.
+func (c *Column) encodeInteger(text string) []byte {
+	size := int(c.layout())
+	text = trimFraction(text)
+	if n, err := strconv.ParseUint(text, 10, 8*size); err == nil && c.Sign != Signed {
+		return binary.LittleEndian.AppendUint64(nil, n)[:size]
+	}
+	if n, err := strconv.ParseInt(text, 10, 8*size); err == nil && c.Sign != Unsigned {
+		return binary.LittleEndian.AppendUint64(nil, uint64(n))[:size]
+	}
+	return nil
+}
+
+func (c *Column) stringMatcher(text string) func(Cell) bool {
+	digits, isHex := strings.CutPrefix(text, "0x")
+	raw, err := hex.DecodeString(digits)
+	isHex = isHex && err == nil
+	direct := c.Format == FormatPlain && (c.Charset == nil || c.Charset.Binary() || c.Charset.UTF8())
+	if c.Format != FormatPlain {
+		text = strings.ToLower(text)
+	}
+	padded := c.Type == TypeString && (c.Charset == nil || c.Charset.Binary())
+	if padded {
+		raw = bytes.TrimRight(raw, "\x00")
+	}
+	return func(cell Cell) bool {
+		b, err := c.Content(cell)
+		bare := b
+		if padded {
+			bare = bytes.TrimRight(b, "\x00")
+		}
+		switch {
+		case err != nil:
+			return false
+		case isHex && bytes.Equal(bare, raw):
+			return true
+		case direct:
+			return string(bare) == text
+		}
+		return c.stringValue(b).Text == text
+	}
+}
+
+// trimFraction removes the zeros at the end of a fraction, and a point without digits.
+func trimFraction(s string) string {
+	if !strings.Contains(s, ".") {
+		return s
+	}
+	return strings.TrimSuffix(strings.TrimRight(s, "0"), ".")
+}
