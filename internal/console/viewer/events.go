@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
+	"kingbus/internal/scan"
 )
 
 // Event is an event of a transaction.
@@ -100,7 +101,7 @@ func escapedSize(text string) int {
 func describe(tables *tables, e event, room *budget) Event {
 	out := Event{Position: e.at.Pos, Type: e.header.Type.String(), Bytes: e.header.Length}
 	out.Time, out.GTID = time.Unix(int64(e.header.Timestamp), 0).UTC(), gtidOf(e)
-	out.Info = room.take(hideSecrets(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)))
+	out.Info = room.take(scan.HideSecrets(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)))
 	out.Change = rows.ChangeOf(e.header.Type)
 	of := tables.of(e)
 	if out.Change == "" || of == nil {

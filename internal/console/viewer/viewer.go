@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
+	"kingbus/internal/scan"
 	"kingbus/internal/stream"
 )
 
@@ -145,7 +146,7 @@ func (t *Transaction) add(tables *tables, e event) {
 		return
 	}
 	if text := statementOf(e); text != "" && t.Statement == "" {
-		t.Statement = short(hideSecrets(text), maxValue)
+		t.Statement = short(scan.HideSecrets(text), maxValue)
 	}
 	t.Partial = t.Partial || len(e.data) < int(e.header.Length)
 	change := rows.ChangeOf(e.header.Type)

@@ -1,4 +1,4 @@
-package viewer
+package scan
 
 import (
 	"regexp"
@@ -16,9 +16,11 @@ var withSecrets = regexp.MustCompile("(?is)^(?:use `(?:[^`]|``)*`; |# |/\\*[^!].
 	`(?:SET\s+STATEMENT\s.*?\sFOR\s+)?` +
 	`(?:GRANT|SET\s+PASSWORD|(?:CREATE|ALTER)\s+(?:OR\s+REPLACE\s+)?(?:USER|SERVER))\b`)
 
-// hideSecrets replaces the passwords and their hashes in a statement about accounts. MySQL logs hashes,
+// HideSecrets replaces the passwords and their hashes in a statement about accounts. MySQL logs hashes,
 // and MariaDB also logs passwords.
-func hideSecrets(text string) string {
+func HideSecrets(text string) string { return hideSecrets(text, lexer.Dialect{}) }
+
+func hideSecrets(text string, dialect lexer.Dialect) string {
 	head := withSecrets.FindString(text)
 	if head == "" {
 		return text
@@ -26,7 +28,7 @@ func hideSecrets(text string) string {
 	var out strings.Builder
 	out.WriteString(head)
 	rest, done, before := text[len(head):], 0, ""
-	for _, t := range (lexer.Dialect{}).Tokens(rest, lexer.MaxTokens) {
+	for _, t := range dialect.Tokens(rest, lexer.MaxTokens) {
 		switch {
 		case t.Kind == lexer.EOF:
 			return out.String() + rest[done:]

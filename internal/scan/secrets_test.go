@@ -1,4 +1,4 @@
-package viewer
+package scan
 
 import (
 	"strings"
@@ -16,13 +16,13 @@ func TestHideSecrets(t *testing.T) {
 		"INSERT INTO t SET password = 'a row, which the page shows'",
 	} {
 		for _, secret := range []string{"'$A$005$\x01\xff\\'x''y'", "0x2A41"} {
-			got, want := hideSecrets(strings.ReplaceAll(form, "%", secret)), strings.ReplaceAll(form, "%", hidden)
+			got, want := HideSecrets(strings.ReplaceAll(form, "%", secret)), strings.ReplaceAll(form, "%", hidden)
 			if got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		}
 	}
-	if got := hideSecrets("CREATE USER a IDENTIFIED BY 'cut off"); got != "CREATE USER a IDENTIFIED BY…" {
+	if got := HideSecrets("CREATE USER a IDENTIFIED BY 'cut off"); got != "CREATE USER a IDENTIFIED BY…" {
 		t.Errorf("a statement without its end: %q", got)
 	}
 }

@@ -1,0 +1,150 @@
+package scan
+
+import (
+	"bytes"
+	"encoding/binary"
+	"strings"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/charset"
+	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/rows"
+)
+
+// maxStatement limits the text of a Statement, in bytes.
+const maxStatement = 1 << 20
+
+// Statement is a statement in the binlog. It is valid as long as its Event.
+type Statement struct {
+	// Schema is the default database, or "".
+	Schema string
+	// Text is the statement in UTF-8, as far as its character set is known. It can contain passwords:
+	// see Masked.
+	Text string
+	// Cut means that Text is only the beginning.
+	Cut bool
+	// Comment means that the statement only explains the rows events after it
+	// (binlog_rows_query_log_events, binlog_annotate_row_events).
+	Comment bool
+
+	dialect lexer.Dialect
+}
+
+// Masked returns the text without passwords and their hashes.
+func (s *Statement) Masked() string { return hideSecrets(s.Text, s.dialect) }
+
+// query handles an event with a statement that a replica executes.
+func (r *Reader) query(e *Event) error {
+	q, err := parseQuery(e)
+	if err != nil {
+		return err
+	}
+	text := q.Text
+	switch {
+	case string(text) == "BEGIN", string(text) == "COMMIT":
+	case string(text) == "ROLLBACK":
+		r.tx.Outcome = RolledBack
+	case bytes.HasPrefix(text, []byte("XA ")):
+		r.xa(strings.ToUpper(string(text)))
+	case rows.IsSavepoint(text):
+		return r.savepoint(text)
+	default:
+		text = text[:min(len(text), maxStatement)]
+		mode, collation := session(q.StatusVars)
+		r.statement = Statement{
+			Schema: string(q.Schema), Text: inUTF8(text, collation), Cut: len(text) < q.TextLength,
+			dialect: lexer.Dialect{
+				ANSIQuotes: mode&modeANSIQuotes != 0, NoBackslashEscapes: mode&modeNoBackslashEscapes != 0,
+				Server: r.server,
+			},
+		}
+		e.Statement = &r.statement
+	}
+	return nil
+}
+
+// loadFields is the size of the fields that EXECUTE_LOAD_QUERY has after those of QUERY.
+const loadFields = 13
+
+// parseQuery parses QUERY, QUERY_COMPRESSED and EXECUTE_LOAD_QUERY.
+func parseQuery(e *Event) (binlog.Query, error) {
+	const fields = binlog.HeaderSize + 13 // of QUERY
+	switch {
+	case e.Header.Type == binlog.TypeQuery:
+		return binlog.ParseQuery(e.Data, e.Checksum)
+	case e.Header.Type != binlog.TypeExecuteLoadQuery || len(e.Data) < fields+loadFields:
+		return binlog.ParseStatement(e.Data, e.Checksum)
+	}
+	plain := append(bytes.Clone(e.Data[:fields]), e.Data[fields+loadFields:]...)
+	h := e.Header
+	h.Type, h.Length = binlog.TypeQuery, h.Length-loadFields
+	h.Put(plain)
+	return binlog.ParseQuery(plain, e.Checksum)
+}
+
+// xa handles an XA statement in upper case. Servers write them in their own words.
+func (r *Reader) xa(text string) {
+	if r.xaEnded { // the transaction was never prepared
+		if strings.HasPrefix(text, "XA ROLLBACK") {
+			r.tx.Outcome = RolledBack
+		}
+		return
+	}
+	r.xaEnded = strings.HasPrefix(text, "XA END")
+	if xid, ok := strings.CutPrefix(text, "XA COMMIT "); ok {
+		r.tx.Outcome, r.tx.XID = XACommit, strings.TrimSpace(xid)
+	}
+	if xid, ok := strings.CutPrefix(text, "XA ROLLBACK "); ok {
+		r.tx.Outcome, r.tx.XID = XARollback, strings.TrimSpace(xid)
+	}
+}
+
+// comment handles ROWS_QUERY and ANNOTATE_ROWS. They do not name their character set.
+func (r *Reader) comment(e *Event) {
+	from, end := binlog.HeaderSize, int(e.Header.Length)-e.Checksum.Size()
+	if e.Header.Type == binlog.TypeRowsQuery {
+		from++ // the length modulo 256
+	}
+	to := min(end, len(e.Data), from+maxStatement)
+	if from < to {
+		r.statement = Statement{Text: string(e.Data[from:to]), Cut: to < end, Comment: true}
+		e.Statement = &r.statement
+	}
+}
+
+// The bits of sql_mode that change the tokens of a statement.
+const (
+	modeANSIQuotes         = 1 << 2
+	modeNoBackslashEscapes = 1 << 20
+)
+
+// session returns sql_mode and the collation of character_set_client from the status variables of a
+// QUERY event. Servers write both before all variables that session does not know.
+func session(vars []byte) (mode uint64, collation uint16) {
+	const flags, sqlMode, autoIncrement, charsets, catalog = 0, 1, 3, 4, 6
+	for r := (binlog.Reader{Rest: vars}); len(r.Rest) > 2 && !r.Bad; {
+		switch r.Uint(1) {
+		case flags, autoIncrement:
+			r.Bytes(4)
+		case sqlMode:
+			mode = r.Uint(8)
+		case catalog:
+			r.Bytes(r.Uint(1))
+		case charsets:
+			return mode, binary.LittleEndian.Uint16(r.Rest)
+		default:
+			return mode, 0
+		}
+	}
+	return mode, 0
+}
+
+// inUTF8 converts a statement from the character set of a collation. What cannot be converted stays as it is.
+func inUTF8(text []byte, collation uint16) string {
+	if c := charset.ByCollation(uint64(collation)); c != nil && !c.UTF8() && !c.Binary() {
+		if converted, ok := c.Decode(text); ok {
+			return converted
+		}
+	}
+	return string(text)
+}
