@@ -1,0 +1,243 @@
+package schema
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/mysql/wire"
+)
+
+// Querier runs statements on a server. *wire.Client implements it.
+type Querier interface {
+	Query(ctx context.Context, sql string) (*wire.Result, error)
+}
+
+// Read returns the whole definition of a table. The error wraps ErrNotFound if the server shows no such table.
+// MariaDB opens all of its tables to find the children.
+func Read(ctx context.Context, q Querier, schema, name string) (*Table, error) {
+	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
+	r.definition()
+	r.triggers()
+	r.table.Parents = r.foreignKeys("TABLE_SCHEMA", "TABLE_NAME")
+	r.table.Children = r.foreignKeys("REFERENCED_TABLE_SCHEMA", "REFERENCED_TABLE_NAME")
+	r.privileges()
+	return r.result()
+}
+
+// ReadColumns is Read without triggers and foreign keys. It reads about no other table.
+func ReadColumns(ctx context.Context, q Querier, schema, name string) (*Table, error) {
+	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
+	r.definition()
+	return r.result()
+}
+
+// reader reads one definition. After the first error, its queries return no rows.
+type reader struct {
+	ctx      context.Context
+	q        Querier
+	table    *Table
+	mariaDB  bool
+	foldCase bool // the server ignores the case of table names
+	err      error
+}
+
+func (r *reader) result() (*Table, error) {
+	if r.err != nil {
+		return nil, fmt.Errorf("read the definition of %s.%s: %w", r.table.Schema, r.table.Name, r.err)
+	}
+	return r.table, nil
+}
+
+// row has values by the names of their columns in upper case. NULL and missing columns are "".
+type row map[string]string
+
+func (r row) number(column string) uint64 {
+	n, _ := strconv.ParseUint(r[column], 10, 64) // NULL is 0
+	return n
+}
+
+func (r *reader) query(sql string) (out []row) {
+	if r.err != nil {
+		return nil
+	}
+	var result *wire.Result
+	if result, r.err = r.q.Query(r.ctx, sql); r.err != nil {
+		return nil
+	}
+	for _, values := range result.Rows {
+		m := row{}
+		for i, c := range result.Columns {
+			m[strings.ToUpper(c.Name)] = string(values[i])
+		}
+		out = append(out, m)
+	}
+	return out
+}
+
+// about returns the rows of a view in which two columns name a table. Some views ignore case and accents, so
+// about compares the names again.
+func (r *reader) about(view, schemaColumn, nameColumn, schema, name, order string) []row {
+	found := r.query(
+		fmt.Sprintf("SELECT * FROM information_schema.%s WHERE %s = _utf8mb4 X'%x' AND %s = _utf8mb4 X'%x'"+
+			" ORDER BY %s", view, schemaColumn, schema, nameColumn, name, order),
+	)
+	return slices.DeleteFunc(
+		found,
+		func(m row) bool { return !r.same(m[schemaColumn], schema) || !r.same(m[nameColumn], name) },
+	)
+}
+
+func (r *reader) same(a, b string) bool { return a == b || r.foldCase && strings.EqualFold(a, b) }
+
+// own returns the rows of a view about the table.
+func (r *reader) own(view, order string) []row {
+	return r.about(view, "TABLE_SCHEMA", "TABLE_NAME", r.table.Schema, r.table.Name, order)
+}
+
+func (r *reader) definition() {
+	t := r.table
+	for _, m := range r.query("SELECT VERSION() AS VERSION, @@lower_case_table_names AS FOLD") {
+		r.mariaDB, r.foldCase = strings.Contains(m["VERSION"], "MariaDB"), m.number("FOLD") != 0
+	}
+	for _, m := range r.own("TABLES", "TABLE_NAME") {
+		t.Engine, t.Versioned = m["ENGINE"], m["TABLE_TYPE"] == "SYSTEM VERSIONED"
+	}
+	for _, m := range r.query("SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'") {
+		t.Transactional = t.Transactional || strings.EqualFold(m["ENGINE"], t.Engine)
+	}
+	period := false // the table declares the columns of its system versioning
+	for _, m := range r.own("COLUMNS", "ORDINAL_POSITION") {
+		t.Columns = append(t.Columns, columnOf(m))
+		period = period || m["GENERATION_EXPRESSION"] == "ROW END"
+	}
+	if r.err == nil && (t.Engine == "" || len(t.Columns) == 0) { // a view has no engine
+		r.err = ErrNotFound
+	}
+	r.keys()
+	if t.Versioned && !period {
+		t.addPeriod()
+	}
+	t.addHashes()
+}
+
+func columnOf(m row) Column {
+	extra := strings.ToUpper(m["EXTRA"])
+	c := Column{
+		Name: m["COLUMN_NAME"], DataType: strings.ToLower(m["DATA_TYPE"]), Type: m["COLUMN_TYPE"],
+		Charset: m["CHARACTER_SET_NAME"], Collation: m["COLLATION_NAME"],
+		Length:    m.number("CHARACTER_OCTET_LENGTH"),
+		Precision: max(m.number("NUMERIC_PRECISION"), m.number("DATETIME_PRECISION")), Scale: m.number("NUMERIC_SCALE"),
+		Nullable:      m["IS_NULLABLE"] == "YES",
+		Virtual:       strings.Contains(extra, "VIRTUAL GENERATED"),
+		Invisible:     strings.Contains(extra, "INVISIBLE"),
+		AutoIncrement: strings.Contains(extra, "AUTO_INCREMENT"),
+		OnUpdate:      strings.Contains(extra, "ON UPDATE"),
+	}
+	c.Generated = c.Virtual || strings.Contains(extra, "STORED GENERATED")
+	return c
+}
+
+func (r *reader) keys() {
+	t := r.table
+	for _, m := range r.own("STATISTICS", "INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX") {
+		if m.number("NON_UNIQUE") != 0 {
+			continue
+		}
+		if name := m["INDEX_NAME"]; len(t.Keys) == 0 || t.Keys[len(t.Keys)-1].Name != name {
+			hash := r.mariaDB && m["INDEX_TYPE"] == "HASH" && !strings.EqualFold(t.Engine, "MEMORY")
+			t.Keys = append(t.Keys, Key{Name: name, Primary: name == "PRIMARY", Hash: hash})
+		}
+		k := &t.Keys[len(t.Keys)-1]
+		k.Prefix = k.Prefix || m["SUB_PART"] != ""
+		if i := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == m["COLUMN_NAME"] }); i >= 0 {
+			k.Columns = append(k.Columns, i)
+		} else if !t.Versioned { // there, it is row_end
+			k.Expression = true
+		}
+	}
+}
+
+// addPeriod adds the hidden columns of a system-versioned table. Each unique key ends with the second one.
+func (t *Table) addPeriod() {
+	for _, name := range []string{"row_start", "row_end"} {
+		t.Columns = append(t.Columns, Column{
+			Name: name, DataType: "timestamp", Type: "timestamp(6)", Precision: 6,
+			Generated: true, Invisible: true, Hidden: true,
+		})
+	}
+	for i := range t.Keys {
+		t.Keys[i].Columns = append(t.Keys[i].Columns, len(t.Columns)-1)
+	}
+}
+
+// addHashes adds the hidden column of each of MariaDB's unique keys on long values.
+func (t *Table) addHashes() {
+	n := 0
+	for _, k := range t.Keys {
+		if k.Hash {
+			n++
+			t.Columns = append(t.Columns, Column{
+				Name: "DB_ROW_HASH_" + strconv.Itoa(n), DataType: "bigint", Type: "bigint unsigned",
+				Nullable: true, Generated: true, Virtual: true, Invisible: true, Hidden: true,
+			})
+		}
+	}
+}
+
+func (r *reader) triggers() {
+	t := r.table
+	found := r.about("TRIGGERS", "EVENT_OBJECT_SCHEMA", "EVENT_OBJECT_TABLE", t.Schema, t.Name, "TRIGGER_NAME")
+	for _, m := range found {
+		t.Triggers = append(t.Triggers, Trigger{m["TRIGGER_NAME"], m["EVENT_MANIPULATION"], m["ACTION_TIMING"]})
+	}
+}
+
+// foreignKeys returns the foreign keys for which two columns of KEY_COLUMN_USAGE name the table.
+func (r *reader) foreignKeys(schemaColumn, nameColumn string) (out []ForeignKey) {
+	places := map[[3]string]int{}
+	for _, m := range r.about("KEY_COLUMN_USAGE", schemaColumn, nameColumn, r.table.Schema, r.table.Name,
+		"TABLE_SCHEMA, TABLE_NAME, CONSTRAINT_NAME, ORDINAL_POSITION") {
+		if m["REFERENCED_TABLE_NAME"] == "" {
+			continue
+		}
+		id := [3]string{m["TABLE_SCHEMA"], m["TABLE_NAME"], m["CONSTRAINT_NAME"]}
+		if _, known := places[id]; !known {
+			places[id] = len(out)
+			out = append(out, ForeignKey{
+				Schema: id[0], Table: id[1], Name: id[2],
+				ParentSchema: m["REFERENCED_TABLE_SCHEMA"], ParentTable: m["REFERENCED_TABLE_NAME"],
+			})
+		}
+		k := &out[places[id]]
+		k.Columns = append(k.Columns, m["COLUMN_NAME"])
+		k.ParentColumns = append(k.ParentColumns, m["REFERENCED_COLUMN_NAME"])
+	}
+	for i := range out {
+		k := &out[i]
+		rules := r.about("REFERENTIAL_CONSTRAINTS", "CONSTRAINT_SCHEMA", "TABLE_NAME", k.Schema, k.Table, "TABLE_NAME")
+		for _, m := range rules {
+			if m["CONSTRAINT_NAME"] == k.Name {
+				k.OnUpdate, k.OnDelete = m["UPDATE_RULE"], m["DELETE_RULE"]
+			}
+		}
+	}
+	return out
+}
+
+// privileges finds out what the server has hidden. Unlike information_schema, SHOW GRANTS includes roles.
+func (r *reader) privileges() {
+	var g grants
+	for _, m := range r.query("SHOW GRANTS") {
+		for _, line := range m {
+			g.add(line)
+		}
+	}
+	t := r.table
+	t.TriggersKnown = g.onTable("TRIGGER", t.Schema, t.Name)
+	// MariaDB does not show the rules of foreign keys to an account that has only SELECT.
+	t.ChildrenKnown = g.everywhere("REFERENCES") || g.everywhere("INSERT") || g.everywhere("UPDATE") ||
+		g.everywhere("SELECT") && !r.mariaDB
+}

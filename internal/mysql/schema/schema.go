@@ -1,0 +1,109 @@
+// Package schema reads the present definition of a table from a server's information_schema. The definition
+// supplies what the binlog lacks: names and keys without binlog_row_metadata=FULL, triggers and foreign keys.
+//
+// A definition describes the rows of an earlier event only if no DDL has changed the table since. Table.Fits
+// finds most changes, but not all. The caller has to look for later DDL in the binlog.
+package schema
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+var (
+	// ErrNotFound is wrapped by the error for a table that does not exist, or that the account may not see.
+	ErrNotFound = errors.New("the table does not exist, or the account has no privilege on it")
+	// ErrMismatch is wrapped by the error for a definition that differs from a TABLE_MAP event.
+	ErrMismatch = errors.New("the table's definition differs from the binlog")
+)
+
+// Table is the definition of a table.
+type Table struct {
+	Schema, Name string
+	Engine       string
+	// Transactional is true if the engine can roll back.
+	Transactional bool
+	// Versioned is true for a system-versioned table of MariaDB.
+	Versioned bool
+	// Columns has the columns in the order of the binlog.
+	Columns []Column
+	// Keys has the unique keys. The primary key comes first.
+	Keys     []Key
+	Triggers []Trigger
+	// Parents has the foreign keys of this table, and Children those that refer to it.
+	Parents, Children []ForeignKey
+	// A server hides what an account has no privilege for. TriggersKnown is true if the account has TRIGGER
+	// on the table. ChildrenKnown is true if it sees the foreign keys of all tables, for example with REFERENCES.
+	TriggersKnown, ChildrenKnown bool
+}
+
+// Column is a column of a Table.
+type Column struct {
+	Name string
+	// DataType is the name of the type, such as "int". Type is its whole text, such as "int unsigned".
+	DataType, Type string
+	// Charset and Collation are "" for binary strings, and for types without text.
+	Charset, Collation string
+	// Length is the maximum length of a string in bytes.
+	Length uint64
+	// Precision is the digits of a DECIMAL, the bits of a BIT, or the digits of a fraction of a second.
+	Precision, Scale uint64
+	// Generated is true for stored and for virtual generated columns.
+	Generated, Virtual                 bool
+	Nullable, Invisible, AutoIncrement bool
+	OnUpdate                           bool // ON UPDATE CURRENT_TIMESTAMP
+	// Hidden is true for a column that the binlog has and information_schema does not. MariaDB adds row_start
+	// and row_end to a system-versioned table, and DB_ROW_HASH_1 for a unique key on long values.
+	Hidden bool
+}
+
+// Unsigned reports whether the column is a number without a sign.
+func (c *Column) Unsigned() bool {
+	return c.DataType != "enum" && c.DataType != "set" && strings.Contains(c.Type, " unsigned")
+}
+
+// Key is a unique key.
+type Key struct {
+	Name    string
+	Primary bool
+	// Columns has indexes into Table.Columns.
+	Columns []int
+	// Prefix is true if the key has only the beginning of a column.
+	Prefix bool
+	// Expression is true if the key also has expressions, which Columns lacks.
+	Expression bool
+	// Hash is true for MariaDB's unique keys on long values. A server does not search by them.
+	Hash bool
+}
+
+// Trigger is a trigger of a Table.
+type Trigger struct {
+	Name   string
+	Event  string // INSERT, UPDATE or DELETE
+	Timing string // BEFORE or AFTER
+}
+
+// ForeignKey says that the Columns of a Table refer to the ParentColumns of a ParentTable.
+type ForeignKey struct {
+	Name                      string
+	Schema, Table             string
+	Columns                   []string
+	ParentSchema, ParentTable string
+	ParentColumns             []string
+	// OnUpdate and OnDelete are CASCADE, SET NULL, SET DEFAULT, RESTRICT or NO ACTION. They are "" if the
+	// account may not see them.
+	OnUpdate, OnDelete string
+}
+
+// RowKey returns the columns that identify a row: the primary key, or else a unique key of NOT NULL columns.
+// It returns nil if the table has neither.
+func (t *Table) RowKey() []int {
+	for _, k := range t.Keys {
+		if !k.Expression && !k.Hash &&
+			!slices.ContainsFunc(k.Columns, func(i int) bool { return t.Columns[i].Nullable }) {
+			return k.Columns
+		}
+	}
+	return nil
+}

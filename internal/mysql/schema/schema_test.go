@@ -1,0 +1,89 @@
+package schema
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"kingbus/internal/mysql/charset"
+	"kingbus/internal/mysql/rows"
+)
+
+func TestFits(t *testing.T) {
+	utf8 := charset.ByName("utf8mb4")
+	number := Column{Name: "a", DataType: "int", Type: "int"}
+	text := Column{Name: "a", DataType: "varchar", Type: "varchar(8)", Charset: "latin1", Length: 8}
+	enum := Column{Name: "a", DataType: "enum", Type: `enum('it''s','a\\b\n','?')`, Charset: "utf8mb4"}
+	for _, c := range []struct {
+		now  Column
+		then rows.Column
+		want string
+	}{
+		{number, rows.Column{Type: rows.TypeLong, Name: "A", Sign: rows.Signed}, ""},
+		{number, rows.Column{Type: rows.TypeShort}, "type"},
+		{number, rows.Column{Type: rows.TypeLong, Name: "b"}, "name"},
+		{number, rows.Column{Type: rows.TypeLong, Nullable: true}, "nullability"},
+		{number, rows.Column{Type: rows.TypeLong, Sign: rows.Unsigned}, "sign"},
+		{text, rows.Column{Type: rows.TypeVarchar, Meta: 8}, ""},
+		{text, rows.Column{Type: rows.TypeVarchar, Meta: 7}, "type"},
+		{text, rows.Column{Type: rows.TypeVarchar, Meta: 8, Charset: utf8}, "character set"},
+		{enum, rows.Column{Type: rows.TypeEnum, Charset: utf8, Members: []string{"it's", "a\\b\n", "😀"}}, ""},
+		{enum, rows.Column{Type: rows.TypeEnum, Charset: utf8, Members: []string{"a\\b\n", "it's", "😀"}}, "members"},
+		{Column{DataType: "novel"}, rows.Column{}, "type"},
+	} {
+		m := &rows.Table{Columns: []rows.Column{c.then}}
+		err := (&Table{Columns: []Column{c.now}}).Complete(m)
+		if c.want == "" && (err != nil || !m.Named()) ||
+			c.want != "" && (!errors.Is(err, ErrMismatch) || !strings.HasSuffix(err.Error(), c.want)) {
+			t.Errorf("%+v and %+v: %v, want %q", c.now, c.then, err, c.want)
+		}
+	}
+	m := &rows.Table{Columns: []rows.Column{{Type: rows.TypeEnum}}}
+	if err := (&Table{Columns: []Column{enum}}).Complete(m); err != nil || m.Columns[0].Members != nil {
+		t.Errorf("a question mark can stand for any character: %+v, %v", m, err)
+	}
+	if err := (&Table{}).Fits(m); !errors.Is(err, ErrMismatch) {
+		t.Errorf("another number of columns: %v", err)
+	}
+}
+
+func TestGrants(t *testing.T) {
+	for _, c := range []struct {
+		lines               string
+		everywhere, onTable bool
+	}{
+		{"GRANT ALL PRIVILEGES ON *.* TO `a`@`%`", true, true},
+		{"GRANT SELECT, TRIGGER ON *.* TO `a`@`%`", true, true},
+		{"GRANT SELECT ON *.* TO `TRIGGER`@`%`", false, false},
+		{"GRANT TRIGGER ON `my\\_db`.* TO `a`@`%`", false, true},
+		{`GRANT TRIGGER ON "my_db"."t" TO "a"@"%"`, false, true},
+		{"GRANT TRIGGER ON `my_db`.`u` TO `a`@`%`", false, false},
+		{"GRANT TRIGGER ON `*`.* TO `a`@`%`", false, false},
+		{"GRANT TRIGGER ON *.* TO `a`@`%`\nREVOKE TRIGGER ON `my_db`.* FROM `a`@`%`", false, false},
+		{"GRANT TRIGGER ON *.* TO `a`@`%`\nREVOKE TRIGGER ON `other`.* FROM `a`@`%`", false, true},
+	} {
+		var g grants
+		for line := range strings.Lines(c.lines) {
+			g.add(line)
+		}
+		if g.everywhere("TRIGGER") != c.everywhere || g.onTable("TRIGGER", "my_db", "t") != c.onTable {
+			t.Errorf("%s: %+v", c.lines, g)
+		}
+	}
+}
+
+// FuzzMembers checks that the members in a column's type come back as they were.
+func FuzzMembers(f *testing.F) {
+	f.Add("it's", "a\\n\n,'")
+	f.Fuzz(func(t *testing.T, a, b string) {
+		quote := strings.NewReplacer("'", "''", `\`, `\\`, "\n", `\n`, "\r", `\r`, "\x00", `\0`).Replace
+		c := Column{DataType: "enum", Type: "enum('" + quote(a) + "','" + quote(b) + "')"}
+		if got := c.members(); !slices.Equal(got, []string{a, b}) {
+			t.Errorf("%s has %q", c.Type, got)
+		}
+		c.Type = a
+		c.members()
+		new(grants).add(a)
+	})
+}
