@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -28,9 +29,14 @@ The settings retain-size and retain-age purge files automatically.`,
 func binlogListCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the binlog files, with their sizes and times",
-		Example: "  kingbus binlog list\n  kingbus binlog list --json",
+		Example: "  kingbus binlog list\n  kingbus binlog list --json\n  kingbus binlog list --finished",
 	}
-	return listing(p, cmd, binlogsPath, func(_ context.Context, _ *client, b admin.Binlogs) error {
+	finished := cmd.Flags().Bool("finished", false, "print only the names of the finished files, for scripts")
+	listing(p, cmd, binlogsPath, func(_ context.Context, _ *client, b admin.Binlogs) error {
+		if *finished {
+			_, err := fmt.Fprint(p.stdout, finishedNames(b.Files))
+			return err
+		}
 		if len(b.Files) == 0 {
 			_, err := fmt.Fprintln(p.stdout, "there are no binlog files yet")
 			return err
@@ -55,6 +61,19 @@ func binlogListCommand(p process) *cobra.Command {
 		_, err := fmt.Fprintf(p.stdout, "%d files, %s%s\n", len(b.Files)-archived, config.FormatSize(b.Bytes), more)
 		return err
 	})
+	cmd.MarkFlagsMutuallyExclusive("finished", "json")
+	return cmd
+}
+
+// finishedNames returns a line with the name of each file that no longer grows.
+func finishedNames(files []admin.BinlogFile) string {
+	var names strings.Builder
+	for _, f := range files {
+		if !f.Current {
+			names.WriteString(printable(f.Name) + "\n")
+		}
+	}
+	return names.String()
 }
 
 // fileState returns the state of a file for tables.

@@ -28,6 +28,7 @@ by kingbus's clock, also if the clock of the source is wrong.`,
   kingbus binlog find --executed 3e11fa47-71ca-11e1-9e33-c80aa9429562:1-22
   kingbus binlog find --gtid 0-1-100                     # MariaDB
   kingbus binlog find --executed 0-1-100,1-1-7           # MariaDB: gtid_slave_pos of a replica
+  kingbus binlog find --time now --field position        # only FILE:POS
   kingbus binlog find --position binlog.000042:1355 --json`,
 		Args: cobra.NoArgs,
 	}
@@ -42,11 +43,17 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 	cmd.MarkFlagsMutuallyExclusive("time", "gtid", "executed", "position")
 	number := cmd.Flags().Int("history", 0, "the history in which to search, if several have the time or the GTID")
 	asJSON := cmd.Flags().Bool("json", false, "print the place as JSON")
+	field := cmd.Flags().String("field", "", "print only this value, for scripts: "+
+		"position, executed, gtid_pos or committed")
+	cmd.MarkFlagsMutuallyExclusive("field", "json")
 	ask := askFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		request, err := findRequest(cmd)
 		if err != nil {
 			return withCode(exitUsage, err)
+		}
+		if _, known := placeFields(admin.Place{})[*field]; !known && cmd.Flags().Changed("field") {
+			return usageError("--field: %q is none of position, executed, gtid_pos and committed", *field)
 		}
 		request.History = *number
 		c, err := ask()
@@ -65,8 +72,12 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 		if *asJSON {
 			return withCode(exitFailed, writeJSON(p.stdout, place))
 		}
-		executed := strings.ReplaceAll(place.Executed.String(), "\n", " ")
-		text := fmt.Sprintf("position   %s\nexecuted   %s\n", printable(place.Position.String()), orNone(executed))
+		fields := placeFields(place)
+		if *field != "" {
+			_, err = fmt.Fprintln(p.stdout, fields[*field])
+			return withCode(exitFailed, err)
+		}
+		text := fmt.Sprintf("position   %s\nexecuted   %s\n", fields["position"], orNone(fields["executed"]))
 		if !place.GTIDPosition.IsEmpty() {
 			text += fmt.Sprintf("gtid_pos   %s\n", place.GTIDPosition)
 		}
@@ -74,6 +85,20 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 		return withCode(exitFailed, err)
 	}
 	return cmd
+}
+
+// placeFields returns the values for --field by name. A value that does not exist is empty.
+func placeFields(place admin.Place) map[string]string {
+	committed := ""
+	if !place.Committed.IsZero() {
+		committed = timeText(place.Committed)
+	}
+	return map[string]string{
+		"position":  printable(place.Position.String()),
+		"executed":  strings.ReplaceAll(place.Executed.String(), "\n", " "),
+		"gtid_pos":  place.GTIDPosition.String(),
+		"committed": committed,
+	}
 }
 
 // findRequest returns the request for the one flag that is set.

@@ -73,6 +73,33 @@ func TestReplicaCommands(t *testing.T) {
 	d.awaitStatus("no replica", func(st admin.Status) bool { return len(st.Replicas) == 0 })
 }
 
+// TestBinlogForScripts: --finished and --field print nothing but their values.
+func TestBinlogForScripts(t *testing.T) {
+	t.Parallel()
+	d := serveStored(t)
+	const find = "binlog find --position binlog.000001:4 "
+	for args, want := range map[string]string{
+		"binlog list --finished":   "binlog.000001\n",
+		find + "--field position":  "binlog.000001:4\n",
+		find + "--field gtid_pos":  "\n",
+		find + "--field committed": "\n",
+	} {
+		if got := d.want(0, nil, strings.Fields(args)...).stdout; got != want {
+			t.Errorf("%s: got %q, want %q", args, got, want)
+		}
+	}
+	text := d.want(0, nil, "binlog", "find", "--position", "binlog.000002:4").stdout
+	for _, name := range []string{"executed", "committed"} {
+		value := d.want(0, nil, "binlog", "find", "--position", "binlog.000002:4", "--field", name).stdout
+		if !strings.Contains(text, fmt.Sprintf("%-11s%s", name, orNone(strings.TrimSpace(value)))+"\n") {
+			t.Errorf("--field %s: got %q, want its value in %q", name, value, text)
+		}
+	}
+	d.want(exitUsage, []string{`"file" is none of`}, strings.Fields(find+"--field file")...)
+	d.want(exitUsage, []string{"[field json]"}, strings.Fields(find+"--field position --json")...)
+	d.want(exitUsage, []string{"[finished json]"}, "binlog", "list", "--finished", "--json")
+}
+
 func TestBinlogCommands(t *testing.T) {
 	t.Parallel()
 	d := serveStored(t)
