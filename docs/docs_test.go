@@ -154,17 +154,16 @@ func TestNamedTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile("replication-checks.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	names := testName.FindAllString(string(text), -1)
-	for _, name := range names {
-		if !strings.Contains(code.String(), "func "+name+"(") {
-			t.Errorf("replication-checks.md names %s, which does not exist", name)
+	found := 0
+	for path, text := range handWritten(t) {
+		for _, name := range testName.FindAllString(text, -1) {
+			found++
+			if !strings.Contains(code.String(), "func "+name+"(") {
+				t.Errorf("%s names %s, which does not exist", path, name)
+			}
 		}
 	}
-	if len(names) == 0 {
+	if found == 0 {
 		t.Error("no names were found")
 	}
 }

@@ -50,7 +50,6 @@ install)
 	copy "$share/doc/kingbus" README.md CHANGELOG.md LICENSE monitoring/alerts.yml monitoring/dashboard.json
 	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png
 	copy "$share/doc/kingbus/docs/cdc" docs/cdc/*.md
-	copy "$share/doc/kingbus/docs/managed" docs/managed/*.md
 	copy "$share/doc/kingbus/docs/format" docs/format/*.md
 	if system; then
 		sh packaging/preinstall.sh

@@ -29,7 +29,7 @@ func (c Conn) Copying(ctx context.Context) (bool, error) {
 }
 
 // MariaRebuild says how an operator rebuilds a MariaDB.
-const MariaRebuild = "Replace its data with a dump of another server (docs/failover.md, \"Rebuild the old source\"), " +
+const MariaRebuild = "Replace its data with a dump of another server (docs/errant-transactions.md, \"MariaDB\"), " +
 	"and then run `kingbus server rejoin` again"
 
 // Cloneable returns the reason why a server can neither be copied nor receive a copy, or nil.

@@ -14,7 +14,7 @@ type alone struct {
 	// stopped were confirmed by a shutdown that kingbus could see in time.
 	stopped gtid.Set
 	// excepted were confirmed by a shutdown that no node saw, or that came after the fence of a
-	// failover. This is the exception of docs/failover.md.
+	// failover. This is the exception of docs/guarantees.md.
 	excepted gtid.Set
 }
 

@@ -15,7 +15,7 @@
 # module needs more of them than the client that build.sh builds.
 modules() {
 	local module folder
-	module=$(sed -n 's/^ *go get //p' docs/cdc/go-mysql.md)
+	module=$(sed -n 's/^ *go get //p' docs/cdc/libraries.md)
 	folder=$(mktemp -d)
 	(cd "$folder" && go mod init follow && go get "$module") >"$folder/log" 2>&1 || fail "go get: $(tail -5 "$folder/log")"
 	rm -r "$folder"

@@ -3,10 +3,11 @@
 # is written, and compares the output with the next block of text. It needs root, and the network
 # only the first time.
 #
-#	test/docs/check.sh [FOLDER]    creates the Debian in FOLDER, and keeps it for the next time
+#	test/docs/check.sh [DIR]    creates the Debian in DIR, and keeps it for the next time
 #
 # DOCS_CHECK_LOG=FILE also writes the whole output to a file. DOCS_CHECK_PAGES='cluster.md accounts.md'
-# runs only these pages. Most pages need what the pages before them have created.
+# runs only these pages. Most pages need what the pages before them have created. PAGE.md:ANCHOR is one
+# section of a page.
 #
 # Each host of the pages is a set of namespaces, which end with this script. It has its own network,
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
@@ -24,6 +25,9 @@
 # next block of text. In this block, … stands for any text within a line, or, on a line of its own,
 # for any lines. Several blanks are equal to one. After "text until", the commands are repeated
 # until they print the text. After "text fails", they must end with an error.
+#
+# The line <!-- check NAME --> runs the section "## NAME" of the file with the page's name in
+# test/docs/steps. These steps serve only the check: they create data, cause failures and compare results.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -39,12 +43,13 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . test/docs/servers.sh
 
 # Each page needs what the pages before it have created.
-pages="install container kubernetes single-node cluster instances accounts new-replica move-replica retention slots backup archive
-	restore find-position replace-node lost-majority upgrade semi-sync managed-mysql monitoring status certificates
-	switch-source mysql-8.4 find-source orchestrator
-	cdc cdc/debezium cdc/flink-cdc cdc/canal cdc/maxwell cdc/go-mysql cdc/zongji cdc/python failover
-	production production-mariadb"
-pages=${DOCS_CHECK_PAGES:-$(printf '%s.md ' $pages)}
+pages="container.md kubernetes.md install.md automation.md:cluster accounts.md replicas.md retention.md backup.md
+	archive.md restore.md find-position.md replace-node.md disaster-recovery.md automation.md:semi-sync semi-sync.md
+	managed-mysql.md monitoring.md status.md security.md automation.md:managed-servers switchover.md upgrade.md
+	find-source.md orchestrator.md reads.md
+	cdc.md cdc/debezium.md cdc/flink-cdc.md cdc/canal.md cdc/maxwell.md cdc/libraries.md failover.md
+	production.md production-mariadb.md"
+pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
 
 # pages_of SERVER prints the pages that run with that server.
 pages_of() {
@@ -64,9 +69,6 @@ old_version=0.3.0
 new_version=$(sed -n 's/^var version = "\(.*\)"$/\1/p' cmd/kingbus/version.go)
 
 if [ "${1:-}" != inside ]; then
-	for name in $(cd docs && grep -lrE '^ *(#|--) on [a-z]+[0-9]' --include='*.md' . | sed 's|^\./||'); do
-		[ -n "${DOCS_CHECK_PAGES:-}" ] || [[ " $pages " == *" $name "* ]] || fail "$name has commands, but is not in the list of pages"
-	done
 	[ -z "${DOCS_CHECK_LOG:-}" ] || : >"$DOCS_CHECK_LOG"
 	debian=${1:-/var/tmp/kingbus-debian}
 	debian "$debian"
@@ -92,7 +94,6 @@ if [ "${1:-}" != inside ]; then
 fi
 debian=$2 server=$3 mysql=$(cached_server "$3")/root
 package=$PWD/bin
-docs=$PWD/docs
 tools=$PWD/bin/cdc
 
 # The hosts, each with the last part of its address.
@@ -206,7 +207,7 @@ host() { # name, last part of the address
 	systemctl | put "$name" /usr/local/sbin/systemctl 755
 	printf '#!/bin/bash\nwhile [ $# -gt 0 ]; do case $1 in -u) unit=$2; shift ;; -n) lines=$2; shift ;; esac; shift; done\nexec tail -n "${lines:-+1}" "/var/log/$unit.journal"\n' |
 		put "$name" /usr/local/bin/journalctl 755
-	# scp FILE… HOST:FOLDER
+	# scp [-r] FILE… HOST:DIRECTORY
 	printf '#!/bin/bash\nset -e\nto=${!#}\nexec cp "${@:1:$#-1}" "/srv/hosts/${to%%%%:*}${to#*:}"\n' | put "$name" /usr/local/bin/scp 755
 }
 
@@ -223,7 +224,7 @@ world() {
 		mount --bind /mnt "/mnt/$name/srv/hosts"
 		for other in $(names); do mount --bind "/mnt/$other" "/mnt/$name/srv/hosts/$other"; done
 	done
-	mkdir -m 777 /mnt/archive # an NFS folder of the nodes
+	mkdir -m 777 /mnt/archive # an NFS directory of the nodes
 	for name in k1 k2 k3; do
 		mkdir -p "/mnt/$name/srv/archive"
 		mount --bind /mnt/archive "/mnt/$name/srv/archive"
@@ -321,12 +322,22 @@ before_section() {
 	esac
 }
 
-# play FILE: runs a page. A block in a list is indented; its lines lose that indentation.
+# anchor HEADING prints the anchor of a line like "## Managed servers".
+anchor() {
+	local text=${1#'## '}
+	text=${text,,}
+	echo "${text// /-}"
+}
+
+# play FILE [ANCHOR]: runs a page, or one section. A block in a list is indented; its lines lose that
+# indentation.
 play() {
-	local text='' state='' n=0 how='' indent='' want=''
-	page=docs/${1#"$docs"/} kind='' where='' commands='' line=0
+	local text='' state='' n=0 how='' indent='' want='' only=${2:-} section='' before=$blocks
+	local page=$1 kind='' where='' commands='' line=0
 	while IFS= read -r text || [ -n "$text" ]; do
 		n=$((n + 1))
+		[[ -n $state || $text != '## '* ]] || section=$(anchor "$text")
+		[[ -z $only || $section == "$only" ]] || continue
 		[ -n "$state" ] || indent=${text%%[! ]*}
 		text=${text#"$indent"}
 		case $state:$text in
@@ -334,6 +345,7 @@ play() {
 		:'```text'*) how=${text#'```text'} how=${how# } state=text want='' ;;
 		:'```'*) state=other ;;
 		:'## '*) perform '' ''; before_section "$text" ;;
+		:'<!-- check '*) perform '' ''; text=${text#'<!-- check '}; play "test/docs/steps/${page#docs/}" "${text% -->}" ;;
 		first:'# on '* | first:'-- on '*) where=${text#*on } state=commands ;;
 		first:*) fail "$page:$n: the first line of a block of commands says on which hosts: # on k1 k2" ;;
 		commands:'```' | other:'```') state='' ;;
@@ -341,22 +353,25 @@ play() {
 		text:'```') perform "$how" "${want%$'\n'}"; state='' ;;
 		text:*) want+=$text$'\n' ;;
 		esac
-	done <"$1"
+	done <"/mnt/pages/$page"
 	perform '' ''
 	[ -z "$state" ] || fail "$page: the last block is not closed"
+	[ $blocks -gt $before ] || fail "$page${only:+:$only} has no commands"
 }
 
 world
 say "the hosts are up (${SECONDS}s)"
 if [ -n "${DOCS_CHECK_LOG:-}" ]; then trap 'cat /mnt/log >>"$DOCS_CHECK_LOG"' EXIT; fi
 blocks=0
-cp -r "$docs" /mnt/docs # the original may change meanwhile
-docs=/mnt/docs
+mkdir /mnt/pages
+cp -r --parents docs test/docs/steps /mnt/pages # the originals may change meanwhile
 for name in $(pages_of "$server"); do
 	say "$name (${SECONDS}s)"
+	IFS=: read -r name section <<<"$name"
+	page=docs/$name
 	[ "$name" != kubernetes.md ] || kubernetes
 	before_page "$name"
-	play "$docs/$name"
+	play "$page" "$section"
 	after_page "$name"
 	[ "$name" != kubernetes.md ] || stop_kubernetes
 done

@@ -100,7 +100,7 @@ func (s *server) setSemiSync(name, value string) {
 	}
 }
 
-// copyFrom replaces the data of a MariaDB, with the statements of docs/failover.md.
+// copyFrom replaces the data of a MariaDB, with the statements of docs/errant-transactions.md.
 func (s *server) copyFrom(other *server) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Limit())

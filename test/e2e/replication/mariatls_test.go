@@ -15,7 +15,7 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// TestMariaDBVerifies connects MariaDB 11.8 as docs/move-replica.md says. Since version 11.4, MariaDB
+// TestMariaDBVerifies connects MariaDB 11.8 as docs/replicas.md says. Since version 11.4, MariaDB
 // verifies the certificate of a source, except that of 127.0.0.1.
 func TestMariaDBVerifies(t *testing.T) {
 	rig.Declare(t)

@@ -17,7 +17,7 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// TestNewMySQL moves a source and its replica from MySQL 8.0 to 8.4, as docs/mysql-8.4.md says: first the
+// TestNewMySQL moves a source and its replica from MySQL 8.0 to 8.4, as docs/upgrade.md says: first the
 // replica, then the old source, and back in between. Then both move to 9.7. An application writes
 // and a CDC client reads all the time. In the end, both servers and the client have every confirmed
 // row once.

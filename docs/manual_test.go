@@ -1,0 +1,167 @@
+package docs
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// generated are the pages that `make docs` writes.
+var generated = []string{"docs/api.md", "docs/configuration.md", "docs/metrics.md", "docs/performance.md"}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// manual returns the text of each page in docs/ by its path, except the file formats in docs/format.
+func manual(t *testing.T) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	for path := range pages(t) {
+		if strings.HasPrefix(path, "docs/") && !strings.HasPrefix(path, "docs/format/") {
+			all[path] = read(t, path)
+		}
+	}
+	return all
+}
+
+// handWritten returns the manual without the generated pages.
+func handWritten(t *testing.T) map[string]string {
+	t.Helper()
+	all := manual(t)
+	for _, path := range generated {
+		delete(all, path)
+	}
+	return all
+}
+
+// TestManualLength: the hand-written manual stays short. It is every Markdown file below docs/, except
+// the generated pages and docs/format. Words are counted as by `wc -w`, with code, tables and comments.
+func TestManualLength(t *testing.T) {
+	const limit = 34_000
+	all := handWritten(t)
+	words := 0
+	for _, text := range all {
+		words += len(strings.Fields(text))
+	}
+	t.Logf("%d words on %d pages", words, len(all))
+	if words > limit {
+		t.Errorf("the manual has %d words, want at most %d", words, limit)
+	}
+}
+
+// TestSearchTerms: each term that a DBA searches for is in the title of its page, and in no other title.
+func TestSearchTerms(t *testing.T) {
+	all := manual(t)
+	for term, want := range map[string]string{
+		"point-in-time recovery": "docs/restore.md",
+		"split brain":            "docs/guarantees.md",
+		"rpo":                    "docs/guarantees.md",
+		"switchover":             "docs/switchover.md",
+		"failover":               "docs/failover.md",
+		"rolling upgrade":        "docs/upgrade.md",
+		"downgrade":              "docs/upgrade.md",
+		"latency":                "docs/performance.md",
+		"throughput":             "docs/performance.md",
+		"disaster recovery":      "docs/disaster-recovery.md",
+		"galera":                 "docs/galera.md",
+		"errant transaction":     "docs/errant-transactions.md",
+		"data corruption":        "docs/corruption.md",
+	} {
+		var found []string
+		for path, text := range all {
+			title, _, _ := strings.Cut(text, "\n")
+			if strings.Contains(strings.ToLower(title), term) {
+				found = append(found, path)
+			}
+		}
+		if !slices.Equal(found, []string{want}) {
+			t.Errorf("%q is in the titles of %v, want only %s", term, found, want)
+		}
+	}
+}
+
+var (
+	hostLine  = regexp.MustCompile(`(?m)^ *(#|--) on [a-z]+\d|<!-- check `)
+	checkLine = regexp.MustCompile(`<!-- check (\S+) -->`)
+	pageList  = regexp.MustCompile(`(?m)^pages="([^"]+)"`)
+)
+
+// TestChecked: `make docs-check` runs each section that has commands with a host.
+func TestChecked(t *testing.T) {
+	list := pageList.FindStringSubmatch(read(t, "test/docs/check.sh"))
+	if list == nil {
+		t.Fatal("test/docs/check.sh has no list of pages")
+	}
+	listed := strings.Fields(list[1])
+	for path, text := range manual(t) {
+		name := strings.TrimPrefix(path, "docs/")
+		for section := range strings.SplitSeq(text, "\n## ") {
+			heading, _, _ := strings.Cut(section, "\n")
+			runs := slices.Contains(listed, name) || slices.Contains(listed, name+":"+anchor(heading))
+			if hostLine.MatchString(section) && !runs {
+				t.Errorf("%s has commands in %q, but test/docs/check.sh does not list them", path, heading)
+			}
+		}
+	}
+}
+
+// TestSteps: the pages call exactly the sections that their files in test/docs/steps have.
+func TestSteps(t *testing.T) {
+	steps := map[string]bool{}
+	for path, p := range pages(t) {
+		if name, ok := strings.CutPrefix(path, "test/docs/steps/"); ok {
+			for heading := range p.anchors {
+				steps["docs/"+name+"#"+heading] = true
+			}
+		}
+	}
+	for path, text := range manual(t) {
+		for _, call := range checkLine.FindAllStringSubmatch(text, -1) {
+			if !steps[path+"#"+call[1]] {
+				t.Errorf("%s calls the step %s twice, or test/docs/steps lacks it", path, call[1])
+			}
+			delete(steps, path+"#"+call[1])
+		}
+	}
+	for step := range steps {
+		t.Errorf("test/docs/steps has %s, which its page does not call", step)
+	}
+}
+
+var mention = regexp.MustCompile(`\bdocs/[a-z0-9/.-]+\.md\b`)
+
+// TestMentions: each page that a message, a comment or a packaged file names exists.
+func TestMentions(t *testing.T) {
+	for _, dir := range []string{"cmd", "internal", "monitoring", "packaging", "test"} {
+		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, d os.DirEntry, err error) error {
+			if err != nil {
+				return err
+			}
+			if d.Name() == "testdata" {
+				return filepath.SkipDir
+			}
+			if !d.Type().IsRegular() {
+				return nil
+			}
+			text, err := os.ReadFile(path)
+			for _, name := range mention.FindAllString(string(text), -1) {
+				if _, err := os.Stat(filepath.Join(root, name)); err != nil {
+					t.Errorf("%s names %s, which does not exist", path, name)
+				}
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
