@@ -22,8 +22,9 @@ func binlogCommand(p process) *cobra.Command {
 The settings retain-size and retain-age purge files automatically.`,
 		Example: `  kingbus binlog list
   kingbus binlog find --time 2026-01-31T14:00:00Z
+  kingbus binlog search --table shop.orders --since 30m --kind delete
   kingbus binlog purge --before 7d --dry-run`,
-	}, binlogListCommand(p), binlogFindCommand(p), binlogGetCommand(p), binlogPurgeCommand(p))
+	}, binlogListCommand(p), binlogFindCommand(p), binlogSearchCommand(p), binlogGetCommand(p), binlogPurgeCommand(p))
 }
 
 func binlogListCommand(p process) *cobra.Command {

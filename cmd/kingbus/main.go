@@ -26,7 +26,7 @@ const (
 	exitRefused = 6 // the cluster does not accept this node
 
 	exitNotReached = 7 // check: a goal is not reached
-	exitUnknown    = 8 // check: a goal is unknown
+	exitUnknown    = 8 // check: a goal is unknown; binlog search: matches may be missing
 )
 
 const exitCodes = `Exit codes:
@@ -39,7 +39,7 @@ const exitCodes = `Exit codes:
   6  the cluster does not accept this node: it was removed, lost data that it had acknowledged, or its version
      is too old; a restart does not help
   7  check: a goal is not reached
-  8  check: it is unknown whether a goal is reached`
+  8  check: it is unknown whether a goal is reached; binlog search: matches may be missing`
 
 // exitError is the error of a command, with its exit code.
 type exitError struct {

@@ -177,6 +177,7 @@ func testConfig() Config {
 		NewHistory: planHistory,
 		Servers:    newServers(),
 		Restore:    restorer{},
+		Search:     searcher{},
 		Primary:    func() string { return "db1:3306" },
 		Dumps:      &dumps{},
 		Variables:  newVariables(),

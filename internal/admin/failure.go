@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/search"
 	"kingbus/internal/server"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
@@ -208,6 +209,8 @@ func known() []failure {
 			server.ErrNoReplica,
 			"`kingbus replica list` shows the replicas of this node; each node has its own",
 		},
+		{CodeBadRequest, search.ErrRequest, ""},
+		{CodeForbidden, search.ErrValues, "use the token in keys/admin-token of the data directory"},
 		{CodeNotFound, stream.ErrNoHistory, "`kingbus status` shows the histories"},
 		{CodeConflict, stream.ErrHistoryOutdated, "run the command again"},
 		{CodeNotFound, stream.ErrNoFile, "`kingbus binlog list` shows the files"},

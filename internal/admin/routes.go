@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/journal"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
+	"kingbus/internal/search"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
@@ -238,6 +239,12 @@ func (s *Server) binlogRoutes() []route {
 			"POST", "/api/v1/binlogs/find", "findPosition", mayLook, s.searching(s.findPlace),
 			"Find the place in the binlog that a time, a GTID or a position names (SHOW BINARY LOG STATUS FOR)",
 			Find{}, Place{},
+		},
+		{
+			"POST", "/api/v1/search", "searchBinlog", mayLook, s.search,
+			"Find transactions by time, table, kind of change, statement, size or value, the newest first. The " +
+				"read-only token gets no statements and rows. To end the search, close the connection",
+			search.Request{}, manyOf{SearchLine{}},
 		},
 		{
 			"GET", "/api/v1/binlogs/{name}", "downloadBinlog", mayRead, s.binlog,

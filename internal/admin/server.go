@@ -47,6 +47,7 @@ type Config struct {
 	// NewHistory plans a new history, and begins it.
 	NewHistory func(context.Context, history.Request) (history.Plan, error)
 	Restore    Restore
+	Search     Searcher // optional
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps
@@ -104,6 +105,7 @@ type Server struct {
 	stop      context.CancelFunc
 	views     chan struct{} // has one token for each client that looks into the binlog
 	responses chan struct{} // has one token for each response with a part of the binlog
+	searches  chan struct{} // has one token for each running search
 	exports   chan struct{} // has one token for each running export
 	verifies  chan struct{} // has a token while a comparison of the nodes runs, which reads all disks
 	balanced  struct {      // cached answers of isReplica
@@ -141,6 +143,7 @@ func New(cfg Config) (*Server, error) {
 		audit:     logging.Complete(cfg.Log),
 		views:     make(chan struct{}, maxViews),
 		responses: make(chan struct{}, maxResponses),
+		searches:  make(chan struct{}, maxSearches),
 		exports:   make(chan struct{}, maxExports),
 		verifies:  make(chan struct{}, 1),
 	}

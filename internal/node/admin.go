@@ -51,6 +51,7 @@ func (n *Node) startAdmin() error {
 		Servers:    recordedServers{n.servers, n},
 		Inspect:    n.inspect,
 		Restore:    n.restorer(),
+		Search:     n.searcher(),
 		Dumps:      n.server,
 		Variables:  n.variables,
 		Settings:   n.cfg.Given(),

@@ -1,0 +1,173 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/search"
+)
+
+const searchPath = "/api/v1/search"
+
+const (
+	defaultMatches = 50
+	// defaultHistory is how many rows of a transaction a search by value shows.
+	defaultHistory = 20
+)
+
+const searchHelp = `Find the transactions that pass all filters, on the node's disk and in the archive. The newest
+come first. Ctrl-C ends the search on the node, too. Times are those of the commits, and UTC
+unless they have an offset. MariaDB logs when the last statement of a transaction began.
+
+--where shows the history of a row. It matches the value before or after a change, as SELECT
+prints it: case matters, a TIMESTAMP is in UTC, and binary strings begin with 0x.
+
+Columns have names if the source has binlog_row_metadata=FULL. Otherwise, kingbus asks the
+source for the table's present definition, and uses it unless DDL has changed the table since.
+One of its accounts there needs SELECT on the table. Without names, columns are @1, @2 and so on.
+
+--statement matches DDL and TRUNCATE. It matches changes of rows only if the source logs their
+statements: binlog_rows_query_log_events=ON, or binlog_annotate_row_events on MariaDB.
+
+The read-only token sees tables and numbers of rows, and cannot use --where or --statement.
+Passwords in statements are always hidden. Rolled-back changes are not shown. Rows that foreign
+keys have changed are missing unless the source has logged them.
+
+Notes on standard error say what could not be searched. The exit code is 8 if matches may be
+missing for that reason. It is 0 otherwise, also if nothing matches.
+
+With --json, each line has one of the fields match, note and done: see POST /api/v1/search.`
+
+func binlogSearchCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "search",
+		Short: "Find transactions by time, table, kind of change, statement, size or value",
+		Long:  searchHelp,
+		Example: `  kingbus binlog search --table shop.orders --since 30m --kind delete
+  kingbus binlog search --table 'shop.*' --min-rows 1000 --rows 3
+  kingbus binlog search --statement 'DROP%' --since 7d
+  kingbus binlog search --table shop.orders --where id=42     # the history of a row
+  kingbus binlog search --since 2026-01-31T14:00:00Z --until 2026-01-31T15:00:00Z --limit 0 --json`,
+		Args: cobra.NoArgs,
+	}
+	filter := filterFlags(cmd)
+	limit := cmd.Flags().Int("limit", defaultMatches, "stop after so many transactions; 0 means no limit")
+	shown := cmd.Flags().Int("rows", 0, fmt.Sprintf("show up to so many matching rows of each transaction "+
+		"(default %d with --where)", defaultHistory))
+	before := cmd.Flags().String("before", "", "only before this position, FILE:POS: continues after --limit")
+	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each transaction")
+	ask := askFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		req := search.Request{Limit: *limit, Rows: *shown}
+		if req.Filter, err = filter(); err != nil {
+			return withCode(exitUsage, err)
+		}
+		if len(req.Where) > 0 && !cmd.Flags().Changed("rows") {
+			req.Rows = defaultHistory
+		}
+		if cmd.Flags().Changed("before") {
+			req.Before = new(binlog.Position)
+			if *req.Before, err = binlog.ParsePosition(*before); err != nil {
+				return usageError("--before: %v; for a time, use --until", err)
+			}
+		}
+		if err := req.Check(true); err != nil {
+			return withCode(exitUsage, err)
+		}
+		c, err := ask()
+		if err != nil {
+			return err
+		}
+		out := &searchOutput{process: p, asJSON: *asJSON, rows: req.Rows > 0, shown: newProgress(p.stderr, "")}
+		defer out.shown.end()
+		return searchExit(c.searchBinlog(cmd.Context(), req, out.line))
+	}
+	return cmd
+}
+
+// searchExit returns the error for the end of a search, with its exit code.
+func searchExit(done search.Summary, err error) error {
+	switch {
+	case answered(err, admin.CodeBadRequest):
+		return withCode(exitUsage, err)
+	case err != nil:
+		return withCode(exitFailed, err)
+	case done.Incomplete:
+		return withCode(exitUnknown, errors.New("matching transactions may be missing: see the warnings"))
+	}
+	return nil
+}
+
+// filterFlags adds the filters of a search to a command. The function returns their values.
+func filterFlags(cmd *cobra.Command) func() (search.Filter, error) {
+	var f search.Filter
+	flags := cmd.Flags()
+	since := flags.String("since", "", "committed at this time or later: a time like 2026-01-31T14:00:00Z, "+
+		"or an age like 30m")
+	until := flags.String("until", "", "committed before this time or age")
+	flags.StringArrayVar(&f.Tables, "table", nil, "changes of these tables: SCHEMA.TABLE or TABLE, with * and ? "+
+		"as wildcards; can be repeated")
+	flags.StringArrayVar(&f.Kinds, "kind", nil, "these kinds of change, with commas between them: "+
+		strings.Join(search.Kinds(), ", "))
+	flags.StringVar(&f.Statement, "statement", "", "statements that match this pattern of LIKE, such as 'DROP%'")
+	flags.Uint64Var(&f.MinRows, "min-rows", 0, "transactions with at least so many matching rows")
+	flags.StringArrayVar(&f.Where, "where", nil, "rows with this value before or after their change: COLUMN=VALUE "+
+		"or COLUMN=NULL; if repeated, all must hold")
+	_ = cmd.RegisterFlagCompletionFunc("kind", // it fails only for an unknown flag
+		cobra.FixedCompletions(search.Kinds(), cobra.ShellCompDirectiveNoFileComp))
+	return func() (_ search.Filter, err error) {
+		if flags.Changed("since") {
+			if f.Since, f.SinceSecondsAgo, err = parseTime("since", *since); err != nil {
+				return f, err
+			}
+		}
+		if flags.Changed("until") {
+			if f.Until, f.UntilSecondsAgo, err = parseTime("until", *until); err != nil {
+				return f, err
+			}
+		}
+		if flags.Changed("statement") && f.Statement == "" {
+			return f, errors.New("--statement is empty: give a pattern like 'DROP%'")
+		}
+		return f, f.Check()
+	}
+}
+
+// searchBinlog lets the node search, and calls each with every line of the result.
+func (c *client) searchBinlog(
+	ctx context.Context, req search.Request, each func(search.Line) error,
+) (done search.Summary, err error) {
+	resp, err := c.do(ctx, http.MethodPost, searchPath, req)
+	if err != nil {
+		return done, err
+	}
+	defer closeBody(resp)
+	for d := json.NewDecoder(resp.Body); ; {
+		var line admin.SearchLine
+		switch err := d.Decode(&line); {
+		case err != nil && ctx.Err() != nil:
+			return done, errors.New("the search was interrupted, so older transactions are missing")
+		case errors.Is(err, io.EOF):
+			return done, errors.New("the node closed the connection before the search had ended; look at its log")
+		case err != nil:
+			return done, fmt.Errorf("the search was interrupted, so older transactions are missing: %w", err)
+		case line.Failure != nil:
+			return done, &answerError{*line.Failure}
+		}
+		if err := each(line.Line); err != nil {
+			return done, err
+		}
+		if line.Done != nil {
+			return *line.Done, nil
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"kingbus/internal/search"
+)
+
+// maxSearches limits how many searches run at the same time. Each uses up to one CPU.
+const maxSearches = 2
+
+// Searcher finds transactions. *search.Searcher implements it, and describes the method.
+type Searcher interface {
+	Run(ctx context.Context, req search.Request, values bool, emit func(search.Line) error) error
+}
+
+// SearchLine is a line of the response to a search. It has exactly one field. The last line has done
+// or failure. Without such a line, the result is incomplete.
+type SearchLine struct {
+	search.Line
+	Failure *Failure `json:"failure,omitempty"`
+}
+
+// Search runs a search with the rights of a request's client, as POST /api/v1/search does. It ends
+// when the context of the request does.
+func (a Answers) Search(r *http.Request, req search.Request, emit func(search.Line) error) error {
+	done, err := a.s.admitSearch(r, req)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return a.s.runSearch(r, req, emit)
+}
+
+func mayReadData(r *http.Request) bool { return callerOf(r.Context()).rights >= mayRead }
+
+// admitSearch checks a search, and counts it until done is called.
+func (s *Server) admitSearch(r *http.Request, req search.Request) (done func(), err error) {
+	if callerOf(r.Context()).rights < mayLook {
+		return nil, fail(CodeUnauthorized, "a search needs a login")
+	}
+	if s.cfg.Search == nil {
+		return nil, fail(CodeUnavailable, "this node cannot search")
+	}
+	if err := req.Check(mayReadData(r)); err != nil {
+		return nil, err
+	}
+	select {
+	case s.searches <- struct{}{}:
+		return func() { <-s.searches }, nil
+	default:
+		return nil, &failure{
+			CodeBusy,
+			errors.New("this node runs as many searches as it can"),
+			"wait for one to end, or use another node",
+		}
+	}
+}
+
+// runSearch runs a search until the client leaves or the server stops.
+func (s *Server) runSearch(r *http.Request, req search.Request, emit func(search.Line) error) error {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(s.stopping, cancel)()
+	err := s.cfg.Search.Run(ctx, req, mayReadData(r), emit)
+	if err != nil && s.stopping.Err() != nil {
+		return &failure{CodeUnavailable, errors.New("the node is shutting down"), "search again on another node"}
+	}
+	return err
+}
+
+func (s *Server) search(w http.ResponseWriter, r *http.Request) {
+	b, err := body(w, r)
+	var req search.Request
+	if err == nil && len(b) > 0 {
+		req, err = decode[search.Request](b, "a search")
+	}
+	var done func()
+	if err == nil {
+		done, err = s.admitSearch(r, req)
+	}
+	if err != nil {
+		s.fail(w, err)
+		return
+	}
+	defer done()
+	s.writeLines(w, func(line func(any)) {
+		err := s.runSearch(r, req, func(l search.Line) error {
+			line(SearchLine{Line: l})
+			return r.Context().Err()
+		})
+		if err != nil {
+			_, f := FailureOf(err)
+			line(SearchLine{Failure: &f})
+		}
+	})
+}

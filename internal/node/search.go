@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kingbus/internal/mysql/schema"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/search"
+)
+
+const (
+	// catchUpTime limits each step of catchUp.
+	catchUpTime = 3 * time.Second
+	// defineTime limits the reading of a table's definition.
+	defineTime = 10 * time.Second
+)
+
+func (n *Node) searcher() *search.Searcher {
+	return &search.Searcher{Binlog: n.binlog, Define: n.define, CatchUp: n.catchUp}
+}
+
+// define implements search.Searcher.Define.
+func (n *Node) define(ctx context.Context, database, name string) (t *schema.Table, err error) {
+	ctx, cancel := context.WithTimeout(ctx, defineTime)
+	defer cancel()
+	err = n.onTables(ctx, func(q schema.Querier) error {
+		t, err = schema.ReadColumns(ctx, q, database, name)
+		return err
+	})
+	return t, err
+}
+
+// onTables calls do with a connection to the source, for the definitions of tables. It tries the
+// accounts that kingbus has there until one sees the tables: do returns schema.ErrNotFound otherwise.
+func (n *Node) onTables(ctx context.Context, do func(schema.Querier) error) error {
+	f := n.following.Load()
+	if f.source.Addr() == "" {
+		return errors.New("no source is configured")
+	}
+	on := func(c mysqlctl.Conn) error { return do(c.Client) }
+	var accounts []func() error
+	if s, managed := n.servers.Source(); managed {
+		accounts = append(accounts, func() error { return mysqlctl.Network(nil).Through(&n.dialer).On(ctx, s, on) })
+	}
+	if n.cfg.Reads.User != "" {
+		accounts = append(accounts, func() error { return n.asReader(ctx, f.source.Addr(), do) })
+	}
+	for _, try := range accounts {
+		if err := try(); err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+	return n.onSource(ctx, f, on)
+}
+
+// asReader calls do with a connection that has the login for forwarded reads.
+func (n *Node) asReader(ctx context.Context, address string, do func(schema.Querier) error) error {
+	login, err := n.readsLogin(address)
+	if err != nil {
+		return err
+	}
+	login.Address = address
+	c, err := n.dialer.Dial(ctx, login)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }() // it has only read
+	return do(c)
+}
+
+// catchUp implements search.Searcher.CatchUp.
+func (n *Node) catchUp(ctx context.Context) error {
+	step, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	if err := n.stream.CatchUp(step); err != nil {
+		return fmt.Errorf("%w, or cannot confirm with a leader that it has them: %w", search.ErrBehind, err)
+	}
+	if n.following.Load().source.Addr() == "" {
+		return nil
+	}
+	source, err := n.lookAtSource(step)
+	if err != nil {
+		return err
+	}
+	limit := time.After(catchUpTime)
+	for {
+		changed := n.stream.Changed()
+		lacks := source.Executed.Subtract(n.binlog.Brief().Executed)
+		if lacks.IsEmpty() {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-limit:
+			return fmt.Errorf("%w: the source has %d more", search.ErrBehind, lacks.Count())
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
