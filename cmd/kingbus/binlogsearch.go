@@ -39,11 +39,14 @@ One of its accounts there needs SELECT on the table. Without names, columns are 
 statements: binlog_rows_query_log_events=ON, or binlog_annotate_row_events on MariaDB.
 
 The read-only token sees tables and numbers of rows, and cannot use --where or --statement.
-Passwords in statements are always hidden. Rolled-back changes are not shown. Rows that foreign
+Passwords in statements are always hidden. Rolled-back rows are not shown. Rows that foreign
 keys have changed are missing unless the source has logged them.
 
 Notes on standard error say what could not be searched. The exit code is 8 if matches may be
 missing for that reason. It is 0 otherwise, also if nothing matches.
+
+While transactions arrive, the search leaves most of the CPU to them, and is slower. A node runs
+two searches at a time.
 
 With --json, each line has one of the fields match, note and done: see POST /api/v1/search.`
 

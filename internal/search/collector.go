@@ -82,7 +82,7 @@ func (c *collector) event(e *scan.Event) error {
 		return c.changes(e)
 	case e.Statement != nil && e.Statement.Comment:
 		c.comment.Statement, c.comment.known, c.comment.listed = *e.Statement, true, false
-		c.comment.matches = c.statement != nil && c.matchesText(e.Statement)
+		c.comment.matches = c.statement != nil && c.statement.rows && c.matchesText(e.Statement)
 	case e.Statement != nil:
 		c.executed(e)
 	case e.Header.Type == binlog.TypeIncident:
@@ -97,10 +97,10 @@ func (c *collector) event(e *scan.Event) error {
 	return nil
 }
 
-// matchesText applies Filter.Statement. It sees no passwords, so a pattern cannot guess them.
+// matchesText applies Filter.Statement.
 func (c *collector) matchesText(s *scan.Statement) bool {
-	matches := c.statement.MatchString(s.Masked())
-	if !matches && s.Cut && (c.statement.rows || !s.Comment) {
+	matches := c.statement.matches(s)
+	if !matches && c.statement.mayMatch(s) {
 		c.note(NoteUndecoded, scan.Name{Table: "statement"}, true, func(tx string) string {
 			return "a statement in " + tx + " is so long that only its beginning was compared with the pattern"
 		})

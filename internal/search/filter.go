@@ -3,7 +3,6 @@ package search
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -171,48 +170,3 @@ func (f *filter) hasKind(k scan.Kind) bool { return len(f.kinds) == 0 || slices.
 
 // needsRows reports whether only rows events can pass the filter.
 func (f *filter) needsRows() bool { return f.minRows > 0 || len(f.where) > 0 }
-
-// like is a pattern for statements.
-type like struct {
-	*regexp.Regexp
-	// rows means that a statement that changes rows can match.
-	rows bool
-}
-
-// leading matches the white space and the comments before a statement.
-const leading = `(?:\s|/\*(?:[^*]|\*+[^*/])*\*+/|(?:--\s|#)[^\n]*\n)*`
-
-// parseLike returns nil for "". A space in the pattern matches any white space.
-func parseLike(pattern string) (*like, error) {
-	if pattern == "" {
-		return nil, nil
-	}
-	if len(pattern) > maxPattern {
-		return nil, invalid("the pattern for statements has more than %d bytes", maxPattern)
-	}
-	pattern = strings.Join(strings.Fields(pattern), " ")
-	var expr strings.Builder
-	escaped := false
-	for _, c := range pattern {
-		switch {
-		case c == ' ':
-			expr.WriteString(`\s+`)
-		case escaped || !strings.ContainsRune(`\%_`, c):
-			expr.WriteString(regexp.QuoteMeta(string(c)))
-		case c == '%':
-			expr.WriteString(".*")
-		case c == '_':
-			expr.WriteString(".")
-		}
-		escaped = c == '\\' && !escaped
-	}
-	re, err := regexp.Compile(`(?is)^` + leading + expr.String() + `\s*$`)
-	if err != nil {
-		return nil, invalid("the pattern for statements is too complex")
-	}
-	start := strings.ToUpper(pattern[:strings.IndexAny(pattern+"%", `%_\ `)])
-	verbs := []string{"INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "CALL", "DO", "/*"}
-	return &like{re, slices.ContainsFunc(verbs, func(verb string) bool {
-		return strings.HasPrefix(verb, start) || strings.HasPrefix(start, verb)
-	})}, nil
-}

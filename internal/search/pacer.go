@@ -30,8 +30,15 @@ type pacer struct {
 }
 
 func newPacer(changes func() <-chan struct{}) pacer {
-	const spare = 8 // with more CPUs than these, one is free for a search
-	factor := time.Duration(spare / max(2, runtime.GOMAXPROCS(0)))
+	var factor time.Duration // with many CPUs, one is free for a search
+	switch cpus := runtime.GOMAXPROCS(0); {
+	case cpus <= 2:
+		factor = 7
+	case cpus <= 4:
+		factor = 2
+	case cpus < 8:
+		factor = 1
+	}
 	return pacer{changes: changes, changed: changes(), factor: factor, began: time.Now()}
 }
 

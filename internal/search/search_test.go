@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/scan"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/scantest"
 )
@@ -182,7 +183,7 @@ func TestPatterns(t *testing.T) {
 		"TABLE%": false, "%.%": false,
 	} {
 		like, err := parseLike(pattern)
-		if err != nil || like.MatchString(" /* app **/ DROP\n TABLE a_b") != want {
+		if err != nil || like.matches(&scan.Statement{Text: " /* app **/ DROP\n TABLE a_b"}) != want {
 			t.Errorf("%s: %v, want %v", pattern, err, want)
 		}
 	}
