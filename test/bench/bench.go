@@ -47,6 +47,7 @@ func Phases() []Phase {
 		{"huge", "store and serve one transaction of 2 GB", []string{hugeSet}, (*bench).huge},
 		{"archive", "ingest with an archive, and serve from it", []string{smallSet}, (*bench).archive},
 		{"reads", "read a table through kingbus", nil, (*bench).reads},
+		{"search", "search the binlog, and commit meanwhile", []string{smallSet}, (*bench).search},
 		{"idle", "many nodes on one machine with nothing to do", nil, (*bench).idle},
 	}
 }
