@@ -315,8 +315,11 @@ func (c *collector) undecoded(v *view, err error) {
 			tx,
 			err,
 		)
-		if errors.Is(err, rows.ErrNeedsDefinition) {
+		switch {
+		case errors.Is(err, rows.ErrNeedsDefinition):
 			text += "; " + v.why
+		case errors.Is(err, rows.ErrCut), errors.Is(err, rows.ErrTooLarge):
+			text += fmt.Sprintf(". A search decodes %d MiB of an event: read the rest with mysqlbinlog", maxEvent>>20)
 		}
 		return text
 	})
