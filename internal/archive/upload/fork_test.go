@@ -1,12 +1,15 @@
 package upload
 
 import (
+	"context"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -34,6 +37,49 @@ func TestFork(t *testing.T) {
 		})
 		if len(again) != 1 || !strings.Contains(again[0], "binlog.000002") {
 			t.Errorf("the new generation has stored %q", again)
+		}
+	})
+}
+
+// TestLateUpload: an upload of the former cluster arrives after the recovered one has listed the archive.
+// The new leader still gets to know it, as every other reader of the archive does.
+func TestLateUpload(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		former, now, in := newSource(t), newSource(t), newStore(t)
+		former.as, now.as = &recovered{former.Stream, 1}, &recovered{now.Stream, 2}
+		for _, s := range []*source{former, now} {
+			s.file(3)
+			s.name = "binlog.000002"
+			s.want[s.name] = []byte(binlog.Magic)
+			if err := s.feed.Rotate(t.Context(), s.name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		sent, arrive := make(chan struct{}), make(chan struct{})
+		send := sync.OnceFunc(func() { close(sent) })
+		in.set(func(ctx context.Context, operation, name string) error {
+			if operation == "put" && strings.Contains(name, "binlog.000002") {
+				send()
+				<-arrive
+			}
+			return ctx.Err()
+		})
+		c := archive.Config{Store: in}
+		former.node("n1", c)
+		former.append(former.w.Begin(nil))
+		<-sent
+		time.Sleep(time.Hour)
+		n := now.node("n2", c)
+		time.Sleep(listEvery / 2)
+		close(arrive)
+		time.Sleep(listEvery)
+
+		fresh := archive.New(c)
+		if err := fresh.Refresh(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := n.Archive.Files(), fresh.Files(); len(want) != 2 || len(got) != len(want) {
+			t.Errorf("the leader knows %d files, and the archive has %d; want 2", len(got), len(want))
 		}
 	})
 }

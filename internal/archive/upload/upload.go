@@ -94,6 +94,9 @@ const (
 	// minute.
 	retry    = time.Second
 	maxRetry = 30 * time.Second
+	// listEvery is the pause between two listings during the first lateUploads of a term: see keepListed.
+	listEvery   = time.Minute
+	lateUploads = 5 * time.Minute
 )
 
 // task is what the leader does, each in a goroutine of its own. One that fails does not stop the others.
@@ -115,6 +118,7 @@ const (
 type term struct {
 	*Uploader
 	writer archive.Writer
+	began  time.Time // when the cluster was found to own the archive
 	// These belong to one task each.
 	stored    time.Time // when storePart last had nothing more to store
 	ingest    ingest    // of storeFiles
@@ -156,7 +160,7 @@ func (u *Uploader) lead(ctx context.Context) {
 		every time.Duration
 		do    func(context.Context) error
 	}{
-		{taskList, time.Minute, t.listOnce},
+		{taskList, listEvery, t.keepListed},
 		{taskFiles, poll, t.storeFiles},
 		{taskParts, min(poll, u.Lag/4), t.storePart},
 		{taskLimits, poll, t.updateLimits},
@@ -191,6 +195,7 @@ func (t *term) begin(ctx context.Context) error {
 		return err
 	}
 	t.writer = archive.Writer{Generation: owner.Generation, Term: st.Node.Term, Node: t.Node}
+	t.began = time.Now()
 	t.state = stateTask{busy: make(chan struct{}, 1), writer: archive.StateWriter{Archive: t.Archive, Writer: t.writer}}
 	if err := t.refresh(ctx); err != nil {
 		return err
@@ -235,12 +240,13 @@ func (u *Uploader) list(ctx context.Context) error {
 	return nil
 }
 
-// listOnce lists the archive, unless that was done since this node leads.
-func (u *Uploader) listOnce(ctx context.Context) error {
-	if u.listed.Load() {
+// keepListed lists the archive, unless that was done since this node leads. After a recovery, it lists
+// again for a while: an upload of the former cluster may have passed the fence and still be on its way.
+func (t *term) keepListed(ctx context.Context) error {
+	if t.listed.Load() && (t.writer.Generation == 1 || time.Since(t.began) > lateUploads) {
 		return nil
 	}
-	return u.list(ctx)
+	return t.list(ctx)
 }
 
 // persist repeats a task until it succeeds. It returns false if ctx has ended.
