@@ -46,7 +46,8 @@ public final class Follow {
         Map<String, String> settings = System.getenv();
         int id = Integer.parseInt(settings.get("CDC_SERVER_ID"));
         Properties debezium = new Properties();
-        debezium.setProperty("connect.keep.alive.interval.ms", "1000"); // until it connects again
+        // The time until it connects again. With less, a busy machine makes it drop a healthy connection.
+        debezium.setProperty("connect.keep.alive.interval.ms", "10000");
         MySqlSource<String> source = MySqlSource.<String>builder()
                 .hostname("127.0.0.1")
                 .port(Integer.parseInt(settings.get("CDC_PORT")))
