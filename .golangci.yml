@@ -11,6 +11,7 @@ linters:
     - errcheck    # an error that nobody looks at
     - errorlint   # errors compared by value or type, which misses wrapped ones
     - funlen      # functions that do not fit on two screens
+    - gocritic    # a statement in the header of an `if` that the condition does not use
     - govet
     - ineffassign
     - lll         # lines that do not fit beside another window
@@ -30,6 +31,9 @@ linters:
       lines: 80
       statements: -1
       ignore-comments: true
+    gocritic:
+      disable-all: true
+      enabled-checks: [initClause]
     lll:
       line-length: 120
       tab-width: 4

@@ -47,7 +47,8 @@ the port: ssh -L 8307:127.0.0.1:8307 HOST`,
 		if resp.TLS != nil && c.listen != "" {
 			machine, _ := os.Hostname() // without it, another name is chosen
 			address, covered := browserAddress(c.listen, machine, resp.TLS.PeerCertificates[0])
-			if base = "https://" + address; !covered {
+			base = "https://" + address
+			if !covered {
 				fmt.Fprintf(p.stderr, "warning: the node's certificate does not cover %s, so a browser will warn\n",
 					address)
 			}

@@ -198,7 +198,10 @@ func (in *initializer) interview() error {
 	yesOrNo := func(yes, no string) func(string) (string, error) {
 		return func(answer string) (string, error) {
 			is, err := isYes(answer)
-			return map[bool]string{true: yes, false: no}[is], err
+			if is {
+				return yes, err
+			}
+			return no, err
 		}
 	}
 	asIs := func(answer string) (string, error) { return answer, nil }

@@ -148,7 +148,11 @@ func (in *inspection) checkpoints() {
 			if m.Name != "" {
 				who += fmt.Sprintf(", raft id %d", m.ID)
 			}
-			in.printf("              member %s, %s", who, map[bool]string{true: "learner", false: "voter"}[m.Learner])
+			role := "voter"
+			if m.Learner {
+				role = "learner"
+			}
+			in.printf("              member %s, %s", who, role)
 		}
 		s, err := stream.DescribeState(c.State)
 		in.states = append(in.states, s)

@@ -230,7 +230,10 @@ func TestJoinBadInput(t *testing.T) {
 	k1.setUp("", "init")
 	other.setUp("", "init")
 	short, token := k1.token("--valid-for", "1s"), strings.TrimSpace(k1.token())
-	last := map[bool]string{true: "b", false: "a"}[strings.HasSuffix(token, "a")]
+	last := "a"
+	if strings.HasSuffix(token, "a") {
+		last = "b"
+	}
 
 	k2.refused("", exitUsage, "not a join token", "join", k1.api)
 	k2.refused(token[:len(token)-1]+last, exitUsage, "mistyped", "join", k1.api)

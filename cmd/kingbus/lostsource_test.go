@@ -113,7 +113,8 @@ func (g *gate) pass(c net.Conn) bool {
 func (g *gate) set(is gateState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.is = is; is == shut {
+	g.is = is
+	if is == shut {
 		for c := range g.conns {
 			_ = c.Close()
 		}

@@ -184,7 +184,11 @@ func writeRoff(out io.Writer, text string) {
 		line = strings.TrimRight(line, " \n")
 		if indented := strings.HasPrefix(line, "  "); indented != verbatim && line != "" {
 			verbatim = indented
-			fmt.Fprintln(out, map[bool]string{true: ".PP\n.nf", false: ".fi"}[indented])
+			if indented {
+				fmt.Fprintln(out, ".PP\n.nf")
+			} else {
+				fmt.Fprintln(out, ".fi")
+			}
 		}
 		if line == "" {
 			line = ".PP"

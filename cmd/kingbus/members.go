@@ -39,7 +39,10 @@ func writeMembers(out io.Writer, c admin.Cluster) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "  NAME\tADDRESS\tROLE\tUP\tLAG\tSTATE")
 	for _, m := range c.Members {
-		up := map[bool]string{true: "yes", false: "NO"}[m.Up]
+		up := "NO"
+		if m.Up {
+			up = "yes"
+		}
 		fmt.Fprintf(w, "  %s\t%s\t%s\t%s\t%s\t%s\n", orNone(printable(m.Name)), orNone(printable(m.Address)),
 			roleText(m), up, lagText(c, m), stateText(m))
 	}

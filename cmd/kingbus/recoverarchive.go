@@ -50,7 +50,8 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	}
 	shown.show("reading the archive", 0, 0)
 	found, err := job.Look(ctx)
-	if shown.end(); err != nil {
+	shown.end()
+	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	report := recoveredArchive{

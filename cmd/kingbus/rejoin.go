@@ -99,7 +99,8 @@ func (c *client) rebuild(ctx context.Context, out io.Writer, name string) error 
 			return fmt.Errorf("the copy to %s has failed, and was started again; see the error log of %[1]s", name)
 		case err == nil:
 			started = started || far.Started
-			if answered = time.Now(); !said {
+			answered = time.Now()
+			if !said {
 				fmt.Fprintf(out, "%s gets a copy of %s\n", name, far.From)
 				said = true
 			}

@@ -285,7 +285,8 @@ func (r *restoring) run(ctx context.Context) error {
 			r.far = &now
 			return r.done(r.out.steps(), now)
 		case err == nil:
-			if begin = false; now.Waits == "" || now.Left != far.Left {
+			begin = false
+			if now.Waits == "" || now.Left != far.Left {
 				well = time.Now()
 			}
 			far = now

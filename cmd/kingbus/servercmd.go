@@ -337,7 +337,8 @@ func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.S
 			}
 			continue
 		}
-		if answered = time.Now(); now.ID != sw.ID {
+		answered = time.Now()
+		if now.ID != sw.ID {
 			return sw, errors.New("another switch has begun in the meantime: " +
 				"`kingbus events` shows the result of this one")
 		}

@@ -126,7 +126,10 @@ func printNode(row printRow, st admin.Status) {
 	row("node", "%s, %s, up %s", ready, st.Version, span(st.Now.Sub(st.Started)))
 	role := string(st.Cluster.Role)
 	if role == "" { // older nodes do not report a role
-		role = map[bool]string{true: "leader", false: "follower"}[st.Node.Leader]
+		role = "follower"
+		if st.Node.Leader {
+			role = "leader"
+		}
 	}
 	row("raft", "%s in term %d, applied %d of %d entries", role, st.Node.Term, st.Node.Applied, st.Node.LastIndex)
 	row("identity", "server id %d, server uuid %s", st.Node.ServerID, orNone(st.Node.ServerUUID))
@@ -221,12 +224,11 @@ func printArchiveStatus(row printRow, st admin.Status) {
 		row("  encrypted", "for age1…%s", printable(strings.Join(a.Keys, ", age1…")))
 	}
 	if a.Error != "" {
-		row(
-			"  ERROR",
-			"%s%s",
-			printable(a.Error),
-			map[bool]string{true: " (since " + timeText(a.Since) + ")"}[!a.Since.IsZero()],
-		)
+		text := printable(a.Error)
+		if !a.Since.IsZero() {
+			text += " (since " + timeText(a.Since) + ")"
+		}
+		row("  ERROR", "%s", text)
 	}
 	for _, name := range a.Differs {
 		row("", "NODE %s HAS ANOTHER ARCHIVE OR NONE: give all nodes the same --archive", printable(name))
@@ -373,8 +375,11 @@ func printSource(row printRow, st admin.Status, v *verdict.Verdict) {
 		if state == admin.SourceFollowed {
 			state += ", " + orNone(printable(st.Cluster.Leader)) + ","
 		}
-		row("source", "%s at %s%s", state, s.Address,
-			map[bool]string{true: " for " + span(st.Now.Sub(s.Since))}[s.Connected])
+		where := s.Address
+		if s.Connected {
+			where += " for " + span(st.Now.Sub(s.Since))
+		}
+		row("source", "%s at %s", state, where)
 	}
 	if m := s.Moved; m != nil {
 		row("  new leader", "%s took over from %s %s: %s could not reach the source (%s)", printable(m.To),

@@ -117,7 +117,8 @@ func TestHostsWithTLS(t *testing.T) {
 			Authorize(r, testToken)
 			r.Host = host
 			w := httptest.NewRecorder()
-			if s.Handler().ServeHTTP(w, r); w.Code != want {
+			s.Handler().ServeHTTP(w, r)
+			if w.Code != want {
 				t.Errorf("host %q: %d, want %d", host, w.Code, want)
 			}
 		}

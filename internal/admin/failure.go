@@ -253,7 +253,8 @@ func FailureOf(err error) (status int, out Failure) {
 	out = Failure{Error: err.Error(), Code: f.code, Next: f.next}
 	for _, k := range kinds() {
 		if k.code == f.code {
-			if status = k.status; out.Next == "" {
+			status = k.status
+			if out.Next == "" {
 				out.Next = k.next
 			}
 		}

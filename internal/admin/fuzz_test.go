@@ -273,7 +273,8 @@ func TestChangedRequests(t *testing.T) {
 	}
 	for range 500 {
 		if b := mutate.Bytes(rng, all); !t.Failed() {
-			if a.play(t, b); t.Failed() {
+			a.play(t, b)
+			if t.Failed() {
 				t.Fatalf("after the request %q", b)
 			}
 		}

@@ -64,7 +64,8 @@ func (s *sessions) add(list *[]login, most int, may rights) string {
 		if l.rights != may {
 			continue
 		}
-		if most--; most < 0 {
+		most--
+		if most < 0 {
 			*list = slices.Delete(*list, i, i+1)
 			break
 		}

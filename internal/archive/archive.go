@@ -181,7 +181,8 @@ func arrange(whole map[described]*File, bad []Damage, parts []part) (files []Fil
 		}
 		files = append(files, *c.file)
 		f := &files[len(files)-1]
-		if f.Generation = c.generation; !f.Open {
+		f.Generation = c.generation
+		if !f.Open {
 			whole[described{f.Name, f.Generation}] = f
 		}
 	}

@@ -73,7 +73,8 @@ func (a *Archive) readManifests(ctx context.Context, all []manifest) (fit int) {
 				defer debug.FreeOSMemory()
 			}
 			f, err := a.readDescription(ctx, m.described)
-			if m.err = err; err == nil {
+			m.err = err
+			if err == nil {
 				a.compact(&f)
 				retained.Add(f.memory)
 				m.file = &f

@@ -22,7 +22,8 @@ func (a *Archive) Large(ctx context.Context) (bool, error) {
 		if err != nil {
 			return false, fmt.Errorf("list the archive's files: %w", err)
 		}
-		if objects++; objects == fewObjects {
+		objects++
+		if objects == fewObjects {
 			return true, nil
 		}
 	}

@@ -27,7 +27,8 @@ func (a *Archive) Salvage(ctx context.Context, d Damage) (File, error) {
 			f, _ := join(d.Name, []part{p})
 			return f, nil
 		}
-		if failed = fmt.Errorf("%s: %w", o.Name, err); IsStoreError(err) {
+		failed = fmt.Errorf("%s: %w", o.Name, err)
+		if IsStoreError(err) {
 			break
 		}
 	}

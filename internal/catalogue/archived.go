@@ -380,7 +380,8 @@ func (a *Archived) before(st stream.Status) (files stream.Files, added gtid.Set)
 		return files, added
 	}
 	if removed := was.disk.Files.Index(oldest); unlisted && removed >= 0 {
-		if files, added = was.before, was.added; removed > 0 {
+		files, added = was.before, was.added
+		if removed > 0 {
 			files = slices.Concat(files, was.disk.Files[:removed])
 			for i := range files {
 				files[i].Archived = true

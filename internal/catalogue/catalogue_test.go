@@ -55,7 +55,8 @@ func TestSeam(t *testing.T) {
 		r := manyFiles(t)
 		n := 0
 		r.archive.body = func(in io.Reader) io.Reader {
-			switch n++; n % 4 {
+			n++
+			switch n % 4 {
 			case 0:
 				return iotest.HalfReader(in)
 			case 1:
@@ -123,7 +124,8 @@ func TestSeekGTID(t *testing.T) {
 				r.check(in, got, nil)
 			}
 			_ = in.Close()
-			if have.AddSet(r.added[name]); name == r.names[1] {
+			have.AddSet(r.added[name])
+			if name == r.names[1] {
 				have.AddSet(r.added[r.names[2]])
 			}
 		}
@@ -170,7 +172,8 @@ func TestPurgedWhileRead(t *testing.T) {
 			chunks := 0
 			start.File = r.names[purge]
 			r.check(in, start, func(binlog.Position) {
-				if chunks++; chunks == 3+purge {
+				chunks++
+				if chunks == 3+purge {
 					r.purge(name)
 				}
 			})

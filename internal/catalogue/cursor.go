@@ -62,7 +62,8 @@ func (u *cursor) close() {
 func (u *cursor) begin(pos uint64) {
 	u.cache.mu.Lock()
 	defer u.cache.mu.Unlock()
-	if u.last = u.file.at(pos); u.middle {
+	u.last = u.file.at(pos)
+	if u.middle {
 		u.last++
 	}
 }

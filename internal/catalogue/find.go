@@ -231,7 +231,8 @@ func (s archiveSearch) lastTime(ctx context.Context, i int) (time.Time, error) {
 		end := stream.Target{Position: binlog.Position{File: f.Name, Pos: f.Size}}
 		for k := range slices.Backward(f.Frames) {
 			place, err := s.search(ctx, frameAt(f, k), gtid.Set{}, end)
-			if left--; err != nil || !place.Time.IsZero() || left == 0 {
+			left--
+			if err != nil || !place.Time.IsZero() || left == 0 {
 				return place.Time, err
 			}
 		}

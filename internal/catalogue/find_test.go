@@ -25,7 +25,8 @@ func TestFind(t *testing.T) {
 			var tx gtid.GTID
 			for n, at := range all[:len(all)-1] {
 				h, _ := binlog.ParseHeader(r.data[name][at:])
-				if want.Position = (binlog.Position{File: name, Pos: at}); h.Type == binlog.TypeGTID {
+				want.Position = (binlog.Position{File: name, Pos: at})
+				if h.Type == binlog.TypeGTID {
 					g, err := binlog.ParseGTID(r.data[name][at:all[n+1]], binlog.ChecksumNone)
 					if err != nil {
 						t.Fatal(err)

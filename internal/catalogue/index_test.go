@@ -257,7 +257,8 @@ func TestFindAfterWrongClock(t *testing.T) {
 	var at time.Time
 	for i := range 20 {
 		r.w.Time += 3600
-		if r.file(100<<10, 100<<10, 100<<10); i == 15 {
+		r.file(100<<10, 100<<10, 100<<10)
+		if i == 15 {
 			at = time.Unix(int64(r.w.Time), 0)
 		}
 	}

@@ -64,7 +64,8 @@ func mariaFiles(t *testing.T) (r *rig, all []gtid.GTID, ends []int) {
 		if i == 0 {
 			f.Added = gtid.Set{}
 		}
-		if f.Size = uint64(len(r.data[name])); i < 5 {
+		f.Size = uint64(len(r.data[name]))
+		if i < 5 {
 			r.archive.set(func() {
 				r.archive.files = append(r.archive.files, f)
 				r.archive.data[name] = r.data[name]

@@ -36,7 +36,8 @@ func TestMariaSlowStatement(t *testing.T) {
 			r.put(m.Begin(nil, name))
 			for i, second := range []uint32{0, 10, 20, 20, 10, 20, 30, 40} {
 				at := binlog.Position{File: name, Pos: uint64(len(r.data[name]))}
-				if places = append(places, at); i == 5 {
+				places = append(places, at)
+				if i == 5 {
 					r.frames[name] = append(r.frames[name], at.Pos)
 				}
 				g.GNO++

@@ -322,7 +322,8 @@ func (r *rig) check(in Reader, from binlog.Position, between func(at binlog.Posi
 			r.t.Fatalf("the %d bytes at %s:%d after %v are wrong", len(c.Data), c.File, c.Pos, at)
 		}
 		rest = r.cutEvent(c.Data, rest)
-		if at.Pos = end; between != nil {
+		at.Pos = end
+		if between != nil {
 			between(at)
 		}
 	}

@@ -46,7 +46,8 @@ type finder struct {
 }
 
 func (f finder) Find(_ context.Context, t stream.Target) (stream.Place, error) {
-	if *f.asked = t; t.Position.Pos == 160 {
+	*f.asked = t
+	if t.Position.Pos == 160 {
 		return stream.Place{}, &stream.PositionError{At: t.Position, Start: 157}
 	}
 	return stream.Place{Position: binlog.Position{File: "b.000002", Pos: 9}}, nil

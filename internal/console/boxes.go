@@ -162,7 +162,8 @@ func (t topology) nodeBox(m cluster.MemberStatus) box {
 		b.State, b.Level = "down", bad
 		return b
 	case m.Leader:
-		if b.State = "leader"; t.Source.Address != "" {
+		b.State = "leader"
+		if t.Source.Address != "" {
 			b.From = "source"
 		}
 		if s := t.Source; s.Alive && s.SecondsBehind != nil {
@@ -237,7 +238,8 @@ func (t topology) slotBoxes() (out []box) {
 		case s.Lost != "":
 			b.Level, b.Facts = bad, nil
 		case !s.Connected:
-			if b.State = "consumer not connected"; len(b.Problems) == 0 {
+			b.State = "consumer not connected"
+			if len(b.Problems) == 0 {
 				b.Level = ""
 			}
 			b.Facts = append(b.Facts, "The slot is lost at "+

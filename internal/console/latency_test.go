@@ -15,7 +15,8 @@ func TestLatencyOfAnHour(t *testing.T) {
 		if at == now-1000 {
 			s.Steps.Quorum = 60_000_000
 		}
-		if s.Slowest.Steps = s.Steps; at/60 != now/60-5 {
+		s.Slowest.Steps = s.Steps
+		if at/60 != now/60-5 {
 			seconds = append(seconds, s)
 		}
 	}

@@ -73,7 +73,8 @@ func (r *tlsReloader) config() *tls.Config {
 		return r.now
 	}
 	cfg, err := r.load()
-	if r.seen = stamp; err != nil {
+	r.seen = stamp
+	if err != nil {
 		r.told(nil, err)
 		return r.now
 	}

@@ -50,7 +50,8 @@ func (r *repeats) pass(to slog.Handler, line slog.Record) bool {
 	c := r.messages[key]
 	if c == nil || c.left == 0 && now.Sub(c.since) >= period {
 		if c == nil && len(r.messages) >= maxMessages {
-			if r.forget(now); len(r.messages) >= maxMessages {
+			r.forget(now)
+			if len(r.messages) >= maxMessages {
 				return true
 			}
 		}

@@ -33,7 +33,8 @@ func (c *fakeConn) Read(p []byte) (int, error) {
 }
 
 func (c *fakeConn) Close() error {
-	if c.closed++; c.closed == 1 {
+	c.closed++
+	if c.closed == 1 {
 		close(c.sent)
 	}
 	return nil
@@ -56,7 +57,8 @@ func newPort(t *testing.T, most int) *port { return &port{T: t, Limiter: New(Con
 // come opens a connection from an address. It returns nil if the connection is refused.
 func (p *port) come(from string) *Conn {
 	c, evicted, err := p.Enter(p.Context(), &fakeConn{from: from + ":1", sent: make(chan struct{})})
-	if p.evicted = evicted; err != nil && !errors.Is(err, ErrFull) {
+	p.evicted = evicted
+	if err != nil && !errors.Is(err, ErrFull) {
 		p.Fatal(err)
 	}
 	if evicted != nil &&

@@ -181,7 +181,8 @@ func (i *inbound) Start(l *hook.Link) error {
 func (i *inbound) AfterQueue(_ *hook.Link, q *hook.Queued) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.received = q.At; q.Stored == 0 {
+	i.received = q.At
+	if q.Stored == 0 {
 		return
 	}
 	i.counts.Events++

@@ -75,7 +75,8 @@ func (s *slowLog) note(source string, t *transaction) {
 	if s.more == 0 || t.took() > s.worst.took() {
 		s.worst = *t
 	}
-	if s.more++; s.more == 1 {
+	s.more++
+	if s.more == 1 {
 		s.first, s.from = *t, source
 		if !s.closed {
 			s.timers.Add(1)
@@ -107,7 +108,8 @@ func (s *slowLog) flushLocked() {
 	if s.timer != nil && s.timer.Stop() {
 		s.timers.Done()
 	}
-	if s.timer = nil; s.more == 0 {
+	s.timer = nil
+	if s.more == 0 {
 		return
 	}
 	attributes := append(
@@ -145,7 +147,8 @@ func (t *transaction) parts() (out [4]step) {
 	at := t.received
 	ends := [...]moment{t.proposed, t.synced, t.committed, t.answered}
 	for i, name := range [...]string{"propose", "sync", "quorum", "acknowledge"} {
-		if out[i].name = name; ends[i] == 0 {
+		out[i].name = name
+		if ends[i] == 0 {
 			continue
 		}
 		end := max(ends[i], at)

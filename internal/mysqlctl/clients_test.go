@@ -216,7 +216,8 @@ type beforeWrite struct {
 }
 
 func (c *beforeWrite) Write(p []byte) (int, error) {
-	if c.once.Do(func() { c.err = c.do() }); c.err != nil {
+	c.once.Do(func() { c.err = c.do() })
+	if c.err != nil {
 		return 0, c.err
 	}
 	return c.Conn.Write(p)

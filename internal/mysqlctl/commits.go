@@ -40,7 +40,8 @@ func (c Conn) OldestCommit(ctx context.Context) (oldest Commit, err error) {
 		if err := errors.Join(badTime, badRows); err != nil {
 			return Commit{}, err
 		}
-		if oldest.Rows += changed; oldest.Connection == "" {
+		oldest.Rows += changed
+		if oldest.Connection == "" {
 			oldest.Connection, oldest.Age = string(row[0]), time.Duration(seconds)*time.Second
 		}
 	}

@@ -147,7 +147,8 @@ func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string
 			return err
 		}
 		missing, err := c.MissingGrants(ctx, a.global)
-		if a.global = strings.Join(missing, ", "); err != nil || a.table == "" {
+		a.global = strings.Join(missing, ", ")
+		if err != nil || a.table == "" {
 			return err
 		}
 		if _, err = c.Query(ctx, "SELECT 1 FROM mysql.user LIMIT 0"); denied(err) {

@@ -200,7 +200,8 @@ func (b *Backend) leave(account string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.connections--
-	if b.by[account]--; b.by[account] == 0 {
+	b.by[account]--
+	if b.by[account] == 0 {
 		delete(b.by, account)
 	}
 }

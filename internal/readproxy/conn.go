@@ -95,7 +95,8 @@ const (
 func (c *conn) Hold(what holding) {
 	c.backend.mu.Lock()
 	defer c.backend.mu.Unlock()
-	if delete(c.backend.held, c); what != holdsNothing {
+	delete(c.backend.held, c)
+	if what != holdsNothing {
 		c.backend.held[c] = what
 	}
 }
@@ -202,7 +203,8 @@ func (c *conn) adoptVariables(ctx context.Context, s settings) error {
 		if err := c.setNames(ctx, s.Names); err != nil {
 			return err
 		}
-		if renamed = false; c.set == nil {
+		renamed = false
+		if c.set == nil {
 			c.set = map[string]string{}
 		}
 		for _, name := range charsets {

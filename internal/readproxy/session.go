@@ -138,7 +138,8 @@ func (r *Session) connect(ctx context.Context) error {
 		}
 	}
 	if r.conn != nil && r.conn.Gone() {
-		if r.lose(); r.ended {
+		r.lose()
+		if r.ended {
 			return away(errors.New("it has closed the connection"))
 		}
 	}
@@ -147,7 +148,8 @@ func (r *Session) connect(ctx context.Context) error {
 		if err == nil || wireError(err) != nil {
 			return err
 		}
-		if r.lose(); r.ended {
+		r.lose()
+		if r.ended {
 			return away(err)
 		}
 	}

@@ -70,7 +70,8 @@ func (r *Session) settings() settings {
 	client, results := s.Variables["character_set_client"], s.Variables["character_set_results"]
 	if client != "" && client == results && client == s.Variables["character_set_connection"] {
 		collation, _ := r.cfg.SQL.SystemVariable(sql.ScopeSession, "collation_connection")
-		if s.Names = []string{client}; !sql.IsDefaultCollation(collation.Text()) {
+		s.Names = []string{client}
+		if !sql.IsDefaultCollation(collation.Text()) {
 			s.Names = append(s.Names, s.Variables["collation_connection"])
 		}
 	}

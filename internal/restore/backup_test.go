@@ -37,7 +37,8 @@ func TestConfirm(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := well
 			f.executed, f.purged, f.setBy = of("1-4"), of("1-4"), "COMPILED"
-			if r.server = &f; tc.change != nil {
+			r.server = &f
+			if tc.change != nil {
 				tc.change(&f)
 			}
 			to, err := at(8), error(nil)

@@ -36,7 +36,8 @@ type pastBinlog struct {
 
 func (p pastBinlog) Status() stream.Status {
 	st, n := p.Binlog.Status(), p.list.Current()
-	if st.Executed = st.Histories.Executed(n, st.Executed).Clone(); n < st.Histories.Current() {
+	st.Executed = st.Histories.Executed(n, st.Executed).Clone()
+	if n < st.Histories.Current() {
 		st.End = st.Histories.Get(n + 1).End
 	}
 	return st

@@ -117,7 +117,8 @@ func testFailureBesideDamage(t *testing.T) {
 		return bytes.NewReader(b[:20])
 	})
 	c.Store = archivetest.Changing(c.Store, "binlog/0000000003-binlog.000003.g1.json", func(b []byte) io.Reader {
-		if failures--; failures >= 0 {
+		failures--
+		if failures >= 0 {
 			return iotest.ErrReader(errors.New("503 SlowDown"))
 		}
 		return bytes.NewReader(b)

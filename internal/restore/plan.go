@@ -256,7 +256,8 @@ func (r *Restorer) around(ctx context.Context, place stream.Place) (last, next *
 	// Without a change of the source's clock, only the last transaction is in between.
 	most := maxBetween
 	err = r.scan(ctx, from.Position, func(at binlog.Position, t Transaction) bool {
-		if most--; most < 0 || !place.Position.After(at) {
+		most--
+		if most < 0 || !place.Position.After(at) {
 			return false
 		}
 		last = &t

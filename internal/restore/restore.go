@@ -232,7 +232,8 @@ func (r *Restorer) attach(
 	if err != nil {
 		return err
 	}
-	if from.Nodes = st.nodes; st.maria { // it tries only one node, so each attempt takes the next one
+	from.Nodes = st.nodes
+	if st.maria { // it tries only one node, so each attempt takes the next one
 		from.Nodes = st.nodes[(slices.IndexFunc(st.nodes, st.uses)+1)%len(st.nodes):]
 	}
 	if err := c.Ready(ctx, st.serverID, unready); err != nil {

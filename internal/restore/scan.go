@@ -30,7 +30,8 @@ func (e event) transaction() (t Transaction, begins bool, err error) {
 	case e.header.Type.IsGTID():
 		var g binlog.GTIDEvent
 		g, err = binlog.ParseGTID(e.data, e.checksum)
-		if t.id = g.GTID; g.ImmediateCommitTime != 0 { // from MySQL 8.0 on
+		t.id = g.GTID
+		if g.ImmediateCommitTime != 0 { // from MySQL 8.0 on
 			t.Committed = time.UnixMicro(int64(g.ImmediateCommitTime)).UTC()
 		}
 	default:

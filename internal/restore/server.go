@@ -71,7 +71,8 @@ func (r *Restorer) look(
 		found.add(refuse("remove this setting from the server. If the server has replayed transactions with it, "+
 			"restore the backup again", "it can leave out changes without an error, because %s", setting))
 	}
-	if st.nodes = []mysqlctl.Node{how.From}; how.From.Host == "" {
+	st.nodes = []mysqlctl.Node{how.From}
+	if how.From.Host == "" {
 		st.nodes, err = reachable(ctx, c, r.Nodes())
 	}
 	return st, found.note(err)

@@ -143,7 +143,8 @@ func (r *Restorer) openAt(ctx context.Context, end binlog.Position, later gtid.S
 		xid, prepares, err := e.xa()
 		if xid != "" && counts {
 			open = slices.DeleteFunc(open, func(x openXA) bool { return x.xid == xid })
-			if now.xid = xid; prepares {
+			now.xid = xid
+			if prepares {
 				open = append(open, now)
 			}
 		}

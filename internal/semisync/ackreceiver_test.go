@@ -101,7 +101,8 @@ func TestHostileAcks(t *testing.T) {
 		"a name with a NUL": ackPacket("b.000001\x00x", 300),
 	} {
 		s.Received(d, packet)
-		if refused++; s.Status().Refused != refused || s.Status().YesTx != 0 {
+		refused++
+		if s.Status().Refused != refused || s.Status().YesTx != 0 {
 			t.Errorf("%s: %+v", name, s.Status())
 			refused = s.Status().Refused
 		}

@@ -107,11 +107,13 @@ func TestChainBegin(t *testing.T) {
 	}
 	// The transaction that begin has recorded is reported again when it is applied.
 	c.commit(place{1, 350}, at("s.1", 350), second(9), true)
-	if c.commit(place{1, 400}, at("s.1", 400), second(9), true); len(c.waiting) != 2 || c.newest != (place{1, 400}) {
+	c.commit(place{1, 400}, at("s.1", 400), second(9), true)
+	if len(c.waiting) != 2 || c.newest != (place{1, 400}) {
 		t.Errorf("%d wait, the newest is %v", len(c.waiting), c.newest)
 	}
 	fresh := newChain(ChainSettings{1, time.Second, PolicyHold})
-	if fresh.begin(place{}, binlog.Position{}, second(1)); len(fresh.waiting) != 0 {
+	fresh.begin(place{}, binlog.Position{}, second(1))
+	if len(fresh.waiting) != 0 {
 		t.Error("it waits for nothing")
 	}
 }
@@ -215,7 +217,8 @@ func (g *chainGame) lead(arg uint64) {
 		g.linked, m.degraded = false, false
 		g.c.end()
 	case arg < 24:
-		if g.linked = true; g.pos > 0 {
+		g.linked = true
+		if g.pos > 0 {
 			g.c.begin(place{1, g.pos}, at("s.1", g.pos), g.now)
 			for k := m.released; k < len(m.commits); k++ {
 				m.commits[k].since = g.now

@@ -86,7 +86,8 @@ func (o *offer) countOthers(l *hook.Look, uuid string, own int, last *offer) err
 		}
 		before := o.clients
 		o.clients, _ = strconv.Atoi(status["clients"]) // 0 if it is missing
-		if o.others = max(0, o.clients-max(own, marked)); o.clients == before {
+		o.others = max(0, o.clients-max(own, marked))
+		if o.clients == before {
 			break
 		}
 	}

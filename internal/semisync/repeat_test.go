@@ -100,7 +100,8 @@ func (s modelSide) Query(ctx context.Context, sql string) ([][][]byte, error) {
 func (s modelSide) Acknowledge(ctx context.Context, at binlog.Position) error {
 	defer s.Close()
 	s.mu.Lock()
-	if s.requests++; s.moved {
+	s.requests++
+	if s.moved {
 		s.t.Error("another server got an acknowledgement")
 	}
 	s.confirmLocked(at.Pos)
@@ -124,7 +125,8 @@ func (s *pollingSource) link(ended <-chan struct{}) *hook.Link {
 		Send: func(p []byte) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if s.unread = uint64(p[1]) | uint64(p[2])<<8 | uint64(p[3])<<16; s.reads {
+			s.unread = uint64(p[1]) | uint64(p[2])<<8 | uint64(p[3])<<16
+			if s.reads {
 				s.confirmLocked(s.unread)
 			}
 			return nil

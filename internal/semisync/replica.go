@@ -266,7 +266,8 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 	}
 	enabled := value == "1" || value == "ON"
 	r.mu.Lock()
-	if r.status.Offered, r.status.Enabled = offered, enabled; !offered {
+	r.status.Offered, r.status.Enabled = offered, enabled
+	if !offered {
 		r.status.Risks = []string{"the source has no semi-sync plugin"}
 		r.status.bypasses = r.status.Risks
 	}
@@ -545,7 +546,8 @@ func (r *Replica) synced(source binlog.Position) *answers {
 	if len(r.chain.waiting) > 0 {
 		return nil
 	}
-	if r.link.acks.reached(source); !r.link.due() {
+	r.link.acks.reached(source)
+	if !r.link.due() {
 		return nil
 	}
 	r.link.group.Add(1)

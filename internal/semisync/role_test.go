@@ -64,7 +64,12 @@ func newStage(t *testing.T, c *fakeCluster, served bool, first scene) *stage {
 	return s
 }
 
-func (s *stage) enabled() string { return map[bool]string{false: "ON", true: "OFF"}[s.disabled] }
+func (s *stage) enabled() string {
+	if s.disabled {
+		return "OFF"
+	}
+	return "ON"
+}
 
 func (s *stage) query(sql string) (rows [][][]byte, err error) {
 	number := func(n int) []byte { return []byte(strconv.Itoa(n)) }

@@ -78,7 +78,8 @@ func (w *waits) configure(s WaitSettings, now time.Time) {
 	case !enough && w.on:
 		w.fallBack()
 	}
-	if w.reply = (place{}); w.on {
+	w.reply = (place{})
+	if w.on {
 		w.release(now)
 	}
 }

@@ -253,7 +253,8 @@ func waitsHistory(t *testing.T, rng *rand.Rand, steps int) {
 		name := fmt.Sprint("r", rng.IntN(4))
 		switch rng.IntN(8) {
 		case 0, 1, 2:
-			if end.pos += 1 + rng.Uint64N(20); rng.IntN(30) == 0 {
+			end.pos += 1 + rng.Uint64N(20)
+			if rng.IntN(30) == 0 {
 				end = place{end.file + 1, 100}
 			}
 			n := 1 + rng.Uint64N(3)

@@ -119,7 +119,8 @@ func (r *Replica) saw(now *offer, own int) {
 		r.changeLocked(now.state())
 	}
 	last := c.last
-	if c.last = now; last == nil {
+	c.last = now
+	if last == nil {
 		return // now.clients may not include this connection yet
 	}
 	if now.fell > last.fell {

@@ -196,7 +196,8 @@ func (rec *recording) cases(t *testing.T) []conformanceCase { //nolint:funlen //
 	set := func(intervals string) []byte { return encodeSet(t, rec.uuid+":"+intervals) }
 	gtidCase := func(name string, sets []string, intervals string) conformanceCase {
 		var b []byte
-		if b = encodeSet(t, ""); intervals != "" {
+		b = encodeSet(t, "")
+		if intervals != "" {
 			b = set(intervals)
 		}
 		return conformanceCase{name: name, set: sets, payload: dumpGTIDPayload("", 4, nb, 77, b)}

@@ -128,7 +128,8 @@ type replacedReader struct {
 }
 
 func (r *replacedReader) Next() (stream.Chunk, error) {
-	if r.left--; r.left < 0 {
+	r.left--
+	if r.left < 0 {
 		r.f.set(fetching)
 		return stream.Chunk{}, fmt.Errorf("read: %w", stream.ErrPurgedAway)
 	}

@@ -293,7 +293,8 @@ func TestChangedSessions(t *testing.T) {
 	rng := seed.Rand(t)
 	for range 300 {
 		if b := mutate.Bytes(rng, all); !t.Failed() {
-			if a.play(t, b); t.Failed() {
+			a.play(t, b)
+			if t.Failed() {
 				t.Fatalf("after the session %q", b)
 			}
 		}

@@ -116,7 +116,8 @@ type heldConn struct {
 }
 
 func (c *heldConn) Write(p []byte) (int, error) {
-	if c.writes++; c.writes == 2 {
+	c.writes++
+	if c.writes == 2 {
 		close(c.held)
 		<-c.release
 	}

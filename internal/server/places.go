@@ -49,7 +49,8 @@ func (p *places) leave(account string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.taken--
-	if p.accounts[account]--; p.accounts[account] == 0 {
+	p.accounts[account]--
+	if p.accounts[account] == 0 {
 		delete(p.accounts, account)
 	}
 }

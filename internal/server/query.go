@@ -57,7 +57,10 @@ func statementInfo(text string, st sql.Statement, err error) string {
 	case *sql.ChangeSource:
 		return "CHANGE REPLICATION SOURCE TO"
 	case *sql.ReplicaThreads:
-		return map[bool]string{false: "START REPLICA", true: "STOP REPLICA"}[st.Stop]
+		if st.Stop {
+			return "STOP REPLICA"
+		}
+		return "START REPLICA"
 	case *sql.Unsupported:
 		return st.Verb
 	case *sql.PrepareText:

@@ -229,7 +229,8 @@ func fields(t *testing.T, c *wire.Client, command []byte) (all []string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if all = append(all, string(p)); p[0] >= 0xfe {
+		all = append(all, string(p))
+		if p[0] >= 0xfe {
 			return all
 		}
 	}

@@ -45,7 +45,12 @@ func statusOf(r *Replication, st stream.Status) []cell { //nolint:funlen // it i
 		}
 		return sql.String("No")
 	}
-	flag := func(on bool) sql.Value { return map[bool]sql.Value{false: zero, true: n(1)}[on] }
+	flag := func(on bool) sql.Value {
+		if on {
+			return n(1)
+		}
+		return zero
+	}
 	behind := sql.Null
 	if r.LagKnown {
 		behind = n(uint64(max(0, r.Lag.Seconds())))

@@ -583,7 +583,8 @@ func (s brokenStream) SeekPosition(file string, pos uint64) (catalogue.Reader, e
 func (s brokenStream) SeekGTID(gtid.Set) (catalogue.Reader, error) { return nil, s.err }
 
 func (r *brokenReader) Next() (stream.Chunk, error) {
-	if r.left--; r.left < 0 {
+	r.left--
+	if r.left < 0 {
 		return stream.Chunk{}, r.err
 	}
 	return r.Reader.Next()

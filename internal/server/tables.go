@@ -214,7 +214,8 @@ func (c *session) stored(name, first, done string) []cell {
 	last, there := c.server.cfg.Stream.LastTransaction()
 	gtid := ""
 	if there {
-		if gtid = "ANONYMOUS"; !last.GTID.IsZero() {
+		gtid = "ANONYMOUS"
+		if !last.GTID.IsZero() {
 			gtid = last.GTID.String()
 		}
 	}

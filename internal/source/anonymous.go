@@ -98,7 +98,8 @@ func (f *facts) anonymousAfter(have gtid.Set) (first string, err error) {
 		if !have.ContainsSet(before) {
 			continue
 		}
-		if before.AddSet(f.purged); !before.ContainsSet(have) {
+		before.AddSet(f.purged)
+		if !before.ContainsSet(have) {
 			break
 		}
 		if !chosen {

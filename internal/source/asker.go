@@ -55,7 +55,8 @@ func (a *asker) run(ctx context.Context) error {
 			a.answer(ctx, answer)
 			continue
 		case <-a.fileBegun: // MySQL begins a new file right after a change of gtid_mode
-			if a.anew = true; failures == 0 { // otherwise, the next login must wait
+			a.anew = true
+			if failures == 0 { // otherwise, the next login must wait
 				next = a.cfg.After(max(0, lookPause-a.cfg.Now().Sub(a.last)))
 			}
 			continue
@@ -70,7 +71,8 @@ func (a *asker) run(ctx context.Context) error {
 			continue
 		}
 		a.disconnect()
-		if failures++; failures == blindAfter && ctx.Err() == nil {
+		failures++
+		if failures == blindAfter && ctx.Err() == nil {
 			a.p.here().Warn("cannot query the settings of the source, so changes are not noticed",
 				"error", err, "next_step", "allow the account a second connection to the source")
 		}

@@ -69,7 +69,8 @@ func transactionsOf(t *testing.T, file []byte) (previous gtid.Set, transactions 
 				t.Errorf("PREVIOUS_GTIDS ends at %d, and says %d", end, h.LogPos)
 			}
 		}
-		if open = append(open, ev...); effect.Ended {
+		open = append(open, ev...)
+		if effect.Ended {
 			transactions[effect.GTID] = open
 		}
 		if effect.Boundary {

@@ -53,7 +53,8 @@ func TestEndsOfDeletedDomain(t *testing.T) {
 func TestOwnListOfDeletedDomain(t *testing.T) {
 	n := renumbering{executed: mariaState("0-1-9,1-1-3"), unlisted: map[uint32]bool{1: true}}
 	for _, c := range [][2]string{{"0-1-5", "0-1-9,1-1-3"}, {"0-1-9,1-1-3", "0-1-9,1-1-3"}, {"0-1-9", "0-1-9"}} {
-		if n.learn(mariaState(c[0])); n.executed.Position().String() != c[1] {
+		n.learn(mariaState(c[0]))
+		if n.executed.Position().String() != c[1] {
 			t.Errorf("after the list %s: got %s, want %s", c[0], n.executed.Position(), c[1])
 		}
 	}

@@ -258,7 +258,8 @@ func TestFirstReused(t *testing.T) {
 	broken := errors.New("broken")
 	for calls := range 3 {
 		_, _, err := firstReused(both, sid, func(g gtid.GTID) (gtid.GTID, bool, error) {
-			if calls--; calls == -1 {
+			calls--
+			if calls == -1 {
 				return g, false, broken
 			}
 			return g, false, nil

@@ -175,7 +175,8 @@ func (r *rig) domains(files [][]byte) map[uint32][]string {
 				hash.Reset()
 			}
 			hash.Write(data[at+binlog.HeaderSize : at+int(h.Length)-sum.Size()])
-			if at += int(h.Length); e.Ended {
+			at += int(h.Length)
+			if e.Ended {
 				domain, server, _ := e.GTID.SID.Maria()
 				text := e.GTID.String()
 				if server == r.inst.ServerID {

@@ -149,7 +149,8 @@ func (p *plan) askFrom(pos, maxAsk uint64) {
 	if pos >= p.ask {
 		return
 	}
-	if p.ask, p.byGTID = pos, false; pos > maxAsk {
+	p.ask, p.byGTID = pos, false
+	if pos > maxAsk {
 		p.ask = binlog.MagicSize
 	}
 }

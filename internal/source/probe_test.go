@@ -192,7 +192,8 @@ type slowConn struct {
 }
 
 func (c *slowConn) Read(b []byte) (int, error) {
-	if c.reads++; c.reads == 2 || c.silent {
+	c.reads++
+	if c.reads == 2 || c.silent {
 		time.Sleep(c.delay)
 	}
 	return c.Conn.Read(b)

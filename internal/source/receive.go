@@ -575,7 +575,8 @@ func (r *receiver) complete(ctx context.Context, h binlog.Header, eff binlog.Eff
 	r.length = h.Length
 	r.fresh, r.lastTime = true, max(r.lastTime, h.Timestamp)
 	r.run.event(eff)
-	if r.effect = eff; eff.Boundary {
+	r.effect = eff
+	if eff.Boundary {
 		r.boundary = r.pos
 	}
 	if r.until.reached(binlog.Position{File: r.file, Pos: r.pos}, eff) {
@@ -594,7 +595,8 @@ func (r *receiver) propose(ctx context.Context, inside bool) error {
 	if b == nil {
 		return nil
 	}
-	if sum.Checksum = r.sum(); r.numbers != nil && sum.Boundary {
+	sum.Checksum = r.sum()
+	if r.numbers != nil && sum.Boundary {
 		sum.SourceEnd = r.boundary
 	}
 	if sum.Boundary {
@@ -604,7 +606,8 @@ func (r *receiver) propose(ctx context.Context, inside bool) error {
 		r.bulk = r.s.cfg.Now()
 	}
 	err := r.link.Append(ctx, b, sum)
-	if sum.Reset(); err != nil {
+	sum.Reset()
+	if err != nil {
 		return err
 	}
 	r.s.progress, r.good = true, true

@@ -139,7 +139,8 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 	}
 	n.stored(uint32(len(ev)), e)
 	if h.Type == binlog.TypeFormatDescription && n.maria {
-		if n.listAt = n.pos; !n.listFollows {
+		n.listAt = n.pos
+		if !n.listFollows {
 			return r.appendList(h)
 		}
 	}

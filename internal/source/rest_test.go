@@ -34,7 +34,8 @@ func TestRestsOnlyIfNothingWaits(t *testing.T) {
 			Now:   func() time.Time { return now },
 			After: func(time.Duration) <-chan time.Time { rested = true; return time.After(0) },
 		}}
-		if c.r.rest(t.Context()); rested != c.rests {
+		c.r.rest(t.Context())
+		if rested != c.rests {
 			t.Errorf("%s: the receiver rests: %v", name, rested)
 		}
 	}

@@ -58,7 +58,8 @@ func (r *run) take(inside bool) (b []byte, sum *stream.Summary) {
 		return nil, nil
 	}
 	end := r.boundary
-	if r.sum.Boundary = end > 0; end == 0 {
+	r.sum.Boundary = end > 0
+	if end == 0 {
 		end = len(r.b)
 		r.sum.Join(r.open)
 		r.open = stream.Times{}

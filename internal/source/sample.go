@@ -270,7 +270,8 @@ func (t *talk) requestFrom(f *facts, g gtid.GTID) ([]byte, error) {
 		return dumpGTID(0, "", binlog.MagicSize, f.executed.Subtract(one)), nil
 	}
 	after := f.executed.Position().Clone()
-	if g.GNO--; g.Valid() {
+	g.GNO--
+	if g.Valid() {
 		after.Add(g)
 	} else {
 		after.Remove(domainOf(g.SID))

@@ -188,7 +188,8 @@ func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
 		resume.Renumbered = true
 	}
 	// For MariaDB, the next plan decides what to do instead.
-	if r.canReplace = beginsAfter(f, here) || f.maria && here.knowsDomains(); resume.Renumbered {
+	r.canReplace = beginsAfter(f, here) || f.maria && here.knowsDomains()
+	if resume.Renumbered {
 		r.numbers = newRenumbering(*resume, f.maria, r.plan)
 		r.numbers.imported = here.imported.Intersect(f.purged)
 		r.numbers.beginDomains(f, here, r.plan)

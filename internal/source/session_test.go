@@ -138,7 +138,8 @@ func (v *victim) play(t testing.TB, b []byte) (stored bool) {
 	if err := connect(ctx, t, cfg); ctx.Err() != nil {
 		t.Errorf("the connection does not end after the source has closed it: %v", err)
 	}
-	if stored = len(m.files) > 0; v.lied(t, m) {
+	stored = len(m.files) > 0
+	if v.lied(t, m) {
 		return stored
 	}
 	ctx, cancel = context.WithCancel(t.Context())
@@ -202,7 +203,8 @@ func TestChangedSessions(t *testing.T) {
 			t.Fatalf("after the session %q", b)
 		}
 	}
-	if t.Logf("%d sources had something stored", stored); stored < 30 {
+	t.Logf("%d sources had something stored", stored)
+	if stored < 30 {
 		t.Error("hardly any source reached its binlog")
 	}
 }

@@ -189,7 +189,8 @@ func testMalformed(t *testing.T, e malformedEdit) {
 	// Position of the event, and of the last boundary before it.
 	at, boundary := uint64(4), uint64(4)
 	for i, p := range whole[1:max(e.at, 1)] {
-		if at += uint64(len(p) - 1); i == 1 || p[5] == byte(binlog.TypeXID) {
+		at += uint64(len(p) - 1)
+		if i == 1 || p[5] == byte(binlog.TypeXID) {
 			boundary = at
 		}
 	}
@@ -757,7 +758,8 @@ func testLink(t *testing.T) {
 	f.files = someFiles(3, binlog.ChecksumCRC32, 50, 60, 300000)
 	n := 0
 	m.refuse = func(*modelLink) error { // every other run fails
-		if n++; n%2 == 0 && n < 20 {
+		n++
+		if n%2 == 0 && n < 20 {
 			return fmt.Errorf("%w: dropped", stream.ErrLinkLost)
 		}
 		return nil

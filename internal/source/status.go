@@ -183,7 +183,8 @@ func (r *receiver) publish() {
 			p.live = r.conn
 		}
 		st.Received = binlog.Position{File: r.file, Pos: r.pos}
-		if st.End = st.Received; r.run.empty() && !r.tracker.InTransaction() {
+		st.End = st.Received
+		if r.run.empty() && !r.tracker.InTransaction() {
 			st.End = r.proposed
 		}
 		st.LastHeard = now

@@ -147,7 +147,8 @@ func TestBrokenSource(t *testing.T) {
 			}
 		})
 	}
-	if t.Logf("%d streams have transactions, %d sources were refused", stored, refused); stored < 20 || refused < 20 {
+	t.Logf("%d streams have transactions, %d sources were refused", stored, refused)
+	if stored < 20 || refused < 20 {
 		t.Error("the mistakes are of one kind only")
 	}
 }

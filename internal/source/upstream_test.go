@@ -31,7 +31,8 @@ func (r replies) Query(_ context.Context, sql string) (*wire.Result, error) {
 		for i, line := range strings.Split(reply.(string), "\n") {
 			var row [][]byte
 			for word := range strings.SplitSeq(line, ",") {
-				if row = append(row, []byte(word)); i == 0 {
+				row = append(row, []byte(word))
+				if i == 0 {
 					res.Columns = append(res.Columns, wire.Column{Name: word})
 				}
 			}

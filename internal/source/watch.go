@@ -39,7 +39,8 @@ func (s *session) watch(ctx context.Context) error {
 		now := s.p.Status()
 		quiet := onlyHeartbeats(last, now)
 		last = now
-		if suspect = suspect && quiet; !quiet && s.cfg.Now().Sub(listed) < listAgain {
+		suspect = suspect && quiet
+		if !quiet && s.cfg.Now().Sub(listed) < listAgain {
 			continue
 		}
 		listed = s.cfg.Now()

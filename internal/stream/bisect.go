@@ -102,7 +102,8 @@ func (b *bisection) vote(ctx context.Context, p point) (ballot, error) {
 		default:
 			voted.earlier++
 		}
-		if last = found.at; max(voted.earlier, voted.later) == majority {
+		last = found.at
+		if max(voted.earlier, voted.later) == majority {
 			return voted, nil
 		}
 		b.s.mu.RLock()

@@ -33,7 +33,8 @@ func findRig(t *testing.T, rng *rand.Rand) (*rig, []wrote) {
 		w := wrote{file: r.name, begin: uint64(len(r.want[r.name])) + binlog.MagicSize, time: r.w.Time}
 		gno := r.w.GNO
 		write()
-		if w.end = uint64(len(r.want[r.name])) + binlog.MagicSize; r.w.GNO > gno {
+		w.end = uint64(len(r.want[r.name])) + binlog.MagicSize
+		if r.w.GNO > gno {
 			w.gno = r.w.GNO
 		}
 		all = append(all, w)

@@ -289,7 +289,8 @@ func (m *indexModel) restart() {
 		if err != nil {
 			m.t.Fatal(err)
 		}
-		if m.x.blocks[n] = loaded; m.rng.IntN(8) == 0 {
+		m.x.blocks[n] = loaded
+		if m.rng.IntN(8) == 0 {
 			m.x.blocks[n] = &block{segment: b.segment, lost: true, saved: true}
 		}
 		m.unreadable[b.segment] = m.rng.IntN(8) == 0

@@ -117,7 +117,8 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 		pos:       s.state.end,
 		sourcePos: s.state.sourceEnd,
 	}
-	if l.version = entryVersion; format >= formats.Summaries {
+	l.version = entryVersion
+	if format >= formats.Summaries {
 		l.version, l.writer = summaryVersion, src.UUID
 	}
 	l.resume.Executed = s.state.executed.Clone()

@@ -453,7 +453,8 @@ func TestMariaSlowStatements(t *testing.T) {
 		r.rotate()
 		var want uint64
 		for i := range count {
-			if r.m.Time = began + uint32(i)*10; i >= slow && i < slow+3 {
+			r.m.Time = began + uint32(i)*10
+			if i >= slow && i < slow+3 {
 				r.m.Time = began
 			}
 			if i == 2 {

@@ -191,7 +191,8 @@ func countUp(t *testing.T, s *Stream, i, times int) {
 			map[string]json.RawMessage{"slots/sum": value(sum + 1), fmt.Sprint("slots/of ", i): value(n + 1)})
 		switch {
 		case err == nil:
-			if n++; string(s.Settings().Values[fmt.Sprint("slots/of ", i)]) != fmt.Sprint(n) {
+			n++
+			if string(s.Settings().Values[fmt.Sprint("slots/of ", i)]) != fmt.Sprint(n) {
 				t.Errorf("node %d does not have its own change", i)
 			}
 		case errors.Is(err, meta.ErrUncertain): // the leader changed

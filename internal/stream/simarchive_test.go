@@ -180,7 +180,8 @@ func (m *sim) finishArchive() {
 		return
 	}
 	for late := time.Now().Add(10 * time.Minute); !m.archiveIsComplete(); time.Sleep(simStep) {
-		if m.checkArchive(); time.Now().After(late) {
+		m.checkArchive()
+		if time.Now().After(late) {
 			m.fatalf("the archive does not get complete: %q", m.archive.store.snapshot().names(""))
 		}
 	}

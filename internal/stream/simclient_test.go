@@ -89,7 +89,8 @@ func (c *simClient) connect(n *simNode, s *Stream) {
 			c.file = chunk.File
 		}
 		for left := upTo(c.rng, slow); left >= 0; left -= simStep {
-			if linked++; !c.m.reachesLeader(n) {
+			linked++
+			if !c.m.reachesLeader(n) {
 				linked = 0
 			}
 			if linked > 3 && slices.ContainsFunc(s.Status().Files, func(f File) bool { return f.Name == c.file }) {

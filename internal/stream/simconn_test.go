@@ -69,7 +69,8 @@ func (c *simConn) TryWrite(parts [][]byte) (total int) {
 	defer w.mu.Unlock()
 	for _, b := range parts {
 		n, _ := c.put(b, time.Time{}) // the next Write gets the error, too
-		if total += n; n < len(b) {
+		total += n
+		if n < len(b) {
 			break
 		}
 	}

@@ -86,7 +86,8 @@ func (s script) storable(types binlog.Types) (script, bool) {
 				}
 				return out, false
 			}
-			if at = end.pos; end.boundary {
+			at = end.pos
+			if end.boundary {
 				boundary = at
 			}
 		}

@@ -97,7 +97,8 @@ func (d *simDisk) op() {
 	if d.left == 0 {
 		return
 	}
-	if d.left--; d.left == 0 {
+	d.left--
+	if d.left == 0 {
 		d.image = d.fail()
 	}
 }
@@ -112,7 +113,8 @@ func (d *simDisk) call(op memfs.Op, name string) {
 	if f.err == nil || f.spent || f.op != op || !strings.Contains(name, f.on) {
 		return
 	}
-	if f.after--; f.after >= 0 {
+	f.after--
+	if f.after >= 0 {
 		return
 	}
 	f.spent = true

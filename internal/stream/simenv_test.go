@@ -81,7 +81,8 @@ func (m *sim) setEnv() {
 		}
 		from := rng.IntN(60) // the first transaction that the source compresses
 		m.s = makeScript(m.t, rng, 1+rng.IntN(4), 10+rng.IntN(100), func(w *binlogtest.Writer) []byte {
-			if from--; from > 0 || rng.IntN(2) == 0 {
+			from--
+			if from > 0 || rng.IntN(2) == 0 {
 				return nil
 			}
 			return compressed(w, 100+rng.IntN(2000))

@@ -232,7 +232,8 @@ func (m *sim) places(n *simNode) (places []segment.Location) {
 		if err != nil {
 			break // it was damaged before
 		}
-		if places = append(places, at); e.Type != uint8(raftpb.EntryNormal) {
+		places = append(places, at)
+		if e.Type != uint8(raftpb.EntryNormal) {
 			places = places[:0]
 		}
 	}

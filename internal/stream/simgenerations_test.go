@@ -46,7 +46,8 @@ func (m *sim) noteLoss() {
 	if len(m.archived(objects).Files()) == 0 {
 		return
 	}
-	if a.moments++; a.rng.IntN(a.moments) == 0 {
+	a.moments++
+	if a.rng.IntN(a.moments) == 0 {
 		a.lost = objects
 	}
 }
@@ -73,7 +74,8 @@ func (m *sim) recoverFromArchive() {
 			m.fatalf("recovery %d from the archive lacks %v", round+1, had.Subtract(now))
 		}
 		had, all = now, append(all, m.runGeneration(s, in, round))
-		if time.Sleep(upTo(rng, upTo(rng, 4*simStep))); round < simRecoveries-1 && rng.IntN(2) == 0 {
+		time.Sleep(upTo(rng, upTo(rng, 4*simStep)))
+		if round < simRecoveries-1 && rng.IntN(2) == 0 {
 			all[round].stop()
 		}
 	}

@@ -82,7 +82,8 @@ func (m *sim) recoverDamaged(n *simNode) {
 	}
 	n.lost = true
 	if m.rng.IntN(2) == 0 { // the operator tries to start it first, but there is no peer
-		if m.start(n); n.stream() != nil {
+		m.start(n)
+		if n.stream() != nil {
 			time.Sleep(upTo(m.rng, 5*simStep))
 			m.halt(n, m.rng.IntN(2) == 0)
 		}
@@ -144,7 +145,8 @@ func (m *sim) beginAnew(best *simNode, plan RecoverPlan) {
 	}
 	for range 1 + rng.IntN(3) {
 		time.Sleep(upTo(rng, 2*simStep))
-		if m.haltFailed(); best.stream() != nil {
+		m.haltFailed()
+		if best.stream() != nil {
 			m.changeMembers(best)
 		}
 	}

@@ -96,7 +96,8 @@ func TestReaderOnRemovedNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		if c.commit(leader); leader.s.node.Watched() {
+		c.commit(leader)
+		if leader.s.node.Watched() {
 			t.Error("the leader is still watched")
 		}
 	})

@@ -86,7 +86,8 @@ func (w *Walk) Next(types binlog.Types, run []byte, sum *Summary) (at int, err e
 		}
 		finish(e, at)
 	}
-	if sum.Checksum, _ = w.tracker.Checksum(); inner && !sum.Boundary {
+	sum.Checksum, _ = w.tracker.Checksum()
+	if inner && !sum.Boundary {
 		return at, errors.New("a run ends inside a transaction that began inside it")
 	}
 	return at, nil

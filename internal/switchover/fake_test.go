@@ -70,7 +70,7 @@ func (s settings) show(sql, uuid, executed string) (columns []string, rows [][]s
 		)
 	case strings.Contains(sql, "AS decided"):
 		return row("uuid read_only offline decided persisted", uuid, bit[s.readOnly], bit[s.offline], bit[s.decided],
-			map[bool]string{false: "0", true: "2"}[s.startsReadOnly])
+			shown(s.startsReadOnly, "2", "0"))
 	case strings.Contains(sql, "AS closed"):
 		return row("closed", bit[!s.forgetful])
 	case strings.Contains(sql, "AS executed"):
@@ -287,7 +287,7 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 	case has("SHOW GLOBAL VARIABLES"):
 		return []string{"Variable_name", "Value"},
 			[][]string{
-				{"rpl_semi_sync_" + f.semiSyncName + "_enabled", map[bool]string{false: "OFF", true: "ON"}[f.semiSync]},
+				{"rpl_semi_sync_" + f.semiSyncName + "_enabled", shown(f.semiSync, "ON", "OFF")},
 			}
 	case has("privilege_type"):
 		for _, grant := range strings.Split(mysqlctl.Grants+", "+mysqlctl.CloneGrants, ", ") {
@@ -405,4 +405,12 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 func (c *fakeCluster) follow(s mysqlctl.Server) {
 	c.status.Source = stream.Source{UUID: s.UUID, Host: s.Host, Port: s.Port}
 	c.status.SourceEnd = binlog.Position{File: "binlog.000001", Pos: 4}
+}
+
+// shown returns the word with which a server shows a state.
+func shown(on bool, yes, no string) string {
+	if on {
+		return yes
+	}
+	return no
 }

@@ -58,7 +58,8 @@ func (l Link) lost() (lost bool, since time.Time, closed bool) {
 		return true, time.Time{}, false
 	}
 	s := l.Puller.Status()
-	if since = s.Closed; s.Connected {
+	since = s.Closed
+	if s.Connected {
 		since = s.LastHeard
 	}
 	return linkLost(s, time.Now().Add(-askAfter)), since, !s.Closed.IsZero()

@@ -344,7 +344,8 @@ func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Serve
 
 // refuse records why the server cannot become the source, unless err is nil.
 func (l *Listed) refuse(err error) {
-	if l.refusal = err; err != nil {
+	l.refusal = err
+	if err != nil {
 		l.Obstacle = strings.TrimPrefix(err.Error(), l.Name+": ")
 	}
 }

@@ -125,7 +125,10 @@ func followedIn(s meta.Settings) followed {
 }
 
 func (f followed) value() json.RawMessage {
-	return meta.Encode(f.Server + map[bool]string{true: " stopped"}[f.Stopped])
+	if f.Stopped {
+		return meta.Encode(f.Server + " stopped")
+	}
+	return meta.Encode(f.Server)
 }
 
 // pause sleeps for a random time.

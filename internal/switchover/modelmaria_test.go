@@ -46,7 +46,7 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 		return strings.Fields(names), [][]string{values}, nil
 	}
 	clock := time.Now().Add(m.ahead)
-	sessions := map[bool]string{false: "OFF", true: "ON"}[m.readOnlySessions]
+	sessions := shown(m.readOnlySessions, "ON", "OFF")
 	executed := plus(m.executed, m.waiting)
 	switch {
 	case strings.HasPrefix(sql, "/*"), strings.HasPrefix(sql, "SET SESSION lock_wait_timeout = 8"): // with a block
@@ -81,7 +81,7 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	case has("AS waits"):
 		return row("waits", bit[m.locker != 0 && has("id = "+strconv.Itoa(m.locker))])
 	case has("SHOW ALL SLAVES STATUS"):
-		word := map[bool]string{false: "No", true: "Yes"}[m.replicating]
+		word := shown(m.replicating, "Yes", "No")
 		if m.replica {
 			rows = [][]string{{word, word, "n1", "3306", newest(m.executed), "binlog.000001"}}
 		}
@@ -97,7 +97,7 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	case has("event_schema"):
 		return []string{"a", "b", "c", "d", "e"}, nil, nil
 	case has("SHOW GLOBAL VARIABLES"):
-		on := map[bool]string{false: "OFF", true: "ON"}[m.semiSync]
+		on := shown(m.semiSync, "ON", "OFF")
 		return row("Variable_name Value", "rpl_semi_sync_master_enabled", on)
 	case has("privilege_type"):
 		for _, grant := range strings.Split(mysqlctl.MariaGrants, ", ") {
@@ -129,13 +129,15 @@ func newest(set gtid.Set) string {
 // changeMaria executes a statement without a result.
 func (m *machine) changeMaria(sql string, clock time.Time) error {
 	if m.crashes > 0 {
-		if m.crashes--; m.crashes == 0 {
+		m.crashes--
+		if m.crashes == 0 {
 			defer m.restart()
 		}
 	}
 	refused := wire.Errorf(wire.ErWrongValueForVar, "its state does not allow this")
 	counted := func(closes int) { // closes is 1 for an odd number
-		if m.changes++; m.changes%2 != closes {
+		m.changes++
+		if m.changes%2 != closes {
 			m.changes++
 		}
 	}
@@ -147,7 +149,8 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 		if found[1] != strconv.Itoa(m.changes) || clock.UnixNano() >= late || found[3] != "" && !m.semiSync {
 			return refused
 		}
-		if m.readOnlySessions = false; has(sessionsMaria) {
+		m.readOnlySessions = false
+		if has(sessionsMaria) {
 			counted(1)
 			break
 		}

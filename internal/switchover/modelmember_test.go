@@ -71,7 +71,8 @@ func (w *world) elect(m *member) {
 	}
 	if old != nil {
 		cancel, cut, stop := old.cancel, w.rng.IntN(2) == 0 && !w.calm, time.Duration(0)
-		if old.cut = cut; cut && w.rng.IntN(2) == 0 {
+		old.cut = cut
+		if cut && w.rng.IntN(2) == 0 {
 			old.frozen, stop = true, time.Duration(w.rng.Int64N(int64(2*time.Minute)))
 		}
 		late := time.Duration(w.rng.Int64N(int64(15 * time.Second)))
@@ -210,7 +211,8 @@ func (m *member) newRunner() *Runner {
 		return meta.Decide(ctx, settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 			f := followedIn(now)
 			was := f
-			if change(&f); f == was {
+			change(&f)
+			if f == was {
 				return nil, nil
 			}
 			return map[string]json.RawMessage{followKey: f.value()}, nil
@@ -409,7 +411,8 @@ func (m *member) commit(revision uint64, values map[string]json.RawMessage) erro
 	}
 	next := maps.Clone(w.settings.Values)
 	for key, value := range values {
-		if next[key] = value; value == nil {
+		next[key] = value
+		if value == nil {
 			delete(next, key)
 		}
 	}

@@ -185,7 +185,7 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 	clock := time.Now().Add(m.ahead)
 	switch {
 	case has("SHOW REPLICA STATUS"):
-		word := map[bool]string{false: "No", true: "Yes"}[m.replicating]
+		word := shown(m.replicating, "Yes", "No")
 		if m.replica {
 			rows = [][]string{{word, word, "n1", "3306", "binlog.000001"}}
 		}
@@ -203,7 +203,7 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 	case has("VARIABLES LIKE"):
 		return []string{"a", "b"}, nil, nil
 	case has("SHOW GLOBAL VARIABLES"):
-		on := map[bool]string{false: "OFF", true: "ON"}[m.semiSync]
+		on := shown(m.semiSync, "ON", "OFF")
 		return []string{"Variable_name", "Value"}, [][]string{{"rpl_semi_sync_source_enabled", on}}, nil
 	case has("privilege_type"):
 		for _, grant := range strings.Split(mysqlctl.Grants, ", ") {
@@ -225,7 +225,8 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 // change executes a statement without a result.
 func (m *machine) change(sql string, clock time.Time) error {
 	if m.crashes > 0 {
-		if m.crashes--; m.crashes == 0 {
+		m.crashes--
+		if m.crashes == 0 {
 			defer m.restart()
 		}
 	}
@@ -566,7 +567,7 @@ func (l *line) await(text, seconds string) reply {
 		if there || time.Now().After(late) {
 			return reply{
 				columns: []string{"late"},
-				rows:    [][]string{{fmt.Sprint(map[bool]int{false: 1, true: 0}[there])}},
+				rows:    [][]string{{shown(there, "0", "1")}},
 			}
 		}
 	}

@@ -172,7 +172,8 @@ func TestRejoinLate(t *testing.T) {
 				if sql != closeServer {
 					return nil
 				}
-				if seen++; seen != tc.late {
+				seen++
+				if seen != tc.late {
 					return nil
 				}
 				source, two.semiSync = two.Address(), true
@@ -265,7 +266,8 @@ func testRefollowRefused(t *testing.T) {
 	c.set(t, Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10})
 	calls := 0
 	hostOf(r).refollow = func(context.Context, meta.Keeper) error {
-		if calls++; calls == 1 {
+		calls++
+		if calls == 1 {
 			return meta.ErrUncertain
 		}
 		return nil

@@ -185,7 +185,8 @@ func (r *Reach) lead(now time.Time, lacks bool, since time.Time, closed bool) (a
 	case !lacks:
 		r.lacks, r.advice, r.operator = time.Time{}, "", false
 	case r.lacks.IsZero():
-		if r.lacks = now; !since.IsZero() {
+		r.lacks = now
+		if !since.IsZero() {
 			r.lacks = since
 		}
 	}

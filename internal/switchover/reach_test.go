@@ -132,7 +132,8 @@ func TestReachAnswers(t *testing.T) {
 	}
 	n1.lead(g.now, false, time.Time{}, false) // a new connection
 	g.now = g.now.Add(askAfter)
-	if g.report("n1"); n1.lead(g.now, true, time.Time{}, false) || asked(n2) {
+	g.report("n1")
+	if n1.lead(g.now, true, time.Time{}, false) || asked(n2) {
 		t.Error("the leader asks for a link that it has lost just now")
 	}
 	g.now = g.now.Add(askAfter)
@@ -143,7 +144,8 @@ func TestReachAnswers(t *testing.T) {
 	if !n1.lead(g.now, true, g.now.Add(-askAfter), false) {
 		t.Error("the leader does not count the time in which a connection was silent")
 	}
-	if g.report("n1"); !asked(n2) {
+	g.report("n1")
+	if !asked(n2) {
 		t.Error("n2 was not asked")
 	}
 	if got := n1.answers(); len(got) != 0 {
@@ -158,7 +160,8 @@ func TestReachAnswers(t *testing.T) {
 	if got := n1.answers(); len(got) != 1 || !got["n2"] {
 		t.Errorf("answers: %v, want that of n2", got)
 	}
-	if g.now = g.now.Add(time.Minute); len(n1.answers()) != 0 {
+	g.now = g.now.Add(time.Minute)
+	if len(n1.answers()) != 0 {
 		t.Error("an answer never expires")
 	}
 }

@@ -250,7 +250,8 @@ func testNewSourceNotFollowed(t *testing.T) {
 	followed := one.Server
 	hostOf(r).source = func() string { return followed.Address() }
 	hostOf(r).follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
-		if followed = s; s.Name == "db1" {
+		followed = s
+		if s.Name == "db1" {
 			c.follow(s)
 		}
 		return nil

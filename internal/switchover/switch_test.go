@@ -39,7 +39,8 @@ func (k *keeper) ChangeSettings(_ context.Context, _ uint64, values map[string]j
 		next[key] = value
 	}
 	for key, value := range values {
-		if next[key] = value; value == nil {
+		next[key] = value
+		if value == nil {
 			delete(next, key)
 		}
 	}

@@ -144,7 +144,8 @@ func (b *bench) readSlowly(ctx context.Context, s *tableServer) error {
 				if size < int64(parts+1)*slowPart {
 					return nil
 				}
-				if parts++; parts == slowParts {
+				parts++
+				if parts == slowParts {
 					return enough
 				}
 				select {

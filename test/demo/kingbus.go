@@ -83,7 +83,8 @@ func (k *kingbus) run(ctx context.Context) error {
 		p := k.process()
 		killed := exit != nil &&
 			exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL // the demo invites people to kill nodes
-		if failures++; killed || p.ended.Sub(p.began) > quick {
+		failures++
+		if killed || p.ended.Sub(p.began) > quick {
 			failures = 0
 		}
 		if failures == maxQuick {

@@ -74,7 +74,8 @@ func (f *failing) Get(ctx context.Context, name string, offset, length int64) (i
 		return r, err
 	}
 	b, err := io.ReadAll(r)
-	if err, f.failed = errors.Join(err, r.Close()), true; f.sends < 0 {
+	err, f.failed = errors.Join(err, r.Close()), true
+	if f.sends < 0 {
 		return nil, f.err
 	}
 	return io.NopCloser(io.MultiReader(bytes.NewReader(b[:len(b)*f.sends/100]), iotest.ErrReader(f.err))), err

@@ -88,7 +88,8 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 				continue
 			}
 		}
-		if out.note(f.Name, err); archive.IsStoreError(err) {
+		out.note(f.Name, err)
+		if archive.IsStoreError(err) {
 			continue
 		}
 		out.Files++
@@ -207,7 +208,8 @@ type beginning struct {
 func (b *beginning) Write(p []byte) (int, error) {
 	n := min(uint64(len(p)), b.left)
 	_, _ = b.sum.Write(p[:n]) // never fails
-	if b.left -= n; n < uint64(len(p)) {
+	b.left -= n
+	if n < uint64(len(p)) {
 		return int(n), errEnough
 	}
 	return len(p), nil

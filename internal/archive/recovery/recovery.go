@@ -452,7 +452,8 @@ type checked struct {
 func (c *checked) Read(p []byte) (int, error) {
 	n, err := c.from.Read(p)
 	_, _ = c.sum.Write(p[:n]) // never fails
-	if c.add(n); c.err == nil {
+	c.add(n)
+	if c.err == nil {
 		c.err = err
 	}
 	return n, err

@@ -339,7 +339,8 @@ func TestRecoverWithoutDescription(t *testing.T) {
 	} {
 		historytest.RunBubble(t, name, func(t *testing.T) {
 			l, w := newLost(t), historytest.NewWriter(t)
-			if l.Compression, w.Checksum = tc.compression, tc.checksum; tc.encrypted {
+			l.Compression, w.Checksum = tc.compression, tc.checksum
+			if tc.encrypted {
 				key, err := age.GenerateX25519Identity()
 				if err != nil {
 					t.Fatal(err)

@@ -109,7 +109,8 @@ func (t *term) storeFiles(ctx context.Context) (refused error) {
 				return err
 			}
 		}
-		if q.fill(ctx, st, lacks); len(q.sending) == 0 {
+		q.fill(ctx, st, lacks)
+		if len(q.sending) == 0 {
 			return refused
 		}
 		first := q.sending[0]
@@ -118,7 +119,8 @@ func (t *term) storeFiles(ctx context.Context) (refused error) {
 		case <-time.After(poll): // another file may have ended
 			continue
 		}
-		if q.sending = q.sending[1:]; first.err == nil {
+		q.sending = q.sending[1:]
+		if first.err == nil {
 			q.fill(ctx, st, lacks) // the description takes several requests
 		}
 		if err := t.finish(ctx, first); lasts(err) { // the others must not wait for this one

@@ -122,7 +122,8 @@ func (m *model) run() {
 	leader := m.members[m.upTo(3)]
 	m.elect(leader)
 	for late := time.Now().Add(10 * time.Minute); !m.complete(leader); time.Sleep(time.Second) {
-		if m.check(); time.Now().After(late) {
+		m.check()
+		if time.Now().After(late) {
 			m.t.Fatalf("the archive does not get complete: %+v", leader.uploader.Status())
 		}
 	}

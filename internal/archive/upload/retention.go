@@ -69,7 +69,8 @@ func (u *Uploader) wanted() (r archive.Retention, differ error) {
 	r = nodes[0].Retention
 	var other []string
 	for _, n := range nodes[1:] {
-		if r = r.Longer(n.Retention); n.Retention != nodes[0].Retention {
+		r = r.Longer(n.Retention)
+		if n.Retention != nodes[0].Retention {
 			other = append(other, n.Name)
 		}
 	}

@@ -112,7 +112,8 @@ func List(ctx context.Context, b Binlog, from binlog.Position, most int) (
 		}
 		read += min(t.Bytes, maxOne)
 		text += t.size()
-		if next = t.End; t.GTID != "" || len(t.Tables) > 0 || t.Statement != "" {
+		next = t.End
+		if t.GTID != "" || len(t.Tables) > 0 || t.Statement != "" {
 			list = append(list, t)
 		}
 	}

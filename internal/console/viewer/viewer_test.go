@@ -155,7 +155,8 @@ func TestHuge(t *testing.T) {
 			t.Fatal(err)
 		}
 		ev := rest[:h.Length]
-		if rest = rest[h.Length:]; h.Type == binlog.TypeWriteRowsV1 {
+		rest = rest[h.Length:]
+		if h.Type == binlog.TypeWriteRowsV1 {
 			head := binlog.HeaderSize + 6 + 2 + 1 + 32/8
 			row := ev[head : len(ev)-4]
 			big := bytes.Clone(ev[:head])

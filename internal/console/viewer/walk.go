@@ -165,7 +165,8 @@ func (w *walker) next() (event, error) {
 		return event{}, fmt.Errorf("%s: %w", w.at, err)
 	}
 	e := event{at: w.at, header: h}
-	if e.checksum, _ = w.tracker.Checksum(); uint64(h.Length) <= uint64(len(w.data)) {
+	e.checksum, _ = w.tracker.Checksum()
+	if uint64(h.Length) <= uint64(len(w.data)) {
 		e.data, w.data = w.data[:h.Length], w.data[h.Length:]
 	} else { // the event continues in the next chunks
 		w.event = append(w.event[:0], w.data...)

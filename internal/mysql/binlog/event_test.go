@@ -250,7 +250,8 @@ func TestVarlen(t *testing.T) {
 				t.Errorf("%d as %x reads %d, rest %x", v, b, got, r.Rest)
 			}
 			r = Reader{Rest: b[:len(b)-1]}
-			if r.varlen(); !r.Bad {
+			r.varlen()
+			if !r.Bad {
 				t.Errorf("%x, one byte too short, is accepted", b)
 			}
 		}

@@ -196,7 +196,8 @@ func FuzzTracker(f *testing.F) {
 				f.Fatal(err)
 			}
 			shape += h.Type.String()
-			if events = append(events, ev...); !e.Boundary {
+			events = append(events, ev...)
+			if !e.Boundary {
 				continue
 			}
 			if !shapes[shape] && len(events) < 1500 {

@@ -124,7 +124,8 @@ func (t *Tracker) maria(h Header, head []byte) (action, error) {
 		if err != nil {
 			return 0, err
 		}
-		if t.state, t.gtid = stateBegun, g.GTID; g.Standalone {
+		t.state, t.gtid = stateBegun, g.GTID
+		if g.Standalone {
 			t.state = stateGTID
 		}
 		return actStay, nil

@@ -68,7 +68,8 @@ func TestTrackerRules(t *testing.T) {
 func addNext(sum hash.Hash, tr *Tracker, ev []byte) {
 	e, err := tr.Next(ev)
 	old := *tr // as in those releases, which did not know the GTIDs of MariaDB
-	if old.ForgetMaria(); e.GTID.SID.Tag == "-" {
+	old.ForgetMaria()
+	if e.GTID.SID.Tag == "-" {
 		e.GTID = gtid.GTID{}
 	}
 	malformed, unsupported := errors.Is(err, ErrMalformed), errors.Is(err, ErrUnsupported)

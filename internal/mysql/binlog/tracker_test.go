@@ -83,7 +83,8 @@ func makeStep(t *testing.T, name string) []byte {
 		return makeGTID("")
 	case "MARIA", "MARIA standalone":
 		body = make([]byte, 19)
-		if h.Type = TypeMariaGTID; kind != "MARIA" {
+		h.Type = TypeMariaGTID
+		if kind != "MARIA" {
 			body[12] = mariaStandalone
 		}
 		return makeEvent(h, body)
@@ -218,8 +219,12 @@ func TestTracker(t *testing.T) {
 				switch {
 				case err != nil:
 					got = "!"
-				case e.Began || e.Ended:
-					got = map[bool]string{true: "b"}[e.Began] + map[bool]string{true: "e"}[e.Ended]
+				case e.Began && e.Ended:
+					got = "be"
+				case e.Began:
+					got = "b"
+				case e.Ended:
+					got = "e"
 				case e.Boundary:
 					got = "."
 				default:

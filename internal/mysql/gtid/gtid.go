@@ -146,7 +146,8 @@ func (s SID) appendText(dst []byte) []byte {
 		dst = strconv.AppendUint(dst, uint64(domain), 10)
 		return strconv.AppendUint(append(dst, '-'), uint64(server), 10)
 	}
-	if dst = s.UUID.appendText(dst); s.Tag != "" {
+	dst = s.UUID.appendText(dst)
+	if s.Tag != "" {
 		dst = append(append(dst, ':'), s.Tag...)
 	}
 	return dst

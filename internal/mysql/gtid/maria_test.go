@@ -164,7 +164,8 @@ func TestPosition(t *testing.T) {
 	for _, g := range []string{"5-1-1", "0-1-100", "0-2-50", "3-1-7"} {
 		p.Add(mustGTID(t, g))
 	}
-	if p.Add(mustGTID(t, u1+":1")); p.String() != "0-2-50,3-1-7,5-1-1" {
+	p.Add(mustGTID(t, u1+":1"))
+	if p.String() != "0-2-50,3-1-7,5-1-1" {
 		t.Errorf("position %v", p)
 	}
 	copied := p.Clone()
@@ -200,7 +201,8 @@ func TestSkip(t *testing.T) {
 		got := ""
 		for text := range strings.FieldsSeq(tc.binlog) {
 			skip, missing := have.Skip(mustGTID(t, text))
-			if hole = hole || missing; !skip {
+			hole = hole || missing
+			if !skip {
 				got += " " + text
 			}
 		}
@@ -246,7 +248,8 @@ func TestAddAfter(t *testing.T) {
 	} {
 		g := mustGTID(t, tc.add)
 		part.AddAfter(g, before)
-		if before.Add(g); part.String() != tc.want {
+		before.Add(g)
+		if part.String() != tc.want {
 			t.Errorf("with %s: %v, want %v", tc.add, part, tc.want)
 		}
 	}
@@ -351,7 +354,8 @@ func TestMariaModel(t *testing.T) {
 		compare(t, "a", a, ma)
 		union, minus := model{}, model{}
 		for g := range ma {
-			if union[g] = true; !mb[g] {
+			union[g] = true
+			if !mb[g] {
 				minus[g] = true
 			}
 		}
@@ -363,7 +367,8 @@ func TestMariaModel(t *testing.T) {
 		compare(t, "union", sum, union)
 		rest := a.Subtract(b)
 		compare(t, "subtract", rest, minus)
-		if rest.AddSet(b.Intersect(a)); !rest.Equal(a) {
+		rest.AddSet(b.Intersect(a))
+		if !rest.Equal(a) {
 			t.Fatalf("%v without %v, and with it again, is %v", a, b, rest)
 		}
 		part, g := a.Subtract(b), GTID{sids[0], modelMax}

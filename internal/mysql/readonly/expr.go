@@ -9,7 +9,8 @@ import (
 // nest counts how deep the statement is nested. The caller must call the returned function at the
 // end.
 func (r *reader) nest() func() {
-	if r.depth++; r.depth > maxDepth {
+	r.depth++
+	if r.depth > maxDepth {
 		r.Fail(lexer.Errorf(
 			1436, "HY000", "Thread stack overrun: the statement is nested deeper than %d levels", maxDepth,
 		))

@@ -176,7 +176,8 @@ func (r *reader) schema(name string) string {
 // uses records that the statement reads from a database. rows is true if it reads rows, and not
 // only definitions.
 func (r *reader) uses(schema string, rows bool) {
-	if r.read.Tables = true; rows {
+	r.read.Tables = true
+	if rows {
 		r.read.Kind = Data
 	}
 	if schema = r.schema(schema); schema != "" && !strings.EqualFold(schema, "information_schema") {

@@ -29,7 +29,8 @@ func (r *reader) transaction() bool {
 		r.Accept("NO RELEASE")
 	case r.IsWord(0, "SET") && (r.IsWord(1, "TRANSACTION") || r.IsWord(2, "TRANSACTION")):
 		r.Next()
-		if text = "SET TRANSACTION "; r.Accept("SESSION", "LOCAL") {
+		text = "SET TRANSACTION "
+		if r.Accept("SESSION", "LOCAL") {
 			text = "SET SESSION TRANSACTION "
 		}
 		r.Expect("TRANSACTION")

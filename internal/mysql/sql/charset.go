@@ -103,7 +103,8 @@ func (s *Session) SetCharset(id uint16) error {
 // setNames executes SET NAMES and SET CHARACTER SET. Only SET CHARACTER SET can give the connection
 // another collation than the client.
 func (s *Session) setNames(client, connection collation) {
-	if s.results = client.id; connection.charset() == client.charset() {
+	s.results = client.id
+	if connection.charset() == client.charset() {
 		s.results = connection.id
 	}
 	s.override("character_set_client", String(client.charset()))

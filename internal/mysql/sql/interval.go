@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -60,7 +61,7 @@ func (ev *evaluation) addInterval(date Expr, interval *Op, sign int64) (Value, e
 		return Null, nil
 	}
 	if unit != "SECOND" { // only seconds can have a fraction
-		n = float64(int64(n + map[bool]float64{true: 0.5, false: -0.5}[n >= 0]))
+		n = math.Round(n)
 	}
 	n *= float64(sign)
 	clock := len(text) > len("2006-01-02")

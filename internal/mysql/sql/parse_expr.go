@@ -20,7 +20,8 @@ func (p *parser) exprList() []Expr {
 
 // enter counts one level of nesting. Every call of enter needs a call of leave.
 func (p *parser) enter() {
-	if p.depth++; p.depth > MaxDepth {
+	p.depth++
+	if p.depth > MaxDepth {
 		p.Fail(
 			Errorf(
 				1436,
@@ -69,7 +70,8 @@ func (p *parser) notExpr() Expr {
 		if what == "UNKNOWN" {
 			what = "NULL"
 		}
-		if x = (&Op{"IS " + what, []Expr{x}}); negated {
+		x = (&Op{"IS " + what, []Expr{x}})
+		if negated {
 			x = not(x)
 		}
 	}

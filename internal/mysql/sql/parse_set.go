@@ -74,7 +74,8 @@ func (p *parser) userValue() Expr {
 		case p.Tok().Kind == lexer.EOF, p.Tok().Kind == lexer.Bad, p.IsOp(0, ";"):
 			p.Syntax()
 		}
-		if p.Next(); depth > 0 {
+		p.Next()
+		if depth > 0 {
 			continue
 		}
 		if p.Tok().Kind != lexer.EOF && !p.IsOp(0, ",", ";") {

@@ -171,7 +171,8 @@ func TestParseErrors(t *testing.T) {
 	} {
 		_, err := Parse(text)
 		var e *Error
-		if errors.As(err, &e); want == 0 && err != nil || want != 0 && (e == nil || e.Code != want) {
+		errors.As(err, &e)
+		if want == 0 && err != nil || want != 0 && (e == nil || e.Code != want) {
 			t.Errorf("Parse(%.60q) = %v, want code %d", text, err, want)
 		}
 	}

@@ -27,7 +27,8 @@ func TestPrepare(t *testing.T) {
 	} {
 		_, _, err := Prepare(text)
 		var e *Error
-		if errors.As(err, &e); want == 0 && err != nil || want != 0 && (e == nil || e.Code != want) {
+		errors.As(err, &e)
+		if want == 0 && err != nil || want != 0 && (e == nil || e.Code != want) {
 			t.Errorf("Prepare(%q) = %v, want code %d", text, err, want)
 		}
 	}

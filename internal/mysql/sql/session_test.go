@@ -131,7 +131,8 @@ func TestUserVariablesOfAll(t *testing.T) {
 	if left != all-10 {
 		t.Errorf("after Reset %d are left, want %d", left, all-10)
 	}
-	if other.Reset(); left != all {
+	other.Reset()
+	if left != all {
 		t.Errorf("after both %d are left, want %d", left, all)
 	}
 }

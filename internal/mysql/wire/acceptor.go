@@ -199,7 +199,8 @@ func (a *Acceptor) Accept(ctx context.Context, nc net.Conn) (*Session, error) {
 		_ = c.Close()
 		return nil, err
 	}
-	if c.compress(s.compression); c.z != nil {
+	c.compress(s.compression)
+	if c.z != nil {
 		c.z.behind = s.numberBehindAck()
 	}
 	return s, nil

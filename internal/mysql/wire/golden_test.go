@@ -303,7 +303,8 @@ func TestTemporal(t *testing.T) {
 	}
 	for _, b := range [][]byte{{1, 0}, {3, 0, 0, 0}, {5, 0, 0, 0, 0, 0}, {8, 0, 0, 0, 0, 0, 0, 0, 0}, {11, 0}, {}} {
 		c := NewCursor(b)
-		if readTemporal(&c, TypeDatetime); c.Err() == nil {
+		readTemporal(&c, TypeDatetime)
+		if c.Err() == nil {
 			t.Errorf("%x was accepted", b)
 		}
 	}

@@ -42,7 +42,8 @@ func (s *Session) MultiStatements() bool { return s.caps&ClientMultiStatements !
 
 // SetMultiStatements is COM_SET_OPTION.
 func (s *Session) SetMultiStatements(on bool) {
-	if s.caps &^= ClientMultiStatements; on {
+	s.caps &^= ClientMultiStatements
+	if on {
 		s.caps |= ClientMultiStatements
 	}
 }

@@ -52,7 +52,8 @@ func (c *Conn) SwapWriteBuffer(buf []byte) (former []byte, err error) {
 		}
 	}
 	former = c.w.buf
-	if c.w.buf = buf[:0]; cap(buf) == 0 {
+	c.w.buf = buf[:0]
+	if cap(buf) == 0 {
 		c.w.buf = nil
 		if c.w.open {
 			c.w.buf = make([]byte, 0, c.w.size)

@@ -471,7 +471,8 @@ func TestWindow(t *testing.T) {
 	if s, _ := w.find(entryID{15, 3}); s.payload != nil {
 		t.Error("a payload that was taken is still returned")
 	}
-	if held.release(); held.holders.Load() != 0 {
+	held.release()
+	if held.holders.Load() != 0 {
 		t.Error("a payload is still counted, although it is no longer in use")
 	}
 	if s, _ := w.find(entryID{16, 4}); s.payload == nil {

@@ -113,7 +113,8 @@ func testTransferToNodeCatchingUp(t *testing.T) {
 		n++
 		select {
 		case err := <-refused:
-			if done = true; !errors.Is(err, ErrBehind) {
+			done = true
+			if !errors.Is(err, ErrBehind) {
 				t.Errorf("transfer: %v", err)
 			}
 		case <-time.After(time.Millisecond):

@@ -243,7 +243,8 @@ func (n *Node) handleReady(in []incoming, known *pb.Message) {
 				}
 			}
 		}
-		if n.appends.put(appends...); len(appends) > 0 && !n.offer.write {
+		n.appends.put(appends...)
+		if len(appends) > 0 && !n.offer.write {
 			n.appends.ready.Set()
 		}
 		// A candidate must not ask for votes before its term is on disk. Raft would send the

@@ -91,7 +91,8 @@ func (p *peers) readData(ctx context.Context, c *peer.Conn, h peer.Hello) error 
 		}
 		p.n.inbox.put(in)
 		free := !c.More() && in.bytes <= maxAtOnce
-		if p.n.drive(offer{write: free, apply: free}); free && p.n.appends.len() > 0 {
+		p.n.drive(offer{write: free, apply: free})
+		if free && p.n.appends.len() > 0 {
 			p.n.writer.flushHere(ctx)
 		}
 	}

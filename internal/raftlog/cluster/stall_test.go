@@ -34,7 +34,8 @@ func (c *outletConn) Write(b []byte) (int, error) {
 	for piece := range slices.Chunk(b, 64<<10) {
 		time.Sleep(time.Second)
 		n, err := c.Conn.Write(piece)
-		if done += n; err != nil {
+		done += n
+		if err != nil {
 			return done, err
 		}
 	}

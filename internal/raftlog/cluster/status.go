@@ -66,7 +66,8 @@ func (n *Node) Status() Status {
 	}
 	s.Queues = n.queues()
 	damaged, refused := n.repairer.state()
-	if s.Damaged = damaged; refused != nil {
+	s.Damaged = damaged
+	if refused != nil {
 		s.Refused = refused.File
 	}
 	for _, info := range n.segments.Segments() {

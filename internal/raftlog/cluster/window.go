@@ -149,7 +149,8 @@ func (w *window) stage(entries []windowEntry) {
 		delete(w.staged, i)
 	}
 	for _, s := range entries {
-		if w.stagedTo = s.entry.GetIndex(); s.payload != nil {
+		w.stagedTo = s.entry.GetIndex()
+		if s.payload != nil {
 			w.staged[w.stagedTo] = s
 		}
 	}

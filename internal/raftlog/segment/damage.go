@@ -150,7 +150,8 @@ func (l *Log) EndBefore(index uint64) error {
 		return nil
 	}
 	err = l.active.Close()
-	if l.active = nil; err == nil {
+	l.active = nil
+	if err == nil {
 		l.active, err = l.fs.OpenWrite(l.tail.name)
 	}
 	if err != nil {
@@ -338,7 +339,8 @@ func copyReadable(out, in vfs.File) error {
 		if _, err := out.WriteAt(b[:n], off); err != nil {
 			return err
 		}
-		if off += int64(n); errors.Is(err, errUnreadable) {
+		off += int64(n)
+		if errors.Is(err, errUnreadable) {
 			off += blockSize
 		}
 	}

@@ -240,7 +240,11 @@ func TestTruncate(t *testing.T) {
 		want := append(baseEntries()[:kept:kept], entry(kept+1, 9, 80))
 		wantEntries(t, l, want...)
 		_, _, err = after.Next()
-		if wantErr := map[bool]error{true: nil, false: ErrTruncated}[to >= 30]; !errors.Is(err, wantErr) {
+		var wantErr error
+		if to < 30 {
+			wantErr = ErrTruncated
+		}
+		if !errors.Is(err, wantErr) {
 			t.Errorf("truncateAfter(%d): the reader after it: got %v, want %v", to, err, wantErr)
 		}
 		for i := range want {

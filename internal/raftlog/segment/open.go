@@ -306,7 +306,8 @@ func (c *candidate) read(fs vfs.FS) (err error) {
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, errUnreadable) {
 		return err
 	}
-	if c.Header, c.bad = decodeHeader(b[:n]); errors.Is(err, errUnreadable) {
+	c.Header, c.bad = decodeHeader(b[:n])
+	if errors.Is(err, errUnreadable) {
 		c.bad = err
 	} else if c.bad == nil && c.First != c.first {
 		c.bad = fmt.Errorf("its header says that it begins with entry %d", c.First)

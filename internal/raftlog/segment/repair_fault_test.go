@@ -172,7 +172,8 @@ func TestRepairVerifies(t *testing.T) {
 	drops := 0
 	var loc Location
 	l, _ := mustOpen(t, forgetful{fs, func() {
-		if drops++; loc.Segment != 0 && drops < 3 {
+		drops++
+		if loc.Segment != 0 && drops < 3 {
 			flip(t, fs, loc, atPayload)
 		}
 	}}, opt)

@@ -155,7 +155,8 @@ type progress struct {
 func (p *progress) fetched(bytes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.bytes += uint64(bytes); p.show != nil {
+	p.bytes += uint64(bytes)
+	if p.show != nil {
 		p.show("reading the archive", p.bytes, 0)
 	}
 }

@@ -217,7 +217,8 @@ func serve(t *testing.T, s *Server, r Request, end error) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got = append(got, h.Type.String()); end != nil && h.Type == binlog.TypeXID {
+		got = append(got, h.Type.String())
+		if end != nil && h.Type == binlog.TypeXID {
 			stop(end)
 		}
 	}

@@ -40,7 +40,8 @@ func (d *Dump) admit(st stream.Status, at binlog.Position) error {
 	if d.started {
 		client.Admitted = d.lineage.list.Current()
 	}
-	if d.lineage.list = st.Histories; d.restores() {
+	d.lineage.list = st.Histories
+	if d.restores() {
 		d.lineage.list = st.Histories.UpTo(st.Histories.Of(d.client.End.File))
 		return nil
 	}

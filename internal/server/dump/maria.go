@@ -212,7 +212,8 @@ func (d *Dump) filterMaria(h binlog.Header, ev []byte) error {
 	}
 	domain, _, _ := g.GTID.SID.Maria()
 	if had, there := f.unknown.Last(domain); there {
-		if f.unknown.Remove(domain); !d.binlog.Status().Executed.Contains(had) {
+		f.unknown.Remove(domain)
+		if !d.binlog.Status().Executed.Contains(had) {
 			return errComeBack // the next dump begins with a check of the domain
 		}
 	}

@@ -47,7 +47,8 @@ func (d *Dump) identify() hook.Dump {
 // describe describes the dump for the hooks.
 func (d *Dump) describe(from beginning) hook.Dump {
 	out := d.identify()
-	if out.From = from.Start(); out.GTID {
+	out.From = from.Start()
+	if out.GTID {
 		out.Have = d.req.Have
 		if from.filter != nil { // a position of MariaDB names only the last server of each domain
 			out.Have = from.filter.Before.Clone()

@@ -111,7 +111,8 @@ func (s *settings) ChangeSettings(_ context.Context, revision uint64, values map
 		next[k] = v
 	}
 	for k, v := range values {
-		if next[k] = v; v == nil {
+		next[k] = v
+		if v == nil {
 			delete(next, k)
 		}
 	}
@@ -209,7 +210,8 @@ func TestIdentity(t *testing.T) {
 		if i, err = NewIdentity(wire.PluginNative, "new", ""); err != nil {
 			t.Fatal(err)
 		}
-		if i.On(&a); a.Plugin != wire.PluginNative {
+		i.On(&a)
+		if a.Plugin != wire.PluginNative {
 			t.Errorf("%s", a.Plugin)
 		}
 	}

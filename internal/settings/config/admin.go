@@ -57,7 +57,8 @@ func adminURL(c *Config, text string) error {
 		return errors.New(form) // err may contain a password
 	}
 	plain := url.URL{Scheme: u.Scheme, Host: u.Host}
-	if u.Path = strings.TrimSuffix(u.Path, "/"); *u != plain || u.Scheme != "https" && u.Scheme != "http" {
+	u.Path = strings.TrimSuffix(u.Path, "/")
+	if *u != plain || u.Scheme != "https" && u.Scheme != "http" {
 		return errors.New(form)
 	}
 	if host, port, err := input.Address(u.Host); err != nil || host == "" || port == 0 {

@@ -50,7 +50,8 @@ func TestAdmin(t *testing.T) {
 			}
 		}
 		c, err := Load(Input{Flags: tc.flags})
-		if is("Load", err, tc.load); err != nil {
+		is("Load", err, tc.load)
+		if err != nil {
 			continue
 		}
 		is("CheckAsk", c.CheckAsk(), tc.asks)

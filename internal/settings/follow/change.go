@@ -84,7 +84,8 @@ func (c Change) apply(s Setting) (Setting, error) {
 		s.Port = *c.Port
 	}
 	if h := c.HeartbeatSeconds; h != nil {
-		if s.Heartbeat = time.Duration(*h * float64(time.Second)); !(*h >= 0.001 && *h <= 3600) {
+		s.Heartbeat = time.Duration(*h * float64(time.Second))
+		if !(*h >= 0.001 && *h <= 3600) {
 			return s, &ValueError{errors.New("the heartbeat period must be from 0.001 to 3600 seconds")}
 		}
 	}

@@ -39,7 +39,8 @@ func (c *cluster) ChangeSettings(_ context.Context, _ uint64, values map[string]
 		all = map[string]json.RawMessage{}
 	}
 	for key, value := range values {
-		if all[key] = value; value == nil {
+		all[key] = value
+		if value == nil {
 			delete(all, key)
 		}
 	}

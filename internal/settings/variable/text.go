@@ -53,7 +53,10 @@ func (s *Store) Show() []Shown {
 func (d Definition) text(v Values) string {
 	x := d.get(v)
 	if d.Type == sql.VarBool {
-		return map[bool]string{false: "OFF", true: "ON"}[x == sql.Bool(true)]
+		if x == sql.Bool(true) {
+			return "ON"
+		}
+		return "OFF"
 	}
 	return x.Text()
 }

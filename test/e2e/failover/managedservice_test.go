@@ -170,7 +170,8 @@ func startPurges(t *testing.T, n *rig.Node, servers ...*mysqltest.Instance) *pur
 		p.group.Go(func() {
 			for count := 0; ctx.Err() == nil; rig.Pause(ctx, 500*time.Millisecond) {
 				if p.purge(ctx, n, inst) {
-					if count++; i == 0 && count == 3 {
+					count++
+					if i == 0 && count == 3 {
 						p.removed.Store(true)
 					}
 				}

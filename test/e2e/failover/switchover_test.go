@@ -70,7 +70,8 @@ func TestSwitchover(t *testing.T) {
 		t.Logf("round %d: %s takes over from %s", round, to.Name, from.Name)
 		killed := round%3 == 2
 		c.SwitchSource(r, to, killed)
-		if count = writes.stop(); !killed {
+		count = writes.stop()
+		if !killed {
 			refused = append(refused, writes.refused)
 		}
 		all := rig.ExecutedOf(t, to)

@@ -37,7 +37,8 @@ func live(t *testing.T, flavour mysqltest.Flavour) {
 	t.Parallel()
 	base, count := seed.Of(t), *sequences
 	if count == 0 {
-		if count = fixedSequences; os.Getenv(seed.Variable) != "" {
+		count = fixedSequences
+		if os.Getenv(seed.Variable) != "" {
 			count = soakSequences
 		}
 	}

@@ -231,7 +231,8 @@ func (l *loginTimes) check(ctx context.Context, t *testing.T, n *rig.Node) {
 	} {
 		began := time.Now()
 		err := try()
-		if l.all++; err != nil {
+		l.all++
+		if err != nil {
 			l.again++
 			t.Logf("%s, %s under attack: %v", n.Name, name, err)
 		}

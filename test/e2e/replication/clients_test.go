@@ -245,7 +245,8 @@ func (r *clientRig) mysqladmin(t *testing.T) {
 		"flush-logs": "GRANT RELOAD", "debug": "failed",
 	} {
 		out := typed(t, rig.Tool(r.src.Server, r.p.MySQLPort, "mysqladmin", strings.Fields(command)...))
-		if rig.Wants(t, out, text); text == "" && out != "" {
+		rig.Wants(t, out, text)
+		if text == "" && out != "" {
 			t.Errorf("%s: %s", command, out)
 		}
 	}
@@ -261,9 +262,10 @@ func (r *clientRig) mysqldump(t *testing.T) {
 	} {
 		cmd := rig.Tool(r.src.Server, r.p.MySQLPort, "mysqldump", args...)
 		out := typed(t, cmd)
-		if rig.Wants(
+		rig.Wants(
 			t, out, "kingbus has no tables to flush or lock", "dump from the source",
-		); cmd.ProcessState.ExitCode() == 0 ||
+		)
+		if cmd.ProcessState.ExitCode() == 0 ||
 			regexp.MustCompile(`(?m)^SET @@GLOBAL.GTID_PURGED|^CREATE`).MatchString(out) {
 			t.Errorf("%v: exit code %d, %s", args, cmd.ProcessState.ExitCode(), out)
 		}

@@ -197,7 +197,8 @@ func largeSource(t *testing.T, dir string) *mysqltest.Instance {
 
 func checkPeak(t *testing.T, peak int64) {
 	t.Helper()
-	if t.Logf("%d MB of anonymous memory at the peak", peak>>20); peak > budget.Minimum {
+	t.Logf("%d MB of anonymous memory at the peak", peak>>20)
+	if peak > budget.Minimum {
 		t.Errorf("this is more than the limit of %d MB", budget.Minimum>>20)
 	}
 }

@@ -148,7 +148,8 @@ func objectsIn(t *testing.T, dir string) map[string][sha256.Size]byte {
 	t.Helper()
 	objects := map[string][sha256.Size]byte{}
 	err := filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error {
-		if objects[name] = [sha256.Size]byte{}; err != nil || e.IsDir() {
+		objects[name] = [sha256.Size]byte{}
+		if err != nil || e.IsDir() {
 			return err
 		}
 		data, err := os.ReadFile(name)

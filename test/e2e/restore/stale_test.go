@@ -23,7 +23,8 @@ func TestStaleSource(t *testing.T) {
 	find := func(at time.Time, want ...string) {
 		t.Helper()
 		out, err := n.Run("binlog", "find", "--time", at.UTC().Format(time.RFC3339Nano))
-		if rig.Wants(t, out, want...); (err != nil) != (len(want) > 0) {
+		rig.Wants(t, out, want...)
+		if (err != nil) != (len(want) > 0) {
 			t.Fatalf("find %v: %v: %s", at, err, out)
 		}
 	}

@@ -43,7 +43,8 @@ func TestProcess(t *testing.T) {
 		if p.Ended() {
 			t.Errorf("%s: it has ended before", name)
 		}
-		if end(p); !p.Ended() || p.Err == nil {
+		end(p)
+		if !p.Ended() || p.Err == nil {
 			t.Errorf("%s: ended: %v, %v", name, p.Ended(), p.Err)
 		}
 	}

@@ -80,7 +80,8 @@ func TestFiles(t *testing.T) {
 		other := filepath.Join(dir, "y")
 		must(t, create(t, fs, other, "old").Close(), fs.Rename(name, other), fs.SyncDir(dir))
 		names, err := fs.ReadDir(dir)
-		if must(t, err); !slices.Equal(names, []string{"y"}) {
+		must(t, err)
+		if !slices.Equal(names, []string{"y"}) {
 			t.Errorf("got %v, want [y]", names)
 		}
 		must(t, fs.Remove(other))
@@ -116,7 +117,8 @@ func TestWritev(t *testing.T) {
 			}
 			must(t, f.Truncate(2))
 			got, err := f.WritevAt(bufs, 2)
-			if must(t, err); got != len(want)-2 || content(t, fs, name) != string(want) {
+			must(t, err)
+			if got != len(want)-2 || content(t, fs, name) != string(want) {
 				t.Errorf("%d buffers: wrote %d bytes, want %d", n, got, len(want)-2)
 			}
 		}
@@ -132,7 +134,8 @@ func TestWritev(t *testing.T) {
 			want := "01" + string(bytes.Join(bufs, nil))
 			must(t, f.Truncate(2))
 			got, err := f.WritevAt(bufs, 2)
-			if must(t, err); got != len(want)-2 || content(t, fs, name) != want {
+			must(t, err)
+			if got != len(want)-2 || content(t, fs, name) != want {
 				t.Errorf("buffers of %d bytes: wrote %d bytes, want %d, or wrong ones", size, got, len(want)-2)
 			}
 		}

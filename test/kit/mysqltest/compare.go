@@ -230,7 +230,8 @@ func compareRows(ctx context.Context, a, b *Instance, name string, t table) (str
 		}
 		shown := 0
 		for _, row := range rows {
-			if have[row[0]]--; have[row[0]] < 0 && shown < maxDifferences {
+			have[row[0]]--
+			if have[row[0]] < 0 && shown < maxDifferences {
 				shown++
 				fmt.Fprintf(&text, "\n  only on %s: (%s)", inst.Name, strings.Join(row[1:], ", "))
 			}

@@ -160,7 +160,8 @@ func (l *Ledger) Check(t *testing.T, inst *mysqltest.Instance) {
 	}
 	wrong := 0
 	report := func(format string, args ...any) {
-		if wrong++; wrong <= 20 {
+		wrong++
+		if wrong <= 20 {
 			t.Errorf("%s: transaction %s", inst.Name, fmt.Sprintf(format, args...))
 		}
 	}

@@ -82,7 +82,8 @@ func (d *download) Read(p []byte) (int, error) {
 		}
 		if err != nil && d.left > 0 { // request the rest
 			_ = d.Close() // it has failed already
-			if d.failed++; d.failed > d.bucket.retry.tries || d.ctx.Err() != nil {
+			d.failed++
+			if d.failed > d.bucket.retry.tries || d.ctx.Err() != nil {
 				return n, d.bucket.explain("read "+d.name, errors.Join(d.ctx.Err(), err))
 			}
 		}

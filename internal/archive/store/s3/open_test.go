@@ -71,14 +71,11 @@ func TestAddresses(t *testing.T) {
 		}
 	}
 	for _, address := range []string{"s3://b/x/y", "s3://b/", "file:///mnt/a b"} {
-		if got := openTest(
-			t,
-			address+map[bool]string{true: "?region=eu-central-1"}[address[0] == 's'],
-		).String(); got != strings.ReplaceAll(
-			address,
-			" ",
-			"%20",
-		) {
+		query := ""
+		if address[0] == 's' {
+			query = "?region=eu-central-1"
+		}
+		if got := openTest(t, address+query).String(); got != strings.ReplaceAll(address, " ", "%20") {
 			t.Errorf("%q: %q", address, got)
 		}
 	}

@@ -451,7 +451,8 @@ func (b *bucket) verify(ctx context.Context, name string, want receipt) error {
 		if _, err := io.CopyN(sum, body, min(want.part, want.size-at)); err != nil {
 			return err
 		}
-		if count++; want.size <= want.part && !strings.Contains(want.etag, "-") {
+		count++
+		if want.size <= want.part && !strings.Contains(want.etag, "-") {
 			all = sum
 			break
 		}
