@@ -95,7 +95,7 @@ groups:
         expr: kingbus_cluster_damaged_entries > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} log entries are damaged on the disk of {{ $labels.instance }}; it fetches them from other nodes"
+          summary: "{{ $value }} log entries are corrupted on the disk of {{ $labels.instance }}; it fetches them from other nodes"
           next_step: "check that disk, then run kingbus verify"
       - alert: KingbusDiskFull
         expr: kingbus_disk_free_bytes < 4 * kingbus_disk_reserve_bytes

@@ -1,4 +1,4 @@
-# An image with kingbus alone, for an unprivileged user and a read-only root. /data is the data folder.
+# An image with kingbus alone, for an unprivileged user and a read-only root. /data is the data directory.
 #
 #	docker build -f packaging/Dockerfile -t kingbus .
 #

@@ -5,7 +5,7 @@
 #
 # PREFIX is the folder for all files, such as /usr/local. DESTDIR is put before each path, to prepare
 # a package. Without DESTDIR, root also gets what the service needs: its account, its settings and its
-# data folder. uninstall keeps these.
+# data directory. uninstall keeps these.
 set -eu
 umask 022
 cd "$(dirname "$0")/.."
@@ -39,7 +39,7 @@ install)
 	bin/kingbus completion fish >"$share/fish/vendor_completions.d/kingbus.fish"
 	unit=$to/lib/systemd/system/kingbus
 	sed "s#/usr/#$PREFIX/#" packaging/kingbus.service >"$unit.service"
-	# For several nodes on one machine. Each has settings, variables and a data folder of its own.
+	# For several nodes on one machine. Each has settings, variables and a data directory of its own.
 	sed -e 's#^Description=kingbus#& %i#' -e 's#/etc/kingbus/kingbus.yaml#/etc/kingbus/%i.yaml#' \
 		-e 's#/etc/kingbus/environment#/etc/kingbus/%i.environment#' -e 's#^StateDirectory=kingbus#&-%i#' \
 		"$unit.service" >"$unit@.service"

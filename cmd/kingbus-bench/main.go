@@ -36,7 +36,7 @@ It prints the median and the single values of each figure. If a phase fails,
 the others still run. docs/performance.md explains the figures.
 
 The first run makes 3.5 GB of binlogs with a real server, which takes some
-minutes. They are kept in the user's cache folder ($KINGBUS_CACHE).
+minutes. They are kept in the user's cache directory ($KINGBUS_CACHE).
 
 Exit codes:
   0  measured
@@ -68,9 +68,9 @@ Exit codes:
 		&cfg.Dir,
 		"dir",
 		"",
-		"folder on the disk to measure (default: the system's temporary folder)",
+		"directory on the disk to measure (default: the system's temporary directory)",
 	)
-	flags.StringVar(&cfg.Profile, "profile", "", "folder for profiles of kingbus, made with perf(1)")
+	flags.StringVar(&cfg.Profile, "profile", "", "directory for profiles of kingbus, made with perf(1)")
 	flags.StringVar(&cfg.Kingbus, "kingbus", "bin/kingbus", "the program kingbus")
 	err := cmd.ExecuteContext(ctx)
 	if err == nil {

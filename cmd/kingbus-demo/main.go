@@ -42,8 +42,8 @@ with a replica. In the end it compares all servers.
 With --seconds=0, you kill the servers: the demo prints the commands for another terminal.
 It restarts a killed node after some seconds.
 
-Everything listens on loopback and uses temporary folders. If there is no
-mysqld in PATH, one is downloaded once into the user's cache folder. Nothing is
+Everything listens on loopback and uses temporary directories. If there is no
+mysqld in PATH, one is downloaded once into the user's cache directory. Nothing is
 installed.
 
 Exit codes:
@@ -95,7 +95,7 @@ Exit codes:
 	flags.IntVar(&cfg.Rate, "rate", 300, "transactions to write per second")
 	flags.IntVar(&cfg.Writers, "writers", 4, "connections that write")
 	flags.StringVar(&cfg.Record, "record", "", "write a recording to this SVG file")
-	flags.StringVar(&cfg.Pictures, "pictures", "", "only write pictures of the status into this folder")
+	flags.StringVar(&cfg.Pictures, "pictures", "", "only write pictures of the status into this directory")
 	flags.StringVar(&cfg.Kingbus, "kingbus", "bin/kingbus", "the program kingbus")
 	err := cmd.ExecuteContext(ctx)
 	if err != nil {

@@ -72,7 +72,7 @@ func archiving(p process, cmd *cobra.Command, run func(ctx context.Context, a ar
 ) *cobra.Command {
 	var own config.Archive
 	cmd.Flags().StringVar(&own.URL, "archive", "",
-		"read this archive directly, without a node: s3://BUCKET/PREFIX?region=NAME or file:///FOLDER")
+		"read this archive directly, without a node: s3://BUCKET/PREFIX?region=NAME or file:///DIR")
 	cmd.Flags().StringVar(&own.IdentityFile, "archive-identity-file", "",
 		"with --archive: file with the private key for an encrypted archive")
 	ask := askFlags(cmd, p)
@@ -107,7 +107,7 @@ func checkArchive(ctx context.Context, a *archive.Archive) error {
 	}
 	for o, err := range a.Store.List(ctx, "", "") {
 		if err == nil {
-			err = fmt.Errorf("%s is no archive of kingbus: it contains %q, but no folder cluster/. Give the "+
+			err = fmt.Errorf("%s is no archive of kingbus: it contains %q, but no directory cluster/. Give the "+
 				"whole address, with its prefix", a.Store, o.Name)
 		}
 		return err
@@ -128,7 +128,7 @@ func archiveListCommand(p process) *cobra.Command {
 		Use: "list", Short: "List the binlog files in the archive, with their sizes and times", Args: cobra.NoArgs,
 		Long: `List the binlog files in the archive, with their sizes and times.
 
-The exit code is 1 if the description of a file is damaged. The list then has all other files.`,
+The exit code is 1 if the description of a file is corrupted. The list then has all other files.`,
 		Example: "  kingbus archive list\n  kingbus archive list --json",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
@@ -143,7 +143,7 @@ The exit code is 1 if the description of a file is damaged. The list then has al
 			err = printArchive(p.stdout, l)
 		}
 		if err == nil && len(l.Damaged) > 0 {
-			err = fmt.Errorf("the list is not complete. Damaged descriptions: %d. Copy them back from a backup of "+
+			err = fmt.Errorf("the list is not complete. Corrupted manifests: %d. Copy them back from a backup of "+
 				"the store, or remove them", len(l.Damaged))
 		}
 		return err
@@ -213,7 +213,7 @@ decompressed. mysqlbinlog reads it.`,
 		Args: cobra.ExactArgs(1),
 	}
 	file := cmd.Flags().String("out", "",
-		"file to write, which must not exist; \"-\" is the standard output (default: FILE in the current folder)")
+		"file to write, which must not exist; \"-\" is the standard output (default: FILE in the current directory)")
 	out := jsonFlag(cmd, p)
 	return archiving(p, cmd, func(ctx context.Context, a archived, args []string) error {
 		name := input.FileName(args[0])
@@ -234,7 +234,7 @@ func archiveVerifyCommand(p process) *cobra.Command {
 nodes still have with those of the nodes. This takes as long as reading it does, and the
 store may charge for it.
 
-The exit code is 4 if something is damaged, differs or is missing. Otherwise, it is 1 if the
+The exit code is 4 if something is corrupted, differs or is missing. Otherwise, it is 1 if the
 store has failed to send something. A node that is down is named, and not compared.`,
 		Example: "  kingbus archive verify\n  kingbus archive verify --json",
 		Args:    cobra.NoArgs,
@@ -290,7 +290,7 @@ func printVerifiedArchive(out io.Writer, v inspect.Verified, direct bool) error 
 func archiveVerdict(v inspect.Verified) error {
 	switch {
 	case len(v.Damaged) > 0:
-		return withCode(exitDamage, fmt.Errorf("damaged files in the archive: %d. Copy them from a node that still "+
+		return withCode(exitDamage, fmt.Errorf("corrupted files in the archive: %d. Copy them from a node that still "+
 			"has them (kingbus export), and make a new backup", len(v.Damaged)))
 	case len(v.Missing) > 0:
 		return withCode(exitDamage, errors.New("the archive has gaps: make a new backup, if there is none from "+

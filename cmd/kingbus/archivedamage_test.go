@@ -122,7 +122,7 @@ func TestVerifyUnread(t *testing.T) {
 		verify := append([]string{"archive", "verify"}, flags...)
 		text := d.want(exitFailed, []string{"read 1 file,", "NOT READ: binlog.000001"}, verify...).stdout
 		text += d.want(exitFailed, []string{`"unread"`}, append(verify, "--json")...).stdout
-		if strings.Contains(strings.ToLower(text), "damaged") {
+		if lower := strings.ToLower(text); strings.Contains(lower, "corrupted") || strings.Contains(lower, "damaged") {
 			t.Error(text)
 		}
 	}

@@ -109,14 +109,14 @@ func TestPackagedSettings(t *testing.T) {
 		{"no such file", file + "x", nil, []string{"--admin-listen", address}, exitFailed,
 			"what to do: send the node's token"},
 		{"an address", file, nil, []string{"--admin-listen", address}, exitFailed, "what to do: send the node's token"},
-		{"a folder of another node", file, []string{"KINGBUS_DATA_DIR=" + t.TempDir()}, nil, exitUsage,
+		{"a directory of another node", file, []string{"KINGBUS_DATA_DIR=" + t.TempDir()}, nil, exitUsage,
 			"a node creates this file"},
 		{"another node", file, nil, []string{"--admin", "http://" + address}, exitFailed,
 			"what to do: send the node's token"},
 		{"another file", file, nil, []string{"--config", writeFile(t, "other.yaml",
 			"log-level: info\nadmin-listen: "+address+"\n")}, exitFailed, "what to do: send the node's token"},
 		{"an invalid file", writeFile(t, "bad.yaml", "no-such: 1\n"), nil, nil, exitUsage, "bad.yaml:1"},
-		{"a folder in its place", dir, nil, nil, exitUsage, "is a directory"},
+		{"a directory in its place", dir, nil, nil, exitUsage, "is a directory"},
 	} {
 		r := call(t, append(tc.env, testSettings+"="+tc.file), append([]string{"node", "list"}, tc.args...)...)
 		if r.code != tc.code || !strings.Contains(r.stdout+r.stderr, tc.want) {
@@ -126,7 +126,7 @@ func TestPackagedSettings(t *testing.T) {
 	}
 	// Commands on a data folder do not read the package's file: the folder must be given.
 	if r := call(t, []string{testSettings + "=" + file}, "recover"); r.code != exitUsage ||
-		!strings.Contains(r.stderr, "no data folder") {
+		!strings.Contains(r.stderr, "no data directory") {
 		t.Errorf("recover: %+v", r)
 	}
 	if code := d.stop(); code != 0 {

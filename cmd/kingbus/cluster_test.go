@@ -291,7 +291,7 @@ func removeNode(t *testing.T, all []*member, n4 *member) {
 	}
 	serve := []string{"serve", "--data-dir", n4.dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}
 	r := call(t, nil, append(serve, n4.settings()...)...)
-	const refused = "this node was removed from the cluster; to use it again, empty its data folder"
+	const refused = "this node was removed from the cluster; to use it again, empty its data directory"
 	if r.code != exitRefused || !strings.Contains(r.stderr, refused) {
 		t.Errorf("the removed node, started again: code %d\n%s", r.code, r.stderr)
 	}

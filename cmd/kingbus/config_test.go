@@ -32,12 +32,12 @@ func TestConfigCheck(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	if _, err := os.Stat(dir); err == nil {
-		t.Error("the command has created the data folder")
+		t.Error("the command has created the data directory")
 	}
 	for text, want := range map[string]string{
 		"data-dir: d\nretain-agee: 48h\n": "retain-agee",
 		"data-dir: d\nretain-age: soon\n": "retain-age",
-		"retain-age: 48h\n":               "no data folder",
+		"retain-age: 48h\n":               "no data directory",
 		"data-dir: d\nsource: mysql://u@h\n": "no password for the " +
 			"source",
 		"data-dir: d\nstart: 'gtid:rubbish'\n":                                              "rubbish",

@@ -32,7 +32,7 @@ func exportCommand(p process) *cobra.Command {
 		Long: `Write a binlog file as MySQL would have it on disk. A finished file is identical to the file
 of the source, byte for byte.
 
-The file comes from a running node, or with --data-dir from the data folder of a stopped
+The file comes from a running node, or with --data-dir from the data directory of a stopped
 node.`,
 		Example: `  kingbus export --file binlog.000042 --out /tmp/binlog.000042
   kingbus export --file current --out - | mysqlbinlog -
@@ -42,7 +42,7 @@ node.`,
 	file := cmd.Flags().String("file", "",
 		"name of the binlog file; \"current\" is the newest one, up to the last committed transaction")
 	to := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output")
-	dir := cmd.Flags().String("data-dir", "", "data folder of a stopped node")
+	dir := cmd.Flags().String("data-dir", "", "data directory of a stopped node")
 	out, ask := jsonFlag(cmd, p), askFlags(cmd, p)
 	completeWith(cmd, "file", ask, binlogNames)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -150,20 +150,20 @@ func (c *client) file(ctx context.Context, path string, w io.Writer) error {
 // folder meanwhile.
 func exportFolder(ctx context.Context, dir, file string, w io.Writer, shown *progress) error {
 	if _, err := os.Stat(filepath.Join(dir, "node")); err != nil {
-		return fmt.Errorf("%s is not a data folder of kingbus", dir)
+		return fmt.Errorf("%s is not a data directory of kingbus", dir)
 	}
 	// The node must not contact its cluster, because only entries that it knows to be committed are
 	// exported.
 	alone := cluster.Peering{Dial: func(context.Context, string, string) (net.Conn, error) {
-		return nil, errors.New("the folder is open for reading only")
+		return nil, errors.New("the directory is open for reading only")
 	}}
 	s, err := stream.Open(stream.Config{Dir: dir, Cluster: cluster.Config{Peering: alone}})
 	if errors.Is(err, vfs.ErrLocked) {
-		return fmt.Errorf("a running node uses the data folder %s: omit --data-dir to fetch the file from the node",
+		return fmt.Errorf("a running node uses the data directory %s: omit --data-dir to fetch the file from the node",
 			dir)
 	}
 	if err != nil {
-		return fmt.Errorf("open the data folder: %w", err)
+		return fmt.Errorf("open the data directory: %w", err)
 	}
 	st := s.Status()
 	if file == currentFile {

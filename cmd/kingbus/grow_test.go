@@ -79,7 +79,7 @@ func TestGrowAndRecover(t *testing.T) {
 	// n1 still belongs to the old cluster until its folder is emptied.
 	n1.args = append(tls, "--join")
 	n1.start()
-	n2.want(exitFailed, []string{"it belongs to another cluster; empty its data folder before you add it"},
+	n2.want(exitFailed, []string{"it belongs to another cluster; empty its data directory before you add it"},
 		"node", "add", "n1", n1.addr)
 	n1.kill()
 	n1.dir = t.TempDir()
@@ -108,7 +108,7 @@ func checkStoppedMember(t *testing.T, m *member, files map[string][]byte) {
 	}
 	r = call(t, nil, "export", "--data-dir", m.dir, "--file", "binlog.000001", "--out", "-")
 	if r.stdout != string(files["binlog.000001"]) {
-		t.Errorf("export from the folder: code %d, %d bytes, %s", r.code, len(r.stdout), r.stderr)
+		t.Errorf("export from the directory: code %d, %d bytes, %s", r.code, len(r.stdout), r.stderr)
 	}
 	r = call(t, nil, "serve", "--data-dir", m.dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
 	const refused = "belongs to a cluster of 2 nodes, which cannot reach this one: give --peer-listen"
@@ -149,8 +149,8 @@ func (m *member) recover() {
 	t.Helper()
 	nobody := t.TempDir()
 	if r := call(t, nil, "recover", "--data-dir", nobody); r.code != exitFailed ||
-		!strings.Contains(r.stderr, "not a data folder of kingbus") {
-		t.Errorf("of an empty folder: %+v", r)
+		!strings.Contains(r.stderr, "not a data directory of kingbus") {
+		t.Errorf("of an empty directory: %+v", r)
 	}
 	if names, err := os.ReadDir(nobody); err != nil || len(names) > 0 {
 		t.Errorf("it left %v, %v", names, err)
@@ -176,7 +176,7 @@ func (m *member) recover() {
 	}
 	for _, answer := range []string{"yes", "", "recover"} {
 		if now := read(t, filepath.Join(m.dir, "node")); !bytes.Equal(now, identity) {
-			t.Errorf("before the answer %q: the folder was changed: %s", answer, now)
+			t.Errorf("before the answer %q: the directory was changed: %s", answer, now)
 		}
 		keyboard, terminal := openTerminal(t)
 		if _, err := keyboard.WriteString(answer + "\n"); err != nil {
@@ -189,14 +189,14 @@ func (m *member) recover() {
 			t.Errorf("answer %q: %+v", answer, r)
 		}
 	}
-	for _, want := range append(plan, "Remove the data folders of the other nodes: n1 (", "--join",
+	for _, want := range append(plan, "Remove the data directories of the other nodes: n1 (", "--join",
 		"kingbus node add") {
 		if !strings.Contains(r.stdout, want) {
 			t.Errorf("no %q in\n%s", want, r.stdout)
 		}
 	}
 	if now := read(t, filepath.Join(m.dir, "node")); bytes.Equal(now, identity) {
-		t.Error("the folder has the old cluster id")
+		t.Error("the directory has the old cluster id")
 	}
 	// A script can repeat the command if it was interrupted, and look at the plan first.
 	identity = read(t, filepath.Join(m.dir, "node"))

@@ -23,12 +23,12 @@ import (
 func inspectCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect DIR",
-		Short: "Print what is in a data folder, and verify every checksum",
-		Long: `Print what is in a data folder, and verify every checksum: of segments and their
+		Short: "Print what is in a data directory, and verify every checksum",
+		Long: `Print what is in a data directory, and verify every checksum: of segments and their
 records, of checkpoints and index files, and of the binlog events.
 
-It only reads. The folder may be in use, or damaged; it need not be complete. The
-exit code is 4 if there is damage.`,
+It only reads. The directory may be in use, or corrupted; it need not be complete. The
+exit code is 4 if there is corruption.`,
 		Example: `  kingbus inspect /var/lib/kingbus
   kingbus inspect --entries /var/lib/kingbus | less
   kingbus inspect --json /var/lib/kingbus`,
@@ -55,7 +55,7 @@ exit code is 4 if there is damage.`,
 		if n := len(in.damage); n > 0 {
 			return withCode(
 				exitDamage,
-				fmt.Errorf("%s is damaged in %d places; make a copy of it before you do anything else", in.dir, n),
+				fmt.Errorf("%s is corrupted in %d places; make a copy of it before you do anything else", in.dir, n),
 			)
 		}
 		return nil
@@ -110,7 +110,7 @@ func (in *inspection) run(fsys vfs.FS) error {
 	for _, p := range f.Problems {
 		in.damaged("%v", p)
 	}
-	in.printf("data folder   %s, folder format %d", in.dir, f.Format)
+	in.printf("directory     %s, directory format %d", in.dir, f.Format)
 	if f.Cluster == 0 {
 		in.printf("node          no cluster yet, raft id %d", f.Raft)
 	} else {

@@ -17,7 +17,7 @@ func TestInspect(t *testing.T) {
 	dir, _ := makeFolder(t)
 	before := snapshot(t, dir)
 	r := call(t, nil, "inspect", "--entries", dir)
-	for _, want := range []string{"folder format 1", fmt.Sprintf("data format %d, ", formats.Newest),
+	for _, want := range []string{"directory format 1", fmt.Sprintf("data format %d, ", formats.Newest),
 		"the stream ends at", "binlog.000002", "link epoch", "identity server id", "last entry    term 2, entry 60",
 		"rotate file 1: binlog.000001", "Xid", "healthy"} {
 		if !strings.Contains(r.stdout, want) {
@@ -43,7 +43,7 @@ func TestInspect(t *testing.T) {
 		t.Errorf("as JSON: %s", r.stdout)
 	}
 	if after := snapshot(t, dir); after != before {
-		t.Errorf("inspect has changed the folder:\n%s\n%s", before, after)
+		t.Errorf("inspect has changed the directory:\n%s\n%s", before, after)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestInspectDamage(t *testing.T) {
 		}},
 		{"hard state", func(t *testing.T, dir string) string {
 			save(t, filepath.Join(dir, "hardstate"), bytes.Repeat([]byte{7}, 5000))
-			return "hardstate is damaged"
+			return "hardstate is corrupted"
 		}},
 		{"identity", func(t *testing.T, dir string) string {
 			remove(t, filepath.Join(dir, "node"))
@@ -99,7 +99,7 @@ func TestInspectDamage(t *testing.T) {
 			place := tc.damage(t, dir)
 			r := call(t, nil, "inspect", dir)
 			if r.code != exitDamage || !strings.Contains(r.stdout, "DAMAGED") || !strings.Contains(r.stdout, place) ||
-				!strings.Contains(r.stderr, "is damaged in") {
+				!strings.Contains(r.stderr, "is corrupted in") {
 				t.Errorf("want %q; got code %d, %s\n%s", place, r.code, r.stdout, r.stderr)
 			}
 		})

@@ -16,7 +16,7 @@ import (
 func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIR",
-		Short:   "Write the manual pages into a folder, for packages",
+		Short:   "Write the manual pages into a directory, for packages",
 		Example: "  kingbus man /usr/local/share/man/man1",
 		Args:    cobra.ExactArgs(1),
 		Hidden:  true,

@@ -87,7 +87,7 @@ func nodeAddCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME HOST:PORT",
 		Short: "Add a node to the cluster, as a learner and then as a voter",
-		Long: `Add a node to the cluster. Start it first, with an empty data folder, with
+		Long: `Add a node to the cluster. Start it first, with an empty data directory, with
 --node-name NAME, --peer-listen HOST:PORT, --join, and the --peer-secret-file of
 the other nodes; HOST:PORT is what it advertises to the others.
 
@@ -226,19 +226,19 @@ func nodeRemoveCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a node from the cluster for good",
-		Long: `Remove a node from the cluster for good. Its process ends by itself, and its data folder
-cannot join again. To reuse the machine, empty the folder and add it as a new node.
+		Long: `Remove a node from the cluster for good. Its process ends by itself, and its data directory
+cannot join again. To reuse the machine, empty the directory and add it as a new node.
 
 The command fails if the remaining nodes that are up would not be a majority.
 
-A disk can have damage that shows only when it is read. The nodes repair it with the logs
+A disk can have corruption that shows only when it is read. The nodes repair it with the logs
 of the others, so each node that is removed is one copy less. With --verify, the command
 first reads the logs of all nodes, as ` + "`kingbus verify`" + ` does, and removes the node only
 if the others are sound. That takes as long as reading the whole binlog.`,
 		Example: "  kingbus node remove n4\n  kingbus node remove n4 --verify",
 		Args:    cobra.ExactArgs(1),
 	}
-	verify := cmd.Flags().Bool("verify", false, "first check the logs of the nodes that stay; if one has damage, "+
+	verify := cmd.Flags().Bool("verify", false, "first check the logs of the nodes that stay; if one has corruption, "+
 		"remove nothing")
 	out := jsonFlag(cmd, p)
 	return nodeSubcommand(p, cmd, func(ctx context.Context, c *client, args []string) error {
@@ -264,7 +264,7 @@ if the others are sound. That takes as long as reading the whole binlog.`,
 			voters--
 		}
 		return out.done(fmt.Sprintf("%s was removed. %s\nIts process ends by itself with exit code %d, and starting "+
-			"it again does not help; remove its data folder before you add it again.%s",
+			"it again does not help; remove its data directory before you add it again.%s",
 			m, votersText(voters), exitRefused, removedHint(*verify)))
 	})
 }
@@ -274,7 +274,7 @@ func removedHint(verified bool) string {
 	if verified {
 		return ""
 	}
-	return "\nTo find damage on the remaining nodes that was not noticed yet, run `kingbus verify`."
+	return "\nTo find corruption on the remaining nodes that was not noticed yet, run `kingbus verify`."
 }
 
 // verifyWithout compares the logs of all nodes. It returns an error if a node is damaged or could

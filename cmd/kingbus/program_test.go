@@ -32,7 +32,7 @@ func TestUsageErrors(t *testing.T) {
 			"--source-password-file"},
 		{"password as two arguments", []string{"serve", "--replica-password", secret}, nil, exitUsage,
 			"KINGBUS_REPLICA_PASSWORD"},
-		{"no data folder", []string{"serve"}, nil, exitUsage, "--data-dir"},
+		{"no data directory", []string{"serve"}, nil, exitUsage, "--data-dir"},
 		{"password in the URL", []string{"serve", "--data-dir", dir, "--source", "mysql://u:" + secret + "@h:1"}, nil,
 			exitUsage, "contains a password"},
 		{"no password", []string{"serve", "--data-dir", dir, "--source", "mysql://u@h:1"}, nil, exitUsage,
@@ -76,15 +76,15 @@ func TestUsageErrors(t *testing.T) {
 			"no kingbus node answers at"},
 		{"recover nothing", []string{"recover"}, nil, exitUsage, "--data-dir"},
 		{"recover what is not there", []string{"recover", "--data-dir", "/nonexistent"}, nil, exitFailed,
-			"is not a data folder of kingbus"},
+			"is not a data directory of kingbus"},
 		{"inspect nothing", []string{"inspect"}, nil, exitUsage, "an argument is missing"},
-		{"inspect no folder", []string{"inspect", t.TempDir()}, nil, exitFailed, "is not a data folder of kingbus"},
+		{"inspect no directory", []string{"inspect", t.TempDir()}, nil, exitFailed, "is not a data directory of kingbus"},
 		{"inspect what is not there", []string{"inspect", "/nonexistent"}, nil, exitFailed, "no such file"},
 		{"export nothing", []string{"export"}, nil, exitUsage, "--file NAME"},
 		{"export JSON among the binlog", []string{"export", "--json", "--file", "x", "--out", "-"}, nil, exitUsage,
 			"give --out a file"},
-		{"export no folder", []string{"export", "--data-dir", t.TempDir(), "--file", "x", "--out", "-"}, nil,
-			exitFailed, "is not a data folder of kingbus"},
+		{"export no directory", []string{"export", "--data-dir", t.TempDir(), "--file", "x", "--out", "-"}, nil,
+			exitFailed, "is not a data directory of kingbus"},
 		{"status of nobody", []string{"status", "--admin-listen", freeAddress(t)}, nil, exitFailed,
 			"no kingbus node answers at"},
 	} {
@@ -187,10 +187,10 @@ func TestServeStored(t *testing.T) {
 	}
 	if r := call(t, nil, "export", "--data-dir", dir, "--file", "current", "--out", "-"); r.code != exitFailed ||
 		!strings.Contains(r.stderr, "omit --data-dir") {
-		t.Errorf("export from a folder in use: %+v", r)
+		t.Errorf("export from a directory in use: %+v", r)
 	}
 	if r := call(t, nil, "inspect", dir); r.code != 0 || !strings.Contains(r.stdout, "healthy") {
-		t.Errorf("inspect of a folder in use: %+v", r)
+		t.Errorf("inspect of a directory in use: %+v", r)
 	}
 
 	if code := d.stop(); code != 0 {
@@ -201,7 +201,7 @@ func TestServeStored(t *testing.T) {
 	}
 	r = call(t, nil, "export", "--data-dir", dir, "--file", "current", "--out", "-")
 	if r.code != 0 || r.stdout != string(files["binlog.000002"]) {
-		t.Errorf("export from the folder: code %d, %d bytes, %s", r.code, len(r.stdout), r.stderr)
+		t.Errorf("export from the directory: code %d, %d bytes, %s", r.code, len(r.stdout), r.stderr)
 	}
 	if code := serveNode(t, dir).stop(); code != 0 {
 		t.Errorf("after a restart: stopped with code %d", code)
@@ -212,8 +212,8 @@ func TestServeStored(t *testing.T) {
 func checkSecondNode(t *testing.T, d *daemon) {
 	t.Helper()
 	r := call(t, nil, "serve", "--data-dir", d.dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
-	if r.code != exitFailed || !strings.Contains(r.stderr, "another kingbus process uses the data folder "+d.dir) {
-		t.Errorf("second node on the folder: %+v", r)
+	if r.code != exitFailed || !strings.Contains(r.stderr, "another kingbus process uses the data directory "+d.dir) {
+		t.Errorf("second node on the directory: %+v", r)
 	}
 	for _, flag := range []string{"mysql", "admin"} {
 		other := t.TempDir()

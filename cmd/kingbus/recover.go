@@ -35,7 +35,7 @@ func recoverCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
 		Short: "Make a new cluster, after the majority of the nodes is lost for good",
-		Long: `Make a new cluster of one node from the data folder of a stopped node. Use this only if
+		Long: `Make a new cluster of one node from the data directory of a stopped node. Use this only if
 the majority of the nodes is lost for good, and there is no leader. If the lost nodes can
 be started again, start them instead: then nothing is lost.
 
@@ -46,12 +46,12 @@ confirmation this command changes nothing.
 
 Afterwards the whole log of this node counts as committed. The node gets a new cluster id,
 so that no node of the old cluster can join by accident. The other remaining nodes start
-again with empty data folders.
+again with empty data directories.
 
 The new cluster replaces what the archive has after the end of this node. So the command
-compares both, and refuses a data folder that lacks whole files of the archive.
+compares both, and refuses a data directory that lacks whole files of the archive.
 
-If all nodes are lost, --from-archive begins a new cluster in an empty data folder, with the
+If all nodes are lost, --from-archive begins a new cluster in an empty data directory, with the
 binlog and the settings in the archive. Replicas continue with it. The former cluster can
 never write into the archive again. So the command watches the archive for up to 75 seconds,
 and refuses if that cluster still runs. To rehearse, use ` + "`kingbus restore --archive`" + `.
@@ -70,7 +70,7 @@ The new cluster then has no managed servers, and follows no source until you sta
 		"and the next steps on standard error; never ask for confirmation")
 	url := cmd.Flags().String("from-archive", "", "all nodes are lost: begin with what this archive has, like "+
 		"s3://BUCKET/PREFIX or file:///DIR")
-	discard := cmd.Flags().Bool(discardFlag, false, "recover this data folder although the archive has later files")
+	discard := cmd.Flags().Bool(discardFlag, false, "recover this data directory although the archive has later files")
 	lost := archiveFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := load()
@@ -78,7 +78,7 @@ The new cluster then has no managed servers, and follows no source until you sta
 			return err
 		}
 		if cfg.DataDir == "" {
-			return usageError("no data folder: give --data-dir DIR")
+			return usageError("no data directory: give --data-dir DIR")
 		}
 		r := recoverer{p: p, dir: cfg.DataDir, confirmed: *yes, asJSON: *asJSON, discard: *discard}
 		if r.lost, err = lost(*url != ""); err != nil {
@@ -100,7 +100,7 @@ The new cluster then has no managed servers, and follows no source until you sta
 func (r *recoverer) fromFolder(ctx context.Context, cfg *config.Config) error {
 	// Do not even create a lock in a folder that is not a data folder.
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, "node")); err != nil {
-		return fmt.Errorf("%s is not a data folder of kingbus", cfg.DataDir)
+		return fmt.Errorf("%s is not a data directory of kingbus", cfg.DataDir)
 	}
 	if err := checkOwner(filepath.Join(cfg.DataDir, "node")); err != nil { // the folder may have another owner
 		return err
@@ -120,7 +120,7 @@ func (r *recoverer) fromFolder(ctx context.Context, cfg *config.Config) error {
 	})
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
-		err = fmt.Errorf("a running node uses the data folder %s: stop it first", cfg.DataDir)
+		err = fmt.Errorf("a running node uses the data directory %s: stop it first", cfg.DataDir)
 	case err == nil && r.asJSON:
 		if err = errors.Join(writeJSON(r.p.stdout, r.report(done)), r.refusal); err == nil {
 			err = r.next(r.p.stderr)
@@ -273,7 +273,7 @@ func planText(dir string, plan stream.RecoverPlan) string {
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-15s%s\n", name, fmt.Sprintf(format, args...))
 	}
-	row("data folder", "%s", dir)
+	row("data directory", "%s", dir)
 	row("cluster", "%d, which becomes a new one with this node alone", plan.ClusterID)
 	for _, m := range plan.Members {
 		what := "voter, gone from the new cluster"
@@ -287,7 +287,7 @@ func planText(dir string, plan stream.RecoverPlan) string {
 	}
 	row("last entry", "%d", plan.Last)
 	if plan.LostTo > plan.Last {
-		row("lost", "up to entry %d: this node's log was damaged after it may have acknowledged these entries; "+
+		row("lost", "up to entry %d: this node's log was corrupted after it may have acknowledged these entries; "+
 			"look for another node that has them", plan.LostTo)
 	}
 	row("committed", "up to entry %d, as far as this node knows; after the recovery, its whole log counts",
@@ -311,7 +311,7 @@ whose last entry has the highest term, and among equal terms the highest number.
 // damageText says in the binlog's terms what damage to the disk has destroyed.
 func damageText(row func(name, format string, args ...any), plan stream.RecoverPlan) {
 	if n := len(plan.Gone); n > 0 {
-		row("files gone", "%s to %s (%d): the log no longer has their beginning, because they were purged or damaged",
+		row("files gone", "%s to %s (%d): the log no longer has their beginning, because they were purged or corrupted",
 			plan.Gone[0], plan.Gone[n-1], n)
 	}
 	for _, gap := range plan.Unreadable {
@@ -321,7 +321,7 @@ func damageText(row func(name, format string, args ...any), plan stream.RecoverP
 	for i, file := range plan.Damaged {
 		name := ""
 		if i == 0 {
-			name = "damaged"
+			name = "corrupted"
 		}
 		row(name, "%s; it stays there as *.damaged", file)
 	}
@@ -372,11 +372,11 @@ func (r *recoverer) next(w io.Writer) error {
 	}
 	if len(others) > 0 {
 		steps = append(steps,
-			fmt.Sprintf("Remove the data folders of the other nodes: %s.", strings.Join(others, ", ")),
+			fmt.Sprintf("Remove the data directories of the other nodes: %s.", strings.Join(others, ", ")),
 			"Start each of them with --join instead of --initial-cluster, and add it with `kingbus node add NAME "+
 				"HOST:PORT`.")
 	}
-	text := fmt.Sprintf("\nDone: the folder belongs to cluster %d now.\n\n", r.plan.NewClusterID)
+	text := fmt.Sprintf("\nDone: the directory belongs to cluster %d now.\n\n", r.plan.NewClusterID)
 	for i, step := range steps {
 		text += fmt.Sprintf("%d. %s\n", i+1, step)
 	}

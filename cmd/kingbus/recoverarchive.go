@@ -207,7 +207,7 @@ func archivedText(r recoveredArchive, found recovery.Archived) string {
 	for _, f := range found.Files {
 		size += f.Size
 	}
-	row("data folder", "%s", r.Dir)
+	row("data directory", "%s", r.Dir)
 	row("cluster", "a new one with this node alone. For replicas, it has the server_uuid of the lost one, %s",
 		printable(found.Owner.ServerUUID))
 	row("binlog", "%s to %s, %s", printable(r.First), printable(r.End.File), config.FormatSize(size))
@@ -286,9 +286,9 @@ func archivedSteps(r recoveredArchive) string {
 		steps = append(steps,
 			"Add the managed servers and the slots again, with `kingbus server add` and `kingbus slot create`.")
 	}
-	steps = append(steps, "Start the other nodes with empty data folders and --join instead of --initial-cluster, "+
+	steps = append(steps, "Start the other nodes with empty data directories and --join instead of --initial-cluster, "+
 		"and add them with `kingbus node add NAME HOST:PORT`.")
-	text := fmt.Sprintf("\nDone: the folder belongs to the new cluster %d. Its last event is from %s.\n\n",
+	text := fmt.Sprintf("\nDone: the directory belongs to the new cluster %d. Its last event is from %s.\n\n",
 		r.NewCluster, timeText(r.Written))
 	for i, step := range steps {
 		text += fmt.Sprintf("%d. %s\n", i+1, step)

@@ -27,7 +27,7 @@ func TestRecoverDamagedNode(t *testing.T) {
 	}
 	r := call(t, nil, "serve", "--data-dir", dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
 	if r.code == 0 || !strings.Contains(r.stderr, "kingbus recover") {
-		t.Errorf("a node with a damaged log: code %d\n%s", r.code, r.stderr)
+		t.Errorf("a node with a corrupted log: code %d\n%s", r.code, r.stderr)
 	}
 	r = call(t, nil, "recover", "--data-dir", dir)
 	t.Logf("recover:\n%s%s", r.stdout, r.stderr)
@@ -45,7 +45,7 @@ func TestRecoverDamagedNode(t *testing.T) {
 		t.Errorf("code %d, %v: %s%s", r.code, err, r.stdout, r.stderr)
 	}
 	if kept := read(t, active+".damaged"); string(kept) != string(damaged) {
-		t.Errorf("the damaged segment had %d bytes, and %d are left", len(damaged), len(kept))
+		t.Errorf("the corrupted segment had %d bytes, and %d are left", len(damaged), len(kept))
 	}
 	d := serveNode(t, dir, "--node-name", "n1")
 	r = d.want(0, nil, "export", "--file", done.End.File, "--out", "-")

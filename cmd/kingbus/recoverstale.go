@@ -89,7 +89,7 @@ func archivedEnds(ctx context.Context, url string, of stream.Identity) (ends []b
 func (e archiveEnd) text() string {
 	const replaced = `The new cluster replaces what the archive has after this node's end. It gets these
 transactions again only if the source still has them. To keep them, use
-"kingbus recover --from-archive" with an empty data folder instead.
+"kingbus recover --from-archive" with an empty data directory instead.
 `
 	switch url := printable(e.URL); {
 	case e.Ahead:
@@ -111,5 +111,5 @@ func (e archiveEnd) refusal() error {
 		return nil
 	}
 	return errors.New("nothing was changed: the archive has " + count(e.LaterFiles, "binlog file") + " after " +
-		"the end of this data folder. Use --from-archive with an empty data folder, or give --" + discardFlag)
+		"the end of this data directory. Use --from-archive with an empty data directory, or give --" + discardFlag)
 }

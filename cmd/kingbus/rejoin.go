@@ -30,7 +30,7 @@ The server becomes read-only.
 
 If the server has changes of data that kingbus never received, it has to be rebuilt. The
 command lists these transactions, and asks for confirmation. Then it saves them as a binlog
-file in the current folder. After that, MySQL's CLONE plugin replaces ALL DATA of the server
+file in the current directory. After that, MySQL's CLONE plugin replaces ALL DATA of the server
 with a copy of another one. Both servers need the plugin and the same version. The managing
 account also needs
 ` + mysqlctl.CloneGrants + `.

@@ -15,7 +15,7 @@ import (
 func TestRemoveVerified(t *testing.T) {
 	t.Parallel()
 	differs := func(node string) cluster.Difference {
-		return cluster.Difference{Node: node, From: 7, To: 9, Error: "entry 7 is damaged"}
+		return cluster.Difference{Node: node, From: 7, To: 9, Error: "entry 7 is corrupted"}
 	}
 	down := func(node string) cluster.Difference { return cluster.Difference{Node: node, Error: "it is down"} }
 	for name, tc := range map[string]struct {
@@ -24,14 +24,14 @@ func TestRemoveVerified(t *testing.T) {
 		code   int
 		want   string
 	}{
-		"all are sound":               {"n3", nil, 0, "n3 (n3:8407) was removed"},
-		"the removed node is damaged": {"n3", []cluster.Difference{differs("n3")}, 0, "was removed"},
-		"the removed node is down":    {"n3", []cluster.Difference{down("n3")}, 0, "was removed"},
-		"another node is damaged":     {"n3", []cluster.Difference{differs("n2")}, exitDamage, "n3 was not removed"},
-		"the asked node is damaged":   {"n3", []cluster.Difference{differs("n1")}, exitDamage, "n3 was not removed"},
-		"another node is down":        {"n3", []cluster.Difference{down("n2")}, exitFailed, "n3 was not removed"},
-		"the asked node shall go":     {"n1", nil, exitUsage, "--admin-listen"},
-		"it is not a member":          {"n9", nil, 0, "n9 is not a member"},
+		"all are sound":                 {"n3", nil, 0, "n3 (n3:8407) was removed"},
+		"the removed node is corrupted": {"n3", []cluster.Difference{differs("n3")}, 0, "was removed"},
+		"the removed node is down":      {"n3", []cluster.Difference{down("n3")}, 0, "was removed"},
+		"another node is corrupted":     {"n3", []cluster.Difference{differs("n2")}, exitDamage, "n3 was not removed"},
+		"the asked node is corrupted":   {"n3", []cluster.Difference{differs("n1")}, exitDamage, "n3 was not removed"},
+		"another node is down":          {"n3", []cluster.Difference{down("n2")}, exitFailed, "n3 was not removed"},
+		"the asked node shall go":       {"n1", nil, exitUsage, "--admin-listen"},
+		"it is not a member":            {"n9", nil, 0, "n9 is not a member"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			removed := false

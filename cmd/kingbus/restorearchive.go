@@ -38,7 +38,7 @@ type archiveRestore struct {
 func restoreArchiveFlags(cmd *cobra.Command) *archiveRestore {
 	a, flags := &archiveRestore{}, cmd.Flags()
 	flags.StringVar(&a.settings.URL, "archive", "",
-		"restore straight from this archive, without a node: s3://BUCKET/PREFIX?region=NAME or file:///FOLDER")
+		"restore straight from this archive, without a node: s3://BUCKET/PREFIX?region=NAME or file:///DIR")
 	flags.StringVar(&a.settings.IdentityFile, "archive-identity-file", "",
 		"with --archive: file with the private key for an encrypted archive")
 	flags.StringVar(&a.listen, "mysql-listen", "", "with --archive: `HOST:PORT` at which the server connects to "+
@@ -60,7 +60,7 @@ func (a *archiveRestore) check(cmd *cobra.Command, plan admin.PlanRestore) (dire
 		return false, nil
 	}
 	if a.settings.URL == "" {
-		return false, usageError("--archive is empty: give s3://BUCKET/PREFIX?region=NAME or file:///FOLDER")
+		return false, usageError("--archive is empty: give s3://BUCKET/PREFIX?region=NAME or file:///DIR")
 	}
 	if plan.SecondsAgo != nil { // no node remembers the end of an unfinished restore
 		return false, usageError("--archive needs a time instead of an age, because a second attempt would end "+

@@ -34,7 +34,7 @@ replicas connect elsewhere. A second signal stops it at once. Neither loses
 anything that was acknowledged.
 
 To begin a cluster of three, make a secret with ` + "`kingbus node secret`" + ` and copy the
-file to three machines. Start a node on each, with an empty data folder and
+file to three machines. Start a node on each, with an empty data directory and
 
   --peer-secret-file /etc/kingbus/peer-secret \
   --node-name n1 --peer-listen 10.0.0.1:8407 \

@@ -26,7 +26,7 @@ import (
 
 // recordSurface names the source tree of a release, with its program in bin/. Its last element is the
 // commit. CONTRIBUTING.md has the commands.
-var recordSurface = flag.String("record-surface", "", "record the public surface of the release in `FOLDER`")
+var recordSurface = flag.String("record-surface", "", "record the public surface of the release in `DIR`")
 
 // surface is everything that people and programs use of a release, a line for each thing:
 // commands, flags, settings, exit codes, routes, fields with their values, metrics with labels,

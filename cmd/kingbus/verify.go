@@ -20,7 +20,7 @@ func verifyCommand(p process) *cobra.Command {
 entry. Each node reads all that it has from its disk and checks every checksum, so
 this takes as long as reading it does; nothing else stops meanwhile.
 
-The exit code is 4 if something differs or is damaged, and 1 if a node could not
+The exit code is 4 if something differs or is corrupted, and 1 if a node could not
 be compared.`,
 		Example: "  kingbus verify\n  kingbus verify --json",
 		Args:    cobra.NoArgs,
@@ -93,8 +93,8 @@ func verifyError(v cluster.Verified) error {
 	switch {
 	case different > 0:
 		return withCode(exitDamage, fmt.Errorf("differences: %d. Run the command again first, because nodes repair "+
-			"damaged entries by themselves. If differences remain, run it on another node, too (--admin-listen), to "+
-			"find the one that differs from all others. Remove that node, empty its data folder, and add it again",
+			"corrupted entries by themselves. If differences remain, run it on another node, too (--admin-listen), to "+
+			"find the one that differs from all others. Remove that node, empty its data directory, and add it again",
 			different))
 	case missing > 0:
 		return withCode(exitFailed, fmt.Errorf("nodes that were not compared: %d; start them, and try again", missing))

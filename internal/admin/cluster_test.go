@@ -190,10 +190,10 @@ func TestVerify(t *testing.T) {
 	}
 	g.verify = func(_ context.Context, step func(entry, last uint64)) (cluster.Verified, error) {
 		step(5, 9)
-		return cluster.Verified{}, errors.New("entry 6 is damaged")
+		return cluster.Verified{}, errors.New("entry 6 is corrupted")
 	}
 	got = lines(t, send(newServerFor(t, sample(), exporter{}, g), "POST", path, asJSON, "").Body)
-	if len(got) != 2 || got[1].Error != "entry 6 is damaged" || got[1].Result != nil {
+	if len(got) != 2 || got[1].Error != "entry 6 is corrupted" || got[1].Result != nil {
 		t.Errorf("broken off: got %+v", got)
 	}
 }

@@ -68,7 +68,7 @@ func describe(t *testing.T, routes []route) object {
 				"token": object{
 					"type":   "http",
 					"scheme": "bearer",
-					"description": "The node's token, from the file keys/admin-token in the data folder or from " +
+					"description": "The node's token, from the file keys/admin-token in the data directory or from " +
 						"--admin-token-file",
 				},
 				"certificate": object{

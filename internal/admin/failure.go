@@ -82,14 +82,14 @@ func kinds() []kind {
 			CodeUnauthorized,
 			http.StatusUnauthorized,
 			`send the node's token in the header "Authorization: Bearer TOKEN". ` +
-				"The token is in the file keys/admin-token of the data folder, or in --admin-token-file. " +
+				"The token is in the file keys/admin-token of the data directory, or in --admin-token-file. " +
 				"kingbus commands find it with --data-dir. With --admin, they need --admin-token-file. " +
 				"Or use a client certificate that is signed by --admin-tls-ca",
 		},
 		{
 			CodeForbidden,
 			http.StatusForbidden,
-			"use the token in keys/admin-token of the data folder; in the console, copy the command into a shell",
+			"use the token in keys/admin-token of the data directory; in the console, copy the command into a shell",
 		},
 		{
 			CodeNotFound,
@@ -172,7 +172,7 @@ func known() []failure {
 			"first start the nodes that are down, and wait until all nodes have fetched the log",
 		},
 		{CodeConflict, cluster.ErrLastVoter, "add another node first"},
-		{CodeConflict, cluster.ErrOtherCluster, "empty its data folder, and start it with --join"},
+		{CodeConflict, cluster.ErrOtherCluster, "empty its data directory, and start it with --join"},
 		{CodeConflict, cluster.ErrFormat, "install the version that the other nodes use"},
 		{CodeConflict, follow.ErrRunning, "run `kingbus source stop` first, and `kingbus source start` afterwards"},
 		{

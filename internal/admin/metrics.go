@@ -116,7 +116,7 @@ func (m *scrape) raft() {
 	m.gauge("cluster_members", "Nodes of the cluster, as far as this node knows.", float64(len(m.Cluster.Members)))
 	m.gauge("cluster_voters", "Nodes of the cluster that vote.", float64(m.Cluster.Voters()))
 	m.gauge("cluster_has_leader", "1 if this node knows the leader.", truth(m.Cluster.LeaderID != 0))
-	m.gauge("cluster_damaged_entries", "Damaged entries on this node's disk that are being fetched again.",
+	m.gauge("cluster_damaged_entries", "Corrupted entries on this node's disk that are being fetched again.",
 		float64(m.Cluster.Damaged))
 	var missing cluster.Progress
 	if m.Cluster.Installing != nil {
@@ -281,8 +281,8 @@ func (m *scrape) stores() {
 
 	m.gauge("log_bytes", "Size of the log on disk.", float64(m.Disk.Used))
 	m.gauge("log_segments", "Segment files of the log.", float64(m.Disk.Segments))
-	m.gauge("disk_free_bytes", "Free space on the disk of the data folder.", float64(m.Disk.Free))
-	m.gauge("disk_size_bytes", "Size of the disk of the data folder.", float64(m.Disk.Total))
+	m.gauge("disk_free_bytes", "Free space on the disk of the data directory.", float64(m.Disk.Free))
+	m.gauge("disk_size_bytes", "Size of the disk of the data directory.", float64(m.Disk.Total))
 	m.gauge("disk_reserve_bytes", "Disk space that events must leave free.", float64(m.Disk.Reserve))
 }
 

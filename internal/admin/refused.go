@@ -47,7 +47,7 @@ func newRefusals(log *slog.Logger, now func() time.Time) *refusals {
 		{
 			why:  refusedToken,
 			says: "HTTP API request with a wrong token",
-			next: "if the client is yours, give it the token from keys/admin-token in the data folder, " +
+			next: "if the client is yours, give it the token from keys/admin-token in the data directory, " +
 				"or from --admin-token-file; otherwise block it",
 		},
 		{

@@ -296,7 +296,7 @@ type DamagedError struct {
 
 // Error implements error.
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("the archive's object %s is damaged: %v", e.Object, e.Err)
+	return fmt.Sprintf("the archive's object %s is corrupted: %v", e.Object, e.Err)
 }
 
 // Unwrap returns what is wrong with the object.

@@ -68,9 +68,9 @@ func TestDamagedContents(t *testing.T) {
 				got, from, err := readFile(t.Context(), a, a.Files()[0], try.pos)
 				object[try.at] ^= 1
 				if !bytes.HasPrefix(data[from:], got) {
-					t.Errorf("old %t, %+v: a reader got damaged bytes", old, try)
+					t.Errorf("old %t, %+v: a reader got corrupted bytes", old, try)
 				}
-				if err == nil || !strings.Contains(err.Error(), f.Object+" is damaged") {
+				if err == nil || !strings.Contains(err.Error(), f.Object+" is corrupted") {
 					t.Errorf("old %t, %+v: %v", old, try, err)
 				}
 			}
@@ -120,7 +120,7 @@ func TestEveryBitOfDescription(t *testing.T) {
 		got, err := New(Config{Store: m}).readDescription(t.Context(), d)
 		text[bit/8] ^= 1 << (bit % 8)
 		if read, _ := encode(got); err == nil && !bytes.Equal(read, want) ||
-			err != nil && !strings.Contains(err.Error(), d.object()+" is damaged") {
+			err != nil && !strings.Contains(err.Error(), d.object()+" is corrupted") {
 			t.Fatalf("bit %d: %v\n%s", bit, err, read)
 		}
 	}

@@ -156,10 +156,10 @@ func TestVanished(t *testing.T) {
 	}
 	data := b.file(100)
 	if _, err := a.PutFile(t.Context(), writer, "binlog.000002", ended, origin, bytes.NewReader(data)); err == nil {
-		t.Error("a file was archived in the folder below")
+		t.Error("a file was archived in the directory below")
 	}
 	if len(s.objects) > 0 {
-		t.Errorf("%d objects are in the folder below", len(s.objects))
+		t.Errorf("%d objects are in the directory below", len(s.objects))
 	}
 	s.memory = mounted
 	putFile(t, a, "binlog.000002", data)

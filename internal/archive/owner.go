@@ -31,7 +31,7 @@ func (e *ForeignError) Error() string {
 		)
 	}
 	return fmt.Sprintf("the archive %s belongs to another cluster: server_uuid %s (server_id %d), since %s. "+
-		"This cluster has server_uuid %s: give it another prefix or folder",
+		"This cluster has server_uuid %s: give it another prefix or directory",
 		e.At, e.Owner.ServerUUID, e.Owner.ServerID, e.Owner.Began.Format(time.RFC3339), e.Asked.ServerUUID)
 }
 
@@ -99,7 +99,7 @@ func (a *Archive) owners(ctx context.Context) ([]Owner, error) {
 }
 
 func (a *Archive) foreign(object string) error {
-	return fmt.Errorf("%s contains %q, which kingbus has not written: use an empty prefix or folder for the archive",
+	return fmt.Errorf("%s contains %q, which kingbus has not written: use an empty prefix or directory for the archive",
 		a.Store, object)
 }
 
@@ -194,7 +194,7 @@ func (a *Archive) hadFiles() bool {
 // like that.
 func (a *Archive) Vanished() error {
 	return fmt.Errorf("%s is empty, but this cluster has written into it before: is it mounted on this node, and the "+
-		"same folder on all nodes? To begin a new archive, give --archive another address", a.Store)
+		"same directory on all nodes? To begin a new archive, give --archive another address", a.Store)
 }
 
 // ErrReplaced is returned to a cluster that was replaced by a recovery.

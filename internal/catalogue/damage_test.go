@@ -53,7 +53,7 @@ func TestDamagedObject(t *testing.T) {
 			var p *Pending
 			if errors.As(err, &p) {
 				if p.Err != nil && !repaired {
-					if !strings.Contains(p.Error(), f.Object+" is damaged") {
+					if !strings.Contains(p.Error(), f.Object+" is corrupted") {
 						t.Error(p)
 					}
 					write(data)
@@ -63,7 +63,7 @@ func TestDamagedObject(t *testing.T) {
 				continue
 			}
 			if got = append(got, c.Data...); err != nil || !bytes.HasPrefix(data, got) {
-				t.Fatalf("the reader got damaged bytes before %d, or an error: %v", len(got), err)
+				t.Fatalf("the reader got corrupted bytes before %d, or an error: %v", len(got), err)
 			}
 		}
 	})

@@ -59,7 +59,7 @@ func Ensure(dir string, hosts []string, now time.Time) (*Material, error) {
 		return m, err
 	}
 	if _, statErr := os.Stat(dir); !errors.Is(statErr, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w (restore the file, or remove the folder to generate new keys)", err)
+		return nil, fmt.Errorf("%w (restore the file, or remove the directory to generate new keys)", err)
 	}
 	names := append([]string{"localhost", "127.0.0.1", "::1"}, hosts...)
 	if h, err := os.Hostname(); err == nil {

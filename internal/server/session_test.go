@@ -599,8 +599,8 @@ func TestDamage(t *testing.T) {
 		before string // expected if the dump cannot begin
 	}{
 		"corrupt": {fmt.Errorf("read: %w", damage),
-			"MySQL error 1053 (08S01): kingbus: the binlog on this node is damaged at binlog.000001:",
-			"MySQL error 1053 (08S01): kingbus: the binlog on this node is damaged; try again"},
+			"MySQL error 1053 (08S01): kingbus: the binlog on this node is corrupted at binlog.000001:",
+			"MySQL error 1053 (08S01): kingbus: the binlog on this node is corrupted; try again"},
 		"purged": {fmt.Errorf("read: %w", stream.ErrPurgedAway), "MySQL error 1053 (08S01): kingbus: ",
 			"MySQL error 1053 (08S01): kingbus: "},
 		"gone": {fmt.Errorf("seek: %w", stream.ErrNoFile),

@@ -290,7 +290,7 @@ func (r *receiver) broken(err error) error {
 // current position.
 func (r *receiver) malformed(err error) error {
 	action := "none of the event was stored, and kingbus retries. If the error stays, check that position " +
-		"on the source with mysqlbinlog --verify-binlog-checksum. If the file is damaged, " + laterHistory
+		"on the source with mysqlbinlog --verify-binlog-checksum. If the file is corrupted, " + laterHistory
 	if errors.Is(err, binlog.ErrUnsupported) {
 		action = "none of the event was stored. Run a version of kingbus that supports this event"
 	}

@@ -434,7 +434,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 		return &Problem{
 			Kind:   KindReset,
 			At:     r.plan.at,
-			Reason: "no event begins there any more: the source was reset or restored, or the file is damaged",
+			Reason: "no event begins there any more: the source was reset or restored, or the file is corrupted",
 			Err:    err,
 			Action: "check that position on the source with mysqlbinlog. If it was, " + newHistory,
 		}
@@ -468,7 +468,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 	return &Problem{
 		Kind:   KindRefused,
 		Reason: "the source refuses to send its binlog",
-		Action: "check the source's error log; kingbus retries. If its binlog is damaged for good, " + laterHistory,
+		Action: "check the source's error log; kingbus retries. If its binlog is corrupted for good, " + laterHistory,
 		Err:    err,
 	}
 }

@@ -390,7 +390,7 @@ func (p *Puller) follow(ctx context.Context) error {
 					Kind:   KindIdentityUsed,
 					Reason: "another replica uses the server id and uuid of this kingbus cluster",
 					Err:    err,
-					Action: "check SHOW REPLICAS and the process list of the source. A copy of a data folder " +
+					Action: "check SHOW REPLICAS and the process list of the source. A copy of a data directory " +
 						"must not run beside the original",
 				}
 			}

@@ -63,7 +63,7 @@ func TestWalker(t *testing.T) {
 	damaged[cut+10] ^= 1
 	if _, err := sum(logOf(t, damaged, head, cut)); err == nil || !strings.Contains(err.Error(), "b.000001:") ||
 		!strings.Contains(err.Error(), "CRC32") {
-		t.Errorf("damaged event: %v", err)
+		t.Errorf("corrupted event: %v", err)
 	}
 
 	// Two kinds of runs do not count: those of an older epoch, and those that follow a dropped run.

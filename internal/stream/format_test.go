@@ -33,7 +33,7 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-var update = flag.Bool("update", false, "write the data folders of the current version to testdata")
+var update = flag.Bool("update", false, "write the data directories of the current version to testdata")
 
 // The golden folders. The first one is from before kingbus had clusters, and cannot be generated
 // again. The others are from one cluster: a voter, a learner whose installation was interrupted,

@@ -37,12 +37,12 @@ func testJoinAfterGap(t *testing.T) {
 	if err := g.r.s.Cluster().Add(t.Context(), name, g.hosts.address(name)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, g.r.s, "the damage was found", func(st Status) bool { return st.Node.Damaged > 0 })
+	await(t, g.r.s, "the corruption was found", func(st Status) bool { return st.Node.Damaged > 0 })
 	if err := g.r.s.Purge(t.Context(), g.r.s.Status().Files[3].Name); err != nil {
 		t.Fatal(err)
 	}
 	awaitCaughtUp(t, s, g.r.s)
-	await(t, g.r.s, "the damage no longer matters", func(st Status) bool { return st.Node.Damaged == 0 })
+	await(t, g.r.s, "the corruption no longer matters", func(st Status) bool { return st.Node.Damaged == 0 })
 	v, err := g.r.s.Cluster().Verify(t.Context(), func(_, _ uint64) {})
 	damaged := func(d cluster.Difference) bool { return d.To > 0 } // otherwise the node was not compared
 	if err != nil || slices.ContainsFunc(v.Differences, damaged) {

@@ -189,7 +189,7 @@ func testPowerLossWhileRecovering(t *testing.T) {
 				i, again.End, again.Executed, plan.End, plan.Executed)
 		}
 		if got, err := vfs.ReadFile(image, damaged+".damaged", 1<<20); err != nil || string(got) != string(want) {
-			t.Errorf("power loss %d: the damaged segment had %d bytes, and %d are left: %v",
+			t.Errorf("power loss %d: the corrupted segment had %d bytes, and %d are left: %v",
 				i, len(want), len(got), err)
 		}
 		cfg := g.config("n3")

@@ -192,12 +192,12 @@ func (s *Stream) lostAfter(last uint64) (lost Lost) {
 			return nil
 		}
 		if err := note(f.Entry.Payload); err != nil {
-			s.log.Warn("cannot read an entry after the damage", "entry", f.Entry.Index, "error", err)
+			s.log.Warn("cannot read an entry after the corruption", "entry", f.Entry.Index, "error", err)
 		}
 		return nil
 	})
 	if err != nil { // the disk cannot read it
-		s.log.Warn("cannot read the log after the damage", "dir", dir, "error", err)
+		s.log.Warn("cannot read the log after the corruption", "dir", dir, "error", err)
 	}
 	if lost.To.File == "" {
 		lost.To = binlog.Position{}

@@ -56,7 +56,7 @@ func TestRecoverWithoutWholeFile(t *testing.T) {
 	}
 	if s, err := Open(r.cfg); err == nil {
 		_ = s.Close()
-		t.Fatal("a node without peers starts with a damaged log")
+		t.Fatal("a node without peers starts with a corrupted log")
 	}
 	done, err := Recover(Config{FS: r.fs, Dir: r.cfg.Dir}, func(plan RecoverPlan) bool {
 		if plan.End.File != "" || len(plan.Gone) != 1 || !plan.Executed.Equal(r.w.Executed) {

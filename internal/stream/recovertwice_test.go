@@ -49,7 +49,7 @@ func TestRecoverUnreadableCheckpoint(t *testing.T) {
 		t.Errorf("the binlog ends at %s with %s, want %s with %s", plan.End, plan.Executed, end, executed)
 	}
 	if len(plan.Unreadable) != 1 || plan.Unreadable[0].To != end {
-		t.Errorf("the plan does not name the damage before %s: %+v", end, plan.Unreadable)
+		t.Errorf("the plan does not name the corruption before %s: %+v", end, plan.Unreadable)
 	}
 	r.open()
 	r.start()

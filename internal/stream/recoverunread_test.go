@@ -32,7 +32,7 @@ func TestRecoverUnreadDamage(t *testing.T) {
 
 	done, err := Recover(Config{FS: fs, Dir: r.cfg.Dir}, func(plan RecoverPlan) bool {
 		if len(plan.Unreadable) != 1 || plan.Unreadable[0].From != damaged || plan.Unreadable[0].To.File != r.name {
-			t.Errorf("the plan does not name the damage at %s: %+v", damaged, plan.Unreadable)
+			t.Errorf("the plan does not name the corruption at %s: %+v", damaged, plan.Unreadable)
 		}
 		return true
 	})

@@ -181,7 +181,7 @@ var simProfiles = []simProfile{
 		// Only one node is left, and its log is damaged.
 		name: "survivor",
 		acts: map[string]int{
-			"recover a damaged node": 20, "add or remove": 4, "stop": 3, "lose power": 3, "come back": 20,
+			"recover a corrupted node": 20, "add or remove": 4, "stop": 3, "lose power": 3, "come back": 20,
 		},
 		initial: []int{1, 3, 3},
 		pause:   simStep,

@@ -90,7 +90,7 @@ func (m *sim) recoverDamaged(n *simNode) {
 	}
 	plan, found := m.recover(n, false)
 	if !found {
-		m.fatalf("%s is damaged and cannot be recovered", n.name)
+		m.fatalf("%s is corrupted and cannot be recovered", n.name)
 	}
 	m.mu.Lock() // the source sends again what is lost
 	end, at := plan.End, m.acknowledged

@@ -296,7 +296,7 @@ func (s *Stream) Open() error {
 		if l := cfg.Cluster.Peering.Listener; l != nil {
 			err = errors.Join(err, l.Close())
 		}
-		return fmt.Errorf("make index folder: %w", err)
+		return fmt.Errorf("make index directory: %w", err)
 	}
 	c := cfg.Cluster
 	c.FS, c.Dir, c.Log, c.Hooks = cfg.FS, cfg.Dir, cfg.Log, cfg.Hooks.Raft

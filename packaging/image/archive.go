@@ -149,7 +149,7 @@ func (im *image) layer() ([]byte, error) {
 			if found, err := os.ReadDir(from); err != nil {
 				return nil, err
 			} else if len(found) > 0 {
-				return nil, fmt.Errorf("%s must be an empty folder, and has %s", from, found[0].Name())
+				return nil, fmt.Errorf("%s must be an empty directory, and has %s", from, found[0].Name())
 			}
 			if err := folder(to, c.uid, c.gid); err != nil {
 				return nil, err

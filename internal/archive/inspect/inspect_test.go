@@ -211,7 +211,7 @@ func TestVerify(t *testing.T) {
 	check(nil, 0, "binlog.000001", "binlog.000002")
 	var out bytes.Buffer
 	if err := Export(t.Context(), a, name(2), &out); err == nil {
-		t.Error("a damaged file was exported")
+		t.Error("a corrupted file was exported")
 	}
 	if err := Export(t.Context(), a, name(7), &out); !errors.Is(err, ErrNoFile) {
 		t.Errorf("an unknown file: %v", err)
@@ -238,7 +238,7 @@ func TestDamagedDescription(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := func(all []Damage) bool {
-		return len(all) == 1 && all[0].File == name(2) && strings.Contains(all[0].Error, object+" is damaged")
+		return len(all) == 1 && all[0].File == name(2) && strings.Contains(all[0].Error, object+" is corrupted")
 	}
 	a := archive.New(writer.Config)
 	for _, a := range []*archive.Archive{a, writer} { // the writer remembers the description

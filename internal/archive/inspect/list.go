@@ -99,7 +99,7 @@ func Export(ctx context.Context, a *archive.Archive, name string, w io.Writer) e
 		return err
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); !f.Open && got != f.SHA256 {
-		return fmt.Errorf("%s is damaged in the archive: its SHA-256 is %s, not %s", name, got, f.SHA256)
+		return fmt.Errorf("%s is corrupted in the archive: its SHA-256 is %s, not %s", name, got, f.SHA256)
 	}
 	return nil
 }

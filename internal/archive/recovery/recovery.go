@@ -258,7 +258,8 @@ func CheckEmpty(dir string) error {
 	}
 	for _, e := range entries {
 		if e.Name() != half && e.Name() != "lost+found" {
-			return fmt.Errorf("%s is not empty: it has %s. A recovery from the archive needs an empty data folder", dir,
+			return fmt.Errorf("%s is not empty: it has %s. A recovery from the archive needs an "+
+				"empty data directory", dir,
 				e.Name())
 		}
 	}
@@ -465,7 +466,7 @@ func (c *checked) check(f archive.File) error {
 		return fmt.Errorf("%s: %w", f.Name, cmp.Or(c.err, io.ErrUnexpectedEOF))
 	}
 	if got := hex.EncodeToString(c.sum.Sum(nil)); !f.Open && got != f.SHA256 {
-		return fmt.Errorf("%s is damaged in the archive: its SHA-256 is %s, not %s", f.Name, got, f.SHA256)
+		return fmt.Errorf("%s is corrupted in the archive: its SHA-256 is %s, not %s", f.Name, got, f.SHA256)
 	}
 	return nil
 }

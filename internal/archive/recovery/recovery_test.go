@@ -53,7 +53,7 @@ func testRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := recovery.Begin(t.Context(), found); err == nil {
-		t.Error("a second recovery began in the same folder")
+		t.Error("a second recovery began in the same directory")
 	}
 	s, err := stream.Open(stream.Config{Dir: dir})
 	if err != nil {
@@ -140,7 +140,7 @@ func testNothingToRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := r.Begin(t.Context(), Archived{}); err == nil {
-		t.Error("a recovery began in a folder with files")
+		t.Error("a recovery began in a directory with files")
 	}
 }
 

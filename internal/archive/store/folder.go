@@ -30,7 +30,7 @@ const uploading = ".upload-"
 
 func openFolder(u *url.URL) (Store, error) {
 	if u.Host != "" || !path.IsAbs(u.Path) || u.RawQuery != "" || u.Fragment != "" {
-		return nil, fmt.Errorf("the archive's address is %q; a folder needs the form file:///FOLDER",
+		return nil, fmt.Errorf("the archive's address is %q; a directory needs the form file:///DIR",
 			Redacted(u.String()))
 	}
 	return Folder(u.Path), nil
@@ -46,7 +46,7 @@ func (f *folder) String() string { return (&url.URL{Scheme: "file", Path: f.dir}
 func (f *folder) open() (*os.Root, error) {
 	root, err := os.OpenRoot(f.dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("the archive's folder %s does not exist: create it, or mount it", f.dir)
+		return nil, fmt.Errorf("the archive's directory %s does not exist: create it, or mount it", f.dir)
 	}
 	return root, f.explain(err)
 }
@@ -59,20 +59,21 @@ func (f *folder) explain(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: %w", ErrNotFound, err)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return fmt.Errorf("the archive's folder %s is full: free space there, or shorten the archive's retention: %w",
+		return fmt.Errorf("the archive's directory %s is full: free space there, or shorten the "+
+			"archive's retention: %w",
 			f.dir, err)
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("the archive's folder %s is read-only: mount it so that it can be written: %w", f.dir, err)
+		return fmt.Errorf("the archive's directory %s is read-only: mount it so that it can be written: %w", f.dir, err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf(
-			"kingbus (user id %d) lacks permissions for the archive's folder %s: change its owner or mode. "+
+			"kingbus (user id %d) lacks permissions for the archive's directory %s: change its owner or mode. "+
 				"If the nodes have different user ids, let a common group write into it and its subdirectories: %w",
 			os.Geteuid(),
 			f.dir,
 			err,
 		)
 	}
-	return fmt.Errorf("the archive's folder %s: %w", f.dir, err)
+	return fmt.Errorf("the archive's directory %s: %w", f.dir, err)
 }
 
 func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
@@ -116,7 +117,7 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 		return f.explain(err)
 	}
 	if st, err := root.Stat(name); err != nil || st.Size() != size {
-		return fmt.Errorf("the archive's folder %s has lost %s, which was just written: check its file system (%w)",
+		return fmt.Errorf("the archive's directory %s has lost %s, which was just written: check its file system (%w)",
 			f.dir, name, errors.Join(err, ErrShort))
 	}
 	return nil
@@ -238,7 +239,7 @@ func (f *folder) Get(ctx context.Context, name string, offset, length int64) (io
 	case err != nil:
 		err = f.explain(err)
 	case !st.Mode().IsRegular():
-		err = fmt.Errorf("%s in the archive's folder %s is no file", name, f.dir)
+		err = fmt.Errorf("%s in the archive's directory %s is no file", name, f.dir)
 	default:
 		if length < 0 {
 			length = st.Size() - offset

@@ -88,7 +88,7 @@ func Open(
 	case u.Scheme == "http", u.Scheme == "https":
 		hint = fmt.Sprintf(": for a bucket there, write s3://BUCKET/PREFIX?endpoint=%s://%s", u.Scheme, u.Host)
 	case u.Scheme == "" && strings.HasPrefix(address, "/"):
-		hint = ": for this folder, write file://" + address
+		hint = ": for this directory, write file://" + address
 	}
 	return nil, fmt.Errorf("the archive's address is %q; it must begin with s3:// or file:///%s",
 		Redacted(address), hint)

@@ -33,7 +33,7 @@ func TestFolderFaults(t *testing.T) {
 		strings.NewReader("x"),
 	); err == nil ||
 		!strings.Contains(err.Error(), "mount it") {
-		t.Errorf("the folder does not exist: %v", err)
+		t.Errorf("the directory does not exist: %v", err)
 	}
 	s = store.Folder(dir)
 	storetest.Put(t, s, "folder/a", "x")
@@ -64,7 +64,7 @@ func TestFolderFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.Get(t.Context(), "link/passwd", 0, -1); err == nil {
-		t.Error("a link leads out of the folder")
+		t.Error("a link leads out of the directory")
 	}
 }
 
@@ -83,11 +83,11 @@ func TestFolderDamages(t *testing.T) {
 	damage := atEnd(func() {
 		names, _ := filepath.Glob(filepath.Join(dir, uploading+"*"))
 		if len(names) != 1 || os.WriteFile(names[0], []byte("wrong"), 0o600) != nil {
-			t.Errorf("cannot damage %q", names)
+			t.Errorf("cannot corruption %q", names)
 		}
 	})
 	err := s.Put(t.Context(), "a", io.MultiReader(strings.NewReader("right"), damage))
 	if got := storetest.Listed(t, s, "", ""); err == nil || len(got) > 0 {
-		t.Errorf("the folder has %q: %v", got, err)
+		t.Errorf("the directory has %q: %v", got, err)
 	}
 }

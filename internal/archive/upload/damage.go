@@ -25,5 +25,5 @@ func (t *term) reportDamage(context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("%w. Other files are archived as usual. Copy the object back from a backup of the store, or "+
-		"remove it. Damaged descriptions: %d", bad[0].Err, len(bad))
+		"remove it. Corrupted manifests: %d", bad[0].Err, len(bad))
 }

@@ -35,7 +35,7 @@ func TestDamagedDescription(t *testing.T) {
 				n.awaitFiles("", "binlog.000004")
 				s.file(3)
 				n.awaitFiles("binlog.000004", "binlog.000005")
-				n.awaitError(object + " is damaged")
+				n.awaitError(object + " is corrupted")
 				s.awaitKept(file)
 				if got := objects(t, c.Store, "binlog/"); len(got) != 2*4 { // contents and description
 					t.Errorf("objects: %q", got)

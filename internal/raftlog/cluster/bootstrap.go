@@ -63,7 +63,7 @@ func (n *Node) bootstrap(ctx context.Context) error {
 	slices.SortFunc(initial, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	takeIn := fmt.Sprintf("`kingbus node add %s %s` on a member adds this node", n.cfg.Name, n.cfg.Address)
 	if len(initial) == 0 {
-		n.log.Info("this data folder belongs to no cluster yet: " + takeIn)
+		n.log.Info("this data directory belongs to no cluster yet: " + takeIn)
 		return nil
 	}
 	if first := initial[0].Name; first != n.cfg.Name {
@@ -85,7 +85,7 @@ func (n *Node) bootstrap(ctx context.Context) error {
 			logged = time.Now()
 			if errors.Is(err, errClusterExists) {
 				n.log.Info("waiting to be added to the cluster: "+takeIn+
-					". If this node was a member with another data folder, remove it first: `kingbus node remove "+
+					". If this node was a member with another data directory, remove it first: `kingbus node remove "+
 					n.cfg.Name+"`", "reason", err)
 			} else {
 				n.log.Info("waiting for the initial members before creating the cluster", "error", err)
@@ -174,6 +174,6 @@ func (n *Node) adopt(cluster uint64) error {
 		return err
 	}
 	n.clusterID.Store(cluster)
-	n.log.Info("this data folder now belongs to a cluster", "cluster_id", cluster, "raft_id", n.id)
+	n.log.Info("this data directory now belongs to a cluster", "cluster_id", cluster, "raft_id", n.id)
 	return nil
 }

@@ -293,11 +293,11 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}()
 	if err := cfg.FS.MkdirAll(cfg.Dir); err != nil {
-		return nil, fmt.Errorf("make data folder: %w", err)
+		return nil, fmt.Errorf("make data directory: %w", err)
 	}
 	n.lock, err = n.dir.Lock()
 	if err != nil {
-		return nil, fmt.Errorf("data folder %s is in use: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("data directory %s is in use: %w", cfg.Dir, err)
 	}
 	if err := n.openFiles(); err != nil {
 		return nil, err

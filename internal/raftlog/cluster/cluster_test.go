@@ -270,7 +270,7 @@ func TestFolderChecks(t *testing.T) {
 			overwrite(fs, "d/node", `{"format":2,"cluster_id":"1","raft_id":"1"}`)
 		}, "has format 2"},
 		{"no identity", func(fs *memfs.FS) { _ = fs.Remove("d/node") }, "the file \"node\""},
-		{"broken identity", func(fs *memfs.FS) { overwrite(fs, "d/node", `{"format":1`) }, "damaged"},
+		{"broken identity", func(fs *memfs.FS) { overwrite(fs, "d/node", `{"format":1`) }, "corrupted"},
 		{"hard state gone bad", func(fs *memfs.FS) {
 			overwrite(fs, "d/hardstate", strings.Repeat("x", 4096+44))
 		}, "neither of its two copies"},
@@ -290,7 +290,7 @@ func TestFolderChecks(t *testing.T) {
 			n, err := Open(Config{FS: fs, Dir: "d", Machine: &counter{}, Log: slog.New(slog.DiscardHandler)})
 			if err == nil {
 				_ = n.Close()
-				t.Fatal("the folder was accepted")
+				t.Fatal("the directory was accepted")
 			}
 			if !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%v, want something with %q", err, c.want)
@@ -379,7 +379,7 @@ func TestHardStateDamaged(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got.stored.Load().Term != 3 || got.stored.Load().Vote != 30 {
-			t.Errorf("copy %d is damaged: term %d, vote %d", copied, got.stored.Load().Term, got.stored.Load().Vote)
+			t.Errorf("copy %d is corrupted: term %d, vote %d", copied, got.stored.Load().Term, got.stored.Load().Vote)
 		}
 		_ = got.close()
 	}

@@ -76,7 +76,7 @@ func (n *Node) openLog(committed uint64) (recovery segment.Recovery, err error) 
 	}
 	kept, err := segment.SetAside(n.cfg.FS, dir)
 	if err != nil {
-		return recovery, fmt.Errorf("set the damaged log aside: %w", err)
+		return recovery, fmt.Errorf("set the corrupted log aside: %w", err)
 	}
 	n.log.Error("no part of the log can be read: it was renamed, and can be removed once this node has caught up",
 		"files", kept)
@@ -103,7 +103,7 @@ func (n *Node) openWithGaps(opt segment.Options) bool {
 }
 
 func (n *Node) logDamage(err error) {
-	n.log.Error("the log is damaged: this node has to fetch the lost entries before it takes part in the cluster; "+
+	n.log.Error("the log is corrupted: this node has to fetch the lost entries before it takes part in the cluster; "+
 		"check its disk", "error", err)
 }
 
@@ -202,7 +202,7 @@ func (n *Node) repairAtStart(corrupt *segment.CorruptError) error {
 	defer cancel()
 	committed, _ := n.hard.committed()
 	if !n.hasPeers(committed) || corrupt.Index == 0 {
-		return errors.New("there is no peer; `kingbus recover` keeps the log before the damage")
+		return errors.New("there is no peer; `kingbus recover` keeps the log before the corruption")
 	}
 	err := n.repairer.repair(ctx, corrupt)
 	if err == nil {

@@ -57,7 +57,7 @@ func testRemoveWhileDamaged(t *testing.T) {
 	defer cancel()
 	err := leader.node.Remove(ctx, third.name)
 	if !errors.Is(err, ErrUnsafe) {
-		t.Errorf("remove %s while the log of %s is damaged: %v", third.name, lost.name, err)
+		t.Errorf("remove %s while the log of %s is corrupted: %v", third.name, lost.name, err)
 		fs := lost.fs.Crash(2) // restart the damaged node, because no other node can help it now
 		lost.node.stop()
 		close(gate)
@@ -66,7 +66,7 @@ func testRemoveWhileDamaged(t *testing.T) {
 		lost.start()
 	} else {
 		if err := leader.node.HandOver(t.Context()); err != nil || third.node.Leader() != third.node.id {
-			t.Errorf("hand over while the log of %s is damaged: %v", lost.name, err)
+			t.Errorf("hand over while the log of %s is corrupted: %v", lost.name, err)
 		}
 		close(gate)
 	}

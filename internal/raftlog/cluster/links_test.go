@@ -166,7 +166,7 @@ func testRepair(t *testing.T) {
 	defer cancel()
 	v, err := m.node.Verify(ctx, func(_, _ uint64) {})
 	if err != nil || len(v.Differences) != 1 || v.Differences[0].Node != m.name {
-		t.Fatalf("verify of a damaged log: %+v, %v", v, err)
+		t.Fatalf("verify of a corrupted log: %+v, %v", v, err)
 	}
 	g.await("it is repaired", func() bool { return m.node.Status().Damaged == 0 })
 	if v, err = m.node.Verify(ctx, func(_, _ uint64) {}); err != nil || len(v.Differences) != 0 || len(v.Nodes) != 2 {
@@ -235,7 +235,7 @@ func TestMend(t *testing.T) {
 			if v, err := g.leader().node.Verify(ctx, func(_, _ uint64) {}); err != nil || len(v.Differences) != 0 {
 				t.Errorf("verify: %+v, %v", v, err)
 			}
-			g.await("the file of the damage is removed", func() bool {
+			g.await("the file of the corruption is removed", func() bool {
 				_, err := vfs.ReadFile(m.fs, "d/mend", 1<<10)
 				return errors.Is(err, fs.ErrNotExist)
 			})

@@ -285,7 +285,7 @@ func (n *Node) add(ctx context.Context, name, address string) error {
 	}
 	var refusal *peer.Refusal
 	if errors.As(err, &refusal) && refusal.Code == refusedCluster {
-		return fmt.Errorf("node %s at %s: %w; empty its data folder before you add it", name, address,
+		return fmt.Errorf("node %s at %s: %w; empty its data directory before you add it", name, address,
 			ErrOtherCluster)
 	}
 	if err != nil {
@@ -300,10 +300,10 @@ func (n *Node) add(ctx context.Context, name, address string) error {
 		return nil // it is already a member
 	case is:
 		return fmt.Errorf(
-			"%s is a member with another data folder: `kingbus node remove %s` first, then add it again: %w",
+			"%s is a member with another data directory: `kingbus node remove %s` first, then add it again: %w",
 			old, name, ErrNameTaken)
 	case group.WasRemoved(h.From):
-		return fmt.Errorf("node %s at %s was a member and was removed: empty its data folder first", name, address)
+		return fmt.Errorf("node %s at %s was a member and was removed: empty its data directory first", name, address)
 	case h.MaxFormat < group.Format:
 		return fmt.Errorf("node %s: %w", name, ErrFormat)
 	}

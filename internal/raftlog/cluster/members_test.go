@@ -211,7 +211,7 @@ func testReplaced(t *testing.T) {
 	m.start()
 	g.propose(numbered(1, 10))
 	if st := m.node.Status(); st.ClusterID != 0 || st.Voter {
-		t.Errorf("an empty folder: %+v", st)
+		t.Errorf("an empty directory: %+v", st)
 	}
 	ctx := context.Background()
 	if err := g.leader().node.Add(ctx, "n1", m.address); !errors.Is(err, ErrNameTaken) {

@@ -107,7 +107,7 @@ func changed(g folder.Membership, cc *pb.ConfChangeV2, c change) (folder.Members
 
 var errUnknownChange = errors.New("a change of the membership that this kingbus does not know")
 
-var errKnownID = errors.New("a data folder can join only once; empty it before you add this node again")
+var errKnownID = errors.New("a data directory can join only once; empty it before you add this node again")
 
 // changeConf has the effect of the Raft library for a change of one node. It needs no running Raft,
 // so a replay can use it.

@@ -19,7 +19,7 @@ func (n *Node) openFiles() error {
 	// Data of a killed process may not be on disk yet. Sync it, so that it cannot disappear after
 	// it was read.
 	if err := n.cfg.FS.SyncDir(n.cfg.Dir); err != nil {
-		return fmt.Errorf("sync data folder: %w", err)
+		return fmt.Errorf("sync data directory: %w", err)
 	}
 	id, err := n.dir.Identity()
 	fresh := errors.Is(err, fs.ErrNotExist)
@@ -60,7 +60,7 @@ func (n *Node) openFiles() error {
 		if err := n.dir.SaveIdentity(id); err != nil {
 			return err
 		}
-		n.log.Info("created a new data folder", "dir", n.cfg.Dir, "raft_id", id.Raft)
+		n.log.Info("created a new data directory", "dir", n.cfg.Dir, "raft_id", id.Raft)
 		return nil
 	}
 	// Write the identity last: a folder without an identity is created again.
@@ -82,7 +82,7 @@ func (n *Node) openFiles() error {
 		return err
 	}
 	n.clusterID.Store(id.Cluster)
-	n.log.Info("created a new data folder", "dir", n.cfg.Dir, "cluster_id", id.Cluster, "raft_id", id.Raft)
+	n.log.Info("created a new data directory", "dir", n.cfg.Dir, "cluster_id", id.Cluster, "raft_id", id.Raft)
 	return nil
 }
 
@@ -151,7 +151,8 @@ func (n *Node) replayTo(committed uint64) error {
 	last := n.segments.LastIndex()
 	if last < committed && committed > folder.FirstIndex {
 		return fmt.Errorf(
-			"the log ends at entry %d, but %d was committed: entries are missing at its end; restore the data folder",
+			"the log ends at entry %d, but %d was committed: entries are missing at its "+
+				"end; restore the data directory",
 			last, committed)
 	}
 	n.applier = newApplier(n, c.Group, entryID{c.Index, c.Term})
@@ -171,7 +172,8 @@ func (n *Node) replayTo(committed uint64) error {
 func (n *Node) beginEmpty() error {
 	if committed, _ := n.hard.committed(); !n.hasPeers(committed) {
 		return fmt.Errorf(
-			"the log of %s is damaged before the oldest checkpoint, and there is no peer to fetch it from: restore it",
+			"the log of %s is corrupted before the oldest checkpoint, and there is no peer "+
+				"to fetch it from: restore it",
 			n.cfg.Dir,
 		)
 	}

@@ -22,7 +22,7 @@ import (
 var (
 	// ErrRemoved is the failure of a node that an operator has removed.
 	ErrRemoved = errors.New(
-		"this node was removed from the cluster; to use it again, empty its data folder and add it as a new node")
+		"this node was removed from the cluster; to use it again, empty its data directory and add it as a new node")
 	// ErrOtherCluster is returned for a node that belongs to another cluster.
 	ErrOtherCluster = errors.New("it belongs to another cluster")
 	// ErrFormat is the failure of a node that does not support the format of the cluster, or of a file
@@ -222,7 +222,8 @@ func (p *peers) Welcome(h peer.Hello) (peer.Hello, error) {
 			n.cfg.Name, own, h.Name, h.Cluster)
 	case h.To != 0 && h.To != n.id:
 		return refuse(refusedNode,
-			"the node at this address has the id %d, not %d, because its data folder is new. Remove the old member, "+
+			"the node at this address has the id %d, not %d, because its data directory is "+
+				"new. Remove the old member, "+
 				"and add this node",
 			n.id, h.To)
 	case refuses(group, h.From):
@@ -242,7 +243,7 @@ func (p *peers) Welcome(h peer.Hello) (peer.Hello, error) {
 	}
 	if own == 0 && h.Member {
 		if err := n.adopt(h.Cluster); err != nil {
-			log.Error("cannot record the cluster in this data folder; trying again when a member connects",
+			log.Error("cannot record the cluster in this data directory; trying again when a member connects",
 				"cluster_id", h.Cluster, "error", err)
 			return peer.Hello{}, err
 		}

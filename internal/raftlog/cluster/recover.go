@@ -88,14 +88,14 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 func (n *Node) openToRecover() (lost folder.LostLog, err error) {
 	cfg := n.cfg
 	if n.lock, err = n.dir.Lock(); err != nil {
-		return lost, fmt.Errorf("data folder %s is in use: stop its node first: %w", cfg.Dir, err)
+		return lost, fmt.Errorf("data directory %s is in use: stop its node first: %w", cfg.Dir, err)
 	}
 	id, err := n.dir.Identity()
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return lost, err
 	case id.Cluster == 0:
-		return lost, fmt.Errorf("data folder %s belongs to no cluster: there is nothing to recover in it", cfg.Dir)
+		return lost, fmt.Errorf("data directory %s belongs to no cluster: there is nothing to recover in it", cfg.Dir)
 	}
 	n.id = id.Raft
 	n.clusterID.Store(id.Cluster)

@@ -108,7 +108,7 @@ func (r *repairer) run(ctx context.Context) error {
 		case err == nil:
 			r.checkNext(next.Index)
 		case errors.Is(err, segment.ErrDropped), errors.Is(err, segment.ErrRange): // the entry was purged, or is sound
-			r.n.log.Info("a damaged entry of the log was not repaired", "entry", next.Index, "error", err)
+			r.n.log.Info("a corrupted entry of the log was not repaired", "entry", next.Index, "error", err)
 			err = nil
 		case errors.Is(err, segment.ErrPoisoned):
 			return err
@@ -118,7 +118,8 @@ func (r *repairer) run(ctx context.Context) error {
 				"entry", next.Index, "path", next.File, "offset", next.Offset, "error", err)
 		case time.Since(logged) >= logEvery:
 			logged = time.Now()
-			r.n.log.Error("a damaged entry of the log cannot be repaired yet; trying again. If no other node has it, "+
+			r.n.log.Error("a corrupted entry of the log cannot be repaired yet; trying again. If no "+
+				"other node has it, "+
 				"purge the binlog files up to it: until then, no new node can join",
 				"entry", next.Index, "path", next.File, "offset", next.Offset, "error", err)
 		}
@@ -187,7 +188,7 @@ func (r *repairer) repair(ctx context.Context, c *segment.CorruptError) error {
 		if err != nil {
 			return err
 		}
-		n.log.Warn("a damaged entry of the log was fetched from another node and written again; check the disk",
+		n.log.Warn("a corrupted entry of the log was fetched from another node and written again; check the disk",
 			"peer", m.Name, "entry", c.Index, "path", c.File, "offset", c.Offset)
 		return nil
 	}

@@ -131,11 +131,11 @@ func (c *catcher) readBack(ctx context.Context, from, to uint64) error {
 			}
 			if answer := (*fetchError)(nil); c.job != nil && errors.As(err, &answer) {
 				// The peers may have purged it. Nothing in this log was acknowledged, so fetch the rest again.
-				c.n.log.Warn("a damaged entry cannot be repaired; fetching the log again from there",
+				c.n.log.Warn("a corrupted entry cannot be repaired; fetching the log again from there",
 					"entry", corrupt.Index, "path", corrupt.File, "offset", corrupt.Offset, "error", err)
 				return c.n.segments.EndBefore(corrupt.Index)
 			}
-			c.n.log.Error("a damaged entry of the log cannot be repaired yet; trying again",
+			c.n.log.Error("a corrupted entry of the log cannot be repaired yet; trying again",
 				"entry", corrupt.Index, "path", corrupt.File, "offset", corrupt.Offset, "error", err)
 			select {
 			case <-ctx.Done():

@@ -69,7 +69,7 @@ func (n *Node) digests(
 			}
 			if err != nil {
 				if n.Damaged(err) {
-					return nil, 0, fmt.Errorf("entry %d is damaged, and is being fetched from another node: %w",
+					return nil, 0, fmt.Errorf("entry %d is corrupted, and is being fetched from another node: %w",
 						next, err)
 				}
 				return nil, 0, fmt.Errorf("read entry %d: %w", next, purgedMeanwhile(err))

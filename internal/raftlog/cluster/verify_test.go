@@ -58,7 +58,7 @@ func testVerifyBehindDamage(t *testing.T) {
 		t.Errorf("damage before what is compared: %+v, %v", v, err)
 	}
 	old.damagedHeader(first)
-	g.await("the damage is repaired", func() bool {
+	g.await("the corruption is repaired", func() bool {
 		v, err := short.node.Verify(ctx, func(_, _ uint64) {})
 		return err == nil && len(v.Differences) == 0 && len(v.Nodes) == 2
 	})

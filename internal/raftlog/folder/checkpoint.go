@@ -161,7 +161,7 @@ func (d Dir) NewestCheckpoint(committed uint64) (c Checkpoint, problems []error,
 }
 
 var errNoCheckpoint = errors.New(
-	"there is no usable checkpoint: restore the data folder, or start with an empty one",
+	"there is no usable checkpoint: restore the data directory, or start with an empty one",
 )
 
 // Install returns the state that the log has to reach. The error is fs.ErrNotExist if the log is not

@@ -43,7 +43,7 @@ const (
 )
 
 // AddAgain is the next step for an operator if a data folder must not be used any more.
-const AddAgain = "remove this node from the cluster, empty its data folder, and add it again"
+const AddAgain = "remove this node from the cluster, empty its data directory, and add it again"
 
 // ErrFormat is the failure of a node that does not support the format of the cluster, or of a file.
 var ErrFormat = errors.New(

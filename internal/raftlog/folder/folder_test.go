@@ -301,7 +301,7 @@ func TestLostLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if l, err := dir.LostLog(); err == nil {
-		t.Errorf("a damaged file became %+v", l)
+		t.Errorf("a corrupted file became %+v", l)
 	}
 }
 

@@ -152,7 +152,7 @@ func readCopies(file vfs.File, name string) (found copies, err error) {
 	}
 	if found.valid == 0 {
 		return found, fmt.Errorf(
-			"%s is damaged: neither of its two copies is intact. A node must not vote without it: "+AddAgain, name)
+			"%s is corrupted: neither of its two copies is intact. A node must not vote without it: "+AddAgain, name)
 	}
 	return found, nil
 }

@@ -42,16 +42,17 @@ func (d Dir) Identity() (id Identity, err error) {
 		return Identity{}, err
 	}
 	if err := json.NewDecoder(bytes.NewReader(b)).Decode(&id); err != nil {
-		return Identity{}, fmt.Errorf("%s is damaged: %w", name, err)
+		return Identity{}, fmt.Errorf("%s is corrupted: %w", name, err)
 	}
 	if id.Format != identityFormat {
 		return Identity{}, newerError(fmt.Sprintf(
-			"data folder %s has format %d, but this kingbus supports only %d: install the version that wrote it, or a "+
+			"data directory %s has format %d, but this kingbus supports only %d: install "+
+				"the version that wrote it, or a "+
 				"newer one",
 			d.Path, id.Format, identityFormat))
 	}
 	if id.Raft == 0 {
-		return Identity{}, fmt.Errorf("%s is damaged: it names no node", name)
+		return Identity{}, fmt.Errorf("%s is corrupted: it names no node", name)
 	}
 	return id, nil
 }
@@ -82,8 +83,9 @@ const (
 // contains more than that, ClearUnfinished returns an error.
 func (d Dir) ClearUnfinished() error {
 	notOurs := fmt.Errorf(
-		"data folder %s has a log, but the file %q with the node's identity is missing: restore this file, or use an "+
-			"empty folder",
+		"data directory %s has a log, but the file %q with the node's identity is "+
+			"missing: restore this file, or use an "+
+			"empty directory",
 		d.Path, identityFile)
 	err := segment.Inspect(d.FS, d.LogDir(), func(f segment.Finding) error {
 		if f.Entry != nil || f.Size > emptySegment {

@@ -48,18 +48,18 @@ func Inspect(fsys vfs.FS, dir string) (Content, error) {
 		found.Installing = found.Installing || name == installFile
 	}
 	if known == 0 {
-		return Content{}, fmt.Errorf("%s is not a data folder of kingbus: it contains neither %q nor %q nor %q",
+		return Content{}, fmt.Errorf("%s is not a data directory of kingbus: it contains neither %q nor %q nor %q",
 			dir, identityFile, hardStateFile, logDir)
 	}
 	if b, err := vfs.ReadFile(fsys, d.path(identityFile), 1<<16); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fmt.Errorf("%s is missing: the folder is incomplete, or the file was lost", d.path(identityFile))
+			err = fmt.Errorf("%s is missing: the directory is incomplete, or the file was lost", d.path(identityFile))
 		}
 		problem(err)
 	} else if err := json.Unmarshal(b, &found.Identity); err != nil {
-		problem(fmt.Errorf("%s is damaged: %w", d.path(identityFile), err))
+		problem(fmt.Errorf("%s is corrupted: %w", d.path(identityFile), err))
 	} else if found.Identity.Format != identityFormat {
-		problem(fmt.Errorf("%s: the folder has format %d, but this kingbus supports only %d",
+		problem(fmt.Errorf("%s: the directory has format %d, but this kingbus supports only %d",
 			d.path(identityFile), found.Identity.Format, identityFormat))
 	}
 	if found.HardState, err = d.readHardState(); err != nil {

@@ -35,7 +35,7 @@ func (l *Log) splitAtDamage(all []candidate) (split, error) {
 			next++
 		}
 		if next < len(p.kept) && p.kept[next].first <= l.opt.Keep+1 {
-			l.opt.Logger.Error("ignored the beginning of the log, because the log is damaged after it",
+			l.opt.Logger.Error("ignored the beginning of the log, because the log is corrupted after it",
 				"found", err, "first_entry", p.kept[next].first)
 			p.before, p.kept, p.damage = all[:len(all)-len(p.kept)+next], p.kept[next:], nil
 			continue
@@ -87,7 +87,7 @@ func (l *Log) passGaps(w *window, sc scanned) (scanned, error) {
 				after.end = w.size
 			}
 		}
-		l.opt.Logger.Error("passed over damaged entries of the log", "file", l.tail.name, "offset", sc.end,
+		l.opt.Logger.Error("passed over corrupted entries of the log", "file", l.tail.name, "offset", sc.end,
 			"found", sc.bad, "first", sc.last+1, "last", after.last)
 		l.rest.gaps = true
 		if sc, err = w.scanOn(h, after); err != nil {
@@ -115,7 +115,7 @@ func (l *Log) endAtDamage(rec *Recovery, damage *DamageError, sc scanned) error 
 func (l *Log) reportLoss(rec *Recovery, damage *DamageError) {
 	damage.Truncated, damage.FirstLost = true, l.last+1
 	rec.Damage = damage
-	l.opt.Logger.Error("the log ends at damage; entries that had been synced are lost",
+	l.opt.Logger.Error("the log ends at corruption; entries that had been synced are lost",
 		"file", damage.File, "offset", damage.Offset, "found", damage.Err,
 		"first_lost", damage.FirstLost, "last_lost", damage.LastLost)
 }
@@ -293,7 +293,7 @@ func (l *Log) copyDamaged(segment string) (name string, err error) {
 			err = fmt.Errorf("%w: %w", ErrNoSpace, err)
 		}
 		if err != nil {
-			err = fmt.Errorf("copy the damaged segment %s: %w", segment, err)
+			err = fmt.Errorf("copy the corrupted segment %s: %w", segment, err)
 		}
 	}()
 	if name, err = damagedName(l.fs, segment); err != nil {

@@ -163,7 +163,7 @@ func TestDamage(t *testing.T) {
 			}
 			var damage *DamageError
 			if !errors.As(err, &damage) || !errors.Is(err, tc.want) || damage.File != file {
-				t.Fatalf("got %v, want damage of %s: %v", err, file, tc.want)
+				t.Fatalf("got %v, want corruption of %s: %v", err, file, tc.want)
 			}
 			if !strings.Contains(err.Error(), file) {
 				t.Errorf("the message does not name the file: %v", err)
@@ -330,7 +330,7 @@ func (tc *damagedLog) openAfterCrashes(t *testing.T, opt Options, states []*memf
 		}
 	}
 	if reported == 0 || complete == 0 {
-		t.Errorf("after %d crashes, Open reported damage %d times and found all done %d times: want both",
+		t.Errorf("after %d crashes, Open reported corruption %d times and found all done %d times: want both",
 			len(states), reported, complete)
 	}
 }
@@ -350,8 +350,8 @@ func TestTruncateAtDamageRefuses(t *testing.T) {
 		"a reset plan":                             {badPlan, errPlan},
 		"a newer version":                          {newerVersion(31), ErrVersion},
 		"a newer version in the last segment":      {newerVersion(41), ErrVersion},
-		"a newer version after damage":             {each(newerVersion(31), badHeader(11)), ErrVersion},
-		"flags of a header after damage":           {each(headerFlag(31), missing(11)), errFlags},
+		"a newer version after corruption":         {each(newerVersion(31), badHeader(11)), ErrVersion},
+		"flags of a header after corruption":       {each(headerFlag(31), missing(11)), errFlags},
 		"flags of a record":                        {recordFlag(44), errFlags},
 		"flags of a record before a gap":           {each(recordFlag(14), missing(21)), errFlags},
 	} {

@@ -19,7 +19,7 @@ func TestDamagedFirst(t *testing.T) {
 		}
 		defer r.Close()
 		if c := corruptAt(t, r); c.Index != 13 {
-			t.Fatalf("byte %d: the damaged entry is called %d, want 13", at, c.Index)
+			t.Fatalf("byte %d: the corrupted entry is called %d, want 13", at, c.Index)
 		} else if err := l.Repair(c.At, want[c.Index-1]); err != nil {
 			t.Fatalf("byte %d: %v", at, err)
 		}
@@ -63,7 +63,7 @@ func TestSeekBehindDamage(t *testing.T) {
 		for _, i := range []uint64{12, 13, 15} {
 			_, err := l.Seek(i)
 			if c := (*CorruptError)(nil); !errors.As(err, &c) || c.Index != 12 { // to be repaired first
-				t.Errorf("damaged entry %d: %v", i, err)
+				t.Errorf("corrupted entry %d: %v", i, err)
 			}
 		}
 	}

@@ -231,7 +231,7 @@ func TestKeepDamagedEntry(t *testing.T) {
 				mustAppend(t, l, longEntries(60)[tc.keep:]...)
 				got, err := readAll(l, tc.keep+1)
 				if err != nil || !slices.EqualFunc(got, longEntries(60)[tc.keep:], same) {
-					t.Fatalf("%d entries after the damage: %v", len(got), err)
+					t.Fatalf("%d entries after the corruption: %v", len(got), err)
 				}
 				mustClose(t, l)
 			}

@@ -46,13 +46,14 @@ func (e *DamageError) Error() string {
 	if e.LastLost <= e.FirstLost {
 		lost = fmt.Sprintf("entries from %d on", e.FirstLost)
 	}
-	found := fmt.Sprintf("log damaged: %s at offset %d: %v", e.File, e.Offset, e.Err)
+	found := fmt.Sprintf("log corrupted: %s at offset %d: %v", e.File, e.Offset, e.Err)
 	if e.Truncated {
 		return found + "; the log ends there, and " + lost + " are lost although they had been synced. " +
 			"Check the disk. Other nodes must not rely on this one until it has fetched these entries from them"
 	}
 	return found + "; " + lost + " had been synced, so this is not the trace of a crash, and nothing was changed. " +
-		"Check the disk and keep a copy of the folder. If no other node has these entries, restore the folder from a " +
+		"Check the disk and keep a copy of the directory. If no other node has these " +
+		"entries, restore the directory from a " +
 		"backup, or keep the rest of the log with `kingbus recover`"
 }
 

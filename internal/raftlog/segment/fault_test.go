@@ -111,7 +111,7 @@ func sameFolder(t *testing.T, a, b vfs.FS) {
 	names, _ := a.ReadDir(dir)
 	other, _ := b.ReadDir(dir)
 	if strings.Join(names, " ") != strings.Join(other, " ") {
-		t.Errorf("the folder was changed: %v, was %v", names, other)
+		t.Errorf("the directory was changed: %v, was %v", names, other)
 	}
 	for _, name := range names {
 		x, _ := vfs.ReadFile(a, filepath.Join(dir, name), 1<<30)

@@ -91,7 +91,7 @@ func (l *Log) Repair(at Location, e Entry) (err error) {
 	if from == p.off {
 		l.proven = proven{p.seg, l.truncations.Load(), p.end, e.Index + 1, e.Term}
 	}
-	l.opt.Logger.Warn("repaired a damaged entry of the log", "file", p.seg.name, "offset", p.off, "index", e.Index)
+	l.opt.Logger.Warn("repaired a corrupted entry of the log", "file", p.seg.name, "offset", p.off, "index", e.Index)
 	return nil
 }
 
@@ -220,7 +220,8 @@ func (p *repair) proveBounds() error {
 		if isBad(err) {
 			at := Location{Segment: s.First, Offset: off}
 			first := &CorruptError{File: s.name, Offset: off, At: at, Index: next, Err: err}
-			return fmt.Errorf("%w: %w", p.refuse("an entry before it is damaged too and must be repaired first"), first)
+			return fmt.Errorf("%w: %w", p.refuse("an entry before it is corrupted too and "+
+				"must be repaired first"), first)
 		}
 		if err != nil {
 			return fmt.Errorf("repair entry %d: %w", e.Index, err)
@@ -242,9 +243,10 @@ func (p *repair) proveBounds() error {
 	}
 	switch more := int64(r.index - e.Index - 1); {
 	case more == 0 && p.end != found:
-		return p.refuse("it would end at offset %d, but the damaged record ended at %d", p.end, found)
+		return p.refuse("it would end at offset %d, but the corrupted record ended at %d", p.end, found)
 	case p.end > found-more*recordHeader:
-		return p.refuse("it would end at offset %d, which leaves no room for %d more damaged entries before offset %d",
+		return p.refuse("it would end at offset %d, which leaves no room for %d more corrupted "+
+			"entries before offset %d",
 			p.end, more, found)
 	case e.Term < term || e.Term > r.term || e.Index == s.last && e.Term != p.lastTerm:
 		return p.refuse("its term is %d, but those of its neighbours are %d and %d", e.Term, term, r.term)

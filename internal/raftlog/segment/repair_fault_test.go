@@ -68,7 +68,7 @@ func TestRepairCrash(t *testing.T) {
 				}
 			}
 			if bad := len(states) - sound; sound == 0 || bad == 0 {
-				t.Errorf("%d crashes left a sound record, and %d a damaged one: want both", sound, bad)
+				t.Errorf("%d crashes left a sound record, and %d a corrupted one: want both", sound, bad)
 			}
 		})
 	}
@@ -100,7 +100,7 @@ func repairedOrRepairable(t *testing.T, fs vfs.FS, opt Options, loc Location, al
 	if err != nil {
 		var corrupt *CorruptError
 		if !errors.As(err, &corrupt) || corrupt.At != loc {
-			t.Fatalf("got %v, want damage at %v", err, loc)
+			t.Fatalf("got %v, want corruption at %v", err, loc)
 		}
 		if err := l.Repair(loc, all[index-1]); err != nil {
 			t.Fatalf("again: %v", err)

@@ -145,7 +145,7 @@ func TestRepairEverything(t *testing.T) {
 		for _, at := range []int64{0, entrySize(&e) - 1} {
 			flip(t, fs, locs[i+1], at)
 			if _, err := readAll(l, 1); err == nil {
-				t.Fatalf("entry %d, byte %d: the damage was not detected", i+1, at)
+				t.Fatalf("entry %d, byte %d: the corruption was not detected", i+1, at)
 			}
 			e.Sum, e.Summed = checksum(e.Payload), true
 			if err := l.Repair(locs[i+1], e); err != nil {
@@ -215,7 +215,7 @@ func refusedRepairs(locs []Location, want []Entry) map[string]refusedRepair {
 	const header, payload = int64(atIndex), int64(atPayload)
 	const (
 		another    = "another one"
-		length     = "the damaged record ended at"
+		length     = "the corrupted record ended at"
 		earlier    = "repaired first"
 		room       = "no room"
 		begins     = "begins at offset"
@@ -433,6 +433,6 @@ func TestRepairContinues(t *testing.T) {
 	}
 	flip(t, fs, locs[1], atIndex)
 	if err := l.Repair(locs[3], want[2]); err != nil || locs[3].Segment != locs[1].Segment {
-		t.Errorf("repair at %v, after damage at %v: %v", locs[3], locs[1], err)
+		t.Errorf("repair at %v, after corruption at %v: %v", locs[3], locs[1], err)
 	}
 }

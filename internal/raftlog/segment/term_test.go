@@ -57,7 +57,7 @@ func TestTerm(t *testing.T) {
 	flip(t, fs, Location{Segment: 71, Offset: headerSize}, 20)
 	var corrupt *CorruptError
 	if _, err := l.Term(71); !errors.As(err, &corrupt) || corrupt.Index != 71 {
-		t.Errorf("damaged header: got %v, want a CorruptError", err)
+		t.Errorf("corrupted header: got %v, want a CorruptError", err)
 	}
 	check(72, 99, func(uint64) uint64 { return 13 })
 	mustClose(t, l)

@@ -244,4 +244,4 @@ func decodePlan(b []byte) (plan, error) {
 	return plan{Index: le.Uint64(b[8:]), Term: le.Uint64(b[16:])}, nil
 }
 
-var errPlan = errors.New("the plan of a reset is damaged")
+var errPlan = errors.New("the plan of a reset is corrupted")

@@ -50,7 +50,7 @@ func (o OS) MkdirAll(dir string) error {
 		if info.IsDir() {
 			return nil
 		}
-		return fmt.Errorf("%s is a file, not a folder", dir)
+		return fmt.Errorf("%s is a file, not a directory", dir)
 	}
 	parent := filepath.Dir(dir)
 	if parent != dir {

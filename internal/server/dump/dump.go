@@ -298,13 +298,13 @@ func (d *Dump) reportEnd(err error) {
 		err = d.comeBack(err)
 	case errors.As(err, &corrupt):
 		d.here().Error(
-			"damaged binlog: replicas are sent to other nodes", "path", corrupt.File,
+			"corrupted binlog: replicas are sent to other nodes", "path", corrupt.File,
 			"offset", corrupt.Offset, "error", err,
 		)
 		err = d.refuse(
 			wire.Errorf(
 				wire.ErServerShutdown,
-				"kingbus: the binlog on this node is damaged%s; try again when it has been repaired from another "+
+				"kingbus: the binlog on this node is corrupted%s; try again when it has been repaired from another "+
 					"node, or use another node",
 				d.where(),
 			),

@@ -100,7 +100,7 @@ func (d *Dump) sameAsSource(src stream.Source) error {
 			"source and replica have equal MySQL server UUIDs (%s), so that different transactions would get "+
 				"the same GTIDs. "+
 				"kingbus compares with the source that it follows. Stop the replica, remove auto.cnf from "+
-				"its data folder, and start it again: it gets a new UUID. "+
+				"its data directory, and start it again: it gets a new UUID. "+
 				"If it has ever written transactions of its own, copy the data to the replica again",
 			src.UUID,
 		)

@@ -186,7 +186,7 @@ func TestErrors(t *testing.T) {
 		{"node name", Input{Flags: map[string]string{"node-name": "n 1"}}, []string{"--node-name", "64 letters"}},
 		{"node name like a flag", Input{Flags: map[string]string{"node-name": "-n"}},
 			[]string{"beginning with a letter"}},
-		{"node name like a folder", Input{Flags: map[string]string{"node-name": ".."}},
+		{"node name like a directory", Input{Flags: map[string]string{"node-name": ".."}},
 			[]string{"beginning with a letter"}},
 		{"long node name", Input{Flags: map[string]string{"node-name": strings.Repeat("n", 65)}},
 			[]string{"64 letters"}},
@@ -391,7 +391,7 @@ func TestPasswords(t *testing.T) {
 			0o600)})}, "one line", ""},
 		{"too long", Input{Flags: with(map[string]string{"source-password-file": write(t, "e", strings.Repeat("hunter2",
 			5000), 0o600)})}, "more than the 256 bytes", ""},
-		{"folder", Input{Flags: with(map[string]string{"source-password-file": t.TempDir()})}, "is a folder", ""},
+		{"folder", Input{Flags: with(map[string]string{"source-password-file": t.TempDir()})}, "is a directory", ""},
 		{"missing", Input{Flags: with(map[string]string{"source-password-file": "/nonexistent"})}, "no such file", ""},
 	} {
 		c, err := Load(tc.in)

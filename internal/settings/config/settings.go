@@ -69,7 +69,7 @@ func nodeSettings() []Setting {
 	return []Setting{
 		{
 			Key: "data-dir", Value: "DIR",
-			Help: "folder that holds everything kingbus keeps; created if it does not exist",
+			Help: "directory that holds everything kingbus keeps; created if it does not exist",
 			set:  text(func(c *Config) *string { return &c.DataDir }),
 		},
 		{
@@ -176,7 +176,7 @@ func peerSettings() []Setting {
 		},
 		{
 			Key: "join", Default: "false", Switch: true,
-			Help: "with an empty data folder, wait until `kingbus node add` adds this node to a cluster. " +
+			Help: "with an empty data directory, wait until `kingbus node add` adds this node to a cluster. " +
 				"After that it has no effect, so it can stay",
 			set: input.BoolField(func(c *Config) *bool { return &c.Peers.Join }),
 		},

@@ -102,7 +102,7 @@ func damageDescription(t *testing.T, p *rig.Process, src *mysqltest.Instance, va
 	p.Stop()
 	p.Start()
 	before := p.Await("the status names the object", func(s admin.Status) bool {
-		return s.Archive != nil && strings.Contains(s.Archive.Error, object+" is damaged")
+		return s.Archive != nil && strings.Contains(s.Archive.Error, object+" is corrupted")
 	})
 	rig.Execute(t, src, "FLUSH BINARY LOGS")
 	p.Await("the archive has a new file", func(s admin.Status) bool {

@@ -114,7 +114,7 @@ func Inspect(t *testing.T, c *Cluster) {
 	}
 	for _, name := range c.Names {
 		if out, err := Command(t.Context(), t, "inspect", c.Nodes[name].Dir).CombinedOutput(); err != nil {
-			t.Errorf("inspect the folder of %s: %v\n%s", name, err, out)
+			t.Errorf("inspect the directory of %s: %v\n%s", name, err, out)
 		}
 	}
 }

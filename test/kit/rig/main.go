@@ -17,7 +17,7 @@ import (
 
 var (
 	raceBuild = flag.Bool("kingbus-race", false, "build kingbus with the race detector, too")
-	keep      = flag.Bool("keep", false, "keep logs and data folders of tests that pass, too")
+	keep      = flag.Bool("keep", false, "keep logs and data directories of tests that pass, too")
 )
 
 // Main is the TestMain of a package of end-to-end tests. It does not return.
@@ -51,7 +51,7 @@ func Dir(t *testing.T) string {
 	}
 	t.Cleanup(func() {
 		if t.Failed() || *keep {
-			t.Logf("logs and data folders are kept in %s", dir)
+			t.Logf("logs and data directories are kept in %s", dir)
 		} else if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}

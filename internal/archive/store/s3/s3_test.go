@@ -156,7 +156,7 @@ func TestOtherETags(t *testing.T) {
 			})
 			err := s.Put(t.Context(), "a", strings.NewReader(strings.Repeat("x", size)))
 			if damaged != errors.Is(err, errLost) || !damaged && err != nil {
-				t.Errorf("put %d bytes, damaged %t: %v", size, damaged, err)
+				t.Errorf("put %d bytes, corrupted %t: %v", size, damaged, err)
 			}
 		}
 	}
