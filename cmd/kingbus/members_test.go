@@ -153,7 +153,7 @@ func TestStatusOfLateReplicas(t *testing.T) {
 	if err := printStatus(&b, st); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"FALLEN BACK", "commits wait for replicas only with kingbus_acknowledge=quorum+N"} {
+	for _, want := range []string{"FALLEN BACK", "commits wait for replicas only with acknowledge=quorum+N"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, b.String())
 		}

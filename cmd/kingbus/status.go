@@ -254,7 +254,7 @@ func printWaits(row printRow, s semisync.SourceStatus) {
 	}
 	row("  semi-sync", "%s, %d replicas; %d transactions acknowledged, %d not; fell back %d times",
 		state, s.Clients, s.YesTx, s.NoTx, s.NoTimes)
-	row("", "this only counts acknowledgements: commits wait for replicas only with kingbus_acknowledge=quorum+N")
+	row("", "this only counts acknowledgements: commits wait for replicas only with acknowledge=quorum+N")
 }
 
 // writeTurnedAway lists refused replicas, with the reasons.
@@ -329,10 +329,8 @@ func semiSyncText(now time.Time, s semisync.Status) string {
 	} else if s.Enabled && s.Wanted > max(s.Clients, 1) {
 		text += fmt.Sprintf(
 			"; THE SOURCE WANTS %d REPLICAS to acknowledge and has %d. kingbus counts as one, however many "+
-				"replicas it has: SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1 at the source, "+
-				"and kingbus_acknowledge = 'quorum+N' here",
-			s.Wanted,
-			s.Clients,
+				"replicas it has: %s",
+			s.Wanted, s.Clients, verdict.WantOne,
 		)
 	}
 	return text
@@ -348,7 +346,7 @@ func chainText(now time.Time, c *semisync.ChainStatus) string {
 		text += fmt.Sprintf("; replicas took too long %d times", c.Degraded)
 	}
 	if c.State == semisync.ChainHolds {
-		text += "; start the replicas that lag, or SET GLOBAL kingbus_acknowledge = 'quorum'"
+		text += "; " + verdict.StartLagging
 	}
 	if len(c.Have) < c.Replicas {
 		text += fmt.Sprintf(

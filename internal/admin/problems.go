@@ -92,11 +92,11 @@ func (p *problems) source(s Source, t Topology) {
 			p.follows(CauseVerdict, writes.Code == verdict.WritesBlocked)
 		} else if semi.Enabled && semi.Wanted > max(semi.Clients, 1) {
 			add(fmt.Sprintf("it wants %d replicas to acknowledge, and has %d", semi.Wanted, semi.Clients),
-				"SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1 at the source, and "+
-					"kingbus_acknowledge = 'quorum+N' here")
+				verdict.WantOne)
+			p.follows(CauseVerdict, writes.Next == verdict.WantOne)
 		}
 		if c := semi.Chain; c != nil && c.State == semisync.ChainHolds {
-			add(string(c.State), "start the replicas that lag, or SET GLOBAL kingbus_acknowledge = 'quorum'")
+			add(string(c.State), verdict.StartLagging)
 			p.follows(CauseVerdict, writes.Code == verdict.WritesBlocked)
 		} else if c != nil && c.State == semisync.ChainDegraded {
 			add("acknowledgements wait for "+string(c.State), "start the replicas that lag")
@@ -127,7 +127,7 @@ func (p *problems) nodes(st Status, t Topology) {
 		case m.Hangs:
 			p.add("node", m.Name, "its disk does not respond, or refuses a part of the log", "replace the disk")
 		case m.Full:
-			p.add("node", m.Name, "its disk is full", "free space on the disk, or run `kingbus binlog purge`")
+			p.add("node", m.Name, "its disk is full", verdict.FreeSpace)
 			p.follows(CauseVerdict, len(fullOf(st.Cluster)) > 0)
 		}
 	}
@@ -153,6 +153,11 @@ func (p *problems) archive(a *upload.Status, leaderless bool) {
 	}
 	for _, name := range a.Differs {
 		p.add("archive", "", "node "+name+" has another archive or none", "give all nodes the same --archive")
+	}
+	for _, node := range a.Others {
+		if node.Access != nil && node.Access.Error != "" && a.Error == "" {
+			p.add("archive", "", "node "+node.Name+" cannot read it: "+node.Access.Error, "")
+		}
 	}
 	for _, g := range a.Missing {
 		p.add("archive", "", fmt.Sprintf("files between %s and %s are missing: no moment from %s to %s can be restored",

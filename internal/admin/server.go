@@ -238,7 +238,7 @@ func (s *Server) snapshot() Status {
 	st.Version = s.cfg.Version
 	st.Now = s.cfg.Now().UTC()
 	st.Ready = len(st.Reasons) == 0
-	judge(&st, s.journal(), false)
+	judge(&st, s.journal())
 	if st.Replicas == nil {
 		st.Replicas = []Replica{}
 	}

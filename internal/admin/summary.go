@@ -42,11 +42,9 @@ func factsOf(s Source) (f verdict.Facts) {
 	return f
 }
 
-// judge sets the verdicts of a status. readOnly means that the source was seen to refuse writes.
-func judge(st *Status, events []journal.Event, readOnly bool) {
-	s := situationOf(*st, events)
-	s.ReadOnly = readOnly
-	st.Verdict = new(verdict.Summarize(factsOf(st.Source), s))
+// judge sets the verdicts of a status.
+func judge(st *Status, events []journal.Event) {
+	st.Verdict = new(verdict.Summarize(factsOf(st.Source), situationOf(*st, events)))
 	if st.Source.Facts != nil {
 		st.Source.Verdict = &st.Verdict.Verdict
 	}
@@ -55,28 +53,30 @@ func judge(st *Status, events []journal.Event, readOnly bool) {
 // judgeServers sets the verdicts again, with what the managed servers have just said. The leader checks its
 // candidate less often.
 func (s *Server) judgeServers(st *Status, servers []switchover.Listed) {
-	readOnly := false
 	for _, l := range servers {
 		replicates := l.State != nil && l.State.Replicating
-		readOnly = readOnly || l.Source && l.State != nil && l.State.ReadOnly && !replicates
 		if f := st.Source.Facts; f != nil && f.Linked && f.Candidate == l.Name && !replicates {
 			st.Source.Facts = new(*f)
 			st.Source.Facts.Candidate = ""
 		}
 	}
-	judge(st, s.journal(), readOnly)
+	judge(st, s.journal())
 }
 
 func situationOf(st Status, events []journal.Event) verdict.Situation {
 	s := verdict.Situation{
 		NoSource: st.Source.Address == "", Leaderless: leaderlessOf(st.Cluster), Full: fullOf(st.Cluster),
 		LinkNext: st.Source.NextStep, Since: troubleSince(st, events), Binlog: binlogOf(st),
+		FullSince: fullSince(st.Cluster),
 	}
 	if st.Source.State != source.StateWaiting && !st.Source.Connected { // otherwise, the error is an old one
 		s.LinkError = strings.TrimSuffix(st.Source.Error, "; "+s.LinkNext) // the leader reports both in one text
 	}
 	if semi := semiSyncOf(st.Source); semi != nil {
 		s.Deferred = semi.State == semisync.StateDeferred && semi.Enabled
+		if semi.Enabled && semi.State == semisync.StateWaiting {
+			s.Wanted, s.Acknowledging = semi.Wanted, semi.Clients
+		}
 		if c := semi.Chain; c != nil && c.State == semisync.ChainHolds && semi.State == semisync.StateWaiting {
 			s.Held, s.Since = true, c.Since.UTC()
 		}
@@ -124,6 +124,22 @@ func fullOf(c Cluster) (names []string) {
 		return nil
 	}
 	return names
+}
+
+// fullSince returns when so many disks had filled up that the other voters were no majority. It returns zero
+// if the majority also lacks a node that is down, or if an older node reports no time.
+func fullSince(c Cluster) time.Time {
+	var times []time.Time
+	for _, m := range c.Members {
+		if !m.Learner && m.Up && m.Full && !m.FullSince.IsZero() {
+			times = append(times, m.FullSince)
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	if spare := (c.Voters() - 1) / 2; spare < len(times) {
+		return times[spare]
+	}
+	return time.Time{}
 }
 
 func binlogOf(st Status) (b verdict.Binlog) {

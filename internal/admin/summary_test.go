@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/journal"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/semisync"
 	"kingbus/internal/verdict"
 )
 
@@ -27,6 +28,20 @@ func TestJudge(t *testing.T) {
 			}
 		}
 	}
+	full := func(seconds ...int64) func(*Status) {
+		return func(st *Status) {
+			st.Source.Facts.Linked = false
+			for i, second := range seconds {
+				st.Cluster.Members[i].Full, st.Cluster.Members[i].FullSince = true, at(second)
+			}
+		}
+	}
+	wants := func(replicas int, state semisync.State) func(*Status) {
+		return func(st *Status) {
+			st.Source.Connected = true
+			st.Source.SemiSync = semisync.Status{Enabled: true, State: state, Wanted: replicas, Clients: 1}
+		}
+	}
 	for name, tc := range map[string]struct {
 		change func(*Status)
 		lost   bool
@@ -45,6 +60,9 @@ func TestJudge(t *testing.T) {
 			func(st *Status) { st.Cluster.Members[0].Full, st.Cluster.Members[1].Full = true, true },
 			false, verdict.WritesBlocked, time.Time{},
 		},
+		"the second full disk ends the majority": {full(50, 5, 60), true, verdict.WritesBlocked, at(50)},
+		"the source wants two replicas":          {wants(2, semisync.StateWaiting), false, verdict.WritesBlocked, time.Time{}},
+		"it has given up waiting for them":       {wants(2, semisync.StateAsync), false, verdict.WritesFree, time.Time{}},
 	} {
 		st, list := sample(), events[:len(events):len(events)]
 		st.Cluster.Members = []cluster.MemberStatus{{Self: true, Up: true}, {Up: true}, {Up: true}}
@@ -53,7 +71,7 @@ func TestJudge(t *testing.T) {
 			list = append(list, journal.Event{Time: at(30), Kind: journal.SourceLost})
 		}
 		tc.change(&st)
-		judge(&st, list, false)
+		judge(&st, list)
 		v := st.Verdict
 		if v.Writes.Code != tc.want || !v.Writes.Since.Equal(tc.since) || *st.Source.Verdict != v.Verdict {
 			t.Errorf("%s: %+v, and of the source: %+v", name, v, st.Source.Verdict)

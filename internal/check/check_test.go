@@ -28,7 +28,7 @@ func protected() Cluster {
 		},
 		Members:  []cluster.MemberStatus{{Up: true}, {Up: true}, {Up: true}},
 		SemiSync: &semisync.Status{Enabled: true, State: semisync.StateWaiting, Wanted: 1, Clients: 1},
-		Archive:  &upload.Status{}, Reads: &readproxy.Status{Checked: time.Unix(1, 0)},
+		Archive:  &upload.Status{}, Reads: &readproxy.Status{Checked: time.Unix(1, 0), Readable: []string{"*.*"}},
 		Acknowledges: true, Retains: true, CDCAccount: true,
 	}
 }
@@ -113,6 +113,11 @@ func TestOfCluster(t *testing.T) {
 		{"yes yes no yes | archive_fails archive_differs | archive_gaps", func(c *Cluster) {
 			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, MissingFiles: 1}
 		}},
+		{"yes yes yes no | reads_no_select |", func(c *Cluster) { c.Reads.Readable = nil }},
+		{"yes yes unknown yes | archive_access |", func(c *Cluster) { c.Archive.Others = []upload.Other{{Name: "k2"}} }},
+		{"yes yes no yes | archive_access |", func(c *Cluster) {
+			c.Archive.Others = []upload.Other{{Access: &upload.Access{}}, {Access: &upload.Access{Error: "denied"}}}
+		}},
 		{"yes yes yes no | reads_fail slot_lost |", func(c *Cluster) {
 			c.Reads.Error, c.Slots = "denied", []slot.Status{{}}
 			c.Slots[0].Lost = "too old"
@@ -143,6 +148,22 @@ func TestOnly(t *testing.T) {
 		only := r.Only(tc.goals)
 		if got := fmt.Sprint(only.Answer, ": ", brief(only)); got != tc.want {
 			t.Errorf("%v: got %s, want %s", tc.goals, got, tc.want)
+		}
+	}
+}
+
+// TestLimitsOfYes: a yes says what was not checked.
+func TestLimitsOfYes(t *testing.T) {
+	c := protected()
+	c.Reads.Readable = []string{"`shop`.*"}
+	c.Summary = verdict.Summarize(c.Facts, verdict.Situation{
+		Binlog: verdict.Binlog{Oldest: time.Unix(1, 0), Newest: time.Unix(2, 0)},
+	})
+	for goal, want := range map[prepare.Goal]string{
+		prepare.Recovery: "checked only on the leader", prepare.CDC: "may read only `shop`.*",
+	} {
+		if got := OfCluster(c).Only(goals(goal)).Goals[0]; got.Answer != Yes || !strings.Contains(got.Text, want) {
+			t.Errorf("%+v, want %q", got, want)
 		}
 	}
 }

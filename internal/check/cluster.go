@@ -72,8 +72,27 @@ func OfCluster(c Cluster) Report {
 	return f.report(map[prepare.Goal]string{
 		prepare.NoLoss:   strings.Replace(c.Summary.Loss.Except, "except if it", "except if the source", 1),
 		prepare.Failover: strings.TrimPrefix(c.Summary.Failover.Text, "automatic, "),
-		prepare.Recovery: c.Summary.Restorable.Text + ". It needs a backup of the data, which kingbus cannot check",
+		prepare.Recovery: recoveryMeaning(c),
+		prepare.CDC:      cdcMeaning(c.Reads),
 	})
+}
+
+// recoveryMeaning returns the limits of a yes for point-in-time recovery.
+func recoveryMeaning(c Cluster) string {
+	text := c.Summary.Restorable.Text + ". It needs a backup of the data, which kingbus cannot check"
+	if c.Archive != nil && len(c.Members) > 1 {
+		text += ". Each node that is up can read the archive; writing to it was checked only on the leader"
+	}
+	return text
+}
+
+// cdcMeaning returns the limits of a yes for CDC.
+func cdcMeaning(reads *readproxy.Status) string {
+	const text = "forwarded reads were checked only on this node"
+	if reads == nil || slices.Contains(reads.Readable, readproxy.Everything) {
+		return text
+	}
+	return text + ". Their account may read only " + strings.Join(reads.Readable, ", ")
 }
 
 const prepareLogin = "the command asks for the password of root; --user names another administrator"
@@ -91,7 +110,7 @@ func (f *findings) nodes(c Cluster) {
 		case m.Full:
 			f.warn(Finding{
 				ID: "disk_full", Text: "the disk of node " + m.Name + " is full",
-				Next: "free space there, or remove old binlog with `kingbus binlog purge`",
+				Next: verdict.FreeSpace,
 			})
 		}
 	}
@@ -198,7 +217,7 @@ func (f *findings) candidates(c Cluster) {
 	f.replicas(c.Servers, chosen)
 }
 
-const addInstead = ". If the server has an account for kingbus, `kingbus server add` is enough"
+const addInstead = ". If the server has an account for kingbus, `kingbus server add NAME HOST` is enough"
 
 // release removes a goal from some obstacles.
 func (f *findings) release(goal prepare.Goal, which func(Finding) bool) {
@@ -258,6 +277,7 @@ func (f *findings) recovery(c Cluster) {
 			Text: "these nodes have another archive or none: " + strings.Join(a.Differs, ", "),
 		})
 	}
+	f.access(a)
 	if a.MissingFiles > 0 {
 		f.warn(Finding{
 			ID: "archive_gaps", Goals: recovery, Command: "kingbus archive list",
@@ -267,9 +287,30 @@ func (f *findings) recovery(c Cluster) {
 	}
 	if a.Locked != nil {
 		f.warn(Finding{
-			ID: "archive_locked", Goals: recovery, Next: "give the key to `kingbus restore --archive`",
+			ID: "archive_locked", Goals: recovery, Next: "give the key to `kingbus restore --archive URL`",
 			Text: fmt.Sprintf("no node has the private key for %d files of the archive", a.Locked.Files),
 		})
+	}
+}
+
+// access adds the nodes that could not continue the archive as leaders.
+func (f *findings) access(a *upload.Status) {
+	for _, node := range a.Others {
+		switch {
+		case node.Access == nil:
+			f.block(Finding{
+				ID: "archive_access", Goals: goals(prepare.Recovery), Unknown: true,
+				Text: "node " + node.Name + " has not shown that it can read the archive",
+				Next: "check again in some seconds. If this lasts, check that its storage responds, that the archive " +
+					"has its first file, and that the node runs 0.4.0 or later",
+			})
+		case node.Access.Error != "":
+			f.block(Finding{
+				ID: "archive_access", Goals: goals(prepare.Recovery),
+				Text: "node " + node.Name + " cannot read the archive: " + verdict.Plain(node.Access.Error),
+				Next: "fix that on " + node.Name + ". Nothing is archived while it leads",
+			})
+		}
 	}
 }
 
@@ -281,17 +322,23 @@ func (f *findings) cdc(c Cluster) {
 		f.block(Finding{
 			ID: "no_reads", Goals: cdc, Text: "this node forwards no reads of tables, which most CDC tools need",
 			Next: "add reads-user and reads-password-file to the settings of each node, and restart one at a time. " +
-				"`kingbus server prepare` then creates that account: see docs/cdc.md",
+				"`kingbus server prepare SOURCE` then creates that account: see docs/cdc.md",
 		})
 	case c.Reads.Error != "":
 		f.block(Finding{
 			ID: "reads_fail", Goals: cdc, Text: "this node cannot forward reads: " + verdict.Plain(c.Reads.Error),
-			Next: "if the account of reads-user is missing, `kingbus server prepare` creates it",
+			Next: "if the account of reads-user is missing, `kingbus server prepare SOURCE` creates it",
 		})
 	case c.Reads.Checked.IsZero():
 		f.block(Finding{
 			ID: "reads_fail", Goals: cdc, Unknown: true, Text: "this node has not tried to forward reads yet",
 			Next: "check again in some seconds",
+		})
+	case len(c.Reads.Readable) == 0:
+		f.block(Finding{
+			ID: "reads_no_select", Goals: cdc,
+			Text: "the account of reads-user has no SELECT privilege at " + c.Reads.Address,
+			Next: "GRANT SELECT to that account there. `kingbus server prepare SOURCE` grants it for all databases",
 		})
 	}
 	if !c.CDCAccount {
@@ -322,12 +369,11 @@ func (f *findings) agree(s verdict.Summary) {
 		add(prepare.NoLoss, "verdict_loss", s.Loss.Code != verdict.LossPossible, s.Loss.Text, s.Writes.Next)
 	}
 	switch code := s.Failover.Code; {
-	case code == verdict.FailoverReady && s.Failover.To == "":
-		add(prepare.Failover, "verdict_failover", true, "the leader has not checked the managed servers yet",
-			"check again in some seconds")
+	case code == verdict.FailoverUnknown || code == verdict.FailoverSwitching:
+		add(prepare.Failover, "verdict_failover", true, "failover: "+s.Failover.Text,
+			cmp.Or(s.Failover.Next, "check again in some seconds"))
 	case code != verdict.FailoverReady && code != verdict.FailoverFollow:
-		unknown := code == verdict.FailoverUnknown || code == verdict.FailoverSwitching
-		add(prepare.Failover, "verdict_failover", unknown, "failover: "+s.Failover.Text, s.Failover.Next)
+		add(prepare.Failover, "verdict_failover", false, "failover: "+s.Failover.Text, s.Failover.Next)
 	}
 	if s.Restorable.Code == verdict.RestorableNothing {
 		add(prepare.Recovery, "verdict_restorable", true, s.Restorable.Text, "check again after the first commit")

@@ -44,13 +44,13 @@ type Target struct {
 	Pinned bool
 }
 
-// inspectTime limits an inspection.
-const inspectTime = 5 * time.Second
+// InspectTime limits an inspection.
+const InspectTime = 5 * time.Second
 
 // Inspect asks all servers at once, and changes nothing. What a replica lacks depends on the source, so
 // it is known only if the source answers.
 func Inspect(ctx context.Context, source Target, replicas []Target) Servers {
-	ctx, cancel := context.WithTimeout(ctx, inspectTime)
+	ctx, cancel := context.WithTimeout(ctx, InspectTime)
 	defer cancel()
 	targets := append([]Target{source}, replicas...)
 	servers, facts := make([]Server, len(targets)), make([]*prepare.Facts, len(targets))

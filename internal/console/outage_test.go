@@ -112,7 +112,7 @@ func TestFormerSource(t *testing.T) {
 
 func TestReadOnlySource(t *testing.T) {
 	s := newScene()
-	s.list[0].State = &mysqlctl.State{ReadOnly: true}
+	s.st.Source.Facts.ClosedBy = "read_only"
 	s.check(t, bad, "The source is read-only")
 }
 
@@ -140,4 +140,18 @@ func TestRefusedEverywhere(t *testing.T) {
 	s.reports = map[string]admin.NodeReport{"n2": {TurnedAway: s.st.TurnedAway}, "n3": {TurnedAway: s.st.TurnedAway}}
 	s.check(t, good, "1 problem server db2 : its receiver has stopped: got 1236",
 		"1 related problem replica db2 : it was stopped by n1, n2, n3")
+}
+
+// TestServerWithoutSession: only the reports of all nodes show that a server reads from none.
+func TestServerWithoutSession(t *testing.T) {
+	s := newScene()
+	s.st.Replicas = nil
+	s.check(t, good, "not known yet from which node it reads", "-reads from no node")
+	s.reports = map[string]admin.NodeReport{}
+	for _, m := range s.st.Cluster.Members {
+		s.reports[m.Name] = admin.NodeReport{}
+	}
+	s.check(t, good, "reads from no node ·")
+	s.st.Cluster.Members[2].Up = false
+	s.check(t, good, "reads from no node that is up")
 }

@@ -38,7 +38,7 @@ func (t topology) replicaBoxes(nodes []box) (out []box, total int) {
 	return out, total
 }
 
-// serverBox returns the one box of a managed server. session is nil if it reads from no node.
+// serverBox returns the one box of a managed server. session is nil if no node has reported it.
 func (t topology) serverBox(l switchover.Listed, session *admin.Reader) box {
 	b := t.box("server", l.Name, "")
 	b.Facts = []string{l.Address()}
@@ -47,7 +47,7 @@ func (t topology) serverBox(l switchover.Listed, session *admin.Reader) box {
 		return b
 	}
 	t.judgeServer(&b, l)
-	reads := "reads from no node"
+	reads := t.withoutSession()
 	if r := session; r != nil {
 		reads, b.From, b.Edge = "reads from "+r.Node, "node-"+r.Node, config.FormatSize(r.Rate)+"/s"
 		b.Facts = append(b.Facts, sessionFacts(*r)...)
@@ -65,6 +65,22 @@ func (t topology) serverBox(l switchover.Listed, session *admin.Reader) box {
 		b.Detail = threads.ApplierError + "\n" + b.Detail
 	}
 	return b
+}
+
+// withoutSession describes a server that no report lists as a client. Nodes report only while a console
+// is open, so the first page lacks their clients.
+func (t topology) withoutSession() string {
+	text := "reads from no node"
+	for _, m := range t.Nodes {
+		switch _, reported := t.Flags[m.Name]; {
+		case reported:
+		case m.Up:
+			return "not known yet from which node it reads"
+		default:
+			text = "reads from no node that is up"
+		}
+	}
+	return text
 }
 
 // applyLag returns how far the data of a server that answers is behind.

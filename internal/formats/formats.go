@@ -93,7 +93,7 @@ func reports() []Record {
 			map[string]uint16{
 				"semi_sync.clients": 3, "semi_sync.noticed": 3, "semi_sync.noticed_at": 3,
 				"semi_sync.risks": 3, "semi_sync.wanted_replicas": 3, "key_refused": 5,
-				"oldest": 5, "semi_sync.chain.code": 5, "semi_sync.code": 5,
+				"oldest": 5, "semi_sync.chain.code": 5, "semi_sync.code": 5, "condition": 6,
 			},
 			"the leader's connection to the source",
 		},
@@ -102,7 +102,7 @@ func reports() []Record {
 		{Report, "reach", 3, map[string]uint16{"refused": 5}, "whether a node reaches the source"},
 		{
 			Report, "archive", 5,
-			map[string]uint16{"own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6},
+			map[string]uint16{"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6},
 			"the status of the archive, and the node's own settings for it",
 		},
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},

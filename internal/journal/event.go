@@ -16,6 +16,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"kingbus/internal/verdict"
 )
 
 // Event is something that happened in the cluster.
@@ -130,6 +132,7 @@ const (
 // bounded returns the event as it is stored.
 func (e Event) bounded() Event {
 	e.Time = e.Time.UTC().Truncate(time.Millisecond)
+	e.Cause, e.Next = verdict.Plain(e.Cause), verdict.Plain(e.Next)
 	e.What, e.Cause, e.Loss = line(e.What, maxText), line(e.Cause, maxCause), line(e.Loss, maxText)
 	e.Next, e.Node, e.By = line(e.Next, maxCause), line(e.Node, maxName), line(e.By, maxName)
 	return e

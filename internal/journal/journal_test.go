@@ -282,3 +282,12 @@ func TestFilter(t *testing.T) {
 		}
 	}
 }
+
+// TestNoChainsOfErrors: an event is for people.
+func TestNoChainsOfErrors(t *testing.T) {
+	const chain = "connect to db1:3306: dial tcp 10.0.0.1:3306: connect: connection refused"
+	const want = "db1:3306 refuses connections"
+	if e := (Event{Cause: chain, Next: chain}).bounded(); e.Cause != want || e.Next != want {
+		t.Errorf("got %+v", e)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"filippo.io/age"
@@ -143,7 +144,13 @@ func (n *Node) startArchive() error {
 	})
 	n.reportArchive()
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := n.run("archive", func() error { n.uploader.Run(ctx); return nil })
+	ended := n.run("archive", func() error {
+		var group sync.WaitGroup
+		defer group.Wait()
+		group.Go(func() { n.watchAccess(ctx) })
+		n.uploader.Run(ctx)
+		return nil
+	})
 	n.stops = append(n.stops, stage{"archive", func(context.Context) error {
 		cancel()
 		select {
@@ -186,6 +193,8 @@ type archiveReport struct {
 	Reads bool `json:"reads,omitempty"`
 	// Own is missing if the node cannot use its settings for the archive.
 	Own *upload.Own `json:"own,omitempty"`
+	// Access is missing if the node has no recent result.
+	Access *upload.Access `json:"access,omitempty"`
 	// Status is only there if the node leads.
 	Status *upload.Status `json:"status,omitempty"`
 }
@@ -199,7 +208,7 @@ func (n *Node) reportArchive() {
 
 // ownArchive returns the report of this node, which has an archive.
 func (n *Node) ownArchive() *archiveReport {
-	r := &archiveReport{URL: store.Redacted(n.cfg.Archive.URL), Reads: n.readsArchive()}
+	r := &archiveReport{URL: store.Redacted(n.cfg.Archive.URL), Reads: n.readsArchive(), Access: n.ownAccess()}
 	if n.uploader != nil {
 		r.Own = new(n.uploader.Own())
 		r.Own.Retention = n.cfg.Variables.Archive
@@ -269,6 +278,8 @@ func (n *Node) archiveStatus(group admin.Cluster) *upload.Status {
 	for _, m := range group.Members {
 		if r := reports[m.Name]; m.Up && (r == nil || r.URL != out.URL) {
 			out.Differs = append(out.Differs, m.Name)
+		} else if m.Up && m.Name != group.Leader {
+			out.Others = append(out.Others, upload.Other{Name: m.Name, Access: r.Access})
 		}
 	}
 	return &out

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"kingbus/internal/check"
 	"kingbus/internal/mysql/gtid"
@@ -42,6 +43,13 @@ func (n *Node) inspect(ctx context.Context) (check.Servers, error) {
 	src.Pinned = f.source.TLS == wire.TLSPinned
 	inspected := make(chan check.Servers, 1)
 	go func() { inspected <- check.Inspect(ctx, src, replicas) }()
+	var reads sync.WaitGroup
+	reads.Go(func() { // the regular check can be older than a GRANT or a REVOKE
+		ctx, cancel := context.WithTimeout(ctx, check.InspectTime)
+		defer cancel()
+		n.reads.Check(ctx)
+	})
+	defer reads.Wait()
 	list, err := n.servers.List(ctx)
 	servers := <-inspected
 	addRefusals(servers.Replicas, list)

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
+	"kingbus/internal/verdict"
 )
 
 // sourceStatus returns the link to the source for the HTTP API.
@@ -28,6 +29,7 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 		return out
 	}
 	out.Address, out.Facts = f.source.Addr(), new(n.monitor.Facts())
+	addCondition(out.Facts, s.Condition)
 	if out.Facts.Promoting { // the switch has stopped the link, and starts it
 		out.NextStep, out.NeedsFailover = "", false
 	}
@@ -38,6 +40,14 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 		out.LeaderSemiSync = l.SemiSync
 	}
 	return out
+}
+
+// addCondition adds the facts that only the status needs.
+func addCondition(f *verdict.Facts, c source.Condition) {
+	f.Unseen, f.Replica, f.Answers = !c.Seen, c.Replica, c.Answers
+	if c.Seen {
+		f.ClosedBy, f.ClosedSince = c.ClosedBy, c.ClosedSince
+	}
 }
 
 // replication returns the source and the link to it for SHOW REPLICA STATUS, or nil if there is no

@@ -89,18 +89,27 @@ func (p *Plan) on(ctx context.Context, s *server, f func(mysqlctl.Conn) error) e
 func (p *Plan) exec(ctx context.Context, s *server, statements ...string) error {
 	return p.on(ctx, s, func(c mysqlctl.Conn) error {
 		for _, statement := range statements {
-			_, err := c.Exec(ctx, statement)
-			shown := p.hide(statement)
-			switch {
-			case err == nil:
-			case shown != statement && wire.IsCode(err, wire.ErParse): // its text quotes the statement
-				return fmt.Errorf("%s: the server does not understand this statement", shown)
-			default:
-				return fmt.Errorf("%s: %w", shown, err)
+			if _, err := c.Exec(ctx, statement); err != nil {
+				return p.explain(statement, err)
 			}
 		}
 		return nil
 	})
+}
+
+const errPluginInstall = 3883 // "Error installing plugin"
+
+// explain returns the error for a statement that has failed, without its password.
+func (p *Plan) explain(statement string, err error) error {
+	shown := p.hide(statement)
+	switch {
+	case shown != statement && wire.IsCode(err, wire.ErParse): // its text quotes the statement
+		return fmt.Errorf("%s: the server does not understand this statement", shown)
+	case wire.IsCode(err, errPluginInstall, wire.ErServerShutdown):
+		return fmt.Errorf("%s: %w. The server may be restarting: wait until it runs, and repeat the command. "+
+			"If the error remains, see the server's error log", shown, err)
+	}
+	return fmt.Errorf("%s: %w", shown, err)
 }
 
 // undo runs a statement after a failed step, also if the command was interrupted.

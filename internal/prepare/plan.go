@@ -290,7 +290,7 @@ func (p *Plan) planAcknowledging() {
 func refusesAcknowledgements(view View) error {
 	switch {
 	case view.SemiSync.Mode == semisync.ModeOff:
-		return errors.New("kingbus sends no acknowledgements: `kingbus config set rpl_semi_sync_replica_enabled=ON`")
+		return errors.New("kingbus sends no acknowledgements: `kingbus config set semi-sync=on`")
 	case view.SemiSync.State == semisync.StateAside:
 		return errors.New("the source has other semi-sync replicas: " + view.SemiSync.Advice())
 	}

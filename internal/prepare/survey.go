@@ -296,20 +296,40 @@ func (p *Plan) checkSource() error {
 	return nil
 }
 
-// warnOfOtherCluster warns if a kingbus follows the future source already. Its link holds a lock,
-// which only MySQL lists.
+// warnOfOtherCluster warns if a kingbus follows the future source already.
 func (p *Plan) warnOfOtherCluster(ctx context.Context) error {
 	src := p.source()
-	if p.view.Source != "" || src.Version.MariaDB || p.followsOnly(src) {
+	if p.view.Source != "" || p.followsOnly(src) {
 		return nil
 	}
 	return p.on(ctx, src, func(c mysqlctl.Conn) error {
-		lock, err := queryRow(ctx, c, "SELECT 1 FROM performance_schema.metadata_locks "+
-			"WHERE object_type = 'USER LEVEL LOCK' AND object_name LIKE 'kingbus.%' LIMIT 1")
-		if lock != nil {
+		followed, err := hasLink(ctx, c)
+		if followed {
 			p.warn("another cluster of kingbus follows %s already. To add this machine to it, use `kingbus join`",
 				src.Name)
 		}
 		return err
 	})
+}
+
+// hasLink reports whether a server has the lock that the link of a kingbus holds. MariaDB lists no locks,
+// but there the name has the server id with which the link has registered as a replica.
+func hasLink(ctx context.Context, c mysqlctl.Conn) (bool, error) {
+	if !c.MariaDB() {
+		lock, err := queryRow(ctx, c, "SELECT 1 FROM performance_schema.metadata_locks "+
+			"WHERE object_type = 'USER LEVEL LOCK' AND object_name LIKE 'kingbus.%' LIMIT 1")
+		return lock != nil, err
+	}
+	replicas, err := query(ctx, c, "SHOW SLAVE HOSTS")
+	if denied(err) { // a warning is not worth another privilege
+		return false, nil
+	}
+	for _, r := range replicas {
+		name := mysqlctl.Literal("kingbus-link-" + r["Server_id"])
+		lock, err := queryRow(ctx, c, "SELECT 1 FROM DUAL WHERE IS_USED_LOCK("+name+") IS NOT NULL")
+		if lock != nil || err != nil {
+			return lock != nil, err
+		}
+	}
+	return false, err
 }

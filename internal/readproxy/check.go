@@ -2,6 +2,7 @@ package readproxy
 
 import (
 	"context"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +22,9 @@ type Status struct {
 	// Writes are privileges of the account that allow more than reading. The account needs none of
 	// them.
 	Writes []string `json:"writes,omitempty"`
+	// Readable are the databases and tables that the account may SELECT from, as SHOW GRANTS names them.
+	// The server's own databases are left out.
+	Readable []string `json:"readable,omitempty"`
 	// Differs lists settings of the server that differ from the source's, so that clients can get
 	// other values or definitions. kingbus cannot make them equal for a session.
 	Differs []string `json:"differs,omitempty"`
@@ -49,7 +53,7 @@ func (b *Backend) Check(ctx context.Context) {
 	address, err := b.cfg.Address()
 	st := Status{Address: address}
 	if err == nil {
-		st.Writes, st.Differs, err = b.check(ctx, address)
+		err = b.check(ctx, &st)
 	}
 	if ctx.Err() != nil {
 		return
@@ -71,31 +75,54 @@ func (b *Backend) Moved() bool {
 	return address != b.checked.Address
 }
 
-func (b *Backend) check(ctx context.Context, address string) (writes, differs []string, err error) {
-	login, err := b.login(address)
+// check adds to a status what the server at its address says.
+func (b *Backend) check(ctx context.Context, st *Status) error {
+	login, err := b.login(st.Address)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	c, err := b.dial(ctx, login)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	defer func() { _ = c.client.Quit() }() // the connection is closed anyway
 	res, err := c.client.Query(ctx, "SHOW GRANTS")
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	for _, row := range res.Rows {
 		for _, name := range writesIn(string(row[0])) {
-			if !slices.Contains(writes, name) {
-				writes = append(writes, name)
+			if !slices.Contains(st.Writes, name) {
+				st.Writes = append(st.Writes, name)
 			}
+		}
+		if on := readableIn(string(row[0])); on != "" && !slices.Contains(st.Readable, on) {
+			st.Readable = append(st.Readable, on)
 		}
 	}
 	if b.cfg.Source != nil {
-		differs, err = c.differs(ctx, b.cfg.Source())
+		st.Differs, err = c.differs(ctx, b.cfg.Source())
 	}
-	return writes, differs, err
+	return err
+}
+
+// Everything is the entry of Status.Readable for all databases.
+const Everything = "*.*"
+
+// selectGrant matches a line of SHOW GRANTS that includes SELECT, and its object.
+var selectGrant = regexp.MustCompile(`^GRANT (?:ALL PRIVILEGES|(?:.*, ?)?SELECT\b.*?) ON (.+?) TO `)
+
+// readableIn returns the object from which a line of SHOW GRANTS allows a SELECT of applications' data, or "".
+func readableIn(grant string) string {
+	found := selectGrant.FindStringSubmatch(grant)
+	if found == nil {
+		return ""
+	}
+	database, _, _ := strings.Cut(found[1], ".")
+	if slices.Contains([]string{"mysql", "sys", "performance_schema"}, strings.Trim(database, "`\"")) {
+		return ""
+	}
+	return found[1]
 }
 
 // harmless are the privileges that an account for reads may have.

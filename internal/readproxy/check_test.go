@@ -24,3 +24,20 @@ func TestWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestReadable(t *testing.T) {
+	for line, want := range map[string]string{
+		"GRANT USAGE ON *.* TO `r`@`%`":                               "",
+		"GRANT RELOAD, SHOW VIEW ON *.* TO `r`@`%`":                   "",
+		"GRANT SELECT, RELOAD ON *.* TO `r`@`%`":                      Everything,
+		"GRANT ALL PRIVILEGES ON `d`.* TO 'r'@'%'":                    "`d`.*",
+		"GRANT INSERT (`a`), SELECT (`a`, `b`) ON `d`.`t` TO `r`@`%`": "`d`.`t`",
+		"GRANT SELECT ON `mysql`.`user` TO `r`@`%`":                   "",
+		"GRANT `SELECT`@`%` TO `r`@`%`":                               "",
+		"REVOKE SELECT ON `d`.* FROM `r`@`%`":                         "",
+	} {
+		if got := readableIn(line); got != want {
+			t.Errorf("%s: %q, want %q", line, got, want)
+		}
+	}
+}

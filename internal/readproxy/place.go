@@ -178,7 +178,7 @@ func (r *Session) awaitDefinitions(ctx context.Context) error {
 			return wire.Errorf(
 				wire.ErServerShutdown,
 				"kingbus: the replica at %s, which answers reads, is behind: its definitions of tables may be too old "+
-					"for the binlog. It lacks %s. Check SHOW REPLICA STATUS on it, or set kingbus_reads_from to "+
+					"for the binlog. It lacks %s. Check SHOW REPLICA STATUS on it, or set reads-from to "+
 					"another server", conn.Address(), short(missing),
 			)
 		}
@@ -199,7 +199,7 @@ func (r *Session) lookByFile(ctx context.Context, s *seen, st stream.Status) err
 			wire.ErNotSupportedYet,
 			"kingbus: the server at %s, to which reads are forwarded, has no GTIDs and is not the source of kingbus: "+
 				"no position in kingbus's binlog matches its data. Turn GTIDs on, or read from the source "+
-				"(SET PERSIST kingbus_reads_from = '')",
+				"(`kingbus config set reads-from=`)",
 			conn.Address(),
 		)
 	}

@@ -166,8 +166,8 @@ func (r *Replica) decide(c *connection, last, now *offer) {
 
 // The commands with which an operator overrides the role.
 const (
-	commandOn  = "`kingbus config set rpl_semi_sync_replica_enabled=ON`"
-	commandOff = "`kingbus config set rpl_semi_sync_replica_enabled=OFF`"
+	commandOn  = "`kingbus config set semi-sync=on`"
+	commandOff = "`kingbus config set semi-sync=off`"
 )
 
 const asideRisk = "kingbus sends no acknowledgements, so that it does not replace a standby of another tool"

@@ -39,6 +39,7 @@ type asker struct {
 // returns why the link must end, or nil when ctx has ended.
 func (a *asker) run(ctx context.Context) error {
 	defer a.disconnect()
+	defer a.p.saw(nil)
 	failures, next := 0, a.cfg.After(0)
 	for {
 		questions := a.p.questions
@@ -95,6 +96,7 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 		a.anew = false
 		c, err := dial(ctx, a.cfg)
 		if err != nil && a.client == nil {
+			a.p.saw(nil)
 			return nil, err
 		}
 		if err == nil { // otherwise, the old connection is still good
@@ -106,9 +108,11 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 	defer cancel()
 	rows, err := query(ctx, a.client, showVariables)
 	if err != nil {
+		a.p.saw(nil)
 		return nil, err
 	}
 	variables := byName(rows)
+	a.p.saw(variables)
 	if changed = a.was.changed(variables); changed != nil {
 		return changed, nil
 	}

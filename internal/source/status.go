@@ -52,6 +52,8 @@ type Status struct {
 	// End is where the stream ends once everything received is committed. Received can be later, because a
 	// source leaves out what the stream has.
 	End binlog.Position
+
+	isKingbus bool // the source is another kingbus
 }
 
 // IOThread describes the link as MySQL describes the I/O thread of a replica. The names in JSON are
@@ -77,6 +79,8 @@ type IOThread struct {
 	HeartbeatAt time.Time `json:"heartbeat_at,omitzero"`
 	// Oldest is the source's oldest binlog file when kingbus last asked, for KeptBy.
 	Oldest string `json:"oldest,omitempty"`
+	// Condition is an input of the verdict.
+	Condition Condition `json:"condition,omitzero"`
 }
 
 // Connection describes the state of the connection.
@@ -133,7 +137,9 @@ func (p *Puller) Status() Status {
 	st := p.status
 	st.Connected = !st.Since.IsZero()
 	st.SSL, st.Read = st.TLS != "", st.Received
+	st.Condition.Replica = st.Condition.Replica || st.isKingbus
 	if st.Problem != nil {
+		st.Condition.Answers = st.Problem.Kind != KindDiskFull
 		plain := *st.Problem
 		st.NextStep, plain.Action = plain.Action, ""
 		st.Error = plain.Error()

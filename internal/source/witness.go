@@ -133,6 +133,7 @@ func (w *Witness) look(ctx context.Context, p *Puller, onlyIfDue bool) (Upstream
 	if err != nil {
 		return Upstream{}, fmt.Errorf("ask the source for its replication: %w", err)
 	}
+	p.update(func(st *Status) { st.Condition.Replica = seen.replicates })
 	u := w.conclude(ctx, was.upstream, seen, now.UTC())
 	w.last.replicates, w.last.upstream = seen.replicates, u
 	if u.Stale == "" {

@@ -46,7 +46,7 @@ func (f Failover) Hindered() bool {
 const NotAutomatic = "NOT AUTOMATIC: "
 
 const bypassNext = "change that at the source, or accept the loss with " +
-	"`kingbus config set kingbus_failover_accept_loss=true`"
+	"`kingbus config set failover-accept-loss=true`"
 
 // byHand returns the next step once the source is lost.
 func byHand(f Facts) string {
@@ -65,7 +65,7 @@ func failoverOf(f Facts) Failover {
 		return Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: " + f.NoCandidate}
 	case f.Follow && !f.Managed && !f.Linked && !f.Stopped:
 		return Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: the source is not " +
-			"a managed server. `kingbus server add` adds it, with the address at which kingbus follows it"}
+			"a managed server. `kingbus server add NAME HOST` adds it, with the address at which kingbus follows it"}
 	case f.Follow:
 		return Failover{Code: FailoverFollow, Text: "by another tool; kingbus follows the server that it promotes"}
 	case !f.Auto && f.Candidate != "":
@@ -86,6 +86,18 @@ func failoverOf(f Facts) Failover {
 	return Failover{Code: FailoverReady, To: f.Candidate, Text: text}
 }
 
+// unchecked returns what people are told if the policy allows a failover, but no server is known to be fit.
+func unchecked(v Failover) Failover {
+	if v.To != "" || v.Code != FailoverReady && v.Code != FailoverAfterCrash {
+		return v
+	}
+	text := "not known yet: the leader has not checked which server can take over"
+	if _, limit, found := strings.Cut(v.Text, ", but "); found {
+		text += ". If one can, the failover is automatic, but " + limit
+	}
+	return Failover{Code: FailoverUnknown, Text: text, Next: v.Next}
+}
+
 // obstacle returns why kingbus must not fail over by itself, and the next step.
 func obstacle(f Facts) (why, next string) {
 	// beforehand is the next step while the source still works.
@@ -98,7 +110,8 @@ func obstacle(f Facts) (why, next string) {
 	bypass := bypassOf(f)
 	switch {
 	case !f.Managed:
-		return "the source is not a managed server", "add it and a replica with `kingbus server add`; both need GTIDs"
+		return "the source is not a managed server",
+			"add it and a replica with `kingbus server add NAME HOST`; both need GTIDs"
 	case f.Stopped && !f.Switching:
 		return "replication from the source is stopped", "run `kingbus source start`"
 	case f.Stalled:
@@ -111,12 +124,15 @@ func obstacle(f Facts) (why, next string) {
 			beforehand("change that at the source")
 	case f.Replaced:
 		return "kingbus has already replaced a source within the last hour",
-			beforehand("find out why, and run `kingbus server rejoin` for the old source")
+			beforehand("find out why, and run `kingbus server rejoin NAME` for the old source")
 	case f.Ending == EndShutdown && !f.AcceptLoss && f.Linked:
 		return unsettledShutdown, "wait until kingbus has read it"
 	case f.Ending == EndShutdown && !f.AcceptLoss:
 		return unreadShutdown, "start the source, which loses nothing. `kingbus source failover` replaces it " +
-			"without these commits, and `kingbus server rejoin` saves them later"
+			"without these commits, and `kingbus server rejoin NAME` saves them later"
+	case f.Answers && !f.Linked:
+		return "the source is not lost: it answers, but kingbus cannot follow it",
+			"`kingbus source show` says why, and what to do"
 	case bypass != "" && f.Linked && !f.Witnessed:
 		return bypass + ". No node has a direct connection that would show a crash", bypassNext
 	case bypass != "" && !f.Linked && f.Ending != EndCrash:

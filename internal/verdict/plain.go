@@ -17,8 +17,26 @@ var peerDetail = regexp.MustCompile(` \(read from peer: [^)]*\)|(no longer answe
 // address matches the first address in a chain. Of a connection, it takes the remote end.
 var address = regexp.MustCompile(`(?:\S+->)?(\S+:\d+): |lookup ([^\s:]+)`)
 
-// Plain replaces each chain of network errors in a text by one statement. It keeps all else.
+// bareCause matches an error of Go at the end of any other chain, or alone.
+var bareCause = regexp.MustCompile(`(^|: )(?:context deadline exceeded|i/o timeout|context canceled|` +
+	`(?:unexpected )?EOF|use of closed network connection)($|[;.:)])`)
+
+// Plain replaces each chain of network errors in a text by one statement, and other errors of Go by words.
+// It keeps all else.
 func Plain(text string) string {
+	return bareCause.ReplaceAllStringFunc(withoutChains(text), func(cause string) string {
+		words := "the connection was closed"
+		switch {
+		case strings.Contains(cause, "deadline") || strings.Contains(cause, "timeout"):
+			words = "no response in time"
+		case strings.Contains(cause, "canceled"):
+			words = "interrupted"
+		}
+		return bareCause.ReplaceAllString(cause, "${1}"+words+"${2}")
+	})
+}
+
+func withoutChains(text string) string {
 	text = peerDetail.ReplaceAllString(text, "$1")
 	return networkError.ReplaceAllStringFunc(text, func(chain string) string {
 		parts := networkError.FindStringSubmatch(chain)

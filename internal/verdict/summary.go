@@ -1,6 +1,7 @@
 package verdict
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -23,12 +24,15 @@ type Situation struct {
 	// Leaderless is nil while the node knows a leader.
 	Leaderless *Leaderless
 	// Full names the voters without disk space, if the cluster stores nothing because of them.
-	Full []string
+	// FullSince is when that began, or zero.
+	Full      []string
+	FullSince time.Time
 	// Held means that acknowledgements wait for replicas that take too long. Deferred means that kingbus
 	// sends none until its replicas have caught up.
 	Held, Deferred bool
-	// ReadOnly means that the source was seen to refuse writes.
-	ReadOnly bool
+	// Wanted is how many acknowledgements a commit at the source waits for, or 0. Acknowledging counts the
+	// source's semi-sync replicas, including kingbus.
+	Wanted, Acknowledging int
 	// LinkError is why the leader has no link, and LinkNext its next step.
 	LinkError, LinkNext string
 	// Since is when the present trouble began, or zero.
@@ -79,7 +83,7 @@ func Summarize(f Facts, s Situation) Summary {
 	case WritesFree:
 		out.Headline = "applications can write to the source"
 	case WritesBlocked:
-		out.Headline, out.Writes.Since = "applications cannot write", s.Since
+		out.Headline, out.Writes.Since = "applications cannot write", cmp.Or(out.Writes.Since, s.Since)
 	default:
 		out.Headline = "not known whether applications can write"
 	}
@@ -108,7 +112,11 @@ func verdictIn(f Facts, s Situation) Verdict {
 	case s.Leaderless != nil:
 		return withoutLeader(f, s.Leaderless)
 	}
+	if f.runsAgain() && f.Ending != EndShutdown { // an unread shutdown still matters for the loss
+		f.Ending = EndUnknown
+	}
 	v := Of(f)
+	v.Failover = unchecked(v.Failover)
 	v.Writes = writesIn(v, f, s)
 	return v
 }
@@ -134,51 +142,6 @@ func unacknowledged(f Facts, cause, next string) Writes {
 	return w
 }
 
-// writesIn returns the Writes of a node that knows a leader.
-func writesIn(v Verdict, f Facts, s Situation) Writes {
-	w := v.Writes
-	switch {
-	case f.Promoting:
-		w.Next = "wait: kingbus ends the switch by itself"
-	case f.Switching || w.Next != "":
-	case f.Ending != EndUnknown && !f.Linked:
-		w.Text, w.Next = strings.TrimPrefix(w.Text, noWrites), replacement(v.Failover, f)
-		w.Command = failoverIn(w.Next, f)
-	case f.Stopped:
-		w = unacknowledged(f, "replication from the source is stopped", "run `kingbus source start`")
-		w.Command = "kingbus source start"
-	case len(s.Full) > 0:
-		w = unacknowledged(f, "kingbus stores nothing, because there is no disk space on "+list(s.Full),
-			"free space there, or remove old binlog with `kingbus binlog purge`")
-	case !f.Linked:
-		cause := "kingbus has no connection to the source"
-		if s.LinkError != "" {
-			cause += " (" + Plain(s.LinkError) + ")"
-		}
-		w = unacknowledged(f, cause, s.LinkNext)
-		if v.Failover.Code != FailoverReady {
-			w.Command = failoverIn(w.Next, f)
-		}
-	case s.Held:
-		w = Writes{
-			Code: WritesBlocked, Text: "commits at the source wait for replicas of kingbus that take too long",
-			Next:    "start the replicas that lag, or run `kingbus config set kingbus_acknowledge=quorum`",
-			Command: "kingbus config set kingbus_acknowledge=quorum",
-		}
-	case s.Deferred:
-		w = unacknowledged(f, "kingbus acknowledges nothing until its replicas have all stored transactions",
-			"start the replicas that lag")
-	case s.ReadOnly:
-		w = Writes{
-			Code: WritesBlocked, Text: "the source is read-only",
-			Next: "if that is not intended, run `SET GLOBAL read_only = OFF` on the source",
-		}
-	default:
-		w.Text += ", and sees nothing that blocks commits"
-	}
-	return w
-}
-
 // failoverIn returns the command for a failover if a next step names it, and if nothing speaks against it.
 func failoverIn(next string, f Facts) string {
 	const command = "kingbus source failover"
@@ -193,6 +156,8 @@ func replacement(v Failover, f Facts) string {
 	switch {
 	case v.Code == FailoverReady:
 		return "wait: kingbus replaces the source by itself"
+	case v.Code == FailoverUnknown:
+		return "wait: kingbus checks which server can replace the source"
 	case v.Code == FailoverFollow:
 		return "start the source, or let the other tool promote a server"
 	case v.Code == FailoverBlocked && f.Ending == EndShutdown:

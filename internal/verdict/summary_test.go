@@ -12,6 +12,8 @@ func TestSummarize(t *testing.T) {
 	crashed := func(f *Facts) { f.Linked, f.Ending = false, EndCrash }
 	ended := &Leaderless{Voters: 3, Down: []string{"k2", "k3"}, Ended: 2}
 	cutOff := &Leaderless{Voters: 3, Down: []string{"k2", "k3"}, Ended: 1}
+	closedBy := func(name string) func(*Facts) { return func(f *Facts) { f.ClosedBy = name } }
+	newKey := Situation{LinkError: "another key", LinkNext: "accept"}
 	for name, tc := range map[string]struct {
 		change func(*Facts)
 		Situation
@@ -54,10 +56,43 @@ func TestSummarize(t *testing.T) {
 			unlinked, Situation{LinkError: "dial tcp 1.2.3.4:5: i/o timeout", LinkNext: "look"},
 			"blocked unknown ready", "(1.2.3.4:5 does not respond) look",
 		},
-		"full disks": {nil, Situation{Full: []string{"k1"}}, "blocked nothing ready", "no disk space on k1"},
-		"held":       {nil, Situation{Held: true}, "blocked nothing ready", "replicas that lag"},
-		"deferred":   {nil, Situation{Deferred: true}, "blocked nothing ready", "replicas that lag"},
-		"read-only":  {nil, Situation{ReadOnly: true}, "blocked nothing ready", "read-only"},
+		"full disks":       {nil, Situation{Full: []string{"k1"}}, "blocked nothing ready", "no disk space on k1"},
+		"held":             {nil, Situation{Held: true}, "blocked nothing ready", "replicas that lag"},
+		"deferred":         {nil, Situation{Deferred: true}, "blocked nothing ready", "replicas that lag"},
+		"read-only":        {closedBy("read_only"), Situation{}, "blocked nothing ready", "SET GLOBAL read_only = OFF"},
+		"offline":          {closedBy("offline_mode"), Situation{}, "blocked nothing ready", "is offline"},
+		"read-only InnoDB": {closedBy("innodb_read_only"), Situation{}, "blocked nothing ready", "restart"},
+		"a read-only replica": {
+			func(f *Facts) { f.ClosedBy, f.Replica = "read_only", true }, Situation{},
+			"unknown nothing ready", "replicates from another",
+		},
+		"variables not seen":   {func(f *Facts) { f.Unseen = true }, Situation{}, "unknown nothing ready", "cannot see"},
+		"two acknowledgements": {nil, Situation{Wanted: 2, Acknowledging: 1}, "blocked nothing ready", "count = 1"},
+		"two replicas":         {nil, Situation{Wanted: 2, Acknowledging: 2}, "free nothing ready", ""},
+		"shutting down": {
+			func(f *Facts) { f.Ending = EndShutdown }, Situation{}, "unknown possible blocked", "shutting down",
+		},
+		"a crash before the link ends": {
+			func(f *Facts) { f.Ending = EndCrash }, Situation{}, "unknown nothing ready", "has restarted",
+		},
+		"another key after a crash": {
+			func(f *Facts) { crashed(f); f.Answers = true }, newKey, "blocked unknown blocked", "(another key) accept",
+		},
+		"another key after a shutdown": {
+			func(f *Facts) { f.Linked, f.Ending, f.Answers = false, EndShutdown, true }, newKey,
+			"blocked possible blocked", "(another key) accept",
+		},
+		"stopped after a crash": {
+			func(f *Facts) { crashed(f); f.Stopped = true }, Situation{}, "blocked nothing blocked", "is stopped",
+		},
+		"no server checked": {func(f *Facts) { f.Candidate = "" }, Situation{}, "free nothing unknown", ""},
+		"no server checked, crash": {
+			func(f *Facts) { crashed(f); f.Candidate = "" }, Situation{}, "blocked nothing unknown", "checks which",
+		},
+		"no server checked, a bypass": {
+			func(f *Facts) { f.Candidate, f.Witnessed, f.Guarantee.Bypasses = "", true, []string{"timeout"} },
+			Situation{}, "free nothing unknown", "",
+		},
 	} {
 		f := Facts{Auto: true, Linked: true, Managed: true, Guarantee: &Guarantee{SemiSync: true}, Candidate: "r1"}
 		if tc.change != nil {
@@ -113,6 +148,10 @@ func TestPlain(t *testing.T) {
 		{"db at db:1: connect to db:1: dial tcp 1.1.1.1:1: operation was canceled", "db:1: operation was canceled"},
 		{"dial peer k2:1: the peer closed it (read from peer: unexpected EOF)", "k2:1: the peer closed it"},
 		{"the peer no longer answers: EOF", "the peer no longer answers"},
+		{"db2: STOP REPLICA: context deadline exceeded; wait", "db2: STOP REPLICA: no response in time; wait"},
+		{"read from the source at b.1:9: unexpected EOF", "read from the source at b.1:9: the connection was closed"},
+		{"context canceled", "interrupted"},
+		{"table: EOFS", "table: EOFS"},
 		{"it cannot read: no disk", "it cannot read: no disk"},
 		{"read from the source at b.1:9: it has closed", "read from the source at b.1:9: it has closed"},
 		{"error 1045: access denied", "error 1045: access denied"},

@@ -23,6 +23,16 @@ type Facts struct {
 	// AnswersAt is the managed address of a source that answers there, although no node can follow it at
 	// its address in the settings. Otherwise it is "".
 	AnswersAt string
+	// Answers means that the source runs, but cannot be followed, for example because its key has changed.
+	Answers bool
+	// Unseen means that the leader cannot read the source's variables now, or has not read them yet.
+	Unseen bool
+	// ClosedBy is the variable that makes the source refuse writes, or "". ClosedSince is when that was
+	// first seen.
+	ClosedBy    string
+	ClosedSince time.Time
+	// Replica means that the source replicates from another server.
+	Replica bool
 	// Switching means that a switch has fenced the source, and has no new one yet.
 	Switching bool
 	// Promoting means that this switch still goes forward. It is false while a failed one is undone.

@@ -51,6 +51,21 @@ type Status struct {
 	// Differs names the nodes that have no archive or another one. Nothing is archived while a node
 	// without an archive leads.
 	Differs []string `json:"differs,omitempty"`
+	// Others are the nodes with this archive that are up and do not lead. Each node collects them itself.
+	Others []Other `json:"-"`
+}
+
+// Other is a node that would continue the archive as a leader.
+type Other struct {
+	Name string
+	// Access is nil if the node has reported no recent attempt.
+	Access *Access
+}
+
+// Access is the result of a node's attempt to read the archive.
+type Access struct {
+	// Error is "" if the node has found the archive.
+	Error string `json:"error,omitempty"`
 }
 
 // Locked describes the files that are encrypted for other keys than those of the nodes. They and all

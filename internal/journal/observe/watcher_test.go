@@ -212,7 +212,7 @@ func TestLink(t *testing.T) {
 		w.expect(stopped, started)
 
 		w.with(func() { w.link.Connected, w.link.Error, w.link.ErrorAt = false, "EOF", time.Now() })
-		w.expect("source_lost | no link to the source a:1 | EOF")
+		w.expect("source_lost | no link to the source a:1 | the connection was closed")
 		w.with(func() { w.link.Objection = "it was stopped" })
 		w.expect("failover_declined | no automatic failover from a:1 | it was stopped")
 		w.elect(2) // the outage is the same

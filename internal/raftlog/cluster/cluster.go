@@ -185,16 +185,16 @@ type Node struct {
 	membershipState
 
 	// The log and the Raft state on disk, and the queues of data to write.
-	segments *segment.Log
-	gaps     bool // the last segment was damaged when the node started
-	hard     *hardState
-	window   *window
-	staging  *staging
-	intake   intake
-	saver    *saver
-	appends  *queue[work]
-	writer   *writer
-	full     atomic.Bool // the disk has no space for events
+	segments  *segment.Log
+	gaps      bool // the last segment was damaged when the node started
+	hard      *hardState
+	window    *window
+	staging   *staging
+	intake    intake
+	saver     *saver
+	appends   *queue[work]
+	writer    *writer
+	fullSince atomic.Pointer[time.Time] // nil while the disk has space for events
 
 	// The apply goroutine.
 	applier      *applier

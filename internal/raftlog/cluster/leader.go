@@ -145,7 +145,7 @@ func (n *Node) giveUpLeadership(ctx context.Context, hung *bool) {
 				"dir", n.cfg.Dir, "for", hangs.Round(time.Millisecond))
 		}
 	}
-	if _, refused := n.repairer.state(); hangs == 0 && !n.full.Load() && refused == nil {
+	if _, refused := n.repairer.state(); hangs == 0 && n.fullSince.Load() == nil && refused == nil {
 		return
 	}
 	if err := n.HandOver(ctx); err != nil {

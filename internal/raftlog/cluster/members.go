@@ -56,6 +56,8 @@ type MemberStatus struct {
 	Full       bool      `json:"full,omitempty"`
 	Hangs      bool      `json:"hangs,omitempty"` // its disk does not respond, or refuses a part of the log
 	Installing *Progress `json:"installing,omitempty"`
+	// FullSince is when the member first saw that its disk is full, by its own clock.
+	FullSince time.Time `json:"full_since,omitzero"`
 	// Error is the reason why this node has no connection to the member.
 	Error string `json:"error,omitempty"`
 }
@@ -77,7 +79,7 @@ func (n *Node) Members() []MemberStatus {
 			r, up = receivedReport{report: n.report()}, true
 		}
 		s.Up, s.MaxFormat, s.Full, s.Hangs = up, r.MaxFormat, r.Full, r.Hangs
-		s.First, s.Last, s.Applied = r.First, r.Last, r.Applied
+		s.First, s.Last, s.Applied, s.FullSince = r.First, r.Last, r.Applied, r.FullSince
 		if up {
 			s.Installing = r.Installing
 		}

@@ -17,7 +17,9 @@ type report struct {
 	Last      uint64 `json:"last"`
 	Applied   uint64 `json:"applied"`
 	// Full means that the disk has no space for events.
-	Full bool `json:"full,omitempty"`
+	// FullSince is when this process first saw that. Versions before 0.4.0 do not report it.
+	Full      bool      `json:"full,omitempty"`
+	FullSince time.Time `json:"full_since,omitzero"`
 	// Hangs means that the node has been busy with the same append or apply for a long time, or that
 	// its disk refuses a part of the log.
 	Hangs      bool      `json:"hangs,omitempty"`
@@ -43,7 +45,10 @@ func (n *Node) report() report {
 	r := report{
 		Name: n.cfg.Name, Address: n.cfg.Address, MaxFormat: n.cfg.MaxFormat, Leader: n.Leader(),
 		First: n.segments.FirstIndex(), Last: n.segments.LastIndex(), Applied: n.applied.Load(),
-		Full: n.full.Load(), Hangs: n.hangs() > 0 || refused != nil, Installing: n.catcher.progress(),
+		Hangs: n.hangs() > 0 || refused != nil, Installing: n.catcher.progress(),
+	}
+	if since := n.fullSince.Load(); since != nil {
+		r.Full, r.FullSince = true, *since
 	}
 	r.Received = new(n.peers.received.Load())
 	r.Addresses = n.peers.announcedAddresses()
@@ -146,7 +151,7 @@ func (n *Node) HearsMajority() bool {
 // SetFull records whether the disk has no space for events. If so, a leader transfers leadership to
 // a node that has space.
 func (n *Node) SetFull(full bool) {
-	if n.full.Swap(full) != full {
+	if full && n.fullSince.CompareAndSwap(nil, new(time.Now().UTC())) || !full && n.fullSince.Swap(nil) != nil {
 		n.ReportNow()
 	}
 }
