@@ -32,7 +32,8 @@ func (n *Node) watchAccess(ctx context.Context) {
 		}
 		access := accessTo(ctx, n.archive)
 		n.archiveAccess.Store(&datedAccess{access, time.Now()})
-		if next = time.Now().Add(accessEvery); access.Error != "" {
+		next = time.Now().Add(accessEvery)
+		if access.Error != "" {
 			next = time.Now().Add(archivePatience)
 		}
 	}

@@ -147,7 +147,8 @@ func (p *parser) table() {
 	if p.AcceptOp(".") {
 		n = Name{n.Table, p.name()}
 	}
-	if p.Unknown = p.Unknown || !p.more() && !p.whole; n.Table != "" {
+	p.Unknown = p.Unknown || !p.more() && !p.whole
+	if n.Table != "" {
 		p.Tables = append(p.Tables, n)
 	}
 }

@@ -95,7 +95,8 @@ func checkTransactions(t *testing.T, g scantest.Golden, list []Transaction) {
 			t.Errorf("%+v", tx)
 		}
 		if tx.Outcome == XACommit || tx.Outcome == XARollback {
-			if ended++; !prepared[tx.XID] {
+			ended++
+			if !prepared[tx.XID] {
 				t.Errorf("%s was not prepared: %v", tx.XID, prepared)
 			}
 		}

@@ -68,7 +68,8 @@ func (r *run) begin() error {
 
 // findEnd returns where the range ends. byTime says that Filter.Until is in the past.
 func (r *run) findEnd(byTime bool) (to binlog.Position, err error) {
-	if to = r.status.End; byTime {
+	to = r.status.End
+	if byTime {
 		if r.untilAt, err = r.findTime(r.until, slices.Max); err != nil {
 			return to, fmt.Errorf("the end of the range: %w", err)
 		}

@@ -111,7 +111,8 @@ func (c *collector) matchesText(s *scan.Statement) bool {
 // executed handles a statement that is in the binlog instead of rows.
 func (c *collector) executed(e *scan.Event) {
 	effect := e.Statement.Effect()
-	if c.defs.record(c.tx, effect); effect.Kind == scan.DDL {
+	c.defs.record(c.tx, effect)
+	if effect.Kind == scan.DDL {
 		c.views = nil
 	}
 	wanted := (c.hasKind(effect.Kind) || effect.Unknown && effect.Kind.ChangesRows() && c.wantsRows()) &&
@@ -220,7 +221,8 @@ func (c *collector) name(v *view, e *scan.Event, needed bool) error {
 		return nil
 	}
 	t, why, err := c.complete(c.tx, e)
-	if v.asked, v.why = true, why; t != nil {
+	v.asked, v.why = true, why
+	if t != nil {
 		v.table = t
 		v.tests, v.missing = tests(c.where, t)
 	}

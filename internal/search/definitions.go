@@ -114,7 +114,8 @@ func (r *run) define(t *rows.Table) (definition, error) {
 			return known, err
 		}
 	}
-	if d.columns++; d.tables == nil || d.columns > maxDefined {
+	d.columns++
+	if d.tables == nil || d.columns > maxDefined {
 		d.tables, d.columns = map[scan.Name]definition{}, 0
 	}
 	d.tables[name] = known

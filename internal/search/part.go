@@ -48,7 +48,8 @@ func (p *part) add(it item, most int) {
 	}
 	for len(p.items) > 1 && (p.size > maxKept || most > 0 && p.matches > most) {
 		oldest := p.items[0]
-		if p.size -= oldest.size(); oldest.found != nil {
+		p.size -= oldest.size()
+		if oldest.found != nil {
 			p.matches--
 		}
 		p.items[0] = item{}

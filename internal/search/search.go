@@ -145,7 +145,8 @@ func (r *run) search() error {
 		if err != nil {
 			return fmt.Errorf("search %s: %w", in.From.File, err)
 		}
-		if size = min(4*size, largestPart); p.From != in.From { // it had too many matches
+		size = min(4*size, largestPart)
+		if p.From != in.From { // it had too many matches
 			size = max((p.To.Pos-p.From.Pos)/2, smallestPart)
 		}
 		r.parts.Rest.To, r.summary.From = p.From, p.From
@@ -175,7 +176,8 @@ func (r *run) deliver(p *part) error {
 		if err := r.emit(Line{Match: m}); err != nil {
 			return err
 		}
-		if r.summary.Matches++; r.summary.Matches == r.req.Limit {
+		r.summary.Matches++
+		if r.summary.Matches == r.req.Limit {
 			r.summary.Bytes -= m.Position.Pos - p.From.Pos
 			r.summary.From, r.summary.Next = m.Position, new(m.Position)
 			r.oldest = m.Time
@@ -209,7 +211,8 @@ func (r *run) open(in scan.Range, counts bool) (*scan.Reader, error) {
 			return nil
 		}
 		at := reader.Position()
-		if r.progress.File = at.File; counts && at.File == in.From.File {
+		r.progress.File = at.File
+		if counts && at.File == in.From.File {
 			r.progress.Done = max(r.progress.Done, min(r.summary.Bytes+at.Pos-in.From.Pos, r.progress.Total))
 		}
 		if err := r.report(); err != nil {

@@ -85,7 +85,8 @@ func TestPartsAndPages(t *testing.T) {
 		for req.Limit = 7; ; {
 			page := find(t, &Searcher{Binlog: b}, req, true)
 			pages.matches = append(pages.matches, page.matches...)
-			if req.Before = page.Next; page.Next == nil {
+			req.Before = page.Next
+			if page.Next == nil {
 				break
 			}
 		}
@@ -146,7 +147,8 @@ func TestCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	err := (&Searcher{Binlog: b}).Run(ctx, Request{}, true, func(l Line) error {
-		if cancel(); l.Done != nil || l.Match != nil && l.Match.Position.File == scantest.Name(0) {
+		cancel()
+		if l.Done != nil || l.Match != nil && l.Match.Position.File == scantest.Name(0) {
 			t.Errorf("the search went on: %+v", l)
 		}
 		return nil

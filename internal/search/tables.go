@@ -27,7 +27,8 @@ func ParseTables(texts []string) (tables Tables, err error) {
 				return nil, invalid("%.80q is no table: write SCHEMA.TABLE, SCHEMA.* or TABLE, and put a name with a "+
 					"dot or a comma in backticks", pattern)
 			}
-			if names = append([]string{"*"}, names...); len(tables) == maxPatterns {
+			names = append([]string{"*"}, names...)
+			if len(tables) == maxPatterns {
 				return nil, invalid("there are more than %d patterns for tables", maxPatterns)
 			}
 			tables = append(tables, tablePattern{namePattern(names[len(names)-2]), namePattern(names[len(names)-1])})

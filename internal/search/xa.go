@@ -45,7 +45,8 @@ func (r *run) settleXA(it item) (bool, error) {
 		return true, nil
 	}
 	end, ended := r.xa[it.tx.XID]
-	if delete(r.xa, it.tx.XID); it.found == nil {
+	delete(r.xa, it.tx.XID)
+	if it.found == nil {
 		return false, nil
 	}
 	if !ended {
@@ -54,7 +55,8 @@ func (r *run) settleXA(it item) (bool, error) {
 		}
 		end, ended = r.later.ends[it.tx.XID]
 	}
-	if it.found.match.Prepared = !ended; ended {
+	it.found.match.Prepared = !ended
+	if ended {
 		it.found.match.Time = end.time
 	}
 	return !ended || r.counts(end), nil

@@ -36,7 +36,8 @@ func (s searched) search(code int, args string, texts ...string) string {
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		got = exit.ExitCode()
 	}
-	if out = spaces.ReplaceAllString(out, " "); got != code || got == 0 && err != nil {
+	out = spaces.ReplaceAllString(out, " ")
+	if got != code || got == 0 && err != nil {
 		s.Fatalf("%s: %v, want the exit code %d\n%s", args, err, code, out)
 	}
 	var wanted []string
