@@ -102,8 +102,7 @@ func (s server) convert(c *Charset, each func(code []byte, r rune)) {
 	}
 }
 
-// TestServers compares each character of each character set that is not Unicode with real servers. The tests of
-// package rows have text in all character sets.
+// TestServers compares each character of each character set that is not Unicode with real servers.
 //
 //	KINGBUS_TEST_TIER=all go test ./internal/mysql/charset -run TestServers -update
 func TestServers(t *testing.T) {
@@ -127,7 +126,10 @@ func TestServers(t *testing.T) {
 
 func compare(t *testing.T, s server, c *Charset) {
 	// The collations and the servers disagree about a few characters, and Decode converts none of these.
-	const mostDisputed = 2
+	mostDisputed := 2
+	if c.Name == "latin2" { // the control characters 7F to 9F
+		mostDisputed = 33
+	}
 	var wrong []string
 	disputed := map[string]bool{}
 	s.convert(c, func(code []byte, r rune) {
