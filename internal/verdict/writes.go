@@ -80,7 +80,8 @@ func writesWithLink(f Facts, s Situation) Writes {
 		}
 	case f.Unseen:
 		return Writes{
-			Code: WritesUnknown, Text: "kingbus receives the binlog, but cannot see now whether the source is read-only",
+			Code: WritesUnknown,
+			Text: "kingbus receives the binlog, but cannot see now whether the source is read-only",
 			Next: "if this lasts, check that the source is not shutting down, that it allows the account of kingbus " +
 				"a second connection, and that the leader runs 0.4.0 or later",
 		}

@@ -41,7 +41,9 @@ func start(t *testing.T, f mysqltest.Flavour) server {
 	for i := range 256 {
 		values = append(values, fmt.Sprintf("(%d)", i))
 	}
-	s.query("CREATE DATABASE d; CREATE TABLE d.n (n INT PRIMARY KEY); INSERT INTO d.n VALUES " + strings.Join(values, ","))
+	s.query(
+		"CREATE DATABASE d; CREATE TABLE d.n (n INT PRIMARY KEY); INSERT INTO d.n VALUES " + strings.Join(values, ","),
+	)
 	list := "SELECT ID, CHARACTER_SET_NAME, COLLATION_NAME FROM information_schema.COLLATIONS"
 	if f.MariaDB() {
 		list = "SELECT ID, CHARACTER_SET_NAME, FULL_COLLATION_NAME" +
