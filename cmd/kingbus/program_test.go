@@ -78,7 +78,7 @@ func TestUsageErrors(t *testing.T) {
 		{"recover what is not there", []string{"recover", "--data-dir", "/nonexistent"}, nil, exitFailed,
 			"is not a data directory of kingbus"},
 		{"inspect nothing", []string{"inspect"}, nil, exitUsage, "an argument is missing"},
-		{"inspect no directory", []string{"inspect", t.TempDir()}, nil, exitFailed, "is not a data directory of kingbus"},
+		{"inspect no directory", []string{"inspect", t.TempDir()}, nil, exitFailed, "not a data directory of kingbus"},
 		{"inspect what is not there", []string{"inspect", "/nonexistent"}, nil, exitFailed, "no such file"},
 		{"export nothing", []string{"export"}, nil, exitUsage, "--file NAME"},
 		{"export JSON among the binlog", []string{"export", "--json", "--file", "x", "--out", "-"}, nil, exitUsage,

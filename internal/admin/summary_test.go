@@ -61,8 +61,12 @@ func TestJudge(t *testing.T) {
 			false, verdict.WritesBlocked, time.Time{},
 		},
 		"the second full disk ends the majority": {full(50, 5, 60), true, verdict.WritesBlocked, at(50)},
-		"the source wants two replicas":          {wants(2, semisync.StateWaiting), false, verdict.WritesBlocked, time.Time{}},
-		"it has given up waiting for them":       {wants(2, semisync.StateAsync), false, verdict.WritesFree, time.Time{}},
+		"the source wants two replicas": {
+			wants(2, semisync.StateWaiting), false, verdict.WritesBlocked, time.Time{},
+		},
+		"it has given up waiting for them": {
+			wants(2, semisync.StateAsync), false, verdict.WritesFree, time.Time{},
+		},
 	} {
 		st, list := sample(), events[:len(events):len(events)]
 		st.Cluster.Members = []cluster.MemberStatus{{Self: true, Up: true}, {Up: true}, {Up: true}}

@@ -114,7 +114,9 @@ func TestOfCluster(t *testing.T) {
 			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, MissingFiles: 1}
 		}},
 		{"yes yes yes no | reads_no_select |", func(c *Cluster) { c.Reads.Readable = nil }},
-		{"yes yes unknown yes | archive_access |", func(c *Cluster) { c.Archive.Others = []upload.Other{{Name: "k2"}} }},
+		{"yes yes unknown yes | archive_access |", func(c *Cluster) {
+			c.Archive.Others = []upload.Other{{Name: "k2"}}
+		}},
 		{"yes yes no yes | archive_access |", func(c *Cluster) {
 			c.Archive.Others = []upload.Other{{Access: &upload.Access{}}, {Access: &upload.Access{Error: "denied"}}}
 		}},

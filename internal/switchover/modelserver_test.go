@@ -224,12 +224,10 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 
 // change executes a statement without a result.
 func (m *machine) change(sql string, clock time.Time) error {
-	if m.crashes > 0 {
-		m.crashes--
-		if m.crashes == 0 {
-			defer m.restart()
-		}
+	if m.crashes == 1 {
+		defer m.restart()
 	}
+	m.crashes = max(0, m.crashes-1)
 	has := func(text string) bool { return strings.Contains(sql, text) }
 	switch {
 	case m.broken && has("PERSIST"):

@@ -7,18 +7,20 @@ import (
 	"time"
 )
 
+// summaryCase changes the facts of a healthy cluster, and has the codes of the verdict that follows.
+type summaryCase struct {
+	change func(*Facts)
+	Situation
+	codes, says string // says is in the text of Writes, or in its next step
+}
+
+func crashed(f *Facts) { f.Linked, f.Ending = false, EndCrash }
+
 func TestSummarize(t *testing.T) {
 	unlinked := func(f *Facts) { f.Linked = false }
-	crashed := func(f *Facts) { f.Linked, f.Ending = false, EndCrash }
 	ended := &Leaderless{Voters: 3, Down: []string{"k2", "k3"}, Ended: 2}
 	cutOff := &Leaderless{Voters: 3, Down: []string{"k2", "k3"}, Ended: 1}
-	closedBy := func(name string) func(*Facts) { return func(f *Facts) { f.ClosedBy = name } }
-	newKey := Situation{LinkError: "another key", LinkNext: "accept"}
-	for name, tc := range map[string]struct {
-		change func(*Facts)
-		Situation
-		codes, says string // says is in the text of Writes, or in its next step
-	}{
+	checkSummaries(t, map[string]summaryCase{
 		"all is well": {nil, Situation{}, "free nothing ready", "nothing that blocks"},
 		"no source":   {nil, Situation{NoSource: true}, "unknown unknown unknown", "no source"},
 		"an old node": {nil, Situation{Old: true}, "unknown nothing unknown", "older than"},
@@ -56,9 +58,17 @@ func TestSummarize(t *testing.T) {
 			unlinked, Situation{LinkError: "dial tcp 1.2.3.4:5: i/o timeout", LinkNext: "look"},
 			"blocked unknown ready", "(1.2.3.4:5 does not respond) look",
 		},
-		"full disks":       {nil, Situation{Full: []string{"k1"}}, "blocked nothing ready", "no disk space on k1"},
-		"held":             {nil, Situation{Held: true}, "blocked nothing ready", "replicas that lag"},
-		"deferred":         {nil, Situation{Deferred: true}, "blocked nothing ready", "replicas that lag"},
+		"full disks": {nil, Situation{Full: []string{"k1"}}, "blocked nothing ready", "no disk space on k1"},
+		"held":       {nil, Situation{Held: true}, "blocked nothing ready", "replicas that lag"},
+		"deferred":   {nil, Situation{Deferred: true}, "blocked nothing ready", "replicas that lag"},
+	})
+}
+
+// TestSummarizeSource: the verdict follows the state of the source and of the servers that could replace it.
+func TestSummarizeSource(t *testing.T) {
+	closedBy := func(name string) func(*Facts) { return func(f *Facts) { f.ClosedBy = name } }
+	newKey := Situation{LinkError: "another key", LinkNext: "accept"}
+	checkSummaries(t, map[string]summaryCase{
 		"read-only":        {closedBy("read_only"), Situation{}, "blocked nothing ready", "SET GLOBAL read_only = OFF"},
 		"offline":          {closedBy("offline_mode"), Situation{}, "blocked nothing ready", "is offline"},
 		"read-only InnoDB": {closedBy("innodb_read_only"), Situation{}, "blocked nothing ready", "restart"},
@@ -66,7 +76,9 @@ func TestSummarize(t *testing.T) {
 			func(f *Facts) { f.ClosedBy, f.Replica = "read_only", true }, Situation{},
 			"unknown nothing ready", "replicates from another",
 		},
-		"variables not seen":   {func(f *Facts) { f.Unseen = true }, Situation{}, "unknown nothing ready", "cannot see"},
+		"variables not seen": {
+			func(f *Facts) { f.Unseen = true }, Situation{}, "unknown nothing ready", "cannot see",
+		},
 		"two acknowledgements": {nil, Situation{Wanted: 2, Acknowledging: 1}, "blocked nothing ready", "count = 1"},
 		"two replicas":         {nil, Situation{Wanted: 2, Acknowledging: 2}, "free nothing ready", ""},
 		"shutting down": {
@@ -93,7 +105,12 @@ func TestSummarize(t *testing.T) {
 			func(f *Facts) { f.Candidate, f.Witnessed, f.Guarantee.Bypasses = "", true, []string{"timeout"} },
 			Situation{}, "free nothing unknown", "",
 		},
-	} {
+	})
+}
+
+func checkSummaries(t *testing.T, cases map[string]summaryCase) {
+	t.Helper()
+	for name, tc := range cases {
 		f := Facts{Auto: true, Linked: true, Managed: true, Guarantee: &Guarantee{SemiSync: true}, Candidate: "r1"}
 		if tc.change != nil {
 			tc.change(&f)

@@ -85,7 +85,8 @@ func (s server) convert(c *Charset, each func(code []byte, r rune)) {
 	}
 	for _, collation := range collations {
 		for _, source := range sources {
-			for _, row := range s.query(fmt.Sprintf("SELECT HEX(x), HEX(CONVERT(CONVERT(x USING %s) COLLATE %s USING utf8mb4))"+
+			for _, row := range s.query(fmt.Sprintf("SELECT HEX(x),"+
+				" HEX(CONVERT(CONVERT(x USING %s) COLLATE %s USING utf8mb4))"+
 				" FROM (SELECT %s) codes", c.Name, collation, source)) {
 				code, _ := hex.DecodeString(row[0])
 				text, _ := hex.DecodeString(row[1]) // NULL has no digits
