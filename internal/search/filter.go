@@ -47,6 +47,9 @@ type Request struct {
 	Rows int `json:"rows,omitempty"`
 	// Before selects the transactions before a position. It continues a search that has reached its limit.
 	Before *binlog.Position `json:"before,omitempty"`
+	// TimeLimit ends the search like Limit, after the part in which that time is over. The time for the
+	// binlog after the range does not count, so each search that continues another one advances.
+	TimeLimit time.Duration `json:"-"`
 }
 
 // Limits of a request.

@@ -125,6 +125,7 @@ func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(
 
 // search reads the parts until none is left, or the limit is reached.
 func (r *run) search() error {
+	began := time.Now()
 	for size := uint64(firstPart); r.summary.Next == nil; {
 		if i := r.parts.Files.Index(r.parts.Rest.To.File); i >= 0 && r.parts.Files[i].Archived {
 			size = max(size, archivedPart)
@@ -140,6 +141,10 @@ func (r *run) search() error {
 		}
 		if err != nil || !ok {
 			return err
+		}
+		if limit := r.req.TimeLimit; limit > 0 && r.summary.Bytes > 0 && time.Since(began)-r.later.took >= limit {
+			r.summary.Next = new(r.summary.From)
+			return nil
 		}
 		p, err := r.read(in)
 		if err != nil {

@@ -67,6 +67,7 @@ type later struct {
 	from     binlog.Position  // what is before it was read
 	ends     map[string]xaEnd // of the XA transactions that were prepared before the end of the range
 	prepared map[string]bool  // the XA transactions that were prepared after that
+	took     time.Duration    // the time for reading it
 }
 
 // readLater reads on to the present end of the binlog, and records DDL and the ends of XA transactions.
@@ -79,6 +80,7 @@ func (r *run) readLater() error {
 	if !to.After(l.from) {
 		return nil
 	}
+	defer func(began time.Time) { l.took += time.Since(began) }(time.Now())
 	reader, err := r.open(scan.Range{From: l.from, To: to}, false)
 	if err != nil {
 		return err
