@@ -39,12 +39,14 @@ const (
 	UserVariables             //
 	BinlogEvents              // SHOW BINLOG EVENTS, with the window of its decompression
 	Reads                     // connections to the server that answers forwarded reads
+	Searches                  // searches of the binlog
+	Undo                      // scripts that undo transactions
 	uses
 )
 
 var useNames = [uses]string{
 	"administrators", "connections", "dumps", "gtid_sets", "commands", "results", "prepared_statements",
-	"user_variables", "binlog_events", "forwarded_reads",
+	"user_variables", "binlog_events", "forwarded_reads", "searches", "undo",
 }
 
 // String returns the name of the use in status and metrics.
@@ -198,32 +200,52 @@ func (c *Client) Release(u Use) {
 	c.b.add(c, u, -c.by[u])
 }
 
+// Available returns how many more bytes the client could take for a use now. Call it before Close.
+func (c *Client) Available(u Use) int {
+	b := c.b
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	left := b.left(u)
+	if !u.replicates() {
+		left = min(left, b.most(c, left)-c.work)
+	}
+	return int(max(left, 0))
+}
+
+// left returns the bytes that all clients together have left for a use. Each use leaves some memory
+// for the more important ones.
+func (b *Budget) left(u Use) int64 {
+	switch u {
+	case Administrators:
+		return b.clients - b.used
+	case Connections:
+		return b.clients - b.clients/64 - b.used
+	case Dumps:
+		return b.clients - b.clients/16 - b.used
+	}
+	own := b.clients / 32 // replicas never take this part
+	return max(b.clients-b.kept-b.used, min(own-b.work, b.clients-own-b.used))
+}
+
+// most returns the x that a connection may hold, apart from replication. Its account may hold as much
+// as all accounts would have left, left + c.work - x, and would hold others + x. The connection may
+// hold the difference: x = left + c.work - x - (others + x).
+func (b *Budget) most(c *Client, left int64) int64 {
+	others := b.accounts[c.account].work - c.work
+	return max((left+c.work-others)/3, b.small)
+}
+
 // refuse applies the rule of the package comment.
 func (b *Budget) refuse(c *Client, u Use, n int64) error {
-	var left int64
-	switch u { // each use leaves some memory for the more important ones
-	case Administrators:
-		left = b.clients - b.used
-	case Connections:
-		left = b.clients - b.clients/64 - b.used
-	case Dumps:
-		left = b.clients - b.clients/16 - b.used
-	default:
-		own := b.clients / 32 // replicas never take this part
-		left = max(b.clients-b.kept-b.used, min(own-b.work, b.clients-own-b.used))
-	}
+	left := b.left(u)
 	if left < n {
 		return &ExceededError{Limit: b.used + left, Used: b.used + n}
 	}
-	if u.replicates() || c.work+n <= b.small {
+	if u.replicates() {
 		return nil
 	}
-	// most is the x that the connection may hold. Its account may hold as much as all accounts
-	// would have left, left + c.work - x, and would hold others + x. The connection may hold the
-	// difference: x = left + c.work - x - (others + x).
-	others := b.accounts[c.account].work - c.work
-	if most := (left + c.work - others) / 3; c.work+n > most {
-		return &ExceededError{Connection: true, Limit: max(most, b.small), Used: c.work + n}
+	if most := b.most(c, left); c.work+n > most {
+		return &ExceededError{Connection: true, Limit: most, Used: c.work + n}
 	}
 	return nil
 }
