@@ -3,8 +3,10 @@ package scan
 import (
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/version"
 )
 
 // Kind is a kind of change.
@@ -37,12 +39,14 @@ type Effect struct {
 	Removes bool
 	// Unknown means that the statement was not understood, and may change any table.
 	Unknown bool
+
+	ifMissing bool // CREATE TABLE IF NOT EXISTS, which many applications run at each start
 }
 
-// Touches reports whether the statement may change a table. It ignores the case of names, as servers
-// with lower_case_table_names do.
+// Touches reports whether the statement may change a table that exists. It ignores the case of names,
+// as servers with lower_case_table_names do.
 func (e Effect) Touches(schema, table string) bool {
-	return e.Unknown || slices.ContainsFunc(e.Tables, func(n Name) bool {
+	return e.Unknown || !e.ifMissing && slices.ContainsFunc(e.Tables, func(n Name) bool {
 		return strings.EqualFold(n.Schema, schema) && (n.Table == "" || strings.EqualFold(n.Table, table))
 	})
 }
@@ -53,7 +57,7 @@ const headTokens = 64
 // Effect returns what the statement changes.
 func (s *Statement) Effect() Effect {
 	p := s.parse(headTokens)
-	if p.Unknown && len(p.Tokens) > headTokens {
+	if p.Unknown && !p.whole {
 		p = s.parse(lexer.MaxTokens)
 	}
 	return p.Effect
@@ -68,14 +72,16 @@ type parser struct {
 }
 
 func (s *Statement) parse(limit int) *parser {
-	text := strings.ReplaceAll(s.Text, "/*M!", "/*!") // a server disables the comments that it has not executed
-	tokens := s.dialect.Tokens(text, limit)
+	tokens := lex(s.Text, s.dialect, version.IsMariaDB(s.dialect.Server), limit)
 	p := &parser{schema: s.Schema, whole: !s.Cut && tokens[len(tokens)-1].Kind == lexer.EOF}
-	p.Cursor = lexer.Cursor{Text: text, Tokens: append(tokens, lexer.Token{})}
-	if !p.whole { // the last token may be incomplete
-		p.Tokens[max(0, len(tokens)-2)] = lexer.Token{}
-	}
+	tokens = slices.DeleteFunc(qualify(s.Text, tokens), func(t lexer.Token) bool {
+		return t.Kind == lexer.Bad || s.Cut && t.End == len(s.Text) // the last token may be incomplete
+	})
+	p.Cursor = lexer.Cursor{Text: s.Text, Tokens: append(tokens, lexer.Token{})}
 	p.statement()
+	if !p.whole && p.Look(1).Kind == lexer.EOF { // the tokens that are missing may have mattered
+		p.Unknown = true
+	}
 	return p
 }
 
@@ -94,8 +100,15 @@ func (p *parser) skipTo(words ...string) string {
 }
 
 func (p *parser) statement() {
-	if p.Accept("SET STATEMENT") {
+	for p.Accept("SET STATEMENT") {
 		p.skipTo("FOR")
+	}
+	if p.Accept("ANALYZE FORMAT") { // MariaDB's ANALYZE executes the statement after it
+		p.AcceptOp("=")
+		p.Next()
+	}
+	if p.IsWord(1, "INSERT", "REPLACE", "UPDATE", "DELETE", "SELECT", "WITH") {
+		p.Accept("ANALYZE")
 	}
 	switch {
 	case p.Accept("INSERT", "REPLACE"):
@@ -131,11 +144,13 @@ func (p *parser) statement() {
 	}
 }
 
-// name reads one part of a name.
+// name reads one part of a name. It returns "" for any other token, because that may be a value, and
+// clients that may not read data see the names.
 func (p *parser) name() string {
 	t := p.Next()
-	if t.Kind != lexer.Word && t.Kind != lexer.Quoted {
+	if !isName(t) || !utf8.ValidString(t.Text) { // the statement could not be converted
 		p.Unknown = true
+		return ""
 	}
 	return t.Text
 }
@@ -147,49 +162,61 @@ func (p *parser) table() {
 	if p.AcceptOp(".") {
 		n = Name{n.Table, p.name()}
 	}
-	p.Unknown = p.Unknown || !p.more() && !p.whole
 	if n.Table != "" {
 		p.Tables = append(p.Tables, n)
 	}
 }
 
-// joined reads table references, up to one of some keywords outside of parentheses.
+// joined reads table references, up to one of some keywords. It skips conditions in parentheses and
+// subqueries, whose tables the statement cannot change.
 func (p *parser) joined(end ...string) {
 	for p.IsWord(0, "LOW_PRIORITY", "IGNORE") {
 		p.Next()
 	}
-	for depth, expected := 0, true; p.more(); {
+	for expected, joins := true, false; p.more() && !p.IsWord(0, end...); {
 		switch {
-		case p.AcceptOp("("):
-			depth++
-		case p.AcceptOp(")"):
-			depth--
-		case depth == 0 && p.IsWord(0, end...):
-			return
-		case p.Accept("SELECT"):
+		case p.IsOp(0, "(") && (!expected || p.IsWord(1, "SELECT", "WITH", "VALUES", "TABLE")):
+			p.skipParentheses()
 			expected = false
+		case p.AcceptOp("("):
 		case expected:
 			p.table()
 			expected = false
-		case p.Accept("JOIN", "STRAIGHT_JOIN", "FROM"), p.AcceptOp(","):
+		case p.Accept("JOIN", "STRAIGHT_JOIN"):
+			expected, joins = true, true
+		case p.AcceptOp(","), !joins && p.Accept("USING"): // the USING of a join has columns
 			expected = true
 		default:
-			expected = p.IsWord(0, "USING") && !p.IsOp(1, "(")
 			p.Next()
 		}
 	}
-	p.Unknown = p.Unknown || !p.whole
+}
+
+// skipParentheses goes behind the parenthesis that closes the present one.
+func (p *parser) skipParentheses() {
+	p.Next()
+	for depth := 1; depth > 0 && p.more(); p.Next() {
+		switch {
+		case p.IsOp(0, "("):
+			depth++
+		case p.IsOp(0, ")"):
+			depth--
+		}
+	}
 }
 
 // definition reads CREATE, ALTER, DROP or RENAME after the verb.
 func (p *parser) definition(verb string) {
 	p.Kind = DDL
 	replaces := p.Accept("OR REPLACE")
+	p.Accept("ONLINE")
+	ignores := p.Accept("IGNORE") // a new unique key then deletes the duplicates
 	switch p.skipTo("TABLE", "TABLES", "SEQUENCE", "VIEW", "INDEX", "DATABASE", "SCHEMA", "USER", "ROLE", "TEMPORARY",
 		"TRIGGER", "PROCEDURE", "FUNCTION", "EVENT", "PACKAGE", "LIBRARY", "SERVER", "TABLESPACE", "LOGFILE",
 		"INSTANCE", "RESOURCE", "REFERENCE") {
 	case "TABLE", "TABLES", "SEQUENCE", "VIEW":
-		p.Removes = verb == "DROP" || replaces
+		p.Removes = verb == "DROP" || replaces || ignores
+		p.ifMissing = verb == "CREATE" && !replaces && p.Accept("IF NOT EXISTS")
 		p.table()
 		if verb != "CREATE" {
 			p.furtherTables(verb)
@@ -214,7 +241,8 @@ func (p *parser) furtherTables(verb string) {
 		switch {
 		case verb != "ALTER" && (p.AcceptOp(",") || p.Accept("TO")):
 			p.table()
-		case p.Accept("DROP PARTITION", "TRUNCATE PARTITION", "EXCHANGE PARTITION"):
+		case p.Accept("DROP PARTITION", "TRUNCATE PARTITION", "EXCHANGE PARTITION", "CONVERT PARTITION",
+			"DISCARD TABLESPACE", "DISCARD PARTITION", "DROP SYSTEM VERSIONING"):
 			p.Removes = true
 		case verb == "ALTER" && p.Accept("RENAME COLUMN", "RENAME INDEX", "RENAME KEY"):
 		case verb == "ALTER" && p.Accept("RENAME TO", "RENAME AS", "RENAME", "TABLE"): // TABLE: for a partition
@@ -224,5 +252,4 @@ func (p *parser) furtherTables(verb string) {
 			p.Next()
 		}
 	}
-	p.Unknown = p.Unknown || !p.whole
 }

@@ -5,6 +5,20 @@ import (
 	"testing"
 )
 
+func describe(e Effect) string {
+	text := string(e.Kind)
+	for _, n := range e.Tables {
+		text += " " + n.Schema + "." + n.Table
+	}
+	if e.Removes {
+		text += " removes"
+	}
+	if e.Unknown {
+		text += " unknown"
+	}
+	return text
+}
+
 func TestEffect(t *testing.T) {
 	columns := strings.Repeat("ADD c INT, ", 100)
 	for text, want := range map[string]string{
@@ -21,7 +35,7 @@ func TestEffect(t *testing.T) {
 		"DROP SCHEMA IF EXISTS e":                                         "ddl e. removes",
 		"CREATE DATABASE e":                                               "ddl",
 		"CREATE OR REPLACE TABLE t LIKE u":                                "ddl d.t removes",
-		"CREATE TABLE /*M! IF NOT EXISTS */ t (a INT)":                    "ddl d.t",
+		"CREATE TABLE /*!32312 IF NOT EXISTS*/ t (a INT)":                 "ddl d.t",
 		"CREATE UNIQUE INDEX i USING BTREE ON e.t (a)":                    "ddl e.t",
 		"RENAME TABLE a TO b, e.c TO a":                                   "ddl d.a d.b e.c d.a",
 		"ALTER TABLE t RENAME COLUMN a TO b, " + columns + "RENAME TO u":  "ddl d.t d.u",
@@ -33,17 +47,7 @@ func TestEffect(t *testing.T) {
 		"# Dummy event replacing event type 160 that slave cannot handle": "other",
 		"IMPORT TABLE FROM 'x'":                                           "ddl unknown",
 	} {
-		e := (&Statement{Schema: "d", Text: text}).Effect()
-		got := string(e.Kind)
-		for _, n := range e.Tables {
-			got += " " + n.Schema + "." + n.Table
-		}
-		if e.Removes {
-			got += " removes"
-		}
-		if e.Unknown {
-			got += " unknown"
-		}
+		got := describe((&Statement{Schema: "d", Text: text}).Effect())
 		if got != want {
 			t.Errorf("%.80s: %s, want %s", text, got, want)
 		}
@@ -54,6 +58,64 @@ func TestEffect(t *testing.T) {
 	if e := (&Statement{Text: "DROP DATABASE D"}).Effect(); !e.Touches("d", "t") || e.Touches("e", "t") {
 		t.Errorf("%+v", e)
 	}
+}
+
+// TestEffectFindsAllTargets has statements whose targets are easy to miss, or to take for something else.
+func TestEffectFindsAllTargets(t *testing.T) {
+	const mySQL, mariaDB = "8.4.2", "11.8.3-MariaDB-log"
+	for _, c := range []struct{ server, text, want string }{
+		{mySQL, "ALTER TABLE shop.2024_orders ADD c INT", "ddl shop.2024_orders"},
+		{mySQL, "RENAME TABLE e.1 TO e.1e5x, e.0x41 TO 1a", "ddl e.1 e.1e5x e.0x41 d.1a"},
+		{mySQL, "DELETE c FROM a JOIN b ON a.order = limit.x JOIN c", "delete d.a d.b d.c"},
+		{mySQL, "ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES e.table (a)", "ddl d.t"},
+		{mySQL, "UPDATE (a, b) JOIN c ON c.v IN ('x', 'hush') AND TRIM(1 FROM 'hush') SET v = 1", "update d.a d.b d.c"},
+		{mySQL, "UPDATE a JOIN (SELECT 1, 'hush' FROM b) x, c SET v = 1", "update d.a d.c"},
+		{mariaDB, "DELETE FROM t FOR PORTION OF p FROM 'hush' TO 'x'", "delete d.t"},
+		{mySQL, "DELETE FROM x USING (a x JOIN b USING (i))", "delete d.x d.a d.b"},
+		{mySQL, "DROP TABLE 'hush'", "ddl removes unknown"},
+		{mySQL, "DROP TABLE `\xe4`", "ddl removes unknown"},
+		{mySQL, "/*M! SET a = 1 */ TRUNCATE t", "truncate d.t removes"},
+		{mariaDB, "/*M!100100 TRUNCATE t */", "truncate d.t removes"},
+		{mariaDB, "ALTER TABLE t /*!100100 RENAME u */ /* 80000 RENAME v */", "ddl d.t d.u"},
+		{mariaDB, "SET STATEMENT a=1 FOR SET STATEMENT b=2 FOR TRUNCATE t", "truncate d.t removes"},
+		{mariaDB, "ANALYZE FORMAT=JSON DELETE FROM t", "delete d.t"},
+		{mariaDB, "ALTER IGNORE TABLE t ADD UNIQUE (a)", "ddl d.t removes"},
+		{mariaDB, "ALTER TABLE t CONVERT PARTITION p TO TABLE e.u", "ddl d.t e.u removes"},
+		{mySQL, "ALTER TABLE t DISCARD TABLESPACE", "ddl d.t removes"},
+		{mySQL, "ALTER TABLE e.t RENAME u", "ddl e.t d.u"},
+	} {
+		s := Statement{Schema: "d", Text: c.text}
+		s.dialect.Server = c.server
+		if got := describe(s.Effect()); got != c.want {
+			t.Errorf("%s: %s, want %s", c.text, got, c.want)
+		}
+	}
+	s := Statement{Text: `ALTER TABLE "a.b"."c""" ADD d INT COMMENT '\', RENAME e.f`}
+	s.dialect.ANSIQuotes, s.dialect.NoBackslashEscapes = true, true
+	if got := describe(s.Effect()); got != `ddl a.b.c" e.f` {
+		t.Error(got)
+	}
+	if e := (&Statement{Text: "CREATE TABLE IF NOT EXISTS d.t (a INT)"}).Effect(); e.Touches("d", "t") {
+		t.Error("CREATE TABLE IF NOT EXISTS changes no table that exists")
+	}
+}
+
+// FuzzEffect also checks that the beginning of a statement never has fewer targets than all of it.
+func FuzzEffect(f *testing.F) {
+	f.Add("RENAME TABLE a TO e.1b, /*!50000 `c` */ TO d", uint8(20))
+	f.Add("DELETE a FROM (a, b) JOIN c USING (i) WHERE 1", uint8(30))
+	f.Add("ALTER TABLE t EXCHANGE PARTITION p WITH TABLE u", uint8(12))
+	f.Fuzz(func(t *testing.T, text string, cut uint8) {
+		whole := Statement{Schema: "d", Text: text}
+		head := Statement{Schema: "d", Text: text[:min(len(text), int(cut))], Cut: true}
+		whole.Masked()
+		all, some := whole.Effect(), head.Effect()
+		for _, n := range all.Tables {
+			if all.Touches(n.Schema, n.Table) && !all.Unknown && !some.Touches(n.Schema, n.Table) {
+				t.Errorf("%q: %s, but its beginning: %s", text, describe(all), describe(some))
+			}
+		}
+	})
 }
 
 func TestMasked(t *testing.T) {

@@ -65,8 +65,9 @@ func (d *definitions) record(tx *scan.Transaction, e scan.Effect) {
 		e.Tables = []scan.Name{{}}
 	}
 	for _, n := range e.Tables {
+		touches := n == scan.Name{} || e.Touches(n.Schema, n.Table)
 		n = folded(n.Schema, n.Table)
-		if known, ok := d.altered[n]; ok && !tx.Position.After(known.at) {
+		if known, ok := d.altered[n]; !touches || ok && !tx.Position.After(known.at) {
 			continue
 		}
 		d.altered[n] = alteration{tx.Position, nameOf(tx)}
