@@ -10,14 +10,14 @@ import (
 	"strconv"
 	"time"
 
-	"kingbus/internal/console/viewer"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/scan"
 	"kingbus/internal/stream"
 )
 
 // Binlog manages the binlog files. catalogue.Catalogue implements it.
 type Binlog interface {
-	viewer.Binlog
+	scan.Binlog
 	stream.Purger
 	// Export writes a file as a standard binlog file.
 	Export(ctx context.Context, file string, w io.Writer) error

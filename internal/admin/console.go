@@ -22,6 +22,8 @@ type Console interface {
 	Files(w http.ResponseWriter, r *http.Request) error
 	Transactions(w http.ResponseWriter, r *http.Request) error
 	Transaction(w http.ResponseWriter, r *http.Request) error
+	// Search sends its page in parts. After the first one, it returns no error.
+	Search(w http.ResponseWriter, r *http.Request) error
 	// Stream sends events until the client leaves, its login ends, or the Server stops.
 	Stream(w http.ResponseWriter, r *http.Request) error
 	// Wait returns when the console's goroutines have ended. The Server calls it while it stops,
@@ -37,12 +39,14 @@ type Visitor struct {
 	LoggedIn bool
 	// Session is true if the browser can log out. With a certificate, it cannot.
 	Session bool
+	// MayRead is true if the client may see statements and rows.
+	MayRead bool
 }
 
 // Visitor returns the client of a request, as it was when the request began.
 func (Answers) Visitor(r *http.Request) Visitor {
 	c := callerOf(r.Context())
-	return Visitor{LoggedIn: c.rights > mayNothing, Session: c.session}
+	return Visitor{LoggedIn: c.rights > mayNothing, Session: c.session, MayRead: mayReadData(r)}
 }
 
 // StillLoggedIn checks the credentials of a running request again.
@@ -164,6 +168,10 @@ func (s *Server) pages() []route {
 		{
 			"GET", "/console/binlog/{file}/{pos}", "showTransaction", mayNothing,
 			s.bounded(s.shown(s.console.Transaction)), "The console: one transaction", nil, page,
+		},
+		{
+			"GET", "/console/search", "showSearch", mayNothing, s.shown(s.console.Search),
+			"The console: a search in the binlog", nil, page,
 		},
 	}
 }

@@ -21,6 +21,7 @@ func (noPages) Asset(http.ResponseWriter, *http.Request) error        { return n
 func (noPages) Files(http.ResponseWriter, *http.Request) error        { return nil }
 func (noPages) Transactions(http.ResponseWriter, *http.Request) error { return nil }
 func (noPages) Transaction(http.ResponseWriter, *http.Request) error  { return nil }
+func (noPages) Search(http.ResponseWriter, *http.Request) error       { return nil }
 func (noPages) Wait()                                                 {}
 
 func (noPages) Stream(w http.ResponseWriter, _ *http.Request) error {

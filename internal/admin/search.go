@@ -5,14 +5,16 @@ import (
 	"errors"
 	"net/http"
 
+	"kingbus/internal/console/viewer"
 	"kingbus/internal/search"
 )
 
 // maxSearches limits how many searches run at the same time. Each uses up to one CPU.
 const maxSearches = 2
 
-// Searcher finds transactions. *search.Searcher implements it, and describes the method.
+// Searcher finds transactions. *search.Searcher implements it, and describes the methods.
 type Searcher interface {
+	viewer.Names
 	Run(ctx context.Context, req search.Request, values bool, emit func(search.Line) error) error
 }
 

@@ -8,12 +8,18 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/search"
+	"kingbus/test/kit/scantest"
 	"kingbus/test/kit/wait"
 )
 
 // searcher finds one transaction. With a limit of 1, it then searches until it is cancelled.
 type searcher struct{}
+
+func (searcher) Namer(ctx context.Context, from binlog.Position) *search.Namer {
+	return (&search.Searcher{Binlog: &scantest.Binlog{}}).Namer(ctx, from)
+}
 
 func (searcher) Run(ctx context.Context, req search.Request, _ bool, emit func(search.Line) error) error {
 	if err := emit(search.Line{Match: &search.Match{GTID: "0-1-5"}}); err != nil {

@@ -38,15 +38,17 @@ type Transactions struct {
 
 // TransactionEvents has the events of a transaction.
 type TransactionEvents struct {
-	Events []viewer.Event `json:"events"`
-	// Partial is true if there are more events than these.
-	Partial bool `json:"partial,omitempty"`
+	viewer.Details
 	// Hidden is true if the client may not read data: statements and rows are missing.
 	Hidden bool `json:"hidden,omitempty"`
 }
 
 // viewTime limits the time for reading a part of the binlog.
 const viewTime = 10 * time.Second
+
+func (s *Server) viewer() viewer.Viewer {
+	return viewer.Viewer{Binlog: s.cfg.Binlog, Names: s.cfg.Search}
+}
 
 // viewing runs f if not too many clients read the binlog already.
 func (s *Server) viewing(ctx context.Context, f func(context.Context) error) error {
@@ -114,13 +116,13 @@ func (s *Server) transactionsIn(r *http.Request, file string) (out Transactions,
 		return out, err
 	}
 	err = s.viewing(r.Context(), func(ctx context.Context) (err error) {
-		out.Transactions, out.Next, err = viewer.List(ctx, s.cfg.Binlog, at, int(min(count, viewer.MaxTransactions)))
+		out.Transactions, out.Next, err = s.viewer().List(ctx, at, int(min(count, viewer.MaxTransactions)))
 		return err
 	})
 	if out.Transactions == nil {
 		out.Transactions = []viewer.Transaction{}
 	}
-	if callerOf(r.Context()).rights < mayRead {
+	if !mayReadData(r) {
 		for i := range out.Transactions {
 			out.Transactions[i].Statement = ""
 		}
@@ -145,17 +147,13 @@ func (s *Server) events(r *http.Request) (out TransactionEvents, err error) {
 	}
 	err = s.viewing(r.Context(), func(ctx context.Context) (err error) {
 		at := binlog.Position{File: r.PathValue("file"), Pos: pos}
-		out.Events, out.Partial, err = viewer.Events(ctx, s.cfg.Binlog, at)
+		out.Details, err = s.viewer().Events(ctx, at, mayReadData(r))
 		return err
 	})
 	if errors.Is(err, stream.ErrEnd) {
 		err = fail(CodeNotFound, "no transaction begins there yet")
 	}
-	if out.Hidden = callerOf(r.Context()).rights < mayRead; out.Hidden {
-		for i := range out.Events {
-			out.Events[i].Info, out.Events[i].Rows = "", nil
-		}
-	}
+	out.Hidden = !mayReadData(r)
 	return out, err
 }
 

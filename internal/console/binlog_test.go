@@ -8,7 +8,6 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/catalogue"
-	"kingbus/internal/console/viewer"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/viewertest"
@@ -27,7 +26,7 @@ func TestRows(t *testing.T) {
 		cfg.Binlog = oneInsert{}
 	})
 	text := textOf(get(s, "/console/binlog/b.000001/4").Body.String())
-	if want := "after -1 (255) <secret> NULL not logged"; !strings.Contains(text, want) {
+	if want := "inserted [1] -1 (255) [2] <secret> NULL not logged"; !strings.Contains(text, want) {
 		t.Errorf("the page lacks %q: %s", want, text)
 	}
 	looks := enter(t, s, readToken)
@@ -70,15 +69,5 @@ func TestFind(t *testing.T) {
 		if !is[want] || w.Header().Get("Location") != "/console/binlog/b.000002?pos=9" {
 			t.Errorf("%s is not taken for a %s: %d, %v", text, want, w.Code, is)
 		}
-	}
-}
-
-func TestChangedCells(t *testing.T) {
-	got := changed(viewer.Row{
-		Before: []viewer.Value{{Text: "1"}, {Text: "a"}, {Null: true}, {Text: "kept"}},
-		After:  []viewer.Value{{Text: "1"}, {Text: "b"}, {}, {Absent: true}},
-	})
-	if got[0].Changed || !got[1].Changed || !got[2].Changed || got[3].Changed {
-		t.Errorf("got %+v", got)
 	}
 }

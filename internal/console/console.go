@@ -69,12 +69,17 @@ func (c *Console) html(w http.ResponseWriter, r *http.Request, name string, v vi
 	if err := render(&b, name, v); err != nil {
 		return err
 	}
+	writeHeader(w, v)
+	_, _ = w.Write(b.Bytes()) // an error means that the client has disconnected
+	return nil
+}
+
+// writeHeader sends the status and the header of a page.
+func writeHeader(w http.ResponseWriter, v view) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", policy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	w.WriteHeader(cmp.Or(v.status, http.StatusOK))
-	_, _ = w.Write(b.Bytes()) // an error means that the client has disconnected
-	return nil
 }
 
 // Asset sends the script, style or picture {name}.

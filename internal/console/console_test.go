@@ -19,7 +19,7 @@ func TestPages(t *testing.T) {
 		"/console/": "Position and GTID set", "/console/latency": "writing to the leader&#39;s disk",
 		"/console/binlog":          "b.000002",
 		"/console/binlog/b.000001": "no such binlog file", "/console/binlog/b.000001/4": "no such binlog file",
-		"/console/binlog?find=tomorrow": "neither a time",
+		"/console/binlog?find=tomorrow": "neither a time", "/console/search": "Kinds of change",
 	} {
 		if w := browse(s, path, nil); w.Code != 200 || !strings.Contains(w.Body.String(), "Log in") ||
 			strings.Contains(w.Body.String(), "b.0000") {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"kingbus/internal/settings/config"
 	"kingbus/internal/verdict"
@@ -22,7 +23,7 @@ var pages embed.FS
 var files embed.FS
 
 var parsed = template.Must(template.New("").Funcs(template.FuncMap{
-	"size": size, "ms": milliseconds, "short": short, "prose": prose, "visible": visible, "changed": changed,
+	"size": size, "ms": milliseconds, "short": short, "prose": prose, "visible": visible, "count": count,
 }).ParseFS(pages, "pages/*.html"))
 
 // render writes a page.
@@ -104,13 +105,21 @@ func prose(text string) (out []piece) {
 	return out
 }
 
-// visible writes control characters as escapes, because a browser shows them as boxes.
+// printable reports whether a text has only characters that people see, and blanks.
+func printable(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+// visible writes control characters as escapes. A browser shows them as boxes, or reverses the text after them.
 func visible(text string) string {
 	var out strings.Builder
 	for _, r := range text {
-		if unicode.IsControl(r) && !unicode.IsSpace(r) {
+		switch {
+		case unicode.IsControl(r) && !unicode.IsSpace(r):
 			fmt.Fprintf(&out, `\x%02x`, r)
-		} else {
+		case unicode.Is(unicode.Bidi_Control, r):
+			fmt.Fprintf(&out, `\u%04x`, r)
+		default:
 			out.WriteRune(r)
 		}
 	}

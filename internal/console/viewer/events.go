@@ -1,23 +1,45 @@
 package viewer
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/scan"
+	"kingbus/internal/search"
+	"kingbus/internal/stream"
 )
+
+// Details has the events of a transaction.
+type Details struct {
+	Transaction Summary `json:"transaction"`
+	// End is where the transaction ends. It is missing if the transaction is too large to find that out.
+	End    binlog.Position `json:"end,omitzero"`
+	Events []Event         `json:"events"`
+	// Partial is true if there are more events than these.
+	Partial bool `json:"partial,omitempty"`
+	// Notes says why columns have numbers, and why rows cannot be read.
+	Notes []string `json:"notes,omitempty"`
+	// NamesLate is true if columns have numbers only because the time was over. A search has no such limit.
+	NamesLate bool `json:"names_late,omitempty"`
+	// NoUndo says why `kingbus undo` refuses the transaction, if these events show that. The command can
+	// find further reasons.
+	NoUndo string `json:"no_undo,omitempty"`
+}
 
 // Event is an event of a transaction.
 type Event struct {
 	Position uint64 `json:"position"`
 	Type     string `json:"type"`
 	Bytes    uint32 `json:"bytes"`
-	// Time is when the source wrote the event, by its clock.
+	// Time is the time in the event's header: usually when its statement began, by the source's clock.
 	Time time.Time `json:"time"`
 	// GTID is set for the event that names the transaction.
 	GTID string `json:"gtid,omitempty"`
@@ -27,18 +49,27 @@ type Event struct {
 	// delete.
 	Table  string      `json:"table,omitempty"`
 	Change rows.Change `json:"change,omitempty"`
-	// Columns has the names of the columns, or @1, @2 and so on if the source does not write them
-	// (binlog_row_metadata).
+	// Columns has the names of the columns. They are @1, @2 and so on if the source does not write them
+	// (binlog_row_metadata), and the table's present definition cannot be used.
 	Columns []string `json:"columns,omitempty"`
-	Rows    []Row    `json:"rows,omitempty"`
+	// Key has the indexes of the primary key in Columns, if it is known.
+	Key  []int `json:"key,omitempty"`
+	Rows []Row `json:"rows,omitempty"`
 	// Partial is true if the event has more rows than these.
 	Partial bool `json:"partial,omitempty"`
+	// RolledBack is true if a later ROLLBACK or ROLLBACK TO SAVEPOINT undoes the rows.
+	RolledBack bool `json:"rolled_back,omitempty"`
+
+	// Name is Table in its two parts.
+	Name scan.Name `json:"-"`
 }
 
 // Row has the values before and after a change, one for each column.
 type Row struct {
 	Before []Value `json:"before,omitempty"`
 	After  []Value `json:"after,omitempty"`
+	// Changed has the indexes of the columns that an update has changed.
+	Changed []int `json:"changed,omitempty"`
 }
 
 // Value is the value of a column.
@@ -50,129 +81,207 @@ type Value struct {
 	Absent bool `json:"absent,omitempty"`
 	// Unread is true if the row is so large that it was not read up to the end of this value.
 	Unread bool `json:"unread,omitempty"`
+	// Cut is true if Text is only the beginning of the value. It then ends with an ellipsis.
+	Cut bool `json:"cut,omitempty"`
+	// Partial is true if Text lists the changes of a JSON document.
+	Partial bool `json:"partial,omitempty"`
+	// Inexact says why Text may differ from what SELECT returns.
+	Inexact string `json:"inexact,omitempty"`
 }
 
-// Events returns the events of the transaction that begins at a position. partial is true if the
-// transaction has more events than these. Errors: those of Binlog.SeekPosition.
-func Events(ctx context.Context, b Binlog, at binlog.Position) (list []Event, partial bool, err error) {
-	w, err := open(ctx, b, at)
+// maxNotes limits Details.Notes.
+const maxNotes = 20
+
+// Events returns the events of the transaction that begins at a position. values says whether the client
+// may read data. If not, statements and rows are missing.
+// Errors: stream.ErrEnd, and those of scan.Open and scan.Reader.
+func (v Viewer) Events(ctx context.Context, at binlog.Position, values bool) (Details, error) {
+	r, err := v.open(ctx, at)
 	if err != nil {
-		return nil, false, err
+		return Details{}, err
 	}
-	defer func() { _ = w.r.Close() }() // always nil
-	room := budget{rows: maxRows, values: maxValues, text: maxText}
-	read := uint64(0)
-	err = w.transaction(func(e event) bool {
-		list = append(list, describe(&w.tables, e, &room))
-		read += uint64(e.header.Length)
-		return len(list) < maxEvents && read < maxOne
-	})
-	if errors.Is(err, errStopped) {
-		return list, true, nil
+	defer r.close()
+	d := describer{reader: r, values: values, room: budget{rows: maxRows, values: maxValues, text: maxText}}
+	d.Transaction, err = r.transaction(d.event)
+	if errors.Is(err, io.EOF) {
+		err = stream.ErrEnd
 	}
-	return list, w.skipped, err
+	if err != nil {
+		return Details{}, err
+	}
+	d.conclude()
+	return d.Details, nil
 }
 
-// budget is what may still be added to an answer.
-type budget struct{ rows, values, text int }
-
-// spent reports whether there is no room for another row.
-func (b *budget) spent() bool { return b.rows <= 0 || b.values <= 0 || b.text <= 0 }
-
-// take counts a value, and returns as much of its text as there is room for.
-func (b *budget) take(text string) string {
-	text = short(text, min(max(b.text, minValue), maxValue))
-	b.values--
-	b.text -= escapedSize(text)
-	return text
+// describer collects the Details of a transaction.
+type describer struct {
+	Details
+	reader *reader
+	values bool
+	room   budget
+	rows   rows.Reader
 }
 
-// escapedSize returns how many bytes a text needs at most in JSON or HTML.
-func escapedSize(text string) int {
-	n := len(text)
-	for _, r := range text {
-		if r < ' ' || strings.ContainsRune("\"&'+<>\\\u2028\u2029", r) {
-			n += len(`\u003c`) - 1
+func (d *describer) event(e *scan.Event) {
+	if d.NoUndo == "" && !e.Undone {
+		d.NoUndo = d.preventsUndo(e)
+	}
+	if len(d.Events) == maxEvents {
+		d.Partial = true
+		return
+	}
+	out := Event{
+		Position: e.Position.Pos, Type: e.Header.Type.String(), Bytes: e.Header.Length,
+		Time: time.Unix(int64(e.Header.Timestamp), 0).UTC(), Change: e.Change,
+	}
+	names := e.Header.Type.IsGTID() || e.Header.Type == binlog.TypeMariaGTID
+	switch id := d.reader.tx.GTID; {
+	case e.Change != "":
+		d.addRows(&out, e)
+	case names && !id.IsZero():
+		out.GTID = id.String()
+	}
+	if e.Change == "" && d.values {
+		out.Info = d.room.take(info(e))
+	}
+	d.Events = append(d.Events, out)
+}
+
+// info returns the text of an event without rows.
+func info(e *scan.Event) string {
+	text := scan.HideSecrets(binlog.Info(head(e), e.Checksum))
+	if e.Statement == nil {
+		return text
+	}
+	// Only the statement knows its character set and its sql_mode.
+	masked := e.Statement.Masked()
+	switch schema := e.Statement.Schema; {
+	case strings.Contains(text, masked[:min(len(masked), maxValue)]):
+		return text
+	case schema != "":
+		return "use `" + strings.ReplaceAll(schema, "`", "``") + "`; " + masked
+	}
+	return masked
+}
+
+// addRows adds the table, the columns and the rows to a rows event.
+func (d *describer) addRows(out *Event, e *scan.Event) {
+	out.Name = scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}
+	out.Table, out.RolledBack = e.Table.Schema+"."+e.Table.Name, e.Undone
+	if out.Partial = d.room.spent(); out.Partial {
+		return
+	}
+	named := d.name(e)
+	of := named.Table
+	for i := range of.Columns {
+		out.Columns = append(out.Columns, d.room.take(of.Columns[i].Label(i)))
+	}
+	if out.Key = of.Key; !d.values {
+		return
+	}
+	err := d.rows.Reset(e.Data, e.Checksum, of)
+	for err == nil && d.rows.Next() {
+		if out.Partial = d.room.spent(); out.Partial {
+			return
 		}
+		out.Rows = append(out.Rows, d.row(of))
+	}
+	if err = cmp.Or(err, d.rows.Err()); err != nil {
+		out.Partial = true
+		d.note(unreadable(e, err, named.Why))
+	}
+}
+
+// name returns the table of a rows event with all that is known about it. MariaDB's events lack the
+// types UUID and INET6, even if they have names.
+func (d *describer) name(e *scan.Event) search.Naming {
+	if !d.values || e.Table.Named() && !e.Table.MariaDB {
+		return search.Naming{Table: e.Table}
+	}
+	n, t := d.reader.name(e), e.Table
+	if n.Altered && !e.Undone && d.NoUndo == "" {
+		d.NoUndo = fmt.Sprintf("DDL may have changed %s.%s since", t.Schema, t.Name)
+	}
+	if !n.Table.Named() {
+		d.NamesLate = d.NamesLate || n.Late && !n.Altered
+		d.note(fmt.Sprintf("the columns of %s.%s have numbers: the source has not logged their names "+
+			"(binlog_row_metadata=FULL), and %s", t.Schema, t.Name, n.Why))
 	}
 	return n
 }
 
-func describe(tables *tables, e event, room *budget) Event {
-	out := Event{Position: e.at.Pos, Type: e.header.Type.String(), Bytes: e.header.Length}
-	out.Time, out.GTID = time.Unix(int64(e.header.Timestamp), 0).UTC(), gtidOf(e)
-	out.Info = room.take(scan.HideSecrets(binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)))
-	out.Change = rows.ChangeOf(e.header.Type)
-	of := tables.of(e)
-	if out.Change == "" || of == nil {
-		return out
+func (d *describer) note(text string) {
+	if text = short(text, maxValue); len(d.Notes) < maxNotes && !slices.Contains(d.Notes, text) {
+		d.Notes = append(d.Notes, text)
 	}
-	out.Info, out.Table = "", of.Schema+"."+of.Name
-	if out.Partial = room.spent(); out.Partial {
-		return out
+}
+
+// row decodes the present row.
+func (d *describer) row(of *rows.Table) Row {
+	r := &d.rows
+	_ = r.Resolve() // if it fails, the values list the changes of the JSON documents
+	d.room.rows--
+	row := Row{Before: texts(of.Values(&r.Before), &d.room), After: texts(of.Values(&r.After), &d.room)}
+	if r.Change != rows.Update {
+		return row
 	}
-	for i, c := range of.Columns {
-		out.Columns = append(out.Columns, room.take(c.Label(i)))
-	}
-	err := rows.Parse(e.data, e.checksum, of, func(r rows.Row) bool {
-		if out.Partial = room.spent(); out.Partial {
-			return false
+	for i := range of.Columns {
+		before, after := r.Before.Cell(i), r.After.Cell(i)
+		if !after.Absent && !after.Cut && !of.Columns[i].Equal(before, after) {
+			row.Changed = append(row.Changed, i)
+			d.room.values--
 		}
-		room.rows--
-		out.Rows = append(out.Rows, Row{texts(r.Before, room), texts(r.After, room)})
-		return true
-	})
-	out.Partial = out.Partial || err != nil
-	return out
+	}
+	return row
 }
 
 func texts(values []rows.Value, room *budget) (out []Value) {
 	for _, v := range values {
-		out = append(out, Value{Text: room.take(v.Text), Null: v.Null, Absent: v.Absent, Unread: v.Cut})
+		text := room.take(v.Text)
+		room.text -= len(v.Inexact)
+		out = append(out, Value{
+			Text: text, Null: v.Null, Absent: v.Absent, Unread: v.Cut, Cut: text != v.Text, Partial: v.Partial,
+			Inexact: v.Inexact,
+		})
 	}
 	return out
 }
 
-// short cuts a text that has more than most bytes.
-func short(s string, most int) string {
-	if len(s) <= most {
-		return strings.ToValidUTF8(s, "\uFFFD")
+// preventsUndo returns why the binlog lacks the state before an event, or "".
+func (d *describer) preventsUndo(e *scan.Event) string {
+	if e.Change != "" && d.rows.Reset(e.Data, e.Checksum, e.Table) == nil && !d.rows.Full() {
+		return "its rows lack columns, because binlog_row_image was not FULL"
 	}
-	n := most
-	for n > most-utf8.UTFMax && !utf8.RuneStart(s[n]) {
-		n--
+	if e.Statement == nil || e.Statement.Comment {
+		return ""
 	}
-	return strings.ToValidUTF8(s[:n], "\uFFFD") + "…"
+	switch kind := e.Statement.Effect().Kind; {
+	case kind.ChangesRows():
+		return "it is in statement format, so the binlog lacks the old rows"
+	case kind == scan.Truncate:
+		return "the binlog lacks the rows that TRUNCATE has removed"
+	case kind == scan.DDL:
+		return "it has DDL"
+	}
+	return "it has a statement that changes no rows"
 }
 
-// gtidOf returns the GTID in an event, or "".
-func gtidOf(e event) string {
+// conclude sets what is known only after the last event.
+func (d *describer) conclude() {
+	t := &d.Transaction
+	d.End, d.Partial = d.reader.end, d.Partial || d.reader.unread
+	if !d.values {
+		t.Statement = ""
+	}
 	switch {
-	case e.header.Type.IsGTID():
-		if g, err := binlog.ParseGTID(e.data, e.checksum); err == nil {
-			return g.GTID.String()
+	case t.Outcome == Rollback:
+		d.NoUndo = cmp.Or(d.NoUndo, "it was rolled back")
+		for i := range d.Events {
+			d.Events[i].RolledBack = d.Events[i].Change != ""
 		}
-	case e.header.Type == binlog.TypeMariaGTID:
-		if g, err := binlog.ParseMariaGTID(e.data, e.checksum); err == nil {
-			return g.GTID.String()
-		}
+	case t.Outcome == XACommit:
+		d.NoUndo = "its rows are in the earlier transaction that ends with XA PREPARE"
+	case len(t.Tables) == 0 && !t.Partial:
+		d.NoUndo = cmp.Or(d.NoUndo, "it has changed no rows")
 	}
-	return ""
-}
-
-// statementOf returns the statement in an event, unless it only begins or ends a transaction.
-func statementOf(e event) string {
-	switch e.header.Type {
-	case binlog.TypeQuery:
-		q, err := binlog.ParseQuery(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)
-		if text := strings.TrimSpace(string(q.Text)); err == nil && text != "BEGIN" && text != "COMMIT" &&
-			text != "ROLLBACK" {
-			return text
-		}
-	case binlog.TypeMariaQueryCompressed, binlog.TypeRowsQuery, binlog.TypeMariaAnnotateRows,
-		binlog.TypeXAPrepare, binlog.TypeIncident:
-		text := binlog.Info(e.data[:min(len(e.data), binlog.MaxWhole)], e.checksum)
-		return strings.TrimPrefix(text, "# ")
-	}
-	return ""
 }

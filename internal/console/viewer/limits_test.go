@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -20,7 +21,7 @@ import (
 func repeat(t *testing.T, n int) []byte {
 	t.Helper()
 	whole := recorded(t, "maria118")
-	list, _, err := List(t.Context(), file{data: whole}, binlog.Position{File: "b.000001", Pos: 4}, 3)
+	list, _, err := (file{data: whole}).view().List(t.Context(), binlog.Position{File: "b.000001", Pos: 4}, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,18 +35,18 @@ func TestStops(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	start := binlog.Position{File: "b.000001", Pos: 4}
-	if list, _, err := List(ctx, f, start, 100); !errors.Is(err, context.Canceled) {
+	if list, _, err := f.view().List(ctx, start, 100); !errors.Is(err, context.Canceled) {
 		t.Errorf("List: %d transactions, %v", len(list), err)
 	}
-	if list, _, err := Events(ctx, f, start); !errors.Is(err, context.Canceled) {
-		t.Errorf("Events: %d events, %v", len(list), err)
+	if one, err := f.view().Events(ctx, start, true); !errors.Is(err, context.Canceled) {
+		t.Errorf("Events: %d events, %v", len(one.Events), err)
 	}
 }
 
 // TestManyTables: the description of a transaction stays short, however many tables it changes.
 func TestManyTables(t *testing.T) {
 	whole := repeat(t, 1)
-	list, _, err := List(t.Context(), file{data: whole}, binlog.Position{File: "b.000001", Pos: 4}, 3)
+	list, _, err := (file{data: whole}).view().List(t.Context(), binlog.Position{File: "b.000001", Pos: 4}, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +69,6 @@ func TestManyTables(t *testing.T) {
 		rest = rest[h.Length:]
 	}
 	const n = 5000
-	var known tables
 	// The schema "d" is 4 letters longer in each copy, and another one.
 	name := binlog.HeaderSize + 6 + 2 + 1
 	for i := range n {
@@ -78,20 +78,10 @@ func TestManyTables(t *testing.T) {
 		ev = append(ev, pair[name+1:m.Length-4]...)
 		ev[name-1] = 5
 		m.Put(ev)
-		other := bytes.Clone(ev)
-		binary.LittleEndian.PutUint32(other[binlog.HeaderSize:], uint32(i)) // its id
-		known.note(event{header: m, data: other, checksum: binlog.ChecksumCRC32})
 		data = append(append(data, ev...), pair[m.Length-4:]...)
 	}
-	columns := 0
-	for _, table := range known.known {
-		columns += len(table.Columns)
-	}
-	if columns == 0 || columns > maxColumns {
-		t.Errorf("the tables in memory have %d columns", columns)
-	}
 	f := file{data: append(data, last...)}
-	list, next, err := List(t.Context(), f, binlog.Position{File: "b.000001", Pos: at}, 10)
+	list, next, err := f.view().List(t.Context(), binlog.Position{File: "b.000001", Pos: at}, 10)
 	if err != nil || len(list) != 1 || next.Pos != uint64(len(f.data)) {
 		t.Fatalf("%d transactions until %s, %v", len(list), next, err)
 	}
@@ -111,15 +101,62 @@ func TestLongPayload(t *testing.T) {
 		events, size int
 		list, one    bool // List and Events leave out something
 	}{{3, 100, false, false}, {2 * maxEvents, 100, false, true}, {200, 100 << 10, true, true}} {
-		var inner, w binlogtest.Writer
-		events := inner.TransactionOf(nil, slices.Repeat([]int{tc.size}, tc.events)...)
+		var w binlogtest.Writer
+		events := inserts(tc.events, tc.size/5)
 		f := file{data: w.Compressed(w.Begin([]byte("\xfebin")), z.EncodeAll(events, nil), len(events))}
 		start := binlog.Position{File: "b.000001", Pos: 4}
-		if list, _, err := List(t.Context(), f, start, 1); err != nil || len(list) != 1 || list[0].Partial != tc.list {
+		if list, _, err := f.view().List(
+			t.Context(),
+			start,
+			1,
+		); err != nil || len(list) != 1 ||
+			list[0].Partial != tc.list {
 			t.Errorf("%+v: List returns %+v, %v", tc, list, err)
 		}
-		if list, partial, err := Events(t.Context(), f, start); err != nil || partial != tc.one {
-			t.Errorf("%+v: Events returns %d events, partial: %v, %v", tc, len(list), partial, err)
+		if one, err := f.view().Events(t.Context(), start, true); err != nil || one.Partial != tc.one {
+			t.Errorf("%+v: Events returns %d events, partial: %v, %v", tc, len(one.Events), one.Partial, err)
 		}
+	}
+}
+
+// inserts returns a transaction without its GTID event and without checksums. Each of its rows events
+// inserts random numbers into d.t, which has one INT column.
+func inserts(events, rowsEach int) []byte {
+	event := func(kind binlog.EventType, body []byte) []byte {
+		ev := append(make([]byte, binlog.HeaderSize), body...)
+		binlog.Header{Type: kind, Length: uint32(len(ev))}.Put(ev)
+		return ev
+	}
+	const id = "\x01\x00\x00\x00\x00\x00\x00\x00"
+	out := event(binlog.TypeQuery, append(make([]byte, 14), "BEGIN"...))
+	out = append(out, event(binlog.TypeTableMap, []byte(id+"\x01d\x00\x01t\x00\x01\x03\x00\x00"))...)
+	random := rand.New(rand.NewPCG(1, 2))
+	for range events {
+		body := []byte(id + "\x01\x01")
+		for range rowsEach {
+			body = binary.LittleEndian.AppendUint32(append(body, 0), random.Uint32())
+		}
+		out = append(out, event(binlog.TypeWriteRowsV1, body)...)
+	}
+	return append(out, event(binlog.TypeXID, make([]byte, 8))...)
+}
+
+// TestLargePayload: a compressed transaction of several megabytes has its table, its count and its rows.
+func TestLargePayload(t *testing.T) {
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer z.Close()
+	var w binlogtest.Writer
+	events := inserts(600, 2000)
+	f := file{data: w.Compressed(w.Begin([]byte("\xfebin")), z.EncodeAll(events, nil), len(events))}
+	one, err := f.view().Events(t.Context(), binlog.Position{File: "b.000001", Pos: 4}, true)
+	if err != nil || len(f.data) <= maxWhole {
+		t.Fatal(len(f.data), err)
+	}
+	got, want := one.Transaction, []Table{{Schema: "d", Name: "t", Inserted: 1_200_000}}
+	if !slices.Equal(got.Tables, want) || got.Partial || !got.Compressed || len(one.Events[3].Rows) != maxRows {
+		t.Errorf("%+v with %d rows", got, len(one.Events[3].Rows))
 	}
 }

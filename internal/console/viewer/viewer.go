@@ -1,25 +1,34 @@
 // Package viewer shows the binlog to people: the transactions with their tables, and the events of one
 // transaction with their rows. It reads as much as a page can show, and says when it has left out the rest.
+//
+// Package scan reads the transactions, and package search names the columns. So the viewer and a search
+// agree on times, counts and values.
 package viewer
 
 import (
 	"context"
 	"errors"
+	"io"
 	"time"
 
-	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/rows"
 	"kingbus/internal/scan"
-	"kingbus/internal/stream"
+	"kingbus/internal/search"
 )
 
-// Binlog is where the events come from. catalogue.Catalogue implements it.
-type Binlog interface {
-	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
+// Viewer reads the binlog. Its methods may be called concurrently.
+type Viewer struct {
+	Binlog scan.Binlog
+	Names  Names // optional
 }
 
-// Limits of one answer.
+// Names completes tables by their present definitions. *search.Searcher implements it, and describes
+// the method.
+type Names interface {
+	Namer(ctx context.Context, from binlog.Position) *search.Namer
+}
+
+// Limits of one response.
 const (
 	// MaxTransactions is how many transactions List returns at most.
 	MaxTransactions = 200
@@ -30,7 +39,7 @@ const (
 	// maxTables is how many tables of a transaction are counted.
 	maxTables = 200
 	// maxWhole is how many bytes of an event are decoded.
-	maxWhole = 1 << 20
+	maxWhole = 4 << 20
 	// maxEvents and maxRows limit what Events returns. maxValues limits its values and names of
 	// columns: each needs about 60 bytes in a response, even without a text.
 	maxEvents = 1000
@@ -43,27 +52,50 @@ const (
 	minValue = 32
 	// tableSize is about the size of a Table in a response, without its names.
 	tableSize = 100
+	// nameTime limits the time for the definitions of tables, and for the search for later DDL.
+	nameTime = 4 * time.Second
 )
 
 // Transaction describes a transaction in the binlog.
 type Transaction struct {
-	// Position is where the transaction begins, and End where it ends.
-	Position binlog.Position `json:"position"`
-	End      binlog.Position `json:"end"`
-	GTID     string          `json:"gtid,omitempty"`
-	// Time is when the source wrote the first event, by its clock.
-	Time time.Time `json:"time"`
+	Summary
+	// End is where the transaction ends.
+	End binlog.Position `json:"end"`
 	// Bytes is the size of the events.
 	Bytes uint64 `json:"bytes"`
-	// Tables has the changed tables, in the order of their first change.
+}
+
+// Summary says what a transaction has changed.
+type Summary struct {
+	// Position is where the transaction begins.
+	Position binlog.Position `json:"position"`
+	GTID     string          `json:"gtid,omitempty"`
+	// Time is when the source committed the transaction, by its clock. For MariaDB and for MySQL before
+	// 8.0, it is when the last statement began.
+	Time time.Time `json:"time"`
+	// Outcome is missing for an ordinary commit. Otherwise it is rollback, xa_prepare, xa_commit or
+	// xa_rollback. The rows of an XA transaction are in its part with xa_prepare.
+	Outcome string `json:"outcome,omitempty"`
+	// Compressed is true for binlog_transaction_compression. All events in the payload have its position.
+	Compressed bool `json:"compressed,omitempty"`
+	// Tables has the changed tables, in the order of their first change. Rolled-back rows do not count.
 	Tables []Table `json:"tables,omitempty"`
 	// Statement is the first statement that is not BEGIN, for example a CREATE TABLE. It can contain data,
 	// so a client with a read-only token does not get it.
 	Statement string `json:"statement,omitempty"`
-	// Partial is true if the transaction, or an event in it, is so large that not all of it was read. Tables
-	// then counts only what was read.
-	Partial bool `json:"partial,omitempty"`
+	// Partial is true if the transaction is too large, or if some of its rows cannot be read. Tables then
+	// counts only what was read, and Note says why.
+	Partial bool   `json:"partial,omitempty"`
+	Note    string `json:"note,omitempty"`
 }
+
+// The values of Summary.Outcome.
+const (
+	Rollback   = "rollback"
+	XAPrepare  = "xa_prepare"
+	XACommit   = "xa_commit"
+	XARollback = "xa_rollback"
+)
 
 // Table counts the changed rows of a table.
 type Table struct {
@@ -77,105 +109,42 @@ type Table struct {
 // List returns the transactions from a position on, which must be a boundary: no transaction is open
 // there. next is the position after the last of them. At the end of the binlog, there are none. If the time of
 // ctx is over, List returns those that it has read.
-// Errors: those of Binlog.SeekPosition.
-func List(ctx context.Context, b Binlog, from binlog.Position, most int) (
+// Errors: those of scan.Open and scan.Reader.
+func (v Viewer) List(ctx context.Context, from binlog.Position, most int) (
 	list []Transaction, next binlog.Position, err error,
 ) {
-	w, err := open(ctx, b, from)
+	r, err := v.open(ctx, from)
 	if err != nil {
 		return nil, from, err
 	}
-	defer func() { _ = w.r.Close() }() // always nil
-	next = w.at
-	read, text := uint64(0), 0
-	for len(list) < most && (read < maxList && text < maxText || len(list) == 0) {
-		t := Transaction{Position: w.at}
-		err := w.transaction(func(e event) bool {
-			t.add(&w.tables, e)
-			return t.Bytes < maxOne || w.end.File == "" // without a known end, it has to be found
-		})
+	defer r.close()
+	next = r.scan.Position()
+	for text := 0; len(list) < most && (r.read < maxList && text < maxText || len(list) == 0); {
+		var t Transaction
+		if t.Summary, err = r.transaction(func(*scan.Event) {}); err == nil {
+			t.End, err = r.finish()
+		}
 		switch {
-		case errors.Is(err, stream.ErrEnd):
-			return list, next, nil
-		case errors.Is(err, errStopped):
-			t.Partial, t.End = true, w.end
-			t.Bytes = t.End.Pos - t.Position.Pos
-			if err := w.reopen(b, t.End); err != nil {
-				return append(list, t), t.End, nil
-			}
-		case errors.Is(err, context.DeadlineExceeded) && len(list) > 0:
+		case errors.Is(err, io.EOF), errors.Is(err, context.DeadlineExceeded) && len(list) > 0:
 			return list, next, nil
 		case err != nil:
 			return list, next, err
-		default:
-			t.End, t.Partial = w.at, t.Partial || w.skipped
 		}
-		read += min(t.Bytes, maxOne)
+		t.Bytes = t.End.Pos - t.Position.Pos
 		text += t.size()
 		next = t.End
-		if t.GTID != "" || len(t.Tables) > 0 || t.Statement != "" {
+		if t.GTID != "" || len(t.Tables) > 0 || t.Statement != "" || t.Partial {
 			list = append(list, t)
 		}
 	}
 	return list, next, nil
 }
 
-// size returns about how many bytes the statement and the tables need in a response.
-func (t *Transaction) size() int {
-	n := escapedSize(t.Statement)
-	for _, table := range t.Tables {
+// size returns about how many bytes the texts and the tables need in a response.
+func (s *Summary) size() int {
+	n := escapedSize(s.Statement) + escapedSize(s.Note)
+	for _, table := range s.Tables {
 		n += tableSize + escapedSize(table.Schema) + escapedSize(table.Name)
 	}
 	return n
-}
-
-// add adds an event to the description of its transaction.
-func (t *Transaction) add(tables *tables, e event) {
-	if t.Bytes == 0 {
-		t.Position = e.at // events between the transactions do not count
-		t.Time = time.Unix(int64(e.header.Timestamp), 0).UTC()
-	}
-	if !e.packed {
-		t.Bytes += uint64(e.header.Length)
-	}
-	if t.Bytes > maxOne && len(t.Tables) > 0 {
-		t.Partial = true
-		return
-	}
-	if id := gtidOf(e); id != "" {
-		t.GTID = id
-		return
-	}
-	if text := statementOf(e); text != "" && t.Statement == "" {
-		t.Statement = short(scan.HideSecrets(text), maxValue)
-	}
-	t.Partial = t.Partial || len(e.data) < int(e.header.Length)
-	change := rows.ChangeOf(e.header.Type)
-	if change == "" {
-		return
-	}
-	of := tables.of(e)
-	if of == nil {
-		return
-	}
-	i := 0
-	for i < len(t.Tables) && (t.Tables[i].Schema != of.Schema || t.Tables[i].Name != of.Name) {
-		i++
-	}
-	if i == maxTables {
-		t.Partial = true
-		return
-	}
-	if i == len(t.Tables) {
-		t.Tables = append(t.Tables, Table{Schema: of.Schema, Name: of.Name})
-	}
-	n, _ := rows.Count(e.data, e.checksum, of) // what cannot be read is not counted
-	switch change {
-	case rows.Insert:
-		t.Tables[i].Inserted += n
-	case rows.Update:
-		t.Tables[i].Updated += n
-	case rows.Delete:
-		t.Tables[i].Deleted += n
-	}
 }

@@ -24,26 +24,28 @@ func (f file) SeekPosition(name string, pos uint64) (catalogue.Reader, error) {
 	if name != "b.000001" {
 		return nil, stream.ErrNoFile
 	}
-	return &reader{file: f, pos: pos}, nil
+	return &fileReader{file: f, pos: pos}, nil
 }
 
-type reader struct {
+func (f file) view() Viewer { return Viewer{Binlog: f} }
+
+type fileReader struct {
 	file
 	pos  uint64
 	rest int // bytes of the event that continues
 }
 
-func (r *reader) Start() binlog.Position { return binlog.Position{File: "b.000001", Pos: r.pos} }
-func (r *reader) Cached() bool           { return true }
-func (r *reader) Leave() error           { return nil }
-func (r *reader) Close() error           { return nil }
+func (r *fileReader) Start() binlog.Position { return binlog.Position{File: "b.000001", Pos: r.pos} }
+func (r *fileReader) Cached() bool           { return true }
+func (r *fileReader) Leave() error           { return nil }
+func (r *fileReader) Close() error           { return nil }
 
-func (r *reader) Head() (format, previous []byte, err error) {
+func (r *fileReader) Head() (format, previous []byte, err error) {
 	h, err := binlog.ParseHeader(r.data[binlog.MagicSize:])
 	return r.data[binlog.MagicSize : binlog.MagicSize+int(h.Length)], nil, err
 }
 
-func (r *reader) Next() (stream.Chunk, error) {
+func (r *fileReader) Next() (stream.Chunk, error) {
 	left := r.data[r.pos:]
 	if len(left) == 0 {
 		return stream.Chunk{}, stream.ErrEnd
@@ -85,7 +87,7 @@ func recorded(t *testing.T, name string) []byte {
 func TestList(t *testing.T) {
 	for _, name := range []string{"mysql97", "maria118"} {
 		f := file{data: recorded(t, name)}
-		list, next, err := List(t.Context(), f, binlog.Position{File: "b.000001", Pos: 4}, 100)
+		list, next, err := f.view().List(t.Context(), binlog.Position{File: "b.000001", Pos: 4}, 100)
 		if err != nil || next.Pos > uint64(len(f.data)) {
 			t.Fatalf("%s: %v, %v", name, next, err)
 		}
@@ -113,21 +115,21 @@ func TestList(t *testing.T) {
 		// The same, one transaction at a time.
 		at := binlog.Position{File: "b.000001", Pos: 4}
 		for i := range list {
-			one, next, err := List(t.Context(), f, at, 1)
+			one, next, err := f.view().List(t.Context(), at, 1)
 			if err != nil || len(one) != 1 || one[0].Position != list[i].Position || next != list[i].End {
 				t.Fatalf("%s, transaction %d: %+v, %v", name, i, one, err)
 			}
 			at = next
 		}
-		if more, _, err := List(t.Context(), f, at, 1); err != nil || len(more) > 0 {
+		if more, _, err := f.view().List(t.Context(), at, 1); err != nil || len(more) > 0 {
 			t.Errorf("%s: after the end: %+v, %v", name, more, err)
 		}
-		events, partial, err := Events(t.Context(), f, list[5].Position)
-		if err != nil || partial {
+		one, err := f.view().Events(t.Context(), list[5].Position, true)
+		if err != nil || one.Partial {
 			t.Fatal(err)
 		}
 		row := Event{}
-		for _, e := range events {
+		for _, e := range one.Events {
 			if e.Change != "" {
 				row = e
 			}
@@ -142,7 +144,7 @@ func TestList(t *testing.T) {
 // TestHuge: of an event of 100 MB, only the beginning is read into memory, and the next transaction is found.
 func TestHuge(t *testing.T) {
 	whole := recorded(t, "maria118") // its events do not say how long a transaction is
-	list, _, err := List(t.Context(), file{data: whole}, binlog.Position{File: "b.000001", Pos: 4}, 100)
+	list, _, err := (file{data: whole}).view().List(t.Context(), binlog.Position{File: "b.000001", Pos: 4}, 100)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,12 +175,12 @@ func TestHuge(t *testing.T) {
 	end := uint64(len(data))
 	data = append(data, whole[to:]...)
 	f := file{data: data, piece: 1 << 20}
-	got, _, err := List(t.Context(), f, binlog.Position{File: "b.000001", Pos: from}, 2)
+	got, _, err := f.view().List(t.Context(), binlog.Position{File: "b.000001", Pos: from}, 2)
 	if err != nil || len(got) != 2 || !got[0].Partial || got[0].Tables[0].Inserted < 100 || got[0].End.Pos != end {
 		t.Fatalf("%+v, %v", got, err)
 	}
-	events, partial, err := Events(t.Context(), f, binlog.Position{File: "b.000001", Pos: from})
-	if err != nil || !partial && !events[len(events)-1].Partial && !events[len(events)-2].Partial {
-		t.Errorf("%d events until %d, %v, %v", len(events), end, partial, err)
+	one, err := f.view().Events(t.Context(), binlog.Position{File: "b.000001", Pos: from}, true)
+	if err != nil || !one.Partial || !one.Events[len(one.Events)-1].Partial || one.End.File != "" {
+		t.Errorf("%d events until %s, %v, %v", len(one.Events), one.End, one.Partial, err)
 	}
 }

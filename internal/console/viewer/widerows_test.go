@@ -19,7 +19,7 @@ import (
 func wide(t *testing.T, columns, rowCount int) (file, binlog.Position) {
 	t.Helper()
 	whole := repeat(t, 1)
-	list, _, err := List(t.Context(), file{data: whole}, binlog.Position{File: "b.000001", Pos: 4}, 3)
+	list, _, err := (file{data: whole}).view().List(t.Context(), binlog.Position{File: "b.000001", Pos: 4}, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func wide(t *testing.T, columns, rowCount int) (file, binlog.Position) {
 // TestWideResponse: a response stays small, also if most values have no text.
 func TestWideResponse(t *testing.T) {
 	f, at := wide(t, 1000, 500)
-	events, _, err := Events(t.Context(), f, at)
+	events, err := f.view().Events(t.Context(), at, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestWideCount(t *testing.T) {
 	f, at := wide(t, 1000, 10_000)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	list, _, err := List(t.Context(), f, at, 1)
+	list, _, err := f.view().List(t.Context(), at, 1)
 	runtime.ReadMemStats(&after)
 	if err != nil || len(list) != 1 || list[0].Tables[0].Inserted != 10_000 {
 		t.Fatal(list, err)
