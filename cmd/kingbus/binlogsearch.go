@@ -36,17 +36,20 @@ source for the table's present definition, and uses it unless DDL has changed th
 One of its accounts there needs SELECT on the table. Without names, columns are @1, @2 and so on.
 
 --statement matches DDL and TRUNCATE. It matches changes of rows only if the source logs their
-statements: binlog_rows_query_log_events=ON, or binlog_annotate_row_events on MariaDB.
+statements: binlog_rows_query_log_events=ON, or binlog_annotate_row_events on MariaDB. Servers
+log DROP TABLE in their own words, so use 'DROP%' with --table.
 
 The read-only token sees tables and numbers of rows, and cannot use --where or --statement.
 Passwords in statements are always hidden. Rolled-back rows are not shown. Rows that foreign
 keys have changed are missing unless the source has logged them.
 
 Notes on standard error say what could not be searched. The exit code is 8 if matches may be
-missing for that reason. It is 0 otherwise, also if nothing matches.
+missing for that reason, or because the source cannot confirm that kingbus has its newest
+transactions. A search that was interrupted exits with 1. Otherwise the exit code is 0, also if
+nothing matches.
 
 While transactions arrive, the search leaves most of the CPU to them, and is slower. A node runs
-two searches at a time.
+two searches at a time, within its memory-limit.
 
 With --json, each line has one of the fields match, note and done: see POST /api/v1/search.`
 

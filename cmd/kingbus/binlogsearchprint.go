@@ -125,6 +125,9 @@ func (o *searchOutput) match(m *search.Match) string {
 		} else {
 			change(s.Kind, "-", cmp.Or(text, strings.Join(s.Tables, ", "), "-"))
 		}
+		if s.RolledBack {
+			change("", "", "(rolled back, except in tables that cannot roll back)")
+		}
 	}
 	if m.More {
 		change("", "", "(further tables or statements are left out)")

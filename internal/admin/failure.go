@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
+	"kingbus/internal/budget"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/history"
 	"kingbus/internal/meta"
@@ -232,6 +233,8 @@ func FailureOf(err error) (status int, out Failure) {
 		f = *own
 	} else if errors.As(err, &set) {
 		f.code, f.next = CodeBadRequest, "`kingbus config show` shows the variables with their units"
+	} else if errors.As(err, new(*budget.ExceededError)) {
+		f.code, f.next = CodeBusy, "try again later or on another node, or raise memory-limit"
 	} else if errors.As(err, &pending) {
 		f.code, f.next = CodeUnavailable, "check the archive, and try again"
 	} else if errors.As(err, new(*history.AmbiguousError)) {

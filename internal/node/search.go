@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/search"
+	"kingbus/internal/source"
 )
 
 const (
@@ -19,7 +21,7 @@ const (
 )
 
 func (n *Node) searcher() *search.Searcher {
-	return &search.Searcher{Binlog: n.binlog, Define: n.define, CatchUp: n.catchUp}
+	return &search.Searcher{Binlog: n.binlog, Define: n.define, CatchUp: n.catchUp, Memory: n.memory}
 }
 
 // define implements search.Searcher.Define.
@@ -81,23 +83,54 @@ func (n *Node) catchUp(ctx context.Context) error {
 	if n.following.Load().source.Addr() == "" {
 		return nil
 	}
-	source, err := n.lookAtSource(step)
+	lacks, err := n.compareWithSource(step)
 	if err != nil {
 		return err
 	}
 	limit := time.After(catchUpTime)
 	for {
 		changed := n.stream.Changed()
-		lacks := source.Executed.Subtract(n.binlog.Brief().Executed)
-		if lacks.IsEmpty() {
+		missing := lacks()
+		if missing == "" {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-limit:
-			return fmt.Errorf("%w: the source has %d more", search.ErrBehind, lacks.Count())
+			return fmt.Errorf("%w: %s", search.ErrBehind, missing)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// compareWithSource asks the source how far it is. lacks says what this node still lacks of that, or
+// returns "".
+func (n *Node) compareWithSource(ctx context.Context) (lacks func() string, err error) {
+	now, err := n.lookAtSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if now.GTIDMode == "ON" || now.Executed.IsMaria() {
+		return func() string {
+			if missing := now.Executed.Subtract(n.binlog.Brief().Executed); !missing.IsEmpty() {
+				return fmt.Sprintf("the source has %d more", missing.Count())
+			}
+			return ""
+		}, nil
+	}
+	var end binlog.Position
+	err = n.onTables(ctx, func(q schema.Querier) (err error) {
+		end, err = source.BinlogEnd(ctx, q, n.stream.SourceVersion())
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("ask the source, which has no GTIDs, for its position: %w", err)
+	}
+	return func() string {
+		if end.After(n.binlog.Brief().SourceEnd) {
+			return "the source is at " + end.String()
+		}
+		return ""
+	}, nil
 }

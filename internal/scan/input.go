@@ -14,14 +14,15 @@ import (
 
 // input cuts the chunks of the binlog into events. It copies only events that span chunks.
 type input struct {
-	ctx    context.Context
-	from   catalogue.Reader // nil: data is all there is
-	paced  func(bytes int) error
-	at     binlog.Position // of data
-	data   []byte          // the rest of the last chunk
-	chunks uint64          // how many were read
-	left   uint64          // bytes of the present event that were not read
-	joined []byte          // an event that came in pieces
+	ctx     context.Context
+	from    catalogue.Reader // nil: data is all there is
+	paced   func(bytes int) error
+	unpaced int             // bytes since the last call of paced
+	at      binlog.Position // of data
+	data    []byte          // the rest of the last chunk
+	chunks  uint64          // how many were read
+	left    uint64          // bytes of the present event that were not read
+	joined  []byte          // an event that came in pieces
 }
 
 // chunk reads the next chunk. It returns io.EOF at the end of the binlog.
@@ -44,10 +45,20 @@ func (in *input) chunk() error {
 	}
 	in.at, in.data = binlog.Position{File: c.File, Pos: c.Pos}, c.Data
 	in.chunks++
-	if in.paced != nil {
-		return in.paced(len(c.Data))
-	}
 	return nil
+}
+
+// paceBytes is how many bytes are read between two calls of paced. A chunk has up to 1 MiB, and its
+// rows can take milliseconds.
+const paceBytes = 16 << 10
+
+// pace counts bytes that were read or unpacked.
+func (in *input) pace(bytes int) error {
+	if in.unpaced += bytes; in.unpaced < paceBytes || in.paced == nil {
+		return nil
+	}
+	bytes, in.unpaced = in.unpaced, 0
+	return in.paced(bytes)
 }
 
 // take consumes up to n bytes of the last chunk.
@@ -67,7 +78,7 @@ func (in *input) piece(n uint64) ([]byte, error) {
 	}
 	part := in.take(min(n, in.left))
 	in.left -= uint64(len(part))
-	return part, nil
+	return part, in.pace(len(part))
 }
 
 // Read reads the rest of the present event.
@@ -111,8 +122,8 @@ func (in *input) event(limit int) (binlog.Header, []byte, error) {
 	}
 	data := in.take(want)
 	in.left = uint64(h.Length) - uint64(len(data))
-	if in.left == 0 { // otherwise, the next chunk would overwrite data
-		return h, data, nil
+	if err := in.pace(len(data)); err != nil || in.left == 0 { // otherwise, the next chunk would overwrite data
+		return h, data, err
 	}
 	in.joined = append(slices.Grow(in.joined[:0], int(want)), data...)
 	for uint64(len(in.joined)) < want {

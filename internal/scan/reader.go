@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"kingbus/internal/budget"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
@@ -24,6 +25,9 @@ type Reader struct {
 	Until binlog.Position
 	// MaxEvent limits the bytes in Event.Data. It must be at least binlog.MaxWhole.
 	MaxEvent int
+	// Memory counts the reader's buffers. If it refuses them, the error wraps *budget.ExceededError.
+	// Optional.
+	Memory budget.Hold
 
 	source  Binlog
 	in      input
@@ -44,6 +48,7 @@ type Reader struct {
 
 	payload   *binlog.PayloadReader
 	unpacking bool
+	unpacked  int // size of the payload's buffer for events
 	undone    undone
 }
 
@@ -82,10 +87,23 @@ func (r *Reader) Close() {
 		r.payload.Close()
 		r.payload = nil
 	}
+	r.Memory.Release()
 }
 
-// Pace makes the reader call f with the size of each chunk that it has read. f may block. Its error
-// ends the reading.
+// chunkSize is about the size of the buffers below the reader, in bytes.
+const chunkSize = 5 << 18
+
+// reserve brings the count of the reader's memory up to date.
+func (r *Reader) reserve() error {
+	n := chunkSize + cap(r.in.joined) + r.unpacked + len(r.statement.Text) + r.tables.size + r.undone.size()
+	if r.payload != nil {
+		n += r.payload.Memory()
+	}
+	return r.Memory.Set(n)
+}
+
+// Pace makes the reader call f after every few KiB, with the bytes that it has read or unpacked since
+// the last call. f may block. Its error ends the reading.
 func (r *Reader) Pace(f func(bytes int) error) { r.in.paced = f }
 
 // Position returns how far the reader has come.
@@ -160,6 +178,9 @@ func (r *Reader) Event() (*Event, error) {
 		r.index++
 		err = r.describe(&r.event)
 	}
+	if err == nil {
+		err = r.reserve()
+	}
 	if err == nil && !more {
 		err = r.in.finish()
 	}
@@ -196,6 +217,9 @@ func (r *Reader) advance() (bool, error) {
 		r.payload = new(binlog.PayloadReader)
 	}
 	if err := r.payload.Reset(whole, r.event.Checksum); err != nil {
+		return false, err
+	}
+	if err := r.reserve(); err != nil { // before the decoder allocates its window
 		return false, err
 	}
 	return r.unpack()
@@ -236,6 +260,10 @@ func (r *Reader) unpack() (bool, error) {
 	}
 	if err == nil {
 		data, err = r.payload.Whole(r.MaxEvent)
+	}
+	if err == nil {
+		r.unpacked = cap(data)
+		err = r.in.pace(len(data))
 	}
 	if err != nil {
 		return false, err

@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"bytes"
 	"fmt"
 
 	"kingbus/internal/mysql/binlog"
@@ -28,6 +29,15 @@ type undone struct {
 
 // span has the events with the numbers from from up to, but not including, to.
 type span struct{ from, to uint64 }
+
+// size returns about how many bytes u needs.
+func (u *undone) size() int {
+	const spanSize = 16
+	if u.savepoints == nil {
+		return spanSize * cap(u.spans)
+	}
+	return spanSize*cap(u.spans) + u.savepoints.Size()
+}
 
 // begin prepares for the transaction that may begin with the next event of r.
 func (u *undone) begin(r *Reader) {
@@ -57,26 +67,27 @@ func (r *Reader) savepoint(text []byte) (err error) {
 		return err
 	}
 	from, rolledBack := u.savepoints.Statement(text, r.index)
-	if !rolledBack {
-		return nil
+	switch {
+	case !rolledBack && bytes.HasPrefix(text, []byte("ROLLBACK")):
+		return fmt.Errorf("%w: a transaction has too many savepoints", binlog.ErrUnsupported)
+	case !rolledBack:
+		return r.reserve()
 	}
 	for len(u.spans) > 0 && u.spans[len(u.spans)-1].from >= from {
 		u.spans = u.spans[:len(u.spans)-1]
 	}
 	if u.spans = append(u.spans, span{from, r.index}); len(u.spans) > maxSpans {
-		return fmt.Errorf(
-			"%w: a transaction rolls back to a savepoint more than %d times",
-			binlog.ErrUnsupported,
-			maxSpans,
-		)
+		return fmt.Errorf("%w: a transaction rolls back to a savepoint more than %d times", binlog.ErrUnsupported,
+			maxSpans)
 	}
-	return nil
+	return r.reserve()
 }
 
 // lookAhead returns the undone events of the present transaction.
 func (r *Reader) lookAhead() ([]span, error) {
 	if u := &r.undone; u.chunk == r.in.chunks {
 		ahead := &Reader{in: input{at: r.tx.Position, data: u.data}, tracker: u.tracker}
+		ahead.Memory = r.Memory.Another()
 		if spans, err := ahead.findUndone(); err == nil {
 			return spans, nil
 		}
@@ -85,7 +96,7 @@ func (r *Reader) lookAhead() ([]span, error) {
 	if err != nil {
 		return nil, err
 	}
-	ahead.in.paced = r.in.paced
+	ahead.in.paced, ahead.Memory = r.in.paced, r.Memory.Another()
 	return ahead.findUndone()
 }
 

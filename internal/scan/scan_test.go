@@ -222,3 +222,25 @@ func FuzzReader(f *testing.F) {
 		})
 	})
 }
+
+// TestTooManySavepoints: rows must never count as changed because their savepoint was not remembered.
+func TestTooManySavepoints(t *testing.T) {
+	var statements []string
+	for i := range 1<<18 + 1 {
+		statements = append(statements, fmt.Sprint("SAVEPOINT ", i))
+	}
+	file := fileOf(append(statements, "DO 1", fmt.Sprint("ROLLBACK TO ", 1<<18))...)
+	b := &scantest.Binlog{Files: [][]byte{file}, Chunk: 1 << 20}
+	if _, err := walk(
+		t,
+		b,
+		Range{From: start},
+		DefaultMaxEvent,
+		func(*Event) {},
+	); !errors.Is(
+		err,
+		binlog.ErrUnsupported,
+	) {
+		t.Error(err)
+	}
+}

@@ -52,16 +52,12 @@ func (r *run) begin() error {
 	r.summary.From, r.summary.To, r.later.from = to, to, to
 	r.progress.Total = r.parts.Rest.Size(r.parts.Files)
 	if behind != nil && !r.status.End.After(to) {
-		err = r.say("", Note{
-			NoteBehind, fmt.Sprintf("the newest transactions may be missing: %v. See `kingbus status`", behind),
-			errors.Is(behind, ErrBehind),
-		})
+		text := fmt.Sprintf("the newest transactions may be missing: %v. See `kingbus status`", behind)
+		err = r.say("", Note{NoteBehind, text, true})
 	}
 	if err == nil && !r.values {
-		err = r.say(
-			"",
-			Note{Code: NoteHidden, Text: "this token may not read data, so statements and rows are left out"},
-		)
+		const text = "this token may not read data, so statements and rows are left out"
+		err = r.say("", Note{Code: NoteHidden, Text: text})
 	}
 	return err
 }

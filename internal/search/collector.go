@@ -57,12 +57,15 @@ func (c *collector) result() *found {
 	if c.tx.Outcome == scan.RolledBack { // rows of tables that cannot roll back are logged by themselves
 		m.Tables, c.found.samples, c.count = nil, nil, 0
 		m.Statements = slices.DeleteFunc(m.Statements, func(s Statement) bool { return s.Comment })
+		for i := range m.Statements {
+			m.Statements[i].RolledBack = true
+		}
 	}
 	if len(m.Tables)+len(m.Statements) == 0 || c.count < c.minRows {
 		return nil
 	}
 	f := c.found
-	c.found = found{}
+	c.found = found{limits: f.limits}
 	f.match.Position, f.match.End, f.match.Time, f.gtid = c.tx.Position, c.tx.End, c.tx.Time, c.tx.GTID
 	return &f
 }
@@ -126,7 +129,7 @@ func (c *collector) executed(e *scan.Event) {
 		})
 	case !wanted:
 	case !c.needsRows():
-		c.found.addStatement(e.Statement, effect, c.values)
+		c.found.addStatement(e.Statement, effect, e.Undone, c.values)
 	case effect.Kind.ChangesRows() || effect.Removes:
 		c.note(NoteNoRows, scan.Name{Table: string(effect.Kind)}, true, func(tx string) string {
 			return fmt.Sprintf(
@@ -183,7 +186,7 @@ func (c *collector) changes(e *scan.Event) error {
 	c.found.addRows(v, e, n, show)
 	if c.comment.known && !c.comment.listed && c.values {
 		c.comment.listed = true
-		c.found.addStatement(&c.comment.Statement, scan.Effect{Kind: scan.Kind(e.Change)}, true)
+		c.found.addStatement(&c.comment.Statement, scan.Effect{Kind: scan.Kind(e.Change)}, false, true)
 	}
 	return nil
 }
@@ -267,7 +270,7 @@ func (v *view) lacks(tx string) string {
 // countRows returns how many rows of an event pass Filter.Where.
 func (c *collector) countRows(v *view, e *scan.Event) (n uint64, err error) {
 	r := &c.rows
-	r.MaxInflated = maxEvent
+	r.MaxInflated = c.memory.event
 	if err := r.Reset(e.Data, e.Checksum, v.table); err != nil {
 		return 0, err
 	}
@@ -309,19 +312,15 @@ func (v *view) inexact(tx string) string {
 
 // undecoded notes that not all rows of an event were read.
 func (c *collector) undecoded(v *view, err error) {
+	limit := c.memory.event
 	c.note(NoteUndecoded, v.name, c.needsRows(), func(tx string) string {
-		text := fmt.Sprintf(
-			"not all rows of %s.%s in %s could be read and counted: %v",
-			v.name.Schema,
-			v.name.Table,
-			tx,
-			err,
-		)
+		text := fmt.Sprintf("not all rows of %s.%s in %s could be read and counted: %v", v.name.Schema, v.name.Table,
+			tx, err)
 		switch {
 		case errors.Is(err, rows.ErrNeedsDefinition):
 			text += "; " + v.why
 		case errors.Is(err, rows.ErrCut), errors.Is(err, rows.ErrTooLarge):
-			text += fmt.Sprintf(". A search decodes %d MiB of an event: read the rest with mysqlbinlog", maxEvent>>20)
+			text += fmt.Sprintf(". This search decodes %d KiB of an event: read the rest with mysqlbinlog", limit>>10)
 		}
 		return text
 	})

@@ -86,6 +86,21 @@ func (d *definitions) lastAltered(t *rows.Table) (last alteration) {
 	return last
 }
 
+// hiddenDDL says why the binlog may lack DDL between a transaction and the present tables, or returns "".
+func (r *run) hiddenDDL(tx *scan.Transaction) string {
+	for _, h := range r.status.Histories {
+		if h.End.After(tx.Position) && (h.WithoutGTIDs || !h.Missing.IsEmpty() || h.Abandoned.Contains(tx.GTID)) {
+			return fmt.Sprintf("history %d has begun since, in which the table may be different", h.Number)
+		}
+	}
+	for _, i := range r.status.Imports {
+		if i.Noticed.After(tx.Time) {
+			return "the source has got transactions without a binlog since, which may have changed the table"
+		}
+	}
+	return ""
+}
+
 // define returns the present definition of a table. If there is none, its err says why. After
 // define, all DDL between the range and that definition is recorded.
 func (r *run) define(t *rows.Table) (definition, error) {
@@ -132,6 +147,9 @@ func (r *run) complete(tx *scan.Transaction, e *scan.Event) (_ *rows.Table, why 
 	}
 	if last := r.defs.lastAltered(e.Table); last.name != "" && last.at.After(tx.Position) {
 		return nil, "the DDL in " + last.name + " may have changed the table since", nil
+	}
+	if why := r.hiddenDDL(tx); why != "" {
+		return nil, why, nil
 	}
 	if known.err != nil {
 		return nil, known.err.Error(), nil

@@ -18,8 +18,6 @@ const (
 	maxStatements = 20
 	// maxValue limits the text of a value or a statement, in bytes.
 	maxValue = 4 << 10
-	// maxText is about how many bytes the rows may need. Further rows are only counted.
-	maxText = 4 << 20
 	// valueSize is about the size of a Value without its text.
 	valueSize = 48
 	// maxRaw is how many bytes of events wait to be decoded.
@@ -29,6 +27,7 @@ const (
 // found has the matching changes of a transaction. Most are never returned, because newer ones reach
 // the limit. So found keeps the events, and decodes their rows in finish.
 type found struct {
+	limits  limits
 	match   Match
 	gtid    gtid.GTID
 	samples []sample
@@ -57,12 +56,12 @@ func (f *found) size() int {
 }
 
 // addStatement lists a statement, with its text if the client may read data.
-func (f *found) addStatement(s *scan.Statement, e scan.Effect, values bool) {
+func (f *found) addStatement(s *scan.Statement, e scan.Effect, undone, values bool) {
 	if len(f.match.Statements) == maxStatements {
 		f.match.More = f.match.More || !s.Comment
 		return
 	}
-	out := Statement{Kind: string(e.Kind), Comment: s.Comment}
+	out := Statement{Kind: string(e.Kind), Comment: s.Comment, RolledBack: undone}
 	for _, n := range e.Tables[:min(len(e.Tables), maxTables)] {
 		out.Tables = append(out.Tables, n.Schema+"."+cmp.Or(n.Table, "*"))
 		f.text += valueSize + len(n.Schema) + len(n.Table)
@@ -125,8 +124,8 @@ func (f *found) decodeSamples() {
 // decode adds the rows of a sample. If its event has an error, a note has said so.
 func (f *found) decode(s sample, event []byte) {
 	out, of := &f.match.Tables[s.table], s.view.table
-	r := rows.Reader{MaxInflated: maxEvent}
-	if f.text >= maxText || r.Reset(event, s.checksum, of) != nil {
+	r := rows.Reader{MaxInflated: f.limits.event}
+	if f.text >= f.limits.text || r.Reset(event, s.checksum, of) != nil {
 		return
 	}
 	if out.Columns == nil {
@@ -136,7 +135,7 @@ func (f *found) decode(s sample, event []byte) {
 		}
 		f.text += valueSize * len(of.Columns)
 	}
-	for left := s.rows; left > 0 && f.text < maxText && len(of.Columns) == len(out.Columns) && r.Next(); {
+	for left := s.rows; left > 0 && f.text < f.limits.text && len(of.Columns) == len(out.Columns) && r.Next(); {
 		if s.view.judge(&r) == passes {
 			out.Rows = append(out.Rows, f.row(&r, of))
 			left--

@@ -19,8 +19,12 @@ type like struct {
 	rows bool
 }
 
-// leading matches the white space and the comments before a statement.
-const leading = `(?is)^(?:\s|/\*(?:[^*]|\*+[^*/])*\*+/|(?:--\s|#)[^\n]*\n)*`
+// leading matches what can come before a statement: white space, comments, the beginning of a version
+// comment, and MariaDB's SET STATEMENT.
+const leading = `(?is)^(?:\s|/\*(?:[^*]|\*+[^*/])*\*+/|/\*M?!\d*|(?:--\s|#)[^\n]*\n|SET\s+STATEMENT\s.*\sFOR\s)*`
+
+// rowVerbs has the beginnings of the statements that can change rows.
+const rowVerbs = "INSERT REPLACE UPDATE DELETE LOAD WITH SELECT CALL DO SET ANALYZE /* -- #"
 
 // parseLike returns nil for "". A space in the pattern matches any white space.
 func parseLike(pattern string) (*like, error) {
@@ -45,22 +49,7 @@ func parseLike(pattern string) (*like, error) {
 		}
 	}
 	first = strings.ToUpper(first)
-	verbs := []string{
-		"INSERT",
-		"REPLACE",
-		"UPDATE",
-		"DELETE",
-		"LOAD",
-		"WITH",
-		"SELECT",
-		"CALL",
-		"DO",
-		"SET",
-		"/*",
-		"--",
-		"#",
-	}
-	l.rows = slices.ContainsFunc(verbs, func(verb string) bool {
+	l.rows = slices.ContainsFunc(strings.Fields(rowVerbs), func(verb string) bool {
 		return strings.HasPrefix(verb, first) || strings.HasPrefix(first, verb)
 	})
 	return l, nil

@@ -29,7 +29,7 @@ type Namer struct {
 // Namer returns a Namer for the transactions from a boundary on. It reads the binlog from there to its
 // end, for as long as ctx allows. The caller must close it.
 func (s *Searcher) Namer(ctx context.Context, from binlog.Position) *Namer {
-	r := &run{Searcher: s, ctx: ctx, emit: func(Line) error { return nil }, pacer: newPacer(s.Binlog.Changed)}
+	r := s.newRun(ctx, func(Line) error { return nil })
 	r.later.from = from
 	r.defs.begin()
 	return &Namer{run: r}
@@ -56,4 +56,4 @@ func (n *Namer) Name(tx *scan.Transaction, e *scan.Event) (out Naming) {
 }
 
 // Close releases the Namer. It is idempotent.
-func (n *Namer) Close() { n.run = nil }
+func (n *Namer) Close() { n.run.memory.close() }

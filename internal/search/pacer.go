@@ -7,10 +7,6 @@ import (
 )
 
 const (
-	// paceBytes is how many bytes are read between two looks at the clock.
-	paceBytes = 32 << 10
-	// turn is how long a search works before it rests.
-	turn = 200 * time.Microsecond
 	// quiet is how long after the last commit a search runs at full speed again.
 	quiet = 100 * time.Millisecond
 	// maxRest limits one rest. A longer turn has waited for the disk, the archive or the client.
@@ -18,38 +14,37 @@ const (
 )
 
 // pacer keeps a search from delaying commits. While transactions arrive, the search rests between
-// short turns. The fewer CPUs the node has, the longer it rests.
+// short turns. A commit that needs the search's CPU waits for at most one turn.
+//
+// A thread with a low priority would be worse. On a busy machine, the kernel would stop it while it
+// holds a lock of the stream, or while Go's garbage collector waits for it.
 type pacer struct {
 	changes func() <-chan struct{}
 	changed <-chan struct{} // closed when the binlog grows
+	turn    time.Duration   // how long the search works before it rests
 	factor  time.Duration   // of the time of a turn to that of its rest
 
-	bytes     int
 	began     time.Time // the present turn
 	committed time.Time // when a change was last seen
 }
 
+// newPacer returns a pacer whose rests take about 1 ms, because shorter ones can take as long. The fewer
+// CPUs the node has, the shorter are the turns.
 func newPacer(changes func() <-chan struct{}) pacer {
-	var factor time.Duration // with many CPUs, one is free for a search
-	switch cpus := runtime.GOMAXPROCS(0); {
+	p := pacer{changes: changes, changed: changes(), turn: time.Millisecond, began: time.Now()}
+	switch cpus := runtime.GOMAXPROCS(0); { // with 8 CPUs or more, one is free for a search
 	case cpus <= 2:
-		factor = 7
+		p.turn, p.factor = 100*time.Microsecond, 9
 	case cpus <= 4:
-		factor = 2
+		p.turn, p.factor = 500*time.Microsecond, 2
 	case cpus < 8:
-		factor = 1
+		p.factor = 1
 	}
-	return pacer{changes: changes, changed: changes(), factor: factor, began: time.Now()}
+	return p
 }
 
-// due counts bytes that were read, and reports whether it is time to call rest.
-func (p *pacer) due(bytes int) bool {
-	if p.bytes += bytes; p.bytes < paceBytes {
-		return false
-	}
-	p.bytes = 0
-	return time.Since(p.began) >= turn
-}
+// due reports whether it is time to call rest.
+func (p *pacer) due() bool { return time.Since(p.began) >= p.turn }
 
 // rest ends a turn.
 func (p *pacer) rest(ctx context.Context) error {

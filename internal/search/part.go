@@ -7,14 +7,8 @@ import (
 	"kingbus/internal/scan"
 )
 
-const (
-	// maxKept is about how many bytes the matches of a part may need.
-	maxKept = 8 << 20
-	// itemSize is about the size of an item without rows and statements.
-	itemSize = 600
-	// maxEvent is how many bytes of an event are decoded.
-	maxEvent = 8 << 20
-)
+// itemSize is about the size of an item without rows and statements, in bytes.
+const itemSize = 600
 
 // part has what was found in a range. If there was too much, it has only the newest matches, and
 // From is where the oldest of them begins.
@@ -22,6 +16,7 @@ type part struct {
 	scan.Range
 	items   []item // oldest first
 	size    int    // of items, in bytes
+	room    int    // the limit for size
 	matches int    // items that have found something
 	notes   map[noteKey]pendingNote
 }
@@ -46,7 +41,7 @@ func (p *part) add(it item, most int) {
 	if it.found != nil {
 		p.matches++
 	}
-	for len(p.items) > 1 && (p.size > maxKept || most > 0 && p.matches > most) {
+	for len(p.items) > 1 && (p.size > p.room || most > 0 && p.matches > most) {
 		oldest := p.items[0]
 		p.size -= oldest.size()
 		if oldest.found != nil {
@@ -62,7 +57,7 @@ func (p *part) add(it item, most int) {
 func (r *run) read(in scan.Range) (*part, error) {
 	for {
 		r.defs.begin()
-		p := &part{Range: in, notes: map[noteKey]pendingNote{}}
+		p := &part{Range: in, room: r.memory.kept, notes: map[noteKey]pendingNote{}}
 		if err := r.fill(p); err != nil || !r.defs.misused {
 			return p, err
 		}
@@ -75,7 +70,7 @@ func (r *run) fill(p *part) error {
 		return err
 	}
 	defer reader.Close()
-	c := collector{run: r, part: p}
+	c := collector{run: r, part: p, found: found{limits: r.memory.limits}}
 	most := max(0, r.req.Limit-r.summary.Matches)
 	for first := true; ; first = false {
 		tx, err := reader.Next()
@@ -94,6 +89,10 @@ func (r *run) fill(p *part) error {
 		}
 		if f := c.result(); f != nil || tx.XID != "" {
 			p.add(item{*tx, f}, most)
+		}
+		r.memory.part = p.size + columnSize*c.columns
+		if err := r.reserve(); err != nil {
+			return err
 		}
 	}
 }

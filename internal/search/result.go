@@ -91,6 +91,8 @@ type Statement struct {
 	Cut bool `json:"cut,omitempty"`
 	// Comment is true if the source has logged the statement beside its rows, which Match.Tables counts.
 	Comment bool `json:"comment,omitempty"`
+	// RolledBack is true if the statement was rolled back. It has still changed tables that cannot roll back.
+	RolledBack bool `json:"rolled_back,omitempty"`
 }
 
 // Note says what the search could not do. Each note comes once, for the newest transaction that it

@@ -10,6 +10,7 @@
 //	part         the matches and notes of one part
 //	collector    the matching changes of one transaction
 //	definitions  names of columns from the source, and the DDL that makes them invalid
+//	memory       keeps the search within the node's memory limit
 //	pacer        leaves the CPU to commits
 package search
 
@@ -20,6 +21,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/budget"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -46,6 +48,8 @@ type Searcher struct {
 	// CatchUp waits a short time until Binlog has all transactions that the source has committed. Its
 	// error wraps ErrBehind if some are known to be missing. Optional.
 	CatchUp func(ctx context.Context) error
+	// Memory is the node's budget. With little memory left, a search decodes less of huge rows. Optional.
+	Memory *budget.Budget
 
 	partSize uint64 // replaces the sizes of parts in tests
 }
@@ -90,6 +94,7 @@ type run struct {
 	lacking string
 	tested  bool
 
+	memory   memory
 	pacer    pacer
 	progress Progress
 	reported time.Time
@@ -97,15 +102,15 @@ type run struct {
 
 // Run searches, and passes each line of the result to emit, on the caller's goroutine. values says
 // whether the client may read data. An error of emit or the end of ctx ends the search. The last line
-// is Done, unless Run returns an error. Errors: ErrRequest, ErrValues, and those of Binlog.
+// is Done, unless Run returns an error. Errors: ErrRequest, ErrValues, *budget.ExceededError, and those
+// of Binlog.
 func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(Line) error) error {
 	if err := req.Check(values); err != nil {
 		return err
 	}
-	r := &run{
-		Searcher: s, req: req, values: values, emit: emit, xa: map[string]xaEnd{}, abandoned: map[int]gtid.Set{},
-		pacer: newPacer(s.Binlog.Changed), reported: time.Now(),
-	}
+	r := s.newRun(ctx, emit)
+	defer r.memory.close()
+	r.req, r.values = req, values
 	r.filter, _ = req.compile() // Check has returned the error
 	r.ctx = catalogue.WithProgress(ctx, func(p catalogue.Progress) {
 		r.progress.File = p.File
@@ -121,6 +126,15 @@ func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(
 		return err
 	}
 	return emit(Line{Done: &r.summary})
+}
+
+// newRun returns a search without a request. The caller must close its memory.
+func (s *Searcher) newRun(ctx context.Context, emit func(Line) error) *run {
+	st := s.Binlog.Brief()
+	return &run{
+		Searcher: s, ctx: ctx, emit: emit, status: st, xa: map[string]xaEnd{}, abandoned: map[int]gtid.Set{},
+		memory: newMemory(s.Memory, st.Source.Version), pacer: newPacer(s.Binlog.Changed), reported: time.Now(),
+	}
 }
 
 // search reads the parts until none is left, or the limit is reached.
@@ -210,9 +224,10 @@ func (r *run) open(in scan.Range, counts bool) (*scan.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	reader.Until, reader.MaxEvent = in.To, maxEvent
-	reader.Pace(func(bytes int) error {
-		if !r.pacer.due(bytes) {
+	reader.Until, reader.MaxEvent = in.To, r.memory.event
+	reader.Memory = r.memory.hold.Another()
+	reader.Pace(func(int) error {
+		if !r.pacer.due() {
 			return nil
 		}
 		at := reader.Position()

@@ -136,9 +136,11 @@ func TestNotes(t *testing.T) {
 			t.Errorf("%s, %+v: %+v, want %s", c.file, c.filter, got.notes, c.code)
 		}
 	}
-	behind := &Searcher{Binlog: binlogOf(t, "97-xa"), CatchUp: func(context.Context) error { return ErrBehind }}
-	if got := find(t, behind, Request{}, true); !got.has(NoteBehind) || !got.Incomplete {
-		t.Errorf("%+v", got.notes)
+	for _, err := range []error{ErrBehind, errors.New("the source is down")} {
+		behind := &Searcher{Binlog: binlogOf(t, "97-xa"), CatchUp: func(context.Context) error { return err }}
+		if got := find(t, behind, Request{}, true); !got.has(NoteBehind) || !got.Incomplete {
+			t.Errorf("%+v", got.notes)
+		}
 	}
 }
 
@@ -159,9 +161,9 @@ func TestCancel(t *testing.T) {
 }
 
 func TestPartKeepsTheNewest(t *testing.T) {
-	var p part
+	p := part{room: 1 << 20}
 	for i := range uint64(100) {
-		it := item{found: &found{text: maxKept / 10}}
+		it := item{found: &found{text: p.room / 10}}
 		it.tx.Position.Pos, it.tx.End.Pos = i, i+1
 		p.add(it, 0)
 	}
@@ -187,6 +189,12 @@ func TestPatterns(t *testing.T) {
 		like, err := parseLike(pattern)
 		if err != nil || like.matches(&scan.Statement{Text: " /* app **/ DROP\n TABLE a_b"}) != want {
 			t.Errorf("%s: %v, want %v", pattern, err, want)
+		}
+	}
+	drop, _ := parseLike("DROP%")
+	for _, text := range []string{"/*!40000 DROP DATABASE IF EXISTS d*/", "SET STATEMENT a=1 FOR DROP VIEW v"} {
+		if !drop.matches(&scan.Statement{Text: text}) {
+			t.Errorf("%s does not match", text)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (r *run) settleXA(it item) (bool, error) {
 		if r.xa[it.tx.XID] = endOf(&it.tx); len(r.xa) > maxXA {
 			return false, errManyXA
 		}
-		return false, nil
+		return false, r.reserve()
 	case scan.Prepared:
 	default:
 		return true, nil
@@ -70,6 +70,9 @@ type later struct {
 	took     time.Duration    // the time for reading it
 }
 
+// laterEvent is how many bytes of an event readLater looks at. It needs only the statements.
+const laterEvent = 1 << 20
+
 // readLater reads on to the present end of the binlog, and records DDL and the ends of XA transactions.
 func (r *run) readLater() error {
 	l := &r.later
@@ -86,6 +89,7 @@ func (r *run) readLater() error {
 		return err
 	}
 	defer reader.Close()
+	reader.MaxEvent = min(reader.MaxEvent, laterEvent)
 	for {
 		tx, err := reader.Next()
 		if errors.Is(err, io.EOF) {
@@ -113,6 +117,9 @@ func (r *run) readLater() error {
 		}
 		if len(l.ends)+len(l.prepared) > maxXA {
 			return errManyXA
+		}
+		if err := r.reserve(); err != nil {
+			return err
 		}
 	}
 }

@@ -41,6 +41,9 @@ func (s *Savepoints) Statement(text []byte, mark uint64) (from uint64, undone bo
 	return 0, false
 }
 
+// Size returns about how many bytes s needs. A name has at most 64 characters.
+func (s *Savepoints) Size() int { return 128 * len(s.marks) }
+
 // IsSavepoint reports whether the text of a QUERY event is SAVEPOINT or ROLLBACK TO.
 func IsSavepoint(text []byte) bool {
 	_, _, ok := parseSavepoint(text)
