@@ -30,7 +30,8 @@ const (
 	formGB18030
 )
 
-// Charset is a character set. There is one value for each, so pointers can be compared.
+// Charset is a character set. There is one value for each, so pointers can be compared. The exception is latin2:
+// its collation latin2_czech_cs has a value of its own, because it lacks some control characters in MariaDB.
 type Charset struct {
 	// Name is the name in MySQL 8.0 and later, for example utf8mb3.
 	Name string
@@ -54,9 +55,20 @@ func ByName(name string) *Charset {
 	return nil
 }
 
+// Of returns the character set of a column by the names in information_schema, or nil.
+func Of(name, collation string) *Charset {
+	if collation == czechName {
+		return &czech
+	}
+	return ByName(name)
+}
+
 // ByCollation returns the character set of a collation of MySQL or MariaDB, or nil if the id is unknown.
 func ByCollation(id uint64) *Charset {
 	const noPad = 1024 // MariaDB adds this to the id of a collation for its NO PAD variant
+	if id == czechID {
+		return &czech
+	}
 	if id >= noPad && id < noPad+256 {
 		id -= noPad
 	}
@@ -88,7 +100,7 @@ func (c *Charset) Decode(b []byte) (text string, ok bool) {
 		}
 		return string(b), true
 	}
-	d := decoder{Charset: c, differences: differences()[c.Name]}
+	d := decoder{Charset: c, differences: differences()[c.table()]}
 	out := make([]byte, 0, len(b)+len(b)/2)
 	for len(b) > 0 {
 		n := c.size(b)
@@ -102,6 +114,14 @@ func (c *Charset) Decode(b []byte) (text string, ok bool) {
 		out, b = utf8.AppendRune(out, r), b[n:]
 	}
 	return string(out), true
+}
+
+// table returns the name of c in differences.txt.
+func (c *Charset) table() string {
+	if c == &czech {
+		return czechName
+	}
+	return c.Name
 }
 
 // size returns the size of the first character of b. It can be more than len(b).

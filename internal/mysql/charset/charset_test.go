@@ -9,6 +9,7 @@ import (
 // known has texts as real servers convert them. "" means that they cannot.
 var known = []struct{ charset, bytes, text string }{
 	{"latin1", "73fcdf8081", "süß€\u0081"},
+	{"latin2", "7f80e8", "\x7f\u0080č"},
 	{"gbk", "d0a1d0b4", "小写"},
 	{"gbk", "d0", ""},
 	{"gb2312", "8140", ""},
@@ -36,6 +37,9 @@ func TestDecode(t *testing.T) {
 		if got, ok := ByName(c.charset).Decode(b); got != c.text || ok != (c.text != "") {
 			t.Errorf("%s %s is %q, %v; want %q", c.charset, c.bytes, got, ok, c.text)
 		}
+	}
+	if text, ok := ByCollation(czechID).Decode([]byte{0x7f}); ok {
+		t.Errorf("%s 7f is %q", czechName, text)
 	}
 	if ByName("klingon") != nil || ByCollation(0) != nil || ByCollation(5000) != nil {
 		t.Error("an unknown character set was found")

@@ -8,6 +8,11 @@ import (
 	"golang.org/x/text/encoding/traditionalchinese"
 )
 
+// czech is latin2 in the collation latin2_czech_cs, which has a table of its own.
+var czech = Charset{"latin2", 1, formSingle, charmap.ISO8859_2, nil}
+
+const czechName, czechID = "latin2_czech_cs", 2
+
 // all has the character sets of MySQL and MariaDB, the most common ones first. If golang.org/x/text lacks
 // a character set, its base is a similar one, and differences.txt has the rest.
 var all = [...]Charset{
@@ -39,7 +44,7 @@ var all = [...]Charset{
 	{"keybcs2", 1, formSingle, charmap.CodePage437, []int{37, 37, 73, 73}},
 	{"koi8r", 1, formSingle, charmap.KOI8R, []int{7, 7, 74, 74}},
 	{"koi8u", 1, formSingle, charmap.KOI8U, []int{22, 22, 75, 75}},
-	{"latin2", 1, formSingle, charmap.ISO8859_2, []int{2, 2, 9, 9, 21, 21, 27, 27, 77, 77}},
+	{"latin2", 1, formSingle, charmap.ISO8859_2, []int{9, 9, 21, 21, 27, 27, 77, 77}},
 	{"latin5", 1, formSingle, charmap.ISO8859_9, []int{30, 30, 78, 78}},
 	{"latin7", 1, formSingle, charmap.ISO8859_13, []int{20, 20, 41, 42, 79, 79}},
 	{"macce", 1, formSingle, charmap.Macintosh, []int{38, 38, 43, 43}},

@@ -22,7 +22,7 @@ var update = flag.Bool("update", false, "record differences.txt again, from all 
 type server struct {
 	*mysqltest.Instance
 	t          *testing.T
-	collations map[string][]string // by character set
+	collations map[*Charset][]string
 }
 
 func (s server) query(sql string) [][]string {
@@ -36,7 +36,7 @@ func (s server) query(sql string) [][]string {
 
 // start starts a server, and checks that each of its collations is known.
 func start(t *testing.T, f mysqltest.Flavour) server {
-	s := server{mysqltest.Start(t, mysqltest.Options{Flavour: f}), t, map[string][]string{}}
+	s := server{mysqltest.Start(t, mysqltest.Options{Flavour: f}), t, map[*Charset][]string{}}
 	var values []string
 	for i := range 256 {
 		values = append(values, fmt.Sprintf("(%d)", i))
@@ -51,10 +51,11 @@ func start(t *testing.T, f mysqltest.Flavour) server {
 	}
 	for _, row := range s.query(list) {
 		id, _ := strconv.ParseUint(row[0], 10, 64)
-		if c := ByCollation(id); c == nil || c != ByName(row[1]) {
+		c := ByCollation(id)
+		if c == nil || c != Of(row[1], row[2]) {
 			t.Errorf("%s: the collation %v is not known", f, row)
 		}
-		s.collations[row[1]] = append(s.collations[row[1]], row[2])
+		s.collations[c] = append(s.collations[c], row[2])
 	}
 	for _, row := range s.query("SELECT CHARACTER_SET_NAME, MAXLEN FROM information_schema.CHARACTER_SETS") {
 		if c := ByName(row[0]); c == nil || strconv.Itoa(c.MaxLength) != row[1] {
@@ -79,7 +80,7 @@ func (s server) convert(c *Charset, each func(code []byte, r rune)) {
 			" WHERE a.n IN (129, 130, 131, 132, 144, 227)"+
 			" AND b.n BETWEEN 48 AND 57 AND c.n BETWEEN 129 AND 254 AND e.n BETWEEN 48 AND 57")
 	}
-	collations := s.collations[c.Name]
+	collations := s.collations[c]
 	if c.form != formSingle { // only a collation of single bytes can have a table of its own
 		collations = collations[:min(1, len(collations))]
 	}
@@ -118,33 +119,40 @@ func TestServers(t *testing.T) {
 	for _, f := range []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MariaDB118} {
 		t.Run(string(f), func(t *testing.T) {
 			s := start(t, f)
-			for i := range all {
-				if all[i].base != nil {
-					compare(t, s, &all[i])
-				}
+			for _, c := range withTables() {
+				compare(t, s, c)
 			}
 		})
 	}
 }
 
-func compare(t *testing.T, s server, c *Charset) {
-	// The collations and the servers disagree about a few characters, and Decode converts none of these.
-	mostDisputed := 2
-	if c.Name == "latin2" { // the control characters 7F to 9F
-		mostDisputed = 33
+// withTables returns the character sets that are not Unicode or binary.
+func withTables() []*Charset {
+	out := []*Charset{&czech}
+	for i := range all {
+		if all[i].base != nil {
+			out = append(out, &all[i])
+		}
 	}
+	return out
+}
+
+// disputed reports whether the servers disagree about a code, so that Decode must not convert it. In
+// latin2_czech_cs, MySQL has the control characters from 7F to 9F, and MariaDB does not.
+func disputed(c *Charset, code uint32) bool { return c == &czech && code >= 0x7f && code <= 0x9f }
+
+func compare(t *testing.T, s server, c *Charset) {
 	var wrong []string
-	disputed := map[string]bool{}
 	s.convert(c, func(code []byte, r rune) {
-		switch text, ok := c.Decode(code); {
-		case ok && (r == none || text != string(r)):
+		if disputed(c, codeOf(code)) {
+			r = none
+		}
+		if text, ok := c.Decode(code); ok != (r != none) || ok && text != string(r) {
 			wrong = append(wrong, fmt.Sprintf("%x is %q, not %q", code, r, text))
-		case !ok && r != none:
-			disputed[fmt.Sprintf("%x", code)] = true
 		}
 	})
-	if len(wrong) > 0 || len(disputed) > mostDisputed {
-		t.Errorf("%s: %.20q; not converted: %.200s", c.Name, wrong[:min(len(wrong), 9)], fmt.Sprint(disputed))
+	if len(wrong) > 0 {
+		t.Errorf("%s: %d codes differ: %q", c.table(), len(wrong), wrong[:min(len(wrong), 9)])
 	}
 }
 
@@ -157,11 +165,7 @@ func record(t *testing.T) {
 		}
 	}
 	var out strings.Builder
-	for i := range all {
-		c := &all[i]
-		if c.base == nil {
-			continue
-		}
+	for _, c := range withTables() {
 		agreed, standard := map[uint32]rune{}, map[uint32]rune{}
 		d := decoder{Charset: c}
 		for _, s := range servers {
@@ -170,15 +174,16 @@ func record(t *testing.T) {
 					return
 				}
 				code := codeOf(b)
-				if other, seen := agreed[code]; seen && other != r {
-					t.Logf("%s %x is %x and, in %s, %x", c.Name, code, other, s.Name, r)
+				if other, seen := agreed[code]; disputed(c, code) {
 					r = none
+				} else if seen && other != r {
+					t.Fatalf("%s %x is %x and, in %s, %x", c.table(), code, other, s.Server.Version, r)
 				}
 				agreed[code], standard[code] = r, d.character(b)
 			})
 		}
 		for _, r := range ranges(agreed, standard) {
-			fmt.Fprintf(&out, "%s %x %x %x\n", c.Name, r.first, r.last, r.character)
+			fmt.Fprintf(&out, "%s %x %x %x\n", c.table(), r.first, r.last, r.character)
 		}
 	}
 	if err := os.WriteFile("differences.txt", []byte(out.String()), 0o644); err != nil {

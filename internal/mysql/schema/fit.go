@@ -111,7 +111,7 @@ func (c *Column) charset() *charset.Charset {
 	if c.Charset == "" {
 		return charset.ByName("binary")
 	}
-	return charset.ByName(c.Charset)
+	return charset.Of(c.Charset, c.Collation)
 }
 
 // formats has the types of MariaDB that the binlog describes as binary strings.
