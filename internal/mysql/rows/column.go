@@ -27,6 +27,9 @@ type Column struct {
 	// of the fraction, which the event lacks.
 	UnknownSize         bool
 	Nullable, Invisible bool
+
+	mariaDB bool
+	assumed bool // see Table.WithoutFractions
 }
 
 // Sign says whether a number can be negative.
@@ -125,11 +128,16 @@ func (c *Column) textual() bool {
 	return false
 }
 
+// mayBeAddress reports whether the event describes the column as it describes a UUID, an INET6 or an INET4.
+func (c *Column) mayBeAddress() bool {
+	return c.Type == TypeString && (c.Meta == 16 || c.Meta == 4) && (c.Charset == nil || c.Charset.Binary())
+}
+
 func (c *Column) compressed() bool { return c.Type == TypeMariaBlob || c.Type == TypeMariaVarchar }
 
 // describe reads the details of a type. Their size depends on the type.
 func (c *Column) describe(kind Type, r *binlog.Reader, mariaDB bool) {
-	c.Type = kind
+	c.Type, c.mariaDB = kind, mariaDB
 	switch kind {
 	case TypeFloat, TypeDouble, TypeBlob, TypeTinyBlob, TypeMediumBlob, TypeLongBlob, TypeGeometry, TypeJSON,
 		TypeVector, TypeTimestamp2, TypeDateTime2, TypeTime2, TypeMariaBlob:

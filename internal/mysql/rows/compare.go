@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
+	"net/netip"
 	"strconv"
 	"strings"
 )
@@ -37,6 +38,7 @@ func (c *Column) Equal(a, b Cell) bool {
 //   - Numbers match by value, so 1.5 matches 1.50. An integer of unknown sign matches both of its values.
 //   - Times match without the zeros at the end of their fraction.
 //   - Strings also match their bytes after 0x. Binary strings also match the bytes of the text.
+//   - UUIDs and IP addresses match in any notation, also in a BINARY column of their size.
 func (c *Column) Matcher(text string) func(Cell) bool {
 	match := c.matcher(text)
 	return func(cell Cell) bool { return cell.plain() && match(cell) }
@@ -81,33 +83,42 @@ func (c *Column) encodeInteger(text string) []byte {
 }
 
 func (c *Column) stringMatcher(text string) func(Cell) bool {
-	digits, isHex := strings.CutPrefix(text, "0x")
-	raw, err := hex.DecodeString(digits)
-	isHex = isHex && err == nil
+	raw, isRaw := c.encodeString(text)
 	direct := c.Format == FormatPlain && (c.Charset == nil || c.Charset.Binary() || c.Charset.UTF8())
-	if c.Format != FormatPlain {
-		text = strings.ToLower(text)
+	trim := func(b []byte) []byte { return b }
+	if c.Type == TypeString && (c.Charset == nil || c.Charset.Binary()) {
+		trim = func(b []byte) []byte { return bytes.TrimRight(b, "\x00") }
 	}
-	padded := c.Type == TypeString && (c.Charset == nil || c.Charset.Binary())
-	if padded {
-		raw = bytes.TrimRight(raw, "\x00")
-	}
+	raw = trim(raw)
 	return func(cell Cell) bool {
 		b, err := c.Content(cell)
-		bare := b
-		if padded {
-			bare = bytes.TrimRight(b, "\x00")
-		}
 		switch {
 		case err != nil:
 			return false
-		case isHex && bytes.Equal(bare, raw):
+		case isRaw && bytes.Equal(trim(b), raw):
 			return true
 		case direct:
-			return string(bare) == text
+			return string(trim(b)) == text
 		}
-		return c.stringValue(b).Text == text
+		// A character has at most 4 bytes, and its text at least 1. So long values need not be converted.
+		return len(b) <= 4*len(text) && c.stringValue(b).Text == text
 	}
+}
+
+// encodeString returns the bytes of a hexadecimal string, a UUID or an IP address.
+func (c *Column) encodeString(text string) (b []byte, ok bool) {
+	if digits, isHex := strings.CutPrefix(text, "0x"); isHex {
+		b, err := hex.DecodeString(digits)
+		return b, err == nil
+	}
+	if !c.mayBeAddress() {
+		return nil, false
+	}
+	if address, err := netip.ParseAddr(text); err == nil {
+		return address.AsSlice(), address.BitLen() == 8*int(c.Meta)
+	}
+	b, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
+	return b, err == nil && len(b) == 16 && c.Meta == 16
 }
 
 // trimFraction removes the zeros at the end of a fraction, and a point without digits.

@@ -96,6 +96,8 @@ func varint(r *binlog.Reader) (v uint64) {
 func (n node) object() bool { return n.kind == jsonSmallObject || n.kind == jsonLargeObject }
 func (n node) array() bool  { return n.kind == jsonSmallArray || n.kind == jsonLargeArray }
 
+func (n node) decimal() bool { return n.kind == jsonOpaque && Type(n.data[0]) == TypeNewDecimal }
+
 // offsetSize returns the size of the counts and offsets in an object or an array.
 func (n node) offsetSize() uint64 {
 	if n.kind == jsonLargeObject || n.kind == jsonLargeArray {
@@ -119,50 +121,66 @@ func (n node) text() []byte {
 	return r.Bytes(varint(&r))
 }
 
-// each calls visit with the members of an object or an array. It returns false if visit does, or if the
-// node is malformed.
+// cursor reads the members of an object or an array.
 //
 // The node has the number of members and its size in bytes, the offset and length of each key, the type and
 // offset of each value, and then the keys and values. Offsets count from the beginning of the node.
-func (n node) each(visit func(i int, m member) bool) bool {
-	size := n.offsetSize()
-	values := binlog.Reader{Rest: n.data}
-	count := values.Uint(size)
-	values.Bytes(size)
-	var keys binlog.Reader
+type cursor struct {
+	member      // the current one
+	left   int  // how many members follow
+	bad    bool // the node is malformed
+
+	of           node
+	keys, values binlog.Reader
+	room         int // the bytes that no member has used yet
+}
+
+func (n node) cursor() cursor {
+	c, size := cursor{of: n, values: binlog.Reader{Rest: n.data}}, n.offsetSize()
+	count := c.values.Uint(size)
+	c.values.Bytes(size)
 	if n.object() {
-		keys.Rest = values.Bytes(count * (size + 2))
+		c.keys.Rest = c.values.Bytes(count * (size + 2))
 	}
-	room := len(values.Rest) - int(count*(size+1))
-	for i := range int(count) {
-		var m member
-		in := binlog.Reader{Rest: n.data}
-		if n.object() {
-			in.Bytes(keys.Uint(size))
-			m.key = in.Bytes(keys.Uint(2))
-		}
-		m.kind = byte(values.Uint(1))
-		if m.inline(size) {
-			m.node = nodeAt(m.kind, values.Bytes(size))
-		} else {
-			m.node = nodeAt(m.kind, n.data[min(values.Uint(size), uint64(len(n.data))):])
-			room -= len(m.data)
-		}
-		// Members that share their bytes could give a short document a huge text.
-		room -= len(m.key)
-		if room < 0 || in.Bad || values.Bad || m.kind == jsonInvalid || !visit(i, m) {
-			return false
-		}
+	entries := c.values.Bytes(count * (size + 1))
+	if c.bad = c.values.Bad; !c.bad {
+		c.left, c.room, c.values.Rest = int(count), len(c.values.Rest), entries
 	}
-	return true
+	return c
+}
+
+// next moves to the next member. It returns false after the last one, and if the member is malformed.
+func (c *cursor) next() bool {
+	if c.left == 0 || c.bad {
+		return false
+	}
+	c.left--
+	data, size := c.of.data, c.of.offsetSize()
+	in := binlog.Reader{Rest: data}
+	if c.of.object() {
+		in.Bytes(c.keys.Uint(size))
+		c.key = in.Bytes(c.keys.Uint(2))
+	}
+	c.kind = byte(c.values.Uint(1))
+	if c.inline(size) {
+		c.node = nodeAt(c.kind, c.values.Bytes(size))
+	} else {
+		c.node = nodeAt(c.kind, data[min(c.values.Uint(size), uint64(len(data))):])
+		c.room -= len(c.data)
+	}
+	c.room -= len(c.key)
+	// Members that share their bytes could give a short document a huge text.
+	c.bad = c.room < 0 || in.Bad || c.kind == jsonInvalid
+	return !c.bad
 }
 
 func (n node) members() (list []member, ok bool) {
-	ok = n.each(func(_ int, m member) bool {
-		list = append(list, m)
-		return true
-	})
-	return list, ok
+	c := n.cursor()
+	list = make([]member, 0, c.left+1) // a diff may insert one
+	for c.next() {
+		list = append(list, c.member)
+	}
+	return list, !c.bad
 }
 
 // container returns an object or an array. As in MySQL, it is small if it fits into 64 KiB.
@@ -225,18 +243,27 @@ func (n node) sizeOf(members []member) (head, total uint64) {
 	return head, total
 }
 
-// equalJSON compares two values. It ignores the unused bytes that an update in place leaves.
+// equalJSON compares two values. It ignores the unused bytes that an update in place leaves, and the precision of
+// a DECIMAL, which a server chooses.
 func equalJSON(a, b node, depth int) bool {
 	switch {
 	case depth > maxDepth || a.kind == jsonInvalid || a.object() != b.object() || a.array() != b.array():
 		return false
+	case a.decimal() && b.decimal():
+		x, _, okX := opaqueText(a)
+		y, _, okY := opaqueText(b)
+		return okX && okY && x == y
 	case !a.object() && !a.array():
 		return a.kind == b.kind && bytes.Equal(a.data, b.data)
 	}
-	others, ok := b.members()
-	count := 0
-	return ok && a.each(func(i int, m member) bool {
-		count++
-		return i < len(others) && bytes.Equal(m.key, others[i].key) && equalJSON(m.node, others[i].node, depth+1)
-	}) && count == len(others)
+	x, y := a.cursor(), b.cursor()
+	if x.left != y.left {
+		return false
+	}
+	for x.next() && y.next() {
+		if !bytes.Equal(x.key, y.key) || !equalJSON(x.node, y.node, depth+1) {
+			return false
+		}
+	}
+	return !x.bad && !y.bad
 }

@@ -28,7 +28,9 @@ func (w *jsonWriter) print(text string) { w.out = append(w.out, text...) }
 func (w *jsonWriter) text(n node, depth int) bool {
 	switch n.kind {
 	case jsonSmallObject, jsonLargeObject, jsonSmallArray, jsonLargeArray:
-		return depth <= maxDepth && w.container(n, depth)
+		return w.container(n, depth, syntax{
+			[2]string{"{", "}"}, [2]string{"[", "]"}, ", ", ": ", (*jsonWriter).quote, (*jsonWriter).text,
+		})
 	case jsonLiteral:
 		w.print([...]string{"null", "true", "false"}[n.data[0]])
 	case jsonInt16, jsonInt32, jsonInt64:
@@ -51,24 +53,35 @@ func (w *jsonWriter) text(n node, depth int) bool {
 	return true
 }
 
-func (w *jsonWriter) container(n node, depth int) bool {
-	brackets := "[]"
+// syntax says how an object or an array is written.
+type syntax struct {
+	object, array [2]string // what precedes and follows the members
+	comma, colon  string
+	key           func(*jsonWriter, []byte)
+	value         func(w *jsonWriter, n node, depth int) bool
+}
+
+func (w *jsonWriter) container(n node, depth int, s syntax) bool {
+	brackets := s.array
 	if n.object() {
-		brackets = "{}"
+		brackets = s.object
 	}
-	w.print(brackets[:1])
-	ok := n.each(func(i int, m member) bool {
-		if i > 0 {
-			w.print(", ")
-		}
+	w.print(brackets[0])
+	c := n.cursor()
+	for c.next() {
 		if n.object() {
-			w.quote(m.key)
-			w.print(": ")
+			s.key(w, c.key)
+			w.print(s.colon)
 		}
-		return w.text(m.node, depth+1)
-	})
-	w.print(brackets[1:])
-	return ok
+		if depth > maxDepth || !s.value(w, c.node, depth+1) {
+			return false
+		}
+		if c.left > 0 {
+			w.print(s.comma)
+		}
+	}
+	w.print(brackets[1])
+	return !c.bad
 }
 
 // quote escapes the characters that MySQL escapes, which are fewer than in encoding/json.
@@ -152,7 +165,10 @@ func appendJSONLiteral(dst, b []byte) ([]byte, error) {
 func (w *jsonWriter) expression(n node, depth int) bool {
 	switch n.kind {
 	case jsonSmallObject, jsonLargeObject, jsonSmallArray, jsonLargeArray:
-		return depth <= maxDepth && w.constructor(n, depth)
+		return w.container(n, depth, syntax{
+			[2]string{"JSON_OBJECT(", ")"}, [2]string{"JSON_ARRAY(", ")"}, ",", ",",
+			(*jsonWriter).literal, (*jsonWriter).expression,
+		})
 	case jsonLiteral:
 		w.print([...]string{"NULL", "TRUE", "FALSE"}[n.data[0]])
 	case jsonInt16, jsonInt32, jsonInt64:
@@ -164,7 +180,7 @@ func (w *jsonWriter) expression(n node, depth int) bool {
 		w.out, err = appendDouble(w.out, float(n.data))
 		return err == nil
 	case jsonString:
-		w.out = appendString(w.out, "utf8mb4", n.text())
+		w.literal(n.text())
 	case jsonOpaque:
 		if Type(n.data[0]) == TypeVarchar {
 			w.out = appendString(w.out, "binary", n.text())
@@ -172,28 +188,22 @@ func (w *jsonWriter) expression(n node, depth int) bool {
 		}
 		text, cast, ok := opaqueText(n)
 		w.out = fmt.Appendf(w.out, "CAST('%s' AS %s)", text, cast)
-		return ok && cast != ""
+		return ok && cast != "" && !longTime(n)
 	default:
 		return false
 	}
 	return true
 }
 
-func (w *jsonWriter) constructor(n node, depth int) bool {
-	if n.object() {
-		w.print("JSON_OBJECT(")
-	} else {
-		w.print("JSON_ARRAY(")
+// longTime reports whether an opaque value is a TIME of 32 hours or more. MySQL 8.0 and 8.4 change such a value
+// when they put it into a document: 543 hours become 415.
+func longTime(n node) bool {
+	if Type(n.data[0]) != TypeTime {
+		return false
 	}
-	ok := n.each(func(i int, m member) bool {
-		if i > 0 {
-			w.print(",")
-		}
-		if n.object() {
-			w.out = append(appendString(w.out, "utf8mb4", m.key), ',')
-		}
-		return w.expression(m.node, depth+1)
-	})
-	w.print(")")
-	return ok
+	r := binlog.Reader{Rest: n.text()}
+	_, v := split(int64(r.Uint(8)))
+	return v>>36 >= 32
 }
+
+func (w *jsonWriter) literal(text []byte) { w.out = appendString(w.out, "utf8mb4", text) }

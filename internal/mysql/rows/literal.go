@@ -14,9 +14,14 @@ import (
 // A TIMESTAMP is in UTC, and needs time_zone='+00:00'. A server accepts zero dates, invalid dates and the
 // empty value of an ENUM only with an sql_mode that allows them. ENUM and SET are numbers.
 //
+// In a JSON document, a TIMESTAMP becomes a DATETIME with the same text, and the server chooses the precision
+// of a DECIMAL.
+//
 // The error wraps ErrInexact if no such expression is known. dst is unchanged then.
 func (c *Column) AppendLiteral(dst []byte, cell Cell) ([]byte, error) {
 	switch {
+	case c.assumed:
+		return dst, fmt.Errorf("%w: %s", ErrInexact, inexactAssumed)
 	case cell.Null:
 		return append(dst, "NULL"...), nil
 	case cell.Absent:
@@ -32,6 +37,8 @@ func (c *Column) AppendLiteral(dst []byte, cell Cell) ([]byte, error) {
 		return dst, fmt.Errorf("%w: %w", ErrInexact, err)
 	case c.textual() && c.Charset != nil:
 		return appendString(dst, c.Charset.Name, b), nil
+	case c.mariaDB && c.mayBeAddress() && len(b) < int(c.Meta): // an address needs its zeros, and a CHAR has none
+		return dst, fmt.Errorf("%w: %s", ErrInexact, inexactCharset)
 	case c.textual(), c.Type == TypeGeometry, c.Type == TypeVector:
 		return appendString(dst, "binary", b), nil // a column of any character set stores these bytes unchanged
 	}
@@ -62,8 +69,11 @@ func appendString(dst []byte, charset string, b []byte) []byte {
 // appendDouble appends a number with an exponent, which makes it a DOUBLE. A FLOAT needs all digits of its
 // value as a DOUBLE, because a server compares it as one.
 func appendDouble(dst []byte, f float64) ([]byte, error) {
-	if math.IsNaN(f) || math.IsInf(f, 0) {
+	switch {
+	case math.IsNaN(f) || math.IsInf(f, 0):
 		return dst, fmt.Errorf("%w: SQL has no literal for %v", ErrInexact, f)
+	case f == 0 && math.Signbit(f): // MariaDB reads -0e0 as 0
+		return append(dst, "(-1e-300*1e-300)"...), nil
 	}
 	return strconv.AppendFloat(dst, f, 'e', -1, 64), nil
 }

@@ -90,8 +90,9 @@ func (r *Reader) reset(ev []byte, c binlog.Checksum) error {
 	if err != nil {
 		return err
 	}
-	var compressed, ok bool
-	if r.Change, r.Version, compressed, r.partial, ok = kindOf(kind); !ok {
+	e := encodings[kind]
+	r.Change, r.Version, r.partial = e.change, e.version, kind == binlog.TypePartialUpdateRows
+	if r.Change == "" {
 		return fmt.Errorf("%w: a %s event has no rows", ErrMalformed, kind)
 	}
 	in.Bytes(6)
@@ -118,7 +119,7 @@ func (r *Reader) reset(ev []byte, c binlog.Checksum) error {
 	r.Before.reset(r.table, r.BeforeColumns)
 	r.After.reset(r.table, r.AfterColumns)
 	r.rest = in.Rest
-	if compressed {
+	if e.compressed {
 		return r.inflate()
 	}
 	return nil

@@ -16,44 +16,31 @@ const (
 	Delete Change = "delete"
 )
 
-// kindOf returns what the events of a type do, and how they are encoded.
-func kindOf(t binlog.EventType) (c Change, version int, compressed, partial, ok bool) {
-	switch t {
-	case binlog.TypeWriteRowsV1:
-		return Insert, 1, false, false, true
-	case binlog.TypeUpdateRowsV1:
-		return Update, 1, false, false, true
-	case binlog.TypeDeleteRowsV1:
-		return Delete, 1, false, false, true
-	case binlog.TypeWriteRows:
-		return Insert, 2, false, false, true
-	case binlog.TypeUpdateRows:
-		return Update, 2, false, false, true
-	case binlog.TypeDeleteRows:
-		return Delete, 2, false, false, true
-	case binlog.TypePartialUpdateRows:
-		return Update, 2, false, true, true
-	case binlog.TypeMariaWriteRowsCompressedV1:
-		return Insert, 1, true, false, true
-	case binlog.TypeMariaUpdateRowsCompressedV1:
-		return Update, 1, true, false, true
-	case binlog.TypeMariaDeleteRowsCompressedV1:
-		return Delete, 1, true, false, true
-	case binlog.TypeMariaWriteRowsCompressed:
-		return Insert, 2, true, false, true
-	case binlog.TypeMariaUpdateRowsCompressed:
-		return Update, 2, true, false, true
-	case binlog.TypeMariaDeleteRowsCompressed:
-		return Delete, 2, true, false, true
-	}
-	return "", 0, false, false, false
+// encoding says what the events of a type do, and how they are encoded.
+type encoding struct {
+	change     Change // "" for events without rows
+	version    int
+	compressed bool
+}
+
+var encodings = [256]encoding{
+	binlog.TypeWriteRowsV1:                 {Insert, 1, false},
+	binlog.TypeUpdateRowsV1:                {Update, 1, false},
+	binlog.TypeDeleteRowsV1:                {Delete, 1, false},
+	binlog.TypeWriteRows:                   {Insert, 2, false},
+	binlog.TypeUpdateRows:                  {Update, 2, false},
+	binlog.TypeDeleteRows:                  {Delete, 2, false},
+	binlog.TypePartialUpdateRows:           {Update, 2, false},
+	binlog.TypeMariaWriteRowsCompressedV1:  {Insert, 1, true},
+	binlog.TypeMariaUpdateRowsCompressedV1: {Update, 1, true},
+	binlog.TypeMariaDeleteRowsCompressedV1: {Delete, 1, true},
+	binlog.TypeMariaWriteRowsCompressed:    {Insert, 2, true},
+	binlog.TypeMariaUpdateRowsCompressed:   {Update, 2, true},
+	binlog.TypeMariaDeleteRowsCompressed:   {Delete, 2, true},
 }
 
 // ChangeOf returns what the events of a type do to rows, or "" for events without rows.
-func ChangeOf(t binlog.EventType) Change {
-	c, _, _, _, _ := kindOf(t)
-	return c
-}
+func ChangeOf(t binlog.EventType) Change { return encodings[t].change }
 
 // TableID returns the id of the table that a rows event changes. head is at least the event's header and
 // its first 6 bytes.
@@ -87,14 +74,20 @@ func Parse(ev []byte, c binlog.Checksum, t *Table, each func(Row) bool) error {
 	return r.Err()
 }
 
-// Values decodes all cells of an image. It returns nil for the image that an insert or a delete lacks.
+// Values decodes all cells of an image. It returns nil for the image that an insert or a delete lacks. After
+// 16 MiB of text, the remaining values are Cut, because compressed columns can give a short row a huge text.
 func (t *Table) Values(m *Image) []Value {
 	if len(m.places) == 0 {
 		return nil
 	}
-	out := make([]Value, len(t.Columns))
+	out, room := make([]Value, len(t.Columns)), 16<<20
 	for i := range out {
-		out[i] = t.Columns[i].Value(m.Cell(i))
+		cell := m.Cell(i)
+		if room < 0 && cell.Raw != nil {
+			cell = Cell{Cut: true}
+		}
+		out[i] = t.Columns[i].Value(cell)
+		room -= len(out[i].Text)
 	}
 	return out
 }

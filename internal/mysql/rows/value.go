@@ -3,7 +3,6 @@ package rows
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"math"
 	"net/netip"
@@ -37,14 +36,23 @@ const (
 	inexactMembers = "the binlog has only the number of the value"
 	inexactPartial = "the binlog has only the changes of the document"
 	inexactBytes   = "the stored bytes are not valid for the type"
+	inexactAssumed = "the row is read as if its times had no fraction of a second: MariaDB's old format does not say"
 )
 
 // Value decodes a cell of the column.
 func (c *Column) Value(cell Cell) Value {
+	v := c.value(cell)
+	if c.assumed && !v.Absent && !v.Cut {
+		v.Inexact = inexactAssumed
+	}
+	return v
+}
+
+func (c *Column) value(cell Cell) Value {
 	if cell.Null || cell.Absent || cell.Cut {
 		return Value{Null: cell.Null, Absent: cell.Absent, Cut: cell.Cut}
 	}
-	b, err := c.Content(cell)
+	b, err := c.content(cell, maxInflatedText)
 	switch {
 	case err != nil:
 		return Value{Text: hexText(cell.Raw), Inexact: err.Error()}
@@ -59,10 +67,11 @@ func (c *Column) Value(cell Cell) Value {
 	switch c.Type {
 	case TypeNull:
 		return Value{Null: true}
-	case TypeFloat:
-		return Value{Text: string(appendFloat(nil, float(b), 32))}
-	case TypeDouble:
-		return Value{Text: string(appendFloat(nil, float(b), 64))}
+	case TypeFloat, TypeDouble:
+		if c.mariaDB && float(b) == 0 { // MariaDB stores -0, but does not print its sign
+			return Value{Text: "0"}
+		}
+		return Value{Text: string(appendFloat(nil, float(b), 8*len(b)))}
 	case TypeNewDecimal:
 		return Value{Text: r.Decimal(int(c.Meta>>8), int(c.Meta&0xff))}
 	case TypeYear:
@@ -87,8 +96,10 @@ func (c *Column) Value(cell Cell) Value {
 }
 
 // Content returns the bytes of a value without its length. It decompresses them, and adds the zeros at the end
-// of a BINARY value, which the binlog omits.
-func (c *Column) Content(cell Cell) ([]byte, error) {
+// of a BINARY value, which the binlog omits. The error wraps ErrTooLarge if a compressed value exceeds 64 MiB.
+func (c *Column) Content(cell Cell) ([]byte, error) { return c.content(cell, maxInflatedValue) }
+
+func (c *Column) content(cell Cell, maxInflated uint64) ([]byte, error) {
 	b, l := cell.Raw, c.layout()
 	switch {
 	case l >= 0 && int(l) == len(b):
@@ -99,7 +110,7 @@ func (c *Column) Content(cell Cell) ([]byte, error) {
 	b = b[-l:]
 	switch {
 	case c.compressed():
-		return inflateValue(b)
+		return inflateValue(b, maxInflated)
 	case c.Type == TypeString && c.Charset.Binary() && len(b) < int(c.Meta):
 		padded := make([]byte, c.Meta)
 		copy(padded, b)
@@ -223,7 +234,17 @@ func printable(b []byte) bool {
 	})
 }
 
-func hexText(b []byte) string { return "0x" + strings.ToUpper(hex.EncodeToString(b)) }
+func hexText(b []byte) string {
+	const digits = "0123456789ABCDEF"
+	var text strings.Builder
+	text.Grow(2 + 2*len(b)) // a value can have many megabytes, so it is not copied
+	text.WriteString("0x")
+	for _, x := range b {
+		text.WriteByte(digits[x>>4])
+		text.WriteByte(digits[x&15])
+	}
+	return text.String()
+}
 
 func vectorValue(b []byte) Value {
 	if len(b)%4 != 0 {

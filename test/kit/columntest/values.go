@@ -48,10 +48,12 @@ func (g *Generator) digits(n int) (out string) {
 
 func (g *Generator) double() string {
 	f := math.Float64frombits(g.Uint64() &^ (1 << 52)) // the exponent is never that of NaN
-	switch g.IntN(3) {
+	switch g.IntN(16) {
 	case 0:
+		return "(-1e-300 * 1e-300)" // -0
+	case 1, 2, 3, 4, 5:
 		f = g.NormFloat64() * math.Pow10(g.IntN(40)-20)
-	case 1:
+	case 6, 7, 8, 9, 10:
 		return fmt.Sprintf("%de%d", g.IntN(200)-100, g.IntN(40)-20)
 	}
 	return strconv.FormatFloat(f, 'e', -1, 64)
@@ -70,14 +72,15 @@ func (g *Generator) clock(hours int) string {
 func (g *Generator) document() string { return "JSON_EXTRACT(JSON_ARRAY(" + g.JSON(3) + "), '$[0]')" }
 
 // JSON returns an argument for MySQL's JSON functions, with at most depth levels of objects and arrays. Its
-// values have the types of JSON, and decimal, temporal and binary types.
+// values have the types of JSON, and decimal, temporal and binary types. A TIME has less than 32 hours,
+// because MySQL 8.0 and 8.4 change longer ones.
 func (g *Generator) JSON(depth int) string {
 	if depth == 0 || g.IntN(4) == 0 {
 		return Pick(g, "NULL", "TRUE", "FALSE", g.double(), g.double(), g.text(g.IntN(9)), g.text(g.length(200)),
 			fmt.Sprintf("CAST(%d AS SIGNED)", int64(g.bits())>>g.IntN(64)),
 			fmt.Sprintf("CAST(%d AS UNSIGNED)", g.bits()>>g.IntN(64)),
 			fmt.Sprintf("CAST(%s%s.%s AS DECIMAL(20,4))", Pick(g, "0", "-1"), g.digits(g.IntN(12)), g.digits(4)),
-			"DATE'2026-12-24'", "TIME'"+Pick(g, "", "-")+g.clock(800)+"'", "TIMESTAMP'1999-01-31 "+g.clock(24)+"'",
+			"DATE'2026-12-24'", "TIME'"+Pick(g, "", "-")+g.clock(32)+"'", "TIMESTAMP'1999-01-31 "+g.clock(24)+"'",
 			"_binary "+g.bytes(g.IntN(130)))
 	}
 	name := Pick(g, "JSON_OBJECT", "JSON_ARRAY")
