@@ -22,7 +22,7 @@ func harmless() map[string][]string {
 	return map[string][]string{
 		"only reads": {
 			"archive get", "archive list", "archive verify", "binlog find", "binlog get", "binlog list", "check",
-			"binlog search", "config show",
+			"binlog search", "config show", "undo",
 			"export",
 			"events", "health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
 			"source show", "status", "user list", "verify",

@@ -178,6 +178,7 @@ func testConfig() Config {
 		Servers:    newServers(),
 		Restore:    restorer{},
 		Search:     searcher{},
+		Undo:       undoer{},
 		Primary:    func() string { return "db1:3306" },
 		Dumps:      &dumps{},
 		Variables:  newVariables(),

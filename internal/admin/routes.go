@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/switchover"
+	"kingbus/internal/undo"
 )
 
 // route is a request that the API answers. The mux and openapi.json are generated from all routes.
@@ -245,6 +246,12 @@ func (s *Server) binlogRoutes() []route {
 			"Find transactions by time, table, kind of change, statement, size or value, the newest first. The " +
 				"read-only token gets no statements and rows. To end the search, close the connection",
 			search.Request{}, manyOf{SearchLine{}},
+		},
+		{
+			"POST", "/api/v1/undo", "writeUndoScript", mayRead, s.undo,
+			"Write a script for the mysql client that reverses transactions. Changes nothing. To end the work, close " +
+				"the connection",
+			undo.Request{}, manyOf{UndoLine{}},
 		},
 		{
 			"GET", "/api/v1/binlogs/{name}", "downloadBinlog", mayRead, s.binlog,

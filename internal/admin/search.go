@@ -43,11 +43,16 @@ func (s *Server) admitSearch(r *http.Request, req search.Request) (done func(), 
 	if callerOf(r.Context()).rights < mayLook {
 		return nil, fail(CodeUnauthorized, "a search needs a login")
 	}
-	if s.cfg.Search == nil {
-		return nil, fail(CodeUnavailable, "this node cannot search")
-	}
 	if err := req.Check(mayReadData(r)); err != nil {
 		return nil, err
+	}
+	return s.admitScan(s.cfg.Search != nil)
+}
+
+// admitScan counts a search or an undo until done is called. able says that the node has that part.
+func (s *Server) admitScan(able bool) (done func(), err error) {
+	if !able {
+		return nil, fail(CodeUnavailable, "this node cannot search")
 	}
 	select {
 	case s.searches <- struct{}{}:
@@ -61,14 +66,18 @@ func (s *Server) admitSearch(r *http.Request, req search.Request) (done func(), 
 	}
 }
 
-// runSearch runs a search until the client leaves or the server stops.
 func (s *Server) runSearch(r *http.Request, req search.Request, emit func(search.Line) error) error {
+	return s.runScan(r, func(ctx context.Context) error { return s.cfg.Search.Run(ctx, req, mayReadData(r), emit) })
+}
+
+// runScan runs a search or an undo until the client leaves or the server stops.
+func (s *Server) runScan(r *http.Request, run func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
-	err := s.cfg.Search.Run(ctx, req, mayReadData(r), emit)
+	err := run(ctx)
 	if err != nil && s.stopping.Err() != nil {
-		return &failure{CodeUnavailable, errors.New("the node is shutting down"), "search again on another node"}
+		return &failure{CodeUnavailable, errors.New("the node is shutting down"), "use another node"}
 	}
 	return err
 }

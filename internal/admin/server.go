@@ -48,6 +48,7 @@ type Config struct {
 	NewHistory func(context.Context, history.Request) (history.Plan, error)
 	Restore    Restore
 	Search     Searcher // optional
+	Undo       Undoer   // optional
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps

@@ -52,6 +52,7 @@ func (n *Node) startAdmin() error {
 		Inspect:    n.inspect,
 		Restore:    n.restorer(),
 		Search:     n.searcher(),
+		Undo:       n.undoer(),
 		Dumps:      n.server,
 		Variables:  n.variables,
 		Settings:   n.cfg.Given(),

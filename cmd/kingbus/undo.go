@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/undo"
+)
+
+const undoPath = "/api/v1/undo"
+
+const undoHelp = `Write a script for the mysql client that reverses transactions (flashback). Name them by GTID,
+GTID set or position, or give the filters of ` + "`kingbus binlog search`" + `. --table, --kind, --statement
+and --where also limit which row changes of a transaction are undone. Without --out, the command
+only prints what the script would do. kingbus itself changes no data.
+
+Run the script at the source: mysql < FILE. It is one transaction, and restores each row exactly.
+Triggers do not fire. If a row is no longer as the mistake left it, the script changes nothing.
+The command names such rows beforehand, and writes no script unless you give --skip-changed.
+
+The command refuses what the binlog cannot reverse: DDL and TRUNCATE, statement format, row images
+that are not full, a table that was altered since or cannot roll back, and rows that foreign keys
+have changed without a trace. It then prints the ` + "`kingbus restore`" + ` command to use instead.
+
+The node reads the definitions of the tables from the source. One of its accounts there needs
+REFERENCES on *.*, and for --plain-sql also TRIGGER. Otherwise, give an account with --user.
+
+The exit code is 0 only if the script is complete.`
+
+func undoCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "undo [GTID | FILE:POS]... --out FILE",
+		Short: "Write a script that reverses transactions, such as a wrong DELETE",
+		Long:  undoHelp,
+		Example: `  kingbus undo 3e11fa47-71ca-11e1-9e33-c80aa9429562:1234 --out undo.sql    # then: mysql < undo.sql
+  kingbus undo 0-1-100 0-1-107 --table shop.orders --out undo.sql          # MariaDB, only one table
+  kingbus undo binlog.000042:1355 --skip-changed --out undo.sql
+  kingbus undo --table shop.orders --since 30m --kind delete               # only print the plan
+  kingbus undo --table shop.orders --since 1h --where id=42 --plain-sql --user admin --out undo.sql`,
+		Args: cobra.ArbitraryArgs,
+	}
+	var req undo.Request
+	filter, flags := filterFlags(cmd), cmd.Flags()
+	file := flags.String("out", "", "write the script to this new file")
+	flags.BoolVar(&req.SkipChanged, "skip-changed", false, "leave out the rows that were changed later")
+	flags.BoolVar(&req.PlainSQL, "plain-sql", false, "write INSERT, UPDATE and DELETE instead of BINLOG statements, "+
+		"for managed services; the tables must have no triggers")
+	flags.BoolVar(&req.IgnoreCascades, "ignore-cascades", false, "restore parent rows although the child rows that "+
+		"their foreign keys have deleted or changed stay as they are")
+	flags.IntVar(&req.History, "history", 0, "the history of the GTIDs, if several have them")
+	flags.StringVar(&req.User, "user", "", "account at the source with which the node reads the tables' definitions")
+	password := flags.String("password-file", "",
+		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
+	out, ask := jsonFlag(cmd, p), askFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		req.Transactions, req.DryRun = args, !flags.Changed("out")
+		if req.Filter, err = filter(); err == nil {
+			err = req.Check()
+		}
+		switch {
+		case err != nil:
+			return withCode(exitUsage, err)
+		case !req.DryRun && (*file == "" || *file == "-"):
+			return usageError("--out needs the name of a file, because a script may only run when it is complete")
+		case req.User == "" && flags.Changed("password-file"):
+			return usageError("--password-file needs --user")
+		}
+		c, err := ask()
+		if err == nil && req.User != "" {
+			req.Password, err = readSecret(p, *password)
+		}
+		if err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		err = runUndo(ctx, c, out, req, *file)
+		if answered(err, admin.CodeBadRequest) {
+			return withCode(exitUsage, err)
+		}
+		return withCode(exitFailed, err)
+	}
+	return cmd
+}
+
+// undone is what `kingbus undo --json` prints.
+type undone struct {
+	undo.Plan
+	// File is the script, and Size its size in bytes. Both are missing if none was written.
+	File string `json:"file,omitempty"`
+	Size int64  `json:"size,omitempty"`
+}
+
+var errRowsChanged = errors.New("rows were changed later")
+
+// runUndo writes the script, and prints its plan.
+func runUndo(ctx context.Context, c *client, out printer, req undo.Request, file string) (err error) {
+	var result undone
+	receive := func(w io.Writer) (err error) {
+		if result.Plan, err = c.undo(ctx, req, w, out.p.stderr); err == nil && !result.Complete {
+			return errRowsChanged
+		}
+		return err
+	}
+	if req.DryRun {
+		err = receive(io.Discard)
+	} else if result.Size, err = writeNew(file, receive); err == nil {
+		result.File = file
+	}
+	if err != nil && !errors.Is(err, errRowsChanged) {
+		return err
+	}
+	for _, warning := range result.Warnings {
+		fmt.Fprintf(out.p.stderr, "warning: %s\n", printable(warning))
+	}
+	if err := out.result(result, undoText(result)); err != nil || result.Complete {
+		return err
+	}
+	return changedError(result.Plan)
+}
+
+// undo lets the node write a script to w, and shows the progress.
+func (c *client) undo(ctx context.Context, req undo.Request, w, stderr io.Writer) (plan undo.Plan, err error) {
+	resp, err := c.do(ctx, http.MethodPost, undoPath, req)
+	if err != nil {
+		return plan, err
+	}
+	defer closeBody(resp)
+	shown := newProgress(stderr, "")
+	defer shown.end()
+	for d := json.NewDecoder(resp.Body); ; {
+		var line admin.UndoLine
+		switch err := d.Decode(&line); {
+		case err != nil && ctx.Err() != nil:
+			return plan, errors.New("interrupted; no script was written")
+		case err != nil:
+			return plan, fmt.Errorf("the connection to the node has ended, so no script was written: %w. "+
+				"Look at its log, or use another node", err)
+		case line.Failure != nil:
+			return plan, &answerError{*line.Failure}
+		case line.Plan != nil:
+			return *line.Plan, nil
+		case line.Progress != nil:
+			showUndo(shown, *line.Progress)
+		}
+		if _, err := io.WriteString(w, line.Script); err != nil {
+			return plan, err
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"kingbus/internal/budget"
+	"kingbus/internal/mysql/schema"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/raftlog/vfs"
+	"kingbus/internal/source"
+	"kingbus/internal/undo"
+)
+
+func (n *Node) undoer() *undo.Undoer {
+	return &undo.Undoer{
+		Search: n.searcher(), Define: n.defineWhole, Dir: n.cfg.DataDir, Room: n.roomForUndo, Reserve: n.reserveForUndo,
+	}
+}
+
+// defineWhole implements undo.Undoer.Define.
+func (n *Node) defineWhole(ctx context.Context, as undo.Account, database, name string) (*schema.Table, error) {
+	var best *schema.Table
+	read := func(q schema.Querier) error {
+		t, err := schema.Read(ctx, q, database, name)
+		if err != nil {
+			return err
+		}
+		if best == nil || t.ChildrenKnown {
+			best = t
+		}
+		if !t.ChildrenKnown || !t.TriggersKnown {
+			return errors.New("another account may see more")
+		}
+		return nil
+	}
+	var err error
+	if as.User == "" {
+		err = n.onTables(ctx, read)
+	} else {
+		err = n.asAccount(ctx, as, read)
+	}
+	if best != nil {
+		return best, nil
+	}
+	return nil, err
+}
+
+// asAccount calls do with a connection to the source that has the login of a request.
+func (n *Node) asAccount(ctx context.Context, as undo.Account, do func(schema.Querier) error) error {
+	f := n.following.Load()
+	if f.source.Addr() == "" {
+		return errors.New("no source is configured")
+	}
+	trust, err := wire.LoadClientTLS(f.source.TLSFiles)
+	if err != nil {
+		return fmt.Errorf("TLS towards the source: %w", err)
+	}
+	login := n.sourceLogin(f, trust)
+	login.User, login.ClearPassword = as.User, false
+	login.Password = func(context.Context) ([]byte, error) { return []byte(as.Password), nil }
+	c, err := source.Login(ctx, login)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }() // it has only read
+	return do(c)
+}
+
+// roomForUndo implements undo.Undoer.Room. Temporary files must not make retention remove binlog files.
+func (n *Node) roomForUndo() error {
+	space, err := (vfs.OS{}).Space(n.cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	if space.Free < 2*n.cfg.DiskReserve+min(space.Total/20, 1<<30) {
+		return &undo.Refusal{
+			Why:  "the disk of " + n.cfg.DataDir + " has too little space for a temporary copy of the rows",
+			Next: "use another node, or free some space",
+		}
+	}
+	return nil
+}
+
+// reserveForUndo implements undo.Undoer.Reserve.
+func (n *Node) reserveForUndo() (memory int, release func(), err error) {
+	memory = int(min(n.memory.Status().Clients/6, 1<<30))
+	client := n.memory.Client()
+	client.SetAccount("kingbus undo")
+	if err := client.Take(budget.BinlogEvents, memory); err != nil {
+		client.Close()
+		return 0, nil, &undo.Refusal{
+			Why: "the clients of this node use too much of its memory", Next: "use another node, or raise memory-limit",
+		}
+	}
+	return memory, client.Close, nil
+}

@@ -1,0 +1,203 @@
+package undo
+
+import (
+	"bytes"
+	"hash/maphash"
+	"strings"
+
+	"kingbus/internal/mysql/rows"
+)
+
+// flagSQLForeignKeys is the flag of MySQL's rows events that says that the changes of cascading foreign
+// keys are in the binlog too (USE_SQL_FOREIGN_KEY_F, since 9.6).
+const flagSQLForeignKeys = 1 << 4
+
+// origin is what the changes of one event have in common.
+type origin struct {
+	shape   *shape
+	flags   uint16
+	version int
+	// beforeColumns and afterColumns are the bitmaps of the columns in the images.
+	beforeColumns, afterColumns string
+}
+
+// change is the change of one row. It owns its memory.
+type change struct {
+	*origin
+	kind   rows.Change
+	chosen bool
+	// before is empty for an insert, and after for a delete.
+	before, after image
+}
+
+// image is a row before or after a change.
+type image struct {
+	raw    []byte
+	digest uint64
+	row    token
+	// key has the literals of the table's key. values has those of the stored columns, for plain SQL.
+	key, values []string
+	// unique, parents and children have one entry for each unique key and foreign key of the table.
+	unique, parents, children []reference
+	// label names the row for people.
+	label string
+}
+
+// reference is the value of the columns of a unique key or a foreign key.
+type reference struct {
+	token    token // 0 if a column is NULL
+	literals []string
+}
+
+// at returns an entry of an image. An empty image has none.
+func at(list []reference, i int) reference {
+	if list == nil {
+		return reference{}
+	}
+	return list[i]
+}
+
+// cascadesLogged reports whether the binlog has all changes that foreign keys have added to this one.
+func (c *change) cascadesLogged() bool {
+	return c.flags&rows.FlagNoForeignKeyChecks != 0 || c.sqlForeignKeys()
+}
+
+func (c *change) sqlForeignKeys() bool {
+	return !c.shape.layout.MariaDB && c.flags&flagSQLForeignKeys != 0
+}
+
+// decoder turns row images into images.
+type decoder struct {
+	seed maphash.Seed
+	// labels and values say whether chosen images need these fields.
+	labels, values bool
+	forms          []byte
+}
+
+// token is a hash that stands for a row, or for the value of a key. Two equal hashes of different things
+// cannot harm the data: the script checks the rows.
+type token uint64
+
+// Kinds of tokens. A foreign key has one for each of its tables.
+const (
+	tokenRow = iota
+	tokenParent
+	tokenChild
+	tokenUnique // and the following numbers
+)
+
+// tokenOf returns the token for the forms in d.
+func (d *decoder) tokenOf(kind int, owner ...string) token {
+	var h maphash.Hash
+	h.SetSeed(d.seed)
+	for _, part := range owner {
+		_, _ = h.WriteString(part) // a hash never fails
+		_ = h.WriteByte(0)
+	}
+	_, _ = h.Write(d.forms)
+	return token(h.Sum64()).as(kind)
+}
+
+// as returns the token of the same value for another kind. It is not 0.
+func (t token) as(kind int) token { return t&^0xff | token(kind&0x7f) | 0x80 }
+
+// change decodes the present row. Only a chosen row gets what the script needs.
+func (d *decoder) change(from *origin, r *rows.Reader, chosen bool) (c change, err error) {
+	if err := r.Resolve(); err != nil {
+		return c, err
+	}
+	s := from.shape
+	c = change{origin: from, kind: r.Change}
+	if chosen {
+		c.chosen, _ = s.wants(r) // the collector has refused what is not known
+	}
+	if c.kind != rows.Insert {
+		c.before, err = d.image(s, &r.Before, c.chosen)
+	}
+	if c.kind != rows.Delete && err == nil {
+		c.after, err = d.image(s, &r.After, c.chosen)
+	}
+	if c.chosen && d.values && c.kind != rows.Insert && err == nil {
+		c.before.values, err = s.literals(&r.Before, s.stored)
+	}
+	return c, err
+}
+
+func (d *decoder) image(s *shape, m *rows.Image, chosen bool) (out image, err error) {
+	if d.forms, _, err = s.appendForms(d.forms[:0], m, s.stored); err != nil {
+		return out, err
+	}
+	if chosen {
+		out.raw, out.digest = bytes.Clone(m.Raw), digestOf(d.forms)
+		if out.key, err = s.literals(m, s.key); err != nil {
+			return out, err
+		}
+	}
+	refer := func(list []reference, columns []int, literals bool, kind int, owner ...string) []reference {
+		var r reference
+		var null bool
+		if err == nil {
+			d.forms, null, err = s.appendForms(d.forms[:0], m, columns)
+		}
+		if err == nil && !null {
+			r.token = d.tokenOf(kind, owner...)
+		}
+		if err == nil && !null && literals {
+			r.literals, err = s.literals(m, columns)
+		}
+		return append(list, r)
+	}
+	if d.labels {
+		out.row = d.tokenOf(tokenRow, s.Schema, s.Table)
+		for i, columns := range s.unique {
+			out.unique = refer(out.unique, columns, false, tokenUnique+i, s.Schema, s.Table)
+		}
+	}
+	for _, l := range s.parents {
+		out.parents = refer(out.parents, l.columns, chosen, tokenChild, l.id)
+	}
+	for _, l := range s.children {
+		out.children = refer(out.children, l.columns, chosen, tokenParent, l.id)
+	}
+	if d.labels && chosen {
+		out.label = s.label(m)
+	}
+	return out, err
+}
+
+func (s *shape) literals(m *rows.Image, columns []int) (out []string, err error) {
+	var space [64]byte
+	out = make([]string, len(columns))
+	for n, i := range columns {
+		b, err := s.layout.Columns[i].AppendLiteral(space[:0], m.Cell(i))
+		if err != nil {
+			return nil, err
+		}
+		out[n] = string(b)
+	}
+	return out, nil
+}
+
+// label returns the key of a row as text, or its first columns.
+func (s *shape) label(m *rows.Image) string {
+	const maxColumns, maxValue = 4, 64
+	columns := s.key
+	if columns == nil {
+		columns = s.stored[:min(len(s.stored), maxColumns)]
+	}
+	var b strings.Builder
+	for n, i := range columns {
+		v := s.layout.Columns[i].Value(m.Cell(i))
+		switch {
+		case v.Null:
+			v.Text = "NULL"
+		case len(v.Text) > maxValue:
+			v.Text = strings.ToValidUTF8(v.Text[:maxValue], "") + "…"
+		}
+		if n > 0 {
+			b.WriteString(", ")
+		}
+		b.WriteString(s.def.Columns[i].Name + "=" + v.Text)
+	}
+	return b.String()
+}

@@ -1,0 +1,138 @@
+package undo
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/scan"
+	"kingbus/internal/search"
+	"kingbus/internal/stream"
+)
+
+// choose writes the positions at which the transactions of the request begin, the newest first.
+func (j *job) choose(ctx context.Context, beginnings *spool) error {
+	add := func(p binlog.Position) error {
+		return beginnings.add(binary.LittleEndian.AppendUint64(nil, p.Pos), []byte(p.File))
+	}
+	if len(j.req.Transactions) == 0 {
+		return j.Search.Run(ctx, search.Request{Filter: j.req.Filter}, true, func(l search.Line) error {
+			return j.searched(l, add)
+		})
+	}
+	_ = j.catchUp(ctx) // the transactions may be here all the same, and the collector checks again
+	all, err := j.locate(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range all {
+		if err := add(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// beginningOf decodes a record that choose has written.
+func beginningOf(record []byte) binlog.Position {
+	return binlog.Position{Pos: binary.LittleEndian.Uint64(record), File: string(record[8:])}
+}
+
+// searched handles a line of the search for the filters.
+func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
+	switch {
+	case l.Progress != nil:
+		return j.report(Progress{PhaseSearch, l.Progress.Done, l.Progress.Total})
+	case l.Note != nil && l.Note.Incomplete:
+		return &Refusal{
+			"the filters may miss transactions: " + l.Note.Text,
+			"narrow the filters, or name the transactions that `kingbus binlog search` finds. For changes that the " +
+				"binlog lacks, restore a backup on a spare server, and run `kingbus restore --to TIME`",
+		}
+	case l.Note != nil:
+		j.warn("%s", l.Note.Text)
+	case l.Match == nil:
+	case l.Match.Prepared:
+		j.warn("the XA transaction at %s is left out, because it is not committed", l.Match.Position)
+	case l.Match.Abandoned:
+		j.warn("the transaction at %s is left out, because only an earlier history has it", l.Match.Position)
+	default:
+		return add(l.Match.Position)
+	}
+	return nil
+}
+
+// locate returns where the named transactions begin, the newest first.
+func (j *job) locate(ctx context.Context) (all []binlog.Position, err error) {
+	gtids, positions, _ := j.req.named() // Check has returned the error
+	b := j.Search.Binlog
+	for _, g := range gtids {
+		place, err := b.Find(ctx, stream.Target{GTID: g, History: j.req.History})
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", g, err)
+		}
+		all = append(all, place.Position)
+	}
+	for _, p := range positions {
+		at, err := scan.Boundary(ctx, b, p)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", p, err)
+		}
+		all = append(all, at)
+	}
+	files := b.Status().Files
+	for i := range all {
+		if all[i], err = rowsOf(ctx, b, files, all[i]); err != nil {
+			return nil, err
+		}
+	}
+	slices.SortFunc(all, func(a, b binlog.Position) int {
+		switch {
+		case a.After(b):
+			return -1
+		case b.After(a):
+			return 1
+		}
+		return 0
+	})
+	return slices.Compact(all), nil
+}
+
+// catchUp waits until the node has all transactions of the source.
+func (j *job) catchUp(ctx context.Context) error {
+	if j.Search.CatchUp == nil {
+		return nil
+	}
+	return j.Search.CatchUp(ctx)
+}
+
+// end returns the end of the binlog. That must include each DDL that the definitions read so far reflect.
+func (j *job) end(ctx context.Context) (binlog.Position, error) {
+	err := j.catchUp(ctx)
+	if errors.Is(err, search.ErrBehind) {
+		return binlog.Position{}, &Refusal{
+			fmt.Sprintf("it is unknown whether the tables were altered since: %v", err),
+			"look at `kingbus status`, and run the command again when the node has caught up",
+		}
+	}
+	if err != nil {
+		j.warn("the node may lack the newest transactions: %v. The script checks all rows when it runs", err)
+	}
+	return j.Search.Binlog.Brief().End, nil
+}
+
+// isAbandoned reports whether only an earlier history has a transaction. The source lacks its changes.
+func (j *job) isAbandoned(tx *scan.Transaction) bool {
+	list := j.status.Histories
+	n := list.Of(tx.Position.File)
+	if n == list.Current() || tx.GTID.IsZero() {
+		return false
+	}
+	if _, known := j.abandoned[n]; !known {
+		j.abandoned[n] = list.AbandonedAfter(n)
+	}
+	return j.abandoned[n].Contains(tx.GTID)
+}

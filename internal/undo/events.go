@@ -1,0 +1,165 @@
+package undo
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"slices"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
+	"kingbus/internal/stream"
+)
+
+const (
+	tableIDSize = 6
+	// lineLength is the length of the lines of a BINLOG statement.
+	lineLength = 76
+	// flagNoCheckConstraints is MariaDB's flag for rows that were written without CHECK constraints.
+	flagNoCheckConstraints = 1 << 7
+)
+
+// events creates the events of BINLOG statements. Their row images are those of the binlog, byte for byte.
+type events struct {
+	format   []byte
+	checksum binlog.Checksum
+	header   binlog.Header
+	// linked says that a table has foreign keys, which the script checks instead of the server.
+	linked bool
+	buffer []byte
+}
+
+func newEvents(j *job, format binlog.FormatDescription) events {
+	_, now := j.Search.Binlog.Timestamp(stream.When{}) // the source logs the restored rows with this time
+	e := events{
+		format: j.format, header: binlog.Header{Timestamp: uint32(now.Unix()), ServerID: j.serverID},
+		linked: slices.ContainsFunc(j.chosen, func(t *table) bool { return len(t.parents)+len(t.children) > 0 }),
+	}
+	if format.Checksum == binlog.ChecksumCRC32 {
+		e.checksum = format.Checksum
+	}
+	return e
+}
+
+// formatDescription returns the event that must precede all others. It does not say that a server has
+// started, because that would close the session's temporary tables.
+func (e *events) formatDescription() []byte {
+	const created = binlog.HeaderSize + 52
+	event := bytes.Clone(e.format)
+	h, _ := binlog.ParseHeader(event) // the event was parsed before
+	h.Flags = 0
+	h.Put(event)
+	clear(event[created : created+4])
+	if f, err := binlog.ParseFormatDescription(event); err != nil || f.HasChecksum {
+		binlog.UpdateChecksum(event)
+	}
+	return event
+}
+
+// inverse returns the events that undo a step, as those of one statement. They are valid until the next call.
+func (e *events) inverse(s *step) []byte {
+	e.buffer = e.buffer[:0]
+	for _, p := range s.parts {
+		start := e.begin(p.shape)
+		e.buffer = append(e.buffer, p.shape.body...)
+		e.end(start, binlog.TypeTableMap)
+	}
+	var flags uint16
+	if e.linked {
+		flags = rows.FlagNoForeignKeyChecks
+	}
+	for i := range s.changes {
+		if c := &s.changes[i]; c.shape.layout.MariaDB {
+			flags |= c.flags & flagNoCheckConstraints
+		}
+	}
+	for changes := s.changes; len(changes) > 0; {
+		n := oneEvent(changes)
+		if n == len(changes) {
+			flags |= rows.FlagStatementEnd
+		}
+		e.rows(changes[:n], flags)
+		changes = changes[n:]
+	}
+	return e.buffer
+}
+
+// oneEvent returns how many of the first changes fit into one event. In a table without a primary key, MySQL
+// finds all rows of an event in one scan. So it would miss a row that the same event has written.
+func oneEvent(changes []change) (n int) {
+	first := &changes[0]
+	removed, written := map[uint64]bool{}, map[uint64]bool{}
+	for ; n < len(changes); n++ {
+		c := &changes[n]
+		if c.shape != first.shape || c.kind != first.kind || c.beforeColumns != first.beforeColumns ||
+			c.afterColumns != first.afterColumns {
+			break
+		}
+		if c.kind != rows.Update || c.shape.primary {
+			continue
+		}
+		if written[c.after.digest] || removed[c.before.digest] {
+			break
+		}
+		removed[c.after.digest], written[c.before.digest] = true, true
+	}
+	return n
+}
+
+// rows appends an event for changes of one kind and shape.
+func (e *events) rows(changes []change, flags uint16) {
+	first := &changes[0]
+	start := e.begin(first.shape)
+	e.buffer = binary.LittleEndian.AppendUint16(e.buffer, flags)
+	kind := binlog.TypeWriteRowsV1
+	if first.version == 2 {
+		kind, e.buffer = binlog.TypeWriteRows, append(e.buffer, 2, 0) // no extra data
+	}
+	columns := len(first.shape.layout.Columns)
+	if columns <= 250 {
+		e.buffer = append(e.buffer, byte(columns))
+	} else {
+		e.buffer = binary.LittleEndian.AppendUint16(append(e.buffer, 252), uint16(columns))
+	}
+	e.buffer = append(append(e.buffer, first.afterColumns...), first.beforeColumns...)
+	switch first.kind { // in both versions, the types of updates and deletes follow that of inserts
+	case rows.Update:
+		kind++
+	case rows.Insert:
+		kind += 2
+	case rows.Delete:
+	}
+	for i := range changes {
+		e.buffer = append(append(e.buffer, changes[i].after.raw...), changes[i].before.raw...)
+	}
+	e.end(start, kind)
+}
+
+// begin appends room for a header, and the id of a table. It returns where the event begins.
+func (e *events) begin(s *shape) (start int) {
+	start = len(e.buffer)
+	e.buffer = append(e.buffer, make([]byte, binlog.HeaderSize)...)
+	e.buffer = append(binary.LittleEndian.AppendUint32(e.buffer, uint32(s.number+1)), 0, 0)
+	return start
+}
+
+// end completes the event that begins at start.
+func (e *events) end(start int, kind binlog.EventType) {
+	e.buffer = append(e.buffer, make([]byte, e.checksum.Size())...)
+	event, h := e.buffer[start:], e.header
+	h.Type, h.Length = kind, uint32(len(event))
+	h.Put(event)
+	if e.checksum == binlog.ChecksumCRC32 {
+		binlog.UpdateChecksum(event)
+	}
+}
+
+// binlog adds a BINLOG statement, which must be the last one of the packet.
+func (s *script) binlog(events []byte) {
+	s.run("BINLOG '\n")
+	for line := range slices.Chunk(events, lineLength/4*3) {
+		s.packet.Write(append(base64.StdEncoding.AppendEncode(s.packet.AvailableBuffer(), line), '\n'))
+	}
+	s.packet.WriteByte('\'')
+	s.afterBinlog = true
+}

@@ -1,0 +1,117 @@
+package undo
+
+import (
+	"math/bits"
+	"slices"
+
+	"kingbus/internal/mysql/rows"
+)
+
+// later finds the changes that cannot be undone because of later ones. It gets all changes, the newest first.
+//
+// For each token, it counts how many rows with the token the changes that stay have added or removed. A
+// change that is left out stays, too. So the changes that depend on it are found in the same way.
+type later struct {
+	// watched is a Bloom filter of the tokens that chosen changes depend on. It keeps unrelated changes out
+	// of counts.
+	watched []uint64
+	counts  map[token]count
+}
+
+type count struct {
+	added int
+	by    string // the oldest of the transactions
+}
+
+// countSize is about the memory of an entry of later.counts, in bytes.
+const countSize = 128
+
+// newLater returns a later for a number of chosen changes, whose filter has at most a number of bytes.
+func newLater(changes uint64, memory int) *later {
+	const least = 1 << 10
+	return &later{watched: make([]uint64, max(least, min(changes, uint64(memory/8)))), counts: map[token]count{}}
+}
+
+// place returns a word of the filter, and the bits in it that stand for a token.
+func (l *later) place(t token) (word *uint64, mask uint64) {
+	mixed := uint64(t) * 0x9e3779b97f4a7c15
+	i, _ := bits.Mul64(mixed, uint64(len(l.watched)))
+	for shift := 8; shift < 32; shift += 6 {
+		mask |= 1 << (mixed >> shift & 63)
+	}
+	return &l.watched[i], mask
+}
+
+// need is a condition for undoing a change.
+type need struct {
+	token token
+	// present is true if later changes must not have removed the token, and false if they must not have
+	// added it.
+	present bool
+	why     string
+}
+
+// needs appends the conditions for undoing a change.
+func (c *change) needs(list []need) []need {
+	s := c.shape
+	if c.kind != rows.Delete {
+		list = append(list, need{c.after.row, true, "changed or deleted"})
+	} else if s.key == nil {
+		list = append(list, need{c.before.row, false, "inserted again"})
+	}
+	for i, r := range c.before.unique {
+		if r.token != 0 && r.token != at(c.after.unique, i).token {
+			list = append(list, need{r.token, false, "its unique key was used again"})
+		}
+	}
+	for i, r := range c.after.children {
+		if r.token != 0 && r.token != at(c.before.children, i).token {
+			list = append(list, need{r.token.as(tokenChild), false, "a child row was added"})
+		}
+	}
+	for i, r := range c.before.parents {
+		if r.token != 0 && r.token != at(c.after.parents, i).token {
+			list = append(list, need{r.token.as(tokenParent), true, "its parent row was removed"})
+		}
+	}
+	return list
+}
+
+// watch notes the conditions of a chosen change. Call it for all of them first.
+func (l *later) watch(needs []need) {
+	for _, n := range needs {
+		word, mask := l.place(n.token)
+		*word |= mask
+	}
+}
+
+// conflict returns the first condition that a later transaction has broken, and that transaction.
+func (l *later) conflict(needs []need) (why, by string) {
+	for _, n := range needs {
+		if c := l.counts[n.token]; n.present && c.added < 0 || !n.present && c.added > 0 {
+			return n.why, c.by
+		}
+	}
+	return "", ""
+}
+
+// stays counts a change that is not undone.
+func (l *later) stays(c *change, by string) {
+	for i, m := range []*image{&c.before, &c.after} {
+		l.add(m.row, 2*i-1, by)
+		for _, r := range slices.Concat(m.unique, m.parents, m.children) {
+			l.add(r.token, 2*i-1, by)
+		}
+	}
+}
+
+func (l *later) add(t token, n int, by string) {
+	if word, mask := l.place(t); t == 0 || *word&mask != mask {
+		return
+	}
+	if n += l.counts[t].added; n == 0 {
+		delete(l.counts, t)
+	} else {
+		l.counts[t] = count{n, by}
+	}
+}

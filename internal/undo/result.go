@@ -1,0 +1,73 @@
+package undo
+
+import "time"
+
+// Line is a part of the result. It has exactly one field. Plan is the last line.
+type Line struct {
+	Progress *Progress `json:"progress,omitempty"`
+	// Script is the next piece of the script.
+	Script string `json:"script,omitempty"`
+	Plan   *Plan  `json:"plan,omitempty"`
+}
+
+// Progress says how far the work has come.
+type Progress struct {
+	// Phase is search, read or write.
+	Phase string `json:"phase"`
+	// Done and Total are bytes of the binlog. In the phase write, they are row changes.
+	Done  uint64 `json:"done"`
+	Total uint64 `json:"total"`
+}
+
+// The phases.
+const (
+	PhaseSearch = "search"
+	PhaseRead   = "read"
+	PhaseWrite  = "write"
+)
+
+// Plan says what a script does.
+type Plan struct {
+	// Transactions counts the transactions from First to Last that are undone.
+	Transactions uint64      `json:"transactions"`
+	First        Transaction `json:"first"`
+	Last         Transaction `json:"last"`
+	Tables       []TablePlan `json:"tables"`
+	// Changed counts the row changes that cannot be undone because of later ones. ChangedRows has the
+	// first 100.
+	Changed     uint64       `json:"changed"`
+	ChangedRows []ChangedRow `json:"changed_rows"`
+	Warnings    []string     `json:"warnings"`
+	// Packet is the max_allowed_packet that the server and the client need, in bytes.
+	Packet int `json:"packet"`
+	// Restore is the command that brings a restored backup to the moment before First.
+	Restore string `json:"restore"`
+	// Complete is false if the script must be discarded, because rows were changed later.
+	Complete bool `json:"complete"`
+}
+
+// Transaction names a transaction.
+type Transaction struct {
+	// Name is its GTID, or its position if it has none.
+	Name      string    `json:"name"`
+	Committed time.Time `json:"committed"`
+}
+
+// TablePlan counts the rows of a table that the script inserts, updates and deletes.
+type TablePlan struct {
+	Schema string `json:"schema"`
+	Name   string `json:"name"`
+	Insert uint64 `json:"insert"`
+	Update uint64 `json:"update"`
+	Delete uint64 `json:"delete"`
+}
+
+// ChangedRow is a row whose change cannot be undone.
+type ChangedRow struct {
+	Table string `json:"table"`
+	// Row has the columns of the key with their values, or the first columns if there is no key.
+	Row string `json:"row"`
+	Why string `json:"why"`
+	// By names the later transaction.
+	By string `json:"by"`
+}

@@ -1,0 +1,203 @@
+package undo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"slices"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
+)
+
+// reverser is the second pass.
+type reverser struct {
+	*job
+	reader  rows.Reader
+	decoder decoder
+	changes []change // of one event
+	needs   []need
+	later   *later // nil if all changes in the spool are undone
+	script  *script
+	done    uint64
+}
+
+func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
+	r := &reverser{job: j, decoder: decoder{seed: maphash.MakeSeed(), labels: j.others, values: j.req.PlainSQL}}
+	r.reader.MaxInflated = j.maxEvent()
+	if j.others {
+		r.later = newLater(j.rows, j.memory/2)
+		if err := r.each(ctx, true, r.watch); err != nil {
+			return err
+		}
+	}
+	if r.script, err = newScript(j, w); err != nil {
+		return err
+	}
+	defer r.script.close()
+	if err := r.each(ctx, false, r.undo); err != nil {
+		return err
+	}
+	var undone uint64
+	for _, t := range j.chosen {
+		n := t.plan.Insert + t.plan.Update + t.plan.Delete
+		if n > 0 {
+			j.plan.Tables, undone = append(j.plan.Tables, t.plan), undone+n
+		}
+		if t.key == nil && t.plan.Insert > 0 {
+			j.warn("%s has no key, so a second run of the script may insert its rows again", t)
+		}
+	}
+	if j.plan.Complete = undone > 0 && !r.discarded(); !j.plan.Complete {
+		return nil
+	}
+	return r.script.finish(ctx)
+}
+
+// discarded reports whether nobody will get the script.
+func (r *reverser) discarded() bool { return r.plan.Changed > 0 && !r.req.SkipChanged }
+
+// each calls f with the committed changes in the spool and their transactions, the newest first.
+func (r *reverser) each(ctx context.Context, onlyChosen bool, f func(c *change, transaction string) error) error {
+	var transaction string
+	return r.spool.backwards(ctx, func(record []byte) error {
+		in := binlog.Reader{Rest: record}
+		s, chosen, checksum := r.shapes[in.Uint(2)], in.Uint(1) == 1, binlog.Checksum(in.Uint(1))
+		if name := in.Bytes(in.Uint(2)); string(name) != transaction {
+			transaction = string(name)
+		}
+		if r.void[transaction] || onlyChosen && !chosen {
+			return nil
+		}
+		err := r.decode(s, in.Rest, checksum, chosen)
+		switch {
+		case err != nil && !chosen:
+			r.warn("some later changes of %s cannot be decoded. The script checks all rows when it runs", s.table)
+			return nil
+		case errors.Is(err, rows.ErrInexact) && r.req.PlainSQL:
+			return &Refusal{
+				fmt.Sprintf("plain SQL cannot restore a value of %s in %s exactly: %v", s.table, transaction, err),
+				"leave out --plain-sql, or " + r.useBackup(),
+			}
+		case err != nil:
+			return r.rowsError(transaction, s.table, err)
+		}
+		for i := range slices.Backward(r.changes) {
+			if err := f(&r.changes[i], transaction); err != nil {
+				return err
+			}
+		}
+		return r.report(Progress{PhaseWrite, r.done, r.rows})
+	})
+}
+
+// decode sets r.changes to the rows of an event.
+func (r *reverser) decode(s *shape, event []byte, checksum binlog.Checksum, chosen bool) error {
+	r.changes = r.changes[:0]
+	if err := r.reader.Reset(event, checksum, s.layout); err != nil {
+		return err
+	}
+	in := &r.reader
+	from := &origin{s, in.Flags, in.Version, string(in.BeforeColumns), string(in.AfterColumns)}
+	for r.reader.Next() {
+		c, err := r.decoder.change(from, &r.reader, chosen)
+		if err != nil {
+			return err
+		}
+		r.changes = append(r.changes, c)
+		if len(r.changes) > r.memory/(4*changeSize) {
+			return rows.ErrTooLarge
+		}
+	}
+	return r.reader.Err()
+}
+
+// changeSize is about the least memory of a change, in bytes.
+const changeSize = 512
+
+func (r *reverser) watch(c *change, _ string) error {
+	if c.chosen {
+		r.needs = c.needs(r.needs[:0])
+		r.later.watch(r.needs)
+	}
+	return nil
+}
+
+// undo passes a change to the script, unless it stays.
+func (r *reverser) undo(c *change, transaction string) error {
+	if !c.chosen {
+		return r.stays(c, transaction)
+	}
+	r.done++
+	if err := r.checkCascades(c, transaction); err != nil {
+		return err
+	}
+	if r.later != nil {
+		r.needs = c.needs(r.needs[:0])
+		if why, by := r.later.conflict(r.needs); why != "" {
+			r.leaveOut(c, why, by)
+			return r.stays(c, by)
+		}
+	}
+	switch p := &c.shape.plan; c.kind {
+	case rows.Insert:
+		p.Delete++
+	case rows.Update:
+		p.Update++
+	case rows.Delete:
+		p.Insert++
+	}
+	if r.discarded() {
+		return nil
+	}
+	return r.script.add(c)
+}
+
+func (r *reverser) leaveOut(c *change, why, by string) {
+	r.plan.Changed++
+	label := c.after.label
+	if c.kind == rows.Delete {
+		label = c.before.label
+	}
+	if len(r.plan.ChangedRows) < maxListed {
+		r.plan.ChangedRows = append(r.plan.ChangedRows, ChangedRow{c.shape.String(), label, why, by})
+	}
+}
+
+func (r *reverser) stays(c *change, by string) error {
+	r.later.stays(c, by)
+	if limit := r.memory / 2 / countSize; len(r.later.counts) > limit {
+		return &Refusal{
+			fmt.Sprintf("too many rows were changed later to keep track of them: about %d, some by %s", limit, by),
+			"if the mistake is not undone already, raise memory-limit of the node, or " + r.useBackup(),
+		}
+	}
+	return nil
+}
+
+// checkCascades refuses a change that may have changed child rows without a trace in the binlog.
+func (r *reverser) checkCascades(c *change, transaction string) error {
+	if c.cascadesLogged() {
+		return nil
+	}
+	for i, before := range c.before.children {
+		l := c.shape.children[i]
+		if !l.acts(c.kind) || before.token == 0 || before.token == at(c.after.children, i).token {
+			continue
+		}
+		if r.req.IgnoreCascades {
+			r.warn("the script does not restore the rows of %s.%s that the foreign key %s has changed",
+				l.Schema, l.Table, l.Name)
+			continue
+		}
+		return &Refusal{
+			fmt.Sprintf("in %s, the foreign key %s may have deleted or changed rows of %s.%s, and the binlog "+
+				"lacks these rows", transaction, l.Name, l.Schema, l.Table),
+			fmt.Sprintf("to get back only the rows of %s, give --ignore-cascades. For all rows, %s", c.shape.table,
+				r.useBackup()),
+		}
+	}
+	return nil
+}

@@ -1,0 +1,292 @@
+package undo
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math/big"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysql/binlog"
+)
+
+// script writes the text for the mysql client.
+//
+// The client sends several statements as one packet, and the server skips the rest of a packet after an
+// error. Each packet first checks the number in @kingbus_undo, and raises it after its guards. So after an
+// error, a lost connection or a missing part, no later packet does anything, even if the client goes on.
+//
+// A BINLOG statement must be the last one of its packet: MySQL breaks the protocol otherwise. So the next
+// packet checks its result. A deadlock rolls the whole transaction back, which removes a savepoint that the
+// last packet needs.
+type script struct {
+	*job
+	w       io.Writer
+	mariaDB bool
+	events  events
+	step    step
+
+	packet  bytes.Buffer
+	packets int
+	// afterBinlog says that the previous packet ended with a BINLOG statement.
+	afterBinlog bool
+	// pending has the statements that check the previous step.
+	pending []string
+	// final has the statements that check foreign keys after the last step.
+	final *spool
+	// totals has what the script adds to each table without a key.
+	totals map[*table]*total
+	err    error
+}
+
+const (
+	// sqlMode lets the server store every value that a table can have.
+	sqlMode = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"
+	// maxPacket is the highest max_allowed_packet.
+	maxPacket = 1 << 30
+	// packetMargin is added to the size of a packet, because max_allowed_packet is rounded down.
+	packetMargin = 2 << 10
+	// committed is the value of @kingbus_undo after the commit.
+	committed = -1
+)
+
+// sessionVariables are what the script changes, and restores at its end.
+var sessionVariables = []string{
+	"sql_mode", "time_zone", "autocommit", "foreign_key_checks", "unique_checks", "sql_safe_updates",
+	"character_set_client", "character_set_results", "collation_connection",
+}
+
+func newScript(j *job, w io.Writer) (*script, error) {
+	format, err := binlog.ParseFormatDescription(j.format)
+	if err != nil {
+		return nil, err
+	}
+	s := &script{job: j, w: w, mariaDB: binlog.IsMariaDB(format.Server()), totals: map[*table]*total{}}
+	s.events = newEvents(j, format)
+	if s.final, err = j.newSpool(); err != nil {
+		return nil, err
+	}
+	s.header()
+	s.prologue()
+	return s, nil
+}
+
+func (s *script) close() { s.final.close() }
+
+// print writes text outside of packets.
+func (s *script) print(format string, args ...any) {
+	if s.err == nil {
+		_, s.err = fmt.Fprintf(s.w, format, args...)
+	}
+}
+
+// run adds statements to the packet. They must have no text from the binlog, except through safe.
+func (s *script) run(statements ...string) {
+	for _, statement := range statements {
+		if s.packet.Len() > 0 {
+			s.packet.WriteString(";\n")
+		}
+		s.packet.WriteString(statement)
+	}
+}
+
+// send ends the packet.
+func (s *script) send() {
+	size := s.packet.Len() + packetMargin
+	if size > maxPacket && s.err == nil {
+		s.err = s.refuse("a row needs a statement of %d bytes, and servers accept at most %d", size, maxPacket)
+	}
+	s.plan.Packet = max(s.plan.Packet, size)
+	s.packet.WriteString("//\n")
+	if s.err == nil {
+		_, s.err = s.packet.WriteTo(s.w)
+	}
+	s.packet.Reset()
+}
+
+// fail returns a statement that fails with a message unless a condition holds. SIGNAL cannot have a
+// condition outside of stored programs, but the error for a wrong sql_mode repeats the value.
+func fail(unless, message string) string {
+	return "SET sql_mode = IF(" + unless + ", @@sql_mode, 'kingbus undo: " + harmless(message) + "')"
+}
+
+// require returns statements that stop the script unless a condition holds.
+func require(condition, message string) string {
+	return safe("SET @kingbus_ok = ("+condition+")") + ";\n" + fail("@kingbus_ok", "NOTHING IS CHANGED: "+message)
+}
+
+// begin starts a packet that runs only if all before it have succeeded.
+func (s *script) begin() {
+	condition := fmt.Sprintf("@kingbus_undo = %d", s.packets)
+	if s.afterBinlog {
+		condition += " AND @@error_count = 0"
+	}
+	s.run(require(condition, "an earlier statement has failed"))
+	s.run(s.pending...)
+	s.pending, s.afterBinlog = s.pending[:0], false
+}
+
+// pass allows the next packet to run.
+func (s *script) pass() {
+	s.packets++
+	s.run(fmt.Sprintf("SET @kingbus_undo = %d", s.packets))
+}
+
+// guard writes a packet with statements that must succeed.
+func (s *script) guard(statements ...string) {
+	s.begin()
+	s.run(statements...)
+	s.pass()
+	s.send()
+}
+
+func (s *script) header() {
+	s.print("-- Written by kingbus undo. Run it at the source: mysql < FILE\n")
+	s.print("-- It changes all its rows or none. It has row data, so keep it private.\n")
+	s.print("-- Transactions: %d\n", s.plan.Transactions)
+	s.print("-- First: %s at %s\n", harmless(s.plan.First.Name), s.plan.First.Committed.Format(time.RFC3339))
+	s.print("-- Last:  %s at %s\n", harmless(s.plan.Last.Name), s.plan.Last.Committed.Format(time.RFC3339))
+	s.print("DELIMITER //\n")
+}
+
+func (s *script) prologue() {
+	saves := make([]string, len(sessionVariables))
+	for i, name := range sessionVariables {
+		saves[i] = "@kingbus_" + name + " = @@" + name
+	}
+	// START TRANSACTION would commit what an interrupted script has left in this session.
+	s.run("SET @kingbus_undo = 0, "+strings.Join(saves, ", "), "ROLLBACK AND NO CHAIN NO RELEASE",
+		"SET sql_mode = "+sqlMode, "SET NAMES utf8mb4",
+		"SET time_zone = '+00:00', autocommit = 0, unique_checks = 1, sql_safe_updates = 0",
+		"SELECT 'started. Nothing is changed unless a line with COMMITTED follows' AS `kingbus undo`")
+	if s.mariaDB && !s.req.PlainSQL {
+		s.run(require("@@slave_exec_mode = 'STRICT' AND @@slave_run_triggers_for_rbr = 'NO'",
+			"slave_exec_mode must be STRICT and slave_run_triggers_for_rbr must be NO"))
+	} else if !s.req.PlainSQL {
+		s.run(require("@@rbr_exec_mode = 'STRICT'", "rbr_exec_mode must be STRICT"))
+	}
+	s.pass()
+	if !s.req.PlainSQL {
+		s.binlog(s.events.formatDescription())
+	}
+	s.send()
+	if !s.mariaDB && !s.req.PlainSQL {
+		s.run("SET gtid_next = 'AUTOMATIC'") // the format description has left it undetermined
+	}
+	s.afterBinlog = false // without the format description, the next BINLOG statement fails
+	s.begin()
+	s.run(fmt.Sprintf("SET foreign_key_checks = %t", !s.events.linked),
+		"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION", "SAVEPOINT kingbus_undo")
+	s.pass()
+	s.send()
+	for _, t := range s.chosen {
+		s.checkDefinition(t)
+	}
+}
+
+// checkDefinition locks the definition of a table, and checks that it still has its engine and columns.
+func (s *script) checkDefinition(t *table) {
+	var sum uint64
+	for i, c := range t.def.Columns {
+		if !c.Hidden { // such columns come last
+			sum += uint64(crc32.ChecksumIEEE(fmt.Appendf(nil, "%d,%s,%s,%s", i+1, c.Name, c.Type, c.Collation)))
+		}
+	}
+	schema, name := textLiteral(t.Schema), textLiteral(t.Table)
+	// Some views ignore case and accents, so the names are compared again.
+	where := fmt.Sprintf("WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND (@@lower_case_table_names > 0 OR "+
+		"CAST(TABLE_SCHEMA AS BINARY) = %[1]s AND CAST(TABLE_NAME AS BINARY) = %[2]s)", schema, name)
+	condition := fmt.Sprintf("(SELECT MIN(ENGINE) FROM information_schema.TABLES %[1]s) = %[2]s AND "+
+		"(SELECT SUM(CRC32(CONCAT_WS(',', CAST(ORDINAL_POSITION AS BINARY), CAST(COLUMN_NAME AS BINARY), "+
+		"CAST(COLUMN_TYPE AS BINARY), CAST(IFNULL(COLLATION_NAME, '') AS BINARY)))) "+
+		"FROM information_schema.COLUMNS %[1]s) = %[3]d", where, textLiteral(t.def.Engine), sum)
+	if s.req.PlainSQL {
+		condition += " AND (SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = " + schema +
+			" AND EVENT_OBJECT_TABLE = " + name + ") = 0"
+	}
+	s.guard(safe("SET @kingbus_ok = (SELECT COUNT(*) FROM "+t.sql()+" WHERE FALSE FOR UPDATE)"),
+		require(condition, t.String()+" was altered after this script was written"))
+}
+
+// total is a number of rows, and the sum of their digests.
+type total struct {
+	rows int64
+	sum  big.Int
+	// shape and number say how the script computes the total, and in which variables it keeps it.
+	shape  *shape
+	number int
+}
+
+func (t *total) add(digest uint64, times int64) {
+	var product big.Int
+	t.rows += times
+	t.sum.Add(&t.sum, product.Mul(product.SetUint64(digest), big.NewInt(times)))
+}
+
+// measure returns a statement that locks a whole table, and stores its total in two variables.
+func (t *total) measure(name string) string {
+	return safe(fmt.Sprintf("SELECT COUNT(*), IFNULL(SUM(%s),0) INTO @kingbus_%[2]s_rows%[3]d, "+
+		"@kingbus_%[2]s_sum%[3]d FROM %[4]s LIMIT 1 FOR UPDATE", t.shape.digestSQL, name, t.number, t.shape.sql()))
+}
+
+// added returns the condition that the table's total has grown by this one.
+func (t *total) added() string {
+	return fmt.Sprintf("@kingbus_new_rows%[1]d - @kingbus_old_rows%[1]d = %[2]d AND "+
+		"@kingbus_new_sum%[1]d - @kingbus_old_sum%[1]d = CAST('%[3]s' AS DECIMAL(65))", t.number, t.rows, &t.sum)
+}
+
+// finish writes the last step, the last guards and the commit.
+func (s *script) finish(ctx context.Context) error {
+	s.flush()
+	for _, t := range s.chosen {
+		if sum := s.totals[t]; sum != nil {
+			s.guard(sum.measure("new"), require(sum.added(), changedMessage(t)))
+		}
+	}
+	err := s.final.backwards(ctx, func(statements []byte) error {
+		s.guard(string(statements))
+		return s.err
+	})
+	if err != nil {
+		return err
+	}
+	s.guard("RELEASE SAVEPOINT kingbus_undo")
+	s.epilogue()
+	return s.err
+}
+
+func (s *script) epilogue() {
+	passed := fmt.Sprintf("@kingbus_undo = %d", s.packets)
+	if !s.req.PlainSQL {
+		s.run("SET timestamp = DEFAULT") // BINLOG statements have set it
+	}
+	s.run("SET @kingbus_sql = CONCAT(IF("+passed+", 'COMMIT', 'ROLLBACK'), ' AND NO CHAIN NO RELEASE')",
+		"PREPARE kingbus FROM @kingbus_sql", "EXECUTE kingbus",
+		fmt.Sprintf("SET @kingbus_undo = IF(%s, %d, @kingbus_undo)", passed, committed), "DEALLOCATE PREPARE kingbus")
+	s.send()
+	restores := make([]string, len(sessionVariables))
+	for i, name := range sessionVariables {
+		restores[i] = name + " = @kingbus_" + name
+	}
+	s.run("ROLLBACK AND NO CHAIN NO RELEASE", // autocommit = 1 would commit
+		fail("@kingbus_undo IS NOT NULL", "the connection was lost. The outcome is unknown unless an error above "+
+			"says that nothing is changed"),
+		"SET "+strings.Join(restores, ", "),
+		fail("NOT "+passed, "the COMMIT has failed. Its error above has the outcome"),
+		fail(fmt.Sprintf("@kingbus_undo = %d", committed), "ROLLED BACK. NOTHING IS CHANGED. See the first error"))
+	var rows uint64
+	for _, t := range s.plan.Tables {
+		rows += t.Insert + t.Update + t.Delete
+	}
+	s.run(fmt.Sprintf("SELECT 'COMMITTED: %d row changes are undone, %d are left out' AS `kingbus undo` LIMIT 1",
+		rows, s.plan.Changed))
+	s.send()
+	s.print("DELIMITER ;\n")
+}
+
+func changedMessage(t *table) string {
+	return "a row of " + t.String() + " was changed later. Run kingbus undo again to see which"
+}

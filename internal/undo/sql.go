@@ -1,0 +1,88 @@
+package undo
+
+import (
+	"encoding/hex"
+	"strings"
+)
+
+// quote returns a name as an identifier.
+func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+
+// textLiteral returns a string as an expression without special characters.
+func textLiteral(s string) string { return "_utf8mb4 X'" + hex.EncodeToString([]byte(s)) + "'" }
+
+// special reports whether the mysql client may treat a character specially, even in quotes. That depends
+// on its version, its options and its character set.
+func special(r rune) bool { return r < ' ' || r > '~' || r == '\\' || r == '/' }
+
+// safe returns a statement in a form that every client sends unchanged. A statement with unusual names is
+// hexadecimal, and the server prepares it.
+func safe(statement string) string {
+	if !strings.ContainsFunc(statement, special) {
+		return statement
+	}
+	return "SET @kingbus_sql = " + textLiteral(statement) + "; PREPARE kingbus FROM @kingbus_sql; EXECUTE kingbus"
+}
+
+// harmless returns text for a comment or a message. It has no characters that could end either.
+func harmless(text string) string {
+	return strings.Map(func(r rune) rune {
+		if special(r) || strings.ContainsRune("'\"`,;", r) {
+			return '?'
+		}
+		return r
+	}, text)
+}
+
+// oneOf returns the condition that some columns have one of the lists of literals.
+func oneOf(columns []string, values [][]string) string {
+	var b strings.Builder
+	if len(columns) == 1 {
+		b.WriteString(columns[0] + " IN (")
+		for i, v := range values {
+			if i > 0 {
+				b.WriteByte(',')
+			}
+			b.WriteString(v[0])
+		}
+		return b.String() + ")"
+	}
+	// Servers do not always use an index for (a, b) IN ((…)).
+	for i, v := range values {
+		if i > 0 {
+			b.WriteString(" OR ")
+		}
+		b.WriteString(pairs(columns, v, " AND "))
+	}
+	return "(" + b.String() + ")"
+}
+
+// pairs returns a=1, b=2 and so on, with a separator.
+func pairs(left, right []string, separator string) string {
+	var b strings.Builder
+	for i := range left {
+		if i > 0 {
+			b.WriteString(separator)
+		}
+		b.WriteString(left[i] + "=" + right[i])
+	}
+	return b.String()
+}
+
+// quoteAll returns names as identifiers, each after a prefix.
+func quoteAll(prefix string, names []string) []string {
+	out := make([]string, len(names))
+	for i, name := range names {
+		out[i] = prefix + quote(name)
+	}
+	return out
+}
+
+// columnsSQL returns the identifiers of some columns, each after a prefix.
+func (t *table) columnsSQL(prefix string, columns []int) []string {
+	out := make([]string, len(columns))
+	for n, i := range columns {
+		out[n] = prefix + quote(t.def.Columns[i].Name)
+	}
+	return out
+}

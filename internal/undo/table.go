@@ -1,0 +1,208 @@
+package undo
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
+	"kingbus/internal/mysql/schema"
+	"kingbus/internal/scan"
+)
+
+// maxShapes limits the TABLE_MAP events that a job remembers.
+const maxShapes = 4096
+
+// table is a table with changes to undo, or one that a foreign key connects to such a table.
+type table struct {
+	scan.Name
+	def *schema.Table // nil until a change of the table is found
+	// err says why the definition could not be read.
+	err    error
+	chosen bool
+	// key has the columns that identify a row, or is nil. unique has those of all unique keys.
+	key     []int
+	primary bool
+	unique  [][]int
+	// parents are the foreign keys of the table, and children those that refer to it.
+	parents, children []*link
+	shapes            map[string]*shape
+	plan              TablePlan
+}
+
+func (t *table) String() string { return t.Schema + "." + t.Table }
+
+func (t *table) sql() string { return quote(t.Schema) + "." + quote(t.Table) }
+
+// link is a foreign key, seen from one of its tables.
+type link struct {
+	schema.ForeignKey
+	id      string // equal in both tables
+	columns []int  // in this table
+}
+
+// acts reports whether the foreign key changes child rows when the parent has such a change.
+func (l *link) acts(c rows.Change) bool {
+	rule := l.OnUpdate
+	if c == rows.Delete {
+		rule = l.OnDelete
+	}
+	return c != rows.Insert && rule != "RESTRICT" && rule != "NO ACTION"
+}
+
+// shape is a table as one TABLE_MAP event describes it.
+type shape struct {
+	*table
+	number int // in job.shapes
+	layout *rows.Table
+	// body is the event after the table's id, without a checksum.
+	body []byte
+	// stored has the columns that are not generated.
+	stored []int
+	// digestSQL is the expression for the digest of a row.
+	digestSQL string
+	// wants applies the filter for values to the present row.
+	wants func(*rows.Reader) (matches, known bool)
+}
+
+// tableOf returns the entry of a table, which may be new.
+func (j *job) tableOf(name scan.Name) *table {
+	t := j.tables[name]
+	if t == nil {
+		t = &table{Name: name, shapes: map[string]*shape{}, plan: TablePlan{Schema: name.Schema, Name: name.Table}}
+		j.tables[name] = t
+	}
+	return t
+}
+
+// define reads the definition of a table once.
+func (j *job) define(ctx context.Context, t *table) error {
+	if t.def != nil || t.err != nil {
+		return t.err
+	}
+	if t.def, t.err = j.Define(ctx, j.req.Account, t.Schema, t.Table); t.err != nil {
+		return t.err
+	}
+	for _, k := range t.def.Keys {
+		if k.Expression || len(k.Columns) == 0 || slices.ContainsFunc(k.Columns, t.derived) {
+			continue
+		}
+		t.unique = append(t.unique, k.Columns)
+		nullable := slices.ContainsFunc(k.Columns, func(i int) bool { return t.def.Columns[i].Nullable })
+		if t.key == nil && !k.Hash && !nullable {
+			t.key, t.primary = k.Columns, k.Primary
+		}
+	}
+	for _, k := range t.def.Parents {
+		t.parents = append(t.parents, t.link(k, k.Columns))
+	}
+	for _, k := range t.def.Children {
+		t.children = append(t.children, t.link(k, k.ParentColumns))
+	}
+	return t.err
+}
+
+// derived reports whether the row images may lack the true value of a column.
+func (t *table) derived(i int) bool {
+	return i < 0 || i >= len(t.def.Columns) || t.def.Columns[i].Virtual || t.def.Columns[i].Hidden
+}
+
+func (t *table) link(k schema.ForeignKey, names []string) *link {
+	l := &link{ForeignKey: k, id: quote(k.Schema) + quote(k.Table) + quote(k.Name)}
+	for _, name := range names {
+		i := slices.IndexFunc(t.def.Columns, func(c schema.Column) bool { return strings.EqualFold(c.Name, name) })
+		if i < 0 {
+			t.err = fmt.Errorf("the foreign key %s names the unknown column %s", k.Name, name)
+		}
+		l.columns = append(l.columns, i)
+	}
+	return l
+}
+
+// shapeOf returns the shape of the table of a rows event.
+func (j *job) shapeOf(ctx context.Context, t *table, e *scan.Event) (*shape, error) {
+	body := e.TableMap[binlog.HeaderSize+tableIDSize : len(e.TableMap)-e.Checksum.Size()]
+	if s := t.shapes[string(body)]; s != nil {
+		return s, nil
+	}
+	if err := j.define(ctx, t); err != nil {
+		return nil, err
+	}
+	if len(j.shapes) == maxShapes {
+		return nil, fmt.Errorf("more than %d tables take part", maxShapes)
+	}
+	layout, err := rows.ParseTable(e.TableMap, e.Checksum, e.Table.MariaDB)
+	if err == nil {
+		err = t.def.Complete(layout)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := &shape{table: t, number: len(j.shapes), layout: layout, body: bytes.Clone(body)}
+	s.wants = j.selection.Rows(layout)
+	for i := range layout.Columns {
+		if !t.derived(i) && !t.def.Columns[i].Generated {
+			s.stored = append(s.stored, i)
+		}
+	}
+	s.digestSQL = s.digestExpression()
+	t.shapes[string(body)], j.shapes = s, append(j.shapes, s)
+	return s, nil
+}
+
+// full reports whether a bitmap has all columns that the server cannot compute. MariaDB leaves out virtual
+// columns even with binlog_row_image=FULL. An image that the event lacks has no bitmap.
+func (s *shape) full(bitmap []byte) bool {
+	return bitmap == nil || !slices.ContainsFunc(s.stored, func(i int) bool { return bitmap[i/8]&(1<<(i%8)) == 0 })
+}
+
+// otherAccount is the way on if the account cannot see a definition.
+const otherAccount = "give --user and --password-file of an account at the source that has " +
+	"REFERENCES and TRIGGER on *.*"
+
+// definitionError explains an error of shapeOf.
+func (j *job) definitionError(t *table, err error) error {
+	switch {
+	case errors.Is(err, schema.ErrMismatch):
+		return j.refuse("%s was altered since: %v", t, err)
+	case errors.Is(err, schema.ErrNotFound):
+		return &Refusal{
+			fmt.Sprintf("the source has no table %s, or kingbus's account may not see its definition", t),
+			otherAccount + ", or GRANT REFERENCES ON *.* to kingbus's account there",
+		}
+	}
+	return &Refusal{fmt.Sprintf("cannot read the definition of %s from the source: %v", t, err), otherAccount}
+}
+
+// checkTable returns a refusal unless a script can restore rows of a table.
+func (j *job) checkTable(t *table) error {
+	switch d := t.def; {
+	case !d.Transactional:
+		return j.refuse("%s has the engine %s, which cannot roll back", t, d.Engine)
+	case d.Versioned:
+		return &Refusal{
+			t.String() + " is system-versioned",
+			"read its old rows with SELECT … FOR SYSTEM_TIME, or " + j.useBackup(),
+		}
+	case !d.ChildrenKnown:
+		return &Refusal{
+			"the account cannot see all tables of the source, so foreign keys to " + t.String() + " are unknown",
+			otherAccount + ", or GRANT REFERENCES ON *.* to kingbus's account there",
+		}
+	case j.req.PlainSQL && !d.TriggersKnown:
+		return &Refusal{
+			"plain SQL would fire triggers, and the account cannot see whether " + t.String() + " has any",
+			otherAccount,
+		}
+	case j.req.PlainSQL && len(d.Triggers) > 0:
+		return &Refusal{
+			fmt.Sprintf("plain SQL would fire the trigger %s of %s", d.Triggers[0].Name, t),
+			"leave out --plain-sql, or " + j.useBackup(),
+		}
+	}
+	return nil
+}
