@@ -119,20 +119,21 @@ func TestLongPayload(t *testing.T) {
 	}
 }
 
+// event returns an event without a checksum.
+func event(kind binlog.EventType, body []byte) []byte {
+	ev := append(make([]byte, binlog.HeaderSize), body...)
+	binlog.Header{Type: kind, Length: uint32(len(ev))}.Put(ev)
+	return ev
+}
+
 // inserts returns a transaction without its GTID event and without checksums. Each of its rows events
 // inserts random numbers into d.t, which has one INT column.
 func inserts(events, rowsEach int) []byte {
-	event := func(kind binlog.EventType, body []byte) []byte {
-		ev := append(make([]byte, binlog.HeaderSize), body...)
-		binlog.Header{Type: kind, Length: uint32(len(ev))}.Put(ev)
-		return ev
-	}
-	const id = "\x01\x00\x00\x00\x00\x00\x00\x00"
 	out := event(binlog.TypeQuery, append(make([]byte, 14), "BEGIN"...))
-	out = append(out, event(binlog.TypeTableMap, []byte(id+"\x01d\x00\x01t\x00\x01\x03\x00\x00"))...)
+	out = append(out, event(binlog.TypeTableMap, []byte(tableID+"\x01d\x00\x01t\x00\x01\x03\x00\x00"))...)
 	random := rand.New(rand.NewPCG(1, 2))
 	for range events {
-		body := []byte(id + "\x01\x01")
+		body := []byte(tableID + "\x01\x01")
 		for range rowsEach {
 			body = binary.LittleEndian.AppendUint32(append(body, 0), random.Uint32())
 		}

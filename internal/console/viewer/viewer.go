@@ -53,7 +53,7 @@ const (
 	// tableSize is about the size of a Table in a response, without its names.
 	tableSize = 100
 	// nameTime limits the time for the definitions of tables, and for the search for later DDL.
-	nameTime = 4 * time.Second
+	nameTime = 6 * time.Second
 )
 
 // Transaction describes a transaction in the binlog.
@@ -132,10 +132,7 @@ func (v Viewer) List(ctx context.Context, from binlog.Position, most int) (
 		}
 		t.Bytes = t.End.Pos - t.Position.Pos
 		text += t.size()
-		next = t.End
-		if t.GTID != "" || len(t.Tables) > 0 || t.Statement != "" || t.Partial {
-			list = append(list, t)
-		}
+		list, next = append(list, t), t.End
 	}
 	return list, next, nil
 }
