@@ -172,7 +172,7 @@ func (d *describer) addRows(out *Event, e *scan.Event) {
 		return
 	}
 	named := d.name(e)
-	of := named.Table
+	of := named.Table.WithoutFractions(e.Data, e.Checksum)
 	for i := range of.Columns {
 		out.Columns = append(out.Columns, d.room.take(of.Columns[i].Label(i)))
 	}

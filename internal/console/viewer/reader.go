@@ -172,7 +172,7 @@ func (r *reader) count(s *Summary, e *scan.Event) {
 	if of.MariaDB && slices.ContainsFunc(of.Columns, func(c rows.Column) bool { return c.UnknownSize }) {
 		named = r.name(e)
 	}
-	n, err := rows.Count(e.Data, e.Checksum, named.Table)
+	n, err := rows.Count(e.Data, e.Checksum, named.Table.WithoutFractions(e.Data, e.Checksum))
 	if err != nil {
 		s.lacks(unreadable(e, err, named.Why))
 	}

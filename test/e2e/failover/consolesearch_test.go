@@ -65,7 +65,8 @@ func mistakes(mariaDB bool) []string {
 	}
 	// A change that cannot roll back makes the server log the rows that a savepoint undoes.
 	return append(list, "DELETE FROM shop.orders", `USE shop; SET GLOBAL mysql56_temporal_format = OFF;
-		CREATE TABLE times (id INT PRIMARY KEY, at DATETIME(3)); SET GLOBAL mysql56_temporal_format = ON;
+		CREATE TABLE times (id INT PRIMARY KEY, at DATETIME(3)); CREATE TABLE gone (at DATETIME);
+		SET GLOBAL mysql56_temporal_format = ON; INSERT INTO gone VALUES ('2019-01-02 03:04:05'); DROP TABLE gone;
 		CREATE TABLE plain (id INT) ENGINE = MyISAM; BEGIN; INSERT INTO times VALUES (1, '2020-02-03 04:05:06.789');
 		SAVEPOINT a; DELETE FROM times; INSERT INTO plain VALUES (1); ROLLBACK TO a; COMMIT`)
 }
@@ -120,8 +121,12 @@ func findOthers(b *browser, flavour string) {
 	b.check("the second page repeats nothing", `!document.body.textContent.includes("updated")`)
 }
 
-// findInMariaDB looks at old temporal types, and at rows that a savepoint has undone.
+// findInMariaDB looks at old temporal types with and without a definition, and
+// at rows that a savepoint has undone.
 func findInMariaDB(b *browser) {
+	b.search("table", "gone", "kind", "insert")
+	b.click(`document.querySelector("#results h2 a")`)
+	b.await("shop.gone +1 inserted", "inserted [1] 2019-01-02 03:04:05", "Not exact: ")
 	b.search("table", "times", "kind", "insert")
 	b.await("1 transaction matches")
 	b.click(`document.querySelector("#results h2 a")`)
