@@ -2,6 +2,7 @@ package undo
 
 import (
 	"bytes"
+	"encoding/binary"
 	"hash/maphash"
 	"strings"
 
@@ -57,12 +58,12 @@ func at(list []reference, i int) reference {
 	return list[i]
 }
 
-// cascadesLogged reports whether the binlog has all changes that foreign keys have added to this one.
-func (c *change) cascadesLogged() bool {
+// cascadesLogged reports whether the binlog has all changes that foreign keys have added to those of the event.
+func (c *origin) cascadesLogged() bool {
 	return c.flags&rows.FlagNoForeignKeyChecks != 0 || c.sqlForeignKeys()
 }
 
-func (c *change) sqlForeignKeys() bool {
+func (c *origin) sqlForeignKeys() bool {
 	return !c.shape.layout.MariaDB && c.flags&flagSQLForeignKeys != 0
 }
 
@@ -150,7 +151,7 @@ func (d *decoder) image(s *shape, m *rows.Image, chosen bool) (out image, err er
 	if d.labels {
 		out.row = d.tokenOf(tokenRow, s.Schema, s.Table)
 		for i, columns := range s.unique {
-			out.unique = refer(out.unique, columns, false, tokenUnique+i, s.Schema, s.Table)
+			out.unique = append(out.unique, d.uniqueKey(s, m, columns, tokenUnique+i))
 		}
 	}
 	for _, l := range s.parents {
@@ -163,6 +164,27 @@ func (d *decoder) image(s *shape, m *rows.Image, chosen bool) (out image, err er
 		out.label = s.label(m)
 	}
 	return out, err
+}
+
+// uniqueKey returns the value of a unique key. Texts that differ only in case or in trailing spaces have the
+// same token if their collation ignores that.
+func (d *decoder) uniqueKey(s *shape, m *rows.Image, columns []int, kind int) reference {
+	d.forms = d.forms[:0]
+	for _, i := range columns {
+		cell, collation := m.Cell(i), s.def.Columns[i].Collation
+		if cell.Null {
+			return reference{}
+		}
+		v := s.layout.Columns[i].Value(cell)
+		if collation != "" && !strings.Contains(collation, "_0900_") && !strings.Contains(collation, "_nopad_") {
+			v.Text = strings.TrimRight(v.Text, " ")
+		}
+		if strings.HasSuffix(collation, "_ci") {
+			v.Text = strings.ToLower(v.Text)
+		}
+		d.forms = append(binary.AppendUvarint(d.forms, uint64(len(v.Text))), v.Text...)
+	}
+	return reference{token: d.tokenOf(kind, s.Schema, s.Table)}
 }
 
 func (s *shape) literals(m *rows.Image, columns []int) (out []string, err error) {

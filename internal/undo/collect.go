@@ -12,9 +12,11 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/scan"
+	"kingbus/internal/stream"
 )
 
 // collector is the first pass. It copies two kinds of rows events into the spool: those to undo, and all
@@ -25,6 +27,7 @@ type collector struct {
 	reader rows.Reader
 	// next is where the next chosen transaction begins, or zero. beginnings has the others.
 	next       binlog.Position
+	first      binlog.Position
 	beginnings *cursor
 	progress   Progress
 
@@ -36,6 +39,8 @@ type collector struct {
 	passes, known bool
 	// prepared has the XA transactions with rows in the spool that have not ended, by their XID.
 	prepared map[string]preparedXA
+	// mayCascade says that foreign keys may have added changes to the chosen ones without a trace.
+	mayCascade bool
 	// unfit is the first refusal of a table. A later DDL statement is the better explanation.
 	unfit error
 	// kept counts the rows of the chosen transactions that the filters leave out, by table.
@@ -65,6 +70,7 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 		return err
 	}
 	defer c.in.Close()
+	c.first = c.next
 	j.status = j.Search.Binlog.Status()
 	c.progress = Progress{Phase: PhaseRead, Total: scan.Range{From: c.next, To: j.status.End}.Size(j.status.Files)}
 	c.in.MaxEvent, c.reader.MaxInflated = j.maxEvent(), j.maxEvent()
@@ -233,9 +239,13 @@ func (c *collector) query(s *scan.Statement) error {
 		c.unknownRows()
 	case i >= 0:
 		return c.refuse("%s was altered since, by %s: %.100q", c.chosen[i], c.txName(), s.Masked())
-	case effect.Kind == scan.DDL && dropsForeignKey.MatchString(s.Text):
-		c.warn("%s has dropped a constraint since. If that was a cascading foreign key, the rows that it has "+
-			"changed may be missing in the binlog: %.100q", c.txName(), s.Masked())
+	case effect.Kind == scan.DDL && c.mayCascade && dropsForeignKey.MatchString(s.Text):
+		const text = "%s has dropped a constraint since: %.100q. If that was a cascading foreign key, the binlog " +
+			"lacks the rows that it has changed"
+		if !c.req.IgnoreCascades {
+			return c.refuseCascade(text, c.txName(), s.Masked())
+		}
+		c.warn(text, c.txName(), s.Masked())
 	}
 	return nil
 }
@@ -319,6 +329,8 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 		return c.rowsError(c.txName(), t, err)
 	}
 	c.rows += wanted
+	from := origin{shape: s, flags: c.reader.Flags}
+	c.mayCascade = c.mayCascade || wanted > 0 && e.Change != rows.Insert && !from.cascadesLogged()
 	c.others = c.others || wanted < all
 	c.keep(t.String(), all-wanted)
 	return c.add(s, e, true)
@@ -396,9 +408,20 @@ func (c *collector) finish() error {
 	for _, table := range slices.Sorted(maps.Keys(c.kept)) {
 		c.warn("the filters leave out %d row changes of %s in the same transactions", c.kept[table], table)
 	}
+	if c.hasGap() {
+		c.warn("the source has later transactions that kingbus lacks, so later changes cannot all be named. " +
+			"Do not run the script if they have renamed or reordered columns")
+	}
 	if c.statements > 0 {
 		c.warn("%s and maybe other later transactions lack full row images, so the rows that they have "+
 			"changed cannot be named. The script checks all rows when it runs", c.statement)
 	}
 	return nil
+}
+
+// hasGap reports whether the source got transactions after the first chosen one that are in no binlog file.
+func (c *collector) hasGap() bool {
+	imported := func(i stream.Import) bool { return i.Noticed.After(c.plan.First.Committed) }
+	missed := func(h history.History) bool { return !h.Missing.IsEmpty() && !c.first.After(h.End) }
+	return slices.ContainsFunc(c.status.Imports, imported) || slices.ContainsFunc(c.status.Histories, missed)
 }

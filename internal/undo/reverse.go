@@ -46,8 +46,9 @@ func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
 		if n > 0 {
 			j.plan.Tables, undone = append(j.plan.Tables, t.plan), undone+n
 		}
-		if t.key == nil && t.plan.Insert > 0 {
-			j.warn("%s has no key, so a second run of the script may insert its rows again", t)
+		if t.key == nil && n > 0 {
+			j.warn("%s has no key, so the script cannot tell that it has run before. Run it only once: a second "+
+				"run can insert rows again, or change equal rows", t)
 		}
 	}
 	if j.plan.Complete = undone > 0 && !r.discarded(); !j.plan.Complete {
@@ -192,12 +193,15 @@ func (r *reverser) checkCascades(c *change, transaction string) error {
 				l.Schema, l.Table, l.Name)
 			continue
 		}
-		return &Refusal{
-			fmt.Sprintf("in %s, the foreign key %s may have deleted or changed rows of %s.%s, and the binlog "+
-				"lacks these rows", transaction, l.Name, l.Schema, l.Table),
-			fmt.Sprintf("to get back only the rows of %s, give --ignore-cascades. For all rows, %s", c.shape.table,
-				r.useBackup()),
-		}
+		return r.refuseCascade("in %s, the foreign key %s may have deleted or changed rows of %s.%s, and the binlog "+
+			"lacks these rows", transaction, l.Name, l.Schema, l.Table)
 	}
 	return nil
+}
+
+func (j *job) refuseCascade(format string, args ...any) error {
+	return &Refusal{
+		fmt.Sprintf(format, args...),
+		"to get back only the rows that the binlog has, give --ignore-cascades. For all rows, " + j.useBackup(),
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"math/big"
+	"slices"
 	"strings"
 	"time"
 
@@ -146,6 +147,9 @@ func (s *script) guard(statements ...string) {
 func (s *script) header() {
 	s.print("-- Written by kingbus undo. Run it at the source: mysql < FILE\n")
 	s.print("-- It changes all its rows or none. It has row data, so keep it private.\n")
+	if slices.ContainsFunc(s.chosen, func(t *table) bool { return t.key == nil }) {
+		s.print("-- Run it only once. In a table without a key, it cannot tell that it has run before.\n")
+	}
 	s.print("-- Transactions: %d\n", s.plan.Transactions)
 	s.print("-- First: %s at %s\n", harmless(s.plan.First.Name), s.plan.First.Committed.Format(time.RFC3339))
 	s.print("-- Last:  %s at %s\n", harmless(s.plan.Last.Name), s.plan.Last.Committed.Format(time.RFC3339))
@@ -275,7 +279,7 @@ func (s *script) epilogue() {
 		fail("@kingbus_undo IS NOT NULL", "the connection was lost. The outcome is unknown unless an error above "+
 			"says that nothing is changed"),
 		"SET "+strings.Join(restores, ", "),
-		fail("NOT "+passed, "the COMMIT has failed. Its error above has the outcome"),
+		fail("NOT ("+passed+")", "the COMMIT has failed. Its error above has the outcome"),
 		fail(fmt.Sprintf("@kingbus_undo = %d", committed), "ROLLED BACK. NOTHING IS CHANGED. See the first error"))
 	var rows uint64
 	for _, t := range s.plan.Tables {
@@ -288,5 +292,5 @@ func (s *script) epilogue() {
 }
 
 func changedMessage(t *table) string {
-	return "a row of " + t.String() + " was changed later. Run kingbus undo again to see which"
+	return "a row of " + t.String() + " was changed later. Run kingbus undo again. If it names no row: use a backup"
 }

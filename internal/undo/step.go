@@ -43,7 +43,8 @@ type part struct {
 // add adds the undoing of a change.
 func (s *script) add(c *change) error {
 	size := c.size()
-	if len(s.step.changes) == stepRows || s.step.bytes+size > stepBytes || s.step.excludes(c) {
+	full := len(s.step.changes) >= stepRows || s.step.bytes+size > stepBytes
+	if !s.step.replaces(c) && (full || s.step.excludes(c)) {
 		s.flush()
 	}
 	s.step.changes, s.step.bytes = append(s.step.changes, *c), s.step.bytes+size
@@ -83,6 +84,25 @@ func (c *change) size() (n int) {
 		}
 	}
 	return n
+}
+
+// replaces handles a delete that a REPLACE has logged together with the insert before it in the step. MySQL
+// 9.7 keeps the children of such a row. They still have a parent after the step.
+func (s *step) replaces(c *change) (found bool) {
+	if len(s.changes) == 0 || c.kind != rows.Delete || !c.cascadesLogged() {
+		return false
+	}
+	last := &s.changes[len(s.changes)-1]
+	if last.kind != rows.Insert || last.shape != c.shape {
+		return false
+	}
+	p := s.partOf(c.shape)
+	for i, r := range last.after.children {
+		if r.token != 0 && r.token == c.before.children[i].token {
+			p.gone[i], found = p.gone[i][:len(p.gone[i])-1], true
+		}
+	}
+	return found
 }
 
 // excludes reports whether a change needs a new step.
