@@ -60,20 +60,12 @@ func NewPayloadReader(ev []byte, c Checksum) (*PayloadReader, error) {
 	return &PayloadReader{packed: bytes.NewReader(packed), limit: maxPayload, memory: memory}, nil
 }
 
-// NewPayloadStream returns a reader for a TRANSACTION_PAYLOAD event of any size and compression level.
+// Reset begins a TRANSACTION_PAYLOAD event of any size and compression level, and keeps the memory of the
+// decoder. The zero PayloadReader can be reset. After an error, only Reset and Close may be called.
+//
 // event yields the event from its header on. The reader never reads beyond the event, but may leave
 // its last bytes unread. Errors of event are wrapped. Check Memory before the first call of Next: the
 // highest compression level needs 129 MiB.
-func NewPayloadStream(event io.Reader, c Checksum) (*PayloadReader, error) {
-	r := &PayloadReader{}
-	if err := r.Reset(event, c); err != nil {
-		return nil, err
-	}
-	return r, nil
-}
-
-// Reset begins another event as NewPayloadStream does, and keeps the memory of the decoder. The zero
-// PayloadReader can be reset. After an error, only Reset and Close may be called.
 func (r *PayloadReader) Reset(event io.Reader, c Checksum) error {
 	r.from, r.rest = nil, 0
 	r.start = slices.Grow(r.start[:0], HeaderSize)[:HeaderSize]

@@ -112,3 +112,36 @@ func TestPayloadWindow(t *testing.T) {
 		t.Errorf("a window of 64 MiB: %v", err)
 	}
 }
+
+// FuzzPayloadStream checks that the stream yields the events that the reader of whole payloads yields.
+func FuzzPayloadStream(f *testing.F) {
+	seedEvents(f, TypeTransactionPayload)
+	f.Fuzz(func(t *testing.T, ev []byte, crc bool) {
+		var stream PayloadReader
+		defer stream.Close()
+		streamErr := stream.Reset(bytes.NewReader(ev), algorithm(crc))
+		whole, err := NewPayloadReader(ev, algorithm(crc))
+		if err != nil {
+			return
+		}
+		defer whole.Close()
+		if streamErr != nil {
+			t.Fatal(streamErr)
+		}
+		for range 1000 {
+			want, err := whole.Next()
+			if err != nil {
+				return
+			}
+			if got, err := stream.Next(); err != nil || !bytes.Equal(got, want) {
+				t.Fatalf("got %.40x, %v; want %.40x", got, err, want)
+			}
+			if got, err := stream.Whole(
+				2 * MaxWhole,
+			); err == nil && !bytes.HasPrefix(got, want) ||
+				len(got) > 2*MaxWhole {
+				t.Fatalf("Whole returns %d bytes, %.40x", len(got), got)
+			}
+		}
+	})
+}

@@ -22,7 +22,7 @@ func insert(columns byte, present, rows []byte) []byte {
 func TestNoColumns(t *testing.T) {
 	table := &Table{Columns: []Column{{Type: TypeTiny}}}
 	n := 0
-	err := Parse(insert(1, []byte{0}, []byte("rest")), binlog.ChecksumNone, table, func(Row) bool {
+	err := parse(insert(1, []byte{0}, []byte("rest")), binlog.ChecksumNone, table, func(decoded) bool {
 		n++
 		return n < 1000
 	})
@@ -48,7 +48,7 @@ func TestSharedJSON(t *testing.T) {
 	row := append([]byte{0, byte(len(doc)), byte(len(doc) >> 8)}, doc...)
 	table := &Table{Columns: []Column{{Type: TypeJSON, Meta: 2}}}
 	ev, text := insert(1, []byte{1}, bytes.Repeat(row, 3)), 0
-	if err := Parse(ev, binlog.ChecksumNone, table, func(r Row) bool {
+	if err := parse(ev, binlog.ChecksumNone, table, func(r decoded) bool {
 		text += len(r.After[0].Text)
 		return true
 	}); err != nil {
@@ -69,7 +69,7 @@ func TestCutRow(t *testing.T) {
 	table := &Table{Columns: []Column{{Type: TypeTiny}, {Type: TypeBlob, Meta: 1}, {Type: TypeTiny}}}
 	ev := insert(3, []byte{7}, append([]byte{0, 42, 200}, make([]byte, 201)...))
 	var got []Value
-	err := Parse(ev[:len(ev)-100], binlog.ChecksumNone, table, func(r Row) bool {
+	err := parse(ev[:len(ev)-100], binlog.ChecksumNone, table, func(r decoded) bool {
 		got = append(got, r.After...)
 		return true
 	})

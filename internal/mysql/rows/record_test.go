@@ -82,7 +82,8 @@ func columns(f mysqltest.Flavour) []column {
 		{"b", "BIGINT", "", []string{"-9223372036854775808", "9223372036854775807"}},
 		{"bu", "BIGINT UNSIGNED", "", []string{"18446744073709551615", "0"}},
 		{"f", "FLOAT", "", []string{"-1.5", "0.25"}},
-		{"d", "DOUBLE", "", []string{"-1.25e100", "3.141592653589793"}},
+		// The driver would parse a DOUBLE, and print it in another notation.
+		{"d", "DOUBLE", "CONCAT(d)", []string{"-1.25e100", "3.141592653589793"}},
 		{"dec1", "DECIMAL(30,10)", "", []string{"-12345678901234567890.0123456789", "0.0000000001"}},
 		{"dec2", "DECIMAL(9,0)", "", []string{"999999999", "-1"}},
 		{"dec3", "DECIMAL(5,5)", "", []string{"0.12345", "-0.00001"}},

@@ -1,10 +1,6 @@
 package rows
 
-import (
-	"errors"
-
-	"kingbus/internal/mysql/binlog"
-)
+import "kingbus/internal/mysql/binlog"
 
 // Change is what a rows event does to each of its rows.
 type Change string
@@ -47,31 +43,6 @@ func ChangeOf(t binlog.EventType) Change { return encodings[t].change }
 func TableID(head []byte) uint64 {
 	r := binlog.Reader{Rest: head[min(len(head), binlog.HeaderSize):]}
 	return r.Uint(6)
-}
-
-// Row is a row before and after the change. Before is nil for an insert, and After for a delete. Both
-// have a value for each column of the table. With binlog_row_image=MINIMAL, some values are Absent.
-type Row struct {
-	Before, After []Value
-}
-
-// Parse calls each with the decoded rows of an event, in order, until each returns false. t is the event's
-// table. The values are valid after the call. ev is the whole event or its beginning. In that case, Parse
-// returns ErrCut, and the last row can have values that are Cut.
-func Parse(ev []byte, c binlog.Checksum, t *Table, each func(Row) bool) error {
-	var r Reader
-	if err := r.Reset(ev, c, t); err != nil {
-		return err
-	}
-	for r.Next() {
-		if err := r.Resolve(); errors.Is(err, ErrMalformed) { // after other errors, the values are Partial
-			return err
-		}
-		if !each(Row{t.Values(&r.Before), t.Values(&r.After)}) {
-			return nil
-		}
-	}
-	return r.Err()
 }
 
 // Values decodes all cells of an image. It returns nil for the image that an insert or a delete lacks. After

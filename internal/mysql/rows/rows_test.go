@@ -32,6 +32,20 @@ func events(t testing.TB, file []byte, each func(h binlog.Header, ev []byte, c b
 	}
 }
 
+// decoded is a row before and after its change.
+type decoded struct{ Before, After []Value }
+
+// parse calls each with the rows of an event, until each returns false.
+func parse(ev []byte, c binlog.Checksum, t *Table, each func(decoded) bool) error {
+	var r Reader
+	for err := r.Reset(ev, c, t); err == nil && r.Next(); {
+		if !each(decoded{t.Values(&r.Before), t.Values(&r.After)}) {
+			return nil
+		}
+	}
+	return r.Err()
+}
+
 // TestGolden compares decoded rows with what real servers returned for them.
 func TestGolden(t *testing.T) {
 	if *update {
@@ -45,7 +59,7 @@ func TestGolden(t *testing.T) {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			g := readGolden(t, path)
 			var table *Table
-			var found []Row
+			var found []decoded
 			events(t, g.File, func(h binlog.Header, ev []byte, c binlog.Checksum) {
 				switch {
 				case h.Type == binlog.TypeTableMap:
@@ -57,7 +71,7 @@ func TestGolden(t *testing.T) {
 					if table == nil || TableID(ev) != table.ID {
 						t.Fatalf("rows of the table %d after %+v", TableID(ev), table)
 					}
-					if err := Parse(ev, c, table, func(r Row) bool {
+					if err := parse(ev, c, table, func(r decoded) bool {
 						found = append(found, r)
 						return true
 					}); err != nil {
@@ -94,9 +108,6 @@ func compare(t *testing.T, g *golden, table *Table, n int, v Value, want string)
 		got = "NULL"
 	}
 	c := table.Columns[n]
-	if c.Type == TypeDouble { // the test's driver has printed the number again
-		want = strings.Replace(want, "e+", "e", 1)
-	}
 	if c.Name == "" { // MySQL 5.6 tells neither signs nor members
 		switch columns("mysql-5.6")[n].name {
 		case "e", "st":
@@ -134,7 +145,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		size := 0
-		_ = Parse(ev, binlog.ChecksumCRC32, m, func(r Row) bool {
+		_ = parse(ev, binlog.ChecksumCRC32, m, func(r decoded) bool {
 			for _, v := range slices.Concat(r.Before, r.After) {
 				size += len(v.Text)
 			}

@@ -102,7 +102,7 @@ func TestShownValues(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got []string
-			err = Parse(event, binlog.ChecksumCRC32, table, func(r Row) bool {
+			err = parse(event, binlog.ChecksumCRC32, table, func(r decoded) bool {
 				for _, v := range r.After {
 					got = append(got, v.Text)
 				}

@@ -84,6 +84,21 @@ func FuzzMembers(f *testing.F) {
 		}
 		c.Type = a
 		c.members()
-		new(grants).add(a)
+	})
+}
+
+// FuzzGrants checks that a name stays a name: a grant on one table gives no privilege on another.
+func FuzzGrants(f *testing.F) {
+	f.Add("d", "t` TO `a`; GRANT ALL PRIVILEGES ON *.*")
+	f.Add("*", "*")
+	f.Fuzz(func(t *testing.T, schema, table string) {
+		quote := func(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+		var g grants
+		g.add("GRANT TRIGGER ON " + quote(schema) + "." + quote(table) + " TO `a`@`%`")
+		if g.everywhere("TRIGGER") || g.onTable("TRIGGER", schema, table+"x") ||
+			schema != "" && table != "" && !g.onTable("TRIGGER", schema, table) {
+			t.Errorf("%q.%q: %+v", schema, table, g)
+		}
+		g.add(schema)
 	})
 }
