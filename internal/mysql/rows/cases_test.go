@@ -33,8 +33,8 @@ var cases = []struct {
 	bare    string // the text without the table's definition; ~ marks it as inexact
 	literal string
 }{
-	{"negative zero", mysql, "", "DOUBLE", "-0e0", "", "-0", "(-1e-300*1e-300)"},
-	{"negative zero", maria, "", "FLOAT", "-1e-300", "", "0", "(-1e-300*1e-300)"},
+	{"negative zero", mysql, "", "DOUBLE", "-0e0", "", "-0", "-0e+00"},
+	{"negative zero", maria, "", "FLOAT", "-1e-300", "", "0", "-1e-300"},
 	{"large double", mysql, "", "DOUBLE", "-1.25e100", "", "-1.25e100", "-1.25e+100"},
 	{"latin2", maria, "", "VARCHAR(3) CHARSET latin2", "_latin2 X'7fe8'", "", "~0x7FE8", "_latin2 X'7fe8'"},
 	{"ENUM", mysql, "", "ENUM('男','女') CHARSET gbk", "'女'", "", "~2", "2"},

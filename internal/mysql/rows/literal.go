@@ -46,6 +46,9 @@ func (c *Column) AppendLiteral(dst []byte, cell Cell) ([]byte, error) {
 	case TypeNull:
 		return append(dst, "NULL"...), nil
 	case TypeFloat, TypeDouble:
+		if c.mariaDB && c.Type == TypeFloat && unsigned(b) == 1<<31 {
+			return append(dst, "-1e-300"...), nil // MariaDB stores -0 only when it rounds a number to a FLOAT
+		}
 		return appendDouble(dst, float(b))
 	case TypeEnum, TypeSet:
 		return strconv.AppendUint(dst, unsigned(b), 10), nil
@@ -69,11 +72,8 @@ func appendString(dst []byte, charset string, b []byte) []byte {
 // appendDouble appends a number with an exponent, which makes it a DOUBLE. A FLOAT needs all digits of its
 // value as a DOUBLE, because a server compares it as one.
 func appendDouble(dst []byte, f float64) ([]byte, error) {
-	switch {
-	case math.IsNaN(f) || math.IsInf(f, 0):
+	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return dst, fmt.Errorf("%w: SQL has no literal for %v", ErrInexact, f)
-	case f == 0 && math.Signbit(f): // MariaDB reads -0e0 as 0
-		return append(dst, "(-1e-300*1e-300)"...), nil
 	}
 	return strconv.AppendFloat(dst, f, 'e', -1, 64), nil
 }

@@ -26,7 +26,7 @@ var (
 // TestServers fills random tables on real servers, and compares the decoded binlog with SELECT. Each round has
 // every type and character set, with and without binlog_row_metadata=FULL. The long form is:
 //
-//	KINGBUS_TEST_TIER=all KINGBUS_TEST_SEED=random go test -v ./internal/mysql/rows -rounds 20 -all-servers
+//	KINGBUS_TEST_TIER=all KINGBUS_TEST_SEED=random go test -v ./internal/mysql/rows -rounds 5 -all-servers
 func TestServers(t *testing.T) {
 	need.NoRace(t)
 	need.EachVersion(t)
@@ -386,11 +386,11 @@ func (c column) checkValue(cell rows.Cell, want stored, full bool) {
 
 // checkPair compares two cells. Documents with the same text can have values of different types, and 0 matches -0.
 func (c column) checkPair(a, b rows.Cell, x, y stored) {
-	same := x.equal(y)
-	if equal := c.defined.Equal(a, b); equal != same && (equal || c.kind.Name != "JSON") {
+	zeros := strings.Trim(string(x.text)+string(y.text), "-0") == ""
+	hidden := c.kind.Name == "JSON" || c.kind.Name == "FLOAT" && c.mariaDB && zeros // SELECT does not show all
+	if equal := c.defined.Equal(a, b); equal != x.equal(y) && (equal || !hidden) {
 		c.t.Errorf("%.60s: Equal is %v for %.99q and %.99q", c.kind.SQL, equal, x.text, y.text)
 	}
-	zeros := strings.Trim(string(x.text)+string(y.text), "-0") == ""
 	if !b.Null && !zeros && !bytes.Equal(x.text, y.text) && c.defined.Matcher(c.defined.Value(b).Text)(a) {
 		c.t.Errorf("%.60s: %.99q matches %.99q", c.kind.SQL, x.text, y.text)
 	}

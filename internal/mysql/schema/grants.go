@@ -49,11 +49,11 @@ func (g grants) everywhere(privilege string) bool {
 		!slices.ContainsFunc(g, func(x grant) bool { return x.has(privilege) && x.revoked })
 }
 
-// onTable reports whether the account has a privilege on a table.
-func (g grants) onTable(privilege, schema, table string) (granted bool) {
+// seesTriggers reports whether the account has TRIGGER on a table.
+func (g grants) seesTriggers(schema, table string) (granted bool) {
 	for _, x := range g {
 		inSchema := x.schema == schema || x.table == "" && strings.ReplaceAll(x.schema, `\_`, "_") == schema
-		if !x.has(privilege) || x.schema != "" && !inSchema || x.table != "" && x.table != table {
+		if !x.has("TRIGGER") || x.schema != "" && !inSchema || x.table != "" && x.table != table {
 			continue
 		}
 		if x.revoked {

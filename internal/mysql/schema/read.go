@@ -236,7 +236,7 @@ func (r *reader) privileges() {
 		}
 	}
 	t := r.table
-	t.TriggersKnown = g.onTable("TRIGGER", t.Schema, t.Name)
+	t.TriggersKnown = g.seesTriggers(t.Schema, t.Name)
 	// MariaDB does not show the rules of foreign keys to an account that has only SELECT.
 	t.ChildrenKnown = g.everywhere("REFERENCES") || g.everywhere("INSERT") || g.everywhere("UPDATE") ||
 		g.everywhere("SELECT") && !r.mariaDB

@@ -67,7 +67,7 @@ func TestGrants(t *testing.T) {
 		for line := range strings.Lines(c.lines) {
 			g.add(line)
 		}
-		if g.everywhere("TRIGGER") != c.everywhere || g.onTable("TRIGGER", "my_db", "t") != c.onTable {
+		if g.everywhere("TRIGGER") != c.everywhere || g.seesTriggers("my_db", "t") != c.onTable {
 			t.Errorf("%s: %+v", c.lines, g)
 		}
 	}
@@ -95,8 +95,8 @@ func FuzzGrants(f *testing.F) {
 		quote := func(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 		var g grants
 		g.add("GRANT TRIGGER ON " + quote(schema) + "." + quote(table) + " TO `a`@`%`")
-		if g.everywhere("TRIGGER") || g.onTable("TRIGGER", schema, table+"x") ||
-			schema != "" && table != "" && !g.onTable("TRIGGER", schema, table) {
+		if g.everywhere("TRIGGER") || g.seesTriggers(schema, table+"x") ||
+			schema != "" && table != "" && !g.seesTriggers(schema, table) {
 			t.Errorf("%q.%q: %+v", schema, table, g)
 		}
 		g.add(schema)

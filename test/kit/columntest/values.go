@@ -50,7 +50,7 @@ func (g *Generator) double() string {
 	f := math.Float64frombits(g.Uint64() &^ (1 << 52)) // the exponent is never that of NaN
 	switch g.IntN(16) {
 	case 0:
-		return "(-1e-300 * 1e-300)" // -0
+		return Pick(g, "-0e0", "(-1e-300 * 1e-300)", "-1e-300") // the last one is -0 as a FLOAT
 	case 1, 2, 3, 4, 5:
 		f = g.NormFloat64() * math.Pow10(g.IntN(40)-20)
 	case 6, 7, 8, 9, 10:
