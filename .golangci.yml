@@ -11,7 +11,7 @@ linters:
     - errcheck    # an error that nobody looks at
     - errorlint   # errors compared by value or type, which misses wrapped ones
     - funlen      # functions that do not fit on two screens
-    - gocritic    # a statement in the header of an `if` that the condition does not use
+    - gocritic    # a call in the header of an `if`; TestConditionals has the assignments
     - govet
     - ineffassign
     - lll         # lines that do not fit beside another window

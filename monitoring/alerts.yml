@@ -83,7 +83,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "the source keeps its binlog for only {{ $value | humanizeDuration }}: kingbus must not be away for longer"
+          summary: "the source keeps its binlog for only {{ $value | humanizeDuration }}: kingbus must not be down for longer"
           next_step: "kingbus status says how to keep it for a day"
       - alert: KingbusPeerDown
         expr: kingbus_cluster_peer_up == 0
@@ -216,7 +216,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the consumer of slot {{ $labels.slot }} is away, and the slot will soon be lost"
+          summary: "the consumer of slot {{ $labels.slot }} is down, and the slot will soon be lost"
           next_step: "start the consumer, or drop the slot: kingbus slot drop"
       - alert: KingbusSlotLost
         expr: max by (slot) (kingbus_slot_lost) == 1

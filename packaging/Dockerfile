@@ -13,7 +13,7 @@ RUN make build
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /src/bin/kingbus /kingbus
-# An empty folder. A new volume gets its owner.
+# An empty directory. A new volume gets its owner.
 COPY --from=build --chown=65532:65532 /src/bin/data /data
 USER 65532:65532
 VOLUME /data

@@ -71,7 +71,7 @@ Exit codes:
 		"directory on the disk to measure (default: the system's temporary directory)",
 	)
 	flags.StringVar(&cfg.Profile, "profile", "", "directory for profiles of kingbus, made with perf(1)")
-	flags.StringVar(&cfg.Kingbus, "kingbus", "bin/kingbus", "the program kingbus")
+	flags.StringVar(&cfg.Kingbus, "kingbus", "bin/kingbus", "the kingbus binary")
 	err := cmd.ExecuteContext(ctx)
 	if err == nil {
 		return 0

@@ -96,7 +96,7 @@ Exit codes:
 	flags.IntVar(&cfg.Writers, "writers", 4, "connections that write")
 	flags.StringVar(&cfg.Record, "record", "", "write a recording to this SVG file")
 	flags.StringVar(&cfg.Pictures, "pictures", "", "only write pictures of the status into this directory")
-	flags.StringVar(&cfg.Kingbus, "kingbus", "bin/kingbus", "the program kingbus")
+	flags.StringVar(&cfg.Kingbus, "kingbus", "bin/kingbus", "the kingbus binary")
 	err := cmd.ExecuteContext(ctx)
 	if err != nil {
 		fmt.Fprintf(stderr, "kingbus-demo: %v\n", err)

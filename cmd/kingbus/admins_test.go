@@ -58,7 +58,10 @@ func TestAdministrators(t *testing.T) {
 	if n1.settled(2).Cluster.Leader == "n2" {
 		leader, c = n2, c2
 	}
-	other := map[*member]*member{n1: n2, n2: n1}[leader]
+	other := n1
+	if leader == n1 {
+		other = n2
+	}
 	other.kill()
 	_, err = c.Exec(t.Context(), "DROP USER u0_0")
 	if err == nil || !strings.Contains(err.Error(), "a majority of ") {

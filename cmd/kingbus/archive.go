@@ -26,7 +26,7 @@ func archiveCommand(p process) *cobra.Command {
 		Use:   "archive",
 		Short: "List, verify and fetch the binlog files in the archive, and create a key for it",
 		Long: `List, verify and fetch the binlog files in the archive, which the setting --archive of the
-nodes names. 'kingbus status' shows which moments can be restored, and how far the archive
+nodes names. 'kingbus status' shows the range that can be restored, and how far the archive
 is behind.
 
 The commands ask a node. If there is none any more, they read the archive themselves: give
@@ -128,7 +128,7 @@ func archiveListCommand(p process) *cobra.Command {
 		Use: "list", Short: "List the binlog files in the archive, with their sizes and times", Args: cobra.NoArgs,
 		Long: `List the binlog files in the archive, with their sizes and times.
 
-The exit code is 1 if the description of a file is corrupted. The list then has all other files.`,
+The exit code is 1 if the manifest of a file is corrupted. The list then has all other files.`,
 		Example: "  kingbus archive list\n  kingbus archive list --json",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")

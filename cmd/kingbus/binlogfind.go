@@ -14,8 +14,8 @@ import (
 func binlogFindCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "find --time TIME | --gtid GTID | --executed SET | --position FILE:POS",
-		Short: "Find the position, the GTID set and the time of a place in the binlog",
-		Long: `Find the place in the binlog that a time, a GTID or a position names, and print its
+		Short: "Find the position, the GTID set and the time of a point in the binlog",
+		Long: `Find the point in the binlog that a time, a GTID or a position names, and print its
 position, the transactions before it, and when the last of them was committed. No
 transaction is open there, so a replica or a CDC client can begin there.
 
@@ -37,12 +37,12 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 	cmd.Flags().String("gtid", "", "where this transaction begins")
 	cmd.Flags().String("executed", "", "before the first transaction that is not in this GTID set: "+
 		"the start position for a replica with this set")
-	cmd.Flags().String("position", "", "the last place at or before this position, FILE:POS, "+
+	cmd.Flags().String("position", "", "the last position at or before this position, FILE:POS, "+
 		"at which no transaction is open")
 	cmd.MarkFlagsOneRequired("time", "gtid", "executed", "position")
 	cmd.MarkFlagsMutuallyExclusive("time", "gtid", "executed", "position")
 	number := cmd.Flags().Int("history", 0, "the history in which to search, if several have the time or the GTID")
-	asJSON := cmd.Flags().Bool("json", false, "print the place as JSON")
+	asJSON := cmd.Flags().Bool("json", false, "print the result as JSON")
 	field := cmd.Flags().String("field", "", "print only this value, for scripts: "+
 		"position, executed, gtid_pos or committed")
 	cmd.MarkFlagsMutuallyExclusive("field", "json")

@@ -200,7 +200,7 @@ func (c *client) read(ctx context.Context, path string, v any) ([]byte, error) {
 	defer closeBody(resp)
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxStatus))
 	if err != nil {
-		return nil, fmt.Errorf("read the answer of %s: %w", c.base, err)
+		return nil, fmt.Errorf("read the response of %s: %w", c.base, err)
 	}
 	if err := json.Unmarshal(b, v); err != nil {
 		return nil, fmt.Errorf("the server at %s is not kingbus: %w", c.base, err)

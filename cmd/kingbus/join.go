@@ -156,7 +156,7 @@ func (j *joiner) pinnedClient(ctx context.Context, token enroll.Token) (*client,
 	defer closeBody(resp)
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	if err != nil {
-		return nil, fmt.Errorf("read the answer of %s: %w", j.base, err)
+		return nil, fmt.Errorf("read the response of %s: %w", j.base, err)
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {

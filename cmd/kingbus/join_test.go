@@ -53,7 +53,8 @@ func (m *machine) run(stdin string, args ...string) result {
 	cmd := kingbus(ctx, args...)
 	cmd.Env = append(cmd.Env, testSettings+"="+m.path("kingbus.yaml"))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &errs
-	if err := cmd.Run(); cmd.ProcessState == nil || ctx.Err() != nil {
+	err := cmd.Run()
+	if cmd.ProcessState == nil || ctx.Err() != nil {
 		m.t.Fatalf("kingbus %s on %s: %v\n%s", args[0], m.name, err, &errs)
 	}
 	text := errs.String()

@@ -56,7 +56,7 @@ allows its owner to read the binlog and to take part in the cluster.
 To change the secret, put the new one into the file as the first line, before the
 old one, on all nodes. Then remove the old line on all nodes. Nodes notice the
 change by themselves. Open connections continue. To end those that were made with
-the old secret, restart the nodes, one after the other.`,
+the old secret, do a rolling restart.`,
 		Example: `  # Once. Then copy the file to the other nodes.
   (umask 077; kingbus node secret > /etc/kingbus/peer-secret)`,
 		Args: cobra.NoArgs,

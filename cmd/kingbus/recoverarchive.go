@@ -217,7 +217,7 @@ func archivedText(r recoveredArchive, found recovery.Archived) string {
 	for _, d := range r.Damaged {
 		row("DAMAGED", "%s: %s", printable(d.File), printable(d.Error))
 		if slices.ContainsFunc(found.Files, func(f archive.File) bool { return f.Name == d.File }) {
-			row("", "the node gets the file nevertheless, and archives it again. Then remove this description")
+			row("", "the node gets the file nevertheless, and archives it again. Then remove this manifest")
 		} else {
 			row("", "replicas and restores get only what follows this file, until it is repaired")
 		}

@@ -24,12 +24,12 @@ import (
 	"kingbus/internal/restore"
 )
 
-const restoreHelp = `Bring a MySQL or MariaDB server with a restored backup to any later moment, by replaying the
-binlog up to exactly there. The backup may come from xtrabackup, CLONE, MySQL Shell, mydumper,
-mysqldump, mariadb-dump or mariadb-backup. Load a dump only into an empty server.
+const restoreHelp = `Point-in-time recovery: bring a MySQL or MariaDB server with a restored backup to any later time,
+by replaying the binlog up to exactly there. The backup may come from xtrabackup, CLONE, MySQL Shell,
+mydumper, mysqldump, mariadb-dump or mariadb-backup. Load a dump only into an empty server.
 
 The server's gtid_executed (MariaDB: gtid_slave_pos) must have exactly the transactions in the
-backup. --backup-gtids compares it with the backup's own description, and checks that a dump is
+backup. --backup-gtids compares it with the backup's own record, and checks that a dump is
 complete. Without the flag, the command refuses a server that cannot show where its GTIDs come from.
 
 The command names the last transaction that the server will have, and the first one that it
@@ -49,7 +49,7 @@ open XA transactions. On MariaDB, the account needs these, and EVENT to find dis
 func restoreCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore --to TIME | --before-gtid GTID --server HOST[:PORT] --user NAME",
-		Short: "Bring a MySQL server with a restored backup to any later moment",
+		Short: "Point-in-time recovery: replay the binlog on a restored backup",
 		Long:  restoreHelp,
 		Example: `  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
   kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw

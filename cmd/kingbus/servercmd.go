@@ -197,27 +197,27 @@ func serverRemoveCommand(p process) *cobra.Command {
 func sourceSwitchCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "switch [NAME]",
-		Short: "Make another managed server the source, or show the last switch",
+		Short: "Switchover: make another managed server the source, or show the last one",
 		Long: `Make another managed server the source. Writes are refused from the moment when the old
 source becomes read-only until the new source accepts them. The old source becomes a
 replica of kingbus. Other replicas are not interrupted.
 
-If the switch does not finish in time, the old source accepts writes again. The switch
+If the switchover does not finish in time, the old source accepts writes again. The switchover
 continues even if this command or a node of kingbus stops. Without a name, the command
 shows the progress.`,
 		Example: "  kingbus source switch db2 --dry-run\n  kingbus source switch db2",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	limit := durationFlag(cmd.Flags(), "timeout", 10*time.Second,
-		"how long writes may be refused before the switch is cancelled")
+		"how long writes may be refused before the switchover is cancelled")
 	promoted := cmd.Flags().Bool("promoted", false,
 		"only follow the server, because another tool has already promoted it (orchestrator, for example)")
 	older := cmd.Flags().Bool("older", false,
-		"allow a server with an older version, to go back after an upgrade of MySQL")
+		"allow a server with an older version, to downgrade after an upgrade of MySQL")
 	lockOut := cmd.Flags().Bool("lock-out", false,
 		"switch even if some accounts cannot log in to the new source, because it lacks their authentication plugin")
 	to := cmd.Flags().String("to", "", "the same as `NAME`")
-	dry := cmd.Flags().Bool("dry-run", false, "only check whether the switch is possible")
+	dry := cmd.Flags().Bool("dry-run", false, "only check whether the switchover is possible")
 	out := jsonFlag(cmd, p)
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
 		name, err := newSource(*to, args)
@@ -267,7 +267,7 @@ func (c *client) reportSwitch(ctx context.Context, out printer, sw switchover.Sw
 func sourceFailoverCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "failover [NAME]",
-		Short: "Replace a lost source with another managed server",
+		Short: "Failover: replace a lost source with another managed server",
 		Long: `Replace a lost source with another managed server: the one with the newest binlog, or the
 one that you name. The new source first gets everything that kingbus has. With lossless
 semi-sync, that includes every commit that the old source has confirmed.
@@ -333,13 +333,13 @@ func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.S
 		now := sw
 		if _, err := c.read(ctx, switchPath, &now); err != nil { // there may be no leader for a short time
 			if time.Since(answered) > patience {
-				return sw, fmt.Errorf("the switch continues, but its progress is not known: %w", err)
+				return sw, fmt.Errorf("the switchover continues, but its progress is not known: %w", err)
 			}
 			continue
 		}
 		answered = time.Now()
 		if now.ID != sw.ID {
-			return sw, errors.New("another switch has begun in the meantime: " +
+			return sw, errors.New("another switchover has begun in the meantime: " +
 				"`kingbus events` shows the result of this one")
 		}
 		sw = now

@@ -23,9 +23,9 @@ import (
 func slotCommand(p process) *cobra.Command {
 	return group(&cobra.Command{
 		Use:   "slot",
-		Short: "Keep binlog for a consumer that is away: list, create and drop slots",
+		Short: "Keep binlog for a consumer that is down: list, create and drop slots",
 		Long: `List, create and drop slots. A slot is a named consumer, such as a CDC connector. While
-the consumer is away, kingbus keeps the binlog that it has not read, beyond the limits of
+the consumer is down, kingbus keeps the binlog that it has not read, beyond the limits of
 --retain-size and --retain-age. A slot has its own limits, so a forgotten consumer cannot
 fill the disk.
 
@@ -95,9 +95,9 @@ also give the server id. Without --from, the slot keeps the current file and all
 	serverID := cmd.Flags().Uint32("server-id", 0, "server id of the consumer; 0 means any")
 	file := cmd.Flags().String("from", "", "oldest binlog file to keep (default: the current file)")
 	size := cmd.Flags().String("max-size", config.FormatSize(slot.DefaultMaxBytes),
-		"the slot is lost if it holds back more binlog while its consumer is away")
+		"the slot is lost if it holds back more binlog while its consumer is down")
 	age := durationFlag(cmd.Flags(), "max-age", slot.DefaultMaxAge,
-		"the slot is lost if it holds back older binlog while its consumer is away")
+		"the slot is lost if it holds back older binlog while its consumer is down")
 	out := jsonFlag(cmd, p)
 	ask := askFlags(cmd, p)
 	completeWith(cmd, "from", ask, binlogNames)
@@ -154,7 +154,7 @@ func (c *client) warnOfLargeSlot(ctx context.Context, out io.Writer, limit uint6
 	}
 	if room, limited := slotRoom(st.Disk, variables); limited && limit > room {
 		const text = "warning: the slot may hold back %s, but the disk has only %s beside the retention. " +
-			"A consumer that stays away can fill it, and with semi-sync, commits then wait. " +
+			"A consumer that stays down can fill it, and with semi-sync, commits then wait. " +
 			"Drop the slot, and create it with a smaller --max-size\n"
 		fmt.Fprintf(out, text, config.FormatSize(limit), config.FormatSize(room))
 	}

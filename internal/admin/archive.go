@@ -42,7 +42,7 @@ func (s *Server) archived(w http.ResponseWriter, r *http.Request) {
 	s.sendFile(w, r, name, func(out io.Writer) error { return s.cfg.Archive.Export(r.Context(), name, out) })
 }
 
-// ArchiveLine is a line of the answer to a request to verify the archive: the progress, or, in the last
+// ArchiveLine is a line of the response to a request to verify the archive: the progress, or, in the last
 // line, the result or the error.
 type ArchiveLine struct {
 	// Done is how many bytes of binlog were verified, and Total is how many there are.

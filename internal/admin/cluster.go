@@ -36,7 +36,7 @@ type Cluster struct {
 	Format uint16 `json:"format"`
 	// Installing is the progress while this node fetches the log from other nodes.
 	Installing *cluster.Progress `json:"installing,omitempty"`
-	// Damaged counts the damaged entries on this node's disk that it is fetching again from other
+	// Damaged counts the corrupted entries on this node's disk that it is fetching again from other
 	// nodes.
 	Damaged int                    `json:"damaged"`
 	Members []cluster.MemberStatus `json:"members"`
@@ -90,7 +90,7 @@ type NewNode struct {
 	Address string `json:"address"`
 }
 
-// VerifyLine is one line of the answer of /api/v1/cluster/verify. It has the progress, or in the
+// VerifyLine is one line of the response of /api/v1/cluster/verify. It has the progress, or in the
 // last line the result or the error.
 type VerifyLine struct {
 	Entry  uint64            `json:"entry,omitempty"`

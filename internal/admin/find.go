@@ -10,35 +10,35 @@ import (
 	"kingbus/internal/stream"
 )
 
-// Find is the body of a request to find a place in the binlog. It has exactly one field.
+// Find is the body of a request to find a point in the binlog. It has exactly one field.
 type Find struct {
-	// Time selects the place before the first transaction that was committed at this time or later.
+	// Time selects the position before the first transaction that was committed at this time or later.
 	Time time.Time `json:"time,omitzero"`
 	// SecondsAgo does the same for the time that was so long ago by kingbus's clock. The clock of
 	// the source may differ.
 	SecondsAgo *float64 `json:"seconds_ago,omitempty"`
-	// GTID selects the place where a transaction begins, such as
+	// GTID selects the position where a transaction begins, such as
 	// 3e11fa47-71ca-11e1-9e33-c80aa9429562:23, or 0-1-100 with MariaDB.
 	GTID string `json:"gtid,omitempty"`
-	// Executed selects the place before the first transaction that is not in the set. A replica
+	// Executed selects the position before the first transaction that is not in the set. A replica
 	// with these transactions can continue there. With MariaDB, it is the replica's gtid_slave_pos.
 	Executed *gtid.Set `json:"gtid_executed,omitempty"`
-	// Position selects the last place at or before a position at which no transaction is open.
+	// Position selects the last position at or before a position at which no transaction is open.
 	Position *binlog.Position `json:"position,omitempty"`
 	// History is the number of the history in which to search. It is needed only for a time or a GTID
 	// that several histories have.
 	History int `json:"history,omitempty"`
 }
 
-// Place is a place in the binlog at which no transaction is open.
+// Place is a position in the binlog at which no transaction is open.
 type Place struct {
 	Position binlog.Position `json:"position"`
-	// Executed has the transactions before the place, including those of purged files.
+	// Executed has the transactions before the position, including those of purged files.
 	Executed gtid.Set `json:"gtid_executed"`
-	// GTIDPosition is the last transaction of each domain before the place, if the source is a MariaDB. It is
+	// GTIDPosition is the last transaction of each domain before the position, if the source is a MariaDB. It is
 	// the gtid_slave_pos for a replica that begins there.
 	GTIDPosition gtid.Position `json:"gtid_position,omitzero"`
-	// Committed is the time at which the last transaction before the place was committed at the
+	// Committed is the time at which the last transaction before the position was committed at the
 	// source.
 	Committed time.Time `json:"committed,omitzero"`
 }

@@ -272,7 +272,8 @@ func TestChangedRequests(t *testing.T) {
 		t.Fatal("no request with the token changed anything")
 	}
 	for range 500 {
-		if b := mutate.Bytes(rng, all); !t.Failed() {
+		b := mutate.Bytes(rng, all)
+		if !t.Failed() {
 			a.play(t, b)
 			if t.Failed() {
 				t.Fatalf("after the request %q", b)

@@ -7,7 +7,7 @@ import (
 	"kingbus/internal/journal"
 )
 
-// HistoryLine is the answer to a request for a new history. It has the plan or the failure.
+// HistoryLine is the response to a request for a new history. It has the plan or the failure.
 type HistoryLine struct {
 	Plan    *history.Plan `json:"plan,omitempty"`
 	Failure *Failure      `json:"failure,omitempty"`

@@ -413,9 +413,9 @@ func (m *scrape) archive() {
 			}
 			return unix(a.Missing[len(a.Missing)-1].To)
 		})
-	each("oldest_timestamp_seconds", "Oldest moment that can be restored with the archive; 0 if there is none.",
+	each("oldest_timestamp_seconds", "Oldest time that can be restored with the archive; 0 if there is none.",
 		func(a upload.Status) float64 { return unix(a.Oldest) })
-	each("newest_timestamp_seconds", "Newest moment that can be restored with the archive; 0 if there is none.",
+	each("newest_timestamp_seconds", "Newest time that can be restored with the archive; 0 if there is none.",
 		func(a upload.Status) float64 { return unix(a.Newest) })
 	each("files", "Whole binlog files in the archive.", func(a upload.Status) float64 { return float64(a.Files) })
 	each("bytes", "Size of these files, as stored.", func(a upload.Status) float64 { return float64(a.Bytes) })

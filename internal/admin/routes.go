@@ -69,7 +69,7 @@ func (s *Server) generalRoutes(metrics http.HandlerFunc) []route {
 		{"GET", "/healthz", "getHealth", mayNothing, s.healthz, "200 as long as the process is alive", nil, plain},
 		{
 			"GET", "/readyz", "getReadiness", mayNothing, s.readyz,
-			"200 if the node is ready to serve replicas, else 503. With the token, the answer has the reasons", nil,
+			"200 if the node is ready to serve replicas, else 503. With the token, the response has the reasons", nil,
 			Readiness{},
 		},
 		{
@@ -126,7 +126,7 @@ func (s *Server) clusterRoutes() []route {
 		},
 		{
 			"POST", "/api/v1/cluster/verify", "verifyCluster", mayChange, s.verify,
-			"Compare the logs of all nodes, entry by entry. The answer has lines with the progress, " +
+			"Compare the logs of all nodes, entry by entry. The response has lines with the progress, " +
 				"and a last line with the result or the error",
 			nil, manyOf{VerifyLine{}},
 		},
@@ -159,7 +159,7 @@ func (s *Server) sourceRoutes() []route {
 		},
 		{
 			"POST", "/api/v1/source/new-history", "beginHistory", mayChange, s.newHistory,
-			"Follow a source that does not continue the binlog, in a new history (START NEW HISTORY). The answer " +
+			"Follow a source that does not continue the binlog, in a new history (START NEW HISTORY). The response " +
 				"has one line with the plan or the error",
 			history.Request{}, manyOf{HistoryLine{}},
 		},
@@ -170,11 +170,11 @@ func (s *Server) serverRoutes() []route {
 	return []route{
 		{
 			"GET", "/api/v1/source/switch", "getSwitchover", mayLook, s.lastSwitch,
-			"The current or last switch of the source", nil, switchover.Switch{},
+			"The current or last switchover or failover", nil, switchover.Switch{},
 		},
 		{
 			"POST", "/api/v1/source/switch", "startSwitchover", mayChange, s.answered(s.switchSource),
-			"Start a switch that makes a managed server the source", SwitchSource{}, switchover.Switch{},
+			"Start a switchover that makes a managed server the source", SwitchSource{}, switchover.Switch{},
 		},
 		{
 			"GET", "/api/v1/check", "check", mayLook, s.check,
@@ -199,7 +199,7 @@ func (s *Server) serverRoutes() []route {
 		{
 			"POST", "/api/v1/servers/{name}/rebuild", "rebuildServer", mayChange, s.answered(s.rebuildServer),
 			"Replace all data of a managed server by a copy of another one (CLONE), and make it a replica of " +
-				"kingbus. Repeat the request until the answer says that it is done",
+				"kingbus. Repeat the request until the response says that it is done",
 			RebuildServer{}, switchover.Rebuild{},
 		},
 		{
@@ -216,7 +216,7 @@ func (s *Server) serverRoutes() []route {
 		},
 		{
 			"POST", "/api/v1/restore/plan", "planRestore", mayChange, s.searching(s.planRestore),
-			"Find a moment in the binlog, and check that a MySQL server on which a backup was restored can be " +
+			"Find a point in time in the binlog, and check that a MySQL server on which a backup was restored can be " +
 				"brought to it. Changes nothing",
 			PlanRestore{}, restore.Plan{},
 		},
@@ -238,7 +238,7 @@ func (s *Server) binlogRoutes() []route {
 		},
 		{
 			"POST", "/api/v1/binlogs/find", "findPosition", mayLook, s.searching(s.findPlace),
-			"Find the place in the binlog that a time, a GTID or a position names (SHOW BINARY LOG STATUS FOR)",
+			"Find the point in the binlog that a time, a GTID or a position names (SHOW BINARY LOG STATUS FOR)",
 			Find{}, Place{},
 		},
 		{
@@ -265,7 +265,7 @@ func (s *Server) binlogRoutes() []route {
 		},
 		{
 			"POST", "/api/v1/slots", "createSlot", mayChange, s.change(s.createSlot),
-			"Create a slot: a consumer for which kingbus keeps binlog while it is away (CREATE SLOT)", NewSlot{}, nil,
+			"Create a slot: a consumer for which kingbus keeps binlog while it is down (CREATE SLOT)", NewSlot{}, nil,
 		},
 		{
 			"DELETE", "/api/v1/slots/{name}", "dropSlot", mayChange,
@@ -297,8 +297,8 @@ func (s *Server) archiveRoutes() []route {
 		},
 		{
 			"POST", "/api/v1/archive/verify", "verifyArchive", mayChange, s.verifyArchive,
-			"Read everything in the archive back, and compare it with the binlog of all nodes. The answer has lines " +
-				"with the progress, and a last line with the result or the error",
+			"Read everything in the archive back, and compare it with the binlog of all nodes. The response has " +
+				"lines with the progress, and a last line with the result or the error",
 			nil, manyOf{ArchiveLine{}},
 		},
 	}

@@ -48,7 +48,7 @@ type SwitchSource struct {
 	Older bool `json:"older,omitempty"`
 	// Seconds is how long writes may be refused. After that, everything is restored. 0 means 10.
 	Seconds float64 `json:"seconds,omitempty"`
-	// DryRun only checks whether the switch is possible now.
+	// DryRun only checks whether the switchover is possible now.
 	DryRun bool `json:"dry_run,omitempty"`
 }
 

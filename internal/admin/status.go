@@ -37,7 +37,7 @@ import (
 	"kingbus/internal/verdict"
 )
 
-// Status is the answer of /api/v1/status, and has everything that `kingbus status` shows. New
+// Status is the response of /api/v1/status, and has everything that `kingbus status` shows. New
 // fields may be added, but their meaning never changes. Times are in RFC 3339 format, sizes in
 // bytes, and lags in seconds or bytes.
 type Status struct {
@@ -165,7 +165,7 @@ type Stream struct {
 	Histories history.List `json:"histories,omitempty"`
 }
 
-// Disk describes the disk of the data folder.
+// Disk describes the disk of the data directory.
 type Disk struct {
 	Dir string `json:"dir"`
 	// Used is the size of the log. The log contains the binlog and little else.

@@ -133,7 +133,7 @@ type Topology struct {
 	Readers []Reader `json:"readers"`
 	// Servers are the managed MySQL servers. Their state is some seconds old.
 	Servers []switchover.Listed `json:"servers,omitempty"`
-	// Switch is the current or last switch of the source.
+	// Switch is the current or last switchover or failover.
 	Switch  *switchover.Switch `json:"switch,omitempty"`
 	Slots   []slot.Status      `json:"slots,omitempty"`
 	Archive *upload.Status     `json:"archive,omitempty"`

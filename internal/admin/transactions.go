@@ -100,7 +100,8 @@ func (s *Server) bounded(next http.HandlerFunc) http.HandlerFunc {
 func (s *Server) transactionsIn(r *http.Request, file string) (out Transactions, err error) {
 	q := r.URL.Query()
 	number := func(name string, otherwise uint64) (n uint64) {
-		if n = otherwise; q.Get(name) != "" {
+		n = otherwise
+		if q.Get(name) != "" {
 			if n, err = strconv.ParseUint(strings.TrimSpace(q.Get(name)), 10, 64); err != nil {
 				err = fail(CodeBadRequest, name+" must be a number")
 			}

@@ -148,7 +148,8 @@ func (a *Archive) tryKey(ctx context.Context, files []File) bool {
 			newest = f.content()
 			break
 		}
-		if p := f.pieces[len(f.pieces)-1]; newest.object == "" {
+		p := f.pieces[len(f.pieces)-1]
+		if newest.object == "" {
 			newest = p.content()
 		}
 	}

@@ -176,7 +176,7 @@ func (r *contentReader) Read(p []byte) (int, error) {
 		var more [1]byte
 		switch n, err := io.ReadFull(r.plain, more[:]); {
 		case n > 0:
-			return 0, damaged(r.object, errors.New("it has more bytes than its description says"))
+			return 0, damaged(r.object, errors.New("it has more bytes than its manifest says"))
 		case err != io.EOF:
 			return 0, r.wrap(err)
 		}

@@ -43,7 +43,7 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 	d, _ := parseContents(f.Object) // the name was checked
 	stored, err := a.readDescription(ctx, d)
 	if err != nil {
-		return fmt.Errorf("read the description of %s: %w", f.Name, err)
+		return fmt.Errorf("read the manifest of %s: %w", f.Name, err)
 	}
 	body, err := a.get(ctx, f.Object, 0, -1)
 	if err != nil {
@@ -74,7 +74,7 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 		f.Previous, f.Added = found.Previous, found.Added
 	}
 	if len(f.StoredCRC32C) > 0 && !bytes.Equal(f.StoredCRC32C, blocks.sums) {
-		return damaged(f.Object, errors.New("its blocks have other checksums than its description says"))
+		return damaged(f.Object, errors.New("its blocks' checksums differ from those in its manifest"))
 	}
 	for _, c := range []struct {
 		what          string
@@ -88,7 +88,7 @@ func (a *Archive) Verify(ctx context.Context, f File) (err error) {
 		{"GTIDs in the file", f.Added.String(), found.Added.String()},
 	} {
 		if !reflect.DeepEqual(c.stored, c.found) {
-			return damaged(f.Object, fmt.Errorf("%s: its description says %v, but it is %v", c.what, c.stored, c.found))
+			return damaged(f.Object, fmt.Errorf("%s: its manifest says %v, but it is %v", c.what, c.stored, c.found))
 		}
 	}
 	return a.checkIndex(d, stored, s.index)

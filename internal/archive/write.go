@@ -207,7 +207,8 @@ func (a *Archive) put(ctx context.Context, object, compression string, to recipi
 	in := &measured{from: io.TeeReader(pr, &blocks), sum: sha256.New()}
 	err := a.putObject(ctx, object, in)
 	_ = pr.CloseWithError(io.ErrClosedPipe) // always nil; ends write
-	if failed := <-packed; err == nil {
+	failed := <-packed
+	if err == nil {
 		err = failed
 	}
 	return stored{in.size, in.sum.Sum(nil), blocks.sums}, err

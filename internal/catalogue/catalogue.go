@@ -260,7 +260,8 @@ func (c Catalogue) Split() (st stream.Status, archived stream.Files) {
 
 // PlanPurge returns the files that PURGE BINARY LOGS removes from the disks. The archive keeps its own.
 func (c Catalogue) PlanPurge(to string, before stream.When) (stream.PurgePlan, error) {
-	if files := c.Status().Files; to != "" {
+	files := c.Status().Files
+	if to != "" {
 		if i := files.Index(to); i >= 0 && files[i].Archived {
 			return stream.PurgePlan{Keep: c.Oldest()}, nil
 		}

@@ -85,7 +85,12 @@ func (t topology) banner() banner {
 func (t topology) answers() []answer {
 	v := t.Verdict
 	loss := answer{Question: "If the source fails now", Text: v.Loss.Text, Note: v.Loss.Except}
-	loss.Level = map[verdict.LossCode]level{verdict.LossNothing: good, verdict.LossPossible: warn}[v.Loss.Code]
+	switch v.Loss.Code {
+	case verdict.LossNothing:
+		loss.Level = good
+	case verdict.LossPossible:
+		loss.Level = warn
+	}
 	if !t.Source.Alive {
 		loss.Question = "If the source is lost"
 	}

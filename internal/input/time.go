@@ -49,7 +49,11 @@ func Time(s string, zone *time.Location) (time.Time, error) {
 		if hours > 14 || minutes > 59 {
 			return time.Time{}, bad
 		}
-		zone = time.FixedZone("", map[string]int{"+": 1, "-": -1}[o[1]]*(hours*3600+minutes*60))
+		offset := hours*3600 + minutes*60
+		if o[1] == "-" {
+			offset = -offset
+		}
+		zone = time.FixedZone("", offset)
 	}
 	t := time.Date(n[0], time.Month(n[1]), n[2], n[3], n[4], n[5], nano, zone)
 	if t.Month() != time.Month(n[1]) || t.Day() != n[2] || n[3] > 23 || n[4] > 59 || n[5] > 59 {

@@ -74,7 +74,7 @@ func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func(
 		err = c.lockedOut(ctx, st, old)
 	}
 	if version.Older(st.Version, old.Version) && (err == nil || errors.Is(err, ErrLockedOut)) {
-		older := fmt.Errorf("%w: %s after %s. To go back after an upgrade, switch with --older", ErrOlder, st.Version,
+		older := fmt.Errorf("%w: %s after %s. To downgrade after an upgrade, switch with --older", ErrOlder, st.Version,
 			old.Version)
 		if err == nil {
 			return older

@@ -21,7 +21,10 @@ func (c Conn) Promote(ctx context.Context, semiSync bool, allowed func(context.C
 	if semiSync {
 		_, name, err := c.semiSync(ctx)
 		if err == nil {
-			replica := map[string]string{"source": "replica", "master": "slave"}[name]
+			replica := "replica"
+			if name == "master" {
+				replica = "slave"
+			}
 			variable := "PERSIST rpl_semi_sync_" + name
 			err = c.exec(ctx, "SET "+strings.Join([]string{ // one statement, because each writes a file
 				variable + "_timeout = 4294967295",

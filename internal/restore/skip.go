@@ -43,7 +43,8 @@ func (r *Restorer) checkSkip(ctx context.Context, st looked, to stream.Place) er
 // skipped returns the transactions that an unfinished restore has skipped on the server.
 func (r *Restorer) skipped(ctx context.Context, st looked, to stream.Place) (skipped gtid.Set, err error) {
 	skipped = st.note.Skipped.Intersect(st.Executed)
-	if backup := st.how.Backup; !st.noted() { // the note may be from before the backup was restored again
+	backup := st.how.Backup
+	if !st.noted() { // the note may be from before the backup was restored again
 		skipped = skipped.Subtract(backup.GTIDs)
 		if !skipped.IsEmpty() && (!backup.AsServer || !st.how.Skip.ContainsSet(skipped)) {
 			return skipped, refuse("to continue it, name them in --skip-gtid, and give --backup-gtids "+AsServer+

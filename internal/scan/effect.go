@@ -91,7 +91,8 @@ func (p *parser) more() bool { return p.Tok().Kind != lexer.EOF }
 func (p *parser) skipTo(words ...string) string {
 	for p.more() {
 		found := p.IsWord(0, words...)
-		if t := p.Next(); found {
+		t := p.Next()
+		if found {
 			return strings.ToUpper(t.Text)
 		}
 	}

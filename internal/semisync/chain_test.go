@@ -154,7 +154,8 @@ func (m *slowChain) newest(now time.Time) slowChained {
 
 // settle releases all transactions that may be released.
 func (m *slowChain) settle(now time.Time, acked, expire bool) {
-	if newest := m.newest(now); acked && m.degraded && m.had(m.mark) {
+	newest := m.newest(now)
+	if acked && m.degraded && m.had(m.mark) {
 		if now.Sub(m.mark.since) >= m.Timeout {
 			m.mark = newest
 		}

@@ -410,7 +410,8 @@ func (r *Replica) releasedLocked() {
 		r.announceLocked()
 		return
 	}
-	if at := r.chain.allowed; none {
+	at := r.chain.allowed
+	if none {
 		r.link.acks.reached(r.durable)
 	} else if slices.Contains(r.link.acks.files, at.File) { // otherwise the position is before all requests
 		r.link.acks.reached(at)

@@ -292,7 +292,8 @@ func TestChangedSessions(t *testing.T) {
 	a, all := newAttacked(t), sessions(t)
 	rng := seed.Rand(t)
 	for range 300 {
-		if b := mutate.Bytes(rng, all); !t.Failed() {
+		b := mutate.Bytes(rng, all)
+		if !t.Failed() {
 			a.play(t, b)
 			if t.Failed() {
 				t.Fatalf("after the session %q", b)

@@ -165,7 +165,8 @@ func binaryRow(t *testing.T, p []byte, cols []wire.Column) string {
 		case wire.TypeLong, wire.TypeInt24:
 			values = append(values, fmt.Sprint(c.U32()))
 		case wire.TypeLongLong:
-			if n := c.U64(); col.Flags&wire.FlagUnsigned != 0 {
+			n := c.U64()
+			if col.Flags&wire.FlagUnsigned != 0 {
 				values = append(values, fmt.Sprint(n))
 			} else {
 				values = append(values, fmt.Sprint(int64(n)))

@@ -18,7 +18,7 @@ import (
 // It also names the first file if the source would leave out files with new transactions. That check would
 // delay a switchover, so a managed server does not get it.
 func (s *session) withAnonymous(ctx context.Context, f *facts, here standing, p plan) (plan, error) {
-	if err := checkLost(ctx, s.cfg, here, p); err != nil || !p.anew || p.at.File != "" {
+	if err := checkLost(ctx, s.cfg, here, p); err != nil || !p.newFiles || p.at.File != "" {
 		return p, err
 	}
 	if here.other(f) && s.cfg.Managed != nil && s.cfg.Managed(f.id()) {

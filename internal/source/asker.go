@@ -27,11 +27,11 @@ const (
 // package comment.
 type asker struct {
 	*session
-	was    *facts       // what the source reported when the link began
-	client *wire.Client // nil if not connected
-	last   time.Time    // when the last look began
-	anew   bool         // log in again before the next look
-	reset  resetWatch
+	was     *facts       // what the source reported when the link began
+	client  *wire.Client // nil if not connected
+	last    time.Time    // when the last look began
+	relogin bool         // log in again before the next look
+	reset   resetWatch
 }
 
 // run looks at the source at once, at the interval Config.Refresh, and when a new binlog file has
@@ -56,7 +56,7 @@ func (a *asker) run(ctx context.Context) error {
 			a.answer(ctx, answer)
 			continue
 		case <-a.fileBegun: // MySQL begins a new file right after a change of gtid_mode
-			a.anew = true
+			a.relogin = true
 			if failures == 0 { // otherwise, the next login must wait
 				next = a.cfg.After(max(0, lookPause-a.cfg.Now().Sub(a.last)))
 			}
@@ -92,8 +92,8 @@ func (a *asker) disconnect() {
 // end. After any other error, the connection cannot be used any more.
 func (a *asker) look(ctx context.Context) (changed, err error) {
 	a.last = a.cfg.Now()
-	if a.client == nil || a.anew {
-		a.anew = false
+	if a.client == nil || a.relogin {
+		a.relogin = false
 		c, err := dial(ctx, a.cfg)
 		if err != nil && a.client == nil {
 			a.p.saw(nil)

@@ -51,7 +51,7 @@ func TestMariaAfterReset(t *testing.T) {
 		source:    stream.Source{UUID: MariaUUID(2), ServerID: 2, Version: binlogtest.MariaVersion},
 		histories: history.List{{Number: 2, Server: MariaUUID(2), Abandoned: mariaState("0-1-4")}},
 	}
-	if p, err := makePlan(f, s, follow.Start{}, 1<<32-1); err != nil || !p.byDomain || !p.anew {
+	if p, err := makePlan(f, s, follow.Start{}, 1<<32-1); err != nil || !p.byDomain || !p.newFiles {
 		t.Errorf("got %+v, %v", p, err)
 	}
 }

@@ -58,17 +58,17 @@ func TestGaleraPlans(t *testing.T) {
 		serverID      uint32            // 11 if zero
 		size          uint64
 		state         string
-		anew          bool
+		newFiles      bool
 		link, refusal string
 	}{
 		"same node":           {followed: g1, now: g1, size: there, link: "server-id-11"},
 		"same node, reset":    {followed: g1, now: g1, size: gone, refusal: "it was reset"},
-		"peer":                {followed: g1, now: g2, size: gone, anew: true, link: peerID},
-		"peer, same position": {followed: g1, now: g2, size: there, anew: true, link: peerID},
+		"peer":                {followed: g1, now: g2, size: gone, newFiles: true, link: peerID},
+		"peer, same position": {followed: g1, now: g2, size: there, newFiles: true, link: peerID},
 		"peer again":          {followed: g2, now: g2, uuid: peerID, size: there, link: peerID},
 		"peer, behind":        {followed: g1, now: g2, size: there, state: "1-11-99", refusal: "Galera node lacks"},
 		"peer, own server_id": {
-			followed: g1, now: g2, serverID: 12, size: gone, anew: true, link: "server-id-12@" + NodeOf(g2).ID,
+			followed: g1, now: g2, serverID: 12, size: gone, newFiles: true, link: "server-id-12@" + NodeOf(g2).ID,
 		},
 		"other cluster": {
 			followed: g1, now: galeraValues("g2", "wsrep_local_state_uuid=c2"), size: there,
@@ -76,7 +76,7 @@ func TestGaleraPlans(t *testing.T) {
 		},
 		"no cluster": {followed: g1, now: galeraValues("g2", plain), size: there, refusal: "a server_id of its own"},
 		"promoted replica": {
-			followed: g1, now: galeraValues("r", plain), serverID: 12, size: gone, anew: true, link: "server-id-12",
+			followed: g1, now: galeraValues("r", plain), serverID: 12, size: gone, newFiles: true, link: "server-id-12",
 		},
 		"no GTID mode": {followed: g1, now: galeraValues("g2", noMode), size: gone, refusal: "wsrep_gtid_mode=ON"},
 		"no GTID mode, own server_id": {
@@ -116,8 +116,9 @@ func TestGaleraPlans(t *testing.T) {
 			if !errors.As(err, &problem) || !strings.Contains(problem.Reason+problem.Action, tc.refusal) {
 				t.Errorf("%s: got %+v, %v, want a refusal with %q", name, p, err, tc.refusal)
 			}
-		case err != nil || p.anew != tc.anew || p.byDomain != tc.anew || f.linkID(s, p) != tc.link:
-			t.Errorf("%s: got %+v as %s, %v, want anew %v as %s", name, p, f.linkID(s, p), err, tc.anew, tc.link)
+		case err != nil || p.newFiles != tc.newFiles || p.byDomain != tc.newFiles || f.linkID(s, p) != tc.link:
+			t.Errorf("%s: got %+v as %s, %v, want new files %v as %s",
+				name, p, f.linkID(s, p), err, tc.newFiles, tc.link)
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 		refusal = checkLost(ctx, cfg, here, next)
 	}
 	here.at = binlog.Position{}
-	h.Server = f.linkID(here, plan{anew: !h.SameNames})
+	h.Server = f.linkID(here, plan{newFiles: !h.SameNames})
 	return Comparison{
 		Source: sourceOf(cfg, f, h.Server), History: h,
 		Continues: refusal == nil && h.Abandoned.IsEmpty() && file == f.files[0].name,
@@ -344,7 +344,7 @@ func historyPlan(f *facts, s standing) (plan, error) {
 		}
 	}
 	at := binlog.Position{File: s.begins.Start, Pos: binlog.MagicSize}
-	return plan{at: at, ask: at.Pos, anew: !s.begins.SameNames}, nil
+	return plan{at: at, ask: at.Pos, newFiles: !s.begins.SameNames}, nil
 }
 
 // checkAbandoned refuses another server that has transactions of an earlier history.

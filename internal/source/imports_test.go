@@ -49,7 +49,7 @@ func TestImportPlan(t *testing.T) {
 		}
 		s.imported = mustSet(dumped)
 		p, err = makePlan(f, s, follow.Start{}, 1<<32-1)
-		if err != nil || !p.imported.IsEmpty() || p.set.Equal(all) != p.anew {
+		if err != nil || !p.imported.IsEmpty() || p.set.Equal(all) != p.newFiles {
 			t.Errorf("%s, with a known import: got %+v, %v", name, p, err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // a cluster that cannot reach the source.
 const wantedKept = 24 * time.Hour
 
-// Kept describes how long the source keeps its binlog. If kingbus is away from the source for longer, it
+// Kept describes how long the source keeps its binlog. If kingbus is disconnected for longer, it
 // cannot continue.
 type Kept struct {
 	// Seconds is the time that the source's settings give. It is less if the source has removed newer

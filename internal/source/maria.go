@@ -16,7 +16,7 @@ import (
 //
 // As long as a file and a position lead to the place where the stream ends, they are used. The stream
 // then has the files and positions of the source. Otherwise, GTIDs find the place: on another server,
-// and if the source's files were purged, renamed, or begun anew. MariaDB then leaves out, in each
+// and if the source's files were purged, renamed, or begun again. MariaDB then leaves out, in each
 // domain, everything up to the last transaction that the stream has (gtid_find_binlog_file and
 // send_event_to_slave in MariaDB's sql/sql_repl.cc).
 
@@ -59,9 +59,9 @@ func (f *facts) linkID(s standing, p plan) string {
 	switch {
 	case f.maria && s.format < formats.MariaGTIDs:
 		return ""
-	case f.maria && !s.fresh && !p.anew && s.at.File != "":
+	case f.maria && !s.fresh && !p.newFiles && s.at.File != "":
 		return cmp.Or(s.source.UUID, MariaUUID(s.source.ServerID)) // links before formats.MariaGTIDs had no UUID
-	case p.anew && f.node.Cluster != "": // the UUID tells the stream whose files its position refers to
+	case p.newFiles && f.node.Cluster != "": // the UUID tells the stream whose files its position refers to
 		return f.id() + "@" + f.node.ID
 	}
 	return f.id()
@@ -108,7 +108,7 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 	if err := checkDomains(f, s); err != nil {
 		return plan{}, err
 	}
-	p := plan{at: binlog.Position{Pos: binlog.MagicSize}, ask: binlog.MagicSize, byDomain: true, anew: true}
+	p := plan{at: binlog.Position{Pos: binlog.MagicSize}, ask: binlog.MagicSize, byDomain: true, newFiles: true}
 	for _, g := range f.ends(s) {
 		p.after.Add(g)
 	}
@@ -117,7 +117,7 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 	}
 	file, there := f.file(s.at.File)
 	if there = f.locked || there && s.at.Pos <= file.size; there && s.renumbered && s.replaced != s.at {
-		p.at, p.anew = s.at, false // the source has not sent everything yet that it had before kingbus came
+		p.at, p.newFiles = s.at, false // the source has not sent everything yet that it had before kingbus came
 		return p, nil
 	}
 	if f.locked {
@@ -135,7 +135,7 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 			Reason: fmt.Sprintf("the source's binlog files, %s to %s, are not those that kingbus has read: it was "+
 				"reset or restored, log_bin was changed, or this is another server with the same server_id",
 				oldest, f.files[len(f.files)-1].name),
-			Action: ownServerID + ". " + begunAnew,
+			Action: ownServerID + ". " + otherFiles,
 		}
 	}
 	for _, g := range begins.Position().All() { // the stream knows g from before a deletion of its domain

@@ -177,9 +177,9 @@ func mariaState(text string) gtid.Set {
 	return s
 }
 
-// otherMaria and anewMaria are changes in mariaPlans: another server answers, or the files are new.
+// otherMaria and resetMaria are changes in mariaPlans: another server answers, or the files are new.
 func otherMaria(f *facts, _ *standing) { f.serverID = 2 }
-func anewMaria(f *facts, _ *standing)  { f.files = []logFile{{"binlog.000001", 900}} }
+func resetMaria(f *facts, _ *standing) { f.files = []logFile{{"binlog.000001", 900}} }
 
 // mariaPlans are the cases of TestMariaPlan.
 var mariaPlans = map[string]struct {
@@ -187,16 +187,16 @@ var mariaPlans = map[string]struct {
 	change                func(*facts, *standing)
 	kind                  Kind // empty if a plan is expected:
 	at                    string
-	byDomain, anew        bool
+	byDomain, newFiles    bool
 }{
 	"as ever":                  {"0-1-120,1-1-5", "", "", nil, "", "binlog.000008:550", false, false},
 	"sequence numbers go back": {"0-1-7,1-1-5", "", "", nil, "", "binlog.000008:550", false, false},
 	"a domain was deleted":     {"0-1-120", "", "", nil, "", "binlog.000008:550", false, false},
 	"the list is locked": {"0-1-120,1-1-5", "", "", func(f *facts, _ *standing) { f.files, f.locked = nil, true }, "",
 		"binlog.000008:550", false, false},
-	"reset":                          {"", "", "", anewMaria, KindBehind, "", false, false},
-	"reset, and the same GTIDs anew": {"0-1-200,1-1-7", "", "", anewMaria, KindReset, "", false, false},
-	"reset, and the state set":       {"0-1-120,1-1-5", "0-1-100,1-1-5", "", anewMaria, "", ":4", true, true},
+	"reset":                           {"", "", "", resetMaria, KindBehind, "", false, false},
+	"reset, and the same GTIDs again": {"0-1-200,1-1-7", "", "", resetMaria, KindReset, "", false, false},
+	"reset, and the state set":        {"0-1-120,1-1-5", "0-1-100,1-1-5", "", resetMaria, "", ":4", true, true},
 	"lost its end in a crash": {"0-1-99,1-1-5", "", "", func(f *facts, _ *standing) { f.files[1].size = 540 },
 		KindBehind, "", false, false},
 	"purged": {"0-1-120,1-1-5", "0-1-100,1-1-5", "", func(f *facts, _ *standing) {
@@ -254,11 +254,11 @@ var mariaPlans = map[string]struct {
 		s.executed = gtid.Set{}
 	}, "", "binlog.000008:550", false, false},
 	"GTIDs not known, reset": {"0-1-120,1-1-5", "", "", func(f *facts, s *standing) {
-		anewMaria(f, s)
+		resetMaria(f, s)
 		s.executed = gtid.Set{}
 	}, KindReset, "", false, false},
 	"older nodes": {"0-1-120,1-1-5", "0-1-100,1-1-5", "", func(f *facts, s *standing) {
-		anewMaria(f, s)
+		resetMaria(f, s)
 		s.format = formats.MariaGTIDs - 1
 	}, KindReset, "", false, false},
 }
@@ -305,16 +305,16 @@ func TestMariaPlan(t *testing.T) {
 		}
 		p, err := makePlan(f, s, follow.Start{}, 1<<32-1)
 		if kindOf(err) != tc.kind ||
-			err == nil && (p.at.String() != tc.at || p.byDomain != tc.byDomain || p.anew != tc.anew) {
+			err == nil && (p.at.String() != tc.at || p.byDomain != tc.byDomain || p.newFiles != tc.newFiles) {
 			t.Errorf(
-				"%s: got %+v, %v, want %q at %s, by domain %v, anew %v",
+				"%s: got %+v, %v, want %q at %s, by domain %v, new files %v",
 				name,
 				p,
 				err,
 				tc.kind,
 				tc.at,
 				tc.byDomain,
-				tc.anew,
+				tc.newFiles,
 			)
 		}
 		if err != nil {

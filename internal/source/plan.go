@@ -133,9 +133,9 @@ type plan struct {
 	// the transaction in after. It chooses the file.
 	byDomain bool
 	after    gtid.Position
-	// anew means that the source's files do not continue those that the stream has read. The stream
+	// newFiles means that the source's files do not continue those that the stream has read. The stream
 	// begins its next file, and numbers its files itself from then on.
-	anew bool
+	newFiles bool
 	// lost is a warning for the log: the source no longer has a file, or the rest of one. No
 	// transaction that the stream needs was in it.
 	lost string
@@ -181,10 +181,10 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 		if err := cmp.Or(checkMode(f), checkHistory(f, s)); err != nil {
 			return plan{}, err
 		}
-		return planAnew(f, s), checkPurged(f, s)
+		return planNewFiles(f, s), checkPurged(f, s)
 	default:
 		var err error
-		if p, err = resumePlan(f, s); err != nil || p.anew {
+		if p, err = resumePlan(f, s); err != nil || p.newFiles {
 			return p, err
 		}
 		p.set = s.executed
@@ -199,19 +199,19 @@ func makePlan(f *facts, s standing, start follow.Start, maxAsk uint64) (plan, er
 	return p, nil
 }
 
-// planAnew returns a plan without a file and a position. The source chooses the file: the newest one
+// planNewFiles returns a plan without a file and a position. The source chooses the file: the newest one
 // before which nothing is missing.
-func planAnew(f *facts, s standing) plan {
+func planNewFiles(f *facts, s standing) plan {
 	return plan{
-		at:     binlog.Position{Pos: binlog.MagicSize},
-		ask:    binlog.MagicSize,
-		byGTID: true,
-		set:    s.withImported(f), // without a file, the source requires its whole gtid_purged
-		anew:   true,
+		at:       binlog.Position{Pos: binlog.MagicSize},
+		ask:      binlog.MagicSize,
+		byGTID:   true,
+		set:      s.withImported(f), // without a file, the source requires its whole gtid_purged
+		newFiles: true,
 	}
 }
 
-// checkMode refuses a server that cannot answer planAnew.
+// checkMode refuses a server that cannot answer planNewFiles.
 func checkMode(f *facts) error {
 	if f.gtidMode == "ON" {
 		return nil
@@ -381,8 +381,8 @@ func checkHistory(f *facts, s standing) error {
 
 // Next steps that several problems share.
 const (
-	// begunAnew is for a source whose files do not continue those that kingbus has read.
-	begunAnew = "kingbus cannot find its place in these files. If only log_bin was changed, and nothing was " +
+	// otherFiles is for a source whose files do not continue those that kingbus has read.
+	otherFiles = "kingbus cannot find its place in these files. If only log_bin was changed, and nothing was " +
 		"written since, set it back. Otherwise, " + newHistory
 	restoreFiles = "restore the purged binlog files on the source if there are copies. Otherwise, " + newHistory
 	// onPurpose is for a server that lacks transactions of the stream. They may contain the mistake that a
@@ -413,7 +413,7 @@ func resumePlan(f *facts, s standing) (plan, error) {
 	oldest, newest := f.files[0].name, f.files[len(f.files)-1].name
 	switch purged := !there && precedes(at.File, oldest); {
 	case !purged && beginsAfter(f, s):
-		p = planAnew(f, s)
+		p = planNewFiles(f, s)
 		p.lost = fmt.Sprintf("the source's binlog files, %s to %s, do not continue the file %s that kingbus has "+
 			"read; kingbus has all transactions from before them, continues by GTID, and numbers its own files",
 			oldest, newest, at.File)
@@ -424,7 +424,7 @@ func resumePlan(f *facts, s standing) (plan, error) {
 			At:   at,
 			Reason: fmt.Sprintf("the source's file %s has only %d bytes: it was reset, restored, or lost the end "+
 				"of its binlog in a crash", file.name, file.size),
-			Action: "compare the source's data with kingbus's binlog; " + begunAnew,
+			Action: "compare the source's data with kingbus's binlog; " + otherFiles,
 		}
 	case !purged:
 		return plan{}, &Problem{
@@ -432,7 +432,7 @@ func resumePlan(f *facts, s standing) (plan, error) {
 			At:   at,
 			Reason: fmt.Sprintf("the source no longer has the file %s, only %s to %s: it was reset or restored, or "+
 				"log_bin was changed", at.File, oldest, newest),
-			Action: begunAnew,
+			Action: otherFiles,
 		}
 	}
 	if f.gtidMode != "ON" || s.source.Variables["gtid_mode"] != "ON" {

@@ -207,17 +207,17 @@ func TestSameServerNewNames(t *testing.T) {
 		replaced     bool
 		change       func(*facts, *standing)
 		kind         Kind
-		anew         bool
+		newFiles     bool
 	}{
-		"renamed":             {fakeUUID, "1-60", renamed, false, nil, "", true},
-		"another server":      {otherUUID, "1-60", renamed, false, nil, "", true},
-		"numbered from 1":     {fakeUUID, "1-60", []logFile{{"binlog.000001", 1000}}, false, nil, "", true},
-		"a shorter file":      {fakeUUID, "1-60", []logFile{{"binlog.000008", 300}}, false, nil, "", true},
-		"another file":        {fakeUUID, "1-60", []logFile{{"binlog.000008", 900}}, true, nil, "", true},
-		"the same file":       {fakeUUID, "1-60", []logFile{{"binlog.000008", 900}}, false, nil, "", false},
-		"purged":              {fakeUUID, "1-60", []logFile{{"binlog.000009", 900}}, false, nil, "", false},
-		"purged, not stored":  {fakeUUID, "1-61", renamed, false, nil, KindLostHistory, false},
-		"the same GTIDs anew": {fakeUUID, "1-59", renamed, false, nil, KindReset, false},
+		"renamed":              {fakeUUID, "1-60", renamed, false, nil, "", true},
+		"another server":       {otherUUID, "1-60", renamed, false, nil, "", true},
+		"numbered from 1":      {fakeUUID, "1-60", []logFile{{"binlog.000001", 1000}}, false, nil, "", true},
+		"a shorter file":       {fakeUUID, "1-60", []logFile{{"binlog.000008", 300}}, false, nil, "", true},
+		"another file":         {fakeUUID, "1-60", []logFile{{"binlog.000008", 900}}, true, nil, "", true},
+		"the same file":        {fakeUUID, "1-60", []logFile{{"binlog.000008", 900}}, false, nil, "", false},
+		"purged":               {fakeUUID, "1-60", []logFile{{"binlog.000009", 900}}, false, nil, "", false},
+		"purged, not stored":   {fakeUUID, "1-61", renamed, false, nil, KindLostHistory, false},
+		"the same GTIDs again": {fakeUUID, "1-59", renamed, false, nil, KindReset, false},
 		"without GTIDs": {fakeUUID, "1-60", renamed, false, func(f *facts, _ *standing) { f.gtidMode = "OFF" },
 			KindReset, false},
 		"without GTIDs before": {fakeUUID, "1-60", renamed, false, func(_ *facts, s *standing) {
@@ -242,8 +242,8 @@ func TestSameServerNewNames(t *testing.T) {
 			tc.change(f, &s)
 		}
 		p, err := makePlan(f, s, follow.Start{}, 1<<32-1)
-		if kindOf(err) != tc.kind || p.anew != tc.anew || err == nil && !p.byGTID {
-			t.Errorf("%s: got %+v, %v, want the kind %q, and to begin anew: %v", name, p, err, tc.kind, tc.anew)
+		if kindOf(err) != tc.kind || p.newFiles != tc.newFiles || err == nil && !p.byGTID {
+			t.Errorf("%s: got %+v, %v, want the kind %q, and to begin newFiles: %v", name, p, err, tc.kind, tc.newFiles)
 		}
 	}
 }

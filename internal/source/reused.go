@@ -86,7 +86,7 @@ func hasRead(ctx context.Context, cfg *Config, f *facts, name string) (bool, err
 // checkFile compares the stream's current file with that of a MariaDB that is asked by GTID. The server may
 // begin with a later file, and then the receiver has nothing to compare. stored is the format description.
 func (s *session) checkFile(ctx context.Context, f *facts, p plan, stored []byte) error {
-	if !p.byDomain || p.anew || stored == nil {
+	if !p.byDomain || p.newFiles || stored == nil {
 		return nil
 	}
 	format, err := serverFormat(ctx, s.cfg, f, p.at.File)

@@ -180,7 +180,7 @@ func sourceOf(cfg *Config, f *facts, uuid string) stream.Source {
 
 // place prepares the receiver for the place where the stream continues.
 func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
-	if r.plan.anew { // the stream's place in the source's former files means nothing in the present ones
+	if r.plan.newFiles { // the stream's place in the source's former files means nothing in the present ones
 		resume.Source, resume.Renumbered = binlog.Position{}, true
 	}
 	r.canRenumber = here.format >= formats.Histories && (!f.maria || here.knowsDomains())

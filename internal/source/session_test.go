@@ -135,7 +135,8 @@ func (v *victim) play(t testing.TB, b []byte) (stored bool) {
 	cfg.Port = uint16(v.malicious.ln.Addr().(*net.TCPAddr).Port)
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 	defer cancel()
-	if err := connect(ctx, t, cfg); ctx.Err() != nil {
+	err := connect(ctx, t, cfg)
+	if ctx.Err() != nil {
 		t.Errorf("the connection does not end after the source has closed it: %v", err)
 	}
 	stored = len(m.files) > 0

@@ -440,7 +440,8 @@ func (p *Puller) failed(err error, failures int) time.Duration {
 	var problem *Problem
 	b := p.cfg.Retry
 	if errors.As(err, &problem) {
-		if b = p.cfg.Slow; problem.Kind == KindSemiSync {
+		b = p.cfg.Slow
+		if problem.Kind == KindSemiSync {
 			b.Max = b.Min // after the repair, commits at the source wait until kingbus connects
 		}
 	}

@@ -17,8 +17,8 @@ const encryptionHeader = 512
 // errNotSent means that the source has events that it does not send.
 var errNotSent = errors.New("the source sends heartbeats, but not the events that it has")
 
-// errAnew means that the source has begun its binlog anew.
-var errAnew = errors.New("the source has begun other binlog files than those that it sends")
+// errNewFiles means that the source has begun its binlog again.
+var errNewFiles = errors.New("the source has begun other binlog files than those that it sends")
 
 // listAgain is how often watch asks a busy source for its list of files, which shows what it has removed.
 const listAgain = 10 * time.Minute
@@ -58,8 +58,8 @@ func (s *session) watch(ctx context.Context) error {
 		f.quick = true
 		here := standingOf(s.cfg.Stream.Status())
 		p, err := makePlan(f, here, s.cfg.Start, s.cfg.maxAsk)
-		if err == nil && p.anew {
-			err = errAnew
+		if err == nil && p.newFiles {
+			err = errNewFiles
 		}
 		newest := f.files[len(f.files)-1]
 		ahead := newest.name != now.Received.File || newest.size > now.Received.Pos+encryptionHeader ||

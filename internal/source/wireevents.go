@@ -57,7 +57,7 @@ func (r *receiver) rotate(ctx context.Context, h binlog.Header) error {
 			Kind:   KindReset,
 			At:     binlog.Position{File: r.file, Pos: r.pos},
 			Reason: "the source returned to its file " + to.Name + ": it was reset",
-			Action: begunAnew,
+			Action: otherFiles,
 		}
 	}
 	if r.stage != stageRotate && !r.rotated && r.begunSince(to.Name) {
@@ -168,7 +168,7 @@ func (r *receiver) format(ctx context.Context, h binlog.Header) error {
 			At:   r.plan.at,
 			Reason: fmt.Sprintf("the source's file %s is not the file that kingbus has stored under that name: "+
 				"the source was reset or restored", r.file),
-			Action: begunAnew,
+			Action: otherFiles,
 		}
 	}
 	if r.pos == binlog.MagicSize { // the events up to the plan's position are skipped

@@ -37,7 +37,8 @@ func testClusterOfFormat2(t *testing.T) {
 			return st.Executed.String() == "15da6849-ff49-11f1-beb3-02fc00000001:1-48" &&
 				st.Node.Format == formats.Newest
 		})
-		if st := s.Status(); len(s.Settings().Values) != 4 {
+		st := s.Status()
+		if len(s.Settings().Values) != 4 {
 			t.Errorf("%s has the settings %v", st.Node.Name, s.Settings().Values)
 		}
 	}

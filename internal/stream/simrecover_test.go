@@ -75,10 +75,11 @@ func (m *sim) recoverDamaged(n *simNode) {
 	// A node that has joined, or was recovered, within this segment has only one state, in the middle
 	// of it. In these small logs, a bad block often has the entries on both sides of that. Then nothing
 	// leads to a later state.
-	if at := places[m.rng.IntN(len(places))]; older && m.rng.IntN(2) == 0 {
-		m.spoilAt(n, at)
+	spot := places[m.rng.IntN(len(places))]
+	if older && m.rng.IntN(2) == 0 {
+		m.spoilAt(n, spot)
 	} else {
-		m.flipAt(n, at)
+		m.flipAt(n, spot)
 	}
 	n.lost = true
 	if m.rng.IntN(2) == 0 { // the operator tries to start it first, but there is no peer

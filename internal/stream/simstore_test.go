@@ -177,11 +177,13 @@ func (c simStoreClient) request(ctx context.Context, do func() error, refusedIn 
 		}
 		if lost || refused {
 			answer <- errSimStore
-		} else if err := do(); unheard {
-			answer <- errSimStore
-		} else {
-			answer <- err
+			return
 		}
+		err := do()
+		if unheard {
+			err = errSimStore
+		}
+		answer <- err
 	})
 	select {
 	case err := <-answer:

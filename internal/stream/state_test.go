@@ -247,7 +247,8 @@ func (h *stateHistory) step() {
 		h.events(b, h.pending == nil)
 	case n == 6: // larger than a run, so it is proposed in pieces
 		var b []byte
-		if size := MaxRun + h.rng.IntN(MaxRun); h.rng.IntN(2) == 0 {
+		size := MaxRun + h.rng.IntN(MaxRun)
+		if h.rng.IntN(2) == 0 {
 			b = h.source.Transaction(nil, size)
 		} else {
 			b = compressed(&h.source, size)

@@ -238,7 +238,7 @@ type Listed struct {
 	Errant gtid.Set `json:"errant"`
 	// Obstacle is why the server cannot become the source now. It is empty if the server can.
 	Obstacle string `json:"obstacle,omitempty"`
-	// Warnings are what will not work after a switch to the server.
+	// Warnings are what will not work after a switchover to the server.
 	Warnings []string `json:"warnings,omitempty"`
 	// Upgrade are the settings, accounts and plugins of the server that a newer MySQL does not support.
 	Upgrade []string `json:"upgrade,omitempty"`

@@ -21,7 +21,8 @@ func (w *world) guards(ctx context.Context) {
 		scenes = append(scenes, w.lateFence)
 	}
 	for _, scene := range scenes {
-		if source := w.repair(ctx); w.good() {
+		source := w.repair(ctx)
+		if w.good() {
 			scene(ctx, source)
 		}
 	}

@@ -75,7 +75,8 @@ func testOtherRows(t *testing.T) {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	one.refuse = func(string) *wire.Error { return wire.Errorf(wire.ErServerShutdown, "the server is shutting down") }
-	if sw := r.run(t, Switch{To: "db2", Failover: true}); !two.writable() {
+	sw = r.run(t, Switch{To: "db2", Failover: true})
+	if !two.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
 	}
 }

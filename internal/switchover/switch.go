@@ -54,7 +54,7 @@ type Switch struct {
 	Promoted bool `json:"promoted,omitempty"`
 	// LockOut allows a new source at which some accounts cannot log in.
 	LockOut bool `json:"lock_out,omitempty"`
-	// Older allows a new source with an older version, to go back after an upgrade.
+	// Older allows a new source with an older version, to downgrade after an upgrade.
 	Older bool `json:"older,omitempty"`
 	// To is the server that becomes the source. It is empty until a failover has chosen one.
 	To string `json:"to"`
@@ -71,11 +71,11 @@ type Switch struct {
 	Started time.Time `json:"started"`
 	// Seconds limits the time of all steps before StepPromote together.
 	Seconds float64 `json:"seconds"`
-	// Error is why the switch failed, or what remains to be done after it.
+	// Error is why the switchover failed, or what remains to be done after it.
 	Error string `json:"error,omitempty"`
 	// Took lists the finished steps and their times.
 	Took []StepTime `json:"took,omitempty"`
-	// Warnings are what may not work after the switch. Only the response to the request for a switch has
+	// Warnings are what may not work after the switchover. Only the response to its request has
 	// them.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -124,8 +124,10 @@ func (s Switch) next(err error, took time.Duration) Switch {
 	}
 	s.Took = append(s.Took[:len(s.Took):len(s.Took)], StepTime{s.Step, took.Seconds()})
 	switch {
-	case err == nil && s.Promoted:
-		s.Step = map[Step]Step{StepCheck: StepFollow, StepFollow: StepDone}[s.Step]
+	case err == nil && s.Promoted && s.Step == StepCheck:
+		s.Step = StepFollow
+	case err == nil && s.Promoted && s.Step == StepFollow:
+		s.Step = StepDone
 	case err == nil:
 		s.Step = map[Step]Step{
 			StepCheck: StepFence, StepFence: StepCatchUp, StepCatchUp: StepPromote, StepPromote: StepFollow,

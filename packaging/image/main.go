@@ -12,7 +12,7 @@ import (
 func main() {
 	name := flag.String("name", "kingbus:latest", "name and tag of the image")
 	version := flag.String("version", "", "version of kingbus, for an annotation")
-	arch := flag.String("arch", "amd64", "processor for which kingbus was built, as Go calls it")
+	arch := flag.String("arch", "amd64", "CPU architecture for which kingbus was built, as Go calls it")
 	out := flag.String("o", "bin/kingbus-image.tar", "file for the OCI archive")
 	flag.Parse()
 	if err := run(*name, *version, *arch, *out); err != nil {

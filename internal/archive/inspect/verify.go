@@ -80,7 +80,7 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 		if archive.IsStoreError(err) || errors.Is(err, store.ErrNotFound) {
 			if a.RefreshIntact(ctx) != nil { // each further request would take long
 				out.Unread = append(out.Unread,
-					Damage{f.Name, fmt.Sprintf("%v. The store is away, so later files were not read either", err)})
+					Damage{f.Name, fmt.Sprintf("%v. The store is down, so later files were not read either", err)})
 				return out, ctx.Err()
 			}
 			if expired(a, f) {

@@ -302,7 +302,8 @@ var collations = map[uint64]struct{ charset, name string }{
 func decimalText(b []byte) string {
 	r := Reader{Rest: b}
 	precision, scale := int(r.Uint(1)), int(r.Uint(1))
-	if text := r.Decimal(precision, scale); !r.Bad && len(r.Rest) == 0 {
+	text := r.Decimal(precision, scale)
+	if !r.Bad && len(r.Rest) == 0 {
 		return text
 	}
 	return "???"
@@ -331,7 +332,8 @@ func (r *Reader) mariaGTIDInfo(h Header) string {
 	}
 	if flags&(prepared|completed) != 0 {
 		format, n, m := uint32(r.Uint(4)), r.Uint(1), r.Uint(1)
-		if xid := xidText(format, r.Bytes(n), r.Bytes(m)); flags&prepared != 0 {
+		xid := xidText(format, r.Bytes(n), r.Bytes(m))
+		if flags&prepared != 0 {
 			begin = "XA START " + xid + " GTID "
 		}
 	}

@@ -149,7 +149,11 @@ func (ev *evaluation) operator(e *Op) (Value, error) {
 	case "INTERVAL":
 		return Null, lexer.NotSupported("INTERVAL but with + and -, or in DATE_ADD and DATE_SUB")
 	case "+", "-":
-		switch sign := map[string]int64{"+": 1, "-": -1}[e.Name]; {
+		sign := int64(1)
+		if e.Name == "-" {
+			sign = -1
+		}
+		switch {
 		case len(e.Args) != 2: // a sign
 		case isInterval(e.Args[1]):
 			return ev.addInterval(e.Args[0], e.Args[1].(*Op), sign)

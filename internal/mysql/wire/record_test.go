@@ -248,7 +248,8 @@ func (tt replicaTest) check(t *testing.T, inst *mysqltest.Instance, accts accoun
 	case <-testContext(t).Done():
 		t.Fatal("no login")
 	}
-	if r := <-recorders; !tt.secure {
+	r := <-recorders
+	if !tt.secure {
 		saveGolden(t, "replica-"+string(tt.flavour)+"-"+tt.name, r.bytes())
 	}
 }

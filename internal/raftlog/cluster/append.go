@@ -95,7 +95,8 @@ func (w *writer) flushHere(ctx context.Context) {
 // saveCommit persists the newest commit index whose entries are on disk.
 func (w *writer) saveCommit() error {
 	// Raft's loop hands out entries before it sets the index.
-	if committed := w.n.committed.Load(); w.n.appends.len() == 0 {
+	committed := w.n.committed.Load()
+	if w.n.appends.len() == 0 {
 		w.n.hard.learn(committed)
 	}
 	return w.n.hard.saveCommit()
@@ -235,7 +236,8 @@ func noSpace(err error) bool {
 func (w *writer) add(s windowEntry) error {
 	e := s.entry
 	if len(w.batch) > 0 {
-		if first := w.batch[0].Index; e.GetIndex() <= w.batch[len(w.batch)-1].Index {
+		first := w.batch[0].Index
+		if e.GetIndex() <= w.batch[len(w.batch)-1].Index {
 			keep := e.GetIndex() - min(e.GetIndex(), first)
 			w.batch, w.entries = w.batch[:keep], w.entries[:keep]
 		}

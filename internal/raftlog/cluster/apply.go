@@ -226,7 +226,7 @@ func (a *applier) changeMembership(e *pb.Entry, live bool) error {
 		}
 		if wrong != nil {
 			return fmt.Errorf(
-				"entry %d: Raft uses other members than the log has, which is a bug in kingbus: %w",
+				"entry %d: Raft's membership differs from the log's, which is a bug in kingbus: %w",
 				e.GetIndex(), wrong)
 		}
 		if live {

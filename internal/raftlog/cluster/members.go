@@ -85,9 +85,12 @@ func (n *Node) Members() []MemberStatus {
 		}
 		if pr, ok := progress[m.ID]; ok {
 			s.Match, s.Inflight = pr.Match, pr.Inflights.Count()
-			s.State = map[tracker.StateType]string{
-				tracker.StateProbe: "probe", tracker.StateReplicate: "replicate",
-			}[pr.State]
+			switch pr.State {
+			case tracker.StateProbe:
+				s.State = "probe"
+			case tracker.StateReplicate:
+				s.State = "replicate"
+			}
 		}
 		s.Error, s.Queued = n.peers.linkTo(m.ID)
 		out = append(out, s)

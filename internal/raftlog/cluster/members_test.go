@@ -136,7 +136,10 @@ func testRemoveAndCrash(t *testing.T) {
 		g.propose(numbered(0, 10))
 		g.converge(1)
 		leader := g.leader()
-		other := g.nodes[map[string]string{"n1": "n2", "n2": "n1"}[leader.name]]
+		other := g.nodes["n1"]
+		if leader.name == "n1" {
+			other = g.nodes["n2"]
+		}
 		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
 		err := leader.node.Remove(ctx, other.name)
 		cancel()

@@ -254,7 +254,7 @@ func (n *Node) resume() (bool, error) {
 		return false, n.dir.RemoveInstall()
 	}
 	if err := n.saver.clear(); err != nil { // the crash may have happened before that
-		return false, fmt.Errorf("begin the log anew: %w", err)
+		return false, fmt.Errorf("reset the log: %w", err)
 	}
 	if err := n.machine.Restore(0, nil, nil); err != nil {
 		return false, fmt.Errorf("restore nothing: %w", err)

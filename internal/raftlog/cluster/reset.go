@@ -19,7 +19,7 @@ import (
 // note stores the state that the log must reach.
 func (c *catcher) note(job folder.Checkpoint) error {
 	if err := c.whileFull(func() error { return c.n.dir.SaveInstall(job) }); err != nil {
-		return fmt.Errorf("begin the log anew: %w", err)
+		return fmt.Errorf("reset the log: %w", err)
 	}
 	return nil
 }
@@ -80,11 +80,11 @@ func (c *catcher) reset(job folder.Checkpoint, before entryID) error {
 	n.saver.forget()
 	err = n.whileFull(n.applierEnded, func() error { return n.segments.ResetTo(before.index, before.term) })
 	if err != nil {
-		return fmt.Errorf("begin the log anew: %w", err)
+		return fmt.Errorf("reset the log: %w", err)
 	}
 	c.job, c.reindexed = &job, true
 	if err := n.saver.clear(); err != nil {
-		return fmt.Errorf("begin the log anew: %w", err)
+		return fmt.Errorf("reset the log: %w", err)
 	}
 	return nil
 }
@@ -256,7 +256,7 @@ func (c *catcher) finish(job folder.Checkpoint) error {
 		return err
 	}
 	if err := n.dir.RemoveInstall(); err != nil {
-		return fmt.Errorf("begin the log anew: %w", err)
+		return fmt.Errorf("reset the log: %w", err)
 	}
 	c.job, c.reindexed = nil, false
 	n.applied.set(job.Index)

@@ -12,7 +12,7 @@ import (
 
 // Member is one node of the group.
 type Member struct {
-	// ID is the Raft id, which belongs to a data folder.
+	// ID is the Raft id, which belongs to a data directory.
 	ID uint64 `json:"raft_id,string"`
 	// Name and Address (host:port for peers) are chosen by the operator, and may change.
 	Name    string `json:"name"`

@@ -231,7 +231,8 @@ func FuzzHandshake(f *testing.F) {
 		for _, in := range [][]byte{body, handshakeMessage(body)} {
 			nc := newBytesConn(in)
 			h, err := newConn(Config{}.withDefaults(), nc).serverHandshake(Config{}, (&node{}).Welcome)
-			if out := nc.out.Bytes(); err == nil {
+			out := nc.out.Bytes()
+			if err == nil {
 				if h.check() != nil || h.Kind < KindControl || h.Kind > KindCall {
 					t.Errorf("welcomed %+v", h)
 				}

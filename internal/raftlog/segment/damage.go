@@ -311,7 +311,8 @@ func (l *Log) copyDamaged(segment string) (name string, err error) {
 	if err == nil {
 		err = out.Sync()
 	}
-	if cerr := out.Close(); err == nil {
+	cerr := out.Close()
+	if err == nil {
 		err = cerr
 	}
 	if err != nil {

@@ -181,7 +181,8 @@ func (d *Dump) seekMaria(ctx context.Context, st stream.Status) (found beginning
 		return beginning{}, err
 	}
 	for _, g := range r.until.All() {
-		if domain, _, _ := g.SID.Maria(); f.State.Contains(g) {
+		domain, _, _ := g.SID.Maria()
+		if f.State.Contains(g) {
 			f.until.Remove(domain)
 		}
 	}

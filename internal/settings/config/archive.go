@@ -14,7 +14,7 @@ func archiveSettings() []Setting {
 		{
 			Key: "archive", Value: "URL",
 			Help: "where to archive the binlog, the same on all nodes: s3://BUCKET/PREFIX?region=NAME, with " +
-				"&endpoint=URL for other stores than AWS, or file:///DIR for a directory that all nodes share; if " +
+				"&endpoint=URL for stores other than AWS, or file:///DIR for a directory that all nodes share; if " +
 				"not given, there is no archive",
 			set: text(func(c *Config) *string { return &c.Archive.URL }),
 		},

@@ -329,8 +329,8 @@ func failoverSettings() []Setting {
 	return []Setting{
 		{
 			Key: "switch-hook", Value: "FILE",
-			Help: "program to run on the leader before and after the source is switched, with the arguments " +
-				"before|after OLD NEW; if the call before the switch fails, the switch does not begin",
+			Help: "program to run on the leader before and after a switchover or failover, with the arguments " +
+				"before|after OLD NEW; if the first call fails, the switchover does not begin",
 			set: func(c *Config, text string) error { c.Source.SwitchHook = text; return nil },
 		},
 	}
@@ -378,7 +378,7 @@ func replicaSettings() []Setting {
 		{
 			Key: "memory-limit", Value: "SIZE",
 			Help: "memory for this node, at least 256MiB; if not given, half of the machine's memory, " +
-				"or 80 % of the limit of its control group if that is less",
+				"or 80 % of the limit of its cgroup if that is less",
 			set: input.Optional(memoryLimit),
 		},
 	}

@@ -118,7 +118,8 @@ func (s *Store) Review(ctx context.Context) error {
 			if consumer.File != "" {
 				slot = slot.moved(b, consumer)
 			}
-			if away := s.away(slot.Name, consumer.Connected, slot != was, now); !consumer.Connected {
+			away := s.away(slot.Name, consumer.Connected, slot != was, now)
+			if !consumer.Connected {
 				slot = slot.limited(b, away)
 			}
 			if slot == was {

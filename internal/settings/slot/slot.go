@@ -41,7 +41,7 @@ type Slot struct {
 	// Moved is the time of the last change of File or Lost, by kingbus's clock.
 	Moved time.Time `json:"moved"`
 	// MaxBytes and MaxSeconds limit the binlog that the slot holds back from retention while its
-	// consumer is away. They apply to the size of the files, and to the time since the oldest file
+	// consumer is down. They apply to the size of the files, and to the time since the oldest file
 	// ended.
 	MaxBytes   uint64 `json:"max_bytes"`
 	MaxSeconds uint64 `json:"max_seconds"`

@@ -192,7 +192,8 @@ func FuzzEffective(f *testing.F) {
 			t.Errorf("%s: %+v", b, v)
 		}
 		for _, d := range Definitions() { // every value that a session sees can also be set
-			if x := d.get(v); d.Type == sql.VarUint {
+			x := d.get(v)
+			if d.Type == sql.VarUint {
 				if n, ok := x.Uint64(); !ok || n > d.Max {
 					t.Errorf("%s is %v", d.Name, x)
 				}

@@ -35,7 +35,14 @@ func (c checked) report(args ...string) (r check.Report, err error) {
 	if exit := (*exec.ExitError)(nil); errors.As(ended, &exit) {
 		code = exit.ExitCode()
 	}
-	if want := map[check.Answer]int{check.No: 7, check.Unknown: 8}[r.Answer]; code != want {
+	want := 0
+	switch r.Answer {
+	case check.No:
+		want = 7
+	case check.Unknown:
+		want = 8
+	}
+	if code != want {
 		c.t.Errorf("the answer is %s, and the exit code %d", r.Answer, code)
 	}
 	return r, nil

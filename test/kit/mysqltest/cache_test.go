@@ -71,9 +71,10 @@ func TestNamedServer(t *testing.T) {
 	if err := os.WriteFile(old, []byte(strings.Replace(script, "5.7.46", "8.4.6", 1)), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	for _, by := range []string{"KINGBUS_TEST_MYSQLD", "PATH"} {
+	for _, env := range [][2]string{{"KINGBUS_TEST_MYSQLD", old}, {"PATH", filepath.Dir(old)}} {
+		by, value := env[0], env[1]
 		t.Setenv("KINGBUS_TEST_MYSQLD", "")
-		t.Setenv(by, map[string]string{"PATH": filepath.Dir(old), "KINGBUS_TEST_MYSQLD": old}[by])
+		t.Setenv(by, value)
 		s, err := Find(t.Context(), "", nil)
 		if err != nil || s.Version != "8.4.6" || s.mysqld != old {
 			t.Errorf("a server named by %s: got %+v, %v", by, s, err)
