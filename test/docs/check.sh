@@ -23,8 +23,7 @@
 # The first line of a block of sh or sql names its hosts: "# on k1 k2" or "-- on r1". The block runs
 # on one host after the other. SQL is sent to the MySQL server of the host. Each host must print the
 # next block of text. In this block, … stands for any text within a line, or, on a line of its own,
-# for any lines. Several blanks are equal to one, and empty lines do not count.
-# After "text until", the commands are repeated
+# for any lines. Several blanks are equal to one. After "text until", the commands are repeated
 # until they print the text. After "text fails", they must end with an error.
 #
 # The line <!-- check NAME --> runs the section "## NAME" of the file with the page's name in
@@ -261,8 +260,8 @@ run() {
 same() {
 	local -a want got
 	local i=0 j=0 skip='' pattern
-	mapfile -t want < <(sed 's/[ \t]\+/ /g; s/^ //; s/ $//; /^$/d' <<<"$1")
-	mapfile -t got < <(sed 's/[ \t]\+/ /g; s/^ //; s/ $//; /^$/d' <<<"$2")
+	mapfile -t want < <(sed 's/[ \t]\+/ /g; s/^ //; s/ $//' <<<"$1")
+	mapfile -t got < <(sed 's/[ \t]\+/ /g; s/^ //; s/ $//' <<<"$2")
 	while [ $i -lt ${#want[@]} ]; do
 		if [ "${want[i]}" = … ]; then
 			skip=1 i=$((i + 1))
