@@ -63,6 +63,7 @@ func TestSearchTerms(t *testing.T) {
 	all := manual(t)
 	for term, want := range map[string]string{
 		"point-in-time recovery": "docs/restore.md",
+		"flashback":              "docs/undo.md",
 		"split brain":            "docs/guarantees.md",
 		"rpo":                    "docs/guarantees.md",
 		"switchover":             "docs/switchover.md",
