@@ -176,7 +176,8 @@ func (d *describer) addRows(out *Event, e *scan.Event) {
 	for i := range of.Columns {
 		out.Columns = append(out.Columns, d.room.take(of.Columns[i].Label(i)))
 	}
-	if out.Key = of.Key; !d.values {
+	out.Key = of.Key
+	if !d.values {
 		return
 	}
 	err := d.rows.Reset(e.Data, e.Checksum, of)

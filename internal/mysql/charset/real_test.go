@@ -174,7 +174,8 @@ func record(t *testing.T) {
 					return
 				}
 				code := codeOf(b)
-				if other, seen := agreed[code]; disputed(c, code) {
+				other, seen := agreed[code]
+				if disputed(c, code) {
 					r = none
 				} else if seen && other != r {
 					t.Fatalf("%s %x is %x and, in %s, %x", c.table(), code, other, s.Server.Version, r)
