@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"kingbus/internal/budget"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/vfs"
@@ -14,9 +13,7 @@ import (
 )
 
 func (n *Node) undoer() *undo.Undoer {
-	return &undo.Undoer{
-		Search: n.searcher(), Define: n.defineWhole, Dir: n.cfg.DataDir, Room: n.roomForUndo, Reserve: n.reserveForUndo,
-	}
+	return &undo.Undoer{Search: n.searcher(), Define: n.defineWhole, Dir: n.cfg.DataDir, Room: n.roomForUndo}
 }
 
 // defineWhole implements undo.Undoer.Define.
@@ -81,18 +78,4 @@ func (n *Node) roomForUndo() error {
 		}
 	}
 	return nil
-}
-
-// reserveForUndo implements undo.Undoer.Reserve.
-func (n *Node) reserveForUndo() (memory int, release func(), err error) {
-	memory = int(min(n.memory.Status().Clients/6, 1<<30))
-	client := n.memory.Client()
-	client.SetAccount("kingbus undo")
-	if err := client.Take(budget.BinlogEvents, memory); err != nil {
-		client.Close()
-		return 0, nil, &undo.Refusal{
-			Why: "the clients of this node use too much of its memory", Next: "use another node, or raise memory-limit",
-		}
-	}
-	return memory, client.Close, nil
 }

@@ -74,6 +74,7 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 	j.status = j.Search.Binlog.Status()
 	c.progress = Progress{Phase: PhaseRead, Total: scan.Range{From: c.next, To: j.status.End}.Size(j.status.Files)}
 	c.in.MaxEvent, c.reader.MaxInflated = j.maxEvent(), j.maxEvent()
+	c.in.Memory = j.buffers
 	c.in.Pace(func(bytes int) error {
 		c.progress.Done = min(c.progress.Done+uint64(bytes), c.progress.Total)
 		return j.report(c.progress)

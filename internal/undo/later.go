@@ -16,6 +16,9 @@ type later struct {
 	// of counts.
 	watched []uint64
 	counts  map[token]count
+	// limit is the most entries of counts. Once it is reached, full is set, and only these tokens are counted.
+	limit int
+	full  bool
 }
 
 type count struct {
@@ -26,10 +29,11 @@ type count struct {
 // countSize is about the memory of an entry of later.counts, in bytes.
 const countSize = 128
 
-// newLater returns a later for a number of chosen changes, whose filter has at most a number of bytes.
+// newLater returns a later for a number of chosen changes, that uses at most a number of bytes.
 func newLater(changes uint64, memory int) *later {
 	const least = 1 << 10
-	return &later{watched: make([]uint64, max(least, min(changes, uint64(memory/8)))), counts: map[token]count{}}
+	words := max(least, min(changes, uint64(memory/2/8)))
+	return &later{watched: make([]uint64, words), counts: map[token]count{}, limit: memory / 2 / countSize}
 }
 
 // place returns a word of the filter, and the bits in it that stand for a token.
@@ -109,9 +113,13 @@ func (l *later) add(t token, n int, by string) {
 	if word, mask := l.place(t); t == 0 || *word&mask != mask {
 		return
 	}
-	if n += l.counts[t].added; n == 0 {
+	old, known := l.counts[t]
+	l.full = l.full || !known && len(l.counts) >= l.limit
+	switch {
+	case l.full && !known:
+	case old.added+n == 0 && !l.full:
 		delete(l.counts, t)
-	} else {
-		l.counts[t] = count{n, by}
+	default:
+		l.counts[t] = count{old.added + n, by}
 	}
 }

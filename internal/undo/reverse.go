@@ -28,7 +28,7 @@ func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
 	r := &reverser{job: j, decoder: decoder{seed: maphash.MakeSeed(), labels: j.others, values: j.req.PlainSQL}}
 	r.reader.MaxInflated = j.maxEvent()
 	if j.others {
-		r.later = newLater(j.rows, j.memory/2)
+		r.later = newLater(j.rows, j.memory)
 		if err := r.each(ctx, true, r.watch); err != nil {
 			return err
 		}
@@ -39,6 +39,10 @@ func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
 	defer r.script.close()
 	if err := r.each(ctx, false, r.undo); err != nil {
 		return err
+	}
+	if j.others && r.later.full {
+		j.warn("the tables have more later changes than this node's memory-limit can hold, so changed rows may " +
+			"be neither named nor left out. The script checks all rows when it runs")
 	}
 	var undone uint64
 	for _, t := range j.chosen {
@@ -108,15 +112,19 @@ func (r *reverser) decode(s *shape, event []byte, checksum binlog.Checksum, chos
 			return err
 		}
 		r.changes = append(r.changes, c)
-		if len(r.changes) > r.memory/(4*changeSize) {
+		if len(r.changes) > max(r.memory/(4*changeSize), defaultEventRows) {
 			return rows.ErrTooLarge
 		}
 	}
 	return r.reader.Err()
 }
 
-// changeSize is about the least memory of a change, in bytes.
-const changeSize = 512
+const (
+	// changeSize is about the least memory of a change, in bytes.
+	changeSize = 512
+	// defaultEventRows is the most rows that an event of the default size of 8 KiB can have.
+	defaultEventRows = 8 << 10
+)
 
 func (r *reverser) watch(c *change, _ string) error {
 	if c.chosen {
@@ -129,7 +137,8 @@ func (r *reverser) watch(c *change, _ string) error {
 // undo passes a change to the script, unless it stays.
 func (r *reverser) undo(c *change, transaction string) error {
 	if !c.chosen {
-		return r.stays(c, transaction)
+		r.later.stays(c, transaction)
+		return nil
 	}
 	r.done++
 	if err := r.checkCascades(c, transaction); err != nil {
@@ -139,7 +148,8 @@ func (r *reverser) undo(c *change, transaction string) error {
 		r.needs = c.needs(r.needs[:0])
 		if why, by := r.later.conflict(r.needs); why != "" {
 			r.leaveOut(c, why, by)
-			return r.stays(c, by)
+			r.later.stays(c, by)
+			return nil
 		}
 	}
 	switch p := &c.shape.plan; c.kind {
@@ -165,17 +175,6 @@ func (r *reverser) leaveOut(c *change, why, by string) {
 	if len(r.plan.ChangedRows) < maxListed {
 		r.plan.ChangedRows = append(r.plan.ChangedRows, ChangedRow{c.shape.String(), label, why, by})
 	}
-}
-
-func (r *reverser) stays(c *change, by string) error {
-	r.later.stays(c, by)
-	if limit := r.memory / 2 / countSize; len(r.later.counts) > limit {
-		return &Refusal{
-			fmt.Sprintf("too many rows were changed later to keep track of them: about %d, some by %s", limit, by),
-			"if the mistake is not undone already, raise memory-limit of the node, or " + r.useBackup(),
-		}
-	}
-	return nil
 }
 
 // checkCascades refuses a change that may have changed child rows without a trace in the binlog.

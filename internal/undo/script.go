@@ -166,6 +166,11 @@ func (s *script) prologue() {
 		"SET sql_mode = "+sqlMode, "SET NAMES utf8mb4",
 		"SET time_zone = '+00:00', autocommit = 0, unique_checks = 1, sql_safe_updates = 0",
 		"SELECT 'started. Nothing is changed unless a line with COMMITTED follows' AS `kingbus undo`")
+	// SUPER would let the script write an errant transaction on a replica. MariaDB 12 shows OFF instead of 0.
+	s.run(
+		require("CAST(@@read_only AS CHAR) IN ('0', 'OFF')", "this server is read-only. Run the script at the source"),
+		require("@@sql_log_bin", "sql_log_bin is off in this session. So replicas would not get the rows"),
+	)
 	if s.mariaDB && !s.req.PlainSQL {
 		s.run(require("@@slave_exec_mode = 'STRICT' AND @@slave_run_triggers_for_rbr = 'NO'",
 			"slave_exec_mode must be STRICT and slave_run_triggers_for_rbr must be NO"))

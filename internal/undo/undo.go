@@ -21,6 +21,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/rows"
@@ -32,7 +33,7 @@ import (
 
 // Undoer writes scripts. Its methods may be called concurrently.
 type Undoer struct {
-	// Search finds the transactions that pass filters. The Undoer also uses its Binlog and its CatchUp.
+	// Search finds the transactions that pass filters. The Undoer also uses its Binlog, CatchUp and Memory.
 	Search *search.Searcher
 	// Define returns the present definition of a table at the source, with its foreign keys and triggers.
 	// The account is empty unless the request has one.
@@ -40,9 +41,6 @@ type Undoer struct {
 	// Dir is the directory for temporary files. Room returns an error if they must not grow any more.
 	Dir  string
 	Room func() error
-	// Reserve takes the memory for one script, and returns its size in bytes. That limits the size of a
-	// row, and the number of rows that were changed later.
-	Reserve func() (memory int, release func(), err error)
 }
 
 // Refusal says why there is no script, and what to do instead.
@@ -51,6 +49,8 @@ type Refusal struct{ Why, Next string }
 func (r *Refusal) Error() string { return r.Why }
 
 const (
+	// minMemory and maxMemory limit the memory for one script.
+	minMemory, maxMemory = 4 << 20, 1 << 30
 	// pieceSize is the size of the script's pieces in the result.
 	pieceSize = 64 << 10
 	// progressEvery is the time between two lines with the progress.
@@ -60,7 +60,7 @@ const (
 // Run writes a script, and passes each line of the result to emit, on the caller's goroutine. An error of
 // emit or the end of ctx ends the work. The last line is the plan, unless Run returns an error. The caller
 // must discard the script after an error, and unless the plan is complete. Errors: search.ErrRequest,
-// *Refusal, and those of the binlog.
+// *Refusal, *budget.ExceededError, and those of the binlog.
 func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (err error) {
 	if err := req.Check(); err != nil {
 		return err
@@ -71,11 +71,14 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (e
 		plan: Plan{Tables: []TablePlan{}, ChangedRows: []ChangedRow{}, Warnings: []string{}},
 	}
 	j.selection, _ = req.Selection() // Check has returned the error
-	var release func()
-	if j.memory, release, err = u.Reserve(); err != nil {
+	client := u.Search.Memory.Client()
+	defer client.Close()
+	client.SetAccount("(undo)")
+	// The rest is for the buffers of the reader.
+	j.memory, j.buffers = min(max(client.Available(budget.Undo)/5*3, minMemory), maxMemory), client.Hold(budget.Undo)
+	if err := client.Take(budget.Undo, j.memory); err != nil {
 		return err
 	}
-	defer release()
 	beginnings, err := j.newSpool()
 	if err != nil {
 		return err
@@ -121,7 +124,8 @@ type job struct {
 	*Undoer
 	req       Request
 	selection *search.Selection
-	memory    int
+	memory    int // limits the size of a row, and how many later changes are tracked
+	buffers   budget.Hold
 	emit      func(Line) error
 	reported  time.Time
 	plan      Plan

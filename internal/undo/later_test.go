@@ -1,0 +1,24 @@
+package undo
+
+import "testing"
+
+// TestLaterWhenFull: without room for more tokens, later misses changes, but reports none that did not
+// happen.
+func TestLaterWhenFull(t *testing.T) {
+	l := newLater(10, 2*2*countSize)
+	needs := []need{{token: 1 << 8, present: true, why: "a"}, {token: 2 << 8, present: true, why: "b"},
+		{token: 3 << 8, present: true, why: "c"}}
+	l.watch(needs)
+	a, b, c := needs[0].token, needs[1].token, needs[2].token
+	l.add(a, -1, "t5")
+	l.add(b, -1, "t4")
+	l.add(c, +1, "t3") // there is no room
+	l.add(b, +1, "t2")
+	l.add(c, -1, "t1") // it cancels t3
+	if why, by := l.conflict(needs[:1]); why != "a" || by != "t5" || !l.full {
+		t.Errorf("the removed row: got %q by %q, full: %v", why, by, l.full)
+	}
+	if why, by := l.conflict(needs[1:]); why != "" {
+		t.Errorf("the rows that are back: got %q by %q", why, by)
+	}
+}
