@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/catalogue"
 	"kingbus/internal/console/viewer"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/scan"
 	"kingbus/internal/stream"
 )
 
@@ -72,6 +73,21 @@ func (s *Server) viewing(ctx context.Context, f func(context.Context) error) err
 	return err
 }
 
+// blamePosition returns the error of a read. From inside a transaction, intact events look malformed.
+func (s *Server) blamePosition(ctx context.Context, at binlog.Position, err error) error {
+	if !errors.Is(err, binlog.ErrMalformed) || at.File == "" {
+		return err
+	}
+	if begins, failed := scan.Boundary(ctx, s.cfg.Binlog, at); failed == nil && at.After(begins) {
+		return &failure{
+			CodeBadRequest,
+			fmt.Errorf("%s is inside a transaction", at),
+			"use " + begins.String() + ", where it begins",
+		}
+	}
+	return err
+}
+
 // maxViews limits how many clients look into the binlog at the same time.
 const maxViews = 2
 
@@ -118,7 +134,7 @@ func (s *Server) transactionsIn(r *http.Request, file string) (out Transactions,
 	}
 	err = s.viewing(r.Context(), func(ctx context.Context) (err error) {
 		out.Transactions, out.Next, err = s.viewer().List(ctx, at, int(min(count, viewer.MaxTransactions)))
-		return err
+		return s.blamePosition(ctx, at, err)
 	})
 	if out.Transactions == nil {
 		out.Transactions = []viewer.Transaction{}
@@ -149,7 +165,7 @@ func (s *Server) events(r *http.Request) (out TransactionEvents, err error) {
 	err = s.viewing(r.Context(), func(ctx context.Context) (err error) {
 		at := binlog.Position{File: r.PathValue("file"), Pos: pos}
 		out.Details, err = s.viewer().Events(ctx, at, mayReadData(r))
-		return err
+		return s.blamePosition(ctx, at, err)
 	})
 	if errors.Is(err, stream.ErrEnd) {
 		err = fail(CodeNotFound, "no transaction begins there yet")

@@ -2,6 +2,8 @@ package console
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 	"net/url"
 	"strings"
 	"testing"
@@ -9,7 +11,9 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/scan"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/scantest"
 	"kingbus/test/kit/viewertest"
 )
 
@@ -68,6 +72,48 @@ func TestFind(t *testing.T) {
 		}
 		if !is[want] || w.Header().Get("Location") != "/console/binlog/b.000002?pos=9" {
 			t.Errorf("%s is not taken for a %s: %d, %v", text, want, w.Code, is)
+		}
+	}
+}
+
+// inMemory is a binlog with recorded files.
+type inMemory struct {
+	noBinlog
+	files *scantest.Binlog
+}
+
+func (m inMemory) SeekPosition(file string, pos uint64) (catalogue.Reader, error) {
+	return m.files.SeekPosition(file, pos)
+}
+
+func (m inMemory) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
+	return m.files.Find(ctx, t)
+}
+
+// TestInsideTransaction: a position inside a transaction leads to its beginning.
+func TestInsideTransaction(t *testing.T) {
+	files := &scantest.Binlog{Files: [][]byte{scantest.Goldens(t, "97-xa")[0].Data}}
+	s := newServerWith(t, func(cfg *admin.Config) { cfg.Binlog = inMemory{files: files} })
+	r, err := scan.Open(t.Context(), files, binlog.Position{Pos: binlog.MagicSize})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	path := func(at binlog.Position) string { return fmt.Sprintf("/console/binlog/%s/%d", at.File, at.Pos) }
+	for {
+		tx, err := r.Next()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for e, err := r.Event(); err == nil; e, err = r.Event() {
+			w := get(s, path(e.Position))
+			named := w.Code == http.StatusBadRequest && strings.Contains(w.Body.String(), "use "+tx.Position.String())
+			if e.Position != tx.Position && !named && w.Header().Get("Location") != path(tx.Position) {
+				t.Errorf("%s: %d %s", e.Header.Type, w.Code, textOf(w.Body.String()))
+			}
+			if e.Change != "" {
+				return
+			}
 		}
 	}
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -59,6 +60,13 @@ func (c *Console) Transaction(w http.ResponseWriter, r *http.Request) error {
 	out, err := c.api.Events(r)
 	v.fail(err)
 	page, t := transactionView{TransactionEvents: out, Sections: sections(out.Events)}, out.Transaction
+	if err == nil && t.GTID == "" { // it may be only the rest of a transaction
+		if begins, err := c.boundary(r.Context(), t.Position); err == nil && t.Position.After(begins) {
+			to := fmt.Sprintf("/console/binlog/%s/%d", url.PathEscape(begins.File), begins.Pos)
+			http.Redirect(w, r, to, http.StatusSeeOther)
+			return nil
+		}
+	}
 	if out.NoUndo == "" {
 		page.Undo = c.command("undo", cmp.Or(t.GTID, t.Position.String()), "--out", "undo.sql")
 	}
