@@ -41,7 +41,10 @@ func (r *run) begin() error {
 	var from binlog.Position
 	if r.openStart = r.since.IsZero(); !r.openStart {
 		from, err = r.findTime(r.since, slices.Min)
-		if r.openStart = errors.Is(err, stream.ErrPurged); err != nil && !r.openStart {
+		if errors.Is(err, stream.ErrPurged) { // a note at the end says so
+			r.openStart, err = true, nil
+		}
+		if err != nil {
 			return err
 		}
 	}
