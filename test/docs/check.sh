@@ -43,8 +43,8 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . test/docs/servers.sh
 
 # Each page needs what the pages before it have created.
-pages="container.md kubernetes.md install.md automation.md:cluster accounts.md replicas.md retention.md backup.md
-	archive.md restore.md undo.md find-position.md replace-node.md disaster-recovery.md automation.md:semi-sync semi-sync.md
+pages="container.md kubernetes.md install.md automation.md:cluster accounts.md replicas.md undo.md retention.md
+	backup.md archive.md restore.md find-position.md replace-node.md disaster-recovery.md automation.md:semi-sync semi-sync.md
 	managed-mysql.md monitoring.md status.md security.md automation.md:managed-servers switchover.md upgrade.md
 	find-source.md orchestrator.md reads.md
 	cdc.md cdc/debezium.md cdc/flink-cdc.md cdc/canal.md cdc/maxwell.md cdc/libraries.md failover.md
