@@ -38,6 +38,7 @@ func TestConsoleSearch(t *testing.T) {
 			n.Await("all mistakes", func(s admin.Status) bool {
 				return s.Stream.End.File == last.Name && s.Stream.End.Pos >= uint64(last.Size)
 			})
+			b.open("about:blank") // the page of the last node has the same name
 			b.console(n)
 			findDelete(b, string(flavour))
 			findOthers(b, string(flavour))
