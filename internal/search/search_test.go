@@ -144,20 +144,11 @@ func TestNotes(t *testing.T) {
 	}
 }
 
-// purgedTimes is a binlog whose oldest file is newer than every time that is asked for.
-type purgedTimes struct{ *scantest.Binlog }
-
-func (b purgedTimes) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
-	if !t.Time.IsZero() {
-		return stream.Place{}, stream.ErrPurged
-	}
-	return b.Binlog.Find(ctx, t)
-}
-
 // TestSinceBeforeOldestFile: such a search reads the files that are left, and says what it lacks.
 func TestSinceBeforeOldestFile(t *testing.T) {
-	s := &Searcher{Binlog: purgedTimes{binlogOf(t, "97-xa")}}
-	got := find(t, s, Request{Filter: Filter{Since: time.Unix(1e9, 0)}}, true)
+	b := binlogOf(t, "97-xa")
+	b.Base.Purged, _ = gtid.ParseAnySet("0-1-5")
+	got := find(t, &Searcher{Binlog: b}, Request{Filter: Filter{Since: time.Unix(1e9, 0)}}, true)
 	if !got.has(NoteOldest) || !got.Incomplete {
 		t.Errorf("%+v", got.notes)
 	}

@@ -103,8 +103,11 @@ func (*Binlog) Changed() <-chan struct{} { return nil }
 // Timestamp is Catalogue.Timestamp. All times are the present one.
 func (*Binlog) Timestamp(stream.When) (at, now time.Time) { return time.Now(), time.Now() }
 
-// Find is Catalogue.Find for a position.
+// Find is Catalogue.Find for a position. If Base has purged GTIDs, every time counts as purged.
 func (b *Binlog) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
+	if !t.Time.IsZero() && !b.Base.Purged.IsEmpty() {
+		return stream.Place{}, stream.ErrPurged
+	}
 	r, err := b.SeekPosition(t.Position.File, binlog.MagicSize)
 	if err != nil {
 		return stream.Place{}, err
