@@ -407,7 +407,8 @@ func (c *collector) finish() error {
 		}
 	}
 	for _, table := range slices.Sorted(maps.Keys(c.kept)) {
-		c.warn("the filters leave out %d row changes of %s in the same transactions", c.kept[table], table)
+		c.warn("the filters leave out %d row changes of %s in the same transactions. To undo them too, name the "+
+			"transactions without filters", c.kept[table], table)
 	}
 	if c.hasGap() {
 		c.warn("the source has later transactions that kingbus lacks, so later changes cannot all be named. " +
