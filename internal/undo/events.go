@@ -84,24 +84,15 @@ func (e *events) inverse(s *step) []byte {
 	return e.buffer
 }
 
-// oneEvent returns how many of the first changes fit into one event. In a table without a primary key, MySQL
-// finds all rows of an event in one scan. So it would miss a row that the same event has written.
+// oneEvent returns how many of the first changes fit into one event.
 func oneEvent(changes []change) (n int) {
 	first := &changes[0]
-	removed, written := map[uint64]bool{}, map[uint64]bool{}
 	for ; n < len(changes); n++ {
 		c := &changes[n]
 		if c.shape != first.shape || c.kind != first.kind || c.beforeColumns != first.beforeColumns ||
 			c.afterColumns != first.afterColumns {
 			break
 		}
-		if c.kind != rows.Update || c.shape.primary {
-			continue
-		}
-		if written[c.after.digest] || removed[c.before.digest] {
-			break
-		}
-		removed[c.after.digest], written[c.before.digest] = true, true
 	}
 	return n
 }

@@ -24,6 +24,8 @@ type step struct {
 	parts   []*part
 	// unreferenced has the foreign keys for which a part has values in gone.
 	unreferenced map[string]bool
+	// removed and written have the digests of the rows that the step updates in tables without a primary key.
+	removed, written map[uint64]bool
 }
 
 // part is what a step does in one table.
@@ -50,6 +52,9 @@ func (s *script) add(c *change) error {
 	s.step.changes, s.step.bytes = append(s.step.changes, *c), s.step.bytes+size
 	p := s.step.partOf(c.shape)
 	p.addRow(c)
+	if c.scanned() && !s.req.PlainSQL {
+		s.step.removed[c.after.digest], s.step.written[c.before.digest] = true, true
+	}
 	for i, r := range c.after.children {
 		switch l := c.shape.children[i]; {
 		case r.token == 0 || r.token == at(c.before.children, i).token:
@@ -105,8 +110,16 @@ func (s *step) replaces(c *change) (found bool) {
 	return found
 }
 
+// scanned reports whether MySQL may search the row of an update by a scan.
+func (c *change) scanned() bool { return c.kind == rows.Update && !c.shape.primary }
+
 // excludes reports whether a change needs a new step.
 func (s *step) excludes(c *change) bool {
+	// MySQL finds all rows of an event in one scan, and would miss a row that the same event has written.
+	// Another event is not enough: the source logs the events of a statement as one, and its replicas would stop.
+	if c.scanned() && (s.written[c.after.digest] || s.removed[c.before.digest]) {
+		return true
+	}
 	for i, r := range c.before.parents {
 		if r.token != 0 && s.unreferenced[c.shape.parents[i].id] && r.token != at(c.after.parents, i).token {
 			return true // the guard would take this child for one that was added later
@@ -123,7 +136,7 @@ func (s *step) partOf(of *shape) *part {
 		return s.parts[i]
 	}
 	if s.unreferenced == nil {
-		s.unreferenced = map[string]bool{}
+		s.unreferenced, s.removed, s.written = map[string]bool{}, map[uint64]bool{}, map[uint64]bool{}
 	}
 	p := &part{
 		shape: of, made: map[uint64]int64{}, adopted: make([][][]string, len(of.parents)),
