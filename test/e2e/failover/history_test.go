@@ -73,6 +73,7 @@ func testNewHistory(t *testing.T, flavour mysqltest.Flavour) {
 	rig.Execute(t, standby, "INSERT INTO d.t VALUES (11)")
 	rig.Execute(t, behind, "STOP REPLICA; START REPLICA")
 	rig.AwaitValue(t, behind, rows, "1,2,3,10,11")
+	rig.Wants(t, n.Insist("binlog", "search", "--table=d.t", "--kind=delete"), "d.t", "(abandoned: ", "1 transaction")
 	rig.Execute(t, ahead, "STOP REPLICA; START REPLICA")
 	awaitStop(t, ahead, "abandoned when history 2 began")
 	rig.AwaitValue(t, ahead, rows, "3")

@@ -25,13 +25,17 @@ type searched struct {
 
 var spaces = regexp.MustCompile(` +`)
 
+func (s searched) command(args string) *exec.Cmd {
+	all := fmt.Sprintf("binlog search --admin-listen 127.0.0.1:%d --admin-token-file %s %s", s.node.AdminPort,
+		s.node.TokenFile(), args)
+	return rig.Command(s.Context(), s.T, strings.Fields(all)...)
+}
+
 // search runs the command, and checks its exit code. The output must have the texts in their order,
 // and none of those that begin with "!".
 func (s searched) search(code int, args string, texts ...string) string {
 	s.Helper()
-	all := fmt.Sprintf("binlog search --admin-listen 127.0.0.1:%d --admin-token-file %s %s", s.node.AdminPort,
-		s.node.TokenFile(), args)
-	b, err := rig.Command(s.Context(), s.T, strings.Fields(all)...).CombinedOutput()
+	b, err := s.command(args).CombinedOutput()
 	out, got := string(b), 0
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		got = exit.ExitCode()
@@ -69,6 +73,7 @@ func TestSearch(t *testing.T) {
 			s.fill(flavour.MariaDB())
 			s.common()
 			s.special()
+			s.definitions(flavour.MariaDB())
 			s.archiveAll()
 			s.common()
 		})
@@ -102,13 +107,9 @@ func (s searched) fill(mariaDB bool) {
 
 // archiveAll waits until the transactions so far are only in the archive.
 func (s searched) archiveAll() {
-	rig.Execute(s.T, s.src, "FLUSH BINARY LOGS")
-	files, err := s.src.BinlogFiles(s.Context())
-	if err != nil {
-		s.Fatal(err)
-	}
-	last := files[len(files)-1].Name
-	s.node.Await("the last file", func(st admin.Status) bool { return st.Stream.End.File == last })
+	rig.Execute(s.T, s.src, "FLUSH BINARY LOGS; CREATE DATABASE later")
+	s.search(0, "--kind ddl --statement %later", "1 transaction matches") // now the node has the new file
+	last := s.node.Await("the status", func(admin.Status) bool { return true }).Stream.End.File
 	wait.For(s.T, "a purge", rig.Paced(rig.CommandPause, func() error {
 		s.node.Insist("binlog", "purge", "--to", last)
 		out := s.node.Insist("binlog", "list")
@@ -149,4 +150,30 @@ func (s searched) special() {
 		SET binlog_row_image = MINIMAL; DELETE FROM t; SET binlog_format = STATEMENT; UPDATE t SET v = 3`)
 	s.search(8, "--table t --where v=2", "only its statement", "binlog_row_image was not FULL", "insert id=1, v=2")
 	s.search(0, "--table t --kind update", "update - UPDATE t SET v = 3")
+}
+
+// definitions checks that the present names of columns are used until DDL may have changed them.
+func (s searched) definitions(mariaDB bool) {
+	const swap = " RENAME COLUMN a TO b, RENAME COLUMN b TO a"
+	skipped, executed := "/*!999999 SET */ /*M! SET */", "/*!80000"
+	if mariaDB {
+		skipped, executed = "/*!80000 SET */ /*M!999999 SET */", "/*M!100500"
+	}
+	rig.Execute(s.T, s.src, "CREATE DATABASE e")
+	for _, c := range []struct{ table, later string }{
+		{"2024_a", "ALTER TABLE e.2024_a" + swap},
+		{"version", "USE shop; " + skipped + executed + " ALTER TABLE e.version" + swap + " */"},
+		{"ansi", `SET sql_mode = ANSI_QUOTES; ALTER /* a */ TABLE "e" . "ansi"` + swap},
+		{"ä", "SET NAMES latin1; DROP TABLE e.\xe4; SET NAMES utf8mb4; CREATE TABLE IF NOT EXISTS e.ä (b INT, a INT)"},
+		{"moved", "USE e; CREATE TABLE x (b INT, a INT); RENAME TABLE moved TO y, x TO moved"},
+		{"same", "CREATE TABLE IF NOT EXISTS e.same (b INT, a INT); ANALYZE TABLE e.same"},
+	} {
+		rig.Execute(s.T, s.src, fmt.Sprintf("SET NAMES utf8mb4; CREATE TABLE e.%s (a INT, b INT); "+
+			"INSERT INTO e.%[1]s VALUES (1, 2); %s", c.table, c.later))
+		want := "insert @1=1, @2=2"
+		if c.table == "same" {
+			want = "insert a=1, b=2"
+		}
+		s.search(0, "--kind insert --rows 1 --table e."+c.table, want)
+	}
 }
