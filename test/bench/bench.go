@@ -48,6 +48,7 @@ func Phases() []Phase {
 		{"archive", "ingest with an archive, and serve from it", []string{smallSet}, (*bench).archive},
 		{"reads", "read a table through kingbus", nil, (*bench).reads},
 		{"search", "search the binlog, and commit meanwhile", []string{smallSet}, (*bench).search},
+		{"undo", "undo a DELETE of a million rows", nil, (*bench).undo},
 		{"idle", "many nodes on one machine with nothing to do", nil, (*bench).idle},
 	}
 }

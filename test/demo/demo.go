@@ -1,7 +1,7 @@
 // Package demo shows kingbus at work. It starts a real MySQL source, a cluster of kingbus and real
 // MySQL replicas on this machine. Applications write to the source through kingbus. The demo kills
-// the leader of kingbus, which it restarts, and then the source, which kingbus replaces. In the end
-// it compares all servers.
+// the leader of kingbus, which it restarts, and then the source, which kingbus replaces. Then it
+// deletes all rows of a table, finds that mistake, and undoes it. In the end it compares all servers.
 //
 // Everything listens on loopback and uses temporary folders, which Run removes. If the process is
 // killed, the kernel kills the servers (PDEATHSIG), and small helpers remove the folders.

@@ -101,7 +101,7 @@ func testDemo(t *testing.T, program string, nodes int) {
 	if err := d.run(ctx); err != nil {
 		t.Fatalf("run: %v", err)
 	}
-	wanted := []string{") and has caught up, ", " was killed", "\nEQUAL: db"}
+	wanted := []string{") and has caught up, ", " was killed", " rows are back", "\nEQUAL: db"}
 	if nodes > 1 {
 		wanted = append(
 			wanted, "kills the leader of the nodes\n", " leads now, ", "kill -9 db1: the demo kills the source",

@@ -38,6 +38,9 @@ func (d *demo) run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ErrInterrupted
 	}
+	if err := d.cause(d.undoMistake(ctx)); err != nil {
+		return err
+	}
 	if err := d.cause(d.verify(ctx)); err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func (d *demo) tell(b *strings.Builder) {
 	if len(victims) > 0 && d.cfg.KillEvery == 0 {
 		fmt.Fprintf(b, "The demo kills %s.\n", strings.Join(victims, ", and then "))
 	}
-	fmt.Fprintf(b, "After %v, it compares all servers.\n", d.cfg.Duration)
+	fmt.Fprintf(b, "After %v, it undoes a DELETE without WHERE, and compares all servers.\n", d.cfg.Duration)
 	if d.console != "" {
 		fmt.Fprintf(b, "See it in a browser: %s\n", d.console)
 	}
