@@ -45,8 +45,8 @@ keys have changed are missing unless the source has logged them.
 
 Notes on standard error say what could not be searched. The exit code is 8 if matches may be
 missing for that reason, or because the source cannot confirm that kingbus has its newest
-transactions. A search that was interrupted exits with 1. Otherwise the exit code is 0, also if
-nothing matches.
+transactions. It is 1 if the node fails or stops during the search, and 0 for a complete search,
+also if nothing matches.
 
 While transactions arrive, the search leaves most of the CPU to them, and is slower. A node runs
 two searches at a time, within its memory-limit.

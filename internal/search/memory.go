@@ -7,7 +7,7 @@ import (
 )
 
 // account is the name under which the status lists the memory of searches.
-const account = "(search)"
+const account = "kingbus search"
 
 // About how many bytes an entry of the maps with DDL and XA transactions needs, and a column of a table.
 const (
