@@ -26,6 +26,8 @@ type step struct {
 	unreferenced map[string]bool
 	// removed and written have the digests of the rows that the step updates in tables without a primary key.
 	removed, written map[uint64]bool
+	// inserted says that the step inserts a row into such a table.
+	inserted bool
 }
 
 // part is what a step does in one table.
@@ -52,6 +54,9 @@ func (s *script) add(c *change) error {
 	s.step.changes, s.step.bytes = append(s.step.changes, *c), s.step.bytes+size
 	p := s.step.partOf(c.shape)
 	p.addRow(c)
+	if c.kind == rows.Delete && !c.shape.primary && !s.req.PlainSQL {
+		s.step.inserted = true
+	}
 	if c.scanned() && !s.req.PlainSQL {
 		s.step.removed[c.after.digest], s.step.written[c.before.digest] = true, true
 	}
@@ -118,6 +123,10 @@ func (s *step) excludes(c *change) bool {
 	// MySQL finds all rows of an event in one scan, and would miss a row that the same event has written.
 	// Another event is not enough: the source logs the events of a statement as one, and its replicas would stop.
 	if c.scanned() && (s.written[c.after.digest] || s.removed[c.before.digest]) {
+		return true
+	}
+	// A replica of MariaDB can miss a row without a key after an insert into its table in the same statement.
+	if c.shape.layout.MariaDB && !c.shape.primary && c.kind != rows.Delete && s.inserted {
 		return true
 	}
 	for i, r := range c.before.parents {
