@@ -56,7 +56,32 @@ func TestProperty(t *testing.T) {
 		}
 		t.Logf("%s: %d cases passed in %v:%s", s.source.Server.Version, counts["passed"],
 			time.Since(began).Round(time.Second), &text)
+		s.testKeyless(t)
 	})
+}
+
+// testKeyless has mistakes in tables without a key, for which a replica must find each row of the script.
+func (s *trio) testKeyless(t *testing.T) {
+	const table = `CREATE TABLE t (k INT NOT NULL, v INT NOT NULL, s VARCHAR(9), h VARCHAR(99) AS (HEX(s)) VIRTUAL%s;
+		INSERT INTO t (k, v, s) VALUES (1, 0, 'a'), (1, 0, 'b'), (2, 0, 'c'), (3, 0, 'd')`
+	for _, u := range []undoable{
+		{name: "keyless row updated twice", setup: fmt.Sprintf(table, ", KEY (k))"),
+			mistake: "BEGIN; UPDATE t SET v = 1; UPDATE t SET k = 105 WHERE k = 1; COMMIT"},
+		{name: "keyless update and delete", setup: fmt.Sprintf(table, ") PARTITION BY KEY (k) PARTITIONS 2"),
+			mistake: `BEGIN; UPDATE t SET v = 1; INSERT INTO t (k, v, s) VALUES (5, 0, 'e'), (6, 0, 'f');
+			DELETE FROM t WHERE k % 2 = 0; UPDATE t SET s = UPPER(s); COMMIT`},
+	} {
+		s.example(t, u.name, u.setup, func(e *example) {
+			want := e.rows()
+			e.apply(e.T, client{via: viaStdin}, e.script(e.T, gtids(e.write(u.mistake))...))
+			s.awaitReplica(e.T)
+			replica := session(e.T, s.replica)
+			defer replica.Close()
+			if got := e.rowsIn(replica); got != want {
+				e.Errorf("the replica has %s, want %s", got, want)
+			}
+		})
+	}
 }
 
 // maxFailures ends the cases of a flavour.
