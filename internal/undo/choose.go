@@ -13,6 +13,10 @@ import (
 	"kingbus/internal/stream"
 )
 
+// whenCaughtUp is the way on if the node may lack transactions of the source.
+const whenCaughtUp = "run the command again when the source is up and the node has caught up with it: see " +
+	"`kingbus status`"
+
 // choose writes the positions at which the transactions of the request begin, the newest first.
 func (j *job) choose(ctx context.Context, beginnings *spool) error {
 	add := func(p binlog.Position) error {
@@ -46,6 +50,8 @@ func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
 	switch {
 	case l.Progress != nil:
 		return j.report(Progress{PhaseSearch, l.Progress.Done, l.Progress.Total})
+	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteBehind:
+		return &Refusal{l.Note.Text, whenCaughtUp}
 	case l.Note != nil && l.Note.Incomplete:
 		return &Refusal{
 			"the filters may miss transactions: " + l.Note.Text,
@@ -115,7 +121,7 @@ func (j *job) end(ctx context.Context) (binlog.Position, error) {
 	if errors.Is(err, search.ErrBehind) {
 		return binlog.Position{}, &Refusal{
 			fmt.Sprintf("it is unknown whether the tables were altered since: %v", err),
-			"look at `kingbus status`, and run the command again when the node has caught up",
+			whenCaughtUp,
 		}
 	}
 	if err != nil {
