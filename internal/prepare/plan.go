@@ -203,7 +203,7 @@ func (p *Plan) phaseOf(s *server, l Lack) phase {
 func (p *Plan) planSettings(s *server) {
 	for _, l := range p.lacksOf(s) {
 		if p.phaseOf(s, l) == withSettings {
-			p.addSQL(s, "change this: "+l.Text, l.SQL...)
+			p.addSQL(s, "fix: "+l.Text, l.SQL...)
 		}
 	}
 	if !p.followsOnly(s) && !s.Version.MariaDB && !s.clone && !p.opts.NoClone {
