@@ -84,7 +84,8 @@ const (
 	tokenRow = iota
 	tokenParent
 	tokenChild
-	tokenUnique // and the following numbers
+	tokenLeftOut // the key of a row with a change that is left out
+	tokenUnique  // and the following numbers
 )
 
 // tokenOf returns the token for the forms in d.

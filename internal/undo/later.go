@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"cmp"
 	"math/bits"
 	"slices"
 
@@ -63,6 +64,9 @@ func (c *change) needs(list []need) []need {
 	} else if s.key == nil {
 		list = append(list, need{c.before.row, false, "inserted again"})
 	}
+	if s.key != nil {
+		list = append(list, need{c.leftOut(&c.after, &c.before), false, "changed or deleted"})
+	}
 	for i, r := range c.before.unique {
 		if r.token != 0 && r.token != at(c.after.unique, i).token {
 			list = append(list, need{r.token, false, "its unique key was used again"})
@@ -81,6 +85,12 @@ func (c *change) needs(list []need) []need {
 	return list
 }
 
+// leftOut returns the token of a key: that of the first image, or of the second one if the change lacks the
+// first. The table must have a key.
+func (c *change) leftOut(first, second *image) token {
+	return cmp.Or(at(first.unique, c.shape.keyAt).token, at(second.unique, c.shape.keyAt).token).as(tokenLeftOut)
+}
+
 // watch notes the conditions of a chosen change. Call it for all of them first.
 func (l *later) watch(needs []need) {
 	for _, n := range needs {
@@ -97,6 +107,15 @@ func (l *later) conflict(needs []need) (why, by string) {
 		}
 	}
 	return "", ""
+}
+
+// skip counts a chosen change that is left out. Older changes with its key are then left out too. Otherwise,
+// the script could bring back a row whose successor was deleted on purpose.
+func (l *later) skip(c *change, by string) {
+	l.stays(c, by)
+	if c.shape.key != nil {
+		l.add(c.leftOut(&c.before, &c.after), 1, by)
+	}
 }
 
 // stays counts a change that is not undone.

@@ -148,7 +148,7 @@ func (r *reverser) undo(c *change, transaction string) error {
 		r.needs = c.needs(r.needs[:0])
 		if why, by := r.later.conflict(r.needs); why != "" {
 			r.leaveOut(c, why, by)
-			r.later.stays(c, by)
+			r.later.skip(c, by)
 			return nil
 		}
 	}

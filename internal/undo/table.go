@@ -28,6 +28,7 @@ type table struct {
 	key     []int
 	primary bool
 	unique  [][]int
+	keyAt   int // the index of key in unique
 	// parents are the foreign keys of the table, and children those that refer to it.
 	parents, children []*link
 	shapes            map[string]*shape
@@ -94,7 +95,7 @@ func (j *job) define(ctx context.Context, t *table) error {
 		t.unique = append(t.unique, k.Columns)
 		nullable := slices.ContainsFunc(k.Columns, func(i int) bool { return t.def.Columns[i].Nullable })
 		if t.key == nil && !k.Hash && !nullable {
-			t.key, t.primary = k.Columns, k.Primary
+			t.key, t.primary, t.keyAt = k.Columns, k.Primary, len(t.unique)-1
 		}
 	}
 	for _, k := range t.def.Parents {

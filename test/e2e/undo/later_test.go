@@ -80,6 +80,12 @@ func (s *site) testSkipChanged(t *testing.T) {
 				"orders 1 one 10; orders 2 two 20; orders 3 three 30; orders 4 four 0")
 		},
 	)
+	s.bothScripts(t, "--skip-changed with a key used twice", orders, func(e *example, c client) {
+		mistake := e.write("DELETE FROM orders WHERE id > 1; INSERT INTO orders VALUES (3, 'new', 0)")
+		e.write("DELETE FROM orders WHERE id = 3")
+		e.apply(e.T, c, e.script(e.T, c.args(mistake, "--skip-changed")...))
+		e.wantRows("orders 1 one 10; orders 2 two 20")
+	})
 	s.bothScripts(t, "--skip-changed with a new key", orders, func(e *example, c client) {
 		mistake := e.write("UPDATE orders SET id = id + 10; UPDATE orders SET id = id + 10")
 		e.write("UPDATE orders SET amount = 9 WHERE id = 22")
