@@ -165,7 +165,9 @@ func (s *script) prologue() {
 	s.run("SET @kingbus_undo = 0, "+strings.Join(saves, ", "), "ROLLBACK AND NO CHAIN NO RELEASE",
 		"SET sql_mode = "+sqlMode, "SET NAMES utf8mb4",
 		"SET time_zone = '+00:00', autocommit = 0, unique_checks = 1, sql_safe_updates = 0",
-		"SELECT 'started. Nothing is changed unless a line with COMMITTED follows' AS `kingbus undo`")
+		// Ctrl-C sends KILL QUERY. Between two statements, that has no effect, or leaves the client waiting.
+		"SELECT CONCAT('started. Nothing is changed unless a line with COMMITTED follows. "+
+			"To stop, do not press Ctrl-C, but run KILL ', CONNECTION_ID()) AS `kingbus undo`")
 	// SUPER would let the script write an errant transaction on a replica. MariaDB 12 shows OFF instead of 0.
 	s.run(
 		require("CAST(@@read_only AS CHAR) IN ('0', 'OFF')", "this server is read-only. Run the script at the source"),
