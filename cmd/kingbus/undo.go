@@ -82,7 +82,7 @@ func undoCommand(p process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
 		err = runUndo(ctx, c, out, req, *file)
 		if answered(err, admin.CodeBadRequest) {

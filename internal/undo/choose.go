@@ -52,6 +52,8 @@ func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
 		return j.report(Progress{PhaseSearch, l.Progress.Done, l.Progress.Total})
 	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteBehind:
 		return &Refusal{l.Note.Text, whenCaughtUp}
+	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteNoColumn:
+		return &Refusal{l.Note.Text, "check the name of the column in --where"}
 	case l.Note != nil && l.Note.Incomplete:
 		return &Refusal{
 			"the filters may miss transactions: " + l.Note.Text,

@@ -64,7 +64,10 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 		return err
 	}
 	if c.next.File == "" {
-		return &Refusal{"no transaction matches", "look for it with `kingbus binlog search`"}
+		return &Refusal{
+			"no transaction matches",
+			"check the names of the tables, and look for the mistake with `kingbus binlog search` and fewer filters",
+		}
 	}
 	if c.in, err = scan.Open(ctx, j.Search.Binlog, c.next); err != nil {
 		return err
@@ -230,7 +233,14 @@ func (c *collector) query(s *scan.Statement) error {
 	case c.isChosen && effect.Kind.ChangesRows():
 		return c.refuse("%s is in statement format, so the binlog lacks its old rows: %.100q", c.txName(), s.Masked())
 	case c.isChosen && c.selection.Touches(effect):
-		return c.refuse("%s is DDL or TRUNCATE, so the binlog lacks its old rows: %.100q", c.txName(), s.Masked())
+		why := fmt.Sprintf("%s is DDL or TRUNCATE, so the binlog lacks its old rows: %.100q", c.txName(), s.Masked())
+		if len(c.req.Transactions) == 0 {
+			return &Refusal{
+				why,
+				"if that is not the mistake, exclude it with --kind or --since. Otherwise, " + c.useBackup(),
+			}
+		}
+		return &Refusal{why, c.useBackup()}
 	case c.isChosen:
 		c.warn("the filters leave out %.100q in %s", s.Masked(), c.txName())
 	}

@@ -292,8 +292,11 @@ func (s *script) epilogue() {
 	for _, t := range s.plan.Tables {
 		rows += t.Insert + t.Update + t.Delete
 	}
-	s.run(fmt.Sprintf("SELECT 'COMMITTED: %d row changes are undone, %d are left out' AS `kingbus undo` LIMIT 1",
-		rows, s.plan.Changed))
+	result := fmt.Sprintf("COMMITTED: %d row changes are undone", rows)
+	if s.plan.Changed > 0 {
+		result += fmt.Sprintf(", and %d are left out because of later changes", s.plan.Changed)
+	}
+	s.run("SELECT '" + result + "' AS `kingbus undo` LIMIT 1")
 	s.send()
 	s.print("DELIMITER ;\n")
 }

@@ -172,7 +172,7 @@ func (j *job) definitionError(t *table, err error) error {
 		return j.refuse("%s was altered since: %v", t, err)
 	case errors.Is(err, schema.ErrNotFound):
 		return &Refusal{
-			fmt.Sprintf("the source has no table %s, or kingbus's account may not see its definition", t),
+			fmt.Sprintf("the source has no table %s, or the account lacks REFERENCES to see its definition", t),
 			otherAccount + ", or GRANT REFERENCES ON *.* to kingbus's account there",
 		}
 	}
