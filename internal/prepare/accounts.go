@@ -49,7 +49,9 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 	default:
 		own.global += ", " + mysqlctl.CloneGrants + ", SYSTEM_USER"
 	}
-	own.global += ", REFERENCES" // shows the definitions of tables, but not their rows
+	if !p.followsOnly(s) {
+		own.global += ", REFERENCES" // shows the definitions of tables, but not their rows
+	}
 	if s.Version.MySQLAtLeast(8, 2, 0) {
 		definer = "SET_ANY_DEFINER"
 	}
