@@ -1,10 +1,12 @@
 package server
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"kingbus/internal/budget"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/readproxy"
@@ -130,7 +132,8 @@ func (r *readsRig) changedUser(t *testing.T) {
 	}
 	wait.For(t, "the memory of the connections", func() error {
 		shares, n := r.server.cfg.Memory.Status().Shares, r.server.cfg.Reads.Status().Connections
-		used := shares[len(shares)-1].Used
+		i := slices.IndexFunc(shares, func(s budget.Share) bool { return s.Name == budget.Reads.String() })
+		used := shares[i].Used
 		return wait.That(used == int64(n)*readproxy.Memory, "%d connections hold %d bytes", n, used)
 	})
 }
