@@ -33,7 +33,7 @@ func (d *demo) undoMistake(ctx context.Context) error {
 	}
 	script := d.folder.File("undo.sql")
 	d.view.line("      $ kingbus undo %s --out undo.sql", found.GTID)
-	if err := d.nodes[0].command(ctx, "undo", found.GTID, "--out", script); err != nil {
+	if err := d.runningNode().command(ctx, "undo", found.GTID, "--out", script); err != nil {
 		return err
 	}
 	d.view.line("      $ mysql < undo.sql")
@@ -57,6 +57,12 @@ func (d *demo) undoMistake(ctx context.Context) error {
 	return nil
 }
 
+// runningNode returns the leader. The node that the demo has killed may still be down.
+func (d *demo) runningNode() *kingbus {
+	s := d.watch.now()
+	return d.nodes[max(s.leader(), 0)]
+}
+
 func (d *demo) checksum(ctx context.Context) (string, error) {
 	row, err := d.source.QueryRow(ctx, "CHECKSUM TABLE "+mistakeTable)
 	return row["Checksum"], err
@@ -65,7 +71,7 @@ func (d *demo) checksum(ctx context.Context) (string, error) {
 // findMistake returns the newest transaction that has deleted rows of the table.
 func (d *demo) findMistake(ctx context.Context) (*search.Match, error) {
 	d.view.line("      $ kingbus %s", mistakeSearch)
-	out, err := d.nodes[0].output(ctx, strings.Fields(mistakeSearch+" --limit 1 --json")...)
+	out, err := d.runningNode().output(ctx, strings.Fields(mistakeSearch+" --limit 1 --json")...)
 	if err != nil {
 		return nil, err
 	}
