@@ -22,13 +22,18 @@ func clusterText(c admin.Cluster, now time.Time) string {
 	case len(c.Members) == 0:
 		return fmt.Sprintf("%sis joining cluster %d", self, c.ID)
 	case c.Stale:
-		return fmt.Sprintf("%d nodes, %d of which vote; NO LEADER is known to %sfor %s", len(c.Members), c.Voters(),
-			self, span(now.Sub(c.StaleSince)))
+		return fmt.Sprintf("%s; NO LEADER is known to %sfor %s", membersText(c), self, span(now.Sub(c.StaleSince)))
 	case c.Role == admin.RoleLeader:
-		return fmt.Sprintf("%d nodes, %d of which vote; %sleads", len(c.Members), c.Voters(), self)
+		return fmt.Sprintf("%s; %sleads", membersText(c), self)
 	}
-	return fmt.Sprintf("%d nodes, %d of which vote; %s leads, %sis a %s", len(c.Members), c.Voters(),
-		printable(c.Leader), self, c.Role)
+	return fmt.Sprintf("%s; %s leads, %sis a %s", membersText(c), printable(c.Leader), self, c.Role)
+}
+
+func membersText(c admin.Cluster) string {
+	if len(c.Members) == 1 {
+		return "1 node"
+	}
+	return fmt.Sprintf("%d nodes, %d of which vote", len(c.Members), c.Voters())
 }
 
 // writeMembers writes the table of the members.
