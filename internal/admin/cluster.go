@@ -36,8 +36,8 @@ type Cluster struct {
 	Format uint16 `json:"format"`
 	// Installing is the progress while this node fetches the log from other nodes.
 	Installing *cluster.Progress `json:"installing,omitempty"`
-	// Damaged counts the corrupted entries on this node's disk that it is fetching again from other
-	// nodes.
+	// Damaged is the number of corrupted entries on this node's disk. The node fetches them again from
+	// other nodes.
 	Damaged int                    `json:"damaged"`
 	Members []cluster.MemberStatus `json:"members"`
 }

@@ -24,7 +24,7 @@ func TestMemory(t *testing.T) {
 		t.Error("the budget changes the result")
 	}
 
-	// What is left is enough for ordinary events, but not for the window of a compressed transaction.
+	// Replicas take most of the memory. The rest is too small to decompress a transaction.
 	replicas := memory.Client()
 	defer replicas.Close()
 	if err := replicas.Take(budget.Dumps, 22<<20); err != nil {
