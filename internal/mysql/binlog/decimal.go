@@ -1,8 +1,8 @@
 package binlog
 
 import (
-	"fmt"
-	"strings"
+	"bytes"
+	"strconv"
 )
 
 // Decimal reads a DECIMAL (decimal2bin in strings/decimal.cc): groups of nine digits, each in four bytes
@@ -29,30 +29,39 @@ func (r *Reader) Decimal(precision, scale int) string {
 		}
 	}
 	digits := Reader{Rest: b}
-	var text strings.Builder
+	var space [80]byte
+	text := space[:0]
 	take := func(n int) {
 		if n > 0 {
-			fmt.Fprintf(&text, "%0*d", n, digits.High(uint64(sizes[n])))
+			text = AppendDigits(text, digits.High(uint64(sizes[n])), n)
 		}
 	}
 	take(whole % group)
 	for range whole / group {
 		take(group)
 	}
-	out := strings.TrimLeft(text.String(), "0")
-	if out == "" {
-		out = "0"
+	if text = bytes.TrimLeft(text, "0"); len(text) == 0 {
+		text = append(space[:0], '0')
 	}
 	if scale > 0 {
-		text.Reset()
+		text = append(text, '.')
 		for range scale / group {
 			take(group)
 		}
 		take(scale % group)
-		out += "." + text.String()
 	}
 	if negative {
-		return "-" + out
+		return "-" + string(text)
 	}
-	return out
+	return string(text)
+}
+
+// AppendDigits appends a number with at least width digits. It is several times as fast as fmt.
+func AppendDigits(dst []byte, v uint64, width int) []byte {
+	var space [20]byte
+	digits := strconv.AppendUint(space[:0], v, 10)
+	for range width - len(digits) {
+		dst = append(dst, '0')
+	}
+	return append(dst, digits...)
 }

@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"fmt"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
@@ -91,7 +90,7 @@ func (c *Column) fraction(v uint64) string {
 	if c.Meta == 0 {
 		return ""
 	}
-	return fmt.Sprintf(".%0*d", c.Meta, v)
+	return string(binlog.AppendDigits(append(make([]byte, 0, 1+maxDigits), '.'), v, int(c.Meta)))
 }
 
 // fraction2 is fraction for the types of MySQL 5.6, which store an even number of digits.
@@ -109,10 +108,15 @@ func split(v int64) (sign string, size uint64) {
 	return "", uint64(v)
 }
 
-func dateText(year, month, day uint64) string { return fmt.Sprintf("%04d-%02d-%02d", year, month, day) }
+func dateText(year, month, day uint64) string { return threeNumbers(year, 4, '-', month, day) }
 
-func timeText(hour, minute, second uint64) string {
-	return fmt.Sprintf("%02d:%02d:%02d", hour, minute, second)
+func timeText(hour, minute, second uint64) string { return threeNumbers(hour, 2, ':', minute, second) }
+
+// threeNumbers joins a number with a width and two numbers with two digits.
+func threeNumbers(first uint64, width int, separator byte, second, third uint64) string {
+	b := binlog.AppendDigits(make([]byte, 0, len(time.DateOnly)), first, width)
+	b = binlog.AppendDigits(append(b, separator), second, 2)
+	return string(binlog.AppendDigits(append(b, separator), third, 2))
 }
 
 // packedDate returns the date (year*13 + month)*32 + day.
