@@ -50,6 +50,9 @@ const (
 	maxPacket = 1 << 30
 	// packetMargin is added to the size of a packet, because max_allowed_packet is rounded down.
 	packetMargin = 2 << 10
+	// maxIdle is how long the server waits for the next packet, in seconds. Then it rolls back, so a client
+	// that hangs does not keep the locks.
+	maxIdle = 30
 	// committed is the value of @kingbus_undo after the commit.
 	committed = -1
 )
@@ -57,7 +60,7 @@ const (
 // sessionVariables are what the script changes, and restores at its end.
 var sessionVariables = []string{
 	"sql_mode", "time_zone", "autocommit", "foreign_key_checks", "unique_checks", "sql_safe_updates",
-	"character_set_client", "character_set_results", "collation_connection",
+	"character_set_client", "character_set_results", "collation_connection", "wait_timeout",
 }
 
 func newScript(j *job, w io.Writer) (*script, error) {
@@ -189,7 +192,7 @@ func (s *script) prologue() {
 	}
 	s.afterBinlog = false // without the format description, the next BINLOG statement fails
 	s.begin()
-	s.run(fmt.Sprintf("SET foreign_key_checks = %t", !s.events.linked),
+	s.run(fmt.Sprintf("SET foreign_key_checks = %t, wait_timeout = %d", !s.events.linked, maxIdle),
 		"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION", "SAVEPOINT kingbus_undo")
 	s.pass()
 	s.send()

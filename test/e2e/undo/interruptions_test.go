@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"testing"
 )
@@ -40,6 +41,23 @@ func (s *site) testInterruptions(t *testing.T, seed uint64) {
 		}
 		e.apply(e.T, c, script)
 		e.wantRows(undone)
+	})
+}
+
+// testIdleClient: while the script has locks, the server waits only briefly for the client. Afterwards, the
+// session has its own timeout again.
+func (s *site) testIdleClient(t *testing.T) {
+	s.bothScripts(t, "timeout", orders, func(e *example, c client) {
+		script := e.script(e.T, c.args(e.write(mixed))...)
+		text, err := os.ReadFile(script)
+		must(e.T, err)
+		const show, last = "SELECT CONCAT('waits ', @@wait_timeout, ' s');\n", "RELEASE SAVEPOINT"
+		text = bytes.Replace(text, []byte(last), []byte(show+last), 1)
+		must(e.T, os.WriteFile(script, slices.Concat([]byte("SET wait_timeout = 777;\n"), text, []byte(show)), 0o600))
+		r := e.run(e.T, c, script)
+		if r.code != 0 || !regexp.MustCompile(`(?s)waits 30 s.*COMMITTED:.*waits 777 s`).MatchString(r.output) {
+			e.Errorf("the client ended with %v", r)
+		}
 	})
 }
 
