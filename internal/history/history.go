@@ -112,6 +112,27 @@ func (l List) AbandonedAfter(n int) (set gtid.Set) {
 	return set
 }
 
+// Abandonment tells which transactions only an earlier history has. The source lacks their changes.
+type Abandonment struct {
+	List  List
+	after map[int]gtid.Set // by history
+}
+
+// Has reports whether a transaction of a binlog file was abandoned.
+func (a *Abandonment) Has(file string, g gtid.GTID) bool {
+	n := a.List.Of(file)
+	if n == a.List.Current() || g.IsZero() {
+		return false
+	}
+	if a.after == nil {
+		a.after = map[int]gtid.Set{}
+	}
+	if _, known := a.after[n]; !known {
+		a.after[n] = a.List.AbandonedAfter(n)
+	}
+	return a.after[n].Contains(g)
+}
+
 // Kept returns which of the transactions in a binlog file were not abandoned since.
 func (l List) Kept(file string, added gtid.Set) gtid.Set {
 	for _, h := range l.after(l.Of(file)) {

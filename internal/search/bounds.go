@@ -31,7 +31,9 @@ func (r *run) begin() error {
 	if r.CatchUp != nil && r.req.Before == nil {
 		behind = r.CatchUp(r.ctx)
 	}
-	if r.status = r.Binlog.Status(); len(r.status.Files) == 0 {
+	r.status = r.Binlog.Status()
+	r.abandoned.List = r.status.Histories
+	if len(r.status.Files) == 0 {
 		return fmt.Errorf("there are no binlog files: %w", stream.ErrNotYet)
 	}
 	to, err := r.findEnd(!r.until.IsZero() && !until.After(now))

@@ -23,8 +23,8 @@ import (
 
 	"kingbus/internal/budget"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/scan"
 	"kingbus/internal/stream"
@@ -79,7 +79,7 @@ type run struct {
 	emit   func(Line) error
 
 	status    stream.Status
-	abandoned map[int]gtid.Set // by history
+	abandoned history.Abandonment
 	parts     scan.Backwards
 	untilAt   binlog.Position // where Filter.Until is, or zero
 	openStart bool            // the range begins with the oldest file
@@ -132,7 +132,7 @@ func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(
 func (s *Searcher) newRun(ctx context.Context, emit func(Line) error) *run {
 	st := s.Binlog.Brief()
 	return &run{
-		Searcher: s, ctx: ctx, emit: emit, status: st, xa: map[string]xaEnd{}, abandoned: map[int]gtid.Set{},
+		Searcher: s, ctx: ctx, emit: emit, status: st, xa: map[string]xaEnd{},
 		memory: newMemory(s.Memory, st.Source.Version), pacer: newPacer(s.Binlog.Changed), reported: time.Now(),
 	}
 }
@@ -188,7 +188,7 @@ func (r *run) deliver(p *part) error {
 			continue
 		}
 		m := it.found.finish()
-		m.Abandoned = r.isAbandoned(it.tx)
+		m.Abandoned = r.abandoned.Has(it.tx.Position.File, it.tx.GTID)
 		if err := r.sayFrom(p, m.Position); err != nil {
 			return err
 		}
@@ -204,18 +204,6 @@ func (r *run) deliver(p *part) error {
 		}
 	}
 	return r.sayFrom(p, p.From)
-}
-
-func (r *run) isAbandoned(tx scan.Transaction) bool {
-	list := r.status.Histories
-	n := list.Of(tx.Position.File)
-	if n == list.Current() || tx.GTID.IsZero() {
-		return false
-	}
-	if _, known := r.abandoned[n]; !known {
-		r.abandoned[n] = list.AbandonedAfter(n)
-	}
-	return r.abandoned[n].Contains(tx.GTID)
 }
 
 // open returns a reader for a range. It reports the progress, and leaves the CPU to commits.

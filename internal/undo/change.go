@@ -27,6 +27,7 @@ type change struct {
 	*origin
 	kind   rows.Change
 	chosen bool
+	index  int // of the row in its event
 	// before is empty for an insert, and after for a delete.
 	before, after image
 }
@@ -40,8 +41,6 @@ type image struct {
 	key, values []string
 	// unique, parents and children have one entry for each unique key and foreign key of the table.
 	unique, parents, children []reference
-	// label names the row for people.
-	label string
 }
 
 // reference is the value of the columns of a unique key or a foreign key.
@@ -70,8 +69,8 @@ func (c *origin) sqlForeignKeys() bool {
 // decoder turns row images into images.
 type decoder struct {
 	seed maphash.Seed
-	// labels and values say whether chosen images need these fields.
-	labels, values bool
+	// tokens and values say whether images need their row and unique keys, and their values.
+	tokens, values bool
 	forms          []byte
 }
 
@@ -149,7 +148,7 @@ func (d *decoder) image(s *shape, m *rows.Image, chosen bool) (out image, err er
 		}
 		return append(list, r)
 	}
-	if d.labels {
+	if d.tokens {
 		out.row = d.tokenOf(tokenRow, s.Schema, s.Table)
 		for i, columns := range s.unique {
 			out.unique = append(out.unique, d.uniqueKey(s, m, columns, tokenUnique+i))
@@ -160,9 +159,6 @@ func (d *decoder) image(s *shape, m *rows.Image, chosen bool) (out image, err er
 	}
 	for _, l := range s.children {
 		out.children = refer(out.children, l.columns, chosen, tokenParent, l.id)
-	}
-	if d.labels && chosen {
-		out.label = s.label(m)
 	}
 	return out, err
 }

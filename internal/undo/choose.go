@@ -131,16 +131,3 @@ func (j *job) end(ctx context.Context) (binlog.Position, error) {
 	}
 	return j.Search.Binlog.Brief().End, nil
 }
-
-// isAbandoned reports whether only an earlier history has a transaction. The source lacks its changes.
-func (j *job) isAbandoned(tx *scan.Transaction) bool {
-	list := j.status.Histories
-	n := list.Of(tx.Position.File)
-	if n == list.Current() || tx.GTID.IsZero() {
-		return false
-	}
-	if _, known := j.abandoned[n]; !known {
-		j.abandoned[n] = list.AbandonedAfter(n)
-	}
-	return j.abandoned[n].Contains(tx.GTID)
-}

@@ -18,14 +18,17 @@ type reverser struct {
 	reader  rows.Reader
 	decoder decoder
 	changes []change // of one event
-	needs   []need
-	later   *later // nil if all changes in the spool are undone
-	script  *script
-	done    uint64
+	// event is that event. Few rows need a label, so it is read again for them.
+	event    []byte
+	checksum binlog.Checksum
+	needs    []need
+	later    *later // nil if all changes in the spool are undone
+	script   *script
+	done     uint64
 }
 
 func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
-	r := &reverser{job: j, decoder: decoder{seed: maphash.MakeSeed(), labels: j.others, values: j.req.PlainSQL}}
+	r := &reverser{job: j, decoder: decoder{seed: maphash.MakeSeed(), tokens: j.others, values: j.req.PlainSQL}}
 	r.reader.MaxInflated = j.maxEvent()
 	if j.others {
 		r.later = newLater(j.rows, j.memory)
@@ -100,7 +103,7 @@ func (r *reverser) each(ctx context.Context, onlyChosen bool, f func(c *change, 
 
 // decode sets r.changes to the rows of an event.
 func (r *reverser) decode(s *shape, event []byte, checksum binlog.Checksum, chosen bool) error {
-	r.changes = r.changes[:0]
+	r.changes, r.event, r.checksum = r.changes[:0], event, checksum
 	if err := r.reader.Reset(event, checksum, s.layout); err != nil {
 		return err
 	}
@@ -111,6 +114,7 @@ func (r *reverser) decode(s *shape, event []byte, checksum binlog.Checksum, chos
 		if err != nil {
 			return err
 		}
+		c.index = len(r.changes)
 		r.changes = append(r.changes, c)
 		if len(r.changes) > max(r.memory/(4*changeSize), defaultEventRows) {
 			return rows.ErrTooLarge
@@ -147,9 +151,8 @@ func (r *reverser) undo(c *change, transaction string) error {
 	if r.later != nil {
 		r.needs = c.needs(r.needs[:0])
 		if why, by := r.later.conflict(r.needs); why != "" {
-			r.leaveOut(c, why, by)
 			r.later.skip(c, by)
-			return nil
+			return r.leaveOut(c, why, by)
 		}
 	}
 	switch p := &c.shape.plan; c.kind {
@@ -166,15 +169,26 @@ func (r *reverser) undo(c *change, transaction string) error {
 	return r.script.add(c)
 }
 
-func (r *reverser) leaveOut(c *change, why, by string) {
+func (r *reverser) leaveOut(c *change, why, by string) error {
 	r.plan.Changed++
-	label := c.after.label
+	if len(r.plan.ChangedRows) == maxListed {
+		return nil
+	}
+	in := &r.reader
+	err := in.Reset(r.event, r.checksum, c.shape.layout)
+	for i := 0; i <= c.index && err == nil; i++ {
+		in.Next() // decode has read these rows
+		err = in.Resolve()
+	}
+	if err != nil {
+		return err
+	}
+	row := &in.After
 	if c.kind == rows.Delete {
-		label = c.before.label
+		row = &in.Before
 	}
-	if len(r.plan.ChangedRows) < maxListed {
-		r.plan.ChangedRows = append(r.plan.ChangedRows, ChangedRow{c.shape.String(), label, why, by})
-	}
+	r.plan.ChangedRows = append(r.plan.ChangedRows, ChangedRow{c.shape.String(), c.shape.label(row), why, by})
+	return nil
 }
 
 // checkCascades refuses a change that may have changed child rows without a trace in the binlog.

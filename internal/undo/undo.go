@@ -23,12 +23,10 @@ import (
 
 	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/scan"
 	"kingbus/internal/search"
-	"kingbus/internal/stream"
 )
 
 // Undoer writes scripts. Its methods may be called concurrently.
@@ -67,7 +65,7 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (e
 	}
 	j := &job{
 		Undoer: u, req: req, emit: emit, reported: time.Now(),
-		tables: map[scan.Name]*table{}, void: map[string]bool{}, abandoned: map[int]gtid.Set{},
+		tables: map[scan.Name]*table{}, void: map[string]bool{},
 		plan: Plan{Tables: []TablePlan{}, ChangedRows: []ChangedRow{}, Warnings: []string{}},
 	}
 	j.selection, _ = req.Selection() // Check has returned the error
@@ -129,9 +127,6 @@ type job struct {
 	emit      func(Line) error
 	reported  time.Time
 	plan      Plan
-
-	status    stream.Status
-	abandoned map[int]gtid.Set // by history
 
 	tables map[scan.Name]*table
 	chosen []*table // the tables with changes to undo
