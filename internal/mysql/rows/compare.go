@@ -20,15 +20,15 @@ func (c *Column) Equal(a, b Cell) bool {
 	case c.Type != TypeJSON && !c.compressed():
 		return false
 	}
-	x, errX := c.Content(a)
-	y, errY := c.Content(b)
+	x, errX := c.stored(a)
+	y, errY := c.stored(b)
 	switch {
 	case errX != nil || errY != nil:
 		return false
 	case c.Type == TypeJSON:
 		return equalJSON(document(x), document(y), 0)
 	}
-	return bytes.Equal(x, y)
+	return equalPacked(x, y)
 }
 
 // Matcher returns a function that reports whether a cell of the column has the value that a person typed.
@@ -90,8 +90,11 @@ func (c *Column) stringMatcher(text string) func(Cell) bool {
 		trim = func(b []byte) []byte { return bytes.TrimRight(b, "\x00") }
 	}
 	raw = trim(raw)
+	// A character has at most 4 bytes, and its text at least 1. So longer values need not be decompressed
+	// or converted.
+	longest := 4 * len(text)
 	return func(cell Cell) bool {
-		b, err := c.Content(cell)
+		b, err := c.content(cell, uint64(longest))
 		switch {
 		case err != nil:
 			return false
@@ -100,8 +103,7 @@ func (c *Column) stringMatcher(text string) func(Cell) bool {
 		case direct:
 			return string(trim(b)) == text
 		}
-		// A character has at most 4 bytes, and its text at least 1. So long values need not be converted.
-		return len(b) <= 4*len(text) && c.stringValue(b).Text == text
+		return len(b) <= longest && c.stringValue(b).Text == text
 	}
 }
 

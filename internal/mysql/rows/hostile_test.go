@@ -2,7 +2,10 @@ package rows
 
 import (
 	"bytes"
+	"compress/flate"
+	"encoding/binary"
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -75,5 +78,33 @@ func TestCutRow(t *testing.T) {
 	})
 	if want := []Value{{Text: "42"}, {Cut: true}, {Cut: true}}; !errors.Is(err, ErrCut) || !slices.Equal(got, want) {
 		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+// TestCompareCompressed: a comparison does not keep a compressed value in memory.
+func TestCompareCompressed(t *testing.T) {
+	const size = 16 << 20
+	cell := func(level int, last byte) Cell {
+		out := bytes.NewBuffer(binary.BigEndian.AppendUint32([]byte{0, 0, 0, 0, 0x8c}, size))
+		z, _ := flate.NewWriter(out, level)
+		_, _ = z.Write(append(make([]byte, size-1), last))
+		_ = z.Close()
+		return Cell{Raw: out.Bytes()}
+	}
+	c, a, same, other := Column{Type: TypeMariaBlob, Meta: 4}, cell(1, 0), cell(5, 0), cell(1, 1)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	if bytes.Equal(a.Raw, same.Raw) || !c.Equal(a, same) || c.Equal(a, other) || c.Matcher("x")(a) ||
+		c.Equal(a, Cell{Raw: same.Raw[:len(same.Raw)/2]}) {
+		t.Error("a comparison is wrong")
+	}
+	runtime.ReadMemStats(&after)
+	if used := after.TotalAlloc - before.TotalAlloc; used > size/8 {
+		t.Errorf("%d bytes were allocated", used)
+	}
+	short, plain := Cell{Raw: append(make([]byte, 4), zeros(300)...)}, Cell{Raw: make([]byte, 4+1+300)}
+	if !c.Equal(short, plain) || c.Equal(short, Cell{Raw: plain.Raw[1:]}) ||
+		!c.Matcher(string(make([]byte, 300)))(short) {
+		t.Error("a comparison with an uncompressed value is wrong")
 	}
 }

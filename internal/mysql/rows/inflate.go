@@ -62,27 +62,77 @@ func (f *inflater) open(wrapped bool) (io.Reader, error) {
 	return z, err
 }
 
-// inflateValue returns the value of a compressed column (Field_longstr::uncompress in MariaDB's
+// packedValue is the value of a compressed column.
+type packedValue struct {
+	data       []byte
+	size       int // after decompression
+	compressed bool
+	wrapped    bool // data has the header of zlib
+}
+
+// parsePacked parses the value of a compressed column (Field_longstr::uncompress in MariaDB's
 // sql/field.cc). The high 4 bits of the first byte are 0 for an uncompressed value, and 8 for zlib. Bit 3
 // says that zlib's header is missing. The low 3 bits are the size of the value's length, which follows.
-func inflateValue(b []byte, limit uint64) ([]byte, error) {
+func parsePacked(b []byte, limit uint64) (v packedValue, err error) {
 	if len(b) == 0 {
-		return b, nil
+		return packedValue{data: b}, nil
 	}
 	switch method := b[0] >> 4; method {
 	case 0:
-		return b[1:], nil
+		return packedValue{data: b[1:], size: len(b) - 1}, nil
 	case 8:
 	default:
-		return nil, fmt.Errorf("%w: the unknown compression method %d", ErrMalformed, method)
+		return v, fmt.Errorf("%w: the unknown compression method %d", ErrMalformed, method)
 	}
 	in := binlog.Reader{Rest: b[1:]}
 	size := in.High(uint64(b[0] & 7))
 	switch {
 	case in.Bad:
-		return nil, fmt.Errorf("%w: a compressed value that ends too early", ErrMalformed)
+		return v, fmt.Errorf("%w: a compressed value that ends too early", ErrMalformed)
 	case size > limit:
-		return nil, fmt.Errorf("%w: a compressed value of %d bytes, more than %d", ErrTooLarge, size, limit)
+		return v, fmt.Errorf("%w: a compressed value of %d bytes, more than %d", ErrTooLarge, size, limit)
 	}
-	return new(inflater).inflate(in.Rest, b[0]&8 == 0, int(size))
+	return packedValue{data: in.Rest, size: int(size), compressed: true, wrapped: b[0]&8 == 0}, nil
+}
+
+// inflateValue returns the bytes of the value of a compressed column.
+func inflateValue(b []byte, limit uint64) ([]byte, error) {
+	v, err := parsePacked(b, limit)
+	if err != nil || !v.compressed {
+		return v.data, err
+	}
+	return new(inflater).inflate(v.data, v.wrapped, v.size)
+}
+
+// open returns a reader for the bytes of the value.
+func (v packedValue) open() (io.Reader, error) {
+	f := new(inflater)
+	f.in.Reset(v.data)
+	if !v.compressed {
+		return &f.in, nil
+	}
+	return f.open(v.wrapped)
+}
+
+// equalPacked compares two values of a compressed column block by block, so that its memory does not depend
+// on their size. A value that inflateValue refuses equals no other.
+func equalPacked(a, b []byte) bool {
+	const blockSize = 32 << 10
+	x, errX := parsePacked(a, maxInflatedValue)
+	y, errY := parsePacked(b, maxInflatedValue)
+	if errX != nil || errY != nil || x.size != y.size {
+		return false
+	}
+	fromX, errX := x.open()
+	fromY, errY := y.open()
+	blocks := make([]byte, 2*min(x.size, blockSize))
+	for left := x.size; left > 0 && errX == nil && errY == nil; left -= blockSize {
+		n := min(left, blockSize)
+		_, errX = io.ReadFull(fromX, blocks[:n])
+		_, errY = io.ReadFull(fromY, blocks[n:2*n])
+		if !bytes.Equal(blocks[:n], blocks[n:2*n]) {
+			return false
+		}
+	}
+	return errX == nil && errY == nil
 }

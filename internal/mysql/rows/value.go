@@ -99,7 +99,8 @@ func (c *Column) value(cell Cell) Value {
 // of a BINARY value, which the binlog omits. The error wraps ErrTooLarge if a compressed value exceeds 64 MiB.
 func (c *Column) Content(cell Cell) ([]byte, error) { return c.content(cell, maxInflatedValue) }
 
-func (c *Column) content(cell Cell, maxInflated uint64) ([]byte, error) {
+// stored returns the bytes of a value without its length.
+func (c *Column) stored(cell Cell) ([]byte, error) {
 	b, l := cell.Raw, c.layout()
 	switch {
 	case l >= 0 && int(l) == len(b):
@@ -107,8 +108,14 @@ func (c *Column) content(cell Cell, maxInflated uint64) ([]byte, error) {
 	case l >= 0 || l <= layoutUnknown || len(b) < int(-l):
 		return nil, fmt.Errorf("%w: the cell is not one of this column", ErrMalformed)
 	}
-	b = b[-l:]
+	return b[-l:], nil
+}
+
+func (c *Column) content(cell Cell, maxInflated uint64) ([]byte, error) {
+	b, err := c.stored(cell)
 	switch {
+	case err != nil:
+		return nil, err
 	case c.compressed():
 		return inflateValue(b, maxInflated)
 	case c.Type == TypeString && c.Charset.Binary() && len(b) < int(c.Meta):
