@@ -52,12 +52,16 @@ func (in *input) chunk() error {
 // rows can take milliseconds.
 const paceBytes = 16 << 10
 
-// pace counts bytes that were read or unpacked.
+// pace counts bytes that were read or unpacked. It also checks the context, because one chunk can
+// unpack to gigabytes.
 func (in *input) pace(bytes int) error {
-	if in.unpaced += bytes; in.unpaced < paceBytes || in.paced == nil {
+	if in.unpaced += bytes; in.unpaced < paceBytes {
 		return nil
 	}
 	bytes, in.unpaced = in.unpaced, 0
+	if err := context.Cause(in.ctx); err != nil || in.paced == nil {
+		return err
+	}
 	return in.paced(bytes)
 }
 

@@ -253,6 +253,11 @@ func (r *Reader) read() (binlog.Effect, error) {
 
 // unpack sets r.event to the next event in the payload, and reports whether there is one.
 func (r *Reader) unpack() (bool, error) {
+	if r.event.Cut() {
+		if err := r.skipUnpacked(); err != nil {
+			return false, err
+		}
+	}
 	data, err := r.payload.Next()
 	if errors.Is(err, io.EOF) {
 		r.unpacking = false
@@ -271,6 +276,22 @@ func (r *Reader) unpack() (bool, error) {
 	r.event = Event{Position: r.event.Position, Data: data, rest: r.payload}
 	r.event.Header, err = binlog.ParseHeader(data)
 	return true, err
+}
+
+// skipUnpacked skips the rest of the present event in the payload, in steps that count for Pace.
+func (r *Reader) skipUnpacked() error {
+	for {
+		n, err := io.CopyN(io.Discard, r.payload, paceBytes)
+		if errors.Is(err, io.EOF) {
+			return r.in.pace(int(n))
+		}
+		if err == nil {
+			err = r.in.pace(int(n))
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // identify takes the GTID and the time of the transaction from its first event, or from its GTID event.

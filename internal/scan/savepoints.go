@@ -69,7 +69,8 @@ func (r *Reader) savepoint(text []byte) (err error) {
 	from, rolledBack := u.savepoints.Statement(text, r.index)
 	switch {
 	case !rolledBack && bytes.HasPrefix(text, []byte("ROLLBACK")):
-		return fmt.Errorf("%w: a transaction has too many savepoints", binlog.ErrUnsupported)
+		return fmt.Errorf("%w: the savepoint of a ROLLBACK TO is unknown: its name is spelled differently, or the "+
+			"transaction has too many savepoints. Read it with mysqlbinlog", binlog.ErrUnsupported)
 	case !rolledBack:
 		return r.reserve()
 	}
@@ -86,8 +87,8 @@ func (r *Reader) savepoint(text []byte) (err error) {
 // lookAhead returns the undone events of the present transaction.
 func (r *Reader) lookAhead() ([]span, error) {
 	if u := &r.undone; u.chunk == r.in.chunks {
-		ahead := &Reader{in: input{at: r.tx.Position, data: u.data}, tracker: u.tracker}
-		ahead.Memory = r.Memory.Another()
+		in := input{ctx: r.in.ctx, paced: r.in.paced, at: r.tx.Position, data: u.data}
+		ahead := &Reader{in: in, tracker: u.tracker, Memory: r.Memory.Another()}
 		if spans, err := ahead.findUndone(); err == nil {
 			return spans, nil
 		}

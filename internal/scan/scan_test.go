@@ -2,6 +2,7 @@ package scan
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/klauspost/compress/zstd"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -242,5 +245,61 @@ func TestTooManySavepoints(t *testing.T) {
 		binlog.ErrUnsupported,
 	) {
 		t.Error(err)
+	}
+}
+
+// TestUnknownSavepoint: the reader does not guess which rows a ROLLBACK TO has undone.
+func TestUnknownSavepoint(t *testing.T) {
+	b := &scantest.Binlog{Files: [][]byte{fileOf("DO 1", "SAVEPOINT `ß`", "DO 2", "ROLLBACK TO `s`")}}
+	_, err := walk(t, b, Range{From: start}, DefaultMaxEvent, func(*Event) {})
+	if !errors.Is(err, binlog.ErrUnsupported) {
+		t.Error(err)
+	}
+}
+
+// TestPaceInPayload: all that is unpacked counts for Pace, also what is skipped or read ahead. The end of
+// the context stops it.
+func TestPaceInPayload(t *testing.T) {
+	const size = 4 << 20
+	var events []byte
+	for _, text := range []string{"BEGIN", "SAVEPOINT a", "DO 1" + strings.Repeat(" ", size), "COMMIT"} {
+		event := append(make([]byte, binlog.HeaderSize+14), text...)
+		binlog.Header{Type: binlog.TypeQuery, Length: uint32(len(event))}.Put(event)
+		events = append(events, event...)
+	}
+	z, err := zstd.NewWriter(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer z.Close()
+	var w binlogtest.Writer
+	file := w.Compressed(w.Begin([]byte(binlog.Magic)), z.EncodeAll(events, nil), len(events))
+	read := func(ctx context.Context, begun func(*Reader)) error {
+		r, err := Open(ctx, &scantest.Binlog{Files: [][]byte{file}, Chunk: 1 << 20}, start)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		r.MaxEvent = binlog.MaxWhole
+		_, err = r.Next()
+		for begun(r); err == nil; {
+			_, err = r.Event()
+		}
+		return err
+	}
+	total, most := 0, 0
+	err = read(t.Context(), func(r *Reader) {
+		r.Pace(func(n int) error {
+			total, most = total+n, max(most, n)
+			return nil
+		})
+	})
+	if !errors.Is(err, io.EOF) || total < 2*(size-paceBytes) || most > 2*binlog.MaxWhole {
+		t.Errorf("%d bytes were counted, up to %d at once: %v", total, most, err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	if err := read(ctx, func(*Reader) { cancel() }); !errors.Is(err, context.Canceled) {
+		t.Errorf("after the end of the context: %v", err)
 	}
 }

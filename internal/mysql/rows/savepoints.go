@@ -13,6 +13,9 @@ import (
 // A server usually removes the rows that ROLLBACK TO undoes before it writes the transaction. After a change of
 // a non-transactional table, it keeps them and logs the ROLLBACK TO. The rows of the non-transactional table
 // are not among them: in row format, they are a transaction of their own.
+//
+// A server does not log a savepoint that precedes all changes, nor a ROLLBACK TO it. MariaDB ends the
+// transaction in the binlog with ROLLBACK instead.
 type Savepoints struct {
 	marks map[string]uint64
 }
@@ -21,8 +24,8 @@ type Savepoints struct {
 const maxSavepoints = 1 << 18
 
 // Statement takes the text of each QUERY event. mark is the caller's measure of progress, such as the number of
-// rows so far. If the statement is a ROLLBACK TO, undone is true, and from is the mark of the savepoint.
-// Everything between the two marks was rolled back.
+// rows so far. If the statement is a ROLLBACK TO a known savepoint, undone is true, and from is the mark of
+// the savepoint. Everything between the two marks was rolled back.
 func (s *Savepoints) Statement(text []byte, mark uint64) (from uint64, undone bool) {
 	name, rollback, ok := parseSavepoint(text)
 	if !ok {
@@ -31,8 +34,7 @@ func (s *Savepoints) Statement(text []byte, mark uint64) (from uint64, undone bo
 	from, known := s.marks[name]
 	switch {
 	case rollback:
-		// MariaDB does not log a savepoint that precedes all changes. It belongs at the beginning.
-		return from, known || len(s.marks) < maxSavepoints
+		return from, known
 	case s.marks == nil:
 		s.marks = map[string]uint64{name: mark}
 	case known || len(s.marks) < maxSavepoints:
