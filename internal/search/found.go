@@ -145,21 +145,12 @@ func (f *found) decode(s sample, event []byte) {
 
 func (f *found) row(r *rows.Reader, of *rows.Table) Row {
 	_ = r.Resolve() // if it fails, the values list the changes of the JSON documents
-	row := Row{Kind: string(r.Change)}
+	row := Row{Kind: string(r.Change), Changed: r.Changed()}
 	if r.Change != rows.Insert {
 		row.Before = f.image(&r.Before, of)
 	}
 	if r.Change != rows.Delete {
 		row.After = f.image(&r.After, of)
-	}
-	if r.Change != rows.Update {
-		return row
-	}
-	for i := range of.Columns {
-		before, after := r.Before.Cell(i), r.After.Cell(i)
-		if !after.Absent && (before.Absent || !of.Columns[i].Equal(before, after)) {
-			row.Changed = append(row.Changed, i)
-		}
 	}
 	return row
 }

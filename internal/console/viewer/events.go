@@ -223,16 +223,8 @@ func (d *describer) row(of *rows.Table) Row {
 	_ = r.Resolve() // if it fails, the values list the changes of the JSON documents
 	d.room.rows--
 	row := Row{Before: texts(of.Values(&r.Before), &d.room), After: texts(of.Values(&r.After), &d.room)}
-	if r.Change != rows.Update {
-		return row
-	}
-	for i := range of.Columns {
-		before, after := r.Before.Cell(i), r.After.Cell(i)
-		if !after.Absent && !after.Cut && !of.Columns[i].Equal(before, after) {
-			row.Changed = append(row.Changed, i)
-			d.room.values--
-		}
-	}
+	row.Changed = r.Changed()
+	d.room.values -= len(row.Changed)
 	return row
 }
 

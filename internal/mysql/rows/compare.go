@@ -31,6 +31,20 @@ func (c *Column) Equal(a, b Cell) bool {
 	return equalPacked(x, y)
 }
 
+// Changed returns the indexes of the columns that the current row of an update has changed. A column counts if
+// Before lacks it. It does not count if After lacks it, or if it is Cut there.
+func (r *Reader) Changed() (columns []int) {
+	if r.Change != Update {
+		return nil
+	}
+	for i := range r.table.Columns {
+		if after := r.After.Cell(i); !after.Absent && !after.Cut && !r.table.Columns[i].Equal(r.Before.Cell(i), after) {
+			columns = append(columns, i)
+		}
+	}
+	return columns
+}
+
 // Matcher returns a function that reports whether a cell of the column has the value that a person typed.
 // NULL matches no text. The function is for one goroutine.
 //
