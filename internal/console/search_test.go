@@ -261,3 +261,15 @@ func TestHistoryLinks(t *testing.T) {
 		}
 	}
 }
+
+// TestSearchRolledBack: a statement that was rolled back does not look like a change.
+func TestSearchRolledBack(t *testing.T) {
+	for _, text := range []string{"DELETE FROM t", ""} { // a read-only token gets no text
+		s := returning(t, new(search.Request), new(time.Time), nil, search.Line{Match: &search.Match{
+			Statements: []search.Statement{{Kind: "delete", Text: text, RolledBack: true}},
+		}})
+		if page := textOf(get(s, "/console/search?table=t").Body.String()); !strings.Contains(page, "rolled back") {
+			t.Error(page)
+		}
+	}
+}
