@@ -262,6 +262,7 @@ func (d *describer) preventsUndo(e *scan.Event) string {
 // conclude sets what is known only after the last event.
 func (d *describer) conclude() {
 	t := &d.Transaction
+	d.reader.identify(t)
 	d.End, d.Partial = d.reader.end, d.Partial || d.reader.unread
 	if !d.values {
 		t.Statement = ""

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
@@ -159,5 +160,21 @@ func TestLargePayload(t *testing.T) {
 	got, want := one.Transaction, []Table{{Schema: "d", Name: "t", Inserted: 1_200_000}}
 	if !slices.Equal(got.Tables, want) || got.Partial || !got.Compressed || len(one.Events[3].Rows) != maxRows {
 		t.Errorf("%+v with %d rows", got, len(one.Events[3].Rows))
+	}
+}
+
+// TestLargeRollback: a transaction that is too large to count does not look committed.
+func TestLargeRollback(t *testing.T) {
+	f, at := wide(t, 1, maxOne/5)
+	const xidSize = binlog.HeaderSize + 8 + 4
+	rollback := event(binlog.TypeQuery, append(make([]byte, 14), "ROLLBACK\x00\x00\x00\x00"...))
+	f.data = append(f.data[:len(f.data)-xidSize], rollback...)
+	list, _, err := f.view().List(t.Context(), at, 1)
+	if err != nil || len(list) != 1 || list[0].Outcome != Rollback || list[0].Tables != nil {
+		t.Errorf("%+v, %v", list, err)
+	}
+	one, err := f.view().Events(t.Context(), at, false)
+	if err != nil || !strings.Contains(one.Transaction.Note, "ROLLBACK") {
+		t.Errorf("%+v, %v", one.Transaction, err)
 	}
 }

@@ -62,7 +62,7 @@ func (r *reader) close() {
 }
 
 // transaction describes the next transaction, and calls each with the events that it reads. It returns
-// io.EOF at the end of the binlog. Call finish before the next call.
+// io.EOF at the end of the binlog. Call identify for the rest of the summary, and finish before the next call.
 func (r *reader) transaction(each func(*scan.Event)) (s Summary, err error) {
 	if r.unread {
 		if err := r.seek(r.end); err != nil {
@@ -90,7 +90,6 @@ func (r *reader) transaction(each func(*scan.Event)) (s Summary, err error) {
 		r.add(&s, e)
 		each(e)
 	}
-	s.identify(r.tx)
 	return s, nil
 }
 
@@ -204,8 +203,12 @@ func head(e *scan.Event) []byte { return e.Data[:min(len(e.Data), binlog.MaxWhol
 // lacks marks a summary as partial. The first reason stays.
 func (s *Summary) lacks(why string) { s.Partial, s.Note = true, cmp.Or(s.Note, short(why, maxValue)) }
 
-// identify sets the fields that describe the transaction as a whole.
-func (s *Summary) identify(tx *scan.Transaction) {
+// identify sets the fields that describe the transaction as a whole, as far as it was read.
+func (r *reader) identify(s *Summary) {
+	tx := r.tx
+	if r.unread {
+		s.Note += ". Its COMMIT or ROLLBACK was not read"
+	}
 	s.Position, s.Time, s.Compressed = tx.Position, tx.Time, tx.Compressed
 	if !tx.GTID.IsZero() {
 		s.GTID = tx.GTID.String()

@@ -84,7 +84,7 @@ type Summary struct {
 	// so a client with a read-only token does not get it.
 	Statement string `json:"statement,omitempty"`
 	// Partial is true if the transaction is too large, or if some of its rows cannot be read. Tables then
-	// counts only what was read, and Note says why.
+	// counts only what was read, and Note says why. If the end was not read, Outcome is missing.
 	Partial bool   `json:"partial,omitempty"`
 	Note    string `json:"note,omitempty"`
 }
@@ -130,6 +130,7 @@ func (v Viewer) List(ctx context.Context, from binlog.Position, most int) (
 		case err != nil:
 			return list, next, err
 		}
+		r.identify(&t.Summary)
 		t.Bytes = t.End.Pos - t.Position.Pos
 		text += t.size()
 		list, next = append(list, t), t.End
