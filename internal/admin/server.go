@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"kingbus/internal/budget"
 	"kingbus/internal/check"
 	"kingbus/internal/history"
 	"kingbus/internal/journal"
@@ -49,6 +50,8 @@ type Config struct {
 	Restore    Restore
 	Search     Searcher // optional
 	Undo       Undoer   // optional
+	// Memory counts the buffers of the requests for transactions. It may be nil.
+	Memory *budget.Budget
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps

@@ -48,7 +48,7 @@ type TransactionEvents struct {
 const viewTime = 10 * time.Second
 
 func (s *Server) viewer() viewer.Viewer {
-	return viewer.Viewer{Binlog: s.cfg.Binlog, Names: s.cfg.Search}
+	return viewer.Viewer{Binlog: s.cfg.Binlog, Names: s.cfg.Search, Memory: s.cfg.Memory}
 }
 
 // viewing runs f if not too many clients read the binlog already.

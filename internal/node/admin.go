@@ -53,6 +53,7 @@ func (n *Node) startAdmin() error {
 		Restore:    n.restorer(),
 		Search:     n.searcher(),
 		Undo:       n.undoer(),
+		Memory:     n.memory,
 		Dumps:      n.server,
 		Variables:  n.variables,
 		Settings:   n.cfg.Given(),

@@ -25,7 +25,7 @@ func (c *collector) event(ctx context.Context, e *scan.Event) error {
 		}
 	}
 	if c.isChosen {
-		n, _ := rows.Count(e.Data, e.Checksum, e.Table) // only for a warning
+		n, _ := c.reader.Count(e.Data, e.Checksum, e.Table) // only for a warning
 		c.keep(name.Schema+"."+name.Table, max(n, 1))
 	}
 	t := c.tables[name]

@@ -101,7 +101,7 @@ func (v Viewer) Events(ctx context.Context, at binlog.Position, values bool) (De
 		return Details{}, err
 	}
 	defer r.close()
-	d := describer{reader: r, values: values, room: budget{rows: maxRows, values: maxValues, text: maxText}}
+	d := describer{reader: r, values: values, room: space{rows: maxRows, values: maxValues, text: maxText}}
 	d.Transaction, err = r.transaction(d.event)
 	if errors.Is(err, io.EOF) {
 		err = stream.ErrEnd
@@ -118,8 +118,7 @@ type describer struct {
 	Details
 	reader *reader
 	values bool
-	room   budget
-	rows   rows.Reader
+	room   space
 }
 
 func (d *describer) event(e *scan.Event) {
@@ -180,14 +179,15 @@ func (d *describer) addRows(out *Event, e *scan.Event) {
 	if !d.values {
 		return
 	}
-	err := d.rows.Reset(e.Data, e.Checksum, of)
-	for err == nil && d.rows.Next() {
-		if out.Partial = d.room.spent(); out.Partial {
+	r := &d.reader.rows
+	err := r.Reset(e.Data, e.Checksum, of)
+	for err == nil && r.Next() {
+		if out.Partial = d.room.spent() || d.reader.ctx.Err() != nil; out.Partial {
 			return
 		}
 		out.Rows = append(out.Rows, d.row(of))
 	}
-	if err = cmp.Or(err, d.rows.Err()); err != nil {
+	if err = cmp.Or(err, r.Err()); err != nil {
 		out.Partial = true
 		d.note(unreadable(e, err, named.Why))
 	}
@@ -219,7 +219,7 @@ func (d *describer) note(text string) {
 
 // row decodes the present row.
 func (d *describer) row(of *rows.Table) Row {
-	r := &d.rows
+	r := &d.reader.rows
 	_ = r.Resolve() // if it fails, the values list the changes of the JSON documents
 	d.room.rows--
 	row := Row{Before: texts(of.Values(&r.Before), &d.room), After: texts(of.Values(&r.After), &d.room)}
@@ -228,7 +228,7 @@ func (d *describer) row(of *rows.Table) Row {
 	return row
 }
 
-func texts(values []rows.Value, room *budget) (out []Value) {
+func texts(values []rows.Value, room *space) (out []Value) {
 	for _, v := range values {
 		text := room.take(v.Text)
 		room.text -= len(v.Inexact)
@@ -242,7 +242,7 @@ func texts(values []rows.Value, room *budget) (out []Value) {
 
 // preventsUndo returns why the binlog lacks the state before an event, or "".
 func (d *describer) preventsUndo(e *scan.Event) string {
-	if e.Change != "" && d.rows.Reset(e.Data, e.Checksum, e.Table) == nil && !d.rows.Full() {
+	if r := &d.reader.rows; e.Change != "" && r.Reset(e.Data, e.Checksum, e.Table) == nil && !r.Full() {
 		return "its rows lack columns, because binlog_row_image was not FULL"
 	}
 	if e.Statement == nil || e.Statement.Comment {

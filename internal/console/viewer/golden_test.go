@@ -156,7 +156,7 @@ func define(context.Context, string, string) (*schema.Table, error) {
 func TestNames(t *testing.T) {
 	b := binlogOf("BEGIN", "update", "COMMIT", "ALTER TABLE d.t RENAME COLUMN m TO n", "BEGIN", "update", "COMMIT",
 		"DROP TABLE d.u")
-	v := Viewer{b, &search.Searcher{Binlog: b, Define: define}}
+	v := Viewer{Binlog: b, Names: &search.Searcher{Binlog: b, Define: define}}
 	all := everything(t, v)
 	d, e := all[0], all[0].Events[2]
 	if e.Columns[1] != "@2" || e.Rows[0].After[1].Inexact == "" || d.NoUndo == "" || d.NamesLate ||
@@ -188,7 +188,7 @@ func TestNamesLate(t *testing.T) {
 			time.Sleep(2 * nameTime)
 			return nil
 		}
-		d := everything(t, Viewer{b, &search.Searcher{Binlog: b, Define: define, CatchUp: slow}})[0]
+		d := everything(t, Viewer{Binlog: b, Names: &search.Searcher{Binlog: b, Define: define, CatchUp: slow}})[0]
 		if e := d.Events[2]; !d.NamesLate || e.Columns[0] != "@1" || len(e.Rows) != 1 || len(d.Notes) != 1 {
 			t.Errorf("%+v", d)
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/scan"
@@ -17,12 +18,20 @@ import (
 // maxNamed limits how many completed tables a reader remembers.
 const maxNamed = 16
 
+// account is the name under which the status lists the memory of the viewer.
+const account = "kingbus viewer"
+
 // reader reads transactions, each up to maxOne.
 type reader struct {
 	Viewer
 	ctx  context.Context
 	scan *scan.Reader
 	read uint64 // bytes of events so far, up to maxOne for each transaction
+	rows rows.Reader
+
+	client   *budget.Client // nil if there is no budget
+	buffers  budget.Hold    // of rows
+	maxEvent int            // how many bytes of an event are decoded
 
 	tx *scan.Transaction
 	// end is where tx ends, if that is known. unread means that scan has not come that far.
@@ -35,8 +44,19 @@ type reader struct {
 }
 
 func (v Viewer) open(ctx context.Context, at binlog.Position) (*reader, error) {
-	r := &reader{Viewer: v, ctx: ctx, named: map[*rows.Table]search.Naming{}}
-	return r, r.seek(at)
+	r := &reader{Viewer: v, ctx: ctx, named: map[*rows.Table]search.Naming{}, maxEvent: maxWhole}
+	if v.Memory != nil {
+		r.client = v.Memory.Client()
+		r.client.SetAccount(account)
+		r.buffers = r.client.Hold(budget.Searches)
+		r.maxEvent = min(max(r.client.Available(budget.Searches)/4, binlog.MaxWhole), maxWhole)
+	}
+	r.rows.MaxInflated = r.maxEvent
+	if err := r.seek(at); err != nil {
+		r.close()
+		return nil, err
+	}
+	return r, nil
 }
 
 // seek continues at a boundary.
@@ -48,13 +68,18 @@ func (r *reader) seek(at binlog.Position) error {
 	if r.scan != nil {
 		r.scan.Close()
 	}
-	next.MaxEvent = maxWhole
+	next.MaxEvent, next.Memory = r.maxEvent, r.buffers.Another()
 	r.scan, r.unread = next, false
 	return nil
 }
 
 func (r *reader) close() {
-	r.scan.Close()
+	if r.scan != nil {
+		r.scan.Close()
+	}
+	if r.client != nil {
+		r.client.Close()
+	}
 	if r.namer != nil {
 		r.namer.Close()
 		r.stopNamer()
@@ -78,6 +103,13 @@ func (r *reader) transaction(each func(*scan.Event)) (s Summary, err error) {
 		e, err := r.event()
 		if errors.Is(err, io.EOF) {
 			break
+		}
+		if err == nil {
+			err = r.buffers.Set(r.rows.Size())
+		}
+		if err != nil && r.end.File != "" && errors.As(err, new(*budget.ExceededError)) {
+			s.lacks("the node has too little memory left to read the transaction (memory-limit)")
+			break // the transactions after it can still be read
 		}
 		if err != nil {
 			return s, err
@@ -171,7 +203,7 @@ func (r *reader) count(s *Summary, e *scan.Event) {
 	if of.MariaDB && slices.ContainsFunc(of.Columns, func(c rows.Column) bool { return c.UnknownSize }) {
 		named = r.name(e)
 	}
-	n, err := rows.Count(e.Data, e.Checksum, named.Table.WithoutFractions(e.Data, e.Checksum))
+	n, err := r.rows.Count(e.Data, e.Checksum, named.Table.WithoutFractions(e.Data, e.Checksum))
 	if err != nil {
 		s.lacks(unreadable(e, err, named.Why))
 	}

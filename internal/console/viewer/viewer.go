@@ -11,6 +11,7 @@ import (
 	"io"
 	"time"
 
+	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/scan"
 	"kingbus/internal/search"
@@ -20,6 +21,8 @@ import (
 type Viewer struct {
 	Binlog scan.Binlog
 	Names  Names // optional
+	// Memory is the node's budget. With little memory left, the viewer decodes less of huge rows. Optional.
+	Memory *budget.Budget
 }
 
 // Names completes tables by their present definitions. *search.Searcher implements it, and describes
@@ -38,7 +41,7 @@ const (
 	maxOne = 16 << 20
 	// maxTables is how many tables of a transaction are counted.
 	maxTables = 200
-	// maxWhole is how many bytes of an event are decoded.
+	// maxWhole is how many bytes of an event are decoded at most.
 	maxWhole = 4 << 20
 	// maxEvents and maxRows limit what Events returns. maxValues limits its values and names of
 	// columns: each needs about 60 bytes in a response, even without a text.

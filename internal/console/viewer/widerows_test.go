@@ -75,7 +75,7 @@ func TestWideResponse(t *testing.T) {
 // TestEscapesCount: the budget holds within one row, and for texts that grow in JSON.
 func TestEscapesCount(t *testing.T) {
 	row := slices.Repeat([]rows.Value{{Text: strings.Repeat("<", maxValue)}}, 1000)
-	response, err := json.Marshal(texts(row, &budget{text: maxText}))
+	response, err := json.Marshal(texts(row, &space{text: maxText}))
 	if err != nil || len(response) > 2*maxText {
 		t.Errorf("a row of %d bytes, %v", len(response), err)
 	}

@@ -7,6 +7,9 @@ import (
 	"kingbus/internal/mysql/binlog"
 )
 
+// maxInflatedGuess is how many bytes of compressed rows WithoutFractions looks at.
+const maxInflatedGuess = 1 << 20
+
 // WithoutFractions returns a table that reads a rows event with MariaDB's old temporal types, if the table's
 // definition is not available. It assumes that these columns have no fraction of a second, like those of MySQL.
 //
@@ -17,7 +20,8 @@ func (t *Table) WithoutFractions(ev []byte, c binlog.Checksum) *Table {
 	if !slices.ContainsFunc(t.Columns, func(c Column) bool { return c.UnknownSize }) {
 		return t
 	}
-	if _, err := Count(ev, c, t); !errors.Is(err, ErrNeedsDefinition) {
+	r := Reader{MaxInflated: maxInflatedGuess}
+	if _, err := r.Count(ev, c, t); !errors.Is(err, ErrNeedsDefinition) {
 		return t
 	}
 	assumed := *t
@@ -25,7 +29,6 @@ func (t *Table) WithoutFractions(ev []byte, c binlog.Checksum) *Table {
 	for i := range assumed.Columns {
 		assumed.Columns[i].UnknownSize, assumed.Columns[i].assumed = false, true
 	}
-	var r Reader
 	err := r.Reset(ev, c, &assumed)
 	for err == nil && r.Next() {
 		if !assumed.plausible(&r.Before) || !assumed.plausible(&r.After) {

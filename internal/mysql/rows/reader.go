@@ -177,6 +177,9 @@ func (r *Reader) Err() error {
 	return r.short
 }
 
+// Size returns the bytes of the buffers for decompressed rows and for Resolve.
+func (r *Reader) Size() int { return cap(r.inflater.out) + cap(r.resolved) }
+
 // Full reports whether the images have all columns, as with binlog_row_image=FULL.
 func (r *Reader) Full() bool {
 	return len(r.Before.layouts) == len(r.Before.places) && len(r.After.layouts) == len(r.After.places)

@@ -63,9 +63,8 @@ func (t *Table) Values(m *Image) []Value {
 	return out
 }
 
-// Count returns how many rows a Reader finds, and its error. It decodes no value.
-func Count(ev []byte, c binlog.Checksum, t *Table) (n uint64, err error) {
-	var r Reader
+// Count reads an event to its end, and returns the number of its rows and Err. It decodes no value.
+func (r *Reader) Count(ev []byte, c binlog.Checksum, t *Table) (n uint64, err error) {
 	if err := r.Reset(ev, c, t); err != nil {
 		return 0, err
 	}

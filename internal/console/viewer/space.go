@@ -5,14 +5,14 @@ import (
 	"unicode/utf8"
 )
 
-// budget is what may still be added to a response.
-type budget struct{ rows, values, text int }
+// space is what may still be added to a response.
+type space struct{ rows, values, text int }
 
 // spent reports whether there is no room for another row.
-func (b *budget) spent() bool { return b.rows <= 0 || b.values <= 0 || b.text <= 0 }
+func (b *space) spent() bool { return b.rows <= 0 || b.values <= 0 || b.text <= 0 }
 
 // take counts a value, and returns as much of its text as there is room for.
-func (b *budget) take(text string) string {
+func (b *space) take(text string) string {
 	text = short(text, min(max(b.text, minValue), maxValue))
 	b.values--
 	b.text -= escapedSize(text)
