@@ -6,7 +6,6 @@ import (
 
 	"kingbus/internal/journal"
 	"kingbus/internal/meter"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 )
 
@@ -75,11 +74,10 @@ func (a Answers) Journal() []journal.Event { return a.s.journal() }
 func (a Answers) Commits(after int64) []meter.Second { return a.s.history(after) }
 
 // Find returns the position that a target names.
-func (a Answers) Find(ctx context.Context, t stream.Target) (binlog.Position, error) {
+func (a Answers) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
 	ctx, cancel := context.WithTimeout(ctx, viewTime)
 	defer cancel()
-	place, err := a.s.cfg.Binlog.Find(ctx, t)
-	return place.Position, err
+	return a.s.cfg.Binlog.Find(ctx, t)
 }
 
 // Transactions returns the response of /api/v1/transactions for {file} and the query of a request.

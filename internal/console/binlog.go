@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -16,6 +15,7 @@ import (
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/scan"
 	"kingbus/internal/stream"
 )
 
@@ -58,32 +58,24 @@ func (c *Console) look(ctx context.Context, text string) (binlog.Position, error
 	// The order matters: a date looks like a GTID of MariaDB, and a time or a GTID like a position.
 	_, notDate := time.Parse(time.DateOnly, text)
 	if id, err := gtid.ParseAnyGTID(text); err == nil && notDate != nil {
-		return c.api.Find(ctx, stream.Target{GTID: id})
+		place, err := c.api.Find(ctx, stream.Target{GTID: id})
+		return place.Position, err
 	}
 	if moment, err := input.ParseMoment(text, time.UTC); err == nil {
 		when := stream.At(moment.At)
 		if moment.At.IsZero() {
 			when = stream.Ago(moment.Ago)
 		}
-		return c.api.Find(ctx, stream.Target{Time: when})
+		place, err := c.api.Find(ctx, stream.Target{Time: when})
+		return place.Position, err
 	}
 	if at, err := binlog.ParsePosition(text); err == nil {
-		return c.boundary(ctx, at)
+		return scan.Boundary(ctx, c.api, at)
 	}
 	return binlog.Position{}, admin.NewError(
 		admin.CodeBadRequest, "this is neither a time, nor a GTID, nor a position",
 		"write it like 2026-01-31 12:00:00, 10m, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or binlog.000042:157",
 	)
-}
-
-// boundary returns the beginning of the transaction around a position, which may be inside an event.
-func (c *Console) boundary(ctx context.Context, at binlog.Position) (binlog.Position, error) {
-	found, err := c.api.Find(ctx, stream.Target{Position: at})
-	if inside := (*stream.PositionError)(nil); errors.As(err, &inside) && inside.Start < at.Pos {
-		at.Pos = inside.Start
-		return c.api.Find(ctx, stream.Target{Position: at})
-	}
-	return found, err
 }
 
 // fileView is a page with transactions.
@@ -129,7 +121,7 @@ func (c *Console) earlier(r *http.Request, files []admin.BinlogFile, end binlog.
 	i := slices.IndexFunc(files, func(f admin.BinlogFile) bool { return f.Name == end.File })
 	for oldest := max(0, i-earlierFiles); ; i-- {
 		from := binlog.Position{File: end.File, Pos: max(end.Pos, earlierBytes+binlog.MagicSize) - earlierBytes}
-		from, err := c.boundary(r.Context(), from)
+		from, err := scan.Boundary(r.Context(), c.api, from)
 		if err != nil {
 			return fileView{}, err
 		}

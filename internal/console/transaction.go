@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/console/viewer"
 	"kingbus/internal/input"
+	"kingbus/internal/scan"
 )
 
 // transactionView is a page with one transaction.
@@ -61,7 +62,7 @@ func (c *Console) Transaction(w http.ResponseWriter, r *http.Request) error {
 	v.fail(err)
 	page, t := transactionView{TransactionEvents: out, Sections: sections(out.Events)}, out.Transaction
 	if err == nil && t.GTID == "" { // it may be only the rest of a transaction
-		if begins, err := c.boundary(r.Context(), t.Position); err == nil && t.Position.After(begins) {
+		if begins, err := scan.Boundary(r.Context(), c.api, t.Position); err == nil && t.Position.After(begins) {
 			to := fmt.Sprintf("/console/binlog/%s/%d", url.PathEscape(begins.File), begins.Pos)
 			http.Redirect(w, r, to, http.StatusSeeOther)
 			return nil
