@@ -157,8 +157,7 @@ func (f *found) row(r *rows.Reader, of *rows.Table) Row {
 
 func (f *found) image(m *rows.Image, of *rows.Table) []Value {
 	values := make([]Value, len(of.Columns))
-	for i := range values {
-		v := of.Columns[i].Value(m.Cell(i))
+	for i, v := range of.Values(m, maxValue) {
 		text, cut := shorten(v.Text, maxValue)
 		values[i] = Value{text, v.Null, v.Absent, v.Cut || cut, v.Partial, v.Inexact}
 		f.text += valueSize + len(text)

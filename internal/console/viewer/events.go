@@ -222,7 +222,10 @@ func (d *describer) row(of *rows.Table) Row {
 	r := &d.reader.rows
 	_ = r.Resolve() // if it fails, the values list the changes of the JSON documents
 	d.room.rows--
-	row := Row{Before: texts(of.Values(&r.Before), &d.room), After: texts(of.Values(&r.After), &d.room)}
+	row := Row{
+		Before: texts(of.Values(&r.Before, maxValue), &d.room),
+		After:  texts(of.Values(&r.After, maxValue), &d.room),
+	}
 	row.Changed = r.Changed()
 	d.room.values -= len(row.Changed)
 	return row

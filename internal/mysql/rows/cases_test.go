@@ -195,7 +195,7 @@ func FuzzEvents(f *testing.F) {
 		table = table.WithoutFractions(ev, binlog.ChecksumCRC32)
 		r := rows.Reader{MaxInflated: 1 << 16}
 		for err := r.Reset(ev, binlog.ChecksumCRC32, table); err == nil && r.Next(); {
-			table.Values(&r.After)
+			table.Values(&r.After, 2)
 			_ = r.Resolve() // after an error, the cells are Partial
 			for i := range table.Columns {
 				c, cell := &table.Columns[i], r.After.Cell(i)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/charset"
 )
 
 // insert returns an event that inserts into a table. present has one bit for each of its columns.
@@ -106,5 +107,32 @@ func TestCompareCompressed(t *testing.T) {
 	if !c.Equal(short, plain) || c.Equal(short, Cell{Raw: plain.Raw[1:]}) ||
 		!c.Matcher(string(make([]byte, 300)))(short) {
 		t.Error("a comparison with an uncompressed value is wrong")
+	}
+}
+
+// TestShortValue: to show the beginning of a long string, only that is decompressed and converted.
+func TestShortValue(t *testing.T) {
+	const shown = 10
+	for name, character := range map[string]string{
+		"utf8mb4": "€", "sjis": "\x82\xa0", "utf16": "\xd8\x3d\xde\x00", "utf32": "\x00\x00\x00a",
+		"binary": "\xff", "": "€",
+	} {
+		for _, first := range []string{"", "a", "\x00a"} {
+			c := Column{Type: TypeBlob, Meta: 4, Charset: charset.ByName(name)}
+			cell := Cell{Raw: []byte("size" + first + strings.Repeat(character, 1000))}
+			got, want := c.shortValue(cell, shown), c.Value(cell)
+			if want.Inexact != "" && name != "" {
+				continue // first is no character of this set
+			}
+			if len(got.Text) <= shown || len(got.Text) > 100 || !strings.HasPrefix(want.Text, got.Text) ||
+				got.Inexact != want.Inexact {
+				t.Errorf("%s after %q: %+v", name, first, got)
+			}
+		}
+	}
+	c := Column{Type: TypeMariaBlob, Meta: 4, Charset: charset.ByName("binary")}
+	got := c.shortValue(Cell{Raw: append([]byte("size"), zeros(maxInflatedText+1)...)}, shown)
+	if !strings.HasPrefix(got.Text, "0x0000000000") || len(got.Text) > 100 || got.Inexact != "" {
+		t.Errorf("a compressed value: %.100q, %s", got.Text, got.Inexact)
 	}
 }

@@ -47,7 +47,10 @@ func TableID(head []byte) uint64 {
 
 // Values decodes all cells of an image. It returns nil for the image that an insert or a delete lacks. After
 // 16 MiB of text, the remaining values are Cut, because compressed columns can give a short row a huge text.
-func (t *Table) Values(m *Image) []Value {
+//
+// shown is how many bytes of a text the caller needs. A longer string may lack its end, but it still has more
+// than shown bytes.
+func (t *Table) Values(m *Image, shown int) []Value {
 	if len(m.places) == 0 {
 		return nil
 	}
@@ -57,7 +60,7 @@ func (t *Table) Values(m *Image) []Value {
 		if room < 0 && cell.Raw != nil {
 			cell = Cell{Cut: true}
 		}
-		out[i] = t.Columns[i].Value(cell)
+		out[i] = t.Columns[i].shortValue(cell, shown)
 		room -= len(out[i].Text)
 	}
 	return out

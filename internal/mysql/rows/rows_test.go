@@ -39,7 +39,7 @@ type decoded struct{ Before, After []Value }
 func parse(ev []byte, c binlog.Checksum, t *Table, each func(decoded) bool) error {
 	var r Reader
 	for err := r.Reset(ev, c, t); err == nil && r.Next(); {
-		if !each(decoded{t.Values(&r.Before), t.Values(&r.After)}) {
+		if !each(decoded{t.Values(&r.Before, 1<<28), t.Values(&r.After, 1<<28)}) {
 			return nil
 		}
 	}

@@ -133,8 +133,8 @@ func sameImages(ev []byte, c binlog.Checksum, a, b *rows.Table) (n int) {
 		}
 	}
 	for ok := x.Reset(ev, c, a) == nil && y.Reset(ev, c, b) == nil; ok && x.Next() && y.Next(); {
-		count(a.Values(&x.Before), b.Values(&y.Before))
-		count(a.Values(&x.After), b.Values(&y.After))
+		count(a.Values(&x.Before, 1<<28), b.Values(&y.Before, 1<<28))
+		count(a.Values(&x.After, 1<<28), b.Values(&y.After, 1<<28))
 	}
 	return n
 }

@@ -40,8 +40,54 @@ const (
 )
 
 // Value decodes a cell of the column.
-func (c *Column) Value(cell Cell) Value {
-	v := c.value(cell)
+func (c *Column) Value(cell Cell) Value { return c.marked(c.value(cell)) }
+
+// shortValue is like Value, but decodes only so much of a long string that the text has more than n bytes.
+func (c *Column) shortValue(cell Cell, n int) Value {
+	b, cut := c.beginning(cell, utf8.UTFMax*(n+2)) // a character has at most 4 bytes, and its text at least 1
+	if !cut {
+		return c.Value(cell)
+	}
+	for i := 0; i < utf8.UTFMax && !c.Charset.Binary(); i++ { // b may end inside a character
+		if c.decodes(b[:len(b)-i]) {
+			b = b[:len(b)-i]
+			break
+		}
+	}
+	return c.marked(c.text(b))
+}
+
+// beginning returns the first n bytes of a string. cut is false for shorter strings and for all other cells.
+func (c *Column) beginning(cell Cell, n int) (_ []byte, cut bool) {
+	b, err := c.stored(cell)
+	if err != nil || !cell.plain() || !c.textual() || c.Format != FormatPlain {
+		return nil, false
+	}
+	v := packedValue{data: b, size: len(b)}
+	if c.compressed() {
+		v, err = parsePacked(b, math.MaxUint32)
+	}
+	switch {
+	case err != nil || v.size <= n:
+		return nil, false
+	case v.compressed:
+		b, err = new(inflater).inflate(v.data, v.wrapped, n)
+		return b, err == nil
+	}
+	return v.data[:n], true
+}
+
+// decodes reports whether bytes are whole characters of the column. Without a character set, that is UTF-8.
+func (c *Column) decodes(b []byte) bool {
+	if c.Charset == nil {
+		return utf8.Valid(b)
+	}
+	_, ok := c.Charset.Decode(b)
+	return ok
+}
+
+// marked adds what makes all values of the column inexact.
+func (c *Column) marked(v Value) Value {
 	if c.assumed && !v.Absent && !v.Cut {
 		v.Inexact = inexactAssumed
 	}
