@@ -97,6 +97,10 @@ func (p *plan) wrongStatements() []string {
 	return statements
 }
 
+// staleStored reports whether an UPDATE of two tables would make a replica differ without any undo. MariaDB 11.8
+// then computes a stored column before the trigger has changed the row. Its replicas compute it again.
+func (p *plan) staleStored() bool { return p.maria && p.audit != nil && p.kinds["stored column"] }
+
 // stopsReplicas reports whether a table is a parent on MySQL 9.6 or later. The replicas of 9.7.4 stop
 // with a foreign key error after a REPLACE of a parent, or after a change of only the case of its key.
 func (p *plan) stopsReplicas(t *table) bool { return p.logsCascades && p.rule != "" && t.parent == nil }
@@ -131,7 +135,7 @@ func (p *plan) updates(t *table) []change {
 				`JSON_SET(j, '$."né w"', `+p.jsonValue()+", '$.b[7]', 2)",
 				"JSON_REMOVE(JSON_REPLACE(j, '$.b[1]', "+p.jsonValue()+"), '$.a')"))
 		}},
-		{"UPDATE of two tables", len(p.tables) > 1, func() []string {
+		{"UPDATE of two tables", len(p.tables) > 1 && !p.staleStored(), func() []string {
 			return statement("UPDATE %s a JOIN %s b USING (n, z) SET a.v = a.v + 1, b.v = b.v + 2%s",
 				p.tables[0].name, p.tables[1].name, p.where())
 		}},
