@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// quiet is how long after the last commit a search runs at full speed again.
-	quiet = 100 * time.Millisecond
+	// quiet is how long after the last commit a search runs at full speed again. Rarer commits leave
+	// the CPUs idle anyway.
+	quiet = 10 * time.Millisecond
 	// maxRest limits one rest. A longer turn has waited for the disk, the archive or the client.
 	maxRest = 20 * time.Millisecond
 )
@@ -28,13 +29,13 @@ type pacer struct {
 	committed time.Time // when a change was last seen
 }
 
-// newPacer returns a pacer whose rests take about 1 ms, because shorter ones can take as long. The fewer
+// newPacer returns a pacer whose rests take 1 or 2 ms, because shorter ones can take as long. The fewer
 // CPUs the node has, the shorter are the turns.
 func newPacer(changes func() <-chan struct{}) pacer {
 	p := pacer{changes: changes, changed: changes(), turn: time.Millisecond, began: time.Now()}
 	switch cpus := runtime.GOMAXPROCS(0); { // with 8 CPUs or more, one is free for a search
 	case cpus <= 2:
-		p.turn, p.factor = 100*time.Microsecond, 9
+		p.turn, p.factor = 100*time.Microsecond, 19
 	case cpus <= 4:
 		p.turn, p.factor = 500*time.Microsecond, 2
 	case cpus < 8:
