@@ -45,7 +45,9 @@ func (b *bench) storeAndServe(ctx context.Context, set string) error {
 		if set == batchSet {
 			all = append(all, func() error { return b.plainFile(ctx, set+", file synced each MiB", src.bytes, 1<<20) })
 		}
-		if set != hugeSet {
+		if set == hugeSet {
+			all = append(all, func() error { return b.diskRead(ctx, set+", read from the disk", src.bytes) })
+		} else {
 			all = append(all, func() error { return b.threeNodes(ctx, src) })
 		}
 		return alternate(b.cfg.Runs, all...)

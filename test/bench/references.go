@@ -3,12 +3,17 @@ package bench
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	mathrand "math/rand/v2"
 	"os"
+	"path/filepath"
 	"time"
 
+	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
 
 	"kingbus/test/kit/child"
@@ -26,6 +31,72 @@ func (b *bench) plainFile(ctx context.Context, name string, size, syncEvery int6
 		return err
 	}
 	b.figures.add(name, mbPerSec, float64(size)/1e6/time.Since(began).Seconds())
+	return nil
+}
+
+// diskRead records how fast the disk delivers a new file of a size. A node does not keep a huge transaction in
+// the page cache, so it cannot serve one faster.
+func (b *bench) diskRead(ctx context.Context, name string, size int64) (err error) {
+	path := b.newDir("plain")
+	defer func() { err = errors.Join(err, os.Remove(path)) }()
+	if err := writeSynced(ctx, path, size, size); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	aligned, err := unix.Mmap(-1, 0, 4<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, unix.Munmap(aligned)) }()
+	_ = unix.Madvise(aligned, unix.MADV_HUGEPAGE) // as in a node; it only makes the requests larger
+	began := time.Now()
+	for read := int64(0); read < size; {
+		n, err := f.Read(aligned)
+		if err != nil {
+			return err
+		}
+		read += int64(n)
+	}
+	b.figures.add(name, mbPerSec, float64(size)/1e6/time.Since(began).Seconds())
+	return nil
+}
+
+// barePack records the CPU time that only compression, encryption and the two checksums of an archive need.
+func (b *bench) barePack(src *origin) error {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		return err
+	}
+	z, err := zstd.NewWriter(nil, zstd.WithWindowSize(2<<20), zstd.WithEncoderLevel(zstd.SpeedFastest),
+		zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		return err
+	}
+	var sum time.Duration
+	for _, name := range src.files {
+		plain, err := os.ReadFile(filepath.Join(src.dir, name))
+		if err != nil {
+			return err
+		}
+		cpu, err := cpuDuring([]int{os.Getpid()}, func() error {
+			secret, err := age.Encrypt(sha256.New(), key.Recipient())
+			if err != nil {
+				return err
+			}
+			z.Reset(secret)
+			_, err = io.MultiWriter(sha256.New(), z).Write(plain)
+			return errors.Join(err, z.Close(), secret.Close())
+		})
+		if err != nil {
+			return err
+		}
+		sum += cpu
+	}
+	b.figures.add("bare, CPU", msPerMB, milliseconds(sum)/(float64(src.bytes)/1e6))
 	return nil
 }
 
