@@ -195,6 +195,7 @@ func (s *script) flush() {
 		size += len(statement)
 	}
 	if size > largeStep {
+		s.plan.Packet = max(s.plan.Packet, size+packetMargin)
 		s.guard(require(fmt.Sprintf("@@max_allowed_packet >= %d", size),
 			fmt.Sprintf("max_allowed_packet of the server and the client must be at least %d", size+packetMargin)))
 	}

@@ -27,6 +27,7 @@ func TestExamples(t *testing.T) {
 		t.Run("interruptions", func(t *testing.T) { s.testInterruptions(t, base) })
 		t.Run("idle client", s.testIdleClient)
 		t.Run("token", s.testToken)
+		t.Run("packet", s.testPacket)
 	})
 }
 
