@@ -51,6 +51,10 @@ func (c *collector) keep(table string, n uint64) {
 }
 
 func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) error {
+	if c.unfit == nil && c.define(ctx, t) == nil && t.def.Sequence {
+		c.warn("the sequence %s keeps its value", t)
+		return nil
+	}
 	first := !t.chosen
 	if first {
 		t.chosen, c.chosen = true, append(c.chosen, t)

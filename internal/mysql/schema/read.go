@@ -104,6 +104,7 @@ func (r *reader) definition() {
 	}
 	for _, m := range r.own("TABLES", "TABLE_NAME") {
 		t.Engine, t.Versioned = m["ENGINE"], m["TABLE_TYPE"] == "SYSTEM VERSIONED"
+		t.Sequence = m["TABLE_TYPE"] == "SEQUENCE"
 	}
 	for _, m := range r.query("SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'") {
 		t.Transactional = t.Transactional || strings.EqualFold(m["ENGINE"], t.Engine)

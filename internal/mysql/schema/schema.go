@@ -26,6 +26,8 @@ type Table struct {
 	Transactional bool
 	// Versioned is true for a system-versioned table of MariaDB.
 	Versioned bool
+	// Sequence is true for a sequence of MariaDB.
+	Sequence bool
 	// Columns has the columns in the order of the binlog.
 	Columns []Column
 	// Keys has the unique keys. The primary key comes first.

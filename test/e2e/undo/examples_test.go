@@ -28,6 +28,9 @@ func TestExamples(t *testing.T) {
 		t.Run("idle client", s.testIdleClient)
 		t.Run("token", s.testToken)
 		t.Run("packet", s.testPacket)
+		if s.maria {
+			t.Run("sequence", s.testSequence)
+		}
 	})
 }
 
