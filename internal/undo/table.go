@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -176,7 +177,11 @@ func (j *job) definitionError(t *table, err error) error {
 			otherAccount + ", or GRANT REFERENCES ON *.* to kingbus's account there",
 		}
 	}
-	return &Refusal{fmt.Sprintf("cannot read the definition of %s from the source: %v", t, err), otherAccount}
+	next := otherAccount
+	if errors.As(err, new(net.Error)) {
+		next = whenCaughtUp
+	}
+	return &Refusal{fmt.Sprintf("cannot read the definition of %s from the source: %v", t, err), next}
 }
 
 // checkTable returns a refusal unless a script can restore rows of a table.

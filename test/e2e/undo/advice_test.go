@@ -2,6 +2,7 @@ package undo
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 
 	"kingbus/test/kit/rig"
@@ -20,5 +21,19 @@ func (s *site) testPacket(t *testing.T) {
 		defer rig.Execute(e.T, e.source, "SET GLOBAL max_allowed_packet = "+former)
 		rig.Execute(e.T, e.source, "SET GLOBAL max_allowed_packet = "+printed[1])
 		e.apply(e.T, client{via: viaStdin, options: []string{"--max-allowed-packet=1G"}}, script)
+	})
+}
+
+// testSourceDown: another account does not help while the source is down. The test ends the source.
+func (s *site) testSourceDown(t *testing.T) {
+	s.example(t, "killed", orders, func(e *example) {
+		cmd, _ := e.undoCommand(e.Context(), e.T, gtids(e.write(deleteOrder))...)
+		e.awaitNode(e.T)
+		e.source.Kill()
+		r := finish(e.T, cmd)
+		if r.code != 1 || strings.Contains(r.output, "--user") {
+			e.Fatalf("kingbus undo ended with %v", r)
+		}
+		names(e.T, r, "when the source is up")
 	})
 }

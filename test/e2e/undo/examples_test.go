@@ -30,6 +30,7 @@ func TestExamples(t *testing.T) {
 		t.Run("packet", s.testPacket)
 		if s.maria {
 			t.Run("sequence", s.testSequence)
+			t.Run("source down", s.testSourceDown)
 		}
 	})
 }
