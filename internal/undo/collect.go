@@ -9,7 +9,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"time"
 
 	"kingbus/internal/history"
 	"kingbus/internal/mysql/binlog"
@@ -172,14 +171,9 @@ func (c *collector) transaction(ctx context.Context) error {
 func (c *collector) count() {
 	c.plan.Transactions++
 	c.plan.Last = Transaction{c.txName(), c.tx.Time}
-	if c.plan.Transactions > 1 {
-		return
+	if c.plan.Transactions == 1 {
+		c.plan.First, c.plan.Restore = c.plan.Last, restoreCommand(c.tx)
 	}
-	moment := "--before-gtid " + c.txName()
-	if c.tx.GTID.IsZero() {
-		moment = "--to " + c.tx.Time.Format(time.RFC3339Nano)
-	}
-	c.plan.First, c.plan.Restore = c.plan.Last, "kingbus restore "+moment+" --server HOST --user NAME"
 }
 
 // unreadable handles an event that stands for changes whose rows cannot be read.

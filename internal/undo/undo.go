@@ -164,6 +164,16 @@ func (j *job) useBackup() string {
 	return "restore a backup on a spare server, and run `" + j.plan.Restore + "`"
 }
 
+// restoreCommand returns the command that brings a restored backup to the moment before a transaction.
+// `kingbus restore` needs GTIDs.
+func restoreCommand(tx *scan.Transaction) string {
+	if tx.GTID.IsZero() {
+		return fmt.Sprintf("mysqlbinlog --start-position=BACKUP_POS --stop-position=%d BACKUP_BINLOG ... %s | "+
+			"mysql --binary-mode --host=HOST", tx.Position.Pos, tx.Position.File)
+	}
+	return "kingbus restore --before-gtid " + tx.GTID.String() + " --backup-gtids BACKUP --server HOST --user NAME"
+}
+
 // maxListed limits each list in a Plan, except that of the tables.
 const maxListed = 100
 

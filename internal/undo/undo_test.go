@@ -1,0 +1,17 @@
+package undo
+
+import (
+	"strings"
+	"testing"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/scan"
+)
+
+func TestRestoreCommandWithoutGTIDs(t *testing.T) {
+	got := restoreCommand(&scan.Transaction{Position: binlog.Position{File: "binlog.000042", Pos: 1355}})
+	if !strings.HasPrefix(got, "mysqlbinlog ") || !strings.Contains(got, " --stop-position=1355 ") ||
+		!strings.Contains(got, " binlog.000042 | mysql ") {
+		t.Errorf("the command is %q", got)
+	}
+}
