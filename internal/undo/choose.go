@@ -27,8 +27,14 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 			return j.searched(l, add)
 		})
 	}
-	_ = j.catchUp(ctx) // the transactions may be here all the same, and the collector checks again
+	caughtUp := j.catchUp(ctx) == nil // otherwise, the transactions may be here all the same
 	all, err := j.locate(ctx)
+	if caughtUp && errors.Is(err, stream.ErrNotYet) {
+		return &Refusal{
+			err.Error(),
+			"the node is not behind, so check the GTID or position with `kingbus binlog search`",
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -94,7 +94,7 @@ func (s *site) testRefusals(t *testing.T) {
 	s.example(t, "nothing to undo", orders, func(e *example) {
 		mistake := e.write(deleteOrder)
 		unknown := mistake[0].gtid + "000000"
-		e.refused(e.T, []string{unknown}, unknown)
+		e.refused(e.T, []string{unknown}, unknown, "kingbus binlog search")
 		e.refused(e.T, []string{mistake[0].gtid, unknown}, unknown)
 		e.refused(e.T, []string{mistake[0].position + "000000"})
 		e.refused(e.T, []string{mistake[0].gtid, "--table", "other"})
