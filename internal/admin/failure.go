@@ -215,7 +215,12 @@ func known() []failure {
 		{CodeNotFound, stream.ErrNoHistory, "`kingbus status` shows the histories"},
 		{CodeConflict, stream.ErrHistoryOutdated, "run the command again"},
 		{CodeNotFound, stream.ErrNoFile, "`kingbus binlog list` shows the files"},
-		{CodeNotFound, stream.ErrPurged, "`kingbus binlog list` shows what is left; older binlog may be in a backup"},
+		{
+			CodeNotFound,
+			stream.ErrPurged,
+			"`kingbus binlog list` shows what is left. For older binlog, check the archive with `kingbus status`, " +
+				"or use a backup",
+		},
 		{CodeNotFound, stream.ErrNotYet, "try again later, or use another node"},
 		{CodeConflict, source.ErrStale, source.StaleStep},
 	}
