@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -95,10 +96,14 @@ func phases() string {
 // bareCommand is a command that only the benchmark itself starts: see bench.RunBare.
 func bareCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "bare-replica SOURCE HAVE FILE", Hidden: true, Args: cobra.ExactArgs(3),
+		Use: "bare-replica SOURCE HAVE COPIES FILE", Hidden: true, Args: cobra.ExactArgs(4),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			copies, err := strconv.Atoi(args[2])
+			if err != nil {
+				return err
+			}
 			return bench.RunBare(cmd.Context(), bench.BareConfig{
-				Source: args[0], Have: args[1], File: args[2], Password: cmd.InOrStdin(),
+				Source: args[0], Have: args[1], Copies: copies, File: args[3], Password: cmd.InOrStdin(),
 			})
 		},
 	}

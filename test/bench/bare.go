@@ -17,7 +17,7 @@ import (
 
 // The bare replica is a minimal semi-sync replica that acknowledges only what is on its disk. One
 // goroutine reads an event, writes it, syncs, and acknowledges. It decodes nothing, keeps no state,
-// and waits only for the copy of a second process (barepair.go). No store with two synced copies can
+// and waits only for the copy of another process (barecopies.go). No store with as many copies can
 // be much faster on the same machine and disk.
 
 const (
@@ -35,6 +35,7 @@ type BareConfig struct {
 	Source   string // host:port
 	Have     string // GTID set that is not requested
 	File     string // file to write
+	Copies   int    // number of inherited connections to copies
 	Password io.Reader
 }
 
@@ -65,11 +66,11 @@ func RunBare(ctx context.Context, cfg BareConfig) error {
 	if err := r.follow(have); err != nil {
 		return err
 	}
-	conn, err := openPartner()
+	others, err := openCopies(cfg.Copies)
 	if err != nil {
 		return err
 	}
-	return r.acknowledge(f, &partner{conn: conn})
+	return r.acknowledge(f, others)
 }
 
 // openBare makes the file that a bare replica writes.
@@ -86,7 +87,7 @@ func openBare(name string) (f *os.File, err error) {
 
 // acknowledge writes each event, and syncs when nothing more has arrived. Where the source asks for an
 // acknowledgement, it syncs first.
-func (r *reader) acknowledge(f *os.File, second *partner) error {
+func (r *reader) acknowledge(f *os.File, others *copies) error {
 	conn := r.client.Conn()
 	conn.SplitSequence()
 	var file string
@@ -115,7 +116,7 @@ func (r *reader) acknowledge(f *os.File, second *partner) error {
 			return err
 		}
 		at += int64(len(event))
-		second.add(event)
+		others.add(event)
 		asked := p[2]&semiSyncAsked != 0
 		if err := conn.DiscardPayload(); err != nil {
 			return err
@@ -123,7 +124,7 @@ func (r *reader) acknowledge(f *os.File, second *partner) error {
 		if !asked && (conn.Buffered() > 0 || conn.Ready()) {
 			continue
 		}
-		if err := second.syncBoth(f); err != nil {
+		if err := others.sync(f); err != nil {
 			return err
 		}
 		if !asked {
@@ -139,7 +140,7 @@ func (r *reader) acknowledge(f *os.File, second *partner) error {
 }
 
 // startBare runs a command of this program, with a new file as its last argument.
-func (b *bench) startBare(a *arrangement, partner *os.File, args ...string) error {
+func (b *bench) startBare(a *arrangement, conns []*os.File, args ...string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -151,7 +152,7 @@ func (b *bench) startBare(a *arrangement, partner *os.File, args ...string) erro
 	}
 	defer func() { _ = log.Close() }()
 	cmd := exec.Command(self, append(args, file)...)
-	cmd.Stdin, cmd.Stderr, cmd.ExtraFiles = strings.NewReader(b.password), log, []*os.File{partner}
+	cmd.Stdin, cmd.Stderr, cmd.ExtraFiles = strings.NewReader(b.password), log, conns
 	proc, err := child.Start(cmd)
 	if err == nil {
 		a.bare = append(a.bare, proc)

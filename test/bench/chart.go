@@ -37,6 +37,7 @@ var bars = []bar{
 		"ingest: small, served by the source",
 	},
 	{"serve a 2 GB transaction", "huge: huge, served by kingbus", "the source", "huge: huge, served by the source"},
+	{"search by value", "search: by value", "mysqlbinlog | grep", "search: mysqlbinlog"},
 	{what: "Pause in a failover"},
 	{"source killed", "failover: killed", groupName, "group-failover: killed"},
 	{"source killed", "failover: killed", "the same, fastest setting", "group-failover: killed, fastest"},

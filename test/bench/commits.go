@@ -16,11 +16,11 @@ type load struct {
 var loads = []load{{"1 writer", 1, smallRow}, {"16 writers", 16, smallRow}, {"100 kB", 4, 100_000}}
 
 // commits compares the commits per second of three servers with kingbus, with Group Replication, and with
-// two bare processes.
+// three bare processes.
 func (b *bench) commits(ctx context.Context) error {
 	return b.withTrio(ctx, (*trio).startKingbus, func(ours *trio) error {
 		return b.withTrio(ctx, startGroup(), func(group *trio) error {
-			return b.withTrio(ctx, (*trio).startBarePair, func(bare *trio) error {
+			return b.withTrio(ctx, (*trio).startBare, func(bare *trio) error {
 				return b.compareCommits(ctx, ours, group, bare)
 			})
 		})
@@ -32,7 +32,7 @@ func (b *bench) compareCommits(ctx context.Context, ours, group, bare *trio) err
 		err := alternate(2*b.cfg.Runs,
 			func() error { return ours.turn(ctx, l.name+", kingbus", l) },
 			func() error { return group.turn(ctx, l.name+", group", l) },
-			func() error { return bare.turn(ctx, l.name+", bare pair", l) })
+			func() error { return bare.turn(ctx, l.name+", bare", l) })
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}

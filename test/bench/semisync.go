@@ -14,7 +14,7 @@ func (b *bench) semiSync(ctx context.Context) error {
 	all := []*arrangement{
 		{name: "asynchronous"},
 		{name: "stock replica", attach: b.withStock},
-		{name: "bare pair", attach: b.withBarePair},
+		{name: "bare pair", attach: b.withBare(2)},
 		{name: "one node", attach: b.withNodes(1, nil)},
 		{name: "three nodes", attach: b.withNodes(3, nil)},
 	}

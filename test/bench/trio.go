@@ -19,7 +19,7 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// trio is three MySQL servers. Three nodes of kingbus, Group Replication or two bare processes protect
+// trio is three MySQL servers. Three nodes of kingbus, Group Replication or three bare processes protect
 // their commits.
 type trio struct {
 	b       *bench
@@ -83,15 +83,15 @@ func (t *trio) launchSemiSync(ctx context.Context) error {
 		"PERSIST rpl_semi_sync_source_enabled = ON")
 }
 
-// startBarePair lets two bare processes acknowledge. The other servers replicate from the source.
-func (t *trio) startBarePair(ctx context.Context) error {
+// startBare lets three bare processes acknowledge. The other servers replicate from the source.
+func (t *trio) startBare(ctx context.Context) error {
 	if err := t.launchSemiSync(ctx); err != nil {
 		return err
 	}
 	source := t.servers[0]
-	pair := arrangement{source: source}
-	err := t.b.withBarePair(ctx, &pair)
-	t.bare = pair.bare
+	three := arrangement{source: source}
+	err := t.b.withBare(3)(ctx, &three)
+	t.bare = three.bare
 	for _, inst := range t.servers[1:] {
 		err = errors.Join(err, t.b.replicate(ctx, inst, source))
 	}
