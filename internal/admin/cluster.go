@@ -36,8 +36,7 @@ type Cluster struct {
 	Format uint16 `json:"format"`
 	// Installing is the progress while this node fetches the log from other nodes.
 	Installing *cluster.Progress `json:"installing,omitempty"`
-	// Damaged is the number of corrupted entries on this node's disk. The node fetches them again from
-	// other nodes.
+	// Damaged counts the corrupted log entries on this node's disk. The node repairs them from other nodes.
 	Damaged int                    `json:"damaged"`
 	Members []cluster.MemberStatus `json:"members"`
 }

@@ -21,7 +21,7 @@ type Listing struct {
 	Files []File `json:"files"`
 	// Missing has the gaps: files that the archive will never have.
 	Missing []Gap `json:"missing,omitempty"`
-	// Damaged lists the binlog files with a corrupted manifest. The list of files omits them.
+	// Damaged lists each binlog file whose manifest is corrupted. The field files does not list it.
 	Damaged []Damage `json:"damaged,omitempty"`
 	// Readable is false if the newest files are encrypted, and no private key for them was given.
 	Readable bool `json:"readable"`

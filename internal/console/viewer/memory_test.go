@@ -30,7 +30,7 @@ func TestMemory(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 
-	// What is left is enough for ordinary events, but not for the window of a compressed transaction.
+	// Replicas take most of the memory. The viewer cannot decompress a transaction with the rest.
 	replicas := memory.Client()
 	defer replicas.Close()
 	if err := replicas.Take(budget.Dumps, 24<<20); err != nil {
