@@ -206,6 +206,11 @@ func (d Dialer) On(ctx context.Context, s Server, f func(Conn) error) error {
 		return err
 	}
 	defer func() { _ = c.Close() }()
+	return d.use(ctx, s, c, f)
+}
+
+// use calls f with a connection to a server. It closes the connection if ctx ends meanwhile.
+func (d Dialer) use(ctx context.Context, s Server, c Client, f func(Conn) error) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
 	again := func(ctx context.Context) (Client, error) { return d(ctx, s) }

@@ -393,6 +393,7 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	if dial := servers[0].dial; dial != nil { // nil for a real server
 		r.dial = dial
 	}
+	t.Cleanup(r.pool.Close) // for tests that run single steps
 	for i, s := range servers {
 		s.readOnly, s.replicating = i > 0, i > 0
 		if err := r.store.Add(t.Context(), s.Server); err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"kingbus/internal/meta"
@@ -38,6 +39,7 @@ type Runner struct {
 	cfg   Config
 	store *Store
 	dial  mysqlctl.Dialer
+	pool  mysqlctl.Pool    // see connector
 	now   func() time.Time // the clock of this node, which may be wrong
 	// followTime is how long a switch waits until the cluster follows the new source.
 	followTime time.Duration
@@ -99,11 +101,15 @@ func (r *Runner) Run(ctx context.Context) error {
 
 // lead carries out switches until ctx ends.
 func (r *Runner) lead(ctx context.Context) error {
+	defer r.pool.Close()
 	for {
 		now := r.cfg.Stream.Settings()
 		sw, err := switchOf(now)
 		if err != nil {
 			return err
+		}
+		if sw == nil || !slices.Contains([]Step{StepFence, StepCatchUp, StepPromote}, sw.Step) {
+			r.pool.Close()
 		}
 		if sw == nil || sw.Ended() {
 			if err := r.idle(ctx, now.Revision); err != nil {
@@ -176,6 +182,16 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 		return r.undo(ctx, sw, from, to)
 	}
 	return fmt.Errorf("this version of kingbus does not support the step %q", sw.Step)
+}
+
+// connector returns how the steps up to the promotion connect. A switchover reuses its connections,
+// because no server accepts writes meanwhile, and each login takes several round trips.
+func (r *Runner) connector(sw *Switch) mysqlctl.Connector {
+	if sw.Failover {
+		return r.dial
+	}
+	r.pool.Dial = r.dial
+	return &r.pool
 }
 
 // left returns how much time the steps before the promotion still have.

@@ -92,7 +92,7 @@ func (s *Store) remember(ctx context.Context, name string, c mysqlctl.Conn) (lac
 // change is dial.On for a function that may change the server. A MariaDB may have started since the
 // last call of prepare, and would no longer show its configuration after a change.
 func (s *Store) change(
-	ctx context.Context, dial mysqlctl.Dialer, server mysqlctl.Server, f func(mysqlctl.Conn) error,
+	ctx context.Context, dial mysqlctl.Connector, server mysqlctl.Server, f func(mysqlctl.Conn) error,
 ) error {
 	return dial.On(ctx, server, func(c mysqlctl.Conn) error {
 		if c.MariaDB() {

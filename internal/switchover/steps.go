@@ -127,7 +127,9 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, f
 	defer cancel()
 	for before := limit; ; {
 		began := time.Now()
-		err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return c.Await(ctx, old.Executed, limit) })
+		err := r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
+			return c.Await(ctx, old.Executed, limit)
+		})
 		lags := errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late)
 		if lags && !hasAll(r.cfg.Stream.Status().WithImported(), old.Executed) {
 			return fmt.Errorf("%s: %w. The source has transactions that kingbus has not received. %s", to.Name, late,
@@ -171,7 +173,7 @@ func (r *Runner) promoted(ctx context.Context, to mysqlctl.Server) error {
 // to clients.
 func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) error {
 	if !sw.Failover {
-		return r.store.change(ctx, r.dial, from, func(c mysqlctl.Conn) error {
+		return r.store.change(ctx, r.connector(sw), from, func(c mysqlctl.Conn) error {
 			set, err := c.Fence(ctx, r.still(sw))
 			sw.Executed = set.Line()
 			if wire.Alive(err) {
@@ -208,7 +210,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 			return err
 		}
 		var last gtid.Set
-		err := r.dial.On(ctx, from, func(c mysqlctl.Conn) (err error) {
+		err := r.connector(sw).On(ctx, from, func(c mysqlctl.Conn) (err error) {
 			last, err = c.Executed(ctx)
 			return err
 		})
@@ -269,7 +271,7 @@ func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mysq
 			return fmt.Errorf("kingbus does not have all transactions of the old source: %w", context.Cause(ctx))
 		}
 	}
-	return r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return r.receive(ctx, sw, c, to, set) })
+	return r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error { return r.receive(ctx, sw, c, to, set) })
 }
 
 // receiveTime is how long a replica may receive nothing before it must connect to another node.
@@ -313,7 +315,7 @@ const promoteTime = 30 * time.Second
 // again. So promote returns such an error only if the new server is certainly not promoted, or has
 // not answered for too long. A lost answer proves nothing.
 func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error {
+	err := r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
 		return c.Promote(ctx, sw.SemiSync, r.still(sw))
 	})
 	if err == nil {
