@@ -76,7 +76,9 @@ func (p *pool) close() {
 	p.on, p.idle = false, nil
 }
 
+// put keeps a server, and pauses it: the timers of an idle MySQL take 2 to 4 % of a CPU.
 func (p *pool) put(r *reusable) {
+	r.inst.Pause()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.idle = append(p.idle, r)
@@ -131,6 +133,7 @@ func (l *lease) take(opts Options) *Instance {
 	l.pool.idle = slices.Delete(l.pool.idle, i, i+1)
 	l.held = append(l.held, r)
 	r.inst.Name = opts.Name
+	r.inst.Resume()
 	return r.inst
 }
 
