@@ -49,7 +49,7 @@ func main() {
 	flag.DurationVar(&o.soak, "soak", time.Hour, "soak starts no further job after this time")
 	flag.StringVar(&o.versions, "versions", "", "run the tests with servers that match this `regexp` with each"+
 		" version, instead of those that declare it")
-	flag.StringVar(&o.list, "list", "", "write the name and the result of each test to this `file`")
+	flag.StringVar(&o.list, "list", "", "write the name, the result and the seconds of each test to this `file`")
 	flag.Usage = func() {
 		fmt.Fprint(os.Stderr, usage)
 		flag.PrintDefaults()

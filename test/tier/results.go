@@ -28,6 +28,7 @@ type test struct {
 	below                   map[string]bool // those, and the declarations of its subtests
 	passed, failed, skipped bool            // in any pass
 	skippedBelow            bool            // it was skipped, or a subtest was
+	seconds                 float64         // in all passes
 	reason                  string          // for the last skip
 	messages                []string        // the last ones of a test that has failed or has not ended
 }
@@ -46,7 +47,8 @@ func newResults() *results { return &results{tests: map[testID]*test{}} }
 type event struct {
 	Action, Package, Test string
 	Output                string
-	Key, Value            string // of an attribute
+	Elapsed               float64 // seconds
+	Key, Value            string  // of an attribute
 }
 
 func (r *results) of(id testID) *test {
@@ -62,6 +64,7 @@ func (r *results) record(e event, lastLine string) {
 	defer r.mu.Unlock()
 	id := testID{e.Package, e.Test}
 	t, top := r.of(id), r.of(id.top())
+	t.seconds += e.Elapsed
 	switch {
 	case e.Action == "attr" && e.Key == need.Attribute:
 		t.needs[e.Value], top.below[e.Value] = true, true
@@ -163,7 +166,7 @@ func (r *results) summary(out io.Writer) (failures int) {
 func (r *results) list() []byte {
 	var b []byte
 	for _, id := range r.sorted() {
-		b = fmt.Appendf(b, "%s %s %s\n", id.pkg, id.name, r.tests[id].result())
+		b = fmt.Appendf(b, "%s %s %s %.2f\n", id.pkg, id.name, r.tests[id].result(), r.tests[id].seconds)
 	}
 	return b
 }
