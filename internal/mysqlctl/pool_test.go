@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/bubble"
@@ -37,11 +38,13 @@ func TestPool(t *testing.T) {
 	for name, c := range map[string]struct {
 		fails, breaks            error
 		hangs, cancelled, reused bool
+		idle                     time.Duration
 		next                     Server
 	}{
 		"sound":           {reused: true},
 		"after an error":  {fails: ErrLags},
 		"cancelled":       {cancelled: true},
+		"old":             {idle: reuseFor},
 		"killed":          {breaks: io.EOF},
 		"hangs":           {hangs: true},
 		"another address": {next: Server{Port: 1}},
@@ -64,6 +67,7 @@ func TestPool(t *testing.T) {
 				t.Errorf("got %v, want %v", err, c.fails)
 			}
 			all[0].hangs, all[0].err = c.hangs, c.breaks
+			time.Sleep(c.idle)
 			var got *pooledClient
 			err = p.On(t.Context(), c.next, func(conn Conn) error {
 				got = conn.Client.(*pooledClient)

@@ -65,7 +65,11 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	if err != nil {
 		return err
 	}
-	return r.cfg.Host.Hook(ctx, EventBefore, *sw)
+	if err := r.cfg.Host.Hook(ctx, EventBefore, *sw); err != nil || sw.Failover {
+		return err
+	}
+	// The next steps reuse this login. It comes last, because it shows that kingbus can follow the server.
+	return r.connector(sw).On(ctx, to, func(mysqlctl.Conn) error { return nil })
 }
 
 // errBack ends a failover that has changed nothing yet.
@@ -127,9 +131,7 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, f
 	defer cancel()
 	for before := limit; ; {
 		began := time.Now()
-		err := r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
-			return c.Await(ctx, old.Executed, limit)
-		})
+		err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return c.Await(ctx, old.Executed, limit) })
 		lags := errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late)
 		if lags && !hasAll(r.cfg.Stream.Status().WithImported(), old.Executed) {
 			return fmt.Errorf("%s: %w. The source has transactions that kingbus has not received. %s", to.Name, late,
