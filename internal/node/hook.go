@@ -15,19 +15,24 @@ import (
 // hookTime limits how long the program of --switch-hook may run.
 const hookTime = 10 * time.Second
 
+var errSlowHook = fmt.Errorf("killed at its time limit of %v; let it do slow work in the background", hookTime)
+
 // runHook runs the program of --switch-hook. The program gets the environment without kingbus's own
 // secrets, because a script may log its environment.
 func (n *Node) runHook(ctx context.Context, event string, s switchover.Switch) error {
 	if n.cfg.Source.SwitchHook == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, hookTime)
+	ctx, cancel := context.WithTimeoutCause(ctx, hookTime, errSlowHook)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, n.cfg.Source.SwitchHook, event, s.From, s.To)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), isSecret), fmt.Sprintf("KINGBUS_FAILOVER=%v", s.Failover))
 	cmd.WaitDelay = time.Second // for the output of processes that the program leaves behind
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		if errors.Is(context.Cause(ctx), errSlowHook) {
+			err = errSlowHook
+		}
 		return fmt.Errorf("%s %s %s %s: %w: %s", n.cfg.Source.SwitchHook, event, s.From, s.To, err, clip(string(out)))
 	}
 	return nil
