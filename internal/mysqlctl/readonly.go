@@ -157,22 +157,17 @@ func (c Conn) Release(ctx context.Context) error {
 }
 
 // Fence makes the server read-only, ends the connections of applications, and returns the executed
-// transactions. If a long transaction prevents this, fence returns an error that names the transaction.
+// transactions. If a long write prevents this, Fence returns an error that names it.
 // It calls allowed to check that the caller still has the right to fence the server.
 func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (gtid.Set, error) {
 	if err := allowed(ctx); err != nil {
 		return gtid.Set{}, err
 	}
 	err := c.exec(ctx, "SET SESSION lock_wait_timeout = 1", c.closeServer())
+	if wire.IsCode(err, erLockWaitTimeout) {
+		err = fmt.Errorf("%w; a running write or LOCK TABLES blocks read_only%s", err, c.longestWrite(ctx))
+	}
 	if err != nil {
-		blocker, asked := c.row(ctx,
-			`SELECT t.trx_mysql_thread_id AS id, p.user AS user, p.host AS host, p.info AS statement
-			FROM information_schema.innodb_trx t JOIN `+c.processes()+` p ON p.id = t.trx_mysql_thread_id
-			ORDER BY t.trx_started LIMIT 1`)
-		if asked == nil && blocker != nil {
-			err = fmt.Errorf("%w; the oldest open transaction is that of connection %s, %s@%s: %.200s",
-				err, blocker["id"], blocker["user"], blocker["host"], blocker["statement"])
-		}
 		return gtid.Set{}, err
 	}
 	// A client may still commit with XA COMMIT, for example. Connections that cannot be ended do no harm:
@@ -181,6 +176,19 @@ func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (g
 		return gtid.Set{}, err
 	}
 	return c.Executed(ctx)
+}
+
+// longestWrite describes the statement that has most likely blocked a fence, or returns "". An idle
+// transaction blocks none. Statements that began during the fence have only waited for it.
+func (c Conn) longestWrite(ctx context.Context) string {
+	v, err := c.row(ctx, "SELECT id AS id, user AS user, host AS host, info AS statement FROM "+c.processes()+
+		" WHERE "+applications+" AND command <> 'Sleep' AND time > 1"+
+		" AND UPPER(info) NOT REGEXP '^[[:space:](]*(SELECT|SHOW|TABLE|DO)' ORDER BY time DESC LIMIT 1")
+	if err != nil || v == nil {
+		return ""
+	}
+	return fmt.Sprintf("; the oldest statement that may write is that of connection %s, %s@%s: %.200s",
+		v["id"], v["user"], v["host"], v["statement"])
 }
 
 // Executed returns the executed transactions.
