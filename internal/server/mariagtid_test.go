@@ -109,7 +109,7 @@ func essence(t *testing.T, lines []string) []string {
 	var out []string
 	begun := false
 	for _, line := range lines {
-		switch until := strings.HasPrefix(line, "Gtid_list ts=0") && strings.Contains(line, `\x10`); {
+		switch until := strings.HasPrefix(line, "Gtid_list ts=0") && untilReached(t, line); {
 		case strings.HasPrefix(line, "Gtid_list ts=0") && !until:
 			continue
 		case strings.HasPrefix(line, "Gtid "):
@@ -126,18 +126,32 @@ func essence(t *testing.T, lines []string) []string {
 	return out
 }
 
-// sortedList sorts a GTID_LIST event by domain. MariaDB writes the domains in any order.
-func sortedList(t *testing.T, line string) string {
+// splitBody returns the body of the event in a line, and the text around it.
+func splitBody(t *testing.T, line string) (before, body, after string) {
 	t.Helper()
 	from, to := strings.IndexByte(line, '"'), strings.LastIndexByte(line, '"')+1
 	body, err := strconv.Unquote(line[from:to])
 	if err != nil {
 		t.Fatal(err)
 	}
+	return line[:from], body, line[to:]
+}
+
+// untilReached reports whether a GTID_LIST event has FLAG_UNTIL_REACHED, which is bit 28 of its count.
+func untilReached(t *testing.T, line string) bool {
+	t.Helper()
+	_, body, _ := splitBody(t, line)
+	return body[3]&0x10 != 0
+}
+
+// sortedList sorts a GTID_LIST event by domain. MariaDB writes the domains in any order.
+func sortedList(t *testing.T, line string) string {
+	t.Helper()
+	before, body, after := splitBody(t, line)
 	const head, each = 4, 16
 	list := slices.Collect(slices.Chunk([]byte(body[head:]), each))
 	slices.SortStableFunc(list, func(a, b []byte) int { return bytes.Compare(a[:4], b[:4]) })
-	return fmt.Sprintf("%s%x %x %s", line[:from], body[:head], list, line[to:])
+	return fmt.Sprintf("%s%x %x %s", before, body[:head], list, after)
 }
 
 // nowMaria returns the source's answer to a query of kingbus.
