@@ -48,17 +48,26 @@ var (
 // commits that a source has confirmed without kingbus.
 func TestModel(t *testing.T) {
 	need.NoRace(t)
-	runModel(t, false)
+	runModel(t, false, need.Size[uint64](t, 5, 20))
 }
 
 // TestModelMaria does the same with MariaDB servers: see modelmaria_test.go.
-func TestModelMaria(t *testing.T) { runModel(t, true) }
+func TestModelMaria(t *testing.T) {
+	need.NoRace(t)
+	runModel(t, true, need.Size[uint64](t, 5, 20))
+}
 
-func runModel(t *testing.T, maria bool) {
+// TestModelRaces runs a few histories for the race detector, which makes them many times as slow.
+func TestModelRaces(t *testing.T) {
+	need.Long(t)
+	runModel(t, true, 3)
+}
+
+func runModel(t *testing.T, maria bool, histories uint64) {
 	// A seed nearly always repeats its history: see pauseOf and pollEvery. The runtime still chooses among
 	// the ready cases of a select at random, and may preempt a goroutine.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	first, runs := cmp.Or(*modelFirst, seed.Of(t)), cmp.Or(*modelRuns, need.Size[uint64](t, 5, 20))
+	first, runs := cmp.Or(*modelFirst, seed.Of(t)), cmp.Or(*modelRuns, histories)
 	excepted := 0
 	for seed := first; seed < first+runs; seed++ {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
