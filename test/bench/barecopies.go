@@ -129,24 +129,33 @@ func (b *bench) withBare(n int) func(context.Context, *arrangement) error {
 	}
 }
 
-// connectedFiles returns both ends of a TCP connection on this machine.
-func connectedFiles(ctx context.Context) (first, second *os.File, err error) {
+// connected returns both ends of a TCP connection on this machine.
+func connected(ctx context.Context) (first, second net.Conn, err error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, nil, err
 	}
 	defer func() { _ = l.Close() }()
-	file := func(c net.Conn, err error) (*os.File, error) {
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = c.Close() }() // the file is a copy
-		return c.(*net.TCPConn).File()
-	}
-	if first, err = file(new(net.Dialer).DialContext(ctx, "tcp", l.Addr().String())); err != nil {
+	if first, err = new(net.Dialer).DialContext(ctx, "tcp", l.Addr().String()); err != nil {
 		return nil, nil, err
 	}
-	if second, err = file(l.Accept()); err != nil {
+	if second, err = l.Accept(); err != nil {
+		return nil, nil, errors.Join(err, first.Close())
+	}
+	return first, second, nil
+}
+
+// connectedFiles is connected for child processes.
+func connectedFiles(ctx context.Context) (first, second *os.File, err error) {
+	a, b, err := connected(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _, _ = a.Close(), b.Close() }() // the files are copies
+	if first, err = a.(*net.TCPConn).File(); err != nil {
+		return nil, nil, err
+	}
+	if second, err = b.(*net.TCPConn).File(); err != nil {
 		return nil, nil, errors.Join(err, first.Close())
 	}
 	return first, second, nil

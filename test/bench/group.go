@@ -31,6 +31,7 @@ func startGroup(args ...string) setUp {
 				"--plugin-load-add=group_replication.so",
 				"--report-host=127.0.0.1", fmt.Sprintf("--report-port=%d", ports[i]),
 				"--loose-group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa",
+				"--loose-group-replication-ssl-mode=REQUIRED", // the default of 9.7
 				"--loose-group-replication-start-on-boot=OFF",
 				"--loose-group-replication-local-address=" + seeds[i],
 				"--loose-group-replication-group-seeds=" + strings.Join(seeds, ","),

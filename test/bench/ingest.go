@@ -46,7 +46,7 @@ func (b *bench) storeAndServe(ctx context.Context, set string) error {
 			all = append(all, func() error { return b.plainFile(ctx, set+", file synced each MiB", src.bytes, 1<<20) })
 		}
 		if set == hugeSet {
-			all = append(all, func() error { return b.diskRead(ctx, set+", read from the disk", src.bytes) })
+			all = append(all, func() error { return b.bareServe(ctx, set+", served bare", src.bytes) })
 		} else {
 			all = append(all, func() error { return b.threeNodes(ctx, src) })
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/test/kit/child"
 )
 
@@ -34,38 +35,8 @@ func (b *bench) plainFile(ctx context.Context, name string, size, syncEvery int6
 	return nil
 }
 
-// diskRead records how fast the disk delivers a new file of a size. A node does not keep a huge transaction in
-// the page cache, so it cannot serve one faster.
-func (b *bench) diskRead(ctx context.Context, name string, size int64) (err error) {
-	path := b.newDir("plain")
-	defer func() { err = errors.Join(err, os.Remove(path)) }()
-	if err := writeSynced(ctx, path, size, size); err != nil {
-		return err
-	}
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	aligned, err := unix.Mmap(-1, 0, 4<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, unix.Munmap(aligned)) }()
-	_ = unix.Madvise(aligned, unix.MADV_HUGEPAGE) // as in a node; it only makes the requests larger
-	began := time.Now()
-	for read := int64(0); read < size; {
-		n, err := f.Read(aligned)
-		if err != nil {
-			return err
-		}
-		read += int64(n)
-	}
-	b.figures.add(name, mbPerSec, float64(size)/1e6/time.Since(began).Seconds())
-	return nil
-}
-
-// barePack records the CPU time that only compression, encryption and the two checksums of an archive need.
+// barePack records the CPU time that only the algorithms of an archive need: the check of each event,
+// compression, encryption and two checksums.
 func (b *bench) barePack(src *origin) error {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -83,6 +54,9 @@ func (b *bench) barePack(src *origin) error {
 			return err
 		}
 		cpu, err := cpuDuring([]int{os.Getpid()}, func() error {
+			if err := checkEvents(plain[binlog.MagicSize:]); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
 			secret, err := age.Encrypt(sha256.New(), key.Recipient())
 			if err != nil {
 				return err
@@ -97,6 +71,21 @@ func (b *bench) barePack(src *origin) error {
 		sum += cpu
 	}
 	b.figures.add("bare, CPU", msPerMB, milliseconds(sum)/(float64(src.bytes)/1e6))
+	return nil
+}
+
+// checkEvents verifies the checksum of each event.
+func checkEvents(events []byte) error {
+	for len(events) > 0 {
+		h, err := binlog.ParseHeader(events)
+		if err != nil {
+			return err
+		}
+		if int(h.Length) > len(events) || !binlog.VerifyChecksum(events[:h.Length]) {
+			return binlog.ErrMalformed
+		}
+		events = events[h.Length:]
+	}
 	return nil
 }
 

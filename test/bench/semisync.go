@@ -48,6 +48,6 @@ func (b *bench) withStock(ctx context.Context, a *arrangement) (err error) {
 func (b *bench) replicate(ctx context.Context, replica, source *mysqltest.Instance) error {
 	return replica.Exec(ctx, fmt.Sprintf(
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, SOURCE_USER='%s', "+
-			"SOURCE_PASSWORD='%s', GET_SOURCE_PUBLIC_KEY=1, SOURCE_AUTO_POSITION=1; START REPLICA",
+			"SOURCE_PASSWORD='%s', SOURCE_SSL=0, GET_SOURCE_PUBLIC_KEY=1, SOURCE_AUTO_POSITION=1; START REPLICA",
 		source.Port, account, b.password))
 }
