@@ -273,7 +273,9 @@ func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mysq
 			return fmt.Errorf("kingbus does not have all transactions of the old source: %w", context.Cause(ctx))
 		}
 	}
-	return r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error { return r.receive(ctx, sw, c, to, set) })
+	return r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
+		return r.receive(ctx, sw, c, to, set)
+	})
 }
 
 // receiveTime is how long a replica may receive nothing before it must connect to another node.
