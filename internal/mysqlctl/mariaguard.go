@@ -53,10 +53,12 @@ func mariaBlock(what, condition string, closes bool, statement string) string {
 }
 
 // closeMaria makes a MariaDB read-only. A replica must keep writable transactions, because its own threads take
-// the same default when they start. The process list would miss an SQL thread that has only just started.
+// the same default when they start. An SQL thread has another command while it starts.
+//
+// The block must not read Slaves_running. Under the global read lock, that has hung beside a rejoin.
 var closeMaria = mariaBlock("make the server read-only", "TRUE", true, "SET GLOBAL read_only = ON; "+
-	"IF NOT EXISTS (SELECT * FROM information_schema.global_status "+
-	"WHERE variable_name = 'SLAVES_RUNNING' AND variable_value > 0) THEN SET GLOBAL TRANSACTION READ ONLY; END IF")
+	"IF NOT EXISTS (SELECT * FROM information_schema.processlist WHERE command = 'Slave_SQL' "+
+	"OR user = 'system user' AND command IN ('Connect', 'Query')) THEN SET GLOBAL TRANSACTION READ ONLY; END IF")
 
 // startMariaReplica starts replication. It is a block, so that closeMaria cannot come in between.
 var startMariaReplica = mariaBlock("start replication", "TRUE", true,
