@@ -43,8 +43,12 @@ func Declare(t *testing.T) {
 
 // Dir makes the folder for the logs and data folders of a test. It is removed if the test
 // passes.
+//
+// The directories of t.TempDir outlive all processes that the test starts after Dir. So nodes may write
+// into them until the test ends.
 func Dir(t *testing.T) string {
 	t.Helper()
+	t.TempDir() // the first call registers the removal of all, and cleanups run in reverse order
 	dir, err := os.MkdirTemp("", "kingbus-"+strings.ReplaceAll(t.Name(), "/", "-")+"-")
 	if err != nil {
 		t.Fatal(err)
