@@ -42,7 +42,6 @@ type Process struct {
 
 	Proc   *child.Process // nil: not started, or ended by the test
 	Frozen bool
-	before int64 // bytes in its log when it was started
 
 	watched atomic.Pointer[child.Process] // Proc, while its end is a failure of the test
 }
@@ -103,7 +102,8 @@ func NewProcess(t *testing.T, dir, name string, src *mysqltest.Instance, args ..
 	return p
 }
 
-// Start starts the process.
+// Start starts the process, and waits until it accepts connections and signals, or has ended. The node may
+// still lack a leader and a source then.
 func (p *Process) Start() {
 	p.T.Helper()
 	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -111,7 +111,8 @@ func (p *Process) Start() {
 		p.T.Fatal(err)
 	}
 	defer func() { _ = log.Close() }()
-	if p.before, err = log.Seek(0, io.SeekEnd); err != nil {
+	before, err := log.Seek(0, io.SeekEnd)
+	if err != nil {
 		p.T.Fatal(err)
 	}
 	binary := cmp.Or(p.Release, program(p.T))
@@ -122,6 +123,14 @@ func (p *Process) Start() {
 	}
 	p.watched.Store(p.Proc)
 	p.Frozen = false
+	proc := p.Proc
+	wait.For(p.T, "the start of "+p.Name, func() error {
+		text, err := os.ReadFile(p.Log)
+		if err != nil || proc.Ended() {
+			return err
+		}
+		return wait.That(bytes.Contains(text[before:], []byte(" msg=ready ")), "its log has %q", text[before:])
+	})
 }
 
 // crashed returns an error if the process has ended, and the test does not expect that.
@@ -153,15 +162,6 @@ func (p *Process) Kill() {
 // Stop sends SIGTERM. The process must then exit with code 0.
 func (p *Process) Stop() {
 	p.T.Helper()
-	// Before its first log line, the process may not handle the signal yet. Then the signal would
-	// kill it.
-	wait.For(p.T, "the first log line of "+p.Name, func() error {
-		info, err := os.Stat(p.Log)
-		if err != nil {
-			return err
-		}
-		return wait.That(info.Size() > p.before, "the log still has %d bytes", info.Size())
-	})
 	p.ExpectEnd()
 	p.Proc.Signal(syscall.SIGTERM)
 	if err := p.AwaitEnd(); err != nil {
