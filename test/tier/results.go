@@ -83,16 +83,16 @@ func (r *results) record(e event, lastLine string) {
 var message = regexp.MustCompile(`^\s*(\w+\.go:\d+: .*)`)
 
 // The summary repeats this many messages of a test, each up to this length.
-const keptMessages, messageLength = 3, 600
+const keptMessages, messageLength = 25, 400
 
 // keepMessages notes the last messages of a test for the summary, because readers of a long output may get only
-// its end. Messages of the test's own files count, and not those of the cleanup by its kit.
+// its end. Go marks no message as the error, and that may also come from the kit or from a cleanup.
 func (r *results) keepMessages(id testID, output []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := r.of(id)
 	for _, line := range output {
-		if m := message.FindStringSubmatch(line); m != nil && strings.Contains(m[1], "_test.go:") {
+		if m := message.FindStringSubmatch(line); m != nil {
 			t.messages = append(t.messages, m[1][:min(len(m[1]), messageLength)])
 		}
 	}

@@ -122,13 +122,14 @@ func TestSummaryHasMessages(t *testing.T) {
 	r, out := newRunner()
 	play(r, `output TestHung a_test.go:7: no failover; the status is
 		output TestHung {}
-		output TestHung pool.go:9: the server is not used again
+		output TestHung testing.go:9: TempDir RemoveAll cleanup
 		output TestGood b_test.go:3: quiet
 		pass TestGood
 		fail -`)
 	out.Reset()
-	if err := r.finish(); err == nil || strings.Count(out.String(), ".go:") != 1 ||
-		!strings.Contains(out.String(), "TestHung: a_test.go:7: no failover; the status is\n") {
+	if err := r.finish(); err == nil || strings.Count(out.String(), ".go:") != 2 ||
+		!strings.Contains(out.String(), "TestHung: a_test.go:7: no failover; the status is\n"+
+			"TestHung: testing.go:9: TempDir RemoveAll cleanup\n") {
 		t.Errorf("got %v after %q", err, out)
 	}
 }
