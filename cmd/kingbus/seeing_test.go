@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // metrics returns the node's metrics, by name and labels.
@@ -67,44 +69,50 @@ func TestSeenWithMySQL(t *testing.T) {
 			st.Source.SemiSync.Last == st.Source.Coordinates &&
 			st.Source.Behind != nil
 	})
-	got := d.metrics()
-	checkHops(t, got, st.Source)
-	checkCounted(t, got, st.Source, rows)
-	checkReplicaMetrics(t, got, replica, st.Source, rows)
+	id, err := replica.QueryValue(t.Context(), "SELECT @@server_id")
+	if err != nil {
+		t.Fatal(err)
+	}
+	labels := fmt.Sprintf(`{replica="%s",server_id="%s"}`, replica.UUID, id)
+	wait.For(t, "the metrics", func() error { // the meter learns of a step after the status has shown it
+		got := d.metrics()
+		return errors.Join(checkHops(got, st.Source), checkCounted(got, st.Source, rows),
+			checkReplicaMetrics(got, labels, st.Source, rows))
+	})
 	d.checkLogFields()
 }
 
 // checkHops checks that every step has reached the end of the source's first binlog file, and that
 // the queues between them are empty.
-func checkHops(t *testing.T, metrics map[string]float64, source admin.Source) {
-	t.Helper()
+func checkHops(metrics map[string]float64, source admin.Source) error {
+	var errs []error
 	at := float64(source.Coordinates.Pos)
 	for _, hop := range []string{"received", "proposed", "committed", "acknowledged", "served"} {
 		file, pos := metrics[`hop_file_number{hop="`+hop+`"}`], metrics[`hop_position_bytes{hop="`+hop+`"}`]
 		if file != 1 || pos != at {
-			t.Errorf("%s: position %v of file %v, want %v of the first", hop, pos, file, at)
+			errs = append(errs, fmt.Errorf("%s: position %v of file %v, want %v of the first", hop, pos, file, at))
 		}
 	}
 	for _, queue := range []string{`queue_length{queue="proposals"}`, `queue_bytes{queue="proposals"}`,
 		"source_uncommitted_transactions", "source_unacknowledged_transactions"} {
 		if v, there := metrics[queue]; !there || v != 0 {
-			t.Errorf("%s is %v, %v", queue, v, there)
+			errs = append(errs, fmt.Errorf("%s is %v, %v", queue, v, there))
 		}
 	}
+	return errors.Join(errs...)
 }
 
 // checkCounted checks that status and metrics count each transaction once: one for each row, and
 // two that created the table.
-func checkCounted(t *testing.T, metrics map[string]float64, source admin.Source, rows float64) {
-	t.Helper()
+func checkCounted(metrics map[string]float64, source admin.Source, rows float64) error {
 	want := float64(source.Transactions)
 	received, timed, committed := metrics["source_transactions_total"], metrics["commit_seconds_count"],
 		metrics["committed_transactions_total"]
 	if received != want || timed != want || committed != want || want < rows+2 {
-		t.Errorf("%v transactions in the status, and in the metrics %v received, %v timed, %v committed", want,
-			received, timed, committed)
+		return fmt.Errorf("%v transactions in the status, and in the metrics %v received, %v timed, %v committed",
+			want, received, timed, committed)
 	}
-	checkAtLeast(t, metrics, map[string]float64{
+	return checkAtLeast(metrics, map[string]float64{
 		"acknowledge_seconds_count": rows,
 		"send_seconds_count":        1,
 		"log_sync_seconds_count":    rows,
@@ -113,17 +121,10 @@ func checkCounted(t *testing.T, metrics map[string]float64, source admin.Source,
 	})
 }
 
-// checkReplicaMetrics checks the metrics of the node's only replica.
-func checkReplicaMetrics(t *testing.T, metrics map[string]float64, replica *mysqltest.Instance, source admin.Source,
-	rows float64) {
-	t.Helper()
-	id, err := replica.QueryValue(t.Context(), "SELECT @@server_id")
-	if err != nil {
-		t.Fatal(err)
-	}
-	labels := fmt.Sprintf(`{replica="%s",server_id="%s"}`, replica.UUID, id)
+// checkReplicaMetrics checks the metrics of the node's only replica, which have the given labels.
+func checkReplicaMetrics(metrics map[string]float64, labels string, source admin.Source, rows float64) error {
 	at := float64(source.Coordinates.Pos)
-	checkAtLeast(t, metrics, map[string]float64{
+	return checkAtLeast(metrics, map[string]float64{
 		"replica_sent_transactions_total" + labels:     rows,
 		"replica_sent_bytes_total" + labels:            1000,
 		"replica_acknowledge_seconds_count" + labels:   rows,
@@ -132,13 +133,14 @@ func checkReplicaMetrics(t *testing.T, metrics map[string]float64, replica *mysq
 	})
 }
 
-func checkAtLeast(t *testing.T, metrics, least map[string]float64) {
-	t.Helper()
+func checkAtLeast(metrics, least map[string]float64) error {
+	var errs []error
 	for name, want := range least {
 		if metrics[name] < want {
-			t.Errorf("%s is %v, want %v at least", name, metrics[name], want)
+			errs = append(errs, fmt.Errorf("%s is %v, want %v at least", name, metrics[name], want))
 		}
 	}
+	return errors.Join(errs...)
 }
 
 // checkLogFields checks that every log line names the node, and that the messages about replication
