@@ -180,13 +180,10 @@ func TestClusterWithMySQL(t *testing.T) {
 		db.mustExec("FLUSH BINARY LOGS")
 		db.insertAndAwait(all)
 		for _, follower := range others(all, leader.name) {
-			st := follower.awaitStatus(
-				"the state of a follower",
-				func(st admin.Status) bool { return st.Source.State == admin.SourceFollowed },
-			)
-			if st.Source.Connected || st.Source.NextStep != "" {
-				t.Errorf("a follower says %+v", st.Source)
-			}
+			// A follower repeats the leader's last report. After a slow connect, that may still have advice.
+			follower.awaitStatus("a follower without a link and without a next step", func(st admin.Status) bool {
+				return st.Source.State == admin.SourceFollowed && !st.Source.Connected && st.Source.NextStep == ""
+			})
 			if r := follower.want(0, []string{"followed by the leader, "}, "status"); strings.Contains(
 				r.stdout,
 				"ERROR",
