@@ -216,16 +216,18 @@ func TestSameUUID(t *testing.T) {
 		"CREATE USER repl IDENTIFIED BY 'it''s a secret'; CREATE USER other IDENTIFIED BY 'it''s a secret'; "+
 			"GRANT REPLICATION SLAVE ON *.* TO repl, other")
 	r, _ := madeRig(t, 1, 1, 100, func(c *Config) { c.Accounts = twoAccounts{c.Accounts.(oneAccount)} })
-	for _, tc := range []struct {
+	for i, tc := range []struct {
 		addr, user string
 		ended      bool
 	}{
 		{inst.Addr(), "other", true}, {inst.Addr(), testUser, true}, {r.addr, "other", false},
 		{r.addr, testUser, true},
 	} {
+		// MySQL ends only one dump with the same UUID. A dump of the previous case may still be there.
+		identify := fmt.Sprintf("SET @replica_uuid = '22222222-2222-2222-2222-%012d'", i)
 		begin := func(user string) (*wire.Client, chan error) {
 			c := dial(t, tc.addr, user, testPassword, wire.TLSRequired)
-			play(t, c, []step{{setCRC, "OK"}, {"SET @replica_uuid = '22222222-2222-2222-2222-222222222222'", "OK"}})
+			play(t, c, []step{{setCRC, "OK"}, {identify, "OK"}})
 			if err := c.Command(dumpGTIDPayload("", 4, 0, 9, encodeSet(t, ""))); err != nil {
 				t.Fatal(err)
 			}
