@@ -87,18 +87,21 @@ func TestMariaFailovers(t *testing.T) {
 // replaceMaria kills the source, and makes the old one a replica of the next one.
 func (x *losses) replaceMaria(round int) {
 	x.t.Helper()
+	if round == 1 { // after the rejoin, an automatic failover could be faster than the command
+		x.c.AwaitLeader().Insist("config", "set", "kingbus_failover=off")
+	}
 	old := x.source
 	began := time.Now()
 	old.Kill()
 	x.mu.Lock()
 	x.source = nil
 	x.mu.Unlock()
-	if round > 0 { // kingbus replaces only one source in an hour
+	if round > 0 {
 		x.c.Nodes[x.c.Names[0]].Insist("source", "failover")
 	}
 	others := slices.DeleteFunc(slices.Clone(x.servers), func(s *mysqltest.Instance) bool { return s == old })
 	var next *mysqltest.Instance
-	x.c.AwaitOnLeader("another source", func(s admin.Status) bool {
+	leader := x.c.AwaitOnLeader("another source", func(s admin.Status) bool {
 		i := slices.IndexFunc(others, func(inst *mysqltest.Instance) bool { return s.Source.ServerID == inst.ServerID })
 		if i >= 0 && s.Source.Connected {
 			next = others[i]
@@ -109,6 +112,7 @@ func (x *losses) replaceMaria(round int) {
 	x.source = next
 	x.mu.Unlock()
 	x.t.Logf("round %d: %s replaces %s after %s", round, next.Name, old.Name, time.Since(began).Round(time.Millisecond))
+	leader.Insist("source", "switch") // waits for the end of the failover, which a rejoin needs
 	rig.Restart(x.t, old)
 	out, err := x.c.AwaitLeader().Run("server", "rejoin", old.Name)
 	if err != nil && !strings.Contains(out, "errant transactions") {
