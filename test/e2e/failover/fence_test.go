@@ -1,8 +1,11 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,14 +13,21 @@ import (
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
 // managedPair starts a source db1 and a managed replica db2 behind one node.
 func managedPair(t *testing.T, args ...string) (n *rig.Node, one, two *mysqltest.Instance) {
 	t.Helper()
+	return managedPairWith(t, nil, args...)
+}
+
+// managedPairWith is managedPair with settings for the node.
+func managedPairWith(t *testing.T, settings []string, args ...string) (n *rig.Node, one, two *mysqltest.Instance) {
+	t.Helper()
 	dir := rig.Dir(t)
 	one = rig.StartSource(t, dir, mysqltest.Options{Name: "db1", Persist: true, Args: args})
-	c := rig.NewCluster(t, dir, one, 1)
+	c := rig.NewCluster(t, dir, one, 1, settings...)
 	two = mysqltest.Start(t, mysqltest.Options{Name: "db2", Persist: true, Args: args})
 	c.Follow(context.Background(), two, "n1")
 	n = c.AwaitLeader()
@@ -43,10 +53,27 @@ func session(t *testing.T, inst *mysqltest.Instance, user string) *mysql.Client 
 	return c
 }
 
+// holdAttach returns a setting with which a switch waits before it makes the old source a replica. It waits
+// until release is called, or until the time limit of a hook.
+func holdAttach(t *testing.T) (setting string, release func()) {
+	t.Helper()
+	hook := filepath.Join(t.TempDir(), "hook")
+	hold := hook + ".hold"
+	const script = "#!/bin/sh\n" + `while [ "$1" = after ] && [ -e "$0.hold" ]; do sleep 0.05; done`
+	if err := cmp.Or(os.WriteFile(hook, []byte(script), 0o700), os.WriteFile(hold, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return "--switch-hook=" + hook, func() {
+		if err := os.Remove(hold); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestSpecXASwitch commits a prepared XA transaction at the old source after that has become read-only,
 // which MySQL allows. The new source must have each transaction for which a client gets a confirmation.
 // kingbus may end the connection of one application. It may not end that of the other one, but there,
-// commits wait for kingbus.
+// commits wait for kingbus. The commit must arrive before the old source is a replica, which has no semi-sync.
 func TestSpecXASwitch(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -59,7 +86,8 @@ func TestSpecXASwitch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n, one, two := managedPair(t, "--plugin-load-add=semisync_source.so")
+			hook, release := holdAttach(t)
+			n, one, two := managedPairWith(t, []string{hook}, "--plugin-load-add=semisync_source.so")
 			for _, inst := range []*mysqltest.Instance{one, two} {
 				user := mysqltest.User{Name: "app", Password: rig.Password, Grants: tc.grants}
 				if err := inst.CreateUser(t.Context(), user); err != nil {
@@ -87,16 +115,41 @@ func TestSpecXASwitch(t *testing.T) {
 			}()
 			rig.AwaitValue(t, two, "SELECT COUNT(*) FROM performance_schema.replication_connection_status "+
 				"WHERE service_state = 'ON'", "0") // it is being promoted
-			limit, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-			defer cancel()
-			_, err := app.Exec(limit, "XA COMMIT 'x'")
-			t.Logf("XA COMMIT at db1, which is fenced: %v\n%s", err, <-done)
+			result := startCommit(t, one, app, "XA COMMIT 'x'")
+			release()
+			out := <-done
+			err := result()
+			t.Logf("XA COMMIT at db1, which is fenced: %v\n%s", err, out)
 			awaitWritable(t, two)
 			rows, asked := two.Query(t.Context(), "SELECT COUNT(*) FROM d.t WHERE a = 777")
 			if asked != nil || err == nil && rows[0][0] != "1" {
 				t.Errorf("a client got a confirmation, and the new source has %v such rows: %v", rows, asked)
 			}
 		})
+	}
+}
+
+// startCommit sends a statement to a server. It returns when the statement has ended, or waits for a semi-sync
+// replica. result gives the statement another second, and returns its error.
+func startCommit(t *testing.T, inst *mysqltest.Instance, c *mysql.Client, sql string) (result func() error) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() {
+		_, err := c.Exec(ctx, sql)
+		ended <- err
+	}()
+	wait.For(t, sql+" to end or to wait", func() error {
+		if len(ended) > 0 {
+			return nil
+		}
+		waiting, err := inst.QueryValue(ctx, "SELECT variable_value FROM performance_schema.global_status "+
+			"WHERE variable_name = 'Rpl_semi_sync_source_wait_sessions'")
+		return cmp.Or(err, wait.That(waiting != "0", "no session waits"))
+	})
+	return func() error {
+		defer time.AfterFunc(time.Second, cancel).Stop() // a confirmation may be on its way
+		return <-ended
 	}
 }
 
