@@ -49,10 +49,12 @@ func TestGalera(t *testing.T) {
 	if got := sourcesOf(t, n); len(got) != 1 || got[0] == "g1" {
 		t.Errorf("the sources are %q, want g2 or g3", got)
 	}
-	wait.For(t, "the same rows", func() error {
-		diff, err := mysqltest.CompareTables(t.Context(), nodes[1], replica)
-		return wait.That(err == nil && diff == "", "g2 and the replica differ: %s %v", diff, err)
-	})
+	for _, inst := range nodes[1:] { // a node may not have applied yet what the other one has confirmed
+		wait.For(t, "the rows of "+inst.Name, func() error {
+			diff, err := mysqltest.CompareTables(t.Context(), inst, replica)
+			return wait.That(err == nil && diff == "", "%s and the replica differ: %s %v", inst.Name, diff, err)
+		})
+	}
 	book.Check(replica, true)
 }
 
