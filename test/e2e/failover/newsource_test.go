@@ -95,7 +95,9 @@ func diverge(t *testing.T, first, second *mysqltest.Instance) {
 // automatically follows it.
 func replaceSource(t *testing.T, c *rig.Cluster, first, second *mysqltest.Instance) {
 	t.Helper()
-	lacking := rig.ExecutedOf(t, first).Subtract(rig.ExecutedOf(t, second))
+	all := rig.ExecutedOf(t, first)
+	c.AwaitExecuted(all) // after the stop, kingbus gets nothing more from first
+	lacking := all.Subtract(rig.ExecutedOf(t, second))
 	leader := c.AwaitLeader()
 	leader.Insist("source", "stop")
 	leader.Insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",
