@@ -76,6 +76,7 @@ func testNewMariaSource(t *testing.T, flavour mysqltest.Flavour) {
 	rig.Execute(t, second, "FLUSH BINARY LOGS; INSERT INTO other.t (b) VALUES ('the last one')")
 	awaitDomains(c, second)
 	awaitDomains(c, replica)
+	rig.AwaitPosition(t, second, replica) // a transaction is in the binlog before its rows are visible
 	rig.SameTables(t, second, replica)
 	l.Check(t, replica)
 	if out, err := c.AwaitLeader().AwaitPeers().Run("verify"); err != nil {
