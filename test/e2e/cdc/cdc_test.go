@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/admin"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -205,7 +206,22 @@ func newCDCRig(t *testing.T, o mysqltest.Options, size int) *cdcRig {
 		add = append(add, "--native")
 	}
 	r.c.Nodes["n1"].Insist(add...)
+	r.awaitBinlog()
 	return r
+}
+
+// awaitBinlog waits until the node of the clients has the source's binlog. A node is ready before it
+// has reached the source, and some clients end after their first error.
+func (r *cdcRig) awaitBinlog() {
+	r.t.Helper()
+	files, err := r.src.BinlogFiles(r.t.Context())
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	last := files[len(files)-1]
+	r.c.Nodes[r.node].Await("the binlog of the source", func(s admin.Status) bool {
+		return s.Stream.End.File == last.Name && s.Stream.End.Pos >= uint64(last.Size)
+	})
 }
 
 // in returns the rig for a subtest.
