@@ -153,10 +153,11 @@ func (r *regions) refused(c *positionClient) {
 	}
 }
 
-// pauseWest makes west fall behind.
+// pauseWest makes west fall behind. The command only stores a setting, and the link ends later.
 func (r *regions) pauseWest() {
 	r.t.Helper()
 	r.onWest("source", "stop")
+	r.west.Await("the end of the link", func(s admin.Status) bool { return s.Source.State == admin.SourceStopped })
 }
 
 // continueWith makes west follow a server, and moves the clients to west. They must get exactly the

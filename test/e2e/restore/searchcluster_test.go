@@ -73,6 +73,9 @@ func TestSearchCluster(t *testing.T) {
 
 	// The columns change places in a transaction that kingbus never gets.
 	s.node.Insist("source", "stop")
+	c.WatchLeader(leader, "the end of the link", func(st admin.Status) bool {
+		return st.Source.State == admin.SourceStopped
+	})
 	rig.Execute(t, next, "ALTER TABLE d.t RENAME COLUMN id TO v, RENAME COLUMN v TO id; FLUSH BINARY LOGS")
 	wait.For(t, "a purge at the source", rig.Paced(rig.PollPause, func() error { // a dump may still hold the file
 		rig.Execute(t, next, "PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY")
