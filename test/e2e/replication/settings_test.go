@@ -278,7 +278,13 @@ func restored(t *testing.T, d *pair) {
 		t.Fatal(err)
 	}
 	last := files[len(files)-1].Name
-	d.exec("PURGE BINARY LOGS TO '" + last + "'")
+	// Both servers keep a file that a dump is in. A dump ends some time after its replica has stopped.
+	wait.For(t, "a purge at the source", rig.Paced(rig.PollPause, func() error {
+		d.exec("PURGE BINARY LOGS TO '" + last + "'")
+		oldest := firstFile(t, d.src)
+		return wait.That(oldest == last, "the oldest file is %s", oldest)
+	}))
+	d.p.Await("the end of all dumps", func(s admin.Status) bool { return len(s.Replicas) == 0 })
 	if out, err := d.p.Run("binlog", "purge", "--to", last); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
