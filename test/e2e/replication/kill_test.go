@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 type writers struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+	myISAM sync.RWMutex // writers hold it for reading while they change the MyISAM table
 }
 
 func startWriters(t *testing.T, src *mysqltest.Instance, n int) *writers {
@@ -45,7 +47,7 @@ func startWriters(t *testing.T, src *mysqltest.Instance, n int) *writers {
 					}
 					_ = s.Exec(ctx, "USE e2e") // see rig.AwaitWriters; after an error, the next statement fails, too
 				}
-				if err := s.Exec(ctx, statement(rng, i, n)); err != nil {
+				if err := w.exec(ctx, s, statement(rng, i, n)); err != nil {
 					_ = s.Close()
 					s = nil
 				}
@@ -57,6 +59,22 @@ func startWriters(t *testing.T, src *mysqltest.Instance, n int) *writers {
 		})
 	}
 	return w
+}
+
+func (w *writers) exec(ctx context.Context, s *mysqltest.Session, sql string) error {
+	if strings.Contains(sql, "e2e.m") {
+		w.myISAM.RLock()
+		defer w.myISAM.RUnlock()
+	}
+	return s.Exec(ctx, sql)
+}
+
+// kill kills the source while no writer changes the MyISAM table. A crash during such a change can
+// leave a row that is in no binlog.
+func (w *writers) kill(src *mysqltest.Instance) {
+	w.myISAM.Lock()
+	defer w.myISAM.Unlock()
+	src.Kill()
 }
 
 func statement(rng *rand.Rand, writer, n int) string {
@@ -134,7 +152,7 @@ func kill(t *testing.T, kills int, position string, options ...string) {
 		case i%6 == 3:
 			p.Stop()
 		case i%6 == 4:
-			src.Kill()
+			w.kill(src)
 			if err := src.Start(ctx); err != nil {
 				t.Fatal(err)
 			}
