@@ -37,8 +37,7 @@ func TestMixedCluster(t *testing.T) {
 				m.send(change)
 				m.checkOldNodes(change.Command)
 			}
-			old := m.Nodes["n1"]
-			old.Await("n1 leads", func(s admin.Status) bool { return s.Node.Leader && s.Source.Connected })
+			old := m.oldLeader()
 			old.Insist("binlog", "purge", "--before", "168h") // the command is always the new one
 			source := m.db1
 			if release.format >= formats.Renumbering {
@@ -135,11 +134,20 @@ func (m *mixed) prepare(what string) {
 		rig.Execute(t, m.db1, "STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
 	case "kill db1":
 		m.catchUp()
-		m.Nodes["n1"].Await("n1 leads", func(s admin.Status) bool { return s.Node.Leader && s.Source.Connected })
+		m.oldLeader()
 		m.db1.Kill()
 	default:
 		t.Fatalf("unknown preparation %q", what)
 	}
+}
+
+// oldLeader makes n1 the leader, and returns it when it follows the source. On a busy machine, an
+// election may have undone an earlier transfer.
+func (m *mixed) oldLeader() *rig.Node {
+	m.upgraded.Insist("node", "transfer", "n1")
+	old := m.Nodes["n1"]
+	old.Await("n1 leads", func(s admin.Status) bool { return s.Node.Leader && s.Source.Connected })
+	return old
 }
 
 // catchUp commits a transaction at the source, and waits until all nodes and servers have it.
