@@ -115,8 +115,7 @@ func TestUpgradeMariaDB(t *testing.T) {
 // writeSteadily commits transactions until stop is called. stop returns how many there were.
 func writeSteadily(t *testing.T, src *mysqltest.Instance) (stop func() int) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	t.Cleanup(cancel)
+	ctx, cancel := context.WithCancel(t.Context()) // it ends before the cleanup waits for the writer
 	done := make(chan struct{})
 	var written atomic.Int64
 	go func() {
