@@ -41,18 +41,18 @@ func (t *term) storeSettings(ctx context.Context) error {
 	}
 	now.Values = journal.Without(now.Values)
 	if text := lasting(now); text != t.saved || t.revision == 0 {
-		t.noteSettings(SettingsPending)
+		t.noteSettings(SettingsPending, t.saved)
 		err := t.Archive.PutSettings(ctx, t.writer, now)
 		if errors.Is(err, archive.ErrNoRecipient) {
-			t.noteSettings(SettingsLeftOut)
+			t.noteSettings(SettingsLeftOut, text)
 			err = nil
 		} else if err == nil {
-			t.noteSettings(SettingsArchived)
+			t.noteSettings(SettingsArchived, text)
 		}
 		if err != nil {
 			return err
 		}
-		t.saved, t.savedAt = text, time.Now()
+		t.savedAt = time.Now()
 		t.checkedAt = t.savedAt
 	}
 	t.revision = now.Revision
@@ -85,9 +85,9 @@ func (t *term) checkSettings(ctx context.Context) error {
 	return nil
 }
 
-// lasting returns the settings without positions, as text.
+// lasting returns the settings without positions and events, as text.
 func lasting(s meta.Settings) string {
-	values := maps.Clone(s.Values)
+	values := journal.Without(s.Values)
 	delete(values, Key)
 	for key := range values {
 		if strings.HasPrefix(key, slot.KeyPrefix) {
@@ -101,8 +101,17 @@ func lasting(s meta.Settings) string {
 	return text.String()
 }
 
-func (u *Uploader) noteSettings(what string) {
+func (u *Uploader) noteSettings(what, saved string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.settings = what
+	u.settings, u.saved = what, saved
+}
+
+// settingsState says whether the archive has the present settings. storeSettings notices a change only at its
+// next turn. The caller holds u.mu.
+func (u *Uploader) settingsState(present meta.Settings) string {
+	if u.settings == SettingsArchived && lasting(present) != u.saved {
+		return SettingsPending
+	}
+	return u.settings
 }

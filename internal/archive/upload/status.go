@@ -83,7 +83,8 @@ func (u *Uploader) Status() Status {
 	st := u.Stream.Status()
 	head, open := u.Archive.Split()
 	nodes, _ := u.nodes()
-	keys := u.recipientsIn(u.Stream.Settings())
+	settings := u.Stream.Settings()
+	keys := u.recipientsIn(settings)
 	out := Status{
 		URL: u.Archive.Store.String(), Node: u.Node, Encrypted: len(keys)+len(u.own.Recipients) > 0,
 		Keys: archive.KeyIDs(keys),
@@ -103,7 +104,7 @@ func (u *Uploader) Status() Status {
 	for _, g := range out.Missing {
 		out.MissingFiles += g.Files
 	}
-	out.Settings = u.settings
+	out.Settings = u.settingsState(settings)
 	u.addProgress(&out, st, recent, lastReceived(now, st))
 	out.leaveOutLocked(all, st.Files)
 	for what, p := range u.problems {
@@ -111,7 +112,7 @@ func (u *Uploader) Status() Status {
 			out.Error, out.Since = "cannot "+string(what)+": "+p.Error(), p.since.UTC()
 		}
 	}
-	out.Expiring = limitsIn(u.Stream.Settings()).expiring(head)
+	out.Expiring = limitsIn(settings).expiring(head)
 	_, differ := u.wanted()
 	if err := cmp.Or(keysProblem(keys, nodes), differ); err != nil && out.Error == "" {
 		out.Error = err.Error()

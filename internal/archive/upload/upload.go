@@ -74,6 +74,7 @@ type Uploader struct {
 	older    olderFiles
 	former   Status // the last one of another leader
 	settings string // whether the archive has the settings of the cluster
+	saved    string // those that were stored last: see lasting. Only storeSettings writes it
 }
 
 // New returns an Uploader.
@@ -125,8 +126,7 @@ type term struct {
 	merger    merger    // of storePart
 	cleaned   time.Time // when remove last cleaned up
 	revision  uint64    // of the settings that storeSettings has seen
-	saved     string    // what it has stored, without positions
-	savedAt   time.Time // when it did that
+	savedAt   time.Time // when it last stored them
 	checkedAt time.Time // when it last saw the settings in the store
 	keys      []string  // for which it encrypts
 	state     stateTask

@@ -236,7 +236,7 @@ func TestRecovered(t *testing.T) {
 }
 
 // TestSettings: the settings of the cluster are archived encrypted. Positions that move are no reason to
-// store them again.
+// store them again. The status says "archived" only if the archive has the last change.
 func TestSettings(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		key, err := age.GenerateX25519Identity()
@@ -261,15 +261,15 @@ func TestSettings(t *testing.T) {
 		n := s.node("n1", c)
 		saved := func(account string) []string {
 			t.Helper()
-			wait.For(t, "the settings in the archive", func() error {
-				got, err := n.Archive.Settings(t.Context())
-				var text bytes.Buffer
-				if err := errors.Join(err, json.Compact(&text, got.Values["account/u@%"])); err != nil {
-					return err
-				}
-				state := n.Status().Settings
-				return wait.That(text.String() == account && state == SettingsArchived, "%v, with %s", state, &text)
-			})
+			n.awaitStatus("the settings", func(st Status) bool { return st.Settings == SettingsArchived })
+			got, err := n.Archive.Settings(t.Context())
+			var text bytes.Buffer
+			if err := errors.Join(err, json.Compact(&text, got.Values["account/u@%"])); err != nil {
+				t.Fatal(err)
+			}
+			if text.String() != account {
+				t.Errorf("the status says %q, but the archive has the account %s", SettingsArchived, &text)
+			}
 			return objects(t, c.Store, "settings/")
 		}
 		saved(`{"password":"hunter2"}`)
