@@ -114,7 +114,7 @@ again.`,
 	dryRun := cmd.Flags().Bool("dry-run", false, "only show what would be removed")
 	asJSON := cmd.Flags().Bool("json", false, "print the result as JSON")
 	ask := askFlags(cmd, p)
-	completeWith(cmd, "to", ask, binlogNames)
+	p.completeFlag(cmd, "to", names(binlogNames).complete(ask))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if (*to == "") == (*before == "") {
 			return usageError("give either --to FILE or --before TIME; `kingbus binlog list` shows the files")

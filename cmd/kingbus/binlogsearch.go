@@ -65,7 +65,7 @@ func binlogSearchCommand(p process) *cobra.Command {
   kingbus binlog search --since 2026-01-31T14:00:00Z --until 2026-01-31T15:00:00Z --limit 0 --json`,
 		Args: cobra.NoArgs,
 	}
-	filter := filterFlags(cmd)
+	filter := filterFlags(cmd, p)
 	limit := cmd.Flags().Int("limit", defaultMatches, "stop after so many transactions; 0 means no limit")
 	shown := cmd.Flags().Int("rows", 0, fmt.Sprintf("show up to so many matching rows of each transaction "+
 		"(default %d with --where)", defaultHistory))
@@ -114,7 +114,7 @@ func searchExit(done search.Summary, err error) error {
 }
 
 // filterFlags adds the filters of a search to a command. The function returns their values.
-func filterFlags(cmd *cobra.Command) func() (search.Filter, error) {
+func filterFlags(cmd *cobra.Command, p process) func() (search.Filter, error) {
 	var f search.Filter
 	flags := cmd.Flags()
 	since := flags.String("since", "", "committed at this time or later: a time like 2026-01-31T14:00:00Z, "+
@@ -128,8 +128,7 @@ func filterFlags(cmd *cobra.Command) func() (search.Filter, error) {
 	flags.Uint64Var(&f.MinRows, "min-rows", 0, "transactions with at least so many matching rows")
 	flags.StringArrayVar(&f.Where, "where", nil, "rows with this value before or after their change: COLUMN=VALUE "+
 		"or COLUMN=NULL; if repeated, all must hold")
-	_ = cmd.RegisterFlagCompletionFunc("kind", // it fails only for an unknown flag
-		cobra.FixedCompletions(search.Kinds(), cobra.ShellCompDirectiveNoFileComp))
+	p.completeFlag(cmd, "kind", cobra.FixedCompletions(search.Kinds(), cobra.ShellCompDirectiveNoFileComp))
 	return func() (_ search.Filter, err error) {
 		if flags.Changed("since") {
 			if f.Since, f.SinceSecondsAgo, err = parseTime("since", *since); err != nil {

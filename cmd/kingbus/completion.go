@@ -52,9 +52,17 @@ func completeFirst(cmd *cobra.Command, ask func() (*client, error), n names) {
 	}
 }
 
-// completeWith adds completion to a flag of a command.
-func completeWith(cmd *cobra.Command, flag string, ask func() (*client, error), n names) {
-	_ = cmd.RegisterFlagCompletionFunc(flag, n.complete(ask)) // an error means that the flag does not exist
+// isCompletion reports whether an argument is the hidden command with which a shell asks for completions.
+func isCompletion(arg string) bool {
+	return arg == cobra.ShellCompRequestCmd || arg == cobra.ShellCompNoDescRequestCmd
+}
+
+// completeFlag adds completion to a flag of a command, if a shell is asking. cobra keeps the function, and with it
+// all commands, in a global map. Tests run thousands of commands in one process, which would need gigabytes.
+func (p process) completeFlag(cmd *cobra.Command, flag string, complete cobra.CompletionFunc) {
+	if p.completing {
+		_ = cmd.RegisterFlagCompletionFunc(flag, complete) // an error means that the flag does not exist
+	}
 }
 
 func nodeNames(ctx context.Context, c *client) (out []string, err error) {

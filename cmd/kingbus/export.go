@@ -44,7 +44,7 @@ node.`,
 	to := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output")
 	dir := cmd.Flags().String("data-dir", "", "data directory of a stopped node")
 	out, ask := jsonFlag(cmd, p), askFlags(cmd, p)
-	completeWith(cmd, "file", ask, binlogNames)
+	p.completeFlag(cmd, "file", names(binlogNames).complete(ask))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *file == "" || *to == "" {
 			return usageError("both --file NAME and --out F are needed; `kingbus binlog list` shows the files")

@@ -38,10 +38,7 @@ const testSettings = "KINGBUS_TEST_SETTINGS"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(beKingbus) != "" {
-		os.Exit(
-			run(context.Background(), os.Args[1:],
-				process{os.Stdin, os.Stdout, os.Stderr, os.Environ(), os.Getenv(testSettings)}),
-		)
+		os.Exit(run(context.Background(), os.Args[1:], thisProcess(os.Getenv(testSettings))))
 	}
 	code, err := runTests(m)
 	if err != nil {
@@ -142,7 +139,9 @@ func callWith(t *testing.T, stdin io.Reader, env []string, args ...string) resul
 				settings = file
 			}
 		}
-		code = run(ctx, args, process{stdin, &out, &errs, append(environ(), env...), settings})
+		code = run(ctx, args, process{
+			stdin: stdin, stdout: &out, stderr: &errs, environ: append(environ(), env...), settings: settings,
+		})
 	}
 	if ctx.Err() != nil {
 		t.Fatalf("kingbus %s did not end:\n%s", strings.Join(args, " "), errs.String())

@@ -27,11 +27,10 @@ const instanceFlag = "instance"
 func addInstanceFlag(root *cobra.Command, p process) {
 	root.PersistentFlags().String(instanceFlag, "",
 		"name of the node, if this machine has several: `NAME` has its settings in /etc/kingbus/NAME.yaml")
-	_ = root.RegisterFlagCompletionFunc(instanceFlag, // an error means that the flag does not exist
-		func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-			names, _ := instanceNames(p) // a shell cannot show the error
-			return names, cobra.ShellCompDirectiveNoFileComp
-		})
+	p.completeFlag(root, instanceFlag, func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+		names, _ := instanceNames(p) // a shell cannot show the error
+		return names, cobra.ShellCompDirectiveNoFileComp
+	})
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed(instanceFlag) && instanceOf(cmd) == "" { // it must not select another node
 			return usageError("--%s needs a name: `kingbus instances` lists them", instanceFlag)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	_ "time/tzdata" // for SET time_zone on machines without time zone files, such as the Docker image
 
@@ -76,17 +77,24 @@ type process struct {
 	// settings is the file with the settings for commands that use a node's API without any
 	// settings of their own. "" means no file.
 	settings string
+	// completing is set by run if a shell asks for completions.
+	completing bool
 }
 
 // packaged is the settings file of the Debian package.
 const packaged = "/etc/kingbus/kingbus.yaml"
 
 func main() {
-	os.Exit(run(context.Background(), os.Args[1:], process{os.Stdin, os.Stdout, os.Stderr, os.Environ(), packaged}))
+	os.Exit(run(context.Background(), os.Args[1:], thisProcess(packaged)))
+}
+
+func thisProcess(settings string) process {
+	return process{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ(), settings: settings}
 }
 
 // run executes a command line and returns the exit code.
 func run(ctx context.Context, args []string, p process) int {
+	p.completing = slices.ContainsFunc(args, isCompletion)
 	root := rootCommand(p)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)

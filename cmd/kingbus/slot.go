@@ -100,7 +100,7 @@ also give the server id. Without --from, the slot keeps the current file and all
 		"the slot is lost if it holds back older binlog while its consumer is down")
 	out := jsonFlag(cmd, p)
 	ask := askFlags(cmd, p)
-	completeWith(cmd, "from", ask, binlogNames)
+	p.completeFlag(cmd, "from", names(binlogNames).complete(ask))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *user == "" {
 			return usageError("name the account of the consumer with --user")

@@ -50,7 +50,7 @@ func undoCommand(p process) *cobra.Command {
 		Args: cobra.ArbitraryArgs,
 	}
 	var req undo.Request
-	filter, flags := filterFlags(cmd), cmd.Flags()
+	filter, flags := filterFlags(cmd, p), cmd.Flags()
 	file := flags.String("out", "", "write the script to this new file")
 	flags.BoolVar(&req.SkipChanged, "skip-changed", false, "leave out the rows that were changed later")
 	flags.BoolVar(&req.PlainSQL, "plain-sql", false, "write INSERT, UPDATE and DELETE instead of BINLOG statements, "+
