@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // Variable is the environment variable that replaces the fixed seed.
@@ -57,11 +58,11 @@ func Rand(t testing.TB) *rand.Rand {
 	return rand.New(rand.NewPCG(Of(t), 0))
 }
 
-// Command returns the shell command that runs a test again with a seed, with the tier, the server
-// and the test's own flags of this run.
+// Command returns the shell command that runs a test again with a seed, with the tier, the server,
+// the binary, the time limits and the test's own flags of this run.
 func Command(t testing.TB, seed uint64) string {
 	words := []string{fmt.Sprintf("%s=%d", Variable, seed)}
-	for _, name := range []string{need.Variable, "KINGBUS_TEST_MYSQLD"} {
+	for _, name := range []string{need.Variable, "KINGBUS_TEST_MYSQLD", "KINGBUS_TEST_BINARY", wait.Variable} {
 		if value := os.Getenv(name); value != "" {
 			words = append(words, name+"="+quote(value))
 		}
@@ -77,6 +78,9 @@ func Command(t testing.TB, seed uint64) string {
 	}
 	top, _, _ := strings.Cut(t.Name(), "/")
 	words = append(words, "-run", quote("^"+top+"$"))
+	if limit := flag.Lookup("test.timeout").Value.String(); limit != defaultTimeout {
+		words = append(words, "-timeout="+limit)
+	}
 	flag.Visit(func(f *flag.Flag) {
 		if !strings.HasPrefix(f.Name, "test.") {
 			words = append(words, quote("-"+f.Name+"="+f.Value.String()))
@@ -84,6 +88,9 @@ func Command(t testing.TB, seed uint64) string {
 	})
 	return strings.Join(words, " ")
 }
+
+// defaultTimeout is the limit that `go test` gives to the tests of a package.
+const defaultTimeout = "10m0s"
 
 var plain = regexp.MustCompile(`^[\w./=:-]+$`)
 

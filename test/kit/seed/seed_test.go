@@ -1,6 +1,7 @@
 package seed
 
 import (
+	"flag"
 	"strings"
 	"testing"
 )
@@ -18,6 +19,13 @@ func (f *failed) Logf(_ string, args ...any) { f.log = append(f.log, args...) }
 func TestOf(t *testing.T) {
 	t.Setenv("KINGBUS_TEST_TIER", "all")
 	t.Setenv("KINGBUS_TEST_MYSQLD", "/it's here/mysqld")
+	t.Setenv("KINGBUS_TEST_BINARY", "/delayed")
+	t.Setenv("KINGBUS_TEST_TIMEOUT", "")
+	timeout := flag.Lookup("test.timeout").Value
+	defer func(was string) { _ = timeout.Set(was) }(timeout.String()) // it was valid
+	if err := timeout.Set("2h"); err != nil {
+		t.Fatal(err)
+	}
 	var f *failed
 	for value, want := range map[string]uint64{"": fixed, "random": random(), "7": 7} {
 		t.Setenv(Variable, value)
@@ -33,7 +41,7 @@ func TestOf(t *testing.T) {
 	}
 	got := strings.Replace(Command(t, 7), " -race", "", 1)
 	if want := `KINGBUS_TEST_SEED=7 KINGBUS_TEST_TIER=all KINGBUS_TEST_MYSQLD='/it'\''s here/mysqld' ` +
-		`go test -count=1 ./test/kit/seed -run '^TestOf$'`; got != want {
+		`KINGBUS_TEST_BINARY=/delayed go test -count=1 ./test/kit/seed -run '^TestOf$' -timeout=2h0m0s`; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
