@@ -143,7 +143,10 @@ func TestLength(t *testing.T) {
 // TestNamedTests: every test that a page names exists.
 func TestNamedTests(t *testing.T) {
 	var code strings.Builder
-	err := fs.WalkDir(os.DirFS(root), ".", func(path string, _ fs.DirEntry, err error) error {
+	err := fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && (path == ".git" || path == "bin") {
+			return fs.SkipDir
+		}
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
