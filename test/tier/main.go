@@ -89,7 +89,10 @@ func run(ctx context.Context, command string, o options, out io.Writer) error {
 			r.runAll(ctx, planVersions(r.results, versioned))
 		}
 	case "soak":
-		if err := errors.Join(checkMachine(out), soak(ctx, r)); err != nil {
+		if err := checkMachine(out); err != nil {
+			return err
+		}
+		if err := soak(ctx, r); err != nil {
 			return err
 		}
 	case "packages":
