@@ -46,12 +46,15 @@ func longRequest[L, R any](
 			return result, fmt.Errorf("the %s was interrupted: %w", work, err)
 		}
 		line := convert(sent)
-		switch {
-		case line.failure != nil:
-			return result, &answerError{*line.failure}
-		case line.result != nil:
-			return *line.result, nil
+		if line.failure == nil && line.result == nil {
+			progress(line.done, line.total)
+			continue
 		}
-		progress(line.done, line.total)
+		// The node refuses the next request of this kind as busy until it has ended this response.
+		_, _ = io.CopyN(io.Discard, resp.Body, maxStatus) // the last line holds even after an error
+		if line.failure != nil {
+			return result, &answerError{*line.failure}
+		}
+		return *line.result, nil
 	}
 }
