@@ -50,7 +50,7 @@ func longRequest[L, R any](
 			progress(line.done, line.total)
 			continue
 		}
-		// The node refuses the next request of this kind as busy until it has ended this response.
+		// A node of an earlier release refuses the next request as busy until it has ended this response.
 		_, _ = io.CopyN(io.Discard, resp.Body, maxStatus) // the last line holds even after an error
 		if line.failure != nil {
 			return result, &answerError{*line.failure}

@@ -55,15 +55,14 @@ type ArchiveLine struct {
 }
 
 func (s *Server) verifyArchive(w http.ResponseWriter, r *http.Request) {
-	s.sendLines(w, r, func(line func(any)) {
+	s.runVerify(w, r, func(line func(any)) any {
 		result, err := s.cfg.Archive.Verify(r.Context(), func(done, total uint64) {
 			line(ArchiveLine{Done: done, Total: total})
 		})
 		if err != nil {
 			_, f := FailureOf(err)
-			line(ArchiveLine{Failure: &f})
-			return
+			return ArchiveLine{Failure: &f}
 		}
-		line(ArchiveLine{Result: &result})
+		return ArchiveLine{Result: &result}
 	})
 }

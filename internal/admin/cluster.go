@@ -10,6 +10,7 @@ import (
 	"mime"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"kingbus/internal/journal"
@@ -245,15 +246,14 @@ func (s *Server) addNode(ctx context.Context, _ *http.Request, body []byte) (str
 
 // verify compares the nodes.
 func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
-	s.sendLines(w, r, func(line func(any)) {
+	s.runVerify(w, r, func(line func(any)) any {
 		result, err := s.cfg.Group.Verify(
 			r.Context(),
 			func(entry, last uint64) { line(VerifyLine{Entry: entry, Last: last}) },
 		)
 		if err != nil {
 			_, f := FailureOf(err)
-			line(VerifyLine{Failure: &f})
-			return
+			return VerifyLine{Failure: &f}
 		}
 		if result.Nodes == nil {
 			result.Nodes = []string{}
@@ -261,25 +261,31 @@ func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
 		if result.Differences == nil {
 			result.Differences = []cluster.Difference{}
 		}
-		line(VerifyLine{Result: &result})
+		return VerifyLine{Result: &result}
 	})
 }
 
-// sendLines answers with a line of JSON for each call of line. A comparison may take hours, so it reports
-// its progress, and extends the write deadline. Only one runs at a time, because it reads all disks.
-func (s *Server) sendLines(w http.ResponseWriter, r *http.Request, write func(line func(any))) {
+// runVerify runs a verification, which may take hours. work sends its progress with line, and returns the
+// last line. Only one runs at a time, because it reads all data. A client that has the last line can
+// start the next one.
+func (s *Server) runVerify(w http.ResponseWriter, r *http.Request, work func(line func(any)) any) {
 	if _, err := body(w, r); err != nil {
 		s.fail(w, err)
 		return
 	}
 	select {
 	case s.verifies <- struct{}{}:
-		defer func() { <-s.verifies }()
 	default:
-		s.fail(w, fail(CodeBusy, "another comparison of the nodes is running"))
+		s.fail(w, fail(CodeBusy, "another comparison of the nodes or verification of the archive is running"))
 		return
 	}
-	s.writeLines(w, write)
+	release := sync.OnceFunc(func() { <-s.verifies })
+	defer release()
+	s.writeLines(w, func(line func(any)) {
+		last := work(line)
+		release()
+		line(last)
+	})
 }
 
 // writeLines answers with a line of JSON for each call of line, without a time limit.

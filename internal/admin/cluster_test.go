@@ -237,3 +237,36 @@ func TestVerifyIsBounded(t *testing.T) {
 		t.Errorf("ended with %v", err)
 	}
 }
+
+// watched calls wrote for each write of a response.
+type watched struct {
+	*httptest.ResponseRecorder
+	wrote func(b []byte)
+}
+
+func (w watched) Write(b []byte) (int, error) {
+	w.wrote(b)
+	return w.ResponseRecorder.Write(b)
+}
+
+// TestVerifyAgain: a client that has the last line is not refused as busy, after a result and after a failure.
+func TestVerifyAgain(t *testing.T) {
+	for _, failure := range []error{nil, cluster.ErrClosed} {
+		s := newServerFor(t, sample(), exporter{}, &group{
+			verify: func(context.Context, func(entry, last uint64)) (cluster.Verified, error) {
+				return cluster.Verified{}, failure
+			},
+		})
+		r := httptest.NewRequest("POST", "http://127.0.0.1:8307/api/v1/cluster/verify", strings.NewReader("{}"))
+		Authorize(r, testToken)
+		r.Header.Set("Content-Type", asJSON)
+		var next []int
+		first := watched{httptest.NewRecorder(), func([]byte) {
+			next = append(next, send(s, "POST", "/api/v1/cluster/verify", asJSON, "{}").Code)
+		}}
+		s.Handler().ServeHTTP(first, r)
+		if first.Code != 200 || len(next) != 1 || next[0] != 200 {
+			t.Errorf("got %d %s, and then %v", first.Code, first.Body, next)
+		}
+	}
+}

@@ -111,7 +111,7 @@ type Server struct {
 	responses chan struct{} // has one token for each response with a part of the binlog
 	searches  chan struct{} // has one token for each running search
 	exports   chan struct{} // has one token for each running export
-	verifies  chan struct{} // has a token while a comparison of the nodes runs, which reads all disks
+	verifies  chan struct{} // has a token while the nodes or the archive are verified
 	balanced  struct {      // cached answers of isReplica
 		sync.Mutex
 		at       time.Time
