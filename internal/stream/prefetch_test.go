@@ -29,10 +29,20 @@ type prefetchFile struct {
 	fs *prefetchFS
 }
 
-func (f prefetchFile) Prefetch(from, to int64) io.ReadCloser {
+func (f prefetchFile) Bypass(int64) vfs.Uncached {
 	f.fs.begun.Add(1)
-	return io.NopCloser(io.NewSectionReader(f, from, to-from))
+	return views{f}
 }
+
+type views struct{ io.ReaderAt }
+
+func (v views) View(off int64, n int) ([]byte, error) {
+	b := make([]byte, n)
+	_, err := v.ReadAt(b, off)
+	return b, err
+}
+
+func (views) Close() {}
 
 // TestPrefetch: only huge transactions bypass the page cache.
 func TestPrefetch(t *testing.T) {

@@ -40,7 +40,7 @@ type Reader struct {
 type Chunk struct {
 	File string
 	Pos  uint64 // of the first byte
-	// Data is valid until the next call of Next. Do not change it. It holds whole events, with one
+	// Data is valid until the next call of Next or Close. Do not change it. It holds whole events, with one
 	// exception: an event larger than binlog.MaxWhole may continue in the next chunk. The first
 	// part then has at least MaxWhole bytes.
 	Data []byte

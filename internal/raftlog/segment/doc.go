@@ -72,6 +72,6 @@
 // # Concurrency
 //
 // Calls that write exclude one another. Any number of Readers run beside them, each used by one
-// goroutine at a time. The package starts no goroutines, but a Reader may use a
-// [vfs.Prefetcher], which runs until the end of the segment or until the Reader is closed.
+// goroutine at a time. The only goroutine of the package is that of a Reader that prefetches. It
+// runs until the end of the segment, or until the Reader is closed.
 package segment

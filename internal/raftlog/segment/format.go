@@ -203,6 +203,11 @@ func decodeRecord(b []byte, id uint64, off int64) (record, error) {
 	return r, nil
 }
 
+// matches verifies the payload's checksum. b is the whole record.
+func (r *record) matches(b []byte) bool {
+	return checksum(b[recordHeader+int(r.dataLen):]) == r.payloadSum
+}
+
 // castagnoli is the standard library's table. MakeTable returns the same one each time.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/iotest"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,13 +14,14 @@ import (
 	"kingbus/test/kit/memfs"
 )
 
-// prefetchFS has files that prefetch their whole range at once, so they miss every later write.
+// prefetchFS has files whose views are from a copy, so they miss every later write.
 type prefetchFS struct {
 	vfs.FS
 	t         *testing.T
 	failAfter int // bytes; 0 if prefetching does not fail
 	open      atomic.Int32
 	begun     atomic.Int32
+	read      atomic.Int64 // bytes of all views of closed files
 }
 
 func (fs *prefetchFS) Open(name string) (vfs.File, error) {
@@ -37,30 +37,41 @@ type prefetchFile struct {
 	fs *prefetchFS
 }
 
-func (f prefetchFile) Prefetch(from, to int64) io.ReadCloser {
+func (f prefetchFile) Bypass(int64) vfs.Uncached {
 	if f.fs.open.Add(1) > 1 {
 		f.fs.t.Error("two readers prefetch at the same time")
 	}
 	f.fs.begun.Add(1)
-	b := make([]byte, to-from)
-	n, err := f.ReadAt(b, from)
-	if f.fs.failAfter > 0 && n > f.fs.failAfter {
-		n, err = f.fs.failAfter, syscall.EIO
-	}
-	if err == nil {
-		err = io.EOF
-	}
-	return prefetched{io.MultiReader(bytes.NewReader(b[:n]), iotest.ErrReader(err)), f.fs}
+	size, _ := f.Size() // without it, the first view fails
+	b := make([]byte, size)
+	n, _ := f.ReadAt(b, 0)
+	return &views{fs: f.fs, file: b[:n]}
 }
 
-type prefetched struct {
-	io.Reader
-	fs *prefetchFS
+// views destroys each view as soon as that is no longer valid.
+type views struct {
+	fs   *prefetchFS
+	file []byte
+	read int
+	lent [2][]byte
 }
 
-func (p prefetched) Close() error {
-	p.fs.open.Add(-1)
-	return nil
+func (v *views) View(off int64, n int) ([]byte, error) {
+	clear(v.lent[0])
+	v.lent = [2][]byte{v.lent[1]}
+	v.read += n
+	if int(off)+n > len(v.file) || n > vfs.MaxView || v.fs.failAfter > 0 && v.read > v.fs.failAfter {
+		return nil, syscall.EIO
+	}
+	v.lent[1] = bytes.Clone(v.file[off:][:n])
+	return v.lent[1], nil
+}
+
+func (v *views) Close() {
+	clear(v.lent[0])
+	clear(v.lent[1])
+	v.fs.read.Add(int64(v.read))
+	v.fs.open.Add(-1)
 }
 
 // The log of these tests has two sealed segments of 8 entries, and an active one.
@@ -140,10 +151,40 @@ func TestPrefetchAmongReaders(t *testing.T) {
 // TestPrefetchFails: the reader continues with the file.
 func TestPrefetchFails(t *testing.T) {
 	l, fs := prefetchLog(t)
-	fs.failAfter = prefetchEntry * 3 / 2
+	fs.failAfter = prefetchEntry * 5 / 2
 	wantRead(t, fromStart(t, l), 1, prefetchLast, 1)
 	if fs.begun.Load() == 0 {
 		t.Error("nothing was prefetched")
+	}
+}
+
+// TestPrefetchSizes: entries of any size arrive whole, also those that fit into no view. The disk is not read
+// much more than once.
+func TestPrefetchSizes(t *testing.T) {
+	for _, sizes := range [][]int{
+		{prefetchEntry}, {600 << 10}, {20_000}, {0, 1, 700 << 10, 5000, prefetchEntry},
+		{vfs.MaxView - 2*recordHeader}, {prefetchEntry, prefetchEntry, vfs.MaxView, 100},
+	} {
+		fs := &prefetchFS{FS: memfs.New(1), t: t}
+		l, _ := mustOpen(t, fs, Options{SegmentBytes: 16 << 20})
+		var written []Entry
+		total := 0
+		for i := uint64(1); total < 20<<20; i++ {
+			e := entry(i, 1, sizes[int(i)%len(sizes)])
+			written, total = append(written, e), total+len(e.Payload)
+		}
+		if _, err := l.Append(written); err != nil {
+			t.Fatal(err)
+		}
+		r := fromStart(t, l)
+		for _, want := range written {
+			if e, _, err := r.Next(); err != nil || !same(e, want) {
+				t.Fatalf("%v: got entry %d (%v), want %d", sizes, e.Index, err, want.Index)
+			}
+		}
+		if read := fs.read.Load(); read == 0 || read > int64(total) || fs.open.Load() != 0 {
+			t.Errorf("%v: %d of %d bytes were prefetched, and %d files are open", sizes, read, total, fs.open.Load())
+		}
 	}
 }
 

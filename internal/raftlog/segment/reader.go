@@ -112,7 +112,7 @@ func (r *Reader) Close() {
 }
 
 // Next returns the next entry and its location, after verifying all checksums. The slices of the
-// entry are valid until the next call.
+// entry are valid until the next call, or until Close.
 //
 // io.EOF means that nothing more has been written yet; call Next again later. If a checksum does
 // not match, the error is a *CorruptError. Every later call reads the disk again, so it succeeds
@@ -125,7 +125,7 @@ func (r *Reader) Next() (Entry, Location, error) {
 		if err == nil {
 			b, err = r.peek(int(rec.size()), readBuffer)
 		}
-		if err == nil && checksum(b[recordHeader+int(rec.dataLen):]) != rec.payloadSum {
+		if err == nil && r.prefetch.file == nil && !rec.matches(b) {
 			err = errPayloadSum
 		}
 		if err != nil {
@@ -187,6 +187,7 @@ func (r *Reader) header(want int) (record, error) {
 			return record{}, err
 		}
 	}
+	r.takePrefetched()
 	b, err := r.peek(recordHeader, want)
 	if err != nil {
 		return record{}, err
@@ -281,7 +282,9 @@ func (r *Reader) fill(n, want int) ([]byte, error) {
 		}
 	}
 	end = int(min(int64(end), r.limit-r.off))
-	m, err := r.readFile(b[have:end], r.off+int64(have))
+	r.beginRead()
+	r.prefetch.alone += int64(end - have)
+	m, err := (&blocks{f: r.file}).ReadAt(b[have:end], r.off+int64(have))
 	b = b[:have+m]
 	r.buf, r.base = b, r.off
 	if len(b) < n {

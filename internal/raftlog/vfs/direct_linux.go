@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"unsafe"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 )
 
@@ -20,12 +21,13 @@ const (
 // direct writes whole blocks of a file to the disk past the page cache (O_DIRECT). This halves the
 // CPU time of large writes, and saves much more where the kernel has to find free memory first.
 //
-// The data is copied to one huge page first. The disks of some virtual machines take only one piece
+// The data is copied to a huge page first. The disks of some virtual machines take only one piece
 // of contiguous memory per request, and pieces of 4 KiB make them half as fast.
 type direct struct {
 	fd      int
 	buf     []byte // starts at a multiple of hugePage; nil if the file is not open
 	mapped  []byte // contains buf
+	turn    int    // the half of buf that is in use
 	refused bool   // the filesystem cannot do it
 }
 
@@ -34,29 +36,35 @@ func (d *direct) open(fd int) bool {
 	if d.buf != nil || d.refused {
 		return !d.refused
 	}
-	opened, err := openDirect(fd, unix.O_WRONLY, 1)
+	opened, err := openDirect(fd, unix.O_WRONLY)
 	*d = opened
 	d.refused = err != nil
 	return !d.refused
 }
 
-// openDirect opens a file again for direct I/O, with a buffer of the given number of huge pages.
-func openDirect(fd, mode, pages int) (direct, error) {
+// openDirect opens a file again for direct I/O, with a buffer of two huge pages.
+func openDirect(fd, mode int) (direct, error) {
 	// Unlike the name, this path also leads to a file that was renamed.
 	path := fmt.Sprintf("/proc/self/fd/%d", fd)
 	again, err := unix.Open(path, mode|unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return direct{}, err
 	}
-	mapped, err := unix.Mmap(-1, 0, (pages+1)*hugePage, unix.PROT_READ|unix.PROT_WRITE,
+	mapped, err := unix.Mmap(-1, 0, 3*hugePage, unix.PROT_READ|unix.PROT_WRITE,
 		unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		return direct{}, errors.Join(err, unix.Close(again))
 	}
 	skip := -uintptr(unsafe.Pointer(&mapped[0])) % hugePage
-	buf := mapped[skip:][:pages*hugePage]
+	buf := mapped[skip:][:2*hugePage]
 	_ = unix.Madvise(buf, unix.MADV_HUGEPAGE) // small pages work, too
 	return direct{fd: again, buf: buf, mapped: mapped}, nil
+}
+
+// nextPage returns the two huge pages in turn.
+func (d *direct) nextPage() []byte {
+	d.turn = 1 - d.turn
+	return d.buf[d.turn*hugePage:][:hugePage:hugePage]
 }
 
 func (d *direct) close() {
@@ -67,13 +75,14 @@ func (d *direct) close() {
 	*d = direct{refused: true}
 }
 
-// writeDirect is WritevAt for large writes. The blocks at both ends that are written only in part go
-// through the page cache. The kernel keeps the two ways consistent.
+// writeDirect is WritevAt for large writes. It fills one huge page while the disk takes the other.
+// The writes follow each other, and none begins after an error.
 func (f *osFile) writeDirect(bufs [][]byte, off int64) (total int, err error) {
-	buf := f.direct.buf
-	done := 0 // bytes of bufs[0] that are written
-	for len(bufs) > 0 {
-		begin := int(off % blockSize)
+	var writing errgroup.Group
+	done := 0 // bytes of bufs[0] that are copied
+	for at := off; ; {
+		buf := f.direct.nextPage()
+		begin := int(at % blockSize)
 		end := begin
 		for len(bufs) > 0 && end < len(buf) {
 			n := copy(buf[end:], bufs[0][done:])
@@ -82,25 +91,42 @@ func (f *osFile) writeDirect(bufs [][]byte, off int64) (total int, err error) {
 				bufs, done = bufs[1:], 0
 			}
 		}
-		head := min(end, (begin+blockSize-1)/blockSize*blockSize)
-		tail := max(head, end/blockSize*blockSize)
-		for _, part := range []struct {
-			p     []byte
-			write func([]byte, int64) (int, error)
-		}{
-			{buf[begin:head], f.WriteAt},
-			{buf[head:tail], f.writeBlocks},
-			{buf[tail:end], f.WriteAt},
-		} {
-			if len(part.p) == 0 {
-				continue
-			}
-			n, err := part.write(part.p, off)
+		at += int64(end - begin)
+		if err := writing.Wait(); err != nil {
+			return total, err
+		}
+		write := func() error {
+			n, err := f.writePage(buf[:end], begin, off+int64(total))
 			total += n
-			off += int64(n)
-			if err != nil {
-				return total, err
-			}
+			return err
+		}
+		if len(bufs) == 0 {
+			err := write()
+			return total, err
+		}
+		writing.Go(write)
+	}
+}
+
+// writePage writes page[begin:] at off. The blocks at both ends that are written only in part go
+// through the page cache. The kernel keeps the two ways consistent.
+func (f *osFile) writePage(page []byte, begin int, off int64) (total int, err error) {
+	head := min(len(page), (begin+blockSize-1)/blockSize*blockSize)
+	tail := max(head, len(page)/blockSize*blockSize)
+	for _, part := range []struct {
+		p     []byte
+		write func([]byte, int64) (int, error)
+	}{
+		{page[begin:head], f.WriteAt},
+		{page[head:tail], f.writeBlocks},
+		{page[tail:], f.WriteAt},
+	} {
+		if len(part.p) == 0 {
+			continue
+		}
+		n, err := part.write(part.p, off+int64(total))
+		if total += n; err != nil {
+			return total, err
 		}
 	}
 	return total, nil

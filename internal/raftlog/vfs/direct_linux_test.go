@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"kingbus/test/kit/need"
@@ -19,7 +20,7 @@ func TestDirect(t *testing.T) {
 	for name, prepare := range map[string]func(*direct){
 		"direct":                         func(*direct) {},
 		"refused when the file opens":    func(d *direct) { d.refused = true },
-		"refused when the write happens": func(d *direct) { d.buf = d.buf[1 : 1+hugePage-blockSize] }, // an odd address
+		"refused when the write happens": func(d *direct) { d.buf = d.buf[1 : 1+2*hugePage] }, // an odd address
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := createDirect(t)
@@ -54,6 +55,19 @@ func TestDirect(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestDirectFails: the error of an early page is returned, and no later page is written.
+func TestDirectFails(t *testing.T) {
+	f := createDirect(t)
+	fd := f.direct.fd
+	f.direct.fd = -1
+	n, err := f.WritevAt([][]byte{randomData(3 * hugePage)}, blockSize-10)
+	f.direct.fd = fd
+	size, _ := f.Size()
+	if !errors.Is(err, syscall.EBADF) || n != 10 || size != blockSize {
+		t.Errorf("%d bytes were written, and the file has %d: %v", n, size, err)
 	}
 }
 

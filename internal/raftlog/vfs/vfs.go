@@ -91,12 +91,23 @@ type File interface {
 	Close() error
 }
 
-// Prefetcher is a File that can read ahead of its caller, past the page cache.
-type Prefetcher interface {
-	// Prefetch returns the bytes between two offsets. It returns nil if they seem to be in the page
-	// cache, or if the filesystem cannot bypass it. Only one goroutine may use the result, and must
-	// close it. Until then, the result holds 4 MiB of memory. It may miss later writes.
-	Prefetch(from, to int64) io.ReadCloser
+// Bypasser is a File that can be read past the page cache.
+type Bypasser interface {
+	// Bypass opens the file for such reads. It returns nil if the page cache has the byte at probe, or
+	// if the filesystem cannot bypass the cache.
+	Bypass(probe int64) Uncached
+}
+
+// MaxView is the largest number of bytes that [Uncached] reads at once: a huge page without a block.
+const MaxView = 2<<20 - 4<<10
+
+// Uncached reads a file past the page cache. It holds 4 MiB of memory until Close. Only one goroutine
+// at a time may use it.
+type Uncached interface {
+	// View returns n bytes at off, without copying them. They stay valid during the next call, and no
+	// longer. To touch them after Close crashes the process.
+	View(off int64, n int) ([]byte, error)
+	Close()
 }
 
 // WriteFile writes data to the file name, durably. After a crash, the file has either its old or
