@@ -83,6 +83,7 @@ func (r *Reader) Close() {
 		_ = r.in.from.Close() // always nil
 		r.in.from = nil
 	}
+	r.in.data, r.undone.data, r.event.Data = nil, nil, nil // the bytes belonged to r.in.from
 	if r.payload != nil {
 		r.payload.Close()
 		r.payload = nil

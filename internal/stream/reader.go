@@ -449,6 +449,7 @@ func (r *Reader) Close() error {
 	r.s.reading.Store(int32(len(r.s.readers)))
 	r.closed = true
 	r.s.mu.Unlock()
+	r.first = nil // its bytes may belong to the disk reader
 	r.closeDisk()
 	return nil
 }

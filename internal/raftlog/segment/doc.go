@@ -73,5 +73,5 @@
 //
 // Calls that write exclude one another. Any number of Readers run beside them, each used by one
 // goroutine at a time. The only goroutine of the package is that of a Reader that prefetches. It
-// runs until the end of the segment, or until the Reader is closed.
+// ends at the latest with the segment, or when the Reader is closed.
 package segment

@@ -3,8 +3,8 @@ package segment
 import "kingbus/internal/raftlog/vfs"
 
 // AllowPrefetch sets whether the Reader may begin to read ahead past the page cache. That suits many
-// bytes that are rarely read twice: filling the cache costs more than sending them does. A prefetch
-// that has begun continues to the end of its segment.
+// bytes that are rarely read twice: filling the cache costs more than sending them does. It does not
+// end a prefetch that has begun.
 //
 // The Reader still uses the cache if that has the bytes. It also does so while other Readers read,
 // because each of them would otherwise read the disk.

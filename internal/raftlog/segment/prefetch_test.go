@@ -199,6 +199,19 @@ func TestPrefetchTruncated(t *testing.T) {
 	wantRead(t, r, 13, prefetchLast, 2)
 }
 
+// TestPrefetchEnds: a reader that cannot continue lets another one prefetch, even before it is closed.
+func TestPrefetchEnds(t *testing.T) {
+	l, fs := prefetchLog(t)
+	r := fromStart(t, l)
+	wantRead(t, r, 1, 11, 1)
+	fs.want(2, 1)
+	fill(t, l, 10, 10, 2, 100)
+	if _, _, err := r.Next(); !errors.Is(err, ErrTruncated) {
+		t.Fatalf("got %v, want ErrTruncated", err)
+	}
+	fs.want(2, 0)
+}
+
 // TestPrefetchCorrupt: prefetched bytes are checked, and are not used again after a repair.
 func TestPrefetchCorrupt(t *testing.T) {
 	l, fs := prefetchLog(t)

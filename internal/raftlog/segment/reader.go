@@ -143,7 +143,7 @@ func (r *Reader) Next() (Entry, Location, error) {
 	}
 }
 
-// Skip is like Next, but does not read or verify the payload. Data is valid until the next call.
+// Skip is like Next, but does not read or verify the payload. Data is valid as long as an entry is.
 func (r *Reader) Skip() (Record, Location, error) {
 	for {
 		want := readBuffer
@@ -184,6 +184,7 @@ func (r *Reader) header(want int) (record, error) {
 	}
 	if r.off >= r.limit || r.truncations != r.l.truncations.Load() {
 		if err := r.refresh(); err != nil {
+			r.stopPrefetch() // the caller may wait long before it reads again
 			return record{}, err
 		}
 	}

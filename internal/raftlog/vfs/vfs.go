@@ -94,7 +94,7 @@ type File interface {
 // Bypasser is a File that can be read past the page cache.
 type Bypasser interface {
 	// Bypass opens the file for such reads. It returns nil if the page cache has the byte at probe, or
-	// if the filesystem cannot bypass the cache.
+	// if such reads are not possible.
 	Bypass(probe int64) Uncached
 }
 
@@ -104,8 +104,8 @@ const MaxView = 2<<20 - 4<<10
 // Uncached reads a file past the page cache. It holds 4 MiB of memory until Close. Only one goroutine
 // at a time may use it.
 type Uncached interface {
-	// View returns n bytes at off, without copying them. They stay valid during the next call, and no
-	// longer. To touch them after Close crashes the process.
+	// View returns n bytes at off, without copying them. n must not exceed MaxView. The last two views
+	// are valid, until the next call begins. To touch one after Close crashes the process.
 	View(off int64, n int) ([]byte, error)
 	Close()
 }
