@@ -125,7 +125,8 @@ func (f *osFile) writePage(page []byte, begin int, off int64) (total int, err er
 			continue
 		}
 		n, err := part.write(part.p, off+int64(total))
-		if total += n; err != nil {
+		total += n
+		if err != nil {
 			return total, err
 		}
 	}
