@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"kingbus/internal/mysql/dialer"
@@ -173,16 +174,18 @@ func (n Network) dial(ctx context.Context, d *dialer.Dialer, s Server, limit tim
 // otherHello is the error of crypto/tls for the answer to another client. It has no type.
 const otherHello = "server did not echo the legacy session ID"
 
-// mixedUp reports whether a login has failed because the server sent something out of place. After the
+// mixedUp reports whether a login has failed because the server has mixed up two connections. After the
 // connection of a client was killed, MySQL can send the rest of its answer to the next client, which
-// has the same file descriptor. kingbus kills connections while applications connect again.
+// has the same file descriptor. The killed thread can also read that client's bytes, and the server then
+// ends the login. kingbus kills connections while applications connect again.
 func mixedUp(err error) bool {
 	var alert *net.OpError
 	var record tls.RecordHeaderError
 	var sequence *wire.SequenceError
 	var size *wire.TooLargeError
 	return errors.Is(err, wire.ErrMalformed) || errors.As(err, &sequence) || errors.As(err, &size) ||
-		errors.As(err, &record) ||
+		errors.As(err, &record) || errors.Is(err, syscall.EPIPE) ||
+		wire.IsCode(err, wire.ErHandshake, wire.ErNetPacketsOutOfOrder) ||
 		errors.As(err, &alert) && strings.HasSuffix(alert.Op, " error") || // "remote error" and "local error" of TLS
 		err != nil && strings.Contains(err.Error(), otherHello)
 }

@@ -1,6 +1,7 @@
 package mysqlctl
 
 import (
+	"context"
 	"crypto/tls"
 	"io"
 	"net"
@@ -54,6 +55,29 @@ func TestMixedUpLogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = c.Close()
+}
+
+// TestStolenLogin: the server has missed a part of the login, and has closed the connection before the
+// client writes the rest. The second login works.
+func TestStolenLogin(t *testing.T) {
+	_, s := startManaged(t, mysqltest.Options{})
+	dials := 0
+	network := Network(func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, network, address)
+		dials++
+		if err == nil && dials == 1 {
+			err = c.(*net.TCPConn).CloseWrite() // each write now fails with EPIPE
+		}
+		return c, err
+	})
+	c, err := network.Dial(t.Context(), s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = c.Close()
+	if dials != 2 {
+		t.Errorf("%d connections, want 2", dials)
+	}
 }
 
 // TestOtherHello: the server's side of a TLS handshake belongs to another client.
