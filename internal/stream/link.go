@@ -228,7 +228,7 @@ func (l *Link) Rotate(ctx context.Context, name, sourceName string) error {
 }
 
 // Buffer returns a buffer for a run, with arbitrary content. It has room for a run of MaxRun and
-// one more event of 16 KiB. Append also accepts runs in other buffers.
+// binlog.MaxWhole more bytes. Append also accepts runs in other buffers.
 func (l *Link) Buffer() []byte { return l.s.spare.get() }
 
 // Append proposes a run and its summary. A run consists of RunHeader free bytes, then raw events of

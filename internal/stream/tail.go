@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 )
 
@@ -80,11 +81,11 @@ func (t *tail) peek(index uint64) []byte {
 }
 
 const (
-	// runBuffer is the capacity of a run's buffer in bytes. The last event of a run may exceed
-	// MaxRun a little.
-	runBuffer = RunHeader + MaxRun + 16<<10
-	// maxSpare limits how many unused buffers are kept.
-	maxSpare = 8
+	// runBuffer is the capacity of a run's buffer in bytes. The last event of a run, or its first part,
+	// may begin just before MaxRun.
+	runBuffer = RunHeader + MaxRun + binlog.MaxWhole + SummaryRoom
+	// maxSpare limits how many unused buffers are kept. One sync can free as many as were in flight.
+	maxSpare = 16
 )
 
 // buffers holds run buffers for reuse. The runtime clears each new buffer, which costs more than

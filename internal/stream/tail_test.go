@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 )
 
@@ -61,5 +62,30 @@ func TestTailSpare(t *testing.T) {
 		if cap(b) > 2*runBuffer {
 			t.Errorf("a buffer of %d bytes is kept", cap(b))
 		}
+	}
+}
+
+// TestSteadyIngest: ingest needs no new buffers, even if one sync commits all 16 MiB that are in flight,
+// and each run has the largest size.
+func TestSteadyIngest(t *testing.T) {
+	const batch = 16
+	var spare buffers
+	tail := tail{limit: batch * MaxRun, spare: &spare}
+	largest := make([]byte, RunHeader+MaxRun-1+binlog.MaxWhole+SummaryRoom)
+	seen := map[*byte]bool{}
+	for range 10 {
+		var flying [][]byte
+		for range batch {
+			b := spare.get()
+			run := append(b[:0], largest...)
+			seen[&b[0]], seen[&run[0]] = true, true
+			flying = append(flying, run)
+		}
+		for _, run := range flying {
+			tail.add(cluster.Entry{Payload: run})
+		}
+	}
+	if len(seen) > 2*batch {
+		t.Errorf("%d buffers, want at most %d for the tail and one batch", len(seen), 2*batch)
 	}
 }
