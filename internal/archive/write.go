@@ -289,7 +289,12 @@ type packer struct {
 	begun  bool
 }
 
-func (p *packer) Write(b []byte) (int, error) { return p.out.Write(b) }
+// Write lets other goroutines run first. Compression rarely blocks, so Go would preempt it only after
+// 10 ms. With few CPUs, the log's writer would wait that long after each system call.
+func (p *packer) Write(b []byte) (int, error) {
+	runtime.Gosched()
+	return p.out.Write(b)
+}
 
 // frame ends the last frame and begins another. It returns where that begins.
 func (p *packer) frame() (offset int64, err error) {
