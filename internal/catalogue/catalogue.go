@@ -43,6 +43,7 @@ type Reader interface {
 	Head() (format, previous []byte, err error)
 	Next() (stream.Chunk, error)
 	Cached() bool
+	ReadOnce()
 	Leave() error
 	Close() error
 }

@@ -18,6 +18,7 @@ type reader struct {
 	disk    *stream.Reader // nil while it reads from the archive
 	at      *cursor        // nil while it reads from the disk
 	start   binlog.Position
+	once    bool // see ReadOnce
 
 	// In the archive. The first n bytes of b are those at pos, of which the last chunk had some.
 	file             archive.File
@@ -82,6 +83,9 @@ func (r *reader) Head() (format, previous []byte, err error) {
 // Cached implements Reader.
 func (r *reader) Cached() bool { return r.disk != nil && r.disk.Cached() }
 
+// ReadOnce implements Reader.
+func (r *reader) ReadOnce() { r.once = true }
+
 // Leave implements Reader.
 func (r *reader) Leave() error {
 	if r.disk != nil {
@@ -100,6 +104,9 @@ func (r *reader) Close() error {
 func (r *reader) Next() (stream.Chunk, error) {
 	for {
 		if r.disk != nil {
+			if r.once {
+				r.disk.ReadOnce()
+			}
 			c, err := r.disk.Next()
 			if !errors.Is(err, stream.ErrPurgedAway) {
 				return c, err

@@ -99,11 +99,6 @@ type eventsEntry struct {
 	summary []byte // nil with version 1
 }
 
-// endsInTransaction reports whether the summary says that a transaction is open after the events.
-func (e eventsEntry) endsInTransaction() bool {
-	return e.summary != nil && e.summary[0]&flagBoundary == 0
-}
-
 func parseEvents(p []byte) (e eventsEntry, err error) {
 	if len(p) < eventsHeaderSize {
 		return eventsEntry{}, fmt.Errorf("events entry of %d bytes is too short", len(p))

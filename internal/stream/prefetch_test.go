@@ -1,11 +1,13 @@
 package stream
 
 import (
+	"bytes"
 	"io"
 	"slices"
 	"sync/atomic"
 	"testing"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
 )
@@ -44,7 +46,7 @@ func (v views) View(off int64, n int) ([]byte, error) {
 
 func (views) Close() {}
 
-// TestPrefetch: only huge transactions bypass the page cache.
+// TestPrefetch: only a reader that reads once bypasses the page cache, with transactions of any size.
 func TestPrefetch(t *testing.T) {
 	fs := &prefetchFS{FS: memfs.New(1)}
 	r := newRig(t, fs)
@@ -61,19 +63,30 @@ func TestPrefetch(t *testing.T) {
 		}
 		r.wait()
 	}
-	want := func(what string, prefetches bool) {
-		t.Helper()
-		if n := fs.begun.Swap(0); n > 0 != prefetches {
-			t.Errorf("%s: %d prefetches", what, n)
-		}
+	for range 8 {
+		transaction(MaxRun / 2)
 	}
-	for range 3 {
-		transaction(hugeTransaction / 2)
-	}
+	transaction(8 * MaxRun)
 	r.check()
-	want("smaller transactions", false)
+	if n := fs.begun.Load(); n != 0 {
+		t.Errorf("%d prefetches without ReadOnce", n)
+	}
 
-	transaction(hugeTransaction + 4*MaxRun)
-	r.check()
-	want("a huge transaction", true)
+	name := r.s.Status().End.File
+	reader, err := r.s.SeekPosition(name, binlog.MagicSize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = reader.Close() }()
+	reader.ReadOnce()
+	var got bytes.Buffer
+	if err := Write(t.Context(), name, reader.Next, &got); err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(got.Bytes()[binlog.MagicSize:], r.want[name]) {
+		t.Error("the bytes differ from those that were appended")
+	}
+	if fs.begun.Load() == 0 {
+		t.Error("no prefetch after ReadOnce")
+	}
 }

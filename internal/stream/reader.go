@@ -31,7 +31,7 @@ type Reader struct {
 	finished departures
 	// first is a chunk that a seek has already read.
 	first  *Chunk
-	open   int  // bytes that were read of a transaction that has not ended
+	once   bool // see ReadOnce
 	yields bool // guarded by s.mu: see Yield
 	closed bool // guarded by s.mu
 }
@@ -299,10 +299,6 @@ func (r *Reader) Next() (Chunk, error) {
 					e.Index, h.file, h.pos, r.file, r.pos)
 			}
 			r.pos += uint64(len(h.events))
-			r.open += len(h.events)
-			if !h.endsInTransaction() {
-				r.open = 0
-			}
 			if r.reached != r.file {
 				r.s.mu.Lock()
 				r.finished = r.finished.with(r.reached, time.Now())
@@ -366,9 +362,9 @@ func (r *Reader) entry() (e cluster.Entry, more bool, err error) {
 	return e, r.next <= end, nil
 }
 
-// hugeTransaction is the size in bytes after which the rest of a transaction may be read past the
-// page cache. Replicas get a transaction only when it has ended, so they all wait for that read.
-const hugeTransaction = 16 << 20
+// ReadOnce declares that the caller will not read the same events again. The reader may then bypass
+// the page cache: see segment.Reader.AllowPrefetch.
+func (r *Reader) ReadOnce() { r.once = true }
 
 // readDisk reads entry r.next. It skips entries between r.at and r.next.
 func (r *Reader) readDisk() (cluster.Entry, error) {
@@ -379,7 +375,7 @@ func (r *Reader) readDisk() (cluster.Entry, error) {
 		}
 		r.disk = d
 	}
-	r.disk.AllowPrefetch(r.open >= hugeTransaction)
+	r.disk.AllowPrefetch(r.once)
 	for {
 		stored, at, err := r.disk.Next()
 		if err != nil {

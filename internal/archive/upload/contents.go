@@ -44,6 +44,7 @@ func (t *term) open(file string, span archive.Span) (io.ReadCloser, error) {
 		return nil, err
 	}
 	r.Yield() // an archive that hangs must not fill the disk
+	r.ReadOnce()
 	c := &contents{r: r, file: file, left: span.To - span.From}
 	if span.From == 0 {
 		c.rest, c.left = []byte(binlog.Magic), c.left-binlog.MagicSize

@@ -36,6 +36,7 @@ type fileReader struct {
 }
 
 func (r *fileReader) Start() binlog.Position { return binlog.Position{File: "b.000001", Pos: r.pos} }
+func (r *fileReader) ReadOnce()              {}
 func (r *fileReader) Cached() bool           { return true }
 func (r *fileReader) Leave() error           { return nil }
 func (r *fileReader) Close() error           { return nil }

@@ -255,6 +255,7 @@ func (d *Dump) send(ctx context.Context) error {
 		return err
 	}
 	d.client.Served()
+	from.ReadOnce()
 	return d.run(ctx, from)
 }
 

@@ -89,6 +89,7 @@ type fileReader struct {
 }
 
 func (r *fileReader) Start() binlog.Position { return binlog.Position{File: onlyFile, Pos: r.start} }
+func (r *fileReader) ReadOnce()              {}
 func (r *fileReader) Cached() bool           { return false }
 func (r *fileReader) Leave() error           { return nil }
 func (r *fileReader) Close() error           { return nil }

@@ -138,6 +138,8 @@ func (r *reader) Start() binlog.Position {
 }
 
 func (r *reader) Cached() bool { return true }
+
+func (r *reader) ReadOnce()    {}
 func (r *reader) Leave() error { return r.Close() }
 
 func (r *reader) Close() error {
