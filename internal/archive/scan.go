@@ -90,8 +90,8 @@ func (s *scanner) file() error {
 
 // event passes the next event on, which may have any size.
 func (s *scanner) event(head []byte) error {
-	h, err := binlog.ParseHeader(head)
-	if err != nil {
+	h := new(binlog.Header)
+	if err := h.Parse(head); err != nil {
 		return err
 	}
 	if s.frameIsFull() {
@@ -101,7 +101,8 @@ func (s *scanner) event(head []byte) error {
 			return err
 		}
 	}
-	if head, err = s.in.Peek(int(min(h.Length, binlog.MaxWhole))); err != nil {
+	head, err := s.in.Peek(int(min(h.Length, binlog.MaxWhole)))
+	if err != nil {
 		return err
 	}
 	c, err := s.note(h, head)
@@ -120,8 +121,8 @@ func (s *scanner) buffered() error {
 	b, _ := s.in.Peek(s.in.Buffered()) // never fails
 	n := 0
 	for len(b)-n >= binlog.HeaderSize && !s.frameIsFull() {
-		h, err := binlog.ParseHeader(b[n:])
-		if err != nil {
+		h := new(binlog.Header)
+		if err := h.Parse(b[n:]); err != nil {
 			return err
 		}
 		if uint64(h.Length) > uint64(len(b)-n) || isPrevious(h) {
@@ -150,13 +151,13 @@ func (s *scanner) frameIsFull() bool {
 	return s.Size-s.began >= frameSize && !s.tracker.InTransaction()
 }
 
-func isPrevious(h binlog.Header) bool {
+func isPrevious(h *binlog.Header) bool {
 	return h.Type == binlog.TypePreviousGTIDs || h.Type == binlog.TypeMariaGTIDList
 }
 
 // note adds an event to the description, and returns which checksum the event has. head is the
 // event, or at least binlog.MaxWhole bytes of it.
-func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
+func (s *scanner) note(h *binlog.Header, head []byte) (binlog.Checksum, error) {
 	effect, err := s.tracker.Next(head)
 	if err != nil {
 		return 0, err
@@ -165,7 +166,7 @@ func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
 	s.closed = h.Type == binlog.TypeRotate || h.Type == binlog.TypeStop
 	s.time(h)
 	c, _ := s.tracker.Checksum()
-	if err := s.transaction(effect, head, c); err != nil {
+	if err := s.transaction(&effect, head, c); err != nil {
 		return 0, err
 	}
 	if h.Type == binlog.TypeFormatDescription {
@@ -182,7 +183,7 @@ func (s *scanner) note(h binlog.Header, head []byte) (binlog.Checksum, error) {
 }
 
 // transaction adds the time of an event's transaction to the present frame.
-func (s *scanner) transaction(e binlog.Effect, head []byte, c binlog.Checksum) error {
+func (s *scanner) transaction(e *binlog.Effect, head []byte, c binlog.Checksum) error {
 	if e.Began || e.Header.Type.IsGTID() {
 		s.committed = time.Unix(int64(e.Header.Timestamp), 0)
 	}
@@ -210,7 +211,7 @@ func (s *scanner) endFrame() {
 	s.index, s.current = append(s.index, s.current), FrameIndex{}
 }
 
-func (s *scanner) time(h binlog.Header) {
+func (s *scanner) time(h *binlog.Header) {
 	if h.Timestamp == 0 || h.Timestamp == s.stamp {
 		return
 	}
@@ -225,7 +226,7 @@ func (s *scanner) time(h binlog.Header) {
 }
 
 // previous handles a PREVIOUS_GTIDS or GTID_LIST event, which must be parsed as a whole.
-func (s *scanner) previous(h binlog.Header, c binlog.Checksum) error {
+func (s *scanner) previous(h *binlog.Header, c binlog.Checksum) error {
 	if h.Length > maxPrevious {
 		return fmt.Errorf("%w: %s of %d bytes", binlog.ErrMalformed, h.Type, h.Length)
 	}

@@ -170,8 +170,8 @@ func (r *receiver) bare(ctx context.Context, before int) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return r.broken(err)
 	}
-	h, err := binlog.ParseHeader(head[min(before, len(head)):])
-	if err != nil {
+	var h binlog.Header
+	if err := h.Parse(head[min(before, len(head)):]); err != nil {
 		return r.malformed(err)
 	}
 	if n, last := r.conn.PacketRemaining(); n > before+int(h.Length) || last && n < before+int(h.Length) {
@@ -180,7 +180,7 @@ func (r *receiver) bare(ctx context.Context, before int) error {
 	if err := r.conn.Discard(uint64(before)); err != nil {
 		return r.broken(err)
 	}
-	return r.event(ctx, h)
+	return r.event(ctx, &h)
 }
 
 // observed handles a payload, and lets the hooks see it before and after.
@@ -310,7 +310,7 @@ func (r *receiver) malformedf(format string, args ...any) error {
 
 // tooNew returns the error for an event at the current position that not every node of the cluster
 // supports.
-func (r *receiver) tooNew(h binlog.Header) error {
+func (r *receiver) tooNew(h *binlog.Header) error {
 	p := &Problem{
 		Kind: KindUpgrade,
 		At:   binlog.Position{File: r.file, Pos: r.pos},
@@ -330,7 +330,7 @@ func (r *receiver) tooNew(h binlog.Header) error {
 }
 
 // event handles the event with the header h. The whole event is still unread.
-func (r *receiver) event(ctx context.Context, h binlog.Header) error {
+func (r *receiver) event(ctx context.Context, h *binlog.Header) error {
 	if r.plan.byDomain && r.passing() && h.LogPos != 0 && !h.Artificial() {
 		r.jump(h)
 	}
@@ -381,7 +381,7 @@ func (r *receiver) sum() binlog.Checksum {
 	return r.checksum
 }
 
-func (r *receiver) badChecksum(h binlog.Header) error {
+func (r *receiver) badChecksum(h *binlog.Header) error {
 	return fmt.Errorf("%w: the checksum of the %s event of %d bytes is wrong", binlog.ErrMalformed, h.Type, h.Length)
 }
 
@@ -401,7 +401,7 @@ func (r *receiver) fill(b []byte) error {
 }
 
 // whole handles an event that is stored in one piece.
-func (r *receiver) whole(ctx context.Context, h binlog.Header) error {
+func (r *receiver) whole(ctx context.Context, h *binlog.Header) error {
 	if h.Length > maxHead {
 		return r.malformedf("a %s event of %d bytes", h.Type, h.Length)
 	}
@@ -448,7 +448,7 @@ func (r *receiver) whole(ctx context.Context, h binlog.Header) error {
 	}
 	r.run.open.Add(h.Timestamp)
 	if r.numbers != nil {
-		if err := r.renumber(h, begin, eff); err != nil {
+		if err := r.renumber(*h, begin, eff); err != nil {
 			r.run.cutTo(begin)
 			return err
 		}
@@ -457,7 +457,7 @@ func (r *receiver) whole(ctx context.Context, h binlog.Header) error {
 }
 
 // ended checks that the payload ends with the event.
-func (r *receiver) ended(h binlog.Header) error {
+func (r *receiver) ended(h *binlog.Header) error {
 	if n, last := r.conn.PacketRemaining(); n == 0 && last {
 		return nil
 	}
@@ -471,7 +471,7 @@ func (r *receiver) ended(h binlog.Header) error {
 }
 
 // check verifies the checksum of a whole event.
-func (r *receiver) check(h binlog.Header, ev []byte) error {
+func (r *receiver) check(h *binlog.Header, ev []byte) error {
 	sum := r.sum()
 	if h.Type == binlog.TypeFormatDescription {
 		fd, err := binlog.ParseFormatDescription(ev)
@@ -505,7 +505,7 @@ func (r *receiver) read(n int) error {
 
 // large handles an event that may be cut. It is proposed in pieces, so that a large event needs
 // little memory. The last piece is proposed only after the checksum is verified.
-func (r *receiver) large(ctx context.Context, h binlog.Header) error {
+func (r *receiver) large(ctx context.Context, h *binlog.Header) error {
 	begin := len(r.run.b)
 	if r.run.b == nil {
 		begin = stream.RunHeader
@@ -569,7 +569,7 @@ func (r *receiver) large(ctx context.Context, h binlog.Header) error {
 }
 
 // complete records an event that is complete and in the run. It proposes a run that is full.
-func (r *receiver) complete(ctx context.Context, h binlog.Header, eff binlog.Effect) error {
+func (r *receiver) complete(ctx context.Context, h *binlog.Header, eff binlog.Effect) error {
 	r.hold = false
 	r.pos += uint64(h.Length)
 	r.length = h.Length

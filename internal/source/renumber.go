@@ -179,7 +179,7 @@ func (r *receiver) canJump() bool { return r.numbers != nil && !r.tracker.InTran
 
 // jump skips transactions that the source has left out. It reports whether h can be the next event
 // after that.
-func (r *receiver) jump(h binlog.Header) bool {
+func (r *receiver) jump(h *binlog.Header) bool {
 	if !r.canJump() {
 		return false
 	}

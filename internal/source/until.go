@@ -66,7 +66,7 @@ func splitName(name string) (base string, number uint64, ok bool) {
 }
 
 // refuses reports whether the event begins a transaction that must no longer be stored.
-func (w *untilWatch) refuses(ev []byte, h binlog.Header, sum binlog.Checksum) (bool, error) {
+func (w *untilWatch) refuses(ev []byte, h *binlog.Header, sum binlog.Checksum) (bool, error) {
 	if w.Before.IsMaria() && h.Type == binlog.TypeMariaGTID {
 		g, err := binlog.ParseMariaGTID(ev, sum)
 		last := w.Before.Last(g.GTID.SID)

@@ -13,7 +13,7 @@ import (
 // the format description that is repeated when a link resumes, and heartbeats.
 
 // wireEvent reads an event that is not stored.
-func (r *receiver) wireEvent(h binlog.Header, sum binlog.Checksum) ([]byte, error) {
+func (r *receiver) wireEvent(h *binlog.Header, sum binlog.Checksum) ([]byte, error) {
 	if h.Length > maxWireEvent {
 		return nil, r.malformedf("a %s event of %d bytes", h.Type, h.Length)
 	}
@@ -31,7 +31,7 @@ func (r *receiver) wireEvent(h binlog.Header, sum binlog.Checksum) ([]byte, erro
 }
 
 // rotate handles a ROTATE that is in no file. It names the next file.
-func (r *receiver) rotate(ctx context.Context, h binlog.Header) error {
+func (r *receiver) rotate(ctx context.Context, h *binlog.Header) error {
 	sum := r.sum()
 	ev, err := r.wireEvent(h, sum)
 	if err != nil {
@@ -109,7 +109,7 @@ func (r *receiver) begunSince(name string) bool {
 
 // format handles a file's format description. It is stored if the stream begins the file. If the
 // stream is in the middle of the file, it is compared with the stored one.
-func (r *receiver) format(ctx context.Context, h binlog.Header) error {
+func (r *receiver) format(ctx context.Context, h *binlog.Header) error {
 	if h.Type != binlog.TypeFormatDescription {
 		return r.malformedf("a %s event instead of the file's format description", h.Type)
 	}
@@ -191,7 +191,7 @@ func replacedFile(name string) error {
 func (r *receiver) passing() bool { return r.file == r.plan.at.File && r.pos < r.plan.at.Pos }
 
 // passOver skips an event that lies before the position from which on events are stored.
-func (r *receiver) passOver(h binlog.Header) error {
+func (r *receiver) passOver(h *binlog.Header) error {
 	if r.pos+uint64(h.Length) > r.plan.at.Pos {
 		return r.malformedf("no event begins at %s", r.plan.at)
 	}
@@ -199,7 +199,7 @@ func (r *receiver) passOver(h binlog.Header) error {
 }
 
 // skip skips an event that is not stored.
-func (r *receiver) skip(h binlog.Header) error {
+func (r *receiver) skip(h *binlog.Header) error {
 	if err := r.conn.Discard(uint64(h.Length)); err != nil {
 		return r.broken(err)
 	}
@@ -214,7 +214,7 @@ func (r *receiver) skip(h binlog.Header) error {
 
 // heartbeat handles a heartbeat. Its position is the end of what the source has sent. If that is
 // ahead of what has arrived, something was lost.
-func (r *receiver) heartbeat(ctx context.Context, h binlog.Header) error {
+func (r *receiver) heartbeat(ctx context.Context, h *binlog.Header) error {
 	ev, err := r.wireEvent(h, r.sum())
 	if err != nil {
 		return err

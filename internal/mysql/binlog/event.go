@@ -222,22 +222,28 @@ type Header struct {
 
 // ParseHeader parses the header at the start of b. It checks that an event can have the length in
 // the header, but not that b is that long.
-func ParseHeader(b []byte) (Header, error) {
+func ParseHeader(b []byte) (h Header, err error) {
+	err = h.Parse(b)
+	return h, err
+}
+
+// Parse is ParseHeader in place. After an error, h is unchanged. Code that runs for each event uses it,
+// and passes a pointer on: to copy a header whose fields were just written stalls the CPU.
+func (h *Header) Parse(b []byte) error {
 	if len(b) < HeaderSize {
-		return Header{}, fmt.Errorf("%w: %d bytes are too short for a header", ErrMalformed, len(b))
+		return fmt.Errorf("%w: %d bytes are too short for a header", ErrMalformed, len(b))
 	}
-	h := Header{
-		Timestamp: binary.LittleEndian.Uint32(b),
-		Type:      EventType(b[4]),
-		ServerID:  binary.LittleEndian.Uint32(b[5:]),
-		Length:    binary.LittleEndian.Uint32(b[9:]),
-		LogPos:    binary.LittleEndian.Uint32(b[13:]),
-		Flags:     binary.LittleEndian.Uint16(b[17:]),
+	typ, length := EventType(b[4]), binary.LittleEndian.Uint32(b[9:])
+	if length < HeaderSize || length > MaxEventSize {
+		return fmt.Errorf("%w: %s event of %d bytes", ErrMalformed, typ, length)
 	}
-	if h.Length < HeaderSize || h.Length > MaxEventSize {
-		return Header{}, fmt.Errorf("%w: %s event of %d bytes", ErrMalformed, h.Type, h.Length)
-	}
-	return h, nil
+	h.Timestamp = binary.LittleEndian.Uint32(b)
+	h.Type = typ
+	h.ServerID = binary.LittleEndian.Uint32(b[5:])
+	h.Length = length
+	h.LogPos = binary.LittleEndian.Uint32(b[13:])
+	h.Flags = binary.LittleEndian.Uint16(b[17:])
+	return nil
 }
 
 // Put writes the header into b, which must have HeaderSize bytes.
@@ -252,7 +258,7 @@ func (h Header) Put(b []byte) {
 }
 
 // Artificial reports whether the event was created for the wire and is in no file.
-func (h Header) Artificial() bool { return h.Flags&FlagArtificial != 0 }
+func (h *Header) Artificial() bool { return h.Flags&FlagArtificial != 0 }
 
 // event checks that ev is a whole event of one of the given types, and has the length in its
 // header. It returns the header, and the body without the checksum.

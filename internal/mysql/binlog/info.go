@@ -18,7 +18,7 @@ import (
 // Then the text may be truncated. The text is empty if Info does not understand the event.
 func Info(head []byte, c Checksum) string {
 	h, err := ParseHeader(head)
-	if err != nil || fits(h, head) != nil {
+	if err != nil || fits(&h, head) != nil {
 		return ""
 	}
 	if text, ok, err := parsedInfo(h, head, c); err != nil {

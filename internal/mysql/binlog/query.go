@@ -67,7 +67,7 @@ func ParseStatement(ev []byte, c Checksum) (Query, error) {
 }
 
 func parseQuery(h Header, head []byte, c Checksum) (Query, error) {
-	if err := fits(h, head); err != nil {
+	if err := fits(&h, head); err != nil {
 		return Query{}, err
 	}
 	end := int(h.Length) - c.Size() // length of the body
@@ -172,7 +172,7 @@ func ParsePayloadHeader(head []byte, c Checksum) (PayloadHeader, error) {
 	if h.Type != TypeTransactionPayload {
 		return PayloadHeader{}, malformed(h.Type, "not a Transaction_payload event")
 	}
-	if err := fits(h, head); err != nil {
+	if err := fits(&h, head); err != nil {
 		return PayloadHeader{}, err
 	}
 	end := int(h.Length) - c.Size()
@@ -203,7 +203,7 @@ func ParsePayloadHeader(head []byte, c Checksum) (PayloadHeader, error) {
 }
 
 // fits checks that head is the whole event, or at least its first MaxWhole bytes.
-func fits(h Header, head []byte) error {
+func fits(h *Header, head []byte) error {
 	if uint64(len(head)) > uint64(h.Length) || uint64(len(head)) < min(uint64(h.Length), MaxWhole) {
 		return malformed(h.Type, "%d bytes given of an event of %d", len(head), h.Length)
 	}

@@ -104,15 +104,14 @@ type Effect struct {
 // from it.
 //
 // An error wraps ErrMalformed or ErrUnsupported, and leaves the Tracker unchanged.
-func (t *Tracker) Next(head []byte) (Effect, error) {
-	h, err := ParseHeader(head)
-	if err != nil {
+func (t *Tracker) Next(head []byte) (e Effect, err error) {
+	h := &e.Header
+	if err := h.Parse(head); err != nil {
 		return Effect{}, err
 	}
 	if err := fits(h, head); err != nil {
 		return Effect{}, err
 	}
-	e := Effect{Header: h}
 	if h.Type.IsHeartbeat() || h.Artificial() {
 		e.Boundary = !t.InTransaction()
 		return e, nil
@@ -122,7 +121,7 @@ func (t *Tracker) Next(head []byte) (Effect, error) {
 		return e, nil
 	}
 	n := *t // so that an error changes nothing
-	act, err := n.step(h, head)
+	act, err := n.step(*h, head)
 	if err != nil {
 		return Effect{}, err
 	}
@@ -143,7 +142,7 @@ func (t *Tracker) Next(head []byte) (Effect, error) {
 
 // inside reports whether the event only makes the open transaction longer. That is true for most
 // events of a binlog. inside is faster than step and has the same result.
-func (t *Tracker) inside(h Header) bool {
+func (t *Tracker) inside(h *Header) bool {
 	switch h.Type {
 	case TypeTableMap, TypeWriteRows, TypeUpdateRows, TypeDeleteRows,
 		TypeWriteRowsV1, TypeUpdateRowsV1, TypeDeleteRowsV1:

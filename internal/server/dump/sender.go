@@ -240,7 +240,8 @@ func (d *Dump) event(data []byte) (int, error) {
 		}
 		return int(n), err
 	}
-	h, err := binlog.ParseHeader(data)
+	var h binlog.Header
+	err := h.Parse(data)
 	if err != nil {
 		return 0, fmt.Errorf("%s:%d: %w", d.at.file, d.at.pos, err)
 	}
@@ -253,7 +254,7 @@ func (d *Dump) event(data []byte) (int, error) {
 		d.progress.Timestamp = h.Timestamp
 		return int(n), d.format(ev, false)
 	}
-	if err := d.decideSkip(h, ev); err != nil {
+	if err := d.decideSkip(&h, ev); err != nil {
 		return 0, err
 	}
 	if d.skip.transaction {
@@ -308,9 +309,9 @@ func (d *Dump) maria(h binlog.Header, ev []byte) ([]byte, error) {
 
 // decideSkip decides whether to skip the event because the client already has its transaction, or
 // because that was abandoned. A ROTATE is never skipped.
-func (d *Dump) decideSkip(h binlog.Header, ev []byte) error {
+func (d *Dump) decideSkip(h *binlog.Header, ev []byte) error {
 	if d.lineage.earlier {
-		abandoned, err := d.isAbandoned(h, ev)
+		abandoned, err := d.isAbandoned(*h, ev)
 		if abandoned || !d.req.GTID {
 			d.skip.transaction = abandoned
 		}
@@ -320,7 +321,7 @@ func (d *Dump) decideSkip(h binlog.Header, ev []byte) error {
 	}
 	switch {
 	case d.filter != nil:
-		return d.filterMaria(h, ev)
+		return d.filterMaria(*h, ev)
 	case !d.req.GTID:
 		return d.checkMode(h)
 	}
@@ -350,7 +351,7 @@ func (d *Dump) decideSkip(h binlog.Header, ev []byte) error {
 // request the binlog by file and position. A replica with the new mode would only report that it
 // cannot queue them. If the source does not answer, the transactions are sent, because no other
 // server may have them.
-func (d *Dump) checkMode(h binlog.Header) error {
+func (d *Dump) checkMode(h *binlog.Header) error {
 	var mode, what string
 	switch h.Type {
 	case binlog.TypeAnonymousGTID:
