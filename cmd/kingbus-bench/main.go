@@ -95,7 +95,8 @@ func phases() string {
 
 // bareCommand is a command that only the benchmark itself starts: see bench.RunBare.
 func bareCommand() *cobra.Command {
-	return &cobra.Command{
+	var tls bool
+	cmd := &cobra.Command{
 		Use: "bare-replica SOURCE HAVE COPIES FILE", Hidden: true, Args: cobra.ExactArgs(4),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			copies, err := strconv.Atoi(args[2])
@@ -103,10 +104,12 @@ func bareCommand() *cobra.Command {
 				return err
 			}
 			return bench.RunBare(cmd.Context(), bench.BareConfig{
-				Source: args[0], Have: args[1], Copies: copies, File: args[3], Password: cmd.InOrStdin(),
+				Source: args[0], Have: args[1], Copies: copies, File: args[3], TLS: tls, Password: cmd.InOrStdin(),
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&tls, "tls", false, "use TLS with the source")
+	return cmd
 }
 
 // bareCopyCommand is a command that only the benchmark itself starts: see bench.RunBareCopy.

@@ -36,6 +36,7 @@ type BareConfig struct {
 	Have     string // GTID set that is not requested
 	File     string // file to write
 	Copies   int    // number of inherited connections to copies
+	TLS      bool   // to the source
 	Password io.Reader
 }
 
@@ -55,7 +56,11 @@ func RunBare(ctx context.Context, cfg BareConfig) error {
 	}
 	defer func() { _ = f.Close() }() // each event is synced
 	b := &bench{password: strings.TrimSpace(string(line))}
-	r, err := b.openReader(ctx, cfg.Source)
+	over := withoutTLS
+	if cfg.TLS {
+		over = withTLS
+	}
+	r, err := b.openReader(ctx, cfg.Source, over)
 	if err != nil {
 		return err
 	}
@@ -85,14 +90,13 @@ func openBare(name string) (f *os.File, err error) {
 	return f, nil
 }
 
-// acknowledge writes each event, and syncs when nothing more has arrived. Where the source asks for an
-// acknowledgement, it syncs first.
+// acknowledge stores the events when nothing more has arrived, and before each acknowledgement.
 func (r *reader) acknowledge(f *os.File, others *copies) error {
 	conn := r.client.Conn()
 	conn.SplitSequence()
 	var file string
 	var answer []byte
-	for at := int64(0); ; {
+	for {
 		if err := conn.NextPayload(); err != nil {
 			return err
 		}
@@ -112,10 +116,6 @@ func (r *reader) acknowledge(f *os.File, others *copies) error {
 		if h.Type == binlog.TypeRotate { // the event with which the stream begins: u64 position, name, u32 checksum
 			file = string(event[binlog.HeaderSize+8 : len(event)-4])
 		}
-		if _, err := f.WriteAt(event, at%bareSpace); err != nil {
-			return err
-		}
-		at += int64(len(event))
 		others.add(event)
 		asked := p[2]&semiSyncAsked != 0
 		if err := conn.DiscardPayload(); err != nil {

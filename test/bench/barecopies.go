@@ -28,6 +28,7 @@ type copies struct {
 	ready  []unix.PollFd
 	owed   []int  // bytes that each has not confirmed
 	events []byte // since the last sync
+	stored int64  // bytes before them
 }
 
 // openCopies returns the n connections that this process has inherited.
@@ -45,7 +46,7 @@ func openCopies(n int) (*copies, error) {
 
 func (c *copies) add(event []byte) { c.events = append(c.events, event...) }
 
-// sync syncs a file, and waits until one copy has done the same.
+// sync writes the events to a file, syncs it, and waits until one copy has done the same.
 func (c *copies) sync(f *os.File) error {
 	for i, conn := range c.conns {
 		if _, err := conn.Write(c.events); err != nil {
@@ -53,6 +54,10 @@ func (c *copies) sync(f *os.File) error {
 		}
 		c.owed[i] += len(c.events)
 	}
+	if _, err := f.WriteAt(c.events, c.stored%bareSpace); err != nil {
+		return err
+	}
+	c.stored += int64(len(c.events))
 	c.events = c.events[:0]
 	if err := unix.Fdatasync(int(f.Fd())); err != nil {
 		return err
@@ -107,7 +112,7 @@ func RunBareCopy(file string) error {
 }
 
 // withBare returns the attach function for n bare processes.
-func (b *bench) withBare(n int) func(context.Context, *arrangement) error {
+func (b *bench) withBare(n int, over link) func(context.Context, *arrangement) error {
 	return func(ctx context.Context, a *arrangement) error {
 		var toCopies []*os.File
 		for range n - 1 {
@@ -125,7 +130,8 @@ func (b *bench) withBare(n int) func(context.Context, *arrangement) error {
 		if err != nil {
 			return err
 		}
-		return b.startBare(a, toCopies, "bare-replica", a.source.Addr(), have, strconv.Itoa(len(toCopies)))
+		return b.startBare(a, toCopies, "bare-replica", a.source.Addr(), have, strconv.Itoa(len(toCopies)),
+			"--tls="+strconv.FormatBool(over == withTLS))
 	}
 }
 

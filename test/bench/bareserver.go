@@ -12,15 +12,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hugePage is the size of each of the bare server's two buffers.
+// hugePage is the size of a buffer for direct I/O.
 const hugePage = 2 << 20
+
+// mapHugePages returns n such buffers in one piece. The caller must unmap it.
+func mapHugePages(n int) ([]byte, error) {
+	b, err := unix.Mmap(-1, 0, n*hugePage, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err == nil {
+		_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // as in a node; it only makes the requests larger
+	}
+	return b, err
+}
 
 // bareServe records how fast a minimal server sends a new file of a size from the disk. It reads one buffer
 // while it computes the checksum of the other, and sends that. It copies and decodes nothing.
 func (b *bench) bareServe(ctx context.Context, name string, size int64) (err error) {
 	path := b.newDir("plain")
 	defer func() { err = errors.Join(err, os.Remove(path)) }()
-	if err := writeSynced(ctx, path, size, size); err != nil {
+	if err := writeSynced(ctx, path, size, writing{}); err != nil {
 		return err
 	}
 	server, client, err := connected(ctx)
@@ -45,12 +54,11 @@ func sendDirect(ctx context.Context, to io.Writer, path string, size int64) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	buffers, err := unix.Mmap(-1, 0, 2*hugePage, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	buffers, err := mapHugePages(2)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, unix.Munmap(buffers)) }()
-	_ = unix.Madvise(buffers, unix.MADV_HUGEPAGE) // as in a node; it only makes the requests larger
 	filled := make(chan []byte)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {

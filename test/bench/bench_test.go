@@ -77,8 +77,8 @@ func TestFailedPhase(t *testing.T) {
 
 func TestWriteSynced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
-	const size = 1<<20 + 1
-	if err := writeSynced(t.Context(), path, size, size); err != nil {
+	const size = hugePage + 1
+	if err := writeSynced(t.Context(), path, size, writing{}); err != nil {
 		t.Fatal(err)
 	}
 	if st, err := os.Stat(path); err != nil || st.Size() != size {
@@ -86,7 +86,7 @@ func TestWriteSynced(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := writeSynced(ctx, path, 1, 1); !errors.Is(err, context.Canceled) {
+	if err := writeSynced(ctx, path, 1, writing{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want that it was interrupted", err)
 	}
 }

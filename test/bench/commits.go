@@ -40,8 +40,8 @@ func (b *bench) compareCommits(ctx context.Context, ours, group, bare *trio) err
 	return errors.Join(ours.recordMemory("memory, kingbus"), group.recordMemory("memory, group"))
 }
 
-// turn records the rate of commits, and the CPU time that each costs until the replicas have applied
-// it.
+// turn records the rate of commits at the clients. It also records the rate and the CPU time until the
+// replicas have applied them: the source is faster while replicas on the same CPUs fall behind.
 func (t *trio) turn(ctx context.Context, name string, l load) error {
 	w, err := t.b.openCommitters(ctx, t.servers[0], l.writers)
 	if err != nil {
@@ -68,6 +68,7 @@ func (t *trio) turn(ctx context.Context, name string, l load) error {
 	if err := t.catchUp(ctx); err != nil {
 		return err
 	}
+	t.b.figures.add(name+", applied", perSecond, commits/time.Since(began).Seconds())
 	for role, pids := range roles {
 		after, err := cpuTime(pids...)
 		if err != nil {

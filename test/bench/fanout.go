@@ -102,7 +102,7 @@ func (b *bench) attach(ctx context.Context, addr string, have gtid.Set, n int) (
 	c := &crowd{cancel: cancel, got: make([]atomic.Int64, n)}
 	c.group, c.ended = errgroup.WithContext(ctx)
 	for i := range n {
-		r, err := b.openReader(ctx, addr)
+		r, err := b.openReader(ctx, addr, withoutTLS)
 		if err != nil {
 			return c, err
 		}

@@ -40,10 +40,9 @@ func (b *bench) storeAndServe(ctx context.Context, set string) error {
 			func() error { return b.mysqlbinlog(ctx, src) },
 		}
 		if set != smallSet {
-			all = append(all, func() error { return b.plainFile(ctx, set+", file", src.bytes, src.bytes) })
-		}
-		if set == batchSet {
-			all = append(all, func() error { return b.plainFile(ctx, set+", file synced each MiB", src.bytes, 1<<20) })
+			all = append(all,
+				func() error { return b.plainFile(ctx, set+", file", src.bytes, writing{}) },
+				func() error { return b.plainFile(ctx, set+", written bare", src.bytes, likeNode) })
 		}
 		if set == hugeSet {
 			all = append(all, func() error { return b.bareServe(ctx, set+", served bare", src.bytes) })

@@ -46,6 +46,7 @@ func publish(root, phase string, r result) error {
 func generate(root string, all results) (map[string]string, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"median": all.figure, "row": all.row, "pause": all.pause, "runs": all.runs, "quick": all.quick,
+		"bound": all.bound,
 	}).Parse(pageTemplate)
 	if err != nil {
 		return nil, err
@@ -117,6 +118,24 @@ func (all results) row(what, ours, reference, theirs string) (string, error) {
 	outcome := strings.Replace(c.outcome(), "worse", "**worse**", 1)
 	return fmt.Sprintf("| %s | %v | %s | %v | %s, %s |", what, c.ours, reference, c.theirs, digits(c.ratio()),
 		outcome), nil
+}
+
+// bound returns the cells of a table for kingbus and for a minimal program, each divided by a reference.
+// The figure of the program is the sum of parts.
+func (all results) bound(reference, ours string, parts ...string) (string, error) {
+	c, err := all.compare(ours, reference)
+	if err != nil {
+		return "", err
+	}
+	var bare float64
+	for _, part := range parts {
+		p, err := all.compare(part, reference)
+		if err != nil {
+			return "", err
+		}
+		bare += p.ratio()
+	}
+	return digits(c.ratio()) + " | " + digits(bare), nil
 }
 
 // pause returns the cells of a table for an interruption: the median, the worst, and the rounds.

@@ -23,11 +23,23 @@ type reader struct {
 
 const readerBuffer = 256 << 10 // bytes
 
+// link says whether a binlog is sent with TLS. The values are those of SOURCE_SSL.
+type link int
+
+const (
+	withoutTLS link = iota
+	withTLS
+)
+
 // openReader logs in and sends what a replica sends before a dump.
-func (b *bench) openReader(ctx context.Context, addr string) (*reader, error) {
+func (b *bench) openReader(ctx context.Context, addr string, over link) (*reader, error) {
+	mode := wire.TLSDisabled
+	if over == withTLS {
+		mode = wire.TLSRequired
+	}
 	c, err := wire.Dial(ctx, wire.ClientConfig{
 		Address: addr, User: account, Password: []byte(b.password),
-		TLSMode: wire.TLSDisabled, GetServerPublicKey: true, ReadBuffer: readerBuffer,
+		TLSMode: mode, GetServerPublicKey: true, ReadBuffer: readerBuffer,
 		Attributes: wire.ReplicaAttributes("kingbus-bench", "9.7.0", ""),
 	})
 	if err != nil {
@@ -128,7 +140,7 @@ func (r *reader) drain() (received, error) {
 
 // readAll reads the whole binlog with a new reader. took is the time from the request to the end.
 func (b *bench) readAll(ctx context.Context, addr string) (got received, took time.Duration, err error) {
-	r, err := b.openReader(ctx, addr)
+	r, err := b.openReader(ctx, addr, withoutTLS)
 	if err != nil {
 		return got, 0, err
 	}

@@ -20,15 +20,25 @@ import (
 	"kingbus/test/kit/child"
 )
 
-// plainFile records how fast a new file of a size is written, with a sync after every syncEvery bytes.
-func (b *bench) plainFile(ctx context.Context, name string, size, syncEvery int64) (err error) {
+// writing is a way to write a file. The zero value writes through the page cache, and syncs at the end.
+type writing struct {
+	syncEvery int64 // bytes; 0 means only at the end
+	flags     int   // of open(2)
+}
+
+// likeNode writes as a node does under heavy ingest: it syncs one half of the 16 MiB that may be in
+// flight while the other half arrives.
+var likeNode = writing{syncEvery: 8 << 20, flags: unix.O_DIRECT}
+
+// plainFile records how fast a new file of a size is written.
+func (b *bench) plainFile(ctx context.Context, name string, size int64, how writing) (err error) {
 	if err := b.folder.settle(); err != nil {
 		return err
 	}
 	path := b.newDir("plain")
 	defer func() { err = errors.Join(err, os.Remove(path)) }()
 	began := time.Now()
-	if err := writeSynced(ctx, path, size, syncEvery); err != nil {
+	if err := writeSynced(ctx, path, size, how); err != nil {
 		return err
 	}
 	b.figures.add(name, mbPerSec, float64(size)/1e6/time.Since(began).Seconds())
@@ -89,12 +99,20 @@ func checkEvents(events []byte) error {
 	return nil
 }
 
-// writeSynced writes a new file in pieces of 1 MiB, and syncs it also at the end.
-func writeSynced(ctx context.Context, path string, size, syncEvery int64) (err error) {
+// writeSynced writes a new file in pieces of 2 MiB, and syncs it also at the end. With O_DIRECT, it
+// leaves out a last piece that is smaller.
+func writeSynced(ctx context.Context, path string, size int64, how writing) (err error) {
+	if how.flags&unix.O_DIRECT != 0 {
+		size -= size % hugePage
+	}
+	piece, err := mapHugePages(1)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, unix.Munmap(piece)) }()
 	// A disk below may compress, or not store zeros at all.
-	piece := make([]byte, 1<<20)
 	_, _ = mathrand.NewChaCha8([32]byte{1}).Read(piece) // it never fails
-	f, err := os.Create(path)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|how.flags, 0o600)
 	if err != nil {
 		return err
 	}
@@ -108,7 +126,7 @@ func writeSynced(ctx context.Context, path string, size, syncEvery int64) (err e
 			return err
 		}
 		written += int64(n)
-		if written-synced >= syncEvery || written == size {
+		if how.syncEvery > 0 && written-synced >= how.syncEvery || written == size {
 			if err := unix.Fdatasync(int(f.Fd())); err != nil {
 				return err
 			}

@@ -14,7 +14,7 @@ func (b *bench) semiSync(ctx context.Context) error {
 	all := []*arrangement{
 		{name: "asynchronous"},
 		{name: "stock replica", attach: b.withStock},
-		{name: "bare pair", attach: b.withBare(2)},
+		{name: "bare pair", attach: b.withBare(2, withoutTLS)},
 		{name: "one node", attach: b.withNodes(1, nil)},
 		{name: "three nodes", attach: b.withNodes(3, nil)},
 	}
@@ -41,13 +41,13 @@ func (b *bench) withStock(ctx context.Context, a *arrangement) (err error) {
 	if err != nil {
 		return err
 	}
-	return b.replicate(ctx, a.stock, a.source)
+	return b.replicate(ctx, a.stock, a.source, withoutTLS)
 }
 
 // replicate makes a server a replica of another one.
-func (b *bench) replicate(ctx context.Context, replica, source *mysqltest.Instance) error {
+func (b *bench) replicate(ctx context.Context, replica, source *mysqltest.Instance, over link) error {
 	return replica.Exec(ctx, fmt.Sprintf(
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, SOURCE_USER='%s', "+
-			"SOURCE_PASSWORD='%s', SOURCE_SSL=0, GET_SOURCE_PUBLIC_KEY=1, SOURCE_AUTO_POSITION=1; START REPLICA",
-		source.Port, account, b.password))
+			"SOURCE_PASSWORD='%s', SOURCE_SSL=%d, GET_SOURCE_PUBLIC_KEY=1, SOURCE_AUTO_POSITION=1; START REPLICA",
+		source.Port, account, b.password, over))
 }

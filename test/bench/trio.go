@@ -90,10 +90,10 @@ func (t *trio) startBare(ctx context.Context) error {
 	}
 	source := t.servers[0]
 	three := arrangement{source: source}
-	err := t.b.withBare(3)(ctx, &three)
+	err := t.b.withBare(3, withTLS)(ctx, &three)
 	t.bare = three.bare
 	for _, inst := range t.servers[1:] {
-		err = errors.Join(err, t.b.replicate(ctx, inst, source))
+		err = errors.Join(err, t.b.replicate(ctx, inst, source, withTLS))
 	}
 	if err != nil {
 		return err
