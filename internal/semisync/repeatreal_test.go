@@ -73,6 +73,7 @@ func TestRealRepeat(t *testing.T) {
 		go func() { done <- r.src.Exec(context.Background(), "INSERT INTO d.t (b) VALUES ('x')") }()
 		r.awaitCount("wait_sessions", "1")
 		kitwait.For(t, why, func() error { return kitwait.That(until(), "status %+v", r.replica.Status()) })
+		time.Sleep(5 * repeatEvery) // a wrong request would come meanwhile
 		if n := r.count("wait_sessions"); n != "1" || len(done) > 0 {
 			t.Errorf("the source has confirmed a commit after %s", why)
 		}

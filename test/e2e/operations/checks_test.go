@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/internal/switchover"
@@ -86,6 +87,18 @@ func (r *round) checkDecision() {
 		if sw.Started.After(b.from) && sw.Started.Before(b.to) {
 			r.t.Fatalf("kingbus has decided to fail over at %s, while the verdict was: %s", clock(sw.Started), b.text)
 		}
+	}
+}
+
+// checkMinority checks that strict semi-sync has confirmed no commit that began after two nodes had stopped.
+// checkLedger would miss that, because the source survives. A dump request for a position that no majority
+// has would confirm such a commit.
+func (r *round) checkMinority(since time.Time) {
+	p := r.plan
+	stops := func(f fault) bool { return f.kind == sigkill || f.kind == sigstop }
+	stopped := p.losesMajority() && stops(p.faults[0]) && stops(p.faults[1])
+	if stopped && p.semiSync == strict && r.ledger.accepts(r.source, since) {
+		r.t.Fatalf("commits were confirmed without a majority of the nodes: %v", r.ledger.since(since))
 	}
 }
 

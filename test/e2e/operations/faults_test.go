@@ -39,6 +39,9 @@ func (r *round) repair(some ...stage) {
 func (r *round) apply(f fault) {
 	r.began[f] = time.Now()
 	r.total.faults[f]++
+	if f.at == follower2 && r.plan.faults[0].at == leader && r.cluster.Leader() == r.nodes[follower2] {
+		r.nodes[follower1], r.nodes[follower2] = r.nodes[follower2], r.nodes[follower1]
+	}
 	if f.at.isNode() {
 		r.note("%s, %s", f, r.nodes[f.at].Name)
 		r.hitNode(f.kind, r.nodes[f.at])

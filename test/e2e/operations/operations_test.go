@@ -28,6 +28,8 @@ var fixedRounds = []string{
 	`^no semi-sync; SIGSTOP at the source, then SIGKILL at the leader.*operator repairs`,
 	`^strict.*; dead proxy at the source, then SIGTERM at the source.*operator acts`,
 	`^strict.*; SIGKILL at the source, then SIGKILL at the leader.*operator`,
+	// The new leader loses its majority while it repeats acknowledgements as dump requests.
+	`^strict.*; SIGKILL at the leader, then SIGKILL at the second follower after [45]\d\dms; repair after 1\.`,
 }
 
 func TestMySQL(t *testing.T)   { soak(t, mysqltest.MySQL97) }

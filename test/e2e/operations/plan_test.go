@@ -34,7 +34,7 @@ const (
 	replica   role = "replica" // the one that the verdict names
 	leader    role = "leader"
 	follower1 role = "first follower"
-	follower2 role = "second follower"
+	follower2 role = "second follower" // not the successor of a leader that the first fault has hit
 )
 
 func (r role) isNode() bool { return r != source && r != replica }

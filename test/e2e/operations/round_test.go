@@ -159,6 +159,7 @@ func (r *round) observe() {
 		for ; time.Since(since) < r.plan.duration; rig.Pause(r.t.Context(), statusPause) {
 			_, _ = r.look() // there may be no leader
 		}
+		r.checkMinority(since)
 		return
 	}
 	var stuck admin.Status
