@@ -70,7 +70,7 @@ func testNewEventType(t *testing.T) {
 func TestUnfinishedUpgrade(t *testing.T) {
 	r := receiver{types: binlog.Types{MariaDB: 171}, newest: binlog.Types{MySQL: 42, MariaDB: 255}}
 	for typ, finish := range map[binlog.EventType]bool{172: true, 43: false} {
-		if err := r.tooNew(binlog.Header{Type: typ}); strings.Contains(err.Error(), "finish the upgrade") != finish {
+		if err := r.tooNew(&binlog.Header{Type: typ}); strings.Contains(err.Error(), "finish the upgrade") != finish {
 			t.Errorf("type %d: %v", typ, err)
 		}
 	}

@@ -439,7 +439,7 @@ func TestTrackerInside(t *testing.T) {
 				for length := HeaderSize; length < HeaderSize+20; length++ {
 					tr := Tracker{state: state, formatted: true, checksum: sum, length: 7}
 					h := Header{Type: EventType(typ), Length: uint32(length)}
-					if !tr.inside(h) {
+					if !tr.inside(&h) {
 						continue
 					}
 					short++
