@@ -344,6 +344,9 @@ func (m *sim) majority(goesOn func(*simNode) bool) bool {
 // loseForGood chooses nodes that never come back, at most as many as the others can do without. The
 // current leader is often one of them, because it has the newest entries.
 func (m *sim) loseForGood() {
+	m.mu.Lock()
+	m.joining = simJoin{} // a lost node cannot catch up
+	m.mu.Unlock()
 	if !m.bootstrapped || m.profile.name == "" && m.rng.IntN(4) == 0 { // all initial members are needed
 		return
 	}
