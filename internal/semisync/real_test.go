@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"kingbus/internal/catalogue"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
@@ -92,10 +93,11 @@ func (r *rig) open(mode Mode, pause func(), joined Cluster) {
 }
 
 // follow follows the source until stop is called or the test ends.
-func (r *rig) follow(hooks hook.Set) {
+func (r *rig) follow(hooks hook.Set) *source.Puller {
 	r.t.Helper()
 	p, err := source.New(source.Config{
 		Stream:             source.Adapt(r.st),
+		Stored:             catalogue.Catalogue{Stream: r.st},
 		Host:               "127.0.0.1",
 		Port:               uint16(r.src.Port),
 		User:               "repl",
@@ -114,6 +116,7 @@ func (r *rig) follow(hooks hook.Set) {
 	go func() { defer close(done); _ = p.Run(ctx) }()
 	r.stop = sync.OnceFunc(func() { cancel(); <-done })
 	r.t.Cleanup(r.stop)
+	return p
 }
 
 func (r *rig) exec(sql string) {

@@ -28,7 +28,7 @@ type facts struct {
 	executed   gtid.Set
 	owned      gtid.Set // being committed: already in the binlog, may wait for a semi-sync replica
 	purged     gtid.Set
-	files      []logFile // oldest first
+	files      []logFile // oldest first; a link may have only some of them: see talk.list
 	locked     bool      // the source did not return the list of files: see errLocked
 	variables  map[string]string
 	// previous returns the PREVIOUS_GTIDS of a file, or false if it has none.

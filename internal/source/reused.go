@@ -71,7 +71,7 @@ func storedAgain(ctx context.Context, in Stored, st stream.Status, g gtid.GTID) 
 
 // hasRead reports whether a file of the server is one from which the newest history has read.
 func hasRead(ctx context.Context, cfg *Config, f *facts, name string) (bool, error) {
-	format, err := serverFormat(ctx, cfg, f, name)
+	format, err := serverFormat(ctx, cfg, f, name, binlog.MagicSize)
 	if err != nil {
 		return false, err
 	}
@@ -89,7 +89,7 @@ func (s *session) checkFile(ctx context.Context, f *facts, p plan, stored []byte
 	if !p.byDomain || p.newFiles || stored == nil {
 		return nil
 	}
-	format, err := serverFormat(ctx, s.cfg, f, p.at.File)
+	format, err := serverFormat(ctx, s.cfg, f, p.at.File, binlog.MagicSize)
 	if err != nil {
 		s.p.log.Warn("cannot check whether the source was reset", "error", err)
 		return nil

@@ -198,11 +198,11 @@ func serverSample(ctx context.Context, cfg *Config, f *facts, g gtid.GTID) (samp
 	return s.sample, err
 }
 
-// serverFormat returns the format description of a file of the server.
-func serverFormat(ctx context.Context, cfg *Config, f *facts, file string) (format []byte, err error) {
+// serverFormat returns the format description that the server sends for a position in a file.
+func serverFormat(ctx context.Context, cfg *Config, f *facts, file string, pos uint32) (format []byte, err error) {
 	err = readServer(ctx, cfg, func(t *talk) ([]byte, error) {
 		_, err := t.present(f.maria)
-		return dumpPosition(0, file, binlog.MagicSize), err
+		return dumpPosition(0, file, pos), err
 	}, func(h binlog.Header, head []byte) (bool, error) {
 		if h.Type == binlog.TypeFormatDescription {
 			format = slices.Clone(head)

@@ -67,6 +67,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	s.p.setState(StateChecking)
 	identity := s.cfg.Stream.Status().Identity
 	t := &talk{ctx: ctx, c: s.c, cfg: s.cfg, patience: queryTimeout}
+	defer func() { s.p.locked = errors.Is(err, errLocked) && !t.locked }()
 	f, err := s.facts(t)
 	if err != nil {
 		return err
@@ -217,11 +218,10 @@ func (s *session) untilReached() bool {
 
 // facts asks the source for its facts, and checks that it can reach Config.Until.
 func (s *session) facts(t *talk) (*facts, error) {
-	if !standingOf(s.cfg.Stream.Status()).fresh {
-		t.patience, t.locked = listTimeout, s.p.locked
+	if here := standingOf(s.cfg.Stream.Status()); !here.fresh {
+		t.patience, t.locked, t.resumes = listTimeout, s.p.locked, &here
 	}
 	f, err := t.facts()
-	s.p.locked = errors.Is(err, errLocked)
 	if err != nil {
 		return nil, err
 	}

@@ -356,6 +356,7 @@ func (p *Puller) follow(ctx context.Context) error {
 	}()
 	for ctx.Err() == nil {
 		s := &session{p: p, cfg: &p.cfg, ready: ready, renewal: renewal{requests: make(chan string, 1)}}
+		replaced := p.replaced
 		err := s.run(ctx)
 		ready = s.renewal.client
 		switch {
@@ -400,6 +401,11 @@ func (p *Puller) follow(ctx context.Context) error {
 			// The cause is on this side, so a new epoch is started at once. A second time in a row
 			// there is a delay, because this could go on forever.
 			p.here().Info("the link to the stream was lost; restarting it", "error", err)
+			failures++
+			continue
+		}
+		if failures == 0 && p.replaced != replaced && p.replaced.File != "" { // the next plan is another one
+			p.here().Info("reconnecting to the source", "reason", err.Error())
 			failures++
 			continue
 		}

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -179,6 +180,8 @@ type talk struct {
 	// limits the wait for the list.
 	locked   bool
 	patience time.Duration
+	// resumes is set if the facts are for a link that continues the stream: see talk.list.
+	resumes *standing
 }
 
 // listTimeout limits the wait for the list of files if kingbus can continue without it.
@@ -187,9 +190,9 @@ const listTimeout = 3 * time.Second
 // errLocked means that the source does not return the list of its files. While the source waits to
 // rotate its binlog, it holds the lock on that list until all commits are finished. With semi-sync,
 // these commits may wait for an acknowledgement by kingbus, which only comes after kingbus has
-// requested the binlog. See MYSQL_BIN_LOG::new_file_impl in sql/binlog.cc; seen with 9.7.
-var errLocked = errors.New("the source does not return the list of its binlog files: it seems to rotate its binlog, " +
-	"and to wait for commits")
+// requested the binlog. See MYSQL_BIN_LOG::new_file_impl in sql/binlog.cc; seen with 9.7. MariaDB holds
+// that lock more often: see marialist.go.
+var errLocked = errors.New("the source does not show its binlog files: it seems to wait for commits")
 
 // value returns the first column of the first row as text. unknown reports that the source does not
 // know the variable, or returned no row.
@@ -232,11 +235,6 @@ func (t *talk) facts() (*facts, error) {
 	if f.logBin = logBin == "1"; !f.logBin {
 		return f, nil
 	}
-	if f.locked = t.locked; !f.locked {
-		if f.files, err = t.binlogs(); err != nil {
-			return nil, err
-		}
-	}
 	rows, err := query(t.ctx, t.c, showVariables)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", showVariables, err)
@@ -244,6 +242,11 @@ func (t *talk) facts() (*facts, error) {
 	f.variables = servableOf(rows)
 	if f.maria {
 		if err := t.askNode(f, rows); err != nil {
+			return nil, err
+		}
+	}
+	if f.locked = t.locked; !f.locked {
+		if err := t.list(f); err != nil {
 			return nil, err
 		}
 	}
@@ -414,10 +417,15 @@ func (t *talk) gtids(sql string) (gtid.Set, error) {
 	return set, nil
 }
 
-func (t *talk) binlogs() ([]logFile, error) {
-	ctx, cancel := context.WithTimeoutCause(t.ctx, t.patience, errLocked)
+// queryLog runs a statement that needs the lock on the binlog: see errLocked.
+func (t *talk) queryLog(sql string) (*wire.Result, error) {
+	ctx, cancel := context.WithTimeoutCause(t.ctx, cmp.Or(t.patience, queryTimeout), errLocked)
 	defer cancel()
-	res, err := t.c.Query(ctx, "SHOW BINARY LOGS")
+	return t.c.Query(ctx, sql)
+}
+
+func (t *talk) binlogs() ([]logFile, error) {
+	res, err := t.queryLog("SHOW BINARY LOGS")
 	switch {
 	case wire.IsCode(err, errNoBinaryLogging):
 		return nil, &Problem{
@@ -489,7 +497,7 @@ func (t *talk) begins(file string) (gtid.Set, error) {
 // nil if there is none.
 func (t *talk) info(file string, typ binlog.EventType, first int) ([]byte, error) {
 	sql := fmt.Sprintf("SHOW BINLOG EVENTS IN %s LIMIT %d", quoted(file), first)
-	res, err := t.c.Query(t.ctx, sql)
+	res, err := t.queryLog(sql)
 	if wire.IsCode(err, wire.ErSpecificAccessDenied, wire.ErAccessDenied) {
 		return nil, &Problem{
 			Kind:   KindPrivilege,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"kingbus/internal/mysql/binlog"
 )
@@ -104,7 +103,7 @@ func (r *receiver) rotate(ctx context.Context, h *binlog.Header) error {
 // But after a RESET BINARY LOGS, a dump thread can go on from a position in a file that no longer exists
 // to a later file with the next name. It leaves out everything in between (seen with MySQL 9.7).
 func (r *receiver) begunSince(name string) bool {
-	return len(r.listed) > 0 && !slices.ContainsFunc(r.listed, func(f logFile) bool { return f.name == name })
+	return len(r.listed) > 0 && precedes(r.listed[len(r.listed)-1].name, name)
 }
 
 // format handles a file's format description. It is stored if the stream begins the file. If the
