@@ -1,6 +1,10 @@
 package mysqlctl
 
-import "context"
+import (
+	"context"
+
+	"kingbus/internal/mysql/wire"
+)
 
 // mariaSession does for MariaDB what session does for MySQL.
 var mariaSession = []string{
@@ -16,6 +20,9 @@ func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(cont
 	if err := c.exec(ctx, "STOP SLAVE"); err != nil {
 		return err
 	}
+	if err := c.rotateLongFile(ctx); err != nil && !wire.Alive(err) { // a refusal only costs time
+		return err
+	}
 	if semiSync {
 		const variable = "SET GLOBAL rpl_semi_sync_master_"
 		err := c.exec(ctx, variable+"timeout = 4294967295", variable+"wait_no_slave = ON",
@@ -28,6 +35,20 @@ func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(cont
 		return err
 	}
 	return c.Open(ctx, semiSync, allowed)
+}
+
+// rotateLongFile begins a new binlog file if the current one has more than 16 MiB, and no index of its GTIDs.
+// Otherwise commits would wait while the server reads that file to find kingbus's position. It leaves a
+// writable server alone: the rotation would wait for its commits.
+func (c Conn) rotateLongFile(ctx context.Context) error {
+	v, err := c.row(ctx, "SELECT @@GLOBAL.read_only AS closed, (SELECT variable_value FROM "+
+		"information_schema.global_variables WHERE variable_name = 'BINLOG_GTID_INDEX') AS indexed, "+
+		"(SELECT variable_value > 16 << 20 FROM information_schema.global_status "+
+		"WHERE variable_name = 'BINLOG_SNAPSHOT_POSITION') AS large")
+	if err != nil || !closedMaria(v["closed"]) || v["indexed"] == "ON" || v["large"] != "1" {
+		return err
+	}
+	return c.exec(ctx, "FLUSH LOCAL BINARY LOGS")
 }
 
 // mariaDemote makes a read-only MariaDB a replica of kingbus. A former source has to learn where its own

@@ -2,6 +2,9 @@ package semisync
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"kingbus/internal/hook"
@@ -10,24 +13,48 @@ import (
 	kitwait "kingbus/test/kit/wait"
 )
 
+const (
+	oneRow   = "INSERT INTO d.t (b) VALUES ('x');"
+	fourRows = oneRow + oneRow + oneRow + oneRow
+	newID    = "SET GLOBAL server_id = 77"
+)
+
+// mariaChanges happen at a source while kingbus is away. want is the refusal, or "" if kingbus continues.
+var mariaChanges = map[string]struct {
+	change func(*rig)
+	want   source.Kind
+}{
+	"unchanged":     {change: func(*rig) {}},
+	"rotated":       {change: func(r *rig) { r.exec("FLUSH BINARY LOGS;" + oneRow + "FLUSH BINARY LOGS") }},
+	"new server_id": {change: func(r *rig) { r.exec(newID) }},
+	"purged":        {change: (*rig).purgeFirst},
+	"purged unread": {func(r *rig) { r.exec(oneRow); r.purgeFirst() }, source.KindLostHistory},
+	"reset":         {func(r *rig) { r.exec("RESET MASTER") }, source.KindBehind},
+	"reused GTIDs":  {func(r *rig) { r.exec("RESET MASTER;" + fourRows) }, source.KindReset},
+	"lost end": {func(r *rig) {
+		r.src.Kill()
+		if err := os.Truncate(filepath.Join(r.src.DataDir, "binlog.000001"), 2000); err != nil {
+			r.t.Fatal(err)
+		}
+		if err := r.src.Start(r.t.Context()); err != nil {
+			r.t.Fatal(err)
+		}
+		r.exec(fourRows)
+	}, source.KindReset},
+	"reused GTIDs, new server_id, two connections": {func(r *rig) {
+		r.exec("ALTER USER repl WITH MAX_USER_CONNECTIONS 2; RESET MASTER;" + fourRows + newID)
+	}, source.KindReset},
+	"reused GTIDs, new server_id, long GTID list": {func(r *rig) {
+		r.exec(fmt.Sprintf("RESET MASTER; SELECT GROUP_CONCAT('0-', seq, '-1') INTO @ids FROM d.seq_100_to_400;"+
+			"SET GLOBAL gtid_binlog_state = CONCAT(@ids, ',0-%d-2');", r.src.ServerID) + fourRows + newID)
+	}, source.KindReset},
+}
+
 // TestMariaQueuedCommits connects to a MariaDB whose waiting commits block SHOW BINARY LOGS and SHOW BINLOG
 // EVENTS. kingbus must send neither statement, and must still check the source before it acknowledges.
 func TestMariaQueuedCommits(t *testing.T) {
-	const row = "INSERT INTO d.t (b) VALUES ('x');"
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
-		for name, tc := range map[string]struct {
-			change string
-			want   source.Kind
-		}{
-			"unchanged":     {change: "DO 1"},
-			"rotated":       {change: "FLUSH BINARY LOGS;" + row + "FLUSH BINARY LOGS;" + row},
-			"new server_id": {change: "SET GLOBAL server_id = 77"},
-			"reset":         {"RESET MASTER", source.KindBehind},
-			"reused GTIDs":  {"RESET MASTER;" + row + row + row + row, source.KindReset},
-			"reused GTIDs, new server_id": {
-				"RESET MASTER;" + row + row + row + row + "SET GLOBAL server_id = 77", source.KindReset,
-			},
-		} {
+		for name, tc := range mariaChanges {
 			t.Run(string(flavour)+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				r := newRigOf(t, flavour, ModeAuto, nil)
@@ -35,7 +62,7 @@ func TestMariaQueuedCommits(t *testing.T) {
 				r.awaitStream("the row", hasGTIDs(3))
 				r.stop()
 				r.killDumps()
-				r.exec(tc.change)
+				tc.change(r)
 				commits := r.queueCommits()
 				before := r.listings()
 				p := r.follow(hook.Set{Storage: []hook.Storage{r.replica}, RelayIO: []hook.RelayIO{r.replica}})
@@ -52,7 +79,11 @@ func TestMariaQueuedCommits(t *testing.T) {
 				} else {
 					r.awaitResult(commits)
 					r.awaitResult(commits)
-					r.sameEnd("SHOW MASTER STATUS")
+					want, err := r.src.QueryValue(t.Context(), "SELECT @@GLOBAL.gtid_binlog_pos")
+					if st := r.st.Status(); err != nil || st.Executed.Position().String() != want || st.Renumbered() {
+						t.Errorf("the stream has %s at %s; want %s at %s (%v)",
+							st.Executed, st.End, want, st.SourceEnd, err)
+					}
 				}
 				if after := r.listings(); after != before {
 					t.Errorf("the source has counted %s statements that wait for commits; before: %s", after, before)
@@ -99,4 +130,14 @@ func (r *rig) listings() string {
 		r.t.Fatal(err)
 	}
 	return n
+}
+
+// purgeFirst rotates the binlog, and removes its first file. MariaDB keeps that until its next checkpoint.
+func (r *rig) purgeFirst() {
+	r.exec("FLUSH BINARY LOGS")
+	kitwait.For(r.t, "the purge", func() error {
+		r.exec("PURGE BINARY LOGS TO 'binlog.000002'")
+		files, err := r.src.Query(r.t.Context(), "SHOW BINARY LOGS")
+		return kitwait.That(len(files) == 1, "files %v, %v", files, err)
+	})
 }

@@ -57,6 +57,18 @@ func (p *Puller) connect(ctx context.Context) (*wire.Client, error) {
 	return c, nil
 }
 
+// dialWithinQuota is dial for a check. It waits about a second if the account has no free connection,
+// because the source counts a closed dump until it notices the end.
+func dialWithinQuota(ctx context.Context, cfg *Config) (*wire.Client, error) {
+	for pause := 5 * time.Millisecond; ; pause *= 2 {
+		c, err := dial(ctx, cfg)
+		if !wire.IsCode(err, wire.ErUserLimitReached, wire.ErTooManyUserConnections) || pause > time.Second ||
+			!notify.Pause(ctx, pause) {
+			return c, err
+		}
+	}
+}
+
 // reserved logs in as Config.Administrator. It returns nil if that fails.
 func (p *Puller) reserved(ctx context.Context) *wire.Client {
 	if p.cfg.Administrator == nil {

@@ -167,7 +167,28 @@ func (f *facts) continues(s standing) (bool, error) {
 	if !s.renumbered && !s.other(f) || f.quick {
 		return true, nil
 	}
+	if s.at.Pos > longScan && !s.other(f) && !f.locked {
+		if there, err := f.readInOrder(s); there || err != nil {
+			return there, err
+		}
+	}
 	last, there, err := f.before(s.at)
+	return there && f.endsAt(s, last), err
+}
+
+// longScan is a position from which facts.before delays commits: before 11.4, MariaDB reads the file up to it.
+const longScan = 16 << 20
+
+// readInOrder reports whether the stream's last transaction of each domain came from the source's current
+// file, or is the last one before that file. Then the stream has none from after its position.
+func (f *facts) readInOrder(s standing) (bool, error) {
+	last, there, err := f.before(binlog.Position{File: s.at.File, Pos: binlog.MagicSize})
+	last = last.Clone()
+	for _, sid := range s.inFile {
+		if g, known := s.executed.Position().Last(domainOf(sid)); known {
+			last.Add(g)
+		}
+	}
 	return there && f.endsAt(s, last), err
 }
 

@@ -181,6 +181,12 @@ func mariaState(text string) gtid.Set {
 func otherMaria(f *facts, _ *standing) { f.serverID = 2 }
 func resetMaria(f *facts, _ *standing) { f.files = []logFile{{"binlog.000001", 900}} }
 
+// inLongFile puts the stream far into the source's file, from which it has only transactions of domain 0.
+func inLongFile(f *facts, s *standing) {
+	s.renumbered, s.inFile = true, mariaState("0-1-100").SIDs()
+	s.at.Pos, f.files[1].size = 20_000_000, 30_000_000
+}
+
 // mariaPlans are the cases of TestMariaPlan.
 var mariaPlans = map[string]struct {
 	state, begins, before string // of the source
@@ -232,6 +238,12 @@ var mariaPlans = map[string]struct {
 	"renumbered, one domain late": {"0-1-120,1-1-5", "", "0-1-100,1-1-3", func(_ *facts, s *standing) {
 		s.renumbered = true
 	}, "", "binlog.000008:550", true, false},
+	"a long file is not read": {
+		"0-1-120,1-1-5", "0-1-9,1-1-5", "", inLongFile, "", "binlog.000008:20000000", false, false,
+	},
+	"a long file, one domain late": {
+		"0-1-120,1-1-5", "0-1-9,1-1-3", "0-1-100,1-1-3", inLongFile, "", "binlog.000008:20000000", true, false,
+	},
 	"renumbered, a domain was deleted": {
 		"0-1-120", "", "0-1-100", func(_ *facts, s *standing) { s.renumbered = true },
 		"", "binlog.000008:550", false, false,

@@ -36,7 +36,8 @@ func (t *talk) list(f *facts) (err error) {
 		if err = t.peekFiles(f, *t.resumes); err == nil {
 			return nil
 		}
-		t.cfg.Log.Debug("cannot find the source's binlog files without SHOW BINARY LOGS", "error", err)
+		t.cfg.Log.Warn("cannot find the source's binlog files without SHOW BINARY LOGS, so commits may pause",
+			"error", err)
 	}
 	f.files, err = t.binlogs()
 	return err
@@ -54,8 +55,8 @@ func (t *talk) peekFiles(f *facts, s standing) error {
 	)
 	g.Go(func() (err error) { oldest, state, err = oldestFile(ctx, t.cfg); return err })
 	g.Go(func() (err error) { newest, err = t.newestFile(); return err })
-	if there && !s.other(f) { // at another server, facts.continues checks the position
-		g.Go(func() (err error) { there, err = hasPosition(ctx, t.cfg, f, s.at); return err })
+	if there {
+		g.Go(func() (err error) { there, err = hasPosition(ctx, t.cfg, f, s); return err })
 	}
 	if err := g.Wait(); err != nil {
 		return err
@@ -139,14 +140,39 @@ func oldestFile(ctx context.Context, cfg *Config) (name string, state gtid.Set, 
 	return name, state, binlog.ValidName(name)
 }
 
-// hasPosition reports whether a MariaDB has a file that reaches a position.
-func hasPosition(ctx context.Context, cfg *Config, f *facts, at binlog.Position) (bool, error) {
-	_, err := serverFormat(ctx, cfg, f, at.File, uint32(at.Pos))
+// hasPosition reports whether a MariaDB has a file that reaches the stream's position. Another server would
+// read garbage there. So only the beginning of its file is compared, and facts.continues checks the rest.
+func hasPosition(ctx context.Context, cfg *Config, f *facts, s standing) (there bool, err error) {
+	if s.other(f) {
+		there, err = mayBeCurrent(ctx, cfg, f)
+	} else {
+		_, err = serverFormat(ctx, cfg, f, s.at.File, uint32(s.at.Pos))
+		there = true
+	}
 	missing := wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && slices.ContainsFunc(
 		[]string{"Could not find first log file name", "impossible position", "position > file size"},
 		func(cause string) bool { return strings.Contains(err.Error(), cause) })
 	if missing {
 		return false, nil
 	}
-	return err == nil, err
+	return there, err
+}
+
+// mayBeCurrent returns false if the server has another file under the name of the one that the stream reads.
+func mayBeCurrent(ctx context.Context, cfg *Config, f *facts) (bool, error) {
+	st := cfg.Stream.Status()
+	theirs, err := serverFormat(ctx, cfg, f, st.SourceEnd.File, binlog.MagicSize)
+	if err != nil || cfg.Stored == nil {
+		return true, err
+	}
+	r, err := cfg.Stored.SeekPosition(st.End.File, binlog.MagicSize)
+	if err != nil {
+		return true, err
+	}
+	defer func() { _ = r.Close() }() // always nil
+	ours, _, err := r.Head()
+	if err != nil || ours == nil {
+		return true, err
+	}
+	return sameFormat(ours, theirs)
 }

@@ -65,7 +65,8 @@ type standing struct {
 	source   stream.Source
 	at       binlog.Position // in the source's binlog; File is "" before the first file
 	executed gtid.Set
-	imported gtid.Set // by any source: see stream.Import
+	inFile   []gtid.SID // see stream.Status
+	imported gtid.Set   // by any source: see stream.Import
 	// fresh means that nothing was stored yet (stream.Status.Empty), so nothing can be missing.
 	fresh bool
 	// format is the data format of the cluster.
@@ -111,7 +112,7 @@ func standingOf(st stream.Status) standing {
 		identity: st.Identity, source: st.Source, at: st.SourceEnd, executed: st.Executed,
 		fresh: st.Empty(), format: st.Node.Format, renumbered: st.Renumbered(),
 		transactions: st.Transactions, imported: st.Imports.GTIDs(), histories: st.Histories,
-		deleted: st.Deleted,
+		deleted: st.Deleted, inFile: st.InFile,
 	}
 	if h := st.Histories.Get(st.Histories.Current()); h.End == st.End && h.Server == st.Source.UUID {
 		s.begins = h

@@ -224,7 +224,7 @@ func readServer(
 	ctx context.Context, cfg *Config,
 	prepare func(*talk) ([]byte, error), take func(binlog.Header, []byte) (done bool, err error),
 ) error {
-	c, err := dial(ctx, cfg)
+	c, err := dialWithinQuota(ctx, cfg)
 	if err != nil {
 		return err
 	}
@@ -252,6 +252,9 @@ func readServer(
 			return nil
 		}
 		h, err := binlog.ParseHeader(p[1:])
+		if err == nil && h.Type == binlog.TypeMariaGTIDList { // it is of use only as a whole
+			p, err = conn.Peek(1 + int(min(h.Length, readBuffer/2)))
+		}
 		if err == nil {
 			done, err = take(h, p[1:])
 		}

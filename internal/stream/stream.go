@@ -614,11 +614,13 @@ type Status struct {
 	// End and SourceEnd are the last boundary, in the stream's and in the source's coordinates.
 	// They are zero before the first file.
 	End, SourceEnd binlog.Position
-	Epoch          uint64
-	LastEventTime  uint32 // timestamp of the newest event, in Unix seconds
-	Transactions   uint64 // since the stream began
-	Node           cluster.Status
-	Readers        int
+	// InFile has the domains and servers of the transactions in the current file, for MariaDB.
+	InFile        []gtid.SID
+	Epoch         uint64
+	LastEventTime uint32 // timestamp of the newest event, in Unix seconds
+	Transactions  uint64 // since the stream began
+	Node          cluster.Status
+	Readers       int
 }
 
 // Empty reports whether the stream never stored a transaction and no stored file has an event. Only
@@ -674,6 +676,9 @@ func (s *Stream) Status() Status {
 		Files:         st.list(now),
 	}
 	out.End, out.SourceEnd = st.coordinates()
+	if n := len(st.files); n > 0 && st.files[n-1].added.IsMaria() {
+		out.InFile = st.files[n-1].added.SIDs()
+	}
 	out.Imports, out.Imported = st.imports()
 	out.Histories, out.Earlier = st.histories, st.earlier()
 	out.Source.Variables = s.sourceVariablesLocked()

@@ -45,6 +45,7 @@ const (
 	ErNotSupportedYet          uint16 = 1235
 	ErSourceFatalReadingBinlog uint16 = 1236 // ER_MASTER_FATAL_ERROR_READING_BINLOG
 	ErTooManyUserConnections   uint16 = 1203
+	ErUserLimitReached         uint16 = 1226
 	ErIncorrectGlobalLocalVar  uint16 = 1238
 	ErUnknownStmtHandler       uint16 = 1243
 	ErCantCreateUserWithGrant  uint16 = 1410

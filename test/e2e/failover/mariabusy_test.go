@@ -2,7 +2,10 @@ package failover
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"kingbus/internal/admin"
@@ -16,7 +19,11 @@ import (
 // BINARY LOGS and SHOW BINLOG EVENTS until the new link acknowledges, so kingbus must send neither.
 func TestBusyMaria(t *testing.T) {
 	rig.Declare(t)
-	x, book := busyMaria(t)
+	x, book := strictMaria(t, mysqltest.MariaDB118), rig.NewBook(t)
+	for range 8 {
+		book.StartApplication(func() string { return x.now().Addr() })
+	}
+	book.AwaitNext()
 	listings := func() (counts []string) {
 		for _, inst := range x.servers {
 			n, err := inst.QueryValue(t.Context(), "SELECT SUM(variable_value) FROM information_schema.global_status "+
@@ -49,20 +56,62 @@ func TestBusyMaria(t *testing.T) {
 		x.mu.Unlock()
 		change("source", "switch", to.Name)
 	}
+	book.Check(x.source, false)
+}
+
+// TestMariaLongFile changes the source and the leader at the end of a long binlog file. MariaDB 10.11 has no
+// index of its GTIDs. A new link must not make it read the file, because commits would wait meanwhile.
+func TestMariaLongFile(t *testing.T) {
+	rig.Declare(t)
+	const fileMB = 60
+	x := strictMaria(t, mysqltest.MariaDB1011)
+	next := x.servers[1]
+	rig.Execute(t, x.source, "SET gtid_domain_id = 1; CREATE TABLE d.fill (b LONGBLOB) ENGINE = MyISAM; "+
+		"SET gtid_domain_id = 0") // that domain then stays idle
+	other := x.c.Names[(slices.Index(x.c.Names, x.c.AwaitLeader().Name)+1)%3]
+	for _, args := range [][]string{{"source", "switch", next.Name}, {"node", "transfer", other}} {
+		rig.Execute(t, x.source, strings.Repeat("INSERT INTO d.fill VALUES (REPEAT('x', 1e6));", fileMB))
+		x.awaitMaria(x.servers[1-slices.Index(x.servers, x.source)])
+		before := bytesRead(t, next)
+		x.c.AwaitLeader().AwaitPeers().Insist(args...)
+		x.source = next
+		x.c.AwaitOnLeader("the source to wait", sourceWaits)
+		rig.Execute(t, next, "INSERT INTO d.t VALUES (1)")
+		if read := bytesRead(t, next) - before; read >= fileMB*1e6 {
+			t.Errorf("%s: the source has read %d bytes", args, read)
+		}
+	}
+}
+
+// bytesRead returns how much a server has read from files.
+func bytesRead(t *testing.T, inst *mysqltest.Instance) (n int64) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(inst.Dir, "mysqld.pid"))
+	if err == nil {
+		text, err = os.ReadFile("/proc/" + strings.TrimSpace(string(text)) + "/io")
+	}
+	if err == nil {
+		_, err = fmt.Sscanf(string(text), "rchar: %d", &n)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
 }
 
 func sourceWaits(s admin.Status) bool { return s.Source.SemiSync.State == semisync.StateWaiting }
 
-// busyMaria starts three nodes, a source with strict semi-sync, a replica and eight applications.
-func busyMaria(t *testing.T) (*losses, *rig.Book) {
+// strictMaria starts three nodes, a source with strict semi-sync, and a replica.
+func strictMaria(t *testing.T, flavour mysqltest.Flavour) *losses {
 	t.Helper()
 	dir := rig.Dir(t)
 	x := &losses{t: t}
 	for i := range 2 {
 		x.servers = append(x.servers, rig.StartSource(t, dir, mysqltest.Options{
-			Name: fmt.Sprintf("db%d", i+1), Flavour: mysqltest.MariaDB118, Args: []string{
+			Name: fmt.Sprintf("db%d", i+1), Flavour: flavour, Args: []string{
 				"--read-only=ON", "--log-slave-updates", "--rpl-semi-sync-master-enabled=ON", "--sync-binlog=1",
 				"--rpl-semi-sync-master-timeout=4294967295", "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
+				"--binlog-format=ROW",
 			},
 		}))
 	}
@@ -80,10 +129,5 @@ func busyMaria(t *testing.T) (*losses, *rig.Book) {
 	rig.Execute(t, x.source, "CREATE DATABASE d; CREATE TABLE d.t (id BIGINT NOT NULL, KEY (id)) ENGINE = InnoDB; "+
 		"CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app")
 	x.c.AwaitOnLeader("the source to wait", sourceWaits).AwaitPeers().Insist("server", "rejoin", x.servers[1].Name)
-	book := rig.NewBook(t)
-	for range 8 {
-		book.StartApplication(func() string { return x.now().Addr() })
-	}
-	book.AwaitNext()
-	return x, book
+	return x
 }
