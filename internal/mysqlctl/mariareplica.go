@@ -2,8 +2,7 @@ package mysqlctl
 
 import (
 	"context"
-
-	"kingbus/internal/mysql/wire"
+	"errors"
 )
 
 // mariaSession does for MariaDB what session does for MySQL.
@@ -20,7 +19,7 @@ func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(cont
 	if err := c.exec(ctx, "STOP SLAVE"); err != nil {
 		return err
 	}
-	if err := c.rotateLongFile(ctx); err != nil && !wire.Alive(err) { // a refusal only costs time
+	if err := c.rotateLongFile(ctx); err != nil {
 		return err
 	}
 	if semiSync {
@@ -48,7 +47,14 @@ func (c Conn) rotateLongFile(ctx context.Context) error {
 	if err != nil || !closedMaria(v["closed"]) || v["indexed"] == "ON" || v["large"] != "1" {
 		return err
 	}
-	return c.exec(ctx, "FLUSH LOCAL BINARY LOGS")
+	if err := c.exec(ctx, "FLUSH LOCAL BINARY LOGS"); err != nil {
+		return err
+	}
+	// After a failed rotation, MariaDB runs on without a binlog, and later rotations succeed.
+	if v, err = c.row(ctx, "SHOW MASTER STATUS"); err == nil && len(v) == 0 {
+		return errors.New("the server has stopped writing its binlog: check its error log, and restart it")
+	}
+	return err
 }
 
 // mariaDemote makes a read-only MariaDB a replica of kingbus. A former source has to learn where its own
