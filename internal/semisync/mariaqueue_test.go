@@ -31,6 +31,10 @@ var mariaChanges = map[string]struct {
 	"purged unread": {func(r *rig) { r.exec(oneRow); r.purgeFirst() }, source.KindLostHistory},
 	"reset":         {func(r *rig) { r.exec("RESET MASTER") }, source.KindBehind},
 	"reused GTIDs":  {func(r *rig) { r.exec("RESET MASTER;" + fourRows) }, source.KindReset},
+	"reset, a longer file": {func(r *rig) {
+		// Only the creation time tells the files apart.
+		r.exec("DO SLEEP(1); RESET MASTER; INSERT INTO d.t (b) VALUES (REPEAT('x', 25000));" + fourRows)
+	}, source.KindReset},
 	"lost end": {func(r *rig) {
 		r.src.Kill()
 		if err := os.Truncate(filepath.Join(r.src.DataDir, "binlog.000001"), 2000); err != nil {
@@ -106,13 +110,15 @@ func (r *rig) queueCommits() <-chan error {
 	r.t.Helper()
 	r.exec("SET GLOBAL ~wait_point = 'AFTER_SYNC'; " + switchOn)
 	done := make(chan error, 2)
-	commit := func() { done <- r.src.Exec(context.Background(), "INSERT INTO d.t (b) VALUES ('waits')") }
-	go commit()
+	commit := func(value string) {
+		done <- r.src.Exec(context.Background(), "INSERT INTO d.t (b) VALUES ("+value+")")
+	}
+	go commit("'waits'")
 	r.awaitCount("wait_sessions", "1")
 	const position = "SELECT @@GLOBAL.gtid_binlog_pos"
 	first, err := r.src.QueryValue(r.t.Context(), position)
 	if err == nil {
-		go commit()
+		go commit("REPEAT('x', 10000)")
 		_, err = r.src.Await(r.t.Context(), position, func(rows [][]string) bool { return rows[0][0] != first })
 	}
 	if err != nil {

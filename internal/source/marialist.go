@@ -20,15 +20,11 @@ import (
 // source answers neither until the new link acknowledges. Dump requests and SHOW STATUS do not need the
 // lock, and tell a link all that it checks.
 
-const (
-	// unknownSize is the size of a file that passes each comparison with a position.
-	unknownSize = math.MaxUint64
-	// mostUnread is the highest number of unread files that peekFiles names.
-	mostUnread = 10000
-)
+// unknownSize is the size of a file that passes each comparison with a position.
+const unknownSize = math.MaxUint64
 
 // list sets the files of the source. For a link to a MariaDB with semi-sync, these are only the oldest file,
-// and those that the link is to read.
+// the stream's file, and the newest one.
 func (t *talk) list(f *facts) (err error) {
 	_, kingbus := f.variables[kingbusVariable]
 	if t.resumes != nil && f.maria && !kingbus && f.variables["rpl_semi_sync_master_enabled"] == "ON" &&
@@ -41,6 +37,15 @@ func (t *talk) list(f *facts) (err error) {
 	}
 	f.files, err = t.binlogs()
 	return err
+}
+
+// listAgain repeats list if the start of the link has moved the stream to a file that is not listed.
+func (t *talk) listAgain(f *facts, s standing) error {
+	if t.resumes == nil || f.locked || s.at.File == "" || s.at.File == t.resumes.at.File || f.index(s.at.File) >= 0 {
+		return nil
+	}
+	t.resumes = &s
+	return t.list(f)
 }
 
 // peekFiles is list without a statement that waits for commits. It needs two more connections for a moment.
@@ -62,9 +67,10 @@ func (t *talk) peekFiles(f *facts, s standing) error {
 		return err
 	}
 	names := []string{oldest}
-	if there { // entries of the last link can still move the stream to a later file
-		names = append(names, filesFrom(s.at.File, newest)...)
+	if there {
+		names = append(names, s.at.File)
 	}
+	f.files = nil
 	for _, name := range slices.Compact(append(names, newest)) {
 		file := logFile{name, unknownSize}
 		if name == s.at.File && !there {
@@ -79,20 +85,6 @@ func (t *talk) peekFiles(f *facts, s standing) error {
 		return t.begins(file)
 	}
 	return nil
-}
-
-// filesFrom returns first, and the names that follow it before last.
-func filesFrom(first, last string) []string {
-	names := []string{first}
-	for base, n := numberOf(first); len(names) < mostUnread; {
-		n++
-		next := fmt.Sprintf("%s%06d", base, n)
-		if !precedes(next, last) {
-			break
-		}
-		names = append(names, next)
-	}
-	return names
 }
 
 // newestFile returns the file that a MariaDB writes.
@@ -140,39 +132,30 @@ func oldestFile(ctx context.Context, cfg *Config) (name string, state gtid.Set, 
 	return name, state, binlog.ValidName(name)
 }
 
-// hasPosition reports whether a MariaDB has a file that reaches the stream's position. Another server would
-// read garbage there. So only the beginning of its file is compared, and facts.continues checks the rest.
-func hasPosition(ctx context.Context, cfg *Config, f *facts, s standing) (there bool, err error) {
-	if s.other(f) {
-		there, err = mayBeCurrent(ctx, cfg, f)
-	} else {
-		_, err = serverFormat(ctx, cfg, f, s.at.File, uint32(s.at.Pos))
-		there = true
+// hasPosition reports whether a MariaDB has the file that the stream reads, up to the stream's position.
+func hasPosition(ctx context.Context, cfg *Config, f *facts, s standing) (bool, error) {
+	pos := uint32(s.at.Pos)
+	if s.other(f) { // it would read garbage there, and facts.continues checks the position
+		pos = binlog.MagicSize
 	}
+	theirs, err := serverFormat(ctx, cfg, f, s.at.File, pos)
 	missing := wire.IsCode(err, wire.ErSourceFatalReadingBinlog) && slices.ContainsFunc(
 		[]string{"Could not find first log file name", "impossible position", "position > file size"},
 		func(cause string) bool { return strings.Contains(err.Error(), cause) })
 	if missing {
 		return false, nil
 	}
-	return there, err
-}
-
-// mayBeCurrent returns false if the server has another file under the name of the one that the stream reads.
-func mayBeCurrent(ctx context.Context, cfg *Config, f *facts) (bool, error) {
-	st := cfg.Stream.Status()
-	theirs, err := serverFormat(ctx, cfg, f, st.SourceEnd.File, binlog.MagicSize)
-	if err != nil || cfg.Stored == nil {
+	if err != nil || cfg.Stored == nil || s.at.Pos <= binlog.MagicSize {
 		return true, err
 	}
-	r, err := cfg.Stored.SeekPosition(st.End.File, binlog.MagicSize)
+	r, err := cfg.Stored.SeekPosition(s.ownFile, binlog.MagicSize)
 	if err != nil {
-		return true, err
+		return false, err
 	}
 	defer func() { _ = r.Close() }() // always nil
 	ours, _, err := r.Head()
-	if err != nil || ours == nil {
-		return true, err
+	if err != nil {
+		return false, err
 	}
 	return sameFormat(ours, theirs)
 }

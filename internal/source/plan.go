@@ -64,6 +64,7 @@ type standing struct {
 	identity stream.Identity
 	source   stream.Source
 	at       binlog.Position // in the source's binlog; File is "" before the first file
+	ownFile  string          // the name of that file in the stream
 	executed gtid.Set
 	inFile   []gtid.SID // see stream.Status
 	imported gtid.Set   // by any source: see stream.Import
@@ -112,7 +113,7 @@ func standingOf(st stream.Status) standing {
 		identity: st.Identity, source: st.Source, at: st.SourceEnd, executed: st.Executed,
 		fresh: st.Empty(), format: st.Node.Format, renumbered: st.Renumbered(),
 		transactions: st.Transactions, imported: st.Imports.GTIDs(), histories: st.Histories,
-		deleted: st.Deleted, inFile: st.InFile,
+		deleted: st.Deleted, inFile: st.InFile, ownFile: st.End.File,
 	}
 	if h := st.Histories.Get(st.Histories.Current()); h.End == st.End && h.Server == st.Source.UUID {
 		s.begins = h

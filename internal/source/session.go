@@ -104,6 +104,9 @@ func (s *session) run(ctx context.Context) (err error) {
 		return ErrUntilReached
 	}
 	here = s.resumed(resume, here.source)
+	if err := t.listAgain(f, here); err != nil {
+		return err
+	}
 	if pl, err = s.finalPlan(ctx, f, here, resume); err != nil {
 		return err
 	}
