@@ -59,6 +59,7 @@ func (p *Puller) Compare(ctx context.Context, start follow.Start, reused gtid.Se
 		theirs, same, err := compareAt(ctx, cfg, f, g)
 		return theirs.gtid, same, err
 	}}
+	d.first = firstLoggedAt(ctx, cfg, f)
 	d.hasRead = func(file string) (bool, error) { return hasRead(ctx, cfg, f, file) }
 	if f.maria {
 		if d.deletions, _, err = cfg.Stored.Deletions(ctx); err != nil {
@@ -115,6 +116,7 @@ type difference struct {
 	st      stream.Status
 	start   string // the server's first file for the new history
 	compare probe
+	first   firstLogged
 	hasRead func(file string) (bool, error) // see hasRead
 	// deletions has the stream's first file after the deletion of each domain.
 	deletions map[uint32]stream.MariaFile
@@ -228,7 +230,10 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 	if reused, err = d.withUndeleted(withLater(reused, had), gone); err != nil {
 		return gtid.Set{}, err
 	}
-	both := toCompare(had, f.executed, gone).Subtract(reused)
+	both, err := withoutBackup(toCompare(had, f.executed, gone).Subtract(reused), gone, had.Position(), d.first)
+	if err != nil {
+		return gtid.Set{}, err
+	}
 	var shared []gtid.GTID // the last common transaction of each SID, if a comparison has shown it
 	for _, sid := range both.SIDs() {
 		first, last, err := firstReused(both, sid, d.compare)

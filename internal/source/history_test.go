@@ -213,6 +213,7 @@ func TestDifference(t *testing.T) {
 		here := standing{source: st.Source, executed: st.Executed, format: formats.Histories}
 		compare := func(g gtid.GTID) (gtid.GTID, bool, error) { return g, !lettered(c.differ).Contains(g), nil }
 		d := difference{f: f, here: here, st: st, start: file, compare: compare}
+		d.first = func(sid gtid.SID) (gtid.GTID, error) { return gtid.GTID{SID: sid, GNO: gtid.MinGNO}, nil }
 		d.hasRead = func(string) (bool, error) { return c.read, nil }
 		if c.again != "" {
 			d.deletions = map[uint32]stream.MariaFile{1: {List: lettered(c.again)}}

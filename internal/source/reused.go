@@ -154,11 +154,17 @@ func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) err
 	both := toCompare(here.executed, f.executed, gone)
 	for _, sid := range both.SIDs() {
 		if !suspect(sid) {
-			continue
+			both = both.Subtract(both.From(both.First(sid)))
 		}
+	}
+	const unchecked = "cannot check whether the new source has reused GTIDs"
+	if both, err = withoutBackup(both, gone, here.executed.Position(), firstLoggedAt(ctx, s.cfg, f)); err != nil {
+		s.p.log.Warn(unchecked, "error", err)
+	}
+	for _, sid := range both.SIDs() {
 		theirs, same, err := compareAt(ctx, s.cfg, f, both.Last(sid))
 		if err != nil {
-			s.p.log.Warn("cannot check whether the new source has reused GTIDs", "error", err)
+			s.p.log.Warn(unchecked, "error", err)
 		} else if !same && theirs.local {
 			return &Problem{
 				Kind: KindReset,
