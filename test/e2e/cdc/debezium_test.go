@@ -62,6 +62,7 @@ func java(name string, args ...string) *exec.Cmd {
 	path := append([]string{at + "/classes"}, first...)
 	return exec.Command("java", append([]string{
 		"-Xlog:disable", "-Xlog:all=warning:stderr", // otherwise, warnings of the JVM appear among the records
+		"-Dlog4j.shutdownHookEnabled=false", // likewise that of Log4j if it starts during the shutdown
 		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--add-opens=java.base/java.util=ALL-UNNAMED",
 		"--add-opens=java.base/java.lang=ALL-UNNAMED", "-cp", strings.Join(append(path, at+"/lib/*"), ":"), "Follow",
 	}, args...)...)
