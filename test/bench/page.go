@@ -120,8 +120,8 @@ func (all results) row(what, ours, reference, theirs string) (string, error) {
 		outcome), nil
 }
 
-// bound returns the cells of a table for kingbus and for a minimal program, each divided by a reference.
-// The figure of the program is the sum of parts.
+// bound returns the cells of a table for the range of a reference, and for kingbus and a minimal program,
+// each divided by the reference. The figure of the program is the sum of parts.
 func (all results) bound(reference, ours string, parts ...string) (string, error) {
 	c, err := all.compare(ours, reference)
 	if err != nil {
@@ -135,7 +135,9 @@ func (all results) bound(reference, ours string, parts ...string) (string, error
 		}
 		bare += p.ratio()
 	}
-	return digits(c.ratio()) + " | " + digits(bare), nil
+	unit, runs := c.theirs.Unit, c.theirs.Values
+	return fmt.Sprintf("%s to %s | %s | %s", unit.format(slices.Min(runs)), unit.format(slices.Max(runs)),
+		digits(c.ratio()), digits(bare)), nil
 }
 
 // pause returns the cells of a table for an interruption: the median, the worst, and the rounds.

@@ -56,9 +56,9 @@ func TestRow(t *testing.T) {
 
 func TestBound(t *testing.T) {
 	all := results{"p": {Figures: figures{
-		"reference": {msPerMB, series{4}}, "ours": {msPerMB, series{10}}, "bare": {msPerMB, series{3}},
+		"reference": {msPerMB, series{5, 2, 4}}, "ours": {msPerMB, series{10}}, "bare": {msPerMB, series{3}},
 	}}}
-	const want = "2.50 | 1.75"
+	const want = "2.00 ms/MB to 5.00 ms/MB | 2.50 | 1.75"
 	if got, err := all.bound("p: reference", "p: ours", "p: reference", "p: bare"); err != nil || got != want {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
