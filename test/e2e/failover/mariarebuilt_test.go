@@ -1,0 +1,54 @@
+package failover
+
+import (
+	"fmt"
+	"testing"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+)
+
+// TestMariaRebuiltSource rebuilds each former source from a dump, and promotes it again while applications write.
+func TestMariaRebuiltSource(t *testing.T) {
+	rig.Declare(t)
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		t.Run(fmt.Sprint(flavour), func(t *testing.T) {
+			x, book := strictMaria(t, flavour), rig.NewBook(t)
+			rig.Execute(t, x.source, "SET gtid_domain_id = 1; CREATE TABLE d.idle (a INT); SET gtid_domain_id = 0")
+			for range 4 {
+				book.StartApplication(func() string { return x.now().Addr() })
+			}
+			book.AwaitNext()
+			const rotate, purge = "FLUSH LOCAL BINARY LOGS;", "DO SLEEP(1.5); PURGE BINARY LOGS TO 'binlog.000002'"
+			for round, c := range []struct {
+				since string
+				kill  bool
+			}{{"DO 0", false}, {"DO 0", false}, {rotate, false}, {rotate + purge, false}, {"DO 0", true}, {rotate, true}} {
+				old, next := x.source, x.servers[(round+1)%2]
+				if round > 0 {
+					x.copyMaria(old, next)
+					rig.Restart(t, next)
+					x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
+				}
+				x.awaitMaria(next)
+				rig.Execute(t, next, c.since)
+				book.Longest()
+				x.mu.Lock()
+				x.source = next
+				x.mu.Unlock()
+				if c.kill {
+					old.Kill()
+					x.c.Nodes[x.c.Names[0]].Insist("source", "failover")
+					rig.Restart(t, old)
+					_, _ = x.c.AwaitLeader().Run("server", "rejoin", old.Name) // it may have errant transactions
+				} else {
+					x.c.AwaitLeader().Insist("source", "switch", next.Name)
+				}
+				x.c.AwaitOnLeader("the source to wait", sourceWaits)
+				book.AwaitNext()
+				t.Logf("round %d: commits paused for %s", round, book.Longest())
+				book.Check(next, false)
+			}
+		})
+	}
+}
