@@ -24,6 +24,9 @@ func TestRealMariaFromBackup(t *testing.T) {
 		}{
 			{name: "it has replicated since", applied: "0-1-5,1-2-2", logged: "0-1-5 0-2-6"},
 			{name: "its own GTID ends the backup", applied: "0-1-5,1-2-2", logged: "0-1-5 1-2-3"},
+			{"gtid_seq_no skips what it lacks", "0-1-5,1-2-1", "0-1-5 1-2-3", true, "1-2-2"},
+			{"it is reset, and counts on", "0-1-5", "0-1-5 1-2-3", true, "1-2-2"},
+			{"its backup is of a diverged server", "0-1-5,1-3-3", "0-1-5 1-3-3 1-2-4", true, "1-2-2"},
 			{"it reuses a GTID", "0-1-5,1-2-1", "0-1-5 1-2-2 1-2-3", true, "1-2-2-2"},
 			{"it has not caught up", "0-1-4,1-2-2", "0-2-5 0-2-6", true, "0-1-5-5"},
 		} {
