@@ -1,0 +1,39 @@
+package failover
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+)
+
+// TestMariaWithoutBinlog: a rotation has failed on a replica before the switchover, so it runs on without a
+// binlog. As the source, it would confirm commits that kingbus never gets.
+func TestMariaWithoutBinlog(t *testing.T) {
+	rig.Declare(t)
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		t.Run(fmt.Sprint(flavour), func(t *testing.T) {
+			t.Parallel()
+			x := strictMaria(t, flavour)
+			next := x.servers[1]
+			x.awaitMaria(next)
+			if err := os.Mkdir(filepath.Join(next.DataDir, "binlog.~rec~"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			if next.Exec(t.Context(), "FLUSH LOCAL BINARY LOGS") == nil {
+				t.Fatal("the rotation has not failed")
+			}
+			rig.Execute(t, x.source, "INSERT INTO d.t VALUES (1)")
+			x.awaitMaria(next)
+			out, err := x.c.AwaitLeader().Run("source", "switch", next.Name)
+			t.Logf("the switch: %v\n%s", err, out)
+			if closed, _ := next.QueryValue(t.Context(), "SELECT @@GLOBAL.read_only"); closed == "0" {
+				t.Errorf("%s is writable, and a commit there returns %v", next.Name,
+					next.Exec(t.Context(), "INSERT INTO d.t VALUES (2)"))
+			}
+		})
+	}
+}
