@@ -17,7 +17,7 @@ type firstLogged func(gtid.SID) (gtid.GTID, error)
 // withoutBackup returns the transactions of a set that the server has not got from a backup. ends is the
 // stream's position. A backup from beyond it does not count, because the stream lacks a part of it. gone is
 // what precedes the server's oldest file.
-func withoutBackup(set, gone gtid.Set, ends gtid.Position, first firstLogged) (gtid.Set, error) {
+func (f *facts) withoutBackup(set, gone gtid.Set, ends gtid.Position, first firstLogged) (gtid.Set, error) {
 	if !set.IsMaria() {
 		return set, nil
 	}
@@ -33,7 +33,10 @@ func withoutBackup(set, gone gtid.Set, ends gtid.Position, first firstLogged) (g
 			return set, err
 		}
 		g.GNO--
-		if end, _ := ends.Last(domainOf(sid)); g.Valid() && g.GNO <= end.GNO {
+		end, _ := ends.Last(domainOf(sid))
+		applied, _ := f.applied.Last(domainOf(sid))
+		// If the files begin just after the stream's end, only gtid_slave_pos shows that the server has that end.
+		if g.Valid() && (g.GNO < end.GNO || g.GNO == end.GNO && applied == end) {
 			backup.Add(g)
 		}
 	}

@@ -230,7 +230,7 @@ func (d difference) common(had, reused gtid.Set) (gtid.Set, error) {
 	if reused, err = d.withUndeleted(withLater(reused, had), gone); err != nil {
 		return gtid.Set{}, err
 	}
-	both, err := withoutBackup(toCompare(had, f.executed, gone).Subtract(reused), gone, had.Position(), d.first)
+	both, err := f.withoutBackup(toCompare(had, f.executed, gone).Subtract(reused), gone, had.Position(), d.first)
 	if err != nil {
 		return gtid.Set{}, err
 	}

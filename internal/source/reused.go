@@ -158,7 +158,7 @@ func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) err
 		}
 	}
 	const unchecked = "cannot check whether the new source has reused GTIDs"
-	if both, err = withoutBackup(both, gone, here.executed.Position(), firstLoggedAt(ctx, s.cfg, f)); err != nil {
+	if both, err = f.withoutBackup(both, gone, here.executed.Position(), firstLoggedAt(ctx, s.cfg, f)); err != nil {
 		s.p.log.Warn(unchecked, "error", err)
 	}
 	for _, sid := range both.SIDs() {

@@ -34,7 +34,9 @@ func TestMariaOldDump(t *testing.T) {
 			if out, err := load.CombinedOutput(); err != nil {
 				t.Fatalf("load the dump: %v\n%s", err, out)
 			}
-			rig.Restart(t, one)
+			if err := one.Restart(t.Context()); err != nil {
+				t.Fatal(err)
+			}
 			out, err := x.c.AwaitLeader().Run("server", "rejoin", one.Name)
 			if err == nil || !strings.Contains(out, "has lost transactions of its own") {
 				t.Errorf("rejoin: %v\n%s", err, out)

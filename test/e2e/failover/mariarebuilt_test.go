@@ -27,7 +27,9 @@ func TestMariaRebuiltSource(t *testing.T) {
 				old, next := x.source, x.servers[(round+1)%2]
 				if round > 0 {
 					x.copyMaria(old, next)
-					rig.Restart(t, next)
+					if err := next.Restart(t.Context()); err != nil {
+						t.Fatal(err)
+					}
 					x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
 				}
 				x.awaitMaria(next)
