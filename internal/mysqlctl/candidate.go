@@ -37,6 +37,9 @@ func (c Conn) Obstacle(ctx context.Context, stored func() gtid.Set, source func(
 	if err == nil && len(limits) == 0 && old.UUID != "" { // in a failover, it is better than no source
 		err = c.StartsClosed(ctx)
 	}
+	if err == nil && len(limits) == 0 && len(st.Obstacles) == 0 {
+		err = c.checkBinlog(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -1,9 +1,6 @@
 package mysqlctl
 
-import (
-	"context"
-	"errors"
-)
+import "context"
 
 // mariaSession does for MariaDB what session does for MySQL.
 var mariaSession = []string{
@@ -20,6 +17,9 @@ func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(cont
 		return err
 	}
 	if err := c.rotateLongFile(ctx); err != nil {
+		return err
+	}
+	if err := c.checkBinlog(ctx); err != nil {
 		return err
 	}
 	if semiSync {
@@ -47,14 +47,7 @@ func (c Conn) rotateLongFile(ctx context.Context) error {
 	if err != nil || !closedMaria(v["closed"]) || v["indexed"] == "ON" || v["large"] != "1" {
 		return err
 	}
-	if err := c.exec(ctx, "FLUSH LOCAL BINARY LOGS"); err != nil {
-		return err
-	}
-	// After a failed rotation, MariaDB runs on without a binlog, and later rotations succeed.
-	if v, err = c.row(ctx, "SHOW MASTER STATUS"); err == nil && len(v) == 0 {
-		return errors.New("the server has stopped writing its binlog: check its error log, and restart it")
-	}
-	return err
+	return c.exec(ctx, "FLUSH LOCAL BINARY LOGS")
 }
 
 // mariaDemote makes a read-only MariaDB a replica of kingbus. A former source has to learn where its own

@@ -367,7 +367,7 @@ var refusals = []struct {
 }{
 	{"binlog off", func(f *fake) { f.answers["SELECT @@GLOBAL.LOG_BIN"] = "0" }, KindBinlogOff, "log_bin"},
 	{"no list", func(f *fake) {
-		f.answers["SHOW BINARY LOGS"] = wire.Errorf(errNoBinaryLogging, "You are not using binary logging")
+		f.answers["SHOW BINARY LOGS"] = wire.Errorf(wire.ErNoBinaryLogging, "You are not using binary logging")
 	}, KindBinlogOff, "no binlog"},
 	{"may not list", func(f *fake) {
 		f.answers["SHOW BINARY LOGS"] = wire.Errorf(wire.ErSpecificAccessDenied,

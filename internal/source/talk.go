@@ -29,8 +29,6 @@ const (
 	readBuffer = 128 << 10
 	// replicaVersion is the client version in the connection attributes.
 	replicaVersion = "9.7.4"
-
-	errNoBinaryLogging = 1381 // ER_NO_BINARY_LOGGING
 )
 
 // grants returns the statement that gives the account its privileges, for messages.
@@ -427,7 +425,7 @@ func (t *talk) queryLog(sql string) (*wire.Result, error) {
 func (t *talk) binlogs() ([]logFile, error) {
 	res, err := t.queryLog("SHOW BINARY LOGS")
 	switch {
-	case wire.IsCode(err, errNoBinaryLogging):
+	case wire.IsCode(err, wire.ErNoBinaryLogging):
 		return nil, &Problem{
 			Kind:   KindBinlogOff,
 			Reason: "the source writes no binlog",

@@ -44,6 +44,7 @@ const (
 	ErWrongValueForVar         uint16 = 1231
 	ErNotSupportedYet          uint16 = 1235
 	ErSourceFatalReadingBinlog uint16 = 1236 // ER_MASTER_FATAL_ERROR_READING_BINLOG
+	ErNoBinaryLogging          uint16 = 1381
 	ErTooManyUserConnections   uint16 = 1203
 	ErUserLimitReached         uint16 = 1226
 	ErIncorrectGlobalLocalVar  uint16 = 1238

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
@@ -29,11 +30,28 @@ func TestMariaWithoutBinlog(t *testing.T) {
 			rig.Execute(t, x.source, "INSERT INTO d.t VALUES (1)")
 			x.awaitMaria(next)
 			out, err := x.c.AwaitLeader().Run("source", "switch", next.Name)
-			t.Logf("the switch: %v\n%s", err, out)
+			if err == nil || !strings.Contains(out, "has stopped writing its binlog") {
+				t.Errorf("the switch: %v\n%s", err, out)
+			}
+			rig.Execute(t, x.source, "INSERT INTO d.t VALUES (3)")
 			if closed, _ := next.QueryValue(t.Context(), "SELECT @@GLOBAL.read_only"); closed == "0" {
 				t.Errorf("%s is writable, and a commit there returns %v", next.Name,
 					next.Exec(t.Context(), "INSERT INTO d.t VALUES (2)"))
 			}
+
+			// The advice works, although the binlog of the server now has a gap.
+			x.awaitMaria(next)
+			if err := os.Remove(filepath.Join(next.DataDir, "binlog.~rec~")); err != nil {
+				t.Fatal(err)
+			}
+			if err := next.Restart(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
+			x.c.AwaitLeader().Insist("source", "switch", next.Name)
+			x.c.AwaitOnLeader("the source to wait", sourceWaits)
+			rig.Execute(t, next, "INSERT INTO d.t VALUES (4)")
+			rig.AwaitValue(t, x.source, "SELECT GROUP_CONCAT(id ORDER BY id) FROM d.t", "1,3,4")
 		})
 	}
 }

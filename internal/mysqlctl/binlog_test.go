@@ -1,6 +1,7 @@
 package mysqlctl
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,5 +30,22 @@ func TestMariaFailedRotation(t *testing.T) {
 	}
 	if got := value(t, inst, "SELECT @@GLOBAL.read_only"); got != "1" {
 		t.Errorf("read_only is %s", got)
+	}
+}
+
+// TestIgnoredBinlogError: MySQL also runs on without a binlog if binlog_error_action says so.
+func TestIgnoredBinlogError(t *testing.T) {
+	inst, s := startManaged(t, mysqltest.Options{Persist: true})
+	must(t, inst, "SET GLOBAL binlog_error_action = IGNORE_ERROR; FLUSH LOCAL BINARY LOGS")
+	on(t, s, func(c Conn) error { return c.checkBinlog(t.Context()) })
+	if err := os.Mkdir(filepath.Join(inst.DataDir, "binlog.~rec~"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if inst.Exec(t.Context(), "FLUSH LOCAL BINARY LOGS") == nil {
+		t.Fatal("the rotation has not failed")
+	}
+	err := On(t.Context(), s, func(c Conn) error { return c.Promote(t.Context(), false, always) })
+	if !errors.Is(err, errBinlogStopped) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -1,0 +1,29 @@
+package mysqlctl
+
+import (
+	"context"
+	"errors"
+
+	"kingbus/internal/mysql/wire"
+)
+
+var errBinlogStopped = errors.New("it has stopped writing its binlog after an error: check its error log, " +
+	"and restart it")
+
+// checkBinlog refuses a server that runs on without a binlog, for example after a failed rotation. log_bin is
+// still ON then, and commits do not wait for semi-sync.
+func (c Conn) checkBinlog(ctx context.Context) error {
+	needsBinlog := "SELECT BINLOG_GTID_POS('', 4)" // SHOW MASTER STATUS would wait for commits
+	if !c.MariaDB() {
+		v, err := c.row(ctx, "SELECT @@GLOBAL.binlog_error_action AS action")
+		if err != nil || v["action"] != "IGNORE_ERROR" {
+			return err
+		}
+		needsBinlog = "SHOW BINARY LOGS"
+	}
+	_, err := c.row(ctx, needsBinlog)
+	if wire.IsCode(err, wire.ErNoBinaryLogging) {
+		return errBinlogStopped
+	}
+	return err
+}
