@@ -1,0 +1,176 @@
+package failover
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	mysql "kingbus/internal/mysql/wire"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+)
+
+// TestMariaBinlogGap promotes a replica whose binlog had stopped until a restart. Applications already wait there.
+func TestMariaBinlogGap(t *testing.T) {
+	rig.Declare(t)
+	const busy = "INSERT INTO d.other VALUES (1);"
+	const idle = "SET gtid_domain_id = 1;" + busy + "SET gtid_domain_id = 0;"
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		for _, c := range []struct {
+			name, before, gap, after string
+			kill                     bool
+		}{
+			{"end", busy, busy + busy, "DO 0", false},
+			{"idle", idle, idle + idle + busy, busy, false},
+			{"failover", idle, idle + busy, "DO 0", true},
+			{"new domain", busy, idle + busy, "DO 0", false},
+			{"former source", busy, busy + busy, "DO 0", false},
+			{"back", idle, idle + idle + busy, busy, false},
+			{"strict", idle, idle + busy, "DO 0", false},
+		} {
+			t.Run(string(flavour)+"/"+c.name, func(t *testing.T) {
+				t.Parallel()
+				x, book := strictMaria(t, flavour), rig.NewBook(t)
+				old, next := x.source, x.servers[1]
+				rig.Execute(t, old, "CREATE TABLE d.other (a INT);"+c.before)
+				x.awaitMaria(next)
+				if c.name == "former source" {
+					x.c.AwaitLeader().Insist("source", "switch", next.Name)
+					old, next, x.source = next, old, next
+					x.c.AwaitOnLeader("the source to wait", sourceWaits)
+				}
+				obstacle := filepath.Join(next.DataDir, "binlog.~rec~")
+				if err := os.Mkdir(obstacle, 0o700); err != nil {
+					t.Fatal(err)
+				}
+				if next.Exec(t.Context(), "FLUSH LOCAL BINARY LOGS") == nil {
+					t.Fatal("the rotation has not failed")
+				}
+				rig.Execute(t, old, c.gap)
+				x.awaitMaria(next)
+				command := []string{"source", "switch", next.Name}
+				if c.kill {
+					old.Kill()
+					command = []string{"source", "failover"}
+					out, err := x.c.Nodes[x.c.Names[0]].Run(command...)
+					if err == nil || !strings.Contains(out, "has stopped writing its binlog") {
+						t.Errorf("the failover: %v\n%s", err, out)
+					}
+				}
+				if err := os.Remove(obstacle); err != nil {
+					t.Fatal(err)
+				}
+				if err := next.Restart(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				if !c.kill {
+					x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
+					rig.Execute(t, old, c.after)
+					x.awaitMaria(next)
+				}
+				if c.name == "strict" {
+					rig.Execute(t, next, "SET GLOBAL gtid_strict_mode = ON")
+				}
+				for range 3 {
+					startEager(book, next)
+				}
+				x.c.Nodes[x.c.Names[0]].Insist(command...)
+				x.source = next
+				x.c.AwaitOnLeader("the source to wait", sourceWaits)
+				book.AwaitNext()
+				leader := x.c.AwaitLeader().AwaitPeers()
+				leader.Insist("node", "transfer", x.c.Names[(slices.Index(x.c.Names, leader.Name)+1)%3])
+				x.c.AwaitOnLeader("the source to wait", sourceWaits)
+				book.AwaitNext()
+				if c.name != "back" {
+					rig.Execute(t, next, idle)
+				}
+				book.Stop()
+				if c.kill {
+					rig.Restart(t, old)
+					x.c.AwaitLeader().Insist("server", "rejoin", old.Name)
+				}
+				x.awaitMaria(old)
+				book.Check(old, true)
+				const count = "SELECT COUNT(*) FROM d.other"
+				want, err := next.QueryValue(t.Context(), count)
+				if err != nil {
+					t.Fatal(err)
+				}
+				rig.AwaitValue(t, old, count, want)
+
+				// As a replica again, the server must not repeat the gap.
+				x.c.AwaitLeader().Insist("source", "switch", old.Name)
+				x.source = old
+				rig.Execute(t, old, "CREATE TABLE d.last (a INT)")
+				x.awaitMaria(next)
+				if got, err := next.QueryValue(t.Context(), count); got != want {
+					t.Errorf("%s has %s rows, want %s; %v", next.Name, got, want, err)
+				}
+			})
+		}
+	}
+}
+
+// startEager starts an application that writes as soon as the server lets it.
+func startEager(book *rig.Book, inst *mysqltest.Instance) {
+	book.StartWriter(func(ctx context.Context) {
+		for ; ctx.Err() == nil; rig.Pause(ctx, time.Millisecond) {
+			c, err := mysql.Dial(ctx, mysql.ClientConfig{
+				Address: inst.Addr(), User: "app", Password: []byte("app"), TLSMode: mysql.TLSPreferred,
+				ConnectTimeout: 3 * time.Second, ReadTimeout: 15 * time.Second, WriteTimeout: 3 * time.Second,
+			})
+			if err != nil {
+				continue
+			}
+			for ctx.Err() == nil && (err == nil || strings.Contains(strings.ToLower(err.Error()), "only")) {
+				err = book.Insert(ctx, c, "app")
+				rig.Pause(ctx, time.Millisecond)
+			}
+			_ = c.Close()
+		}
+	})
+}
+
+// TestMariaUnreadableFile: somebody has freed space on a replica by hand. A failover either works, or refuses
+// the server with advice that does.
+func TestMariaUnreadableFile(t *testing.T) {
+	rig.Declare(t)
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		for name, free := range map[string]func(string) error{
+			"removed": os.Remove, "emptied": func(file string) error { return os.Truncate(file, 0) },
+		} {
+			t.Run(string(flavour)+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				x := strictMaria(t, flavour)
+				next := x.servers[1]
+				x.awaitMaria(next)
+				rig.Execute(t, next, "FLUSH LOCAL BINARY LOGS; DO SLEEP(1.5)")
+				rig.Execute(t, x.source, "INSERT INTO d.t VALUES (1)")
+				x.awaitMaria(next)
+				if err := free(filepath.Join(next.DataDir, "binlog.000001")); err != nil {
+					t.Fatal(err)
+				}
+				leader := x.c.AwaitLeader()
+				x.source.Kill()
+				if out, err := leader.Run("source", "failover"); err != nil {
+					if !strings.Contains(out, "PURGE BINARY LOGS") {
+						t.Errorf("no advice: %v\n%s", err, out)
+					}
+					rig.Execute(t, next, "PURGE BINARY LOGS TO 'binlog.000002'")
+					leader.Insist("source", "failover")
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+				defer cancel()
+				if err := next.Exec(ctx, "INSERT INTO d.t VALUES (2)"); err != nil {
+					out, _ := leader.Run("status")
+					t.Errorf("a commit on the new source: %v\n%s", err, out)
+				}
+			})
+		}
+	}
+}
