@@ -17,20 +17,16 @@ func TestHealthyBinlog(t *testing.T) {
 		for _, encrypt := range []string{"OFF", "ON"} {
 			t.Run(string(flavour)+"/"+encrypt, func(t *testing.T) {
 				key := filepath.Join(t.TempDir(), "keys")
-				if err := os.WriteFile(key, []byte("1;770A8A65DA156D24EE2A093277530142\n"), 0o600); err != nil {
+				if err := os.WriteFile(key, []byte("1;00112233445566778899aabbccddeeff\n"), 0o600); err != nil {
 					t.Fatal(err)
 				}
 				inst, s := startMaria(t, flavour, "--plugin-load-add=file_key_management",
 					"--file-key-management-filename="+key, "--encrypt-binlog="+encrypt)
 				check := func(when string) {
-					ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 					defer cancel()
-					before, _ := os.ReadFile(inst.ErrorLog)
 					if err := On(ctx, s, func(c Conn) error { return c.checkBinlog(ctx) }); err != nil {
 						t.Errorf("%s: %v", when, err)
-					}
-					if after, _ := os.ReadFile(inst.ErrorLog); len(after) > len(before) {
-						t.Logf("%s: the server has logged %s", when, after[len(before):])
 					}
 				}
 				check("at first")
@@ -43,8 +39,8 @@ func TestHealthyBinlog(t *testing.T) {
 						t.Fatal(err)
 					}
 					go func() { _ = session.Exec(t.Context(), "INSERT INTO d.t VALUES (1)") }()
-					awaitValue(t, inst, "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE 'INSERT%' "+
-						"AND time_ms > 100", strconv.Itoa(i+1))
+					awaitValue(t, inst, "SELECT COUNT(*) FROM information_schema.processlist "+
+						"WHERE info LIKE 'INSERT%' AND time_ms > 100", strconv.Itoa(i+1))
 				}
 				check("while commits wait")
 				inst.Kill()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
 
@@ -15,13 +16,7 @@ func TestBinlogGap(t *testing.T) {
 	x, book := newLosses(t, false), rig.NewBook(t)
 	old, next := x.source, x.servers[1]
 	rig.Execute(t, next, "SET GLOBAL binlog_error_action = IGNORE_ERROR")
-	obstacle := filepath.Join(next.DataDir, "binlog.~rec~")
-	if err := os.Mkdir(obstacle, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if next.Exec(t.Context(), "FLUSH LOCAL BINARY LOGS") == nil {
-		t.Fatal("the rotation has not failed")
-	}
+	repair := stopBinlog(t, next)
 	book.StartApplication(old.Addr)
 	book.AwaitNext()
 	book.AwaitNext()
@@ -29,16 +24,31 @@ func TestBinlogGap(t *testing.T) {
 	if err == nil || !strings.Contains(out, "has stopped writing its binlog") {
 		t.Fatalf("the switch: %v\n%s", err, out)
 	}
-	if err := os.Remove(obstacle); err != nil {
-		t.Fatal(err)
-	}
-	if err := next.Restart(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	repair()
 	x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
 	startEager(book, next)
 	x.c.AwaitLeader().Insist("source", "switch", next.Name)
 	x.source = next
 	book.AwaitNext()
 	x.finish(book)
+}
+
+// stopBinlog lets a rotation fail, so that the server runs on without a binlog. repair restarts it.
+func stopBinlog(t *testing.T, inst *mysqltest.Instance) (repair func()) {
+	t.Helper()
+	obstacle := filepath.Join(inst.DataDir, "binlog.~rec~")
+	if err := os.Mkdir(obstacle, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if inst.Exec(t.Context(), "FLUSH LOCAL BINARY LOGS") == nil {
+		t.Fatal("the rotation has not failed")
+	}
+	return func() {
+		if err := os.Remove(obstacle); err != nil {
+			t.Fatal(err)
+		}
+		if err := inst.Restart(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

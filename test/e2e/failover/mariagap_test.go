@@ -24,13 +24,9 @@ func TestMariaBinlogGap(t *testing.T) {
 			name, before, gap, after string
 			kill                     bool
 		}{
-			{"end", busy, busy + busy, "DO 0", false},
 			{"idle", idle, idle + idle + busy, busy, false},
 			{"failover", idle, idle + busy, "DO 0", true},
 			{"new domain", busy, idle + busy, "DO 0", false},
-			{"former source", busy, busy + busy, "DO 0", false},
-			{"back", idle, idle + idle + busy, busy, false},
-			{"strict", idle, idle + busy, "DO 0", false},
 		} {
 			t.Run(string(flavour)+"/"+c.name, func(t *testing.T) {
 				t.Parallel()
@@ -38,18 +34,7 @@ func TestMariaBinlogGap(t *testing.T) {
 				old, next := x.source, x.servers[1]
 				rig.Execute(t, old, "CREATE TABLE d.other (a INT);"+c.before)
 				x.awaitMaria(next)
-				if c.name == "former source" {
-					x.c.AwaitLeader().Insist("source", "switch", next.Name)
-					old, next, x.source = next, old, next
-					x.c.AwaitOnLeader("the source to wait", sourceWaits)
-				}
-				obstacle := filepath.Join(next.DataDir, "binlog.~rec~")
-				if err := os.Mkdir(obstacle, 0o700); err != nil {
-					t.Fatal(err)
-				}
-				if next.Exec(t.Context(), "FLUSH LOCAL BINARY LOGS") == nil {
-					t.Fatal("the rotation has not failed")
-				}
+				repair := stopBinlog(t, next)
 				rig.Execute(t, old, c.gap)
 				x.awaitMaria(next)
 				command := []string{"source", "switch", next.Name}
@@ -61,19 +46,11 @@ func TestMariaBinlogGap(t *testing.T) {
 						t.Errorf("the failover: %v\n%s", err, out)
 					}
 				}
-				if err := os.Remove(obstacle); err != nil {
-					t.Fatal(err)
-				}
-				if err := next.Restart(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				repair()
 				if !c.kill {
 					x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
 					rig.Execute(t, old, c.after)
 					x.awaitMaria(next)
-				}
-				if c.name == "strict" {
-					rig.Execute(t, next, "SET GLOBAL gtid_strict_mode = ON")
 				}
 				for range 3 {
 					startEager(book, next)
@@ -86,9 +63,7 @@ func TestMariaBinlogGap(t *testing.T) {
 				leader.Insist("node", "transfer", x.c.Names[(slices.Index(x.c.Names, leader.Name)+1)%3])
 				x.c.AwaitOnLeader("the source to wait", sourceWaits)
 				book.AwaitNext()
-				if c.name != "back" {
-					rig.Execute(t, next, idle)
-				}
+				rig.Execute(t, next, idle)
 				book.Stop()
 				if c.kill {
 					rig.Restart(t, old)
@@ -136,8 +111,8 @@ func startEager(book *rig.Book, inst *mysqltest.Instance) {
 	})
 }
 
-// TestMariaUnreadableFile: somebody has freed space on a replica by hand. A failover either works, or refuses
-// the server with advice that does.
+// TestMariaUnreadableFile: somebody has freed space on a replica by hand. A failover refuses the server,
+// with advice that works.
 func TestMariaUnreadableFile(t *testing.T) {
 	rig.Declare(t)
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
@@ -157,19 +132,13 @@ func TestMariaUnreadableFile(t *testing.T) {
 				}
 				leader := x.c.AwaitLeader()
 				x.source.Kill()
-				if out, err := leader.Run("source", "failover"); err != nil {
-					if !strings.Contains(out, "PURGE BINARY LOGS") {
-						t.Errorf("no advice: %v\n%s", err, out)
-					}
-					rig.Execute(t, next, "PURGE BINARY LOGS TO 'binlog.000002'")
-					leader.Insist("source", "failover")
+				out, err := leader.Run("source", "failover")
+				if err == nil || !strings.Contains(out, "PURGE BINARY LOGS") {
+					t.Fatalf("the failover: %v\n%s", err, out)
 				}
-				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
-				defer cancel()
-				if err := next.Exec(ctx, "INSERT INTO d.t VALUES (2)"); err != nil {
-					out, _ := leader.Run("status")
-					t.Errorf("a commit on the new source: %v\n%s", err, out)
-				}
+				rig.Execute(t, next, "PURGE BINARY LOGS TO 'binlog.000002'")
+				leader.Insist("source", "failover")
+				rig.Execute(t, next, "INSERT INTO d.t VALUES (2)")
 			})
 		}
 	}

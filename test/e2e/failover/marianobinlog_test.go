@@ -2,8 +2,6 @@ package failover
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -21,12 +19,7 @@ func TestMariaWithoutBinlog(t *testing.T) {
 			x := strictMaria(t, flavour)
 			next := x.servers[1]
 			x.awaitMaria(next)
-			if err := os.Mkdir(filepath.Join(next.DataDir, "binlog.~rec~"), 0o700); err != nil {
-				t.Fatal(err)
-			}
-			if next.Exec(t.Context(), "FLUSH LOCAL BINARY LOGS") == nil {
-				t.Fatal("the rotation has not failed")
-			}
+			repair := stopBinlog(t, next)
 			rig.Execute(t, x.source, "INSERT INTO d.t VALUES (1)")
 			x.awaitMaria(next)
 			out, err := x.c.AwaitLeader().Run("source", "switch", next.Name)
@@ -41,12 +34,7 @@ func TestMariaWithoutBinlog(t *testing.T) {
 
 			// The advice works, although the binlog of the server now has a gap.
 			x.awaitMaria(next)
-			if err := os.Remove(filepath.Join(next.DataDir, "binlog.~rec~")); err != nil {
-				t.Fatal(err)
-			}
-			if err := next.Restart(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			repair()
 			x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
 			x.c.AwaitLeader().Insist("source", "switch", next.Name)
 			x.c.AwaitOnLeader("the source to wait", sourceWaits)

@@ -23,7 +23,10 @@ func TestMariaRebuiltSource(t *testing.T) {
 			for round, c := range []struct {
 				since string
 				kill  bool
-			}{{"DO 0", false}, {"DO 0", false}, {rotate, false}, {rotate + purge, false}, {"DO 0", true}, {rotate, true}} {
+			}{
+				{"DO 0", false}, {"DO 0", false}, {rotate, false}, {rotate + purge, false},
+				{"DO 0", true}, {rotate, true},
+			} {
 				old, next := x.source, x.servers[(round+1)%2]
 				if round > 0 {
 					x.copyMaria(old, next)
