@@ -360,7 +360,7 @@ func switchResult(out io.Writer, sw switchover.Switch) error {
 	switch {
 	case sw.Error == "":
 		return nil
-	case sw.Failover: // the old source is down, so an unfinished step is normal
+	case sw.Failover && !sw.Unfollowed(): // the old source is down, so it is normal that it is no replica
 		fmt.Fprintln(out, printable(sw.Error))
 		return nil
 	}

@@ -26,6 +26,10 @@ func TestSwitchEnd(t *testing.T) {
 		"switch with an unfinished step": {switchover.Switch{Step: switchover.StepDone, Error: rest}, true},
 		"failover": {switchover.Switch{Step: switchover.StepDone, Error: rest, Failover: true},
 			false},
+		"failover without a link": {switchover.Switch{
+			Step: switchover.StepDone, Error: "not followed", Failover: true,
+			Took: []switchover.StepTime{{Step: switchover.StepFollow}},
+		}, true},
 		"failed failover": {switchover.Switch{Step: switchover.StepFailed, Error: rest, Failover: true},
 			true},
 	}

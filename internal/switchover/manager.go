@@ -253,6 +253,9 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	var wait sync.WaitGroup
 	source := slices.IndexFunc(out, func(l Listed) bool { return l.Source })
 	lost, managed := m.source()
+	if source >= 0 && managed && out[source].Name != lost.Name && !m.host.Link().Followed {
+		out[source].Source, source = false, -1 // the stream names the previous source until a link has started
+	}
 	for i, s := range servers {
 		l := &out[i]
 		if l.State != nil && l.State.HasUpgradeChecks() {

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
 )
 
@@ -257,12 +258,39 @@ func testNewSourceNotFollowed(t *testing.T) {
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepDone || !strings.Contains(sw.Error, "db2 accepts writes") {
+	if sw := r.run(t, Switch{To: "db2"}); !sw.Unfollowed() || !strings.Contains(sw.Error, "db2 accepts writes") {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	two.hangUp = func(string) bool { return true }
 	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || sw.To != "db1" || !one.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
+	}
+}
+
+// TestIdleLink: a link that continues in the current file of an idle source does not signal Stream.Changed.
+func TestIdleLink(t *testing.T) { bubble.Test(t, testIdleLink) }
+
+// lateLink is a stream whose link to a server starts at a certain time.
+type lateLink struct {
+	*fakeCluster
+	to mysqlctl.Server
+	at time.Time
+}
+
+func (l lateLink) Status() stream.Status {
+	if time.Now().After(l.at) {
+		l.follow(l.to)
+	}
+	return l.status
+}
+
+func testIdleLink(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	c, r := newCluster(t, one, two)
+	r.cfg.Stream = lateLink{c, two.Server, time.Now().Add(time.Second)}
+	hostOf(r).follow = func(context.Context, meta.Keeper, mysqlctl.Server) error { return nil }
+	if err := r.follow(t.Context(), &Switch{From: "db1", To: "db2"}, two.Server); err != nil {
+		t.Error(err)
 	}
 }
 

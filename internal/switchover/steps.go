@@ -352,9 +352,9 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) err
 		}
 		select {
 		case <-changed:
+		case <-time.After(reachEvery): // a link that continues in the current file moves no boundary
 		case <-late:
-			return fmt.Errorf("%s accepts writes, but kingbus does not follow it yet: see `kingbus status`. "+
-				"`kingbus server rejoin %s` makes the old source a replica", to.Name, input.Shell(sw.From))
+			return errUnfollowed(sw)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -368,6 +368,21 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) err
 		r.cfg.Log.Error("the source was switched, but the hook after the switch failed", "error", err)
 	}
 	return nil
+}
+
+// errUnfollowed returns the error for a new source without a link.
+func errUnfollowed(sw *Switch) error {
+	old := input.Shell(sw.From)
+	err := fmt.Errorf("%s accepts writes, but kingbus does not follow it yet: see `kingbus status`. "+
+		"Once it does, `kingbus server rejoin %s` makes the old source a replica", sw.To, old)
+	if !sw.SemiSync { // the new source confirms commits that another server would lack
+		return err
+	}
+	err = fmt.Errorf("%w. Until then, commits wait for semi-sync", err)
+	if sw.Failover {
+		return err
+	}
+	return fmt.Errorf("%w. `kingbus source failover %s --force` returns to the old source", err, old)
 }
 
 // enableEvents enables the scheduled events of the new source. With semi-sync, its commits wait for

@@ -89,6 +89,11 @@ type StepTime struct {
 // Ended reports whether the switch is finished.
 func (s *Switch) Ended() bool { return s.Step == StepDone || s.Step == StepFailed }
 
+// Unfollowed reports whether the switch has ended with a new source that kingbus could not follow in time.
+func (s *Switch) Unfollowed() bool {
+	return s.Step == StepDone && s.Error != "" && len(s.Took) > 0 && s.Took[len(s.Took)-1].Step == StepFollow
+}
+
 // Lost reports whether the switch waits for a source that may never answer again. A failover may
 // begin then.
 func (s *Switch) Lost() bool { return s.Step == StepUndo && !s.Failover }
