@@ -2,6 +2,7 @@ package mysqlctl
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,5 +48,44 @@ func TestIgnoredBinlogError(t *testing.T) {
 	err := On(t.Context(), s, func(c Conn) error { return c.Promote(t.Context(), false, always) })
 	if !errors.Is(err, errBinlogStopped) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// TestAllFilesUnreadable: somebody has freed space by hand. The server is promoted only after the advice.
+func TestAllFilesUnreadable(t *testing.T) {
+	for _, flavour := range []mysqltest.Flavour{
+		mysqltest.MySQL80, mysqltest.MySQL84, mysqltest.MySQL97, mysqltest.MariaDB1011, mysqltest.MariaDB118,
+	} {
+		t.Run(string(flavour), func(t *testing.T) {
+			t.Parallel()
+			inst := mysqltest.Start(t, mysqltest.Options{Flavour: flavour, Persist: true})
+			user := mysqltest.User{Name: "u", Password: secret, Grants: Grants}
+			if strings.HasPrefix(string(flavour), "mariadb") {
+				user.Grants = MariaGrants
+			}
+			if err := inst.CreateUser(t.Context(), user); err != nil {
+				t.Fatal(err)
+			}
+			s := Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
+			promote := func(c Conn) error { return c.Promote(t.Context(), false, always) }
+			for i, free := range []func(string) error{os.Remove, func(f string) error { return os.Truncate(f, 0) }} {
+				must(t, inst, "SET GLOBAL read_only = ON")
+				file := filepath.Join(inst.DataDir, fmt.Sprintf("binlog.%06d", i+1))
+				if err := free(file); err != nil {
+					t.Fatal(err)
+				}
+				if err := On(t.Context(), s, promote); !errors.Is(err, errCurrentFile) {
+					t.Fatalf("round %d: got %v", i, err)
+				}
+				if err := os.WriteFile(file, nil, 0o600); err != nil {
+					t.Fatal(err)
+				}
+				must(t, inst, "FLUSH LOCAL BINARY LOGS")
+				next := fmt.Sprintf("binlog.%06d", i+2)
+				// MariaDB keeps a file until its binlog checkpoint.
+				awaitValue(t, inst, "PURGE BINARY LOGS TO '"+next+"'; SHOW BINARY LOGS", next)
+				on(t, s, promote)
+			}
+		})
 	}
 }

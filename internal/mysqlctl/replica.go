@@ -21,6 +21,9 @@ func (c Conn) Promote(ctx context.Context, semiSync bool, allowed func(context.C
 	if err := c.checkBinlog(ctx); err != nil {
 		return err
 	}
+	if err := c.checkCurrentFile(ctx); err != nil {
+		return err
+	}
 	if semiSync {
 		_, name, err := c.semiSync(ctx)
 		if err == nil {

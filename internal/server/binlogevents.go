@@ -62,13 +62,11 @@ type eventList struct {
 	within      bool   // the first event begins before the requested position
 }
 
-const errWhenExecuting = 1220 // ER_ERROR_WHEN_EXECUTING_COMMAND
-
 var errListed = errors.New("all requested rows were sent")
 
 func (c *session) newEventList(st *sql.Show) (*eventList, error) {
 	fail := func(why string) error {
-		return wire.Errorf(errWhenExecuting, "Error when executing command SHOW BINLOG EVENTS: %s", why)
+		return wire.Errorf(wire.ErExecutingCommand, "Error when executing command SHOW BINLOG EVENTS: %s", why)
 	}
 	l := &eventList{
 		ctx:    c.ctx,

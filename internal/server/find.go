@@ -28,7 +28,7 @@ func (c *session) showPlace(st *sql.Show) (*sql.ResultSet, error) {
 		return nil, errNoLog
 	}
 	if err != nil {
-		return nil, wire.Errorf(errWhenExecuting, "Error when executing command SHOW BINARY LOG STATUS: %s", err)
+		return nil, wire.Errorf(wire.ErExecutingCommand, "Error when executing command SHOW BINARY LOG STATUS: %s", err)
 	}
 	rs := logStatus(place.Position, executedText(place.Executed))
 	committed := c.timestampOf("Committed", place.Time)

@@ -25,7 +25,7 @@ func (c *session) newHistory(ctx context.Context, st *sql.NewHistory) (*sql.Resu
 	plan, err := c.server.cfg.NewHistory(journal.WithActor(ctx, c.actor()),
 		history.Request{DryRun: st.DryRun, Start: st.From, Reused: reused})
 	if err != nil {
-		return nil, wire.Errorf(errWhenExecuting, "Error when executing command START NEW HISTORY: %s", err)
+		return nil, wire.Errorf(wire.ErExecutingCommand, "Error when executing command START NEW HISTORY: %s", err)
 	}
 	rows := plan.Rows()
 	if plan.Obstacle != "" {

@@ -523,6 +523,9 @@ func (t *talk) before(at binlog.Position) (gtid.Position, bool, error) {
 		return gtid.Position{}, false, nil
 	}
 	text, unknown, err := t.value(fmt.Sprintf("SELECT BINLOG_GTID_POS(%s, %d)", quoted(at.File), at.Pos))
+	if wire.IsCode(err, wire.ErFileNotFound) { // it was removed by hand, and is still listed
+		return gtid.Position{}, false, nil
+	}
 	if err != nil || unknown {
 		return gtid.Position{}, false, err
 	}

@@ -71,6 +71,10 @@ func (s settings) show(sql, uuid, executed string) (columns []string, rows [][]s
 	case strings.Contains(sql, "AS decided"):
 		return row("uuid read_only offline decided persisted", uuid, bit[s.readOnly], bit[s.offline], bit[s.decided],
 			shown(s.startsReadOnly, "2", "0"))
+	case strings.Contains(sql, "version AS server"):
+		return row("closed server", bit[s.readOnly], "9.7.4")
+	case strings.HasPrefix(sql, "SHOW BINLOG EVENTS"):
+		return row("Event_type", "Format_desc")
 	case strings.Contains(sql, "AS closed"):
 		return row("closed", bit[!s.forgetful])
 	case strings.Contains(sql, "AS executed"):

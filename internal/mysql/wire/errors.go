@@ -44,6 +44,8 @@ const (
 	ErWrongValueForVar         uint16 = 1231
 	ErNotSupportedYet          uint16 = 1235
 	ErSourceFatalReadingBinlog uint16 = 1236 // ER_MASTER_FATAL_ERROR_READING_BINLOG
+	ErFileNotFound             uint16 = 29   // EE_FILENOTFOUND
+	ErExecutingCommand         uint16 = 1220 // ER_ERROR_WHEN_EXECUTING_COMMAND
 	ErNoBinaryLogging          uint16 = 1381
 	ErTooManyUserConnections   uint16 = 1203
 	ErUserLimitReached         uint16 = 1226
