@@ -54,6 +54,13 @@ func (m *Manager) source() (s mysqlctl.Server, known bool) {
 	return servers[i], true
 }
 
+// replaced reports whether the cluster tries to follow another managed server than this one. The stream names
+// the previous source until that link has started.
+func (m *Manager) replaced(name string) bool {
+	s, known := m.source()
+	return known && s.Name != name && !m.host.Link().Followed
+}
+
 // indexOf returns the index of a stream's source among the servers, or -1. If several MariaDB servers have
 // its server_id, only the address can show which one it is.
 func indexOf(servers []mysqlctl.Server, last stream.Source) int {
@@ -205,7 +212,7 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		return err
 	}
 	s, err := find(servers, name)
-	if err != nil || !strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.stream.Status().Source)) {
+	if err != nil || m.replaced(name) || !strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.stream.Status().Source)) {
 		return nil //nolint:nilerr // this node did not know the server yet
 	}
 	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
@@ -253,8 +260,8 @@ func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	var wait sync.WaitGroup
 	source := slices.IndexFunc(out, func(l Listed) bool { return l.Source })
 	lost, managed := m.source()
-	if source >= 0 && managed && out[source].Name != lost.Name && !m.host.Link().Followed {
-		out[source].Source, source = false, -1 // the stream names the previous source until a link has started
+	if source >= 0 && m.replaced(out[source].Name) {
+		out[source].Source, source = false, -1
 	}
 	for i, s := range servers {
 		l := &out[i]

@@ -255,6 +255,7 @@ func testNewSourceNotFollowed(t *testing.T) {
 		followed = s
 		if s.Name == "db1" {
 			c.follow(s)
+			hostOf(r).link = func() Link { return Link{Since: time.Now()} }
 		}
 		return nil
 	}
@@ -262,8 +263,26 @@ func testNewSourceNotFollowed(t *testing.T) {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	two.hangUp = func(string) bool { return true }
-	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || sw.To != "db1" || !one.writable() {
+	sw := r.run(t, Switch{Failover: true})
+	if sw.Step != StepDone || sw.Unfollowed() || sw.To != "db1" || !one.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
+	}
+}
+
+// TestWithoutAnyLink: the stream still names the old source. That is no link to it, and no reason to let it start
+// writable.
+func TestWithoutAnyLink(t *testing.T) { bubble.Test(t, testWithoutAnyLink) }
+
+func testWithoutAnyLink(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	_, r := newCluster(t, one, two)
+	hostOf(r).source = two.Address
+	hostOf(r).follow = func(context.Context, meta.Keeper, mysqlctl.Server) error { return nil }
+	if r.follow(t.Context(), &Switch{From: "db2", To: "db1"}, one.Server) == nil {
+		t.Error("the step follow has succeeded")
+	}
+	if err := r.manager().Remove(t.Context(), "db1"); err != nil || one.heard("RESET PERSIST") {
+		t.Errorf("the old source starts writable, or: %v", err)
 	}
 }
 

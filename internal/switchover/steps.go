@@ -340,14 +340,14 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) er
 // cancelled. If the wait takes too long, the switch ends, so that another switch can begin. The
 // cluster still tries to follow the new source.
 func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
+	named := follows(r.cfg.Stream.Status(), to) // by an earlier link, which proves nothing now
 	if err := r.cfg.Host.Follow(ctx, r.during(sw), to); err != nil {
 		return fmt.Errorf("%w: %w", errAgain, err)
 	}
 	late := time.After(r.followTime)
 	for {
 		changed := r.cfg.Stream.Changed()
-		st := r.cfg.Stream.Status()
-		if follows(st, to) {
+		if follows(r.cfg.Stream.Status(), to) && (!named || !r.cfg.Host.Link().Since.IsZero()) {
 			break
 		}
 		select {
@@ -378,11 +378,12 @@ func errUnfollowed(sw *Switch) error {
 	if !sw.SemiSync { // the new source confirms commits that another server would lack
 		return err
 	}
-	err = fmt.Errorf("%w. Until then, commits wait for semi-sync", err)
+	err = fmt.Errorf("%w. Until then, its commits wait, unless it has a semi-sync replica of its own", err)
 	if sw.Failover {
 		return err
 	}
-	return fmt.Errorf("%w. `kingbus source failover %s --force` returns to the old source", err, old)
+	return fmt.Errorf("%w. Only without such a replica, `kingbus source failover %s --force` returns to the old "+
+		"source without losing confirmed commits", err, old)
 }
 
 // enableEvents enables the scheduled events of the new source. With semi-sync, its commits wait for

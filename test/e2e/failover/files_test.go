@@ -88,7 +88,7 @@ func TestBackWithoutLink(t *testing.T) {
 	book.AwaitNext()
 	leader := x.c.AwaitLeader()
 	rig.Execute(t, next, "SET GLOBAL server_id = 0")
-	x.switchFails(next, "`kingbus source failover db1 --force`")
+	x.switchFails(next, "Only without such a replica, `kingbus source failover db1 --force`")
 	if list, err := leader.Run("server", "list"); err != nil || strings.Contains(list, " it is\n") {
 		t.Errorf("a server is listed as followed: %v\n%s", err, list)
 	}
