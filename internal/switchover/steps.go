@@ -462,7 +462,8 @@ func (s *Store) attach(
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
 				"As a replica, it would skip them, because they have its server_id. Run RESET MASTER on it, copy the "+
-				"data of another server to it, and then run `kingbus server rejoin %s` again",
+				"data of another server to it, and then run `kingbus server rejoin %s` again. "+
+				"docs/errant-transactions.md has the script",
 				lost.Line(), input.Shell(server.Name))
 		}
 		if err := c.Attach(ctx, server.Name, allowed, how); err != nil {

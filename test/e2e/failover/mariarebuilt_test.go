@@ -57,3 +57,33 @@ func TestMariaRebuiltSource(t *testing.T) {
 		})
 	}
 }
+
+// TestMariaRebuildFromRebuilt: the binlog of a rebuilt server lacks the idle domains, and so does the position
+// in its dump. The next server must not apply their transactions again.
+func TestMariaRebuildFromRebuilt(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		t.Run(string(flavour), func(t *testing.T) {
+			t.Parallel()
+			x := strictMaria(t, flavour)
+			old, next := x.source, x.servers[1]
+			const busy = "SET gtid_domain_id = 11; INSERT INTO d.t VALUES (11); SET gtid_domain_id = 0; " +
+				"INSERT INTO d.t VALUES (0)"
+			rig.Execute(t, old, "SET gtid_domain_id = 1; INSERT INTO d.t VALUES (1);"+busy)
+			x.awaitMaria(next)
+			rig.RebuildMaria(t, old, next)
+			x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
+			x.c.AwaitLeader().Insist("source", "switch", next.Name)
+			x.source = next
+			rig.Execute(t, next, busy)
+			rig.RebuildMaria(t, next, old)
+			if out, err := x.c.AwaitLeader().Run("server", "rejoin", old.Name); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			rig.Execute(t, next, busy)
+			x.awaitMaria(old)
+			rig.AwaitValue(t, old, "SELECT GROUP_CONCAT(id ORDER BY id) FROM d.t", "0,0,0,1,11,11,11")
+		})
+	}
+}

@@ -137,7 +137,7 @@ func (r *round) rejoin(s *server) {
 	r.total.rebuilds++
 	r.result("rebuild")
 	if r.mariaDB() {
-		s.copyFrom(r.current)
+		rig.RebuildMaria(r.t, r.current.Instance, s.Instance)
 		r.command(line)
 		return
 	}

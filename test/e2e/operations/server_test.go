@@ -1,7 +1,6 @@
 package operations
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -97,28 +96,5 @@ func (s *server) setSemiSync(name, value string) {
 	}
 	if s.query("SELECT @@GLOBAL." + prefix + name)[0][0] != value {
 		s.query(fmt.Sprintf("SET %s %s%s = %s", scope, prefix, name, value))
-	}
-}
-
-// copyFrom replaces the data of a MariaDB, with the statements of docs/errant-transactions.md.
-func (s *server) copyFrom(other *server) {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Limit())
-	defer cancel()
-	dump, err := other.Tool(ctx, "mysqldump", "--socket="+other.Socket, "--user=root", "--all-databases",
-		"--add-drop-database", "--single-transaction", "--master-data", "--gtid", "--events").Output()
-	if err != nil {
-		s.t.Fatalf("dump %s: %v", other.Name, err)
-	}
-	load := s.Tool(ctx, "mysql", "--socket="+s.Socket, "--user=root")
-	load.Stdin = bytes.NewReader(fmt.Appendf(nil, `SET sql_log_bin = 0; SET SESSION TRANSACTION READ WRITE;
-SET GLOBAL event_scheduler = OFF; STOP SLAVE; RESET SLAVE ALL; RESET MASTER;
-%s
-UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED';`, dump))
-	if out, err := load.CombinedOutput(); err != nil {
-		s.t.Fatalf("load the dump into %s: %v\n%s", s.Name, err, out)
-	}
-	if err := s.Restart(ctx); err != nil {
-		s.t.Fatal(err)
 	}
 }

@@ -1,0 +1,40 @@
+package rig
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"testing"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
+)
+
+// RebuildMaria replaces the data of a MariaDB with the statements of docs/errant-transactions.md, and restarts it.
+func RebuildMaria(t testing.TB, from, to *mysqltest.Instance) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
+	defer cancel()
+	applied, err := from.QueryValue(ctx, "SELECT @@gtid_slave_pos")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dump, err := from.Tool(ctx, "mysqldump", "--socket="+from.Socket, "--user=root", "--all-databases",
+		"--add-drop-database", "--single-transaction", "--master-data", "--gtid", "--events").Output()
+	if err != nil {
+		t.Fatalf("dump %s: %v", from.Name, err)
+	}
+	load := to.Tool(ctx, "mysql", "--socket="+to.Socket, "--user=root")
+	load.Stdin = bytes.NewReader(fmt.Appendf(nil, `SET sql_log_bin = 0; SET SESSION TRANSACTION READ WRITE;
+SET GLOBAL event_scheduler = OFF; STOP SLAVE; RESET SLAVE ALL; RESET MASTER;
+%s
+SET GLOBAL gtid_slave_pos = TRIM(',' FROM REGEXP_REPLACE(CONCAT(',%s,', @@gtid_slave_pos),
+  '(?P<domain>,[0-9]+-)[^,]+(?=.*(?P=domain))', ''));
+UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED';`, dump, applied))
+	if out, err := load.CombinedOutput(); err != nil {
+		t.Fatalf("load the dump into %s: %v\n%s", to.Name, err, out)
+	}
+	if err := to.Restart(ctx); err != nil {
+		t.Fatal(err)
+	}
+}
