@@ -3,6 +3,7 @@ package mysqlctl
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/source"
@@ -13,13 +14,17 @@ var (
 		"and restart it")
 	errOldestFile = errors.New("it cannot read its oldest binlog file: run PURGE BINARY LOGS TO its first " +
 		"intact file there")
-	// Without the empty file, MySQL would use its number again.
-	errCurrentFile = errors.New("it cannot read its current binlog file: if that file is missing, create an empty " +
-		"one. Then run FLUSH LOCAL BINARY LOGS there, and PURGE BINARY LOGS TO the new file")
+	errCurrentFile = errors.New("it cannot read its current binlog file")
 )
 
+// currentFileError adds the name and the advice. Without the empty file, MySQL would use its number again.
+func currentFileError(file string) error {
+	return fmt.Errorf("%w %q: if that file is missing, create an empty one. Then run FLUSH LOCAL BINARY LOGS "+
+		"there, and PURGE BINARY LOGS TO the new file", errCurrentFile, file)
+}
+
 // checkBinlog refuses a server that runs on without a binlog, for example after a failed rotation. log_bin is
-// still ON then, and commits do not wait for semi-sync.
+// still ON then, and commits do not wait for semi-sync. For MariaDB, it includes checkMariaFiles.
 func (c Conn) checkBinlog(ctx context.Context) error {
 	err := c.useBinlog(ctx)
 	if wire.IsCode(err, wire.ErNoBinaryLogging) {
@@ -46,7 +51,7 @@ func (c Conn) checkMariaFiles(ctx context.Context) error {
 	const current = "SHOW GLOBAL STATUS LIKE 'Binlog_snapshot_file'"
 	before, err := c.row(ctx, current)
 	if err == nil {
-		err = c.readMariaFile(ctx, before["Value"], errCurrentFile)
+		err = c.readMariaFile(ctx, before["Value"], currentFileError(before["Value"]))
 	}
 	if errors.Is(err, errCurrentFile) {
 		after, asked := c.row(ctx, current)
@@ -85,7 +90,7 @@ func (c Conn) checkCurrentFile(ctx context.Context) error {
 	}
 	first, err := c.row(ctx, "SHOW BINLOG EVENTS IN "+Literal(end.File)+" LIMIT 1")
 	if wire.IsCode(err, wire.ErFileNotFound, wire.ErExecutingCommand) || err == nil && first == nil {
-		return errCurrentFile
+		return currentFileError(end.File)
 	}
 	return err
 }

@@ -383,7 +383,7 @@ func errUnfollowed(sw *Switch) error {
 		return err
 	}
 	return fmt.Errorf("%w. Only without such a replica, `kingbus source failover %s --force` returns to the old "+
-		"source without losing confirmed commits", err, old)
+		"source without losing confirmed commits. Do not turn semi-sync off before that", err, old)
 }
 
 // enableEvents enables the scheduled events of the new source. With semi-sync, its commits wait for

@@ -34,7 +34,7 @@ func TestCurrentFileRemoved(t *testing.T) {
 	rig.Execute(t, next, "FLUSH LOCAL BINARY LOGS")
 	removeFile(t, next, "binlog.000002")
 	book.StartApplication(x.source.Addr)
-	x.switchFails(next, "cannot read its current binlog file")
+	x.switchFails(next, `cannot read its current binlog file "binlog.000002"`)
 	book.AwaitNext()
 	if err := os.WriteFile(filepath.Join(next.DataDir, "binlog.000002"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func TestMariaCurrentFileRemoved(t *testing.T) {
 			}
 			removeFile(t, next, "binlog.000002")
 			book.StartApplication(old.Addr)
-			x.switchFails(next, "cannot read its current binlog file")
+			x.switchFails(next, `cannot read its current binlog file "binlog.000002"`)
 			book.AwaitNext()
 			rig.Execute(t, next, "FLUSH LOCAL BINARY LOGS")
 			startEager(book, next)
