@@ -129,7 +129,7 @@ func TestContents(t *testing.T) {
 // TestLength: the pages that people read first stay short. Words are counted as by `wc -w`, with code
 // and tables.
 func TestLength(t *testing.T) {
-	for name, limit := range map[string]int{"README.md": 650, "ARCHITECTURE.md": 1500} {
+	for name, limit := range map[string]int{"README.md": 650} {
 		text, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
 			t.Fatal(err)

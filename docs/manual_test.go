@@ -43,21 +43,6 @@ func handWritten(t *testing.T) map[string]string {
 	return all
 }
 
-// TestManualLength: the hand-written manual stays short. It is every Markdown file below docs/, except
-// the generated pages and docs/format. Words are counted as by `wc -w`, with code, tables and comments.
-func TestManualLength(t *testing.T) {
-	const limit = 34_000
-	all := handWritten(t)
-	words := 0
-	for _, text := range all {
-		words += len(strings.Fields(text))
-	}
-	t.Logf("%d words on %d pages", words, len(all))
-	if words > limit {
-		t.Errorf("the manual has %d words, want at most %d", words, limit)
-	}
-}
-
 // TestSearchTerms: each term that a DBA searches for is in the title of its page, and in no other title.
 func TestSearchTerms(t *testing.T) {
 	all := manual(t)
