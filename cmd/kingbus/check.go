@@ -12,23 +12,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/check"
+	"kingbus/internal/health"
 	"kingbus/internal/input"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/prepare"
 )
 
 // goalName has the names of a goal for --goal and for people.
 type goalName struct {
-	goal        prepare.Goal
+	goal        health.Goal
 	flag, title string
 }
 
 func goalNames() []goalName {
 	return []goalName{
-		{prepare.NoLoss, "no-loss", "no lost commits"},
-		{prepare.Failover, "failover", "automatic failover"},
-		{prepare.Recovery, "recovery", "point-in-time recovery"},
-		{prepare.CDC, "cdc", "CDC"},
+		{health.NoLoss, "no-loss", "no lost commits"},
+		{health.Failover, "failover", "automatic failover"},
+		{health.Recovery, "recovery", "point-in-time recovery"},
+		{health.CDC, "cdc", "CDC"},
 	}
 }
 
@@ -86,9 +86,9 @@ Warnings do not change it.`,
 }
 
 // parseGoals returns the goals that --goal names, or all. It also accepts the names in the JSON.
-func parseGoals(names []string) (goals []prepare.Goal, err error) {
+func parseGoals(names []string) (goals []health.Goal, err error) {
 	if len(names) == 0 {
-		return prepare.Goals(), nil
+		return health.Goals(), nil
 	}
 	var known []string
 	for _, n := range goalNames() {
@@ -169,7 +169,7 @@ func writeCheck(out io.Writer, r check.Report) error {
 		if result.Answer != check.Yes {
 			var numbers []string
 			for i, f := range r.Obstacles {
-				if f.Blocks(result.Goal) {
+				if f.Concerns(result.Goal) {
 					numbers = append(numbers, fmt.Sprint(i+1))
 				}
 			}
@@ -193,7 +193,7 @@ func writeCheck(out io.Writer, r check.Report) error {
 }
 
 // writeFinding writes a finding, and below it each part of its fix.
-func writeFinding(b *strings.Builder, label string, f check.Finding) {
+func writeFinding(b *strings.Builder, label string, f health.Finding) {
 	if f.Server != "" {
 		label += " " + printable(f.Server) + ":"
 	}

@@ -24,14 +24,14 @@ node that is not ready: it waits for the other nodes, for example.`,
 	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
 		if err := c.checkHealth(ctx, *ready); err != nil {
-			return errors.Join(err, out.data(health{Error: err.Error()}))
+			return errors.Join(err, out.data(healthResult{Error: err.Error()}))
 		}
-		return out.data(health{Healthy: true})
+		return out.data(healthResult{Healthy: true})
 	})
 }
 
-// health is what `kingbus health --json` prints.
-type health struct {
+// healthResult is what `kingbus health --json` prints.
+type healthResult struct {
 	Healthy bool   `json:"healthy"`
 	Error   string `json:"error,omitempty"`
 }

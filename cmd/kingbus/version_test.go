@@ -22,7 +22,7 @@ func TestVersionJSON(t *testing.T) {
 func TestVersionEverywhere(t *testing.T) {
 	for path, pattern := range map[string]string{
 		"cmd/kingbus/version.go":     `(?m)^var version = "(\d+\.\d+\.\d+)"$`, // as the Makefile reads it
-		"CHANGELOG.md":               `(?m)^## (\S+)`,
+		"CHANGELOG.md":               `(?m)^## (\d\S*)`,
 		"docs/upgrade.md":            `(?m)^ +kingbus\t(.*)$`,
 		"docs/kubernetes.md":         `helm upgrade .* image=REGISTRY/kingbus:(\d\S*)`,
 		"packaging/chart/Chart.yaml": `(?m)^version: (.*)\nappVersion: "(.*)"$`, // `make manifests` writes it

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/readproxy"
 	"kingbus/internal/switchover"
@@ -226,6 +227,8 @@ func publishedName(t reflect.Type) string {
 	switch t {
 	case reflect.TypeFor[mysqlctl.Server](), reflect.TypeFor[mysqlctl.State]():
 		return "switchover." + t.Name()
+	case reflect.TypeFor[health.Finding]():
+		return "check." + t.Name()
 	case reflect.TypeFor[readproxy.Status]():
 		return "reads." + t.Name()
 	case reflect.TypeFor[switchover.Move](), reflect.TypeFor[verdict.Loss]():

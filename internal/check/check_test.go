@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/health"
 	"kingbus/internal/prepare"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/readproxy"
@@ -39,7 +40,7 @@ func brief(r Report) string {
 	for _, result := range r.Goals {
 		words = append(words, string(result.Answer))
 	}
-	for _, list := range [][]Finding{r.Obstacles, r.Warnings} {
+	for _, list := range [][]health.Finding{r.Obstacles, r.Warnings} {
 		words = append(words, "|")
 		for _, f := range list {
 			words = append(words, f.ID)
@@ -48,13 +49,13 @@ func brief(r Report) string {
 	return strings.Join(words, " ")
 }
 
-func lack(id string, blocked ...prepare.Goal) []prepare.Lack {
+func lack(id string, blocked ...health.Goal) []prepare.Lack {
 	return []prepare.Lack{{ID: id, Goals: blocked}}
 }
 
 func withoutSemiSync(c *Cluster) {
 	c.Facts.Guarantee = &verdict.Guarantee{Risks: []string{"off"}, Bypasses: []string{"off"}}
-	c.Servers.Source.Lacks = lack("semi_sync_plugin", prepare.NoLoss, prepare.Failover)
+	c.Servers.Source.Lacks = lack("semi_sync_plugin", health.NoLoss, health.Failover)
 }
 
 func TestOfCluster(t *testing.T) {
@@ -84,10 +85,10 @@ func TestOfCluster(t *testing.T) {
 		{"no no yes yes | other_semi_sync_replica |", func(c *Cluster) { c.SemiSync.Clients = 2 }},
 		{"no no yes yes | no_acknowledgements |", func(c *Cluster) { c.SemiSync.State = semisync.StateAside }},
 		{"yes no no yes | gtid_mode |", func(c *Cluster) {
-			c.Servers.Source.Lacks = lack("gtid_mode", prepare.Failover)
+			c.Servers.Source.Lacks = lack("gtid_mode", health.Failover)
 		}},
 		{"yes no yes yes | not_managed starts_writable |", func(c *Cluster) {
-			c.Servers.Source.Managed, c.Servers.Source.Lacks = false, lack("starts_writable", prepare.Failover)
+			c.Servers.Source.Managed, c.Servers.Source.Lacks = false, lack("starts_writable", health.Failover)
 		}},
 		// No obstacle has a rule of its own here, so the verdict is quoted.
 		{"no yes yes yes | verdict_loss |", func(c *Cluster) { c.Facts.Unimported = "db2" }},
@@ -104,7 +105,7 @@ func TestOfCluster(t *testing.T) {
 		}},
 		{"yes no yes yes | errant_transactions |", func(c *Cluster) {
 			r := &c.Servers.Replicas[0]
-			c.Facts.Candidate, r.Refusal, r.Errant, r.Lacks = "", "why", 2, lack("replication", prepare.Failover)
+			c.Facts.Candidate, r.Refusal, r.Errant, r.Lacks = "", "why", 2, lack("replication", health.Failover)
 		}},
 		{"yes no yes yes | errant_transactions |", func(c *Cluster) { // the leader has not seen them yet
 			c.Servers.Replicas[0].Refusal, c.Servers.Replicas[0].Errant = "why", 1
@@ -138,14 +139,14 @@ func TestOfCluster(t *testing.T) {
 
 // TestOnly: the answer and the findings are those of the selected goals.
 func TestOnly(t *testing.T) {
-	r := OfServers(Servers{Source: Server{Lacks: lack("binlog_format", prepare.CDC)}})
+	r := OfServers(Servers{Source: Server{Lacks: lack("binlog_format", health.CDC)}})
 	for _, tc := range []struct {
-		goals []prepare.Goal
+		goals []health.Goal
 		want  string
 	}{
-		{prepare.Goals(), "no: yes unknown yes no | binlog_format no_replica |"},
-		{goals(prepare.NoLoss, prepare.Failover), "unknown: yes unknown | no_replica |"},
-		{goals(prepare.Recovery), "yes: yes | |"},
+		{health.Goals(), "no: yes unknown yes no | binlog_format no_replica |"},
+		{goals(health.NoLoss, health.Failover), "unknown: yes unknown | no_replica |"},
+		{goals(health.Recovery), "yes: yes | |"},
 	} {
 		only := r.Only(tc.goals)
 		if got := fmt.Sprint(only.Answer, ": ", brief(only)); got != tc.want {
@@ -161,8 +162,8 @@ func TestLimitsOfYes(t *testing.T) {
 	c.Summary = verdict.Summarize(c.Facts, verdict.Situation{
 		Binlog: verdict.Binlog{Oldest: time.Unix(1, 0), Newest: time.Unix(2, 0)},
 	})
-	for goal, want := range map[prepare.Goal]string{
-		prepare.Recovery: "checked only on the leader", prepare.CDC: "may read only `shop`.*",
+	for goal, want := range map[health.Goal]string{
+		health.Recovery: "checked only on the leader", health.CDC: "may read only `shop`.*",
 	} {
 		if got := OfCluster(c).Only(goals(goal)).Goals[0]; got.Answer != Yes || !strings.Contains(got.Text, want) {
 			t.Errorf("%+v, want %q", got, want)

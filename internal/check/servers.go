@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/input"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/prepare"
@@ -85,22 +86,22 @@ func OfServers(s Servers) Report {
 	var f findings
 	f.source(s.Source)
 	if len(s.Replicas) == 0 {
-		f.block(Finding{
-			ID: "no_replica", Goals: goals(prepare.Failover), Unknown: true,
+		f.block(health.Finding{
+			ID: "no_replica", Goals: goals(health.Failover), Unknown: true,
 			Text:    "no server was named that could replace the source",
 			Command: "kingbus check " + input.Shell(s.Source.Address) + " REPLICA",
 		})
 	}
 	f.replicas(s, "")
-	meanings := map[prepare.Goal]string{}
-	for _, goal := range prepare.Goals() {
+	meanings := map[health.Goal]string{}
+	for _, goal := range health.Goals() {
 		meanings[goal] = "as far as MySQL goes; no node was checked"
 	}
 	return f.report(meanings)
 }
 
-func findingOf(s Server, l prepare.Lack) Finding {
-	return Finding{
+func findingOf(s Server, l prepare.Lack) health.Finding {
+	return health.Finding{
 		ID: l.ID, Server: s.Name, Goals: slices.Clone(l.Goals), Text: l.Text, Unknown: l.Unknown, SQL: l.SQL,
 		Config: l.Config, Next: l.Next,
 	}
@@ -109,8 +110,8 @@ func findingOf(s Server, l prepare.Lack) Finding {
 // source adds what the source lacks.
 func (f *findings) source(s Server) {
 	if s.Error != "" {
-		f.block(Finding{
-			ID: "not_inspected", Server: s.Name, Goals: prepare.Goals(), Unknown: true,
+		f.block(health.Finding{
+			ID: "not_inspected", Server: s.Name, Goals: health.Goals(), Unknown: true,
 			Text: "its settings cannot be read: " + s.Error, Next: "check the server, the login and the network",
 		})
 	}
@@ -121,7 +122,7 @@ func (f *findings) source(s Server) {
 			f.warn(found)
 			continue
 		case "gtid_mode": // kingbus restore needs GTIDs
-			found.Goals = append(found.Goals, prepare.Recovery)
+			found.Goals = append(found.Goals, health.Recovery)
 		}
 		f.block(found)
 	}
@@ -130,17 +131,17 @@ func (f *findings) source(s Server) {
 // replicas adds what the replicas lack. One fit replica is enough for a failover, and the findings of
 // the others are warnings then. chosen is a replica that the cluster has found fit, or "".
 func (f *findings) replicas(s Servers, chosen string) {
-	sourceFits := answerFor(prepare.Failover, f.obstacles) == Yes
-	var all []Finding
+	sourceFits := answerFor(health.Failover, f.obstacles) == Yes
+	var all []health.Finding
 	fit := false
 	for _, r := range s.Replicas {
 		found := findingsOfReplica(r, sourceFits)
 		// The cluster's choice can be some seconds older than the inspection.
-		fit = fit || r.Error == "" && !r.errant() && r.Name == chosen || answerFor(prepare.Failover, found) == Yes
+		fit = fit || r.Error == "" && !r.errant() && r.Name == chosen || answerFor(health.Failover, found) == Yes
 		all = append(all, found...)
 	}
 	for _, found := range all {
-		if fit && found.Blocks(prepare.Failover) {
+		if fit && found.Concerns(health.Failover) {
 			f.warn(found)
 		} else {
 			f.block(found)
@@ -151,10 +152,10 @@ func (f *findings) replicas(s Servers, chosen string) {
 // errant reports whether errant transactions keep a replica from becoming the source. Empty ones do not.
 func (s Server) errant() bool { return s.Errant > 0 && s.Refusal != "" }
 
-func findingsOfReplica(r Server, sourceFits bool) (all []Finding) {
-	failover, rejoin := goals(prepare.Failover), "kingbus server rejoin "+input.Shell(r.Name)
+func findingsOfReplica(r Server, sourceFits bool) (all []health.Finding) {
+	failover, rejoin := goals(health.Failover), "kingbus server rejoin "+input.Shell(r.Name)
 	if r.Error != "" {
-		return []Finding{{
+		return []health.Finding{{
 			ID: "not_inspected", Server: r.Name, Goals: failover, Unknown: !r.Managed,
 			Text: "it does not answer: " + r.Error, Next: "check the server, the login and the network",
 		}}
@@ -170,15 +171,15 @@ func findingsOfReplica(r Server, sourceFits bool) (all []Finding) {
 		all = append(all, found)
 	}
 	if r.errant() {
-		all = append(all, Finding{
+		all = append(all, health.Finding{
 			ID: "errant_transactions", Server: r.Name, Goals: failover, Command: rejoin,
 			Text: fmt.Sprintf("it has %d errant transactions, which no other server has", r.Errant),
 			Next: "the command lists them, and asks before it replaces any data",
 		})
 	}
 	// A refusal names only the first cause, which can be one of the findings so far.
-	if r.Refusal != "" && sourceFits && answerFor(prepare.Failover, all) == Yes {
-		all = append(all, Finding{
+	if r.Refusal != "" && sourceFits && answerFor(health.Failover, all) == Yes {
+		all = append(all, health.Finding{
 			ID: "refused", Server: r.Name, Goals: failover, Text: "it cannot become the source: " + r.Refusal,
 		})
 	}
@@ -186,4 +187,6 @@ func findingsOfReplica(r Server, sourceFits bool) (all []Finding) {
 }
 
 // aboutSemiSync reports whether a finding is about the semi-sync plugin of a server.
-func aboutSemiSync(f Finding) bool { return f.Server != "" && strings.Contains(f.ID, "semi_sync") }
+func aboutSemiSync(f health.Finding) bool {
+	return f.Server != "" && strings.Contains(f.ID, "semi_sync")
+}

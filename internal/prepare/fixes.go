@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -19,7 +20,7 @@ func (f *Facts) set(name, expression string) string {
 }
 
 // setting returns a lack that another value of a dynamic variable removes.
-func (f *Facts) setting(name, value, text string, goals ...Goal) Lack {
+func (f *Facts) setting(name, value, text string, goals ...health.Goal) Lack {
 	expression := value
 	if _, err := strconv.ParseUint(value, 10, 64); err != nil && value != "ON" && value != "OFF" {
 		expression = mysqlctl.Literal(value)
@@ -61,7 +62,7 @@ func (f *Facts) grant(role Role, privileges string) []string {
 }
 
 // unknown returns the lack for something that the account may not see.
-func (f *Facts) unknown(role Role, id string, goals []Goal, what string) Lack {
+func (f *Facts) unknown(role Role, id string, goals []health.Goal, what string) Lack {
 	privileges := "REPLICATION CLIENT"
 	if f.Version.MariaDB && f.manageable() {
 		privileges = "BINLOG MONITOR, SLAVE MONITOR"
@@ -93,7 +94,7 @@ func (f *Facts) needs(stage gtidStage) bool {
 
 func (f *Facts) gtidLack() Lack {
 	l := Lack{
-		ID: "gtid_mode", Goals: []Goal{Failover}, Text: "its gtid_mode is " + f.variables["gtid_mode"] + ", not ON",
+		ID: "gtid_mode", Goals: []health.Goal{health.Failover}, Text: "its gtid_mode is " + f.variables["gtid_mode"] + ", not ON",
 		Next: "`kingbus server prepare` does this safely. By hand, run each statement on all servers before the " +
 			"next one. After WARN, watch the error log. Before the last one, let all replicas and kingbus catch up",
 	}

@@ -8,31 +8,18 @@ import (
 	"strconv"
 	"strings"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
 )
 
-// Goal is something that operators want from kingbus.
-type Goal string
-
-// The goals.
-const (
-	NoLoss   Goal = "no_lost_commits"
-	Failover Goal = "automatic_failover"
-	Recovery Goal = "point_in_time_recovery"
-	CDC      Goal = "cdc"
-)
-
-// Goals returns all goals.
-func Goals() []Goal { return []Goal{NoLoss, Failover, Recovery, CDC} }
-
 // Lack is something that a server lacks, and how to remove it.
 type Lack struct {
 	// ID names the kind of lack for programs. For a variable, it is the name in MySQL 8.4.
-	ID    string `json:"id"`
-	Goals []Goal `json:"goals"`
+	ID    string        `json:"id"`
+	Goals []health.Goal `json:"goals"`
 	// Text is one sentence about the server.
 	Text string `json:"text"`
 	// Unknown means that the account may not see whether the server lacks this. The fix lets it
@@ -87,11 +74,11 @@ func (f *Facts) atService(l Lack) Lack {
 }
 
 // blocked returns the goals that a server blocks if kingbus cannot read its whole binlog.
-func (r Role) blocked() []Goal {
+func (r Role) blocked() []health.Goal {
 	if r.Source != nil {
-		return []Goal{Failover}
+		return []health.Goal{health.Failover}
 	}
-	return Goals()
+	return health.Goals()
 }
 
 func (f *Facts) grantLacks(role Role) []Lack {
@@ -99,7 +86,7 @@ func (f *Facts) grantLacks(role Role) []Lack {
 		return nil
 	}
 	l := Lack{
-		ID: "privileges", Goals: []Goal{Failover}, SQL: f.grant(role, strings.Join(f.missing, ", ")),
+		ID: "privileges", Goals: []health.Goal{health.Failover}, SQL: f.grant(role, strings.Join(f.missing, ", ")),
 		Text: "the account " + f.Account + " lacks " + strings.Join(f.missing, ", "),
 	}
 	following := slices.DeleteFunc(
@@ -121,7 +108,7 @@ func (f *Facts) grantLacks(role Role) []Lack {
 
 // basicLacks returns what a server needs in each role.
 func (f *Facts) basicLacks(role Role) (lacks []Lack) {
-	failover := []Goal{Failover}
+	failover := []health.Goal{health.Failover}
 	if !f.manageable() {
 		lacks = append(lacks, Lack{
 			ID: "version", Goals: failover, Next: "upgrade it",
@@ -202,9 +189,9 @@ func (f *Facts) binlogLacks() []Lack {
 	var st stream.Status
 	st.Source.Variables = f.variables
 	if kept := source.KeptBy(st, ""); kept != nil && kept.Warning != "" {
-		l := f.setting("expire_logs_days", "1", kept.Warning, Recovery, CDC)
+		l := f.setting("expire_logs_days", "1", kept.Warning, health.Recovery, health.CDC)
 		if _, there := f.variables["binlog_expire_logs_seconds"]; there {
-			l = f.setting("binlog_expire_logs_seconds", "86400", kept.Warning, Recovery, CDC)
+			l = f.setting("binlog_expire_logs_seconds", "86400", kept.Warning, health.Recovery, health.CDC)
 		}
 		l.ID = "binlog_expire_logs_seconds"
 		lacks = append(lacks, l)
@@ -216,7 +203,7 @@ func (f *Facts) binlogLacks() []Lack {
 func (f *Facts) rowLacks() (lacks []Lack) {
 	for _, v := range [][2]string{{"binlog_format", "ROW"}, {"binlog_row_image", "FULL"}} {
 		if has := f.variables[v[0]]; has != v[1] {
-			l := f.setting(v[0], v[1], fmt.Sprintf("its %s is %s, and CDC tools need %s", v[0], has, v[1]), CDC)
+			l := f.setting(v[0], v[1], fmt.Sprintf("its %s is %s, and CDC tools need %s", v[0], has, v[1]), health.CDC)
 			l.Next = "open sessions keep the old value, so let the applications connect again"
 			lacks = append(lacks, l)
 		}
@@ -229,12 +216,12 @@ func (f *Facts) durabilityLacks() (lacks []Lack) {
 	for _, name := range []string{"sync_binlog", "innodb_flush_log_at_trx_commit"} {
 		if has := f.variables[name]; has != "1" {
 			text := fmt.Sprintf("a crash of its machine can lose commits there, because %s is %s", name, has)
-			lacks = append(lacks, f.setting(name, "1", text, NoLoss))
+			lacks = append(lacks, f.setting(name, "1", text, health.NoLoss))
 		}
 	}
 	if f.variables["binlog_error_action"] == "IGNORE_ERROR" {
 		lacks = append(lacks, f.setting("binlog_error_action", "ABORT_SERVER",
-			"after an error of its disk, it commits without a binlog", NoLoss))
+			"after an error of its disk, it commits without a binlog", health.NoLoss))
 	}
 	return lacks
 }
@@ -244,7 +231,7 @@ func (f *Facts) differences(src *Facts) (lacks []Lack) {
 	has, want := f.variables["version"], src.variables["version"]
 	if f.Version.MariaDB != src.Version.MariaDB || version.Older(has, want) {
 		return []Lack{{
-			ID: "other_version", Goals: []Goal{Failover}, Next: "install the version of the source",
+			ID: "other_version", Goals: []health.Goal{health.Failover}, Next: "install the version of the source",
 			Text: fmt.Sprintf("its version is %s, which cannot replace %s", has, want),
 		}}
 	}
@@ -255,7 +242,7 @@ func (f *Facts) differences(src *Facts) (lacks []Lack) {
 		has, there := f.variables[name]
 		if want := src.variables[name]; there && has != want {
 			text := fmt.Sprintf("its %s is '%s', and that of the source is '%s'", name, has, want)
-			lacks = append(lacks, f.setting(name, want, text, Failover))
+			lacks = append(lacks, f.setting(name, want, text, health.Failover))
 		}
 	}
 	for _, l := range f.rowLacks() {
@@ -272,7 +259,7 @@ func (f *Facts) serverIDLack(other string) Lack {
 	const least = 1000 // people choose smaller ones
 	id := least + crc32.ChecksumIEEE([]byte(f.identity()))%(1<<31)
 	text := "it has the same server_id as " + other + ", " + f.variables["server_id"]
-	return f.setting("server_id", strconv.FormatUint(uint64(id), 10), text, Failover)
+	return f.setting("server_id", strconv.FormatUint(uint64(id), 10), text, health.Failover)
 }
 
 // identity returns a text that differs for each server.
@@ -283,7 +270,7 @@ func (f *Facts) identity() string {
 
 // channelLacks returns what is wrong with the replication of a replica.
 func (f *Facts) channelLacks() (lacks []Lack) {
-	failover := []Goal{Failover}
+	failover := []health.Goal{health.Failover}
 	switch {
 	case !f.manageable():
 		return nil
@@ -327,7 +314,7 @@ func (f *Facts) channelLacks() (lacks []Lack) {
 }
 
 func (f *Facts) stoppedLack() Lack {
-	l := Lack{ID: "replication", Goals: []Goal{Failover}, Text: "it does not replicate"}
+	l := Lack{ID: "replication", Goals: []health.Goal{health.Failover}, Text: "it does not replicate"}
 	if f.channel == nil {
 		l.Next = "`kingbus server prepare` copies the data to an empty MySQL. If it has a copy of the data, " +
 			"`kingbus server rejoin` makes it a replica"

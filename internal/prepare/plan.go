@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/semisync"
 )
@@ -189,7 +190,7 @@ func (p *Plan) phaseOf(s *server, l Lack) phase {
 	default:
 		// The binlog of a replica may change like that of its source. The format of the source is
 		// the operator's decision, because it concerns applications and other replicas.
-		if slices.Contains(mysqlctl.RowVariables, l.ID) && slices.Contains(l.Goals, Failover) {
+		if slices.Contains(mysqlctl.RowVariables, l.ID) && slices.Contains(l.Goals, health.Failover) {
 			when = withSettings
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/semisync"
 )
 
@@ -35,7 +36,7 @@ func (f *Facts) semiSyncVariable(suffix string) string {
 // semiSyncOn reports whether commits wait for semi-sync replicas.
 func (f *Facts) semiSyncOn() bool { return f.on(f.semiSyncVariable("enabled")) }
 
-func (f *Facts) pluginLack(goals ...Goal) Lack {
+func (f *Facts) pluginLack(goals ...health.Goal) Lack {
 	source, _, _ := f.semiSyncWords()
 	return Lack{
 		ID: idSemiSyncPlugin, Goals: goals, Text: "it lacks the semi-sync plugin",
@@ -47,11 +48,11 @@ func (f *Facts) pluginLack(goals ...Goal) Lack {
 func (f *Facts) semiSyncLacks() (lacks []Lack) {
 	_, replica, installed := f.semiSyncWords()
 	if !installed {
-		lacks = append(lacks, f.pluginLack(NoLoss, Failover))
+		lacks = append(lacks, f.pluginLack(health.NoLoss, health.Failover))
 		f = f.with(map[string]string{f.semiSyncVariable("enabled"): "OFF", f.semiSyncVariable("timeout"): "10000"})
 	}
 	has := func(suffix string) string { return f.variables[f.semiSyncVariable(suffix)] }
-	add := func(id, suffix, value, text string, goals ...Goal) {
+	add := func(id, suffix, value, text string, goals ...health.Goal) {
 		l := f.setting(f.semiSyncVariable(suffix), value, text, goals...)
 		l.ID = id
 		lacks = append(lacks, l)
@@ -59,24 +60,24 @@ func (f *Facts) semiSyncLacks() (lacks []Lack) {
 	ms, err := strconv.ParseUint(has("timeout"), 10, 64)
 	if err == nil && ms < uint64(semisync.Forever.Milliseconds()) {
 		add("rpl_semi_sync_source_timeout", "timeout", "4294967295", fmt.Sprintf("semi-sync waits for only %s, and "+
-			"then confirms commits without kingbus", time.Duration(ms)*time.Millisecond), NoLoss, Failover)
+			"then confirms commits without kingbus", time.Duration(ms)*time.Millisecond), health.NoLoss, health.Failover)
 	}
 	if has("wait_no_"+replica) == "OFF" {
 		add("rpl_semi_sync_source_wait_no_replica", "wait_no_"+replica, "ON",
-			"semi-sync does not wait while kingbus is not connected", NoLoss, Failover)
+			"semi-sync does not wait while kingbus is not connected", health.NoLoss, health.Failover)
 	}
 	if has("wait_point") == "AFTER_COMMIT" {
 		add("rpl_semi_sync_source_wait_point", "wait_point", "AFTER_SYNC",
-			"its sessions see transactions before kingbus has them", NoLoss)
+			"its sessions see transactions before kingbus has them", health.NoLoss)
 	}
 	if f.semiSyncOn() {
 		return lacks
 	}
 	if count := has("wait_for_" + replica + "_count"); count != "" && count != "1" {
 		add(idSemiSyncCount, "wait_for_"+replica+"_count", "1",
-			"semi-sync would wait for "+count+" replicas, and kingbus counts as one", NoLoss, Failover)
+			"semi-sync would wait for "+count+" replicas, and kingbus counts as one", health.NoLoss, health.Failover)
 	}
-	add(idSemiSync, "enabled", "ON", "semi-sync is off, so it confirms commits that kingbus lacks", NoLoss, Failover)
+	add(idSemiSync, "enabled", "ON", "semi-sync is off, so it confirms commits that kingbus lacks", health.NoLoss, health.Failover)
 	last := &lacks[len(lacks)-1]
 	last.SQL, last.Next = []string{f.enableSemiSync()}, "let kingbus follow it first; until then, the statement fails"
 	return lacks
@@ -99,12 +100,12 @@ func (f *Facts) replicaSemiSyncLacks() []Lack {
 	_, _, installed := f.semiSyncWords()
 	switch {
 	case !installed:
-		return []Lack{f.pluginLack(Failover)}
+		return []Lack{f.pluginLack(health.Failover)}
 	// A MariaDB starts with semi-sync, and kingbus turns it off. At a former source, which has no
 	// channel, the statement would confirm the commits that wait.
 	case f.semiSyncOn() && !f.Version.MariaDB && f.channel != nil:
 		l := f.setting(f.semiSyncVariable("enabled"), "OFF",
-			"it waits for semi-sync replicas of its own, which can stop its replication", Failover)
+			"it waits for semi-sync replicas of its own, which can stop its replication", health.Failover)
 		l.ID = "semi_sync_at_replica"
 		return []Lack{l}
 	}

@@ -8,6 +8,8 @@ package verdict
 import (
 	"strings"
 	"time"
+
+	"kingbus/internal/health"
 )
 
 // Facts are what a node knows about the source.
@@ -58,6 +60,8 @@ type Facts struct {
 	// that are not known to have them.
 	Imported   bool
 	Unimported string
+	// Findings are those of the leader's last look at the managed servers, without the accepted ones.
+	Findings []health.Finding
 }
 
 // Guarantee is what the settings of the source promise for a confirmed commit.

@@ -11,7 +11,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/check"
-	"kingbus/internal/prepare"
+	"kingbus/internal/health"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -61,7 +61,7 @@ func (c checked) await(ids []string, args ...string) (r check.Report) {
 	return r
 }
 
-func findingIn(r check.Report, id string) *check.Finding {
+func findingIn(r check.Report, id string) *health.Finding {
 	for _, f := range slices.Concat(r.Obstacles, r.Warnings) {
 		if f.ID == id {
 			return &f
@@ -71,7 +71,7 @@ func findingIn(r check.Report, id string) *check.Finding {
 }
 
 // remove waits for a finding, runs fix, and waits until the finding is gone.
-func (c checked) remove(id string, fix func(check.Finding)) {
+func (c checked) remove(id string, fix func(health.Finding)) {
 	c.t.Helper()
 	fix(*findingIn(c.await([]string{id}), id))
 	wait.For(c.t, "the end of "+id, rig.Paced(rig.CommandPause, func() error {
@@ -84,7 +84,7 @@ func (c checked) remove(id string, fix func(check.Finding)) {
 }
 
 // asPrinted runs the statements and the command of a finding.
-func (c checked) asPrinted(f check.Finding) {
+func (c checked) asPrinted(f health.Finding) {
 	c.t.Helper()
 	if len(f.SQL) == 0 && f.Command == "" {
 		c.t.Fatalf("nothing to run: %+v", f)
@@ -125,7 +125,7 @@ func (c checked) awaitYes() {
 			return err
 		}
 		return wait.That(
-			r.Answer == check.Yes && len(r.Goals) == len(prepare.Goals()) && len(r.Warnings) == 0,
+			r.Answer == check.Yes && len(r.Goals) == len(health.Goals()) && len(r.Warnings) == 0,
 			"%+v",
 			r,
 		)
@@ -171,7 +171,7 @@ func TestCheck(t *testing.T) {
 	rig.Execute(t, src, fmt.Sprintf("SET sql_log_bin = 0; CREATE USER dba IDENTIFIED BY %q; "+
 		"GRANT ALL ON *.* TO dba WITH GRANT OPTION", rig.Password))
 	c.remove("not_managed", c.asPrinted)
-	c.remove("no_replica", func(check.Finding) { rig.Manage(t, c.node, rep, c.secret) })
+	c.remove("no_replica", func(health.Finding) { rig.Manage(t, c.node, rep, c.secret) })
 	ofReplica := []string{
 		"binlog_row_metadata",
 		"replication",
@@ -181,11 +181,11 @@ func TestCheck(t *testing.T) {
 	for _, id := range ofReplica {
 		c.remove(id, c.asPrinted)
 	}
-	c.remove("few_nodes", func(check.Finding) {
+	c.remove("few_nodes", func(health.Finding) {
 		cluster.Add("n2", c.node)
 		cluster.Add("n3", c.node)
 	})
-	c.remove("no_reads", func(check.Finding) {
+	c.remove("no_reads", func(health.Finding) {
 		settings := append(rig.ReadsAccounts(t, dir, src), "--archive", "file://"+t.TempDir())
 		for _, n := range cluster.Fit() {
 			n.Stop()

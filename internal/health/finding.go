@@ -1,0 +1,54 @@
+// Package health has the findings of kingbus, and all rules about MySQL servers. It does no I/O.
+//
+// A rule is one row of a table. The row says what a finding blocks: a claim, a switchover, a copy, or a
+// failover. The status, the console, the commands and a failover all read that table, so they cannot
+// disagree. Code decides by the ID of a finding, and never by its text.
+package health
+
+import "slices"
+
+// Goal is something that operators want from kingbus.
+type Goal string
+
+// The goals.
+const (
+	NoLoss   Goal = "no_lost_commits"
+	Failover Goal = "automatic_failover"
+	Recovery Goal = "point_in_time_recovery"
+	CDC      Goal = "cdc"
+)
+
+// Goals returns all goals.
+func Goals() []Goal { return []Goal{NoLoss, Failover, Recovery, CDC} }
+
+// Finding is an obstacle or a warning, and how to remove it.
+type Finding struct {
+	// ID is the code of the finding. docs/findings.md explains each one.
+	ID string `json:"id"`
+	// Server is the name of the MySQL server that Text, SQL and Config are about. It is missing for the
+	// cluster.
+	Server string `json:"server,omitempty"`
+	// Goals are the goals that an obstacle blocks, or that a warning is about. A warning without goals is
+	// about all.
+	Goals []Goal `json:"goals,omitempty"`
+	Text  string `json:"text"`
+	// Unknown means that the check could not see whether the goals are blocked.
+	Unknown bool `json:"unknown,omitempty"`
+	// SQL are statements for one session of an administrator, in their order.
+	SQL []string `json:"sql,omitempty"`
+	// Config are lines for [mysqld]. Without SQL, they need a restart.
+	Config []string `json:"config,omitempty"`
+	// Command is a command of kingbus. Words in capitals stand for values that only the operator knows.
+	Command string `json:"command,omitempty"`
+	// Next is a step in words, or a remark on the others.
+	Next string `json:"next,omitempty"`
+}
+
+// Concerns reports whether the finding is about a goal.
+func (f Finding) Concerns(goal Goal) bool { return slices.Contains(f.Goals, goal) }
+
+// Entry explains a code in docs/findings.md.
+type Entry struct {
+	ID                  string
+	Symptom, Cause, Fix string
+}
