@@ -54,6 +54,36 @@ func testMariaDeletedDomain(t *testing.T) {
 	check(map[string]int{"0-7-2": 3, "0-7-4,6-7-1": 0})
 }
 
+// TestMariaAheadInDeletedDomain: like the source, kingbus does not check a GTID of a deleted domain until
+// the domain is used again. But it does not leave out old transactions that the replica may lack.
+func TestMariaAheadInDeletedDomain(t *testing.T) { virtual(t, testMariaAheadInDeletedDomain) }
+
+func testMariaAheadInDeletedDomain(t *testing.T) {
+	const refused = "MySQL error 1236"
+	now := stream.SourceNow{ServerID: 7, Executed: gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 3)})}
+	r, w := emptyMaria(t, func(c *Config) {
+		c.Source = func(context.Context) (stream.SourceNow, error) { return now, nil }
+	})
+	l := &mariaLife{rig: r, w: w}
+	l.file(mariaGTID(0, 7, 1), mariaGTID(5, 7, 1), mariaGTID(0, 7, 2), mariaGTID(5, 7, 2))
+	wantMaria(t, r, "0-7-2,5-7-9", "MySQL error 1053") // only the source has the deletion
+	w.State = gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 2)})
+	l.file(mariaGTID(0, 7, 3))
+	for have, want := range map[string]string{
+		"5-7-9": "0-7-1 0-7-2 0-7-3 EOF", "0-7-1,5-8-9": "0-7-2 0-7-3 EOF", "0-7-2,5-7-9": "0-7-3 EOF",
+		"0-7-2,5-8-1": "0-7-3 EOF", "0-7-1,5-8-1": refused, "0-7-9,5-7-9": refused,
+	} {
+		wantMaria(t, r, have, want, "@slave_gtid_strict_mode = 1")
+	}
+	if err := r.stream.Purge(t.Context(), "binlog.000002"); err != nil {
+		t.Fatal(err)
+	}
+	wantMaria(t, r, "0-7-2,5-7-9", "0-7-3 EOF")
+	l.file(mariaGTID(5, 7, 1))
+	now.Executed = w.State.Clone()
+	wantMaria(t, r, "0-7-3,5-7-9", refused)
+}
+
 // TestMariaDomainAgain: a deleted domain counts from 1 when it is used again. A replica from after
 // the deletion gets nothing from before it. An older replica gets both histories.
 func TestMariaDomainAgain(t *testing.T) { virtual(t, testMariaDomainAgain) }

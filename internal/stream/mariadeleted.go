@@ -36,6 +36,21 @@ func (d DeletedDomains) Complete(have gtid.Position) gtid.Position {
 	return have
 }
 
+// Passed reports whether a replica needs nothing of a deleted domain, in which it has a GTID g that the
+// stream lacks. It is ahead in that domain, or its other domains are past the deletion.
+func (d DeletedDomains) Passed(have gtid.Position, g gtid.GTID) bool {
+	domain := domainOf(g)
+	i := d.index(domain)
+	if i < 0 {
+		return false
+	}
+	last, _ := d[i].Last.Last(domain)
+	others := have.Clone()
+	others.Remove(domain)
+	_, past := d.Complete(others).Last(domain)
+	return past || last.GNO < g.GNO
+}
+
 // without returns the binlog state of a set, without the deleted domains.
 func (d DeletedDomains) without(set gtid.Set) gtid.Set {
 	return gtid.FromBinlogState(slices.DeleteFunc(set.BinlogState(), func(g gtid.GTID) bool {

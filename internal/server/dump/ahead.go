@@ -82,6 +82,8 @@ func (d *Dump) checkAhead(ctx context.Context, e *aheadError, came time.Time) er
 		)
 	case d.adoptApplied(e, now):
 		e.why = "the source has applied them as a replica"
+	case d.req.maria != nil && deletionAhead(e.gtids, now, d.binlog.Status()):
+		e.why = "the source seems to have deleted their domain, but kingbus has not received that yet"
 	case !e.gtids.Subtract(now.Executed).IsEmpty():
 		return e.lost
 	default:

@@ -24,6 +24,7 @@ import (
 // Binlog is what a dump reads. catalogue.Catalogue implements it, and describes the methods.
 type Binlog interface {
 	Status() stream.Status
+	Brief() stream.Status
 	Changed() <-chan struct{}
 	SeekPosition(file string, pos uint64) (catalogue.Reader, error)
 	SeekGTID(have gtid.Set) (catalogue.Reader, error)

@@ -58,6 +58,8 @@ func (f *oneFile) Status() stream.Status {
 	}
 }
 
+func (f *oneFile) Brief() stream.Status { return f.Status() }
+
 func (f *oneFile) Changed() <-chan struct{}   { return f.changed }
 func (f *oneFile) ChosenFile(gtid.Set) string { return onlyFile }
 func (f *oneFile) Histories() history.List    { return nil }

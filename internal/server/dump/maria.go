@@ -88,7 +88,7 @@ type mariaFilter struct {
 	until     gtid.Position // what the client still wants; used if ends is set
 	ends      bool
 	exclusive bool // see mariaRequest
-	// unknown has the GTIDs in Skip whose domain the binlog did not have when the dump began.
+	// unknown has the GTIDs in Skip whose domain was new or deleted when the dump began.
 	unknown  gtid.Position
 	invented []gtid.GTID // see promotion
 }
@@ -145,7 +145,7 @@ func (d *Dump) seekMaria(ctx context.Context, st stream.Status) (found beginning
 		until, ends := r.until.Last(domain)
 		switch {
 		case has(g):
-		case !known: // the client may have it from another source
+		case !known, st.Deleted.Passed(have, g): // the client may have it from another source
 			f.unknown.Add(g)
 		case r.duplicates && last.GNO < g.GNO:
 		case r.ends && (!ends || has(until)): // nothing is wanted
@@ -212,7 +212,8 @@ func (d *Dump) filterMaria(h binlog.Header, ev []byte) error {
 		return fmt.Errorf("%s:%d: %w", d.at.file, d.at.pos-uint64(h.Length), err)
 	}
 	domain, _, _ := g.GTID.SID.Maria()
-	if had, there := f.unknown.Last(domain); there {
+	// While a domain is deleted, its transactions are from before the deletion.
+	if had, there := f.unknown.Last(domain); there && !d.binlog.Brief().Deleted.Has(domain) {
 		f.unknown.Remove(domain)
 		if !d.binlog.Status().Executed.Contains(had) {
 			return errComeBack // the next dump begins with a check of the domain

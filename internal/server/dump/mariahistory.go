@@ -45,6 +45,17 @@ func (d *Dump) awaitReuse() error {
 	return nil
 }
 
+// deletionAhead reports whether the source lacks some of the GTIDs, but only in domains that it no longer
+// has, and whose deletion this node has not received.
+func deletionAhead(gtids gtid.Set, now stream.SourceNow, st stream.Status) bool {
+	lacking := gtids.Subtract(now.Executed).SIDs()
+	return len(lacking) > 0 && !slices.ContainsFunc(lacking, func(sid gtid.SID) bool {
+		domain, _, _ := sid.Maria()
+		_, logged := now.Executed.Position().Last(domain)
+		return logged || st.Deleted.Has(domain)
+	})
+}
+
 // promotion translates the position of a client for a source that was a replica without
 // log_slave_updates, or was restored from a backup. Its binlog lacks the last GTIDs that it has
 // applied. Like MariaDB, kingbus accepts a client at exactly these GTIDs.
