@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -179,7 +178,7 @@ func (c *conn) LoggedIn(variables map[string]string) {
 // Adopt applies the settings of the client's session to this connection. An error of the server is
 // a *wire.Error.
 func (c *conn) Adopt(ctx context.Context, s settings) error {
-	s.Variables["wait_timeout"] = strconv.Itoa(int(c.backend.cfg.Silence / time.Second))
+	s.limitSilence(c.backend.cfg.Silence)
 	if err := c.adoptVariables(ctx, s); err != nil {
 		return err
 	}
@@ -211,14 +210,17 @@ func (c *conn) adoptVariables(ctx context.Context, s settings) error {
 			c.set[name] = s.Variables[name]
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.Variables)) {
-		if value := s.Variables[name]; c.set[name] != value || renamed && slices.Contains(charsets[:], name) {
-			list = append(list, c.name(name)+" = "+c.translate(value))
-		}
+	if c.set["max_join_size"] != s.Variables["max_join_size"] { // the server then changes this one, too
+		delete(c.set, "sql_big_selects")
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.set)) {
 		if _, there := s.Variables[name]; !there {
 			list = append(list, c.name(name)+" = DEFAULT")
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Variables)) {
+		if value := s.Variables[name]; c.set[name] != value || renamed && slices.Contains(charsets[:], name) {
+			list = append(list, c.name(name)+" = "+c.translate(value))
 		}
 	}
 	if list != nil {

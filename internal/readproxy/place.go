@@ -120,7 +120,7 @@ func (r *Session) awaitServer(ctx context.Context, wanted gtid.Set, most time.Du
 		switch {
 		case err != nil:
 			return nil, err
-		case wire.IsCode(s.err, wire.ErQueryTimeout, wire.ErQueryInterrupted):
+		case wire.IsCode(s.err, wire.ErQueryTimeout, wire.ErStatementTimeout, wire.ErQueryInterrupted):
 			if time.Now().After(late) {
 				return nil, s.err
 			}

@@ -178,9 +178,9 @@ func (r *Session) ready(ctx context.Context, read *readonly.Statement) error {
 	err := r.connect(ctx)
 	d := r.Dialect()
 	if err == nil && d.Server != parsed && (read.Kind == readonly.Data || read.Kind == readonly.Definitions) {
-		limit := read.TimeLimit
+		limits := read.Limits
 		*read, err = readonly.Parse(read.Text, d)
-		read.TimeLimit = limit
+		read.Limits = limits
 	}
 	if err == nil && d.Database != "" && d.Database != r.conn.Database() && slices.Contains(read.Schemas, d.Database) {
 		err = r.cfg.Client.NoDatabase(d.Database)

@@ -20,17 +20,15 @@ func (r *Session) Dialect() lexer.Dialect {
 }
 
 // adopted are the session variables that the connection to the read server adopts, if the client
-// has set them.
+// has set them. It also adopts the limits.
 var adopted = [...]string{
-	"group_concat_max_len", "information_schema_stats_expiry", "innodb_lock_wait_timeout",
-	"lc_time_names", "lock_wait_timeout", "max_execution_time", "net_read_timeout", "net_write_timeout",
-	"sql_auto_is_null", "sql_quote_show_create", "sql_select_limit", "terminology_use_previous",
-	"time_zone",
+	"information_schema_stats_expiry", "lc_time_names", "sql_auto_is_null", "sql_quote_show_create",
+	"terminology_use_previous", "time_zone",
 }
 
 // settings returns the settings that the connection to the read server adopts.
 func (r *Session) settings() settings {
-	s := settings{Database: r.cfg.SQL.Dialect().Database, Variables: map[string]string{}}
+	s := settings{Database: r.cfg.SQL.Dialect().Database, Variables: r.ownLimits()}
 	put := func(name string, v sql.Value) {
 		switch v.Kind() {
 		case sql.KindNull:

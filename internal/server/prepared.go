@@ -237,7 +237,7 @@ func (s *statements) appendLong(st *statement, param uint16, piece []byte) error
 
 // prepare answers COM_STMT_PREPARE.
 func (c *session) prepare(ctx context.Context, payload []byte) error {
-	limit, text := c.splitTimeLimit(string(payload))
+	limits, text := c.splitLimits(string(payload))
 	st, params, err := c.sql.Prepare(text)
 	c.setState("Prepare", statementInfo(text, st, err))
 	var columns []sql.Column
@@ -249,7 +249,7 @@ func (c *session) prepare(ctx context.Context, payload []byte) error {
 	default:
 		d := c.decide(text, st, err)
 		if d.forward {
-			d.read.TimeLimit = limit
+			d.read.Limits = limits
 			return c.prepareThere(ctx, d.read)
 		}
 		err = d.err

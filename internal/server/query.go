@@ -22,10 +22,10 @@ func (c *session) query(ctx context.Context, text string) error {
 			return c.reply(err)
 		}
 	}
-	defer func() { c.more, c.timeLimit = false, "" }()
+	defer func() { c.more, c.limits = false, nil }()
 	for i, part := range parts {
 		c.more, c.failed = i+1 < len(parts), false
-		c.timeLimit, part = c.splitTimeLimit(part)
+		c.limits, part = c.splitLimits(part)
 		st, err := c.sql.Parse(part)
 		if err := c.runStatement(ctx, "Query", part, st, err, c.ws.TextResult); err != nil || c.failed {
 			return err
@@ -92,7 +92,7 @@ func (c *session) runStatement(
 	c.ctx = ctx
 	c.setState(command, statementInfo(text, st, err))
 	d := c.decideNow(text, st, err)
-	d.read.TimeLimit = c.timeLimit
+	d.read.Limits = c.limits
 	if d.forward && command == "Execute" && (d.read.Kind == readonly.Data || d.read.Kind == readonly.Definitions) {
 		d.forward, d.err = false, wire.Errorf(
 			wire.ErNotSupportedYet, "kingbus forwards reads since this statement was prepared: prepare it again",

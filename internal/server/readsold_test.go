@@ -33,7 +33,7 @@ func testOldServer(t *testing.T, flavour mysqltest.Flavour) {
 	r := rec.readsRig(t, grants, wire.TLSDisabled, patientRig)
 	here := r.dial()
 	there := dial(t, r.inst.Addr(), testUser, testPassword, wire.TLSDisabled)
-	for _, sql := range append(withTimeLimits(flavour),
+	for _, sql := range append(slices.Concat(withTimeLimits(flavour), withSessionLimits(flavour)),
 		"SELECT * FROM shop.customers ORDER BY name",
 		"SHOW CREATE TABLE shop.customers",
 		"SHOW FULL COLUMNS FROM shop.customers",
@@ -118,6 +118,28 @@ func withTimeLimits(flavour mysqltest.Flavour) []string {
 		"SHOW STATUS LIKE 'binlog_snapshot_%'",
 		"COMMIT",
 	}
+}
+
+// withSessionLimits returns statements that set limits, run into them, and lift them.
+func withSessionLimits(flavour mysqltest.Flavour) []string {
+	const join = "SELECT a.since FROM shop.customers a, shop.customers b ORDER BY 1"
+	list := []string{
+		"SET max_join_size = 1", join, "SET sql_big_selects = 1", join, "SET max_join_size = 1", join,
+		"SET sql_big_selects = 1", "SET max_join_size = 2, sql_big_selects = 1", join,
+		"SET max_join_size = DEFAULT", join,
+	}
+	if !flavour.MariaDB() {
+		return list
+	}
+	const recursive = "WITH RECURSIVE n AS (SELECT 1 i UNION SELECT i + 1 FROM n WHERE i < 9) SELECT MAX(i) FROM n"
+	return append(list,
+		"SET @old = @@max_statement_time", "SET max_statement_time = 'soon'", "SET SESSION max_statement_time = 0.5",
+		"SELECT COUNT(*) FROM information_schema.columns a, information_schema.columns b, information_schema.columns c",
+		"SELECT MASTER_GTID_WAIT('9-1-1')", "SET max_statement_time = @old",
+		"SET max_recursive_iterations = 3", recursive, "SET max_recursive_iterations = DEFAULT", recursive,
+		"SET idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 9999, max_session_mem_used = 1000000000",
+		"SET STATEMENT max_statement_time=60, SQL_SELECT_LIMIT=1 FOR "+join, join,
+	)
 }
 
 // refusedSet: the server does not know one of the variables in a SET, and refuses another one. Then

@@ -45,7 +45,7 @@ type session struct {
 	borrowed   bool            // the command has reserved memory: see Use
 	over       bool            // the session ends: memory was refused, or a transaction is lost
 	more       bool            // another statement of the same query follows
-	timeLimit  string          // seconds for the running statement; "" if the client has set no limit
+	limits     []string        // of the running statement: see splitLimits
 	failed     bool            // the statement was answered with an error
 	reads      *readproxy.Session
 

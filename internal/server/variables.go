@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/readproxy"
 	"kingbus/internal/stream"
 )
 
@@ -66,6 +67,11 @@ func (s *Server) makeVariables(src stream.Source) *sql.Variables {
 		case "binlog_format", "binlog_row_image", "storage_engine":
 			v.Type, v.Scope, v.ReadOnly = sql.VarString, sql.GlobalAndSession, false
 		case "tx_isolation", "tx_read_only":
+			v.Scope, v.ReadOnly = sql.GlobalAndSession, false
+		case maxStatementTime:
+			v.Check = checkStatementTime
+		}
+		if readproxy.IsLimit(name) {
 			v.Scope, v.ReadOnly = sql.GlobalAndSession, false
 		}
 		s.fromSource(&v, value)

@@ -42,16 +42,16 @@ type Statement struct {
 	Params          int      // number of placeholders (?)
 	UserVariables   []string // names of the @variables that it reads, in lower case
 	SystemVariables []string // names of the @@variables that it reads, in lower case
-	TimeLimit       string   // seconds that the client allows for it, as a number; only for MariaDB
+	Limits          []string // limits that the client has set for it, each as name=number; only for MariaDB
 }
 
-// Limited returns the text with the time limit. It is only for statements that read data or definitions,
+// Limited returns the text with the limits. It is only for statements that read data or definitions,
 // which can take long.
 func (s Statement) Limited() string {
-	if s.TimeLimit == "" || s.Kind != Data && s.Kind != Definitions {
+	if len(s.Limits) == 0 || s.Kind != Data && s.Kind != Definitions {
 		return s.Text
 	}
-	return "SET STATEMENT max_statement_time=" + s.TimeLimit + " FOR " + s.Text
+	return "SET STATEMENT " + strings.Join(s.Limits, ", ") + " FOR " + s.Text
 }
 
 // Parse returns the statement if it only reads and may be forwarded. Otherwise, the error is a

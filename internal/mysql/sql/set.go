@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -119,7 +120,7 @@ func checkNames(item SetItem) (client, connection collation, err error) {
 }
 
 // store assigns a system variable. A new character set changes the matching collation, and vice
-// versa.
+// versa. As in MySQL, max_join_size also sets sql_big_selects.
 func (s *Session) store(a assignment) {
 	if a.Value == nil { // nil means DEFAULT
 		delete(s.overrides, a.variable)
@@ -129,6 +130,9 @@ func (s *Session) store(a assignment) {
 	}
 	text := s.value(a.variable, ScopeSession).s
 	switch a.variable.Name {
+	case "max_join_size":
+		size, _ := s.value(a.variable, ScopeSession).Uint64()
+		s.override("sql_big_selects", Bool(size == math.MaxUint64))
 	case "character_set_results":
 		s.results = 0
 	case "character_set_connection":

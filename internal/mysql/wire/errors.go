@@ -64,6 +64,7 @@ const (
 	ErIncorrectGTIDState       uint16 = 1941 // MariaDB
 	ErDuplicateGTIDDomain      uint16 = 1943 // MariaDB
 	ErIOThreadMustStop         uint16 = 3021 // ER_REPLICA_IO_THREAD_MUST_STOP
+	ErStatementTimeout         uint16 = 1969 // of MariaDB
 	ErQueryTimeout             uint16 = 3024
 	ErReplicaMustStop          uint16 = 3081 // ER_REPLICA_CHANNEL_MUST_STOP
 	ErSecureTransportRequired  uint16 = 3159
