@@ -11,7 +11,9 @@ import (
 
 // TestReadsOldServers: servers without GTIDs, and with other names of variables and character sets.
 func TestReadsOldServers(t *testing.T) {
-	for _, flavour := range []mysqltest.Flavour{mysqltest.MySQL56, mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+	for _, flavour := range []mysqltest.Flavour{
+		mysqltest.MySQL56, mysqltest.MySQL57, mysqltest.MariaDB1011, mysqltest.MariaDB118,
+	} {
 		t.Run(string(flavour), func(t *testing.T) { testOldServer(t, flavour) })
 	}
 }

@@ -103,6 +103,7 @@ var workloadServers = []struct {
 		"",
 	},
 	{"5.6 gtid", mysqltest.Options{Flavour: mysqltest.MySQL56, Args: on56}, ""},
+	{"5.7", mysqltest.Options{Flavour: mysqltest.MySQL57, Args: []string{"--max-allowed-packet=64M"}}, ""},
 	{"MariaDB 10.11",
 		mysqltest.Options{Flavour: mysqltest.MariaDB1011, Args: []string{"--max-allowed-packet=1G"}}, ""},
 	{"MariaDB 11.8",

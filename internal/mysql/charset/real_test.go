@@ -160,7 +160,7 @@ func compare(t *testing.T, s server, c *Charset) {
 func record(t *testing.T) {
 	var servers []server
 	for _, f := range mysqltest.Flavours() {
-		if f != mysqltest.MySQL56 {
+		if f.Since80() || f.MariaDB() {
 			servers = append(servers, start(t, f))
 		}
 	}

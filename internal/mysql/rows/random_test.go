@@ -42,7 +42,7 @@ func TestServers(t *testing.T) {
 				s.rotate()
 			}
 			compressed := s.types[binlog.TypeTransactionPayload] + s.types[binlog.TypeMariaDeleteRowsCompressedV1]
-			if f != mysqltest.MySQL56 && compressed == 0 || f.Since80() && s.partial == 0 {
+			if (f.Since80() || f.MariaDB()) && compressed == 0 || f.Since80() && s.partial == 0 {
 				t.Errorf("%d compressed events, %d partial updates", compressed, s.partial)
 			}
 			t.Logf(
@@ -181,7 +181,7 @@ func (s *server) checkTable(t *table) {
 		c := column{s, kind, &got.logged.Columns[i+1], &got.defined.Columns[i+1]}
 		for n, m := range got.images {
 			other := s.IntN(len(want))
-			c.checkValue(m.cells[i+1], want[n][i], t.full && s.inst.Server.Flavour != mysqltest.MySQL56)
+			c.checkValue(m.cells[i+1], want[n][i], t.full && s.inst.Server.AtLeast(8, 0))
 			c.checkPair(m.cells[i+1], got.images[other].cells[i+1], want[n][i], want[other][i])
 		}
 	}

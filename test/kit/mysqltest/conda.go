@@ -11,9 +11,8 @@ import (
 	"strings"
 )
 
-// condaVersions has exact versions, so that all machines test with the same servers. They are the
-// last ones of conda-forge.
-var condaVersions = map[Flavour]string{MySQL80: "8.0.33", MySQL84: "8.4.2"}
+// condaVersions has exact versions, so that all machines test with the same servers.
+var condaVersions = map[Flavour]string{MySQL57: "5.7.20", MySQL80: "8.0.33", MySQL84: "8.4.2"}
 
 // findConda returns a flavour from the cache, or from the channel conda-forge, as this machine is
 // configured for it.
@@ -21,7 +20,11 @@ func findConda(ctx context.Context, flavour Flavour, progress Progress) (*Server
 	version := condaVersions[flavour]
 	dir, err := cached(ctx, "mysql-"+version+"-"+runtime.GOARCH, progress, func(dir string) error {
 		progress.say("fetching MySQL %s from conda-forge (70 MB)", version)
-		if err := fetchConda(ctx, dir, "mysql-server="+version, "mysql-client="+version); err != nil {
+		specs := []string{"mysql-server=" + version, "mysql-client=" + version}
+		if flavour == MySQL57 {
+			specs = []string{"mysql=" + version}
+		}
+		if err := fetchConda(ctx, dir, specs...); err != nil {
 			return fmt.Errorf("mysqltest: %s: %w: %w", flavour, ErrUnavailable, err)
 		}
 		return nil

@@ -349,7 +349,7 @@ func hint(f Flavour) string {
 			" Or set KINGBUS_TEST_MYSQLD=/path/to/mysqld."
 	case MySQL56:
 		return "Install npm and let it reach a registry that has " + npm56 + "."
-	case MySQL80, MySQL84:
+	case MySQL57, MySQL80, MySQL84:
 		return "Install micromamba and let it reach the channel conda-forge."
 	}
 	src := debianSourceOf(f)

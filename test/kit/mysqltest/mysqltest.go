@@ -40,14 +40,15 @@ const (
 	MySQL97     Flavour = "mysql-9.7" // the default; another MySQL since 8.0 can take its place
 	MySQL84     Flavour = "mysql-8.4"
 	MySQL80     Flavour = "mysql-8.0"
+	MySQL57     Flavour = "mysql-5.7"
 	MySQL56     Flavour = "mysql-5.6"     // MySQL 5.6.24, without plugins (no semi-sync) and without client programs
 	MariaDB1011 Flavour = "mariadb-10.11" // Debian 12
 	MariaDB118  Flavour = "mariadb-11.8"  // Debian 13
 )
 
-// Flavours returns all flavours, the default first.
+// Flavours returns all flavours, the default first. Seeds depend on the order, so a new one comes last.
 func Flavours() []Flavour {
-	return []Flavour{MySQL97, MySQL84, MySQL80, MySQL56, MariaDB1011, MariaDB118}
+	return []Flavour{MySQL97, MySQL84, MySQL80, MySQL56, MariaDB1011, MariaDB118, MySQL57}
 }
 
 // Since80 reports whether the flavour is a MySQL 8.0 or later.
@@ -121,7 +122,7 @@ func find(ctx context.Context, flavour Flavour, progress Progress) (*Server, err
 		return s, err
 	case MariaDB1011, MariaDB118:
 		return findDebian(ctx, flavour, progress)
-	case MySQL80, MySQL84:
+	case MySQL57, MySQL80, MySQL84:
 		return findConda(ctx, flavour, progress)
 	case MySQL56:
 		return findNPM(ctx, progress)

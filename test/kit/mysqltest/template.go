@@ -55,6 +55,8 @@ func (s *Server) makeTemplate(ctx context.Context, template string) (err error) 
 		err = s.adoptData(ctx, data)
 	case s.Flavour.MariaDB():
 		err = s.bootstrapMariaDB(ctx, data)
+	case s.Flavour == MySQL57:
+		err = s.runOnce(ctx, "", "--initialize-insecure", "--datadir="+data, "--innodb-flush-method=nosync")
 	default:
 		err = s.runOnce(ctx, "", "--initialize-insecure", "--datadir="+data, "--skip-log-bin",
 			"--innodb-flush-method=nosync", "--innodb-redo-log-capacity=16M", smallDoublewrite)
