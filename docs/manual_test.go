@@ -10,7 +10,9 @@ import (
 )
 
 // generated are the pages that `make docs` writes.
-var generated = []string{"docs/api.md", "docs/configuration.md", "docs/metrics.md", "docs/performance.md"}
+var generated = []string{
+	"docs/api.md", "docs/configuration.md", "docs/findings.md", "docs/metrics.md", "docs/performance.md",
+}
 
 func read(t *testing.T, path string) string {
 	t.Helper()

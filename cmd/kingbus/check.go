@@ -38,7 +38,8 @@ func checkCommand(p process) *cobra.Command {
 		Short: "Check that commits are safe, and that failover, recovery and CDC would work",
 		Long: `Check four goals: no lost commits, automatic failover, point-in-time recovery, and CDC. Each
 gets yes, no or unknown. The command lists all obstacles, each with the command or the statement
-that removes it, in an order that works. It changes nothing.
+that removes it, in an order that works. It changes nothing. Each finding ends with its code in
+brackets, which docs/findings.md explains.
 
 Without arguments, the command asks a node, which inspects the source and the managed servers. With
 the HOST[:PORT] of MySQL servers, it checks only these, and needs no node.
@@ -197,7 +198,7 @@ func writeFinding(b *strings.Builder, label string, f health.Finding) {
 	if f.Server != "" {
 		label += " " + printable(f.Server) + ":"
 	}
-	fmt.Fprintf(b, "\n%s %s\n", label, printable(f.Text))
+	fmt.Fprintf(b, "\n%s %s [%s]\n", label, printable(f.Text), printable(f.ID))
 	block := func(heading, end string, lines ...string) {
 		if len(lines) > 0 && lines[0] != "" {
 			fmt.Fprintf(b, "   %s\n", heading)

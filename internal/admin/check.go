@@ -20,11 +20,27 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	st := s.snapshot() // after the inspection, which can take seconds
+	c := s.clusterOf(s.snapshot()) // after the inspection, which can take seconds
+	c.Source, c.Servers = servers.Source.Address, servers
+	s.json(w, http.StatusOK, check.OfCluster(c))
+}
+
+// clusterOf returns the input of the findings, without the MySQL servers.
+func (s *Server) clusterOf(st Status) check.Cluster {
 	c := check.Cluster{
-		Facts: factsOf(st.Source), Summary: *st.Verdict, Servers: servers, Leaderless: st.Cluster.Stale,
+		Facts: factsOf(st.Source), Summary: *st.Verdict, Source: st.Source.Address, Leaderless: st.Cluster.Stale,
 		Members: st.Cluster.Members, LinkNext: st.Source.NextStep, SemiSync: semiSyncOf(st.Source),
-		Upstream: st.Source.Upstream, Archive: st.Archive, Reads: st.Reads, Slots: st.Slots,
+		Upstream: st.Source.Upstream, Archive: st.Archive, Reads: st.Reads, Slots: st.Slots, Kept: st.Source.Kept,
+		Node: st.Cluster.Name, NotReady: st.Reasons, StoresNothing: len(fullOf(st.Cluster)) > 0,
+	}
+	if g := st.Cluster; g.Stale && g.Installing == nil && g.Role != RoleWaiting { // the last reason says only that
+		c.NotReady = st.Reasons[:max(0, len(st.Reasons)-1)]
+	}
+	if d := st.Disk; d.Error == "" && d.Free < d.Reserve {
+		c.FullDir = d.Dir
+	}
+	if sw, _ := s.cfg.Servers.Switch(); sw != nil && !sw.Ended() { // an error is in the status of the source
+		c.SwitchStep, c.SwitchTo = string(sw.Step), sw.To
 	}
 	if st.Source.State != source.StateWaiting { // otherwise, the error is an old one
 		c.LinkError = strings.TrimSuffix(st.Source.Error, "; "+c.LinkNext)
@@ -44,5 +60,5 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request) {
 		const needs = account.ReplicationSlave | account.ReplicationClient | account.Select
 		return !a.Locked && a.Privileges&needs == needs
 	})
-	s.json(w, http.StatusOK, check.OfCluster(c))
+	return c
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -9,6 +10,7 @@ import (
 
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
+	"kingbus/internal/check"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/semisync"
 	"kingbus/internal/settings/slot"
@@ -53,6 +55,7 @@ func (m *scrape) all() {
 	m.replicas()
 	m.slots()
 	m.archive()
+	m.findings()
 }
 
 // send sends a metric. collect gives its samples.
@@ -419,6 +422,21 @@ func (m *scrape) archive() {
 		func(a upload.Status) float64 { return unix(a.Newest) })
 	each("files", "Whole binlog files in the archive.", func(a upload.Status) float64 { return float64(a.Files) })
 	each("bytes", "Size of these files, as stored.", func(a upload.Status) float64 { return float64(a.Bytes) })
+}
+
+// findings sends the findings of the cluster, and those of the leader's last look at the managed servers.
+func (m *scrape) findings() {
+	const help = "Findings by their code, which docs/findings.md explains. `server` is a managed server, and `name` " +
+		"a node or a slot. `unknown` is true if kingbus could not check it. Accepted findings are left out."
+	m.gauges("findings", help, []string{"code", "server", "name", "unknown"}, func(give giver) {
+		c, counts := m.s.clusterOf(m.Status), map[[4]string]float64{}
+		for _, f := range append(check.List(c), c.Facts.Findings...) {
+			counts[[4]string{valid(f.ID), valid(f.Server), valid(f.Name), strconv.FormatBool(f.Unknown)}]++
+		}
+		for labels, n := range counts {
+			give(n, labels[:]...)
+		}
+	})
 }
 
 func truth(b bool) float64 {

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/health"
 	"kingbus/internal/input"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/server"
-	"kingbus/internal/settings/slot"
 	"kingbus/internal/switchover"
 )
 
@@ -20,37 +20,47 @@ func (p *problems) servers(t Topology) {
 		if l.Source || l.Name == t.Source.Name {
 			continue
 		}
-		if text, next := troubleOf(l, t); text != "" {
-			p.add("server", l.Name, text, next)
+		if f := troubleOf(l, t); f.ID != "" {
+			f.About, f.Name = health.AboutServer, l.Name
+			p.add(f)
 		}
 	}
 }
 
-// troubleOf returns the first thing to repair at a managed server that is not the source, or "".
-func troubleOf(l switchover.Listed, t Topology) (text, next string) {
+// troubleOf returns the first thing to repair at a managed server that is not the source, or the zero value.
+func troubleOf(l switchover.Listed, t Topology) health.Finding {
 	rejoin := "run `kingbus server rejoin " + input.Shell(l.Name) + "`"
 	switching := t.Switch != nil && !t.Switch.Ended() // it changes the roles of the servers
 	switch {
 	case l.Error != "" && t.Switch != nil && t.Switch.Failover && t.Switch.From == l.Name:
-		return "the former source does not answer: " + l.Error, "start it, and " + rejoin
+		return health.Finding{
+			ID: "not_inspected", Text: "the former source does not answer: " + l.Error, Next: "start it, and " + rejoin,
+		}
 	case l.Error != "":
-		return "it does not answer: " + l.Error, "start it, or fix the network"
+		return health.Finding{
+			ID: "not_inspected", Text: "it does not answer: " + l.Error, Next: "start it, or fix the network",
+		}
 	case switching:
-		return "", ""
 	case !l.Errant.IsEmpty():
-		return fmt.Sprintf("it has %d transactions that kingbus lacks", l.Errant.Count()), rejoin
+		return health.Finding{
+			ID: "errant_transactions", Next: rejoin,
+			Text: fmt.Sprintf("it has %d transactions that kingbus lacks", l.Errant.Count()),
+		}
 	case l.State != nil && l.State.Threads == nil && l.State.ReadOnly && t.Source.Alive:
-		return "it is not configured as a replica", rejoin
+		return health.Finding{ID: "replication", Text: "it is not configured as a replica", Next: rejoin}
 	case l.State != nil && l.State.Threads != nil && !l.State.Replicating:
-		return stopped(l.State.Threads)
+		text, next := stopped(l.State.Threads)
+		return health.Finding{ID: "replication", Text: text, Next: next}
 	case l.Obstacle != "" && t.Source.Alive: // without a source, only a failover is possible
-		return "it cannot become the source: " + l.Obstacle, ""
+		return health.Finding{ID: "refused", Text: "it cannot become the source: " + l.Obstacle}
 	case l.State != nil && l.State.Threads != nil && l.State.Threads.LagSeconds != nil &&
 		*l.State.Threads.LagSeconds >= lateSeconds:
-		return fmt.Sprintf("its applier is %d s behind", *l.State.Threads.LagSeconds),
-			"if the lag does not fall, check its load and replica_parallel_workers"
+		return health.Finding{
+			ID: "applier_lag", Text: fmt.Sprintf("its applier is %d s behind", *l.State.Threads.LagSeconds),
+			Next: "if the lag does not fall, check its load and replica_parallel_workers",
+		}
 	}
-	return "", ""
+	return health.Finding{}
 }
 
 // stopped returns which thread of a replica has stopped, and the next step.
@@ -72,8 +82,10 @@ func stopped(t *mysqlctl.Threads) (text, next string) {
 
 // followsServer makes the problem of a managed server the cause of the last problem, if it has one.
 func (p problems) followsServer(name string) {
-	key := Problem{About: "server", Name: name}.Key()
-	p.follows(key, slices.ContainsFunc(p, func(other Problem) bool { return other.Key() == key }))
+	key := Problem{About: health.AboutServer, Name: name}.Key()
+	if slices.ContainsFunc(p, func(other Problem) bool { return other.Key() == key }) {
+		p[len(p)-1].Cause = key
+	}
 }
 
 // refusals adds one problem for each refused replica, however many nodes it has tried.
@@ -97,26 +109,13 @@ func (p *problems) refusals(t Topology, reports map[string]NodeReport) {
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		r := all[key]
 		nodes := strings.Join(slices.Compact(r.nodes), ", ")
-		what := "it is refused by " + nodes + ", and reconnects: "
+		f := health.Finding{ID: "replica_refused", Text: "it is refused by " + nodes + ", and reconnects: "}
 		if r.Final {
-			what = "it was stopped by " + nodes + " with error 1236: "
+			f = health.Finding{ID: "replica_stopped", Text: "it was stopped by " + nodes + " with error 1236: "}
 		}
 		name := serverOf(t.Servers, r.UUID, r.ServerID)
-		p.add("replica", cmp.Or(name, r.ReportHost, r.Address), what+r.Reason, "")
+		f.About, f.Name, f.Text = health.AboutReplica, cmp.Or(name, r.ReportHost, r.Address), f.Text+r.Reason
+		p.add(f)
 		p.followsServer(name)
-	}
-}
-
-// slots adds the lost slots, and those whose consumer is away and that have used half of a limit.
-func (p *problems) slots(all []slot.Status) {
-	half := func(used, limit uint64) bool { return limit > 0 && used > limit/2 }
-	for _, s := range all {
-		switch {
-		case s.Lost != "":
-			p.add("slot", s.Name, "it is lost: "+s.Lost, "")
-		case !s.Connected && (half(s.HeldBytes, s.MaxBytes) || half(s.HeldSeconds, s.MaxSeconds)):
-			p.add("slot", s.Name, "its consumer is not connected, and the slot has used more than half of its limit",
-				"start the consumer")
-		}
 	}
 }

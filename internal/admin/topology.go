@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/check"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -206,7 +207,7 @@ func (s *Server) topology(servers []switchover.Listed) Topology {
 		}
 	}
 	s.rates.fill(&t, reports)
-	t.Problems = problemsOf(st, t, reports)
+	t.Problems = problemsOf(check.List(s.clusterOf(st)), t, reports)
 	return t
 }
 

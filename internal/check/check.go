@@ -7,8 +7,10 @@ package check
 
 import (
 	"slices"
+	"strings"
 
 	"kingbus/internal/health"
+	"kingbus/internal/verdict"
 )
 
 // Answer says whether a goal is reached.
@@ -58,15 +60,29 @@ func answerFor(goal health.Goal, obstacles []health.Finding) Answer {
 	return answer
 }
 
-// findings collects the parts of a Report.
-type findings struct{ obstacles, warnings []health.Finding }
+// findings collects the parts of a Report. Only List returns the notes: a Report has the same facts from the
+// servers or from the verdict.
+type findings struct{ obstacles, warnings, notes []health.Finding }
 
 func (f *findings) block(more ...health.Finding) { f.obstacles = append(f.obstacles, more...) }
 func (f *findings) warn(more ...health.Finding)  { f.warnings = append(f.warnings, more...) }
+func (f *findings) note(more ...health.Finding)  { f.notes = append(f.notes, more...) }
+
+// withSubjects returns findings whose texts name the part of the cluster that they are about.
+func withSubjects(all []health.Finding) (out []health.Finding) {
+	for _, f := range all {
+		if f.About != "" && f.About != health.AboutSource {
+			f.Text = strings.TrimSpace(f.About+" "+f.Name) + ": " + f.Text
+		}
+		f.Text = verdict.Plain(f.Text)
+		out = append(out, f)
+	}
+	return out
+}
 
 // report returns the report. meanings has the Text of a yes for each goal.
 func (f *findings) report(meanings map[health.Goal]string) Report {
-	r := Report{Obstacles: f.obstacles, Warnings: f.warnings}
+	r := Report{Obstacles: withSubjects(f.obstacles), Warnings: withSubjects(f.warnings)}
 	for _, goal := range health.Goals() {
 		result := Result{Goal: goal, Answer: answerFor(goal, f.obstacles)}
 		if result.Answer == Yes {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/health"
 	"kingbus/internal/prepare"
@@ -30,7 +31,7 @@ func protected() Cluster {
 		Members:  []cluster.MemberStatus{{Up: true}, {Up: true}, {Up: true}},
 		SemiSync: &semisync.Status{Enabled: true, State: semisync.StateWaiting, Wanted: 1, Clients: 1},
 		Archive:  &upload.Status{}, Reads: &readproxy.Status{Checked: time.Unix(1, 0), Readable: []string{"*.*"}},
-		Acknowledges: true, Retains: true, CDCAccount: true,
+		Source: "db1:3306", Acknowledges: true, Retains: true, CDCAccount: true,
 	}
 }
 
@@ -65,7 +66,7 @@ func TestOfCluster(t *testing.T) {
 	}{
 		{"yes yes yes yes | |", func(*Cluster) {}},
 		{"unknown unknown unknown unknown | no_leader |", func(c *Cluster) { c.Leaderless = true }},
-		{"no no no no | no_source |", func(c *Cluster) { c.Servers = Servers{} }},
+		{"no no no no | no_source |", func(c *Cluster) { c.Source = "" }},
 		{"yes yes yes yes | | few_nodes no_retention no_archive", func(c *Cluster) {
 			c.Members, c.Retains, c.Archive = c.Members[:1], false, nil
 		}},
@@ -112,7 +113,7 @@ func TestOfCluster(t *testing.T) {
 		}},
 		{"yes yes no no | stale_source |", func(c *Cluster) { c.Upstream = &source.Upstream{Stale: "it lags"} }},
 		{"yes yes no yes | archive_fails archive_differs | archive_gaps", func(c *Cluster) {
-			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, MissingFiles: 1}
+			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, Missing: []inspect.Gap{{}}}
 		}},
 		{"yes yes yes no | reads_no_select |", func(c *Cluster) { c.Reads.Readable = nil }},
 		{"yes yes unknown yes | archive_access |", func(c *Cluster) {

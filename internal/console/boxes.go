@@ -91,12 +91,8 @@ func (t topology) box(about, name, state string) box {
 	return b
 }
 
-// gist returns the beginning of a problem, for the state of a box.
-func gist(p admin.Problem) string {
-	text, _, _ := strings.Cut(p.Text, ": ")
-	text, _, _ = strings.Cut(text, " since ")
-	return short(60, strings.TrimPrefix(text, "it "))
-}
+// gist returns a problem as the state of a box.
+func gist(p admin.Problem) string { return short(60, p.Brief) }
 
 func (t topology) sourceBox() box {
 	s := t.Source

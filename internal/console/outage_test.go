@@ -77,7 +77,7 @@ func TestNoMajority(t *testing.T) {
 	for i := 1; i < 3; i++ {
 		c.Members[i].Up, c.Members[i].Error = false, "dial peer b:1: dial tcp 1.1.1.1:1: connect: connection refused"
 	}
-	s.st.Reasons = []string{admin.NoLeader + " since then: it serves"}
+	s.st.Reasons = []string{"no leader is known since then: it serves"}
 	s.st.Archive = &upload.Status{Error: "no leader is known, and only the leader archives"}
 	s.check(t, bad, "Applications cannot write since 1970-01-01 00:31:20 UTC, for 2 min", "without n2 and n3",
 		"systemctl start kingbus Copy 5 related problems", "No other problems", "n1 ! voter, no leader is known",

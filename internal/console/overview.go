@@ -138,7 +138,7 @@ func (t topology) causes() (out []cause) {
 // consequences returns the problems with a cause. It leaves out the one that repeats the banner.
 func (t topology) consequences(of string) []admin.Problem {
 	return slices.DeleteFunc(slices.Clone(t.Problems), func(p admin.Problem) bool {
-		return p.Cause != of || p.Text == t.Verdict.Writes.Text
+		return p.Cause != of || p.Code == "writes_blocked"
 	})
 }
 

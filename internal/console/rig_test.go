@@ -20,7 +20,9 @@ import (
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/server"
+	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
@@ -53,11 +55,11 @@ func newServerWith(t testing.TB, change func(cfg *admin.Config)) rig {
 		Servers:   listed{},
 		Primary:   func() string { return "" },
 		Group:     struct{ admin.Group }{},
-		Users:     struct{ admin.Users }{},
+		Users:     noUsers{},
 		Follow:    struct{ admin.Follow }{},
 		Restore:   struct{ admin.Restore }{},
 		Dumps:     struct{ admin.Dumps }{},
-		Variables: struct{ admin.Variables }{},
+		Variables: noVariables{},
 		Slots:     struct{ admin.Slots }{},
 		Archive:   struct{ admin.Archive }{},
 		Console: func(stopping context.Context, api admin.Answers) admin.Console {
@@ -221,3 +223,11 @@ var markup = regexp.MustCompile(`(<[^>]*>|\s)+`)
 
 // textOf returns the text of HTML.
 func textOf(page string) string { return html.UnescapeString(markup.ReplaceAllString(page, " ")) }
+
+type noUsers struct{ admin.Users }
+
+func (noUsers) Table() *account.Table { return account.NewTable() }
+
+type noVariables struct{ admin.Variables }
+
+func (noVariables) Show() []variable.Shown { return nil }

@@ -21,6 +21,16 @@ const (
 // Goals returns all goals.
 func Goals() []Goal { return []Goal{NoLoss, Failover, Recovery, CDC} }
 
+// The values of Finding.About.
+const (
+	AboutSource  = "source"
+	AboutNode    = "node"
+	AboutArchive = "archive"
+	AboutServer  = "server"
+	AboutSlot    = "slot"
+	AboutReplica = "replica"
+)
+
 // Finding is an obstacle or a warning, and how to remove it.
 type Finding struct {
 	// ID is the code of the finding. docs/findings.md explains each one.
@@ -28,6 +38,11 @@ type Finding struct {
 	// Server is the name of the MySQL server that Text, SQL and Config are about. It is missing for the
 	// cluster.
 	Server string `json:"server,omitempty"`
+	// About is the part of the cluster that has a fault, and Name its name. The console shows such a finding at
+	// that part, with Brief as its state. A finding about the setup, such as a missing archive, has no About.
+	About, Name, Brief string `json:"-"`
+	// Explained means that the verdict names the fault or its cause.
+	Explained bool `json:"-"`
 	// Goals are the goals that an obstacle blocks, or that a warning is about. A warning without goals is
 	// about all.
 	Goals []Goal `json:"goals,omitempty"`
