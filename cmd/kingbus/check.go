@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/check"
 	"kingbus/internal/health"
 	"kingbus/internal/input"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -145,7 +146,8 @@ func checkServers(
 	if login.Password, err = readSecret(p, passwordFile); err != nil {
 		return r, err
 	}
-	return check.OfServers(check.Inspect(ctx, targets[0], targets[1:])), nil
+	targets[0].More = instance.Tables
+	return check.OfServers(check.Inspect(ctx, targets[0], targets[1:], health.Case{})), nil
 }
 
 // printCheck prints a report, and returns an error with its exit code unless all goals are reached.
@@ -187,7 +189,11 @@ func writeCheck(out io.Writer, r check.Report) error {
 		writeFinding(&b, fmt.Sprintf("%d.", i+1), f)
 	}
 	for _, f := range r.Warnings {
-		writeFinding(&b, "warning:", f)
+		if f.Accepted {
+			writeFinding(&b, "accepted:", health.Finding{ID: f.ID, Server: f.Server, Text: f.Text})
+		} else {
+			writeFinding(&b, "warning:", f)
+		}
 	}
 	_, err := io.WriteString(out, b.String())
 	return err
@@ -216,5 +222,8 @@ func writeFinding(b *strings.Builder, label string, f health.Finding) {
 	block("run:", "", f.Command)
 	if f.Next != "" {
 		fmt.Fprintf(b, "   %s\n", printable(f.Next))
+	}
+	if f.Acceptable {
+		block("or accept it:", "", f.AcceptCommand())
 	}
 }

@@ -85,8 +85,8 @@ func instanceFile(p process, name string) (string, error) {
 	return file, nil
 }
 
-// instance is a node on this machine, as `kingbus instances --json` prints it.
-type instance struct {
+// localInstance is a node on this machine, as `kingbus instances --json` prints it.
+type localInstance struct {
 	Name   string        `json:"name"`
 	Listen string        `json:"mysql_listen,omitempty"`
 	Error  string        `json:"error,omitempty"`  // why there is no status
@@ -112,7 +112,7 @@ For the other commands, --instance NAME selects a node.`,
 		if err != nil {
 			return withCode(exitFailed, err)
 		}
-		all := make([]instance, len(names))
+		all := make([]localInstance, len(names))
 		var asked sync.WaitGroup
 		for i, name := range names {
 			asked.Go(func() { all[i] = askInstance(cmd.Context(), p, name) })
@@ -134,10 +134,10 @@ For the other commands, --instance NAME selects a node.`,
 // instanceTime is how long to wait for the status of a node.
 const instanceTime = 5 * time.Second
 
-func askInstance(ctx context.Context, p process, name string) instance {
+func askInstance(ctx context.Context, p process, name string) localInstance {
 	ctx, cancel := context.WithTimeout(ctx, instanceTime)
 	defer cancel()
-	out := instance{Name: name}
+	out := localInstance{Name: name}
 	cfg, err := config.Load(config.Input{File: filepath.Join(filepath.Dir(p.settings), name+instanceExt)})
 	if err == nil {
 		out.Listen = cfg.MySQLListen
@@ -155,7 +155,7 @@ func askInstance(ctx context.Context, p process, name string) instance {
 }
 
 // writeInstances writes the table.
-func writeInstances(out io.Writer, all []instance) error {
+func writeInstances(out io.Writer, all []localInstance) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "NAME\tLISTENS\tROLE\tSOURCE\tBINLOG\tREPLICAS\tSTATE")
 	for _, i := range all {

@@ -144,7 +144,7 @@ error. ` + "`kingbus completion --help`" + ` explains how the shell can complete
 	})
 	addGrouped(root,
 		initCommand(p), joinCommand(p), serveCommand(p), configCommand(p), statusCommand(p), checkCommand(p),
-		consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
+		findingCommand(p), consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
 		sourceCommand(p), serverCommand(p), nodeCommand(p), userCommand(p), replicaCommand(p), slotCommand(p),
 		binlogCommand(p), exportCommand(p), archiveCommand(p), restoreCommand(p), undoCommand(p),
 		verifyCommand(p), inspectCommand(p), recoverCommand(p), versionCommand(p), manCommand(),

@@ -36,6 +36,7 @@ func (c preparedCluster) View(ctx context.Context) (prepare.View, error) {
 	default:
 		view.SemiSync.Mode = s.SemiSync.Mode
 	}
+	_, _ = c.read(ctx, acceptedPath, &view.Accepted) // an older node has none
 	return view, err
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
@@ -33,7 +35,10 @@ command lists these transactions, and asks for confirmation. Then it saves them 
 file in the current directory. After that, MySQL's CLONE plugin replaces ALL DATA of the server
 with a copy of another one. Both servers need the plugin and the same version. The managing
 account also needs
-` + mysqlctl.CloneGrants + `.
+` + instance.CloneGrants + `.
+
+A server with a replication filter or a delay is not copied, nor one with tables that are not
+InnoDB tables. If kingbus cannot check that, the command asks at a terminal, also with --rebuild.
 
 A server that lacks imported rows, or cannot continue in a new history, is rebuilt, too.`,
 		Example: "  kingbus server rejoin db1\n  kingbus server rejoin db1 --rebuild",
@@ -46,7 +51,12 @@ A server that lacks imported rows, or cannot continue in a new history, is rebui
 		err := c.change(ctx, http.MethodPost, serverPath(name)+"/rejoin", nil)
 		if answered(err, admin.CodeSurplus) && (*rebuild || isTerminal(p.stdin)) {
 			fmt.Fprintln(p.stderr, err)
-			if *rebuild || confirmRebuild(p, name) {
+			var plan switchover.Rebuild
+			_, refused := c.read(ctx, serverPath(name)+"/rebuild", &plan) // an older node has no plan
+			switch {
+			case !*rebuild && answered(refused, admin.CodeConflict):
+				err = refused
+			case confirmRebuild(p, name, plan, *rebuild):
 				err = c.rebuild(ctx, out.steps(), name)
 			}
 		}
@@ -61,10 +71,17 @@ A server that lacks imported rows, or cannot continue in a new history, is rebui
 // rebuildWord is the answer that confirms the replacement of a server's data.
 const rebuildWord = "rebuild"
 
-func confirmRebuild(p process, name string) bool {
-	fmt.Fprintf(p.stderr,
-		"\nALL DATA of %s will be replaced with a copy of another server. Its errant transactions are "+
-			"saved first.\nType %q to confirm: ", name, rebuildWord)
+// confirmRebuild prints the warnings of a plan, and asks. With --rebuild, it asks only about warnings, and only
+// at a terminal.
+func confirmRebuild(p process, name string, plan switchover.Rebuild, rebuild bool) bool {
+	for _, warning := range plan.Warnings {
+		fmt.Fprintln(p.stderr, "warning:", printable(warning))
+	}
+	if rebuild && (len(plan.Warnings) == 0 || !isTerminal(p.stdin)) {
+		return true
+	}
+	fmt.Fprintf(p.stderr, "\nALL DATA of %s will be replaced with a copy of %s. Its errant transactions are "+
+		"saved first.\nType %q to confirm: ", name, printable(cmp.Or(plan.From, "another server")), rebuildWord)
 	answer, _ := bufio.NewReader(p.stdin).ReadString('\n') // if reading fails, the answer differs from the word
 	return strings.TrimSpace(answer) == rebuildWord
 }

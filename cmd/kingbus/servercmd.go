@@ -15,6 +15,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/input"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
@@ -30,11 +31,11 @@ kingbus that can replace it. ` + "`kingbus source switch`" + ` moves the role of
 between them.
 
 The account of each server needs these privileges ON *.*:
-` + mysqlctl.Grants + `.
+` + instance.ManageGrants + `.
 On MariaDB, these are
-` + mysqlctl.MariaGrants + `.
+` + instance.MariaManageGrants + `.
 
-` + mysqlctl.FollowGrants + ` are enough if another tool or a managed
+` + instance.FollowGrants + ` are enough if another tool or a managed
 service decides which server is the source, and kingbus only follows it
 (failover=follow).
 

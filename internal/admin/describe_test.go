@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/readproxy"
 	"kingbus/internal/switchover"
@@ -93,18 +94,19 @@ var pathParameter = regexp.MustCompile(`[^/]*/\{\w+\}`)
 
 // pathParameters describes the matches of pathParameter.
 var pathParameters = map[string]parameter{
-	"primary/{address}":   {"address", "", true, "HOST:PORT of the MySQL server"},
-	"replica/{address}":   {"address", "", true, "HOST:PORT of the MySQL server"},
-	"nodes/{name}":        {"name", "", true, "The name of the node"},
-	"servers/{name}":      {"name", "", true, "The name of the managed server"},
-	"binlogs/{name}":      {"name", "", true, `The name of the binlog file, or "current"`},
-	"archive/{name}":      {"name", "", true, "The name of the binlog file"},
-	"slots/{name}":        {"name", "", true, "The name of the slot"},
-	"replicas/{session}":  {"session", uint32(0), true, "The number of the session on this node"},
-	"users/{user}":        {"user", "", true, "The user name of the account"},
-	"/{host}":             {"host", "", true, "The host of the account, such as %"},
-	"transactions/{file}": {"file", "", true, "The name of the binlog file"},
-	"/{pos}":              {"pos", uint64(0), true, "The position at which the transaction begins"},
+	"primary/{address}":        {"address", "", true, "HOST:PORT of the MySQL server"},
+	"replica/{address}":        {"address", "", true, "HOST:PORT of the MySQL server"},
+	"nodes/{name}":             {"name", "", true, "The name of the node"},
+	"servers/{name}":           {"name", "", true, "The name of the managed server"},
+	"binlogs/{name}":           {"name", "", true, `The name of the binlog file, or "current"`},
+	"archive/{name}":           {"name", "", true, "The name of the binlog file"},
+	"slots/{name}":             {"name", "", true, "The name of the slot"},
+	"accepted-findings/{name}": {"name", "", true, "The code of the finding"},
+	"replicas/{session}":       {"session", uint32(0), true, "The number of the session on this node"},
+	"users/{user}":             {"user", "", true, "The user name of the account"},
+	"/{host}":                  {"host", "", true, "The host of the account, such as %"},
+	"transactions/{file}":      {"file", "", true, "The name of the binlog file"},
+	"/{pos}":                   {"pos", uint64(0), true, "The position at which the transaction begins"},
 }
 
 // parameters describes the parameters in the path and in the query of a route.
@@ -227,6 +229,8 @@ func publishedName(t reflect.Type) string {
 	switch t {
 	case reflect.TypeFor[mysqlctl.Server](), reflect.TypeFor[mysqlctl.State]():
 		return "switchover." + t.Name()
+	case reflect.TypeFor[instance.Threads]():
+		return "mysqlctl." + t.Name()
 	case reflect.TypeFor[health.Finding]():
 		return "check." + t.Name()
 	case reflect.TypeFor[readproxy.Status]():

@@ -188,6 +188,7 @@ func known() []failure {
 			"leave out the start position. To continue with a later file, run `" + history.Command + " --start FILE`",
 		},
 		{CodeNotFound, switchover.ErrNoServer, "`kingbus server list` shows the servers"},
+		{CodeNotFound, switchover.ErrNotAccepted, "`kingbus finding list` shows the accepted findings"},
 		{CodeConflict, switchover.ErrExists, "choose another name, or remove that server first"},
 		{CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
 		{CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kingbus/internal/catalogue"
+	"kingbus/internal/health"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
@@ -67,7 +68,9 @@ func (c changedUsers) Change(context.Context, func(*account.Table) ([]account.Ch
 func (c changedSlots) Create(context.Context, slot.Slot) error { return c.add() }
 func (c changedSlots) Drop(context.Context, string) error      { return c.add() }
 
-func (c changedServers) List(context.Context) ([]switchover.Listed, error) { return nil, nil }
+func (c changedServers) Poll(context.Context) ([]switchover.Listed, error)  { return nil, nil }
+func (c changedServers) Roles(context.Context) ([]switchover.Listed, error) { return nil, nil }
+func (c changedServers) List(context.Context) ([]switchover.Listed, error)  { return nil, nil }
 func (c changedServers) Examine(_ context.Context, s mysqlctl.Server) (mysqlctl.Server, error) {
 	return s, c.add()
 }
@@ -76,6 +79,12 @@ func (c changedServers) Remove(context.Context, string) error       { return c.a
 func (c changedServers) Switch() (*switchover.Switch, error)        { return nil, nil }
 func (c changedServers) Start(_ context.Context, s switchover.Switch, _ time.Time) (switchover.Switch, error) {
 	return s, c.add()
+}
+func (c changedServers) Accepted() health.Accepted                     { return nil }
+func (c changedServers) Accept(context.Context, health.Findings) error { return c.add() }
+func (c changedServers) Revoke(context.Context, string) error          { return c.add() }
+func (c changedServers) PlanRebuild(context.Context, string) (switchover.Rebuild, error) {
+	return switchover.Rebuild{}, nil
 }
 func (c changedServers) Attach(context.Context, string) error { return c.add() }
 func (c changedServers) Rebuild(context.Context, string, gtid.Set) (switchover.Rebuild, error) {

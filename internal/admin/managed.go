@@ -64,7 +64,7 @@ func (m *managedServers) ask() (done chan struct{}) {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(m.stopping, changeTime) // as for a dry run
 		defer cancel()
-		found, err := m.servers.List(ctx)
+		found, err := m.servers.Poll(ctx)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.asking = false

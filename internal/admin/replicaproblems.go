@@ -10,7 +10,7 @@ import (
 
 	"kingbus/internal/health"
 	"kingbus/internal/input"
-	"kingbus/internal/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/server"
 	"kingbus/internal/switchover"
 )
@@ -64,7 +64,7 @@ func troubleOf(l switchover.Listed, t Topology) health.Finding {
 }
 
 // stopped returns which thread of a replica has stopped, and the next step.
-func stopped(t *mysqlctl.Threads) (text, next string) {
+func stopped(t *instance.Threads) (text, next string) {
 	const start = "run `START REPLICA` on it"
 	switch {
 	case t.ApplierError != "":

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/check"
+	"kingbus/internal/health"
 	"kingbus/internal/history"
 	"kingbus/internal/journal"
 	"kingbus/internal/mysqlctl"
@@ -182,6 +183,19 @@ func (s *Server) serverRoutes() []route {
 			nil, check.Report{},
 		},
 		{
+			"GET", "/api/v1/accepted-findings", "listAcceptedFindings", mayLook, s.acceptedFindings,
+			"The findings that operators have accepted", nil, health.Accepted{},
+		},
+		{
+			"POST", "/api/v1/accepted-findings", "acceptFinding", mayChange, s.answered(s.acceptFinding),
+			"Accept the present findings with a code", AcceptFinding{}, health.Findings{},
+		},
+		{
+			"DELETE", "/api/v1/accepted-findings/{name}", "revokeFinding", mayChange,
+			s.changeNamed("end the acceptance of the finding %s", s.cfg.Servers.Revoke),
+			"End the acceptance of all findings with a code", nil, nil,
+		},
+		{
 			"GET", "/api/v1/servers", "listServers", mayLook, s.servers,
 			"The managed MySQL servers, and their present state",
 			nil, []switchover.Listed{},
@@ -195,6 +209,10 @@ func (s *Server) serverRoutes() []route {
 			"POST", "/api/v1/servers/{name}/rejoin", "rejoinServer", mayChange,
 			s.changeNamed("make the server %s a replica of kingbus", s.cfg.Servers.Attach),
 			"Make a managed server a replica of kingbus", nil, nil,
+		},
+		{
+			"GET", "/api/v1/servers/{name}/rebuild", "planRebuild", mayLook, s.planRebuild,
+			"The donor and the warnings of a rebuild, or why it would be refused", nil, switchover.Rebuild{},
 		},
 		{
 			"POST", "/api/v1/servers/{name}/rebuild", "rebuildServer", mayChange, s.answered(s.rebuildServer),

@@ -2,12 +2,14 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
@@ -17,6 +19,8 @@ import (
 // Servers manages the MySQL servers for the API. *switchover.Manager implements it.
 type Servers interface {
 	List(ctx context.Context) ([]switchover.Listed, error)
+	Poll(ctx context.Context) ([]switchover.Listed, error)
+	Roles(ctx context.Context) ([]switchover.Listed, error)
 	Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error)
 	Add(ctx context.Context, s mysqlctl.Server) error
 	Remove(ctx context.Context, name string) error
@@ -24,6 +28,10 @@ type Servers interface {
 	Start(ctx context.Context, want switchover.Switch, now time.Time) (switchover.Switch, error)
 	Attach(ctx context.Context, name string) error
 	Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error)
+	PlanRebuild(ctx context.Context, name string) (switchover.Rebuild, error)
+	Accepted() health.Accepted
+	Accept(ctx context.Context, findings health.Findings) error
+	Revoke(ctx context.Context, id string) error
 	WriteSurplus(ctx context.Context, name string, w io.Writer) error
 	DryRun(ctx context.Context, want switchover.Switch) (switchover.Switch, error)
 	Warnings(ctx context.Context, name string) []string
@@ -74,7 +82,7 @@ func (s *Server) isReplica(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), replicasTime)
 		defer cancel()
 		s.balanced.replicas = map[string]bool{}
-		list, err := s.cfg.Servers.List(ctx)
+		list, err := s.cfg.Servers.Roles(ctx)
 		if err != nil {
 			s.fail(w, err)
 			return
@@ -142,6 +150,20 @@ func (s *Server) rebuildServer(ctx context.Context, r *http.Request, body []byte
 	name := r.PathValue("name")
 	far, err := s.cfg.Servers.Rebuild(ctx, name, ask.Lose)
 	return far, fmt.Sprintf("rebuild the server %s from %q, done: %v", name, far.From, far.Done), err
+}
+
+func (s *Server) planRebuild(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	plan, err := s.cfg.Servers.PlanRebuild(ctx, r.PathValue("name"))
+	if err != nil && !errors.Is(err, switchover.ErrNoServer) {
+		err = &failure{code: CodeConflict, err: err}
+	}
+	if err != nil {
+		s.fail(w, err)
+		return
+	}
+	s.json(w, http.StatusOK, plan)
 }
 
 // surplus sends the transactions of a managed server that kingbus lacks, as a binlog file.

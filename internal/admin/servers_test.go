@@ -69,7 +69,7 @@ func TestServers(t *testing.T) {
 // silentSource has a source that does not answer, and a replica.
 type silentSource struct{ Servers }
 
-func (silentSource) List(ctx context.Context) ([]switchover.Listed, error) {
+func (silentSource) Roles(ctx context.Context) ([]switchover.Listed, error) {
 	replica := switchover.Listed{Server: mysqlctl.Server{Host: "db2", Port: 3306}}
 	if ctx.Err() == nil {
 		replica.State = &mysqlctl.State{Replicating: true}

@@ -17,7 +17,7 @@ type listed struct {
 	list []switchover.Listed
 }
 
-func (l listed) List(ctx context.Context) ([]switchover.Listed, error) {
+func (l listed) Poll(ctx context.Context) ([]switchover.Listed, error) {
 	if ctx.Err() != nil {
 		return []switchover.Listed{{Server: mysqlctl.Server{Name: "db2"}, Error: ctx.Err().Error()}}, nil
 	}

@@ -9,13 +9,14 @@ import (
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/health"
-	"kingbus/internal/prepare"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/readproxy"
 	"kingbus/internal/semisync"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/source"
 	"kingbus/internal/verdict"
+	"kingbus/test/kit/instancetest"
 )
 
 // protected returns a cluster that reaches all goals, without its summary.
@@ -50,13 +51,19 @@ func brief(r Report) string {
 	return strings.Join(words, " ")
 }
 
-func lack(id string, blocked ...health.Goal) []prepare.Lack {
-	return []prepare.Lack{{ID: id, Goals: blocked}}
+// judged returns the findings of a source with other variables.
+func judged(variables string) health.Findings {
+	st := instance.Of(instancetest.MySQL("").Set(variables).Variables, false)
+	return health.Judge(health.Case{State: st, Name: "db1"})
+}
+
+func lack(id string, effects health.Effect) health.Findings {
+	return health.Findings{{ID: id, Goals: goals(health.Failover), Effects: effects}}
 }
 
 func withoutSemiSync(c *Cluster) {
 	c.Facts.Guarantee = &verdict.Guarantee{Risks: []string{"off"}, Bypasses: []string{"off"}}
-	c.Servers.Source.Lacks = lack("semi_sync_plugin", health.NoLoss, health.Failover)
+	c.Servers.Source.Findings = judged("rpl_semi_sync_source_enabled")[:1]
 }
 
 func TestOfCluster(t *testing.T) {
@@ -86,10 +93,10 @@ func TestOfCluster(t *testing.T) {
 		{"no no yes yes | other_semi_sync_replica |", func(c *Cluster) { c.SemiSync.Clients = 2 }},
 		{"no no yes yes | no_acknowledgements |", func(c *Cluster) { c.SemiSync.State = semisync.StateAside }},
 		{"yes no no yes | gtid_mode |", func(c *Cluster) {
-			c.Servers.Source.Lacks = lack("gtid_mode", health.Failover)
+			c.Servers.Source.Findings = judged("gtid_mode=OFF")
 		}},
 		{"yes no yes yes | not_managed starts_writable |", func(c *Cluster) {
-			c.Servers.Source.Managed, c.Servers.Source.Lacks = false, lack("starts_writable", health.Failover)
+			c.Servers.Source.Managed, c.Servers.Source.Findings = false, lack("starts_writable", health.ClaimFailover)
 		}},
 		// No obstacle has a rule of its own here, so the verdict is quoted.
 		{"no yes yes yes | verdict_loss |", func(c *Cluster) { c.Facts.Unimported = "db2" }},
@@ -101,15 +108,11 @@ func TestOfCluster(t *testing.T) {
 			c.Servers.Replicas = append(c.Servers.Replicas, Server{Name: "db3", Managed: true, Error: "refused"})
 		}},
 		{"yes no yes yes | not_inspected |", func(c *Cluster) { c.Servers.Replicas[0].Error = "refused" }},
-		{"yes no yes yes | refused |", func(c *Cluster) {
-			c.Facts.Candidate, c.Servers.Replicas[0].Refusal = "", "why"
-		}},
-		{"yes no yes yes | errant_transactions |", func(c *Cluster) {
-			r := &c.Servers.Replicas[0]
-			c.Facts.Candidate, r.Refusal, r.Errant, r.Lacks = "", "why", 2, lack("replication", health.Failover)
+		{"yes yes yes yes | | other_binlog_filter", func(c *Cluster) {
+			c.Servers.Replicas[0].Findings = lack("other_binlog_filter", health.BlocksSwitchover)
 		}},
 		{"yes no yes yes | errant_transactions |", func(c *Cluster) { // the leader has not seen them yet
-			c.Servers.Replicas[0].Refusal, c.Servers.Replicas[0].Errant = "why", 1
+			c.Servers.Replicas[0].Findings = lack("errant_transactions", health.BlocksFailover)
 		}},
 		{"yes yes no no | stale_source |", func(c *Cluster) { c.Upstream = &source.Upstream{Stale: "it lags"} }},
 		{"yes yes no yes | archive_fails archive_differs | archive_gaps", func(c *Cluster) {
@@ -140,7 +143,7 @@ func TestOfCluster(t *testing.T) {
 
 // TestOnly: the answer and the findings are those of the selected goals.
 func TestOnly(t *testing.T) {
-	r := OfServers(Servers{Source: Server{Lacks: lack("binlog_format", health.CDC)}})
+	r := OfServers(Servers{Source: Server{Findings: judged("binlog_format=MIXED")}})
 	for _, tc := range []struct {
 		goals []health.Goal
 		want  string

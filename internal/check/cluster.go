@@ -120,11 +120,7 @@ func (f *findings) candidates(c Cluster) {
 			Next:    "REPLICA is the address of a replica, or of an empty MySQL" + addInstead,
 		})
 	}
-	chosen := ""
-	if c.Summary.Failover.Code == verdict.FailoverReady {
-		chosen = c.Summary.Failover.To
-	}
-	f.replicas(c.Servers, chosen)
+	f.replicas(c.Servers, health.Unfit)
 }
 
 const addInstead = ". If the server has an account for kingbus, `kingbus server add NAME HOST` is enough"

@@ -2,16 +2,13 @@ package check
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"kingbus/internal/health"
 	"kingbus/internal/input"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/prepare"
 	"kingbus/internal/verdict"
 )
 
@@ -21,12 +18,8 @@ type Server struct {
 	// Managed means that the cluster manages the server.
 	Managed bool
 	// Error is why the server could not be inspected.
-	Error string
-	Lacks []prepare.Lack
-	// Refusal is why a switchover to a managed server would be refused, or "". Errant counts the
-	// transactions that only this server has.
-	Refusal string
-	Errant  uint64
+	Error    string
+	Findings health.Findings
 }
 
 // Servers are a source, and the servers that could replace it.
@@ -41,26 +34,26 @@ type Target struct {
 	// On calls a function with a connection to the server. For a managed server, it uses the managing
 	// account.
 	On func(context.Context, func(mysqlctl.Conn) error) error
-	// Pinned is that of prepare.Role. Only that of the source counts.
-	Pinned bool
+	// More are the parts to read beside health.Parts.
+	More instance.Part
 }
 
 // InspectTime limits an inspection.
 const InspectTime = 5 * time.Second
 
 // Inspect asks all servers at once, and changes nothing. What a replica lacks depends on the source, so
-// it is known only if the source answers.
-func Inspect(ctx context.Context, source Target, replicas []Target) Servers {
+// it is known only if the source answers. like has the fields that all cases share.
+func Inspect(ctx context.Context, source Target, replicas []Target, like health.Case) Servers {
 	ctx, cancel := context.WithTimeout(ctx, InspectTime)
 	defer cancel()
 	targets := append([]Target{source}, replicas...)
-	servers, facts := make([]Server, len(targets)), make([]*prepare.Facts, len(targets))
+	servers, states := make([]Server, len(targets)), make([]instance.State, len(targets))
 	var asked sync.WaitGroup
 	for i, t := range targets {
 		asked.Go(func() {
 			servers[i] = t.Server
 			err := t.On(ctx, func(c mysqlctl.Conn) (err error) {
-				facts[i], err = prepare.Inspect(ctx, c)
+				states[i], err = instance.Read(ctx, c, health.Parts|t.More)
 				return err
 			})
 			if err != nil {
@@ -69,14 +62,12 @@ func Inspect(ctx context.Context, source Target, replicas []Target) Servers {
 		})
 	}
 	asked.Wait()
-	for i := range servers {
-		role := prepare.Role{Managing: servers[i].Managed, Pinned: source.Pinned}
-		if i > 0 {
-			role.Source = facts[0]
+	for i, s := range servers {
+		like.State, like.Name, like.Managing = states[i], s.Name, s.Managed
+		if s.Error == "" && servers[0].Error == "" {
+			servers[i].Findings = health.Judge(like)
 		}
-		if facts[0] != nil && facts[i] != nil {
-			servers[i].Lacks = facts[i].Lacks(role)
-		}
+		like.Source = &states[0]
 	}
 	return Servers{servers[0], servers[1:]}
 }
@@ -92,19 +83,18 @@ func OfServers(s Servers) Report {
 			Command: "kingbus check " + input.Shell(s.Source.Address) + " REPLICA",
 		})
 	}
-	f.replicas(s, "")
+	f.replicas(s, health.Lacking&^health.ClaimCDC)
 	meanings := map[health.Goal]string{}
 	for _, goal := range health.Goals() {
 		meanings[goal] = "as far as MySQL goes; no node was checked"
 	}
-	return f.report(meanings)
-}
-
-func findingOf(s Server, l prepare.Lack) health.Finding {
-	return health.Finding{
-		ID: l.ID, Server: s.Name, Goals: slices.Clone(l.Goals), Text: l.Text, Unknown: l.Unknown, SQL: l.SQL,
-		Config: l.Config, Next: l.Next,
+	r := f.report(meanings)
+	for _, list := range []health.Findings{r.Obstacles, r.Warnings} {
+		for i := range list {
+			list[i].Acceptable = false // only a cluster can accept
+		}
 	}
+	return r
 }
 
 // source adds what the source lacks.
@@ -115,78 +105,30 @@ func (f *findings) source(s Server) {
 			Text: "its settings cannot be read: " + s.Error, Next: "check the server, the login and the network",
 		})
 	}
-	for _, l := range s.Lacks {
-		found := findingOf(s, l)
-		switch l.ID {
-		case "binlog_expire_logs_seconds": // it matters only after a long outage
-			f.warn(found)
-			continue
-		case "gtid_mode": // kingbus restore needs GTIDs
-			found.Goals = append(found.Goals, health.Recovery)
-		}
-		f.block(found)
-	}
+	f.block(s.Findings.With(health.Claims)...)
+	f.warn(s.Findings.Without(health.Claims)...)
 }
 
-// replicas adds what the replicas lack. One fit replica is enough for a failover, and the findings of
-// the others are warnings then. chosen is a replica that the cluster has found fit, or "".
-func (f *findings) replicas(s Servers, chosen string) {
-	sourceFits := answerFor(health.Failover, f.obstacles) == Yes
-	var all []health.Finding
-	fit := false
+// replicas adds what the replicas lack. One replica without the effects in unfit is enough for a failover, and
+// the findings of the others are warnings then.
+func (f *findings) replicas(s Servers, unfit health.Effect) {
+	blocking := health.Lacking
+	var all health.Findings
 	for _, r := range s.Replicas {
-		found := findingsOfReplica(r, sourceFits)
-		// The cluster's choice can be some seconds older than the inspection.
-		fit = fit || r.Error == "" && !r.errant() && r.Name == chosen || answerFor(health.Failover, found) == Yes
-		all = append(all, found...)
-	}
-	for _, found := range all {
-		if fit && found.Concerns(health.Failover) {
-			f.warn(found)
-		} else {
-			f.block(found)
+		all = append(all, r.Findings...)
+		if r.Error != "" {
+			all = append(all, health.Finding{
+				ID: "not_inspected", Server: r.Name, Goals: goals(health.Failover), Unknown: !r.Managed,
+				Text: "it does not answer: " + r.Error, Next: "check the server, the login and the network",
+				Effects: health.BlocksFailover,
+			})
+		} else if len(r.Findings.With(unfit)) == 0 {
+			blocking = health.ClaimCDC
 		}
 	}
+	f.block(all.With(blocking)...)
+	f.warn(all.Without(blocking)...)
 }
 
-// errant reports whether errant transactions keep a replica from becoming the source. Empty ones do not.
-func (s Server) errant() bool { return s.Errant > 0 && s.Refusal != "" }
-
-func findingsOfReplica(r Server, sourceFits bool) (all []health.Finding) {
-	failover, rejoin := goals(health.Failover), "kingbus server rejoin "+input.Shell(r.Name)
-	if r.Error != "" {
-		return []health.Finding{{
-			ID: "not_inspected", Server: r.Name, Goals: failover, Unknown: !r.Managed,
-			Text: "it does not answer: " + r.Error, Next: "check the server, the login and the network",
-		}}
-	}
-	for _, l := range r.Lacks {
-		found := findingOf(r, l)
-		if r.Managed && l.ID == "replication" && !l.Unknown && len(l.SQL) == 0 {
-			if r.errant() {
-				continue
-			}
-			found.Command, found.Next = rejoin, "it needs a copy of the data first"
-		}
-		all = append(all, found)
-	}
-	if r.errant() {
-		all = append(all, health.Finding{
-			ID: "errant_transactions", Server: r.Name, Goals: failover, Command: rejoin,
-			Text: fmt.Sprintf("it has %d errant transactions, which no other server has", r.Errant),
-			Next: "the command lists them, and asks before it replaces any data",
-		})
-	}
-	// A refusal names only the first cause, which can be one of the findings so far.
-	if r.Refusal != "" && sourceFits && answerFor(health.Failover, all) == Yes {
-		all = append(all, health.Finding{
-			ID: "refused", Server: r.Name, Goals: failover, Text: "it cannot become the source: " + r.Refusal,
-		})
-	}
-	return all
-}
-
-// aboutSemiSync reports whether a finding is about the semi-sync plugin of a server.
-func aboutSemiSync(f health.Finding) bool {
-	return f.Server != "" && strings.Contains(f.ID, "semi_sync")
-}
+// aboutSemiSync reports whether a finding lets the source confirm commits without kingbus.
+func aboutSemiSync(f health.Finding) bool { return f.Has(health.Bypass) }

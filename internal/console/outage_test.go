@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/journal"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/server"
 	"kingbus/internal/source"
@@ -36,7 +37,7 @@ func newScene() *scene {
 	}
 	s.list[1].State = &mysqlctl.State{
 		Version: "8.4.1", ReadOnly: true, Replicating: true,
-		Threads: &mysqlctl.Threads{Receiving: true, Applying: true, LagSeconds: new(uint64(3))},
+		Threads: &instance.Threads{Receiving: true, Applying: true, LagSeconds: new(uint64(3))},
 	}
 	return s
 }
@@ -119,7 +120,7 @@ func TestReadOnlySource(t *testing.T) {
 func TestStoppedApplier(t *testing.T) {
 	s := newScene()
 	state := s.list[1].State
-	state.Replicating, state.Threads = false, &mysqlctl.Threads{Receiving: true, ApplierError: "error 1062"}
+	state.Replicating, state.Threads = false, &instance.Threads{Receiving: true, ApplierError: "error 1062"}
 	s.check(
 		t,
 		good,
@@ -135,7 +136,7 @@ func TestStoppedApplier(t *testing.T) {
 func TestRefusedEverywhere(t *testing.T) {
 	s := newScene()
 	state := s.list[1].State
-	state.Replicating, state.Threads = false, &mysqlctl.Threads{Applying: true, ReceiverError: "got 1236"}
+	state.Replicating, state.Threads = false, &instance.Threads{Applying: true, ReceiverError: "got 1236"}
 	s.st.TurnedAway = []server.TurnedAway{{UUID: "two", Final: true, Reason: "purged"}}
 	s.reports = map[string]admin.NodeReport{"n2": {TurnedAway: s.st.TurnedAway}, "n3": {TurnedAway: s.st.TurnedAway}}
 	s.check(t, good, "1 problem server db2 : its receiver has stopped: got 1236",

@@ -173,8 +173,9 @@ type listed struct {
 	list []switchover.Listed
 }
 
-func (l listed) List(context.Context) ([]switchover.Listed, error) { return l.list, nil }
-func (listed) Switch() (*switchover.Switch, error)                 { return nil, nil }
+func (l listed) Poll(ctx context.Context) ([]switchover.Listed, error) { return l.List(ctx) }
+func (l listed) List(context.Context) ([]switchover.Listed, error)     { return l.list, nil }
+func (listed) Switch() (*switchover.Switch, error)                     { return nil, nil }
 
 func twoServers() listed {
 	return listed{list: []switchover.Listed{

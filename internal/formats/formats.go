@@ -76,6 +76,8 @@ func settings() []Record {
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
+		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
+		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
 	}
 }
@@ -109,6 +111,7 @@ func reports() []Record {
 		{Report, "clients", 5, map[string]uint16{"process": 6}, "the clients of a node, for the console"},
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
 		{Report, "watch", 6, nil, "how a node has seen the source end, and which server the leader would promote"},
+		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 	}
 }

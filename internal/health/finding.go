@@ -57,6 +57,17 @@ type Finding struct {
 	Command string `json:"command,omitempty"`
 	// Next is a step in words, or a remark on the others.
 	Next string `json:"next,omitempty"`
+	// Acceptable means that `kingbus finding accept` can accept the finding. Accepted means that an operator
+	// has done so. The finding then blocks nothing.
+	Acceptable bool `json:"acceptable,omitempty"`
+	Accepted   bool `json:"accepted,omitempty"`
+
+	// Effects are what a finding about a server blocks.
+	Effects Effect `json:"-"`
+	// Detail is the value that an operator accepts. Another value is another finding.
+	Detail string `json:"-"`
+	// spares are the effects of its rule that this finding does not have.
+	spares Effect
 }
 
 // Concerns reports whether the finding is about a goal.

@@ -24,6 +24,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 )
 
 // Set lists all observers of a process. It must not change after the path has started. The zero
@@ -196,6 +197,10 @@ type Look struct {
 	// Mark asks the source for the commits that it has completed. stored reports whether the stream has
 	// them all. It does not block, and may be called in later looks of the same link.
 	Mark func() (stored func() bool, err error)
+	// AddFilter adds the binlog filter to a state, or hides it there. It can wait for a commit, so kingbus
+	// must be acknowledging.
+	AddFilter func(*instance.State) error
+	MariaDB   bool
 }
 
 // HeadSize is how many bytes of a packet AfterRead can see.

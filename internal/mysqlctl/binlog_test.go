@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -46,7 +47,7 @@ func TestIgnoredBinlogError(t *testing.T) {
 		t.Fatal("the rotation has not failed")
 	}
 	err := On(t.Context(), s, func(c Conn) error { return c.Promote(t.Context(), false, always) })
-	if !errors.Is(err, errBinlogStopped) {
+	if !errors.Is(err, instance.ErrBinlogStopped) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -59,9 +60,9 @@ func TestAllFilesUnreadable(t *testing.T) {
 		t.Run(string(flavour), func(t *testing.T) {
 			t.Parallel()
 			inst := mysqltest.Start(t, mysqltest.Options{Flavour: flavour, Persist: true})
-			user := mysqltest.User{Name: "u", Password: secret, Grants: Grants}
+			user := mysqltest.User{Name: "u", Password: secret, Grants: instance.ManageGrants}
 			if strings.HasPrefix(string(flavour), "mariadb") {
-				user.Grants = MariaGrants
+				user.Grants = instance.MariaManageGrants
 			}
 			if err := inst.CreateUser(t.Context(), user); err != nil {
 				t.Fatal(err)
@@ -74,7 +75,7 @@ func TestAllFilesUnreadable(t *testing.T) {
 				if err := free(file); err != nil {
 					t.Fatal(err)
 				}
-				if err := On(t.Context(), s, promote); !errors.Is(err, errCurrentFile) {
+				if err := On(t.Context(), s, promote); !errors.Is(err, instance.ErrCurrentFile) {
 					t.Fatalf("round %d: got %v", i, err)
 				}
 				if err := os.WriteFile(file, nil, 0o600); err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -36,7 +37,7 @@ func (c Conn) disconnect(ctx context.Context, gone map[string]bool) error {
 	if c.MariaDB() {
 		order = mariaKillOrder
 	}
-	rows, err := c.rows(ctx, 2, "SELECT id, CONCAT(user, '@', host) AS client FROM "+c.processes()+
+	rows, err := c.rows(ctx, 2, "SELECT id, CONCAT(user, '@', host) AS client FROM "+instance.Processes(c)+
 		" WHERE "+applications+order)
 	if err != nil {
 		return err
@@ -158,7 +159,7 @@ func (c Conn) semiSyncOff(ctx context.Context, locker string, allowed func(conte
 			return fmt.Errorf("commits wait for kingbus, which may lack them, so no client may get a confirmation: "+
 				"%w. Or kill the server, and start it again; do not stop it, because this confirms the commits", err)
 		}
-		err = c.exec(ctx, off(Literal(v["token"])+" = "+token, gone))
+		err = c.exec(ctx, off(instance.Literal(v["token"])+" = "+token, gone))
 		if !wire.IsCode(err, wire.ErWrongValueForVar) || attempt == attempts {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
@@ -24,7 +25,7 @@ const secret = "open sesame"
 func startManaged(t *testing.T, o mysqltest.Options) (*mysqltest.Instance, Server) {
 	t.Helper()
 	inst := mysqltest.Start(t, o)
-	user := mysqltest.User{Name: "u", Password: secret, Grants: Grants + ", SET_ANY_DEFINER"}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: instance.ManageGrants + ", SET_ANY_DEFINER"}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
+
+	"kingbus/internal/mysql/instance"
 )
 
 // ErrCopying is returned for a server without complete data.
@@ -32,30 +33,6 @@ func (c Conn) Copying(ctx context.Context) (bool, error) {
 const MariaRebuild = "Replace its data with a dump of another server (docs/errant-transactions.md, \"MariaDB\"), " +
 	"and then run `kingbus server rejoin` again"
 
-// Cloneable returns the reason why a server can neither be copied nor receive a copy, or nil.
-func (c Conn) Cloneable(ctx context.Context) error {
-	if c.MariaDB() {
-		return errors.New("MariaDB has no CLONE plugin. " + MariaRebuild)
-	}
-	missing, err := c.MissingGrants(ctx, CloneGrants)
-	if err != nil {
-		return err
-	}
-	plugin, err := c.row(
-		ctx,
-		"SELECT plugin_status AS status FROM information_schema.plugins WHERE plugin_name = 'clone'",
-	)
-	switch {
-	case err != nil:
-		return err
-	case plugin["status"] != "ACTIVE":
-		return errors.New("it lacks the CLONE plugin: " + installAdvice("clone", "mysql_clone.so"))
-	case len(missing) > 0:
-		return fmt.Errorf("its account lacks %s: GRANT %s ON *.* TO …", strings.Join(missing, ", "), CloneGrants)
-	}
-	return nil
-}
-
 // CloneFrom replaces all data of the server with a copy of another server. It first disables
 // semi-sync, because no replica would acknowledge the changes of CLONE. It also disables
 // super_read_only, which would prevent CLONE from removing the old data. Applications must not write
@@ -72,9 +49,9 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 	if err := c.refuseWrites(ctx); err != nil {
 		return errors.Join(err, c.exec(ctx, ended("transaction_read_only")))
 	}
-	return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = "+Literal(donor.Address()),
+	return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = "+instance.Literal(donor.Address()),
 		"SET GLOBAL super_read_only = OFF", fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s REQUIRE SSL",
-			Literal(donor.User), Literal(donor.Host), donor.Port, Literal(donor.Password)))
+			instance.Literal(donor.User), instance.Literal(donor.Host), donor.Port, instance.Literal(donor.Password)))
 }
 
 // refuseWrites gives all sessions of applications read-only transactions, and ends those that began

@@ -3,6 +3,7 @@ package mysqlctl
 import (
 	"testing"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -10,7 +11,7 @@ import (
 // read-only.
 func TestCopying(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: Grants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: instance.ManageGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

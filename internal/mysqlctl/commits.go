@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strconv"
 	"time"
+
+	"kingbus/internal/mysql/instance"
 )
 
 // Commit describes the oldest commit in progress at a server.
@@ -27,9 +29,9 @@ const committing = "p.state IN ('waiting for handler commit', 'Commit', 'Writing
 // semi-sync acknowledgement, because the other commits wait behind that one. It takes no lock of the
 // binlog, so it also works while the disk is full.
 func (c Conn) OldestCommit(ctx context.Context) (oldest Commit, err error) {
-	rows, err := c.rows(ctx, 3, "SELECT p.id AS committing, p.time, t.trx_rows_modified FROM "+c.processes()+
+	rows, err := c.rows(ctx, 3, "SELECT p.id AS committing, p.time, t.trx_rows_modified FROM "+instance.Processes(c)+
 		" p JOIN information_schema.innodb_trx t ON t.trx_mysql_thread_id = p.id WHERE "+committing+
-		" AND NOT EXISTS (SELECT * FROM "+c.processes()+" WHERE state LIKE 'Waiting for semi-sync ACK%')"+
+		" AND NOT EXISTS (SELECT * FROM "+instance.Processes(c)+" WHERE state LIKE 'Waiting for semi-sync ACK%')"+
 		" ORDER BY t.trx_started, p.id")
 	if err != nil {
 		return Commit{}, err

@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+
+	"kingbus/internal/mysql/instance"
 )
 
 // maxEvents limits how many events are read, because the settings of the cluster hold them.
@@ -61,8 +63,8 @@ func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
 // character set and collation by those of the session, although the body remains in the old ones. So the
 // session first takes those of the event, and the statement must be in that character set, too.
 func (c Conn) enableEvent(ctx context.Context, name, definer, charset, collation string) error {
-	sql := fmt.Sprintf("ALTER DEFINER = %s EVENT %s ENABLE", QuoteAccount(definer), name)
-	v, err := c.row(ctx, fmt.Sprintf("SELECT HEX(CONVERT(%s USING %s)) AS converted", Literal(sql),
+	sql := fmt.Sprintf("ALTER DEFINER = %s EVENT %s ENABLE", instance.QuoteAccount(definer), name)
+	v, err := c.row(ctx, fmt.Sprintf("SELECT HEX(CONVERT(%s USING %s)) AS converted", instance.Literal(sql),
 		identifier([]byte(charset))))
 	if err != nil {
 		return err
@@ -71,7 +73,7 @@ func (c Conn) enableEvent(ctx context.Context, name, definer, charset, collation
 	if err != nil {
 		return fmt.Errorf("the server answers with %.80q instead of hexadecimal digits", v["converted"])
 	}
-	err = c.exec(ctx, "SET character_set_client = "+Literal(charset)+", collation_connection = "+Literal(collation))
+	err = c.exec(ctx, "SET character_set_client = "+instance.Literal(charset)+", collation_connection = "+instance.Literal(collation))
 	if err == nil {
 		if _, err = c.Exec(ctx, string(converted)); err != nil {
 			err = fmt.Errorf("%s: %w", sql, err)

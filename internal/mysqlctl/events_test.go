@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -12,7 +13,7 @@ import (
 // it needs, and its sql_mode.
 func TestEnableEvents(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: Grants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: instance.ManageGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -11,7 +12,7 @@ import (
 // privilege for that.
 func TestFollowGrants(t *testing.T) {
 	for flavour, grants := range map[mysqltest.Flavour]string{
-		mysqltest.MySQL97: FollowGrants, mysqltest.MariaDB118: MariaFollowGrants,
+		mysqltest.MySQL97: instance.FollowGrants, mysqltest.MariaDB118: instance.MariaFollowGrants,
 	} {
 		t.Run(string(flavour), func(t *testing.T) {
 			inst := mysqltest.Start(t, mysqltest.Options{Flavour: flavour, Persist: true})
@@ -24,12 +25,8 @@ func TestFollowGrants(t *testing.T) {
 			}
 			s := Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "follower", Password: "secret"}
 			examined, err := Dialer(Dial).Examine(t.Context(), s)
-			if err != nil || examined.Unguarded == "" {
+			if err != nil || !strings.HasPrefix(examined.Unguarded, "its account lacks ") {
 				t.Errorf("with %s: %+v: %v", grants, examined, err)
-			}
-			st, err := Dialer(Dial).Probe(t.Context(), s)
-			if err != nil || len(st.Limits) != 1 || !strings.Contains(st.Limits[0], "its account lacks ") {
-				t.Errorf("the limits are %q: %v", st.Limits, err)
 			}
 			s.User = "nobody"
 			if _, err := Dialer(Dial).Examine(t.Context(), s); err == nil || !strings.Contains(err.Error(), last) &&

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 )
@@ -23,7 +25,7 @@ var mariaArgs = []string{
 func startMaria(t *testing.T, flavour mysqltest.Flavour, args ...string) (*mysqltest.Instance, Server) {
 	t.Helper()
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: flavour, Args: args})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: MariaGrants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: instance.MariaManageGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +196,7 @@ func TestMariaReplica(t *testing.T) {
 			return err
 		}
 		st, err := c.State(t.Context())
-		if !st.Replicating || !st.ReadOnly || st.SemiSync || len(st.Obstacles) > 0 || !st.Lacks(all).IsEmpty() {
+		if !st.Replicating || !st.ReadOnly || st.SemiSync || len(Shown(st).Obstacles) > 0 || !st.Lacks(all).IsEmpty() {
 			t.Errorf("the replica is %+v", st)
 		}
 		if got, err := c.Received(t.Context(), all); err != nil || !got.Equal(all) {
@@ -263,15 +265,7 @@ func TestMariaAccounts(t *testing.T) {
 	inst, s := startMaria(t, mysqltest.MariaDB118, "--log-slave-updates")
 	must(t, inst, "CREATE DATABASE d; CREATE USER app; GRANT ALL ON *.* TO app; GRANT SELECT ON mysql.* TO u; "+
 		"CREATE DEFINER = app EVENT d.e ON SCHEDULE EVERY 1 DAY DISABLE ON SLAVE DO DO 1")
-	warnings := func() (got string) {
-		t.Helper()
-		on(t, s, func(c Conn) error {
-			list, err := c.Warnings(t.Context())
-			got = strings.Join(list, "; ")
-			return err
-		})
-		return got
-	}
+	warnings := func() string { return findingsOf(t, s, "events_stay_disabled", "replica_writers").Line() }
 	if got := warnings(); !strings.Contains(got, "the events of app@% will stay disabled") ||
 		!strings.Contains(got, "can write to replicas: 'app'@'%'") {
 		t.Errorf("the warnings are %q", got)
@@ -282,14 +276,10 @@ func TestMariaAccounts(t *testing.T) {
 	}
 	on(t, s, func(c Conn) error { return c.EnableEvents(t.Context(), map[string]bool{"`d`.`e`": true}) })
 	awaitValue(t, inst, "SELECT CONCAT(status, ' ', definer) FROM information_schema.events", "ENABLED app@%")
-	must(t, inst, "GRANT SELECT ON mysql.user TO u")
-	on(t, s, func(c Conn) error {
-		err := c.lockedOut(t.Context(), State{logins: "ed25519"}, State{logins: "ed25519,mysql_native_password"})
-		if !errors.Is(err, ErrLockedOut) {
-			t.Errorf("the accounts with another plugin: %v", err)
-		}
-		return nil
-	})
+	must(t, inst, "UPDATE mysql.global_priv SET priv = JSON_SET(priv, '$.plugin', 'plugin_of_99') WHERE user = 'app'")
+	if got := findingsOf(t, s, health.LockedOut).Line(); !strings.Contains(got, "app@%") {
+		t.Errorf("the accounts with another plugin: %q", got)
+	}
 }
 
 // TestMariaHarmless finds out which transactions of a replica change data, and copies them.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/mysqltest"
@@ -148,7 +149,7 @@ func TestLacksItsOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	st := State{serverID: 1, applied: all.Position()}
+	st := instance.State{ServerID: 1, Applied: all.Position()}
 	if st.Executed, err = gtid.ParseAnySet("0-1-8,0-2-12"); err != nil {
 		t.Fatal(err)
 	}

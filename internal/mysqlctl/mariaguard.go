@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -21,7 +22,7 @@ import (
 //   - A statement that must not arrive late is a block, which checks this number.
 //   - Accounts with READ_ONLY ADMIN may write although the server is read-only. So all new sessions get
 //     read-only transactions, until the server is the source or a replica.
-const mariaChanges = "(@@GLOBAL.kingbus.key_cache_age_threshold DIV 100)"
+const mariaChanges = instance.MariaChanges
 
 // mariaSessions is ON while new sessions get read-only transactions. MariaDB 11.1 has renamed the
 // variable.
@@ -74,7 +75,7 @@ func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context
 	if err != nil {
 		return err
 	}
-	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaChanges, Literal(v["changed"]), Literal(v["late"]))
+	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaChanges, instance.Literal(v["changed"]), instance.Literal(v["late"]))
 	if semiSync {
 		condition += " AND @@GLOBAL.rpl_semi_sync_master_enabled"
 	}
@@ -99,7 +100,7 @@ func (c Conn) mariaReopen(
 ) (opened bool, err error) {
 	v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id, @@GLOBAL.read_only AS read_only, "+
 		mariaChanges+" AS changed, "+mariaPause+" AS pause")
-	if err != nil || mariaUUID(v["id"]) != uuid {
+	if err != nil || instance.MariaUUID(v["id"]) != uuid {
 		return false, err
 	}
 	replica, others, err := c.Channels(ctx)
@@ -116,7 +117,7 @@ func (c Conn) mariaReopen(
 	switch {
 	case err != nil:
 		return false, err
-	case !closedMaria(v["read_only"]):
+	case !instance.IsOn(v["read_only"]):
 		if changed%2 == 1 { // it has started writable, or an operator has promoted it
 			err = c.exec(ctx, mariaBlock("note that the server is writable", "NOT @@GLOBAL.read_only", false, "DO 0"))
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 )
 
 // MariaReplayGrants are ReplayGrants for MariaDB.
@@ -31,10 +32,10 @@ func (c Conn) mariaReplayed(ctx context.Context) (Replayed, error) {
 		return Replayed{}, errors.New("it is a node of a Galera cluster, and would send the replay to the other " +
 			"nodes: start it with wsrep_on=OFF")
 	}
-	s, err := c.mariaState(ctx)
-	st := Replayed{Version: s.Version, Executed: gtid.FromBinlogState(s.applied.All())}
+	s, err := c.State(ctx)
+	st := Replayed{Version: s.Version, Executed: gtid.FromBinlogState(s.Applied.All())}
 	for _, sid := range s.Executed.SIDs() {
-		if s.own(sid) {
+		if s.Owns(sid) {
 			st.OwnLogged.AddSet(s.Executed.FilterUUID(sid.UUID))
 		}
 	}
@@ -43,8 +44,8 @@ func (c Conn) mariaReplayed(ctx context.Context) (Replayed, error) {
 
 // mariaOrigin is Origin for MariaDB.
 func (c Conn) mariaOrigin(ctx context.Context) (Origin, error) {
-	s, err := c.mariaState(ctx)
-	return Origin{Replicated: !s.applied.IsEmpty() && s.applied.Equal(s.Executed.Position())}, err
+	s, err := c.State(ctx)
+	return Origin{Replicated: !s.Applied.IsEmpty() && s.Applied.Equal(s.Executed.Position())}, err
 }
 
 // mariaFollow returns the statement that tells a MariaDB how it can replicate from kingbus. It uses
@@ -53,6 +54,6 @@ func mariaFollow(from Replication) string {
 	first := from.Nodes[0]
 	return fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, MASTER_PASSWORD = %s, "+
 		"MASTER_USE_GTID = slave_pos, MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 0, "+
-		"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", Literal(first.Host), first.Port,
-		Literal(from.User), Literal(from.Password))
+		"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", instance.Literal(first.Host), first.Port,
+		instance.Literal(from.User), instance.Literal(from.Password))
 }

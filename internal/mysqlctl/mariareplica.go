@@ -1,6 +1,10 @@
 package mysqlctl
 
-import "context"
+import (
+	"context"
+
+	"kingbus/internal/mysql/instance"
+)
 
 // mariaSession does for MariaDB what session does for MySQL.
 var mariaSession = []string{
@@ -44,7 +48,7 @@ func (c Conn) rotateLongFile(ctx context.Context) error {
 		"information_schema.global_variables WHERE variable_name = 'BINLOG_GTID_INDEX') AS indexed, "+
 		"(SELECT variable_value > 16 << 20 FROM information_schema.global_status "+
 		"WHERE variable_name = 'BINLOG_SNAPSHOT_POSITION') AS large")
-	if err != nil || !closedMaria(v["closed"]) || v["indexed"] == "ON" || v["large"] != "1" {
+	if err != nil || !instance.IsOn(v["closed"]) || v["indexed"] == "ON" || v["large"] != "1" {
 		return err
 	}
 	return c.exec(ctx, "FLUSH LOCAL BINARY LOGS")
@@ -64,11 +68,11 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	}
 	statements := []string{"STOP SLAVE"}
 	if replica == nil {
-		st, err := c.mariaState(ctx)
+		st, err := c.State(ctx)
 		if err != nil {
 			return err
 		}
-		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+Literal(st.progress().Position().String()))
+		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+instance.Literal(st.Progress().Position().String()))
 		if v["events"] == "1" {
 			statements = append(statements, pauseScheduler)
 		}

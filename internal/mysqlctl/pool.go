@@ -2,76 +2,141 @@ package mysqlctl
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"time"
 )
 
-// Connector runs functions with a connection to a server. Dialer and *Pool implement it.
+// Connector runs functions with a connection to a server. A Dialer logs in for each call.
 type Connector interface {
 	On(ctx context.Context, s Server, f func(Conn) error) error
 }
 
 const (
-	// reuseFor is how long after its login a connection is used again. An old connection would hide
-	// that the server refuses new ones.
+	// reuseFor and lastFor are how long after its login a connection is used again. An old connection would
+	// hide that the server refuses new ones.
 	reuseFor = time.Second
-	// checkTime is how long an idle connection may take to respond, before a login replaces it.
+	lastFor  = time.Minute
+	// checkTime is how long an idle connection may take to respond, before a login replaces it. A lasting one
+	// gets four times as long. It is also how long a call waits for a connection that is in use.
 	checkTime = 250 * time.Millisecond
 )
 
-// Pool saves logins between calls that follow each other closely. It keeps one connection to each server,
-// with the variables of its session. Only one goroutine may use a Pool.
+// Pool saves logins. It keeps one connection to each server, with the variables of its session. The zero value
+// is ready to use, and is safe for concurrent use.
 type Pool struct {
-	Dial Dialer
-	idle map[Server]pooled
+	mu    sync.Mutex
+	slots map[Server]*slot
 }
 
+// slot has the connection to one server.
+type slot struct {
+	turn chan struct{} // has a value while a call uses the slot
+	// Pool.mu guards the other fields. expiry closes idle at the time until.
+	idle   Client
+	until  time.Time
+	expiry *time.Timer
+}
+
+// Brief returns a Connector for calls that follow each other closely.
+func (p *Pool) Brief(d Dialer) Connector { return pooled{p, d, reuseFor, checkTime} }
+
+// Lasting returns a Connector for regular work. It logs in once a minute.
+func (p *Pool) Lasting(d Dialer) Connector { return pooled{p, d, lastFor, 4 * checkTime} }
+
 type pooled struct {
-	Client
-	login time.Time
+	*Pool
+	dial        Dialer
+	life, check time.Duration
 }
 
 // On is like Dialer.On, but keeps the connection if f succeeds. After an error, a statement may still
 // run or hold a lock, so the connection is closed.
-func (p *Pool) On(ctx context.Context, s Server, f func(Conn) error) error {
-	c, err := p.take(ctx, s)
+func (p pooled) On(ctx context.Context, s Server, f func(Conn) error) error {
+	at := p.slot(s)
+	select {
+	case at.turn <- struct{}{}:
+		defer func() { <-at.turn }()
+	case <-time.After(checkTime):
+		return p.dial.On(ctx, s, f)
+	}
+	c, until, err := p.connect(ctx, s, at)
 	if err != nil {
 		return err
 	}
-	if err := p.Dial.use(ctx, s, c.Client, f); err != nil || ctx.Err() != nil {
+	err = p.dial.use(ctx, s, c, f)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil || ctx.Err() != nil || p.slots[s] != at {
 		_ = c.Close()
 		return err
 	}
-	if p.idle == nil {
-		p.idle = map[Server]pooled{}
-	}
-	p.idle[s] = c
+	at.idle, at.until = c, until
+	at.expiry = time.AfterFunc(time.Until(until), func() { p.drop(at) })
 	return nil
 }
 
-func (p *Pool) take(ctx context.Context, s Server) (pooled, error) {
-	if c, has := p.idle[s]; has {
-		delete(p.idle, s)
-		if ctx.Err() == nil && time.Since(c.login) < reuseFor && responds(ctx, c) {
-			return c, nil
+// connect returns the idle connection of a slot, or a new one.
+func (p pooled) connect(ctx context.Context, s Server, at *slot) (c Client, until time.Time, err error) {
+	if c, until = p.take(at); c != nil {
+		if ctx.Err() == nil && time.Now().Before(until) && p.responds(ctx, c) {
+			return c, until, nil
 		}
 		_ = c.Close()
 	}
-	c, err := p.Dial(ctx, s)
-	return pooled{c, time.Now()}, err
+	c, err = p.dial(ctx, s)
+	until = time.Now().Add(p.life)
+	if err == nil && p.life == lastFor {
+		if _, err := (Conn{Client: c}).ownHost(ctx); errors.Is(err, errFull) { // an administrator needs it
+			until = time.Now()
+		}
+	}
+	return c, until, err
 }
 
 // responds checks a connection with one round trip. KILL, a proxy or a restart may have ended it.
-func responds(ctx context.Context, c Client) bool {
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
+func (p pooled) responds(ctx context.Context, c Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, p.check)
 	defer cancel()
 	_, err := c.Exec(ctx, "DO 0")
 	return err == nil
 }
 
-// Close closes the idle connections. The Pool can still be used.
-func (p *Pool) Close() {
-	for _, c := range p.idle {
+func (p *Pool) slot(s Server) *slot {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.slots == nil {
+		p.slots = map[Server]*slot{}
+	}
+	if p.slots[s] == nil {
+		p.slots[s] = &slot{turn: make(chan struct{}, 1)}
+	}
+	return p.slots[s]
+}
+
+// take removes the idle connection from a slot. It returns nil if there is none.
+func (p *Pool) take(at *slot) (c Client, until time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c, at.idle = at.idle, nil; c != nil {
+		at.expiry.Stop()
+	}
+	return c, at.until
+}
+
+func (p *Pool) drop(at *slot) {
+	if c, _ := p.take(at); c != nil {
 		_ = c.Close()
 	}
-	clear(p.idle)
+}
+
+// Close closes the idle connections, and the others when their calls end. The Pool can still be used.
+func (p *Pool) Close() {
+	p.mu.Lock()
+	slots := p.slots
+	p.slots = nil
+	p.mu.Unlock()
+	for _, at := range slots {
+		p.drop(at)
+	}
 }

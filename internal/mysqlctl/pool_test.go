@@ -51,10 +51,11 @@ func TestPool(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			var all []*pooledClient
-			p := Pool{Dial: func(context.Context, Server) (Client, error) {
+			var pool Pool
+			p := pool.Brief(func(context.Context, Server) (Client, error) {
 				all = append(all, &pooledClient{})
 				return all[len(all)-1], nil
-			}}
+			})
 			ctx, cancel := context.WithCancel(t.Context())
 			err := p.On(ctx, Server{}, func(Conn) error {
 				if c.cancelled {
@@ -76,7 +77,7 @@ func TestPool(t *testing.T) {
 			if err != nil || (got == all[0]) != c.reused || got.closed.Load() {
 				t.Errorf("the second call: %v, after %d logins", err, len(all))
 			}
-			p.Close()
+			pool.Close()
 			for i, client := range all {
 				if !client.closed.Load() {
 					t.Errorf("connection %d is still open", i)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -14,7 +15,7 @@ func TestPromotedNeedsOneReplica(t *testing.T) {
 		"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-wait-for-replica-count=2",
 		"--rpl-semi-sync-source-wait-point=AFTER_COMMIT",
 	}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: Grants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: instance.ManageGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -60,7 +61,7 @@ func (c Conn) Open(ctx context.Context, semiSync bool, allowed func(context.Cont
 	}
 	return c.exec(ctx, fmt.Sprintf("SET GLOBAL read_only = (SELECT IF(COALESCE(MAX(set_time), '') = %s "+
 		"AND UTC_TIMESTAMP(6) < %s, 'OFF', 'OFF any more') FROM performance_schema.variables_info WHERE %s)",
-		Literal(v["changed"]), Literal(v["late"]), settings))
+		instance.Literal(v["changed"]), instance.Literal(v["late"]), settings))
 }
 
 // Bar makes a replica read-only. If it is that already, this still prevents that a late statement of Open makes it
@@ -129,25 +130,6 @@ func ofNode(replica map[string]string, nodes []Node) bool {
 	})
 }
 
-// ErrStartsWritable is the error of StartsClosed.
-var ErrStartsWritable = errors.New("it would start writable after it was lost, because persisted_globals_load is " +
-	"OFF: remove that setting, or set super_read_only = ON in its configuration, and restart it")
-
-// StartsClosed returns ErrStartsWritable if kingbus cannot make the server start read-only, because the server
-// ignores persisted variables. Its own configuration may do the same.
-func (c Conn) StartsClosed(ctx context.Context) error {
-	if c.MariaDB() { // see Started
-		return nil
-	}
-	v, err := c.row(ctx, `SELECT @@GLOBAL.persisted_globals_load OR @@GLOBAL.super_read_only AND COUNT(*) = 1 AS closed
-		FROM performance_schema.variables_info WHERE variable_name = 'super_read_only'
-		AND variable_source NOT IN ('COMPILED', 'DYNAMIC')`)
-	if err == nil && v["closed"] != "1" {
-		err = ErrStartsWritable
-	}
-	return err
-}
-
 // Release makes the server start writable again, unless its configuration file makes it read-only.
 func (c Conn) Release(ctx context.Context) error {
 	if c.MariaDB() { // only its configuration can do this
@@ -181,7 +163,7 @@ func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (g
 // longestWrite describes the statement that has most likely blocked a fence, or returns "". An idle
 // transaction blocks none. Statements that began during the fence have only waited for it.
 func (c Conn) longestWrite(ctx context.Context) string {
-	v, err := c.row(ctx, "SELECT id AS id, user AS user, host AS host, info AS statement FROM "+c.processes()+
+	v, err := c.row(ctx, "SELECT id AS id, user AS user, host AS host, info AS statement FROM "+instance.Processes(c)+
 		" WHERE "+applications+" AND command <> 'Sleep' AND time > 1"+
 		" AND UPPER(info) NOT REGEXP '^[[:space:](]*(SELECT|SHOW|TABLE|DO)' ORDER BY time DESC LIMIT 1")
 	if err != nil || v == nil {
@@ -193,14 +175,8 @@ func (c Conn) longestWrite(ctx context.Context) string {
 
 // Executed returns the executed transactions.
 func (c Conn) Executed(ctx context.Context) (gtid.Set, error) {
-	if c.MariaDB() {
-		return c.mariaExecuted(ctx)
-	}
-	v, err := c.row(ctx, "SELECT @@GLOBAL.gtid_executed AS executed")
-	if err != nil {
-		return gtid.Set{}, err
-	}
-	return gtid.ParseSet(v["executed"])
+	st, err := instance.Need(ctx, c, instance.GTIDs)
+	return st.Executed, err
 }
 
 // Shut makes the server read-only, and returns its new state. allowed gets the server's UUID. It
@@ -211,12 +187,12 @@ func (c Conn) Executed(ctx context.Context) (gtid.Set, error) {
 // If a commit waits for kingbus, the server cannot become read-only like this: see force. The server
 // may die in between. It must not start writable, which it would do if it was lost right after
 // `kingbus server add`, or after an operator's RESET PERSIST.
-func (c Conn) Shut(ctx context.Context, allowed func(ctx context.Context, uuid string) error) (State, error) {
+func (c Conn) Shut(ctx context.Context, allowed func(ctx context.Context, uuid string) error) (instance.State, error) {
 	st, err := c.State(ctx)
 	if err == nil {
 		err = allowed(ctx, st.UUID)
 	}
-	if err == nil && st.blind {
+	if err == nil && st.Blind() {
 		err = errBlind
 	}
 	copying := false

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -58,12 +59,12 @@ func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
 	if err != nil {
 		return st, err
 	}
-	var replica map[string]string
+	var replica instance.Channel
 	if replica, st.Channels, err = c.Channels(ctx); err != nil || replica == nil {
 		return st, err
 	}
 	st.From, st.Source = replica["Source_User"], net.JoinHostPort(replica["Source_Host"], replica["Source_Port"])
-	st.filters = FiltersOf(replica)
+	st.filters = replica.Filters()
 	st.Running = replica["Replica_SQL_Running"] == "Yes"
 	st.Receives = replica["Replica_IO_Running"] != "No"
 	if replica["Replica_IO_Running"] != "Yes" {
@@ -148,7 +149,7 @@ func (c Conn) Unready(ctx context.Context, serverID uint32) (now, persisted map[
 	var names []string
 	want := map[string]string{}
 	for _, v := range replaying(serverID) {
-		names, want[v[0]] = append(names, Literal(v[0])), v[1]
+		names, want[v[0]] = append(names, instance.Literal(v[0])), v[1]
 	}
 	in := " WHERE variable_name IN (" + strings.Join(names, ", ") + ")"
 	rows, err := c.rows(ctx, 2, "SHOW GLOBAL VARIABLES"+in)
@@ -209,7 +210,7 @@ func (c Conn) Replay(ctx context.Context, from Replication) error {
 	if err != nil {
 		return err
 	}
-	if filters := harmful(FiltersOf(replica)); len(filters) > 0 {
+	if filters := harmful(replica.Filters()); len(filters) > 0 {
 		return fmt.Errorf("%w: %s", ErrFiltered, filters[0])
 	}
 	return c.exec(ctx, "START REPLICA")
@@ -260,7 +261,7 @@ func (c Conn) Return(ctx context.Context, was, persisted map[string]string, even
 
 // SeenAs returns the host of this node as the server sees it.
 func (c Conn) SeenAs(ctx context.Context) (string, error) {
-	v, err := c.row(ctx, "SELECT host FROM "+c.processes()+" WHERE id = CONNECTION_ID()")
+	v, err := c.row(ctx, "SELECT host FROM "+instance.Processes(c)+" WHERE id = CONNECTION_ID()")
 	if err != nil {
 		return "", err
 	}

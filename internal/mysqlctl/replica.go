@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"kingbus/internal/mysql/instance"
 )
 
 // Promote turns a replica into the source. With semi-sync, it confirms no commit until kingbus
@@ -78,8 +80,8 @@ func followStatements(from Replication) []string {
 	statements := []string{fmt.Sprintf(
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = %s, SOURCE_PORT = %d, SOURCE_USER = %s, SOURCE_PASSWORD = %s, "+
 			"SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1, "+
-			"SOURCE_CONNECTION_AUTO_FAILOVER = 1", Literal(first.Host), first.Port, Literal(from.User),
-		Literal(from.Password))}
+			"SOURCE_CONNECTION_AUTO_FAILOVER = 1", instance.Literal(first.Host), first.Port, instance.Literal(from.User),
+		instance.Literal(from.Password))}
 	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
 	for i, n := range from.Nodes {
 		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
@@ -89,7 +91,7 @@ func followStatements(from Replication) []string {
 		if i == 0 && !from.stay {
 			weight = 1
 		}
-		statements = append(statements, fmt.Sprintf(add, Literal(n.Host), n.Port, weight))
+		statements = append(statements, fmt.Sprintf(add, instance.Literal(n.Host), n.Port, weight))
 	}
 	return statements
 }

@@ -36,16 +36,6 @@ func (s Server) Address() string { return net.JoinHostPort(s.Host, strconv.Itoa(
 
 const maxName = 64 // bytes
 
-// FollowGrants are the privileges that kingbus needs to follow a server that another tool makes the source.
-const FollowGrants = "REPLICATION SLAVE, REPLICATION CLIENT"
-
-// Grants are the privileges that the managing account needs to switch and to fail over.
-const Grants = "REPLICATION SLAVE, REPLICATION CLIENT, REPLICATION_SLAVE_ADMIN, SYSTEM_VARIABLES_ADMIN, " +
-	"PERSIST_RO_VARIABLES_ADMIN, CONNECTION_ADMIN, RELOAD, PROCESS, EVENT"
-
-// CloneGrants are the privileges that the account also needs to rebuild a server.
-const CloneGrants = "CLONE_ADMIN, BACKUP_ADMIN"
-
 // Check returns an error if a field has an invalid value.
 func (s Server) Check() error {
 	switch {

@@ -6,6 +6,7 @@ import (
 	"regexp"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 )
 
 // SkipNote records on a MySQL which transactions an unfinished restore leaves out. Its GTIDs do not
@@ -73,11 +74,11 @@ func (c Conn) SetSkipNote(ctx context.Context, n SkipNote) error {
 		return err
 	case !n.Skipped.IsEmpty():
 		note := fmt.Sprintf(skipNoteForm, n.Skipped.Line(), n.Executed.Line(), v.persisted)
-		return c.exec(ctx, "SET PERSIST init_replica = "+Literal(note+v.own))
+		return c.exec(ctx, "SET PERSIST init_replica = "+instance.Literal(note+v.own))
 	case v.note.Skipped.IsEmpty():
 		return nil
 	case v.persisted == "1":
-		return c.exec(ctx, "SET PERSIST init_replica = "+Literal(v.own))
+		return c.exec(ctx, "SET PERSIST init_replica = "+instance.Literal(v.own))
 	}
-	return c.exec(ctx, "RESET PERSIST IF EXISTS init_replica", "SET GLOBAL init_replica = "+Literal(v.own))
+	return c.exec(ctx, "RESET PERSIST IF EXISTS init_replica", "SET GLOBAL init_replica = "+instance.Literal(v.own))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 )
@@ -33,13 +34,13 @@ var upgradeChecks = []struct{ query, text string }{
 	},
 }
 
-// HasUpgradeChecks reports whether UpgradeObstacles can find something on the server: a MySQL before 9.0.
-func (s State) HasUpgradeChecks() bool { return version.Older(s.Version, "9.0") }
+// HasUpgradeChecks reports whether UpgradeObstacles can find something on a server: a MySQL before 9.0.
+func HasUpgradeChecks(st instance.State) bool { return version.Older(st.Version, "9.0") }
 
 // UpgradeObstacles returns the settings, accounts and plugins of a MySQL server that MySQL 8.4 or 9.7
 // no longer supports. It also names what it cannot check.
-func (c Conn) UpgradeObstacles(ctx context.Context, st State) (out []string, err error) {
-	if st.blind {
+func (c Conn) UpgradeObstacles(ctx context.Context, st instance.State) (out []string, err error) {
+	if st.Blind() {
 		out = append(out, "kingbus cannot check the settings, because performance_schema is OFF")
 	}
 	for _, check := range upgradeChecks {

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/verdict"
 )
@@ -68,17 +69,23 @@ func (w *Witness) prepare(ctx context.Context, session binlogClient, s Server) e
 	if !strings.EqualFold(uuid, s.UUID) {
 		return fmt.Errorf("another server than %s answers at %s", s.Name, s.Address())
 	}
-	v, err := c.row(ctx, "SELECT host, (SELECT COUNT(*) FROM "+c.processes()+" WHERE command <> 'Daemon' AND "+
-		"user <> 'system user') > @@GLOBAL.max_connections AS crowded FROM "+c.processes()+
-		" WHERE id = CONNECTION_ID()")
+	host, err := c.ownHost(ctx)
 	if err != nil {
 		return err
 	}
-	if v["crowded"] == "1" {
-		return errFull
-	}
-	w.Direct = w.Direct && sameSocket(v["host"], session.Conn().NetConn().LocalAddr().String())
+	w.Direct = w.Direct && sameSocket(host, session.Conn().NetConn().LocalAddr().String())
 	return c.exec(ctx, "SET SESSION wait_timeout = 31536000, SESSION long_query_time = 3600")
+}
+
+// ownHost returns the address of this session as the server sees it, or errFull.
+func (c Conn) ownHost(ctx context.Context) (string, error) {
+	v, err := c.row(ctx, "SELECT host, (SELECT COUNT(*) FROM "+instance.Processes(c)+" WHERE command <> 'Daemon' AND "+
+		"user <> 'system user') > @@GLOBAL.max_connections AS crowded FROM "+instance.Processes(c)+
+		" WHERE id = CONNECTION_ID()")
+	if v["crowded"] == "1" {
+		err = errFull
+	}
+	return v["host"], err
 }
 
 // sameSocket reports whether the host in a server's process list is a local address. If the server has

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/health"
 	"kingbus/internal/journal"
 	"kingbus/internal/journal/observe"
 	"kingbus/internal/meta"
@@ -95,7 +96,7 @@ func (g recordedGroup) Transfer(ctx context.Context, name string) error {
 	return err
 }
 
-// recordedServers records the commands for managed servers that change no setting.
+// recordedServers records the commands for managed servers whose event is not that of a setting.
 type recordedServers struct {
 	admin.Servers
 	n *Node
@@ -111,4 +112,16 @@ func (s recordedServers) Rebuild(ctx context.Context, name string, lose gtid.Set
 		return far, err
 	}
 	return far, s.n.note(ctx, err, journal.ServerRebuilt, "%s was rebuilt, and became a replica of kingbus", name)
+}
+
+func (s recordedServers) Accept(ctx context.Context, findings health.Findings) error {
+	err := s.Servers.Accept(ctx, findings)
+	for _, f := range findings {
+		err = s.n.note(ctx, err, journal.SettingChanged, "finding %s of %s was accepted: %s", f.ID, f.Server, clip(f.Text))
+	}
+	return err
+}
+
+func (s recordedServers) Revoke(ctx context.Context, id string) error {
+	return s.n.note(ctx, s.Servers.Revoke(ctx, id), journal.SettingChanged, "finding %s is no longer accepted", id)
 }

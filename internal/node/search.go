@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/search"
-	"kingbus/internal/source"
 )
 
 const (
@@ -121,7 +121,7 @@ func (n *Node) compareWithSource(ctx context.Context) (lacks func() string, err 
 	}
 	var end binlog.Position
 	err = n.onTables(ctx, func(q schema.Querier) (err error) {
-		end, err = source.BinlogEnd(ctx, q, n.stream.SourceVersion())
+		end, err = instance.BinlogEnd(ctx, q, n.stream.SourceVersion())
 		return err
 	})
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"kingbus/internal/health"
 	"kingbus/internal/meta"
 	"kingbus/internal/semisync"
 	"kingbus/internal/settings/variable"
@@ -43,6 +44,8 @@ func (f roleFacts) role() semisync.Role {
 type semiCluster struct{ *Node }
 
 func (c semiCluster) ServerUUID() string { return c.stream.Status().Identity.ServerUUID }
+
+func (c semiCluster) Accepted() health.Accepted { return switchover.NewStore(c.stream).Accepted() }
 
 func (c semiCluster) Role() (role, stored semisync.Role) {
 	f := c.roleFacts()

@@ -7,10 +7,10 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 )
@@ -39,20 +39,20 @@ type account struct {
 // accountsOf returns the accounts that a server needs. events means that the source has scheduled
 // events.
 func (p *Plan) accountsOf(s *server, events bool) []account {
-	own := account{Login: p.opts.Account, global: s.managingGrants(), table: "mysql.user", where: p.opts.PasswordFile}
+	own := account{Login: p.opts.Account, global: s.ManagingGrants(), table: "mysql.user", where: p.opts.PasswordFile}
 	definer := "SET_USER_ID"
 	switch {
 	case p.followsOnly(s):
-		own.global, own.table, events = s.followingGrants(), "", false
-	case s.Version.MariaDB:
+		own.global, own.table, events = s.FollowingGrants(), "", false
+	case s.MariaDB():
 		own.table, definer = "mysql.*", "SET USER"
 	default:
-		own.global += ", " + mysqlctl.CloneGrants + ", SYSTEM_USER"
+		own.global += ", " + instance.CloneGrants + ", SYSTEM_USER"
 	}
 	if !p.followsOnly(s) {
 		own.global += ", REFERENCES" // shows the definitions of tables, but not their rows
 	}
-	if s.Version.MySQLAtLeast(8, 2, 0) {
+	if s.Release().MySQLAtLeast(8, 2, 0) {
 		definer = "SET_ANY_DEFINER"
 	}
 	if events { // with this privilege, an account can run statements as any other one
@@ -62,9 +62,9 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 		return []account{own}
 	}
 	reads := account{Login: p.opts.Reads, global: "SELECT, SHOW VIEW, RELOAD", where: "reads-password-file"}
-	if s.Version.MariaDB && s.manageable() {
+	if s.MariaDB() && s.Manageable() {
 		reads.global += ", BINLOG MONITOR"
-	} else if !s.on("gtid_mode") && p.followsOnly(s) {
+	} else if !s.On("gtid_mode") && p.followsOnly(s) {
 		reads.global += ", REPLICATION CLIENT"
 	}
 	return []account{own, reads}
@@ -72,27 +72,23 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 
 // checkAdministrator returns an error unless the administrator may run each step that a server can
 // need.
-func (p *Plan) checkAdministrator(ctx context.Context, c mysqlctl.Conn, s *server) error {
+func (p *Plan) checkAdministrator(s *server) error {
 	grants, own := []string{"SELECT"}, "CREATE USER"
 	for _, a := range p.accountsOf(s, true) {
-		grants = append(grants, list(a.global)...)
+		grants = append(grants, strings.Split(a.global, ", ")...)
 	}
 	advice := ""
 	if !p.followsOnly(s) {
 		own += ", INSERT" // for INSTALL PLUGIN
-		if s.Version.MariaDB {
+		if s.MariaDB() {
 			own += ", BINLOG ADMIN"
 		}
 		advice = ". If the server cannot grant that, --follow-only creates only the accounts"
 	}
 	slices.Sort(grants)
-	ungrantable, err := c.Ungrantable(ctx, strings.Join(slices.Compact(grants), ", "))
-	if err != nil {
-		return err
-	}
-	missing, err := c.MissingGrants(ctx, own)
-	if missing = append(missing, ungrantable...); err != nil || len(missing) == 0 {
-		return err
+	missing := append(s.Grants.Missing(own), s.Grants.Ungrantable(strings.Join(slices.Compact(grants), ", "))...)
+	if len(missing) == 0 {
+		return nil
 	}
 	return fmt.Errorf("the administrator lacks privileges, or may not grant them. Use another one, or run: "+
 		"GRANT %s ON *.* TO %s WITH GRANT OPTION%s", strings.Join(missing, ", "), s.Account, advice)
@@ -100,16 +96,11 @@ func (p *Plan) checkAdministrator(ctx context.Context, c mysqlctl.Conn, s *serve
 
 // checkSeesAll returns an error if partial revokes hide a database from the administrator. The server
 // could then look empty, and a copy would replace its data.
-func checkSeesAll(ctx context.Context, c mysqlctl.Conn, account string) error {
-	grants, err := c.Query(ctx, "SHOW GRANTS")
-	if err != nil {
-		return err
-	}
+func checkSeesAll(s *server) error {
 	var fixes []string
-	for _, row := range grants.Rows {
-		if m := hidingRevoke.FindSubmatch(row[0]); m != nil && !strings.Contains(systemSchemas, "'"+string(m[1])+"'") {
-			fixes = append(fixes, fmt.Sprintf("GRANT SELECT, EVENT ON `%s`.* TO %s", m[1], account))
-		}
+	for _, schema := range s.Grants.Revoked("SELECT", "EVENT") {
+		fixes = append(fixes,
+			fmt.Sprintf("GRANT SELECT, EVENT ON `%s`.* TO %s", strings.ReplaceAll(schema, "`", "``"), s.Account))
 	}
 	if len(fixes) == 0 {
 		return nil
@@ -118,19 +109,16 @@ func checkSeesAll(ctx context.Context, c mysqlctl.Conn, account string) error {
 		strings.Join(fixes, "; "))
 }
 
-// hidingRevoke matches a partial revoke that can hide tables, routines or events, and its database.
-var hidingRevoke = regexp.MustCompile("^REVOKE [A-Z, ]*(?:SELECT|EVENT)[A-Z, ]* ON [`\"](.+)[`\"]\\.\\* FROM ")
-
 // lookAtAccounts sets s.accounts.
 func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 	for _, a := range p.accountsOf(s, p.source().events) {
 		exists := false
 		err := p.on(ctx, s, func(c mysqlctl.Conn) error {
-			row, err := queryRow(ctx, c, "SELECT 1 FROM mysql.user WHERE user = "+mysqlctl.Literal(a.User))
+			row, err := instance.Row(ctx, c, "SELECT 1 FROM mysql.user WHERE user = "+instance.Literal(a.User))
 			exists = row != nil
 			return err
 		})
-		name := mysqlctl.QuoteAccount(a.User + "@%")
+		name := instance.QuoteAccount(a.User + "@%")
 		if err == nil && exists {
 			name, a, err = p.missingOf(ctx, s, a)
 		}
@@ -146,15 +134,12 @@ func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 // privileges that it lacks.
 func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string, _ account, err error) {
 	err = p.opts.Dial.On(ctx, s.as(a.Login), func(c mysqlctl.Conn) (err error) {
-		if name, err = currentAccount(ctx, c); err != nil {
-			return err
-		}
-		missing, err := c.MissingGrants(ctx, a.global)
-		a.global = strings.Join(missing, ", ")
+		st, err := instance.Need(ctx, c, instance.Privileges)
+		name, a.global = st.Account, strings.Join(st.Grants.Missing(a.global), ", ")
 		if err != nil || a.table == "" {
 			return err
 		}
-		if _, err = c.Query(ctx, "SELECT 1 FROM mysql.user LIMIT 0"); denied(err) {
+		if _, err = c.Query(ctx, "SELECT 1 FROM mysql.user LIMIT 0"); instance.Denied(err) {
 			return nil
 		}
 		a.table = ""
@@ -174,7 +159,7 @@ func (a account) statements(name string, tls bool) []string {
 	if a.global == "" && a.table == "" {
 		return nil
 	}
-	create := "CREATE USER IF NOT EXISTS " + name + " IDENTIFIED BY " + mysqlctl.Literal(a.Password)
+	create := "CREATE USER IF NOT EXISTS " + name + " IDENTIFIED BY " + instance.Literal(a.Password)
 	if tls {
 		create += " REQUIRE SSL"
 	}
@@ -201,19 +186,19 @@ func (p *Plan) planAccounts() {
 	const what = "create the accounts of kingbus"
 	src := p.source()
 	// A commit would hang, or be an errant transaction.
-	logged := (!src.semiSyncOn() || src.clients > 0) && src.channel == nil
+	logged := (!src.SemiSync || src.clients > 0) && src.Channel == nil
 	for _, s := range p.replicas() {
 		// A replica stops at a privilege that its version does not have.
 		logged = logged && p.accountsOf(s, src.events)[0] == p.accountsOf(src, src.events)[0]
 		if len(s.accounts) > 0 && !p.followsOnly(s) {
-			p.addSQL(s, what, s.unlogged(s.accounts...)...)
+			p.addSQL(s, what, s.Unlogged(s.accounts...)...)
 		}
 	}
 	switch {
 	case len(src.accounts) == 0:
 	case logged || p.followsOnly(src):
-		p.addSQL(src, what, src.writing(src.accounts...)...)
+		p.addSQL(src, what, src.Writing(src.accounts...)...)
 	default:
-		p.addSQL(src, what, src.unlogged(src.accounts...)...)
+		p.addSQL(src, what, src.Unlogged(src.accounts...)...)
 	}
 }

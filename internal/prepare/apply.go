@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/input"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 )
@@ -47,7 +48,7 @@ func (p *Plan) Reveal() {
 // hide replaces the passwords in a statement.
 func (p *Plan) hide(statement string) string {
 	for _, l := range []Login{p.opts.Account, p.opts.Reads} {
-		statement = strings.ReplaceAll(statement, " BY "+mysqlctl.Literal(l.Password), " BY '<password>'")
+		statement = strings.ReplaceAll(statement, " BY "+instance.Literal(l.Password), " BY '<password>'")
 	}
 	return statement
 }
@@ -68,8 +69,8 @@ func (p *Plan) addAt(s *server, what string, statements []string, run func(conte
 func (p *Plan) addSQL(s *server, what string, statements ...string) {
 	p.addAt(s, what, statements, func(ctx context.Context, _ Operator) error {
 		err := p.exec(ctx, s, statements...)
-		if err != nil && slices.Contains(statements, allowWrites) {
-			err = errors.Join(err, p.undo(ctx, s, refuseWrites))
+		if err != nil && slices.Contains(statements, instance.AllowWrites) {
+			err = errors.Join(err, p.undo(ctx, s, instance.RefuseWrites))
 		}
 		return err
 	})

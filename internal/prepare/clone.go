@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 )
@@ -24,17 +26,13 @@ func (p *Plan) copies(s *server) bool {
 // whyNoCopy returns why an empty server cannot get a copy of the source, or "".
 func (p *Plan) whyNoCopy(s *server) string {
 	src := p.source()
-	anyPatch := s.Version.AtLeast(8, 0, 37) && src.Version.AtLeast(8, 0, 37)
+	donor := health.Case{State: src.State, Recipient: &s.State, Accepted: p.view.Accepted}
+	refused := health.Judge(donor).With(health.BlocksCopy | health.Doubt)
 	switch {
-	case s.Version.MariaDB:
-		return "MariaDB has no CLONE"
-	case p.opts.NoClone:
+	case p.opts.NoClone && !s.MariaDB():
 		return "--no-clone is given"
-	case s.Version.Major != src.Version.Major || s.Version.Minor != src.Version.Minor ||
-		!anyPatch && s.Version != src.Version:
-		return "CLONE needs the version of the source"
-	case src.uncloned != "":
-		return "CLONE would not copy the rows of " + src.uncloned + ", which is not an InnoDB table"
+	case len(refused) > 0:
+		return refused[0].Text
 	case !p.fits(s):
 		return "it or the source needs other changes first"
 	}
@@ -45,18 +43,18 @@ func (p *Plan) whyNoCopy(s *server) string {
 // restarts read-only, so neither applications nor the source's scheduled events write to the copy.
 func (p *Plan) planCopy(s *server) {
 	src := p.source()
-	before := []string{"SET GLOBAL read_only = ON", allowWrites} // CLONE has to remove the old data
-	if s.semiSyncOn() {
-		before = append(before, s.set(s.semiSyncVariable("enabled"), "OFF"))
+	before := []string{"SET GLOBAL read_only = ON", instance.AllowWrites} // CLONE has to remove the old data
+	if s.SemiSync {
+		before = append(before, s.Set(s.SemiSyncVariable("enabled"), "OFF"))
 	}
-	clone := fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s", mysqlctl.Literal(p.opts.Account.User),
-		mysqlctl.Literal(src.Host), src.Port, mysqlctl.Literal(p.opts.Account.Password))
+	clone := fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s", instance.Literal(p.opts.Account.User),
+		instance.Literal(src.Host), src.Port, instance.Literal(p.opts.Account.Password))
 	if src.tls {
 		clone += " REQUIRE SSL"
 	}
 	copying := []string{
 		"SET PERSIST_ONLY super_read_only = ON, PERSIST_ONLY read_only = ON",
-		"SET GLOBAL clone_valid_donor_list = " + mysqlctl.Literal(src.Address()), clone,
+		"SET GLOBAL clone_valid_donor_list = " + instance.Literal(src.Address()), clone,
 	}
 	what := "it has no tables: REPLACE ITS DATA AND ACCOUNTS with a copy of " + src.Name + ", and restart it"
 	p.addAt(s, what, slices.Concat(before, copying), func(ctx context.Context, op Operator) error {
@@ -95,7 +93,7 @@ func (p *Plan) copy(ctx context.Context, op Operator, s *server, statements []st
 	return await(ctx, op, func(ctx context.Context) error {
 		var status map[string]string
 		err := p.on(ctx, s, func(c mysqlctl.Conn) (err error) {
-			status, err = queryRow(ctx, c, cloneStatus)
+			status, err = instance.Row(ctx, c, cloneStatus)
 			return err
 		})
 		switch {

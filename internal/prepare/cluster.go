@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -51,7 +53,7 @@ func (p *Plan) planFollow() {
 			run: func(ctx context.Context, op Operator) error { return await(ctx, op, p.opts.Cluster.Start) },
 		})
 	}
-	if !p.view.Connected && src.on("log_bin") {
+	if !p.view.Connected && src.On("log_bin") {
 		p.addWait("wait until kingbus follows "+src.Name, func(ctx context.Context) error {
 			_, err := p.connected(ctx)
 			return err
@@ -75,7 +77,7 @@ const closeBehind = time.Second
 func (p *Plan) catchUp(ctx context.Context, op Operator) error {
 	const rounds = 5 // a kingbus that is still further behind then is as fast as it gets
 	for range rounds {
-		var st mysqlctl.State
+		var st instance.State
 		err := p.on(ctx, p.source(), func(c mysqlctl.Conn) (err error) {
 			st, err = c.State(ctx)
 			return err
@@ -100,11 +102,11 @@ func (p *Plan) catchUp(ctx context.Context, op Operator) error {
 
 // planAdd makes a server a managed one.
 func (p *Plan) planAdd(s *server) {
-	if s.managed || !s.manageable() {
+	if s.managed || !s.Manageable() {
 		return
 	}
 	what := "manage " + s.Name
-	if s == p.source() && !p.followsOnly(s) && !s.Version.MariaDB {
+	if s == p.source() && !p.followsOnly(s) && !s.MariaDB() {
 		what += ": after each restart, it is read-only until kingbus follows it again"
 	}
 	p.add(Step{
@@ -130,10 +132,9 @@ func (p *Plan) planAdd(s *server) {
 // fits reports whether a server could be a replica of kingbus that can take over.
 func (p *Plan) fits(s *server) bool {
 	lacks := p.lacksOf(s)
-	return p.controls(s) && (s.Version.MariaDB || s.persists() && (p.changesGTIDs() || !hasLack(lacks, "gtid_mode"))) &&
-		!hasLack(
-			lacks,
-			"other_version",
+	return p.controls(s) && (s.MariaDB() || s.Persists() && (p.changesGTIDs() || !lacks.Contains("gtid_mode"))) &&
+		!lacks.Contains(
+			health.OtherVersion, "other_flavour",
 			"performance_schema",
 			"other_channel",
 			"replication_filter",
@@ -145,25 +146,24 @@ func (p *Plan) fits(s *server) bool {
 func (p *Plan) attaches(s *server) bool {
 	src := p.source()
 	switch {
-	case s.empty || !p.fits(s) || s.channel["Last_SQL_Error"] != "":
+	case s.empty || !p.fits(s) || s.Channel["Last_SQL_Error"] != "":
 		return false
-	case s.channel == nil: // a copy of the source that no application writes to
-		executed := src.state.Executed
-		return s.state.ReadOnly && s.state.Lacks(executed).Count() < executed.Count()
+	case s.Channel == nil: // a copy of the source that no application writes to
+		executed := src.Executed
+		return s.ReadOnly && s.Lacks(executed).Count() < executed.Count()
 	case p.upstream(s) != nil: // the commits of the source may wait for this replica
-		_, replica, _ := src.semiSyncWords()
-		count := src.variables[src.semiSyncVariable("wait_for_"+replica+"_count")]
-		return !src.semiSyncOn() || (count == "" || count == "1") && refusesAcknowledgements(p.view) == nil
+		count := src.Variables[src.SemiSyncVariable("wait_for_replica_count")]
+		return !src.SemiSync || (count == "" || count == "1") && refusesAcknowledgements(p.view) == nil
 	}
-	return !s.replicates() && strings.HasPrefix(s.channel["Source_User"], "kingbus-") // an interrupted rejoin
+	return !s.Replicating && strings.HasPrefix(s.Channel["Source_User"], "kingbus-") // an interrupted rejoin
 }
 
 // planAttach makes a server with data a replica of kingbus.
 func (p *Plan) planAttach(s *server) {
 	if !p.attaches(s) {
-		if p.controls(s) && s.managed && s.replicates() && s.on("read_only") &&
-			s.variables["super_read_only"] == "OFF" {
-			p.addSQL(s, "make it read-only again after an interrupted step", refuseWrites)
+		if p.controls(s) && s.managed && s.Replicating && s.On("read_only") &&
+			s.Variables["super_read_only"] == "OFF" {
+			p.addSQL(s, "make it read-only again after an interrupted step", instance.RefuseWrites)
 		}
 		if p.upstream(s) != nil && !p.followsOnly(s) {
 			p.warn("%s goes on replicating from %s. %s moves it to kingbus", s.Name, p.upstream(s).Name,
@@ -175,7 +175,7 @@ func (p *Plan) planAttach(s *server) {
 		p.planRejoin(s, nil)
 		return
 	}
-	if p.source().semiSyncOn() {
+	if p.source().SemiSync {
 		p.planAcknowledging()
 	}
 	p.planRejoin(s, []string{"STOP REPLICA"}) // kingbus refuses a server that is ahead of it

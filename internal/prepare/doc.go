@@ -1,6 +1,6 @@
 // Package prepare finds out what MySQL and MariaDB servers lack for kingbus, and removes it.
 //
-// Inspect reads the Facts of one server, and changes nothing. Facts.Lacks judges them without I/O.
+// Package instance reads each server, and package health judges it.
 // NewPlan looks at a source, its replicas and the cluster, and returns the steps that are missing.
 // Plan.Apply runs them.
 //

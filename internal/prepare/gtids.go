@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 )
 
@@ -17,8 +18,8 @@ import (
 
 // changesGTIDs reports whether the plan turns GTIDs on.
 func (p *Plan) changesGTIDs() bool {
-	possible := !slices.ContainsFunc(p.servers, func(s *server) bool { return s.Version.MariaDB || !p.controls(s) })
-	return possible && slices.ContainsFunc(p.servers, func(s *server) bool { return s.needs(gtidOn) })
+	possible := !slices.ContainsFunc(p.servers, func(s *server) bool { return s.MariaDB() || !p.controls(s) })
+	return possible && slices.ContainsFunc(p.servers, func(s *server) bool { return s.Needs(instance.GTIDOn) })
 }
 
 // checkReplication refuses to turn GTIDs on if that could stop a replica.
@@ -29,15 +30,15 @@ func (p *Plan) checkReplication(ctx context.Context, view View) error {
 	}
 	var strangers []string
 	for _, s := range p.servers {
-		if !s.needs(gtidOn) {
+		if !s.Needs(instance.GTIDOn) {
 			continue
 		}
-		ofKingbus := slices.ContainsFunc(clients, func(c Client) bool { return c.UUID == s.variables["server_uuid"] })
+		ofKingbus := slices.ContainsFunc(clients, func(c Client) bool { return c.UUID == s.Variables["server_uuid"] })
 		switch {
-		case s.channel != nil && !s.replicates():
+		case s.Channel != nil && !s.Replicating:
 			return fmt.Errorf("%s has to apply all transactions before it gets GTIDs, but its replication is "+
 				"stopped: run START REPLICA there", s.Name)
-		case len(s.channels) > 0 || s.channel != nil && p.upstream(s) == nil && !ofKingbus:
+		case len(s.Others) > 0 || s.Channel != nil && p.upstream(s) == nil && !ofKingbus:
 			return fmt.Errorf("%s replicates from a server that this command does not know. All servers must get "+
 				"GTIDs together: name its source, too", s.Name)
 		}
@@ -48,7 +49,7 @@ func (p *Plan) checkReplication(ctx context.Context, view View) error {
 		strangers = append(strangers, found...)
 	}
 	for _, c := range clients {
-		if p.source().needs(gtidOn) && p.named(c.UUID) == nil && !slices.Contains(p.opts.IgnoreClients, c.User) {
+		if p.source().Needs(instance.GTIDOn) && p.named(c.UUID) == nil && !slices.Contains(p.opts.IgnoreClients, c.User) {
 			strangers = append(strangers, c.User+" from "+c.Address+" at kingbus")
 		}
 	}
@@ -63,7 +64,7 @@ func (p *Plan) checkReplication(ctx context.Context, view View) error {
 // named returns the server of the plan that has a server_uuid, or nil.
 func (p *Plan) named(uuid string) *server {
 	for _, s := range p.servers {
-		if s.variables["server_uuid"] == uuid {
+		if s.Variables["server_uuid"] == uuid {
 			return s
 		}
 	}
@@ -74,18 +75,18 @@ func (p *Plan) named(uuid string) *server {
 // server does not show which connection belongs to which replica.
 func (p *Plan) strangersAt(ctx context.Context, s *server, view View) (clients []string, err error) {
 	err = p.on(ctx, s, func(c mysqlctl.Conn) error {
-		dumps, err := query(ctx, c, "SELECT user AS user, host AS host "+fromDumps+" ORDER BY id")
+		dumps, err := instance.Rows(ctx, c, "SELECT user AS user, host AS host "+fromDumps+" ORDER BY id")
 		if err != nil {
 			return err
 		}
-		replicas, err := query(ctx, c, "SHOW REPLICAS")
+		replicas, err := instance.Rows(ctx, c, "SHOW REPLICAS")
 		own := slices.ContainsFunc(
 			dumps,
 			func(dump map[string]string) bool { return dump["user"] == p.opts.Account.User },
 		)
 		known := 0
 		for _, replica := range replicas {
-			if named := p.named(replica["Replica_UUID"]); named != nil && !p.ignores(named.channel["Source_User"]) {
+			if named := p.named(replica["Replica_UUID"]); named != nil && !p.ignores(named.Channel["Source_User"]) {
 				known++
 			} else if replica["Replica_UUID"] == view.UUID && !own { // kingbus follows with another account
 				known++
@@ -113,14 +114,14 @@ func (p *Plan) ignores(user string) bool {
 // that have transactions without them.
 func (p *Plan) findStart(ctx context.Context) error {
 	src := p.source()
-	if p.view.Source != "" || !p.view.Executed.IsEmpty() || !src.on("gtid_mode") || !src.on("log_bin") {
+	if p.view.Source != "" || !p.view.Executed.IsEmpty() || !src.On("gtid_mode") || !src.On("log_bin") {
 		return nil
 	}
 	return p.on(ctx, src, func(c mysqlctl.Conn) error {
-		files, err := query(ctx, c, "SHOW BINARY LOGS")
+		files, err := instance.Rows(ctx, c, "SHOW BINARY LOGS")
 		for _, file := range files {
 			// The first transaction comes after the format and the previous GTIDs.
-			first, err := queryRow(ctx, c, "SHOW BINLOG EVENTS IN "+mysqlctl.Literal(file["Log_name"])+" LIMIT 2, 1")
+			first, err := instance.Row(ctx, c, "SHOW BINLOG EVENTS IN "+instance.Literal(file["Log_name"])+" LIMIT 2, 1")
 			if first["Event_type"] == "Anonymous_Gtid" {
 				p.start = "current"
 			}
@@ -133,19 +134,19 @@ func (p *Plan) findStart(ctx context.Context) error {
 }
 
 func (p *Plan) planGTIDs() {
-	p.planStage(gtidWarn, "log each statement that GTIDs forbid")
-	if slices.ContainsFunc(p.servers, func(s *server) bool { return s.needs(gtidEnforce) && p.takesWrites(s) }) {
+	p.planStage(instance.GTIDWarn, "log each statement that GTIDs forbid")
+	if slices.ContainsFunc(p.servers, func(s *server) bool { return s.Needs(instance.GTIDEnforce) && p.takesWrites(s) }) {
 		p.add(Step{
 			What: "STOP until the applications have run all their kinds of statements, and the error logs have no " +
 				"\"Statement violates GTID consistency\"",
 			run: p.confirmGTIDs,
 		})
 	}
-	p.planStage(gtidEnforce, "refuse statements that GTIDs forbid")
-	p.planStage(gtidOffPermissive, "accept transactions with GTIDs")
-	p.planStage(gtidOnPermissive, "give each new transaction a GTID")
+	p.planStage(instance.GTIDEnforce, "refuse statements that GTIDs forbid")
+	p.planStage(instance.GTIDOffPermissive, "accept transactions with GTIDs")
+	p.planStage(instance.GTIDOnPermissive, "give each new transaction a GTID")
 	src := p.source()
-	if src.needs(gtidOn) {
+	if src.Needs(instance.GTIDOn) {
 		p.planNoAnonymous(src)
 		// Replicas apply in order. So one that has this transaction also has all those without a
 		// GTID.
@@ -153,17 +154,17 @@ func (p *Plan) planGTIDs() {
 		p.add(Step{What: "wait until kingbus and all replicas have the gtid_executed of " + src.Name, run: p.drain})
 	}
 	for _, s := range p.replicas() {
-		if s.needs(gtidOn) && !s.empty {
+		if s.Needs(instance.GTIDOn) && !s.empty {
 			p.planNoAnonymous(s)
 		}
 	}
-	p.planStage(gtidOn, "require GTIDs")
+	p.planStage(instance.GTIDOn, "require GTIDs")
 }
 
-func (p *Plan) planStage(stage gtidStage, what string) {
+func (p *Plan) planStage(stage instance.Stage, what string) {
 	for _, s := range p.servers {
-		if s.needs(stage) {
-			p.addSQL(s, what, s.set(stage.variable, stage.value))
+		if s.Needs(stage) {
+			p.addSQL(s, what, s.Set(stage.Variable, stage.Value))
 		}
 	}
 }
@@ -171,7 +172,7 @@ func (p *Plan) planStage(stage gtidStage, what string) {
 // takesWrites reports whether applications may write to a server. A server without data has none, and
 // those of a replica write at the source.
 func (p *Plan) takesWrites(s *server) bool {
-	return !s.empty && (s == p.source() || s.channel == nil && !s.on("read_only"))
+	return !s.empty && (s == p.source() || s.Channel == nil && !s.On("read_only"))
 }
 
 // confirmGTIDs is the stop at WARN. It can take days, so it checks the replicas again.
@@ -196,7 +197,7 @@ func (p *Plan) confirmGTIDs(ctx context.Context, op Operator) error {
 // checkViolations returns an error if the log of a server shows a statement that GTIDs forbid,
 // since enforce_gtid_consistency was last set.
 func checkViolations(ctx context.Context, c mysqlctl.Conn, s *server) error {
-	row, err := queryRow(ctx, c, `SELECT logged AS logged, data AS data FROM performance_schema.error_log
+	row, err := instance.Row(ctx, c, `SELECT logged AS logged, data AS data FROM performance_schema.error_log
 		WHERE data LIKE '%violates GTID consistency%' AND logged >= COALESCE((SELECT set_time
 			FROM performance_schema.variables_info WHERE variable_name = 'enforce_gtid_consistency'), 0)
 		ORDER BY logged DESC LIMIT 1`)
@@ -205,7 +206,7 @@ func checkViolations(ctx context.Context, c mysqlctl.Conn, s *server) error {
 	}
 	return fmt.Errorf("GTIDs would refuse a statement that ran at %s: %s Change the application. Then run %s "+
 		"there, which begins the observation again", row["logged"], row["data"],
-		s.set(gtidWarn.variable, gtidWarn.value))
+		s.Set(instance.GTIDWarn.Variable, instance.GTIDWarn.Value))
 }
 
 // planNoAnonymous waits until a server has no open transaction without a GTID.
@@ -214,7 +215,7 @@ func (p *Plan) planNoAnonymous(s *server) {
 	p.addAt(s, "wait until this count is 0", []string{show}, func(ctx context.Context, op Operator) error {
 		return await(ctx, op, func(ctx context.Context) error {
 			return p.on(ctx, s, func(c mysqlctl.Conn) error {
-				row, err := queryRow(ctx, c, show)
+				row, err := instance.Row(ctx, c, show)
 				if err == nil && row["Value"] != "0" {
 					err = busyError(row["Value"] + " transactions without a GTID are still open")
 				}
@@ -235,7 +236,7 @@ func (p *Plan) drain(ctx context.Context, op Operator) error {
 		err = p.catchUp(ctx, op)
 	}
 	for _, s := range p.replicas() {
-		if err == nil && s.channel != nil {
+		if err == nil && s.Channel != nil {
 			err = await(ctx, op, func(ctx context.Context) error { return p.hasApplied(ctx, s, executed) })
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"kingbus/internal/health"
-	"kingbus/internal/mysqlctl"
 	"kingbus/internal/semisync"
 )
 
@@ -45,8 +44,7 @@ type Step struct {
 
 // Left is a lack that an operator has to remove.
 type Left struct {
-	Server string `json:"server"`
-	Lack
+	health.Finding
 	// Restart means that Config takes effect only after a restart.
 	Restart bool `json:"restart,omitempty"`
 }
@@ -133,31 +131,25 @@ func (p *Plan) warn(format string, args ...any) {
 
 // controls reports whether the plan changes the replication of a server.
 func (p *Plan) controls(s *server) bool {
-	return !p.followsOnly(s) && !p.followsOnly(p.source()) && p.source().on("log_bin") && !p.awaitsKey()
+	return !p.followsOnly(s) && !p.followsOnly(p.source()) && p.source().On("log_bin") && !p.awaitsKey()
 }
 
 // awaitsKey reports whether the cluster must not begin to follow the source, because the
 // source has no key that the cluster could remember across a restart.
 func (p *Plan) awaitsKey() bool {
-	return p.opts.Pinned && p.source().lacksCertificate() && !p.view.Connected
+	return p.opts.Pinned && p.source().LacksCertificate() && !p.view.Connected
 }
 
-// lacksOf returns what a server lacks in its role.
-func (p *Plan) lacksOf(s *server) []Lack {
-	if s == p.source() {
-		return s.Lacks(Role{Pinned: p.opts.Pinned})
-	}
-	lacks := s.Lacks(Role{Source: p.source().Facts, Pinned: p.opts.Pinned})
-	for _, other := range p.servers[1:slices.Index(p.servers, s)] {
-		if other.variables["server_id"] == s.variables["server_id"] && !hasLack(lacks, "server_id") {
-			lacks = append(lacks, s.serverIDLack(other.Name))
+// lacksOf returns the findings of a server in its role.
+func (p *Plan) lacksOf(s *server) health.Findings {
+	c := health.Case{State: s.State, Name: s.Name, Pinned: p.opts.Pinned, Accepted: p.view.Accepted}
+	for _, other := range p.servers[:slices.Index(p.servers, s)] {
+		c.Source = &p.source().State
+		if other.Variables["server_id"] == s.Variables["server_id"] {
+			c.Twin = other.Name
 		}
 	}
-	return lacks
-}
-
-func hasLack(lacks []Lack, ids ...string) bool {
-	return slices.ContainsFunc(lacks, func(l Lack) bool { return slices.Contains(ids, l.ID) })
+	return health.Judge(c).Open()
 }
 
 // phase says which steps remove a lack.
@@ -172,25 +164,25 @@ const (
 )
 
 // phaseOf returns which steps remove a lack of a server.
-func (p *Plan) phaseOf(s *server, l Lack) phase {
+func (p *Plan) phaseOf(s *server, l health.Finding) phase {
 	var when phase
 	possible := !p.followsOnly(s) && !l.Unknown
 	switch l.ID {
-	case idSemiSyncPlugin, "sync_binlog", "innodb_flush_log_at_trx_commit", "binlog_error_action":
-		when, possible = withSettings, possible && (!p.opts.NoSemiSync || s != p.source() && p.source().semiSyncOn())
+	case health.SemiSyncPlugin, "sync_binlog", "innodb_flush_log_at_trx_commit", "binlog_error_action":
+		when, possible = withSettings, possible && (!p.opts.NoSemiSync || s != p.source() && p.source().SemiSync)
 	case "server_id", "semi_sync_at_replica":
 		when = withSettings
 	case "gtid_mode":
 		when, possible = withGTIDs, p.changesGTIDs()
 	case "replication":
 		when, possible = withAttach, p.attaches(s) || p.copies(s)
-	case idSemiSync, idSemiSyncCount, "rpl_semi_sync_source_timeout", "rpl_semi_sync_source_wait_no_replica",
+	case health.SemiSyncOff, health.SemiSyncCount, "rpl_semi_sync_source_timeout", "rpl_semi_sync_source_wait_no_replica",
 		"rpl_semi_sync_source_wait_point":
 		when, possible = withSemiSync, p.controls(s) && !p.opts.NoSemiSync && refusesAcknowledgements(p.view) == nil
-	default:
+	case "binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options":
 		// The binlog of a replica may change like that of its source. The format of the source is
 		// the operator's decision, because it concerns applications and other replicas.
-		if slices.Contains(mysqlctl.RowVariables, l.ID) && slices.Contains(l.Goals, health.Failover) {
+		if l.Has(health.BlocksSwitchover) {
 			when = withSettings
 		}
 	}
@@ -207,9 +199,9 @@ func (p *Plan) planSettings(s *server) {
 			p.addSQL(s, "fix: "+l.Text, l.SQL...)
 		}
 	}
-	if !p.followsOnly(s) && !s.Version.MariaDB && !s.clone && !p.opts.NoClone {
+	if !p.followsOnly(s) && !s.MariaDB() && !s.clone && !p.opts.NoClone {
 		p.addSQL(s, "install the CLONE plugin, which copies and rebuilds servers",
-			s.writing("INSTALL PLUGIN clone SONAME 'mysql_clone.so'")...)
+			s.Writing("INSTALL PLUGIN clone SONAME 'mysql_clone.so'")...)
 	}
 }
 
@@ -222,13 +214,16 @@ func (p *Plan) planLeft(s *server) {
 			continue
 		case p.phaseOf(s, l) != byOperator:
 			l.Text, l.SQL, l.Next = "it loses "+strings.Join(l.Config, " and ")+" when it restarts", nil, ""
+		case !l.Has(health.Lacking):
+			p.warn("%s: %s", s.Name, l.Line())
+			continue
 		case l.ID == "replication" && s.empty:
 			l.Text = "it is empty, and gets no copy: " + p.whyNoCopy(s)
 			l.Next = "copy the data to it: see docs/prepare.md"
-		case l.ID == "replication" && s.channel == nil && !p.followsOnly(s):
+		case l.ID == "replication" && s.Channel == nil && !p.followsOnly(s):
 			l.Next = "if it has a copy of the data of " + p.Source + ", run " + command("server", "rejoin", s.Name)
 		}
-		p.Left = append(p.Left, Left{s.Name, l, restart})
+		p.Left = append(p.Left, Left{l, restart})
 	}
 }
 

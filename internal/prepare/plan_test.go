@@ -1,25 +1,38 @@
 package prepare
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 
+	"go.uber.org/goleak"
+
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/semisync"
+	"kingbus/test/kit/instancetest"
+	"kingbus/test/kit/mysqltest"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
 // pair returns a plan without steps for a source with semi-sync, and a replica that follows it
 // directly.
 func pair() *Plan {
-	of := func(name string, variables map[string]string) *server {
-		variables["server_uuid"], variables["server_id"] = name, name
+	of := func(name string, fake *instancetest.Server) *server {
+		st, err := instance.Read(context.Background(), fake, health.Parts)
+		if err != nil {
+			panic(err)
+		}
 		return &server{
-			Server: mysqlctl.Server{Name: name, Host: name, Port: 3306}, Facts: good().with(variables),
-			clone: true, managed: true, clients: 1,
+			Server: mysqlctl.Server{Name: name, Host: name, Port: 3306}, State: st, clone: true, managed: true, clients: 1,
 		}
 	}
-	db1, db2 := of("db1", map[string]string{}), of("db2", map[string]string{"rpl_semi_sync_source_enabled": "OFF"})
-	db2.channel = map[string]string{"Source_UUID": "db1", "Replica_IO_Running": "Yes", "Replica_SQL_Running": "Yes"}
+	replica := instancetest.MySQL("db2").Set("rpl_semi_sync_source_enabled=OFF")
+	replica.Replicate("db1", 3306, true)["Source_UUID"] = "db1"
+	db1, db2 := of("db1", instancetest.MySQL("db1")), of("db2", replica)
 	view := View{Source: "db1:3306", Connected: true, Voters: 3}
 	view.SemiSync.State = semisync.StateWaiting
 	return &Plan{servers: []*server{db1, db2}, view: view, opts: Options{Account: Login{"kingbus", "it's secret"}}}
@@ -28,7 +41,7 @@ func pair() *Plan {
 // TestPlan has the cases in which a wrong step would hang commits, or destroy data.
 func TestPlan(t *testing.T) {
 	const moves, copies = "STOP REPLICA", "CLONE INSTANCE"
-	empty := func(p *Plan) { p.servers[1].empty, p.servers[1].channel = true, nil }
+	empty := func(p *Plan) { p.servers[1].empty, p.servers[1].Channel = true, nil }
 	for name, c := range map[string]struct {
 		change func(p *Plan)
 		want   []string // in this order
@@ -41,14 +54,14 @@ func TestPlan(t *testing.T) {
 			func(p *Plan) { p.view.SemiSync.State = semisync.StateAside }, []string{"goes on replicating"}, moves,
 		},
 		"the source waits for two replicas": {
-			func(p *Plan) { p.source().variables[idSemiSyncCount] = "2" }, []string{"goes on replicating"}, moves,
+			func(p *Plan) { p.source().Variables[health.SemiSyncCount] = "2" }, []string{"goes on replicating"}, moves,
 		},
 		"kingbus sends no acknowledgements": {func(p *Plan) {
-			p.source().variables[idSemiSync], p.view.SemiSync.Mode = "OFF", semisync.ModeOff
-		}, []string{"semi-sync stays as it is"}, idSemiSync},
+			p.source().SemiSync, p.view.SemiSync.Mode = false, semisync.ModeOff
+		}, []string{"semi-sync stays as it is"}, health.SemiSyncOff},
 		"the replica leaves before semi-sync begins": {
-			func(p *Plan) { p.source().variables[idSemiSync] = "OFF" },
-			[]string{moves, "caught up", idSemiSync}, copies,
+			func(p *Plan) { p.source().SemiSync = false },
+			[]string{moves, "caught up", health.SemiSyncOff}, copies,
 		},
 		"commits wait, so an account must not be logged": {func(p *Plan) {
 			p.source().clients = 0
@@ -56,23 +69,23 @@ func TestPlan(t *testing.T) {
 		}, []string{"sql_log_bin = 0", "CREATE USER", "<password>"}, "s secret"},
 		"a temporary key must not be pinned": {func(p *Plan) {
 			p.opts.Pinned, p.view = true, View{}
-			p.source().Version.MariaDB, p.source().variables["have_ssl"] = true, "YES"
+			p.source().Version, p.source().Variables["have_ssl"] = "11.8.9-MariaDB", "YES"
 		}, []string{"make db1 the source"}, "start replication"},
 		"a source without TLS cannot be pinned": {func(p *Plan) {
 			p.opts.Pinned, p.view = true, View{}
-			p.source().Version.MariaDB, p.source().variables["have_ssl"] = true, "DISABLED"
+			p.source().Version, p.source().Variables["have_ssl"] = "11.8.9-MariaDB", "DISABLED"
 		}, []string{"make db1 the source"}, "wait until kingbus follows"},
 		"a server with applications of its own gets GTIDs": {func(p *Plan) {
 			s := p.servers[1]
-			s.channel, s.variables["gtid_mode"], s.variables["enforce_gtid_consistency"] = nil, "OFF", "OFF"
+			s.Channel, s.Variables["gtid_mode"], s.Variables["enforce_gtid_consistency"] = nil, "OFF", "OFF"
 		}, []string{"= WARN", "STOP until", "enforce_gtid_consistency = ON"}, copies},
 		"an empty server":          {empty, []string{"PERSIST_ONLY", copies, "<password>"}, "s secret"},
 		"--no-clone":               {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
 		"another patch of 8.0":     {func(p *Plan) { empty(p); older(p) }, nil, copies},
-		"a server with other data": {func(p *Plan) { p.servers[1].channel = nil }, nil, "db2"},
-		"a delayed replica":        {func(p *Plan) { p.servers[1].channel["SQL_Delay"] = "60" }, nil, moves},
+		"a server with other data": {func(p *Plan) { p.servers[1].Channel = nil }, nil, "db2"},
+		"a delayed replica":        {func(p *Plan) { p.servers[1].Channel["SQL_Delay"] = "60" }, nil, moves},
 		"a member of a MySQL group": {
-			func(p *Plan) { p.servers[1].variables["group_replication_group_name"] = "g" }, nil, "db2",
+			func(p *Plan) { p.servers[1].Variables["group_replication_group_name"] = "g" }, nil, "db2",
 		},
 	} {
 		p := pair()
@@ -98,6 +111,6 @@ func TestPlan(t *testing.T) {
 // older gives the servers two versions between which CLONE does not work.
 func older(p *Plan) {
 	for i, s := range p.servers {
-		s.Version.Minor, s.Version.Patch = 0, 33+i
+		s.Version = fmt.Sprint("8.0.", 33+i)
 	}
 }

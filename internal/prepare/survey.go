@@ -9,8 +9,10 @@ import (
 	"strconv"
 	"strings"
 
+	"kingbus/internal/health"
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/semisync"
@@ -31,7 +33,7 @@ type Options struct {
 	Reads Login
 	// Plaintext means that the nodes do not use TLS towards the source.
 	Plaintext bool
-	// Pinned is that of Role.
+	// Pinned is that of health.Case.
 	Pinned bool
 	// FollowOnly changes nothing at the servers except the accounts. A managed service implies it.
 	FollowOnly          bool
@@ -70,6 +72,7 @@ type View struct {
 	// SemiSync is that of the leader.
 	SemiSync semisync.Status
 	Voters   int
+	Accepted health.Accepted
 }
 
 // Client is a client that reads the binlog from a node.
@@ -78,15 +81,12 @@ type Client struct{ User, Address, UUID string }
 // server is a server of a plan. Its login is that of the administrator.
 type server struct {
 	mysqlctl.Server
-	*Facts
-	state mysqlctl.State // zero if kingbus cannot manage this version
+	instance.State
 	// tls means that the connection has TLS. empty means that the server has no data, and no part
 	// in replication.
 	tls, empty, events bool
 	// clone means that the CLONE plugin is active.
 	clone bool
-	// uncloned is a table whose rows CLONE would not copy, or "".
-	uncloned string
 	// clients is the number of its semi-sync replicas.
 	clients int
 	// managed means that the cluster manages it.
@@ -114,7 +114,7 @@ func (p *Plan) survey(ctx context.Context, managed []mysqlctl.Server) error {
 	for _, s := range p.servers {
 		for _, m := range managed {
 			// Two MariaDB servers can have the same server_id.
-			if m.Address() == s.Address() || !s.Version.MariaDB && m.UUID == s.variables["server_uuid"] {
+			if m.Address() == s.Address() || !s.MariaDB() && m.UUID == s.Variables["server_uuid"] {
 				s.Name, s.managed = m.Name, true
 			}
 		}
@@ -128,7 +128,7 @@ func (p *Plan) survey(ctx context.Context, managed []mysqlctl.Server) error {
 }
 
 func (p *Plan) indexOf(s *server) int {
-	return slices.IndexFunc(p.servers, func(other *server) bool { return other.identity() == s.identity() })
+	return slices.IndexFunc(p.servers, func(other *server) bool { return other.Identity() == s.Identity() })
 }
 
 // findSource moves the source of the cluster to the front, and adds it if it was not named.
@@ -169,10 +169,10 @@ func (p *Plan) look(ctx context.Context, target mysqlctl.Server) (*server, error
 	}
 	s := &server{Server: target}
 	err := p.opts.Dial.On(ctx, target, func(c mysqlctl.Conn) (err error) {
-		if s.Facts, err = Inspect(ctx, c); err != nil {
+		if s.State, err = instance.Read(ctx, c, health.Parts|instance.Tables); err != nil {
 			return err
 		}
-		if err := p.checkAdministrator(ctx, c, s); err != nil {
+		if err := p.checkAdministrator(s); err != nil {
 			return err
 		}
 		return p.lookCloser(ctx, c, s)
@@ -185,12 +185,11 @@ func (p *Plan) look(ctx context.Context, target mysqlctl.Server) (*server, error
 
 // followsOnly reports whether kingbus cannot change the role of a server, or should not.
 func (p *Plan) followsOnly(s *server) bool {
-	member := s.on("wsrep_on") || s.variables["group_replication_group_name"] != "" // its group decides its role
-	return p.opts.FollowOnly || s.Service != "" || !s.manageable() || member
+	return p.opts.FollowOnly || s.Service() != "" || !s.Manageable() || s.Grouped()
 }
 
 func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error {
-	rows, err := query(ctx, c, "SHOW STATUS WHERE Variable_name IN ('Ssl_cipher', '"+s.semiSyncVariable("clients")+"')")
+	rows, err := instance.Rows(ctx, c, "SHOW STATUS WHERE Variable_name IN ('Ssl_cipher', '"+s.SemiSyncVariable("clients")+"')")
 	if err != nil {
 		return err
 	}
@@ -204,39 +203,24 @@ func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error
 	if p.followsOnly(s) {
 		return nil
 	}
-	if err := checkSeesAll(ctx, c, s.Account); err != nil {
+	if err := checkSeesAll(s); err != nil {
 		return err
 	}
-	if s.state, err = c.State(ctx); err != nil {
-		return err
-	}
-	event, err := queryRow(ctx, c, "SELECT 1 FROM information_schema.events LIMIT 1")
+	event, err := instance.Row(ctx, c, "SELECT 1 FROM information_schema.events LIMIT 1")
 	if err != nil {
 		return err
 	}
 	s.events = event != nil
-	if _, s.clone = s.variables["clone_valid_donor_list"]; s.clone {
-		status, err := queryRow(ctx, c, cloneStatus)
+	if _, s.clone = s.Variables["clone_valid_donor_list"]; s.clone {
+		status, err := instance.Row(ctx, c, cloneStatus)
 		if err != nil || status["state"] == cloneRunning {
 			return cmp.Or(err, errors.New("it is getting a copy of another server. Run this command again when it "+
 				"has restarted after the copy"))
 		}
 	}
-	table, err := queryRow(
-		ctx,
-		c,
-		"SELECT CONCAT(table_schema, '.', table_name) AS name FROM information_schema.tables "+
-			"WHERE engine NOT IN ('InnoDB', 'MEMORY', 'BLACKHOLE') AND table_schema NOT IN "+systemSchemas+" LIMIT 1",
-	)
-	if err != nil {
-		return err
-	}
-	s.uncloned = table["name"]
 	s.empty, err = isEmpty(ctx, c)
 	return err
 }
-
-const systemSchemas = "('mysql', 'sys', 'information_schema', 'performance_schema')"
 
 // isEmpty reports whether a server has no data of users, and no part in replication.
 func isEmpty(ctx context.Context, c mysqlctl.Conn) (bool, error) {
@@ -245,10 +229,10 @@ func isEmpty(ctx context.Context, c mysqlctl.Conn) (bool, error) {
 		exists = append(
 			exists,
 			fmt.Sprintf("EXISTS (SELECT 1 FROM information_schema.%ss WHERE %[1]s_schema NOT IN %s)",
-				table, systemSchemas),
+				table, instance.SystemSchemas),
 		)
 	}
-	row, err := queryRow(ctx, c, "SELECT "+strings.Join(exists, " OR ")+" OR EXISTS (SELECT 1 "+fromDumps+") AS used")
+	row, err := instance.Row(ctx, c, "SELECT "+strings.Join(exists, " OR ")+" OR EXISTS (SELECT 1 "+fromDumps+") AS used")
 	if err != nil {
 		return false, err
 	}
@@ -262,12 +246,12 @@ const fromDumps = "FROM information_schema.processlist WHERE command LIKE 'Binlo
 // upstream returns the named server from which s replicates, or nil.
 func (p *Plan) upstream(s *server) *server {
 	for _, other := range p.servers {
-		id, has := other.variables["server_uuid"], s.channel["Source_UUID"]
-		if s.Version.MariaDB {
-			id, has = other.variables["server_id"], s.channel["Source_Server_Id"]
+		id, has := other.Variables["server_uuid"], s.Channel["Source_UUID"]
+		if s.MariaDB() {
+			id, has = other.Variables["server_id"], s.Channel["Source_Server_Id"]
 		}
 		// A MariaDB forgets the id of its source when it restarts.
-		address := s.channel["Source_Host"] == other.Host && s.channel["Source_Port"] == strconv.Itoa(int(other.Port))
+		address := s.Channel["Source_Host"] == other.Host && s.Channel["Source_Port"] == strconv.Itoa(int(other.Port))
 		if other != s && (has == id || address) {
 			return other
 		}
@@ -290,7 +274,7 @@ func (p *Plan) checkSource() error {
 			return fmt.Errorf("%s is empty, and %s is not: %s", src.Name, s.Name, advice)
 		}
 	}
-	if src.on("super_read_only") && src.channel == nil {
+	if src.On("super_read_only") && src.Channel == nil {
 		return fmt.Errorf("%s is read-only: %s, or run SET GLOBAL read_only = OFF there", src.Name, advice)
 	}
 	return nil
@@ -316,17 +300,17 @@ func (p *Plan) warnOfOtherCluster(ctx context.Context) error {
 // but there the name has the server id with which the link has registered as a replica.
 func hasLink(ctx context.Context, c mysqlctl.Conn) (bool, error) {
 	if !c.MariaDB() {
-		lock, err := queryRow(ctx, c, "SELECT 1 FROM performance_schema.metadata_locks "+
+		lock, err := instance.Row(ctx, c, "SELECT 1 FROM performance_schema.metadata_locks "+
 			"WHERE object_type = 'USER LEVEL LOCK' AND object_name LIKE 'kingbus.%' LIMIT 1")
 		return lock != nil, err
 	}
-	replicas, err := query(ctx, c, "SHOW SLAVE HOSTS")
-	if denied(err) { // a warning is not worth another privilege
+	replicas, err := instance.Rows(ctx, c, "SHOW SLAVE HOSTS")
+	if instance.Denied(err) { // a warning is not worth another privilege
 		return false, nil
 	}
 	for _, r := range replicas {
-		name := mysqlctl.Literal("kingbus-link-" + r["Server_id"])
-		lock, err := queryRow(ctx, c, "SELECT 1 FROM DUAL WHERE IS_USED_LOCK("+name+") IS NOT NULL")
+		name := instance.Literal("kingbus-link-" + r["Server_id"])
+		lock, err := instance.Row(ctx, c, "SELECT 1 FROM DUAL WHERE IS_USED_LOCK("+name+") IS NOT NULL")
 		if lock != nil || err != nil {
 			return lock != nil, err
 		}

@@ -25,6 +25,7 @@ import (
 	"kingbus/internal/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/historytest"
+	"kingbus/test/kit/instancetest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -161,8 +162,10 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 		return rows
 	}
 	switch {
-	case strings.Contains(sql, "server_uuid"):
-		return result("uuid", []string{f.uuid})
+	case strings.Contains(sql, "server_uuid"), sql == "SHOW GRANTS", strings.Contains(sql, "CURRENT_USER() AS"):
+		server := instancetest.MySQL(f.uuid)
+		server.Grants = f.grants
+		return server.Query(context.Background(), sql)
 	case strings.Contains(sql, "init_replica"):
 		persisted := "0"
 		if _, there := f.persisted["init_replica"]; there {
@@ -181,14 +184,6 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 		return result("cloned", []string{f.cloned})
 	case strings.Contains(sql, "gtid_mode"):
 		return result("version gtid_mode executed performance", []string{f.version, f.mode, f.executed, "1"})
-	case strings.Contains(sql, "user_privileges"):
-		var rows [][]string
-		for _, grant := range strings.Split(f.grants, ", ") {
-			rows = append(rows, []string{grant})
-		}
-		return result("privilege_type", rows...)
-	case sql == "SHOW GRANTS":
-		return result("Grants")
 	case sql == "SHOW REPLICA STATUS":
 		if f.replica == nil {
 			return result("Channel_Name")

@@ -1,56 +1,34 @@
 package semisync
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
-	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/verdict"
 )
 
-// Forever is the smallest rpl_semi_sync_source_timeout that counts as waiting forever.
-const Forever = 24 * time.Hour
-
 // risks returns the reasons why a transaction that the source has confirmed to a client could be
-// lost with the source. has contains the source's variables. If there are no reasons, kingbus has
-// every confirmed transaction. bypasses are the reasons that let the source confirm a commit without
-// kingbus.
-func (o *offer) risks(has map[string]string) (all, bypasses []string) {
-	prefix := "rpl_semi_sync_" + o.name + "_"
-	risk := func(when bool, format string, args ...any) {
-		if when {
-			all = append(all, fmt.Sprintf(format, args...))
+// lost with the source. If there are no reasons, kingbus has every confirmed transaction. bypasses are the
+// reasons that let the source confirm a commit without kingbus.
+func (o *offer) risks(source health.Case) (all, bypasses []string) {
+	var others []string
+	if o.state() == StateAsync {
+		bypasses = append(bypasses, "the source has stopped waiting for acknowledgements")
+	}
+	for _, f := range health.Judge(source).With(health.ClaimNoLoss) {
+		switch {
+		case f.ID == health.SemiSyncOff: // the others make no difference then
+			return []string{f.Text}, []string{f.Text}
+		case f.Has(health.Bypass):
+			bypasses = append(bypasses, f.Text)
+		default:
+			others = append(others, f.Text)
 		}
 	}
-	if o.state() == StateDisabled {
-		risk(true, "semi-sync is off at the source (%senabled)", prefix)
-		return all, all
+	if o.covered() {
+		bypasses = append(bypasses, "another semi-sync replica of the source can acknowledge what kingbus lacks")
 	}
-	risk(o.state() == StateAsync, "the source has stopped waiting for acknowledgements")
-	if ms, err := strconv.ParseInt(has[prefix+"timeout"], 10, 64); err == nil {
-		wait := time.Duration(ms) * time.Millisecond
-		risk(wait < Forever, "the source waits for an acknowledgement for only %s (%stimeout)", wait, prefix)
-	}
-	risk(has[prefix+"wait_no_replica"] == "OFF" || has[prefix+"wait_no_slave"] == "OFF",
-		"the source does not wait while kingbus is not connected (%swait_no_replica)", prefix)
-	risk(o.covered(), "another semi-sync replica of the source can acknowledge what kingbus lacks")
-	bypasses = slices.Clone(all)
-	point := has[prefix+"wait_point"]
-	risk(point != "" && point != "AFTER_SYNC",
-		"other sessions see transactions before kingbus has them (%swait_point = %s)", prefix, point)
-	risk(has["binlog_error_action"] == "IGNORE_ERROR",
-		"after an error of its disk, the source commits without a binlog (binlog_error_action = IGNORE_ERROR)")
-	for _, name := range []string{"sync_binlog", "innodb_flush_log_at_trx_commit"} {
-		value := has[name]
-		risk(
-			value != "" && value != "1",
-			"a crash of the source's machine can lose commits there (%s = %s)",
-			name,
-			value,
-		)
-	}
-	return all, bypasses
+	return slices.Concat(bypasses, others), bypasses
 }
 
 // Guarantee returns what the source promises for a confirmed commit, or nil if that is not known yet. It

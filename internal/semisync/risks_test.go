@@ -6,7 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/health"
 	"kingbus/internal/hook"
+	"kingbus/internal/mysql/instance"
 )
 
 // TestRisks starts with a source that can lose nothing, and changes one setting at a time.
@@ -18,7 +20,7 @@ func TestRisks(t *testing.T) {
 		}
 	}
 	o, has := safe()
-	if all, _ := o.risks(has); all != nil {
+	if all, _ := o.risks(sourceWith(o, has)); all != nil {
 		t.Errorf("a safe source: %q", all)
 	}
 	set := func(variable, value string) func(*offer, map[string]string) {
@@ -37,7 +39,7 @@ func TestRisks(t *testing.T) {
 	} {
 		o, has := safe()
 		change(o, has)
-		got, bypasses := o.risks(has)
+		got, bypasses := o.risks(sourceWith(o, has))
 		if len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("%q: got %q", want, got)
 		}
@@ -47,6 +49,17 @@ func TestRisks(t *testing.T) {
 		}
 	}
 }
+
+func sourceWith(o *offer, has map[string]string) health.Case {
+	has["rpl_semi_sync_source_enabled"] = "OFF"
+	if o.enabled {
+		has["rpl_semi_sync_source_enabled"] = "ON"
+	}
+	return health.Case{State: instance.Of(has, false)}
+}
+
+// noFilter is the hook.Look.AddFilter of a source that logs everything.
+func noFilter(*instance.State) error { return nil }
 
 // allStored is the hook.Look.Mark of a stream that has everything.
 func allStored() (func() bool, error) { return func() bool { return true }, nil }
@@ -75,7 +88,7 @@ func TestUnread(t *testing.T) {
 	} {
 		source, stream = step.source, step.stream
 		now := &offer{name: "source", enabled: !step.off, on: true, wanted: 1, fell: step.fell}
-		now.risk, now.bypasses = now.risks(nil)
+		now.risk, now.bypasses = now.risks(sourceWith(now, map[string]string{}))
 		err := c.addUnread(look, last, now)
 		if err != nil || slices.Contains(now.risk, unreadRisk) != step.unread ||
 			slices.Contains(now.bypasses, unreadRisk) != step.unread {

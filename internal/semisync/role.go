@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"kingbus/internal/health"
 )
 
 // Role says whether kingbus acknowledges in ModeAuto.
@@ -31,6 +33,8 @@ type Cluster interface {
 	Role() (role, stored Role)
 	// StoreRole stores a role, unless another one applies.
 	StoreRole(ctx context.Context, role Role) error
+	// Accepted returns the findings that operators have accepted.
+	Accepted() health.Accepted
 }
 
 // Join sets the cluster. Call it before the first connection. A Replica without a cluster always

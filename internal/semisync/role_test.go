@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/hook"
 )
 
@@ -17,6 +18,8 @@ type fakeCluster struct {
 	mu   sync.Mutex
 	role Role
 }
+
+func (*fakeCluster) Accepted() health.Accepted { return nil }
 
 func (*fakeCluster) ServerUUID() string { return "3e11fa47-71ca-11e1-9e33-c80aa9429562" }
 
@@ -120,7 +123,7 @@ func (s *stage) look(now scene) {
 		"rpl_semi_sync_source_enabled":                s.enabled(),
 		"rpl_semi_sync_source_wait_for_replica_count": strconv.Itoa(1 + s.wanted),
 	}
-	if err := s.r.AfterLook(s.link, &hook.Look{Variables: has, Query: s.query, Mark: allStored}); err != nil {
+	if err := s.r.AfterLook(s.link, &hook.Look{Variables: has, Query: s.query, Mark: allStored, AddFilter: noFilter}); err != nil {
 		s.t.Fatal(err)
 	}
 	if len(s.renewed) > 0 {

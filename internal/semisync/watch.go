@@ -4,7 +4,9 @@ import (
 	"strconv"
 	"sync"
 
+	"kingbus/internal/health"
 	"kingbus/internal/hook"
+	"kingbus/internal/mysql/instance"
 )
 
 // connection is a connection to the source, with or without semi-sync.
@@ -54,9 +56,19 @@ func (r *Replica) AfterLook(_ *hook.Link, l *hook.Look) error {
 	if err := now.countOthers(l, c.uuid, own, last); err != nil {
 		return err
 	}
-	now.risk, now.bypasses = now.risks(l.Variables)
+	source := health.Case{State: instance.Of(l.Variables, l.MariaDB)}
+	if r.cluster != nil {
+		source.Accepted = r.cluster.Accepted()
+	}
+	now.risk, now.bypasses = now.risks(source)
 	if err := c.addUnread(l, last, now); err != nil {
 		return err
+	}
+	if now.enabled && own == 1 && !now.unread { // otherwise, there is no claim, and commits may hang
+		if err := l.AddFilter(&source.State); err != nil {
+			return err
+		}
+		now.risk, now.bypasses = now.risks(source)
 	}
 	r.saw(now, own)
 	if now.name != "" && now.name == c.name {
@@ -88,7 +100,7 @@ func (c *connection) addUnread(l *hook.Look, last, now *offer) error {
 	if c.earlier() {
 		c.earlier = func() bool { return true } // the source may renumber its files later
 	} else {
-		now.risk, now.bypasses = append(now.risk, unreadRisk), []string{unreadRisk}
+		now.risk, now.bypasses, now.unread = append(now.risk, unreadRisk), []string{unreadRisk}, true
 	}
 	return nil
 }
@@ -148,6 +160,7 @@ type offer struct {
 	waiting        int      // how many commits wait for an acknowledgement
 	confirmed      uint64   // how many commits were acknowledged since its start
 	kingbus        bool     // it is another kingbus, which promotes no standby and may count on this one
+	unread         bool     // see unreadRisk
 	risk, bypasses []string // see risks
 }
 
@@ -182,24 +195,16 @@ func (o *offer) state() State {
 // askOffer returns the semi-sync status. It uses only a statement that cannot fail, because monitoring
 // of the source may count errors.
 func askOffer(l *hook.Look) (*offer, error) {
-	o, has := &offer{}, l.Variables
-	for _, o.name = range []string{"source", "master", ""} { // in the same order as probe
-		if _, there := has["rpl_semi_sync_"+o.name+"_enabled"]; there {
-			break
-		}
+	s := instance.Of(l.Variables, l.MariaDB)
+	name, _, installed := s.SemiSyncWords()
+	if !installed {
+		return &offer{}, nil
 	}
-	if o.name == "" {
-		return o, nil
+	o := &offer{name: name, enabled: s.SemiSync, wanted: 1, kingbus: s.Has("kingbus_acknowledge")}
+	count := s.SemiSyncVariable("wait_for_replica_count")
+	if n, err := strconv.Atoi(s.Variables[count]); err == nil {
+		o.wanted, o.count = n, count
 	}
-	prefix := "rpl_semi_sync_" + o.name + "_"
-	o.enabled = has[prefix+"enabled"] == "ON"
-	o.wanted = 1
-	for _, name := range []string{prefix + "wait_for_replica_count", prefix + "wait_for_slave_count"} {
-		if n, err := strconv.Atoi(has[name]); err == nil {
-			o.wanted, o.count = n, name
-		}
-	}
-	_, o.kingbus = has["kingbus_acknowledge"]
 	status, err := statusOf(l.Query, o.name)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/hook"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
 )
@@ -32,6 +33,7 @@ type asker struct {
 	last    time.Time    // when the last look began
 	relogin bool         // log in again before the next look
 	reset   resetWatch
+	filter  instance.LastFilter
 }
 
 // run looks at the source at once, at the interval Config.Refresh, and when a new binlog file has
@@ -111,7 +113,7 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 		a.p.saw(nil)
 		return nil, err
 	}
-	variables := byName(rows)
+	variables := instance.ByName(rows)
 	a.p.saw(variables)
 	if changed = a.was.changed(variables); changed != nil {
 		return changed, nil
@@ -121,6 +123,8 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 		Variables: variables,
 		Query:     func(sql string) ([][][]byte, error) { return query(ctx, a.client, sql) },
 		Mark:      func() (func() bool, error) { return a.mark(ctx) },
+		MariaDB:   a.was.maria,
+		AddFilter: func(s *instance.State) error { return a.addFilter(ctx, s) },
 	}
 	for _, h := range a.cfg.Hooks.RelayIO {
 		if err := h.AfterLook(&a.link, &l); err != nil {
@@ -131,17 +135,6 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 		return changed, err
 	}
 	return nil, a.noticeImport(ctx)
-}
-
-// byName returns the rows of SHOW VARIABLES or SHOW STATUS by lower-case name.
-func byName(rows [][][]byte) map[string]string {
-	values := make(map[string]string, len(rows))
-	for _, row := range rows {
-		if len(row) >= 2 {
-			values[strings.ToLower(string(row[0]))] = string(row[1])
-		}
-	}
-	return values
 }
 
 // changed returns an error if the source's gtid_mode or server_id is no longer what it was when the

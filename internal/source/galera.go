@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/stream"
 )
 
@@ -23,16 +24,8 @@ type Node struct {
 	gtidMode, logsUpdates bool
 }
 
-// NodeVariables lists the variables that NodeOf needs, for SQL.
-const NodeVariables = "'hostname', 'port', 'datadir', 'log_slave_updates', 'wsrep_on', 'wsrep_node_name', " +
-	"'wsrep_gtid_mode'"
-
-// ShowGalera is the statement for the status variables of a Galera node.
-const ShowGalera = "SHOW GLOBAL STATUS WHERE Variable_name IN ('wsrep_local_state_uuid', 'wsrep_cluster_status', " +
-	"'wsrep_ready', 'wsrep_local_state_comment')"
-
-// NodeOf returns the Node of a server. values has its NodeVariables by name. With wsrep_on, it also has
-// the result of ShowGalera.
+// NodeOf returns the Node of a server. values has its global variables by name. With wsrep_on, it also has
+// the result of instance.ShowGalera.
 func NodeOf(values map[string]string) Node {
 	n := Node{gtidMode: values["wsrep_gtid_mode"] == "ON", logsUpdates: values["log_slave_updates"] == "ON"}
 	if values["hostname"] != "" {
@@ -119,13 +112,13 @@ func (n Node) Unfit(followed Node) *Problem {
 
 // askNode completes the facts of a MariaDB. variables are the rows of SHOW GLOBAL VARIABLES.
 func (t *talk) askNode(f *facts, variables [][][]byte) error {
-	values := byName(variables)
+	values := instance.ByName(variables)
 	if values["wsrep_on"] == "ON" {
-		status, err := query(t.ctx, t.c, ShowGalera)
+		status, err := query(t.ctx, t.c, instance.ShowGalera)
 		if err != nil {
 			return fmt.Errorf("ask for the status of Galera: %w", err)
 		}
-		maps.Copy(values, byName(status))
+		maps.Copy(values, instance.ByName(status))
 	}
 	f.node = NodeOf(values)
 	f.node.note(f.variables)

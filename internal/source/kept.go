@@ -1,17 +1,12 @@
 package source
 
 import (
-	"cmp"
-	"strconv"
-	"strings"
 	"time"
 
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/stream"
 )
-
-// wantedKept is how long a source should keep its binlog. It is the time that operators have to repair
-// a cluster that cannot reach the source.
-const wantedKept = 24 * time.Hour
 
 // Kept describes how long the source keeps its binlog. If kingbus is disconnected for longer, it
 // cannot continue.
@@ -28,7 +23,8 @@ type Kept struct {
 // KeptBy returns how long the source keeps its binlog, or nil if it is not known to remove any. oldest is
 // the source's oldest file, or "" if that is not known.
 func KeptBy(st stream.Status, oldest string) *Kept {
-	kept, next := keptBySettings(st.Source.Variables)
+	kept, variable, day := instance.State{Variables: st.Source.Variables}.BinlogExpiry()
+	next := "SET GLOBAL " + variable + " = " + day + " at the source, or more, and set it in its configuration"
 	if age, removed := keptInFact(st, oldest); removed && (kept == 0 || age < kept) {
 		kept, next = age, "keep the binlog for at least a day, and do not run PURGE BINARY LOGS for newer files. "+
 			"On RDS and Aurora: CALL mysql.rds_set_configuration('binlog retention hours', 24)"
@@ -36,39 +32,11 @@ func KeptBy(st stream.Status, oldest string) *Kept {
 	if kept == 0 {
 		return nil
 	}
-	k := &Kept{Seconds: kept.Seconds()}
-	if kept.Round(time.Minute) >= wantedKept { // by whole seconds of the source's clock
-		return k
+	k := &Kept{Seconds: kept.Seconds(), Warning: health.ShortExpiry(kept)}
+	if k.Warning != "" {
+		k.NextStep = next
 	}
-	span := kept.Round(time.Second).String()
-	if kept >= time.Minute {
-		span = strings.TrimSuffix(kept.Round(time.Minute).String(), "0s")
-	}
-	k.Warning = "the source keeps its binlog for only " + span + ": if kingbus cannot reach it for longer, " +
-		"transactions can be missing, and all replicas that lack them need a new copy"
-	k.NextStep = next
 	return k
-}
-
-// keptBySettings returns how long the source keeps its binlog by its settings, or 0 if they set no limit.
-// next is how to keep it for longer. MariaDB has the same names as MySQL.
-func keptBySettings(variables map[string]string) (kept time.Duration, next string) {
-	if variables["binlog_expire_logs_auto_purge"] == "OFF" {
-		return 0, ""
-	}
-	number := func(name string) float64 {
-		n, err := strconv.ParseFloat(variables[name], 64)
-		if err != nil || n < 0 || n > 1e9 {
-			return 0
-		}
-		return n
-	}
-	next = "SET GLOBAL binlog_expire_logs_seconds = 86400 at the source, or more, and set it in its configuration"
-	if _, there := variables["binlog_expire_logs_seconds"]; !there {
-		next = "SET GLOBAL expire_logs_days = 1 at the source, or more, and set it in its configuration"
-	}
-	seconds := cmp.Or(number("binlog_expire_logs_seconds"), number("expire_logs_days")*24*60*60)
-	return time.Duration(seconds * float64(time.Second)), next
 }
 
 // keptInFact returns the age of the newest binlog that the source has removed, if kingbus has the file. The

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -94,7 +95,7 @@ func (t *talk) newestFile() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", show, err)
 	}
-	name := byName(rows)["binlog_snapshot_file"]
+	name := instance.ByName(rows)["binlog_snapshot_file"]
 	return name, binlog.ValidName(name)
 }
 

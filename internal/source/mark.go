@@ -3,13 +3,10 @@ package source
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/version"
-	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysql/instance"
 )
 
 // markTime is how long mark waits for the stream. A position of the source includes the commits that
@@ -40,25 +37,22 @@ func (a *asker) completed(ctx context.Context) (stored func() bool, err error) {
 		state, err := t.binlogState()
 		return func() bool { return gtid.Progress{Logged: status().Executed}.HasPosition(state.Position()) }, err
 	}
-	end, err := BinlogEnd(ctx, a.client, a.was.version)
+	end, err := instance.BinlogEnd(ctx, a.client, a.was.version)
 	return func() bool { return !end.After(status().SourceEnd) }, err
 }
 
-// Querier is a connection to a server.
-type Querier interface {
-	Query(ctx context.Context, sql string) (*wire.Result, error)
-}
+// filterTime limits the query for the binlog filter, which can wait for a commit.
+const filterTime = 2 * time.Second
 
-// BinlogEnd returns the end of a server's binlog, or zero if it has none.
-func BinlogEnd(ctx context.Context, c Querier, server string) (binlog.Position, error) {
-	show := "SHOW MASTER STATUS"
-	if version.Of(server).MySQLAtLeast(8, 2, 0) {
-		show = "SHOW BINARY LOG STATUS"
+// addFilter implements hook.Look.AddFilter. A restart of the source ends the link, so one answer is enough.
+func (a *asker) addFilter(ctx context.Context, s *instance.State) error {
+	now := a.cfg.Now()
+	if a.filter.Restore(s) || !a.filter.Due(now) {
+		return nil
 	}
-	res, err := c.Query(ctx, show)
-	if err != nil || len(res.Rows) == 0 || len(res.Rows[0]) < 2 {
-		return binlog.Position{}, err
-	}
-	pos, err := strconv.ParseUint(string(res.Rows[0][1]), 10, 64)
-	return binlog.Position{File: string(res.Rows[0][0]), Pos: pos}, err
+	ctx, cancel := context.WithTimeout(ctx, filterTime)
+	defer cancel()
+	err := s.Add(ctx, a.client, instance.BinlogFilter)
+	a.filter.Note(*s, now)
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 )
@@ -47,7 +48,7 @@ func (s *sight) behind(seconds, upstream string) {
 
 // upstreamTalk asks one server about its channels and its group.
 type upstreamTalk struct {
-	c       Querier
+	c       instance.Querier
 	version string // of the server
 	user    string
 	// own is the server_id of kingbus. A channel from kingbus cannot bring anything that kingbus lacks.
@@ -74,7 +75,7 @@ func (t *upstreamTalk) ask(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	switch v := byName(res.Rows); {
+	switch v := instance.ByName(res.Rows); {
 	case v["wsrep_on"] == "ON" && v["wsrep_provider"] != "none":
 		err = t.askGalera(ctx)
 	case v["group_replication_group_name"] != "":
@@ -93,13 +94,13 @@ func (t *upstreamTalk) mayNot(what, privilege string) {
 }
 
 func (t *upstreamTalk) askGalera(ctx context.Context) error {
-	res, err := t.c.Query(ctx, ShowGalera)
+	res, err := t.c.Query(ctx, instance.ShowGalera)
 	if err != nil {
 		return err
 	}
 	const action = "let the node join its cluster again, or follow a node that is synced"
 	t.replicates = true
-	switch v := byName(res.Rows); {
+	switch v := instance.ByName(res.Rows); {
 	case v["wsrep_cluster_status"] != "Primary":
 		t.stop("the source is not in the primary component of its Galera cluster", action)
 	case v["wsrep_local_state_comment"] != "Synced":

@@ -6,7 +6,6 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/bubble"
 )
 
@@ -70,7 +69,7 @@ func testUnfencedCandidate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, two.readOnly = range []bool{false, true} {
-		name, err := r.manager().choose(t.Context(), mysqlctl.State{}, one.Server, nil)
+		name, err := r.manager().choose(t.Context(), one.Server, nil)
 		if (err == nil) != two.readOnly {
 			t.Errorf("read-only: %v; the choice is %q, %v", two.readOnly, name, err)
 		}
@@ -100,15 +99,13 @@ func testImported(t *testing.T) {
 			t.Errorf("%s lacks %q, has the errant %q, and the obstacle %q", l.Name, l.Lacks, l.Errant, l.Obstacle)
 		}
 	}
-	if got := m.unimported(t.Context(), one.Server); got != "db2" {
+	if got := m.survey(t.Context(), one.Server).unimported; got != "db2" {
 		t.Errorf("the verdict names %q", got)
 	}
-	if name, err := m.choose(t.Context(), m.lostState(one.Server), one.Server, nil); name != "db3" {
+	if name, err := m.choose(t.Context(), one.Server, nil); name != "db3" {
 		t.Errorf("a failover chooses %q, %v", name, err)
 	}
-	if err := m.dial.On(t.Context(), two.Server, func(c mysqlctl.Conn) error {
-		return m.obstacle(t.Context(), c, m.lostState(one.Server), one.Server, true)
-	}); err != nil {
+	if _, err := m.admit(t.Context(), Switch{Failover: true}, one.Server, two.Server); err != nil {
 		t.Errorf("a failover to db2: %v", err)
 	}
 	if sw := r.run(t, Switch{To: "db2", Seconds: 1}); sw.Step != StepFailed || !strings.Contains(sw.Error, dumped) {

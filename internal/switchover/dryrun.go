@@ -42,23 +42,16 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	}
 	sw.Warnings = append(sw.Warnings, m.forceWarnings(want)...)
 	if sw.To == "" {
-		sw.To, err = m.choose(ctx, m.lostState(from), from, nil)
+		sw.To, err = m.choose(ctx, from, nil)
 		return sw, err
 	}
 	to, _ := find(servers, sw.To) // it was found above
-	l := m.look(ctx, to)
-	switch {
-	case l.Source:
-		return Switch{}, fmt.Errorf("%s is the source already", sw.To)
-	case l.Error != "":
-		return Switch{}, fmt.Errorf("%s does not answer: %s", sw.To, l.Error)
-	case sw.Failover:
-		m.judgeForFailover(ctx, &l, to, from)
-	default:
-		m.judge(ctx, &l, to, from)
+	l, err := m.admit(ctx, want, from, to)
+	if l.Source {
+		err = fmt.Errorf("%s is the source already", sw.To)
 	}
-	if l.Obstacle != "" && !want.allows(l.refusal) {
-		return Switch{}, fmt.Errorf("%s cannot become the source: %s", sw.To, l.Obstacle)
+	if err != nil {
+		return Switch{}, err
 	}
 	sw.Warnings = append(sw.Warnings, l.Warnings...)
 	return sw, nil
@@ -73,8 +66,7 @@ func (m *Manager) Warnings(ctx context.Context, name string) []string {
 	if err != nil || !known {
 		return nil
 	}
-	var l Listed
-	m.judge(ctx, &l, to, from)
+	l, _ := m.admit(ctx, Switch{}, from, to)
 	return l.Warnings
 }
 

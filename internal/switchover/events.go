@@ -52,7 +52,7 @@ func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
 		}
 		return nil
 	}}
-	err := r.dial.On(ctx, source, func(c mysqlctl.Conn) error {
+	err := r.poll().On(ctx, source, func(c mysqlctl.Conn) error {
 		uuid, err := c.UUID(ctx)
 		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)) {
 			return err

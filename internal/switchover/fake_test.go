@@ -1,11 +1,13 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +24,7 @@ import (
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/instancetest"
 	"kingbus/test/kit/memnet"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wiretest"
@@ -46,28 +49,29 @@ type settings struct {
 	forgetful                bool   // persisted_globals_load is OFF
 }
 
+// of returns a server with these settings.
+func (s settings) of(server *instancetest.Server, semiSync string) *instancetest.Server {
+	return server.Set("rpl_semi_sync_source_enabled read_only=" + shown(s.readOnly, "ON", "OFF") +
+		" rpl_semi_sync_" + semiSync + "_enabled=" + shown(s.semiSync, "ON", "OFF") +
+		" super_read_only=" + shown(s.readOnly && !s.onlyReadOnly, "ON", "OFF") +
+		" binlog_row_image=" + cmp.Or(s.rowImage, "FULL") + " persisted_globals_load=" + shown(s.forgetful, "OFF", "ON"))
+}
+
+// inert matches the statements that change nothing of what the fakes and the model simulate.
+var inert = regexp.MustCompile(`^(DO 0$|DO asynchronous_connection_failover_|SET (NAMES|SESSION|character_set_client) |` +
+	`SET PERSIST replica_net_timeout |SET GLOBAL (transaction_read_only|gtid_slave_pos|rpl_semi_sync_master_[tw]\w+) |` +
+	`SELECT id AS id, user AS user, host AS host, info|/\* resume the event scheduler )`)
+
 // show returns the answer to a statement about the settings, or nil for other statements. All these
 // answers have one row.
-func (s settings) show(sql, uuid, executed string) (columns []string, rows [][]string) {
+func (s settings) show(sql, uuid string) (columns []string, rows [][]string) {
 	bit := map[bool]string{false: "0", true: "1"}
 	row := func(names string, values ...string) ([]string, [][]string) {
 		return strings.Fields(names), [][]string{values}
 	}
 	switch {
-	case strings.Contains(sql, "AS log_updates"):
-		readOnly := s.readOnly && !(s.onlyReadOnly && strings.Contains(sql, "super_read_only"))
-		return row(
-			"uuid version read_only gtid_mode log_bin log_updates executed performance @@GLOBAL.binlog_row_image",
-			uuid,
-			"9.7.4",
-			bit[readOnly],
-			"ON",
-			"1",
-			"1",
-			executed,
-			"1",
-			s.rowImage,
-		)
+	case strings.Contains(sql, "AS crowded"):
+		return row("crowded", "0")
 	case strings.Contains(sql, "AS decided"):
 		return row("uuid read_only offline decided persisted", uuid, bit[s.readOnly], bit[s.offline], bit[s.decided],
 			shown(s.startsReadOnly, "2", "0"))
@@ -75,10 +79,6 @@ func (s settings) show(sql, uuid, executed string) (columns []string, rows [][]s
 		return row("closed server", bit[s.readOnly], "9.7.4")
 	case strings.HasPrefix(sql, "SHOW BINLOG EVENTS"):
 		return row("Event_type", "Format_desc")
-	case strings.Contains(sql, "AS closed"):
-		return row("closed", bit[!s.forgetful])
-	case strings.Contains(sql, "AS executed"):
-		return row("executed", executed)
 	case strings.Contains(sql, "AS copying"):
 		return row("copying", "0")
 	}
@@ -107,6 +107,9 @@ type fake struct {
 	// the connection instead of an answer.
 	refuse func(sql string) *wire.Error
 	hangUp func(sql string) bool
+	// past changes what package instance reads.
+	past func(*instancetest.Server)
+	t    *testing.T
 	// rows replaces the result of a statement.
 	rows func(sql string) [][]any
 }
@@ -171,7 +174,7 @@ func serveFake(t *testing.T, l net.Listener, dial mysqlctl.Dialer, name, uuid st
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fake{accounts: verifier{v}, dial: dial, executed: uuidOne + ":1-5", semiSyncName: "source"}
+	f := &fake{t: t, accounts: verifier{v}, dial: dial, executed: uuidOne + ":1-5", semiSyncName: "source"}
 	acceptor, err := wire.NewAcceptor(wire.AcceptorConfig{Version: "9.7.4", Accounts: f.accounts})
 	if err != nil {
 		t.Fatal(err)
@@ -265,45 +268,38 @@ func (f *fake) answer(s *wire.Session, sql string) error {
 	return w.End(0, 0)
 }
 
+// onlyHeard matches the statements that a fake only records.
+var onlyHeard = regexp.MustCompile(`^(CHANGE REPLICATION|RESET (REPLICA|PERSIST)|ALTER DEFINER|CLONE INSTANCE|KILL|` +
+	`SET GLOBAL (offline_mode|clone_valid_donor_list|super_read_only)|SELECT p.id AS committing|` +
+	`SHOW GLOBAL STATUS LIKE .Rpl_semi|SELECT @@GLOBAL.GTID_|SET @master_|SELECT @source_)`)
+
 // do executes a statement.
 func (f *fake) do(sql string) (columns []string, rows [][]string) {
-	if columns, rows := f.show(sql, f.UUID, f.executed); columns != nil {
+	if sql == "SHOW REPLICA STATUS" && f.receiver != nil {
+		return f.receiver.show(f.from)
+	}
+	server := f.of(instancetest.MySQL(f.UUID), f.semiSyncName)
+	server.Executed = f.executed
+	if f.replicating {
+		server.Replicate(f.from.Host, f.from.Port, true)
+	}
+	if f.past != nil {
+		f.past(server)
+	}
+	if columns, rows := server.Answer(sql); columns != nil {
+		return columns, rows
+	}
+	if columns, rows := f.show(sql, f.UUID); columns != nil {
 		return columns, rows
 	}
 	has := func(text string) bool { return strings.Contains(sql, text) }
 	switch {
-	case has("SHOW REPLICA STATUS") && f.receiver != nil:
-		return f.receiver.show(f.from)
 	case sql == "SELECT @@GLOBAL.gtid_purged AS purged":
 		return []string{"purged"}, [][]string{{f.purged}}
 	case has("Com_replica_stop"):
 		return []string{"Variable_name", "Value"}, [][]string{{"Com_replica_stop", fmt.Sprint(f.stops)}}
 	case has("START REPLICA IO_THREAD"):
 		f.receiver = nil
-	case has("SHOW REPLICA STATUS"):
-		if !f.replicating {
-			return []string{"Replica_IO_Running", "Replica_SQL_Running"}, nil
-		}
-		return []string{"Replica_IO_Running", "Replica_SQL_Running", "Source_Host", "Source_Port", "Source_Log_File"},
-			[][]string{{"Yes", "Yes", f.from.Host, fmt.Sprint(f.from.Port), "binlog.000001"}}
-	case has("SHOW GLOBAL VARIABLES LIKE"):
-		return []string{"Variable_name", "Value"}, nil
-	case has("SHOW GLOBAL VARIABLES"):
-		return []string{"Variable_name", "Value"},
-			[][]string{
-				{"rpl_semi_sync_" + f.semiSyncName + "_enabled", shown(f.semiSync, "ON", "OFF")},
-			}
-	case has("privilege_type"):
-		for _, grant := range strings.Split(mysqlctl.Grants+", "+mysqlctl.CloneGrants, ", ") {
-			rows = append(rows, []string{grant})
-		}
-		return []string{"privilege_type"}, rows
-	case has("SHOW GRANTS"):
-		return []string{"Grants"}, nil
-	case has("plugin_status"):
-		return []string{"status"}, [][]string{{"ACTIVE"}}
-	case has("SHOW BINARY LOG STATUS"):
-		return []string{"File", "Position"}, [][]string{{"binlog.000001", "1000"}}
 	case has("AS token"):
 		return []string{"token"}, [][]string{{""}}
 	case has("AS changed"):
@@ -335,6 +331,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 		f.replicating = has("START")
 	case has(f.semiSyncName + "_enabled = "):
 		f.semiSync = has("enabled = ON")
+	case !inert.MatchString(sql) && !onlyHeard.MatchString(sql):
+		f.t.Errorf("%s does not know the statement %s", f.Name, sql)
 	}
 	return nil, nil
 }
@@ -397,6 +395,7 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	if dial := servers[0].dial; dial != nil { // nil for a real server
 		r.dial = dial
 	}
+	t.Cleanup(r.cfg.Poller.Close)
 	t.Cleanup(r.pool.Close) // for tests that run single steps
 	for i, s := range servers {
 		s.readOnly, s.replicating = i > 0, i > 0

@@ -34,27 +34,6 @@ func needsCopy(now stream.Status, executed gtid.Set) bool {
 	return !executed.ContainsSet(now.Imported) || outsideHistory(now, executed) != nil
 }
 
-// inHistory returns an error if a server cannot continue in the newest history. A server that replicates
-// was admitted by a node.
-func (m *Manager) inHistory(ctx context.Context, c mysqlctl.Conn) error {
-	if len(m.stream.Status().Histories) == 0 {
-		return nil
-	}
-	st, err := c.State(ctx)
-	if err != nil || st.Replicating {
-		return err
-	}
-	if refusal := outsideHistory(m.stream.Status(), st.Executed); refusal != nil {
-		return fmt.Errorf("%w. %s", ErrNeedsCopy, refusal.Reason)
-	}
-	return nil
-}
-
-// errDiverged refuses a switchover from a source that kingbus does not follow any more. Its newest
-// transactions may have GTIDs that the other servers have for older ones.
-var errDiverged = errors.New("the source no longer continues the binlog of kingbus, so a switchover could lose " +
-	"its newest transactions. `kingbus status` says how to go on")
-
 // Knows reports whether a managed server has a UUID.
 func (s *Store) Knows(uuid string) bool {
 	servers, _ := s.Servers() // the Runner logs the error

@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -53,7 +54,7 @@ func testReusedGTIDs(t *testing.T) {
 	one.executed, two.executed, two.replicating = all.Line(), all.Line(), false
 	c.status.Histories = history.List{{Number: 2, Server: uuidTwo, Before: all, Abandoned: skipped, Reused: skipped}}
 	m := r.manager()
-	if name, err := m.choose(t.Context(), mysqlctl.State{}, one.Server, nil); !errors.Is(err, ErrNeedsCopy) {
+	if name, err := m.choose(t.Context(), one.Server, nil); !strings.Contains(fmt.Sprint(err), "needs a new copy") {
 		t.Errorf("a failover chooses %q: %v", name, err)
 	}
 	// The nodes would refuse a copy of the source, too.
@@ -98,7 +99,7 @@ func testDivergedSource(t *testing.T) {
 	_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 	r.cfg.Host.(*stubHost).link = func() Link { return Link{Diverged: true} }
 	_, err := r.manager().DryRun(t.Context(), Switch{To: "db2"})
-	if err == nil || !strings.Contains(err.Error(), errDiverged.Error()) {
+	if err == nil || !strings.Contains(err.Error(), "no longer continues the binlog") {
 		t.Errorf("a switchover gets %v", err)
 	}
 }

@@ -124,7 +124,7 @@ func (r *Runner) followPromoted(ctx context.Context) {
 
 // manager returns a Manager for the same servers.
 func (r *Runner) manager() *Manager {
-	return &Manager{Store: r.store, stream: r.cfg.Stream, host: r.cfg.Host, dial: r.dial}
+	return &Manager{Store: r.store, stream: r.cfg.Stream, host: r.cfg.Host, dial: r.dial, poller: r.cfg.Poller}
 }
 
 // kept identifies the connection to the source and the settings for which keep has done its work.
@@ -180,7 +180,7 @@ func (r *Runner) keep(ctx context.Context, revision uint64) {
 		return
 	}
 	opened := false
-	err := r.dial.On(ctx, source, func(c mysqlctl.Conn) error {
+	err := r.poll().On(ctx, source, func(c mysqlctl.Conn) error {
 		unguarded, err := r.unguarded(ctx, c, source)
 		if err != nil || unguarded {
 			return err

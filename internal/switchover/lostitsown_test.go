@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 )
@@ -15,7 +16,7 @@ import (
 // replica, the server would skip it, because of its own server_id. So it becomes one only if it has everything.
 func TestRejoinLostItsOwn(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--log-slave-updates"}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: mysqlctl.MariaGrants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: instance.MariaManageGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

@@ -8,15 +8,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"kingbus/internal/formats"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/dialer"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/source"
 	"kingbus/internal/stream"
 	"kingbus/internal/verdict"
 )
@@ -27,6 +24,7 @@ type Manager struct {
 	stream Stream
 	host   Host
 	dial   mysqlctl.Dialer
+	poller *Poller
 	// rehearses means that a source which counts as lost may still write. A replica can then be ahead of
 	// this node.
 	rehearses bool
@@ -34,7 +32,7 @@ type Manager struct {
 
 // NewManager returns a Manager. d is the dialer of the node, and may be nil.
 func NewManager(s Stream, h Host, d *dialer.Dialer) *Manager {
-	return &Manager{Store: NewStore(s), stream: s, host: h, dial: mysqlctl.Network(nil).Through(d)}
+	return &Manager{Store: NewStore(s), stream: s, host: h, dial: mysqlctl.Network(nil).Through(d), poller: &Poller{}}
 }
 
 // source returns the managed server that the cluster follows, or followed last.
@@ -230,148 +228,8 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 	return nil
 }
 
-// Listed is the present state of a managed server.
-type Listed struct {
-	mysqlctl.Server // without the password
-	// Source reports whether kingbus follows the server.
-	Source bool `json:"source"`
-	// State is missing if the server does not answer. Error then says why.
-	State *mysqlctl.State `json:"state,omitempty"`
-	Error string          `json:"error,omitempty"`
-	// Lacks are the transactions that kingbus has and the server lacks. Errant are those that the
-	// server has and kingbus lacks. Errant transactions of the source are still on their way to
-	// kingbus.
-	Lacks  gtid.Set `json:"lacks"`
-	Errant gtid.Set `json:"errant"`
-	// Obstacle is why the server cannot become the source now. It is empty if the server can.
-	Obstacle string `json:"obstacle,omitempty"`
-	// Warnings are what will not work after a switchover to the server.
-	Warnings []string `json:"warnings,omitempty"`
-	// Upgrade are the settings, accounts and plugins of the server that a newer MySQL does not support.
-	Upgrade []string `json:"upgrade,omitempty"`
-	// refusal is the error behind Obstacle.
-	refusal error
-	member  mysqlctl.Member
-}
-
-// List asks all servers for their state, all at once.
-func (m *Manager) List(ctx context.Context) ([]Listed, error) {
-	servers, out, err := m.lookAll(ctx)
-	var wait sync.WaitGroup
-	source := slices.IndexFunc(out, func(l Listed) bool { return l.Source })
-	lost, managed := m.source()
-	if source >= 0 && m.replaced(out[source].Name) {
-		out[source].Source, source = false, -1
-	}
-	for i, s := range servers {
-		l := &out[i]
-		if l.State != nil && l.State.HasUpgradeChecks() {
-			wait.Go(func() { l.Upgrade = m.upgradeObstacles(ctx, s, *l.State) })
-		}
-		switch {
-		case l.State == nil || l.Source:
-		case source < 0 && managed && lost.Name != s.Name:
-			wait.Go(func() { m.judgeForFailover(ctx, l, s, lost) })
-		case source < 0:
-			l.Obstacle = "the present source is not a managed server, or kingbus does not follow it yet"
-		default:
-			wait.Go(func() { m.judge(ctx, l, s, servers[source]) })
-		}
-	}
-	wait.Wait()
-	return out, err
-}
-
-// upgradeObstacles returns what stands in the way of an upgrade of a server, or why that is not known.
-func (m *Manager) upgradeObstacles(ctx context.Context, s mysqlctl.Server, st mysqlctl.State) (out []string) {
-	err := m.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
-		out, err = c.UpgradeObstacles(ctx, st)
-		return err
-	})
-	if err != nil {
-		out = append(out, "the check has failed: "+err.Error())
-	}
-	return out
-}
-
-// lookAll asks all servers for their state, all at once.
-func (m *Manager) lookAll(ctx context.Context) ([]mysqlctl.Server, []Listed, error) {
-	servers, err := m.Servers()
-	out := make([]Listed, len(servers))
-	var wait sync.WaitGroup
-	for i, s := range servers {
-		wait.Go(func() { out[i] = m.look(ctx, s) })
-	}
-	wait.Wait()
-	return servers, out, err
-}
-
-func (m *Manager) look(ctx context.Context, s mysqlctl.Server) Listed {
-	l := Listed{Server: s}
-	l.Password = ""
-	st, member, err := m.dial.Look(ctx, s)
-	if err != nil {
-		l.Error = err.Error()
-		return l
-	}
-	now := m.stream.Status()
-	l.State, l.member = &st, member
-	l.Source = strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)) &&
-		!member.Node.Differs(source.NodeFollowed(now.Source))
-	l.Lacks, l.Errant = st.Lacks(now.WithImported()), st.Errant(now.WithImported())
-	return l
-}
-
-// judge adds why a server cannot replace the source, and what will not work if it does.
-func (m *Manager) judge(ctx context.Context, l *Listed, s, source mysqlctl.Server) {
-	l.refuse(m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		if m.host.Link().Diverged {
-			return errDiverged
-		}
-		if err := m.inHistory(ctx, c); err != nil {
-			return err
-		}
-		if err := m.lacksImported(ctx, c); err != nil {
-			return err
-		}
-		var old mysqlctl.State
-		err := c.Obstacle(
-			ctx,
-			m.executed,
-			func() (_ mysqlctl.State, err error) {
-				old, err = m.dial.Probe(ctx, source)
-				return old, err
-			},
-		)
-		if err == nil || errors.Is(err, mysqlctl.ErrLockedOut) || errors.Is(err, mysqlctl.ErrOlder) {
-			var failed error
-			l.Warnings, failed = warningsOf(ctx, c, old)
-			err = cmp.Or(err, failed)
-		}
-		return err
-	}))
-}
-
-// refuse records why the server cannot become the source, unless err is nil.
-func (l *Listed) refuse(err error) {
-	l.refusal = err
-	if err != nil {
-		l.Obstacle = strings.TrimPrefix(err.Error(), l.Name+": ")
-	}
-}
-
-// warningsOf returns what may not work after a switch to a server. old is the state of the source.
-func warningsOf(ctx context.Context, c mysqlctl.Conn, old mysqlctl.State) ([]string, error) {
-	warnings, err := c.Warnings(ctx)
-	if err != nil {
-		return warnings, err
-	}
-	logins, err := c.LoginWarning(ctx, old)
-	if logins != "" {
-		warnings = append(warnings, logins)
-	}
-	return warnings, err
-}
+// Poller returns the Poller, for the Runner and the Monitor of the same node.
+func (m *Manager) Poller() *Poller { return m.poller }
 
 // Examine calls mysqlctl.Dialer.Examine.
 func (m *Manager) Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error) {

@@ -9,7 +9,6 @@ import (
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/mysqlctl"
 )
 
 // The MariaDB servers of the model differ from MySQL servers in these ways:
@@ -47,26 +46,11 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 	}
 	clock := time.Now().Add(m.ahead)
 	sessions := shown(m.readOnlySessions, "ON", "OFF")
-	executed := plus(m.executed, m.waiting)
 	switch {
 	case strings.HasPrefix(sql, "/*"), strings.HasPrefix(sql, "SET SESSION lock_wait_timeout = 8"): // with a block
 		return nil, nil, m.changeMaria(sql, clock)
 	case has("AS token"):
 		return row("token", changes)
-	case has("AS log_updates"):
-		return row("id version read_only log_bin log_updates executed last applied semi_sync", id, "11.8.9-MariaDB",
-			bit[m.readOnly], "1", "1", m.binlogState(executed), newest(executed), newest(m.executed), bit[m.semiSync])
-	case has("AS executed"):
-		return row("executed last", m.binlogState(executed), newest(executed))
-	case has("LOWER(variable_name)"):
-		for _, v := range []string{
-			"read_only ON", "log_slave_updates ON", "rpl_semi_sync_master_enabled ON",
-			"rpl_semi_sync_master_timeout 4294967295", "rpl_semi_sync_master_wait_point AFTER_SYNC",
-			"rpl_semi_sync_master_wait_no_slave ON",
-		} {
-			rows = append(rows, append(strings.Fields(v), "CONFIG", changes))
-		}
-		return []string{"name", "value", "origin", "changed"}, rows, nil
 	case has("AS origin"):
 		return row("origin", "CONFIG")
 	case has("@@GLOBAL.read_only AS read_only"):
@@ -80,13 +64,6 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 		return row("id", id)
 	case has("AS waits"):
 		return row("waits", bit[m.locker != 0 && has("id = "+strconv.Itoa(m.locker))])
-	case has("SHOW ALL SLAVES STATUS"):
-		word := shown(m.replicating, "Yes", "No")
-		if m.replica {
-			rows = [][]string{{word, word, "n1", "3306", newest(m.executed), "binlog.000001"}}
-		}
-		return strings.Fields("Slave_IO_Running Slave_SQL_Running Master_Host Master_Port Gtid_IO_Pos Master_Log_File"),
-			rows, nil
 	case has("AS client"):
 		if m.client != 0 {
 			rows = [][]string{{strconv.Itoa(m.client), "app@%"}}
@@ -96,14 +73,8 @@ func (m *machine) runMaria(sql string) (columns []string, rows [][]string, err e
 		return []string{"a", "b", "c"}, nil, nil
 	case has("event_schema"):
 		return []string{"a", "b", "c", "d", "e"}, nil, nil
-	case has("SHOW GLOBAL VARIABLES"):
-		on := shown(m.semiSync, "ON", "OFF")
-		return row("Variable_name Value", "rpl_semi_sync_master_enabled", on)
-	case has("privilege_type"):
-		for _, grant := range strings.Split(mysqlctl.MariaGrants, ", ") {
-			rows = append(rows, []string{grant})
-		}
-		return []string{"privilege_type"}, rows, nil
+	case has("AS crowded"), has("AS pause"), has("AS large"):
+		return row("crowded pause large", "0", "0", "0")
 	}
 	return nil, nil, m.changeMaria(sql, clock)
 }
@@ -231,6 +202,8 @@ func (m *machine) plainMaria(sql string) error {
 		case m.locker:
 			m.locker = 0
 		}
+	default:
+		m.ignore(sql)
 	}
 	return nil
 }

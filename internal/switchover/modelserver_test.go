@@ -11,10 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
-	"kingbus/test/kit/wiretest"
+	"kingbus/test/kit/instancetest"
 )
 
 // machine is a MySQL server of the model. The world's mutex guards it.
@@ -167,6 +168,31 @@ func seconds(sql string) time.Duration {
 	return time.Duration(n) * time.Second
 }
 
+// state returns what package instance reads.
+func (m *machine) state() (s *instancetest.Server) {
+	logged := plus(m.executed, m.waiting)
+	if m.w.maria {
+		s = m.of(instancetest.MariaDB(strings.TrimPrefix(m.UUID, "server-id-")), "master")
+		s.Config = health.MariaConfiguration()
+		s.Executed, s.Last, s.Applied, s.Changes = m.binlogState(logged), newest(logged), newest(m.executed), m.changes
+	} else {
+		s = m.of(instancetest.MySQL(m.UUID), "source")
+		s.Executed = m.executed.String()
+	}
+	s.End = sourceEnd(logged)
+	if m.replica {
+		s.Replicate("n1", 3306, m.replicating)
+	}
+	return s
+}
+
+// ignore fails the history, unless a statement is known to change nothing in the model.
+func (m *machine) ignore(sql string) {
+	if !inert.MatchString(sql) {
+		m.w.failed("%s does not know the statement %s", m.Name, sql)
+	}
+}
+
 // run executes a statement.
 func (m *machine) run(sql string) (columns []string, rows [][]string, err error) {
 	if strings.Contains(sql, "AS committing") {
@@ -175,22 +201,18 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 		}
 		return []string{"committing", "time", "rows"}, rows, nil
 	}
+	if columns, rows := m.state().Answer(sql); columns != nil {
+		return columns, rows, nil
+	}
 	if m.w.maria {
 		return m.runMaria(sql)
 	}
-	if columns, rows := m.show(sql, m.UUID, m.executed.String()); columns != nil {
+	if columns, rows := m.show(sql, m.UUID); columns != nil {
 		return columns, rows, nil
 	}
 	has := func(text string) bool { return strings.Contains(sql, text) }
 	clock := time.Now().Add(m.ahead)
 	switch {
-	case has("SHOW REPLICA STATUS"):
-		word := shown(m.replicating, "Yes", "No")
-		if m.replica {
-			rows = [][]string{{word, word, "n1", "3306", "binlog.000001"}}
-		}
-		return strings.Fields("Replica_IO_Running Replica_SQL_Running Source_Host Source_Port Source_Log_File"),
-			rows, nil
 	case has("AS client"):
 		if m.client != 0 {
 			rows = [][]string{{strconv.Itoa(m.client), "app@%"}}
@@ -200,19 +222,6 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 		return []string{"a", "b", "c"}, nil, nil
 	case has("event_schema"):
 		return []string{"a", "b", "c", "d", "e"}, nil, nil
-	case has("VARIABLES LIKE"):
-		return []string{"a", "b"}, nil, nil
-	case has("SHOW GLOBAL VARIABLES"):
-		on := shown(m.semiSync, "ON", "OFF")
-		return []string{"Variable_name", "Value"}, [][]string{{"rpl_semi_sync_source_enabled", on}}, nil
-	case has("privilege_type"):
-		for _, grant := range strings.Split(mysqlctl.Grants, ", ") {
-			rows = append(rows, []string{grant})
-		}
-		return []string{"privilege_type"}, rows, nil
-	case has("SHOW BINARY LOG STATUS"):
-		end := sourceEnd(plus(m.executed, m.waiting))
-		return []string{"File", "Position"}, [][]string{{end.File, fmt.Sprint(end.Pos)}}, nil
 	case has("AS token"):
 		return []string{"token"}, [][]string{{strconv.Itoa(m.switched)}}, nil
 	case has("AS changed"):
@@ -305,6 +314,8 @@ func (m *machine) change(sql string, clock time.Time) error {
 		case id == m.locker:
 			m.locker = 0
 		}
+	default:
+		m.ignore(sql)
 	}
 	return nil
 }
@@ -417,18 +428,7 @@ func (l *line) Query(ctx context.Context, sql string) (*wire.Result, error) {
 			l.broken.Store(!wire.Alive(r.err))
 			return nil, r.err
 		}
-		res := &wire.Result{}
-		for _, name := range r.columns {
-			res.Columns = append(res.Columns, wiretest.StringColumn(name, 1000))
-		}
-		for _, row := range r.rows {
-			var out [][]byte
-			for _, value := range row {
-				out = append(out, []byte(value))
-			}
-			res.Rows = append(res.Rows, out)
-		}
-		return res, nil
+		return instancetest.Result(r.columns, r.rows), nil
 	case <-timeout.C:
 		l.broken.Store(true)
 		return nil, errors.New("the server has not answered in time")

@@ -26,10 +26,14 @@ type Monitor struct {
 	witness func(context.Context, mysqlctl.Server) (w witness, direct bool, err error)
 	// every is the time between two looks at the link and the settings.
 	every time.Duration
+	// commits has the connection of watchCommits, which must not wait for other work.
+	commits mysqlctl.Pool
+	leaders meta.Section[[]reportedFinding]
 
 	mu       sync.Mutex
 	own      watchReport
-	answered time.Time // when own.Answers was set
+	findings []reportedFinding // of the last survey, while this node leads
+	answered time.Time         // when own.Answers was set
 }
 
 // MonitorConfig has what a Monitor needs.
@@ -40,6 +44,8 @@ type MonitorConfig struct {
 	Log     *slog.Logger
 	// Dialer is that of the node. Optional.
 	Dialer *dialer.Dialer
+	// Poller is that of the node. Optional.
+	Poller *Poller
 	// ReportNow sends this node's report to the others without delay.
 	ReportNow func()
 }
@@ -82,6 +88,9 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 			return w, err == nil && w.Direct, err
 		},
 	}
+	m.manager.poller = cmp.Or(cfg.Poller, m.manager.poller)
+	m.leaders = meta.NewSection[[]reportedFinding](cfg.Reports, "findings")
+	m.leaders.Report(m.ownFindings)
 	m.others.Report(m.report)
 	return m
 }
@@ -98,6 +107,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 			return nil //nolint:nilerr // closing, or failed
 		}
 	}
+	defer m.manager.poller.Close()
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
@@ -204,6 +214,7 @@ func (m *Monitor) facts() verdict.Facts {
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Replaced: leaveToOperator(last, time.Now()),
 		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
 		Imported: !st.Imported.IsEmpty(), Unimported: seen.Unimported,
+		Findings: m.knownFindings(), Accepted: acceptedOf(now),
 	}
 	f.Promoting = f.Switching && last.Step != StepUndo
 	if link.silent() || seen.Silent && link.Heard.IsZero() {

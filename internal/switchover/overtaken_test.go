@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/follow"
 	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/instancetest"
 )
 
 // In these tests, something happens earlier than a step expects: a server answers again, or another
@@ -226,7 +227,7 @@ func testRebuildAhead(t *testing.T) {
 	two.executed, three.executed = uuidTwo+":1", uuidOne+":1-6"
 	m := r.manager()
 	c.catchUp = func() error {
-		if three.heard("AS log_updates") {
+		if three.heard("AS executed") {
 			c.status.Executed = gtidSet(t, three.executed)
 		}
 		return nil
@@ -316,14 +317,9 @@ func testTooOld(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	for _, s := range []*fake{one, two} {
-		s.rows = func(sql string) [][]any {
-			if strings.Contains(sql, "AS log_updates") {
-				return [][]any{{s.UUID, "8.0.26-17", "1", "ON", "1", "1", s.executed, "1"}}
-			}
-			return nil
-		}
+		s.past = func(s *instancetest.Server) { s.Set("version=8.0.26-17") }
 	}
-	if sw := r.run(t, Switch{To: "db2"}); !strings.HasPrefix(sw.Error, "db2: it is MySQL 8.0.26") ||
+	if sw := r.run(t, Switch{To: "db2"}); !strings.Contains(sw.Error, "its version is 8.0.26") ||
 		one.heard("super_read_only = ON") {
 		t.Errorf("the switch has ended as %+v", sw)
 	}

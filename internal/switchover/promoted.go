@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/input"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
@@ -23,7 +24,7 @@ func (m *Manager) Promoted(ctx context.Context) (string, error) {
 // promoted is Promoted. If servers accept writes and kingbus follows none, why has the reason and the
 // next step.
 func (m *Manager) promoted(ctx context.Context) (name, why string, err error) {
-	servers, list, err := m.lookAll(ctx)
+	list, err := m.Roles(ctx)
 	link, now := m.host.Link(), m.stream.Status()
 	for i := range list { // replication does not bring imported transactions, so waiting does not help
 		list[i].Lacks = list[i].Lacks.Subtract(now.Imported)
@@ -33,7 +34,7 @@ func (m *Manager) promoted(ctx context.Context) (name, why string, err error) {
 	if name == "" || !known || from.Name != name {
 		return name, why, err
 	}
-	if slices.ContainsFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == m.host.Source() }) {
+	if slices.ContainsFunc(list, func(l Listed) bool { return l.Address() == m.host.Source() }) {
 		return "", "", err // kingbus already tries to follow it
 	}
 	return "", m.errUnmanaged().Error(), err // it only has the server_id of the source
@@ -46,8 +47,8 @@ func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why
 	var reasons []string
 	for _, l := range list {
 		switch {
-		case l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
-		case l.member.CutOff:
+		case !l.state.Knows(instance.Channels) && !l.Source || l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
+		case l.state.Member.CutOff:
 			reasons = append(reasons, l.Name+": it is cut off from the majority of its cluster")
 		case l.Source:
 			return "", ""
@@ -81,27 +82,27 @@ func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why
 
 // oneCluster reports whether all servers are members of the same cluster.
 func oneCluster(list []Listed) bool {
-	cluster := list[0].member.Cluster
-	return cluster != "" && !slices.ContainsFunc(list, func(l Listed) bool { return l.member.Cluster != cluster })
+	cluster := list[0].state.Member.Cluster
+	return cluster != "" && !slices.ContainsFunc(list, func(l Listed) bool { return l.state.Member.Cluster != cluster })
 }
 
 // unfit returns why kingbus does not follow a server that accepts writes, or "". several means that
 // other members of its cluster accept writes, too.
 func (l Listed) unfit(followed source.Node, several bool) string {
 	byHand := ". `kingbus source switch " + input.Shell(l.Name) + " --promoted` follows it anyway"
-	switch p := l.member.Node.Unfit(followed); {
+	switch p := l.node.Unfit(followed); {
 	case p != nil:
 		return p.Reason + ". To go on, " + p.Action
-	case !l.Lacks.IsEmpty() && l.member.Node.Cluster != "":
+	case !l.Lacks.IsEmpty() && l.node.Cluster != "":
 		return "it lacks transactions that kingbus has: " + l.Lacks.Line() + ". To go on, " + source.GaleraBehind
 	case !l.Lacks.IsEmpty():
 		return "it lacks transactions that kingbus has: " + l.Lacks.Line() + ". Wait until it has applied them, " +
 			"or let it replicate them from kingbus"
-	case several && followed.Cluster != "" && l.member.Cluster != followed.Cluster:
+	case several && followed.Cluster != "" && l.state.Member.Cluster != followed.Cluster:
 		return "it is not in the Galera cluster of the source. `kingbus source switch " + input.Shell(l.Name) +
 			" --promoted` chooses it"
-	case several && l.member.Unsynced != "":
-		return l.member.Unsynced + byHand
+	case several && l.state.Member.Unsynced != "":
+		return l.state.Member.Unsynced + byHand
 	}
 	return ""
 }

@@ -18,7 +18,9 @@ func TestChooseWritable(t *testing.T) {
 	}
 	in := func(cluster, name string, changes ...func(*Listed)) Listed {
 		l := Listed{Server: mysqlctl.Server{Name: name}, State: &mysqlctl.State{}}
-		l.member = mysqlctl.Member{Cluster: cluster, Node: node(name, cluster, "ON")}
+		l.state.Known = roleParts
+		l.node = node(name, cluster, "ON")
+		l.state.Member.Cluster = cluster
 		for _, change := range changes {
 			change(&l)
 		}
@@ -29,10 +31,10 @@ func TestChooseWritable(t *testing.T) {
 		t.Fatal(err)
 	}
 	isSource := func(l *Listed) { l.Source = true }
-	cutOff := func(l *Listed) { l.member.CutOff = true }
-	donor := func(l *Listed) { l.member.Unsynced = "it is a donor" }
+	cutOff := func(l *Listed) { l.state.Member.CutOff = true }
+	donor := func(l *Listed) { l.state.Member.Unsynced = "it is a donor" }
 	behind := func(l *Listed) { l.Lacks = missing }
-	noMode := func(l *Listed) { l.member.Node = node(l.Name, "c", "OFF") }
+	noMode := func(l *Listed) { l.node = node(l.Name, "c", "OFF") }
 	galera, g2, g3 := node("g1", "c", "ON"), in("c", "g2"), in("c", "g3")
 	for name, tc := range map[string]struct {
 		list      []Listed

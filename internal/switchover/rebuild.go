@@ -1,14 +1,19 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"kingbus/internal/health"
+	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/version"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
@@ -30,6 +35,8 @@ type Rebuild struct {
 	Done bool `json:"done,omitempty"`
 	// Down reports that the copy is complete, but that no supervisor has started the server again.
 	Down bool `json:"down,omitempty"`
+	// Warnings are why the server may lack rows after the copy.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // cloneTime limits how long a request waits for the end of a copy.
@@ -43,41 +50,19 @@ const erCloneRunning = 3634
 // get lost: those that kingbus never received. If the server has others, too, Rebuild changes
 // nothing.
 func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebuild, error) {
-	if err := m.stream.CatchUp(ctx); err != nil {
-		return Rebuild{}, err
-	}
-	servers, err := m.Servers()
+	p, err := m.planCopy(ctx, name, &lose)
 	if err != nil {
 		return Rebuild{}, err
 	}
-	s, err := m.replica(servers, name)
-	if err != nil {
-		return Rebuild{}, err
+	if p.Done {
+		return p.Rebuild, m.Attach(ctx, name)
 	}
-	var st mysqlctl.State
-	copying := false
-	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
-		if copying, err = c.Copying(ctx); err != nil {
-			return err
+	if p.unverified != nil || !p.copying { // a copy that runs may have another donor
+		if err := m.put(ctx, unverifiedPrefix+name, p.unverified, func(meta.Settings) bool { return true }); err != nil {
+			return Rebuild{}, err
 		}
-		var now stream.Status
-		if st, now, err = m.compare(ctx, c); err != nil {
-			return err
-		}
-		return mayRebuild(ctx, c, st, now, lose)
-	})
-	if err != nil {
-		return Rebuild{}, err
 	}
-	now := m.stream.Status()
-	if !copying && st.Errant(now.WithImported()).IsEmpty() && !needsCopy(now, st.Executed) {
-		return Rebuild{Done: true}, m.Attach(ctx, name)
-	}
-	donor, err := m.donor(ctx, s, st, servers)
-	if err != nil {
-		return Rebuild{}, err
-	}
-	r := Rebuild{From: donor.Name}
+	r, s, donor := p.Rebuild, p.to, p.donor
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()
 	allowed := func(ctx context.Context) error {
@@ -96,9 +81,77 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	return r, nil // the copy continues, or the server restarts
 }
 
+// PlanRebuild returns the donor and the warnings of a rebuild, or why it would be refused. It changes nothing.
+func (m *Manager) PlanRebuild(ctx context.Context, name string) (Rebuild, error) {
+	p, err := m.planCopy(ctx, name, nil)
+	p.Done = false // the server needs no copy, but may not be a replica yet
+	return p.Rebuild, err
+}
+
+// copyPlan is what a rebuild does next.
+type copyPlan struct {
+	Rebuild
+	to, donor mysqlctl.Server
+	copying   bool
+	// unverified is the value for unverifiedPrefix, or nil.
+	unverified json.RawMessage
+}
+
+// planCopy finds all obstacles of a rebuild. lose may be nil if the server is not changed.
+func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p copyPlan, err error) {
+	if err := m.stream.CatchUp(ctx); err != nil {
+		return p, err
+	}
+	servers, err := m.Servers()
+	if err == nil {
+		p.to, err = m.replica(servers, name)
+	}
+	if err != nil {
+		return p, err
+	}
+	r, done := m.asking(checkTime)
+	defer done()
+	err = r.On(ctx, p.to, func(c mysqlctl.Conn) (err error) {
+		p.copying, err = c.Copying(ctx)
+		return err
+	})
+	if err != nil {
+		return p, err
+	}
+	to := m.look(ctx, r, p.to, instance.Settings|instance.GTIDs|instance.Privileges|instance.BinlogFilter)
+	// The server may have transactions from a node that is ahead of this one.
+	if err := cmp.Or(to.err, m.stream.CatchUp(ctx)); err != nil {
+		return p, err
+	}
+	now := m.stream.Status()
+	if err := mayRebuild(to.state, now, lose); err != nil {
+		return p, fmt.Errorf("%s: %w", name, err)
+	}
+	p.Done = !p.copying && to.state.Errant(now.WithImported()).IsEmpty() && !needsCopy(now, to.state.Executed)
+	if p.Done {
+		return p, nil
+	}
+	donor, err := m.donor(ctx, r, to, servers)
+	p.donor, p.From = donor.login, donor.Name
+	var doubts []string
+	for _, f := range donor.Findings.With(health.Doubt) {
+		doubts, p.Warnings = append(doubts, f.Text), append(p.Warnings, donor.Name+": "+f.Line())
+		p.unverified = meta.Encode(clip("its donor was " + donor.Name + ", and " + strings.Join(doubts, "; ")))
+	}
+	for _, f := range health.Judge(m.caseOf(&to)).Open() {
+		if f.ID == health.BinlogFilter {
+			p.Warnings = append(p.Warnings, name+": "+f.Text+". The copy replaces such databases, too: dump them first")
+		}
+	}
+	return p, err
+}
+
 // mayRebuild returns an error unless only the transactions in lose would be lost.
-func mayRebuild(ctx context.Context, c mysqlctl.Conn, st mysqlctl.State, now stream.Status, lose gtid.Set) error {
-	more := st.Executed.Subtract(now.WithImported()).Subtract(lose)
+func mayRebuild(st instance.State, now stream.Status, lose *gtid.Set) error {
+	var more gtid.Set
+	if lose != nil {
+		more = st.Executed.Subtract(now.WithImported()).Subtract(*lose)
+	}
 	switch {
 	case strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)):
 		return errSource
@@ -106,61 +159,77 @@ func mayRebuild(ctx context.Context, c mysqlctl.Conn, st mysqlctl.State, now str
 		return errors.New("it still accepts writes, which would be lost; `kingbus server rejoin` makes it read-only")
 	case !more.IsEmpty():
 		return fmt.Errorf("%w, and that were not saved: %s", ErrSurplus, more.Line())
+	case st.MariaDB():
+		return errors.New("MariaDB has no CLONE plugin. " + mysqlctl.MariaRebuild)
 	}
-	return c.Cloneable(ctx)
+	return health.CloneLacks(health.Case{State: st, Source: &st}).Refusal()
 }
 
-// donor returns the server whose data is copied to s. It prefers a replica, to avoid load on the
-// source.
-func (m *Manager) donor(
-	ctx context.Context, s mysqlctl.Server, have mysqlctl.State, servers []mysqlctl.Server,
-) (best mysqlctl.Server, err error) {
+// donor returns the server whose data is copied. Among those with the fewest doubts, it prefers a replica,
+// to avoid load on the source.
+func (m *Manager) donor(ctx context.Context, r reader, to Listed, servers []mysqlctl.Server) (Listed, error) {
+	var fit []Listed
 	var obstacles []error
-	for _, other := range servers {
-		if other.Name == s.Name {
+	uncloned := false
+	for _, s := range servers {
+		if s.Name == to.Name {
 			continue
 		}
-		err := m.dial.On(ctx, other, func(c mysqlctl.Conn) error {
-			st, now, err := m.compare(ctx, c)
-			if err != nil {
-				return err
-			}
-			isSource := strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source))
-			switch {
-			case !isSource && !st.Executed.Subtract(now.WithImported()).IsEmpty():
-				return ErrSurplus
-			case !st.Executed.ContainsSet(now.Imported):
-				return errors.New("it lacks transactions that the source has imported")
-			case needsCopy(now, st.Executed) && isSource:
-				return errors.New("the nodes would refuse a copy of it, because it has reused GTIDs and none of its " +
-					"own yet: commit a transaction on it first")
-			case needsCopy(now, st.Executed):
-				return ErrNeedsCopy
-			case version.Older(st.Version, have.Version) || version.Older(have.Version, st.Version):
-				return fmt.Errorf("its version is %s, not %s", st.Version, have.Version)
-			case other.User != s.User || other.Password != s.Password:
-				return errors.New("its managing account has another name or password, so kingbus could not log in " +
-					"after the copy")
-			}
-			return c.Cloneable(ctx)
-		})
-		if err != nil {
-			obstacles = append(obstacles, err)
-			continue
+		l := m.look(ctx, r, s, health.Parts|instance.Tables)
+		if l.err != nil {
+			obstacles = append(obstacles, l.err)
+		} else if err := m.judgeDonor(ctx, &l, to); err != nil {
+			obstacles = append(obstacles, fmt.Errorf("%s: %w", l.Name, err))
+		} else {
+			fit = append(fit, l)
 		}
-		if best.Name == "" || strings.EqualFold(best.UUID, mysqlctl.UUIDOf(m.stream.Status().Source)) {
-			best = other
-		}
+		uncloned = uncloned || l.Findings.With(health.BlocksCopy).Contains("not_innodb")
 	}
-	if best.Name == "" {
-		if _, managed := m.source(); !managed {
-			obstacles = append(
-				obstacles,
-				errors.New("the source is not a managed server: `kingbus server add` adds it"),
-			)
-		}
-		// The obstacles are those of other servers, so they must not decide the code of the answer.
-		return best, errors.New("no managed server can be copied: " + fmt.Sprint(errors.Join(obstacles...)))
+	if uncloned { // a server that hides its tables most likely has the same ones
+		fit = slices.DeleteFunc(fit, func(l Listed) bool { return !l.state.Knows(instance.Tables) })
 	}
-	return best, nil
+	if _, managed := m.source(); !managed {
+		obstacles = append(obstacles, errors.New("the source is not a managed server: `kingbus server add` adds it"))
+	}
+	if len(fit) == 0 { // the obstacles are those of other servers, so they must not decide the code of the answer
+		return Listed{}, errors.New("no managed server can be copied: " + fmt.Sprint(errors.Join(obstacles...)))
+	}
+	rank := func(l Listed) int {
+		doubts := 2 * len(l.Findings.With(health.Doubt|health.Avoid))
+		if l.Source {
+			doubts++
+		}
+		return doubts
+	}
+	return slices.MinFunc(fit, func(a, b Listed) int { return rank(a) - rank(b) }), nil
+}
+
+// judgeDonor adds the findings of a server, and returns why it cannot be copied to another one.
+func (m *Manager) judgeDonor(ctx context.Context, l *Listed, to Listed) error {
+	if err := m.stream.CatchUp(ctx); err != nil {
+		return err
+	}
+	c, now := m.caseOf(l), m.stream.Status()
+	c.Recipient = &to.state
+	if !l.Source {
+		source, _ := m.source()
+		c.Source, c.Surplus = new(m.lostOrigin(source).state), l.state.Errant(now.WithImported())
+	}
+	if !c.Surplus.IsEmpty() { // even harmless ones: a copy has no binlog in which kingbus could read them
+		c.Harm = errors.New("a copy would have them, too")
+	}
+	l.Findings = health.Judge(c)
+	switch refused := l.Findings.With(health.BlocksCopy).Refusal(); {
+	case refused != nil:
+		return refused
+	case needsCopy(now, l.state.Executed) && l.Source:
+		return errors.New("the nodes would refuse a copy of it, because it lacks imported transactions, or has " +
+			"reused GTIDs and none of its own yet: commit a transaction on it first")
+	case needsCopy(now, l.state.Executed):
+		return ErrNeedsCopy
+	case l.User != to.User || l.login.Password != to.login.Password:
+		return errors.New("its managing account has another name or password, so kingbus could not log in " +
+			"after the copy")
+	}
+	return nil
 }

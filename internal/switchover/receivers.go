@@ -65,7 +65,7 @@ func (r *Runner) restartReceivers(ctx context.Context) bool {
 	for _, s := range r.mysqlReplicas() {
 		wait.Go(func() {
 			cause := ""
-			err := r.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+			err := r.poll().On(ctx, s, func(c mysqlctl.Conn) (err error) {
 				cause, err = c.RestartReceiver(ctx, r.cfg.Host.Nodes())
 				return err
 			})

@@ -4,11 +4,15 @@ import (
 	"testing"
 
 	"kingbus/internal/formats"
+	"kingbus/internal/health"
 	"kingbus/test/kit/formattest"
 )
 
 // TestRecords: the types that other releases read have the fields of the recorded data formats.
 func TestRecords(t *testing.T) {
+	formattest.Check[health.Accepted](t, formats.Setting, acceptedKey)
+	formattest.Check[string](t, formats.Setting, unverifiedPrefix)
+	formattest.Check[[]reportedFinding](t, formats.Report, "findings")
 	formattest.Check[storedSwitch](t, formats.Setting, switchKey)
 	formattest.Check[storedServer](t, formats.Setting, keyPrefix)
 	formattest.Check[bool](t, formats.Setting, fencePrefix)

@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -30,6 +31,8 @@ type Config struct {
 	Log    *slog.Logger
 	// Dialer is that of the node. Optional.
 	Dialer *dialer.Dialer
+	// Poller is that of the node. Optional.
+	Poller *Poller
 	// Objection is Monitor.Objection. An automatic failover asks it until its fence. Optional.
 	Objection func() error
 }
@@ -63,6 +66,7 @@ type Runner struct {
 
 // NewRunner returns a Runner.
 func NewRunner(cfg Config) *Runner {
+	cfg.Poller = cmp.Or(cfg.Poller, &Poller{})
 	return &Runner{
 		cfg:        cfg,
 		store:      NewStore(cfg.Stream),
@@ -79,6 +83,7 @@ const retryAfter = time.Second
 
 // Run carries out switches whenever this node leads, until ctx ends.
 func (r *Runner) Run(ctx context.Context) error {
+	defer r.cfg.Poller.Close()
 	for ctx.Err() == nil {
 		lead, err := r.cfg.Stream.Lead(ctx)
 		if err != nil {
@@ -190,9 +195,11 @@ func (r *Runner) connector(sw *Switch) mysqlctl.Connector {
 	if sw.Failover {
 		return r.dial
 	}
-	r.pool.Dial = r.dial
-	return &r.pool
+	return r.pool.Brief(r.dial)
 }
+
+// poll returns how the regular work between two switches connects.
+func (r *Runner) poll() mysqlctl.Connector { return r.manager().polling() }
 
 // left returns how much time the steps before the promotion still have.
 func (r *Runner) left(sw *Switch) time.Duration {

@@ -94,7 +94,7 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 			return nil, ErrBusy
 		}
 		gone := map[string]json.RawMessage{}
-		for _, prefix := range []string{keyPrefix, fencePrefix, startedPrefix} {
+		for _, prefix := range []string{keyPrefix, fencePrefix, startedPrefix, unverifiedPrefix} {
 			gone[prefix+name] = nil
 		}
 		return gone, nil

@@ -52,6 +52,7 @@ func (m *Monitor) watchCommits(ctx context.Context) {
 		m.own.Stalled = stalled && m.own.UUID == source.UUID
 	}
 	defer set(false)
+	defer m.commits.Close()
 	var clock stallClock
 	var end binlog.Position
 	for notify.Pause(ctx, notify.Next(stallEvery)) {
@@ -84,7 +85,7 @@ func (m *Monitor) witnesses(uuid string) bool {
 // Commits that hang soon use up all connections, also the one for administrators. A source in that state
 // commits nothing although the link works, so that counts as a commit that goes on hanging.
 func (m *Monitor) oldestCommit(ctx context.Context, s mysqlctl.Server, clock stallClock) (oldest mysqlctl.Commit) {
-	err := m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+	err := m.commits.Lasting(m.manager.dial).On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		oldest, err = c.OldestCommit(ctx)
 		return err
 	})

@@ -3,6 +3,7 @@ package switchover
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"sync"
 	"time"
 
@@ -29,7 +30,7 @@ func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 	}
 	r.prepared, r.preparedAt = now, time.Now()
 	look := func(s mysqlctl.Server) {
-		err := r.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		err := r.poll().On(ctx, s, func(c mysqlctl.Conn) error {
 			if unguarded, err := r.unguarded(ctx, c, s); err != nil || unguarded {
 				return err
 			}
@@ -62,6 +63,9 @@ func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c
 	uuid, err := c.UUID(ctx)
 	if err == nil {
 		err = notSource(r.unchanged(revision), r.sourceUUID)(ctx, uuid)
+	}
+	if errors.Is(err, errSource) {
+		return nil
 	}
 	if err != nil {
 		return err

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/instancetest"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 )
@@ -59,12 +61,7 @@ func testUnguarded(t *testing.T) {
 	one.Unguarded = "its account lacks something"
 	_, r := newCluster(t, one)
 	one.readOnly = true
-	one.rows = func(sql string) [][]any {
-		if strings.Contains(sql, "privilege_type") {
-			return [][]any{{"REPLICATION SLAVE"}, {"REPLICATION CLIENT"}}
-		}
-		return nil
-	}
+	one.past = func(s *instancetest.Server) { s.Grants = instance.FollowGrants }
 	keepOnce(t, r)
 	const lacks = "lacks REPLICATION_SLAVE_ADMIN, SYSTEM_VARIABLES_ADMIN"
 	if got := unguardedIn(t, r, one.Name); !strings.Contains(got, lacks) {
@@ -74,7 +71,7 @@ func testUnguarded(t *testing.T) {
 		t.Error("kingbus has changed the server")
 	}
 	one.mu.Lock()
-	one.rows = nil
+	one.past = nil
 	one.mu.Unlock()
 	keepOnce(t, r)
 	if got := unguardedIn(t, r, one.Name); got != "" {
@@ -90,14 +87,7 @@ func testUnguarded(t *testing.T) {
 // kingbus must not use the others, and must not replace the source automatically.
 func TestFollowedOnly(t *testing.T) {
 	one := startSocketFake(t, "db1", uuidOne)
-	one.rows = func(sql string) (rows [][]any) {
-		for grant := range strings.SplitSeq(mysqlctl.Grants, ", ") {
-			if strings.Contains(sql, "privilege_type") && grant != "CONNECTION_ADMIN" {
-				rows = append(rows, []any{grant})
-			}
-		}
-		return rows
-	}
+	one.past = func(s *instancetest.Server) { s.Grants = strings.Replace(s.Grants, "CONNECTION_ADMIN, ", "", 1) }
 	added, err := mysqlctl.Dialer(mysqlctl.Dial).Examine(t.Context(), one.Server)
 	if err != nil {
 		t.Fatal(err)
@@ -116,7 +106,7 @@ func TestFollowedOnly(t *testing.T) {
 // TestFollowedMaria is TestFollowedOnly with a MariaDB. Its account lacks EVENT, until it gets that.
 func TestFollowedMaria(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--read-only"}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: strings.TrimSuffix(mysqlctl.MariaGrants, ", EVENT")}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: strings.TrimSuffix(instance.MariaManageGrants, ", EVENT")}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}
@@ -161,18 +151,13 @@ func testRejoinFollowedOnly(t *testing.T) {
 	two.Unguarded = "its account lacks something"
 	_, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	two.rows = func(sql string) [][]any {
-		if strings.Contains(sql, "privilege_type") {
-			return [][]any{{"REPLICATION SLAVE"}, {"REPLICATION CLIENT"}, {"SYSTEM_VARIABLES_ADMIN"}}
-		}
-		return nil
-	}
+	two.past = func(s *instancetest.Server) { s.Grants = instance.FollowGrants + ", SYSTEM_VARIABLES_ADMIN" }
 	m := r.manager()
 	if err := m.Attach(t.Context(), "db2"); !strings.Contains(fmt.Sprint(err), "its account lacks") || !two.writable() {
 		t.Errorf("the server accepts writes: %v; %v", two.writable(), err)
 	}
 	two.mu.Lock()
-	two.rows = nil
+	two.past = nil
 	two.mu.Unlock()
 	if err := m.Attach(t.Context(), "db2"); err != nil || two.writable() {
 		t.Errorf("with the privileges, the server accepts writes: %v; %v", two.writable(), err)
@@ -272,7 +257,7 @@ func testAddDuringUpgrade(t *testing.T) {
 // that.
 func TestCheckedBeforeChange(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--log-slave-updates"}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: mysqlctl.MariaGrants}
+	user := mysqltest.User{Name: "u", Password: secret, Grants: instance.MariaManageGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

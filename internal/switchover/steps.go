@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
 	"kingbus/internal/history"
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
@@ -35,7 +37,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		}
 		return r.promoted(ctx, to)
 	}
-	var old mysqlctl.State
+	var old instance.State
 	var err error
 	if !sw.Automatic && !sw.Force { // an automatic failover has just tried to reach the source
 		old, err = r.dial.Probe(ctx, from)
@@ -44,11 +46,11 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		}
 	}
 	if sw.Failover {
-		old = m.lostState(from)
+		old = m.lostOrigin(from).state
 	}
 	sw.SemiSync = old.SemiSync
 	if sw.To == "" {
-		if sw.To, err = m.choose(ctx, old, from, r.failed); err != nil {
+		if sw.To, err = m.choose(ctx, from, r.failed); err != nil {
 			return err
 		}
 	}
@@ -56,7 +58,10 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	if err != nil {
 		return err
 	}
-	err = r.dial.On(ctx, to, func(c mysqlctl.Conn) error { return r.admit(ctx, c, sw, old, from) })
+	candidate, err := m.admit(ctx, *sw, from, to)
+	if err == nil && len(candidate.Warnings) > 0 {
+		r.cfg.Log.Warn("the new source has findings", "server", sw.To, "findings", strings.Join(candidate.Warnings, "; "))
+	}
 	if err == nil && sw.Failover {
 		err = r.awaitCandidate(ctx, sw, to)
 	} else if err == nil {
@@ -124,7 +129,7 @@ const near = 500 * time.Millisecond
 
 // approach waits until the new server has nearly everything that the source has. It returns an error
 // if the server does not catch up in time. old is the state of the source.
-func (r *Runner) approach(ctx context.Context, sw *Switch, old mysqlctl.State, from, to mysqlctl.Server) error {
+func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, from, to mysqlctl.Server) error {
 	limit := time.Duration(sw.Seconds * float64(time.Second))
 	late := fmt.Errorf("it did not catch up within %g s; the source was not changed", sw.Seconds)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, late)
@@ -524,10 +529,4 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 		return fmt.Errorf("the source is still read-only after a failed switch: %w: %w", errAgain, wrote)
 	}
 	return err
-}
-
-// allows reports whether the operator has overruled the reasons why a server should not be the source.
-func (s *Switch) allows(reason error) bool {
-	older, lockedOut := errors.Is(reason, mysqlctl.ErrOlder), errors.Is(reason, mysqlctl.ErrLockedOut)
-	return (older || lockedOut) && (s.Older || !older) && (s.LockOut || !lockedOut)
 }

@@ -9,13 +9,14 @@ import (
 
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
 
 // compare returns the state of a server, and then the status of the cluster. The server may have
 // transactions from a node that is ahead of this one. So this node catches up in between.
-func (m *Manager) compare(ctx context.Context, c mysqlctl.Conn) (mysqlctl.State, stream.Status, error) {
+func (m *Manager) compare(ctx context.Context, c mysqlctl.Conn) (instance.State, stream.Status, error) {
 	st, err := c.State(ctx)
 	if err == nil {
 		err = m.stream.CatchUp(ctx)

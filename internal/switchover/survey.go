@@ -6,7 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/settings/variable"
@@ -67,7 +69,7 @@ func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server)
 }
 
 // stateOf asks a server for its state.
-func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st mysqlctl.State, err error) {
+func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st instance.State, err error) {
 	err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		st, err = c.State(ctx)
 		return err
@@ -82,23 +84,19 @@ func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st mysqlctl.S
 // the settings causes one within a second.
 const surveyEvery = 10 * time.Second
 
-// survey runs on the leader. It reports which server a failover would choose. With
+// survey runs on the leader. It reports the findings of the servers, and which one a failover would choose. With
 // kingbus_failover=follow, it reports why kingbus follows none of the servers that accept writes.
 func (m *Monitor) survey(ctx context.Context) {
 	var source mysqlctl.Server
-	var unimported string
-	set := func(candidate, none string) {
+	set := func(s surveyed) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
+		m.findings = s.findings
 		if m.own.UUID == source.UUID {
-			m.own.Unimported = unimported
-			m.own.Candidate, m.own.NoCandidate = candidate, strings.ToValidUTF8(none[:min(len(none), maxText)], "")
+			m.own.Unimported, m.own.Candidate, m.own.NoCandidate = s.unimported, s.candidate, clip(s.none)
 		}
 	}
-	defer func() {
-		unimported = ""
-		set("", "")
-	}()
+	defer set(surveyed{})
 	var revision uint64
 	var next time.Time
 	for notify.Pause(ctx, notify.Next(time.Second)) {
@@ -108,26 +106,94 @@ func (m *Monitor) survey(ctx context.Context) {
 		}
 		revision, next = now.Revision, time.Now().Add(surveyEvery)
 		last, _ := switchOf(now) // the Runner logs the error
-		source, managed = m.manager.source()
-		unimported = ""
-		if !managed || last != nil && !last.Ended() {
-			set("", "")
+		if source, managed = m.manager.source(); !managed || last != nil && !last.Ended() {
+			set(surveyed{})
 			continue
 		}
-		unimported = m.manager.unimported(ctx, source)
-		if m.cfg.Host.Variables().Failover == variable.FailoverFollow {
-			_, why, _ := m.manager.promoted(ctx) // the Runner logs the error
-			set("", why)
-			if why != "" || !m.cfg.Host.Link().Followed {
-				next = time.Now().Add(surveyEvery / 5)
-			}
-			continue
-		}
-		if name, err := m.manager.choose(ctx, m.manager.lostState(source), source, nil); err != nil {
-			set("", strings.ReplaceAll(err.Error(), "\n", "; "))
-			next = time.Now().Add(surveyEvery / 5) // a new replica needs a moment to connect
-		} else {
-			set(name, "")
+		s := m.manager.survey(ctx, source)
+		set(s)
+		if s.none != "" || !m.cfg.Host.Link().Followed { // a new replica needs a moment to connect
+			next = time.Now().Add(surveyEvery / 5)
 		}
 	}
+}
+
+// surveyed is the result of one survey. watchReport describes the fields.
+type surveyed struct {
+	candidate, none, unimported string
+	findings                    []reportedFinding
+}
+
+func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveyed) {
+	r, ofSource := m.polling(), sourceParts
+	if link := m.host.Link(); !link.Followed || link.silent() { // the result must not wait for a lost source
+		ofSource = 0
+	}
+	list, _ := m.lookAll(ctx, r, ofSource, replicaParts) // the Runner logs the error
+	m.judgeAll(ctx, r, list)
+	var replicas []Listed
+	var hindered health.Findings
+	for _, l := range list {
+		if l.Name == source.Name { // the verdict has its own rules for a bypass
+			hindered = l.Findings.With(health.ClaimFailover).Without(health.Bypass)
+			s.findings = append(reported(l.Findings), s.findings...)
+		} else {
+			replicas, s.findings = append(replicas, l), append(s.findings, reported(l.Findings)...)
+		}
+	}
+	s.unimported, s.findings = m.unimported(replicas), s.findings[:min(len(s.findings), maxReported)]
+	candidate, err := m.best(replicas, health.Unfit, nil)
+	switch mode := m.host.Variables().Failover; {
+	case mode == variable.FailoverFollow:
+		_, s.none, _ = m.promoted(ctx) // the Runner logs the error
+	case err != nil:
+		s.none = strings.ReplaceAll(err.Error(), "\n", "; ")
+	case mode == variable.FailoverAuto && len(hindered) > 0:
+		s.candidate, s.none = candidate, source.Name+": "+hindered.Line()
+	default:
+		s.candidate = candidate
+	}
+	return s
+}
+
+// reportedFinding is a health.Finding in the leader's report. It has no fix.
+type reportedFinding struct {
+	ID      string        `json:"id"`
+	Server  string        `json:"server"`
+	Goals   []health.Goal `json:"goals,omitempty"`
+	Text    string        `json:"text"`
+	Unknown bool          `json:"unknown,omitempty"`
+}
+
+// maxReported limits the findings in a report.
+const maxReported = 48
+
+func reported(findings health.Findings) (out []reportedFinding) {
+	for _, f := range findings.Open() {
+		out = append(out, reportedFinding{f.ID, f.Server, f.Goals, clip(f.Text), f.Unknown})
+	}
+	return out
+}
+
+// clip shortens a text for a report or a setting.
+func clip(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
+
+func (m *Monitor) ownFindings() []reportedFinding {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.findings
+}
+
+// knownFindings returns the findings of the leader's last survey.
+func (m *Monitor) knownFindings() (out []health.Finding) {
+	list := m.ownFindings()
+	for _, other := range m.leaders.All() {
+		if list == nil { // the report of an old leader stays for a while
+			list = other
+		}
+	}
+	for _, f := range list {
+		out = append(out, health.Finding{ID: f.ID, Server: f.Server, Goals: f.Goals, Text: f.Text, Unknown: f.Unknown})
+	}
+	return out
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 	"unicode/utf8"
 
+	"kingbus/internal/health"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 )
@@ -164,24 +164,27 @@ func TestStore(t *testing.T) {
 
 // TestAllows: a switch overrules only the reasons that the operator has named.
 func TestAllows(t *testing.T) {
-	both := fmt.Errorf("%w; %w", mysqlctl.ErrOlder, mysqlctl.ErrLockedOut)
+	const both = health.OtherVersion + " " + health.LockedOut
 	for _, tc := range []struct {
-		reason         error
+		reason         string
 		older, lockOut bool
 		want           bool
 	}{
-		{mysqlctl.ErrOlder, true, false, true},
-		{mysqlctl.ErrOlder, false, true, false},
-		{mysqlctl.ErrLockedOut, false, true, true},
-		{mysqlctl.ErrLockedOut, true, false, false},
+		{health.OtherVersion, true, false, true},
+		{health.OtherVersion, false, true, false},
+		{health.LockedOut, false, true, true},
+		{health.LockedOut, true, false, false},
 		{both, true, false, false},
 		{both, false, true, false},
 		{both, true, true, true},
-		{errors.New("another reason"), true, true, false},
-		{nil, true, true, false},
+		{"log_bin", true, true, false},
 	} {
 		sw := Switch{Older: tc.older, LockOut: tc.lockOut}
-		if got := sw.allows(tc.reason); got != tc.want {
+		var l Listed
+		for _, id := range strings.Fields(tc.reason) {
+			l.Findings = append(l.Findings, health.Finding{ID: id, Effects: health.BlocksSwitchover})
+		}
+		if got := refusal(&l, origin{}, sw) == nil; got != tc.want {
 			t.Errorf("%v with %+v: %v", tc.reason, sw, got)
 		}
 	}

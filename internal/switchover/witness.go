@@ -8,10 +8,10 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/settings/variable"
-	"kingbus/internal/source"
 	"kingbus/internal/verdict"
 )
 
@@ -185,7 +185,7 @@ func (m *Monitor) caughtUp(ctx context.Context, s mysqlctl.Server) error {
 	}
 	if err == nil && !reached() {
 		err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
-			end, err = source.BinlogEnd(ctx, c, st.Version)
+			end, err = instance.BinlogEnd(ctx, c, st.Version)
 			return err
 		})
 	}

@@ -62,6 +62,7 @@ type Facts struct {
 	Unimported string
 	// Findings are those of the leader's last look at the managed servers, without the accepted ones.
 	Findings []health.Finding
+	Accepted health.Accepted
 }
 
 // Guarantee is what the settings of the source promise for a confirmed commit.
@@ -240,6 +241,9 @@ func lossOf(f Facts) Loss {
 	if f.Imported && !f.Managed {
 		loss.Except = strings.TrimPrefix(loss.Except+"; except rows that the source has imported without a binlog, "+
 			"unless its replicas have the same dump", "; ")
+	}
+	if accepted := f.Accepted.Exceptions(health.ClaimNoLoss); accepted != "" {
+		loss.Except = strings.TrimPrefix(loss.Except+"; "+accepted, "; ")
 	}
 	return loss
 }

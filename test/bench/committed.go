@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -46,7 +46,7 @@ func (b *bench) launchDurable(ctx context.Context, opts mysqltest.Options) (*mys
 		return nil, err
 	}
 	for _, user := range []mysqltest.User{
-		{Name: account, Password: b.password, Grants: mysqlctl.Grants},
+		{Name: account, Password: b.password, Grants: instance.ManageGrants},
 		{Name: writerAccount, Password: b.password, Grants: "INSERT"},
 	} {
 		if err := inst.CreateUser(ctx, user); err != nil {

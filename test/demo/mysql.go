@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"kingbus/internal/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -52,7 +52,7 @@ func (d *demo) launch(ctx context.Context, args ...string) (*mysqltest.Instance,
 	for _, u := range []mysqltest.User{
 		{Name: sourceUser, Password: d.password,
 			Grants: "REPLICATION SLAVE, REPLICATION CLIENT"},
-		{Name: managerUser, Password: d.password, Grants: mysqlctl.Grants + ", REFERENCES"},
+		{Name: managerUser, Password: d.password, Grants: instance.ManageGrants + ", REFERENCES"},
 	} {
 		if err := inst.CreateUser(ctx, u); err != nil {
 			return nil, err

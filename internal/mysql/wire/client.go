@@ -158,6 +158,9 @@ func (c *Client) Conn() *Conn { return c.conn }
 // Greeting returns the greeting of the server.
 func (c *Client) Greeting() *Greeting { return c.greeting }
 
+// MariaDB reports whether the server is a MariaDB.
+func (c *Client) MariaDB() bool { return c.greeting.IsMariaDB() }
+
 // Plugin returns the authentication plugin that the login used.
 func (c *Client) Plugin() string { return c.plugin }
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/switchover"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
@@ -20,7 +20,7 @@ func TestGalera(t *testing.T) {
 	t.Parallel()
 	dir := rig.Dir(t)
 	nodes := mysqltest.StartGalera(t, 3, mysqltest.Options{Flavour: mysqltest.MariaDB118})
-	rig.Execute(t, nodes[0], "CREATE USER repl IDENTIFIED BY '"+rig.Password+"'; GRANT "+mysqlctl.MariaFollowGrants+
+	rig.Execute(t, nodes[0], "CREATE USER repl IDENTIFIED BY '"+rig.Password+"'; GRANT "+instance.MariaFollowGrants+
 		" ON *.* TO repl; CREATE DATABASE d; CREATE TABLE d.t (id BIGINT PRIMARY KEY); "+
 		"CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app")
 	c := rig.NewCluster(t, dir, nodes[0], 1, "--failover=follow")

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kingbus/internal/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
@@ -26,7 +26,7 @@ func TestMariaSwitchBack(t *testing.T) {
 	x.c.AwaitLeader()
 	secret := rig.PasswordFile(t, dir)
 	for _, inst := range x.servers {
-		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: mysqlctl.MariaGrants + ", SET USER"}
+		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.MariaManageGrants + ", SET USER"}
 		if err := inst.CreateUser(t.Context(), manager); err != nil {
 			t.Fatal(err)
 		}

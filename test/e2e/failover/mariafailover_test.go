@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin"
-	"kingbus/internal/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/semisync"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
@@ -43,7 +43,7 @@ func TestMariaFailovers(t *testing.T) {
 		"--primary-listen=127.0.0.1:0")
 	secret := rig.PasswordFile(t, dir)
 	for i, inst := range x.servers {
-		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: mysqlctl.MariaGrants + ", SET USER"}
+		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.MariaManageGrants + ", SET USER"}
 		if err := inst.CreateUser(t.Context(), manager); err != nil {
 			t.Fatal(err)
 		}

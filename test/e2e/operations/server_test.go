@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kingbus/internal/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -45,12 +45,12 @@ func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour) *ser
 			"--rpl-semi-sync-master-timeout="+noTimeout, "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
 			"--innodb-log-file-size=8M")
 		app.Grants += ", BINLOG REPLAY" // to choose the GTID domain and the server id
-		manager.Grants, accounts = mysqlctl.MariaGrants+", SET USER", "mysql.*"
+		manager.Grants, accounts = instance.MariaManageGrants+", SET USER", "mysql.*"
 	} else {
 		args = append(args, "--plugin-load-add=semisync_source.so", "--plugin-load-add=mysql_clone.so",
 			"--rpl-semi-sync-source-timeout="+noTimeout, "--innodb-redo-log-capacity=8M",
 			"--performance-schema-max-stage-classes=300") // otherwise, the process list shows no states
-		manager.Grants = mysqlctl.Grants + ", " + mysqlctl.CloneGrants
+		manager.Grants = instance.ManageGrants + ", " + instance.CloneGrants
 	}
 	s.Instance = rig.StartSource(t, dir, mysqltest.Options{
 		Name: name, Flavour: flavour, Args: args, Persist: true, Own: true,

@@ -40,6 +40,8 @@ func Changes() []Change {
 		{Command: "slot create a --user cdc --server-id 7 --from $FILE --max-size 1GiB --max-age 1h", Needs: 3},
 		{Command: "slot create b --user replica", Needs: 3},
 		{Command: "slot drop a", Needs: 3, Refusal: "no such slot"},
+		{Command: "finding accept binlog_filter", Needs: never, Refusal: "no finding"},
+		{Command: "finding revoke binlog_filter", Needs: never, Refusal: "no such finding"},
 
 		{Command: restore + "--before-gtid $GTID --dry-run", Needs: 5},
 		{Command: restore + "--to latest --skip-gtid $GTID --replicate-from 127.0.0.1:$PORT --dry-run", Needs: 5},

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -161,7 +161,7 @@ func Manage(t *testing.T, n *Node, inst *mysqltest.Instance, secret string) {
 func CreateManager(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
 	err := inst.CreateUser(context.Background(), mysqltest.User{
-		Name: "manager", Password: Password, Grants: mysqlctl.Grants + ", " + mysqlctl.CloneGrants +
+		Name: "manager", Password: Password, Grants: instance.ManageGrants + ", " + instance.CloneGrants +
 			", SYSTEM_USER", // the tests write as root
 	})
 	if err != nil {

@@ -1,4 +1,4 @@
-package prepare
+package health_test
 
 import (
 	"slices"
@@ -7,7 +7,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"kingbus/internal/mysql/version"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
@@ -15,17 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
-// good returns the facts of a MySQL 8.4 that lacks nothing as a source.
-func good() *Facts {
-	return &Facts{Version: version.Of("8.4.2"), Account: "'dba'@'%'", variables: map[string]string{
-		"version": "8.4.2", "server_id": "1", "log_bin": "ON", "log_replica_updates": "ON", "gtid_mode": "ON",
-		"enforce_gtid_consistency": "ON", "performance_schema": "ON", "persisted_globals_load": "ON",
-		"binlog_format": "ROW", "binlog_row_image": "FULL", "sync_binlog": "1", "innodb_flush_log_at_trx_commit": "1",
-		"rpl_semi_sync_source_enabled": "ON", "rpl_semi_sync_source_timeout": "4294967295",
-	}}
-}
-
-func ids(lacks []Lack) string {
+func ids(lacks health.Findings) string {
 	var out []string
 	for _, l := range lacks {
 		out = append(out, l.ID)
@@ -33,47 +24,11 @@ func ids(lacks []Lack) string {
 	return strings.Join(out, " ")
 }
 
-// TestLacks has the lacks that a real server shows only after a restart, or as another product.
-func TestLacks(t *testing.T) {
-	for name, c := range map[string]struct {
-		change    func(*Facts)
-		want, fix string
-	}{
-		"nothing": {func(*Facts) {}, "", ""},
-		"all at once": {func(f *Facts) {
-			f.variables["log_bin"], f.variables["log_replica_updates"] = "OFF", "OFF"
-			f.variables["performance_schema"], f.startsWritable = "OFF", "persisted_globals_load is OFF"
-		}, "log_bin log_replica_updates performance_schema starts_writable", "log_bin = binlog"},
-		"filter": {func(f *Facts) { f.binlog = map[string]string{"Binlog_Do_DB": "a"} }, "binlog_filter", "remove"},
-		"old":    {func(f *Facts) { f.Version = version.Of("8.0.26") }, "version", "upgrade"},
-		"service": {func(f *Facts) {
-			f.variables["basedir"], f.variables["gtid_mode"] = "/rdsdbbin/mysql-8.4.2.R1/", "OFF_PERMISSIVE"
-			f.Service = serviceOf(f.variables)
-		}, "gtid_mode", "change this in the parameters of Amazon RDS"},
-		"half of the GTID procedure": {
-			func(f *Facts) { f.variables["gtid_mode"] = "OFF_PERMISSIVE" },
-			"gtid_mode", "SET PERSIST gtid_mode = ON_PERMISSIVE",
-		},
-	} {
-		f := good()
-		c.change(f)
-		lacks := f.Lacks(Role{})
-		if ids(lacks) != c.want {
-			t.Errorf("%s: it lacks %q, want %q", name, ids(lacks), c.want)
-		} else if c.fix != "" {
-			fix := slices.Concat(lacks[0].SQL, lacks[0].Config, []string{lacks[0].Next})[0]
-			if !strings.HasPrefix(fix, c.fix) {
-				t.Errorf("%s: the fix begins with %q, want %q", name, fix, c.fix)
-			}
-		}
-	}
-}
-
 // subject is a real server, and an account that has no privileges at first.
 type subject struct {
 	*testing.T
 	inst *mysqltest.Instance
-	role Role
+	role health.Case
 }
 
 func newSubject(t *testing.T, flavour mysqltest.Flavour) *subject {
@@ -91,23 +46,30 @@ func (s *subject) exec(statements ...string) {
 	}
 }
 
-func (s *subject) facts() (f *Facts) {
+func (s *subject) facts() (f *instance.State) {
 	s.Helper()
 	server := mysqlctl.Server{Host: s.inst.Host, Port: uint16(s.inst.Port), User: "kingbus", Password: "secret"}
 	wait.For(s.T, "the facts of the server", func() error { // a slow machine can miss the time limit of a login
 		return mysqlctl.On(s.Context(), server, func(c mysqlctl.Conn) (err error) {
-			f, err = Inspect(s.Context(), c)
+			st, err := instance.Read(s.Context(), c, health.Parts|instance.Password|instance.Tables)
+			f = &st
 			return err
 		})
 	})
 	return f
 }
 
-// named returns a lack of the server, and fails the test if it is not named.
-func (s *subject) named(id string) Lack {
+func (s *subject) judge(c health.Case) health.Findings {
 	s.Helper()
-	lacks := s.facts().Lacks(s.role)
-	i := slices.IndexFunc(lacks, func(l Lack) bool { return l.ID == id })
+	c.State = *s.facts()
+	return health.Judge(c)
+}
+
+// named returns a lack of the server, and fails the test if it is not named.
+func (s *subject) named(id string) health.Finding {
+	s.Helper()
+	lacks := s.judge(s.role)
+	i := slices.IndexFunc(lacks, func(l health.Finding) bool { return l.ID == id })
 	if i < 0 {
 		s.Fatalf("%s is not among the lacks: %s", id, ids(lacks))
 	}
@@ -115,14 +77,14 @@ func (s *subject) named(id string) Lack {
 }
 
 // fix sets up a lack, sees it named, runs its fix, and sees it gone.
-func (s *subject) fix(id string, setUp ...string) Lack {
+func (s *subject) fix(id string, setUp ...string) health.Finding {
 	s.Helper()
 	if len(setUp) > 0 {
 		s.exec(setUp...)
 	}
 	l := s.named(id)
 	s.exec(l.SQL...)
-	if left := ids(s.facts().Lacks(s.role)); slices.Contains(strings.Fields(left), id) {
+	if left := ids(s.judge(s.role)); slices.Contains(strings.Fields(left), id) {
 		s.Fatalf("after %q, it still lacks %s", l.SQL, left)
 	}
 	return l
@@ -137,6 +99,8 @@ func (s *subject) fixSource(word, replica string) {
 	}
 	s.role.Managing = true
 	s.fix("privileges")
+	s.fix("password_expires", "SET GLOBAL default_password_lifetime = 90")
+	s.fix("password_expires", "ALTER USER kingbus PASSWORD EXPIRE INTERVAL 30 DAY")
 	s.fix("sync_binlog")
 	s.fix("innodb_flush_log_at_trx_commit")
 	s.fix("binlog_format", "SET GLOBAL binlog_format = MIXED")
@@ -146,7 +110,7 @@ func (s *subject) fixSource(word, replica string) {
 	s.fix("rpl_semi_sync_source_timeout")
 	s.fix("rpl_semi_sync_source_wait_point", set+"_wait_point = AFTER_COMMIT")
 	s.fix("rpl_semi_sync_source_wait_no_replica", set+"_wait_no_"+replica+" = OFF")
-	err := s.inst.Exec(s.Context(), s.named(idSemiSync).SQL[0]) // TestPrepare runs it with kingbus
+	err := s.inst.Exec(s.Context(), s.named(health.SemiSyncOff).SQL[0]) // TestPrepare runs it with kingbus
 	if err == nil || !strings.Contains(err.Error(), "before kingbus is connected") {
 		s.Fatalf("semi-sync was turned on without a replica, so commits hang: %v", err)
 	}
@@ -163,9 +127,13 @@ func (s *subject) fixReplica(change func(options, channel string) string) {
 	}
 	s.fix("other_channel", change("", "other"))
 	s.fix("replication_delay", change("DELAY = 60", ""))
+	closed := "super_read_only"
+	if s.role.Source.MariaDB() {
+		closed = "read_only"
+	}
 	before, err := s.inst.GTIDExecuted(s.Context())
 	s.fix("privileges", "SET sql_log_bin = 0", "SET GLOBAL read_only = OFF", "REVOKE PROCESS ON *.* FROM kingbus",
-		"SET GLOBAL "+s.role.Source.firstOf("super_read_only", "read_only")+" = ON")
+		"SET GLOBAL "+closed+" = ON")
 	if after, err2 := s.inst.GTIDExecuted(s.Context()); err != nil || err2 != nil || after != before {
 		s.Errorf("the fix is an errant transaction: %q, then %q; %v, %v", before, after, err, err2)
 	}
@@ -173,13 +141,23 @@ func (s *subject) fixReplica(change func(options, channel string) string) {
 
 func TestFixesOfMySQL(t *testing.T) {
 	s := newSubject(t, mysqltest.MySQL97)
-	s.fix(idSemiSyncPlugin)
+	s.fix(health.SemiSyncPlugin)
 	s.fixSource("source", "replica")
-	s.fix(idSemiSyncCount, "SET GLOBAL "+idSemiSyncCount+" = 2")
+	s.exec("CREATE DATABASE d", "CREATE TABLE d.old (a INT) ENGINE = MyISAM")
+	if unseen := s.named("not_innodb"); unseen.Unknown {
+		s.exec(unseen.SQL...)
+	} else {
+		t.Errorf("an account without REFERENCES sees this: %+v", unseen)
+	}
+	if seen := s.named("not_innodb"); seen.Detail != "d.old" {
+		t.Errorf("with the grant: %+v", seen)
+	}
+	s.exec("DROP DATABASE d")
+	s.fix(health.SemiSyncCount, "SET GLOBAL "+health.SemiSyncCount+" = 2")
 	s.fix("binlog_error_action", "SET GLOBAL binlog_error_action = IGNORE_ERROR")
 	s.fix("gtid_mode", "SET GLOBAL gtid_mode = ON_PERMISSIVE", "SET GLOBAL gtid_mode = OFF_PERMISSIVE",
 		"SET GLOBAL gtid_mode = OFF", "SET GLOBAL enforce_gtid_consistency = OFF")
-	if left := ids(s.facts().Lacks(s.role)); left != idSemiSync {
+	if left := ids(s.judge(s.role)); left != health.SemiSyncOff {
 		t.Errorf("the source still lacks %s", left)
 	}
 	s.fixReplica(func(option, channel string) string {
@@ -191,8 +169,8 @@ func TestFixesOfMySQL(t *testing.T) {
 		) + " FOR CHANNEL '" + channel + "'"
 	})
 	s.fix("semi_sync_at_replica", "SET GLOBAL rpl_semi_sync_source_enabled = ON")
-	s.fix(idSemiSyncPlugin, allowWrites, "UNINSTALL PLUGIN rpl_semi_sync_source", refuseWrites)
-	if !s.facts().on("super_read_only") {
+	s.fix(health.SemiSyncPlugin, instance.AllowWrites, "UNINSTALL PLUGIN rpl_semi_sync_source", instance.RefuseWrites)
+	if !s.facts().On("super_read_only") {
 		t.Error("the fixes have left the replica writable")
 	}
 }
@@ -211,7 +189,7 @@ func TestFixesOfMariaDB(t *testing.T) {
 	if err := s.inst.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if left := ids(s.facts().Lacks(Role{})); left != "innodb_flush_log_at_trx_commit" {
+	if left := ids(s.judge(health.Case{})); left != "innodb_flush_log_at_trx_commit" {
 		t.Errorf("with the printed configuration, it lacks %s", left)
 	}
 }

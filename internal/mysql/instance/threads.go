@@ -1,4 +1,4 @@
-package mysqlctl
+package instance
 
 import (
 	"regexp"
@@ -20,23 +20,23 @@ type Threads struct {
 	ApplierError string `json:"applier_error,omitempty"`
 }
 
-// threadsOf returns the Threads in a row of SHOW REPLICA STATUS, or nil if there is no row.
-func threadsOf(replica map[string]string) *Threads {
-	if replica == nil {
+// Threads returns the threads of the channel, or nil if there is no channel.
+func (c Channel) Threads() *Threads {
+	if c == nil {
 		return nil
 	}
-	receiver := replica["Replica_IO_Running"] // "Connecting" while it fails over to another node
+	receiver := c["Replica_IO_Running"] // "Connecting" while it fails over to another node
 	t := &Threads{
-		Receiving: receiver == "Yes" || receiver == "Connecting", Applying: replica["Replica_SQL_Running"] == "Yes",
+		Receiving: receiver == "Yes" || receiver == "Connecting", Applying: c["Replica_SQL_Running"] == "Yes",
 	}
-	if lag, err := strconv.ParseUint(replica["Seconds_Behind_Source"], 10, 64); err == nil {
+	if lag, err := strconv.ParseUint(c["Seconds_Behind_Source"], 10, 64); err == nil {
 		t.LagSeconds = &lag
 	}
 	if receiver != "Yes" {
-		t.ReceiverError = replica["Last_IO_Error"]
+		t.ReceiverError = c["Last_IO_Error"]
 	}
-	if number := replica["Last_SQL_Errno"]; !t.Applying && number != "" && number != "0" {
-		t.ApplierError = withoutData(number, replica["Last_SQL_Error"])
+	if number := c["Last_SQL_Errno"]; !t.Applying && number != "" && number != "0" {
+		t.ApplierError = withoutData(number, c["Last_SQL_Error"])
 	}
 	return t
 }

@@ -1,4 +1,4 @@
-package mysqlctl
+package instance
 
 import "testing"
 

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/health"
+	"kingbus/internal/input"
+)
+
+const acceptedPath = "/api/v1/accepted-findings"
+
+func findingCommand(p process) *cobra.Command {
+	return group(&cobra.Command{
+		Use:   "finding",
+		Short: "Accept a finding that is intended, such as a database without a binlog",
+		Long: `Accept a finding of "kingbus check" that is intended. It then blocks nothing and raises no
+alert. The status and the check name it as an exception to their claims.`,
+		Example: "  kingbus finding accept binlog_filter\n  kingbus finding list\n  kingbus finding revoke binlog_filter",
+	}, findingListCommand(p), findingAcceptCommand(p), findingRevokeCommand(p))
+}
+
+func findingListCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the accepted findings", Example: "  kingbus finding list"}
+	return listing(p, cmd, acceptedPath, func(_ context.Context, _ *client, all health.Accepted) error {
+		w := tabwriter.NewWriter(p.stdout, 0, 8, 2, ' ', 0)
+		if len(all) == 0 {
+			fmt.Fprintln(w, "no finding is accepted; `kingbus check` shows the present ones")
+		}
+		for _, a := range all {
+			fmt.Fprintf(w, "%s\t%s\n", printable(a.ID), printable(a.Text))
+		}
+		return w.Flush()
+	})
+}
+
+func findingAcceptCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "accept CODE [SERVER]",
+		Short: "Accept the present findings with a code",
+		Long: `Accept the findings with a code that the servers have now, or that one server has. The acceptance
+holds for each server with the same value, also after a failover. Another value is a new finding.`,
+		Example: "  kingbus finding accept binlog_filter\n  kingbus finding accept unverified_copy db1",
+		Args:    cobra.RangeArgs(1, 2),
+	}
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
+		var accepted health.Findings
+		ask := admin.AcceptFinding{ID: findingCode(args[0]), Server: strings.Join(args[1:], "")}
+		if err := c.answer(ctx, acceptedPath, ask, &accepted); err != nil {
+			return err
+		}
+		var lines []string
+		for _, f := range accepted {
+			lines = append(lines, printable("accepted for "+f.Server+": "+f.Text))
+		}
+		return out.done(strings.Join(lines, "\n"))
+	})
+}
+
+func findingRevokeCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "revoke CODE", Short: "End the acceptance of all findings with a code",
+		Example: "  kingbus finding revoke binlog_filter", Args: cobra.ExactArgs(1),
+	}
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
+		code := findingCode(args[0])
+		if err := c.change(ctx, http.MethodDelete, acceptedPath+"/"+url.PathEscape(code), nil); err != nil {
+			return err
+		}
+		return out.done(printable(code) + " is no longer accepted")
+	})
+}
+
+// findingCode returns a code as people type or paste it, in its clean form.
+func findingCode(text string) string {
+	return strings.ReplaceAll(input.Key(strings.Trim(text, "[]() ")), "-", "_")
+}

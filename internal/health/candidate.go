@@ -1,0 +1,184 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"strings"
+
+	"kingbus/internal/input"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/version"
+)
+
+// This file has the tests that compare a replica with its source, or with the cluster.
+
+func otherBinlogFilter(c *Case) Findings {
+	has, want := string(cmp.Or(c.Filter, "none")), string(cmp.Or(c.Source.Filter, "none"))
+	f := Finding{
+		Text: "its binlog filter (" + has + ") differs from that of the source (" + want + ")", Next: removeFilter,
+		Detail: has + " after " + want,
+	}
+	if c.Filter == "" {
+		f.Next, f.spares = "it lacks the commits that the source does not log: copy these databases to it", Avoid
+	}
+	return when(c.Source.Knows(instance.BinlogFilter) && has != want, f)
+}
+
+func otherFlavour(c *Case) Findings {
+	if c.Source.Version != "" && c.MariaDB() != c.Source.MariaDB() {
+		return Findings{{
+			Text: fmt.Sprintf("its version is %s, which cannot replace %s", c.Version, c.Source.Version),
+			Next: "install the version of the source",
+		}}
+	}
+	return when(c.Managed && c.MariaDB() && !c.Stored.IsMaria(), Finding{
+		Text: "kingbus does not know the GTIDs of a MariaDB source yet", Next: "run FLUSH BINARY LOGS on the source",
+	})
+}
+
+// olderVersion: MySQL does not support that an older server replicates from a newer one. It works as long as
+// nobody uses what only the newer one has.
+func olderVersion(c *Case) Findings {
+	return when(c.MariaDB() == c.Source.MariaDB() && version.Older(c.Version, c.Source.Version), Finding{
+		Text: fmt.Sprintf("its version is older than that of the source: %s after %s", c.Version, c.Source.Version),
+		Next: "install the version of the source. To downgrade after an upgrade, switch with --older",
+	})
+}
+
+// sameServerID proposes an id that depends only on the server, so each report names the same one.
+func sameServerID(c *Case) Findings {
+	const least = 1000 // people choose smaller ones
+	other, has := c.Twin, c.Variables["server_id"]
+	if has == c.Source.Variables["server_id"] {
+		other = "the source"
+	}
+	id := least + crc32.ChecksumIEEE([]byte(c.Identity()))%(1<<31)
+	return when(other != "" && !c.On("wsrep_on"),
+		c.setting("server_id", fmt.Sprint(id), "it has the same server_id as "+other+", "+has))
+}
+
+// differs returns a text if a variable has another value than at the source, or "".
+func (c *Case) differs(name string) string {
+	if c.Source == nil || !c.Has(name) || !c.Source.Has(name) || c.Variables[name] == c.Source.Variables[name] {
+		return ""
+	}
+	return fmt.Sprintf("its %s is '%s', and that of the source is '%s'", name, c.Variables[name],
+		c.Source.Variables[name])
+}
+
+// logs returns the test of a variable that determines what the binlog has of each row. CDC tools may stop, or
+// miss columns, if a new source has another value. need is the value that they need, or "".
+func logs(name, need string) func(*Case) Findings {
+	return func(c *Case) Findings {
+		if text := c.differs(name); text != "" {
+			f := c.setting(name, c.Source.Variables[name], text)
+			f.spares = ClaimCDC
+			return Findings{f}
+		}
+		has := c.Variables[name]
+		f := c.setting(name, need, fmt.Sprintf("its %s is %s, and CDC tools need %s", name, has, need))
+		f.Next, f.spares = "open sessions keep the old value, so let the applications connect again", BlocksSwitchover
+		return when(need != "" && c.Has(name) && has != need, f)
+	}
+}
+
+// otherSettings finds settings that change what the statements of applications do.
+func otherSettings(c *Case) (all Findings) {
+	for _, name := range []string{"lower_case_table_names", "sql_mode", "time_zone", "max_allowed_packet"} {
+		text := c.differs(name)
+		all = append(all, when(text != "", Finding{
+			Text: text, Next: "give both the same value, or applications behave differently after a switchover",
+			Detail: name + " = " + c.Variables[name] + " after " + c.Source.Variables[name],
+		})...)
+	}
+	return all
+}
+
+// refusesWrites finds settings that a promotion does not change. At a MariaDB, it ends read-only transactions.
+func refusesWrites(c *Case) (all Findings) {
+	for _, name := range []string{"offline_mode", "transaction_read_only"} {
+		f := c.setting(name, "OFF", "it would refuse the writes of applications, because "+name+" is ON")
+		f.Detail = name
+		all = append(all, when(c.On(name) && !c.MariaDB() && !c.Source.On(name), f)...)
+	}
+	return all
+}
+
+func (c *Case) rejoin() string { return "kingbus server rejoin " + input.Shell(c.Name) }
+
+func errantTransactions(c *Case) Findings {
+	return when(c.Harm != nil, Finding{
+		Text:    fmt.Sprintf("it has transactions that no other server has: %s; %v", c.Surplus.Line(), c.Harm),
+		Command: c.rejoin(), Next: "the command lists the errant transactions, and asks before it replaces any data",
+	})
+}
+
+// diverged: the newest transactions of the source may have GTIDs that the other servers have for older ones.
+func diverged(c *Case) Findings {
+	return when(c.Diverged, Finding{
+		Text: "the source no longer continues the binlog of kingbus, so a switchover could lose its newest transactions",
+		Next: "`kingbus status` says how to go on",
+	})
+}
+
+// outsideHistory leaves out a server that replicates, because a node has admitted it.
+func outsideHistory(c *Case) Findings {
+	return when(c.OutsideHistory != "" && !c.Replicating,
+		Finding{Text: "it needs a new copy of the data. " + c.OutsideHistory, Command: c.rejoin()})
+}
+
+func notImported(c *Case) Findings {
+	lacks := c.Imported.Subtract(c.Executed)
+	return when(!lacks.IsEmpty(), Finding{
+		Text: "it lacks transactions that the source has imported, and that are in no binlog: " + lacks.Line(),
+		Next: "load the same dump on it, or copy the source's data to it",
+	})
+}
+
+// lockedOut: a newer MySQL may not have a plugin on, such as mysql_native_password since 8.4.
+func lockedOut(c *Case) Findings {
+	var missing, accounts []string
+	for _, plugin := range c.Source.Logins {
+		if !slices.Contains(c.Logins, plugin) {
+			missing, accounts = append(missing, instance.Literal(plugin)), append(accounts, c.Stranded[plugin]...)
+		}
+	}
+	plugins := strings.Join(missing, ", ")
+	if _, hidden := c.Hidden(instance.Accounts); hidden {
+		return when(plugins != "",
+			c.unknown(instance.Accounts, "whether accounts use the authentication plugin "+plugins+", which it lacks"))
+	}
+	return when(len(accounts) > 0, Finding{
+		Text: "some accounts may not be able to log in to it: " + some(accounts) + ". The authentication plugin " +
+			plugins + " is not active there",
+		Next: "ALTER USER … IDENTIFIED WITH caching_sha2_password BY …, or switch with --lock-out",
+	})
+}
+
+func eventsStayDisabled(c *Case) (all Findings) {
+	for _, definer := range slices.Sorted(maps.Keys(c.Definers)) {
+		all = append(all, Finding{
+			Text: "the events of " + definer + " will stay disabled: " + c.Definers[definer], Detail: definer,
+		})
+	}
+	return all
+}
+
+func replicaWriters(c *Case) Findings {
+	return when(len(c.Writers) > 0, Finding{
+		Text: "these accounts can write to replicas: " + some(c.Writers), Detail: some(c.Writers),
+		Next: "REVOKE READ_ONLY ADMIN ON *.* FROM those of applications",
+	})
+}
+
+// some returns the first names of a list.
+func some(names []string) string {
+	const most = 20
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,137 @@
+package health
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysql/instance"
+)
+
+// This file has the tests of replication channels.
+
+// removal returns the statements that remove a channel.
+func (c *Case) removal(channel instance.Channel) []string {
+	name, word := instance.Literal(channel.Name()), "REPLICA"
+	if c.MariaDB() {
+		return []string{"STOP SLAVE " + name, "RESET SLAVE " + name + " ALL"}
+	}
+	if !c.Manageable() {
+		word = "SLAVE"
+	}
+	return []string{"STOP " + word + " FOR CHANNEL " + name, "RESET " + word + " ALL FOR CHANNEL " + name}
+}
+
+func sourceChannels(c *Case) (all Findings) {
+	for _, channel := range append([]instance.Channel{c.Channel}, c.Others...) {
+		from := net.JoinHostPort(channel["Source_Host"], channel["Source_Port"])
+		all = append(all, when(channel != nil && !c.ReadOnly, Finding{
+			Text: "it has a replication channel from " + from + ", which the next source will not have",
+			Next: "if it is a leftover, run " + strings.Join(c.removal(channel), "; "), Detail: from,
+		})...)
+	}
+	return all
+}
+
+func otherChannels(c *Case) (all Findings) {
+	for _, channel := range c.Others {
+		name := instance.Literal(channel.Name())
+		all = append(all, Finding{
+			Text: "it has another replication channel, " + name + ", and a source must have none",
+			SQL:  c.removal(channel), Next: "or choose another replica",
+		})
+	}
+	return all
+}
+
+func replicationFilter(c *Case) Findings {
+	const column = "Replicate_Ignore_Server_Ids"
+	filters, ignored := c.Channel.Filters(), c.Channel[column]
+	if ignored != "" && slices.Contains(strings.Split(ignored, ", "), c.Source.Variables["server_id"]) {
+		filters = append(filters, column+" = "+ignored)
+	}
+	return when(len(filters) > 0, Finding{
+		Text: "it has a replication filter, " + strings.Join(filters, ", "),
+		Next: "to make it a candidate, remove the filter, and copy the data to it again",
+	})
+}
+
+func replicationDelay(c *Case) Findings {
+	sql := []string{
+		"STOP REPLICA SQL_THREAD FOR CHANNEL ''", "CHANGE REPLICATION SOURCE TO SOURCE_DELAY = 0 FOR CHANNEL ''",
+		"START REPLICA SQL_THREAD FOR CHANNEL ''",
+	}
+	if c.MariaDB() || !c.Manageable() {
+		sql = []string{"STOP SLAVE", "CHANGE MASTER TO MASTER_DELAY = 0", "START SLAVE"}
+	}
+	return when(c.Channel.Delay() > 0, Finding{
+		Text: "it replicates with a delay of " + c.Channel["SQL_Delay"] + " s", SQL: sql,
+		Next: "or keep the delay, and choose another replica",
+	})
+}
+
+func skipsErrors(c *Case) (all Findings) {
+	for _, v := range [][2]string{{"replica_skip_errors", "OFF"}, {"replica_exec_mode", "STRICT"}} {
+		name := c.Spelled(v[0])
+		has := name + " = " + c.Variables[name]
+		all = append(all, when(c.Variables[name] != "" && c.Variables[name] != v[1], Finding{
+			Text: "its applier ignores errors (" + has + "), so its data may differ from those of the source",
+			Next: "remove that setting, and compare the tables, for example with pt-table-checksum", Detail: has,
+		})...)
+	}
+	return all
+}
+
+func notReplicating(c *Case) Findings {
+	f := Finding{Text: "it does not replicate", SQL: []string{"START REPLICA"}}
+	if !c.Manageable() {
+		f.SQL = []string{"START SLAVE"}
+	}
+	if c.Final && c.Lacks(c.Stored).IsEmpty() {
+		f.spares = BlocksFailover
+	}
+	switch t := c.Channel.Threads(); {
+	case c.Replicating, t == nil && c.Harm != nil: // errantTransactions has the fix
+		return nil
+	case t == nil && c.Managed:
+		f.SQL, f.Command, f.Next = nil, c.rejoin(), "it must have a copy of the data"
+	case t == nil:
+		f.SQL, f.Next = nil, "`kingbus server prepare` copies the data to an empty MySQL. If it has a copy of the "+
+			"data, `kingbus server rejoin` makes it a replica"
+	case t.ApplierError != "":
+		f.Text += ": its applier has stopped with " + t.ApplierError
+		f.Next = "first find the cause with SHOW REPLICA STATUS and in its error log, and remove it"
+	case !t.Receiving && t.ReceiverError != "":
+		f.Text, f.Next = f.Text+": its receiver has stopped: "+t.ReceiverError, "remove the cause first"
+	case t.Receiving:
+		f.Text += ": its applier was stopped"
+	case t.Applying:
+		f.Text += ": its receiver was stopped"
+	default:
+		f.Text += ": its replication was stopped"
+	}
+	return Findings{f}
+}
+
+// The lags from which kingbus does not promise a failover. One attempt waits for a minute.
+const (
+	blockedLag = 30 * time.Second
+	longLag    = 10 * time.Minute
+)
+
+func applierBlocked(c *Case) Findings {
+	return when(c.ApplierLock != "" && c.Channel.Lag() >= blockedLag, Finding{
+		Text: fmt.Sprintf("its applier waits for a %s, and is %s behind. A failover would wait, too", c.ApplierLock,
+			c.Channel.Lag()),
+		Next: "SHOW PROCESSLIST shows the session with the lock, such as a backup: end it, or add another replica",
+	})
+}
+
+func applierLag(c *Case) Findings {
+	return when(c.ApplierLock == "" && c.Channel.Lag() >= longLag, Finding{
+		Text: fmt.Sprintf("its applier is %s behind, and a failover would wait for it", c.Channel.Lag()),
+		Next: "if the lag does not fall, check its load and replica_parallel_workers",
+	})
+}

@@ -1,0 +1,57 @@
+package health
+
+import (
+	"strings"
+
+	"kingbus/internal/mysql/instance"
+)
+
+// This file has the tests for a copy with MySQL's CLONE plugin.
+
+func cloneVersion(c *Case) Findings {
+	if c.Recipient == nil {
+		return nil
+	}
+	from, to := c.Release(), c.Recipient.Release()
+	if from.MariaDB || to.MariaDB {
+		return Findings{{Text: "MariaDB has no CLONE"}}
+	}
+	if from.AtLeast(8, 0, 37) && to.AtLeast(8, 0, 37) {
+		from.Patch = to.Patch
+	}
+	return when(from != to,
+		Finding{Text: "CLONE needs equal versions, and cannot copy " + c.Version + " to " + c.Recipient.Version})
+}
+
+func clonePlugin(c *Case) Findings {
+	if c.Recipient == nil || !c.Managing || c.MariaDB() {
+		return nil
+	}
+	return CloneLacks(*c)
+}
+
+// CloneLacks returns what a server lacks for either end of a copy.
+func CloneLacks(c Case) Findings {
+	missing := strings.Join(c.Grants.Missing(instance.CloneGrants), ", ")
+	plugin := Finding{
+		Text: "it lacks the CLONE plugin", SQL: c.Writing("INSTALL PLUGIN clone SONAME 'mysql_clone.so'"),
+		Next: "`kingbus server prepare` does this",
+	}
+	return append(when(!c.Has("clone_valid_donor_list"), plugin),
+		when(missing != "", Finding{Text: "its account lacks " + missing, SQL: c.grant(missing + " ON *.*")})...)
+}
+
+func notInnoDB(c *Case) Findings {
+	return when(len(c.Uncloned) > 0, Finding{
+		Text:   "CLONE would not copy the rows of these tables, which are not InnoDB tables: " + some(c.Uncloned),
+		Next:   "run ALTER TABLE … ENGINE = InnoDB on the source, or copy the data with a dump",
+		Detail: strings.Join(c.Uncloned, ", "),
+	})
+}
+
+func unverifiedCopy(c *Case) Findings {
+	return when(c.Unverified != "", Finding{
+		Text: "its last rebuild may have left out rows: " + c.Unverified, Detail: c.Name,
+		Next: "compare its tables with those of another server, above all those that are not InnoDB tables",
+	})
+}

@@ -1,0 +1,121 @@
+package health
+
+import (
+	"slices"
+	"strings"
+)
+
+// Effect is a set of consequences of a finding.
+type Effect uint32
+
+// The effects.
+const (
+	// The claims: kingbus does not say that the goal is reached. A failover is still attempted.
+	ClaimNoLoss Effect = 1 << iota
+	ClaimFailover
+	ClaimRecovery
+	ClaimCDC
+	// Bypass: the source can confirm commits without kingbus. Package verdict says what follows.
+	Bypass
+	// BlocksControl: kingbus only follows the server, and changes nothing there.
+	BlocksControl
+	BlocksSwitchover
+	BlocksFailover
+	// BlocksCopy: the server is not copied.
+	BlocksCopy
+	// Doubt: a copy of the server needs a confirmation at a terminal, and is unverified afterwards.
+	Doubt
+	// Avoid: a failover and a copy prefer another server.
+	Avoid
+	// Unready: the set-up of the server is incomplete, although a failover works.
+	Unready
+	// Warning has no consequence.
+	Warning
+
+	// Claims has the claims of all goals.
+	Claims = ClaimNoLoss | ClaimFailover | ClaimRecovery | ClaimCDC
+	// Unfit are the effects with which a replica does not count for the claim of an automatic failover.
+	Unfit = ClaimFailover | BlocksFailover
+	// Lacking are the effects of what a prepared server does not have.
+	Lacking = Claims | BlocksControl | BlocksSwitchover | BlocksFailover | Unready
+)
+
+// goals returns the goals that the effects concern.
+func (e Effect) goals() (goals []Goal) {
+	for i, of := range []Effect{ClaimNoLoss, Unfit | BlocksSwitchover | Unready, ClaimRecovery, ClaimCDC} {
+		if e&of != 0 {
+			goals = append(goals, Goals()[i])
+		}
+	}
+	return goals
+}
+
+// Has reports whether the finding has one of some effects.
+func (f Finding) Has(e Effect) bool { return f.Effects&e != 0 }
+
+// Line returns the finding and its fix in one line.
+func (f Finding) Line() string {
+	line := f.Text
+	switch {
+	case len(f.SQL) > 0:
+		line += ": run " + strings.Join(f.SQL, "; ") + " there"
+	case len(f.Config) > 0:
+		line += ": add " + strings.Join(f.Config, ", ") + " to its configuration, and restart it"
+	case f.Command != "":
+		line += ": run `" + f.Command + "`"
+	}
+	if f.Next != "" {
+		line += " (" + f.Next + ")"
+	}
+	if f.Acceptable && f.Has(BlocksSwitchover|BlocksCopy) {
+		line += ". If that is intended, run `" + f.AcceptCommand() + "`"
+	}
+	return line
+}
+
+// Findings is a list of findings. Its fixes work in this order.
+type Findings []Finding
+
+// With returns the findings that have one of some effects.
+func (l Findings) With(e Effect) Findings {
+	return slices.DeleteFunc(slices.Clone(l), func(f Finding) bool { return !f.Has(e) })
+}
+
+// Without returns the findings that have none of some effects.
+func (l Findings) Without(e Effect) Findings {
+	return slices.DeleteFunc(slices.Clone(l), func(f Finding) bool { return f.Has(e) })
+}
+
+// Open returns the findings that no operator has accepted.
+func (l Findings) Open() Findings {
+	return slices.DeleteFunc(slices.Clone(l), func(f Finding) bool { return f.Accepted })
+}
+
+// Contains reports whether a finding has one of some codes.
+func (l Findings) Contains(ids ...string) bool {
+	return slices.ContainsFunc(l, func(f Finding) bool { return slices.Contains(ids, f.ID) })
+}
+
+// Lines returns the Line of each finding.
+func (l Findings) Lines() (lines []string) {
+	for _, f := range l {
+		lines = append(lines, f.Line())
+	}
+	return lines
+}
+
+// Line returns all findings and their fixes in one line.
+func (l Findings) Line() string { return strings.Join(l.Lines(), "; ") }
+
+// Refusal returns a Refused with the findings, or nil if there are none.
+func (l Findings) Refusal() error {
+	if len(l) == 0 {
+		return nil
+	}
+	return &Refused{l}
+}
+
+// Refused is the error of a step that findings block.
+type Refused struct{ Findings }
+
+func (r *Refused) Error() string { return r.Line() }

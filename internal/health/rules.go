@@ -1,0 +1,103 @@
+package health
+
+import "kingbus/internal/mysql/instance"
+
+// rule is a row of the table.
+type rule struct {
+	// id is the code of its findings. For a variable, it is the name in MySQL 8.4.
+	id string
+	// source and replica are the effects in that role. 0 means that the rule does not apply. A replica is
+	// judged as the source that it would become.
+	source, replica Effect
+	// test needs this part of the state. An operator can accept its finding if that has a Detail.
+	part instance.Part
+	test func(*Case) Findings
+	// unseen is what is unknown if the part is hidden. If it is "", another rule reports that.
+	unseen string
+}
+
+// The codes by which other packages decide.
+const (
+	OtherVersion   = "other_version"
+	LockedOut      = "locked_out"
+	NotImported    = "not_imported"
+	UnverifiedCopy = "unverified_copy"
+	BinlogFilter   = "binlog_filter"
+	SemiSyncPlugin = "semi_sync_plugin"
+	SemiSyncOff    = "rpl_semi_sync_source_enabled"
+	SemiSyncCount  = "rpl_semi_sync_source_wait_for_replica_count"
+)
+
+// Sets of effects, and the usual part.
+const (
+	// promotion refuses both kinds of switch. With only BlocksSwitchover, a replica is better than no source.
+	promotion  = BlocksSwitchover | BlocksFailover
+	lastResort = BlocksSwitchover | Avoid
+	followOnly = BlocksControl | BlocksSwitchover
+	bypassed   = Bypass | ClaimNoLoss | ClaimFailover
+	incomplete = ClaimNoLoss | ClaimRecovery | ClaimCDC
+	settings   = instance.Settings
+)
+
+// rules has all rules about servers, in an order in which their fixes work. entries.go explains each one.
+var rules = []rule{
+	{"privileges", followOnly | Claims, followOnly | promotion, instance.Privileges, privileges, ""},
+	{"password_expires", Warning, Warning, instance.Password, passwordExpires, "whether the password expires"},
+	{"version", followOnly | ClaimFailover | Unready, followOnly | promotion | Unready, settings, oldVersion, ""},
+	{"no_restore", ClaimRecovery, 0, settings, noRestore, ""},
+	{"log_bin", Claims, promotion, settings, noBinlog, ""},
+	{BinlogFilter, incomplete, Warning, instance.BinlogFilter, binlogFilter, "whether its binlog has all databases"},
+	{"other_binlog_filter", 0, lastResort, instance.BinlogFilter, otherBinlogFilter, ""},
+	{"log_replica_updates", Unready, promotion, settings, noReplicaUpdates, ""},
+	{"performance_schema", followOnly | ClaimFailover, followOnly | promotion, settings, blind, ""},
+	{"starts_writable", followOnly | ClaimFailover, followOnly | Unready, instance.Start, startsWritable, ""},
+	{"gtid_mode", ClaimFailover | ClaimRecovery, promotion, settings, noGTIDs, ""},
+	{"ssl_cert", Claims, Unready, settings, noCertificate, ""},
+	{"server_disk_full", 0, promotion, instance.Role, diskFull, ""},
+	{"binlog_broken", 0, promotion, instance.Binlog, brokenBinlog, ""},
+
+	{"other_flavour", 0, promotion, instance.Role, otherFlavour, ""},
+	{OtherVersion, 0, promotion, instance.Role, olderVersion, ""},
+	{"server_id", 0, Unready, settings, sameServerID, ""},
+	{"binlog_format", ClaimCDC, BlocksSwitchover | ClaimCDC, settings, logs("binlog_format", "ROW"), ""},
+	{"binlog_row_image", ClaimCDC, BlocksSwitchover | ClaimCDC, settings, logs("binlog_row_image", "FULL"), ""},
+	{"binlog_row_metadata", 0, BlocksSwitchover, settings, logs("binlog_row_metadata", ""), ""},
+	{"binlog_row_value_options", 0, BlocksSwitchover, settings, logs("binlog_row_value_options", ""), ""},
+	{"other_settings", 0, Warning, settings, otherSettings, ""},
+	{"refuses_writes", 0, lastResort, settings, refusesWrites, ""},
+	{"binlog_expire_logs_seconds", Warning, Warning, settings, shortExpiry, ""},
+	{"sync_binlog", ClaimNoLoss, Warning, settings, unsynced("sync_binlog"), ""},
+	{"innodb_flush_log_at_trx_commit", ClaimNoLoss, Warning, settings, unsynced("innodb_flush_log_at_trx_commit"), ""},
+	{"binlog_error_action", ClaimNoLoss, Warning, settings, ignoresBinlogErrors, ""},
+
+	// A promotion sets the variables of semi-sync, so a replica needs only the plugin.
+	{SemiSyncPlugin, bypassed, promotion | Unready, instance.Role, noSemiSyncPlugin, ""},
+	{"rpl_semi_sync_source_timeout", bypassed, 0, settings, semiSyncTimeout, ""},
+	{"rpl_semi_sync_source_wait_no_replica", bypassed, 0, settings, semiSyncNoWait, ""},
+	{"rpl_semi_sync_source_wait_point", ClaimNoLoss, 0, settings, semiSyncWaitPoint, ""},
+	{SemiSyncCount, bypassed, 0, settings, semiSyncCount, ""},
+	{SemiSyncOff, bypassed, 0, settings, semiSyncOff, ""},
+	{"semi_sync_at_replica", 0, Unready, instance.Channels, semiSyncAtReplica, ""},
+
+	{"source_channel", Warning, 0, instance.Channels, sourceChannels, ""},
+	{"other_channel", 0, promotion | Avoid, instance.Channels, otherChannels, ""},
+	{"replication_filter", 0, promotion | BlocksCopy, instance.Channels, replicationFilter, ""},
+	{"replication_delay", 0, promotion | BlocksCopy, instance.Channels, replicationDelay, ""},
+	{"skips_errors", 0, Avoid | Doubt, settings, skipsErrors, ""},
+	{"errant_transactions", 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
+	{"replication", 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},
+	{"applier_blocked", 0, ClaimFailover | Avoid, instance.Applier, applierBlocked, ""},
+	{"applier_lag", 0, ClaimFailover, instance.Channels, applierLag, ""},
+
+	{"diverged", 0, BlocksSwitchover, instance.Role, diverged, ""},
+	{"outside_history", 0, promotion | BlocksCopy, instance.GTIDs, outsideHistory, ""},
+	{NotImported, 0, BlocksSwitchover | BlocksCopy, instance.GTIDs, notImported, ""},
+	{LockedOut, 0, BlocksSwitchover, instance.Plugins, lockedOut, ""},
+	{"events_stay_disabled", 0, Warning, instance.Definers, eventsStayDisabled, ""},
+	{"replica_writers", 0, Warning, instance.Accounts, replicaWriters, ""},
+
+	{"clone_version", BlocksCopy, BlocksCopy, instance.Role, cloneVersion, ""},
+	{"clone_plugin", BlocksCopy, BlocksCopy, instance.Privileges, clonePlugin, ""},
+	{"not_innodb", BlocksCopy, BlocksCopy, instance.Tables, notInnoDB, "whether CLONE would copy all its tables"},
+	{UnverifiedCopy, Doubt, Doubt | Avoid, instance.Role, unverifiedCopy, ""},
+}

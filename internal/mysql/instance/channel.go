@@ -1,0 +1,86 @@
+package instance
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Channel is a row of SHOW REPLICA STATUS, with the column names of MySQL 8.4. Last_SQL_Error can contain
+// rows: see Threads.
+type Channel map[string]string
+
+// modernWords gives the columns of other servers their names of MySQL 8.4.
+var modernWords = strings.NewReplacer("Master", "Source", "Slave", "Replica", "Connection_name", "Channel_Name")
+
+func (s *State) readChannels(ctx context.Context, c Conn) error {
+	show := "SHOW REPLICA STATUS"
+	switch v := s.Release(); {
+	case s.Knows(Role) && !v.AtLeast(8, 0, 22):
+		show = "SHOW SLAVE STATUS"
+	case c.MariaDB():
+		show = "SHOW ALL SLAVES STATUS"
+	}
+	rows, err := Rows(ctx, c, show)
+	s.Channel, s.Others = nil, nil
+	for _, row := range rows {
+		channel := Channel{}
+		for name, value := range row {
+			channel[modernWords.Replace(name)] = value
+		}
+		if channel.Name() == "" {
+			s.Channel = channel
+		} else {
+			s.Others = append(s.Others, channel)
+		}
+	}
+	t := s.Channel.Threads()
+	s.Replicating = t != nil && t.Receiving && t.Applying
+	return err
+}
+
+// Name is "" for the default channel.
+func (c Channel) Name() string { return c["Channel_Name"] }
+
+// Filters returns the replication filters, except the ignored server ids.
+func (c Channel) Filters() (out []string) {
+	for name, value := range c {
+		if strings.HasPrefix(name, "Replicate_") && !strings.HasPrefix(name, "Replicate_Ignore_Server") && value != "" {
+			out = append(out, name+" = "+value)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// Delay returns the configured delay.
+func (c Channel) Delay() time.Duration { return seconds(c["SQL_Delay"]) }
+
+// Lag returns how far the applier is behind, beyond its Delay. It is 0 if the server does not know that.
+func (c Channel) Lag() time.Duration { return max(0, seconds(c["Seconds_Behind_Source"])-c.Delay()) }
+
+// seconds returns 0 for a text that is no number.
+func seconds(text string) time.Duration {
+	n, _ := strconv.ParseUint(text, 10, 32)
+	return time.Duration(n) * time.Second
+}
+
+// Processes returns the table with the connections of a server that kingbus can manage.
+func Processes(c Conn) string {
+	if c.MariaDB() {
+		return "information_schema.processlist"
+	}
+	return "performance_schema.processlist"
+}
+
+func (s *State) readApplier(ctx context.Context, c Conn) error {
+	if s.Channel.Lag() == 0 || !s.Manageable() {
+		return nil
+	}
+	v, err := Row(ctx, c, "SELECT state AS waits FROM "+Processes(c)+" WHERE state LIKE 'Waiting for % lock' AND "+
+		"user = 'system user' LIMIT 1")
+	s.ApplierLock = strings.TrimPrefix(v["waits"], "Waiting for ")
+	return err
+}

@@ -1,0 +1,127 @@
+package instance
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The privileges that kingbus needs to follow a server, to change its role, and to copy it.
+const (
+	FollowGrants = "REPLICATION SLAVE, REPLICATION CLIENT"
+	ManageGrants = FollowGrants + ", REPLICATION_SLAVE_ADMIN, SYSTEM_VARIABLES_ADMIN, " +
+		"PERSIST_RO_VARIABLES_ADMIN, CONNECTION_ADMIN, RELOAD, PROCESS, EVENT"
+	CloneGrants = "CLONE_ADMIN, BACKUP_ADMIN"
+
+	MariaFollowGrants = "REPLICATION SLAVE, BINLOG MONITOR, SLAVE MONITOR"
+	MariaManageGrants = "REPLICATION SLAVE, BINLOG MONITOR, REPLICATION SLAVE ADMIN, REPLICATION MASTER ADMIN, " +
+		"SLAVE MONITOR, READ_ONLY ADMIN, CONNECTION ADMIN, SUPER, RELOAD, PROCESS, EVENT"
+)
+
+// FollowingGrants returns the privileges with which kingbus follows the server.
+func (s State) FollowingGrants() string {
+	if s.MariaDB() && s.Controllable() {
+		return MariaFollowGrants
+	}
+	return FollowGrants
+}
+
+// ManagingGrants returns the privileges with which kingbus does all that it can at the server.
+func (s State) ManagingGrants() string {
+	switch {
+	case !s.Controllable():
+		return FollowGrants
+	case s.MariaDB():
+		return MariaManageGrants
+	}
+	return ManageGrants
+}
+
+// Grants are the lines of SHOW GRANTS about whole tables. They include the roles of the session.
+type Grants []Grant
+
+// Grant is a line of SHOW GRANTS.
+type Grant struct {
+	Privileges    []string
+	Schema, Table string // "" means all
+	// Revoked marks a partial revoke of MySQL.
+	Revoked, Grantable bool
+}
+
+// grantLine matches the lines about whole tables. Names have double quotes with sql_mode=ANSI_QUOTES.
+var grantLine = func() *regexp.Regexp {
+	const name = "(\\*|`(?:[^`]|``)+`|\"(?:[^\"]|\"\")+\"|[^\\s.`\"]+)"
+	return regexp.MustCompile(`^(GRANT|REVOKE) ([\w, ]+) ON ` + name + `\.` + name + ` (?:TO|FROM) `)
+}()
+
+// ParseGrants parses the lines of SHOW GRANTS.
+func ParseGrants(lines []string) (g Grants) {
+	for _, line := range lines {
+		if m := grantLine.FindStringSubmatch(line); m != nil {
+			g = append(g, Grant{
+				Privileges: strings.Split(strings.ReplaceAll(m[2], ", ", ","), ","),
+				Schema:     unquote(m[3]), Table: unquote(m[4]),
+				Revoked: m[1] == "REVOKE", Grantable: strings.Contains(line, " WITH GRANT OPTION"),
+			})
+		}
+	}
+	return g
+}
+
+func unquote(name string) string {
+	switch quote := name[:1]; {
+	case name == "*":
+		return ""
+	case quote == "`" || quote == `"`:
+		return strings.ReplaceAll(name[1:len(name)-1], quote+quote, quote)
+	}
+	return name
+}
+
+// Has reports whether the line includes a privilege. MySQL names each global privilege since 8.0.
+func (g Grant) Has(privilege string) bool {
+	return slices.Contains(g.Privileges, privilege) || slices.Contains(g.Privileges, "ALL PRIVILEGES")
+}
+
+// Missing returns which of the global privileges in a list the account lacks.
+func (g Grants) Missing(list string) []string {
+	return slices.DeleteFunc(strings.Split(list, ", "), func(want string) bool {
+		return slices.ContainsFunc(g, func(x Grant) bool { return x.Schema == "" && x.Has(want) })
+	})
+}
+
+// Ungrantable returns which of the global privileges in a list the account may not grant to others.
+func (g Grants) Ungrantable(list string) []string {
+	return slices.DeleteFunc(slices.Clone(g), func(x Grant) bool { return !x.Grantable }).Missing(list)
+}
+
+// SystemSchemas lists the schemas of the server itself, for SQL.
+const SystemSchemas = "('mysql', 'sys', 'information_schema', 'performance_schema')"
+
+// Revoked returns the schemas of users in which a partial revoke takes one of some privileges away.
+func (g Grants) Revoked(privileges ...string) (schemas []string) {
+	for _, x := range g {
+		if x.Revoked && slices.ContainsFunc(privileges, x.Has) && !strings.Contains(SystemSchemas, Literal(x.Schema)) {
+			schemas = append(schemas, x.Schema)
+		}
+	}
+	return schemas
+}
+
+// SeesTables reports whether information_schema shows all tables of users to the account.
+func (g Grants) SeesTables() bool {
+	return slices.ContainsFunc([]string{"REFERENCES", "SELECT"}, func(privilege string) bool {
+		return len(g.Missing(privilege))+len(g.Revoked(privilege)) == 0
+	})
+}
+
+func (s *State) readPrivileges(ctx context.Context, c Conn) error {
+	lines, err := Column(ctx, c, "SHOW GRANTS")
+	if err != nil {
+		return err
+	}
+	v, err := Row(ctx, c, "SELECT CURRENT_USER() AS account")
+	s.Account, s.Grants = QuoteAccount(v["account"]), ParseGrants(lines)
+	return err
+}

@@ -1,0 +1,28 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// readTables takes at most half of the time that ctx has left.
+func (s *State) readTables(ctx context.Context, c Conn) (err error) {
+	const longest = 8 * time.Second
+	switch {
+	case c.MariaDB() || !s.Manageable(): // there is no CLONE
+		s.Known &^= Tables
+		return nil
+	case !s.Grants.SeesTables(): // the list would be incomplete, without an error
+		return deniedError(grantFor(Tables, false))
+	}
+	hint := ""
+	if end, limited := ctx.Deadline(); limited {
+		hint = fmt.Sprintf("/*+ MAX_EXECUTION_TIME(%d) */ ", max(1, min(time.Until(end)/2, longest).Milliseconds()))
+	}
+	// The other engines in the list keep no rows of their own across a restart.
+	s.Uncloned, err = Column(ctx, c, "SELECT "+hint+"CONCAT(table_schema, '.', table_name) AS uncloned "+
+		"FROM information_schema.tables WHERE engine NOT IN ('InnoDB', 'MEMORY', 'BLACKHOLE') "+
+		"AND table_schema NOT IN "+SystemSchemas+" ORDER BY 1 LIMIT 10000")
+	return err
+}
