@@ -28,7 +28,7 @@ func (n *Node) searcher() *search.Searcher {
 func (n *Node) define(ctx context.Context, database, name string) (t *schema.Table, err error) {
 	ctx, cancel := context.WithTimeout(ctx, defineTime)
 	defer cancel()
-	err = n.onTables(ctx, func(q schema.Querier) error {
+	err = n.onTables(ctx, func(q instance.Querier) error {
 		t, err = schema.ReadColumns(ctx, q, database, name)
 		return err
 	})
@@ -37,7 +37,7 @@ func (n *Node) define(ctx context.Context, database, name string) (t *schema.Tab
 
 // onTables calls do with a connection to the source, for the definitions of tables. It tries the
 // accounts that kingbus has there until one sees the tables: do returns schema.ErrNotFound otherwise.
-func (n *Node) onTables(ctx context.Context, do func(schema.Querier) error) error {
+func (n *Node) onTables(ctx context.Context, do func(instance.Querier) error) error {
 	f := n.following.Load()
 	if f.source.Addr() == "" {
 		return errors.New("no source is configured")
@@ -59,7 +59,7 @@ func (n *Node) onTables(ctx context.Context, do func(schema.Querier) error) erro
 }
 
 // asReader calls do with a connection that has the login for forwarded reads.
-func (n *Node) asReader(ctx context.Context, address string, do func(schema.Querier) error) error {
+func (n *Node) asReader(ctx context.Context, address string, do func(instance.Querier) error) error {
 	login, err := n.readsLogin(address)
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (n *Node) compareWithSource(ctx context.Context) (lacks func() string, err 
 		}, nil
 	}
 	var end binlog.Position
-	err = n.onTables(ctx, func(q schema.Querier) (err error) {
+	err = n.onTables(ctx, func(q instance.Querier) (err error) {
 		end, err = instance.BinlogEnd(ctx, q, n.stream.SourceVersion())
 		return err
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/vfs"
@@ -19,7 +20,7 @@ func (n *Node) undoer() *undo.Undoer {
 // defineWhole implements undo.Undoer.Define.
 func (n *Node) defineWhole(ctx context.Context, as undo.Account, database, name string) (*schema.Table, error) {
 	var best *schema.Table
-	read := func(q schema.Querier) error {
+	read := func(q instance.Querier) error {
 		t, err := schema.Read(ctx, q, database, name)
 		if err != nil {
 			return err
@@ -45,7 +46,7 @@ func (n *Node) defineWhole(ctx context.Context, as undo.Account, database, name 
 }
 
 // asAccount calls do with a connection to the source that has the login of a request.
-func (n *Node) asAccount(ctx context.Context, as undo.Account, do func(schema.Querier) error) error {
+func (n *Node) asAccount(ctx context.Context, as undo.Account, do func(instance.Querier) error) error {
 	f := n.following.Load()
 	if f.source.Addr() == "" {
 		return errors.New("no source is configured")

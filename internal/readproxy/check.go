@@ -2,10 +2,10 @@ package readproxy
 
 import (
 	"context"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
+
+	"kingbus/internal/mysql/instance"
 )
 
 // Status is the state of the read server.
@@ -86,20 +86,11 @@ func (b *Backend) check(ctx context.Context, st *Status) error {
 		return err
 	}
 	defer func() { _ = c.client.Quit() }() // the connection is closed anyway
-	res, err := c.client.Query(ctx, "SHOW GRANTS")
+	grants, err := instance.ReadGrants(ctx, c.client)
 	if err != nil {
 		return err
 	}
-	for _, row := range res.Rows {
-		for _, name := range writesIn(string(row[0])) {
-			if !slices.Contains(st.Writes, name) {
-				st.Writes = append(st.Writes, name)
-			}
-		}
-		if on := readableIn(string(row[0])); on != "" && !slices.Contains(st.Readable, on) {
-			st.Readable = append(st.Readable, on)
-		}
-	}
+	st.Writes, st.Readable = writesIn(grants), readableIn(grants)
 	if b.cfg.Source != nil {
 		st.Differs, err = c.differs(ctx, b.cfg.Source())
 	}
@@ -109,20 +100,15 @@ func (b *Backend) check(ctx context.Context, st *Status) error {
 // Everything is the entry of Status.Readable for all databases.
 const Everything = "*.*"
 
-// selectGrant matches a line of SHOW GRANTS that includes SELECT, and its object.
-var selectGrant = regexp.MustCompile(`^GRANT (?:ALL PRIVILEGES|(?:.*, ?)?SELECT\b.*?) ON (.+?) TO `)
-
-// readableIn returns the object from which a line of SHOW GRANTS allows a SELECT of applications' data, or "".
-func readableIn(grant string) string {
-	found := selectGrant.FindStringSubmatch(grant)
-	if found == nil {
-		return ""
+// readableIn returns the objects from which an account may SELECT the data of applications.
+func readableIn(grants instance.Grants) (objects []string) {
+	for _, g := range grants {
+		selects := g.Has("SELECT") || slices.Contains(g.Narrow, "SELECT")
+		if selects && !g.Revoked && !g.OfSystem() && !slices.Contains(objects, g.On) {
+			objects = append(objects, g.On)
+		}
 	}
-	database, _, _ := strings.Cut(found[1], ".")
-	if slices.Contains([]string{"mysql", "sys", "performance_schema"}, strings.Trim(database, "`\"")) {
-		return ""
-	}
-	return found[1]
+	return objects
 }
 
 // harmless are the privileges that an account for reads may have.
@@ -132,28 +118,17 @@ var harmless = []string{
 	"FLUSH_TABLES", "BACKUP_ADMIN", "SHOW_ROUTINE", "SHOW CREATE ROUTINE",
 }
 
-// writesIn returns the privileges in a line of SHOW GRANTS that are not harmless.
-func writesIn(grant string) (names []string) {
-	list, _, ok := strings.Cut(strings.TrimPrefix(grant, "GRANT "), " ON ")
-	if !ok || strings.HasPrefix(list, "`") { // a role; its privileges have lines of their own
-		return nil
-	}
-	if strings.HasSuffix(grant, " WITH GRANT OPTION") {
-		defer func() { names = append(names, "GRANT OPTION") }()
-	}
-	depth := 0 // inside a list of columns
-	for _, name := range strings.FieldsFunc(list, func(c rune) bool {
-		switch c {
-		case '(':
-			depth++
-		case ')':
-			depth--
+// writesIn returns the privileges of an account that are not harmless.
+func writesIn(grants instance.Grants) (names []string) {
+	for _, g := range grants {
+		list := slices.Concat(g.Privileges, g.Narrow)
+		if g.Grantable {
+			list = append(list, "GRANT OPTION")
 		}
-		return c == ',' && depth == 0
-	}) {
-		name, _, _ = strings.Cut(name, "(")
-		if name = strings.TrimSpace(name); name != "" && !slices.Contains(harmless, name) {
-			names = append(names, name)
+		for _, name := range list {
+			if !g.Revoked && !slices.Contains(harmless, name) && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
 		}
 	}
 	return names

@@ -2,7 +2,10 @@ package readproxy
 
 import (
 	"slices"
+	"strings"
 	"testing"
+
+	"kingbus/internal/mysql/instance"
 )
 
 // TestWrites: lines of SHOW GRANTS as MySQL 5.6, 9.7 and MariaDB print them.
@@ -16,10 +19,11 @@ func TestWrites(t *testing.T) {
 		"GRANT SELECT ON *.* TO `r`@`%` WITH GRANT OPTION":                    {"GRANT OPTION"},
 		"GRANT BACKUP_ADMIN,SYSTEM_VARIABLES_ADMIN ON *.* TO `r`@`%`":         {"SYSTEM_VARIABLES_ADMIN"},
 		"GRANT `writers`@`%` TO `r`@`%`":                                      nil,
+		"REVOKE SELECT ON `d`.* FROM `r`@`%`":                                 nil,
 		"GRANT EXECUTE ON PROCEDURE `d`.`p` TO `r`@`%`":                       {"EXECUTE"},
 		"GRANT PROXY ON ``@`` TO `r`@`%`":                                     {"PROXY"},
 	} {
-		if got := writesIn(line); !slices.Equal(got, want) {
+		if got := writesIn(instance.ParseGrants([]string{line})); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", line, got, want)
 		}
 	}
@@ -36,7 +40,7 @@ func TestReadable(t *testing.T) {
 		"GRANT `SELECT`@`%` TO `r`@`%`":                               "",
 		"REVOKE SELECT ON `d`.* FROM `r`@`%`":                         "",
 	} {
-		if got := readableIn(line); got != want {
+		if got := strings.Join(readableIn(instance.ParseGrants([]string{line})), " "); got != want {
 			t.Errorf("%s: %q, want %q", line, got, want)
 		}
 	}

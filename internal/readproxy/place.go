@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/readonly"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
@@ -203,26 +204,17 @@ func (r *Session) lookByFile(ctx context.Context, s *seen, st stream.Status) err
 			conn.Address(),
 		)
 	}
-	text := "SHOW MASTER STATUS"
-	if v, maria := r.Dialect().Version(); !maria && v >= 80400 {
-		text = "SHOW BINARY LOG STATUS"
-	}
-	row, err = conn.Row(ctx, text)
+	s.at, err = instance.BinlogEnd(ctx, conn.client, conn.Version())
 	if wire.IsCode(err, wire.ErSpecificAccessDenied) {
 		return wire.Errorf(
 			wire.ErSpecificAccessDenied,
 			"kingbus: the account of --reads-user needs REPLICATION CLIENT at %s: without GTIDs, only %s shows "+
-				"which transactions the data contain", conn.Address(), text,
+				"which transactions the data contain", conn.Address(), instance.ShowBinlog(conn.Version()),
 		)
 	}
-	if err != nil {
-		return err
-	}
-	if len(row) < 2 {
+	if err == nil && s.at.File == "" {
 		return wire.Errorf(wire.ErNotSupportedYet, "kingbus: the server at %s writes no binlog", conn.Address())
 	}
-	s.at.File = row[0]
-	_, err = fmt.Sscan(row[1], &s.at.Pos)
 	return err
 }
 

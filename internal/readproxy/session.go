@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/readonly"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
@@ -336,7 +337,7 @@ func (r *Session) prepareFor(ctx context.Context, read readonly.Statement) error
 		}
 	}
 	for _, name := range read.UserVariables {
-		text := "SET @`" + strings.ReplaceAll(name, "`", "``") + "` = " + literal(r.cfg.SQL.UserVariable(name))
+		text := "SET @" + lexer.QuoteName(name) + " = " + literal(r.cfg.SQL.UserVariable(name))
 		if err := r.conn.Exec(ctx, text); err != nil {
 			return r.broken(err)
 		}

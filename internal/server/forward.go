@@ -2,9 +2,9 @@ package server
 
 import (
 	"context"
-	"strings"
 	"time"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/readonly"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/readproxy"
@@ -86,7 +86,7 @@ func (c *session) fieldList(ctx context.Context, payload []byte) error {
 		return c.ws.WriteError(unknown)
 	}
 	c.ctx = ctx
-	d := c.decideThere("SHOW COLUMNS FROM `"+strings.ReplaceAll(table, "`", "``")+"`", nil, unknown)
+	d := c.decideThere("SHOW COLUMNS FROM "+lexer.QuoteName(table), nil, unknown)
 	if !d.forward {
 		return c.reply(d.err)
 	}

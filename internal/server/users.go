@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -331,7 +332,7 @@ func (c *session) showGrants(st *sql.Show) (*sql.ResultSet, error) {
 	} else if user != c.ws.User {
 		return nil, c.NoDatabase("mysql")
 	}
-	quote := func(s string) string { return "`" + strings.ReplaceAll(s, "`", "``") + "`" }
+	quote := lexer.QuoteName
 	rs := result(text(fmt.Sprintf("Grants for %s@%s", user, host), 1024))
 	rs.Rows = [][]sql.Value{{sql.String("GRANT " + p.String() + " ON *.* TO " + quote(user) + "@" + quote(host))}}
 	return rs, nil

@@ -15,6 +15,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
@@ -33,8 +34,7 @@ const (
 
 // grants returns the statement that gives the account its privileges, for messages.
 func (c *Config) grants() string {
-	return fmt.Sprintf("on the source: GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO '%s'",
-		strings.ReplaceAll(c.User, "'", "''"))
+	return "on the source: GRANT " + instance.FollowGrants + " ON *.* TO " + instance.Literal(c.User)
 }
 
 // password returns the password for the next login, or a *Problem.
@@ -494,7 +494,7 @@ func (t *talk) begins(file string) (gtid.Set, error) {
 // info returns what SHOW BINLOG EVENTS says about the event of a type among the first ones of a file, or
 // nil if there is none.
 func (t *talk) info(file string, typ binlog.EventType, first int) ([]byte, error) {
-	sql := fmt.Sprintf("SHOW BINLOG EVENTS IN %s LIMIT %d", quoted(file), first)
+	sql := fmt.Sprintf("SHOW BINLOG EVENTS IN %s LIMIT %d", instance.Literal(file), first)
 	res, err := t.queryLog(sql)
 	if wire.IsCode(err, wire.ErSpecificAccessDenied, wire.ErAccessDenied) {
 		return nil, &Problem{
@@ -515,14 +515,12 @@ func (t *talk) info(file string, typ binlog.EventType, first int) ([]byte, error
 	return nil, nil
 }
 
-func quoted(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
-
 // before asks a MariaDB server for the last transactions before a position.
 func (t *talk) before(at binlog.Position) (gtid.Position, bool, error) {
 	if at.Pos > 1<<32-1 { // the function takes 32 bits
 		return gtid.Position{}, false, nil
 	}
-	text, unknown, err := t.value(fmt.Sprintf("SELECT BINLOG_GTID_POS(%s, %d)", quoted(at.File), at.Pos))
+	text, unknown, err := t.value(fmt.Sprintf("SELECT BINLOG_GTID_POS(%s, %d)", instance.Literal(at.File), at.Pos))
 	if wire.IsCode(err, wire.ErFileNotFound) { // it was removed by hand, and is still listed
 		return gtid.Position{}, false, nil
 	}

@@ -4,11 +4,9 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -48,7 +46,7 @@ func (s *sight) behind(seconds, upstream string) {
 
 // upstreamTalk asks one server about its channels and its group.
 type upstreamTalk struct {
-	c       instance.Querier
+	c       instance.Conn
 	version string // of the server
 	user    string
 	// own is the server_id of kingbus. A channel from kingbus cannot bring anything that kingbus lacks.
@@ -70,131 +68,100 @@ func (p *Puller) askUpstream(ctx context.Context) (sight, error) {
 }
 
 func (t *upstreamTalk) ask(ctx context.Context) error {
-	res, err := t.c.Query(ctx, "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
+	v, err := instance.Show(ctx, t.c, "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
 		"('wsrep_on', 'wsrep_provider', 'group_replication_group_name')")
 	if err != nil {
 		return err
 	}
-	switch v := instance.ByName(res.Rows); {
-	case v["wsrep_on"] == "ON" && v["wsrep_provider"] != "none":
-		err = t.askGalera(ctx)
-	case v["group_replication_group_name"] != "":
-		err = t.askGroup(ctx)
+	s := instance.State{Known: instance.Role, Variables: v, Version: t.version}
+	if s.Grouped() && (!s.On("wsrep_on") || v["wsrep_provider"] != "none") {
+		if err := t.askCluster(ctx, s); err != nil {
+			return err
+		}
 	}
-	if err != nil {
+	if err := s.Add(ctx, t.c, instance.Channels); err != nil {
 		return err
 	}
-	return t.askChannels(ctx)
+	if grant, hidden := s.Hidden(instance.Channels); hidden {
+		t.mayNot("whether the source is a replica", grant)
+	}
+	for _, c := range append([]instance.Channel{s.Channel}, s.Others...) {
+		if c != nil && c["Source_Server_Id"] != strconv.FormatUint(uint64(t.own), 10) {
+			t.channel(c, s.Release().MySQLAtLeast(8, 0, 22), s.MariaDB())
+		}
+	}
+	return nil
 }
 
 // mayNot records that the account lacks a privilege.
 func (t *upstreamTalk) mayNot(what, privilege string) {
 	t.unknown = "the account may not see " + what
-	t.grant = fmt.Sprintf("on the source: GRANT %s TO '%s'", privilege, strings.ReplaceAll(t.user, "'", "''"))
+	t.grant = fmt.Sprintf("on the source: GRANT %s TO %s", privilege, instance.Literal(t.user))
 }
 
-func (t *upstreamTalk) askGalera(ctx context.Context) error {
-	res, err := t.c.Query(ctx, instance.ShowGalera)
-	if err != nil {
-		return err
-	}
-	const action = "let the node join its cluster again, or follow a node that is synced"
-	t.replicates = true
-	switch v := instance.ByName(res.Rows); {
-	case v["wsrep_cluster_status"] != "Primary":
-		t.stop("the source is not in the primary component of its Galera cluster", action)
-	case v["wsrep_local_state_comment"] != "Synced":
-		t.stop("the source is not synced with its Galera cluster: its state is "+
-			printable(v["wsrep_local_state_comment"]), action)
-	}
-	return nil
-}
-
-// showGroup returns the state of the source in its group, whether it reaches a majority, and the age of the
-// oldest transaction that it is applying.
-const showGroup = "SELECT MAX(IF(member_id = @@server_uuid, member_state, NULL)), " +
-	"2 * SUM(member_state = 'UNREACHABLE') < COUNT(*), " +
-	"(SELECT TIMESTAMPDIFF(SECOND, MIN(applying_transaction_original_commit_timestamp), NOW()) " +
-	"FROM performance_schema.replication_applier_status_by_worker " +
-	"WHERE channel_name = 'group_replication_applier' AND applying_transaction_original_commit_timestamp > 0) " +
-	"FROM performance_schema.replication_group_members"
-
-func (t *upstreamTalk) askGroup(ctx context.Context) error {
-	const action = "let it join again (START GROUP_REPLICATION), or follow a member that is online. If it has left " +
-		"for good, run UNINSTALL PLUGIN group_replication on it"
-	t.replicates = true
-	res, err := t.c.Query(ctx, showGroup)
-	switch {
-	case wire.IsCode(err, wire.ErTableAccessDenied):
-		t.mayNot("whether the source is still in its group", "SELECT ON performance_schema.*")
-	case wire.IsCode(err, errUnknownColumn):
-		t.unknown = "kingbus reads the state of a group only from MySQL 8.0 or later"
-	case err != nil:
-		return err
-	case len(res.Rows) != 1 || len(res.Rows[0]) != 3:
-		t.unknown = "the source does not report the state of its group"
-	case string(res.Rows[0][0]) != "ONLINE":
-		t.stop("the source is not an online member of its group", action)
-	case string(res.Rows[0][1]) != "1":
-		t.stop("the source does not reach a majority of its group", "fix the network, or follow a member that does")
-	default:
-		t.behind(string(res.Rows[0][2]), "its group")
-	}
-	return nil
-}
+// showGroupLag returns the age of the oldest transaction of its group that the source is applying.
+const showGroupLag = "SELECT TIMESTAMPDIFF(SECOND, MIN(applying_transaction_original_commit_timestamp), NOW()) " +
+	"AS age FROM performance_schema.replication_applier_status_by_worker " +
+	"WHERE channel_name = 'group_replication_applier' AND applying_transaction_original_commit_timestamp > 0"
 
 const errUnknownColumn = 1054 // ER_BAD_FIELD_ERROR
 
-func (t *upstreamTalk) askChannels(ctx context.Context) error {
-	show, privilege, maria := "SHOW SLAVE STATUS", "REPLICATION CLIENT", version.IsMariaDB(t.version)
-	switch v := version.Of(t.version); {
-	case maria && v.AtLeast(10, 0, 0):
-		show, privilege = "SHOW ALL SLAVES STATUS", "SLAVE MONITOR"
-	case v.MySQLAtLeast(8, 0, 22):
-		show = "SHOW REPLICA STATUS"
+// askCluster judges the place of the source in its Galera cluster or its group.
+func (t *upstreamTalk) askCluster(ctx context.Context, s instance.State) error {
+	const (
+		joinGalera = "let the node join its cluster again, or follow a node that is synced"
+		joinGroup  = "let it join again (START GROUP_REPLICATION), or follow a member that is online. If it has left " +
+			"for good, run UNINSTALL PLUGIN group_replication on it"
+	)
+	t.replicates = true
+	m, err := s.ReadMember(ctx, t.c)
+	switch galera := s.On("wsrep_on"); {
+	case err != nil:
+	case galera && m.Minority:
+		t.stop("the source is not in the primary component of its Galera cluster", joinGalera)
+	case galera && m.State != "Synced":
+		t.stop("the source is not synced with its Galera cluster: its state is "+printable(m.State), joinGalera)
+	case galera:
+	case m.State != "ONLINE":
+		t.stop("the source is not an online member of its group", joinGroup)
+	case m.Minority:
+		t.stop("the source does not reach a majority of its group", "fix the network, or follow a member that does")
+	default:
+		var oldest map[string]string
+		oldest, err = instance.Row(ctx, t.c, showGroupLag)
+		t.behind(oldest["age"], "its group")
 	}
-	res, err := t.c.Query(ctx, show)
-	if wire.IsCode(err, wire.ErSpecificAccessDenied) {
-		t.mayNot("whether the source is a replica", privilege+" ON *.*")
-		return nil
-	}
-	if err != nil {
+	switch {
+	case instance.Denied(err):
+		t.mayNot("whether the source is still in its group", "SELECT ON performance_schema.*")
+	case wire.IsCode(err, errUnknownColumn):
+		t.unknown = "kingbus reads the lag in a group only from MySQL 8.0 or later"
+	default:
 		return err
-	}
-	words := strings.NewReplacer("master", "source", "slave", "replica", "connection_name", "channel_name")
-	for _, row := range res.Rows {
-		c := map[string]string{}
-		for i, column := range res.Columns[:min(len(res.Columns), len(row))] {
-			c[words.Replace(strings.ToLower(column.Name))] = string(row[i])
-		}
-		t.channel(c, show == "SHOW REPLICA STATUS", maria)
 	}
 	return nil
 }
 
-// channel judges a row of SHOW REPLICA STATUS. modern means that the server knows the word REPLICA.
-func (t *upstreamTalk) channel(c map[string]string, modern, maria bool) {
-	if c["source_server_id"] == strconv.FormatUint(uint64(t.own), 10) {
-		return
-	}
+// channel judges a channel. modern means that the server knows the word REPLICA.
+func (t *upstreamTalk) channel(c instance.Channel, modern, maria bool) {
 	t.replicates = true
-	upstream := printable(c["source_host"] + ":" + c["source_port"])
-	if c["replica_io_running"] == "Yes" && c["replica_sql_running"] == "Yes" {
-		t.behind(c["seconds_behind_source"], upstream)
+	upstream := printable(c["Source_Host"] + ":" + c["Source_Port"])
+	if c["Replica_IO_Running"] == "Yes" && c["Replica_SQL_Running"] == "Yes" {
+		t.behind(c["Seconds_Behind_Source"], upstream)
 		return
 	}
 	replica, suffix := "SLAVE", ""
 	if modern {
 		replica = "REPLICA"
 	}
-	switch name := "'" + strings.ReplaceAll(printable(c["channel_name"]), "'", "''") + "'"; {
+	switch name := instance.Literal(printable(c.Name())); {
 	case maria && name != "''":
 		replica += " " + name
 	case modern || name != "''": // without a name, MySQL would remove all channels
 		suffix = " FOR CHANNEL " + name
 	}
 	state := "has stopped"
-	if c["replica_io_running"] != "No" && c["replica_sql_running"] == "Yes" {
+	if c["Replica_IO_Running"] != "No" && c["Replica_SQL_Running"] == "Yes" {
 		state = "has no connection"
 	}
 	t.stop(fmt.Sprintf("the source is a replica of %s, and its replication %s", upstream, state), fmt.Sprintf(

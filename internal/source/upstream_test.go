@@ -44,6 +44,14 @@ func (r replies) Query(_ context.Context, sql string) (*wire.Result, error) {
 	return res, nil
 }
 
+// repliesOf gives replies the dialect of a server.
+type repliesOf struct {
+	replies
+	maria bool
+}
+
+func (r repliesOf) MariaDB() bool { return r.maria }
+
 func TestUpstream(t *testing.T) {
 	const (
 		mysql, maria = "8.4.2", "11.8.9-MariaDB"
@@ -55,7 +63,10 @@ func TestUpstream(t *testing.T) {
 		galera = "n,v\nwsrep_on,ON\nwsrep_provider,/g.so"
 	)
 	channels := func(rows string) replies { return replies{"SHOW REPLICA STATUS": modern + rows} }
-	member := func(reply any) replies { return replies{"VARIABLES": group, "group_members": reply} }
+	member := func(place string, lag any) replies {
+		return replies{"VARIABLES": group, "group_members": "state,minority\n" + place, "by_worker": lag}
+	}
+	denied := wire.Errorf(wire.ErTableAccessDenied, "no")
 	node := func(status, state string) replies {
 		return replies{"VARIABLES": galera, "GLOBAL STATUS": "n,v\nwsrep_cluster_status," + status +
 			"\nwsrep_local_state_comment," + state}
@@ -78,17 +89,18 @@ func TestUpstream(t *testing.T) {
 		"MariaDB, no grant": {
 			maria, replies{"ALL SLAVES": wire.Errorf(wire.ErSpecificAccessDenied, "no")}, false, 0, "SLAVE MONITOR",
 		},
-		"member":           {mysql, member("a,b,c\nONLINE,1,"), false, 0, ""},
-		"member that lags": {mysql, member("a,b,c\nONLINE,1,20"), false, 20 * time.Second, "behind its group"},
-		"member that left": {mysql, member("a,b,c\nERROR,1,"), true, 0, "not an online member"},
-		"minority":         {mysql, member("a,b,c\nONLINE,0,"), true, 0, "majority"},
-		"member, no grant": {mysql, member(wire.Errorf(wire.ErTableAccessDenied, "no")), false, 0, "GRANT SELECT"},
+		"member":           {mysql, member("ONLINE,0", "age\n"), false, 0, ""},
+		"member that lags": {mysql, member("ONLINE,0", "age\n20"), false, 20 * time.Second, "behind its group"},
+		"member that left": {mysql, member("ERROR,0", denied), true, 0, "not an online member"},
+		"minority":         {mysql, member("ONLINE,1", denied), true, 0, "majority"},
+		"member, no grant": {mysql, replies{"VARIABLES": group, "group_members": denied}, false, 0, "GRANT SELECT"},
+		"lag, no grant":    {mysql, member("ONLINE,0", denied), false, 0, "GRANT SELECT"},
 		"synced":           {maria, node("Primary", "Synced"), false, 0, ""},
 		"desynced":         {maria, node("Primary", "Donor/Desynced"), true, 0, "Donor/Desynced"},
 		"not primary":      {maria, node("non-Primary", "Initialized"), true, 0, "primary component"},
 		"no provider":      {maria, replies{"VARIABLES": "n,v\nwsrep_on,ON\nwsrep_provider,none"}, false, 0, ""},
 	} {
-		talk := upstreamTalk{c: c.replies, version: c.version, user: "repl", own: 77}
+		talk := upstreamTalk{c: repliesOf{c.replies, c.version == maria}, version: c.version, user: "repl", own: 77}
 		err := talk.ask(t.Context())
 		said := talk.reason + talk.action + talk.unknown + talk.grant
 		if err != nil || talk.stopped != c.stopped || talk.lag != c.lag || !strings.Contains(said, c.text) ||

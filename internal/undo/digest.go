@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 )
 
@@ -67,7 +68,7 @@ func (s *shape) digestExpression() string {
 	var b strings.Builder
 	for _, i := range s.stored {
 		c := &s.layout.Columns[i]
-		fmt.Fprintf(&b, "IFNULL("+formSQL[formOf(c.Type)]+",'N'),", quote(s.def.Columns[i].Name))
+		fmt.Fprintf(&b, "IFNULL("+formSQL[formOf(c.Type)]+",'N'),", lexer.QuoteName(s.def.Columns[i].Name))
 	}
 	return "CAST(CONV(LEFT(SHA2(CONCAT_WS(','," + b.String() + "''),256),16),16,10) AS UNSIGNED)"
 }

@@ -3,10 +3,9 @@ package undo
 import (
 	"encoding/hex"
 	"strings"
-)
 
-// quote returns a name as an identifier.
-func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+	"kingbus/internal/mysql/lexer"
+)
 
 // textLiteral returns a string as an expression without special characters.
 func textLiteral(s string) string { return "_utf8mb4 X'" + hex.EncodeToString([]byte(s)) + "'" }
@@ -73,7 +72,7 @@ func pairs(left, right []string, separator string) string {
 func quoteAll(prefix string, names []string) []string {
 	out := make([]string, len(names))
 	for i, name := range names {
-		out[i] = prefix + quote(name)
+		out[i] = prefix + lexer.QuoteName(name)
 	}
 	return out
 }
@@ -82,7 +81,7 @@ func quoteAll(prefix string, names []string) []string {
 func (t *table) columnsSQL(prefix string, columns []int) []string {
 	out := make([]string, len(columns))
 	for n, i := range columns {
-		out[n] = prefix + quote(t.def.Columns[i].Name)
+		out[n] = prefix + lexer.QuoteName(t.def.Columns[i].Name)
 	}
 	return out
 }

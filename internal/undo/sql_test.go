@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"kingbus/internal/mysql/lexer"
 )
 
 // FuzzNames: whatever a name contains, the client sees no line break, no delimiter, no command of its own
@@ -14,7 +16,7 @@ func FuzzNames(f *testing.F) {
 	}
 	plain := regexp.MustCompile(`^[ -.0-\[\]-~]*$`)
 	f.Fuzz(func(t *testing.T, name string) {
-		statement := safe("SELECT * FROM " + quote(name))
+		statement := safe("SELECT * FROM " + lexer.QuoteName(name))
 		if !plain.MatchString(statement) || strings.Count(statement, "`")%2 != 0 {
 			t.Errorf("%q becomes %q", name, statement)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 )
 
@@ -248,8 +249,8 @@ func (s *script) foreignKeyGuards(p *part) (after []string) {
 	atEnd := func(l *link, where, message string) {
 		columns, parents := quoteAll("c.", l.Columns), quoteAll("p.", l.ParentColumns)
 		query := fmt.Sprintf("SELECT COUNT(*) FROM %s.%s c LEFT JOIN %s.%s p ON %s WHERE %s AND %s IS NOT NULL AND "+
-			"%s IS NULL LOCK IN SHARE MODE", quote(l.Schema), quote(l.Table), quote(l.ParentSchema),
-			quote(l.ParentTable), pairs(parents, columns, " AND "), where,
+			"%s IS NULL LOCK IN SHARE MODE", lexer.QuoteName(l.Schema), lexer.QuoteName(l.Table),
+			lexer.QuoteName(l.ParentSchema), lexer.QuoteName(l.ParentTable), pairs(parents, columns, " AND "), where,
 			strings.Join(columns, " IS NOT NULL AND "), parents[0])
 		if s.err == nil {
 			s.err = s.final.add([]byte(require("("+query+") = 0", message)))
@@ -259,7 +260,8 @@ func (s *script) foreignKeyGuards(p *part) (after []string) {
 		message := fmt.Sprintf("a row of %s has a child row in %s.%s", t, l.Schema, l.Table)
 		if len(p.gone[i]) > 0 {
 			after = append(after, require(fmt.Sprintf("(SELECT COUNT(*) FROM %s.%s WHERE %s LOCK IN SHARE MODE) = 0",
-				quote(l.Schema), quote(l.Table), oneOf(quoteAll("", l.Columns), p.gone[i])), message))
+				lexer.QuoteName(l.Schema), lexer.QuoteName(l.Table),
+				oneOf(quoteAll("", l.Columns), p.gone[i])), message))
 		}
 		if len(p.moved[i]) > 0 {
 			atEnd(l, oneOf(quoteAll("c.", l.Columns), p.moved[i]), message)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/scan"
@@ -38,7 +39,7 @@ type table struct {
 
 func (t *table) String() string { return t.Schema + "." + t.Table }
 
-func (t *table) sql() string { return quote(t.Schema) + "." + quote(t.Table) }
+func (t *table) sql() string { return lexer.QuoteName(t.Schema) + "." + lexer.QuoteName(t.Table) }
 
 // link is a foreign key, seen from one of its tables.
 type link struct {
@@ -114,7 +115,7 @@ func (t *table) derived(i int) bool {
 }
 
 func (t *table) link(k schema.ForeignKey, names []string) *link {
-	l := &link{ForeignKey: k, id: quote(k.Schema) + quote(k.Table) + quote(k.Name)}
+	l := &link{ForeignKey: k, id: lexer.QuoteName(k.Schema) + lexer.QuoteName(k.Table) + lexer.QuoteName(k.Name)}
 	for _, name := range names {
 		i := slices.IndexFunc(t.def.Columns, func(c schema.Column) bool { return strings.EqualFold(c.Name, name) })
 		if i < 0 {

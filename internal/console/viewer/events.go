@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/scan"
 	"kingbus/internal/search"
@@ -158,7 +159,7 @@ func info(e *scan.Event) string {
 	case strings.Contains(text, masked[:min(len(masked), maxValue)]):
 		return text
 	case schema != "":
-		return "use `" + strings.ReplaceAll(schema, "`", "``") + "`; " + masked
+		return "use " + lexer.QuoteName(schema) + "; " + masked
 	}
 	return masked
 }

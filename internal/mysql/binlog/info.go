@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kingbus/internal/mysql/lexer"
 )
 
 // Info returns the last column of SHOW BINLOG EVENTS for an event (Log_event::pack_info in
@@ -141,7 +143,7 @@ func (r *Reader) info(h Header, c Checksum) string {
 // USE.
 func queryInfo(h Header, schema, text []byte) string {
 	if len(schema) > 0 && h.Flags&FlagSuppressUse == 0 {
-		return "use `" + strings.ReplaceAll(string(schema), "`", "``") + "`; " + string(text)
+		return "use " + lexer.QuoteName(string(schema)) + "; " + string(text)
 	}
 	return string(text)
 }
@@ -253,7 +255,7 @@ func rowsInfo(table uint64, flags uint16) string {
 // it is not: u8 type, u32 collation, u32 length of the value, the value, u8 flags.
 func (r *Reader) userVarInfo() string {
 	const text, double, whole, decimal, unsigned = 0, 1, 2, 4, 1
-	name := "@`" + strings.ReplaceAll(string(r.Bytes(r.Uint(4))), "`", "``") + "`="
+	name := "@" + lexer.QuoteName(string(r.Bytes(r.Uint(4)))) + "="
 	if r.Uint(1) != 0 {
 		return name + "NULL"
 	}

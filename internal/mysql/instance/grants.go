@@ -38,35 +38,60 @@ func (s State) ManagingGrants() string {
 	return ManageGrants
 }
 
-// Grants are the lines of SHOW GRANTS about whole tables. They include the roles of the session.
+// Grants are the lines of SHOW GRANTS that name privileges. They include the roles of the session.
 type Grants []Grant
 
 // Grant is a line of SHOW GRANTS.
 type Grant struct {
-	Privileges    []string
-	Schema, Table string // "" means all
+	// Privileges are those on whole tables. Narrow are those on columns, a routine or an account.
+	Privileges, Narrow []string
+	On                 string // the object, as the server has written it
+	Schema, Table      string // "" means all
 	// Revoked marks a partial revoke of MySQL.
 	Revoked, Grantable bool
 }
 
-// grantLine matches the lines about whole tables. Names have double quotes with sql_mode=ANSI_QUOTES.
-var grantLine = func() *regexp.Regexp {
-	const name = "(\\*|`(?:[^`]|``)+`|\"(?:[^\"]|\"\")+\"|[^\\s.`\"]+)"
-	return regexp.MustCompile(`^(GRANT|REVOKE) ([\w, ]+) ON ` + name + `\.` + name + ` (?:TO|FROM) `)
-}()
+// Names have double quotes with sql_mode=ANSI_QUOTES.
+const (
+	quotedName = "`(?:[^`]|``)+`|\"(?:[^\"]|\"\")+\""
+	objectName = `(\*|` + quotedName + "|[^\\s.`\"]+)"
+	columnList = ` \((?:` + quotedName + `|[^)])*\)`
+)
+
+var (
+	grantLine = regexp.MustCompile(`^(GRANT|REVOKE) ((?:[\w, ]|` + columnList + `)+?) ON (` +
+		objectName + `\.` + objectName + `|.+?) (?:TO|FROM) `)
+	grantItem = regexp.MustCompile(`(\w+(?: \w+)*)(` + columnList + `)?`)
+)
 
 // ParseGrants parses the lines of SHOW GRANTS.
-func ParseGrants(lines []string) (g Grants) {
+func ParseGrants(lines []string) (all Grants) {
 	for _, line := range lines {
-		if m := grantLine.FindStringSubmatch(line); m != nil {
-			g = append(g, Grant{
-				Privileges: strings.Split(strings.ReplaceAll(m[2], ", ", ","), ","),
-				Schema:     unquote(m[3]), Table: unquote(m[4]),
-				Revoked: m[1] == "REVOKE", Grantable: strings.Contains(line, " WITH GRANT OPTION"),
-			})
+		m := grantLine.FindStringSubmatch(line)
+		if m == nil {
+			continue
 		}
+		g := Grant{On: m[3], Revoked: m[1] == "REVOKE", Grantable: strings.Contains(line, " WITH GRANT OPTION")}
+		tables := m[4] != ""
+		if tables {
+			g.Schema, g.Table = unquote(m[4]), unquote(m[5])
+		}
+		for _, item := range grantItem.FindAllStringSubmatch(m[2], -1) {
+			if tables && item[2] == "" {
+				g.Privileges = append(g.Privileges, item[1])
+			} else {
+				g.Narrow = append(g.Narrow, item[1])
+			}
+		}
+		all = append(all, g)
 	}
-	return g
+	return all
+}
+
+// ReadGrants returns the privileges of the session.
+func ReadGrants(ctx context.Context, c Querier) (Grants, error) {
+	lines, err := Column(ctx, c, "SHOW GRANTS")
+	return ParseGrants(lines), err
 }
 
 func unquote(name string) string {
@@ -91,6 +116,27 @@ func (g Grants) Missing(list string) []string {
 	})
 }
 
+// Everywhere reports whether the account has a privilege on all tables.
+func (g Grants) Everywhere(privilege string) bool {
+	return len(g.Missing(privilege)) == 0 &&
+		!slices.ContainsFunc(g, func(x Grant) bool { return x.Revoked && x.Has(privilege) })
+}
+
+// OnTable reports whether the account has a privilege on a table. It ignores grants on a pattern of schemas.
+func (g Grants) OnTable(privilege, schema, table string) (granted bool) {
+	for _, x := range g {
+		inSchema := x.Schema == schema || x.Table == "" && strings.ReplaceAll(x.Schema, `\_`, "_") == schema
+		if !x.Has(privilege) || x.Schema != "" && !inSchema || x.Table != "" && x.Table != table {
+			continue
+		}
+		if x.Revoked {
+			return false
+		}
+		granted = true
+	}
+	return granted
+}
+
 // Ungrantable returns which of the global privileges in a list the account may not grant to others.
 func (g Grants) Ungrantable(list string) []string {
 	return slices.DeleteFunc(slices.Clone(g), func(x Grant) bool { return !x.Grantable }).Missing(list)
@@ -99,10 +145,13 @@ func (g Grants) Ungrantable(list string) []string {
 // SystemSchemas lists the schemas of the server itself, for SQL.
 const SystemSchemas = "('mysql', 'sys', 'information_schema', 'performance_schema')"
 
+// OfSystem reports whether the line is about one of SystemSchemas.
+func (g Grant) OfSystem() bool { return strings.Contains(SystemSchemas, Literal(g.Schema)) }
+
 // Revoked returns the schemas of users in which a partial revoke takes one of some privileges away.
 func (g Grants) Revoked(privileges ...string) (schemas []string) {
 	for _, x := range g {
-		if x.Revoked && slices.ContainsFunc(privileges, x.Has) && !strings.Contains(SystemSchemas, Literal(x.Schema)) {
+		if x.Revoked && slices.ContainsFunc(privileges, x.Has) && !x.OfSystem() {
 			schemas = append(schemas, x.Schema)
 		}
 	}
@@ -117,11 +166,11 @@ func (g Grants) SeesTables() bool {
 }
 
 func (s *State) readPrivileges(ctx context.Context, c Conn) error {
-	lines, err := Column(ctx, c, "SHOW GRANTS")
+	grants, err := ReadGrants(ctx, c)
 	if err != nil {
 		return err
 	}
 	v, err := Row(ctx, c, "SELECT CURRENT_USER() AS account")
-	s.Account, s.Grants = QuoteAccount(v["account"]), ParseGrants(lines)
+	s.Account, s.Grants = QuoteAccount(v["account"]), grants
 	return err
 }

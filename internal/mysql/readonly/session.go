@@ -1,6 +1,10 @@
 package readonly
 
-import "strings"
+import (
+	"strings"
+
+	"kingbus/internal/mysql/lexer"
+)
 
 // This file has transactions and locks. Their statements are forwarded with another text:
 // transactions on the server are always read-only, and no FLUSH is written to its binlog.
@@ -14,14 +18,14 @@ func (r *reader) transaction() bool {
 	case r.Accept("BEGIN WORK", "BEGIN"):
 		text = "START TRANSACTION READ ONLY"
 	case r.Accept("SAVEPOINT"):
-		text = "SAVEPOINT " + quoteName(r.identifier())
+		text = "SAVEPOINT " + lexer.QuoteName(r.identifier())
 	case r.Accept("RELEASE SAVEPOINT"):
-		text = "RELEASE SAVEPOINT " + quoteName(r.identifier())
+		text = "RELEASE SAVEPOINT " + lexer.QuoteName(r.identifier())
 	case r.Accept("ROLLBACK WORK TO", "ROLLBACK TO"):
 		if r.IsWord(0, "SAVEPOINT") && !r.atEnd(1) {
 			r.Next()
 		}
-		text = "ROLLBACK TO SAVEPOINT " + quoteName(r.identifier())
+		text = "ROLLBACK TO SAVEPOINT " + lexer.QuoteName(r.identifier())
 	case r.IsWord(0, "COMMIT", "ROLLBACK"):
 		text = strings.ToUpper(r.Next().Text)
 		r.Accept("WORK")
@@ -78,8 +82,6 @@ func (r *reader) isolation() string {
 	return text + "READ ONLY"
 }
 
-func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
-
 // lock reads a statement that locks or unlocks, if it is one.
 func (r *reader) lock() bool {
 	kind, text := Lock, ""
@@ -132,9 +134,9 @@ func (r *reader) lockedTables(behind func() string) string {
 		t := r.tableName()
 		r.checkPrivate(t)
 		r.uses(t.schema, false)
-		name := quoteName(t.name)
+		name := lexer.QuoteName(t.name)
 		if t.schema != "" {
-			name = quoteName(t.schema) + "." + name
+			name = lexer.QuoteName(t.schema) + "." + name
 		}
 		tables = append(tables, name+behind())
 	}
@@ -145,7 +147,7 @@ func (r *reader) lockedTables(behind func() string) string {
 func (r *reader) readLock() string {
 	alias := ""
 	if r.Accept("AS") || r.beginsName() && !r.IsWord(0, "READ", "WRITE", "LOW_PRIORITY") {
-		alias = " AS " + quoteName(r.identifier())
+		alias = " AS " + lexer.QuoteName(r.identifier())
 	}
 	if r.IsWord(0, "WRITE", "LOW_PRIORITY") {
 		r.refuse("LOCK TABLES with WRITE")

@@ -7,17 +7,12 @@ import (
 	"strconv"
 	"strings"
 
-	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysql/instance"
 )
-
-// Querier runs statements on a server. *wire.Client implements it.
-type Querier interface {
-	Query(ctx context.Context, sql string) (*wire.Result, error)
-}
 
 // Read returns the whole definition of a table. The error wraps ErrNotFound if the server shows no such table.
 // MariaDB opens all of its tables to find the children.
-func Read(ctx context.Context, q Querier, schema, name string) (*Table, error) {
+func Read(ctx context.Context, q instance.Querier, schema, name string) (*Table, error) {
 	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
 	r.definition()
 	r.triggers()
@@ -28,7 +23,7 @@ func Read(ctx context.Context, q Querier, schema, name string) (*Table, error) {
 }
 
 // ReadColumns is Read without triggers and foreign keys. It reads about no other table.
-func ReadColumns(ctx context.Context, q Querier, schema, name string) (*Table, error) {
+func ReadColumns(ctx context.Context, q instance.Querier, schema, name string) (*Table, error) {
 	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
 	r.definition()
 	return r.result()
@@ -37,7 +32,7 @@ func ReadColumns(ctx context.Context, q Querier, schema, name string) (*Table, e
 // reader reads one definition. After the first error, its queries return no rows.
 type reader struct {
 	ctx      context.Context
-	q        Querier
+	q        instance.Querier
 	table    *Table
 	mariaDB  bool
 	foldCase bool // the server ignores the case of table names
@@ -63,14 +58,12 @@ func (r *reader) query(sql string) (out []row) {
 	if r.err != nil {
 		return nil
 	}
-	var result *wire.Result
-	if result, r.err = r.q.Query(r.ctx, sql); r.err != nil {
-		return nil
-	}
-	for _, values := range result.Rows {
+	var rows []map[string]string
+	rows, r.err = instance.Rows(r.ctx, r.q, sql)
+	for _, values := range rows {
 		m := row{}
-		for i, c := range result.Columns {
-			m[strings.ToUpper(c.Name)] = string(values[i])
+		for name, value := range values {
+			m[strings.ToUpper(name)] = value
 		}
 		out = append(out, m)
 	}
@@ -230,15 +223,13 @@ func (r *reader) foreignKeys(schemaColumn, nameColumn string) (out []ForeignKey)
 
 // privileges finds out what the server has hidden. Unlike information_schema, SHOW GRANTS includes roles.
 func (r *reader) privileges() {
-	var g grants
-	for _, m := range r.query("SHOW GRANTS") {
-		for _, line := range m {
-			g.add(line)
-		}
+	var g instance.Grants
+	if r.err == nil {
+		g, r.err = instance.ReadGrants(r.ctx, r.q)
 	}
 	t := r.table
-	t.TriggersKnown = g.seesTriggers(t.Schema, t.Name)
+	t.TriggersKnown = g.OnTable("TRIGGER", t.Schema, t.Name)
 	// MariaDB does not show the rules of foreign keys to an account that has only SELECT.
-	t.ChildrenKnown = g.everywhere("REFERENCES") || g.everywhere("INSERT") || g.everywhere("UPDATE") ||
-		g.everywhere("SELECT") && !r.mariaDB
+	t.ChildrenKnown = g.Everywhere("REFERENCES") || g.Everywhere("INSERT") || g.Everywhere("UPDATE") ||
+		g.Everywhere("SELECT") && !r.mariaDB
 }

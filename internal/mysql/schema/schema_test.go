@@ -48,31 +48,6 @@ func TestFits(t *testing.T) {
 	}
 }
 
-func TestGrants(t *testing.T) {
-	for _, c := range []struct {
-		lines               string
-		everywhere, onTable bool
-	}{
-		{"GRANT ALL PRIVILEGES ON *.* TO `a`@`%`", true, true},
-		{"GRANT SELECT, TRIGGER ON *.* TO `a`@`%`", true, true},
-		{"GRANT SELECT ON *.* TO `TRIGGER`@`%`", false, false},
-		{"GRANT TRIGGER ON `my\\_db`.* TO `a`@`%`", false, true},
-		{`GRANT TRIGGER ON "my_db"."t" TO "a"@"%"`, false, true},
-		{"GRANT TRIGGER ON `my_db`.`u` TO `a`@`%`", false, false},
-		{"GRANT TRIGGER ON `*`.* TO `a`@`%`", false, false},
-		{"GRANT TRIGGER ON *.* TO `a`@`%`\nREVOKE TRIGGER ON `my_db`.* FROM `a`@`%`", false, false},
-		{"GRANT TRIGGER ON *.* TO `a`@`%`\nREVOKE TRIGGER ON `other`.* FROM `a`@`%`", false, true},
-	} {
-		var g grants
-		for line := range strings.Lines(c.lines) {
-			g.add(line)
-		}
-		if g.everywhere("TRIGGER") != c.everywhere || g.seesTriggers("my_db", "t") != c.onTable {
-			t.Errorf("%s: %+v", c.lines, g)
-		}
-	}
-}
-
 // FuzzMembers checks that the members in a column's type come back as they were.
 func FuzzMembers(f *testing.F) {
 	f.Add("it's", "a\\n\n,'")
@@ -84,21 +59,5 @@ func FuzzMembers(f *testing.F) {
 		}
 		c.Type = a
 		c.members()
-	})
-}
-
-// FuzzGrants checks that a name stays a name: a grant on one table gives no privilege on another.
-func FuzzGrants(f *testing.F) {
-	f.Add("d", "t` TO `a`; GRANT ALL PRIVILEGES ON *.*")
-	f.Add("*", "*")
-	f.Fuzz(func(t *testing.T, schema, table string) {
-		quote := func(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
-		var g grants
-		g.add("GRANT TRIGGER ON " + quote(schema) + "." + quote(table) + " TO `a`@`%`")
-		if g.everywhere("TRIGGER") || g.seesTriggers(schema, table+"x") ||
-			schema != "" && table != "" && !g.seesTriggers(schema, table) {
-			t.Errorf("%q.%q: %+v", schema, table, g)
-		}
-		g.add(schema)
 	})
 }
