@@ -114,6 +114,7 @@ var ofSource = []outcome{
 var ofReplica = []outcome{
 	{"privileges", fewGrants, never, ""},
 	{"version", set("version=8.0.26"), never, ""},
+	{"version", func(s *site) { s.source.Set("version=5.7.44") }, never, ""},
 	{"version", both(maria, set("version=10.5.27-MariaDB")), "-", ""},
 	{"log_bin", set("log_bin=OFF"), never, ""},
 	{"binlog_filter", both(filtered, func(s *site) { s.source.DoDB = "shop" }), "-", ""},

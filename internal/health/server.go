@@ -37,12 +37,21 @@ func passwordExpires(c *Case) Findings {
 }
 
 func oldVersion(c *Case) Findings {
+	const otherTool = "change the roles with another tool, and set failover=follow"
 	f := Finding{
 		Text: "its version is " + c.Variables["version"] + ", and a failover needs MySQL 8.0.27 or MariaDB 10.6",
 		Next: "upgrade it",
 	}
 	if c.Controllable() {
 		f.spares = ^Unready
+	} else if c.Followable() {
+		f.Next = "upgrade it, or " + otherTool
+	}
+	if from := c.Source; c.Manageable() && from != nil && from.Followable() && !from.Release().AtLeast(8, 0, 0) {
+		return Findings{{
+			Text: "its source has version " + from.Version + ", which kingbus cannot fence",
+			Next: otherTool, spares: BlocksControl,
+		}}
 	}
 	return when(!c.Manageable(), f)
 }

@@ -112,7 +112,7 @@ func (d Dialer) Examine(ctx context.Context, s Server) (Server, error) {
 		switch missing := st.Grants.Missing(st.FollowingGrants()); {
 		case err != nil:
 			return err
-		case !st.Controllable() && !st.Release().MySQLAtLeast(5, 7, 0):
+		case !st.Followable():
 			return limits.Refusal()
 		case len(missing) > 0:
 			return fmt.Errorf("the account %s lacks %s: GRANT %s ON *.* TO it. To switch the source, it needs %s",

@@ -102,7 +102,9 @@ func (p *Plan) catchUp(ctx context.Context, op Operator) error {
 
 // planAdd makes a server a managed one.
 func (p *Plan) planAdd(s *server) {
-	if s.managed || !s.Manageable() {
+	// failover=follow needs GTIDs. An older replica gets the account only by replication.
+	older := s.Followable() && s.On("gtid_mode") && (s == p.source() || s.Replicating || len(s.accounts) == 0)
+	if s.managed || !s.Manageable() && !older {
 		return
 	}
 	what := "manage " + s.Name

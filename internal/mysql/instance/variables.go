@@ -89,6 +89,10 @@ func (s State) Controllable() bool {
 	return s.Manageable() || s.MariaDB() && s.Release().AtLeast(10, 5, 9)
 }
 
+// Followable reports whether this version can be a managed server. Unless it is Controllable, kingbus only
+// follows it.
+func (s State) Followable() bool { return s.Controllable() || s.Release().MySQLAtLeast(5, 7, 0) }
+
 // Blind reports whether a MySQL hides its clients and the origin of its settings.
 func (s State) Blind() bool { return !s.MariaDB() && s.Off("performance_schema") }
 
