@@ -42,16 +42,9 @@ func (in *initializer) checkSource(ctx context.Context, cfg *config.Config) erro
 	}
 	src := parsed.Source
 	change := follow.Change{Host: &src.Host, Port: &src.Port, User: &src.User, Password: &password}
-	var d dialer.Dialer
+	d := dialer.Dialer{Policy: firstUse(cfg.Source, func(key string) { change.AcceptKey = &key })}
 	defer d.Close()
-	conn, err := d.Dial(ctx, wire.ClientConfig{
-		Address: src.Addr(), User: src.User, Password: []byte(password), TLSMode: cfg.Source.TLS,
-		GetServerPublicKey: cfg.Source.TLS == wire.TLSDisabled,
-		CheckKey: func(_ context.Context, fingerprint string) error {
-			change.AcceptKey = &fingerprint
-			return nil
-		},
-	})
+	conn, err := d.Dial(ctx, wire.ClientConfig{Address: src.Addr(), User: src.User, Password: []byte(password)})
 	if err != nil {
 		return fmt.Errorf("log in to the source with --source-tls=%s: %w", cfg.Source.TLS, err)
 	}

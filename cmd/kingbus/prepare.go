@@ -15,6 +15,7 @@ import (
 
 	"kingbus/internal/input"
 	"kingbus/internal/keys"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/prepare"
@@ -37,6 +38,7 @@ type preparation struct {
 	newPassword bool
 	peerSecret  config.Secret
 	plan        *prepare.Plan
+	dialer      dialer.Dialer
 }
 
 func serverPrepareCommand(p process) *cobra.Command {
@@ -79,6 +81,7 @@ an interruption, run the command again.`,
 	r.out = jsonFlag(cmd, p)
 	ask := askFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		defer r.dialer.Close()
 		if err := r.setUp(cmd.Context(), ask, args); err != nil {
 			return withCode(exitFailed, err)
 		}
@@ -102,6 +105,9 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*client, error), ar
 		r.opts.Cluster = preparedCluster{c}
 		managed, err = r.opts.Cluster.Managed(ctx)
 	}
+	if err == nil {
+		r.dialer.Policy, err = c.clusterPolicy(ctx, managed)
+	}
 	if err != nil && !r.dry {
 		return err
 	}
@@ -112,7 +118,7 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*client, error), ar
 	if len(managed) > 0 {
 		r.opts.Account.User = cmp.Or(r.opts.Account.User, managed[0].User)
 	}
-	r.opts.Account.User, r.opts.Dial = cmp.Or(r.opts.Account.User, managingUser), mysqlctl.DialPatiently
+	r.opts.Account.User, r.opts.Dial = cmp.Or(r.opts.Account.User, managingUser), mysqlctl.Patiently(&r.dialer)
 	if c != nil {
 		if err := r.useSettings(c.local); err != nil {
 			return err

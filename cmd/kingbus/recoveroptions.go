@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -79,7 +80,9 @@ func (o archiveOptions) replaceSource(old map[string]json.RawMessage) (map[strin
 	values := map[string]json.RawMessage{}
 	maps.Copy(values, old)
 	switchover.ForgetServers(values)
-	delete(values, follow.PinnedKey)
+	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
+		return key == follow.PinnedKey || strings.HasPrefix(key, follow.KeysPrefix)
+	})
 	values[follow.Key] = source.Encode()
 	return values, source.Check()
 }

@@ -114,6 +114,9 @@ flag keep their values. Stop replication before with kingbus source stop, and st
 again afterwards with kingbus source start. The names of the settings, such as
 --source-tls-ca for --ssl-ca, also work.
 
+A change of only the password needs no stop. Managed servers with the same account get the
+new password, too, unless they refuse it.
+
 Another server must have every transaction that kingbus has. Otherwise kingbus does not
 follow it, and lists what is missing. See kingbus source new-history for that case.`,
 		Example: `  kingbus source change --host db2 --port 3306 --user repl --password-file /root/repl.pw --ssl
@@ -126,8 +129,11 @@ follow it, and lists what is missing. See kingbus source new-history for that ca
 	return changing(p, cmd, nil, func([]string) (request, error) {
 		ch, err := change()
 		done := "the source is changed on all nodes; `kingbus source start` starts replication"
-		if key := ch.AcceptKey; key != nil && ch == (follow.Change{AcceptKey: key}) {
+		switch ch {
+		case follow.Change{AcceptKey: ch.AcceptKey, AcceptNextKey: ch.AcceptNextKey}:
 			done = "the key is accepted on all nodes"
+		case follow.Change{Password: ch.Password}:
+			done += " if it is stopped"
 		}
 		return request{http.MethodPatch, sourcePath, ch, done}, err
 	})
@@ -164,6 +170,7 @@ func changeFlags(cmd *cobra.Command, p process) func() (follow.Change, error) {
 	text("ssl-key", &ch.SSLKey, "file on each node with the private key (PEM) for --ssl-cert")
 	text("accept-key", &ch.AcceptKey, "public key of the source's certificate from now on, as the error shows it, "+
 		"for --source-tls=pinned; \"\" forgets the remembered key")
+	text("accept-next-key", &ch.AcceptNextKey, nextKeyHelp)
 	text("compression", &ch.Compression, "zstd, zlib, uncompressed, or several separated by commas; "+
 		"the best one that the source supports is used")
 	text("start", &ch.Start, "where an empty binlog begins: oldest, current, the name of a binlog file, "+

@@ -175,6 +175,7 @@ func known() []failure {
 		{CodeConflict, cluster.ErrLastVoter, "add another node first"},
 		{CodeConflict, cluster.ErrOtherCluster, "empty its data directory, and start it with --join"},
 		{CodeConflict, cluster.ErrFormat, "install the version that the other nodes use"},
+		{CodeConflict, ErrLogin, "change the server first, and then repeat the command"},
 		{CodeConflict, follow.ErrRunning, "run `kingbus source stop` first, and `kingbus source start` afterwards"},
 		{
 			CodeConflict,

@@ -142,7 +142,8 @@ func (s *Server) sourceRoutes() []route {
 		},
 		{
 			"PATCH", "/api/v1/source", "changeSource", mayChange, s.change(s.changeSource),
-			"Change the source or its settings. Replication must be stopped (CHANGE REPLICATION SOURCE TO)",
+			"Change the source or its settings (CHANGE REPLICATION SOURCE TO). Replication must be stopped, " +
+				"except for a change of only the password or only the keys",
 			follow.Change{}, nil,
 		},
 		{
@@ -226,6 +227,10 @@ func (s *Server) serverRoutes() []route {
 				"read-only. The trailer " + SizeTrailer + " has the file's size. If the trailer is missing, the file " +
 				"is incomplete",
 			nil, binary,
+		},
+		{
+			"PATCH", "/api/v1/servers/{name}", "changeServer", mayChange, s.change(s.changeServer),
+			"Change the password, the CA or the pinned keys of a managed server", ChangeServer{}, nil,
 		},
 		{
 			"DELETE", "/api/v1/servers/{name}", "removeServer", mayChange,

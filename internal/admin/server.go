@@ -38,10 +38,12 @@ type Config struct {
 	// Vouch refuses a time for which the source may lack transactions: see source.Witness. It may be nil.
 	Vouch func(context.Context, stream.When, stream.Place) error
 
-	Binlog  Binlog
-	Group   Group
-	Users   Users
-	Follow  Follow
+	Binlog Binlog
+	Group  Group
+	Users  Users
+	Follow Follow
+	// Logins may be nil.
+	Logins  Credentials
 	Servers Servers
 	// Inspect asks the source and the managed servers what they lack. It may be nil.
 	Inspect func(context.Context) (check.Servers, error)

@@ -30,6 +30,8 @@ type Followed struct {
 	Stopped bool `json:"stopped"`
 	// Until is the position where replication stops, or has stopped. It is "" if there is none.
 	Until string `json:"until,omitempty"`
+	// Keys are the pinned keys of the source and the managed servers, by address.
+	Keys map[string]follow.Keys `json:"keys,omitempty"`
 	// Link is the connection of this node to the source.
 	Link Source `json:"link"`
 }
@@ -40,9 +42,13 @@ func (s *Server) source(w http.ResponseWriter, _ *http.Request) {
 		s.fail(w, &failure{CodeUnavailable, err, "install the version that the other nodes use"})
 		return
 	}
+	var keys map[string]follow.Keys
+	if s.cfg.Logins != nil {
+		keys = s.cfg.Logins.Keys()
+	}
 	s.json(w, http.StatusOK, Followed{
 		Said: now.Change(), HasPassword: now.Password != "", Stopped: now.Stopped, Until: now.Until,
-		Link: s.snapshot().Source,
+		Keys: keys, Link: s.snapshot().Source,
 	})
 }
 
@@ -55,7 +61,11 @@ func (s *Server) changeSource(ctx context.Context, _ *http.Request, body []byte)
 	if c.Password != nil {
 		shown.Password = new(hidden)
 	}
-	return "change the settings of the source: " + brief(shown), s.cfg.Follow.Change(ctx, c)
+	err = s.cfg.Follow.Change(ctx, c)
+	if errors.Is(err, follow.ErrRunning) && s.cfg.Logins != nil && c == (follow.Change{Password: c.Password}) {
+		err = s.cfg.Logins.Rotate(ctx, *c.Password)
+	}
+	return "change the settings of the source: " + brief(shown), err
 }
 
 // StartSource is the body of a request to start replication.

@@ -52,7 +52,7 @@ func settings() []Record {
 		{Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3}, "the source to follow"},
 		{Setting, VariablesKey, 2, nil, "the values of the [variables](#variables), by name"},
 		{Setting, "reads/", 3, nil, "the privileges of an account for forwarded reads, by `USER@HOST`"},
-		{Setting, "source-public-key", 3, nil, "the fingerprint of the source's RSA key"},
+		{Setting, "source-public-key", 3, nil, "the fingerprint of the source's TLS key"},
 		{Setting, "slots/", 3, nil, "a slot, by name"},
 		{Setting, "server/", 3, map[string]uint16{"unguarded": 5}, "a managed server, by name"},
 		{Setting, "fence/", 3, nil, "`true` for a managed server that must become read-only once it answers"},
@@ -79,6 +79,7 @@ func settings() []Record {
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
+		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},
 	}
 }
 

@@ -60,9 +60,18 @@ type Dialer func(ctx context.Context, s Server) (Client, error)
 // Dial connects to a server, and logs in. A node uses Network.Through instead.
 func Dial(ctx context.Context, s Server) (Client, error) { return Network(nil).Dial(ctx, s) }
 
-// DialPatiently is Dial for a command that an operator can interrupt. Statements have no time limit.
-func DialPatiently(ctx context.Context, s Server) (Client, error) {
-	return Network(nil).dial(ctx, nil, s, timeLimits{connect: 30 * time.Second})
+// Patiently returns a Dialer for a command that an operator can interrupt. Statements have no time limit.
+func Patiently(d *dialer.Dialer) Dialer {
+	return func(ctx context.Context, s Server) (Client, error) {
+		return Network(nil).dial(ctx, d, dialer.Manage, s, timeLimits{connect: 30 * time.Second})
+	}
+}
+
+// Visiting returns a Dialer for servers and accounts that an operator names in a request.
+func Visiting(d *dialer.Dialer) Dialer {
+	return func(ctx context.Context, s Server) (Client, error) {
+		return Network(nil).dial(ctx, d, dialer.Visit, s, timeLimits{connectTime, answerTime})
+	}
 }
 
 // timeLimits are the limits for a login, and for each response. 0 is no limit for a response.
@@ -77,28 +86,22 @@ func (n Network) Dial(ctx context.Context, s Server) (Client, error) { return n.
 // Through returns a Dialer that connects over n, and logs in through the dialer of a node.
 func (n Network) Through(d *dialer.Dialer) Dialer {
 	return func(ctx context.Context, s Server) (Client, error) {
-		return n.dial(ctx, d, s, timeLimits{connectTime, answerTime})
+		return n.dial(ctx, d, dialer.Manage, s, timeLimits{connectTime, answerTime})
 	}
 }
 
-func (n Network) dial(ctx context.Context, d *dialer.Dialer, s Server, limit timeLimits) (Client, error) {
-	files := wire.TLSFiles{CA: s.CA}
-	trust, err := wire.LoadClientTLS(files)
-	if err != nil {
-		return nil, err
-	}
-	mode := wire.TLSPreferred
-	if s.CA != "" {
-		mode = wire.TLSVerifyCA
-	}
+func (n Network) dial(
+	ctx context.Context, d *dialer.Dialer, purpose dialer.Purpose, s Server, limit timeLimits,
+) (Client, error) {
+	target := dialer.Target{Purpose: purpose, CA: s.CA}
 	cfg := wire.ClientConfig{
-		Address: s.Address(), User: s.User, Password: []byte(s.Password), TLSMode: mode, TLS: trust,
+		Address: s.Address(), User: s.User, Password: []byte(s.Password),
 		ConnectTimeout: limit.connect, ReadTimeout: limit.answer, WriteTimeout: limit.answer, Dial: n,
 	}
-	c, err := d.Dial(ctx, cfg)
+	c, err := d.DialFor(ctx, target, cfg)
 	for range 2 {
 		if mixedUp(err) {
-			c, err = d.Dial(ctx, cfg)
+			c, err = d.DialFor(ctx, target, cfg)
 		}
 	}
 	if err == nil {

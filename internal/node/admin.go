@@ -46,6 +46,7 @@ func (n *Node) startAdmin() error {
 		TLS:        tlsConfig,
 		Users:      n.users,
 		Follow:     n.follow,
+		Logins:     credentials{n},
 		NewHistory: n.newHistory,
 		Primary:    n.primary,
 		Servers:    recordedServers{n.servers, n},

@@ -2,13 +2,11 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"sync"
 
 	"kingbus/internal/check"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/source"
 	"kingbus/internal/verdict"
@@ -63,11 +61,7 @@ func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Server
 
 // onSource calls do with a connection that has the login of the link to the source.
 func (n *Node) onSource(ctx context.Context, f *following, do func(mysqlctl.Conn) error) error {
-	trust, err := wire.LoadClientTLS(f.source.TLSFiles)
-	if err != nil {
-		return fmt.Errorf("TLS towards the source: %w", err)
-	}
-	c, err := source.Login(ctx, n.sourceLogin(f, trust))
+	c, err := source.Login(ctx, n.sourceLogin(f))
 	if err != nil {
 		return err
 	}

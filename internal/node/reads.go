@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"kingbus/internal/mysql/wire"
@@ -38,24 +37,10 @@ func (n *Node) readsAddress() (string, error) {
 	}
 }
 
-// readsLogin returns the login for the read server. The TLS settings are those for the source.
-func (n *Node) readsLogin(address string) (login wire.ClientConfig, err error) {
-	f := n.following.Load()
-	login.User, login.TLSMode = n.cfg.Reads.User, f.source.TLS
-	login.GetServerPublicKey = f.getPublicKeyOf(address)
-	if login.TLSMode == wire.TLSPinned {
-		if address != f.source.Addr() {
-			return login, fmt.Errorf("the key of %s is not known, and --source-tls=pinned works only for the source: "+
-				"use verify-ca or verify-identity, or read from the source", address)
-		}
-		login.CheckKey = n.checkKeyOf(address)
-	}
-	if login.TLS, err = wire.LoadClientTLS(f.source.TLSFiles); err != nil {
-		return login, fmt.Errorf("TLS towards %s: %w", address, err)
-	}
+// readsLogin returns the login for the read server.
+func (n *Node) readsLogin(address string) (wire.ClientConfig, error) {
 	password, err := n.cfg.ReadReadsPassword()
-	login.Password = []byte(password.Reveal())
-	return login, err
+	return wire.ClientConfig{Address: address, User: n.cfg.Reads.User, Password: []byte(password.Reveal())}, err
 }
 
 // readsEvery is how long a check of the read server is valid, if it stays the same server.

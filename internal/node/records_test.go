@@ -23,6 +23,7 @@ import (
 func TestRecords(t *testing.T) {
 	formattest.Check[follow.Setting](t, formats.Setting, follow.Key)
 	formattest.Check[string](t, formats.Setting, follow.PinnedKey)
+	formattest.Check[follow.Keys](t, formats.Setting, follow.KeysPrefix)
 	formattest.Check[history.List](t, formats.Setting, history.Key)
 	formattest.Check[semisync.Role](t, formats.Setting, roleKey)
 	formattest.Check[source.Upstream](t, formats.Setting, source.UpstreamKey)

@@ -64,7 +64,6 @@ func (n *Node) asReader(ctx context.Context, address string, do func(instance.Qu
 	if err != nil {
 		return err
 	}
-	login.Address = address
 	c, err := n.dialer.Dial(ctx, login)
 	if err != nil {
 		return err

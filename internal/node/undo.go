@@ -3,11 +3,9 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/schema"
-	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/source"
 	"kingbus/internal/undo"
@@ -51,11 +49,7 @@ func (n *Node) asAccount(ctx context.Context, as undo.Account, do func(instance.
 	if f.source.Addr() == "" {
 		return errors.New("no source is configured")
 	}
-	trust, err := wire.LoadClientTLS(f.source.TLSFiles)
-	if err != nil {
-		return fmt.Errorf("TLS towards the source: %w", err)
-	}
-	login := n.sourceLogin(f, trust)
+	login := n.sourceLogin(f)
 	login.User, login.ClearPassword = as.User, false
 	login.Password = func(context.Context) ([]byte, error) { return []byte(as.Password), nil }
 	c, err := source.Login(ctx, login)

@@ -39,7 +39,7 @@ type Config struct {
 	// Address returns host:port of the present read server. It is called for each statement.
 	// Clients see its error. The error is ErrOff if no account is configured.
 	Address func() (string, error)
-	// Login returns the account and the TLS settings for that server.
+	// Login returns the account for that server.
 	Login func(address string) (wire.ClientConfig, error)
 	// Dialer is that of the node. It may be nil.
 	Dialer *dialer.Dialer

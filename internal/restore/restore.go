@@ -46,7 +46,7 @@ type Restorer struct {
 
 // New returns a Restorer with the fields of r.
 func New(r Restorer) *Restorer {
-	r.dial = mysqlctl.Network(nil).Through(r.Dialer)
+	r.dial = mysqlctl.Visiting(r.Dialer)
 	return &r
 }
 

@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/catalogue"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
@@ -309,6 +310,8 @@ func TestOldForms(t *testing.T) {
 			r.st = st
 			port := o.listen()
 			defer close(o.done)
+			plain := &dialer.Dialer{Policy: dialer.Always(dialer.Trust{Mode: wire.TLSDisabled})}
+			t.Cleanup(plain.Close)
 			p, err := source.New(source.Config{
 				Stream:    source.Adapt(st),
 				Host:      "127.0.0.1",
@@ -316,7 +319,7 @@ func TestOldForms(t *testing.T) {
 				User:      "repl",
 				Hooks:     hooks,
 				Password:  func(context.Context) ([]byte, error) { return []byte("p"), nil },
-				TLSMode:   wire.TLSDisabled,
+				Dialer:    plain,
 				Heartbeat: kitwait.Limit(),
 				Dial:      o.network.Dial,
 			})

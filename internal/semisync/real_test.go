@@ -13,7 +13,6 @@ import (
 
 	"kingbus/internal/catalogue"
 	"kingbus/internal/hook"
-	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
@@ -96,17 +95,15 @@ func (r *rig) open(mode Mode, pause func(), joined Cluster) {
 func (r *rig) follow(hooks hook.Set) *source.Puller {
 	r.t.Helper()
 	p, err := source.New(source.Config{
-		Stream:             source.Adapt(r.st),
-		Stored:             catalogue.Catalogue{Stream: r.st},
-		Host:               "127.0.0.1",
-		Port:               uint16(r.src.Port),
-		User:               "repl",
-		Hooks:              hooks,
-		Password:           func(context.Context) ([]byte, error) { return []byte("p"), nil },
-		TLSMode:            wire.TLSPreferred,
-		GetServerPublicKey: true,
-		Retry:              source.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond},
-		Slow:               source.Backoff{Min: 20 * time.Millisecond, Max: 100 * time.Millisecond},
+		Stream:   source.Adapt(r.st),
+		Stored:   catalogue.Catalogue{Stream: r.st},
+		Host:     "127.0.0.1",
+		Port:     uint16(r.src.Port),
+		User:     "repl",
+		Hooks:    hooks,
+		Password: func(context.Context) ([]byte, error) { return []byte("p"), nil },
+		Retry:    source.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond},
+		Slow:     source.Backoff{Min: 20 * time.Millisecond, Max: 100 * time.Millisecond},
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -341,14 +338,12 @@ func TestModes(t *testing.T) {
 	r.exec("UNINSTALL PLUGIN rpl_semi_sync_source")
 	r.replica.status.Mode = ModeOn
 	p, err := source.New(source.Config{
-		Stream:             source.Adapt(r.st),
-		Host:               "127.0.0.1",
-		Port:               uint16(r.src.Port),
-		User:               "repl",
-		Hooks:              hook.Set{RelayIO: []hook.RelayIO{r.replica}},
-		Password:           func(context.Context) ([]byte, error) { return []byte("p"), nil },
-		TLSMode:            wire.TLSPreferred,
-		GetServerPublicKey: true,
+		Stream:   source.Adapt(r.st),
+		Host:     "127.0.0.1",
+		Port:     uint16(r.src.Port),
+		User:     "repl",
+		Hooks:    hook.Set{RelayIO: []hook.RelayIO{r.replica}},
+		Password: func(context.Context) ([]byte, error) { return []byte("p"), nil },
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/readproxy"
 	"kingbus/test/kit/mysqltest"
@@ -62,7 +63,8 @@ func (rec *recording) readsRig(
 	backend := readproxy.New(readproxy.Config{
 		Max:     8,
 		Address: func() (string, error) { return *from.Load(), nil },
-		Login:   readsLogin(mode),
+		Login:   readsLogin,
+		Dialer:  readsDialer(t, mode),
 	})
 	t.Cleanup(backend.Close)
 	r := &readsRig{rig: make(t, func(c *Config) { c.Reads = backend }), rec: rec, inst: rec.inst, from: &from}
@@ -70,12 +72,14 @@ func (rec *recording) readsRig(
 	return r
 }
 
-func readsLogin(mode wire.TLSMode) func(string) (wire.ClientConfig, error) {
-	return func(string) (wire.ClientConfig, error) {
-		return wire.ClientConfig{
-			User: readsUser, Password: []byte(testPassword), TLSMode: mode, GetServerPublicKey: true,
-		}, nil
-	}
+func readsLogin(string) (wire.ClientConfig, error) {
+	return wire.ClientConfig{User: readsUser, Password: []byte(testPassword)}, nil
+}
+
+func readsDialer(t *testing.T, mode wire.TLSMode) *dialer.Dialer {
+	d := &dialer.Dialer{Policy: dialer.Always(dialer.Trust{Mode: mode, GetPublicKey: true})}
+	t.Cleanup(d.Close)
+	return d
 }
 
 // both returns a client of kingbus and a client of the read server.

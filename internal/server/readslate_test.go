@@ -43,8 +43,9 @@ func (r *readsRig) lookEnds(t *testing.T, statement, code string) {
 	var instead atomic.Pointer[string]
 	backend := readproxy.New(readproxy.Config{
 		Address: func() (string, error) { return r.inst.Addr(), nil },
+		Dialer:  readsDialer(t, wire.TLSDisabled),
 		Login: func(address string) (wire.ClientConfig, error) {
-			cfg, err := readsLogin(wire.TLSDisabled)(address)
+			cfg, err := readsLogin(address)
 			cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 				c, err := new(net.Dialer).DialContext(ctx, network, address)
 				return failingLook{c, &instead}, err

@@ -19,8 +19,9 @@ func (r *readsRig) lostNode(t *testing.T) {
 	path := &fadingPath{silence: time.Second}
 	backend := readproxy.New(readproxy.Config{
 		Address: func() (string, error) { return r.inst.Addr(), nil },
+		Dialer:  readsDialer(t, wire.TLSDisabled),
 		Login: func(address string) (wire.ClientConfig, error) {
-			cfg, err := readsLogin(wire.TLSDisabled)(address)
+			cfg, err := readsLogin(address)
 			cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 				c, err := new(net.Dialer).DialContext(ctx, network, address)
 				if err != nil {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/binlogtest"
@@ -146,7 +147,8 @@ func serveFake(t testing.TB, ln net.Listener, version string, changes ...func(*w
 func (f *fake) config(s Stream) Config {
 	addr := f.ln.Addr().(*net.TCPAddr)
 	cfg := Config{
-		Stream: s, Host: "127.0.0.1", Port: uint16(addr.Port), User: replUser, TLSMode: wire.TLSDisabled,
+		Stream: s, Host: "127.0.0.1", Port: uint16(addr.Port), User: replUser,
+		Dialer:   trusting(dialer.Trust{Mode: wire.TLSDisabled}),
 		Password: func(context.Context) ([]byte, error) { return []byte(replPassword), nil },
 	}
 	if f.network != nil {
@@ -491,4 +493,11 @@ func fakeName(i int) string { return fmt.Sprintf("binlog.%06d", i+1) }
 // heartbeat returns the payload of a heartbeat.
 func heartbeat(name string, pos uint64) []byte {
 	return binlog.AppendHeartbeatV2([]byte{0}, 11, binlog.Heartbeat{Name: name, Position: pos}, binlog.ChecksumCRC32)
+}
+
+// trusting returns a Dialer for one Trust. It is closed, so it keeps no login pending.
+func trusting(trust dialer.Trust) *dialer.Dialer {
+	d := &dialer.Dialer{Policy: dialer.Always(trust)}
+	d.Close()
+	return d
 }

@@ -2,10 +2,10 @@ package source
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"time"
 
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/notify"
 )
@@ -26,8 +26,8 @@ type Administrator struct {
 	Host           string
 	Port           uint16
 	User, Password string
-	TLSMode        wire.TLSMode
-	TLS            *tls.Config
+	// CA is that of dialer.Target.
+	CA string
 }
 
 const (
@@ -80,7 +80,8 @@ func (p *Puller) reserved(ctx context.Context) *wire.Client {
 	}
 	cfg := p.cfg
 	cfg.Host, cfg.Port = admin.Host, admin.Port
-	cfg.User, cfg.TLSMode, cfg.TLS, cfg.ClearPassword = admin.User, admin.TLSMode, admin.TLS, false
+	cfg.User, cfg.ClearPassword = admin.User, false
+	cfg.target = dialer.Target{Purpose: dialer.Reserved, CA: admin.CA}
 	cfg.Password = func(context.Context) ([]byte, error) { return []byte(admin.Password), nil }
 	for try := 1; ; try++ {
 		c, err := dial(ctx, &cfg)

@@ -22,7 +22,7 @@ func hanging(t *testing.T, runs chan struct{}, lost bool) (p *Puller, f *fake, c
 	cfg := f.config(newModel(t))
 	var served sync.WaitGroup
 	t.Cleanup(served.Wait)
-	cfg.Dialer = new(dialer.Dialer)
+	cfg.Dialer = &dialer.Dialer{Policy: cfg.Dialer.Policy}
 	t.Cleanup(cfg.Dialer.Close)
 	cfg.Heartbeat, cfg.Retry = 48*time.Hour, Backoff{250 * time.Millisecond, 2 * time.Second}
 	cfg.Dial = func(context.Context, string, string) (net.Conn, error) {

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"kingbus/internal/keys"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/notify"
 	"kingbus/internal/settings/follow"
@@ -135,13 +137,13 @@ func testPinned(t *testing.T) {
 	f.files = someFiles(2, binlog.ChecksumCRC32, 10)
 	var accepted atomic.Bool
 	cfg := f.config(m)
-	cfg.TLSMode = wire.TLSPinned
-	cfg.CheckKey = func(_ context.Context, fingerprint string) error {
+	check := func(_ context.Context, chain []*x509.Certificate) error {
 		if accepted.Load() {
 			return nil
 		}
-		return &follow.KeyError{Remembered: "sha256:1", Shown: fingerprint}
+		return &follow.KeyError{Remembered: "sha256:1", Shown: wire.KeyFingerprint(chain[0])}
 	}
+	cfg.Dialer = trusting(dialer.Trust{Mode: wire.TLSPinned, CheckKey: check})
 	p, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

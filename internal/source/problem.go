@@ -71,9 +71,8 @@ func keyProblem(err error) *Problem {
 		Kind: KindKey,
 		Reason: "the source has another public key than before, so it may be an impostor; " +
 			"kingbus did not send the password",
-		Err: key,
-		Action: "if the key of the source was renewed on purpose, accept it: `kingbus source change --accept-key " +
-			key.Shown + "`",
+		Err:    key,
+		Action: "if the key of the source was renewed on purpose, accept it: `" + key.Command("") + "`",
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
@@ -532,7 +533,7 @@ func TestRealLogin(t *testing.T) {
 					}
 					st := openStream(t)
 					cfg := configFor(inst, st)
-					cfg.User, cfg.TLSMode, cfg.TLS = name, mode, withCA
+					cfg.User, cfg.Dialer = name, trusting(dialer.Trust{Mode: mode, TLS: withCA, GetPublicKey: true})
 					cfg.Password = func(context.Context) ([]byte, error) { return []byte(password), nil }
 					p, stop := start(t, cfg)
 					what := fmt.Sprintf("streaming with %s, %v, password %q", plugin, mode, password)
@@ -558,13 +559,15 @@ func TestRealLogin(t *testing.T) {
 		})
 	}
 	refused("wrong password", "refuses the login", func(c *Config) { c.Password = nil })
-	refused("identity", "certificate", func(c *Config) { c.TLSMode, c.TLS = wire.TLSVerifyIdentity, withCA })
-	refused("another CA", "certificate", func(c *Config) { c.TLSMode = wire.TLSVerifyIdentity })
+	refused("identity", "certificate",
+		func(c *Config) { c.Dialer = trusting(dialer.Trust{Mode: wire.TLSVerifyIdentity, TLS: withCA}) })
+	refused("another CA", "certificate",
+		func(c *Config) { c.Dialer = trusting(dialer.Trust{Mode: wire.TLSVerifyIdentity}) })
 	if err := inst.Exec(t.Context(), "FLUSH PRIVILEGES"); err != nil {
 		t.Fatal(err)
 	}
 	refused("no way to send the password", "not encrypted",
-		func(c *Config) { c.TLSMode, c.GetServerPublicKey = wire.TLSDisabled, false })
+		func(c *Config) { c.Dialer = trusting(dialer.Trust{Mode: wire.TLSDisabled}) })
 	missingGrants(t, inst)
 }
 
@@ -603,7 +606,7 @@ func TestRealLogin56(t *testing.T) {
 		p, stop := start(t, cfg)
 		awaitState(t, p, StateStreaming)
 		stop()
-		cfg.TLSMode = wire.TLSRequired
+		cfg.Dialer = trusting(dialer.Trust{Mode: wire.TLSRequired})
 		p, stop = start(t, cfg)
 		if pr := awaitProblem(t, p, KindLogin); !strings.Contains(pr.Reason, "TLS is required") {
 			t.Errorf("got %v", pr)

@@ -18,6 +18,7 @@ import (
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/cluster"
@@ -255,7 +256,7 @@ func configFor(inst *mysqltest.Instance, st *stream.Stream) Config {
 	return Config{
 		Stream: Adapt(st), Host: "127.0.0.1", Port: uint16(inst.Port), User: replUser,
 		Password: func(context.Context) ([]byte, error) { return []byte(replPassword), nil },
-		TLSMode:  wire.TLSPreferred, GetServerPublicKey: true,
+		Dialer:   trusting(dialer.Trust{GetPublicKey: true}),
 	}
 }
 

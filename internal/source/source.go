@@ -46,8 +46,6 @@ package source
 import (
 	"cmp"
 	"context"
-	"crypto/rsa"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -86,15 +84,6 @@ type Config struct {
 	// ClearPassword is that of wire.ClientConfig.
 	ClearPassword bool
 
-	TLSMode wire.TLSMode
-	TLS     *tls.Config // CA, certificate: see wire.LoadClientTLS
-	// CheckKey knows the source's public key for TLS mode pinned: see wire.ClientConfig. It returns
-	// a *follow.KeyError if the source shows another one.
-	CheckKey func(ctx context.Context, fingerprint string) error
-	// Without TLS, the password is encrypted with the source's RSA key: see wire.ClientConfig.
-	ServerPublicKey    *rsa.PublicKey
-	GetServerPublicKey bool
-
 	// Compression lists what the connection may use; zero means Uncompressed. ZstdLevel is the
 	// level for zstd. If the source refuses uncompressed connections, a compressed one is made
 	// anyway.
@@ -130,8 +119,9 @@ type Config struct {
 	// from Min to Max. A random part of up to half the delay is subtracted.
 	Retry, Slow Backoff
 
-	// Dialer is that of the node. It may be nil.
+	// Dialer is that of the node, and decides how the source is verified. It may be nil.
 	Dialer *dialer.Dialer
+	target dialer.Target
 	// Hooks observe the connections.
 	Hooks hook.Set
 

@@ -138,7 +138,7 @@ func TestFullSource(t *testing.T) {
 		c.cfg.User = "nobody"
 		c.cfg.Administrator = func() *Administrator {
 			return &Administrator{
-				Host: c.cfg.Host, Port: c.cfg.Port, User: replUser, Password: replPassword, TLSMode: wire.TLSDisabled,
+				Host: c.cfg.Host, Port: c.cfg.Port, User: replUser, Password: replPassword,
 			}
 		}
 		p := c.start(0)

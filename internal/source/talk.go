@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
@@ -62,27 +63,22 @@ func dial(ctx context.Context, cfg *Config) (*wire.Client, error) {
 		return nil, err
 	}
 	how := wire.ClientConfig{
-		Address:            address,
-		Dial:               cfg.Dial,
-		User:               cfg.User,
-		Password:           password,
-		Attributes:         wire.ReplicaAttributes("mysqld", replicaVersion, ""),
-		TLSMode:            cfg.TLSMode,
-		TLS:                cfg.TLS,
-		CheckKey:           cfg.CheckKey,
-		ServerPublicKey:    cfg.ServerPublicKey,
-		GetServerPublicKey: cfg.GetServerPublicKey,
-		ClearPassword:      cfg.ClearPassword,
-		ReadTimeout:        queryTimeout,
-		WriteTimeout:       queryTimeout,
-		ReadBuffer:         readBuffer,
-		Compression:        cfg.Compression,
-		ZstdLevel:          cfg.ZstdLevel,
+		Address:       address,
+		Dial:          cfg.Dial,
+		User:          cfg.User,
+		Password:      password,
+		Attributes:    wire.ReplicaAttributes("mysqld", replicaVersion, ""),
+		ClearPassword: cfg.ClearPassword,
+		ReadTimeout:   queryTimeout,
+		WriteTimeout:  queryTimeout,
+		ReadBuffer:    readBuffer,
+		Compression:   cfg.Compression,
+		ZstdLevel:     cfg.ZstdLevel,
 	}
-	c, err := cfg.Dialer.Dial(ctx, how)
+	c, err := cfg.Dialer.DialFor(ctx, cfg.target, how)
 	if wire.IsCode(err, wire.ErWrongCompression) && how.Compression&^wire.Uncompressed == 0 {
 		how.Compression = wire.Zstd | wire.Zlib
-		c, err = cfg.Dialer.Dial(ctx, how)
+		c, err = cfg.Dialer.DialFor(ctx, cfg.target, how)
 	}
 	if err != nil {
 		return nil, loginProblem(cfg, err)
@@ -114,6 +110,9 @@ func loginProblem(cfg *Config, err error) error {
 		}
 	case errors.As(err, new(*follow.KeyError)):
 		return keyProblem(err)
+	case errors.Is(err, dialer.ErrPolicy):
+		return &Problem{Kind: KindLogin, Reason: "this node cannot use its TLS settings", Err: err,
+			Action: "check source-tls and its files"}
 	case errors.Is(err, wire.ErrInsecurePassword):
 		return &Problem{
 			Kind:   KindLogin,

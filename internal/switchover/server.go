@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/follow"
 )
 
 const (
@@ -76,13 +77,39 @@ func (s *Store) Add(ctx context.Context, server mysqlctl.Server) error {
 	})
 }
 
+// Server returns the managed server with a name.
+func (s *Store) Server(name string) (mysqlctl.Server, error) {
+	servers, err := s.Servers()
+	if err != nil {
+		return mysqlctl.Server{}, err
+	}
+	return find(servers, name)
+}
+
+// ChangeLogin gives a managed server the password and the CA of login.
+func (s *Store) ChangeLogin(ctx context.Context, login mysqlctl.Server) error {
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+		servers, err := serversOf(now)
+		if err != nil {
+			return nil, err
+		}
+		server, err := find(servers, login.Name)
+		if err != nil {
+			return nil, err
+		}
+		server.Password, server.CA = login.Password, login.CA
+		return map[string]json.RawMessage{keyPrefix + server.Name: encodeServer(server)}, server.Check()
+	})
+}
+
 // Remove removes a managed server from the settings.
 func (s *Store) Remove(ctx context.Context, name string) error {
 	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		servers, err := serversOf(now)
-		if err == nil {
-			_, err = find(servers, name)
+		if err != nil {
+			return nil, err
 		}
+		server, err := find(servers, name)
 		if err != nil {
 			return nil, err
 		}
@@ -93,7 +120,7 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 		if sw != nil && !sw.Ended() && (sw.From == name || sw.To == name) {
 			return nil, ErrBusy
 		}
-		gone := map[string]json.RawMessage{}
+		gone := map[string]json.RawMessage{follow.KeysPrefix + server.Address(): nil}
 		for _, prefix := range []string{keyPrefix, fencePrefix, startedPrefix, unverifiedPrefix} {
 			gone[prefix+name] = nil
 		}

@@ -1,6 +1,7 @@
-// Package dialer keeps a node from being blocked by a MySQL server that hangs. All logins of a node
-// pass through its one Dialer.
+// Package dialer logs in to MySQL servers. All logins of a node pass through its one Dialer, whose Policy
+// decides how each server is verified. No caller chooses a TLS mode.
 //
+// The Dialer also keeps a node from being blocked by a server that hangs.
 // The kernel of such a server still accepts connections. MySQL later counts each one that was closed
 // as an interrupted login, and blocks the host after max_connect_errors of them (error 1129).
 //
@@ -35,8 +36,11 @@ const (
 )
 
 // Dialer logs in to MySQL servers. The zero value is ready to use, and must be closed. A nil Dialer
-// only calls wire.Dial. The methods are safe for concurrent use.
+// keeps no login pending. The methods are safe for concurrent use.
 type Dialer struct {
+	// Policy is Stranger if nil. It must not change after the first login.
+	Policy Policy
+
 	mu      sync.Mutex
 	closed  bool
 	hangs   map[string]*hang    // by address
@@ -69,9 +73,18 @@ type noWaitKey struct{}
 // is for regular checks that hold up other work.
 func NoWait(ctx context.Context) context.Context { return context.WithValue(ctx, noWaitKey{}, true) }
 
-// Dial is wire.Dial. If the server hangs, Dial first waits for the end of the hang, for at most
-// cfg.ConnectTimeout. A pending login uses cfg, and may call cfg.CheckKey, after Dial has returned.
+// Dial is DialFor with the purpose Read.
 func (d *Dialer) Dial(ctx context.Context, cfg wire.ClientConfig) (*wire.Client, error) {
+	return d.DialFor(ctx, Target{Purpose: Read}, cfg)
+}
+
+// DialFor is wire.Dial with the TLS settings of the Policy. If the server hangs, DialFor first waits for the
+// end of the hang, for at most cfg.ConnectTimeout. A pending login uses cfg, and may call Trust.CheckKey,
+// after DialFor has returned.
+func (d *Dialer) DialFor(ctx context.Context, t Target, cfg wire.ClientConfig) (*wire.Client, error) {
+	if err := d.secure(&cfg, t); err != nil {
+		return nil, err
+	}
 	if d == nil {
 		return wire.Dial(ctx, cfg)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"testing"
 )
@@ -40,7 +41,7 @@ func TestClearPassword(t *testing.T) {
 		})
 		cfg := clientConfig(addr, "u")
 		cfg.TLSMode, cfg.ClearPassword, cfg.Password = mode, true, token
-		cfg.CheckKey = func(context.Context, string) error { return nil }
+		cfg.CheckKey = func(context.Context, []*x509.Certificate) error { return nil }
 		cfg.TLS = &tls.Config{RootCAs: authorities}
 		c, err := Dial(testContext(t), cfg)
 		if !errors.Is(err, want) {

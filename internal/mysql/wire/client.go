@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rsa"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -30,9 +31,9 @@ type ClientConfig struct {
 	// alone decides how the server is verified. ServerName defaults to the host in Address.
 	TLS *tls.Config
 
-	// CheckKey decides, in mode TLSPinned, whether the server may get the password: see
-	// KeyFingerprint.
-	CheckKey func(ctx context.Context, fingerprint string) error
+	// CheckKey decides whether the server may get the password, after the checks of TLSMode. chain begins
+	// with the server's certificate, and is empty if the server offers no TLS. TLSPinned needs CheckKey.
+	CheckKey func(ctx context.Context, chain []*x509.Certificate) error
 
 	// ClearPassword allows the server to ask for the password in clear text, as cloud services do for their
 	// tokens. It gets the password only over TLS, and only if it has proven who it is: TLSPinned or
@@ -236,9 +237,9 @@ func (c *Client) upgrade(ctx context.Context, l *login) error {
 	}
 	if c.greeting.Capabilities&ClientSSL == 0 {
 		if mode == TLSPreferred {
-			return nil
+			return c.checkKey(ctx, nil)
 		}
-		return ErrTLSRequired
+		return untrustedError{ErrTLSRequired}
 	}
 	host := c.cfg.Address
 	if h, _, err := net.SplitHostPort(host); err == nil {
@@ -248,16 +249,15 @@ func (c *Client) upgrade(ctx context.Context, l *login) error {
 	if err != nil {
 		return err
 	}
-	if mode == TLSPinned {
-		if c.cfg.CheckKey == nil {
-			return errors.New("wire: TLS mode pinned needs CheckKey")
+	if mode == TLSPinned && c.cfg.CheckKey == nil {
+		return errors.New("wire: TLS mode pinned needs CheckKey")
+	}
+	verify := cfg.VerifyConnection
+	cfg.VerifyConnection = func(s tls.ConnectionState) error {
+		if err := verify(s); err != nil {
+			return err
 		}
-		cfg.VerifyConnection = func(s tls.ConnectionState) error {
-			if len(s.PeerCertificates) == 0 {
-				return errors.New("wire: the server sent no certificate")
-			}
-			return c.cfg.CheckKey(ctx, KeyFingerprint(s.PeerCertificates[0]))
-		}
+		return c.checkKey(ctx, s.PeerCertificates)
 	}
 	c.caps |= ClientSSL
 	l.caps = c.caps
@@ -265,6 +265,16 @@ func (c *Client) upgrade(ctx context.Context, l *login) error {
 		return err
 	}
 	return c.conn.startTLS(ctx, cfg, false)
+}
+
+func (c *Client) checkKey(ctx context.Context, chain []*x509.Certificate) error {
+	if c.cfg.CheckKey == nil {
+		return nil
+	}
+	if err := c.cfg.CheckKey(ctx, chain); err != nil {
+		return untrustedError{err}
+	}
+	return nil
 }
 
 func (cfg *ClientConfig) attributes() []Attribute {

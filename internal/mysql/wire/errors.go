@@ -105,7 +105,8 @@ func Errorf(code uint16, format string, args ...any) *Error {
 func Alive(err error) bool {
 	var refusal *Error
 	var certificate *tls.CertificateVerificationError
-	return errors.As(err, &refusal) && refusal.Code != ErServerShutdown || errors.As(err, &certificate)
+	return errors.As(err, &refusal) && refusal.Code != ErServerShutdown || errors.As(err, &certificate) ||
+		errors.Is(err, ErrUntrusted)
 }
 
 // IsCode reports whether err is, or wraps, a server error with one of the codes.

@@ -28,7 +28,8 @@ func TestPinned(t *testing.T) {
 	if err := <-srv.failures; IsCode(err, ErAccessDenied) {
 		t.Errorf("the server got as far as the login: %v", err)
 	}
-	cfg.CheckKey = func(_ context.Context, fingerprint string) error {
+	cfg.CheckKey = func(_ context.Context, chain []*x509.Certificate) error {
+		fingerprint := KeyFingerprint(chain[0])
 		if fingerprint != known {
 			return other
 		}
@@ -52,7 +53,8 @@ func TestPinned(t *testing.T) {
 	if _, err := Dial(testContext(t), cfg); !errors.Is(err, ErrTLSRequired) {
 		t.Errorf("without TLS: %v", err)
 	}
-	if cfg, err := clientTLS(&tls.Config{}, TLSPinned, "h"); err != nil || cfg.VerifyConnection != nil {
+	if cfg, err := clientTLS(&tls.Config{}, TLSPinned, "h"); err != nil ||
+		cfg.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}}) != nil {
 		t.Errorf("%v", err)
 	}
 }

@@ -147,31 +147,47 @@ func clientTLS(base *tls.Config, mode TLSMode, host string) (*tls.Config, error)
 	}
 	// Go can neither check only the CA nor use the common name. So our own check replaces Go's.
 	cfg.InsecureSkipVerify = true
-	cfg.VerifyConnection = nil
-	if mode != TLSVerifyCA && mode != TLSVerifyIdentity {
-		return cfg, nil
-	}
 	if mode == TLSVerifyCA && cfg.RootCAs == nil {
-		return nil, errors.New("wire: TLS mode verify-ca needs a CA")
+		return nil, errNoCA
 	}
 	roots, name := cfg.RootCAs, cfg.ServerName
-	cfg.VerifyConnection = func(s tls.ConnectionState) error {
-		if len(s.PeerCertificates) == 0 {
-			return errors.New("wire: the server sent no certificate")
-		}
-		opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-		for _, c := range s.PeerCertificates[1:] {
-			opts.Intermediates.AddCert(c)
-		}
-		if _, err := s.PeerCertificates[0].Verify(opts); err != nil {
-			return err
-		}
-		if mode == TLSVerifyIdentity {
-			return verifyName(s.PeerCertificates[0], name)
-		}
-		return nil
-	}
+	cfg.VerifyConnection = func(s tls.ConnectionState) error { return mode.Verify(s.PeerCertificates, roots, name) }
 	return cfg, nil
+}
+
+var errNoCA = errors.New("wire: TLS mode verify-ca needs a CA")
+
+// ErrUntrusted matches the errors for a server that has responded, but has not proven who it is.
+var ErrUntrusted = errors.New("the server is not trusted")
+
+// untrustedError has the text of its cause, and matches ErrUntrusted.
+type untrustedError struct{ error }
+
+func (e untrustedError) Unwrap() []error { return []error{e.error, ErrUntrusted} }
+
+// Verify checks the certificates that a server at host has shown. chain is empty without TLS. roots are
+// those of the system if nil. Verify knows no pinned keys.
+func (m TLSMode) Verify(chain []*x509.Certificate, roots *x509.CertPool, host string) error {
+	switch {
+	case m >= TLSRequired && len(chain) == 0:
+		return untrustedError{ErrTLSRequired}
+	case m < TLSVerifyCA:
+		return nil
+	case m == TLSVerifyCA && roots == nil:
+		return errNoCA
+	}
+	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		opts.Intermediates.AddCert(c)
+	}
+	_, err := chain[0].Verify(opts)
+	if err == nil && m == TLSVerifyIdentity {
+		err = verifyName(chain[0], host)
+	}
+	if err != nil {
+		return untrustedError{err}
+	}
+	return nil
 }
 
 // KeyFingerprint returns the fingerprint of a certificate's public key. It stays the same if the

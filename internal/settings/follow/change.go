@@ -58,6 +58,9 @@ type Change struct {
 	// --source-tls=pinned. "" forgets the remembered key, and the next one is remembered. AcceptKey
 	// can be changed during replication.
 	AcceptKey *string `json:"accept_key,omitempty"`
+	// AcceptNextKey is the fingerprint of a key that the source will get. The present key stays valid until
+	// the source shows this one. "" withdraws it. AcceptNextKey can be changed during replication.
+	AcceptNextKey *string `json:"accept_next_key,omitempty"`
 	// Start is where an empty binlog begins: oldest, current, the name of a file, or gtid:SET.
 	Start *string `json:"start,omitempty"`
 }
@@ -172,22 +175,31 @@ func (s *Store) configured(now Setting) bool { return s.own || now.Host != "" }
 // Change changes the source or the options of the connection. Replication stays stopped until
 // Start. The errors are ErrRunning, ErrBegun, *ValueError, and those of meta.Decide.
 func (s *Store) Change(ctx context.Context, c Change) error {
-	key := c.AcceptKey
-	c.AcceptKey = nil
-	if key != nil {
-		if err := checkKey(*key); err != nil {
-			return err
-		}
+	keys := Accept{Key: c.AcceptKey, Next: c.AcceptNextKey}
+	c.AcceptKey, c.AcceptNextKey = nil, nil
+	if err := keys.Check(); err != nil {
+		return err
 	}
 	if c != (Change{}) {
 		if err := s.changeSource(ctx, c); err != nil {
 			return err
 		}
 	}
-	if key != nil {
-		return s.acceptKey(ctx, *key)
+	if err := s.Accept(ctx, "", keys); err != nil || c.Password == nil {
+		return err
 	}
-	return nil
+	return s.cluster.SharePassword(ctx)
+}
+
+// Rotate changes the password, and does not stop replication. The caller has tried the password with the
+// setting as. Rotate returns ErrRunning if the setting has changed since.
+func (s *Store) Rotate(ctx context.Context, as Setting, password string) error {
+	return s.decide(ctx, func(now Setting) (Setting, error) {
+		if now != as {
+			return now, ErrRunning
+		}
+		return Change{Password: &password}.apply(now)
+	})
 }
 
 func (s *Store) changeSource(ctx context.Context, c Change) error {

@@ -147,16 +147,20 @@ type Store struct {
 	settings meta.Keeper
 	own      bool
 	begun    func() bool
+	cluster  Cluster
 }
 
 // NewStore returns a Store. own means that this node's settings name a source. begun reports
 // whether the binlog has files.
 func NewStore(settings meta.Keeper, own bool, begun func() bool) *Store {
-	return &Store{settings, own, begun}
+	return &Store{settings, own, begun, alone{}}
 }
 
 // With returns a Store that uses another way to the same settings.
-func (s *Store) With(settings meta.Keeper) *Store { return &Store{settings, s.own, s.begun} }
+func (s *Store) With(settings meta.Keeper) *Store { return &Store{settings, s.own, s.begun, s.cluster} }
+
+// In returns a Store that knows the servers of a cluster.
+func (s *Store) In(c Cluster) *Store { return &Store{s.settings, s.own, s.begun, c} }
 
 // Setting returns the current setting, and the revision of the cluster's settings.
 func (s *Store) Setting() (Setting, uint64, error) {
@@ -185,7 +189,7 @@ func (s *Store) decide(ctx context.Context, change func(Setting) (Setting, error
 		}
 		values := map[string]json.RawMessage{Key: next.Encode()}
 		if next.Host != old.Host || next.Port != old.Port {
-			values[PinnedKey] = nil // a new server has another key
+			values[PinnedKey] = nil // a managed server keeps its key under KeysPrefix
 		}
 		return values, next.Check()
 	})

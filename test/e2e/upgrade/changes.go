@@ -56,6 +56,7 @@ func Changes() []Change {
 		{Command: "source change --ssl --ssl-verify --ssl-ca $CA --ssl-cert $CERT --ssl-key $KEY"},
 		{Command: "source change --accept-key $FINGERPRINT"},
 		{Command: "source change --accept-key="},
+		{Command: "source change --accept-next-key $FINGERPRINT"},
 		{Command: "source change --compression zstd", Needs: 3},
 		{Command: "source change --zstd-level 5", Needs: 3},
 		{Command: "source reset"},
@@ -71,6 +72,8 @@ func Changes() []Change {
 
 		{Command: "server add db1 $DB1 --ssl-ca $DB1_CA" + manager, Needs: 3},
 		{Command: "server add db2 $DB2" + manager, Needs: 3},
+		{Command: "server change db1 --ssl-ca $DB1_CA --password-file $PASSWORD", Needs: 3, Refusal: noServer},
+		{Command: "server change db2 --accept-key= --accept-next-key $FINGERPRINT", Needs: 3, Refusal: noServer},
 		{Command: "server rejoin db2", Needs: 3, Refusal: noServer},
 
 		// The upgraded node leads, and writes each step of the switchovers.

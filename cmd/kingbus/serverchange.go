@@ -1,0 +1,53 @@
+package main
+
+import (
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+)
+
+const nextKeyHelp = "public key that the server will get; the present key stays valid until the server shows this one"
+
+func serverChangeCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "change NAME",
+		Short: "Change the password, the CA or the pinned key of a managed server",
+		Long: `Change how the nodes log in at a managed server. Replication goes on.
+
+The node tries a new password or CA first, and keeps the old one if the login fails. If the
+cluster stores the same login for the link to this server, the link gets the password, too.`,
+		Example: `  kingbus server change db2 --password-file admin.pw
+  kingbus server change db2 --accept-next-key sha256:…   # before the certificate is renewed`,
+		Args: cobra.ExactArgs(1),
+	}
+	flags := cmd.Flags()
+	flags.String("password-file", "", "file with the new password; \"-\" is the standard input, \"\" asks for it")
+	flags.String("ssl-ca", "", "file on each node with the CA certificates (PEM) that may sign the server's certificate")
+	flags.String("accept-key", "",
+		"public key of the server's certificate from now on, as the error shows it; \"\" forgets the remembered key")
+	flags.String("accept-next-key", "", nextKeyHelp)
+	given := func(name string) *string {
+		if !flags.Changed(name) {
+			return nil
+		}
+		return new(flags.Lookup(name).Value.String())
+	}
+	return changing(p, cmd, serverNames, func(args []string) (request, error) {
+		change := admin.ChangeServer{
+			CA: given("ssl-ca"), AcceptKey: given("accept-key"), AcceptNextKey: given("accept-next-key"),
+		}
+		if file := given("password-file"); file != nil {
+			password, err := readSecret(p, *file)
+			if err != nil {
+				return request{}, err
+			}
+			change.Password = &password
+		}
+		if change == (admin.ChangeServer{}) {
+			return request{}, usageError("nothing to change; see `kingbus server change --help`")
+		}
+		return request{http.MethodPatch, serverPath(args[0]), change, args[0] + " is changed on all nodes"}, nil
+	})
+}

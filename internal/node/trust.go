@@ -1,0 +1,176 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+
+	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/follow"
+)
+
+// trust decides how each MySQL server proves who it is, before it gets a password.
+//
+// At the source's address, all accounts are protected as the link is. Any other managed server is verified
+// as the source that it would become. If it has never passed that check, its first key is pinned instead:
+// kingbus must still be able to fence such a server. A server's own CA always applies.
+type trust struct {
+	follow *follow.Store
+	// link returns the settings of the link, for a login at an address.
+	link     func(address string) *following
+	sourceOf func(follow.Setting) config.Source
+	servers  func() ([]mysqlctl.Server, error)
+
+	loaded     sync.Map // the last usable *tls.Config, by wire.TLSFiles
+	unverified sync.Map // by address, why a link would have refused a server at its last login
+}
+
+// linkFor implements trust.link. The previous Puller runs for a moment after a change of the setting.
+func (n *Node) linkFor(address string) *following {
+	setting, _, err := n.follow.Setting()
+	now, running := &following{setting: setting, source: n.sourceOf(setting)}, n.following.Load()
+	if err != nil || address != now.source.Addr() && running.configured() && address == running.source.Addr() {
+		return running
+	}
+	return now
+}
+
+// nameAt returns the name of the managed server at an address, or "".
+func (t *trust) nameAt(address string) string {
+	servers, _ := t.servers() // then nothing has their passwords either
+	if i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == address }); i >= 0 {
+		return servers[i].Name
+	}
+	return ""
+}
+
+// load reads TLS files. While they are unusable, as in the middle of a renewal, the previous ones apply.
+func (t *trust) load(files wire.TLSFiles) (*tls.Config, error) {
+	cfg, err := wire.LoadClientTLS(files)
+	if err == nil {
+		t.loaded.Store(files, cfg)
+		return cfg, nil
+	}
+	last, _ := t.loaded.Load(files)
+	if cfg, ok := last.(*tls.Config); ok {
+		return cfg, nil
+	}
+	return nil, err
+}
+
+// policy is the dialer.Policy of a node.
+func (t *trust) policy(address string, target dialer.Target) (dialer.Trust, error) {
+	f := t.link(address)
+	known := address == f.source.Addr() || t.nameAt(address) != ""
+	switch {
+	case target.Purpose == dialer.Read && !known && f.source.TLS == wire.TLSPinned:
+		return dialer.Trust{}, fmt.Errorf("the key of %s is not known, and --source-tls=pinned works only for the "+
+			"source and for managed servers: use `kingbus server add`, verify-ca or verify-identity", address)
+	case target.Purpose == dialer.Read:
+		return t.reading(address, f)
+	case target.Purpose == dialer.Visit || !known:
+		return dialer.Stranger(address, target)
+	}
+	return t.managing(address, target, f)
+}
+
+// reading returns the Trust for a login with the settings of the link.
+func (t *trust) reading(address string, f *following) (dialer.Trust, error) {
+	cfg, err := t.load(f.source.TLSFiles)
+	out := dialer.Trust{Mode: f.source.TLS, TLS: cfg, GetPublicKey: f.getPublicKeyOf(address)}
+	if out.Mode == wire.TLSPinned {
+		out.CheckKey = func(ctx context.Context, chain []*x509.Certificate) error {
+			return t.checkKey(ctx, follow.Shown{Address: address, Link: true}, chain)
+		}
+	}
+	return out, err
+}
+
+// asSource returns the settings of a link to the server at an address: see host.Follow.
+func (t *trust) asSource(address string, target dialer.Target, f *following) config.Source {
+	if address == f.source.Addr() {
+		return f.source
+	}
+	setting := f.setting
+	setting.CA = target.CA
+	return t.sourceOf(setting)
+}
+
+// managing returns the Trust for the managing account.
+func (t *trust) managing(address string, target dialer.Target, f *following) (dialer.Trust, error) {
+	out, err := dialer.Stranger(address, target)
+	if err != nil {
+		return out, err
+	}
+	src, isSource := t.asSource(address, target, f), address == f.source.Addr()
+	files := wire.TLSFiles{CA: src.TLSFiles.CA}
+	if isSource || target.Purpose == dialer.Reserved { // another server may refuse the link's own certificate
+		files, out.GetPublicKey = src.TLSFiles, f.getPublicKeyOf(address)
+	}
+	link, err := t.load(files)
+	if err != nil {
+		return out, err
+	}
+	own := out.TLS
+	out.TLS = link.Clone()
+	if own != nil {
+		out.TLS.RootCAs = own.RootCAs
+	}
+	if target.Purpose == dialer.Reserved && f.source.TLS >= wire.TLSRequired {
+		out.Mode = max(out.Mode, wire.TLSRequired)
+	}
+	host, _, _ := net.SplitHostPort(address) // a malformed address gets no connection
+	out.CheckKey = func(ctx context.Context, chain []*x509.Certificate) error {
+		err := src.TLS.Verify(chain, link.RootCAs, host)
+		t.unverified.Store(address, err)
+		switch {
+		case err != nil && isSource && src.TLS != wire.TLSPinned: // a MariaDB is added before it gets a key to pin
+			return err
+		case src.TLS < wire.TLSPinned:
+			return nil
+		}
+		return t.checkKey(ctx, follow.Shown{Address: address, Signed: err == nil && src.TLS > wire.TLSPinned}, chain)
+	}
+	return out, nil
+}
+
+// checkKey completes shown, and compares it with the keys that the cluster remembers.
+func (t *trust) checkKey(ctx context.Context, shown follow.Shown, chain []*x509.Certificate) error {
+	if len(chain) > 0 {
+		shown.Key, shown.Temporary = wire.KeyFingerprint(chain[0]), isTemporary(chain[0])
+	}
+	return follow.Advise(t.follow.CheckKey(ctx, shown), t.nameAt(shown.Address))
+}
+
+// isTemporary reports whether a MariaDB without ssl_cert has made a certificate at its start.
+func isTemporary(cert *x509.Certificate) bool {
+	return cert.Subject.String() == "CN=MariaDB Server" && bytes.Equal(cert.RawIssuer, cert.RawSubject)
+}
+
+// keys returns the remembered keys that apply, by address.
+func (t *trust) keys() map[string]follow.Keys {
+	f, out := t.link(""), map[string]follow.Keys{}
+	add := func(address string) {
+		if keys, err := t.follow.Keys(address); err == nil && keys != (follow.Keys{}) {
+			out[address] = keys
+		}
+	}
+	if f.configured() && f.source.TLS == wire.TLSPinned {
+		add(f.source.Addr())
+	}
+	servers, _ := t.servers() // the list of servers reports the error
+	for _, s := range servers {
+		if at := s.Address(); at != f.source.Addr() && t.asSource(at, dialer.Target{CA: s.CA}, f).TLS >= wire.TLSPinned {
+			add(at)
+		}
+	}
+	return out
+}

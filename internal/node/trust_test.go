@@ -1,0 +1,100 @@
+package node
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"kingbus/internal/keys"
+	"kingbus/internal/meta"
+	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/follow"
+)
+
+// plainKeeper is a meta.Keeper for one goroutine.
+type plainKeeper struct {
+	meta.Keeper
+	values map[string]json.RawMessage
+}
+
+func (k plainKeeper) Settings() meta.Settings { return meta.Settings{Values: k.values} }
+
+func (k plainKeeper) ChangeSettings(_ context.Context, _ uint64, values map[string]json.RawMessage) error {
+	maps.Copy(k.values, values)
+	return nil
+}
+
+// trustFor returns the trust of a node with the source db1, and the managed servers db1 and r1.
+func trustFor(mode wire.TLSMode, ca string) *trust {
+	src := config.Source{Host: "db1", Port: 1, TLS: mode, TLSFiles: wire.TLSFiles{CA: ca}}
+	n := &Node{cfg: &config.Config{Source: src}}
+	n.following.Store(&following{source: src})
+	n.follow = follow.NewStore(plainKeeper{values: map[string]json.RawMessage{}}, true, nil).In(credentials{n})
+	servers := func() ([]mysqlctl.Server, error) {
+		return []mysqlctl.Server{{Name: "db1", Host: "db1", Port: 1}, {Name: "r1", Host: "r1", Port: 1}}, nil
+	}
+	n.trust = &trust{follow: n.follow, link: n.linkFor, sourceOf: n.sourceOf, servers: servers}
+	return n.trust
+}
+
+// TestTrust: which server gets a password. The nodes have the CA of the certificate a. "" is no TLS.
+func TestTrust(t *testing.T) {
+	chains, files := map[string][]*x509.Certificate{}, map[string]string{}
+	for _, name := range []string{"a", "b", "c"} {
+		material, err := keys.New(nil, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		chains[name], files[name] = []*x509.Certificate{material.Server.Leaf}, filepath.Join(t.TempDir(), name)
+		text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: material.Server.Leaf.Raw})
+		if err := os.WriteFile(files[name], text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const read, manage, reserved, visit = dialer.Read, dialer.Manage, dialer.Reserved, dialer.Visit
+	for mode, logins := range map[wire.TLSMode][]struct {
+		purpose         dialer.Purpose
+		host, ca, shows string
+		trusted         bool
+	}{
+		wire.TLSPreferred: {{manage, "r1", "", "b", true}, {manage, "r1", "", "", true}, {manage, "r1", "b", "c", false}},
+		wire.TLSRequired:  {{manage, "db1", "", "", false}, {manage, "r1", "", "", true}, {reserved, "r1", "", "", false}},
+		wire.TLSPinned: {
+			{read, "db1", "", "", false}, {manage, "db1", "", "", true}, {read, "db1", "", "a", true},
+			{manage, "db1", "", "b", false}, {manage, "db1", "b", "b", false}, {manage, "db1", "", "", false},
+			{manage, "r1", "", "b", true}, {manage, "r1", "", "c", false}, {read, "r1", "", "c", false},
+			{read, "r1", "", "b", true}, {visit, "r1", "", "c", true}, {manage, "r1", "c", "c", true},
+			{read, "other", "", "a", false}, {manage, "other", "", "a", true}, {manage, "other", "", "b", true},
+		},
+		wire.TLSVerifyCA: {
+			{manage, "db1", "", "b", false}, {manage, "db1", "", "a", true},
+			{manage, "r1", "", "b", true}, {manage, "r1", "", "c", false}, // its own certificate is pinned
+			{manage, "r1", "", "a", true}, {manage, "r1", "", "b", false}, {manage, "r1", "", "", false},
+			{manage, "r1", "c", "c", true}, {manage, "r1", "c", "a", false},
+		},
+		wire.TLSVerifyIdentity: {{manage, "db1", "", "a", false}, {manage, "r1", "", "a", true}},
+	} {
+		trust := trustFor(mode, files["a"])
+		for _, l := range logins {
+			got, err := trust.policy(l.host+":1", dialer.Target{Purpose: l.purpose, CA: files[l.ca]})
+			if err == nil && got.TLS != nil {
+				err = got.Mode.Verify(chains[l.shows], got.TLS.RootCAs, l.host)
+			}
+			if err == nil && got.CheckKey != nil {
+				err = got.CheckKey(t.Context(), chains[l.shows])
+			}
+			if (err == nil) != l.trusted {
+				t.Errorf("%v, %+v: %v", mode, l, err)
+			}
+		}
+	}
+}
