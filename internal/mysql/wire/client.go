@@ -95,7 +95,8 @@ type Client struct {
 	greeting *Greeting
 	caps     uint32 // capabilities in use
 	plugin   string
-	keyAsked bool // the server's RSA key was requested and has not arrived yet
+	chain    []*x509.Certificate // of the server; nil without TLS
+	keyAsked bool                // the server's RSA key was requested and has not arrived yet
 }
 
 // Dial connects and logs in. An error that the server sends is returned as *Error. If ctx ends,
@@ -212,6 +213,9 @@ func (c *Client) login(ctx context.Context) error {
 	if err := c.upgrade(ctx, l); err != nil {
 		return err
 	}
+	if err := c.checkKey(ctx, l); err != nil {
+		return err
+	}
 	return c.authenticate(l)
 }
 
@@ -237,7 +241,7 @@ func (c *Client) upgrade(ctx context.Context, l *login) error {
 	}
 	if c.greeting.Capabilities&ClientSSL == 0 {
 		if mode == TLSPreferred {
-			return c.checkKey(ctx, nil)
+			return nil
 		}
 		return untrustedError{ErrTLSRequired}
 	}
@@ -254,10 +258,8 @@ func (c *Client) upgrade(ctx context.Context, l *login) error {
 	}
 	verify := cfg.VerifyConnection
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
-		if err := verify(s); err != nil {
-			return err
-		}
-		return c.checkKey(ctx, s.PeerCertificates)
+		c.chain = s.PeerCertificates
+		return verify(s)
 	}
 	c.caps |= ClientSSL
 	l.caps = c.caps
@@ -267,14 +269,29 @@ func (c *Client) upgrade(ctx context.Context, l *login) error {
 	return c.conn.startTLS(ctx, cfg, false)
 }
 
-func (c *Client) checkKey(ctx context.Context, chain []*x509.Certificate) error {
+// untrustedUser is the name in a login at a server whose key was refused.
+const untrustedUser = "untrusted-key"
+
+// farewellTime limits that login.
+const farewellTime = 250 * time.Millisecond
+
+// checkKey calls CheckKey. After a refusal, it completes the login without the account and its password.
+// MySQL would otherwise count an interrupted login, and block this host after max_connect_errors of them.
+func (c *Client) checkKey(ctx context.Context, l *login) error {
 	if c.cfg.CheckKey == nil {
 		return nil
 	}
-	if err := c.cfg.CheckKey(ctx, chain); err != nil {
-		return untrustedError{err}
+	err := c.cfg.CheckKey(ctx, c.chain)
+	if err == nil {
+		return nil
 	}
-	return nil
+	c.cfg.User, c.cfg.Password, c.cfg.Attributes = untrustedUser, nil, nil
+	l.user, l.database = untrustedUser, ""
+	ctx, cancel := context.WithTimeout(ctx, farewellTime)
+	defer cancel()
+	defer c.conn.CloseOn(ctx)()
+	_ = c.authenticate(l) // the caller closes the connection
+	return untrustedError{err}
 }
 
 func (cfg *ClientConfig) attributes() []Attribute {

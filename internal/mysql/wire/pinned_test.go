@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -45,8 +46,8 @@ func TestPinned(t *testing.T) {
 	if _, err := Dial(testContext(t), cfg); !errors.Is(err, other) {
 		t.Errorf("another key: %v", err)
 	}
-	if err := <-srv.failures; IsCode(err, ErAccessDenied) {
-		t.Errorf("the server got as far as the login: %v", err)
+	if err := <-srv.failures; !strings.Contains(err.Error(), "'untrusted-key'@'127.0.0.1' (using password: NO)") {
+		t.Errorf("want a complete login without the account and its password: %v", err)
 	}
 	bare := startServer(t, AcceptorConfig{Accounts: accounts{}})
 	cfg.Address = bare.addr

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +24,10 @@ func (k *keeper) ChangeSettings(_ context.Context, revision uint64, values map[s
 	if revision != k.now.Revision {
 		return meta.ErrChanged
 	}
-	k.now = meta.Settings{Revision: revision + 1, Values: values}
+	all := map[string]json.RawMessage{}
+	maps.Copy(all, k.now.Values)
+	maps.Copy(all, values)
+	k.now = meta.Settings{Revision: revision + 1, Values: all}
 	return nil
 }
 
