@@ -326,6 +326,10 @@ type column struct {
 
 // comparable returns a text in the form of shown.
 func (c column) comparable(text string) string {
+	if c.kind.Name == "JSON" && c.inst.Server.Flavour == mysqltest.MySQL57 {
+		// It prints whole doubles like integers, and does not escape the line breaks of base64.
+		return strings.NewReplacer("\n", `\n`, ".0,", ",", ".0]", "]", ".0}", "}").Replace("[" + text + "]")
+	}
 	switch c.kind.Name {
 	case "FLOAT":
 		f, _ := strconv.ParseFloat(text, 32)
