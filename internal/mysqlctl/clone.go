@@ -47,7 +47,7 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 		return err
 	}
 	if err := c.refuseWrites(ctx); err != nil {
-		return errors.Join(err, c.exec(ctx, ended("transaction_read_only")))
+		return errors.Join(err, c.turnOff(ctx, "transaction_read_only"))
 	}
 	return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = "+instance.Literal(donor.Address()),
 		"SET GLOBAL super_read_only = OFF", fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s REQUIRE SSL",
@@ -58,8 +58,7 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 // before. A session has the setting from the start of its connection, so refuseWrites also waits for the
 // clients that still log in.
 func (c Conn) refuseWrites(ctx context.Context) error {
-	err := c.exec(ctx, "SET GLOBAL transaction_read_only = ON", "SET SESSION transaction_read_only = OFF")
-	if err != nil {
+	if err := c.turnOn(ctx, "transaction_read_only"); err != nil {
 		return err
 	}
 	later, err := c.again(ctx)

@@ -118,7 +118,7 @@ func (c Conn) Reopen(
 		err = c.exec(ctx, startReadOnly)
 	}
 	if err == nil && v["offline"] == "1" {
-		err = c.exec(ctx, ended("offline_mode"))
+		err = c.turnOff(ctx, "offline_mode")
 	}
 	return opened, err
 }
@@ -215,14 +215,20 @@ func (c Conn) Shut(ctx context.Context, allowed func(ctx context.Context, uuid s
 	if wire.IsCode(err, erLockWaitTimeout) {
 		err = allowed(ctx, st.UUID) // it may have become the source before the statement arrived
 		if err == nil {
-			err = c.exec(ctx, startReadOnly, "SET GLOBAL offline_mode = ON")
+			err = c.exec(ctx, startReadOnly)
+		}
+		if err == nil {
+			err = c.turnOn(ctx, "offline_mode")
 		}
 		if err == nil {
 			err = c.force(ctx, func(ctx context.Context) error { return allowed(ctx, st.UUID) })
 		}
 	}
 	if err == nil {
-		err = c.exec(ctx, ended("offline_mode"), ended("transaction_read_only"))
+		err = c.turnOff(ctx, "offline_mode")
+	}
+	if err == nil {
+		err = c.turnOff(ctx, "transaction_read_only")
 	}
 	if err != nil {
 		return st, err
@@ -230,13 +236,27 @@ func (c Conn) Shut(ctx context.Context, allowed func(ctx context.Context, uuid s
 	return c.State(ctx)
 }
 
-// ended returns the statement that turns a variable off if kingbus has turned it on since the start
-// of the server, perhaps in an interrupted attempt. The decision of an operator has another user in
-// variables_info, and stays.
-func ended(variable string) string {
-	return fmt.Sprintf(`SET GLOBAL %[1]s = (SELECT IF(variable_source = 'DYNAMIC'
-	AND set_user = SUBSTRING_INDEX(USER(), '@', 1), 'OFF', IF(@@GLOBAL.%[1]s, 'ON', 'OFF'))
-	FROM performance_schema.variables_info WHERE variable_name = '%[1]s')`, variable)
+// turnOn turns a variable on, unless it is on already.
+func (c Conn) turnOn(ctx context.Context, variable string) error {
+	return c.setUnlessRefused(ctx, variable, "IF(@@GLOBAL."+variable+", 'ON already', 'ON')")
+}
+
+// turnOff turns a variable off if kingbus has turned it on since the start of the server, perhaps in an
+// interrupted attempt. The decision of an operator has another user in variables_info, and stays.
+func (c Conn) turnOff(ctx context.Context, variable string) error {
+	return c.setUnlessRefused(ctx, variable, "(SELECT IF(variable_source = 'DYNAMIC' AND "+
+		"set_user = SUBSTRING_INDEX(USER(), '@', 1), 'OFF', 'OFF for an operator') "+
+		"FROM performance_schema.variables_info WHERE variable_name = '"+variable+"')")
+}
+
+// setUnlessRefused sets a variable to an expression, which has an invalid value if nothing may change.
+// Setting the present value again would make kingbus the set_user.
+func (c Conn) setUnlessRefused(ctx context.Context, variable, expression string) error {
+	err := c.exec(ctx, "SET GLOBAL "+variable+" = "+expression)
+	if wire.IsCode(err, wire.ErWrongValueForVar) {
+		return nil
+	}
+	return err
 }
 
 const erLockWaitTimeout = 1205 // ER_LOCK_WAIT_TIMEOUT

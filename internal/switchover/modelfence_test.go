@@ -12,7 +12,7 @@ import (
 // lateFence: a server accepts writes after a failed promotion, and a commit waits there. Its fence
 // pauses before it ends that commit, and goes on after a promotion of the same server.
 func (w *world) lateFence(ctx context.Context, _ *machine) {
-	w.overtake(ctx, "offline_mode = ON", func(m *machine) {
+	w.overtake(ctx, "offline_mode = IF(", func(m *machine) {
 		m.readOnly, m.semiSync = false, true
 		m.write()
 	}, func(*machine) {})

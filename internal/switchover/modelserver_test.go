@@ -260,7 +260,7 @@ func (m *machine) change(sql string, clock time.Time) error {
 		m.w.opens(m)
 		m.readOnly = false
 		m.changes++
-	case has("offline_mode = ON"): // this closes the connections of applications
+	case has("offline_mode = IF("): // this closes the connections of applications
 		m.offline = true
 	case has("SET GLOBAL offline_mode"):
 		m.offline = false

@@ -183,7 +183,7 @@ func TestRejoinLate(t *testing.T) {
 			m := r.manager()
 			hostOf(r).source = func() string { return source }
 			err := m.Attach(t.Context(), "db2")
-			if !errors.Is(err, errSource) || two.heard("CHANGE REPLICATION") || two.heard("offline_mode = ON") {
+			if !errors.Is(err, errSource) || two.heard("CHANGE REPLICATION") || two.heard("offline_mode = IF(") {
 				t.Errorf("the new source became a replica: %v", err)
 			}
 			two.mu.Lock()
