@@ -20,13 +20,13 @@ const (
 )
 
 // pauseScheduler stops the event scheduler. A writable server refuses it, because it may arrive late.
-var pauseScheduler = mariaBlock("pause the event scheduler", "@@GLOBAL.read_only", true,
+var pauseScheduler = mariaBlock("pause the event scheduler", mariaClosed, true,
 	"SET "+mariaPause+" = 1; SET GLOBAL event_scheduler = OFF")
 
 // resumeScheduler starts the event scheduler if kingbus has paused it, unless events would run on a
 // replica.
 func (c Conn) resumeScheduler(ctx context.Context) error {
 	return c.exec(ctx, "/* resume the event scheduler */ BEGIN NOT ATOMIC IF "+mariaPause+" = 1 AND "+
-		"(NOT @@GLOBAL.read_only OR NOT "+eventsEnabled+") THEN "+
+		"(NOT "+mariaClosed+" OR NOT "+eventsEnabled+") THEN "+
 		"SET GLOBAL event_scheduler = ON; SET "+mariaPause+" = 100; END IF; END")
 }

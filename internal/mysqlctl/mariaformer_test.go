@@ -96,10 +96,13 @@ func TestMariaFormerSource(t *testing.T) {
 // attachToNothing makes a server a replica that cannot log in, so that nothing arrives.
 func attachToNothing(t *testing.T, s Server) {
 	t.Helper()
-	how := func(context.Context, string) (Replication, error) { //nolint:unparam // the type that Attach needs
-		return Replication{Nodes: []Node{{s.Host, s.Port}}, User: "nobody"}, nil
-	}
-	on(t, s, func(c Conn) error { return c.Attach(t.Context(), "db1", always, how) })
+	on(t, s, func(c Conn) error { return c.Attach(t.Context(), "db1", always, nowhere(s, Replication{})) })
+}
+
+// nowhere returns an argument of Attach with a login that the server itself refuses.
+func nowhere(s Server, from Replication) func(context.Context, string) (Replication, error) {
+	from.Nodes, from.User = []Node{{s.Host, s.Port}}, "nobody"
+	return func(context.Context, string) (Replication, error) { return from, nil }
 }
 
 // formerEvents promotes and demotes a replica that has an event of root.

@@ -24,6 +24,10 @@ import (
 //     read-only transactions, until the server is the source or a replica.
 const mariaChanges = instance.MariaChanges
 
+// mariaClosed is the condition that the server is read-only. MariaDB 12 has words as values, such as ON and
+// NO_LOCK. As a condition, each word is false.
+const mariaClosed = "(CAST(@@GLOBAL.read_only AS CHAR) NOT IN ('0', 'OFF'))"
+
 // mariaSessions is ON while new sessions get read-only transactions. MariaDB 11.1 has renamed the
 // variable.
 const mariaSessions = "(SELECT MAX(variable_value) FROM information_schema.global_variables " +
@@ -54,12 +58,14 @@ func mariaBlock(what, condition string, closes bool, statement string) string {
 }
 
 // closeMaria makes a MariaDB read-only. A replica must keep writable transactions, because its own threads take
-// the same default when they start. An SQL thread has another command while it starts.
+// the same default when they start. An SQL thread has another command while it starts. The stricter values of
+// MariaDB 12, NO_LOCK and NO_LOCK_NO_ADMIN, stay.
 //
 // The block must not read Slaves_running. Under the global read lock, that has hung beside a rejoin.
-var closeMaria = mariaBlock("make the server read-only", "TRUE", true, "SET GLOBAL read_only = ON; "+
-	"IF NOT EXISTS (SELECT * FROM information_schema.processlist WHERE command = 'Slave_SQL' "+
-	"OR user = 'system user' AND command IN ('Connect', 'Query')) THEN SET GLOBAL TRANSACTION READ ONLY; END IF")
+var closeMaria = mariaBlock("make the server read-only", "TRUE", true,
+	"IF CAST(@@GLOBAL.read_only AS CHAR) NOT LIKE 'NO%' THEN SET GLOBAL read_only = ON; END IF; "+
+		"IF NOT EXISTS (SELECT * FROM information_schema.processlist WHERE command = 'Slave_SQL' "+
+		"OR user = 'system user' AND command IN ('Connect', 'Query')) THEN SET GLOBAL TRANSACTION READ ONLY; END IF")
 
 // startMariaReplica starts replication. It is a block, so that closeMaria cannot come in between.
 var startMariaReplica = mariaBlock("start replication", "TRUE", true,
@@ -68,7 +74,7 @@ var startMariaReplica = mariaBlock("start replication", "TRUE", true,
 // mariaOpen is Open for MariaDB.
 func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
 	v, err := c.row(ctx, fmt.Sprintf("SELECT %s AS changed, SYSDATE(6) + INTERVAL %d SECOND AS late, "+
-		"IF(@@GLOBAL.read_only, %s, 'OFF') AS sessions", mariaChanges, int(openTime.Seconds()), mariaSessions))
+		"IF("+mariaClosed+", %s, 'OFF') AS sessions", mariaChanges, int(openTime.Seconds()), mariaSessions))
 	if err == nil {
 		err = allowed(ctx)
 	}
@@ -119,7 +125,7 @@ func (c Conn) mariaReopen(
 		return false, err
 	case !instance.IsOn(v["read_only"]):
 		if changed%2 == 1 { // it has started writable, or an operator has promoted it
-			err = c.exec(ctx, mariaBlock("note that the server is writable", "NOT @@GLOBAL.read_only", false, "DO 0"))
+			err = c.exec(ctx, mariaBlock("note that the server is writable", "NOT "+mariaClosed, false, "DO 0"))
 		}
 		if err == nil && v["pause"] == "1" { // its switchover has ended before EnableEvents
 			err = c.resumeScheduler(ctx)
@@ -185,7 +191,7 @@ const mariaKillOrder = " AND command <> 'Killed' ORDER BY state LIKE 'Waiting fo
 // mariaOff returns the statement that disables semi-sync: see offStatement.
 func mariaOff(same string, gone map[string]bool) string {
 	const processes = "NOT EXISTS (SELECT * FROM information_schema.processlist WHERE "
-	return mariaBlock("disable semi-sync", same+" AND @@GLOBAL.read_only AND ("+processes+"user <> 'system user' AND "+
+	return mariaBlock("disable semi-sync", same+" AND "+mariaClosed+" AND ("+processes+"user <> 'system user' AND "+
 		"state LIKE 'Waiting for semi-sync ACK%') OR "+processes+except(gone)+"))", true,
 		"SET GLOBAL rpl_semi_sync_master_enabled = OFF")
 }

@@ -1,9 +1,13 @@
 package mysqlctl
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -23,4 +27,34 @@ func TestMariaFenceOfStartingReplica(t *testing.T) {
 			}
 		})
 	}
+}
+
+// wordyClient gives read_only the values of MariaDB 12.
+type wordyClient struct{ Client }
+
+var wordy = strings.NewReplacer("@@GLOBAL.read_only", "IF(@@GLOBAL.read_only, 'ON', 'OFF')")
+
+func (c wordyClient) Query(ctx context.Context, sql string) (*wire.Result, error) {
+	return c.Client.Query(ctx, wordy.Replace(sql))
+}
+
+func (c wordyClient) Exec(ctx context.Context, sql string) (wire.OK, error) {
+	return c.Client.Exec(ctx, wordy.Replace(sql))
+}
+
+// TestReadOnlyAsWord demotes and promotes a source with semi-sync and a scheduled event.
+func TestReadOnlyAsWord(t *testing.T) {
+	inst, s := startMaria(t, mysqltest.MariaDB118, "--log-slave-updates")
+	must(t, inst, "CREATE DATABASE d; CREATE EVENT d.e ON SCHEDULE EVERY 1 DAY DO DO 1; "+
+		"SET GLOBAL event_scheduler = ON; SET GLOBAL rpl_semi_sync_master_enabled = ON")
+	ctx := t.Context()
+	on(t, s, func(c Conn) error {
+		c.Client = wordyClient{c.Client}
+		err := errors.Join(c.Attach(ctx, "db1", always, nowhere(s, Replication{})), c.Unblock(ctx))
+		if got := value(t, inst, "SELECT @@event_scheduler"); got != "OFF" {
+			t.Errorf("the event scheduler of the replica is %s", got)
+		}
+		return errors.Join(err, c.Promote(ctx, true, always))
+	})
+	writes(t, inst, true)
 }
