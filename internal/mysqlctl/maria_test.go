@@ -63,7 +63,7 @@ func TestMariaSource(t *testing.T) {
 			reopen := func(want bool) {
 				t.Helper()
 				on(t, s, func(c Conn) error {
-					opened, err := c.Reopen(t.Context(), s.UUID, nil, always)
+					opened, err := c.Reopen(t.Context(), Source{UUID: s.UUID}, always)
 					if opened != want {
 						t.Errorf("made writable: %v, want %v", opened, want)
 					}

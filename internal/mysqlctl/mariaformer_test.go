@@ -47,7 +47,7 @@ func TestMariaFormerSource(t *testing.T) {
 		for _, sql := range []string{"DO 0", "SET GLOBAL read_only = ON"} {
 			must(t, inst, sql)
 			on(t, s, func(c Conn) error {
-				opened, err := c.Reopen(t.Context(), uuid, nil, always)
+				opened, err := c.Reopen(t.Context(), Source{UUID: uuid}, always)
 				if opened {
 					t.Error("kingbus has overruled the operator")
 				}
@@ -134,7 +134,7 @@ func formerEvents(t *testing.T, inst *mysqltest.Instance, s Server) {
 	attachToNothing(t, s)
 	must(t, inst, "STOP SLAVE; RESET SLAVE ALL; SET GLOBAL read_only = OFF")
 	on(t, s, func(c Conn) error {
-		_, err := c.Reopen(t.Context(), fmt.Sprintf("server-id-%d", inst.ServerID), nil, always)
+		_, err := c.Reopen(t.Context(), Source{UUID: fmt.Sprintf("server-id-%d", inst.ServerID)}, always)
 		return err
 	})
 	scheduler("ON", "on a source that an operator has promoted")

@@ -102,28 +102,24 @@ func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context
 
 // mariaReopen is Reopen for MariaDB.
 func (c Conn) mariaReopen(
-	ctx context.Context, uuid string, nodes []Node, allowed func(context.Context) error,
+	ctx context.Context, src Source, allowed func(context.Context) error,
 ) (opened bool, err error) {
 	v, err := c.row(ctx, "SELECT @@GLOBAL.server_id AS id, @@GLOBAL.read_only AS read_only, "+
 		mariaChanges+" AS changed, "+mariaPause+" AS pause")
-	if err != nil || instance.MariaUUID(v["id"]) != uuid {
-		return false, err
-	}
-	replica, others, err := c.Channels(ctx)
-	if err == nil && replica != nil && ofNode(replica, nodes) {
-		if err = allowed(ctx); err == nil {
-			err = c.exec(ctx, "STOP SLAVE", "RESET SLAVE ALL")
-		}
-		replica = nil
-	}
-	if err != nil || replica != nil || len(others) > 0 {
+	if err != nil || instance.MariaUUID(v["id"]) != src.UUID {
 		return false, err
 	}
 	changed, err := strconv.Atoi(v["changed"])
-	switch {
-	case err != nil:
+	if err != nil {
 		return false, err
-	case !instance.IsOn(v["read_only"]):
+	}
+	closed := instance.IsOn(v["read_only"])
+	decided := closed && changed > 0 && changed%2 == 0 // by an operator
+	writable, err := c.tendChain(ctx, src, decided, allowed)
+	switch {
+	case err != nil || decided || !writable:
+		return false, err
+	case !closed:
 		if changed%2 == 1 { // it has started writable, or an operator has promoted it
 			err = c.exec(ctx, mariaBlock("note that the server is writable", "NOT "+mariaClosed, false, "DO 0"))
 		}
@@ -133,8 +129,6 @@ func (c Conn) mariaReopen(
 		return false, err
 	case changed == 0: // otherwise, Started would see nothing
 		return false, errors.New("kingbus has not checked its configuration yet")
-	case changed%2 == 0:
-		return false, nil // an operator has made it read-only
 	}
 	err = c.mariaOpen(ctx, false, allowed)
 	return err == nil, err

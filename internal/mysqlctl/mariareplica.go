@@ -2,7 +2,9 @@ package mysqlctl
 
 import (
 	"context"
+	"slices"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -54,28 +56,45 @@ func (c Conn) rotateLongFile(ctx context.Context) error {
 	return c.exec(ctx, "FLUSH LOCAL BINARY LOGS")
 }
 
-// mariaDemote makes a read-only MariaDB a replica of kingbus. A former source has to learn where its own
-// binlog ends, because gtid_slave_pos has only what it has replicated. MariaDB does not fail over between
-// nodes by itself.
+// ResumeAt returns the position from which a MariaDB would replicate from kingbus. gtid_slave_pos has only
+// what the server has replicated, so a former source continues after its own binlog. With a channel to
+// another server, it is a former source in the domains in which kingbus has its last own transaction.
+func ResumeAt(st instance.State, from Replication) gtid.Position {
+	reached := st.Progress().Position()
+	if st.Channel == nil {
+		return reached
+	}
+	at := st.Applied.Clone()
+	for _, g := range reached.All() {
+		if st.Owns(g.SID) && from.Stored.Contains(g) && !ofNode(st.Channel, from.Nodes) {
+			at.Add(g)
+		}
+	}
+	return at
+}
+
+// mariaDemote makes a read-only MariaDB a replica of kingbus. MariaDB does not fail over between nodes by
+// itself.
 func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
-	replica, _, err := c.Channels(ctx)
-	if err != nil {
-		return err
-	}
 	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions, "+eventsRun+" AS events")
+	if err == nil {
+		err = c.exec(ctx, "STOP SLAVE")
+	}
 	if err != nil {
 		return err
 	}
-	statements := []string{"STOP SLAVE"}
-	if replica == nil {
-		st, err := c.State(ctx)
-		if err != nil {
-			return err
-		}
-		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+instance.Literal(st.Progress().Position().String()))
-		if v["events"] == "1" {
-			statements = append(statements, pauseScheduler)
-		}
+	st, err := c.State(ctx)
+	if err != nil {
+		return err
+	}
+	var statements []string
+	at := ResumeAt(st, from)
+	if !at.Equal(st.Applied) {
+		statements = append(statements, "SET GLOBAL gtid_slave_pos = "+instance.Literal(at.String()))
+	}
+	former := st.Channel == nil || slices.ContainsFunc(at.All(), func(g gtid.GTID) bool { return st.Owns(g.SID) })
+	if former && v["events"] == "1" {
+		statements = append(statements, pauseScheduler)
 	}
 	err = c.exec(ctx, append(statements, mariaFollow(from), startMariaReplica)...)
 	if err != nil || v["sessions"] != "ON" {

@@ -48,7 +48,8 @@ func TestReopenReplicaOfKingbus(t *testing.T) {
 		reopen := func(host string, want bool) {
 			opened := false
 			if err == nil {
-				opened, err = c.Reopen(t.Context(), uuid, []Node{{host, 1}}, func(context.Context) error { return nil })
+				forget := func(context.Context, Chain) error { return nil }
+				opened, err = c.Reopen(t.Context(), Source{UUID: uuid, Nodes: []Node{{host, 1}}, Remember: forget}, always)
 			}
 			if opened != want {
 				t.Errorf("with a node at %s, the source was made writable: %v", host, opened)

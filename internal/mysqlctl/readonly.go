@@ -75,40 +75,30 @@ func (c Conn) Bar(ctx context.Context, allowed func(context.Context) error) erro
 
 // Reopen makes the source writable if it is read-only since its start. It does the same after a
 // late statement of a former leader. It does not change the source if another account has made it
-// read-only since its start, or if the source itself replicates. But if it replicates from one of
-// kingbus's own nodes, a statement of a former leader has arrived late, and Reopen ends that. It also
-// persists that the source starts read-only. uuid is the server_uuid of the source.
-func (c Conn) Reopen(
-	ctx context.Context, uuid string, nodes []Node, allowed func(context.Context) error,
-) (opened bool, err error) {
+// read-only since its start, or if it is a read-only replica of another server: see Chain. It also
+// persists that the source starts read-only.
+func (c Conn) Reopen(ctx context.Context, src Source, allowed func(context.Context) error) (opened bool, err error) {
 	if c.MariaDB() {
-		return c.mariaReopen(ctx, uuid, nodes, allowed)
+		return c.mariaReopen(ctx, src, allowed)
 	}
 	v, err := c.row(ctx, fmt.Sprintf(`SELECT @@GLOBAL.server_uuid AS uuid, @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.offline_mode AS offline, (SELECT COUNT(*) FROM performance_schema.variables_info
 			WHERE %[1]s AND variable_source = 'DYNAMIC' AND set_user <> SUBSTRING_INDEX(USER(), '@', 1)) AS decided,
 		(SELECT COUNT(*) FROM performance_schema.persisted_variables
 			WHERE %[1]s AND variable_value = 'ON') AS persisted`, readOnlySettings))
-	if err != nil || !strings.EqualFold(v["uuid"], uuid) {
-		return false, err
-	}
-	replica, err := c.row(ctx, "SHOW REPLICA STATUS")
-	if err == nil && replica["Channel_Name"] == "" && ofNode(replica, nodes) {
-		if err = allowed(ctx); err == nil {
-			err = c.exec(ctx, "STOP REPLICA FOR CHANNEL ''", "RESET REPLICA ALL FOR CHANNEL ''")
-		}
-		if err == nil { // the source may replicate from another server, too
-			replica, err = c.row(ctx, "SHOW REPLICA STATUS")
-		}
-	}
-	if err != nil || replica != nil {
+	if err != nil || !strings.EqualFold(v["uuid"], src.UUID) {
 		return false, err
 	}
 	group, err := c.row(ctx, "SHOW GLOBAL VARIABLES LIKE 'group_replication_group_name'")
 	if err != nil || group["Value"] != "" {
 		return false, err // Group Replication decides this
 	}
-	if v["read_only"] == "1" && v["decided"] == "0" {
+	closed, decided := v["read_only"] == "1", v["decided"] != "0"
+	writable, err := c.tendChain(ctx, src, closed && decided, allowed)
+	if err != nil {
+		return false, err
+	}
+	if writable && closed && !decided {
 		if err := c.Open(ctx, false, allowed); err != nil {
 			return false, err
 		}

@@ -14,7 +14,7 @@ func TestOperatorsVariables(t *testing.T) {
 	ctx, uuid := t.Context(), value(t, inst, "SELECT @@server_uuid")
 	const all = "SELECT CONCAT(@@GLOBAL.read_only, @@GLOBAL.offline_mode, @@GLOBAL.transaction_read_only)"
 	reopen := func(c Conn) error {
-		_, err := c.Reopen(ctx, uuid, nil, always)
+		_, err := c.Reopen(ctx, Source{UUID: uuid}, always)
 		return err
 	}
 	shut := func(c Conn) error {

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 )
 
 // Promote turns a replica into the source. With semi-sync, it confirms no commit until kingbus
@@ -66,12 +68,42 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 	if c.MariaDB() {
 		return c.mariaDemote(ctx, from)
 	}
+	_, others, err := c.Channels(ctx)
+	if err == nil {
+		err = c.exec(ctx, "STOP REPLICA"+defaultChannel)
+	}
+	if err == nil {
+		err = c.forgetSources(ctx, from.Nodes, len(others) > 0)
+	}
+	if err != nil {
+		return err
+	}
 	statements := append([]string{
-		"STOP REPLICA", "DO asynchronous_connection_failover_reset()",
 		fmt.Sprintf("SET PERSIST replica_net_timeout = CAST(LEAST(@@GLOBAL.replica_net_timeout, %d) AS UNSIGNED)",
 			silentAfter),
 	}, followStatements(from)...)
-	return c.exec(ctx, append(statements, "START REPLICA")...)
+	return c.exec(ctx, append(statements, "START REPLICA"+defaultChannel)...)
+}
+
+// defaultChannel keeps a statement of MySQL away from named channels. MariaDB needs no such clause.
+const defaultChannel = " FOR CHANNEL ''"
+
+const erFunctionFailed = 3200 // ER_UDF_ERROR
+
+// forgetSources empties the list for connection failover. If named channels share the list, it removes
+// only the nodes from it, because the managing account cannot read the other entries.
+func (c Conn) forgetSources(ctx context.Context, nodes []Node, shared bool) error {
+	if !shared {
+		return c.exec(ctx, "DO asynchronous_connection_failover_reset()")
+	}
+	for _, n := range nodes {
+		err := c.exec(ctx, fmt.Sprintf("DO asynchronous_connection_failover_delete_source('', %s, %d, '')",
+			instance.Literal(n.Host), n.Port))
+		if err != nil && !wire.IsCode(err, erFunctionFailed) { // the list may not have the node
+			return err
+		}
+	}
+	return nil
 }
 
 // followStatements returns the statements that tell a server how it can replicate from kingbus.
@@ -82,6 +114,7 @@ func followStatements(from Replication) []string {
 			"SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1, "+
 			"SOURCE_CONNECTION_AUTO_FAILOVER = 1", instance.Literal(first.Host), first.Port, instance.Literal(from.User),
 		instance.Literal(from.Password))}
+	statements[0] += defaultChannel
 	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
 	for i, n := range from.Nodes {
 		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
@@ -104,6 +137,8 @@ type Replication struct {
 	// Here is the address of this node.
 	Here           Node
 	User, Password string
+	// Stored are the transactions that kingbus has.
+	Stored gtid.Set
 	// stay reports whether the server stays with the first node while that answers. Otherwise, it moves to
 	// the second one.
 	stay bool

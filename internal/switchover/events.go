@@ -46,18 +46,12 @@ func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
 	if !known {
 		return
 	}
-	settings := guarded{r.cfg.Stream, func(now meta.Settings, _ map[string]json.RawMessage) error {
-		if now.Revision != revision {
-			return errChanged
-		}
-		return nil
-	}}
 	err := r.poll().On(ctx, source, func(c mysqlctl.Conn) error {
 		uuid, err := c.UUID(ctx)
 		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)) {
 			return err
 		}
-		return r.rememberEvents(ctx, settings, c)
+		return r.rememberEvents(ctx, r.at(revision), c)
 	})
 	if err != nil {
 		r.cfg.Log.Debug("cannot read the scheduled events of the source", "server", source.Name, "error", err)

@@ -185,12 +185,7 @@ func (r *Runner) keep(ctx context.Context, revision uint64) {
 		if err != nil || unguarded {
 			return err
 		}
-		opened, err = c.Reopen(
-			ctx,
-			mysqlctl.UUIDOf(r.cfg.Stream.Status().Source),
-			r.cfg.Host.Nodes(),
-			r.unchanged(revision),
-		)
+		opened, err = c.Reopen(ctx, r.keptSource(revision), r.unchanged(revision))
 		return err
 	})
 	if opened {

@@ -111,7 +111,7 @@ func TestNewReplicaGetsNothing(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 			_, r := newCluster(t, one, two)
 			one.hangUp = func(sql string) bool {
-				if sql == "START REPLICA" {
+				if sql == "START REPLICA FOR CHANNEL ''" {
 					one.receiver = &tc.receiver
 					if sw, err := r.store.Switch(); err != nil || sw.Fenced() || !two.writable() {
 						t.Errorf("writes are still refused: %+v, %v", sw, err)

@@ -5,6 +5,7 @@ import (
 
 	"kingbus/internal/formats"
 	"kingbus/internal/health"
+	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/formattest"
 )
 
@@ -15,6 +16,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[[]reportedFinding](t, formats.Report, "findings")
 	formattest.Check[storedSwitch](t, formats.Setting, switchKey)
 	formattest.Check[storedServer](t, formats.Setting, keyPrefix)
+	formattest.Check[mysqlctl.Chain](t, formats.Setting, chainKey)
 	formattest.Check[bool](t, formats.Setting, fencePrefix)
 	formattest.Check[map[string]bool](t, formats.Setting, eventsKey)
 	formattest.Check[string](t, formats.Setting, startedPrefix)

@@ -73,6 +73,9 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	if err := r.cfg.Host.Hook(ctx, EventBefore, *sw); err != nil || sw.Failover {
 		return err
 	}
+	if err := r.rememberWritable(ctx, sw, old); err != nil {
+		return err
+	}
 	// The next steps reuse this login. It comes last, because it shows that kingbus can follow the server.
 	return r.connector(sw).On(ctx, to, func(mysqlctl.Conn) error { return nil })
 }
@@ -304,7 +307,7 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 		if received.Equal(last) {
 			r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
 			how := func(ctx context.Context, name string) (mysqlctl.Replication, error) {
-				how, err := r.cfg.Host.Attach(ctx, name)
+				how, err := r.manager().replication(ctx, name)
 				return how.Nearest(), err
 			}
 			if err := c.Attach(ctx, to.Name, r.still(sw), how); err != nil {
@@ -405,7 +408,7 @@ func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error
 }
 
 func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl.Server) error {
-	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.cfg.Host.Attach, r.cfg.Stream.Status)
+	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.manager().replication, r.cfg.Stream.Status)
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
 			"`kingbus server rejoin %s` tries again", source.Name, err, input.Shell(old.Name))
@@ -509,7 +512,7 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 		if st.Replicating { // another leader may still be promoting it
 			return c.Bar(ctx, r.still(sw))
 		}
-		return c.Attach(ctx, to.Name, r.still(sw), r.cfg.Host.Attach)
+		return c.Attach(ctx, to.Name, r.still(sw), r.manager().replication)
 	})
 	if refused := r.cfg.Host.Refollow(ctx, r.during(sw)); refused != nil {
 		return fmt.Errorf("kingbus does not follow the old source again: %w: %w", errAgain, refused)
@@ -522,6 +525,9 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 			if err := c.SemiSyncOn(ctx); err != nil {
 				return err
 			}
+		}
+		if chain := chainOf(r.cfg.Stream.Settings()); chain.Closes(from.UUID) {
+			return nil // it was a read-only replica of another server
 		}
 		return c.Open(ctx, sw.SemiSync, r.still(sw))
 	})

@@ -1,0 +1,70 @@
+package switchover
+
+import (
+	"context"
+	"encoding/json"
+
+	"kingbus/internal/meta"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysqlctl"
+)
+
+// chainKey is the key of the mysqlctl.Chain of the source.
+const chainKey = "chain"
+
+// chainOf returns the stored chain. It is zero if the value is missing or unreadable, and then no
+// source with a channel becomes writable after a restart.
+func chainOf(now meta.Settings) (chain mysqlctl.Chain) {
+	if meta.Decode(now.Values[chainKey], &chain) != nil {
+		return mysqlctl.Chain{}
+	}
+	return chain
+}
+
+// rememberChain stores a chain, if it has changed.
+func rememberChain(ctx context.Context, settings meta.Keeper, chain mysqlctl.Chain) error {
+	if chain == chainOf(settings.Settings()) {
+		return nil
+	}
+	return meta.Decide(ctx, settings, func(meta.Settings) (map[string]json.RawMessage, error) {
+		if chain == (mysqlctl.Chain{}) {
+			return map[string]json.RawMessage{chainKey: nil}, nil
+		}
+		return map[string]json.RawMessage{chainKey: meta.Encode(chain)}, nil
+	})
+}
+
+// keptSource returns the argument of mysqlctl.Conn.Reopen.
+func (r *Runner) keptSource(revision uint64) mysqlctl.Source {
+	return mysqlctl.Source{
+		UUID: r.sourceUUID(), Nodes: r.cfg.Host.Nodes(), Chain: chainOf(r.cfg.Stream.Settings()),
+		Remember: func(ctx context.Context, chain mysqlctl.Chain) error {
+			return rememberChain(ctx, r.at(revision), chain)
+		},
+	}
+}
+
+// at returns settings that refuse a change after a revision.
+func (r *Runner) at(revision uint64) meta.Keeper {
+	return guarded{r.cfg.Stream, func(now meta.Settings, _ map[string]json.RawMessage) error {
+		if now.Revision != revision {
+			return errChanged
+		}
+		return nil
+	}}
+}
+
+// rememberWritable notes before a switchover that the source accepts writes, so that undo restores that.
+func (r *Runner) rememberWritable(ctx context.Context, sw *Switch, source instance.State) error {
+	if source.ReadOnly { // it may have just restarted
+		return nil
+	}
+	return rememberChain(ctx, r.during(sw), mysqlctl.ChainOf(source, r.cfg.Host.Nodes()))
+}
+
+// replication is Host.Attach with what the cluster knows about the server.
+func (m *Manager) replication(ctx context.Context, name string) (mysqlctl.Replication, error) {
+	from, err := m.host.Attach(ctx, name)
+	from.Stored = m.stream.Status().Executed
+	return from, err
+}
