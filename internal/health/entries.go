@@ -184,6 +184,11 @@ var entries = []Entry{{
 	"The source accepts writes, and also has a replication channel. kingbus does not move that channel.",
 	"Remove a leftover channel. Otherwise move it in the switch hook, and accept the finding.",
 }, {
+	"memory_tables",
+	"After a promotion of this replica, other replicas can stop with error 1032 on a MEMORY table.",
+	"A restart has emptied the table. The other servers get that TRUNCATE late, and lose the newer rows, too.",
+	"See [MEMORY tables](errant-transactions.md#memory-tables).",
+}, {
 	"other_channel",
 	"The replica cannot become the source.",
 	"It has a named replication channel.",

@@ -38,6 +38,8 @@ type Standing struct {
 	// Surplus are the errant transactions. Harm is why they matter, or nil if they change no data.
 	Surplus gtid.Set
 	Harm    error
+	// Emptied are the MEMORY tables for which Surplus has a TRUNCATE after a restart.
+	Emptied []string
 	// OutsideHistory is why the nodes refuse the server in the newest history, or "".
 	OutsideHistory string
 	// Unverified is why the last copy to the server may be incomplete, or "".

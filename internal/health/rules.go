@@ -85,6 +85,7 @@ var rules = []rule{
 	{"replication_delay", 0, promotion | BlocksCopy, instance.Channels, replicationDelay, ""},
 	{"skips_errors", 0, Avoid | Doubt, settings, skipsErrors, ""},
 	{"errant_transactions", 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
+	{"memory_tables", 0, Avoid, instance.GTIDs, memoryTables, ""},
 	{"replication", 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},
 	{"applier_blocked", 0, ClaimFailover | Avoid, instance.Applier, applierBlocked, ""},
 	{"applier_lag", 0, ClaimFailover, instance.Channels, applierLag, ""},

@@ -145,6 +145,7 @@ var ofReplica = []outcome{
 	{"replication_delay", column("SQL_Delay", "60"), never, never + " rebuild"},          // the copy was old
 	{"skips_errors", set("replica_skip_errors=1062"), "-", ""},
 	{"errant_transactions", func(s *site) { s.Harm = errors.New("rows") }, never + " rebuild", ""},
+	{"memory_tables", func(s *site) { s.Emptied = []string{"d.m"} }, "-", ""},
 	{"replication", column("Replica_SQL_Running", "No"), never, ""},
 	{"replication", both(column("Replica_SQL_Running", "No"), func(s *site) { s.Final = true }), "switchover", ""},
 	// The promised failover did not come in time. It is still attempted.

@@ -26,7 +26,7 @@ func TestObstacleHasNoData(t *testing.T) {
 		}
 		file = file[:binlog.MagicSize+format.Length]
 		file = w.Statement(file, gtid.GTID{SID: gtid.MariaSID(0, 2), GNO: 1}, statement)
-		err = changesNothing(file)
+		_, err = changesNothing(file)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", statement, err)
 		}

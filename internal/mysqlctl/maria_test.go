@@ -311,7 +311,7 @@ func TestMariaHarmless(t *testing.T) {
 			if err = errors.Join(err, failed); err != nil {
 				return err
 			}
-			err = c.Harmless(t.Context(), after.Subtract(before))
+			_, err = c.Harmless(t.Context(), after.Subtract(before))
 			if (err != nil) != (tc.reason != "") || !strings.Contains(fmt.Sprint(err), tc.reason) {
 				t.Errorf("%s: %v", tc.sql, err)
 			}

@@ -73,7 +73,8 @@ func (m *Manager) replicaCase(ctx context.Context, r reader, l *Listed, from ori
 	c := m.caseOf(l)
 	c.Source, c.Final, c.Surplus = &from.state, from.lost, errant()
 	if !c.Surplus.IsEmpty() {
-		c.Harm = cmp.Or(err, r.harmOf(ctx, l.login, c.Surplus))
+		c.Emptied, c.Harm = r.harmOf(ctx, l.login, c.Surplus)
+		c.Harm = cmp.Or(err, c.Harm)
 	}
 	return c
 }

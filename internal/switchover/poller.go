@@ -25,9 +25,10 @@ type Poller struct {
 
 // harm is the result of mysqlctl.Conn.Harmless, which needs a login of its own.
 type harm struct {
-	of  gtid.Set
-	err error
-	at  time.Time
+	of      gtid.Set
+	emptied []string
+	err     error
+	at      time.Time
 }
 
 // Close closes the connections.
@@ -106,23 +107,23 @@ func (p *Poller) lastFilter(s mysqlctl.Server) instance.LastFilter {
 	return p.filters[s.Address()]
 }
 
-// harmOf returns why the errant transactions of a server matter, or nil.
-func (r reader) harmOf(ctx context.Context, s mysqlctl.Server, errant gtid.Set) error {
+// harmOf returns the result of mysqlctl.Conn.Harmless.
+func (r reader) harmOf(ctx context.Context, s mysqlctl.Server, errant gtid.Set) (emptied []string, _ error) {
 	r.poller.mu.Lock()
 	last := r.poller.harms[s.Address()]
 	r.poller.mu.Unlock()
 	if r.regular && last.of.Equal(errant) && time.Since(last.at) < time.Minute {
-		return last.err
+		return last.emptied, last.err
 	}
 	var found error
 	err := r.On(ctx, s, func(c mysqlctl.Conn) error {
-		found = c.Harmless(ctx, errant)
+		emptied, found = c.Harmless(ctx, errant)
 		return ctx.Err()
 	})
 	if err == nil {
-		remember(r.poller, &r.poller.harms, s, harm{errant, found, time.Now()})
+		remember(r.poller, &r.poller.harms, s, harm{errant, emptied, found, time.Now()})
 	}
-	return cmp.Or(err, found)
+	return emptied, cmp.Or(err, found)
 }
 
 // remember stores a value in one of the maps of a Poller.

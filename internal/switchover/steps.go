@@ -461,8 +461,10 @@ func (s *Store) attach(
 		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
 		// replicated if it is a replica already. kingbus must have that one.
 		known := !c.MariaDB() || st.Replicating || hasAll(stored, st.Executed)
-		if known && !surplus.IsEmpty() && c.Harmless(ctx, surplus) == nil {
-			surplus = gtid.Set{}
+		if known && !surplus.IsEmpty() {
+			if _, harm := c.Harmless(ctx, surplus); harm == nil {
+				surplus = gtid.Set{}
+			}
 		}
 		if !surplus.IsEmpty() {
 			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)
