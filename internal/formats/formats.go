@@ -64,6 +64,7 @@ func settings() []Record {
 		{Setting, "events", 5, nil, "whether each scheduled event of the source is enabled, by name"},
 		{Setting, "started/", 5, nil, "what the configuration of a managed MariaDB lacks, by name"},
 		{Setting, "chain", 7, nil, "the replication channels of a managed source, and whether it accepts writes"},
+		{Setting, "channel/", 7, nil, "the options of the replication channel of a managed server, by name"},
 		{Setting, "archive", 5, nil, "the progress of the archive"},
 		{Setting, "semi-sync", 6, nil, "`acknowledge`, or `aside` if the source has semi-sync replicas of its own"},
 		{Setting, "guarantee", 6, nil, "whether a managed source confirms commits only after kingbus has them"},

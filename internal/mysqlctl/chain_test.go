@@ -3,6 +3,7 @@ package mysqlctl
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/instance"
@@ -85,4 +86,42 @@ func sourceWithChannels(t *testing.T, inst *mysqltest.Instance, s Server, change
 	if others := state().Others; len(others) != 1 || others[0].Threads().Applying {
 		t.Errorf("the named channel was removed or started: %v", others)
 	}
+}
+
+// TestChannelOptions promotes a replica, and gives its next channel the same options.
+func TestChannelOptions(t *testing.T) {
+	inst, s := startManaged(t, mysqltest.Options{Persist: true})
+	const bind = "SOURCE_BIND = '127.0.0.1'"
+	const all = bind + ", GTID_ONLY = 1, SOURCE_COMPRESSION_ALGORITHMS = 'zstd', SOURCE_ZSTD_COMPRESSION_LEVEL = 7, " +
+		`PRIVILEGE_CHECKS_USER = 'it\'s'@'%', REQUIRE_ROW_FORMAT = 1, REQUIRE_TABLE_PRIMARY_KEY_CHECK = ON`
+	must(t, inst, "CREATE USER `it's`; GRANT REPLICATION_APPLIER ON *.* TO `it's`; CHANGE REPLICATION SOURCE TO "+
+		"SOURCE_HOST = '127.0.0.1', SOURCE_PORT = 1, SOURCE_AUTO_POSITION = 1, "+all)
+	ctx := t.Context()
+	read := func(want string) (options []string) {
+		on(t, s, func(c Conn) error {
+			st, err := instance.Read(ctx, c, instance.Channels|instance.Options)
+			options = st.Channel.Options()
+			return err
+		})
+		if got := strings.Join(options, ", "); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+		return options
+	}
+	read(bind)
+	for _, table := range []string{instance.ApplierOptions, instance.ConnectionOptions} {
+		must(t, inst, "GRANT SELECT ON "+table+" TO u")
+	}
+	how := nowhere(s, Replication{Options: read(all)})
+	attach := func(c Conn) error { return c.Attach(ctx, "db1", always, how) }
+	on(t, s, func(c Conn) error { return c.Promote(ctx, false, always) })
+	must(t, inst, "RENAME USER `it's` TO gone")
+	for range 2 {
+		if err := On(ctx, s, attach); !strings.Contains(fmt.Sprint(err), "Its former channel had") {
+			t.Errorf("without the account of the applier: %v", err)
+		}
+	}
+	must(t, inst, "SET GLOBAL read_only = OFF; RENAME USER gone TO `it's`")
+	on(t, s, attach)
+	read(all)
 }

@@ -68,7 +68,10 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 	if c.MariaDB() {
 		return c.mariaDemote(ctx, from)
 	}
-	_, others, err := c.Channels(ctx)
+	channel, others, err := c.Channels(ctx)
+	if channel != nil { // it has its options, and an operator may have changed them
+		from.Options = nil
+	}
 	if err == nil {
 		err = c.exec(ctx, "STOP REPLICA"+defaultChannel)
 	}
@@ -82,7 +85,12 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 		fmt.Sprintf("SET PERSIST replica_net_timeout = CAST(LEAST(@@GLOBAL.replica_net_timeout, %d) AS UNSIGNED)",
 			silentAfter),
 	}, followStatements(from)...)
-	return c.exec(ctx, append(statements, "START REPLICA"+defaultChannel)...)
+	err = c.exec(ctx, append(statements, "START REPLICA"+defaultChannel)...)
+	if wire.Alive(err) && len(from.Options) > 0 {
+		err = fmt.Errorf("%w. Its former channel had %s. To do without that, remove the server from kingbus, and "+
+			"add it again", err, strings.Join(from.Options, ", "))
+	}
+	return err
 }
 
 // defaultChannel keeps a statement of MySQL away from named channels. MariaDB needs no such clause.
@@ -114,7 +122,7 @@ func followStatements(from Replication) []string {
 			"SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1, "+
 			"SOURCE_CONNECTION_AUTO_FAILOVER = 1", instance.Literal(first.Host), first.Port, instance.Literal(from.User),
 		instance.Literal(from.Password))}
-	statements[0] += defaultChannel
+	statements[0] = strings.Join(append(statements, from.Options...), ", ") + defaultChannel
 	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
 	for i, n := range from.Nodes {
 		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
@@ -139,6 +147,8 @@ type Replication struct {
 	User, Password string
 	// Stored are the transactions that kingbus has.
 	Stored gtid.Set
+	// Options are those that the channel had before the promotion of the server.
+	Options []string
 	// stay reports whether the server stays with the first node while that answers. Otherwise, it moves to
 	// the second one.
 	stay bool

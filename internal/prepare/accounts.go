@@ -30,7 +30,7 @@ func NewPassword(peerSecret string) string {
 // account is an account that kingbus needs at a server.
 type account struct {
 	Login
-	// global are its privileges on *.*. table is what it may also read, or "".
+	// global are its privileges on *.*. table lists what it may also read, or is "".
 	global, table string
 	// where says where its password comes from.
 	where string
@@ -48,6 +48,7 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 		own.table, definer = "mysql.*", "SET USER"
 	default:
 		own.global += ", " + instance.CloneGrants + ", SYSTEM_USER"
+		own.table += " " + instance.ApplierOptions + " " + instance.ConnectionOptions
 	}
 	if !p.followsOnly(s) {
 		own.global += ", REFERENCES" // shows the definitions of tables, but not their rows
@@ -139,7 +140,8 @@ func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string
 		if err != nil || a.table == "" {
 			return err
 		}
-		if _, err = c.Query(ctx, "SELECT 1 FROM mysql.user LIMIT 0"); instance.Denied(err) {
+		tables := strings.Fields(strings.Replace(a.table, "mysql.*", "mysql.user", 1))
+		if _, err = c.Query(ctx, "SELECT 1 FROM "+strings.Join(tables, ", ")+" LIMIT 0"); instance.Denied(err) {
 			return nil
 		}
 		a.table = ""
@@ -167,8 +169,8 @@ func (a account) statements(name string, tls bool) []string {
 	if a.global != "" {
 		statements = append(statements, "GRANT "+a.global+" ON *.* TO "+name)
 	}
-	if a.table != "" {
-		statements = append(statements, "GRANT SELECT ON "+a.table+" TO "+name)
+	for table := range strings.FieldsSeq(a.table) {
+		statements = append(statements, "GRANT SELECT ON "+table+" TO "+name)
 	}
 	return statements
 }

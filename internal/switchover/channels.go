@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 
@@ -66,5 +67,35 @@ func (r *Runner) rememberWritable(ctx context.Context, sw *Switch, source instan
 func (m *Manager) replication(ctx context.Context, name string) (mysqlctl.Replication, error) {
 	from, err := m.host.Attach(ctx, name)
 	from.Stored = m.stream.Status().Executed
+	if value := m.stream.Settings().Values[channelPrefix+name]; err == nil && value != nil {
+		err = meta.Decode(value, &from.Options)
+	}
 	return from, err
+}
+
+// channelPrefix is the prefix of the key with the channel options of a server. A promotion removes the channel.
+// The leader stores the options beforehand, so that no commit waits for this.
+const channelPrefix = "channel/"
+
+// rememberOptions stores the channel options of a replica, if they have changed. lacks is the privilege that
+// would show all of them, or "".
+func (s *Store) rememberOptions(ctx context.Context, name string, c mysqlctl.Conn) (lacks string, err error) {
+	st, err := instance.Read(ctx, c, instance.Channels|instance.Options)
+	if err != nil || st.Channel == nil {
+		return "", err
+	}
+	lacks, _ = st.Hidden(instance.Options)
+	var value json.RawMessage
+	if options := st.Channel.Options(); options != nil {
+		value = meta.Encode(options)
+	}
+	if bytes.Equal(value, s.settings.Settings().Values[channelPrefix+name]) {
+		return lacks, nil
+	}
+	return lacks, meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+		if now.Values[keyPrefix+name] == nil {
+			return nil, nil
+		}
+		return map[string]json.RawMessage{channelPrefix + name: value}, nil
+	})
 }

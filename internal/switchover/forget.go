@@ -13,6 +13,7 @@ func ForgetServers(values map[string]json.RawMessage) {
 	keys := []string{switchKey, eventsKey, guaranteeKey, shutdownKey, attendedKey, forcedKey, chainKey}
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return slices.Contains(keys, key) || strings.HasPrefix(key, keyPrefix) || strings.HasPrefix(key, fencePrefix) ||
+			strings.HasPrefix(key, channelPrefix) ||
 			strings.HasPrefix(key, startedPrefix) || strings.HasPrefix(key, unverifiedPrefix)
 	})
 }

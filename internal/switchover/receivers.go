@@ -58,7 +58,7 @@ func (r *Runner) mysqlReplicas() (replicas []mysqlctl.Server) {
 }
 
 // restartReceivers calls mysqlctl.Conn.RestartReceiver for all replicas at once, and logs the results.
-// It reports whether it has restarted a receiver.
+// It reports whether it has restarted a receiver. It also stores the channel options.
 func (r *Runner) restartReceivers(ctx context.Context) bool {
 	var wait sync.WaitGroup
 	var restarted atomic.Bool
@@ -67,6 +67,9 @@ func (r *Runner) restartReceivers(ctx context.Context) bool {
 			cause := ""
 			err := r.poll().On(ctx, s, func(c mysqlctl.Conn) (err error) {
 				cause, err = c.RestartReceiver(ctx, r.cfg.Host.Nodes())
+				if err == nil && cause == "" {
+					_, err = r.store.rememberOptions(ctx, s.Name, c)
+				}
 				return err
 			})
 			if err != nil {

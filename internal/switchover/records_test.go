@@ -17,6 +17,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedSwitch](t, formats.Setting, switchKey)
 	formattest.Check[storedServer](t, formats.Setting, keyPrefix)
 	formattest.Check[mysqlctl.Chain](t, formats.Setting, chainKey)
+	formattest.Check[[]string](t, formats.Setting, channelPrefix)
 	formattest.Check[bool](t, formats.Setting, fencePrefix)
 	formattest.Check[map[string]bool](t, formats.Setting, eventsKey)
 	formattest.Check[string](t, formats.Setting, startedPrefix)

@@ -121,7 +121,7 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 			return nil, ErrBusy
 		}
 		gone := map[string]json.RawMessage{follow.KeysPrefix + server.Address(): nil}
-		for _, prefix := range []string{keyPrefix, fencePrefix, startedPrefix, unverifiedPrefix} {
+		for _, prefix := range []string{keyPrefix, fencePrefix, channelPrefix, startedPrefix, unverifiedPrefix} {
 			gone[prefix+name] = nil
 		}
 		return gone, nil

@@ -77,7 +77,13 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		return err
 	}
 	// The next steps reuse this login. It comes last, because it shows that kingbus can follow the server.
-	return r.connector(sw).On(ctx, to, func(mysqlctl.Conn) error { return nil })
+	return r.connector(sw).On(ctx, to, func(c mysqlctl.Conn) error {
+		lacks, err := r.store.rememberOptions(ctx, to.Name, c)
+		if lacks != "" {
+			r.cfg.Log.Info("cannot keep the channel options of the new source", "server", to.Name, "lacks", lacks)
+		}
+		return err
+	})
 }
 
 // errBack ends a failover that has changed nothing yet.

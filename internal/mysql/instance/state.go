@@ -27,6 +27,8 @@ const (
 	Channels
 	// Applier is the lock for which a lagging applier waits. It needs Channels.
 	Applier
+	// Options completes Channel.Options for the default channel. It needs Channels.
+	Options
 	// Privileges, Password, Accounts and Definers can wait for the commit of an account statement.
 	Privileges
 	Password
@@ -120,6 +122,7 @@ var readers = []struct {
 	read func(*State, context.Context, Conn) error
 }{
 	{GTIDs, (*State).readGTIDs}, {Channels, (*State).readChannels}, {Applier, (*State).readApplier},
+	{Options, (*State).readOptions},
 	{Privileges, (*State).readPrivileges}, {Password, (*State).readPassword}, {Plugins, (*State).readPlugins},
 	{Accounts, (*State).readAccounts}, {Definers, (*State).readDefiners}, {Start, (*State).readStart},
 	{Group, (*State).readGroup}, {Binlog, (*State).readBinlog}, {Uptime, (*State).readUptime},
@@ -134,7 +137,7 @@ const erTableFull = 1114
 
 // Read reads some parts of a server's state. It works with any account: the state says what is hidden.
 func Read(ctx context.Context, c Conn, parts Part) (s State, err error) {
-	if parts&^(GTIDs|Channels|Privileges) != 0 {
+	if parts&^(GTIDs|Channels|Options|Privileges) != 0 {
 		if s, err = readVariables(ctx, c, parts&Settings != 0); err != nil {
 			return s, fmt.Errorf("ask the server for its state: %w", err)
 		}
@@ -183,6 +186,8 @@ func grantFor(p Part, maria bool) string {
 	switch {
 	case p == Accounts || p == Password:
 		return "SELECT ON mysql.user"
+	case p == Options:
+		return "SELECT ON " + ApplierOptions + " and " + ConnectionOptions
 	case p == Group:
 		return "SELECT ON " + groupMembers
 	case p == Tables:

@@ -137,6 +137,8 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 		return row("executed", s.Executed)
 	case begins("SELECT @@GLOBAL.server_id AS id, @@GLOBAL.gtid_slave_pos") && maria:
 		return row("id applied executed last", s.Variables["server_id"], s.Applied, s.Executed, s.Last)
+	case begins("SELECT * FROM performance_schema.replication_applier_configuration") && !maria:
+		return row("GTID_ONLY", "0")
 	case sql == "SHOW REPLICA STATUS" && !maria && !version.Older(s.Variables["version"], "8.0"):
 		return s.channels(strings.NewReplacer())
 	case sql == "SHOW ALL SLAVES STATUS" && maria, sql == "SHOW SLAVE STATUS" && version.Older(s.Variables["version"], "8.4"):
