@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/formats"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 	"kingbus/internal/switchover"
@@ -101,4 +102,8 @@ func TestReplicaWithoutSource(t *testing.T) {
 			t.Error("the answer waits for the source")
 		}
 	})
+}
+
+func (*idleStream) FindGTID(context.Context, gtid.GTID) (stream.Place, error) {
+	return stream.Place{}, stream.ErrNotYet
 }

@@ -418,3 +418,7 @@ func shown(on bool, yes, no string) string {
 	}
 	return no
 }
+
+func (*fakeCluster) FindGTID(context.Context, gtid.GTID) (stream.Place, error) {
+	return stream.Place{}, stream.ErrNotYet
+}

@@ -129,7 +129,7 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return m.Store.attach(ctx, m.dial, s, allowed, m.replication, m.stream.Status)
+	return m.Store.attach(ctx, m.dial, s, allowed, m.replication, m.stream)
 }
 
 // replica returns the managed server with the given name. It returns an error for the source in the

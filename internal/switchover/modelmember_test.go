@@ -420,3 +420,7 @@ func (m *member) commit(revision uint64, values map[string]json.RawMessage) erro
 	m.applyLocked()
 	return nil
 }
+
+func (*member) FindGTID(context.Context, gtid.GTID) (stream.Place, error) {
+	return stream.Place{}, stream.ErrNotYet
+}

@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
 )
@@ -22,6 +23,7 @@ type Stream interface {
 	Lead(ctx context.Context) (context.Context, error)
 	Status() stream.Status
 	Changed() <-chan struct{}
+	FindGTID(ctx context.Context, g gtid.GTID) (stream.Place, error)
 }
 
 // Config has what a Runner needs.

@@ -16,7 +16,6 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
-	"kingbus/internal/stream"
 )
 
 // check finds the present source among the managed servers, and checks the server that will
@@ -414,7 +413,7 @@ func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error
 }
 
 func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl.Server) error {
-	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.manager().replication, r.cfg.Stream.Status)
+	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.manager().replication, r.cfg.Stream)
 	if err != nil {
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
 			"`kingbus server rejoin %s` tries again", source.Name, err, input.Shell(old.Name))
@@ -441,8 +440,9 @@ func (s *Store) attach(
 	server mysqlctl.Server,
 	allowed func(context.Context) error,
 	how func(context.Context, string) (mysqlctl.Replication, error),
-	now func() stream.Status,
+	binlog Stream,
 ) error {
+	now := binlog.Status
 	return s.change(ctx, dial, server, func(c mysqlctl.Conn) error {
 		source := func() string { return mysqlctl.UUIDOf(now().Source) }
 		st, err := c.Shut(ctx, notSource(allowed, source)) // from here on, no client may write to the server
@@ -481,6 +481,9 @@ func (s *Store) attach(
 				"data of another server to it, and then run `kingbus server rejoin %s` again. "+
 				"docs/errant-transactions.md has the script",
 				lost.Line(), input.Shell(server.Name))
+		}
+		if err := checkDomains(ctx, binlog, mysqlctl.ResumeAt(st, mysqlctl.Replication{Stored: stored})); err != nil {
+			return err
 		}
 		if err := c.Attach(ctx, server.Name, allowed, how); err != nil {
 			return err

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
@@ -70,7 +71,8 @@ func TestMariaRebuildFromRebuilt(t *testing.T) {
 			old, next := x.source, x.servers[1]
 			const busy = "SET gtid_domain_id = 11; INSERT INTO d.t VALUES (11); SET gtid_domain_id = 0; " +
 				"INSERT INTO d.t VALUES (0)"
-			rig.Execute(t, old, "SET gtid_domain_id = 1; INSERT INTO d.t VALUES (1);"+busy)
+			rig.Execute(t, old, "SET gtid_domain_id = 1, server_id = 77; INSERT INTO d.t VALUES (1); "+
+				"SET server_id = @@GLOBAL.server_id;"+busy)
 			x.awaitMaria(next)
 			rig.RebuildMaria(t, old, next)
 			x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
@@ -78,6 +80,18 @@ func TestMariaRebuildFromRebuilt(t *testing.T) {
 			x.source = next
 			rig.Execute(t, next, busy)
 			rig.RebuildMaria(t, next, old)
+			whole, err := old.QueryValue(t.Context(), "SELECT @@gtid_slave_pos")
+			if err != nil {
+				t.Fatal(err)
+			}
+			rig.Execute(t, old, "SET GLOBAL gtid_slave_pos = REPLACE(@@gtid_slave_pos, ',1-77-1', '')") // as in the dump
+			rig.Execute(t, next, "SET gtid_domain_id = 2; CREATE TABLE d.later (a INT); SET gtid_domain_id = 0")
+			fix := "STOP SLAVE; SET GLOBAL gtid_slave_pos = '" + whole + "'"
+			out, err := x.c.AwaitLeader().Run("server", "rejoin", old.Name)
+			if err == nil || !strings.Contains(fmt.Sprint(out, err), fix) {
+				t.Fatalf("without the idle domain: %v\n%s", err, out)
+			}
+			rig.Execute(t, old, fix)
 			if out, err := x.c.AwaitLeader().Run("server", "rejoin", old.Name); err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
