@@ -84,6 +84,8 @@ func (c Conn) Reopen(ctx context.Context, src Source, allowed func(context.Conte
 	v, err := c.row(ctx, fmt.Sprintf(`SELECT @@GLOBAL.server_uuid AS uuid, @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.offline_mode AS offline, (SELECT COUNT(*) FROM performance_schema.variables_info
 			WHERE %[1]s AND variable_source = 'DYNAMIC' AND set_user <> SUBSTRING_INDEX(USER(), '@', 1)) AS decided,
+		IF(@@GLOBAL.read_only, (SELECT variable_value FROM performance_schema.global_status
+			WHERE variable_name = 'super_read_only_disk_full'), '') AS monitor,
 		(SELECT COUNT(*) FROM performance_schema.persisted_variables
 			WHERE %[1]s AND variable_value = 'ON') AS persisted`, readOnlySettings))
 	if err != nil || !strings.EqualFold(v["uuid"], src.UUID) {
@@ -93,7 +95,8 @@ func (c Conn) Reopen(ctx context.Context, src Source, allowed func(context.Conte
 	if err != nil || group["Value"] != "" {
 		return false, err // Group Replication decides this
 	}
-	closed, decided := v["read_only"] == "1", v["decided"] != "0"
+	// The Health Monitor of MySQL 26.10 makes a server read-only if its disk is nearly full.
+	closed, decided := v["read_only"] == "1", v["decided"] != "0" || v["monitor"] == "ON"
 	writable, err := c.tendChain(ctx, src, closed && decided, allowed)
 	if err != nil {
 		return false, err
