@@ -43,15 +43,16 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 	if err := c.SemiSyncOff(ctx, allowed); err != nil {
 		return err
 	}
-	if err := c.exec(ctx, "STOP REPLICA"); err != nil {
+	err := c.exec(ctx, "STOP REPLICA", "SET GLOBAL clone_valid_donor_list = "+instance.Literal(donor.Address()))
+	if err != nil {
 		return err
 	}
 	if err := c.refuseWrites(ctx); err != nil {
 		return errors.Join(err, c.turnOff(ctx, "transaction_read_only"))
 	}
-	return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = "+instance.Literal(donor.Address()),
-		"SET GLOBAL super_read_only = OFF", fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s REQUIRE SSL",
-			instance.Literal(donor.User), instance.Literal(donor.Host), donor.Port, instance.Literal(donor.Password)))
+	return c.exec(ctx, "SET GLOBAL super_read_only = OFF",
+		fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s REQUIRE SSL", instance.Literal(donor.User),
+			instance.Literal(donor.Host), donor.Port, instance.Literal(donor.Password)))
 }
 
 // refuseWrites gives all sessions of applications read-only transactions, and ends those that began

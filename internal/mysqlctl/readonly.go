@@ -237,9 +237,13 @@ func (c Conn) turnOn(ctx context.Context, variable string) error {
 // turnOff turns a variable off if kingbus has turned it on since the start of the server, perhaps in an
 // interrupted attempt. The decision of an operator has another user in variables_info, and stays.
 func (c Conn) turnOff(ctx context.Context, variable string) error {
+	evidence := variable
+	if variable == "transaction_read_only" { // the SET SESSION of each login changes its set_user
+		evidence = "clone_valid_donor_list" // only CloneFrom turns it on, and sets this first
+	}
 	return c.setUnlessRefused(ctx, variable, "(SELECT IF(variable_source = 'DYNAMIC' AND "+
 		"set_user = SUBSTRING_INDEX(USER(), '@', 1), 'OFF', 'OFF for an operator') "+
-		"FROM performance_schema.variables_info WHERE variable_name = '"+variable+"')")
+		"FROM performance_schema.variables_info WHERE variable_name = '"+evidence+"')")
 }
 
 // setUnlessRefused sets a variable to an expression, which has an invalid value if nothing may change.

@@ -33,6 +33,9 @@ func TestOperatorsVariables(t *testing.T) {
 		}
 	}
 	must(t, inst, "SET GLOBAL offline_mode = OFF, GLOBAL transaction_read_only = OFF")
+	must(t, inst, "SET SESSION TRANSACTION READ WRITE; SET GLOBAL read_only = OFF; "+
+		"INSTALL PLUGIN clone SONAME 'mysql_clone.so'")
+	on(t, s, func(c Conn) error { return c.exec(ctx, "SET GLOBAL clone_valid_donor_list = '127.0.0.1:1'") })
 	on(t, s, shut)
 	if got := value(t, inst, all); got != "100" {
 		t.Errorf("kingbus has left its own variables at %s", got)
