@@ -17,7 +17,8 @@ func TestSourceWithChannels(t *testing.T) {
 		must(t, inst, "DO asynchronous_connection_failover_add_source('old', '127.0.0.1', 1, '', 50)")
 		sourceWithChannels(t, inst, s,
 			"CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %[2]d FOR CHANNEL '%[1]s'")
-		const list = "SELECT COUNT(*) FROM mysql.replication_asynchronous_connection_failover WHERE channel_name = 'old'"
+		const list = "SELECT COUNT(*) FROM mysql.replication_asynchronous_connection_failover " +
+			"WHERE channel_name = 'old'"
 		if value(t, inst, list) != "1" {
 			t.Error("the named channel has lost its sources")
 		}

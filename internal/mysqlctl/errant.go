@@ -94,7 +94,8 @@ func changesNothing(file []byte) (emptied []string, err error) {
 			if m := emptiedTable.FindSubmatch(q.Text); m != nil {
 				emptied = append(emptied, string(m[1]))
 			} else if !noChange.Match(q.Text) {
-				return nil, fmt.Errorf("they contain %s; `kingbus server surplus` saves them", describeStatement(q.Text))
+				return nil, fmt.Errorf("they contain %s; `kingbus server surplus` saves them",
+					describeStatement(q.Text))
 			}
 		default:
 			return nil, fmt.Errorf("they contain an event of the type %s", h.Type)

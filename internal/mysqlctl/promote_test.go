@@ -49,7 +49,8 @@ func TestReopenReplicaOfKingbus(t *testing.T) {
 			opened := false
 			if err == nil {
 				forget := func(context.Context, Chain) error { return nil }
-				opened, err = c.Reopen(t.Context(), Source{UUID: uuid, Nodes: []Node{{host, 1}}, Remember: forget}, always)
+				src := Source{UUID: uuid, Nodes: []Node{{host, 1}}, Remember: forget}
+				opened, err = c.Reopen(t.Context(), src, always)
 			}
 			if opened != want {
 				t.Errorf("with a node at %s, the source was made writable: %v", host, opened)

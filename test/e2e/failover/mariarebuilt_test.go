@@ -84,7 +84,7 @@ func TestMariaRebuildFromRebuilt(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			rig.Execute(t, old, "SET GLOBAL gtid_slave_pos = REPLACE(@@gtid_slave_pos, ',1-77-1', '')") // as in the dump
+			rig.Execute(t, old, "SET GLOBAL gtid_slave_pos = REPLACE(@@gtid_slave_pos, ',1-77-1', '')")
 			rig.Execute(t, next, "SET gtid_domain_id = 2; CREATE TABLE d.later (a INT); SET gtid_domain_id = 0")
 			fix := "STOP SLAVE; SET GLOBAL gtid_slave_pos = '" + whole + "'"
 			out, err := x.c.AwaitLeader().Run("server", "rejoin", old.Name)
