@@ -8,8 +8,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -233,6 +235,16 @@ func (r *preparation) apply(ctx context.Context) error {
 	if err := r.saveAccountPassword(); err != nil {
 		return err
 	}
+	// A step undoes its half-done work after the first signal. The reader of the output may have ended by then.
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop)
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
+		var cancel context.CancelFunc
+		ctx, cancel = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer cancel()
+	}
+	signal.Ignore(syscall.SIGPIPE)
 	err := r.plan.Apply(ctx, r)
 	if err != nil && !errors.Is(err, errGTIDsUnconfirmed) {
 		err = fmt.Errorf("%w. The same command continues from here", err)

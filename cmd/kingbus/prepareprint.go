@@ -50,7 +50,7 @@ func planSQL(plan *prepare.Plan) string {
 			fmt.Fprintf(&b, "-- on a node: %s\n", printable(command))
 		}
 	}
-	for _, line := range leftLines(plan) {
+	for _, line := range append(leftLines(plan), configLines(plan)...) {
 		b.WriteString(strings.TrimSpace("-- "+line) + "\n")
 	}
 	return strings.TrimSuffix(b.String(), "\n")
@@ -66,7 +66,22 @@ func preparedText(plan *prepare.Plan) string {
 		result = "The servers were prepared already."
 	}
 	lines := append([]string{result + " The source is " + printable(plan.Source) + "."}, leftLines(plan)...)
-	return strings.Join(lines, "\n")
+	return strings.TrimSpace(strings.Join(append(configLines(plan), lines...), "\n"))
+}
+
+// configLines shows the settings that were made with SQL, between empty lines.
+func configLines(plan *prepare.Plan) []string {
+	if len(plan.Config) == 0 {
+		return nil
+	}
+	lines := []string{"", "These settings were made with SQL. If a tool manages my.cnf, add them there:"}
+	for _, config := range plan.Config {
+		lines = append(lines, "  # "+printable(config.Server), "  [mysqld]")
+		for _, line := range config.Lines {
+			lines = append(lines, "  "+printable(line))
+		}
+	}
+	return append(lines, "")
 }
 
 // leftLines describes what operators have to do: for each server its lacks, and then all lines for
@@ -81,6 +96,9 @@ func leftLines(plan *prepare.Plan) (lines []string) {
 		lines = append(lines, "  - "+printable(l.Text))
 		for _, statement := range l.SQL {
 			lines = append(lines, "      "+printable(statement)+";")
+		}
+		if l.Command != "" {
+			lines = append(lines, "      "+printable(l.Command))
 		}
 		if l.Next != "" {
 			lines = append(lines, "      "+printable(l.Next))

@@ -195,6 +195,7 @@ func known() []failure {
 		{CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},
 		{CodeSurplus, switchover.ErrNeedsCopy, "rebuild the server as the error says"},
 		{CodeConflict, mysqlctl.ErrNotReceiving, "fix the cause, and run `kingbus server rejoin` again"},
+		{CodeConflict, mysqlctl.ErrNotMoved, "fix the cause, and run the command again"},
 		{CodeSurplus, switchover.ErrSurplus, ""},
 		{CodeSurplus, mysqlctl.ErrCopying, ""},
 		{

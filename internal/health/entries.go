@@ -210,6 +210,16 @@ var entries = []Entry{{
 		"error.",
 	"Remove the setting, and compare the tables. Or accept the finding.",
 }, {
+	GTIDHoles,
+	"kingbus does not move, promote or copy the replica.",
+	"It has data without their GTIDs, often from a dump with `--set-gtid-purged=OFF`.",
+	"Run the printed `SET GLOBAL gtid_purged` if it has these data. Otherwise, copy the data to it again.",
+}, {
+	UnprovenGTIDs,
+	"kingbus does not move, promote or copy the replica yet.",
+	"It replicates by position, and nothing shows that its missing GTIDs come after that position.",
+	"Let it catch up. `kingbus server prepare` then moves it, or prints the missing GTIDs.",
+}, {
 	"errant_transactions",
 	"The server is neither promoted nor copied.",
 	"It has changes of data that kingbus never got.",

@@ -19,6 +19,8 @@ type Case struct {
 	Source *instance.State
 	// Recipient is the server that would get a copy of this one, or nil.
 	Recipient *instance.State
+	// Mark is the end of the binlog from which it replicates, read before its state. It may be zero.
+	Mark Mark
 	// Twin names another replica with the same server_id, or is "".
 	Twin string
 	// Managing means that the account is that of kingbus, so its privileges count.

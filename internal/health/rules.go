@@ -84,6 +84,8 @@ var rules = []rule{
 	{"replication_filter", 0, promotion | BlocksCopy, instance.Channels, replicationFilter, ""},
 	{"replication_delay", 0, promotion | BlocksCopy, instance.Channels, replicationDelay, ""},
 	{"skips_errors", 0, Avoid | Doubt, settings, skipsErrors, ""},
+	{GTIDHoles, 0, promotion | BlocksCopy, instance.GTIDs | instance.Channels, position(GTIDHoles), ""},
+	{UnprovenGTIDs, 0, promotion | BlocksCopy, instance.GTIDs | instance.Channels, position(UnprovenGTIDs), ""},
 	{"errant_transactions", 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
 	{"memory_tables", 0, Avoid, instance.GTIDs, memoryTables, ""},
 	{"replication", 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},

@@ -54,6 +54,14 @@ func set(variables string) func(*site) { return func(s *site) { s.it.Set(variabl
 
 func column(name, value string) func(*site) { return func(s *site) { s.it.Channels[0][name] = value } }
 
+// byPosition gives a replica without auto-position some of the nine transactions of its source.
+func byPosition(has string) func(*site) {
+	return func(s *site) {
+		s.Stored, _ = gtid.ParseSet(uuid + ":1-9")
+		s.it.Executed, s.it.Channels[0]["Retrieved_Gtid_Set"], s.it.Channels[0]["Auto_Position"] = has, has, "0"
+	}
+}
+
 func refuse(statement string, code uint16) func(*site) {
 	return func(s *site) { s.it.Refuse = map[string]error{statement: wire.Errorf(code, "no")} }
 }
@@ -144,6 +152,8 @@ var ofReplica = []outcome{
 	{"replication_filter", column("Replicate_Do_DB", "shop"), never, never + " rebuild"}, // the copy lacked rows
 	{"replication_delay", column("SQL_Delay", "60"), never, never + " rebuild"},          // the copy was old
 	{"skips_errors", set("replica_skip_errors=1062"), "-", ""},
+	{GTIDHoles, byPosition(uuid + ":5-9"), "-", never + " rebuild"}, // it applied transactions twice
+	{UnprovenGTIDs, byPosition(""), "-", never + " rebuild"},
 	{"errant_transactions", func(s *site) { s.Harm = errors.New("rows") }, never + " rebuild", ""},
 	{"memory_tables", func(s *site) { s.Emptied = []string{"d.m"} }, "-", ""},
 	{"replication", column("Replica_SQL_Running", "No"), never, ""},

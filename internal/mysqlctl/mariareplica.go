@@ -96,7 +96,7 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	if former && v["events"] == "1" {
 		statements = append(statements, pauseScheduler)
 	}
-	err = c.exec(ctx, append(statements, mariaFollow(from), startMariaReplica)...)
+	err = c.exec(ctx, append(statements, mariaFollow(from)+from.tls, startMariaReplica)...)
 	if err != nil || v["sessions"] != "ON" {
 		return err
 	}

@@ -78,8 +78,7 @@ func (c Conn) AwaitReceiver(ctx context.Context) error {
 			return err
 		}
 		state, late := replica["Replica_IO_Running"], time.Now().After(end)
-		// After the login, a node may still refuse the dump. It may also have to wait for the archive.
-		if state == "Yes" && (replica["Source_Log_File"] != "" || late) {
+		if receives(replica, late) {
 			return nil
 		}
 		if state == "No" || late {
@@ -93,17 +92,31 @@ func (c Conn) AwaitReceiver(ctx context.Context) error {
 	}
 }
 
+// receives reports whether a new channel gets the binlog. After the login, a node may still refuse the dump. It
+// may also have to wait for the archive.
+func receives(replica map[string]string, late bool) bool {
+	return replica["Replica_IO_Running"] == "Yes" && (replica["Source_Log_File"] != "" || late)
+}
+
 // notReceiving returns ErrNotReceiving with the cause in a row of SHOW REPLICA STATUS.
 func notReceiving(replica map[string]string) error {
-	const advice = "If it cannot reach kingbus at that address, set --mysql-advertise on the nodes"
+	return fmt.Errorf("%w%s", ErrNotReceiving, whyNotReceiving(replica))
+}
+
+// whyNotReceiving returns the end of a sentence about a channel that gets no binlog.
+func whyNotReceiving(replica map[string]string) string {
+	advice := "If it cannot reach kingbus at that address, set --mysql-advertise on the nodes"
+	if replica["Last_IO_Errno"] == erTLS {
+		advice = "Check that the TLS options of its channel, such as SOURCE_SSL_CA, fit the nodes"
+	}
 	address, cause := net.JoinHostPort(replica["Source_Host"], replica["Source_Port"]), replica["Last_IO_Error"]
 	switch {
 	case cause == "" && replica["Replica_IO_Running"] == "Connecting":
-		return fmt.Errorf("%w from %s: the address does not respond. %s", ErrNotReceiving, address, advice)
+		return fmt.Sprintf(" from %s: the address does not respond. %s", address, advice)
 	case cause == "":
-		return fmt.Errorf("%w: its replication was stopped", ErrNotReceiving)
+		return ": its replication was stopped"
 	case failedLogin.MatchString(cause):
-		return fmt.Errorf("%w from %s: %s. %s", ErrNotReceiving, address, strings.TrimSuffix(cause, "."), advice)
+		return fmt.Sprintf(" from %s: %s. %s", address, strings.TrimSuffix(cause, "."), advice)
 	}
-	return fmt.Errorf("%w from %s: %s", ErrNotReceiving, address, cause)
+	return fmt.Sprintf(" from %s: %s", address, cause)
 }

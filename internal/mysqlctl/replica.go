@@ -116,13 +116,8 @@ func (c Conn) forgetSources(ctx context.Context, nodes []Node, shared bool) erro
 
 // followStatements returns the statements that tell a server how it can replicate from kingbus.
 func followStatements(from Replication) []string {
-	first := from.Nodes[0]
-	statements := []string{fmt.Sprintf(
-		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = %s, SOURCE_PORT = %d, SOURCE_USER = %s, SOURCE_PASSWORD = %s, "+
-			"SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1, "+
-			"SOURCE_CONNECTION_AUTO_FAILOVER = 1", instance.Literal(first.Host), first.Port, instance.Literal(from.User),
-		instance.Literal(from.Password))}
-	statements[0] = strings.Join(append(statements, from.Options...), ", ") + defaultChannel
+	change := []string{changeSource(from) + from.tls, "SOURCE_CONNECTION_AUTO_FAILOVER = 1"}
+	statements := []string{strings.Join(append(change, from.Options...), ", ") + defaultChannel}
 	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
 	for i, n := range from.Nodes {
 		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
@@ -135,6 +130,15 @@ func followStatements(from Replication) []string {
 		statements = append(statements, fmt.Sprintf(add, instance.Literal(n.Host), n.Port, weight))
 	}
 	return statements
+}
+
+// changeSource returns the beginning of the statement that names the first node.
+func changeSource(from Replication) string {
+	first := from.Nodes[0]
+	return fmt.Sprintf("CHANGE REPLICATION SOURCE TO SOURCE_HOST = %s, SOURCE_PORT = %d, SOURCE_USER = %s, "+
+		"SOURCE_PASSWORD = %s, SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, "+
+		"SOURCE_RETRY_COUNT = 1", instance.Literal(first.Host), first.Port, instance.Literal(from.User),
+		instance.Literal(from.Password))
 }
 
 // Replication describes how a MySQL server can replicate from kingbus.
@@ -152,6 +156,8 @@ type Replication struct {
 	// stay reports whether the server stays with the first node while that answers. Otherwise, it moves to
 	// the second one.
 	stay bool
+	// tls has the TLS options that replace those of the channel, each after a comma: see Try.
+	tls string
 }
 
 // Nearest returns the same for a server that stays with this node.

@@ -34,6 +34,8 @@ type account struct {
 	global, table string
 	// where says where its password comes from.
 	where string
+	// expiry ends its CREATE USER.
+	expiry string
 }
 
 // accountsOf returns the accounts that a server needs. events means that the source has scheduled
@@ -113,15 +115,35 @@ func checkSeesAll(s *server) error {
 // lookAtAccounts sets s.accounts.
 func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 	for _, a := range p.accountsOf(s, p.source().events) {
-		exists := false
+		exists, expires := false, false
 		err := p.on(ctx, s, func(c mysqlctl.Conn) error {
 			row, err := instance.Row(ctx, c, "SELECT 1 FROM mysql.user WHERE user = "+instance.Literal(a.User))
-			exists = row != nil
+			if exists = row != nil; exists {
+				expires, err = mayExpire(ctx, c, s, a.User)
+			}
 			return err
 		})
 		name := instance.QuoteAccount(a.User + "@%")
-		if err == nil && exists {
+		if s.Has("default_password_lifetime") {
+			a.expiry = neverExpires
+		}
+		if expires {
+			s.accounts = append(s.accounts, "ALTER USER IF EXISTS "+name+neverExpires)
+		}
+		switch {
+		case err != nil:
+		case exists:
 			name, a, err = p.missingOf(ctx, s, a)
+		case s == p.source() || !p.followsOnly(s):
+			err = p.checkPolicy(s, a)
+		}
+		if wire.IsCode(err, errExpired, errMustChange) {
+			if expires {
+				p.warn("the password of %s has expired at %s. Run this command again afterwards, to check its "+
+					"privileges", a.User, s.Name)
+				continue
+			}
+			err = fmt.Errorf("%w. Set the password of %s again with ALTER USER, after SET sql_log_bin = 0", err, a.User)
 		}
 		if err != nil {
 			return err
@@ -165,7 +187,7 @@ func (a account) statements(name string, tls bool) []string {
 	if tls {
 		create += " REQUIRE SSL"
 	}
-	statements := []string{create}
+	statements := []string{create + a.expiry}
 	if a.global != "" {
 		statements = append(statements, "GRANT "+a.global+" ON *.* TO "+name)
 	}
@@ -185,7 +207,7 @@ func (s *server) as(l Login) mysqlctl.Server {
 // planAccounts creates the accounts. Replicas get them outside of their binlog, so that no step
 // waits for replication. The binlog of the source has them for all other replicas.
 func (p *Plan) planAccounts() {
-	const what = "create the accounts of kingbus"
+	const what = "create the accounts of kingbus, or complete them"
 	src := p.source()
 	// A commit would hang, or be an errant transaction.
 	logged := (!src.SemiSync || src.clients > 0) && src.Channel == nil

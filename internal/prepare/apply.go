@@ -18,7 +18,7 @@ import (
 type Operator interface {
 	// Begin is called before each step, with its index. An error ends Apply.
 	Begin(index int) error
-	// Note says why a step takes long.
+	// Note says why a step takes long. After an interrupt, another goroutine may call it.
 	Note(text string)
 	// ConfirmGTIDs returns nil if the applications run no statement that GTIDs forbid.
 	ConfirmGTIDs(ctx context.Context) error
@@ -106,6 +106,12 @@ func (p *Plan) explain(statement string, err error) error {
 	switch {
 	case shown != statement && wire.IsCode(err, wire.ErParse): // its text quotes the statement
 		return fmt.Errorf("%s: the server does not understand this statement", shown)
+	case wire.IsCode(err, errWeakPassword):
+		l := p.opts.Account
+		if strings.Contains(shown, instance.Literal(p.opts.Reads.User)+"@") {
+			l = p.opts.Reads
+		}
+		return fmt.Errorf("%s: %w. %s", shown, err, p.passwordAdvice(l))
 	case wire.IsCode(err, errPluginInstall, wire.ErServerShutdown):
 		return fmt.Errorf("%s: %w. The server may be restarting: wait until it runs, and repeat the command. "+
 			"If the error remains, see the server's error log", shown, err)
@@ -117,7 +123,10 @@ func (p *Plan) explain(statement string, err error) error {
 func (p *Plan) undo(ctx context.Context, s *server, statement string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
-	return p.exec(ctx, s, statement)
+	if err := p.exec(ctx, s, statement); err != nil {
+		return fmt.Errorf("run %s on %s, because this command could not: %w", statement, s.Name, err)
+	}
+	return nil
 }
 
 // busyError is an error of a check that time will remove.
@@ -132,23 +141,29 @@ func (e finalError) Unwrap() error { return e.error }
 
 // The times of await.
 const (
-	patience   = 2 * time.Minute
-	firstNote  = 3 * time.Second
-	noteEvery  = 15 * time.Second
-	leastPause = 20 * time.Millisecond
-	mostPause  = time.Second
+	patience      = 2 * time.Minute
+	shortPatience = 15 * time.Second // while a replica is stopped
+	firstNote     = 3 * time.Second
+	noteEvery     = 15 * time.Second
+	leastPause    = 20 * time.Millisecond
+	mostPause     = time.Second
 )
 
 // await calls check until it returns nil. It gives up at a finalError, and if check has returned no
 // busyError for the time of patience.
 func await(ctx context.Context, op Operator, check func(context.Context) error) error {
+	return awaitFor(ctx, op, patience, check)
+}
+
+// awaitFor is await with another patience.
+func awaitFor(ctx context.Context, op Operator, limit time.Duration, check func(context.Context) error) error {
 	busy, note := time.Now(), time.Now().Add(firstNote)
 	for pause := leastPause; ; pause = min(2*pause, mostPause) {
 		err := check(ctx)
 		if errors.As(err, new(busyError)) {
 			busy = time.Now()
 		}
-		if err == nil || errors.As(err, new(finalError)) || time.Since(busy) > patience {
+		if err == nil || errors.As(err, new(finalError)) || time.Since(busy) > limit {
 			return err
 		}
 		if time.Now().After(note) {

@@ -67,7 +67,7 @@ func (p *Plan) planCopy(s *server) {
 		return p.copy(ctx, op, s, copying)
 	})
 	p.planAdd(s)
-	p.planRejoin(s, nil)
+	p.planRejoin(s)
 }
 
 func stillEmpty(ctx context.Context, c mysqlctl.Conn) error {

@@ -104,7 +104,7 @@ func (p *Plan) catchUp(ctx context.Context, op Operator) error {
 func (p *Plan) planAdd(s *server) {
 	// failover=follow needs GTIDs. An older replica gets the account only by replication.
 	older := s.Followable() && s.On("gtid_mode") && (s == p.source() || s.Replicating || len(s.accounts) == 0)
-	if s.managed || !s.Manageable() && !older {
+	if s.managed || !s.Manageable() && !older || s != p.source() && p.inherits(s) {
 		return
 	}
 	what := "manage " + s.Name
@@ -131,24 +131,18 @@ func (p *Plan) planAdd(s *server) {
 	})
 }
 
-// fits reports whether a server could be a replica of kingbus that can take over.
+// fits reports whether a server could be a replica of kingbus.
 func (p *Plan) fits(s *server) bool {
 	lacks := p.lacksOf(s)
 	return p.controls(s) && (s.MariaDB() || s.Persists() && (p.changesGTIDs() || !lacks.Contains("gtid_mode"))) &&
-		!lacks.Contains(
-			health.OtherVersion, "other_flavour",
-			"performance_schema",
-			"other_channel",
-			"replication_filter",
-			"replication_delay",
-		)
+		!lacks.Contains(health.OtherVersion, "other_flavour", "performance_schema", "other_channel")
 }
 
 // attaches reports whether the plan makes a server with data a replica of kingbus.
 func (p *Plan) attaches(s *server) bool {
 	src := p.source()
 	switch {
-	case s.empty || !p.fits(s) || s.Channel["Last_SQL_Error"] != "":
+	case s.empty || !p.fits(s) || s.Channel["Last_SQL_Error"] != "" || p.whyStays(s) != "":
 		return false
 	case s.Channel == nil: // a copy of the source that no application writes to
 		executed := src.Executed
@@ -167,43 +161,12 @@ func (p *Plan) planAttach(s *server) {
 			s.Variables["super_read_only"] == "OFF" {
 			p.addSQL(s, "make it read-only again after an interrupted step", instance.RefuseWrites)
 		}
-		if p.upstream(s) != nil && !p.followsOnly(s) {
-			p.warn("%s goes on replicating from %s. %s moves it to kingbus", s.Name, p.upstream(s).Name,
-				"`"+command("server", "rejoin", s.Name)+"`")
-		}
 		return
 	}
-	if p.upstream(s) == nil {
-		p.planRejoin(s, nil)
-		return
-	}
-	if p.source().SemiSync {
+	if p.upstream(s) != nil && p.source().SemiSync {
 		p.planAcknowledging()
 	}
-	p.planRejoin(s, []string{"STOP REPLICA"}) // kingbus refuses a server that is ahead of it
-}
-
-// planRejoin makes a managed server a replica of kingbus. stop ends its present replication, and
-// may be nil.
-func (p *Plan) planRejoin(s *server, stop []string) {
-	p.addAt(s, "make it a read-only replica of kingbus", stop, func(ctx context.Context, op Operator) error {
-		err := await(ctx, op, func(ctx context.Context) error { return p.canContinue(ctx, s) })
-		if err != nil {
-			return err
-		}
-		err = p.exec(ctx, s, stop...)
-		if err == nil {
-			err = p.catchUp(ctx, op)
-		}
-		if err == nil {
-			err = await(ctx, op, func(ctx context.Context) error { return p.opts.Cluster.Rejoin(ctx, s.Name) })
-		}
-		if err != nil && stop != nil {
-			err = errors.Join(err, p.undo(ctx, s, "START REPLICA"))
-		}
-		return err
-	})
-	p.Steps[len(p.Steps)-1].Commands = []string{command("server", "rejoin", s.Name)}
+	p.planRejoin(s)
 }
 
 // canContinue returns an error if a server lacks transactions that kingbus cannot send.

@@ -9,6 +9,7 @@
 //   - NewPlan changes nothing, and has all refusals that can be known beforehand.
 //   - There is no stored progress. After an interruption at any statement, a new plan has the rest.
 //   - Commits never wait for a replica that is not there: semi-sync begins when kingbus has caught up.
+//   - A replica that worked before a step works after it, also after an error or the end of the context.
 //   - Only a server without tables gets a copy of the source. No password of an account is changed.
 //   - The administrator's password goes only to the servers. Steps and errors show no password.
 package prepare

@@ -177,6 +177,16 @@ func (p *Plan) takesWrites(s *server) bool {
 
 // confirmGTIDs is the stop at WARN. It can take days, so it checks the replicas again.
 func (p *Plan) confirmGTIDs(ctx context.Context, op Operator) error {
+	err := p.on(ctx, p.source(), func(c mysqlctl.Conn) error {
+		since, err := observed(ctx, c)
+		if err == nil && p.source().Needs(instance.GTIDEnforce) {
+			op.Note(p.Source + " has looked for such statements for " + since.String())
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
 	if err := op.ConfirmGTIDs(ctx); err != nil {
 		return err
 	}
@@ -192,21 +202,6 @@ func (p *Plan) confirmGTIDs(ctx context.Context, op Operator) error {
 		}
 		return p.checkReplication(ctx, view)
 	})
-}
-
-// checkViolations returns an error if the log of a server shows a statement that GTIDs forbid,
-// since enforce_gtid_consistency was last set.
-func checkViolations(ctx context.Context, c mysqlctl.Conn, s *server) error {
-	row, err := instance.Row(ctx, c, `SELECT logged AS logged, data AS data FROM performance_schema.error_log
-		WHERE data LIKE '%violates GTID consistency%' AND logged >= COALESCE((SELECT set_time
-			FROM performance_schema.variables_info WHERE variable_name = 'enforce_gtid_consistency'), 0)
-		ORDER BY logged DESC LIMIT 1`)
-	if row == nil {
-		return err
-	}
-	return fmt.Errorf("GTIDs would refuse a statement that ran at %s: %s Change the application. Then run %s "+
-		"there, which begins the observation again", row["logged"], row["data"],
-		s.Set(instance.GTIDWarn.Variable, instance.GTIDWarn.Value))
 }
 
 // planNoAnonymous waits until a server has no open transaction without a GTID.
@@ -254,6 +249,8 @@ func (p *Plan) hasApplied(ctx context.Context, s *server, set gtid.Set) error {
 			return err
 		case !st.Replicating:
 			return errStopped
+		case st.Channel.Delay() > 0:
+			return busyError("it applies transactions with a delay of " + st.Channel.Delay().String())
 		}
 		return busyError("it has not applied all transactions yet")
 	})

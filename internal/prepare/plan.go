@@ -20,10 +20,13 @@ type Plan struct {
 	Steps    []Step   `json:"steps"`
 	// Left is what the servers still lack after the steps.
 	Left []Left `json:"left"`
+	// Config has the lines for a my.cnf under configuration management.
+	Config []Config `json:"config,omitempty"`
 
 	opts    Options
 	view    View
 	servers []*server // the source comes first
+	pair    *server   // the standby from which the source still replicates, or nil
 	start   string    // where the binlog of a new cluster begins; "" is the default of the nodes
 }
 
@@ -65,11 +68,20 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 	if err := p.checkSource(); err != nil {
 		return nil, err
 	}
+	if err := p.lookAtPair(ctx); err != nil {
+		return nil, err
+	}
 	for _, s := range p.servers {
 		if s.empty && s != p.source() { // it gets the accounts with the data
 			continue
 		}
 		if err := p.lookAtAccounts(ctx, s); err != nil {
+			return nil, err
+		}
+		if err := p.checkObservable(ctx, s); err != nil {
+			return nil, err
+		}
+		if err := p.lookAtReplica(ctx, s); err != nil {
 			return nil, err
 		}
 	}
@@ -99,6 +111,7 @@ func (p *Plan) plan() {
 	for _, s := range p.servers {
 		p.planSettings(s)
 	}
+	p.planPair()
 	p.planAccounts()
 	p.planFollow()
 	if p.changesGTIDs() {
@@ -107,6 +120,7 @@ func (p *Plan) plan() {
 	p.planAdd(src)
 	for _, s := range p.replicas() {
 		if !s.empty {
+			p.warnOfReplica(s)
 			p.planAdd(s)
 			p.planAttach(s)
 		}
@@ -119,6 +133,7 @@ func (p *Plan) plan() {
 	}
 	for _, s := range p.servers {
 		p.planLeft(s)
+		p.planConfig(s)
 	}
 }
 
@@ -143,6 +158,7 @@ func (p *Plan) awaitsKey() bool {
 // lacksOf returns the findings of a server in its role.
 func (p *Plan) lacksOf(s *server) health.Findings {
 	c := health.Case{State: s.State, Name: s.Name, Pinned: p.opts.Pinned, Accepted: p.view.Accepted}
+	c.Mark, c.Standing = s.mark, s.standing
 	for _, other := range p.servers[:slices.Index(p.servers, s)] {
 		c.Source = &p.source().State
 		if other.Variables["server_id"] == s.Variables["server_id"] {
@@ -168,13 +184,15 @@ func (p *Plan) phaseOf(s *server, l health.Finding) phase {
 	var when phase
 	possible := !p.followsOnly(s) && !l.Unknown
 	switch l.ID {
-	case health.SemiSyncPlugin, "sync_binlog", "innodb_flush_log_at_trx_commit", "binlog_error_action":
+	case "sync_binlog", "innodb_flush_log_at_trx_commit", "binlog_error_action":
+		when, possible = withSettings, possible && !p.opts.NoSemiSync && (s == p.source() || s.peculiarity() == "")
+	case health.SemiSyncPlugin:
 		when, possible = withSettings, possible && (!p.opts.NoSemiSync || s != p.source() && p.source().SemiSync)
 	case "server_id", "semi_sync_at_replica":
 		when = withSettings
 	case "gtid_mode":
 		when, possible = withGTIDs, p.changesGTIDs()
-	case "replication":
+	case "replication", health.UnprovenGTIDs:
 		when, possible = withAttach, p.attaches(s) || p.copies(s)
 	case health.SemiSyncOff, health.SemiSyncCount, "rpl_semi_sync_source_timeout", "rpl_semi_sync_source_wait_no_replica",
 		"rpl_semi_sync_source_wait_point":
@@ -196,10 +214,11 @@ func (p *Plan) phaseOf(s *server, l health.Finding) phase {
 func (p *Plan) planSettings(s *server) {
 	for _, l := range p.lacksOf(s) {
 		if p.phaseOf(s, l) == withSettings {
-			p.addSQL(s, "fix: "+l.Text, l.SQL...)
+			p.planFix(s, l)
 		}
 	}
 	if !p.followsOnly(s) && !s.MariaDB() && !s.clone && !p.opts.NoClone {
+		p.planUnlist(s, "clone")
 		p.addSQL(s, "install the CLONE plugin, which copies and rebuilds servers",
 			s.Writing("INSTALL PLUGIN clone SONAME 'mysql_clone.so'")...)
 	}
@@ -214,6 +233,8 @@ func (p *Plan) planLeft(s *server) {
 			continue
 		case p.phaseOf(s, l) != byOperator:
 			l.Text, l.SQL, l.Next = "it loses "+strings.Join(l.Config, " and ")+" when it restarts", nil, ""
+		case (l.ID == "replication_delay" || l.ID == "replication_filter") && s.peculiarity() != "" && p.hasCandidate():
+			continue // warnOfReplica has named it
 		case !l.Has(health.Lacking):
 			p.warn("%s: %s", s.Name, l.Line())
 			continue

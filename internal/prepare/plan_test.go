@@ -83,7 +83,19 @@ func TestPlan(t *testing.T) {
 		"--no-clone":               {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
 		"another patch of 8.0":     {func(p *Plan) { empty(p); older(p) }, nil, copies},
 		"a server with other data": {func(p *Plan) { p.servers[1].Channel = nil }, nil, "db2"},
-		"a delayed replica":        {func(p *Plan) { p.servers[1].Channel["SQL_Delay"] = "60" }, nil, moves},
+		"a delayed replica": {
+			func(p *Plan) { p.servers[1].Channel["SQL_Delay"] = "60" }, []string{moves, "keeps its delay"}, "DELAY = 0",
+		},
+		"a delayed replica that was stopped": {func(p *Plan) {
+			s := p.servers[1]
+			s.Channel["SQL_Delay"], s.Channel["Source_User"], s.Replicating = "60", "repl", false
+		}, []string{"a move would start it"}, moves},
+		"a replica of a filtered replica": {func(p *Plan) {
+			db3 := pair().servers[1]
+			db3.Name, db3.managed, db3.Channel["Source_UUID"] = "db3", false, db3.State.UUID
+			db3.Channel["Source_Host"] = "db2"
+			p.servers[1].Channel["Replicate_Do_DB"], p.servers = "shop", append(p.servers, db3)
+		}, []string{"db3 goes on replicating from db2"}, "manage db3"},
 		"a member of a MySQL group": {
 			func(p *Plan) { p.servers[1].Variables["group_replication_group_name"] = "g" }, nil, "db2",
 		},

@@ -93,6 +93,11 @@ type server struct {
 	managed bool
 	// accounts has the statements that the accounts of kingbus still need.
 	accounts []string
+	// assigned are the variables that were set with SQL. unloaded are plugins that only mysql.plugin has.
+	assigned, unloaded []string
+	// mark and standing compare a replica with its source.
+	mark     health.Mark
+	standing health.Standing
 }
 
 // survey looks at all servers, and returns them with the source first.
@@ -211,6 +216,12 @@ func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error
 		return err
 	}
 	s.events = event != nil
+	if s.Channel.Foreign() { // its move removes the leftover of an interrupted one
+		s.Others = slices.DeleteFunc(s.Others, mysqlctl.IsTrial)
+	}
+	if err := s.lookAtSettings(ctx, c); err != nil {
+		return err
+	}
 	if _, s.clone = s.Variables["clone_valid_donor_list"]; s.clone {
 		status, err := instance.Row(ctx, c, cloneStatus)
 		if err != nil || status["state"] == cloneRunning {
@@ -262,12 +273,19 @@ func (p *Plan) upstream(s *server) *server {
 // checkSource refuses a first server that is hardly meant as the source.
 func (p *Plan) checkSource() error {
 	src := p.source()
+	other := p.upstream(src)
 	if p.view.Source != "" {
+		if other != nil && p.controls(other) && p.upstream(other) == src && p.standby() == nil {
+			return fmt.Errorf("%s and %s replicate from each other, and the cluster follows %[1]s, which is "+
+				"read-only: follow the writable server with `kingbus source change`, or give --follow-only",
+				src.Name, other.Name)
+		}
 		return nil
 	}
 	const advice = "name the source first"
-	if other := p.upstream(src); other != nil {
-		return fmt.Errorf("%s replicates from %s: %s", src.Name, other.Name, advice)
+	if other != nil && p.standby() == nil {
+		return fmt.Errorf("%s replicates from %s: %s, which must be writable. If the channel is a leftover, run %s",
+			src.Name, other.Name, advice, strings.Join(src.removal(), "; "))
 	}
 	for _, s := range p.replicas() {
 		if src.empty && !s.empty && !p.followsOnly(s) {

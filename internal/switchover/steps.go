@@ -315,7 +315,8 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 				how, err := r.manager().replication(ctx, name)
 				return how.Nearest(), err
 			}
-			if err := c.Attach(ctx, to.Name, r.still(sw), how); err != nil {
+			m := move{c: c, now: r.cfg.Stream.Status, account: how}
+			if err := c.Attach(ctx, to.Name, r.still(sw), m.how); err != nil {
 				return err
 			}
 			return c.Await(ctx, set, r.left(sw))
@@ -444,6 +445,10 @@ func (s *Store) attach(
 ) error {
 	now := binlog.Status
 	return s.change(ctx, dial, server, func(c mysqlctl.Conn) error {
+		m := move{c: c, now: now, account: how}
+		if err := m.rehearse(ctx, server.Name); err != nil {
+			return err
+		}
 		source := func() string { return mysqlctl.UUIDOf(now().Source) }
 		st, err := c.Shut(ctx, notSource(allowed, source)) // from here on, no client may write to the server
 		if err == nil {
@@ -466,7 +471,7 @@ func (s *Store) attach(
 		// A server keeps harmless transactions, and kingbus gets them if it becomes the source.
 		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
 		// replicated if it is a replica already. kingbus must have that one.
-		known := !c.MariaDB() || st.Replicating || hasAll(stored, st.Executed)
+		known := !c.MariaDB() || st.Replicating || st.Channel.Foreign() || hasAll(stored, st.Executed)
 		if known && !surplus.IsEmpty() {
 			if _, harm := c.Harmless(ctx, surplus); harm == nil {
 				surplus = gtid.Set{}
@@ -485,11 +490,11 @@ func (s *Store) attach(
 		if err := checkDomains(ctx, binlog, mysqlctl.ResumeAt(st, mysqlctl.Replication{Stored: stored})); err != nil {
 			return err
 		}
-		if err := c.Attach(ctx, server.Name, allowed, how); err != nil {
-			return err
+		if err = c.Attach(ctx, server.Name, allowed, m.how); err == nil {
+			err = c.AwaitReceiver(ctx)
 		}
-		err = c.AwaitReceiver(ctx)
-		if errors.Is(err, mysqlctl.ErrNotReceiving) && needsCopy(now(), st.Executed) {
+		refused := errors.Is(err, mysqlctl.ErrNotReceiving) || errors.Is(err, mysqlctl.ErrNotMoved)
+		if refused && needsCopy(now(), st.Executed) {
 			return errNeedsCopy(server.Name, c.MariaDB(), err)
 		}
 		return err
@@ -523,7 +528,8 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 		if st.Replicating { // another leader may still be promoting it
 			return c.Bar(ctx, r.still(sw))
 		}
-		return c.Attach(ctx, to.Name, r.still(sw), r.manager().replication)
+		m := move{c: c, now: r.cfg.Stream.Status, account: r.manager().replication}
+		return c.Attach(ctx, to.Name, r.still(sw), m.how)
 	})
 	if refused := r.cfg.Host.Refollow(ctx, r.during(sw)); refused != nil {
 		return fmt.Errorf("kingbus does not follow the old source again: %w: %w", errAgain, refused)

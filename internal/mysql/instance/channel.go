@@ -44,6 +44,11 @@ func (s *State) readChannels(ctx context.Context, c Conn) error {
 // Name is "" for the default channel.
 func (c Channel) Name() string { return c["Channel_Name"] }
 
+// Foreign reports whether there is a channel, and kingbus has not set it up.
+func (c Channel) Foreign() bool {
+	return c["Source_User"] != "" && !strings.HasPrefix(c["Source_User"], "kingbus-")
+}
+
 // Filters returns the replication filters, except the ignored server ids.
 func (c Channel) Filters() (out []string) {
 	for name, value := range c {

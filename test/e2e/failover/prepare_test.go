@@ -174,7 +174,8 @@ func TestPrepare(t *testing.T) {
 	need.EachVersion(t)
 	rig.Declare(t)
 	t.Parallel()
-	db1, db2 := startDefault(t, "db1", "--server-id=1"), startDefault(t, "db2")
+	db1 := startDefault(t, "db1", "--server-id=1", "--performance-schema-error-size=10000")
+	db2 := startDefault(t, "db2")
 	db3 := startDefault(t, "db3", "--server-id=1")
 	u := newUnprepared(t, db1, db2, db3)
 	rig.Execute(t, db1, ledgerTable+"; CREATE USER repl IDENTIFIED BY 'repl'; GRANT REPLICATION SLAVE ON *.* TO repl; "+
@@ -196,7 +197,7 @@ func TestPrepare(t *testing.T) {
 	u.fails("name the source first", named(db3), named(db1), "--yes")
 	u.fails("the same server", named(db1), "again="+db1.Addr(), "--yes")
 	u.fails("give --yes", all...)
-	if left := u.plan(all...).Left; len(left) != 1 || !strings.Contains(left[0].Text, "not copy the rows of d.old") {
+	if left := u.plan(all...).Left; len(left) != 1 || !strings.Contains(left[0].Text, "not InnoDB tables: d.old") {
 		t.Errorf("with a MyISAM table, this is left: %+v", left)
 	}
 	rig.Execute(t, db3, "SET sql_log_bin = 0; REVOKE CLONE_ADMIN ON *.* FROM dba")
@@ -222,9 +223,10 @@ func TestPrepare(t *testing.T) {
 	u.fails("with --confirm-gtids", append(all, "--yes")...)
 	rig.AwaitValue(t, db1, "SELECT @@enforce_gtid_consistency", "WARN")
 	u.fails("refuses the password", append(all, "--yes", "--account-password-file", u.passwordFile()+".other")...)
+	rig.Execute(t, db1, "SET GLOBAL log_error_verbosity = 1") // only the counters show it
 	rig.Execute(t, db1, "CREATE TABLE d.once (id INT) ENGINE = MyISAM SELECT 1 AS id")
 	u.fails("GTIDs would refuse a statement", append(all, "--yes", "--confirm-gtids")...)
-	rig.Execute(t, db1, "DROP TABLE d.once, d.old")
+	rig.Execute(t, db1, "DROP TABLE d.once, d.old; SET GLOBAL log_error_verbosity = 2")
 	for _, inst := range []*mysqltest.Instance{db1, db2} {
 		rig.AwaitValue(t, inst, "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'd'", "1")
 		rig.Execute(t, inst, "SET PERSIST enforce_gtid_consistency = WARN")
