@@ -45,7 +45,8 @@ func TestCheckWithoutSource(t *testing.T) {
 func TestCheckOldNode(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
-		if err := writeJSON(w, admin.Failure{Error: unknownPath + r.URL.Path, Code: admin.CodeNotFound}); err != nil {
+		refusal := admin.Failure{Error: "unknown path: " + r.URL.Path, Code: admin.CodeNotFound}
+		if err := writeJSON(w, refusal); err != nil {
 			t.Error(err)
 		}
 	}))

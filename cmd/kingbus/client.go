@@ -54,25 +54,47 @@ type answerError struct{ admin.Failure }
 
 func (e *answerError) Error() string {
 	text := printable(strings.ReplaceAll(e.Failure.Error, "\n", "; ")) // for errors that are joined with others
-	if e.Code == admin.CodeBadRequest && strings.Contains(text, unknownField) {
+	reason, _ := reasonOf(e)
+	if reason == unknownField {
 		text += "; the node runs an older kingbus than this command: finish the upgrade, or leave out the new option"
 	}
-	if e.Code == admin.CodeNotFound && strings.HasPrefix(text, unknownPath) {
+	if reason == unknownPath {
 		text += "; the node may run an older kingbus than this command: finish the upgrade, and try again"
 	}
 	return text
 }
 
-// unknownPath is how all releases refuse a path that they do not know.
-const unknownPath = "unknown path: "
+// The reasons why a node refuses a request of a newer command.
+const (
+	unknownPath  = "unknown_path"
+	unknownField = "unknown_field"
+)
 
-// unknownField is how all releases refuse a field of a request that they do not know.
-const unknownField = "json: unknown field "
+// reasonOf returns the reason of an error from the node, or "". field is set for unknownField. An older node
+// says the reason only in its text, and no other function reads that.
+func reasonOf(err error) (reason, field string) {
+	var e *answerError
+	if !errors.As(err, &e) {
+		return "", ""
+	}
+	switch _, rest, found := strings.Cut(e.Failure.Error, `json: unknown field "`); {
+	case e.Reason != "":
+	case e.Code == admin.CodeBadRequest && found:
+		field, _, _ = strings.Cut(rest, `"`)
+		return unknownField, field
+	case e.Code == admin.CodeNotFound && strings.HasPrefix(e.Failure.Error, "unknown path: "):
+		return unknownPath, ""
+	case strings.Contains(e.Failure.Error, "it is set up as a replica, but does not receive the binlog"):
+		return admin.ReasonNotReceiving, ""
+	}
+	return e.Reason, ""
+}
 
 // lacksField reports whether err is from a node that is too old for a field of the request. Such a
 // node has changed nothing.
 func lacksField(err error, field string) bool {
-	return answered(err, admin.CodeBadRequest) && strings.Contains(err.Error(), unknownField+`"`+field+`"`)
+	reason, name := reasonOf(err)
+	return reason == unknownField && name == field
 }
 
 // answered reports whether err is an error from the node with one of the codes.

@@ -19,7 +19,6 @@ import (
 	"kingbus/internal/input"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysqlctl"
 	"kingbus/internal/switchover"
 )
 
@@ -105,6 +104,7 @@ func (c *client) rebuild(ctx context.Context, out io.Writer, name string) error 
 	for {
 		var far switchover.Rebuild
 		err := c.answer(ctx, serverPath(name)+"/rebuild", admin.RebuildServer{Lose: lose}, &far)
+		reason, _ := reasonOf(err)
 		switch refused := (*answerError)(nil); {
 		case err == nil && far.Done:
 			return nil
@@ -121,7 +121,7 @@ func (c *client) rebuild(ctx context.Context, out io.Writer, name string) error 
 				fmt.Fprintf(out, "%s gets a copy of %s\n", name, far.From)
 				said = true
 			}
-		case strings.Contains(err.Error(), mysqlctl.ErrNotReceiving.Error()): // the copy is complete
+		case reason == admin.ReasonNotReceiving: // the copy is complete
 			return err
 		case !said || errors.As(err, &refused) && refused.Code == admin.CodeSurplus || time.Since(answered) > patience:
 			return err

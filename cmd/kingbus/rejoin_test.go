@@ -93,3 +93,15 @@ func TestRejoin(t *testing.T) {
 		})
 	}
 }
+
+// TestReasonOf: a rebuild ends at a server that does not receive, however the node words that.
+func TestReasonOf(t *testing.T) {
+	_, reworded := admin.FailureOf(mysqlctl.ErrNotReceiving)
+	reworded.Error = "other words"
+	older := admin.Failure{Error: "db1: it is set up as a replica, but does not receive the binlog from k1"}
+	for _, f := range []admin.Failure{reworded, older} {
+		if reason, _ := reasonOf(&answerError{f}); reason != admin.ReasonNotReceiving {
+			t.Errorf("%+v has the reason %q", f, reason)
+		}
+	}
+}

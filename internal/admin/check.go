@@ -3,7 +3,6 @@ package admin
 import (
 	"net/http"
 	"slices"
-	"strings"
 
 	"kingbus/internal/check"
 	"kingbus/internal/settings/account"
@@ -43,7 +42,7 @@ func (s *Server) clusterOf(st Status) check.Cluster {
 		c.SwitchStep, c.SwitchTo = string(sw.Step), sw.To
 	}
 	if st.Source.State != source.StateWaiting { // otherwise, the error is an old one
-		c.LinkError = strings.TrimSuffix(st.Source.Error, "; "+c.LinkNext)
+		c.LinkError = st.Source.Error
 	}
 	variables := s.cfg.Variables.Show()
 	is := func(setting, value string) bool {

@@ -32,7 +32,13 @@ type Failure struct {
 	Code  Code   `json:"code"`
 	// Next tells an operator how to fix the error.
 	Next string `json:"next"`
+	// Reason tells some errors with the same code apart. "not_receiving" is for a server that was set up as a
+	// replica, but gets no binlog.
+	Reason string `json:"reason,omitempty"`
 }
+
+// ReasonNotReceiving is the Reason for mysqlctl.ErrNotReceiving.
+const ReasonNotReceiving = "not_receiving"
 
 // described tells programmers where to look.
 const described = "/api/v1/openapi.json describes the API"
@@ -262,6 +268,9 @@ func FailureOf(err error) (status int, out Failure) {
 		}
 	}
 	out = Failure{Error: err.Error(), Code: f.code, Next: f.next}
+	if errors.Is(err, mysqlctl.ErrNotReceiving) {
+		out.Reason = ReasonNotReceiving
+	}
 	for _, k := range kinds() {
 		if k.code == f.code {
 			status = k.status

@@ -130,6 +130,8 @@ type Source struct {
 	// NeedsFailover means that the source is lost, and that this leader does not replace it by itself.
 	// NextStep says why.
 	NeedsFailover bool `json:"needs_failover,omitempty"`
+	// Lost means that other voters cannot follow the source either. It is an input of the verdict.
+	Lost bool `json:"-"`
 	// Upstream is there if the source may lack transactions of the servers from which it replicates, or if
 	// that is not known.
 	Upstream *source.Upstream `json:"upstream,omitempty"`

@@ -67,10 +67,10 @@ func situationOf(st Status, events []journal.Event) verdict.Situation {
 	s := verdict.Situation{
 		NoSource: st.Source.Address == "", Leaderless: leaderlessOf(st.Cluster), Full: fullOf(st.Cluster),
 		LinkNext: st.Source.NextStep, Since: troubleSince(st, events), Binlog: binlogOf(st),
-		FullSince: fullSince(st.Cluster),
+		FullSince: fullSince(st.Cluster), Lost: st.Source.Lost,
 	}
 	if st.Source.State != source.StateWaiting && !st.Source.Connected { // otherwise, the error is an old one
-		s.LinkError = strings.TrimSuffix(st.Source.Error, "; "+s.LinkNext) // the leader reports both in one text
+		s.LinkError = st.Source.Error
 	}
 	if semi := semiSyncOf(st.Source); semi != nil {
 		s.Deferred = semi.State == semisync.StateDeferred && semi.Enabled
@@ -101,7 +101,7 @@ func leaderlessOf(c Cluster) *verdict.Leaderless {
 			continue
 		}
 		l.Down = append(l.Down, m.Name)
-		if strings.HasSuffix(m.Error, "connection refused") {
+		if m.Refuses {
 			l.Ended++
 		}
 	}

@@ -20,11 +20,11 @@ func TestJudge(t *testing.T) {
 		{Time: at(12), Kind: journal.SourceBack},
 		{Time: at(20), Kind: journal.SettingChanged, What: "source: stopped (none) -> true"},
 	}
-	alone := func(err string) func(*Status) {
+	alone := func(refuses bool) func(*Status) {
 		return func(st *Status) {
 			st.Cluster.Stale, st.Cluster.StaleSince = true, at(40)
 			for i := range st.Cluster.Members[1:] {
-				st.Cluster.Members[1+i].Up, st.Cluster.Members[1+i].Error = false, err
+				st.Cluster.Members[1+i].Up, st.Cluster.Members[1+i].Refuses = false, refuses
 			}
 		}
 	}
@@ -49,8 +49,8 @@ func TestJudge(t *testing.T) {
 		since  time.Time
 	}{
 		"healthy":         {func(*Status) {}, false, verdict.WritesFree, time.Time{}},
-		"the others died": {alone("dial tcp b:1: connect: connection refused"), false, verdict.WritesBlocked, at(40)},
-		"cut off":         {alone("dial tcp b:1: i/o timeout"), false, verdict.WritesUnknown, time.Time{}},
+		"the others died": {alone(true), false, verdict.WritesBlocked, at(40)},
+		"cut off":         {alone(false), false, verdict.WritesUnknown, time.Time{}},
 		"lost":            {func(st *Status) { st.Source.Facts.Linked = false }, true, verdict.WritesBlocked, at(30)},
 		"stopped":         {func(st *Status) { st.Source.Facts.Stopped = true }, false, verdict.WritesBlocked, at(20)},
 		"one full disk": {

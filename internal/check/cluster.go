@@ -67,8 +67,8 @@ func OfCluster(c Cluster) Report {
 	})
 	f.agree(c.Summary)
 	return f.report(map[health.Goal]string{
-		health.NoLoss:   strings.Replace(c.Summary.Loss.Except, "except if it", "except if the source", 1),
-		health.Failover: strings.TrimPrefix(c.Summary.Failover.Text, "automatic, "),
+		health.NoLoss:   strings.TrimSuffix("even if the source fails, "+c.Summary.Loss.Except, ", "),
+		health.Failover: "to " + c.Summary.Failover.To,
 		health.Recovery: recoveryMeaning(c),
 		health.CDC:      cdcMeaning(c.Reads),
 	})

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"kingbus/internal/meter"
@@ -100,9 +99,12 @@ func newLatency(seconds []meter.Second, now, minutes int64) latency {
 		}
 	}
 	l := latency{
-		Minutes: minutes, Bar: strings.Replace(span(float64(width)), "1 min", "minute", 1), Slowest: slowestOf(seconds),
+		Minutes: minutes, Bar: span(float64(width)), Slowest: slowestOf(seconds),
 		Mean: newChart(mean, from, width, " ms"), Worst: newChart(worst, from, width, " ms"),
 		Amount: newChart(amount, from, width, "/s"),
+	}
+	if width == 60 {
+		l.Bar = "minute"
 	}
 	for i, took := range all.means() {
 		l.Steps = append(l.Steps, step{fmt.Sprint("part", i), stepNames[i], fmt.Sprintf("%.2f ms", took)})

@@ -76,6 +76,7 @@ func TestNoMajority(t *testing.T) {
 	c := &s.st.Cluster
 	c.Stale, c.StaleSince, c.Leader, c.Members[0].Leader = true, time.Unix(1880, 0), "", false
 	for i := 1; i < 3; i++ {
+		c.Members[i].Refuses = true
 		c.Members[i].Up, c.Members[i].Error = false, "dial peer b:1: dial tcp 1.1.1.1:1: connect: connection refused"
 	}
 	s.st.Reasons = []string{"no leader is known since then: it serves"}

@@ -95,7 +95,7 @@ func (t topology) answers() []answer {
 		loss.Question = "If the source is lost"
 	}
 	failover := answer{Question: "Failover", Text: v.Failover.Text}
-	if v.Failover.Hindered() {
+	if v.Failover.Obstacle != "" {
 		failover.Level = warn
 	} else if v.Failover.Code == verdict.FailoverReady {
 		failover.Level = good

@@ -98,7 +98,7 @@ func reports() []Record {
 			map[string]uint16{
 				"semi_sync.clients": 3, "semi_sync.noticed": 3, "semi_sync.noticed_at": 3,
 				"semi_sync.risks": 3, "semi_sync.wanted_replicas": 3, "key_refused": 5,
-				"oldest": 5, "semi_sync.chain.code": 5, "semi_sync.code": 5, "condition": 6,
+				"oldest": 5, "semi_sync.chain.code": 5, "semi_sync.code": 5, "condition": 6, "cause": 7,
 			},
 			"the leader's connection to the source",
 		},

@@ -54,8 +54,8 @@ func (n *Node) observedLink() observe.Link {
 	if last, err := switchover.NewStore(n.stream).Switch(); err == nil && last != nil { // the Runner logs the error
 		l.Switching = !last.Ended()
 	}
-	if advice, operator := n.reach.Advice(); operator {
-		l.Objection = advice
+	if advice := n.reach.Advice(); advice.Operator {
+		l.Objection = advice.Text
 	}
 	return l
 }

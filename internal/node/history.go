@@ -84,7 +84,7 @@ func (n *Node) planHistory(ctx context.Context, r history.Request) (c source.Com
 	}
 	plan.Source, plan.ID = f.source.Addr(), "none"
 	link := n.linkStatus(n.following.Load(), n.stream.Status(), n.clusterStatus())
-	if c.Continues && (link.Running == "Yes" || !strings.Contains(link.NextStep+link.IOError, history.Command)) {
+	if c.Continues && !link.Diverged {
 		return c, plan, nil
 	}
 	h := c.History

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"strings"
 	"time"
 
 	"kingbus/internal/admin"
@@ -15,6 +16,27 @@ type linkReport struct {
 	NextStep   string           `json:"next_step,omitempty"`
 	KeyRefused bool             `json:"key_refused,omitempty"` // see Node.trusted
 	SemiSync   *semisync.Status `json:"semi_sync,omitempty"`   // nil in reports of an older version
+	Cause      *linkCause       `json:"cause,omitempty"`       // nil up to 0.4.0: call cause
+}
+
+// linkCause is why the leader has no link. source.Status describes the fields.
+type linkCause struct {
+	Error    string `json:"error,omitempty"`
+	Diverged bool   `json:"diverged,omitempty"`
+	Lost     bool   `json:"lost,omitempty"`
+}
+
+// cause returns why the leader has no link. A leader up to 0.4.0 says that only in its texts, and no other
+// function reads them.
+func (l *linkReport) cause() linkCause {
+	if l.Cause != nil {
+		return *l.Cause
+	}
+	return linkCause{
+		Error:    strings.TrimSuffix(l.IOError, "; "+l.NextStep),
+		Diverged: l.Running == "No" && strings.Contains(l.NextStep, "kingbus source new-history"),
+		Lost:     strings.Contains(l.NextStep, "`kingbus source failover`"),
+	}
 }
 
 // datedLink is a linkReport, with the time when it was created. The report is nil if the leader has no
@@ -55,7 +77,11 @@ func (n *Node) ownLink() *linkReport {
 		// Do not use the status of the cluster: it would contain the reports, and so this report.
 		s := n.linkStatus(f, n.stream.Status(), admin.Cluster{Role: admin.RoleLeader})
 		s.IOError = clip(s.IOError)
-		l = &linkReport{s.IOThread, clip(s.NextStep), n.keyRefused(), &semi}
+		cause := linkCause{Diverged: s.Diverged, Lost: s.Lost}
+		if s.IOErrno != 0 { // otherwise, the error is an old one
+			cause.Error = clip(s.Error)
+		}
+		l = &linkReport{s.IOThread, clip(s.NextStep), n.keyRefused(), &semi, &cause}
 	}
 	n.linkSent.Store(&datedLink{at: time.Now(), linkReport: l})
 	return l

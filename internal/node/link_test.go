@@ -32,3 +32,20 @@ func TestLinkReport(t *testing.T) {
 		t.Errorf("got %s, want %s", b, older)
 	}
 }
+
+// TestLinkCause: the texts count only in the report of an older leader.
+func TestLinkCause(t *testing.T) {
+	const reset = `"running": "No", "error": "reset; kingbus source new-history",
+		"next_step": "kingbus source new-history"`
+	for fields, want := range map[string]linkCause{
+		reset:                         {Error: "reset", Diverged: true},
+		reset + `, "cause": {}`:       {},
+		`"cause": {"diverged": true}`: {Diverged: true},
+		"\"next_step\": \"run `kingbus source failover`\"": {Lost: true},
+	} {
+		var l linkReport
+		if err := json.Unmarshal([]byte("{"+fields+"}"), &l); err != nil || l.cause() != want {
+			t.Errorf("%s: got %+v and %v, want %+v", fields, l.cause(), err, want)
+		}
+	}
+}

@@ -20,7 +20,7 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 	s := n.linkStatus(f, st, group)
 	out := admin.Source{
 		Connection: s.Connection, Progress: s.Progress, Counts: n.meter.Counts(), SemiSync: n.semi.Status(),
-		NeedsFailover: s.NeedsFailover,
+		NeedsFailover: s.NeedsFailover, Lost: s.Lost,
 	}
 	for _, t := range []*time.Time{&out.Since, &out.ErrorAt, &out.LastHeard, &out.NextTry} {
 		*t = utc(*t)
@@ -117,16 +117,17 @@ func (n *Node) linkStatus(f *following, st stream.Status, group admin.Cluster) (
 
 // showOwn completes the status of this node's own connection.
 func (n *Node) showOwn(s *source.Status, committed binlog.Position) {
-	advice, operator := n.reach.Advice()
+	advice := n.reach.Advice()
+	s.Lost = advice.Lost
 	switch {
 	case s.State == source.StateWaiting: // old errors do not matter while this node does not lead
 		s.NextStep = ""
-	case operator:
-		s.NextStep, s.NeedsFailover = advice, true
-	case s.Connected && advice != "": // the connection is silent, and has not timed out yet
-		s.NextStep = advice
+	case advice.Operator:
+		s.NextStep, s.NeedsFailover = advice.Text, true
+	case s.Connected && advice.Text != "": // the connection is silent, and has not timed out yet
+		s.NextStep = advice.Text
 	case s.Problem == nil && s.Error != "" && !s.Connected:
-		s.NextStep = cmp.Or(advice, "wait: kingbus tries again by itself. "+
+		s.NextStep = cmp.Or(advice.Text, "wait: kingbus tries again by itself. "+
 			"If that does not help, check that the source runs and that this node can reach it")
 	}
 	s.Running, s.IOState = "Connecting", "Connecting to source"
@@ -159,8 +160,9 @@ func (n *Node) showLeader(s *source.Status, st stream.Status, leader string) {
 		s.ByGTID = st.Source.Variables["gtid_mode"] == "ON"
 		return
 	}
-	s.IOThread = l.IOThread
-	s.Error, s.ErrorAt, s.NextStep, s.Received = l.IOError, l.IOErrorAt, l.NextStep, l.Read
+	cause := l.cause()
+	s.IOThread, s.Diverged, s.Lost = l.IOThread, cause.Diverged, cause.Lost
+	s.Error, s.ErrorAt, s.NextStep, s.Received = cause.Error, l.IOErrorAt, l.NextStep, l.Read
 	if end := st.SourceEnd; s.Read.File < end.File || s.Read.File == end.File && s.Read.Pos < end.Pos {
 		s.Read = end // everything committed counts as received, even if the report is older
 	}

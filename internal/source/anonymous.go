@@ -48,8 +48,8 @@ func checkLost(ctx context.Context, cfg *Config, here standing, p plan) error {
 		return err
 	}
 	return &Problem{
-		Kind: KindReset,
-		At:   here.at,
+		Kind: KindReset, Diverged: true,
+		At: here.at,
 		Reason: "the source no longer has the file that kingbus was reading. The last transactions of kingbus have " +
 			"no GTIDs, so it is not known whether the source continues them",
 		Action: restoreFiles,

@@ -110,7 +110,7 @@ func (s *session) checkDeleted(ctx context.Context, f *facts, here standing, p p
 			s.p.log.Warn("cannot check whether the source uses a deleted domain again", "error", err)
 		} else if !same {
 			return &Problem{
-				Kind: KindReset,
+				Kind: KindReset, Diverged: true,
 				Reason: "the source uses a deleted domain again, and has given GTIDs that kingbus has to other " +
 					"transactions, such as " + g.String(),
 				Action: newHistory,

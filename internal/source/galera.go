@@ -94,14 +94,14 @@ func (n Node) Unfit(followed Node) *Problem {
 		return nil
 	case followed.unshared() != "":
 		return &Problem{
-			Kind: KindOtherSource,
+			Kind: KindOtherSource, Diverged: true,
 			Reason: "the Galera node that kingbus followed ran without " + followed.unshared() +
 				", so its GTIDs do not show where to continue at another node",
 			Action: "start that node again, and follow it. Otherwise, " + newHistory,
 		}
 	case n.unshared() != "":
 		return &Problem{
-			Kind: KindOtherSource,
+			Kind: KindOtherSource, Diverged: true,
 			Reason: "this Galera node runs without " + n.unshared() +
 				", so its binlog does not have the transactions of its cluster under the same GTIDs",
 			Action: "follow a node with these settings, or start the previous node again. Otherwise, " + newHistory,
@@ -167,7 +167,7 @@ func checkCluster(f *facts, s standing) error {
 		return nil
 	}
 	return &Problem{
-		Kind: KindOtherSource,
+		Kind: KindOtherSource, Diverged: true,
 		Reason: fmt.Sprintf("this server has the server_id of the source, %d, but is not in its Galera cluster, %s: "+
 			"the same GTIDs may stand for other transactions", f.serverID, followed.Cluster),
 		Action: "follow a node of that cluster. " + ownServerID + ". Otherwise, " + newHistory,

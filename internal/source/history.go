@@ -342,7 +342,7 @@ func (d difference) commonDomains(had, reused gtid.Set, shared []gtid.GTID) (com
 func historyPlan(f *facts, s standing) (plan, error) {
 	if _, there := f.file(s.begins.Start); !there && !f.locked {
 		return plan{}, &Problem{
-			Kind: KindLostHistory,
+			Kind: KindLostHistory, Diverged: true,
 			Reason: fmt.Sprintf("the source no longer has the file %s, with which history %d was to begin",
 				s.begins.Start, s.begins.Number),
 			Action: newHistory,
@@ -363,7 +363,7 @@ func checkAbandoned(f *facts, s standing) error {
 		return nil
 	}
 	return &Problem{
-		Kind:   KindOtherSource,
+		Kind: KindOtherSource, Diverged: true,
 		Reason: "this server has transactions that the cluster abandoned with an earlier history: " + clip(held),
 		Action: "follow a server of the present history, or: " + newHistory,
 	}

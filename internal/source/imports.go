@@ -45,7 +45,7 @@ func checkPurged(f *facts, s standing) error {
 
 func lostHistory(at binlog.Position, missing gtid.Set) *Problem {
 	return &Problem{
-		Kind:   KindLostHistory,
+		Kind: KindLostHistory, Diverged: true,
 		At:     at,
 		Reason: "the source no longer has history that kingbus does not have: it has purged " + clip(missing),
 		Action: restoreFiles,

@@ -130,8 +130,8 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 	}
 	if slices.ContainsFunc(f.ends(s), func(g gtid.GTID) bool { return !begins.Contains(g) }) {
 		return plan{}, &Problem{
-			Kind: KindReset,
-			At:   s.at,
+			Kind: KindReset, Diverged: true,
+			At: s.at,
 			Reason: fmt.Sprintf("the source's binlog files, %s to %s, are not those that kingbus has read: it was "+
 				"reset or restored, log_bin was changed, or this is another server with the same server_id",
 				oldest, f.files[len(f.files)-1].name),
@@ -199,8 +199,8 @@ func checkDomains(f *facts, s standing) error {
 	case lacking.IsEmpty():
 	case s.other(f):
 		return &Problem{
-			Kind: KindBehind,
-			At:   s.at,
+			Kind: KindBehind, Diverged: true,
+			At: s.at,
 			Reason: "this server cannot take the place of the source: it lacks transactions that kingbus has, up to " +
 				clip(lacking),
 			Action: onPurpose + "let the server fetch them from kingbus. Run on it: CHANGE MASTER TO a node of " +
@@ -209,8 +209,8 @@ func checkDomains(f *facts, s standing) error {
 		}
 	default:
 		return &Problem{
-			Kind: KindBehind,
-			At:   s.at,
+			Kind: KindBehind, Diverged: true,
+			At: s.at,
 			Reason: "the source is behind kingbus: it was reset, restored, or lost the end of its binlog in a crash. " +
 				"It lacks transactions up to " + clip(lacking),
 			Action: stopWrites + onPurpose + "copy the missing transactions from kingbus to the source " +
@@ -230,7 +230,7 @@ func checkDomains(f *facts, s standing) error {
 	}
 	if !missing.IsEmpty() {
 		return &Problem{
-			Kind:   KindLostHistory,
+			Kind: KindLostHistory, Diverged: true,
 			At:     s.at,
 			Reason: "the source no longer has history that kingbus does not have: it has purged " + clip(missing),
 			Action: restoreFiles,

@@ -219,7 +219,7 @@ func checkMode(f *facts) error {
 		return nil
 	}
 	return &Problem{
-		Kind: KindOtherSource,
+		Kind: KindOtherSource, Diverged: true,
 		Reason: "the source's gtid_mode was changed to " + printable(f.gtidMode) + " before kingbus had found its " +
 			"place in the source's files",
 		Action: "set gtid_mode to ON again; kingbus then continues by itself. Otherwise, " + newHistory,
@@ -232,7 +232,7 @@ func checkServer(f *facts, s standing) error {
 		return err
 	}
 	return &Problem{
-		Kind: KindOtherSource,
+		Kind: KindOtherSource, Diverged: true,
 		Reason: fmt.Sprintf("this is another server than the one that kingbus followed: "+
 			"it is %s, the previous one was %s",
 			identify(f.version, f.uuid), identify(s.source.Version, s.source.UUID)),
@@ -360,8 +360,8 @@ func checkHistory(f *facts, s standing) error {
 	// back, so they do not count.
 	if !missing.IsEmpty() && s.other(f) {
 		return &Problem{
-			Kind: KindBehind,
-			At:   s.at,
+			Kind: KindBehind, Diverged: true,
+			At: s.at,
 			Reason: "this server cannot take the place of the source: it lacks transactions that kingbus has: " +
 				clip(missing),
 			Action: onPurpose + "let the server fetch them from kingbus. Run on it: CHANGE REPLICATION SOURCE TO a " +
@@ -370,8 +370,8 @@ func checkHistory(f *facts, s standing) error {
 		}
 	} else if !missing.IsEmpty() {
 		return &Problem{
-			Kind: KindBehind,
-			At:   s.at,
+			Kind: KindBehind, Diverged: true,
+			At: s.at,
 			Reason: "the source is behind kingbus: it was reset, restored, or lost the end of its binlog in a crash. " +
 				"It lacks " + clip(missing),
 			Action: stopWrites + onPurpose + "copy the missing transactions from kingbus to the source " +
@@ -422,16 +422,16 @@ func resumePlan(f *facts, s standing) (plan, error) {
 		return p, nil
 	case there:
 		return plan{}, &Problem{
-			Kind: KindReset,
-			At:   at,
+			Kind: KindReset, Diverged: true,
+			At: at,
 			Reason: fmt.Sprintf("the source's file %s has only %d bytes: it was reset, restored, or lost the end "+
 				"of its binlog in a crash", file.name, file.size),
 			Action: "compare the source's data with kingbus's binlog; " + otherFiles,
 		}
 	case !purged:
 		return plan{}, &Problem{
-			Kind: KindReset,
-			At:   at,
+			Kind: KindReset, Diverged: true,
+			At: at,
 			Reason: fmt.Sprintf("the source no longer has the file %s, only %s to %s: it was reset or restored, or "+
 				"log_bin was changed", at.File, oldest, newest),
 			Action: otherFiles,
@@ -439,8 +439,8 @@ func resumePlan(f *facts, s standing) (plan, error) {
 	}
 	if f.gtidMode != "ON" || s.source.Variables["gtid_mode"] != "ON" {
 		return plan{}, &Problem{
-			Kind: KindLostHistory,
-			At:   at,
+			Kind: KindLostHistory, Diverged: true,
+			At: at,
 			Reason: fmt.Sprintf("the source has purged %s, which kingbus was reading. Its oldest file is %s. "+
 				"Without GTIDs it is not known whether events in between are missing", at.File, oldest),
 			Action: restoreFiles,

@@ -41,6 +41,9 @@ type Problem struct {
 	Kind   Kind
 	Reason string // what is wrong
 	Action string // what to do
+	// Diverged means that the source's binlog does not continue the stream, and that a new history would let
+	// kingbus go on. A switchover is refused then, because it could lose commits.
+	Diverged bool
 	// At is the related position in the source's binlog, or zero.
 	At  binlog.Position
 	Err error // the cause; nil if kingbus itself found the problem

@@ -298,8 +298,8 @@ func (r *receiver) malformed(err error) error {
 		Kind:   KindMalformed,
 		At:     binlog.Position{File: r.file, Pos: r.pos},
 		Reason: "the source sent an event that cannot be stored",
-		Action: action,
-		Err:    err,
+		Action: action, Diverged: !errors.Is(err, binlog.ErrUnsupported),
+		Err: err,
 	}
 }
 
@@ -323,6 +323,7 @@ func (r *receiver) tooNew(h *binlog.Header) error {
 	if !r.newest.Has(h.Type) {
 		p.Reason = fmt.Sprintf("the source sent a binlog event of type %d, which this version of kingbus does not know",
 			uint8(h.Type))
+		p.Diverged = true
 		p.Action = "install a newer version that supports it. If there is none, turn off the feature of the source " +
 			"that writes such events, " + laterHistory + ". Until then, kingbus serves what it has"
 	}

@@ -93,7 +93,7 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 	case binlog.TypePreviousGTIDs:
 		if lacking := r.run.sum.Previous.Subtract(n.executed).Subtract(n.imported); !lacking.IsEmpty() {
 			return &Problem{
-				Kind:   KindLostHistory,
+				Kind: KindLostHistory, Diverged: true,
 				At:     binlog.Position{File: r.file, Pos: r.pos},
 				Reason: "the source's binlog begins after transactions that kingbus does not have: " + clip(lacking),
 				Action: "check that the source has not purged them, and that its gtid_purged was not set by hand. " +
@@ -123,8 +123,8 @@ func (r *receiver) renumber(h binlog.Header, begin int, e binlog.Effect) error {
 		}
 		if !n.isNew(g.GTID) {
 			return &Problem{
-				Kind: KindMalformed,
-				At:   binlog.Position{File: r.file, Pos: r.pos},
+				Kind: KindMalformed, Diverged: true,
+				At: binlog.Position{File: r.file, Pos: r.pos},
 				Reason: fmt.Sprintf("the source sends %s, but kingbus has a later transaction of the same domain and "+
 					"server: the sequence numbers have gone back", g.GTID),
 				Action: "use a server whose sequence numbers only ascend (gtid_strict_mode=ON). Otherwise, " +

@@ -167,7 +167,7 @@ func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) err
 			s.p.log.Warn(unchecked, "error", err)
 		} else if !same && theirs.local {
 			return &Problem{
-				Kind: KindReset,
+				Kind: KindReset, Diverged: true,
 				Reason: "the source was reset or restored, and has given GTIDs that kingbus has to other " +
 					"transactions, such as " + theirs.gtid.String(),
 				Action: "follow another server, or: " + newHistory,

@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"kingbus/internal/history"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
@@ -187,6 +188,9 @@ func awaitProblem(t testing.TB, p *Puller, kind Kind) *Problem {
 	}).Problem
 	if pr.Reason == "" || pr.Action == "" {
 		t.Errorf("problem without reason or action: %+v", pr)
+	}
+	if pr.Diverged != strings.Contains(pr.Action, history.Command) { // older followers look for the command
+		t.Errorf("Diverged is %v, and the action: %s", pr.Diverged, pr.Action)
 	}
 	t.Logf("problem: %v", pr)
 	return pr

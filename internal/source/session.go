@@ -435,7 +435,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 		(strings.Contains(message, "truncated in the middle of event") ||
 			strings.Contains(message, "position > file size")):
 		return &Problem{
-			Kind:   KindReset,
+			Kind: KindReset, Diverged: true,
 			At:     r.plan.at,
 			Reason: "no event begins there any more: the source was reset or restored, or the file is corrupted",
 			Err:    err,
@@ -444,7 +444,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 	case r.plan.byDomain &&
 		strings.Contains(message, "required binlog files have been purged"):
 		return &Problem{
-			Kind:   KindLostHistory,
+			Kind: KindLostHistory, Diverged: true,
 			Reason: "the source no longer has the binlog after " + r.plan.after.String() + ", where kingbus ends",
 			Err:    err,
 			Action: restoreFiles,
@@ -453,7 +453,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 		(strings.Contains(message, "not in the master's binlog") ||
 			strings.Contains(message, "is missing the GTID")):
 		return &Problem{
-			Kind:   KindBehind,
+			Kind: KindBehind, Diverged: true,
 			Reason: "the source lacks a transaction that kingbus has",
 			Err:    err,
 			Action: onPurpose + "let the server fetch it from kingbus (CHANGE MASTER TO …, " +
@@ -461,7 +461,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 		}
 	case strings.Contains(message, "transaction when @@GLOBAL.GTID_MODE"):
 		return &Problem{
-			Kind:   KindRefused,
+			Kind: KindRefused, Diverged: true,
 			Reason: "the source's gtid_mode was changed before kingbus had read the earlier transactions",
 			Action: "set gtid_mode back by one step, to ON_PERMISSIVE or OFF_PERMISSIVE, until kingbus has them. " +
 				"Otherwise, " + laterHistory,
@@ -469,7 +469,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 		}
 	}
 	return &Problem{
-		Kind:   KindRefused,
+		Kind: KindRefused, Diverged: true,
 		Reason: "the source refuses to send its binlog",
 		Action: "check the source's error log; kingbus retries. If its binlog is corrupted for good, " + laterHistory,
 		Err:    err,

@@ -46,6 +46,10 @@ type Status struct {
 	Drained time.Time
 	// NeedsFailover means that only an operator can replace the lost source.
 	NeedsFailover bool
+	// Lost means that other voters cannot follow the source either, so that a failover is a way on.
+	Lost bool
+	// Diverged is that of Problem, while the Puller tries in vain to follow the source.
+	Diverged bool
 	// LastEventAge is how old the newest event was when it arrived, by this node's clock and the
 	// source's. It is 0 once the source has reported that it has no more events.
 	LastEventAge time.Duration
@@ -140,6 +144,7 @@ func (p *Puller) Status() Status {
 	st.Condition.Replica = st.Condition.Replica || st.isKingbus
 	if st.Problem != nil {
 		st.Condition.Answers = st.Problem.Kind != KindDiskFull
+		st.Diverged = st.Problem.Diverged && !st.Connected && st.State != StateWaiting
 		plain := *st.Problem
 		st.NextStep, plain.Action = plain.Action, ""
 		st.Error = plain.Error()

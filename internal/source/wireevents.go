@@ -53,7 +53,7 @@ func (r *receiver) rotate(ctx context.Context, h *binlog.Header) error {
 	}
 	if r.stage != stageRotate && precedes(to.Name, r.file) {
 		return &Problem{
-			Kind:   KindReset,
+			Kind: KindReset, Diverged: true,
 			At:     binlog.Position{File: r.file, Pos: r.pos},
 			Reason: "the source returned to its file " + to.Name + ": it was reset",
 			Action: otherFiles,
@@ -163,8 +163,8 @@ func (r *receiver) format(ctx context.Context, h *binlog.Header) error {
 	}
 	if !same {
 		return &Problem{
-			Kind: KindReset,
-			At:   r.plan.at,
+			Kind: KindReset, Diverged: true,
+			At: r.plan.at,
 			Reason: fmt.Sprintf("the source's file %s is not the file that kingbus has stored under that name: "+
 				"the source was reset or restored", r.file),
 			Action: otherFiles,

@@ -91,11 +91,11 @@ func testAbandonedSurplus(t *testing.T) {
 	}
 }
 
-// TestDivergedSource: after a reset, the source's new transactions have GTIDs that the replica has for
-// old ones.
-func TestDivergedSource(t *testing.T) { bubble.Test(t, testDivergedSource) }
+// TestDivergedLink: after a reset, the source's new transactions have GTIDs that the replica has for
+// old ones. TestDivergedSource in test/e2e/failover shows that real nodes set Diverged.
+func TestDivergedLink(t *testing.T) { bubble.Test(t, testDivergedLink) }
 
-func testDivergedSource(t *testing.T) {
+func testDivergedLink(t *testing.T) {
 	_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 	r.cfg.Host.(*stubHost).link = func() Link { return Link{Diverged: true} }
 	_, err := r.manager().DryRun(t.Context(), Switch{To: "db2"})

@@ -3,6 +3,8 @@ package switchover
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -88,11 +90,12 @@ func (r *Reach) lostLink(ctx context.Context, l Link, own *ownCheck) {
 	if own.err == nil || !early { // otherwise, the source may just restart
 		advice = r.seekSuccessor(ctx, l, own.err)
 	}
+	lost := advice != "" && !source.IsFull(own.err) && !slices.Contains(slices.Collect(maps.Values(r.answers())), true)
 	left, operator := r.considerFailover(ctx, l, own)
 	if left != "" {
-		advice = left
+		advice, lost = left, operator
 	}
-	if r.advise(advice, operator) && advice != "" {
+	if r.advise(Advice{Text: advice, Lost: lost, Operator: operator}) && advice != "" {
 		r.cfg.Log.Warn("no link to the source; leadership stays here", "source", l.name(), "next_step", advice)
 	}
 }

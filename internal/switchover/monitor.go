@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"time"
 
@@ -194,7 +193,7 @@ func (m *Monitor) Objection() error {
 	f.Linked, f.Stalled, f.Promoting = false, false, false
 	f.NoCandidate, f.AnswersAt = "", "" // the failover checks the servers again, and alive has just asked the source
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
-		why := strings.TrimPrefix(v.Text, verdict.NotAutomatic)
+		why := cmp.Or(v.Obstacle, v.Text)
 		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
 			cmp.Or(v.Next, "`kingbus source failover`"))
 	}

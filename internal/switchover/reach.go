@@ -104,10 +104,8 @@ type Reach struct {
 	// connection. Otherwise, it is zero.
 	lacks time.Time
 	// closed is set if the source's side has closed the link without a word.
-	closed bool
-	advice string // the next step for an operator, if leadership stays here nevertheless
-	// operator is set if the source is lost, and only an operator can replace it.
-	operator bool
+	closed   bool
+	advice   Advice      // the next step for an operator, if leadership stays here nevertheless
 	checked  time.Time   // when this node last began a check
 	answered ReachReport // result of that check, if the leader has asked
 	moved    *Move       // the last transfer of leadership because of the source
@@ -183,7 +181,7 @@ func (r *Reach) lead(now time.Time, lacks bool, since time.Time, closed bool) (a
 	r.closed = closed
 	switch {
 	case !lacks:
-		r.lacks, r.advice, r.operator = time.Time{}, "", false
+		r.lacks, r.advice = time.Time{}, Advice{}
 	case r.lacks.IsZero():
 		r.lacks = now
 		if !since.IsZero() {
@@ -243,22 +241,27 @@ func (r *Reach) answer(a ReachReport) (changed bool) {
 	return (a.Reaches == nil) != (was == nil) || was != nil && *a.Reaches != *was
 }
 
-// advise records the next step for an operator, and whether only an operator can replace the source. It
-// reports whether the step has changed.
-func (r *Reach) advise(text string, operator bool) (changed bool) {
+// Advice is the next step for an operator if the leader has no link to the source.
+type Advice struct {
+	Text string
+	// Lost means that other voters cannot follow the source either. Operator means that only an operator can
+	// replace it.
+	Lost, Operator bool
+}
+
+// advise records the advice, and reports whether its text has changed.
+func (r *Reach) advise(a Advice) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	changed = r.advice != text
-	r.advice, r.operator = text, operator
+	changed, r.advice = r.advice.Text != a.Text, a
 	return changed
 }
 
-// Advice returns the next step for an operator if the leader has lost the source, or "". operator means that
-// only an operator can replace the source.
-func (r *Reach) Advice() (text string, operator bool) {
+// Advice returns the present advice, or the zero value.
+func (r *Reach) Advice() Advice {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.advice, r.operator
+	return r.advice
 }
 
 func (r *Reach) move(m Move) {

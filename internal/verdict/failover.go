@@ -15,6 +15,8 @@ type Failover struct {
 	To string `json:"to,omitempty"`
 	// Next is what an operator can do if the code is "blocked" or "after_crash".
 	Next string `json:"next,omitempty"`
+	// Obstacle is the part of Text that says what prevents or limits a failover, in any mode.
+	Obstacle string `json:"obstacle,omitempty"`
 }
 
 // FailoverCode is a Failover for programs.
@@ -37,13 +39,21 @@ const (
 	FailoverUnknown FailoverCode = "unknown"
 )
 
-// Hindered reports whether the text names an obstacle, in any mode.
-func (f Failover) Hindered() bool {
-	return f.Code == FailoverBlocked || f.Code == FailoverAfterCrash || strings.Contains(f.Text, ", but ")
+// but returns the failover with an obstacle.
+func (f Failover) but(obstacle string) Failover {
+	f.Text, f.Obstacle = f.Text+", but "+obstacle, obstacle
+	return f
 }
 
-// NotAutomatic begins the text of a blocked Failover.
-const NotAutomatic = "NOT AUTOMATIC: "
+func manual() Failover { return Failover{Code: FailoverManual, Text: "manual"} }
+
+func cannotFollow(why string) Failover {
+	return Failover{Code: FailoverFollow, Text: "by another tool"}.but("kingbus CANNOT FOLLOW: " + why)
+}
+
+func blocked(why, next string) Failover {
+	return Failover{Code: FailoverBlocked, Text: "NOT AUTOMATIC: " + why, Next: next, Obstacle: why}
+}
 
 const bypassNext = "change that at the source, or accept the loss with " +
 	"`kingbus config set failover-accept-loss=true`"
@@ -62,26 +72,28 @@ func failoverOf(f Facts) Failover {
 	case f.Promoting:
 		return Failover{Code: FailoverSwitching, Text: "the source is being replaced now"}
 	case f.Follow && f.NoCandidate != "":
-		return Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: " + f.NoCandidate}
+		return cannotFollow(f.NoCandidate)
 	case f.Follow && !f.Managed && !f.Linked && !f.Stopped:
-		return Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: the source is not " +
-			"a managed server. `kingbus server add NAME HOST` adds it, with the address at which kingbus follows it"}
+		return cannotFollow("the source is not " +
+			"a managed server. `kingbus server add NAME HOST` adds it, with the address at which kingbus follows it")
 	case f.Follow:
 		return Failover{Code: FailoverFollow, Text: "by another tool; kingbus follows the server that it promotes"}
 	case !f.Auto && f.Candidate != "":
 		return Failover{Code: FailoverManual, To: f.Candidate, Text: "manual, to " + f.Candidate}
 	case !f.Auto && f.NoCandidate != "":
-		return Failover{Code: FailoverManual, Text: "manual, but " + f.NoCandidate}
+		return manual().but(f.NoCandidate)
 	case !f.Auto:
-		return Failover{Code: FailoverManual, Text: "manual"}
+		return manual()
 	}
 	if why, next := obstacle(f); why != "" {
-		return Failover{Code: FailoverBlocked, To: f.Candidate, Text: NotAutomatic + why, Next: next}
+		v := blocked(why, next)
+		v.To = f.Candidate
+		return v
 	}
 	text := "automatic, to " + cmp.Or(f.Candidate, "the managed server with the most transactions")
 	if bypass := bypassOf(f); bypass != "" && f.Linked {
-		text += ", but ONLY AFTER A CRASH of the source's process: " + bypass
-		return Failover{Code: FailoverAfterCrash, To: f.Candidate, Text: text, Next: bypassNext}
+		return Failover{Code: FailoverAfterCrash, To: f.Candidate, Text: text, Next: bypassNext}.
+			but("ONLY AFTER A CRASH of the source's process: " + bypass)
 	}
 	return Failover{Code: FailoverReady, To: f.Candidate, Text: text}
 }
@@ -91,11 +103,11 @@ func unchecked(v Failover) Failover {
 	if v.To != "" || v.Code != FailoverReady && v.Code != FailoverAfterCrash {
 		return v
 	}
-	text := "not known yet: the leader has not checked which server can take over"
-	if _, limit, found := strings.Cut(v.Text, ", but "); found {
-		text += ". If one can, the failover is automatic, but " + limit
+	v.Code, v.Text = FailoverUnknown, "not known yet: the leader has not checked which server can take over"
+	if v.Obstacle != "" {
+		v.Text += ". If one can, the failover is automatic, but " + v.Obstacle
 	}
-	return Failover{Code: FailoverUnknown, Text: text, Next: v.Next}
+	return v
 }
 
 // obstacle returns why kingbus must not fail over by itself, and the next step.

@@ -35,6 +35,8 @@ type Situation struct {
 	Wanted, Acknowledging int
 	// LinkError is why the leader has no link, and LinkNext its next step.
 	LinkError, LinkNext string
+	// Lost means that other voters cannot follow the source either.
+	Lost bool
 	// Since is when the present trouble began, or zero.
 	Since time.Time
 	// Failover is the last one. It is nil if none is recorded.
@@ -142,13 +144,14 @@ func unacknowledged(f Facts, cause, next string) Writes {
 	return w
 }
 
-// failoverIn returns the command for a failover if a next step names it, and if nothing speaks against it.
-func failoverIn(next string, f Facts) string {
-	const command = "kingbus source failover"
-	if !strings.Contains(next, "`"+command+"`") || !f.Managed || f.NoCandidate != "" || f.Ending == EndShutdown {
+// failoverCommand returns the command that replaces a lost source, if that is up to an operator, and if nothing
+// speaks against it.
+func failoverCommand(v Failover, f Facts) string {
+	if v.Code != FailoverManual && v.Code != FailoverBlocked || !f.Managed || f.NoCandidate != "" ||
+		f.Ending == EndShutdown || f.runsAgain() {
 		return ""
 	}
-	return command
+	return "kingbus source failover"
 }
 
 // replacement returns the next step for a source whose process has ended.
@@ -190,16 +193,16 @@ func withoutLeader(f Facts, l *Leaderless) Verdict {
 		"`systemctl start kingbus`. If that is not possible, see `kingbus recover --help`")
 	v.Writes.Command = "systemctl start kingbus"
 	if f.Ending != EndUnknown || f.Switching {
-		v.Writes.Code, v.Writes.Text = WritesBlocked, strings.TrimPrefix(ended.Text, noWrites)+", and "+cause
+		v.Writes.Code, v.Writes.Text = WritesBlocked, cmp.Or(ended.Ending, ended.Text)+", and "+cause
 	}
 	const why = "not possible without a majority"
 	switch {
 	case f.Auto:
-		v.Failover = Failover{Code: FailoverBlocked, Text: NotAutomatic + why, Next: v.Writes.Next}
+		v.Failover = blocked(why, v.Writes.Next)
 	case f.Follow:
-		v.Failover = Failover{Code: FailoverFollow, Text: "by another tool, but kingbus CANNOT FOLLOW: " + why}
+		v.Failover = cannotFollow(why)
 	default:
-		v.Failover = Failover{Code: FailoverManual, Text: "manual, but " + why}
+		v.Failover = manual().but(why)
 	}
 	return v
 }

@@ -178,3 +178,23 @@ func TestPlain(t *testing.T) {
 		}
 	}
 }
+
+// TestFailoverCommand: the status offers a failover only for a source that is lost.
+func TestFailoverCommand(t *testing.T) {
+	for name, tc := range map[string]struct {
+		facts      Facts
+		lost, want bool
+	}{
+		"crashed":                  {Facts{Ending: EndCrash}, false, true},
+		"no voter reaches it":      {Facts{}, true, true},
+		"only the leader lacks it": {Facts{}, false, false},
+		"it answers":               {Facts{Answers: true}, true, false},
+		"another tool promotes":    {Facts{Follow: true}, true, false},
+		"an unread shutdown":       {Facts{Ending: EndShutdown}, true, false},
+	} {
+		tc.facts.Managed = true
+		if w := Summarize(tc.facts, Situation{Lost: tc.lost}).Writes; (w.Command != "") != tc.want {
+			t.Errorf("%s: %+v", name, w)
+		}
+	}
+}

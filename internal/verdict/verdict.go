@@ -106,6 +106,8 @@ func Of(f Facts) Verdict { return Verdict{writesOf(f), lossOf(f), failoverOf(f)}
 type Writes struct {
 	Code WritesCode `json:"code"`
 	Text string     `json:"text"`
+	// Ending is the part of Text that says how the source has ended, or "".
+	Ending string `json:"-"`
 	// Stalled means that commits hang in the source itself, for example because its disk is full.
 	Stalled bool `json:"stalled,omitempty"`
 	// Next is what an operator can do, if there is a certain step.
@@ -146,11 +148,22 @@ func writesOf(f Facts) Writes {
 			Text: "commits at the source wait for its own semi-sync replicas, until its timeout",
 		}
 	}
+	if f.Ending != EndUnknown && !f.Linked && !f.Switching {
+		return Writes{Code: WritesBlocked, Text: "no writes are possible: " + endingOf(f), Ending: endingOf(f)}
+	}
 	code, text := writesByLink(f)
 	return Writes{Code: code, Text: text}
 }
 
-const noWrites = "no writes are possible: "
+func endingOf(f Facts) string {
+	switch {
+	case f.Ending != EndCrash:
+		return "the source was stopped"
+	case f.MariaDB: // both look the same
+		return "the source has crashed, or was stopped"
+	}
+	return "the source has crashed"
+}
 
 func writesByLink(f Facts) (code WritesCode, text string) {
 	waits := f.Guarantee != nil && f.Guarantee.SemiSync
@@ -159,12 +172,6 @@ func writesByLink(f Facts) (code WritesCode, text string) {
 		return WritesBlocked, "writes are refused until the switch of the source has ended"
 	case f.Linked:
 		return WritesFree, "kingbus receives the binlog"
-	case f.Ending == EndCrash && f.MariaDB: // both look the same
-		return WritesBlocked, noWrites + "the source has crashed, or was stopped"
-	case f.Ending == EndCrash:
-		return WritesBlocked, noWrites + "the source has crashed"
-	case f.Ending != EndUnknown:
-		return WritesBlocked, noWrites + "the source was stopped"
 	case !waits:
 		return WritesUnknown, "not known: there is no connection to the source"
 	case len(f.Guarantee.Bypasses) > 0:

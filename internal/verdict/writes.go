@@ -2,7 +2,6 @@ package verdict
 
 import (
 	"fmt"
-	"strings"
 )
 
 // FreeSpace is the next step for a node whose disk is full.
@@ -30,8 +29,8 @@ func writesIn(v Verdict, f Facts, s Situation) Writes {
 		w = unacknowledged(f, "replication from the source is stopped", "run `kingbus source start`")
 		w.Command = "kingbus source start"
 	case f.Ending != EndUnknown && !f.Linked && !f.runsAgain():
-		w.Text, w.Next = strings.TrimPrefix(w.Text, noWrites), replacement(v.Failover, f)
-		w.Command = failoverIn(w.Next, f)
+		w.Text, w.Next = w.Ending, replacement(v.Failover, f)
+		w.Command = failoverCommand(v.Failover, f)
 	case len(s.Full) > 0:
 		w = unacknowledged(f, "kingbus stores nothing, because there is no disk space on "+list(s.Full), FreeSpace)
 		if w.Code == WritesBlocked {
@@ -43,8 +42,8 @@ func writesIn(v Verdict, f Facts, s Situation) Writes {
 			cause += " (" + Plain(s.LinkError) + ")"
 		}
 		w = unacknowledged(f, cause, s.LinkNext)
-		if code := v.Failover.Code; code != FailoverReady && code != FailoverUnknown {
-			w.Command = failoverIn(w.Next, f)
+		if s.Lost {
+			w.Command = failoverCommand(v.Failover, f)
 		}
 	default:
 		w = writesWithLink(f, s)

@@ -3,7 +3,6 @@ package observe
 import (
 	"cmp"
 	"encoding/json"
-	"strings"
 
 	"kingbus/internal/journal"
 	"kingbus/internal/switchover"
@@ -69,7 +68,7 @@ func beginning(s switchover.Switch, source Source) journal.Event {
 		e.Cause = v.Writes.Text
 	case s.Automatic:
 		e.Cause = "a majority of the nodes has lost the source"
-		if ending, known := strings.CutPrefix(v.Writes.Text, "no writes are possible: "); known {
+		if ending := v.Writes.Ending; ending != "" {
 			e.Cause += " (" + ending + ")"
 		}
 	}

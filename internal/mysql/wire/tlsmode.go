@@ -46,7 +46,7 @@ func ParseTLSMode(s string) (TLSMode, error) {
 	if m := slices.Index(tlsModes[:], name); m >= 0 {
 		return TLSMode(m), nil
 	}
-	return 0, fmt.Errorf("wire: TLS mode %q is not one of %s", s, strings.Join(tlsModes[:], ", "))
+	return 0, fmt.Errorf("TLS mode %q is not one of %s", s, strings.Join(tlsModes[:], ", "))
 }
 
 // TLSFiles names PEM files. Each is optional, but a certificate and its key must be given together.

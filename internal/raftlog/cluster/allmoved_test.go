@@ -54,9 +54,9 @@ func testTwoMovedFindEachOther(t *testing.T) {
 			if m == two {
 				other = three
 			}
-			broken, _ := m.node.peers.linkTo(other.node.id)
+			_, broken := m.node.peers.linkTo(other.node.id)
 			_, heard := m.node.peers.reportOf(other.node.id)
-			return heard && broken == ""
+			return heard && broken == nil
 		})
 	}
 }

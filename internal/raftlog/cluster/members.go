@@ -60,6 +60,8 @@ type MemberStatus struct {
 	FullSince time.Time `json:"full_since,omitzero"`
 	// Error is the reason why this node has no connection to the member.
 	Error string `json:"error,omitempty"`
+	// Refuses means that its machine refuses connections, so its process does not run.
+	Refuses bool `json:"-"`
 }
 
 // Members returns the members, sorted by name.
@@ -92,7 +94,10 @@ func (n *Node) Members() []MemberStatus {
 				s.State = "replicate"
 			}
 		}
-		s.Error, s.Queued = n.peers.linkTo(m.ID)
+		var broken error
+		if s.Queued, broken = n.peers.linkTo(m.ID); broken != nil {
+			s.Error, s.Refuses = broken.Error(), errors.Is(broken, syscall.ECONNREFUSED)
+		}
 		out = append(out, s)
 	}
 	slices.SortFunc(out, func(a, b MemberStatus) int {
@@ -101,20 +106,16 @@ func (n *Node) Members() []MemberStatus {
 	return out
 }
 
-// linkTo returns the reason why there is no connection to a node, or "" if there is one. It also
+// linkTo returns the reason why there is no connection to a node, or nil if there is one. It also
 // returns how many messages wait for the node.
-func (p *peers) linkTo(id uint64) (broken string, queued int) {
+func (p *peers) linkTo(id uint64) (queued int, broken error) {
 	p.mu.Lock()
 	s := p.senders[id]
 	p.mu.Unlock()
 	if s == nil {
-		return "", 0
+		return 0, nil
 	}
-	queued = s.control.len() + s.data.len()
-	if err := s.failure(); err != nil {
-		broken = err.Error()
-	}
-	return broken, queued
+	return s.control.len() + s.data.len(), s.failure()
 }
 
 // Leader returns the Raft id of the leader that this node knows, or 0.

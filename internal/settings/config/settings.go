@@ -295,7 +295,7 @@ func sourceTLSSettings() []Setting {
 				"certificate, and refuses another one until `kingbus source change --accept-key` accepts it",
 			set: func(c *Config, text string) (err error) {
 				c.Source.TLS, err = wire.ParseTLSMode(text)
-				return unwire(err)
+				return err
 			},
 		},
 		{
@@ -451,14 +451,6 @@ func processSettings() []Setting {
 				time.Second, time.Hour),
 		},
 	}
-}
-
-// unwire removes the prefix "wire: " from an error for operators.
-func unwire(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%s", strings.TrimPrefix(err.Error(), "wire: "))
 }
 
 func parseLevel(s string) (slog.Level, error) {

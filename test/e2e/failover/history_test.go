@@ -83,6 +83,34 @@ func testNewHistory(t *testing.T, flavour mysqltest.Flavour) {
 	rig.Inspect(t, c)
 }
 
+// TestDivergedSource: after a reset, the source gives the GTIDs of old transactions to new ones. A switchover
+// would lose these, so the leader and a follower both refuse it.
+func TestDivergedSource(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	dir := rig.Dir(t)
+	src := rig.StartSource(t, dir, mysqltest.Options{Name: "db1", Persist: true})
+	replica := mysqltest.Start(t, mysqltest.Options{Name: "db2", Persist: true})
+	c, secret := rig.NewCluster(t, dir, src, 2), rig.PasswordFile(t, dir)
+	rig.Execute(t, src, "CREATE DATABASE a; CREATE DATABASE b")
+	c.Follow(t.Context(), replica, "n1")
+	rig.AwaitCaughtUp(t, replica, src)
+	n := c.AwaitLeader()
+	rig.Manage(t, n, src, secret)
+	rig.Manage(t, n, replica, secret)
+	n.Insist("source", "switch", "db2", "--dry-run")
+
+	n.Insist("source", "stop")
+	rig.Execute(t, src, "RESET BINARY LOGS AND GTIDS; CREATE DATABASE c")
+	n.Insist("source", "start")
+	for _, n := range c.Nodes {
+		wait.For(t, "the refusal of "+n.Name, rig.Paced(rig.PollPause, func() error {
+			out, err := n.Run("source", "switch", "db2", "--dry-run")
+			return wait.That(err != nil && strings.Contains(out, "no longer continues the binlog"), "%v: %s", err, out)
+		}))
+	}
+}
+
 // awaitStop waits until a replica has got error 1236 with a text.
 func awaitStop(t *testing.T, replica *mysqltest.Instance, text string) {
 	t.Helper()

@@ -69,7 +69,8 @@ func TestMySQL57(t *testing.T) {
 	refused("source", "failover", "db2", "--force")
 	run(true, "", "config", "set", "failover=follow")
 	n.Await("the verdict", func(s admin.Status) bool {
-		return s.Verdict != nil && s.Verdict.Failover.Code == verdict.FailoverFollow && !s.Verdict.Failover.Hindered()
+		return s.Verdict != nil && s.Verdict.Failover.Code == verdict.FailoverFollow &&
+			s.Verdict.Failover.Obstacle == ""
 	})
 	ledger.AwaitConfirmed(t, ledger.Confirmed()+20)
 
