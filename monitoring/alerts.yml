@@ -6,6 +6,7 @@
 #	    static_configs: [{targets: ['127.0.0.1:8307']}]
 #
 # All nodes of a cluster are in one job. A test compares the names with those of the program.
+# runbook_url names the installed page. Replace its beginning if you serve the docs elsewhere.
 groups:
   - name: kingbus
     rules:
@@ -15,6 +16,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "kingbus on {{ $labels.instance }} does not answer"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#node_down"
           next_step: "check its log (journalctl -u kingbus); the other nodes continue while a majority is up"
       - alert: KingbusNoLeader
         # The leader itself may be out of Prometheus's reach, so the rule asks what the other nodes see.
@@ -23,6 +25,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "kingbus has no leader: nothing is stored, and semi-sync commits at the source wait"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#no_leader"
           next_step: "kingbus status on any node; a majority of the voters must be up and connected"
       - alert: KingbusNotReady
         expr: kingbus_ready == 0
@@ -30,6 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "kingbus on {{ $labels.instance }} serves no replicas"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#not_ready"
           next_step: "kingbus status shows the reasons"
       - alert: KingbusSourceLost
         # Only the leader follows the source, so its metrics are needed.
@@ -38,18 +42,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "no node of kingbus follows the source"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#not_connected"
           next_step: "kingbus status on the leader shows the error and the next step"
       - alert: KingbusSourceNeedsFailover
         expr: kingbus_source_needs_failover == 1
         labels: {severity: critical}
         annotations:
           summary: "the source is lost, and kingbus does not replace it by itself"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#verdict_failover"
           next_step: "kingbus source show says why, and has the next step"
       - alert: KingbusSourceCommitsStalled
         expr: max by (job) (kingbus_source_commits_stalled) == 1
         labels: {severity: critical}
         annotations:
           summary: "commits at the source make no progress, and do not wait for kingbus"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#writes_blocked"
           next_step: "free space on the disk of the source, or run kingbus source failover --force"
       - alert: KingbusFailoverNotReady
         expr: count by (job) (kingbus_verdict_info{writes="free", failover=~"blocked|after_crash"}) > 0
@@ -57,7 +64,50 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "kingbus_failover is auto, but kingbus would not replace a lost source"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#verdict_failover"
           next_step: "kingbus source show says why, in the line failover"
+      - alert: KingbusVoterUnfit
+        # The link still works. The fault shows after the next election or failover.
+        expr: max by (job, code, server, name) (kingbus_findings{code=~"voter_.+", unknown="false"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "node {{ $labels.name }} could not do the work of the leader: {{ $labels.code }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusDataAtRisk
+        # This includes a server that kingbus could not check.
+        expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "a failover could lose rows because of {{ $labels.server }}: {{ $labels.code }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusCandidateBehind
+        expr: max by (job, code, server) (kingbus_findings{code=~"applier_blocked|applier_lag", unknown="false"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "a failover to {{ $labels.server }} would wait for its applier: {{ $labels.code }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusPasswordExpires
+        expr: max by (job, code, server) (kingbus_findings{code="password_expires", unknown="false"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the password of kingbus at {{ $labels.server }} will expire"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusNoRestore
+        expr: max by (job, code, server) (kingbus_findings{code="no_restore"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "kingbus restore does not support the version of {{ $labels.server }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusSourceSilent
         expr: kingbus_source_connected == 1 and time() - kingbus_source_last_heard_timestamp_seconds > 60
         for: 1m
@@ -77,6 +127,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the source is a replica that has stopped or lags, or it has left its group"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#stale_source"
           next_step: "kingbus status says since when, and how to repair it"
       - alert: KingbusSourceBinlogShort
         expr: min by (job) (kingbus_source_binlog_kept_seconds) < 24 * 3600 - 60
@@ -84,6 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the source keeps its binlog for only {{ $value | humanizeDuration }}: kingbus must not be down for longer"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#source_binlog_short"
           next_step: "kingbus status says how to keep it for a day"
       - alert: KingbusPeerDown
         expr: kingbus_cluster_peer_up == 0
@@ -91,6 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach the node {{ $labels.peer }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#node_down"
       - alert: KingbusDamage
         expr: kingbus_cluster_damaged_entries > 0
         labels: {severity: critical}
@@ -103,6 +156,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left, and pauses the source at its reserve"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#disk_full"
           next_step: "free space, or reduce --retain-size or --retain-age"
       - alert: KingbusDiskFilling
         expr: predict_linear(kingbus_disk_free_bytes[6h], 24 * 3600) < kingbus_disk_reserve_bytes
@@ -110,6 +164,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "at this rate, the disk of {{ $labels.instance }} is full within a day"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#disk_full"
       - alert: KingbusCommitsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(kingbus_commit_seconds_bucket[5m]))) > 0.5
         for: 5m
@@ -152,23 +207,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} acknowledgements to the source wait for replicas (--acknowledge), and none is sent"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#replicas_hold_commits"
           next_step: "kingbus status on the leader shows the position of each replica"
       - alert: KingbusReplicasLate
         expr: kingbus_source_semi_sync_replicas_degraded == 1
         labels: {severity: warning}
         annotations:
           summary: "replicas were too slow: commits at the source wait only for a majority of the nodes"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#replicas_late"
       - alert: KingbusReplicaLags
         expr: kingbus_replica_lag_seconds > 300
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "a replica of {{ $labels.instance }} ({{ $labels.replica }}) is {{ $value | humanizeDuration }} behind"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#replica_lags"
       - alert: KingbusReplicaStopped
         expr: kingbus_replicas_stopped > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.instance }} stopped with error 1236, and do not reconnect"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#replica_stopped"
           next_step: "kingbus status on that node shows them with the reason"
       - alert: KingbusReplicaRefused
         expr: kingbus_replicas_refused > 0
@@ -176,6 +235,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.instance }} are refused whenever they connect"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#replica_refused"
           next_step: "kingbus status on that node shows them with the reason"
       - alert: KingbusFailedLogins
         expr: rate(kingbus_client_failed_logins_total[5m]) > 0.5
@@ -217,12 +277,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the consumer of slot {{ $labels.slot }} is down, and the slot will soon be lost"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#slot_filling"
           next_step: "start the consumer, or drop the slot: kingbus slot drop"
       - alert: KingbusSlotLost
         expr: max by (slot) (kingbus_slot_lost) == 1
         labels: {severity: critical}
         annotations:
           summary: "slot {{ $labels.slot }} has exceeded its limits, and its consumer may miss binlog"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#slot_lost"
           next_step: "kingbus slot list shows the reason. Start the consumer; if its position was purged, set it up again"
       - alert: KingbusArchiveFailing
         expr: max by (job) (kingbus_archive_failing) == 1
@@ -230,6 +292,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "something does not work with the archive of kingbus"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#archive_fails"
           next_step: "kingbus status shows the error, and what to do"
       - alert: KingbusArchiveBehind
         expr: max by (job) (kingbus_archive_behind_seconds) > 300
@@ -237,6 +300,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the archive is {{ $value | humanizeDuration }} behind: nothing newer could be restored if all nodes were lost"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#archive_fails"
           next_step: "kingbus status shows the error, if there is one; otherwise the store or the network to it is too slow"
       - alert: KingbusArchiveGapSoon
         # The nodes keep what the archive lacks, up to --archive-hold, and until a disk is nearly full.
@@ -245,10 +309,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the nodes will soon remove binlog that the archive does not have"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#archive_gaps"
           next_step: "repair the archive (kingbus status), free disk space, or increase kingbus_archive_hold"
       - alert: KingbusArchiveGap
         expr: time() - max by (job) (kingbus_archive_missing_until_timestamp_seconds > 0) < 7 * 24 * 3600
         labels: {severity: critical}
         annotations:
           summary: "the archive lacks binlog of the last week: its time cannot be restored"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#archive_gaps"
           next_step: "make a backup now; kingbus status shows the missing files"

@@ -18,10 +18,12 @@ import (
 
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
+	"kingbus/internal/health"
 	"kingbus/internal/hook"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/source"
+	"kingbus/internal/verdict"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/product"
@@ -257,6 +259,24 @@ func TestDashboard(t *testing.T) {
 		}
 		for _, target := range p.Targets {
 			all.check(t, p.Title, target.Expr, target.LegendFormat)
+		}
+	}
+}
+
+// TestFindingsAgree: the check, the problems and the metric have the same code for a fault.
+func TestFindingsAgree(t *testing.T) {
+	st, filter := sample(), health.Finding{ID: "binlog_filter", Server: "db1"}
+	st.Cluster.Members[1].Up = false
+	st.Source.Facts = &verdict.Facts{Linked: true, Findings: []health.Finding{filter, filter}}
+	s := newServer(t, st, exporter{})
+	for want, path := range map[string]string{
+		`"id": "node_down"`:   "/api/v1/check",
+		`"code": "node_down"`: "/api/v1/topology",
+		`kingbus_findings{code="node_down",name="n2",server="",unknown="false"} 1`:      "/metrics",
+		`kingbus_findings{code="binlog_filter",name="",server="db1",unknown="false"} 2`: "/metrics",
+	} {
+		if !strings.Contains(get(s, path).Body.String(), want) {
+			t.Errorf("%s lacks %s", path, want)
 		}
 	}
 }
