@@ -38,8 +38,8 @@ func (p *problems) add(f health.Finding) { *p = append(*p, problemOf(f)) }
 
 func problemOf(f health.Finding) Problem {
 	p := Problem{Code: f.ID, About: f.About, Name: f.Name, Text: f.Text, Next: f.Next, Brief: cmp.Or(f.Brief, f.Text)}
-	if f.Command != "" {
-		p.Next = strings.TrimSuffix("run `"+f.Command+"`; "+f.Next, "; ")
+	if fix := f.Fix(); fix != "" {
+		p.Next = strings.TrimSuffix(fix+"; "+f.Next, "; ")
 	}
 	if f.Explained {
 		p.Cause = CauseVerdict

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/check"
 	"kingbus/internal/health"
 	"kingbus/internal/input"
-	"kingbus/internal/mysql/instance"
 	"kingbus/internal/server"
 	"kingbus/internal/switchover"
 )
@@ -20,64 +20,46 @@ func (p *problems) servers(t Topology) {
 		if l.Source || l.Name == t.Source.Name {
 			continue
 		}
-		if f := troubleOf(l, t); f.ID != "" {
+		for i, f := range troubleOf(l, t) {
 			f.About, f.Name = health.AboutServer, l.Name
 			p.add(f)
+			if i > 0 {
+				p.followsServer(l.Name)
+			}
 		}
 	}
 }
 
-// troubleOf returns the first thing to repair at a managed server that is not the source, or the zero value.
-func troubleOf(l switchover.Listed, t Topology) health.Finding {
-	rejoin := "run `kingbus server rejoin " + input.Shell(l.Name) + "`"
-	switching := t.Switch != nil && !t.Switch.Ended() // it changes the roles of the servers
-	switch {
-	case l.Error != "" && t.Switch != nil && t.Switch.Failover && t.Switch.From == l.Name:
-		return health.Finding{
-			ID: "not_inspected", Text: "the former source does not answer: " + l.Error, Next: "start it, and " + rejoin,
+// troubleOf returns what to repair at a managed server that is not the source.
+func troubleOf(l switchover.Listed, t Topology) health.Findings {
+	if l.Error != "" {
+		f := check.Unreachable(l.Name, l.Error)
+		if t.Switch != nil && t.Switch.Failover && t.Switch.From == l.Name {
+			f.Next = "it is the former source: start it, and run `kingbus server rejoin " + input.Shell(l.Name) + "`"
 		}
-	case l.Error != "":
-		return health.Finding{
-			ID: "not_inspected", Text: "it does not answer: " + l.Error, Next: "start it, or fix the network",
-		}
-	case switching:
-	case !l.Errant.IsEmpty():
-		return health.Finding{
-			ID: "errant_transactions", Next: rejoin,
-			Text: fmt.Sprintf("it has %d transactions that kingbus lacks", l.Errant.Count()),
-		}
-	case l.State != nil && l.State.Threads == nil && l.State.ReadOnly && t.Source.Alive:
-		return health.Finding{ID: "replication", Text: "it is not configured as a replica", Next: rejoin}
-	case l.State != nil && l.State.Threads != nil && !l.State.Replicating:
-		text, next := stopped(l.State.Threads)
-		return health.Finding{ID: "replication", Text: text, Next: next}
-	case l.Obstacle != "" && t.Source.Alive: // without a source, only a failover is possible
-		return health.Finding{ID: "refused", Text: "it cannot become the source: " + l.Obstacle}
-	case l.State != nil && l.State.Threads != nil && l.State.Threads.LagSeconds != nil &&
-		*l.State.Threads.LagSeconds >= lateSeconds:
-		return health.Finding{
-			ID: "applier_lag", Text: fmt.Sprintf("its applier is %d s behind", *l.State.Threads.LagSeconds),
+		return health.Findings{f}
+	}
+	if t.Switch != nil && !t.Switch.Ended() { // it changes the roles of the servers
+		return nil
+	}
+	hinders := health.Unfit | health.Avoid
+	if t.Source.Alive { // without a source, only a failover is possible
+		hinders |= health.BlocksSwitchover
+	}
+	found := l.Findings.With(hinders)
+	if len(found) == 0 && l.Obstacle != "" && t.Source.Alive {
+		return health.Findings{{ID: "refused", Text: "it cannot become the source: " + l.Obstacle}}
+	}
+	if len(found) > 0 || l.State == nil || l.State.Threads == nil {
+		return found
+	}
+	if lag := l.State.Threads.LagSeconds; lag != nil && *lag >= lateSeconds { // too little to hinder a failover
+		return health.Findings{{
+			ID: "replica_lags", Text: fmt.Sprintf("its applier is %d s behind", *lag),
 			Next: "if the lag does not fall, check its load and replica_parallel_workers",
-		}
+		}}
 	}
-	return health.Finding{}
-}
-
-// stopped returns which thread of a replica has stopped, and the next step.
-func stopped(t *instance.Threads) (text, next string) {
-	const start = "run `START REPLICA` on it"
-	switch {
-	case t.ApplierError != "":
-		return "its applier has stopped with " + t.ApplierError,
-			"find the cause with `SHOW REPLICA STATUS` and in its error log, remove it, and " + start
-	case !t.Receiving && t.ReceiverError != "":
-		return "its receiver has stopped: " + t.ReceiverError, "remove the cause, and " + start
-	case t.Receiving:
-		return "its applier was stopped", start
-	case t.Applying:
-		return "its receiver was stopped", start
-	}
-	return "its replication was stopped", start
+	return nil
 }
 
 // followsServer makes the problem of a managed server the cause of the last problem, if it has one.

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/switchover"
 )
 
@@ -24,11 +23,10 @@ func TestMetricsHaveNoControls(t *testing.T) {
 func TestNextStepIsQuoted(t *testing.T) {
 	for name, want := range map[string]string{"db2": "db2", "db$2;x": "'db$2;x'"} {
 		var l switchover.Listed
-		l.Name = name
-		l.Errant.Add(gtid.GTID{SID: gtid.MariaSID(0, 1), GNO: 1})
+		l.Name, l.Error = name, "refused"
 		var p problems
-		p.servers(Topology{Servers: []switchover.Listed{l}})
-		if len(p) != 1 || p[0].Next != "run `kingbus server rejoin "+want+"`" {
+		p.servers(Topology{Servers: []switchover.Listed{l}, Switch: &switchover.Switch{Failover: true, From: name}})
+		if len(p) != 1 || !strings.HasSuffix(p[0].Next, "run `kingbus server rejoin "+want+"`") {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}

@@ -66,11 +66,14 @@ func OfCluster(c Cluster) Report {
 		f.candidates(c)
 	})
 	f.agree(c.Summary)
+	accepted := func(claim health.Effect) string {
+		return strings.TrimSuffix("; "+c.Facts.Accepted.Exceptions(claim), "; ")
+	}
 	return f.report(map[health.Goal]string{
 		health.NoLoss:   strings.TrimSuffix("even if the source fails, "+c.Summary.Loss.Except, ", "),
 		health.Failover: "to " + c.Summary.Failover.To,
-		health.Recovery: recoveryMeaning(c),
-		health.CDC:      cdcMeaning(c.Reads),
+		health.Recovery: recoveryMeaning(c) + accepted(health.ClaimRecovery),
+		health.CDC:      cdcMeaning(c.Reads) + accepted(health.ClaimCDC),
 	})
 }
 

@@ -120,7 +120,7 @@ var entries = []health.Entry{{
 }, {
 	ID:      "refused",
 	Symptom: "A switchover to the server is refused.",
-	Cause:   "The text of the finding has the reason.",
+	Cause:   "The cause is not at that server. For example, the source is not managed.",
 	Fix:     "Remove the cause, and check with `kingbus source switch NAME --dry-run`.",
 }, {
 	ID:      "failover_follow",
@@ -206,7 +206,7 @@ var entries = []health.Entry{{
 }, {
 	ID:      "replica_lags",
 	Symptom: "A replica or a CDC tool has old data.",
-	Cause:   "It reads slowly, or waits for binlog that its node cannot send yet.",
+	Cause:   "It reads or applies slowly, or waits for binlog that its node cannot send yet.",
 	Fix:     "If the lag does not fall, check the client and the network to it.",
 }, {
 	ID:      "replica_refused",

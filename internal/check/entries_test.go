@@ -26,6 +26,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	section("The cluster", Entries())
+	section("MySQL servers", health.Entries())
 	const path = "../../docs/findings.md"
 	if *update {
 		if err := os.WriteFile(path, []byte(b.String()), 0o644); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/health"
 	"kingbus/internal/journal"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
@@ -44,6 +45,12 @@ func newScene() *scene {
 
 func (s *scene) unlink(state source.State) {
 	s.st.Source.Connection, s.st.Source.Facts.Linked = source.Connection{State: state}, false
+}
+
+// notReplicating gives the replica the finding of that rule.
+func (s *scene) notReplicating(f health.Finding) {
+	f.ID, f.Effects = "replication", health.BlocksFailover
+	s.list[1].Findings = health.Findings{f}
 }
 
 // check looks for texts on the overview. A text with a leading minus must not be there.
@@ -109,6 +116,7 @@ func TestFormerSource(t *testing.T) {
 	s := newScene()
 	s.events = []journal.Event{{Time: time.Unix(1700, 0), Kind: journal.FailoverDone, What: "db1 is the source"}}
 	s.st.Replicas, s.list[1].State, s.list[1].Obstacle = nil, &mysqlctl.State{ReadOnly: true}, "it does not replicate"
+	s.notReplicating(health.Finding{Text: "it does not replicate", Command: "kingbus server rejoin db2"})
 	s.check(t, good, "db1 is the source (5 min ago)", "db2 ! is not a replica", "run kingbus server rejoin db2")
 }
 
@@ -122,6 +130,7 @@ func TestStoppedApplier(t *testing.T) {
 	s := newScene()
 	state := s.list[1].State
 	state.Replicating, state.Threads = false, &instance.Threads{Receiving: true, ApplierError: "error 1062"}
+	s.notReplicating(health.Finding{Text: "its applier has stopped with error 1062"})
 	s.check(
 		t,
 		good,
@@ -138,6 +147,7 @@ func TestRefusedEverywhere(t *testing.T) {
 	s := newScene()
 	state := s.list[1].State
 	state.Replicating, state.Threads = false, &instance.Threads{Applying: true, ReceiverError: "got 1236"}
+	s.notReplicating(health.Finding{Text: "its receiver has stopped: got 1236"})
 	s.st.TurnedAway = []server.TurnedAway{{UUID: "two", Final: true, Reason: "purged"}}
 	s.reports = map[string]admin.NodeReport{"n2": {TurnedAway: s.st.TurnedAway}, "n3": {TurnedAway: s.st.TurnedAway}}
 	s.check(t, good, "1 problem server db2 : its receiver has stopped: got 1236",

@@ -102,7 +102,7 @@ func (t topology) judgeServer(b *box, l switchover.Listed) {
 	switch {
 	case t.switching():
 		b.State, b.Level = "switch in progress", ""
-	case !l.Errant.IsEmpty():
+	case l.Findings.Contains("errant_transactions"):
 		b.State, b.Actions = "has errant transactions", rejoin
 	case idle && l.State.Threads != nil && l.State.Threads.Applying:
 		b.State, b.Level = "receiver stopped", bad

@@ -53,16 +53,24 @@ func (e Effect) goals() (goals []Goal) {
 // Has reports whether the finding has one of some effects.
 func (f Finding) Has(e Effect) bool { return f.Effects&e != 0 }
 
+// Fix returns the statements, the configuration or the command of the finding in words, or "".
+func (f Finding) Fix() string {
+	switch {
+	case len(f.SQL) > 0:
+		return "run " + strings.Join(f.SQL, "; ") + " there"
+	case len(f.Config) > 0:
+		return "add " + strings.Join(f.Config, ", ") + " to its configuration, and restart it"
+	case f.Command != "":
+		return "run `" + f.Command + "`"
+	}
+	return ""
+}
+
 // Line returns the finding and its fix in one line.
 func (f Finding) Line() string {
 	line := f.Text
-	switch {
-	case len(f.SQL) > 0:
-		line += ": run " + strings.Join(f.SQL, "; ") + " there"
-	case len(f.Config) > 0:
-		line += ": add " + strings.Join(f.Config, ", ") + " to its configuration, and restart it"
-	case f.Command != "":
-		line += ": run `" + f.Command + "`"
+	if fix := f.Fix(); fix != "" {
+		line += ": " + fix
 	}
 	if f.Next != "" {
 		line += " (" + f.Next + ")"
