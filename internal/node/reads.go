@@ -51,7 +51,7 @@ func (n *Node) watchReads() error {
 	var last time.Time
 	n.repeat("check of forwarded reads", time.Second, func(ctx context.Context) {
 		if n.reads.Moved() || time.Since(last) >= readsEvery {
-			n.reads.Check(ctx)
+			n.reads.Recheck(ctx)
 			last = time.Now()
 		}
 	})

@@ -63,6 +63,7 @@ const (
 type Backend struct {
 	cfg     Config
 	lacking lacking
+	kept    dialer.Kept    // the connection of Recheck
 	wait    sync.WaitGroup // for goroutines that end statements
 
 	mu          sync.Mutex
@@ -71,6 +72,7 @@ type Backend struct {
 	by          map[string]int // open connections by the account of the client
 	refused     uint64
 	checked     Status // result of the last check
+	keptFor     keptFor
 	closed      bool
 }
 
@@ -85,7 +87,9 @@ func New(cfg Config) *Backend {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Backend{cfg: cfg, held: map[*conn]holding{}, by: map[string]int{}}
+	b := &Backend{cfg: cfg, held: map[*conn]holding{}, by: map[string]int{}}
+	b.kept.Open()
+	return b
 }
 
 // Enabled reports whether reads are forwarded at all.
@@ -249,5 +253,6 @@ func (b *Backend) Close() {
 	b.mu.Lock()
 	b.closed = true
 	b.mu.Unlock()
+	b.kept.Close()
 	b.wait.Wait()
 }

@@ -2,10 +2,12 @@ package readproxy
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 )
 
 // Status is the state of the read server.
@@ -45,15 +47,49 @@ func (b *Backend) Status() *Status {
 	return &st
 }
 
-// Check connects to the read server, and stores the result for Status.
-func (b *Backend) Check(ctx context.Context) {
+// Check logs in at the read server, and stores the result for Status.
+func (b *Backend) Check(ctx context.Context) { b.checkWith(ctx, false) }
+
+// Recheck is Check over a lasting connection. Only one goroutine may call it.
+func (b *Backend) Recheck(ctx context.Context) { b.checkWith(ctx, true) }
+
+// reloginAfter is the least age at which Recheck logs in again, to notice that the server refuses logins.
+// Up to the same time is added at random, so that the nodes do not log in together.
+const reloginAfter = 5 * time.Minute
+
+// keptFor is the login for which Backend.kept may be used, and until when.
+type keptFor struct {
+	address, password string
+	until             time.Time
+}
+
+// reuse returns the lasting connection if it stands for a login, or nil.
+func (b *Backend) reuse(ctx context.Context, login wire.ClientConfig) *conn {
+	b.mu.Lock()
+	was := b.keptFor
+	stale := b.checked.Error != "" || was.address != login.Address || was.password != string(login.Password) ||
+		time.Now().After(was.until)
+	if stale {
+		b.keptFor = keptFor{login.Address, string(login.Password), time.Now().Add(reloginAfter + rand.N(reloginAfter))}
+	}
+	b.mu.Unlock()
+	if stale {
+		b.kept.Drop()
+	}
+	if client := b.kept.Take(ctx); client != nil {
+		return &conn{backend: b, client: client, login: login}
+	}
+	return nil
+}
+
+func (b *Backend) checkWith(ctx context.Context, lasting bool) {
 	if !b.Enabled() {
 		return
 	}
 	address, err := b.cfg.Address()
 	st := Status{Address: address}
 	if err == nil {
-		err = b.check(ctx, &st)
+		err = b.check(ctx, &st, lasting)
 	}
 	if ctx.Err() != nil {
 		return
@@ -76,16 +112,25 @@ func (b *Backend) Moved() bool {
 }
 
 // check adds to a status what the server at its address says.
-func (b *Backend) check(ctx context.Context, st *Status) error {
+func (b *Backend) check(ctx context.Context, st *Status, lasting bool) (err error) {
 	login, err := b.login(st.Address)
 	if err != nil {
 		return err
 	}
-	c, err := b.dial(ctx, login)
-	if err != nil {
-		return err
+	var c *conn
+	if lasting {
+		c = b.reuse(ctx, login)
 	}
-	defer func() { _ = c.client.Quit() }() // the connection is closed anyway
+	if c == nil {
+		if c, err = b.dial(ctx, login); err != nil {
+			return err
+		}
+	}
+	if lasting {
+		defer func() { b.kept.Put(ctx, c.client, err) }()
+	} else {
+		defer func() { _ = c.client.Quit() }() // the connection is closed anyway
+	}
 	grants, err := instance.ReadGrants(ctx, c.client)
 	if err != nil {
 		return err

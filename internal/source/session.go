@@ -310,6 +310,8 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 			return nil
 		}
 	})
+	s.p.upstream.Open()
+	defer s.p.upstream.Close()
 	g.Go(func() error { return end(s.watch(ctx)) })
 	g.Go(func() error { return end((&asker{session: s, was: f}).run(ctx)) })
 	err := r.receive(ctx)

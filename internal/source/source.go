@@ -227,6 +227,7 @@ type Puller struct {
 	renewedForImport time.Time // see importPause
 
 	standby   standby
+	upstream  dialer.Kept                   // for askUpstream, while a link lasts
 	retry     chan struct{}                 // see RetryNow
 	questions chan chan<- *stream.SourceNow // of Look, to the asker
 }

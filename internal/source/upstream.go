@@ -56,12 +56,14 @@ type upstreamTalk struct {
 
 // askUpstream looks at the source over a connection of its own. SHOW REPLICA STATUS can wait for a
 // commit, so the asker must not send it.
-func (p *Puller) askUpstream(ctx context.Context) (sight, error) {
-	c, err := dial(ctx, &p.cfg)
-	if err != nil {
-		return sight{}, err
+func (p *Puller) askUpstream(ctx context.Context) (_ sight, err error) {
+	c := p.upstream.Take(ctx)
+	if c == nil {
+		if c, err = dial(ctx, &p.cfg); err != nil {
+			return sight{}, err
+		}
 	}
-	defer func() { _ = c.Quit() }() // the source ends the session in any case
+	defer func() { p.upstream.Put(ctx, c, err) }()
 	t := upstreamTalk{c: c, version: p.Status().Version, user: p.cfg.User, own: p.cfg.Stream.Status().Identity.ServerID}
 	err = t.ask(ctx)
 	return t.sight, err
