@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/check"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/prepare"
 	"kingbus/internal/settings/follow"
@@ -28,6 +29,7 @@ func (c preparedCluster) View(ctx context.Context) (prepare.View, error) {
 		UUID: st.Node.ServerUUID, Voters: st.Cluster.Voters(),
 		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "),
 	}
+	addVoters(&view, st.Voters)
 	switch {
 	case s.Connected:
 		view.Connected, view.SemiSync = true, s.SemiSync
@@ -38,6 +40,28 @@ func (c preparedCluster) View(ctx context.Context) (prepare.View, error) {
 	}
 	_, _ = c.read(ctx, acceptedPath, &view.Accepted) // an older node has none
 	return view, err
+}
+
+// addVoters adds the logins of the voters to a view.
+func addVoters(view *prepare.View, voters []check.Voter) {
+	for _, v := range voters {
+		link, tried := false, true
+		for _, l := range v.Logins {
+			link, tried = link || l.Link, tried && l.Tried
+			switch text := "node " + v.Name + ": " + l.Error; {
+			case l.Code == "":
+			case l.Link:
+				view.NoLink = append(view.NoLink, text)
+			default:
+				view.NoLogin = append(view.NoLogin, l.Server+", "+text)
+			}
+		}
+		if v.Silent {
+			view.NoLogin = append(view.NoLogin, "node "+v.Name+" does not report whether it can log in")
+		} else if !link || !tried {
+			view.Untried = append(view.Untried, v.Name)
+		}
+	}
 }
 
 func (c preparedCluster) Clients(ctx context.Context) (clients []prepare.Client, err error) {

@@ -70,6 +70,10 @@ func writeStatus(out io.Writer, st admin.Status) error {
 	row := func(name, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
 
 	printSummary(row, st.Now, admin.SummaryOf(st))
+	for _, f := range st.VoterFindings {
+		row("NEXT LEADER", "%s", printable(f.Text))
+		row("  what to do", "%s", printable(strings.TrimPrefix(f.Command+"; "+f.Next, "; ")))
+	}
 	row("", "")
 	printNode(row, st)
 	if c := st.Cluster; c.Role != "" && (len(c.Members) != 1 || c.Stale) { // a single node has no table of members

@@ -30,7 +30,7 @@ func (s *Server) clusterOf(st Status) check.Cluster {
 		Facts: factsOf(st.Source), Summary: *st.Verdict, Source: st.Source.Address, Leaderless: st.Cluster.Stale,
 		Members: st.Cluster.Members, LinkNext: st.Source.NextStep, SemiSync: semiSyncOf(st.Source),
 		Upstream: st.Source.Upstream, Archive: st.Archive, Reads: st.Reads, Slots: st.Slots, Kept: st.Source.Kept,
-		Node: st.Cluster.Name, NotReady: st.Reasons, StoresNothing: len(fullOf(st.Cluster)) > 0,
+		Node: st.Cluster.Name, NotReady: st.Reasons, StoresNothing: len(fullOf(st.Cluster)) > 0, Voters: st.Voters,
 	}
 	if g := st.Cluster; g.Stale && g.Installing == nil && g.Role != RoleWaiting { // the last reason says only that
 		c.NotReady = st.Reasons[:max(0, len(st.Reasons)-1)]

@@ -22,6 +22,8 @@ import (
 
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
+	"kingbus/internal/check"
+	"kingbus/internal/health"
 	"kingbus/internal/history"
 	"kingbus/internal/meter"
 	"kingbus/internal/mysql/binlog"
@@ -56,6 +58,9 @@ type Status struct {
 	Stream  Stream           `json:"stream"`
 	Disk    Disk             `json:"disk"`
 	Clients Clients          `json:"clients"`
+	// Voters says what each voter that is up could do as the leader. VoterFindings has their faults.
+	Voters        []check.Voter    `json:"voters,omitempty"`
+	VoterFindings []health.Finding `json:"voter_findings,omitempty"`
 	// Reads is the MySQL server to which this node forwards reads. nil: none.
 	Reads *readproxy.Status `json:"reads,omitempty"`
 	// Memory describes the use of the node's memory.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/check"
 	"kingbus/internal/journal"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
@@ -45,6 +46,7 @@ func factsOf(s Source) (f verdict.Facts) {
 // judge sets the verdicts of a status.
 func judge(st *Status, events []journal.Event) {
 	st.Verdict = new(verdict.Summarize(factsOf(st.Source), situationOf(*st, events)))
+	st.VoterFindings = check.OfVoters(st.Voters, factsOf(st.Source), &st.Verdict.Failover)
 	if st.Source.Facts != nil {
 		st.Source.Verdict = &st.Verdict.Verdict
 	}

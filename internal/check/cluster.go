@@ -27,6 +27,7 @@ type Cluster struct {
 	// Leaderless means that the node knows no leader, so all else may be outdated.
 	Leaderless bool
 	Members    []cluster.MemberStatus
+	Voters     []Voter
 	// Node is the name of this node. NotReady has the reasons why it is not ready, except a missing leader.
 	Node     string
 	NotReady []string
@@ -65,6 +66,7 @@ func OfCluster(c Cluster) Report {
 		f.source(c.Servers.Source)
 		f.candidates(c)
 	})
+	f.mergeVoters()
 	f.agree(c.Summary)
 	accepted := func(claim health.Effect) string {
 		return strings.TrimSuffix("; "+c.Facts.Accepted.Exceptions(claim), "; ")

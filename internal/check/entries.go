@@ -1,10 +1,14 @@
 package check
 
-import "kingbus/internal/health"
+import (
+	"slices"
+
+	"kingbus/internal/health"
+)
 
 // Entries explains the findings that no rule about a MySQL server reports. `make docs` writes them into
 // docs/findings.md.
-func Entries() []health.Entry { return entries }
+func Entries() []health.Entry { return slices.Concat(entries, voterEntries) }
 
 var entries = []health.Entry{{
 	ID:      "no_leader",

@@ -35,6 +35,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 		f.link(c)
 		f.acknowledgements(c)
 		f.waits(c)
+		f.voters(c.Voters, c.Facts)
 		servers()
 	}
 	f.failover(c)

@@ -116,6 +116,7 @@ func reports() []Record {
 		{Report, "watch", 6, nil, "how a node has seen the source end, and which server the leader would promote"},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
+		{Report, "voter", 7, nil, "whether a voter can log in at the MySQL servers, and has its hook"},
 	}
 }
 

@@ -24,6 +24,7 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 		defer cancel()
 		n.reads.Check(ctx)
 	})
+	reads.Go(func() { n.rehearsal.Load().ask(ctx) })
 	defer reads.Wait()
 	current, managed := n.servers.Source()
 	if !managed {
@@ -65,7 +66,7 @@ func (n *Node) onSource(ctx context.Context, f *following, do func(mysqlctl.Conn
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close() }() // it has only read
+	defer func() { _ = c.Quit() }() // it has only read
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	return do(mysqlctl.Over(c))
 }

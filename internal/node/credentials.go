@@ -28,11 +28,25 @@ const tryTime = 3 * time.Second
 func (n *Node) tryServer(ctx context.Context, s mysqlctl.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, tryTime)
 	defer cancel()
-	return mysqlctl.Network(nil).Through(&n.dialer).On(ctx, s, func(mysqlctl.Conn) error { return nil })
+	c, err := mysqlctl.Network(nil).Through(&n.dialer)(ctx, s)
+	if err != nil {
+		return err
+	}
+	if polite, ok := c.(interface{ Quit() error }); ok {
+		_ = polite.Quit() // MariaDB would log an aborted connection
+	}
+	_ = c.Close()
+	return nil
 }
 
 // tryLink logs in at the source as the link does. An expired password may fail only at a statement.
 func (n *Node) tryLink(ctx context.Context, s follow.Setting) error {
+	limit := tryTime
+	if n.cfg.Source.PasswordCommand != "" {
+		limit += passwordTime
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	return n.onSource(ctx, &following{setting: s, source: n.sourceOf(s)}, func(c mysqlctl.Conn) error {
 		_, err := c.Query(ctx, "SELECT @@GLOBAL.SERVER_ID")
 		return err

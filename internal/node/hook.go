@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/check"
 	"kingbus/internal/switchover"
 )
 
@@ -36,4 +37,15 @@ func (n *Node) runHook(ctx context.Context, event string, s switchover.Switch) e
 		return fmt.Errorf("%s %s %s %s: %w: %s", n.cfg.Source.SwitchHook, event, s.From, s.To, err, clip(string(out)))
 	}
 	return nil
+}
+
+// ownVoter returns this node's report, without the logins. The hook is not run, because it may change things.
+func (n *Node) ownVoter() check.Voter {
+	v := check.Voter{Name: n.cfg.Peers.Name, Hook: n.cfg.Source.SwitchHook != ""}
+	if v.Hook {
+		if _, err := exec.LookPath(n.cfg.Source.SwitchHook); err != nil {
+			v.HookError = clip(err.Error())
+		}
+	}
+	return v
 }

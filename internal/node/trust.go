@@ -142,6 +142,13 @@ func (t *trust) managing(address string, target dialer.Target, f *following) (di
 	return out, nil
 }
 
+// refusalOfLink returns why a link would have refused a managed server at its last login, or nil.
+func (t *trust) refusalOfLink(address string) error {
+	last, _ := t.unverified.Load(address)
+	err, _ := last.(error)
+	return err
+}
+
 // checkKey completes shown, and compares it with the keys that the cluster remembers.
 func (t *trust) checkKey(ctx context.Context, shown follow.Shown, chain []*x509.Certificate) error {
 	if len(chain) > 0 {

@@ -295,6 +295,9 @@ func (p *Plan) planAcknowledging() {
 					return cmp.Or(refusesAcknowledgements(view), fmt.Errorf("semi-sync: %s", view.SemiSync.State))
 				}
 			})
+			if err == nil {
+				err = p.awaitVoters(ctx, op)
+			}
 			if err != nil {
 				return err
 			}

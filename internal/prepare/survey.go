@@ -69,6 +69,9 @@ type View struct {
 	Executed, Purged gtid.Set
 	// UUID is the server_uuid of the cluster.
 	UUID string
+	// Untried are the voters that have not yet tried their logins. NoLink says which ones cannot log in at the
+	// source, and why. NoLogin says the same for the other servers.
+	Untried, NoLink, NoLogin []string
 	// SemiSync is that of the leader.
 	SemiSync semisync.Status
 	Voters   int

@@ -143,7 +143,7 @@ func loginProblem(cfg *Config, err error) error {
 			Action: "compare --source-compression, or the setting in `kingbus source show`, with " +
 				"protocol_compression_algorithms on the source",
 		}
-	case isCertificate(err):
+	case IsCertificate(err):
 		return &Problem{Kind: KindLogin, Reason: "the source's certificate is not accepted", Err: err,
 			Action: "check the CA. With verify-identity, the certificate must also name the host " + cfg.Host}
 	case wire.IsCode(err, wire.ErSecureTransportRequired):
@@ -660,8 +660,8 @@ func (t *talk) register(id stream.Identity) error {
 	return nil
 }
 
-// isCertificate reports whether a login failed because of the source's certificate.
-func isCertificate(err error) bool {
+// IsCertificate reports whether a login failed because of the source's certificate.
+func IsCertificate(err error) bool {
 	var (
 		verify    *tls.CertificateVerificationError
 		authority x509.UnknownAuthorityError

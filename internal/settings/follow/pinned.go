@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"time"
 
+	"kingbus/internal/input"
 	"kingbus/internal/meta"
 )
 
@@ -54,7 +55,7 @@ func (e *KeyError) Command(server string) string {
 	if server == "" {
 		return "kingbus source change --accept-key " + cmp.Or(e.Shown, "''")
 	}
-	return "kingbus server change " + server + " --accept-key " + cmp.Or(e.Shown, "''")
+	return "kingbus server change " + input.Shell(server) + " --accept-key " + cmp.Or(e.Shown, "''")
 }
 
 // Advise adds the next step to a *KeyError. server is that of KeyError.Command.
