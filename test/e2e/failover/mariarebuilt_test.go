@@ -86,7 +86,7 @@ func TestMariaRebuildFromRebuilt(t *testing.T) {
 			}
 			rig.Execute(t, old, "SET GLOBAL gtid_slave_pos = REPLACE(@@gtid_slave_pos, ',1-77-1', '')")
 			rig.Execute(t, next, "SET gtid_domain_id = 2; CREATE TABLE d.later (a INT); SET gtid_domain_id = 0")
-			fix := "STOP SLAVE; SET GLOBAL gtid_slave_pos = '" + whole + "'"
+			fix := "SET SESSION TRANSACTION READ WRITE; STOP SLAVE; SET GLOBAL gtid_slave_pos = '" + whole + "'"
 			out, err := x.c.AwaitLeader().Run("server", "rejoin", old.Name)
 			if err == nil || !strings.Contains(fmt.Sprint(out, err), fix) {
 				t.Fatalf("without the idle domain: %v\n%s", err, out)
