@@ -87,7 +87,7 @@ var rules = []rule{
 	{GTIDHoles, 0, promotion | BlocksCopy, instance.GTIDs | instance.Channels, position(GTIDHoles), ""},
 	{UnprovenGTIDs, 0, promotion | BlocksCopy, instance.GTIDs | instance.Channels, position(UnprovenGTIDs), ""},
 	{"errant_transactions", 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
-	{"memory_tables", 0, Avoid, instance.GTIDs, memoryTables, ""},
+	{"memory_tables", 0, BlocksSwitchover | Avoid, instance.GTIDs, memoryTables, ""},
 	{"replication", 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},
 	{"applier_blocked", 0, ClaimFailover | Avoid, instance.Applier, applierBlocked, ""},
 	{"applier_lag", 0, ClaimFailover, instance.Channels, applierLag, ""},

@@ -155,7 +155,8 @@ var ofReplica = []outcome{
 	{GTIDHoles, byPosition(uuid + ":5-9"), "-", never + " rebuild"}, // it applied transactions twice
 	{UnprovenGTIDs, byPosition(""), "-", never + " rebuild"},
 	{"errant_transactions", func(s *site) { s.Harm = errors.New("rows") }, never + " rebuild", ""},
-	{"memory_tables", func(s *site) { s.Emptied = []string{"d.m"} }, "-", ""},
+	// It counted as an errant transaction, and left the cluster without a source.
+	{"memory_tables", func(s *site) { s.Emptied = []string{"d.m"} }, never + " rebuild", "switchover"},
 	{"replication", column("Replica_SQL_Running", "No"), never, ""},
 	{"replication", both(column("Replica_SQL_Running", "No"), func(s *site) { s.Final = true }), "switchover", ""},
 	// The promised failover did not come in time. It is still attempted.
