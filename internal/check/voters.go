@@ -148,7 +148,10 @@ func (l Login) finding(node string) health.Finding {
 		change = "kingbus server change " + input.Shell(l.Server)
 	}
 	f := health.Finding{
-		ID: l.Code, Server: l.Server, About: health.AboutNode, Name: node, Brief: "cannot log in at " + at,
+		ID: "voter_login", Server: l.Server, About: health.AboutNode, Name: node, Brief: "cannot log in at " + at,
+	}
+	if isVoterCode(l.Code) { // a newer node may report other codes
+		f.ID = l.Code
 	}
 	if !l.Link {
 		f.Goals = goals(health.Failover)
@@ -184,8 +187,7 @@ func (f *findings) mergeVoters() {
 			i := slices.IndexFunc(out, func(o health.Finding) bool {
 				return o.ID == next.ID && o.Server == next.Server && o.Text == next.Text && o.Command == next.Command
 			})
-			ours := slices.ContainsFunc(voterEntries, func(e health.Entry) bool { return e.ID == next.ID })
-			if i >= 0 && ours {
+			if i >= 0 && isVoterCode(next.ID) {
 				out[i].Name += ", " + next.Name
 			} else {
 				out = append(out, next)
@@ -194,6 +196,10 @@ func (f *findings) mergeVoters() {
 		return out
 	}
 	f.obstacles, f.warnings = merge(f.obstacles), merge(f.warnings)
+}
+
+func isVoterCode(id string) bool {
+	return slices.ContainsFunc(voterEntries, func(e health.Entry) bool { return e.ID == id })
 }
 
 const asLeader = "As the leader, the node could not follow or manage the server. Open connections may still work."

@@ -50,7 +50,7 @@ func subjectOf(record string) (s subject, ok bool) {
 			upkeep: []string{"name", "uuid", "unguarded"},
 		},
 		"source-public-key": {name: "fingerprint of the source's public key", plain: true},
-		"server-key/":       {name: "public key of", open: []string{"key", "next"}},
+		"server-key/":       {name: "public key of", open: []string{"present", "next"}},
 		"semi-sync":         {name: "role of kingbus in semi-sync", plain: true},
 	}[record]
 	return s, ok

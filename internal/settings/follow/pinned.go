@@ -25,7 +25,7 @@ const KeysPrefix = "server-key/"
 type Keys struct {
 	// Key is stored only for a managed server. For the source, PinnedKey overrides it, because older nodes
 	// know only that setting.
-	Key string `json:"key,omitempty"`
+	Key string `json:"present,omitempty"`
 	// Next replaces Key when the server first shows it.
 	Next string `json:"next,omitempty"`
 }
@@ -206,7 +206,8 @@ func (s *Store) CheckKey(ctx context.Context, shown Shown) error {
 		ctx, cancel = context.WithTimeout(ctx, upkeepTime)
 		defer cancel()
 	}
-	if err := meta.Decide(meta.Automatic(ctx), s.settings, decide); !trusted {
+	err := meta.Decide(meta.Automatic(ctx), s.settings, decide)
+	if !trusted {
 		return err
 	}
 	return nil // after an error, the next login records the key
