@@ -196,7 +196,7 @@ var entries = []health.Entry{{
 	ID:      "no_cdc_account",
 	Symptom: "A CDC tool is denied the binlog or the tables.",
 	Cause:   "No account of kingbus has REPLICATION SLAVE, REPLICATION CLIENT and SELECT.",
-	Fix:     "Create one with `kingbus user add`: see [CDC](cdc.md).",
+	Fix:     "Create one with `kingbus user add NAME`: see [CDC](cdc.md).",
 }, {
 	ID:      "slot_lost",
 	Symptom: "The consumer of the slot may get error 1236.",

@@ -240,7 +240,7 @@ var voterEntries = []health.Entry{{
 	Fix:   "`kingbus check --goal failover` shows the reason and the fix.",
 }, {
 	ID: "voter_hook", Symptom: "While the node leads, each switchover and failover fails.",
-	Cause: "The program in `switch-hook` is missing or not executable. `kingbus join` does not copy it.",
+	Cause: "The program in `switch-hook` is missing or not executable. `kingbus join HOST` does not copy it.",
 	Fix:   "Install [the program](find-source.md#run-a-program) on the node.",
 }, {
 	ID: "voter_no_hook", Symptom: "While the node leads, the source changes without the hook.",

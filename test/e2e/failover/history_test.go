@@ -99,6 +99,14 @@ func TestDivergedSource(t *testing.T) {
 	rig.Manage(t, n, src, secret)
 	rig.Manage(t, n, replica, secret)
 	n.Insist("source", "switch", "db2", "--dry-run")
+	for _, n := range c.Nodes { // only the leader judges the servers
+		wait.For(t, "a finding of the source in the metrics of "+n.Name, rig.Paced(rig.PollPause, func() error {
+			const want = `kingbus_findings{code="semi_sync_plugin",name="",server="db1"`
+			var metrics strings.Builder
+			err := n.Get("/metrics", &metrics)
+			return wait.That(strings.Contains(metrics.String(), want), "no %s: %v", want, err)
+		}))
+	}
 
 	n.Insist("source", "stop")
 	rig.Execute(t, src, "RESET BINARY LOGS AND GTIDS; CREATE DATABASE c")
