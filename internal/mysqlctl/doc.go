@@ -1,4 +1,4 @@
-// Package mysqlctl controls MySQL servers: it reads their state, makes them read-only or writable, turns a
+// Package mysqlctl controls MySQL servers: it makes them read-only or writable, turns a
 // replica into a source and back, and replaces the data of one with a copy of another.
 //
 // It decides nothing. Callers pass a function that checks whether they may still change the server, and a
