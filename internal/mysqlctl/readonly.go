@@ -162,8 +162,8 @@ func (c Conn) longestWrite(ctx context.Context) string {
 	if err != nil || v == nil {
 		return ""
 	}
-	return fmt.Sprintf("; the oldest statement that may write is that of connection %s, %s@%s: %.200s",
-		v["id"], v["user"], v["host"], v["statement"])
+	return fmt.Sprintf("; the oldest statement that may write is that of connection %s, %s@%s: %s",
+		v["id"], v["user"], v["host"], describeStatement([]byte(v["statement"])))
 }
 
 // Executed returns the executed transactions.
