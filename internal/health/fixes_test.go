@@ -94,9 +94,6 @@ func (s *subject) fix(id string, setUp ...string) health.Finding {
 // semi-sync.
 func (s *subject) fixSource(word, replica string) {
 	s.Helper()
-	if l := s.fix("binlog_filter"); !l.Unknown {
-		s.Errorf("an account without privileges sees this: %+v", l)
-	}
 	s.role.Managing = true
 	s.fix("privileges")
 	s.fix("password_expires", "SET GLOBAL default_password_lifetime = 90")
@@ -141,6 +138,9 @@ func (s *subject) fixReplica(change func(options, channel string) string) {
 
 func TestFixesOfMySQL(t *testing.T) {
 	s := newSubject(t, mysqltest.MySQL97)
+	if l := s.fix("binlog_filter"); !l.Unknown {
+		t.Errorf("an account without privileges sees this: %+v", l)
+	}
 	s.fix(health.SemiSyncPlugin)
 	s.fixSource("source", "replica")
 	s.exec("CREATE DATABASE d", "CREATE TABLE d.old (a INT) ENGINE = MyISAM")
