@@ -72,7 +72,7 @@ func (p pooled) On(ctx context.Context, s Server, f func(Conn) error) error {
 		return err
 	}
 	at.idle, at.until = c, until
-	at.expiry = time.AfterFunc(time.Until(until), func() { p.drop(at) })
+	at.expiry = time.AfterFunc(time.Until(until), func() { p.expire(at) })
 	return nil
 }
 
@@ -86,12 +86,19 @@ func (p pooled) connect(ctx context.Context, s Server, at *slot) (c Client, unti
 	}
 	c, err = p.dial(ctx, s)
 	until = time.Now().Add(p.life)
-	if err == nil && p.life == lastFor {
-		if _, err := (Conn{Client: c}).ownHost(ctx); errors.Is(err, errFull) { // an administrator needs it
-			until = time.Now()
-		}
+	if err == nil && p.life == lastFor && (Conn{Client: c}).scarce(ctx) {
+		until = time.Now()
 	}
 	return c, until, err
+}
+
+// scarce reports whether an administrator or the link of the next leader may need this connection.
+func (c Conn) scarce(ctx context.Context) bool {
+	if _, err := c.ownHost(ctx); errors.Is(err, errFull) {
+		return true
+	}
+	v, _ := c.row(ctx, "SELECT @@max_user_connections BETWEEN 1 AND 29 AS crowded") // the next statement fails, too
+	return v["crowded"] == "1"
 }
 
 // responds checks a connection with one round trip. KILL, a proxy or a restart may have ended it.
@@ -124,9 +131,13 @@ func (p *Pool) take(at *slot) (c Client, until time.Time) {
 	return c, at.until
 }
 
-func (p *Pool) drop(at *slot) {
-	if c, _ := p.take(at); c != nil {
-		_ = c.Close()
+// expire closes the idle connection of a slot, unless a newer one has replaced it.
+func (p *Pool) expire(at *slot) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if at.idle != nil && !time.Now().Before(at.until) {
+		_ = at.idle.Close()
+		at.idle = nil
 	}
 }
 
@@ -137,6 +148,8 @@ func (p *Pool) Close() {
 	p.slots = nil
 	p.mu.Unlock()
 	for _, at := range slots {
-		p.drop(at)
+		if c, _ := p.take(at); c != nil {
+			_ = c.Close()
+		}
 	}
 }
