@@ -96,6 +96,7 @@ func (s *subject) fixSource(word, replica string) {
 	s.Helper()
 	s.role.Managing = true
 	s.fix("privileges")
+	s.exec("ALTER USER CURRENT_USER() PASSWORD EXPIRE NEVER")
 	s.fix("password_expires", "SET GLOBAL default_password_lifetime = 90")
 	s.fix("password_expires", "ALTER USER kingbus PASSWORD EXPIRE INTERVAL 30 DAY")
 	s.fix("sync_binlog")
