@@ -24,7 +24,8 @@ cluster stores the same login for the link to this server, the link gets the pas
 	}
 	flags := cmd.Flags()
 	flags.String("password-file", "", "file with the new password; \"-\" is the standard input, \"\" asks for it")
-	flags.String("ssl-ca", "", "file on each node with the CA certificates (PEM) that may sign the server's certificate")
+	flags.String("ssl-ca", "",
+		"file on each node with the CA certificates (PEM) that may sign the server's certificate")
 	flags.String("accept-key", "",
 		"public key of the server's certificate from now on, as the error shows it; \"\" forgets the remembered key")
 	flags.String("accept-next-key", "", nextKeyHelp)

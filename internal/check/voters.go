@@ -138,7 +138,8 @@ func reportedElsewhere(l Login, all []Voter, facts verdict.Facts) bool {
 	case l.Source:
 		return !facts.Linked && (l.Link || l.Code == VoterUnreachable)
 	}
-	return !slices.ContainsFunc(all, func(v Voter) bool { return v.Like(l).Tried && v.Like(l).Code != VoterUnreachable })
+	return !slices.ContainsFunc(all,
+		func(v Voter) bool { return v.Like(l).Tried && v.Like(l).Code != VoterUnreachable })
 }
 
 // finding returns the finding for a failed login of a node.

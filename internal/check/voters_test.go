@@ -32,7 +32,9 @@ func TestVoters(t *testing.T) {
 		"last replica":    {k1: voter("", "", cut), k2: voter("", cut, cut), obstacles: cut + " k2"},
 		"new key":         {k1: voter("", "", VoterKey), k2: voter("", "", VoterKey), warnings: "voter_key k1, k2"},
 		"candidate's CA":  {k1: voter("", VoterCertificate, ""), k2: fit, obstacles: "voter_certificate k1"},
-		"hooks":           {k1: Voter{Hook: true, HookError: "missing"}, obstacles: "voter_hook k1", warnings: "voter_no_hook k2"},
+		"hooks": {
+			k1: Voter{Hook: true, HookError: "missing"}, obstacles: "voter_hook k1", warnings: "voter_no_hook k2",
+		},
 	} {
 		tc.k1.Name, tc.k2.Name = "k1", "k2"
 		all, facts := []Voter{tc.k1, tc.k2}, verdict.Facts{Managed: true, Linked: !tc.unlinked, Candidate: "r1"}

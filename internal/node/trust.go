@@ -175,7 +175,8 @@ func (t *trust) keys() map[string]follow.Keys {
 	}
 	servers, _ := t.servers() // the list of servers reports the error
 	for _, s := range servers {
-		if at := s.Address(); at != f.source.Addr() && t.asSource(at, dialer.Target{CA: s.CA}, f).TLS >= wire.TLSPinned {
+		at := s.Address()
+		if at != f.source.Addr() && t.asSource(at, dialer.Target{CA: s.CA}, f).TLS >= wire.TLSPinned {
 			add(at)
 		}
 	}

@@ -66,8 +66,12 @@ func TestTrust(t *testing.T) {
 		host, ca, shows string
 		trusted         bool
 	}{
-		wire.TLSPreferred: {{manage, "r1", "", "b", true}, {manage, "r1", "", "", true}, {manage, "r1", "b", "c", false}},
-		wire.TLSRequired:  {{manage, "db1", "", "", false}, {manage, "r1", "", "", true}, {reserved, "r1", "", "", false}},
+		wire.TLSPreferred: {
+			{manage, "r1", "", "b", true}, {manage, "r1", "", "", true}, {manage, "r1", "b", "c", false},
+		},
+		wire.TLSRequired: {
+			{manage, "db1", "", "", false}, {manage, "r1", "", "", true}, {reserved, "r1", "", "", false},
+		},
 		wire.TLSPinned: {
 			{read, "db1", "", "", false}, {manage, "db1", "", "", true}, {read, "db1", "", "a", true},
 			{manage, "db1", "", "b", false}, {manage, "db1", "b", "b", false}, {manage, "db1", "", "", false},
