@@ -19,7 +19,7 @@ import (
 func loginTo(r *rig, password string, from byte) wire.ClientConfig {
 	return wire.ClientConfig{
 		Address: r.addr, User: testUser, Password: []byte(password), TLSMode: wire.TLSRequired,
-		ConnectTimeout: wait.Limit(), Dial: dialFrom(r.t, fmt.Sprint("127.0.1.", from)),
+		ConnectTimeout: wait.Limit(), Dial: connectorFrom(r.t, fmt.Sprint("127.0.1.", from)),
 	}
 }
 

@@ -66,9 +66,9 @@ func listen(t testing.TB) net.Listener {
 	return l
 }
 
-// dialFrom returns a function that connects over the test's network. Only connections in memory come
+// connectorFrom returns a function that connects over the test's network. Only connections in memory come
 // from the given host.
-func dialFrom(t testing.TB, from string) func(ctx context.Context, network, address string) (net.Conn, error) {
+func connectorFrom(t testing.TB, from string) func(ctx context.Context, network, address string) (net.Conn, error) {
 	m := memoryOf(t)
 	if m == nil {
 		return new(net.Dialer).DialContext
@@ -81,7 +81,7 @@ func dialFrom(t testing.TB, from string) func(ctx context.Context, network, addr
 // dialSilent connects, and does not log in.
 func dialSilent(t testing.TB, from, addr string) net.Conn {
 	t.Helper()
-	nc, err := dialFrom(t, from)(t.Context(), "tcp", addr)
+	nc, err := connectorFrom(t, from)(t.Context(), "tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func dialSilent(t testing.TB, from, addr string) net.Conn {
 // tryLogin is wire.Dial over the test's network, with a time limit that a busy machine keeps.
 func tryLogin(t testing.TB, cfg wire.ClientConfig) (*wire.Client, error) {
 	if cfg.Dial == nil {
-		cfg.Dial = dialFrom(t, "127.0.0.1")
+		cfg.Dial = connectorFrom(t, "127.0.0.1")
 	}
 	cfg.ConnectTimeout = wait.Limit()
 	return wire.Dial(t.Context(), cfg)
