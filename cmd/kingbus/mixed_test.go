@@ -24,7 +24,8 @@ func harmless() map[string][]string {
 			"archive get", "archive list", "archive verify", "binlog find", "binlog get", "binlog list", "check",
 			"binlog search", "config show", "undo",
 			"export",
-			"events", "health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
+			"events", "finding list",
+			"health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
 			"source show", "status", "user list", "verify",
 		},
 		"needs no running node": {

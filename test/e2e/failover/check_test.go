@@ -174,6 +174,8 @@ func TestCheck(t *testing.T) {
 	c.remove("no_replica", func(health.Finding) { rig.Manage(t, c.node, rep, c.secret) })
 	ofReplica := []string{
 		"binlog_row_metadata",
+		"sync_binlog",
+		"innodb_flush_log_at_trx_commit",
 		"replication",
 		"semi_sync_plugin",
 	} // the last one under super_read_only
