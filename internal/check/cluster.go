@@ -114,7 +114,10 @@ func (f *findings) candidates(c Cluster) {
 			Command: "kingbus server prepare " + named, Next: prepareLogin + addInstead,
 		})
 		// After this fix, a MariaDB stays read-only until kingbus manages it.
-		if i := slices.IndexFunc(f.obstacles, func(o health.Finding) bool { return o.ID == "starts_writable" }); i >= 0 {
+		if i := slices.IndexFunc(
+			f.obstacles,
+			func(o health.Finding) bool { return o.ID == "starts_writable" },
+		); i >= 0 {
 			f.obstacles = slices.Concat(f.obstacles[:i], f.obstacles[i+1:], f.obstacles[i:i+1])
 		}
 	}

@@ -146,7 +146,8 @@ func (c *Case) setting(name, value, text string) Finding {
 // atService replaces a fix that a managed service does not allow. Account statements work there.
 func (c *Case) atService(f Finding) Finding {
 	service := c.Service()
-	if service != "" && !f.Unknown && f.ID != "privileges" && f.ID != "password_expires" && len(f.SQL)+len(f.Config) > 0 {
+	if service != "" && !f.Unknown && f.ID != "privileges" && f.ID != "password_expires" &&
+		len(f.SQL)+len(f.Config) > 0 {
 		f.SQL, f.Config = nil, nil
 		f.Next = "change this in the parameters of " + service + ", if it offers that: see docs/managed-mysql.md"
 	}

@@ -110,7 +110,12 @@ var ofSource = []outcome{
 	{SemiSyncOff, set(SemiSyncOff + "=OFF"), "no-loss status auto", ""},
 	{SemiSyncCount, set(SemiSyncOff + "=OFF " + SemiSyncCount + "=2"), "no-loss status auto", ""},
 	{"rpl_semi_sync_source_timeout", set("rpl_semi_sync_source_timeout=10000"), "no-loss status auto", ""},
-	{"rpl_semi_sync_source_wait_no_replica", set("rpl_semi_sync_source_wait_no_replica=OFF"), "no-loss status auto", ""},
+	{
+		"rpl_semi_sync_source_wait_no_replica",
+		set("rpl_semi_sync_source_wait_no_replica=OFF"),
+		"no-loss status auto",
+		"",
+	},
 	{"rpl_semi_sync_source_wait_point", set("rpl_semi_sync_source_wait_point=AFTER_COMMIT"), "no-loss status", ""},
 	{"source_channel", func(s *site) { s.it.Replicate("old", 3306, false) }, "-", ""},
 	{"not_innodb", myISAM, "-", "rebuild"}, // the copy lacked the rows
@@ -225,7 +230,8 @@ func TestAccept(t *testing.T) {
 			t.Errorf("%s: %+v", filter, f)
 		}
 	}
-	if !strings.Contains(s.Accepted.Exceptions(ClaimNoLoss), "billing,shop") || s.Accepted.Exceptions(ClaimFailover) != "" {
+	if !strings.Contains(s.Accepted.Exceptions(ClaimNoLoss), "billing,shop") ||
+		s.Accepted.Exceptions(ClaimFailover) != "" {
 		t.Errorf("the exception is %q", s.Accepted.Exceptions(Claims))
 	}
 }

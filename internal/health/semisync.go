@@ -45,7 +45,10 @@ func semiSyncTimeout(c *Case) Findings {
 
 func semiSyncNoWait(c *Case) Findings {
 	name := c.SemiSyncVariable("wait_no_replica")
-	return when(c.Off(name), c.setting(name, "ON", "the source does not wait while kingbus is not connected ("+name+")"))
+	return when(
+		c.Off(name),
+		c.setting(name, "ON", "the source does not wait while kingbus is not connected ("+name+")"),
+	)
 }
 
 func semiSyncWaitPoint(c *Case) Findings {

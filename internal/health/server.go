@@ -86,7 +86,8 @@ func noReplicaUpdates(c *Case) Findings {
 
 func blind(c *Case) Findings {
 	return when(c.Blind(), Finding{
-		Text: "performance_schema is OFF, so kingbus cannot change its role", Config: []string{"performance_schema = ON"},
+		Text:   "performance_schema is OFF, so kingbus cannot change its role",
+		Config: []string{"performance_schema = ON"},
 	})
 }
 

@@ -73,7 +73,10 @@ func (c Conn) enableEvent(ctx context.Context, name, definer, charset, collation
 	if err != nil {
 		return fmt.Errorf("the server answers with %.80q instead of hexadecimal digits", v["converted"])
 	}
-	err = c.exec(ctx, "SET character_set_client = "+instance.Literal(charset)+", collation_connection = "+instance.Literal(collation))
+	err = c.exec(
+		ctx,
+		"SET character_set_client = "+instance.Literal(charset)+", collation_connection = "+instance.Literal(collation),
+	)
 	if err == nil {
 		if _, err = c.Exec(ctx, string(converted)); err != nil {
 			err = fmt.Errorf("%s: %w", sql, err)

@@ -81,7 +81,12 @@ func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context
 	if err != nil {
 		return err
 	}
-	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaChanges, instance.Literal(v["changed"]), instance.Literal(v["late"]))
+	condition := fmt.Sprintf(
+		"%s = %s AND SYSDATE(6) < %s",
+		mariaChanges,
+		instance.Literal(v["changed"]),
+		instance.Literal(v["late"]),
+	)
 	if semiSync {
 		condition += " AND @@GLOBAL.rpl_semi_sync_master_enabled"
 	}

@@ -117,7 +117,15 @@ func (s recordedServers) Rebuild(ctx context.Context, name string, lose gtid.Set
 func (s recordedServers) Accept(ctx context.Context, findings health.Findings) error {
 	err := s.Servers.Accept(ctx, findings)
 	for _, f := range findings {
-		err = s.n.note(ctx, err, journal.SettingChanged, "finding %s of %s was accepted: %s", f.ID, f.Server, clip(f.Text))
+		err = s.n.note(
+			ctx,
+			err,
+			journal.SettingChanged,
+			"finding %s of %s was accepted: %s",
+			f.ID,
+			f.Server,
+			clip(f.Text),
+		)
 	}
 	return err
 }

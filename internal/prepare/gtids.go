@@ -49,7 +49,8 @@ func (p *Plan) checkReplication(ctx context.Context, view View) error {
 		strangers = append(strangers, found...)
 	}
 	for _, c := range clients {
-		if p.source().Needs(instance.GTIDOn) && p.named(c.UUID) == nil && !slices.Contains(p.opts.IgnoreClients, c.User) {
+		if p.source().Needs(instance.GTIDOn) && p.named(c.UUID) == nil &&
+			!slices.Contains(p.opts.IgnoreClients, c.User) {
 			strangers = append(strangers, c.User+" from "+c.Address+" at kingbus")
 		}
 	}
@@ -121,7 +122,11 @@ func (p *Plan) findStart(ctx context.Context) error {
 		files, err := instance.Rows(ctx, c, "SHOW BINARY LOGS")
 		for _, file := range files {
 			// The first transaction comes after the format and the previous GTIDs.
-			first, err := instance.Row(ctx, c, "SHOW BINLOG EVENTS IN "+instance.Literal(file["Log_name"])+" LIMIT 2, 1")
+			first, err := instance.Row(
+				ctx,
+				c,
+				"SHOW BINLOG EVENTS IN "+instance.Literal(file["Log_name"])+" LIMIT 2, 1",
+			)
 			if first["Event_type"] == "Anonymous_Gtid" {
 				p.start = "current"
 			}
@@ -135,7 +140,10 @@ func (p *Plan) findStart(ctx context.Context) error {
 
 func (p *Plan) planGTIDs() {
 	p.planStage(instance.GTIDWarn, "log each statement that GTIDs forbid")
-	if slices.ContainsFunc(p.servers, func(s *server) bool { return s.Needs(instance.GTIDEnforce) && p.takesWrites(s) }) {
+	if slices.ContainsFunc(
+		p.servers,
+		func(s *server) bool { return s.Needs(instance.GTIDEnforce) && p.takesWrites(s) },
+	) {
 		p.add(Step{
 			What: "STOP until the applications have run all their kinds of statements, and the error logs have no " +
 				"\"Statement violates GTID consistency\"",

@@ -244,8 +244,13 @@ func (p *Plan) alignMaria(ctx context.Context, s *server) error {
 	file, offset := instance.Literal(st.Channel["Relay_Source_Log_File"]), st.Channel["Exec_Source_Log_Pos"]
 	var row map[string]string
 	err = p.on(ctx, p.origin(s), func(c mysqlctl.Conn) (err error) {
-		row, err = instance.Row(ctx, c,
-			"SELECT BINLOG_GTID_POS("+file+", "+instance.Literal(offset)+") AS gtids FROM DUAL HAVING gtids IS NOT NULL")
+		row, err = instance.Row(
+			ctx,
+			c,
+			"SELECT BINLOG_GTID_POS("+file+", "+instance.Literal(
+				offset,
+			)+") AS gtids FROM DUAL HAVING gtids IS NOT NULL",
+		)
 		if err == nil && row == nil {
 			err = fmt.Errorf("its binlog no longer has the position of %s: let that server catch up", s.Name)
 		}

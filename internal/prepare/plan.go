@@ -194,7 +194,10 @@ func (p *Plan) phaseOf(s *server, l health.Finding) phase {
 		when, possible = withGTIDs, p.changesGTIDs()
 	case "replication", health.UnprovenGTIDs:
 		when, possible = withAttach, p.attaches(s) || p.copies(s)
-	case health.SemiSyncOff, health.SemiSyncCount, "rpl_semi_sync_source_timeout", "rpl_semi_sync_source_wait_no_replica",
+	case health.SemiSyncOff,
+		health.SemiSyncCount,
+		"rpl_semi_sync_source_timeout",
+		"rpl_semi_sync_source_wait_no_replica",
 		"rpl_semi_sync_source_wait_point":
 		when, possible = withSemiSync, p.controls(s) && !p.opts.NoSemiSync && refusesAcknowledgements(p.view) == nil
 	case "binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options":

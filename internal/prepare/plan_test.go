@@ -27,7 +27,15 @@ func pair() *Plan {
 			panic(err)
 		}
 		return &server{
-			Server: mysqlctl.Server{Name: name, Host: name, Port: 3306}, State: st, clone: true, managed: true, clients: 1,
+			Server: mysqlctl.Server{
+				Name: name,
+				Host: name,
+				Port: 3306,
+			},
+			State:   st,
+			clone:   true,
+			managed: true,
+			clients: 1,
 		}
 	}
 	replica := instancetest.MySQL("db2").Set("rpl_semi_sync_source_enabled=OFF")

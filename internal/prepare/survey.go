@@ -197,7 +197,11 @@ func (p *Plan) followsOnly(s *server) bool {
 }
 
 func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error {
-	rows, err := instance.Rows(ctx, c, "SHOW STATUS WHERE Variable_name IN ('Ssl_cipher', '"+s.SemiSyncVariable("clients")+"')")
+	rows, err := instance.Rows(
+		ctx,
+		c,
+		"SHOW STATUS WHERE Variable_name IN ('Ssl_cipher', '"+s.SemiSyncVariable("clients")+"')",
+	)
 	if err != nil {
 		return err
 	}
@@ -246,7 +250,11 @@ func isEmpty(ctx context.Context, c mysqlctl.Conn) (bool, error) {
 				table, instance.SystemSchemas),
 		)
 	}
-	row, err := instance.Row(ctx, c, "SELECT "+strings.Join(exists, " OR ")+" OR EXISTS (SELECT 1 "+fromDumps+") AS used")
+	row, err := instance.Row(
+		ctx,
+		c,
+		"SELECT "+strings.Join(exists, " OR ")+" OR EXISTS (SELECT 1 "+fromDumps+") AS used",
+	)
 	if err != nil {
 		return false, err
 	}

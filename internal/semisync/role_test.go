@@ -123,7 +123,10 @@ func (s *stage) look(now scene) {
 		"rpl_semi_sync_source_enabled":                s.enabled(),
 		"rpl_semi_sync_source_wait_for_replica_count": strconv.Itoa(1 + s.wanted),
 	}
-	if err := s.r.AfterLook(s.link, &hook.Look{Variables: has, Query: s.query, Mark: allStored, AddFilter: noFilter}); err != nil {
+	if err := s.r.AfterLook(
+		s.link,
+		&hook.Look{Variables: has, Query: s.query, Mark: allStored, AddFilter: noFilter},
+	); err != nil {
 		s.t.Fatal(err)
 	}
 	if len(s.renewed) > 0 {

@@ -178,7 +178,10 @@ func TestNoticed(t *testing.T) {
 			}
 			for _, has := range tc.looks {
 				look := &hook.Look{
-					Variables: has, Mark: allStored, AddFilter: noFilter, Query: func(string) ([][][]byte, error) { return nil, nil },
+					Variables: has,
+					Mark:      allStored,
+					AddFilter: noFilter,
+					Query:     func(string) ([][][]byte, error) { return nil, nil },
 				}
 				if err := r.AfterLook(l, look); err != nil {
 					t.Fatal(err)

@@ -44,7 +44,10 @@ func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 			}
 		}
 		if len(all) > maxAccepted {
-			return nil, fmt.Errorf("at most %d findings can be accepted: `kingbus finding revoke` removes some", maxAccepted)
+			return nil, fmt.Errorf(
+				"at most %d findings can be accepted: `kingbus finding revoke` removes some",
+				maxAccepted,
+			)
 		}
 		if len(values) == 0 {
 			return nil, nil

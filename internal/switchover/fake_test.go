@@ -58,9 +58,11 @@ func (s settings) of(server *instancetest.Server, semiSync string) *instancetest
 }
 
 // inert matches the statements that change nothing of what the fakes and the model simulate.
-var inert = regexp.MustCompile(`^(DO 0$|DO asynchronous_connection_failover_|SET (NAMES|SESSION|character_set_client) |` +
-	`SET PERSIST replica_net_timeout |SET GLOBAL (transaction_read_only|gtid_slave_pos|rpl_semi_sync_master_[tw]\w+) |` +
-	`SELECT id AS id, user AS user, host AS host, info|/\* resume the event scheduler )`)
+var inert = regexp.MustCompile(
+	`^(DO 0$|DO asynchronous_connection_failover_|SET (NAMES|SESSION|character_set_client) |` +
+		`SET PERSIST replica_net_timeout |SET GLOBAL (transaction_read_only|gtid_slave_pos|rpl_semi_sync_master_[tw]\w+) |` +
+		`SELECT id AS id, user AS user, host AS host, info|/\* resume the event scheduler )`,
+)
 
 // show returns the answer to a statement about the settings, or nil for other statements. All these
 // answers have one row.

@@ -130,7 +130,10 @@ func refusal(l *Listed, from origin, sw Switch) error {
 	own := slices.DeleteFunc(l.Findings.With(from.blocks()), func(f health.Finding) bool {
 		return f.ID == health.OtherVersion && sw.Older || f.ID == health.LockedOut && sw.LockOut
 	})
-	if err := from.Findings.With(health.BlocksSwitchover).Refusal(); err != nil && len(own.With(health.BlocksControl)) == 0 {
+	if err := from.Findings.With(
+		health.BlocksSwitchover,
+	).Refusal(); err != nil &&
+		len(own.With(health.BlocksControl)) == 0 {
 		return fmt.Errorf("kingbus cannot replace the present source: %w", err)
 	}
 	return own.Refusal()

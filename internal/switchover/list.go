@@ -127,7 +127,8 @@ func (m *Manager) look(ctx context.Context, r reader, s mysqlctl.Server, parts i
 		l.node = source.NodeOf(st.Variables)
 		l.node.Cluster = st.Member.Cluster
 	}
-	l.Source = strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)) && !l.node.Differs(source.NodeFollowed(now.Source))
+	l.Source = strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)) &&
+		!l.node.Differs(source.NodeFollowed(now.Source))
 	l.State, l.Lacks, l.Errant = mysqlctl.Shown(st), st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l
 }

@@ -44,7 +44,8 @@ func TestCallersAgree(t *testing.T) {
 				_, r := newCluster(t, one, two)
 				m, sw := r.manager(), Switch{To: "db2", Failover: failover, Force: failover}
 				list, err := m.List(t.Context())
-				if err != nil || !list[1].Findings.Contains(id) || list[1].Obstacle == "" && len(list[1].Warnings) == 0 {
+				if err != nil || !list[1].Findings.Contains(id) ||
+					list[1].Obstacle == "" && len(list[1].Warnings) == 0 {
 					t.Fatalf("%+v: %v", list[1].Findings, err)
 				}
 				shown := list[1].Obstacle == ""
@@ -54,7 +55,14 @@ func TestCallersAgree(t *testing.T) {
 				_, err = m.DryRun(t.Context(), sw)
 				sw = r.run(t, sw)
 				if shown != want || (err == nil) != want || two.writable() != want {
-					t.Errorf("want %v; shown: %v, the dry run: %v, the switch: %s %s", want, shown, err, sw.Step, sw.Error)
+					t.Errorf(
+						"want %v; shown: %v, the dry run: %v, the switch: %s %s",
+						want,
+						shown,
+						err,
+						sw.Step,
+						sw.Error,
+					)
 				}
 			})
 		}
@@ -89,7 +97,19 @@ func TestDonorWithPast(t *testing.T) {
 		"MyISAM, seen at one": {myISAM, blind, "", false},
 	} {
 		runBubble(t, name, func(t *testing.T) {
-			one, two, three := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo), startFake(t, "db3", uuidThree)
+			one, two, three := startFake(
+				t,
+				"db1",
+				uuidOne,
+			), startFake(
+				t,
+				"db2",
+				uuidTwo,
+			), startFake(
+				t,
+				"db3",
+				uuidThree,
+			)
 			one.past, three.past = tc.source, tc.replica
 			_, r := newCluster(t, one, two, three)
 			two.executed += "," + uuidTwo + ":1"
@@ -99,7 +119,8 @@ func TestDonorWithPast(t *testing.T) {
 				t.Errorf("the plan is %+v", plan)
 			}
 			far, err := m.Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
-			if far.From != tc.from || two.heard("CLONE INSTANCE") != (tc.from != "") || m.unverified("db2") != "" != tc.unverified {
+			if far.From != tc.from || two.heard("CLONE INSTANCE") != (tc.from != "") ||
+				m.unverified("db2") != "" != tc.unverified {
 				t.Errorf("%+v, unverified: %q: %v", far, m.unverified("db2"), err)
 			}
 			err = m.Accept(t.Context(), health.Findings{{ID: health.UnverifiedCopy, Server: "db2"}})

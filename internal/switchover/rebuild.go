@@ -58,7 +58,12 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 		return p.Rebuild, m.Attach(ctx, name)
 	}
 	if p.unverified != nil || !p.copying { // a copy that runs may have another donor
-		if err := m.put(ctx, unverifiedPrefix+name, p.unverified, func(meta.Settings) bool { return true }); err != nil {
+		if err := m.put(
+			ctx,
+			unverifiedPrefix+name,
+			p.unverified,
+			func(meta.Settings) bool { return true },
+		); err != nil {
 			return Rebuild{}, err
 		}
 	}

@@ -106,7 +106,11 @@ func TestFollowedOnly(t *testing.T) {
 // TestFollowedMaria is TestFollowedOnly with a MariaDB. Its account lacks EVENT, until it gets that.
 func TestFollowedMaria(t *testing.T) {
 	inst := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{"--read-only"}})
-	user := mysqltest.User{Name: "u", Password: secret, Grants: strings.TrimSuffix(instance.MariaManageGrants, ", EVENT")}
+	user := mysqltest.User{
+		Name:     "u",
+		Password: secret,
+		Grants:   strings.TrimSuffix(instance.MariaManageGrants, ", EVENT"),
+	}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

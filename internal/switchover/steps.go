@@ -59,7 +59,13 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	}
 	candidate, err := m.admit(ctx, *sw, from, to)
 	if err == nil && len(candidate.Warnings) > 0 {
-		r.cfg.Log.Warn("the new source has findings", "server", sw.To, "findings", strings.Join(candidate.Warnings, "; "))
+		r.cfg.Log.Warn(
+			"the new source has findings",
+			"server",
+			sw.To,
+			"findings",
+			strings.Join(candidate.Warnings, "; "),
+		)
 	}
 	if err == nil && sw.Failover {
 		err = r.awaitCandidate(ctx, sw, to)

@@ -26,7 +26,11 @@ func TestMariaSwitchBack(t *testing.T) {
 	x.c.AwaitLeader()
 	secret := rig.PasswordFile(t, dir)
 	for _, inst := range x.servers {
-		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.MariaManageGrants + ", SET USER"}
+		manager := mysqltest.User{
+			Name:     "manager",
+			Password: rig.Password,
+			Grants:   instance.MariaManageGrants + ", SET USER",
+		}
 		if err := inst.CreateUser(t.Context(), manager); err != nil {
 			t.Fatal(err)
 		}

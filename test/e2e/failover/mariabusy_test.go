@@ -119,7 +119,11 @@ func strictMaria(t *testing.T, flavour mysqltest.Flavour) *losses {
 	x.c = rig.NewCluster(t, dir, x.source, 3)
 	secret := rig.PasswordFile(t, dir)
 	for _, inst := range x.servers {
-		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.MariaManageGrants + ", SET USER"}
+		manager := mysqltest.User{
+			Name:     "manager",
+			Password: rig.Password,
+			Grants:   instance.MariaManageGrants + ", SET USER",
+		}
 		if err := inst.CreateUser(t.Context(), manager); err != nil {
 			t.Fatal(err)
 		}

@@ -25,7 +25,11 @@ func TestMariaSwitchAfterKill(t *testing.T) {
 	x.c = rig.NewCluster(t, dir, x.source, 3, "--election-timeout=1s")
 	secret := rig.PasswordFile(t, dir)
 	for _, inst := range x.servers {
-		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.MariaManageGrants + ", SET USER"}
+		manager := mysqltest.User{
+			Name:     "manager",
+			Password: rig.Password,
+			Grants:   instance.MariaManageGrants + ", SET USER",
+		}
 		if err := inst.CreateUser(t.Context(), manager); err != nil {
 			t.Fatal(err)
 		}

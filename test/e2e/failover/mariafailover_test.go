@@ -43,7 +43,11 @@ func TestMariaFailovers(t *testing.T) {
 		"--primary-listen=127.0.0.1:0")
 	secret := rig.PasswordFile(t, dir)
 	for i, inst := range x.servers {
-		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.MariaManageGrants + ", SET USER"}
+		manager := mysqltest.User{
+			Name:     "manager",
+			Password: rig.Password,
+			Grants:   instance.MariaManageGrants + ", SET USER",
+		}
 		if err := inst.CreateUser(t.Context(), manager); err != nil {
 			t.Fatal(err)
 		}

@@ -40,9 +40,13 @@ func TestPrepareOldPair(t *testing.T) {
 	u := newUnprepared(t, db1, db2)
 	all := []string{named(db1), named(db2), "--yes"}
 	rig.Execute(t, db1, dumped+"; "+followFromHere(t, db2)+"; START REPLICA")
-	rig.Execute(t, db2, "SET sql_log_bin = 0; "+dumped+"; INSERT INTO mysql.plugin VALUES ('clone', 'mysql_clone.so'); "+
-		"SET GLOBAL binlog_format = MIXED; "+followFromHere(t, db1)+
-		", SOURCE_SSL_CA = '"+filepath.Join(db1.DataDir, "ca.pem")+"'; START REPLICA")
+	rig.Execute(
+		t,
+		db2,
+		"SET sql_log_bin = 0; "+dumped+"; INSERT INTO mysql.plugin VALUES ('clone', 'mysql_clone.so'); "+
+			"SET GLOBAL binlog_format = MIXED; "+followFromHere(t, db1)+
+			", SOURCE_SSL_CA = '"+filepath.Join(db1.DataDir, "ca.pem")+"'; START REPLICA",
+	)
 	rig.Execute(t, db1, "INSERT INTO d.t VALUES (2)")
 	rig.AwaitValue(t, db2, "SELECT SUM(id) FROM d.t", "3")
 

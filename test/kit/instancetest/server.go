@@ -141,7 +141,8 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 		return row("GTID_ONLY", "0")
 	case sql == "SHOW REPLICA STATUS" && !maria && !version.Older(s.Variables["version"], "8.0"):
 		return s.channels(strings.NewReplacer())
-	case sql == "SHOW ALL SLAVES STATUS" && maria, sql == "SHOW SLAVE STATUS" && version.Older(s.Variables["version"], "8.4"):
+	case sql == "SHOW ALL SLAVES STATUS" && maria,
+		sql == "SHOW SLAVE STATUS" && version.Older(s.Variables["version"], "8.4"):
 		return s.channels(strings.NewReplacer("Source", "Master", "Replica_", "Slave_"))
 	case begins("SELECT state AS waits"):
 		return row("waits", s.ApplierWaits)
