@@ -1,6 +1,7 @@
 package semisync
 
 import (
+	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -95,5 +96,22 @@ func TestUnread(t *testing.T) {
 			t.Errorf("%s: the risks are %q, and the bypasses %q; %v", step.what, now.risk, now.bypasses, err)
 		}
 		last = now
+	}
+}
+
+// TestFilterWaits: the status is known although the query for the binlog filter waits behind a commit.
+func TestFilterWaits(t *testing.T) {
+	s := newStage(t, &fakeCluster{}, true, scene{waiting: 2})
+	err := s.r.AfterLook(s.link, &hook.Look{
+		Variables: map[string]string{health.SemiSyncOff: "ON", health.SemiSyncCount: "2"},
+		Query:     s.query, Mark: allStored,
+		AddFilter: func(st *instance.State) error {
+			st.Hide(instance.BinlogFilter, "")
+			return context.DeadlineExceeded
+		},
+	})
+	status := s.r.Status()
+	if g := status.Guarantee(); err == nil || status.Wanted != 2 || g == nil || len(g.Risks) != 1 || g.Bypasses != nil {
+		t.Errorf("%+v: %v", status, err)
 	}
 }

@@ -65,16 +65,14 @@ func (r *Replica) AfterLook(_ *hook.Link, l *hook.Look) error {
 		return err
 	}
 	if now.enabled && own == 1 && !now.unread { // otherwise, there is no claim, and commits may hang
-		if err := l.AddFilter(&source.State); err != nil {
-			return err
-		}
+		err = l.AddFilter(&source.State) // the rest of the look counts, above all while commits hang
 		now.risk, now.bypasses = now.risks(source)
 	}
 	r.saw(now, own)
 	if now.name != "" && now.name == c.name {
 		r.decide(c, last, now)
 	}
-	return nil
+	return err
 }
 
 // unreadRisk is a bypass, too: until it ends, a failover loses what it would have lost before.
