@@ -57,7 +57,13 @@ func (s *State) readAccounts(ctx context.Context, c Conn) error {
 	return err
 }
 
+// readDefiners leaves out two kinds of server. Galera would run the ALTER on all its nodes, and stop their
+// commits for it. Behind the lock of a backup, the ALTER would wait.
 func (s *State) readDefiners(ctx context.Context, c Conn) error {
+	if s.Grouped() || s.ApplierLock != "" {
+		s.Known &^= Definers
+		return nil
+	}
 	definers, err := Column(ctx, c, `SELECT DISTINCT definer FROM information_schema.events
 		WHERE status IN ('REPLICA_SIDE_DISABLED', 'SLAVESIDE_DISABLED') ORDER BY definer LIMIT 20`)
 	s.Definers = map[string]string{}

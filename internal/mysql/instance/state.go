@@ -36,6 +36,7 @@ const (
 	Plugins
 	// Accounts needs Plugins.
 	Accounts
+	// Definers needs Settings and Applier.
 	Definers
 	// Start is how the server would start. It needs Settings.
 	Start
