@@ -43,9 +43,9 @@ type Listed struct {
 // The parts that kingbus reads. A failover leaves out those that cannot block it.
 const (
 	roleParts     = instance.Settings | instance.GTIDs | instance.Channels | instance.Group
-	failoverParts = health.Parts | instance.Binlog
+	failoverParts = health.Parts&^instance.Start | instance.Binlog
 	sourceParts   = health.Parts | instance.Password
-	replicaParts  = failoverParts | instance.Password | instance.Accounts
+	replicaParts  = sourceParts | instance.Binlog | instance.Accounts
 )
 
 // List logs in to all servers at once, and judges them.
