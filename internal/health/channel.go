@@ -38,10 +38,14 @@ func sourceChannels(c *Case) (all Findings) {
 func otherChannels(c *Case) (all Findings) {
 	for _, channel := range c.Others {
 		name := instance.Literal(channel.Name())
-		all = append(all, Finding{
+		f := Finding{
 			Text: "it has another replication channel, " + name + ", and a source must have none",
 			SQL:  c.removal(channel), Next: "or choose another replica",
-		})
+		}
+		if channel.IsTrial() && !c.MariaDB() { // it has applied nothing, and a promotion removes it
+			f.spares = BlocksFailover
+		}
+		all = append(all, f)
 	}
 	return all
 }

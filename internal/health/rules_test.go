@@ -154,6 +154,7 @@ var ofReplica = []outcome{
 	{SemiSyncPlugin, both(set(SemiSyncOff), func(s *site) { s.source.Set(SemiSyncOff) }), "-", ""},
 	{"semi_sync_at_replica", set(SemiSyncOff + "=ON"), "-", ""},
 	{"other_channel", column("Channel_Name", "old"), never, ""},
+	{"other_channel", column("Channel_Name", "kingbus_trial"), never, "switchover"},      // a leader has died in a trial
 	{"replication_filter", column("Replicate_Do_DB", "shop"), never, never + " rebuild"}, // the copy lacked rows
 	{"replication_delay", column("SQL_Delay", "60"), never, never + " rebuild"},          // the copy was old
 	{"skips_errors", set("replica_skip_errors=1062"), "-", ""},

@@ -14,9 +14,6 @@ import (
 // A server does not show the password of its channel, so nobody can undo a change of the source. Therefore a
 // replica of another server first connects to kingbus on a second channel, which applies nothing.
 
-// TrialChannel is the name of that channel.
-const TrialChannel = "kingbus_trial"
-
 // ErrNotMoved is returned for a server whose channel was left as it is.
 var ErrNotMoved = errors.New("its replication channel was not changed")
 
@@ -59,7 +56,7 @@ func (c Conn) Try(ctx context.Context, st instance.State, from Replication) (_ R
 	if ofNode(st.Channel, from.Nodes) { // a server refuses two channels from one address
 		return from, nil
 	}
-	if slices.ContainsFunc(st.Others, IsTrial) {
+	if slices.ContainsFunc(st.Others, instance.Channel.IsTrial) {
 		if err := c.endTrial(ctx); err != nil {
 			return from, err
 		}
@@ -99,13 +96,10 @@ func routeOf(channel instance.Channel) (text string) {
 	return text
 }
 
-// IsTrial reports whether a channel is that of Try.
-func IsTrial(channel instance.Channel) bool { return channel.Name() == TrialChannel }
-
 // trial connects to the first node. It returns the status of the channel if that has failed.
 func (c Conn) trial(ctx context.Context, from Replication, options string) (failed instance.Channel, err error) {
 	// If this node dies now, the server starts the channel after a restart. It must not apply anything then.
-	const name, never = "'" + TrialChannel + "'", "_DELAY = 2147483647"
+	const name, never = "'" + instance.TrialChannel + "'", "_DELAY = 2147483647"
 	statements := []string{
 		changeSource(from) + options + ", SOURCE" + never + " FOR CHANNEL " + name,
 		"START REPLICA IO_THREAD FOR CHANNEL " + name,
@@ -125,7 +119,7 @@ func (c Conn) trial(ctx context.Context, from Replication, options string) (fail
 		if err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(st.Others, IsTrial)
+		i := slices.IndexFunc(st.Others, instance.Channel.IsTrial)
 		if i < 0 {
 			return nil, errors.New("another command has ended the test")
 		}
@@ -140,7 +134,7 @@ func (c Conn) trial(ctx context.Context, from Replication, options string) (fail
 
 // endTrial removes the channel, also if ctx has ended.
 func (c Conn) endTrial(ctx context.Context) error {
-	const name = "'" + TrialChannel + "'"
+	const name = "'" + instance.TrialChannel + "'"
 	statements := []string{"STOP REPLICA FOR CHANNEL " + name, "RESET REPLICA ALL FOR CHANNEL " + name}
 	if c.MariaDB() {
 		statements = []string{"STOP SLAVE " + name, "RESET SLAVE " + name + " ALL"}

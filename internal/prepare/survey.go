@@ -224,7 +224,7 @@ func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error
 	}
 	s.events = event != nil
 	if s.Channel.Foreign() { // its move removes the leftover of an interrupted one
-		s.Others = slices.DeleteFunc(s.Others, mysqlctl.IsTrial)
+		s.Others = slices.DeleteFunc(s.Others, instance.Channel.IsTrial)
 	}
 	if err := s.lookAtSettings(ctx, c); err != nil {
 		return err

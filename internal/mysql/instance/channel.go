@@ -44,6 +44,12 @@ func (s *State) readChannels(ctx context.Context, c Conn) error {
 // Name is "" for the default channel.
 func (c Channel) Name() string { return c["Channel_Name"] }
 
+// TrialChannel is the name of the channel on which a replica of another server first connects to kingbus.
+const TrialChannel = "kingbus_trial"
+
+// IsTrial reports whether the channel is TrialChannel.
+func (c Channel) IsTrial() bool { return c.Name() == TrialChannel }
+
 // Foreign reports whether there is a channel, and kingbus has not set it up.
 func (c Channel) Foreign() bool {
 	return c["Source_User"] != "" && !strings.HasPrefix(c["Source_User"], "kingbus-")
