@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"kingbus/internal/mysql/instance"
@@ -193,21 +192,4 @@ func mariaOff(same string, gone map[string]bool) string {
 	return mariaBlock("disable semi-sync", same+" AND "+mariaClosed+" AND ("+processes+"user <> 'system user' AND "+
 		"state LIKE 'Waiting for semi-sync ACK%') OR "+processes+except(gone)+"))", true,
 		"SET GLOBAL rpl_semi_sync_master_enabled = OFF")
-}
-
-// mariaWriters returns a warning of accounts that can write to a replica although it is read-only, or "". The
-// managing account sees them only if it may read the schema mysql.
-func (c Conn) mariaWriters(ctx context.Context) (string, error) {
-	rows, err := c.rows(ctx, 1, `SELECT grantee FROM information_schema.user_privileges
-		WHERE privilege_type = 'READ_ONLY ADMIN' AND grantee NOT LIKE '%@''localhost'''
-		AND grantee <> CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''') ORDER BY grantee LIMIT 20`)
-	if err != nil || len(rows) == 0 {
-		return "", err
-	}
-	var accounts []string
-	for _, row := range rows {
-		accounts = append(accounts, string(row[0]))
-	}
-	return "these accounts can write to replicas: " + strings.Join(accounts, ", ") +
-		". REVOKE READ_ONLY ADMIN ON *.* FROM those of applications", nil
 }
