@@ -108,7 +108,7 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	rows, err := query(ctx, a.client, showVariables)
+	rows, err := globalVariables(ctx, a.client)
 	if err != nil {
 		a.p.saw(nil)
 		return nil, err

@@ -232,7 +232,7 @@ func (t *talk) facts() (*facts, error) {
 	if f.logBin = logBin == "1"; !f.logBin {
 		return f, nil
 	}
-	rows, err := query(t.ctx, t.c, showVariables)
+	rows, err := globalVariables(t.ctx, t.c)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", showVariables, err)
 	}
@@ -547,6 +547,22 @@ const (
 )
 
 const showVariables = "SHOW GLOBAL VARIABLES"
+
+// liftRowLimit undoes a global sql_select_limit for a session. The limit would also cut the results of SHOW.
+func liftRowLimit(ctx context.Context, c *wire.Client) error {
+	if _, err := c.Exec(ctx, "SET SESSION sql_select_limit = 18446744073709551615"); err != nil && !wire.Alive(err) {
+		return err
+	}
+	return nil // another binlog server may not know the variable
+}
+
+// globalVariables returns all rows of showVariables.
+func globalVariables(ctx context.Context, c *wire.Client) ([][][]byte, error) {
+	if err := liftRowLimit(ctx, c); err != nil {
+		return nil, err
+	}
+	return query(ctx, c, showVariables)
+}
 
 // servableOf returns those of the source's global variables that kingbus can present as its own: see
 // servable.

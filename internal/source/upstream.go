@@ -64,6 +64,9 @@ func (p *Puller) askUpstream(ctx context.Context) (_ sight, err error) {
 		}
 	}
 	defer func() { p.upstream.Put(ctx, c, err) }()
+	if err := liftRowLimit(ctx, c); err != nil {
+		return sight{}, err
+	}
 	t := upstreamTalk{c: c, version: p.Status().Version, user: p.cfg.User, own: p.cfg.Stream.Status().Identity.ServerID}
 	err = t.ask(ctx)
 	return t.sight, err
