@@ -100,6 +100,15 @@ func (p *Plan) catchUp(ctx context.Context, op Operator) error {
 	return nil
 }
 
+// checkAddable returns the refusal that the cluster would give in the step of planAdd.
+func (p *Plan) checkAddable(s *server) error {
+	limits := p.lacksOf(s).With(health.BlocksControl)
+	if s.managed || p.followsOnly(s) || len(limits) != 1 || !limits.Contains("starts_writable") {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", s.Name, limits.Refusal())
+}
+
 // planAdd makes a server a managed one.
 func (p *Plan) planAdd(s *server) {
 	// failover=follow needs GTIDs. An older replica gets the account only by replication.

@@ -72,6 +72,9 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 		return nil, err
 	}
 	for _, s := range p.servers {
+		if err := p.checkAddable(s); err != nil {
+			return nil, err
+		}
 		if s.empty && s != p.source() { // it gets the accounts with the data
 			continue
 		}
