@@ -25,8 +25,9 @@ func RebuildMaria(t testing.TB, from, to *mysqltest.Instance) {
 		t.Fatalf("dump %s: %v", from.Name, err)
 	}
 	load := to.Tool(ctx, "mysql", "--socket="+to.Socket, "--user=root")
-	load.Stdin = bytes.NewReader(fmt.Appendf(nil, `SET sql_log_bin = 0; SET SESSION TRANSACTION READ WRITE;
-SET GLOBAL event_scheduler = OFF; STOP SLAVE; RESET SLAVE ALL; RESET MASTER;
+	load.Stdin = bytes.NewReader(fmt.Appendf(nil, `SET sql_log_bin = 0, autocommit = 1, sql_safe_updates = 0;
+SET SESSION TRANSACTION READ WRITE;
+SET GLOBAL event_scheduler = OFF; STOP ALL SLAVES; RESET SLAVE ALL; RESET MASTER;
 %s
 SET GLOBAL gtid_slave_pos = TRIM(',' FROM REGEXP_REPLACE(CONCAT(',%s,', @@gtid_slave_pos),
   '(?P<domain>,[0-9]+-)[^,]+(?=.*(?P=domain))', ''));
