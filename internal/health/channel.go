@@ -35,6 +35,18 @@ func sourceChannels(c *Case) (all Findings) {
 	return all
 }
 
+// sourceChannelRuns: a MariaDB refuses a new gtid_slave_pos while any of its channels runs.
+func sourceChannelRuns(c *Case) (all Findings) {
+	for _, channel := range c.Source.Others {
+		name, t := instance.Literal(channel.Name()), channel.Threads()
+		all = append(all, when(c.Source.MariaDB() && (t.Receiving || t.Applying), Finding{
+			Text: "the source could not become a replica, because its replication channel " + name + " runs",
+			Next: "run STOP SLAVE " + name + " on the source", Detail: name,
+		})...)
+	}
+	return all
+}
+
 func otherChannels(c *Case) (all Findings) {
 	for _, channel := range c.Others {
 		name := instance.Literal(channel.Name())

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"strings"
 
 	"kingbus/internal/mysql/instance"
@@ -39,6 +40,20 @@ func CloneLacks(c Case) Findings {
 	}
 	return append(when(!c.Has("clone_valid_donor_list"), plugin),
 		when(missing != "", Finding{Text: "its account lacks " + missing, SQL: c.grant(missing + " ON *.*")})...)
+}
+
+// preparedXA is about the server that gets the copy. CLONE drops its tables one by one.
+func preparedXA(c *Case) Findings {
+	return when(c.HasDetached && c.Recipient == nil, Finding{
+		Text: "it has a prepared XA transaction, for which CLONE would wait after it has removed a part of the data",
+		Next: "XA RECOVER lists them. For each one, run this there: " + strings.Join(c.Unlogged("XA ROLLBACK …"), "; "),
+	})
+}
+
+// OfRecipient returns why a server cannot get a copy.
+func OfRecipient(st instance.State) Findings {
+	c := Case{State: st, Source: &st}
+	return append(CloneLacks(c), slices.DeleteFunc(Judge(c), func(f Finding) bool { return f.ID != PreparedXA })...)
 }
 
 func notInnoDB(c *Case) Findings {

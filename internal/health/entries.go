@@ -120,7 +120,7 @@ var entries = []Entry{{
 	"Give all servers the same value, or accept the finding.",
 }, {
 	"refuses_writes",
-	"A switchover is refused. A failover prefers another replica.",
+	"A switchover is refused. A failover prefers another replica, and kingbus promises none to this one.",
 	"`offline_mode` or `transaction_read_only` is on. kingbus does not revert a setting of an operator.",
 	"Turn it off. Accept the finding if you turn it off after the promotion.",
 }, {
@@ -184,6 +184,11 @@ var entries = []Entry{{
 	"The source accepts writes, and also has a replication channel. kingbus does not move that channel.",
 	"Remove a leftover channel. Otherwise move it in the switch hook, and accept the finding.",
 }, {
+	"source_channel_runs",
+	"A switchover is refused.",
+	"The source is a MariaDB with a running named channel. It cannot become a replica of kingbus then.",
+	"Stop that channel. If the switch hook does that, accept the finding.",
+}, {
 	"memory_tables",
 	"After a promotion of this replica, other replicas can stop with error 1032 on a MEMORY table.",
 	"A restart has emptied the table. The other servers get that TRUNCATE late, and lose the newer rows, too.",
@@ -232,7 +237,7 @@ var entries = []Entry{{
 		"rejoin`.",
 }, {
 	"applier_blocked",
-	"A failover to this replica would wait, so kingbus does not promise one.",
+	"A failover to this replica would wait, so kingbus does not promise one. A switchover is refused.",
 	"Its applier is at least 30 s behind, and waits for a lock, often that of a backup.",
 	"End the session with the lock, or add a second replica.",
 }, {
@@ -281,6 +286,11 @@ var entries = []Entry{{
 	"A rebuild is refused.",
 	"A server lacks the CLONE plugin, or its account lacks the privileges for it.",
 	"Run `kingbus server prepare`.",
+}, {
+	PreparedXA,
+	"The server is not rebuilt.",
+	"CLONE first drops all tables of the server, and would wait for the locks of a prepared XA transaction.",
+	"Run `XA RECOVER` there, and roll each transaction back with `sql_log_bin = 0`. The source keeps its own.",
 }, {
 	"not_innodb",
 	"The server is not copied.",

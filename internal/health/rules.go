@@ -19,6 +19,7 @@ type rule struct {
 // The codes by which other packages decide.
 const (
 	OtherVersion   = "other_version"
+	PreparedXA     = "prepared_xa"
 	LockedOut      = "locked_out"
 	NotImported    = "not_imported"
 	UnverifiedCopy = "unverified_copy"
@@ -64,7 +65,7 @@ var rules = []rule{
 	{"binlog_row_metadata", 0, BlocksSwitchover, settings, logs("binlog_row_metadata", ""), ""},
 	{"binlog_row_value_options", 0, BlocksSwitchover, settings, logs("binlog_row_value_options", ""), ""},
 	{"other_settings", 0, Warning, settings, otherSettings, ""},
-	{"refuses_writes", 0, lastResort, settings, refusesWrites, ""},
+	{"refuses_writes", 0, ClaimFailover | lastResort, settings, refusesWrites, ""},
 	{"binlog_expire_logs_seconds", Warning, Warning, settings, shortExpiry, ""},
 	{"sync_binlog", ClaimNoLoss, Warning, settings, unsynced("sync_binlog"), ""},
 	{"innodb_flush_log_at_trx_commit", ClaimNoLoss, Warning, settings, unsynced("innodb_flush_log_at_trx_commit"), ""},
@@ -80,6 +81,7 @@ var rules = []rule{
 	{"semi_sync_at_replica", 0, Unready, instance.Channels, semiSyncAtReplica, ""},
 
 	{"source_channel", Warning, 0, instance.Channels, sourceChannels, ""},
+	{"source_channel_runs", 0, BlocksSwitchover, instance.Role, sourceChannelRuns, ""},
 	{"other_channel", 0, promotion | Avoid, instance.Channels, otherChannels, ""},
 	{"replication_filter", 0, promotion | BlocksCopy, instance.Channels, replicationFilter, ""},
 	{"replication_delay", 0, promotion | BlocksCopy, instance.Channels, replicationDelay, ""},
@@ -89,7 +91,7 @@ var rules = []rule{
 	{"errant_transactions", 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
 	{"memory_tables", 0, BlocksSwitchover | Avoid, instance.GTIDs, memoryTables, ""},
 	{"replication", 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},
-	{"applier_blocked", 0, ClaimFailover | Avoid, instance.Applier, applierBlocked, ""},
+	{"applier_blocked", 0, ClaimFailover | lastResort, instance.Applier, applierBlocked, ""},
 	{"applier_lag", 0, ClaimFailover, instance.Channels, applierLag, ""},
 
 	{"diverged", 0, BlocksSwitchover, instance.Role, diverged, ""},
@@ -102,5 +104,6 @@ var rules = []rule{
 	{"clone_version", BlocksCopy, BlocksCopy, instance.Role, cloneVersion, ""},
 	{"clone_plugin", BlocksCopy, BlocksCopy, instance.Privileges, clonePlugin, ""},
 	{"not_innodb", BlocksCopy, BlocksCopy, instance.Tables, notInnoDB, "whether CLONE would copy all its tables"},
+	{PreparedXA, 0, BlocksCopy, instance.Detached, preparedXA, ""},
 	{UnverifiedCopy, Doubt, Doubt | Avoid, instance.Role, unverifiedCopy, ""},
 }

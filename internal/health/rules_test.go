@@ -148,11 +148,14 @@ var ofReplica = []outcome{
 	{"binlog_row_metadata", set("binlog_row_metadata=FULL"), "switchover", ""},
 	{"binlog_row_value_options", set("binlog_row_value_options=PARTIAL_JSON"), "switchover", ""},
 	{"other_settings", set("time_zone=+02:00"), "-", ""},
-	{"refuses_writes", set("offline_mode=ON"), "-", "switchover"}, // no application could write afterwards
+	{"refuses_writes", set("offline_mode=ON"), "-", "auto switchover"}, // no application could write afterwards
 	{"sync_binlog", set("sync_binlog=0"), "-", ""},
 	{SemiSyncPlugin, set(SemiSyncOff), never, ""},
 	{SemiSyncPlugin, both(set(SemiSyncOff), func(s *site) { s.source.Set(SemiSyncOff) }), "-", ""},
 	{"semi_sync_at_replica", set(SemiSyncOff + "=ON"), "-", ""},
+	{"source_channel_runs", both(maria, func(s *site) { // the last step of the switchover failed
+		s.source.Replicate("old", 3306, true)["Channel_Name"] = "old"
+	}), "-", "switchover"},
 	{"other_channel", column("Channel_Name", "old"), never, ""},
 	{"other_channel", column("Channel_Name", "kingbus_trial"), never, "switchover"},      // a leader has died in a trial
 	{"replication_filter", column("Replicate_Do_DB", "shop"), never, never + " rebuild"}, // the copy lacked rows
@@ -169,7 +172,7 @@ var ofReplica = []outcome{
 	{"applier_lag", column("Seconds_Behind_Source", "7200"), "-", "auto"},
 	{"applier_blocked", func(s *site) {
 		s.it.Channels[0]["Seconds_Behind_Source"], s.it.ApplierWaits = "40", "Waiting for global read lock"
-	}, "-", "auto"},
+	}, "-", "auto switchover"},
 	{"diverged", func(s *site) { s.Diverged = true }, "switchover", ""},
 	{"outside_history", func(s *site) { s.OutsideHistory, s.it.Channels = "why", nil }, never + " rebuild", ""},
 	{NotImported, func(s *site) { s.Imported, _ = gtid.ParseSet(uuid + ":1") }, "switchover rebuild", ""},
@@ -180,6 +183,7 @@ var ofReplica = []outcome{
 		s.source.Logins = []string{"old"}
 	}), "-", ""},
 	{"events_stay_disabled", func(s *site) { s.Definers = map[string]string{"root@%": "no"} }, "-", ""},
+	{PreparedXA, func(s *site) { s.it.Detached = []string{"7"} }, "-", "rebuild"}, // the copy hung
 	{"replica_writers", func(s *site) { s.Writers = []string{"app"} }, "-", ""},
 	{"not_innodb", func(s *site) { s.it.Grants = instance.ManageGrants }, "-", ""},
 	{UnverifiedCopy, func(s *site) { s.Unverified = "why" }, "-", ""},

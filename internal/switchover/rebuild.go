@@ -123,7 +123,8 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 	if err != nil {
 		return p, err
 	}
-	to := m.look(ctx, r, p.to, instance.Settings|instance.GTIDs|instance.Privileges|instance.BinlogFilter)
+	const parts = instance.Settings | instance.GTIDs | instance.Privileges | instance.BinlogFilter | instance.Detached
+	to := m.look(ctx, r, p.to, parts)
 	// The server may have transactions from a node that is ahead of this one.
 	if err := cmp.Or(to.err, m.stream.CatchUp(ctx)); err != nil {
 		return p, err
@@ -135,6 +136,9 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 	p.Done = !p.copying && to.state.Errant(now.WithImported()).IsEmpty() && !needsCopy(now, to.state.Executed)
 	if p.Done {
 		return p, nil
+	}
+	if err := health.OfRecipient(to.state).Refusal(); err != nil && !p.copying {
+		return p, fmt.Errorf("%s: %w", name, err)
 	}
 	donor, err := m.donor(ctx, r, to, servers)
 	p.donor, p.From = donor.login, donor.Name
@@ -167,7 +171,7 @@ func mayRebuild(st instance.State, now stream.Status, lose *gtid.Set) error {
 	case st.MariaDB():
 		return errors.New("MariaDB has no CLONE plugin. " + mysqlctl.MariaRebuild)
 	}
-	return health.CloneLacks(health.Case{State: st, Source: &st}).Refusal()
+	return nil
 }
 
 // donor returns the server whose data is copied. Among those with the fewest doubts, it prefers a replica,

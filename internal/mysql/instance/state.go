@@ -50,6 +50,8 @@ const (
 	BinlogFilter
 	// Tables are those that CLONE would not copy. It needs Privileges, and takes long with many tables.
 	Tables
+	// Detached is whether a transaction without a session has changed rows, as a prepared XA transaction has.
+	Detached
 )
 
 // State is what a server has shown to one account. A field is valid only if its part is known.
@@ -90,7 +92,8 @@ type State struct {
 	Uptime      time.Duration
 	Filter      Filter
 	// Uncloned are the first tables whose rows CLONE would not copy.
-	Uncloned []string
+	Uncloned    []string
+	HasDetached bool
 
 	// Known are the known parts.
 	Known  Part
@@ -127,11 +130,11 @@ var readers = []struct {
 	{Privileges, (*State).readPrivileges}, {Password, (*State).readPassword}, {Plugins, (*State).readPlugins},
 	{Accounts, (*State).readAccounts}, {Definers, (*State).readDefiners}, {Start, (*State).readStart},
 	{Group, (*State).readGroup}, {Binlog, (*State).readBinlog}, {Uptime, (*State).readUptime},
-	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables},
+	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables}, {Detached, (*State).readDetached},
 }
 
 // optional are the parts that any error of the server only hides. A failover works without them.
-const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables
+const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables | Detached
 
 // erTableFull is the error of a MySQL that cannot create a temporary table on its disk.
 const erTableFull = 1114
@@ -191,6 +194,8 @@ func grantFor(p Part, maria bool) string {
 		return "SELECT ON " + ApplierOptions + " and " + ConnectionOptions
 	case p == Group:
 		return "SELECT ON " + groupMembers
+	case p == Detached:
+		return "PROCESS ON *.*"
 	case p == Tables:
 		return "REFERENCES ON *.*"
 	case maria:

@@ -26,3 +26,11 @@ func (s *State) readTables(ctx context.Context, c Conn) (err error) {
 		"AND table_schema NOT IN "+SystemSchemas+" ORDER BY 1 LIMIT 10000")
 	return err
 }
+
+// readDetached does not use XA RECOVER, which needs another privilege.
+func (s *State) readDetached(ctx context.Context, c Conn) error {
+	ids, err := Column(ctx, c, "SELECT trx_id AS detached FROM information_schema.innodb_trx "+
+		"WHERE trx_mysql_thread_id = 0 AND trx_rows_modified > 0 AND trx_state = 'RUNNING' LIMIT 1")
+	s.HasDetached = len(ids) > 0
+	return err
+}

@@ -34,6 +34,8 @@ type Server struct {
 	Logins   []string
 	Stranded map[string]string
 	Uncloned []string
+	// Detached has the ids of transactions without a session.
+	Detached []string
 	Uptime   time.Duration
 	// Config has the lines in the configuration of a MariaDB. Changes is instance.MariaChanges.
 	Config  []string
@@ -175,6 +177,8 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 		return row("File Position Binlog_Do_DB", s.End.File, fmt.Sprint(s.End.Pos), s.DoDB)
 	case strings.Contains(sql, " AS uncloned "):
 		return column(s.Uncloned)
+	case strings.Contains(sql, " AS detached "):
+		return column(s.Detached)
 	}
 	return nil, nil
 }
