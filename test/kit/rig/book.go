@@ -3,7 +3,6 @@ package rig
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +15,8 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// Book has all rows that applications wrote to the table d.t, and which of them were confirmed.
+// Book has all rows that applications wrote to the table d.t, and which of them were confirmed. InsertInto
+// adds other tables.
 type Book struct {
 	t      *testing.T
 	ctx    context.Context // of the applications
@@ -27,15 +27,20 @@ type Book struct {
 
 	mu        sync.Mutex
 	last      int
-	confirmed map[int]string // who got the confirmation
-	since     time.Time      // the last confirmation
-	without   time.Duration  // the longest time without a confirmation
+	confirmed map[int]confirmation
+	since     time.Time     // the last confirmation
+	without   time.Duration // the longest time without a confirmation
 }
+
+// confirmation has the table of a row, and who got the confirmation.
+type confirmation struct{ table, by string }
+
+const bookTable = "d.t"
 
 // NewBook returns a book without applications. The test creates the table, with one integer column id
 // and without a unique key. It also creates the account app with the password app.
 func NewBook(t *testing.T) *Book {
-	b := &Book{t: t, confirmed: map[int]string{}, since: time.Now()}
+	b := &Book{t: t, confirmed: map[int]confirmation{}, since: time.Now()}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	t.Cleanup(b.Stop)
 	return b
@@ -86,23 +91,43 @@ func (b *Book) write(ctx context.Context, address func() string) {
 
 // Insert writes another row over a connection. by describes the client.
 func (b *Book) Insert(ctx context.Context, c *mysql.Client, by string) error {
+	return b.InsertInto(ctx, c, bookTable, by)
+}
+
+// InsertInto is Insert for any table with the column id.
+func (b *Book) InsertInto(ctx context.Context, c *mysql.Client, table, by string) error {
 	b.writes.RLock()
 	defer b.writes.RUnlock()
 	b.mu.Lock()
 	b.last++
 	id := b.last
 	b.mu.Unlock()
+	insert := fmt.Sprintf("INSERT INTO %s (id) VALUES (%d)", table, id)
 	began := time.Now()
 	// Without ctx: the last statement ends before the writer does, and not during the final checks.
-	if _, err := c.Exec(context.WithoutCancel(ctx), fmt.Sprintf("INSERT INTO d.t VALUES (%d)", id)); err != nil {
+	if _, err := c.Exec(context.WithoutCancel(ctx), insert); err != nil {
 		return err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	b.confirmed[id] = fmt.Sprintf("%s, %s to %s", by, began.UTC().Format(Clock), now.UTC().Format(Clock))
+	by = fmt.Sprintf("%s, %s to %s", by, began.UTC().Format(Clock), now.UTC().Format(Clock))
+	b.confirmed[id] = confirmation{table, by}
 	b.without, b.since = max(b.without, now.Sub(b.since)), now
 	return nil
+}
+
+// Confirmed returns the confirmed rows of a table, and who got each confirmation.
+func (b *Book) Confirmed(table string) map[int]string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	rows := map[int]string{}
+	for id, c := range b.confirmed {
+		if c.table == table {
+			rows[id] = c.by
+		}
+	}
+	return rows
 }
 
 // Longest returns the longest time without a confirmation since the last call.
@@ -137,9 +162,7 @@ func (b *Book) Stop() {
 // any more.
 func (b *Book) Check(inst *mysqltest.Instance, final bool) {
 	b.t.Helper()
-	b.mu.Lock()
-	confirmed := maps.Clone(b.confirmed)
-	b.mu.Unlock()
+	confirmed := b.Confirmed(bookTable)
 	rows, err := inst.Query(b.t.Context(), "SELECT id, COUNT(*) FROM d.t GROUP BY id")
 	if err != nil {
 		b.t.Fatal(err)
