@@ -1,6 +1,7 @@
 package health_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -203,4 +204,33 @@ func changeSource(statement, prefix string, inst *mysqltest.Instance, option str
 		options = append(options, option)
 	}
 	return statement + " " + prefix + strings.Join(options, ", "+prefix)
+}
+
+// TestApplierLock: a real server shows that its applier waits for the lock of a backup.
+func TestApplierLock(t *testing.T) {
+	source := &subject{T: t, inst: mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MySQL84})}
+	s := &subject{T: t, inst: mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MySQL84})}
+	source.exec("CREATE USER nobody", "GRANT REPLICATION SLAVE ON *.* TO nobody",
+		"CREATE USER kingbus IDENTIFIED BY 'secret'", "GRANT "+instance.ManageGrants+" ON *.* TO kingbus")
+	s.exec(changeSource("CHANGE REPLICATION SOURCE TO", "SOURCE_", source.inst, "SSL = 1"), "START REPLICA")
+	executed, err := source.inst.GTIDExecuted(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.exec("DO WAIT_FOR_EXECUTED_GTID_SET('" + executed + "')")
+	backup, err := s.inst.Session(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = backup.Close() }()
+	if err := backup.Exec(t.Context(), "FLUSH TABLES WITH READ LOCK"); err != nil {
+		t.Fatal(err)
+	}
+	source.exec("CREATE DATABASE d")
+	wait.For(t, "the lock in the state", func() error {
+		if st := s.facts(); st.ApplierLock != "global read lock" {
+			return fmt.Errorf("the applier is %s behind, and waits for %q", st.Channel.Lag(), st.ApplierLock)
+		}
+		return nil
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kingbus/internal/mysql/wire"
 )
 
 // Channel is a row of SHOW REPLICA STATUS, with the column names of MySQL 8.4. Last_SQL_Error can contain
@@ -86,12 +88,20 @@ func Processes(c Conn) string {
 	return "performance_schema.processlist"
 }
 
+// erUnknownTable is the error for a missing table of information_schema.
+const erUnknownTable = 1109
+
 func (s *State) readApplier(ctx context.Context, c Conn) error {
 	if s.Channel.Lag() == 0 || !s.Manageable() {
 		return nil
 	}
-	v, err := Row(ctx, c, "SELECT state AS waits FROM "+Processes(c)+" WHERE state LIKE 'Waiting for % lock' AND "+
-		"user = 'system user' LIMIT 1")
+	// MySQL has deprecated the first table. But in the other, 8.4 shows an applier as the user who has started it.
+	const from = "SELECT state AS waits FROM "
+	const where = " WHERE state LIKE 'Waiting for % lock' AND user = 'system user' LIMIT 1"
+	v, err := Row(ctx, c, from+"information_schema.processlist"+where)
+	if wire.IsCode(err, erUnknownTable, wire.ErNoSuchTable) {
+		v, err = Row(ctx, c, from+Processes(c)+where)
+	}
 	s.ApplierLock = strings.TrimPrefix(v["waits"], "Waiting for ")
 	return err
 }
