@@ -48,7 +48,13 @@ A server that lacks imported rows, or cannot continue in a new history, is rebui
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
 		name := args[0]
 		err := c.change(ctx, http.MethodPost, serverPath(name)+"/rejoin", nil)
-		if answered(err, admin.CodeSurplus) && (*rebuild || isTerminal(p.stdin)) {
+		switch {
+		case err == nil && *rebuild:
+			fmt.Fprintf(p.stderr, "%s was not rebuilt, because it can replicate with its present data\n", name)
+		case !answered(err, admin.CodeSurplus):
+		case !*rebuild && !isTerminal(p.stdin):
+			fmt.Fprintln(p.stderr, "without a terminal, a rebuild of MySQL needs --rebuild")
+		default:
 			fmt.Fprintln(p.stderr, err)
 			var plan switchover.Rebuild
 			_, refused := c.read(ctx, serverPath(name)+"/rebuild", &plan) // an older node has no plan
@@ -82,7 +88,11 @@ func confirmRebuild(p process, name string, plan switchover.Rebuild, rebuild boo
 	fmt.Fprintf(p.stderr, "\nALL DATA of %s will be replaced with a copy of %s. Its errant transactions are "+
 		"saved first.\nType %q to confirm: ", name, printable(cmp.Or(plan.From, "another server")), rebuildWord)
 	answer, _ := bufio.NewReader(p.stdin).ReadString('\n') // if reading fails, the answer differs from the word
-	return strings.TrimSpace(answer) == rebuildWord
+	if strings.TrimSpace(answer) != rebuildWord {
+		fmt.Fprintf(p.stderr, "not confirmed, so %s keeps its data\n", name)
+		return false
+	}
+	return true
 }
 
 // rebuild saves the transactions that only the server has, and replaces its data.

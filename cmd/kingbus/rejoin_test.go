@@ -31,6 +31,7 @@ func TestRejoin(t *testing.T) {
 		code    int
 	}{
 		"not confirmed":    {"--rebuild=false", nil, "never got", exitFailed},
+		"no terminal":      {"--rebuild=false", nil, "needs --rebuild", exitFailed},
 		"until it is done": {"--rebuild", []switchover.Rebuild{started, copying, {Done: true}}, "is a replica", 0},
 		"without a supervisor": {"--rebuild", []switchover.Rebuild{{From: "db2", Down: true}, {Done: true}},
 			"start it now\ndb1 is a replica", 0},
@@ -103,5 +104,34 @@ func TestReasonOf(t *testing.T) {
 		if reason, _ := reasonOf(&answerError{f}); reason != admin.ReasonNotReceiving {
 			t.Errorf("%+v has the reason %q", f, reason)
 		}
+	}
+}
+
+// TestRebuildWithoutNeed: an operator who wants a new copy learns that the server has got none.
+func TestRebuildWithoutNeed(t *testing.T) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /api/v1/servers/db1/rejoin", func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusNoContent)
+	})
+	node := httptest.NewServer(mux)
+	defer node.Close()
+	token := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(token, []byte("0123456789abcdef0123456789abcdef"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	args := []string{"server", "rejoin", "db1", "--rebuild", "--admin", node.URL, "--admin-token-file", token}
+	code := run(t.Context(), args, process{stdin: strings.NewReader(""), stdout: &out, stderr: &out})
+	if code != 0 || !strings.Contains(out.String(), "db1 was not rebuilt") {
+		t.Errorf("exit code %d: %s", code, &out)
+	}
+}
+
+// TestRebuildDeclined: "yes" is no confirmation, and the command says so.
+func TestRebuildDeclined(t *testing.T) {
+	var out bytes.Buffer
+	p := process{stdin: strings.NewReader("yes\n"), stderr: &out}
+	if confirmRebuild(p, "db1", switchover.Rebuild{}, false) || !strings.Contains(out.String(), "not confirmed") {
+		t.Error(&out)
 	}
 }
