@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/check"
 	"kingbus/internal/health"
 	"kingbus/internal/input"
 	"kingbus/internal/server"
@@ -33,7 +32,7 @@ func (p *problems) servers(t Topology) {
 // troubleOf returns what to repair at a managed server that is not the source.
 func troubleOf(l switchover.Listed, t Topology) health.Findings {
 	if l.Error != "" {
-		f := check.Unreachable(l.Name, l.Error)
+		f := health.Unreachable(l.Name, l.Error)
 		if t.Switch != nil && t.Switch.Failover && t.Switch.From == l.Name {
 			f.Next = "it is the former source: start it, and run `kingbus server rejoin " + input.Shell(l.Name) + "`"
 		}

@@ -117,7 +117,7 @@ func (f *findings) replicas(s Servers, unfit health.Effect) {
 	for _, r := range s.Replicas {
 		all = append(all, r.Findings...)
 		if r.Error != "" {
-			found := Unreachable(r.Name, r.Error)
+			found := health.Unreachable(r.Name, r.Error)
 			found.Unknown = !r.Managed
 			all = append(all, found)
 		} else if len(r.Findings.With(unfit)) == 0 {
@@ -126,14 +126,6 @@ func (f *findings) replicas(s Servers, unfit health.Effect) {
 	}
 	f.block(all.With(blocking)...)
 	f.warn(all.Without(blocking)...)
-}
-
-// Unreachable returns the finding for a replica that cannot be read.
-func Unreachable(server, cause string) health.Finding {
-	return health.Finding{
-		ID: "not_inspected", Server: server, Goals: goals(health.Failover), Effects: health.BlocksFailover,
-		Text: "it does not answer: " + cause, Next: "check the server, the login and the network",
-	}
 }
 
 // aboutSemiSync reports whether a finding lets the source confirm commits without kingbus.

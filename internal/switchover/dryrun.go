@@ -42,8 +42,9 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	}
 	sw.Warnings = append(sw.Warnings, m.forceWarnings(want)...)
 	if sw.To == "" {
-		sw.To, err = m.choose(ctx, from, nil)
-		return sw, err
+		if sw.To, err = m.choose(ctx, from, nil); err != nil {
+			return sw, err
+		}
 	}
 	to, _ := find(servers, sw.To) // it was found above
 	l, err := m.admit(ctx, want, from, to)

@@ -52,12 +52,12 @@ const (
 func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	r, done := m.asking(checkTime)
 	defer done()
-	return m.list(ctx, r, sourceParts|instance.Tables)
+	return m.list(ctx, r, instance.Tables)
 }
 
 // Poll is List for a caller that asks regularly. It does not look at the tables.
 func (m *Manager) Poll(ctx context.Context) ([]Listed, error) {
-	return m.list(ctx, m.polling(), sourceParts)
+	return m.list(ctx, m.polling(), 0)
 }
 
 // Roles is Poll without any judgement.
@@ -65,8 +65,8 @@ func (m *Manager) Roles(ctx context.Context) ([]Listed, error) {
 	return m.lookAll(ctx, m.polling(), roleParts, roleParts)
 }
 
-func (m *Manager) list(ctx context.Context, r reader, ofSource instance.Part) ([]Listed, error) {
-	list, err := m.lookAll(ctx, r, ofSource, replicaParts|instance.Definers)
+func (m *Manager) list(ctx context.Context, r reader, more instance.Part) ([]Listed, error) {
+	list, err := m.lookAll(ctx, r, sourceParts|more, replicaParts|instance.Definers|more)
 	if len(list) == 0 {
 		return list, err
 	}

@@ -162,3 +162,49 @@ func testPoller(t *testing.T) {
 		t.Errorf("the filter of a restarted server is not seen: %v", err)
 	}
 }
+
+// TestTablesOfReplica: a refused rebuild prints `finding accept not_innodb REPLICA`, which selects from the list.
+func TestTablesOfReplica(t *testing.T) { bubble.Test(t, testTablesOfReplica) }
+
+func testTablesOfReplica(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	two.past = func(s *instancetest.Server) { s.Uncloned = []string{"shop.prices"} }
+	_, r := newCluster(t, one, two)
+	list, err := r.manager().List(t.Context())
+	if err != nil || !list[1].Findings.Contains("not_innodb") || list[1].Obstacle != "" {
+		t.Errorf("%+v: %v", list[1].Findings, err)
+	}
+}
+
+// TestWarningsOfChoice: a dry run has the warnings of a server also if kingbus has chosen it.
+func TestWarningsOfChoice(t *testing.T) { bubble.Test(t, testWarningsOfChoice) }
+
+func testWarningsOfChoice(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	two.past = withBinlogFilter
+	_, r := newCluster(t, one, two)
+	for _, to := range []string{"db2", ""} {
+		sw, err := r.manager().DryRun(t.Context(), Switch{To: to, Failover: true})
+		if err != nil || sw.To != "db2" || !strings.Contains(strings.Join(sw.Warnings, "\n"), "binlog_do_db") {
+			t.Errorf("with the name %q: %+v, %v", to, sw, err)
+		}
+	}
+}
+
+// TestSurveyOfUnreachable: the findings for the metric have a replica that is down, as those of the check do.
+func TestSurveyOfUnreachable(t *testing.T) { bubble.Test(t, testSurveyOfUnreachable) }
+
+func testSurveyOfUnreachable(t *testing.T) {
+	one := startFake(t, "db1", uuidOne)
+	_, r := newCluster(t, one, startFake(t, "db2", uuidTwo), startFake(t, "db3", uuidThree))
+	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+		if s.Name == "db2" {
+			return nil, context.DeadlineExceeded
+		}
+		return one.dial(ctx, s)
+	}
+	s := r.manager().survey(t.Context(), one.Server)
+	if s.candidate != "db3" || len(s.findings) != 1 || s.findings[0].ID != "not_inspected" {
+		t.Errorf("%+v", s)
+	}
+}

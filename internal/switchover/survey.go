@@ -134,6 +134,9 @@ func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveye
 	var replicas []Listed
 	var hindered health.Findings
 	for _, l := range list {
+		if l.err != nil && l.Name != source.Name {
+			l.Findings = health.Findings{health.Unreachable(l.Name, l.Error)}
+		}
 		if l.Name == source.Name { // the verdict has its own rules for a bypass
 			hindered = l.Findings.With(health.ClaimFailover).Without(health.Bypass)
 			s.findings = append(reported(l.Findings), s.findings...)
