@@ -160,7 +160,7 @@ func replacement(v Failover, f Facts) string {
 	case v.Code == FailoverReady:
 		return "wait: kingbus replaces the source by itself"
 	case v.Code == FailoverUnknown:
-		return "wait: kingbus checks which server can replace the source"
+		return "wait: kingbus checks which server can replace the source. If that lasts, run `kingbus server list`"
 	case v.Code == FailoverFollow:
 		return "start the source, or let the other tool promote a server"
 	case v.Code == FailoverBlocked && f.Ending == EndShutdown:

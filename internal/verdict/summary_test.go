@@ -198,3 +198,10 @@ func TestFailoverCommand(t *testing.T) {
 		}
 	}
 }
+
+// TestWaitHasWayOn: a failover waits for a minute if a backup blocks the replica, and only the list says so.
+func TestWaitHasWayOn(t *testing.T) {
+	if next := replacement(Failover{Code: FailoverUnknown}, Facts{}); !strings.Contains(next, "kingbus server list") {
+		t.Error(next)
+	}
+}
