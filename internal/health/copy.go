@@ -46,7 +46,7 @@ func CloneLacks(c Case) Findings {
 func preparedXA(c *Case) Findings {
 	return when(c.HasDetached && c.Recipient == nil, Finding{
 		Text: "it has a prepared XA transaction, for which CLONE would wait after it has removed a part of the data",
-		Next: "XA RECOVER lists them. For each one, run this there: " + strings.Join(c.Unlogged("XA ROLLBACK …"), "; "),
+		Next: "for each row of XA RECOVER, run this there: " + strings.Join(c.Unlogged("XA ROLLBACK …"), "; "),
 	})
 }
 

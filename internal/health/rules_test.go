@@ -157,7 +157,7 @@ var ofReplica = []outcome{
 		s.source.Replicate("old", 3306, true)["Channel_Name"] = "old"
 	}), "-", "switchover"},
 	{"other_channel", column("Channel_Name", "old"), never, ""},
-	{"other_channel", column("Channel_Name", "kingbus_trial"), never, "switchover"},      // a leader has died in a trial
+	{"other_channel", column("Channel_Name", "kingbus_trial"), never, "switchover"},      // a leader died in a trial
 	{"replication_filter", column("Replicate_Do_DB", "shop"), never, never + " rebuild"}, // the copy lacked rows
 	{"replication_delay", column("SQL_Delay", "60"), never, never + " rebuild"},          // the copy was old
 	{"skips_errors", set("replica_skip_errors=1062"), "-", ""},

@@ -109,8 +109,8 @@ func (x *site) switchOver(o opinion) opinion {
 func (x *site) crash(o opinion) {
 	old, next := x.source(), x.standby()
 	old.Kill()
-	if next.unlock != nil && o.status.Verdict.Failover.Code != verdict.FailoverReady { // the operator follows the advice
-		next.unlock()
+	if next.unlock != nil && o.status.Verdict.Failover.Code != verdict.FailoverReady {
+		next.unlock() // the operator follows the advice
 	}
 	if promise := o.status.Verdict.Failover; promise.Code == verdict.FailoverReady {
 		must(x.t, wait.That(promise.To == next.Name, "the status has promised a failover to %q", promise.To))
@@ -140,8 +140,10 @@ func (x *site) crash(o opinion) {
 	x.verify("the failover")
 }
 
+// replacedBy does not use LastFailover.Failed, which a command sets that comes after the automatic failover.
 func replacedBy(s admin.Status, next *server) bool {
-	return s.Source.Address == next.Addr() && !s.Verdict.LastFailover.At.IsZero() && !s.Verdict.LastFailover.Failed
+	return s.Source.Address == next.Addr() && !s.Verdict.LastFailover.At.IsZero() &&
+		s.Verdict.Failover.Code != verdict.FailoverSwitching
 }
 
 // failOverByHand returns the refusal of the command. kingbus may be faster although it has promised nothing.
