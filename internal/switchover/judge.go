@@ -111,6 +111,9 @@ func (m *Manager) judge(ctx context.Context, r reader, l *Listed, from origin) {
 		l.Obstacle = err.Error()
 	}
 	for _, f := range l.Findings.Open().Without(from.blocks() | health.Unready | health.ClaimCDC) {
+		if f.ID == "not_innodb" { // it concerns only a copy
+			continue
+		}
 		if !from.Findings.Contains(f.ID) || f.ID == health.BinlogFilter { // otherwise, nothing gets worse
 			l.Warnings = append(l.Warnings, f.Line())
 		}

@@ -171,7 +171,7 @@ func testTablesOfReplica(t *testing.T) {
 	two.past = func(s *instancetest.Server) { s.Uncloned = []string{"shop.prices"} }
 	_, r := newCluster(t, one, two)
 	list, err := r.manager().List(t.Context())
-	if err != nil || !list[1].Findings.Contains("not_innodb") || list[1].Obstacle != "" {
+	if err != nil || !list[1].Findings.Contains("not_innodb") || list[1].Obstacle != "" || len(list[1].Warnings) > 0 {
 		t.Errorf("%+v: %v", list[1].Findings, err)
 	}
 }

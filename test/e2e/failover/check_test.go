@@ -173,6 +173,7 @@ func TestCheck(t *testing.T) {
 	c.remove("not_managed", c.asPrinted)
 	c.remove("no_replica", func(health.Finding) { rig.Manage(t, c.node, rep, c.secret) })
 	ofReplica := []string{
+		"not_innodb",
 		"binlog_row_metadata",
 		"sync_binlog",
 		"innodb_flush_log_at_trx_commit",
