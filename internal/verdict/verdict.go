@@ -252,5 +252,11 @@ func lossOf(f Facts) Loss {
 	if accepted := f.Accepted.Exceptions(health.ClaimNoLoss); accepted != "" {
 		loss.Except = strings.TrimPrefix(loss.Except+"; "+accepted, "; ")
 	}
+	for _, found := range f.Findings {
+		if found.ID == health.UnverifiedCopy && found.Server == f.Candidate {
+			loss.Except = strings.TrimPrefix(loss.Except+"; except rows that the unverified rebuild of "+found.Server+
+				" may have left out", "; ")
+		}
+	}
 	return loss
 }

@@ -3,6 +3,8 @@ package verdict
 import (
 	"strings"
 	"testing"
+
+	"kingbus/internal/health"
 )
 
 // TestMariaDBEnds: a MariaDB closes its sessions at a shutdown as it does in a crash.
@@ -103,6 +105,25 @@ func TestCannotFollow(t *testing.T) {
 	} {
 		if got := Of(f).Failover; got.Code != FailoverFollow || !strings.Contains(got.Text, want) {
 			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}
+
+// TestExceptions: "nothing is lost" names an accepted finding, and a candidate whose copy is unverified.
+func TestExceptions(t *testing.T) {
+	loss := Of(Facts{
+		Linked:    true,
+		Guarantee: &Guarantee{SemiSync: true},
+		Candidate: "r1",
+		Accepted:  health.Accepted{{ID: health.BinlogFilter, Text: "scratch"}},
+		Findings: []health.Finding{
+			{ID: health.UnverifiedCopy, Server: "r1"},
+			{ID: health.UnverifiedCopy, Server: "r2"},
+		},
+	}).Loss
+	for text, want := range map[string]bool{"scratch": true, "r1": true, "r2": false} {
+		if loss.Code != LossNothing || strings.Contains(loss.Except, text) != want {
+			t.Errorf("%s: %+v", text, loss)
 		}
 	}
 }
