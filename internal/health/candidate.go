@@ -119,7 +119,8 @@ func errantTransactions(c *Case) Findings {
 // diverged: the newest transactions of the source may have GTIDs that the other servers have for older ones.
 func diverged(c *Case) Findings {
 	return when(c.Diverged, Finding{
-		Text: "the source no longer continues the binlog of kingbus, so a switchover could lose its newest transactions",
+		Text: "the source no longer continues the binlog of kingbus, so a switchover could lose its " +
+			"newest transactions",
 		Next: "`kingbus status` says how to go on",
 	})
 }

@@ -91,6 +91,7 @@ var ofSource = []outcome{
 	{"privileges", fewGrants, "auto switchover", ""},
 	{"password_expires", set("default_password_lifetime=90"), "-", ""},
 	{"version", set("version=5.7.44"), "auto switchover", ""},
+	{"version", set("version=8.0.26"), "auto", "-"},        // a newer replica can replace it
 	{"no_restore", set("version=5.7.44"), "-", "recovery"}, // no restore exists
 	{"log_bin", set("log_bin=OFF"), "no-loss status auto recovery cdc", ""},
 	// The status made a false claim. A failover works.

@@ -44,10 +44,14 @@ func oldVersion(c *Case) Findings {
 	}
 	if c.Controllable() {
 		f.spares = ^Unready
+		if c.Source != nil && !c.MariaDB() { // 8.0.26 lacks a function of the promotion
+			f.spares = BlocksControl
+		}
 	} else if c.Followable() {
 		f.Next = "upgrade it, or " + otherTool
 	}
-	if from := c.Source; c.Manageable() && from != nil && from.Followable() && !from.Release().AtLeast(8, 0, 0) {
+	if from := c.Source; c.Manageable() && from != nil && from.Release().MySQLAtLeast(5, 7, 0) &&
+		!from.Release().AtLeast(8, 0, 0) {
 		return Findings{{
 			Text: "its source has version " + from.Version + ", which kingbus cannot fence",
 			Next: otherTool, spares: BlocksControl,

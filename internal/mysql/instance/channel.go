@@ -20,7 +20,7 @@ var modernWords = strings.NewReplacer("Master", "Source", "Slave", "Replica", "C
 func (s *State) readChannels(ctx context.Context, c Conn) error {
 	show := "SHOW REPLICA STATUS"
 	switch v := s.Release(); {
-	case s.Knows(Role) && !v.AtLeast(8, 0, 22):
+	case s.Knows(Role) && !v.AtLeast(8, 0, 22) && !s.Manageable():
 		show = "SHOW SLAVE STATUS"
 	case c.MariaDB():
 		show = "SHOW ALL SLAVES STATUS"

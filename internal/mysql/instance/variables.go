@@ -12,6 +12,7 @@ import (
 
 // roleVariables selects the variables of Role. SHOW leaves out those that a version lacks.
 const roleVariables = " WHERE Variable_name IN ('version', 'server_uuid', 'server_id', 'read_only', 'log_bin', " +
+	"'binlog_expire_logs_seconds', " +
 	"'binlog_error_action', 'performance_schema', 'rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled')"
 
 func readVariables(ctx context.Context, c Conn, all bool) (State, error) {
@@ -84,9 +85,9 @@ func (s State) Manageable() bool {
 	return v.MySQLAtLeast(8, 0, 27) || v.MariaDB && (v.AtLeast(10, 6, 0) || s.Has("binlog_expire_logs_seconds"))
 }
 
-// Controllable is Manageable, or MariaDB 10.5. That version is not tested, but has all statements.
+// Controllable is Manageable, or a version that is not tested, but has the statements of a fence.
 func (s State) Controllable() bool {
-	return s.Manageable() || s.MariaDB() && s.Release().AtLeast(10, 5, 9)
+	return s.Manageable() || s.MariaDB() && s.Release().AtLeast(10, 5, 9) || s.Release().MySQLAtLeast(8, 0, 26)
 }
 
 // Followable reports whether this version can be a managed server. Unless it is Controllable, kingbus only
