@@ -23,7 +23,7 @@ func findingCommand(p process) *cobra.Command {
 		Short: "Accept a finding that is intended, such as a database without a binlog",
 		Long: `Accept a finding of "kingbus check" that is intended. It then blocks nothing and raises no
 alert. The status and the check name it as an exception to their claims.`,
-		Example: "  kingbus finding accept binlog_filter\n  kingbus finding list\n  kingbus finding revoke binlog_filter",
+		Example: "  kingbus finding accept binlog_filter\n  kingbus finding list",
 	}, findingListCommand(p), findingAcceptCommand(p), findingRevokeCommand(p))
 }
 

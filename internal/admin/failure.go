@@ -149,7 +149,9 @@ func NewError(code Code, text, next string) error { return &failure{code, errors
 
 // known lists errors of other packages with their code and next step. The first entry that matches
 // an error applies.
-func known() []failure {
+func known() []failure { return append(knownOfCluster(), knownOfData()...) }
+
+func knownOfCluster() []failure {
 	return []failure{
 		{CodeUnavailable, ErrArchiveAway, "check the store of the archive, and the network to it"},
 		{CodeNoLeader, cluster.ErrNoLeader, ""},
@@ -194,6 +196,12 @@ func known() []failure {
 			follow.ErrBegun,
 			"leave out the start position. To continue with a later file, run `" + history.Command + " --start FILE`",
 		},
+	}
+}
+
+// knownOfData has the errors about MySQL servers and the binlog.
+func knownOfData() []failure {
+	return []failure{
 		{CodeNotFound, switchover.ErrNoServer, "`kingbus server list` shows the servers"},
 		{CodeNotFound, switchover.ErrNotAccepted, "`kingbus finding list` shows the accepted findings"},
 		{CodeConflict, switchover.ErrExists, "choose another name, or remove that server first"},

@@ -58,7 +58,8 @@ const (
 // routes returns all routes.
 func (s *Server) routes(metrics http.HandlerFunc) []route {
 	return slices.Concat(
-		s.generalRoutes(metrics), s.clusterRoutes(), s.sourceRoutes(), s.serverRoutes(), s.binlogRoutes(),
+		s.generalRoutes(metrics), s.clusterRoutes(), s.sourceRoutes(), s.protectionRoutes(), s.serverRoutes(),
+		s.binlogRoutes(),
 		s.archiveRoutes(), s.enrollRoutes(),
 		s.settingRoutes(), s.consoleRoutes(), profiles(),
 	)
@@ -168,7 +169,7 @@ func (s *Server) sourceRoutes() []route {
 	}
 }
 
-func (s *Server) serverRoutes() []route {
+func (s *Server) protectionRoutes() []route {
 	return []route{
 		{
 			"GET", "/api/v1/source/switch", "getSwitchover", mayLook, s.lastSwitch,
@@ -196,6 +197,11 @@ func (s *Server) serverRoutes() []route {
 			s.changeNamed("end the acceptance of the finding %s", s.cfg.Servers.Revoke),
 			"End the acceptance of all findings with a code", nil, nil,
 		},
+	}
+}
+
+func (s *Server) serverRoutes() []route {
+	return []route{
 		{
 			"GET", "/api/v1/servers", "listServers", mayLook, s.servers,
 			"The managed MySQL servers, and their present state",

@@ -3,8 +3,11 @@ package mysqlctl
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
+
+	"kingbus/internal/mysql/dialer"
 )
 
 // Connector runs functions with a connection to a server. A Dialer logs in for each call.
@@ -97,7 +100,8 @@ func (c Conn) scarce(ctx context.Context) bool {
 	if _, err := c.ownHost(ctx); errors.Is(err, errFull) {
 		return true
 	}
-	v, _ := c.row(ctx, "SELECT @@max_user_connections BETWEEN 1 AND 29 AS crowded") // the next statement fails, too
+	query := fmt.Sprintf("SELECT @@max_user_connections BETWEEN 1 AND %d AS crowded", dialer.KeptQuota-1)
+	v, _ := c.row(ctx, query) // the next statement fails, too
 	return v["crowded"] == "1"
 }
 

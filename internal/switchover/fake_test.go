@@ -54,13 +54,15 @@ func (s settings) of(server *instancetest.Server, semiSync string) *instancetest
 	return server.Set("rpl_semi_sync_source_enabled read_only=" + shown(s.readOnly, "ON", "OFF") +
 		" rpl_semi_sync_" + semiSync + "_enabled=" + shown(s.semiSync, "ON", "OFF") +
 		" super_read_only=" + shown(s.readOnly && !s.onlyReadOnly, "ON", "OFF") +
-		" binlog_row_image=" + cmp.Or(s.rowImage, "FULL") + " persisted_globals_load=" + shown(s.forgetful, "OFF", "ON"))
+		" binlog_row_image=" + cmp.Or(s.rowImage, "FULL") +
+		" persisted_globals_load=" + shown(s.forgetful, "OFF", "ON"))
 }
 
 // inert matches the statements that change nothing of what the fakes and the model simulate.
 var inert = regexp.MustCompile(
 	`^(DO 0$|DO asynchronous_connection_failover_|SET (NAMES|SESSION|character_set_client) |` +
-		`SET PERSIST replica_net_timeout |SET GLOBAL (transaction_read_only|gtid_slave_pos|rpl_semi_sync_master_[tw]\w+) |` +
+		`SET PERSIST replica_net_timeout |` +
+		`SET GLOBAL (transaction_read_only|gtid_slave_pos|rpl_semi_sync_master_[tw]\w+) |` +
 		`SELECT id AS id, user AS user, host AS host, info|/\* resume the event scheduler )`,
 )
 

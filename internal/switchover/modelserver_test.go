@@ -306,16 +306,22 @@ func (m *machine) change(sql string, clock time.Time) error {
 		m.finish() // as if the commit was acknowledged
 		m.switched++
 	case killRE.MatchString(sql):
-		switch id, _ := strconv.Atoi(killRE.FindStringSubmatch(sql)[1]); {
-		case id == m.client && m.spared:
-			return wire.Errorf(wire.ErKillDenied, "You are not owner of thread %d", id)
-		case id == m.client:
-			m.client = 0
-		case id == m.locker:
-			m.locker = 0
-		}
+		return m.kill(sql)
 	default:
 		m.ignore(sql)
+	}
+	return nil
+}
+
+// kill executes KILL.
+func (m *machine) kill(sql string) error {
+	switch id, _ := strconv.Atoi(killRE.FindStringSubmatch(sql)[1]); {
+	case id == m.client && m.spared:
+		return wire.Errorf(wire.ErKillDenied, "You are not owner of thread %d", id)
+	case id == m.client:
+		m.client = 0
+	case id == m.locker:
+		m.locker = 0
 	}
 	return nil
 }

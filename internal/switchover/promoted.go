@@ -47,7 +47,8 @@ func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why
 	var reasons []string
 	for _, l := range list {
 		switch {
-		case !l.state.Knows(instance.Channels) && !l.Source || l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
+		case !l.state.Knows(instance.Channels) && !l.Source: // it may be a replica
+		case l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
 		case l.state.Member.CutOff:
 			reasons = append(reasons, l.Name+": it is cut off from the majority of its cluster")
 		case l.Source:

@@ -12,8 +12,8 @@ import (
 const (
 	// keptPatience is how long a kept connection may take to respond, before a login replaces it.
 	keptPatience = time.Second
-	// keptQuota is the lowest max_user_connections at which an account can spare a connection.
-	keptQuota = 20
+	// KeptQuota is the lowest max_user_connections at which an account can spare a connection.
+	KeptQuota = 20
 )
 
 // Kept holds a connection between regular checks, so that they need no login. The zero value keeps nothing
@@ -79,7 +79,7 @@ func canSpare(ctx context.Context, c *wire.Client) bool {
 		return false
 	}
 	quota, err := strconv.Atoi(string(res.Rows[0][0]))
-	return err == nil && (quota == 0 || quota >= keptQuota)
+	return err == nil && (quota == 0 || quota >= KeptQuota)
 }
 
 func quit(c *wire.Client) {
