@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
@@ -65,12 +66,36 @@ func (t *talk) requestMissing(want gtid.Set) (others gtid.Set, err error) {
 		return others, err
 	}
 	others = executed.Subtract(want)
+	skip, err := t.replicated(purged)
+	if err != nil {
+		return others, err
+	}
+	skip.AddSet(others)
 	// A dump for the server id 0 ends at the end of the binlog (Binlog_sender::init in
 	// sql/rpl_binlog_sender.cc).
-	if err := t.c.Command(dumpGTID(0, "", binlog.MagicSize, others)); err != nil {
+	if err := t.c.Command(dumpGTID(0, "", binlog.MagicSize, skip.Subtract(want))); err != nil {
 		return others, fmt.Errorf("request the binlog: %w", err)
 	}
 	return others, nil
+}
+
+// replicated returns all possible GTIDs of the other servers in purged. Without log_replica_updates, each applied
+// transaction counts as purged at once, and the server refuses a request that lacks it.
+func (t *talk) replicated(purged gtid.Set) (gtid.Set, error) {
+	if purged.IsEmpty() {
+		return gtid.Set{}, nil
+	}
+	own, _, err := t.value("SELECT @@GLOBAL.SERVER_UUID")
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	var all []string
+	for _, sid := range purged.SIDs() {
+		if !strings.EqualFold(sid.UUID.String(), own) {
+			all = append(all, fmt.Sprintf("%s-%d", gtid.GTID{SID: sid, GNO: gtid.MinGNO}, int64(gtid.MaxGNO)))
+		}
+	}
+	return gtid.ParseSet(strings.Join(all, ","))
 }
 
 // copier reads a dump, and writes some of its transactions as a binlog file.
