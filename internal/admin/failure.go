@@ -206,6 +206,7 @@ func knownOfData() []failure {
 		{CodeNotFound, switchover.ErrNotAccepted, "`kingbus finding list` shows the accepted findings"},
 		{CodeConflict, switchover.ErrExists, "choose another name, or remove that server first"},
 		{CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
+		{CodeConflict, switchover.ErrNoDonor, "fix that for one server, and run `kingbus server rejoin` again"},
 		{CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},
 		{CodeSurplus, switchover.ErrNeedsCopy, "rebuild the server as the error says"},
 		{CodeConflict, mysqlctl.ErrNotReceiving, "fix the cause, and run `kingbus server rejoin` again"},

@@ -39,6 +39,9 @@ type Rebuild struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
+// ErrNoDonor is returned if each other server has an obstacle to a copy.
+var ErrNoDonor = errors.New("no managed server can be copied")
+
 // cloneTime limits how long a request waits for the end of a copy.
 const cloneTime = 5 * time.Second
 
@@ -201,7 +204,7 @@ func (m *Manager) donor(ctx context.Context, r reader, to Listed, servers []mysq
 		obstacles = append(obstacles, errors.New("the source is not a managed server: `kingbus server add` adds it"))
 	}
 	if len(fit) == 0 { // the obstacles are those of other servers, so they must not decide the code of the answer
-		return Listed{}, errors.New("no managed server can be copied: " + fmt.Sprint(errors.Join(obstacles...)))
+		return Listed{}, fmt.Errorf("%w: %s", ErrNoDonor, fmt.Sprint(errors.Join(obstacles...)))
 	}
 	rank := func(l Listed) int {
 		doubts := 2 * len(l.Findings.With(health.Doubt|health.Avoid))
