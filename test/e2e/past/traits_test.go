@@ -123,7 +123,8 @@ var mysqlSettings = []trait{
 		before: addOldAccount},
 	{name: "partial-revokes", on: both, args: "--partial-revokes=ON"},
 	{name: "old-semi-sync-plugin", on: source, uses: "semi-sync",
-		args: "--plugin-load-add=semisync_master.so --rpl-semi-sync-master-wait-point=AFTER_COMMIT"},
+		named: "lacks the semi-sync plugin", // a copy of this server does not have its options
+		args:  "--plugin-load-add=semisync_master.so --rpl-semi-sync-master-wait-point=AFTER_COMMIT"},
 	{name: "plugin-rows-of-a-dump", on: both, uses: "semi-sync",
 		local: "INSERT INTO mysql.plugin VALUES ('clone', 'mysql_clone.so'), " +
 			"('rpl_semi_sync_source', 'semisync_source.so')"},
