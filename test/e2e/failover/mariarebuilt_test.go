@@ -30,10 +30,7 @@ func TestMariaRebuiltSource(t *testing.T) {
 			} {
 				old, next := x.source, x.servers[(round+1)%2]
 				if round > 0 {
-					x.copyMaria(old, next)
-					if err := next.Restart(t.Context()); err != nil {
-						t.Fatal(err)
-					}
+					rig.RebuildMaria(t, old, next)
 					x.c.AwaitLeader().Insist("server", "rejoin", next.Name)
 				}
 				x.awaitMaria(next)
