@@ -66,7 +66,8 @@ func TestNewMySQL(t *testing.T) {
 	n.Insist("source", "switch", "db2", "--dry-run")
 	rig.Execute(t, db2, "SET sql_log_bin = 0; SET GLOBAL super_read_only = OFF; "+
 		"REVOKE SELECT ON mysql.user FROM manager; SET GLOBAL super_read_only = ON")
-	rig.Wants(t, n.Insist("source", "switch", "db2"), "warning: accounts with", "GRANT SELECT ON mysql.user")
+	rig.Wants(t, n.Insist("source", "switch", "db2"), "warning: it is unknown whether accounts use",
+		"GRANT SELECT ON mysql.user")
 	rig.Execute(t, db2, "SET sql_log_bin = 0; GRANT SELECT ON mysql.user TO manager")
 	writes.AwaitNext()
 	if out, err := n.Run("source", "switch", "db1"); err == nil || !strings.Contains(out, "--older") {
