@@ -21,7 +21,6 @@ type gate struct {
 	changed *sync.Cond
 	is      gateState
 	conns   map[net.Conn]struct{} // both ends
-	taken   int                   // number of connections so far
 }
 
 type gateState int
@@ -100,10 +99,7 @@ func (g *gate) pump(dst, src net.Conn) {
 func (g *gate) pass(c net.Conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, known := g.conns[c]; !known {
-		g.conns[c] = struct{}{}
-		g.taken++
-	}
+	g.conns[c] = struct{}{}
 	for g.is == silent {
 		g.changed.Wait()
 	}
@@ -122,10 +118,11 @@ func (g *gate) set(is gateState) {
 	g.changed.Broadcast()
 }
 
-func (g *gate) used() int {
+// sockets returns the number of open sockets.
+func (g *gate) sockets() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.taken
+	return len(g.conns)
 }
 
 // gated is a cluster of three nodes and its source. Each node connects to the source through its
@@ -196,19 +193,16 @@ func handovers(nodes ...*member) (n int) {
 	return n
 }
 
-// followersStayAway checks that only leaders connect to the source, and nodes that a leader without a
-// link has asked to try. On a slow machine, that happens during normal operation, too.
+// followersStayAway checks that only the leader keeps connections to a source without semi-sync. A follower
+// only tries its login now and then.
 func (c *gated) followersStayAway() {
-	leader := c.connectedLeader()
-	for _, m := range others(c.all, leader.name) {
-		if c.gates[m.name].used() > 0 {
-			m.awaitLogged( // the reason
-				"requesting the source's binlog",
-				"the leader cannot reach the source; this node can",
-				"the leader cannot reach the source; neither can this node",
-			)
+	wait.For(c.t, "the followers to have no connection", func() error {
+		n := 0
+		for _, m := range others(c.all, c.connectedLeader().name) {
+			n += c.gates[m.name].sockets()
 		}
-	}
+		return wait.That(n == 0, "their gates have %d sockets", n)
+	})
 }
 
 // stopSource stops the source and starts it again. No node can reach it, so leadership must not
