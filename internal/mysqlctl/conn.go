@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/neterr"
 	"kingbus/internal/source"
 )
 
@@ -120,7 +121,7 @@ func (n Network) dial(
 		err = fmt.Errorf("%w; %s", err, source.FullAdvice)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s at %s: %w", s.Name, s.Address(), err)
+		return nil, fmt.Errorf(neterr.Server, s.Name, s.Address(), err)
 	}
 	return binlogClient{c}, nil
 }
@@ -269,5 +270,3 @@ func (c Conn) Await(ctx context.Context, set gtid.Set, limit time.Duration) erro
 		}
 	}
 }
-
-func identifier(name []byte) string { return "`" + strings.ReplaceAll(string(name), "`", "``") + "`" }

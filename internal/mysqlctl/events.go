@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 )
 
 // maxEvents limits how many events are read, because the settings of the cluster hold them.
@@ -22,7 +23,7 @@ func (c Conn) Events(ctx context.Context) (map[string]bool, error) {
 	}
 	found := map[string]bool{}
 	for _, row := range rows[:min(len(rows), maxEvents)] {
-		found[identifier(row[0])+"."+identifier(row[1])] = string(row[2]) == "1"
+		found[fullName(row)] = string(row[2]) == "1"
 	}
 	return found, nil
 }
@@ -41,7 +42,7 @@ func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
 		refused = append(refused, c.resumeScheduler(ctx))
 	}
 	for _, row := range rows {
-		name := identifier(row[0]) + "." + identifier(row[1])
+		name := fullName(row)
 		enabled, known := old[name]
 		switch {
 		case !known:
@@ -65,7 +66,7 @@ func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
 func (c Conn) enableEvent(ctx context.Context, name, definer, charset, collation string) error {
 	sql := fmt.Sprintf("ALTER DEFINER = %s EVENT %s ENABLE", instance.QuoteAccount(definer), name)
 	v, err := c.row(ctx, fmt.Sprintf("SELECT HEX(CONVERT(%s USING %s)) AS converted", instance.Literal(sql),
-		identifier([]byte(charset))))
+		lexer.QuoteName(charset)))
 	if err != nil {
 		return err
 	}
@@ -83,4 +84,9 @@ func (c Conn) enableEvent(ctx context.Context, name, definer, charset, collation
 		}
 	}
 	return errors.Join(err, c.exec(ctx, "SET NAMES utf8mb4"))
+}
+
+// fullName quotes the schema and the name with which a row begins.
+func fullName(row [][]byte) string {
+	return lexer.QuoteName(string(row[0])) + "." + lexer.QuoteName(string(row[1]))
 }

@@ -50,7 +50,7 @@ func (c Conn) Leftovers(ctx context.Context) (old Leftovers, err error) {
 // qualified returns names like `d`.`t` for rows with a schema and a name.
 func qualified(rows [][][]byte) (names []string) {
 	for _, row := range rows {
-		names = append(names, identifier(row[0])+"."+identifier(row[1]))
+		names = append(names, fullName(row))
 	}
 	return names
 }

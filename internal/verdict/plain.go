@@ -3,16 +3,24 @@ package verdict
 import (
 	"regexp"
 	"strings"
+
+	"kingbus/internal/neterr"
 )
 
+// ownWrapper matches what kingbus puts before the error of a new connection. The other words in this file's patterns
+// are those of Go.
+var ownWrapper = `(?:` + neterr.Pattern(neterr.Server, `\S+`, `\S+:\d+`) + `: )?` +
+	neterr.Pattern(neterr.Connect, `\S+`) + `|` + neterr.Pattern(neterr.DialPeer, `\S+`)
+
 // networkError matches a chain of wrapped errors of the network, and its cause if that is a known one.
-var networkError = regexp.MustCompile(`((?:(?:(?:\S+ at \S+:\d+: )?connect to \S+|dial peer \S+|` +
+var networkError = regexp.MustCompile(`((?:(?:` + ownWrapper + `|` +
 	`(?:dial|read|write) (?:tcp|udp)[46]?(?: \S+)?|lookup \S+(?: on \S+)?|\b(?:connect|read|write)): )+)` +
 	`(connection refused|i/o timeout|connection timed out|context deadline exceeded|no route to host|` +
 	`network is unreachable|no such host|connection reset by peer|broken pipe|(?:unexpected )?EOF)?`)
 
 // peerDetail matches what the errors of connections between nodes add to a complete statement.
-var peerDetail = regexp.MustCompile(` \(read from peer: [^)]*\)|(no longer answers): [^;]*`)
+var peerDetail = regexp.MustCompile(` \(` + neterr.Pattern(neterr.ReadPeer) + `: [^)]*\)|(` +
+	neterr.Pattern(neterr.PeerGone) + `): [^;]*`)
 
 // address matches the first address in a chain. Of a connection, it takes the remote end.
 var address = regexp.MustCompile(`(?:\S+->)?(\S+:\d+): |lookup ([^\s:]+)`)

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/neterr"
 )
 
 const (
@@ -89,7 +90,7 @@ func (d *Dialer) DialFor(ctx context.Context, t Target, cfg wire.ClientConfig) (
 		return wire.Dial(ctx, cfg)
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("connect to %s: %w", cfg.Address, context.Cause(ctx))
+		return nil, fmt.Errorf(neterr.Connect, cfg.Address, context.Cause(ctx))
 	}
 	limit := cmp.Or(cfg.ConnectTimeout, loginTime)
 	h, retry := d.admit(cfg.Address)
@@ -115,7 +116,7 @@ func (d *Dialer) DialFor(ctx context.Context, t Target, cfg wire.ClientConfig) (
 		in.discard()
 	}
 	if in.socket.Load() == nil {
-		return nil, fmt.Errorf("connect to %s: %w", cfg.Address, context.Cause(ctx))
+		return nil, fmt.Errorf(neterr.Connect, cfg.Address, context.Cause(ctx))
 	}
 	return nil, fmt.Errorf("log in to %s as %q: %w", cfg.Address, cfg.User, context.Cause(ctx))
 }

@@ -11,6 +11,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"kingbus/internal/neterr"
 )
 
 // ClientConfig describes the server to connect to and the client that connects.
@@ -111,7 +113,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	}
 	nc, err := dial(ctx, cfg.Network, cfg.Address)
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", cfg.Address, err)
+		return nil, fmt.Errorf(neterr.Connect, cfg.Address, err)
 	}
 	c := &Client{conn: NewConn(nc, cfg.ReadBuffer, cfg.WriteBuffer), cfg: cfg}
 	stop := c.conn.CloseOn(ctx)

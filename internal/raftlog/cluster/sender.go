@@ -15,6 +15,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"kingbus/internal/neterr"
 	"kingbus/internal/notify"
 	"kingbus/internal/raftlog/peer"
 	"kingbus/internal/raftlog/segment"
@@ -334,7 +335,7 @@ func (s *sender) readAnswers(ctx context.Context, c *peer.Conn, answers chan<- s
 	c.SetReadTimeout(peerSilence)
 	for {
 		if _, err := c.ReadFrame(); err != nil {
-			return fmt.Errorf("the peer no longer answers: %w", err)
+			return fmt.Errorf(neterr.PeerGone, err)
 		}
 		select {
 		case answers <- struct{}{}:

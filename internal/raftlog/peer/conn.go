@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"kingbus/internal/neterr"
 )
 
 const (
@@ -264,7 +266,7 @@ func (c *Conn) failRead(err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	c.readErr = fmt.Errorf("read from peer: %w", err)
+	c.readErr = fmt.Errorf(neterr.ReadPeer, err)
 	return c.readErr
 }
 

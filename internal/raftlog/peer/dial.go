@@ -9,6 +9,8 @@ import (
 	"math"
 	"net"
 	"time"
+
+	"kingbus/internal/neterr"
 )
 
 // Config configures both clients and servers.
@@ -63,7 +65,7 @@ func Dial(ctx context.Context, cfg Config, address string, h Hello) (*Conn, Hell
 	h.Zstd = cfg.Compression && h.Kind.compresses()
 	b, err := encodeHello(h)
 	if err != nil {
-		return nil, Hello{}, fmt.Errorf("dial peer %s: %w", address, err)
+		return nil, Hello{}, fmt.Errorf(neterr.DialPeer, address, err)
 	}
 	message := handshakeMessage(b)
 	ctx, cancel := context.WithTimeoutCause(ctx, cfg.HandshakeTimeout,
@@ -80,7 +82,7 @@ func Dial(ctx context.Context, cfg Config, address string, h Hello) (*Conn, Hell
 	if h.Zstd && answer.Zstd {
 		if err := c.compress(); err != nil {
 			_ = c.Close()
-			return nil, Hello{}, fmt.Errorf("dial peer %s: %w", address, err)
+			return nil, Hello{}, fmt.Errorf(neterr.DialPeer, address, err)
 		}
 	}
 	return c, answer, nil
@@ -114,5 +116,5 @@ func dialError(ctx context.Context, address string, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.As(err, &refusal) {
 		err = cause
 	}
-	return fmt.Errorf("dial peer %s: %w", address, err)
+	return fmt.Errorf(neterr.DialPeer, address, err)
 }
