@@ -18,11 +18,8 @@ import (
 // readsText has the functions that may search or cut a text for people, with the reason.
 var readsText = map[string]string{
 	// Texts of kingbus.
-	"node.cause":         "the report of an older leader",
-	"kingbus.reasonOf":   "the error of an older node",
-	"admin.Advice":       "hides a hint for programmers, also that of an older node",
-	"admin.troubleSince": "a stored event has no field for the setting; only a shown time depends on it",
-	"kingbus.manPage":    "formats the help",
+	"node.cause":       "the report of an older leader",
+	"kingbus.reasonOf": "the error of an older node",
 	// Texts of others, which have no code.
 	"source.explain": "MySQL", "source.explainRefusal": "MySQL", "source.hasPosition": "MariaDB",
 	"s3.unsupported": "S3 servers", "s3.explain": "S3 servers", "archive.explainRead": "age",

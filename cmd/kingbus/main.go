@@ -30,8 +30,24 @@ const (
 	exitUnknown    = 8 // check: a goal is unknown; binlog search: matches may be missing
 )
 
-const exitCodes = `Exit codes:
-  0  success, or a clean stop
+// aboutKingbus begins the help and the manual page of the root command.
+const aboutKingbus = `kingbus reads the binlog from a MySQL server like a replica, stores it, and serves
+it to replicas, mysqlbinlog and CDC clients like a source.
+
+` + "`kingbus serve`" + ` runs a node. Most other commands use the HTTP API of a running node:
+  on this machine     they read ` + packaged + `, or the file of --config or --instance.
+                      For a node without a file, give its --data-dir and --admin-listen.
+  on another machine  give --admin https://HOST:PORT, --admin-tls-ca, and --admin-token-file.
+                      --admin-tls-cert and --admin-tls-key can replace the token.
+Each of these flags but --instance is also an environment variable, such as KINGBUS_ADMIN.
+
+With --json, a command prints its result as JSON. Progress, warnings and errors go to standard
+error. ` + "`kingbus completion --help`" + ` explains how the shell can complete commands and names.
+`
+
+const exitCodes = "Exit codes:\n" + exitCodeList
+
+const exitCodeList = `  0  success, or a clean stop
   1  the command failed; the message says why
   2  wrong arguments or settings
   3  the storage failed while the node ran (a write or a sync, for example); check the disk before the next start
@@ -118,20 +134,7 @@ func rootCommand(p process) *cobra.Command {
 	root := group(&cobra.Command{
 		Use:   "kingbus",
 		Short: "A highly available binlog server for MySQL",
-		Long: `kingbus reads the binlog from a MySQL server like a replica, stores it, and serves
-it to replicas, mysqlbinlog and CDC clients like a source.
-
-` + "`kingbus serve`" + ` runs a node. Most other commands use the HTTP API of a running node:
-  on this machine     they read ` + packaged + `, or the file of --config or --instance.
-                      For a node without a file, give its --data-dir and --admin-listen.
-  on another machine  give --admin https://HOST:PORT, --admin-tls-ca, and --admin-token-file.
-                      --admin-tls-cert and --admin-tls-key can replace the token.
-Each of these flags but --instance is also an environment variable, such as KINGBUS_ADMIN.
-
-With --json, a command prints its result as JSON. Progress, warnings and errors go to standard
-error. ` + "`kingbus completion --help`" + ` explains how the shell can complete commands and names.
-
-` + exitCodes,
+		Long:  aboutKingbus + "\n" + exitCodes,
 		Example: `  kingbus serve --data-dir /var/lib/kingbus --source mysql://repl@db1:3306 \
     --source-password-file /etc/kingbus/source.pw
   export KINGBUS_DATA_DIR=/var/lib/kingbus

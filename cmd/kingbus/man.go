@@ -53,10 +53,9 @@ func manPage(cmd *cobra.Command) string {
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", roff(name), roff(cmd.Short))
 	if !cmd.HasParent() {
 		fmt.Fprintf(&b, ".SH SYNOPSIS\n\\fBkingbus\\fR \\fICOMMAND\\fR [\\fIARGUMENT\\fR...]\n.SH DESCRIPTION\n")
-		about, codes, _ := strings.Cut(cmd.Long, "\nExit codes:\n")
-		writeRoff(&b, about)
+		writeRoff(&b, aboutKingbus)
 		b.WriteString(".SH EXIT CODES\n")
-		writeRoff(&b, codes)
+		writeRoff(&b, exitCodeList)
 		b.WriteString(".SH COMMANDS\n")
 		for _, sub := range cmd.Commands() {
 			if documented(sub) {

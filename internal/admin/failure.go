@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/inspect"
@@ -40,13 +39,17 @@ type Failure struct {
 // ReasonNotReceiving is the Reason for mysqlctl.ErrNotReceiving.
 const ReasonNotReceiving = "not_receiving"
 
-// described tells programmers where to look.
-const described = "/api/v1/openapi.json describes the API"
+// The next steps that concern only programs. A Failure has one if its error has no step of its own.
+const (
+	described   = "/api/v1/openapi.json describes the API"
+	nextRequest = "fix the request; " + described
+	nextPath    = "check the name and the path; " + described
+)
 
 // Advice returns the next step for users of the commands. It is "" if Next only concerns programs that
 // use the API.
 func (f Failure) Advice() string {
-	if strings.HasSuffix(f.Next, described) {
+	if f.Next == nextRequest || f.Next == nextPath {
 		return ""
 	}
 	return f.Next
@@ -84,7 +87,7 @@ type kind struct {
 // kinds lists all codes.
 func kinds() []kind {
 	return []kind{
-		{CodeBadRequest, http.StatusBadRequest, "fix the request; " + described},
+		{CodeBadRequest, http.StatusBadRequest, nextRequest},
 		{
 			CodeUnauthorized,
 			http.StatusUnauthorized,
@@ -98,11 +101,7 @@ func kinds() []kind {
 			http.StatusForbidden,
 			"use the token in keys/admin-token of the data directory; in the console, copy the command into a shell",
 		},
-		{
-			CodeNotFound,
-			http.StatusNotFound,
-			"check the name and the path; " + described,
-		},
+		{CodeNotFound, http.StatusNotFound, nextPath},
 		{CodeMethodNotAllowed, http.StatusMethodNotAllowed, "use one of the methods in the Allow header"},
 		{CodeConflict, http.StatusConflict, "check the current state with `kingbus status`, and try again"},
 		{

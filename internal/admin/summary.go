@@ -2,11 +2,11 @@ package admin
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"kingbus/internal/check"
 	"kingbus/internal/journal"
+	"kingbus/internal/journal/observe"
 	"kingbus/internal/semisync"
 	"kingbus/internal/source"
 	"kingbus/internal/switchover"
@@ -180,7 +180,7 @@ func troubleSince(st Status, events []journal.Event) (since time.Time) {
 	note(f.Switching, newest(events, journal.FailoverBegun, journal.SwitchoverBegun).Time)
 	if f.Stopped && !f.Switching {
 		for _, e := range slices.Backward(events) {
-			if e.Kind == journal.SettingChanged && strings.HasPrefix(e.What, "source: stopped ") {
+			if observe.IsStop(e) {
 				note(true, e.Time)
 				break
 			}

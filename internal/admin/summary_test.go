@@ -1,24 +1,31 @@
 package admin
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
 
 	"kingbus/internal/journal"
+	"kingbus/internal/journal/observe"
+	"kingbus/internal/meta"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/semisync"
+	"kingbus/internal/settings/follow"
 	"kingbus/internal/verdict"
 )
 
 // TestJudge: the verdict takes its evidence from the whole status and from the events.
 func TestJudge(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0).UTC() }
+	stopped := map[string]json.RawMessage{"source": meta.Encode(follow.Setting{Stopped: true})}
+	stop := observe.Change(t.Context(), meta.Settings{}, stopped, nil)[0]
+	stop.Time = at(20)
 	events := []journal.Event{
 		{Time: at(10), Kind: journal.SourceLost},
 		{Time: at(11), Kind: journal.FailoverDone, What: "db2 is the source"},
 		{Time: at(12), Kind: journal.SourceBack},
-		{Time: at(20), Kind: journal.SettingChanged, What: "source: stopped (none) -> true"},
+		stop,
 	}
 	alone := func(refuses bool) func(*Status) {
 		return func(st *Status) {

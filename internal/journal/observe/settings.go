@@ -92,6 +92,15 @@ func Change(
 	return events
 }
 
+// stopTexts describe a stop of the replication from the source.
+var stopTexts = describe("source", nil, json.RawMessage(`{"stopped":true}`))
+
+// IsStop reports whether Change makes this event for a stop of the replication from the source. The stored
+// format of an event has no field for the setting.
+func IsStop(e journal.Event) bool {
+	return e.Kind == journal.SettingChanged && slices.Contains(stopTexts, e.What)
+}
+
 // describe returns the texts about the change of one setting.
 func describe(key string, old, now json.RawMessage) (texts []string) {
 	was, is := fieldsOf(old), fieldsOf(now)
