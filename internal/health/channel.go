@@ -12,24 +12,12 @@ import (
 
 // This file has the tests of replication channels.
 
-// removal returns the statements that remove a channel.
-func (c *Case) removal(channel instance.Channel) []string {
-	name, word := instance.Literal(channel.Name()), "REPLICA"
-	if c.MariaDB() {
-		return []string{"STOP SLAVE " + name, "RESET SLAVE " + name + " ALL"}
-	}
-	if !c.Manageable() {
-		word = "SLAVE"
-	}
-	return []string{"STOP " + word + " FOR CHANNEL " + name, "RESET " + word + " ALL FOR CHANNEL " + name}
-}
-
 func sourceChannels(c *Case) (all Findings) {
 	for _, channel := range append([]instance.Channel{c.Channel}, c.Others...) {
 		from := net.JoinHostPort(channel["Source_Host"], channel["Source_Port"])
 		all = append(all, when(channel != nil && !c.ReadOnly, Finding{
 			Text: "it has a replication channel from " + from + ", which the next source will not have",
-			Next: "if it is a leftover, run " + strings.Join(c.removal(channel), "; "), Detail: from,
+			Next: "if it is a leftover, run " + strings.Join(c.RemoveChannel(channel.Name()), "; "), Detail: from,
 		})...)
 	}
 	return all
@@ -52,7 +40,7 @@ func otherChannels(c *Case) (all Findings) {
 		name := instance.Literal(channel.Name())
 		f := Finding{
 			Text: "it has another replication channel, " + name + ", and a source must have none",
-			SQL:  c.removal(channel), Next: "or choose another replica",
+			SQL:  c.RemoveChannel(channel.Name()), Next: "or choose another replica",
 		}
 		if channel.IsTrial() && !c.MariaDB() { // it has applied nothing, and a promotion removes it
 			f.spares = BlocksFailover

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 )
@@ -102,8 +103,7 @@ func (p *Plan) checkAdministrator(s *server) error {
 func checkSeesAll(s *server) error {
 	var fixes []string
 	for _, schema := range s.Grants.Revoked("SELECT", "EVENT") {
-		fixes = append(fixes,
-			fmt.Sprintf("GRANT SELECT, EVENT ON `%s`.* TO %s", strings.ReplaceAll(schema, "`", "``"), s.Account))
+		fixes = append(fixes, "GRANT SELECT, EVENT ON "+lexer.QuoteName(schema)+".* TO "+s.Account)
 	}
 	if len(fixes) == 0 {
 		return nil

@@ -28,14 +28,6 @@ func (p *Plan) standby() *server {
 	return other
 }
 
-// removal returns the statements that remove the default channel.
-func (s *server) removal() []string {
-	if s.MariaDB() {
-		return []string{"STOP REPLICA", "RESET REPLICA ALL"}
-	}
-	return []string{"STOP REPLICA FOR CHANNEL ''", "RESET REPLICA ALL FOR CHANNEL ''"}
-}
-
 // lookAtPair sets p.pair. The other steps then see the source without its channel.
 func (p *Plan) lookAtPair(ctx context.Context) error {
 	src, other := p.source(), p.standby()
@@ -83,7 +75,8 @@ func (p *Plan) drained(ctx context.Context, other *server) (func(context.Context
 			return busyError(src.Name + " has not applied the binlog of " + other.Name + " yet")
 		}
 		return Final(fmt.Errorf("%s may lack transactions of %s, and does not replicate them: run START REPLICA on "+
-			"%[1]s. If it needs none of them, run %[3]s", src.Name, other.Name, strings.Join(src.removal(), "; ")))
+			"%[1]s. If it needs none of them, run %[3]s", src.Name, other.Name,
+			strings.Join(src.RemoveChannel(""), "; ")))
 	}, err
 }
 
@@ -98,7 +91,7 @@ func (p *Plan) planPair() {
 			other.Set(other.SemiSyncVariable("enabled"), "OFF"))
 	}
 	what := "end the two-way replication: apply the binlog of " + other.Name + ", and then REMOVE THE CHANNEL from it"
-	remove := src.removal()
+	remove := src.RemoveChannel("")
 	p.addAt(src, what, remove, func(ctx context.Context, op Operator) error {
 		check, err := p.drained(ctx, other)
 		if err == nil {

@@ -134,3 +134,13 @@ func older(p *Plan) {
 		s.Version = fmt.Sprint("8.0.", 33+i)
 	}
 }
+
+// TestLeftoverChannel: the advice has statements that the server knows.
+func TestLeftoverChannel(t *testing.T) {
+	p := pair()
+	p.view.Source, p.servers = "", []*server{p.servers[1], p.servers[0]}
+	p.source().Version = "5.7.44"
+	if err := p.checkSource(); err == nil || !strings.Contains(err.Error(), "RESET SLAVE ALL FOR CHANNEL ''") {
+		t.Errorf("got %v", err)
+	}
+}

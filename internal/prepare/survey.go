@@ -296,7 +296,7 @@ func (p *Plan) checkSource() error {
 	const advice = "name the source first"
 	if other != nil && p.standby() == nil {
 		return fmt.Errorf("%s replicates from %s: %s, which must be writable. If the channel is a leftover, run %s",
-			src.Name, other.Name, advice, strings.Join(src.removal(), "; "))
+			src.Name, other.Name, advice, strings.Join(src.RemoveChannel(""), "; "))
 	}
 	for _, s := range p.replicas() {
 		if src.empty && !s.empty && !p.followsOnly(s) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"kingbus/internal/mysql/instance"
@@ -92,7 +93,7 @@ func (t *upstreamTalk) ask(ctx context.Context) error {
 	}
 	for _, c := range append([]instance.Channel{s.Channel}, s.Others...) {
 		if c != nil && c["Source_Server_Id"] != strconv.FormatUint(uint64(t.own), 10) {
-			t.channel(c, s.Release().MySQLAtLeast(8, 0, 22), s.MariaDB())
+			t.channel(c, s)
 		}
 	}
 	return nil
@@ -147,29 +148,20 @@ func (t *upstreamTalk) askCluster(ctx context.Context, s instance.State) error {
 	return nil
 }
 
-// channel judges a channel. modern means that the server knows the word REPLICA.
-func (t *upstreamTalk) channel(c instance.Channel, modern, maria bool) {
+// channel judges a channel of a server.
+func (t *upstreamTalk) channel(c instance.Channel, s instance.State) {
 	t.replicates = true
 	upstream := printable(c["Source_Host"] + ":" + c["Source_Port"])
 	if c["Replica_IO_Running"] == "Yes" && c["Replica_SQL_Running"] == "Yes" {
 		t.behind(c["Seconds_Behind_Source"], upstream)
 		return
 	}
-	replica, suffix := "SLAVE", ""
-	if modern {
-		replica = "REPLICA"
-	}
-	switch name := instance.Literal(printable(c.Name())); {
-	case maria && name != "''":
-		replica += " " + name
-	case modern || name != "''": // without a name, MySQL would remove all channels
-		suffix = " FOR CHANNEL " + name
-	}
+	name := printable(c.Name())
 	state := "has stopped"
 	if c["Replica_IO_Running"] != "No" && c["Replica_SQL_Running"] == "Yes" {
 		state = "has no connection"
 	}
 	t.stop(fmt.Sprintf("the source is a replica of %s, and its replication %s", upstream, state), fmt.Sprintf(
-		"repair its replication (START %[1]s%[2]s), or follow a server that is current. If it was promoted, "+
-			"remove the channel: STOP %[1]s%[2]s; RESET %[1]s ALL%[2]s", replica, suffix))
+		"repair its replication (%s), or follow a server that is current. If it was promoted, "+
+			"remove the channel: %s", s.StartChannel(name), strings.Join(s.RemoveChannel(name), "; ")))
 }
