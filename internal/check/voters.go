@@ -80,8 +80,9 @@ func OfVoters(voters []Voter, facts verdict.Facts, v *verdict.Failover) []health
 
 // voters adds the findings of each voter.
 func (f *findings) voters(all []Voter, facts verdict.Facts) {
+	failsOver := facts.Managed && !facts.Follow // otherwise, all findings are warnings
 	add := func(found health.Finding, blocks bool) {
-		if blocks && facts.Managed {
+		if blocks && failsOver {
 			found.Goals = goals(health.Failover)
 			f.block(found)
 		} else {
@@ -104,7 +105,7 @@ func (f *findings) voters(all []Voter, facts verdict.Facts) {
 			}
 			// A leader passes over a replica at which it cannot log in, but not one that it could not follow.
 			add(l.finding(v.Name), l.Source || !hasReplica || l.Code == VoterCertificate && l.Server == facts.Candidate)
-			if l.Link && facts.Managed { // the obstacle names only the failover
+			if l.Link && failsOver { // the obstacle names only the failover
 				f.warn(health.Finding{
 					ID: "next_leader", Name: v.Name, Goals: goals(health.NoLoss, health.Recovery, health.CDC),
 					Text: "node " + v.Name + " could not open a new link to the source. With semi-sync, commits " +

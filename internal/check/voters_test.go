@@ -58,3 +58,17 @@ func TestVoters(t *testing.T) {
 		}
 	}
 }
+
+// TestVotersWithFollow: a voter that cannot log in is reported, although another tool does the failover.
+func TestVotersWithFollow(t *testing.T) {
+	c := protected()
+	c.Facts.Auto, c.Facts.Follow = false, true
+	c.Voters = []Voter{{Name: "k2", Logins: []Login{
+		{Server: "db1", Source: true, Link: true, Tried: true, Code: VoterKey},
+	}}}
+	for name, list := range map[string]health.Findings{"check": OfCluster(c).Warnings, "metrics": List(c)} {
+		if !list.Contains(VoterKey) || list.Contains("next_leader") {
+			t.Errorf("%s: got %q", name, list.Lines())
+		}
+	}
+}
