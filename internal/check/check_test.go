@@ -83,7 +83,11 @@ func TestOfCluster(t *testing.T) {
 		{"unknown unknown no no | not_connected not_inspected | writes_blocked", func(c *Cluster) {
 			c.Facts.Linked, c.Servers.Source.Error = false, "refused"
 		}},
-		{"unknown unknown unknown unknown | not_inspected |", func(c *Cluster) { c.Servers.Source.Error = "denied" }},
+		// The source refuses new logins. The status and the check agree, with and without the leader's queries.
+		{"yes unknown unknown unknown | not_inspected |", func(c *Cluster) { c.Servers.Source.Error = "denied" }},
+		{"unknown unknown unknown unknown | not_inspected |", func(c *Cluster) {
+			c.Servers.Source.Error, c.Facts.Unseen = "denied", true
+		}},
 		{"no no yes yes | semi_sync_plugin |", withoutSemiSync},
 		{"no yes yes yes | semi_sync_plugin |", func(c *Cluster) { withoutSemiSync(c); c.Facts.AcceptLoss = true }},
 		{"no unknown yes yes | semi_sync_plugin failover_follow |", func(c *Cluster) {

@@ -64,6 +64,10 @@ func OfCluster(c Cluster) Report {
 	}
 	f.collect(c, func() {
 		f.source(c.Servers.Source)
+		if c.Facts.Linked && c.Summary.Loss.Code == verdict.LossNothing {
+			// The leader reads the settings behind this claim over a connection that needs no new login.
+			f.release(health.NoLoss, func(o health.Finding) bool { return o.ID == "not_inspected" })
+		}
 		f.candidates(c)
 	})
 	f.mergeVoters()

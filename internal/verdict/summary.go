@@ -94,6 +94,10 @@ func Summarize(f Facts, s Situation) Summary {
 
 const tooOld = "not known: this node is older than 0.4.0"
 
+// unseenLoss is for a link that outlives the leader's queries. The guarantee can then have any age.
+const unseenLoss = "not known: kingbus cannot read the settings of the source now. Nothing is lost, " +
+	"unless they have changed"
+
 func unknown(writes, rest string) Verdict {
 	return Verdict{
 		Writes{Code: WritesUnknown, Text: writes}, Loss{Code: LossUnknown, Text: rest},
@@ -120,6 +124,9 @@ func verdictIn(f Facts, s Situation) Verdict {
 	v := Of(f)
 	v.Failover = unchecked(v.Failover)
 	v.Writes = writesIn(v, f, s)
+	if f.Linked && f.Unseen && f.Ending == EndUnknown && v.Loss.Code == LossNothing {
+		v.Loss.Code, v.Loss.Text = LossUnknown, unseenLoss
+	}
 	return v
 }
 

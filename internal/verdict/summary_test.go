@@ -77,7 +77,7 @@ func TestSummarizeSource(t *testing.T) {
 			"unknown nothing ready", "replicates from another",
 		},
 		"variables not seen": {
-			func(f *Facts) { f.Unseen = true }, Situation{}, "unknown nothing ready", "cannot see",
+			func(f *Facts) { f.Unseen = true }, Situation{}, "unknown unknown ready", "cannot see",
 		},
 		"two acknowledgements": {nil, Situation{Wanted: 2, Acknowledging: 1}, "blocked nothing ready", "count = 1"},
 		"two replicas":         {nil, Situation{Wanted: 2, Acknowledging: 2}, "free nothing ready", ""},

@@ -1,0 +1,17 @@
+package health
+
+import (
+	"testing"
+
+	"kingbus/internal/mysql/instance"
+)
+
+// TestTablesBlockOnlyCopies: the status, the console and a failover do not read the tables, because that can take
+// long. With any other effect, they would disagree with `kingbus check`.
+func TestTablesBlockOnlyCopies(t *testing.T) {
+	for _, r := range rules {
+		if r.part&instance.Tables != 0 && (r.source|r.replica)&^(BlocksCopy|Warning) != 0 {
+			t.Errorf("%s needs the tables, and blocks more than a copy", r.id)
+		}
+	}
+}
