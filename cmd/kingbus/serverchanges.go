@@ -34,7 +34,7 @@ func (c *client) describeServer(ctx context.Context, name string) (managedServer
 	}
 	i := slices.IndexFunc(list, func(l switchover.Listed) bool { return l.Name == name })
 	if i < 0 || list[i].State == nil {
-		return managedServer{}, fmt.Errorf("%s does not answer", name)
+		return managedServer{}, fmt.Errorf("%s cannot be read", name)
 	}
 	var variables []variable.Shown
 	_, err := c.read(ctx, variablesPath, &variables)

@@ -44,7 +44,7 @@ func TestServerChanges(t *testing.T) {
 			"makes it writable",
 		},
 		{add, listed{State: up}, "off", "nothing was changed"},
-		{add, listed{}, "off", "are unknown: db1 does not answer"},
+		{add, listed{}, "off", "are unknown: db1 cannot be read"},
 		{"remove db1", listed{Source: true, State: up}, "off", "no longer managed\n  read_only and super_read_only"},
 		{"remove db1", listed{State: up}, "off", "nothing was changed"},
 		{"rejoin db1", listed{State: up}, "off", "replica of kingbus\n  read_only and super_read_only are ON"},

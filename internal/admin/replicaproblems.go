@@ -17,6 +17,7 @@ import (
 func (p *problems) servers(t Topology) {
 	for _, l := range t.Servers {
 		if l.Source || l.Name == t.Source.Name {
+			p.source(l, t)
 			continue
 		}
 		for i, f := range troubleOf(l, t) {
@@ -26,6 +27,18 @@ func (p *problems) servers(t Topology) {
 				p.followsServer(l.Name)
 			}
 		}
+	}
+}
+
+// source adds the findings with which the source blocks a goal, or casts doubt on its data. It leaves out those
+// about semi-sync: the verdict names them, and a source without semi-sync is no fault.
+func (p *problems) source(l switchover.Listed, t Topology) {
+	if t.Switch != nil && !t.Switch.Ended() {
+		return
+	}
+	for _, f := range l.Findings.With(health.Claims | health.Doubt).Without(health.Bypass) {
+		f.About, f.Name = health.AboutSource, cmp.Or(t.Source.Name, t.Source.Address)
+		p.add(f)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
+	"kingbus/internal/health"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/readproxy"
 	"kingbus/internal/semisync"
@@ -155,5 +156,23 @@ func (far) Reports() map[string]admin.NodeReport {
 			TurnedAway: []server.TurnedAway{{ReportHost: "db7", Final: true, Reason: "the binlog was purged"}},
 		},
 		"n3": {Readers: []admin.Reader{{Node: "n3", Session: 4}}}, // the node is down
+	}
+}
+
+// TestSourceFindings: the page lists the obstacles that `kingbus check` finds at the source.
+func TestSourceFindings(t *testing.T) {
+	servers := twoServers()
+	servers.list[0].Findings = health.Findings{
+		{ID: "binlog_format", Text: "it logs statements", SQL: []string{"SET x"}, Effects: health.ClaimCDC},
+		{ID: health.BinlogFilter, Text: "it omits scratch", Accepted: true, Effects: health.Warning},
+	}
+	s := newServerWith(t, func(cfg *admin.Config) { cfg.Status, cfg.Servers = sample, servers })
+	text := textOf(get(s, "/console/").Body.String())
+	for part, want := range map[string]bool{
+		"source db1 : it logs statements": true, "db1 ! connected": true, "run SET x there": true, "scratch": false,
+	} {
+		if strings.Contains(text, part) != want {
+			t.Errorf("%q: want %v in %s", part, want, text)
+		}
 	}
 }

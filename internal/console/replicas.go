@@ -43,7 +43,7 @@ func (t topology) serverBox(l switchover.Listed, session *admin.Reader) box {
 	b := t.box("server", l.Name, "")
 	b.Facts = []string{l.Address()}
 	if l.Error != "" { // a session that it has left behind says nothing
-		b.State, b.Level = "does not answer", bad
+		b.State, b.Level = l.Failure(), bad
 		return b
 	}
 	t.judgeServer(&b, l)

@@ -73,11 +73,11 @@ type Finding struct {
 // Concerns reports whether the finding is about a goal.
 func (f Finding) Concerns(goal Goal) bool { return slices.Contains(f.Goals, goal) }
 
-// Unreachable returns the finding for a replica that cannot be read.
+// Unreachable returns the finding for a replica that cannot be read. It may be down, or refuse the login.
 func Unreachable(server, cause string) Finding {
 	return Finding{
 		ID: "not_inspected", Server: server, Goals: []Goal{Failover}, Effects: BlocksFailover,
-		Text: "it does not answer: " + cause, Next: "check the server, the login and the network",
+		Text: "its state cannot be read: " + cause, Next: "check the server, the login and the network",
 	}
 }
 

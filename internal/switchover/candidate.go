@@ -107,7 +107,7 @@ func (m *Manager) admit(ctx context.Context, sw Switch, from, to mysqlctl.Server
 	defer done()
 	l := m.look(ctx, r, to, parts)
 	if l.err != nil {
-		return l, fmt.Errorf("%s does not answer: %w", to.Name, l.err)
+		return l, fmt.Errorf("%s %s: %w", to.Name, l.Failure(), l.err)
 	}
 	old := m.lostOrigin(from)
 	if !sw.Failover {

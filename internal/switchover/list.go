@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/source"
 )
@@ -38,6 +39,14 @@ type Listed struct {
 	state instance.State
 	node  source.Node // zero for a MySQL
 	err   error
+}
+
+// Failure says in a few words why the server has an Error.
+func (l Listed) Failure() string {
+	if wire.Alive(l.err) {
+		return "answers, but cannot be read"
+	}
+	return "does not answer"
 }
 
 // The parts that kingbus reads. A failover leaves out those that cannot block it.
