@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -37,6 +38,7 @@ type Conn struct {
 	w     writer
 	split bool // set before a second goroutine uses the connection
 
+	clientTLS atomic.Pointer[tls.Conn] // nc of a client with TLS, for Close
 	closeOnce sync.Once
 	closeErr  error
 }
@@ -79,10 +81,22 @@ func (c *Conn) secure() bool {
 	return a != nil && a.Network() == "unix"
 }
 
-// Close closes the socket at once. It sends no TLS alert, as MySQL does not either, and drops
-// buffered writes. Blocked reads and writes return. Close is idempotent.
+// alertTimeout limits the wait of Close for room in the socket's buffer.
+const alertTimeout = 50 * time.Millisecond
+
+// Close closes the socket, and drops buffered writes. Blocked reads and writes return. Close is idempotent.
+//
+// A client first sends the TLS alert close_notify. Without it, MariaDB leaves an error in OpenSSL's queue
+// of the thread. With the thread pool, that error then ends the TLS session of another client.
 func (c *Conn) Close() error {
-	c.closeOnce.Do(func() { c.closeErr = c.raw.Close() })
+	c.closeOnce.Do(func() {
+		closeSocket := sync.OnceValue(c.raw.Close)
+		if t := c.clientTLS.Load(); t != nil {
+			defer time.AfterFunc(alertTimeout, func() { _ = closeSocket() }).Stop()
+			_ = t.CloseWrite() // the server may have gone
+		}
+		c.closeErr = closeSocket()
+	})
 	return c.closeErr
 }
 
@@ -160,5 +174,8 @@ func (c *Conn) startTLS(ctx context.Context, cfg *tls.Config, server bool) error
 		return fmt.Errorf("wire: TLS handshake: %w", err)
 	}
 	c.nc = t
+	if !server {
+		c.clientTLS.Store(t)
+	}
 	return nil
 }
