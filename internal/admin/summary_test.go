@@ -2,6 +2,7 @@ package admin
 
 import (
 	"encoding/json"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -84,7 +85,8 @@ func TestJudge(t *testing.T) {
 		tc.change(&st)
 		judge(&st, list)
 		v := st.Verdict
-		if v.Writes.Code != tc.want || !v.Writes.Since.Equal(tc.since) || *st.Source.Verdict != v.Verdict {
+		if v.Writes.Code != tc.want || !v.Writes.Since.Equal(tc.since) ||
+			!reflect.DeepEqual(*st.Source.Verdict, v.Verdict) {
 			t.Errorf("%s: %+v, and of the source: %+v", name, v, st.Source.Verdict)
 		}
 		if last := v.LastFailover; !last.At.Equal(at(11)) || !strings.HasSuffix(last.Text, "db2 is the source") {

@@ -43,7 +43,7 @@ type Facts struct {
 	// start, or "".
 	Managed   bool
 	Unguarded string
-	// MariaDB confirms no waiting commit when it stops. MySQL confirms all.
+	// MariaDB means that semi-sync is no fence: see ExceptMariaCancel and ExceptMariaStop.
 	MariaDB bool
 	// Guarantee is nil if no leader has seen the semi-sync settings of this source.
 	Guarantee *Guarantee
@@ -188,6 +188,9 @@ type Loss struct {
 	Text string   `json:"text"`
 	// Except names the cases in which a failover loses commits although the code is "nothing".
 	Except string `json:"except,omitempty"`
+	// Exceptions are these cases for programs. They are also set if the code is "unknown" only because there
+	// is no connection to the source.
+	Exceptions Exceptions `json:"exceptions,omitempty"`
 }
 
 // LossCode is a Loss for programs.
@@ -206,9 +209,6 @@ const unreadShutdown = "the source was stopped normally while kingbus could not 
 // unsettledShutdown is EndShutdown while the link works.
 const unsettledShutdown = "the source is shutting down, has restarted, or has ended a session of kingbus, " +
 	"and kingbus has not read its binlog to the end yet"
-
-// unnoticed is a part of Loss.Except. The leader reads the settings of the source only every 2 s.
-const unnoticed = "is lost within seconds after its semi-sync is turned off"
 
 func lossOf(f Facts) Loss {
 	possible := func(reasons ...string) Loss {
@@ -231,32 +231,18 @@ func lossOf(f Facts) Loss {
 				f.Unimported + ". Load the same dump on them",
 		)
 	case !f.Linked && f.Ending == EndUnknown:
-		return Loss{Code: LossUnknown, Text: "not known: there is no connection to the source. Nothing is lost, " +
-			"unless it was stopped normally since, or its semi-sync was turned off"}
-	}
-	loss := Loss{Code: LossNothing, Text: "nothing is lost: kingbus has every commit that the source has confirmed"}
-	switch {
-	case f.Ending != EndUnknown:
-	case f.MariaDB:
-		loss.Except = "except if it " + unnoticed
-	case f.Witnessed:
-		loss.Except = "except if it is stopped normally while it is frozen or no node reaches it, or " + unnoticed
-	default:
-		loss.Except = "except if it is stopped normally while kingbus is not connected, " +
-			"which kingbus sees only over a direct connection to a managed server, or " + unnoticed
-	}
-	if f.Imported && !f.Managed {
-		loss.Except = strings.TrimPrefix(loss.Except+"; except rows that the source has imported without a binlog, "+
-			"unless its replicas have the same dump", "; ")
-	}
-	if accepted := f.Accepted.Exceptions(health.ClaimNoLoss); accepted != "" {
-		loss.Except = strings.TrimPrefix(loss.Except+"; "+accepted, "; ")
-	}
-	for _, found := range f.Findings {
-		if found.ID == health.UnverifiedCopy && found.Server == f.Candidate {
-			loss.Except = strings.TrimPrefix(loss.Except+"; except rows that the unverified rebuild of "+found.Server+
-				" may have left out", "; ")
+		unless := "it was stopped normally since, or its semi-sync was turned off"
+		if f.MariaDB {
+			unless = "a waiting commit was killed or cancelled, " + unless
+		}
+		return Loss{
+			Code: LossUnknown, Exceptions: exceptionsOf(f),
+			Text: "not known: there is no connection to the source. Nothing is lost, unless " + unless,
 		}
 	}
-	return loss
+	list := exceptionsOf(f)
+	return Loss{
+		Code: LossNothing, Text: "nothing is lost: kingbus has every commit that the source has confirmed",
+		Except: list.String(), Exceptions: list,
+	}
 }

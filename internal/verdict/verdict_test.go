@@ -127,3 +127,31 @@ func TestExceptions(t *testing.T) {
 		}
 	}
 }
+
+// TestExceptionsByFlavour: MariaDB's own exceptions stay after its end, and do not prevent its replacement.
+func TestExceptionsByFlavour(t *testing.T) {
+	for want, f := range map[string]Facts{
+		"":                                      {Ending: EndCrash},
+		"unseen_stop port_window semi_sync_off": {Linked: true, Witnessed: true},
+		"unwatched_stop port_window semi_sync_off": {},
+		"mariadb_stop mariadb_cancel port_window":  {MariaDB: true, Ending: EndCrash},
+		"unseen_stop mariadb_stop mariadb_cancel port_window semi_sync_off": {
+			MariaDB: true, Linked: true, Witnessed: true,
+		},
+	} {
+		f.Auto, f.Managed, f.Guarantee = true, true, &Guarantee{SemiSync: true}
+		v := Of(f)
+		var ids []string
+		for _, e := range v.Loss.Exceptions {
+			ids = append(ids, string(e.ID))
+		}
+		if got := strings.Join(ids, " "); got != want || v.Failover.Code != FailoverReady {
+			t.Errorf("got %q, want %q: %+v", got, want, v)
+		}
+		for _, e := range v.Loss.Exceptions.DirectOnly() {
+			if !v.Loss.Names(e.ID, false) || v.Loss.Names(e.ID, true) {
+				t.Errorf("%s must apply to direct clients only", e.ID)
+			}
+		}
+	}
+}
