@@ -115,6 +115,7 @@ func reports() []Record {
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
 		{Report, "watch", 6, nil, "how a node has seen the source end, and which server the leader would promote"},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
+		{Report, "attempt", 7, nil, "the server, the backlog and the last error of a failover that waits"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 		{Report, "voter", 7, nil, "whether a voter can log in at the MySQL servers, and has its hook"},
 	}

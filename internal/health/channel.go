@@ -119,22 +119,53 @@ func notReplicating(c *Case) Findings {
 	return Findings{f}
 }
 
-// The lags from which kingbus does not promise a failover. One attempt waits for a minute.
+// The lags from which a wait of the applier counts.
 const (
+	lockedLag  = 5 * time.Second
 	blockedLag = 30 * time.Second
-	longLag    = 10 * time.Minute
+	// longLag ends the promise of a failover. One attempt waits for a minute.
+	longLag = 10 * time.Minute
 )
 
+// serverLocked takes SUPER as a sign of SYSTEM_USER, because the account cannot see dynamic privileges.
+func serverLocked(c *Case) Findings {
+	b := c.Block
+	if b.Lock == "" || !b.Lasting && c.Channel.Lag() < lockedLag {
+		return nil
+	}
+	f := Finding{
+		Text: "it is blocked by " + b.String(), spares: ClaimFailover,
+		Next: "a failover ends that session. For a switchover, wait for it, or end it with KILL",
+	}
+	holders := b.Sessions
+	if !b.Certain {
+		holders = holders[:1]
+	}
+	if !c.MariaDB() && len(c.Grants.Missing("SYSTEM_USER")) > 0 &&
+		slices.ContainsFunc(holders, func(s instance.Session) bool { return s.Super }) {
+		f.spares, f.Next = 0, "wait for that session, or end it with KILL. To end it in a failover, kingbus needs "+
+			"GRANT SYSTEM_USER ON *.* TO "+c.Account
+	}
+	if b.Lacks != "" {
+		f.Next += ". To see who holds a lock, kingbus needs " + b.Lacks
+	}
+	return Findings{f}
+}
+
 func applierBlocked(c *Case) Findings {
-	return when(c.ApplierLock != "" && c.Channel.Lag() >= blockedLag, Finding{
-		Text: fmt.Sprintf("its applier waits for a %s, and is %s behind. A failover would wait, too", c.ApplierLock,
-			c.Channel.Lag()),
-		Next: "SHOW PROCESSLIST shows the session with the lock, such as a backup: end it, or add another replica",
-	})
+	f := Finding{
+		Text:   fmt.Sprintf("its applier waits for a %s, and is %s behind", c.ApplierLock, c.Channel.Lag()),
+		Next:   "a failover first ends the session with the lock, such as a backup, and then waits for the applier",
+		spares: ClaimFailover,
+	}
+	if c.Knows(instance.Locks) && c.Block.Lock == "" {
+		f.spares, f.Next = 0, "kingbus sees no session that it could end: check SHOW PROCESSLIST and XA RECOVER"
+	}
+	return when(c.ApplierLock != "" && c.Channel.Lag() >= blockedLag, f)
 }
 
 func applierLag(c *Case) Findings {
-	return when(c.ApplierLock == "" && c.Channel.Lag() >= longLag, Finding{
+	return when(c.Channel.Lag() >= longLag, Finding{
 		Text: fmt.Sprintf("its applier is %s behind, and a failover would wait for it", c.Channel.Lag()),
 		Next: "if the lag does not fall, check its load and replica_parallel_workers",
 	})

@@ -236,8 +236,13 @@ var entries = []Entry{{
 	"Remove the cause of an error, and run `START REPLICA`. Without a channel, run `kingbus server " +
 		"rejoin`.",
 }, {
-	"applier_blocked",
-	"A failover to this replica would wait, so kingbus does not promise one. A switchover is refused.",
+	ServerLocked,
+	"A switchover is refused. A failover prefers another replica, or [ends the session](failover.md#backups).",
+	"A session holds the lock of a backup or of `LOCK TABLES`, or a lock for which the applier waits.",
+	"Wait for the session, or end it. If its account has `SYSTEM_USER`, grant that to kingbus, too.",
+}, {
+	ApplierBlocked,
+	"A switchover is refused. A failover has to end the session with the lock, and wait for the applier.",
 	"Its applier is at least 30 s behind, and waits for a lock, often that of a backup.",
 	"End the session with the lock, or add a second replica.",
 }, {

@@ -19,6 +19,8 @@ type rule struct {
 // The codes by which other packages decide.
 const (
 	OtherVersion   = "other_version"
+	ServerLocked   = "server_locked"
+	ApplierBlocked = "applier_blocked"
 	PreparedXA     = "prepared_xa"
 	LockedOut      = "locked_out"
 	NotImported    = "not_imported"
@@ -91,7 +93,8 @@ var rules = []rule{
 	{"errant_transactions", 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
 	{"memory_tables", 0, BlocksSwitchover | Avoid, instance.GTIDs, memoryTables, ""},
 	{"replication", 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},
-	{"applier_blocked", 0, ClaimFailover | lastResort, instance.Applier, applierBlocked, ""},
+	{ServerLocked, 0, ClaimFailover | BlocksSwitchover, instance.Locks, serverLocked, ""},
+	{ApplierBlocked, 0, ClaimFailover | lastResort, instance.Applier, applierBlocked, ""},
 	{"applier_lag", 0, ClaimFailover, instance.Channels, applierLag, ""},
 
 	{"diverged", 0, BlocksSwitchover, instance.Role, diverged, ""},

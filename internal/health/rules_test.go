@@ -173,7 +173,13 @@ var ofReplica = []outcome{
 	{"applier_lag", column("Seconds_Behind_Source", "7200"), "-", "auto"},
 	{"applier_blocked", func(s *site) {
 		s.it.Channels[0]["Seconds_Behind_Source"], s.it.ApplierWaits = "40", "Waiting for global read lock"
+		s.it.Backup = "backup"
+	}, "-", "switchover"},
+	{ApplierBlocked, func(s *site) { // no session holds the lock
+		s.it.Channels[0]["Seconds_Behind_Source"], s.it.ApplierWaits = "40", "Waiting for table metadata lock"
 	}, "-", "auto switchover"},
+	{ServerLocked, func(s *site) { s.it.Backup = "backup" }, "-", "switchover"},
+	{ServerLocked, func(s *site) { s.it.Backup = "root" }, "-", "auto switchover"},
 	{"diverged", func(s *site) { s.Diverged = true }, "switchover", ""},
 	{"outside_history", func(s *site) { s.OutsideHistory, s.it.Channels = "why", nil }, never + " rebuild", ""},
 	{NotImported, func(s *site) { s.Imported, _ = gtid.ParseSet(uuid + ":1") }, "switchover rebuild", ""},

@@ -52,6 +52,7 @@ const (
 	FailoverDone     Kind = "failover_done"
 	FailoverFailed   Kind = "failover_failed"
 	FailoverDeclined Kind = "failover_declined"
+	SessionsEnded    Kind = "failover_ended_sessions"
 	SwitchoverBegun  Kind = "switchover_begun"
 	SwitchoverDone   Kind = "switchover_done"
 	SwitchoverFailed Kind = "switchover_failed"
@@ -80,7 +81,7 @@ func Kinds() []Kind {
 		FailoverBegun, FailoverDone, FailoverFailed, FailoverDeclined, SwitchoverBegun, SwitchoverDone,
 		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
 		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
-		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed,
+		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed, SessionsEnded,
 	}
 }
 

@@ -51,7 +51,7 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 		own.table, definer = "mysql.*", "SET USER"
 	default:
 		own.global += ", " + instance.CloneGrants + ", SYSTEM_USER"
-		own.table += " " + instance.ApplierOptions + " " + instance.ConnectionOptions
+		own.table += " " + instance.ApplierOptions + " " + instance.ConnectionOptions + " " + instance.MetadataLocks
 	}
 	if !p.followsOnly(s) {
 		own.global += ", REFERENCES" // shows the definitions of tables, but not their rows

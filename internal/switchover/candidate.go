@@ -20,7 +20,11 @@ const failoverFilterTime = 250 * time.Millisecond
 func (m *Manager) choose(ctx context.Context, from mysqlctl.Server, failed map[string]time.Time) (string, error) {
 	r, done := m.asking(failoverFilterTime)
 	defer done()
-	list, err := m.lookAll(ctx, r, 0, failoverParts)
+	parts := failoverParts
+	if servers, _ := m.Servers(); len(servers) > 2 { // otherwise, there is no choice
+		parts |= instance.LockTrial
+	}
+	list, err := m.lookAll(ctx, r, 0, parts)
 	if err != nil {
 		return "", err
 	}
@@ -35,8 +39,8 @@ func (m *Manager) choose(ctx context.Context, from mysqlctl.Server, failed map[s
 
 // best returns the replica that a failover promotes. A finding with an effect in unfit rules one out. failed has
 // the time of the last failed switch to each server. best prefers servers without one within failoverEvery,
-// and then the one for which it was longest ago. Then come the imported rows, the findings, and the
-// most transactions.
+// and then the one for which it was longest ago. Then come the imported rows, the findings about the data,
+// the locks, and the most transactions.
 func (m *Manager) best(replicas []Listed, unfit health.Effect, failed map[string]time.Time) (string, error) {
 	var fit []Listed
 	var obstacles []error
@@ -65,9 +69,18 @@ func (m *Manager) best(replicas []Listed, unfit health.Effect, failed map[string
 		if time.Since(failed[l.Name]) < failoverEvery {
 			last = uint64(failed[l.Name].UnixNano())
 		}
+		var avoided, locked uint64
+		for _, f := range l.Findings.With(health.Avoid) {
+			if f.ID != health.ApplierBlocked {
+				avoided++
+			}
+		}
+		if l.state.Block.Lock != "" {
+			locked = 1
+		}
 		return []uint64{
 			last, l.state.Lacks(now.Imported).Count(), uint64(len(l.Findings.With(health.Unfit))),
-			uint64(len(l.Findings.With(health.Avoid))), l.state.Lacks(now.Executed).Count(),
+			avoided, locked, l.state.Lacks(now.Executed).Count(),
 		}
 	}
 	return slices.MinFunc(fit, func(a, b Listed) int { return slices.Compare(rank(a), rank(b)) }).Name, nil
@@ -99,7 +112,7 @@ func (m *Manager) Promotes(uuid string) bool {
 // admit logs in to the new server of a switch, and to a source that is not lost. It returns that server,
 // and why it cannot replace the source.
 func (m *Manager) admit(ctx context.Context, sw Switch, from, to mysqlctl.Server) (Listed, error) {
-	filterTime, parts := time.Duration(0), replicaParts|instance.Definers
+	filterTime, parts := time.Duration(0), replicaParts|instance.Definers|instance.LockTrial
 	if sw.Failover {
 		filterTime, parts = failoverFilterTime, failoverParts
 	}

@@ -52,16 +52,16 @@ func (l Listed) Failure() string {
 // The parts that kingbus reads. A failover leaves out those that cannot block it.
 const (
 	roleParts     = instance.Settings | instance.GTIDs | instance.Channels | instance.Group
-	failoverParts = health.Parts&^instance.Start | instance.Binlog
+	failoverParts = health.Parts&^instance.Start | instance.Binlog | instance.Locks
 	sourceParts   = health.Parts | instance.Password
-	replicaParts  = sourceParts | instance.Binlog | instance.Accounts
+	replicaParts  = sourceParts | instance.Binlog | instance.Accounts | instance.Locks
 )
 
 // List logs in to all servers at once, and judges them.
 func (m *Manager) List(ctx context.Context) ([]Listed, error) {
 	r, done := m.asking(checkTime)
 	defer done()
-	return m.list(ctx, r, instance.Tables)
+	return m.list(ctx, r, instance.Tables|instance.LockTrial)
 }
 
 // Poll is List for a caller that asks regularly. It does not look at the tables.

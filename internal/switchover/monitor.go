@@ -26,8 +26,9 @@ type Monitor struct {
 	// every is the time between two looks at the link and the settings.
 	every time.Duration
 	// commits has the connection of watchCommits, which must not wait for other work.
-	commits mysqlctl.Pool
-	leaders meta.Section[[]reportedFinding]
+	commits  mysqlctl.Pool
+	leaders  meta.Section[[]reportedFinding]
+	attempts meta.Section[*attemptReport]
 
 	mu       sync.Mutex
 	own      watchReport
@@ -90,6 +91,8 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	m.manager.poller = cmp.Or(cfg.Poller, m.manager.poller)
 	m.leaders = meta.NewSection[[]reportedFinding](cfg.Reports, "findings")
 	m.leaders.Report(m.ownFindings)
+	m.attempts = meta.NewSection[*attemptReport](cfg.Reports, "attempt")
+	m.attempts.Report(m.ownAttempt)
 	m.others.Report(m.report)
 	return m
 }
@@ -222,6 +225,7 @@ func (m *Monitor) facts() verdict.Facts {
 	if !managed {
 		return f
 	}
+	f.Waiting = m.waiting(now, st.Epoch, f.Linked)
 	f.Unguarded = unguardedOf(now, source)
 	if seen.Answers {
 		f.AnswersAt = source.Address()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/mysql/gtid"
@@ -17,6 +18,8 @@ import (
 // switch log in themselves. The zero value is ready to use.
 type Poller struct {
 	pool mysqlctl.Pool
+	// attempt is written by the Runner, and reported by the Monitor.
+	attempt atomic.Pointer[attemptReport]
 
 	mu      sync.Mutex
 	filters map[string]instance.LastFilter // by address

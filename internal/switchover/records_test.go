@@ -25,6 +25,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedShutdown](t, formats.Setting, shutdownKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)
 	formattest.Check[uint64](t, formats.Setting, forcedKey)
+	formattest.Check[*attemptReport](t, formats.Report, "attempt")
 	formattest.Check[*watchReport](t, formats.Report, "watch")
 	formattest.Check[*ReachReport](t, formats.Report, "reach")
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
@@ -37,6 +38,8 @@ type Config struct {
 	Poller *Poller
 	// Objection is Monitor.Objection. An automatic failover asks it until its fence. Optional.
 	Objection func() error
+	// Note is journal.Recorder.Note. Optional.
+	Note func(context.Context, journal.Event)
 }
 
 // Runner carries out switches while this node leads.
@@ -69,6 +72,9 @@ type Runner struct {
 // NewRunner returns a Runner.
 func NewRunner(cfg Config) *Runner {
 	cfg.Poller = cmp.Or(cfg.Poller, &Poller{})
+	if cfg.Note == nil {
+		cfg.Note = func(context.Context, journal.Event) {}
+	}
 	return &Runner{
 		cfg:        cfg,
 		store:      NewStore(cfg.Stream),
@@ -133,6 +139,9 @@ func (r *Runner) lead(ctx context.Context) error {
 		took := time.Since(began)
 		if err != nil {
 			log.Warn("a step of the switch failed", "error", err)
+			if sw.Step != StepAttach { // the lost source is down as a rule
+				r.noteError(sw, err)
+			}
 		} else {
 			log.Info("a step of the switch is done", "took", took.Round(time.Millisecond))
 		}

@@ -68,6 +68,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		)
 	}
 	if err == nil && sw.Failover {
+		r.noteBacklog(sw, candidate.state.Lacks(r.cfg.Stream.Status().Executed).Count())
 		err = r.awaitCandidate(ctx, sw, to)
 	} else if err == nil {
 		err = r.approach(ctx, sw, old, from, to)
@@ -124,8 +125,10 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Ser
 	})
 	sw.Started = r.now().UTC() // for the time limits of transfer
 	err := r.transfer(ctx, sw, r.cfg.Stream.Status().Executed, to)
-	if errors.Is(err, mysqlctl.ErrLags) {
-		err = late
+	if errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late) {
+		err = r.withBlock(ctx, to, late)
+	} else if err == nil {
+		r.noteBacklog(sw, 0)
 	}
 	return cmp.Or(obsolete(), err)
 }
@@ -156,8 +159,8 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, f
 			return fmt.Errorf("%s: %w. The source has transactions that kingbus has not received. %s", to.Name, late,
 				forceAdvice)
 		}
-		if errors.Is(err, mysqlctl.ErrLags) {
-			return fmt.Errorf("%s: %w", to.Name, late)
+		if lags {
+			return r.withBlock(ctx, to, fmt.Errorf("%s: %w", to.Name, late))
 		}
 		if err != nil {
 			return err
@@ -297,40 +300,6 @@ func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mysq
 	})
 }
 
-// receiveTime is how long a replica may receive nothing before it must connect to another node.
-const receiveTime = time.Second
-
-// receive waits until the new server has applied all transactions in set. The server may replicate
-// from a node that no longer answers, and notice this late. Then receive connects it to this node.
-func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysqlctl.Server, set gtid.Set) error {
-	for last := (gtid.Set{}); ; {
-		err := c.Await(ctx, set, min(receiveTime, r.left(sw)))
-		if !errors.Is(err, mysqlctl.ErrLags) || r.left(sw) <= 0 {
-			return err
-		}
-		received, err := c.Received(ctx, set)
-		if err != nil {
-			return err
-		}
-		if received.ContainsSet(set) {
-			return c.Await(ctx, set, r.left(sw))
-		}
-		if received.Equal(last) {
-			r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
-			how := func(ctx context.Context, name string) (mysqlctl.Replication, error) {
-				how, err := r.manager().replication(ctx, name)
-				return how.Nearest(), err
-			}
-			m := move{c: c, now: r.cfg.Stream.Status, account: how}
-			if err := c.Attach(ctx, to.Name, r.still(sw), m.how); err != nil {
-				return err
-			}
-			return c.Await(ctx, set, r.left(sw))
-		}
-		last = received
-	}
-}
-
 // promoteTime limits how long promote waits for a server that no longer answers, to find out
 // whether it was promoted.
 const promoteTime = 30 * time.Second
@@ -340,7 +309,14 @@ const promoteTime = 30 * time.Second
 // not answered for too long. A lost answer proves nothing.
 func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
 	err := r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
-		return c.Promote(ctx, sw.SemiSync, r.still(sw))
+		locked := r.unlockAll(ctx, sw, c)
+		if locked != nil && !errors.Is(locked, mysqlctl.ErrSpared) { // not each lock prevents the promotion
+			return locked
+		}
+		if err := c.Promote(ctx, sw.SemiSync, r.still(sw)); err != nil {
+			return errors.Join(locked, err)
+		}
+		return nil
 	})
 	if err == nil {
 		return nil

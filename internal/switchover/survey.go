@@ -151,6 +151,12 @@ func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveye
 		_, s.none, _ = m.promoted(ctx) // the Runner logs the error
 	case err != nil:
 		s.none = strings.ReplaceAll(err.Error(), "\n", "; ")
+		tried, _ := m.best(replicas, health.BlocksFailover, nil) // "" after an error
+		for _, l := range replicas {
+			if l.Name == tried && mode == variable.FailoverAuto {
+				s.candidate, s.none = tried, tried+": "+l.Findings.With(health.Unfit).Line()
+			}
+		}
 	case mode == variable.FailoverAuto && len(hindered) > 0:
 		s.candidate, s.none = candidate, source.Name+": "+hindered.Line()
 	default:

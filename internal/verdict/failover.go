@@ -17,6 +17,8 @@ type Failover struct {
 	Next string `json:"next,omitempty"`
 	// Obstacle is the part of Text that says what prevents or limits a failover, in any mode.
 	Obstacle string `json:"obstacle,omitempty"`
+	// Waiting is set in the summary while a failover has begun, and has not succeeded yet.
+	Waiting *Waiting `json:"waiting,omitempty"`
 }
 
 // FailoverCode is a Failover for programs.
@@ -31,7 +33,7 @@ const (
 	FailoverReady FailoverCode = "ready"
 	// FailoverAfterCrash: kingbus replaces the source only if it sees the crash of its process.
 	FailoverAfterCrash FailoverCode = "after_crash"
-	// FailoverBlocked: kingbus_failover is auto, but kingbus would not act.
+	// FailoverBlocked: kingbus_failover is auto, but kingbus would not act, or cannot promise success.
 	FailoverBlocked FailoverCode = "blocked"
 	// FailoverSwitching: a failover or a switchover is replacing the source now.
 	FailoverSwitching FailoverCode = "switching"
@@ -88,6 +90,9 @@ func failoverOf(f Facts) Failover {
 	if why, next := obstacle(f); why != "" {
 		v := blocked(why, next)
 		v.To = f.Candidate
+		if why == f.NoCandidate && f.Candidate != "" {
+			v.Text = "NOT ASSURED: kingbus tries " + f.Candidate + ", but " + why
+		}
 		return v
 	}
 	text := "automatic, to " + cmp.Or(f.Candidate, "the managed server with the most transactions")

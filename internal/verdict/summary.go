@@ -127,7 +127,7 @@ func verdictIn(f Facts, s Situation) Verdict {
 	if f.Linked && f.Unseen && f.Ending == EndUnknown && v.Loss.Code == LossNothing {
 		v.Loss.Code, v.Loss.Text = LossUnknown, unseenLoss
 	}
-	return v
+	return withWaiting(v, f)
 }
 
 // strict reports whether the source confirms no commit without kingbus.

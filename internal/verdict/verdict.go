@@ -56,6 +56,8 @@ type Facts struct {
 	// Candidate is the server that would become the source. NoCandidate is why there is none. Both are
 	// empty if the servers were not checked.
 	Candidate, NoCandidate string
+	// Waiting is nil unless a failover has begun, and has not succeeded yet.
+	Waiting *Waiting
 	// Imported means that the source has rows that are in no binlog. Unimported names the managed servers
 	// that are not known to have them.
 	Imported   bool

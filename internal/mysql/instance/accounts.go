@@ -60,7 +60,7 @@ func (s *State) readAccounts(ctx context.Context, c Conn) error {
 // readDefiners leaves out two kinds of server. Galera would run the ALTER on all its nodes, and stop their
 // commits for it. Behind the lock of a backup, the ALTER would wait.
 func (s *State) readDefiners(ctx context.Context, c Conn) error {
-	if s.Grouped() || s.ApplierLock != "" {
+	if s.Grouped() || s.ApplierLock != "" || s.Block.Lock != "" {
 		s.Known &^= Definers
 		return nil
 	}

@@ -6,8 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"kingbus/internal/mysql/wire"
 )
 
 // Channel is a row of SHOW REPLICA STATUS, with the column names of MySQL 8.4. Last_SQL_Error can contain
@@ -95,13 +93,11 @@ func (s *State) readApplier(ctx context.Context, c Conn) error {
 	if s.Channel.Lag() == 0 || !s.Manageable() {
 		return nil
 	}
-	// MySQL has deprecated the first table. But in the other, 8.4 shows an applier as the user who has started it.
-	const from = "SELECT state AS waits FROM "
-	const where = " WHERE state LIKE 'Waiting for % lock' AND user = 'system user' LIMIT 1"
-	v, err := Row(ctx, c, from+"information_schema.processlist"+where)
-	if wire.IsCode(err, erUnknownTable, wire.ErNoSuchTable) {
-		v, err = Row(ctx, c, from+Processes(c)+where)
+	rows, err := processRows(ctx, c, "state AS waits",
+		"state LIKE 'Waiting for % lock' AND user = 'system user' LIMIT 1")
+	s.ApplierLock = ""
+	for _, v := range rows {
+		s.ApplierLock = strings.TrimPrefix(v["waits"], "Waiting for ")
 	}
-	s.ApplierLock = strings.TrimPrefix(v["waits"], "Waiting for ")
 	return err
 }

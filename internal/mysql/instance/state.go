@@ -52,6 +52,11 @@ const (
 	Tables
 	// Detached is whether a transaction without a session has changed rows, as a prepared XA transaction has.
 	Detached
+	// Locks is what keeps a replica from becoming the source. It can miss a lock for which no applier waits.
+	// It needs Channels.
+	Locks
+	// LockTrial finds such a lock of a backup, which then takes a second. It needs Locks and Settings.
+	LockTrial
 )
 
 // State is what a server has shown to one account. A field is valid only if its part is known.
@@ -71,6 +76,10 @@ type State struct {
 	Others      []Channel
 	Replicating bool
 	ApplierLock string
+
+	// Locks and LockTrial.
+	Block    Block
+	activity activity
 
 	// Privileges and Password. Account is quoted for SQL. PasswordDays is 0 if its password never expires.
 	Account      string
@@ -126,7 +135,7 @@ var readers = []struct {
 	read func(*State, context.Context, Conn) error
 }{
 	{GTIDs, (*State).readGTIDs}, {Channels, (*State).readChannels}, {Applier, (*State).readApplier},
-	{Options, (*State).readOptions},
+	{Options, (*State).readOptions}, {Locks, (*State).readLocks}, {LockTrial, (*State).tryLock},
 	{Privileges, (*State).readPrivileges}, {Password, (*State).readPassword}, {Plugins, (*State).readPlugins},
 	{Accounts, (*State).readAccounts}, {Definers, (*State).readDefiners}, {Start, (*State).readStart},
 	{Group, (*State).readGroup}, {Binlog, (*State).readBinlog}, {Uptime, (*State).readUptime},
@@ -134,7 +143,7 @@ var readers = []struct {
 }
 
 // optional are the parts that any error of the server only hides. A failover works without them.
-const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables | Detached
+const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables | Detached | Locks | LockTrial
 
 // erTableFull is the error of a MySQL that cannot create a temporary table on its disk.
 const erTableFull = 1114
@@ -194,7 +203,7 @@ func grantFor(p Part, maria bool) string {
 		return "SELECT ON " + ApplierOptions + " and " + ConnectionOptions
 	case p == Group:
 		return "SELECT ON " + groupMembers
-	case p == Detached:
+	case p == Detached || p == Locks:
 		return "PROCESS ON *.*"
 	case p == Tables:
 		return "REFERENCES ON *.*"

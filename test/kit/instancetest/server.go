@@ -30,6 +30,9 @@ type Server struct {
 	End    binlog.Position
 	// DoDB is binlog_do_db. ApplierWaits is the state of a blocked applier.
 	DoDB, ApplierWaits string
+	// Backup is the user of the session BackupID, which holds the lock of a backup, or "". The session ReaderID
+	// then exists, too.
+	Backup string
 	// Logins are the authentication plugins. Stranded has an account for other plugins.
 	Logins   []string
 	Stranded map[string]string
@@ -180,7 +183,33 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 	case strings.Contains(sql, " AS detached "):
 		return column(s.Detached)
 	}
-	return nil, nil
+	return s.locks(sql)
+}
+
+// The ids of the sessions of Server.Backup.
+const (
+	BackupID = "900000002"
+	ReaderID = "900000001"
+)
+
+func (s *Server) locks(sql string) (columns []string, rows [][]string) {
+	switch {
+	case strings.HasPrefix(sql, "SELECT id AS thread"):
+		columns, rows = []string{"thread", "user"}, [][]string{{ReaderID, "reader"}, {BackupID, s.Backup}}
+	case strings.Contains(sql, " AS holder, "):
+		if s.Backup == "" {
+			return row("holder", "1")
+		}
+		return row("holder granted kind", BackupID, "1", "backup")
+	case strings.HasPrefix(sql, "SELECT trx_mysql_thread_id AS owner"):
+		return column(nil)
+	case strings.HasPrefix(sql, "SELECT user AS admin"):
+		return row("admin super", "root", "Y")
+	}
+	if s.Backup == "" {
+		rows = nil
+	}
+	return columns, rows
 }
 
 func (s *Server) channels(words *strings.Replacer) (columns []string, rows [][]string) {

@@ -1,0 +1,128 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kingbus/internal/journal"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/notify"
+)
+
+// This file has the wait for the new server of a switch, and what a failover does about its locks.
+
+// receiveTime is how long a replica may receive nothing before it must connect to another node.
+const receiveTime = time.Second
+
+// receive waits until the new server has applied all transactions in set. The server may replicate
+// from a node that no longer answers, and notice this late. Then receive connects it to this node.
+func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysqlctl.Server, set gtid.Set) error {
+	var locks mysqlctl.Unlocker
+	for last, moved := (gtid.Set{}), false; ; {
+		err := c.Await(ctx, set, min(receiveTime, r.left(sw)))
+		if !errors.Is(err, mysqlctl.ErrLags) || r.left(sw) <= 0 {
+			return err
+		}
+		st, err := c.State(ctx)
+		if err != nil {
+			return err
+		}
+		r.noteBacklog(sw, st.Lacks(set).Count())
+		blocked, err := r.unlock(ctx, sw, c, &locks)
+		if err != nil && !errors.Is(err, mysqlctl.ErrSpared) { // the session may end in time
+			return err
+		}
+		if moved || blocked {
+			continue
+		}
+		received, err := c.Received(ctx, set)
+		if err != nil {
+			return err
+		}
+		moved, last = !received.ContainsSet(set) && received.Equal(last), received
+		if moved {
+			if err := r.feed(ctx, sw, c, to); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// feed connects the new server to this node.
+func (r *Runner) feed(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysqlctl.Server) error {
+	r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
+	how := func(ctx context.Context, name string) (mysqlctl.Replication, error) {
+		how, err := r.manager().replication(ctx, name)
+		return how.Nearest(), err
+	}
+	m := move{c: c, now: r.cfg.Stream.Status, account: how}
+	return c.Attach(ctx, to.Name, r.still(sw), m.how)
+}
+
+// unlock ends sessions that block the new server of a failover, and reports whether it was blocked. A
+// switchover ends none.
+func (r *Runner) unlock(
+	ctx context.Context, sw *Switch, c mysqlctl.Conn, locks *mysqlctl.Unlocker,
+) (blocked bool, _ error) {
+	if !sw.Failover {
+		return false, nil
+	}
+	st, err := instance.Read(ctx, c, mysqlctl.LockParts)
+	if err != nil {
+		return false, err
+	}
+	b := st.Block
+	ended, err := locks.End(ctx, c, st, r.still(sw))
+	if len(ended) > 0 {
+		e := journal.Event{
+			Kind: journal.SessionsEnded, What: "the failover has ended " + instance.Names(ended) + " at " + sw.To,
+			Cause: sw.To + " was blocked by " + b.String(), Next: "if that was a backup, run it again",
+		}
+		if b.Lacks != "" {
+			e.Next += ". To see who holds a lock, kingbus needs " + b.Lacks
+		}
+		r.cfg.Log.Warn("ended sessions that block the failover", "server", sw.To, "sessions", fmt.Sprint(ended),
+			"lock", b.Lock, "certain", b.Certain)
+		r.cfg.Note(ctx, e)
+	}
+	if errors.Is(err, mysqlctl.ErrSpared) {
+		err = fmt.Errorf("a %s blocks it, and %w", b.Lock, err)
+		r.noteError(sw, err)
+	}
+	return b.Lock != "", err
+}
+
+// unlockRounds limits unlockAll. They are enough for 16,000 sessions that may hold a lock.
+const unlockRounds = 16
+
+// unlockAll calls unlock until the server is free.
+func (r *Runner) unlockAll(ctx context.Context, sw *Switch, c mysqlctl.Conn) error {
+	var locks mysqlctl.Unlocker
+	for range unlockRounds {
+		if blocked, err := r.unlock(ctx, sw, c, &locks); err != nil || !blocked {
+			return err
+		}
+		notify.Pause(ctx, receiveTime/5)
+	}
+	return nil
+}
+
+// withBlock adds to the error of a server that has not caught up what blocks it, if anything does.
+func (r *Runner) withBlock(ctx context.Context, to mysqlctl.Server, late error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTime)
+	defer cancel()
+	var blocked error
+	_ = r.dial.On(ctx, to, func(c mysqlctl.Conn) error { // late is the error that matters
+		st, err := instance.Read(ctx, c, instance.Channels|instance.Locks)
+		if st.Block.Lock != "" {
+			blocked = fmt.Errorf("%w. It is blocked by %s", late, st.Block)
+		}
+		return err
+	})
+	return cmp.Or(blocked, late)
+}
