@@ -89,14 +89,14 @@ func (p pooled) connect(ctx context.Context, s Server, at *slot) (c Client, unti
 	}
 	c, err = p.dial(ctx, s)
 	until = time.Now().Add(p.life)
-	if err == nil && p.life == lastFor && (Conn{Client: c}).scarce(ctx) {
+	if err == nil && p.life == lastFor && (Conn{Client: c}).Scarce(ctx) {
 		until = time.Now()
 	}
 	return c, until, err
 }
 
-// scarce reports whether an administrator or the link of the next leader may need this connection.
-func (c Conn) scarce(ctx context.Context) bool {
+// Scarce reports whether an administrator or the link of the next leader may need this connection.
+func (c Conn) Scarce(ctx context.Context) bool {
 	if _, err := c.ownHost(ctx); errors.Is(err, errFull) {
 		return true
 	}

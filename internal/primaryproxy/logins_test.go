@@ -119,7 +119,7 @@ func TestInterruptedLogins(t *testing.T) {
 		interrupted.Store(0)
 		resets.Add(1)
 		return nil
-	})
+	}, exempt)
 	f.Target(l.Addr().String())
 	address, stop := serve(t, f)
 	connect := func(login bool) {

@@ -1,5 +1,5 @@
 // Package primaryproxy passes TCP connections of applications on to the MySQL server that is currently
-// the source.
+// the source. It holds back responses that may confirm a commit which kingbus lacks: see Gate.
 package primaryproxy
 
 import (
@@ -28,18 +28,22 @@ type Forwarder struct {
 	log    *slog.Logger
 	pipes  pipes
 	logins logins
+	prover func(target string) Prover
+	gates  sync.WaitGroup
 
 	mu      sync.Mutex
 	target  string // host:port; "" while there is no source
+	gate    *Gate  // for target; nil until its first connection
 	changed chan struct{}
 	open    map[net.Conn]struct{} // both ends of all connections to target
 }
 
 // New returns a Forwarder without a target. login logs in to the source from this machine, and ends
-// the connection: see logins.
-func New(log *slog.Logger, login func(ctx context.Context) error) *Forwarder {
+// the connection: see logins. prover returns the Prover for a target.
+func New(log *slog.Logger, login func(ctx context.Context) error, prover func(target string) Prover) *Forwarder {
 	return &Forwarder{
 		log:     log,
+		prover:  prover,
 		pipes:   newPipes(),
 		logins:  logins{log: log, reset: login, clients: map[netip.Prefix]*client{}},
 		changed: make(chan struct{}),
@@ -59,6 +63,10 @@ func (f *Forwarder) Target(address string) {
 	f.target = address
 	close(f.changed)
 	f.changed = make(chan struct{})
+	if f.gate != nil { // first, because closing a connection waits for its held response
+		f.gate.Close()
+		f.gate = nil
+	}
 	for c := range f.open {
 		_ = c.Close() // this also ends the goroutine that copies
 	}
@@ -73,6 +81,8 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 		f.Target("")
 	})
 	defer stop()
+	defer f.gates.Wait()
+	defer f.Target("")
 	defer f.pipes.close()
 	defer f.logins.resets.Wait()
 	var all sync.WaitGroup
@@ -144,9 +154,11 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 		return
 	}
 	defer func() { _ = server.Close() }()
-	if !f.keep(target, client, server) {
+	lane := f.keep(target, client, server)
+	if lane == nil {
 		return
 	}
+	defer lane.Close()
 	defer f.forget(client, server)
 	tcp := server.(*net.TCPConn) // as the name of the network says
 	done := make(chan error)
@@ -154,30 +166,42 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 		err := copyLogin(tcp, client)
 		login.end(ctx, err == nil)
 		if err == nil {
-			err = f.pipes.transfer(tcp, client)
+			err = f.pipes.transfer(tcp, client, func() error {
+				lane.Request()
+				return nil
+			})
 		} else {
 			_ = tcp.CloseWrite()
 		}
 		done <- err
 	}()
-	err = f.pipes.transfer(client, tcp)
+	err = f.pipes.transfer(client, tcp, lane.Response)
+	if errors.Is(err, errUnproven) { // the session must not keep its locks until the client notices
+		_ = tcp.Close()
+		_ = client.Close()
+	}
 	login.end(ctx, false) // for example, the source waits only 10 s for a login
 	err = errors.Join(err, <-done)
 	f.log.Debug("a connection to the source has ended", "target", target, "error", err)
 }
 
-// keep registers a connection. It returns false if the target has changed since the connection was
+// keep registers a connection. It returns nil if the target has changed since the connection was
 // made.
-func (f *Forwarder) keep(target string, ends ...net.Conn) bool {
+func (f *Forwarder) keep(target string, ends ...net.Conn) *Lane {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if target != f.target {
-		return false
+		return nil
 	}
 	for _, c := range ends {
 		f.open[c] = struct{}{}
 	}
-	return true
+	if f.gate == nil {
+		var run func()
+		f.gate, run = NewGate(f.log, f.prover(target))
+		f.gates.Go(run)
+	}
+	return f.gate.Lane()
 }
 
 func (f *Forwarder) forget(ends ...net.Conn) {

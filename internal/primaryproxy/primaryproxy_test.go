@@ -73,7 +73,7 @@ func serve(t *testing.T, f *Forwarder) (address string, stop func()) {
 
 // TestForward changes the target while a connection is open, and removes it for a while.
 func TestForward(t *testing.T) {
-	f := New(slog.New(slog.DiscardHandler), noLogin)
+	f := New(slog.New(slog.DiscardHandler), noLogin, exempt)
 	address, stop := serve(t, f)
 	dial := func() (net.Conn, *bufio.Reader) {
 		c, err := net.Dial("tcp", address)
@@ -117,7 +117,7 @@ func TestTransfer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer source.Close()
-	f := New(slog.New(slog.DiscardHandler), noLogin)
+	f := New(slog.New(slog.DiscardHandler), noLogin, exempt)
 	f.Target(source.Addr().String())
 	address, _ := serve(t, f)
 	connect := func() (client, server *net.TCPConn) {
@@ -166,5 +166,42 @@ func TestTransfer(t *testing.T) {
 	}()
 	if got, err := io.ReadAll(client); err != nil || !bytes.Equal(got, data) {
 		t.Fatalf("got %d bytes of %d, equal: %v; %v", len(got), len(data), bytes.Equal(got, data), err)
+	}
+}
+
+// proofs is a Prover.
+type proofs func(held bool) Proof
+
+func (p proofs) Prove(_ context.Context, held bool) Proof { return p(held) }
+func (proofs) Close()                                     {}
+
+func exempt(string) Prover { return proofs(func(bool) Proof { return Proof{Exempt: true} }) }
+
+// TestHeldResponse: a client does not get a held response if the source is replaced, or is gone.
+func TestHeldResponse(t *testing.T) {
+	for _, gone := range []bool{false, true} {
+		asked := make(chan struct{})
+		ask := sync.OnceFunc(func() { close(asked) })
+		f := New(slog.New(slog.DiscardHandler), noLogin, func(string) Prover {
+			return proofs(func(bool) Proof {
+				ask()
+				return Proof{Gone: gone}
+			})
+		})
+		f.Target(server(t, "one"))
+		address, _ := serve(t, f)
+		c, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-asked
+		if !gone {
+			f.Target("")
+		}
+		_ = c.SetDeadline(time.Now().Add(wait.Limit()))
+		if got, err := io.ReadAll(c); len(got) > 0 || err != nil {
+			t.Errorf("gone: %v; the client got %q, %v", gone, got, err)
+		}
+		_ = c.Close()
 	}
 }

@@ -10,8 +10,8 @@ import (
 )
 
 // transfer moves data until from ends, and then ends to. The data stays in the kernel: it goes from
-// one socket into a pipe, and from there into the other socket.
-func (p pipes) transfer(to, from *net.TCPConn) error {
+// one socket into a pipe, and from there into the other socket. It calls admit between both steps.
+func (p pipes) transfer(to, from *net.TCPConn, admit func() error) error {
 	out, err := to.SyscallConn()
 	if err != nil {
 		return err
@@ -22,7 +22,7 @@ func (p pipes) transfer(to, from *net.TCPConn) error {
 	}
 	var moved error
 	err = in.Read(func(socket uintptr) (ended bool) { // called whenever there may be data
-		moved = p.move(out, socket)
+		moved = p.move(out, socket, admit)
 		return !errors.Is(moved, unix.EAGAIN)
 	})
 	_ = to.CloseWrite()
@@ -31,7 +31,7 @@ func (p pipes) transfer(to, from *net.TCPConn) error {
 
 // move moves everything that the socket from has received. It returns EAGAIN if more data may
 // follow, and nil at the end.
-func (p pipes) move(to syscall.RawConn, from uintptr) error {
+func (p pipes) move(to syscall.RawConn, from uintptr, admit func() error) error {
 	b, err := p.get()
 	if err != nil {
 		return err
@@ -42,7 +42,10 @@ func (p pipes) move(to syscall.RawConn, from uintptr) error {
 			p.put(b)
 			return err
 		}
-		if err := b.empty(to, n); err != nil {
+		if err = admit(); err == nil {
+			err = b.empty(to, n)
+		}
+		if err != nil {
 			b.close() // another connection must not get the rest of the data
 			return err
 		}

@@ -19,8 +19,20 @@ func newPipes() pipes { return pipes{} }
 
 func (pipes) close() {}
 
-// transfer copies data until from ends, and then ends to.
-func (pipes) transfer(to, from *net.TCPConn) error {
-	_, err := io.Copy(to, from)
+// transfer copies data until from ends, and then ends to. It calls admit before each write.
+func (pipes) transfer(to, from *net.TCPConn, admit func() error) error {
+	_, err := io.Copy(admitted{to, admit}, from)
 	return cmp.Or(err, to.CloseWrite())
+}
+
+type admitted struct {
+	to    io.Writer
+	admit func() error
+}
+
+func (a admitted) Write(b []byte) (int, error) {
+	if err := a.admit(); err != nil {
+		return 0, err
+	}
+	return a.to.Write(b)
 }

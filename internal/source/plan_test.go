@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/stream"
 )
@@ -290,7 +291,7 @@ func TestParseOwned(t *testing.T) {
 		a + ":0#1:x#1":                   "",
 		a + ":99999999999999999999999#1": "",
 	} {
-		if got := parseOwned(text); !got.Equal(mustSet(want)) {
+		if got := instance.ParseOwned(text); !got.Equal(mustSet(want)) {
 			t.Errorf("%q: got %v, want %s", text, got, want)
 		}
 	}

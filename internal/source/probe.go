@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"kingbus/internal/mysql/wire"
 )
 
 // probeTime limits a Probe of a busy source.
@@ -73,15 +75,8 @@ func (c firstRead) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Login logs in to the source, and ends the connection. MySQL then forgets interrupted logins from
-// this machine.
-func (p *Puller) Login(ctx context.Context) error {
-	c, err := dial(ctx, &p.cfg)
-	if err != nil {
-		return err
-	}
-	return c.Quit()
-}
+// Login logs in to the source. The caller owns the connection.
+func (p *Puller) Login(ctx context.Context) (*wire.Client, error) { return dial(ctx, &p.cfg) }
 
 // RetryNow ends the delay before the next connection. It reports whether there was one.
 func (p *Puller) RetryNow() bool {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -374,32 +373,12 @@ func (t *talk) askGTIDs(f *facts) error {
 	if err != nil {
 		return err
 	}
-	f.owned = parseOwned(owned)
+	f.owned = instance.ParseOwned(owned)
 	if f.executed, err = t.gtids("SELECT @@GLOBAL.GTID_EXECUTED"); err != nil {
 		return err
 	}
 	f.purged, err = t.gtids("SELECT @@GLOBAL.GTID_PURGED")
 	return err
-}
-
-// ownedGTIDs matches the part of gtid_owned for one uuid or tag: the numbers, each with the thread
-// that owns it (Owned_gtids::to_string in sql/rpl_gtid_owned.cc).
-var ownedGTIDs = regexp.MustCompile(
-	`([0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}(?::[a-z_][a-z0-9_]*)?)((?::[0-9]+#[0-9]+)+)`,
-)
-
-// parseOwned parses gtid_owned. It ignores parts that it does not understand.
-func parseOwned(text string) gtid.Set {
-	var set gtid.Set
-	for _, m := range ownedGTIDs.FindAllStringSubmatch(text, -1) {
-		for _, number := range strings.Split(m[2][1:], ":") {
-			number, _, _ = strings.Cut(number, "#")
-			if g, err := gtid.ParseGTID(m[1] + ":" + number); err == nil {
-				set.Add(g)
-			}
-		}
-	}
-	return set
 }
 
 func (t *talk) gtids(sql string) (gtid.Set, error) {

@@ -20,6 +20,7 @@ func (w *world) guards(ctx context.Context) {
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
 		scenes = append(scenes, w.lateFence)
 	}
+	scenes = append(scenes, w.portScenes()...)
 	for _, scene := range scenes {
 		source := w.repair(ctx)
 		if w.good() {

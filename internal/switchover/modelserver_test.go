@@ -201,6 +201,9 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 		}
 		return []string{"committing", "time", "rows"}, rows, nil
 	}
+	if columns, rows := m.showCommits(sql); columns != nil {
+		return columns, rows, nil
+	}
 	if columns, rows := m.state().Answer(sql); columns != nil {
 		return columns, rows, nil
 	}

@@ -11,6 +11,11 @@ func (m *Manager) Primary() (string, error) {
 	if !m.host.Usable() { // first, because Usable may wait for newer settings
 		return "", nil
 	}
+	return m.unfencedSource()
+}
+
+// unfencedSource returns the address of the source in this node's settings, or "" during a switch.
+func (m *Manager) unfencedSource() (string, error) {
 	last, err := m.Switch()
 	if err != nil || last != nil && last.Fenced() {
 		return "", err

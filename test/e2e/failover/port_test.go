@@ -1,0 +1,129 @@
+package failover
+
+import (
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/verdict"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// TestPort: a client of primary-listen gets no confirmation for a commit that kingbus lacks.
+func TestPort(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	for _, name := range []string{"mysql", "maria"} {
+		t.Run(name, func(t *testing.T) {
+			x := newPort(t, name == "maria")
+			x.unacknowledged()
+		})
+	}
+}
+
+// port is a cluster with one managed server. Applications connect through node.
+type port struct {
+	t     *testing.T
+	c     *rig.Cluster
+	node  *rig.Node
+	db    *mysqltest.Instance
+	maria bool
+}
+
+func newPort(t *testing.T, maria bool) *port {
+	dir := rig.Dir(t)
+	o := mysqltest.Options{Name: "db1", Persist: true, Args: []string{
+		"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-enabled=ON",
+		"--rpl-semi-sync-source-timeout=4294967295",
+	}}
+	manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.ManageGrants}
+	if maria {
+		manager.Grants = instance.MariaManageGrants
+		o = mysqltest.Options{Name: "db1", Flavour: mysqltest.MariaDB118, Args: []string{
+			"--read-only=ON", "--log-slave-updates", "--rpl-semi-sync-master-enabled=ON",
+			"--rpl-semi-sync-master-timeout=4294967295", "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
+		}}
+	}
+	o.Args = append(o.Args, "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1")
+	x := &port{t: t, db: rig.StartSource(t, dir, o), maria: maria}
+	x.c = rig.NewCluster(t, dir, x.db, 3, "--failover=auto", "--primary-listen=127.0.0.1:0")
+	x.node = x.c.Nodes["n1"]
+	if err := x.db.CreateUser(t.Context(), manager); err != nil {
+		t.Fatal(err)
+	}
+	x.c.AwaitLeader().Insist("server", "add", x.db.Name, x.db.Addr(), "--user=manager", "--password-file",
+		rig.PasswordFile(t, dir))
+	rig.AwaitValue(t, x.db, "SELECT @@GLOBAL.read_only", "0")
+	rig.Execute(t, x.db, "CREATE DATABASE d; CREATE TABLE d.t (id INT); CREATE USER app IDENTIFIED BY 'app'; "+
+		"GRANT ALL ON d.* TO app")
+	x.awaitSafe()
+	return x
+}
+
+func (x *port) awaitSafe() {
+	x.t.Helper()
+	x.node.Await("the source to be safe", func(s admin.Status) bool {
+		return s.Verdict.Loss.Code == verdict.LossNothing && s.Verdict.Writes.Code == verdict.WritesFree
+	})
+}
+
+// exec runs a statement as an application.
+func (x *port) exec(sql string) error {
+	c, err := wire.Dial(x.t.Context(), wire.ClientConfig{
+		Address: x.node.Primary(), User: "app", Password: []byte("app"), TLSMode: wire.TLSPreferred,
+		ConnectTimeout: wait.Limit(), ReadTimeout: wait.Limit(),
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	_, err = c.Query(x.t.Context(), sql)
+	return err
+}
+
+func (x *port) must(sql string) {
+	x.t.Helper()
+	if err := x.exec(sql); err != nil {
+		x.t.Fatalf("%s: %v", sql, err)
+	}
+}
+
+const waitingCommits = " FROM information_schema.processlist WHERE state LIKE 'Waiting for semi-sync ACK%'"
+
+// stopAndCommit stops replication, and begins a commit. MariaDB confirms it, because it is cancelled.
+func (x *port) stopAndCommit() <-chan error {
+	x.node.Insist("source", "stop")
+	for _, n := range x.c.Nodes {
+		n.Await("the end of the link", func(s admin.Status) bool { return s.Source.State == admin.SourceStopped })
+	}
+	result := make(chan error, 1)
+	go func() { result <- x.exec("INSERT INTO d.t VALUES (1)") }()
+	rig.AwaitValue(x.t, x.db, "SELECT COUNT(*)"+waitingCommits, "1")
+	x.must("SELECT * FROM d.t") // reads go on
+	if x.maria {
+		rig.Execute(x.t, x.db, "SELECT id INTO @id"+waitingCommits+"; KILL QUERY @id")
+		rig.AwaitValue(x.t, x.db, "SELECT COUNT(*)"+waitingCommits, "0")
+	}
+	return result
+}
+
+// unacknowledged ends with a source that is stopped.
+func (x *port) unacknowledged() {
+	x.must("INSERT INTO d.t VALUES (0)")
+	result := x.stopAndCommit()
+	x.node.Insist("source", "start")
+	if err := <-result; err != nil {
+		x.t.Errorf("a commit that kingbus has got later: %v", err)
+	}
+	x.awaitSafe()
+	result = x.stopAndCommit()
+	if err := x.db.Stop(); err != nil {
+		x.t.Fatal(err)
+	}
+	if <-result == nil {
+		x.t.Error("the client got a confirmation for a commit that kingbus lacks")
+	}
+}
