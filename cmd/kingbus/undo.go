@@ -29,7 +29,7 @@ Triggers do not fire. If a row is no longer as the mistake left it, the script c
 The command names such rows beforehand, and writes no script unless you give --skip-changed.
 
 The command refuses what the binlog cannot reverse: DDL and TRUNCATE, statement format, row images
-that are not full, a table that was altered since or cannot roll back, and rows that foreign keys
+that are not full, a table with changed columns or that cannot roll back, and rows that foreign keys
 have changed without a trace. It then prints the ` + "`kingbus restore`" + ` command to use instead.
 
 The node reads the definitions of the tables from the source. One of its accounts there needs
@@ -57,6 +57,8 @@ func undoCommand(p process) *cobra.Command {
 		"for managed services; the tables must have no triggers")
 	flags.BoolVar(&req.IgnoreCascades, "ignore-cascades", false, "restore parent rows although the child rows that "+
 		"their foreign keys have deleted or changed stay as they are")
+	flags.BoolVar(&req.NewTable, "new-table", false, "write the old rows into a new table beside each table, "+
+		"and undo nothing; works after any ALTER")
 	flags.IntVar(&req.History, "history", 0, "the history of the GTIDs, if several have them")
 	flags.StringVar(&req.User, "user", "", "account at the source with which the node reads the tables' definitions")
 	password := flags.String("password-file", "",

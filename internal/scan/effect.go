@@ -39,6 +39,8 @@ type Effect struct {
 	Removes bool
 	// Unknown means that the statement was not understood, and may change any table.
 	Unknown bool
+	// Alter is nil unless the statement is DDL that is known to keep the columns of its tables.
+	Alter *Alter
 
 	ifMissing bool // CREATE TABLE IF NOT EXISTS, which many applications run at each start
 }
@@ -59,6 +61,9 @@ func (s *Statement) Effect() Effect {
 	p := s.parse(headTokens)
 	if p.Unknown && !p.whole {
 		p = s.parse(lexer.MaxTokens)
+	}
+	if p.Unknown {
+		p.Alter = nil
 	}
 	return p.Effect
 }
@@ -212,17 +217,22 @@ func (p *parser) definition(verb string) {
 	replaces := p.Accept("OR REPLACE")
 	p.Accept("ONLINE")
 	ignores := p.Accept("IGNORE") // a new unique key then deletes the duplicates
-	switch p.skipTo("TABLE", "TABLES", "SEQUENCE", "VIEW", "INDEX", "DATABASE", "SCHEMA", "USER", "ROLE", "TEMPORARY",
+	what := p.skipTo("TABLE", "TABLES", "SEQUENCE", "VIEW", "INDEX", "DATABASE", "SCHEMA", "USER", "ROLE", "TEMPORARY",
 		"TRIGGER", "PROCEDURE", "FUNCTION", "EVENT", "PACKAGE", "LIBRARY", "SERVER", "TABLESPACE", "LOGFILE",
-		"INSTANCE", "RESOURCE", "REFERENCE") {
+		"INSTANCE", "RESOURCE", "REFERENCE")
+	switch what {
 	case "TABLE", "TABLES", "SEQUENCE", "VIEW":
 		p.Removes = verb == "DROP" || replaces || ignores
 		p.ifMissing = verb == "CREATE" && !replaces && p.Accept("IF NOT EXISTS")
 		p.table()
+		if verb == "ALTER" && what == "TABLE" {
+			p.Alter = alter(*p)
+		}
 		if verb != "CREATE" {
 			p.furtherTables(verb)
 		}
 	case "INDEX":
+		p.Alter = new(Alter)
 		p.skipTo("ON")
 		p.table()
 	case "DATABASE", "SCHEMA":

@@ -19,7 +19,7 @@ const (
 )
 
 // definitions gives names to the columns that the binlog has only numbered. The present definition of
-// a table is valid for a transaction if no later DDL has touched the table.
+// a table is valid for a transaction if all later DDL has kept its columns: see scan.Alter.
 //
 // The search has seen the DDL in the newer parts. What follows its range is read when a definition
 // is. DDL later in the present part is not known in time: misused then asks to read the part again.
@@ -27,10 +27,14 @@ type definitions struct {
 	tables  map[scan.Name]definition
 	columns int   // in tables
 	down    error // why the source cannot be asked, or nil
-	// altered has the newest DDL by table or schema, in lower case. The zero Name stands for all tables.
+	// altered has the newest DDL that has not kept the columns, by table or schema, in lower case. The zero
+	// Name stands for all tables.
 	altered map[scan.Name]alteration
-	used    map[scan.Name]bool // the tables whose definition the present part has used, in lower case
-	misused bool
+	// kept has the DDL that has added or redefined columns, by table. keptColumns counts these columns.
+	kept        map[scan.Name]map[binlog.Position]*scan.Alter
+	keptColumns int
+	used        map[scan.Name]bool // the tables whose definition the present part has used, in lower case
+	misused     bool
 }
 
 type definition struct {
@@ -51,7 +55,7 @@ func folded(schema, table string) scan.Name {
 // begin prepares for a part.
 func (d *definitions) begin() {
 	if d.altered == nil {
-		d.altered = map[scan.Name]alteration{}
+		d.altered, d.kept = map[scan.Name]alteration{}, map[scan.Name]map[binlog.Position]*scan.Alter{}
 	}
 	d.used, d.misused = map[scan.Name]bool{}, false
 }
@@ -59,6 +63,10 @@ func (d *definitions) begin() {
 // record remembers the effect of a statement, if it is DDL.
 func (d *definitions) record(tx *scan.Transaction, e scan.Effect) {
 	if e.Kind != scan.DDL {
+		return
+	}
+	if e.Alter != nil && d.keptColumns < maxAltered {
+		d.recordKept(tx.Position, e)
 		return
 	}
 	if e.Unknown || len(d.altered) >= maxAltered {
@@ -73,6 +81,31 @@ func (d *definitions) record(tx *scan.Transaction, e scan.Effect) {
 		d.altered[n] = alteration{tx.Position, nameOf(tx)}
 		d.misused = d.misused || d.used[n] || n.Table == "" && len(d.used) > 0
 	}
+}
+
+// recordKept remembers DDL that has kept the columns.
+func (d *definitions) recordKept(at binlog.Position, e scan.Effect) {
+	columns := len(e.Alter.Added) + len(e.Alter.Redefined)
+	for _, n := range e.Tables {
+		n = folded(n.Schema, n.Table)
+		if columns == 0 || d.kept[n][at] != nil {
+			continue
+		}
+		if d.kept[n] == nil {
+			d.kept[n] = map[binlog.Position]*scan.Alter{}
+		}
+		d.kept[n][at], d.keptColumns, d.misused = e.Alter, d.keptColumns+columns, d.misused || d.used[n]
+	}
+}
+
+// since returns the columns that the table of an event has got or had redefined after it.
+func (d *definitions) since(e *scan.Event) (s schema.Since) {
+	for at, a := range d.kept[folded(e.Table.Schema, e.Table.Name)] {
+		if at.After(e.Position) {
+			s.Added, s.Redefined = append(s.Added, a.Added...), append(s.Redefined, a.Redefined...)
+		}
+	}
+	return s
 }
 
 // lastAltered returns the newest DDL that may have changed a table, or the zero value.
@@ -120,7 +153,8 @@ func (r *run) define(t *rows.Table) (definition, error) {
 	}
 	switch {
 	case errors.Is(known.err, schema.ErrNotFound):
-		known.err = errors.New("the source has no such table now, or kingbus's account there lacks SELECT on it")
+		known.err = errors.New("the source has no such table now, or kingbus's account there lacks REFERENCES or " +
+			"SELECT on it")
 	case known.err != nil:
 		d.down = fmt.Errorf("the table's present definition cannot be had: %w", known.err)
 		return definition{err: d.down}, nil
@@ -158,10 +192,10 @@ func (r *run) complete(tx *scan.Transaction, e *scan.Event) (_ *rows.Table, why 
 	if err != nil {
 		return nil, "", err
 	}
-	if mismatch := known.table.Complete(t); mismatch != nil {
+	r.defs.used[folded(t.Schema, t.Name)] = true // DDL later in the part can also explain a mismatch
+	if mismatch := known.table.CompleteSince(t, r.defs.since(e)); mismatch != nil {
 		why = mismatch.Error()
 		return nil, why, nil
 	}
-	r.defs.used[folded(t.Schema, t.Name)] = true
 	return t, "", nil
 }

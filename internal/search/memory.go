@@ -62,6 +62,6 @@ func (m *memory) close() {
 // reserve brings the count of the search's memory up to date.
 func (r *run) reserve() error {
 	m := &r.memory
-	entries := len(r.defs.altered) + len(r.xa) + len(r.later.ends) + len(r.later.prepared)
+	entries := len(r.defs.altered) + r.defs.keptColumns + len(r.xa) + len(r.later.ends) + len(r.later.prepared)
 	return m.hold.Set(m.fixed + m.part + entrySize*entries + columnSize*r.defs.columns)
 }

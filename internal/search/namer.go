@@ -14,7 +14,7 @@ type Naming struct {
 	// Table is the event's own table if the definition cannot be used. Why then has the reason.
 	Table *rows.Table
 	Why   string
-	// Altered means that later DDL may have changed the table.
+	// Altered means that later DDL may have removed, renamed or moved columns.
 	Altered bool
 	// Late means that the time was over before all later DDL was known.
 	Late bool
@@ -53,6 +53,19 @@ func (n *Namer) Name(tx *scan.Transaction, e *scan.Event) (out Naming) {
 		out.Table = e.Table
 	}
 	return out
+}
+
+// Added returns the columns that ALTER TABLE has added to the table of a rows event since. Call it after
+// reading the table's definition.
+func (n *Namer) Added(e *scan.Event) ([]string, error) {
+	r := n.run
+	if name := folded(e.Table.Schema, e.Table.Name); !r.defs.used[name] && n.failed == nil {
+		if r.CatchUp != nil {
+			_ = r.CatchUp(r.ctx) // if DDL is missing, the definition does not fit
+		}
+		r.defs.used[name], n.failed = true, r.readLater()
+	}
+	return r.defs.since(e).Added, n.failed
 }
 
 // Close releases the Namer. It is idempotent.

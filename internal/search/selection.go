@@ -39,6 +39,12 @@ func (s *Selection) Statement(statement *scan.Statement) (passes, known bool) {
 	}
 }
 
+// Lacks returns the first column of the conditions that a table lacks, or "".
+func (s *Selection) Lacks(t *rows.Table) string {
+	_, missing := tests(s.filter.where, t)
+	return missing
+}
+
 // Rows returns the filter for values, for the present row of a reader. The table must have the names of
 // its columns. known is false if a value cannot be compared.
 func (s *Selection) Rows(t *rows.Table) func(*rows.Reader) (matches, known bool) {

@@ -52,7 +52,7 @@ type test struct {
 func tests(where []condition, t *rows.Table) (list []test, missing string) {
 	for _, c := range where {
 		i := t.Index(c.column)
-		if i < 0 {
+		if i < 0 || t.Columns[i].Added {
 			return nil, c.column
 		}
 		column := &t.Columns[i]

@@ -169,7 +169,7 @@ func (d *decoder) uniqueKey(s *shape, m *rows.Image, columns []int, kind int) re
 	d.forms = d.forms[:0]
 	for _, i := range columns {
 		cell, collation := m.Cell(i), s.def.Columns[i].Collation
-		if cell.Null {
+		if cell.Null || cell.Absent {
 			return reference{}
 		}
 		v := s.layout.Columns[i].Value(cell)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/schema"
 	"kingbus/internal/scan"
 	"kingbus/internal/search"
 	"kingbus/internal/stream"
@@ -20,10 +21,11 @@ const whenCaughtUp = "run the command again when the source is up and the node h
 // choose writes the positions at which the transactions of the request begin, the newest first.
 func (j *job) choose(ctx context.Context, beginnings *spool) error {
 	add := func(p binlog.Position) error {
+		j.oldest = p
 		return beginnings.add(binary.LittleEndian.AppendUint64(nil, p.Pos), []byte(p.File))
 	}
 	if len(j.req.Transactions) == 0 {
-		return j.Search.Run(ctx, search.Request{Filter: j.req.Filter}, true, func(l search.Line) error {
+		return j.searcher().Run(ctx, search.Request{Filter: j.req.Filter}, true, func(l search.Line) error {
 			return j.searched(l, add)
 		})
 	}
@@ -44,6 +46,17 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 		}
 	}
 	return nil
+}
+
+// searcher returns a Searcher that reads definitions with the account of the request.
+func (j *job) searcher() *search.Searcher {
+	s := *j.Search
+	if j.req.User != "" {
+		s.Define = func(ctx context.Context, database, table string) (*schema.Table, error) {
+			return j.Define(ctx, j.req.Account, database, table)
+		}
+	}
+	return &s
 }
 
 // beginningOf decodes a record that choose has written.

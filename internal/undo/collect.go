@@ -220,6 +220,9 @@ var dropsForeignKey = regexp.MustCompile(`(?i)\bDROP\s+(FOREIGN|CONSTRAINT)\b`)
 // query handles a statement.
 func (c *collector) query(s *scan.Statement) error {
 	effect := s.Effect()
+	if c.copier != nil {
+		c.copier.forget(effect)
+	}
 	switch {
 	case effect.Kind == scan.Other && c.isChosen:
 		c.warn("the script does not undo %.100q in %s", s.Masked(), c.txName())
@@ -228,6 +231,8 @@ func (c *collector) query(s *scan.Statement) error {
 		return nil
 	case c.isChosen && effect.Kind.ChangesRows():
 		return c.refuse("%s is in statement format, so the binlog lacks its old rows: %.100q", c.txName(), s.Masked())
+	case c.isChosen && harmlessDDL(effect):
+		c.warn("the script does not undo %.100q in %s", s.Masked(), c.txName())
 	case c.isChosen && c.selection.Touches(effect):
 		why := fmt.Sprintf("%s is DDL or TRUNCATE, so the binlog lacks its old rows: %.100q", c.txName(), s.Masked())
 		if len(c.req.Transactions) == 0 {
@@ -245,8 +250,11 @@ func (c *collector) query(s *scan.Statement) error {
 	case i >= 0 && effect.Kind.ChangesRows():
 		c.unknownRows()
 	case i >= 0:
-		return c.refuse("%s was altered since, by %s: %.100q", c.chosen[i], c.txName(), s.Masked())
-	case effect.Kind == scan.DDL && c.mayCascade && dropsForeignKey.MatchString(s.Text):
+		if err := c.altered(c.chosen[i], s, effect); err != nil {
+			return err
+		}
+	}
+	if effect.Kind == scan.DDL && c.mayCascade && dropsForeignKey.MatchString(s.Text) {
 		const text = "%s has dropped a constraint since: %.100q. If that was a cascading foreign key, the binlog " +
 			"lacks the rows that it has changed"
 		if !c.req.IgnoreCascades {

@@ -20,6 +20,10 @@ func (c *collector) event(ctx context.Context, e *scan.Event) error {
 				"the binlog lacks all or a part of a statement in " + c.txName(), "select the rows by table and kind",
 			}
 		}
+		if c.passes && c.copier != nil {
+			c.spooled = true
+			return c.copier.event(ctx, c.tx, c.txName(), e)
+		}
 		if c.passes {
 			return c.chosenEvent(ctx, c.tableOf(name), e)
 		}
@@ -84,6 +88,9 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 	}
 	if err != nil {
 		return c.rowsError(c.txName(), t, err)
+	}
+	if wanted > 0 {
+		c.unfit = cmp.Or(c.unfit, c.checkAdded(s, e.Change))
 	}
 	c.rows += wanted
 	from := origin{shape: s, flags: c.reader.Flags}

@@ -77,7 +77,7 @@ func (s *shape) digestExpression() string {
 func (s *shape) appendForms(dst []byte, m *rows.Image, columns []int) (_ []byte, null bool, err error) {
 	for _, i := range columns {
 		cell := m.Cell(i)
-		if cell.Null {
+		if cell.Null || s.layout.Columns[i].Added {
 			dst, null = append(dst, "N,"...), true
 			continue
 		}

@@ -23,6 +23,8 @@ type Request struct {
 	PlainSQL bool `json:"plain_sql,omitempty"`
 	// IgnoreCascades accepts that rows stay as they are which foreign keys have changed outside of the binlog.
 	IgnoreCascades bool `json:"ignore_cascades,omitempty"`
+	// NewTable writes the old rows into new tables, and undoes nothing. It works after any DDL.
+	NewTable bool `json:"new_table,omitempty"`
 	// DryRun returns only the plan.
 	DryRun bool `json:"dry_run,omitempty"`
 	Account

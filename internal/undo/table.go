@@ -64,6 +64,8 @@ type shape struct {
 	layout *rows.Table
 	// body is the event after the table's id, without a checksum.
 	body []byte
+	// unproven has the columns whose type the event describes only in part, in lower case.
+	unproven []string
 	// stored has the columns that are not generated.
 	stored []int
 	// digestSQL is the expression for the digest of a row.
@@ -138,17 +140,14 @@ func (j *job) shapeOf(ctx context.Context, t *table, e *scan.Event) (*shape, err
 	if len(j.shapes) == maxShapes {
 		return nil, fmt.Errorf("more than %d tables take part", maxShapes)
 	}
-	layout, err := rows.ParseTable(e.TableMap, e.Checksum, e.Table.MariaDB)
-	if err == nil {
-		err = t.def.Complete(layout)
-	}
-	if err != nil {
+	s := &shape{table: t, number: len(j.shapes), body: bytes.Clone(body)}
+	if err := j.fit(ctx, s, e); err != nil {
 		return nil, err
 	}
-	s := &shape{table: t, number: len(j.shapes), layout: layout, body: bytes.Clone(body)}
+	layout := s.layout
 	s.wants = j.selection.Rows(layout)
 	for i := range layout.Columns {
-		if !t.derived(i) && !t.def.Columns[i].Generated {
+		if !t.derived(i) && !t.def.Columns[i].Generated && !layout.Columns[i].Added {
 			s.stored = append(s.stored, i)
 		}
 	}
@@ -171,7 +170,7 @@ const otherAccount = "give --user and --password-file of an account at the sourc
 func (j *job) definitionError(t *table, err error) error {
 	switch {
 	case errors.Is(err, schema.ErrMismatch):
-		return j.refuse("%s was altered since: %v", t, err)
+		return j.refuseAltered("%s was altered since: %v", t, err)
 	case errors.Is(err, schema.ErrNotFound):
 		return &Refusal{
 			fmt.Sprintf("the source has no table %s, or the account lacks REFERENCES to see its definition", t),

@@ -89,6 +89,10 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (e
 	if err := j.choose(ctx, beginnings); err != nil {
 		return err
 	}
+	defer j.closeNamer()
+	if req.NewTable {
+		return j.copyRows(ctx, beginnings)
+	}
 	if err := j.collect(ctx, beginnings); err != nil {
 		return err
 	}
@@ -127,6 +131,10 @@ type job struct {
 	emit      func(Line) error
 	reported  time.Time
 	plan      Plan
+
+	oldest binlog.Position // where the first chosen transaction begins
+	namer  *search.Namer   // knows the DDL from there on; nil until it is needed
+	copier *copier         // nil without Request.NewTable
 
 	tables map[scan.Name]*table
 	chosen []*table // the tables with changes to undo

@@ -16,6 +16,8 @@ type Column struct {
 	Members []string
 	// Charset is nil if it is unknown, and for columns that are not strings.
 	Charset *charset.Charset
+	// Collation is the name of the collation in the definition, or "".
+	Collation string
 	// Meta depends on the type. It is the maximum length of CHAR and VARCHAR in bytes, the size of the length
 	// of a BLOB, the size of an ENUM or SET, or the digits of a fraction of a second. DECIMAL has its
 	// precision in the high byte and its scale in the low one. BIT has whole bytes and further bits there.
@@ -27,6 +29,8 @@ type Column struct {
 	// of the fraction, which the event lacks.
 	UnknownSize         bool
 	Nullable, Invisible bool
+	// Added means that the table got the column after the event. Its cells are Absent.
+	Added bool
 
 	mariaDB bool
 	assumed bool // see Table.WithoutFractions

@@ -111,10 +111,13 @@ func (r *Reader) reset(ev []byte, c binlog.Checksum) error {
 	switch {
 	case in.Bad && cut:
 		return ErrCut
-	case in.Bad || n == 0 || n != uint64(len(r.table.Columns)):
+	case in.Bad || n == 0 || n != uint64(len(r.table.Columns)) && n != r.table.logged():
 		return fmt.Errorf("%w: rows of %d columns for a table with %d", ErrMalformed, n, len(r.table.Columns))
 	case cut:
 		r.short = ErrCut
+	}
+	if n < uint64(len(r.table.Columns)) {
+		r.BeforeColumns, r.AfterColumns = r.table.widen(r.BeforeColumns), r.table.widen(r.AfterColumns)
 	}
 	r.Before.reset(r.table, r.BeforeColumns)
 	r.After.reset(r.table, r.AfterColumns)
@@ -192,7 +195,7 @@ func (r *Reader) options() (whole bool) {
 	if in.Lenenc()&1 != 0 {
 		n := 0
 		for i := range r.table.Columns {
-			if r.table.Columns[i].Type != TypeJSON {
+			if r.table.Columns[i].Type != TypeJSON || r.table.Columns[i].Added {
 				continue
 			}
 			if has(in.Rest, n) {

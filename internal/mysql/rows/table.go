@@ -59,9 +59,14 @@ func (t *Table) Named() bool { return len(t.Columns) > 0 && t.Columns[0].Name !=
 func (t *Table) Index(name string) int {
 	i := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name != "" && strings.EqualFold(c.Name, name) })
 	if number, ok := strings.CutPrefix(name, "@"); ok && i < 0 {
-		if n, err := strconv.Atoi(number); err == nil && n >= 1 && n <= len(t.Columns) {
-			return n - 1
-		}
+		n, _ := strconv.Atoi(number) // no column has the number 0
+		return slices.IndexFunc(t.Columns, func(c Column) bool {
+			if c.Added { // labels count the columns of the event
+				return false
+			}
+			n--
+			return n == 0
+		})
 	}
 	return i
 }

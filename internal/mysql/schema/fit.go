@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -13,17 +12,8 @@ import (
 // error wraps ErrMismatch. Without names in the event, Fits cannot see that a column was renamed, that two
 // columns of one type changed places, or that the members of an ENUM changed.
 func (t *Table) Fits(m *rows.Table) error {
-	if len(m.Columns) != len(t.Columns) {
-		return fmt.Errorf("%w: %s.%s has %d columns now, and had %d",
-			ErrMismatch, t.Schema, t.Name, len(t.Columns), len(m.Columns))
-	}
-	for i := range t.Columns {
-		if what := t.Columns[i].differs(&m.Columns[i]); what != "" {
-			return fmt.Errorf("%w: column %d of %s.%s is now %s %s, and had a different %s",
-				ErrMismatch, i+1, t.Schema, t.Name, t.Columns[i].Name, t.Columns[i].Type, what)
-		}
-	}
-	return nil
+	_, err := t.places(m, Since{})
+	return err
 }
 
 // differs returns a property in which the column of an event differs, or "".
@@ -121,24 +111,13 @@ var formats = map[string]rows.Format{
 
 // Complete adds to the table of a TABLE_MAP event what the event lacks. If the definition does not fit, it
 // changes nothing and returns the error of Fits.
-func (t *Table) Complete(m *rows.Table) error {
-	if err := t.Fits(m); err != nil {
-		return err
-	}
-	for i := range t.Columns {
-		t.Columns[i].complete(&m.Columns[i])
-	}
-	if m.Key == nil {
-		m.Key = slices.Clone(t.RowKey())
-	}
-	return nil
-}
+func (t *Table) Complete(m *rows.Table) error { return t.CompleteSince(m, Since{}) }
 
 func (c *Column) complete(logged *rows.Column) {
 	if logged.Name == "" {
 		logged.Name = c.Name
 	}
-	logged.Invisible = c.Invisible
+	logged.Invisible, logged.Collation = c.Invisible, c.Collation
 	switch logged.Type {
 	case rows.TypeTiny, rows.TypeShort, rows.TypeInt24, rows.TypeLong, rows.TypeLongLong:
 		logged.Sign = c.sign()

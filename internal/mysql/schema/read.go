@@ -3,6 +3,7 @@ package schema
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -104,7 +105,9 @@ func (r *reader) definition() {
 	}
 	period := false // the table declares the columns of its system versioning
 	for _, m := range r.own("COLUMNS", "ORDINAL_POSITION") {
-		t.Columns = append(t.Columns, columnOf(m))
+		c := columnOf(m)
+		c.Default = r.defaultOf(m)
+		t.Columns = append(t.Columns, c)
 		period = period || m["GENERATION_EXPRESSION"] == "ROW END"
 	}
 	if r.err == nil && (t.Engine == "" || len(t.Columns) == 0) { // a view has no engine
@@ -132,6 +135,23 @@ func columnOf(m row) Column {
 	}
 	c.Generated = c.Virtual || strings.Contains(extra, "STORED GENERATED")
 	return c
+}
+
+// mariaConstant matches a default that is a number or a string, as MariaDB shows it.
+var mariaConstant = regexp.MustCompile(`^([-+.e\d]*|[bx]?'([^']|'')*')$`)
+
+var presentTime = regexp.MustCompile(`(?i)^CURRENT_TIMESTAMP(\(\d?\))?$`)
+
+// defaultOf classifies the default of a column. MySQL's empty string in a column that can be NULL counts as NULL.
+func (r *reader) defaultOf(m row) Default {
+	switch text := m["COLUMN_DEFAULT"]; {
+	case m["IS_NULLABLE"] == "YES" && (text == "" || r.mariaDB && text == "NULL"):
+		return DefaultNull
+	case presentTime.MatchString(text):
+	case strings.Contains(m["EXTRA"], "DEFAULT_GENERATED"), r.mariaDB && !mariaConstant.MatchString(text):
+		return DefaultComputed
+	}
+	return DefaultPlain
 }
 
 func (r *reader) keys() {

@@ -57,8 +57,19 @@ type Column struct {
 	OnUpdate                           bool // ON UPDATE CURRENT_TIMESTAMP
 	// Hidden is true for a column that the binlog has and information_schema does not. MariaDB adds row_start
 	// and row_end to a system-versioned table, and DB_ROW_HASH_1 for a unique key on long values.
-	Hidden bool
+	Hidden  bool
+	Default Default
 }
+
+// Default says what a column gets in a new row that has no value for it.
+type Default uint8
+
+// The kinds of defaults.
+const (
+	DefaultNull     Default = iota
+	DefaultPlain            // a constant, the present time, or the zero value of a NOT NULL column
+	DefaultComputed         // an expression
+)
 
 // Unsigned reports whether the column is a number without a sign.
 func (c *Column) Unsigned() bool {

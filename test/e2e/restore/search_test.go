@@ -166,12 +166,14 @@ func (s searched) definitions(mariaDB bool) {
 		{"ansi", `SET sql_mode = ANSI_QUOTES; ALTER /* a */ TABLE "e" . "ansi"` + swap},
 		{"ä", "SET NAMES latin1; DROP TABLE e.\xe4; SET NAMES utf8mb4; CREATE TABLE IF NOT EXISTS e.ä (b INT, a INT)"},
 		{"moved", "USE e; CREATE TABLE x (b INT, a INT); RENAME TABLE moved TO y, x TO moved"},
+		{"added", "USE e; ALTER TABLE added ADD c INT FIRST, MODIFY b BIGINT; CREATE INDEX i ON added (a)"},
+		{"replaced", "ALTER TABLE e.replaced DROP a; ALTER TABLE e.replaced ADD a INT"},
 		{"same", "CREATE TABLE IF NOT EXISTS e.same (b INT, a INT); ANALYZE TABLE e.same"},
 	} {
 		rig.Execute(s.T, s.src, fmt.Sprintf("SET NAMES utf8mb4; CREATE TABLE e.%s (a INT, b INT); "+
 			"INSERT INTO e.%[1]s VALUES (1, 2); %s", c.table, c.later))
 		want := "insert @1=1, @2=2"
-		if c.table == "same" {
+		if c.table == "same" || c.table == "added" {
 			want = "insert a=1, b=2"
 		}
 		s.search(0, "--kind insert --rows 1 --table e."+c.table, want)

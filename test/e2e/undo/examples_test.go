@@ -22,6 +22,7 @@ func TestExamples(t *testing.T) {
 		s := newSite(t, serverOptions("source", flavour))
 		t.Run("refusals", s.testRefusals)
 		t.Run("exact", s.testExact)
+		t.Run("altered", s.testAltered)
 		t.Run("selection", s.testSelection)
 		t.Run("later changes", s.testLaterChanges)
 		t.Run("interruptions", func(t *testing.T) { s.testInterruptions(t, base) })

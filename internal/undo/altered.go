@@ -1,0 +1,114 @@
+package undo
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/rows"
+	"kingbus/internal/mysql/schema"
+	"kingbus/internal/scan"
+	"kingbus/internal/search"
+)
+
+// refuseAltered returns the refusal for rows that the binlog has, but that no longer fit their table.
+func (j *job) refuseAltered(format string, args ...any) error {
+	return &Refusal{
+		fmt.Sprintf(format, args...),
+		"to get the old rows as a new table, add --new-table. Or " + j.useBackup(),
+	}
+}
+
+// names returns what knows the DDL after the chosen transactions. It reads that part of the binlog once more.
+func (j *job) names(ctx context.Context) *search.Namer {
+	if j.namer == nil {
+		j.namer = j.searcher().Namer(ctx, j.oldest)
+	}
+	return j.namer
+}
+
+func (j *job) closeNamer() {
+	if j.namer != nil {
+		j.namer.Close()
+	}
+}
+
+// fit sets the layout and the body of a new shape. Columns that were added after the event become part of
+// both, and the row images lack them. So a server keeps their values, or fills in their defaults.
+func (j *job) fit(ctx context.Context, s *shape, e *scan.Event) (err error) {
+	if s.layout, err = rows.ParseTable(e.TableMap, e.Checksum, e.Table.MariaDB); err != nil {
+		return err
+	}
+	if len(s.layout.Columns) < len(s.def.Columns) {
+		added, err := j.names(ctx).Added(e)
+		if err == nil {
+			err = s.def.Widen(s.layout, added)
+		}
+		if err != nil {
+			return err
+		}
+		const flagsSize = 2
+		s.body = s.layout.AppendMap(s.body[:flagsSize])
+	}
+	for i := range min(len(s.layout.Columns), len(s.def.Columns)) {
+		if c, logged := &s.def.Columns[i], &s.layout.Columns[i]; !logged.Added && !c.Proven(logged) {
+			s.unproven = append(s.unproven, strings.ToLower(c.Name))
+		}
+	}
+	return s.def.Complete(s.layout)
+}
+
+// checkAdded returns a refusal if a change cannot be undone without the values of columns that were added since.
+func (j *job) checkAdded(s *shape, kind rows.Change) error {
+	for i := range s.layout.Columns {
+		if !s.layout.Columns[i].Added {
+			continue
+		}
+		c, inserts := &s.def.Columns[i], kind == rows.Delete
+		uses := func(l *link) bool { return slices.Contains(l.columns, i) }
+		switch {
+		case slices.Contains(s.key, i), kind == rows.Insert && slices.ContainsFunc(s.children, uses),
+			inserts && c.Default != schema.DefaultNull && slices.ContainsFunc(s.parents, uses):
+			return j.refuseAltered("%s has got the column %s since. A key needs its values, which the old rows lack",
+				s.table, c.Name)
+		case inserts && !j.req.PlainSQL && (c.AutoIncrement || c.Default == schema.DefaultComputed):
+			return &Refusal{
+				fmt.Sprintf("%s has got the column %s since, and BINLOG statements may compute a wrong default",
+					s.table, c.Name),
+				"add --plain-sql. If the table has triggers, add --new-table to get the old rows as a new table",
+			}
+		}
+		if inserts && !c.Generated {
+			j.warn("%s has got the column %s since. The rows that come back get its default", s.table, c.Name)
+		}
+	}
+	return nil
+}
+
+// harmlessDDL reports whether a statement is DDL that loses no value.
+func harmlessDDL(e scan.Effect) bool {
+	return e.Alter != nil && !e.Removes && len(e.Alter.Redefined) == 0
+}
+
+// altered handles DDL or TRUNCATE for a table with earlier changes to undo.
+func (c *collector) altered(t *table, s *scan.Statement, effect scan.Effect) error {
+	if effect.Alter == nil {
+		return c.refuseAltered("%s was altered since, by %s: %.100q", t, c.txName(), s.Masked())
+	}
+	for _, name := range effect.Alter.Redefined {
+		proven := len(t.shapes) > 0 || t.err != nil // t.err is the better explanation
+		for _, earlier := range t.shapes {
+			proven = proven && !slices.Contains(earlier.unproven, strings.ToLower(name))
+		}
+		if !proven {
+			return c.refuseAltered("%s was altered since, and its column %s may have had a different type before "+
+				"%s: %.100q", t, name, c.txName(), s.Masked())
+		}
+	}
+	if effect.Removes {
+		c.warn("%s may have removed rows of %s since: %.100q. The script also brings back deleted rows that this "+
+			"statement would have removed", c.txName(), t, s.Masked())
+	}
+	return nil
+}
