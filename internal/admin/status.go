@@ -135,6 +135,9 @@ type Source struct {
 	// NeedsFailover means that the source is lost, and that this leader does not replace it by itself.
 	// NextStep says why.
 	NeedsFailover bool `json:"needs_failover,omitempty"`
+	// LoginsHang means that logins at the source hang, and that no node has a standby session. NextStep has the
+	// way out.
+	LoginsHang bool `json:"logins_hang,omitempty"`
 	// Lost means that other voters cannot follow the source either. It is an input of the verdict.
 	Lost bool `json:"-"`
 	// Upstream is there if the source may lack transactions of the servers from which it replicates, or if

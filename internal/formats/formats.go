@@ -104,7 +104,8 @@ func reports() []Record {
 		},
 		{Report, "address", 3, nil, "the address of a node for replicas"},
 		{Report, "slots", 3, nil, "the position of the consumer of each slot"},
-		{Report, "reach", 3, map[string]uint16{"refused": 5}, "whether a node reaches the source"},
+		{Report, "reach", 3, map[string]uint16{"refused": 5, "locked": 7}, "whether a node reaches the source"},
+		{Report, "standby", 7, nil, "whether a node has a standby session with the source"},
 		{
 			Report, "archive", 5,
 			map[string]uint16{"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6},

@@ -139,7 +139,10 @@ type RelayIO interface {
 
 // Link is a connection to the source.
 type Link struct {
-	Source string // host:port
+	// Recalled has the last known global variables of the source if a query for them could wait for a commit.
+	// Otherwise, it is nil. It must not be changed, and is no evidence for a claim.
+	Recalled map[string]string
+	Source   string // host:port
 	// Query runs a statement and returns its rows, with nil for NULL. It can be used in
 	// BeforeRequest only.
 	Query func(ctx context.Context, sql string) ([][][]byte, error)

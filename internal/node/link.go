@@ -21,9 +21,10 @@ type linkReport struct {
 
 // linkCause is why the leader has no link. source.Status describes the fields.
 type linkCause struct {
-	Error    string `json:"error,omitempty"`
-	Diverged bool   `json:"diverged,omitempty"`
-	Lost     bool   `json:"lost,omitempty"`
+	Error      string `json:"error,omitempty"`
+	Diverged   bool   `json:"diverged,omitempty"`
+	Lost       bool   `json:"lost,omitempty"`
+	LoginsHang bool   `json:"logins_hang,omitempty"`
 }
 
 // cause returns why the leader has no link. A leader up to 0.4.0 says that only in its texts, and no other
@@ -77,7 +78,7 @@ func (n *Node) ownLink() *linkReport {
 		// Do not use the status of the cluster: it would contain the reports, and so this report.
 		s := n.linkStatus(f, n.stream.Status(), admin.Cluster{Role: admin.RoleLeader})
 		s.IOError = clip(s.IOError)
-		cause := linkCause{Diverged: s.Diverged, Lost: s.Lost}
+		cause := linkCause{Diverged: s.Diverged, Lost: s.Lost, LoginsHang: s.LoginsHang}
 		if s.IOErrno != 0 { // otherwise, the error is an old one
 			cause.Error = clip(s.Error)
 		}

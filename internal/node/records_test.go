@@ -38,6 +38,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[map[string]slot.Report](t, formats.Report, "slots")
 	formattest.Check[*archiveReport](t, formats.Report, "archive")
 	formattest.Check[*voterReport](t, formats.Report, "voter")
+	formattest.Check[*bool](t, formats.Report, "standby")
 	formattest.Check[*bool](t, formats.Report, "console")
 	formattest.Check[*admin.NodeReport](t, formats.Report, "clients")
 	formattest.Check[[]meter.Second](t, formats.Report, "commits")

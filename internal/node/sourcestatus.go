@@ -20,7 +20,7 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 	s := n.linkStatus(f, st, group)
 	out := admin.Source{
 		Connection: s.Connection, Progress: s.Progress, Counts: n.meter.Counts(), SemiSync: n.semi.Status(),
-		NeedsFailover: s.NeedsFailover, Lost: s.Lost,
+		NeedsFailover: s.NeedsFailover, Lost: s.Lost, LoginsHang: s.LoginsHang,
 	}
 	for _, t := range []*time.Time{&out.Since, &out.ErrorAt, &out.LastHeard, &out.NextTry} {
 		*t = utc(*t)
@@ -29,6 +29,7 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 		return out
 	}
 	out.Address, out.Facts = f.source.Addr(), new(n.monitor.Facts())
+	out.Standby = n.standby.Alive()
 	addCondition(out.Facts, s.Condition)
 	if out.Facts.Promoting { // the switch has stopped the link, and starts it
 		out.NextStep, out.NeedsFailover = "", false
@@ -118,7 +119,7 @@ func (n *Node) linkStatus(f *following, st stream.Status, group admin.Cluster) (
 // showOwn completes the status of this node's own connection.
 func (n *Node) showOwn(s *source.Status, committed binlog.Position) {
 	advice := n.reach.Advice()
-	s.Lost = advice.Lost
+	s.Lost, s.LoginsHang = advice.Lost, advice.LoginsHang
 	switch {
 	case s.State == source.StateWaiting: // old errors do not matter while this node does not lead
 		s.NextStep = ""
@@ -161,7 +162,7 @@ func (n *Node) showLeader(s *source.Status, st stream.Status, leader string) {
 		return
 	}
 	cause := l.cause()
-	s.IOThread, s.Diverged, s.Lost = l.IOThread, cause.Diverged, cause.Lost
+	s.IOThread, s.Diverged, s.Lost, s.LoginsHang = l.IOThread, cause.Diverged, cause.Lost, cause.LoginsHang
 	s.Error, s.ErrorAt, s.NextStep, s.Received = cause.Error, l.IOErrorAt, l.NextStep, l.Read
 	if end := st.SourceEnd; s.Read.File < end.File || s.Read.File == end.File && s.Read.Pos < end.Pos {
 		s.Read = end // everything committed counts as received, even if the report is older

@@ -460,6 +460,9 @@ func (r *Replica) expire(a *answers) {
 // variable offers semi-sync, whatever the value, because it can be enabled at any time.
 func probe(ctx context.Context, l *hook.Link) (name, value string, offered bool, err error) {
 	for _, name = range []string{"source", "master"} {
+		if value, offered = l.Recalled["rpl_semi_sync_"+name+"_enabled"]; offered {
+			return name, value, true, nil
+		}
 		rows, err := l.Query(ctx, "SELECT @@global.rpl_semi_sync_"+name+"_enabled")
 		if wire.IsCode(err, wire.ErUnknownSystemVariable) {
 			continue

@@ -94,6 +94,7 @@ func (a *asker) disconnect() {
 // end. After any other error, the connection cannot be used any more.
 func (a *asker) look(ctx context.Context) (changed, err error) {
 	a.last = a.cfg.Now()
+	before := a.client
 	if a.client == nil || a.relogin {
 		a.relogin = false
 		c, err := dial(ctx, a.cfg)
@@ -118,6 +119,11 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 	if changed = a.was.changed(variables); changed != nil {
 		return changed, nil
 	}
+	if a.was.recalled && a.client != before {
+		if err := a.completeTakeover(ctx); err != nil {
+			return nil, err
+		}
+	}
 	a.cfg.Stream.RefreshVariables(a.link.Epoch, servableOf(rows))
 	l := hook.Look{
 		Variables: variables,
@@ -137,7 +143,18 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 	return nil, a.noticeImport(ctx)
 }
 
-// changed returns an error if the source's gtid_mode or server_id is no longer what it was when the
+// completeTakeover does what a link over the standby session has left out. SHOW REPLICAS lists kingbus as long
+// as the connection that has registered it exists.
+func (a *asker) completeTakeover(ctx context.Context) error {
+	a.cfg.Standby.wake.Set()
+	err := (&talk{ctx: ctx, c: a.client, cfg: a.cfg}).register(a.cfg.Stream.Status().Identity)
+	if wire.Alive(err) { // the link works without it
+		return nil
+	}
+	return err
+}
+
+// changed returns an error if the source's gtid_mode or identity is no longer what it was when the
 // link began. kingbus has told its replicas the old values, and a wrong value can stop a replica for
 // good.
 func (f *facts) changed(now map[string]string) error {
@@ -148,6 +165,8 @@ func (f *facts) changed(now map[string]string) error {
 		return fmt.Errorf("the source's gtid_mode has changed from %s to %s", printable(f.gtidMode), printable(mode))
 	case hasID && id != was:
 		return fmt.Errorf("the source's server_id has changed from %s to %s", was, printable(id))
+	case f.recalled && now["server_uuid"] != "" && !strings.EqualFold(now["server_uuid"], f.uuid):
+		return fmt.Errorf("the source's server_uuid has changed from %s to %s", f.uuid, printable(now["server_uuid"]))
 	}
 	return nil
 }

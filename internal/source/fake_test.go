@@ -45,6 +45,7 @@ type fake struct {
 	edit func(n int, payloads [][]byte) (_ [][]byte, hangUp bool)
 	// limit returns after how many bytes dump n is cut; negative means never.
 	limit func(n int) int
+	locks *fakeLocks // may be nil
 	maria *fakeMaria // nil for a MySQL server
 }
 
@@ -233,6 +234,7 @@ func (c *cutter) Write(p []byte) (int, error) {
 }
 
 func (f *fake) serve(nc net.Conn) {
+	f.awaitLocks(comLogin)
 	cut := &cutter{Conn: nc, left: -1}
 	s, err := f.acc.Accept(context.Background(), cut)
 	if err != nil {
@@ -245,8 +247,13 @@ func (f *fake) serve(nc net.Conn) {
 		}
 		switch cmd {
 		case wire.ComQuery:
+			f.awaitLocks(string(p))
 			err = f.query(s, string(p))
-		case wire.ComPing, wire.ComRegisterReplica:
+		case wire.ComRegisterReplica:
+			f.awaitLocks(comRegister)
+			f.change(func() { f.said[comRegister] = true })
+			err = s.WriteOK(wire.OK{})
+		case wire.ComPing:
 			err = s.WriteOK(wire.OK{})
 		case wire.ComBinlogDump, wire.ComBinlogDumpGTID:
 			f.dump(s, cut, cmd, p)
@@ -356,6 +363,9 @@ func (f *fake) dump(s *wire.Session, cut *cutter, cmd byte, p []byte) {
 	f.mu.Lock()
 	if !ok {
 		f.t.Errorf("bad dump request % x", p)
+	}
+	if f.locks != nil {
+		f.locks.release()
 	}
 	n := len(f.dumps)
 	f.dumps = append(f.dumps, d)

@@ -37,22 +37,16 @@ const (
 	reservedPause = 20 * time.Millisecond
 )
 
-// connect returns a session for the link. It prefers a new one, which has the present password and
-// the present server behind the address, and cannot have died unnoticed.
+// connect logs in for the link. If the source is full, it tries the reserved connection.
 func (p *Puller) connect(ctx context.Context) (*wire.Client, error) {
 	c, err := dial(ctx, &p.cfg)
 	if !IsFull(err) {
 		return c, err
 	}
-	using := "standby session"
-	if c = p.standby.take(ctx); c == nil {
-		using = "reserved connection"
-		c = p.reserved(ctx)
-	}
-	if c == nil {
+	if c = p.reserved(ctx); c == nil {
 		return nil, fmt.Errorf("%w; %s", err, FullAdvice)
 	}
-	p.here().Warn("the source has reached max_connections; following it nevertheless", "using", using)
+	p.here().Warn("the source has reached max_connections; following it nevertheless", "using", "reserved connection")
 	p.locked = true // the wait for the list of files could end this session: see errLocked
 	return c, nil
 }

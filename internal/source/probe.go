@@ -38,7 +38,7 @@ func (p *Puller) Probe(ctx context.Context, first time.Duration) error {
 	}
 	here := standingOf(p.cfg.Stream.Status())
 	c, err := dial(ctx, &cfg)
-	if IsFull(err) && p.standby.alive() { // its session is with the server that the stream follows
+	if IsFull(err) && p.cfg.Standby.Alive() { // its session is with the server that the stream follows
 		return nil
 	}
 	if err != nil {

@@ -35,6 +35,10 @@ type session struct {
 	ready   *wire.Client
 	renewal renewal
 
+	blocked   error // of a statement that got no reply in the previous session, or nil
+	limited   bool  // see limitStatements
+	onStandby bool  // c was the standby session
+
 	fileBegun notify.Signal // tells the asker that a new file has begun
 }
 
@@ -48,10 +52,8 @@ func (s *session) run(ctx context.Context) (err error) {
 		return ErrUntilReached
 	}
 	s.p.setState(StateConnecting)
-	if s.c = s.ready; s.c == nil || !answers(ctx, s.c) {
-		if s.c, err = s.p.connect(ctx); err != nil {
-			return err
-		}
+	if err := s.connect(ctx); err != nil {
+		return err
 	}
 	defer func() { _ = s.c.Close() }()
 	// From here on, the socket is closed as soon as the leadership ends.
@@ -220,12 +222,15 @@ func (s *session) untilReached() bool {
 }
 
 // facts asks the source for its facts, and checks that it can reach Config.Until.
-func (s *session) facts(t *talk) (*facts, error) {
-	if here := standingOf(s.cfg.Stream.Status()); !here.fresh {
+func (s *session) facts(t *talk) (f *facts, err error) {
+	here := standingOf(s.cfg.Stream.Status())
+	if !here.fresh {
 		t.patience, t.locked, t.resumes = listTimeout, s.p.locked, &here
 	}
-	f, err := t.facts()
-	if err != nil {
+	if s.onStandby && recallable(here) {
+		f = t.recall(here)
+		s.link.Recalled = f.variables
+	} else if f, err = t.facts(); err != nil {
 		return nil, err
 	}
 	s.p.update(func(st *Status) {
@@ -271,6 +276,7 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 		request = dumpGTID(id.ServerID, pl.at.File, pl.ask, pl.set)
 	}
 	conn := s.c.Conn()
+	s.limited = false
 	conn.SetTimeouts(readTimeout(s.cfg.Heartbeat), queryTimeout)
 	if err := s.c.Command(request); err != nil {
 		return fmt.Errorf("request the binlog: %w", err)

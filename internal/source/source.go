@@ -27,7 +27,7 @@
 //	hook.Side      repeats the first acknowledgements of a link (side.go)
 //
 // Each voter also keeps an idle session (standby.go). It becomes the link if the source has no free
-// connection (full.go).
+// connection (full.go), or if a waiting commit blocks new ones (takeover.go).
 //
 // There are two kinds of errors. After a temporary one, such as a network failure or a restart, the
 // Puller retries with a growing delay. A *Problem needs a human. It is reported together with the
@@ -90,9 +90,10 @@ type Config struct {
 	Compression wire.Algorithms
 	ZstdLevel   int
 
-	// Standby reports whether this node should keep an idle session with the source, and whether it may
-	// open one now. nil means no session.
-	Standby func() (keep, open bool)
+	// Standby has the idle session of this node. It may be nil.
+	Standby *Standby
+	// Security identifies the TLS settings of Dialer. A standby session ends when they change.
+	Security string
 	// Administrator returns the account for a source without a free connection, if there is no idle
 	// session either. The function and its result may be nil.
 	Administrator func() *Administrator
@@ -226,7 +227,6 @@ type Puller struct {
 	beforeImport     gtid.Set
 	renewedForImport time.Time // see importPause
 
-	standby   standby
 	upstream  dialer.Kept                   // for askUpstream, while a link lasts
 	retry     chan struct{}                 // see RetryNow
 	questions chan chan<- *stream.SourceNow // of Look, to the asker
@@ -287,7 +287,6 @@ func New(cfg Config) (*Puller, error) {
 		log:       cfg.Log.With("source", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port)))),
 	}
 	p.status.State = StateWaiting
-	p.standby.p, p.standby.requests = p, make(chan standbyRequest)
 	return p, nil
 }
 
@@ -305,12 +304,8 @@ var errNotLeading = errors.New("this node no longer leads")
 // the error of ctx, ErrUntilReached, or the stream's error.
 func (p *Puller) Run(ctx context.Context) error {
 	defer p.setState(StateStopped)
-	var group sync.WaitGroup
-	defer group.Wait()
-	ctx, end := context.WithCancel(ctx)
-	defer end()
 	if p.cfg.Standby != nil {
-		group.Go(func() { p.standby.run(ctx) })
+		p.cfg.Standby.puller.Store(p)
 	}
 	for {
 		p.setState(StateWaiting)
@@ -340,21 +335,25 @@ func (p *Puller) follow(ctx context.Context) error {
 	failures := 0
 	var disconnected, renewed time.Time
 	var ready *wire.Client // for the next connection
+	var blocked error      // see session
 	defer func() {
 		if ready != nil {
 			_ = ready.Close()
 		}
 	}()
 	for ctx.Err() == nil {
-		s := &session{p: p, cfg: &p.cfg, ready: ready, renewal: renewal{requests: make(chan string, 1)}}
+		s := &session{p: p, cfg: &p.cfg, ready: ready, blocked: blocked, renewal: renewal{requests: make(chan string, 1)}}
 		replaced := p.replaced
-		err := s.run(ctx)
-		ready = s.renewal.client
+		err := s.doubt(s.run(ctx))
+		ready, blocked = s.renewal.client, nil
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, ErrUntilReached):
 			return ErrUntilReached
+		case s.wasBlocked(err):
+			blocked = err
+			continue
 		}
 		if errors.Is(err, errRenewed) {
 			p.here().Info("reconnecting to the source", "reason", cmp.Or(s.renewal.reason, err.Error()))
@@ -378,13 +377,7 @@ func (p *Puller) follow(ctx context.Context) error {
 		if errors.Is(err, errSameIdentity) {
 			// A single disconnection is normal after a change of the leader: this node now leads.
 			if now := p.cfg.Now(); !disconnected.IsZero() && now.Sub(disconnected) < sameIdentityAgain {
-				err = &Problem{
-					Kind:   KindIdentityUsed,
-					Reason: "another replica uses the server id and uuid of this kingbus cluster",
-					Err:    err,
-					Action: "check SHOW REPLICAS and the process list of the source. A copy of a data directory " +
-						"must not run beside the original",
-				}
+				err = identityUsed(err)
 			}
 			disconnected = p.cfg.Now()
 		}
@@ -410,6 +403,17 @@ func (p *Puller) follow(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// identityUsed returns the problem for a repeated errSameIdentity.
+func identityUsed(err error) *Problem {
+	return &Problem{
+		Kind:   KindIdentityUsed,
+		Reason: "another replica uses the server id and uuid of this kingbus cluster",
+		Err:    err,
+		Action: "check SHOW REPLICAS and the process list of the source. A copy of a data directory " +
+			"must not run beside the original",
+	}
 }
 
 // spaceAfter returns a channel that is closed when a full disk has space again. For other errors,

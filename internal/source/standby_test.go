@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/stream"
 	"kingbus/test/kit/wait"
 )
 
@@ -18,9 +20,11 @@ type crowd struct {
 	*fake
 	m   *model
 	cfg Config
-	// refusals is the number of further logins that get error 1040.
+	// refusals is the number of further logins that get refusal, which is error 1040 at first.
 	refusals atomic.Int32
-	// voter and followed are the results of Config.Standby.
+	refusal  atomic.Pointer[wire.Error]
+	full     atomic.Bool // the disk of the node
+	// voter and followed are what the node tells its Standby.
 	voter, followed atomic.Bool
 	muted           atomic.Bool                   // the connections that exist send nothing any more
 	hangs           atomic.Pointer[chan struct{}] // see held
@@ -43,7 +47,12 @@ func newCrowd(t *testing.T) *crowd {
 	c.m.setLead(over)
 	c.voter.Store(true)
 	c.followed.Store(true)
-	c.cfg.Standby = func() (bool, bool) { return c.voter.Load(), c.followed.Load() }
+	standby := NewStandby(func() (bool, bool) { return c.voter.Load(), c.followed.Load() })
+	var group sync.WaitGroup
+	group.Go(func() { _ = standby.Run(t.Context()) })
+	t.Cleanup(group.Wait)
+	c.cfg.Standby, c.cfg.Stream = standby, fillable{c.m, &c.full}
+	c.refusal.Store(wire.Errorf(wire.ErConCount, "Too many connections"))
 	c.cfg.Dial = c.dial
 	c.change(func() { clear(c.said) })
 	return c
@@ -53,7 +62,7 @@ func (c *crowd) dial(ctx context.Context, network, address string) (net.Conn, er
 	c.dials.Add(1)
 	if c.refusals.Add(-1) >= 0 {
 		client, server := net.Pipe()
-		go wire.Reject(server, wire.Errorf(wire.ErConCount, "Too many connections"))
+		go wire.Reject(server, c.refusal.Load())
 		return client, nil
 	}
 	conn, err := c.network.Dial(ctx, network, address)
@@ -61,6 +70,18 @@ func (c *crowd) dial(ctx context.Context, network, address string) (net.Conn, er
 		return conn, err
 	}
 	return mute{held{conn, &c.hangs}, &c.muted}, nil
+}
+
+// fillable is a stream whose disk can be full.
+type fillable struct {
+	Stream
+	full *atomic.Bool
+}
+
+func (f fillable) Status() stream.Status {
+	st := f.Stream.Status()
+	st.Node.Full = f.full.Load()
+	return st
 }
 
 // held is a connection whose reads wait for a channel.
@@ -190,6 +211,10 @@ func TestStandbyEnds(t *testing.T) {
 			defer c.m.mu.Unlock()
 			c.m.source.ServerID = 12
 		},
+		"the address leads to a server with the same server_id": func(c *crowd) {
+			c.change(func() { c.answers["SELECT @@GLOBAL.SERVER_UUID"] = "b" + fakeUUID[1:] })
+			c.hangUp()
+		},
 		"killed while the leader has no link": func(c *crowd) {
 			c.followed.Store(false)
 			c.hangUp()
@@ -222,9 +247,9 @@ func testStandbyLeavesReserved(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := c.start(1)
-	if p.standby.alive() {
+	if p.cfg.Standby.Alive() {
 		t.Error("the session has the reserved connection")
 	}
 	_ = other.Close()
-	wait.For(t, "a session", func() error { return wait.That(p.standby.alive(), "there is none") })
+	wait.For(t, "a session", func() error { return wait.That(p.cfg.Standby.Alive(), "there is none") })
 }

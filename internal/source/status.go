@@ -48,6 +48,8 @@ type Status struct {
 	NeedsFailover bool
 	// Lost means that other voters cannot follow the source either, so that a failover is a way on.
 	Lost bool
+	// LoginsHang means that LockedAdvice applies.
+	LoginsHang bool
 	// Diverged is that of Problem, while the Puller tries in vain to follow the source.
 	Diverged bool
 	// LastEventAge is how old the newest event was when it arrived, by this node's clock and the
@@ -130,6 +132,8 @@ type Progress struct {
 	LastHeard time.Time `json:"last_heard,omitzero"`
 	// NextTry is when kingbus will connect again, if it is waiting to do so.
 	NextTry time.Time `json:"next_try,omitzero"`
+	// Standby is true while this node has an idle session with the source, so that it needs no login to follow it.
+	Standby bool `json:"standby_session,omitempty"`
 	// Kept is missing if the source is not known to remove any binlog.
 	Kept *Kept `json:"binlog_kept,omitempty"`
 }

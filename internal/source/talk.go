@@ -178,6 +178,8 @@ type talk struct {
 	patience time.Duration
 	// resumes is set if the facts are for a link that continues the stream: see talk.list.
 	resumes *standing
+	// recalled has the last known variables if no statement may wait for a lock: see talk.recall.
+	recalled map[string]string
 }
 
 // listTimeout limits the wait for the list of files if kingbus can continue without it.
@@ -610,8 +612,11 @@ func (t *talk) present(maria bool) (binlog.Checksum, error) {
 		fmt.Sprintf("SET @master_heartbeat_period = %d, @source_heartbeat_period = %d", ns, ns)); err != nil {
 		return 0, err
 	}
-	err := t.set(
-		"SET @master_binlog_checksum = @@global.binlog_checksum, @source_binlog_checksum = @@global.binlog_checksum")
+	wanted := "@@global.binlog_checksum"
+	if t.recalled != nil { // it applies only up to the first format description, so it may be out of date
+		wanted = instance.Literal(cmp.Or(t.recalled["binlog_checksum"], "CRC32"))
+	}
+	err := t.set("SET @master_binlog_checksum = " + wanted + ", @source_binlog_checksum = " + wanted)
 	if wire.IsCode(err, wire.ErUnknownSystemVariable) {
 		return binlog.ChecksumNone, nil // MySQL 5.5
 	}
@@ -639,6 +644,9 @@ func (t *talk) register(id stream.Identity) error {
 	}
 	if err := t.set(fmt.Sprintf("SET @slave_uuid = '%s', @replica_uuid = '%s'", uuid, uuid)); err != nil {
 		return err
+	}
+	if t.recalled != nil { // see asker.completeTakeover
+		return nil
 	}
 	_, err = t.c.Do(t.ctx, registration(id.ServerID, t.cfg.ReportHost, t.cfg.ReportPort))
 	if wire.IsCode(err, wire.ErAccessDenied, wire.ErSpecificAccessDenied) {

@@ -17,6 +17,8 @@ type evidence struct {
 	// closed means that the source's side has closed the link without a word, and that it refuses new
 	// connections of the leader.
 	closed bool
+	// locked means that the source replies to the standby session of a voter that cannot log in.
+	locked bool
 	// silent is the number of voters without a sign of life from the source. It refuses the connections
 	// of some of them.
 	voters, silent, refused int
@@ -31,7 +33,7 @@ func (e evidence) lost() bool {
 	if e.closed && 2*e.refused > e.voters {
 		grace = closedAfter
 	}
-	return !e.linked && e.since >= grace && 2*e.silent > e.voters
+	return !e.linked && !e.locked && e.since >= grace && 2*e.silent > e.voters
 }
 
 // resultTime is how long a command needs to see the result of its switch.

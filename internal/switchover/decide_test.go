@@ -55,14 +55,14 @@ func TestEvidence(t *testing.T) {
 		evidence
 		want bool
 	}{
-		"killed":                            {evidence{false, short, true, 3, 3, 2}, true},
-		"killed just now":                   {evidence{false, short - 1, true, 3, 3, 3}, false},
-		"it still sends":                    {evidence{true, long, true, 3, 3, 3}, false},
-		"it ended the binlog, then refuses": {evidence{false, long - 1, false, 3, 3, 3}, false},
-		"it refuses only the leader":        {evidence{false, long - 1, true, 3, 3, 1}, false},
-		"half of the voters are refused":    {evidence{false, long - 1, true, 4, 4, 2}, false},
-		"silent for a majority":             {evidence{false, long, false, 3, 2, 0}, true},
-		"silent only for the leader":        {evidence{false, time.Hour, true, 3, 1, 1}, false},
+		"killed":                            {evidence{false, short, true, false, 3, 3, 2}, true},
+		"killed just now":                   {evidence{false, short - 1, true, false, 3, 3, 3}, false},
+		"it still sends":                    {evidence{true, long, true, false, 3, 3, 3}, false},
+		"it ended the binlog, then refuses": {evidence{false, long - 1, false, false, 3, 3, 3}, false},
+		"it refuses only the leader":        {evidence{false, long - 1, true, false, 3, 3, 1}, false},
+		"half of the voters are refused":    {evidence{false, long - 1, true, false, 4, 4, 2}, false},
+		"silent for a majority":             {evidence{false, long, false, false, 3, 2, 0}, true},
+		"silent only for the leader":        {evidence{false, time.Hour, true, false, 3, 1, 1}, false},
 	} {
 		if got := tc.lost(); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)

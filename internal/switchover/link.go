@@ -83,22 +83,19 @@ func linkLost(s source.Status, silent time.Time) bool {
 	return true
 }
 
-// check returns nil if this node could follow the source now.
-func (l Link) check(ctx context.Context) error {
+// check returns nil if this node could follow the source now. locked is that of ReachReport.
+func (l Link) check(ctx context.Context) (locked bool, err error) {
 	switch {
 	case l.Problem != nil:
-		return l.Problem
+		return false, l.Problem
 	case l.Puller == nil:
-		return errors.New("no source is configured on this node, or it is stopped")
+		return false, errors.New("no source is configured on this node, or it is stopped")
 	}
-	return l.Puller.Probe(ctx, checkTime)
+	return l.Puller.Reach(ctx, checkTime)
 }
 
 // silent reports whether a check has failed without any sign of life from the source.
-func silent(err error) bool {
-	var problem *source.Problem
-	return err != nil && !errors.As(err, &problem) && !wire.Alive(err)
-}
+func silent(err error) bool { return source.IsSilent(err) }
 
 // refused reports whether a check has failed because nothing listens at the source's address.
 func refused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }

@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -81,7 +82,8 @@ func (r *Reach) lostLink(ctx context.Context, l Link, own *ownCheck) {
 	r.cfg.Stream.ReportToAll() // the others check at the same time
 	early := r.lacked(time.Now()) < askAfter
 	if own.of != l.Puller || time.Since(own.ended) >= ownEvery || early {
-		own.of, own.err, own.ended = l.Puller, l.check(ctx), time.Now()
+		_, own.err = l.check(ctx)
+		own.of, own.ended = l.Puller, time.Now()
 	}
 	if ctx.Err() != nil || !r.leads() {
 		return
@@ -90,12 +92,17 @@ func (r *Reach) lostLink(ctx context.Context, l Link, own *ownCheck) {
 	if own.err == nil || !early { // otherwise, the source may just restart
 		advice = r.seekSuccessor(ctx, l, own.err)
 	}
-	lost := advice != "" && !source.IsFull(own.err) && !slices.Contains(slices.Collect(maps.Values(r.answers())), true)
+	reached := slices.Contains(slices.Collect(maps.Values(r.answers())), true)
+	lost := advice != "" && !source.IsFull(own.err) && !reached
 	left, operator := r.considerFailover(ctx, l, own)
 	if left != "" {
 		advice, lost = left, operator
 	}
-	if r.advise(Advice{Text: advice, Lost: lost, Operator: operator}) && advice != "" {
+	hang := silent(own.err) && !reached && l.Puller != nil && l.Puller.MayBeLocked()
+	if hang {
+		advice = source.LockedAdvice + ". Otherwise: " + cmp.Or(advice, "check that the source runs")
+	}
+	if r.advise(Advice{Text: advice, Lost: lost, Operator: operator, LoginsHang: hang}) && advice != "" {
 		r.cfg.Log.Warn("no link to the source; leadership stays here", "source", l.name(), "next_step", advice)
 	}
 }
@@ -114,13 +121,13 @@ func (r *Reach) answerLeader(ctx context.Context, l Link, leader string) {
 	if !r.cfg.Stream.Cluster().Status().Voter || !r.due(time.Now()) {
 		return
 	}
-	err := l.check(ctx)
+	locked, err := l.check(ctx)
 	if ctx.Err() != nil {
 		return
 	}
 	reaches := err == nil
 	lost := l.Puller != nil && silent(err)
-	if r.answer(ReachReport{Reaches: &reaches, Silent: lost, Refused: lost && refused(err)}) {
+	if r.answer(ReachReport{Reaches: &reaches, Silent: lost, Refused: lost && refused(err), Locked: locked}) {
 		log := r.cfg.Log.With("source", l.name(), "peer", leader)
 		if reaches {
 			log.Info("the leader cannot reach the source; this node can")
@@ -153,7 +160,7 @@ func (r *Reach) seekSuccessor(ctx context.Context, l Link, failed error) (advice
 	last := r.LastMove()
 	to, advice := candidates{
 		members: group.Members(), applied: applied, reaches: r.answers(),
-		movedJustNow: last != nil && now.Sub(last.At) < moveEvery,
+		movedJustNow: last != nil && now.Sub(last.At) < moveEvery && !r.locked(),
 	}.successor()
 	if to == "" && source.IsFull(failed) {
 		return "the source has no free connection: " + source.FullAdvice
@@ -163,7 +170,7 @@ func (r *Reach) seekSuccessor(ctx context.Context, l Link, failed error) (advice
 	}
 	// The source may have come back since this node's last check. Otherwise, all nodes would find it at
 	// about the same time, and the fastest one would take over.
-	if failed = l.check(ctx); failed == nil {
+	if _, failed = l.check(ctx); failed == nil {
 		r.reconnect(l)
 	}
 	if failed == nil || ctx.Err() != nil || group.Leading() == nil {
@@ -197,6 +204,7 @@ func (e *evidence) count(members []cluster.MemberStatus, reports map[string]*Rea
 		if m.Self {
 			t = &own
 		}
+		e.locked = e.locked || t != nil && t.Locked
 		if t != nil && t.Silent {
 			e.silent++
 			if t.Refused {

@@ -18,7 +18,7 @@ func (w *world) guards(ctx context.Context) {
 	}
 	if !w.maria { // MariaDB confirms nothing when it stops
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
-		scenes = append(scenes, w.lateFence)
+		scenes = append(scenes, w.lateFence, w.lockedLogins)
 	}
 	scenes = append(scenes, w.portScenes()...)
 	for _, scene := range scenes {
@@ -181,6 +181,21 @@ func (w *world) deadProxy(_ context.Context, source *machine) {
 		return sw.Automatic && sw.From == source.Name
 	})
 	w.locked(func() { w.noProxy = false })
+}
+
+// lockedLogins: no node can log in, and only one follower has a standby session. The source stays until
+// that session ends.
+func (w *world) lockedLogins(_ context.Context, source *machine) {
+	w.locked(func() { source.standby = w.members[(slices.Index(w.members, w.leader)+1)%len(w.members)] })
+	w.cutOff(source, 2)
+	time.Sleep(answerTime + decideTime)
+	w.locked(func() {
+		if sw, _ := switchOf(w.settings); !sw.Ended() || followedIn(w.settings).Server != source.Name {
+			w.failed("%s is replaced, although it replies to a standby session", source.Name)
+		}
+		source.standby = nil
+	})
+	w.replaced(source, "after the end of the last standby session")
 }
 
 // fullDisk: commits hang in the source. All nodes say so, and only a forced failover replaces the source.

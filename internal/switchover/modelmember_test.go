@@ -175,6 +175,9 @@ func (m *member) watch(ctx context.Context) {
 	m.heard = !m.cut && w.leader != m && w.leader.linked != nil
 	s := w.machine(followedIn(m.settings).Server)
 	m.said = ReachReport{Silent: s.refuses(m) || s.cut[m], Refused: s.refuses(m)}
+	if s.standby == m {
+		m.said = ReachReport{Reaches: new(true), Locked: true}
+	}
 	address := s.Address()
 	if w.noProxy {
 		address, m.said = "proxy:3306", ReachReport{Silent: true, Refused: true}

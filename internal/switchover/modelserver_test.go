@@ -27,6 +27,8 @@ type machine struct {
 	cut  map[*member]bool // members that cannot reach it
 	// rejects means that these members are refused, as by a firewall, and do not wait for an answer.
 	rejects bool
+	// standby is a member that cannot log in either, but whose standby session replies.
+	standby *member
 	// stopping means that the server is being stopped: see stop. ended means that it has stopped that way.
 	stopping, ended bool
 	ahead           time.Duration // error of its clock

@@ -19,7 +19,7 @@ import (
 //     report to them.
 //  2. All voters check at the same time whether they could follow the source, and report the result.
 //  3. If the leader could not, and another one could, the leader transfers leadership, at most once in
-//     moveEvery.
+//     moveEvery. That limit does not apply if only a standby session reaches the source.
 //
 // If the source's side has closed the link without a word, the leader asks at once, because the source
 // may have been killed: see evidence.
@@ -58,6 +58,8 @@ type ReachReport struct {
 	Silent bool `json:"silent,omitempty"`
 	// Refused means that the source's machine refused the voter's connection.
 	Refused bool `json:"refused,omitempty"`
+	// Locked means that the voter cannot log in, but that the source replies to its standby session.
+	Locked bool `json:"locked,omitempty"`
 	// Moved is the last time that this node transferred leadership because it could not reach the
 	// source.
 	Moved *MoveReport `json:"moved,omitempty"`
@@ -216,6 +218,16 @@ func (r *Reach) answers() map[string]bool {
 	return out
 }
 
+// locked reports whether another node reaches the source only over its standby session.
+func (r *Reach) locked() bool {
+	for _, t := range r.others.All() {
+		if t.Locked {
+			return true
+		}
+	}
+	return false
+}
+
 // due reports whether this node may check again. If so, it records the time.
 func (r *Reach) due(now time.Time) bool {
 	r.mu.Lock()
@@ -247,6 +259,8 @@ type Advice struct {
 	// Lost means that other voters cannot follow the source either. Operator means that only an operator can
 	// replace it.
 	Lost, Operator bool
+	// LoginsHang means that Text begins with source.LockedAdvice.
+	LoginsHang bool
 }
 
 // advise records the advice, and reports whether its text has changed.

@@ -132,6 +132,21 @@ func (d *Dialer) Close() {
 	d.group.Wait()
 }
 
+// HangAdvice is the next step for a MySQL server with semi-sync for which Hangs is true.
+const HangAdvice = "If a GRANT or another account statement waits there for kingbus, end mysqld with `kill -9`, " +
+	"and start it: it recovers its commits"
+
+// Hangs reports whether a server has accepted a connection, and has then completed no login for some seconds.
+func (d *Dialer) Hangs(address string) bool {
+	if d == nil {
+		return false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	h := d.hangs[address]
+	return h != nil && time.Since(h.since) >= loginTime
+}
+
 // admit returns the hang of a server, or nil. retry means that the caller may connect nevertheless.
 func (d *Dialer) admit(address string) (h *hang, retry bool) {
 	d.mu.Lock()

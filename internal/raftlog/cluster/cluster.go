@@ -182,6 +182,7 @@ type Node struct {
 	raftLoop
 	leadership *leadership
 	contact    leaderContact
+	preferred  atomic.Pointer[func(name string) bool] // see Prefer
 	membershipState
 
 	// The log and the Raft state on disk, and the queues of data to write.

@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -73,11 +75,15 @@ func (n *Node) canTakeOver(m Member) bool {
 	return n.segments.BytesAfter(match) <= 2*int64(n.cfg.InFlight)
 }
 
+// Prefer makes HandOver choose a voter for which preferred returns true, if one can take over at once.
+// preferred must not block.
+func (n *Node) Prefer(preferred func(name string) bool) { n.preferred.Store(&preferred) }
+
 // HandOver transfers leadership to the voter with the longest log, so that the cluster needs no
 // election when this node stops. HandOver does nothing if this node is not the leader, or if no
 // other voter can lead.
 func (n *Node) HandOver(ctx context.Context) error {
-	var best, match uint64
+	var fit []uint64 // the longest log first
 	n.onRaft(func(raw *raft.RawNode) {
 		st := raw.Status()
 		if st.RaftState != raft.StateLeader {
@@ -88,15 +94,21 @@ func (n *Node) HandOver(ctx context.Context) error {
 			if id == n.id || pr.IsLearner || !heard || r.Full || r.Hangs || r.Installing != nil {
 				continue
 			}
-			if best == 0 || pr.Match >= match {
-				best, match = id, pr.Match
-			}
+			fit = append(fit, id)
 		}
+		slices.SortFunc(fit, func(a, b uint64) int { return cmp.Compare(st.Progress[b].Match, st.Progress[a].Match) })
 	})
-	if best == 0 {
+	if len(fit) == 0 {
 		return nil
 	}
-	m, _ := n.group().ByID(best)
+	if preferred := n.preferred.Load(); preferred != nil {
+		for _, id := range fit {
+			if m, _ := n.group().ByID(id); (*preferred)(m.Name) && n.canTakeOver(m) {
+				return n.transferTo(ctx, m)
+			}
+		}
+	}
+	m, _ := n.group().ByID(fit[0])
 	return n.transferTo(ctx, m)
 }
 

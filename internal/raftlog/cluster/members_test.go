@@ -436,6 +436,25 @@ func testHandOver(t *testing.T) {
 	g.converge(2)
 }
 
+func TestHandOverPrefers(t *testing.T) { bubble.Test(t, testHandOverPrefers) }
+
+func testHandOverPrefers(t *testing.T) {
+	g := newGroup(t, "n1", "n2", "n3").start()
+	next := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}
+	for range 10 {
+		leader := g.leader().node
+		time.Sleep(2 * reportEvery)
+		want := next[leader.cfg.Name]
+		leader.Prefer(func(name string) bool { return name == want })
+		if err := leader.HandOver(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := g.leader().node.cfg.Name; got != want {
+			t.Fatalf("%s leads, want %s", got, want)
+		}
+	}
+}
+
 // TestAddStartingNode adds a node that does not accept peers yet.
 func TestAddStartingNode(t *testing.T) { bubble.Test(t, testAddStartingNode) }
 

@@ -20,6 +20,7 @@ type Status struct {
 	Installing            *Progress // nil if this node is not catching up
 	Damaged               int       // damaged entries that are being fetched again
 	Refused               string    // a file of which the disk can neither read nor write a part; "" if there is none
+	Full                  bool      // see SetFull
 	Queues                Queues
 }
 
@@ -59,6 +60,7 @@ func (n *Node) Status() Status {
 		FirstIndex: n.segments.FirstIndex(),
 		LastIndex:  n.segments.LastIndex(),
 		Format:     group.Format,
+		Full:       n.fullSince.Load() != nil,
 		Installing: n.catcher.progress(),
 	}
 	if c := n.contact.Load(); c != nil {
