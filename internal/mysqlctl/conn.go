@@ -48,6 +48,8 @@ func (c binlogClient) CopyTransactions(ctx context.Context, want gtid.Set, w io.
 // Conn is a connection to a managed server.
 type Conn struct {
 	Client
+	// WasStuck means that the last Shut has returned ErrStuck. The next one then spares new sessions if it can.
+	WasStuck bool
 	// again opens another connection to the same server.
 	again func(ctx context.Context) (Client, error)
 }
@@ -172,7 +174,7 @@ func (d Dialer) use(ctx context.Context, s Server, c Client, f func(Conn) error)
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
 	again := func(ctx context.Context) (Client, error) { return d(ctx, s) }
-	if err := f(Conn{c, again}); err != nil {
+	if err := f(Conn{Client: c, again: again}); err != nil {
 		if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
 			err = fmt.Errorf("%w: %w", cause, err)
 		}

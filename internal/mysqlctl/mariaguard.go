@@ -142,6 +142,9 @@ func (c Conn) mariaReopen(
 // session has the global read lock, or waits for it. Then no commit begins, and no new write. The commits that
 // wait for kingbus end with their connections, unconfirmed. The server has all statements of that session by
 // then, so it runs them even if kingbus dies.
+//
+// While the session waits, mariaShut ends the connections once, and again only if another commit waits for kingbus.
+// So an operator can log in, and look for the cause.
 func (c Conn) mariaShut(ctx context.Context) error {
 	locker, err := c.again(ctx)
 	if err != nil {
@@ -157,20 +160,28 @@ func (c Conn) mariaShut(ctx context.Context) error {
 		locked <- locker.ExecAll(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", int(lockTime.Seconds())),
 			"FLUSH TABLES WITH READ LOCK", closeMaria)
 	}()
-	gone := map[string]bool{}
+	gone, spare := map[string]bool{"0": true}, c.WasStuck
 	for {
 		select {
 		case err := <-locked:
+			if wire.IsCode(err, erLockWaitTimeout) {
+				return fmt.Errorf("%w (%w). %s", ErrStuck, err, StuckAdvice)
+			}
 			if err != nil {
 				return fmt.Errorf("FLUSH TABLES WITH READ LOCK: %w", err)
 			}
 			return c.disconnect(ctx, gone)
 		case <-time.After(lockEvery):
 		}
+		needed := ""
+		if spare {
+			needed = " AND EXISTS (SELECT * FROM information_schema.processlist " +
+				"WHERE state LIKE 'Waiting for semi-sync ACK%' AND " + except(gone) + ")"
+		}
 		v, err := c.row(ctx, "SELECT COUNT(*) AS waits FROM information_schema.processlist "+
-			"WHERE info LIKE 'FLUSH TABLES%' AND state LIKE 'Waiting%' AND id = "+id)
+			"WHERE info LIKE 'FLUSH TABLES%' AND state LIKE 'Waiting%' AND id = "+id+needed)
 		if err == nil && v["waits"] == "1" {
-			err = c.disconnect(ctx, gone)
+			spare, err = true, c.disconnect(ctx, gone)
 		}
 		if err != nil { // then the session must not block the server for longer
 			_ = c.exec(ctx, "KILL "+id)
@@ -179,12 +190,22 @@ func (c Conn) mariaShut(ctx context.Context) error {
 	}
 }
 
+// ErrStuck is returned if a MariaDB does not become read-only although the applications were disconnected.
+var ErrStuck = errors.New("a session that kingbus cannot end keeps the server from becoming read-only")
+
+// StuckAdvice is the next step after ErrStuck.
+const StuckAdvice = "Kill the server with kill -9, start it again, and run `kingbus server rejoin NAME`. " +
+	"Do not stop it normally, because that can confirm commits that kingbus lacks"
+
 // lockEvery is how often mariaShut looks whether a session waits for the global read lock.
 const lockEvery = 5 * time.Millisecond
 
 // mariaKillOrder puts the commits that wait for kingbus last. In a group of commits, only the first one waits.
 // If its connection ends, the server confirms the others whose connections have not ended before.
-const mariaKillOrder = " AND command <> 'Killed' ORDER BY state LIKE 'Waiting for semi-sync ACK%'"
+//
+// The command "Killed" does not show that a connection has ended. A commit also has it after KILL QUERY or
+// max_statement_time, while its client still waits.
+const mariaKillOrder = " ORDER BY state LIKE 'Waiting for semi-sync ACK%'"
 
 // mariaOff returns the statement that disables semi-sync: see offStatement.
 func mariaOff(same string, gone map[string]bool) string {

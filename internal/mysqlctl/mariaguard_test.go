@@ -58,3 +58,60 @@ func TestReadOnlyAsWord(t *testing.T) {
 	})
 	writes(t, inst, true)
 }
+
+// TestMariaFenceEnds: the fence ends commits that have outlived max_statement_time, and confirms none. While it
+// cannot end, it names the way on, and spares the sessions of an operator.
+func TestMariaFenceEnds(t *testing.T) {
+	inst, s := startMaria(t, mysqltest.MariaDB118, mariaArgs...)
+	must(t, inst, "SET GLOBAL rpl_semi_sync_master_enabled = OFF; SET GLOBAL read_only = OFF; CREATE DATABASE d; "+
+		"CREATE TABLE d.t (a INT) ENGINE = InnoDB; CREATE USER app IDENTIFIED BY '"+secret+"'; "+
+		"GRANT ALL ON *.* TO app; SET GLOBAL rpl_semi_sync_master_enabled = ON")
+	ctx, app := t.Context(), s
+	app.User = "app"
+	shutAgain := func(c Conn) error {
+		c.WasStuck = true
+		_, err := c.Shut(ctx, func(context.Context, string) error { return nil })
+		return err
+	}
+	on(t, app, func(operator Conn) error {
+		if err := operator.exec(ctx, "LOCK TABLES d.t WRITE"); err != nil {
+			return err
+		}
+		err := Dialer(func(ctx context.Context, s Server) (Client, error) {
+			c, err := Dial(ctx, s)
+			return hastyClient{c}, err
+		}).On(ctx, s, shutAgain)
+		if !errors.Is(err, ErrStuck) || !strings.Contains(err.Error(), "kill -9") {
+			t.Errorf("a fence that cannot end returns %v", err)
+		}
+		return operator.exec(ctx, "UNLOCK TABLES")
+	})
+	const clients = 3
+	answers := make(chan error, clients)
+	for range clients {
+		go func() {
+			answers <- Patiently(nil).On(ctx, app, func(c Conn) error {
+				return c.exec(ctx, "BEGIN", "INSERT INTO d.t VALUES (1)", "SET max_statement_time = 2", "COMMIT")
+			})
+		}()
+	}
+	awaitValue(t, inst, "SELECT COUNT(*) FROM information_schema.processlist WHERE command = 'Killed' AND "+
+		"info = 'COMMIT'", fmt.Sprint(clients))
+	on(t, s, shutAgain)
+	for range clients {
+		if <-answers == nil {
+			t.Error("a client got a confirmation for a commit that only the lost source has")
+		}
+	}
+	writes(t, inst, false)
+}
+
+// hastyClient waits only a second for the global read lock.
+type hastyClient struct{ Client }
+
+func (c hastyClient) ExecAll(ctx context.Context, statements ...string) error {
+	if strings.HasPrefix(statements[0], "SET SESSION lock_wait_timeout") {
+		statements[0] = "SET SESSION lock_wait_timeout = 1"
+	}
+	return c.Client.ExecAll(ctx, statements...)
+}

@@ -85,8 +85,7 @@ func (r *Runner) guard(ctx context.Context, revision uint64) error {
 		s, err := find(servers, name)
 		if err == nil && r.cfg.Host.Source() != s.Address() { // otherwise, an operator has decided
 			err = r.store.change(ctx, r.dial, s, func(c mysqlctl.Conn) error {
-				_, err := c.Shut(ctx, notSource(r.unchanged(revision), r.sourceUUID))
-				return err
+				return r.shut(ctx, c, name, revision)
 			})
 			if err != nil && !errors.Is(err, errSource) {
 				continue // the server does not answer yet
@@ -95,9 +94,24 @@ func (r *Runner) guard(ctx context.Context, revision uint64) error {
 				r.cfg.Log.Info("fenced a server that a switch could not reach", "server", name)
 			}
 		}
+		delete(r.stuck, name)
 		return r.store.fenced(ctx, name, revision) // this change of the settings wakes idle
 	}
 	return nil
+}
+
+// shut is one attempt of guard. It warns once about a server that needs an operator.
+func (r *Runner) shut(ctx context.Context, c mysqlctl.Conn, name string, revision uint64) error {
+	c.WasStuck = !due(r.stuck[name], time.Minute)
+	_, err := c.Shut(ctx, notSource(r.unchanged(revision), r.sourceUUID))
+	if errors.Is(err, mysqlctl.ErrStuck) {
+		r.stuck[name] = time.Now()
+		if !c.WasStuck {
+			r.cfg.Log.Warn("cannot fence a former source", "server", name, "error", mysqlctl.ErrStuck,
+				"next_step", mysqlctl.StuckAdvice)
+		}
+	}
+	return err
 }
 
 // promotedEvery is the time between two looks for a server that another tool has promoted.

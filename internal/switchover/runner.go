@@ -65,6 +65,8 @@ type Runner struct {
 	seenAt   time.Time
 	// failed has the time of the last switch to each server that this node could not complete.
 	failed map[string]time.Time
+	// stuck has the time at which guard last got mysqlctl.ErrStuck from each server.
+	stuck map[string]time.Time
 	// receiversAt is when tendReceivers has last checked the replicas.
 	receiversAt time.Time
 }
@@ -82,6 +84,7 @@ func NewRunner(cfg Config) *Runner {
 		now:        time.Now,
 		followTime: 30 * time.Second,
 		idleEvery:  time.Second,
+		stuck:      map[string]time.Time{},
 		failed:     map[string]time.Time{},
 	}
 }
