@@ -20,7 +20,7 @@
 // server, such as XA COMMIT. So a switch ends the link to the old source, and then reads its
 // transactions once more before it promotes the new one. To disable semi-sync confirms all commits
 // that wait. So kingbus first ends the connections of the clients, and lets no new write begin
-// (mysqlctl.Conn.Shut).
+// (mysqlctl.Conn.Shut). verdict.Exception has the cases that remain.
 //
 // A fence may arrive after a promotion of the same server. The server then refuses to disable semi-sync
 // (mysqlctl.Conn.SemiSyncOff). The other statements of a fence confirm nothing, and the leader reverts

@@ -216,7 +216,7 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) er
 }
 
 // catchUp waits until kingbus and the new server have all transactions, and ends the link to the old
-// source. After that, the old source confirms no more commits to clients, if it uses semi-sync.
+// source. After that, commits at the old source wait, if it uses semi-sync: but see verdict.Exception.
 //
 // Some statements commit although the old source is read-only, such as XA COMMIT. So catchUp asks the
 // old source for its transactions again after the end of the link. If it has new ones, kingbus follows
@@ -490,12 +490,13 @@ func errSurplus(name string, maria bool, surplus gtid.Set, list history.List) er
 	if maria {
 		rebuild = ". " + mysqlctl.MariaRebuild
 	}
-	kind, confirmed := ErrSurplus, "If semi-sync was on, no client got a confirmation for them"
+	// Even after a crash, somebody may have written to the server. So nothing proves that they are unconfirmed.
+	kind := ErrSurplus
 	if !surplus.Intersect(list.AbandonedAfter(1)).IsEmpty() {
-		kind, confirmed = abandonedError{}, "Clients may have got a confirmation for them"
+		kind = abandonedError{}
 	}
-	return fmt.Errorf("%w: %s. %s. The server is read-only now. `kingbus server surplus %s` saves the transactions%s",
-		kind, surplus.Line(), confirmed, input.Shell(name), rebuild)
+	return fmt.Errorf("%w: %s. Clients may have got a confirmation for them. The server is read-only now. "+
+		"`kingbus server surplus %s` saves the transactions%s", kind, surplus.Line(), input.Shell(name), rebuild)
 }
 
 // undo makes the old source writable again, and the new server a replica. Without the old source,
