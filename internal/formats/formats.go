@@ -114,7 +114,11 @@ func reports() []Record {
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},
 		{Report, "clients", 5, map[string]uint16{"process": 6}, "the clients of a node, for the console"},
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
-		{Report, "watch", 6, nil, "how a node has seen the source end, and which server the leader would promote"},
+		{
+			Report, "watch", 6,
+			map[string]uint16{"paused": 7, "watched": 7},
+			"how a node has seen the source end, and which server the leader would promote",
+		},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
 		{Report, "attempt", 7, nil, "the server, the backlog and the last error of a failover that waits"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},

@@ -22,13 +22,23 @@ import (
 //
 // At kill -9, both connections close at once without an error. At SIGTERM, MySQL 8.0, 8.4 and 9.7 end
 // the statement with error 1053, and keep the idle session for at least 2 s. A proxy that dies also
-// closes both, so only a direct connection can show a crash.
+// closes both, so only a direct connection can show a crash. KILL closes one session without an error,
+// and so can a shutdown between two statements. MariaDB closes both at a shutdown, as in a crash.
 type Witness struct {
 	// Direct reports that the server sees the address and port of this side's sockets.
 	Direct bool
 
 	sleeper, idler binlogClient
 	group          sync.WaitGroup
+	started        string
+	ended          chan sessionEnd // nil until Wait
+	first          sessionEnd
+}
+
+// sessionEnd is why and when a session has ended.
+type sessionEnd struct {
+	err error
+	at  time.Time
 }
 
 const (
@@ -38,6 +48,11 @@ const (
 	witnessSleep = "SELECT /* kingbus watches for a shutdown */ 1 FROM (SELECT 5 AS s UNION SELECT 0) a WHERE SLEEP(s)"
 	// atOnce is how far apart the two connections may close in a crash.
 	atOnce = time.Second
+	// usuallyAtOnce is how long Wait waits for the second connection before it reports that only one has closed.
+	usuallyAtOnce = 50 * time.Millisecond
+	// startTime is exact, because the server computes both values from the start of the statement.
+	startTime = "SELECT UNIX_TIMESTAMP() - CAST(variable_value AS SIGNED) AS started " +
+		"FROM performance_schema.global_status WHERE variable_name = 'Uptime'"
 )
 
 // errFull is returned if a session has got the connection that MySQL reserves for administrators.
@@ -57,8 +72,19 @@ func (d Dialer) Witness(ctx context.Context, s Server) (*Witness, error) {
 			return nil, err
 		}
 	}
+	if !w.idler.MariaDB() {
+		v, err := Conn{Client: w.idler}.row(ctx, startTime)
+		if refused := new(wire.Error); err != nil && !errors.As(err, &refused) {
+			w.Close()
+			return nil, err
+		}
+		w.started = v["started"]
+	}
 	return w, nil
 }
+
+// Started identifies the process of a MySQL server by its start time. It returns "" if that is not known.
+func (w *Witness) Started() string { return w.started }
 
 func (w *Witness) prepare(ctx context.Context, session binlogClient, s Server) error {
 	c := Conn{Client: session}
@@ -101,44 +127,61 @@ func sameSocket(shown, local string) bool {
 }
 
 // Wait returns when a session or ctx has ended. A silent server ends the sleeping session after
-// answerTime. The other session stays open until Close. Wait may be called once.
+// answerTime. The other session stays open until Close. Only after verdict.EndSession may Wait be called
+// again. It then judges by the other session.
 func (w *Witness) Wait(ctx context.Context) verdict.Ending {
-	ended := make(chan error, 2)
+	if w.ended != nil {
+		return w.second(ctx, max(usuallyAtOnce, atOnce-time.Since(w.first.at)), verdict.EndShutdown)
+	}
+	w.listen(ctx)
+	w.first = <-w.ended
+	maria := w.sleeper.MariaDB()
+	switch {
+	case ctx.Err() != nil:
+	case !maria && wire.IsCode(w.first.err, wire.ErServerShutdown):
+		return verdict.EndShutdown
+	case !w.Direct || !closed(w.first.err):
+	case !maria:
+		return w.second(ctx, usuallyAtOnce, verdict.EndSession)
+	case w.second(ctx, atOnce, verdict.EndUnknown) == verdict.EndCrash: // see verdict.ExceptMariaStop
+		return verdict.EndCrash
+	}
+	return verdict.EndUnknown
+}
+
+// listen sends the end of each session to w.ended.
+func (w *Witness) listen(ctx context.Context) {
+	w.ended = make(chan sessionEnd, 2)
 	w.group.Go(func() {
 		var err error
 		for err == nil || wire.IsCode(err, wire.ErQueryInterrupted) {
 			_, err = w.sleeper.Query(ctx, witnessSleep)
 		}
-		ended <- err
+		w.ended <- sessionEnd{err, time.Now()}
 	})
 	w.group.Go(func() {
 		conn := w.idler.Conn()
 		conn.SetTimeouts(0, answerTime)
 		_ = conn.SetDeadline(time.Time{})
 		_, err := conn.NetConn().Read(make([]byte, 1)) // only an error can arrive
-		ended <- err
+		w.ended <- sessionEnd{err, time.Now()}
 	})
-	first := <-ended
-	ending := verdict.EndShutdown
-	switch {
-	case ctx.Err() != nil:
-		return verdict.EndUnknown
-	case wire.IsCode(first, wire.ErServerShutdown):
-	case !w.Direct || !closed(first):
-		return verdict.EndUnknown
-	default:
-		select {
-		case second := <-ended:
-			if closed(second) {
-				ending = verdict.EndCrash
-			}
-		case <-time.After(atOnce):
+}
+
+// second waits for the other session after one has closed. It returns open if that session outlives limit.
+func (w *Witness) second(ctx context.Context, limit time.Duration, open verdict.Ending) verdict.Ending {
+	select {
+	case end := <-w.ended:
+		switch {
+		case ctx.Err() != nil:
+			return verdict.EndUnknown
+		case closed(end.err) && end.at.Sub(w.first.at) <= atOnce:
+			return verdict.EndCrash
 		}
+		return verdict.EndShutdown
+	case <-time.After(limit):
+		return open
 	}
-	if ending == verdict.EndShutdown && w.sleeper.MariaDB() { // it confirms no waiting commit
-		return verdict.EndUnknown
-	}
-	return ending
 }
 
 // closed reports whether the other side has closed a connection without an error packet.

@@ -184,7 +184,8 @@ func (m *Manager) forceWarnings(want Switch) []string {
 		return nil
 	}
 	source, _ := m.source() // the failover refuses a source that is not managed
-	if warning := verdict.Forced(guaranteeFrom(m.stream.Settings(), source.UUID, m.host.Link())); warning != "" {
+	g := guaranteeFrom(m.stream.Settings(), source.UUID, m.host.Link())
+	if warning := verdict.Forced(g, m.stream.Status().Executed.IsMaria()); warning != "" {
 		return []string{warning}
 	}
 	return nil

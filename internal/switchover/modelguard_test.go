@@ -16,12 +16,12 @@ func (w *world) guards(ctx context.Context) {
 	scenes := []func(context.Context, *machine){
 		w.restartOfAll, w.cutWithTimeout, w.oldCrash, w.lateCrash, w.lateOff, w.fullDisk, w.deadProxy,
 	}
-	if !w.maria { // MariaDB confirms nothing when it stops
+	if !w.maria { // no node can tell a shutdown of MariaDB from a crash
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
 		scenes = append(scenes, w.lateFence, w.lockedLogins)
 	}
 	scenes = append(scenes, w.portScenes()...)
-	for _, scene := range scenes {
+	for _, scene := range append(scenes, w.watchScenes()...) {
 		source := w.repair(ctx)
 		if w.good() {
 			scene(ctx, source)
@@ -230,11 +230,7 @@ func (w *world) stopWithoutLink(ctx context.Context, source *machine) {
 	time.Sleep(decideTime)
 	w.locked(func() { w.boot(ctx) })
 	time.Sleep(decideTime)
-	w.locked(func() { source.slowUntil = time.Now().Add(decideTime) })
-	w.heal()
-	time.Sleep(decideTime - time.Second)
-	w.locked(source.crash)
-	time.Sleep(decideTime)
+	w.crashUnread(source)
 }
 
 // stopWhileWaiting: one node sees a shutdown while a failover waits for its new server. The failover

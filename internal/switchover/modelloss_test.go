@@ -81,7 +81,7 @@ func (m *machine) crash() {
 
 // stop stops the source as MySQL stops, and starts it again after the time down. The source refuses
 // new connections at once, but commits that have begun go on for seconds. It ends the link only after
-// them. Without a link, MySQL confirms the commit that waits, and MariaDB does not.
+// them. Without a link, MySQL confirms the commit that waits, and MariaDB does so at times.
 //
 // No source is stopped in a planned switchover or after a promotion, where nobody can prevent the
 // loss. The network does not cut the link of a source that is being stopped.
@@ -127,7 +127,7 @@ func (m *machine) exit(late time.Time, cause *gtid.Set) (exited bool) {
 	if linked {
 		w.leader.drained = time.Now()
 	}
-	if w.maria {
+	if w.maria && w.rng.IntN(2) == 0 {
 		m.client = 0
 	}
 	m.confirmAlone(cause)

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/stream"
 )
@@ -25,6 +26,7 @@ type member struct {
 	name   string
 	ahead  time.Duration // error of its clock
 	runner *Runner
+	disk   vfs.FS
 
 	// What a restart replaces: see boot.
 	monitor *Monitor

@@ -3,11 +3,13 @@ package switchover
 import (
 	"context"
 	"slices"
+	"strconv"
 	"time"
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/verdict"
+	"kingbus/test/kit/memfs"
 )
 
 // monitorEvery is longer than in a node, which saves a quarter of the model's CPU time.
@@ -17,20 +19,27 @@ const monitorEvery = time.Second
 // restart of all nodes.
 func (w *world) boot(ctx context.Context) {
 	for _, m := range w.members {
-		if m.halt != nil {
-			m.halt()
-		}
-		m.linked, m.unlinked, m.drained = nil, time.Now(), time.Time{}
-		m.closed, m.heard, m.said, m.reports = false, false, ReachReport{}, &meta.Reports{}
-		monitor := NewMonitor(MonitorConfig{
-			Stream: m, Host: m.runner.cfg.Host, Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
-		})
-		monitor.manager.dial, monitor.witness = m.dialSteady, m.witness
-		monitor.every = monitorEvery
-		life, halt := context.WithCancel(ctx)
-		m.monitor, m.halt = monitor, halt
-		w.group.Go(func() { _ = monitor.Run(life) })
+		m.boot(ctx)
 	}
+}
+
+func (m *member) boot(ctx context.Context) {
+	if m.halt != nil {
+		m.halt()
+	} else {
+		m.disk = memfs.New(m.w.seed)
+	}
+	m.linked, m.unlinked, m.drained = nil, time.Now(), time.Time{}
+	m.closed, m.heard, m.said, m.reports = false, false, ReachReport{}, &meta.Reports{}
+	monitor := NewMonitor(MonitorConfig{
+		Stream: m, Host: m.runner.cfg.Host, Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
+		FS: m.disk, Dir: "/",
+	})
+	monitor.manager.dial, monitor.witness = m.dialSteady, m.witness
+	monitor.every = monitorEvery
+	life, halt := context.WithCancel(ctx)
+	m.monitor, m.halt = monitor, halt
+	m.w.group.Go(func() { _ = monitor.Run(life) })
 }
 
 // dialSteady connects the Monitor. It sends so many statements that lost answers would keep the
@@ -93,6 +102,9 @@ func (s *session) Wait(ctx context.Context) verdict.Ending {
 	for heard := time.Now(); time.Since(heard) < answerTime; {
 		select {
 		case ending := <-s.ended:
+			if ending == verdict.EndSession { // the other session stays open
+				s.ended <- verdict.EndShutdown
+			}
 			return ending
 		case <-ctx.Done():
 			return verdict.EndUnknown
@@ -106,6 +118,9 @@ func (s *session) Wait(ctx context.Context) verdict.Ending {
 	}
 	return verdict.EndUnknown
 }
+
+// Started implements witness.
+func (s *session) Started() string { return strconv.Itoa(s.life) }
 
 // Close implements witness.
 func (s *session) Close() {

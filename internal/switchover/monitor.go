@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/verdict"
 )
@@ -29,9 +30,11 @@ type Monitor struct {
 	commits  mysqlctl.Pool
 	leaders  meta.Section[[]reportedFinding]
 	attempts meta.Section[*attemptReport]
+	record   pauseRecord
 
 	mu       sync.Mutex
 	own      watchReport
+	opened   uint64            // counts the witnesses that began after a gap
 	findings []reportedFinding // of the last survey, while this node leads
 	answered time.Time         // when own.Answers was set
 }
@@ -42,6 +45,9 @@ type MonitorConfig struct {
 	Host    Host
 	Reports *meta.Reports
 	Log     *slog.Logger
+	// FS and Dir are the data directory of the node.
+	FS  vfs.FS
+	Dir string
 	// Dialer is that of the node. Optional.
 	Dialer *dialer.Dialer
 	// Poller is that of the node. Optional.
@@ -60,7 +66,13 @@ type watchReport struct {
 	// Crash and Shutdown are how these sessions have ended. Shutdown is set until the settings have it.
 	Crash    bool `json:"crash,omitempty"`
 	Shutdown bool `json:"shutdown,omitempty"`
-	// Epoch is that of the stream when the sessions ended. A crash counts only until the next epoch.
+	// Watched means that the node has had a witness since a moment at which kingbus had all confirmed commits.
+	// It stays when that witness ends with the link.
+	Watched bool `json:"watched,omitempty"`
+	// Paused means that the node was stopped cleanly, and does not know yet what has happened meanwhile. It holds
+	// for any source: see unwatched.go.
+	Paused bool `json:"paused,omitempty"`
+	// Epoch is that of the stream when the sessions ended. Crash and Watched count only until the next epoch.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Candidate and NoCandidate are those of verdict.Facts. Only the leader sets them.
 	Candidate   string `json:"candidate,omitempty"`
@@ -81,6 +93,7 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	m := &Monitor{
 		cfg:     cfg,
 		every:   reachEvery,
+		record:  pauseRecord{fs: cfg.FS, dir: cfg.Dir},
 		manager: NewManager(cfg.Stream, cfg.Host, cfg.Dialer),
 		others:  meta.NewSection[*watchReport](cfg.Reports, "watch"),
 		witness: func(ctx context.Context, s mysqlctl.Server) (witness, bool, error) {
@@ -88,6 +101,7 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 			return w, err == nil && w.Direct, err
 		},
 	}
+	m.own.Paused = m.record.exists()
 	m.manager.poller = cmp.Or(cfg.Poller, m.manager.poller)
 	m.leaders = meta.NewSection[[]reportedFinding](cfg.Reports, "findings")
 	m.leaders.Report(m.ownFindings)
@@ -113,6 +127,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
+	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey, m.watchCommits} {
 		group.Go(func() { m.whileLeading(ctx, work) })
 	}
@@ -150,7 +165,7 @@ func (m *Monitor) update(uuid string, change func(*watchReport)) {
 	m.mu.Lock()
 	was := m.own
 	if m.own.UUID != uuid {
-		m.own = watchReport{UUID: uuid}
+		m.own = watchReport{UUID: uuid, Paused: was.Paused}
 	}
 	change(&m.own)
 	changed := m.own != was
@@ -164,9 +179,11 @@ func (m *Monitor) update(uuid string, change func(*watchReport)) {
 func (m *Monitor) seen(uuid string) (all watchReport) {
 	epoch := m.cfg.Stream.Status().Epoch
 	add := func(r *watchReport) {
+		all.Paused = all.Paused || r != nil && r.Paused
 		if r == nil || r.UUID != uuid {
 			return
 		}
+		all.Watched = all.Watched || r.Watched && (r.Open || r.Epoch >= epoch)
 		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
 		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
 		all.Stalled, all.Answers = all.Stalled || r.Stalled && r.Open, all.Answers || r.Answers
@@ -227,6 +244,7 @@ func (m *Monitor) facts() verdict.Facts {
 	}
 	f.Waiting = m.waiting(now, st.Epoch, f.Linked)
 	f.Unguarded = unguardedOf(now, source)
+	f.Unwatched = seen.Paused && !seen.Watched && m.needsWitness(source)
 	if seen.Answers {
 		f.AnswersAt = source.Address()
 	}

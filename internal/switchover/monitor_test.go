@@ -14,6 +14,7 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/verdict"
 	"kingbus/test/kit/bubble"
@@ -23,6 +24,8 @@ import (
 type fakeWitness chan verdict.Ending
 
 func (fakeWitness) Close() {}
+
+func (fakeWitness) Started() string { return "" }
 
 func (w fakeWitness) Wait(ctx context.Context) (e verdict.Ending) {
 	select {
@@ -64,7 +67,7 @@ func (w *watched) connect() {
 func (w *watched) start(t *testing.T) {
 	w.Monitor = NewMonitor(MonitorConfig{
 		Stream: w.r.cfg.Stream, Host: w.r.cfg.Host, Reports: &meta.Reports{}, Log: slog.New(slog.DiscardHandler),
-		ReportNow: func() {},
+		ReportNow: func() {}, FS: vfs.OS{}, Dir: t.TempDir(),
 	})
 	w.manager.dial = w.r.dial
 	w.witness = func(context.Context, mysqlctl.Server) (witness, bool, error) {

@@ -22,14 +22,15 @@ import (
 // witness is a *mysqlctl.Witness.
 type witness interface {
 	Wait(ctx context.Context) verdict.Ending
+	Started() string
 	Close()
 }
 
 const (
 	// witnessRetry is the longest pause after failed logins of a witness.
 	witnessRetry = 10 * time.Minute
-	// crashAge is the age from which a link that goes on outdates a crash. The report of a link can be
-	// older than the crash.
+	// crashAge is the age from which a link that goes on outdates the last witness. The report of a link can
+	// be older than a crash.
 	crashAge = 10 * time.Second
 	// holdTime is how long a witness keeps its idle session in a shutdown. MySQL ends the link only after
 	// its other sessions, so the link is quiet by then: see source.Status.Drained.
@@ -50,7 +51,7 @@ func (m *Monitor) watch(ctx context.Context) {
 		}
 		followed := m.cfg.Host.Link().Followed
 		if followed && time.Since(ended) > crashAge {
-			m.update(source.UUID, func(r *watchReport) { r.Crash = false })
+			m.update(source.UUID, func(r *watchReport) { r.Crash, r.Watched = false, false })
 		}
 		due := followed || reopen
 		if !due { // the next link may be to a server that has restarted
@@ -77,7 +78,11 @@ func (m *Monitor) watch(ctx context.Context) {
 // watched returns the source, and whether it needs a witness.
 func (m *Monitor) watched() (source mysqlctl.Server, wanted bool) {
 	source, managed := m.manager.source()
-	return source, managed && source.Unguarded == "" && m.cfg.Host.Variables().Failover != variable.FailoverFollow
+	return source, managed && m.needsWitness(source)
+}
+
+func (m *Monitor) needsWitness(source mysqlctl.Server) bool {
+	return source.Unguarded == "" && m.cfg.Host.Variables().Failover != variable.FailoverFollow
 }
 
 // observe opens a witness, and reports how it ends. It returns an error if the witness cannot be opened.
@@ -100,11 +105,24 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	if err != nil {
 		return err
 	}
-	m.update(source.UUID, func(r *watchReport) { r.Open, r.Direct, r.Crash = true, direct, false })
+	m.update(source.UUID, func(r *watchReport) {
+		r.Open, r.Direct, r.Crash, r.Watched = true, direct, false, false
+		m.opened++
+	})
 	ending := w.Wait(ctx)
 	epoch := clock.read()
+	for ending == verdict.EndSession {
+		next := m.renew(ctx, source, w)
+		if next == nil {
+			ending = w.Wait(ctx) // the other session decides
+			break
+		}
+		w.Close()
+		w, ending = next, next.Wait(ctx)
+		epoch = clock.read()
+	}
 	m.update(source.UUID, func(r *watchReport) {
-		r.Epoch = epoch
+		r.Epoch, r.Watched = epoch, r.Watched && ctx.Err() == nil
 		r.Open, r.Direct, r.Crash, r.Shutdown = false, false, ending == verdict.EndCrash, ending == verdict.EndShutdown
 	})
 	if ending == verdict.EndShutdown {
@@ -116,6 +134,23 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 		m.storeShutdown(ctx, source.UUID)
 	}
 	return nil
+}
+
+// renew returns another witness at the same process of the source, or nil. A server that is shutting down
+// accepts no login, so somebody has only killed a session of the old witness.
+func (m *Monitor) renew(ctx context.Context, source mysqlctl.Server, old witness) witness {
+	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	defer cancel()
+	w, direct, err := m.witness(ctx, source)
+	if err != nil {
+		return nil
+	}
+	if !direct || w.Started() == "" || w.Started() != old.Started() {
+		w.Close()
+		return nil
+	}
+	m.cfg.Log.Debug("a session that watches the source was killed, and is replaced", "server", source.Name)
+	return w
 }
 
 // storeShutdown tries until the settings have the shutdown, or until ctx ends.

@@ -60,6 +60,10 @@ func blocked(why, next string) Failover {
 const bypassNext = "change that at the source, or accept the loss with " +
 	"`kingbus config set failover-accept-loss=true`"
 
+// startSource is the next step if only the source may have some confirmed commits.
+const startSource = "start the source, which loses nothing. `kingbus source failover` replaces it " +
+	"without these commits, and `kingbus server rejoin NAME` saves them later"
+
 // byHand returns the next step once the source is lost.
 func byHand(f Facts) string {
 	next := "start the source, or make sure that it stays down and run `kingbus source failover`"
@@ -145,11 +149,14 @@ func obstacle(f Facts) (why, next string) {
 	case f.Ending == EndShutdown && !f.AcceptLoss && f.Linked:
 		return unsettledShutdown, "wait until kingbus has read it"
 	case f.Ending == EndShutdown && !f.AcceptLoss:
-		return unreadShutdown, "start the source, which loses nothing. `kingbus source failover` replaces it " +
-			"without these commits, and `kingbus server rejoin NAME` saves them later"
+		return unreadShutdown, startSource
 	case f.Answers && !f.Linked:
 		return "the source is not lost: it answers, but kingbus cannot follow it",
 			"`kingbus source show` says why, and what to do"
+	case f.Unwatched && !f.AcceptLoss && f.Linked:
+		return unwatched, "wait until kingbus has caught up. If this lasts, run `kingbus server list`"
+	case f.Unwatched && !f.AcceptLoss:
+		return unwatched, startSource
 	case bypass != "" && f.Linked && !f.Witnessed:
 		return bypass + ". No node has a direct connection that would show a crash", bypassNext
 	case bypass != "" && !f.Linked && f.Ending != EndCrash:
@@ -171,8 +178,11 @@ func Detour(address string) (why, next string) {
 
 // Forced returns a warning for a failover that replaces a source which still runs. It returns "" if that
 // source confirms no commit once kingbus stops its acknowledgements.
-func Forced(g *Guarantee) string {
+func Forced(g *Guarantee, maria bool) string {
 	bypass := bypassOf(Facts{Guarantee: g})
+	if bypass == "" && maria {
+		bypass = "MariaDB confirms a waiting commit at KILL QUERY or a driver's query timeout"
+	}
 	if bypass == "" {
 		return ""
 	}

@@ -130,7 +130,7 @@ func verdictIn(f Facts, s Situation) Verdict {
 	return withWaiting(v, f)
 }
 
-// strict reports whether the source confirms no commit without kingbus.
+// strict reports whether commits at the source wait for kingbus without a limit.
 func strict(f Facts) bool {
 	return f.Guarantee != nil && f.Guarantee.SemiSync && len(f.Guarantee.Bypasses) == 0
 }
@@ -155,7 +155,7 @@ func unacknowledged(f Facts, cause, next string) Writes {
 // speaks against it.
 func failoverCommand(v Failover, f Facts) string {
 	if v.Code != FailoverManual && v.Code != FailoverBlocked || !f.Managed || f.NoCandidate != "" ||
-		f.Ending == EndShutdown || f.runsAgain() {
+		f.Ending == EndShutdown || f.Unwatched || f.runsAgain() {
 		return ""
 	}
 	return "kingbus source failover"
@@ -170,7 +170,7 @@ func replacement(v Failover, f Facts) string {
 		return "wait: kingbus checks which server can replace the source. If that lasts, run `kingbus server list`"
 	case v.Code == FailoverFollow:
 		return "start the source, or let the other tool promote a server"
-	case v.Code == FailoverBlocked && f.Ending == EndShutdown:
+	case v.Code == FailoverBlocked && (f.Ending == EndShutdown || f.Unwatched):
 		return v.Next
 	}
 	return byHand(f)

@@ -50,6 +50,9 @@ type Facts struct {
 	// Witnessed means that a node has a direct connection, which tells a crash from a shutdown.
 	Witnessed bool
 	Ending    Ending
+	// Unwatched means that a node was stopped cleanly, and that no other node has watched the source meanwhile.
+	// It lasts until kingbus has caught up with the source.
+	Unwatched bool
 	// Replaced means that kingbus has replaced a source within the last hour, and that no operator has
 	// rejoined a server since.
 	Replaced bool
@@ -92,6 +95,9 @@ const (
 	EndShutdown
 	// EndRead: the source was stopped normally, and kingbus has read its binlog to the end.
 	EndRead
+	// EndSession: the source has closed one session of a node, at KILL or in a shutdown. The node finds out
+	// which it was, so Facts never have this value.
+	EndSession
 )
 
 // Verdict describes the protection of the source's commits.
@@ -191,7 +197,7 @@ type Loss struct {
 	// Except names the cases in which a failover loses commits although the code is "nothing".
 	Except string `json:"except,omitempty"`
 	// Exceptions are these cases for programs. They are also set if the code is "unknown" only because there
-	// is no connection to the source.
+	// is no connection to the source, or was none.
 	Exceptions Exceptions `json:"exceptions,omitempty"`
 }
 
@@ -211,6 +217,10 @@ const unreadShutdown = "the source was stopped normally while kingbus could not 
 // unsettledShutdown is EndShutdown while the link works.
 const unsettledShutdown = "the source is shutting down, has restarted, or has ended a session of kingbus, " +
 	"and kingbus has not read its binlog to the end yet"
+
+// unwatched describes Facts.Unwatched.
+const unwatched = "no node has watched the source while kingbus was stopped. If the source was stopped normally " +
+	"meanwhile, it may have confirmed commits that kingbus has not read"
 
 func lossOf(f Facts) Loss {
 	possible := func(reasons ...string) Loss {
@@ -232,6 +242,9 @@ func lossOf(f Facts) Loss {
 			"the source has imported rows without a binlog, and these servers are not known to have them: " +
 				f.Unimported + ". Load the same dump on them",
 		)
+	case f.Unwatched:
+		f.Witnessed, f.Ending = false, EndUnknown
+		return Loss{Code: LossUnknown, Text: "not known: " + unwatched, Exceptions: exceptionsOf(f)}
 	case !f.Linked && f.Ending == EndUnknown:
 		unless := "it was stopped normally since, or its semi-sync was turned off"
 		if f.MariaDB {

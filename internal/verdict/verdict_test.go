@@ -1,6 +1,8 @@
 package verdict
 
 import (
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,6 +29,7 @@ func TestOf(t *testing.T) {
 	promoting := func(f *Facts) { f.Switching, f.Promoting = true, true }
 	stopped := func(f *Facts) { f.Stopped = true }
 	unsynced := func(f *Facts) { f.Guarantee.Risks = []string{"sync_binlog"} }
+	rebooted := func(f *Facts) { f.Unwatched = true }
 	type changes []func(*Facts)
 	for name, tc := range map[string]struct {
 		changes
@@ -54,6 +57,10 @@ func TestOf(t *testing.T) {
 		"shutdown":             {changes{lost(EndShutdown)}, "blocked possible blocked"},
 		"shutdown, accepted":   {changes{lost(EndShutdown), accept}, "blocked possible ready"},
 		"shutdown with a link": {changes{func(f *Facts) { f.Ending = EndShutdown }}, "free possible blocked"},
+		"unwatched":            {changes{rebooted, lost(EndUnknown)}, "blocked unknown blocked"},
+		"unwatched, crash":     {changes{rebooted, lost(EndCrash)}, "blocked unknown blocked"},
+		"unwatched, a link":    {changes{rebooted}, "free unknown blocked"},
+		"unwatched, accepted":  {changes{rebooted, lost(EndUnknown), accept}, "blocked unknown ready"},
 		"sync_binlog, silent":  {changes{unsynced, lost(EndUnknown)}, "blocked possible ready"},
 		"timeout":              {changes{timeout}, "free possible after_crash"},
 		"timeout, a proxy":     {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
@@ -152,6 +159,27 @@ func TestExceptionsByFlavour(t *testing.T) {
 			if !v.Loss.Names(e.ID, false) || v.Loss.Names(e.ID, true) {
 				t.Errorf("%s must apply to direct clients only", e.ID)
 			}
+		}
+	}
+}
+
+// TestExceptionsDocumented: the page about the guarantees has a row for each ID.
+func TestExceptionsDocumented(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	ids := regexp.MustCompile(`ExceptionID = "(\w+)"`).FindAllStringSubmatch(read("exceptions.go"), -1)
+	if len(ids) == 0 {
+		t.Error("no ID was found")
+	}
+	page := read("../../docs/guarantees.md")
+	for _, id := range ids {
+		if !strings.Contains(page, "| `"+id[1]+"` |") {
+			t.Errorf("docs/guarantees.md lacks the exception %s", id[1])
 		}
 	}
 }

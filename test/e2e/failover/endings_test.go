@@ -43,6 +43,20 @@ func TestEndings(t *testing.T) {
 	rig.Restart(t, db1)
 	x.awaitVerdict(verdict.FailoverReady, db2)
 
+	t.Log("all machines reboot: the nodes stop before the source, and start before it")
+	for _, n := range x.c.Nodes {
+		n.Stop()
+	}
+	if err := db1.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range x.c.Nodes {
+		n.Start()
+	}
+	x.awaitOperator("no node has watched")
+	rig.Restart(t, db1)
+	x.awaitVerdict(verdict.FailoverReady, db2)
+
 	t.Log("a source that does not wait for kingbus is replaced only after a crash")
 	rig.Execute(t, db1, "SET GLOBAL rpl_semi_sync_source_timeout = 3600000")
 	x.awaitVerdict(verdict.FailoverAfterCrash, db2)
