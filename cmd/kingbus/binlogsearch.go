@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -51,6 +54,8 @@ also if nothing matches.
 While transactions arrive, the search leaves most of the CPU to them, and is slower. A node runs
 two searches at a time, within its memory-limit.
 
+` + withoutNodeHelp + `
+
 With --json, each line has one of the fields match, note and done: see POST /api/v1/search.`
 
 func binlogSearchCommand(p process) *cobra.Command {
@@ -61,9 +66,10 @@ func binlogSearchCommand(p process) *cobra.Command {
 		Example: `  kingbus binlog search --table shop.orders --since 30m --kind delete
   kingbus binlog search --table 'shop.*' --min-rows 1000 --rows 3
   kingbus binlog search --statement 'DROP%' --since 7d
+  kingbus binlog search --binlog /var/lib/mysql --since 1h    # without a node
   kingbus binlog search --table shop.orders --where id=42     # the history of a row
   kingbus binlog search --since 2026-01-31T14:00:00Z --until 2026-01-31T15:00:00Z --limit 0 --json`,
-		Args: cobra.NoArgs,
+		Args: cobra.ArbitraryArgs,
 	}
 	filter := filterFlags(cmd, p)
 	limit := cmd.Flags().Int("limit", defaultMatches, "stop after so many transactions; 0 means no limit")
@@ -71,8 +77,14 @@ func binlogSearchCommand(p process) *cobra.Command {
 		"(default %d with --where)", defaultHistory))
 	before := cmd.Flags().String("before", "", "only before this position, FILE:POS: continues after --limit")
 	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each transaction")
-	ask := askFlags(cmd, p)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+	origin := originFlags(cmd, p, "account at --server")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		switch args = origin.takeFiles(args); {
+		case len(args) > 0:
+			return usageError("unexpected argument %q: binlog files must exist, and follow --binlog", args[0])
+		case origin.given("user") && !origin.given("server"):
+			return usageError("--user needs --server")
+		}
 		req := search.Request{Limit: *limit, Rows: *shown}
 		if req.Filter, err = filter(); err != nil {
 			return withCode(exitUsage, err)
@@ -89,13 +101,19 @@ func binlogSearchCommand(p process) *cobra.Command {
 		if err := req.Check(true); err != nil {
 			return withCode(exitUsage, err)
 		}
-		c, err := ask()
+		c, err := origin.reader()
 		if err != nil {
 			return err
 		}
 		out := &searchOutput{process: p, asJSON: *asJSON, rows: req.Rows > 0, shown: newProgress(p.stderr, "")}
 		defer out.shown.end()
-		return searchExit(c.searchBinlog(cmd.Context(), req, out.line))
+		ctx := cmd.Context()
+		if origin.given("archive") { // its temporary files must be removed
+			var stop func()
+			ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+			defer stop()
+		}
+		return searchExit(c.searchBinlog(ctx, req, out.line))
 	}
 	return cmd
 }
@@ -106,7 +124,7 @@ func searchExit(done search.Summary, err error) error {
 	case answered(err, admin.CodeBadRequest):
 		return withCode(exitUsage, err)
 	case err != nil:
-		return withCode(exitFailed, err)
+		return withCode(exitFailed, orWithoutNode(err))
 	case done.Incomplete:
 		return withCode(exitUnknown, errors.New("matching transactions may be missing: see the warnings"))
 	}

@@ -97,33 +97,41 @@ func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Re
 	if err != nil {
 		return nil, usageError("--%s: %v", unloggedFlag, err)
 	}
-	shown := newProgress(r.p.stderr, "")
-	defer shown.end()
-	var opened *archive.Archive
-	from, err := standalone.Open(ctx, standalone.Config{
-		Archive: func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
-			from, warning, err := node.OpenArchive(ctx, a.settings, wrap)
-			if err != nil {
-				return nil, withCode(exitUsage, err)
-			}
-			if warning != "" {
-				fmt.Fprintln(r.p.stderr, warning)
-			}
-			shown.show("reading the archive", 0, 0)
-			opened = from
-			return from, nil
-		},
+	return readArchive(ctx, r.p, a.settings, standalone.Config{
 		Server: mysqlctl.Server{
 			Name: r.address(), Host: r.on.Host, Port: r.on.Port, User: r.on.User, Password: r.on.Password, CA: r.on.CA,
 		},
 		Listen: a.listen, Unlogged: unlogged,
-		Progress: func(step string, done, all uint64) {
-			if all == 0 {
-				step = fmt.Sprintf("%s: %d MiB", step, done>>20)
-			}
-			shown.show(step, done, all)
-		},
-	})
+	}, standalone.Open)
+}
+
+// readArchive calls open with an archive, and shows the progress.
+func readArchive[T any](
+	ctx context.Context, p process, settings config.Archive, cfg standalone.Config,
+	open func(context.Context, standalone.Config) (T, error),
+) (T, error) {
+	shown := newProgress(p.stderr, "")
+	defer shown.end()
+	var opened *archive.Archive
+	cfg.Archive = func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
+		from, warning, err := node.OpenArchive(ctx, settings, wrap)
+		if err != nil {
+			return nil, withCode(exitUsage, err)
+		}
+		if warning != "" {
+			fmt.Fprintln(p.stderr, warning)
+		}
+		shown.show("reading the archive", 0, 0)
+		opened = from
+		return from, nil
+	}
+	cfg.Progress = func(step string, done, all uint64) {
+		if all == 0 {
+			step = fmt.Sprintf("%s: %d MiB", step, done>>20)
+		}
+		shown.show(step, done, all)
+	}
+	from, err := open(ctx, cfg)
 	if errors.Is(err, archive.ErrNoOwner) {
 		err = cmp.Or(checkArchive(ctx, opened), err)
 	}

@@ -35,6 +35,8 @@ have changed without a trace. It then prints the ` + "`kingbus restore`" + ` com
 The node reads the definitions of the tables from the source. One of its accounts there needs
 REFERENCES on *.*, and for --plain-sql also TRIGGER. Otherwise, give an account with --user.
 
+` + withoutNodeHelp + `
+
 The exit code is 0 only if the script is complete.`
 
 func undoCommand(p process) *cobra.Command {
@@ -45,6 +47,7 @@ func undoCommand(p process) *cobra.Command {
 		Example: `  kingbus undo 3e11fa47-71ca-11e1-9e33-c80aa9429562:1234 --out undo.sql    # then: mysql < undo.sql
   kingbus undo 0-1-100 0-1-107 --table shop.orders --out undo.sql          # MariaDB, only one table
   kingbus undo binlog.000042:1355 --skip-changed --out undo.sql
+  kingbus undo 0-1-100 --server db1 --user root --out undo.sql             # without a node
   kingbus undo --table shop.orders --since 30m --kind delete               # only print the plan
   kingbus undo --table shop.orders --since 1h --where id=42 --plain-sql --user admin --out undo.sql`,
 		Args: cobra.ArbitraryArgs,
@@ -60,12 +63,10 @@ func undoCommand(p process) *cobra.Command {
 	flags.BoolVar(&req.NewTable, "new-table", false, "write the old rows into a new table beside each table, "+
 		"and undo nothing; works after any ALTER")
 	flags.IntVar(&req.History, "history", 0, "the history of the GTIDs, if several have them")
-	flags.StringVar(&req.User, "user", "", "account at the source with which the node reads the tables' definitions")
-	password := flags.String("password-file", "",
-		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
-	out, ask := jsonFlag(cmd, p), askFlags(cmd, p)
+	out := jsonFlag(cmd, p)
+	origin := originFlags(cmd, p, "account at --server, or with which the node reads the tables' definitions")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		req.Transactions, req.DryRun = args, !flags.Changed("out")
+		req.Transactions, req.DryRun = origin.takeFiles(args), !flags.Changed("out")
 		if req.Filter, err = filter(); err == nil {
 			err = req.Check()
 		}
@@ -74,23 +75,21 @@ func undoCommand(p process) *cobra.Command {
 			return withCode(exitUsage, err)
 		case !req.DryRun && (*file == "" || *file == "-"):
 			return usageError("--out needs the name of a file, because a script may only run when it is complete")
-		case req.User == "" && flags.Changed("password-file"):
-			return usageError("--password-file needs --user")
+		case origin.withoutNode() && !origin.given("server"):
+			return usageError("undo needs the definitions of the tables: add --server HOST --user NAME")
 		}
-		c, err := ask()
-		if err == nil && req.User != "" {
-			req.Password, err = readSecret(p, *password)
-		}
+		c, err := origin.reader()
 		if err != nil {
 			return err
 		}
+		req.User, req.Password = origin.server.User, origin.server.Password
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
 		err = runUndo(ctx, c, out, req, *file)
 		if answered(err, admin.CodeBadRequest) {
 			return withCode(exitUsage, err)
 		}
-		return withCode(exitFailed, err)
+		return withCode(exitFailed, orWithoutNode(err))
 	}
 	return cmd
 }
@@ -106,7 +105,7 @@ type undone struct {
 var errRowsChanged = errors.New("rows were changed later")
 
 // runUndo writes the script, and prints its plan.
-func runUndo(ctx context.Context, c *client, out printer, req undo.Request, file string) (err error) {
+func runUndo(ctx context.Context, c binlogReader, out printer, req undo.Request, file string) (err error) {
 	var result undone
 	receive := func(w io.Writer) (err error) {
 		if result.Plan, err = c.undo(ctx, req, w, out.p.stderr); err == nil && !result.Complete {

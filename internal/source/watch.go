@@ -10,9 +10,9 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
-// encryptionHeader is the difference between the size of an encrypted file in SHOW BINARY LOGS and
+// EncryptionHeader is the difference between the size of an encrypted file in SHOW BINARY LOGS and
 // the size of its events.
-const encryptionHeader = 512
+const EncryptionHeader = 512
 
 // errNotSent means that the source has events that it does not send.
 var errNotSent = errors.New("the source sends heartbeats, but not the events that it has")
@@ -62,7 +62,7 @@ func (s *session) watch(ctx context.Context) error {
 			err = errNewFiles
 		}
 		newest := f.files[len(f.files)-1]
-		ahead := newest.name != now.Received.File || newest.size > now.Received.Pos+encryptionHeader ||
+		ahead := newest.name != now.Received.File || newest.size > now.Received.Pos+EncryptionHeader ||
 			f.gtidMode == "ON" && !here.withImported(f).ContainsSet(f.executed)
 		if s.p.Status().Received != now.Received {
 			suspect = false

@@ -25,7 +25,7 @@ func Ago(age time.Duration) When { return When{age: age, named: true, isAge: tru
 func (w When) IsZero() bool { return !w.named }
 
 // Before reports whether w names a time before t. now is the present time by the source's clock.
-func (w When) Before(t, now time.Time) bool { return w.named && w.timestamp(now).Before(t) }
+func (w When) Before(t, now time.Time) bool { return w.named && w.Timestamp(now).Before(t) }
 
 // filesBefore returns how many of the oldest files are older than w. The current file never is.
 func (w When) filesBefore(files []File, now time.Time) int {
@@ -41,9 +41,9 @@ func (w When) filesBefore(files []File, now time.Time) int {
 	return max(0, min(n, len(files)-1))
 }
 
-// timestamp returns the timestamp that the source gave to events at that time. now is the present
+// Timestamp returns the timestamp that the source gave to events at that time. now is the present
 // time by the source's clock.
-func (w When) timestamp(now time.Time) time.Time {
+func (w When) Timestamp(now time.Time) time.Time {
 	if w.isAge {
 		return now.Add(-w.age)
 	}
@@ -56,7 +56,7 @@ func (s *Stream) Timestamp(w When) (at, now time.Time) {
 	s.mu.RLock()
 	now = s.clockLocked().Add(time.Duration(s.state.source.ClockAhead) * time.Second)
 	s.mu.RUnlock()
-	return w.timestamp(now), now
+	return w.Timestamp(now), now
 }
 
 func (s *Stream) clock() time.Time {

@@ -32,8 +32,11 @@ func (p Position) String() string { return fmt.Sprintf("%s:%d", p.File, p.Pos) }
 
 // After reports whether p comes later than q in a stream. The numbers of its files always rise,
 // also when their base name changes.
-func (p Position) After(q Position) bool {
+func (p Position) After(q Position) bool { return p.Compare(q) > 0 }
+
+// Compare orders positions as After does.
+func (p Position) Compare(q Position) int {
 	number := func(file string) string { return strings.TrimLeft(file[strings.LastIndexByte(file, '.')+1:], "0") }
 	a, b := number(p.File), number(q.File)
-	return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b), cmp.Compare(p.Pos, q.Pos)) > 0
+	return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b), cmp.Compare(p.Pos, q.Pos))
 }

@@ -16,14 +16,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"kingbus/internal/archive"
-	"kingbus/internal/archive/recovery"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/catalogue"
 	"kingbus/internal/keys"
@@ -56,10 +52,8 @@ type Restore struct {
 	*restore.Restorer
 
 	cfg      Config
-	dir      string
 	listener net.Listener
-	stream   *stream.Stream
-	binlog   catalogue.Catalogue
+	binlog   Binlog
 	serving  func() error // ends the server for replicas; nil until that runs
 }
 
@@ -77,32 +71,13 @@ func (r *Restore) open(ctx context.Context) (err error) {
 	if r.listener, err = listen(ctx, r.cfg); err != nil {
 		return err
 	}
-	if r.dir, err = os.MkdirTemp("", "kingbus-restore-"); err != nil {
-		return fmt.Errorf("%w: set TMPDIR to a directory with room for two binlog files", err)
-	}
-	from, err := r.load(ctx)
-	if err != nil {
+	if err := r.binlog.open(ctx, r.cfg); err != nil {
 		return err
 	}
-	if r.stream, err = stream.Open(stream.Config{Dir: filepath.Join(r.dir, "stream")}); err != nil {
-		return err
-	}
-	if _, err := r.stream.Lead(ctx); err != nil {
-		return err
-	}
-	r.binlog.Stream = r.stream
-	r.binlog.Archived, err = catalogue.OpenArchive(catalogue.Config{
-		Stream: r.stream, Archive: from, Dir: filepath.Join(r.dir, "cache"),
-	})
-	if err != nil {
-		return err
-	}
-	if err := r.binlog.Archived.AwaitList(ctx); err != nil {
-		return err
-	}
+	from := r.binlog.from
 	r.Restorer = restore.New(restore.Restorer{
-		Binlog:   withSources{r.binlog, sourcesOf(from.Files())},
-		Users:    account.NewStore(r.stream, slog.New(slog.DiscardHandler)),
+		Binlog:   withSources{r.binlog.Catalogue, sourcesOf(from.Files())},
+		Users:    account.NewStore(r.binlog.Catalogue.Stream, slog.New(slog.DiscardHandler)),
 		Archive:  from.Archive,
 		Managed:  func() ([]mysqlctl.Server, error) { return nil, nil },
 		Followed: func() string { return "" },
@@ -113,64 +88,6 @@ func (r *Restore) open(ctx context.Context) (err error) {
 		Replication: r.replication,
 	})
 	return nil
-}
-
-// load opens the archive, and creates the stream.
-func (r *Restore) load(ctx context.Context) (*listed, error) {
-	copies := filepath.Join(r.dir, "parts")
-	if err := os.Mkdir(copies, 0o700); err != nil {
-		return nil, err
-	}
-	shown := &progress{show: r.cfg.Progress}
-	defer shown.end() // the catalogue reads on goroutines of its own
-	source := &readOnly{copies: store.Folder(copies), fetched: shown.fetched}
-	opened, err := r.cfg.Archive(ctx, func(s store.Store) store.Store {
-		source.Store = s
-		return source
-	})
-	if err != nil {
-		return nil, err
-	}
-	from, err := list(ctx, opened)
-	if err != nil {
-		return nil, err
-	}
-	defer source.prefetch(ctx, from.openParts())()
-	tail := recovery.Recovery{
-		Archive: opened, Dir: filepath.Join(r.dir, "stream"), Unlogged: r.cfg.Unlogged, Progress: shown.loaded,
-	}
-	if err = tail.LoadTail(ctx, from.owner); errors.Is(err, stream.ErrDiskFull) {
-		return nil, fmt.Errorf("%s is full: set TMPDIR to a directory with room for two binlog files", os.TempDir())
-	}
-	return from, err
-}
-
-// progress calls Config.Progress, from one goroutine at a time.
-type progress struct {
-	mu    sync.Mutex
-	show  func(step string, done, all uint64) // nil after end
-	bytes uint64
-}
-
-func (p *progress) fetched(bytes int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.bytes += uint64(bytes)
-	if p.show != nil {
-		p.show("reading the archive", p.bytes, 0)
-	}
-}
-
-func (p *progress) loaded(done, all uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.show("loading the newest binlog file", done, all)
-}
-
-func (p *progress) end() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.show = nil
 }
 
 // listen opens the port for the restored server.
@@ -208,7 +125,7 @@ func (r *Restore) replication(ctx context.Context, a account.Account) (how mysql
 		}
 	}
 	how = mysqlctl.Replication{Nodes: r.Nodes(), Here: r.Address(), User: a.User}
-	how.Password, err = r.Users.PutReplica(ctx, a, binlog.IsMariaDB(r.stream.Status().Source.Version))
+	how.Password, err = r.Users.PutReplica(ctx, a, binlog.IsMariaDB(r.binlog.Catalogue.SourceVersion()))
 	return how, err
 }
 
@@ -219,7 +136,7 @@ func (r *Restore) serve() error {
 		return err
 	}
 	s, err := server.New(server.Config{
-		Stream: r.binlog, Accounts: r.Users, Users: r.Users, Port: r.Address().Port,
+		Stream: r.binlog.Catalogue, Accounts: r.Users, Users: r.Users, Port: r.Address().Port,
 		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{material.Server}},
 		RSAKey: material.Password, RequireTLS: true, AllowNative: true,
 	})
@@ -258,13 +175,7 @@ func (r *Restore) Close() (err error) {
 	} else if r.listener != nil {
 		err = errors.Join(err, r.listener.Close())
 	}
-	if r.binlog.Archived != nil {
-		err = errors.Join(err, r.binlog.Archived.Close())
-	}
-	if r.stream != nil {
-		err = errors.Join(err, r.stream.Close())
-	}
-	err = errors.Join(err, os.RemoveAll(r.dir))
+	err = errors.Join(err, r.binlog.Close())
 	*r = Restore{}
 	return err
 }

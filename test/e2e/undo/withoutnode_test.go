@@ -1,0 +1,114 @@
+package undo
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// command runs kingbus without the address of a node, and checks its exit code.
+func command(t *testing.T, code int, args ...[]string) result {
+	t.Helper()
+	r := finish(t, rig.Command(t.Context(), t, slices.Concat(args...)...))
+	if r.code != code {
+		t.Fatalf("kingbus %q must end with %d, but has %v", args, code, r)
+	}
+	return r
+}
+
+// A table of 3 MB, so that a search reads its file in several parts. One row is larger than a chunk.
+const largeTable = `CREATE DATABASE alone; USE alone; CREATE TABLE t (id INT PRIMARY KEY, note LONGTEXT);
+INSERT INTO t VALUES (1, 'one'), (2, REPEAT('b', 1500000));
+INSERT INTO t VALUES (3, REPEAT('c', 700000)); INSERT INTO t VALUES (4, REPEAT('d', 700000));`
+
+func TestWithoutNode(t *testing.T) {
+	t.Parallel()
+	list := []mysqltest.Flavour{mysqltest.MySQL84, mysqltest.MariaDB118}
+	eachFlavour(t, list, func(t *testing.T, flavour mysqltest.Flavour) {
+		archive := "--archive=file://" + t.TempDir()
+		s := newSite(t, serverOptions("source", flavour), archive)
+		rig.Execute(t, s.source, largeTable)
+		want := query(t, s.source, "CHECKSUM TABLE alone.t")[0][1]
+		socket := []string{"--server", s.source.Socket, "--user", "root"}
+		for i, origin := range [][]string{
+			{"--server", s.source.Addr(), "--user", "repl", "--password-file", s.password},
+			append([]string{"--binlog", s.source.DataDir}, socket...),
+			append([]string{archive}, socket...),
+		} {
+			mistake := s.record(t, func() { rig.Execute(t, s.source, "DELETE FROM alone.t") })[0]
+			rig.Execute(t, s.source, "FLUSH BINARY LOGS")
+			search := slices.Concat(strings.Fields("binlog search --table alone.t --since 1h --where id=1"), origin)
+			wait.For(t, "the archive to have the mistake", func() error {
+				r := finish(t, rig.Command(t.Context(), t, "binlog", "search", archive))
+				return wait.That(strings.Contains(r.output, mistake.gtid), "%v", r)
+			})
+			names(t, command(t, 0, search), mistake.gtid, "note")
+			script := filepath.Join(s.dir, fmt.Sprint("undo", i))
+			command(t, 0, []string{"undo", mistake.position}, origin)
+			r := command(t, 0, []string{"undo", mistake.gtid, "--out", script}, origin)
+			if origin[0] != archive && strings.Contains(r.output, "this binlog") {
+				t.Errorf("%q reaches the present, but undo has %v", origin, r)
+			}
+			s.apply(t, client{via: viaStdin}, script)
+			if got := query(t, s.source, "CHECKSUM TABLE alone.t")[0][1]; got != want {
+				t.Fatalf("with %q, the table has the checksum %s instead of %s", origin, got, want)
+			}
+		}
+		s.checkCopies(t, socket)
+	})
+}
+
+// checkCopies searches copies of the three oldest binlog files, and damages them.
+func (s *site) checkCopies(t *testing.T, server []string) {
+	var files []string
+	dir := t.TempDir()
+	for _, row := range query(t, s.source, "SHOW BINARY LOGS")[:3] {
+		data, err := os.ReadFile(filepath.Join(s.source.DataDir, row[0]))
+		must(t, err)
+		files = append(files, filepath.Join(dir, row[0]))
+		must(t, os.WriteFile(files[len(files)-1], data, 0o600))
+	}
+	search := strings.Fields("binlog search --table alone.t --rows 1 --binlog")
+	names(t, command(t, 0, search, files), "@1", "--server")
+	names(t, command(t, 0, search, files, server), "but the server is at", "later DDL")
+	names(t, command(t, 1, search, []string{files[0], files[2]}), filepath.Base(files[1])+" is missing")
+	names(t, command(t, 2, []string{"undo", "--table", "t", "--binlog", dir}), "--server")
+	must(t, os.Truncate(files[2], 100_000))
+	names(t, command(t, 0, search, files), filepath.Base(files[2])+" ends inside the transaction")
+	must(t, os.Truncate(files[1], 100_000))
+	names(t, command(t, 1, search, files), filepath.Base(files[1])+" is cut off")
+}
+
+// Only the server can read its encrypted files.
+func TestEncryptedBinlog(t *testing.T) {
+	t.Parallel()
+	list := []mysqltest.Flavour{mysqltest.MySQL80, mysqltest.MariaDB118}
+	eachFlavour(t, list, func(t *testing.T, flavour mysqltest.Flavour) {
+		keys := filepath.Join(t.TempDir(), "keys")
+		options := mysqltest.Options{Flavour: flavour, Own: true, Args: []string{
+			"--early-plugin-load=keyring_file.so", "--keyring-file-data=" + keys, "--binlog-encryption=ON",
+		}}
+		if flavour.MariaDB() {
+			must(t, os.WriteFile(keys, []byte("1;"+strings.Repeat("ab", 32)+"\n"), 0o600))
+			options.Args = []string{"--plugin-load-add=file_key_management", "--file-key-management-filename=" + keys,
+				"--encrypt-binlog=ON"}
+		}
+		s := &site{source: mysqltest.Start(t, options), maria: flavour.MariaDB()}
+		rig.Execute(t, s.source, largeTable+"DELETE FROM t; FLUSH BINARY LOGS")
+		script := filepath.Join(t.TempDir(), "undo.sql")
+		undo := []string{"undo", "--kind", "delete", "--server", s.source.Socket, "--user", "root", "--out", script}
+		names(t, command(t, 1, undo, []string{"--binlog", s.source.DataDir}), "is encrypted", "leave out --binlog")
+		command(t, 0, undo)
+		s.apply(t, client{via: viaStdin}, script)
+		if got := query(t, s.source, "SELECT SUM(LENGTH(note)) FROM alone.t")[0][0]; got != "2900003" {
+			t.Errorf("the notes have %s bytes", got)
+		}
+	})
+}
