@@ -53,6 +53,17 @@ in_root kingbus version
 in_root kingbus config check /etc/kingbus/kingbus.yaml
 [ "$(in_root stat -c %U:%G:%a /etc/kingbus/kingbus.yaml)" = root:kingbus:640 ] || fail "the settings are $(in_root stat -c %U:%G:%a /etc/kingbus/kingbus.yaml)"
 
+say "the drop-in for MySQL"
+units=$(mktemp -d) shipped=$root/usr/share/kingbus/mysql
+for name in mysql mysqld; do # Debian, Red Hat
+	printf '[Service]\nType=notify\nUser=mysql\nExecStart=/bin/true\n' >"$units/$name.service"
+	mkdir "$units/$name.service.d"
+	sed "s#/usr/local/sbin#$shipped#" "$shipped/kingbus-stop.conf" >"$units/$name.service.d/kingbus-stop.conf"
+	complaints=$(systemd-analyze verify "$units/$name.service" 2>&1) || fail "systemd-analyze verify: $complaints"
+	[ -z "$complaints" ] || fail "systemd-analyze verify: $complaints"
+done
+rm -r "$units"
+
 say "the unit, and its ExecStart"
 unit=$(mktemp -d)/kingbus.service # verified outside of the chroot, so with another path
 sed "s#^ExecStart=/usr/bin/#ExecStart=$PWD/bin/#" packaging/kingbus.service >"$unit"

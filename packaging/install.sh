@@ -47,6 +47,9 @@ install)
 	# package had them there itself, dpkg would ask before it upgrades edited settings, and fail without
 	# a terminal.
 	copy "$share/kingbus" packaging/kingbus.yaml
+	# For the machines of MySQL. The operator installs them there.
+	copy "$share/kingbus/mysql" packaging/mysql/kingbus-stop.conf
+	install -m 755 packaging/mysql/kingbus-mysql-stop "$share/kingbus/mysql"
 	copy "$share/doc/kingbus" README.md CHANGELOG.md LICENSE monitoring/alerts.yml monitoring/dashboard.json
 	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png
 	copy "$share/doc/kingbus/docs/cdc" docs/cdc/*.md

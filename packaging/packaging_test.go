@@ -74,6 +74,8 @@ func TestInstall(t *testing.T) {
 		"share/man/man1/kingbus.1":                     0o644,
 		"share/man/man1/kingbus-source.1":              0o644,
 		"share/kingbus/kingbus.yaml":                   0o644,
+		"share/kingbus/mysql/kingbus-stop.conf":        0o644,
+		"share/kingbus/mysql/kingbus-mysql-stop":       0o755,
 		"share/doc/kingbus/docs/cluster.md":            0o644,
 		"share/doc/kingbus/docs/console.png":           0o644,
 	} {
