@@ -26,8 +26,8 @@ func protected() Cluster {
 			Auto: true, Linked: true, Managed: true, Candidate: "db2", Guarantee: &verdict.Guarantee{SemiSync: true},
 		},
 		Servers: Servers{
-			Server{Name: "db1", Address: "db1:3306", Managed: true},
-			[]Server{{Name: "db2", Address: "db2:3306", Managed: true}},
+			Source:   Server{Name: "db1", Address: "db1:3306", Managed: true},
+			Replicas: []Server{{Name: "db2", Address: "db2:3306", Managed: true}},
 		},
 		Members:  []cluster.MemberStatus{{Up: true}, {Up: true}, {Up: true}},
 		SemiSync: &semisync.Status{Enabled: true, State: semisync.StateWaiting, Wanted: 1, Clients: 1},

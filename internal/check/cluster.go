@@ -72,11 +72,12 @@ func OfCluster(c Cluster) Report {
 	})
 	f.mergeVoters()
 	f.agree(c.Summary)
+	clients := strings.TrimSuffix(". "+f.applications(c), ". ")
 	accepted := func(claim health.Effect) string {
 		return strings.TrimSuffix("; "+c.Facts.Accepted.Exceptions(claim), "; ")
 	}
 	return f.report(map[health.Goal]string{
-		health.NoLoss:   strings.TrimSuffix("even if the source fails, "+c.Summary.Loss.Except, ", "),
+		health.NoLoss:   strings.TrimSuffix("even if the source fails, "+c.Summary.Loss.Except, ", ") + clients,
 		health.Failover: "to " + c.Summary.Failover.To,
 		health.Recovery: recoveryMeaning(c) + accepted(health.ClaimRecovery),
 		health.CDC:      cdcMeaning(c.Reads) + accepted(health.ClaimCDC),

@@ -8,7 +8,7 @@ import (
 
 // Entries explains the findings that no rule about a MySQL server reports. `make docs` writes them into
 // docs/findings.md.
-func Entries() []health.Entry { return slices.Concat(entries, voterEntries) }
+func Entries() []health.Entry { return slices.Concat(entries, voterEntries, applicationEntries) }
 
 var entries = []health.Entry{{
 	ID:      "no_leader",

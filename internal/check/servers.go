@@ -26,6 +26,8 @@ type Server struct {
 type Servers struct {
 	Source   Server
 	Replicas []Server
+	// Applications is nil if nobody has looked for them.
+	Applications *Applications
 }
 
 // Target is a server to inspect.
@@ -69,7 +71,7 @@ func Inspect(ctx context.Context, source Target, replicas []Target, like health.
 		}
 		like.Source = &states[0]
 	}
-	return Servers{servers[0], servers[1:]}
+	return Servers{Source: servers[0], Replicas: servers[1:]}
 }
 
 // OfServers returns the report for servers without a cluster. A yes means that they are no obstacle.

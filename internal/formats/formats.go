@@ -121,6 +121,7 @@ func reports() []Record {
 		},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
 		{Report, "attempt", 7, nil, "the server, the backlog and the last error of a failover that waits"},
+		{Report, "forwarded", 7, nil, "the connections of `primary-listen`, while another node runs a check"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 		{Report, "voter", 7, nil, "whether a voter can log in at the MySQL servers, and has its hook"},
 	}

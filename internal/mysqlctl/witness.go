@@ -114,6 +114,12 @@ func (c Conn) ownHost(ctx context.Context) (string, error) {
 	return v["host"], err
 }
 
+// HasAddress reports whether a host in the server's process list is the local address of this connection.
+func (c Conn) HasAddress(shown string) bool {
+	session, ok := c.Client.(binlogClient)
+	return ok && sameSocket(shown, session.Conn().NetConn().LocalAddr().String())
+}
+
 // sameSocket reports whether the host in a server's process list is a local address. If the server has
 // resolved the address to a name, only the ports can be compared.
 func sameSocket(shown, local string) bool {

@@ -26,6 +26,14 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 	})
 	reads.Go(func() { n.rehearsal.Load().ask(ctx) })
 	defer reads.Wait()
+	if servers, err = n.inspectServers(ctx, f); err == nil && servers.Source.Error == "" {
+		servers.Applications = n.applications.inspect(ctx)
+	}
+	return servers, err
+}
+
+// inspectServers returns the findings of the source and the managed servers.
+func (n *Node) inspectServers(ctx context.Context, f *following) (servers check.Servers, err error) {
 	current, managed := n.servers.Source()
 	if !managed {
 		return n.inspectUnmanaged(ctx, f)

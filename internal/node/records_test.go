@@ -39,6 +39,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[*archiveReport](t, formats.Report, "archive")
 	formattest.Check[*voterReport](t, formats.Report, "voter")
 	formattest.Check[*bool](t, formats.Report, "standby")
+	formattest.Check[forwardedReport](t, formats.Report, "forwarded")
 	formattest.Check[*bool](t, formats.Report, "console")
 	formattest.Check[*admin.NodeReport](t, formats.Report, "clients")
 	formattest.Check[[]meter.Second](t, formats.Report, "commits")

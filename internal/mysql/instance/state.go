@@ -57,6 +57,8 @@ const (
 	Locks
 	// LockTrial finds such a lock of a backup, which then takes a second. It needs Locks and Settings.
 	LockTrial
+	// Sessions are the connections of clients. It needs Privileges.
+	Sessions
 )
 
 // State is what a server has shown to one account. A field is valid only if its part is known.
@@ -104,6 +106,10 @@ type State struct {
 	Uncloned    []string
 	HasDetached bool
 
+	// Sessions has neither replicas nor OwnSession, which is the connection that has read the state.
+	Sessions   []Origin
+	OwnSession Origin
+
 	// Known are the known parts.
 	Known  Part
 	hidden map[Part]string
@@ -140,6 +146,7 @@ var readers = []struct {
 	{Accounts, (*State).readAccounts}, {Definers, (*State).readDefiners}, {Start, (*State).readStart},
 	{Group, (*State).readGroup}, {Binlog, (*State).readBinlog}, {Uptime, (*State).readUptime},
 	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables}, {Detached, (*State).readDetached},
+	{Sessions, (*State).readSessions},
 }
 
 // optional are the parts that any error of the server only hides. A failover works without them.
@@ -150,7 +157,7 @@ const erTableFull = 1114
 
 // Read reads some parts of a server's state. It works with any account: the state says what is hidden.
 func Read(ctx context.Context, c Conn, parts Part) (s State, err error) {
-	if parts&^(GTIDs|Channels|Options|Privileges) != 0 {
+	if parts&^(GTIDs|Channels|Options|Privileges|Sessions) != 0 {
 		if s, err = readVariables(ctx, c, parts&Settings != 0); err != nil {
 			return s, fmt.Errorf("ask the server for its state: %w", err)
 		}
@@ -203,7 +210,7 @@ func grantFor(p Part, maria bool) string {
 		return "SELECT ON " + ApplierOptions + " and " + ConnectionOptions
 	case p == Group:
 		return "SELECT ON " + groupMembers
-	case p == Detached || p == Locks:
+	case p == Detached || p == Locks || p == Sessions:
 		return "PROCESS ON *.*"
 	case p == Tables:
 		return "REFERENCES ON *.*"

@@ -116,7 +116,7 @@ func (c checked) asPrinted(f health.Finding) {
 	c.node.Insist(args...)
 }
 
-// awaitYes waits until the node finds all goals reached, and has no warning.
+// awaitYes waits until the node finds all goals reached, and warns only of the test's direct client.
 func (c checked) awaitYes() {
 	c.t.Helper()
 	wait.For(c.t, "all goals on "+c.node.Name, rig.Paced(rig.CommandPause, func() error {
@@ -125,7 +125,8 @@ func (c checked) awaitYes() {
 			return err
 		}
 		return wait.That(
-			r.Answer == check.Yes && len(r.Goals) == len(health.Goals()) && len(r.Warnings) == 0,
+			r.Answer == check.Yes && len(r.Goals) == len(health.Goals()) && len(r.Warnings) == 1 &&
+				r.Warnings[0].ID == "direct_clients",
 			"%+v",
 			r,
 		)
