@@ -20,7 +20,7 @@ production_world() {
 }
 
 # pay commits one number after the other, each over a new connection. After an error, it takes the next
-# number, and the next one of the servers in /mnt/application.runs.
+# number, and the next one of the servers in /mnt/application.runs. A step of the page writes the nodes there.
 pay() {
 	local n servers errors=0
 	for ((n = 1; ; n++)); do
@@ -46,7 +46,6 @@ before_production() {
 # production_heading HEADING runs before each section of the page.
 production_heading() {
 	case $1 in
-	'## Test a failover') sed -i 's/$/ r1/' /mnt/application.runs ;;
 	'## Test a restore')
 		local before deadline=$((SECONDS + 120))
 		before=$(wc -l <$ledger)

@@ -13,5 +13,10 @@
       <artifactId>mysql-connector-j</artifactId>
       <version>26.10.0</version>
     </dependency>
+    <dependency>
+      <groupId>com.zaxxer</groupId>
+      <artifactId>HikariCP</artifactId>
+      <version>5.1.0</version>
+    </dependency>
   </dependencies>
 </project>

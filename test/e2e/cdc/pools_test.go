@@ -1,0 +1,252 @@
+package cdc
+
+import (
+	"context"
+	"database/sql"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	_ "github.com/go-sql-driver/mysql"
+
+	"kingbus/test/kit/child"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/product"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// TestPools runs Connector/J, Go's driver and HAProxy with the settings of the manual. Across reloads, a
+// switchover, a failover and the loss of a node, they go on writing, lose no commit, and read no old data.
+func TestPools(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	javaClients.build(t)
+	dir := rig.Dir(t)
+	plugin := "--plugin-load-add=semisync_source.so"
+	one := rig.StartSource(t, dir, mysqltest.Options{Name: "db1", Args: []string{
+		plugin, "--rpl-semi-sync-source-enabled=1", "--rpl-semi-sync-source-timeout=4294967295", "--sync-binlog=1",
+		"--innodb-flush-log-at-trx-commit=1",
+	}})
+	c := rig.NewCluster(t, dir, one, 3, "--source-heartbeat=500ms", "--primary-listen=127.0.0.1:0")
+	two := rig.StartSource(t, dir, mysqltest.Options{Name: "db2", Args: []string{
+		plugin, "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
+	}})
+	n := c.Nodes["n3"]
+	c.Follow(t.Context(), two, n.Name)
+	rig.Execute(t, one, "CREATE DATABASE shop; CREATE TABLE shop.java (id INT); CREATE TABLE shop.go (id INT); "+
+		"CREATE USER shop IDENTIFIED BY 'PASSWORD' REQUIRE SSL; GRANT SELECT, INSERT ON shop.* TO shop")
+	p := startPools(t, c)
+	awaitCheck(t, n, "GRANT PROCESS ON *.* TO ")
+	for _, inst := range []*mysqltest.Instance{one, two} {
+		rig.Manage(t, n, inst, rig.PasswordFile(t, dir))
+	}
+	rig.Execute(t, two, "SET PERSIST super_read_only = ON")
+	p.awaitWrites("the start")
+
+	awaitCheck(t, n, "All connected clients use primary-listen")
+	direct, err := sql.Open("mysql", "shop:PASSWORD@tcp("+one.Addr()+")/?tls=skip-verify") // from the nodes' host
+	if err != nil || direct.Ping() != nil {
+		t.Fatalf("no direct connection: %v", err)
+	}
+	awaitCheck(t, n, "primary-listen is bypassed by 1 of")
+	_ = direct.Close()
+
+	p.reload()
+	c.SwitchSource(nil, two, false)
+	p.awaitWrites("a reload and a switchover")
+
+	p.reload()
+	two.Pause() // it closes no connection
+	n.Insist("source", "failover")
+	p.awaitWrites("a reload and a failover")
+	two.Kill()
+
+	c.Nodes["n1"].Kill()
+	p.awaitWrites("the loss of the first node")
+	p.compare(one)
+}
+
+// awaitCheck waits until `kingbus check` succeeds, and prints a text.
+func awaitCheck(t *testing.T, n *rig.Node, want string) {
+	t.Helper()
+	var out string
+	wait.For(t, "the check to say "+want, rig.Paced(rig.CommandPause, func() (err error) {
+		out, err = n.Run("check", "--goal", "no-loss")
+		return wait.That(err == nil && strings.Contains(out, want), "%v\n%s", err, out)
+	}))
+	t.Log(out)
+}
+
+// pools are two applications and HAProxy. An application, its table and its log have the same name.
+type pools struct {
+	t       *testing.T
+	dir     string
+	haproxy []string // its command
+	current *child.Process
+}
+
+var poolNames = []string{"java", "go"}
+
+func startPools(t *testing.T, c *rig.Cluster) *pools {
+	t.Helper()
+	haproxy, err := mysqltest.FindHAProxy(t.Context(), nil)
+	if err != nil {
+		need.Lacks(t, err)
+	}
+	p := &pools{t: t, dir: c.Dir}
+	config, ca := p.create("haproxy.cfg"), p.create("ca.pem")
+	pairs := []string{
+		"127.0.0.1:3306", fmt.Sprint("127.0.0.1:", rig.FreePort(t)), "/etc/haproxy/kingbus-ca.pem", ca.Name(),
+	}
+	for i, name := range c.Names { // the nodes of tests have no TLS at their HTTP API
+		n, host := c.Nodes[name], fmt.Sprintf("k%d:3306", i+1)
+		proxy := httputil.NewSingleHostReverseProxy(
+			&url.URL{Scheme: "http", Host: fmt.Sprint("127.0.0.1:", n.AdminPort)})
+		proxy.Transport, proxy.ErrorLog = n.Client.Transport, log.New(io.Discard, "", 0)
+		api := httptest.NewTLSServer(proxy)
+		t.Cleanup(api.Close)
+		_ = pem.Encode(ca, &pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw}) // HAProxy checks the file
+		port := api.URL[strings.LastIndex(api.URL, ":")+1:]
+		pairs = append(pairs, host+" check port 8307", n.Primary()+" check port "+port, host, n.Primary())
+	}
+	setting := func(page, pattern string) string {
+		product.Track(t, page)
+		text, err := os.ReadFile(filepath.Join(product.Root(t), page))
+		found := regexp.MustCompile(pattern).Find(text)
+		if found == nil {
+			t.Fatalf("%s lacks %s: %v", page, pattern, err)
+		}
+		return strings.NewReplacer(pairs...).Replace(string(found))
+	}
+	fmt.Fprint(config, setting("docs/find-source.md", "listen source\n[^`]+"), "  log stdout format raw daemon\n",
+		"  option log-health-checks\n")
+	p.haproxy = slices.Concat(haproxy, []string{"-db", "-n", "100", "-f", config.Name()})
+	p.reload()
+
+	cmd := java("connectorj", setting("docs/production.md", `jdbc:mysql:\S+`))
+	cmd.Args[slices.Index(cmd.Args, "Follow")] = "Pool"
+	p.start("java", cmd)
+
+	db, err := sql.Open("mysql", setting("docs/production.md", `\S+@tcp\(\S+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var writer sync.WaitGroup
+	out := p.create("go.log")
+	writer.Go(func() { usePool(t.Context(), db, out) })
+	t.Cleanup(writer.Wait)
+	return p
+}
+
+// usePool does the same as Pool.java. It closes db when ctx ends.
+func usePool(ctx context.Context, db *sql.DB, out io.Writer) {
+	defer db.Close()
+	for id := 1; ctx.Err() == nil; id++ {
+		_, err := db.ExecContext(ctx, "INSERT INTO go VALUES (?)", id)
+		if err == nil {
+			fmt.Fprintln(out, "confirmed", id)
+			err = db.QueryRowContext(ctx, "SELECT 1 FROM go WHERE id = ?", id).Scan(new(int))
+		}
+		if errors.Is(err, sql.ErrNoRows) {
+			fmt.Fprintln(out, "stale", id)
+		} else if err != nil {
+			fmt.Fprintln(out, "error", err)
+		}
+		rig.Pause(ctx, 50*time.Millisecond)
+	}
+}
+
+func (p *pools) create(name string) *os.File {
+	p.t.Helper()
+	f, err := os.OpenFile(filepath.Join(p.dir, name), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.t.Cleanup(func() { _ = f.Close() })
+	return f
+}
+
+func (p *pools) start(name string, cmd *exec.Cmd) *child.Process {
+	p.t.Helper()
+	out := p.create(name + ".log")
+	cmd.Stdout, cmd.Stderr = out, out
+	process, err := child.Start(cmd)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.t.Cleanup(process.Kill)
+	return process
+}
+
+// lines returns the rest of each complete line of a log that begins with a prefix.
+func (p *pools) lines(name, prefix string) (found []string) {
+	p.t.Helper()
+	text, err := os.ReadFile(filepath.Join(p.dir, name+".log"))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if rest, ok := strings.CutPrefix(line, prefix); ok && strings.HasSuffix(rest, "\n") {
+			found = append(found, strings.TrimSpace(rest))
+		}
+	}
+	return found
+}
+
+// reload starts a new HAProxy, and waits for a successful check. The old one keeps its connections.
+func (p *pools) reload() {
+	p.t.Helper()
+	cmd, name := exec.Command(p.haproxy[0], p.haproxy[1:]...), "haproxy"
+	if p.current != nil {
+		pid := fmt.Sprint(p.current.Cmd.Process.Pid)
+		cmd.Args, name = append(cmd.Args, "-sf", pid), name+"-after-"+pid
+	}
+	p.current = p.start(name, cmd)
+	wait.For(p.t, "a check of HAProxy", func() error {
+		out := strings.Join(p.lines(name, ""), "\n")
+		return wait.That(strings.Contains(out, "Layer7 check passed"), "it has printed:\n%s", out)
+	})
+}
+
+func (p *pools) awaitWrites(after string) {
+	p.t.Helper()
+	for _, name := range poolNames {
+		before := len(p.lines(name, "confirmed "))
+		wait.For(p.t, "commits of "+name+" after "+after, func() error {
+			return wait.That(len(p.lines(name, "confirmed ")) >= before+5, "errors: %q", p.lines(name, "error "))
+		})
+		p.t.Logf("after %s, %s has had the errors %q", after, name, p.lines(name, "error "))
+	}
+}
+
+// compare checks that the source has each confirmed row once, and that no read has missed one.
+func (p *pools) compare(source *mysqltest.Instance) {
+	p.t.Helper()
+	for _, name := range poolNames {
+		confirmed := p.lines(name, "confirmed ")
+		rows, err := source.Query(p.t.Context(),
+			"SELECT id FROM shop."+name+" WHERE id IN ("+strings.Join(confirmed, ",")+") ORDER BY id")
+		if got := slices.Concat(rows...); err != nil || !slices.Equal(got, confirmed) {
+			p.t.Errorf("%s: the source has the rows %v, want %v: %v", name, got, confirmed, err)
+		}
+		if stale := p.lines(name, "stale "); len(stale) > 0 {
+			p.t.Errorf("%s has not seen its own rows %v", name, stale)
+		}
+	}
+}
