@@ -72,9 +72,9 @@ func (j *job) checkAdded(s *shape, kind rows.Change) error {
 			inserts && c.Default != schema.DefaultNull && slices.ContainsFunc(s.parents, uses):
 			return j.refuseAltered("%s has got the column %s since. A key needs its values, which the old rows lack",
 				s.table, c.Name)
-		case inserts && !j.req.PlainSQL && (c.AutoIncrement || c.Default == schema.DefaultComputed):
+		case !j.req.PlainSQL && j.miscomputes(s, c, kind):
 			return &Refusal{
-				fmt.Sprintf("%s has got the column %s since, and BINLOG statements may compute a wrong default",
+				fmt.Sprintf("%s has got the column %s since, and BINLOG statements may compute wrong values",
 					s.table, c.Name),
 				"add --plain-sql. If the table has triggers, add --new-table to get the old rows as a new table",
 			}
@@ -84,6 +84,18 @@ func (j *job) checkAdded(s *shape, kind rows.Change) error {
 		}
 	}
 	return nil
+}
+
+// miscomputes reports whether a server may store a wrong value in a column that the events lack which undo a
+// change. MySQL computes a default before it knows the other columns. MariaDB 10.11 leaves generated columns
+// as they are.
+func (j *job) miscomputes(s *shape, c *schema.Column, kind rows.Change) bool {
+	computes := !s.layout.MariaDB && !strings.HasPrefix(j.Search.Binlog.Brief().Source.Version, "5.")
+	if c.Generated {
+		return kind != rows.Insert && !computes
+	}
+	return kind == rows.Delete &&
+		(c.AutoIncrement || c.Default == schema.DefaultComputed || c.Default == schema.DefaultNow && !computes)
 }
 
 // harmlessDDL reports whether a statement is DDL that loses no value.

@@ -148,6 +148,7 @@ func (r *reader) defaultOf(m row) Default {
 	case m["IS_NULLABLE"] == "YES" && (text == "" || r.mariaDB && text == "NULL"):
 		return DefaultNull
 	case presentTime.MatchString(text):
+		return DefaultNow
 	case strings.Contains(m["EXTRA"], "DEFAULT_GENERATED"), r.mariaDB && !mariaConstant.MatchString(text):
 		return DefaultComputed
 	}

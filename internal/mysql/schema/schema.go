@@ -67,7 +67,8 @@ type Default uint8
 // The kinds of defaults.
 const (
 	DefaultNull     Default = iota
-	DefaultPlain            // a constant, the present time, or the zero value of a NOT NULL column
+	DefaultPlain            // a constant, or the zero value of a NOT NULL column
+	DefaultNow              // CURRENT_TIMESTAMP
 	DefaultComputed         // an expression
 )
 

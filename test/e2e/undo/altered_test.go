@@ -12,7 +12,8 @@ const threeChanges = "BEGIN; DELETE FROM orders WHERE id = 1; UPDATE orders SET 
 
 // columnsOfEachType adds columns before, between and after those of orders.
 const columnsOfEachType = "ADD a INT DEFAULT 7 FIRST, ADD b INT NOT NULL AFTER note, ADD c CHAR(100) DEFAULT 'c', " +
-	"ADD d VARCHAR(300) UNIQUE AFTER id, ADD e ENUM('x', 'y') DEFAULT 'y', ADD f SET('x'), ADD g DECIMAL(9, 2), " +
+	"ADD d VARCHAR(300) CHARSET utf8mb4 UNIQUE AFTER id, " +
+	"ADD e ENUM('x', 'y') DEFAULT 'y', ADD f SET('x'), ADD g DECIMAL(9, 2), " +
 	"ADD h BIT(9), ADD i MEDIUMTEXT, ADD j JSON, ADD k DATETIME(3), ADD l DOUBLE, ADD m FLOAT, ADD n POINT, " +
 	"ADD o TIMESTAMP NULL, ADD p TIME, ADD q DATE, ADD r BINARY(3), ADD s BLOB"
 
@@ -39,7 +40,7 @@ func (s *site) testAltered(t *testing.T) {
 			"DROP PARTITION p"},
 		{name: "columns added", clauses: columnsOfEachType + ";ADD z INT DEFAULT 9 AFTER a"},
 		{name: "generated columns added", clauses: "ADD a INT AS (amount + 1) STORED;" +
-			"ADD b INT AS (amount + 2) VIRTUAL AFTER id; ADD INDEX (b)"},
+			"ADD b INT AS (amount + 2) VIRTUAL AFTER id; ADD INDEX (b)", computed: s.maria},
 		{name: "computed default", clauses: "ADD a INT DEFAULT (id + 1)", computed: true},
 	} {
 		s.bothScripts(t, later.name, twin, func(e *example, c client) {
