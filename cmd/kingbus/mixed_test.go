@@ -34,6 +34,7 @@ func harmless() map[string][]string {
 		},
 		"sends only the requests of other commands": {"server prepare"},
 		"changes only the memory of one node":       {"console", "replica kill"},
+		"is refused while there is a majority":      {"source emergency"},
 		"runs a node, which TestUpgrade covers":     {"serve"},
 		"selects the node to connect to":            connection,
 		"needs a cluster from init, new in 0.4.0":   {"init", "join", "node token"},

@@ -166,6 +166,11 @@ func (s *Server) sourceRoutes() []route {
 				"has one line with the plan or the error",
 			history.Request{}, manyOf{HistoryLine{}},
 		},
+		{
+			"POST", "/api/v1/source/emergency", "beginEmergency", mayChange, s.answered(s.beginEmergency),
+			"Without a majority: turn semi-sync off at the source, and let this node lead applications to it",
+			switchover.EmergencyRequest{}, switchover.EmergencyRecord{},
+		},
 	}
 }
 

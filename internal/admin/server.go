@@ -26,6 +26,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/stream"
+	"kingbus/internal/switchover"
 )
 
 // Config configures a Server. Metrics, TLS, Log and Now are optional.
@@ -54,6 +55,8 @@ type Config struct {
 	Undo       Undoer   // optional
 	// Memory counts the buffers of the requests for transactions. It may be nil.
 	Memory *budget.Budget
+	// Emergency is switchover.Emergency.Begin. Optional.
+	Emergency func(context.Context, switchover.EmergencyRequest) (switchover.EmergencyRecord, error)
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps

@@ -78,6 +78,7 @@ func settings() []Record {
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
+		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},

@@ -48,6 +48,7 @@ func (n *Node) startAdmin() error {
 		Follow:     n.follow,
 		Logins:     credentials{n},
 		NewHistory: n.newHistory,
+		Emergency:  n.emergency.Begin,
 		Primary:    n.primary,
 		Servers:    recordedServers{n.servers, n},
 		Inspect:    n.inspect,

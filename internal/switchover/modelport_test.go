@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/primaryproxy"
 )
@@ -34,6 +36,7 @@ type port struct {
 	w      *world
 	node   *member
 	source *machine
+	full   *atomic.Bool // the source refuses new sessions of the port
 }
 
 func (w *world) follower() (n *member) {
@@ -43,12 +46,17 @@ func (w *world) follower() (n *member) {
 
 // portScenes let the source confirm commits without an acknowledgement, as at KILL QUERY or at a stop.
 func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
-	for _, scene := range []func(port, context.Context){port.hungLink, port.noLink, port.replacedSource} {
+	for _, scene := range []func(port, context.Context){
+		port.hungLink, port.noLink, port.noSession, port.replacedSource,
+	} {
 		scenes = append(scenes, func(ctx context.Context, source *machine) {
-			n := w.follower()
+			n, full := w.follower(), new(atomic.Bool)
 			gate, run := primaryproxy.NewGate(w.log, n.manager().Prover(ProverConfig{
 				Address: source.Address(), Log: w.log,
 				Dial: func(ctx context.Context) (mysqlctl.Conn, error) {
+					if full.Load() {
+						return mysqlctl.Conn{}, wire.Errorf(wire.ErConCount, "Too many connections")
+					}
 					c, err := n.dialSteady(ctx, source.Server)
 					return mysqlctl.Conn{Client: c}, err
 				},
@@ -56,7 +64,7 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 			}))
 			w.group.Go(run)
 			defer gate.Close()
-			p := port{gate.Lane(), w, n, source}
+			p := port{gate.Lane(), w, n, source, full}
 			p.read("while all works")
 			time.Sleep(time.Second)
 			if took := p.read("while all works"); took > 0 {
@@ -140,4 +148,16 @@ func (p port) replacedSource(ctx context.Context) {
 	p.w.finish(ctx, Switch{Failover: true, Seconds: 60})
 	p.w.locked(func() { p.source.readOnly, p.source.semiSync = true, false })
 	p.cancel(false, "at a replaced source")
+}
+
+// noSession: the source ends the session of the port, and refuses the next one.
+func (p port) noSession(context.Context) {
+	p.full.Store(true)
+	p.w.locked(func() { p.source.life++ })
+	time.Sleep(time.Second)
+	p.read("without a session")
+	p.w.locked(func() { p.source.cut[p.w.leader] = true })
+	p.begin()
+	time.Sleep(time.Second)
+	p.cancel(false, "without a session and without a link")
 }

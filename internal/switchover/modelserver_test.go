@@ -41,6 +41,7 @@ type machine struct {
 	lags     bool    // it applies nothing
 	broken   bool    // it cannot persist settings, because its disk is full
 	feeder   *member // the node from which it replicates; nil for any node that answers
+	marked   bool    // it has the mark of an emergency
 	replica  bool
 	executed gtid.Set
 	// waiting is a transaction in the binlog. Its client waits for an acknowledgement, over the
@@ -181,6 +182,9 @@ func (m *machine) state() (s *instancetest.Server) {
 		s = m.of(instancetest.MySQL(m.UUID), "source")
 		s.Executed = m.executed.String()
 	}
+	if m.marked {
+		s.Set("init_slave=/*kingbus-emergency*/")
+	}
 	s.End = sourceEnd(logged)
 	if m.replica {
 		s.Replicate("n1", 3306, m.replicating)
@@ -202,6 +206,9 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 			rows = [][]string{{"7", strconv.Itoa(int(time.Since(m.wrote).Seconds())), "1"}}
 		}
 		return []string{"committing", "time", "rows"}, rows, nil
+	}
+	if m.runEmergency(sql) {
+		return nil, nil, nil
 	}
 	if columns, rows := m.showCommits(sql); columns != nil {
 		return columns, rows, nil

@@ -128,6 +128,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
 	group.Go(func() { m.resumeWatch(ctx) })
+	group.Go(func() { m.whileLeading(ctx, m.settleEmergencies) })
 	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey, m.watchCommits} {
 		group.Go(func() { m.whileLeading(ctx, work) })
 	}
@@ -243,6 +244,7 @@ func (m *Monitor) facts() verdict.Facts {
 		return f
 	}
 	f.Waiting = m.waiting(now, st.Epoch, f.Linked)
+	f.Emergency = now.Values[emergencyKey] != nil
 	f.Unguarded = unguardedOf(now, source)
 	f.Unwatched = seen.Paused && !seen.Watched && m.needsWitness(source)
 	if seen.Answers {

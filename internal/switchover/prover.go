@@ -55,7 +55,9 @@ type ProverConfig struct {
 	Dial    func(context.Context) (mysqlctl.Conn, error)
 	// Leader returns what the leader has. This node may lag, or have a full disk.
 	Leader func(context.Context) (Stored, error)
-	Log    *slog.Logger
+	// Emergency is that of the node. Optional.
+	Emergency *Emergency
+	Log       *slog.Logger
 }
 
 const (
@@ -100,7 +102,7 @@ func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
 	if !p.current() {
 		return primaryproxy.Proof{Gone: true}
 	}
-	if !strict {
+	if !strict || p.cfg.Emergency.Open() {
 		p.Close()
 		return primaryproxy.Proof{Exempt: true}
 	}

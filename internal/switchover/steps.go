@@ -309,6 +309,9 @@ const promoteTime = 30 * time.Second
 // not answered for too long. A lost answer proves nothing.
 func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
 	err := r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
+		if err := r.afterEmergency(ctx, sw, c); err != nil {
+			return err
+		}
 		locked := r.unlockAll(ctx, sw, c)
 		if locked != nil && !errors.Is(locked, mysqlctl.ErrSpared) { // not each lock prevents the promotion
 			return locked

@@ -135,6 +135,8 @@ func obstacle(f Facts) (why, next string) {
 			"add it and a replica with `kingbus server add NAME HOST`; both need GTIDs"
 	case f.Stopped && !f.Switching:
 		return "replication from the source is stopped", "run `kingbus source start`"
+	case f.Emergency:
+		return unsettledEmergency, emergencyNext(f)
 	case f.Stalled:
 		return "the source still answers", stalledNext
 	case f.AnswersAt != "" && !f.Linked:

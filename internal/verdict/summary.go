@@ -115,8 +115,17 @@ func verdictIn(f Facts, s Situation) Verdict {
 		v := unknown("this node is older than 0.4.0", tooOld)
 		v.Loss = lossOf(f)
 		return v
+	case s.Leaderless != nil && f.Forwarding:
+		return inEmergency(f, s.Leaderless)
 	case s.Leaderless != nil:
-		return withoutLeader(f, s.Leaderless)
+		v := withoutLeader(f, s.Leaderless)
+		if s.Leaderless.minority() && !f.Switching {
+			v.Writes.Next += emergencyAdvice
+			if v.Failover.Next != "" {
+				v.Failover.Next = v.Writes.Next
+			}
+		}
+		return v
 	}
 	if f.runsAgain() && f.Ending != EndShutdown { // an unread shutdown still matters for the loss
 		f.Ending = EndUnknown
@@ -155,7 +164,7 @@ func unacknowledged(f Facts, cause, next string) Writes {
 // speaks against it.
 func failoverCommand(v Failover, f Facts) string {
 	if v.Code != FailoverManual && v.Code != FailoverBlocked || !f.Managed || f.NoCandidate != "" ||
-		f.Ending == EndShutdown || f.Unwatched || f.runsAgain() {
+		f.Ending == EndShutdown || f.Unwatched || f.Emergency || f.runsAgain() {
 		return ""
 	}
 	return "kingbus source failover"
@@ -170,6 +179,8 @@ func replacement(v Failover, f Facts) string {
 		return "wait: kingbus checks which server can replace the source. If that lasts, run `kingbus server list`"
 	case v.Code == FailoverFollow:
 		return "start the source, or let the other tool promote a server"
+	case f.Emergency:
+		return emergencyNext(f)
 	case v.Code == FailoverBlocked && (f.Ending == EndShutdown || f.Unwatched):
 		return v.Next
 	}

@@ -53,6 +53,9 @@ type Facts struct {
 	// Unwatched means that a node was stopped cleanly, and that no other node has watched the source meanwhile.
 	// It lasts until kingbus has caught up with the source.
 	Unwatched bool
+	// Emergency means that the source has confirmed commits without a majority, and is not protected again yet.
+	// Forwarding means that this node still leads applications to it without one.
+	Emergency, Forwarding bool
 	// Replaced means that kingbus has replaced a source within the last hour, and that no operator has
 	// rejoined a server since.
 	Replaced bool
@@ -227,6 +230,10 @@ func lossOf(f Facts) Loss {
 		return Loss{Code: LossPossible, Text: "CONFIRMED COMMITS CAN BE LOST: " + strings.Join(reasons, "; ")}
 	}
 	switch {
+	case f.Emergency && f.Linked && !f.Auto: // otherwise, the failover has the next step
+		return possible(unsettledEmergency, emergencyNext(f))
+	case f.Emergency:
+		return possible(unsettledEmergency)
 	case f.Ending == EndShutdown && f.Linked:
 		return possible(unsettledShutdown)
 	case f.Ending == EndShutdown:

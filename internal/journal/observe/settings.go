@@ -110,6 +110,12 @@ func describe(key string, old, now json.RawMessage) (texts []string) {
 		}
 		return texts
 	}
+	switch {
+	case key == "emergency" && old == nil:
+		return []string{"emergency: the source has confirmed commits while there was no majority"}
+	case key == "emergency" && now == nil:
+		return []string{"emergency: ended"}
+	}
 	record, _ := formats.Find(formats.Setting, key)
 	s, ok := subjectOf(record.Name)
 	if !ok || bytes.Equal(old, now) {

@@ -1,6 +1,9 @@
 package failover
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"kingbus/internal/admin"
@@ -12,13 +15,15 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// TestPort: a client of primary-listen gets no confirmation for a commit that kingbus lacks.
+// TestPort: a client of primary-listen gets no confirmation for a commit that kingbus lacks, except
+// in an emergency.
 func TestPort(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
 	for _, name := range []string{"mysql", "maria"} {
 		t.Run(name, func(t *testing.T) {
 			x := newPort(t, name == "maria")
+			x.emergency()
 			x.unacknowledged()
 		})
 	}
@@ -126,4 +131,43 @@ func (x *port) unacknowledged() {
 	if <-result == nil {
 		x.t.Error("the client got a confirmation for a commit that kingbus lacks")
 	}
+}
+
+// emergency loses the majority. The other nodes return without the survivor.
+func (x *port) emergency() {
+	others := []*rig.Node{x.c.Nodes["n2"], x.c.Nodes["n3"]}
+	for _, n := range others {
+		n.Kill()
+	}
+	x.node.Await("the advice", func(s admin.Status) bool {
+		return strings.Contains(s.Verdict.Writes.Next, "kingbus source emergency")
+	})
+	if out, err := x.node.Run("source", "emergency"); err == nil || !strings.Contains(out, "--yes") {
+		x.t.Errorf("without a confirmation: %v\n%s", err, out)
+	}
+	x.t.Log(x.node.Insist("source", "emergency", "--yes"))
+	x.must("INSERT INTO d.t VALUES (2)")
+	x.node.Kill()
+	x.node.Start()
+	x.node.Await("the emergency", func(s admin.Status) bool {
+		return strings.Contains(s.Verdict.Writes.Text, "EMERGENCY")
+	})
+	x.must("INSERT INTO d.t VALUES (3)")
+	x.node.Kill()
+	for _, n := range others {
+		n.Start()
+	}
+	next := others[0].Await("the step that ends the emergency", func(s admin.Status) bool {
+		v := s.Verdict.Failover
+		return strings.Contains(v.Obstacle, "emergency") && strings.HasPrefix(v.Next, "run `SET")
+	}).Verdict.Failover.Next
+	x.node.Start()
+	x.node.Await("a leader", func(s admin.Status) bool {
+		_, err := os.Stat(filepath.Join(s.Disk.Dir, "emergency"))
+		return os.IsNotExist(err)
+	})
+	rig.Execute(x.t, x.db, strings.Split(next, "`")[1])
+	x.awaitSafe()
+	rig.AwaitValue(x.t, x.db, "SELECT @@GLOBAL.init_slave", "")
+	awaitEvents(x.t, x.node, "there was no majority", "emergency: ended")
 }
