@@ -6,15 +6,18 @@ import (
 	"time"
 
 	"kingbus/internal/verdict"
+	"kingbus/test/kit/memfs"
 )
 
 // watchScenes are those of guards in which nodes are stopped, or sessions of their witnesses are killed.
 func (w *world) watchScenes() []func(context.Context, *machine) {
-	scenes := []func(context.Context, *machine){w.orderlyReboot, w.blindSurvivor, w.rollingRestart, w.laterPowerLoss}
-	if !w.maria {
-		scenes = append(scenes, w.rebootAfterCrash, w.killedSession, w.quietRestart, w.loginInShutdown)
+	scenes := []func(context.Context, *machine){
+		w.orderlyReboot, w.blindSurvivor, w.lateSurvivor, w.rollingRestart, w.laterPowerLoss,
 	}
-	return scenes
+	if w.maria {
+		return append(scenes, w.stopLikeCrash)
+	}
+	return append(scenes, w.rebootAfterCrash, w.killedSession, w.quietRestart, w.loginInShutdown)
 }
 
 // others returns the members that do not lead.
@@ -70,6 +73,16 @@ func (w *world) orderlyReboot(ctx context.Context, source *machine) {
 	time.Sleep(decideTime)
 	w.locked(func() { w.boot(ctx) }) // the records survive a power loss
 	w.crashUnread(source)
+	// The leader has seen only this crash. It is stopped, and new machines replace the others.
+	w.stopCleanly(w.leader)
+	others := w.others()
+	w.locked(func() {
+		for _, n := range others {
+			n.disk = memfs.New(w.seed)
+		}
+		w.boot(ctx)
+	})
+	time.Sleep(decideTime)
 }
 
 // blindSurvivor: one node runs during the reboot of the others, but has long lost its witness.
@@ -83,6 +96,33 @@ func (w *world) blindSurvivor(ctx context.Context, source *machine) {
 		others[1].boot(ctx)
 		source.stopUnread(verdict.EndUnknown)
 	})
+	time.Sleep(decideTime)
+}
+
+// lateSurvivor: one node runs during the reboot of the others, and misses the restart of the source. Its old
+// witness does not count for the next link, and its new one does not count before that link has caught up.
+func (w *world) lateSurvivor(ctx context.Context, source *machine) {
+	others := w.others()
+	w.stopCleanly(w.leader, others[1])
+	w.locked(func() {
+		w.leader.boot(ctx)
+		others[1].boot(ctx)
+		source.stopUnread(verdict.EndUnknown)
+		source.start()
+		w.leader.linked, source.slowUntil = nil, time.Now().Add(decideTime)
+		source.cut[others[0]] = w.seed%2 == 0
+	})
+	time.Sleep(decideTime - time.Second)
+	w.locked(source.crash)
+	time.Sleep(decideTime)
+}
+
+// stopLikeCrash: MariaDB and the nodes stop together, and the nodes still see what looks like a crash.
+func (w *world) stopLikeCrash(ctx context.Context, source *machine) {
+	w.locked(func() { source.stopUnread(verdict.EndCrash) })
+	time.Sleep(closedAfter / 2)
+	w.stopCleanly(w.members...)
+	w.locked(func() { w.boot(ctx) })
 	time.Sleep(decideTime)
 }
 
