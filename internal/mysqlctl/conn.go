@@ -121,6 +121,8 @@ func (n Network) dial(
 	}
 	if source.IsFull(err) {
 		err = fmt.Errorf("%w; %s", err, source.FullAdvice)
+	} else if err != nil && !s.Maria() && d.Hangs(s.Address()) {
+		err = fmt.Errorf("%w. %s", err, dialer.HangAdvice)
 	}
 	if err != nil {
 		return nil, fmt.Errorf(neterr.Server, s.Name, s.Address(), err)
