@@ -2,8 +2,11 @@ package node
 
 import (
 	"context"
+	"sync"
 	"time"
 
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
 	"kingbus/internal/source"
 	"kingbus/internal/switchover"
@@ -28,19 +31,47 @@ func (n *Node) wantsStandby() (keep, open bool) {
 	return n.stream.Cluster().Status().Voter && n.following.Load().configured(), !switching && host{n}.Link().Followed
 }
 
-// standbyTime is how long a node that has just started needs to open its standby session, and to report it.
-const standbyTime = 3 * time.Second
+// standbyTime is how long a node may need to open a standby session, and to report it.
+const standbyTime = 5 * time.Second
 
-// awaitOtherStandby keeps the link for a moment if this node has the only standby session, as in a fast
-// rolling restart.
+// approachTime limits how long Approach can delay a promotion.
+const approachTime = 2 * time.Second
+
+func (h host) Approach(ctx context.Context, s mysqlctl.Server) (wait func()) {
+	var group sync.WaitGroup
+	group.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, approachTime)
+		defer cancel()
+		login := source.Administrator{Host: s.Host, Port: s.Port, User: s.User, Password: s.Password, CA: s.CA}
+		if err := h.standby.Advance(ctx, h.sourceLogin(h.following.Load()), login); err != nil {
+			h.log.Warn("no standby session with the next source", "server", s.Name, "error", err)
+		}
+	})
+	return group.Wait
+}
+
+// awaitOtherStandby delays the stop of the only node that needs no login, as in a fast rolling restart.
 func (n *Node) awaitOtherStandby(ctx context.Context) {
+	if !instance.Of(n.stream.Status().Source.Variables, false).SemiSync {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, min(standbyTime, n.cfg.ShutdownTimeout/4))
 	defer cancel()
-	for n.semi.Awaited() && n.standby.Alive() && n.votersLackStandby() {
+	for n.hasSession() && n.votersLackStandby() {
 		if !notify.Pause(ctx, standbyTime/100) {
 			return
 		}
 	}
+}
+
+// hasSession reports whether this node has a standby session or a link, while replication runs.
+func (n *Node) hasSession() bool {
+	p := n.following.Load().puller
+	if p == nil {
+		return false
+	}
+	state := p.Status().State
+	return n.standby.Alive() || state == source.StateChecking || state == source.StateStreaming
 }
 
 // votersLackStandby reports whether other voters are up, and all report that they have no standby session.

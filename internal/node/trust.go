@@ -76,6 +76,8 @@ func (t *trust) policy(address string, target dialer.Target) (dialer.Trust, erro
 			"source and for managed servers: use `kingbus server add`, verify-ca or verify-identity", address)
 	case target.Purpose == dialer.Read:
 		return t.reading(address, f)
+	case target.Purpose == dialer.Next:
+		return t.reading(address, &following{setting: f.setting, source: t.asSource(address, target, f)})
 	case target.Purpose == dialer.Visit || !known:
 		return dialer.Stranger(address, target)
 	}

@@ -30,6 +30,15 @@ type Administrator struct {
 	CA string
 }
 
+// apply returns cfg with the address and the account of a.
+func (a Administrator) apply(cfg Config) Config {
+	cfg.Host, cfg.Port = a.Host, a.Port
+	cfg.User, cfg.ClearPassword = a.User, false
+	cfg.target = dialer.Target{Purpose: dialer.Reserved, CA: a.CA}
+	cfg.Password = func(context.Context) ([]byte, error) { return []byte(a.Password), nil }
+	return cfg
+}
+
 const (
 	// reservedTries is how often to ask for the reserved connection. Each login that the source refuses
 	// occupies it for a moment, including the one that kingbus has just tried.
@@ -72,11 +81,7 @@ func (p *Puller) reserved(ctx context.Context) *wire.Client {
 	if admin == nil {
 		return nil
 	}
-	cfg := p.cfg
-	cfg.Host, cfg.Port = admin.Host, admin.Port
-	cfg.User, cfg.ClearPassword = admin.User, false
-	cfg.target = dialer.Target{Purpose: dialer.Reserved, CA: admin.CA}
-	cfg.Password = func(context.Context) ([]byte, error) { return []byte(admin.Password), nil }
+	cfg := admin.apply(p.cfg)
 	for try := 1; ; try++ {
 		c, err := dial(ctx, &cfg)
 		if err == nil {

@@ -30,7 +30,7 @@ type facts struct {
 	purged     gtid.Set
 	files      []logFile // oldest first; a link may have only some of them: see talk.list
 	locked     bool      // the source did not return the list of files: see errLocked
-	recalled   bool      // the facts are those of the last link: see talk.recall
+	recalled   bool      // the facts are from before this link: see talk.recall
 	variables  map[string]string
 	// previous returns the PREVIOUS_GTIDS of a file, or false if it has none.
 	previous func(file string) (gtid.Set, bool, error)
@@ -353,7 +353,7 @@ func checkHistory(f *facts, s standing) error {
 	if f.gtidMode == "OFF" { // in that case, the sets of an old server may be empty
 		return nil
 	}
-	if f.recalled { // the source itself checks the set
+	if f.recalled && !s.other(f) { // the source itself checks the set
 		return nil
 	}
 	missing := s.executed.Subtract(f.executed)

@@ -131,7 +131,7 @@ func firstReused(both gtid.Set, sid gtid.SID, compare probe) (reused, common gti
 func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) error {
 	was := here.source
 	sameMachine := was.Host == s.cfg.Host && was.Port == s.cfg.Port || was.ServerID == f.serverID && !here.peer(f)
-	if s.cfg.Stored == nil || f.locked {
+	if s.cfg.Stored == nil || f.locked && !f.recalled {
 		return nil
 	}
 	managed := s.cfg.Managed != nil && s.cfg.Managed(f.id())
@@ -146,6 +146,9 @@ func (s *session) checkRenamed(ctx context.Context, f *facts, here standing) err
 	}
 	if !slices.ContainsFunc(here.executed.SIDs(), suspect) {
 		return nil
+	}
+	if f.recalled {
+		return errors.New("the GTIDs of the new source must be compared, and that needs a login")
 	}
 	gone, err := f.goneBefore(f.files[0].name)
 	if err != nil {

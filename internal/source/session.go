@@ -35,9 +35,10 @@ type session struct {
 	ready   *wire.Client
 	renewal renewal
 
-	blocked   error // of a statement that got no reply in the previous session, or nil
-	limited   bool  // see limitStatements
-	onStandby bool  // c was the standby session
+	blocked   error  // of a statement that got no reply in the previous session, or nil
+	limited   bool   // see limitStatements
+	onStandby bool   // c was the standby session
+	advance   *facts // of c, if Standby.Advance has opened it
 
 	fileBegun notify.Signal // tells the asker that a new file has begun
 }
@@ -228,7 +229,7 @@ func (s *session) facts(t *talk) (f *facts, err error) {
 		t.patience, t.locked, t.resumes = listTimeout, s.p.locked, &here
 	}
 	if s.onStandby && recallable(here) {
-		f = t.recall(here)
+		f = t.recall(here, s.advance)
 		s.link.Recalled = f.variables
 	} else if f, err = t.facts(); err != nil {
 		return nil, err
@@ -277,6 +278,7 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 	}
 	conn := s.c.Conn()
 	s.limited = false
+	s.cfg.Standby.setAdvance(nil)
 	conn.SetTimeouts(readTimeout(s.cfg.Heartbeat), queryTimeout)
 	if err := s.c.Command(request); err != nil {
 		return fmt.Errorf("request the binlog: %w", err)

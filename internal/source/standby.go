@@ -47,6 +47,7 @@ type Standby struct {
 	requests chan standbyRequest
 	wake     notify.Signal                // logins work again
 	last     atomic.Pointer[standbyReply] // nil without a session
+	advance  atomic.Pointer[advance]
 }
 
 // standbyReply describes the session at its last reply to a ping.
@@ -84,14 +85,6 @@ func (b *Standby) fresh() *standbyReply {
 	return nil
 }
 
-// patience returns lockedAfter, and more for a distant source. It returns 0 without a session.
-func (b *Standby) patience() time.Duration {
-	if last := b.fresh(); last != nil {
-		return lockedAfter + min(2*last.login, 3*lockedAfter)
-	}
-	return 0
-}
-
 // take returns the session if it replies now, or nil.
 func (b *Standby) take(ctx context.Context) *wire.Client { return b.request(ctx, true) }
 
@@ -121,6 +114,7 @@ func (b *Standby) request(ctx context.Context, take bool) *wire.Client {
 
 // Run keeps one session after another until ctx ends. It returns nil.
 func (b *Standby) Run(ctx context.Context) error {
+	defer b.setAdvance(nil)
 	var next time.Time
 	failures := 0
 	for {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kingbus/internal/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/stream"
@@ -80,7 +81,7 @@ type fillable struct {
 
 func (f fillable) Status() stream.Status {
 	st := f.Stream.Status()
-	st.Node.Full = f.full.Load()
+	st.Node.Full, st.Node.Format = f.full.Load(), formats.Newest
 	return st
 }
 

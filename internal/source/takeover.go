@@ -35,7 +35,8 @@ const LockedAdvice = "logins at the source hang, and no node has a session left.
 // MayBeLocked reports whether LockedAdvice applies to this node.
 func (p *Puller) MayBeLocked() bool {
 	src := p.cfg.Stream.Status().Source
-	return version.Of(src.Version).MySQLAtLeast(5, 7, 0) && instance.Of(src.Variables, false).SemiSync &&
+	_, _, installed := instance.Of(src.Variables, false).SemiSyncWords() // it may have been enabled since
+	return version.Of(src.Version).MySQLAtLeast(5, 7, 0) && installed &&
 		p.cfg.Dialer.Hangs(net.JoinHostPort(p.cfg.Host, strconv.Itoa(int(p.cfg.Port))))
 }
 
@@ -61,7 +62,10 @@ func (s *session) connect(ctx context.Context) (err error) {
 		}
 	}
 	if err != nil {
-		if s.c = s.cfg.Standby.take(ctx); s.c != nil {
+		if s.c, s.advance = s.cfg.Standby.takeAdvance(ctx, s.cfg); s.c == nil {
+			s.c = s.cfg.Standby.take(ctx)
+		}
+		if s.c != nil {
 			s.p.here().Warn("a new connection to the source does not work; using the standby session", "error", err)
 			s.onStandby, s.p.locked = true, true // the wait for the list of files could end the session
 			return nil
@@ -80,7 +84,15 @@ func (s *session) patience() time.Duration {
 	if s.cfg.Stream.Status().Node.Full {
 		return 0
 	}
-	return s.cfg.Standby.patience()
+	var login time.Duration // it is long at a distant source
+	if a := s.cfg.Standby.advanceFor(s.cfg); a != nil {
+		login = a.took
+	} else if last := s.cfg.Standby.fresh(); last != nil {
+		login = last.login
+	} else {
+		return 0
+	}
+	return lockedAfter + min(2*login, 3*lockedAfter)
 }
 
 // limitStatements limits each statement before the dump, because a lock can be taken after the login.
@@ -101,21 +113,23 @@ func recallable(here standing) bool {
 	return !here.fresh && !kingbus && version.Of(here.source.Version).MySQLAtLeast(5, 7, 0)
 }
 
-// recall returns the facts that the last link has recorded, for a standby session with the same server.
+// recall returns the facts of a standby session: advance, or else those that the last link has recorded.
 // The session cannot refresh them itself, because any such query could block it.
 //
 // They may be out of date. The source checks the position and the GTIDs of the request, the receiver
 // compares the format description, and the asker ends the link if the rest has changed. Claims about
 // semi-sync come only from the asker.
-func (t *talk) recall(here standing) *facts {
-	src := here.source
-	t.recalled = src.Variables
-	return &facts{
-		version: src.Version, uuid: src.UUID, serverID: src.ServerID, clockAhead: src.ClockAhead,
-		logBin: true, gtidMode: strings.ToUpper(src.Variables["gtid_mode"]), variables: maps.Clone(src.Variables),
-		executed: here.executed, purged: src.Purged, locked: true, recalled: true,
-		previous: t.previous, anonymous: t.anonymous,
+func (t *talk) recall(here standing, advance *facts) *facts {
+	f, src := advance, here.source
+	if f == nil {
+		f = &facts{
+			version: src.Version, uuid: src.UUID, serverID: src.ServerID, clockAhead: src.ClockAhead,
+			logBin: true, gtidMode: strings.ToUpper(src.Variables["gtid_mode"]), variables: maps.Clone(src.Variables),
+			executed: here.executed, purged: src.Purged, locked: true,
+		}
 	}
+	f.recalled, f.previous, f.anonymous, t.recalled = true, t.previous, t.anonymous, f.variables
+	return f
 }
 
 // doubt turns the finding that the source has diverged into a temporary error, if it rests on the few

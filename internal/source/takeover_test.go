@@ -79,7 +79,8 @@ func TestStandbyOutlastsPuller(t *testing.T) {
 			c.followed.Store(false)
 			c.lock("")
 			time.Sleep(time.Hour)
-			if c.cfg.Security = security; security == "" {
+			c.cfg.Security = security
+			if security == "" {
 				c.lead(c.start(1))
 			} else {
 				c.start(0)
@@ -160,12 +161,12 @@ func TestStandbyIsSpared(t *testing.T) {
 	}
 }
 
-// TestMayBeLocked: only a lasting hang at a source with semi-sync gets LockedAdvice.
+// TestMayBeLocked: only a lasting hang at a source with the semi-sync plugin gets LockedAdvice.
 func TestMayBeLocked(t *testing.T) {
-	for _, semiSync := range []string{"ON", "OFF"} {
-		runBubble(t, semiSync, func(t *testing.T) {
+	for _, plugin := range []string{"rpl_semi_sync_source", "other"} {
+		runBubble(t, plugin, func(t *testing.T) {
 			c := newCrowd(t)
-			c.m.source.Variables["rpl_semi_sync_source_enabled"] = semiSync
+			c.m.source.Variables[plugin+"_enabled"] = "OFF"
 			c.cfg.Dialer = &dialer.Dialer{Policy: c.cfg.Dialer.Policy}
 			t.Cleanup(c.cfg.Dialer.Close)
 			c.followed.Store(false)
@@ -175,8 +176,37 @@ func TestMayBeLocked(t *testing.T) {
 				t.Errorf("after one slow login: %v, %t", err, p.MayBeLocked())
 			}
 			time.Sleep(time.Minute)
-			if got := p.MayBeLocked(); got != (semiSync == "ON") {
+			if got := p.MayBeLocked(); got != (plugin != "other") {
 				t.Errorf("after a minute: %t", got)
+			}
+		})
+	}
+}
+
+// TestAdvance: a promoted server is locked before its first link. It is followed only if it has all transactions.
+func TestAdvance(t *testing.T) {
+	for name, complete := range map[string]bool{"complete": true, "behind": false} {
+		runBubble(t, name, func(t *testing.T) {
+			c := newCrowd(t)
+			c.cfg.Retry = Backoff{time.Hour, time.Hour}
+			c.change(func() {
+				c.answers["SELECT @@GLOBAL.SERVER_UUID"] = "b" + fakeUUID[1:]
+				if !complete {
+					c.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = ""
+				}
+			})
+			login := Administrator{Host: c.cfg.Host, Port: c.cfg.Port, User: replUser, Password: replPassword}
+			if err := c.cfg.Standby.Advance(t.Context(), c.cfg, login); err != nil {
+				t.Fatal(err)
+			}
+			c.followed.Store(false)
+			p := c.start(1)
+			c.lock("")
+			c.m.setLead(context.Background())
+			if complete {
+				c.awaitRequests(p, 2)
+			} else {
+				awaitError(t, p, "lacks transactions")
 			}
 		})
 	}

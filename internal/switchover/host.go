@@ -27,6 +27,9 @@ type Host interface {
 	// Nodes returns the addresses of all nodes for replicas.
 	Nodes() []mysqlctl.Node
 
+	// Approach begins to open a session over which this node can follow a MySQL server without a login. The
+	// result waits until that has succeeded or failed. It must be called at least once.
+	Approach(ctx context.Context, s mysqlctl.Server) (wait func())
 	// Follow makes the cluster follow a server. It does not wait for the connection.
 	Follow(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error
 	// Unfollow ends the link to the source for the whole cluster. After it has returned nil, this

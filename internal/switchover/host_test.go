@@ -18,6 +18,7 @@ type stubHost struct {
 	follow             func(context.Context, meta.Keeper, mysqlctl.Server) error
 	unfollow, refollow func(context.Context, meta.Keeper) error
 	attach             func(context.Context, string) (mysqlctl.Replication, error)
+	approach           func(mysqlctl.Server) // may be nil
 	hook               func(context.Context, string, Switch) error
 }
 
@@ -66,3 +67,11 @@ func (h *stubHost) Hook(ctx context.Context, event string, s Switch) error {
 
 // hostOf returns the host of a Runner from newCluster.
 func hostOf(r *Runner) *stubHost { return r.cfg.Host.(*stubHost) }
+
+func (h *stubHost) Approach(_ context.Context, s mysqlctl.Server) func() {
+	return func() {
+		if h.approach != nil {
+			h.approach(s)
+		}
+	}
+}

@@ -184,7 +184,7 @@ func (w *world) deadProxy(_ context.Context, source *machine) {
 }
 
 // lockedLogins: no node can log in, and only one follower has a standby session. The source stays until
-// that session ends.
+// that session ends. The link to the next source must not need a login either.
 func (w *world) lockedLogins(_ context.Context, source *machine) {
 	w.locked(func() { source.standby = w.members[(slices.Index(w.members, w.leader)+1)%len(w.members)] })
 	w.cutOff(source, 2)
@@ -194,8 +194,16 @@ func (w *world) lockedLogins(_ context.Context, source *machine) {
 			w.failed("%s is replaced, although it replies to a standby session", source.Name)
 		}
 		source.standby = nil
+		for _, m := range w.machines {
+			m.approached = false
+		}
 	})
 	w.replaced(source, "after the end of the last standby session")
+	w.locked(func() {
+		if next := w.machine(followedIn(w.settings).Server); !next.approached {
+			w.failed("%s has accepted writes before the leader had a session with it", next.Name)
+		}
+	})
 }
 
 // fullDisk: commits hang in the source. All nodes say so, and only a forced failover replaces the source.

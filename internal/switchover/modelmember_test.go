@@ -230,6 +230,12 @@ func (m *member) newRunner() *Runner {
 		},
 		attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook,
 		failover: variable.FailoverAuto,
+		approach: func(s mysqlctl.Server) {
+			m.w.locked(func() {
+				to := m.w.machine(s.Name)
+				to.approached = to.approached || to.readOnly
+			})
+		},
 		follow: func(ctx context.Context, settings meta.Keeper, s mysqlctl.Server) error {
 			return set(ctx, settings, func(f *followed) { *f = followed{Server: s.Name} })
 		},

@@ -29,6 +29,8 @@ type machine struct {
 	rejects bool
 	// standby is a member that cannot log in either, but whose standby session replies.
 	standby *member
+	// approached means that a leader has opened a session for its link while the server was read-only.
+	approached bool
 	// stopping means that the server is being stopped: see stop. ended means that it has stopped that way.
 	stopping, ended bool
 	ahead           time.Duration // error of its clock

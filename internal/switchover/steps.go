@@ -316,7 +316,16 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) er
 		if locked != nil && !errors.Is(locked, mysqlctl.ErrSpared) { // not each lock prevents the promotion
 			return locked
 		}
-		if err := c.Promote(ctx, sw.SemiSync, r.still(sw)); err != nil {
+		approached := func() {}
+		if sw.SemiSync && !c.MariaDB() { // its first commit may block all logins
+			approached = r.cfg.Host.Approach(ctx, to)
+		}
+		defer approached()
+		allowed := func(ctx context.Context) error {
+			approached()
+			return r.still(sw)(ctx)
+		}
+		if err := c.Promote(ctx, sw.SemiSync, allowed); err != nil {
 			return errors.Join(locked, err)
 		}
 		return nil

@@ -22,6 +22,8 @@ const (
 	Reserved
 	// Visit is for a server and an account that an operator has named in a request, such as a restore.
 	Visit
+	// Next is for a link to a managed server that is about to become the source.
+	Next
 )
 
 // Target is what a caller says about a login. The Policy concludes how the server is verified.
