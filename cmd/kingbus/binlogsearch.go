@@ -31,12 +31,17 @@ const searchHelp = `Find the transactions that pass all filters, on the node's d
 come first. Ctrl-C ends the search on the node, too. Times are those of the commits, and UTC
 unless they have an offset. MariaDB logs when the last statement of a transaction began.
 
---where shows the history of a row. It matches the value before or after a change, as SELECT
-prints it: case matters, a TIMESTAMP is in UTC, and binary strings begin with 0x.
+Arguments limit the search to GTIDs and GTID sets. @FILE reads them from a file.
+
+--where COLUMN=VALUE shows the history of a row. It matches the value before or after a change, as
+SELECT prints it: case matters, a TIMESTAMP is in UTC, and binary strings begin with 0x. All other
+conditions compare as the column's collation does: old.COLUMN=VALUE, new.COLUMN=VALUE, !=, <, <=,
+>, >=, IN (…) and BETWEEN … AND …. 'COLUMN CHANGED' matches the updates that have changed a column.
 
 Columns have names if the source has binlog_row_metadata=FULL. Otherwise, kingbus asks the
-source for the table's present definition, and uses it unless DDL has changed the table since.
-One of its accounts there needs SELECT on the table. Without names, columns are @1, @2 and so on.
+source for the table's present definition, and uses it unless DDL has removed, renamed or moved
+columns since. One of its accounts there needs REFERENCES or SELECT on the table. Without names,
+columns are @1, @2 and so on.
 
 --statement matches DDL and TRUNCATE. It matches changes of rows only if the source logs their
 statements: binlog_rows_query_log_events=ON, or binlog_annotate_row_events on MariaDB. Servers
@@ -56,11 +61,11 @@ two searches at a time, within its memory-limit.
 
 ` + withoutNodeHelp + `
 
-With --json, each line has one of the fields match, note and done: see POST /api/v1/search.`
+With --json, each line has one of the fields match, rows, note and done: see POST /api/v1/search.`
 
 func binlogSearchCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "search",
+		Use:   "search [GTIDS | @FILE]...",
 		Short: "Find transactions by time, table, kind of change, statement, size or value",
 		Long:  searchHelp,
 		Example: `  kingbus binlog search --table shop.orders --since 30m --kind delete
@@ -68,24 +73,30 @@ func binlogSearchCommand(p process) *cobra.Command {
   kingbus binlog search --statement 'DROP%' --since 7d
   kingbus binlog search --binlog /var/lib/mysql --since 1h    # without a node
   kingbus binlog search --table shop.orders --where id=42     # the history of a row
+  kingbus binlog search --table shop.items --where 'price CHANGED' --where new.price=0 --rows all
   kingbus binlog search --since 2026-01-31T14:00:00Z --until 2026-01-31T15:00:00Z --limit 0 --json`,
 		Args: cobra.ArbitraryArgs,
 	}
 	filter := filterFlags(cmd, p)
 	limit := cmd.Flags().Int("limit", defaultMatches, "stop after so many transactions; 0 means no limit")
-	shown := cmd.Flags().Int("rows", 0, fmt.Sprintf("show up to so many matching rows of each transaction "+
+	var shown rowsValue
+	cmd.Flags().Var(&shown, "rows", fmt.Sprintf("show up to so many matching rows of each transaction, or \"all\" "+
 		"(default %d with --where)", defaultHistory))
 	before := cmd.Flags().String("before", "", "only before this position, FILE:POS: continues after --limit")
 	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each transaction")
 	origin := originFlags(cmd, p, "account at --server")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		switch args = origin.takeFiles(args); {
-		case len(args) > 0:
-			return usageError("unexpected argument %q: binlog files must exist, and follow --binlog", args[0])
+		case len(args) > 0 && !strings.HasPrefix(args[0], "@") && (search.Request{GTIDs: args[:1]}).Check(true) != nil:
+			return usageError("unexpected argument %q: it is no GTID, and binlog files must exist, and follow --binlog",
+				args[0])
 		case origin.given("user") && !origin.given("server"):
 			return usageError("--user needs --server")
 		}
-		req := search.Request{Limit: *limit, Rows: *shown}
+		req := search.Request{Limit: *limit, Rows: shown.n, AllRows: shown.all}
+		if req.GTIDs, err = transactionArgs(args); err != nil {
+			return err
+		}
 		if req.Filter, err = filter(); err != nil {
 			return withCode(exitUsage, err)
 		}
@@ -144,8 +155,10 @@ func filterFlags(cmd *cobra.Command, p process) func() (search.Filter, error) {
 		strings.Join(search.Kinds(), ", "))
 	flags.StringVar(&f.Statement, "statement", "", "statements that match this pattern of LIKE, such as 'DROP%'")
 	flags.Uint64Var(&f.MinRows, "min-rows", 0, "transactions with at least so many matching rows")
-	flags.StringArrayVar(&f.Where, "where", nil, "rows with this value before or after their change: COLUMN=VALUE "+
-		"or COLUMN=NULL; if repeated, all must hold")
+	flags.StringArrayVar(&f.Where, "where", nil, "rows that pass a condition like id=42, new.price=0, 'old.price>0', "+
+		"'id IN (1,2)', 'id BETWEEN 1 AND 9' or 'email CHANGED'; if repeated, all must hold")
+	connections := flags.StringArray("connection", nil, "transactions of the sessions with these `IDS` "+
+		"(CONNECTION_ID(), thread_id), with commas between them")
 	p.completeFlag(cmd, "kind", cobra.FixedCompletions(search.Kinds(), cobra.ShellCompDirectiveNoFileComp))
 	return func() (_ search.Filter, err error) {
 		if flags.Changed("since") {
@@ -161,6 +174,9 @@ func filterFlags(cmd *cobra.Command, p process) func() (search.Filter, error) {
 		if flags.Changed("statement") && f.Statement == "" {
 			return f, errors.New("--statement is empty: give a pattern like 'DROP%'")
 		}
+		if f.Connections, err = search.ParseConnections(*connections); err != nil {
+			return f, err
+		}
 		return f, f.Check()
 	}
 }
@@ -171,7 +187,7 @@ func (c *client) searchBinlog(
 ) (done search.Summary, err error) {
 	resp, err := c.do(ctx, http.MethodPost, searchPath, req)
 	if err != nil {
-		return done, err
+		return done, conditionError(req.Filter, err)
 	}
 	defer closeBody(resp)
 	for d := json.NewDecoder(resp.Body); ; {

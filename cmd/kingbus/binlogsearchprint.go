@@ -26,7 +26,8 @@ type searchOutput struct {
 	asJSON bool
 	rows   bool // rows were requested
 	shown  *progress
-	width  int // of the column with the transactions; 0 before the heading
+	table  string // of the last line with rows
+	width  int    // of the column with the transactions; 0 before the heading
 }
 
 func (o *searchOutput) line(l search.Line) error {
@@ -51,7 +52,9 @@ func (o *searchOutput) line(l search.Line) error {
 		}
 		text = printableJSON(b) + "\n"
 	case l.Match != nil:
-		text = o.match(l.Match)
+		text, o.table = o.match(l.Match), ""
+	case l.Rows != nil:
+		text = o.moreRows(*l.Rows)
 	case l.Done != nil:
 		fmt.Fprintln(o.stderr, summaryText(l.Done))
 	}
@@ -129,6 +132,9 @@ func (o *searchOutput) match(m *search.Match) string {
 			change("", "", "(rolled back, except in tables that cannot roll back)")
 		}
 	}
+	if o.rows && m.Connection != 0 {
+		change("", "", fmt.Sprintf("(connection %d)", m.Connection))
+	}
 	if m.More {
 		change("", "", "(further tables or statements are left out)")
 	}
@@ -138,6 +144,17 @@ func (o *searchOutput) match(m *search.Match) string {
 	if m.Abandoned {
 		change("", "", "(abandoned: only an earlier history has this transaction)")
 	}
+	return out.String()
+}
+
+// moreRows returns the lines of rows that follow their transaction, under the name of their table.
+func (o *searchOutput) moreRows(t search.Table) string {
+	var out strings.Builder
+	if name := t.Schema + "." + t.Name; name != o.table {
+		o.table = name
+		fmt.Fprintf(&out, "  %s:\n", printable(name))
+	}
+	writeRows(&out, t)
 	return out.String()
 }
 

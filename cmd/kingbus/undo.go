@@ -41,7 +41,7 @@ The exit code is 0 only if the script is complete.`
 
 func undoCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "undo [GTID | FILE:POS]... --out FILE",
+		Use:   "undo [GTID | FILE:POS | @FILE]... --out FILE",
 		Short: "Write a script that reverses transactions, such as a wrong DELETE",
 		Long:  undoHelp,
 		Example: `  kingbus undo 3e11fa47-71ca-11e1-9e33-c80aa9429562:1234 --out undo.sql    # then: mysql < undo.sql
@@ -66,7 +66,10 @@ func undoCommand(p process) *cobra.Command {
 	out := jsonFlag(cmd, p)
 	origin := originFlags(cmd, p, "account at --server, or with which the node reads the tables' definitions")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		req.Transactions, req.DryRun = origin.takeFiles(args), !flags.Changed("out")
+		req.DryRun = !flags.Changed("out")
+		if req.Transactions, err = transactionArgs(origin.takeFiles(args)); err != nil {
+			return err
+		}
 		if req.Filter, err = filter(); err == nil {
 			err = req.Check()
 		}
@@ -134,7 +137,7 @@ func runUndo(ctx context.Context, c binlogReader, out printer, req undo.Request,
 func (c *client) undo(ctx context.Context, req undo.Request, w, stderr io.Writer) (plan undo.Plan, err error) {
 	resp, err := c.do(ctx, http.MethodPost, undoPath, req)
 	if err != nil {
-		return plan, err
+		return plan, conditionError(req.Filter, err)
 	}
 	defer closeBody(resp)
 	shown := newProgress(stderr, "")

@@ -28,7 +28,9 @@ type searchForm struct{ url.Values }
 
 // searchFlags returns the fields that are flags.
 func searchFlags() []string {
-	return []string{"table", "kind", "since", "until", "where", "statement", "min-rows", "rows", "limit", "before"}
+	return []string{
+		"table", "kind", "since", "until", "where", "statement", "connection", "min-rows", "rows", "limit", "before",
+	}
 }
 
 // newSearchForm returns the fields of a query that are not blank.
@@ -74,6 +76,12 @@ func (f searchForm) request(now time.Time) (search.Request, error) {
 	passed := float64(present - min(present, p.number("asked", present, 0, 1e15)))
 	req.Since, req.SinceSecondsAgo = p.time("since", passed)
 	req.Until, req.UntilSecondsAgo = p.time("until", passed)
+	if f.Has("connection") {
+		var err error
+		if req.Connections, err = search.ParseConnections([]string{f.Get("connection")}); err != nil {
+			return req, err
+		}
+	}
 	if f.Has("before") {
 		at, err := binlog.ParsePosition(f.Get("before"))
 		req.Before = &at

@@ -45,7 +45,10 @@ type Transaction struct {
 	// that. For them, it is when the last statement began.
 	Time     time.Time
 	ServerID uint32
-	Outcome  Outcome
+	// Connection is the CONNECTION_ID() of the session, from before the first change on. It is 0 if the binlog
+	// lacks it, as for the rows of MariaDB before 11.5.
+	Connection uint32
+	Outcome    Outcome
 	// XID names an XA transaction, as in XA COMMIT. It is equal in both of its parts.
 	XID        string
 	Compressed bool

@@ -39,6 +39,9 @@ func (r *Reader) query(e *Event) error {
 	if err != nil {
 		return err
 	}
+	if r.tx.Connection == 0 {
+		r.tx.Connection = q.Thread
+	}
 	text := q.Text
 	switch {
 	case string(text) == "BEGIN", string(text) == "COMMIT":

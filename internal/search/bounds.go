@@ -31,7 +31,7 @@ func (r *run) begin() error {
 	if r.CatchUp != nil && r.req.Before == nil {
 		behind = r.CatchUp(r.ctx)
 	}
-	r.status = r.Binlog.Status()
+	r.status, r.hints.down = r.Binlog.Status(), behind
 	r.abandoned.List = r.status.Histories
 	if len(r.status.Files) == 0 {
 		return fmt.Errorf("there are no binlog files: %w", stream.ErrNotYet)
@@ -112,12 +112,12 @@ func (r *run) extend() (bool, error) {
 
 // end says what is missing in the range that was searched.
 func (r *run) end() error {
-	list := r.gaps()
+	list := append(r.gaps(), r.explanations()...)
 	if r.lacking != "" && !r.tested {
 		list = append(list, Note{NoteNoColumn, fmt.Sprintf("no table in the range has the column %s", r.lacking), true})
 	}
-	if r.summary.Next == nil {
-		list = slices.Concat(list, r.earlierXA(), r.older())
+	if r.summary.Next == nil && !r.foundNamed() {
+		list = slices.Concat(list, r.earlierXA(), r.older(), r.unseenNamed())
 	}
 	for _, n := range list {
 		if err := r.say(n.Text, n); err != nil {

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,14 +16,20 @@ import (
 // maxViews limits the columns of the tables that a collector remembers.
 const maxViews = 20_000
 
+// maxOperands limits the values in the conditions for these tables.
+const maxOperands = 200_000
+
 // collector applies the filter to the events of one transaction after the other.
 type collector struct {
 	*run
 	part *part
 	rows rows.Reader
+	// streams means that matching rows are returned at once, and not collected.
+	streams bool
 	// views has the tables since the last DDL. columns counts their columns.
-	views   map[*rows.Table]*view
-	columns int
+	views    map[*rows.Table]*view
+	columns  int
+	operands int // the values in their conditions
 
 	tx    *scan.Transaction
 	found found // its memory is used again, unless it becomes a result
@@ -37,13 +44,13 @@ type collector struct {
 
 // view is a table as the search sees it.
 type view struct {
-	name    scan.Name
-	wanted  bool        // it passes Filter.Tables
-	table   *rows.Table // completed by its definition, if possible
-	asked   bool        // for the definition
-	why     string      // there is no valid definition
-	tests   []test
-	missing string // a column of Filter.Where that the table lacks
+	name     scan.Name
+	wanted   bool        // it passes Filter.Tables
+	table    *rows.Table // completed by its definition, if possible
+	asked    bool        // for the definition
+	why      string      // there is no valid definition
+	activity *activity
+	rowFilter
 }
 
 func (c *collector) begin(tx *scan.Transaction) {
@@ -53,6 +60,7 @@ func (c *collector) begin(tx *scan.Transaction) {
 
 // result returns the matching changes of the transaction that has ended, or nil.
 func (c *collector) result() *found {
+	c.named.saw(c.tx)
 	m := &c.found.match
 	if c.tx.Outcome == scan.RolledBack { // rows of tables that cannot roll back are logged by themselves
 		m.Tables, c.found.samples, c.count = nil, nil, 0
@@ -61,13 +69,27 @@ func (c *collector) result() *found {
 			m.Statements[i].RolledBack = true
 		}
 	}
-	if len(m.Tables)+len(m.Statements) == 0 || c.count < c.minRows {
+	if len(m.Tables)+len(m.Statements) == 0 || c.count < c.minRows || !c.selected() {
 		return nil
 	}
+	if len(c.connections) > 0 && c.tx.Connection == 0 {
+		c.note(NoteNoConnection, scan.Name{}, true, func(tx string) string {
+			return "the binlog does not say which connection wrote " + tx + ". MariaDB logs that from 11.5 on. " +
+				"Select by time, statement or value instead"
+		})
+		return nil
+	}
+	m.Connection = c.tx.Connection
 	f := c.found
 	c.found = found{limits: f.limits}
 	f.match.Position, f.match.End, f.match.Time, f.gtid = c.tx.Position, c.tx.End, c.tx.Time, c.tx.GTID
 	return &f
+}
+
+// selected reports whether the transaction may pass the filters for GTID and connection.
+func (c *collector) selected() bool {
+	_, has := slices.BinarySearch(c.connections, c.tx.Connection)
+	return (has || len(c.connections) == 0 || c.tx.Connection == 0) && c.named.has(c.tx)
 }
 
 func (c *collector) note(code string, about scan.Name, incomplete bool, text func(transaction string) string) {
@@ -118,9 +140,15 @@ func (c *collector) executed(e *scan.Event) {
 	if effect.Kind == scan.DDL {
 		c.views = nil
 	}
+	for _, n := range effect.Tables {
+		c.hints.saw(n)
+	}
 	wanted := (c.hasKind(effect.Kind) || effect.Unknown && effect.Kind.ChangesRows() && c.wantsRows()) &&
 		c.tables.touchedBy(effect)
 	switch {
+	case !c.selected():
+	case !wanted && effect.Removes && c.hasKind(scan.Delete) && c.tables.touchedBy(effect):
+		c.noteRemoval(effect)
 	case c.statement != nil && (wanted || effect.Kind.ChangesRows()) && !c.matchesText(e.Statement):
 	case !wanted && effect.Kind.ChangesRows() && c.wantsRows():
 		c.note(NoteNoRows, scan.Name{}, false, func(tx string) string {
@@ -142,6 +170,23 @@ func (c *collector) executed(e *scan.Event) {
 	}
 }
 
+// noteRemoval names a statement that removes rows, in a search for deletes.
+func (c *collector) noteRemoval(effect scan.Effect) {
+	what, of := "DDL", "a table"
+	if effect.Kind == scan.Truncate {
+		what = "TRUNCATE"
+	}
+	for _, n := range effect.Tables {
+		if c.tables.Match(n.Schema, n.Table) {
+			of = n.Schema + "." + cmp.Or(n.Table, "*")
+		}
+	}
+	c.note(NoteRemoved, scan.Name{Table: what}, false, func(tx string) string {
+		return fmt.Sprintf("the %s in %s may have removed rows of %s, and the binlog lacks them. To list all such "+
+			"statements, search for the kind %s", what, tx, of, effect.Kind)
+	})
+}
+
 // wantsRows reports whether Filter.Kinds allows a change of rows.
 func (c *collector) wantsRows() bool {
 	return len(c.kinds) == 0 || slices.ContainsFunc(c.kinds, scan.Kind.ChangesRows)
@@ -149,15 +194,17 @@ func (c *collector) wantsRows() bool {
 
 // changes handles a rows event.
 func (c *collector) changes(e *scan.Event) error {
-	if e.Undone || !c.hasKind(scan.Kind(e.Change)) {
+	v := c.view(e.Table)
+	if !c.selected() {
 		return nil
 	}
-	v := c.view(e.Table)
-	if !v.wanted || !c.hasStatement() {
+	v.activity.add(c.tx, e)
+	if e.Undone || !v.wanted || !c.hasKind(scan.Kind(e.Change)) || !c.hasStatement() {
 		return nil
 	}
 	if len(c.where) > 0 || c.values && c.shown < c.req.Rows {
-		if err := c.name(v, e, !v.table.Named() || v.table.MariaDB); err != nil {
+		needed := !v.table.Named() || v.table.MariaDB || slices.ContainsFunc(v.tests, test.lacksCollation)
+		if err := c.name(v, e, needed); err != nil {
 			return err
 		}
 		if !c.explain(v) {
@@ -176,6 +223,9 @@ func (c *collector) changes(e *scan.Event) error {
 	}
 	if n == 0 && (err == nil || len(c.where) > 0) {
 		return nil
+	}
+	if c.streams {
+		return c.stream(v, e)
 	}
 	c.count += n
 	show := 0
@@ -208,14 +258,25 @@ func (c *collector) hasStatement() bool {
 func (c *collector) view(t *rows.Table) *view {
 	v := c.views[t]
 	if v == nil {
-		if c.columns += 1 + len(t.Columns); c.views == nil || c.columns > maxViews {
-			c.views, c.columns = map[*rows.Table]*view{}, 0
+		if c.columns += 1 + len(t.Columns); c.views == nil || c.columns > maxViews || c.operands > maxOperands {
+			c.views, c.columns, c.operands = map[*rows.Table]*view{}, 0, 0
 		}
 		v = &view{name: scan.Name{Schema: t.Schema, Table: t.Name}, wanted: c.tables.Match(t.Schema, t.Name), table: t}
-		v.tests, v.missing = tests(c.where, t)
+		v.activity = c.hints.saw(v.name)
+		if v.wanted {
+			c.setFilter(v)
+		}
 		c.views[t] = v
 	}
 	return v
+}
+
+// setFilter prepares the conditions for the table of a view. A value needs about as much memory as a column.
+func (c *collector) setFilter(v *view) {
+	v.rowFilter = newRowFilter(c.where, v.table)
+	for _, t := range v.tests {
+		c.operands += len(t.values)
+	}
 }
 
 // name completes a view by the table's definition, if that is needed and was not tried before.
@@ -227,7 +288,7 @@ func (c *collector) name(v *view, e *scan.Event, needed bool) error {
 	v.asked, v.why = true, why
 	if t != nil {
 		v.table = t
-		v.tests, v.missing = tests(c.where, t)
+		c.setFilter(v)
 	}
 	return err
 }
@@ -246,6 +307,8 @@ func (c *collector) explain(v *view) bool {
 		c.lacking = v.missing
 	}
 	c.tested = c.tested || v.missing == "" || !named
+	c.hints.misfit = cmp.Or(c.hints.misfit, v.misfit)
+	c.hints.fits = c.hints.fits || v.missing == "" && v.misfit == ""
 	return v.missing == ""
 }
 
@@ -282,22 +345,14 @@ func (c *collector) countRows(v *view, e *scan.Event) (n uint64, err error) {
 			c.note(NoteRowImage, v.name, true, v.absent)
 		case inexact:
 			c.note(NoteUndecoded, v.name, true, v.inexact)
+		case uncollated:
+			c.note(NoteCollation, v.name, true, func(string) string { return uncollatedText(v.table) })
+		case otherCase:
+			c.note(NoteCase, v.name, false, func(string) string { return v.otherCaseText(v.table) })
 		case fails:
 		}
 	}
 	return n, r.Err()
-}
-
-// judge applies Filter.Where to the present row of r.
-func (v *view) judge(r *rows.Reader) verdict {
-	if len(v.tests) == 0 {
-		return passes
-	}
-	result := judge(v.tests, r)
-	if result == inexact && r.Resolve() == nil { // it may be a partial update of JSON
-		result = judge(v.tests, r)
-	}
-	return result
 }
 
 func (v *view) absent(tx string) string {
@@ -313,7 +368,7 @@ func (v *view) inexact(tx string) string {
 // undecoded notes that not all rows of an event were read.
 func (c *collector) undecoded(v *view, err error) {
 	limit := c.memory.event
-	c.note(NoteUndecoded, v.name, c.needsRows(), func(tx string) string {
+	c.note(NoteUndecoded, v.name, c.needsRows() || c.req.AllRows, func(tx string) string {
 		text := fmt.Sprintf("not all rows of %s.%s in %s could be read and counted: %v", v.name.Schema, v.name.Table,
 			tx, err)
 		switch {

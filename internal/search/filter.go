@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,18 +34,25 @@ type Filter struct {
 	Statement string `json:"statement,omitempty"`
 	// MinRows is the least number of rows in a transaction that must pass the other filters.
 	MinRows uint64 `json:"min_rows,omitempty"`
-	// Where has conditions like id=42, @1=42, name='Ann' or note=NULL. All must hold for a row before
-	// its change, or all after it. It needs the right to read data.
+	// Where has conditions like id=42, @1=42, note=NULL, new.price=0, old.price>0, id IN (1,2), id BETWEEN 1 AND 9
+	// or email CHANGED. All must hold. Those without old. or new. must all hold for a row before its change, or
+	// all after it. It needs the right to read data.
 	Where []string `json:"where,omitempty"`
+	// Connections selects the transactions of the sessions with these values of CONNECTION_ID().
+	Connections []uint32 `json:"connections,omitempty"`
 }
 
 // Request is a search.
 type Request struct {
 	Filter
+	// GTIDs selects transactions by GTIDs and GTID sets.
+	GTIDs []string `json:"gtids,omitempty"`
 	// Limit ends the search after so many transactions. 0 means no limit.
 	Limit int `json:"limit,omitempty"`
 	// Rows is how many matching rows of each transaction are returned, at most 10,000.
 	Rows int `json:"rows,omitempty"`
+	// AllRows returns all matching rows with their whole values, in lines of their own after each match.
+	AllRows bool `json:"all_rows,omitempty"`
 	// Before selects the transactions before a position. It continues a search that has reached its limit.
 	Before *binlog.Position `json:"before,omitempty"`
 	// TimeLimit ends the search like Limit, after the part in which that time is over. The time for the
@@ -75,7 +83,7 @@ func invalid(format string, args ...any) error {
 // IsZero reports whether no filter is set.
 func (f Filter) IsZero() bool {
 	return f.Since.IsZero() && f.SinceSecondsAgo == nil && f.Until.IsZero() && f.UntilSecondsAgo == nil &&
-		len(f.Tables)+len(f.Kinds)+len(f.Where) == 0 && f.Statement == "" && f.MinRows == 0
+		len(f.Tables)+len(f.Kinds)+len(f.Where)+len(f.Connections) == 0 && f.Statement == "" && f.MinRows == 0
 }
 
 // Check returns an error that wraps ErrRequest if the filter is invalid.
@@ -90,11 +98,14 @@ func (r Request) Check(values bool) error {
 	case r.Limit < 0:
 		return invalid("the limit is negative; 0 means no limit")
 	case r.Rows < 0 || r.Rows > MaxRows:
-		return invalid("the number of rows to show must be from 0 to %d", MaxRows)
+		return invalid("the number of rows to show must be from 0 to %d, or all", MaxRows)
 	case r.Before != nil && (binlog.ValidName(r.Before.File) != nil || r.Before.Pos < binlog.MagicSize):
 		return invalid("the position must have a file and an offset, like binlog.000042:1355")
 	case !values && (len(r.Where) > 0 || r.Statement != ""):
 		return ErrValues
+	}
+	if _, err := parseNamed(r.GTIDs); err != nil {
+		return err
 	}
 	return r.Filter.Check()
 }
@@ -107,6 +118,7 @@ type filter struct {
 	statement    *like
 	minRows      uint64
 	where        []condition
+	connections  []uint32 // sorted
 }
 
 func (f Filter) compile() (c filter, err error) {
@@ -125,7 +137,10 @@ func (f Filter) compile() (c filter, err error) {
 	if c.statement, err = parseLike(f.Statement); err != nil {
 		return c, err
 	}
-	c.minRows = f.MinRows
+	if slices.Contains(f.Connections, 0) {
+		return c, invalid("no connection has the ID 0")
+	}
+	c.minRows, c.connections = f.MinRows, slices.Sorted(slices.Values(f.Connections))
 	c.where, err = parseConditions(f.Where)
 	return c, err
 }
@@ -167,6 +182,20 @@ func parseKinds(words []string) (kinds []scan.Kind, err error) {
 		}
 	}
 	return kinds, nil
+}
+
+// ParseConnections returns Filter.Connections for numbers with commas between them. Errors wrap ErrRequest.
+func ParseConnections(lists []string) (ids []uint32, _ error) {
+	for _, list := range lists {
+		for word := range strings.SplitSeq(list, ",") {
+			id, err := strconv.ParseUint(strings.TrimSpace(word), 10, 32)
+			if err != nil {
+				return nil, invalid("%.40q is no connection: give the number that CONNECTION_ID() returns", word)
+			}
+			ids = append(ids, uint32(id))
+		}
+	}
+	return ids, nil
 }
 
 func (f *filter) hasKind(k scan.Kind) bool { return len(f.kinds) == 0 || slices.Contains(f.kinds, k) }

@@ -86,14 +86,7 @@ func (f *found) addRows(v *view, e *scan.Event, n uint64, show int) {
 	if i < 0 {
 		i, m.Tables = len(m.Tables), append(m.Tables, Table{Schema: v.name.Schema, Name: v.name.Table})
 	}
-	switch t := &m.Tables[i]; e.Change {
-	case rows.Insert:
-		t.Inserted += n
-	case rows.Update:
-		t.Updated += n
-	case rows.Delete:
-		t.Deleted += n
-	}
+	m.Tables[i].count(e.Change, n)
 	s := sample{v, i, len(f.raw), len(f.raw) + len(e.Data), e.Checksum, show}
 	switch {
 	case show == 0:
@@ -102,6 +95,25 @@ func (f *found) addRows(v *view, e *scan.Event, n uint64, show int) {
 	default:
 		f.decodeSamples()
 		f.decode(s, e.Data)
+	}
+}
+
+func (t *Table) count(kind rows.Change, n uint64) {
+	switch kind {
+	case rows.Insert:
+		t.Inserted += n
+	case rows.Update:
+		t.Updated += n
+	case rows.Delete:
+		t.Deleted += n
+	}
+}
+
+// describe sets Columns and Key.
+func (t *Table) describe(of *rows.Table) {
+	t.Key = of.Key
+	for i := range of.Columns {
+		t.Columns = append(t.Columns, of.Columns[i].Label(i))
 	}
 }
 
@@ -129,10 +141,7 @@ func (f *found) decode(s sample, event []byte) {
 		return
 	}
 	if out.Columns == nil {
-		out.Key = of.Key
-		for i := range of.Columns {
-			out.Columns = append(out.Columns, of.Columns[i].Label(i))
-		}
+		out.describe(of)
 		f.text += valueSize * len(of.Columns)
 	}
 	for left := s.rows; left > 0 && f.text < f.limits.text && len(of.Columns) == len(out.Columns) && r.Next(); {
@@ -157,8 +166,9 @@ func (f *found) row(r *rows.Reader, of *rows.Table) Row {
 
 func (f *found) image(m *rows.Image, of *rows.Table) []Value {
 	values := make([]Value, len(of.Columns))
-	for i, v := range of.Values(m, maxValue) {
-		text, cut := shorten(v.Text, maxValue)
+	most := max(maxValue, f.limits.value)
+	for i, v := range of.Values(m, most) {
+		text, cut := shorten(v.Text, most)
 		values[i] = Value{text, v.Null, v.Absent, v.Cut || cut, v.Partial, v.Inexact}
 		f.text += valueSize + len(text)
 	}

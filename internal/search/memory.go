@@ -19,6 +19,7 @@ const (
 type limits struct {
 	event int // how much of an event is decoded
 	kept  int // the matches of a part
+	value int // the text of a value, if it may exceed maxValue
 	text  int // the rows of a match; further rows are only counted
 }
 
@@ -63,5 +64,6 @@ func (m *memory) close() {
 func (r *run) reserve() error {
 	m := &r.memory
 	entries := len(r.defs.altered) + r.defs.keptColumns + len(r.xa) + len(r.later.ends) + len(r.later.prepared)
+	entries += 2 * len(r.hints.seen)
 	return m.hold.Set(m.fixed + m.part + entrySize*entries + columnSize*r.defs.columns)
 }

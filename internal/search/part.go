@@ -90,7 +90,7 @@ func (r *run) fill(p *part) error {
 		if f := c.result(); f != nil || tx.XID != "" {
 			p.add(item{*tx, f}, most)
 		}
-		r.memory.part = p.size + columnSize*c.columns
+		r.memory.part = p.size + columnSize*(c.columns+c.operands)
 		if err := r.reserve(); err != nil {
 			return err
 		}

@@ -8,7 +8,9 @@ import (
 
 // Line is a part of the result. It has exactly one field. Done is the last line.
 type Line struct {
-	Match    *Match    `json:"match,omitempty"`
+	Match *Match `json:"match,omitempty"`
+	// Rows has rows of the last match, if the request asks for all. Its numbers count only these rows.
+	Rows     *Table    `json:"rows,omitempty"`
 	Note     *Note     `json:"note,omitempty"`
 	Progress *Progress `json:"progress,omitempty"`
 	Done     *Summary  `json:"done,omitempty"`
@@ -23,6 +25,8 @@ type Match struct {
 	GTID     string          `json:"gtid,omitempty"`
 	// Time is when the source committed the transaction.
 	Time time.Time `json:"time"`
+	// Connection is the CONNECTION_ID() of its session, if the binlog has it.
+	Connection uint32 `json:"connection,omitempty"`
 	// Tables has the tables with matching rows, in the order of their first change.
 	Tables []Table `json:"tables,omitempty"`
 	// Statements has the first matching statements.
@@ -99,7 +103,8 @@ type Statement struct {
 // concerns.
 type Note struct {
 	// Code is one of oldest, gap, history, behind, xa, no_rows, no_statement, no_column, numbers,
-	// row_image, undecoded, hidden and more_notes. New codes may be added.
+	// row_image, undecoded, hidden, no_table, no_gtid, no_connection, value, case, collation, removed, cascade,
+	// more_rows and more_notes. New codes may be added.
 	Code string `json:"code"`
 	Text string `json:"text"`
 	// Incomplete is true if matching transactions may be missing from the result.
@@ -108,19 +113,28 @@ type Note struct {
 
 // The codes of notes.
 const (
-	NoteOldest      = "oldest"       // the search has reached the oldest binlog, and there was an older one
-	NoteGap         = "gap"          // the source has transactions that are not in the binlog
-	NoteHistory     = "history"      // the range has several histories
-	NoteBehind      = "behind"       // the node may lack the newest transactions
-	NoteXA          = "xa"           // the rows of an XA transaction are before the range
-	NoteNoRows      = "no_rows"      // a statement has changed rows without rows events
-	NoteNoStatement = "no_statement" // rows events lack their statement
-	NoteNoColumn    = "no_column"    // a table lacks the column of a condition
-	NoteNumbers     = "numbers"      // the names of the columns are unknown
-	NoteRowImage    = "row_image"    // rows lack the column of a condition
-	NoteUndecoded   = "undecoded"    // an event or a value cannot be read
-	NoteHidden      = "hidden"       // the client may not read data
-	NoteMore        = "more_notes"   // notes were left out
+	NoteOldest       = "oldest"        // the search has reached the oldest binlog, and there was an older one
+	NoteGap          = "gap"           // the source has transactions that are not in the binlog
+	NoteHistory      = "history"       // the range has several histories
+	NoteBehind       = "behind"        // the node may lack the newest transactions
+	NoteXA           = "xa"            // the rows of an XA transaction are before the range
+	NoteNoRows       = "no_rows"       // a statement has changed rows without rows events
+	NoteNoStatement  = "no_statement"  // rows events lack their statement
+	NoteNoColumn     = "no_column"     // a table lacks the column of a condition
+	NoteNumbers      = "numbers"       // the names of the columns are unknown
+	NoteRowImage     = "row_image"     // rows lack the column of a condition
+	NoteUndecoded    = "undecoded"     // an event or a value cannot be read
+	NoteHidden       = "hidden"        // the client may not read data
+	NoteNoTable      = "no_table"      // no table in the range matches a pattern
+	NoteNoGTID       = "no_gtid"       // the range lacks transactions that the request names
+	NoteNoConnection = "no_connection" // a transaction lacks the ID of its connection
+	NoteValue        = "value"         // a column cannot hold the value of a condition
+	NoteCase         = "case"          // rows differ from a condition only by case
+	NoteCollation    = "collation"     // it is unknown how the server compares two values
+	NoteRemoved      = "removed"       // TRUNCATE or DDL may have removed rows
+	NoteCascade      = "cascade"       // a foreign key may have changed rows
+	NoteMoreRows     = "more_rows"     // matching rows are counted, but not returned
+	NoteMore         = "more_notes"    // notes were left out
 )
 
 // Progress says how far the search has come.

@@ -10,6 +10,8 @@
 //	part         the matches and notes of one part
 //	collector    the matching changes of one transaction
 //	definitions  names of columns from the source, and the DDL that makes them invalid
+//	rowFilter    the conditions for the rows of one table
+//	hints        what can explain an empty result
 //	memory       keeps the search within the node's memory limit
 //	pacer        leaves the CPU to commits
 package search
@@ -87,6 +89,8 @@ type run struct {
 	notes     notes
 	defs      definitions
 	later     later
+	named     named
+	hints     hints
 	xa        map[string]xaEnd // ends of XA transactions whose first part the search has not reached
 	oldest    time.Time        // of the oldest transaction that was read
 	// lacking has the first column of a condition that a table lacked, unless tested says that another
@@ -112,6 +116,10 @@ func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(
 	defer r.memory.close()
 	r.req, r.values = req, values
 	r.filter, _ = req.compile() // Check has returned the error
+	r.named, _ = parseNamed(req.GTIDs)
+	if req.AllRows {
+		r.req.Rows, r.memory.value = MaxRows, 2*r.memory.event // bytes are hexadecimal
+	}
 	r.ctx = catalogue.WithProgress(ctx, func(p catalogue.Progress) {
 		r.progress.File = p.File
 		_ = r.report() // the next line fails, too
@@ -140,7 +148,7 @@ func (s *Searcher) newRun(ctx context.Context, emit func(Line) error) *run {
 // search reads the parts until none is left, or the limit is reached.
 func (r *run) search() error {
 	began := time.Now()
-	for size := uint64(firstPart); r.summary.Next == nil; {
+	for size := uint64(firstPart); r.summary.Next == nil && !r.foundNamed(); {
 		if i := r.parts.Files.Index(r.parts.Rest.To.File); i >= 0 && r.parts.Files[i].Archived {
 			size = max(size, archivedPart)
 		}
@@ -192,7 +200,7 @@ func (r *run) deliver(p *part) error {
 		if err := r.sayFrom(p, m.Position); err != nil {
 			return err
 		}
-		if err := r.emit(Line{Match: m}); err != nil {
+		if err := r.emitMatch(&it.tx, m); err != nil {
 			return err
 		}
 		r.summary.Matches++

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -205,19 +204,6 @@ func TestPatterns(t *testing.T) {
 	for _, text := range []string{"/*!40000 DROP DATABASE IF EXISTS d*/", "SET STATEMENT a=1 FOR DROP VIEW v"} {
 		if !drop.matches(&scan.Statement{Text: text}) {
 			t.Errorf("%s does not match", text)
-		}
-	}
-}
-
-func TestConditions(t *testing.T) {
-	for text, want := range map[string]string{
-		"id = 42": "{id 42 false}", "`a b`='it''s'": "{a b it's false}", "a=null": "{a null true}",
-		"a='NULL'": "{a NULL false}", "a=": "{a  false}",
-		"id>=4": "", "id!=4": "", "id": "", "=4": "", "id==4": "", "a=1 and b=2": "",
-	} {
-		where, err := parseConditions([]string{text})
-		if want == "" && !errors.Is(err, ErrRequest) || want != "" && fmt.Sprint(where) != "["+want+"]" {
-			t.Errorf("%s: %v, %v", text, where, err)
 		}
 	}
 }

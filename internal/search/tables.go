@@ -11,7 +11,11 @@ import (
 // Tables has patterns for tables. If it is empty, it matches all tables.
 type Tables []tablePattern
 
-type tablePattern struct{ schema, table *regexp.Regexp }
+type tablePattern struct {
+	schema, table *regexp.Regexp
+	text          string
+	literal       scan.Name // has "" for a part with wildcards
+}
 
 // ParseTables parses patterns like shop.orders, shop.*, or orders for a table in any schema. * and %
 // match any text, and ? one character. In backticks, they have no special meaning. A text may have
@@ -31,7 +35,9 @@ func ParseTables(texts []string) (tables Tables, err error) {
 			if len(tables) == maxPatterns {
 				return nil, invalid("there are more than %d patterns for tables", maxPatterns)
 			}
-			tables = append(tables, tablePattern{namePattern(names[len(names)-2]), namePattern(names[len(names)-1])})
+			schema, table := names[len(names)-2], names[len(names)-1]
+			literal := scan.Name{Schema: literalName(schema), Table: literalName(table)}
+			tables = append(tables, tablePattern{namePattern(schema), namePattern(table), pattern, literal})
 		}
 	}
 	return tables, nil
@@ -54,6 +60,15 @@ func unquoteName(name string) (string, bool) {
 		return name, false
 	}
 	return strings.ReplaceAll(name[1:len(name)-1], "``", "`"), true
+}
+
+// literalName returns the name that a pattern stands for, or "" if it has wildcards.
+func literalName(text string) string {
+	name, quoted := unquoteName(text)
+	if !quoted && strings.ContainsAny(name, "*%?") {
+		return ""
+	}
+	return name
 }
 
 func namePattern(text string) *regexp.Regexp {

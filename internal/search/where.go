@@ -1,111 +1,200 @@
 package search
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 
 	"kingbus/internal/mysql/rows"
 )
 
-// condition says that a column has a value.
-type condition struct {
-	column, value string
-	null          bool
-}
+// verdict says whether a row passes the conditions. Of the verdicts for two conditions, the lower counts. Of
+// those for two images, the higher counts.
+type verdict int
 
-func parseConditions(texts []string) (where []condition, err error) {
-	if len(texts) > maxPatterns {
-		return nil, invalid("there are more than %d conditions", maxPatterns)
+const (
+	fails      verdict = iota
+	otherCase          // it fails, but only because of the case of letters
+	absent             // the image lacks a column
+	inexact            // a value cannot be decoded
+	uncollated         // it is unknown how the server compares two values
+	passes
+)
+
+func verdictOf(holds bool) verdict {
+	if holds {
+		return passes
 	}
-	for _, text := range texts {
-		column, value, found := strings.Cut(text, "=")
-		column, quoted := unquoteName(strings.TrimSpace(column))
-		value = strings.TrimSpace(value)
-		if !found || column == "" || len(text) > maxPattern || !quoted && strings.ContainsAny(column, "<>!. ") ||
-			strings.HasPrefix(value, "=") {
-			return nil, invalid("%.80q is no condition: write COLUMN=VALUE, like id=42, @1=42, name='Ann' or "+
-				"note=NULL. There are no other comparisons", text)
-		}
-		c := condition{column: column, value: value, null: strings.EqualFold(value, "NULL")}
-		if n := len(value); n >= 2 && value[0] == value[n-1] && (value[0] == '\'' || value[0] == '"') {
-			c.value = strings.ReplaceAll(value[1:n-1], value[:1]+value[:1], value[:1])
-		} else if upper := strings.ToUpper(value); strings.Contains(upper, "=") &&
-			(strings.Contains(upper, " AND ") || strings.Contains(upper, " OR ")) {
-			return nil, invalid("%.80q has several conditions: give each by itself, or put the value in quotes", text)
-		}
-		where = append(where, c)
-	}
-	return where, nil
+	return fails
 }
 
 // test is a condition for one table.
 type test struct {
-	index  int
-	column *rows.Column
-	null   bool
-	equals func(rows.Cell) bool
-	// doubtful means that the binlog may not say enough about the column to compare its values.
-	doubtful bool
+	condition
+	index int
+	of    *rows.Column
+	holds func(rows.Cell) verdict // for a value; nil if the condition has none
 }
 
-// tests returns the conditions for a table, or the first column that the table lacks.
-func tests(where []condition, t *rows.Table) (list []test, missing string) {
+func (t test) lacksCollation() bool {
+	return t.compares() && t.of.Collation == "" && domainOf(t.of) == texts
+}
+
+// rowFilter is Filter.Where for one table.
+type rowFilter struct {
+	tests   []test
+	missing string // a column that the table lacks. There are no tests then
+	misfit  string // says which value a column cannot hold
+}
+
+func newRowFilter(where []condition, t *rows.Table) (f rowFilter) {
 	for _, c := range where {
 		i := t.Index(c.column)
 		if i < 0 || t.Columns[i].Added {
-			return nil, c.column
+			return rowFilter{missing: c.column}
 		}
-		column := &t.Columns[i]
-		list = append(list, test{i, column, c.null, column.Matcher(c.value), doubtful(column, c.value)})
+		s, one := scaleOf(&t.Columns[i]), test{condition: c, index: i, of: &t.Columns[i]}
+		if c.op == opExact {
+			one.holds = s.exactly(c.values[0])
+		} else if c.compares() {
+			one.holds = s.comparison(c)
+		}
+		f.tests = append(f.tests, one)
+		if f.misfit == "" {
+			f.misfit = misfitText(c, s, t)
+		}
 	}
-	return list, ""
+	return f
 }
 
-// verdict says whether a row passes the conditions. Of the verdicts for two images, the higher counts.
-type verdict int
+// misfitText names the first value of a condition that its column cannot hold, or returns "".
+func misfitText(c condition, s scale, t *rows.Table) string {
+	for _, value := range c.values {
+		holds := s.misfit(value)
+		if _, isBound := s.typed(value); holds == "" || isBound && c.op != opExact && c.op != opIn {
+			continue
+		}
+		text := fmt.Sprintf("the column %s of %s.%s cannot hold %.80q: it holds %s", c.column, t.Schema, t.Name, value,
+			holds)
+		if c.op == opExact && strings.Contains(value, ",") {
+			text += fmt.Sprintf(". For a list, write %s IN (%.80s)", c.column, value)
+		}
+		return text
+	}
+	return ""
+}
 
-const (
-	fails   verdict = iota
-	absent          // the image lacks a column
-	inexact         // a value cannot be decoded
-	passes
-)
+// exactly returns the test for COLUMN=VALUE.
+func (s scale) exactly(value string) func(rows.Cell) verdict {
+	if printed, ok := s.printed(value); ok {
+		value = printed
+	}
+	equals, unsure := s.column.Matcher(value), doubtful(s.column, value)
+	hasCase := s.domain == texts && strings.ToLower(value) != strings.ToUpper(value)
+	return func(cell rows.Cell) verdict {
+		if yes := equals(cell); yes || !unsure && !hasCase {
+			return verdictOf(yes)
+		}
+		switch v := s.column.Value(cell); {
+		case unsure && v.Inexact != "":
+			return inexact
+		case hasCase && strings.EqualFold(v.Text, value):
+			return otherCase
+		}
+		return fails
+	}
+}
+
+// otherCaseText explains the verdict otherCase.
+func (f *rowFilter) otherCaseText(t *rows.Table) string {
+	var forms []string
+	for _, c := range f.tests {
+		if c.op == opExact && domainOf(c.of) == texts {
+			forms = append(forms, fmt.Sprintf("%s IN ('%s')", c.column, strings.ReplaceAll(c.values[0], "'", "''")))
+		}
+	}
+	return fmt.Sprintf("rows of %s.%s are left out that differ from the condition only by case. To compare as the "+
+		"column's collation does, write %s", t.Schema, t.Name, setText(strings.Join(forms, " and ")))
+}
+
+// uncollatedText explains the verdict uncollated.
+func uncollatedText(t *rows.Table) string {
+	return fmt.Sprintf("kingbus does not know how the server compares some values of %s.%s with the condition. "+
+		"List each spelling with IN, or write COLUMN=VALUE, which compares bytes", t.Schema, t.Name)
+}
 
 // judge tests the present row of r.
-func judge(list []test, r *rows.Reader) verdict {
-	switch r.Change {
-	case rows.Insert:
-		return judgeImage(list, &r.After, nil)
-	case rows.Delete:
-		return judgeImage(list, &r.Before, nil)
+func (f *rowFilter) judge(r *rows.Reader) verdict {
+	if len(f.tests) == 0 {
+		return verdictOf(f.missing == "")
 	}
-	return max(judgeImage(list, &r.Before, nil), judgeImage(list, &r.After, &r.Before))
+	result := f.judgeImages(r)
+	if result == inexact && r.Resolve() == nil { // it may be a partial update of JSON
+		result = f.judgeImages(r)
+	}
+	return result
 }
 
-// judgeImage tests an image. A column that it lacks has the value in unchanged, which may be nil.
-func judgeImage(list []test, image, unchanged *rows.Image) verdict {
+func (f *rowFilter) judgeImages(r *rows.Reader) verdict {
+	v := f.judgeImage(r, r.Change != rows.Delete)
+	if v != passes && r.Change == rows.Update {
+		v = max(v, f.judgeImage(r, false))
+	}
+	return v
+}
+
+// judgeImage tests a row. after says which image counts for the conditions that name none.
+func (f *rowFilter) judgeImage(r *rows.Reader, after bool) verdict {
 	v := passes
-	for i := range list {
-		t := &list[i]
-		cell := image.Cell(t.index)
-		if cell.Absent && unchanged != nil {
-			cell = unchanged.Cell(t.index)
-		}
-		switch {
-		case cell.Absent:
-			v = absent
-		case cell.Cut || cell.Partial:
-			v = min(v, inexact)
-		case cell.Null != t.null:
-			return fails
-		case t.null || t.equals(cell):
-		case t.doubtful && t.column.Value(cell).Inexact != "":
-			v = min(v, inexact)
-		default:
-			return fails
+	for i := 0; i < len(f.tests) && v != fails; i++ {
+		if t := &f.tests[i]; t.op == opChanged {
+			v = min(v, t.changed(r))
+		} else {
+			v = min(v, t.value(r, t.image == newImage || t.image == "" && after))
 		}
 	}
 	return v
+}
+
+// value tests the value before or after a change.
+func (t *test) value(r *rows.Reader, after bool) verdict {
+	if after && r.Change == rows.Delete || !after && r.Change == rows.Insert {
+		return fails
+	}
+	cell := rows.Cell{Absent: true}
+	if after {
+		cell = r.After.Cell(t.index)
+	}
+	if cell.Absent { // a column that the second image lacks is unchanged
+		cell = r.Before.Cell(t.index)
+	}
+	switch {
+	case cell.Absent:
+		return absent
+	case cell.Cut || cell.Partial:
+		return inexact
+	case t.op == opNull:
+		return verdictOf(cell.Null != t.not)
+	case cell.Null:
+		return fails
+	}
+	return t.holds(cell)
+}
+
+// changed tests whether an update has changed the bytes of the value.
+func (t *test) changed(r *rows.Reader) verdict {
+	switch before, after := r.Before.Cell(t.index), r.After.Cell(t.index); {
+	case r.Change != rows.Update:
+		return fails
+	case after.Absent:
+		return verdictOf(t.not)
+	case before.Absent:
+		return absent
+	case before.Cut || after.Cut || after.Partial:
+		return inexact
+	default:
+		return verdictOf(t.of.Equal(before, after) == t.not)
+	}
 }
 
 // doubtful reports whether a value may equal a column's although the column's Matcher says no. That

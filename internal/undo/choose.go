@@ -5,11 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/schema"
-	"kingbus/internal/scan"
 	"kingbus/internal/search"
 	"kingbus/internal/stream"
 )
@@ -20,6 +19,7 @@ const whenCaughtUp = "run the command again when the source is up and the node h
 
 // choose writes the positions at which the transactions of the request begin, the newest first.
 func (j *job) choose(ctx context.Context, beginnings *spool) error {
+	j.selection.Warn = func(text string) { j.warn("%s", text) }
 	add := func(p binlog.Position) error {
 		j.oldest = p
 		return beginnings.add(binary.LittleEndian.AppendUint64(nil, p.Pos), []byte(p.File))
@@ -73,6 +73,8 @@ func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
 		return &Refusal{l.Note.Text, whenCaughtUp}
 	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteNoColumn:
 		return &Refusal{l.Note.Text, "check the name of the column in --where"}
+	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteValue:
+		return &Refusal{Why: l.Note.Text, Next: "check the value in --where"}
 	case l.Note != nil && l.Note.Incomplete:
 		return &Refusal{
 			"the filters may miss transactions: " + l.Note.Text,
@@ -92,40 +94,9 @@ func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
 	return nil
 }
 
-// locate returns where the named transactions begin, the newest first.
-func (j *job) locate(ctx context.Context) (all []binlog.Position, err error) {
-	gtids, positions, _ := j.req.named() // Check has returned the error
-	b := j.Search.Binlog
-	for _, g := range gtids {
-		place, err := b.Find(ctx, stream.Target{GTID: g, History: j.req.History})
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", g, err)
-		}
-		all = append(all, place.Position)
-	}
-	for _, p := range positions {
-		at, err := scan.Boundary(ctx, b, p)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", p, err)
-		}
-		all = append(all, at)
-	}
-	files := b.Status().Files
-	for i := range all {
-		if all[i], err = rowsOf(ctx, b, files, all[i]); err != nil {
-			return nil, err
-		}
-	}
-	slices.SortFunc(all, func(a, b binlog.Position) int {
-		switch {
-		case a.After(b):
-			return -1
-		case b.After(a):
-			return 1
-		}
-		return 0
-	})
-	return slices.Compact(all), nil
+// nothingMatches returns the refusal for a request without rows. The warnings so far may have the cause.
+func (j *job) nothingMatches(why, next string) error {
+	return &Refusal{Why: strings.Join(append([]string{why}, j.plan.Warnings...), "; "), Next: next}
 }
 
 // catchUp waits until the node has all transactions of the source.

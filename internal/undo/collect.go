@@ -64,10 +64,8 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 		return err
 	}
 	if c.next.File == "" {
-		return &Refusal{
-			"no transaction matches",
-			"check the names of the tables, and look for the mistake with `kingbus binlog search` and fewer filters",
-		}
+		return j.nothingMatches("no transaction matches",
+			"check the names of the tables, and look for the mistake with `kingbus binlog search` and fewer filters")
 	}
 	if c.in, err = scan.Open(ctx, j.Search.Binlog, c.next); err != nil {
 		return err
@@ -291,9 +289,8 @@ func (c *collector) finish() error {
 		c.void[xa.name] = true
 	}
 	if c.rows == 0 {
-		return &Refusal{
-			"the transactions have no row changes that match", "look at them with `kingbus binlog search`",
-		}
+		return c.nothingMatches("the transactions have no row changes that match",
+			"look at them with `kingbus binlog search`")
 	}
 	for _, table := range slices.Sorted(maps.Keys(c.kept)) {
 		c.warn("the filters leave out %d row changes of %s in the same transactions. To undo them too, name the "+

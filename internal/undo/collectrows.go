@@ -122,8 +122,11 @@ func (c *collector) countRows(s *shape, e *scan.Event, chosen bool) (wanted, all
 			return 0, 0, cmp.Or(r.Err(), err)
 		}
 		all++
+		if !chosen {
+			continue
+		}
 		matches, known := s.wants(r)
-		if chosen && !known {
+		if !known {
 			return 0, 0, errUncompared
 		}
 		if matches {

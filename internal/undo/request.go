@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/search"
 )
 
@@ -38,7 +37,7 @@ type Account struct {
 }
 
 // maxNamed limits the transactions that a request names. Filters have no such limit.
-const maxNamed = 10_000
+const maxNamed = 1_000_000
 
 func invalid(format string, args ...any) error { return requestError(fmt.Sprintf(format, args...)) }
 
@@ -58,7 +57,8 @@ func (r Request) Check() error {
 			"`kingbus binlog search` finds transactions")
 	case len(r.Transactions) > 0 && !whole.IsZero():
 		return invalid(
-			"times and the least number of rows select transactions: give either them, or GTIDs and positions",
+			"times, connections and the least number of rows select transactions: " +
+				"give either them, or GTIDs and positions",
 		)
 	case r.User == "" && r.Password != "":
 		return invalid("a password needs a user")
@@ -70,38 +70,24 @@ func (r Request) Check() error {
 }
 
 // named parses Transactions.
-func (r Request) named() (gtids []gtid.GTID, positions []binlog.Position, err error) {
+func (r Request) named() (gtids *search.GTIDs, positions []binlog.Position, err error) {
+	gtids = new(search.GTIDs)
 	for _, list := range r.Transactions {
 		for text := range strings.SplitSeq(list, ",") {
 			text = strings.TrimSpace(text)
-			if g, err := gtid.ParseAnyGTID(text); err == nil {
-				gtids = append(gtids, g)
-			} else if set, err := gtid.ParseSet(text); err == nil && !set.IsEmpty() {
-				gtids = appendSet(gtids, set)
-			} else if p, err := binlog.ParsePosition(text); err == nil && binlog.ValidName(p.File) == nil {
+			if gtids.AddText(text) {
+				continue
+			}
+			if p, err := binlog.ParsePosition(text); err == nil && binlog.ValidName(p.File) == nil {
 				positions = append(positions, p)
 			} else {
 				return nil, nil, invalid("%.80q is no transaction: give a GTID like "+
 					"3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or 0-1-100, or a position like binlog.000042:1355", text)
 			}
-			if len(gtids)+len(positions) > maxNamed {
-				return nil, nil, invalid("more than %d transactions are named: select them by time instead", maxNamed)
-			}
 		}
+	}
+	if gtids.Count()+uint64(len(positions)) > maxNamed {
+		return nil, nil, invalid("more than %d transactions are named: select them by time instead", maxNamed)
 	}
 	return gtids, positions, nil
-}
-
-// appendSet appends the GTIDs of a set, until the list has more than maxNamed.
-func appendSet(list []gtid.GTID, set gtid.Set) []gtid.GTID {
-	for _, sid := range set.SIDs() {
-		for g := set.First(sid); g.Valid() && len(list) <= maxNamed; {
-			list = append(list, g)
-			g.GNO++
-			if g.Valid() && !set.Contains(g) {
-				g = set.From(g).First(sid)
-			}
-		}
-	}
-	return list
 }

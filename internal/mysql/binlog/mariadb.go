@@ -50,6 +50,40 @@ func ParseMariaGTID(ev []byte, c Checksum) (MariaGTIDEvent, error) {
 	}, nil
 }
 
+// MariaConnection returns the CONNECTION_ID() in a whole GTID event of MariaDB 11.5 or later, and otherwise 0.
+// Each field after flags2 is there only with its flag:
+//
+//	size field
+//	   8 id of the group commit (flags2, bit 1)
+//	   n XID: 4 bytes, two lengths of 1 byte, and its two parts (flags2, bit 6 or 7)
+//	   1 extra flags, if the event goes on
+//	   1 number of further engines (extra, bit 0)
+//	   8 sequence number of START ALTER (extra, bit 2 or 3)
+//	   4 connection (extra, bit 4)
+func MariaConnection(ev []byte, c Checksum) uint32 {
+	_, body, err := event(ev, c, TypeMariaGTID)
+	r := Reader{Rest: body}
+	r.Bytes(12)
+	flags := r.Uint(1)
+	if flags&0x02 != 0 {
+		r.Bytes(8)
+	}
+	if flags&0xc0 != 0 {
+		r.Bytes(4)
+		r.Bytes(r.Uint(1) + r.Uint(1))
+	}
+	extra := r.Uint(1)
+	r.Bytes(extra & 0x01)
+	if extra&0x0c != 0 {
+		r.Bytes(8)
+	}
+	id := r.Uint(4)
+	if err != nil || r.Bad || extra&0x10 == 0 {
+		return 0
+	}
+	return uint32(id)
+}
+
 func mariaGTID(domain, server uint32, sequence uint64) gtid.GTID {
 	if sequence < gtid.MinGNO || sequence > gtid.MaxGNO {
 		return gtid.GTID{}

@@ -16,7 +16,7 @@ type Column struct {
 	Members []string
 	// Charset is nil if it is unknown, and for columns that are not strings.
 	Charset *charset.Charset
-	// Collation is the name of the collation in the definition, or "".
+	// Collation is the name of the collation, or "" if it is unknown.
 	Collation string
 	// Meta depends on the type. It is the maximum length of CHAR and VARCHAR in bytes, the size of the length
 	// of a BLOB, the size of an ENUM or SET, or the digits of a fraction of a second. DECIMAL has its

@@ -121,6 +121,18 @@ func (c *Column) stringMatcher(text string) func(Cell) bool {
 	}
 }
 
+// Bytes returns the Content of a binary string that a person has typed in one of the notations of Matcher.
+func (c *Column) Bytes(text string) []byte {
+	b, ok := c.encodeString(text)
+	if !ok {
+		b = []byte(text)
+	}
+	if c.Type == TypeString {
+		b = append(b, make([]byte, max(0, int(c.Meta)-len(b)))...)
+	}
+	return b
+}
+
 // encodeString returns the bytes of a hexadecimal string, a UUID or an IP address.
 func (c *Column) encodeString(text string) (b []byte, ok bool) {
 	if digits, isHex := strings.CutPrefix(text, "0x"); isHex {

@@ -94,33 +94,35 @@ func signs(columns []*Column, bits []byte) {
 
 // defaultCharsets reads the most common collation, and then pairs of an index and another collation.
 func defaultCharsets(columns []*Column, r *binlog.Reader) {
-	setCharset(columns, charset.ByCollation(r.Lenenc()))
+	setCollation(r.Lenenc(), columns...)
 	for len(r.Rest) > 0 && !r.Bad {
 		i, collation := r.Lenenc(), r.Lenenc()
 		if i >= uint64(len(columns)) {
 			r.Bad = true
 			break
 		}
-		columns[i].Charset = charset.ByCollation(collation)
+		setCollation(collation, columns[i])
 	}
 	if r.Bad {
-		setCharset(columns, nil)
+		setCollation(0, columns...)
 	}
 }
 
 // columnCharsets reads one collation for each column.
 func columnCharsets(columns []*Column, r *binlog.Reader) {
 	for _, c := range columns {
-		c.Charset = charset.ByCollation(r.Lenenc())
+		setCollation(r.Lenenc(), c)
 	}
 	if r.Bad || len(r.Rest) > 0 {
-		setCharset(columns, nil)
+		setCollation(0, columns...)
 	}
 }
 
-func setCharset(columns []*Column, to *charset.Charset) {
+// setCollation sets the character set and the collation of columns. No collation has the number 0.
+func setCollation(id uint64, columns ...*Column) {
+	set, name := charset.ByCollation(id), charset.CollationName(id)
 	for _, c := range columns {
-		c.Charset = to
+		c.Charset, c.Collation = set, name
 	}
 }
 

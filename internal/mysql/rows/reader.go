@@ -13,7 +13,16 @@ const (
 	FlagStatementEnd       = 1
 	FlagNoForeignKeyChecks = 2
 	FlagNoUniqueChecks     = 4
+	// FlagSQLForeignKeys says that the changes of cascading foreign keys are in the binlog too
+	// (USE_SQL_FOREIGN_KEY_F, since MySQL 9.6).
+	FlagSQLForeignKeys = 16
 )
+
+// HidesCascades reports whether foreign keys may have added changes to those of a rows event that the binlog lacks.
+func HidesCascades(ev []byte, mariaDB bool) bool {
+	const flags = binlog.HeaderSize + 6
+	return len(ev) > flags && ev[flags]&FlagNoForeignKeyChecks == 0 && (mariaDB || ev[flags]&FlagSQLForeignKeys == 0)
+}
 
 // defaultMaxInflated is the default of Reader.MaxInflated.
 const defaultMaxInflated = 16 << 20

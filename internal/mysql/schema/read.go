@@ -23,10 +23,11 @@ func Read(ctx context.Context, q instance.Querier, schema, name string) (*Table,
 	return r.result()
 }
 
-// ReadColumns is Read without triggers and foreign keys. It reads about no other table.
+// ReadColumns is Read without triggers and children. It reads about no other table.
 func ReadColumns(ctx context.Context, q instance.Querier, schema, name string) (*Table, error) {
 	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
 	r.definition()
+	r.table.Parents = r.foreignKeys("TABLE_SCHEMA", "TABLE_NAME")
 	return r.result()
 }
 

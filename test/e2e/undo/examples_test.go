@@ -20,6 +20,8 @@ func TestExamples(t *testing.T) {
 	list := []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MariaDB118}
 	eachFlavour(t, list, func(t *testing.T, flavour mysqltest.Flavour) {
 		s := newSite(t, serverOptions("source", flavour))
+		t.Run("conditions", s.testConditions)
+		t.Run("deployment", s.testDeployment)
 		t.Run("refusals", s.testRefusals)
 		t.Run("exact", s.testExact)
 		t.Run("altered", s.testAltered)

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/search"
+)
+
+// maxListFile limits a file with transactions, in bytes.
+const maxListFile = 64 << 20
+
+// transactionArgs returns the arguments that name transactions. It replaces each @FILE by the file's content.
+func transactionArgs(args []string) (out []string, err error) {
+	for _, arg := range args {
+		if path, isFile := strings.CutPrefix(arg, "@"); isFile {
+			if arg, err = readList(path); err != nil {
+				return nil, usageError("the list of transactions: %v", err)
+			}
+		}
+		out = append(out, arg)
+	}
+	return search.Compact(out), nil
+}
+
+func readList(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	b, err := io.ReadAll(io.LimitReader(f, maxListFile+1))
+	words := search.Words(string(b))
+	switch {
+	case err != nil:
+		return "", err
+	case len(b) > maxListFile:
+		return "", fmt.Errorf("%s has more than %d MiB", path, maxListFile>>20)
+	case len(words) == 0:
+		return "", fmt.Errorf("%s is empty", path)
+	}
+	return strings.Join(words, ","), nil
+}
+
+// rowsValue is the value of --rows: a number, or "all".
+type rowsValue struct {
+	n   int
+	all bool
+}
+
+func (v *rowsValue) Type() string   { return "int" }
+func (v *rowsValue) String() string { return strconv.Itoa(v.n) }
+
+func (v *rowsValue) Set(text string) error {
+	n, err := strconv.ParseInt(text, 0, 0)
+	v.n, v.all = int(n), strings.EqualFold(text, "all")
+	if err != nil && !v.all {
+		return errors.New(`give a number, or "all"`)
+	}
+	return nil
+}
+
+// conditionError explains why a node refuses a filter that this command has accepted.
+func conditionError(f search.Filter, err error) error {
+	if reason, _ := reasonOf(err); reason == "" && answered(err, admin.CodeBadRequest) && !f.OnlyExact() {
+		return fmt.Errorf("the node may run an older kingbus, which knows only the condition COLUMN=VALUE. "+
+			"Upgrade it, or use another node. It says: %w", err)
+	}
+	return err
+}
