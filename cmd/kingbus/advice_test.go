@@ -90,7 +90,7 @@ var shellWord = regexp.MustCompile(`'[^']*'|\S+`)
 // faultOf returns why a command would not run, or "". It runs nothing.
 func faultOf(command string, complete bool) string {
 	words := shellWord.FindAllString(command, -1)
-	if command == "checks privileges" { // a name in SQL, not advice
+	if command == "checks privileges" || command == "checks locks" { // names in SQL, not advice
 		return ""
 	}
 	cmd, rest, err := rootCommand(process{}).Find(words)

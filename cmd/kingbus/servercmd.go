@@ -280,6 +280,9 @@ that stops confirms all commits that wait for kingbus.
 disk. kingbus stops its acknowledgements, and makes it read-only after the promotion.
 Without strict semi-sync, both servers can confirm writes in between; --dry-run says so.
 
+--despite overrules a refusal of the named server: replication (it was stopped),
+errant_transactions, or hook (the switch-hook fails). The refusal says what that costs.
+
 After kingbus config set failover=auto, kingbus does this automatically for a lost source.`,
 		Example: "  kingbus source failover --dry-run\n  kingbus source failover\n  kingbus source failover db3",
 		Args:    cobra.MaximumNArgs(1),
@@ -288,14 +291,20 @@ After kingbus config set failover=auto, kingbus does this automatically for a lo
 	limit := durationFlag(cmd.Flags(), "timeout", time.Minute, "how long the new server may take to catch up")
 	dry := cmd.Flags().Bool("dry-run", false, "only show which server would become the source, and what may be lost")
 	force := cmd.Flags().Bool("force", false, "replace the source although it answers")
+	despite := cmd.Flags().StringSlice("despite", nil, "overrule the refusals with these `CODES`; needs NAME")
 	out := jsonFlag(cmd, p)
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
 		name, err := newSource(*to, args)
 		if err != nil {
 			return err
 		}
+		if err := (&switchover.Switch{To: name, Failover: true, Despite: *despite}).CheckDespite(); err != nil {
+			return withCode(exitUsage, err)
+		}
 		var sw switchover.Switch
-		body := admin.SwitchSource{To: name, Failover: true, Force: *force, Seconds: limit.Seconds(), DryRun: *dry}
+		body := admin.SwitchSource{
+			To: name, Failover: true, Force: *force, Despite: *despite, Seconds: limit.Seconds(), DryRun: *dry,
+		}
 		if err := c.answer(ctx, switchPath, body, &sw); err != nil {
 			return err
 		}

@@ -46,6 +46,9 @@ type SwitchSource struct {
 	Failover bool `json:"failover,omitempty"`
 	// Force lets a failover replace a source that still answers, for example because its disk is full.
 	Force bool `json:"force,omitempty"`
+	// Despite overrules refusals of a failover that names its server. The codes are replication,
+	// errant_transactions and hook. The refusal and the warnings say what each one costs.
+	Despite []string `json:"despite,omitempty"`
 	// Promoted means that another tool has already made the server the source. kingbus only follows
 	// it.
 	Promoted bool `json:"promoted,omitempty"`
@@ -204,7 +207,10 @@ func (s *Server) switchSource(ctx context.Context, _ *http.Request, body []byte)
 	}
 	want := switchover.Switch{
 		To: ask.To, Failover: ask.Failover, Promoted: ask.Promoted, LockOut: ask.LockOut, Older: ask.Older,
-		Force: ask.Force, Seconds: limit.Seconds(),
+		Force: ask.Force, Despite: ask.Despite, Seconds: limit.Seconds(),
+	}
+	if err := want.CheckDespite(); err != nil {
+		return nil, "", &failure{code: CodeBadRequest, err: err}
 	}
 	var warnings []string
 	if v := s.snapshot().Source.Verdict; ask.Failover && v != nil && v.Loss.Code != verdict.LossNothing {

@@ -80,6 +80,7 @@ func settings() []Record {
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
+		{Setting, "switch-terms", 7, nil, "what a failover overrules, and whether its server was stopped"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},

@@ -42,7 +42,7 @@ func otherChannels(c *Case) (all Findings) {
 			Text: "it has another replication channel, " + name + ", and a source must have none",
 			SQL:  c.RemoveChannel(channel.Name()), Next: "or choose another replica",
 		}
-		if channel.IsTrial() && !c.MariaDB() { // it has applied nothing, and a promotion removes it
+		if channel.IsTrial() { // it has applied nothing, and a promotion removes it
 			f.spares = BlocksFailover
 		}
 		all = append(all, f)

@@ -228,13 +228,13 @@ var entries = []Entry{{
 	"errant_transactions",
 	"The server is neither promoted nor copied.",
 	"It has changes of data that kingbus never got.",
-	"`kingbus server rejoin` saves them, and asks before it rebuilds the server.",
+	"`kingbus server rejoin` saves them, and asks before it rebuilds the server. " + overrule,
 }, {
 	"replication",
 	"The replica cannot become the source, unless the source is lost and the replica has everything.",
 	"It has no channel, or one of its threads has stopped.",
 	"Remove the cause of an error, and run `START REPLICA`. Without a channel, run `kingbus server " +
-		"rejoin`.",
+		"rejoin`. " + overrule,
 }, {
 	ServerLocked,
 	"A switchover is refused. A failover prefers another replica, or [ends the session](failover.md#backups).",
@@ -309,3 +309,5 @@ var entries = []Entry{{
 	"kingbus could not check the donor of its last rebuild, so the copy may lack rows.",
 	"Compare its tables with those of another server. Then accept the finding.",
 }}
+
+const overrule = "A failover can [overrule](failover.md#overrule-a-refusal) this finding."

@@ -29,6 +29,9 @@ const (
 	SemiSyncPlugin = "semi_sync_plugin"
 	SemiSyncOff    = "rpl_semi_sync_source_enabled"
 	SemiSyncCount  = "rpl_semi_sync_source_wait_for_replica_count"
+
+	Replication        = "replication"
+	ErrantTransactions = "errant_transactions"
 )
 
 // Sets of effects, and the usual part.
@@ -90,9 +93,9 @@ var rules = []rule{
 	{"skips_errors", 0, Avoid | Doubt, settings, skipsErrors, ""},
 	{GTIDHoles, 0, promotion | BlocksCopy, instance.GTIDs | instance.Channels, position(GTIDHoles), ""},
 	{UnprovenGTIDs, 0, promotion | BlocksCopy, instance.GTIDs | instance.Channels, position(UnprovenGTIDs), ""},
-	{"errant_transactions", 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
+	{ErrantTransactions, 0, promotion | BlocksCopy, instance.GTIDs, errantTransactions, ""},
 	{"memory_tables", 0, BlocksSwitchover | Avoid, instance.GTIDs, memoryTables, ""},
-	{"replication", 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},
+	{Replication, 0, promotion | Unready, instance.Channels, notReplicating, "whether it replicates"},
 	{ServerLocked, 0, ClaimFailover | BlocksSwitchover, instance.Locks, serverLocked, ""},
 	{ApplierBlocked, 0, ClaimFailover | lastResort, instance.Applier, applierBlocked, ""},
 	{"applier_lag", 0, ClaimFailover, instance.Channels, applierLag, ""},

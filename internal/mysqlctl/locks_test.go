@@ -36,7 +36,8 @@ func newLockSite(t *testing.T, flavour mysqltest.Flavour) lockSite {
 	for user, what := range map[string]string{
 		"u": grants, "reader": "SELECT", "backup": "SELECT, RELOAD, LOCK TABLES" + backup,
 	} {
-		must(t, x.source, fmt.Sprintf("CREATE USER %s IDENTIFIED BY '%s'; GRANT %s ON *.* TO %[1]s", user, secret, what))
+		must(t, x.source,
+			fmt.Sprintf("CREATE USER %s IDENTIFIED BY '%s'; GRANT %s ON *.* TO %[1]s", user, secret, what))
 	}
 	must(t, x.replica, fmt.Sprintf(start, x.source.Host, x.source.Port, secret))
 	must(t, x.source, "GRANT SELECT ON mysql.user TO u; CREATE DATABASE d; CREATE TABLE d.a (i INT); "+
@@ -104,7 +105,8 @@ func TestUnlocker(t *testing.T) {
 			x.session(t, "reader", "DO 0")
 			each := func(listed bool) {
 				for _, tc := range [][2]string{
-					{own.backup, "DO 0"}, {"FLUSH TABLES WITH READ LOCK", "DO 0"}, {"FLUSH TABLES WITH READ LOCK", update},
+					{own.backup, "DO 0"}, {"FLUSH TABLES WITH READ LOCK", "DO 0"},
+					{"FLUSH TABLES WITH READ LOCK", update},
 					{"BEGIN; SELECT * FROM d.a", "ALTER TABLE d.a COMMENT 'x'"}, {"LOCK TABLES d.a READ", update},
 					{rows, update},
 				} {
@@ -112,11 +114,13 @@ func TestUnlocker(t *testing.T) {
 					must(t, x.source, tc[1])
 					b, ended, err := x.end(t)
 					t.Logf("%s: %s; lacks %q", tc, b, b.Lacks)
-					if err != nil || len(ended) != 1 || ended[0].User != "backup" || b.Certain != (listed && tc[0] != rows) {
+					if err != nil || len(ended) != 1 || ended[0].User != "backup" ||
+						b.Certain != (listed && tc[0] != rows) {
 						t.Fatalf("%s: ended %v: %v", tc, ended, err)
 					}
 					x.catchUp(t)
-					awaitValue(t, x.replica, "SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'backup'", "0")
+					awaitValue(t, x.replica,
+						"SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'backup'", "0")
 				}
 			}
 			each(false)

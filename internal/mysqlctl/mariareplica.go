@@ -19,6 +19,13 @@ var mariaSession = []string{
 
 // mariaPromote is Promote for MariaDB.
 func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
+	_, others, err := c.Channels(ctx)
+	if slices.Contains(others, instance.TrialChannel) { // MySQL removes all channels at once
+		err = c.endTrial(ctx)
+	}
+	if err != nil {
+		return err
+	}
 	if err := c.exec(ctx, "STOP SLAVE"); err != nil {
 		return err
 	}

@@ -82,12 +82,11 @@ func (c Conn) Reopen(ctx context.Context, src Source, allowed func(context.Conte
 		return c.mariaReopen(ctx, src, allowed)
 	}
 	v, err := c.row(ctx, fmt.Sprintf(`SELECT @@GLOBAL.server_uuid AS uuid, @@GLOBAL.read_only AS read_only,
-		@@GLOBAL.offline_mode AS offline, (SELECT COUNT(*) FROM performance_schema.variables_info
-			WHERE %[1]s AND variable_source = 'DYNAMIC' AND set_user <> SUBSTRING_INDEX(USER(), '@', 1)) AS decided,
+		@@GLOBAL.offline_mode AS offline, %[2]s AS decided,
 		IF(@@GLOBAL.read_only, (SELECT variable_value FROM performance_schema.global_status
 			WHERE variable_name = 'super_read_only_disk_full'), '') AS monitor,
 		(SELECT COUNT(*) FROM performance_schema.persisted_variables
-			WHERE %[1]s AND variable_value = 'ON') AS persisted`, readOnlySettings))
+			WHERE %[1]s AND variable_value = 'ON') AS persisted`, readOnlySettings, setByOperator))
 	if err != nil || !strings.EqualFold(v["uuid"], src.UUID) {
 		return false, err
 	}
@@ -138,7 +137,7 @@ func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (g
 	if err := allowed(ctx); err != nil {
 		return gtid.Set{}, err
 	}
-	err := c.exec(ctx, "SET SESSION lock_wait_timeout = 1", c.closeServer())
+	err := c.closeSource(ctx)
 	if wire.IsCode(err, erLockWaitTimeout) {
 		err = fmt.Errorf("%w; a running write or LOCK TABLES blocks read_only%s", err, c.longestWrite(ctx))
 	}

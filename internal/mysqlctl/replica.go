@@ -200,3 +200,14 @@ func (c Conn) Attach(
 	}
 	return c.demote(ctx, from)
 }
+
+// StartReplica starts the default channel as it is. A promoted server has none, and refuses a late statement.
+func (c Conn) StartReplica(ctx context.Context, allowed func(context.Context) error) error {
+	if err := allowed(ctx); err != nil {
+		return err
+	}
+	if c.MariaDB() {
+		return c.exec(ctx, startMariaReplica)
+	}
+	return c.exec(ctx, "START REPLICA"+defaultChannel)
+}

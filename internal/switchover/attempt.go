@@ -49,21 +49,16 @@ func (r *Runner) noteError(sw *Switch, err error) {
 	})
 }
 
-// ownAttempt returns this node's report, or nil.
-func (m *Monitor) ownAttempt() *attemptReport {
-	if a := m.manager.poller.attempt.Load(); a != nil && a.Epoch == m.cfg.Stream.Status().Epoch {
-		return a
-	}
-	return nil
-}
-
 // waiting describes a failover that is in progress, or that has failed in the present outage.
 func (m *Monitor) waiting(now meta.Settings, epoch uint64, linked bool) *verdict.Waiting {
 	last, _ := switchOf(now) // the Runner logs the error
 	if last == nil || !last.Failover || last.Step == StepAttach || last.Step == StepDone || last.Ended() && linked {
 		return nil
 	}
-	newest := m.ownAttempt()
+	newest := m.attempt.Load()
+	if newest != nil && newest.Epoch != epoch {
+		newest = nil
+	}
 	for _, a := range m.attempts.All() {
 		if a == nil || a.Epoch != epoch {
 			continue
@@ -73,7 +68,7 @@ func (m *Monitor) waiting(now meta.Settings, epoch uint64, linked bool) *verdict
 		}
 	}
 	w := &verdict.Waiting{Server: last.To, Error: last.Error, Failed: last.Ended() || last.Step == StepUndo}
-	if newest == nil { // the leader is new, or older than 0.5.0
+	if newest == nil { // the leader is new, or runs an older version
 		if last.Ended() && time.Since(last.Started).Abs() > 2*failoverRetry {
 			return nil
 		}

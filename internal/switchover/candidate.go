@@ -17,7 +17,9 @@ import (
 const failoverFilterTime = 250 * time.Millisecond
 
 // choose logs in to the replicas, and returns the best one that can replace a lost source.
-func (m *Manager) choose(ctx context.Context, from mysqlctl.Server, failed map[string]time.Time) (string, error) {
+func (m *Manager) choose(
+	ctx context.Context, sw Switch, from mysqlctl.Server, failed map[string]time.Time,
+) (string, error) {
 	r, done := m.asking(failoverFilterTime)
 	defer done()
 	parts := failoverParts
@@ -30,8 +32,12 @@ func (m *Manager) choose(ctx context.Context, from mysqlctl.Server, failed map[s
 	}
 	lost := m.lostOrigin(from)
 	each(list, func(l *Listed) {
-		if l.err == nil {
-			m.judge(ctx, r, l, lost)
+		if l.err != nil {
+			return
+		}
+		m.judge(ctx, r, l, lost)
+		if err := m.failoverRefusal(ctx, r, l, sw); err != nil {
+			l.err = fmt.Errorf("%s: %w", l.Name, err)
 		}
 	})
 	return m.best(list, health.BlocksFailover, failed)
@@ -131,7 +137,11 @@ func (m *Manager) admit(ctx context.Context, sw Switch, from, to mysqlctl.Server
 		old = m.liveOrigin(&source)
 	}
 	m.judge(ctx, r, &l, old)
-	if err := refusal(&l, old, sw); err != nil {
+	err := refusal(&l, old, sw)
+	if sw.Failover {
+		err = m.failoverRefusal(ctx, r, &l, sw)
+	}
+	if err != nil {
 		return l, fmt.Errorf("%s cannot become the source: %w", to.Name, err)
 	}
 	return l, nil

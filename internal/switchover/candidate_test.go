@@ -69,7 +69,7 @@ func testUnfencedCandidate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, two.readOnly = range []bool{false, true} {
-		name, err := r.manager().choose(t.Context(), one.Server, nil)
+		name, err := r.manager().choose(t.Context(), Switch{}, one.Server, nil)
 		if (err == nil) != two.readOnly {
 			t.Errorf("read-only: %v; the choice is %q, %v", two.readOnly, name, err)
 		}
@@ -102,7 +102,7 @@ func testImported(t *testing.T) {
 	if got := m.survey(t.Context(), one.Server).unimported; got != "db2" {
 		t.Errorf("the verdict names %q", got)
 	}
-	if name, err := m.choose(t.Context(), one.Server, nil); name != "db3" {
+	if name, err := m.choose(t.Context(), Switch{}, one.Server, nil); name != "db3" {
 		t.Errorf("a failover chooses %q, %v", name, err)
 	}
 	if _, err := m.admit(t.Context(), Switch{Failover: true}, one.Server, two.Server); err != nil {

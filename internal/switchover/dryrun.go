@@ -3,6 +3,7 @@ package switchover
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
@@ -15,7 +16,7 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	if err := m.fits(ctx, want); err != nil {
 		return Switch{}, err
 	}
-	sw := Switch{To: want.To, Failover: want.Failover, Force: want.Force, Step: StepCheck}
+	sw := Switch{To: want.To, Failover: want.Failover, Force: want.Force, Despite: want.Despite, Step: StepCheck}
 	servers, err := m.Servers()
 	if err == nil && (sw.To != "" || !sw.Failover) {
 		_, err = find(servers, sw.To)
@@ -40,9 +41,9 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 			sw.Warnings = []string{"a failover would not begin now: " + err.Error()}
 		}
 	}
-	sw.Warnings = append(sw.Warnings, m.forceWarnings(want)...)
+	sw.Warnings = slices.Concat(sw.Warnings, m.forceWarnings(want), want.costs())
 	if sw.To == "" {
-		if sw.To, err = m.choose(ctx, from, nil); err != nil {
+		if sw.To, err = m.choose(ctx, want, from, nil); err != nil {
 			return sw, err
 		}
 	}

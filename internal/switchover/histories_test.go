@@ -54,11 +54,12 @@ func testReusedGTIDs(t *testing.T) {
 	one.executed, two.executed, two.replicating = all.Line(), all.Line(), false
 	c.status.Histories = history.List{{Number: 2, Server: uuidTwo, Before: all, Abandoned: skipped, Reused: skipped}}
 	m := r.manager()
-	if name, err := m.choose(t.Context(), one.Server, nil); !strings.Contains(fmt.Sprint(err), "needs a new copy") {
+	name, err := m.choose(t.Context(), Switch{}, one.Server, nil)
+	if !strings.Contains(fmt.Sprint(err), "needs a new copy") {
 		t.Errorf("a failover chooses %q: %v", name, err)
 	}
 	// The nodes would refuse a copy of the source, too.
-	_, err := m.Rebuild(t.Context(), "db2", gtid.Set{})
+	_, err = m.Rebuild(t.Context(), "db2", gtid.Set{})
 	if err == nil || !strings.Contains(err.Error(), "commit a transaction") || two.heard("CLONE INSTANCE") {
 		t.Errorf("rebuild: %v", err)
 	}

@@ -174,7 +174,7 @@ func (m *Manager) Start(ctx context.Context, want Switch, now time.Time) (Switch
 		return Switch{}, err
 	}
 	started, err := m.Store.Start(ctx, want, now)
-	started.Warnings = m.forceWarnings(want)
+	started.Warnings = append(m.forceWarnings(want), want.costs()...)
 	return started, err
 }
 

@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -111,12 +112,14 @@ type world struct {
 	wrong     error
 	maria     bool // whether the servers are MariaDB
 
-	semiSync bool             // of the source, when the last link began
-	said     verdict.LossCode // the verdict that last allowed an automatic failover
-	excepted int              // failovers that have lost commits under the documented exception
-	hook     func()           // runs as the hook before a switch; may be nil
-	noProxy  bool             // the proxy for the link has failed
-	epoch    uint64           // counts the links
+	semiSync  bool             // of the source, when the last link began
+	said      verdict.LossCode // the verdict that last allowed an automatic failover
+	excepted  int              // failovers that have lost commits under the documented exception
+	hook      func()           // runs as the hook before a switch; may be nil
+	hookError error            // of that hook
+	noted     []journal.Kind
+	noProxy   bool   // the proxy for the link has failed
+	epoch     uint64 // counts the links
 }
 
 // followed is the setting of the source.
@@ -504,11 +507,11 @@ func (m *machine) replicate() {
 		}
 		m.feeder = nil // any other node
 	}
-	blocked := m.w.maria && m.semiSync // its own commits wait
+	blocked := m.backup != "" || m.w.maria && m.semiSync // its own commits wait
 	if !m.up || m.stopping || !m.replicating || m.lags || blocked || m.executed.ContainsSet(m.w.stored) {
 		return
 	}
-	if own := m.executed.Subtract(m.w.stored); m.w.flushed.ContainsSet(own) {
+	if own := m.executed.Subtract(m.w.stored); m.errant || m.w.flushed.ContainsSet(own) {
 		m.executed = plus(m.executed, m.w.stored)
 	}
 }

@@ -210,7 +210,7 @@ func (w *world) finish(ctx context.Context, want Switch) Switch {
 	leader := w.leader
 	w.mu.Unlock()
 	_, err := leader.runner.store.Start(ctx, want, leader.clock())
-	for late := time.Now().Add(10 * time.Minute); err == nil && time.Now().Before(late); time.Sleep(time.Second) {
+	for late := time.Now().Add(10 * time.Minute); err == nil && time.Now().Before(late); time.Sleep(resultTime / 2) {
 		var sw *Switch
 		if sw, err = leader.runner.store.Switch(); err == nil && sw.Ended() {
 			return *sw

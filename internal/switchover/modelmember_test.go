@@ -258,7 +258,7 @@ func (m *member) newRunner() *Runner {
 		},
 	}
 	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name), Objection: m.objection})
-	r.dial, r.now = m.w.dial(m, "runner"), m.clock
+	r.dial, r.now, r.cfg.Note = m.w.dial(m, "runner"), m.clock, m.w.note
 	return r
 }
 
@@ -272,13 +272,13 @@ func (m *member) link() Link {
 	return l
 }
 
-func (m *member) hook(_ context.Context, event string, _ Switch) error {
+func (m *member) hook(_ context.Context, event string, _ Switch) (err error) {
 	var hook func()
-	m.w.locked(func() { hook = m.w.hook })
+	m.w.locked(func() { hook, err = m.w.hook, m.w.hookError })
 	if hook != nil && event == EventBefore {
 		hook()
 	}
-	return nil
+	return err
 }
 
 func (m *member) nodes() (out []mysqlctl.Node) {

@@ -37,6 +37,7 @@ func (m *member) boot(ctx context.Context) {
 	})
 	monitor.manager.dial, monitor.witness = m.dialSteady, m.witness
 	monitor.every = monitorEvery
+	monitor.attempt = &m.runner.cfg.Poller.attempt // the connections are separate
 	life, halt := context.WithCancel(ctx)
 	m.monitor, m.halt = monitor, halt
 	m.w.group.Go(func() { _ = monitor.Run(life) })

@@ -36,6 +36,7 @@ type machine struct {
 	ahead           time.Duration // error of its clock
 
 	settings
+	work
 	switched int     // how often semi-sync was set; survives a restart
 	closed   int     // how often it was made read-only
 	full     bool    // the commit that waits is not in the binlog, because the disk is full
@@ -187,7 +188,7 @@ func (m *machine) state() (s *instancetest.Server) {
 	if m.marked {
 		s.Set("init_slave=/*kingbus-emergency*/")
 	}
-	s.End = sourceEnd(logged)
+	s.End, s.Backup = sourceEnd(logged), m.backup
 	if m.replica {
 		s.Replicate("n1", 3306, m.replicating)
 	}
@@ -217,6 +218,12 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 	}
 	if columns, rows := m.state().Answer(sql); columns != nil {
 		return columns, rows, nil
+	}
+	if done, err := m.atWork(sql); done {
+		return nil, nil, err
+	}
+	if strings.HasSuffix(sql, "AS purged") {
+		return []string{"purged"}, [][]string{{shown(m.purged, m.executed.String(), "")}}, nil
 	}
 	if m.w.maria {
 		return m.runMaria(sql)

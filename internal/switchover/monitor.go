@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/meta"
@@ -31,6 +32,7 @@ type Monitor struct {
 	leaders  meta.Section[[]reportedFinding]
 	attempts meta.Section[*attemptReport]
 	record   pauseRecord
+	attempt  *atomic.Pointer[attemptReport] // that of this node
 
 	mu       sync.Mutex
 	own      watchReport
@@ -106,7 +108,8 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	m.leaders = meta.NewSection[[]reportedFinding](cfg.Reports, "findings")
 	m.leaders.Report(m.ownFindings)
 	m.attempts = meta.NewSection[*attemptReport](cfg.Reports, "attempt")
-	m.attempts.Report(m.ownAttempt)
+	m.attempt = &m.manager.poller.attempt
+	m.attempts.Report(func() *attemptReport { return m.attempt.Load() })
 	m.others.Report(m.report)
 	return m
 }

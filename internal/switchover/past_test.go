@@ -76,7 +76,7 @@ func testAvoided(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	two.past = withBinlogFilter
 	_, r := newCluster(t, one, two, startFake(t, "db3", uuidThree))
-	if name, err := r.manager().choose(t.Context(), one.Server, nil); name != "db3" {
+	if name, err := r.manager().choose(t.Context(), Switch{}, one.Server, nil); name != "db3" {
 		t.Errorf("the choice is %q: %v", name, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/journal"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -15,6 +16,57 @@ import (
 )
 
 // This file has the wait for the new server of a switch, and what a failover does about its locks.
+
+// enlist begins the wait of a failover. It starts a stopped replication only if the operator has asked for that.
+func (r *Runner) enlist(ctx context.Context, sw *Switch, l Listed) error {
+	r.noteBacklog(sw, l.state.Lacks(r.cfg.Stream.Status().Executed).Count())
+	t := l.state.Channel.Threads()
+	if t == nil || l.state.Replicating || !sw.overrules(health.Replication) {
+		sw.stopped = t != nil && !t.Applying
+		return nil
+	}
+	return r.store.change(ctx, r.dial, l.login, func(c mysqlctl.Conn) error {
+		return c.StartReplica(ctx, r.still(sw))
+	})
+}
+
+// halted returns an error if an operator or an error has stopped the applier of the new server. kingbus itself
+// stops both threads, and another leader may have done that in a step after the check.
+func halted(sw *Switch, st instance.State) error {
+	switch t := st.Channel.Threads(); {
+	case t == nil || t.Applying:
+	case t.ApplierError != "":
+		return fmt.Errorf("its applier has stopped with %s. Remove the cause that SHOW REPLICA STATUS names there, "+
+			"or choose another server", t.ApplierError)
+	case t.Receiving || sw.Step == StepCheck || sw.stopped:
+		sw.stopped = true
+		return sw.offer(errors.New("its applier was stopped"), sw.To, health.Replication)
+	}
+	return nil
+}
+
+// dismiss makes the new server of a failed switch a replica again, as far as it was one.
+func (r *Runner) dismiss(ctx context.Context, sw *Switch, c mysqlctl.Conn) error {
+	st, err := c.State(ctx)
+	if err != nil {
+		return err
+	}
+	errant := sw.overrules(health.ErrantTransactions) && st.Channel == nil
+	if st.Replicating || sw.stopped || halted(sw, st) != nil || errant { // another leader may still be promoting it
+		return c.Bar(ctx, r.still(sw))
+	}
+	if !st.Channel.Foreign() {
+		m := move{c: c, now: r.cfg.Stream.Status, account: r.manager().replication}
+		return c.Attach(ctx, sw.To, r.still(sw), m.how)
+	}
+	if err := c.Bar(ctx, r.still(sw)); err != nil {
+		return err
+	}
+	if err := c.SemiSyncOff(ctx, r.still(sw)); err != nil {
+		return err
+	}
+	return c.StartReplica(ctx, r.still(sw))
+}
 
 // receiveTime is how long a replica may receive nothing before it must connect to another node.
 const receiveTime = time.Second
@@ -33,11 +85,18 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 			return err
 		}
 		r.noteBacklog(sw, st.Lacks(set).Count())
+		if err := halted(sw, st); err != nil {
+			return err
+		}
+		if st.MariaDB() && st.Channel == nil && sw.overrules(health.ErrantTransactions) {
+			return errNoPosition
+		}
 		blocked, err := r.unlock(ctx, sw, c, &locks)
 		if err != nil && !errors.Is(err, mysqlctl.ErrSpared) { // the session may end in time
 			return err
 		}
-		if moved || blocked {
+		// In a switchover, another server's replica keeps its channel: no trial runs while writes are refused.
+		if moved || blocked || !sw.Failover && st.Channel.Foreign() {
 			continue
 		}
 		received, err := c.Received(ctx, set)

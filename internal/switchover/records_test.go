@@ -15,6 +15,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[string](t, formats.Setting, unverifiedPrefix)
 	formattest.Check[[]reportedFinding](t, formats.Report, "findings")
 	formattest.Check[storedSwitch](t, formats.Setting, switchKey)
+	formattest.Check[storedTerms](t, formats.Setting, TermsKey)
 	formattest.Check[storedServer](t, formats.Setting, keyPrefix)
 	formattest.Check[mysqlctl.Chain](t, formats.Setting, chainKey)
 	formattest.Check[[]string](t, formats.Setting, channelPrefix)

@@ -139,16 +139,20 @@ func (r *Runner) lead(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err() // the next leader repeats the step
 		}
+		if sw.Step == StepCheck && sw.current(r.cfg.Stream.Settings()) != nil {
+			continue // an operator's failover has replaced it
+		}
 		took := time.Since(began)
 		if err != nil {
 			log.Warn("a step of the switch failed", "error", err)
-			if sw.Step != StepAttach { // the lost source is down as a rule
-				r.noteError(sw, err)
-			}
+			r.noteError(sw, err)
 		} else {
 			log.Info("a step of the switch is done", "took", took.Round(time.Millisecond))
 		}
 		next := sw.next(err, took)
+		if next.Step == StepDone {
+			r.cfg.Poller.attempt.Store(nil)
+		}
 		if next.Step == StepFailed {
 			r.failed[sw.To] = time.Now()
 		}

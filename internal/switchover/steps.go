@@ -49,7 +49,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	}
 	sw.SemiSync = old.SemiSync
 	if sw.To == "" {
-		if sw.To, err = m.choose(ctx, from, r.failed); err != nil {
+		if sw.To, err = m.choose(ctx, *sw, from, r.failed); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,9 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		)
 	}
 	if err == nil && sw.Failover {
-		r.noteBacklog(sw, candidate.state.Lacks(r.cfg.Stream.Status().Executed).Count())
+		err = r.enlist(ctx, sw, candidate)
+	}
+	if err == nil && sw.Failover {
 		err = r.awaitCandidate(ctx, sw, to)
 	} else if err == nil {
 		err = r.approach(ctx, sw, old, from, to)
@@ -76,7 +78,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 	if err != nil {
 		return err
 	}
-	if err := r.cfg.Host.Hook(ctx, EventBefore, *sw); err != nil || sw.Failover {
+	if err := r.hookBefore(ctx, sw); err != nil || sw.Failover {
 		return err
 	}
 	if err := r.rememberWritable(ctx, sw, old); err != nil {
@@ -111,7 +113,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, to mysqlctl.Ser
 		if back && !sw.Force {
 			return errBack
 		}
-		return r.objection(sw)
+		return cmp.Or(sw.current(r.cfg.Stream.Settings()), r.objection(sw))
 	}
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -515,17 +517,7 @@ func errSurplus(name string, maria bool, surplus gtid.Set, list history.List) er
 // no client can write. So undo is repeated until the old source answers, or until a failover
 // begins.
 func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server) error {
-	err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error {
-		st, err := c.State(ctx)
-		if err != nil {
-			return err
-		}
-		if st.Replicating { // another leader may still be promoting it
-			return c.Bar(ctx, r.still(sw))
-		}
-		m := move{c: c, now: r.cfg.Stream.Status, account: r.manager().replication}
-		return c.Attach(ctx, to.Name, r.still(sw), m.how)
-	})
+	err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return r.dismiss(ctx, sw, c) })
 	if refused := r.cfg.Host.Refollow(ctx, r.during(sw)); refused != nil {
 		return fmt.Errorf("kingbus does not follow the old source again: %w: %w", errAgain, refused)
 	}
@@ -541,7 +533,7 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 		if chain := chainOf(r.cfg.Stream.Settings()); chain.Closes(from.UUID) {
 			return nil // it was a read-only replica of another server
 		}
-		return c.Open(ctx, sw.SemiSync, r.still(sw))
+		return c.Unfence(ctx, sw.SemiSync, r.still(sw))
 	})
 	if wrote != nil {
 		return fmt.Errorf("the source is still read-only after a failed switch: %w: %w", errAgain, wrote)

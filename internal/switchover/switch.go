@@ -49,6 +49,8 @@ type Switch struct {
 	Automatic bool `json:"automatic,omitempty"`
 	// Force allows a failover although the old source answers.
 	Force bool `json:"force,omitempty"`
+	// Despite has the codes of the refusals that the operator has overruled for a failover.
+	Despite []string `json:"despite,omitempty"`
 	// Promoted reports that another tool has already promoted the new server. kingbus then only
 	// follows it.
 	Promoted bool `json:"promoted,omitempty"`
@@ -78,6 +80,9 @@ type Switch struct {
 	// Warnings are what may not work after the switchover. Only the response to its request has
 	// them.
 	Warnings []string `json:"warnings,omitempty"`
+
+	// stopped means that the applier of the new server was stopped in StepCheck, and must stay so.
+	stopped bool
 }
 
 // StepTime is the time that a step took.
@@ -97,6 +102,11 @@ func (s *Switch) Unfollowed() bool {
 // Lost reports whether the switch waits for a source that may never answer again. A failover may
 // begin then.
 func (s *Switch) Lost() bool { return s.Step == StepUndo && !s.Failover }
+
+// yieldsTo reports whether the switch is an automatic failover before its fence, and want names its own server.
+func (s *Switch) yieldsTo(want Switch) bool {
+	return s.Automatic && s.Failover && s.Step == StepCheck && want.Failover && want.To != ""
+}
 
 // Fenced reports whether no server accepts writes.
 func (s *Switch) Fenced() bool {
@@ -167,6 +177,7 @@ func switchOf(now meta.Settings) (*Switch, error) {
 		return nil, fmt.Errorf("the switch of the source in the settings of the cluster: %w", err)
 	}
 	s.Force = string(now.Values[forcedKey]) == string(meta.Encode(s.ID))
+	s.ReadTerms(now.Values[TermsKey])
 	return &s, nil
 }
 
@@ -178,7 +189,7 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 	fresh := Switch{
 		ID: binary.LittleEndian.Uint64(b[:]), To: want.To, Failover: want.Failover, Automatic: want.Automatic,
 		Promoted: want.Promoted, LockOut: want.LockOut, Older: want.Older, Force: want.Force,
-		Step: StepCheck, Started: now.UTC(), Seconds: want.Seconds,
+		Step: StepCheck, Started: now.UTC(), Seconds: want.Seconds, Despite: sortedCodes(want.Despite),
 	}
 	if want.Automatic {
 		ctx = meta.Automatic(ctx)
@@ -196,6 +207,9 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 		case err != nil:
 			return nil, err
 		case last != nil && want.Failover && last.Lost():
+		case last != nil && last.yieldsTo(want):
+		case last != nil && !last.Ended() && len(want.Despite) > 0 && !slices.Equal(last.Despite, fresh.Despite):
+			return nil, ErrBusy
 		case last != nil && !last.Ended() && (last.To == want.To || want.To == "") && last.Failover == want.Failover:
 			started = *last
 			return nil, nil
@@ -204,6 +218,7 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 		}
 		started = fresh
 		values := map[string]json.RawMessage{switchKey: encodeSwitch(fresh)}
+		fresh.putTerms(values)
 		if fresh.Force {
 			values[forcedKey] = meta.Encode(fresh.ID)
 		}
@@ -225,6 +240,7 @@ func (s *Store) save(ctx context.Context, was Step, next Switch) error {
 			return nil, err
 		}
 		values := map[string]json.RawMessage{switchKey: encodeSwitch(next)}
+		next.putTerms(values)
 		if next.Ended() {
 			fenceLater(values, &next)
 		}

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/stream"
+	"kingbus/internal/switchover"
 )
 
 // subject says how a change of a setting is described.
@@ -67,6 +68,7 @@ func Change(
 	if value, changes := values[switchKey]; changes {
 		now := switchOf(value)
 		now.Force = values[forcedKey] != nil
+		now.ReadTerms(values[switchover.TermsKey])
 		events = switchEvents(last, now, source)
 	}
 	if list := stream.ParseImports(values[stream.ImportsKey]); len(list) > 0 {

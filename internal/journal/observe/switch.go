@@ -3,6 +3,7 @@ package observe
 import (
 	"cmp"
 	"encoding/json"
+	"strings"
 
 	"kingbus/internal/journal"
 	"kingbus/internal/switchover"
@@ -61,6 +62,9 @@ func switchEvents(before, now switchover.Switch, source Source) []journal.Event 
 func beginning(s switchover.Switch, source Source) journal.Event {
 	address, v := source()
 	e := journal.Event{What: nameOf(s) + route(cmp.Or(s.From, address), s.To)}
+	if len(s.Despite) > 0 {
+		e.What += ", despite " + strings.Join(s.Despite, ", ")
+	}
 	switch {
 	case s.Promoted:
 		e.Cause = "another tool has promoted " + s.To

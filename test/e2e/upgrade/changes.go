@@ -93,7 +93,7 @@ func Changes() []Change {
 		{Command: "binlog purge --before 168h"},
 		{Command: "source failover --force --dry-run", Needs: 3, Prepare: "catch up"},
 		{Command: "source failover --to db2 --dry-run", Needs: 3, Prepare: "kill db1"},
-		{Command: "source failover --to db2 --timeout 1m --force", Needs: 3},
+		{Command: "source failover --to db2 --timeout 1m --force --despite hook", Needs: 3},
 		{Command: "server remove db1", Needs: 3, Refusal: noServer},
 	}
 }
