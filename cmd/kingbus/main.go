@@ -125,6 +125,9 @@ func run(ctx context.Context, args []string, p process) int {
 		fmt.Fprintf(p.stderr, "kingbus: %v\n", err)
 		if answer := (*answerError)(nil); errors.As(err, &answer) && answer.Advice() != "" {
 			fmt.Fprintf(p.stderr, "what to do: %s\n", printable(answer.Advice()))
+			if answer.Flags != "" {
+				fmt.Fprintf(p.stderr, "  %s\n", printable(withFlags(args, answer.Flags)))
+			}
 		}
 	}
 	return e.code

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -25,8 +24,13 @@ and --where also limit which row changes of a transaction are undone. Without --
 only prints what the script would do. kingbus itself changes no data.
 
 Run the script at the source: mysql < FILE. It is one transaction, and restores each row exactly.
-Triggers do not fire. If a row is no longer as the mistake left it, the script changes nothing.
-The command names such rows beforehand, and writes no script unless you give --skip-changed.
+Triggers do not fire. An UPDATE is undone by column, so later changes of other columns stay. If
+a row has any other later change, the script changes nothing. The command names such rows
+beforehand, and then writes no script.
+
+For a table that is in use, give --skip-changed. The script then skips the rows that have changed
+when it runs, and prints them with their old and new values. With --batch, it also commits in small
+transactions, and continues when you run it again. It records them in a new table, kingbus_undo.
 
 The command refuses what the binlog cannot reverse: DDL and TRUNCATE, statement format, row images
 that are not full, a table with changed columns or that cannot roll back, and rows that foreign keys
@@ -55,7 +59,10 @@ func undoCommand(p process) *cobra.Command {
 	var req undo.Request
 	filter, flags := filterFlags(cmd, p), cmd.Flags()
 	file := flags.String("out", "", "write the script to this new file")
-	flags.BoolVar(&req.SkipChanged, "skip-changed", false, "leave out the rows that were changed later")
+	flags.BoolVar(&req.SkipChanged, "skip-changed", false, "leave out the rows that were changed later, "+
+		"until the script runs; the script prints them")
+	flags.IntVar(&req.Batch, "batch", 0, "commit after about so many `ROWS`, to keep locks short; "+
+		"implies --skip-changed")
 	flags.BoolVar(&req.PlainSQL, "plain-sql", false, "write INSERT, UPDATE and DELETE instead of BINLOG statements, "+
 		"for managed services; the tables must have no triggers")
 	flags.BoolVar(&req.IgnoreCascades, "ignore-cascades", false, "restore parent rows although the child rows that "+
@@ -142,9 +149,9 @@ func (c *client) undo(ctx context.Context, req undo.Request, w, stderr io.Writer
 	defer closeBody(resp)
 	shown := newProgress(stderr, "")
 	defer shown.end()
-	for d := json.NewDecoder(resp.Body); ; {
-		var line admin.UndoLine
-		switch err := d.Decode(&line); {
+	for d := admin.NewUndoReader(resp.Body); ; {
+		line, script, err := d.Next()
+		switch {
 		case err != nil && ctx.Err() != nil:
 			return plan, errors.New("interrupted; no script was written")
 		case err != nil:
@@ -157,7 +164,7 @@ func (c *client) undo(ctx context.Context, req undo.Request, w, stderr io.Writer
 		case line.Progress != nil:
 			showUndo(shown, *line.Progress)
 		}
-		if _, err := io.WriteString(w, line.Script); err != nil {
+		if _, err := w.Write(script); err != nil {
 			return plan, err
 		}
 	}

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -42,6 +44,9 @@ func undoText(u undone) string {
 	for _, t := range u.Tables {
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\n", printable(t.Schema+"."+t.Name), t.Insert, t.Update, t.Delete)
 	}
+	for _, t := range u.Tables {
+		printSamples(w, t)
+	}
 	if u.Changed > 0 {
 		fmt.Fprintf(w, "\nrow changes that cannot be undone: %d\nTABLE\tROW\tWHAT HAPPENED LATER\tBY\n", u.Changed)
 	}
@@ -56,10 +61,63 @@ func undoText(u undone) string {
 	case u.File != "":
 		fmt.Fprintf(&b, "\nwrote %s (%s). Nothing is changed until you run it at the source:\n  %s",
 			printable(u.File), config.FormatSize(uint64(u.Size)), runScript(u))
+		if u.Skips {
+			b.WriteString("\nIt prints each row that it skips, with its old and new values. " +
+				"To keep them, add >> skipped.tsv")
+		}
+		if u.ProgressTable != "" {
+			fmt.Fprintf(&b, "\nAfter an interruption, run it again. It keeps its progress in the table %s, "+
+				"which you can drop in the end.", printable(u.ProgressTable))
+		}
 	case u.Complete:
 		b.WriteString("\nno script was written: add --out FILE")
 	}
 	return strings.TrimSuffix(b.String(), "\n")
+}
+
+// printSamples prints the changed columns of a table, and what the script does to some rows.
+func printSamples(w io.Writer, t undo.TablePlan) {
+	if len(t.Columns)+len(t.Samples) == 0 {
+		return
+	}
+	fmt.Fprintf(w, "\n%s\n", printable(t.Schema+"."+t.Name))
+	var columns []string
+	for _, c := range t.Columns {
+		columns = append(columns, fmt.Sprintf("%s (%d)", printable(c.Name), c.Rows))
+	}
+	if columns != nil {
+		fmt.Fprintf(w, "  changed columns: %s\n", strings.Join(columns, ", "))
+	}
+	if t.WrittenSince > 0 {
+		fmt.Fprintf(w, "  rows with later writes to other columns: %d. These writes stay, and may have used the wrong "+
+			"values\n", t.WrittenSince)
+	}
+	for _, s := range t.Samples {
+		values := make([]string, len(s.Values))
+		for i, v := range s.Values {
+			values[i] = v.Column + "=" + v.From + v.To
+			if v.From != "" && v.To != "" {
+				values[i] = v.Column + ": " + v.From + " -> " + v.To
+			}
+		}
+		fmt.Fprintf(w, "  %s\t%s\t%s\n", printable(s.Action), printable(s.Row), printable(strings.Join(values, ", ")))
+	}
+	if more := t.Insert + t.Update + t.Delete - uint64(len(t.Samples)); more > 0 && len(t.Samples) > 0 {
+		fmt.Fprintf(w, "  and %d more\n", more)
+	}
+}
+
+// withFlags returns the user's command line with further flags.
+func withFlags(args []string, flags string) string {
+	end := slices.Index(args, "--")
+	if end < 0 {
+		end = len(args)
+	}
+	words := slices.Concat([]string{"kingbus"}, args[:end], strings.Fields(flags), args[end:])
+	for i := range words {
+		words[i] = input.Shell(words[i])
+	}
+	return strings.Join(words, " ")
 }
 
 // runScript returns the command that runs a script.
@@ -78,11 +136,14 @@ func changedError(plan undo.Plan) error {
 	if len(plan.Tables) == 0 {
 		return &answerError{admin.Failure{
 			Error: "no script was written: all rows were changed later, or the mistake is undone already",
-			Next:  "see what has happened to a row with `kingbus binlog search --where`. For the old rows, " + backup,
+			Next: "see what has happened to a row with `kingbus binlog search --where`. For all old tables, " + backup +
+				". To get the old rows as a new table, add --new-table",
+			Flags: "--new-table",
 		}}
 	}
 	return &answerError{admin.Failure{
 		Error: "no script was written: rows were changed later",
-		Next:  "give --skip-changed to undo only the other rows, or undo the later transactions, too. Or " + backup,
+		Next:  "name the later transactions too, or " + backup + ". To undo only the other rows, add --skip-changed",
+		Flags: "--skip-changed",
 	}}
 }

@@ -163,7 +163,7 @@ func (o *binlogOrigin) run(ctx context.Context, do func(*undo.Undoer) error) (er
 	case ctx.Err() != nil:
 		return errors.New("interrupted")
 	case errors.As(err, &refusal):
-		return &answerError{admin.Failure{Error: err.Error(), Code: admin.CodeConflict, Next: refusal.Next}}
+		return &answerError{admin.UndoFailure(err)}
 	case errors.Is(err, search.ErrRequest):
 		return &answerError{admin.Failure{Error: err.Error(), Code: admin.CodeBadRequest}}
 	}

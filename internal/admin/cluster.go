@@ -105,6 +105,8 @@ const (
 	changeTime = 12 * time.Second
 	// maxBody limits the body of a request, in bytes.
 	maxBody = 64 << 10
+	// maxSetBody is the limit for requests with GTID sets. A restore has several, of up to 3 MB each.
+	maxSetBody = 16 << 20
 )
 
 // checkJSON requires a header that a web page from another origin can send only after a preflight
@@ -123,11 +125,20 @@ func (s *Server) cluster(w http.ResponseWriter, _ *http.Request) {
 
 // body reads the whole body of a change. Only after that, the server notices if the client
 // disconnects.
-func body(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+func body(w http.ResponseWriter, r *http.Request) ([]byte, error) { return bodyUpTo(w, r, maxBody) }
+
+func bodyUpTo(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	if callerOf(r.Context()).rights < mayLook {
+		limit = maxBody
+	}
 	if err := checkJSON(r); err != nil {
 		return nil, err
 	}
-	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return nil, fail(CodeBadRequest,
+			fmt.Sprintf("the body of the request is too large: the limit is %d KiB", limit>>10))
+	}
 	if err != nil {
 		return nil, fail(CodeBadRequest, "the body cannot be read: "+err.Error())
 	}
@@ -185,20 +196,22 @@ func (s *Server) changeNamed(what string, do func(ctx context.Context, name stri
 // answered returns the handler of a change that may have an answer. do returns a description of the
 // change for the log, or "" if it changed nothing.
 func (s *Server) answered(do action) http.HandlerFunc {
-	return s.limited(do, func(ctx context.Context, _ http.ResponseWriter, _ *http.Request) (context.Context, func()) {
+	limit := func(ctx context.Context, _ http.ResponseWriter, _ *http.Request) (context.Context, func()) {
 		return context.WithTimeout(ctx, changeTime)
-	})
+	}
+	return s.limited(do, maxBody, limit)
 }
 
 // action does what a request asks for: see answered.
 type action func(ctx context.Context, r *http.Request, body []byte) (answer any, what string, err error)
 
-// limited is answered with another time limit. The function that limit returns releases the context.
+// limited is answered with other limits for the size of the body and for the time.
+// The function that limit returns releases the context.
 func (s *Server) limited(
-	do action, limit func(context.Context, http.ResponseWriter, *http.Request) (context.Context, func()),
+	do action, size int64, limit func(context.Context, http.ResponseWriter, *http.Request) (context.Context, func()),
 ) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		b, err := body(w, r)
+		b, err := bodyUpTo(w, r, size)
 		if err != nil {
 			s.fail(w, err)
 			return
@@ -295,6 +308,10 @@ func (s *Server) writeLines(w http.ResponseWriter, write func(line func(any))) {
 	w.WriteHeader(http.StatusOK)
 	_ = out.control.Flush() // send the header now, because the first line takes a while
 	write(func(l any) {
+		if b, ok := l.(encodedLine); ok { // it needs no flush, because more lines follow
+			_, _ = out.Write(b)
+			return
+		}
 		b, err := json.Marshal(l)
 		if err != nil {
 			s.cfg.Log.Error("cannot encode an answer", "error", err)

@@ -34,6 +34,8 @@ type Failure struct {
 	// Reason tells some errors with the same code apart. "not_receiving" is for a server that was set up as a
 	// replica, but gets no binlog.
 	Reason string `json:"reason,omitempty"`
+	// Flags has the flags of the command line with which Next ends, if they are a way on.
+	Flags string `json:"flags,omitempty"`
 }
 
 // ReasonNotReceiving is the Reason for mysqlctl.ErrNotReceiving.

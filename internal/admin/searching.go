@@ -19,7 +19,9 @@ const progressEvery = time.Second
 
 // searching is answered for a request that may search the archive. That can take any time if a file
 // has no index. So the time limit begins again whenever more of the file has arrived.
-func (s *Server) searching(do action) http.HandlerFunc { return s.limited(do, whileProgress) }
+func (s *Server) searching(do action) http.HandlerFunc {
+	return s.limited(do, maxSetBody, whileProgress)
+}
 
 func whileProgress(ctx context.Context, w http.ResponseWriter, r *http.Request) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -21,7 +21,7 @@ type UndoLine struct {
 }
 
 func (s *Server) undo(w http.ResponseWriter, r *http.Request) {
-	b, err := body(w, r)
+	b, err := bodyUpTo(w, r, maxSetBody)
 	var req undo.Request
 	if err == nil {
 		req, err = decode[undo.Request](b, "what to undo")
@@ -39,18 +39,33 @@ func (s *Server) undo(w http.ResponseWriter, r *http.Request) {
 	}
 	defer done()
 	s.writeLines(w, func(line func(any)) {
+		var encoded encodedLine
 		err := s.runScan(r, func(ctx context.Context) error {
 			return s.cfg.Undo.Run(ctx, req, func(l undo.Line) error {
-				line(UndoLine{Line: l})
+				var ok bool
+				if encoded, ok = appendScriptLine(encoded[:0], l.Script); ok {
+					line(encoded)
+				} else {
+					line(UndoLine{Line: l})
+				}
 				return r.Context().Err()
 			})
 		})
-		if why := (*undo.Refusal)(nil); errors.As(err, &why) {
-			err = &failure{CodeConflict, err, why.Next}
-		}
 		if err != nil {
-			_, f := FailureOf(err)
+			f := UndoFailure(err)
 			line(UndoLine{Failure: &f})
 		}
 	})
+}
+
+// UndoFailure describes an error of an Undoer.
+func UndoFailure(err error) Failure {
+	_, f := FailureOf(err)
+	if why := (*undo.Refusal)(nil); errors.As(err, &why) {
+		_, f = FailureOf(&failure{CodeConflict, err, why.Next})
+	}
+	if offer := (*undo.Offer)(nil); errors.As(err, &offer) {
+		f.Flags = offer.Flags
+	}
+	return f
 }

@@ -14,10 +14,8 @@ import (
 
 // refuseAltered returns the refusal for rows that the binlog has, but that no longer fit their table.
 func (j *job) refuseAltered(format string, args ...any) error {
-	return &Refusal{
-		fmt.Sprintf(format, args...),
-		"to get the old rows as a new table, add --new-table. Or " + j.useBackup(),
-	}
+	next := j.useBackup() + ". Or, to get the old rows as a new table, add --new-table"
+	return &Offer{Refusal{fmt.Sprintf(format, args...), next}, "--new-table"}
 }
 
 // names returns what knows the DDL after the chosen transactions. It reads that part of the binlog once more.
@@ -73,11 +71,12 @@ func (j *job) checkAdded(s *shape, kind rows.Change) error {
 			return j.refuseAltered("%s has got the column %s since. A key needs its values, which the old rows lack",
 				s.table, c.Name)
 		case !j.req.PlainSQL && j.miscomputes(s, c, kind):
-			return &Refusal{
+			return &Offer{Refusal{
 				fmt.Sprintf("%s has got the column %s since, and BINLOG statements may compute wrong values",
 					s.table, c.Name),
-				"add --plain-sql. If the table has triggers, add --new-table to get the old rows as a new table",
-			}
+				"if the table has triggers, add --new-table to get the old rows as a new table. " +
+					"Otherwise, add --plain-sql",
+			}, "--plain-sql"}
 		}
 		if inserts && !c.Generated {
 			j.warn("%s has got the column %s since. The rows that come back get its default", s.table, c.Name)

@@ -1,17 +1,11 @@
 package undo
 
 import (
-	"bytes"
-	"encoding/binary"
-	"hash/maphash"
-	"strings"
+	"iter"
+	"slices"
 
 	"kingbus/internal/mysql/rows"
 )
-
-// flagSQLForeignKeys is the flag of MySQL's rows events that says that the changes of cascading foreign
-// keys are in the binlog too (USE_SQL_FOREIGN_KEY_F, since 9.6).
-const flagSQLForeignKeys = 1 << 4
 
 // origin is what the changes of one event have in common.
 type origin struct {
@@ -30,15 +24,33 @@ type change struct {
 	index  int // of the row in its event
 	// before is empty for an insert, and after for a delete.
 	before, after image
+	columns       *columnSet // of a chosen update
+	edits         []edit     // of an update
+	stamped       *stamped   // nil unless the script may restore stamps
+	text          *rowText   // for Request.SkipChanged
+	// values has the old values of the columns that plain SQL writes.
+	values []string
+}
+
+// edit is a changed column, with the difference between the hashes of its values.
+type edit struct {
+	column int
+	hash   int64
+}
+
+// stamped is for undoing an update together with its ON UPDATE columns.
+type stamped struct {
+	digest uint64 // of the whole row after the update
+	raw    []byte // the old values of columnSet.written
 }
 
 // image is a row before or after a change.
 type image struct {
 	raw    []byte
 	digest uint64
-	row    token
-	// key has the literals of the table's key. values has those of the stored columns, for plain SQL.
-	key, values []string
+	row    token    // in a table without a key
+	hash   int64    // in a table with a key: the sum of the hashes of the values
+	key    []string // as literals
 	// unique, parents and children have one entry for each unique key and foreign key of the table.
 	unique, parents, children []reference
 }
@@ -57,166 +69,54 @@ func at(list []reference, i int) reference {
 	return list[i]
 }
 
+// only returns the entries of an image that are not NULL, and that differ in the other image.
+func only(list, other []reference) iter.Seq2[int, reference] {
+	return func(yield func(int, reference) bool) {
+		for i, r := range list {
+			if r.token != 0 && r.token != at(other, i).token && !yield(i, r) {
+				return
+			}
+		}
+	}
+}
+
 // cascadesLogged reports whether the binlog has all changes that foreign keys have added to those of the event.
 func (c *origin) cascadesLogged() bool {
 	return c.flags&rows.FlagNoForeignKeyChecks != 0 || c.sqlForeignKeys()
 }
 
 func (c *origin) sqlForeignKeys() bool {
-	return !c.shape.layout.MariaDB && c.flags&flagSQLForeignKeys != 0
+	return !c.shape.layout.MariaDB && c.flags&rows.FlagSQLForeignKeys != 0
 }
 
-// decoder turns row images into images.
-type decoder struct {
-	seed maphash.Seed
-	// tokens and values say whether images need their row and unique keys, and their values.
-	tokens, values bool
-	forms          []byte
+// unchecked reports whether the session of the event had foreign_key_checks off.
+func (c *origin) unchecked() bool {
+	return c.flags&rows.FlagNoForeignKeyChecks != 0 && !c.sqlForeignKeys()
 }
 
-// token is a hash that stands for a row, or for the value of a key. Two equal hashes of different things
-// cannot harm the data: the script checks the rows.
-type token uint64
-
-// Kinds of tokens. A foreign key has one for each of its tables.
-const (
-	tokenRow = iota
-	tokenParent
-	tokenChild
-	tokenLeftOut // the key of a row with a change that is left out
-	tokenUnique  // and the following numbers
-)
-
-// tokenOf returns the token for the forms in d.
-func (d *decoder) tokenOf(kind int, owner ...string) token {
-	var h maphash.Hash
-	h.SetSeed(d.seed)
-	for _, part := range owner {
-		_, _ = h.WriteString(part) // a hash never fails
-		_ = h.WriteByte(0)
-	}
-	_, _ = h.Write(d.forms)
-	return token(h.Sum64()).as(kind)
+// moves reports whether a value that the undo removes from a parent may keep its children for a while.
+func (c *change) moves(l *link) bool {
+	return l.acts(c.kind) || c.kind == rows.Update && c.flags&rows.FlagNoForeignKeyChecks != 0
 }
 
-// as returns the token of the same value for another kind. It is not 0.
-func (t token) as(kind int) token { return t&^0xff | token(kind&0x7f) | 0x80 }
-
-// change decodes the present row. Only a chosen row gets what the script needs.
-func (d *decoder) change(from *origin, r *rows.Reader, chosen bool) (c change, err error) {
-	if err := r.Resolve(); err != nil {
-		return c, err
+// keys returns the tokens of the row's key. They are 0 for a missing image, and in a table without a key.
+func (c *change) keys() (before, after token) {
+	if c.shape.key == nil {
+		return 0, 0
 	}
-	s := from.shape
-	c = change{origin: from, kind: r.Change}
-	if chosen {
-		c.chosen, _ = s.wants(r) // the collector has refused what is not known
-	}
-	if c.kind != rows.Insert {
-		c.before, err = d.image(s, &r.Before, c.chosen)
-	}
-	if c.kind != rows.Delete && err == nil {
-		c.after, err = d.image(s, &r.After, c.chosen)
-	}
-	if c.chosen && d.values && c.kind != rows.Insert && err == nil {
-		c.before.values, err = s.literals(&r.Before, s.stored)
-	}
-	return c, err
+	return at(c.before.unique, c.shape.keyAt).token, at(c.after.unique, c.shape.keyAt).token
 }
 
-func (d *decoder) image(s *shape, m *rows.Image, chosen bool) (out image, err error) {
-	if d.forms, _, err = s.appendForms(d.forms[:0], m, s.stored); err != nil {
-		return out, err
-	}
-	if chosen {
-		out.raw, out.digest = bytes.Clone(m.Raw), digestOf(d.forms)
-		if out.key, err = s.literals(m, s.key); err != nil {
-			return out, err
-		}
-	}
-	refer := func(list []reference, columns []int, literals bool, kind int, owner ...string) []reference {
-		var r reference
-		var null bool
-		if err == nil {
-			d.forms, null, err = s.appendForms(d.forms[:0], m, columns)
-		}
-		if err == nil && !null {
-			r.token = d.tokenOf(kind, owner...)
-		}
-		if err == nil && !null && literals {
-			r.literals, err = s.literals(m, columns)
-		}
-		return append(list, r)
-	}
-	if d.tokens {
-		out.row = d.tokenOf(tokenRow, s.Schema, s.Table)
-		for i, columns := range s.unique {
-			out.unique = append(out.unique, d.uniqueKey(s, m, columns, tokenUnique+i))
-		}
-	}
-	for _, l := range s.parents {
-		out.parents = refer(out.parents, l.columns, chosen, tokenChild, l.id)
-	}
-	for _, l := range s.children {
-		out.children = refer(out.children, l.columns, chosen, tokenParent, l.id)
-	}
-	return out, err
+// changesKeys reports whether an update changes the value of a unique key or a foreign key.
+func (c *change) changesKeys() bool {
+	same := func(a, b reference) bool { return a.token == b.token }
+	return !slices.EqualFunc(c.before.unique, c.after.unique, same) ||
+		!slices.EqualFunc(c.before.parents, c.after.parents, same) ||
+		!slices.EqualFunc(c.before.children, c.after.children, same)
 }
 
-// uniqueKey returns the value of a unique key. Texts that differ only in case or in trailing spaces have the
-// same token if their collation ignores that.
-func (d *decoder) uniqueKey(s *shape, m *rows.Image, columns []int, kind int) reference {
-	d.forms = d.forms[:0]
-	for _, i := range columns {
-		cell, collation := m.Cell(i), s.def.Columns[i].Collation
-		if cell.Null || cell.Absent {
-			return reference{}
-		}
-		v := s.layout.Columns[i].Value(cell)
-		if collation != "" && !strings.Contains(collation, "_0900_") && !strings.Contains(collation, "_nopad_") {
-			v.Text = strings.TrimRight(v.Text, " ")
-		}
-		if strings.HasSuffix(collation, "_ci") {
-			v.Text = strings.ToLower(v.Text)
-		}
-		d.forms = append(binary.AppendUvarint(d.forms, uint64(len(v.Text))), v.Text...)
-	}
-	return reference{token: d.tokenOf(kind, s.Schema, s.Table)}
-}
-
-func (s *shape) literals(m *rows.Image, columns []int) (out []string, err error) {
-	var space [64]byte
-	out = make([]string, len(columns))
-	for n, i := range columns {
-		b, err := s.layout.Columns[i].AppendLiteral(space[:0], m.Cell(i))
-		if err != nil {
-			return nil, err
-		}
-		out[n] = string(b)
-	}
-	return out, nil
-}
-
-// label returns the key of a row as text, or its first columns.
-func (s *shape) label(m *rows.Image) string {
-	const maxColumns, maxValue = 4, 64
-	columns := s.key
-	if columns == nil {
-		columns = s.stored[:min(len(s.stored), maxColumns)]
-	}
-	var b strings.Builder
-	for n, i := range columns {
-		v := s.layout.Columns[i].Value(m.Cell(i))
-		switch {
-		case v.Null:
-			v.Text = "NULL"
-		case len(v.Text) > maxValue:
-			v.Text = strings.ToValidUTF8(v.Text[:maxValue], "") + "…"
-		}
-		if n > 0 {
-			b.WriteString(", ")
-		}
-		b.WriteString(s.def.Columns[i].Name + "=" + v.Text)
-	}
-	return b.String()
+// alike reports whether two changes fit into one event.
+func (c *change) alike(o *change) bool {
+	return c.shape == o.shape && c.kind == o.kind && c.beforeColumns == o.beforeColumns &&
+		c.afterColumns == o.afterColumns
 }

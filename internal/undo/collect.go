@@ -17,12 +17,13 @@ import (
 	"kingbus/internal/stream"
 )
 
-// collector is the first pass. It copies two kinds of rows events into the spool: those to undo, and all
-// later ones of the same tables, their parents and their children.
+// collector is the first pass. It copies the rows events to undo into the spool. Its watcher gets all later ones
+// of the same tables, their parents and their children.
 type collector struct {
 	*job
-	in     *scan.Reader
-	reader rows.Reader
+	in      *scan.Reader
+	reader  rows.Reader
+	watcher *watcher
 	// next is where the next chosen transaction begins, or zero. beginnings has the others.
 	next       binlog.Position
 	first      binlog.Position
@@ -48,7 +49,6 @@ type collector struct {
 	// statements counts later transactions whose rows are unknown. statement names the first one.
 	statements uint64
 	statement  string
-	head       []byte
 }
 
 type preparedXA struct {
@@ -59,6 +59,7 @@ type preparedXA struct {
 func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 	c := &collector{
 		job: j, beginnings: beginnings.cursor(), prepared: map[string]preparedXA{}, kept: map[string]uint64{},
+		watcher: j.newWatcher(),
 	}
 	if err := c.advance(); err != nil {
 		return err
@@ -76,14 +77,17 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 	c.abandoned.List = c.status.Histories
 	c.progress = Progress{Phase: PhaseRead, Total: scan.Range{From: c.next, To: c.status.End}.Size(c.status.Files)}
 	c.in.MaxEvent, c.reader.MaxInflated = j.maxEvent(), j.maxEvent()
-	c.in.Memory = j.buffers
+	c.in.Memory = j.memory.hold.Another()
 	c.in.Pace(func(bytes int) error {
 		c.progress.Done = min(c.progress.Done+uint64(bytes), c.progress.Total)
 		return j.report(c.progress)
 	})
 	for {
 		if c.tx, err = c.in.Next(); errors.Is(err, io.EOF) || err == nil && c.missed() {
-			return c.finish()
+			if err := c.finish(); err != nil {
+				return err
+			}
+			return c.watcher.finish(ctx)
 		}
 		if err == nil {
 			err = c.transaction(ctx)
@@ -137,6 +141,7 @@ func (c *collector) transaction(ctx context.Context) error {
 		}
 		return nil
 	}
+	c.writer = c.tx.ServerID
 	if c.isChosen {
 		c.count()
 		if err := c.advance(); err != nil {
@@ -148,7 +153,7 @@ func (c *collector) transaction(ctx context.Context) error {
 		e, err := c.in.Event()
 		switch {
 		case errors.Is(err, io.EOF):
-			return c.outcome()
+			return cmp.Or(c.watcher.end(c.tx.Outcome == scan.Committed), c.outcome())
 		case err != nil:
 		case e.Statement != nil && e.Statement.Comment:
 			c.passes, c.known = c.selection.Statement(e.Statement)
@@ -171,6 +176,8 @@ func (c *collector) count() {
 	c.plan.Last = Transaction{c.txName(), c.tx.Time}
 	if c.plan.Transactions == 1 {
 		c.plan.First, c.plan.Restore = c.plan.Last, restoreCommand(c.tx)
+		format, err := binlog.ParseFormatDescription(c.in.Format())
+		c.mariaDB = err == nil && binlog.IsMariaDB(format.Server())
 	}
 }
 
@@ -233,13 +240,14 @@ func (c *collector) query(s *scan.Statement) error {
 		c.warn("the script does not undo %.100q in %s", s.Masked(), c.txName())
 	case c.isChosen && c.selection.Touches(effect):
 		why := fmt.Sprintf("%s is DDL or TRUNCATE, so the binlog lacks its old rows: %.100q", c.txName(), s.Masked())
+		backup := c.useBackup(effect.Tables...)
 		if len(c.req.Transactions) == 0 {
 			return &Refusal{
 				why,
-				"if that is not the mistake, exclude it with --kind or --since. Otherwise, " + c.useBackup(),
+				"if that is not the mistake, exclude it with --kind or --since. Otherwise, " + backup,
 			}
 		}
-		return &Refusal{why, c.useBackup()}
+		return &Refusal{why, backup}
 	case c.isChosen:
 		c.warn("the filters leave out %.100q in %s", s.Masked(), c.txName())
 	}
@@ -256,7 +264,7 @@ func (c *collector) query(s *scan.Statement) error {
 		const text = "%s has dropped a constraint since: %.100q. If that was a cascading foreign key, the binlog " +
 			"lacks the rows that it has changed"
 		if !c.req.IgnoreCascades {
-			return c.refuseCascade(text, c.txName(), s.Masked())
+			return c.refuseCascade(fmt.Sprintf(text, c.txName(), s.Masked()), nil)
 		}
 		c.warn(text, c.txName(), s.Masked())
 	}

@@ -3,7 +3,6 @@ package undo
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"slices"
 
@@ -37,15 +36,21 @@ func (c *collector) event(ctx context.Context, e *scan.Event) error {
 		return nil
 	}
 	s, err := c.shapeOf(ctx, t, e)
-	if err == nil {
-		_, _, err = c.countRows(s, e, false)
-	}
 	if err != nil {
 		c.unknownRows()
 		return nil //nolint:nilerr // the script checks these rows
 	}
-	c.others = true
-	return c.add(s, e, false)
+	return c.otherEvent(ctx, s, e)
+}
+
+// otherEvent handles an event whose changes stay.
+func (c *collector) otherEvent(ctx context.Context, s *shape, e *scan.Event) error {
+	c.spooled = true
+	known, err := c.watcher.addOther(ctx, s, e, c.txName)
+	if !known {
+		c.unknownRows()
+	}
+	return err
 }
 
 func (c *collector) keep(table string, n uint64) {
@@ -82,7 +87,10 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 		c.unfit = cmp.Or(c.unfit, c.definitionError(t, err))
 		return nil
 	}
-	wanted, all, err := c.countRows(s, e, true)
+	if t.common == nil {
+		t.common, t.identity, t.updated = s.stored, c.identityOf(s), make([]uint64, len(t.def.Columns))
+	}
+	wanted, all, err := c.countRows(s, e)
 	if errors.Is(err, errNotFull) {
 		return c.refuse("%s lacks columns of %s, because binlog_row_image was not FULL", c.txName(), t)
 	}
@@ -95,9 +103,13 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 	c.rows += wanted
 	from := origin{shape: s, flags: c.reader.Flags}
 	c.mayCascade = c.mayCascade || wanted > 0 && e.Change != rows.Insert && !from.cascadesLogged()
-	c.others = c.others || wanted < all
 	c.keep(t.String(), all-wanted)
-	return c.add(s, e, true)
+	if wanted == 0 {
+		return c.otherEvent(ctx, s, e)
+	}
+	c.spooled, c.others, t.written = true, c.others || wanted < all, t.written || e.Change != rows.Delete
+	c.memory.largest = max(c.memory.largest, len(e.Data), c.reader.Size())
+	return c.watcher.addChosen(record{s, e.Checksum, c.txName(), e.Data})
 }
 
 var (
@@ -105,13 +117,13 @@ var (
 	errUncompared = errors.New("a value cannot be compared with the condition")
 )
 
-// countRows checks that the second pass can read an event, and counts its rows.
-func (c *collector) countRows(s *shape, e *scan.Event, chosen bool) (wanted, all uint64, err error) {
+// countRows checks that the last pass can read an event, and counts its rows.
+func (c *collector) countRows(s *shape, e *scan.Event) (wanted, all uint64, err error) {
 	r := &c.reader
 	if err := r.Reset(e.Data, e.Checksum, s.layout); err != nil {
 		return 0, 0, err
 	}
-	if !s.full(r.BeforeColumns) || !s.full(r.AfterColumns) {
+	if !s.whole(r) {
 		return 0, 0, errNotFull
 	}
 	if e.Cut() {
@@ -122,9 +134,6 @@ func (c *collector) countRows(s *shape, e *scan.Event, chosen bool) (wanted, all
 			return 0, 0, cmp.Or(r.Err(), err)
 		}
 		all++
-		if !chosen {
-			continue
-		}
 		matches, known := s.wants(r)
 		if !known {
 			return 0, 0, errUncompared
@@ -134,18 +143,4 @@ func (c *collector) countRows(s *shape, e *scan.Event, chosen bool) (wanted, all
 		}
 	}
 	return wanted, all, r.Err()
-}
-
-// add appends an event to the spool. The record has the number of the shape in 2 bytes, 1 if the event is
-// to be undone, the checksum algorithm, the length of the transaction's name in 2 bytes, that name, and the
-// event.
-func (c *collector) add(s *shape, e *scan.Event, chosen bool) error {
-	c.spooled = true
-	name := c.txName()
-	c.head = append(binary.LittleEndian.AppendUint16(c.head[:0], uint16(s.number)), 0, byte(e.Checksum))
-	if chosen {
-		c.head[2] = 1
-	}
-	c.head = append(binary.LittleEndian.AppendUint16(c.head, uint16(len(name))), name...)
-	return c.spool.add(c.head, e.Data)
 }

@@ -63,10 +63,10 @@ func formOf(t rows.Type) form {
 	}
 }
 
-// digestExpression returns the SQL for the digest of a row.
-func (s *shape) digestExpression() string {
+// digestExpression returns the SQL for the digest of some columns.
+func (s *shape) digestExpression(columns []int) string {
 	var b strings.Builder
-	for _, i := range s.stored {
+	for _, i := range columns {
 		c := &s.layout.Columns[i]
 		fmt.Fprintf(&b, "IFNULL("+formSQL[formOf(c.Type)]+",'N'),", lexer.QuoteName(s.def.Columns[i].Name))
 	}

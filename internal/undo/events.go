@@ -14,12 +14,12 @@ import (
 const (
 	tableIDSize = 6
 	// lineLength is the length of the lines of a BINLOG statement.
-	lineLength = 76
+	lineLength = 4000
 	// flagNoCheckConstraints is MariaDB's flag for rows that were written without CHECK constraints.
 	flagNoCheckConstraints = 1 << 7
 )
 
-// events creates the events of BINLOG statements. Their row images are those of the binlog, byte for byte.
+// events creates the events of BINLOG statements. Their values are those of the binlog, byte for byte.
 type events struct {
 	format   []byte
 	checksum binlog.Checksum
@@ -60,70 +60,106 @@ func (e *events) formatDescription() []byte {
 func (e *events) inverse(s *step) []byte {
 	e.buffer = e.buffer[:0]
 	for _, p := range s.parts {
-		start := e.begin(p.shape)
-		e.buffer = append(e.buffer, p.shape.body...)
-		e.end(start, binlog.TypeTableMap)
+		e.tableMap(p.shape)
 	}
 	var flags uint16
-	if e.linked {
-		flags = rows.FlagNoForeignKeyChecks
-	}
 	for i := range s.changes {
-		if c := &s.changes[i]; c.shape.layout.MariaDB {
-			flags |= c.flags & flagNoCheckConstraints
-		}
+		flags |= e.flags(s.changes[i].origin)
 	}
 	for changes := s.changes; len(changes) > 0; {
 		n := oneEvent(changes)
 		if n == len(changes) {
 			flags |= rows.FlagStatementEnd
 		}
-		e.rows(changes[:n], flags)
+		start, kind := e.beginRows(changes[0].origin, changes[0].kind, flags)
+		for i := range n {
+			c := &changes[i]
+			if c.kind == rows.Delete { // their order is free, and the original one fills pages faster
+				c = &changes[n-1-i]
+			}
+			e.buffer = append(append(e.buffer, c.after.raw...), c.before.raw...)
+		}
+		e.end(start, kind)
 		changes = changes[n:]
 	}
 	return e.buffer
 }
 
+// members returns the events that undo some members of a group, with or without their stamps. They are valid until
+// the next call.
+func (e *events) members(list []*member, stamps bool) []byte {
+	first, flags := list[0], uint16(rows.FlagStatementEnd)
+	from, s := *first.origin, first.shape
+	if first.byColumn() {
+		from.afterColumns, from.beforeColumns = s.bitmap(s.identity), s.bitmap(first.columns.restored)
+	}
+	if stamps {
+		from.beforeColumns = s.bitmap(first.columns.written)
+	}
+	for _, m := range list {
+		flags |= e.flags(m.origin)
+	}
+	e.buffer = e.buffer[:0]
+	e.tableMap(s)
+	start, kind := e.beginRows(&from, first.kind, flags)
+	for _, m := range list {
+		before := m.before.raw
+		if stamps {
+			before = m.stamped.raw
+		}
+		e.buffer = append(append(e.buffer, m.after.raw...), before...)
+	}
+	e.end(start, kind)
+	return e.buffer
+}
+
+// flags returns the flags for the inverse of an event.
+func (e *events) flags(from *origin) (flags uint16) {
+	if e.linked {
+		flags = rows.FlagNoForeignKeyChecks
+	}
+	if from.shape.layout.MariaDB {
+		flags |= from.flags & flagNoCheckConstraints
+	}
+	return flags
+}
+
+func (e *events) tableMap(s *shape) {
+	start := e.begin(s)
+	e.buffer = append(e.buffer, s.body...)
+	e.end(start, binlog.TypeTableMap)
+}
+
 // oneEvent returns how many of the first changes fit into one event.
 func oneEvent(changes []change) (n int) {
-	first := &changes[0]
-	for ; n < len(changes); n++ {
-		c := &changes[n]
-		if c.shape != first.shape || c.kind != first.kind || c.beforeColumns != first.beforeColumns ||
-			c.afterColumns != first.afterColumns {
-			break
-		}
+	for n < len(changes) && changes[n].alike(&changes[0]) {
+		n++
 	}
 	return n
 }
 
-// rows appends an event for changes of one kind and shape.
-func (e *events) rows(changes []change, flags uint16) {
-	first := &changes[0]
-	start := e.begin(first.shape)
+// beginRows appends what precedes the rows of the event that undoes a kind of change.
+func (e *events) beginRows(from *origin, undone rows.Change, flags uint16) (start int, kind binlog.EventType) {
+	start, kind = e.begin(from.shape), binlog.TypeWriteRowsV1
 	e.buffer = binary.LittleEndian.AppendUint16(e.buffer, flags)
-	kind := binlog.TypeWriteRowsV1
-	if first.version == 2 {
+	if from.version == 2 {
 		kind, e.buffer = binlog.TypeWriteRows, append(e.buffer, 2, 0) // no extra data
 	}
-	columns := len(first.shape.layout.Columns)
+	columns := len(from.shape.layout.Columns)
 	if columns <= 250 {
 		e.buffer = append(e.buffer, byte(columns))
 	} else {
 		e.buffer = binary.LittleEndian.AppendUint16(append(e.buffer, 252), uint16(columns))
 	}
-	e.buffer = append(append(e.buffer, first.afterColumns...), first.beforeColumns...)
-	switch first.kind { // in both versions, the types of updates and deletes follow that of inserts
+	e.buffer = append(append(e.buffer, from.afterColumns...), from.beforeColumns...)
+	switch undone { // in both versions, the types of updates and deletes follow that of inserts
 	case rows.Update:
 		kind++
 	case rows.Insert:
 		kind += 2
 	case rows.Delete:
 	}
-	for i := range changes {
-		e.buffer = append(append(e.buffer, changes[i].after.raw...), changes[i].before.raw...)
-	}
-	e.end(start, kind)
+	return start, kind
 }
 
 // begin appends room for a header, and the id of a table. It returns where the event begins.

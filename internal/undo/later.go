@@ -1,21 +1,20 @@
 package undo
 
 import (
-	"cmp"
-	"math/bits"
 	"slices"
 
 	"kingbus/internal/mysql/rows"
 )
 
-// later finds the changes that cannot be undone because of later ones. It gets all changes, the newest first.
+// later finds the changes that cannot be undone because of later ones. It gets the effects of the changes that
+// stay, the newest first. A chosen change that is left out stays, too. So the changes that depend on it are
+// found in the same way.
 //
-// For each token, it counts how many rows with the token the changes that stay have added or removed. A
-// change that is left out stays, too. So the changes that depend on it are found in the same way.
+// For most tokens, it counts how many rows with the token were added or removed. For a mark, any effect is a
+// conflict. Its count is a sum of hashes, which is 0 if the changes cancel out.
 type later struct {
-	// watched is a Bloom filter of the tokens that chosen changes depend on. It keeps unrelated changes out
-	// of counts.
-	watched []uint64
+	// watched has the tokens that chosen changes depend on.
+	watched filter
 	counts  map[token]count
 	// limit is the most entries of counts. Once it is reached, full is set, and only these tokens are counted.
 	limit int
@@ -23,120 +22,141 @@ type later struct {
 }
 
 type count struct {
-	added int
+	added int64
 	by    string // the oldest of the transactions
-}
-
-// countSize is about the memory of an entry of later.counts, in bytes.
-const countSize = 128
-
-// newLater returns a later for a number of chosen changes, that uses at most a number of bytes.
-func newLater(changes uint64, memory int) *later {
-	const least = 1 << 10
-	words := max(least, min(changes, uint64(memory/2/8)))
-	return &later{watched: make([]uint64, words), counts: map[token]count{}, limit: memory / 2 / countSize}
-}
-
-// place returns a word of the filter, and the bits in it that stand for a token.
-func (l *later) place(t token) (word *uint64, mask uint64) {
-	mixed := uint64(t) * 0x9e3779b97f4a7c15
-	i, _ := bits.Mul64(mixed, uint64(len(l.watched)))
-	for shift := 8; shift < 32; shift += 6 {
-		mask |= 1 << (mixed >> shift & 63)
-	}
-	return &l.watched[i], mask
 }
 
 // need is a condition for undoing a change.
 type need struct {
 	token token
 	// present is true if later changes must not have removed the token, and false if they must not have
-	// added it.
+	// added it. It does not apply to a mark.
 	present bool
 	why     string
+	// unless is a mark that voids the condition, or 0.
+	unless token
 }
+
+// Reasons why a change is not undone.
+const (
+	whyChanged = "changed or deleted"
+	whyBack    = "changed, and changed back"
+	whyKey     = "its unique key was used again"
+	whyChild   = "a child row was added"
+	whyParent  = "its parent row was removed"
+)
 
 // needs appends the conditions for undoing a change.
 func (c *change) needs(list []need) []need {
-	s := c.shape
-	if c.kind != rows.Delete {
-		list = append(list, need{c.after.row, true, "changed or deleted"})
-	} else if s.key == nil {
-		list = append(list, need{c.before.row, false, "inserted again"})
-	}
-	if s.key != nil {
-		list = append(list, need{c.leftOut(&c.after, &c.before), false, "changed or deleted"})
-	}
-	for i, r := range c.before.unique {
-		if r.token != 0 && r.token != at(c.after.unique, i).token {
-			list = append(list, need{r.token, false, "its unique key was used again"})
+	before, after := c.keys()
+	switch {
+	case c.byColumn():
+		for _, i := range c.columns.compared {
+			if !slices.Contains(c.shape.key, i) {
+				list = append(list, need{token: after.column(i), why: whyChanged})
+			}
 		}
+		list = append(list, need{token: after.as(tokenExists), why: whyChanged})
+	case after != 0:
+		list = append(list, need{token: after.as(tokenWritten), why: whyChanged})
+	case c.kind != rows.Delete:
+		list = append(list, need{token: c.after.row, present: true, why: whyChanged})
+	case before == 0:
+		list = append(list, need{token: c.before.row, why: "inserted again"})
 	}
-	for i, r := range c.after.children {
-		if r.token != 0 && r.token != at(c.before.children, i).token {
-			list = append(list, need{r.token.as(tokenChild), false, "a child row was added"})
-		}
+	for _, r := range only(c.before.unique, c.after.unique) {
+		list = append(list, need{token: r.token, why: whyKey})
 	}
-	for i, r := range c.before.parents {
-		if r.token != 0 && r.token != at(c.after.parents, i).token {
-			list = append(list, need{r.token.as(tokenParent), true, "its parent row was removed"})
+	if before != 0 && before != after {
+		list = append(list, need{token: before.as(tokenWritten), why: whyKey})
+	}
+	for _, r := range only(c.after.children, c.before.children) {
+		list = append(list, need{token: r.token.as(tokenChild), why: whyChild})
+	}
+	for _, r := range only(c.before.parents, c.after.parents) {
+		list = append(list, need{token: r.token.as(tokenParent), present: true, why: whyParent})
+	}
+	for i, r := range only(c.after.parents, nil) {
+		l := c.shape.parents[i]
+		if l.OnDelete == "CASCADE" || !c.byColumn() || slices.Contains(c.columns.compared, l.columns[0]) {
+			// A row that has moved to a different parent is not affected.
+			list = append(list,
+				need{token: r.token.as(tokenCascade), why: whyParent, unless: after.column(l.columns[0])})
 		}
 	}
 	return list
 }
 
-// leftOut returns the token of a key: that of the first image, or of the second one if the change lacks the
-// first. The table must have a key.
-func (c *change) leftOut(first, second *image) token {
-	return cmp.Or(at(first.unique, c.shape.keyAt).token, at(second.unique, c.shape.keyAt).token).as(tokenLeftOut)
-}
-
-// watch notes the conditions of a chosen change. Call it for all of them first.
-func (l *later) watch(needs []need) {
-	for _, n := range needs {
-		word, mask := l.place(n.token)
-		*word |= mask
+// effects calls add with what a change does to each of its tokens.
+func (c *change) effects(add func(token, int64)) {
+	before, after := c.keys()
+	for _, side := range [...]struct {
+		*image
+		other *image
+		key   token
+		sign  int64
+	}{{&c.before, &c.after, before, -1}, {&c.after, &c.before, after, +1}} {
+		add(side.row, side.sign)
+		for _, lists := range [...][2][]reference{
+			{side.unique, side.other.unique}, {side.parents, side.other.parents}, {side.children, side.other.children},
+		} {
+			for _, r := range only(lists[0], lists[1]) {
+				add(r.token, side.sign)
+			}
+		}
+		if side.key != 0 {
+			add(side.key.as(tokenWritten), side.sign*side.hash)
+		}
+		if side.key != 0 && before != after {
+			add(side.key.as(tokenExists), side.sign*side.hash)
+		}
+	}
+	for _, e := range c.edits {
+		if slices.Contains(c.shape.key, e.column) && before == after { // for example, only its case differs
+			add(before.as(tokenExists), e.hash)
+		}
+		add(before.column(e.column), e.hash)
+	}
+	for i, r := range only(c.before.children, nil) {
+		if c.kind == rows.Delete && c.shape.children[i].acts(c.kind) && !c.cascadesLogged() {
+			add(r.token.as(tokenCascade), 1)
+		}
 	}
 }
 
 // conflict returns the first condition that a later transaction has broken, and that transaction.
 func (l *later) conflict(needs []need) (why, by string) {
 	for _, n := range needs {
-		if c := l.counts[n.token]; n.present && c.added < 0 || !n.present && c.added > 0 {
+		switch c, known := l.counts[n.token]; {
+		case !known || l.has(n.unless):
+		case n.token.isMark() && c.added == 0:
+			why, by = whyBack, c.by // unless there is a better reason
+		case n.token.isMark(), n.present && c.added < 0, !n.present && c.added > 0:
 			return n.why, c.by
 		}
 	}
-	return "", ""
+	return why, by
 }
 
-// skip counts a chosen change that is left out. Older changes with its key are then left out too. Otherwise,
-// the script could bring back a row whose successor was deleted on purpose.
-func (l *later) skip(c *change, by string) {
-	l.stays(c, by)
-	if c.shape.key != nil {
-		l.add(c.leftOut(&c.before, &c.after), 1, by)
-	}
+func (l *later) has(mark token) bool {
+	_, known := l.counts[mark]
+	return known
 }
 
 // stays counts a change that is not undone.
 func (l *later) stays(c *change, by string) {
-	for i, m := range []*image{&c.before, &c.after} {
-		l.add(m.row, 2*i-1, by)
-		for _, r := range slices.Concat(m.unique, m.parents, m.children) {
-			l.add(r.token, 2*i-1, by)
-		}
-	}
+	c.effects(func(t token, n int64) { l.add(t, n, by) })
 }
 
-func (l *later) add(t token, n int, by string) {
-	if word, mask := l.place(t); t == 0 || *word&mask != mask {
+func (l *later) add(t token, n int64, by string) {
+	if !l.watched.has(t) {
 		return
 	}
 	old, known := l.counts[t]
 	l.full = l.full || !known && len(l.counts) >= l.limit
 	switch {
 	case l.full && !known:
-	case old.added+n == 0 && !l.full:
+	case old.added+n == 0 && !l.full && !t.isMark():
 		delete(l.counts, t)
 	default:
 		l.counts[t] = count{old.added + n, by}

@@ -5,10 +5,13 @@ import "testing"
 // TestLaterWhenFull: without room for more tokens, later misses changes, but reports none that did not
 // happen.
 func TestLaterWhenFull(t *testing.T) {
-	l := newLater(10, 2*2*countSize)
+	l := later{watched: make(filter, 10), counts: map[token]count{}, limit: 2}
 	needs := []need{{token: 1 << 8, present: true, why: "a"}, {token: 2 << 8, present: true, why: "b"},
 		{token: 3 << 8, present: true, why: "c"}}
-	l.watch(needs)
+	for i := range needs {
+		needs[i].token = needs[i].token.as(tokenRow)
+		l.watched.add(needs[i].token)
+	}
 	a, b, c := needs[0].token, needs[1].token, needs[2].token
 	l.add(a, -1, "t5")
 	l.add(b, -1, "t4")

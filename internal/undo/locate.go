@@ -22,11 +22,16 @@ const positionSize = 48
 // It also looks up those that the scan has missed: they are out of order, or not in the binlog at all.
 func (j *job) locate(ctx context.Context) ([]binlog.Position, error) {
 	rest, positions, _ := j.req.named() // Check has returned the error
-	if rest.Count() > uint64(j.memory/positionSize) {
+	if rest.Count() > uint64(j.memory.limit/2/positionSize) {
 		return nil, &Refusal{
 			Why:  fmt.Sprintf("%d named transactions need more memory than is free", rest.Count()),
 			Next: "select them by time, or raise memory-limit",
 		}
+	}
+	hold := j.memory.hold.Another()
+	defer hold.Release()
+	if err := hold.Set(int(rest.Count()) * positionSize); err != nil {
+		return nil, err
 	}
 	l := locator{job: j}
 	for first := true; rest.Count() > 0; first = false {
@@ -119,7 +124,7 @@ func (l *locator) scan(ctx context.Context, span scan.Range, set *search.GTIDs) 
 		return err
 	}
 	defer in.Close()
-	in.Until, in.MaxEvent, in.Memory = span.To, binlog.MaxWhole, l.buffers.Another()
+	in.Until, in.MaxEvent, in.Memory = span.To, binlog.MaxWhole, l.memory.hold.Another()
 	progress := Progress{Phase: PhaseSearch, Total: span.Size(l.Search.Binlog.Status().Files)}
 	in.Pace(func(bytes int) error {
 		progress.Done = min(progress.Done+uint64(bytes), progress.Total)

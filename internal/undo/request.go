@@ -16,8 +16,14 @@ type Request struct {
 	// History is the number of the history of the GTIDs. It is needed only if several histories have them.
 	History int `json:"history,omitempty"`
 	search.Filter
-	// SkipChanged leaves out the rows that were changed later, and those that depend on them.
+	// SkipChanged leaves out the rows that were changed later, and those that depend on them. The script
+	// also skips those that have changed when it runs, and prints all of them.
 	SkipChanged bool `json:"skip_changed,omitempty"`
+	// Batch makes the script commit after about so many row changes, and continue when it runs again. It implies
+	// SkipChanged.
+	Batch int `json:"batch,omitempty"`
+	// WholeRows compares and restores all columns of an updated row. The API does not offer it.
+	WholeRows bool `json:"-"`
 	// PlainSQL writes INSERT, UPDATE and DELETE instead of BINLOG statements.
 	PlainSQL bool `json:"plain_sql,omitempty"`
 	// IgnoreCascades accepts that rows stay as they are which foreign keys have changed outside of the binlog.
@@ -60,6 +66,8 @@ func (r Request) Check() error {
 			"times, connections and the least number of rows select transactions: " +
 				"give either them, or GTIDs and positions",
 		)
+	case r.Batch < 0:
+		return invalid("a batch needs a positive number of rows, such as 1000")
 	case r.User == "" && r.Password != "":
 		return invalid("a password needs a user")
 	}

@@ -37,7 +37,13 @@ type Plan struct {
 	// first 100.
 	Changed     uint64       `json:"changed"`
 	ChangedRows []ChangedRow `json:"changed_rows"`
-	Warnings    []string     `json:"warnings"`
+	// Split counts the transactions that have such row changes, and also some that can be undone.
+	Split uint64 `json:"split,omitempty"`
+	// Skips says that the script skips and prints the rows that have changed when it runs.
+	Skips bool `json:"skips,omitempty"`
+	// ProgressTable is the table in which the script records its batches. It is missing without batches.
+	ProgressTable string   `json:"progress_table,omitempty"`
+	Warnings      []string `json:"warnings"`
 	// Packet is the max_allowed_packet that the server and the client need, in bytes.
 	Packet int `json:"packet"`
 	// Restore is the command that brings a restored backup to the moment before First.
@@ -60,6 +66,35 @@ type TablePlan struct {
 	Insert uint64 `json:"insert"`
 	Update uint64 `json:"update"`
 	Delete uint64 `json:"delete"`
+	// WrittenSince counts the updates after which other columns of the row were written. These writes stay.
+	WrittenSince uint64 `json:"written_since,omitempty"`
+	// Columns has the columns that the updates have changed.
+	Columns []ColumnPlan `json:"columns,omitempty"`
+	// Samples has a few of the newest row changes.
+	Samples []Sample `json:"samples,omitempty"`
+}
+
+// ColumnPlan counts the updates of a column.
+type ColumnPlan struct {
+	Name string `json:"name"`
+	Rows uint64 `json:"rows"`
+}
+
+// Sample is what the script does to one row.
+type Sample struct {
+	// Action is insert, update or delete.
+	Action string `json:"action"`
+	// Row has the columns of the key with their values, or the first columns if there is no key.
+	Row    string        `json:"row"`
+	Values []SampleValue `json:"values"`
+}
+
+// SampleValue has the values of a column as SQL literals. Long ones are cut, and end with "…".
+type SampleValue struct {
+	Column string `json:"column"`
+	// From is the value that the mistake has left, and To the one that the script restores.
+	From string `json:"from,omitempty"`
+	To   string `json:"to,omitempty"`
 }
 
 // ChangedRow is a row whose change cannot be undone.

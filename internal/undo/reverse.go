@@ -4,217 +4,217 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"io"
 	"slices"
+	"strings"
 
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
 )
 
-// reverser is the second pass.
+// maxSamples limits the samples of a table, and maxSplit the split transactions that a warning names.
+const maxSamples, maxSplit = 3, 5
+
+// reverser is the last pass.
 type reverser struct {
-	*job
-	reader  rows.Reader
-	decoder decoder
-	changes []change // of one event
-	// event is that event. Few rows need a label, so it is read again for them.
-	event    []byte
-	checksum binlog.Checksum
-	needs    []need
-	later    *later // nil if all changes in the spool are undone
-	script   *script
-	done     uint64
+	*decoder
+	record record // the present event
+	needs  []need
+	later  later
+	script *script
+	done   uint64
+	// undoes and leaves say what has happened to the changes of the present transaction.
+	undoes, leaves bool
+	split          []string
+	cascades       cascades
+	samples        int
 }
 
 func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
-	r := &reverser{job: j, decoder: decoder{seed: maphash.MakeSeed(), tokens: j.others, values: j.req.PlainSQL}}
-	r.reader.MaxInflated = j.maxEvent()
-	if j.others {
-		r.later = newLater(j.rows, j.memory)
-		if err := r.each(ctx, true, r.watch); err != nil {
-			return err
-		}
-	}
-	if r.script, err = newScript(j, w); err != nil {
+	r := &reverser{decoder: j.newDecoder()}
+	r.later = later{watched: j.watched, counts: map[token]count{}, limit: j.memory.maxEntries()}
+	r.tokens, r.writes = j.others || j.req.SkipChanged, true
+	if r.script, err = newScript(ctx, j, w); err != nil {
 		return err
 	}
 	defer r.script.close()
-	if err := r.each(ctx, false, r.undo); err != nil {
+	if err := j.records(ctx, func(rec record) error { return r.read(ctx, rec) }); err != nil {
 		return err
 	}
-	if j.others && r.later.full {
-		j.warn("the tables have more later changes than this node's memory-limit can hold, so changed rows may " +
-			"be neither named nor left out. The script checks all rows when it runs")
+	r.endTransaction()
+	if r.cascades.why != "" {
+		return r.refuseCascades(ctx, r.cascades)
 	}
-	var undone uint64
-	for _, t := range j.chosen {
-		n := t.plan.Insert + t.plan.Update + t.plan.Delete
-		if n > 0 {
-			j.plan.Tables, undone = append(j.plan.Tables, t.plan), undone+n
-		}
-		if t.key == nil && n > 0 {
-			j.warn("%s has no key, so the script cannot tell that it has run before. Run it only once: a second "+
-				"run can insert rows again, or change equal rows", t)
-		}
-	}
-	if j.plan.Complete = undone > 0 && !r.discarded(); !j.plan.Complete {
+	r.completePlan()
+	if !j.plan.Complete {
 		return nil
 	}
 	return r.script.finish(ctx)
 }
 
-// discarded reports whether nobody will get the script.
-func (r *reverser) discarded() bool { return r.plan.Changed > 0 && !r.req.SkipChanged }
-
-// each calls f with the committed changes in the spool and their transactions, the newest first.
-func (r *reverser) each(ctx context.Context, onlyChosen bool, f func(c *change, transaction string) error) error {
-	var transaction string
-	return r.spool.backwards(ctx, func(record []byte) error {
-		in := binlog.Reader{Rest: record}
-		s, chosen, checksum := r.shapes[in.Uint(2)], in.Uint(1) == 1, binlog.Checksum(in.Uint(1))
-		if name := in.Bytes(in.Uint(2)); string(name) != transaction {
-			transaction = string(name)
+func (r *reverser) completePlan() {
+	p := &r.plan
+	if r.later.full {
+		r.warn("the tables have more later changes than memory-limit can hold, so some changed rows are not named. " +
+			"The script compares all rows when it runs")
+	}
+	for _, t := range r.chosen {
+		if t.plan.Insert+t.plan.Update+t.plan.Delete == 0 {
+			continue
 		}
-		if r.void[transaction] || onlyChosen && !chosen {
-			return nil
-		}
-		err := r.decode(s, in.Rest, checksum, chosen)
-		switch {
-		case err != nil && !chosen:
-			r.warn("some later changes of %s cannot be decoded. The script checks all rows when it runs", s.table)
-			return nil
-		case errors.Is(err, rows.ErrInexact) && r.req.PlainSQL:
-			return &Refusal{
-				fmt.Sprintf("plain SQL cannot restore a value of %s in %s exactly: %v", s.table, transaction, err),
-				"leave out --plain-sql, or " + r.useBackup(),
-			}
-		case err != nil:
-			return r.rowsError(transaction, s.table, err)
-		}
-		for i := range slices.Backward(r.changes) {
-			if err := f(&r.changes[i], transaction); err != nil {
-				return err
+		for i, n := range t.updated {
+			if n > 0 {
+				t.plan.Columns = append(t.plan.Columns, ColumnPlan{t.def.Columns[i].Name, n})
 			}
 		}
-		return r.report(Progress{PhaseWrite, r.done, r.rows})
-	})
+		slices.Reverse(t.plan.Samples)
+		p.Tables = append(p.Tables, t.plan)
+		if t.key == nil {
+			r.warn("%s has no key, so the script cannot tell that it has run before. Run it only once: a second "+
+				"run can insert rows again, or change equal rows", t)
+		}
+	}
+	if p.Split > 0 {
+		r.warn("transactions that are undone only in part if the changed rows are skipped: %d, such as %s. "+
+			"Check their rows if they belong together, like both sides of a transfer",
+			p.Split, strings.Join(r.split, ", "))
+	}
+	p.Complete, p.Skips = len(p.Tables) > 0 && !r.discarded(), r.req.SkipChanged
 }
 
-// decode sets r.changes to the rows of an event.
-func (r *reverser) decode(s *shape, event []byte, checksum binlog.Checksum, chosen bool) error {
-	r.changes, r.event, r.checksum = r.changes[:0], event, checksum
-	if err := r.reader.Reset(event, checksum, s.layout); err != nil {
+// discarded reports whether nobody will get the script.
+func (r *reverser) discarded() bool {
+	return r.plan.Changed > 0 && !r.req.SkipChanged || r.cascades.why != ""
+}
+
+// read handles a record of the spool.
+func (r *reverser) read(ctx context.Context, rec record) error {
+	if err := r.memory.reserve(rowCopies, len(r.later.counts)+len(r.script.survey.parents)); err != nil {
 		return err
 	}
-	in := &r.reader
-	from := &origin{s, in.Flags, in.Version, string(in.BeforeColumns), string(in.AfterColumns)}
-	for r.reader.Next() {
-		c, err := r.decoder.change(from, &r.reader, chosen)
-		if err != nil {
+	if rec.shape == nil {
+		t, n := rec.effect()
+		r.later.add(t, n, rec.transaction)
+		return nil
+	}
+	if rec.transaction != r.record.transaction {
+		r.endTransaction()
+	}
+	r.record = rec
+	changes, err := r.decode(rec)
+	switch t := rec.shape.table; {
+	case errors.Is(err, rows.ErrInexact) && r.req.PlainSQL:
+		return &Refusal{
+			fmt.Sprintf("plain SQL cannot restore a value of %s in %s exactly: %v", t, rec.transaction, err),
+			"leave out --plain-sql, or " + r.useBackup(),
+		}
+	case err != nil:
+		return r.rowsError(rec.transaction, t, err)
+	}
+	for i := len(changes) - 1; i >= 0; i-- {
+		if err := r.undo(ctx, &changes[i]); err != nil {
 			return err
 		}
-		c.index = len(r.changes)
-		r.changes = append(r.changes, c)
-		if len(r.changes) > max(r.memory/(4*changeSize), defaultEventRows) {
-			return rows.ErrTooLarge
-		}
 	}
-	return r.reader.Err()
+	return r.report(Progress{PhaseWrite, r.done, r.rows})
 }
 
-const (
-	// changeSize is about the least memory of a change, in bytes.
-	changeSize = 512
-	// defaultEventRows is the most rows that an event of the default size of 8 KiB can have.
-	defaultEventRows = 8 << 10
-)
-
-func (r *reverser) watch(c *change, _ string) error {
-	if c.chosen {
-		r.needs = c.needs(r.needs[:0])
-		r.later.watch(r.needs)
+func (r *reverser) endTransaction() {
+	if r.undoes && r.leaves {
+		r.plan.Split++
+		if len(r.split) < maxSplit {
+			r.split = append(r.split, r.record.transaction)
+		}
 	}
-	return nil
+	r.undoes, r.leaves = false, false
 }
 
 // undo passes a change to the script, unless it stays.
-func (r *reverser) undo(c *change, transaction string) error {
+func (r *reverser) undo(ctx context.Context, c *change) error {
 	if !c.chosen {
-		r.later.stays(c, transaction)
+		r.later.stays(c, r.record.transaction)
 		return nil
 	}
 	r.done++
-	if err := r.checkCascades(c, transaction); err != nil {
-		return err
-	}
-	if r.later != nil {
+	r.checkCascades(c)
+	var why, by string
+	if r.others {
 		r.needs = c.needs(r.needs[:0])
-		if why, by := r.later.conflict(r.needs); why != "" {
-			r.later.skip(c, by)
-			return r.leaveOut(c, why, by)
-		}
+		why, by = r.later.conflict(r.needs)
 	}
-	switch p := &c.shape.plan; c.kind {
-	case rows.Insert:
-		p.Delete++
-	case rows.Update:
-		p.Update++
-	case rows.Delete:
-		p.Insert++
+	if why == "" {
+		r.count(c)
+	} else {
+		r.leaveOut(c, why, by)
 	}
 	if r.discarded() {
 		return nil
 	}
-	return r.script.add(c)
+	return r.script.add(ctx, c, r.record.transaction, why)
 }
 
-func (r *reverser) leaveOut(c *change, why, by string) error {
+// count adds a change that is undone to the plan.
+func (r *reverser) count(c *change) {
+	r.undoes = true
+	t := c.shape.table
+	n := &t.plan.Update
+	switch c.kind {
+	case rows.Insert:
+		n = &t.plan.Delete
+	case rows.Delete:
+		n = &t.plan.Insert
+	case rows.Update:
+		for _, i := range c.columns.written {
+			t.updated[i]++
+		}
+		if _, key := c.keys(); c.byColumn() && r.later.has(key.as(tokenWritten)) {
+			t.plan.WrittenSince++
+			c.stamped = nil
+		}
+	}
+	*n++
+	if (*n == 1 || len(t.plan.Samples) < maxSamples) && r.samples < maxListed { // each action has a sample
+		r.samples++
+		t.plan.Samples = append(t.plan.Samples, c.sample(r.reread(c)))
+	}
+}
+
+func (r *reverser) leaveOut(c *change, why, by string) {
+	r.later.stays(c, by)
+	if t := c.shape.table; c.kind == rows.Update && t.key != nil && t.identity == nil && !r.req.WholeRows && !r.leaves {
+		r.warn("updates of %s are undone as whole rows, because of its keys or generated columns. So a later change "+
+			"of any column is a conflict. --plain-sql may avoid that", t)
+	}
+	r.leaves = true
 	r.plan.Changed++
-	if len(r.plan.ChangedRows) == maxListed {
-		return nil
+	s := c.shape
+	if len(r.plan.ChangedRows) < maxListed {
+		r.plan.ChangedRows = append(r.plan.ChangedRows, ChangedRow{s.String(), s.label(r.reread(c)), why, by})
 	}
-	in := &r.reader
-	err := in.Reset(r.event, r.checksum, c.shape.layout)
-	for i := 0; i <= c.index && err == nil; i++ {
-		in.Next() // decode has read these rows
-		err = in.Resolve()
-	}
-	if err != nil {
-		return err
-	}
-	row := &in.After
-	if c.kind == rows.Delete {
-		row = &in.Before
-	}
-	r.plan.ChangedRows = append(r.plan.ChangedRows, ChangedRow{c.shape.String(), c.shape.label(row), why, by})
-	return nil
 }
 
-// checkCascades refuses a change that may have changed child rows without a trace in the binlog.
-func (r *reverser) checkCascades(c *change, transaction string) error {
-	if c.cascadesLogged() {
-		return nil
+// reread returns a reader at the row of a change. Few rows are shown, so changes do not keep their cells.
+func (r *reverser) reread(c *change) *rows.Reader {
+	r.open(c.shape, r.record.data, r.record.checksum)
+	for range c.index + 1 {
+		r.next() // decode has read these rows
 	}
-	for i, before := range c.before.children {
+	return &r.reader
+}
+
+// checkCascades notes a change that may have changed child rows without a trace in the binlog.
+func (r *reverser) checkCascades(c *change) {
+	for i := range only(c.before.children, c.after.children) {
 		l := c.shape.children[i]
-		if !l.acts(c.kind) || before.token == 0 || before.token == at(c.after.children, i).token {
+		if c.cascadesLogged() || !l.acts(c.kind) || slices.Contains(r.cascades.links, l) {
 			continue
 		}
+		r.cascades.links = append(r.cascades.links, l)
 		if r.req.IgnoreCascades {
 			r.warn("the script does not restore the rows of %s.%s that the foreign key %s has changed",
 				l.Schema, l.Table, l.Name)
-			continue
+		} else if r.cascades.why == "" {
+			r.cascades.why = fmt.Sprintf("in %s, the foreign key %s may have deleted or changed rows of %s.%s, and "+
+				"the binlog lacks these rows", r.record.transaction, l.Name, l.Schema, l.Table)
 		}
-		return r.refuseCascade("in %s, the foreign key %s may have deleted or changed rows of %s.%s, and the binlog "+
-			"lacks these rows", transaction, l.Name, l.Schema, l.Table)
-	}
-	return nil
-}
-
-func (j *job) refuseCascade(format string, args ...any) error {
-	return &Refusal{
-		fmt.Sprintf(format, args...),
-		"to get back only the rows that the binlog has, give --ignore-cascades. For all rows, " + j.useBackup(),
 	}
 }

@@ -2,12 +2,14 @@ package undo
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"math/big"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,10 +27,17 @@ import (
 // last packet needs.
 type script struct {
 	*job
-	w       io.Writer
-	mariaDB bool
-	events  events
-	step    step
+	w      io.Writer
+	events events
+	step   step
+	round  round
+	batch  batch
+	survey survey
+	// decided counts the changes in groups. tallied is the last transaction of the previous round.
+	decided uint64
+	tallied string
+	// locksGaps says that a table has no key. Its total needs REPEATABLE READ, which keeps new rows out.
+	locksGaps bool
 
 	packet  bytes.Buffer
 	packets int
@@ -63,12 +72,22 @@ var sessionVariables = []string{
 	"character_set_client", "character_set_results", "collation_connection", "wait_timeout",
 }
 
-func newScript(j *job, w io.Writer) (*script, error) {
+func newScript(ctx context.Context, j *job, w io.Writer) (*script, error) {
 	format, err := binlog.ParseFormatDescription(j.format)
 	if err != nil {
 		return nil, err
 	}
-	s := &script{job: j, w: w, mariaDB: binlog.IsMariaDB(format.Server()), totals: map[*table]*total{}}
+	s := &script{job: j, w: w, totals: map[*table]*total{}}
+	s.round = round{members: make([]member, 0, roundRows), touched: map[token]bool{}}
+	s.locksGaps = slices.ContainsFunc(j.chosen, func(t *table) bool { return t.key == nil })
+	for _, t := range j.chosen {
+		t.counted = !t.written && !s.locksGaps && !j.req.PlainSQL && !j.req.SkipChanged
+	}
+	if j.req.SkipChanged {
+		if s.survey, err = j.newSurvey(ctx); err != nil {
+			return nil, err
+		}
+	}
 	s.events = newEvents(j, format)
 	if s.final, err = j.newSpool(); err != nil {
 		return nil, err
@@ -118,17 +137,30 @@ func fail(unless, message string) string {
 }
 
 // require returns statements that stop the script unless a condition holds.
-func require(condition, message string) string {
-	return safe("SET @kingbus_ok = ("+condition+")") + ";\n" + fail("@kingbus_ok", "NOTHING IS CHANGED: "+message)
+func (s *script) require(condition, message string) string {
+	return safe("SET @kingbus_ok = ("+condition+")") + ";\n" + fail("@kingbus_ok", s.outcome()+": "+message)
 }
 
-// begin starts a packet that runs only if all before it have succeeded.
-func (s *script) begin() {
+// outcome says what an error of the script leaves behind.
+func (s *script) outcome() string {
+	if s.req.Batch > 0 {
+		return "ONLY EARLIER BATCHES ARE COMMITTED"
+	}
+	return "NOTHING IS CHANGED"
+}
+
+// inOrder returns the condition that all packets so far have succeeded.
+func (s *script) inOrder() string {
 	condition := fmt.Sprintf("@kingbus_undo = %d", s.packets)
 	if s.afterBinlog {
 		condition += " AND @@error_count = 0"
 	}
-	s.run(require(condition, "an earlier statement has failed"))
+	return condition
+}
+
+// begin starts a packet that runs only if all before it have succeeded.
+func (s *script) begin() {
+	s.run(s.require(s.inOrder(), "an earlier statement has failed"))
 	s.run(s.pending...)
 	s.pending, s.afterBinlog = s.pending[:0], false
 }
@@ -147,10 +179,44 @@ func (s *script) guard(statements ...string) {
 	s.send()
 }
 
+// write writes a packet that may be large. If there are events, it ends with a BINLOG statement.
+func (s *script) write(statements []string, events []byte) {
+	s.checkSize(len(events)/3*4, statements...)
+	s.begin()
+	s.run(statements...)
+	s.pass()
+	if events != nil {
+		s.binlog(events)
+	}
+	s.send()
+}
+
+// checkSize writes a guard if some bytes and statements make a large packet. The server closes the connection
+// after a packet that is too large, without a helpful message.
+func (s *script) checkSize(size int, statements ...string) {
+	for _, statement := range statements {
+		size += len(statement)
+	}
+	size += size/lineLength + packetMargin // for the line breaks of base64
+	if size > largeStep {
+		s.plan.Packet = max(s.plan.Packet, size+packetMargin)
+		s.guard(s.require(fmt.Sprintf("@@max_allowed_packet >= %d", size),
+			fmt.Sprintf("max_allowed_packet of the server and the client must be at least %d", size+packetMargin)))
+	}
+}
+
 func (s *script) header() {
 	s.print("-- Written by kingbus undo. Run it at the source: mysql < FILE\n")
-	s.print("-- It changes all its rows or none. It has row data, so keep it private.\n")
-	if slices.ContainsFunc(s.chosen, func(t *table) bool { return t.key == nil }) {
+	switch {
+	case s.req.Batch > 0:
+		s.print("-- It commits in batches, and prints the rows that it skips. After an interruption, run it again.\n")
+	case s.req.SkipChanged:
+		s.print("-- It is one transaction, and prints the rows that it skips. Do not run it again after its commit.\n")
+	default:
+		s.print("-- It changes all its rows or none.\n")
+	}
+	s.print("-- It has row data, so keep it private.\n")
+	if s.locksGaps {
 		s.print("-- Run it only once. In a table without a key, it cannot tell that it has run before.\n")
 	}
 	s.print("-- Transactions: %d\n", s.plan.Transactions)
@@ -164,23 +230,34 @@ func (s *script) prologue() {
 	for i, name := range sessionVariables {
 		saves[i] = "@kingbus_" + name + " = @@" + name
 	}
+	started := "Nothing is changed unless a line with COMMITTED follows"
+	if s.req.Batch > 0 {
+		started = "Run the script again unless a line with COMMITTED follows"
+	}
 	// START TRANSACTION would commit what an interrupted script has left in this session.
 	s.run("SET @kingbus_undo = 0, "+strings.Join(saves, ", "), "ROLLBACK AND NO CHAIN NO RELEASE",
-		"SET sql_mode = "+sqlMode, "SET NAMES utf8mb4",
+		"SET sql_mode = "+sqlMode, "SET NAMES utf8mb4", setModes,
 		"SET time_zone = '+00:00', autocommit = 0, unique_checks = 1, sql_safe_updates = 0",
+		"SET @kingbus_todo = ~0, @kingbus_run = IFNULL(@kingbus_run, 0) + 1, @kingbus_skipped = 0, "+
+			"@kingbus_found = 0, @kingbus_split = 0, @kingbus_part = 0",
 		// Ctrl-C sends KILL QUERY. Between two statements, that has no effect, or leaves the client waiting.
-		"SELECT CONCAT('started. Nothing is changed unless a line with COMMITTED follows. "+
+		"SELECT CONCAT('started. "+started+". "+
 			"To stop, do not press Ctrl-C, but run KILL ', CONNECTION_ID()) AS `kingbus undo`")
 	// SUPER would let the script write an errant transaction on a replica. MariaDB 12 shows OFF instead of 0.
 	s.run(
-		require("CAST(@@read_only AS CHAR) IN ('0', 'OFF')", "this server is read-only. Run the script at the source"),
-		require("@@sql_log_bin", "sql_log_bin is off in this session. So replicas would not get the rows"),
+		s.require("CAST(@@read_only AS CHAR) IN ('0', 'OFF')",
+			"this server is read-only. Run the script at the source"),
+		s.checkServer(),
+		s.require("@@sql_log_bin", "sql_log_bin is off in this session. So replicas would not get the rows"),
 	)
 	if s.mariaDB && !s.req.PlainSQL {
-		s.run(require("@@slave_exec_mode = 'STRICT' AND @@slave_run_triggers_for_rbr = 'NO'",
+		s.run(s.require("@@slave_exec_mode = 'STRICT' AND @@slave_run_triggers_for_rbr = 'NO'",
 			"slave_exec_mode must be STRICT and slave_run_triggers_for_rbr must be NO"))
 	} else if !s.req.PlainSQL {
-		s.run(require("@@rbr_exec_mode = 'STRICT'", "rbr_exec_mode must be STRICT"))
+		s.run(s.require("@@rbr_exec_mode = 'STRICT'", "rbr_exec_mode must be STRICT"))
+	}
+	if s.req.Batch > 0 {
+		s.run(s.createProgress())
 	}
 	s.pass()
 	if !s.req.PlainSQL {
@@ -191,11 +268,42 @@ func (s *script) prologue() {
 		s.run("SET gtid_next = 'AUTOMATIC'") // the format description has left it undetermined
 	}
 	s.afterBinlog = false // without the format description, the next BINLOG statement fails
-	s.begin()
-	s.run(fmt.Sprintf("SET foreign_key_checks = %t, wait_timeout = %d", !s.events.linked, maxIdle),
-		"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION", "SAVEPOINT kingbus_undo")
-	s.pass()
-	s.send()
+	s.startTransaction()
+}
+
+// checkServer returns the guard against a server that is not the source. A writable replica would commit the
+// script, and stop when it gets the same rows from the source.
+func (s *script) checkServer() string {
+	// A read-only server can give the definitions, but its transactions come from a different one.
+	name, value := "server_id", strconv.FormatUint(uint64(s.writer), 10)
+	switch server := s.chosen[0].def.Server; {
+	case server.ReadOnly:
+	case server.UUID != "":
+		name, value = "server_uuid", server.UUID
+	case server.ID != "":
+		value = server.ID
+	}
+	return s.require("@kingbus_any_server OR @@global."+name+" = "+literal(value),
+		"this is not the source ("+name+" "+value+"). To run the script here: SET @kingbus_any_server=1")
+}
+
+// startTransaction begins the transaction, or a batch.
+func (s *script) startTransaction() {
+	const isolation = "SET TRANSACTION ISOLATION LEVEL "
+	statements := []string{
+		fmt.Sprintf("SET foreign_key_checks = %t, wait_timeout = %d", !s.events.linked, maxIdle),
+		isolation + "REPEATABLE READ",
+	}
+	if !s.locksGaps { // InnoDB refuses READ COMMITTED in statement format
+		statements = append(statements,
+			prepareIf("@@binlog_format <> 'STATEMENT'", literal(isolation+"READ COMMITTED")),
+			"EXECUTE kingbus")
+	}
+	statements = append(statements, "START TRANSACTION", "SAVEPOINT kingbus_undo")
+	if s.req.Batch > 0 {
+		statements = append(statements, s.batch.load()...)
+	}
+	s.guard(statements...)
 	for _, t := range s.chosen {
 		s.checkDefinition(t)
 	}
@@ -222,7 +330,7 @@ func (s *script) checkDefinition(t *table) {
 			" AND EVENT_OBJECT_TABLE = " + name + ") = 0"
 	}
 	s.guard(safe("SET @kingbus_ok = (SELECT COUNT(*) FROM "+t.sql()+" WHERE FALSE FOR UPDATE)"),
-		require(condition, t.String()+" was altered after this script was written"))
+		s.require(condition, t.String()+" was altered after this script was written"))
 }
 
 // total is a number of rows, and the sum of their digests.
@@ -252,22 +360,35 @@ func (t *total) added() string {
 		"@kingbus_new_sum%[1]d - @kingbus_old_sum%[1]d = CAST('%[3]s' AS DECIMAL(65))", t.number, t.rows, &t.sum)
 }
 
-// finish writes the last step, the last guards and the commit.
-func (s *script) finish(ctx context.Context) error {
+// endTransaction writes the last changes and the last guards of the transaction, or of a batch.
+func (s *script) endTransaction(ctx context.Context) {
 	s.flush()
+	s.flushRound()
 	for _, t := range s.chosen {
 		if sum := s.totals[t]; sum != nil {
-			s.guard(sum.measure("new"), require(sum.added(), changedMessage(t)))
+			s.guard(sum.measure("new"), s.require(sum.added(), changedMessage(t)))
 		}
 	}
 	err := s.final.backwards(ctx, func(statements []byte) error {
 		s.guard(string(statements))
 		return s.err
 	})
-	if err != nil {
-		return err
+	s.err = cmp.Or(s.err, err, s.final.reset())
+	switch {
+	case s.req.Batch > 0:
+		s.guard(s.batch.save())
+	case s.req.SkipChanged && s.decided > 0:
+		// A second run would bring back restored rows that were deleted on purpose. @kingbus_found counts the
+		// rows that have their old values already.
+		s.guard(s.require(fmt.Sprintf("@kingbus_skipped + GREATEST(@kingbus_found, 1) <= %d", s.decided+s.plan.Changed),
+			"most rows are back already or all were changed later. Run kingbus undo again to see what is left"))
 	}
 	s.guard("RELEASE SAVEPOINT kingbus_undo")
+}
+
+// finish writes the end of the script.
+func (s *script) finish(ctx context.Context) error {
+	s.endTransaction(ctx)
 	s.epilogue()
 	return s.err
 }
@@ -290,20 +411,23 @@ func (s *script) epilogue() {
 			"says that nothing is changed"),
 		"SET "+strings.Join(restores, ", "),
 		fail("NOT ("+passed+")", "the COMMIT has failed. Its error above has the outcome"),
-		fail(fmt.Sprintf("@kingbus_undo = %d", committed), "ROLLED BACK. NOTHING IS CHANGED. See the first error"))
-	var rows uint64
-	for _, t := range s.plan.Tables {
-		rows += t.Insert + t.Update + t.Delete
-	}
-	result := fmt.Sprintf("COMMITTED: %d row changes are undone", rows)
-	if s.plan.Changed > 0 {
-		result += fmt.Sprintf(", and %d are left out because of later changes", s.plan.Changed)
-	}
-	s.run("SELECT '" + result + "' AS `kingbus undo` LIMIT 1")
+		fail(fmt.Sprintf("@kingbus_undo = %d", committed), "ROLLED BACK. "+s.outcome()+". See the first error"))
+	s.run(fmt.Sprintf("SELECT CONCAT_WS('. ', CONCAT_WS(', and ', "+
+		"CONCAT('COMMITTED: ', %d - @kingbus_skipped, ' row changes are undone'), "+
+		"IF(@kingbus_skipped, CONCAT(@kingbus_skipped, ' are left out because of later changes'), NULL)), "+
+		"IF(@kingbus_split, CONCAT('Transactions that are undone only in part: ', @kingbus_split), NULL)) "+
+		"AS `kingbus undo` LIMIT 1", s.rows))
 	s.send()
 	s.print("DELIMITER ;\n")
 }
 
 func changedMessage(t *table) string {
-	return "a row of " + t.String() + " was changed later. Run kingbus undo again. If it names no row: use a backup"
+	if t.key == nil {
+		return "a row of " + t.String() + " was changed later. Run kingbus undo again. If it names no row: use a backup"
+	}
+	return "a row of " + t.String() + " was changed later. Run kingbus undo again with --skip-changed"
+}
+
+func inexactMessage(t *table) string {
+	return "the server has not restored the rows of " + t.String() + " exactly"
 }

@@ -42,6 +42,14 @@ func (j *job) newSpool() (*spool, error) {
 
 func (s *spool) close() { _ = s.file.Close() } // its content is not needed any more
 
+// reset removes all records.
+func (s *spool) reset() error {
+	s.w.Reset(s.file)
+	s.size, s.checked = 0, 0
+	_, err := s.file.Seek(0, io.SeekStart)
+	return err
+}
+
 // add appends a record that consists of some parts.
 func (s *spool) add(parts ...[]byte) error {
 	length := 0

@@ -2,6 +2,7 @@ package undo
 
 import (
 	"encoding/hex"
+	"strconv"
 	"strings"
 
 	"kingbus/internal/mysql/lexer"
@@ -9,6 +10,14 @@ import (
 
 // textLiteral returns a string as an expression without special characters.
 func textLiteral(s string) string { return "_utf8mb4 X'" + hex.EncodeToString([]byte(s)) + "'" }
+
+// literal returns a string as an expression that every client sends unchanged, and that is readable if possible.
+func literal(s string) string {
+	if strings.ContainsFunc(s, special) {
+		return textLiteral(s)
+	}
+	return "'" + strings.ReplaceAll(s, "'", "''") + "'"
+}
 
 // special reports whether the mysql client may treat a character specially, even in quotes. That depends
 // on its version, its options and its character set.
@@ -56,6 +65,20 @@ func oneOf(columns []string, values [][]string) string {
 	return "(" + b.String() + ")"
 }
 
+// between returns a condition for integers that descend without a gap, or "". A server reads a range faster
+// than a list.
+func between(column string, values [][]string) string {
+	var previous int
+	for i, v := range values {
+		n, err := strconv.Atoi(v[0])
+		if err != nil || i > 0 && (n >= previous || n+1 != previous) {
+			return ""
+		}
+		previous = n
+	}
+	return column + " BETWEEN " + values[len(values)-1][0] + " AND " + values[0][0]
+}
+
 // pairs returns a=1, b=2 and so on, with a separator.
 func pairs(left, right []string, separator string) string {
 	var b strings.Builder
@@ -84,4 +107,10 @@ func (t *table) columnsSQL(prefix string, columns []int) []string {
 		out[n] = prefix + lexer.QuoteName(t.def.Columns[i].Name)
 	}
 	return out
+}
+
+// prepareIf returns statements that prepare the value of an expression if a condition holds. Otherwise, they
+// prepare a statement without an effect.
+func prepareIf(condition, expression string) string {
+	return "SET @kingbus_sql = IF(" + condition + ", " + expression + ", 'DO 0');\nPREPARE kingbus FROM @kingbus_sql"
 }

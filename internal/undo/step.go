@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 )
 
@@ -27,6 +26,8 @@ type step struct {
 	unreferenced map[string]bool
 	// removed and written have the digests of the rows that the step updates in tables without a primary key.
 	removed, written map[uint64]bool
+	// freed has the unique values that these updates remove.
+	freed map[token]bool
 	// inserted says that the step inserts a row into such a table.
 	inserted bool
 }
@@ -45,8 +46,8 @@ type part struct {
 	adopted [][][]string
 }
 
-// add adds the undoing of a change.
-func (s *script) add(c *change) error {
+// addToStep adds the undoing of a change by whole rows.
+func (s *script) addToStep(c *change) {
 	size := c.size()
 	full := len(s.step.changes) >= stepRows || s.step.bytes+size > stepBytes
 	if !s.step.replaces(c) && (full || s.step.excludes(c)) {
@@ -60,20 +61,21 @@ func (s *script) add(c *change) error {
 	}
 	if c.scanned() && !s.req.PlainSQL {
 		s.step.removed[c.after.digest], s.step.written[c.before.digest] = true, true
+		for _, r := range only(c.after.unique, c.before.unique) {
+			s.step.freed[r.token] = true
+		}
 	}
-	for i, r := range c.after.children {
+	for i, r := range only(c.after.children, c.before.children) {
 		switch l := c.shape.children[i]; {
-		case r.token == 0 || r.token == at(c.before.children, i).token:
-		case l.acts(c.kind) || c.kind == rows.Update && c.flags&rows.FlagNoForeignKeyChecks != 0:
+		case c.moves(l):
 			p.moved[i] = append(p.moved[i], r.literals)
 		default:
 			p.gone[i], s.step.unreferenced[l.id] = append(p.gone[i], r.literals), true
 		}
 	}
-	unchecked := c.flags&rows.FlagNoForeignKeyChecks != 0 && !c.sqlForeignKeys()
 	for i, r := range c.before.parents {
 		switch {
-		case r.token == 0 || unchecked:
+		case r.token == 0 || c.unchecked():
 		case r.token == at(c.after.parents, i).token && slices.Equal(c.before.key, c.after.key):
 		case c.shape.key == nil:
 			p.adopted[i] = append(p.adopted[i], r.literals)
@@ -81,18 +83,18 @@ func (s *script) add(c *change) error {
 			p.adopted[i] = append(p.adopted[i], c.before.key)
 		}
 	}
-	return s.err
 }
 
-// size returns about how many bytes a change adds to a step.
-func (c *change) size() (n int) {
-	for _, m := range []*image{&c.before, &c.after} {
-		n += len(m.raw)
-		for _, literals := range [][]string{m.key, m.values} {
-			for i, literal := range literals {
-				n += len(literal) + min(i, 1)*len(c.shape.def.Columns[i].Name)
-			}
+// size returns about how many bytes a change adds to a step or a round.
+func (c *change) size() int {
+	n := len(c.before.raw) + len(c.after.raw)
+	for _, literals := range [...][]string{c.before.key, c.after.key, c.values} {
+		for i, literal := range literals {
+			n += len(literal) + min(i, 1)*len(c.shape.def.Columns[i].Name)
 		}
+	}
+	if c.text != nil {
+		n += len(c.text.before) + len(c.text.after)
 	}
 	return n
 }
@@ -126,6 +128,10 @@ func (s *step) excludes(c *change) bool {
 	if c.scanned() && (s.written[c.after.digest] || s.removed[c.before.digest]) {
 		return true
 	}
+	// That scan also changes the rows in the table's order, so a unique value may not be free yet.
+	if c.scanned() && slices.ContainsFunc(c.before.unique, func(r reference) bool { return s.freed[r.token] }) {
+		return true
+	}
 	// A replica of MariaDB can miss a row without a key after an insert into its table in the same statement.
 	if c.shape.layout.MariaDB && !c.shape.primary && c.kind != rows.Delete && s.inserted {
 		return true
@@ -147,6 +153,7 @@ func (s *step) partOf(of *shape) *part {
 	}
 	if s.unreferenced == nil {
 		s.unreferenced, s.removed, s.written = map[string]bool{}, map[uint64]bool{}, map[uint64]bool{}
+		s.freed = map[token]bool{}
 	}
 	p := &part{
 		shape: of, made: map[uint64]int64{}, adopted: make([][][]string, len(of.parents)),
@@ -158,6 +165,10 @@ func (s *step) partOf(of *shape) *part {
 
 // addRow notes that the row after a change is replaced by the row before it.
 func (p *part) addRow(c *change) {
+	if c.shape.counted {
+		p.keys = append(p.keys, c.before.key)
+		return
+	}
 	if c.kind != rows.Delete {
 		p.keys = append(p.keys, c.after.key)
 		if p.made[c.after.digest] > 0 {
@@ -179,35 +190,16 @@ func (s *script) flush() {
 	if len(s.step.changes) == 0 {
 		return
 	}
-	var before, after, plain []string
+	var before, after []string
 	for _, p := range s.step.parts {
 		before, after = s.rowGuards(p, before, after)
 		after = append(after, s.foreignKeyGuards(p)...)
 	}
-	var events []byte
 	if s.req.PlainSQL {
-		plain = plainStatements(s.step.changes)
+		s.write(append(before, plainStatements(s.step.changes)...), nil)
 	} else {
-		events = s.events.inverse(&s.step)
+		s.write(before, s.events.inverse(&s.step))
 	}
-	// The server closes the connection after a packet that is too large, without a helpful message.
-	size := len(events)/3*4*(lineLength+1)/lineLength + packetMargin
-	for _, statement := range slices.Concat(before, plain) {
-		size += len(statement)
-	}
-	if size > largeStep {
-		s.plan.Packet = max(s.plan.Packet, size+packetMargin)
-		s.guard(require(fmt.Sprintf("@@max_allowed_packet >= %d", size),
-			fmt.Sprintf("max_allowed_packet of the server and the client must be at least %d", size+packetMargin)))
-	}
-	s.begin()
-	s.run(before...)
-	s.run(plain...)
-	s.pass()
-	if !s.req.PlainSQL {
-		s.binlog(events)
-	}
-	s.send()
 	s.pending = after
 	clear(s.step.changes)
 	s.step = step{changes: s.step.changes[:0]}
@@ -216,6 +208,9 @@ func (s *script) flush() {
 // rowGuards appends the statements that compare the rows of a part before and after its step.
 func (s *script) rowGuards(p *part, before, after []string) (_, _ []string) {
 	t := p.shape.table
+	if t.counted {
+		return s.countGuards(p, before, after)
+	}
 	var made total
 	for digest, n := range p.made {
 		made.add(digest, n)
@@ -230,15 +225,47 @@ func (s *script) rowGuards(p *part, before, after []string) (_, _ []string) {
 		sum.sum.Sub(sum.sum.Add(&sum.sum, &made.sum), &p.old.sum)
 		return before, after
 	}
-	index := ""
-	if t.primary { // a scan would lock the whole table
-		index = " FORCE INDEX (PRIMARY)"
-	}
-	query := fmt.Sprintf("(SELECT CONCAT(COUNT(*),':',IFNULL(SUM(%s),0)) FROM %s%s WHERE %s FOR UPDATE)",
-		p.shape.digestSQL, t.sql(), index, oneOf(t.columnsSQL("", t.key), p.keys))
+	query := fmt.Sprintf("(SELECT CONCAT(COUNT(*),':',IFNULL(SUM(%s),0)) FROM %s WHERE %s FOR UPDATE)",
+		p.shape.digestSQL, t.byKey(), oneOf(t.columnsSQL("", t.key), p.keys))
 	is := func(want *total) string { return fmt.Sprintf("%s = '%d:%s'", query, want.rows, &want.sum) }
-	return append(before, require(is(&p.old), changedMessage(t))),
-		append(after, require(is(&made), "the server has not restored the rows of "+t.String()+" exactly"))
+	// A search for absent keys would lock gaps, and so block inserts. An error for a duplicate key does its job.
+	if p.old.rows > 0 || !s.locksGaps {
+		before = append(before, s.require(is(&p.old), changedMessage(t)))
+	}
+	return before, append(after, s.require(is(&made), inexactMessage(t)))
+}
+
+// countGuards is rowGuards for a table that is counted. The key refuses a row that is inserted in between, so the
+// guards need no locks.
+func (s *script) countGuards(p *part, before, after []string) (_, _ []string) {
+	t := p.shape.table
+	columns, where := t.columnsSQL("", t.key), ""
+	if len(columns) == 1 && slices.Contains(integerNames, t.def.Columns[t.key[0]].DataType) {
+		where = between(columns[0], p.keys)
+	}
+	if where == "" {
+		where = oneOf(columns, p.keys)
+	}
+	count := safe("SELECT COUNT(*) INTO @kingbus_rows FROM " + t.byKey() + " WHERE " + where + " LIMIT 1")
+	return append(before, count, s.require("@kingbus_rows = 0", changedMessage(t))),
+		append(after, count, s.require(fmt.Sprintf("@kingbus_rows = %d", len(p.keys)), inexactMessage(t)))
+}
+
+var integerNames = []string{"tinyint", "smallint", "mediumint", "int", "bigint"}
+
+// checkAtEnd keeps a guard for the end of the transaction: the child rows c with a condition must have a parent.
+func (s *script) checkAtEnd(l *link, where, message string) {
+	columns, parents := quoteAll("c.", l.Columns), quoteAll("p.", l.ParentColumns)
+	query := fmt.Sprintf("SELECT COUNT(*) FROM %s c LEFT JOIN %s p ON %s WHERE @kingbus_todo AND %s AND "+
+		"%s IS NOT NULL AND %s IS NULL LOCK IN SHARE MODE", l.childSQL(), l.parentSQL(),
+		pairs(parents, columns, " AND "), where, strings.Join(columns, " IS NOT NULL AND "), parents[0])
+	if s.err == nil {
+		s.err = s.final.add([]byte(s.require("("+query+") = 0", message)))
+	}
+}
+
+func orphanMessage(l *link) string {
+	return fmt.Sprintf("a row of %s.%s has no parent row in %s.%s", l.Schema, l.Table, l.ParentSchema, l.ParentTable)
 }
 
 // foreignKeyGuards returns the statements that check foreign keys after a step, and keeps those for the end.
@@ -246,25 +273,14 @@ func (s *script) rowGuards(p *part, before, after []string) (_, _ []string) {
 // cascading update.
 func (s *script) foreignKeyGuards(p *part) (after []string) {
 	t := p.shape.table
-	atEnd := func(l *link, where, message string) {
-		columns, parents := quoteAll("c.", l.Columns), quoteAll("p.", l.ParentColumns)
-		query := fmt.Sprintf("SELECT COUNT(*) FROM %s.%s c LEFT JOIN %s.%s p ON %s WHERE %s AND %s IS NOT NULL AND "+
-			"%s IS NULL LOCK IN SHARE MODE", lexer.QuoteName(l.Schema), lexer.QuoteName(l.Table),
-			lexer.QuoteName(l.ParentSchema), lexer.QuoteName(l.ParentTable), pairs(parents, columns, " AND "), where,
-			strings.Join(columns, " IS NOT NULL AND "), parents[0])
-		if s.err == nil {
-			s.err = s.final.add([]byte(require("("+query+") = 0", message)))
-		}
-	}
 	for i, l := range t.children {
 		message := fmt.Sprintf("a row of %s has a child row in %s.%s", t, l.Schema, l.Table)
 		if len(p.gone[i]) > 0 {
-			after = append(after, require(fmt.Sprintf("(SELECT COUNT(*) FROM %s.%s WHERE %s LOCK IN SHARE MODE) = 0",
-				lexer.QuoteName(l.Schema), lexer.QuoteName(l.Table),
-				oneOf(quoteAll("", l.Columns), p.gone[i])), message))
+			after = append(after, s.require(fmt.Sprintf("(SELECT COUNT(*) FROM %s WHERE %s LOCK IN SHARE MODE) = 0",
+				l.childSQL(), oneOf(quoteAll("", l.Columns), p.gone[i])), message))
 		}
 		if len(p.moved[i]) > 0 {
-			atEnd(l, oneOf(quoteAll("c.", l.Columns), p.moved[i]), message)
+			s.checkAtEnd(l, oneOf(quoteAll("c.", l.Columns), p.moved[i]), message)
 		}
 	}
 	for i, l := range t.parents {
@@ -273,8 +289,7 @@ func (s *script) foreignKeyGuards(p *part) (after []string) {
 			columns = l.columns
 		}
 		if len(p.adopted[i]) > 0 {
-			atEnd(l, oneOf(t.columnsSQL("c.", columns), p.adopted[i]),
-				fmt.Sprintf("a row of %s has no parent row in %s.%s", t, l.ParentSchema, l.ParentTable))
+			s.checkAtEnd(l, oneOf(t.columnsSQL("c.", columns), p.adopted[i]), orphanMessage(l))
 		}
 	}
 	return after

@@ -35,11 +35,39 @@ type table struct {
 	parents, children []*link
 	shapes            map[string]*shape
 	plan              TablePlan
+	// common has the stored columns of the first chosen change. Later shapes can have more.
+	common []int
+	// identity has the columns by which a server finds a row. It is nil if updates are undone as whole rows.
+	identity []int
+	updated  []uint64 // for each column, the updates that the script undoes
+	// written says that a chosen change is no delete.
+	written bool
+	// counted says that the guards only count rows: the script only inserts the images of the binlog.
+	counted bool
 }
 
 func (t *table) String() string { return t.Schema + "." + t.Table }
 
 func (t *table) sql() string { return lexer.QuoteName(t.Schema) + "." + lexer.QuoteName(t.Table) }
+
+// byKey returns the table for a query that finds rows by their keys. A scan would lock the whole table.
+func (t *table) byKey() string {
+	if t.primary {
+		return t.sql() + " FORCE INDEX (PRIMARY)"
+	}
+	return t.sql()
+}
+
+// related reports whether two tables are the same, or have a foreign key between them.
+func (t *table) related(o *table) bool {
+	return t == o || t.refersTo(o) || o.refersTo(t)
+}
+
+func (t *table) refersTo(parent *table) bool {
+	return slices.ContainsFunc(t.parents, func(l *link) bool {
+		return strings.EqualFold(l.ParentSchema, parent.Schema) && strings.EqualFold(l.ParentTable, parent.Table)
+	})
+}
 
 // link is a foreign key, seen from one of its tables.
 type link struct {
@@ -47,6 +75,15 @@ type link struct {
 	id      string // equal in both tables
 	columns []int  // in this table
 }
+
+func (l *link) childSQL() string { return lexer.QuoteName(l.Schema) + "." + lexer.QuoteName(l.Table) }
+
+func (l *link) parentSQL() string {
+	return lexer.QuoteName(l.ParentSchema) + "." + lexer.QuoteName(l.ParentTable)
+}
+
+// circular reports whether the foreign key refers to its own table.
+func (l *link) circular() bool { return l.Schema == l.ParentSchema && l.Table == l.ParentTable }
 
 // acts reports whether the foreign key changes child rows when the parent has such a change.
 func (l *link) acts(c rows.Change) bool {
@@ -151,7 +188,7 @@ func (j *job) shapeOf(ctx context.Context, t *table, e *scan.Event) (*shape, err
 			s.stored = append(s.stored, i)
 		}
 	}
-	s.digestSQL = s.digestExpression()
+	s.digestSQL = s.digestExpression(s.stored)
 	t.shapes[string(body)], j.shapes = s, append(j.shapes, s)
 	return s, nil
 }
@@ -161,6 +198,9 @@ func (j *job) shapeOf(ctx context.Context, t *table, e *scan.Event) (*shape, err
 func (s *shape) full(bitmap []byte) bool {
 	return bitmap == nil || !slices.ContainsFunc(s.stored, func(i int) bool { return bitmap[i/8]&(1<<(i%8)) == 0 })
 }
+
+// whole reports whether both images of an event are full.
+func (s *shape) whole(r *rows.Reader) bool { return s.full(r.BeforeColumns) && s.full(r.AfterColumns) }
 
 // otherAccount is the way on if the account cannot see a definition.
 const otherAccount = "give --user and --password-file of an account at the source that has " +
@@ -198,6 +238,11 @@ func (j *job) checkTable(t *table) error {
 		return &Refusal{
 			"the account cannot see all tables of the source, so foreign keys to " + t.String() + " are unknown",
 			otherAccount + ", or GRANT REFERENCES ON *.* to kingbus's account there",
+		}
+	case j.req.Batch > 0 && t.key == nil:
+		return &Refusal{
+			t.String() + " has no key, so each batch would lock and read all of it",
+			"give --skip-changed instead of --batch, or select the other tables with --table",
 		}
 	case j.req.PlainSQL && !d.TriggersKnown:
 		return &Refusal{

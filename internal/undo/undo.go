@@ -5,12 +5,13 @@
 //
 //	chooser    finds where the transactions begin
 //	collector  reads from the first of them to the end of the binlog, and refuses what has no inverse
+//	watcher    sums up what other transactions have done to the same rows
 //	reverser   reads the file backwards, finds rows that were changed later, and passes on the others
-//	script     groups rows into steps, and puts guards around each step
+//	script     groups rows into steps and rounds, and puts guards around them
 //
-// The script commits only if every guard holds. A guard locks rows, and compares their digests with
-// those of the row images: before a step, and again after it. So the search for later changes only
-// informs. What it cannot see, the script finds when it runs.
+// A guard locks rows, and compares their digests with those of the row images: before their change, and again
+// after it. A step undoes whole rows, or fails. In a round, the server decides about each row. So the script finds
+// the conflicts that the binlog does not show, and those that arise until it runs.
 package undo
 
 import (
@@ -18,10 +19,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"slices"
 	"time"
 
-	"kingbus/internal/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
@@ -46,9 +47,15 @@ type Refusal struct{ Why, Next string }
 
 func (r *Refusal) Error() string { return r.Why }
 
+// Offer is a Refusal with a way on that needs only further flags of the command. Next ends with them.
+type Offer struct {
+	Refusal
+	Flags string
+}
+
+func (o *Offer) Unwrap() error { return &o.Refusal }
+
 const (
-	// minMemory and maxMemory limit the memory for one script.
-	minMemory, maxMemory = 4 << 20, 1 << 30
 	// pieceSize is the size of the script's pieces in the result.
 	pieceSize = 64 << 10
 	// progressEvery is the time between two lines with the progress.
@@ -63,8 +70,10 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (e
 	if err := req.Check(); err != nil {
 		return err
 	}
+	req.SkipChanged = req.SkipChanged || req.Batch > 0
+	ctx = schema.WithSharedScans(ctx)
 	j := &job{
-		Undoer: u, req: req, emit: emit, reported: time.Now(),
+		Undoer: u, req: req, emit: emit, reported: time.Now(), seed: maphash.MakeSeed(),
 		tables: map[scan.Name]*table{}, void: map[string]bool{},
 		plan: Plan{Tables: []TablePlan{}, ChangedRows: []ChangedRow{}, Warnings: []string{}},
 	}
@@ -72,9 +81,8 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (e
 	client := u.Search.Memory.Client()
 	defer client.Close()
 	client.SetAccount("(undo)")
-	// The rest is for the buffers of the reader.
-	j.memory, j.buffers = min(max(client.Available(budget.Undo)/5*3, minMemory), maxMemory), client.Hold(budget.Undo)
-	if err := client.Take(budget.Undo, j.memory); err != nil {
+	j.memory = newMemory(client)
+	if err := j.memory.reserve(0, 0); err != nil {
 		return err
 	}
 	beginnings, err := j.newSpool()
@@ -126,8 +134,8 @@ type job struct {
 	*Undoer
 	req       Request
 	selection *search.Selection
-	memory    int // limits the size of a row, and how many later changes are tracked
-	buffers   budget.Hold
+	memory    memory
+	seed      maphash.Seed // of tokens
 	emit      func(Line) error
 	reported  time.Time
 	plan      Plan
@@ -140,6 +148,9 @@ type job struct {
 	chosen []*table // the tables with changes to undo
 	shapes []*shape
 	spool  *spool
+	head   []byte // of a record
+	// watched has the tokens that chosen changes depend on. It is nil until another change is found.
+	watched filter
 	// void has the transactions in the spool that have not committed.
 	void map[string]bool
 	// rows counts the row changes to undo. others says that the spool has changes that stay.
@@ -148,6 +159,8 @@ type job struct {
 	// format is the FORMAT_DESCRIPTION event of the first change, and serverID its origin.
 	format   []byte
 	serverID uint32
+	mariaDB  bool
+	writer   uint32 // the server_id of the newest transaction
 }
 
 // report sends the progress if it is time for that.
@@ -157,29 +170,6 @@ func (j *job) report(p Progress) error {
 	}
 	j.reported = time.Now()
 	return j.emit(Line{Progress: &p})
-}
-
-// maxEvent returns the size of the largest rows event. Its rows are in memory about eight times: as an
-// event, as images, inverted, and as text.
-func (j *job) maxEvent() int { return min(max(j.memory/8, binlog.MaxWhole), binlog.MaxEventSize) }
-
-// refuse returns the refusal for something that only a backup can bring back.
-func (j *job) refuse(format string, args ...any) error {
-	return &Refusal{fmt.Sprintf(format, args...), j.useBackup()}
-}
-
-func (j *job) useBackup() string {
-	return "restore a backup on a spare server, and run `" + j.plan.Restore + "`"
-}
-
-// restoreCommand returns the command that brings a restored backup to the moment before a transaction.
-// `kingbus restore` needs GTIDs.
-func restoreCommand(tx *scan.Transaction) string {
-	if tx.GTID.IsZero() {
-		return fmt.Sprintf("mysqlbinlog --start-position=BACKUP_POS --stop-position=%d BACKUP_BINLOG ... %s | "+
-			"mysql --binary-mode --host=HOST", tx.Position.Pos, tx.Position.File)
-	}
-	return "kingbus restore --before-gtid " + tx.GTID.String() + " --backup-gtids BACKUP --server HOST --user NAME"
 }
 
 // maxListed limits each list in a Plan, except that of the tables.

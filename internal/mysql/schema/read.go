@@ -17,9 +17,10 @@ func Read(ctx context.Context, q instance.Querier, schema, name string) (*Table,
 	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
 	r.definition()
 	r.triggers()
-	r.table.Parents = r.foreignKeys("TABLE_SCHEMA", "TABLE_NAME")
-	r.table.Children = r.foreignKeys("REFERENCED_TABLE_SCHEMA", "REFERENCED_TABLE_NAME")
 	r.privileges()
+	r.table.Parents = r.foreignKeys(r.own("KEY_COLUMN_USAGE", usageOrder))
+	r.table.Children = r.foreignKeys(r.referrers())
+	r.server()
 	return r.result()
 }
 
@@ -27,7 +28,7 @@ func Read(ctx context.Context, q instance.Querier, schema, name string) (*Table,
 func ReadColumns(ctx context.Context, q instance.Querier, schema, name string) (*Table, error) {
 	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
 	r.definition()
-	r.table.Parents = r.foreignKeys("TABLE_SCHEMA", "TABLE_NAME")
+	r.table.Parents = r.foreignKeys(r.own("KEY_COLUMN_USAGE", usageOrder))
 	return r.result()
 }
 
@@ -211,11 +212,10 @@ func (r *reader) triggers() {
 	}
 }
 
-// foreignKeys returns the foreign keys for which two columns of KEY_COLUMN_USAGE name the table.
-func (r *reader) foreignKeys(schemaColumn, nameColumn string) (out []ForeignKey) {
+// foreignKeys returns the foreign keys among some rows of KEY_COLUMN_USAGE.
+func (r *reader) foreignKeys(usage []row) (out []ForeignKey) {
 	places := map[[3]string]int{}
-	for _, m := range r.about("KEY_COLUMN_USAGE", schemaColumn, nameColumn, r.table.Schema, r.table.Name,
-		"TABLE_SCHEMA, TABLE_NAME, CONSTRAINT_NAME, ORDINAL_POSITION") {
+	for _, m := range usage {
 		if m["REFERENCED_TABLE_NAME"] == "" {
 			continue
 		}
@@ -254,4 +254,14 @@ func (r *reader) privileges() {
 	// MariaDB does not show the rules of foreign keys to an account that has only SELECT.
 	t.ChildrenKnown = g.Everywhere("REFERENCES") || g.Everywhere("INSERT") || g.Everywhere("UPDATE") ||
 		g.Everywhere("SELECT") && !r.mariaDB
+}
+
+func (r *reader) server() {
+	if r.err != nil {
+		return
+	}
+	var v map[string]string
+	v, r.err = instance.Show(r.ctx, r.q,
+		"SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_id', 'server_uuid', 'version', 'read_only')")
+	r.table.Server = Server{v["server_id"], v["server_uuid"], v["version"], instance.IsOn(v["read_only"])}
 }

@@ -38,6 +38,15 @@ type Table struct {
 	// A server hides what an account has no privilege for. TriggersKnown is true if the account has TRIGGER
 	// on the table. ChildrenKnown is true if it sees the foreign keys of all tables, for example with REFERENCES.
 	TriggersKnown, ChildrenKnown bool
+	// Server is where the definition was read. ReadColumns leaves it empty.
+	Server Server
+}
+
+// Server identifies a server.
+type Server struct {
+	// ID is its server_id. MariaDB has no UUID.
+	ID, UUID, Version string
+	ReadOnly          bool
 }
 
 // Column is a column of a Table.

@@ -19,7 +19,7 @@ type conflict struct {
 func (p *plan) conflicts(with, without snapshot) (out []conflict) {
 	for _, r := range with.minus(without) {
 		if r.table != p.audit {
-			out = append(out, p.changesOf(r)...)
+			out = append(out, p.changesOf(r, without)...)
 			out = append(out, p.childrenOf(r, without)...)
 		}
 	}
@@ -43,20 +43,35 @@ func (r storedRow) sameNumber(other storedRow) bool { return r.table == other.ta
 func (r storedRow) otherNumber(other storedRow) bool { return !r.sameNumber(other) }
 
 // changesOf returns writes that change a row that the mistake has left.
-func (p *plan) changesOf(r storedRow) (out []conflict) {
-	add := func(kind, sql string) {
-		gone := func(after snapshot) bool { return !slices.Contains(after, r) }
+func (p *plan) changesOf(r storedRow, without snapshot) (out []conflict) {
+	add := func(kind, column, sql string) {
+		same := func(o storedRow) bool { return r.sameNumber(o) && o.value(column) == r.value(column) }
+		gone := func(after snapshot) bool { return !slices.ContainsFunc(after, same) }
 		out = append(out, conflict{kind, r, sql + " WHERE n = " + r.n, gone})
 	}
 	t := r.table
+	all := "UPDATE " + t.name + " SET v = -1, s = 'later'" // each wrong update changes v, s or j
+	if t.json {
+		all += ", j = JSON_ARRAY('later')"
+	}
+	if p.conflict == skipChanged { // then it changes no keys
+		add("later UPDATE", "v", all)
+	}
+	update := func(kind, column, value string) {
+		kept := func(o storedRow) bool { return r.sameNumber(o) && o.value(column) == r.value(column) }
+		if p.conflict != skipChanged && (t.keyless || !slices.ContainsFunc(without, kept)) {
+			add(kind, column, fmt.Sprintf("UPDATE %s SET %s = %s", t.name, column, value))
+		}
+	}
+	update("later UPDATE", "v", "-1")
 	c := pick(p, t.random()...)
-	add("later UPDATE", fmt.Sprintf("UPDATE %s SET %s = %s", t.name, c.name, c.value()))
-	add("later trailing space", "UPDATE "+t.name+" SET s = CONCAT(s, ' ')")
-	add("later change of case", "UPDATE "+t.name+" SET s = CONCAT(UPPER(LEFT(s, 1)), LOWER(SUBSTRING(s, 2)))")
-	add("later DELETE", "DELETE FROM "+t.name)
+	update("later UPDATE of one column", c.name, c.value())
+	update("later trailing space", "s", "CONCAT(s, ' ')")
+	update("later change of case", "s", "CONCAT(UPPER(LEFT(s, 1)), LOWER(SUBSTRING(s, 2)))")
+	add("later DELETE", "n", "DELETE FROM "+t.name)
 	if p.conflict != skipChanged {
 		add(
-			"later change of the key",
+			"later change of the key", t.key,
 			fmt.Sprintf("UPDATE %s SET %s = %s", t.name, t.key, t.keyType.value(conflicting)),
 		)
 	}

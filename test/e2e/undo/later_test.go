@@ -25,7 +25,7 @@ func (s *site) testLaterChanges(t *testing.T) {
 	} {
 		s.example(t, c[0], orders, func(e *example) {
 			mistake := gtids(e.write(mixed))
-			e.write(c[1] + "UPDATE orders SET note = 'later' WHERE id = 1")
+			e.write(c[1] + "UPDATE orders SET amount = 9 WHERE id = 1")
 			want := e.rows()
 			if r, script := e.undo(e.T, mistake...); r.code == 0 {
 				e.reject(e.T, client{via: viaForce}, script)
@@ -120,7 +120,7 @@ func (s *site) testTwice(t *testing.T) {
 func (s *site) testConcurrentWrites(t *testing.T) {
 	const lock = "SELECT * FROM orders WHERE id = 2 FOR UPDATE"
 	for _, other := range []struct{ name, sql, kill string }{
-		{"concurrent UPDATE", "UPDATE orders SET note = 'later' WHERE id = 2", ""},
+		{"concurrent UPDATE", "UPDATE orders SET amount = 9 WHERE id = 2", ""},
 		{"concurrent child", "INSERT INTO items VALUES (41, 4)", ""},
 		{"statement killed", lock, "KILL QUERY "},
 		{"connection killed", lock, "KILL CONNECTION "},

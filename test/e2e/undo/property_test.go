@@ -24,6 +24,9 @@ import (
 // After a conflicting write, the undo must change nothing. The long form is:
 //
 //	KINGBUS_TEST_TIER=all go test -v -timeout 0 ./test/e2e/undo -run Property -cases 500
+//
+// Further cases have concurrent writers and later ALTERs: see playBusy. For 1,000 of them, give -cases 0 and
+// -busy-cases 250.
 func TestProperty(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -32,7 +35,7 @@ func TestProperty(t *testing.T) {
 		s := newTrio(t, flavour)
 		g := columntest.New(t, nil, s.source)
 		counts, began := map[string]int{}, time.Now()
-		for number := 0; number < *cases && counts["failed"] < maxFailures && !s.broken; number++ {
+		for number := 0; number < *cases+*busyCases && counts["failed"] < maxFailures && !s.broken; number++ {
 			g.Rand = rand.New(rand.NewPCG(base, uint64(number*len(allFlavours)+slices.Index(allFlavours, flavour))))
 			t.Run(fmt.Sprint(number), func(t *testing.T) {
 				c := &trial{T: t, trio: s, plan: newPlan(g, s.source.Server, number)}
@@ -40,10 +43,15 @@ func TestProperty(t *testing.T) {
 					if t.Failed() {
 						counts["failed"]++
 						c.report(fmt.Sprintf("%s=%d KINGBUS_TEST_TIER=all go test ./test/e2e/undo "+
-							"-run 'TestProperty/%s/^%d$' -cases %d", seed.Variable, base, flavour, number, number+1))
+							"-run 'TestProperty/%s/^%d$' -cases %d -busy-cases %d",
+							seed.Variable, base, flavour, number, *cases, *busyCases))
 					}
 				}()
-				c.play()
+				if number < *cases {
+					c.play()
+				} else {
+					c.playBusy()
+				}
 				counts["passed"]++
 				for kind := range c.plan.kinds {
 					counts[kind]++
@@ -57,6 +65,7 @@ func TestProperty(t *testing.T) {
 		t.Logf("%s: %d cases passed in %v:%s", s.source.Server.Version, counts["passed"],
 			time.Since(began).Round(time.Second), &text)
 		s.testKeyless(t)
+		s.testOtherServer(t)
 	})
 }
 
@@ -67,6 +76,8 @@ func (s *trio) testKeyless(t *testing.T) {
 	for _, u := range []undoable{
 		{name: "keyless row updated twice", setup: fmt.Sprintf(table, ", KEY (k))"),
 			mistake: "BEGIN; UPDATE t SET v = 1; UPDATE t SET k = 105 WHERE k = 1; COMMIT"},
+		{name: "keyless with a unique value that moves", mistake: "UPDATE t SET place = place - 1",
+			setup: "CREATE TABLE t (place INT UNIQUE, v INT); INSERT INTO t VALUES (1, 10), (2, 20), (3, 30)"},
 		{name: "keyless update and delete", setup: fmt.Sprintf(table, ") PARTITION BY KEY (k) PARTITIONS 2"),
 			mistake: `BEGIN; UPDATE t SET v = 1; INSERT INTO t (k, v, s) VALUES (5, 0, 'e'), (6, 0, 'f');
 			DELETE FROM t WHERE k % 2 = 0; UPDATE t SET s = UPPER(s); COMMIT`},
@@ -82,6 +93,17 @@ func (s *trio) testKeyless(t *testing.T) {
 			}
 		})
 	}
+}
+
+// testOtherServer: a writable server with the same rows refuses the script, unless it is told otherwise.
+func (s *trio) testOtherServer(t *testing.T) {
+	s.example(t, "a different server", orders, func(e *example) {
+		script, other := e.script(e.T, gtids(e.write(deleteOrder))...), &site{source: s.twin, maria: s.maria}
+		rig.Execute(e.T, s.twin, "CREATE DATABASE "+e.schema+"; USE "+e.schema+"; "+orders+deleteOrder)
+		names(e.T, other.run(e.T, client{via: viaForce}, script),
+			"not the source", "@kingbus_any_server=1", "ROLLED BACK")
+		other.apply(e.T, client{via: viaStdin, options: []string{"--init-command=SET @kingbus_any_server=1"}}, script)
+	})
 }
 
 // maxFailures ends the cases of a flavour.
@@ -217,6 +239,9 @@ func (c *trial) play() {
 	}
 	if p.oneIn(4) && p.has("--user") {
 		args = append(args, "--user", readerUser, "--password-file", c.password)
+	}
+	if p.conflict == noConflict && p.oneIn(2) && p.has("--skip-changed without a conflict") {
+		args = append(args, "--skip-changed")
 	}
 	want := c.undoMistake(args)
 	sameRows(c.T, "the source", p.snapshot(c.T, c.onSource), want)

@@ -25,7 +25,7 @@ const (
 	blindUser = "blind"
 	// managedUser has no privilege that a managed service withholds. It runs the scripts of --plain-sql.
 	managedUser   = "managed"
-	managedGrants = "SELECT, INSERT, UPDATE, DELETE, CREATE TEMPORARY TABLES"
+	managedGrants = "SELECT, INSERT, UPDATE, DELETE, CREATE, CREATE TEMPORARY TABLES"
 )
 
 // site is a source, and a node that follows it. The cases of a test share one.

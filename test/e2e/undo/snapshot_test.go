@@ -56,7 +56,7 @@ func (p *plan) snapshot(t *testing.T, q querier) (out snapshot) {
 		for _, row := range query(t, q, "SELECT "+strings.Join(list, ", ")+" FROM "+table.name) {
 			var values strings.Builder
 			for i, c := range table.columns {
-				fmt.Fprintf(&values, " %q=%s", c.name, row[3+i])
+				fmt.Fprintf(&values, "\t%q=%s", c.name, row[3+i])
 			}
 			out = append(out, storedRow{table, row[0], row[1], row[2], values.String()})
 		}
@@ -106,6 +106,10 @@ func sameRows(t *testing.T, what string, got, want snapshot) {
 	}
 }
 
-func (r storedRow) isNull(column string) bool {
-	return strings.Contains(r.values, fmt.Sprintf(" %q=NULL", column))
+func (r storedRow) isNull(column string) bool { return r.value(column) == "NULL" }
+
+func (r storedRow) value(column string) string {
+	_, rest, _ := strings.Cut(r.values, fmt.Sprintf("\t%q=", column))
+	value, _, _ := strings.Cut(rest, "\t")
+	return value
 }

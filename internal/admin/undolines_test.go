@@ -1,0 +1,36 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"kingbus/internal/undo"
+)
+
+// TestScriptLines: both sides agree with package json, which older nodes and commands use.
+func TestScriptLines(t *testing.T) {
+	for _, piece := range []string{"a", "\n", "a<b\n\nc&d\n", `a\nb`, `"}`, `\`, strings.Repeat("abc\n", 100_000)} {
+		old, err := json.Marshal(UndoLine{Line: undo.Line{Script: piece}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines := [][]byte{append(old, '\n')}
+		if fast, ok := appendScriptLine(nil, piece); ok {
+			lines = append(lines, fast)
+		}
+		for _, b := range lines {
+			var line UndoLine
+			if err := json.Unmarshal(b, &line); err != nil || line.Script != piece {
+				t.Errorf("package json reads %.40q as %.40q, %v", b, line.Script, err)
+			}
+			if _, got, err := NewUndoReader(bytes.NewReader(b)).Next(); err != nil || string(got) != piece {
+				t.Errorf("UndoReader reads %.40q as %.40q, %v", b, got, err)
+			}
+			if _, _, err := NewUndoReader(bytes.NewReader(b[:len(b)-2])).Next(); err == nil {
+				t.Errorf("UndoReader accepts a part of %.40q", b)
+			}
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package undo
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+
+	"kingbus/internal/mysql/lexer"
+)
+
+// progressTable has a row for each script with batches. Each batch updates that row in its own transaction, so
+// it runs once. The rows alone cannot tell: the application may have deleted a restored row again.
+const progressTable = "kingbus_undo"
+
+// batch is the state of a script for Request.Batch.
+type batch struct {
+	table, id string // of the row with the progress, as SQL
+	number    int
+	// rows counts the changes of the batch, and own those among them of the present transaction.
+	rows, own   int
+	transaction string
+	// awaited has the values of the foreign keys that are checked before the commit.
+	awaited []token
+}
+
+func (b *batch) await(t token) {
+	if b.id != "" {
+		b.awaited = append(b.awaited, t)
+	}
+}
+
+// createProgress returns the statement that creates the table for the progress.
+func (s *script) createProgress() string {
+	schema := s.chosen[0].Schema
+	s.plan.ProgressTable = schema + "." + progressTable
+	s.batch.table, s.batch.id = lexer.QuoteName(schema)+"."+progressTable, literal(rand.Text())
+	return safe("CREATE TABLE IF NOT EXISTS " + s.batch.table + " (script VARBINARY(64) PRIMARY KEY, " +
+		"batches BIGINT NOT NULL, skipped BIGINT NOT NULL, split BIGINT NOT NULL, part INT NOT NULL) ENGINE = InnoDB")
+}
+
+// load returns the statements that lock and read the progress.
+func (b *batch) load() []string {
+	return []string{
+		safe("INSERT INTO " + b.table + " VALUES (" + b.id + ", 0, 0, 0, 0) ON DUPLICATE KEY UPDATE part = part"),
+		safe(fmt.Sprintf("SELECT batches, IF(batches = %d, ~0, 0), skipped, split, part INTO @kingbus_batches, "+
+			"@kingbus_todo, @kingbus_skipped, @kingbus_split, @kingbus_part FROM %s WHERE script = %s "+
+			"LIMIT 1 FOR UPDATE",
+			b.number, b.table, b.id)),
+		fail(fmt.Sprintf("@kingbus_batches >= %d", b.number), "the progress in the table "+progressTable+" is lost"),
+	}
+}
+
+// save returns the statement that records the batch.
+func (b *batch) save() string {
+	return safe("UPDATE " + b.table + " SET batches = batches + 1, skipped = @kingbus_skipped, " +
+		"split = @kingbus_split, part = @kingbus_part WHERE @kingbus_todo AND script = " + b.id)
+}
+
+// nextInBatch counts a change, and first commits the batch if it is full. A batch ends inside a transaction only
+// if that transaction fills it alone, and never between a child row and its parent.
+func (s *script) nextInBatch(ctx context.Context, transaction string) {
+	b := &s.batch
+	if transaction != b.transaction {
+		b.transaction, b.own = transaction, 0
+		for len(b.awaited) > 0 && !s.survey.returns(b.awaited[0]) {
+			b.awaited = b.awaited[1:]
+		}
+	}
+	if len(b.awaited) == 0 && (b.own == 0 && b.rows >= s.req.Batch || b.own >= s.req.Batch) {
+		s.endTransaction(ctx)
+		s.guard("COMMIT AND NO CHAIN NO RELEASE")
+		b.number, b.rows, b.own = b.number+1, 0, 0
+		s.startTransaction()
+	}
+	b.rows++
+	b.own++
+}

@@ -1,0 +1,192 @@
+package undo
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/rows"
+	"kingbus/internal/mysql/schema"
+)
+
+// group has the members of a round that one statement can undo.
+type group struct {
+	shape   *shape
+	members []*member
+	mask    uint64
+	probes  []*probe
+}
+
+// probe is a query that finds the members for which a table has a row with some values.
+type probe struct {
+	probeKind
+	values [][]string
+	terms  []string
+	mask   uint64
+}
+
+type probeKind struct {
+	// variable gets the members that are skipped. It is "" for a foreign key that is checked before the commit.
+	variable string
+	link     *link // nil for a unique key
+	unique   int
+}
+
+// The variables of probes. A member needs a row for varParent, and must find none for the others.
+const (
+	varKey    = "@kingbus_key"
+	varChild  = "@kingbus_child"
+	varParent = "@kingbus_parent"
+)
+
+// target returns the table and the columns that a probe reads.
+func (k probeKind) target(s *shape) (table string, columns []string) {
+	switch {
+	case k.link == nil:
+		return s.sql(), s.columnsSQL("", s.unique[k.unique])
+	case k.variable == varParent:
+		return k.link.parentSQL(), quoteAll("", k.link.ParentColumns)
+	}
+	return k.link.childSQL(), quoteAll("", k.link.Columns)
+}
+
+func (g *group) probe(kind probeKind, m *member, r reference) {
+	i := slices.IndexFunc(g.probes, func(p *probe) bool { return p.probeKind == kind })
+	if i < 0 {
+		i, g.probes = len(g.probes), append(g.probes, &probe{probeKind: kind})
+	}
+	table, columns := kind.target(g.shape)
+	p, found := g.probes[i], pairs(columns, r.literals, " AND ")
+	if kind.variable != varParent && table == g.shape.sql() && m.kind != rows.Delete { // a row is not in its own way
+		found += " AND NOT (" + pairs(g.shape.columnsSQL("", g.shape.key), m.after.key, " AND ") + ")"
+	}
+	p.values, p.terms = append(p.values, r.literals), append(p.terms, fmt.Sprintf("IF(%s,%d,0)", found, m.bit))
+	p.mask |= m.bit
+}
+
+// addToGroup adds a member, and the probes for its keys.
+func (s *script) addToGroup(g *group, m *member) {
+	g.members, g.mask = append(g.members, m), g.mask|m.bit
+	t := g.shape.table
+	for i, r := range only(m.before.unique, m.after.unique) {
+		unindexed := func(k schema.Key) bool { return k.Hash && slices.Equal(k.Columns, t.unique[i]) }
+		if s.req.SkipChanged && !slices.ContainsFunc(t.def.Keys, unindexed) { // otherwise, the statement fails
+			g.probe(probeKind{variable: varKey, unique: i}, m, r)
+		}
+	}
+	check := func(variable string, l *link, r reference, deferred bool) {
+		if deferred || s.survey.returns(r.token) {
+			variable = ""
+			s.batch.await(r.token)
+		}
+		g.probe(probeKind{variable: variable, link: l}, m, r)
+	}
+	for i, r := range only(m.after.children, m.before.children) {
+		check(varChild, t.children[i], r, m.moves(t.children[i]))
+	}
+	for i, r := range only(m.before.parents, m.after.parents) {
+		itself := func(own reference) bool { return own.token == r.token.as(tokenParent) }
+		if !m.unchecked() && !slices.ContainsFunc(m.before.children, itself) {
+			check(varParent, t.parents[i], r, !s.req.SkipChanged)
+		}
+	}
+}
+
+// having returns a query that locks the rows of the members. Its value has the bits of those with a digest.
+func (g *group) having(digestSQL string, of func(*member) (key []string, digest uint64)) string {
+	var cases strings.Builder
+	keys := make([][]string, len(g.members))
+	for i, m := range g.members {
+		var digest uint64
+		keys[i], digest = of(m)
+		fmt.Fprintf(&cases, " WHEN %d THEN %d", digest, m.bit)
+	}
+	s := g.shape
+	return fmt.Sprintf("(SELECT BIT_OR(CASE %s%s ELSE 0 END) FROM %s WHERE @kingbus_todo AND %s FOR UPDATE)",
+		digestSQL, &cases, s.byKey(), oneOf(s.columnsSQL("", s.key), keys))
+}
+
+// writeGroup writes the statements that decide about the members, undo them, and check the result.
+func (s *script) writeGroup(g *group) {
+	first, digestSQL := g.members[0], g.shape.digestSQL
+	if first.byColumn() {
+		digestSQL = first.columns.digestSQL
+	}
+	var decide []string
+	var mistaken string
+	if first.kind != rows.Delete {
+		mistaken = g.having(digestSQL, func(m *member) ([]string, uint64) { return m.after.key, m.after.digest })
+		decide = append(decide, safe(fmt.Sprintf("SET @kingbus_skip = @kingbus_skip | %d & ~%s", g.mask, mistaken)))
+	}
+	decide = append(decide, s.probes(g)...)
+	decide = append(decide, fmt.Sprintf("SET @kingbus_do = @kingbus_todo & %d & ~@kingbus_skip", g.mask))
+	if !s.req.SkipChanged {
+		decide = append(decide, s.require("@kingbus_skip = 0", changedMessage(g.shape.table)))
+	}
+	if first.stamped != nil {
+		decide = append(decide, safe("SET @kingbus_same = "+
+			g.having(g.shape.digestSQL, func(m *member) ([]string, uint64) { return m.after.key, m.stamped.digest })))
+	}
+	s.apply(g, decide)
+	restored := "~" + mistaken
+	if first.kind != rows.Insert {
+		restored = g.having(digestSQL, func(m *member) ([]string, uint64) { return m.before.key, m.before.digest })
+	}
+	s.pending = append(s.pending, safe("SET @kingbus_back = "+restored),
+		s.require("@kingbus_do & ~@kingbus_back = 0", inexactMessage(g.shape.table)))
+	if s.req.SkipChanged && first.kind != rows.Insert {
+		s.pending = append(s.pending, "SET @kingbus_found = @kingbus_found + BIT_COUNT(@kingbus_back & @kingbus_skip)")
+	}
+}
+
+// probes returns the statements that skip members because of their keys. It keeps the deferred checks.
+func (s *script) probes(g *group) (statements []string) {
+	for _, p := range g.probes {
+		l := p.link
+		if p.variable == "" {
+			s.checkAtEnd(l, oneOf(quoteAll("c.", l.Columns), p.values), orphanMessage(l))
+			continue
+		}
+		table, columns := p.target(g.shape)
+		query := fmt.Sprintf("(SELECT BIT_OR(%s) FROM %s WHERE @kingbus_todo AND %s LOCK IN SHARE MODE)",
+			strings.Join(p.terms, "|"), table, oneOf(columns, p.values))
+		if p.variable == varParent {
+			query = fmt.Sprintf("%d & ~%s", p.mask, query)
+		}
+		statements = append(statements, safe(fmt.Sprintf("SET %s = %[1]s | ~@kingbus_skip & %s", p.variable, query)),
+			"SET @kingbus_skip = @kingbus_skip | "+p.variable)
+	}
+	return statements
+}
+
+// apply writes some statements, and then those that undo the members in @kingbus_do.
+func (s *script) apply(g *group, statements []string) {
+	stamps := g.members[0].stamped != nil
+	switch {
+	case s.req.PlainSQL:
+		s.write(append(statements, g.plainStatements()...), nil)
+		return
+	case !stamps && !s.req.SkipChanged:
+		s.write(statements, s.events.members(g.members, false))
+		return
+	}
+	// Mostly, one statement undoes all members. Otherwise, each has its own.
+	all := fmt.Sprintf("@kingbus_do = %d", g.mask)
+	if stamps {
+		all = "@kingbus_same & " + all
+	}
+	if len(g.members) == 1 {
+		s.write(append(statements, "SET @kingbus_each = @kingbus_do"), nil)
+	} else {
+		s.write(append(statements, "SET @kingbus_each = IF("+all+", 0, @kingbus_do)"), nil)
+		s.runFirst(newChoice(s.events.members(g.members, stamps), "%s", all))
+	}
+	for i, m := range g.members {
+		var choices []choice
+		if stamps {
+			choices = append(choices, newChoice(s.events.members(g.members[i:i+1], true),
+				"@kingbus_each&@kingbus_same&%d", m.bit))
+		}
+		s.runFirst(append(choices, newChoice(s.events.members(g.members[i:i+1], false), "@kingbus_each&%d", m.bit))...)
+	}
+}

@@ -1,0 +1,76 @@
+package undo
+
+import (
+	"context"
+	"encoding/binary"
+
+	"kingbus/internal/mysql/binlog"
+)
+
+// record is an entry of job.spool: a chosen rows event, or the effect of other changes on a token.
+//
+//	size field
+//	   2 number of the shape plus 1, or 0 for an effect
+//	   1 checksum algorithm
+//	   2 length of the transaction's name, then that name
+//	     the event; or the token and its count, in 8 bytes each
+type record struct {
+	shape       *shape // nil for an effect
+	checksum    binlog.Checksum
+	transaction string
+	data        []byte
+}
+
+func (j *job) store(r record) error {
+	number := 0
+	if r.shape != nil {
+		number = r.shape.number + 1
+	}
+	j.head = append(binary.LittleEndian.AppendUint16(j.head[:0], uint16(number)), byte(r.checksum))
+	j.head = append(binary.LittleEndian.AppendUint16(j.head, uint16(len(r.transaction))), r.transaction...)
+	return j.spool.add(j.head, r.data)
+}
+
+func (j *job) storeEffect(t token, c count) error {
+	data := binary.LittleEndian.AppendUint64(make([]byte, 0, 16), uint64(t))
+	return j.store(record{transaction: c.by, data: binary.LittleEndian.AppendUint64(data, uint64(c.added))})
+}
+
+func (r record) effect() (token, int64) {
+	return token(binary.LittleEndian.Uint64(r.data)), int64(binary.LittleEndian.Uint64(r.data[8:]))
+}
+
+// records calls each with the records of committed transactions, the newest first. The data of a record is valid
+// during the call.
+func (j *job) records(ctx context.Context, each func(record) error) error {
+	var r record
+	return j.spool.backwards(ctx, func(b []byte) error {
+		in := binlog.Reader{Rest: b}
+		r.shape = nil
+		if number := in.Uint(2); number > 0 {
+			r.shape = j.shapes[number-1]
+		}
+		r.checksum = binlog.Checksum(in.Uint(1))
+		if name := in.Bytes(in.Uint(2)); string(name) != r.transaction {
+			r.transaction = string(name)
+		}
+		if j.void[r.transaction] {
+			return nil
+		}
+		r.data = in.Rest
+		return each(r)
+	})
+}
+
+// eachChosen calls f with the chosen changes of a record. The last pass reports events that cannot be decoded.
+func (d *decoder) eachChosen(r record, f func(*change)) {
+	if r.shape == nil {
+		return
+	}
+	changes, err := d.decode(r)
+	for i := range changes {
+		if err == nil && changes[i].chosen {
+			f(&changes[i])
+		}
+	}
+}

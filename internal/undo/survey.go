@@ -1,0 +1,55 @@
+package undo
+
+import (
+	"context"
+
+	"kingbus/internal/mysql/rows"
+)
+
+// survey has what a script that skips rows must know about the changes that it has not written yet.
+type survey struct {
+	// repeated has the keys of the rows with several chosen changes.
+	repeated filter
+	// parents counts the changes that bring back a value of a parent table, for those that can follow their
+	// children in the script.
+	parents map[token]int
+}
+
+func (j *job) newSurvey(ctx context.Context) (survey, error) {
+	s := survey{j.memory.newFilter(j.rows), map[token]int{}}
+	seen, d := make(filter, len(s.repeated)), j.newDecoder()
+	visit := func(c *change) {
+		before, after := c.keys()
+		for _, key := range []token{before, after} {
+			if seen.has(key) {
+				s.repeated.add(key)
+			}
+		}
+		seen.add(before)
+		seen.add(after)
+		// Without room, the script skips and reports a child that precedes its parent.
+		if len(s.parents) < j.memory.maxEntries() {
+			s.count(c, +1)
+		}
+	}
+	return s, j.records(ctx, func(r record) error {
+		d.eachChosen(r, visit)
+		return nil
+	})
+}
+
+// count adds a change to parents, or removes it.
+func (s *survey) count(c *change, n int) {
+	for i, r := range only(c.before.children, c.after.children) {
+		if !c.unchecked() && (!c.shape.children[i].acts(c.kind) || c.kind == rows.Delete && !c.cascadesLogged()) {
+			continue
+		}
+		s.parents[r.token] += n
+		if s.parents[r.token] <= 0 {
+			delete(s.parents, r.token)
+		}
+	}
+}
+
+// returns reports whether the rest of the script brings back a parent with this value.
+func (s *survey) returns(t token) bool { return s.parents[t.as(tokenParent)] > 0 }

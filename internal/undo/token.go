@@ -1,0 +1,104 @@
+package undo
+
+import (
+	"encoding/binary"
+	"hash/maphash"
+	"math/bits"
+	"strings"
+
+	"kingbus/internal/mysql/rows"
+)
+
+// token is a hash that stands for a row, a value of a row, or the value of a key. Its low byte has its kind.
+// Two equal hashes of different things cannot harm the data: the script checks the rows.
+type token uint64
+
+// Kinds of tokens. Those before tokenRow are marks: see later.
+const (
+	tokenWritten = iota // the key of a row, for any change
+	tokenExists         // the key of a row, for changes that add or remove that key
+	tokenColumn         // the key of a row, and one of its columns
+	tokenCascade        // a deleted parent, whose children were changed outside of the binlog
+	tokenRow            // all values of a row without a key
+	tokenParent         // a value of a foreign key, in the parent table
+	tokenChild          // the same in the child table
+	tokenUnique         // and the following numbers: the value of a unique key
+)
+
+// golden spreads small numbers over all bits.
+const golden = 0x9e3779b97f4a7c15
+
+// as returns the token of the same value for another kind. It is not 0.
+func (t token) as(kind int) token { return t&^0xff | token(kind&0x7f) | 0x80 }
+
+// column returns the token of a column in the row with this key.
+func (t token) column(i int) token { return (t ^ token(i+1)*golden).as(tokenColumn) }
+
+func (t token) isMark() bool { return t&0x7f < tokenRow }
+
+// tokenOf returns the token for the forms in d.
+func (d *decoder) tokenOf(kind int, owner ...string) token {
+	for _, part := range owner {
+		d.forms = append(append(d.forms, 0), part...)
+	}
+	return token(maphash.Bytes(d.seed, d.forms)).as(kind)
+}
+
+// uniqueToken returns the value of the nth unique key, or 0 for NULL. Texts that differ only in case or in
+// trailing spaces have the same token if their collation ignores that.
+func (d *decoder) uniqueToken(s *shape, m *rows.Image, n int) token {
+	d.forms = d.forms[:0]
+	for _, i := range s.unique[n] {
+		cell, collation := m.Cell(i), s.def.Columns[i].Collation
+		if cell.Null || cell.Absent {
+			return 0
+		}
+		if collation == "" {
+			d.forms = append(d.forms, cell.Raw...)
+			continue
+		}
+		text := s.layout.Columns[i].Value(cell).Text
+		if !strings.Contains(collation, "_0900_") && !strings.Contains(collation, "_nopad_") {
+			text = strings.TrimRight(text, " ")
+		}
+		if strings.HasSuffix(collation, "_ci") {
+			text = strings.ToLower(text)
+		}
+		d.forms = append(binary.AppendUvarint(d.forms, uint64(len(text))), text...)
+	}
+	return d.tokenOf(tokenUnique+n, s.Schema, s.Table)
+}
+
+// linkToken returns the value of a foreign key, or 0 for NULL.
+func (d *decoder) linkToken(s *shape, m *rows.Image, l *link, kind int) token {
+	if d.setForms(s, m, l.columns) {
+		return 0
+	}
+	return d.tokenOf(kind, l.id)
+}
+
+// filter is a Bloom filter of tokens.
+type filter []uint64
+
+// wordSize is the memory of an element of a filter, in bytes.
+const wordSize = 8
+
+// place returns a word of the filter, and the bits in it that stand for a token.
+func (f filter) place(t token) (word *uint64, mask uint64) {
+	mixed := uint64(t) * golden
+	i, _ := bits.Mul64(mixed, uint64(len(f)))
+	for shift := 8; shift < 32; shift += 6 {
+		mask |= 1 << (mixed >> shift & 63)
+	}
+	return &f[i], mask
+}
+
+func (f filter) add(t token) {
+	word, mask := f.place(t)
+	*word |= mask
+}
+
+func (f filter) has(t token) bool {
+	word, mask := f.place(t)
+	return t != 0 && *word&mask == mask
+}
