@@ -342,7 +342,8 @@ func (p *Puller) follow(ctx context.Context) error {
 		}
 	}()
 	for ctx.Err() == nil {
-		s := &session{p: p, cfg: &p.cfg, ready: ready, blocked: blocked, renewal: renewal{requests: make(chan string, 1)}}
+		s := &session{p: p, cfg: &p.cfg, ready: ready, blocked: blocked}
+		s.renewal.requests = make(chan string, 1)
 		replaced := p.replaced
 		err := s.doubt(s.run(ctx))
 		ready, blocked = s.renewal.client, nil
