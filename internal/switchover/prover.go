@@ -36,11 +36,8 @@ func StoredIn(st stream.Status) Stored {
 	return Stored{st.WithImported(), mysqlctl.UUIDOf(st.Source), st.SourceEnd.File, st.SourceEnd.Pos}
 }
 
-// hasWritten reports whether kingbus has all commits, including those that waited. The next MariaDB source
-// uses the same sequence numbers, so a position counts only at the same server.
-func (s Stored) hasWritten(c instance.Commits) bool {
-	return s.GTIDs.ContainsSet(c.Written) || strings.EqualFold(s.UUID, c.UUID) && hasAll(s.GTIDs, c.Written)
-}
+// hasWritten reports whether kingbus has all commits, including those that waited.
+func (s Stored) hasWritten(c instance.Commits) bool { return hasAll(s.GTIDs, c.Written) }
 
 // hasCompleted reports whether kingbus has all commits that the server may have confirmed.
 func (s Stored) hasCompleted(c instance.Commits) bool {
