@@ -30,6 +30,7 @@ func goalNames() []goalName {
 		{health.Failover, "failover", "automatic failover"},
 		{health.Recovery, "recovery", "point-in-time recovery"},
 		{health.CDC, "cdc", "CDC"},
+		{health.Undo, "undo", "undo"},
 	}
 }
 
@@ -46,7 +47,8 @@ Without arguments, the command asks a node, which inspects the source and the ma
 the HOST[:PORT] of MySQL servers, it checks only these, and needs no node.
 
 The exit code is 0 if all goals are reached, 7 if one is not, and otherwise 8 if one is unknown.
-Warnings do not change it.`,
+Warnings do not change it. A further line says whether undo would work. That counts as a goal only
+with --goal undo.`,
 		Example: `  kingbus check
   kingbus check --goal no-loss,failover --json
   kingbus check db1 db2 --user dba     # before there is a node`,
@@ -56,7 +58,7 @@ Warnings do not change it.`,
 	selected := flags.StringSlice(
 		"goal",
 		nil,
-		"only these `GOALS`, separated by commas: no-loss, failover, recovery, cdc",
+		"only these `GOALS`, separated by commas: no-loss, failover, recovery, cdc, undo",
 	)
 	var login mysqlctl.Server
 	flags.StringVar(&login.User, "user", "root", "with SOURCE: account on the servers")
@@ -82,7 +84,15 @@ Warnings do not change it.`,
 		if err != nil {
 			return withCode(exitFailed, err)
 		}
-		return printCheck(out, report.Only(goals))
+		shown := report.Only(goals)
+		switch {
+		case len(*selected) == 0:
+			shown.Undo = report.Undo
+		case report.Undo == nil && slices.Contains(goals, health.Undo):
+			return withCode(exitFailed, errors.New("the node runs an older kingbus, which cannot check undo: "+
+				"upgrade it, or use another node"))
+		}
+		return printCheck(out, shown)
 	}
 	return cmd
 }
@@ -180,6 +190,12 @@ func writeCheck(out io.Writer, r check.Report) error {
 		}
 		i := slices.IndexFunc(goalNames(), func(n goalName) bool { return n.goal == result.Goal })
 		fmt.Fprintf(w, "%s\t%s\t%s\n", goalNames()[i].title, answer, printable(text))
+	}
+	if u := r.Undo; u != nil && len(u.Obstacles) == 0 {
+		fmt.Fprintf(w, "undo\t%s\t%s\n", printable(string(u.Answer)), printable(u.Text))
+	} else if u != nil {
+		fmt.Fprintf(w, "undo\t%s\tnot counted; add --goal undo to see why\n",
+			printable(strings.ToUpper(string(u.Answer))))
 	}
 	if err := w.Flush(); err != nil {
 		return err

@@ -32,6 +32,8 @@ type Report struct {
 	Obstacles []health.Finding `json:"obstacles"`
 	// Warnings block no goal.
 	Warnings []health.Finding `json:"warnings"`
+	// Undo counts for none of the other fields. Older nodes leave it out.
+	Undo *Undo `json:"undo,omitempty"`
 }
 
 // Result is the answer for one goal.
@@ -95,6 +97,9 @@ func (f *findings) report(meanings map[health.Goal]string) Report {
 
 // Only returns the report for some of the goals.
 func (r Report) Only(wanted []health.Goal) Report {
+	if r.Undo != nil && slices.Contains(wanted, health.Undo) {
+		r = r.undoAsGoal()
+	}
 	out := Report{Answer: Yes, Obstacles: about(wanted, r.Obstacles), Warnings: about(wanted, r.Warnings)}
 	for _, result := range r.Goals {
 		if !slices.Contains(wanted, result.Goal) {

@@ -60,7 +60,7 @@ func OfCluster(c Cluster) Report {
 	var f findings
 	if c.Leaderless {
 		f.nodes(c)
-		return f.report(nil)
+		return f.report(nil).withUndo(c.Servers, "")
 	}
 	f.collect(c, func() {
 		f.source(c.Servers.Source)
@@ -81,7 +81,7 @@ func OfCluster(c Cluster) Report {
 		health.Failover: "to " + c.Summary.Failover.To,
 		health.Recovery: recoveryMeaning(c) + accepted(health.ClaimRecovery),
 		health.CDC:      cdcMeaning(c.Reads) + accepted(health.ClaimCDC),
-	})
+	}).withUndo(c.Servers, accepted(health.ClaimCDC))
 }
 
 // recoveryMeaning returns the limits of a yes for point-in-time recovery.

@@ -177,6 +177,11 @@ var entries = []health.Entry{{
 	Cause:   "No node has the private key for them.",
 	Fix:     "Give the key to `kingbus restore --archive URL`.",
 }, {
+	ID:      "no_definitions",
+	Symptom: "`kingbus undo` refuses, and a search may show columns by their numbers.",
+	Cause:   "None of kingbus's accounts at the source sees all tables and their foreign keys.",
+	Fix:     "Grant `REFERENCES` on `*.*`, which shows no rows. Or give `kingbus undo` another account with `--user`.",
+}, {
 	ID:      "no_reads",
 	Symptom: "Most CDC tools fail at their first query of a table.",
 	Cause:   "The node has no account for [forwarded reads](reads.md).",

@@ -28,6 +28,8 @@ type Servers struct {
 	Replicas []Server
 	// Applications is nil if nobody has looked for them.
 	Applications *Applications
+	// Definitions is nil if it is unknown.
+	Definitions *Definitions
 }
 
 // Target is a server to inspect.
@@ -71,7 +73,7 @@ func Inspect(ctx context.Context, source Target, replicas []Target, like health.
 		}
 		like.Source = &states[0]
 	}
-	return Servers{Source: servers[0], Replicas: servers[1:]}
+	return Servers{Source: servers[0], Replicas: servers[1:], Definitions: DefinitionsOf(states[0])}
 }
 
 // OfServers returns the report for servers without a cluster. A yes means that they are no obstacle.
@@ -96,7 +98,7 @@ func OfServers(s Servers) Report {
 			list[i].Acceptable = false // only a cluster can accept
 		}
 	}
-	return r
+	return r.withUndo(s, "")
 }
 
 // source adds what the source lacks.

@@ -79,7 +79,7 @@ func logs(name, need string) func(*Case) Findings {
 			return Findings{f}
 		}
 		has := c.Variables[name]
-		f := c.setting(name, need, fmt.Sprintf("its %s is %s, and CDC tools need %s", name, has, need))
+		f := c.setting(name, need, fmt.Sprintf("its %s is %s, and CDC tools and undo need %s", name, has, need))
 		f.Next, f.spares = "open sessions keep the old value, so let the applications connect again", BlocksSwitchover
 		return when(need != "" && c.Has(name) && has != need, f)
 	}

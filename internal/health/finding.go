@@ -16,9 +16,11 @@ const (
 	Failover Goal = "automatic_failover"
 	Recovery Goal = "point_in_time_recovery"
 	CDC      Goal = "cdc"
+	// Undo counts only on request, so Goals lacks it.
+	Undo Goal = "undo"
 )
 
-// Goals returns all goals.
+// Goals returns the goals that count by default.
 func Goals() []Goal { return []Goal{NoLoss, Failover, Recovery, CDC} }
 
 // The values of Finding.About.

@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"kingbus/internal/check"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/source"
 	"kingbus/internal/verdict"
@@ -28,8 +30,29 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 	defer reads.Wait()
 	if servers, err = n.inspectServers(ctx, f); err == nil && servers.Source.Error == "" {
 		servers.Applications = n.applications.inspect(ctx)
+		if d := servers.Definitions; d == nil || !d.Visible {
+			servers.Definitions = n.inspectDefinitions(ctx)
+		}
 	}
 	return servers, err
+}
+
+// inspectDefinitions asks the accounts that an undo would use, until one sees the definitions of tables.
+func (n *Node) inspectDefinitions(ctx context.Context) (found *check.Definitions) {
+	ctx, cancel := context.WithTimeout(ctx, check.InspectTime)
+	defer cancel()
+	err := n.onAccounts(ctx, func(c mysqlctl.Conn) error {
+		s, err := instance.Read(ctx, c, instance.Settings|instance.Privileges)
+		found = check.DefinitionsOf(s)
+		if err == nil && (found == nil || !found.Visible) {
+			return schema.ErrNotFound
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, schema.ErrNotFound) {
+		return nil
+	}
+	return found
 }
 
 // inspectServers returns the findings of the source and the managed servers.

@@ -38,14 +38,18 @@ func (n *Node) define(ctx context.Context, database, name string) (t *schema.Tab
 // onTables calls do with a connection to the source, for the definitions of tables. It tries the
 // accounts that kingbus has there until one sees the tables: do returns schema.ErrNotFound otherwise.
 func (n *Node) onTables(ctx context.Context, do func(instance.Querier) error) error {
+	return n.onAccounts(ctx, func(c mysqlctl.Conn) error { return do(c.Client) })
+}
+
+// onAccounts is onTables for a function that needs the whole connection.
+func (n *Node) onAccounts(ctx context.Context, do func(mysqlctl.Conn) error) error {
 	f := n.following.Load()
 	if f.source.Addr() == "" {
 		return errors.New("no source is configured")
 	}
-	on := func(c mysqlctl.Conn) error { return do(c.Client) }
 	var accounts []func() error
 	if s, managed := n.servers.Source(); managed {
-		accounts = append(accounts, func() error { return mysqlctl.Network(nil).Through(&n.dialer).On(ctx, s, on) })
+		accounts = append(accounts, func() error { return mysqlctl.Network(nil).Through(&n.dialer).On(ctx, s, do) })
 	}
 	if n.cfg.Reads.User != "" {
 		accounts = append(accounts, func() error { return n.asReader(ctx, f.source.Addr(), do) })
@@ -55,11 +59,11 @@ func (n *Node) onTables(ctx context.Context, do func(instance.Querier) error) er
 			return err
 		}
 	}
-	return n.onSource(ctx, f, on)
+	return n.onSource(ctx, f, do)
 }
 
 // asReader calls do with a connection that has the login for forwarded reads.
-func (n *Node) asReader(ctx context.Context, address string, do func(instance.Querier) error) error {
+func (n *Node) asReader(ctx context.Context, address string, do func(mysqlctl.Conn) error) error {
 	login, err := n.readsLogin(address)
 	if err != nil {
 		return err
@@ -69,7 +73,7 @@ func (n *Node) asReader(ctx context.Context, address string, do func(instance.Qu
 		return err
 	}
 	defer func() { _ = c.Close() }() // it has only read
-	return do(c)
+	return do(mysqlctl.Over(c))
 }
 
 // catchUp implements search.Searcher.CatchUp.

@@ -13,7 +13,8 @@ import (
 func TestConditions(t *testing.T) {
 	for text, want := range map[string]string{
 		"id = 42": "id = 42", "`a b`='it''s'": "a b = it's", "a=null": "a NULL", "a='NULL'": "a = NULL", "a=": "a =",
-		"a=1,2": "a = 1,2", "a=>1": "a = >1", "a=x IN (1)": "a = x IN (1)", "`new.a`=1": "new.a = 1", "new=1": "new = 1",
+		"a=1,2": "a = 1,2", "a=>1": "a = >1", "a=x IN (1)": "a = x IN (1)", "`new.a`=1": "new.a = 1",
+		"new=1": "new = 1",
 
 		"new.a=0": "new a IN 0", "OLD.`a b` = 'x=y'": "old a b IN x=y", "new.a=NULL": "new a NULL", "a<1": "a < 1",
 		"a>=-4": "a not < -4", "@2<=4": "@2 not > 4", "a!=x y": "a not IN x y", "a<>null": "a not NULL",
@@ -28,7 +29,10 @@ func TestConditions(t *testing.T) {
 		where, err := parseConditions([]string{text})
 		got := ""
 		for _, c := range where {
-			not := map[bool]string{true: "not "}[c.not]
+			not := ""
+			if c.not {
+				not = "not "
+			}
 			got = strings.TrimSpace(fmt.Sprintf("%s %s %s%s %s", c.image, c.column, not, c.op,
 				strings.Join(c.values, "|")))
 		}

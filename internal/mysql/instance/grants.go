@@ -165,6 +165,13 @@ func (g Grants) SeesTables() bool {
 	})
 }
 
+// SeesForeignKeys reports whether information_schema shows the foreign keys of all tables to the account. MariaDB
+// does not show their rules to an account that has only SELECT.
+func (g Grants) SeesForeignKeys(mariaDB bool) bool {
+	return g.Everywhere("REFERENCES") || g.Everywhere("INSERT") || g.Everywhere("UPDATE") ||
+		g.Everywhere("SELECT") && !mariaDB
+}
+
 func (s *State) readPrivileges(ctx context.Context, c Conn) error {
 	grants, err := ReadGrants(ctx, c)
 	if err != nil {

@@ -251,9 +251,7 @@ func (r *reader) privileges() {
 	}
 	t := r.table
 	t.TriggersKnown = g.OnTable("TRIGGER", t.Schema, t.Name)
-	// MariaDB does not show the rules of foreign keys to an account that has only SELECT.
-	t.ChildrenKnown = g.Everywhere("REFERENCES") || g.Everywhere("INSERT") || g.Everywhere("UPDATE") ||
-		g.Everywhere("SELECT") && !r.mariaDB
+	t.ChildrenKnown = g.SeesForeignKeys(r.mariaDB)
 }
 
 func (r *reader) server() {

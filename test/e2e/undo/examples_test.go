@@ -21,6 +21,7 @@ func TestExamples(t *testing.T) {
 	eachFlavour(t, list, func(t *testing.T, flavour mysqltest.Flavour) {
 		s := newSite(t, serverOptions("source", flavour))
 		t.Run("conditions", s.testConditions)
+		t.Run("check", s.testCheck)
 		t.Run("deployment", s.testDeployment)
 		t.Run("refusals", s.testRefusals)
 		t.Run("exact", s.testExact)

@@ -101,7 +101,8 @@ func (s *site) testDeployment(t *testing.T) {
 			}[by]
 			names(e.T, e.kingbus(0, append([]string{"binlog", "search"}, args...)...), "3 transactions match")
 			e.apply(e.T, client{via: viaStdin}, e.script(e.T, args...))
-			e.wantRows("orders 1 one 10; orders 2 two 20; orders 3 three 30; orders 4  25; orders 5 n 0; orders 6  NULL")
+			e.wantRows("orders 1 one 10; orders 2 two 20; orders 3 three 30; " +
+				"orders 4  25; orders 5 n 0; orders 6  NULL")
 		})
 	}
 	if s.maria {
@@ -110,4 +111,17 @@ func (s *site) testDeployment(t *testing.T) {
 			e.refused(e.T, []string{strings.TrimSuffix(after, "1") + "0"}, "900000")
 		})
 	}
+}
+
+// testCheck: the check agrees with the command, and its fix works.
+func (s *site) testCheck(t *testing.T) {
+	s.example(t, "without REFERENCES", orders, func(e *example) {
+		mistake := gtids(e.write(deleteOrder))
+		e.write("SET sql_log_bin = 0; REVOKE " + readerGrants + " ON *.* FROM repl")
+		defer e.write("SET sql_log_bin = 0; GRANT " + readerGrants + " ON *.* TO repl")
+		e.refused(e.T, mistake, "REFERENCES")
+		e.write(regexp.MustCompile(`GRANT .*`).FindString(e.kingbus(7, "check", "--goal", "undo").output))
+		e.kingbus(0, "check", "--goal", "undo")
+		e.script(e.T, mistake...)
+	})
 }
