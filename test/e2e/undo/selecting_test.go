@@ -99,6 +99,10 @@ func (s *site) testDeployment(t *testing.T) {
 				"value":      {"--table", e.schema + ".*", "--where", "amount CHANGED", "--where", "new.amount=0"},
 				"connection": {"--connection", id}, "GTIDs": {"@" + file},
 			}[by]
+			if by == "connection" && s.maria && !s.source.Server.AtLeast(11, 5) {
+				e.refused(e.T, args, "which connection")
+				return
+			}
 			names(e.T, e.kingbus(0, append([]string{"binlog", "search"}, args...)...), "3 transactions match")
 			e.apply(e.T, client{via: viaStdin}, e.script(e.T, args...))
 			e.wantRows("orders 1 one 10; orders 2 two 20; orders 3 three 30; " +
