@@ -167,10 +167,14 @@ func (c Conn) semiSyncOff(ctx context.Context, locker string, allowed func(conte
 	}
 }
 
+// isClosed is the condition that the server is read-only for all accounts. super_read_only alone is already 1
+// while a request for it waits for a write, and that request can still fail.
+const isClosed = "@@GLOBAL.read_only AND @@GLOBAL.super_read_only"
+
 // closing is the condition that the server is read-only, or becomes read-only before it accepts another
 // write, because the connection locker waits for the global read lock.
 func closing(locker string) string {
-	return "(@@GLOBAL.super_read_only OR EXISTS (SELECT * FROM performance_schema.processlist WHERE id = " + locker +
+	return "(" + isClosed + " OR EXISTS (SELECT * FROM performance_schema.processlist WHERE id = " + locker +
 		" AND info LIKE 'FLUSH TABLES WITH READ LOCK%'))"
 }
 
@@ -179,7 +183,7 @@ func closing(locker string) string {
 func offStatement(name, locker, same string, gone map[string]bool) string {
 	closed, idle := closing(locker), "FALSE"
 	if locker == "" {
-		closed, idle = "@@GLOBAL.super_read_only", "NOT EXISTS (SELECT * FROM performance_schema.global_status "+
+		closed, idle = isClosed, "NOT EXISTS (SELECT * FROM performance_schema.global_status "+
 			"WHERE variable_value > 0 AND variable_name = 'Rpl_semi_sync_"+name+"_wait_sessions')"
 	}
 	return fmt.Sprintf("SET PERSIST rpl_semi_sync_%s_enabled = (SELECT IF(%s AND %s AND (%s OR NOT EXISTS ("+

@@ -3,8 +3,10 @@ package mysqlctl
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -14,6 +16,36 @@ func TestLateSemiSyncOff(t *testing.T) {
 	inst, s := startManaged(t, mysqltest.Options{Persist: true, Args: []string{"--plugin-load-add=semisync_source.so"}})
 	must(t, inst, "SET GLOBAL rpl_semi_sync_source_enabled = ON; SET GLOBAL super_read_only = ON")
 	checkLateSemiSyncOff(t, s)
+}
+
+// TestPendingReadOnly: MySQL shows super_read_only = 1 while a request for it waits. The request can fail, so the
+// server must keep semi-sync.
+func TestPendingReadOnly(t *testing.T) {
+	inst, s := startManaged(t, mysqltest.Options{Persist: true, Args: []string{"--plugin-load-add=semisync_source.so"}})
+	must(t, inst, "CREATE DATABASE d; CREATE TABLE d.t (a INT); GRANT ALL ON d.* TO u; "+
+		"SET GLOBAL rpl_semi_sync_source_enabled = ON")
+	var request sync.WaitGroup
+	defer request.Wait()
+	on(t, s, func(writer Conn) error {
+		if err := writer.exec(t.Context(), "LOCK TABLES d.t WRITE"); err != nil {
+			return err
+		}
+		request.Go(func() {
+			_ = On(t.Context(), s, func(c Conn) error {
+				return c.exec(t.Context(), "SET SESSION lock_wait_timeout = 3600", closeServer)
+			})
+		})
+		awaitValue(t, inst, "SELECT COUNT(*) FROM information_schema.processlist "+
+			"WHERE state = 'Waiting for global read lock'", "1")
+		for _, locker := range []string{"", "0"} {
+			off := offStatement("source", locker, "TRUE", map[string]bool{"id": true}) // all clients are gone
+			err := On(t.Context(), s, func(c Conn) error { return c.exec(t.Context(), off) })
+			if !wire.IsCode(err, wire.ErWrongValueForVar) {
+				t.Errorf("with the locker %q, the writable server does not refuse: %v", locker, err)
+			}
+		}
+		return nil
+	})
 }
 
 // checkLateSemiSyncOff needs a read-only server with semi-sync. It leaves the server in that state.
