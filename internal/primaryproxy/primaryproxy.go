@@ -67,6 +67,9 @@ func (f *Forwarder) Target(address string) {
 		f.gate.Close()
 		f.gate = nil
 	}
+	for c := range f.open { // closing one end also waits for a write to the other end, which may not read
+		_ = c.SetDeadline(time.Now())
+	}
 	for c := range f.open {
 		_ = c.Close() // this also ends the goroutine that copies
 	}
@@ -142,11 +145,20 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 	if target == "" {
 		return
 	}
+	lane := f.lane(target)
+	if lane == nil {
+		return
+	}
+	defer lane.Close()
+	if lane.Response() != nil { // a held greeting would end as an interrupted login: see logins
+		return
+	}
 	login := f.logins.begin(ctx, client.RemoteAddr())
 	if login == nil {
 		return
 	}
 	defer login.end(ctx, true) // if there was no connection
+	lane.Request()
 	d := net.Dialer{Timeout: dialTime}
 	server, err := d.DialContext(ctx, "tcp", target)
 	if err != nil {
@@ -154,11 +166,9 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 		return
 	}
 	defer func() { _ = server.Close() }()
-	lane := f.keep(target, client, server)
-	if lane == nil {
+	if !f.keep(lane, client, server) {
 		return
 	}
-	defer lane.Close()
 	defer f.forget(client, server)
 	tcp := server.(*net.TCPConn) // as the name of the network says
 	done := make(chan error)
@@ -185,16 +195,12 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 	f.log.Debug("a connection to the source has ended", "target", target, "error", err)
 }
 
-// keep registers a connection. It returns nil if the target has changed since the connection was
-// made.
-func (f *Forwarder) keep(target string, ends ...net.Conn) *Lane {
+// lane returns a Lane to a target, or nil if the target has changed.
+func (f *Forwarder) lane(target string) *Lane {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if target != f.target {
 		return nil
-	}
-	for _, c := range ends {
-		f.open[c] = struct{}{}
 	}
 	if f.gate == nil {
 		var run func()
@@ -202,6 +208,19 @@ func (f *Forwarder) keep(target string, ends ...net.Conn) *Lane {
 		f.gates.Go(run)
 	}
 	return f.gate.Lane()
+}
+
+// keep registers a connection. It returns false if the target has changed since its Lane was made.
+func (f *Forwarder) keep(lane *Lane, ends ...net.Conn) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if lane.gate != f.gate {
+		return false
+	}
+	for _, c := range ends {
+		f.open[c] = struct{}{}
+	}
+	return true
 }
 
 func (f *Forwarder) forget(ends ...net.Conn) {

@@ -183,7 +183,15 @@ func TestHeldResponse(t *testing.T) {
 		asked := make(chan struct{})
 		ask := sync.OnceFunc(func() { close(asked) })
 		f := New(slog.New(slog.DiscardHandler), noLogin, func(string) Prover {
-			return proofs(func(bool) Proof {
+			admitted := false
+			return proofs(func(held bool) Proof {
+				if !held {
+					return Proof{}
+				}
+				if !admitted { // the connection itself
+					admitted = true
+					return Proof{Safe: time.Now().Add(time.Nanosecond)}
+				}
 				ask()
 				return Proof{Gone: gone}
 			})
@@ -203,5 +211,73 @@ func TestHeldResponse(t *testing.T) {
 			t.Errorf("gone: %v; the client got %q, %v", gone, got, err)
 		}
 		_ = c.Close()
+	}
+}
+
+// listen returns the socket of a source.
+func listen(t *testing.T) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+// opened returns a function that checks a new connection, and closes it after the test.
+func opened(t *testing.T) func(net.Conn, error) net.Conn {
+	return func(c net.Conn, err error) net.Conn {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		_ = c.SetDeadline(time.Now().Add(wait.Limit()))
+		return c
+	}
+}
+
+// TestNoLoginWhileHeld: no login begins while responses are held. MySQL would count each one as interrupted.
+func TestNoLoginWhileHeld(t *testing.T) {
+	source, open := listen(t), opened(t)
+	f := New(slog.New(slog.DiscardHandler), noLogin, func(string) Prover {
+		return proofs(func(bool) Proof { return Proof{Gone: true} })
+	})
+	f.Target(source.Addr().String())
+	address, _ := serve(t, f)
+	go func() {
+		if c, err := source.Accept(); err == nil {
+			t.Error("the source got a connection")
+			_ = c.Close()
+		}
+	}()
+	if got, err := io.ReadAll(open(net.Dial("tcp", address))); len(got) > 0 || err != nil {
+		t.Errorf("the client got %q, %v", got, err)
+	}
+}
+
+// TestTargetWithFullBuffers replaces a source while neither it nor a client reads.
+func TestTargetWithFullBuffers(t *testing.T) {
+	source, open := listen(t), opened(t)
+	f := New(slog.New(slog.DiscardHandler), noLogin, exempt)
+	f.Target(source.Addr().String())
+	address, _ := serve(t, f)
+	client := open(net.Dial("tcp", address))
+	for _, c := range []net.Conn{client, open(source.Accept())} {
+		for n := 1; n > 0; {
+			_ = c.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
+			n, _ = c.Write(make([]byte, 1<<20))
+		}
+	}
+	replaced := make(chan struct{})
+	go func() {
+		defer close(replaced)
+		f.Target("")
+	}()
+	select {
+	case <-replaced:
+	case <-time.After(wait.Limit()):
+		t.Error("the change of the target waits for a connection")
 	}
 }
