@@ -248,8 +248,10 @@ func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 func interrupted(err error) bool {
 	const erConnectionKilled = 1927 // MariaDB
 	var network *net.OpError
-	return errors.As(err, &network) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) ||
-		errors.Is(err, io.ErrUnexpectedEOF) ||
+	if errors.As(err, &network) {
+		return network.Op != "remote error" // a TLS alert, with which the source refuses this node
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		wire.IsCode(err, wire.ErServerShutdown, wire.ErQueryInterrupted, erConnectionKilled)
 }
 
