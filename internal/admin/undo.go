@@ -42,8 +42,8 @@ func (s *Server) undo(w http.ResponseWriter, r *http.Request) {
 		var encoded encodedLine
 		err := s.runScan(r, func(ctx context.Context) error {
 			return s.cfg.Undo.Run(ctx, req, func(l undo.Line) error {
-				var ok bool
-				if encoded, ok = appendScriptLine(encoded[:0], l.Script); ok {
+				if l.Script != "" {
+					encoded = appendScriptLine(encoded[:0], l.Script)
 					line(encoded)
 				} else {
 					line(UndoLine{Line: l})

@@ -10,23 +10,21 @@ import (
 )
 
 // Nearly all bytes of a response to an undo are pieces of the script, and package json would take longer for them
-// than the undo itself. A script is printable ASCII with line breaks, and most pieces need no other escape.
+// than the undo itself. A script is printable ASCII with line breaks.
 const scriptPrefix, scriptSuffix = `{"script":"`, "\"}\n"
 
 // encodedLine is a line of JSON, with its line break.
 type encodedLine []byte
 
-// appendScriptLine appends the line for a piece of a script. It returns false if the piece needs package json.
-func appendScriptLine(dst encodedLine, piece string) (_ encodedLine, ok bool) {
-	if piece == "" || strings.Contains(piece, `"`) || strings.Contains(piece, `\`) {
-		return dst, false
-	}
+// appendScriptLine appends the line for a piece of a script.
+func appendScriptLine(dst encodedLine, piece string) encodedLine {
+	piece = strings.ReplaceAll(strings.ReplaceAll(piece, `\`, `\\`), `"`, `\"`)
 	dst = append(dst, scriptPrefix...)
 	for {
 		text, rest, found := strings.Cut(piece, "\n")
 		dst = append(dst, text...)
 		if !found {
-			return append(dst, scriptSuffix...), true
+			return append(dst, scriptSuffix...)
 		}
 		dst, piece = append(dst, `\n`...), rest
 	}
@@ -66,15 +64,24 @@ func (r *UndoReader) Next() (line UndoLine, script []byte, err error) {
 func (r *UndoReader) unescape(line []byte) bool {
 	rest, begins := bytes.CutPrefix(line, []byte(scriptPrefix))
 	rest, ends := bytes.CutSuffix(rest, []byte(scriptSuffix))
-	if !begins || !ends || bytes.IndexByte(rest, '"') >= 0 {
+	if !begins || !ends {
 		return false
 	}
 	for r.script = r.script[:0]; ; {
 		text, escape, found := bytes.Cut(rest, []byte(`\`))
 		r.script = append(r.script, text...)
-		if !found || !bytes.HasPrefix(escape, []byte("n")) {
+		switch {
+		case bytes.IndexByte(text, '"') >= 0:
+			return false
+		case len(escape) == 0:
 			return !found
+		case escape[0] == 'n':
+			r.script = append(r.script, '\n')
+		case escape[0] == '"' || escape[0] == '\\':
+			r.script = append(r.script, escape[0])
+		default:
+			return false
 		}
-		r.script, rest = append(r.script, '\n'), escape[1:]
+		rest = escape[1:]
 	}
 }

@@ -16,11 +16,7 @@ func TestScriptLines(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		lines := [][]byte{append(old, '\n')}
-		if fast, ok := appendScriptLine(nil, piece); ok {
-			lines = append(lines, fast)
-		}
-		for _, b := range lines {
+		for _, b := range [][]byte{append(old, '\n'), appendScriptLine(nil, piece)} {
 			var line UndoLine
 			if err := json.Unmarshal(b, &line); err != nil || line.Script != piece {
 				t.Errorf("package json reads %.40q as %.40q, %v", b, line.Script, err)

@@ -72,7 +72,8 @@ func (d *decoder) decode(r record) ([]change, error) {
 		if n >= max(d.memory.limit/(6*changeSize), defaultEventRows) {
 			return nil, rows.ErrTooLarge
 		}
-		d.changes = append(d.changes, change{origin: from, index: n})
+		d.changes = append(d.changes, make([]change, 1)...)
+		d.changes[n].origin, d.changes[n].index = from, n
 		d.changes[n].chosen, _ = r.shape.wants(&d.reader) // the collector has refused what is not known
 		d.fill(&d.changes[n])
 	}

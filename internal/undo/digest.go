@@ -17,7 +17,7 @@ import (
 
 // A guard compares digests, because = ignores case, trailing spaces and the sign of zero. Each value has a
 // text form that the server computes from the column, and kingbus from the row image. The digest of a row is
-// the first 8 bytes of the SHA-256 of these forms, joined by commas.
+// the first 60 bits of the SHA-256 of these forms, joined by commas. Servers compare signed numbers fastest.
 
 // form is a way to turn a value into text.
 type form uint8
@@ -70,7 +70,7 @@ func (s *shape) digestExpression(columns []int) string {
 		c := &s.layout.Columns[i]
 		fmt.Fprintf(&b, "IFNULL("+formSQL[formOf(c.Type)]+",'N'),", lexer.QuoteName(s.def.Columns[i].Name))
 	}
-	return "CAST(CONV(LEFT(SHA2(CONCAT_WS(','," + b.String() + "''),256),16),16,10) AS UNSIGNED)"
+	return "CAST(CONV(LEFT(SHA2(CONCAT_WS(','," + b.String() + "''),256),15),16,10) AS SIGNED)"
 }
 
 // appendForms appends the forms of some columns, each followed by a comma. null says that one is NULL.
@@ -131,5 +131,5 @@ func appendHash(dst, b []byte) []byte {
 
 func digestOf(forms []byte) uint64 {
 	sum := sha256.Sum256(forms)
-	return binary.BigEndian.Uint64(sum[:])
+	return binary.BigEndian.Uint64(sum[:]) >> 4
 }

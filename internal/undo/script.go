@@ -81,6 +81,7 @@ func newScript(ctx context.Context, j *job, w io.Writer) (*script, error) {
 	s.round = round{members: make([]member, 0, roundRows), touched: map[token]bool{}}
 	s.locksGaps = slices.ContainsFunc(j.chosen, func(t *table) bool { return t.key == nil })
 	for _, t := range j.chosen {
+		j.preferWholeRows(t)
 		t.counted = !t.written && !s.locksGaps && !j.req.PlainSQL && !j.req.SkipChanged
 	}
 	if j.req.SkipChanged {

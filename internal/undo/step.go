@@ -22,6 +22,7 @@ type step struct {
 	changes []change
 	bytes   int
 	parts   []*part
+	spare   [][]string // memory for the keys of the first part
 	// unreferenced has the foreign keys for which a part has values in gone.
 	unreferenced map[string]bool
 	// removed and written have the digests of the rows that the step updates in tables without a primary key.
@@ -159,6 +160,9 @@ func (s *step) partOf(of *shape) *part {
 		shape: of, made: map[uint64]int64{}, adopted: make([][][]string, len(of.parents)),
 		gone: make([][][]string, len(of.children)), moved: make([][][]string, len(of.children)),
 	}
+	if len(s.parts) == 0 {
+		p.keys = s.spare
+	}
 	s.parts = append(s.parts, p)
 	return p
 }
@@ -202,7 +206,7 @@ func (s *script) flush() {
 	}
 	s.pending = after
 	clear(s.step.changes)
-	s.step = step{changes: s.step.changes[:0]}
+	s.step = step{changes: s.step.changes[:0], spare: s.step.parts[0].keys[:0]}
 }
 
 // rowGuards appends the statements that compare the rows of a part before and after its step.

@@ -57,7 +57,7 @@ func (o *Offer) Unwrap() error { return &o.Refusal }
 
 const (
 	// pieceSize is the size of the script's pieces in the result.
-	pieceSize = 64 << 10
+	pieceSize = 192 << 10
 	// progressEvery is the time between two lines with the progress.
 	progressEvery = 250 * time.Millisecond
 )

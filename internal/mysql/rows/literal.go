@@ -35,6 +35,10 @@ func (c *Column) AppendLiteral(dst []byte, cell Cell) ([]byte, error) {
 	switch {
 	case err != nil:
 		return dst, fmt.Errorf("%w: %w", ErrInexact, err)
+	case c.integer() && c.Sign == Signed: // most keys; Value would allocate
+		return strconv.AppendInt(dst, signed(b), 10), nil
+	case c.integer() && c.Sign == Unsigned:
+		return strconv.AppendUint(dst, unsigned(b), 10), nil
 	case c.textual() && c.Charset != nil:
 		return appendString(dst, c.Charset.Name, b), nil
 	case c.mariaDB && c.mayBeAddress() && len(b) < int(c.Meta): // an address needs its zeros, and a CHAR has none

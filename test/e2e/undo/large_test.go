@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -39,6 +41,18 @@ func TestLarge(t *testing.T) {
 				e.Errorf("the table has the checksum %s, and had %s before the mistake", got, want)
 			}
 			e.write("DROP TABLE orders")
+		})
+		s.example(t, "rows of 1 MB", orders+"CREATE TABLE files (id SERIAL, b LONGBLOB)", func(e *example) {
+			mistake := gtids(e.write(deleteOrder))
+			load := "BEGIN; " + strings.Repeat("INSERT INTO files (b) VALUES (REPEAT('x', 1000000)); ", 10) + "COMMIT"
+			if !s.maria {
+				load = "SET binlog_transaction_compression = ON; " + load
+			}
+			e.write(load)
+			e.script(e.T, mistake...)
+			e.apply(e.T, client{via: viaStdin}, e.script(e.T, gtids(e.write("DELETE FROM files LIMIT 1"))...))
+			// This request is larger than those of other routes may be.
+			e.script(e.T, slices.Repeat(mistake, 2000)...)
 		})
 	})
 }

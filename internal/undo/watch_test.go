@@ -1,0 +1,33 @@
+package undo
+
+import (
+	"fmt"
+	"testing"
+)
+
+// TestWatcherSums: any number of later transactions on a row leave one record, which names the first of them.
+// A transaction that may still be rolled back stays apart.
+func TestWatcherSums(t *testing.T) {
+	j := &job{Undoer: &Undoer{Dir: t.TempDir()}, void: map[string]bool{"t1000": true}}
+	var err error
+	if j.spool, err = j.newSpool(); err != nil {
+		t.Fatal(err)
+	}
+	defer j.spool.close()
+	w := j.newWatcher()
+	for i := range 1001 {
+		w.current[token(0).as(tokenWritten)] = count{1, fmt.Sprint("t", i)}
+		if err := w.end(i < 1000); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var got []count
+	err = j.records(t.Context(), func(r record) error {
+		_, n := r.effect()
+		got = append(got, count{n, r.transaction})
+		return nil
+	})
+	if err != nil || len(got) != 1 || got[0] != (count{1000, "t0"}) {
+		t.Errorf("the spool has %v, %v", got, err)
+	}
+}
