@@ -17,6 +17,7 @@ import (
 
 	"filippo.io/age"
 
+	"kingbus/internal/archive/tablelist"
 	"kingbus/internal/meta"
 	"kingbus/test/kit/seed"
 )
@@ -132,7 +133,9 @@ func TestPageNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, v := range []any{File{}, Source{}, Frame{}, FrameIndex{}, Owner{}, savedSettings{}} {
+	for _, v := range []any{
+		File{}, Source{}, Frame{}, FrameIndex{}, tablelist.List{}, tablelist.Statement{}, Owner{}, savedSettings{},
+	} {
 		for _, field := range reflect.VisibleFields(reflect.TypeOf(v)) {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			if name != "" && name != "-" && !strings.Contains(string(page), "`"+name+"`") {

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"slices"
 	"time"
 
+	"kingbus/internal/archive/tablelist"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -26,6 +28,11 @@ type FrameIndex struct {
 	Last  time.Time `json:"last,omitzero"`
 	// Added has the transactions from the beginning of the file to the end of the frame.
 	Added gtid.Set `json:"added_gtids"`
+	// List has the tables and the DDL of the frame. If it is nil, the frame can have anything.
+	List *tablelist.List `json:"list,omitempty"`
+	// Format is the FORMAT_DESCRIPTION event of the file. Only the first frame has it, and only if a frame has
+	// a List.
+	Format []byte `json:"format,omitempty"`
 }
 
 // An index with more bytes than these is left out. Only GTID sets with very many gaps need more,
@@ -35,11 +42,35 @@ const (
 	maxIndexPacked = 128 << 10
 )
 
-// packIndex returns the value of File.Index. A file with one frame needs none.
+// maxListsPacked limits an index with lists, in bytes. Nodes read all manifests when they start, and rules for
+// cold storage tell manifests from contents by their size.
+const maxListsPacked = 64 << 10
+
+// MinIndexed is the size in bytes below which a file has no index. Reading it costs no more than its manifest.
+const MinIndexed = 16 << 10
+
+// packIndex returns the value of File.Index. It leaves out the last lists until the index fits, because a list
+// depends only on earlier ones. A file with one frame needs an index only for its list.
 func (a *Archive) packIndex(index Index, to recipients) ([]byte, error) {
+	index = slices.Clone(index)
+	for keep := len(index); slices.ContainsFunc(index, func(f FrameIndex) bool { return f.List != nil }); {
+		if packed, err := a.packWithin(index, to, maxListsPacked); packed != nil || err != nil {
+			return packed, err
+		}
+		keep = keep * 3 / 4
+		for k := keep; k < len(index); k++ {
+			index[k].List = nil
+		}
+	}
 	if len(index) < 2 {
 		return nil, nil
 	}
+	index[0].Format = nil
+	return a.packWithin(index, to, maxIndexPacked)
+}
+
+// packWithin returns nil if the index is too large.
+func (a *Archive) packWithin(index Index, to recipients, limit int) ([]byte, error) {
 	text, err := json.Marshal(index)
 	if err != nil {
 		return nil, err
@@ -55,7 +86,7 @@ func (a *Archive) packIndex(index Index, to recipients) ([]byte, error) {
 		_, err := p.Write(text)
 		return err
 	})
-	if err != nil || packed.Len() > maxIndexPacked {
+	if err != nil || packed.Len() > limit {
 		return nil, err
 	}
 	return packed.Bytes(), nil
@@ -107,7 +138,8 @@ func (a *Archive) checkIndex(d described, f File, found Index) error {
 		return err
 	}
 	same := func(a, b FrameIndex) bool {
-		return a.First.Equal(b.First) && a.Last.Equal(b.Last) && a.Added.String() == b.Added.String()
+		return a.First.Equal(b.First) && a.Last.Equal(b.Last) && a.Added.String() == b.Added.String() &&
+			(a.List == nil || reflect.DeepEqual(a.List, b.List)) && (a.Format == nil || bytes.Equal(a.Format, b.Format))
 	}
 	if !slices.EqualFunc(index, found, same) {
 		return damaged(d.object(), errors.New("its index does not match the binlog file"))

@@ -2,10 +2,12 @@ package archive
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"time"
 
+	"kingbus/internal/archive/tablelist"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -51,6 +53,7 @@ type scanner struct {
 	index     Index      // of the frames that have ended
 	current   FrameIndex // the times of the present frame
 	committed time.Time  // of the open transaction
+	lists     tablelist.Builder
 }
 
 func (s *scanner) file() error {
@@ -169,12 +172,16 @@ func (s *scanner) note(h *binlog.Header, head []byte) (binlog.Checksum, error) {
 	if err := s.transaction(&effect, head, c); err != nil {
 		return 0, err
 	}
+	s.lists.Add(h, head, c)
 	if h.Type == binlog.TypeFormatDescription {
 		f, err := binlog.ParseFormatDescription(head)
 		if err != nil {
 			return 0, err
 		}
 		s.Source.Version, s.Source.ServerID = f.Server(), h.ServerID
+		if s.Size == binlog.MagicSize {
+			s.current.Format = bytes.Clone(head)
+		}
 		if f.HasChecksum {
 			c = binlog.ChecksumCRC32 // whatever the other events have
 		}
@@ -207,7 +214,7 @@ func (s *scanner) transaction(e *binlog.Effect, head []byte, c binlog.Checksum) 
 
 // endFrame adds the present frame to the index.
 func (s *scanner) endFrame() {
-	s.current.Added = s.Added.Clone()
+	s.current.Added, s.current.List = s.Added.Clone(), s.lists.End()
 	s.index, s.current = append(s.index, s.current), FrameIndex{}
 }
 

@@ -55,7 +55,9 @@ func (a *Archive) PutContents(ctx context.Context, w Writer, name string, ended 
 			return err
 		}
 		f.SHA256 = hex.EncodeToString(plain.sum.Sum(nil)) // scan has read everything
-		f.Index, err = a.packIndex(s.index, to)
+		if f.Size >= MinIndexed {
+			f.Index, err = a.packIndex(s.index, to)
+		}
 		return err
 	})
 	if err != nil {

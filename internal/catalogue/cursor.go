@@ -68,6 +68,13 @@ func (u *cursor) begin(pos uint64) {
 	}
 }
 
+// search says that the reader is a search, even if it begins with the file.
+func (u *cursor) search() {
+	u.cache.mu.Lock()
+	defer u.cache.mu.Unlock()
+	u.middle, u.seeks = true, true
+}
+
 // head returns what another reader has passed to keepHead, or nil.
 func (u *cursor) head() (format, previous []byte) {
 	u.cache.mu.Lock()

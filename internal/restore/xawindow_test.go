@@ -1,8 +1,14 @@
 package restore
 
 import (
+	"crypto/rand"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
+
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 	"kingbus/test/kit/historytest"
 	"kingbus/test/kit/streamtest"
@@ -33,6 +39,34 @@ func TestXAWindow(t *testing.T) {
 		}
 		if warnings := r.endWarnings(t.Context(), r.stream.End()); len(warnings) > 0 {
 			t.Error(warnings)
+		}
+	})
+}
+
+// TestLargeCompressedXA: the plan names an open XA transaction whose payload is larger than binlog.MaxWhole.
+func TestLargeCompressedXA(t *testing.T) {
+	event := func(kind binlog.EventType, body []byte) []byte {
+		e := append(make([]byte, binlog.HeaderSize), body...)
+		h := binlog.Header{Type: kind, Length: uint32(len(e))}
+		h.Put(e)
+		return e
+	}
+	rows := make([]byte, 2*binlog.MaxWhole)
+	_, _ = rand.Read(rows) // never fails
+	events := slices.Concat(event(binlog.TypeWriteRows, rows),
+		event(binlog.TypeXAPrepare, []byte{0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 'k'}))
+	z, err := zstd.NewWriter(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	packed := z.EncodeAll(events, nil)
+	historytest.InBubble(t, func(t *testing.T) {
+		r, w := emptyRig(t), historytest.NewWriter(t)
+		historytest.Follow(t, r.stream, historytest.MySQLSource(sourceUUID), "binlog.000001",
+			w.Compressed(w.Begin(nil), packed, len(events)))
+		got := r.endWarnings(t.Context(), r.stream.End())
+		if len(got) != 1 || !strings.Contains(got[0], "X'6b',X'',1") {
+			t.Error(got)
 		}
 	})
 }

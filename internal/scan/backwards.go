@@ -41,11 +41,15 @@ type Backwards struct {
 	Files  stream.Files // all files of the range
 	// Rest is what Next has not returned yet. The caller may move Rest.To back into the last part.
 	Rest Range
+	// Sieve is optional. If the last part is a frame that it leaves out, Skipped is that frame.
+	Sieve   *Sieve
+	Skipped *Frame
 }
 
-// Next returns the last part of Rest, and removes it from Rest. The part is in one file, and has at
-// least size bytes if the file allows. ok is false if nothing is left.
+// Next returns the last part of Rest, and removes it from Rest. The part is in one file, and has
+// about size bytes if the file allows. ok is false if nothing is left.
 func (b *Backwards) Next(ctx context.Context, size uint64) (part Range, ok bool, err error) {
+	b.Skipped = nil
 	to := b.Rest.To
 	for to.After(b.Rest.From) && to.Pos <= binlog.MagicSize {
 		i := b.Files.Index(to.File)
@@ -61,7 +65,9 @@ func (b *Backwards) Next(ctx context.Context, size uint64) (part Range, ok bool,
 	if to.File == b.Rest.From.File {
 		from = b.Rest.From
 	}
-	if to.Pos-from.Pos > size+size/2 {
+	if b.Sieve != nil && b.Sieve.Knows(ctx, to.File) {
+		from = b.inFrames(to, size)
+	} else if to.Pos-from.Pos > size+size/2 {
 		found, err := Boundary(ctx, b.Finder, binlog.Position{File: to.File, Pos: to.Pos - size})
 		if err != nil {
 			return part, false, err

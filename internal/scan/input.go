@@ -25,6 +25,14 @@ type input struct {
 	joined  []byte          // an event that came in pieces
 }
 
+// close closes the source of the chunks. It is idempotent.
+func (in *input) close() {
+	if in.from != nil {
+		_ = in.from.Close() // always nil
+	}
+	in.from, in.data = nil, nil
+}
+
 // chunk reads the next chunk. It returns io.EOF at the end of the binlog.
 func (in *input) chunk() error {
 	if in.from == nil {

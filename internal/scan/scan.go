@@ -3,6 +3,7 @@
 //
 //	Reader     reads forwards, event by event; unpacks compressed transactions; knows savepoints and XA
 //	Backwards  cuts a range into parts, the newest first
+//	Sieve      makes both leave out frames of the archive, by their lists of tables
 //	Statement  a statement in the binlog, and the tables that it changes
 //
 // The memory of a Reader does not depend on the size of a transaction. A Reader decodes no rows.

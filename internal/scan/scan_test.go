@@ -128,7 +128,7 @@ func TestBackwards(t *testing.T) {
 	all = all[1 : len(all)-1]
 	for _, size := range []uint64{1, 700, 1 << 30} {
 		whole := Range{all[0].Position, all[len(all)-1].End}
-		parts, bytes := Backwards{b, b.Status().Files, whole}, uint64(0)
+		parts, bytes := Backwards{Finder: b, Files: b.Status().Files, Rest: whole}, uint64(0)
 		var got []Transaction
 		for {
 			part, ok, err := parts.Next(t.Context(), size)

@@ -2,7 +2,6 @@ package scan
 
 import (
 	"bytes"
-	"encoding/binary"
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
@@ -53,13 +52,10 @@ func (r *Reader) query(e *Event) error {
 		return r.savepoint(text)
 	default:
 		text = text[:min(len(text), maxStatement)]
-		mode, collation := session(q.StatusVars)
+		mode, collation := q.Session()
 		r.statement = Statement{
 			Schema: string(q.Schema), Text: inUTF8(text, collation), Cut: len(text) < q.TextLength,
-			dialect: lexer.Dialect{
-				ANSIQuotes: mode&modeANSIQuotes != 0, NoBackslashEscapes: mode&modeNoBackslashEscapes != 0,
-				Server: r.server,
-			},
+			dialect: dialectOf(mode, r.server),
 		}
 		e.Statement = &r.statement
 	}
@@ -121,25 +117,11 @@ const (
 	modeNoBackslashEscapes = 1 << 20
 )
 
-// session returns sql_mode and the collation of character_set_client from the status variables of a
-// QUERY event. Servers write both before all variables that session does not know.
-func session(vars []byte) (mode uint64, collation uint16) {
-	const flags, sqlMode, autoIncrement, charsets, catalog = 0, 1, 3, 4, 6
-	for r := (binlog.Reader{Rest: vars}); len(r.Rest) > 2 && !r.Bad; {
-		switch r.Uint(1) {
-		case flags, autoIncrement:
-			r.Bytes(4)
-		case sqlMode:
-			mode = r.Uint(8)
-		case catalog:
-			r.Bytes(r.Uint(1))
-		case charsets:
-			return mode, binary.LittleEndian.Uint16(r.Rest)
-		default:
-			return mode, 0
-		}
+// dialectOf returns the dialect of a server with an sql_mode.
+func dialectOf(mode uint64, server string) lexer.Dialect {
+	return lexer.Dialect{
+		ANSIQuotes: mode&modeANSIQuotes != 0, NoBackslashEscapes: mode&modeNoBackslashEscapes != 0, Server: server,
 	}
-	return mode, 0
 }
 
 // inUTF8 converts a statement from the character set of a collation. What cannot be converted stays as it is.

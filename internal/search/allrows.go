@@ -42,7 +42,7 @@ func (r *run) emitAll(m *Match, hasAll bool) error {
 		}
 		return nil
 	}
-	reader, err := r.open(scan.Range{From: m.Position, To: m.End}, false)
+	reader, err := r.open(r.Binlog, scan.Range{From: m.Position, To: m.End}, false)
 	if err != nil {
 		return err
 	}

@@ -51,6 +51,7 @@ func (r *run) begin() error {
 		}
 	}
 	r.parts = scan.Backwards{Finder: r.Binlog, Files: r.Binlog.Status().Files, Rest: scan.Range{From: from, To: to}}
+	r.parts.Sieve = &scan.Sieve{Binlog: r.Binlog, Needs: r.needs}
 	if r.openStart {
 		r.parts.Rest.From = binlog.Position{File: r.parts.Files[0].Name, Pos: binlog.MagicSize}
 	}
@@ -97,7 +98,11 @@ func (r *run) extend() (bool, error) {
 	if !r.openStart {
 		return false, nil
 	}
-	oldest, err := scan.Open(r.ctx, r.Binlog, binlog.Position{Pos: binlog.MagicSize})
+	start := binlog.Position{Pos: binlog.MagicSize}
+	if files := r.Binlog.Status().Files; len(files) > 0 && r.parts.Sieve.Knows(r.ctx, files[0].Name) {
+		start.File = files[0].Name // the archive is listed, and the sieve opens the file without fetching it
+	}
+	oldest, err := scan.Open(r.ctx, r.parts.Sieve, start)
 	if err != nil {
 		return false, fmt.Errorf("look for older files: %w", err)
 	}

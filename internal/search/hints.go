@@ -33,9 +33,19 @@ type hints struct {
 }
 
 // activity has the newest changes of a table whose cascades the binlog would lack.
-type activity struct {
-	deleted, updated scan.Transaction
-	unread           bool // the search has skipped changes
+type activity struct{ deleted, updated newest }
+
+// newest is the newest change of one kind.
+type newest struct {
+	scan.Transaction
+	unread scan.Range // a skipped frame with a newer change, or zero
+}
+
+// skipped notes that a frame has such a change. It gets the newest frame first.
+func (n *newest) skipped(frame scan.Range) {
+	if n.Position.File == "" && n.unread.From.File == "" {
+		n.unread = frame
+	}
 }
 
 // saw notes that the range has a table.
@@ -53,9 +63,6 @@ func (h *hints) saw(name scan.Name) *activity {
 	return a
 }
 
-// skipped notes that a part of the range has changes of a table, and is not read.
-func (h *hints) skipped(name scan.Name) { h.saw(name).unread = true }
-
 // add notes a rows event.
 func (a *activity) add(tx *scan.Transaction, e *scan.Event) {
 	last := &a.deleted
@@ -64,7 +71,7 @@ func (a *activity) add(tx *scan.Transaction, e *scan.Event) {
 	}
 	if e.Change != rows.Insert && !e.Undone && rows.HidesCascades(e.Data, e.Table.MariaDB) &&
 		(last.Position.File == "" || tx.Position.After(last.Position)) {
-		*last = *tx
+		last.Transaction = *tx
 	}
 }
 
@@ -80,7 +87,7 @@ func (r *run) explanations() (list []Note) {
 		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table))
 	})
 	mayCascade := (r.hasKind(scan.Delete) || r.hasKind(scan.Update)) && (r.statement == nil || r.statement.rows) &&
-		slices.ContainsFunc(seen, func(n scan.Name) bool { return r.cause(n, true)+r.cause(n, false) != "" })
+		slices.ContainsFunc(seen, func(n scan.Name) bool { return cmp.Or(r.last(n, true), r.last(n, false)) != nil })
 	for _, p := range r.tables {
 		names, occurs := p.candidates(seen)
 		if !occurs && r.summary.Next == nil && r.req.Before == nil && len(seen) < maxSeen {
@@ -162,24 +169,39 @@ func (r *run) unknownTable(p tablePattern, guesses, seen []scan.Name) []Note {
 	return []Note{{Code: NoteNoTable, Text: text}}
 }
 
-// cause describes the newest delete or update of a table in the range, or returns "". Few updates change a
-// key, so they count only if nothing matches.
-func (r *run) cause(n scan.Name, deletes bool) string {
+// last returns the newest delete or update of a table in the range, or nil. Few updates change a key, so they
+// count only if nothing matches.
+func (r *run) last(n scan.Name, deletes bool) *newest {
 	a := r.hints.seen[n]
 	if a == nil || !deletes && r.summary.Matches > 0 {
+		return nil
+	}
+	c := &a.updated
+	if deletes {
+		c = &a.deleted
+	}
+	if c.unread.From.File == "" && (c.Position.File == "" || r.summary.From.After(c.Position)) {
+		return nil
+	}
+	return c
+}
+
+// cause describes the change that last returns, or returns "". It reads a skipped frame to name the transaction.
+func (r *run) cause(n scan.Name, deletes bool) string {
+	c, verb := r.last(n, deletes), "updated"
+	if c == nil {
 		return ""
 	}
-	tx, verb := &a.updated, "updated"
 	if deletes {
-		tx, verb = &a.deleted, "deleted"
+		verb = "deleted"
 	}
-	switch {
-	case tx.Position.File != "" && !r.summary.From.After(tx.Position):
-		return fmt.Sprintf("%s has %s rows of %s", nameOf(tx), verb, fullName(n))
-	case a.unread:
-		return "the range has changes of " + fullName(n)
+	if in := c.unread; in.From.File != "" {
+		if err := r.fill(r.Binlog, r.newPart(in)); err != nil {
+			return fmt.Sprintf("a transaction between %s and %s has %s rows of %s", in.From, in.To, verb, fullName(n))
+		}
+		c.unread = scan.Range{}
 	}
-	return ""
+	return fmt.Sprintf("%s has %s rows of %s", nameOf(&c.Transaction), verb, fullName(n))
 }
 
 // cascades returns notes about the foreign keys that may have changed some tables in the range.

@@ -57,15 +57,19 @@ func (p *part) add(it item, most int) {
 func (r *run) read(in scan.Range) (*part, error) {
 	for {
 		r.defs.begin()
-		p := &part{Range: in, room: r.memory.kept, notes: map[noteKey]pendingNote{}}
-		if err := r.fill(p); err != nil || !r.defs.misused {
+		p := r.newPart(in)
+		if err := r.fill(r.parts.Sieve, p); err != nil || !r.defs.misused {
 			return p, err
 		}
 	}
 }
 
-func (r *run) fill(p *part) error {
-	reader, err := r.open(p.Range, true)
+func (r *run) newPart(in scan.Range) *part {
+	return &part{Range: in, room: r.memory.kept, notes: map[noteKey]pendingNote{}}
+}
+
+func (r *run) fill(from scan.Binlog, p *part) error {
+	reader, err := r.open(from, p.Range, true)
 	if err != nil {
 		return err
 	}

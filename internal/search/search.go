@@ -1,5 +1,6 @@
 // Package search finds transactions in the binlog: by time, table, kind of change, statement, number
-// of rows, and value. It has no index. It returns the newest transactions first.
+// of rows, and value. It returns the newest transactions first. In the archive, it skips the frames whose lists
+// of tables show that they do not matter.
 //
 // A search reads its range in parts, the newest part first. It reads each part forwards, keeps the
 // last matches, and returns them in reverse. Rows are decoded only when they are returned.
@@ -34,7 +35,7 @@ import (
 
 // Binlog is what is searched. catalogue.Catalogue implements it, and describes the methods.
 type Binlog interface {
-	scan.Binlog
+	scan.Indexed
 	scan.Finder
 	Status() stream.Status
 	Brief() stream.Status
@@ -168,6 +169,12 @@ func (r *run) search() error {
 			r.summary.Next = new(r.summary.From)
 			return nil
 		}
+		if f := r.parts.Skipped; f != nil {
+			if err := r.skip(f); err != nil {
+				return err
+			}
+			continue
+		}
 		p, err := r.read(in)
 		if err != nil {
 			return fmt.Errorf("search %s: %w", in.From.File, err)
@@ -215,8 +222,8 @@ func (r *run) deliver(p *part) error {
 }
 
 // open returns a reader for a range. It reports the progress, and leaves the CPU to commits.
-func (r *run) open(in scan.Range, counts bool) (*scan.Reader, error) {
-	reader, err := scan.Open(r.ctx, r.Binlog, in.From)
+func (r *run) open(from scan.Binlog, in scan.Range, counts bool) (*scan.Reader, error) {
+	reader, err := scan.Open(r.ctx, from, in.From)
 	if err != nil {
 		return nil, err
 	}

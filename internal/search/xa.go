@@ -84,7 +84,7 @@ func (r *run) readLater() error {
 		return nil
 	}
 	defer func(began time.Time) { l.took += time.Since(began) }(time.Now())
-	reader, err := r.open(scan.Range{From: l.from, To: to}, false)
+	reader, err := r.open(&scan.Sieve{Binlog: r.Binlog, Needs: r.needsDDL}, scan.Range{From: l.from, To: to}, false)
 	if err != nil {
 		return err
 	}

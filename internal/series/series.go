@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/catalogue"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 )
@@ -134,6 +135,9 @@ func (s *Series) Timestamp(w stream.When) (at, now time.Time) {
 
 // Changed returns a channel that is never closed, because only Refresh adds events.
 func (s *Series) Changed() <-chan struct{} { return nil }
+
+// Frames returns nil, because only an archive has frames.
+func (s *Series) Frames(context.Context, string) []catalogue.Frame { return nil }
 
 // index returns the number of a file in s.files.
 func (s *Series) index(name string) (int, error) {

@@ -68,7 +68,7 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 		return j.nothingMatches("no transaction matches",
 			"check the names of the tables, and look for the mistake with `kingbus binlog search` and fewer filters")
 	}
-	if c.in, err = scan.Open(ctx, j.Search.Binlog, c.next); err != nil {
+	if c.in, err = scan.Open(ctx, &scan.Sieve{Binlog: j.Search.Binlog, Needs: c.needs}, c.next); err != nil {
 		return err
 	}
 	defer c.in.Close()

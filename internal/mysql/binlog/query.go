@@ -209,3 +209,24 @@ func fits(h *Header, head []byte) error {
 	}
 	return nil
 }
+
+// Session returns sql_mode and the collation of character_set_client from the status variables of a
+// QUERY event. Servers write both before all variables that Session does not know.
+func (q *Query) Session() (mode uint64, collation uint16) {
+	const flags, sqlMode, autoIncrement, charsets, catalog = 0, 1, 3, 4, 6
+	for r := (Reader{Rest: q.StatusVars}); len(r.Rest) > 2 && !r.Bad; {
+		switch r.Uint(1) {
+		case flags, autoIncrement:
+			r.Bytes(4)
+		case sqlMode:
+			mode = r.Uint(8)
+		case catalog:
+			r.Bytes(r.Uint(1))
+		case charsets:
+			return mode, binary.LittleEndian.Uint16(r.Rest)
+		default:
+			return mode, 0
+		}
+	}
+	return mode, 0
+}

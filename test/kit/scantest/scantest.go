@@ -79,6 +79,10 @@ type Binlog struct {
 	Base stream.Status
 	// Open counts the readers that were not closed.
 	Open int
+	// Frame is the size in bytes from which a frame ends, as in an archive. With 0, the files have no frames.
+	Frame int
+	// Read counts the bytes that readers have returned.
+	Read int
 }
 
 // Name returns the name of the file with an index.
@@ -172,6 +176,7 @@ func (r *reader) Next() (stream.Chunk, error) {
 	clear(r.buffer) // a chunk is valid only until the next call
 	r.buffer = append(r.buffer[:0], data[r.pos:end]...)
 	c := stream.Chunk{File: Name(r.file), Pos: uint64(r.pos), Data: r.buffer}
+	r.b.Read += len(c.Data)
 	r.pos = end
 	return c, nil
 }

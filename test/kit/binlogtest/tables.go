@@ -1,0 +1,31 @@
+package binlogtest
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"kingbus/internal/mysql/binlog"
+)
+
+// Change appends a transaction that changes one row of a table in the schema d. The table has one LONGBLOB
+// column. kind is the type of a rows event of version 2. All tables have the same id.
+func (w *Writer) Change(dst []byte, table string, kind binlog.EventType, value []byte) []byte {
+	const id = "\x07\x00\x00\x00\x00\x00\x01\x00" // with the flags
+	dst = w.query(w.gtid(dst), "BEGIN")
+	dst = w.event(dst, binlog.TypeTableMap, 0,
+		slices.Concat([]byte(id+"\x01d\x00"), []byte{byte(len(table))}, []byte(table+"\x00\x01\xfc\x01\x04\x00")))
+	images := append(binary.LittleEndian.AppendUint32([]byte{0}, uint32(len(value))), value...)
+	if kind == binlog.TypeUpdateRows {
+		images = slices.Concat([]byte{1}, images, images)
+	}
+	dst = w.event(dst, kind, 0, append([]byte(id+"\x02\x00\x01\x01"), images...))
+	return w.event(dst, binlog.TypeXID, 0, make([]byte, 8))
+}
+
+// Execute appends a transaction that consists of a statement, with d as the default database.
+func (w *Writer) Execute(dst []byte, text string) []byte { return w.query(w.gtid(dst), text) }
+
+// LostEvents appends an INCIDENT event.
+func (w *Writer) LostEvents(dst []byte) []byte {
+	return w.event(dst, binlog.TypeIncident, 0, []byte{1, 0, 0})
+}
