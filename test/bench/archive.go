@@ -33,28 +33,12 @@ type store struct {
 // only the archive has. The reference is a node without an archive. The archives are compressed and
 // encrypted, in an S3 server and in a directory on this machine.
 func (b *bench) archive(ctx context.Context) error {
-	key := b.folder.File("archive.key")
-	text, err := exec.CommandContext(ctx, b.cfg.Kingbus, "archive", "key").Output()
-	if err == nil {
-		err = os.WriteFile(key, text, 0o600)
-	}
-	if err != nil {
-		return fmt.Errorf("create a key for the archive: %w", err)
-	}
-	data := b.newDir("s3")
-	if err := os.Mkdir(data, 0o700); err != nil {
-		return err
-	}
-	server, err := s3test.Launch(ctx, data, func(m string) { b.say("  %s", m) })
+	server, bucket, err := b.newBucket(ctx)
 	if err != nil {
 		return err
 	}
 	defer server.Process.Kill()
-	bucket := store{name: "S3", key: key, url: func(dir string) string { return server.URL(filepath.Base(dir)) }}
-	for name, value := range s3test.Login() {
-		bucket.env = append(bucket.env, name+"="+value)
-	}
-	directory := store{name: "directory", key: key, url: func(dir string) string { return "file://" + dir }}
+	directory := store{name: "directory", key: bucket.key, url: func(dir string) string { return "file://" + dir }}
 	return b.withSource(ctx, smallSet, func(src *origin) error {
 		return alternate(b.cfg.Runs,
 			func() error { return b.withoutArchive(ctx, src) },
@@ -62,6 +46,31 @@ func (b *bench) archive(ctx context.Context) error {
 			func() error { return b.withArchive(ctx, src, bucket) },
 			func() error { return b.withArchive(ctx, src, directory) })
 	})
+}
+
+// newBucket starts an S3 server, and creates a key. The caller must kill the server.
+func (b *bench) newBucket(ctx context.Context) (*s3test.Server, store, error) {
+	key := b.folder.File("archive.key")
+	text, err := exec.CommandContext(ctx, b.cfg.Kingbus, "archive", "key").Output()
+	if err == nil {
+		err = os.WriteFile(key, text, 0o600)
+	}
+	if err != nil {
+		return nil, store{}, fmt.Errorf("create a key for the archive: %w", err)
+	}
+	data := b.newDir("s3")
+	if err := os.Mkdir(data, 0o700); err != nil {
+		return nil, store{}, err
+	}
+	server, err := s3test.Launch(ctx, data, func(m string) { b.say("  %s", m) })
+	if err != nil {
+		return nil, store{}, err
+	}
+	bucket := store{name: "S3", key: key, url: func(dir string) string { return server.URL(filepath.Base(dir)) }}
+	for name, value := range s3test.Login() {
+		bucket.env = append(bucket.env, name+"="+value)
+	}
+	return server, bucket, nil
 }
 
 func (b *bench) withoutArchive(ctx context.Context, src *origin) (err error) {

@@ -49,6 +49,7 @@ func Phases() []Phase {
 		{"reads", "read a table through kingbus", nil, (*bench).reads},
 		{"search", "search the binlog, and commit meanwhile", []string{smallSet}, (*bench).search},
 		{"undo", "undo a DELETE of a million rows", nil, (*bench).undo},
+		{"old-rows", "bytes that search and undo fetch from the archive, and temporary space", nil, (*bench).oldRows},
 		{"idle", "many nodes on one machine with nothing to do", nil, (*bench).idle},
 	}
 }
