@@ -121,6 +121,11 @@ func TestSwitch(t *testing.T) {
 		{planned(switchover.StepCheck, ""), "switchover_begun | switchover from b to a"},
 		{planned(switchover.StepUndo, "late"), "switchover_failed | switchover from b to a was given up | late"},
 		{planned(switchover.StepFailed, "late"), ""},
+		{sw{ID: 3, To: "b", Step: switchover.StepCheck}, "switchover_begun | switchover from db1:3306 to b"},
+		{
+			sw{ID: 3, From: "b", To: "b", Step: switchover.StepFailed, Error: "no"},
+			"switchover_failed | b was the source already, so the switchover has changed nothing | no",
+		},
 	} {
 		change := values{switchKey: meta.Encode(c.next)}
 		if c.next.Step != switchover.StepCheck {

@@ -52,6 +52,8 @@ func switchEvents(before, now switchover.Switch, source Source) []journal.Event 
 		what := nameOf(now) + route(now.From, now.To) + " was given up"
 		if before.Step == switchover.StepUndo {
 			what = "the state before the " + nameOf(now) + " could not be restored"
+		} else if now.To != "" && now.To == now.From {
+			what = now.To + " was the source already, so the " + nameOf(now) + " has changed nothing"
 		}
 		return []journal.Event{{Kind: failed, What: what, Cause: now.Error}}
 	}
