@@ -55,7 +55,13 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	if err != nil {
 		return Switch{}, err
 	}
-	sw.Warnings = append(sw.Warnings, l.Warnings...)
+	subject := ""
+	if len(sw.Warnings) > 0 { // these may be about the source
+		subject = sw.To + ": "
+	}
+	for _, warning := range l.Warnings {
+		sw.Warnings = append(sw.Warnings, subject+warning)
+	}
 	return sw, nil
 }
 

@@ -186,7 +186,10 @@ func testWarningsOfChoice(t *testing.T) {
 	for _, to := range []string{"db2", ""} {
 		sw, err := r.manager().DryRun(t.Context(), Switch{To: to, Failover: true})
 		if err != nil || sw.To != "db2" || !strings.Contains(strings.Join(sw.Warnings, "\n"), "binlog_do_db") {
-			t.Errorf("with the name %q: %+v, %v", to, sw, err)
+			t.Fatalf("with the name %q: %+v, %v", to, sw, err)
+		}
+		if last := sw.Warnings[len(sw.Warnings)-1]; !strings.HasPrefix(last, "db2: ") {
+			t.Errorf("after a warning about the source, this one does not name its server: %s", last)
 		}
 	}
 }
