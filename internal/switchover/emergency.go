@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/notify"
+	"kingbus/internal/source"
 )
 
 // Emergency leads applications to the source while the cluster has no majority. It belongs to one node, and
@@ -64,7 +65,23 @@ const reviewEvery = 2 * time.Second
 
 // Emergency returns the Emergency of a node.
 func (m *Manager) Emergency(cfg EmergencyConfig) *Emergency {
-	return &Emergency{cfg: cfg, m: m, record: cfg.Record, begun: make(chan struct{}, 1)}
+	own := *m
+	own.dial = retryIfFull(m.dial)
+	return &Emergency{cfg: cfg, m: &own, record: cfg.Record, begun: make(chan struct{}, 1)}
+}
+
+// retryIfFull repeats a login at a server without a free connection. Waiting commits leave only the reserved
+// one. The previous step, or a client that is being refused, holds that for a moment.
+func retryIfFull(dial mysqlctl.Dialer) mysqlctl.Dialer {
+	const patience, every = sampleTime / 2, 50 * time.Millisecond
+	return func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+		for began := time.Now(); ; {
+			c, err := dial(ctx, s)
+			if !source.IsFull(err) || time.Since(began) > patience || !notify.Pause(ctx, every) {
+				return c, err
+			}
+		}
+	}
 }
 
 // Open reports whether applications may connect to the source without a majority. It does not wait. e may
@@ -107,12 +124,14 @@ func (e *Emergency) carryOut(ctx context.Context, plan emergencyPlan, ignore []s
 	case e.begun <- struct{}{}:
 	default:
 	}
-	e.forward()
+	if !plan.full { // otherwise, a review forwards after its login
+		e.forward()
+	}
 	if !plan.SemiSyncOff {
 		return nil
 	}
 	if err := e.m.dial.On(ctx, plan.source, func(c mysqlctl.Conn) error { return c.ConfirmAlone(ctx) }); err != nil {
-		return fmt.Errorf("applications can connect, but their commits may still wait: %w. Try again", err)
+		return fmt.Errorf("the emergency has begun, but commits may still wait: %w. Try again", err)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/source"
 )
 
 // emergencyPlan is what an emergency changes.
@@ -20,6 +21,7 @@ type emergencyPlan struct {
 	EmergencyRecord
 	source mysqlctl.Server
 	marks  []mysqlctl.Server
+	full   bool // the source has a connection only for the managing account
 }
 
 // regainMajority is the way on if a node cannot tell which server is the source.
@@ -49,12 +51,8 @@ func (e *Emergency) plan(ctx context.Context, ignore []string) (plan emergencyPl
 	if err != nil {
 		return plan, err
 	}
-	if err = source.err; err == nil {
-		err = e.login(ctx)
-	}
-	if err != nil {
-		return plan, fmt.Errorf("cannot log in to the source: %w. Start it if it is down. If logins hang behind an "+
-			"account statement, kill it (kill -9) first. To replace it, %s", err, regainMajority)
+	if plan.full, err = e.reach(ctx, source); err != nil {
+		return plan, err
 	}
 	if err := unreplaced(source, others, ignore); err != nil || source.Name == "" {
 		return plan, err
@@ -72,6 +70,23 @@ func (e *Emergency) plan(ctx context.Context, ignore []string) (plan emergencyPl
 		}
 	}
 	return plan, nil
+}
+
+// reach logs in at the source. It accepts a managed source that is full, because the emergency ends the waits
+// that fill it.
+func (e *Emergency) reach(ctx context.Context, s probedServer) (full bool, err error) {
+	if err = s.err; err == nil {
+		err = e.login(ctx)
+	}
+	switch full = source.IsFull(err); {
+	case err == nil || full && s.err == nil && s.Name != "":
+		return full, nil
+	case full:
+		return full, errors.New("the source has no free connection: " + source.FullAdvice)
+	}
+	return false, fmt.Errorf("cannot log in to the source: %w. Start it if it is down. If logins hang behind an "+
+		"account statement, first stop the job that sends it, and kill the source (kill -9). To replace it, %s",
+		err, regainMajority)
 }
 
 // probedServer is a managed server with its state, or with the reason why that is not known.

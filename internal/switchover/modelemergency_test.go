@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/verdict"
 )
 
@@ -34,11 +35,12 @@ type outage struct {
 	source *machine
 	others []*machine
 	disk   *EmergencyRecord
+	login  error // the result of a login with the account of the link
 }
 
 func (w *world) emergencyScenes() (scenes []func(context.Context, *machine)) {
 	for _, scene := range []func(*outage, context.Context){
-		(*outage).refusals, (*outage).withSurvivor, (*outage).withoutSurvivor,
+		(*outage).refusals, (*outage).withSurvivor, (*outage).withoutSurvivor, (*outage).sourceReturns,
 	} {
 		scenes = append(scenes, func(ctx context.Context, source *machine) {
 			o := &outage{w: w, node: w.follower(), source: source}
@@ -68,7 +70,7 @@ func (o *outage) startNode() {
 			o.w.locked(func() { has = !o.node.cut })
 			return has
 		},
-		Login: func(context.Context) error { return nil }, Record: o.disk, Log: o.w.log,
+		Login: func(context.Context) error { return o.login }, Record: o.disk, Log: o.w.log,
 		Save: func(r *EmergencyRecord) error {
 			o.disk = r
 			return nil
@@ -92,6 +94,17 @@ func (o *outage) begin(ctx context.Context) {
 	_, err := o.Begin(ctx, EmergencyRequest{NodesStopped: true})
 	o.expect(err == nil && o.Open(), "it does not begin: %v", err)
 	o.w.until("commits in an emergency", func() bool { return !o.w.stored.ContainsSet(o.w.confirmed) })
+}
+
+// beginFull begins at a source whose waiting commits have taken all connections, except the reserved one.
+func (o *outage) beginFull(ctx context.Context) {
+	o.login = wire.Errorf(wire.ErConCount, "Too many connections")
+	_, err := o.Begin(ctx, EmergencyRequest{NodesStopped: true})
+	o.expect(err == nil, "it does not begin at a full source: %v", err)
+	o.expect(!o.Open(), "it forwards before a login has checked the key")
+	o.login = nil
+	o.review(ctx)
+	o.expect(o.Open(), "it does not forward when the source has a free connection")
 }
 
 func (o *outage) refusals(ctx context.Context) {
@@ -122,6 +135,7 @@ func (o *outage) refusals(ctx context.Context) {
 // withSurvivor: only the disk of the survivor knows of the emergency. The source is lost.
 func (o *outage) withSurvivor(ctx context.Context) {
 	w, other := o.w, o.others[0]
+	o.beginFull(ctx)
 	o.begin(ctx)
 	o.startNode()
 	o.review(ctx)
@@ -161,6 +175,19 @@ func (o *outage) withoutSurvivor(ctx context.Context) {
 	})
 	o.blocked("at a new leader")
 	o.end()
+}
+
+// sourceReturns: an operator may open a source that has restarted, so its crash proves nothing any more.
+func (o *outage) sourceReturns(context.Context) {
+	crashed := func() bool {
+		time.Sleep(decideTime)
+		own := o.node.monitor.report()
+		return own != nil && own.Crash
+	}
+	o.w.locked(o.source.crash)
+	o.expect(crashed(), "the survivor has not seen the crash")
+	o.w.locked(o.source.start)
+	o.expect(!crashed(), "the survivor reports the crash of a source that runs")
 }
 
 // set changes a setting. The caller has the world's mutex.

@@ -349,13 +349,17 @@ func (m *member) Status() stream.Status {
 	if m.w.semiSync {
 		enabled = "ON"
 	}
-	return stream.Status{
+	st := stream.Status{
 		Epoch: m.epoch, Executed: m.stored, SourceEnd: sourceEnd(m.stored),
 		Source: stream.Source{
 			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: version,
 			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": enabled},
 		},
 	}
+	if !m.cut {
+		st.Node.LeaderID = 1
+	}
+	return st
 }
 
 // Changed implements Stream.

@@ -39,7 +39,7 @@ const (
 
 // watch keeps a witness at the source until ctx ends. It logs in while the leader has a link. Without a
 // link, it logs in once when the source has changed, and once when a witness has ended: KILL of both
-// sessions looks like a crash.
+// sessions looks like a crash. See also awaitsRestart.
 func (m *Monitor) watch(ctx context.Context) {
 	var last mysqlctl.Server
 	var next, ended time.Time
@@ -54,6 +54,9 @@ func (m *Monitor) watch(ctx context.Context) {
 			m.update(source.UUID, func(r *watchReport) { r.Crash, r.Watched = false, false })
 		}
 		due := followed || reopen
+		if m.awaitsRestart() {
+			due, wait = true, time.Second
+		}
 		if !due { // the next link may be to a server that has restarted
 			next, wait = time.Time{}, time.Second
 		}
@@ -73,6 +76,13 @@ func (m *Monitor) watch(ctx context.Context) {
 		ended, wait = time.Now(), time.Second
 		next = began.Add(wait)
 	}
+}
+
+// awaitsRestart reports whether this node has seen a crash, and knows no leader. No link can outdate the crash
+// then, but an operator may start and open the source for an emergency.
+func (m *Monitor) awaitsRestart() bool {
+	own := m.report()
+	return own != nil && own.Crash && m.cfg.Stream.Status().Node.LeaderID == 0
 }
 
 // watched returns the source, and whether it needs a witness.
