@@ -37,7 +37,7 @@ type applications struct {
 
 func (n *Node) startApplications() error {
 	a := &n.applications
-	a.n, a.section = n, meta.NewSection[forwardedReport](&n.reports, "forwarded")
+	a.n = n
 	a.report.Store(&forwardedReport{})
 	a.section.Report(func() forwardedReport {
 		report := *a.report.Load()
@@ -70,6 +70,16 @@ func (n *Node) startApplications() error {
 		}
 	})
 	return nil
+}
+
+// uncheckedPort reports whether a running node is too old to hold responses on primary-listen.
+func (n *Node) uncheckedPort() bool {
+	for name := range n.addresses.All() {
+		if _, ok := n.applications.section.Of(name); !ok {
+			return true
+		}
+	}
+	return false
 }
 
 // answer reports the forwarded connections if another node asks for them.

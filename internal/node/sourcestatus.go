@@ -30,7 +30,7 @@ func (n *Node) sourceStatus(st stream.Status, group admin.Cluster) admin.Source 
 	}
 	out.Address, out.Facts = f.source.Addr(), new(n.monitor.Facts())
 	out.Standby = n.standby.Alive()
-	out.Facts.Forwarding = n.emergency.Open()
+	out.Facts.Forwarding, out.Facts.UncheckedPort = n.emergency.Open(), n.uncheckedPort()
 	addCondition(out.Facts, s.Condition)
 	if out.Facts.Promoting { // the switch has stopped the link, and starts it
 		out.NextStep, out.NeedsFailover = "", false

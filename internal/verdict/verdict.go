@@ -17,6 +17,8 @@ type Facts struct {
 	// Auto and Follow are set for these values of kingbus_failover. AcceptLoss is
 	// kingbus_failover_accept_loss.
 	Auto, Follow, AcceptLoss bool
+	// UncheckedPort means that a node may forward applications without holding responses.
+	UncheckedPort bool
 	// Linked means that the leader receives the binlog. Stopped means that replication is stopped.
 	Linked, Stopped bool
 	// Stalled means that the source answers, but that its commits make no progress. They do not wait for
