@@ -123,7 +123,7 @@ func TestSearchInvalid(t *testing.T) {
 	for query, want := range map[string]string{
 		"since=tomorrow": "since: ", "until=12": "until: ", "min-rows=-1": "min-rows: ", "rows=501": "from 0 to 500",
 		"limit=0": "from 1 to 50", "before=x": "before: ", "kind=drop": "no kind of change",
-		"where=id>4": "no condition", "asked=x": "asked: ",
+		"where=id": "no condition", "asked=x": "asked: ",
 	} {
 		w := get(s, "/console/search?table=kept&"+query)
 		if page := w.Body.String(); w.Code != http.StatusBadRequest || !strings.Contains(textOf(page), want) ||

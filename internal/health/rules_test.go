@@ -35,7 +35,7 @@ func newSite(replica bool) *site {
 func (s *site) judge(t *testing.T) Findings {
 	t.Helper()
 	read := func(server *instancetest.Server) *instance.State {
-		st, err := instance.Read(t.Context(), server, ^instance.Part(0))
+		st, err := instance.Read(t.Context(), server, ^instance.Sessions) // no rule uses them
 		if err != nil {
 			t.Fatal(err)
 		}
