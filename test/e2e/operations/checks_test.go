@@ -2,8 +2,6 @@ package operations
 
 import (
 	"cmp"
-	"slices"
-	"strings"
 	"time"
 
 	"kingbus/internal/admin"
@@ -30,7 +28,7 @@ func (r *round) checkBefore() error {
 }
 
 // unwatched reports whether the verdict has said that kingbus would not see a shutdown.
-func (r *round) unwatched() bool { return strings.Contains(r.before.Loss.Except, "direct connection") }
+func (r *round) unwatched() bool { return r.before.Loss.Names(verdict.ExceptUnwatched, false) }
 
 // hasCandidate reports whether a replica can take over while the faults last.
 func (r *round) hasCandidate() bool {
@@ -74,9 +72,18 @@ func (r *round) checkDecision() {
 	}
 	r.total.automatic++
 	r.result("automatic failover")
-	if !r.plan.has(source, sigterm, sigkill, sigstop, fullDisk) && !(r.source.proxied && r.plan.losesSource()) {
-		r.total.needless++ // no failure, because a source on a busy machine can be silent for seconds
-		r.result("the source was healthy")
+	switch {
+	case r.plan.has(source, sigterm, sigkill, sigstop, fullDisk), r.source.proxied && r.plan.losesSource():
+	case r.mayLockOut():
+		r.total.lockedOut++
+		r.result("no session was left at the source")
+	default:
+		silence := r.pulse.silence(sw.Started)
+		if silence < silentAfter {
+			r.t.Fatalf("kingbus has replaced a healthy source at %s", clock(sw.Started))
+		}
+		r.total.needless++
+		r.result("the machine was busy, and the source was silent for %s", silence)
 	}
 	code := r.before.Failover.Code
 	allowed := code == verdict.FailoverReady || code == verdict.FailoverAfterCrash && (r.crashed() || r.killed)
@@ -100,60 +107,4 @@ func (r *round) checkMinority(since time.Time) {
 	if stopped && p.semiSync == strict && r.ledger.accepts(r.source, since) {
 		r.t.Fatalf("commits were confirmed without a majority of the nodes: %v", r.ledger.since(since))
 	}
-}
-
-// cause is why a confirmed commit was lost.
-type cause string
-
-const (
-	announced   cause = `under the verdict "possible"`
-	excepted    cause = "under the one exception"
-	unnoticed   cause = "because semi-sync was turned off at the moment of the other fault"
-	unannounced cause = `under the verdict "nothing"`
-	splitBrain  cause = "in a split brain"
-)
-
-// checkLedger checks that the source has each confirmed commit, unless the verdict has allowed its loss. That
-// also finds a second server that confirms commits, because these cannot reach the source.
-func (r *round) checkLedger(db *server) {
-	confirmed := r.ledger.since(r.start)
-	r.total.confirmed += len(confirmed)
-	lost := map[cause][]commit{}
-	for _, c := range r.ledger.takeMissing(db) {
-		why := r.causeOf(c, confirmed)
-		lost[why] = append(lost[why], c)
-	}
-	for why, commits := range lost {
-		r.total.lost[why] += len(commits)
-		r.result("%d lost %s", len(commits), why)
-		if why == unannounced || why == splitBrain {
-			r.t.Errorf("%s lacks %d commits that were confirmed %s: %v", db.Name, len(commits), why,
-				commits[:min(10, len(commits))])
-		}
-	}
-}
-
-// causeOf returns why a commit was lost. confirmed has all commits of the round.
-func (r *round) causeOf(c commit, confirmed []commit) cause {
-	after := func(k kind) bool {
-		at, happened := r.began[fault{k, source}]
-		return happened && c.by == r.source && c.confirmed.After(at)
-	}
-	second := slices.ContainsFunc(confirmed, func(other commit) bool {
-		return other.by != c.by && other.confirmed.Before(c.confirmed)
-	})
-	promised := r.before.Loss.Code == verdict.LossNothing || r.promisedFor == c.by && r.promised.After(c.confirmed)
-	switch {
-	case after(sigterm) && !r.mariaDB() && !r.warned && (r.plan.has(source, sigstop) || r.source.proxied):
-		return excepted
-	case after(semiSyncOff) && r.doubted != c.by:
-		return unnoticed
-	case second:
-		return splitBrain
-	case after(semiSyncOff):
-		return announced
-	case promised && !r.warned || c.confirmed.Before(r.start):
-		return unannounced
-	}
-	return announced
 }

@@ -1,15 +1,21 @@
 // Package operations is a soak test of operations, with the verdict under test. It has only tests.
 //
 // Three nodes manage two or three real servers, with kingbus_failover=auto. Applications try to write to
-// every server, and keep a ledger of what was confirmed. Each round has these steps:
+// every server, and through the primary-listen of every node. They keep a ledger of what was confirmed.
+// Each round has these steps:
 //
-//  1. Read the verdict.
-//  2. Apply two random faults within a second.
+//  1. Read the verdict. People begin to work: account statements, DDL, backups and long reads on replicas,
+//     session killers, and query timeouts. They go on until the end of step 5.
+//  2. Apply two random faults within a second. Or do a rolling restart, or stop and start all processes in
+//     a random order, and continue with step 5.
 //  3. Watch kingbus until writes work, or until it says why they do not.
 //  4. Sometimes, run the command that the status names. Writes must then resume.
 //  5. Repair the faults. Writes must resume without a command.
 //  6. Rejoin the old source, and wait until all servers have the same rows.
 //  7. Compare the ledger with the source, and each missing commit with the verdict.
 //
-// The seed determines the servers, the faults and their times, but not which node is the leader.
+// A round also fails if kingbus replaces a healthy source. hangs_test.go has the two states in which step 5
+// needs an operator.
+//
+// The seed determines the servers, the work, the faults and their times, but not which node is the leader.
 package operations

@@ -15,9 +15,10 @@ import (
 type stage int
 
 const (
-	unblock    stage = iota // processes continue, and proxies, disks and pools work again
-	startNodes              // after unblock, because a frozen process cannot end
-	endServers              // after startNodes, because a source may wait for kingbus before it ends
+	unblock  stage = iota // processes continue, and proxies, disks and pools work again
+	endNodes              // after unblock, because a frozen process cannot end
+	startNodes
+	endServers // after startNodes, because a source may wait for kingbus before it ends
 	startServers
 	afterResume // when writes work again
 	stages
@@ -32,13 +33,13 @@ func (r *round) repair(some ...stage) {
 		for _, step := range r.repairs[s] {
 			step()
 		}
+		r.repairs[s] = nil
 	}
 }
 
 // apply makes a fault happen, and plans its repair.
 func (r *round) apply(f fault) {
 	r.began[f] = time.Now()
-	r.total.faults[f]++
 	if f.at == follower2 && r.plan.faults[0].at == leader && r.cluster.Leader() == r.nodes[follower2] {
 		r.nodes[follower1], r.nodes[follower2] = r.nodes[follower2], r.nodes[follower1]
 	}
@@ -47,10 +48,7 @@ func (r *round) apply(f fault) {
 		r.hitNode(f.kind, r.nodes[f.at])
 		return
 	}
-	s := r.source
-	if f.at == replica {
-		s = r.candidate
-	}
+	s := r.serverAs(f.at)
 	r.note("%s, %s", f, s.Name)
 	r.hitServer(f.kind, s)
 }
@@ -66,14 +64,14 @@ func (r *round) hitNode(k kind, n *rig.Node) {
 		n.ExpectEnd()
 		n.Proc.Signal(syscall.SIGTERM)
 		terminated := n.Proc
-		r.later(startNodes, func() {
+		r.later(endNodes, func() {
 			if n.Proc == terminated { // otherwise, it was killed
 				if err := n.AwaitEnd(); err != nil {
 					r.t.Fatalf("%s stopped with %v", n.Name, err)
 				}
 			}
-			restart()
 		})
+		r.later(startNodes, restart)
 	case sigkill:
 		n.Kill()
 		r.later(startNodes, restart)
@@ -88,7 +86,7 @@ func (r *round) hitNode(k kind, n *rig.Node) {
 }
 
 func (r *round) hitServer(k kind, s *server) {
-	restart := func() { rig.Restart(r.t, s.Instance) }
+	restart := func() { r.boot(s) }
 	switch k {
 	case sigterm:
 		s.Terminate()
@@ -140,7 +138,9 @@ func (r *round) fillPool(s *server) (release func()) {
 	var sessions []*mysqltest.Session
 	fill := func() {
 		for {
-			session, err := s.SessionAs(ctx, application)
+			login, stop := context.WithTimeout(ctx, steady) // it may wait for an account statement
+			session, err := s.SessionAs(login, application)
+			stop()
 			if err != nil {
 				return
 			}

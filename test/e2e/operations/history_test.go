@@ -16,6 +16,10 @@ type history struct {
 	// promised is when the leader was last asked, and said "nothing is lost" about promisedFor.
 	promised    time.Time
 	promisedFor *server
+	// promise is the first verdict "nothing is lost" of the round, with its exceptions.
+	promise verdict.Loss
+	// nodesFirst means that all nodes had ended when a reboot reached the source.
+	nodesFirst bool
 	// blocks are the periods in which the verdict has ruled out an automatic failover.
 	blocks  []block
 	blocked bool // the last verdict belongs to the last block
@@ -47,6 +51,9 @@ func (h *history) record(asked time.Time, about *server, s admin.Status) {
 	v := s.Source.Verdict
 	if v.Loss.Code == verdict.LossNothing && (h.promisedFor == about || h.promised.IsZero()) {
 		h.promised, h.promisedFor = asked, about
+		if h.promise.Code != verdict.LossNothing {
+			h.promise = v.Loss
+		}
 	}
 	if v.Loss.Code == verdict.LossPossible && h.doubted == nil {
 		h.doubted = about

@@ -21,6 +21,7 @@ type installation struct {
 	disks   map[*rig.Node]*rig.Disk
 	servers []*server
 	ledger  *ledger
+	done    tally  // the work of people
 	secret  string // the file with the password of all accounts
 	// lastLeader is the node that status asks first.
 	lastLeader *rig.Node
@@ -41,7 +42,7 @@ func newInstallation(t *testing.T, flavour mysqltest.Flavour, base uint64) *inst
 	}
 	db1 := x.servers[0]
 	db1.setSemiSync("enabled", on)
-	x.cluster = rig.NewCluster(t, dir, db1.Instance, len(disks), "--failover=auto")
+	x.cluster = rig.NewForwardingCluster(t, dir, db1.Instance, len(disks), "--failover=auto")
 	for name, n := range x.cluster.Nodes {
 		x.disks[n] = disks[name]
 	}
@@ -53,7 +54,7 @@ func newInstallation(t *testing.T, flavour mysqltest.Flavour, base uint64) *inst
 	for _, s := range x.servers[1:] {
 		n.Insist("server", "rejoin", s.Name)
 	}
-	x.lastLeader, x.ledger = n, startLedger(t, x.servers, base)
+	x.lastLeader, x.ledger = n, startLedger(x, base)
 	return x
 }
 

@@ -1,8 +1,6 @@
 package operations
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
@@ -20,25 +17,48 @@ import (
 type commit struct {
 	id               int
 	by               *server
+	via              *rig.Node // nil for a direct client
 	began, confirmed time.Time
 }
 
 func (c commit) String() string {
-	return fmt.Sprintf("row %d (%s, %s to %s)", c.id, c.by.Name, clock(c.began), clock(c.confirmed))
+	by := c.by.Name
+	if c.via != nil {
+		by += " through " + c.via.Name
+	}
+	return fmt.Sprintf("row %d (%s, %s to %s)", c.id, by, clock(c.began), clock(c.confirmed))
+}
+
+// route is how an application reaches the source.
+type route string
+
+const (
+	direct    route = "direct clients"
+	forwarded route = "clients of primary-listen"
+)
+
+func (c commit) route() route {
+	if c.via == nil {
+		return direct
+	}
+	return forwarded
 }
 
 func clock(t time.Time) string { return t.UTC().Format(rig.Clock) }
 
 // ledger runs applications, and has their confirmed commits. Each server has applications of its own, also
-// while it is a replica. They never give up on a commit, so they see even a late confirmation.
+// while it is a replica. Each node has one at its primary-listen.
 type ledger struct {
-	t *testing.T
+	t       *testing.T
+	servers []*server
+	done    *tally
 
 	mu      sync.Mutex
 	commits []commit // in the order of their confirmations
 	lastID  int
 	running int           // statements
 	pace    time.Duration // the mean pause of an application; 0: none may write
+	timeout time.Duration // after which an application cancels its statement; 0: never
 }
 
 const (
@@ -46,65 +66,40 @@ const (
 	// Commits cost CPU time. They are frequent only while the faults begin.
 	slowPace = 200 * time.Millisecond
 	fastPace = 20 * time.Millisecond
-	// MariaDB prints its GTID state in any order from ten entries on.
-	domains, serverIDs = 12, 3
 )
 
-// Errors of a read-only server.
-const (
-	errReadOnly            = 1290
-	errReadOnlyTransaction = 1792
-)
-
-func startLedger(t *testing.T, servers []*server, base uint64) *ledger {
-	l := &ledger{t: t, pace: slowPace}
-	var writers sync.WaitGroup
-	for i, s := range slices.Repeat(servers, writersPerServer) {
-		writers.Go(func() { l.write(t.Context(), s, rand.New(rand.NewPCG(base, 1<<32+uint64(i)))) })
+func startLedger(x *installation, base uint64) *ledger {
+	l := &ledger{t: x.t, servers: x.servers, done: &x.done, pace: slowPace}
+	var all []writer
+	for _, s := range slices.Repeat(x.servers, writersPerServer) {
+		all = append(all, writer{address: s.Addr()})
 	}
-	t.Cleanup(writers.Wait)
+	for _, n := range x.cluster.Fit() {
+		all = append(all, writer{address: n.PrimaryListen, via: n})
+	}
+	var writers sync.WaitGroup
+	for i, w := range all {
+		w.ledger, w.random = l, rand.New(rand.NewPCG(base, 1<<32+uint64(i)))
+		writers.Go(func() { w.run(x.t.Context()) })
+	}
+	x.t.Cleanup(writers.Wait)
 	return l
 }
 
-// write is an application. It keeps its connection while the server is read-only.
-func (l *ledger) write(ctx context.Context, s *server, r *rand.Rand) {
-	for ; ctx.Err() == nil; rig.Pause(ctx, slowPace/2) {
-		session, err := s.SessionAs(ctx, application)
-		if err != nil {
-			continue
-		}
-		for ctx.Err() == nil && (err == nil || isReadOnly(err)) {
-			l.mu.Lock()
-			pace := max(l.pace, fastPace)
-			l.mu.Unlock()
-			rig.Pause(ctx, rig.Between(r, 0, 2*pace))
-			err = l.insert(ctx, s, session, r)
-		}
-		_ = session.Close() // never fails
-	}
-}
-
-func isReadOnly(err error) bool {
-	refusal, ok := errors.AsType[*mysqltest.SQLError](err)
-	return ok && (refusal.Code == errReadOnly || refusal.Code == errReadOnlyTransaction)
-}
-
-func (l *ledger) insert(ctx context.Context, s *server, session *mysqltest.Session, r *rand.Rand) error {
+// begin returns the id of a new row, and the timeout of its statement. The id is 0 if nobody may write.
+func (l *ledger) begin() (id int, timeout time.Duration) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.pace == 0 {
-		l.mu.Unlock()
-		return nil
+		return 0, 0
 	}
 	l.lastID++
 	l.running++
-	c := commit{id: l.lastID, by: s, began: time.Now()}
-	l.mu.Unlock()
-	sql := fmt.Sprintf("INSERT INTO d.t VALUES (%d)", c.id)
-	if s.Server.Flavour.MariaDB() { // no two servers use the same server id
-		id := s.ServerID + 100_000*r.Uint32N(serverIDs)
-		sql = fmt.Sprintf("SET gtid_domain_id = %d, server_id = %d; %s", r.IntN(domains), id, sql)
-	}
-	err := session.Exec(ctx, sql)
+	return l.lastID, l.timeout
+}
+
+// end records the response to a statement of begin.
+func (l *ledger) end(c commit, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.running--
@@ -112,7 +107,12 @@ func (l *ledger) insert(ctx context.Context, s *server, session *mysqltest.Sessi
 		c.confirmed = time.Now()
 		l.commits = append(l.commits, c)
 	}
-	return err
+}
+
+func (l *ledger) setTimeout(timeout time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.timeout = timeout
 }
 
 func (l *ledger) setPace(pace time.Duration) {
@@ -140,9 +140,21 @@ func (l *ledger) since(t time.Time) []commit {
 	return slices.Clone(l.commits[i:])
 }
 
-// accepts reports whether a server has confirmed a commit that began after a time.
-func (l *ledger) accepts(s *server, after time.Time) bool {
-	return slices.ContainsFunc(l.since(after), func(c commit) bool { return c.by == s && c.began.After(after) })
+// accepts reports whether a server has confirmed a commit that began after a time. If nodes are given, the
+// commit must have come through one of them.
+func (l *ledger) accepts(s *server, after time.Time, via ...*rig.Node) bool {
+	return slices.ContainsFunc(l.since(after), func(c commit) bool {
+		return c.by == s && c.began.After(after) && (via == nil || slices.Contains(via, c.via))
+	})
+}
+
+// outage returns the longest time without a confirmed commit since a time.
+func (l *ledger) outage(since time.Time) time.Duration {
+	times := []time.Time{since}
+	for _, c := range l.since(since) {
+		times = append(times, c.confirmed)
+	}
+	return longestGap(times, time.Now())
 }
 
 // takeMissing returns the commits that a server lacks, and removes them from the ledger. Call hold first.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
 	"kingbus/test/kit/rig"
@@ -101,7 +102,7 @@ func (r *round) keepDown() {
 	r.note("the operator kills %s", r.source.Name)
 	r.source.Kill()
 	r.killed = true
-	r.later(startServers, func() { rig.Restart(r.t, r.source.Instance) })
+	r.later(startServers, func() { r.boot(r.source) })
 }
 
 // rejoinAll makes each former source a replica.
@@ -114,6 +115,7 @@ func (r *round) rejoinAll() {
 		}
 		for _, l := range list {
 			if l.State == nil {
+				r.freeIfAdvised(r.named(l.Name), l.Error)
 				return wait.That(false, "%s: %s", l.Name, l.Error)
 			}
 		}
@@ -131,7 +133,13 @@ func (r *round) rejoinAll() {
 func (r *round) rejoin(s *server) {
 	line := "server rejoin " + s.Name
 	r.total.commands["server rejoin"]++
-	if _, refused := r.command(line, "errant transactions", "has lost transactions of its own"); !refused {
+	refusals := []string{"errant transactions", "has lost transactions of its own"}
+	out, refused := r.command(line, append(refusals, dialer.HangAdvice)...)
+	if refused && strings.Contains(out, dialer.HangAdvice) {
+		r.freeIfAdvised(s, out)
+		_, refused = r.command(line, refusals...)
+	}
+	if !refused {
 		return
 	}
 	r.total.rebuilds++

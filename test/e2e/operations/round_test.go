@@ -12,11 +12,10 @@ import (
 	"kingbus/internal/switchover"
 	"kingbus/internal/verdict"
 	"kingbus/test/kit/rig"
-	"kingbus/test/kit/seed"
 	"kingbus/test/kit/wait"
 )
 
-// round is one pair of faults, from the verdict before them to the checks after their repair.
+// round is one event, from the verdict before it to the checks after its repair.
 type round struct {
 	*installation
 	plan  plan
@@ -28,6 +27,7 @@ type round struct {
 	source, candidate *server
 	nodes             map[role]*rig.Node
 
+	pulse   *pulse // of the source
 	began   map[fault]time.Time
 	repairs [stages][]func()
 	current *server // the source in the last status
@@ -41,28 +41,57 @@ func (r *round) run() {
 	started := time.Now()
 	defer func() {
 		if r.t.Failed() {
-			r.t.Logf("round %d has failed: %s\n%s\nto repeat only this round: %s -first-round=%[1]d -rounds=1",
-				r.plan.number, r.plan, strings.Join(r.notes, "\n"), seed.Command(r.t, seed.Of(r.t)))
+			r.t.Logf("round %d has failed: %s\n%s\nto repeat only this round: %s", r.plan.number, r.plan,
+				strings.Join(r.notes, "\n"), repeatCommand(r.t, r.plan.number))
 		}
 	}()
 	r.start, r.began = started, map[fault]time.Time{}
 	r.prepare()
-	r.ledger.setPace(fastPace)
-	rig.Pause(r.t.Context(), slowPace)
-	r.apply(r.plan.faults[0])
-	rig.Pause(r.t.Context(), r.plan.gap)
-	r.apply(r.plan.faults[1])
-	r.ledger.setPace(slowPace)
-	r.observe()
-	r.note("repair")
-	r.repair(unblock, startNodes, endServers, startServers)
-	r.awaitWrites("after the repair")
-	r.checkDecision()
+	outage := r.disturb()
 	r.repair(afterResume)
 	r.restore()
-	r.total.rounds++
-	r.t.Logf("round %d: %s: %s (%s)", r.plan.number, r.plan, cmp.Or(strings.Join(r.results, ", "), "no failover"),
-		time.Since(started).Round(100*time.Millisecond))
+	r.total.count(r.plan, outage)
+	r.t.Logf("round %d: %s: %s (%s, %s without commits)", r.plan.number, r.plan,
+		cmp.Or(strings.Join(r.results, ", "), "no failover"), time.Since(started).Round(100*time.Millisecond), outage)
+}
+
+// disturb makes the event happen while people work. It returns the longest time without a commit.
+func (r *round) disturb() time.Duration {
+	since := time.Now()
+	pulse, stopPulse := r.source.takePulse()
+	defer stopPulse()
+	r.pulse = pulse
+	defer r.source.openConsole()()
+	defer r.startWork()()
+	if r.plan.event != rolling {
+		r.ledger.setPace(fastPace)
+	}
+	rig.Pause(r.t.Context(), slowPace)
+	switch r.plan.event {
+	case twoFaults:
+		r.apply(r.plan.faults[0])
+		rig.Pause(r.t.Context(), r.plan.gap)
+		r.apply(r.plan.faults[1])
+		r.ledger.setPace(slowPace)
+		r.observe()
+	case rolling:
+		r.roll()
+	case reboot, powerLoss:
+		r.reboot()
+	}
+	r.note("repair")
+	r.repair(unblock, endNodes, startNodes, endServers, startServers)
+	r.freeSource()
+	r.awaitWrites("after the repair", r.cluster.Fit()...)
+	r.checkDecision()
+	return r.ledger.outage(since)
+}
+
+// watch records the verdicts for a time.
+func (r *round) watch(d time.Duration) {
+	for since := time.Now(); time.Since(since) < d; rig.Pause(r.t.Context(), statusPause) {
+		_, _ = r.look() // there may be no leader
+	}
 }
 
 // await asks the leader for its status until check accepts it. It records the verdicts.
@@ -102,14 +131,25 @@ func (r *round) writable(s admin.Status, since time.Time) error {
 	if !s.Source.Connected || !r.ledger.accepts(r.current, since) {
 		return fmt.Errorf("%s confirms no commits, or kingbus does not follow it", r.current.Name)
 	}
+	// A full pool takes the connections that a node has closed.
+	if !r.plan.has(source, fullPool) && !r.ledger.accepts(r.current, since, r.cluster.Fit()...) {
+		return fmt.Errorf("%s confirms commits, but none through primary-listen", r.current.Name)
+	}
 	_, err := r.lastSwitch()
 	return err
 }
 
-func (r *round) awaitWrites(when string) {
+// awaitWrites waits until writes work, also through each of some nodes.
+func (r *round) awaitWrites(when string, through ...*rig.Node) {
 	r.t.Helper()
 	since := time.Now()
-	r.await("writes "+when, func(s admin.Status) error { return r.writable(s, since) })
+	r.await("writes "+when, func(s admin.Status) error {
+		err := r.writable(s, since)
+		for _, n := range through {
+			err = cmp.Or(err, wait.That(r.ledger.accepts(r.current, since, n), "no commit comes through %s", n.Name))
+		}
+		return err
+	})
 	r.note("%s confirms commits", r.current.Name)
 }
 
@@ -128,6 +168,11 @@ func (r *round) prepare() {
 		r.later(afterResume, func() { db.setSemiSync("timeout", noTimeout) })
 	case strict:
 	}
+	if r.blocksLogins() && r.plan.semiSync == strict { // the last round may have ended these sessions just now
+		for _, n := range r.cluster.Fit() {
+			n.Await("a standby session", func(s admin.Status) bool { return s.Source.Standby })
+		}
+	}
 	since := time.Now()
 	r.await("the verdict for "+string(r.plan.semiSync), func(s admin.Status) error {
 		r.before, r.source = *s.Source.Verdict, r.current
@@ -136,7 +181,8 @@ func (r *round) prepare() {
 	r.candidate = r.named(r.before.Failover.To)
 	others := slices.DeleteFunc(r.cluster.Fit(), func(n *rig.Node) bool { return n == r.lastLeader })
 	r.nodes = map[role]*rig.Node{leader: r.lastLeader, follower1: others[0], follower2: others[1]}
-	r.promised, r.doubted = time.Time{}, nil // an earlier verdict was for another configuration
+	// An earlier verdict was for another configuration.
+	r.promise, r.promised, r.doubted = r.before.Loss, time.Time{}, nil
 }
 
 func allFit(s admin.Status) error {
@@ -156,9 +202,7 @@ const steady = 2 * time.Second
 func (r *round) observe() {
 	since := time.Now()
 	if r.plan.brief || r.plan.losesMajority() {
-		for ; time.Since(since) < r.plan.duration; rig.Pause(r.t.Context(), statusPause) {
-			_, _ = r.look() // there may be no leader
-		}
+		r.watch(r.plan.duration)
 		r.checkMinority(since)
 		return
 	}

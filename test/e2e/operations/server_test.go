@@ -20,6 +20,8 @@ type server struct {
 	proxy   *rig.Gate
 	// proxied means that kingbus knows only the address of the proxy, so it cannot see how the server ends.
 	proxied bool
+	// console is an open session of root, or nil. At MySQL, a login waits while an account statement does.
+	console *mysqltest.Session
 }
 
 // application is the account of the applications. It has no privilege that overrides read_only.
@@ -39,28 +41,33 @@ func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour) *ser
 		"--innodb-buffer-pool-size=16M",
 	}
 	app, manager := application, mysqltest.User{Name: "manager", Password: rig.Password}
-	accounts := "mysql.user"
+	copier, tables := backup, "mysql.user"
 	if flavour.MariaDB() {
 		args = append(args, "--read-only=ON", "--log-slave-updates", "--rpl-semi-sync-master-enabled=ON",
 			"--rpl-semi-sync-master-timeout="+noTimeout, "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
 			"--innodb-log-file-size=8M")
 		app.Grants += ", BINLOG REPLAY" // to choose the GTID domain and the server id
-		manager.Grants, accounts = instance.MariaManageGrants+", SET USER", "mysql.*"
+		manager.Grants, tables = instance.MariaManageGrants+", SET USER", "mysql.*"
 	} else {
 		args = append(args, "--plugin-load-add=semisync_source.so", "--plugin-load-add=mysql_clone.so",
 			"--rpl-semi-sync-source-timeout="+noTimeout, "--innodb-redo-log-capacity=8M",
 			"--performance-schema-max-stage-classes=300") // otherwise, the process list shows no states
 		manager.Grants = instance.ManageGrants + ", " + instance.CloneGrants
+		copier.Grants += ", BACKUP_ADMIN"
 	}
 	s.Instance = rig.StartSource(t, dir, mysqltest.Options{
 		Name: name, Flavour: flavour, Args: args, Persist: true, Own: true,
 	})
-	for _, u := range []mysqltest.User{app, manager} {
+	for _, u := range []mysqltest.User{app, manager, developer, copier} {
 		if err := s.CreateUser(t.Context(), u); err != nil {
 			t.Fatal(err)
 		}
 	}
-	s.query("SET sql_log_bin = 0; GRANT SELECT ON " + accounts + " TO manager")
+	s.query("SET sql_log_bin = 0; GRANT SELECT ON " + tables + " TO manager; " +
+		"GRANT SELECT ON d.* TO developer WITH GRANT OPTION")
+	if !flavour.MariaDB() && name != "db1" { // without this, kingbus must guess which session blocks a failover
+		s.query("SET sql_log_bin = 0; GRANT SELECT ON performance_schema.metadata_locks TO manager")
+	}
 	s.proxy = rig.NewGate(t, s.Addr())
 	return s
 }
@@ -80,10 +87,28 @@ func (s *server) query(sql string) (rows [][]string) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Limit())
 	defer cancel()
 	wait.For(s.t, sql, func() (err error) {
+		if s.console != nil {
+			if rows, err = s.console.Query(ctx, sql); err == nil {
+				return nil
+			}
+		}
 		rows, err = s.Query(ctx, sql)
 		return err
 	})
 	return rows
+}
+
+// openConsole makes query use one session, until the returned function is called.
+func (s *server) openConsole() (closeConsole func()) {
+	session, err := s.Session(s.t.Context())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.console = session
+	return func() {
+		s.console = nil
+		_ = session.Close() // never fails
+	}
 }
 
 // setSemiSync sets a variable of a semi-sync source, as the docs do. It sets no value again, because

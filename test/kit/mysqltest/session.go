@@ -31,8 +31,13 @@ func (i *Instance) Session(ctx context.Context) (*Session, error) {
 
 // SessionAs opens a TCP connection of an account, as an application does. The caller has to Close it.
 func (i *Instance) SessionAs(ctx context.Context, u User) (*Session, error) {
+	return i.SessionAt(ctx, i.Addr(), u)
+}
+
+// SessionAt is SessionAs through another address, such as that of a proxy.
+func (i *Instance) SessionAt(ctx context.Context, address string, u User) (*Session, error) {
 	cfg := mysql.NewConfig()
-	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = u.Name, u.Password, "tcp", i.Addr()
+	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = u.Name, u.Password, "tcp", address
 	c, err := i.connectWith(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("mysqltest: session of %s on %s: %w", u.Name, i.Name, err)

@@ -25,6 +25,7 @@ type Cluster struct {
 	Source   *mysqltest.Instance
 	Net      *Network // nil if the nodes connect directly
 	settings []string
+	forwards bool     // each node gets a PrimaryListen
 	release  string   // program of new nodes: see Process
 	Names    []string // the members, in the order in which they joined
 	Nodes    map[string]*Node
@@ -35,6 +36,8 @@ type Node struct {
 	*Process
 	Listen  string // peer address that it listens on
 	address string // peer address that it advertises: Listen, or a proxy of the network
+	// PrimaryListen is the address for applications, in a cluster of NewForwardingCluster.
+	PrimaryListen string
 }
 
 // NewCluster starts a cluster that follows src, and waits until it is ready.
@@ -56,6 +59,14 @@ func NewClusterOf(t *testing.T, release, dir string, src *mysqltest.Instance, si
 func NewClusterWithNetwork(t *testing.T, dir string, src *mysqltest.Instance, size int, settings ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{T: t, Dir: dir, Source: src, Net: newNetwork(t), settings: settings}
+	c.start(size)
+	return c
+}
+
+// NewForwardingCluster is NewCluster with --primary-listen. Each node keeps that address when it restarts.
+func NewForwardingCluster(t *testing.T, dir string, src *mysqltest.Instance, size int, settings ...string) *Cluster {
+	t.Helper()
+	c := &Cluster{T: t, Dir: dir, Source: src, forwards: true, settings: settings}
 	c.start(size)
 	return c
 }
@@ -99,7 +110,12 @@ func (c *Cluster) newNode(name, listen, address string, more ...string) *Node {
 	args := append([]string{"--node-name", name, "--peer-listen", listen, "--peer-advertise", address}, c.settings...)
 	p := NewProcess(c.T, c.Dir, name, c.Source, append(args, more...)...)
 	p.Release = c.release
-	return &Node{p, listen, address}
+	n := &Node{Process: p, Listen: listen, address: address}
+	if c.forwards {
+		n.PrimaryListen = fmt.Sprintf("127.0.0.1:%d", FreePort(c.T))
+		p.Args = append(p.Args, "--primary-listen", n.PrimaryListen)
+	}
+	return n
 }
 
 // Add starts another node, adds it with a command to an existing node, and waits until it is a
