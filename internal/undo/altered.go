@@ -3,6 +3,7 @@ package undo
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -102,6 +103,8 @@ func harmlessDDL(e scan.Effect) bool {
 	return e.Alter != nil && !e.Removes && len(e.Alter.Redefined) == 0
 }
 
+var addsCheck = regexp.MustCompile(`(?i)\bCHECK\s*\(`)
+
 // altered handles DDL or TRUNCATE for a table with earlier changes to undo.
 func (c *collector) altered(t *table, s *scan.Statement, effect scan.Effect) error {
 	if effect.Alter == nil {
@@ -116,6 +119,10 @@ func (c *collector) altered(t *table, s *scan.Statement, effect scan.Effect) err
 			return c.refuseAltered("%s was altered since, and its column %s may have had a different type before "+
 				"%s: %.100q", t, name, c.txName(), s.Masked())
 		}
+	}
+	if c.mariaDB && !c.req.PlainSQL && addsCheck.MatchString(s.Text) {
+		c.warn("%s has added a CHECK constraint to %s since: %.100q. The old rows may violate it, and MariaDB "+
+			"checks them only with --plain-sql", c.txName(), t, s.Masked())
 	}
 	if effect.Removes {
 		c.warn("%s may have removed rows of %s since: %.100q. The script also brings back deleted rows that this "+

@@ -20,7 +20,7 @@ type columnSet struct {
 	// old values only if the whole row is as the update has left it.
 	restored []int
 	// compared has the columns that must be as the update has left them: the identity, those that are restored,
-	// and those that share a key with them. It is nil if the update is undone as a whole row.
+	// and those that share a key or a CHECK constraint with them. It is nil if the update is undone as a whole row.
 	compared  []int
 	digestSQL string // of compared
 }
@@ -77,6 +77,13 @@ func (s *shape) newColumnSet(written []int) *columnSet {
 		}
 	}
 	isStamp := func(i int) bool { return s.def.Columns[i].OnUpdate && !slices.Contains(related, i) }
+	// An old and a later value may not fit together, and MariaDB does not check the rows of a BINLOG statement.
+	onlyStamps := !slices.ContainsFunc(written, func(i int) bool { return !isStamp(i) })
+	for _, columns := range s.def.Checks {
+		if slices.ContainsFunc(columns, func(i int) bool { return isWritten(i) && (onlyStamps || !isStamp(i)) }) {
+			related = append(related, columns...)
+		}
+	}
 	if set.restored = slices.DeleteFunc(slices.Clone(written), isStamp); len(set.restored) == 0 {
 		set.restored = written // the statement has set them itself
 	}

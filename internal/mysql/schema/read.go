@@ -16,6 +16,7 @@ import (
 func Read(ctx context.Context, q instance.Querier, schema, name string) (*Table, error) {
 	r := reader{ctx: ctx, q: q, table: &Table{Schema: schema, Name: name}}
 	r.definition()
+	r.checks()
 	r.triggers()
 	r.privileges()
 	r.table.Parents = r.foreignKeys(r.own("KEY_COLUMN_USAGE", usageOrder))

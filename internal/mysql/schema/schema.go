@@ -33,6 +33,8 @@ type Table struct {
 	// Keys has the unique keys. The primary key comes first.
 	Keys     []Key
 	Triggers []Trigger
+	// Checks has the columns on which each CHECK constraint may depend. ReadColumns leaves it empty.
+	Checks [][]int
 	// Parents has the foreign keys of this table, and Children those that refer to it.
 	Parents, Children []ForeignKey
 	// A server hides what an account has no privilege for. TriggersKnown is true if the account has TRIGGER

@@ -29,6 +29,7 @@ func TestExamples(t *testing.T) {
 		t.Run("selection", s.testSelection)
 		t.Run("later changes", s.testLaterChanges)
 		t.Run("in use", s.testInUse)
+		t.Run("checks", s.testChecks)
 		t.Run("interruptions", func(t *testing.T) { s.testInterruptions(t, base) })
 		t.Run("idle client", s.testIdleClient)
 		t.Run("token", s.testToken)
