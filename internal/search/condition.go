@@ -51,7 +51,7 @@ func parseConditions(texts []string) (where []condition, err error) {
 			c, ok = parseComparison(text)
 		}
 		switch {
-		case !ok && connective.MatchString(text):
+		case !ok && connective.MatchString(text), c.op == opExact && hidesCondition(text):
 			return nil, invalid("%.80q has several conditions: give each by itself, or put the value in quotes", text)
 		case !ok:
 			return nil, invalid("%.80q is no condition: write it like id=42, name='Ann', note=NULL, new.price=0, "+
@@ -81,6 +81,13 @@ func parseExact(text string) (c condition, ok bool) {
 	return condition{column: column, op: opExact, values: []string{value}}, quoted || !several
 }
 
+// hidesCondition reports whether parseExact takes a further condition for a part of the value, as in
+// a='x' AND b='y'.
+func hidesCondition(text string) bool {
+	_, value, _ := strings.Cut(text, "=")
+	return furtherCondition.MatchString(quotedStart.ReplaceAllString(value, ""))
+}
+
 // unquoteValue returns a value without its quotes, and whether it had some.
 func unquoteValue(v string) (string, bool) {
 	if n := len(v); n >= 2 && v[0] == v[n-1] && (v[0] == '\'' || v[0] == '"') {
@@ -102,6 +109,11 @@ var (
 	)
 	oneValue   = regexp.MustCompile(valueSyntax)
 	connective = regexp.MustCompile(`(?i)\s(AND|OR)\s`)
+
+	quotedStart      = regexp.MustCompile(`^\s*('([^']|'')*'|"([^"]|"")*")`)
+	furtherCondition = regexp.MustCompile(
+		`(?i)\s(AND|OR)\s+\S+(\s*([<>=]|!=)|\s+(IS\s+)?(NOT\s+)?(NULL|IN\s*\(|(LIKE|BETWEEN)\s*['"\d]|CHANGED$))`,
+	)
 )
 
 // parseComparison parses the conditions that compare as SQL does.

@@ -14,7 +14,7 @@ func TestConditions(t *testing.T) {
 	for text, want := range map[string]string{
 		"id = 42": "id = 42", "`a b`='it''s'": "a b = it's", "a=null": "a NULL", "a='NULL'": "a = NULL", "a=": "a =",
 		"a=1,2": "a = 1,2", "a=>1": "a = >1", "a=x IN (1)": "a = x IN (1)", "`new.a`=1": "new.a = 1",
-		"new=1": "new = 1",
+		"new=1": "new = 1", "a=Ann and Bo in Rome!": "a = Ann and Bo in Rome!", "a='x'' or b=''y'": "a = x' or b='y",
 
 		"new.a=0": "new a IN 0", "OLD.`a b` = 'x=y'": "old a b IN x=y", "new.a=NULL": "new a NULL", "a<1": "a < 1",
 		"a>=-4": "a not < -4", "@2<=4": "@2 not > 4", "a!=x y": "a not IN x y", "a<>null": "a not NULL",
@@ -25,6 +25,7 @@ func TestConditions(t *testing.T) {
 		"id": "", "=4": "", "id==4": "", "a=1 and b=2": "", "a>1 and b": "", "a IN ()": "", "a IN (1,)": "",
 		"a IN (NULL)": "", "a<NULL": "", "new.a=1,2": "", "new.a=": "", "t.a=1": "", "new.a CHANGED": "",
 		"a BETWEEN 1": "", "a BETWEEN 1 AND 2 AND 3": "", "a>'x": "", "a<=>1": "", "achanged": "", "anull": "",
+		"a='x' AND b='y'": "", "a='x' or b > 1": "", "a=x AND b IS NULL": "", `a="x" and b IN (1)`: "",
 	} {
 		where, err := parseConditions([]string{text})
 		got := ""
