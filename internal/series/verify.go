@@ -163,10 +163,13 @@ func (s *Series) walk(f *file, from uint32, visit visitor) error {
 		}
 		more, err = visit(e, event, w.pos)
 	}
+	var unread *readError
 	switch {
 	case err == nil || errors.Is(err, io.EOF):
 		return nil
-	case errors.As(err, new(*readError)):
+	case errors.As(err, &unread) && errors.Is(unread.err, binlog.ErrTruncated) && f != s.last():
+		return nil // MariaDB keeps half an event after a crash. join judges the end of the file
+	case unread != nil:
 		return err
 	}
 	return fmt.Errorf("%s is corrupted at position %d: %w. Use another copy of it, or the binlog of a replica",

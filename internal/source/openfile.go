@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,9 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
 )
+
+// truncatedText is in error 1236 if a file ends inside an event.
+const truncatedText = "truncated in the middle of event"
 
 // OpenFile returns the bytes of one binlog file of a server, from the event at pos on. The request is that of
 // mysqlbinlog, so it acknowledges nothing and replaces no replica. The result owns c.
@@ -69,6 +73,8 @@ func (f *serverFile) next() error {
 		return err
 	case len(p) == 0:
 		return io.EOF
+	case p[0] == 0xff && bytes.Contains(p, []byte(truncatedText)):
+		return fmt.Errorf("%w: %w", binlog.ErrTruncated, wire.ParseError(p))
 	case p[0] == 0xff:
 		return wire.ParseError(p)
 	case p[0] != 0:

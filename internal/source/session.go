@@ -442,7 +442,7 @@ func (s *session) explainRefusal(err error, message string, r *receiver) error {
 	case strings.Contains(message, "cannot start in AUTO_POSITION mode"):
 		return fmt.Errorf("the source's gtid_mode changed while kingbus connected: %w", err)
 	case !r.good && r.plan.at.Pos > binlog.MagicSize &&
-		(strings.Contains(message, "truncated in the middle of event") ||
+		(strings.Contains(message, truncatedText) ||
 			strings.Contains(message, "position > file size")):
 		return &Problem{
 			Kind: KindReset, Diverged: true,

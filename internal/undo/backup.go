@@ -56,13 +56,21 @@ func (j *job) copyCommand(schema string, tables []scan.Name) string {
 }
 
 // restoreCommand returns the command that brings a restored backup to the moment before a transaction.
-// `kingbus restore` needs GTIDs.
-func restoreCommand(tx *scan.Transaction) string {
-	if tx.GTID.IsZero() {
-		return fmt.Sprintf("mysqlbinlog --start-position=BACKUP_POS --stop-position=%d BACKUP_BINLOG ... %s | "+
-			"mysql --binary-mode --host=HOST", tx.Position.Pos, tx.Position.File)
+// `kingbus restore` needs GTIDs, and a node or an archive.
+func (j *job) restoreCommand(tx *scan.Transaction) string {
+	if tx.GTID.IsZero() || j.Origin == FromFiles {
+		reader, client := "mysqlbinlog", "mysql"
+		if j.mariaDB {
+			reader, client = "mariadb-binlog", "mariadb"
+		}
+		return fmt.Sprintf("%s --start-position=BACKUP_POS --stop-position=%d BACKUP_BINLOG ... %s | "+
+			"%s --binary-mode --host=HOST", reader, tx.Position.Pos, tx.Position.File, client)
 	}
-	return "kingbus restore --before-gtid " + tx.GTID.String() + " --backup-gtids BACKUP --server HOST --user NAME"
+	command := "kingbus restore --before-gtid " + tx.GTID.String() + " --backup-gtids BACKUP --server HOST --user NAME"
+	if j.Origin == FromArchive {
+		command += " --archive URL"
+	}
+	return command
 }
 
 // cascades has the foreign keys that may have changed rows outside of the binlog.

@@ -34,8 +34,12 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 	if caughtUp && errors.Is(err, stream.ErrNotYet) {
 		return &Refusal{
 			err.Error(),
-			"the node is not behind, so check the GTID or position with `kingbus binlog search`",
+			"kingbus is not behind the source, so check the GTID or position with `kingbus binlog search`",
 		}
+	}
+	if j.Origin == FromFiles && (errors.Is(err, stream.ErrPurged) || errors.Is(err, stream.ErrNoFile)) {
+		return &Refusal{err.Error(), "check the GTID or position. If its file is purged, give copies of the files " +
+			"with --binlog, for example from a backup"}
 	}
 	if err != nil {
 		return err

@@ -175,9 +175,9 @@ func (c *collector) count() {
 	c.plan.Transactions++
 	c.plan.Last = Transaction{c.txName(), c.tx.Time}
 	if c.plan.Transactions == 1 {
-		c.plan.First, c.plan.Restore = c.plan.Last, restoreCommand(c.tx)
 		format, err := binlog.ParseFormatDescription(c.in.Format())
 		c.mariaDB = err == nil && binlog.IsMariaDB(format.Server())
+		c.plan.First, c.plan.Restore = c.plan.Last, c.restoreCommand(c.tx)
 	}
 }
 

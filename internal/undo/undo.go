@@ -40,7 +40,19 @@ type Undoer struct {
 	// Dir is the directory for temporary files. Room returns an error if they must not grow any more.
 	Dir  string
 	Room func() error
+	// Origin decides which command a refusal names for a backup.
+	Origin Origin
 }
+
+// Origin says where the binlog is.
+type Origin int
+
+// The origins. FromFiles includes the files of a running server.
+const (
+	FromNode Origin = iota
+	FromArchive
+	FromFiles
+)
 
 // Refusal says why there is no script, and what to do instead.
 type Refusal struct{ Why, Next string }

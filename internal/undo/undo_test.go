@@ -9,7 +9,7 @@ import (
 )
 
 func TestRestoreCommandWithoutGTIDs(t *testing.T) {
-	got := restoreCommand(&scan.Transaction{Position: binlog.Position{File: "binlog.000042", Pos: 1355}})
+	got := new(job).restoreCommand(&scan.Transaction{Position: binlog.Position{File: "binlog.000042", Pos: 1355}})
 	if !strings.HasPrefix(got, "mysqlbinlog ") || !strings.Contains(got, " --stop-position=1355 ") ||
 		!strings.Contains(got, " binlog.000042 | mysql ") {
 		t.Errorf("the command is %q", got)

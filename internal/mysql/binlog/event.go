@@ -41,6 +41,9 @@ var (
 	// ErrUnsupported is wrapped by the errors for events that this kingbus does not know and may
 	// not ignore.
 	ErrUnsupported = errors.New("unsupported binlog event")
+
+	// ErrTruncated is wrapped by the error of a server whose file ends inside an event.
+	ErrTruncated = errors.New("the file ends inside an event")
 )
 
 // EventType is the type byte of an event header.

@@ -35,6 +35,14 @@ func BinlogEnd(ctx context.Context, c Querier, server string) (binlog.Position, 
 // Filter is the binlog filter of a server, such as "binlog_do_db = a,b", or "". Equal filters have equal texts.
 type Filter string
 
+// ReadFilter returns the Filter of a server with this version.
+func ReadFilter(ctx context.Context, c Conn, server string) (Filter, error) {
+	var s State
+	s.Version = server
+	err := s.readFilter(ctx, c)
+	return s.Filter, err
+}
+
 func (s *State) readFilter(ctx context.Context, c Conn) error {
 	name, do, ignore := "binlog_do_db", s.Variables["binlog_do_db"], s.Variables["binlog_ignore_db"]
 	if !s.Has(name) { // only MariaDB 11.2 and later have the variables

@@ -46,8 +46,13 @@ func Open(ctx context.Context, cfg Config) (_ *undo.Undoer, err error) {
 		if b.identity, err = cfg.Server.identify(ctx); err != nil {
 			return nil, err
 		}
+		if err := cfg.Server.warnOfOmissions(ctx, b.identity.Version, cfg.Warn); err != nil {
+			return nil, err
+		}
 	}
+	origin := undo.FromArchive
 	if cfg.Archive == nil {
+		origin = undo.FromFiles
 		if err := b.openSeries(ctx); err != nil {
 			return nil, err
 		}
@@ -60,7 +65,7 @@ func Open(ctx context.Context, cfg Config) (_ *undo.Undoer, err error) {
 		})
 		return t, err
 	}
-	return &undo.Undoer{Search: s, Define: b.define, Dir: os.TempDir(), Room: room}, nil
+	return &undo.Undoer{Search: s, Define: b.define, Dir: os.TempDir(), Room: room, Origin: origin}, nil
 }
 
 // opened is the binlog of a Config. Its source is the server that has the tables, if there is one.

@@ -71,6 +71,25 @@ func (s *Server) identify(ctx context.Context) (id stream.Source, err error) {
 	return id, err
 }
 
+// warnOfOmissions names the settings with which the server leaves changes out of its binlog.
+func (s *Server) warnOfOmissions(ctx context.Context, version string, warn func(string)) error {
+	return s.on(ctx, func(c *wire.Client) error {
+		// Without REPLICATION CLIENT, List or end report the error.
+		if filter, err := instance.ReadFilter(ctx, c, version); err == nil && filter != "" {
+			warn(fmt.Sprintf("the server has %s, so its binlog lacks the rows of some schemas, and the DDL of "+
+				"sessions that use them. Before an undo, check that no column was dropped, moved or changed", filter))
+		}
+		v, err := instance.Show(ctx, c, "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
+			"('read_only', 'log_slave_updates', 'log_replica_updates')")
+		logs := instance.IsOn(v["log_slave_updates"]) || instance.IsOn(v["log_replica_updates"])
+		if instance.IsOn(v["read_only"]) && !logs {
+			warn("the server is read-only, and its binlog lacks what it replicates (log_slave_updates is off). " +
+				"If it is a replica, give its source with --server")
+		}
+		return err
+	})
+}
+
 // end returns where the server's binlog ends.
 func (s *Server) end(ctx context.Context, version string) (end binlog.Position, err error) {
 	err = s.on(ctx, func(c *wire.Client) error {

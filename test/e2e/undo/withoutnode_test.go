@@ -86,6 +86,31 @@ func (s *site) checkCopies(t *testing.T, server []string) {
 	names(t, command(t, 1, search, files), filepath.Base(files[1])+" is cut off")
 }
 
+// MariaDB keeps half an event after a crash. This server also leaves changes out of its binlog.
+func TestIncompleteBinlog(t *testing.T) {
+	t.Parallel()
+	s := &site{maria: true, source: mysqltest.Start(t, mysqltest.Options{
+		Flavour: mysqltest.MariaDB118, Own: true, Args: []string{"--binlog-do-db=shop", "--log-slave-updates=OFF"},
+	})}
+	rig.Execute(t, s.source, "CREATE DATABASE shop; USE shop; "+orders)
+	mistake := s.record(t, func() { rig.Execute(t, s.source, "DELETE FROM shop.orders") })[0]
+	rig.Execute(t, s.source, "USE shop; CREATE TABLE lost (id INT)")
+	s.source.Kill()
+	name, _, _ := strings.Cut(mistake.position, ":")
+	file := filepath.Join(s.source.DataDir, name)
+	info, err := os.Stat(file)
+	must(t, err)
+	must(t, os.Truncate(file, info.Size()-10))
+	must(t, s.source.Restart(t.Context()))
+	server := []string{"--server", s.source.Socket, "--user", "root"}
+	script := filepath.Join(t.TempDir(), "undo.sql")
+	names(t, command(t, 0, []string{"undo", mistake.gtid, "--out", script}, server), "crashed", "binlog_do_db = shop")
+	s.apply(t, client{via: viaStdin}, script)
+	rig.Execute(t, s.source, "SET GLOBAL read_only = ON")
+	names(t, command(t, 0, []string{"binlog", "search"}, server), mistake.gtid, "log_slave_updates")
+	names(t, command(t, 1, []string{"undo", "binlog.000099:4"}, server), "not found", "--binlog")
+}
+
 // Only the server can read its encrypted files.
 func TestEncryptedBinlog(t *testing.T) {
 	t.Parallel()
