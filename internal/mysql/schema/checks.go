@@ -24,15 +24,19 @@ func (r *reader) checks() {
 	}
 }
 
+// unreliable matches what an expression may spell differently from a name. Quotes are doubled or escaped, and
+// MySQL encodes characters outside of ASCII twice.
+var unreliable = regexp.MustCompile("[ `\"\\\\[:^ascii:]]+")
+
 // columnsIn returns the columns that an expression may depend on. A generated column counts as all columns.
 func (t *Table) columnsIn(expression string) (named []int) {
-	unquote := strings.NewReplacer("`", " ", `"`, " ").Replace
+	expression = unreliable.ReplaceAllString(expression, " ")
 	var all []int
 	generated := false
 	for i, c := range t.Columns {
 		all = append(all, i)
-		name := strings.ReplaceAll(regexp.QuoteMeta(unquote(c.Name)), " ", " +") // a quote in a name is doubled
-		if found, err := regexp.MatchString(`(?i)(^|\W)`+name+`($|[^\w'(])`, unquote(expression)); found || err != nil {
+		name := regexp.QuoteMeta(strings.TrimSpace(unreliable.ReplaceAllString(c.Name, " ")))
+		if name == "" || regexp.MustCompile(`(?i)(^|\W)`+name+`($|[^\w'(])`).MatchString(expression) {
 			named, generated = append(named, i), generated || c.Generated
 		}
 	}
