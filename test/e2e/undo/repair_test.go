@@ -79,7 +79,8 @@ func (r *repair) play(m ordinaryMistake) {
 	if !strings.Contains(chosen, "--table") {
 		chosen += " --table='" + r.schema + ".*'"
 	}
-	if found := r.shell(0, "kingbus binlog search "+chosen+r.origin()); !m.byFilter {
+	found := r.shell(0, "kingbus binlog search "+chosen+r.origin())
+	if !m.byFilter {
 		chosen = strings.Join(r.printed(found, `(?m)^\S+Z +(\S+)`), " ")
 	}
 	r.followAdvice(m, "kingbus undo "+chosen+" --out undo.sql"+r.origin())
