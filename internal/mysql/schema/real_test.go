@@ -67,6 +67,10 @@ func TestRead(t *testing.T) {
 			}
 			c := login(t, s, "wide", "REFERENCES, TRIGGER")
 			whole := read(t, c, "it's ä")
+			if got := whole.Server; got.ID == "" || got.UUID != s.UUID || got.Version == "" || got.ReadOnly {
+				t.Errorf("the server is %+v", got)
+			}
+			whole.Server = Server{}
 			checkDefinition(t, whole)
 			if got := read(
 				t,
