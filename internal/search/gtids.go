@@ -2,6 +2,7 @@ package search
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -51,8 +52,23 @@ func (s *GTIDs) Add(g gtid.GTID) bool {
 	return set.Add(g)
 }
 
-// AddText adds a GTID or a GTID set of MySQL, and reports whether the text is one.
-func (s *GTIDs) AddText(text string) bool {
+// ParseGTIDs returns the union of some GTIDs and GTID sets of MySQL, and the words that are neither. It merges
+// halves, because adding the words one by one takes quadratic time.
+func ParseGTIDs(words []string) (s *GTIDs, others []string) {
+	const few = 32
+	if len(words) > few {
+		s, others = ParseGTIDs(words[:len(words)/2])
+		second, more := ParseGTIDs(words[len(words)/2:])
+		s.mySQL.AddSet(second.mySQL)
+		s.mariaDB.AddSet(second.mariaDB)
+		return s, append(others, more...)
+	}
+	s = new(GTIDs)
+	return s, slices.DeleteFunc(slices.Clone(words), s.addText)
+}
+
+// addText adds a GTID or a GTID set of MySQL, and reports whether the text is one.
+func (s *GTIDs) addText(text string) bool {
 	if g, err := gtid.ParseAnyGTID(text); err == nil {
 		s.Add(g)
 		return true
@@ -108,12 +124,10 @@ func parseNamed(lists []string) (n named, err error) {
 	if len(lists) == 0 {
 		return n, nil
 	}
-	n.wanted = new(GTIDs)
-	for _, text := range Words(strings.Join(lists, ",")) {
-		if !n.wanted.AddText(text) {
-			return n, invalid("%.80q is no GTID or GTID set, like 3e11fa47-71ca-11e1-9e33-c80aa9429562:23-42 or "+
-				"0-1-100", text)
-		}
+	var others []string
+	if n.wanted, others = ParseGTIDs(Words(strings.Join(lists, ","))); len(others) > 0 {
+		return n, invalid("%.80q is no GTID or GTID set, like 3e11fa47-71ca-11e1-9e33-c80aa9429562:23-42 or "+
+			"0-1-100", others[0])
 	}
 	if n.wanted.Count() == 0 {
 		return n, invalid("the list of GTIDs is empty")

@@ -79,19 +79,19 @@ func (r Request) Check() error {
 
 // named parses Transactions.
 func (r Request) named() (gtids *search.GTIDs, positions []binlog.Position, err error) {
-	gtids = new(search.GTIDs)
+	var words []string
 	for _, list := range r.Transactions {
 		for text := range strings.SplitSeq(list, ",") {
-			text = strings.TrimSpace(text)
-			if gtids.AddText(text) {
-				continue
-			}
-			if p, err := binlog.ParsePosition(text); err == nil && binlog.ValidName(p.File) == nil {
-				positions = append(positions, p)
-			} else {
-				return nil, nil, invalid("%.80q is no transaction: give a GTID like "+
-					"3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or 0-1-100, or a position like binlog.000042:1355", text)
-			}
+			words = append(words, strings.TrimSpace(text))
+		}
+	}
+	gtids, words = search.ParseGTIDs(words)
+	for _, text := range words {
+		if p, err := binlog.ParsePosition(text); err == nil && binlog.ValidName(p.File) == nil {
+			positions = append(positions, p)
+		} else {
+			return nil, nil, invalid("%.80q is no transaction: give a GTID like "+
+				"3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or 0-1-100, or a position like binlog.000042:1355", text)
 		}
 	}
 	if gtids.Count()+uint64(len(positions)) > maxNamed {
