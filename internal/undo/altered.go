@@ -79,6 +79,10 @@ func (j *job) checkAdded(s *shape, kind rows.Change) error {
 					"Otherwise, add --plain-sql",
 			}, "--plain-sql"}
 		}
+		if kind == rows.Insert && !c.Generated {
+			j.warn("%s has got the column %s since. The script cannot compare it, so it also deletes rows in which "+
+				"only that column is written from now on", s.table, c.Name)
+		}
 		if inserts && !c.Generated {
 			j.warn("%s has got the column %s since. The rows that come back get its default", s.table, c.Name)
 		}

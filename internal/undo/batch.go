@@ -56,6 +56,17 @@ func (b *batch) save() string {
 		"split = @kingbus_split, part = @kingbus_part WHERE @kingbus_todo AND script = " + b.id)
 }
 
+// remember returns the statements that keep @kingbus_skip of a round in a row of its own, or that restore it if an
+// earlier run has committed the batch. Later batches depend on it: see script.chains.
+func (b *batch) remember(round int) []string {
+	id := fmt.Sprintf("CONCAT(%s,':%d')", b.id, round)
+	return []string{
+		safe("INSERT INTO " + b.table + " SELECT " + id + ", 0, @kingbus_skip, 0, 0 FROM DUAL " +
+			"WHERE @kingbus_todo AND @kingbus_skip"),
+		safe("SET @kingbus_skip = (SELECT BIT_OR(skipped) FROM " + b.table + " WHERE script = " + id + ")"),
+	}
+}
+
 // nextInBatch counts a change, and first commits the batch if it is full. A batch ends inside a transaction only
 // if that transaction fills it alone, and never between a child row and its parent.
 func (s *script) nextInBatch(ctx context.Context, transaction string) {

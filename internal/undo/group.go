@@ -50,6 +50,13 @@ func (k probeKind) target(s *shape) (table string, columns []string) {
 	return k.link.childSQL(), quoteAll("", k.link.Columns)
 }
 
+// query returns the SQL whose value has the bits of the members for which there is a row.
+func (p *probe) query(s *shape) string {
+	table, columns := p.target(s)
+	return fmt.Sprintf("(SELECT BIT_OR(%s) FROM %s WHERE @kingbus_todo AND %s LOCK IN SHARE MODE)",
+		strings.Join(p.terms, "|"), table, oneOf(columns, p.values))
+}
+
 func (g *group) probe(kind probeKind, m *member, r reference) {
 	i := slices.IndexFunc(g.probes, func(p *probe) bool { return p.probeKind == kind })
 	if i < 0 {
@@ -128,6 +135,13 @@ func (s *script) writeGroup(g *group) {
 			g.having(g.shape.digestSQL, func(m *member) ([]string, uint64) { return m.after.key, m.stamped.digest })))
 	}
 	s.apply(g, decide)
+	for _, p := range g.probes {
+		// A new child locks only the index to which it refers. Until now, the script has locked only the primary key.
+		if p.variable == varChild && (!g.shape.primary || !slices.Equal(p.link.columns, g.shape.key)) {
+			s.pending = append(s.pending, s.require("@kingbus_do & "+p.query(g.shape)+" = 0",
+				"a row of "+g.shape.String()+" has just got a child row. Run the script again"))
+		}
+	}
 	restored := "~" + mistaken
 	if first.kind != rows.Insert {
 		restored = g.having(digestSQL, func(m *member) ([]string, uint64) { return m.before.key, m.before.digest })
@@ -147,9 +161,7 @@ func (s *script) probes(g *group) (statements []string) {
 			s.checkAtEnd(l, oneOf(quoteAll("c.", l.Columns), p.values), orphanMessage(l))
 			continue
 		}
-		table, columns := p.target(g.shape)
-		query := fmt.Sprintf("(SELECT BIT_OR(%s) FROM %s WHERE @kingbus_todo AND %s LOCK IN SHARE MODE)",
-			strings.Join(p.terms, "|"), table, oneOf(columns, p.values))
+		query := p.query(g.shape)
 		if p.variable == varParent {
 			query = fmt.Sprintf("%d & ~%s", p.mask, query)
 		}

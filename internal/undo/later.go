@@ -60,7 +60,8 @@ func (c *change) needs(list []need) []need {
 	case after != 0:
 		list = append(list, need{token: after.as(tokenWritten), why: whyChanged})
 	case c.kind != rows.Delete:
-		list = append(list, need{token: c.after.row, present: true, why: whyChanged})
+		list = append(list, need{token: c.after.row, present: true, why: whyChanged},
+			need{token: c.after.row.as(tokenWritten), why: whyChanged})
 	case before == 0:
 		list = append(list, need{token: c.before.row, why: "inserted again"})
 	}
@@ -110,6 +111,14 @@ func (c *change) effects(add func(token, int64)) {
 		if side.key != 0 && before != after {
 			add(side.key.as(tokenExists), side.sign*side.hash)
 		}
+	}
+	// Without a key, the counts of rows miss updates that cancel out, and those of columns that were added since.
+	switch row := c.before.row; {
+	case row == 0 || c.kind != rows.Update:
+	case row != c.after.row:
+		add(row.as(tokenWritten), 0)
+	case len(c.shape.stored) > len(c.shape.common):
+		add(row.as(tokenWritten), 1)
 	}
 	for _, e := range c.edits {
 		if slices.Contains(c.shape.key, e.column) && before == after { // for example, only its case differs

@@ -166,6 +166,9 @@ func (c *copier) finish(ctx context.Context) error {
 		"SET @kingbus_copy = 0, @kingbus_sql_mode = @@sql_mode, @kingbus_time_zone = @@time_zone//\n")
 	packet("ROLLBACK AND NO CHAIN NO RELEASE; SET NAMES utf8mb4; SET time_zone = '+00:00', sql_mode = " + sqlMode)
 	packet(fail("CAST(@@read_only AS CHAR) IN ('0', 'OFF')", "this server is read-only"))
+	packet(fail(fmt.Sprintf("@kingbus_any_server OR @@global.server_id IN (%d,%d)",
+		c.writer, c.Search.Binlog.Brief().Source.ServerID),
+		"this is not the source. To run the script here: SET @kingbus_any_server=1"))
 	for _, t := range c.all {
 		if t.plan.Insert > 0 {
 			c.plan.Tables = append(c.plan.Tables, t.plan)

@@ -135,7 +135,12 @@ func (s *script) flushRound() {
 		s.writeGroup(g)
 	}
 	if s.req.SkipChanged {
-		s.write([]string{"SET @kingbus_skip = @kingbus_skip & @kingbus_todo" + marks, s.tally(), r.report()}, nil)
+		var statements []string
+		if s.req.Batch > 0 && marks != "" {
+			statements = s.batch.remember(s.packets)
+		}
+		statements = append(statements, "SET "+marks+"@kingbus_skip = @kingbus_skip & @kingbus_todo")
+		s.write(append(statements, s.tally(), r.report()), nil)
 	}
 	clear(r.members)
 	clear(r.touched)
@@ -155,7 +160,7 @@ func (s *script) chains() (inherited, marks string) {
 			for _, key := range slices.Compact([]token{before, after}) {
 				if s.survey.repeated.has(key) {
 					fmt.Fprintf(&reads, "|IF(@kingbus_%x=@kingbus_run,%d,0)", key, m.bit)
-					fmt.Fprintf(&writes, ",@kingbus_%x=IF(@kingbus_skip&@kingbus_todo&%d,@kingbus_run,0)", key, m.bit)
+					fmt.Fprintf(&writes, "@kingbus_%x=IF(@kingbus_skip&%d,@kingbus_run,0),", key, m.bit)
 				}
 			}
 		}

@@ -224,6 +224,10 @@ func (s *script) rowGuards(p *part, before, after []string) (_, _ []string) {
 		if sum == nil {
 			sum = &total{shape: p.shape, number: len(s.totals)}
 			s.totals[t], before = sum, append(before, sum.measure("old"))
+		} else if sum.shape.digestSQL != p.shape.digestSQL { // the older changes have fewer columns
+			before = append(before, sum.measure("new"), s.require(sum.added(), changedMessage(t)))
+			*sum = total{shape: p.shape, number: sum.number}
+			before = append(before, sum.measure("old"))
 		}
 		sum.rows += made.rows - p.old.rows
 		sum.sum.Sub(sum.sum.Add(&sum.sum, &made.sum), &p.old.sum)

@@ -15,7 +15,7 @@ type token uint64
 
 // Kinds of tokens. Those before tokenRow are marks: see later.
 const (
-	tokenWritten = iota // the key of a row, for any change
+	tokenWritten = iota // the key of a row, for any change; without a key, its values, for an update
 	tokenExists         // the key of a row, for changes that add or remove that key
 	tokenColumn         // the key of a row, and one of its columns
 	tokenCascade        // a deleted parent, whose children were changed outside of the binlog

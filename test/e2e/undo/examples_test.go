@@ -34,6 +34,7 @@ func TestExamples(t *testing.T) {
 		t.Run("idle client", s.testIdleClient)
 		t.Run("token", s.testToken)
 		t.Run("packet", s.testPacket)
+		t.Run("guards", s.testGuards)
 		if s.maria {
 			t.Run("sequence", s.testSequence)
 			t.Run("source down", s.testSourceDown)
