@@ -147,6 +147,21 @@ func (c *trial) changes(on *mysqltest.Session, sql string) bool {
 	return err == nil && count[0][0] == "1"
 }
 
+// alterChangesValues reports whether a row has a -0, which MariaDB turns into 0 when it copies the table. The
+// script would then skip that row.
+func (c *trial) alterChangesValues() bool {
+	for _, t := range c.plan.tables {
+		for _, col := range t.columns {
+			float := strings.HasPrefix(col.sql, "FLOAT") || strings.HasPrefix(col.sql, "DOUBLE")
+			sql := "SELECT 1 FROM " + t.name + " WHERE HEX(POINT(0, " + col.name + ")) LIKE '%0000000000000080'"
+			if c.plan.maria && float && len(query(c.T, c.onSource, sql)) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // undoBusy runs the writers, an ALTER, the command and the script. It returns the output of the script.
 func (c *trial) undoBusy(args []string, list []*busyRow) string {
 	p, visitor := c.plan, session(c.T, c.source)
@@ -183,7 +198,7 @@ func (c *trial) undoBusy(args []string, list []*busyRow) string {
 	if early {
 		visit()
 	}
-	if p.oneIn(2) && p.has("later ALTER") {
+	if p.oneIn(2) && !c.alterChangesValues() && p.has("later ALTER") {
 		c.onlySource("ALTER TABLE " + pick(p, p.tables...).name + pick(p, " ADD KEY (s)", " ENGINE = InnoDB",
 			" COMMENT 'later'", " ADD added INT NOT NULL DEFAULT 7", " ADD added TEXT FIRST",
 			" ADD added DATE AFTER v"))
