@@ -100,9 +100,10 @@ func (s *shape) newColumnSet(written []int) *columnSet {
 // if updates must be undone as whole rows.
 func (j *job) identityOf(s *shape) []int {
 	// If an event lacks a generated column, older servers keep its value. MariaDB 11.8 does not log the new one.
+	// MariaDB 10.11 also leaves a wrong entry in the index of a virtual column.
 	stale := func(c schema.Column) bool {
 		if s.layout.MariaDB {
-			return c.Generated && !c.Virtual
+			return c.Generated && (!c.Virtual || !version.Of(s.def.Server.Version).AtLeast(11, 8, 0))
 		}
 		return c.Generated && !version.Of(s.def.Server.Version).AtLeast(8, 0, 33)
 	}

@@ -53,7 +53,7 @@ func (c *trial) playBusy() {
 	original := p.snapshot(c.T, c.onSource)
 	args := append(c.makeMistake(), gtids(c.record(c.T, func() { c.onlySource("UPDATE quiet SET v = 1") }))...)
 	mode := pick(p, "", "--skip-changed", "--skip-changed", "--batch=3", "--batch=40")
-	if mode == "" && !p.onlyByColumn() {
+	if mode == "" && !c.onlyByColumn() {
 		mode = "--skip-changed"
 	}
 	p.has(strings.TrimSpace("kingbus undo " + mode))
@@ -104,8 +104,9 @@ func (p *plan) createBusyTables() []string {
 }
 
 // onlyByColumn reports whether a write to a different column of the first rows can never be a conflict.
-func (p *plan) onlyByColumn() bool {
-	whole := p.maria && p.kinds["stored column"] ||
+func (c *trial) onlyByColumn() bool {
+	p := c.plan
+	whole := p.maria && (p.kinds["stored column"] || p.kinds["virtual column"] && !c.source.Server.AtLeast(11, 8)) ||
 		p.kinds["prefix key"] && p.kinds["unique key instead of a primary key"]
 	// An update of a JSON document can change nothing but the timestamp.
 	onlyStamp := p.kinds["ON UPDATE timestamp"] && p.kinds["UPDATE of a part of a JSON document"]
@@ -250,7 +251,7 @@ func (c *trial) checkBusyRow(r *busyRow, original, final snapshot, output string
 		problem = "has lost the time of a later write"
 	case !restored && !reported && (!r.written || !deleted):
 		problem = "is neither restored nor reported"
-	case reported && !r.written && (r.hits == 0 || len(original) == 1 && c.plan.onlyByColumn()):
+	case reported && !r.written && (r.hits == 0 || len(original) == 1 && c.onlyByColumn()):
 		problem = "is skipped without a conflict"
 	case reported:
 		c.plan.has("skipped rows")

@@ -11,6 +11,7 @@ func (s *site) testGuards(t *testing.T) {
 	s.testLateChild(t)
 	s.testKeylessAdded(t)
 	s.testDerivedIndexes(t)
+	s.testVirtualIndex(t)
 	s.bothScripts(t, "skipped before an interruption", numbers(2), func(e *example, c client) {
 		script := e.script(e.T, c.args(e.write("UPDATE t SET v = 10; UPDATE t SET v = 20"), "--batch=2")...)
 		text, err := os.ReadFile(script)
@@ -90,14 +91,33 @@ func (s *site) testDerivedIndexes(t *testing.T) {
 		setup := "CREATE TABLE t (id INT PRIMARY KEY, a TEXT, b TEXT, " + index + "); " +
 			"INSERT INTO t (id, a, b) VALUES (1, 'apple', 'berry')"
 		s.example(t, index, setup, func(e *example) {
-			mistake := gtids(e.write("UPDATE t SET a = 'wrong'"))
+			mistake, c := e.write("UPDATE t SET a = 'wrong'"), client{via: viaStdin}
 			e.write("UPDATE t SET b = 'later'")
-			e.apply(e.T, client{via: viaStdin}, e.script(e.T, mistake...))
+			if c.plain = i != 1 && s.maria && !s.source.Server.AtLeast(11, 8); c.plain {
+				e.refused(e.T, gtids(mistake), "whole rows", "--plain-sql")
+			}
+			e.apply(e.T, c, e.script(e.T, c.args(mistake)...))
 			if s.maria && i == 2 {
 				e.write("INSERT IGNORE INTO t (id, a, b) VALUES (2, 'apple', 'later')")
 			}
 			if got := query(e.T, e.source, "SELECT id FROM "+e.schema+".t WHERE "+queries[i]); len(got) != 1 {
 				e.Errorf("the index finds %v in %s", got, e.rows())
+			}
+		})
+	}
+}
+
+// testVirtualIndex: the index of a virtual column stays right, also if it is newer than the mistake.
+func (s *site) testVirtualIndex(t *testing.T) {
+	const index = "ALTER TABLE t ADD KEY (g); "
+	const mistakes = "UPDATE t SET v = 0 WHERE id = 1; DELETE FROM t WHERE id = 2; " +
+		"INSERT INTO t (id, v) VALUES (3, 3); "
+	for name, sql := range map[string]string{"old index": index + mistakes, "new index": mistakes + index} {
+		s.example(t, name, numbers(2)+"; ALTER TABLE t ADD g INT AS (v + 10)", func(e *example) {
+			e.apply(e.T, client{via: viaStdin}, e.script(e.T, gtids(e.write(sql+"DO 0"))...))
+			got := query(e.T, e.source, "SELECT GROUP_CONCAT(g) FROM "+e.schema+".t FORCE INDEX (g) WHERE g > 0")[0][0]
+			if got != "11,12" {
+				e.Errorf("the index has %s", got)
 			}
 		})
 	}
