@@ -64,7 +64,7 @@ func (j *job) restoreCommand(tx *scan.Transaction) string {
 			reader, client = "mariadb-binlog", "mariadb"
 		}
 		return fmt.Sprintf("%s --start-position=BACKUP_POS --stop-position=%d BACKUP_BINLOG ... %s | "+
-			"%s --binary-mode --host=HOST", reader, tx.Position.Pos, tx.Position.File, client)
+			"%s --binary-mode --host=HOST", reader, tx.Position.Pos, input.Shell(tx.Position.File), client)
 	}
 	command := "kingbus restore --before-gtid " + tx.GTID.String() + " --backup-gtids BACKUP --server HOST --user NAME"
 	if j.Origin == FromArchive {

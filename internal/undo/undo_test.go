@@ -15,3 +15,10 @@ func TestRestoreCommandWithoutGTIDs(t *testing.T) {
 		t.Errorf("the command is %q", got)
 	}
 }
+
+func TestRestoreCommandQuotesTheFile(t *testing.T) {
+	got := new(job).restoreCommand(&scan.Transaction{Position: binlog.Position{File: "db 1;$x.000042", Pos: 4}})
+	if !strings.Contains(got, " 'db 1;$x.000042' | ") {
+		t.Errorf("the command is %q", got)
+	}
+}
