@@ -80,16 +80,18 @@ func (m *Monitor) witnesses(uuid string) bool {
 	return own != nil && own.UUID == uuid && own.Open
 }
 
-// oldestCommit returns the oldest commit at the source. It returns none if the source does not answer.
+// oldestCommit returns the oldest commit at the source. It returns none if the source is lost.
 //
 // Commits that hang soon use up all connections, also the one for administrators. A source in that state
-// commits nothing although the link works, so that counts as a commit that goes on hanging.
+// commits nothing although the link works, so that counts as a commit that goes on hanging. So does
+// silence, because an account statement that hangs blocks logins and this question.
 func (m *Monitor) oldestCommit(ctx context.Context, s mysqlctl.Server, clock stallClock) (oldest mysqlctl.Commit) {
 	err := m.commits.Lasting(m.manager.dial).On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		oldest, err = c.OldestCommit(ctx)
 		return err
 	})
-	if source.IsFull(err) && m.cfg.Host.Link().hears() {
+	locked := source.IsSilent(err) && !refused(err) && !m.cfg.Stream.Status().Node.Full
+	if (source.IsFull(err) || locked) && m.cfg.Host.Link().hears() {
 		return mysqlctl.Commit{Connection: cmp.Or(clock.connection, "unknown"), Age: math.MaxInt64 / 2}
 	}
 	if err != nil {

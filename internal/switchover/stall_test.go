@@ -43,13 +43,22 @@ func TestStallClock(t *testing.T) {
 }
 
 // TestStalledAndFull: the commits that hang have used up all connections, so the leader cannot ask for them.
-func TestStalledAndFull(t *testing.T) { bubble.Test(t, testStalledAndFull) }
+func TestStalledAndFull(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		testStalledUnasked(t, &wire.Error{Code: wire.ErConCount, Message: "Too many connections"})
+	})
+}
 
-func testStalledAndFull(t *testing.T) {
+// TestStalledAndLocked: a GRANT hangs on the full disk, and blocks all logins.
+func TestStalledAndLocked(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) { testStalledUnasked(t, context.DeadlineExceeded) })
+}
+
+func testStalledUnasked(t *testing.T, login error) {
 	w := newWatched(t)
 	w.stop()
 	w.r.dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) {
-		return nil, &wire.Error{Code: wire.ErConCount, Message: "Too many connections"}
+		return nil, login
 	}
 	hostOf(w.r).link = func() Link {
 		l := *w.link.Load()
