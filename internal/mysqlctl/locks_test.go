@@ -58,7 +58,7 @@ func (x lockSite) catchUp(t *testing.T) {
 	})
 }
 
-func (x lockSite) session(t *testing.T, user, statements string) *wire.Client {
+func (x lockSite) session(t *testing.T, user, statements string) {
 	t.Helper()
 	c, err := wire.Dial(t.Context(), wire.ClientConfig{Address: x.Address(), User: user, Password: []byte(secret)})
 	if err != nil {
@@ -70,7 +70,6 @@ func (x lockSite) session(t *testing.T, user, statements string) *wire.Client {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
-	return c
 }
 
 // end calls Unlocker.End until that has a result.

@@ -84,9 +84,11 @@ func TestUpstream(t *testing.T) {
 		"stopped":      {mysql, channels("a,1,1,Yes,Yes,0,a\nb,1,2,Yes,No,,b"), true, 0, "ALL FOR CHANNEL 'b'"},
 		"connecting":   {mysql, channels("db0,3306,1,Connecting,Yes,,"), true, 0, "has no connection"},
 		"from kingbus": {mysql, channels("k1,3307,77,No,No,,"), false, 0, ""},
-		"5.6":          {"5.6.51", replies{"SHOW SLAVE STATUS": former + "a,1,1,No,No,,"}, true, 0, "STOP SLAVE; RESET"},
-		"5.7":          {"5.7.44", replies{"SHOW SLAVE STATUS": former + "a,1,1,No,No,,"}, true, 0, "SLAVE ALL FOR CH"},
-		"MariaDB":      {maria, replies{"ALL SLAVES": former + "a,1,1,No,Yes,,x"}, true, 0, "RESET SLAVE 'x' ALL"},
+		"5.6": {
+			"5.6.51", replies{"SHOW SLAVE STATUS": former + "a,1,1,No,No,,"}, true, 0, "STOP SLAVE; RESET",
+		},
+		"5.7":     {"5.7.44", replies{"SHOW SLAVE STATUS": former + "a,1,1,No,No,,"}, true, 0, "SLAVE ALL FOR CH"},
+		"MariaDB": {maria, replies{"ALL SLAVES": former + "a,1,1,No,Yes,,x"}, true, 0, "RESET SLAVE 'x' ALL"},
 		"MariaDB, no grant": {
 			maria, replies{"ALL SLAVES": wire.Errorf(wire.ErSpecificAccessDenied, "no")}, false, 0, "SLAVE MONITOR",
 		},

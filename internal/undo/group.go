@@ -63,9 +63,9 @@ func (g *group) probe(kind probeKind, m *member, r reference) {
 		i, g.probes = len(g.probes), append(g.probes, &probe{probeKind: kind})
 	}
 	table, columns := kind.target(g.shape)
-	p, found := g.probes[i], pairs(columns, r.literals, " AND ")
+	p, found := g.probes[i], pairs(columns, r.literals)
 	if kind.variable != varParent && table == g.shape.sql() && m.kind != rows.Delete { // a row is not in its own way
-		found += " AND NOT (" + pairs(g.shape.columnsSQL("", g.shape.key), m.after.key, " AND ") + ")"
+		found += " AND NOT (" + pairs(g.shape.columnsSQL("", g.shape.key), m.after.key) + ")"
 	}
 	p.values, p.terms = append(p.values, r.literals), append(p.terms, fmt.Sprintf("IF(%s,%d,0)", found, m.bit))
 	p.mask |= m.bit

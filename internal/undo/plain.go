@@ -87,5 +87,5 @@ func (c *change) whereAfter() string {
 	if s.key == nil {
 		return " WHERE " + s.digestSQL + " = " + strconv.FormatUint(c.after.digest, 10) + " LIMIT 1"
 	}
-	return " WHERE " + pairs(s.columnsSQL("", s.key), c.after.key, " AND ")
+	return " WHERE " + pairs(s.columnsSQL("", s.key), c.after.key)
 }

@@ -60,7 +60,7 @@ func oneOf(columns []string, values [][]string) string {
 		if i > 0 {
 			b.WriteString(" OR ")
 		}
-		b.WriteString(pairs(columns, v, " AND "))
+		b.WriteString(pairs(columns, v))
 	}
 	return "(" + b.String() + ")"
 }
@@ -79,12 +79,12 @@ func between(column string, values [][]string) string {
 	return column + " BETWEEN " + values[len(values)-1][0] + " AND " + values[0][0]
 }
 
-// pairs returns a=1, b=2 and so on, with a separator.
-func pairs(left, right []string, separator string) string {
+// pairs returns a=1 AND b=2 and so on.
+func pairs(left, right []string) string {
 	var b strings.Builder
 	for i := range left {
 		if i > 0 {
-			b.WriteString(separator)
+			b.WriteString(" AND ")
 		}
 		b.WriteString(left[i] + "=" + right[i])
 	}

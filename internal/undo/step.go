@@ -266,7 +266,7 @@ func (s *script) checkAtEnd(l *link, where, message string) {
 	columns, parents := quoteAll("c.", l.Columns), quoteAll("p.", l.ParentColumns)
 	query := fmt.Sprintf("SELECT COUNT(*) FROM %s c LEFT JOIN %s p ON %s WHERE @kingbus_todo AND %s AND "+
 		"%s IS NOT NULL AND %s IS NULL LOCK IN SHARE MODE", l.childSQL(), l.parentSQL(),
-		pairs(parents, columns, " AND "), where, strings.Join(columns, " IS NOT NULL AND "), parents[0])
+		pairs(parents, columns), where, strings.Join(columns, " IS NOT NULL AND "), parents[0])
 	if s.err == nil {
 		s.err = s.final.add([]byte(s.require("("+query+") = 0", message)))
 	}

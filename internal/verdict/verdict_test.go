@@ -1,6 +1,7 @@
 package verdict
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -83,10 +84,7 @@ func TestOf(t *testing.T) {
 			change(&f)
 		}
 		v := Of(f)
-		if got := strings.Join(
-			[]string{string(v.Writes.Code), string(v.Loss.Code), string(v.Failover.Code)},
-			" ",
-		); got != tc.want {
+		if got := fmt.Sprintf("%s %s %s", v.Writes.Code, v.Loss.Code, v.Failover.Code); got != tc.want {
 			t.Errorf("%s: %s, want %s: %+v", name, got, tc.want, v)
 		}
 		hindered := v.Failover.Code == FailoverBlocked || v.Failover.Code == FailoverAfterCrash
