@@ -125,12 +125,23 @@ func (s *Server) cluster(w http.ResponseWriter, _ *http.Request) {
 
 // body reads the whole body of a change. Only after that, the server notices if the client
 // disconnects.
-func body(w http.ResponseWriter, r *http.Request) ([]byte, error) { return bodyUpTo(w, r, maxBody) }
+func body(w http.ResponseWriter, r *http.Request) ([]byte, error) { return readBody(w, r, maxBody) }
 
-func bodyUpTo(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
-	if callerOf(r.Context()).rights < mayLook {
-		limit = maxBody
+// bodyUpTo is body with a higher limit for a client that has logged in and sends Content-Length. Such bodies
+// are outside of the memory limit, so only maxSearches requests may have one at a time.
+func (s *Server) bodyUpTo(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	if min(limit, r.ContentLength) <= maxBody || callerOf(r.Context()).rights < mayLook {
+		return body(w, r)
 	}
+	if s.largeBodies.Add(1) > maxSearches {
+		s.largeBodies.Add(-1)
+		return nil, fail(CodeBusy, "this node handles as many large requests as it can")
+	}
+	context.AfterFunc(r.Context(), func() { s.largeBodies.Add(-1) })
+	return readBody(w, r, limit)
+}
+
+func readBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
 	if err := checkJSON(r); err != nil {
 		return nil, err
 	}
@@ -211,7 +222,7 @@ func (s *Server) limited(
 	do action, size int64, limit func(context.Context, http.ResponseWriter, *http.Request) (context.Context, func()),
 ) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		b, err := bodyUpTo(w, r, size)
+		b, err := s.bodyUpTo(w, r, size)
 		if err != nil {
 			s.fail(w, err)
 			return

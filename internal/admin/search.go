@@ -83,7 +83,7 @@ func (s *Server) runScan(r *http.Request, run func(context.Context) error) error
 }
 
 func (s *Server) search(w http.ResponseWriter, r *http.Request) {
-	b, err := bodyUpTo(w, r, maxSetBody)
+	b, err := s.bodyUpTo(w, r, maxSetBody)
 	var req search.Request
 	if err == nil && len(b) > 0 {
 		req, err = decode[search.Request](b, "a search")

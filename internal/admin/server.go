@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -101,23 +102,24 @@ const (
 
 // Server answers the requests. Create it with New, and run it with Serve.
 type Server struct {
-	cfg       Config
-	http      *http.Server
-	list      string // list of the routes, for people
-	refused   *refusals
-	sessions  *sessions
-	console   Console
-	managed   *managedServers
-	rates     rates
-	audit     *slog.Logger    // logs changes; it writes every line
-	stopping  context.Context // done after stop; then no answer is delayed any more
-	stop      context.CancelFunc
-	views     chan struct{} // has one token for each client that looks into the binlog
-	responses chan struct{} // has one token for each response with a part of the binlog
-	searches  chan struct{} // has one token for each running search
-	exports   chan struct{} // has one token for each running export
-	verifies  chan struct{} // has a token while the nodes or the archive are verified
-	balanced  struct {      // cached answers of isReplica
+	cfg         Config
+	http        *http.Server
+	list        string // list of the routes, for people
+	refused     *refusals
+	sessions    *sessions
+	console     Console
+	managed     *managedServers
+	rates       rates
+	audit       *slog.Logger    // logs changes; it writes every line
+	stopping    context.Context // done after stop; then no answer is delayed any more
+	stop        context.CancelFunc
+	views       chan struct{} // has one token for each client that looks into the binlog
+	responses   chan struct{} // has one token for each response with a part of the binlog
+	searches    chan struct{} // has one token for each running search
+	largeBodies atomic.Int32  // see bodyUpTo
+	exports     chan struct{} // has one token for each running export
+	verifies    chan struct{} // has a token while the nodes or the archive are verified
+	balanced    struct {      // cached answers of isReplica
 		sync.Mutex
 		at       time.Time
 		replicas map[string]bool // by address of the server

@@ -21,7 +21,7 @@ type UndoLine struct {
 }
 
 func (s *Server) undo(w http.ResponseWriter, r *http.Request) {
-	b, err := bodyUpTo(w, r, maxSetBody)
+	b, err := s.bodyUpTo(w, r, maxSetBody)
 	var req undo.Request
 	if err == nil {
 		req, err = decode[undo.Request](b, "what to undo")
