@@ -118,12 +118,15 @@ type named struct {
 	wanted *GTIDs // nil if all transactions are
 	seen   GTIDs
 	oldest binlog.Position // of seen
+	// commits has the named XA COMMITs whose changes the search has not reached yet, by XID.
+	commits map[string]string
 }
 
 func parseNamed(lists []string) (n named, err error) {
 	if len(lists) == 0 {
 		return n, nil
 	}
+	n.commits = map[string]string{}
 	var others []string
 	if n.wanted, others = ParseGTIDs(Words(strings.Join(lists, ","))); len(others) > 0 {
 		return n, invalid("%.80q is no GTID or GTID set, like 3e11fa47-71ca-11e1-9e33-c80aa9429562:23-42 or "+
@@ -148,7 +151,7 @@ func (n *named) saw(tx *scan.Transaction) {
 func (r *run) foundNamed() bool {
 	n := &r.named
 	return n.wanted != nil && n.seen.Count() == n.wanted.Count() && !r.summary.From.After(n.oldest) &&
-		len(r.status.Histories) == 0
+		len(r.status.Histories) == 0 && len(n.commits) == 0
 }
 
 // unseenNamed returns a note if the range lacks named transactions.

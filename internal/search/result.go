@@ -117,7 +117,7 @@ const (
 	NoteGap          = "gap"           // the source has transactions that are not in the binlog
 	NoteHistory      = "history"       // the range has several histories
 	NoteBehind       = "behind"        // the node may lack the newest transactions
-	NoteXA           = "xa"            // the rows of an XA transaction are before the range
+	NoteXA           = "xa"            // the rows of an XA transaction are before the range, or have another GTID
 	NoteNoRows       = "no_rows"       // a statement has changed rows without rows events
 	NoteNoStatement  = "no_statement"  // rows events lack their statement
 	NoteNoColumn     = "no_column"     // a table lacks the column of a condition

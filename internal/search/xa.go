@@ -34,6 +34,9 @@ func (r *run) counts(end xaEnd) bool {
 // settleXA reports whether an item is returned. It must get all items, the newest first. So it meets
 // the end of an XA transaction before its changes.
 func (r *run) settleXA(it item) (bool, error) {
+	if err := r.pairNamed(&it.tx); err != nil {
+		return false, err
+	}
 	switch it.tx.Outcome {
 	case scan.XACommit, scan.XARollback:
 		if r.xa[it.tx.XID] = endOf(&it.tx); len(r.xa) > maxXA {
@@ -60,6 +63,23 @@ func (r *run) settleXA(it item) (bool, error) {
 		it.found.match.Time = end.time
 	}
 	return !ended || r.counts(end), nil
+}
+
+// pairNamed gives a note if the request names an XA COMMIT, but not the transaction with its changes.
+func (r *run) pairNamed(tx *scan.Transaction) error {
+	n := &r.named
+	commit, awaited := n.commits[tx.XID]
+	switch {
+	case tx.Outcome == scan.XACommit && n.wanted != nil && n.has(tx):
+		n.commits[tx.XID] = nameOf(tx)
+	case tx.Outcome == scan.Prepared && awaited:
+		delete(n.commits, tx.XID)
+		if !n.has(tx) {
+			text := fmt.Sprintf("%s is an XA COMMIT. To see its changes, search for %s", commit, nameOf(tx))
+			return r.say(commit, Note{NoteXA, text, true})
+		}
+	}
+	return nil
 }
 
 // later is what a search knows about the binlog after its range. It is read only if a match needs it.
