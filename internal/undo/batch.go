@@ -56,14 +56,15 @@ func (b *batch) save() string {
 		"split = @kingbus_split, part = @kingbus_part WHERE @kingbus_todo AND script = " + b.id)
 }
 
-// remember returns the statements that keep @kingbus_skip of a round in a row of its own, or that restore it if an
-// earlier run has committed the batch. Later batches depend on it: see script.chains.
+// remember returns the statements that keep @kingbus_skip and @kingbus_lost of a round in a row of its own, or that
+// restore them if an earlier run has committed the batch. Later batches depend on them: see script.chains.
 func (b *batch) remember(round int) []string {
 	id := fmt.Sprintf("CONCAT(%s,':%d')", b.id, round)
 	return []string{
-		safe("INSERT INTO " + b.table + " SELECT " + id + ", 0, @kingbus_skip, 0, 0 FROM DUAL " +
+		safe("INSERT INTO " + b.table + " SELECT " + id + ", 0, @kingbus_skip, @kingbus_lost, 0 FROM DUAL " +
 			"WHERE @kingbus_todo AND @kingbus_skip"),
-		safe("SET @kingbus_skip = (SELECT BIT_OR(skipped) FROM " + b.table + " WHERE script = " + id + ")"),
+		safe("SELECT BIT_OR(skipped), BIT_OR(split) INTO @kingbus_skip, @kingbus_lost FROM " + b.table +
+			" WHERE script = " + id + " LIMIT 1"),
 	}
 }
 

@@ -33,7 +33,7 @@ func newEvents(j *job, format binlog.FormatDescription) events {
 	_, now := j.Search.Binlog.Timestamp(stream.When{}) // the source logs the restored rows with this time
 	e := events{
 		format: j.format, header: binlog.Header{Timestamp: uint32(now.Unix()), ServerID: j.serverID},
-		linked: slices.ContainsFunc(j.chosen, func(t *table) bool { return len(t.parents)+len(t.children) > 0 }),
+		linked: j.hasForeignKeys(),
 	}
 	if format.Checksum == binlog.ChecksumCRC32 {
 		e.checksum = format.Checksum

@@ -30,6 +30,7 @@ type probeKind struct {
 	variable string
 	link     *link // nil for a unique key
 	unique   int
+	vacant   bool // for varParent: a member must find no row. See survey.vacant
 }
 
 // The variables of probes. A member needs a row for varParent, and must find none for the others.
@@ -93,7 +94,13 @@ func (s *script) addToGroup(g *group, m *member) {
 	}
 	for i, r := range only(m.before.parents, m.after.parents) {
 		itself := func(own reference) bool { return own.token == r.token.as(tokenParent) }
-		if !m.unchecked() && !slices.ContainsFunc(m.before.children, itself) {
+		if slices.ContainsFunc(m.before.children, itself) {
+			continue
+		}
+		if s.survey.vacant(r.token) {
+			g.probe(probeKind{variable: varParent, link: t.parents[i], vacant: true}, m, r)
+		}
+		if !m.unchecked() {
 			check(varParent, t.parents[i], r, !s.req.SkipChanged)
 		}
 	}
@@ -125,7 +132,7 @@ func (s *script) writeGroup(g *group) {
 		mistaken = g.having(digestSQL, func(m *member) ([]string, uint64) { return m.after.key, m.after.digest })
 		decide = append(decide, safe(fmt.Sprintf("SET @kingbus_skip = @kingbus_skip | %d & ~%s", g.mask, mistaken)))
 	}
-	decide = append(decide, s.probes(g)...)
+	decide = slices.Concat(decide, s.probes(g), s.skipOrphans(g))
 	decide = append(decide, fmt.Sprintf("SET @kingbus_do = @kingbus_todo & %d & ~@kingbus_skip", g.mask))
 	if !s.req.SkipChanged {
 		decide = append(decide, s.require("@kingbus_skip = 0", changedMessage(g.shape.table)))
@@ -151,6 +158,10 @@ func (s *script) writeGroup(g *group) {
 	if s.req.SkipChanged && first.kind != rows.Insert {
 		s.pending = append(s.pending, "SET @kingbus_found = @kingbus_found + BIT_COUNT(@kingbus_back & @kingbus_skip)")
 	}
+	if marks := s.lostMarks(g); marks != nil {
+		lost := fmt.Sprintf("SET @kingbus_lost = @kingbus_lost | %d & @kingbus_skip & ~@kingbus_back", g.mask)
+		s.pending = append(append(s.pending, lost), marks...)
+	}
 }
 
 // probes returns the statements that skip members because of their keys. It keeps the deferred checks.
@@ -162,13 +173,20 @@ func (s *script) probes(g *group) (statements []string) {
 			continue
 		}
 		query := p.query(g.shape)
-		if p.variable == varParent {
+		if p.variable == varParent && !p.vacant {
 			query = fmt.Sprintf("%d & ~%s", p.mask, query)
 		}
-		statements = append(statements, safe(fmt.Sprintf("SET %s = %[1]s | ~@kingbus_skip & %s", p.variable, query)),
-			"SET @kingbus_skip = @kingbus_skip | "+p.variable)
+		statements = append(statements, skipFor(p.variable, query)...)
 	}
 	return statements
+}
+
+// skipFor returns the statements that skip the members with some bits. The variable gives the reason.
+func skipFor(variable, bits string) []string {
+	return []string{
+		safe(fmt.Sprintf("SET %s = %[1]s | ~@kingbus_skip & %s", variable, bits)),
+		"SET @kingbus_skip = @kingbus_skip | " + variable,
+	}
 }
 
 // apply writes some statements, and then those that undo the members in @kingbus_do.

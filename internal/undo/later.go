@@ -75,7 +75,8 @@ func (c *change) needs(list []need) []need {
 		list = append(list, need{token: r.token.as(tokenChild), why: whyChild})
 	}
 	for _, r := range only(c.before.parents, c.after.parents) {
-		list = append(list, need{token: r.token.as(tokenParent), present: true, why: whyParent})
+		list = append(list, need{token: r.token.as(tokenParent), present: true, why: whyParent},
+			need{token: r.token.as(tokenLost), why: whyParent})
 	}
 	for i, r := range only(c.after.parents, nil) {
 		l := c.shape.parents[i]

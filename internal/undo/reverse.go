@@ -146,6 +146,9 @@ func (r *reverser) undo(ctx context.Context, c *change) error {
 	} else {
 		r.leaveOut(c, why, by)
 	}
+	if r.others {
+		r.later.markLost(c, why != "", by)
+	}
 	if r.discarded() {
 		return nil
 	}

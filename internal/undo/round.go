@@ -13,6 +13,7 @@ import (
 //	@kingbus_todo     all bits, or none in a batch that an earlier run has committed
 //	@kingbus_skip     the change is not undone
 //	@kingbus_key      the same, because of a unique key; @kingbus_child and @kingbus_parent are for foreign keys
+//	@kingbus_lost     the change is not undone, and so the children of its row must not come back
 //	@kingbus_do       the change is undone by the present group
 //	@kingbus_same     the whole row is as the change has left it
 //	@kingbus_each     the change is undone by a statement of its own
@@ -44,6 +45,10 @@ func (s *script) add(ctx context.Context, c *change, transaction, why string) er
 	if why == "" && !decided {
 		if slices.ContainsFunc(s.round.groups, func(g *group) bool { return g.shape.related(c.shape.table) }) {
 			s.flushRound()
+		}
+		if lost := s.parentLost(c); lost != "" {
+			s.pending = append(s.pending, s.require("NOT ("+lost+")",
+				"the parent of a row of "+c.shape.String()+" was changed later. Run kingbus undo again"))
 		}
 		s.addToStep(c)
 	}
@@ -129,15 +134,15 @@ func (s *script) flushRound() {
 	}
 	inherited, marks := s.chains()
 	s.pending = append(s.pending,
-		fmt.Sprintf("SET @kingbus_skip = %d%s, @kingbus_key = 0, @kingbus_child = 0, @kingbus_parent = 0",
-			left, inherited))
+		fmt.Sprintf("SET @kingbus_skip = %d%s, @kingbus_key = 0, @kingbus_child = 0, @kingbus_parent = 0, "+
+			"@kingbus_lost = 0", left, inherited))
 	for _, g := range r.groups {
 		s.writeGroup(g)
 	}
 	if s.req.SkipChanged {
 		var statements []string
-		if s.req.Batch > 0 && marks != "" {
-			statements = s.batch.remember(s.packets)
+		if lost := s.lostMarks(r.groups...); s.req.Batch > 0 && (marks != "" || lost != nil) {
+			statements = append(s.batch.remember(s.packets), lost...)
 		}
 		statements = append(statements, "SET "+marks+"@kingbus_skip = @kingbus_skip & @kingbus_todo")
 		s.write(append(statements, s.tally(), r.report()), nil)

@@ -307,7 +307,25 @@ func (s *script) startTransaction() {
 	s.guard(statements...)
 	for _, t := range s.chosen {
 		s.checkDefinition(t)
+		if t.written && s.batch.number == 0 {
+			s.checkChildren(t)
+		}
 	}
+}
+
+// checkChildren checks that no new foreign key refers to a table, as far as the account can see. It looks only at
+// the table's schema, because MariaDB opens each table for that.
+func (s *script) checkChildren(t *table) {
+	known := []string{"''"}
+	for _, l := range t.children {
+		known = append(known, textLiteral(l.Table+"."+l.Name))
+	}
+	s.guard(s.require(fmt.Sprintf("(SELECT COUNT(*) FROM information_schema.KEY_COLUMN_USAGE WHERE "+
+		"TABLE_SCHEMA = %[1]s AND CAST(REFERENCED_TABLE_SCHEMA AS BINARY) = %[1]s AND "+
+		"CAST(REFERENCED_TABLE_NAME AS BINARY) = %[2]s AND "+
+		"CONCAT_WS('.', CAST(TABLE_NAME AS BINARY), CAST(CONSTRAINT_NAME AS BINARY)) NOT IN (%[3]s)) = 0",
+		textLiteral(t.Schema), textLiteral(t.Table), strings.Join(known, ",")),
+		"a new foreign key refers to "+t.String()+". Run kingbus undo again"))
 }
 
 // checkDefinition locks the definition of a table, and checks that it still has its engine and columns.

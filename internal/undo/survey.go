@@ -13,10 +13,16 @@ type survey struct {
 	// parents counts the changes that bring back a value of a parent table, for those that can follow their
 	// children in the script.
 	parents map[token]int
+	// links has the values of foreign keys that the script brings back. held has those that the mistake has
+	// given to parents. Both are nil if there are no foreign keys.
+	links, held filter
 }
 
 func (j *job) newSurvey(ctx context.Context) (survey, error) {
-	s := survey{j.memory.newFilter(j.rows), map[token]int{}}
+	s := survey{repeated: j.memory.newFilter(j.rows), parents: map[token]int{}}
+	if j.hasForeignKeys() {
+		s.links, s.held = j.memory.newFilter(j.rows), j.memory.newFilter(j.rows)
+	}
 	seen, d := make(filter, len(s.repeated)), j.newDecoder()
 	visit := func(c *change) {
 		before, after := c.keys()
@@ -27,6 +33,7 @@ func (j *job) newSurvey(ctx context.Context) (survey, error) {
 		}
 		seen.add(before)
 		seen.add(after)
+		s.addLinks(c)
 		// Without room, the script skips and reports a child that precedes its parent.
 		if len(s.parents) < j.memory.maxEntries() {
 			s.count(c, +1)

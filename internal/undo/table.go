@@ -69,6 +69,11 @@ func (t *table) refersTo(parent *table) bool {
 	})
 }
 
+// hasForeignKeys reports whether a table with changes to undo is a parent or a child.
+func (j *job) hasForeignKeys() bool {
+	return slices.ContainsFunc(j.chosen, func(t *table) bool { return len(t.parents)+len(t.children) > 0 })
+}
+
 // link is a foreign key, seen from one of its tables.
 type link struct {
 	schema.ForeignKey

@@ -19,6 +19,7 @@ const (
 	tokenExists         // the key of a row, for changes that add or remove that key
 	tokenColumn         // the key of a row, and one of its columns
 	tokenCascade        // a deleted parent, whose children were changed outside of the binlog
+	tokenLost           // a parent that is left out, so that its children must not come back
 	tokenRow            // all values of a row without a key
 	tokenParent         // a value of a foreign key, in the parent table
 	tokenChild          // the same in the child table

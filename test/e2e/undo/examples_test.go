@@ -35,6 +35,7 @@ func TestExamples(t *testing.T) {
 		t.Run("token", s.testToken)
 		t.Run("packet", s.testPacket)
 		t.Run("guards", s.testGuards)
+		t.Run("parents", s.testParents)
 		if s.maria {
 			t.Run("sequence", s.testSequence)
 			t.Run("source down", s.testSourceDown)

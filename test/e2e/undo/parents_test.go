@@ -1,0 +1,74 @@
+package undo
+
+import (
+	"bytes"
+	"os"
+	"testing"
+)
+
+// testParents: old children do not come back under a new row that has taken the key of their parent.
+func (s *site) testParents(t *testing.T) {
+	const (
+		deletes = "DELETE FROM items; DELETE FROM orders WHERE id < 3"
+		reuse   = "INSERT INTO orders VALUES (1, 'new', 0)"
+		want    = "items 21 2; orders 1 new 0; orders 2 two 20; orders 3 three 30"
+	)
+	mistakes := map[string]string{
+		"children first": deletes,
+		"parents first":  "SET foreign_key_checks = 0; DELETE FROM orders WHERE id < 3; DELETE FROM items",
+	}
+	setup, c := orders+items(""), client{via: viaStdin}
+	if s.logsCascades() {
+		setup = orders + items("ON DELETE CASCADE")
+		mistakes["cascade"] = "DELETE FROM orders WHERE id < 3"
+	}
+	for _, when := range []string{"before", "after"} {
+		run := func(e *example, sql, later string) result {
+			args := c.args(e.write(sql), "--skip-changed")
+			script := e.script(e.T, args...)
+			e.write(later)
+			if when == "before" {
+				script = e.script(e.T, args...)
+			}
+			return e.run(e.T, c, script)
+		}
+		for name, sql := range mistakes {
+			s.example(t, name+" and a new parent "+when+" the command", setup, func(e *example) {
+				names(e.T, run(e, sql, reuse), "items\tid=11", "items\tid=12", "its parent row", "3 are left out")
+				e.wantRows(want)
+			})
+		}
+		s.example(t, "the old parent is back "+when+" the command", setup, func(e *example) {
+			all := e.rows()
+			run(e, deletes, "INSERT INTO orders VALUES (1, 'one', 10)")
+			e.wantRows(all)
+		})
+	}
+	s.bothScripts(t, "interrupted", setup, func(e *example, c client) {
+		script := e.script(e.T, c.args(e.write(deletes), "--batch=2")...)
+		text, err := os.ReadFile(script)
+		must(e.T, err)
+		parts := bytes.SplitAfter(text, []byte("RELEASE SAVEPOINT"))
+		must(e.T, os.WriteFile(script+".cut", bytes.Join(parts[:2], nil), 0o600))
+		e.write(reuse)
+		e.run(e.T, c, script+".cut")
+		names(e.T, e.run(e.T, c, script), "3 are left out")
+		e.write("DROP TABLE kingbus_undo")
+		e.wantRows(want)
+	})
+	s.example(t, "children without a key", setup+"ALTER TABLE items DROP PRIMARY KEY", func(e *example) {
+		args := c.args(e.write(deletes), "--skip-changed")
+		script := e.script(e.T, args...)
+		e.write(reuse)
+		e.reject(e.T, c, script)
+		e.apply(e.T, c, e.script(e.T, args...))
+		e.wantRows(want)
+	})
+	s.bothScripts(t, "new foreign key", orders, func(e *example, c client) {
+		script := e.script(e.T, c.args(e.write("INSERT INTO orders VALUES (4, 'four', 0)"))...)
+		e.write(items("ON DELETE CASCADE") + "INSERT INTO items VALUES (41, 4)")
+		all := e.rows()
+		names(e.T, e.run(e.T, c, script), "a new foreign key")
+		e.wantRows(all)
+	})
+}
