@@ -56,7 +56,7 @@ func mistakes(mariaDB bool) []string {
 		`CREATE DATABASE shop; USE shop; CREATE TABLE orders (id INT UNSIGNED PRIMARY KEY,
 			customer VARCHAR(40) CHARACTER SET latin1, state ENUM('new', 'paid'), total DECIMAL(8, 2), note TEXT);
 			CREATE TABLE old (id INT PRIMARY KEY, e ENUM('a')); INSERT INTO old VALUES (7, 'a');
-			ALTER TABLE old ADD n INT`,
+			ALTER TABLE old DROP e`,
 		`SET NAMES utf8mb4; INSERT INTO shop.orders SELECT 1 + a.n + 10 * b.n + 100 * c.n, 'Jörg', 'new', 19.9, NULL
 			FROM ` + digits + ` a, ` + digits + ` b, ` + digits + ` c`,
 		`UPDATE shop.orders SET state = 'paid', note = '` + evil + `' WHERE id = 42`,
