@@ -1,9 +1,9 @@
 package operations
 
 import (
-	"bytes"
 	"context"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -57,7 +57,8 @@ func (r *round) free(s *server, what string) {
 // boot starts a server if it does not run. The crash recovery of MariaDB can log interrupted DDL, and then
 // waits for semi-sync before it accepts connections.
 func (r *round) boot(s *server) {
-	const lastLine, patience = "Crash table recovery finished.\n", 5 * time.Second
+	const patience = 5 * time.Second
+	waits := regexp.MustCompile(`Crash table recovery finished\.\n(.* Starting ack receiver thread\n)?$`)
 	if !r.mariaDB() || !r.plan.does(ddl) {
 		rig.Restart(r.t, s.Instance)
 		return
@@ -67,7 +68,7 @@ func (r *round) boot(s *server) {
 	operator.Go(func() {
 		defer cancel()
 		for moved := time.Now(); ctx.Err() == nil && time.Since(moved) < patience; rig.Pause(ctx, slowPace) {
-			if log, _ := os.ReadFile(s.ErrorLog); !bytes.HasSuffix(log, []byte(lastLine)) { // Start reports errors
+			if log, _ := os.ReadFile(s.ErrorLog); !waits.Match(log) { // Start reports errors
 				moved = time.Now()
 			}
 		}
