@@ -30,12 +30,13 @@ func (t *Table) widen(bitmap []byte) []byte {
 	return wide
 }
 
-// AppendMap appends what follows the flags in a TABLE_MAP event, without optional metadata: see ParseTable.
+// AppendMap appends what follows the flags in a TABLE_MAP event: see ParseTable. Of the optional metadata, it
+// has only the dimensions of vectors, because MySQL compares those.
 func (t *Table) AppendMap(dst []byte) []byte {
 	for _, name := range []string{t.Schema, t.Name} {
 		dst = append(append(append(dst, byte(len(name))), name...), 0)
 	}
-	var types, details []byte
+	var types, details, dimensions []byte
 	nullable := make([]byte, (len(t.Columns)+7)/8)
 	for i := range t.Columns {
 		c := &t.Columns[i]
@@ -52,17 +53,27 @@ func (t *Table) AppendMap(dst []byte) []byte {
 			kind, details = TypeString, append(details, byte(kind)^byte(c.Meta&0x300>>4), byte(c.Meta))
 		}
 		types = append(types, byte(kind))
+		if kind == TypeVector {
+			dimensions = appendLenenc(dimensions, int(c.Dimensions))
+		}
 		if c.Nullable {
 			nullable[i/8] |= 1 << (i % 8)
 		}
 	}
 	for _, field := range [][]byte{types, details} {
-		if len(field) <= 250 {
-			dst = append(dst, byte(len(field)))
-		} else {
-			dst = binary.LittleEndian.AppendUint16(append(dst, 252), uint16(len(field)))
-		}
-		dst = append(dst, field...)
+		dst = append(appendLenenc(dst, len(field)), field...)
 	}
-	return append(dst, nullable...)
+	dst = append(dst, nullable...)
+	if len(dimensions) == 0 {
+		return dst
+	}
+	return append(appendLenenc(append(dst, metaDimensions), len(dimensions)), dimensions...)
+}
+
+// appendLenenc appends a number below 65536.
+func appendLenenc(dst []byte, n int) []byte {
+	if n <= 250 {
+		return append(dst, byte(n))
+	}
+	return binary.LittleEndian.AppendUint16(append(dst, 252), uint16(n))
 }

@@ -31,6 +31,8 @@ type Column struct {
 	Nullable, Invisible bool
 	// Added means that the table got the column after the event. Its cells are Absent.
 	Added bool
+	// Dimensions is the size of a VECTOR. ParseTable does not set it.
+	Dimensions uint16
 
 	mariaDB bool
 	assumed bool // see Table.WithoutFractions

@@ -18,6 +18,7 @@ const (
 	metaMemberDefaultCharset = 10
 	metaMemberColumnCharset  = 11
 	metaVisibility           = 12
+	metaDimensions           = 13
 )
 
 // optional reads what a source adds since MySQL 8.0 and MariaDB 10.5. It ignores unknown fields, repeated

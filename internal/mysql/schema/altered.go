@@ -88,6 +88,10 @@ func (t *Table) Widen(m *rows.Table, added []string) error {
 		if c := &t.Columns[i]; c.in(added) {
 			m.Columns = slices.Insert(m.Columns, i, c.asAdded(m.MariaDB))
 		}
+		if i < len(m.Columns) && m.Columns[i].Type == rows.TypeVector {
+			const floatSize = 4
+			m.Columns[i].Dimensions = uint16(t.Columns[i].Length / floatSize)
+		}
 	}
 	return t.Fits(m)
 }

@@ -31,6 +31,10 @@ func (e *example) wantSame(got, want string) {
 // testAltered compares a table with a twin that gets the same DDL, but not the mistake.
 func (s *site) testAltered(t *testing.T) {
 	const twin = orders + "CREATE TABLE twin LIKE orders; INSERT INTO twin SELECT * FROM orders;"
+	added := columnsOfEachType
+	if !s.maria && s.source.Server.AtLeast(9, 0) {
+		added += ", ADD u VECTOR(3), ADD v VECTOR(300)"
+	}
 	for _, later := range []struct {
 		name, clauses string
 		computed      bool
@@ -38,7 +42,7 @@ func (s *site) testAltered(t *testing.T) {
 		{name: "columns kept", clauses: "ADD INDEX (amount), COMMENT 'x', ENGINE = InnoDB;" +
 			"PARTITION BY RANGE (id) (PARTITION p VALUES LESS THAN (0), PARTITION q VALUES LESS THAN (9));" +
 			"DROP PARTITION p"},
-		{name: "columns added", clauses: columnsOfEachType + ";ADD z INT DEFAULT 9 AFTER a"},
+		{name: "columns added", clauses: added + ";ADD z INT DEFAULT 9 AFTER a"},
 		{name: "generated columns added", clauses: "ADD a INT AS (amount + 1) STORED;" +
 			"ADD b INT AS (amount + 2) VIRTUAL AFTER id; ADD INDEX (b)", computed: s.maria},
 		{name: "computed default", clauses: "ADD a INT DEFAULT (id + 1)", computed: true},
