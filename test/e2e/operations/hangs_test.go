@@ -1,9 +1,9 @@
 package operations
 
 import (
+	"bytes"
 	"context"
 	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -58,7 +58,10 @@ func (r *round) free(s *server, what string) {
 // waits for semi-sync before it accepts connections.
 func (r *round) boot(s *server) {
 	const patience = 5 * time.Second
-	waits := regexp.MustCompile(`Crash table recovery finished\.\n(.* Starting ack receiver thread\n)?$`)
+	waits := func(log []byte) bool { // other threads go on logging
+		last := func(text string) int { return bytes.LastIndex(log, []byte(text)) }
+		return last("Crash table recovery finished") > max(last("Starting MariaDB"), last("Server socket created"))
+	}
 	if !r.mariaDB() || !r.plan.does(ddl) {
 		rig.Restart(r.t, s.Instance)
 		return
@@ -68,7 +71,7 @@ func (r *round) boot(s *server) {
 	operator.Go(func() {
 		defer cancel()
 		for moved := time.Now(); ctx.Err() == nil && time.Since(moved) < patience; rig.Pause(ctx, slowPace) {
-			if log, _ := os.ReadFile(s.ErrorLog); !waits.Match(log) { // Start reports errors
+			if log, _ := os.ReadFile(s.ErrorLog); !waits(log) { // Start reports errors
 				moved = time.Now()
 			}
 		}
