@@ -121,8 +121,9 @@ func binlogSearchCommand(p process) *cobra.Command {
 		ctx := cmd.Context()
 		if origin.given("archive") { // its temporary files must be removed
 			var stop func()
-			ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+			ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 			defer stop()
+			signal.Ignore(syscall.SIGPIPE) // a closed output then gives an error. Sockets raise this signal, too
 		}
 		return searchExit(c.searchBinlog(ctx, req, out.line))
 	}
