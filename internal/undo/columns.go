@@ -107,7 +107,7 @@ func (j *job) identityOf(s *shape) []int {
 		}
 		return c.Generated && !version.Of(s.def.Server.Version).AtLeast(8, 0, 33)
 	}
-	if j.req.WholeRows || s.key == nil || !j.req.PlainSQL && slices.ContainsFunc(s.def.Columns, stale) {
+	if s.key == nil || !j.req.PlainSQL && slices.ContainsFunc(s.def.Columns, stale) {
 		return nil
 	}
 	columns := slices.Clone(s.key)

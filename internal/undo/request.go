@@ -22,8 +22,6 @@ type Request struct {
 	// Batch makes the script commit after about so many row changes, and continue when it runs again. It implies
 	// SkipChanged.
 	Batch int `json:"batch,omitempty"`
-	// WholeRows compares and restores all columns of an updated row. The API does not offer it.
-	WholeRows bool `json:"-"`
 	// PlainSQL writes INSERT, UPDATE and DELETE instead of BINLOG statements.
 	PlainSQL bool `json:"plain_sql,omitempty"`
 	// IgnoreCascades accepts that rows stay as they are which foreign keys have changed outside of the binlog.

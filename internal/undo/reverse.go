@@ -183,7 +183,7 @@ func (r *reverser) count(c *change) {
 
 func (r *reverser) leaveOut(c *change, why, by string) {
 	r.later.stays(c, by)
-	if t := c.shape.table; c.kind == rows.Update && t.key != nil && t.identity == nil && !r.req.WholeRows && !r.leaves {
+	if t := c.shape.table; c.kind == rows.Update && t.key != nil && t.identity == nil && !r.leaves {
 		r.warn("updates of %s are undone as whole rows, because of its keys or generated columns. So a later change "+
 			"of any column is a conflict. --plain-sql may avoid that", t)
 	}

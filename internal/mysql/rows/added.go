@@ -1,6 +1,10 @@
 package rows
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"kingbus/internal/mysql/wire"
+)
 
 // logged returns how many columns the events of the table have.
 func (t *Table) logged() (n uint64) {
@@ -54,26 +58,18 @@ func (t *Table) AppendMap(dst []byte) []byte {
 		}
 		types = append(types, byte(kind))
 		if kind == TypeVector {
-			dimensions = appendLenenc(dimensions, int(c.Dimensions))
+			dimensions = wire.AppendLenEnc(dimensions, uint64(c.Dimensions))
 		}
 		if c.Nullable {
 			nullable[i/8] |= 1 << (i % 8)
 		}
 	}
 	for _, field := range [][]byte{types, details} {
-		dst = append(appendLenenc(dst, len(field)), field...)
+		dst = wire.AppendLenEncString(dst, field)
 	}
 	dst = append(dst, nullable...)
 	if len(dimensions) == 0 {
 		return dst
 	}
-	return append(appendLenenc(append(dst, metaDimensions), len(dimensions)), dimensions...)
-}
-
-// appendLenenc appends a number below 65536.
-func appendLenenc(dst []byte, n int) []byte {
-	if n <= 250 {
-		return append(dst, byte(n))
-	}
-	return binary.LittleEndian.AppendUint16(append(dst, 252), uint16(n))
+	return wire.AppendLenEncString(append(dst, metaDimensions), dimensions)
 }
