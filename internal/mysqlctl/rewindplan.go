@@ -1,0 +1,32 @@
+package mysqlctl
+
+import "kingbus/internal/mysql/gtid"
+
+// MaxRewind limits the binlog file with the transactions of a rewind, in bytes.
+const MaxRewind = 64 << 20
+
+// RewindPlan is what a rewind has found before it changes a server. With the stored plan, any node can tell how
+// far the rewind has come.
+type RewindPlan struct {
+	// Errant are the transactions to remove, and Keep all others of the server.
+	Errant gtid.Set `json:"errant"`
+	Keep   gtid.Set `json:"keep"`
+	// Marker is the GTID of the transaction that reverses the rows. No other transaction ever has it.
+	Marker string `json:"marker"`
+	// Rows counts the row changes to reverse.
+	Rows uint64 `json:"rows"`
+	// File is the server's newest binlog file. A restart begins another one.
+	File string `json:"file"`
+	// Applied is the gtid_slave_pos of a MariaDB, and Resume its value after the rewind.
+	Applied string `json:"applied,omitempty"`
+	Resume  string `json:"resume,omitempty"`
+}
+
+// RewindRefusal says why a server cannot be rewound. Another attempt would not help. The text has no row data.
+type RewindRefusal struct {
+	Why string
+	// Fix is what would allow a rewind, or "" if the server needs a rebuild.
+	Fix string
+}
+
+func (r *RewindRefusal) Error() string { return r.Why }
