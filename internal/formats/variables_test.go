@@ -21,7 +21,7 @@ func TestVariables(t *testing.T) {
 		3: {"kingbus_failover", "kingbus_reads_from"},
 		5: {"kingbus_archive_hold", "kingbus_archive_retain_age", "kingbus_archive_retain_size"},
 	}
-	const lastReleased = 5
+	const lastReleased = 6
 	for format, names := range released {
 		for _, name := range names {
 			if want := (formats.Variable{Name: name, Since: format}); !slices.Contains(formats.Variables(), want) {
@@ -32,6 +32,7 @@ func TestVariables(t *testing.T) {
 	for _, v := range formats.Variables() {
 		switch {
 		case slices.Contains(released[v.Since], v.Name):
+		case v == formats.Variable{Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0"}: // of 0.4.0
 		case v.Since < lastReleased || v.Since > formats.Newest:
 			t.Errorf("the new variable %s needs a format from %d to %d", v.Name, lastReleased, formats.Newest)
 		case v.Since == lastReleased && v.IgnoredBy == "":

@@ -1,7 +1,7 @@
 package formats
 
 // Newest is the newest data format that this kingbus writes.
-const Newest = 6
+const Newest = 7
 
 // The data formats that introduced each feature. A node uses a feature only when its cluster
 // writes that format.
@@ -24,6 +24,14 @@ const (
 	Replay = 5
 	// Histories is for links that begin a new history.
 	Histories = 6
+	// Rewind is for servers whose errant transactions kingbus takes back.
+	Rewind = 7
+	// Steering is for the limits that an operator sets on failovers, which an older leader would ignore.
+	Steering = 7
+	// Backups is for backups in the archive. An older leader would remove the binlog that they need.
+	Backups = 7
+	// ArchiveMinimum is for archives that name the oldest format which may read them.
+	ArchiveMinimum = 7
 )
 
 // Version describes a data format for docs/format/records.md.
@@ -46,5 +54,6 @@ func Versions() []Version {
 		{5, "0.3.0", "MariaDB's GTIDs in summaries, and its unknown event types; `listed` and `deleted` in the " +
 			"state; managed servers that are a MariaDB, or that kingbus only follows"},
 		{6, "0.4.0", "`history` in entries of kind 3; `older` in the state"},
+		{7, "unreleased", "nothing in the log. Every leader knows rewinds, the steering of failovers, and backups"},
 	}
 }

@@ -15,6 +15,7 @@ var eventTypes = []binlog.Types{
 	// The tracker accepts unknown events of MariaDB within a transaction.
 	5: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	6: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
+	7: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 }
 
 // typesOf returns the event types of a cluster format. 0 stands for the newest format that this

@@ -44,7 +44,8 @@ const (
 	goldenThird  = "testdata/folder-v3"
 	goldenFourth = "testdata/folder-v4"
 	goldenFifth  = "testdata/folder-v5"
-	goldenGroup  = "testdata/folder-v6" // written by -update
+	goldenSixth  = "testdata/folder-v6"
+	goldenGroup  = "testdata/folder-v7" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -122,7 +123,8 @@ func TestGoldenGroup(t *testing.T) {
 	bubble.Run(t, "format=3", func(t *testing.T) { testGoldenGroup(t, goldenThird, 3) })
 	bubble.Run(t, "format=4", func(t *testing.T) { testGoldenGroup(t, goldenFourth, 4) })
 	bubble.Run(t, "format=5", func(t *testing.T) { testGoldenGroup(t, goldenFifth, 5) })
-	bubble.Run(t, "format=6", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 6) })
+	bubble.Run(t, "format=6", func(t *testing.T) { testGoldenGroup(t, goldenSixth, 6) })
+	bubble.Run(t, "format=7", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 7) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {

@@ -14,7 +14,7 @@ import (
 	"kingbus/test/kit/memfs"
 )
 
-// goldenHistories is one node with data format 6. -update writes it.
+// goldenHistories is one node with data format 6. fillHistories of 0.4.0 wrote it.
 const goldenHistories = "testdata/histories-v6"
 
 const restoredUUID = "99999999-2222-3333-4444-555555555555"
@@ -68,20 +68,7 @@ func fillHistories(r *rig) {
 }
 
 // TestGoldenHistories opens a data directory with three histories.
-func TestGoldenHistories(t *testing.T) {
-	if *update {
-		if err := os.RemoveAll(goldenHistories); err != nil {
-			t.Fatal(err)
-		}
-		r := &rig{t: t, want: map[string][]byte{}, w: goldenWriter(), cfg: goldenConfig(goldenHistories)}
-		r.open()
-		fillHistories(r)
-		if err := r.s.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	bubble.Test(t, testGoldenHistories)
-}
+func TestGoldenHistories(t *testing.T) { bubble.Test(t, testGoldenHistories) }
 
 func testGoldenHistories(t *testing.T) {
 	want := newRig(t, memfs.New(1))
