@@ -39,6 +39,8 @@ type Values struct {
 	// ReadsFrom is host:port of the server to which kingbus forwards reads. If it is empty, this is
 	// the source.
 	ReadsFrom string
+	// Rejoin is RejoinOff, RejoinClean or RejoinRewind.
+	Rejoin string
 }
 
 // What kingbus does by itself when the source is lost.
@@ -83,7 +85,7 @@ const (
 
 // Definitions returns all variables.
 func Definitions() []Definition {
-	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), reads())
+	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), rejoin(), reads())
 }
 
 // retention returns the variables that define which binlog files are removed.
