@@ -48,7 +48,7 @@ func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
 		case !known:
 			err = fmt.Errorf("it is not known whether the event %s was enabled at the old source", name)
 		case enabled:
-			err = c.enableEvent(ctx, name, string(row[2]), string(row[3]), string(row[4]))
+			err = c.alterEvent(ctx, row, "ENABLE")
 		default:
 			continue
 		}
@@ -59,12 +59,14 @@ func (c Conn) EnableEvents(ctx context.Context, old map[string]bool) error {
 	return errors.Join(refused...)
 }
 
-// enableEvent enables one event. An event runs with the privileges of its definer, and ALTER EVENT
-// without DEFINER would make the managing account the definer. ALTER EVENT also replaces the event's
-// character set and collation by those of the session, although the body remains in the old ones. So the
-// session first takes those of the event, and the statement must be in that character set, too.
-func (c Conn) enableEvent(ctx context.Context, name, definer, charset, collation string) error {
-	sql := fmt.Sprintf("ALTER DEFINER = %s EVENT %s ENABLE", instance.QuoteAccount(definer), name)
+// alterEvent sets the status of the event in a row with its schema, name, definer, character set
+// and collation. An event runs with the privileges of its definer, and ALTER EVENT without DEFINER
+// would make the managing account the definer. ALTER EVENT also replaces the event's character set
+// and collation by those of the session, although the body remains in the old ones. So the session
+// first takes those of the event, and the statement must be in that character set, too.
+func (c Conn) alterEvent(ctx context.Context, row [][]byte, status string) error {
+	definer, charset, collation := string(row[2]), string(row[3]), string(row[4])
+	sql := fmt.Sprintf("ALTER DEFINER = %s EVENT %s %s", instance.QuoteAccount(definer), fullName(row), status)
 	v, err := c.row(ctx, fmt.Sprintf("SELECT HEX(CONVERT(%s USING %s)) AS converted", instance.Literal(sql),
 		lexer.QuoteName(charset)))
 	if err != nil {

@@ -36,8 +36,8 @@ type Restorer struct {
 	// Nodes returns the addresses of kingbus's nodes for replicas, in the order in which a server
 	// should use them.
 	Nodes func() []mysqlctl.Node
-	// Replication creates or replaces an account, and returns how a server replicates with it.
-	Replication func(ctx context.Context, a account.Account) (mysqlctl.Replication, error)
+	// Replication gives a server its account.
+	Replication Replication
 	// Dialer is that of the node. It may be nil.
 	Dialer *dialer.Dialer
 

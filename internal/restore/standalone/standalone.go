@@ -11,10 +11,8 @@ package standalone
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"slices"
 	"time"
@@ -22,13 +20,9 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/catalogue"
-	"kingbus/internal/keys"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/restore"
-	"kingbus/internal/server"
-	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
 )
 
@@ -51,10 +45,9 @@ type Config struct {
 type Restore struct {
 	*restore.Restorer
 
-	cfg      Config
-	listener net.Listener
-	binlog   Binlog
-	serving  func() error // ends the server for replicas; nil until that runs
+	cfg    Config
+	binlog Binlog
+	feed   *Feed
 }
 
 // Open reads where the archive ends now. The restore does not see what is archived later. Call
@@ -67,27 +60,35 @@ func Open(ctx context.Context, cfg Config) (*Restore, error) {
 	return r, nil
 }
 
-func (r *Restore) open(ctx context.Context) (err error) {
-	if r.listener, err = listen(ctx, r.cfg); err != nil {
+func (r *Restore) open(ctx context.Context) error {
+	l, err := listen(ctx, r.cfg)
+	if err != nil {
 		return err
 	}
 	if err := r.binlog.open(ctx, r.cfg); err != nil {
-		return err
+		return errors.Join(err, l.Close())
 	}
-	from := r.binlog.from
-	r.Restorer = restore.New(restore.Restorer{
-		Binlog:   withSources{r.binlog.Catalogue, sourcesOf(from.Files())},
-		Users:    account.NewStore(r.binlog.Catalogue.Stream, slog.New(slog.DiscardHandler)),
+	r.feed, r.Restorer = r.binlog.Feed(l), r.binlog.Restorer()
+	r.Users, r.Replication = r.feed.users, r.feed.Replication
+	r.Nodes = func() []mysqlctl.Node { return []mysqlctl.Node{r.Address()} }
+	return nil
+}
+
+// Address returns the address of the port for the restored server.
+func (r *Restore) Address() mysqlctl.Node { return r.feed.Address() }
+
+// Restorer returns a Restorer without a port, which is enough for Fit and Locate.
+func (b *Binlog) Restorer() *restore.Restorer {
+	from := b.from
+	return restore.New(restore.Restorer{
+		Binlog:   withSources{b.Catalogue, sourcesOf(from.Files())},
 		Archive:  from.Archive,
 		Managed:  func() ([]mysqlctl.Server, error) { return nil, nil },
 		Followed: func() string { return "" },
 		Source: func(context.Context) (stream.SourceNow, error) {
 			return stream.SourceNow{}, errors.New("this command reads only the archive")
 		},
-		Nodes:       func() []mysqlctl.Node { return []mysqlctl.Node{r.Address()} },
-		Replication: r.replication,
 	})
-	return nil
 }
 
 // listen opens the port for the restored server.
@@ -111,49 +112,6 @@ func listen(ctx context.Context, cfg Config) (net.Listener, error) {
 	return l, nil
 }
 
-// Address returns the address of the port for the restored server.
-func (r *Restore) Address() mysqlctl.Node {
-	at := r.listener.Addr().(*net.TCPAddr)
-	return mysqlctl.Node{Host: at.IP.String(), Port: uint16(at.Port)}
-}
-
-// replication creates the account of the restored server. Only then does the port accept logins.
-func (r *Restore) replication(ctx context.Context, a account.Account) (how mysqlctl.Replication, err error) {
-	if r.serving == nil {
-		if err := r.serve(); err != nil {
-			return how, err
-		}
-	}
-	how = mysqlctl.Replication{Nodes: r.Nodes(), Here: r.Address(), User: a.User}
-	how.Password, err = r.Users.PutReplica(ctx, a, binlog.IsMariaDB(r.binlog.Catalogue.SourceVersion()))
-	return how, err
-}
-
-// serve starts the server for replicas.
-func (r *Restore) serve() error {
-	material, err := keys.New([]string{r.Address().Host}, time.Now())
-	if err != nil {
-		return err
-	}
-	s, err := server.New(server.Config{
-		Stream: r.binlog.Catalogue, Accounts: r.Users, Users: r.Users, Port: r.Address().Port,
-		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{material.Server}},
-		RSAKey: material.Password, RequireTLS: true, AllowNative: true,
-	})
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Serve(ctx, r.listener) }()
-	r.serving = func() error {
-		cancel()
-		err := <-ended
-		return errors.Join(err, s.Close())
-	}
-	return nil
-}
-
 // Unfinished reports whether a replay may have begun, and has not ended.
 func (r *Restore) Unfinished() bool { return r.Restorer != nil && len(r.Users.Table().All()) > 0 }
 
@@ -170,10 +128,8 @@ func (r *Restore) Close() (err error) {
 			err = fmt.Errorf("%s may still be a read-only replica of this command: %w", r.cfg.Server.Address(), err)
 		}
 	}
-	if r.serving != nil {
-		err = errors.Join(err, r.serving())
-	} else if r.listener != nil {
-		err = errors.Join(err, r.listener.Close())
+	if r.feed != nil {
+		err = errors.Join(err, r.feed.Close())
 	}
 	err = errors.Join(err, r.binlog.Close())
 	*r = Restore{}

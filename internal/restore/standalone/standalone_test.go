@@ -224,8 +224,8 @@ func TestOnlyOneAccount(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := r.listener.Addr().String()
-	how, err := r.replication(t.Context(), account.Account{User: "restored"})
+	address := r.feed.listener.Addr().String()
+	how, err := r.Replication(t.Context(), account.Account{User: "restored"})
 	if err != nil {
 		t.Fatal(err)
 	}
