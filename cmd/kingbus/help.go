@@ -17,7 +17,7 @@ func helpGroups() []helpGroup {
 		{"Set up:", []string{"init", "join", "serve", "config"}},
 		{"Monitor:", []string{"status", "check", "finding", "console", "events", "health", "instances"}},
 		{"Operate:", []string{"source", "server", "node", "user", "replica", "slot"}},
-		{"Binlog and archive:", []string{"binlog", "export", "archive", "restore", "undo"}},
+		{"Binlog and archive:", []string{"binlog", "export", "archive", "backup", "restore", "undo"}},
 		{"Verify and repair:", []string{"verify", "inspect", "recover"}},
 	}
 }

@@ -152,7 +152,7 @@ func rootCommand(p process) *cobra.Command {
 		initCommand(p), joinCommand(p), serveCommand(p), configCommand(p), statusCommand(p), checkCommand(p),
 		findingCommand(p), consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
 		sourceCommand(p), serverCommand(p), nodeCommand(p), userCommand(p), replicaCommand(p), slotCommand(p),
-		binlogCommand(p), exportCommand(p), archiveCommand(p), restoreCommand(p), undoCommand(p),
+		binlogCommand(p), exportCommand(p), archiveCommand(p), backupCommand(p), restoreCommand(p), undoCommand(p),
 		verifyCommand(p), inspectCommand(p), recoverCommand(p), versionCommand(p), manCommand(),
 	)
 	addInstanceFlag(root, p)

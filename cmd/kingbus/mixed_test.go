@@ -30,7 +30,7 @@ func harmless() map[string][]string {
 		},
 		"needs no running node": {
 			"archive key", "completion", "config check", "config docs", "help", "inspect", "man", "node secret",
-			"recover", "version",
+			"recover", "version", "backup",
 		},
 		"sends only the requests of other commands": {"server prepare"},
 		"changes only the memory of one node":       {"console", "replica kill"},

@@ -116,17 +116,28 @@ func (a *Archive) HasSettings(ctx context.Context) (bool, error) {
 	return len(all) > 0, err
 }
 
-// Settings returns the newest settings in the archive. Errors: ErrNoSettings, ErrNoIdentity.
-func (a *Archive) Settings(ctx context.Context) (meta.Settings, error) {
+// newestSettings returns the object with the newest settings. Its name is "" if there is none.
+func (a *Archive) newestSettings(ctx context.Context) (newest settingsObject, err error) {
 	all, err := a.settingsObjects(ctx)
-	if err != nil {
-		return meta.Settings{}, err
-	}
-	var newest settingsObject
 	for _, o := range all {
 		if o.generation > newest.generation || o.generation == newest.generation && o.revision >= newest.revision {
 			newest = o
 		}
+	}
+	return newest, err
+}
+
+// PresentKeys returns the ids of the keys for which the cluster encrypts, if the archive records them.
+func (a *Archive) PresentKeys(ctx context.Context) ([]string, error) {
+	newest, err := a.newestSettings(ctx)
+	return keysOf(newest.name), err
+}
+
+// Settings returns the newest settings in the archive. Errors: ErrNoSettings, ErrNoIdentity.
+func (a *Archive) Settings(ctx context.Context) (meta.Settings, error) {
+	newest, err := a.newestSettings(ctx)
+	if err != nil {
+		return meta.Settings{}, err
 	}
 	if newest.name == "" {
 		return meta.Settings{}, ErrNoSettings

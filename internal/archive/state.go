@@ -33,6 +33,8 @@ type State struct {
 	Unlogged gtid.Set `json:"unlogged_gtids"`
 	// Imported has the GTIDs that the source has imported since the cluster began: see stream.Import.
 	Imported gtid.Set `json:"imported_gtids"`
+	// KeepsBackups reports that each leader of the cluster keeps the binlog that backups need.
+	KeepsBackups bool `json:"keeps_backups,omitempty"`
 	// Settings are those settings of the cluster that describe the binlog, by their keys.
 	Settings map[string]json.RawMessage `json:"settings,omitempty"`
 }

@@ -143,7 +143,14 @@ func objects() []Record {
 		},
 		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
 		{Object, "settings/", 5, nil, "the settings of the cluster"},
-		{Object, "state/", 6, nil, "what the cluster knows about its binlog beyond the files; also its lease"},
+		{
+			Object, "state/", 6,
+			map[string]uint16{"keeps_backups": Backups},
+			"what the cluster knows about its binlog beyond the files; also its lease",
+		},
+		{Object, "backups/ID/details", Backups, nil, "the tables and the variables of a backup"},
+		{Object, "backups/ID/test", Backups, nil, "the result of a test of a backup"},
+		{Object, "backups/", Backups, nil, "the manifest of a [backup](backups.md), beside its pieces"},
 	}
 }
 

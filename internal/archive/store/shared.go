@@ -14,13 +14,20 @@ const (
 )
 
 // share gives a file or directory to the group of the archive's directory, if that group may write
-// there. NFS compares numeric ids, and the user ids of the nodes may differ.
+// there. NFS compares numeric ids, and the user ids of the nodes may differ. root gives it to the
+// owner of that directory, so that the nodes can read and remove a backup that root has made.
 //
 // It ignores errors: the file may belong to another node, or its file system may have no modes. A
 // node that lacks permissions gets its own error.
 func share(root *os.Root, name string) {
 	top, err := root.Stat(".")
-	if err != nil || top.Mode()&groupWrite == 0 {
+	if err != nil {
+		return
+	}
+	if owner, ok := top.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 && owner.Uid != 0 {
+		_ = root.Lchown(name, int(owner.Uid), int(owner.Gid))
+	}
+	if top.Mode()&groupWrite == 0 {
 		return
 	}
 	st, err := root.Stat(name)

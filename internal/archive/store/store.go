@@ -43,6 +43,14 @@ func Keeps(s Store) bool {
 	return ok && k.Keeps()
 }
 
+// Widen lets a store use more connections and memory for uploads than a node may. Call it while no
+// Put runs.
+func Widen(s Store) {
+	if w, ok := s.(interface{ Widen() }); ok {
+		w.Widen()
+	}
+}
+
 // Object is an object in a listing.
 type Object struct {
 	Name    string // without the prefix of the store

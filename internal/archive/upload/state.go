@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/formats"
 	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/binlog"
@@ -45,6 +46,7 @@ func (t *term) storeState(ctx context.Context) error {
 	defer func() { <-t.state.busy }()
 	now, st := time.Now(), t.Stream.Status()
 	state := stateOf(st, t.Stream.Settings())
+	state.KeepsBackups = st.Node.Format >= formats.Backups
 	t.findUnlogged(st)
 	state.Unlogged = t.state.unlogged
 	text := string(meta.Encode(state))

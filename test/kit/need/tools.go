@@ -44,6 +44,8 @@ func Tools() []Tool {
 		{"ip", "iproute2", "network partitions"},
 		{"nft", "nftables", "network partitions"},
 		{"chromium", "chromium", "the console"},
+		{"age", "age", "a backup without kingbus"},
+		{"zstd", "zstd", "a backup without kingbus"},
 		{"groff", "groff-base", "the manual page"},
 	}
 }

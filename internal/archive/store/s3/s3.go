@@ -177,6 +177,9 @@ func (b *bucket) String() string { return b.address }
 // Keeps is for store.Keeps.
 func (b *bucket) Keeps() bool { return b.versioned.Load() }
 
+// Widen is for store.Widen.
+func (b *bucket) Widen() { b.turns = make(chan struct{}, 2*partsAtOnce) }
+
 func (b *bucket) key(name string) *string { return aws.String(b.prefix + name) }
 
 func (b *bucket) Put(ctx context.Context, name string, body io.Reader) error {

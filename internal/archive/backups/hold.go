@@ -1,0 +1,43 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+)
+
+// A hold is an empty object. It ends by itself, so its writer may be killed, and deletes nothing.
+const (
+	holdFor   = time.Hour
+	holdEvery = 10 * time.Minute
+)
+
+// Hold keeps retention from removing a backup and its binlog, until up to an hour after release.
+// It needs the permission to write. release is never nil.
+func (s *Store) Hold(ctx context.Context, id string) (release func(), err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	put := func() error {
+		return s.archive.PutObject(ctx, objectName(id, holdPrefix+newID(time.Now())), strings.NewReader(""))
+	}
+	if err := put(); err != nil {
+		cancel()
+		return cancel, fmt.Errorf("mark the backup %s as in use: %w", id, err)
+	}
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(holdEvery):
+				_ = put() // the last hold outlasts several attempts
+			}
+		}
+	})
+	return func() {
+		cancel()
+		renewing.Wait()
+	}, nil
+}

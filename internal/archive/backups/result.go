@@ -1,0 +1,57 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Result is the outcome of a test. It is not encrypted, so it names no table.
+type Result struct {
+	Version int `json:"version"`
+	// Backup is the backup that the test has read back, and with which it has compared the tables.
+	Backup string `json:"backup"`
+	// Restored is the backup that the test has restored. It is the same one if there is no previous one.
+	Restored string    `json:"restored,omitempty"`
+	Began    time.Time `json:"began"`
+	Ended    time.Time `json:"ended"`
+	// RestoreSeconds is how long the download and the replay took.
+	RestoreSeconds float64 `json:"restore_seconds"`
+	// Tables were compared, and Equal of them had the same checksum.
+	Tables int `json:"tables"`
+	Equal  int `json:"equal"`
+	// Failure says which step has failed. It is missing if the test has passed.
+	Failure string `json:"failure,omitempty"`
+}
+
+// maxFailure limits Result.Failure, in bytes.
+const maxFailure = 1000
+
+// Passed reports whether the test has found nothing wrong.
+func (r Result) Passed() bool { return r.Failure == "" }
+
+func (r Result) check(id string) error {
+	switch {
+	case r.Backup != id || !validID.MatchString(id) || r.Restored != "" && !validID.MatchString(r.Restored):
+		return fmt.Errorf("it is about the backups %.40q and %.40q", r.Backup, r.Restored)
+	case r.Ended.IsZero() || r.RestoreSeconds < 0 || len(r.Failure) > maxFailure:
+		return errors.New("impossible time or text")
+	case r.Equal < 0 || r.Equal > r.Tables || r.Passed() && r.Equal != r.Tables:
+		return fmt.Errorf("%d of %d equal tables do not fit its outcome", r.Equal, r.Tables)
+	}
+	return nil
+}
+
+// PutResult stores the result of a test.
+func (s *Store) PutResult(ctx context.Context, r Result) error {
+	r.Version, r.Began, r.Ended = version, r.Began.UTC(), r.Ended.UTC()
+	err := r.check(r.Backup)
+	if err == nil {
+		err = s.archive.PutSealed(ctx, objectName(r.Backup, resultPrefix+newID(r.Ended)+".json"), r)
+	}
+	if err != nil {
+		return fmt.Errorf("store the result of the test: %w", err)
+	}
+	return nil
+}
