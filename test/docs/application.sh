@@ -1,8 +1,8 @@
-# For check.sh: an application that writes to db1 while backup.md and restore.md run, and the checks
+# For check.sh: an application that writes to db1 while own-backups.md runs, and the checks
 # of its data afterwards. The application keeps a ledger of the commits that db1 has confirmed.
 #
 # Each transaction inserts its number into shop.payments. That table has no key, so a transaction
-# that is applied twice causes no error. During restore.md, it also inserts an order.
+# that is applied twice causes no error. During the restore, it also inserts an order.
 
 ledger=/mnt/ledger
 
@@ -44,11 +44,11 @@ others="SELECT * FROM shop.orders WHERE what NOT LIKE 'order %' ORDER BY id"
 
 before_page() {
 	case $1 in
-	backup.md)
+	own-backups.md:make-a-dump)
 		ask db1 'CREATE TABLE shop.payments (n INT NOT NULL)'
 		start_application
 		;;
-	restore.md)
+	own-backups.md:restore-a-server)
 		on r3 systemctl start mysql
 		first_order=$(($(wc -l <$ledger) + 1)) other_orders=$(ask db1 "$others")
 		start_application orders
@@ -59,12 +59,12 @@ before_page() {
 
 after_page() {
 	case $1 in
-	backup.md)
+	own-backups.md:replay-saved-files)
 		stop_application
 		ask r1 "DO WAIT_FOR_EXECUTED_GTID_SET('$(ask db1 'SELECT @@GLOBAL.gtid_executed')', 120)"
 		has r1 "$payments" 1 '$'
 		;;
-	restore.md)
+	own-backups.md:restore-a-server)
 		stop_application
 		check_restore
 		on r3 systemctl stop mysql

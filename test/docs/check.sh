@@ -44,7 +44,8 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 
 # Each page needs what the pages before it have created.
 pages="container.md kubernetes.md install.md automation.md:cluster accounts.md replicas.md undo.md retention.md
-	backup.md archive.md restore.md find-position.md replace-node.md disaster-recovery.md automation.md:semi-sync semi-sync.md
+	own-backups.md:make-a-dump own-backups.md:replay-saved-files archive.md own-backups.md:restore-a-server
+	find-position.md replace-node.md disaster-recovery.md automation.md:semi-sync semi-sync.md
 	managed-mysql.md monitoring.md status.md security.md automation.md:managed-servers switchover.md upgrade.md
 	find-source.md orchestrator.md reads.md
 	cdc.md cdc/debezium.md cdc/flink-cdc.md cdc/canal.md cdc/maxwell.md cdc/libraries.md failover.md
@@ -370,9 +371,9 @@ for name in $(pages_of "$server"); do
 	IFS=: read -r name section <<<"$name"
 	page=docs/$name
 	[ "$name" != kubernetes.md ] || kubernetes
-	before_page "$name"
+	before_page "$name${section:+:$section}"
 	play "$page" "$section"
-	after_page "$name"
+	after_page "$name${section:+:$section}"
 	[ "$name" != kubernetes.md ] || stop_kubernetes
 done
 say "all $blocks blocks do what the pages say, in $SECONDS s"

@@ -141,7 +141,7 @@ func (p *production) fill(size int, over time.Duration) {
 	}
 }
 
-// backUp runs the command of docs/backup.md or docs/restore.md, and returns its file.
+// backUp runs the command of docs/own-backups.md, and returns its file.
 func (p *production) backUp() string {
 	options := "--all-databases --single-transaction --source-data=2 --set-gtid-purged=ON --triggers --routines " +
 		"--events --flush-privileges"
