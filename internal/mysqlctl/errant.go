@@ -66,6 +66,14 @@ func describeStatement(text []byte) string {
 	return "a statement of the type " + strings.Join(strings.Fields(strings.ToUpper(string(m[1]))), " ")
 }
 
+// CheckHarmless returns an error if a logged statement may change data. The error has only the statement's type.
+func CheckHarmless(statement string) error {
+	if noChange.MatchString(statement) || emptiedTable.MatchString(statement) {
+		return nil
+	}
+	return errors.New(describeStatement([]byte(statement)))
+}
+
 // changesNothing returns an error that names the first change of data in a binlog file. The error
 // contains no data, because clients with the read-only token see it.
 func changesNothing(file []byte) (emptied []string, err error) {

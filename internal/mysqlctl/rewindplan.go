@@ -17,9 +17,10 @@ type RewindPlan struct {
 	Rows uint64 `json:"rows"`
 	// File is the server's newest binlog file. A restart begins another one.
 	File string `json:"file"`
-	// Applied is the gtid_slave_pos of a MariaDB, and Resume its value after the rewind.
-	Applied string `json:"applied,omitempty"`
-	Resume  string `json:"resume,omitempty"`
+	// Resume is the gtid_slave_pos of a MariaDB after the rewind.
+	Resume string `json:"resume,omitempty"`
+	// ReadOnlySessions says that a MySQL had transaction_read_only before the rewind, and so keeps it.
+	ReadOnlySessions bool `json:"read_only_sessions,omitempty"`
 }
 
 // RewindRefusal says why a server cannot be rewound. Another attempt would not help. The text has no row data.

@@ -24,6 +24,9 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 		j.oldest = p
 		return beginnings.add(binary.LittleEndian.AppendUint64(nil, p.Pos), []byte(p.File))
 	}
+	if j.inversion != nil {
+		return j.chooseAll(ctx, add)
+	}
 	if len(j.req.Transactions) == 0 {
 		return j.searcher().Run(ctx, search.Request{Filter: j.req.Filter}, true, func(l search.Line) error {
 			return j.searched(l, add)

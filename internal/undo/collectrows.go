@@ -61,6 +61,9 @@ func (c *collector) keep(table string, n uint64) {
 
 func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) error {
 	if c.unfit == nil && c.define(ctx, t) == nil && t.def.Sequence {
+		if c.inversion != nil {
+			return c.refuse("%s has changed the sequence %s, which cannot roll back", c.txName(), t)
+		}
 		c.warn("the sequence %s keeps its value", t)
 		return nil
 	}

@@ -107,7 +107,7 @@ func (j *job) identityOf(s *shape) []int {
 		}
 		return c.Generated && !version.Of(s.def.Server.Version).AtLeast(8, 0, 33)
 	}
-	if s.key == nil || !j.req.PlainSQL && slices.ContainsFunc(s.def.Columns, stale) {
+	if j.inversion != nil || s.key == nil || !j.req.PlainSQL && slices.ContainsFunc(s.def.Columns, stale) {
 		return nil
 	}
 	columns := slices.Clone(s.key)

@@ -55,6 +55,8 @@ type script struct {
 const (
 	// sqlMode lets the server store every value that a table can have.
 	sqlMode = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"
+	// setSession sets the other session variables on which the guards depend.
+	setSession = "SET time_zone = '+00:00', autocommit = 0, unique_checks = 1, sql_safe_updates = 0"
 	// maxPacket is the highest max_allowed_packet.
 	maxPacket = 1 << 30
 	// packetMargin is added to the size of a packet, because max_allowed_packet is rounded down.
@@ -82,7 +84,7 @@ func newScript(ctx context.Context, j *job, w io.Writer) (*script, error) {
 	s.locksGaps = slices.ContainsFunc(j.chosen, func(t *table) bool { return t.key == nil })
 	for _, t := range j.chosen {
 		j.preferWholeRows(t)
-		t.counted = !t.written && !s.locksGaps && !j.req.PlainSQL && !j.req.SkipChanged
+		t.counted = !t.written && !s.locksGaps && !j.req.PlainSQL && !j.req.SkipChanged && j.inversion == nil
 	}
 	if j.req.SkipChanged {
 		if s.survey, err = j.newSurvey(ctx); err != nil {
@@ -92,6 +94,10 @@ func newScript(ctx context.Context, j *job, w io.Writer) (*script, error) {
 	s.events = newEvents(j, format)
 	if s.final, err = j.newSpool(); err != nil {
 		return nil, err
+	}
+	if j.inversion != nil {
+		s.beginInverse()
+		return s, nil
 	}
 	s.header()
 	s.prologue()
@@ -124,6 +130,10 @@ func (s *script) send() {
 		s.err = s.refuse("a row needs a statement of %d bytes, and servers accept at most %d", size, maxPacket)
 	}
 	s.plan.Packet = max(s.plan.Packet, size)
+	if s.inversion != nil {
+		s.inversion.Transaction = append(s.inversion.Transaction, s.takeStatements()...)
+		return
+	}
 	s.packet.WriteString("//\n")
 	if s.err == nil {
 		_, s.err = s.packet.WriteTo(s.w)
@@ -237,8 +247,7 @@ func (s *script) prologue() {
 	}
 	// START TRANSACTION would commit what an interrupted script has left in this session.
 	s.run("SET @kingbus_undo = 0, "+strings.Join(saves, ", "), "ROLLBACK AND NO CHAIN NO RELEASE",
-		"SET sql_mode = "+sqlMode, "SET NAMES utf8mb4", setModes,
-		"SET time_zone = '+00:00', autocommit = 0, unique_checks = 1, sql_safe_updates = 0",
+		"SET sql_mode = "+sqlMode, "SET NAMES utf8mb4", setModes, setSession,
 		"SET @kingbus_todo = ~0, @kingbus_run = IFNULL(@kingbus_run, 0) + 1, @kingbus_skipped = 0, "+
 			"@kingbus_found = 0, @kingbus_split = 0, @kingbus_part = 0",
 		// Ctrl-C sends KILL QUERY. Between two statements, that has no effect, or leaves the client waiting.
@@ -408,7 +417,9 @@ func (s *script) endTransaction(ctx context.Context) {
 // finish writes the end of the script.
 func (s *script) finish(ctx context.Context) error {
 	s.endTransaction(ctx)
-	s.epilogue()
+	if s.inversion == nil {
+		s.epilogue()
+	}
 	return s.err
 }
 

@@ -29,8 +29,11 @@ func safe(statement string) string {
 	if !strings.ContainsFunc(statement, special) {
 		return statement
 	}
-	return "SET @kingbus_sql = " + textLiteral(statement) + "; PREPARE kingbus FROM @kingbus_sql; EXECUTE kingbus"
+	return "SET @kingbus_sql = " + textLiteral(statement) + runText
 }
+
+// runText ends the three statements that safe makes of one.
+const runText = "; PREPARE kingbus FROM @kingbus_sql; EXECUTE kingbus"
 
 // harmless returns text for a comment or a message. It has no characters that could end either.
 func harmless(text string) string {

@@ -78,19 +78,27 @@ const (
 // emit or the end of ctx ends the work. The last line is the plan, unless Run returns an error. The caller
 // must discard the script after an error, and unless the plan is complete. Errors: search.ErrRequest,
 // *Refusal, *budget.ExceededError, and those of the binlog.
-func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (err error) {
+func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) error {
 	if err := req.Check(); err != nil {
 		return err
 	}
 	req.SkipChanged = req.SkipChanged || req.Batch > 0
-	ctx = schema.WithSharedScans(ctx)
+	return u.newJob(req, emit).run(ctx)
+}
+
+func (u *Undoer) newJob(req Request, emit func(Line) error) *job {
 	j := &job{
 		Undoer: u, req: req, emit: emit, reported: time.Now(), seed: maphash.MakeSeed(),
 		tables: map[scan.Name]*table{}, void: map[string]bool{},
 		plan: Plan{Tables: []TablePlan{}, ChangedRows: []ChangedRow{}, Warnings: []string{}},
 	}
 	j.selection, _ = req.Selection() // Check has returned the error
-	client := u.Search.Memory.Client()
+	return j
+}
+
+func (j *job) run(ctx context.Context) error {
+	ctx = schema.WithSharedScans(ctx)
+	client := j.Search.Memory.Client()
 	defer client.Close()
 	client.SetAccount("(undo)")
 	j.memory = newMemory(client)
@@ -110,7 +118,7 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (e
 		return err
 	}
 	defer j.closeNamer()
-	if req.NewTable {
+	if j.req.NewTable {
 		return j.copyRows(ctx, beginnings)
 	}
 	if err := j.collect(ctx, beginnings); err != nil {
@@ -123,7 +131,7 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) (e
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	return emit(Line{Plan: &j.plan})
+	return j.emit(Line{Plan: &j.plan})
 }
 
 // pieces turns the script into lines of the result.
@@ -155,6 +163,8 @@ type job struct {
 	oldest binlog.Position // where the first chosen transaction begins
 	namer  *search.Namer   // knows the DDL from there on; nil until it is needed
 	copier *copier         // nil without Request.NewTable
+
+	inversion *inversion // nil except in Invert
 
 	tables map[scan.Name]*table
 	chosen []*table // the tables with changes to undo

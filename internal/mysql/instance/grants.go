@@ -38,6 +38,22 @@ func (s State) ManagingGrants() string {
 	return ManageGrants
 }
 
+// RewindGrants returns the further privileges with which kingbus removes errant transactions from the server.
+func (s State) RewindGrants() string {
+	const rows = "SELECT, INSERT, UPDATE, DELETE, "
+	if s.MariaDB() {
+		return rows + "BINLOG REPLAY"
+	}
+	return rows + "BINLOG_ADMIN, XA_RECOVER_ADMIN"
+}
+
+// MissingForRewind returns which of RewindGrants the account lacks, also if only in one schema of users.
+func (s State) MissingForRewind() []string {
+	return slices.DeleteFunc(strings.Split(s.RewindGrants(), ", "), func(privilege string) bool {
+		return len(s.Grants.Missing(privilege))+len(s.Grants.Revoked(privilege)) == 0
+	})
+}
+
 // Grants are the lines of SHOW GRANTS that name privileges. They include the roles of the session.
 type Grants []Grant
 
