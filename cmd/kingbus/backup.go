@@ -20,6 +20,7 @@ The commands need no node. They take the archive and its key from the settings f
 --archive and --archive-identity-file.`,
 		Example: "  kingbus backup list",
 	},
+		backupTestCommand(p),
 		backupListCommand(p),
 	)
 }
@@ -36,17 +37,19 @@ func backupArchiveFlags(cmd *cobra.Command, p process) func() (config.Archive, e
 	} {
 		cmd.Flags().Lookup(name).Usage = usage
 	}
-	return func() (config.Archive, error) {
-		cfg, err := load()
-		switch {
-		case errors.Is(err, fs.ErrPermission):
-			return config.Archive{}, usageError("%w; give --archive and --archive-identity-file instead", err)
-		case err != nil:
-			return config.Archive{}, err
-		case cfg.Archive.URL == "":
-			return config.Archive{}, usageError("no archive is named: give --archive URL, or --config with the " +
-				"settings of a node")
-		}
-		return cfg.Archive, nil
+	return func() (config.Archive, error) { return namedArchive(load()) }
+}
+
+// namedArchive returns the archive of the settings that were just loaded.
+func namedArchive(cfg *config.Config, err error) (config.Archive, error) {
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return config.Archive{}, usageError("%w; give --archive and --archive-identity-file instead", err)
+	case err != nil:
+		return config.Archive{}, err
+	case cfg.Archive.URL == "":
+		return config.Archive{}, usageError("no archive is named: give --archive URL, or --config with the " +
+			"settings of a node")
 	}
+	return cfg.Archive, nil
 }

@@ -43,6 +43,7 @@ func harmless() map[string][]string {
 			"--archive-identity-file",
 			"--mysql-listen",
 			"--unlogged-gtids",
+			"--into", "--backup", "restore --replica", "restore --start", "--mysqld", "--run-as", "--work-dir",
 		},
 		"changes only the output": {"--help", "--json"},
 	}
@@ -81,7 +82,8 @@ func TestMixedClusterIsComplete(t *testing.T) {
 			t.Errorf("TestMixedCluster does not run `kingbus %s`: %s", name, advice)
 		default:
 			cmd.Flags().VisitAll(func(f *pflag.Flag) {
-				if !runs[name+" --"+f.Name] && !slices.Contains(exempt, "--"+f.Name) {
+				full := name + " --" + f.Name
+				if !runs[full] && !slices.Contains(exempt, full) && !slices.Contains(exempt, "--"+f.Name) {
 					t.Errorf("TestMixedCluster does not run `kingbus %s --%s`: %s", name, f.Name, advice)
 				}
 			})

@@ -24,8 +24,15 @@ import (
 	"kingbus/internal/restore"
 )
 
-const restoreHelp = `Point-in-time recovery: bring a MySQL or MariaDB server with a restored backup to any later time,
-by replaying the binlog up to exactly there. The backup may come from xtrabackup, CLONE, MySQL Shell,
+const restoreHelp = `Point-in-time recovery: restore the data that a MySQL or MariaDB server had at any time.
+
+--into DIR chooses a backup in the archive, replays the binlog on it, and leaves a data directory
+that is ready to start. It needs the archive, its key and the server's programs, but no node. DIR
+must be empty. Scheduled events are disabled. With --replica, "kingbus server prepare" then makes
+the server a replica. After an interruption, no server starts on DIR: run the command again.
+
+--server replays the binlog on a running server, on which you have restored a backup of your own.
+The rest of this text is about that. The backup may come from xtrabackup, CLONE, MySQL Shell,
 mydumper, mysqldump, mariadb-dump or mariadb-backup. Load a dump only into an empty server.
 
 The server's gtid_executed (MariaDB: gtid_slave_pos) must have exactly the transactions in the
@@ -46,17 +53,21 @@ With ` + mysqlctl.ReplayCheckGrants + `, the command also finds old tables, disa
 open XA transactions. On MariaDB, the account needs these, and EVENT to find disabled events:
 ` + mysqlctl.MariaReplayGrants + `.`
 
-func restoreCommand(p process) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "restore --to TIME | --before-gtid GTID --server HOST[:PORT] --user NAME",
-		Short: "Point-in-time recovery: replay the binlog on a restored backup",
-		Long:  restoreHelp,
-		Example: `  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
+const restoreExamples = `  kingbus restore --to 2026-12-01T12:00:00 --into /var/lib/mysql --start mysql
+  kingbus restore --to latest --into /var/lib/mysql --start mariadb --replica
+  kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
   kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw
   kingbus restore --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 --server r1 --user root --password-file r1.pw
   kingbus restore --archive s3://backups/kingbus --archive-identity-file archive.key --to latest \
-    --server r1 --user root --password-file r1.pw`,
-		Args: cobra.NoArgs,
+    --server r1 --user root --password-file r1.pw`
+
+func restoreCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "restore --to TIME | --before-gtid GTID --into DIR | --server HOST[:PORT]",
+		Short:   "Point-in-time recovery: restore a backup, and replay the binlog",
+		Long:    restoreHelp,
+		Example: restoreExamples,
+		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
 	to := flags.String("to", "", "keep everything that was committed before this time, like 2026-01-31 14:00:00, "+
@@ -77,24 +88,33 @@ func restoreCommand(p process) *cobra.Command {
 		"if it cannot use the nodes' own addresses, as behind NAT or outside of Kubernetes")
 	flags.IntVar(&r.on.History, "history", 0, "the history of the moment and of the backup, if several have the same "+
 		"time or GTIDs: see kingbus source new-history")
-	dry := flags.Bool("dry-run", false, "only check the server, and name both transactions")
+	dry := flags.Bool("dry-run", false, "only make the checks, and print the plan")
+	ask, fromArchive := askFlags(cmd, p), restoreArchiveFlags(cmd)
+	fromBackup := backupRestoreFlags(cmd, r.out, fromArchive)
 	cmd.MarkFlagsOneRequired("to", "before-gtid")
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
-	ask, fromArchive := askFlags(cmd, p), restoreArchiveFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		plan, err := restoreRequest(*to, *before)
-		if err != nil {
+		if err != nil && (flags.Changed("to") || flags.Changed("before-gtid")) {
 			return withCode(exitUsage, err)
-		}
-		if plan.BackupGTIDs, err = backupGTIDs(*backup); err != nil {
-			return withCode(exitUsage, fmt.Errorf("--backup-gtids: %w", err))
 		}
 		if plan.SkipGTIDs, err = skipGTIDs(*skip); err != nil {
 			return withCode(exitUsage, fmt.Errorf("--skip-gtid: %w", err))
 		}
+		plan.Server = r.on
+		fromBackup.moment, fromBackup.into.DryRun = plan, *dry
+		if flags.Changed("into") {
+			return fromBackup.run(cmd)
+		}
+		if err := refuseFlags(cmd, "needs --into", "backup", "start", "replica", "mysqld", "run-as"); err != nil {
+			return err
+		}
+		if plan.BackupGTIDs, err = backupGTIDs(*backup); err != nil {
+			return withCode(exitUsage, fmt.Errorf("--backup-gtids: %w", err))
+		}
 		if *server == "" || r.on.User == "" {
 			return usageError("give the server on which the backup was restored, and an account on it: " +
-				"--server HOST:PORT --user NAME --password-file FILE")
+				"--server HOST:PORT --user NAME --password-file FILE. For a backup in the archive, give --into DIR")
 		}
 		if r.on.Host, r.on.Port, err = input.Server(*server, 3306); err != nil {
 			return withCode(exitUsage, fmt.Errorf("--server: %w", err))
@@ -109,17 +129,24 @@ func restoreCommand(p process) *cobra.Command {
 		if r.on.Password, err = readSecret(p, *password); err != nil {
 			return err
 		}
-		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-		defer stop()
-		plan.Server = r.on
-		if direct {
-			err = fromArchive.run(ctx, &r, plan, *dry)
-		} else if err = r.plan(ctx, plan); err == nil && !*dry {
-			err = r.run(ctx)
-		}
-		return withCode(exitFailed, r.report(err))
+		return r.onServer(cmd.Context(), plan, fromArchive, direct, *dry)
 	}
 	return cmd
+}
+
+// onServer restores a running server, through a node or directly from the archive.
+func (r *restoring) onServer(
+	ctx context.Context, plan admin.PlanRestore, fromArchive *archiveRestore, direct, dry bool,
+) (err error) {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	plan.Server = r.on
+	if direct {
+		err = fromArchive.run(ctx, r, plan, dry)
+	} else if err = r.plan(ctx, plan); err == nil && !dry {
+		err = r.run(ctx)
+	}
+	return withCode(exitFailed, r.report(err))
 }
 
 // latest is the value of --to for everything that kingbus has.
@@ -210,22 +237,11 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	if err := r.c.search(ctx, r.p.stderr, restorePath+"/plan", ask, &r.found); err != nil {
 		return err
 	}
-	r.backup, r.skip, r.moment = ask.BackupGTIDs, ask.SkipGTIDs, "everything that kingbus has"
-	switch {
-	case r.found.Kept:
-		r.moment = "everything up to the end of the unfinished restore"
-	case ask.BeforeGTID != "":
-		r.moment = "everything before " + ask.BeforeGTID
-	case !ask.Time.IsZero():
-		r.moment = "everything before " + zoned(ask.Time)
-	case ask.SecondsAgo != nil:
-		r.moment = "everything before " + zoned(timeAgo(*ask.SecondsAgo))
-		if r.found.Next != nil {
-			r.again = fmt.Sprintf(", with --before-gtid %s instead of --to", r.found.Next.GTID)
-		}
-	}
-	if r.skip != "" {
-		r.moment += ", except " + r.skip
+	r.backup, r.skip, r.moment = ask.BackupGTIDs, ask.SkipGTIDs, momentText(ask)
+	if r.found.Kept {
+		r.moment = "everything up to the end of the unfinished restore" + except(ask)
+	} else if ask.SecondsAgo != nil && r.found.Next != nil {
+		r.again = fmt.Sprintf(", with --before-gtid %s instead of --to", r.found.Next.GTID)
 	}
 	flavour := "MySQL"
 	if binlog.IsMariaDB(r.found.Version) {
@@ -233,14 +249,41 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	}
 	w := tabwriter.NewWriter(r.out.steps(), 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "server\t%s, %s %s\n", r.address(), flavour, printable(r.found.Version))
-	fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", cmp.Or(r.found.Executed.Line(), "none"), r.moment)
-	fmt.Fprintf(w, "last transaction\t%s\n", transactionText(r.found.Last, "none"))
-	fmt.Fprintf(w, "first one left out\t%s\n", transactionText(r.found.Next, "none: kingbus has no later one"))
-	fmt.Fprintf(w, "to replay\t%d transactions, up to %s\n", r.found.Left, printable(r.found.End.String()))
-	for _, warning := range r.found.Warnings {
+	printReplay(w, r.found, r.moment)
+	return w.Flush()
+}
+
+// printReplay writes the rows of a plan that all restores have.
+func printReplay(w io.Writer, p restore.Plan, moment string) {
+	fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", cmp.Or(p.Executed.Line(), "none"), moment)
+	fmt.Fprintf(w, "last transaction\t%s\n", transactionText(p.Last, "none"))
+	fmt.Fprintf(w, "first one left out\t%s\n", transactionText(p.Next, "none: kingbus has no later one"))
+	fmt.Fprintf(w, "to replay\t%d transactions, up to %s\n", p.Left, printable(p.End.String()))
+	for _, warning := range p.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", printable(warning))
 	}
-	return w.Flush()
+}
+
+// momentText describes the moment of a request. It returns "" if the request names none.
+func momentText(ask admin.PlanRestore) string {
+	switch {
+	case ask.Latest:
+		return "everything that kingbus has" + except(ask)
+	case ask.BeforeGTID != "":
+		return "everything before " + ask.BeforeGTID + except(ask)
+	case !ask.Time.IsZero():
+		return "everything before " + zoned(ask.Time) + except(ask)
+	case ask.SecondsAgo != nil:
+		return "everything before " + zoned(timeAgo(*ask.SecondsAgo)) + except(ask)
+	}
+	return ""
+}
+
+func except(ask admin.PlanRestore) string {
+	if ask.SkipGTIDs == "" {
+		return ""
+	}
+	return ", except " + ask.SkipGTIDs
 }
 
 // zoned returns a time with its zone. If this machine has another zone, the time there follows,

@@ -92,17 +92,24 @@ func (a *archiveRestore) run(ctx context.Context, r *restoring, plan admin.PlanR
 	return withCode(exitFailed, errors.Join(errors.New(text), from.Close()))
 }
 
-func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Restore, error) {
-	unlogged, err := gtid.ParseAnySet(a.unlogged)
-	if err != nil {
-		return nil, usageError("--%s: %v", unloggedFlag, err)
+// config returns how the flags let the archive be read.
+func (a *archiveRestore) config() (cfg standalone.Config, err error) {
+	cfg.Listen = a.listen
+	if cfg.Unlogged, err = gtid.ParseAnySet(a.unlogged); err != nil {
+		return cfg, usageError("--%s: %v", unloggedFlag, err)
 	}
-	return readArchive(ctx, r.p, a.settings, standalone.Config{
-		Server: mysqlctl.Server{
-			Name: r.address(), Host: r.on.Host, Port: r.on.Port, User: r.on.User, Password: r.on.Password, CA: r.on.CA,
-		},
-		Listen: a.listen, Unlogged: unlogged,
-	}, standalone.Open)
+	return cfg, nil
+}
+
+func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Restore, error) {
+	cfg, err := a.config()
+	if err != nil {
+		return nil, err
+	}
+	cfg.Server = mysqlctl.Server{
+		Name: r.address(), Host: r.on.Host, Port: r.on.Port, User: r.on.User, Password: r.on.Password, CA: r.on.CA,
+	}
+	return readArchive(ctx, r.p, a.settings, cfg, standalone.Open)
 }
 
 // readArchive calls open with an archive, and shows the progress.
@@ -118,7 +125,7 @@ func readArchive[T any](
 		if err != nil {
 			return nil, withCode(exitUsage, err)
 		}
-		if warning != "" {
+		if warning != "" && opened == nil {
 			fmt.Fprintln(p.stderr, warning)
 		}
 		shown.show("reading the archive", 0, 0)

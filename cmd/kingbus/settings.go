@@ -44,26 +44,31 @@ func settingFlagsOr(cmd *cobra.Command, p process, fallback string, keys ...stri
 	}
 	return func() (*config.Config, error) {
 		in := config.Input{Flags: map[string]string{}, Environ: p.environ, File: *file, Fallback: fallback}
-		if name := instanceOf(cmd); name != "" {
-			if in.File != "" {
-				return nil, usageError("--%s and --config cannot be used together: both name settings", instanceFlag)
-			}
-			var err error
-			if in.File, err = instanceFile(p, name); err != nil {
-				return nil, withCode(exitUsage, err)
-			}
-			if len(keys) > 0 { // for commands: the environment may have the settings of another node
-				in.Environ = nil
-			}
-		}
 		for key, v := range values {
 			if v.given {
 				in.Flags[key] = v.text
 			}
 		}
-		c, err := config.Load(in)
-		return c, withCode(exitUsage, err)
+		return loadSettings(cmd, p, in, len(keys) > 0)
 	}
+}
+
+// loadSettings loads the settings, from the file of --instance if that was given.
+func loadSettings(cmd *cobra.Command, p process, in config.Input, forCommand bool) (*config.Config, error) {
+	if name := instanceOf(cmd); name != "" {
+		if in.File != "" {
+			return nil, usageError("--%s and --config cannot be used together: both name settings", instanceFlag)
+		}
+		var err error
+		if in.File, err = instanceFile(p, name); err != nil {
+			return nil, withCode(exitUsage, err)
+		}
+		if forCommand { // the environment may have the settings of another node
+			in.Environ = nil
+		}
+	}
+	c, err := config.Load(in)
+	return c, withCode(exitUsage, err)
 }
 
 // flagValue is a flag that keeps its text. Package config parses it.

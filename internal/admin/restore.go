@@ -86,7 +86,8 @@ func (r RestoredServer) options(backup, skip string) (how restore.Options, err e
 	return how, nil
 }
 
-func (p PlanRestore) moment() (to restore.Moment, err error) {
+// Moment returns the moment of the request. If it names none, the options are still set.
+func (p PlanRestore) Moment() (to restore.Moment, err error) {
 	named := 0
 	var ok bool
 	if to.Time, ok = when(p.Time, p.SecondsAgo); !to.Time.IsZero() {
@@ -121,7 +122,7 @@ func (s *Server) planRestore(ctx context.Context, _ *http.Request, body []byte) 
 	if err != nil {
 		return nil, "", err
 	}
-	to, err := ask.moment()
+	to, err := ask.Moment()
 	if err != nil {
 		return nil, "", err
 	}

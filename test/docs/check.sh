@@ -183,6 +183,7 @@ enable) [ -z "$now" ] || start ;;
 disable) [ -z "$now" ] || stop ;;
 is-active) if active; then echo active; elif [ "$(cat "$state.code" 2>/dev/null || echo 0)" = 0 ]; then echo inactive; exit 3; else echo failed; exit 3; fi ;;
 daemon-reload) ;;
+cat) cat "${file:-$unit.service}" ;;
 kill) kill -KILL "$(pid)" ;;
 *) echo "not supported by this systemctl: $verb" >&2; exit 1 ;;
 esac

@@ -17,9 +17,10 @@ import (
 // DefaultParent is where a copy of the data is made by default. /tmp is often in memory.
 const DefaultParent = "/var/tmp"
 
-const dirPrefix = "kingbus-scratch-"
+// DirPrefix begins the name of each Dir.
+const DirPrefix = "kingbus-scratch-"
 
-var dirName = regexp.MustCompile(`^` + dirPrefix + `\d+$`)
+var dirName = regexp.MustCompile(`^` + DirPrefix + `\d+$`)
 
 // Dir is a temporary directory. Its process holds a lock on it, so a directory without a lock is abandoned.
 type Dir struct {
@@ -37,7 +38,7 @@ func NewDir(parent string, o Owner) (*Dir, error) {
 		return nil, err
 	}
 	for {
-		path, err := os.MkdirTemp(parent, dirPrefix)
+		path, err := os.MkdirTemp(parent, DirPrefix)
 		if err != nil {
 			return nil, fmt.Errorf("create a directory for the scratch server: %w", err)
 		}

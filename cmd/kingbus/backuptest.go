@@ -1,0 +1,102 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/backup"
+	"kingbus/internal/restore/standalone"
+)
+
+const backupTestHelp = `Restore the previous backup on a scratch server, replay the binlog up to the newest backup, and
+compare each table. Then read the newest backup back. That proves the key, both backups and each
+transaction between them.
+
+If no earlier backup fits, as after an upgrade or a new history, the command restores the newest
+one, compares its tables, and replays the rest of the binlog.
+
+The result is stored in the archive, where "kingbus check" finds it. The exit code is 4 if the
+test has failed. It is 1 if the command could not test, as without the key or with a full disk.
+Nothing is stored then.`
+
+func backupTestCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "test",
+		Short:   "Restore a backup, replay the binlog, and compare each table",
+		Long:    backupTestHelp,
+		Example: "  kingbus backup test",
+		Args:    cobra.NoArgs,
+	}
+	id := cmd.Flags().String("backup", "", "test the backup with this `ID` (default: the newest one)")
+	var server scratchFlags
+	server.add(cmd.Flags())
+	out, load := jsonFlag(cmd, p), backupArchiveFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		settings, err := load()
+		if err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+		defer stop()
+		from, err := readArchive(ctx, p, settings, standalone.Config{}, backup.OpenArchive)
+		if err != nil {
+			return fmt.Errorf("could not test: %w", err)
+		}
+		defer func() { err = withCode(exitFailed, errors.Join(err, from.Close())) }()
+		show, end := backupProgress(p)
+		t, err := from.Test(ctx, backup.Request{
+			Backup: *id, Dir: server.workDir, Mysqld: server.mysqld, RunAs: server.runAs, Progress: show,
+		})
+		end()
+		if err != nil {
+			return fmt.Errorf("could not test: %w", backup.Explain(err))
+		}
+		return errors.Join(testVerdict(t), from.Record(ctx, t), printTested(out.steps(), t), out.data(t))
+	}
+	return cmd
+}
+
+func printTested(out io.Writer, t backup.Tested) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "backup\t%s\n", t.Backup)
+	if t.Alone != "" {
+		fmt.Fprintf(w, "tested alone\t%s\n", printable(t.Alone))
+	}
+	if t.Cause == "" {
+		took := time.Duration(t.RestoreSeconds * float64(time.Second)).Round(time.Second)
+		fmt.Fprintf(w, "restored\t%s and %d transactions, in %s\n", t.Restored, t.Replayed, took)
+		fmt.Fprintf(w, "tables\t%d of %d equal\n", t.Equal, t.Tables)
+	}
+	for _, d := range t.Differences {
+		fmt.Fprintf(w, "DIFFERS\t%s: %s\n", printable(d.Table), d.How)
+	}
+	for _, warning := range t.Warnings {
+		fmt.Fprintf(w, "WARNING\t%s\n", printable(warning))
+	}
+	if t.Passed() {
+		fmt.Fprintln(w, "result\tpassed")
+	}
+	return w.Flush()
+}
+
+// testVerdict returns the error for a test that has failed.
+func testVerdict(t backup.Tested) error {
+	switch {
+	case t.Passed():
+		return nil
+	case len(t.Differences) > 0:
+		return withCode(exitDamage, errors.New("the test has failed: tables differ. They were changed without the "+
+			"binlog, as with sql_log_bin = 0, or the backed-up servers differ. Compare these tables on the servers, "+
+			"and make a new backup"))
+	}
+	return withCode(exitDamage, fmt.Errorf("the test has failed: %s: %s. Make a new backup, and test it", t.Failure,
+		printable(t.Cause)))
+}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"syscall"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/backup"
+	"kingbus/internal/backup/scratch"
+	"kingbus/internal/settings/config"
+)
+
+// backupRestore has the flags of a restore from a backup in the archive.
+type backupRestore struct {
+	out     printer
+	archive *archiveRestore
+	scratch scratchFlags
+	into    backup.Into
+	id      string
+	// moment has the flags that all restores share. It names no moment without --to and --before-gtid.
+	moment admin.PlanRestore
+	// endProgress removes the progress of the request before other output.
+	endProgress func()
+}
+
+// backupRestoreFlags adds these flags to a command.
+func backupRestoreFlags(cmd *cobra.Command, out printer, archive *archiveRestore) *backupRestore {
+	b, flags := &backupRestore{out: out, archive: archive}, cmd.Flags()
+	flags.StringVar(&b.into.Dir, "into", "", "restore a backup of the archive into this empty data `directory`")
+	flags.StringVar(&b.id, "backup", "", "use the backup with this `ID` (default: the newest one that fits)")
+	flags.StringVar(&b.into.Unit, "start", "", "with --into: start this systemd `unit` at the end, like mysql")
+	flags.BoolVar(&b.into.Replica, "replica", false, "with --into: the server will be a replica of this cluster")
+	b.scratch.add(flags)
+	return b
+}
+
+// refuseFlags returns a usage error if one of the flags was given. The reason follows its name.
+func refuseFlags(cmd *cobra.Command, reason string, names ...string) error {
+	for _, name := range names {
+		if cmd.Flags().Changed(name) {
+			return usageError("--%s %s", name, reason)
+		}
+	}
+	return nil
+}
+
+// run restores into a directory.
+func (b *backupRestore) run(cmd *cobra.Command) error {
+	err := refuseFlags(cmd, "cannot be used with --into, which runs a server of its own in that directory",
+		"server", "user", "password-file", "ssl-ca", "backup-gtids", "replicate-from", "mysql-listen", "work-dir")
+	switch {
+	case err != nil:
+		return err
+	case b.into.Dir == "":
+		return usageError("--into is empty: name the data directory, like /var/lib/mysql")
+	case b.into.Replica && b.moment.SkipGTIDs != "":
+		return usageError("--skip-gtid cannot be used with --replica, which needs the data of its source")
+	}
+	request, err := b.request()
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	from, err := b.open(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	o, err := from.RestoreInto(ctx, request, b.into)
+	b.endProgress()
+	if o.Done {
+		b.printOutcome(b.out.steps(), o)
+	}
+	if o.Done || err == nil {
+		err = errors.Join(err, b.out.data(o))
+	}
+	return withCode(exitFailed, errors.Join(backup.Explain(err), from.Close()))
+}
+
+// open opens the archive that the flags, the environment or the settings file name.
+func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.Archive, error) {
+	p := b.out.p
+	in := config.Input{
+		Flags: map[string]string{}, Environ: p.environ, File: cmd.Flag("config").Value.String(), Fallback: p.settings,
+	}
+	for _, name := range []string{"archive", "archive-identity-file"} {
+		if f := cmd.Flag(name); f.Changed {
+			in.Flags[name] = f.Value.String()
+		}
+	}
+	settings, err := namedArchive(loadSettings(cmd, p, in, true))
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := b.archive.config()
+	if err != nil {
+		return nil, err
+	}
+	return readArchive(ctx, p, settings, cfg, backup.OpenArchive)
+}
+
+// request returns the request for the flags. It prints the plan and the progress.
+func (b *backupRestore) request() (r backup.Request, err error) {
+	r = backup.Request{Backup: b.id, Dir: b.scratch.workDir, Mysqld: b.scratch.mysqld, RunAs: b.scratch.runAs}
+	r.Progress, b.endProgress = backupProgress(b.out.p)
+	moment := momentText(b.moment)
+	r.Planned = func(p backup.Plan) {
+		b.endProgress()
+		w := tabwriter.NewWriter(b.out.steps(), 0, 8, 2, ' ', 0)
+		fmt.Fprintf(w, "backup\t%s, %s, %s\n", p.Backup, scratch.Release(p.Version), config.FormatSize(p.Size))
+		fmt.Fprintf(w, "its data are from\t%s\n", zoned(p.Committed))
+		printReplay(w, p.Plan, cmp.Or(moment, "everything before "+printable(p.End.String())))
+		_ = w.Flush() // a lost terminal must not end the restore
+	}
+	r.Moment, err = b.moment.Moment()
+	if moment == "" { // the caller finds the moment
+		return r, nil
+	}
+	return r, withCode(exitUsage, err)
+}
+
+func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
+	state := "A server can start on it as the user " + o.Owner
+	if o.Started {
+		state = b.into.Unit + " is running"
+	}
+	fmt.Fprintf(out, "%s is restored. %s\n", o.Dir, state)
+	if len(o.Events) > 0 {
+		fmt.Fprintf(out, "disabled scheduled events: %s\n", printable(strings.Join(o.Events, ", ")))
+	}
+	for _, warning := range o.Warnings {
+		fmt.Fprintf(out, "WARNING: %s\n", printable(warning))
+	}
+	if b.into.Replica { // replication ends its XA transactions, and a switchover enables its events
+		fmt.Fprintln(out, "next: run `kingbus server prepare HOST --user NAME` on a node, when the server runs")
+		return
+	}
+	if len(o.Events) > 0 {
+		fmt.Fprintln(out, "if the server becomes a source, enable those that ran: ALTER DEFINER = … EVENT … ENABLE")
+	}
+	for _, xid := range o.XA {
+		fmt.Fprintf(out, "WARNING: the XA transaction %s is prepared. It keeps its locks until XA COMMIT or "+
+			"XA ROLLBACK\n", printable(xid))
+	}
+}
+
+// backupProgress returns a function that shows the steps of a backup or a restore. end removes the bar
+// before other output. Both are safe for concurrent use.
+func backupProgress(p process) (show backup.Progress, end func()) {
+	var mu sync.Mutex
+	shown, last := newProgress(p.stderr, ""), ""
+	show = func(step, unit string, done, all uint64) {
+		mu.Lock()
+		defer mu.Unlock()
+		if step != last {
+			shown.end()
+			shown, last = newProgress(p.stderr, unit), step
+		}
+		shown.show(step, done, all)
+	}
+	return show, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		shown.end()
+	}
+}

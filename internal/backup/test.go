@@ -1,0 +1,192 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/backups"
+	"kingbus/internal/backup/scratch"
+	"kingbus/internal/restore"
+	"kingbus/internal/stream"
+)
+
+// Tested is the outcome of a test. Only the Result is stored, because it is not encrypted.
+type Tested struct {
+	backups.Result
+	// Cause is the error behind a failure, unless tables differ.
+	Cause       string       `json:"cause,omitempty"`
+	Differences []Difference `json:"differences,omitempty"`
+	// Alone says why no earlier backup was restored, or is "".
+	Alone string `json:"alone,omitempty"`
+	// Replayed is the number of transactions in the replay.
+	Replayed uint64   `json:"replayed"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Difference is a table in which the restored server differs from the newest backup.
+type Difference struct {
+	Table string `json:"table"`
+	How   string `json:"how"`
+}
+
+// Test restores the previous backup up to the newest one, and compares all tables. Without such a backup, it
+// restores the newest one to the end of its history. It does not use Request.Moment. Request.Backup names
+// another backup than the newest.
+//
+// An error means that the test says nothing about the backups, as without a key or with a full disk.
+func (a *Archive) Test(ctx context.Context, r Request) (t Tested, err error) {
+	t.Began = time.Now().UTC()
+	all, err := a.list(ctx)
+	if err != nil {
+		return t, err
+	}
+	i := len(all.Backups) - 1
+	if r.Backup != "" {
+		i = slices.IndexFunc(all.Backups, func(b backups.Backup) bool { return b.ID == r.Backup })
+	}
+	for _, d := range all.Damaged { // an ID begins with its time
+		if d.ID == r.Backup || r.Backup == "" && (i < 0 || d.ID > all.Backups[i].ID) {
+			t.Backup, t.Failure, t.Cause, t.Ended = d.ID, corrupt, d.Err.Error(), time.Now().UTC()
+			return t, nil
+		}
+	}
+	if i < 0 {
+		return t, fmt.Errorf("the archive has no backup %q: see `kingbus backup list`", r.Backup)
+	}
+	t.Backup, r.Backup = all.Backups[i].ID, all.Backups[i].ID
+	err = a.test(ctx, r, all.Backups[:i], all.Backups[i], &t)
+	t.Ended = time.Now().UTC()
+	switch {
+	case ctx.Err() != nil:
+		return t, context.Cause(ctx)
+	case len(t.Differences) > 0:
+		t.Failure = "tables differ"
+	case err != nil:
+		if t.Failure, t.Cause = failureOf(err), err.Error(); t.Failure == "" {
+			return t, err
+		}
+	}
+	return t, nil
+}
+
+// Record stores the result of a test beside its backup.
+func (a *Archive) Record(ctx context.Context, t Tested) error {
+	return a.backups.PutResult(ctx, t.Result)
+}
+
+const corrupt = "a backup or the binlog is corrupt or incomplete"
+
+// failureOf returns what an error proves about the archive, or "" if the machine of the test may be the cause.
+func failureOf(err error) string {
+	var none unfit
+	if errors.As(err, &none) {
+		err = errors.Join(none.passed...)
+	}
+	switch {
+	case errors.Is(err, archive.ErrNoIdentity):
+		return ""
+	case backups.IsDamaged(err), errors.As(err, new(*archive.DamagedError)), errors.Is(err, errIncomplete),
+		errors.Is(err, errOtherData), errors.Is(err, stream.ErrPurged):
+		return corrupt
+	case errors.Is(err, restore.ErrApply) && !lacksResources(err.Error()):
+		return "the replay failed"
+	}
+	return ""
+}
+
+// lacksResources reports whether the error of a server's applier is about its machine.
+func lacksResources(text string) bool {
+	return slices.ContainsFunc([]string{"' is full", "No space left", "Out of memory", "Too many open files"},
+		func(part string) bool { return strings.Contains(text, part) })
+}
+
+func (a *Archive) test(ctx context.Context, r Request, earlier []backups.Backup, newest backups.Backup, t *Tested) error {
+	r.Moment = restore.Moment{Target: stream.Target{Position: newest.Position}}
+	c, err := a.choose(ctx, r)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(c.usable(newest), scratch.Sweep(c.Dir)); err != nil {
+		return err
+	}
+	details, err := a.backups.Details(ctx, newest.Manifest)
+	if err != nil {
+		return err
+	}
+	c.left = earlier
+	p, err := c.next(ctx)
+	if len(c.passed) > 0 && errors.Is(c.passed[0], errIncomplete) {
+		return c.passed[0]
+	}
+	if errors.As(err, new(unfit)) {
+		t.Alone = "there is no earlier backup"
+		if len(c.passed) > 0 {
+			t.Alone = c.passed[0].Error()
+		}
+		r.Moment = restore.Moment{Latest: true, Options: restore.Options{History: newest.History}}
+		if c, err = a.choose(ctx, r); err == nil {
+			p, err = c.next(ctx)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if err := c.test(ctx, p, details.Checksums, t); err != nil || t.Alone != "" {
+		return err
+	}
+	return a.backups.Verify(ctx, newest.Manifest, func(done, all uint64) {
+		r.Progress("reading the newest backup", "", done, all)
+	})
+}
+
+// test restores the backup of a plan, and compares the tables when it has the GTIDs of the newest backup.
+func (c *choice) test(ctx context.Context, p Plan, want map[string]string, t *Tested) (err error) {
+	t.Restored, t.Replayed = p.Backup, p.Left
+	began := time.Now()
+	r, err := c.start(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	t.RestoreSeconds = time.Since(began).Seconds()
+	if t.Alone != "" {
+		if err := t.compare(ctx, r.Server, want, c.Progress); err != nil {
+			return err
+		}
+	}
+	began = time.Now()
+	err = c.replay(ctx, r)
+	t.RestoreSeconds += time.Since(began).Seconds()
+	t.Warnings = r.Warnings
+	if err != nil || t.Alone != "" {
+		return err
+	}
+	return t.compare(ctx, r.Server, want, c.Progress)
+}
+
+func (t *Tested) compare(ctx context.Context, s *scratch.Server, want map[string]string, show Progress) error {
+	got, err := Checksums(ctx, s, show)
+	if err != nil {
+		return err
+	}
+	both := maps.Clone(got)
+	maps.Copy(both, want)
+	for _, table := range slices.Sorted(maps.Keys(both)) {
+		switch {
+		case got[table] == "":
+			t.Differences = append(t.Differences, Difference{table, "missing after the restore"})
+		case want[table] == "":
+			t.Differences = append(t.Differences, Difference{table, "missing in the newest backup"})
+		case got[table] != want[table]:
+			t.Differences = append(t.Differences, Difference{table, "different rows"})
+		}
+	}
+	t.Tables, t.Equal = len(both), len(both)-len(t.Differences)
+	return nil
+}
