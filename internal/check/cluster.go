@@ -78,7 +78,7 @@ func OfCluster(c Cluster) Report {
 	}
 	return f.report(map[health.Goal]string{
 		health.NoLoss:   strings.TrimSuffix("even if the source fails, "+c.Summary.Loss.Except, ", ") + clients,
-		health.Failover: "to " + c.Summary.Failover.To,
+		health.Failover: "to " + c.Summary.Failover.To + c.Facts.DelayText(),
 		health.Recovery: recoveryMeaning(c) + accepted(health.ClaimRecovery),
 		health.CDC:      cdcMeaning(c.Reads) + accepted(health.ClaimCDC),
 	}).withUndo(c.Servers, accepted(health.ClaimCDC))

@@ -133,9 +133,9 @@ var entries = []health.Entry{{
 	Fix:     "Test that tool, or run `kingbus config set failover=auto`.",
 }, {
 	ID:      "replaced",
-	Symptom: "kingbus does not fail over a second time.",
-	Cause:   "It has replaced a source within the last hour, and nobody has rejoined a server since.",
-	Fix:     "Find out why the source was lost, and run `kingbus server rejoin OLD_SOURCE`.",
+	Symptom: "kingbus does not fail over again.",
+	Cause:   "The automatic failovers of the last hour have reached [`failover-limit`](steering.md#limit).",
+	Fix:     "Find out why the source was lost, and run `kingbus server rejoin OLD_SOURCE`. Or raise the limit.",
 }, {
 	ID:      "failover_off",
 	Symptom: "A lost source stays down until an operator acts.",

@@ -235,7 +235,7 @@ func (f *findings) failover(c Cluster) {
 	if c.Facts.Replaced {
 		f.block(health.Finding{
 			ID: "replaced", Goals: failover, Command: "kingbus server rejoin OLD_SOURCE",
-			Text: "kingbus has already replaced a source within the last hour", Next: "first find out why it was lost",
+			Text: c.Facts.LimitText(), Next: "first find out why it was lost. " + verdict.LimitAdvice,
 		})
 	}
 	if !c.Facts.Auto {

@@ -71,6 +71,7 @@ func settings() []Record {
 		{Setting, "upstream", 6, nil, "why the source may lack transactions of the servers from which it replicates"},
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
+		{Setting, "failovers", 7, nil, "the automatic failovers of the hour before the last one"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 		{Setting, "own-files", 6, nil, "the lowest number for a binlog file that kingbus numbers itself"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},

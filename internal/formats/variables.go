@@ -30,6 +30,8 @@ func Variables() []Variable {
 		{Name: "rpl_semi_sync_source_wait_for_replica_count", Since: 2},
 		{Name: "rpl_semi_sync_source_wait_no_replica", Since: 2},
 		{Name: "kingbus_failover", Since: 3},
+		{Name: "kingbus_failover_limit", Since: 7},
+		{Name: "kingbus_failover_delay", Since: 7},
 		{Name: "kingbus_reads_from", Since: 3},
 		{Name: "kingbus_archive_hold", Since: 5},
 		{Name: "kingbus_archive_retain_age", Since: 5},

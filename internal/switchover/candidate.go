@@ -44,7 +44,7 @@ func (m *Manager) choose(
 }
 
 // best returns the replica that a failover promotes. A finding with an effect in unfit rules one out. failed has
-// the time of the last failed switch to each server. best prefers servers without one within failoverEvery,
+// the time of the last failed switch to each server. best prefers servers without one within failoverWindow,
 // and then the one for which it was longest ago. Then come the imported rows, the findings about the data,
 // the locks, and the most transactions.
 func (m *Manager) best(replicas []Listed, unfit health.Effect, failed map[string]time.Time) (string, error) {
@@ -72,7 +72,7 @@ func (m *Manager) best(replicas []Listed, unfit health.Effect, failed map[string
 	now := m.stream.Status()
 	rank := func(l Listed) []uint64 {
 		var last uint64
-		if time.Since(failed[l.Name]) < failoverEvery {
+		if time.Since(failed[l.Name]) < failoverWindow {
 			last = uint64(failed[l.Name].UnixNano())
 		}
 		var avoided, locked uint64

@@ -2,13 +2,8 @@ package switchover
 
 import "time"
 
-const (
-	// failoverEvery is the minimum time between two automatic failovers. If two sources are lost
-	// within an hour, an operator must find the cause.
-	failoverEvery = time.Hour
-	// failoverRetry is the pause after a failover for which no server was ready.
-	failoverRetry = 10 * time.Second
-)
+// failoverRetry is the pause after a failover for which no server was ready.
+const failoverRetry = 10 * time.Second
 
 // evidence is what the leader knows about the source when it decides whether the source is lost.
 type evidence struct {
@@ -40,7 +35,7 @@ func (e evidence) lost() bool {
 const resultTime = time.Second
 
 // mayFailOver reports whether the leader may begin an automatic failover because the source is lost. last
-// is the last switch. now is the leader's clock, which may be wrong.
+// is the last switch. now is the leader's clock, which may be wrong. The verdict has the other conditions.
 func mayFailOver(last *Switch, now time.Time) bool {
 	switch {
 	case last == nil || last.Lost():
@@ -50,20 +45,7 @@ func mayFailOver(last *Switch, now time.Time) bool {
 	case !last.Automatic: // an operator's command must first read why its failover has failed
 		return !last.Failover || last.Step != StepFailed || now.Sub(last.Started).Abs() >= resultTime
 	}
-	since := now.Sub(last.Started)
-	if since < -failoverEvery { // the clock was far ahead when that switch began
-		return true
-	}
-	if last.Step == StepFailed { // no server was ready, and the old state was restored
-		return since >= failoverRetry
-	}
-	return since >= failoverEvery
-}
-
-// leaveToOperator reports whether kingbus does not replace a lost source by itself, because it has done
-// that within failoverEvery.
-func leaveToOperator(last *Switch, now time.Time) bool {
-	return last != nil && last.Step == StepDone && !mayFailOver(last, now)
+	return last.Step == StepDone || now.Sub(last.Started).Abs() >= failoverRetry
 }
 
 // unfenced returns the server that may accept writes in addition to the source, if the switch ends

@@ -23,20 +23,12 @@ func TestMayFailOver(t *testing.T) {
 		"an operator's failover failed a minute ago": {&Switch{
 			Step: StepFailed, Failover: true, Started: minute,
 		}, true},
-		"a failover a minute ago": {&Switch{
-			Step: StepDone, Automatic: true, Started: minute,
-		}, false},
-		"a failover an hour ago": {&Switch{
-			Step: StepDone, Automatic: true, Started: now.Add(-failoverEvery),
-		}, true},
+		"a failover just now": {&Switch{Step: StepDone, Automatic: true, Started: now}, true},
 		"no server was ready a minute ago": {&Switch{
 			Step: StepFailed, Automatic: true, Started: minute,
 		}, true},
-		"a failover just now, by a clock that is ahead": {&Switch{
-			Step: StepDone, Automatic: true, Started: now.Add(time.Minute),
-		}, false},
-		"a failover by a clock that is years ahead": {&Switch{
-			Step: StepDone, Automatic: true, Started: now.Add(9999 * time.Hour),
+		"no server was ready, by a clock that is ahead": {&Switch{
+			Step: StepFailed, Automatic: true, Started: now.Add(time.Minute),
 		}, true},
 		"no server was ready just now": {&Switch{
 			Step: StepFailed, Automatic: true, Started: now,
@@ -65,26 +57,6 @@ func TestEvidence(t *testing.T) {
 		"silent only for the leader":        {evidence{false, time.Hour, true, false, 3, 1, 1}, false},
 	} {
 		if got := tc.lost(); got != tc.want {
-			t.Errorf("%s: got %v, want %v", name, got, tc.want)
-		}
-	}
-}
-
-// TestLeftToOperator: after an automatic failover, an operator decides about the next one for an hour.
-func TestLeftToOperator(t *testing.T) {
-	now := time.Now()
-	for name, tc := range map[string]struct {
-		last *Switch
-		want bool
-	}{
-		"there was no switch":      {nil, false},
-		"an operator has switched": {&Switch{Step: StepDone, Started: now}, false},
-		"a failover a minute ago":  {&Switch{Step: StepDone, Automatic: true, Started: now.Add(-time.Minute)}, true},
-		"a failover an hour ago":   {&Switch{Step: StepDone, Automatic: true, Started: now.Add(-failoverEvery)}, false},
-		"a failover in progress":   {&Switch{Step: StepCatchUp, Automatic: true, Started: now}, false},
-		"a pause between attempts": {&Switch{Step: StepFailed, Automatic: true, Started: now}, false},
-	} {
-		if got := leaveToOperator(tc.last, now); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}

@@ -59,11 +59,11 @@ func (s *Store) put(ctx context.Context, key string, value json.RawMessage, allo
 	})
 }
 
-// attend notes that an operator has looked after the last automatic failover. That ends the hour in which
-// kingbus begins no other one.
+// attend notes that an operator has looked after the last automatic failover. That resets the count for
+// kingbus_failover_limit.
 func (s *Store) attend(ctx context.Context) error {
 	last, err := s.Switch()
-	if err != nil || last == nil || !last.Automatic || last.Step != StepDone {
+	if err != nil || last == nil || !last.Automatic || !last.Ended() {
 		return err
 	}
 	return s.put(ctx, attendedKey, meta.Encode(last.ID), func(meta.Settings) bool { return true })

@@ -84,6 +84,9 @@ func (r *Reach) lostLink(ctx context.Context, l Link, own *ownCheck) {
 	if own.of != l.Puller || time.Since(own.ended) >= ownEvery || early {
 		_, own.err = l.check(ctx)
 		own.of, own.ended = l.Puller, time.Now()
+		if !silent(own.err) {
+			own.answered = own.ended
+		}
 	}
 	if ctx.Err() != nil || !r.leads() {
 		return
@@ -113,6 +116,8 @@ type ownCheck struct {
 	err   error
 	ended time.Time
 	life  lifeCheck
+	// answered is when a check last got a sign of life. kingbus_failover_delay counts from then.
+	answered time.Time
 }
 
 // answerLeader checks whether this node can follow the source, if a leader that cannot reach it has
@@ -232,11 +237,14 @@ func (r *Reach) considerFailover(ctx context.Context, l Link, own *ownCheck) (ne
 		return err.Error(), errors.Is(err, errAnswers)
 	}
 	last, err := unattended(r.cfg.Stream.Settings())
-	if err != nil || !mayFailOver(last, time.Now()) && !leaveToOperator(last, time.Now()) {
+	if err != nil || !mayFailOver(last, time.Now()) {
 		return "", false // a switch is in progress, or has just failed
 	}
 	if err := r.cfg.Monitor.Objection(); err != nil {
 		return err.Error(), true
+	}
+	if min(e.since, time.Since(own.answered)) < r.cfg.Host.Variables().FailoverDelay {
+		return "", false
 	}
 	want := Switch{Failover: true, Automatic: true, Seconds: failoverTime.Seconds()}
 	if _, err := NewStore(r.cfg.Stream).Start(ctx, want, time.Now()); err != nil {

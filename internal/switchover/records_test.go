@@ -25,6 +25,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedGuarantee](t, formats.Setting, guaranteeKey)
 	formattest.Check[storedShutdown](t, formats.Setting, shutdownKey)
 	formattest.Check[string](t, formats.Setting, emergencyKey)
+	formattest.Check[storedFailovers](t, formats.Setting, failoversKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)
 	formattest.Check[uint64](t, formats.Setting, forcedKey)
 	formattest.Check[*attemptReport](t, formats.Report, "attempt")

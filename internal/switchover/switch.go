@@ -219,6 +219,7 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 		started = fresh
 		values := map[string]json.RawMessage{switchKey: encodeSwitch(fresh)}
 		fresh.putTerms(values)
+		fresh.carryCount(now, values)
 		if fresh.Force {
 			values[forcedKey] = meta.Encode(fresh.ID)
 		}

@@ -99,7 +99,7 @@ func failoverOf(f Facts) Failover {
 		}
 		return v
 	}
-	text := "automatic, to " + cmp.Or(f.Candidate, "the managed server with the most transactions")
+	text := "automatic, to " + cmp.Or(f.Candidate, "the managed server with the most transactions") + f.DelayText()
 	if bypass := bypassOf(f); bypass != "" && f.Linked {
 		return Failover{Code: FailoverAfterCrash, To: f.Candidate, Text: text, Next: bypassNext}.
 			but("ONLY AFTER A CRASH of the source's process: " + bypass)
@@ -146,8 +146,8 @@ func obstacle(f Facts) (why, next string) {
 		return "the source could accept writes when it starts again: " + f.Unguarded,
 			beforehand("change that at the source")
 	case f.Replaced:
-		return "kingbus has already replaced a source within the last hour",
-			beforehand("find out why, and run `kingbus server rejoin NAME` for the old source")
+		return f.LimitText(),
+			beforehand("find out why, and run `kingbus server rejoin NAME` for the old source. " + LimitAdvice)
 	case f.Ending == EndShutdown && !f.AcceptLoss && f.Linked:
 		return unsettledShutdown, "wait until kingbus has read it"
 	case f.Ending == EndShutdown && !f.AcceptLoss:

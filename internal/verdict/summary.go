@@ -174,7 +174,7 @@ func failoverCommand(v Failover, f Facts) string {
 func replacement(v Failover, f Facts) string {
 	switch {
 	case v.Code == FailoverReady:
-		return "wait: kingbus replaces the source by itself"
+		return "wait: kingbus replaces the source by itself" + f.DelayText()
 	case v.Code == FailoverUnknown:
 		return "wait: kingbus checks which server can replace the source. If that lasts, run `kingbus server list`"
 	case v.Code == FailoverFollow:

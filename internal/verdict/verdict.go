@@ -58,9 +58,11 @@ type Facts struct {
 	// Emergency means that the source has confirmed commits without a majority, and is not protected again yet.
 	// Forwarding means that this node still leads applications to it without one.
 	Emergency, Forwarding bool
-	// Replaced means that kingbus has replaced a source within the last hour, and that no operator has
-	// rejoined a server since.
+	// Replaced means that the automatic failovers of the last hour have reached Limit, which is
+	// kingbus_failover_limit. Delay is kingbus_failover_delay.
 	Replaced bool
+	Limit    int
+	Delay    time.Duration
 	// Candidate is the server that would become the source. NoCandidate is why there is none. Both are
 	// empty if the servers were not checked.
 	Candidate, NoCandidate string

@@ -76,6 +76,8 @@ var samples = map[string]string{
 	"protocol-compression-algorithms": "zstd",
 	"source-heartbeat":                "1m30s",
 	"semi-sync":                       "on",
+	"failover-limit":                  "3",
+	"failover-delay":                  "30s",
 	"acknowledge":                     "quorum+2",
 	"acknowledge-timeout":             "5s",
 	"acknowledge-on-timeout":          "hold",

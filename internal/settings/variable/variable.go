@@ -32,6 +32,10 @@ type Values struct {
 	Acknowledge semisync.ChainSettings
 	// Waits defines how each node waits for its own semi-sync replicas.
 	Waits semisync.WaitSettings
+	// FailoverLimit is how many automatic failovers an hour may have.
+	FailoverLimit int
+	// FailoverDelay is how long the source must be lost at least before an automatic failover.
+	FailoverDelay time.Duration
 	// Failover is FailoverOff, FailoverFollow or FailoverAuto.
 	Failover string
 	// FailoverAcceptLoss allows an automatic failover that can lose confirmed commits.
@@ -85,7 +89,7 @@ const (
 
 // Definitions returns all variables.
 func Definitions() []Definition {
-	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), rejoin(), reads())
+	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), steering(), rejoin(), reads())
 }
 
 // retention returns the variables that define which binlog files are removed.

@@ -52,6 +52,8 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_archive_retain_size":                 sql.Uint(1 << 50),
 			"rpl_semi_sync_replica_enabled":               sql.Bool(false),
 			"kingbus_acknowledge":                         sql.String("quorum+2"),
+			"kingbus_failover_limit":                      sql.Uint(3),
+			"kingbus_failover_delay":                      sql.Uint(30000),
 			"kingbus_acknowledge_timeout":                 sql.Uint(1500),
 			"kingbus_acknowledge_on_timeout":              sql.String("hold"),
 			"rpl_semi_sync_source_enabled":                sql.Bool(false),
@@ -61,6 +63,7 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_failover":                            sql.String("auto"),
 			"kingbus_reads_from":                          sql.String("db2:3306"),
 		}, Values{
+			FailoverLimit: 3, FailoverDelay: 30 * time.Second,
 			Retention: stream.Retention{Bytes: 1 << 40, Age: time.Hour, Force: true, Unarchived: 1 << 30},
 			Archive:   archive.Retention{Age: 2 * time.Hour, Bytes: 1 << 50},
 			SemiSync:  semisync.ModeOff,

@@ -37,6 +37,7 @@ func Changes() []Change {
 		{Command: "config set kingbus_archive_retain_age=604800", Needs: 5},
 		{Command: "config set kingbus_archive_retain_age=86400 --yes", Needs: 5},
 		{Command: "config reset binlog_expire_logs_seconds kingbus_failover kingbus_archive_retain_age"},
+		{Command: "config set failover-limit=3 failover-delay=1s", Needs: 7},
 		{Command: "slot create a --user cdc --server-id 7 --from $FILE --max-size 1GiB --max-age 1h", Needs: 3},
 		{Command: "slot create b --user replica", Needs: 3},
 		{Command: "slot drop a", Needs: 3, Refusal: "no such slot"},

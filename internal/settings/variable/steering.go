@@ -1,0 +1,28 @@
+package variable
+
+import "time"
+
+// MaxFailoverLimit is the highest Values.FailoverLimit.
+const MaxFailoverLimit = 1000
+
+// steering returns the variables that limit automatic failovers.
+func steering() []Definition {
+	return []Definition{
+		count(Definition{
+			Name: "kingbus_failover_limit", Min: 1, Max: MaxFailoverLimit,
+			Setting: Setting{
+				Key: "failover-limit", Value: "N", Default: "1", Before: "switch-hook",
+				Help: "how many automatic failovers an hour may have; a rejoin, a switchover or a failover by an " +
+					"operator resets the count",
+			},
+		}, func(v *Values) *int { return &v.FailoverLimit }),
+		duration(Definition{
+			Name: "kingbus_failover_delay", Unit: "milliseconds", Max: uint64(time.Hour / time.Millisecond),
+			Setting: Setting{
+				Key: "failover-delay", Value: "DURATION", Default: "0", Before: "switch-hook",
+				Help: "how long the source must be lost before an automatic failover, also after a crash; " +
+					"0 = as soon as a majority has lost it, after 0.5 to 4 s",
+			},
+		}, func(v *Values) *time.Duration { return &v.FailoverDelay }, 0, time.Hour),
+	}
+}

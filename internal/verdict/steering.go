@@ -1,0 +1,23 @@
+package verdict
+
+import "fmt"
+
+// LimitAdvice follows the advice to rejoin the old source after Facts.Replaced.
+const LimitAdvice = "The command resets the count, also if that server is a replica already. " +
+	"The setting failover-limit allows more failovers"
+
+// LimitText describes Replaced.
+func (f Facts) LimitText() string {
+	if f.Limit <= 1 {
+		return "kingbus has already replaced a source within the last hour"
+	}
+	return fmt.Sprintf("kingbus has reached its limit of %d failovers within the last hour", f.Limit)
+}
+
+// DelayText returns the end of a sentence that promises a failover, or "" if there is no Delay.
+func (f Facts) DelayText() string {
+	if f.Delay == 0 {
+		return ""
+	}
+	return ", after a delay of " + f.Delay.String()
+}
