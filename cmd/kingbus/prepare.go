@@ -75,6 +75,8 @@ an interruption, run the command again.`,
 		"`USER` of binlog clients that need no change for GTIDs, such as a CDC tool")
 	flags.BoolVar(&r.opts.NoSemiSync, "no-semi-sync", false, "leave semi-sync and durability as they are")
 	flags.BoolVar(&r.opts.NoClone, "no-clone", false, "do not install the CLONE plugin, and copy no data")
+	flags.BoolVar(&r.opts.Rewind, "rewind", false,
+		"let kingbus read and change all rows, to rewind errant transactions; implied by rejoin=rewind")
 	flags.BoolVar(&r.opts.FollowOnly, "follow-only", false, "only create the accounts to follow the servers")
 	flags.StringVar(&r.opts.Account.User, "account", "",
 		"account of kingbus; default: that of the managed servers, or "+managingUser)

@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/prepare"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/switchover"
 )
 
@@ -39,6 +40,13 @@ func (c preparedCluster) View(ctx context.Context) (prepare.View, error) {
 		view.SemiSync.Mode = s.SemiSync.Mode
 	}
 	_, _ = c.read(ctx, acceptedPath, &view.Accepted) // an older node has none
+	var variables []variable.Shown
+	if err == nil {
+		_, err = c.read(ctx, variablesPath, &variables)
+	}
+	for _, v := range variables {
+		view.Rewinds = view.Rewinds || v.Setting == "rejoin" && v.Value == variable.RejoinRewind
+	}
 	return view, err
 }
 

@@ -103,6 +103,17 @@ var entries = []Entry{{
 	"`binlog_row_image` is not `FULL`, or differs from that of the source.",
 	"Set `FULL` on all servers, and let the applications connect again.",
 }, {
+	"rewind_privileges",
+	"After a failover, the old source needs a rebuild if it has errant transactions.",
+	"The cluster has `rejoin=rewind`, but the account of kingbus may not read and change the server's rows.",
+	"Run `kingbus server prepare` again, or the printed `GRANT`. Or set `rejoin` to `clean`.",
+}, {
+	"rewind_settings",
+	"After a failover, the old source needs a rebuild if it has errant transactions.",
+	"The cluster has `rejoin=rewind`, but the server's binlog lacks the old rows. Or a MariaDB would ignore " +
+		"conflicts or fire triggers when it restores them.",
+	"Set the printed value, and let the applications connect again. Or set `rejoin` to `clean`.",
+}, {
 	"binlog_row_metadata",
 	"A switchover is refused.",
 	"The replica would give CDC tools other metadata than the source does.",

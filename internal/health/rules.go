@@ -67,6 +67,8 @@ var rules = []rule{
 	{"server_id", 0, Unready, settings, sameServerID, ""},
 	{"binlog_format", ClaimCDC, BlocksSwitchover | ClaimCDC, settings, logs("binlog_format", "ROW"), ""},
 	{"binlog_row_image", ClaimCDC, BlocksSwitchover | ClaimCDC, settings, logs("binlog_row_image", "FULL"), ""},
+	{"rewind_privileges", Warning, Warning, instance.Privileges, rewindPrivileges, ""},
+	{"rewind_settings", Warning, Warning, settings, rewindSettings, ""},
 	{"binlog_row_metadata", 0, BlocksSwitchover, settings, logs("binlog_row_metadata", ""), ""},
 	{"binlog_row_value_options", 0, BlocksSwitchover, settings, logs("binlog_row_value_options", ""), ""},
 	{"other_settings", 0, Warning, settings, otherSettings, ""},

@@ -74,6 +74,7 @@ func maria(s *site) {
 	s.Stored.Add(gtid.GTID{SID: gtid.MariaSID(0, 1), GNO: 1})
 }
 
+func rewinds(s *site)   { s.Rewinds = true }
 func filtered(s *site)  { s.it.DoDB = "shop" }
 func myISAM(s *site)    { s.it.Uncloned = []string{"shop.prices"} }
 func fewGrants(s *site) { s.it.Grants = instance.FollowGrants }
@@ -103,6 +104,8 @@ var ofSource = []outcome{
 	{"gtid_mode", set("gtid_mode=ON_PERMISSIVE"), "auto recovery", ""},
 	{"binlog_format", set("binlog_format=MIXED"), "cdc", ""},
 	{"binlog_row_image", set("binlog_row_image=MINIMAL"), "cdc", ""},
+	{"rewind_privileges", rewinds, "-", ""},
+	{"rewind_settings", both(rewinds, set("binlog_row_image=MINIMAL")), "-", ""},
 	{"binlog_expire_logs_seconds", set("binlog_expire_logs_seconds=60"), "-", ""},
 	{"sync_binlog", set("sync_binlog=0"), "no-loss status", ""},
 	{"innodb_flush_log_at_trx_commit", set("innodb_flush_log_at_trx_commit=2"), "no-loss status", ""},
@@ -146,6 +149,8 @@ var ofReplica = []outcome{
 	{"server_id", func(s *site) { s.Twin = "db3" }, "-", ""},
 	{"binlog_format", set("binlog_format=MIXED"), "switchover", ""},
 	{"binlog_row_image", set("binlog_row_image=MINIMAL"), "switchover", ""},
+	{"rewind_privileges", both(rewinds, maria), "-", ""},
+	{"rewind_settings", both(both(rewinds, maria), set("slave_exec_mode=IDEMPOTENT")), "-", ""},
 	{"binlog_row_metadata", set("binlog_row_metadata=FULL"), "switchover", ""},
 	{"binlog_row_value_options", set("binlog_row_value_options=PARTIAL_JSON"), "switchover", ""},
 	{"other_settings", set("time_zone=+02:00"), "-", ""},

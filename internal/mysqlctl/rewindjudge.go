@@ -91,7 +91,7 @@ func rewindObstacle(st instance.State) error {
 	case missing != "":
 		return &RewindRefusal{
 			"the account " + st.Account + " lacks " + missing,
-			"`kingbus server prepare --rewind` grants these privileges for later failovers",
+			strings.Join(st.Unlogged("GRANT "+missing+" ON *.* TO "+st.Account), "; "),
 		}
 	case st.Filter != "":
 		return &RewindRefusal{Why: fmt.Sprintf("its binlog may lack changes, because it has %s", st.Filter)}

@@ -56,6 +56,9 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 	if !p.followsOnly(s) {
 		own.global += ", REFERENCES" // shows the definitions of tables, but not their rows
 	}
+	if p.grantsRewind(s) {
+		own.global += ", " + s.RewindGrants()
+	}
 	if s.Release().MySQLAtLeast(8, 2, 0) {
 		definer = "SET_ANY_DEFINER"
 	}
@@ -72,6 +75,11 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 		reads.global += ", REPLICATION CLIENT"
 	}
 	return []account{own, reads}
+}
+
+// grantsRewind reports whether the account of kingbus gets the privileges to rewind a server.
+func (p *Plan) grantsRewind(s *server) bool {
+	return (p.opts.Rewind || p.view.Rewinds) && !p.followsOnly(s)
 }
 
 // checkAdministrator returns an error unless the administrator may run each step that a server can
@@ -207,8 +215,10 @@ func (s *server) as(l Login) mysqlctl.Server {
 // planAccounts creates the accounts. Replicas get them outside of their binlog, so that no step
 // waits for replication. The binlog of the source has them for all other replicas.
 func (p *Plan) planAccounts() {
-	const what = "create the accounts of kingbus, or complete them"
-	src := p.source()
+	src, what := p.source(), "create the accounts of kingbus, or complete them"
+	if p.grantsRewind(src) {
+		what += "; for rewinds, " + p.opts.Account.User + " may read and change all rows"
+	}
 	// A commit would hang, or be an errant transaction.
 	logged := (!src.SemiSync || src.clients > 0) && src.Channel == nil
 	for _, s := range p.replicas() {

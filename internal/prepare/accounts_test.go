@@ -1,6 +1,22 @@
 package prepare
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
+
+// TestRewindGrants: the account may change rows only if the operator wants rewinds.
+func TestRewindGrants(t *testing.T) {
+	for _, c := range []struct{ flag, setting, followOnly, want bool }{
+		{}, {flag: true, want: true}, {setting: true, want: true}, {setting: true, followOnly: true},
+	} {
+		p := pair()
+		p.opts.Rewind, p.view.Rewinds, p.opts.FollowOnly = c.flag, c.setting, c.followOnly
+		if got := p.accountsOf(p.source(), false)[0].global; strings.Contains(got, "DELETE") != c.want {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}
 
 // TestNewPassword: each node of a cluster can prepare further servers.
 func TestNewPassword(t *testing.T) {

@@ -38,6 +38,8 @@ type Options struct {
 	// FollowOnly changes nothing at the servers except the accounts. A managed service implies it.
 	FollowOnly          bool
 	NoSemiSync, NoClone bool
+	// Rewind also grants the privileges for a rewind. View.Rewinds implies it.
+	Rewind bool
 	// IgnoreClients are accounts whose binlog clients need no change when GTIDs are turned on.
 	IgnoreClients []string
 	Dial          mysqlctl.Dialer
@@ -76,6 +78,8 @@ type View struct {
 	SemiSync semisync.Status
 	Voters   int
 	Accepted health.Accepted
+	// Rewinds is that of health.Case.
+	Rewinds bool
 }
 
 // Client is a client that reads the binlog from a node.

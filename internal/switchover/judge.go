@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/variable"
 )
 
 // This file gives package health what the cluster knows about a server. All callers judge through it.
@@ -43,6 +44,7 @@ func (m *Manager) lostOrigin(s mysqlctl.Server) origin {
 func (m *Manager) caseOf(l *Listed) health.Case {
 	link, now := m.host.Link(), m.stream.Status()
 	c := health.Case{State: l.state, Name: l.Name, Managing: true, Pinned: link.Pinned, Accepted: m.Accepted()}
+	c.Rewinds = m.host.Variables().Rejoin == variable.RejoinRewind
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
 		Unverified: m.unverified(l.Name),
