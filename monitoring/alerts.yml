@@ -286,6 +286,39 @@ groups:
           summary: "slot {{ $labels.slot }} has exceeded its limits, and its consumer may miss binlog"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#slot_lost"
           next_step: "kingbus slot list shows the reason. Start the consumer; if its position was purged, set it up again"
+      - alert: KingbusBackupUnusable
+        expr: max by (job, code) (kingbus_findings{code=~"backup_unusable|backup_test_failed"}) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "a restore from the backups of kingbus may fail: {{ $labels.code }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusBackupOverdue
+        expr: max by (job, code) (kingbus_findings{code=~"backup_old|backup_untested"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "no backup was made, or none was tested, for two days: {{ $labels.code }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusBackupDamaged
+        expr: max by (job, code) (kingbus_findings{code=~"backup_damaged|backup_locked"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "one of the backups of kingbus cannot be read: {{ $labels.code }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusBackupsGone
+        # Retention never removes the last backup.
+        expr: max by (job) (kingbus_backups) == 0 and max by (job) (max_over_time(kingbus_backups[2d])) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "the archive had backups, and has none now"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#backup_damaged"
+          next_step: "check the lifecycle rules of the store, and run kingbus backup create"
       - alert: KingbusArchiveFailing
         expr: max by (job) (kingbus_archive_failing) == 1
         for: 10m

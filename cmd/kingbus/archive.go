@@ -176,6 +176,10 @@ func printArchive(out io.Writer, l inspect.Listing) error {
 	}
 	fmt.Fprintf(out, "%d files, %s, stored as %s in %s\n", len(l.Files), config.FormatSize(size),
 		config.FormatSize(stored), printable(l.URL))
+	if l.Backups > 0 {
+		fmt.Fprintf(out, "%s, stored as %s: see `kingbus backup list`\n", count(l.Backups, "backup"),
+			config.FormatSize(l.BackupBytes))
+	}
 	for _, d := range l.Damaged {
 		fmt.Fprintf(out, "DAMAGED: %s: %s\n", printable(d.File), printable(d.Error))
 	}
@@ -232,7 +236,8 @@ func archiveVerifyCommand(p process) *cobra.Command {
 		Short: "Read everything in the archive back, and compare it with the binlog of all nodes",
 		Long: `Read everything in the archive back, check every checksum, and compare the files that the
 nodes still have with those of the nodes. This takes as long as reading it does, and the
-store may charge for it.
+store may charge for it. A node checks only the manifests and sizes of backups. With
+--archive, the command also reads each backup.
 
 The exit code is 4 if something is corrupted, differs or is missing. Otherwise, it is 1 if the
 store has failed to send something. A node that is down is named, and not compared.`,
@@ -273,6 +278,12 @@ func printVerifiedArchive(out io.Writer, v inspect.Verified, direct bool) error 
 	}
 	fmt.Fprintf(out, "read %s, %s, from %s; %s\n", count(v.Files, "file"), config.FormatSize(v.Bytes),
 		printable(v.URL), against)
+	if v.Backups > 0 && direct {
+		fmt.Fprintf(out, "read %d of %s\n", v.BackupsRead, count(v.Backups, "backup"))
+	} else if v.Backups > 0 {
+		fmt.Fprintf(out, "checked the manifests and sizes of %s; with --archive, the command also reads them\n",
+			count(v.Backups, "backup"))
+	}
 	for _, d := range v.Damaged {
 		fmt.Fprintf(out, "DAMAGED: %s: %s\n", printable(d.File), printable(d.Error))
 	}

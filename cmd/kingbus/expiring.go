@@ -18,9 +18,10 @@ func limitsArchive(name string) bool {
 }
 
 func expiringText(e upload.Expiring) string {
-	return fmt.Sprintf("the shorter retention removes %s (%s, up to %s) from the archive at %s. To keep them, undo "+
+	files := fmt.Sprintf("%s (%s, up to %s)", count(e.Files, "file"), config.FormatSize(e.Bytes), printable(e.Newest))
+	return fmt.Sprintf("the shorter retention removes %s from the archive at %s. To keep them, undo "+
 		"the change before that. To remove them now, run `kingbus config set` with --yes",
-		count(e.Files, "file"), config.FormatSize(e.Bytes), printable(e.Newest), timeText(e.At))
+		e.With(files), timeText(e.At))
 }
 
 // archiveStatus returns the status of the archive. It is zero if the node does not answer.
@@ -35,7 +36,7 @@ func (c *client) archiveStatus(ctx context.Context) upload.Status {
 // warnOfExpiring says which files a change of the retention will remove. before is the status from
 // before the change. The leader needs a moment to report the new one.
 func (c *client) warnOfExpiring(ctx context.Context, out io.Writer, before upload.Status) {
-	if before.Files < 2 { // the newest whole file always stays
+	if before.Files < 2 && !before.Backups.Any() { // the newest whole file always stays
 		return
 	}
 	const every, attempts = 250 * time.Millisecond, 8

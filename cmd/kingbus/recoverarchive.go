@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/backups"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/recovery"
 	"kingbus/internal/input"
@@ -62,6 +63,11 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	}
 	for _, d := range found.Damaged {
 		report.Damaged = append(report.Damaged, inspect.Damage{File: d.Name, Error: d.Err.Error()})
+	}
+	if l, err := listBackups(ctx, archive.New(from.Config)); err != nil { // the binlog is recovered without them
+		fmt.Fprintln(r.p.stderr, "warning: cannot list the backups:", printable(err.Error()))
+	} else if l.Summary.Any() {
+		report.Backups = &l.Summary
 	}
 	if !r.asJSON {
 		fmt.Fprint(r.p.stdout, archivedText(report, found))
@@ -127,6 +133,8 @@ type recoveredArchive struct {
 	Settings bool `json:"settings"`
 	// Damaged has the files whose descriptions are damaged.
 	Damaged []inspect.Damage `json:"damaged,omitempty"`
+	// Backups is missing if the archive has none.
+	Backups *backups.Summary `json:"backups,omitempty"`
 	// LastWrite is when a cluster last showed in the archive that it runs.
 	LastWrite time.Time `json:"last_write,omitzero"`
 	// SourceNames reports that the cluster continues with the file names and positions of its source.
@@ -248,6 +256,7 @@ func archivedText(r recoveredArchive, found recovery.Archived) string {
 	if r.NewSource != "" {
 		row("source", "%s, stopped until you run `kingbus source start`", printable(r.NewSource))
 	}
+	printBackups(row, "backups", r.Backups)
 	if !r.LastWrite.IsZero() {
 		row("last write", "%s, by the former cluster", timeText(r.LastWrite))
 	}
@@ -262,11 +271,16 @@ To rehearse, use "kingbus restore --archive" instead.
 
 func archivedSteps(r recoveredArchive) string {
 	steps := []string{"Start this node with `kingbus serve`, and the settings of a lost node."}
-	if r.NewSource != "" {
+	if r.NewSource != "" && r.Backups.Any() && r.Backups.Last().Present() {
+		steps = append(steps, "On the machine of "+printable(r.NewSource)+", restore the data, and start the server: "+
+			"`kingbus restore --to latest --into DIR --archive "+input.Shell(r.Archive)+" --archive-identity-file KEY`.")
+	} else if r.NewSource != "" {
 		steps = append(steps,
 			"Load the newest backup into an empty MySQL server at "+printable(r.NewSource)+".",
 			"Replay the binlog: `kingbus restore --to latest --server "+input.Shell(r.NewSource)+
 				" --user USER --backup-gtids BACKUP`.")
+	}
+	if r.NewSource != "" {
 		if !r.hasPassword {
 			steps = append(steps, "Unless that server is the --source in the settings of the node, give the "+
 				"password for it: `kingbus source change --password-file FILE`.")

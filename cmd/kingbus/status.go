@@ -203,9 +203,12 @@ func diskText(d admin.Disk) string {
 func printArchiveStatus(row printRow, st admin.Status) {
 	a := st.Archive
 	row("archive", "%s, %s, %s", printable(a.URL), count(a.Files, "whole file"), config.FormatSize(a.Bytes))
-	if !a.Newest.IsZero() {
+	if !a.Newest.IsZero() && a.Backups.Any() {
+		row("  binlog", "%s to %s", timeText(a.Oldest), timeText(a.Newest))
+	} else if !a.Newest.IsZero() {
 		row("  restorable", "%s to %s", timeText(a.Oldest), timeText(a.Newest))
 	}
+	printBackups(row, "  backups", a.Backups)
 	if l := a.Locked; l != nil {
 		row("  locked", "%s up to %s: no node has the key that ends with %s. Add it to --archive-identity-file",
 			count(l.Files, "file"), printable(l.Newest), printable(strings.Join(l.Keys, " or ")))

@@ -55,6 +55,7 @@ func (m *scrape) all() {
 	m.replicas()
 	m.slots()
 	m.archive()
+	m.backups()
 	m.findings()
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"kingbus/internal/archive/backups"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/budget"
 	"kingbus/internal/health"
@@ -46,7 +47,7 @@ func full() Status {
 	st.Certificates = []Certificate{{To: "replicas", NotAfter: time.Unix(5e9, 0)}}
 	st.Replicas[0].Acknowledged = at
 	st.Memory = budget.New(0).Status()
-	st.Archive = &upload.Status{}
+	st.Archive = &upload.Status{Backups: &backups.Summary{Count: 1, Test: &backups.Result{}}}
 	return st
 }
 

@@ -150,6 +150,10 @@ func binlogOf(st Status) (b verdict.Binlog) {
 	}
 	if a := st.Archive; a != nil {
 		b.Archive = &verdict.Archive{Oldest: a.Oldest, Newest: a.Newest, Missing: a.MissingFiles, Error: a.Error}
+		if s := a.Backups; s.Any() {
+			last := s.Last()
+			b.Archive.Backups = &verdict.Backups{From: last.From, To: last.To, Tested: s.Tested(), Failed: s.Failed()}
+		}
 	}
 	return b
 }

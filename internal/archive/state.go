@@ -35,6 +35,8 @@ type State struct {
 	Imported gtid.Set `json:"imported_gtids"`
 	// KeepsBackups reports that each leader of the cluster keeps the binlog that backups need.
 	KeepsBackups bool `json:"keeps_backups,omitempty"`
+	// Retention is the one that applies to the archive.
+	Retention Retention `json:"retention,omitzero"`
 	// Settings are those settings of the cluster that describe the binlog, by their keys.
 	Settings map[string]json.RawMessage `json:"settings,omitempty"`
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/archive/backups"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/archive/upload"
 	"kingbus/internal/health"
@@ -121,6 +122,14 @@ func TestOfCluster(t *testing.T) {
 		{"yes yes no no | stale_source |", func(c *Cluster) { c.Upstream = &source.Upstream{Stale: "it lags"} }},
 		{"yes yes no yes | archive_fails archive_differs | archive_gaps", func(c *Cluster) {
 			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, Missing: []inspect.Gap{{}}}
+		}},
+		{"yes yes yes yes | |", func(c *Cluster) { c.Archive.Backups = &backups.Summary{} }},
+		{"yes yes no yes | backup_unusable backup_test_failed | backup_damaged backup_locked", func(c *Cluster) {
+			c.Archive.Backups = &backups.Summary{Count: 2, Damaged: 1, Locked: 1, Test: &backups.Result{Failure: "x"}}
+		}},
+		{"yes yes yes yes | | backup_untested backup_old", func(c *Cluster) {
+			ranges := []backups.Range{{From: time.Unix(1, 0)}}
+			c.Archive.Backups = &backups.Summary{Count: 1, Ranges: ranges, Old: true, Untested: true}
 		}},
 		{"yes yes yes no | reads_no_select |", func(c *Cluster) { c.Reads.Readable = nil }},
 		{"yes yes unknown yes | archive_access |", func(c *Cluster) {

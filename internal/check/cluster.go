@@ -86,7 +86,13 @@ func OfCluster(c Cluster) Report {
 
 // recoveryMeaning returns the limits of a yes for point-in-time recovery.
 func recoveryMeaning(c Cluster) string {
-	text := c.Summary.Restorable.Text + ". It needs a backup of the data, which kingbus cannot check"
+	text := c.Summary.Restorable.Text
+	if c.Summary.Restorable.Code != verdict.RestorableBackups {
+		text += ". It needs a backup of the data, which kingbus cannot check"
+	}
+	if c.Archive != nil && c.Archive.Backups != nil && !c.Archive.Backups.Any() {
+		text += ". The archive has no backup from `kingbus backup create`"
+	}
 	if c.Archive != nil && len(c.Members) > 1 {
 		text += ". Each node that is up can read the archive; writing to it was checked only on the leader"
 	}

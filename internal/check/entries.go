@@ -177,6 +177,37 @@ var entries = []health.Entry{{
 	Cause:   "No node has the private key for them.",
 	Fix:     "Give the key to `kingbus restore --archive URL`.",
 }, {
+	ID:      "backup_unusable",
+	Symptom: "The newest moments cannot be restored from the backups in the archive.",
+	Cause:   "Each backup is from before a gap, an import or a new history, is corrupt, or lacks its key.",
+	Fix:     "Run `kingbus backup create`. `kingbus backup list` has the cause for each backup.",
+}, {
+	ID:      "backup_test_failed",
+	Symptom: "A restore may fail, or give different rows than the server had.",
+	Cause:   "An object is corrupt, the replay has failed, or rows were changed without the binlog.",
+	Fix:     "Read the output of `kingbus backup test`. Fix the cause, make a new backup, and test again.",
+}, {
+	ID:      "backup_untested",
+	Symptom: "The newest backups are not proven. The binlog after the last proven backup does not expire.",
+	Cause:   "No test has passed for two days.",
+	Fix:     "Run `kingbus backup test`, and check the [timer or the CronJob](backup-schedule.md).",
+}, {
+	ID:      "backup_old",
+	Symptom: "A restore replays more binlog each day, and that binlog does not expire.",
+	Cause:   "No backup was made for two days.",
+	Fix: "Check the [timer or the CronJob](backup-schedule.md). If you use other backups now, remove `backups/` " +
+		"from the archive.",
+}, {
+	ID:      "backup_damaged",
+	Symptom: "A restore must begin at an older backup, if there is one.",
+	Cause:   "An object of a backup was removed or changed, for example by a lifecycle rule of the bucket.",
+	Fix:     "`kingbus backup list` names it. Copy it back, or remove that backup's directory and make a new backup.",
+}, {
+	ID:      "backup_locked",
+	Symptom: "Some backups do not count as restorable.",
+	Cause:   "No node has the private key for them.",
+	Fix:     "Keep a former key in `archive-identity-file` until its backups have expired.",
+}, {
 	ID:      "no_definitions",
 	Symptom: "`kingbus undo` refuses, and a search may show columns by their numbers.",
 	Cause:   "None of kingbus's accounts at the source sees all tables and their foreign keys.",

@@ -269,10 +269,12 @@ func (f *findings) recovery(c Cluster) {
 		})
 	}
 	f.access(a)
+	f.backups(a.Backups)
 	if e := a.Expiring; e != nil {
 		f.warn(health.Finding{
 			ID: "archive_expiring", Goals: recovery, About: health.AboutArchive, Brief: "files expire soon",
-			Text: "a shorter retention removes the files up to " + e.Newest + " at " + e.At.UTC().Format(time.RFC3339),
+			Text: "a shorter retention removes " + e.With("the files up to "+e.Newest) + " at " +
+				e.At.UTC().Format(time.RFC3339),
 			Next: "to keep them, undo the change before that time",
 		})
 	}

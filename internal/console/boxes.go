@@ -216,6 +216,9 @@ func (t topology) archiveBox() box {
 	if a.Files > 0 {
 		b.Detail = config.FormatSize(a.Bytes) + " in " + count(uint64(a.Files), "whole file")
 	}
+	if s := a.Backups; s.Any() {
+		b.Facts = append(b.Facts, config.FormatSize(s.Bytes)+" in "+count(uint64(s.Count), "backup"), s.Tested())
+	}
 	switch {
 	case a.Error != "":
 		b.State, b.Level = "failing", bad

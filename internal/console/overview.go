@@ -111,10 +111,10 @@ func (t topology) answers() []answer {
 		}
 	}
 	restorable := answer{Question: "Restorable", Text: v.Restorable.Text}
-	if code := v.Restorable.Code; code == verdict.RestorableGaps || t.hasLeader() && t.Archive != nil &&
-		t.Archive.Error != "" {
+	if code := v.Restorable.Code; code == verdict.RestorableGaps || code == verdict.RestorableBadBackups ||
+		t.hasLeader() && t.Archive != nil && t.Archive.Error != "" {
 		restorable.Level = warn
-	} else if code == verdict.RestorableArchive {
+	} else if code == verdict.RestorableArchive || code == verdict.RestorableBackups {
 		restorable.Level = good
 	}
 	return []answer{loss, failover, last, restorable}

@@ -111,7 +111,10 @@ func reports() []Record {
 		{Report, "standby", 7, nil, "whether a node has a standby session with the source"},
 		{
 			Report, "archive", 5,
-			map[string]uint16{"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6},
+			map[string]uint16{
+				"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6,
+				"status.backups": Backups, "status.expiring.backups": Backups,
+			},
 			"the status of the archive, and the node's own settings for it",
 		},
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},
@@ -146,7 +149,7 @@ func objects() []Record {
 		{Object, "settings/", 5, nil, "the settings of the cluster"},
 		{
 			Object, "state/", 6,
-			map[string]uint16{"keeps_backups": Backups},
+			map[string]uint16{"keeps_backups": Backups, "retention": Backups},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
 		{Object, "backups/ID/details", Backups, nil, "the tables and the variables of a backup"},

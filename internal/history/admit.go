@@ -150,6 +150,11 @@ func Holds(have, set gtid.Set) gtid.Set {
 	return named.Intersect(set)
 }
 
+// Continues reports whether data of an earlier history with a GTID set can pass into h.
+func (h History) Continues(have gtid.Set) bool {
+	return Holds(have, h.Abandoned).IsEmpty() && h.checkPassage(Client{}, h.Missing.Subtract(have)) == nil
+}
+
 // checkSet refuses a GTID set with transactions that h has abandoned. known is Client.Known.
 func (h History) checkSet(have gtid.Set, known bool, now Now) error {
 	held := Holds(have, h.Abandoned)

@@ -21,13 +21,26 @@ type Archive struct {
 	Missing int
 	// Error is what does not work.
 	Error string
+	// Backups is nil unless the archive is known to have some.
+	Backups *Backups
 }
 
-// Restorable is the range of times for a point-in-time recovery. It needs a backup from within the range.
+// Backups describes the backups in the archive.
+type Backups struct {
+	// From and To are the newest unbroken range that they restore. To is zero if it reaches the end of
+	// the archive. Both are zero if there is none.
+	From, To time.Time
+	// Tested is a sentence about the last test, and Failed its outcome.
+	Tested string
+	Failed bool
+}
+
+// Restorable is the range of times for a point-in-time recovery. If the archive has no backups, it
+// needs a backup from within the range.
 type Restorable struct {
 	Code RestorableCode `json:"code"`
 	Text string         `json:"text"`
-	// From and To are missing if the code is "nothing".
+	// From and To are missing if the code is "nothing", or if the backups restore nothing.
 	From time.Time `json:"from,omitzero"`
 	To   time.Time `json:"to,omitzero"`
 }
@@ -37,6 +50,10 @@ type RestorableCode string
 
 // The codes of Restorable.
 const (
+	// RestorableBackups: the archive has the whole range, and a backup for it.
+	RestorableBackups RestorableCode = "backups"
+	// RestorableBadBackups: no backup in the archive reaches the present, or the last test has failed.
+	RestorableBadBackups RestorableCode = "bad_backups"
 	// RestorableArchive: the archive has the whole range.
 	RestorableArchive RestorableCode = "archive"
 	// RestorableGaps: the archive lacks files within the range.
@@ -47,13 +64,36 @@ const (
 	RestorableNothing RestorableCode = "nothing"
 )
 
-func restorableOf(b Binlog) Restorable {
-	within := func(code RestorableCode, from, to time.Time, rest string) Restorable {
-		return Restorable{code, moment(from) + " to " + moment(to) + " UTC, " + rest, from.UTC(), to.UTC()}
+func within(code RestorableCode, from, to time.Time, rest string) Restorable {
+	return Restorable{code, moment(from) + " to " + moment(to) + " UTC, " + rest, from.UTC(), to.UTC()}
+}
+
+// fromBackups returns the range of an archive with backups.
+func fromBackups(a Archive) Restorable {
+	b, code, rest := a.Backups, RestorableBackups, "from backups in the archive"
+	switch {
+	case b.From.IsZero():
+		return Restorable{Code: RestorableBadBackups, Text: "NO BACKUP IS USABLE; `kingbus backup list` says why"}
+	case !b.To.IsZero():
+		return within(RestorableBadBackups, b.From, b.To, "NO BACKUP REACHES THE PRESENT; `kingbus backup list` says why")
+	case b.Failed:
+		code = RestorableBadBackups
 	}
+	if a.Error != "" {
+		rest += ", which FAILS now"
+	}
+	if a.Newest.Before(b.From) { // it has whole seconds, and another clock
+		a.Newest = b.From
+	}
+	return within(code, b.From, a.Newest, rest+". "+b.Tested)
+}
+
+func restorableOf(b Binlog) Restorable {
 	a, archive := b.Archive, "there is no archive"
 	switch {
 	case a == nil:
+	case a.Backups != nil:
+		return fromBackups(*a)
 	case !a.Newest.IsZero() && a.Missing > 0:
 		return within(RestorableGaps, a.Oldest, a.Newest,
 			fmt.Sprintf("WITH GAPS: the archive lacks %d of the files; `kingbus archive list` names them", a.Missing))

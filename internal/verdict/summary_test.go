@@ -137,8 +137,8 @@ func TestRestorable(t *testing.T) {
 	at := func(hour int) time.Time { return time.Date(2026, 1, 31, hour, 0, 0, 0, time.UTC) }
 	for want, a := range map[string]*Archive{
 		"nodes 05:00:00 to 2026-01-31 09:00:00 UTC, from the nodes; there is no archive": nil,
-		"archive 01:00:00 to 2026-01-31 08:00:00 UTC, from the archive":                  {at(1), at(8), 0, ""},
-		"gaps 01:00:00 to 2026-01-31 08:00:00 UTC, WITH GAPS":                            {at(1), at(8), 2, ""},
+		"archive 01:00:00 to 2026-01-31 08:00:00 UTC, from the archive":                  {at(1), at(8), 0, "", nil},
+		"gaps 01:00:00 to 2026-01-31 08:00:00 UTC, WITH GAPS":                            {at(1), at(8), 2, "", nil},
 		"nodes the range of the archive is not known: no leader":                         {Error: "no leader"},
 		"nodes the archive has nothing yet":                                              {},
 	} {
@@ -203,5 +203,20 @@ func TestFailoverCommand(t *testing.T) {
 func TestWaitHasWayOn(t *testing.T) {
 	if next := replacement(Failover{Code: FailoverUnknown}, Facts{}); !strings.Contains(next, "kingbus server list") {
 		t.Error(next)
+	}
+}
+
+func TestRestorableFromBackups(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	for b, want := range map[Backups]Restorable{
+		{From: at(3)}:               {Code: RestorableBackups, From: at(3), To: at(8)},
+		{From: at(3), Failed: true}: {Code: RestorableBadBackups, From: at(3), To: at(8)},
+		{From: at(3), To: at(4)}:    {Code: RestorableBadBackups, From: at(3), To: at(4)},
+		{}:                          {Code: RestorableBadBackups},
+	} {
+		got := restorableOf(Binlog{Archive: &Archive{Oldest: at(1), Newest: at(8), Backups: &b}})
+		if got.Code != want.Code || !got.From.Equal(want.From) || !got.To.Equal(want.To) {
+			t.Errorf("%+v: got %+v", b, got)
+		}
 	}
 }

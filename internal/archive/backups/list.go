@@ -39,8 +39,9 @@ type Backup struct {
 
 // Damage is a backup whose manifest is corrupt.
 type Damage struct {
-	ID  string
-	Err error // names the object
+	ID    string
+	Err   error // names the object
+	Tests []Result
 }
 
 // Unfinished is a backup that is being made, or what an interrupted upload or removal has left.
@@ -50,6 +51,9 @@ type Unfinished struct {
 	// Written is the time of its newest object, by the clock of the store.
 	Written time.Time
 }
+
+// Len returns the number of backups of all kinds.
+func (l Listing) Len() int { return len(l.Backups) + len(l.Damaged) + len(l.Unfinished) }
 
 // Find returns the backup with an id.
 func (l Listing) Find(id string) (Backup, bool) {
@@ -82,7 +86,7 @@ func (s *Store) list(ctx context.Context) (l Listing, err error) {
 		case err == nil:
 			l.Backups = append(l.Backups, b)
 		case IsDamaged(err):
-			l.Damaged = append(l.Damaged, Damage{id, err})
+			l.Damaged = append(l.Damaged, Damage{id, err, b.Tests})
 		case errors.Is(err, store.ErrNotFound):
 			l.Unfinished = append(l.Unfinished, all[id].unfinished(id))
 		default:
@@ -152,16 +156,13 @@ type reading struct {
 	before, now map[listed]any
 }
 
-// backup reads the manifest and the results in a directory.
+// backup reads the manifest and the results in a directory. It returns the results even if the
+// manifest is corrupt.
 func (r reading) backup(ctx context.Context, id string, d directory) (b Backup, err error) {
 	o, finished := d[manifestName]
 	if !finished {
 		return b, store.ErrNotFound
 	}
-	if b.Manifest, err = decode[Manifest](ctx, r, id, o, maxManifest); err != nil {
-		return b, err
-	}
-	b.Missing = d.missing(b.Manifest)
 	for _, name := range slices.Sorted(maps.Keys(d)) {
 		o := d[name]
 		if strings.HasPrefix(name, holdPrefix) && o.Written.After(b.InUse) {
@@ -182,6 +183,10 @@ func (r reading) backup(ctx context.Context, id string, d directory) (b Backup, 
 		}
 	}
 	slices.SortStableFunc(b.Tests, func(a, b Result) int { return a.Ended.Compare(b.Ended) })
+	if b.Manifest, err = decode[Manifest](ctx, r, id, o, maxManifest); err != nil {
+		return b, err
+	}
+	b.Missing = d.missing(b.Manifest)
 	return b, nil
 }
 

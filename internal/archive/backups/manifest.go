@@ -125,9 +125,12 @@ var (
 	validKey = regexp.MustCompile(`^[a-z0-9]{8}$`)
 )
 
+// idTime is the layout of the time with which an id begins.
+const idTime = "20060102T150405Z-"
+
 // newID returns a name that no other writer uses. The names sort by time.
 func newID(at time.Time) string {
-	return at.UTC().Format("20060102T150405Z-") + strings.ToLower(rand.Text()[:6])
+	return at.UTC().Format(idTime) + strings.ToLower(rand.Text()[:6])
 }
 
 // checkPlace verifies the fields that place a backup in the binlog.

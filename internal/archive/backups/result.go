@@ -31,6 +31,19 @@ const maxFailure = 1000
 // Passed reports whether the test has found nothing wrong.
 func (r Result) Passed() bool { return r.Failure == "" }
 
+// Outcome returns the end of a sentence that begins with "the test".
+func (r Result) Outcome() string {
+	took := max(time.Second, time.Duration(r.RestoreSeconds*float64(time.Second)).Round(time.Second))
+	text := "passed: restored in " + took.String()
+	if !r.Passed() {
+		text = "FAILED: " + r.Failure
+	}
+	if r.Tables == 0 {
+		return text + ", no table compared"
+	}
+	return fmt.Sprintf("%s, %d of %d tables equal", text, r.Equal, r.Tables)
+}
+
 func (r Result) check(id string) error {
 	switch {
 	case r.Backup != id || !validID.MatchString(id) || r.Restored != "" && !validID.MatchString(r.Restored):

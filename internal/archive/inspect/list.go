@@ -23,6 +23,9 @@ type Listing struct {
 	Missing []Gap `json:"missing,omitempty"`
 	// Damaged lists each binlog file whose manifest is corrupted. The field files does not list it.
 	Damaged []Damage `json:"damaged,omitempty"`
+	// Backups is the number of backups beside the files, and BackupBytes is their size as stored.
+	Backups     int    `json:"backups,omitempty"`
+	BackupBytes uint64 `json:"backup_bytes,omitempty"`
 	// Readable is false if the newest files are encrypted, and no private key for them was given.
 	Readable bool `json:"readable"`
 }
@@ -53,6 +56,9 @@ func List(ctx context.Context, a *archive.Archive, files stream.Files) (Listing,
 	out := Listing{
 		URL: a.Store.String(), Files: []File{}, Missing: Gaps(archived, files), Readable: a.Readable(),
 		Damaged: damagedIn(a),
+	}
+	if err := out.countBackups(ctx, a); err != nil {
+		return Listing{}, err
 	}
 	for _, f := range archived {
 		out.Files = append(out.Files, File{

@@ -32,6 +32,10 @@ type Verified struct {
 	Files    int    `json:"files"`
 	Bytes    uint64 `json:"bytes"`
 	Compared int    `json:"compared"`
+	// Backups were compared with a listing of the store. BackupsRead of them were also read back, which a
+	// node does not do.
+	Backups     int `json:"backups,omitempty"`
+	BackupsRead int `json:"backups_read,omitempty"`
 	// Missing has the gaps: files that the archive will never have.
 	Missing []Gap `json:"missing,omitempty"`
 	// Damaged has the files that are not as they were stored, or that differ from the node's.
@@ -99,6 +103,9 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 		}
 	}
 	out.checkRecovery(ctx, a)
+	if err := out.checkBackups(ctx, a, n == nil, progress); err != nil {
+		return Verified{}, err
+	}
 	return out, ctx.Err()
 }
 

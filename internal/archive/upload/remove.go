@@ -9,7 +9,7 @@ import (
 // cleanEvery is how often the leader removes what interrupted uploads have left.
 const cleanEvery = 24 * time.Hour
 
-// remove removes the files that have expired, oldest first.
+// remove removes the backups and the files that have expired, oldest first.
 func (t *term) remove(ctx context.Context) (failed error) {
 	if !t.listed.Load() {
 		return nil
@@ -23,9 +23,14 @@ func (t *term) remove(ctx context.Context) (failed error) {
 		}
 	}
 	retention := t.retention()
-	head, _ := t.Archive.Split()
-	for _, f := range retention.Expired(head, t.Stream.Status().Now) {
-		if t.retention() != retention { // the operator may have undone a mistake
+	expired, err := t.removeBackups(ctx, retention)
+	if err != nil {
+		return errors.Join(failed, err)
+	}
+	planned := t.backupList.Load()
+	for _, f := range expired {
+		// The operator may have undone a mistake, or begun a backup.
+		if t.retention() != retention || t.backupList.Load().Len() != planned.Len() {
 			break
 		}
 		if err := t.Archive.Remove(ctx, f); err != nil {

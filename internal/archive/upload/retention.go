@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/backups"
 	"kingbus/internal/meta"
 )
 
@@ -96,10 +97,9 @@ func (t *term) updateLimits(ctx context.Context) error {
 	if err != nil || after.Due.Equal(before.Due) {
 		return err
 	}
-	head, _ := t.Archive.Split()
-	if e := after.expiring(head); e != nil {
+	if e := after.expiring(t.plan); e != nil {
 		t.Log.Warn("a shorter retention will remove files from the archive", "files", e.Files, "at", e.At,
-			"next_step", "to keep them, undo the change before that time")
+			"backups", e.Backups, "next_step", "to keep them, undo the change before that time")
 	}
 	return nil
 }
@@ -109,26 +109,40 @@ type Expiring struct {
 	// Files is their number, and Bytes is their size as stored.
 	Files int    `json:"files"`
 	Bytes uint64 `json:"bytes"`
-	// Newest is the newest of them.
+	// Newest is the newest of them, or "".
 	Newest string `json:"newest"`
+	// Backups is the number of backups that go with them.
+	Backups int `json:"backups,omitempty"`
 	// At is when they are removed, unless the change is confirmed or undone before.
 	At time.Time `json:"at"`
 }
 
 // expiring returns what the waiting retention will remove beyond the applied one, or nil.
-func (l Limits) expiring(files []archive.File) *Expiring {
+func (l Limits) expiring(plan func(backups.Policy) backups.Plan) *Expiring {
 	if l.Due.IsZero() {
 		return nil
 	}
-	gone, anyway := l.Waiting.Expired(files, l.Due), l.Applied.Expired(files, l.Due)
-	if len(gone) <= len(anyway) {
+	gone := plan(backups.Policy{Retention: l.Waiting, Now: l.Due, StoreNow: l.Due})
+	anyway := plan(backups.Policy{Retention: l.Applied, Now: l.Due, StoreNow: l.Due})
+	e := &Expiring{Backups: max(0, len(gone.Backups)-len(anyway.Backups)), At: l.Due}
+	for i := len(anyway.Files); i < len(gone.Files); i++ {
+		e.Files, e.Bytes, e.Newest = e.Files+1, e.Bytes+uint64(gone.Files[i].StoredSize), gone.Files[i].Name
+	}
+	if e.Files+e.Backups == 0 {
 		return nil
 	}
-	e := &Expiring{Files: len(gone) - len(anyway), Newest: gone[len(gone)-1].Name, At: l.Due}
-	for i := len(anyway); i < len(gone); i++ {
-		e.Bytes += uint64(gone[i].StoredSize)
-	}
 	return e
+}
+
+// With returns a text about the files, together with the backups.
+func (e Expiring) With(files string) string {
+	switch {
+	case e.Backups == 0:
+		return files
+	case e.Files == 0:
+		return fmt.Sprintf("%d of the backups", e.Backups)
+	}
+	return fmt.Sprintf("%d of the backups and %s", e.Backups, files)
 }
 
 // retention returns the retention by which files may be removed now.

@@ -76,7 +76,7 @@ func stateOf(st stream.Status, settings meta.Settings) archive.State {
 	}
 	state := archive.State{
 		File: st.End.File, SourceNames: st.SourceEnd.File != "" && !st.Renumbered(), Imported: st.Imported,
-		Variables: map[string]string{}, Settings: map[string]json.RawMessage{},
+		Variables: map[string]string{}, Settings: map[string]json.RawMessage{}, Retention: limitsIn(settings).Applied,
 	}
 	if st.SourceEnd.File != "" { // otherwise, the source has not written the current file
 		state.Source = archive.Source{UUID: st.Source.UUID, ServerID: st.Source.ServerID, Version: st.Source.Version}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/backups"
 	"kingbus/internal/archive/inspect"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
@@ -35,6 +36,8 @@ type Status struct {
 	// gaps between its files.
 	MissingFiles int           `json:"missing_files"`
 	Missing      []inspect.Gap `json:"missing,omitempty"`
+	// Backups is missing until the leader has listed them, and if it runs 0.4.0 or older.
+	Backups *backups.Summary `json:"backups,omitempty"`
 	// Expiring is there while a shorter retention waits to remove files.
 	Expiring *Expiring `json:"expiring,omitempty"`
 	// Encrypted reports whether new files are encrypted.
@@ -112,7 +115,12 @@ func (u *Uploader) Status() Status {
 			out.Error, out.Since = "cannot "+string(what)+": "+p.Error(), p.since.UTC()
 		}
 	}
-	out.Expiring = limitsIn(settings).expiring(head)
+	stored, listed := u.inventory(st, readingKeys(keys, nodes))
+	out.Backups = u.former.Backups
+	if listed {
+		out.Backups = new(stored.Summary(st.Now))
+	}
+	out.Expiring = limitsIn(settings).expiring(func(p backups.Policy) backups.Plan { return stored.Plan(p, head) })
 	_, differ := u.wanted()
 	if err := cmp.Or(keysProblem(keys, nodes), differ); err != nil && out.Error == "" {
 		out.Error = err.Error()

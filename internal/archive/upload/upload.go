@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/archive/backups"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
@@ -65,7 +66,10 @@ type Uploader struct {
 	own   Own
 	owner atomic.Pointer[archive.Owner] // the cluster's generation; zero until the archive has answered
 	// listed reports whether the whole archive was listed since this node leads.
-	listed atomic.Bool
+	listed  atomic.Bool
+	backups *backups.Store
+	// backupList is the last listing of the backups since this node leads, or nil.
+	backupList atomic.Pointer[backups.Listing]
 
 	mu       sync.Mutex
 	problems map[task]problem
@@ -79,7 +83,7 @@ type Uploader struct {
 
 // New returns an Uploader.
 func New(c Config) *Uploader {
-	u := &Uploader{Config: c, problems: map[task]problem{}}
+	u := &Uploader{Config: c, backups: backups.New(c.Archive), problems: map[task]problem{}}
 	u.owner.Store(&archive.Owner{})
 	if c.Archive != nil {
 		u.own = Own{Recipients: archive.PublicKeys(c.Archive.Recipients), Identities: c.Archive.IdentityIDs()}
@@ -106,6 +110,7 @@ type task string
 const (
 	taskClaim    task = "use the archive"
 	taskList     task = "read the manifests of the archive"
+	taskBackups  task = "list the backups in the archive"
 	taskFiles    task = "archive finished files"
 	taskParts    task = "archive the newest transactions"
 	taskRemove   task = "remove old files from the archive"
@@ -118,8 +123,9 @@ const (
 // term is the work of a leader.
 type term struct {
 	*Uploader
-	writer archive.Writer
-	began  time.Time // when the cluster was found to own the archive
+	writer  archive.Writer
+	began   time.Time  // when the cluster was found to own the archive
+	listing sync.Mutex // held during listBackups
 	// These belong to one task each.
 	stored    time.Time // when storePart last had nothing more to store
 	ingest    ingest    // of storeFiles
@@ -161,6 +167,7 @@ func (u *Uploader) lead(ctx context.Context) {
 		do    func(context.Context) error
 	}{
 		{taskList, listEvery, t.keepListed},
+		{taskBackups, backupsEvery, t.listBackups},
 		{taskFiles, poll, t.storeFiles},
 		{taskParts, min(poll, u.Lag/4), t.storePart},
 		{taskLimits, poll, t.updateLimits},
@@ -329,4 +336,5 @@ func (u *Uploader) forget() {
 	clear(u.problems)
 	u.complete, u.settings, u.former, u.older = mark{}, "", Status{}, olderFiles{}
 	u.listed.Store(false)
+	u.backupList.Store(nil)
 }

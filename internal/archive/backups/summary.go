@@ -1,0 +1,104 @@
+package backups
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Overdue is the time after which a new backup and a new test are expected.
+const Overdue = 48 * time.Hour
+
+// maxRanges limits the ranges of a Summary, which the leader sends to all nodes.
+const maxRanges = 8
+
+// Summary describes the backups of an archive.
+type Summary struct {
+	// Count is the number of finished backups, and Bytes is their size as stored.
+	Count int    `json:"count"`
+	Bytes uint64 `json:"bytes"`
+	// Damaged of them lack an object or have a corrupt manifest. For Locked of them, no node has a key.
+	Damaged int `json:"damaged"`
+	Locked  int `json:"locked"`
+	// Ranges are the newest ranges that the backups restore, oldest first.
+	Ranges []Range `json:"ranges,omitempty"`
+	// Limit says why no backup reaches the end of the archive. It is missing if one does.
+	Limit string `json:"limit,omitempty"`
+	// Newest is when the newest intact backup began.
+	Newest time.Time `json:"newest,omitzero"`
+	// Test is the last test, and Proven is the end of the last one that has passed.
+	Test   *Result   `json:"test,omitempty"`
+	Proven time.Time `json:"proven,omitzero"`
+	// Old and Untested report two days without a new backup, and without a test that has passed.
+	Old      bool `json:"old"`
+	Untested bool `json:"untested"`
+}
+
+// Summary returns the summary at a time.
+func (v Inventory) Summary(now time.Time) Summary {
+	s := Summary{Count: len(v.Backups) + len(v.Damaged), Damaged: len(v.Damaged), Ranges: v.ranges()}
+	for _, d := range v.Damaged {
+		s.Limit = d.ID + ": its manifest is corrupt"
+	}
+	for _, r := range v.tests() {
+		s.Test = &r
+		if r.Passed() {
+			s.Proven = r.Ended
+		}
+	}
+	for _, b := range v.Backups {
+		s.Bytes += b.Stored()
+		s.Limit = fmt.Sprintf("%s: %.300s", b.ID, b.Limit)
+		s.Untested = s.Untested || now.Sub(latest(b.Ended, s.Proven)) > Overdue
+		if b.Locked {
+			s.Locked++
+		}
+		if b.intact() {
+			s.Newest = latest(s.Newest, b.Began)
+		} else {
+			s.Damaged++
+		}
+	}
+	if s.Last().Present() {
+		s.Limit = ""
+	}
+	s.Old = !s.Newest.IsZero() && now.Sub(s.Newest) > Overdue
+	return s
+}
+
+// Any reports whether the archive is known to have backups. s may be nil.
+func (s *Summary) Any() bool { return s != nil && s.Count > 0 }
+
+// Last returns the newest range. It is zero if there is none.
+func (s *Summary) Last() Range {
+	if len(s.Ranges) == 0 {
+		return Range{}
+	}
+	return s.Ranges[len(s.Ranges)-1]
+}
+
+// Failed reports whether the last test has failed.
+func (s *Summary) Failed() bool { return s.Test != nil && !s.Test.Passed() }
+
+// Tested returns a sentence about the last test, without a full stop.
+func (s *Summary) Tested() string {
+	if s.Test == nil {
+		return "No backup was tested yet"
+	}
+	return "The test of " + s.Test.Ended.UTC().Format(time.DateTime) + " UTC " + s.Test.Outcome()
+}
+
+// ranges joins the ranges of the backups where they overlap.
+func (v Inventory) ranges() (joined []Range) {
+	byTime := func(a, b Judged) int { return a.Range.From.Compare(b.Range.From) }
+	for _, b := range slices.SortedFunc(slices.Values(v.Backups), byTime) {
+		switch r, last := b.Range, len(joined)-1; {
+		case r.From.IsZero():
+		case last < 0 || !joined[last].has(r.From):
+			joined = append(joined, r)
+		case r.Present() || !joined[last].has(r.To):
+			joined[last].To = r.To
+		}
+	}
+	return joined[max(0, len(joined)-maxRanges):]
+}

@@ -1,0 +1,104 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kingbus/internal/archive"
+	"kingbus/internal/archive/backups"
+	"kingbus/internal/history"
+	"kingbus/internal/stream"
+)
+
+// Unusable returns backups.Binlog.Unusable. locked is the newest file without a key, or "".
+func Unusable(gaps []Gap, locked string) string {
+	if n := len(gaps); n > 0 && number(gaps[n-1].After) > number(locked) {
+		return gaps[n-1].After
+	}
+	return locked
+}
+
+// Backups judges the backups of an archive as the leader does, but without a node.
+func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.Inventory, p backups.Plan, err error) {
+	l, err := backups.New(a).List(ctx)
+	if err != nil || l.Len() == 0 {
+		return v, p, err
+	}
+	if err := a.RefreshIntact(ctx); err != nil {
+		return v, p, err
+	}
+	state, err := a.State(ctx)
+	if err != nil {
+		return v, p, fmt.Errorf("compare the backups with the binlog: %w", err)
+	}
+	in := backups.Binlog{
+		Imports: stream.ParseImports(state.Settings[stream.ImportsKey]), Imported: state.Imported,
+		Keys: a.IdentityIDs(),
+	}
+	if in.Histories, err = history.Parse(state.Settings[history.Key]); err != nil {
+		return v, p, err
+	}
+	files, locked := a.Files(), ""
+	for i := range files {
+		if len(in.Keys) > 0 && files[i].Needs(in.Keys) != nil {
+			locked = files[i].Name
+		}
+	}
+	in.Head, in.Open = a.Split()
+	in.Unusable = Unusable(Gaps(files, nil), locked)
+	v = l.Judge(in)
+	return v, v.Plan(backups.Policy{Retention: state.Retention, Now: now, StoreNow: now}, in.Head), nil
+}
+
+// countBackups adds the backups to a listing.
+func (l *Listing) countBackups(ctx context.Context, a *archive.Archive) error {
+	all, err := backups.New(a).List(ctx)
+	l.Backups = len(all.Backups) + len(all.Damaged)
+	for _, b := range all.Backups {
+		l.BackupBytes += b.Stored()
+	}
+	return err
+}
+
+// checkBackups checks the manifests and the results of the backups, and that their objects exist. With
+// read, it also reads them back. It returns an error if all is intact, but a key is missing.
+func (v *Verified) checkBackups(ctx context.Context, a *archive.Archive, read bool, report backups.Progress) error {
+	s := backups.New(a)
+	l, err := s.List(ctx)
+	v.note("backups", err)
+	for _, d := range l.Damaged {
+		v.note("backup "+d.ID, d.Err)
+	}
+	var locked error
+	for _, b := range l.Backups {
+		err := s.CanRead(b.Manifest)
+		switch {
+		case len(b.Missing) > 0:
+			err = fmt.Errorf("%s is missing or has a wrong size", b.Missing[0])
+		case err != nil:
+			locked, err = err, nil
+		case read:
+			if err = s.Verify(ctx, b.Manifest, report); err == nil {
+				v.BackupsRead++
+			} else if removed(ctx, s, b.ID) {
+				continue
+			}
+		}
+		v.Backups++
+		v.note("backup "+b.ID, err)
+		v.note("backup "+b.ID, errors.Join(b.Corrupt...))
+	}
+	if len(v.Damaged)+len(v.Missing) > 0 {
+		return nil
+	}
+	return locked
+}
+
+// removed reports whether the archive's retention has removed a backup meanwhile.
+func removed(ctx context.Context, s *backups.Store, id string) bool {
+	l, err := s.List(ctx)
+	_, found := l.Find(id)
+	return err == nil && !found
+}
