@@ -43,6 +43,10 @@ install)
 	sed -e 's#^Description=kingbus#& %i#' -e 's#/etc/kingbus/kingbus.yaml#/etc/kingbus/%i.yaml#' \
 		-e 's#/etc/kingbus/environment#/etc/kingbus/%i.environment#' -e 's#^StateDirectory=kingbus#&-%i#' \
 		"$unit.service" >"$unit@.service"
+	for kind in service timer; do
+		sed "s#/usr/#$PREFIX/#" packaging/kingbus-backup.$kind >"$unit-backup.$kind"
+	done
+	copy "$share/kingbus" packaging/backup.env
 	# The settings for a first start. They are copied to /etc/kingbus by postinstall.sh. If the Debian
 	# package had them there itself, dpkg would ask before it upgrades edited settings, and fail without
 	# a terminal.
@@ -69,7 +73,8 @@ uninstall)
 	rm -rf "$to/bin/kingbus" "$share/man/man1/kingbus.1" "$share"/man/man1/kingbus-*.1 \
 		"$share/bash-completion/completions/kingbus" "$zsh/_kingbus" \
 		"$share/fish/vendor_completions.d/kingbus.fish" "$to/lib/systemd/system/kingbus.service" \
-		"$to/lib/systemd/system/kingbus@.service" "$share/kingbus" "$share/doc/kingbus"
+		"$to/lib/systemd/system/kingbus@.service" "$to/lib/systemd/system/kingbus-backup.service" \
+		"$to/lib/systemd/system/kingbus-backup.timer" "$share/kingbus" "$share/doc/kingbus"
 	if system; then
 		sh packaging/postremove.sh remove
 		echo "removed; the settings in /etc/kingbus and the binlog in /var/lib/kingbus are still there"

@@ -68,6 +68,9 @@ func TestInstall(t *testing.T) {
 		"bin/kingbus":                                  0o755,
 		"lib/systemd/system/kingbus.service":           0o644,
 		"lib/systemd/system/kingbus@.service":          0o644,
+		"lib/systemd/system/kingbus-backup.service":    0o644,
+		"lib/systemd/system/kingbus-backup.timer":      0o644,
+		"share/kingbus/backup.env":                     0o644,
 		"share/bash-completion/completions/kingbus":    0o644,
 		"share/zsh/site-functions/_kingbus":            0o644,
 		"share/fish/vendor_completions.d/kingbus.fish": 0o644,
@@ -160,6 +163,7 @@ func chartValues(t *testing.T, helm string) {
 		return command(t, nil, helm, "template", "shop", "packaging/chart", "--values", file)
 	}
 	const monitoring = "{tlsSecret: tls, monitoring: true, monitoringLabels: {release: prometheus}}"
+	const backup = "{settings: {archive: 's3://b'}, backup: {enabled: true, image: tools, from: [db1, db2]}}"
 	for _, tc := range []struct {
 		values, text string
 		times        int
@@ -182,9 +186,20 @@ func chartValues(t *testing.T, helm string) {
 		{"serviceAccountName: archive", `serviceAccountName: "archive"`, 1},
 		{"{}", "RETAIN_SIZE", 0}, // the manifest may be applied to an older installation
 		{monitoring, "release: prometheus", 2},
+		{"backup: null", "CronJob", 0},
+		{backup, `--from, "db1,db2"`, 1},
+		{backup, "image: tools", 2},
+		{backup, "runAsNonRoot: true", 2},
 	} {
 		if out, err := render(tc.values); err != nil || strings.Count(out, tc.text) != tc.times {
 			t.Errorf("%s does not give %s %d times: %v", tc.values, tc.text, tc.times, err)
+		}
+	}
+	for lacks, want := range map[string]string{
+		"archive: 's3://b'": "needs a bucket", "image: tools,": "backup.image is", "db1, db2": "backup.from is",
+	} {
+		if out, err := render(strings.Replace(backup, lacks, "", 1)); err == nil || !strings.Contains(out, want) {
+			t.Errorf("a backup without %s: %v\n%s", lacks, err, out)
 		}
 	}
 	if out, err := render("settings: {node-name: a}"); err == nil || !strings.Contains(out, "the chart sets") {
@@ -219,6 +234,7 @@ case "$*" in stop*@.service* | *--now*@.service*) echo "Unit name is missing the
 	}
 	for _, want := range []string{
 		"stop kingbus@*.service", "disable kingbus@.service", "disable --now kingbus.service",
+		"disable --now kingbus-backup.timer", "stop kingbus-backup.service",
 	} {
 		if !strings.Contains(string(log), want+"\n") {
 			t.Errorf("the script does not run systemctl %s, but %s", want, log)

@@ -59,3 +59,26 @@ tolerations: []
 monitoring: false
 # The labels by which Prometheus selects the ServiceMonitor and the alerts: {release: prometheus}
 monitoringLabels: {}
+
+# A CronJob that makes a backup of MySQL and tests it: see docs/backup-schedule.md. It needs settings.archive.
+backup:
+  enabled: false
+  # An image with kingbus in its PATH, and with mysqld in the version of your servers.
+  image: ""
+  # The servers to copy from. kingbus prefers a replica: [db1, db2]
+  from: []
+  schedule: "0 3 * * *"
+  # The secret with the keys archive.key and backup.pw. Each key is a file in /etc/kingbus-backup.
+  secret: kingbus-backup
+  # The login for the bucket. It needs no permission to delete.
+  envFrom: []
+  serviceAccountName: ""
+  # More flags for `kingbus backup create` and `kingbus backup test`.
+  createArgs: []
+  testArgs: []
+  # Room for one copy of the data directory.
+  storage:
+    size: 100Gi
+    class: ""
+  resources:
+    requests: {cpu: "1", memory: 2Gi}

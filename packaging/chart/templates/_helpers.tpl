@@ -60,3 +60,28 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- /* What the pods of the nodes and of the backup have in common. */ -}}
+{{- define "kingbus.pod" -}}
+securityContext:
+  runAsNonRoot: true
+  {{- /* With --reuse-values, the values of an older chart lack runAs. */}}
+  {{- with dig "user" 65532 (.Values.runAs | default dict) }}
+  runAsUser: {{ int64 . }}
+  {{- end }}
+  {{- with dig "group" 65532 (.Values.runAs | default dict) }}
+  runAsGroup: {{ int64 . }}
+  fsGroup: {{ int64 . }}
+  {{- end }}
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}

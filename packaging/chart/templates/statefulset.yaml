@@ -38,27 +38,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
-      securityContext:
-        runAsNonRoot: true
-        {{- /* With --reuse-values, the values of an older chart lack runAs. */}}
-        {{- with dig "user" 65532 (.Values.runAs | default dict) }}
-        runAsUser: {{ int64 . }}
-        {{- end }}
-        {{- with dig "group" 65532 (.Values.runAs | default dict) }}
-        runAsGroup: {{ int64 . }}
-        fsGroup: {{ int64 . }}
-        {{- end }}
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "kingbus.pod" . | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- if .Values.separateMachines }}
