@@ -59,7 +59,9 @@ groups:
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#writes_blocked"
           next_step: "free space on the disk of the source, or run kingbus source failover --force"
       - alert: KingbusFailoverNotReady
-        expr: count by (job) (kingbus_verdict_info{writes="free", failover=~"blocked|after_crash"}) > 0
+        expr: >-
+          count by (job) (kingbus_verdict_info{writes="free", failover=~"blocked|after_crash"}) > 0
+          unless on (job) kingbus_failover_pause_seconds > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -82,6 +82,7 @@ an interruption, run the command again.`,
 		"account of kingbus; default: that of the managed servers, or "+managingUser)
 	flags.StringVar(&r.opts.PasswordFile, "account-password-file", "",
 		"`FILE` with its password, generated if missing; default: "+keys.MySQLPasswordFile+" beside the admin token")
+	r.opts.Priorities = prioritiesFlag(cmd)
 	r.out = jsonFlag(cmd, p)
 	ask := askFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

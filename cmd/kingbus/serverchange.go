@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/mysqlctl"
 )
 
 const nextKeyHelp = "public key that the server will get; the present key stays valid until the server shows this one"
@@ -13,12 +14,13 @@ const nextKeyHelp = "public key that the server will get; the present key stays 
 func serverChangeCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "change NAME",
-		Short: "Change the password, the CA or the pinned key of a managed server",
-		Long: `Change how the nodes log in at a managed server. Replication goes on.
+		Short: "Change the priority, the password, the CA or the pinned key of a managed server",
+		Long: `Change the priority of a managed server, or how the nodes log in at it. Replication goes on.
 
 The node tries a new password or CA first, and keeps the old one if the login fails. If the
 cluster stores the same login for the link to this server, the link gets the password, too.`,
 		Example: `  kingbus server change db2 --password-file admin.pw
+  kingbus server change backup1 --priority never
   kingbus server change db2 --accept-next-key sha256:…   # before the certificate is renewed`,
 		Args: cobra.ExactArgs(1),
 	}
@@ -29,6 +31,8 @@ cluster stores the same login for the link to this server, the link gets the pas
 	flags.String("accept-key", "",
 		"public key of the server's certificate from now on, as the error shows it; \"\" forgets the remembered key")
 	flags.String("accept-next-key", "", nextKeyHelp)
+	var priority *mysqlctl.Priority
+	priorityFlag(cmd, func(given mysqlctl.Priority) { priority = &given })
 	given := func(name string) *string {
 		if !flags.Changed(name) {
 			return nil
@@ -38,6 +42,7 @@ cluster stores the same login for the link to this server, the link gets the pas
 	return changing(p, cmd, serverNames, func(args []string) (request, error) {
 		change := admin.ChangeServer{
 			CA: given("ssl-ca"), AcceptKey: given("accept-key"), AcceptNextKey: given("accept-next-key"),
+			Priority: priority,
 		}
 		if file := given("password-file"); file != nil {
 			password, err := readSecret(p, *file)

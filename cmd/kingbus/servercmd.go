@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -63,6 +64,7 @@ writable after each start. So a source that was replaced accepts no writes when 
 		Args:    cobra.ExactArgs(2),
 	}
 	var s mysqlctl.Server
+	priorityFlag(cmd, func(given mysqlctl.Priority) { s.Priority = given })
 	flags := cmd.Flags()
 	flags.StringVar(&s.User, "user", "", "account that manages the server")
 	password := flags.String("password-file", "",
@@ -130,7 +132,11 @@ func writeServers(out io.Writer, list []switchover.Listed) error {
 		return err
 	}
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tADDRESS\tROLE\tVERSION\tLACKS\tCAN BE THE SOURCE")
+	column := "" // only with priorities, so that the output of other clusters stays the same
+	if slices.ContainsFunc(list, func(l switchover.Listed) bool { return l.Priority != "" }) {
+		column = "PRIORITY\t"
+	}
+	fmt.Fprintln(w, "NAME\tADDRESS\tROLE\tVERSION\tLACKS\t"+column+"CAN BE THE SOURCE")
 	for _, l := range list {
 		role, version, lacks, can := "replica", "-", "-", "yes"
 		switch {
@@ -150,6 +156,9 @@ func writeServers(out io.Writer, list []switchover.Listed) error {
 		}
 		if l.State != nil {
 			version, lacks = l.State.Version, fmt.Sprintf("%d transactions", l.Lacks.Count())
+		}
+		if column != "" {
+			lacks += "\t" + l.Priority.String()
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", printable(l.Name), printable(l.Address()), role, printable(version),
 			lacks, printable(can))
@@ -269,7 +278,7 @@ func sourceFailoverCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "failover [NAME]",
 		Short: "Failover: replace a lost source with another managed server",
-		Long: `Replace a lost source with another managed server: the one with the newest binlog, or the
+		Long: `Replace a lost source with another managed server: the best by priority and binlog, or the
 one that you name. The new source first gets everything that kingbus has. With lossless
 semi-sync, that includes every commit that the old source has confirmed.
 

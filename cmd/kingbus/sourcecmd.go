@@ -35,7 +35,8 @@ REPLICA ALL do the same. They need the privilege SUPER.`,
   kingbus source start
   kingbus source show`,
 	}, sourceShowCommand(p), sourceChangeCommand(p), sourceStartCommand(p), sourceStopCommand(p),
-		sourceResetCommand(p), sourceSwitchCommand(p), sourceFailoverCommand(p), sourceNewHistoryCommand(p),
+		sourceResetCommand(p), sourceSwitchCommand(p), sourceFailoverCommand(p),
+		sourcePauseCommand(p), sourceResumeCommand(p), sourceNewHistoryCommand(p),
 		sourceEmergencyCommand(p))
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/follow"
 )
 
@@ -21,8 +22,10 @@ type Credentials interface {
 // ErrLogin is returned by Credentials for a new login that does not work.
 var ErrLogin = errors.New("the new login does not work, so the old one stays")
 
-// ChangeServer changes how the nodes log in at a managed server. Missing fields stay as they are.
+// ChangeServer changes the priority of a managed server, or the login at it. Missing fields stay as they are.
 type ChangeServer struct {
+	// Priority is a number from 1 to 100, or "never". A failover prefers a higher number.
+	Priority *mysqlctl.Priority `json:"priority,omitempty"`
 	// Password is the new password of the managing account. The server must accept it already.
 	Password *string `json:"password,omitempty"`
 	// CA is the path of a file on each node, with the CAs that may sign the server's certificate.

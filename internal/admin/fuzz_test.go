@@ -82,6 +82,7 @@ func (c changedServers) Start(_ context.Context, s switchover.Switch, _ time.Tim
 }
 func (c changedServers) Accepted() health.Accepted                     { return nil }
 func (c changedServers) Accept(context.Context, health.Findings) error { return c.add() }
+func (c changedServers) Pause(context.Context, time.Duration) error    { return c.add() }
 func (c changedServers) Revoke(context.Context, string) error          { return c.add() }
 func (c changedServers) PlanRebuild(context.Context, string) (switchover.Rebuild, error) {
 	return switchover.Rebuild{}, nil

@@ -194,6 +194,8 @@ func (m *scrape) source() {
 	m.gauge("source_needs_failover",
 		"1 if the source is lost, and kingbus does not replace it by itself, although kingbus_failover is auto.",
 		truth(s.NeedsFailover))
+	m.gauge("failover_pause_seconds", "How long automatic failover is still paused; 0 if it is not.",
+		VerdictOf(s).Failover.PauseSeconds)
 	m.gauge("source_commits_stalled",
 		"1 if commits hang in a managed source, and do not wait for kingbus. Its disk may be full.",
 		truth(s.Verdict != nil && s.Verdict.Writes.Stalled))

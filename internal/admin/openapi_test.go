@@ -124,6 +124,8 @@ func bodyFor(method, path string) string {
 			"ssl": true, "ssl_verify": true, "ssl_ca": "/c", "ssl_cert": "/c", "ssl_key": "/k", "get_public_key": true}`
 	case "/api/v1/source/start":
 		return `{"until": "b.000001:4"}`
+	case "/api/v1/source/failover-pause":
+		return `{"seconds":60}`
 	case "/api/v1/source/switch":
 		return `{"to": "db2", "seconds": 5, "dry_run": true, "failover": false, "promoted": false}`
 	case "/api/v1/servers":

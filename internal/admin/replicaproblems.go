@@ -58,11 +58,11 @@ func troubleOf(l switchover.Listed, t Topology) health.Findings {
 	if t.Source.Alive { // without a source, only a failover is possible
 		hinders |= health.BlocksSwitchover
 	}
-	found := l.Findings.With(hinders)
-	if len(found) == 0 && l.Obstacle != "" && t.Source.Alive {
+	found := l.Findings.With(hinders).Open()
+	if len(found) == 0 && !l.Findings.Contains(health.PriorityNever) && l.Obstacle != "" && t.Source.Alive {
 		return health.Findings{{ID: "refused", Text: "it cannot become the source: " + l.Obstacle}}
 	}
-	if len(found) > 0 || l.State == nil || l.State.Threads == nil {
+	if len(found) > 0 || l.State == nil || l.State.Threads == nil || l.Findings.Contains("replication_delay") {
 		return found
 	}
 	if lag := l.State.Threads.LagSeconds; lag != nil && *lag >= lateSeconds { // too little to hinder a failover

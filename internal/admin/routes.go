@@ -185,6 +185,14 @@ func (s *Server) protectionRoutes() []route {
 			"Start a switchover that makes a managed server the source", SwitchSource{}, switchover.Switch{},
 		},
 		{
+			"POST", "/api/v1/source/failover-pause", "pauseFailover", mayChange, s.change(s.pauseFailover),
+			"Pause automatic failover for some time; this replaces an earlier pause", PauseFailover{}, nil,
+		},
+		{
+			"DELETE", "/api/v1/source/failover-pause", "resumeFailover", mayChange, s.change(s.resumeFailover),
+			"End the pause of automatic failover, if there is one", nil, nil,
+		},
+		{
 			"GET", "/api/v1/check", "check", mayLook, s.check,
 			"Whether commits are safe, and failover, recovery and CDC would work; with all obstacles and their fixes",
 			nil, check.Report{},
@@ -241,7 +249,7 @@ func (s *Server) serverRoutes() []route {
 		},
 		{
 			"PATCH", "/api/v1/servers/{name}", "changeServer", mayChange, s.change(s.changeServer),
-			"Change the password, the CA or the pinned keys of a managed server", ChangeServer{}, nil,
+			"Change the priority, the password, the CA or the pinned keys of a managed server", ChangeServer{}, nil,
 		},
 		{
 			"DELETE", "/api/v1/servers/{name}", "removeServer", mayChange,

@@ -122,7 +122,8 @@ type Server struct {
 	balanced    struct {      // cached answers of isReplica
 		sync.Mutex
 		at       time.Time
-		replicas map[string]bool // by address of the server
+		replicas map[string]bool   // by address of the server
+		stale    map[string]string // switchover.Listed.Stale, by address
 	}
 }
 

@@ -21,6 +21,7 @@ type Servers interface {
 	List(ctx context.Context) ([]switchover.Listed, error)
 	Poll(ctx context.Context) ([]switchover.Listed, error)
 	Roles(ctx context.Context) ([]switchover.Listed, error)
+	Pause(ctx context.Context, length time.Duration) error
 	Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error)
 	Add(ctx context.Context, s mysqlctl.Server) error
 	Remove(ctx context.Context, name string) error
@@ -39,8 +40,8 @@ type Servers interface {
 
 // SwitchSource is the body of a request to switch the source.
 type SwitchSource struct {
-	// To is the name of a managed server. If it is empty, a failover chooses the server with the
-	// most transactions.
+	// To is the name of a managed server. If it is empty, a failover chooses by priority and
+	// by the most transactions.
 	To string `json:"to,omitempty"`
 	// Failover means that the present source is lost. kingbus does not try to contact it.
 	Failover bool `json:"failover,omitempty"`
@@ -84,16 +85,21 @@ func (s *Server) isReplica(w http.ResponseWriter, r *http.Request) {
 	if time.Since(s.balanced.at) > replicasAge {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), replicasTime)
 		defer cancel()
-		s.balanced.replicas = map[string]bool{}
+		s.balanced.replicas, s.balanced.stale = map[string]bool{}, map[string]string{}
 		list, err := s.cfg.Servers.Roles(ctx)
 		if err != nil {
 			s.fail(w, err)
 			return
 		}
 		for _, l := range list {
+			s.balanced.stale[l.Address()] = l.Stale
 			s.balanced.replicas[l.Address()] = !l.Source && l.State != nil && l.State.Replicating
 		}
 		s.balanced.at = time.Now()
+	}
+	if why := s.balanced.stale[r.PathValue("address")]; why != "" {
+		s.verdict(w, false, why)
+		return
 	}
 	s.verdict(w, s.balanced.replicas[r.PathValue("address")], "this server is not a managed server that replicates")
 }

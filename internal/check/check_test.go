@@ -107,6 +107,7 @@ func TestOfCluster(t *testing.T) {
 		{"no yes yes yes | verdict_loss |", func(c *Cluster) { c.Facts.Unimported = "db2" }},
 		{"yes no yes yes | verdict_failover |", func(c *Cluster) { c.Facts.Unguarded = "why" }},
 		{"yes unknown yes yes | verdict_failover |", func(c *Cluster) { c.Facts.Candidate = "" }},
+		{"yes no yes yes | failover_paused |", func(c *Cluster) { c.Facts.Pause = 1 }},
 		{"yes no yes yes | replaced failover_off |", func(c *Cluster) { c.Facts.Auto, c.Facts.Replaced = false, true }},
 		// One fit replica is enough.
 		{"yes yes yes yes | | not_inspected", func(c *Cluster) {

@@ -132,6 +132,11 @@ var entries = []health.Entry{{
 	Cause:   "With `failover=follow`, [another tool](orchestrator.md) promotes a server.",
 	Fix:     "Test that tool, or run `kingbus config set failover=auto`.",
 }, {
+	ID:      "failover_paused",
+	Symptom: "A lost source stays down until the pause ends, or an operator acts.",
+	Cause:   "An operator has [paused](steering.md#pause) automatic failover.",
+	Fix:     "Wait, or run `kingbus source resume-failover`.",
+}, {
 	ID:      "replaced",
 	Symptom: "kingbus does not fail over again.",
 	Cause:   "The automatic failovers of the last hour have reached [`failover-limit`](steering.md#limit).",

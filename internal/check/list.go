@@ -232,6 +232,12 @@ func (f *findings) failover(c Cluster) {
 		})
 		return
 	}
+	if c.Facts.Pause > 0 {
+		f.block(health.Finding{
+			ID: "failover_paused", Goals: failover, Text: c.Facts.PauseText(),
+			Command: "kingbus source resume-failover", Next: "or wait until the pause ends by itself",
+		})
+	}
 	if c.Facts.Replaced {
 		f.block(health.Finding{
 			ID: "replaced", Goals: failover, Command: "kingbus server rejoin OLD_SOURCE",

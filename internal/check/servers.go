@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -128,6 +129,9 @@ func (f *findings) replicas(s Servers, unfit health.Effect) {
 			blocking = health.ClaimCDC
 		}
 	}
+	all = slices.DeleteFunc(all, func(found health.Finding) bool {
+		return found.Intended && (found.ID != health.PriorityNever || !found.Has(blocking))
+	})
 	f.block(all.With(blocking)...)
 	f.warn(all.Without(blocking)...)
 }

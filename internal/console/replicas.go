@@ -42,6 +42,9 @@ func (t topology) replicaBoxes(nodes []box) (out []box, total int) {
 func (t topology) serverBox(l switchover.Listed, session *admin.Reader) box {
 	b := t.box("server", l.Name, "")
 	b.Facts = []string{l.Address()}
+	if l.Priority != "" {
+		b.Facts = append(b.Facts, "Failover priority: "+l.Priority.String())
+	}
 	if l.Error != "" { // a session that it has left behind says nothing
 		b.State, b.Level = l.Failure(), bad
 		return b
@@ -108,6 +111,9 @@ func (t topology) judgeServer(b *box, l switchover.Listed) {
 		b.State, b.Level = "receiver stopped", bad
 	case idle && l.State.Threads != nil:
 		b.State, b.Level = "applier stopped", bad
+	case l.Priority.Rank() == 0 && !idle:
+		b.State = "never takes over"
+		b.Actions = []action{t.action("Make it a candidate", "server", "change", l.Name, "--priority", "50")}
 	case !t.hasLeader():
 		b.State, b.Level = "answers", ""
 	case !t.Source.Alive:

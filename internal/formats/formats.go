@@ -54,7 +54,7 @@ func settings() []Record {
 		{Setting, "reads/", 3, nil, "the privileges of an account for forwarded reads, by `USER@HOST`"},
 		{Setting, "source-public-key", 3, nil, "the fingerprint of the source's TLS key"},
 		{Setting, "slots/", 3, nil, "a slot, by name"},
-		{Setting, "server/", 3, map[string]uint16{"unguarded": 5}, "a managed server, by name"},
+		{Setting, "server/", 3, map[string]uint16{"unguarded": 5, "priority": 7}, "a managed server, by name"},
 		{Setting, "fence/", 3, nil, "`true` for a managed server that must become read-only once it answers"},
 		{
 			Setting, "switch", 3,
@@ -72,6 +72,8 @@ func settings() []Record {
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "failovers", 7, nil, "the automatic failovers of the hour before the last one"},
+		{Setting, "failover-pause", 7, nil, "how long automatic failover is still paused"},
+		{Setting, "replica-nodes", 7, nil, "the present and former addresses of nodes that replicas may know"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 		{Setting, "own-files", 6, nil, "the lowest number for a binlog file that kingbus numbers itself"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},

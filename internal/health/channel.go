@@ -58,7 +58,8 @@ func replicationFilter(c *Case) Findings {
 	}
 	return when(len(filters) > 0, Finding{
 		Text: "it has a replication filter, " + strings.Join(filters, ", "),
-		Next: "to make it a candidate, remove the filter, and copy the data to it again",
+		Next: "to make it a candidate, remove the filter, and copy the data to it again. To keep it, " +
+			c.exclude(),
 	})
 }
 
@@ -72,7 +73,7 @@ func replicationDelay(c *Case) Findings {
 	}
 	return when(c.Channel.Delay() > 0, Finding{
 		Text: "it replicates with a delay of " + c.Channel["SQL_Delay"] + " s", SQL: sql,
-		Next: "or keep the delay, and choose another replica",
+		Next: "or keep the delay, choose another replica, and " + c.exclude(),
 	})
 }
 

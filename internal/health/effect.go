@@ -94,9 +94,9 @@ func (l Findings) Without(e Effect) Findings {
 	return slices.DeleteFunc(slices.Clone(l), func(f Finding) bool { return f.Has(e) })
 }
 
-// Open returns the findings that no operator has accepted.
+// Open returns the findings that are neither accepted nor intended.
 func (l Findings) Open() Findings {
-	return slices.DeleteFunc(slices.Clone(l), func(f Finding) bool { return f.Accepted })
+	return slices.DeleteFunc(slices.Clone(l), func(f Finding) bool { return f.Accepted || f.Intended })
 }
 
 // Contains reports whether a finding has one of some codes.
@@ -119,6 +119,9 @@ func (l Findings) Line() string { return strings.Join(l.Lines(), "; ") }
 func (l Findings) Refusal() error {
 	if len(l) == 0 {
 		return nil
+	}
+	if i := slices.IndexFunc(l, func(f Finding) bool { return f.ID == PriorityNever }); i >= 0 {
+		l = append(Findings{l[i]}, l.Open()...)
 	}
 	return &Refused{l}
 }

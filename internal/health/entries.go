@@ -78,6 +78,11 @@ var entries = []Entry{{
 	"It has stopped writing its binlog after an error, or a file is missing.",
 	"Read its error log. The finding names the statements for a missing file.",
 }, {
+	PriorityNever,
+	"The replica cannot become the source.",
+	"An operator has set its [priority](steering.md#priorities) to `never`.",
+	"Add another replica, or run `kingbus server change NAME --priority 50`.",
+}, {
 	"other_flavour",
 	"The replica cannot become the source.",
 	"One server is a MySQL and the other a MariaDB, or kingbus has no GTID of the MariaDB source yet.",
@@ -213,12 +218,12 @@ var entries = []Entry{{
 	"replication_filter",
 	"The replica is neither promoted nor copied.",
 	"It has all GTIDs, but not all rows.",
-	"Keep it for reads, and add another replica. Or remove the filter, and copy the data to it again.",
+	"Give it the priority `never`, and add another replica. Or remove the filter, and copy the data again.",
 }, {
 	"replication_delay",
 	"The replica is neither promoted nor copied.",
 	"It applies each transaction with a delay.",
-	"Keep it, and add another replica. Or set the delay to 0.",
+	"Give it the priority `never`, and add another replica. Or set the delay to 0.",
 }, {
 	"skips_errors",
 	"A failover and a rebuild prefer another server.",

@@ -63,6 +63,9 @@ type Finding struct {
 	// has done so. The finding then blocks nothing.
 	Acceptable bool `json:"acceptable,omitempty"`
 	Accepted   bool `json:"accepted,omitempty"`
+	// Intended means that the finding is no fault, because the priority of its server is never. It still
+	// blocks a promotion or a copy.
+	Intended bool `json:"intended,omitempty"`
 
 	// Effects are what a finding about a server blocks.
 	Effects Effect `json:"-"`

@@ -48,6 +48,8 @@ type Standing struct {
 	OutsideHistory string
 	// Unverified is why the last copy to the server may be incomplete, or "".
 	Unverified string
+	// Never means that the priority of the server is never.
+	Never bool
 	// Final means that the source writes nothing more that the server has to get.
 	Final bool
 	// Diverged means that the source no longer continues the binlog of kingbus.
@@ -78,6 +80,7 @@ func Judge(c Case) (all Findings) {
 			if f.Goals == nil {
 				f.Goals = []Goal{Failover}
 			}
+			f.Intended = c.Never && c.Source != nil && OnlyForCandidates(r.id)
 			f.Acceptable = f.Detail != ""
 			if f.Accepted = c.Accepted.Covers(f); f.Accepted {
 				f.Effects = Warning

@@ -62,6 +62,7 @@ var rules = []rule{
 	{"server_disk_full", 0, promotion, instance.Role, diskFull, ""},
 	{"binlog_broken", 0, promotion, instance.Binlog, brokenBinlog, ""},
 
+	{PriorityNever, 0, promotion, instance.Role, priorityNever, ""},
 	{"other_flavour", 0, promotion, instance.Role, otherFlavour, ""},
 	{OtherVersion, 0, promotion, instance.Role, olderVersion, ""},
 	{"server_id", 0, Unready, settings, sameServerID, ""},

@@ -166,6 +166,7 @@ var ofReplica = []outcome{
 	{"other_channel", column("Channel_Name", "kingbus_trial"), never, "switchover"},      // a leader died in a trial
 	{"replication_filter", column("Replicate_Do_DB", "shop"), never, never + " rebuild"}, // the copy lacked rows
 	{"replication_delay", column("SQL_Delay", "60"), never, never + " rebuild"},          // the copy was old
+	{PriorityNever, func(s *site) { s.Never = true }, "-", never},
 	{"skips_errors", set("replica_skip_errors=1062"), "-", ""},
 	{GTIDHoles, byPosition(uuid + ":5-9"), "-", never + " rebuild"}, // it applied transactions twice
 	{UnprovenGTIDs, byPosition(""), "-", never + " rebuild"},

@@ -52,6 +52,8 @@ const (
 	FailoverDone     Kind = "failover_done"
 	FailoverFailed   Kind = "failover_failed"
 	FailoverDeclined Kind = "failover_declined"
+	FailoverPaused   Kind = "failover_paused"
+	FailoverResumed  Kind = "failover_resumed"
 	SessionsEnded    Kind = "failover_ended_sessions"
 	SwitchoverBegun  Kind = "switchover_begun"
 	SwitchoverDone   Kind = "switchover_done"
@@ -78,7 +80,8 @@ const (
 // Kinds returns the kinds that this version records. A newer node may record others.
 func Kinds() []Kind {
 	return []Kind{
-		FailoverBegun, FailoverDone, FailoverFailed, FailoverDeclined, SwitchoverBegun, SwitchoverDone,
+		FailoverBegun, FailoverDone, FailoverFailed, FailoverDeclined, FailoverPaused, FailoverResumed,
+		SwitchoverBegun, SwitchoverDone,
 		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
 		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
 		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed, SessionsEnded,

@@ -238,20 +238,12 @@ var ErrLags = errors.New("it has not applied all transactions in time; check its
 
 // Received returns which of the transactions in set the server has applied, or has received as a replica.
 func (c Conn) Received(ctx context.Context, set gtid.Set) (gtid.Set, error) {
-	replica, _, err := c.Channels(ctx)
+	st, err := c.State(ctx)
 	if err != nil {
 		return gtid.Set{}, err
 	}
-	if c.MariaDB() {
-		return c.mariaReceived(ctx, replica["Gtid_IO_Pos"], set)
-	}
-	executed, err := c.Executed(ctx)
-	if err != nil {
-		return gtid.Set{}, err
-	}
-	received, err := gtid.ParseSet(replica["Retrieved_Gtid_Set"])
-	received.AddSet(executed)
-	return set.Intersect(received), err
+	lacks, err := st.Unreceived(set)
+	return set.Subtract(lacks), err
 }
 
 // Await waits until the server has applied all transactions in set.

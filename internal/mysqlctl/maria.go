@@ -29,20 +29,6 @@ func UUIDOf(s stream.Source) string {
 // Maria reports whether the server is a MariaDB.
 func (s Server) Maria() bool { return strings.HasPrefix(s.UUID, instance.MariaUUID("")) }
 
-// mariaReceived is Received for MariaDB.
-func (c Conn) mariaReceived(ctx context.Context, position string, set gtid.Set) (gtid.Set, error) {
-	st, err := c.State(ctx)
-	if err != nil {
-		return gtid.Set{}, err
-	}
-	received, err := gtid.ParsePosition(position)
-	if err != nil {
-		return gtid.Set{}, err
-	}
-	later := gtid.Progress{Logged: st.Executed, Applied: received} // when it has applied its relay log
-	return set.Subtract(st.Lacks(set).Intersect(later.Lacks(set))), nil
-}
-
 // Unblock makes a MariaDB apply what it receives. With the configuration of a source, a replica starts with
 // semi-sync. Then its own commits wait for semi-sync replicas, and it has none. Unblock also ends a
 // pause of the event scheduler that is no longer needed.

@@ -81,7 +81,7 @@ func ResumeAt(st instance.State, from Replication) gtid.Position {
 }
 
 // mariaDemote makes a read-only MariaDB a replica of kingbus. MariaDB does not fail over between nodes by
-// itself.
+// itself: see MoveMaria.
 func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions, "+eventsRun+" AS events")
 	if err == nil {

@@ -85,7 +85,7 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 		fmt.Sprintf("SET PERSIST replica_net_timeout = CAST(LEAST(@@GLOBAL.replica_net_timeout, %d) AS UNSIGNED)",
 			silentAfter),
 	}, followStatements(from)...)
-	err = c.exec(ctx, append(statements, "START REPLICA"+defaultChannel)...)
+	err = c.execListing(ctx, append(statements, "START REPLICA"+defaultChannel)...) // ListNodes may run, too
 	if wire.Alive(err) && len(from.Options) > 0 {
 		err = fmt.Errorf("%w. Its former channel had %s. To do without that, remove the server from kingbus, and "+
 			"add it again", err, strings.Join(from.Options, ", "))
@@ -118,7 +118,6 @@ func (c Conn) forgetSources(ctx context.Context, nodes []Node, shared bool) erro
 func followStatements(from Replication) []string {
 	change := []string{changeSource(from) + from.tls, "SOURCE_CONNECTION_AUTO_FAILOVER = 1"}
 	statements := []string{strings.Join(append(change, from.Options...), ", ") + defaultChannel}
-	const add = "DO asynchronous_connection_failover_add_source('', %s, %d, '', %d)"
 	for i, n := range from.Nodes {
 		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
 			continue
@@ -127,7 +126,7 @@ func followStatements(from Replication) []string {
 		if i == 0 && !from.stay {
 			weight = 1
 		}
-		statements = append(statements, fmt.Sprintf(add, instance.Literal(n.Host), n.Port, weight))
+		statements = append(statements, listSource(n, weight))
 	}
 	return statements
 }

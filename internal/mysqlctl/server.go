@@ -24,6 +24,9 @@ type Server struct {
 	// CA is the path of a file that exists on each node. If set, the server's certificate must be
 	// signed by a CA in the file.
 	CA string `json:"ca,omitempty"`
+	// Priority is a number from 1 to 100, or "never" for a server that kingbus does not promote. A failover
+	// prefers a higher number. If the field is missing, it is 50.
+	Priority Priority `json:"priority,omitempty"`
 	// UUID is the server's server_uuid when it was added.
 	UUID string `json:"uuid,omitempty"`
 	// Unguarded is why kingbus does not make the server start read-only, or "". So it must not be replaced

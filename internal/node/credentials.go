@@ -106,6 +106,9 @@ func (c credentials) ChangeServer(ctx context.Context, name string, change admin
 		return err
 	}
 	s, err := c.servers.Server(name)
+	if err == nil && change.Priority != nil {
+		err = c.servers.SetPriority(ctx, name, *change.Priority)
+	}
 	if err == nil {
 		err = c.follow.Accept(ctx, s.Address(), follow.Accept{Key: change.AcceptKey, Next: change.AcceptNextKey})
 	}

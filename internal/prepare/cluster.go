@@ -116,13 +116,16 @@ func (p *Plan) planAdd(s *server) {
 	if s.managed || !s.Manageable() && !older || s != p.source() && p.inherits(s) {
 		return
 	}
-	what := "manage " + s.Name
+	what, args := "manage "+s.Name, []string{"server", "add", s.Name, s.Address()}
+	if s.Priority != "" {
+		what, args = what+" with the priority "+s.Priority.String(), append(args, "--priority", s.Priority.String())
+	}
 	if s == p.source() && !p.followsOnly(s) && !s.MariaDB() {
 		what += ": after each restart, it is read-only until kingbus follows it again"
 	}
 	p.add(Step{
 		What:     what,
-		Commands: []string{command(append([]string{"server", "add", s.Name, s.Address()}, p.login(s)...)...)},
+		Commands: []string{command(append(args, p.login(s)...)...)},
 		run: func(ctx context.Context, op Operator) error {
 			// A replica of a managed service gets the account by replication.
 			return await(ctx, op, func(ctx context.Context) error {

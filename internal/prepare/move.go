@@ -155,9 +155,11 @@ func (s *server) peculiarity() string {
 	return strings.Join(has, " and ")
 }
 
-// hasCandidate reports whether a replica has neither a delay nor a filter.
+// hasCandidate reports whether a replica has no delay, no filter, and not the priority never.
 func (p *Plan) hasCandidate() bool {
-	return slices.ContainsFunc(p.replicas(), func(s *server) bool { return p.controls(s) && s.peculiarity() == "" })
+	return slices.ContainsFunc(p.replicas(), func(s *server) bool {
+		return p.controls(s) && s.peculiarity() == "" && s.Priority != mysqlctl.Never
+	})
 }
 
 // warnOfReplica names what is special about a replica.

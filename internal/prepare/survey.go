@@ -29,6 +29,8 @@ type Options struct {
 	// Account follows and manages the servers. PasswordFile has its password.
 	Account      Login
 	PasswordFile string
+	// Priorities has new priorities, by the name of the server.
+	Priorities map[string]mysqlctl.Priority
 	// Reads is the account for forwarded reads. Its user may be "".
 	Reads Login
 	// Plaintext means that the nodes do not use TLS towards the source.
@@ -56,6 +58,7 @@ type Cluster interface {
 	// "". Start starts replication from the source.
 	SetSource(ctx context.Context, s mysqlctl.Server, start string) error
 	Start(ctx context.Context) error
+	SetPriority(ctx context.Context, name string, p mysqlctl.Priority) error
 	Add(ctx context.Context, s mysqlctl.Server) error
 	Rejoin(ctx context.Context, name string) error
 }
@@ -127,7 +130,7 @@ func (p *Plan) survey(ctx context.Context, managed []mysqlctl.Server) error {
 		for _, m := range managed {
 			// Two MariaDB servers can have the same server_id.
 			if m.Address() == s.Address() || !s.MariaDB() && m.UUID == s.Variables["server_uuid"] {
-				s.Name, s.managed = m.Name, true
+				s.Name, s.Priority, s.managed = m.Name, m.Priority, true
 			}
 		}
 		other := func(m mysqlctl.Server) bool { return m.Name == s.Name && !s.managed }
@@ -136,7 +139,7 @@ func (p *Plan) survey(ctx context.Context, managed []mysqlctl.Server) error {
 		}
 		taken[s.Name] = true
 	}
-	return nil
+	return p.planPriorities()
 }
 
 func (p *Plan) indexOf(s *server) int {

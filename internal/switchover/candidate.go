@@ -23,15 +23,26 @@ func (m *Manager) choose(
 	r, done := m.asking(failoverFilterTime)
 	defer done()
 	parts := failoverParts
-	if servers, _ := m.Servers(); len(servers) > 2 { // otherwise, there is no choice
-		parts |= instance.LockTrial
-	}
-	list, err := m.lookAll(ctx, r, 0, parts)
+	servers, err := m.Servers()
 	if err != nil {
 		return "", err
 	}
+	if len(servers) > 2 { // otherwise, there is no choice
+		parts |= instance.LockTrial
+	}
+	var list []Listed
+	for _, s := range servers {
+		if s.Name != from.Name {
+			list = append(list, Listed{login: s})
+		}
+	}
 	lost := m.lostOrigin(from)
 	each(list, func(l *Listed) {
+		if l.login.Priority == mysqlctl.Never { // it may be far away or down, and must not delay the failover
+			l.err = fmt.Errorf("%s: %s", l.login.Name, health.Excluded(l.login.Name).Line())
+			return
+		}
+		*l = m.look(ctx, r, l.login, parts)
 		if l.err != nil {
 			return
 		}
@@ -40,14 +51,27 @@ func (m *Manager) choose(
 			l.err = fmt.Errorf("%s: %w", l.Name, err)
 		}
 	})
-	return m.best(list, health.BlocksFailover, failed)
+	fit, err := m.fittest(list, health.BlocksFailover, failed)
+	if err != nil {
+		return "", err
+	}
+	return m.favourite(ctx, r, fit), nil
 }
 
-// best returns the replica that a failover promotes. A finding with an effect in unfit rules one out. failed has
-// the time of the last failed switch to each server. best prefers servers without one within failoverWindow,
+// best returns the replica that a failover would promote.
+func (m *Manager) best(replicas []Listed, unfit health.Effect) (string, error) {
+	fit, err := m.fittest(replicas, unfit, nil)
+	if err != nil {
+		return "", err
+	}
+	return m.likelyFavourite(fit), nil
+}
+
+// fittest returns the replicas that a failover considers. A finding with an effect in unfit rules one out. failed has
+// the time of the last failed switch to each server. It prefers servers without one within failoverWindow,
 // and then the one for which it was longest ago. Then come the imported rows, the findings about the data,
-// the locks, and the most transactions.
-func (m *Manager) best(replicas []Listed, unfit health.Effect, failed map[string]time.Time) (string, error) {
+// and the locks.
+func (m *Manager) fittest(replicas []Listed, unfit health.Effect, failed map[string]time.Time) ([]Listed, error) {
 	var fit []Listed
 	var obstacles []error
 	for _, l := range replicas {
@@ -67,7 +91,7 @@ func (m *Manager) best(replicas []Listed, unfit health.Effect, failed map[string
 		obstacles = append(obstacles, errors.New("there is no other one; add a replica with `kingbus server add`"))
 	}
 	if len(fit) == 0 {
-		return "", fmt.Errorf("no managed server can replace the source: %w", errors.Join(obstacles...))
+		return nil, fmt.Errorf("no managed server can replace the source: %w", errors.Join(obstacles...))
 	}
 	now := m.stream.Status()
 	rank := func(l Listed) []uint64 {
@@ -85,17 +109,20 @@ func (m *Manager) best(replicas []Listed, unfit health.Effect, failed map[string
 			locked = 1
 		}
 		return []uint64{
-			last, l.state.Lacks(now.Imported).Count(), uint64(len(l.Findings.With(health.Unfit))),
-			avoided, locked, l.state.Lacks(now.Executed).Count(),
+			last, l.state.Lacks(now.Imported).Count(), uint64(len(l.Findings.With(health.Unfit))), avoided, locked,
 		}
 	}
-	return slices.MinFunc(fit, func(a, b Listed) int { return slices.Compare(rank(a), rank(b)) }).Name, nil
+	first := rank(slices.MinFunc(fit, func(a, b Listed) int { return slices.Compare(rank(a), rank(b)) }))
+	return slices.DeleteFunc(fit, func(l Listed) bool { return slices.Compare(rank(l), first) > 0 }), nil
 }
 
 // unimported names the replicas that lack GTIDs which the source has imported, or that do not answer.
 func (m *Manager) unimported(replicas []Listed) string {
 	var names []string
 	for _, l := range replicas {
+		if l.Priority == mysqlctl.Never {
+			continue
+		}
 		if l.Findings.Contains(health.NotImported) || l.err != nil && !m.stream.Status().Imported.IsEmpty() {
 			names = append(names, l.Name)
 		}

@@ -12,7 +12,7 @@ import (
 func ForgetServers(values map[string]json.RawMessage) {
 	keys := []string{
 		switchKey, eventsKey, guaranteeKey, shutdownKey, attendedKey, forcedKey, chainKey, emergencyKey, TermsKey,
-		failoversKey,
+		failoversKey, PauseKey, nodesKey,
 	}
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return slices.Contains(keys, key) || strings.HasPrefix(key, keyPrefix) || strings.HasPrefix(key, fencePrefix) ||

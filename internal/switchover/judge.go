@@ -49,6 +49,7 @@ func (m *Manager) caseOf(l *Listed) health.Case {
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
 		Unverified: m.unverified(l.Name),
 	}
+	c.Never = l.Priority == mysqlctl.Never
 	if refusal := outsideHistory(now, l.state.Executed); refusal != nil {
 		c.OutsideHistory = refusal.Reason
 	}
@@ -133,7 +134,8 @@ func (o origin) blocks() health.Effect {
 // refusal returns why a replica cannot replace the source, unless the operator has overruled that.
 func refusal(l *Listed, from origin, sw Switch) error {
 	own := slices.DeleteFunc(l.Findings.With(from.blocks()), func(f health.Finding) bool {
-		return f.ID == health.OtherVersion && sw.Older || f.ID == health.LockedOut && sw.LockOut || sw.overrules(f.ID)
+		return f.ID == health.OtherVersion && sw.Older || f.ID == health.LockedOut && sw.LockOut || sw.overrules(f.ID) ||
+			f.ID == health.PriorityNever && sw.Promoted
 	})
 	if err := from.Findings.With(
 		health.BlocksSwitchover,

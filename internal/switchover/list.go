@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
@@ -34,6 +35,8 @@ type Listed struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Upgrade are the settings, accounts and plugins of the server that a newer MySQL does not support.
 	Upgrade []string `json:"upgrade,omitempty"`
+	// Stale is why a server that replicates should get no reads, or "". Only Roles sets it.
+	Stale string `json:"-"`
 
 	login mysqlctl.Server // with the password
 	state instance.State
@@ -69,9 +72,15 @@ func (m *Manager) Poll(ctx context.Context) ([]Listed, error) {
 	return m.list(ctx, m.polling(), 0)
 }
 
-// Roles is Poll without any judgement.
+// Roles is Poll for load balancers. It has no findings.
 func (m *Manager) Roles(ctx context.Context) ([]Listed, error) {
-	return m.lookAll(ctx, m.polling(), roleParts, roleParts)
+	list, err := m.lookAll(ctx, m.polling(), roleParts, roleParts)
+	for i, l := range list {
+		if l.err == nil && !l.Source {
+			list[i].Stale = m.poller.progress.stale(l, m.host.Variables().ReplicaMaxLag, time.Now())
+		}
+	}
+	return list, err
 }
 
 func (m *Manager) list(ctx context.Context, r reader, more instance.Part) ([]Listed, error) {

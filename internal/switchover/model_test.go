@@ -212,6 +212,9 @@ func (w *world) opens(m *machine) {
 	if first := w.promoted[sw.ID]; sw.To != m.Name || first != "" && first != m.Name {
 		w.failed("%s is promoted, and %q was: %+v", m.Name, first, sw)
 	}
+	if s, _ := decodeServer(w.settings.Values[keyPrefix+m.Name]); s.Priority == mysqlctl.Never {
+		w.failed("%s is promoted, although its priority is never: %+v", m.Name, sw)
+	}
 	w.promoted[sw.ID] = m.Name
 	w.replaces(m, sw)
 	if from := w.machine(sw.From); sw.Failover && !followedIn(w.settings).Stopped || !sw.Failover && !from.readOnly {

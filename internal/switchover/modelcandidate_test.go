@@ -28,7 +28,7 @@ type work struct {
 func (w *world) candidateScenes() []func(context.Context, *machine) {
 	return []func(context.Context, *machine){
 		w.oneBackup, w.allBackups, w.backupInHook, w.lateUnlock, w.overruled, w.pausedWhileWaiting, w.pausedAndUndone,
-		w.heldSource,
+		w.heldSource, w.preferred, w.excluded, w.excludedInHook, w.pausedFailover,
 	}
 }
 

@@ -28,11 +28,12 @@ type Monitor struct {
 	// every is the time between two looks at the link and the settings.
 	every time.Duration
 	// commits has the connection of watchCommits, which must not wait for other work.
-	commits  mysqlctl.Pool
-	leaders  meta.Section[[]reportedFinding]
-	attempts meta.Section[*attemptReport]
-	record   pauseRecord
-	attempt  *atomic.Pointer[attemptReport] // that of this node
+	commits   mysqlctl.Pool
+	leaders   meta.Section[[]reportedFinding]
+	attempts  meta.Section[*attemptReport]
+	record    pauseRecord
+	attempt   *atomic.Pointer[attemptReport] // that of this node
+	seenPause atomic.Pointer[seenPause]
 
 	mu       sync.Mutex
 	own      watchReport
@@ -117,6 +118,9 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 // Run collects facts until ctx ends. It begins with the first managed server, so that other clusters
 // have no timers for this.
 func (m *Monitor) Run(ctx context.Context) error {
+	var pause sync.WaitGroup
+	defer pause.Wait()
+	pause.Go(func() { m.countPause(ctx) })
 	for now := m.cfg.Stream.Settings(); ; {
 		servers, err := serversOf(now)
 		if err != nil || len(servers) > 0 {
@@ -130,6 +134,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
+	group.Go(func() { m.manager.noteProgress(ctx) })
 	group.Go(func() { m.resumeWatch(ctx) })
 	group.Go(func() { m.whileLeading(ctx, m.settleEmergencies) })
 	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey, m.watchCommits} {
@@ -234,7 +239,7 @@ func (m *Monitor) facts() verdict.Facts {
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
 		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
 		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: st.Executed.IsMaria(),
-		Guarantee: link.Guarantee, Witnessed: seen.Direct, Delay: values.FailoverDelay,
+		Guarantee: link.Guarantee, Witnessed: seen.Direct, Delay: values.FailoverDelay, Pause: m.pauseLeft(now),
 		Replaced: limitReached(now, values.FailoverLimit, time.Now()), Limit: values.FailoverLimit,
 		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
 		Imported: !st.Imported.IsEmpty(), Unimported: seen.Unimported,

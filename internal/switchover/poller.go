@@ -19,7 +19,8 @@ import (
 type Poller struct {
 	pool mysqlctl.Pool
 	// attempt is written by the Runner, and reported by the Monitor.
-	attempt atomic.Pointer[attemptReport]
+	attempt  atomic.Pointer[attemptReport]
+	progress progress
 
 	mu      sync.Mutex
 	filters map[string]instance.LastFilter // by address

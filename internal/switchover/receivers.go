@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,12 +18,13 @@ import (
 // receiversEvery is the time between two checks of a replica.
 const receiversEvery = 10 * time.Second
 
-// tendReceivers restarts the receivers of the replicas, if a check is due. It does not wait for a
+// tendReceivers keeps the replicas connected, if a check is due. It does not wait for a
 // replica that is known to hang, because the fence of another server may be next.
 func (r *Runner) tendReceivers(ctx context.Context) {
 	if r.receiversAt.IsZero() {
-		r.receiversAt = time.Now()
+		r.receiversAt, r.steeredAt = time.Now(), time.Now()
 	}
+	r.steerReplicas(dialer.NoWait(ctx))
 	if due(r.receiversAt, receiversEvery) {
 		r.receiversAt = time.Now()
 		r.restartReceivers(dialer.NoWait(ctx))
@@ -45,12 +47,12 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, servers []m
 	return r.check(ctx, sw, servers)
 }
 
-// mysqlReplicas returns the MySQL servers that kingbus may change, without the source.
-func (r *Runner) mysqlReplicas() (replicas []mysqlctl.Server) {
+// guardedReplicas returns the servers that kingbus may change, without the source.
+func (r *Runner) guardedReplicas() (replicas []mysqlctl.Server) {
 	servers, _ := r.store.Servers() // lead logs the error
 	source := r.sourceUUID()
 	for _, s := range servers {
-		if !s.Maria() && s.Unguarded == "" && s.UUID != source {
+		if s.Unguarded == "" && s.UUID != source {
 			replicas = append(replicas, s)
 		}
 	}
@@ -62,7 +64,7 @@ func (r *Runner) mysqlReplicas() (replicas []mysqlctl.Server) {
 func (r *Runner) restartReceivers(ctx context.Context) bool {
 	var wait sync.WaitGroup
 	var restarted atomic.Bool
-	for _, s := range r.mysqlReplicas() {
+	for _, s := range slices.DeleteFunc(r.guardedReplicas(), mysqlctl.Server.Maria) {
 		wait.Go(func() {
 			cause := ""
 			err := r.poll().On(ctx, s, func(c mysqlctl.Conn) (err error) {

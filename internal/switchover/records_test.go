@@ -26,6 +26,8 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedShutdown](t, formats.Setting, shutdownKey)
 	formattest.Check[string](t, formats.Setting, emergencyKey)
 	formattest.Check[storedFailovers](t, formats.Setting, failoversKey)
+	formattest.Check[storedPause](t, formats.Setting, PauseKey)
+	formattest.Check[[]mysqlctl.Node](t, formats.Setting, nodesKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)
 	formattest.Check[uint64](t, formats.Setting, forcedKey)
 	formattest.Check[*attemptReport](t, formats.Report, "attempt")

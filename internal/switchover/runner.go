@@ -67,6 +67,9 @@ type Runner struct {
 	failed map[string]time.Time
 	// stuck has the time at which guard last got mysqlctl.ErrStuck from each server.
 	stuck map[string]time.Time
+	// steered has the replicas by name, as steerReplicas left them at steeredAt.
+	steered   map[string]*steered
+	steeredAt time.Time
 	// receiversAt is when tendReceivers has last checked the replicas.
 	receiversAt time.Time
 }
@@ -192,6 +195,9 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 	}
 	switch sw.Step {
 	case StepFence:
+		if err := stillWanted(to); err != nil {
+			return err
+		}
 		return r.fence(ctx, sw, from)
 	case StepCatchUp:
 		return r.catchUp(ctx, sw, from, to)

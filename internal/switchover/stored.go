@@ -74,12 +74,13 @@ type storedServer struct {
 	CA        string `json:"ca,omitempty"`
 	UUID      string `json:"uuid,omitempty"`
 	Unguarded string `json:"unguarded,omitempty"`
+	Priority  string `json:"priority,omitempty"`
 }
 
 func encodeServer(s mysqlctl.Server) json.RawMessage {
 	return meta.Encode(storedServer{
 		Name: s.Name, Host: s.Host, Port: s.Port, User: s.User, Password: s.Password, CA: s.CA, UUID: s.UUID,
-		Unguarded: s.Unguarded,
+		Unguarded: s.Unguarded, Priority: string(s.Priority),
 	})
 }
 
@@ -88,6 +89,6 @@ func decodeServer(value json.RawMessage) (mysqlctl.Server, error) {
 	err := meta.Decode(value, &s)
 	return mysqlctl.Server{
 		Name: s.Name, Host: s.Host, Port: s.Port, User: s.User, Password: s.Password, CA: s.CA, UUID: s.UUID,
-		Unguarded: s.Unguarded,
+		Unguarded: s.Unguarded, Priority: mysqlctl.Priority(s.Priority),
 	}, err
 }

@@ -145,13 +145,13 @@ func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveye
 		}
 	}
 	s.unimported, s.findings = m.unimported(replicas), s.findings[:min(len(s.findings), maxReported)]
-	candidate, err := m.best(replicas, health.Unfit, nil)
+	candidate, err := m.best(replicas, health.Unfit)
 	switch mode := m.host.Variables().Failover; {
 	case mode == variable.FailoverFollow:
 		_, s.none, _ = m.promoted(ctx) // the Runner logs the error
 	case err != nil:
 		s.none = strings.ReplaceAll(err.Error(), "\n", "; ")
-		tried, _ := m.best(replicas, health.BlocksFailover, nil) // "" after an error
+		tried, _ := m.best(replicas, health.BlocksFailover) // "" after an error
 		for _, l := range replicas {
 			if l.Name == tried && mode == variable.FailoverAuto {
 				s.candidate, s.none = tried, tried+": "+l.Findings.With(health.Unfit).Line()

@@ -88,6 +88,7 @@ func (m *Monitor) awaitsRestart() bool {
 // watched returns the source, and whether it needs a witness.
 func (m *Monitor) watched() (source mysqlctl.Server, wanted bool) {
 	source, managed := m.manager.source()
+	source.Priority = "" // a change of it must not interrupt the watch
 	return source, managed && m.needsWitness(source)
 }
 

@@ -17,6 +17,8 @@ type Failover struct {
 	Next string `json:"next,omitempty"`
 	// Obstacle is the part of Text that says what prevents or limits a failover, in any mode.
 	Obstacle string `json:"obstacle,omitempty"`
+	// PauseSeconds is how long automatic failover is still paused. It is missing if there is no pause.
+	PauseSeconds float64 `json:"pause_seconds,omitempty"`
 	// Waiting is set in the summary while a failover has begun, and has not succeeded yet.
 	Waiting *Waiting `json:"waiting,omitempty"`
 }
@@ -163,6 +165,10 @@ func obstacle(f Facts) (why, next string) {
 		return bypass + ". No node has a direct connection that would show a crash", bypassNext
 	case bypass != "" && !f.Linked && f.Ending != EndCrash:
 		return "no node has seen a crash, and " + bypass, byHand(f)
+	case f.Pause > 0 && f.Linked:
+		return paused, "wait, or end the pause with `kingbus source resume-failover`"
+	case f.Pause > 0:
+		return paused, byHand(f) + ". When the pause ends, kingbus tries a failover by itself"
 	case f.NoCandidate != "":
 		return f.NoCandidate, "`kingbus server list` shows what each server lacks"
 	}

@@ -21,3 +21,21 @@ func (f Facts) DelayText() string {
 	}
 	return ", after a delay of " + f.Delay.String()
 }
+
+// paused is the obstacle for Facts.Pause. It has no time, because each new text of an obstacle is logged.
+const paused = "automatic failover is paused"
+
+// PauseText describes Pause.
+func (f Facts) PauseText() string { return paused + " for another " + f.Pause.String() }
+
+// withPause adds the rest of a pause to a failover.
+func withPause(v Failover, f Facts) Failover {
+	v.PauseSeconds = f.Pause.Seconds()
+	switch {
+	case v.Obstacle == paused:
+		v.Text = blocked(f.PauseText(), "").Text
+	case f.Pause > 0 && !f.Follow:
+		v.Text += "; " + f.PauseText()
+	}
+	return v
+}

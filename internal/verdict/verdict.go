@@ -63,6 +63,8 @@ type Facts struct {
 	Replaced bool
 	Limit    int
 	Delay    time.Duration
+	// Pause is how long automatic failover is still paused, or 0.
+	Pause time.Duration
 	// Candidate is the server that would become the source. NoCandidate is why there is none. Both are
 	// empty if the servers were not checked.
 	Candidate, NoCandidate string
@@ -115,7 +117,7 @@ type Verdict struct {
 }
 
 // Of returns the verdict.
-func Of(f Facts) Verdict { return Verdict{writesOf(f), lossOf(f), failoverOf(f)} }
+func Of(f Facts) Verdict { return Verdict{writesOf(f), lossOf(f), withPause(failoverOf(f), f)} }
 
 // Writes says whether applications can write, as far as kingbus knows.
 type Writes struct {

@@ -42,6 +42,7 @@ func TestOf(t *testing.T) {
 		"another tool":         {changes{func(f *Facts) { f.Auto, f.Follow = false, true }}, "free nothing follow"},
 		"not managed":          {changes{func(f *Facts) { f.Managed = false }}, "free nothing blocked"},
 		"starts writable":      {changes{func(f *Facts) { f.Unguarded = "why" }}, "free nothing blocked"},
+		"paused":               {changes{func(f *Facts) { f.Pause = 1 }, accept}, "free nothing blocked"},
 		"within the hour":      {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
 		"no candidate":         {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
 		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},

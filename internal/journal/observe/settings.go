@@ -47,7 +47,7 @@ func subjectOf(record string) (s subject, ok bool) {
 			upkeep: []string{"name", "file", "moved"},
 		},
 		"server/": {
-			name: "managed server", open: []string{"host", "port", "user"},
+			name: "managed server", open: []string{"host", "port", "user", "priority"},
 			upkeep: []string{"name", "uuid", "unguarded"},
 		},
 		"source-public-key": {name: "fingerprint of the source's public key", plain: true},
@@ -71,6 +71,7 @@ func Change(
 		now.ReadTerms(values[switchover.TermsKey])
 		events = switchEvents(last, now, source)
 	}
+	events = append(events, pauseEvents(before, values)...)
 	if list := stream.ParseImports(values[stream.ImportsKey]); len(list) > 0 {
 		events = append(events, journal.Event{
 			Kind:  journal.GTIDsImported,

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kingbus/internal/mysql/gtid"
 )
 
 // Channel is a row of SHOW REPLICA STATUS, with the column names of MySQL 8.4. Last_SQL_Error can contain
@@ -53,6 +55,23 @@ func (c Channel) IsTrial() bool { return c.Name() == TrialChannel }
 // Foreign reports whether there is a channel, and kingbus has not set it up.
 func (c Channel) Foreign() bool {
 	return c["Source_User"] != "" && !strings.HasPrefix(c["Source_User"], "kingbus-")
+}
+
+// Own reports whether kingbus has set the channel up.
+func (c Channel) Own() bool { return c["Source_User"] != "" && !c.Foreign() }
+
+// Connected reports whether the receiver has a connection.
+func (c Channel) Connected() bool { return c["Replica_IO_Running"] == "Yes" }
+
+// Unreceived returns which of the transactions in set the server has neither applied nor in its relay log.
+func (s State) Unreceived(set gtid.Set) (gtid.Set, error) {
+	if !s.MariaDB() {
+		received, err := gtid.ParseSet(s.Channel["Retrieved_Gtid_Set"])
+		return s.Lacks(set).Subtract(received), err
+	}
+	received, err := gtid.ParsePosition(s.Channel["Gtid_IO_Pos"])
+	later := gtid.Progress{Logged: s.Executed, Applied: received} // when it has applied its relay log
+	return s.Lacks(set).Intersect(later.Lacks(set)), err
 }
 
 // Filters returns the replication filters, except the ignored server ids.

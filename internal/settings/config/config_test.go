@@ -76,6 +76,7 @@ var samples = map[string]string{
 	"protocol-compression-algorithms": "zstd",
 	"source-heartbeat":                "1m30s",
 	"semi-sync":                       "on",
+	"replica-max-lag":                 "1m",
 	"failover-limit":                  "3",
 	"failover-delay":                  "30s",
 	"acknowledge":                     "quorum+2",

@@ -5,7 +5,7 @@ import "time"
 // MaxFailoverLimit is the highest Values.FailoverLimit.
 const MaxFailoverLimit = 1000
 
-// steering returns the variables that limit automatic failovers.
+// steering returns the variables that limit automatic failovers, and reads at replicas.
 func steering() []Definition {
 	return []Definition{
 		count(Definition{
@@ -24,5 +24,12 @@ func steering() []Definition {
 					"0 = as soon as a majority has lost it, after 0.5 to 4 s",
 			},
 		}, func(v *Values) *time.Duration { return &v.FailoverDelay }, 0, time.Hour),
+		duration(Definition{
+			Name: "kingbus_replica_max_lag", Unit: "milliseconds", Max: uint64(24 * time.Hour / time.Millisecond),
+			Setting: Setting{
+				Key: "replica-max-lag", Value: "DURATION", Default: "0", Before: "switch-hook",
+				Help: "the lag of a managed replica above which /replica/ADDRESS returns 503; 0 = no limit",
+			},
+		}, func(v *Values) *time.Duration { return &v.ReplicaMaxLag }, 0, 24*time.Hour),
 	}
 }

@@ -32,6 +32,8 @@ type Values struct {
 	Acknowledge semisync.ChainSettings
 	// Waits defines how each node waits for its own semi-sync replicas.
 	Waits semisync.WaitSettings
+	// ReplicaMaxLag is the lag above which load balancers are told not to use a replica, or 0.
+	ReplicaMaxLag time.Duration
 	// FailoverLimit is how many automatic failovers an hour may have.
 	FailoverLimit int
 	// FailoverDelay is how long the source must be lost at least before an automatic failover.

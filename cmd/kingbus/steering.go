@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/input"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
+)
+
+const pausePath = sourcePath + "/failover-pause"
+
+func sourcePauseCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "pause-failover DURATION",
+		Short: "Pause automatic failover for maintenance; the pause ends by itself",
+		Long: `Pause automatic failover for up to a week. The time counts from now, and replaces an earlier
+pause. A switchover and a failover on command still work.
+
+If the source is down when the pause ends, kingbus replaces it.`,
+		Example: "  kingbus source pause-failover 30min",
+		Args:    cobra.ExactArgs(1),
+	}
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
+		length, err := input.Duration(args[0])
+		if err != nil || length < time.Second || length > switchover.MaxPause {
+			return usageError("a pause lasts from 1s to 7d, like 30min; `kingbus config set failover=off` has no end")
+		}
+		body := admin.PauseFailover{Seconds: length.Seconds()}
+		if err := c.change(ctx, http.MethodPost, pausePath, body); err != nil {
+			return err
+		}
+		if c.failoverVerdict(ctx).Code == verdict.FailoverFollow {
+			fmt.Fprintln(p.stderr, "warning: with failover=follow, kingbus still follows the other tool: pause it, too")
+		}
+		return out.done("automatic failover is paused for " + length.String())
+	})
+}
+
+func sourceResumeCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "resume-failover",
+		Short:   "End the pause of automatic failover now",
+		Example: "  kingbus source resume-failover",
+		Args:    cobra.NoArgs,
+	}
+	return changing(p, cmd, nil, func([]string) (request, error) {
+		return request{http.MethodDelete, pausePath, nil, "automatic failover is not paused"}, nil
+	})
+}
+
+// priorityFlag adds --priority to a command. set gets its value.
+func priorityFlag(cmd *cobra.Command, set func(mysqlctl.Priority)) {
+	cmd.Flags().Func("priority", "`N` from 1 to 100, or never; a failover prefers a higher one; a new server has 50",
+		func(text string) error {
+			priority, err := mysqlctl.ParsePriority(text)
+			set(priority)
+			return err
+		})
+}
+
+// prioritiesFlag adds --priority to a command for several servers, and returns the values by name.
+func prioritiesFlag(cmd *cobra.Command) map[string]mysqlctl.Priority {
+	all := map[string]mysqlctl.Priority{}
+	cmd.Flags().Func("priority", "`NAME=N` gives a server a failover priority from 1 to 100, or never; can be repeated",
+		func(text string) (err error) {
+			name, value, named := strings.Cut(text, "=")
+			if !named {
+				return usageError("name the server, like r2=never")
+			}
+			all[name], err = mysqlctl.ParsePriority(value)
+			return err
+		})
+	return all
+}
+
+func (c preparedCluster) SetPriority(ctx context.Context, name string, p mysqlctl.Priority) error {
+	return c.change(ctx, http.MethodPatch, serverPath(name), admin.ChangeServer{Priority: &p})
+}
