@@ -25,7 +25,8 @@ func harmless() map[string][]string {
 			"binlog search", "config show", "undo",
 			"export",
 			"events", "finding list",
-			"health", "instances", "node list", "replica list", "server list", "server surplus", "slot list",
+			"health", "instances", "node list", "replica list", "server list", "server surplus", "server rewinds",
+			"slot list",
 			"source show", "status", "user list", "verify",
 		},
 		"needs no running node": {

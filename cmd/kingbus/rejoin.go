@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -29,8 +28,12 @@ func serverRejoinCommand(p process) *cobra.Command {
 		Long: `Make a managed server a replica of kingbus, for example the old source after a failover.
 The server becomes read-only.
 
-If the server has changes of data that kingbus never received, it has to be rebuilt. The
-command lists these transactions, and asks for confirmation. Then it saves them as a binlog
+If the server has changes of data that kingbus never received, it needs a rewind or a rebuild.
+--rewind saves these transactions in the cluster, reverses their rows, and removes their GTIDs.
+With both --rewind and --rebuild, the server is rebuilt only if it cannot be rewound.
+
+Otherwise, the command offers a rebuild.
+It lists these transactions, and asks for confirmation. Then it saves them as a binlog
 file in the current directory. After that, MySQL's CLONE plugin replaces ALL DATA of the server
 with a copy of another one. Both servers need the plugin and the same version. The managing
 account also needs
@@ -40,37 +43,101 @@ A server with a replication filter or a delay is not copied, nor one with tables
 InnoDB tables. If kingbus cannot check that, the command asks at a terminal, also with --rebuild.
 
 A server that lacks imported rows, or cannot continue in a new history, is rebuilt, too.`,
-		Example: "  kingbus server rejoin db1\n  kingbus server rejoin db1 --rebuild",
-		Args:    cobra.ExactArgs(1),
+		Example: "  kingbus server rejoin db1\n  kingbus server rejoin db1 --rewind --dry-run\n" +
+			"  kingbus server rejoin db1 --rebuild",
+		Args: cobra.ExactArgs(1),
 	}
 	rebuild := cmd.Flags().Bool("rebuild", false, "replace the data of the server without asking; for scripts")
+	rewind := cmd.Flags().Bool("rewind", false, "save and remove its errant transactions, without a copy")
+	dryRun := cmd.Flags().Bool("dry-run", false, "with --rewind: print the plan or the refusal, and change nothing")
 	out := jsonFlag(cmd, p)
 	return asking(p, cmd, serverNames, func(ctx context.Context, c *client, args []string) error {
-		name := args[0]
-		err := c.change(ctx, http.MethodPost, serverPath(name)+"/rejoin", nil)
-		switch {
-		case err == nil && *rebuild:
-			fmt.Fprintf(p.stderr, "%s was not rebuilt, because it can replicate with its present data\n", name)
-		case !answered(err, admin.CodeSurplus):
-		case !*rebuild && !isTerminal(p.stdin):
-			fmt.Fprintln(p.stderr, "without a terminal, a rebuild of MySQL needs --rebuild")
-		default:
-			fmt.Fprintln(p.stderr, err)
-			var plan switchover.Rebuild
-			_, refused := c.read(ctx, serverPath(name)+"/rebuild", &plan) // an older node has no plan
-			switch {
-			case !*rebuild && answered(refused, admin.CodeConflict):
-				err = refused
-			case confirmRebuild(p, name, plan, *rebuild):
-				err = c.rebuild(ctx, out.steps(), name)
-			}
+		if !*dryRun {
+			return rejoining{c: c, out: out, name: args[0], rewind: *rewind, rebuild: *rebuild}.run(ctx)
 		}
+		if !*rewind {
+			return usageError("--dry-run needs --rewind")
+		}
+		plan, err := c.askRewind(ctx, args[0], admin.RewindServer{DryRun: true})
 		if err != nil {
 			return err
 		}
-		server, unknown := c.describeServer(ctx, name)
-		return writeChanges(out, name+" is a replica of kingbus", server.rejoined(), unknown)
+		return out.result(plan, rewindPlanText(args[0], plan)+"\nnothing was changed")
 	})
+}
+
+// rejoining is one run of `server rejoin`.
+type rejoining struct {
+	c               *client
+	out             printer
+	name            string
+	rewind, rebuild bool
+}
+
+// rejoined is the JSON of `server rejoin` after a rewind.
+type rejoined struct {
+	changed
+	Rewind switchover.Rewind `json:"rewind"`
+}
+
+func (r rejoining) run(ctx context.Context) error {
+	stderr := r.out.p.stderr
+	var rewound switchover.Rewind
+	err := r.c.rejoin(ctx, stderr, r.name)
+	copies := answered(err, admin.CodeSurplus)
+	if copies && r.rewind {
+		if rewound, err = r.c.rewind(ctx, r.out.steps(), r.name); err == nil {
+			err = r.c.rejoin(ctx, stderr, r.name)
+		}
+		reason, _ := reasonOf(err)
+		copies = r.rebuild && (reason == admin.ReasonNotRewindable || answered(err, admin.CodeSurplus))
+	}
+	if copies {
+		rewound, err = switchover.Rewind{}, r.replaceData(ctx, err)
+	} else if err == nil && r.rebuild && rewound.ID == 0 {
+		fmt.Fprintf(stderr, "%s was not rebuilt, because it can replicate with its present data\n", r.name)
+	}
+	if err != nil {
+		return err
+	}
+	server, unknown := r.c.describeServer(ctx, r.name)
+	result, changes := r.name+" is a replica of kingbus", server.rejoined()
+	if rewound.ID == 0 {
+		return writeChanges(r.out, result, changes, unknown)
+	}
+	if unknown != nil {
+		changes = nil
+	}
+	rewound.Step = switchover.RewindDone
+	changes = append(changes, fmt.Sprintf("`kingbus server rewinds %d` saves the removed transactions", rewound.ID))
+	if *r.out.asJSON {
+		return r.out.data(rejoined{changed{true, result, changes}, rewound})
+	}
+	return r.out.done(result, changes...)
+}
+
+// replaceData rebuilds the server if the operator wants that. Otherwise, it returns cause.
+func (r rejoining) replaceData(ctx context.Context, cause error) error {
+	p := r.out.p
+	if !r.rebuild && !isTerminal(p.stdin) {
+		if server, _ := r.c.describeServer(ctx, r.name); !server.Maria() { // kingbus cannot rebuild a MariaDB
+			fmt.Fprintln(p.stderr, "without a terminal, a rebuild of MySQL needs --rebuild")
+		}
+		return cause
+	}
+	fmt.Fprintln(p.stderr, cause)
+	var plan switchover.Rebuild
+	_, err := r.c.read(ctx, serverPath(r.name)+"/rebuild", &plan) // an older node has no plan
+	if r.rebuild || !answered(err, admin.CodeConflict) {
+		if !confirmRebuild(p, r.name, plan, r.rebuild) {
+			return cause
+		}
+		err = r.c.rebuild(ctx, r.out.steps(), r.name)
+	}
+	if reason, _ := reasonOf(err); reason == admin.ReasonRejoining { // the leader was quicker
+		return r.c.rejoin(ctx, p.stderr, r.name)
+	}
+	return err
 }
 
 // rebuildWord is the answer that confirms the replacement of a server's data.

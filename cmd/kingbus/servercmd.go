@@ -49,7 +49,8 @@ mysql.user, to check whether accounts can log in to a newer server.`,
   kingbus server list
   kingbus source switch db2`,
 	}, serverPrepareCommand(p), serverAddCommand(p), serverListCommand(p), serverRejoinCommand(p),
-		serverSurplusCommand(p), serverChangeCommand(p), serverRemoveCommand(p))
+		serverSurplusCommand(p), serverRewindsCommand(p),
+		serverChangeCommand(p), serverRemoveCommand(p))
 }
 
 func serverAddCommand(p process) *cobra.Command {

@@ -169,6 +169,9 @@ func printBinlog(row printRow, st admin.Status) {
 		row("gtid position", "%s", s.GTIDPosition)
 	}
 	row("gtid purged", "%s", setText(s.Purged))
+	for _, text := range rewindTexts(st.Rewinds) {
+		row("rewind", "%s", text)
+	}
 	for _, text := range historyTexts(s.Histories) {
 		row("history", "%s", text)
 	}

@@ -100,6 +100,7 @@ var pathParameters = map[string]parameter{
 	"servers/{name}":           {"name", "", true, "The name of the managed server"},
 	"binlogs/{name}":           {"name", "", true, `The name of the binlog file, or "current"`},
 	"archive/{name}":           {"name", "", true, "The name of the binlog file"},
+	"rewinds/{id}":             {"id", uint64(0), true, "The number of the rewind"},
 	"slots/{name}":             {"name", "", true, "The name of the slot"},
 	"accepted-findings/{name}": {"name", "", true, "The code of the finding"},
 	"replicas/{session}":       {"session", uint32(0), true, "The number of the session on this node"},

@@ -32,7 +32,8 @@ type Failure struct {
 	// Next tells an operator how to fix the error.
 	Next string `json:"next"`
 	// Reason tells some errors with the same code apart. "not_receiving" is for a server that was set up as a
-	// replica, but gets no binlog.
+	// replica, but gets no binlog. "rejoining" is for a server that the leader is rewinding or rejoining.
+	// "not_rewindable" is for a server that a rewind refuses.
 	Reason string `json:"reason,omitempty"`
 	// Flags has the flags of the command line with which Next ends, if they are a way on.
 	Flags string `json:"flags,omitempty"`
@@ -108,7 +109,7 @@ func kinds() []kind {
 		{CodeConflict, http.StatusConflict, "check the current state with `kingbus status`, and try again"},
 		{
 			CodeSurplus, http.StatusConflict,
-			"save the transactions with `kingbus server surplus`, and rebuild the server as the error says",
+			"save the transactions with `kingbus server surplus`, and rewind or rebuild the server as the error says",
 		},
 		{
 			CodeUnsupportedMedia,
@@ -209,6 +210,9 @@ func knownOfData() []failure {
 		{CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
 		{CodeConflict, switchover.ErrNoDonor, "fix that for one server, and run `kingbus server rejoin` again"},
 		{CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},
+		{CodeConflict, switchover.ErrRewinding, "wait; `kingbus server rewinds` shows the progress"},
+		{CodeConflict, switchover.ErrRejoining, "wait; `kingbus server list` shows the result"},
+		{CodeNotFound, switchover.ErrNoRewind, "`kingbus server rewinds` shows the rewinds"},
 		{CodeSurplus, switchover.ErrNeedsCopy, "rebuild the server as the error says"},
 		{CodeConflict, mysqlctl.ErrNotReceiving, "fix the cause, and run `kingbus server rejoin` again"},
 		{CodeConflict, mysqlctl.ErrNotMoved, "fix the cause, and run the command again"},
@@ -280,6 +284,10 @@ func FailureOf(err error) (status int, out Failure) {
 	out = Failure{Error: err.Error(), Code: f.code, Next: f.next}
 	if errors.Is(err, mysqlctl.ErrNotReceiving) {
 		out.Reason = ReasonNotReceiving
+	} else if errors.Is(err, switchover.ErrRewinding) || errors.Is(err, switchover.ErrRejoining) {
+		out.Reason = ReasonRejoining
+	} else if errors.As(err, new(*mysqlctl.RewindRefusal)) {
+		out.Reason = ReasonNotRewindable
 	}
 	for _, k := range kinds() {
 		if k.code == f.code {

@@ -91,6 +91,14 @@ func (c changedServers) Attach(context.Context, string) error { return c.add() }
 func (c changedServers) Rebuild(context.Context, string, gtid.Set) (switchover.Rebuild, error) {
 	return switchover.Rebuild{}, c.add()
 }
+func (c changedServers) PlanRewind(context.Context, string) (switchover.Rewind, error) {
+	return switchover.Rewind{}, nil
+}
+func (c changedServers) Rewind(context.Context, string, gtid.Set) (switchover.Rewind, error) {
+	return switchover.Rewind{}, c.add()
+}
+func (c changedServers) Rewinds() []switchover.Rewind { return nil }
+func (c changedServers) Saved(uint64) ([]byte, error) { return nil, switchover.ErrNoRewind }
 func (c changedServers) DryRun(context.Context, switchover.Switch) (switchover.Switch, error) {
 	return switchover.Switch{}, c.add()
 }

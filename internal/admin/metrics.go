@@ -53,6 +53,7 @@ func (m *scrape) all() {
 	m.memory()
 	m.semiSyncClients()
 	m.replicas()
+	m.rewinds()
 	m.slots()
 	m.archive()
 	m.backups()

@@ -241,6 +241,20 @@ func (s *Server) serverRoutes() []route {
 			RebuildServer{}, switchover.Rebuild{},
 		},
 		{
+			"POST", "/api/v1/servers/{name}/rewind", "rewindServer", mayChange,
+			s.limited(s.rewindServer, maxBody, rewindLimit),
+			"Plan or begin the removal of a managed server's errant transactions. The leader then makes it a replica",
+			RewindServer{}, switchover.Rewind{},
+		},
+		{
+			"GET", "/api/v1/rewinds", "listRewinds", mayLook, s.rewinds,
+			"The last rewinds, oldest first", nil, []switchover.Rewind{},
+		},
+		{
+			"GET", "/api/v1/rewinds/{id}/binlog", "downloadRewoundTransactions", mayRead, s.rewoundFile,
+			"The transactions that a rewind has removed, as a binlog file", nil, binary,
+		},
+		{
 			"GET", "/api/v1/servers/{name}/surplus", "downloadErrantTransactions", mayRead, s.surplus,
 			"The errant transactions of a managed server, which kingbus lacks, as a binlog file. The server must be " +
 				"read-only. The trailer " + SizeTrailer + " has the file's size. If the trailer is missing, the file " +

@@ -18,6 +18,7 @@ import (
 
 // Servers manages the MySQL servers for the API. *switchover.Manager implements it.
 type Servers interface {
+	Rewinds
 	List(ctx context.Context) ([]switchover.Listed, error)
 	Poll(ctx context.Context) ([]switchover.Listed, error)
 	Roles(ctx context.Context) ([]switchover.Listed, error)
@@ -93,7 +94,7 @@ func (s *Server) isReplica(w http.ResponseWriter, r *http.Request) {
 		}
 		for _, l := range list {
 			s.balanced.stale[l.Address()] = l.Stale
-			s.balanced.replicas[l.Address()] = !l.Source && l.State != nil && l.State.Replicating
+			s.balanced.replicas[l.Address()] = !l.Source && !l.Inconsistent && l.State != nil && l.State.Replicating
 		}
 		s.balanced.at = time.Now()
 	}

@@ -71,6 +71,8 @@ type Status struct {
 	SemiSync semisync.SourceStatus `json:"semi_sync"`
 	// Replicas are the clients that read the binlog from this node.
 	Replicas []Replica `json:"replicas"`
+	// Rewinds is missing if no server was rewound.
+	Rewinds *RewindStatus `json:"rewinds,omitempty"`
 	// Slots are the slots of the cluster, and what they hold back.
 	Slots []slot.Status `json:"slots,omitempty"`
 	// Archive describes the archive. nil: there is none.

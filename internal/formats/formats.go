@@ -43,6 +43,9 @@ type Record struct {
 	Doc string
 }
 
+// RewindFilePrefix is the prefix of the only settings with row values. The archive does not get them.
+const RewindFilePrefix = "rewind-file/"
+
 // Records returns all declarations.
 func Records() []Record { return append(append(settings(), reports()...), objects()...) }
 
@@ -67,7 +70,11 @@ func settings() []Record {
 		{Setting, "channel/", 7, nil, "the options of the replication channel of a managed server, by name"},
 		{Setting, "archive", 5, nil, "the progress of the archive"},
 		{Setting, "semi-sync", 6, nil, "`acknowledge`, or `aside` if the source has semi-sync replicas of its own"},
-		{Setting, "guarantee", 6, nil, "whether a managed source confirms commits only after kingbus has them"},
+		{
+			Setting, "guarantee", 6,
+			map[string]uint16{"lapsed": Rewind},
+			"whether a managed source confirms commits only after kingbus has them",
+		},
 		{Setting, "upstream", 6, nil, "why the source may lack transactions of the servers from which it replicates"},
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
@@ -84,6 +91,10 @@ func settings() []Record {
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
 		{Setting, "switch-terms", 7, nil, "what a failover overrules, and whether its server was stopped"},
+		{Setting, "former/", Rewind, nil, "how a replaced source has ended, until it is a replica, by name"},
+		{Setting, "rewind/", Rewind, nil, "the plan and the step of a rewind, by its number"},
+		{Setting, RewindFilePrefix, Rewind, nil, "the transactions of a rewind, as a binlog file in gzip"},
+		{Setting, "rewound", Rewind, nil, "the GTIDs that rewinds have removed"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},

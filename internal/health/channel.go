@@ -98,7 +98,7 @@ func notReplicating(c *Case) Findings {
 		f.spares = BlocksFailover
 	}
 	switch t := c.Channel.Threads(); {
-	case c.Replicating, t == nil && c.Harm != nil: // errantTransactions has the fix
+	case c.Replicating, t == nil && c.Harm != nil, c.Rewinding != "": // another rule has the fix
 		return nil
 	case t == nil && c.Managed:
 		f.SQL, f.Command, f.Next = nil, c.rejoin(), "it must have a copy of the data"

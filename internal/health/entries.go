@@ -277,6 +277,26 @@ var entries = []Entry{{
 	"Its data belong to an abandoned history.",
 	"`kingbus server rejoin` rebuilds it.",
 }, {
+	"rewind_unfinished",
+	"The server is not promoted, copied or attached, and gets no reads.",
+	"A rewind changes the rows and the GTIDs in two steps, and has not finished both.",
+	"Start the server if it is down. After a failed rewind, rebuild it.",
+}, {
+	"not_rejoined",
+	"A former source stays without a role, although the setting `rejoin` is not `off`.",
+	"It needs a decision or a rebuild. The finding has the reason.",
+	"Examine its errant transactions, and run `kingbus server rejoin` with `--rewind` or `--rebuild`.",
+}, {
+	"rewound_gtids",
+	"The server is neither promoted nor copied, and the nodes refuse it.",
+	"It has transactions that a rewind has removed from another server, which has used their GTIDs again.",
+	"`kingbus server rejoin` rebuilds it.",
+}, {
+	"mariadb_rewind",
+	"kingbus does not rewind a former source by itself, although the setting `rejoin` is `rewind`.",
+	"MariaDB can confirm a commit that waits for semi-sync, so an errant transaction may be a confirmed one.",
+	"Let applications use `primary-listen`, and run `kingbus finding accept mariadb_rewind`.",
+}, {
 	"not_imported",
 	"A switchover is refused, and the status says that commits can be lost.",
 	"The source has loaded a dump without a binlog, and the replica has not.",

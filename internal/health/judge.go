@@ -54,6 +54,7 @@ type Standing struct {
 	Final bool
 	// Diverged means that the source no longer continues the binlog of kingbus.
 	Diverged bool
+	Comeback
 }
 
 // Judge returns the findings of a server.

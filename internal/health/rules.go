@@ -47,6 +47,9 @@ const (
 
 // rules has all rules about servers, in an order in which their fixes work. entries.go explains each one.
 var rules = []rule{
+	{"rewind_unfinished", 0, promotion | BlocksCopy, instance.Role, rewinding, ""},
+	{"not_rejoined", 0, BlocksSwitchover | Unready, instance.Channels, notRejoined, ""},
+
 	{"privileges", followOnly | Claims, followOnly | promotion, instance.Privileges, privileges, ""},
 	{"password_expires", Warning, Warning, instance.Password, passwordExpires, "whether the password expires"},
 	{"version", followOnly | ClaimFailover | Unready, followOnly | promotion | Unready, settings, oldVersion, ""},
@@ -105,6 +108,8 @@ var rules = []rule{
 
 	{"diverged", 0, BlocksSwitchover, instance.Role, diverged, ""},
 	{"outside_history", 0, promotion | BlocksCopy, instance.GTIDs, outsideHistory, ""},
+	{"rewound_gtids", 0, promotion | BlocksCopy, instance.GTIDs, rewoundGTIDs, ""},
+	{mariaRewindID, Warning, 0, instance.Role, mariaRewind, ""},
 	{NotImported, 0, BlocksSwitchover | BlocksCopy, instance.GTIDs, notImported, ""},
 	{LockedOut, 0, BlocksSwitchover, instance.Plugins, lockedOut, ""},
 	{"events_stay_disabled", 0, Warning, instance.Definers, eventsStayDisabled, ""},

@@ -100,6 +100,7 @@ var ofSource = []outcome{
 	{"log_replica_updates", set("log_replica_updates=OFF"), "auto", "-"}, // a failover works
 	{"performance_schema", set("performance_schema=OFF"), "auto switchover", ""},
 	{"starts_writable", set("persisted_globals_load=OFF"), "auto switchover", ""},
+	{mariaRewindID, both(maria, func(s *site) { s.Rewinds, s.Managed = true, true }), "-", ""},
 	{"starts_writable", maria, "auto", ""},
 	{"gtid_mode", set("gtid_mode=ON_PERMISSIVE"), "auto recovery", ""},
 	{"binlog_format", set("binlog_format=MIXED"), "cdc", ""},
@@ -188,6 +189,9 @@ var ofReplica = []outcome{
 	{ServerLocked, func(s *site) { s.it.Backup = "root" }, "-", "auto switchover"},
 	{"diverged", func(s *site) { s.Diverged = true }, "switchover", ""},
 	{"outside_history", func(s *site) { s.OutsideHistory, s.it.Channels = "why", nil }, never + " rebuild", ""},
+	{"rewind_unfinished", func(s *site) { s.Rewinding = "why" }, never + " rebuild", ""},
+	{"rewound_gtids", func(s *site) { s.Removed = "why" }, never + " rebuild", ""},
+	{"not_rejoined", func(s *site) { s.Left, s.it.Channels = "why", nil }, "switchover", ""},
 	{NotImported, func(s *site) { s.Imported, _ = gtid.ParseSet(uuid + ":1") }, "switchover rebuild", ""},
 	{LockedOut, func(s *site) {
 		s.source.Logins, s.it.Stranded = []string{"old"}, map[string]string{"old": "app@%"}

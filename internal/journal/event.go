@@ -70,6 +70,10 @@ const (
 	SettingChanged   Kind = "setting_changed"
 	ServerRejoined   Kind = "server_rejoined"
 	ServerRebuilt    Kind = "server_rebuilt"
+	RejoinDeclined   Kind = "rejoin_declined"
+	RewindBegun      Kind = "rewind_begun"
+	RewindDone       Kind = "rewind_done"
+	RewindFailed     Kind = "rewind_failed"
 	TokenCreated     Kind = "token_created"
 	TokenUsed        Kind = "token_used"
 	NodeAdded        Kind = "node_added"
@@ -85,6 +89,7 @@ func Kinds() []Kind {
 		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
 		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
 		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed, SessionsEnded,
+		RejoinDeclined, RewindBegun, RewindDone, RewindFailed,
 	}
 }
 

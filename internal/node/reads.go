@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/readproxy"
+	"kingbus/internal/switchover"
 )
 
 // startReads prepares the forwarding of reads to a MySQL server.
@@ -14,6 +15,7 @@ func (n *Node) startReads() {
 	n.reads = readproxy.New(readproxy.Config{
 		Address: n.readsAddress, Login: n.readsLogin, Max: n.cfg.Reads.Connections, Log: n.log.With("part", "reads"),
 		Dialer: &n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
+		Unreadable: switchover.NewStore(n.stream).Unreadable,
 	})
 	n.stops = append(n.stops, stage{"reads", func(context.Context) error {
 		n.reads.Close()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 )
@@ -20,6 +21,7 @@ type conn struct {
 	account string // of the client
 	client  *wire.Client
 	login   wire.ClientConfig
+	uuid    string // see readable
 	closed  bool
 	status  uint16 // flags of the server's last answer
 
@@ -77,6 +79,29 @@ func (c *conn) Database() string { return c.database }
 func (c *conn) Current() bool {
 	address, err := c.backend.address(c.account)
 	return err != nil || address == c.login.Address
+}
+
+// readable returns the error of Config.Unreadable.
+func (c *conn) readable(ctx context.Context) error {
+	if c.backend.cfg.Unreadable == nil {
+		return nil
+	}
+	return c.backend.cfg.Unreadable(c.Address(), func() (string, error) {
+		if c.uuid != "" {
+			return c.uuid, nil
+		}
+		maria, sql := c.client.Greeting().IsMariaDB(), "SELECT @@GLOBAL.server_uuid"
+		if maria {
+			sql = "SELECT @@GLOBAL.server_id"
+		}
+		row, err := c.Row(ctx, sql+" LIMIT 1")
+		if len(row) == 1 && maria {
+			c.uuid = instance.MariaUUID(row[0])
+		} else if len(row) == 1 {
+			c.uuid = row[0]
+		}
+		return c.uuid, err
+	})
 }
 
 // holding is what a session holds on the server.

@@ -119,10 +119,22 @@ func (r *Session) holds() bool {
 	return r.locked || r.prepared > 0 || r.InTransaction() || r.snapshot != nil
 }
 
-// connect opens a connection to the read server if there is none, and applies the session's
+// connect is open, but refuses a server that must get no reads.
+func (r *Session) connect(ctx context.Context) error {
+	if err := r.open(ctx); err != nil {
+		return err
+	}
+	if err := r.conn.readable(ctx); err != nil {
+		r.lose()
+		return away(err)
+	}
+	return nil
+}
+
+// open opens a connection to the read server if there is none, and applies the session's
 // settings. It also replaces a connection that is broken or belongs to another server, unless the
 // session would lose state.
-func (r *Session) connect(ctx context.Context) error {
+func (r *Session) open(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil { // the statement was killed before; the connection is sound
 		return away(err)
 	}

@@ -118,6 +118,9 @@ func (r *Restorer) endedBefore(place stream.Place) error {
 
 // checkHistory refuses a server whose data may not belong to the history of the restore.
 func (r *Restorer) checkHistory(st looked) error {
+	if err := r.checkRewinds(st); err != nil {
+		return err
+	}
 	past, ok := r.Binlog.(pastBinlog)
 	if !ok || st.replaying() {
 		return nil
@@ -139,6 +142,20 @@ func (r *Restorer) checkHistory(st looked) error {
 	if both := history.Holds(st.Executed, later); !both.IsEmpty() && !known {
 		return refuse(fmt.Sprintf("if the backup is from history %d, say so with --history %d", n, n),
 			"the backup has GTIDs that a later history has used for other transactions: %s", brief(both))
+	}
+	return nil
+}
+
+// checkRewinds refuses a backup with transactions that a rewind has removed.
+func (r *Restorer) checkRewinds(st looked) error {
+	now := r.Binlog.Status()
+	n := now.Histories.Current()
+	if past, ok := r.Binlog.(pastBinlog); ok {
+		n = past.list.Current()
+	}
+	if refusal := now.Rewinds.Check(st.Executed, n, now.HistoryNow()); refusal != nil && !st.replaying() {
+		return refuse("use a backup of another server, or an older one",
+			"the backup does not fit the binlog: %s", refusal.Reason)
 	}
 	return nil
 }

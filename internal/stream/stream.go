@@ -605,6 +605,8 @@ type Status struct {
 	// They are neither in Executed nor in Purged.
 	Imports  Imports
 	Imported gtid.Set
+	// Rewinds has the GTIDs that rewinds have removed from servers.
+	Rewinds history.Rewinds
 	// Executed and Purged describe the newest of the Histories. Earlier has those of its purged
 	// transactions that are stored in files of earlier histories.
 	Histories history.List
@@ -680,6 +682,7 @@ func (s *Stream) Status() Status {
 		out.InFile = st.files[n-1].added.SIDs()
 	}
 	out.Imports, out.Imported = st.imports()
+	out.Rewinds = history.Rewinds(st.settings.Values[history.RewoundKey])
 	out.Histories, out.Earlier = st.histories, st.earlier()
 	out.Source.Variables = s.sourceVariablesLocked()
 	return out

@@ -102,12 +102,15 @@ func (m *Manager) failoverRefusal(ctx context.Context, r reader, l *Listed, sw S
 
 // firm returns why a failover to a server would not work, or not be safe, if its obstacles were overruled.
 func (m *Manager) firm(ctx context.Context, r reader, l *Listed, obstacles health.Findings) error {
-	st := l.state
+	st, now := l.state, m.stream.Status()
 	switch {
 	case obstacles.Contains(health.Replication) && st.Channel == nil:
 		return errors.New("it has no replication channel")
 	case !obstacles.Contains(health.ErrantTransactions):
 		return nil
+	case now.Rewinds.Check(st.Executed, now.Histories.Current(), now.HistoryNow()) != nil &&
+		!st.Lacks(now.Executed).IsEmpty():
+		return errors.New("a rewind has removed these transactions, so the nodes do not send it the rest")
 	case !st.ReadOnly && (st.Channel == nil || slices.Contains(m.unfenced(), l.Name)):
 		return errors.New("it may still accept writes as a former source. That command makes it read-only")
 	case st.MariaDB() && st.Channel == nil && !st.Lacks(m.stream.Status().Executed).IsEmpty():

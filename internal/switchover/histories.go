@@ -31,7 +31,8 @@ func outsideHistory(now stream.Status, executed gtid.Set) *history.Refusal {
 
 // needsCopy reports whether the nodes refuse a server with a GTID set.
 func needsCopy(now stream.Status, executed gtid.Set) bool {
-	return !executed.ContainsSet(now.Imported) || outsideHistory(now, executed) != nil
+	return !executed.ContainsSet(now.Imported) || outsideHistory(now, executed) != nil ||
+		rewoundIn(now, executed) != nil
 }
 
 // Knows reports whether a managed server has a UUID.

@@ -11,6 +11,7 @@ import (
 // stubHost is a Host whose methods a test can replace.
 type stubHost struct {
 	failover           string
+	rejoin             func() string // may be nil
 	source             func() string
 	link               func() Link
 	usable             func() bool
@@ -44,11 +45,18 @@ func newStubHost(c *fakeCluster) *stubHost {
 	}
 }
 
-func (h *stubHost) Source() string             { return h.source() }
-func (h *stubHost) Link() Link                 { return h.link() }
-func (h *stubHost) Variables() variable.Values { return variable.Values{Failover: h.failover} }
-func (h *stubHost) Usable() bool               { return h.usable() }
-func (h *stubHost) Nodes() []mysqlctl.Node     { return h.nodes() }
+func (h *stubHost) Source() string { return h.source() }
+func (h *stubHost) Link() Link     { return h.link() }
+func (h *stubHost) Variables() variable.Values {
+	v := variable.Values{Failover: h.failover}
+	if h.rejoin != nil {
+		v.Rejoin = h.rejoin()
+	}
+	return v
+}
+
+func (h *stubHost) Usable() bool           { return h.usable() }
+func (h *stubHost) Nodes() []mysqlctl.Node { return h.nodes() }
 
 func (h *stubHost) Follow(ctx context.Context, k meta.Keeper, s mysqlctl.Server) error {
 	return h.follow(ctx, k, s)

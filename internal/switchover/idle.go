@@ -138,7 +138,10 @@ func (r *Runner) followPromoted(ctx context.Context) {
 
 // manager returns a Manager for the same servers.
 func (r *Runner) manager() *Manager {
-	return &Manager{Store: r.store, stream: r.cfg.Stream, host: r.cfg.Host, dial: r.dial, poller: r.cfg.Poller}
+	return &Manager{
+		Store: r.store, stream: r.cfg.Stream, host: r.cfg.Host, dial: r.dial, poller: r.cfg.Poller,
+		rewinder: r.cfg.Rewinder,
+	}
 }
 
 // kept identifies the connection to the source and the settings for which keep has done its work.

@@ -47,7 +47,7 @@ func (m *Manager) caseOf(l *Listed) health.Case {
 	c.Rewinds = m.host.Variables().Rejoin == variable.RejoinRewind
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
-		Unverified: m.unverified(l.Name),
+		Unverified: m.unverified(l.Name), Comeback: m.comebackOf(l),
 	}
 	c.Never = l.Priority == mysqlctl.Never
 	if refusal := outsideHistory(now, l.state.Executed); refusal != nil {
@@ -75,7 +75,7 @@ func (m *Manager) replicaCase(ctx context.Context, r reader, l *Listed, from ori
 	}
 	c := m.caseOf(l)
 	c.Source, c.Final, c.Surplus = &from.state, from.lost, errant()
-	if !c.Surplus.IsEmpty() {
+	if !c.Surplus.IsEmpty() && c.Rewinding == "" {
 		c.Emptied, c.Harm = r.harmOf(ctx, l.login, c.Surplus)
 		c.Harm = cmp.Or(err, c.Harm)
 	}

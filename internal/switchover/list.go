@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -37,6 +38,8 @@ type Listed struct {
 	Upgrade []string `json:"upgrade,omitempty"`
 	// Stale is why a server that replicates should get no reads, or "". Only Roles sets it.
 	Stale string `json:"-"`
+	// Inconsistent means that its GTIDs may not describe its data, because of a rewind. It must get no reads.
+	Inconsistent bool `json:"inconsistent,omitempty"`
 
 	login mysqlctl.Server // with the password
 	state instance.State
@@ -124,6 +127,10 @@ func (m *Manager) lookAll(ctx context.Context, r reader, ofSource, ofOthers inst
 		}
 	}
 	each(list, func(l *Listed) {
+		if err := m.barred(l.login); err != nil && ofSource == 0 { // a failover does not wait for it
+			l.Name, l.Error, l.err = l.login.Name, err.Error(), fmt.Errorf("%s: %w", l.login.Name, err)
+			return
+		}
 		parts := ofOthers
 		if l.login.Name == from.Name {
 			parts = ofSource
@@ -147,6 +154,7 @@ func (m *Manager) look(ctx context.Context, r reader, s mysqlctl.Server, parts i
 	}
 	l.Source = strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)) &&
 		!l.node.Differs(source.NodeFollowed(now.Source))
+	l.Inconsistent = m.barred(s) != nil || rewoundIn(now, st.Executed) != nil
 	l.State, l.Lacks, l.Errant = mysqlctl.Shown(st), st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l
 }

@@ -28,6 +28,7 @@ type Manager struct {
 	// rehearses means that a source which counts as lost may still write. A replica can then be ahead of
 	// this node.
 	rehearses bool
+	rewinder  Rewinder
 }
 
 // NewManager returns a Manager. d is the dialer of the node, and may be nil.
@@ -109,14 +110,20 @@ func (m *Manager) awaitFenced(ctx context.Context, name string) {
 }
 
 func (m *Manager) attach(ctx context.Context, name string) error {
-	var s mysqlctl.Server
-	allowed := func(ctx context.Context) (err error) {
-		s, err = m.idleReplica(ctx, name)
+	s, err := m.idleReplica(ctx, name)
+	if err == nil {
+		err = m.awaitLeader(ctx, s)
+	}
+	if err == nil {
+		err = m.liftBar(ctx, s)
+	}
+	if err != nil {
 		return err
 	}
-	if err := allowed(ctx); err != nil {
-		return err
+	if err := m.barred(s); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
 	}
+	record := m.settings.Settings().Values[formerPrefix+name]
 	if s.Unguarded != "" { // it must not become read-only if the next steps would fail
 		err := m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 			why, err := c.Unguarded(ctx)
@@ -129,7 +136,10 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return m.Store.attach(ctx, m.dial, s, allowed, m.replication, m.stream)
+	if err := m.Store.attach(ctx, m.dial, s, m.mayChange(name), m.replication, m.stream); err != nil || record == nil {
+		return err
+	}
+	return m.replaceFormer(ctx, name, record, nil)
 }
 
 // replica returns the managed server with the given name. It returns an error for the source in the

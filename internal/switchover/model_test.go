@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,6 +25,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/verdict"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
@@ -118,8 +120,14 @@ type world struct {
 	hook      func()           // runs as the hook before a switch; may be nil
 	hookError error            // of that hook
 	noted     []journal.Kind
-	noProxy   bool   // the proxy for the link has failed
-	epoch     uint64 // counts the links
+	noProxy   bool         // the proxy for the link has failed
+	epoch     uint64       // counts the links
+	file      int          // index of the binlog file that the last link has read
+	rejoin    atomic.Value // kingbus_rejoin
+	// script replaces the ending; may be nil.
+	script func(context.Context)
+	// interrupt runs at each point of a rewind, with the mutex; may be nil.
+	interrupt func(point string)
 }
 
 // followed is the setting of the source.
@@ -200,6 +208,7 @@ func (w *world) opens(m *machine) {
 			w.failed("%s becomes writable, and %s is: %+v", m.Name, other.Name, sw)
 		}
 	}
+	m.checkWhole("becomes writable")
 	if !m.semiSync && w.with != noSemiSync {
 		w.failed("%s becomes writable, and its commits do not wait for kingbus: %+v", m.Name, sw)
 	}
@@ -308,7 +317,8 @@ func (w *world) run() {
 		w.repeat(ctx, 20*time.Millisecond, 200*time.Millisecond, func() { w.locked(m.write) })
 		w.repeat(ctx, 10*time.Millisecond, 300*time.Millisecond, func() { w.locked(m.replicate) })
 	}
-	for began := time.Now(); time.Since(began) < 10*time.Minute && w.good(); w.pause(0, 20*time.Second) {
+	w.setRejoin(ctx, []string{variable.RejoinOff, variable.RejoinRewind, variable.RejoinRewind}[w.seed%3])
+	for began := time.Now(); time.Since(began) < 10*time.Minute && w.good() && !w.calm; w.pause(0, 20*time.Second) {
 		w.fault(ctx)
 	}
 	w.locked(func() { w.calm = true })
@@ -324,7 +334,10 @@ func (w *world) run() {
 		}
 		w.operate(ctx)
 	}
-	if w.good() {
+	if w.script != nil {
+		w.script(ctx)
+	} else if w.good() {
+		w.setRejoin(ctx, variable.RejoinOff)
 		w.ending(ctx)
 	}
 	w.locked(func() { w.t.Logf("fingerprint of the history: %016x", w.rng.Uint64()) })
@@ -377,6 +390,9 @@ func (w *world) settled() error {
 			source.Name, source.readOnly, w.leader.linked == source, followedIn(w.settings))
 	}
 	for _, m := range w.machines {
+		if rewind, unfinished := unfinishedOf(rewindsOf(w.settings), m.Server); unfinished {
+			return fmt.Errorf("a rewind is not finished: %+v", rewind)
+		}
 		if m != source && !m.readOnly {
 			return fmt.Errorf("%s accepts writes, too", m.Name)
 		}
@@ -492,10 +508,12 @@ func (w *world) operate(ctx context.Context) {
 				m.start()
 			})
 		}
-		if errors.Is(err, ErrSurplus) { // the operator rebuilds the server
+		// The operator rebuilds the server.
+		if (errors.Is(err, ErrSurplus) || errors.Is(err, ErrNeedsCopy)) &&
+			leader.runner.store.takeOver(limit, m.Server) == nil {
 			w.locked(func() {
 				if m.readOnly && w.machine(followedIn(w.settings).Server) != m {
-					m.executed, m.waiting, m.client = w.stored, gtid.Set{}, 0
+					m.executed, m.waiting, m.client, m.torn = w.stored, gtid.Set{}, 0, false
 				}
 			})
 		}
@@ -509,6 +527,9 @@ func (m *machine) replicate() {
 			return
 		}
 		m.feeder = nil // any other node
+	}
+	if m.up && m.replicating {
+		m.checkWhole("replicates")
 	}
 	blocked := m.backup != "" || m.w.maria && m.semiSync // its own commits wait
 	if !m.up || m.stopping || !m.replicating || m.lags || blocked || m.executed.ContainsSet(m.w.stored) {

@@ -67,7 +67,7 @@ func (m *machine) timeOut() {
 // transaction to a field of m.alone if the client is still there.
 func (m *machine) confirmAlone(cause *gtid.Set) {
 	if m.client != 0 {
-		*cause = plus(*cause, m.waiting)
+		*cause, m.unaided = plus(*cause, m.waiting), plus(m.unaided, m.waiting)
 	}
 	m.client = 0
 	m.finish()

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/formats"
+	"kingbus/internal/history"
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
@@ -38,6 +40,7 @@ type member struct {
 	stored   gtid.Set
 	source   mysqlctl.Server
 	epoch    uint64
+	file     int
 
 	leads   context.Context // ends when the member notices that it is no longer the leader
 	cancel  context.CancelFunc
@@ -117,6 +120,7 @@ func (m *member) awake() {
 
 func (m *member) applyLocked() {
 	m.settings, m.stored, m.source, m.epoch = m.w.settings, m.w.stored, m.w.source, m.w.epoch
+	m.file = m.w.file
 }
 
 // apply applies the committed changes.
@@ -153,6 +157,7 @@ func (m *member) pull() {
 		m.linked, m.since, m.drained = s, time.Now(), time.Time{}
 		w.source, w.semiSync = s.Server, s.semiSync
 		w.epoch++
+		w.file = len(s.files)
 	}
 	if s.full || time.Now().Before(s.slowUntil) {
 		return
@@ -229,7 +234,7 @@ func (m *member) newRunner() *Runner {
 			return m.address()
 		},
 		attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook,
-		failover: variable.FailoverAuto,
+		failover: variable.FailoverAuto, rejoin: m.w.rejoinMode,
 		approach: func(s mysqlctl.Server) {
 			m.w.locked(func() {
 				to := m.w.machine(s.Name)
@@ -258,6 +263,7 @@ func (m *member) newRunner() *Runner {
 		},
 	}
 	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name), Objection: m.objection})
+	r.cfg.Facts, r.cfg.Rewinder = m.facts, engine{m}
 	r.dial, r.now, r.cfg.Note = m.w.dial(m, "runner"), m.clock, m.w.note
 	return r
 }
@@ -356,6 +362,8 @@ func (m *member) Status() stream.Status {
 			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": enabled},
 		},
 	}
+	st.Node.Format, st.Rewinds = formats.Newest, history.Rewinds(m.settings.Values[history.RewoundKey])
+	st.SourceEnd.File = fileName(m.file)
 	if !m.cut {
 		st.Node.LeaderID = 1
 	}

@@ -22,6 +22,7 @@ func (m *machine) showCommits(sql string) (columns []string, rows [][]string) {
 			[][]string{{m.UUID, m.waiting.String() + "#7", m.executed.String()}}
 	case strings.Contains(sql, "Binlog_snapshot_%"):
 		end := sourceEnd(m.executed)
+		end.File = fileName(len(m.files))
 		return []string{"name", "value"},
 			[][]string{{"Binlog_snapshot_file", end.File}, {"Binlog_snapshot_position", fmt.Sprint(end.Pos)}}
 	case strings.Contains(sql, "AS semi_sync_on"):

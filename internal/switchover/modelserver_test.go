@@ -60,9 +60,16 @@ type machine struct {
 	crashes     int           // after how many more statements it crashes and starts again; 0 for never
 
 	// timesOut means that a commit waits only for ackTimeout, counted from wrote.
-	timesOut  bool
-	wrote     time.Time
-	alone     alone
+	timesOut bool
+	wrote    time.Time
+	alone    alone
+	unaided  gtid.Set // all that it has ever confirmed without kingbus
+	// files has the transactions at the end of each finished binlog file.
+	files []gtid.Set
+	// torn means that a rewind has reversed its rows, and has not set its GTIDs yet.
+	torn bool
+	// rewinder counts the sessions of rewinds. Each one ends the previous one.
+	rewinder  int
 	witnesses []*session
 	slowUntil time.Time // a link receives nothing before this time
 }
@@ -102,6 +109,7 @@ func (m *machine) start() {
 	}
 	m.client, m.locker = 0, 0
 	m.finish()
+	m.files = append(m.files, m.executed)
 }
 
 // finish completes the waiting transaction.
@@ -118,7 +126,7 @@ func (m *machine) finish() {
 // the end of the link.
 func (m *machine) write() {
 	m.timeOut()
-	if !m.up || m.quiet || m.locker != 0 || !m.waiting.IsEmpty() || m.offline && m.w.rng.IntN(2) == 0 {
+	if !m.up || m.quiet || m.torn || m.locker != 0 || !m.waiting.IsEmpty() || m.offline && m.w.rng.IntN(2) == 0 {
 		return
 	}
 	if m.readOnlySessions && m.w.rng.IntN(4) > 0 { // the others commit with XA COMMIT
@@ -189,6 +197,7 @@ func (m *machine) state() (s *instancetest.Server) {
 		s.Set("init_slave=/*kingbus-emergency*/")
 	}
 	s.End, s.Backup = sourceEnd(logged), m.backup
+	s.End.File = fileName(len(m.files))
 	if m.replica {
 		s.Replicate("n1", 3306, m.replicating)
 	}
@@ -209,6 +218,9 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 			rows = [][]string{{"7", strconv.Itoa(int(time.Since(m.wrote).Seconds())), "1"}}
 		}
 		return []string{"committing", "time", "rows"}, rows, nil
+	}
+	if done, columns, rows, err := m.runRewind(sql); done {
+		return columns, rows, err
 	}
 	if m.runEmergency(sql) {
 		return nil, nil, nil

@@ -137,6 +137,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	group.Go(func() { m.manager.noteProgress(ctx) })
 	group.Go(func() { m.resumeWatch(ctx) })
 	group.Go(func() { m.whileLeading(ctx, m.settleEmergencies) })
+	group.Go(func() { m.whileLeading(ctx, m.settleLapses) })
 	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey, m.watchCommits} {
 		group.Go(func() { m.whileLeading(ctx, work) })
 	}

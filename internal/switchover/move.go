@@ -73,3 +73,24 @@ func (m *move) how(ctx context.Context, name string) (from mysqlctl.Replication,
 	}
 	return from, err
 }
+
+// shutReplica makes a server read-only, unless it is the source. It returns the state with all its commits.
+func shutReplica(
+	ctx context.Context, c mysqlctl.Conn, allowed func(context.Context) error, binlog Stream,
+) (instance.State, error) {
+	source := func() string { return mysqlctl.UUIDOf(binlog.Status().Source) }
+	st, err := c.Shut(ctx, notSource(allowed, source)) // from here on, no client may write to the server
+	if err == nil {
+		err = allowed(ctx)
+	}
+	if err == nil && st.SemiSync { // commits that still wait belong to the surplus
+		if err = c.SemiSyncOff(ctx, allowed); err == nil {
+			st, err = c.State(ctx)
+		}
+	}
+	if err == nil {
+		// The server may have transactions from a node that is ahead of this one.
+		err = allowed(ctx)
+	}
+	return st, err
+}

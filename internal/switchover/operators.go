@@ -21,7 +21,7 @@ func ForOperators(settings meta.Keeper) meta.Keeper {
 		if sw, err := switchOf(now); err != nil || sw != nil && sw.needsSource() {
 			return cmp.Or(err, ErrBusy)
 		}
-		return nil
+		return checkFollowed(now, values[follow.Key])
 	}}
 }
 

@@ -48,7 +48,7 @@ func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why
 	for _, l := range list {
 		switch {
 		case !l.state.Knows(instance.Channels) && !l.Source: // it may be a replica
-		case l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
+		case l.State == nil || l.Inconsistent || l.State.ReadOnly || l.State.Replicating && !l.Source:
 		case l.state.Member.CutOff:
 			reasons = append(reasons, l.Name+": it is cut off from the majority of its cluster")
 		case l.Source:

@@ -60,6 +60,9 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	if p.Done {
 		return p.Rebuild, m.Attach(ctx, name)
 	}
+	if err := m.takeOver(ctx, p.to); err != nil {
+		return Rebuild{}, err
+	}
 	if p.unverified != nil || !p.copying { // a copy that runs may have another donor
 		if err := m.put(
 			ctx,
@@ -117,6 +120,10 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 	if err != nil {
 		return p, err
 	}
+	rewind, barred := unfinishedOf(m.rewinds.Now(), p.to)
+	if barred && rewind.Error == "" {
+		return p, fmt.Errorf("%s: %w", name, rewind.bar(p.to))
+	}
 	r, done := m.asking(checkTime)
 	defer done()
 	err = r.On(ctx, p.to, func(c mysqlctl.Conn) (err error) {
@@ -136,7 +143,8 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 	if err := mayRebuild(to.state, now, lose); err != nil {
 		return p, fmt.Errorf("%s: %w", name, err)
 	}
-	p.Done = !p.copying && to.state.Errant(now.WithImported()).IsEmpty() && !needsCopy(now, to.state.Executed)
+	p.Done = !p.copying && to.state.Errant(now.WithImported()).IsEmpty() && !needsCopy(now, to.state.Executed) &&
+		(!barred || rewind.replacedBy(to.state, now))
 	if p.Done {
 		return p, nil
 	}

@@ -52,7 +52,7 @@ func (r *Runner) guardedReplicas() (replicas []mysqlctl.Server) {
 	servers, _ := r.store.Servers() // lead logs the error
 	source := r.sourceUUID()
 	for _, s := range servers {
-		if s.Unguarded == "" && s.UUID != source {
+		if s.Unguarded == "" && s.UUID != source && r.store.barred(s) == nil {
 			replicas = append(replicas, s)
 		}
 	}

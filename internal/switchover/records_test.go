@@ -5,6 +5,7 @@ import (
 
 	"kingbus/internal/formats"
 	"kingbus/internal/health"
+	"kingbus/internal/history"
 	"kingbus/internal/mysqlctl"
 	"kingbus/test/kit/formattest"
 )
@@ -15,6 +16,10 @@ func TestRecords(t *testing.T) {
 	formattest.Check[string](t, formats.Setting, unverifiedPrefix)
 	formattest.Check[[]reportedFinding](t, formats.Report, "findings")
 	formattest.Check[storedSwitch](t, formats.Setting, switchKey)
+	formattest.Check[storedRewind](t, formats.Setting, rewindPrefix)
+	formattest.Check[[]byte](t, formats.Setting, formats.RewindFilePrefix)
+	formattest.Check[[]history.Rewound](t, formats.Setting, history.RewoundKey)
+	formattest.Check[storedFormer](t, formats.Setting, formerPrefix)
 	formattest.Check[storedTerms](t, formats.Setting, TermsKey)
 	formattest.Check[storedServer](t, formats.Setting, keyPrefix)
 	formattest.Check[mysqlctl.Chain](t, formats.Setting, chainKey)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"kingbus/internal/journal"
@@ -15,6 +16,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/stream"
+	"kingbus/internal/verdict"
 )
 
 // Stream is the part of *stream.Stream that a Runner and a Manager need.
@@ -40,6 +42,9 @@ type Config struct {
 	Objection func() error
 	// Note is journal.Recorder.Note. Optional.
 	Note func(context.Context, journal.Event)
+	// Facts is Monitor.Facts. Without Facts and Rewinder, the Runner neither rejoins nor rewinds servers.
+	Facts    func() verdict.Facts
+	Rewinder Rewinder
 }
 
 // Runner carries out switches while this node leads.
@@ -105,6 +110,10 @@ func (r *Runner) Run(ctx context.Context) error {
 		}
 		work, cancel := context.WithCancel(lead) // it ends at once with the leadership; see still
 		stop := context.AfterFunc(ctx, cancel)
+		var rejoining sync.WaitGroup
+		if r.cfg.Rewinder != nil {
+			rejoining.Go(func() { r.takeBack(work) })
+		}
 		if err := r.lead(work); err != nil && work.Err() == nil {
 			r.cfg.Log.Warn("cannot continue the switch of the source; retrying", "error", err)
 			select {
@@ -114,6 +123,7 @@ func (r *Runner) Run(ctx context.Context) error {
 		}
 		stop()
 		cancel()
+		rejoining.Wait()
 	}
 	return nil
 }
@@ -176,6 +186,7 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 	}
 	if sw.Step == StepCheck {
 		err := r.checkAfterRestarts(ctx, sw, servers)
+		r.noteFormer(sw)
 		sw.Started = r.now().UTC() // until here no client was kept from writing
 		return err
 	}

@@ -33,10 +33,15 @@ var (
 )
 
 // Store reads and changes the managed servers and the switch. It is safe for concurrent use.
-type Store struct{ settings meta.Keeper }
+type Store struct {
+	settings meta.Keeper
+	rewinds  *meta.View[[]storedRewind]
+}
 
 // NewStore returns a Store that uses the settings of a cluster.
-func NewStore(settings meta.Keeper) *Store { return &Store{settings} }
+func NewStore(settings meta.Keeper) *Store {
+	return &Store{settings, meta.NewView(settings, rewindsOf)}
+}
 
 // Servers returns the managed servers, sorted by name.
 func (s *Store) Servers() ([]mysqlctl.Server, error) { return serversOf(s.settings.Settings()) }
@@ -120,7 +125,7 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 		if sw != nil && !sw.Ended() && (sw.From == name || sw.To == name) {
 			return nil, ErrBusy
 		}
-		gone := map[string]json.RawMessage{follow.KeysPrefix + server.Address(): nil}
+		gone := map[string]json.RawMessage{follow.KeysPrefix + server.Address(): nil, formerPrefix + name: nil}
 		for _, prefix := range []string{keyPrefix, fencePrefix, channelPrefix, startedPrefix, unverifiedPrefix} {
 			gone[prefix+name] = nil
 		}

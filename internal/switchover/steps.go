@@ -180,6 +180,9 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, f
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, to mysqlctl.Server) error {
+	if err := r.store.barred(to); err != nil {
+		return fmt.Errorf("%s: %w", to.Name, err)
+	}
 	stored := r.cfg.Stream.Status().Executed // first, because the source and the server may both go on
 	st, err := r.dial.Probe(ctx, to)
 	lacks := st.Lacks(stored)
@@ -412,8 +415,11 @@ func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error
 func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl.Server) error {
 	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.manager().replication, r.cfg.Stream)
 	if err != nil {
-		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; "+
-			"`kingbus server rejoin %s` tries again", source.Name, err, input.Shell(old.Name))
+		next := "`kingbus server rejoin " + input.Shell(old.Name) + "` tries again"
+		if _, awaited := r.manager().awaited(old.Name); awaited {
+			next = "kingbus tries again by itself, and `kingbus server list` shows the result"
+		}
+		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; %s", source.Name, err, next)
 		if sw.Force && old.Maria() && errors.Is(err, ErrSurplus) {
 			err = fmt.Errorf("%w. If its disk was full, MariaDB has rolled them back, but still lists their GTIDs: "+
 				"kill %s (kill -9), start it, and rejoin it", err, old.Name)
@@ -445,36 +451,17 @@ func (s *Store) attach(
 		if err := m.rehearse(ctx, server.Name); err != nil {
 			return err
 		}
-		source := func() string { return mysqlctl.UUIDOf(now().Source) }
-		st, err := c.Shut(ctx, notSource(allowed, source)) // from here on, no client may write to the server
-		if err == nil {
-			err = allowed(ctx)
-		}
-		if err == nil && st.SemiSync { // commits that still wait belong to the surplus
-			if err = c.SemiSyncOff(ctx, allowed); err == nil {
-				st, err = c.State(ctx)
-			}
-		}
-		if err == nil {
-			// The server may have transactions from a node that is ahead of this one.
-			err = allowed(ctx)
-		}
+		st, err := shutReplica(ctx, c, allowed, binlog)
 		if err != nil {
 			return err
 		}
 		stored := now().WithImported()
 		surplus := st.Errant(stored)
-		// A server keeps harmless transactions, and kingbus gets them if it becomes the source.
-		// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
-		// replicated if it is a replica already. kingbus must have that one.
-		known := !c.MariaDB() || st.Replicating || st.Channel.Foreign() || hasAll(stored, st.Executed)
-		if known && !surplus.IsEmpty() {
-			if _, harm := c.Harmless(ctx, surplus); harm == nil {
-				surplus = gtid.Set{}
-			}
-		}
-		if !surplus.IsEmpty() {
+		if !surplus.IsEmpty() && !keepsErrant(ctx, c, st, stored) {
 			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)
+		}
+		if refusal := rewoundIn(now(), st.Executed); refusal != nil {
+			return errNeedsCopy(server.Name, c.MariaDB(), errors.New(refusal.Reason))
 		}
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
@@ -506,11 +493,14 @@ func errSurplus(name string, maria bool, surplus gtid.Set, list history.List) er
 	}
 	// Even after a crash, somebody may have written to the server. So nothing proves that they are unconfirmed.
 	kind := ErrSurplus
+	rewind := "`kingbus server rejoin " + input.Shell(name) + " --rewind` tries to save and remove them without a " +
+		"copy. Otherwise, "
 	if !surplus.Intersect(list.AbandonedAfter(1)).IsEmpty() {
-		kind = abandonedError{}
+		kind, rewind = abandonedError{}, ""
 	}
 	return fmt.Errorf("%w: %s. Clients may have got a confirmation for them. The server is read-only now. "+
-		"`kingbus server surplus %s` saves the transactions%s", kind, surplus.Line(), input.Shell(name), rebuild)
+		"%s`kingbus server surplus %s` saves the transactions%s", kind, surplus.Line(), rewind,
+		input.Shell(name), rebuild)
 }
 
 // undo makes the old source writable again, and the new server a replica. Without the old source,

@@ -35,6 +35,9 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 	if err != nil {
 		return err
 	}
+	if err := m.barred(s); errors.Is(err, ErrRewinding) {
+		return fmt.Errorf("%s: %w", name, err)
+	}
 	var surplus gtid.Set
 	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		st, now, err := m.compare(ctx, c)
@@ -59,4 +62,17 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 		return err
 	}
 	return m.dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
+}
+
+// keepsErrant reports whether a server can be a replica with its errant transactions, because they are harmless.
+// kingbus gets them if it becomes the source.
+//
+// A MariaDB asks for what comes after the last transaction of its binlog, or after the last one that it has
+// replicated if it is a replica already. kingbus must have that one.
+func keepsErrant(ctx context.Context, c mysqlctl.Conn, st instance.State, stored gtid.Set) bool {
+	if c.MariaDB() && !st.Replicating && !st.Channel.Foreign() && !hasAll(stored, st.Executed) {
+		return false
+	}
+	_, harm := c.Harmless(ctx, st.Errant(stored))
+	return harm == nil
 }

@@ -35,8 +35,8 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 		})
 		switch followed := mysqlctl.UUIDOf(m.cfg.Stream.Status().Source); {
 		case !link.Since.IsZero() && link.Guarantee != nil && strings.EqualFold(followed, source.UUID):
-			g := link.Guarantee
-			value := meta.Encode(storedGuarantee{source.UUID, g.SemiSync, g.Risks, g.Bypasses})
+			g, lapsed := link.Guarantee, m.lapsed(source.UUID, link.Guarantee)
+			value := meta.Encode(storedGuarantee{source.UUID, g.SemiSync, g.Risks, g.Bypasses, lapsed})
 			linked := func(meta.Settings) bool { return m.cfg.Host.Link().Since.Equal(link.Since) }
 			err, asked = m.manager.put(ctx, guaranteeKey, value, linked), time.Now()
 		case !link.Followed && time.Since(asked) >= askAfter && m.seen(source.UUID).Open:

@@ -83,6 +83,8 @@ type Switch struct {
 
 	// stopped means that the applier of the new server was stopped in StepCheck, and must stay so.
 	stopped bool
+	// former is what StepCheck has found out about the old source, or nil.
+	former *storedFormer
 }
 
 // StepTime is the time that a step took.
@@ -242,6 +244,7 @@ func (s *Store) save(ctx context.Context, was Step, next Switch) error {
 		}
 		values := map[string]json.RawMessage{switchKey: encodeSwitch(next)}
 		next.putTerms(values)
+		next.putFormer(now, values)
 		if next.Ended() {
 			fenceLater(values, &next)
 		}

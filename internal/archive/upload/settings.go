@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/formats"
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
 	"kingbus/internal/settings/slot"
@@ -39,7 +40,7 @@ func (t *term) storeSettings(ctx context.Context) error {
 	if now.Revision == t.revision {
 		return nil
 	}
-	now.Values = journal.Without(now.Values)
+	now.Values = archived(now)
 	if text := lasting(now); text != t.saved || t.revision == 0 {
 		t.noteSettings(SettingsPending, t.saved)
 		err := t.Archive.PutSettings(ctx, t.writer, now)
@@ -85,9 +86,18 @@ func (t *term) checkSettings(ctx context.Context) error {
 	return nil
 }
 
+// archived returns the settings without the events, and without the rows that rewinds have removed.
+func archived(s meta.Settings) map[string]json.RawMessage {
+	values := journal.Without(s.Values)
+	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
+		return strings.HasPrefix(key, formats.RewindFilePrefix)
+	})
+	return values
+}
+
 // lasting returns the settings without positions and events, as text.
 func lasting(s meta.Settings) string {
-	values := journal.Without(s.Values)
+	values := archived(s)
 	delete(values, Key)
 	for key := range values {
 		if strings.HasPrefix(key, slot.KeyPrefix) {

@@ -20,6 +20,7 @@ import (
 func publicSettings() []string {
 	return []string{
 		history.Key,
+		history.RewoundKey,
 		stream.ImportsKey,
 		stream.OwnFilesKey,
 	}

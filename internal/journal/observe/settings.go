@@ -72,6 +72,7 @@ func Change(
 		events = switchEvents(last, now, source)
 	}
 	events = append(events, pauseEvents(before, values)...)
+	events = append(events, switchover.RejoinEvents(before, values)...)
 	if list := stream.ParseImports(values[stream.ImportsKey]); len(list) > 0 {
 		events = append(events, journal.Event{
 			Kind:  journal.GTIDsImported,

@@ -31,6 +31,7 @@ type Binlog interface {
 	ChosenFile(have gtid.Set) string
 	SeekMaria(have gtid.Position) (catalogue.Reader, stream.MariaStart, error)
 	Histories() history.List
+	Rewinds() history.Rewinds
 	Find(ctx context.Context, t stream.Target) (stream.Place, error)
 	CatchUp(ctx context.Context) error
 }

@@ -1,6 +1,7 @@
 package dump
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,8 @@ import (
 // earlier history leaves out the abandoned transactions there.
 type lineage struct {
 	list history.List
+	// rewinds are those against which the client was checked.
+	rewinds history.Rewinds
 	// earlier means that the present file belongs to an earlier history. abandoned are the transactions
 	// to leave out of it.
 	earlier   bool
@@ -52,7 +55,17 @@ func (d *Dump) admit(st stream.Status, at binlog.Position) error {
 	if errors.As(st.Histories.Admit(client, st.HistoryNow()), &refusal) {
 		return &fatalError{text: "kingbus: " + refusal.Error(), doubtful: true, complete: true}
 	}
-	return nil
+	return d.checkRewinds(st)
+}
+
+// checkRewinds refuses a client with transactions that a rewind has removed.
+func (d *Dump) checkRewinds(st stream.Status) error {
+	d.lineage.rewinds = st.Rewinds
+	refusal := st.Rewinds.Check(d.req.Have, st.Histories.Current(), st.HistoryNow())
+	if refusal == nil {
+		return nil
+	}
+	return &fatalError{text: "kingbus: " + refusal.Error(), doubtful: true, complete: true}
 }
 
 // admitRequest is admit before the dump begins.
@@ -67,8 +80,13 @@ func (d *Dump) admitRequest(st stream.Status) error {
 	return d.admit(st, at)
 }
 
-// readmit checks the client again if a history has begun during the dump.
+// readmit checks the client again if a history or a rewind has begun during the dump.
 func (d *Dump) readmit() error {
+	if d.req.GTID && !d.restores() && !bytes.Equal(d.binlog.Rewinds(), d.lineage.rewinds) {
+		if err := d.checkRewinds(d.binlog.Status()); err != nil {
+			return err
+		}
+	}
 	if d.restores() || len(d.binlog.Histories()) == len(d.lineage.list) {
 		return nil
 	}

@@ -78,6 +78,7 @@ var samples = map[string]string{
 	"semi-sync":                       "on",
 	"replica-max-lag":                 "1m",
 	"failover-limit":                  "3",
+	"rejoin":                          "rewind",
 	"failover-delay":                  "30s",
 	"acknowledge":                     "quorum+2",
 	"acknowledge-timeout":             "5s",

@@ -54,6 +54,7 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_acknowledge":                         sql.String("quorum+2"),
 			"kingbus_replica_max_lag":                     sql.Uint(60000),
 			"kingbus_failover_limit":                      sql.Uint(3),
+			"kingbus_rejoin":                              sql.String("clean"),
 			"kingbus_failover_delay":                      sql.Uint(30000),
 			"kingbus_acknowledge_timeout":                 sql.Uint(1500),
 			"kingbus_acknowledge_on_timeout":              sql.String("hold"),
@@ -64,7 +65,7 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_failover":                            sql.String("auto"),
 			"kingbus_reads_from":                          sql.String("db2:3306"),
 		}, Values{
-			FailoverLimit: 3, FailoverDelay: 30 * time.Second, ReplicaMaxLag: time.Minute,
+			Rejoin: RejoinClean, FailoverLimit: 3, FailoverDelay: 30 * time.Second, ReplicaMaxLag: time.Minute,
 			Retention: stream.Retention{Bytes: 1 << 40, Age: time.Hour, Force: true, Unarchived: 1 << 30},
 			Archive:   archive.Retention{Age: 2 * time.Hour, Bytes: 1 << 50},
 			SemiSync:  semisync.ModeOff,

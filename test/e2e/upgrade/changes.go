@@ -89,6 +89,8 @@ func Changes() []Change {
 		{Command: "source switch db1 --lock-out --timeout 1m", Needs: 5},
 		{Command: "source switch db2 --older --timeout 1m", Needs: 5, Prepare: "catch up"},
 		{Command: "source switch db1 --promoted --timeout 1m", Needs: 3, Prepare: "promote db1"},
+		{Command: "server rejoin db2 --rewind --dry-run", Needs: 7},
+		{Command: "config set rejoin=off", Needs: 7},
 		{Command: "server rejoin db2 --rebuild", Needs: 3, Refusal: noServer},
 		{Command: "binlog purge --to $FILE --dry-run", Prepare: "catch up"},
 		{Command: "binlog purge --to $FILE"},

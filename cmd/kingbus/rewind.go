@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/notify"
+	"kingbus/internal/switchover"
+)
+
+const rewindsPath = "/api/v1/rewinds"
+
+// rejoin makes a server a replica. It waits while the leader rewinds or rejoins that server.
+func (c *client) rejoin(ctx context.Context, progress io.Writer, name string) error {
+	const patience = 10 * time.Minute
+	for end, said := time.Now().Add(patience), false; ; said = true {
+		err := c.change(ctx, http.MethodPost, serverPath(name)+"/rejoin", nil)
+		if reason, _ := reasonOf(err); reason != admin.ReasonRejoining || time.Now().After(end) {
+			return err
+		}
+		if !said {
+			fmt.Fprintf(progress, "waiting for the leader, which is working on %s\n", name)
+		}
+		if !notify.Pause(ctx, 200*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// askRewind plans or begins a rewind.
+func (c *client) askRewind(ctx context.Context, name string, ask admin.RewindServer) (w switchover.Rewind, err error) {
+	if t, ok := c.http.Transport.(*http.Transport); ok {
+		t = t.Clone()
+		t.ResponseHeaderTimeout, c.http.Transport = admin.RewindTime+time.Minute, t
+	}
+	err = c.answer(ctx, serverPath(name)+"/rewind", ask, &w)
+	return w, err
+}
+
+// rewindPlanText describes a plan.
+func rewindPlanText(name string, plan switchover.Rewind) string {
+	switch {
+	case plan.ID != 0:
+		return "the rewind continues: " + rewindText(plan)
+	case plan.GTIDs.IsEmpty():
+		return name + " has no errant changes of data, so it needs no rewind"
+	}
+	return fmt.Sprintf("a rewind of %s removes %s:\n"+
+		"  1. save these transactions in the cluster (%d bytes)\n"+
+		"  2. reverse their row changes (%d)\n"+
+		"  3. remove their GTIDs, which deletes the binlog files of %[1]s\n"+
+		"  4. make %[1]s a replica of kingbus", name, plan.GTIDs.Line(), plan.Bytes, plan.Rows)
+}
+
+// rewind prints the plan, and begins the rewind of a server.
+func (c *client) rewind(ctx context.Context, out io.Writer, name string) (begun switchover.Rewind, _ error) {
+	plan, err := c.askRewind(ctx, name, admin.RewindServer{DryRun: true})
+	if err != nil {
+		return begun, err
+	}
+	fmt.Fprintln(out, rewindPlanText(name, plan))
+	return c.askRewind(ctx, name, admin.RewindServer{Lose: plan.GTIDs})
+}
+
+// rewindText describes a stored rewind.
+func rewindText(w switchover.Rewind) string {
+	text := fmt.Sprintf("rewind %d of %s, begun %s: %s", w.ID, w.Server, w.Started.Format(time.RFC3339), stepText(w))
+	return printable(text)
+}
+
+func stepText(w switchover.Rewind) string {
+	switch w.Step {
+	case switchover.RewindFailed:
+		return "FAILED: " + w.Error
+	case switchover.RewindReverse, switchover.RewindReset:
+		return "at the step " + string(w.Step)
+	}
+	return string(w.Step)
+}
+
+// rewindTexts returns the lines for the status: the unfinished rewinds, or else the last one.
+func rewindTexts(s *admin.RewindStatus) (texts []string) {
+	if s == nil {
+		return nil
+	}
+	for _, w := range s.Unfinished {
+		texts = append(texts, rewindText(w))
+	}
+	if texts == nil {
+		return []string{rewindText(s.Last) + "; `kingbus server rewinds` has the transactions"}
+	}
+	return texts
+}
+
+func serverRewindsCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rewinds [ID]",
+		Short: "List the rewinds, or save the transactions that one has removed as a binlog file",
+		Long: `List the rewinds, or save the transactions that one has removed as a binlog file. Every node has
+them. The cluster keeps the last 100 rewinds, with at most 1 MiB of compressed transactions.`,
+		Example: "  kingbus server rewinds\n  kingbus server rewinds 3\n  mysqlbinlog --verbose rewind-3.binlog",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	file := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output "+
+		"(default rewind-ID.binlog)")
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
+		if len(args) == 0 && *file == "" {
+			return c.listRewinds(ctx, out)
+		}
+		if len(args) == 0 {
+			return usageError("--out needs the ID of a rewind")
+		}
+		if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {
+			return usageError("%.80q is not an ID: `kingbus server rewinds` lists them", args[0])
+		}
+		if *file == "" {
+			*file = "rewind-" + args[0] + ".binlog"
+		}
+		return out.save(*file, func(w io.Writer) error { return c.file(ctx, rewindsPath+"/"+args[0]+"/binlog", w) })
+	})
+}
+
+func (c *client) listRewinds(ctx context.Context, out printer) error {
+	var list []switchover.Rewind
+	if _, err := c.read(ctx, rewindsPath, &list); err != nil {
+		return err
+	}
+	if *out.asJSON || len(list) == 0 {
+		return out.result(list, "no server was rewound")
+	}
+	w := tabwriter.NewWriter(out.p.stdout, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "ID\tSERVER\tBEGUN\tBY\tROWS\tGTIDS\tSTATE")
+	for _, r := range list {
+		by := "operator"
+		if r.Automatic {
+			by = "kingbus"
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%d\t%s\t%s\n", r.ID, printable(r.Server), r.Started.Format(time.RFC3339), by,
+			r.Rows, r.GTIDs.Line(), printable(stepText(r)))
+	}
+	return w.Flush()
+}

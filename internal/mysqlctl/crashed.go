@@ -1,0 +1,83 @@
+package mysqlctl
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+)
+
+// LoggedIn returns the transactions of a finished binlog file. Each start of a server begins a new file, so one
+// process has written all of them. The server answers with an error if it lacks the file, or the next one.
+func (c Conn) LoggedIn(ctx context.Context, file string) (gtid.Set, error) {
+	next, err := binlog.NextName(file)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	before, err := c.loggedBefore(ctx, file)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	after, err := c.loggedBefore(ctx, next)
+	return after.Subtract(before), err
+}
+
+func (c Conn) loggedBefore(ctx context.Context, file string) (gtid.Set, error) {
+	const columns, kind, info = 6, 2, 5
+	events, err := c.rows(ctx, columns, "SHOW BINLOG EVENTS IN "+instance.Literal(file)+" LIMIT 3")
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	for _, e := range events {
+		if name := string(e[kind]); name == "Previous_gtids" || name == "Gtid_list" {
+			return gtid.ParseAnySet(strings.Trim(string(e[info]), "[]"))
+		}
+	}
+	return gtid.Set{}, fmt.Errorf("the binlog file %s does not list the GTIDs before it", file)
+}
+
+// RepeatsSession reports whether a binlog file has two transactions of one session. Its client then got a
+// confirmation for the first one. Compressed transactions, and MariaDB before 11.5, do not show their session.
+func RepeatsSession(file []byte) bool {
+	var checksum binlog.Checksum
+	seen := map[uint32]bool{}
+	for b := file[min(len(file), binlog.MagicSize):]; len(b) > 0; {
+		h, err := binlog.ParseHeader(b)
+		if err != nil || int(h.Length) > len(b) || h.Length < binlog.HeaderSize {
+			return false // a rewind refuses such a file
+		}
+		var session uint32
+		switch event := b[:h.Length]; h.Type {
+		case binlog.TypeFormatDescription:
+			format, _ := binlog.ParseFormatDescription(event) // as above
+			checksum = format.Checksum
+		case binlog.TypeMariaGTID:
+			session = binlog.MariaConnection(event, checksum)
+		case binlog.TypeQuery:
+			if q, err := binlog.ParseQuery(event, checksum); err == nil && string(q.Text) == "BEGIN" {
+				session = q.Thread
+			}
+		}
+		if session != 0 && seen[session] {
+			return true
+		}
+		seen[session], b = true, b[h.Length:]
+	}
+	return false
+}
+
+// UseGTID makes the source log a transaction that changes nothing. A server that has become read-only would log it,
+// too, so UseGTID asks first.
+func (c Conn) UseGTID(ctx context.Context) error {
+	st, err := instance.Need(ctx, c, instance.Role)
+	if err == nil && st.ReadOnly {
+		err = fmt.Errorf("the server %s is read-only", st.UUID)
+	}
+	if err != nil {
+		return err
+	}
+	return c.exec(ctx, "FLUSH ENGINE LOGS")
+}

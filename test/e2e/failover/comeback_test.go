@@ -1,0 +1,234 @@
+package failover
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/switchover"
+	"kingbus/internal/verdict"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+// TestComeback: a crashed source comes back by itself. A replica that got its last transaction directly is refused,
+// also after the reuse of the GTID. A write after the restart needs an operator, whose rewind survives crashes.
+func TestComeback(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	startComeback(t, mysqltest.Options{}).run()
+}
+
+// TestComebackMaria does the same with MariaDB.
+func TestComebackMaria(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	startComeback(t, mysqltest.Options{Flavour: mysqltest.MariaDB118}).run()
+}
+
+type comeback struct {
+	t                *testing.T
+	dir, secret      string
+	maria            bool
+	c                *rig.Cluster
+	n                *rig.Node // a node that stays up
+	one, two, direct *mysqltest.Instance
+}
+
+func startComeback(t *testing.T, o mysqltest.Options) *comeback {
+	x := &comeback{t: t, dir: rig.Dir(t), maria: o.Flavour.MariaDB()}
+	x.secret, o.Persist, o.Own = rig.PasswordFile(t, x.dir), true, true
+	grants := instance.ManageGrants + ", SYSTEM_USER"
+	semiSync := "SET GLOBAL rpl_semi_sync_source_enabled = "
+	o.Args = []string{"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-timeout=4294967295"}
+	if x.maria {
+		grants = instance.MariaManageGrants
+		semiSync = "SET GLOBAL rpl_semi_sync_master_enabled = "
+		o.Args = []string{
+			"--read-only=ON", "--log-slave-updates", "--rpl-semi-sync-master-enabled=ON",
+			"--rpl-semi-sync-master-timeout=4294967295", "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
+		}
+	}
+	o.Args = append(o.Args, "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1")
+	start := func(name string) *mysqltest.Instance {
+		o.Name = name
+		s := rig.StartSource(t, x.dir, o)
+		like := instance.Of(nil, x.maria)
+		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: grants + ", " + like.RewindGrants()}
+		if err := s.CreateUser(t.Context(), manager); err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	x.one, x.two, x.direct = start("db1"), start("db2"), start("db3")
+	if !x.maria {
+		rig.Execute(t, x.one, semiSync+"ON")
+	}
+	rig.Execute(t, x.direct, semiSync+"OFF")
+	x.c = rig.NewCluster(t, x.dir, x.one, 3, "--rejoin=rewind")
+	x.n = x.c.AwaitLeader()
+	rig.Execute(t, x.one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY, b LONGBLOB)")
+	x.add(x.one)
+	x.add(x.two)
+	x.n.Insist("server", "rejoin", "db2")
+	change := "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %d, SOURCE_USER = 'repl', " +
+		"SOURCE_PASSWORD = '%s', SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1; START REPLICA"
+	if x.maria {
+		change = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %d, MASTER_USER = 'repl', " +
+			"MASTER_PASSWORD = '%s', MASTER_USE_GTID = slave_pos; START REPLICA"
+	}
+	rig.Execute(t, x.direct, fmt.Sprintf(change, x.one.Port, rig.Password))
+	return x
+}
+
+func (x *comeback) add(s *mysqltest.Instance) {
+	x.n.Insist("server", "add", s.Name, s.Addr(), "--user=manager", "--password-file", x.secret)
+}
+
+// says waits until a command prints a text, whatever its exit code is.
+func (x *comeback) says(line, want string) {
+	x.t.Helper()
+	var out string
+	wait.For(x.t, "`"+line+"` to say "+want, rig.Paced(rig.CommandPause, func() error {
+		out, _ = x.n.Run(strings.Fields(line)...)
+		return wait.That(strings.Contains(out, want), "%s", out)
+	}))
+	x.t.Logf("kingbus %s\n%s", line, out)
+}
+
+// awaitWatched waits until a crash of db1 would be seen.
+func (x *comeback) awaitWatched() {
+	x.c.AwaitOnLeader("a witness and a candidate", func(s admin.Status) bool {
+		v := s.Source.Verdict
+		return v != nil && v.Failover.To == "db2" && v.Loss.Code == verdict.LossNothing &&
+			v.Loss.Names(verdict.ExceptUnseenStop, false)
+	})
+}
+
+// replace kills db1, fails over, and starts db1.
+func (x *comeback) replace() {
+	x.one.Kill()
+	x.n.Await("the crash", func(s admin.Status) bool {
+		loss := s.Source.Verdict.Loss // this exception is for a source that may run
+		return loss.Code == verdict.LossNothing && !loss.Names(verdict.ExceptSemiSyncOff, false)
+	})
+	x.n.Insist("source", "failover", "db2")
+	x.startOne()
+}
+
+func (x *comeback) startOne() {
+	if err := x.one.Start(x.t.Context()); err != nil {
+		x.t.Fatal(err)
+	}
+}
+
+// awaitBack waits until db1 is a replica after a rewind, and compares its tables.
+func (x *comeback) awaitBack(id uint64) {
+	x.n.Await("the end of the rewind", func(s admin.Status) bool {
+		return s.Rewinds != nil && s.Rewinds.Last.ID == id && s.Rewinds.Last.Step == switchover.RewindDone
+	})
+	wait.For(x.t, "reads at db1", func() error { return x.n.Get("/replica/"+x.one.Addr(), io.Discard) })
+	rig.SameTables(x.t, x.one, x.two)
+}
+
+func (x *comeback) run() {
+	x.byItself()
+	x.reuse()
+	x.byOperator()
+}
+
+func (x *comeback) byItself() {
+	t := x.t
+	x.awaitWatched()
+	x.n.Insist("source", "stop")
+	for _, n := range x.c.Fit() {
+		n.Await("the end of the link", func(s admin.Status) bool { return !s.Source.Connected })
+	}
+	var client sync.WaitGroup
+	client.Go(func() {
+		if x.one.Exec(t.Context(), "INSERT INTO d.t VALUES (1, 'unconfirmed')") == nil {
+			t.Error("the commit was confirmed")
+		}
+	})
+	rig.AwaitValue(t, x.direct, "SELECT COUNT(*) FROM d.t", "1")
+	rig.Execute(t, x.direct, "STOP REPLICA; RESET REPLICA ALL")
+	x.replace()
+	client.Wait()
+	if x.maria {
+		x.says("server list", "`kingbus finding accept mariadb_rewind`")
+		x.n.Insist("finding", "accept", "mariadb_rewind")
+	}
+	x.awaitBack(1)
+	rig.Wants(t, x.n.Insist("server", "rejoin", "db1", "--rebuild"), "db1 is a replica of kingbus")
+	for _, n := range x.c.Fit() {
+		rig.Wants(t, n.Insist("server", "rewinds", "1", "--out", "-"), "unconfirmed")
+	}
+}
+
+// reuse makes db1 the source. No application has written meanwhile.
+func (x *comeback) reuse() {
+	t := x.t
+	x.n.Insist("source", "switch", "db1")
+	rig.Execute(t, x.one, "INSERT INTO d.t VALUES (2, 'the same GTID')")
+	rig.AwaitValue(t, x.two, "SELECT COUNT(*) FROM d.t", "1")
+	x.n.Insist("server", "rejoin", "db2") // a good replica connects with that GTID
+	if x.maria {
+		x.n.FollowMaria(t.Context(), x.direct)
+	} else {
+		x.n.Follow(t.Context(), x.direct, "SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1")
+	}
+	const removed = "transactions that a rewind has removed"
+	wait.For(t, "the refusal of db3", func() error {
+		state, err := x.direct.QueryRow(t.Context(), "SHOW REPLICA STATUS")
+		return cmp.Or(err, wait.That(strings.Contains(fmt.Sprint(state), removed), "%v", state))
+	})
+	x.add(x.direct)
+	x.says("source switch db3 --dry-run", removed)
+	x.says("server rejoin db3", removed)
+	x.n.Insist("server", "remove", "db3")
+}
+
+func (x *comeback) byOperator() {
+	t := x.t
+	x.awaitWatched()
+	x.n.Insist("config", "set", "rejoin=off")
+	x.replace()
+	open, shut := "rpl_semi_sync_source_enabled = OFF, read_only = OFF", "super_read_only = ON"
+	if x.maria {
+		open, shut = "rpl_semi_sync_master_enabled = OFF", "read_only = ON"
+	}
+	wait.For(t, "a write after the restart", func() error { // the fence may end the session
+		return x.one.Exec(t.Context(), "SET GLOBAL "+open+"; SET SESSION TRANSACTION READ WRITE; "+
+			"REPLACE INTO d.t WITH RECURSIVE n (a) AS (SELECT 3 UNION ALL SELECT a + 1 FROM n WHERE a < 150) "+
+			"SELECT a, RANDOM_BYTES(1024) FROM n; SET GLOBAL "+shut)
+	})
+	x.n.Insist("config", "set", "rejoin=rewind")
+	x.says("check", "it may have written some after its restart")
+	x.says("server rejoin db1", "db1 --rewind`")
+	x.says("server rejoin db1 --rewind --dry-run", "nothing was changed")
+
+	leader := x.c.AwaitLeader()
+	for _, n := range x.c.Fit() {
+		if n != leader {
+			x.n = n
+		}
+	}
+	var command sync.WaitGroup
+	defer command.Wait()
+	command.Go(func() { t.Log(x.n.Run("server", "rejoin", "db1", "--rewind")) }) // the crashes may interrupt it
+	x.n.Await("the rewind", func(s admin.Status) bool { return s.Rewinds != nil && s.Rewinds.Last.ID == 2 })
+	leader.Kill()
+	x.one.Kill()
+	x.says("server rewinds", "operator")
+	x.startOne()
+	x.awaitBack(2)
+	x.n.Insist("server", "rewinds", "2", "--out", filepath.Join(x.dir, "saved.binlog"))
+	x.says("events", "`kingbus server rewinds 2`")
+}
