@@ -21,6 +21,7 @@ The commands need no node. They take the archive and its key from the settings f
 		Example: "  kingbus backup list",
 	},
 		backupTestCommand(p),
+		backupCreateCommand(p),
 		backupListCommand(p),
 	)
 }

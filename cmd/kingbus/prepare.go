@@ -83,11 +83,16 @@ an interruption, run the command again.`,
 	flags.StringVar(&r.opts.PasswordFile, "account-password-file", "",
 		"`FILE` with its password, generated if missing; default: "+keys.MySQLPasswordFile+" beside the admin token")
 	r.opts.Priorities = prioritiesFlag(cmd)
+	backupFile := flags.String("backup-password-file", "",
+		"also create "+backupUser+" for backups, with the password in `FILE`, generated if missing")
 	r.out = jsonFlag(cmd, p)
 	ask := askFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		defer r.dialer.Close()
 		if err := r.setUp(cmd.Context(), ask, args); err != nil {
+			return withCode(exitFailed, err)
+		}
+		if err := r.addBackupAccount(*backupFile); err != nil {
 			return withCode(exitFailed, err)
 		}
 		return withCode(exitFailed, r.run(cmd.Context()))

@@ -65,8 +65,12 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 	if events { // with this privilege, an account can run statements as any other one
 		own.global += ", " + definer
 	}
+	all := []account{own}
+	if p.opts.Backup.User != "" && s.Manageable() {
+		all = append(all, account{Login: p.opts.Backup, global: s.BackupGrants(), where: "--backup-password-file"})
+	}
 	if p.opts.Reads.User == "" {
-		return []account{own}
+		return all
 	}
 	reads := account{Login: p.opts.Reads, global: "SELECT, SHOW VIEW, RELOAD", where: "reads-password-file"}
 	if s.MariaDB() && s.Manageable() {
@@ -74,7 +78,7 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 	} else if !s.On("gtid_mode") && p.followsOnly(s) {
 		reads.global += ", REPLICATION CLIENT"
 	}
-	return []account{own, reads}
+	return append(all, reads)
 }
 
 // grantsRewind reports whether the account of kingbus gets the privileges to rewind a server.

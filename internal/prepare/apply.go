@@ -47,7 +47,7 @@ func (p *Plan) Reveal() {
 
 // hide replaces the passwords in a statement.
 func (p *Plan) hide(statement string) string {
-	for _, l := range []Login{p.opts.Account, p.opts.Reads} {
+	for _, l := range []Login{p.opts.Account, p.opts.Reads, p.opts.Backup} {
 		statement = strings.ReplaceAll(statement, " BY "+instance.Literal(l.Password), " BY '<password>'")
 	}
 	return statement
@@ -108,8 +108,10 @@ func (p *Plan) explain(statement string, err error) error {
 		return fmt.Errorf("%s: the server does not understand this statement", shown)
 	case wire.IsCode(err, errWeakPassword):
 		l := p.opts.Account
-		if strings.Contains(shown, instance.Literal(p.opts.Reads.User)+"@") {
-			l = p.opts.Reads
+		for _, other := range []Login{p.opts.Reads, p.opts.Backup} {
+			if strings.Contains(shown, instance.Literal(other.User)+"@") {
+				l = other
+			}
 		}
 		return fmt.Errorf("%s: %w. %s", shown, err, p.passwordAdvice(l))
 	case wire.IsCode(err, errPluginInstall, wire.ErServerShutdown):

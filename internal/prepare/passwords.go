@@ -71,6 +71,9 @@ func (p *Plan) checkPolicy(s *server, a account) error {
 
 // passwordAdvice says how to choose the password of an account.
 func (p *Plan) passwordAdvice(l Login) string {
+	if l.User == p.opts.Backup.User {
+		return "Write one that fits into the file of --backup-password-file"
+	}
 	if l.User == p.opts.Reads.User {
 		return "Write one that fits into the reads-password-file of each node (reads.pw after `kingbus init`), and " +
 			"restart the nodes"

@@ -33,6 +33,8 @@ type Options struct {
 	Priorities map[string]mysqlctl.Priority
 	// Reads is the account for forwarded reads. Its user may be "".
 	Reads Login
+	// Backup is the account that copies a server for a backup. Its user may be "".
+	Backup Login
 	// Plaintext means that the nodes do not use TLS towards the source.
 	Plaintext bool
 	// Pinned is that of health.Case.

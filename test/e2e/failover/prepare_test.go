@@ -31,6 +31,10 @@ type unprepared struct {
 }
 
 func newUnprepared(t *testing.T, servers ...*mysqltest.Instance) unprepared {
+	return newUnpreparedWith(t, nil, servers...)
+}
+
+func newUnpreparedWith(t *testing.T, args []string, servers ...*mysqltest.Instance) unprepared {
 	dir := rig.Dir(t)
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -44,7 +48,7 @@ func newUnprepared(t *testing.T, servers ...*mysqltest.Instance) unprepared {
 			"GRANT ALL ON *.* TO dba WITH GRANT OPTION", dbaPassword))
 	}
 	settings := write("kingbus.yaml", "reads-user: kingbus_reads\nreads-password-file: "+write("reads.pw", "r3ads"))
-	n := rig.NewProcess(t, dir, "n1", servers[0], "--config", settings)
+	n := rig.NewProcess(t, dir, "n1", servers[0], append([]string{"--config", settings}, args...)...)
 	i := slices.Index(n.Args, "--source")
 	n.Args = slices.Delete(n.Args, i, i+4)
 	n.Start()

@@ -1,6 +1,8 @@
 package mysqltest
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,15 +36,16 @@ func openDir(t testing.TB, parent string) string {
 	return folder.Path
 }
 
-// Installed returns the path of a mysqld for the flag --mysqld: see Server.Install. It has small buffers.
-func Installed(t testing.TB, flavour Flavour) string {
+// Installed returns the path of a mysqld for the flag --mysqld: see Server.Install. It has small buffers,
+// and args.
+func Installed(t testing.TB, flavour Flavour, args ...string) string {
 	t.Helper()
 	need.Servers(t)
 	s, err := Find(t.Context(), flavour, nil)
 	if err != nil {
 		need.Lacks(t, err)
 	}
-	args := []string{"--innodb-use-native-aio=OFF"}
+	args = append(args, "--innodb-use-native-aio=OFF")
 	if s.Flavour.Since80() {
 		args = append(args, "--innodb-flush-method=nosync", "--innodb-log-buffer-size=4M", smallDoublewrite,
 			"--performance-schema-digests-size=100", "--performance-schema-error-size=0",
@@ -89,4 +92,18 @@ func (s *Server) Install(dir string, args ...string) (string, error) {
 		}
 	}
 	return filepath.Join(dir, "mysqld"), write("mysqld", s.mysqld, s.args, args)
+}
+
+// Readable lets all users read the files that the server has now. kingbus does not run mariadb-backup as root.
+func Readable(t testing.TB, inst *Instance) {
+	t.Helper()
+	err := filepath.WalkDir(inst.DataDir, func(path string, _ fs.DirEntry, err error) error {
+		if err = errors.Join(err, os.Chmod(path, 0o755)); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+	if err = errors.Join(err, os.Chmod(inst.Dir, 0o755)); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -1,0 +1,194 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/archive/backups"
+	"kingbus/internal/backup"
+	"kingbus/internal/backup/scratch"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/node"
+	"kingbus/internal/prepare"
+	"kingbus/internal/restore/standalone"
+	"kingbus/internal/settings/config"
+)
+
+// backupUser is the default name of the account that copies a server.
+const backupUser = "kingbus_backup"
+
+// backupCreation is one run of `kingbus backup create`.
+type backupCreation struct {
+	p             process
+	cfg           backup.CreateConfig
+	scratch       scratchFlags
+	login         mysqlctl.Server
+	from, options []string
+	passwordFile  string
+	unencrypted   bool
+}
+
+func backupCreateCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create",
+		Short: "Copy a server, check the copy, and store it in the archive",
+		Long: `Copy a server while applications write, and store the copy in the archive. MySQL is copied
+with CLONE, from any machine. MariaDB is copied with mariadb-backup, on its own machine.
+
+The command starts a private scratch server on the copy, compares its GTIDs with the archive,
+and reads all tables. So this machine needs the server's programs in the same version, and
+disk space for one copy.
+
+Name all servers in --from, so that the command keeps working after a failover. It takes the
+first replica that fits, or else the source. "kingbus server prepare --backup-password-file"
+creates the account.`,
+		Example: `  kingbus backup create --from r1,db1 --password-file backup.pw
+  kingbus backup create --from-dir /mnt/copy`,
+		Args: cobra.NoArgs,
+	}
+	r := &backupCreation{p: p}
+	flags := cmd.Flags()
+	flags.StringSliceVar(&r.from, "from", nil, "`HOST[:PORT]` of the server to copy, or several with commas")
+	flags.StringVar(&r.cfg.FromDir, "from-dir", "",
+		"`DIR` with a prepared copy or a snapshot, instead of --from; the command changes it")
+	flags.StringArrayVar(&r.options, "variable", nil,
+		"`NAME=VALUE` of the original of --from-dir, such as lower_case_table_names=1")
+	flags.StringVar(&r.login.User, "user", backupUser, "account at the servers")
+	flags.StringVar(&r.passwordFile, "password-file", "",
+		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
+	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
+	flags.BoolVar(&r.unencrypted, "unencrypted", false, "allow an archive without encryption")
+	flags.IntVar(&r.cfg.History, "history", 0, "`NUMBER` of the copy's history, if its GTIDs do not show that")
+	patience := durationFlag(flags, "wait", 5*time.Minute, "how long the archive may lack the copied transactions")
+	r.scratch.add(flags)
+	out, load := jsonFlag(cmd, p), backupArchiveFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		r.cfg.Wait = *patience
+		if err := r.setUp(); err != nil {
+			return err
+		}
+		settings, err := load()
+		if err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		context.AfterFunc(ctx, stop)
+		m, err := r.run(ctx, settings)
+		if err != nil && ctx.Err() != nil {
+			err = errors.New("interrupted")
+		}
+		if err != nil {
+			return withCode(exitFailed, fmt.Errorf("no backup was made: %w", err))
+		}
+		return out.result(m, fmt.Sprintf("stored the backup %s of %s in %s\n  data of  %s\n  GTIDs    %s\n"+
+			"  tables   %d\n  size     %d MiB, stored in %d MiB", m.ID, m.Server.Name,
+			m.Ended.Sub(m.Began).Round(time.Second), m.Committed.UTC().Format(time.DateTime+" MST"), m.GTIDs.Line(),
+			m.Tables, (m.Size+1<<20-1)>>20, (m.Stored()+1<<20-1)>>20))
+	}
+	return cmd
+}
+
+// setUp completes r.cfg from the flags.
+func (r *backupCreation) setUp() (err error) {
+	cfg := &r.cfg
+	switch {
+	case (len(r.from) > 0) == (cfg.FromDir != ""):
+		return usageError("give either --from SERVER or --from-dir DIR")
+	case len(r.from) > 0 && len(r.options) > 0:
+		return usageError("--variable is only for --from-dir: the server shows its own variables")
+	case cfg.History < 0 || cfg.Wait < 0:
+		return usageError("--history and --wait cannot be negative")
+	}
+	cfg.Mysqld, cfg.RunAs = r.scratch.mysqld, r.scratch.runAs
+	cfg.WorkDir, cfg.Options = cmp.Or(r.scratch.workDir, scratch.DefaultParent), map[string]string{}
+	for _, option := range r.options {
+		name, value, _ := strings.Cut(option, "=")
+		if name = strings.ReplaceAll(name, "-", "_"); value == "" || !slices.Contains(scratch.Inherited, name) {
+			return usageError("--variable needs NAME=VALUE, with one of %s", strings.Join(scratch.Inherited, ", "))
+		}
+		cfg.Options[name] = value
+	}
+	if len(r.from) > 0 {
+		if r.login.Password, err = readSecret(r.p, r.passwordFile); err != nil {
+			return err
+		}
+	}
+	for _, arg := range r.from {
+		s, err := parseServer(arg, r.login)
+		if err != nil {
+			return usageError("--from: %w", err)
+		}
+		s.Name = cmp.Or(s.Name, arg)
+		cfg.From = append(cfg.From, s)
+	}
+	return nil
+}
+
+func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m backups.Manifest, _ error) {
+	to, warning, err := node.OpenArchive(ctx, settings, nil)
+	if err != nil {
+		return m, withCode(exitUsage, err)
+	}
+	if warning != "" {
+		fmt.Fprintln(r.p.stderr, warning)
+	}
+	if err := checkArchive(ctx, to); err != nil {
+		return m, err
+	}
+	upload, err := backups.New(to).Begin(ctx, r.unencrypted)
+	if errors.Is(err, backups.ErrPlain) {
+		err = fmt.Errorf("%w. Encrypt the archive (docs/archive.md), or give --unencrypted", err)
+	}
+	if err != nil {
+		return m, err
+	}
+	defer upload.Close()
+	show, end := backupProgress(r.p)
+	defer end()
+	r.cfg.Progress = show
+	r.cfg.Warn = func(text string) {
+		end()
+		fmt.Fprintln(r.p.stderr, "warning:", printable(text))
+	}
+	quiet := r.p // the archive is read several times
+	quiet.stderr = io.Discard
+	r.cfg.Open = func(ctx context.Context) (*backup.Archive, error) {
+		return readArchive(ctx, quiet, settings, standalone.Config{}, backup.OpenArchive)
+	}
+	return backup.Create(ctx, upload, r.cfg)
+}
+
+// addBackupAccount lets `server prepare` create backupUser, unless file is "". It generates a missing file.
+func (r *preparation) addBackupAccount(file string) error {
+	switch file {
+	case "":
+		return nil
+	case "-":
+		return usageError("--backup-password-file needs a file, which each backup reads")
+	}
+	_, err := os.Stat(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = writeNew(file, func(w io.Writer) error {
+			_, err := fmt.Fprintln(w, prepare.NewPassword(""))
+			return err
+		})
+	}
+	if err == nil {
+		r.opts.Backup.User = backupUser
+		r.opts.Backup.Password, err = readSecret(r.p, file)
+	}
+	return err
+}

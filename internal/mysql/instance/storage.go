@@ -1,0 +1,90 @@
+package instance
+
+import (
+	"context"
+	"path"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// BackupGrants returns the privileges with which `kingbus backup create` judges and copies the server.
+func (s State) BackupGrants() string {
+	if s.MariaDB() {
+		return "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR"
+	}
+	return "BACKUP_ADMIN, PROCESS, REFERENCES, REPLICATION CLIENT"
+}
+
+// Storage describes the files of InnoDB.
+type Storage struct {
+	// Bytes is the size of the tablespaces.
+	Bytes uint64
+	// Outside are the files of tables that are not in the data directory.
+	Outside []string
+	// Encrypted names the tablespaces and the settings that need a keyring.
+	Encrypted []string
+}
+
+// ReadStorage needs Settings and the privilege PROCESS. It takes long with many tables.
+func (s State) ReadStorage(ctx context.Context, c Conn) (st Storage, _ error) {
+	size := "SELECT COALESCE(SUM(file_size), 0) AS bytes FROM information_schema.innodb_tablespaces"
+	files := "SELECT file_name FROM information_schema.files WHERE file_type = 'TABLESPACE' " +
+		"AND tablespace_name <> 'innodb_system' AND file_name NOT LIKE './%'"
+	encrypted := "SELECT name FROM information_schema.innodb_tablespaces WHERE encryption = 'Y'"
+	if c.MariaDB() {
+		size = "SELECT COALESCE(SUM(file_size), 0) AS bytes FROM information_schema.innodb_sys_tablespaces"
+		files = "SELECT filename FROM information_schema.innodb_sys_tablespaces WHERE name LIKE '%/%' " +
+			"AND filename NOT LIKE './%'"
+		encrypted = "SELECT name FROM information_schema.innodb_tablespaces_encryption WHERE min_key_version > 0"
+	}
+	v, err := Row(ctx, c, size)
+	if err != nil {
+		return st, err
+	}
+	if st.Bytes, err = strconv.ParseUint(v["bytes"], 10, 64); err != nil {
+		return st, err
+	}
+	names, err := Column(ctx, c, files)
+	if err != nil {
+		return st, err
+	}
+	inside := path.Clean(s.Variables["datadir"]) + "/"
+	for _, name := range names {
+		if name = path.Clean(name); !path.IsAbs(name) {
+			name = path.Join(inside, name)
+		}
+		if !strings.HasPrefix(name, inside) {
+			st.Outside = append(st.Outside, name)
+		}
+	}
+	st.Encrypted, err = Column(ctx, c, encrypted+" LIMIT 1000")
+	for _, name := range []string{
+		"innodb_redo_log_encrypt", "innodb_undo_log_encrypt", "innodb_encrypt_log", "aria_encrypt_tables",
+	} {
+		if s.On(name) {
+			st.Encrypted = append(st.Encrypted, name)
+		}
+	}
+	return st, err
+}
+
+// ReadChanged returns the global variables that do not have their compiled default, without secrets. It
+// needs Settings.
+func (s State) ReadChanged(ctx context.Context, c Conn) (map[string]string, error) {
+	query := "SELECT variable_name FROM performance_schema.variables_info WHERE variable_source <> 'COMPILED'"
+	if c.MariaDB() {
+		query = "SELECT LOWER(variable_name) FROM information_schema.system_variables " +
+			"WHERE global_value_origin NOT IN ('COMPILE-TIME', 'AUTO')"
+	}
+	names, err := Column(ctx, c, query)
+	changed := map[string]string{}
+	for _, name := range names {
+		if s.Has(name) && !secretVariable.MatchString(name) {
+			changed[name] = s.Variables[name]
+		}
+	}
+	return changed, err
+}
+
+var secretVariable = regexp.MustCompile(`secret|_(password|pwd|auth|token|filekey)$`)
