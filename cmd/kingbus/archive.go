@@ -167,6 +167,9 @@ func printArchive(out io.Writer, l inspect.Listing) error {
 		if !f.Whole {
 			state, storedText = "in parts", "-"
 		}
+		if f.History > 0 {
+			state += fmt.Sprint(", history ", f.History)
+		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", printable(f.Name), config.FormatSize(f.Size), storedText,
 			timeText(f.FirstEvent), timeText(f.LastEvent), state)
 		size, stored = size+f.Size, stored+f.Stored
@@ -194,7 +197,7 @@ func printArchive(out io.Writer, l inspect.Listing) error {
 func printGaps(out io.Writer, gaps []inspect.Gap) {
 	for _, g := range gaps {
 		fmt.Fprintf(out, "MISSING: %s between %s and %s. No moment from %s to %s can be restored. Later ones need a "+
-			"backup from after that. Earlier ones need `kingbus archive get` and mysqlbinlog\n",
+			"backup from after that. Earlier ones need `kingbus restore --archive URL --archive-end %[2]s`\n",
 			count(g.Files, "file"), printable(g.After), printable(g.Before), timeText(g.From), timeText(g.To))
 	}
 }
@@ -291,6 +294,9 @@ func printVerifiedArchive(out io.Writer, v inspect.Verified, direct bool) error 
 		fmt.Fprintf(out, "NOT READ: %s: %s\n", printable(d.File), printable(d.Error))
 	}
 	printGaps(out, v.Missing)
+	if v.Warning != "" {
+		fmt.Fprintf(out, "WARNING: %s\n", printable(v.Warning))
+	}
 	if v.Nodes != nil && len(v.Nodes.Nodes)+len(v.Nodes.Differences) > 0 {
 		return printVerified(out, *v.Nodes)
 	}
@@ -301,8 +307,9 @@ func printVerifiedArchive(out io.Writer, v inspect.Verified, direct bool) error 
 func archiveVerdict(v inspect.Verified) error {
 	switch {
 	case len(v.Damaged) > 0:
-		return withCode(exitDamage, fmt.Errorf("corrupted files in the archive: %d. Copy them from a node that still "+
-			"has them (kingbus export), and make a new backup", len(v.Damaged)))
+		return withCode(exitDamage, fmt.Errorf("corrupted files in the archive: %d. If this is a copy, copy the "+
+			"archive again. Otherwise, get them from a node that still has them (kingbus export), and make a new "+
+			"backup", len(v.Damaged)))
 	case len(v.Missing) > 0:
 		return withCode(exitDamage, errors.New("the archive has gaps: make a new backup, if there is none from "+
 			"after the last gap"))

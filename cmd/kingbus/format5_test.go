@@ -19,18 +19,29 @@ import (
 // and settings. expected.txt in each has what 7d8d7cd1 itself reads there.
 func TestFormat5(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"mysql-archive", "mariadb-source"} {
+	openStored(t, "format5", "mysql-archive", "mariadb-source")
+}
+
+// TestFormat6 is the same for 6adc258d, with histories and an import.
+func TestFormat6(t *testing.T) {
+	t.Parallel()
+	openStored(t, "format6", "mysql-history", "mysql-import", "mariadb-history")
+}
+
+func openStored(t *testing.T, format string, names ...string) {
+	t.Helper()
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			packed := filepath.Join("..", "..", "internal", "stream", "testdata", "format5", name+".tar.zst")
+			packed := filepath.Join("..", "..", "internal", "stream", "testdata", format, name+".tar.zst")
 			if err := child.Unpack(packed, dir); err != nil {
 				t.Fatal(err)
 			}
 			dir = filepath.Join(dir, name)
 			data, args := filepath.Join(dir, "data"), []string{"--node-name", "n1"}
 			printed(t, os.Args[0], nil, "inspect", data) // it fails if a checksum is wrong
-			if name == "mysql-archive" {
+			if strings.HasPrefix(name, "mysql") {
 				archive := []string{
 					"--archive", "file://" + filepath.Join(dir, "archive"),
 					"--archive-identity-file", filepath.Join(dir, "archive.key"),
@@ -44,7 +55,7 @@ func TestFormat5(t *testing.T) {
 			if len(want) < 15 {
 				t.Errorf("only %d lines are expected", len(want))
 			}
-			wait.For(t, "what 7d8d7cd1 reads", func() error { // the node lists the archive after its start
+			wait.For(t, "what its release reads", func() error { // the node lists the archive after its start
 				now := surface{}
 				now.addStoredBinlog(d)
 				now.addStoredSettings(d)

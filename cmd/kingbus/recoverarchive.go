@@ -69,6 +69,10 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	} else if l.Summary.Any() {
 		report.Backups = &l.Summary
 	}
+	for _, l := range found.Lacks {
+		report.Incomplete = append(report.Incomplete, inspect.Damage{File: l.File, Error: l.Text})
+	}
+	report.Missing, report.Warning = inspect.Gaps(job.Archive.Files(), nil), found.Doubt
 	if !r.asJSON {
 		fmt.Fprint(r.p.stdout, archivedText(report, found))
 	}
@@ -135,6 +139,11 @@ type recoveredArchive struct {
 	Damaged []inspect.Damage `json:"damaged,omitempty"`
 	// Backups is missing if the archive has none.
 	Backups *backups.Summary `json:"backups,omitempty"`
+	// Incomplete has the objects that the archive has lost, and Missing has its gaps.
+	Incomplete []inspect.Damage `json:"incomplete,omitempty"`
+	Missing    []inspect.Gap    `json:"missing,omitempty"`
+	// Warning says why an archive of 0.4.0 may lack its end.
+	Warning string `json:"warning,omitempty"`
 	// LastWrite is when a cluster last showed in the archive that it runs.
 	LastWrite time.Time `json:"last_write,omitzero"`
 	// SourceNames reports that the cluster continues with the file names and positions of its source.
@@ -230,6 +239,7 @@ func archivedText(r recoveredArchive, found recovery.Archived) string {
 			row("", "replicas and restores get only what follows this file, until it is repaired")
 		}
 	}
+	r.lackRows(row)
 	row("ends", "at %s, with an event from %s", printable(r.End.String()), timeText(found.Written))
 	row("gtid executed", "%s", setText(r.Executed))
 	if found.NoState != nil {
@@ -308,4 +318,20 @@ func archivedSteps(r recoveredArchive) string {
 		text += fmt.Sprintf("%d. %s\n", i+1, step)
 	}
 	return text
+}
+
+// lackRows adds to the plan what the archive lacks.
+func (r recoveredArchive) lackRows(row func(name, format string, args ...any)) {
+	for _, d := range r.Incomplete {
+		row("INCOMPLETE", "%s", printable(d.Error))
+	}
+	for _, g := range r.Missing {
+		row("MISSING", "%s between %s and %s", count(g.Files, "file"), printable(g.After), printable(g.Before))
+	}
+	if r.Warning != "" {
+		row("WARNING", "%s", printable(r.Warning))
+	}
+	if len(r.Incomplete)+len(r.Missing) > 0 {
+		row("", "if this is a copy, copy the archive again before you recover: see docs/archive.md")
+	}
 }

@@ -32,6 +32,7 @@ type archiveRestore struct {
 	settings config.Archive
 	listen   string
 	unlogged string
+	end      string
 }
 
 // restoreArchiveFlags adds these flags to a command.
@@ -45,6 +46,8 @@ func restoreArchiveFlags(cmd *cobra.Command) *archiveRestore {
 		"this command; by default a free port at the address from which this machine reaches the server")
 	flags.StringVar(&a.unlogged, unloggedFlag, "", "with --archive of 0.3.0: the GTID `set` of the backup or CLONE "+
 		"from which the source was set up")
+	flags.StringVar(&a.end, "archive-end", "", "read the archive only up to the end of this binlog `file`, if later "+
+		"objects are missing or corrupted")
 	return a
 }
 
@@ -53,7 +56,7 @@ func (a *archiveRestore) check(cmd *cobra.Command, plan admin.PlanRestore) (dire
 	if !cmd.Flags().Changed("archive") {
 		if *a != (archiveRestore{}) {
 			return false, usageError(
-				"--archive-identity-file, --mysql-listen and --%s need --archive URL",
+				"--archive-identity-file, --archive-end, --mysql-listen and --%s need --archive URL",
 				unloggedFlag,
 			)
 		}
@@ -94,7 +97,7 @@ func (a *archiveRestore) run(ctx context.Context, r *restoring, plan admin.PlanR
 
 // config returns how the flags let the archive be read.
 func (a *archiveRestore) config() (cfg standalone.Config, err error) {
-	cfg.Listen = a.listen
+	cfg.Listen, cfg.End = a.listen, a.end
 	if cfg.Unlogged, err = gtid.ParseAnySet(a.unlogged); err != nil {
 		return cfg, usageError("--%s: %v", unloggedFlag, err)
 	}

@@ -233,6 +233,9 @@ func printArchiveStatus(row printRow, st admin.Status) {
 	if len(a.Keys) > 0 {
 		row("  encrypted", "for age1…%s", printable(strings.Join(a.Keys, ", age1…")))
 	}
+	if lost := a.Incomplete; lost != nil {
+		row("  INCOMPLETE", "%s", printable(lost.Last)+"; `kingbus archive verify` lists all")
+	}
 	if a.Error != "" {
 		text := printable(a.Error)
 		if !a.Since.IsZero() {

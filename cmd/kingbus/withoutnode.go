@@ -150,6 +150,9 @@ func (o *binlogOrigin) run(ctx context.Context, do func(*undo.Undoer) error) (er
 			return err
 		}
 		defer func() { _ = archived.Close() }() // it has only temporary files
+		for _, warning := range archived.Warnings() {
+			fmt.Fprintf(o.p.stderr, "WARNING: %s\n", printable(warning))
+		}
 		cfg.Archive = archived.Catalogue
 	}
 	u, err := local.Open(ctx, cfg)

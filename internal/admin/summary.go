@@ -154,6 +154,9 @@ func binlogOf(st Status) (b verdict.Binlog) {
 			last := s.Last()
 			b.Archive.Backups = &verdict.Backups{From: last.From, To: last.To, Tested: s.Tested(), Failed: s.Failed()}
 		}
+		if a.Upkeep {
+			b.Archive.Error = ""
+		}
 	}
 	return b
 }

@@ -41,7 +41,9 @@ type Archive struct {
 	previous   sharedText            // of the retained File.Previous
 	unlogged   sharedText            // of the retained File.Unlogged
 	claimed    atomic.Pointer[Owner] // this node's cluster, once it owns the archive
-	refreshing chan struct{}         // has a value during Refresh; taken before mu. It guards:
+	minimum    atomic.Int64          // the format that the last listing of the owners has demanded, or 0
+	audited    atomic.Pointer[Audit]
+	refreshing chan struct{} // has a value during Refresh; taken before mu. It guards:
 	refreshes  int
 	failed     bool                // the last one could not read some descriptions
 	fetched    map[described]*File // what the last one had read when its context ended

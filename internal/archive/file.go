@@ -45,8 +45,10 @@ type File struct {
 	Unlogged PackedSet `json:"unlogged_gtids,omitzero"`
 	// Inherited is the older generation from which a recovery has taken this file and the next one. The
 	// file then does not replace later files of that generation. 0 means that it does.
-	Inherited int    `json:"inherited,omitempty"`
-	Source    Source `json:"source"`
+	Inherited int `json:"inherited,omitempty"`
+	// History is the history to which the file belongs, from 1 on. Manifests up to 0.4.0 lack it.
+	History int    `json:"history,omitempty"`
+	Source  Source `json:"source"`
 	// Frames are places at which reading can begin. The first one is at position 0.
 	Frames []Frame `json:"frames"`
 	// Index is the packed index of the frames, or empty. Files leaves it out: see Archive.Index.
@@ -111,4 +113,6 @@ type Owner struct {
 	Fork binlog.Position `json:"fork,omitzero"`
 	// OwnFiles is the lowest number that this generation gives to a file: see stream.OwnFilesKey.
 	OwnFiles uint32 `json:"own_files,omitempty"`
+	// Format is the data format of the cluster that began the archive. Releases up to 0.4.0 leave it out.
+	Format uint16 `json:"format,omitempty"`
 }

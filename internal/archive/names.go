@@ -12,11 +12,12 @@ import (
 
 // The folders of an archive.
 const (
-	clusterFolder  = "cluster/"
-	binlogFolder   = "binlog/"
-	partsFolder    = "parts/"
-	settingsFolder = "settings/"
-	stateFolder    = "state/"
+	clusterFolder   = "cluster/"
+	binlogFolder    = "binlog/"
+	partsFolder     = "parts/"
+	settingsFolder  = "settings/"
+	stateFolder     = "state/"
+	historiesFolder = "histories/"
 )
 
 const describes = ".json" // the end of the name of a description
@@ -117,6 +118,20 @@ type part struct {
 	compression string
 	encryption  string
 	size        int64 // of the object
+}
+
+// FileOf returns the binlog file to which an object belongs, or "".
+func FileOf(object string) string {
+	if p, ok := parsePart(object); ok {
+		return p.name
+	}
+	if d, ok := parseContents(object); ok {
+		return d.name
+	}
+	if d, ok := parseDescribed(object); ok {
+		return d.name
+	}
+	return ""
 }
 
 // IsPart reports whether an object is a part of a binlog file.

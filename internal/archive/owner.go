@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kingbus/internal/formats"
 )
 
 // ErrNoOwner is returned for an archive into which no cluster has written.
@@ -73,6 +75,7 @@ func (a *Archive) Owner(ctx context.Context) (Owner, error) {
 // returns the owner in the newest State.
 func (a *Archive) owners(ctx context.Context) ([]Owner, error) {
 	var owners []Owner
+	minimum := 0
 	for o, err := range a.Store.List(ctx, clusterFolder, "") {
 		if err != nil {
 			return nil, fmt.Errorf("list the archive's owners: %w", ofStore(err))
@@ -81,6 +84,10 @@ func (a *Archive) owners(ctx context.Context) ([]Owner, error) {
 		if !ok {
 			return nil, a.foreign(o.Name)
 		}
+		if generation > minimumBase {
+			minimum = generation - minimumBase
+			continue
+		}
 		owner := Owner{}
 		if err := a.readJSON(ctx, o.Name, maxOwner, &owner); err != nil {
 			return nil, err
@@ -88,6 +95,11 @@ func (a *Archive) owners(ctx context.Context) ([]Owner, error) {
 		owner.Generation = generation
 		owners = append(owners, owner)
 	}
+	if minimum > formats.Newest {
+		return nil, fmt.Errorf("the archive needs data format %d, and this kingbus knows only %d: %w", minimum,
+			formats.Newest, ErrTooNew)
+	}
+	a.minimum.Store(int64(minimum))
 	if len(owners) > 0 {
 		return owners, nil
 	}
@@ -174,7 +186,7 @@ func (a *Archive) fence(ctx context.Context, generation int) error {
 		switch owner, ok := parseOwnerObject(o.Name); {
 		case ok && owner == generation:
 			found = true
-		case ok && owner > generation:
+		case ok && owner > generation && owner < minimumBase:
 			return fmt.Errorf("generation %d: %w: generation %d exists", generation, ErrReplaced, owner)
 		}
 	}

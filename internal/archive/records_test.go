@@ -14,6 +14,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[Owner](t, formats.Object, "cluster/")
 	formattest.Check[File](t, formats.Object, "binlog/")
 	formattest.Check[State](t, formats.Object, "state/")
+	formattest.Check[State](t, formats.Object, "histories/")
 	formattest.Check[savedSettings](t, formats.Object, "settings/")
 }
 

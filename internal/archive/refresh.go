@@ -42,11 +42,11 @@ func (a *Archive) Refresh(ctx context.Context) error {
 // RefreshIntact is Refresh for callers that can go on without some files. A damaged description is
 // no error: Damaged returns it.
 func (a *Archive) RefreshIntact(ctx context.Context) error {
-	return a.refresh(ctx, false)
+	return a.refresh(ctx, false, nil)
 }
 
-// refresh is RefreshIntact. With full, it lists all files.
-func (a *Archive) refresh(ctx context.Context, full bool) error {
+// refresh is RefreshIntact. With full, it lists all files. seen gets the listing, and may be nil.
+func (a *Archive) refresh(ctx context.Context, full bool, seen *sizes) error {
 	select {
 	case a.refreshing <- struct{}{}:
 	case <-ctx.Done(): // another Refresh waits for the store
@@ -70,20 +70,20 @@ func (a *Archive) refresh(ctx context.Context, full bool) error {
 		return err
 	}
 	if full && a.claimed.Load() == nil { // the owners could change nothing
-		return a.refreshFiles(ctx, full, parts)
+		return a.refreshFiles(ctx, full, parts, seen)
 	}
 	if err := a.fence(ctx, generation); errors.Is(err, ErrReplaced) {
 		full = true
 	} else if err != nil {
 		return err
 	}
-	return a.refreshFiles(ctx, full, parts)
+	return a.refreshFiles(ctx, full, parts, seen)
 }
 
 // refreshFiles reads the manifests that are new, and replaces what is known.
-func (a *Archive) refreshFiles(ctx context.Context, full bool, parts []part) error {
+func (a *Archive) refreshFiles(ctx context.Context, full bool, parts []part, seen *sizes) error {
 	had := a.hadFiles() // before the listing, because a writer may add the first file meanwhile
-	whole, listed, err := a.listDescriptions(ctx, full)
+	whole, listed, err := a.listDescriptions(ctx, full, seen)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (a *Archive) listParts(ctx context.Context, after string) (parts []part, er
 }
 
 // listDescriptions returns the files that are known already, and the sizes of the other descriptions.
-func (a *Archive) listDescriptions(ctx context.Context, full bool) (
+func (a *Archive) listDescriptions(ctx context.Context, full bool, seen *sizes) (
 	whole map[described]*File, listed map[described]int64, err error) {
 	a.mu.Lock()
 	known, files := maps.Clone(a.known), a.head
@@ -177,6 +177,7 @@ func (a *Archive) listDescriptions(ctx context.Context, full bool) (
 		if err != nil {
 			return nil, nil, fmt.Errorf("list the archive's files: %w", err)
 		}
+		seen.add(o)
 		d, ok := parseDescribed(o.Name)
 		if !ok {
 			continue

@@ -81,11 +81,11 @@ func (a *Archive) hidesBefore(name string) bool {
 const abandoned = 24 * time.Hour
 
 // Clean removes what interrupted uploads have left for more than a day, and parts of files that the archive
-// has as a whole. It also refreshes. Call it about once a day on the node that writes.
+// has as a whole, and old states. It also refreshes. Call it about once a day on the node that writes.
 func (a *Archive) Clean(ctx context.Context) error { return a.clean(ctx, abandoned) }
 
 func (a *Archive) clean(ctx context.Context, age time.Duration) error {
-	failed := a.Store.Clean(ctx, age)
+	failed := errors.Join(a.Store.Clean(ctx, age), a.cleanStates(ctx))
 	// The objects are listed before the descriptions are read, so that a description that is written
 	// meanwhile protects its object.
 	var contents []store.Object
@@ -101,7 +101,7 @@ func (a *Archive) clean(ctx context.Context, age time.Duration) error {
 			contents = append(contents, o)
 		}
 	}
-	if err := a.refresh(ctx, true); err != nil {
+	if err := a.refresh(ctx, true, nil); err != nil {
 		return errors.Join(failed, err) // a description that cannot be read protects its object, too
 	}
 	left := map[string]bool{}

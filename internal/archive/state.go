@@ -1,15 +1,16 @@
 package archive
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"math"
 	"strings"
 
 	"kingbus/internal/archive/store"
+	"kingbus/internal/history"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -39,7 +40,18 @@ type State struct {
 	Retention Retention `json:"retention,omitzero"`
 	// Settings are those settings of the cluster that describe the binlog, by their keys.
 	Settings map[string]json.RawMessage `json:"settings,omitempty"`
+	// Format is the data format of the cluster. 0.4.0 writes neither this field nor the following ones.
+	Format uint16 `json:"format,omitempty"`
+	// Oldest is the oldest file that retention keeps until the next State.
+	Oldest string `json:"oldest,omitempty"`
+	// Ends are the archived ends of the last whole file, and of the open files after it.
+	Ends []binlog.Position `json:"ends,omitempty"`
+	// Copy is the object in histories/ with the same histories and imports, if there are any.
+	Copy string `json:"copy,omitempty"`
 }
+
+// Histories returns the histories of the binlog.
+func (s State) Histories() (history.List, error) { return history.Parse(s.Settings[history.Key]) }
 
 // Before returns all GTIDs that the cluster had before a file. An open file must come from Examine.
 // Use the zero State if the archive has none.
@@ -59,7 +71,7 @@ const stateReads = 3
 // State returns the newest State. Errors: ErrNoState, *DamagedError.
 func (a *Archive) State(ctx context.Context) (State, error) {
 	for try := 1; ; try++ {
-		all, err := a.stateObjects(ctx)
+		all, err := a.states(ctx, stateFolder, math.MaxInt)
 		if err != nil {
 			return State{}, err
 		}
@@ -77,61 +89,18 @@ func (a *Archive) State(ctx context.Context) (State, error) {
 	}
 }
 
-// stateObjects returns the objects with a State, oldest first.
-func (a *Archive) stateObjects(ctx context.Context) (names []string, err error) {
-	for o, err := range a.Store.List(ctx, stateFolder, "") {
+// states returns the first objects with a State in a directory, oldest first.
+func (a *Archive) states(ctx context.Context, folder string, most int) (names []string, err error) {
+	for o, err := range a.Store.List(ctx, folder, "") {
 		if err != nil {
 			return nil, fmt.Errorf("list the archive's states: %w", ofStore(err))
 		}
 		if strings.HasSuffix(o.Name, ".json") {
 			names = append(names, o.Name)
 		}
+		if len(names) == most {
+			break
+		}
 	}
 	return names, nil
-}
-
-// StateWriter stores the states of one leader. Only one goroutine may use it.
-type StateWriter struct {
-	Archive *Archive
-	Writer  Writer
-
-	count  int      // of the uploads that it has begun
-	listed bool     // whether older has the objects of earlier leaders
-	older  []string // objects to remove after the next upload
-}
-
-// Put stores a State, and removes the older ones.
-func (w *StateWriter) Put(ctx context.Context, s State) error {
-	a := w.Archive
-	if err := a.fence(ctx, w.Writer.Generation); err != nil {
-		return err
-	}
-	if !w.listed {
-		older, err := a.stateObjects(ctx)
-		if err != nil {
-			return err
-		}
-		w.older, w.listed = older, true
-	}
-	s.Version, s.Generation = version, w.Writer.Generation
-	if o := a.claimed.Load(); o != nil && o.Generation == s.Generation {
-		s.Owner = *o
-	}
-	text, err := encode(s)
-	if err != nil {
-		return err
-	}
-	w.count++
-	object := fmt.Sprintf("%s%010d-%020d-%010d%s.json", stateFolder, w.Writer.Generation, w.Writer.Term, w.count,
-		w.Writer.unique())
-	w.older = append(w.older, object) // an upload that fails may still arrive
-	if err := a.putObject(ctx, object, bytes.NewReader(seal(text))); err != nil {
-		return fmt.Errorf("archive the state of the binlog: %w", err)
-	}
-	w.older = slices.DeleteFunc(w.older, func(name string) bool { return name >= object })
-	for _, name := range w.older {
-		err = errors.Join(err, a.Store.Delete(ctx, name))
-	}
-	w.older = []string{object}
-	return err
 }

@@ -157,6 +157,16 @@ var entries = []health.Entry{{
 	Cause:   "The leader cannot read or write the store, or there is no leader.",
 	Fix:     "`kingbus status` shows the error. Check the store, its credentials and the network.",
 }, {
+	ID:      "archive_upkeep",
+	Symptom: "Old files stay in the archive, or new ones get the former key. Uploads and restores work.",
+	Cause:   "The leader cannot remove objects, or the nodes have different keys, as during a change of the key.",
+	Fix:     "`kingbus status` shows the error. Allow the deletions, or give all nodes the same keys.",
+}, {
+	ID:      "archive_incomplete",
+	Symptom: "A restore cannot pass a file whose contents are missing.",
+	Cause:   "A lifecycle rule or a person has removed objects, or the archive is an incomplete copy.",
+	Fix:     "`kingbus archive verify` lists them. Copy them back, or make a backup and remove their manifests.",
+}, {
 	ID:      "archive_differs",
 	Symptom: "The archive is not continued while a certain node leads.",
 	Cause:   "That node has another archive, or none.",

@@ -263,7 +263,16 @@ func (f *findings) recovery(c Cluster) {
 		})
 		return
 	}
-	if a.Error != "" {
+	if lost := a.Incomplete; lost != nil {
+		f.warn(health.Finding{
+			ID: "archive_incomplete", Goals: recovery, About: health.AboutArchive, Brief: "objects are missing",
+			Text:    fmt.Sprintf("it is incomplete: %s. Missing or corrupted objects: %d", lost.Last, lost.Objects),
+			Command: "kingbus archive verify", Next: "copy the objects back, or make a new backup: see docs/corruption.md",
+		})
+	}
+	if a.Upkeep {
+		f.warn(health.Finding{ID: "archive_upkeep", Goals: recovery, About: health.AboutArchive, Text: a.Error})
+	} else if a.Error != "" {
 		f.block(health.Finding{
 			ID: "archive_fails", Goals: recovery, About: health.AboutArchive, Explained: c.Leaderless, Text: a.Error,
 		})
@@ -311,7 +320,7 @@ func (f *findings) access(a *upload.Status) {
 				Next: "check again in some seconds. If this lasts, check that its storage responds, that the archive " +
 					"has its first file, and that the node runs 0.4.0 or later",
 			})
-		case node.Access.Error != "" && a.Error == "":
+		case node.Access.Error != "" && (a.Error == "" || a.Upkeep):
 			f.block(health.Finding{
 				ID: "archive_access", Goals: goals(health.Recovery), About: health.AboutArchive,
 				Brief: node.Name + " cannot read it",

@@ -127,6 +127,7 @@ func reports() []Record {
 			map[string]uint16{
 				"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6,
 				"status.backups": Backups, "status.expiring.backups": Backups,
+				"status.incomplete": 7, "status.upkeep": 7,
 			},
 			"the status of the archive, and the node's own settings for it",
 		},
@@ -150,21 +151,25 @@ func objects() []Record {
 	return []Record{
 		{
 			Object, "cluster/", 5,
-			map[string]uint16{"fork": 6, "own_files": 6},
+			map[string]uint16{"fork": 6, "own_files": 6, "format": 7},
 			"a cluster that writes into the archive",
 		},
 		{
 			Object, "binlog/", 5,
-			map[string]uint16{"index": 6, "inherited": 6, "unlogged_gtids": 6},
+			map[string]uint16{"index": 6, "inherited": 6, "unlogged_gtids": 6, "history": 7},
 			"the manifest of a binlog file, beside its contents",
 		},
 		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
 		{Object, "settings/", 5, nil, "the settings of the cluster"},
 		{
 			Object, "state/", 6,
-			map[string]uint16{"keeps_backups": Backups, "retention": Backups},
+			map[string]uint16{
+				"keeps_backups": Backups, "retention": Backups,
+				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7,
+			},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
+		{Object, "histories/", 7, nil, "a lasting copy of the first state with each history or import"},
 		{Object, "backups/ID/details", Backups, nil, "the tables and the variables of a backup"},
 		{Object, "backups/ID/test", Backups, nil, "the result of a test of a backup"},
 		{Object, "backups/", Backups, nil, "the manifest of a [backup](backups.md), beside its pieces"},

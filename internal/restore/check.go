@@ -61,7 +61,7 @@ func (r *Restorer) check(
 	if err := r.fits(ctx, st, to); err != nil || st.left(to) == 0 {
 		return k, err
 	}
-	if err := r.available(ctx, st); err != nil || st.replaying() {
+	if err := r.reaches(ctx, st, to); err != nil || st.replaying() {
 		return k, err
 	}
 	if err := r.checkDomains(ctx, st); err != nil {

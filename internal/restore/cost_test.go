@@ -106,7 +106,7 @@ func largeArchive(t *testing.T, transactions int) (*rig, *archivetest.Counting, 
 		must(err)
 	}
 	tail := recovery.Recovery{Archive: a, Dir: t.TempDir(), Progress: func(uint64, uint64) {}}
-	must(tail.LoadTail(t.Context(), owner))
+	must(tail.LoadTail(t.Context(), archive.Audit{Owner: owner}))
 	s, err := stream.Open(stream.Config{Dir: tail.Dir})
 	must(err)
 	t.Cleanup(func() { must(s.Close()) })

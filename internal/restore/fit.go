@@ -132,7 +132,7 @@ func (r *Restorer) Locate(ctx context.Context, to Moment) (g Goal, err error) {
 		return g, r.explain(err)
 	}
 	g.r, g.History, g.skip = r.at(g.place.Position), now.Histories.Of(g.place.Position.File), to.Skip
-	g.plan.Warnings = slices.Concat(skipWarnings(g.skip), fractionWarnings(now, to.Time, g.place.Time))
+	g.plan.Warnings = slices.Concat(skipWarnings(g.skip), fractionWarnings(now, to.Time, g.place.Time), r.Ending.Warnings)
 	nothing := r.copyWith(gtid.Set{}, Options{Skip: g.skip})
 	if nothing.maria && !g.skip.IsEmpty() {
 		return g, refuse("restore with --before-gtid, and continue on that server: see docs/own-backups.md",
@@ -160,7 +160,7 @@ func (g Goal) From(ctx context.Context, set gtid.Set, n int) (Plan, error) {
 		err = refuse("use an older backup, or a later moment", "%w: it already has %s", ErrNewer, brief(more))
 	}
 	if err == nil && st.left(g.place) > 0 {
-		err = r.available(ctx, st)
+		err = r.reaches(ctx, st, g.place)
 	}
 	if err != nil {
 		return p, r.explain(err)

@@ -101,7 +101,7 @@ func (r *Restorer) latest(n int) (binlog.Position, error) {
 		return st.End, refuse(fmt.Sprintf("try again, or choose the previous one with --history %d", newest-1),
 			"kingbus has received nothing in history %d yet", newest)
 	}
-	return st.End, nil
+	return st.End, r.Ending.Early
 }
 
 // endedBefore returns the refusal for a time after the last transaction of an earlier history, or

@@ -25,8 +25,7 @@ func (e reworded) Unwrap() error { return e.err }
 func (r *Restorer) explain(err error) error {
 	var pending *catalogue.Pending
 	if errors.As(err, &pending) && errors.As(pending.Err, new(*archive.DamagedError)) {
-		return &Refusal{err, "copy the object back from a backup of the store, or use a backup and a moment from " +
-			"after its file"}
+		return &Refusal{err, copyBack + "its file"}
 	}
 	if r.Archive == nil || !errors.Is(err, stream.ErrPurged) {
 		return err
@@ -48,15 +47,14 @@ func (r *Restorer) explain(err error) error {
 	if bad := r.Archive.Damaged(); len(bad) > 0 {
 		newest := bad[len(bad)-1]
 		if (binlog.Position{File: newest.Name}).After(binlog.Position{File: gap.After}) {
-			return refuse("copy the object back from a backup of the store, or use a backup and a moment from after "+
-				newest.Name, "%w: %w", reworded{err, what}, newest.Err)
+			return refuse(copyBack+newest.Name, "%w: %w", reworded{err, what}, newest.Err)
 		}
 	}
 	if len(gaps) == 0 {
 		return err
 	}
-	return refuse("use a backup and a moment from after the gap. For a moment before the gap, fetch the files with "+
-		"`kingbus archive get`, and replay them with mysqlbinlog",
+	return refuse("use a backup and a moment from after the gap. For a moment before the gap, give --archive URL "+
+		"--archive-end "+gap.After,
 		"%w. The archive has a gap between %s and %s, from %s to %s. This command reads only what follows the gap",
 		reworded{err, what}, gap.After, gap.Before, timeText(gap.From), timeText(gap.To))
 }

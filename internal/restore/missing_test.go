@@ -44,7 +44,8 @@ func testGap(t *testing.T) {
 	for _, seconds := range []int64{4, 7, 13} { // before the gap, in it, and after it with a backup from before
 		_, err := r.Plan(t.Context(), target, at(seconds))
 		var why *Refusal
-		if !errors.As(err, &why) || !errors.Is(err, stream.ErrPurged) || !strings.Contains(why.Next, "archive get") ||
+		if !errors.As(err, &why) || !errors.Is(err, stream.ErrPurged) ||
+			!strings.Contains(why.Next, "--archive-end binlog.000001") ||
 			!strings.Contains(err.Error(), "gap between binlog.000001 and binlog.000003") {
 			t.Errorf("%d s: %v", seconds, err)
 		}

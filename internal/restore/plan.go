@@ -160,7 +160,7 @@ func (r *Restorer) planFor(
 	p.Version, p.Executed = st.Version, st.Executed
 	p.Left = st.left(place) + k.again.Count() - st.how.Skip.Subtract(st.Executed).Count()
 	p.Warnings = slices.Concat(importWarnings(r.importsUpTo(place), st.Executed, place.Executed.Subtract(st.Executed)),
-		k.warnings, r.endWarnings(ctx, place.Position), skipWarnings(st.how.Skip))
+		k.warnings, r.endWarnings(ctx, place.Position), skipWarnings(st.how.Skip), r.Ending.Warnings)
 	return nil
 }
 
@@ -278,7 +278,7 @@ const maxBetween = 10000
 // complete waits until kingbus has everything that the source has committed by now. Only then is it
 // certain that no transaction is missing before a moment after the last one.
 func (r *Restorer) complete(ctx context.Context, end stream.Place) error {
-	if err := r.endedBefore(end); err != nil {
+	if err := cmp.Or(r.endedBefore(end), r.Ending.Early); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, sourceTime)

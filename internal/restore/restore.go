@@ -24,6 +24,8 @@ type Restorer struct {
 	Users  *account.Store
 	// Archive explains why a part of the binlog cannot be had. It is nil if the node has none.
 	Archive *archive.Archive
+	// Ending is zero in a node.
+	Ending Ending
 	// Managed returns the servers that the cluster manages.
 	Managed func() ([]mysqlctl.Server, error)
 	// Followed returns host:port of the source in the settings, or "" if kingbus does not follow it

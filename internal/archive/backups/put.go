@@ -98,6 +98,9 @@ func (s *Store) put(ctx context.Context, dir string, m *Manifest, d Details, rep
 	if err := m.checkPlace(); err != nil {
 		return err
 	}
+	if err := s.archive.Require(ctx, formats.Backups); err != nil {
+		return err
+	}
 	text, err := json.Marshal(d)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,12 +9,16 @@ import (
 
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/backups"
-	"kingbus/internal/history"
 	"kingbus/internal/stream"
 )
 
 // Unusable returns backups.Binlog.Unusable. locked is the newest file without a key, or "".
-func Unusable(gaps []Gap, locked string) string {
+func Unusable(gaps []Gap, locked string, lacks []archive.Lack) string {
+	for _, l := range lacks {
+		if l.Kind == archive.LacksContents && number(l.File) > number(locked) {
+			locked = l.File
+		}
+	}
 	if n := len(gaps); n > 0 && number(gaps[n-1].After) > number(locked) {
 		return gaps[n-1].After
 	}
@@ -26,18 +31,16 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 	if err != nil || l.Len() == 0 {
 		return v, p, err
 	}
-	if err := a.RefreshIntact(ctx); err != nil {
-		return v, p, err
-	}
-	state, err := a.State(ctx)
-	if err != nil {
+	audit, err := a.Audit(ctx)
+	state := audit.State
+	if err = cmp.Or(err, audit.NoState); err != nil {
 		return v, p, fmt.Errorf("compare the backups with the binlog: %w", err)
 	}
 	in := backups.Binlog{
 		Imports: stream.ParseImports(state.Settings[stream.ImportsKey]), Imported: state.Imported,
 		Keys: a.IdentityIDs(),
 	}
-	if in.Histories, err = history.Parse(state.Settings[history.Key]); err != nil {
+	if in.Histories, err = state.Histories(); err != nil {
 		return v, p, err
 	}
 	files, locked := a.Files(), ""
@@ -47,7 +50,7 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 		}
 	}
 	in.Head, in.Open = a.Split()
-	in.Unusable = Unusable(Gaps(files, nil), locked)
+	in.Unusable = Unusable(Gaps(files, nil), locked, audit.Lacks)
 	v = l.Judge(in)
 	return v, v.Plan(backups.Policy{Retention: state.Retention, Now: now, StoreNow: now}, in.Head), nil
 }

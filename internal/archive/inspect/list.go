@@ -45,6 +45,8 @@ type File struct {
 	Whole     bool   `json:"whole"`
 	Encrypted bool   `json:"encrypted"`
 	Object    string `json:"object,omitempty"`
+	// History is the history to which the file belongs. It is missing if there is only one.
+	History int `json:"history,omitempty"`
 }
 
 // List reads which files an archive has. files are those of the node, if there is one.
@@ -60,9 +62,19 @@ func List(ctx context.Context, a *archive.Archive, files stream.Files) (Listing,
 	if err := out.countBackups(ctx, a); err != nil {
 		return Listing{}, err
 	}
+	state, _ := a.State(ctx) // the list is useful without it, and Verify reports why it is missing
+	histories, err := state.Histories()
+	if err != nil {
+		return Listing{}, err
+	}
 	for _, f := range archived {
+		history := 0
+		if len(histories) > 0 {
+			history = histories.Of(f.Name)
+		}
 		out.Files = append(out.Files, File{
 			f.Name, f.Size, uint64(f.StoredSize), f.Created, f.Written, f.Added, !f.Open, f.Encryption != "", f.Object,
+			history,
 		})
 	}
 	return out, nil

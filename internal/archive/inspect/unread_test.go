@@ -39,6 +39,7 @@ func filled(t *testing.T, dir, compression string, encrypted bool) *archive.Arch
 	a, by := archive.New(archive.Config{Store: s, Compression: compression}), archive.Writer{Generation: 1}
 	_, err := a.Claim(t.Context(), archive.Owner{ClusterID: 7})
 	must(err)
+	must((&archive.StateWriter{Archive: a, Writer: by}).Put(t.Context(), archive.State{}))
 	if encrypted {
 		key, err := age.GenerateX25519Identity()
 		must(err)

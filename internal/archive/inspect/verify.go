@@ -38,10 +38,12 @@ type Verified struct {
 	BackupsRead int `json:"backups_read,omitempty"`
 	// Missing has the gaps: files that the archive will never have.
 	Missing []Gap `json:"missing,omitempty"`
-	// Damaged has the files that are not as they were stored, or that differ from the node's.
+	// Damaged has the files that lack an object, that are not as they were stored, or that differ from the node's.
 	Damaged []Damage `json:"damaged,omitempty"`
 	// Unread has the files that the store has failed to send. They may be intact.
 	Unread []Damage `json:"unread,omitempty"`
+	// Warning says why an archive of 0.4.0 may lack its end.
+	Warning string `json:"warning,omitempty"`
 	// Nodes compares the log of the node with those of all others, if there are any.
 	Nodes *cluster.Verified `json:"nodes,omitempty"`
 }
@@ -56,7 +58,8 @@ type Damage struct {
 // progress gets the bytes of binlog that were verified, and their total.
 // Verify leaves out the files that the archive's retention removes meanwhile.
 func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done, total uint64)) (Verified, error) {
-	if err := a.RefreshIntact(ctx); err != nil {
+	audit, err := a.Audit(ctx)
+	if err != nil {
 		return Verified{}, err
 	}
 	archived := a.Files()
@@ -64,7 +67,7 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 	if n != nil {
 		files = present(ctx, n, archived)
 	}
-	out := Verified{URL: a.Store.String(), Missing: Gaps(archived, files), Damaged: damagedIn(a)}
+	out := Verified{URL: a.Store.String(), Missing: Gaps(archived, files), Damaged: damagedIn(a), Warning: audit.Doubt}
 	total := uint64(0)
 	for _, f := range archived {
 		total += f.Size
@@ -102,11 +105,25 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 			out.Compared++
 		}
 	}
+	out.addLacks(audit.Lacks)
 	out.checkRecovery(ctx, a)
 	if err := out.checkBackups(ctx, a, n == nil, progress); err != nil {
 		return Verified{}, err
 	}
 	return out, ctx.Err()
+}
+
+// addLacks adds the missing objects that reading has not shown.
+func (v *Verified) addLacks(lacks []archive.Lack) {
+	read := map[string]bool{}
+	for _, d := range v.Damaged {
+		read[d.File] = true
+	}
+	for _, l := range lacks {
+		if l.Kind != archive.LacksContents || !read[l.File] {
+			v.Damaged = append(v.Damaged, Damage{l.File, l.Text})
+		}
+	}
 }
 
 // checkRecovery checks the owner and the settings, which a recovery needs. The leader may replace the

@@ -72,7 +72,10 @@ type Archived struct {
 	NoSettings error
 	// Damaged has the files whose descriptions are damaged. Only the newest are among the Files.
 	Damaged []archive.Damage
-	// State is what the lost cluster knew beyond its files. It is missing if NoState says why.
+	// Lacks and Doubt are those of archive.Audit.
+	Lacks []archive.Lack
+	Doubt string
+	// State is what the lost cluster knew beyond its files. It is old or missing if NoState says why.
 	State   archive.State
 	NoState error
 	// SourceNames reports that the new cluster asks the source for End, and so gets the same files as
@@ -93,14 +96,11 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 		return found, err
 	}
 	looked := time.Now()
-	if err := r.Archive.RefreshIntact(ctx); err != nil {
+	audit, err := r.Archive.Audit(ctx)
+	if err = cmp.Or(err, audit.NoOwner); err != nil {
 		return found, err
 	}
-	owner, err := r.Archive.Owner(ctx)
-	if err != nil {
-		return found, err
-	}
-	if found, err = r.lookAtFiles(ctx, owner); err != nil {
+	if found, err = r.lookAtFiles(ctx, audit); err != nil {
 		return found, err
 	}
 	found.Activity, found.looked = activity, looked
@@ -113,8 +113,13 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 }
 
 // lookAtFiles is Look after the listing, without the settings and the activity.
-func (r *Recovery) lookAtFiles(ctx context.Context, owner archive.Owner) (found Archived, err error) {
-	found.Owner, found.Damaged = owner, r.Archive.Damaged()
+func (r *Recovery) lookAtFiles(ctx context.Context, audit archive.Audit) (found Archived, err error) {
+	if l, lacks := audit.First(archive.LacksHistory); lacks {
+		return found, fmt.Errorf("the archive is incomplete: %s. Copy these directories again. Otherwise, move the "+
+			"objects of %s and of all older files out of the archive, to recover without them", l.Text, l.File)
+	}
+	found.Owner, found.Damaged, found.Lacks, found.Doubt = audit.Owner, r.Archive.Damaged(), audit.Lacks, audit.Doubt
+	found.State, found.NoState = audit.State, audit.NoState
 	all, err := r.files(ctx)
 	if err != nil {
 		return found, err
@@ -123,13 +128,14 @@ func (r *Recovery) lookAtFiles(ctx context.Context, owner archive.Owner) (found 
 		return found, errors.New("the archive has no binlog files")
 	}
 	found.Oldest = all[0].Name
-	histories, err := r.readHistories(ctx, &found, all[len(all)-1].Name)
+	histories, err := historiesUpTo(&found, all[len(all)-1].Name)
 	if err != nil {
 		return found, err
 	}
 	all = all[sort.Search(len(all), func(i int) bool { return histories.Of(all[i].Name) == histories.Current() }):]
+	addUnlogged(&found, all, histories.Get(histories.Current()).Base)
 	first, size := len(all)-1, all[len(all)-1].Size
-	for ; first > 0 && continues(all[first-1], all[first]); first-- {
+	for ; first > 0 && continues(all[first-1], all[first]) && !audit.LacksContentsOf(all[first-1].Name); first-- {
 		if size += all[first-1].Size; size > newest && !all[first].Open {
 			break
 		}

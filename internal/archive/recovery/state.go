@@ -20,23 +20,30 @@ import (
 	"kingbus/internal/stream"
 )
 
-// readHistories sets found.State, and returns the histories up to that of the last archived file.
-// The new cluster continues in that one.
-func (r *Recovery) readHistories(ctx context.Context, found *Archived, last string) (history.List, error) {
-	found.State, found.NoState = r.Archive.State(ctx)
-	if err := found.NoState; err != nil && !errors.Is(err, archive.ErrNoState) &&
-		!errors.As(err, new(*archive.DamagedError)) {
-		return nil, err
-	}
-	list, err := history.Parse(found.State.Settings[history.Key])
+// historiesUpTo returns the histories up to that of the last archived file, and drops later ones from
+// the state. The new cluster continues in that history.
+func historiesUpTo(found *Archived, last string) (history.List, error) {
+	list, err := found.State.Histories()
 	if err != nil || list.Of(last) == list.Current() {
 		return list, err
 	}
 	list = list.UpTo(list.Of(last))
-	settings := found.State.Settings
+	settings := maps.Clone(found.State.Settings)
 	settings[history.Key] = meta.Encode(list)
 	found.State = archive.State{File: found.State.File, Settings: settings} // the rest is of a later history
 	return list, nil
+}
+
+// addUnlogged completes the unlogged GTIDs of a state that is older than the files, or missing. files and
+// base are those of the last history.
+func addUnlogged(found *Archived, files []archive.File, base gtid.Set) {
+	state := &found.State
+	state.Unlogged = state.Unlogged.Clone()
+	if number(files[len(files)-1].Name) <= number(state.File) || base.IsMaria() {
+		return
+	}
+	state.Unlogged.AddSet(base)
+	state.Unlogged.AddSet(files[0].Unlogged.Unpack())
 }
 
 // readState completes found with what the lost cluster knew beyond its files.

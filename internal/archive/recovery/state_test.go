@@ -176,6 +176,13 @@ func testRecoverSkippedNumbers(t *testing.T) {
 	w.Transaction(nil, 10) // in the missing file
 	l.put("binlog.000003", false, historytest.FiveTransactions(w))
 	l.put("binlog.100003", false, historytest.FiveTransactions(w))
+	if _, err := l.begin(); err == nil || !strings.Contains(err.Error(), "a new history may begin") {
+		t.Fatalf("without a state: %v", err)
+	}
+	states := archive.StateWriter{Archive: l.Archive, Writer: archive.Writer{Generation: 1}}
+	if err := states.Put(t.Context(), archive.State{File: "binlog.100003"}); err != nil {
+		t.Fatal(err)
+	}
 	st, err := l.begin()
 	if err != nil || len(st.Files) != 2 || st.Files[0].Name != "binlog.000003" {
 		t.Errorf("files %v: %v", st.Files, err)

@@ -13,9 +13,9 @@ import (
 // the archive has the whole binlog. LoadTail changes nothing in the archive.
 //
 // The stream gets as little as possible: the files that are not whole yet, or else the last file. It
-// gets no accounts. The caller has refreshed the archive, and has read its owner.
-func (r *Recovery) LoadTail(ctx context.Context, owner archive.Owner) error {
-	found, err := r.lookAtFiles(ctx, owner)
+// gets no accounts. audit is the last one of the archive.
+func (r *Recovery) LoadTail(ctx context.Context, audit archive.Audit) error {
+	found, err := r.lookAtFiles(ctx, audit)
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory,
 	if len(l.Backups) > 0 {
 		in.Head, in.Open = u.Archive.Split()
 		all, recent := u.summarize(in.Head, in.Open, st.Files, ids)
-		in.Unusable = inspect.Unusable(u.gaps(recent, st.Files), all.locked.Newest)
+		in.Unusable = inspect.Unusable(u.gaps(recent, st.Files), all.locked.Newest, u.Archive.Audited().Lacks)
 	}
 	return l.Judge(in), true
 }

@@ -321,8 +321,11 @@ func TestRemoveWithoutClean(t *testing.T) {
 		if err := Confirm(t.Context(), s.Stream, n.Retention()); err != nil {
 			t.Fatal(err)
 		}
-		n.listed.Store(true)
-		if err := (&term{Uploader: n.Uploader}).remove(t.Context()); !errors.Is(err, errDenied) {
+		lead := &term{Uploader: n.Uploader}
+		if err := lead.begin(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := lead.remove(t.Context()); !errors.Is(err, errDenied) {
 			t.Error(err)
 		}
 		if files := n.Archive.Files(); len(files) != 2 || files[0].Name != "binlog.000002" {

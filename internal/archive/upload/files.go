@@ -199,7 +199,7 @@ func (t *term) send(ctx context.Context, f stream.File, next string, purged gtid
 			s.file.Next = next
 		}
 		s.file.Unlogged = archive.Pack(unlogged(purged, s.file.Previous.Unpack()))
-		s.file.Inherited = t.inherited(f.Name)
+		s.file.Inherited, s.file.History = t.inherited(f.Name), t.Stream.Status().Histories.Of(f.Name)
 	}()
 	return s
 }
@@ -208,6 +208,9 @@ func (t *term) send(ctx context.Context, f stream.File, next string, purged gtid
 func (t *term) finish(ctx context.Context, f *transfer) error {
 	<-f.done
 	err := f.err
+	if err == nil {
+		err = t.storeStateFor(ctx, f.Name)
+	}
 	if err == nil {
 		_, err = t.Archive.Describe(ctx, t.writer, f.file)
 	}
@@ -248,7 +251,7 @@ func (t *term) storePart(ctx context.Context) error {
 		if current && f.Size-has.Size < maxTail && now.at.Sub(t.stored) < t.Lag/2 {
 			return nil // the file may end soon, and is then stored whole
 		}
-		if err := t.storeFirstState(ctx); err != nil {
+		if err := t.storeStateFor(ctx, f.Name); err != nil {
 			return err
 		}
 		span := archive.Span{From: t.merger.begin(has, f.Size, store.Keeps(t.Archive.Store)), To: f.Size}

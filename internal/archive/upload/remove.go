@@ -28,6 +28,7 @@ func (t *term) remove(ctx context.Context) (failed error) {
 		return errors.Join(failed, err)
 	}
 	planned := t.backupList.Load()
+	defer t.announceRemoval(ctx, expired)()
 	for _, f := range expired {
 		// The operator may have undone a mistake, or begun a backup.
 		if t.retention() != retention || t.backupList.Load().Len() != planned.Len() {

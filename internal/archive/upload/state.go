@@ -3,7 +3,9 @@ package upload
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/archive"
@@ -32,6 +34,13 @@ type stateTask struct {
 	writer archive.StateWriter
 	text   string    // of the state that it has stored last
 	at     time.Time // when that upload began
+	// ends are archive.State.Ends as it has stored them. seen are those that it has seen since seenAt.
+	ends, seen []binlog.Position
+	seenAt     time.Time
+	// Other tasks also use these three.
+	covered  atomic.Pointer[string] // the stream's file at the last upload
+	removing atomic.Bool            // retention removes files now
+	lost     atomic.Bool            // the archive has lost objects
 	// unlogged is archive.File.Unlogged of the file.
 	file     string
 	unlogged gtid.Set
@@ -50,24 +59,69 @@ func (t *term) storeState(ctx context.Context) error {
 	state.KeepsBackups = st.Node.Format >= formats.Backups
 	t.findUnlogged(st)
 	state.Unlogged = t.state.unlogged
+	state.Format, state.Oldest = st.Node.Format, t.oldestKept(st)
 	text := string(meta.Encode(state))
-	if text == t.state.text && now.Sub(t.state.at) < archive.LeaseRenewal {
+	if state.Ends = t.archivedEnds(st); !slices.Equal(state.Ends, t.state.seen) {
+		t.state.seen, t.state.seenAt = state.Ends, now
+	}
+	if t.state.lost.Swap(false) {
+		t.state.text = ""
+		t.state.writer.Forget()
+	}
+	// A state after each part would double the requests for a busy source.
+	settled := !slices.Equal(state.Ends, t.state.ends) && now.Sub(t.state.seenAt) >= t.Lag/2+2*poll
+	if text == t.state.text && !settled && now.Sub(t.state.at) < archive.LeaseRenewal {
 		return nil
 	}
 	if err := t.state.writer.Put(ctx, state); err != nil {
 		return err
 	}
-	t.state.text, t.state.at = text, now
+	t.state.text, t.state.ends, t.state.at = text, state.Ends, now
+	t.state.covered.Store(&state.File)
 	return nil
 }
 
-// storeFirstState stores the state before a part, if the archive has no manifest yet. A recovery would
-// otherwise lack the unlogged GTIDs.
-func (t *term) storeFirstState(ctx context.Context) error {
-	if files := t.Archive.Files(); len(files) > 0 && !files[0].Open {
+// storeStateFor stores the state before the first object of a file. A reader would otherwise lack the
+// unlogged GTIDs, or the history of the file.
+func (t *term) storeStateFor(ctx context.Context, file string) error {
+	last := t.state.covered.Load()
+	if last != nil && *last != "" && !(binlog.Position{File: file}).After(binlog.Position{File: *last}) {
 		return nil
 	}
 	return t.storeState(ctx)
+}
+
+// archivedEnds returns archive.State.Ends.
+func (t *term) archivedEnds(st stream.Status) (ends []binlog.Position) {
+	head, open := t.Archive.Split()
+	for _, f := range slices.Concat(head[max(0, len(head)-1):], open) {
+		if f.Generation == t.writer.Generation && !st.Empty() {
+			ends = append(ends, binlog.Position{File: f.Name, Pos: f.Size})
+		}
+	}
+	return ends
+}
+
+// oldestKept returns archive.State.Oldest. A leader of an older release would remove files without notice.
+func (t *term) oldestKept(st stream.Status) string {
+	if t.state.removing.Load() || !t.listed.Load() || st.Node.Format < formats.ArchiveMinimum {
+		return ""
+	}
+	head, _ := t.Archive.Split()
+	first := slices.IndexFunc(head, func(f archive.File) bool { return !f.Open })
+	if first < 0 {
+		return ""
+	}
+	return head[first].Name
+}
+
+// announceRemoval stores a state that promises no oldest file. Call done after the removal.
+func (t *term) announceRemoval(ctx context.Context, expired []archive.File) (done func()) {
+	if len(expired) > 0 {
+		t.state.removing.Store(true)
+		_ = t.storeState(ctx) // a full store needs the removal first, and taskState reports the error
+	}
+	return func() { t.state.removing.Store(false) }
 }
 
 // stateOf returns the state without Unlogged.

@@ -38,6 +38,8 @@ type Status struct {
 	Missing      []inspect.Gap `json:"missing,omitempty"`
 	// Backups is missing until the leader has listed them, and if it runs 0.4.0 or older.
 	Backups *backups.Summary `json:"backups,omitempty"`
+	// Incomplete is there if the archive has lost objects.
+	Incomplete *Incomplete `json:"incomplete,omitempty"`
 	// Expiring is there while a shorter retention waits to remove files.
 	Expiring *Expiring `json:"expiring,omitempty"`
 	// Encrypted reports whether new files are encrypted.
@@ -51,6 +53,8 @@ type Status struct {
 	// Error is what does not work at present, and what to do about it. Since is when that began.
 	Error string    `json:"error,omitempty"`
 	Since time.Time `json:"since,omitzero"`
+	// Upkeep means that Error is about retention or a change of the keys. Uploads and restores work.
+	Upkeep bool `json:"upkeep,omitempty"`
 	// Differs names the nodes that have no archive or another one. Nothing is archived while a node
 	// without an archive leads.
 	Differs []string `json:"differs,omitempty"`
@@ -110,11 +114,8 @@ func (u *Uploader) Status() Status {
 	out.Settings = u.settingsState(settings)
 	u.addProgress(&out, st, recent, lastReceived(now, st))
 	out.leaveOutLocked(all, st.Files)
-	for what, p := range u.problems {
-		if out.Error == "" || p.since.Before(out.Since) || what == taskFiles {
-			out.Error, out.Since = "cannot "+string(what)+": "+p.Error(), p.since.UTC()
-		}
-	}
+	out.leaveOutLacking(u.Archive.Audited().Lacks, head, open, st.Files)
+	out.addProblem(u.problems)
 	stored, listed := u.inventory(st, readingKeys(keys, nodes))
 	out.Backups = u.former.Backups
 	if listed {
@@ -123,9 +124,23 @@ func (u *Uploader) Status() Status {
 	out.Expiring = limitsIn(settings).expiring(func(p backups.Policy) backups.Plan { return stored.Plan(p, head) })
 	_, differ := u.wanted()
 	if err := cmp.Or(keysProblem(keys, nodes), differ); err != nil && out.Error == "" {
-		out.Error = err.Error()
+		out.Error, out.Upkeep = err.Error(), true
 	}
 	return out
+}
+
+// addProblem adds the most important problem: one of the uploads before one of the upkeep.
+func (s *Status) addProblem(problems map[task]problem) {
+	for _, upkeep := range []bool{false, true} {
+		for what, p := range problems {
+			if what.upkeep() == upkeep && (s.Error == "" || p.since.Before(s.Since) || what == taskFiles) {
+				s.Error, s.Since, s.Upkeep = "cannot "+string(what)+": "+p.Error(), p.since.UTC(), upkeep
+			}
+		}
+		if s.Error != "" {
+			return
+		}
+	}
 }
 
 // addProgress adds which moments can be restored, and what the archive lacks. newest is the time

@@ -116,9 +116,13 @@ const (
 	taskRemove   task = "remove old files from the archive"
 	taskLimits   task = "change the retention of the archive"
 	taskDamage   task = "use a file of the archive"
+	taskAudit    task = "look for missing objects in the archive"
 	taskState    task = "archive the state of the binlog"
 	taskSettings task = "archive the settings of the cluster"
 )
+
+// upkeep reports whether uploads and restores work although the task fails.
+func (t task) upkeep() bool { return t == taskRemove || t == taskLimits }
 
 // term is the work of a leader.
 type term struct {
@@ -136,6 +140,7 @@ type term struct {
 	checkedAt time.Time // when it last saw the settings in the store
 	keys      []string  // for which it encrypts
 	state     stateTask
+	audits    auditTask
 }
 
 // Run archives the binlog until ctx ends.
@@ -173,6 +178,7 @@ func (u *Uploader) lead(ctx context.Context) {
 		{taskLimits, poll, t.updateLimits},
 		{taskRemove, time.Minute, t.remove},
 		{taskDamage, poll, t.reportDamage},
+		{taskAudit, time.Second, t.audit},
 		{taskState, poll, t.storeState},
 		{taskSettings, poll, t.storeSettings},
 	} {
@@ -196,7 +202,7 @@ func (t *term) begin(ctx context.Context) error {
 	}
 	owner, err := t.Archive.Claim(ctx, archive.Owner{
 		ClusterID: st.Node.ClusterID, ServerID: st.Identity.ServerID, ServerUUID: st.Identity.ServerUUID,
-		Began: st.Now.UTC(), OwnFiles: stream.OwnFiles(t.Stream.Settings()),
+		Began: st.Now.UTC(), OwnFiles: stream.OwnFiles(t.Stream.Settings()), Format: st.Node.Format,
 	})
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/archive/recovery"
 	"kingbus/internal/archive/store"
 	"kingbus/internal/catalogue"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/stream"
 )
 
@@ -55,6 +56,9 @@ func (b *Binlog) open(ctx context.Context, cfg Config) (err error) {
 	return c.Archived.AwaitList(ctx)
 }
 
+// Warnings say why the archive may lack the newest transactions.
+func (b *Binlog) Warnings() []string { return b.from.ending.Warnings }
+
 // Close removes the temporary directory.
 func (b *Binlog) Close() (err error) {
 	if b.Catalogue.Archived != nil {
@@ -77,12 +81,15 @@ func (b *Binlog) load(ctx context.Context, cfg Config) (*listed, error) {
 	source := &readOnly{copies: store.Folder(copies), fetched: shown.fetched}
 	opened, err := cfg.Archive(ctx, func(s store.Store) store.Store {
 		source.Store = s
+		if cfg.End != "" {
+			source.Store = upTo{s, binlog.Position{File: cfg.End}}
+		}
 		return source
 	})
 	if err != nil {
 		return nil, err
 	}
-	from, err := list(ctx, opened)
+	from, err := list(ctx, opened, cfg.End)
 	if err != nil {
 		return nil, err
 	}
@@ -90,10 +97,10 @@ func (b *Binlog) load(ctx context.Context, cfg Config) (*listed, error) {
 	tail := recovery.Recovery{
 		Archive: opened, Dir: filepath.Join(b.dir, "stream"), Unlogged: cfg.Unlogged, Progress: shown.loaded,
 	}
-	if err = tail.LoadTail(ctx, from.owner); errors.Is(err, stream.ErrDiskFull) {
+	if err = tail.LoadTail(ctx, from.audit); errors.Is(err, stream.ErrDiskFull) {
 		return nil, fmt.Errorf("%s is full: set TMPDIR to a directory with room for two binlog files", os.TempDir())
 	}
-	return from, err
+	return from, withoutTail(err, opened)
 }
 
 // progress calls Config.Progress, from one goroutine at a time.

@@ -3,32 +3,33 @@ package standalone
 import (
 	"cmp"
 	"context"
-	"sync"
 	"sync/atomic"
 
 	"kingbus/internal/archive"
+	"kingbus/internal/restore"
 )
 
 // listed is an archive that was just listed. The catalogue gets that list first, without requests.
 type listed struct {
 	*archive.Archive
-	owner archive.Owner
-	used  atomic.Bool
+	audit  archive.Audit
+	ending restore.Ending
+	used   atomic.Bool
 }
 
-// list reads the owner and the manifests of an archive at the same time.
-func list(ctx context.Context, a *archive.Archive) (*listed, error) {
-	l := &listed{Archive: a}
-	var noOwner error
-	var reading sync.WaitGroup
-	reading.Go(func() { l.owner, noOwner = a.Owner(ctx) })
-	err := a.RefreshIntact(ctx)
-	reading.Wait()
-	return l, cmp.Or(err, noOwner)
+// list reads what an archive has and lacks. end is Config.End.
+func list(ctx context.Context, a *archive.Archive, end string) (*listed, error) {
+	audit, err := a.Audit(ctx)
+	if err = cmp.Or(err, audit.NoOwner); err != nil {
+		return nil, err
+	}
+	l := &listed{Archive: a, audit: audit}
+	l.ending, err = ending(audit, end)
+	return l, err
 }
 
 // Owner implements catalogue.Archive.
-func (l *listed) Owner(context.Context) (archive.Owner, error) { return l.owner, nil }
+func (l *listed) Owner(context.Context) (archive.Owner, error) { return l.audit.Owner, nil }
 
 // Refresh implements catalogue.Archive.
 func (l *listed) Refresh(ctx context.Context) error {

@@ -37,6 +37,8 @@ type Config struct {
 	Listen string
 	// Unlogged is recovery.Recovery.Unlogged.
 	Unlogged gtid.Set
+	// End is the last binlog file to read, or "". It accepts that the archive lacks what follows.
+	End string
 	// Progress is called during Open, with bytes. all is 0 while the total is not known.
 	Progress func(step string, done, all uint64)
 }
@@ -83,6 +85,7 @@ func (b *Binlog) Restorer() *restore.Restorer {
 	return restore.New(restore.Restorer{
 		Binlog:   withSources{b.Catalogue, sourcesOf(from.Files())},
 		Archive:  from.Archive,
+		Ending:   from.ending,
 		Managed:  func() ([]mysqlctl.Server, error) { return nil, nil },
 		Followed: func() string { return "" },
 		Source: func(context.Context) (stream.SourceNow, error) {

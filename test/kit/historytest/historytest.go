@@ -216,5 +216,8 @@ func Archived(t *testing.T, s *stream.Stream, missing ...string) (a *archive.Arc
 	if err := a.PutSettings(t.Context(), w, s.Settings()); err != nil {
 		t.Fatal(err)
 	}
+	if err := (&archive.StateWriter{Archive: a, Writer: w}).Put(t.Context(), archive.State{}); err != nil {
+		t.Fatal(err)
+	}
 	return a, owner
 }

@@ -541,7 +541,8 @@ func (b *bucket) Clean(ctx context.Context, age time.Duration) error {
 			page, err = b.client.ListMultipartUploads(ctx, in)
 			return err
 		}, b.renew)
-		if unsupported(err) { // a rule of the bucket can remove them
+		// A rule of the bucket can remove them. Some stores say NoSuchUpload for an empty list.
+		if unsupported(err) || codeOf(err) == "NoSuchUpload" || codeOf(err) == "NoSuchKey" {
 			return nil
 		}
 		if err != nil {
