@@ -41,6 +41,7 @@ func harmless() map[string][]string {
 		"needs a cluster from init, new in 0.4.0":   {"init", "join", "node token"},
 		"restores without a node": {
 			"--archive",
+			"--archive-end",
 			"--archive-identity-file",
 			"--mysql-listen",
 			"--unlogged-gtids",

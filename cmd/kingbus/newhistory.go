@@ -39,12 +39,17 @@ error 1236. All others continue.`,
 	asJSON := flags.Bool("json", false, "print the plan as JSON")
 	flags.StringVar(&r.Start, "start", "", "the source's first file in the new history: oldest (default), current, "+
 		"or its name. kingbus never gets the transactions before it")
-	reused := flags.String("reused", "", "GTID set that stands for other data on the source, such as the "+
-		"transactions that a restore has skipped")
+	reused := flags.String("reused", "", "GTID set that stands for other data on the source")
+	skipped := flags.String("skipped", "", "GTID set that restore --skip-gtid has left out on the source. Later "+
+		"restores of older backups leave it out, too")
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) (err error) {
 		if r.Reused, err = history.ParseReused(*reused); err != nil {
 			return usageError("--reused: %w", err)
 		}
+		if r.Skipped, err = history.ParseReused(*skipped); err != nil {
+			return usageError("--skipped: %w", err)
+		}
+		r.Reused.AddSet(r.Skipped) // an older node may ignore Skipped
 		r.Start, r.DryRun = input.FileName(r.Start), true
 		plan, err := c.newHistory(ctx, r)
 		if err != nil {

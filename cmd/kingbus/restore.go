@@ -109,7 +109,7 @@ func restoreCommand(p process) *cobra.Command {
 		if err := refuseFlags(cmd, "needs --into", "backup", "start", "replica", "mysqld", "run-as"); err != nil {
 			return err
 		}
-		if plan.BackupGTIDs, err = backupGTIDs(*backup); err != nil {
+		if plan.BackupGTIDs, err = r.backupGTIDs(*backup); err != nil {
 			return withCode(exitUsage, fmt.Errorf("--backup-gtids: %w", err))
 		}
 		if *server == "" || r.on.User == "" {
@@ -181,7 +181,7 @@ func skipGTIDs(values []string) (string, error) {
 
 // backupGTIDs returns the value of --backup-gtids for the node. A file is replaced by the GTIDs in
 // it.
-func backupGTIDs(value string) (string, error) {
+func (r *restoring) backupGTIDs(value string) (string, error) {
 	if b, err := restore.ParseBackup(value); err == nil && (value == "" || b.AsServer || !b.GTIDs.IsEmpty()) {
 		return value, nil
 	}
@@ -190,24 +190,26 @@ func backupGTIDs(value string) (string, error) {
 		return "", fmt.Errorf("this is neither a GTID set nor a file that can be read: %w", err)
 	}
 	defer func() { _ = file.Close() }() // only read
-	set, err := restore.ReadBackup(file)
+	set, warnings, err := restore.ReadBackup(file)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", value, err)
 	}
+	r.warnings = warnings
 	return set.Line(), nil
 }
 
 // restoring is a restore of a server.
 type restoring struct {
-	p      process
-	out    printer
-	c      restorer
-	on     admin.RestoredServer
-	found  restore.Plan
-	far    *restore.Progress // set when the server is restored
-	backup string            // its GTIDs, as in the request for the plan
-	skip   string            // likewise
-	moment string            // for messages
+	p        process
+	out      printer
+	c        restorer
+	on       admin.RestoredServer
+	found    restore.Plan
+	far      *restore.Progress // set when the server is restored
+	backup   string            // its GTIDs, as in the request for the plan
+	skip     string            // likewise
+	moment   string            // for messages
+	warnings []string          // about the file of the backup
 	// again is the flag with which the same command names the same moment later.
 	again string
 }
@@ -237,6 +239,7 @@ func (r *restoring) plan(ctx context.Context, ask admin.PlanRestore) error {
 	if err := r.c.search(ctx, r.p.stderr, restorePath+"/plan", ask, &r.found); err != nil {
 		return err
 	}
+	r.found.Warnings = append(r.found.Warnings, r.warnings...)
 	r.backup, r.skip, r.moment = ask.BackupGTIDs, ask.SkipGTIDs, momentText(ask)
 	if r.found.Kept {
 		r.moment = "everything up to the end of the unfinished restore" + except(ask)

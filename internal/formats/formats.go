@@ -96,7 +96,11 @@ func settings() []Record {
 		{Setting, RewindFilePrefix, Rewind, nil, "the transactions of a rewind, as a binlog file in gzip"},
 		{Setting, "rewound", Rewind, nil, "the GTIDs that rewinds have removed"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
-		{Setting, "histories", Histories, nil, "how each [history](../new-history.md) differs from the previous one"},
+		{
+			Setting, "histories", Histories,
+			map[string]uint16{"skipped": Skipped},
+			"how each [history](../new-history.md) differs from the previous one",
+		},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},
 	}
 }

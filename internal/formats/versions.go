@@ -30,6 +30,8 @@ const (
 	Steering = 7
 	// Backups is for backups in the archive. An older leader would remove the binlog that they need.
 	Backups = 7
+	// Skipped is for histories that record the transactions which a restore has left out.
+	Skipped = 7
 	// ArchiveMinimum is for archives that name the oldest format which may read them.
 	ArchiveMinimum = 7
 )
@@ -54,6 +56,7 @@ func Versions() []Version {
 		{5, "0.3.0", "MariaDB's GTIDs in summaries, and its unknown event types; `listed` and `deleted` in the " +
 			"state; managed servers that are a MariaDB, or that kingbus only follows"},
 		{6, "0.4.0", "`history` in entries of kind 3; `older` in the state"},
-		{7, "unreleased", "nothing in the log. Every leader knows rewinds, the steering of failovers, and backups"},
+		{7, "unreleased", "`skipped` in a `history`. Every leader knows rewinds, " +
+			"the steering of failovers, and backups"},
 	}
 }

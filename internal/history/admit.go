@@ -22,6 +22,8 @@ type Client struct {
 	At binlog.Position
 	// Known means that an operator has said that reused GTIDs in Have are those of the newest history.
 	Known bool
+	// Skips are reused GTIDs that a restore gives to the client without their transactions.
+	Skips gtid.Set
 	// Admitted is the newest history with which its dump has begun, or 0. That dump has left out what
 	// the histories up to this one have abandoned.
 	Admitted int
@@ -39,7 +41,14 @@ type Refusal struct {
 	Reason, Next string
 	// Ambiguous means that only Client.Known is missing.
 	Ambiguous bool
+	// Skippable are the GTIDs that the client lacks, if all of them are reused: see Client.Skips.
+	Skippable gtid.Set
+
+	predicate string // Reason without its subject
 }
+
+// About returns Reason with another subject than the replica.
+func (r *Refusal) About(subject string) string { return subject + r.predicate }
 
 func (r *Refusal) Error() string { return r.Reason + ". " + r.Next }
 
@@ -52,9 +61,12 @@ const (
 		"the replica's data again"
 )
 
-func refuse(next, format string, args ...any) error {
+// refuse returns a refusal whose reason is about the replica. format continues after that subject.
+func refuse(next, format string, args ...any) *Refusal {
+	predicate := fmt.Sprintf(format, args...)
 	return &Refusal{
-		Reason:    fmt.Sprintf(format, args...),
+		Reason:    "The replica" + predicate,
+		predicate: predicate,
 		Next:      next,
 		Ambiguous: next == newerCopy || next == newIdentity,
 	}
@@ -77,7 +89,8 @@ func (l List) Admit(c Client, now Now) error {
 		from = l.Begin(c.Have)
 	}
 	for _, h := range l.after(max(from, c.Admitted)) {
-		if err := h.checkPassage(c, l.lacks(c.Have, h.Number, h.Missing)); err != nil {
+		missing := h.Missing.Subtract(c.Skips.Intersect(h.Reused))
+		if err := h.checkPassage(c, l.lacks(c.Have, h.Number, missing)); err != nil {
 			return err
 		}
 	}
@@ -152,7 +165,7 @@ func Holds(have, set gtid.Set) gtid.Set {
 
 // Continues reports whether data of an earlier history with a GTID set can pass into h.
 func (h History) Continues(have gtid.Set) bool {
-	return Holds(have, h.Abandoned).IsEmpty() && h.checkPassage(Client{}, h.Missing.Subtract(have)) == nil
+	return Holds(have, h.Abandoned).IsEmpty() && h.checkPassage(Client{}, h.Lost().Subtract(have)) == nil
 }
 
 // checkSet refuses a GTID set with transactions that h has abandoned. known is Client.Known.
@@ -168,14 +181,14 @@ func (h History) checkSet(have gtid.Set, known bool, now Now) error {
 	case passed && !slices.ContainsFunc(old.SIDs(), func(sid gtid.SID) bool { return !Writes(now.Source, sid) }):
 		return nil
 	case !old.IsEmpty():
-		return refuse(newCopy, "The replica has transactions that were abandoned when history %d began: %s",
+		return refuse(newCopy, " has transactions that were abandoned when history %d began: %s",
 			h.Number, Brief(old))
 	}
 	next := newerCopy
 	if Wrote(now.Source, h.Abandoned) {
 		next = newIdentity
 	}
-	return refuse(next, "The replica has GTIDs that stand for other transactions before and after the "+
+	return refuse(next, " has GTIDs that stand for other transactions before and after the "+
 		"beginning of history %d, so its data is not known: %s", h.Number, Brief(held))
 }
 
@@ -196,21 +209,25 @@ func (h History) checkPassage(c Client, missing gtid.Set) error {
 	const byPosition = newCopy + ". `kingbus export` writes the files of an earlier history"
 	switch {
 	case h.WithoutGTIDs:
-		return refuse(byPosition, "The replica is in the binlog up to %s, before history %d. That history began "+
+		return refuse(byPosition, " is in the binlog up to %s, before history %d. That history began "+
 			"without GTIDs, so it is not known which transactions the replica lacks", h.End, h.Number)
 	case len(h.Repeated) > 0:
-		return refuse(byPosition, "The replica is in the binlog up to %s, before history %d. GTIDs may occur twice "+
+		return refuse(byPosition, " is in the binlog up to %s, before history %d. GTIDs may occur twice "+
 			"there, in %s, so it is not known which transactions were abandoned", h.End, h.Number, h.repeated())
 	case c.At.After(h.Fork) && h.Abandoned.IsEmpty():
-		return refuse(byPosition, "The replica's position %s is after transactions without a GTID, which "+
+		return refuse(byPosition, "'s position %s is after transactions without a GTID, which "+
 			"history %d may lack", c.At, h.Number)
 	case c.At.After(h.Fork):
-		return refuse(byPosition, "The replica's position %s is after transactions that were abandoned when "+
+		return refuse(byPosition, "'s position %s is after transactions that were abandoned when "+
 			"history %d began: %s", c.At, h.Number, Brief(h.Abandoned))
 	case !missing.IsEmpty():
-		return refuse("Replicate them from another server. Or: "+newCopy,
-			"The replica lacks transactions from before history %d that kingbus never received: %s",
+		r := refuse("Replicate them from another server. Or: "+newCopy,
+			" lacks transactions from before history %d that kingbus never received: %s",
 			h.Number, Brief(missing))
+		if !missing.IsMaria() && h.Reused.ContainsSet(missing) {
+			r.Skippable = missing
+		}
+		return r
 	}
 	return nil
 }

@@ -45,8 +45,11 @@ func (l List) ForServer(name string, executed gtid.Set) Effect {
 	now := Now{Executed: h.Base, Source: h.Server}
 	var refusal *Refusal
 	if errors.As(l.Admit(Client{Have: executed, ByGTID: true}, now), &refusal) {
-		e.Continues, e.Text = false, "cannot replicate or take over until `kingbus server rejoin "+name+
-			" --rebuild`. "+refusal.Reason
+		until := "`kingbus server rejoin " + name + " --rebuild`"
+		if executed.IsMaria() || h.Before.IsMaria() { // it has no CLONE
+			until = "it has a new copy of the data"
+		}
+		e.Continues, e.Text = false, "cannot replicate or take over until "+until+". "+refusal.Reason
 	}
 	return e
 }

@@ -47,6 +47,8 @@ type History struct {
 	Reused gtid.Set `json:"reused"`
 	// Missing are the transactions of this history that kingbus will never get.
 	Missing gtid.Set `json:"missing"`
+	// Skipped are the missing GTIDs that a restore has left out. They stand for no change in this history.
+	Skipped gtid.Set `json:"skipped,omitzero"`
 	// Base has the transactions before the first file: the common ones, and the missing ones.
 	Base gtid.Set `json:"base"`
 	// Repeated are deleted domains of MariaDB into which the history goes back. Their GTIDs may occur
@@ -60,6 +62,9 @@ type History struct {
 	Start     string `json:"start,omitempty"`
 	SameNames bool   `json:"same_names,omitempty"`
 }
+
+// Lost returns the missing transactions that may have changed data.
+func (h History) Lost() gtid.Set { return h.Missing.Subtract(h.Skipped) }
 
 // List has the histories from 2 on, oldest first. It is never changed in place.
 type List []History
@@ -108,6 +113,14 @@ func (l List) after(n int) List { return l[n-1:] }
 func (l List) AbandonedAfter(n int) (set gtid.Set) {
 	for _, h := range l.after(n) {
 		set.AddSet(h.Abandoned)
+	}
+	return set
+}
+
+// Skipped returns the GTIDs that a restore into the newest history leaves out by itself.
+func (l List) Skipped() (set gtid.Set) {
+	for _, h := range l {
+		set.AddSet(h.Skipped.Subtract(l.AbandonedAfter(h.Number)))
 	}
 	return set
 }

@@ -1,8 +1,11 @@
 package history
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"kingbus/internal/mysql/gtid"
@@ -20,6 +23,8 @@ type Request struct {
 	Start string `json:"start,omitempty"`
 	// Reused are GTIDs that stand for other data on the server, although no comparison shows it.
 	Reused gtid.Set `json:"reused,omitzero"`
+	// Skipped are reused GTIDs that a restore has left out on the server.
+	Skipped gtid.Set `json:"skipped,omitzero"`
 	// Confirm is the ID of a plan. If it is set, the request fails unless the plan is still the same.
 	Confirm string `json:"confirm,omitempty"`
 }
@@ -86,6 +91,27 @@ func (l List) Obstacle() string {
 		"start it: it gets a new server_uuid. Then run the command again"
 }
 
+// counted returns a set with the number of its transactions. The servers of a MariaDB domain share its
+// sequence numbers, and the set does not say which server has used which.
+func counted(s gtid.Set) string {
+	firsts, lasts := map[uint32]int64{}, map[uint32]int64{}
+	for _, sid := range s.SIDs() {
+		domain, _, _ := sid.Maria()
+		firsts[domain] = min(cmp.Or(firsts[domain], s.First(sid).GNO), s.First(sid).GNO)
+		lasts[domain] = max(lasts[domain], s.Last(sid).GNO)
+	}
+	if !s.IsMaria() || len(firsts) == len(s.SIDs()) {
+		return fmt.Sprintf("%s (%d)", s.Line(), s.Count())
+	}
+	var ranges []string
+	var count int64
+	for _, domain := range slices.Sorted(maps.Keys(firsts)) {
+		ranges = append(ranges, fmt.Sprintf("%d to %d of domain %d", firsts[domain], lasts[domain], domain))
+		count += lasts[domain] - firsts[domain] + 1
+	}
+	return fmt.Sprintf("the sequence numbers %s (%d)", strings.Join(ranges, ", "), count)
+}
+
 // Rows returns the plan for people, as pairs of a subject and a text.
 func (p Plan) Rows() (rows [][2]string) {
 	add := func(subject, format string, args ...any) {
@@ -105,12 +131,15 @@ func (p Plan) Rows() (rows [][2]string) {
 		case s.IsEmpty():
 			return "none"
 		}
-		return fmt.Sprintf("%s (%d)", s.Line(), s.Count())
+		return counted(s)
 	}
 	add("only in kingbus", "%s", set(h.Abandoned))
-	add("never received", "%s", set(h.Missing))
+	add("never received", "%s", set(h.Lost()))
+	if !h.Skipped.IsEmpty() {
+		add("skipped", "%s: a restore of an older backup leaves them out, too", set(h.Skipped))
+	}
 	switch {
-	case h.Reused.IsEmpty():
+	case h.Skipped.ContainsSet(h.Reused):
 	case h.WithoutGTIDs: // then they are not always compared
 		add("reused GTIDs", "%s: the source may have other transactions with these GTIDs", set(h.Reused))
 	default:
@@ -126,7 +155,7 @@ func (p Plan) Rows() (rows [][2]string) {
 	for _, e := range p.Effects {
 		add(e.Kind+" "+e.Name, "%s", e.Text)
 	}
-	if h.WithoutGTIDs || !h.Missing.IsEmpty() || len(h.Repeated) > 0 {
+	if h.WithoutGTIDs || !h.Lost().IsEmpty() || len(h.Repeated) > 0 {
 		add("backups", "older backups cannot be restored to a time in the new history: make a new backup")
 	}
 	return rows

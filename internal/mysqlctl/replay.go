@@ -38,6 +38,8 @@ type Replayed struct {
 	// stopped.
 	Running bool
 	Failed  string
+	// LacksTable and LacksAccount say that it has stopped at an unknown database or table, or account.
+	LacksTable, LacksAccount bool
 	// Receives reports whether it receives the binlog, or tries to connect. Waits says why it is
 	// not connected.
 	Receives bool
@@ -72,6 +74,8 @@ func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
 	}
 	if replica["Last_SQL_Errno"] != "0" {
 		st.Failed = c.applierError(ctx, replica["Last_SQL_Error"])
+		st.LacksTable = slices.Contains([]string{"1049", "1146"}, replica["Last_SQL_Errno"])
+		st.LacksAccount = slices.Contains([]string{"1133", "1141", "1410"}, replica["Last_SQL_Errno"])
 	} else if replica["Last_IO_Errno"] == erSourceFatal {
 		st.Running, st.Failed = false, st.Waits
 	}

@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/input"
 	"kingbus/internal/journal"
 	"kingbus/internal/meta"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/source"
 	"kingbus/internal/stream"
@@ -44,7 +45,7 @@ func (n *Node) newHistory(ctx context.Context, r history.Request) (history.Plan,
 		}
 		plan.History, plan.Begun = new(n.stream.Histories().Get(h.Number)), true
 		what := fmt.Sprintf("history %d began with %s after %s; abandoned: %s; never received: %s", h.Number,
-			plan.Source, h.End, cmp.Or(history.Brief(h.Abandoned), "none"), cmp.Or(history.Brief(h.Missing), "none"))
+			plan.Source, h.End, cmp.Or(history.Brief(h.Abandoned), "none"), cmp.Or(history.Brief(h.Lost()), "none"))
 		n.log.Warn("a new history has begun", "details", what)
 		n.journal.Note(ctx, journal.Event{Kind: journal.HistoryBegun, What: what})
 		if err := n.servers.Renew(ctx, plan.Source); err != nil {
@@ -67,6 +68,10 @@ func (n *Node) planHistory(ctx context.Context, r history.Request) (c source.Com
 	if err != nil {
 		return c, plan, err
 	}
+	if format := n.stream.Cluster().Status().Format; format < formats.Skipped && !r.Skipped.IsEmpty() {
+		return c, plan, meta.TooEarly("--skipped, unlike --reused,", formats.Skipped, format)
+	}
+	r.Reused.AddSet(r.Skipped)
 	puller, err := n.newPuller(f)
 	if err == nil {
 		c, err = puller.Compare(ctx, start, r.Reused)
@@ -88,6 +93,9 @@ func (n *Node) planHistory(ctx context.Context, r history.Request) (c source.Com
 		return c, plan, nil
 	}
 	h := c.History
+	if err := noteSkipped(&h, r.Skipped); err != nil {
+		return c, plan, err
+	}
 	if err := n.binlog.Locate(ctx, &h); err != nil {
 		return c, plan, err
 	}
@@ -101,6 +109,20 @@ func (n *Node) planHistory(ctx context.Context, r history.Request) (c source.Com
 	}
 	plan.Effects, err = n.effects(ctx, list, plan.Source)
 	return c, plan, err
+}
+
+// noteSkipped sets the skipped GTIDs of a history.
+func noteSkipped(h *history.History, skipped gtid.Set) error {
+	switch {
+	case skipped.IsEmpty():
+		return nil
+	case skipped.IsMaria() || !h.Missing.Intersect(h.Reused).ContainsSet(skipped):
+		return admin.NewError(admin.CodeConflict, "`restore --skip-gtid` has not left out all of "+
+			history.Brief(skipped)+" on this server: they would be in its gtid_purged",
+			"check the set, or name it with --reused")
+	}
+	h.Skipped = skipped
+	return nil
 }
 
 // followingNow returns the source as the cluster has it now, if a history can begin.

@@ -55,7 +55,7 @@ func (b Backup) confirm(st looked, origin mysqlctl.Origin, known gtid.Set) error
 	case b.AsServer || st.replaying():
 		return nil
 	case !b.GTIDs.IsEmpty():
-		return b.compare(st)
+		return b.compare(st, known)
 	case st.maria && !origin.Replicated:
 		return refuse("give --backup-gtids with the backup's file: the file of mariadb-dump, or "+
 			"mariadb_backup_binlog_info, which is xtrabackup_binlog_info before MariaDB 11.1. If the position is "+
@@ -89,21 +89,32 @@ func logsNewest(executed, purged, known gtid.Set) bool {
 	return !logged.IsEmpty()
 }
 
+// loadAgain is the way on for a server with transactions of its own. Nothing shows what they have changed,
+// so no advice may make the server forget their GTIDs.
+const loadAgain = "restore the backup again into an empty server that has event_scheduler=OFF. Load it, and create " +
+	"accounts, with sql_log_bin = OFF (MySQL Shell: skipBinlog). Then give --backup-gtids with the backup's file"
+
 // compare refuses a server whose gtid_executed is not that of the backup.
-func (b Backup) compare(st looked) error {
-	reset := "if its data are exactly those of the backup, run this on the server: " +
+func (b Backup) compare(st looked, known gtid.Set) error {
+	set := "if the whole backup was restored, and nothing has changed the data since, run this on the server: " +
 		strings.Join(mysqlctl.SetGTIDs(st.Version, b.GTIDs), "; ") + ";"
-	if st.maria && !st.Executed.Equal(b.GTIDs) {
-		return refuse("if the server has replicated since, give --backup-gtids "+AsServer+". Otherwise, "+reset,
+	more, lacks := st.Executed.Subtract(b.GTIDs), b.GTIDs.Subtract(st.Executed)
+	switch {
+	case st.maria && !st.Executed.Equal(b.GTIDs):
+		return refuse("if the server has replicated since, give --backup-gtids "+AsServer+". Otherwise, "+set,
 			"its gtid_slave_pos is '%s', and the backup has %s", brief(st.Executed), brief(b.GTIDs))
-	}
-	if lacks := b.GTIDs.Subtract(st.Executed); !lacks.IsEmpty() {
-		return refuse(reset, "its gtid_executed lacks transactions of the backup, which would be applied twice: %s",
+	case !known.ContainsSet(more):
+		return refuse(loadAgain, "it has transactions that kingbus never had: %s", brief(more.Subtract(known)))
+	case !more.IsEmpty() && lacks.IsEmpty():
+		// The GTIDs look the same on a server that has kept them from before a load.
+		return refuse("xtrabackup's file can lag behind its copy. If this is such a copy with only its own binlog "+
+			"file, or if the server has replicated since, leave out --backup-gtids. If the server was used before, "+
+			loadAgain, "its gtid_executed has more than the backup: %s", brief(more))
+	case !more.IsEmpty():
+		return refuse(loadAgain, "its gtid_executed has more than the backup: %s. It lacks %s", brief(more), brief(lacks))
+	case !lacks.IsEmpty():
+		return refuse(set, "its gtid_executed lacks transactions of the backup, which would be applied twice: %s",
 			brief(lacks))
-	}
-	if more := st.Executed.Subtract(b.GTIDs); !more.IsEmpty() {
-		return refuse("if the server has replicated these transactions since, leave out --backup-gtids. Otherwise, "+
-			reset, "its gtid_executed has more than the backup: %s", brief(more))
 	}
 	return nil
 }

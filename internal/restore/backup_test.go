@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -110,6 +111,20 @@ func testStepWithoutPlan(t *testing.T) {
 		far, err := r.Step(t.Context(), target, r.stream.End(), Options{Backup: backup}, true)
 		if err != nil || far.Done != done {
 			t.Fatalf("%+v, %v", far, err)
+		}
+	}
+}
+
+// TestNoAdviceForgets: the statements that set the GTIDs are only for a server that loses none by them.
+func TestNoAdviceForgets(t *testing.T) {
+	backup, known := Backup{GTIDs: set(t, sourceUUID+":1-4")}, set(t, sourceUUID+":1-10")
+	for executed, resets := range map[string]bool{
+		"": true, sourceUUID + ":1-3": true, sourceUUID + ":1-5": false, sourceUUID + ":1-3:5": false,
+		serverUUID + ":1": false, sourceUUID + ":1-4," + serverUUID + ":1": false,
+	} {
+		err := backup.compare(looked{Replayed: mysqlctl.Replayed{Executed: set(t, executed)}}, known)
+		if why, refused := errors.AsType[*Refusal](err); !refused || strings.Contains(why.Next, "RESET") != resets {
+			t.Errorf("%q: %#v", executed, err)
 		}
 	}
 }

@@ -37,6 +37,7 @@ var (
 		`(?:-- )?SET GLOBAL gtid_slave_pos=')([^']*)'`)
 	// dumpPosition shows that the dump has read its GTIDs and begun its snapshot under one lock.
 	dumpPosition = regexp.MustCompile(`(?m)^(?:-- )?CHANGE (?:MASTER|REPLICATION SOURCE) TO .*_(?:LOG_FILE|USE_GTID)=`)
+	dumpProgram  = regexp.MustCompile(`\A(?:.*\n){0,5}?-- MySQL dump \S+ +Distrib (\S+)`)
 	// dumpEnds matches the last line of a dump, also with --skip-comments.
 	dumpEnds = regexp.MustCompile(`(?m)(?:^-- Dump completed.*|=@OLD_(?:SQL_NOTES|NOTE_VERBOSITY) \*/;)\s*\z`)
 
@@ -48,11 +49,20 @@ var (
 
 // ReadBackup returns the GTIDs in a file that describes a backup: see errNoGTIDs for the kinds. It
 // refuses a dump that is incomplete, or whose GTIDs may not describe its data.
-func ReadBackup(file io.Reader) (gtid.Set, error) {
+func ReadBackup(file io.Reader) (set gtid.Set, warnings []string, err error) {
 	head, err := io.ReadAll(io.LimitReader(file, maxHead))
 	if err != nil {
-		return gtid.Set{}, err
+		return set, nil, err
 	}
+	if set, err = readGTIDs(file, head); err == nil && locksForGTIDs(head) && !dumpPosition.Match(head) {
+		warnings = []string{"the dump has no binlog position. Its GTIDs describe its data only if it was made with " +
+			"--single-transaction, which cannot be verified. Add --source-data=2 to future dumps"}
+	}
+	return set, warnings, err
+}
+
+// readGTIDs is ReadBackup for a file whose head was read.
+func readGTIDs(file io.Reader, head []byte) (gtid.Set, error) {
 	switch {
 	case shellInconsistent.Match(head):
 		return gtid.Set{}, errors.New("the dump is not consistent (gtidExecutedInconsistent), so no GTID set " +
@@ -88,12 +98,24 @@ func readDump(head, tail []byte) (gtid.Set, error) {
 			"give --backup-gtids '%s'", errCutOff, set.Line())
 	case !complete:
 		return gtid.Set{}, errCutOff
-	case err == nil && !dumpPosition.Match(head):
+	case err == nil && !dumpPosition.Match(head) && !locksForGTIDs(head):
 		return gtid.Set{}, fmt.Errorf("the dump has no binlog position, so its GTIDs may not describe its data: dump "+
 			"with --single-transaction --source-data=2. If nothing was written during this dump, or mysqldump 8.0.32 "+
 			"or later has made it with --single-transaction, give --backup-gtids '%s'", set.Line())
 	}
 	return set, err
+}
+
+// locksForGTIDs reports whether mysqldump 8.0.32 or later has made a dump. With --single-transaction, it
+// reads the GTIDs and begins its snapshot under one lock.
+func locksForGTIDs(head []byte) bool {
+	found := dumpProgram.FindSubmatch(head)
+	if found == nil {
+		return false
+	}
+	var v [3]int
+	_, err := fmt.Sscanf(string(found[1]), "%d.%d.%d", &v[0], &v[1], &v[2])
+	return err == nil && !bytes.Contains(found[1], []byte("MariaDB")) && slices.Compare(v[:], []int{8, 0, 32}) >= 0
 }
 
 // gtidsIn parses the first group of a pattern.

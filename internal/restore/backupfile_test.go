@@ -34,6 +34,11 @@ func TestReadBackup(t *testing.T) {
 		{purged + position + "/*!40111 SET SQL_NOTES=@OLD_SQL_NOTES */;\n\n", line, ""},
 		{former + "-- SET GLOBAL gtid_slave_pos='0-1-5';\n" + end, "0-1-5", ""},
 		{purged + end, "", "no binlog position"},
+		{"-- MySQL dump 10.13  Distrib 8.0.31, for Linux\n" + purged + end, "", "no binlog position"},
+		{"-- MySQL dump 10.19  Distrib 10.3.39-MariaDB, for Linux\n" + purged + end, "", "no binlog position"},
+		{"-- MySQL dump 10.13  Distrib 8.0.32-24, for Linux\n" + purged + end, line, ""},
+		{"-- MySQL dump 10.13  Distrib 8.4.2, for Linux\n" + purged + end, line, ""},
+		{"-- MySQL dump 10.13  Distrib 8.4.2, for Linux\n" + purged + position + end, line, ""},
 		{purged + position + "INSERT INTO t VALUES (1);\n", "", "incomplete"},
 		{purged + position + end + "INSERT INTO t VALUES (1);\n", "", "incomplete"},
 		{former + "INSERT INTO t VALUES\n(1),", "", "incomplete"},
@@ -47,7 +52,10 @@ func TestReadBackup(t *testing.T) {
 		{started + "[source]\nexecuted_gtid_set = \"" + line + "\"\n", "", "incomplete"},
 		{started + "[source]\n[replication]\nexecuted_gtid_set = \"" + line + "\"\n" + finished, "", "no GTIDs"},
 	} {
-		got, err := ReadBackup(strings.NewReader(tc.file))
+		got, warnings, err := ReadBackup(strings.NewReader(tc.file))
+		if (len(warnings) > 0) != (err == nil && strings.HasSuffix(tc.file, purged+end)) {
+			t.Errorf("%q: warnings %q", tc.file, warnings)
+		}
 		if got.Line() != tc.want || (err == nil) != (tc.refusal == "") ||
 			err != nil && !strings.Contains(err.Error(), tc.refusal) {
 			t.Errorf("%q: got %v, %v, want %q, %q", tc.file, got, err, tc.want, tc.refusal)

@@ -40,9 +40,7 @@ func (r *Restorer) check(
 		return k, err
 	}
 	if own := st.OwnLogged; !own.IsEmpty() {
-		found.add(refuse("if they come from loading a dump or from creating an account, run RESET MASTER on the "+
-			"server. Otherwise, restore the backup again", "it has transactions that kingbus never had: %s",
-			brief(own)))
+		return k, refuse(loadAgain, "it has transactions that kingbus never had: %s", brief(own))
 	}
 	if err := backup.confirm(st, origin, known); err != nil {
 		found.add(err)
@@ -126,9 +124,7 @@ func some(names []string) string {
 func (r *Restorer) fits(ctx context.Context, st looked, place stream.Place) error {
 	more := st.Executed.Subtract(place.Executed).Subtract(r.importsUpTo(place).GTIDs())
 	if own := more.Subtract(r.known()); !own.IsEmpty() {
-		return refuse("if they come from loading a dump or from creating an account, give --backup-gtids with "+
-			"the backup's file, such as @.json of MySQL Shell. Otherwise, restore the backup again",
-			"it has transactions that kingbus never had: %s", brief(own))
+		return refuse(loadAgain, "it has transactions that kingbus never had: %s", brief(own))
 	}
 	if more.IsEmpty() {
 		return nil

@@ -161,7 +161,7 @@ func TestSkipWithoutAccount(t *testing.T) {
 	finishes := func(t *testing.T, r *rig, to Moment, warns bool) {
 		t.Helper()
 		far, err := r.Step(t.Context(), target, r.start(t, to).End, to.Options, false)
-		if err != nil || !far.Done || strings.Contains(strings.Join(far.Warnings, " "), "--reused "+mistake) != warns {
+		if err != nil || !far.Done || strings.Contains(strings.Join(far.Warnings, " "), "--skipped "+mistake) != warns {
 			t.Errorf("%+v, %v", far, err)
 		}
 		if _, kept := r.server.persisted["init_replica"]; kept || r.server.variables["init_replica"] != own {

@@ -165,7 +165,7 @@ func (g Goal) From(ctx context.Context, set gtid.Set, n int) (Plan, error) {
 	if err != nil {
 		return p, r.explain(err)
 	}
-	p.Executed, p.Left = set, st.left(g.place)-g.skip.Count()
+	p.Executed, p.Left = set, st.left(g.place)-r.leftOut(st).Count()
 	p.Warnings = slices.Concat(importWarnings(r.importsUpTo(g.place), set, g.place.Executed.Subtract(set)), p.Warnings)
 	return p, nil
 }

@@ -128,12 +128,17 @@ func (r *Restorer) checkHistory(st looked) error {
 	n, now := past.list.Current(), past.Status().HistoryNow()
 	known := st.how.History == n
 	var refusal *history.Refusal
-	if errors.As(past.list.Admit(history.Client{Have: st.Executed, ByGTID: true, Known: known}, now), &refusal) {
+	client := history.Client{Have: st.Executed, ByGTID: true, Known: known, Skips: r.leftOut(st)}
+	if errors.As(past.list.Admit(client, now), &refusal) {
 		next := fmt.Sprintf("use a backup from history %d, or an older one without such transactions", n)
 		if refusal.Ambiguous {
 			next = fmt.Sprintf("if the backup is from history %d, say so with --history %d", n, n)
 		}
-		return refuse(next, "the backup does not fit history %d: %s", n, refusal.Reason)
+		if !refusal.Skippable.IsEmpty() {
+			next = fmt.Sprintf("use a backup from history %d. Only if its source was restored with --skip-gtid, add "+
+				"--skip-gtid %s", n, refusal.Skippable.Line())
+		}
+		return refuse(next, "the backup does not fit history %d: %s", n, refusal.About("it"))
 	}
 	var later gtid.Set
 	for _, h := range past.all[n-1:] {

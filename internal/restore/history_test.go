@@ -87,3 +87,39 @@ func TestHistories(t *testing.T) {
 		})
 	}
 }
+
+// TestSkippedHistory: the source of history 2 was restored without transaction 5. An older backup gets that
+// GTID without its changes. If the history has not recorded why it lacks the GTID, the operator has to say it.
+func TestSkippedHistory(t *testing.T) {
+	const mistake = sourceUUID + ":5"
+	for name, recorded := range map[string]string{"skipped": mistake, "reused": ""} {
+		historytest.RunBubble(t, name, func(t *testing.T) {
+			r, one, to := newRig(t), set(t, mistake), Moment{Latest: true}
+			st := r.stream.Status()
+			if err := r.stream.BeginHistory(t.Context(), historytest.MySQLSource(restoredUUID), history.History{
+				Number: 2, Server: restoredUUID, End: st.End, Before: st.Executed, Base: st.Executed,
+				Abandoned: one, Reused: one, Missing: one, Skipped: set(t, recorded),
+			}); err != nil {
+				t.Fatal(err)
+			}
+			w := historytest.NewWriter(t)
+			w.GNO, w.Executed, w.Time = 10, st.Executed.Clone(), began+20
+			historytest.Write(t, r.stream, restoredUUID, "binlog.100002", w)
+			if recorded == "" {
+				_, err := r.Plan(t.Context(), target, to)
+				if why, ok := errors.AsType[*Refusal](err); !ok || !strings.Contains(why.Next, "--skip-gtid "+mistake) {
+					t.Fatalf("got %#v", err)
+				}
+				to.Skip = one
+			}
+			p, err := r.Plan(t.Context(), target, to)
+			if err == nil {
+				_, err = r.Step(t.Context(), target, p.End, to.Options, true)
+			}
+			said := strings.Join(r.server.said, "\n")
+			if err != nil || p.Left != 12 || !strings.Contains(said, "gtid_purged = '+"+mistake+"'") {
+				t.Errorf("%+v, %v, after %s", p, err, said)
+			}
+		})
+	}
+}

@@ -27,6 +27,10 @@ func (r *Restorer) explain(err error) error {
 	if errors.As(err, &pending) && errors.As(pending.Err, new(*archive.DamagedError)) {
 		return &Refusal{err, copyBack + "its file"}
 	}
+	if errors.Is(err, stream.ErrPurgedAway) && !errors.As(err, new(*Refusal)) {
+		return refuse("use a newer backup. If retention has not removed the file, run `kingbus archive verify`", "%w",
+			reworded{err, "kingbus no longer has a binlog file that this restore needs"})
+	}
 	if r.Archive == nil || !errors.Is(err, stream.ErrPurged) {
 		return err
 	}

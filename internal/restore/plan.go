@@ -158,7 +158,7 @@ func (r *Restorer) planFor(
 		return meta.TooEarly("a restore", formats.Replay, format) // older nodes cannot read its account
 	}
 	p.Version, p.Executed = st.Version, st.Executed
-	p.Left = st.left(place) + k.again.Count() - st.how.Skip.Subtract(st.Executed).Count()
+	p.Left = st.left(place) + k.again.Count() - r.leftOut(st).Count()
 	p.Warnings = slices.Concat(importWarnings(r.importsUpTo(place), st.Executed, place.Executed.Subtract(st.Executed)),
 		k.warnings, r.endWarnings(ctx, place.Position), skipWarnings(st.how.Skip), r.Ending.Warnings)
 	return nil

@@ -36,7 +36,7 @@ type Replication func(ctx context.Context, a account.Account) (mysqlctl.Replicat
 func (g Goal) Replay(
 	ctx context.Context, c mysqlctl.Conn, with Replication, show func(done, all uint64),
 ) (warnings []string, err error) {
-	st := looked{maria: c.MariaDB()}
+	st := looked{maria: c.MariaDB(), how: Options{Skip: g.skip}}
 	if st.Replayed, err = c.Replayed(ctx); err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (g Goal) Replay(
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Adjust(ctx, st.Replayed, gtid.Set{}, g.skip); err != nil {
+	if err := c.Adjust(ctx, st.Replayed, gtid.Set{}, g.r.leftOut(st)); err != nil {
 		return nil, err
 	}
 	if err := c.Replay(ctx, from); err != nil {

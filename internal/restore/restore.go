@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/stream"
@@ -238,22 +239,29 @@ func (r *Restorer) attach(
 	if st.maria { // it tries only one node, so each attempt takes the next one
 		from.Nodes = st.nodes[(slices.IndexFunc(st.nodes, st.uses)+1)%len(st.nodes):]
 	}
+	if err := c.LoadAccounts(ctx); err != nil {
+		return err
+	}
 	if err := c.Ready(ctx, st.serverID, unready); err != nil {
 		return err
 	}
 	if err := noteSkip(ctx, c, st, again); err != nil {
 		return err
 	}
-	if err := c.Adjust(ctx, st.Replayed, again, st.how.Skip); err != nil {
+	if err := c.Adjust(ctx, st.Replayed, again, r.leftOut(st)); err != nil {
 		return err
 	}
 	if err = c.Replay(ctx, from); errors.Is(err, mysqlctl.ErrFiltered) {
 		st.From, st.account, st.replay = a.User, a, a.Replay
 		_, undo := r.finish(ctx, c, st, true)
-		return errors.Join(refuse("remove the filter from its configuration", "%w", err), undo)
+		return errors.Join(refuse("remove the filter from its configuration. "+oneDatabase, "%w", err), undo)
 	}
 	return err
 }
+
+// oneDatabase is the way on with the dump of some databases.
+const oneDatabase = "Load a backup of all databases into an empty server. With the dump of a single database, " +
+	"replay with mysqlbinlog --database: see docs/own-backups.md#a-single-database"
 
 // remedy returns what the operator can do about the error of the replay.
 func (st looked) remedy() string {
@@ -265,6 +273,11 @@ func (st looked) remedy() string {
 	case !st.maria && strings.Contains(st.Failed, "Table 'mysql."):
 		return "if this table belongs to the provider of a managed service, run this on the server: STOP REPLICA; " +
 			mysqlctl.ProviderFilter() + "; Then " + again
+	case st.how.Skip.IsEmpty() && st.LacksTable:
+		return "the backup lacks a database or a table, and the replay needs all of them. " + oneDatabase
+	case st.LacksAccount:
+		return "if the dump has the accounts, run FLUSH LOCAL PRIVILEGES on the server. Otherwise, create the " +
+			"missing account with sql_log_bin = OFF. Then " + again
 	case !st.how.Skip.IsEmpty():
 		return "this transaction may depend on a skipped one. Correct the rows on the server with sql_log_bin = OFF, " +
 			"or add the transaction to --skip-gtid. Then " + again
@@ -278,6 +291,9 @@ func remains(ctx context.Context, c mysqlctl.Conn) (warnings []string, err error
 	const enable = "If the server becomes a source, enable those that ran on the old one: " +
 		"ALTER DEFINER = … EVENT … ENABLE"
 	switch {
+	case errors.As(err, new(*wire.Error)): // as on a MariaDB with event_scheduler=DISABLED
+		warnings = append(warnings, fmt.Sprintf("it is unknown whether replication has disabled scheduled events: "+
+			"%v. %s", err, enable))
 	case err != nil:
 		return nil, err
 	case !known:
@@ -288,6 +304,9 @@ func remains(ctx context.Context, c mysqlctl.Conn) (warnings []string, err error
 			enable))
 	}
 	xids, known, err := c.PreparedXA(ctx)
+	if errors.As(err, new(*wire.Error)) {
+		return append(warnings, fmt.Sprintf("it is unknown whether XA transactions hold locks: %v", err)), nil
+	}
 	if !known {
 		warnings = append(warnings, "it is unknown whether XA transactions hold locks on the server, because the "+
 			"account lacks XA_RECOVER_ADMIN. XA RECOVER lists them")

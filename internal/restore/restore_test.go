@@ -243,7 +243,7 @@ func (f *fake) Exec(_ context.Context, sql string) (ok wire.OK, err error) {
 		if words[1] != "GLOBAL" {
 			f.persisted[words[2]] = words[4]
 		}
-	case !strings.HasPrefix(sql, "DO "):
+	case !strings.HasPrefix(sql, "DO ") && sql != "FLUSH LOCAL PRIVILEGES":
 		err = fmt.Errorf("unknown statement: %s", sql)
 	}
 	return ok, err

@@ -69,7 +69,8 @@ func (r *Restorer) look(
 	}
 	for _, setting := range skips {
 		found.add(refuse("remove this setting from the server. If the server has replayed transactions with it, "+
-			"restore the backup again", "it can leave out changes without an error, because %s", setting))
+			"restore the backup again. For a single database, see docs/own-backups.md#a-single-database",
+			"it can leave out changes without an error, because %s", setting))
 	}
 	st.nodes = []mysqlctl.Node{how.From}
 	if how.From.Host == "" {

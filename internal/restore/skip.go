@@ -98,5 +98,15 @@ func skipWarnings(skip gtid.Set) []string {
 	}
 	return []string{fmt.Sprintf("without %s, the server's data differ from those of the source and of all replicas, "+
 		"although its GTIDs are the same. Never let it follow kingbus. Copy rows from it, or make it the source with "+
-		"`kingbus source new-history --reused %s`. Each replica then needs a new copy", brief(skip), skip.Line())}
+		"`kingbus source new-history --skipped %s`. Each replica then needs a new copy", brief(skip), skip.Line())}
+}
+
+// leftOut returns the GTIDs that the server has yet to get without their transactions: those of
+// Options.Skip, and those that the source of the history has skipped.
+func (r *Restorer) leftOut(st looked) gtid.Set {
+	set := st.how.Skip.Clone()
+	if past, ok := r.Binlog.(pastBinlog); ok {
+		set.AddSet(past.list.Skipped())
+	}
+	return set.Subtract(st.Executed)
 }

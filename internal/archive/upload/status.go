@@ -150,7 +150,7 @@ func (u *Uploader) addProgress(out *Status, st stream.Status, archived []archive
 		out.Oldest = gaps[len(gaps)-1].To
 	}
 	for _, h := range st.Histories { // nor does it pass transactions that kingbus never received
-		if len(archived) > 0 && (h.WithoutGTIDs || !h.Missing.IsEmpty()) {
+		if len(archived) > 0 && (h.WithoutGTIDs || !h.Lost().IsEmpty()) {
 			out.Oldest = latest(out.Oldest, h.Began.Truncate(time.Second))
 		}
 	}

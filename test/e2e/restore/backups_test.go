@@ -117,10 +117,11 @@ func (b *backupRig) logical(dump []byte, dumped gtid.Set) {
 	b.refused("its gtid_executed has more", info)
 	load(skipBinlog, "") // off
 	b.refused("has tables, but no GTIDs")
-	load("", "") // the defaults: off, and with binlog
-	b.refused("never had")
 	b.follow(b.refused("its gtid_executed lacks", info))
 	b.restored(info)
+	load("", "") // the defaults: off, and with binlog
+	b.refused("never had")
+	b.refused("skipBinlog", info)
 	load("", add)
 	b.refused("never had")
 	for _, update := range []string{add, replace} {

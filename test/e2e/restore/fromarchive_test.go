@@ -99,7 +99,7 @@ func skipAfterConflict(t *testing.T, restored *mysqltest.Instance, deleted strin
 	says(false, "depend on a skipped one", "--skip-gtid="+deleted)
 	says(false, "the unfinished restore has skipped "+deleted)
 	rig.Execute(t, restored, "SET sql_log_bin = OFF; DELETE FROM d.kept WHERE x = 1")
-	says(true, "--reused "+deleted, "--skip-gtid="+deleted)
+	says(true, "--skipped "+deleted, "--skip-gtid="+deleted)
 	got, err := restored.QueryValue(
 		t.Context(),
 		"SELECT CONCAT(GROUP_CONCAT(x ORDER BY x), @@GLOBAL.init_replica, ' ', "+

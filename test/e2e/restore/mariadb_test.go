@@ -67,7 +67,7 @@ func testRestoreMariaDB(t *testing.T, flavour mysqltest.Flavour) {
 
 	options = mysqltest.Options{Name: "loaded", Flavour: flavour, Args: []string{"--event-scheduler=ON"}}
 	b.server = mysqltest.Start(t, options)
-	b.source(string(dump))
+	b.source("SET sql_log_bin = OFF;\n" + string(dump))
 	prepare(b.file("backup.sql", dump))
 	restore(b.file("backup.sql", dump))
 
