@@ -21,7 +21,7 @@ func (c *Client) Query(ctx context.Context, sql string) (*Result, error) {
 	var res *Result
 	err := c.exchange(ctx, func() (err error) {
 		if err = c.Command(append([]byte{ComQuery}, sql...)); err == nil {
-			res, err = c.readResult()
+			res, err = c.readResult(nil)
 		}
 		return err
 	})
@@ -29,6 +29,26 @@ func (c *Client) Query(ctx context.Context, sql string) (*Result, error) {
 		return nil, err
 	}
 	return res, nil
+}
+
+// Each runs a statement, and passes each row to f. Only the size of a row is limited, by MaxPacket. An error
+// of f closes the session.
+func (c *Client) Each(ctx context.Context, sql string, f func(row [][]byte) error) error {
+	var failed error
+	err := c.exchange(ctx, func() (err error) {
+		if err = c.Command(append([]byte{ComQuery}, sql...)); err == nil {
+			_, err = c.readResult(func(row [][]byte) error {
+				failed = f(row)
+				return failed
+			})
+		}
+		return err
+	})
+	if failed != nil {
+		_ = c.Close() // the rest of the result is unread
+		return failed
+	}
+	return err
 }
 
 // Exec runs a statement that returns no rows. If the server sends rows, Exec returns an error and
@@ -185,8 +205,8 @@ func (c *Client) parseOK(p []byte) (OK, error) {
 	return ok, err
 }
 
-// readResult reads Protocol::COM_QUERY_Response.
-func (c *Client) readResult() (*Result, error) {
+// readResult reads Protocol::COM_QUERY_Response. If each is not nil, it gets the rows instead of the result.
+func (c *Client) readResult(each func([][]byte) error) (*Result, error) {
 	p, err := c.read(c.cfg.MaxResult)
 	if err != nil {
 		return nil, err
@@ -207,7 +227,7 @@ func (c *Client) readResult() (*Result, error) {
 	if res.Columns, err = c.readColumns(n, &left); err != nil {
 		return nil, err
 	}
-	return res, c.readRows(res, &left)
+	return res, c.readRows(res, &left, each)
 }
 
 // readColumns reads n column definitions and their end.
@@ -254,8 +274,11 @@ func (c *Client) readPart(left *int) ([]byte, error) {
 	return p, nil
 }
 
-func (c *Client) readRows(res *Result, left *int) error {
+func (c *Client) readRows(res *Result, left *int, each func([][]byte) error) error {
 	for {
+		if each != nil {
+			*left = int(c.cfg.MaxPacket)
+		}
 		p, err := c.readPart(left)
 		if err != nil {
 			return err
@@ -268,7 +291,11 @@ func (c *Client) readRows(res *Result, left *int) error {
 		if err != nil {
 			return err
 		}
-		res.Rows = append(res.Rows, row)
+		if each == nil {
+			res.Rows = append(res.Rows, row)
+		} else if err := each(row); err != nil {
+			return err
+		}
 	}
 }
 

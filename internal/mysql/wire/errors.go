@@ -48,6 +48,7 @@ const (
 	ErExecutingCommand         uint16 = 1220 // ER_ERROR_WHEN_EXECUTING_COMMAND
 	ErNoBinaryLogging          uint16 = 1381
 	ErTooManyUserConnections   uint16 = 1203
+	ErLockWaitTimeout          uint16 = 1205
 	ErUserLimitReached         uint16 = 1226
 	ErIncorrectGlobalLocalVar  uint16 = 1238
 	ErUnknownStmtHandler       uint16 = 1243

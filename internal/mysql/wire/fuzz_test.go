@@ -193,7 +193,7 @@ func FuzzResult(f *testing.F) {
 		if deprecate {
 			c.caps |= ClientDeprecateEOF
 		}
-		res, err := c.readResult()
+		res, err := c.readResult(nil)
 		if err != nil {
 			return
 		}

@@ -94,7 +94,7 @@ func TestGoldenResults(t *testing.T) {
 		}
 		for i := range goldenQueries {
 			packets := loadGolden(t, fmt.Sprintf("%s-query%d", server, i))
-			res, err := replay(caps, packets).readResult()
+			res, err := replay(caps, packets).readResult(nil)
 			if res == nil {
 				res = &Result{}
 			}

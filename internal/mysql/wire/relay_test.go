@@ -29,7 +29,7 @@ func readAnswer(stream []byte, caps uint32) (*Result, error) {
 	c := &Client{conn: NewConn(&bytesConn{in: bytes.NewReader(stream)}, minBuf, 0), caps: caps}
 	c.cfg = ClientConfig{MaxResult: 1 << 30}.withDefaults()
 	c.conn.SetReadSequence(1)
-	return c.readResult()
+	return c.readResult(nil)
 }
 
 // answerOf returns a server's answer with n rows of size bytes.

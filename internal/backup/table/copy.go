@@ -1,0 +1,169 @@
+package table
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"hash"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/mysql/lexer"
+)
+
+// The limits of one transaction, so that the commits of applications do not wait behind it.
+const (
+	batchBytes = 256 << 10
+	batchRows  = 1000
+)
+
+// checksum identifies the rows of a table in any order. CHECKSUM TABLE would also depend on how they are stored.
+type checksum struct{ rows, copied, withGenerated uint64 }
+
+func (c *checksum) add(h hash.Hash, columns []column, row [][]byte) {
+	var buf [sha256.Size]byte
+	sum := func(generated bool) uint64 {
+		for i, value := range row {
+			if columns[i].generated == generated && value != nil {
+				h.Write(binary.BigEndian.AppendUint64(buf[:0], uint64(i)<<32|uint64(len(value))))
+				h.Write(value)
+			}
+		}
+		return binary.BigEndian.Uint64(h.Sum(buf[:0]))
+	}
+	h.Reset()
+	c.rows++
+	c.copied += sum(false)
+	c.withGenerated += sum(true)
+}
+
+// versions returns a table reference that includes the history of a system-versioned table.
+func (t *Table) versions(n Name) string {
+	if t.definition.Versioned {
+		return n.quoted() + " FOR SYSTEM_TIME ALL"
+	}
+	return n.quoted()
+}
+
+// scan passes each row of the table or of its copy to f.
+func (t *Table) scan(s *session, n Name, f func(row [][]byte) error) (sum checksum) {
+	var list []string
+	for _, c := range t.columns {
+		list = append(list, c.read)
+	}
+	s.exec("SET SESSION character_set_results = NULL") // text stays in the character set of its column
+	if s.err == nil {
+		h := sha256.New()
+		s.err = s.c.Each(s.ctx, "SELECT "+strings.Join(list, ", ")+" FROM "+t.versions(n), func(row [][]byte) error {
+			if len(row) != len(list) {
+				return fmt.Errorf("the server answers with %d columns, not %d", len(row), len(list))
+			}
+			sum.add(h, t.columns, row)
+			return f(row)
+		})
+	}
+	s.exec("SET SESSION character_set_results = utf8mb4")
+	return sum
+}
+
+// appendRow appends the values of a row for INSERT.
+func (t *Table) appendRow(sql []byte, row [][]byte) []byte {
+	separator := byte('(')
+	for i, c := range t.columns {
+		switch {
+		case c.write == nil:
+			continue
+		case row[i] == nil:
+			sql = append(append(sql, separator), "NULL"...)
+		default:
+			sql = c.write(append(sql, separator), row[i])
+		}
+		separator = ','
+	}
+	return append(sql, ')')
+}
+
+// insert fills the temporary table, and returns the checksum of the original.
+func (t *Table) insert(old, now *session, progress Progress) checksum {
+	var names []string
+	for _, c := range t.columns {
+		if c.write != nil {
+			names = append(names, c.name)
+		}
+	}
+	head := "INSERT INTO " + t.temporary.quoted() + " (" + strings.Join(names, ", ") + ") VALUES "
+	limit, _ := strconv.Atoi(now.row("SELECT @@max_allowed_packet AS n")["n"]) // it is empty after an error
+	limit -= len(head) + 2
+	var batch, values []byte
+	var done, read uint64
+	flush := func() {
+		if read > done {
+			now.exec(head + string(batch[1:]))
+		}
+		batch, done = batch[:0], read
+		progress("copying "+t.Name, done, t.Rows)
+	}
+	sum := t.scan(old, t.from, func(row [][]byte) error {
+		if values = t.appendRow(append(values[:0], ','), row); len(values) > limit {
+			return fmt.Errorf("a row needs %d bytes: raise max_allowed_packet at the source", len(head)+len(values))
+		}
+		if read-done == batchRows || len(batch)+len(values) > min(batchBytes, limit) {
+			flush()
+		}
+		batch = append(batch, values...)
+		read++
+		return now.err
+	})
+	if old.err == nil {
+		flush()
+	}
+	return sum
+}
+
+// copyRows fills the temporary table, reads it back, and compares it with the original.
+func (p *Plan) copyRows(t *Table, old, now *session, progress Progress) error {
+	if len(t.columns) == 0 {
+		return nil
+	}
+	want := t.insert(old, now, progress)
+	if err := cmp.Or(now.err, old.err); err != nil {
+		return err
+	}
+	var read uint64
+	got := t.scan(now, t.temporary, func([][]byte) error {
+		read++
+		if read%batchRows == 0 {
+			progress("comparing "+t.Name, read, t.Rows)
+		}
+		return nil
+	})
+	switch {
+	case now.err != nil:
+		return now.err
+	case got.rows != want.rows || got.copied != want.copied:
+		return fmt.Errorf("the %d copied rows differ from the %d restored ones. `kingbus restore --into` restores "+
+			"a server with the exact rows", got.rows, want.rows)
+	case got != want:
+		p.warn("a stored generated column of %s has other values now. It may depend on the time zone, "+
+			"which was UTC during the copy", t.to)
+	}
+	p.checkJSON(t, old)
+	return old.err
+}
+
+// checkJSON warns of the types that the text of a document does not show.
+func (p *Plan) checkJSON(t *Table, old *session) {
+	for _, c := range t.definition.Columns {
+		if c.DataType != "json" || c.Generated {
+			continue
+		}
+		// JSON_SEARCH finds only strings, so it finds more in the document that was parsed from the text.
+		sql := fmt.Sprintf("SELECT 1 FROM %s WHERE NOT JSON_LENGTH(JSON_SEARCH(%[2]s, 'all', '%%')) <=> "+
+			"JSON_LENGTH(JSON_SEARCH(CAST(%[2]s AS CHAR), 'all', '%%')) LIMIT 1", t.from.quoted(), lexer.QuoteName(c.Name))
+		if old.row(sql) != nil {
+			p.warn("dates, times or binary values in the JSON column %s of %s are now strings with the same text",
+				c.Name, t.to)
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package table
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
+)
+
+// Program is a trigger, a view, a stored routine or a scheduled event.
+type Program struct {
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+
+	definer string // of a trigger
+	// settings sets the session variables that the server stores with the program.
+	settings, create string
+}
+
+// String returns the kind and the name.
+func (p Program) String() string { return p.Kind + " " + p.Name }
+
+// sessionOf returns Program.settings for a result of SHOW CREATE.
+func sessionOf(row map[string]string) string {
+	mode, stored := row["sql_mode"]
+	if !stored {
+		mode = copyMode
+	}
+	return fmt.Sprintf("SET SESSION sql_mode = %s, time_zone = %s, collation_connection = %s", instance.Literal(mode),
+		instance.Literal(cmp.Or(row["time_zone"], "+00:00")),
+		instance.Literal(cmp.Or(row["collation_connection"], "utf8mb4_general_ci")))
+}
+
+func readProgram(old *session, kind string, n Name) Program {
+	row := old.row("SHOW CREATE " + kind + " " + n.quoted())
+	p := Program{Kind: strings.ToLower(kind), Name: n.String(), settings: sessionOf(row)}
+	for column, text := range row {
+		if strings.EqualFold(column, "Create "+kind) || column == "SQL Original Statement" {
+			p.create = text
+		}
+	}
+	return p
+}
+
+func (s *session) create(p Program) { s.exec(p.settings, p.create, sessionOf(nil)) }
+
+// addTriggers adds the triggers of a table, in the order in which they fire.
+func (p *Plan) addTriggers(old *session, t *Table) {
+	only := "AND EVENT_OBJECT_TABLE = " + instance.Literal(t.from.Table) + " ORDER BY ACTION_ORDER, TRIGGER_NAME"
+	for _, row := range old.about("TRIGGERS", "EVENT_OBJECT_SCHEMA", t.from.Schema, only) {
+		n := Name{t.from.Schema, row["TRIGGER_NAME"]}
+		trigger := readProgram(old, "TRIGGER", n)
+		_, head, hasTable := findKeywords(trigger.create, "ON")
+		body, _, hasBody := findKeywords(trigger.create, "FOR EACH ROW")
+		switch {
+		case old.err != nil, row["EVENT_OBJECT_TABLE"] != t.from.Table:
+		case p.isTaken("TRIGGER", n.Table):
+			old.err = fmt.Errorf("another table has the trigger %s now: drop it there. %s restores the rows without "+
+				"triggers", n, p.request.example())
+		case !hasTable || !hasBody:
+			old.err = fmt.Errorf("cannot parse the trigger %s. %s restores the rows without triggers",
+				n, p.request.example())
+		default:
+			trigger.definer = row["DEFINER"]
+			trigger.create = trigger.create[:head] + " " + t.temporary.quoted() + " " + trigger.create[body:]
+			t.Triggers = append(t.Triggers, trigger)
+		}
+	}
+}
+
+// programsOf returns the kinds and names of the routines and events of a database.
+func programsOf(s *session, database string) (all [][2]string) {
+	for _, row := range s.about("ROUTINES", "ROUTINE_SCHEMA", database, "ORDER BY ROUTINE_TYPE, ROUTINE_NAME") {
+		all = append(all, [2]string{row["ROUTINE_TYPE"], row["ROUTINE_NAME"]})
+	}
+	for _, row := range s.about("EVENTS", "EVENT_SCHEMA", database, "ORDER BY EVENT_NAME") {
+		all = append(all, [2]string{"EVENT", row["EVENT_NAME"]})
+	}
+	return all
+}
+
+// addPrograms adds the routines and events that the source lacks. An event is disabled, because it may delete the
+// rows that were just restored.
+func (p *Plan) addPrograms(old, now *session) {
+	database := p.request.From.Schema
+	has := programsOf(now, database)
+	for _, had := range programsOf(old, database) {
+		n := Name{database, had[1]}
+		program := readProgram(old, had[0], n)
+		if slices.Contains(has, had) {
+			p.Existing = append(p.Existing, program.String())
+			continue
+		}
+		if had[0] == "EVENT" {
+			start, end, found := findKeywords(program.create, "ENABLE", "DISABLE ON SLAVE", "DISABLE ON REPLICA", "DISABLE")
+			if !found {
+				p.Missing = append(p.Missing, program.String()+", because its definition cannot be parsed")
+				continue
+			}
+			program.create = program.create[:start] + "DISABLE" + program.create[end:]
+			p.warn("the %s is disabled: ALTER EVENT %s ENABLE starts it", program, n.quoted())
+		}
+		p.Programs = append(p.Programs, program)
+	}
+}
+
+// createPrograms creates as many programs as possible. A view may need another one, so it repeats those that fail.
+func (p *Plan) createPrograms(s *session) {
+	for left := p.Programs; len(left) > 0 && s.err == nil; {
+		var failed []Program
+		var reasons []string
+		for _, program := range left {
+			s.create(program)
+			if wire.Alive(s.err) {
+				failed = append(failed, program)
+				reasons = append(reasons, fmt.Sprintf("%s: %v. Its definition: %s", program, s.err, program.create))
+				s.err = nil
+			}
+		}
+		if len(failed) == len(left) {
+			p.Missing = append(p.Missing, reasons...)
+			return
+		}
+		left = failed
+	}
+}
