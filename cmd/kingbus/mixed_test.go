@@ -44,7 +44,7 @@ func harmless() map[string][]string {
 			"--archive-end",
 			"--archive-identity-file",
 			"--mysql-listen",
-			"--unlogged-gtids",
+			"--unlogged-gtids", "restore --table", "restore --as", "restore --yes",
 			"--into", "--backup", "restore --replica", "restore --start", "--mysqld", "--run-as", "--work-dir",
 		},
 		"changes only the output": {"--help", "--json"},

@@ -236,7 +236,7 @@ func (r *preparation) apply(ctx context.Context) error {
 		if !isTerminal(r.p.stdin) {
 			return usageError("nothing was changed: there is no terminal to ask, so give --yes")
 		}
-		if !r.confirmed(ctx, "yes") {
+		if !confirmed(ctx, r.p, "yes") {
 			return errors.New("nothing was changed")
 		}
 	}
@@ -261,9 +261,9 @@ func (r *preparation) apply(ctx context.Context) error {
 }
 
 // confirmed is confirmWord, but an interrupt ends the wait. The read then ends with the process.
-func (r *preparation) confirmed(ctx context.Context, word string) bool {
+func confirmed(ctx context.Context, p process, word string) bool {
 	answer := make(chan bool, 1)
-	go func() { answer <- confirmWord(r.p, word) }()
+	go func() { answer <- confirmWord(p, word) }()
 	select {
 	case yes := <-answer:
 		return yes
@@ -292,7 +292,7 @@ func (r *preparation) ConfirmGTIDs(ctx context.Context) error {
 	if isTerminal(r.p.stdin) {
 		fmt.Fprintln(r.p.stderr, "From the next step on, such statements fail. Any other answer stops here, and you "+
 			"can continue another day.")
-		if r.confirmed(ctx, "gtids") {
+		if confirmed(ctx, r.p, "gtids") {
 			return nil
 		}
 	}

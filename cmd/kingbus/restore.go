@@ -31,7 +31,12 @@ that is ready to start. It needs the archive, its key and the server's programs,
 must be empty. Scheduled events are disabled. With --replica, "kingbus server prepare" then makes
 the server a replica. After an interruption, no server starts on DIR: run the command again.
 
---server replays the binlog on a running server, on which you have restored a backup of your own.
+--table brings a table or a database back into the source, by default as it was before its last DROP
+or TRUNCATE. It restores a whole server in --work-dir, shows the tables, asks, and copies them. It
+never replaces a table: --as gives the copy another name. --user is an administrator of the source.
+A node names the source, unless --server does.
+
+--server alone replays the binlog on a running server, on which you have restored a backup of your own.
 The rest of this text is about that. The backup may come from xtrabackup, CLONE, MySQL Shell,
 mydumper, mysqldump, mariadb-dump or mariadb-backup. Load a dump only into an empty server.
 
@@ -55,6 +60,8 @@ open XA transactions. On MariaDB, the account needs these, and EVENT to find dis
 
 const restoreExamples = `  kingbus restore --to 2026-12-01T12:00:00 --into /var/lib/mysql --start mysql
   kingbus restore --to latest --into /var/lib/mysql --start mariadb --replica
+  kingbus restore --table shop.orders --user dba
+  kingbus restore --table shop.orders --to 2h --as orders_old --server db1 --user dba
   kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw --dry-run
   kingbus restore --to 2026-12-01T12:00:00 --server r1 --user root --password-file r1.pw
   kingbus restore --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 --server r1 --user root --password-file r1.pw
@@ -63,7 +70,7 @@ const restoreExamples = `  kingbus restore --to 2026-12-01T12:00:00 --into /var/
 
 func restoreCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "restore --to TIME | --before-gtid GTID --into DIR | --server HOST[:PORT]",
+		Use:     "restore --to TIME | --before-gtid GTID --into DIR | --table NAME | --server HOST[:PORT]",
 		Short:   "Point-in-time recovery: restore a backup, and replay the binlog",
 		Long:    restoreHelp,
 		Example: restoreExamples,
@@ -73,7 +80,8 @@ func restoreCommand(p process) *cobra.Command {
 	to := flags.String("to", "", "keep everything that was committed before this time, like 2026-01-31 14:00:00, "+
 		"or before so long ago, like 2h; \"latest\" keeps everything that kingbus has")
 	before := flags.String("before-gtid", "", "keep everything before this transaction")
-	server := flags.String("server", "", "the server on which the backup was restored, HOST[:PORT]")
+	server := flags.String("server", "",
+		"the server on which the backup was restored, HOST[:PORT]; with --table: the source")
 	r := restoring{p: p, out: jsonFlag(cmd, p)}
 	flags.StringVar(&r.on.User, "user", "", "account on the server")
 	password := flags.String("password-file", "",
@@ -91,7 +99,8 @@ func restoreCommand(p process) *cobra.Command {
 	dry := flags.Bool("dry-run", false, "only make the checks, and print the plan")
 	ask, fromArchive := askFlags(cmd, p), restoreArchiveFlags(cmd)
 	fromBackup := backupRestoreFlags(cmd, r.out, fromArchive)
-	cmd.MarkFlagsOneRequired("to", "before-gtid")
+	tables := tableRestoreFlags(cmd, fromBackup, ask)
+	cmd.MarkFlagsOneRequired("to", "before-gtid", "table")
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		plan, err := restoreRequest(*to, *before)
@@ -103,6 +112,12 @@ func restoreCommand(p process) *cobra.Command {
 		}
 		plan.Server = r.on
 		fromBackup.moment, fromBackup.into.DryRun = plan, *dry
+		if flags.Changed("table") {
+			return tables.run(cmd, *server, *password)
+		}
+		if err := refuseFlags(cmd, "needs --table", "as", "yes"); err != nil {
+			return err
+		}
 		if flags.Changed("into") {
 			return fromBackup.run(cmd)
 		}

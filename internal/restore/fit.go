@@ -19,7 +19,7 @@ import (
 
 // ErrUnarchived means that a copy has transactions that the binlog lacks. They are errant, or have not
 // arrived yet.
-var ErrUnarchived = errors.New("the archive lacks transactions of the copy")
+var ErrUnarchived = errors.New("the archive lacks some of its transactions")
 
 // Fit is the place of a copy in the binlog.
 type Fit struct {

@@ -30,7 +30,15 @@ func (j *job) useBackup(tables ...scan.Name) string {
 		return text
 	}
 	return text + ". Then copy the old tables into a new schema at the source, and take the lost rows from there: `" +
-		strings.Join(commands, " && ") + "`"
+		strings.Join(commands, " && ") + "`" + j.useArchive()
+}
+
+// useArchive returns the shorter way on for those whose backups are in the archive.
+func (j *job) useArchive() string {
+	if j.Origin == FromFiles {
+		return ""
+	}
+	return ". With a backup of kingbus, one command copies a table exactly: see docs/restore-table.md"
 }
 
 // copyCommand returns the command that copies the tables of a schema from the spare server into a new schema at

@@ -13,8 +13,8 @@ import (
 	"kingbus/internal/search"
 )
 
-// Search searches the binlog, and passes each line of the result to a function until that returns an error.
-type Search func(context.Context, search.Request, func(search.Line) error) (search.Summary, error)
+// Search is search.Searcher.Run.
+type Search func(context.Context, search.Request, bool, func(search.Line) error) error
 
 // Drop is the statement that has dropped or truncated a table.
 type Drop struct {
@@ -30,7 +30,7 @@ var errFound = errors.New("found")
 func FindDrop(ctx context.Context, find Search, n Name) (d Drop, err error) {
 	filter := search.Filter{Tables: []string{n.quoted()}, Kinds: []string{string(scan.DDL), string(scan.Truncate)}}
 	later := 0
-	_, err = find(ctx, search.Request{Filter: filter}, func(l search.Line) error {
+	err = find(ctx, search.Request{Filter: filter}, true, func(l search.Line) error {
 		if l.Note != nil && l.Note.Incomplete {
 			d.Warnings = append(d.Warnings, "a later DROP may be missing: "+l.Note.Text)
 		}

@@ -39,14 +39,14 @@ func TestFindDrop(t *testing.T) {
 	history := []string{ // the newest first
 		"DROP TABLE `t`", "DROP INDEX i ON t", "/* tool */ truncate t", "/*!40000 DROP DATABASE IF EXISTS `d`*/",
 	}
-	find := func(_ context.Context, r search.Request, each func(search.Line) error) (search.Summary, error) {
-		err := r.Check(true)
+	find := func(_ context.Context, r search.Request, values bool, each func(search.Line) error) error {
+		err := r.Check(values)
 		for i := 0; i < len(history) && err == nil; i++ {
 			err = each(search.Line{Match: &search.Match{
 				GTID: fmt.Sprint(i), Abandoned: i == 0, Statements: []search.Statement{{Text: history[i]}},
 			}})
 		}
-		return search.Summary{}, err
+		return err
 	}
 	for n, want := range map[Name]string{{"d", "t"}: "2", {"d", ""}: "3"} {
 		if d, err := FindDrop(t.Context(), find, n); err != nil || d.GTID != want || len(d.Warnings) != 1 {

@@ -1,0 +1,268 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/backup"
+	"kingbus/internal/backup/table"
+	"kingbus/internal/input"
+	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/search"
+)
+
+// tableRestore is one run of `kingbus restore --table`.
+type tableRestore struct {
+	*backupRestore
+	ask    func() (*client, error)
+	names  []string
+	as     string
+	yes    bool
+	wanted table.Request
+	source mysqlctl.Server
+	dialer dialer.Dialer
+	result restoredTables
+}
+
+// restoredTables is what `kingbus restore --table --json` prints.
+type restoredTables struct {
+	Server string      `json:"server"`
+	Done   bool        `json:"done"` // false after --dry-run, and if something is missing
+	Drop   *table.Drop `json:"drop,omitempty"`
+	Plan   backup.Plan `json:"plan"`
+	Result *table.Plan `json:"result,omitempty"`
+}
+
+// tableRestoreFlags adds the flags for a table to a command.
+func tableRestoreFlags(cmd *cobra.Command, from *backupRestore, ask func() (*client, error)) *tableRestore {
+	t, flags := &tableRestore{backupRestore: from, ask: ask}, cmd.Flags()
+	flags.StringArrayVar(&t.names, "table", nil, "restore this `DATABASE.TABLE` or 'DATABASE.*' into the source")
+	flags.StringVar(&t.as, "as", "", "with --table: restore under this `NAME`, without triggers and foreign keys")
+	flags.BoolVar(&t.yes, "yes", false, "with --table: change the source without asking")
+	return t
+}
+
+func (t *tableRestore) run(cmd *cobra.Command, server, passwordFile string) (err error) {
+	if err := t.checkFlags(cmd); err != nil {
+		return withCode(exitUsage, err)
+	}
+	defer t.dialer.Close()
+	if err := t.findSource(cmd.Context(), server); err != nil {
+		return err
+	}
+	if t.source.Password, err = readSecret(t.out.p, passwordFile); err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	signal.Ignore(syscall.SIGPIPE) // the temporary tables must be removed
+	from, err := t.findMoment(ctx, cmd)
+	if err == nil {
+		err = backup.Explain(t.restore(ctx, from))
+	}
+	if from != nil {
+		err = errors.Join(err, from.Close())
+	}
+	return withCode(exitFailed, err)
+}
+
+func (t *tableRestore) checkFlags(cmd *cobra.Command) (err error) {
+	switch {
+	case len(t.names) != 1:
+		return errors.New("give --table once; 'DATABASE.*' restores all tables that the source lacks")
+	case cmd.Flags().Changed("as") && t.as == "":
+		return errors.New("--as is empty: give the name of the copy")
+	case t.moment.Server.User == "":
+		return errors.New("give an administrator of the source: --user NAME")
+	case !t.yes && !t.into.DryRun && !isTerminal(t.out.p.stdin):
+		return errors.New("there is no terminal to ask before the source is changed, so give --yes or --dry-run")
+	}
+	if t.wanted, err = table.ParseRequest(t.names[0], t.as); err != nil {
+		return err
+	}
+	return refuseFlags(cmd, "cannot be used with --table",
+		"into", "start", "replica", "backup-gtids", "replicate-from", "mysql-listen")
+}
+
+// findSource takes the source from --server, or else from a node.
+func (t *tableRestore) findSource(ctx context.Context, address string) (err error) {
+	if address == "" {
+		if address, err = t.askForSource(ctx); err != nil {
+			return withCode(exitFailed, fmt.Errorf("%w. Without a node, name the source with --server", err))
+		}
+	}
+	t.source = mysqlctl.Server{User: t.moment.Server.User, CA: t.moment.Server.CA}
+	if t.source.Host, t.source.Port, err = input.Server(address, 3306); err != nil {
+		return usageError("--server: %w", err)
+	}
+	t.source.Name, t.result.Server = t.source.Address(), t.source.Address()
+	return nil
+}
+
+func (t *tableRestore) askForSource(ctx context.Context) (address string, _ error) {
+	c, err := t.ask()
+	if err != nil {
+		return "", err
+	}
+	st, err := c.status(ctx)
+	if err != nil {
+		return "", err
+	}
+	if st.Source.Address == "" {
+		return "", errors.New("the cluster has no source")
+	}
+	t.dialer.Policy, err = c.clusterPolicy(ctx, nil)
+	return st.Source.Address, err
+}
+
+func (t *tableRestore) onSource(ctx context.Context, f func(mysqlctl.Conn) error) error {
+	return mysqlctl.Patiently(&t.dialer).On(ctx, t.source, f)
+}
+
+// archiveWait is how long the archive may need for the newest transactions of the source, such as the DROP.
+const archiveWait = time.Minute
+
+// findMoment checks the source, and opens the archive. If no flag names a moment, it takes that of the DROP.
+// Close the archive unless it is nil.
+func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*backup.Archive, error) {
+	var st instance.State
+	err := t.onSource(ctx, func(c mysqlctl.Conn) (err error) {
+		if t.wanted, err = t.wanted.Check(ctx, c); err == nil {
+			st, err = instance.Need(ctx, c, instance.GTIDs)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	open := func(ctx context.Context) (*backup.Archive, error) { return t.open(ctx, cmd) }
+	from, err := backup.Await(ctx, open, archiveWait, func(a *backup.Archive) error { return a.Covers(st) })
+	if from == nil {
+		return nil, err
+	}
+	named := momentText(t.moment) != ""
+	if err != nil {
+		err = fmt.Errorf("%s: %w. The archive is behind, or belongs to another source", t.source.Name, err)
+		if !named {
+			return from, fmt.Errorf("%w. So the last DROP is unknown: give --before-gtid or --to", err)
+		}
+		fmt.Fprintf(t.out.p.stderr, "WARNING: %v\n", err)
+	}
+	if named {
+		return from, nil
+	}
+	fmt.Fprintln(t.out.p.stderr, "searching for the DROP of", printable(t.wanted.From.String()))
+	drop, err := table.FindDrop(ctx, (&search.Searcher{Binlog: from.Catalogue()}).Run, t.wanted.From)
+	if err == nil {
+		t.result.Drop, t.moment.BeforeGTID = &drop, drop.GTID
+		fmt.Fprintf(t.out.steps(), "found at %s: %s\n", zoned(drop.Time), printable(drop.Statement))
+		printWarnings(t.out.steps(), drop.Warnings)
+	}
+	return from, err
+}
+
+// restore runs a scratch server with the data of the moment, and copies from it.
+func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error {
+	request, err := t.request()
+	if err != nil {
+		return err
+	}
+	defer t.endProgress()
+	if t.into.DryRun {
+		if t.result.Plan, err = from.Plan(ctx, request); err != nil {
+			return err
+		}
+		return t.out.result(t.result, "dry run: nothing was restored. The command shows the tables after the replay, "+
+			"and then asks")
+	}
+	old, err := from.Start(ctx, request)
+	if err != nil {
+		return err
+	}
+	t.endProgress()
+	printWarnings(t.out.steps(), old.Warnings)
+	t.result.Plan = old.Plan
+	t.result.Plan.Warnings = slices.Concat(old.Plan.Warnings, old.Warnings)
+	var failed error // it names its server already
+	err = old.On(ctx, func(c mysqlctl.Conn) error {
+		failed = t.copy(ctx, c, request.Progress)
+		return nil
+	})
+	return errors.Join(err, failed, old.Close())
+}
+
+// copy shows the tables, and copies them if the operator agrees.
+func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.Progress) error {
+	show("counting the rows", "", 0, 0)
+	err := t.onSource(ctx, func(c mysqlctl.Conn) (err error) {
+		t.result.Result, err = t.wanted.Plan(ctx, old, c)
+		return err
+	})
+	t.endProgress()
+	if err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	plan, out := t.result.Result, t.out.steps()
+	printTables(out, t.source.Name, plan)
+	if !t.yes && !confirmed(ctx, t.out.p, "yes") {
+		return errors.New("nothing was changed")
+	}
+	shown := len(plan.Warnings)
+	err = plan.Apply(ctx, old, t.onSource, func(step string, done, all uint64) {
+		show(printable(step), "rows", done, all)
+	})
+	t.endProgress()
+	if err != nil {
+		return err
+	}
+	printWarnings(out, plan.Warnings[shown:])
+	if t.result.Done = len(plan.Missing) == 0; t.result.Done {
+		return t.out.result(t.result, fmt.Sprintf("%s is restored on %s. The rows were read back and compared",
+			printable(t.wanted.To.String()), t.source.Name))
+	}
+	for _, missing := range plan.Missing {
+		fmt.Fprintln(out, "NOT restored:", printable(missing))
+	}
+	return errors.Join(t.out.data(t.result), errors.New("the rest is restored; create the missing objects by hand"))
+}
+
+func printTables(out io.Writer, server string, plan *table.Plan) {
+	fmt.Fprintf(out, "\nOn %s:\n", server)
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	if plan.NewDatabase != "" {
+		fmt.Fprintf(w, "create\tdatabase %s\n", printable(plan.NewDatabase))
+	}
+	for _, t := range plan.Tables {
+		fmt.Fprintf(w, "create\ttable %s\trows: %d\tforeign keys: %d\ttriggers: %d\n", printable(t.As), t.Rows,
+			len(t.ForeignKeys), len(t.Triggers))
+	}
+	for _, p := range plan.Programs {
+		fmt.Fprintf(w, "create\t%s\n", printable(p.String()))
+	}
+	for _, name := range plan.Existing {
+		fmt.Fprintf(w, "keep\t%s, which exists\n", printable(name))
+	}
+	for _, missing := range plan.Missing {
+		fmt.Fprintf(w, "leave out\t%s\n", printable(missing))
+	}
+	_ = w.Flush() // a lost terminal must not end the restore
+	printWarnings(out, plan.Warnings)
+}
+
+func printWarnings(out io.Writer, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(out, "WARNING:", printable(warning))
+	}
+}
