@@ -14,7 +14,6 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/notify"
 	"kingbus/internal/restore"
 )
 
@@ -186,26 +185,15 @@ func positionSet(p gtid.Progress) gtid.Set { return gtid.FromBinlogState(p.Posit
 
 // awaitArchive calls judge with ever newer views of the archive, while it returns restore.ErrUnarchived.
 func (c *creation) awaitArchive(ctx context.Context, judge func(*Archive) error) (err error) {
-	const longestPause = 20 * time.Second // each view downloads the newest binlog file
-	end := time.Now().Add(c.Wait)
-	for pause := time.Second / 2; ; pause = min(2*pause, longestPause) {
-		c.Progress("comparing with the archive", "", 0, 0)
-		last := !time.Now().Before(end)
-		if err = c.closeArchive(); err != nil {
-			return err
-		}
-		if c.archive, err = c.Open(ctx); err != nil {
-			return err
-		}
-		if err = judge(c.archive); !errors.Is(err, restore.ErrUnarchived) {
-			return err
-		}
-		if last {
-			return fmt.Errorf("after %s, %w. They are errant transactions, or the archive is behind: "+
-				"`kingbus check` shows which. Copy another server, or give a longer --wait", c.Wait, err)
-		}
-		notify.Pause(ctx, min(pause, time.Until(end)))
+	c.Progress("comparing with the archive", "", 0, 0)
+	if err := c.closeArchive(); err != nil {
+		return err
 	}
+	if c.archive, err = Await(ctx, c.Open, c.Wait, judge); errors.Is(err, restore.ErrUnarchived) {
+		return fmt.Errorf("after %s, %w. They are errant transactions, or the archive is behind: "+
+			"`kingbus check` shows which. Copy another server, or give a longer --wait", c.Wait, err)
+	}
+	return err
 }
 
 func (c *creation) closeArchive() error {

@@ -15,7 +15,6 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/mysqlctl"
-	"kingbus/internal/restore"
 )
 
 // donor is a server that may be copied.
@@ -188,10 +187,8 @@ func judgeStorage(files instance.Storage) error {
 // if the donor shows that.
 func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error {
 	st, now := d.state, a.Catalogue().Status()
-	known := now.Executed.Clone()
-	known.AddSet(now.Imports.GTIDs())
-	if errant := st.Errant(known); !errant.IsEmpty() { // the position of a MariaDB does not show all of them
-		return fmt.Errorf("%w: %.200s", restore.ErrUnarchived, errant.Line())
+	if err := a.Covers(st); err != nil { // the position of a MariaDB does not show all of them
+		return err
 	}
 	followed := st.UUID == now.Source.UUID || st.MariaDB() && st.ServerID == now.Source.ServerID
 	if st.ReadOnly && st.Channel == nil && !followed {
