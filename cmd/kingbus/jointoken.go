@@ -37,6 +37,7 @@ of the nodes to its owner.`,
   kingbus node token --valid-for 10m | ssh k2 kingbus join k1`,
 		Args: cobra.NoArgs,
 	}
+	cmd.AddCommand(tokenListCommand(p), tokenRevokeCommand(p))
 	validFor := cmd.Flags().String("valid-for", "1h", "`DURATION` after which the token expires, at most 7d")
 	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, _ []string) error {
@@ -58,6 +59,9 @@ of the nodes to its owner.`,
 		}
 		fmt.Fprintf(p.stderr, "This token works once, until %s. On the new machine, give it to `%s`.\n",
 			token.Expires.Format(time.RFC3339), printable(joinLine(token.Address)))
+		if token.ID != "" { // an older node sends none
+			fmt.Fprintf(p.stderr, "To revoke it, run `kingbus node token revoke %s`.\n", printable(token.ID))
+		}
 		return out.result(token, printable(token.Token))
 	})
 }
@@ -72,7 +76,7 @@ func joinLine(address string) string {
 
 var errTokenArgument = errors.New("a token must not be an argument, which other users of this machine can see: " +
 	"run the command without it, and paste it when asked, or give --token-file FILE. " +
-	"This token stays valid until it is used or has expired")
+	"This token stays valid until it is used or has expired; `kingbus node token revoke` ends it")
 
 // readJoinToken reads and checks a token.
 func readJoinToken(p process, file string) (enroll.Token, error) {

@@ -38,7 +38,7 @@ func harmless() map[string][]string {
 		"is refused while there is a majority":      {"source emergency"},
 		"runs a node, which TestUpgrade covers":     {"serve"},
 		"selects the node to connect to":            connection,
-		"needs a cluster from init, new in 0.4.0":   {"init", "join", "node token"},
+		"needs a cluster from init, new in 0.4.0":   {"init", "join", "node token", "node certificate"},
 		"restores without a node": {
 			"--archive",
 			"--archive-end",

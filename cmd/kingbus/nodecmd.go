@@ -29,7 +29,7 @@ an interruption, run the same command again. ` + "`secret`" + ` needs no node.`,
   kingbus node add n4 10.0.0.4:8407
   kingbus node transfer n2`,
 	}, nodeListCommand(p), nodeAddCommand(p), nodePromoteCommand(p), nodeRemoveCommand(p), nodeTransferCommand(p),
-		nodeTokenCommand(p), nodeSecretCommand(p))
+		nodeTokenCommand(p), nodeCertificateCommand(p), nodeSecretCommand(p))
 }
 
 func nodePath(name string) string { return nodesPath + "/" + url.PathEscape(name) }

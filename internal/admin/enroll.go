@@ -18,6 +18,8 @@ type Enroll interface {
 	// CA returns the certificate of the cluster's CA, in PEM form.
 	CA() ([]byte, error)
 	NewToken(ctx context.Context, lifetime time.Duration) (JoinToken, error)
+	Tokens(ctx context.Context) ([]enroll.Listed, error)
+	Revoke(ctx context.Context, id string) error
 	Redeem(ctx context.Context, q enroll.Request) (enroll.Bundle, error)
 }
 
@@ -31,6 +33,8 @@ type NewJoinToken struct {
 type JoinToken struct {
 	Token   string    `json:"token"`
 	Expires time.Time `json:"expires"`
+	// ID names the token in the list of tokens. It is no secret.
+	ID string `json:"id,omitempty"`
 	// Address is the HOST:PORT of this node's API, for `kingbus join`. Other nodes accept the token, too.
 	Address string `json:"address"`
 }
@@ -54,6 +58,15 @@ func (s *Server) enrollRoutes() []route {
 		{
 			"POST", "/api/v1/cluster/tokens", "createJoinToken", mayChange, s.enrolling(s.answered(s.newJoinToken)),
 			"Create a token with which one machine can join the cluster", NewJoinToken{}, JoinToken{},
+		},
+		{
+			"GET", "/api/v1/cluster/tokens", "listJoinTokens", mayLook, s.enrolling(s.joinTokens),
+			"The join tokens, without their secrets", nil, []enroll.Listed{},
+		},
+		{
+			"DELETE", "/api/v1/cluster/tokens/{name}", "revokeJoinToken", mayChange,
+			s.enrolling(s.changeNamed("revoke the join token %.12s", s.revokeJoinToken)),
+			"Revoke the join token with an ID", nil, nil,
 		},
 		{
 			"POST", "/api/v1/cluster/join", "redeemJoinToken", mayNothing, s.enrolling(s.answered(s.redeem)),
@@ -105,9 +118,28 @@ func (s *Server) newJoinToken(ctx context.Context, _ *http.Request, body []byte)
 	}
 	token, err := s.cfg.Enroll.NewToken(ctx, lifetime)
 	if errors.Is(err, enroll.ErrTooMany) {
-		err = &failure{CodeConflict, err, "use an existing token, or wait until a day after old ones have expired"}
+		err = &failure{CodeConflict, err, "use an existing token, or run `kingbus node token revoke --all`"}
 	}
 	return token, fmt.Sprintf("create a join token for %s", lifetime), err
+}
+
+func (s *Server) joinTokens(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	list, err := s.cfg.Enroll.Tokens(ctx)
+	if err != nil {
+		s.fail(w, &failure{CodeUnavailable, err, "try again when the cluster has a leader"})
+		return
+	}
+	s.json(w, http.StatusOK, list)
+}
+
+func (s *Server) revokeJoinToken(ctx context.Context, id string) error {
+	err := s.cfg.Enroll.Revoke(ctx, id)
+	if errors.Is(err, enroll.ErrUnknown) {
+		return &failure{CodeNotFound, err, "`kingbus node token list` shows the IDs"}
+	}
+	return err
 }
 
 // redeem needs no rights, because the token in the body authorizes the client.

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -35,7 +36,7 @@ type record struct {
 
 // The refusals of a Store.
 var (
-	ErrUnknown = errors.New("this cluster does not know the token; it may have expired long ago")
+	ErrUnknown = errors.New("this cluster does not know the token; it was revoked, or has expired long ago")
 	ErrExpired = errors.New("the token has expired")
 	ErrUsed    = errors.New("the token was used already")
 	ErrTooMany = errors.New("the cluster has too many tokens")
@@ -115,6 +116,62 @@ func (s *Store) Redeem(ctx context.Context, q Request, admit func() error) error
 			return nil, err
 		}
 		return map[string]json.RawMessage{key: meta.Encode(record{r.Expires, q.Name, claim})}, nil
+	})
+}
+
+// Listed describes a token without its secret.
+type Listed struct {
+	ID string `json:"id"`
+	// State is "valid", "used" or "expired".
+	State   string    `json:"state"`
+	Expires time.Time `json:"expires"`
+	// Node is the node that has used the token.
+	Node string `json:"node,omitempty"`
+}
+
+// idOf returns the ID of the token with a key, or "" for another setting.
+func idOf(key string) string {
+	if hash, is := strings.CutPrefix(key, keyPrefix); is && len(hash) >= idLength {
+		return hash[:idLength]
+	}
+	return ""
+}
+
+// List returns the tokens, in the order of their ends. It is never nil without an error.
+func (s *Store) List() ([]Listed, error) {
+	list := []Listed{}
+	for key, value := range s.settings.Settings().Values {
+		if idOf(key) == "" {
+			continue
+		}
+		var r record
+		if err := meta.Decode(value, &r); err != nil {
+			return nil, fmt.Errorf("the token %s in the settings of the cluster: %w", idOf(key), err)
+		}
+		l := Listed{ID: idOf(key), State: "valid", Expires: r.Expires, Node: r.Node}
+		if r.Node != "" {
+			l.State = "used"
+		} else if !time.Now().Before(r.Expires) {
+			l.State = "expired"
+		}
+		list = append(list, l)
+	}
+	slices.SortFunc(list, func(a, b Listed) int {
+		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.ID, b.ID))
+	})
+	return list, nil
+}
+
+// Revoke removes the record of a token, so that nodes of all releases refuse it. The errors are ErrUnknown,
+// and those of meta.Decide.
+func (s *Store) Revoke(ctx context.Context, id string) error {
+	return meta.Decide(ctx, s.settings, func(have meta.Settings) (map[string]json.RawMessage, error) {
+		for key := range have.Values {
+			if id != "" && idOf(key) == id {
+				return map[string]json.RawMessage{key: nil}, nil
+			}
+		}
+		return nil, ErrUnknown
 	})
 }
 

@@ -85,6 +85,11 @@ func HasToken(text string) bool { return strings.Contains(strings.ToLower(text),
 // Pins reports whether the token is for the cluster with this CA.
 func (t Token) Pins(ca *x509.Certificate) bool { return t.ca == sha256.Sum256(ca.Raw) }
 
+const idLength = 12
+
+// ID names the token for operators. It is no secret.
+func (t Token) ID() string { return t.hash()[:idLength] }
+
 // hash identifies the token in the settings of the cluster.
 func (t Token) hash() string { return hashOf(slices.Concat(t.ca[:], t.secret[:])) }
 

@@ -75,6 +75,7 @@ const (
 	RewindDone       Kind = "rewind_done"
 	RewindFailed     Kind = "rewind_failed"
 	TokenCreated     Kind = "token_created"
+	TokenRevoked     Kind = "token_revoked"
 	TokenUsed        Kind = "token_used"
 	NodeAdded        Kind = "node_added"
 	NodePromoted     Kind = "node_promoted"
@@ -88,7 +89,7 @@ func Kinds() []Kind {
 		SwitchoverBegun, SwitchoverDone,
 		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
 		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
-		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed, SessionsEnded,
+		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed, TokenRevoked, SessionsEnded,
 		RejoinDeclined, RewindBegun, RewindDone, RewindFailed,
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -107,13 +108,10 @@ func (a *Authority) nodeTemplate(name string, now time.Time) *x509.Certificate {
 	return leaf
 }
 
-// due reports whether a certificate is from Issue, and a new one would be better. A certificate that
+// due reports whether a new certificate would be better. A certificate that
 // is not valid yet was issued while the clock was ahead.
 func (a *Authority) due(c *x509.Certificate, now time.Time) bool {
-	switch {
-	case !slices.Contains(c.Subject.OrganizationalUnit, nodeUnit), c.CheckSignatureFrom(a.Cert) != nil:
-		return false
-	case now.Before(a.Cert.NotBefore), now.After(a.Cert.NotAfter):
+	if now.Before(a.Cert.NotBefore) || now.After(a.Cert.NotAfter) {
 		return false
 	}
 	return now.Before(c.NotBefore) || c.NotAfter.Sub(now) < renewBefore && c.NotAfter.Before(a.Cert.NotAfter)
@@ -123,35 +121,80 @@ func (a *Authority) due(c *x509.Certificate, now time.Time) bool {
 // ends soon. The key and the names stay the same, so one rename changes everything, and clients that
 // have pinned the key go on working.
 func (a *Authority) Renew(path string, now time.Time) (renewed bool, err error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
+	old, _, err := a.issued(path)
+	if errors.Is(err, ErrNotIssued) {
+		return false, nil
+	}
+	if err != nil || !a.due(old, now) {
 		return false, err
 	}
-	block, rest := pem.Decode(text)
-	if block == nil || block.Type != "CERTIFICATE" { // Issue has not written this file
-		return false, nil
-	}
-	old, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return false, fmt.Errorf("%s: %w", path, err)
-	}
-	if !a.due(old, now) {
-		return false, nil
-	}
-	leaf := a.nodeTemplate(old.Subject.CommonName, now)
-	leaf.DNSNames, leaf.IPAddresses = old.DNSNames, old.IPAddresses
-	der, err := x509.CreateCertificate(rand.Reader, leaf, a.Cert, old.PublicKey, a.key)
-	if err != nil {
-		return false, fmt.Errorf("renew %s: %w", path, err)
-	}
-	if err := replaceFile(path, append(certificatePEM(der), rest...)); err != nil {
-		return false, fmt.Errorf("renew %s: %w", path, err)
-	}
-	return true, nil
+	err = a.Reissue(path, hostsOf(old), now)
+	return err == nil, err
 }
 
-// replaceFile gives a file a new content, all or nothing. The file keeps its mode.
-func replaceFile(path string, text []byte) error {
+// ErrNotIssued is returned for a certificate that is not from Issue of this CA.
+var ErrNotIssued = errors.New("kingbus has not issued this certificate")
+
+// issued returns the certificate at the beginning of a file, and the rest of the file.
+func (a *Authority) issued(path string) (c *x509.Certificate, rest []byte, err error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	if block, rest := pem.Decode(text); block != nil && block.Type == "CERTIFICATE" {
+		if c, err = x509.ParseCertificate(block.Bytes); err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", path, err)
+		}
+		if slices.Contains(c.Subject.OrganizationalUnit, nodeUnit) && c.CheckSignatureFrom(a.Cert) == nil {
+			return c, rest, nil
+		}
+	}
+	return nil, nil, fmt.Errorf("%s: %w", path, ErrNotIssued)
+}
+
+// hostsOf returns the names and addresses of a certificate. That of its subject comes first.
+func hostsOf(c *x509.Certificate) []string {
+	hosts := slices.Clone(c.DNSNames)
+	for _, ip := range c.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	i := max(0, slices.Index(hosts, c.Subject.CommonName))
+	return slices.Concat(hosts[i:], hosts[:i])
+}
+
+// Hosts returns the names and addresses of the certificate in a file, or ErrNotIssued.
+func (a *Authority) Hosts(path string) ([]string, error) {
+	c, _, err := a.issued(path)
+	if err != nil {
+		return nil, err
+	}
+	return hostsOf(c), nil
+}
+
+// Reissue replaces the certificate in a file with one for hosts. The key stays the same.
+func (a *Authority) Reissue(path string, hosts []string, now time.Time) error {
+	old, rest, err := a.issued(path)
+	if err != nil {
+		return err
+	}
+	if len(hosts) == 0 {
+		return fmt.Errorf("%s: a certificate needs a name or an address", path)
+	}
+	leaf := a.nodeTemplate(hosts[0], now)
+	addHosts(leaf, hosts)
+	der, err := x509.CreateCertificate(rand.Reader, leaf, a.Cert, old.PublicKey, a.key)
+	if err == nil {
+		err = ReplaceFile(path, append(certificatePEM(der), rest...))
+	}
+	if err != nil {
+		return fmt.Errorf("renew %s: %w", path, err)
+	}
+	return nil
+}
+
+// ReplaceFile gives a file a new content, all or nothing. The file keeps its mode. If root calls it, the file also
+// keeps its owner, so that the service can still read it.
+func ReplaceFile(path string, text []byte) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
@@ -160,10 +203,15 @@ func replaceFile(path string, text []byte) error {
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) { // left by a process that died
 		return err
 	}
-	if err := writeSynced(tmp, file{text, info.Mode().Perm()}); err != nil {
+	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
 		return err
 	}
-	if err := os.Chmod(tmp, info.Mode().Perm()); err != nil { // whatever the umask is
+	_, err = f.Write(text)
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok && err == nil && os.Geteuid() == 0 {
+		err = f.Chown(int(owner.Uid), int(owner.Gid))
+	}
+	if err := errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close()); err != nil {
 		return err
 	}
 	return errors.Join(os.Rename(tmp, path), syncDir(filepath.Dir(path)))

@@ -62,14 +62,23 @@ func (e enrolment) NewToken(ctx context.Context, lifetime time.Duration) (admin.
 	}
 	token, expires, err := e.tokens.Create(ctx, ca.Cert, lifetime)
 	_, port, _ := net.SplitHostPort(e.n.web.Addr().String()) // the address of a listener has a port
-	return admin.JoinToken{Token: token.Reveal(), Expires: expires, Address: net.JoinHostPort(host, port)},
-		e.n.note(
-			ctx,
-			err,
-			journal.TokenCreated,
-			"a join token was created, valid until %s",
-			expires.Format(time.RFC3339),
-		)
+	created := admin.JoinToken{
+		Token: token.Reveal(), ID: token.ID(), Expires: expires, Address: net.JoinHostPort(host, port),
+	}
+	return created, e.n.note(ctx, err, journal.TokenCreated, "a join token was created, valid until %s, with the ID %s",
+		expires.Format(time.RFC3339), created.ID)
+}
+
+// Tokens catches up first, because another node may just have created one.
+func (e enrolment) Tokens(ctx context.Context) ([]enroll.Listed, error) {
+	if err := e.n.stream.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	return e.tokens.List()
+}
+
+func (e enrolment) Revoke(ctx context.Context, id string) error {
+	return e.n.note(ctx, e.tokens.Revoke(ctx, id), journal.TokenRevoked, "the join token %s was revoked", id)
 }
 
 // presents reports whether the CA has signed the certificate of the API.

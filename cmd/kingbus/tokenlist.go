@@ -1,0 +1,92 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/enroll"
+)
+
+const noTokens = "the cluster has no join tokens"
+
+func tokenListCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the join tokens, without their secrets", Example: "  kingbus node token list",
+	}
+	return listing(p, cmd, tokensPath, func(_ context.Context, _ *client, list []enroll.Listed) error {
+		if len(list) == 0 {
+			_, err := fmt.Fprintln(p.stdout, noTokens)
+			return err
+		}
+		w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(w, "ID\tSTATE\tEXPIRES\tUSED BY")
+		for _, t := range list {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", printable(t.ID), printable(t.State), t.Expires.Format(time.RFC3339),
+				printable(cmp.Or(t.Node, "-")))
+		}
+		return w.Flush()
+	})
+}
+
+func tokenRevokeCommand(p process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke [ID]",
+		Short: "Revoke a join token on all nodes",
+		Long: `Revoke a join token on all nodes. A machine that has used the token stays a node, and keeps
+the secrets of the nodes.`,
+		Example: "  kingbus node token revoke 5be0c1d2a9f4\n  kingbus node token revoke --all --dry-run",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	all := cmd.Flags().Bool("all", false, "revoke all tokens")
+	file := cmd.Flags().String("token-file", "", "`FILE` with the token itself, \"-\" for standard input")
+	dry := cmd.Flags().Bool("dry-run", false, "only name the tokens")
+	out := jsonFlag(cmd, p)
+	return asking(p, cmd, nil, func(ctx context.Context, c *client, ids []string) error {
+		if slices.ContainsFunc(ids, enroll.HasToken) || enroll.HasToken(*file) {
+			return usageError("a token must not be an argument: give its ID, or paste it after --token-file -")
+		}
+		if *file != "" {
+			token, err := readJoinToken(p, *file)
+			if err != nil {
+				return err
+			}
+			ids = append(ids, token.ID())
+		}
+		if len(ids) > 1 || *all == (len(ids) == 1) {
+			return usageError("give one of ID, --token-file and --all")
+		}
+		var list []enroll.Listed
+		if _, err := c.read(ctx, tokensPath, &list); err != nil {
+			return err
+		}
+		list = slices.DeleteFunc(list, func(t enroll.Listed) bool { return !*all && t.ID != ids[0] })
+		if len(list) == 0 && !*all {
+			return fmt.Errorf("%w. `kingbus node token list` shows the IDs", enroll.ErrUnknown)
+		}
+		var lines []string
+		for _, t := range list {
+			line := t.ID + " would be revoked"
+			if !*dry {
+				err := c.change(ctx, http.MethodDelete, tokensPath+"/"+t.ID, nil)
+				if err != nil && !answered(err, admin.CodeNotFound) {
+					return err
+				}
+				line = t.ID + " is revoked"
+			}
+			if t.Node != "" {
+				line += ". " + t.Node + " has used it, and keeps the secrets of the nodes"
+			}
+			lines = append(lines, printable(line))
+		}
+		return out.result(list, cmp.Or(strings.Join(lines, "\n"), noTokens))
+	})
+}
