@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -36,7 +34,7 @@ type preparation struct {
 	passwordFile           string
 	yes, confirmGTIDs, dry bool
 	out                    printer
-	// newPassword means that opts.PasswordFile does not exist yet.
+	// newPassword means that opts.PasswordFile does not exist yet, or is outdated.
 	newPassword bool
 	peerSecret  config.Secret
 	plan        *prepare.Plan
@@ -64,11 +62,7 @@ an interruption, run the command again.`,
 	}
 	r := &preparation{p: p}
 	flags := cmd.Flags()
-	flags.StringVar(&r.admin.User, "user", "root", "administrator of the MySQL servers")
-	flags.StringVar(&r.passwordFile, "password-file", "",
-		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
-	flags.StringVar(&r.admin.CA, "ssl-ca", "", "`FILE` on each node with the CA certificates (PEM) of the servers")
-	flags.BoolVar(&r.yes, "yes", false, "run the steps without asking")
+	r.adminFlags(cmd)
 	flags.BoolVar(&r.confirmGTIDs, "confirm-gtids", false, "the applications run no statement that GTIDs forbid")
 	flags.BoolVar(&r.dry, "dry-run", false, "only print the SQL, with the passwords of kingbus's accounts")
 	flags.StringSliceVar(&r.opts.IgnoreClients, "ignore-client", nil,
@@ -100,6 +94,16 @@ an interruption, run the command again.`,
 	return cmd
 }
 
+// adminFlags adds the flags of all commands that apply a plan.
+func (r *preparation) adminFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&r.admin.User, "user", "root", "administrator of the MySQL servers")
+	flags.StringVar(&r.passwordFile, "password-file", "",
+		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
+	flags.StringVar(&r.admin.CA, "ssl-ca", "", "`FILE` on each node with the CA certificates (PEM) of the servers")
+	flags.BoolVar(&r.yes, "yes", false, "run the steps without asking")
+}
+
 // setUp completes r.opts.
 func (r *preparation) setUp(ctx context.Context, ask func() (*client, error), args []string) error {
 	for _, arg := range args {
@@ -129,6 +133,7 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*client, error), ar
 		r.opts.Account.User = cmp.Or(r.opts.Account.User, managed[0].User)
 	}
 	r.opts.Account.User, r.opts.Dial = cmp.Or(r.opts.Account.User, managingUser), mysqlctl.Patiently(&r.dialer)
+	asked, ownFile := err == nil, r.opts.PasswordFile != ""
 	if c != nil {
 		if err := r.useSettings(c.local); err != nil {
 			return err
@@ -136,6 +141,11 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*client, error), ar
 	}
 	if err := r.readAccountPassword(); err != nil {
 		return err
+	}
+	if asked {
+		if err := r.useRotated(ctx, c, ownFile); err != nil {
+			return err
+		}
 	}
 	password, err := readSecret(r.p, r.passwordFile)
 	for i := range r.opts.Servers {
@@ -156,11 +166,7 @@ func parseServer(arg string, login mysqlctl.Server) (s mysqlctl.Server, err erro
 
 // useSettings takes what it needs from the settings of the node on this machine.
 func (r *preparation) useSettings(cfg *config.Config) error {
-	if token := cfg.Admin.TokenFile; token != "" {
-		r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, filepath.Join(filepath.Dir(token), keys.MySQLPasswordFile))
-	} else if cfg.DataDir != "" {
-		r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, filepath.Join(cfg.DataDir, "keys", keys.MySQLPasswordFile))
-	}
+	r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, besideToken(cfg, keys.MySQLPasswordFile))
 	r.opts.Plaintext, r.opts.Pinned = cfg.Source.TLS == wire.TLSDisabled, cfg.Source.TLS == wire.TLSPinned
 	r.peerSecret, _ = cfg.ReadPeerSecret() // a user who may not read it gets a random password
 	if cfg.Reads.User == "" {
@@ -195,11 +201,7 @@ func (r *preparation) saveAccountPassword() error {
 	if !r.newPassword {
 		return nil
 	}
-	_, err := writeNew(r.opts.PasswordFile, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, r.opts.Account.Password)
-		return err
-	})
-	if err != nil {
+	if err := savePassword(r.opts.PasswordFile, r.opts.Account.Password); err != nil {
 		return fmt.Errorf("store the password of %s: %w. Nothing was changed; --account-password-file names "+
 			"another file", r.opts.Account.User, err)
 	}
@@ -254,7 +256,7 @@ func (r *preparation) apply(ctx context.Context) error {
 	}
 	signal.Ignore(syscall.SIGPIPE)
 	err := r.plan.Apply(ctx, r)
-	if err != nil && !errors.Is(err, errGTIDsUnconfirmed) {
+	if err != nil && !errors.Is(err, errGTIDsUnconfirmed) && !errors.Is(err, prepare.ErrUnconfigured) {
 		err = fmt.Errorf("%w. The same command continues from here", err)
 	}
 	return err

@@ -27,7 +27,7 @@ func (c preparedCluster) View(ctx context.Context) (prepare.View, error) {
 	s := st.Source
 	view := prepare.View{
 		Source: s.Address, Stopped: followed.Stopped, Executed: st.Stream.Executed, Purged: st.Stream.Purged,
-		UUID: st.Node.ServerUUID, Voters: st.Cluster.Voters(),
+		UUID: st.Node.ServerUUID, ServerID: st.Node.ServerID, Voters: st.Cluster.Voters(),
 		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "),
 	}
 	addVoters(&view, st.Voters)
@@ -76,7 +76,9 @@ func (c preparedCluster) Clients(ctx context.Context) (clients []prepare.Client,
 	var topology admin.Topology
 	_, err = c.read(ctx, "/api/v1/topology", &topology)
 	for _, r := range topology.Readers {
-		clients = append(clients, prepare.Client{User: r.User, Address: r.Address, UUID: r.UUID})
+		clients = append(clients, prepare.Client{
+			User: r.User, Address: r.Address, UUID: r.UUID, Name: r.Name, ServerID: r.ServerID,
+		})
 	}
 	return clients, err
 }

@@ -71,10 +71,14 @@ func preparedText(plan *prepare.Plan) string {
 
 // configLines shows the settings that were made with SQL, between empty lines.
 func configLines(plan *prepare.Plan) []string {
+	return configUnder("These settings were made with SQL. If a tool manages my.cnf, add them there:", plan)
+}
+
+func configUnder(heading string, plan *prepare.Plan) []string {
 	if len(plan.Config) == 0 {
 		return nil
 	}
-	lines := []string{"", "These settings were made with SQL. If a tool manages my.cnf, add them there:"}
+	lines := []string{"", heading}
 	for _, config := range plan.Config {
 		lines = append(lines, "  # "+printable(config.Server), "  [mysqld]")
 		for _, line := range config.Lines {

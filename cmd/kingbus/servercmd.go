@@ -50,7 +50,7 @@ mysql.user, to check whether accounts can log in to a newer server.`,
   kingbus source switch db2`,
 	}, serverPrepareCommand(p), serverAddCommand(p), serverListCommand(p), serverRejoinCommand(p),
 		serverSurplusCommand(p), serverRewindsCommand(p),
-		serverChangeCommand(p), serverRemoveCommand(p))
+		serverChangeCommand(p), serverRemoveCommand(p), serverRotateCommand(p), serverLeaveCommand(p))
 }
 
 func serverAddCommand(p process) *cobra.Command {

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/mysqlctl"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/settings/password"
 )
 
 // Credentials reads and changes the passwords and keys for the MySQL servers.
@@ -17,6 +18,10 @@ type Credentials interface {
 	Rotate(ctx context.Context, password string) error
 	// ChangeServer changes the login at a managed server, and that of the link if it is the same.
 	ChangeServer(ctx context.Context, name string, c ChangeServer) error
+	// Passwords catches up with the leader, and describes the accounts.
+	Passwords(ctx context.Context) (password.Passwords, error)
+	// AdvanceRotation stores a stage of a rotation, all or nothing.
+	AdvanceRotation(ctx context.Context, q password.RotationStage) error
 }
 
 // ErrLogin is returned by Credentials for a new login that does not work.

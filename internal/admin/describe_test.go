@@ -102,6 +102,7 @@ var pathParameters = map[string]parameter{
 	"archive/{name}":           {"name", "", true, "The name of the binlog file"},
 	"rewinds/{id}":             {"id", uint64(0), true, "The number of the rewind"},
 	"slots/{name}":             {"name", "", true, "The name of the slot"},
+	"tokens/{name}":            {"name", "", true, "The ID of the token"},
 	"accepted-findings/{name}": {"name", "", true, "The code of the finding"},
 	"replicas/{session}":       {"session", uint32(0), true, "The number of the session on this node"},
 	"users/{user}":             {"user", "", true, "The user name of the account"},

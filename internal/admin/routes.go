@@ -60,7 +60,7 @@ func (s *Server) routes(metrics http.HandlerFunc) []route {
 	return slices.Concat(
 		s.generalRoutes(metrics), s.clusterRoutes(), s.sourceRoutes(), s.protectionRoutes(), s.serverRoutes(),
 		s.binlogRoutes(),
-		s.archiveRoutes(), s.enrollRoutes(),
+		s.archiveRoutes(), s.enrollRoutes(), s.passwordRoutes(),
 		s.settingRoutes(), s.consoleRoutes(), profiles(),
 	)
 }

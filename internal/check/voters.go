@@ -213,7 +213,7 @@ var voterEntries = []health.Entry{{
 }, {
 	ID: VoterPassword, Symptom: asLeader,
 	Cause: "The password has changed, or the account may not log in from the node's address.",
-	Fix: "[Store the new password](security.md#rotate-certificates-and-secrets), or admit the address. Then run " +
+	Fix: "[Store the new password](passwords.md#what-can-go-wrong), or admit the address. Then run " +
 		"`kingbus check`, because the node waits up to an hour before it tries a refused password again.",
 }, {
 	ID: VoterExpired, Symptom: asLeader,

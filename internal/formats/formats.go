@@ -87,6 +87,7 @@ func settings() []Record {
 		{Setting, "archive-limits", 6, nil, "the retention that applies to the archive, and a shorter one that waits"},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
+		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/readproxy"
+	"kingbus/internal/settings/password"
 	"kingbus/internal/switchover"
 )
 
@@ -39,10 +40,16 @@ func (n *Node) readsAddress() (string, error) {
 	}
 }
 
-// readsLogin returns the login for the read server.
+// readsLogin returns the login for the read server. The password of a rotation overrides that of the node.
 func (n *Node) readsLogin(address string) (wire.ClientConfig, error) {
-	password, err := n.cfg.ReadReadsPassword()
-	return wire.ClientConfig{Address: address, User: n.cfg.Reads.User, Password: []byte(password.Reveal())}, err
+	rotated, err := password.Of(n.stream.Settings(), n.cfg.Reads.User)
+	login := wire.ClientConfig{Address: address, User: n.cfg.Reads.User, Password: []byte(rotated.Current)}
+	if err != nil || rotated.Current != "" {
+		return login, err
+	}
+	own, err := n.cfg.ReadReadsPassword()
+	login.Password = []byte(own.Reveal())
+	return login, err
 }
 
 // readsEvery is how long a check of the read server is valid, if it stays the same server.

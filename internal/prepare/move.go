@@ -283,7 +283,7 @@ func (p *Plan) paused(ctx context.Context, op Operator, s *server, stop string, 
 	if err != nil {
 		return err
 	}
-	start := restart(before.Channel.Threads())
+	start := before.Channel.Threads().Restart()
 	if start != "" {
 		defer context.AfterFunc(ctx, func() {
 			op.Note("waiting until " + s.Name + " replicates again. After a second interrupt, run " + start + " there")
@@ -303,19 +303,6 @@ func (p *Plan) paused(ctx context.Context, op Operator, s *server, stop string, 
 		return errors.Join(err, failed)
 	}
 	return fmt.Errorf("%w. The replication of %s was started again", err, s.Name)
-}
-
-// restart returns the statement that starts the running threads after a stop, or "".
-func restart(t *instance.Threads) string {
-	switch {
-	case t == nil || !t.Receiving && !t.Applying:
-		return ""
-	case !t.Applying:
-		return "START REPLICA IO_THREAD"
-	case !t.Receiving:
-		return "START REPLICA SQL_THREAD"
-	}
-	return "START REPLICA"
 }
 
 // planFix runs the statements of a finding.

@@ -74,8 +74,9 @@ type View struct {
 	Problem string
 	// Executed are the transactions that the cluster has got. It cannot send those in Purged.
 	Executed, Purged gtid.Set
-	// UUID is the server_uuid of the cluster.
-	UUID string
+	// UUID and ServerID are the server_uuid and the server_id of the cluster.
+	UUID     string
+	ServerID uint32
 	// Untried are the voters that have not yet tried their logins. NoLink says which ones cannot log in at the
 	// source, and why. NoLogin says the same for the other servers.
 	Untried, NoLink, NoLogin []string
@@ -88,7 +89,12 @@ type View struct {
 }
 
 // Client is a client that reads the binlog from a node.
-type Client struct{ User, Address, UUID string }
+type Client struct {
+	User, Address, UUID string
+	// Name is that of the managed server, if the client is one.
+	Name     string
+	ServerID uint32
+}
 
 // server is a server of a plan. Its login is that of the administrator.
 type server struct {
@@ -205,7 +211,8 @@ func (p *Plan) followsOnly(s *server) bool {
 	return p.opts.FollowOnly || s.Service() != "" || !s.Manageable() || s.Grouped()
 }
 
-func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error {
+// lookAtStatus sets s.tls and s.clients.
+func (s *server) lookAtStatus(ctx context.Context, c mysqlctl.Conn) error {
 	rows, err := instance.Rows(
 		ctx,
 		c,
@@ -221,8 +228,12 @@ func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error
 			return err
 		}
 	}
-	if p.followsOnly(s) {
-		return nil
+	return nil
+}
+
+func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error {
+	if err := s.lookAtStatus(ctx, c); err != nil || p.followsOnly(s) {
+		return err
 	}
 	if err := checkSeesAll(s); err != nil {
 		return err

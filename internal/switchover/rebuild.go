@@ -249,7 +249,7 @@ func (m *Manager) judgeDonor(ctx context.Context, l *Listed, to Listed) error {
 		return ErrNeedsCopy
 	case l.User != to.User || l.login.Password != to.login.Password:
 		return errors.New("its managing account has another name or password, so kingbus could not log in " +
-			"after the copy")
+			"after the copy; `kingbus server rotate-password` gives all servers the same password")
 	}
 	return nil
 }

@@ -25,3 +25,16 @@ func (s State) channelWords(name string) (replica, channel string) {
 	}
 	return "SLAVE", ""
 }
+
+// Restart returns the statement that starts the running threads after a stop, or "".
+func (t *Threads) Restart() string {
+	switch {
+	case t == nil || !t.Receiving && !t.Applying:
+		return ""
+	case !t.Applying:
+		return "START REPLICA IO_THREAD"
+	case !t.Receiving:
+		return "START REPLICA SQL_THREAD"
+	}
+	return "START REPLICA"
+}

@@ -28,6 +28,13 @@ type unprepared struct {
 	*testing.T
 	node  *rig.Process
 	flags []string
+	verb  string // the subcommand of `kingbus server`
+}
+
+// of returns a copy that runs another subcommand.
+func (u unprepared) of(verb string) unprepared {
+	u.verb = verb
+	return u
 }
 
 func newUnprepared(t *testing.T, servers ...*mysqltest.Instance) unprepared {
@@ -57,6 +64,7 @@ func newUnpreparedWith(t *testing.T, args []string, servers ...*mysqltest.Instan
 		t,
 		n,
 		[]string{"--config", settings, "--user", "dba", "--password-file", write("dba.pw", dbaPassword)},
+		"prepare",
 	}
 }
 
@@ -65,7 +73,7 @@ func named(inst *mysqltest.Instance) string { return inst.Name + "=" + inst.Addr
 // run runs the command, and checks that it shows no password.
 func (u unprepared) run(args ...string) (string, error) {
 	u.Helper()
-	out, err := u.node.Run(slices.Concat([]string{"server", "prepare"}, u.flags, args)...)
+	out, err := u.node.Run(slices.Concat([]string{"server", u.verb}, u.flags, args)...)
 	log, _ := os.ReadFile(u.node.Log) // the node has started, so the file exists
 	secrets := []string{dbaPassword}
 	if generated, err := os.ReadFile(u.passwordFile()); err == nil && !slices.Contains(args, "--dry-run") {
@@ -112,7 +120,7 @@ func (u unprepared) plan(args ...string) (plan prepare.Plan) {
 func (u unprepared) interrupt(args ...string) {
 	u.Helper()
 	args = slices.Concat(
-		[]string{"server", "prepare"},
+		[]string{"server", u.verb},
 		u.flags,
 		args,
 		[]string{

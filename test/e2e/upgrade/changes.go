@@ -78,6 +78,11 @@ func Changes() []Change {
 		{Command: "server add db2 $DB2 --priority 50" + manager, Needs: 3},
 		{Command: "server add db3 $DB2 --priority never" + manager, Needs: 7},
 		{Command: "server change db2 --priority 50", Needs: 3, Refusal: noServer},
+		{
+			Command: "server rotate-password --account repl --new-password-file $PASSWORD --ssl-ca $DB1_CA " +
+				"--skip db2 --replica $DB2 --keep-old --backup-password-file $PASSWORD --yes --dry-run" + manager,
+			Needs: 7,
+		},
 		{Command: "server change db1 --ssl-ca $DB1_CA --password-file $PASSWORD", Needs: 3, Refusal: noServer},
 		{Command: "server change db2 --accept-key= --accept-next-key $FINGERPRINT", Needs: 3, Refusal: noServer},
 		{Command: "server rejoin db2", Needs: 3, Refusal: noServer},

@@ -1,0 +1,114 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/formats"
+	"kingbus/internal/meta"
+	"kingbus/internal/mysqlctl"
+	"kingbus/internal/settings/follow"
+	"kingbus/internal/settings/password"
+	"kingbus/internal/switchover"
+)
+
+// canRotate returns an error while a node may not know that the cluster stores the password for forwarded reads.
+func (c credentials) canRotate() error {
+	record, _ := formats.Find(formats.Setting, password.KeyPrefix)
+	if format := c.stream.Cluster().Status().Format; format < record.Since {
+		return meta.TooEarly("the rotation of passwords", record.Since, format)
+	}
+	return nil
+}
+
+func (c credentials) Passwords(ctx context.Context) (all password.Passwords, err error) {
+	if err := c.stream.CatchUp(ctx); err != nil {
+		return all, err
+	}
+	servers, err := c.servers.Servers()
+	link, _, unreadable := c.follow.Setting()
+	if err = cmp.Or(err, unreadable); err != nil {
+		return all, err
+	}
+	if src := c.sourceOf(link); src.Host != "" {
+		all.Link, all.OwnLink = src.User, link.Password == ""
+		all.ByCommand = all.OwnLink && src.PasswordCommand != ""
+		servers = append(servers, mysqlctl.Server{User: src.User, Password: link.Password})
+	}
+	stored := map[string][]string{}
+	for _, s := range servers {
+		stored[s.User] = append(stored[s.User], s.Password)
+	}
+	if all.Reads = c.cfg.Reads.User; all.Reads != "" {
+		stored[all.Reads], all.ReadsFrom = nil, c.variables.Values().ReadsFrom
+	}
+	all.Users, all.Rotated = slices.Sorted(maps.Keys(stored)), map[string]password.Rotated{}
+	now := c.stream.Settings()
+	for key := range now.Values {
+		if user, is := strings.CutPrefix(key, password.KeyPrefix); is {
+			r, err := password.Of(now, user)
+			if err != nil {
+				return all, err
+			}
+			if stored[user] != nil && !slices.Contains(stored[user], r.Current) {
+				r.Current = "" // an operator has changed it since
+			}
+			all.Rotated[user] = r
+		}
+	}
+	if err := c.canRotate(); err != nil {
+		all.Obstacle = err.Error()
+	}
+	return all, nil
+}
+
+func (c credentials) AdvanceRotation(ctx context.Context, q password.RotationStage) error {
+	if err := c.canRotate(); err != nil {
+		return err
+	}
+	return meta.Decide(ctx, c.stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
+		values, err := password.Advance(now, q)
+		if err != nil || q.Stage != password.Use {
+			return values, err
+		}
+		logins, err := c.loginsWith(ctx, now, q)
+		maps.Copy(values, logins)
+		return values, err
+	})
+}
+
+// loginsWith tries a new password. It returns the change that stores it for the servers and for the link.
+func (c credentials) loginsWith(
+	ctx context.Context, now meta.Settings, q password.RotationStage,
+) (map[string]json.RawMessage, error) {
+	values, err := switchover.WithPassword(now, q.Servers, q.Password)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range q.Servers {
+		s, err := c.servers.Server(name)
+		if err != nil {
+			return nil, err
+		}
+		s.Password = q.Password
+		if err := c.tryServer(ctx, s); err != nil {
+			return nil, fmt.Errorf("%w: %w", admin.ErrLogin, err)
+		}
+	}
+	link, err := follow.Decode(now.Values[follow.Key])
+	if src := c.sourceOf(link); err != nil || src.Host == "" || src.User != q.User {
+		return values, err
+	}
+	link.Password = q.Password
+	if err := c.tryLink(ctx, link); err != nil {
+		return nil, fmt.Errorf("%w: %w", admin.ErrLogin, err)
+	}
+	values[follow.Key] = link.Encode()
+	return values, link.Check()
+}
