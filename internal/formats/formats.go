@@ -79,6 +79,7 @@ func settings() []Record {
 		{Setting, "shutdown", 6, nil, "a shutdown of the source, until kingbus has caught up with it again"},
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "failovers", 7, nil, "the automatic failovers of the hour before the last one"},
+		{Setting, "delay/", 7, nil, "the replication delay of a managed server during its rebuild, by name"},
 		{Setting, "failover-pause", 7, nil, "how long automatic failover is still paused"},
 		{Setting, "replica-nodes", 7, nil, "the present and former addresses of nodes that replicas may know"},
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -117,6 +118,9 @@ func (c Conn) forgetSources(ctx context.Context, nodes []Node, shared bool) erro
 // followStatements returns the statements that tell a server how it can replicate from kingbus.
 func followStatements(from Replication) []string {
 	change := []string{changeSource(from) + from.tls, "SOURCE_CONNECTION_AUTO_FAILOVER = 1"}
+	if from.Delay > 0 {
+		change = append(change, fmt.Sprintf("SOURCE_DELAY = %.0f", from.Delay.Seconds()))
+	}
 	statements := []string{strings.Join(append(change, from.Options...), ", ") + defaultChannel}
 	for i, n := range from.Nodes {
 		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
@@ -152,6 +156,8 @@ type Replication struct {
 	Stored gtid.Set
 	// Options are those that the channel had before the promotion of the server.
 	Options []string
+	// Delay is the delay that a MySQL had before its rebuild. With 0, the channel keeps its own.
+	Delay time.Duration
 	// stay reports whether the server stays with the first node while that answers. Otherwise, it moves to
 	// the second one.
 	stay bool

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"time"
 
 	"kingbus/internal/meta"
 	"kingbus/internal/mysql/instance"
@@ -67,6 +68,7 @@ func (r *Runner) rememberWritable(ctx context.Context, sw *Switch, source instan
 func (m *Manager) replication(ctx context.Context, name string) (mysqlctl.Replication, error) {
 	from, err := m.host.Attach(ctx, name)
 	from.Stored = m.stream.Status().Executed
+	_ = json.Unmarshal(m.stream.Settings().Values[delayPrefix+name], &from.Delay) // 0 if it is missing
 	if value := m.stream.Settings().Values[channelPrefix+name]; err == nil && value != nil {
 		err = meta.Decode(value, &from.Options)
 	}
@@ -98,4 +100,31 @@ func (s *Store) rememberOptions(ctx context.Context, name string, c mysqlctl.Con
 		}
 		return map[string]json.RawMessage{channelPrefix + name: value}, nil
 	})
+}
+
+// delayPrefix is the prefix of the key with the delay of a replica during its rebuild. A copy has the channel of
+// its donor.
+const delayPrefix = "delay/"
+
+// rememberDelay stores the delay of a server before a copy replaces its channel.
+func (m *Manager) rememberDelay(ctx context.Context, p copyPlan) error {
+	if p.copying {
+		return nil
+	}
+	st, err := m.dial.Probe(ctx, p.to)
+	if err != nil || st.Channel.Delay() == 0 { // an earlier copy may have removed it
+		return err
+	}
+	return m.putDelay(ctx, p.to.Name, st.Channel.Delay())
+}
+
+// putDelay stores the delay that a server gets with its next channel. 0 removes it.
+func (s *Store) putDelay(ctx context.Context, name string, delay time.Duration) error {
+	var value json.RawMessage
+	if delay > 0 {
+		value = meta.Encode(delay)
+	} else if s.settings.Settings().Values[delayPrefix+name] == nil {
+		return nil
+	}
+	return s.put(ctx, delayPrefix+name, value, func(meta.Settings) bool { return true })
 }

@@ -17,7 +17,7 @@ func ForgetServers(values map[string]json.RawMessage) {
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return slices.Contains(keys, key) || strings.HasPrefix(key, keyPrefix) || strings.HasPrefix(key, fencePrefix) ||
 			strings.HasPrefix(key, channelPrefix) || strings.HasPrefix(key, formerPrefix) ||
-			strings.HasPrefix(key, rewindPrefix) ||
+			strings.HasPrefix(key, rewindPrefix) || strings.HasPrefix(key, delayPrefix) ||
 			strings.HasPrefix(key, startedPrefix) || strings.HasPrefix(key, unverifiedPrefix)
 	})
 }

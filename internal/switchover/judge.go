@@ -134,8 +134,8 @@ func (o origin) blocks() health.Effect {
 // refusal returns why a replica cannot replace the source, unless the operator has overruled that.
 func refusal(l *Listed, from origin, sw Switch) error {
 	own := slices.DeleteFunc(l.Findings.With(from.blocks()), func(f health.Finding) bool {
-		return f.ID == health.OtherVersion && sw.Older || f.ID == health.LockedOut && sw.LockOut || sw.overrules(f.ID) ||
-			f.ID == health.PriorityNever && sw.Promoted
+		return f.ID == health.OtherVersion && sw.Older || f.ID == health.LockedOut && sw.LockOut ||
+			sw.overrules(f.ID) || f.ID == health.PriorityNever && sw.Promoted
 	})
 	if err := from.Findings.With(
 		health.BlocksSwitchover,

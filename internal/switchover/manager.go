@@ -90,7 +90,7 @@ func (m *Manager) Attach(ctx context.Context, name string) error {
 		m.awaitFenced(ctx, name)
 	}
 	if err == nil {
-		err = m.attend(ctx)
+		err = errors.Join(m.putDelay(ctx, name, 0), m.attend(ctx))
 	}
 	return err
 }

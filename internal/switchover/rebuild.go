@@ -73,6 +73,9 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 			return Rebuild{}, err
 		}
 	}
+	if err := m.rememberDelay(ctx, p); err != nil {
+		return Rebuild{}, err
+	}
 	r, s, donor := p.Rebuild, p.to, p.donor
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()

@@ -31,6 +31,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedShutdown](t, formats.Setting, shutdownKey)
 	formattest.Check[string](t, formats.Setting, emergencyKey)
 	formattest.Check[storedFailovers](t, formats.Setting, failoversKey)
+	formattest.Check[int64](t, formats.Setting, delayPrefix)
 	formattest.Check[storedPause](t, formats.Setting, PauseKey)
 	formattest.Check[[]mysqlctl.Node](t, formats.Setting, nodesKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)

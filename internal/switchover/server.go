@@ -129,6 +129,7 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 		for _, prefix := range []string{keyPrefix, fencePrefix, channelPrefix, startedPrefix, unverifiedPrefix} {
 			gone[prefix+name] = nil
 		}
+		gone[delayPrefix+name] = nil
 		return gone, nil
 	})
 }

@@ -91,7 +91,8 @@ const (
 
 // Definitions returns all variables.
 func Definitions() []Definition {
-	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), steering(), rejoin(), reads())
+	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(),
+		failover(), steering(), rejoin(), reads())
 }
 
 // retention returns the variables that define which binlog files are removed.

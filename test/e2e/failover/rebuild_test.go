@@ -50,6 +50,10 @@ func TestRebuild(t *testing.T) {
 		if out, err := n.Run("server", "rejoin", old.Name); err == nil || !strings.Contains(out, "never got") {
 			t.Errorf("rejoin with a surplus: %v\n%s", err, out)
 		}
+		if old == two { // a delay must outlast the copy
+			rig.Execute(t, old, fmt.Sprint("CHANGE REPLICATION SOURCE TO SOURCE_DELAY = 1, SOURCE_AUTO_POSITION = 1, ",
+				"SOURCE_HOST = '127.0.0.1', SOURCE_PORT = ", n.MySQLPort))
+		}
 		defer startAgain(t, old)()
 		defer writeInVain(t, old)()
 		return n.Run("server", "rejoin", old.Name, "--rebuild")
@@ -67,6 +71,7 @@ func TestRebuild(t *testing.T) {
 	}
 	rig.AwaitCaughtUp(t, two, one)
 	rig.SameTables(t, one, two)
+	rig.AwaitValue(t, two, "SELECT desired_delay FROM performance_schema.replication_applier_configuration", "1")
 	for _, name := range []string{"db1", "db2"} {
 		if saved := transactionsIn(t, one, filepath.Join(dir, name+"-surplus.binlog")); saved.Count() != 1 {
 			t.Errorf("the file of %s has the transactions %s, want one", name, saved)
