@@ -47,13 +47,22 @@ func (r Rewinds) With(e Rewound) json.RawMessage {
 
 // Check returns why a client with a GTID set has removed transactions, or nil. now describes history n.
 func (r Rewinds) Check(have gtid.Set, n int, now Now) *Refusal {
+	return r.CheckServer("", have, n, now)
+}
+
+// CheckServer is Check for the server with a UUID. A rewound server also uses its GTIDs again as a replica, for
+// statements such as FLUSH PRIVILEGES.
+func (r Rewinds) CheckServer(uuid string, have gtid.Set, n int, now Now) *Refusal {
 	for _, e := range r.All() {
 		abandoned := !now.Executed.ContainsSet(e.Proof) || e.History != n && e.Proof.IsEmpty()
 		if abandoned || e.History > n {
 			continue
 		}
 		for _, sid := range e.GTIDs.SIDs() {
-			if last := have.Last(sid); e.GTIDs.Contains(last) && !e.reused(last, have, now) {
+			last := have.Last(sid)
+			// A client of the source can be ahead of kingbus.
+			exists := now.Executed.Contains(last) || Writes(now.Source, sid) || Writes(uuid, sid)
+			if e.GTIDs.Contains(last) && (!exists || !e.reused(last, have)) {
 				return &Refusal{
 					Reason: "The replica has transactions that a rewind has removed, and their GTIDs can stand for " +
 						"other transactions: " + Brief(have.Intersect(e.GTIDs)),
@@ -66,10 +75,7 @@ func (r Rewinds) Check(have gtid.Set, n int, now Now) *Refusal {
 }
 
 // reused reports whether the GTID g of a client can stand for a transaction from after the rewind.
-func (e Rewound) reused(g gtid.GTID, have gtid.Set, now Now) bool {
-	if !now.Executed.Contains(g) && !Writes(now.Source, g.SID) { // a client of the source can be ahead of kingbus
-		return false
-	}
+func (e Rewound) reused(g gtid.GTID, have gtid.Set) bool {
 	if domain, _, maria := g.SID.Maria(); maria { // the server continues after the last number of the domain
 		last, _ := e.Proof.Position().Last(domain)
 		return g.GNO > last.GNO

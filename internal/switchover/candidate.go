@@ -42,6 +42,10 @@ func (m *Manager) choose(
 			l.err = fmt.Errorf("%s: %s", l.login.Name, health.Excluded(l.login.Name).Line())
 			return
 		}
+		if err := m.barred(l.login); err != nil { // a rewind can block queries
+			l.err = fmt.Errorf("%s: %w", l.login.Name, err)
+			return
+		}
 		*l = m.look(ctx, r, l.login, parts)
 		if l.err != nil {
 			return

@@ -108,7 +108,7 @@ func (m *Manager) firm(ctx context.Context, r reader, l *Listed, obstacles healt
 		return errors.New("it has no replication channel")
 	case !obstacles.Contains(health.ErrantTransactions):
 		return nil
-	case now.Rewinds.Check(st.Executed, now.Histories.Current(), now.HistoryNow()) != nil &&
+	case now.Rewinds.CheckServer(st.UUID, st.Executed, now.Histories.Current(), now.HistoryNow()) != nil &&
 		!st.Lacks(now.Executed).IsEmpty():
 		return errors.New("a rewind has removed these transactions, so the nodes do not send it the rest")
 	case !st.ReadOnly && (st.Channel == nil || slices.Contains(m.unfenced(), l.Name)):

@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -127,10 +126,6 @@ func (m *Manager) lookAll(ctx context.Context, r reader, ofSource, ofOthers inst
 		}
 	}
 	each(list, func(l *Listed) {
-		if err := m.barred(l.login); err != nil && ofSource == 0 { // a failover does not wait for it
-			l.Name, l.Error, l.err = l.login.Name, err.Error(), fmt.Errorf("%s: %w", l.login.Name, err)
-			return
-		}
 		parts := ofOthers
 		if l.login.Name == from.Name {
 			parts = ofSource

@@ -61,7 +61,7 @@ func (d *Dump) admit(st stream.Status, at binlog.Position) error {
 // checkRewinds refuses a client with transactions that a rewind has removed.
 func (d *Dump) checkRewinds(st stream.Status) error {
 	d.lineage.rewinds = st.Rewinds
-	refusal := st.Rewinds.Check(d.req.Have, st.Histories.Current(), st.HistoryNow())
+	refusal := st.Rewinds.CheckServer(d.req.uuid, d.req.Have, st.Histories.Current(), st.HistoryNow())
 	if refusal == nil {
 		return nil
 	}

@@ -23,7 +23,9 @@ import (
 func TestComeback(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	startComeback(t, mysqltest.Options{}).run()
+	x := startComeback(t, mysqltest.Options{})
+	x.run()
+	x.failed()
 }
 
 // TestComebackMaria does the same with MariaDB.
@@ -45,9 +47,11 @@ type comeback struct {
 func startComeback(t *testing.T, o mysqltest.Options) *comeback {
 	x := &comeback{t: t, dir: rig.Dir(t), maria: o.Flavour.MariaDB()}
 	x.secret, o.Persist, o.Own = rig.PasswordFile(t, x.dir), true, true
-	grants := instance.ManageGrants + ", SYSTEM_USER"
+	grants := instance.ManageGrants + ", SYSTEM_USER, " + instance.CloneGrants
 	semiSync := "SET GLOBAL rpl_semi_sync_source_enabled = "
-	o.Args = []string{"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-timeout=4294967295"}
+	o.Args = []string{
+		"--plugin-load-add=semisync_source.so;mysql_clone.so", "--rpl-semi-sync-source-timeout=4294967295",
+	}
 	if x.maria {
 		grants = instance.MariaManageGrants
 		semiSync = "SET GLOBAL rpl_semi_sync_master_enabled = "
@@ -72,7 +76,7 @@ func startComeback(t *testing.T, o mysqltest.Options) *comeback {
 		rig.Execute(t, x.one, semiSync+"ON")
 	}
 	rig.Execute(t, x.direct, semiSync+"OFF")
-	x.c = rig.NewCluster(t, x.dir, x.one, 3, "--rejoin=rewind")
+	x.c = rig.NewCluster(t, x.dir, x.one, 3, "--rejoin=rewind", "--reads-user=manager", "--reads-password-file="+x.secret)
 	x.n = x.c.AwaitLeader()
 	rig.Execute(t, x.one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY, b LONGBLOB)")
 	x.add(x.one)
@@ -112,7 +116,7 @@ func (x *comeback) awaitWatched() {
 	})
 }
 
-// replace kills db1, fails over, and starts db1.
+// replace kills db1, and fails over.
 func (x *comeback) replace() {
 	x.one.Kill()
 	x.n.Await("the crash", func(s admin.Status) bool {
@@ -120,7 +124,6 @@ func (x *comeback) replace() {
 		return loss.Code == verdict.LossNothing && !loss.Names(verdict.ExceptSemiSyncOff, false)
 	})
 	x.n.Insist("source", "failover", "db2")
-	x.startOne()
 }
 
 func (x *comeback) startOne() {
@@ -135,6 +138,7 @@ func (x *comeback) awaitBack(id uint64) {
 		return s.Rewinds != nil && s.Rewinds.Last.ID == id && s.Rewinds.Last.Step == switchover.RewindDone
 	})
 	wait.For(x.t, "reads at db1", func() error { return x.n.Get("/replica/"+x.one.Addr(), io.Discard) })
+	rig.AwaitValue(x.t, x.one, "SELECT COUNT(*) FROM d.t", fmt.Sprint(id-1))
 	rig.SameTables(x.t, x.one, x.two)
 }
 
@@ -161,15 +165,42 @@ func (x *comeback) byItself() {
 	rig.Execute(t, x.direct, "STOP REPLICA; RESET REPLICA ALL")
 	x.replace()
 	client.Wait()
+	if !x.maria { // until the rewind, a node has no reason to refuse the GTIDs of another server
+		x.connectDirect()
+		rig.AwaitValue(t, x.direct, "SELECT service_state FROM performance_schema.replication_connection_status", "ON")
+	}
+	x.startOne()
 	if x.maria {
 		x.says("server list", "`kingbus finding accept mariadb_rewind`")
 		x.n.Insist("finding", "accept", "mariadb_rewind")
 	}
 	x.awaitBack(1)
+	if !x.maria {
+		x.awaitRefusal()
+	}
 	rig.Wants(t, x.n.Insist("server", "rejoin", "db1", "--rebuild"), "db1 is a replica of kingbus")
 	for _, n := range x.c.Fit() {
 		rig.Wants(t, n.Insist("server", "rewinds", "1", "--out", "-"), "unconfirmed")
 	}
+}
+
+const rewoundText = "transactions that a rewind has removed"
+
+// connectDirect makes db3 a replica of kingbus.
+func (x *comeback) connectDirect() {
+	rig.Execute(x.t, x.direct, "STOP REPLICA; RESET REPLICA ALL")
+	if x.maria {
+		x.n.FollowMaria(x.t.Context(), x.direct)
+	} else {
+		x.n.Follow(x.t.Context(), x.direct, "SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1")
+	}
+}
+
+func (x *comeback) awaitRefusal() {
+	wait.For(x.t, "the refusal of db3", func() error {
+		state, err := x.direct.QueryRow(x.t.Context(), "SHOW REPLICA STATUS")
+		return cmp.Or(err, wait.That(strings.Contains(fmt.Sprint(state), rewoundText), "%v", state))
+	})
 }
 
 // reuse makes db1 the source. No application has written meanwhile.
@@ -179,19 +210,11 @@ func (x *comeback) reuse() {
 	rig.Execute(t, x.one, "INSERT INTO d.t VALUES (2, 'the same GTID')")
 	rig.AwaitValue(t, x.two, "SELECT COUNT(*) FROM d.t", "1")
 	x.n.Insist("server", "rejoin", "db2") // a good replica connects with that GTID
-	if x.maria {
-		x.n.FollowMaria(t.Context(), x.direct)
-	} else {
-		x.n.Follow(t.Context(), x.direct, "SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1")
-	}
-	const removed = "transactions that a rewind has removed"
-	wait.For(t, "the refusal of db3", func() error {
-		state, err := x.direct.QueryRow(t.Context(), "SHOW REPLICA STATUS")
-		return cmp.Or(err, wait.That(strings.Contains(fmt.Sprint(state), removed), "%v", state))
-	})
+	x.connectDirect()
+	x.awaitRefusal()
 	x.add(x.direct)
-	x.says("source switch db3 --dry-run", removed)
-	x.says("server rejoin db3", removed)
+	x.says("source switch db3 --dry-run", rewoundText)
+	x.says("server rejoin db3", rewoundText)
 	x.n.Insist("server", "remove", "db3")
 }
 
@@ -200,13 +223,14 @@ func (x *comeback) byOperator() {
 	x.awaitWatched()
 	x.n.Insist("config", "set", "rejoin=off")
 	x.replace()
+	x.startOne()
 	open, shut := "rpl_semi_sync_source_enabled = OFF, read_only = OFF", "super_read_only = ON"
 	if x.maria {
 		open, shut = "rpl_semi_sync_master_enabled = OFF", "read_only = ON"
 	}
 	wait.For(t, "a write after the restart", func() error { // the fence may end the session
 		return x.one.Exec(t.Context(), "SET GLOBAL "+open+"; SET SESSION TRANSACTION READ WRITE; "+
-			"REPLACE INTO d.t WITH RECURSIVE n (a) AS (SELECT 3 UNION ALL SELECT a + 1 FROM n WHERE a < 150) "+
+			"REPLACE INTO d.t WITH RECURSIVE n (a) AS (SELECT 3 UNION ALL SELECT a + 1 FROM n WHERE a < 450) "+
 			"SELECT a, RANDOM_BYTES(1024) FROM n; SET GLOBAL "+shut)
 	})
 	x.n.Insist("config", "set", "rejoin=rewind")
@@ -231,4 +255,31 @@ func (x *comeback) byOperator() {
 	x.awaitBack(2)
 	x.n.Insist("server", "rewinds", "2", "--out", filepath.Join(x.dir, "saved.binlog"))
 	x.says("events", "`kingbus server rewinds 2`")
+}
+
+// failed: a row differs from the binlog. The server gets no reads until it is rebuilt, also at another address.
+func (x *comeback) failed() {
+	t := x.t
+	rig.AwaitCaughtUp(t, x.one, x.two)
+	rig.Execute(t, x.one, "FLUSH PRIVILEGES") // with a removed GTID, which is no reason to refuse db1
+	x.n.Insist("server", "rejoin", "db1")
+	rig.Execute(t, x.one, "SET GLOBAL super_read_only = OFF; INSERT INTO d.t VALUES (3, 'logged'); "+
+		"SET sql_log_bin = 0; UPDATE d.t SET b = 'not logged' WHERE a = 3")
+	x.says("server rejoin db1 --rewind", "rewind 3 has failed")
+	x.n.Insist("user", "add", "reader", "--privileges", "select", "--password-file", x.secret)
+	x.n.Insist("config", "set", fmt.Sprintf("reads-from=localhost:%d", x.one.Port))
+	read := func() error {
+		c, err := x.n.LoginAs(t.Context(), "reader", rig.Password)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = c.Close() }()
+		_, err = c.Query(t.Context(), "SELECT a FROM d.t")
+		return err
+	}
+	rig.Wants(t, fmt.Sprint(read()), "the rewind of db1 is not finished")
+	defer rig.Supervise(t, x.one)()
+	x.says("server rejoin db1 --rewind --rebuild", "db1 is a replica of kingbus")
+	wait.For(t, "forwarded reads", read)
+	rig.SameTables(t, x.one, x.two)
 }

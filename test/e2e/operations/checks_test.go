@@ -108,3 +108,19 @@ func (r *round) checkMinority(since time.Time) {
 		r.t.Fatalf("commits were confirmed without a majority of the nodes: %v", r.ledger.since(since))
 	}
 }
+
+// checkRewinds checks that the source has no unfinished rewind, and counts the rewinds.
+func (r *round) checkRewinds(s admin.Status) {
+	if s.Rewinds == nil {
+		return
+	}
+	for _, w := range s.Rewinds.Unfinished {
+		if w.Server == r.current.Name {
+			r.t.Fatalf("the source has an unfinished rewind: %+v", w)
+		}
+	}
+	if last := s.Rewinds.Last; last.ID > r.total.rewinds {
+		r.total.rewinds = last.ID
+		r.result("rewind of %s (automatic: %v)", last.Server, last.Automatic)
+	}
+}

@@ -11,7 +11,7 @@
 //  3. Watch kingbus until writes work, or until it says why they do not.
 //  4. Sometimes, run the command that the status names. Writes must then resume.
 //  5. Repair the faults. Writes must resume without a command.
-//  6. Rejoin the old source, and wait until all servers have the same rows.
+//  6. Rejoin the old source, with some seeds by a rewind. Wait until all servers have the same rows.
 //  7. Compare the ledger with the source, and each missing commit with the verdict.
 //
 // A round also fails if kingbus replaces a healthy source. hangs_test.go has the two states in which step 5

@@ -10,12 +10,16 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
 
 // installation is a cluster with its servers and applications. All rounds of a test use the same one.
 type installation struct {
+	// rewinds means that the cluster has rejoin=rewind.
+	rewinds bool
+
 	t       *testing.T
 	cluster *rig.Cluster
 	disks   map[*rig.Node]*rig.Disk
@@ -28,7 +32,7 @@ type installation struct {
 }
 
 // newInstallation starts three nodes with the default settings, and two or three servers. With half of the
-// seeds, the last server is behind a proxy.
+// seeds, the last server is behind a proxy. With another half, servers are rewound.
 func newInstallation(t *testing.T, flavour mysqltest.Flavour, base uint64) *installation {
 	dir := rig.Dir(t)
 	x := &installation{t: t, secret: rig.PasswordFile(t, dir), disks: map[*rig.Node]*rig.Disk{}}
@@ -54,8 +58,21 @@ func newInstallation(t *testing.T, flavour mysqltest.Flavour, base uint64) *inst
 	for _, s := range x.servers[1:] {
 		n.Insist("server", "rejoin", s.Name)
 	}
+	if base/4%2 == 1 {
+		x.allowRewinds(n)
+	}
 	x.lastLeader, x.ledger = n, startLedger(x, base)
 	return x
+}
+
+// allowRewinds turns on the automatic rejoin with a rewind.
+func (x *installation) allowRewinds(n *rig.Node) {
+	x.rewinds = true
+	x.servers[0].query("GRANT " + instance.Of(nil, x.mariaDB()).RewindGrants() + " ON *.* TO manager")
+	n.Insist("config", "set", "rejoin=rewind")
+	if x.mariaDB() {
+		n.Insist("finding", "accept", "mariadb_rewind")
+	}
 }
 
 func (x *installation) String() string {

@@ -129,15 +129,19 @@ func (r *round) rejoinAll() {
 	}
 }
 
-// rejoin makes a server a replica. It replaces the data of the server if kingbus asks for that.
+// rejoin makes a server a replica. It rewinds or rebuilds the server if kingbus asks for that.
 func (r *round) rejoin(s *server) {
 	line := "server rejoin " + s.Name
 	r.total.commands["server rejoin"]++
-	refusals := []string{"errant transactions", "has lost transactions of its own"}
+	refusals := []string{"errant transactions", "has lost transactions of its own", "has failed at the step"}
 	out, refused := r.command(line, append(refusals, dialer.HangAdvice)...)
 	if refused && strings.Contains(out, dialer.HangAdvice) {
 		r.freeIfAdvised(s, out)
 		_, refused = r.command(line, refusals...)
+	}
+	if refused && r.rewinds {
+		r.total.commands["server rejoin --rewind"]++
+		_, refused = r.command(line+" --rewind", "cannot be rewound", refusals[1], refusals[2])
 	}
 	if !refused {
 		return

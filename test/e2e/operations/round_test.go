@@ -113,6 +113,7 @@ func (r *round) look() (admin.Status, error) {
 	if err == nil {
 		r.current = r.sourceIn(s)
 		r.record(asked, r.current, s)
+		r.checkRewinds(s)
 	}
 	return s, err
 }

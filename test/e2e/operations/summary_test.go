@@ -11,6 +11,7 @@ import (
 
 // summary has the totals of all rounds.
 type summary struct {
+	rewinds                     uint64
 	rounds, automatic, rebuilds int
 	needless                    int // automatic failovers of a source that no fault has hit
 	lockedOut                   int // automatic failovers of a source at which logins hang
@@ -65,6 +66,7 @@ func (s *summary) String() string {
 	fmt.Fprintf(&b, "of these, because logins hung and no session was left: %d\n", s.lockedOut)
 	fmt.Fprintf(&b, "commands needed: %s\ncommands repeated after a failure: %d\nrebuilds: %d\n", counts(s.commands),
 		s.repeated, s.rebuilds)
+	fmt.Fprintf(&b, "rewinds: %d\n", s.rewinds)
 	fmt.Fprintf(&b, "longest time without a commit: %s, in round %d\n", s.outage, s.worst)
 	fmt.Fprintf(&b, "confirmed commits: %s\nlost commits: %s", counts(s.confirmed), counts(s.lost))
 	for _, by := range []route{direct, forwarded} {
