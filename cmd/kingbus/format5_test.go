@@ -96,7 +96,7 @@ func (s surface) addStoredBinlog(d *daemon) {
 	d.readJSON("status", &st)
 	s.add("server_id %d", st.Node.ServerID)
 	s.add("server_uuid %s", st.Node.ServerUUID)
-	s.add("gtid_executed %s", st.Stream.Executed)
+	s.add("gtid_executed %s", st.Stream.Executed.Line())
 	s.add("gtid_position %s", st.Stream.GTIDPosition)
 	for format := range st.Cluster.Format { // a later release raises the format at its start
 		s.add("format %d", format+1)

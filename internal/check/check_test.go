@@ -124,6 +124,9 @@ func TestOfCluster(t *testing.T) {
 		{"yes yes no yes | archive_fails archive_differs | archive_gaps", func(c *Cluster) {
 			c.Archive = &upload.Status{Error: "denied", Differs: []string{"k2"}, Missing: []inspect.Gap{{}}}
 		}},
+		{"yes yes yes yes | | archive_incomplete archive_upkeep", func(c *Cluster) {
+			c.Archive.Error, c.Archive.Upkeep, c.Archive.Incomplete = "denied", true, &upload.Incomplete{Objects: 1}
+		}},
 		{"yes yes yes yes | |", func(c *Cluster) { c.Archive.Backups = &backups.Summary{} }},
 		{"yes yes no yes | backup_unusable backup_test_failed | backup_damaged backup_locked", func(c *Cluster) {
 			c.Archive.Backups = &backups.Summary{Count: 2, Damaged: 1, Locked: 1, Test: &backups.Result{Failure: "x"}}

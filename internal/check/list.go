@@ -267,7 +267,8 @@ func (f *findings) recovery(c Cluster) {
 		f.warn(health.Finding{
 			ID: "archive_incomplete", Goals: recovery, About: health.AboutArchive, Brief: "objects are missing",
 			Text:    fmt.Sprintf("it is incomplete: %s. Missing or corrupted objects: %d", lost.Last, lost.Objects),
-			Command: "kingbus archive verify", Next: "copy the objects back, or make a new backup: see docs/corruption.md",
+			Command: "kingbus archive verify",
+			Next:    "copy the objects back, or make a new backup: see docs/corruption.md",
 		})
 	}
 	if a.Upkeep {

@@ -111,7 +111,8 @@ func (b Backup) compare(st looked, known gtid.Set) error {
 			"file, or if the server has replicated since, leave out --backup-gtids. If the server was used before, "+
 			loadAgain, "its gtid_executed has more than the backup: %s", brief(more))
 	case !more.IsEmpty():
-		return refuse(loadAgain, "its gtid_executed has more than the backup: %s. It lacks %s", brief(more), brief(lacks))
+		return refuse(loadAgain, "its gtid_executed has more than the backup: %s. It lacks %s", brief(more),
+			brief(lacks))
 	case !lacks.IsEmpty():
 		return refuse(set, "its gtid_executed lacks transactions of the backup, which would be applied twice: %s",
 			brief(lacks))

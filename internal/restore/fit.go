@@ -132,7 +132,8 @@ func (r *Restorer) Locate(ctx context.Context, to Moment) (g Goal, err error) {
 		return g, r.explain(err)
 	}
 	g.r, g.History, g.skip = r.at(g.place.Position), now.Histories.Of(g.place.Position.File), to.Skip
-	g.plan.Warnings = slices.Concat(skipWarnings(g.skip), fractionWarnings(now, to.Time, g.place.Time), r.Ending.Warnings)
+	g.plan.Warnings = slices.Concat(skipWarnings(g.skip), fractionWarnings(now, to.Time, g.place.Time),
+		r.Ending.Warnings)
 	nothing := r.copyWith(gtid.Set{}, Options{Skip: g.skip})
 	if nothing.maria && !g.skip.IsEmpty() {
 		return g, refuse("restore with --before-gtid, and continue on that server: see docs/own-backups.md",

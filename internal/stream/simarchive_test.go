@@ -138,7 +138,11 @@ func (m *sim) archived(objects simObjects, keys ...age.Identity) *archive.Archiv
 func (m *sim) checkRemoval(objects simObjects, name string) {
 	before := m.archived(objects).Files()
 	delete(objects, name)
-	after := m.archived(objects).Files()
+	left := m.archived(objects)
+	if found, err := left.Audit(m.t.Context()); err == nil && len(found.Lacks) > 0 {
+		m.t.Errorf("after a removal, the archive seems to lack %v", found.Lacks)
+	}
+	after := left.Files()
 	for _, f := range before {
 		kept := func(now archive.File) bool { return now.Name == f.Name && now.Size >= f.Size }
 		if f.Object == name || !slices.ContainsFunc(after, kept) {

@@ -67,7 +67,8 @@ func (s *Status) leaveOutLacking(lacks []archive.Lack, head, open []archive.File
 		if l.Kind != archive.LacksContents {
 			continue
 		}
-		follows := func(f archive.File) bool { return binlog.Position{File: f.Name}.After(binlog.Position{File: l.File}) }
+		lost := binlog.Position{File: l.File}
+		follows := func(f archive.File) bool { return binlog.Position{File: f.Name}.After(lost) }
 		for _, archived := range [][]archive.File{head, open} {
 			if i := slices.IndexFunc(archived, follows); i >= 0 {
 				s.Oldest = latest(s.Oldest, created(archived[i], files))

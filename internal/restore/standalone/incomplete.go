@@ -42,7 +42,7 @@ func ending(found archive.Audit, end string) (e restore.Ending, err error) {
 	l, lacks := found.First(archive.LacksEnd)
 	switch {
 	case end != "" && end != found.End.File:
-		return e, fmt.Errorf("--archive-end: the archive has no file %.64q. `kingbus archive list` shows its files", end)
+		return e, fmt.Errorf("--archive-end: the archive has no file %.64q. `kingbus archive list` shows them", end)
 	case end != "":
 		e.Warnings = append(e.Warnings, fmt.Sprintf("the archive is read only up to %s", found.End))
 	case lacks:

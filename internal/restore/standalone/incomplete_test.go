@@ -25,6 +25,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/restore"
 	"kingbus/internal/stream"
+	"kingbus/test/kit/child"
 	"kingbus/test/kit/historytest"
 	"kingbus/test/kit/streamtest"
 	"kingbus/test/kit/wait"
@@ -216,5 +217,23 @@ func TestEachObjectLost(t *testing.T) {
 	}
 	if objects != 13 {
 		t.Errorf("the archive has %d objects", objects)
+	}
+}
+
+// TestArchiveOf040: this archive has neither a recorded end nor a copy of its history.
+func TestArchiveOf040(t *testing.T) {
+	for lost, want := range map[string]string{
+		"nothing": "", "parts": "had begun binlog.100005", "state": "--archive-end binlog.000004",
+	} {
+		dir := t.TempDir()
+		ok(t, child.Unpack("../../stream/testdata/format6/mysql-history.tar.zst", dir))
+		dir = filepath.Join(dir, "mysql-history", "archive")
+		ok(t, os.RemoveAll(filepath.Join(dir, lost)))
+		found, err := archive.New(archive.Config{Store: store.Folder(dir)}).Audit(t.Context())
+		ok(t, err)
+		e, err := ending(found, "")
+		if got := fmt.Sprint(e.Warnings, err); !strings.Contains(got, want) || (got == "[] <nil>") != (want == "") {
+			t.Errorf("without %s: %s", lost, got)
+		}
 	}
 }

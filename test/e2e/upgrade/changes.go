@@ -67,8 +67,7 @@ func Changes() []Change {
 		{Command: "source stop --yes"},
 		{Command: "source start"},
 		{Command: "source new-history --dry-run --json", Needs: 6},
-		{Command: "source new-history --yes --start current --reused $GTID", Needs: 6},
-		{Command: "source new-history --dry-run --skipped $GTID", Needs: 7},
+		{Command: "source new-history --yes --start current --reused $GTID --skipped $GTID", Needs: 7},
 
 		{Command: "node add n4 $N4 --learner", Prepare: "start n4"},
 		{Command: "node promote n4"},
