@@ -50,6 +50,8 @@ func Phases() []Phase {
 		{"search", "search the binlog, and commit meanwhile", []string{smallSet}, (*bench).search},
 		{"undo", "undo a DELETE of a million rows", nil, (*bench).undo},
 		{"old-rows", "bytes that search and undo fetch from the archive, and temporary space", nil, (*bench).oldRows},
+		{"backup", "store and fetch a backup, beside tar, zstd and age", nil, (*bench).backup},
+		{"restore", "a whole restore, beside a dump and mysqlbinlog", nil, (*bench).restore},
 		{"idle", "many nodes on one machine with nothing to do", nil, (*bench).idle},
 	}
 }
@@ -63,6 +65,8 @@ type Config struct {
 	Fresh   bool     // generate the binlogs again
 	// Rounds is the number of rounds of each interruption. If it is 0, each has its own number.
 	Rounds int
+	// BackupMB is the size of the tables for the phases backup and restore. If it is 0, it is 5000.
+	BackupMB int
 	// Dir is where the temporary directory is made, and so the disk that is measured. If empty, it is
 	// the system's temporary directory.
 	Dir string
@@ -85,6 +89,9 @@ func (c *Config) check() error {
 	}
 	if c.Rounds < 0 || c.Rounds > 1000 {
 		return fmt.Errorf("%d rounds: it must be from 0 to 1000", c.Rounds)
+	}
+	if c.BackupMB < 0 {
+		return fmt.Errorf("%d MB for a backup: it must be positive", c.BackupMB)
 	}
 	if c.Dir == "" {
 		c.Dir = os.TempDir()

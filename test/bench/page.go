@@ -46,7 +46,7 @@ func publish(root, phase string, r result) error {
 func generate(root string, all results) (map[string]string, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"median": all.figure, "row": all.row, "pause": all.pause, "runs": all.runs, "quick": all.quick,
-		"bound": all.bound,
+		"bound": all.bound, "measured": all.measured,
 	}).Parse(pageTemplate)
 	if err != nil {
 		return nil, err
@@ -149,6 +149,9 @@ func (all results) pause(path string) (string, error) {
 	return fmt.Sprintf("%v | %s | %d", f, f.Unit.format(slices.Max(f.Values)), len(f.Values)), nil
 }
 
+// measured reports whether a phase has a result.
+func (all results) measured(phase string) bool { return len(all[phase].Figures) > 0 }
+
 // quick reports whether any result is from a quick run.
 func (all results) quick() bool {
 	return slices.ContainsFunc(Phases(), func(p Phase) bool { return all[p.Name].Quick })
@@ -159,6 +162,9 @@ func (all results) runs() string {
 	var settings []setting
 	names := map[setting][]string{}
 	for _, p := range Phases() {
+		if !all.measured(p.Name) {
+			continue
+		}
 		s := all[p.Name].setting
 		if names[s] == nil {
 			settings = append(settings, s)
