@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -156,6 +157,8 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 		return m, err
 	}
 	defer upload.Close()
+	// With S3 and many CPUs, the upload has 130 MiB of buffers. By default, garbage would double that.
+	defer debug.SetGCPercent(debug.SetGCPercent(25))
 	show, end := backupProgress(r.p)
 	defer end()
 	r.cfg.Progress = show

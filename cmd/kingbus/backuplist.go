@@ -112,7 +112,8 @@ func (l backupList) print(out io.Writer) error {
 			staysText(b.Stays))
 	}
 	for _, u := range l.Unfinished {
-		fmt.Fprintf(w, "%s\t-\t-\t%s\tnothing: unfinished\t-\t%s\n", u.ID, config.FormatSize(u.Stored), staysText(u.Stays))
+		fmt.Fprintf(w, "%s\t-\t-\t%s\tnothing: unfinished\t-\t%s\n", u.ID, config.FormatSize(u.Stored),
+			staysText(u.Stays))
 	}
 	for _, b := range l.Backups {
 		if b.Limit != "" {
@@ -162,9 +163,12 @@ func printBackups(row printRow, name string, s *backups.Summary) {
 	if !s.Any() {
 		return
 	}
-	row(name, "%d, stored as %s; the newest intact one began %s", s.Count, config.FormatSize(s.Bytes), timeText(s.Newest))
+	row(name, "%d, stored as %s", s.Count, config.FormatSize(s.Bytes))
+	if !s.Newest.IsZero() {
+		row("", "the newest intact one is from %s", timeText(s.Newest))
+	}
 	for _, r := range s.Ranges {
-		row("", "they restore the moments %s", restoresText(r))
+		row("", "restorable %s", restoresText(r))
 	}
 	if s.Limit != "" {
 		row("", "NONE REACHES THE END OF THE ARCHIVE. The newest is %s", printable(s.Limit))

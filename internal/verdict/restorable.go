@@ -75,7 +75,8 @@ func fromBackups(a Archive) Restorable {
 	case b.From.IsZero():
 		return Restorable{Code: RestorableBadBackups, Text: "NO BACKUP IS USABLE; `kingbus backup list` says why"}
 	case !b.To.IsZero():
-		return within(RestorableBadBackups, b.From, b.To, "NO BACKUP REACHES THE PRESENT; `kingbus backup list` says why")
+		return within(RestorableBadBackups, b.From, b.To,
+			"NO BACKUP REACHES THE PRESENT; `kingbus backup list` says why")
 	case b.Failed:
 		code = RestorableBadBackups
 	}

@@ -58,7 +58,8 @@ func (b *bench) withBackup(ctx context.Context, measure func(*backedUp) error) (
 	}
 	const copies = 5
 	if free, err := freeSpace(b.cfg.Dir); err == nil && free < copies*float64(size)*1e6 {
-		return fmt.Errorf("%s needs %d MB: name another directory with --dir, or lower --backup-mb", b.cfg.Dir, copies*size)
+		return fmt.Errorf("%s needs %d MB: name another directory with --dir, or lower --backup-mb",
+			b.cfg.Dir, copies*size)
 	}
 	server, bucket, err := b.newBucket(ctx)
 	if err != nil {
@@ -78,7 +79,8 @@ func (b *bench) withBackup(ctx context.Context, measure func(*backedUp) error) (
 		return err
 	}
 	defer func() { err = errors.Join(err, u.node.discard()) }()
-	u.node.env, u.node.args = bucket.env, []string{"--archive", bucket.url("backup"), "--archive-identity-file", bucket.key}
+	u.node.env = bucket.env
+	u.node.args = []string{"--archive", bucket.url("backup"), "--archive-identity-file", bucket.key}
 	if err := u.node.start(u.source.Addr()); err != nil {
 		return err
 	}

@@ -97,7 +97,8 @@ func (t *transfer) withTools(ctx context.Context, stored, fetched string) error 
 		{"fetch", `age -d -i "$2" "$3" | zstd -d | tar -x -C "$4"`},
 	} {
 		began := time.Now()
-		cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", step.script, "bash", t.data, t.key, file, fetched)
+		cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", step.script,
+			"bash", t.data, t.key, file, fetched)
 		if _, err := timed(cmd); err != nil {
 			return err
 		}

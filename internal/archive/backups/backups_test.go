@@ -123,7 +123,7 @@ func create(ctx context.Context, s *Store, dir string, report Progress) (Manifes
 	if err != nil {
 		return m, err
 	}
-	return m, s.PutResult(ctx, Result{Backup: m.ID, Restored: m.ID, Began: m.Ended, Ended: m.Ended, Tables: 1, Equal: 1})
+	return m, s.PutResult(ctx, Result{Backup: m.ID, Restored: m.ID, Ended: m.Ended, Tables: 1, Equal: 1})
 }
 
 func TestRoundTrip(t *testing.T) {
@@ -160,7 +160,9 @@ func TestRoundTrip(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	ctx, key, at := t.Context(), must(age.GenerateX25519Identity()), claimed(t, true)
-	for dir, want := range map[string]error{t.TempDir(): archive.ErrNoOwner, claimed(t, false): ErrOldFormat, at: ErrPlain} {
+	for dir, want := range map[string]error{
+		t.TempDir(): archive.ErrNoOwner, claimed(t, false): ErrOldFormat, at: ErrPlain,
+	} {
 		if _, err := open(store.Folder(dir), nil).Begin(ctx, false); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}

@@ -137,14 +137,15 @@ func FuzzFrames(f *testing.F) {
 	f.Add(make([]byte, 300))
 	f.Add(z.EncodeAll([]byte("a page"), nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if got, err := readFrame(bufio.NewReader(bytes.NewReader(data)), buf); err == nil && !bytes.HasPrefix(data, got) {
+		got, err := readFrame(bufio.NewReader(bytes.NewReader(data)), buf)
+		if err == nil && !bytes.HasPrefix(data, got) {
 			t.Errorf("got %x", got)
 		}
 		if len(data) == 0 || len(data) > frameSize {
 			return
 		}
 		want := z.EncodeAll(data, nil)
-		got, err := readFrame(bufio.NewReader(bytes.NewReader(bytes.Repeat(want, 2))), buf)
+		got, err = readFrame(bufio.NewReader(bytes.NewReader(bytes.Repeat(want, 2))), buf)
 		if err != nil || !bytes.Equal(got, want) {
 			t.Errorf("got %x, %v", got, err)
 		}

@@ -81,7 +81,7 @@ func (l Listing) Judge(in Binlog) Inventory {
 			j.limitByHistories(in)
 			for i, imported := range in.Imports {
 				if in.lacks(b, imported) {
-					j.limit(before[i], "it lacks the rows that the source has imported as "+history.Brief(imported.GTIDs))
+					j.limit(before[i], "it lacks the imported rows of "+history.Brief(imported.GTIDs))
 				}
 			}
 		}

@@ -68,7 +68,8 @@ func TestBackupsExpireBeforeTheirBinlog(t *testing.T) {
 			return denied
 		})
 		r.ok(Confirm(t.Context(), r.source.Stream, r.limit))
-		if err := r.remove(t.Context()); err == nil || !slices.Equal(deleted, []string{"backups/" + old + "/manifest.json"}) {
+		err := r.remove(t.Context())
+		if err == nil || !slices.Equal(deleted, []string{"backups/" + old + "/manifest.json"}) {
 			t.Errorf("%v after %v", err, deleted)
 		}
 		denied = nil
