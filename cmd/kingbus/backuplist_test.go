@@ -74,7 +74,7 @@ func TestCommandsCountBackups(t *testing.T) {
 
 	const passed = "passed: restored in 1m30s, 2 of 2 tables equal"
 	start(verdict.RestorableBackups)
-	shows(0, []string{"status"}, "2023-11-14 22:13:21 to", passed)
+	shows(0, []string{"status"}, "2023-11-14 22:13:22 to", passed)
 	shows(0, direct("backup", "list"), m.ID, "last proven", passed)
 	shows(0, direct("backup", "list", "--json"), `"last_proven"`)
 	other := writeFile(t, "other", call(t, nil, "archive", "key").stdout)

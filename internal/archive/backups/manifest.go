@@ -47,7 +47,7 @@ type Manifest struct {
 	History int      `json:"history"`
 	// Position is where a replay begins in the binlog of kingbus.
 	Position binlog.Position `json:"position"`
-	// Committed is the oldest moment that the backup restores: the commit time of its last transaction.
+	// Committed is the commit time of its last transaction. The backup restores the moments after it.
 	Committed time.Time `json:"committed"`
 	Server    Server    `json:"server"`
 	// Method is how the copy was made.

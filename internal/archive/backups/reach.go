@@ -77,7 +77,7 @@ func (l Listing) Judge(in Binlog) Inventory {
 		case b.Position.After(end) || !in.knows(b.Manifest):
 			j.Limit = "it has transactions that the archive lacks"
 		default:
-			j.Range.From = latest(b.Committed, first.Created)
+			j.Range.From = secondAfter(latest(b.Committed, first.Created))
 			j.limitByHistories(in)
 			for i, imported := range in.Imports {
 				if in.lacks(b, imported) {
@@ -122,7 +122,7 @@ func (l Listing) beforeImports(in Binlog) []time.Time {
 	for i, imported := range in.Imports {
 		for _, b := range l.Backups {
 			if in.lacks(b, imported) && b.Began.Before(imported.Noticed) {
-				before[i] = latest(before[i], b.Committed)
+				before[i] = latest(before[i], secondAfter(b.Committed))
 			}
 		}
 	}
@@ -170,6 +170,9 @@ func search(files []archive.File, name string) (i int, found bool) {
 		return binlog.Position{File: f.Name}.Compare(at)
 	})
 }
+
+// secondAfter returns the first whole second whose restore has a commit. A restore ends before its time.
+func secondAfter(commit time.Time) time.Time { return commit.Truncate(time.Second).Add(time.Second) }
 
 func latest(a, b time.Time) time.Time {
 	if b.After(a) {
