@@ -70,7 +70,7 @@ func (v Inventory) Plan(p Policy, files []archive.File) Plan {
 			plan.Backups = append(plan.Backups, b.ID)
 			continue
 		}
-		needed, _ := search(plan.Files, b.Position.File)
+		needed, _ := search(plan.Files, b.firstNeeded(files))
 		plan.Files = plan.Files[:needed]
 		if b.intact() && (oldest == "" || b.ID < oldest) {
 			oldest = b.ID
@@ -101,6 +101,21 @@ func (v Inventory) Plan(p Policy, files []archive.File) Plan {
 		}
 	}
 	return plan
+}
+
+// firstNeeded returns the file with the last transaction of a backup. A search for a time needs the
+// transaction before that time, even if the replay begins in a later file.
+func (m Manifest) firstNeeded(files []archive.File) string {
+	i, found := search(files, m.Position.File)
+	if found && !files[i].Added.Intersect(m.GTIDs).IsEmpty() {
+		return m.Position.File
+	}
+	for i--; i >= 0; i-- {
+		if !files[i].Added.IsEmpty() {
+			return files[i].Name
+		}
+	}
+	return m.Position.File
 }
 
 func (p Plan) keep(id string, why Reason) {

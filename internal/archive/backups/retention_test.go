@@ -83,6 +83,8 @@ func TestRangesAndRetention(t *testing.T) {
 		{"no backups", "| | 6", func(w *week) { w.Backups = nil }},
 		{"no limit", "2-now | | 0", func(w *week) { w.Age = 0 }},
 		{"age", "2-now | 2 4 | 5", func(*week) {}},
+		{"idle before it", "2-now | 2 4 | 3", func(w *week) { w.Head[3].Added, w.Head[5].Added = set("6"), set("7") }},
+		{"busy before it", "2-now | 2 4 | 5", func(w *week) { w.Head[3].Added, w.Head[5].Added = set("5"), set("6") }},
 		{"size", "2-now | 2 | 3", func(w *week) { w.Retention = archive.Retention{Bytes: 400} }},
 		{"backups have stopped", "2-now | | 1", func(w *week) { w.Backups, w.Bytes = w.Backups[:1], 1 }},
 		{"tests have stopped", "2-now | | 1", func(w *week) { w.test(4, "") }},

@@ -32,6 +32,7 @@ func (r *retaining) backup(file string) string {
 	defer u.Close()
 	if file != "" {
 		m := backups.Manifest{History: 1, Position: binlog.Position{File: file, Pos: 4}, Committed: time.Now()}
+		m.GTIDs = r.source.Status().Executed
 		_, err = u.Put(ctx, r.t.TempDir(), m, backups.Details{}, nil)
 		r.ok(err)
 	}
