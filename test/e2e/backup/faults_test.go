@@ -1,0 +1,146 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"kingbus/internal/backup"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
+)
+
+var faultFlavours = flag.String("fault-flavours", "mariadb-11.8", "servers of TestFaults")
+
+// TestFaults has a write without the binlog, obstacles, signals and corrupt objects.
+func TestFaults(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	for flavour := range strings.SplitSeq(*faultFlavours, ",") {
+		t.Run(flavour, func(t *testing.T) {
+			dir := t.TempDir()
+			s := newSite(t, mysqltest.Flavour(flavour), "file://"+dir)
+			rig.Wants(t, s.refused(), "the archive has no backup")
+			s.query(s.source, "CREATE TABLE d.memory (n INT) ENGINE = MEMORY; INSERT INTO d.memory VALUES (1)")
+			first := s.create(s.source)
+			s.test(first)
+			s.query(s.source, "UPDATE d.memory SET n = 2; FLUSH BINARY LOGS; INSERT INTO d.ledger VALUES (1); "+
+				"SET sql_log_bin = 0; UPDATE d.quiet SET f = 1.2345679e0 + 2e-7; CREATE TABLE d.unlogged (n INT)")
+			second := s.create(s.source)
+			s.node.Stop()
+			s.source.Kill()
+
+			s.findsDifferences()
+			s.findsObstacles(second)
+			s.interrupt(syscall.SIGINT)
+			s.interrupt(syscall.SIGKILL)
+
+			s.corrupt(filepath.Join(dir, "backups", second, "*.tar.zst.age"))
+			o := s.restore(first, "--to", "latest")
+			rig.Wants(t, strings.Join(o.Plan.Warnings, "\n"), second+" cannot be used")
+			s.checkOwner()
+			rig.AwaitValue(t, s.startRestored("restored", o), "SELECT COUNT(*) FROM d.ledger", "1")
+
+			s.corrupt(filepath.Join(dir, "backups", first, "*.tar.zst.age"))
+			rig.Wants(t, s.refused(), "no backup leads to this moment", first, second)
+			rig.Wants(t, s.run(4, nil, "backup", "test"), "corrupt")
+			if results, _ := filepath.Glob(dir + "/backups/*/test-*"); len(results) != 3 {
+				t.Errorf("want one result that has passed, and two failures: %v", results)
+			}
+		})
+	}
+}
+
+// refused runs a restore that must fail.
+func (s *site) refused() string {
+	s.Helper()
+	return s.run(1, nil, "restore", "--into", s.target(), "--to", "latest")
+}
+
+func (s *site) findsDifferences() {
+	var got backup.Tested
+	rig.Wants(s.T, s.run(4, &got, "backup", "test"), "`d`.`quiet`", "the MEMORY table `d`.`memory`")
+	want := []backup.Difference{
+		{Table: "`d`.`quiet`", How: "different rows"}, {Table: "`d`.`unlogged`", How: "missing after the restore"},
+	}
+	if !slices.Equal(got.Differences, want) {
+		s.Fatalf("got %v, want %v", got.Differences, want)
+	}
+}
+
+// findsObstacles checks that a dry run, a wrong version and a missing key leave no directory.
+func (s *site) findsObstacles(newest string) {
+	s.restore(newest, "--to", "latest", "--dry-run")
+	mysqld, archive := s.mysqld, s.archive
+	s.mysqld = filepath.Join(s.work, "other")
+	syscall.ForkLock.RLock() // a child with the open script would keep it from running
+	err := os.WriteFile(s.mysqld, []byte("#!/bin/sh\necho mysqld Ver 8.1.0\n"), 0o755)
+	syscall.ForkLock.RUnlock()
+	s.must(err)
+	rig.Wants(s.T, s.refused(), "MySQL 8.1.0")
+	rig.Wants(s.T, s.run(1, nil, "backup", "test"), "could not test", "MySQL 8.1.0")
+	s.mysqld, s.archive = mysqld, archive[:2]
+	rig.Wants(s.T, s.refused(), "--archive-identity-file")
+	s.archive = archive
+	if _, err := os.Stat(s.target()); !errors.Is(err, fs.ErrNotExist) {
+		s.Fatalf("the target exists: %v", err)
+	}
+}
+
+// interrupt sends a signal to a restore whose server runs. No server may stay, and none may start on the target.
+func (s *site) interrupt(signal syscall.Signal) {
+	cmd := s.command("restore", "--into", s.target(), "--to", "latest")
+	s.must(cmd.Start())
+	wait.For(s, "the scratch server", func() error { return wait.That(s.serverRuns(), "none") })
+	s.must(cmd.Process.Signal(signal))
+	if cmd.Wait() == nil {
+		s.Fatal("the restore has succeeded")
+	}
+	wait.For(s, "the end of the scratch server", func() error { return wait.That(!s.serverRuns(), "it runs") })
+	db, err := mysqltest.Launch(s.Context(), mysqltest.Options{
+		Flavour: s.flavour, Copy: &mysqltest.Instance{DataDir: s.target(), ServerID: 9},
+	})
+	if err == nil {
+		s.Fatal("a server has started on the unfinished restore", db.Close())
+	}
+	rig.Wants(s.T, err.Error(), "ibdata1")
+}
+
+// serverRuns reports whether a process has its data directory in the target.
+func (s *site) serverRuns() bool {
+	all, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	return slices.ContainsFunc(all, func(file string) bool {
+		line, _ := os.ReadFile(file)
+		return bytes.Contains(line, []byte("--datadir="+s.target()))
+	})
+}
+
+func (s *site) corrupt(pattern string) {
+	files, _ := filepath.Glob(pattern)
+	if len(files) == 0 {
+		s.Fatal("no file matches", pattern)
+	}
+	data, err := os.ReadFile(files[0])
+	s.must(err)
+	data[len(data)/2] ^= 1
+	s.must(os.WriteFile(files[0], data, 0o600))
+}
+
+// checkOwner checks that nothing in the target belongs to root, or to the scratch server's run.
+func (s *site) checkOwner() {
+	s.must(filepath.Walk(s.target(), func(path string, info fs.FileInfo, err error) error {
+		if err == nil && (info.Sys().(*syscall.Stat_t).Uid == 0 || strings.Contains(info.Name(), "scratch")) {
+			return fmt.Errorf("%s belongs to root, or is a leftover", path)
+		}
+		return err
+	}))
+}

@@ -1,0 +1,179 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kingbus/internal/admin"
+	"kingbus/internal/backup"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+	"kingbus/test/kit/seed"
+	"kingbus/test/kit/wait"
+)
+
+// site is a source, a node with an archive, and a machine for backups.
+type site struct {
+	*testing.T
+	flavour mysqltest.Flavour
+	random  *rand.Rand
+	source  *mysqltest.Instance
+	node    *rig.Process
+	archive []string // the flags that name the archive and its key
+	login   []string // those of the administrator
+	mysqld  string
+	work    string // a directory that scratch servers can enter
+
+	ledger  *ledger
+	numbers atomic.Int64
+	writing sync.RWMutex // each statement of the clients has a read lock
+}
+
+func newSite(t *testing.T, flavour mysqltest.Flavour, archive string) *site {
+	dir := rig.Dir(t)
+	s := &site{
+		T: t, flavour: flavour, random: seed.Rand(t), mysqld: mysqltest.Installed(t, flavour),
+		work: mysqltest.OpenDir(t), ledger: &ledger{commits: map[string]commit{}},
+		archive: []string{"--archive", archive, "--archive-identity-file", filepath.Join(dir, "archive.key")},
+		login:   []string{"--user", "dba", "--password-file", rig.PasswordFile(t, dir)},
+	}
+	key, err := rig.Command(t.Context(), t, "archive", "key").Output()
+	s.must(err)
+	s.must(os.WriteFile(s.archive[3], key, 0o600))
+	s.source = s.start("db1", "")
+	s.query(s.source, "CREATE USER dba IDENTIFIED BY '"+rig.Password+"'; GRANT ALL ON *.* TO dba WITH GRANT OPTION; "+
+		schema)
+	if flavour.MariaDB() {
+		s.query(s.source, mariaSchema)
+	}
+	s.node = rig.NewProcess(t, dir, "n1", s.source, append([]string{"--archive-lag", "1s"}, s.archive...)...)
+	i := slices.Index(s.node.Args, "--source")
+	s.node.Args = slices.Delete(s.node.Args, i, i+4) // and its password
+	s.node.Start()
+	s.node.Await("it leads", func(st admin.Status) bool { return st.Node.Leader })
+	s.prepare(s.source)
+	s.awaitArchive()
+	return s
+}
+
+func (s *site) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s *site) query(db *mysqltest.Instance, sql string) [][]string {
+	s.Helper()
+	rows, err := db.Query(s.Context(), sql)
+	s.must(err)
+	return rows
+}
+
+// start starts a server on a restored directory, or a new one for "".
+func (s *site) start(name, data string, args ...string) *mysqltest.Instance {
+	o := mysqltest.Options{Name: name, Flavour: s.flavour, Args: args, Persist: true, Own: true}
+	if s.flavour.MariaDB() {
+		o.Args = append(o.Args, "--log-slave-updates")
+	} else {
+		o.Args = append(o.Args, "--performance-schema-max-stage-classes=300")
+	}
+	if data != "" {
+		o.Copy = &mysqltest.Instance{DataDir: data, ServerID: 1<<30 + uint32(s.numbers.Add(1))}
+		defer func() { s.must(os.RemoveAll(data)) }()
+	}
+	return mysqltest.Start(s, o)
+}
+
+// ask runs a command against the node.
+func (s *site) ask(args ...string) {
+	s.Helper()
+	out, err := s.node.Run(args...)
+	s.Logf("kingbus %s\n%s", strings.Join(args[:2], " "), out)
+	s.must(err)
+}
+
+func (s *site) prepare(db *mysqltest.Instance) {
+	s.Helper()
+	s.ask(append([]string{"server", "prepare", db.Name + "=" + db.Addr(), "--yes"}, s.login...)...)
+}
+
+// awaitArchive waits until the archive has all that the source has committed. The clients must have stopped.
+func (s *site) awaitArchive() {
+	all := rig.ExecutedOf(s.T, s.source)
+	s.node.Await("the archive has everything", func(st admin.Status) bool {
+		return st.Stream.Executed.ContainsSet(all) && st.Archive != nil && st.Archive.BehindBytes == 0
+	})
+}
+
+// command returns a command of the machine for backups, which has no node.
+func (s *site) command(args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(s.Context(), 3*wait.Limit())
+	s.Cleanup(cancel)
+	cmd := rig.Command(ctx, s.T, slices.Concat(args, s.archive, []string{"--json", "--mysqld", s.mysqld})...)
+	if args[0] == "backup" {
+		cmd.Args = append(cmd.Args, "--work-dir", s.work)
+	}
+	cmd.Env = append(cmd.Env, "TMPDIR="+s.work)
+	return cmd
+}
+
+// run runs a command that must end with an exit code, and decodes its JSON unless result is nil. It returns
+// the text for people.
+func (s *site) run(code int, result any, args ...string) string {
+	s.Helper()
+	var text bytes.Buffer
+	cmd, began := s.command(args...), time.Now()
+	cmd.Stderr = &text
+	out, err := cmd.Output()
+	s.Logf("kingbus %s (%.1f s)\n%s", strings.Join(args, " "), time.Since(began).Seconds(), &text)
+	if cmd.ProcessState.ExitCode() != code {
+		s.Fatalf("got %v, want the exit code %d", err, code)
+	}
+	if result != nil {
+		s.must(json.Unmarshal(out, result))
+	}
+	return text.String()
+}
+
+// create backs up a server, and returns the ID.
+func (s *site) create(db *mysqltest.Instance) string {
+	s.Helper()
+	var made struct{ ID string }
+	s.run(0, &made, append([]string{"backup", "create", "--from", db.Addr()}, s.login...)...)
+	return made.ID
+}
+
+// test tests the newest backup. The test must pass after it has restored the given backup.
+func (s *site) test(restored string) {
+	s.Helper()
+	var got backup.Tested
+	s.run(0, &got, "backup", "test")
+	if got.Restored != restored || got.Tables < 4 || got.Equal != got.Tables {
+		s.Fatalf("got %+v, want a restore of %s", got, restored)
+	}
+}
+
+// target is the directory of all restores. start removes it.
+func (s *site) target() string { return filepath.Join(s.work, "data") }
+
+// restore restores into the target. It must choose the given backup.
+func (s *site) restore(chosen string, args ...string) (o backup.Outcome) {
+	s.Helper()
+	s.run(0, &o, append([]string{"restore", "--into", s.target()}, args...)...)
+	if o.Plan.Backup != chosen {
+		s.Fatalf("the backup is %s, want %s", o.Plan.Backup, chosen)
+	}
+	return o
+}
