@@ -49,7 +49,7 @@ func (s *site) live() {
 	replica := s.addReplica(newest)
 	for night := range *nights {
 		previous := newest
-		rig.AwaitAtLeast(s.T, replica, rig.ExecutedOf(s.T, s.source))
+		s.awaitReplica(replica)
 		newest = s.create([]*mysqltest.Instance{replica, s.source}[night%2])
 		s.test(previous)
 	}
@@ -112,7 +112,7 @@ func (s *site) addReplica(id string) *mysqltest.Instance {
 
 // failOver kills the source when the replica has everything, so the ledger has no commit in doubt.
 func (s *site) failOver(to *mysqltest.Instance) {
-	rig.AwaitAtLeast(s.T, to, rig.ExecutedOf(s.T, s.source))
+	s.awaitReplica(to)
 	s.compare(to, moment{time.Now(), s.ledger})
 	s.source.Kill()
 	s.node.Await("the source is lost", func(st admin.Status) bool { return st.Source.State != "streaming" })

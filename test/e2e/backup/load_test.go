@@ -99,7 +99,7 @@ func (s *site) write(session *mysqltest.Session, statements script) error {
 	id := strconv.FormatInt(s.numbers.Add(1), 10)
 	var last commit
 	for _, sql := range statements {
-		time.Sleep(time.Duration(len(statements)) * 25 * time.Millisecond)
+		time.Sleep(time.Duration(len(statements)) * 40 * time.Millisecond)
 		s.writing.RLock()
 		last.sent = time.Now()
 		err := session.Exec(s.Context(), strings.ReplaceAll(sql, "#", id))

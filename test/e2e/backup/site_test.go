@@ -17,6 +17,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/backup"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/seed"
@@ -86,6 +87,7 @@ func (s *site) start(name, data string, args ...string) *mysqltest.Instance {
 	o := mysqltest.Options{Name: name, Flavour: s.flavour, Args: args, Persist: true, Own: true}
 	if s.flavour.MariaDB() {
 		o.Args = append(o.Args, "--log-slave-updates")
+		o.Env = []string{"UMASK=0644", "UMASK_DIR=0755"} // for mariadb-backup
 	} else {
 		o.Args = append(o.Args, "--performance-schema-max-stage-classes=300")
 	}
@@ -93,7 +95,9 @@ func (s *site) start(name, data string, args ...string) *mysqltest.Instance {
 		o.Copy = &mysqltest.Instance{DataDir: data, ServerID: 1<<30 + uint32(s.numbers.Add(1))}
 		defer func() { s.must(os.RemoveAll(data)) }()
 	}
-	return mysqltest.Start(s, o)
+	db := mysqltest.Start(s, o)
+	mysqltest.Readable(s, db)
+	return db
 }
 
 // ask runs a command against the node.
@@ -109,9 +113,28 @@ func (s *site) prepare(db *mysqltest.Instance) {
 	s.ask(append([]string{"server", "prepare", db.Name + "=" + db.Addr(), "--yes"}, s.login...)...)
 }
 
+func (s *site) executed(db *mysqltest.Instance) gtid.Set {
+	text, err := db.GTIDExecuted(s.Context())
+	if s.flavour.MariaDB() { // the binlog of a restored server lacks the idle domains
+		text, err = db.QueryValue(s.Context(), "SELECT @@gtid_current_pos")
+	}
+	s.must(err)
+	set, err := gtid.ParseAnySet(text)
+	s.must(err)
+	return set
+}
+
+// awaitReplica waits until a replica has all that the source has committed by now.
+func (s *site) awaitReplica(db *mysqltest.Instance) {
+	all := s.executed(s.source)
+	wait.For(s, "the replica", func() error {
+		return wait.That(s.executed(db).ContainsSet(all), "%v", s.query(db, "SHOW REPLICA STATUS"))
+	})
+}
+
 // awaitArchive waits until the archive has all that the source has committed. The clients must have stopped.
 func (s *site) awaitArchive() {
-	all := rig.ExecutedOf(s.T, s.source)
+	all := s.executed(s.source)
 	s.node.Await("the archive has everything", func(st admin.Status) bool {
 		return st.Stream.Executed.ContainsSet(all) && st.Archive != nil && st.Archive.BehindBytes == 0
 	})
