@@ -51,7 +51,7 @@ func TestFaults(t *testing.T) {
 			rig.AwaitValue(t, s.startRestored("restored", o), "SELECT COUNT(*) FROM d.ledger", "1")
 
 			s.corrupt(filepath.Join(dir, "backups", first, "*.tar.zst.age"))
-			rig.Wants(t, s.refused(), "no backup leads to this moment", first, second)
+			rig.Wants(t, s.refused(), "no backup leads to this moment", second, first)
 			rig.Wants(t, s.run(4, nil, "backup", "test"), "corrupt")
 			if results, _ := filepath.Glob(dir + "/backups/*/test-*"); len(results) != 3 {
 				t.Errorf("want one result that has passed, and two failures: %v", results)

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -41,19 +43,23 @@ func TestBackups(t *testing.T) {
 func (s *site) live() {
 	chosen := map[string][]moment{} // by the backup that their restore needs
 	note := func(id string, n int) { chosen[id] = append(chosen[id], s.moments(n)...) }
-	share := (*restores + 4) / 5
+	share, tests := (*restores+4)/5, *nights
+	if s.flavour.MariaDB() { // it starts fast enough to take each path in the short form
+		share, tests = max(share, 1), max(tests, 1)
+	}
 
 	stop := s.load()
 	newest := s.create(s.source)
 	note(newest, share)
 	replica := s.addReplica(newest)
-	for night := range *nights {
+	for night := range tests {
 		previous := newest
 		s.awaitReplica(replica)
 		newest = s.create([]*mysqltest.Instance{replica, s.source}[night%2])
 		s.test(previous)
 	}
 	stop()
+	former := s.source
 	s.failOver(replica)
 
 	stop = s.load()
@@ -64,6 +70,9 @@ func (s *site) live() {
 	stop()
 	s.awaitArchive()
 	s.test(newest)
+	if s.flavour.MariaDB() {
+		s.rebuild(former, abandoned)
+	}
 	s.goBack(newest, fork)
 
 	stop = s.load()
@@ -119,6 +128,19 @@ func (s *site) failOver(to *mysqltest.Instance) {
 	s.ask("source", "failover", "--to", to.Name)
 	s.source = to
 	rig.AwaitValue(s.T, to, "SELECT status FROM information_schema.events", "ENABLED")
+}
+
+// rebuild follows mysqlctl.MariaRebuild. The former source keeps its address and its server_id.
+func (s *site) rebuild(db *mysqltest.Instance, id string) {
+	o := s.restore(id, "--to", "latest", "--replica")
+	s.must(errors.Join(os.RemoveAll(db.DataDir), os.CopyFS(db.DataDir, os.DirFS(o.Dir)), os.RemoveAll(o.Dir)))
+	db.SetArgs("--read-only", "--log-slave-updates")
+	s.must(db.Start(s.Context()))
+	s.ask("server", "rejoin", db.Name)
+	s.query(s.source, "INSERT INTO d.quiet VALUES (2)")
+	s.awaitReplica(db)
+	s.compare(db, moment{time.Now(), s.ledger})
+	db.Kill()
 }
 
 // goBack makes a server with the data of a moment the source.
