@@ -104,7 +104,7 @@ func firstNames(names []string) string {
 
 // guard creates the target for its owner. It then has only the guards.
 func (t *target) guard(o scratch.Owner) error {
-	if err := os.MkdirAll(t.path, 0o755); err != nil { //nolint:gosec // the owner must get through the parents
+	if err := os.MkdirAll(t.path, 0o751); err != nil { // some distributions have the server's socket there
 		return err
 	}
 	remains, err := t.check()

@@ -9,6 +9,12 @@ import (
 
 // The methods in this file are for a private server on a backup. It has no binlog, and no other clients.
 
+// ReplayRows is Replay for a binlog in row format. A MySQL then stores no position with each transaction,
+// which is a third of the work for a small one. It stops with an error at a change in statement format.
+func (c Conn) ReplayRows(ctx context.Context, from Replication) error {
+	return c.replay(ctx, from, "CHANGE REPLICATION SOURCE TO REQUIRE_ROW_FORMAT = 1 /*!80027 , GTID_ONLY = 1 */")
+}
+
 // LacksMemoryRow returns the MEMORY table in which the applier has not found a row, or "" if its error is
 // about something else.
 func (c Conn) LacksMemoryRow(ctx context.Context, failed string) (table string, err error) {

@@ -202,8 +202,11 @@ func (c Conn) Ready(ctx context.Context, serverID uint32, now map[string]string)
 var ErrFiltered = errors.New("it would leave out transactions, because it has a replication filter")
 
 // Replay makes the server a replica of kingbus, from the transactions on that it has.
-func (c Conn) Replay(ctx context.Context, from Replication) error {
-	statements := slices.Concat(leave, followStatements(from))
+func (c Conn) Replay(ctx context.Context, from Replication) error { return c.replay(ctx, from) }
+
+// replay is Replay with more statements that set up the channel of a MySQL.
+func (c Conn) replay(ctx context.Context, from Replication, more ...string) error {
+	statements := slices.Concat(leave, followStatements(from), more)
 	if c.MariaDB() {
 		statements = []string{"STOP REPLICA", mariaFollow(from)}
 	}

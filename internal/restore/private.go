@@ -21,7 +21,7 @@ var ErrApply = errors.New("the server cannot apply a transaction")
 
 // Time limits of a replay on a private server.
 const (
-	lookEvery = 50 * time.Millisecond
+	lookEvery = 100 * time.Millisecond
 	// stallTime is how long the server may apply nothing before kingbus reads the next transaction itself.
 	stallTime = 3 * time.Second
 	// connectTime is how long it may fail to connect.
@@ -53,12 +53,18 @@ func (g Goal) Replay(
 	if err := c.Adjust(ctx, st.Replayed, gtid.Set{}, g.r.leftOut(st)); err != nil {
 		return nil, err
 	}
-	if err := c.Replay(ctx, from); err != nil {
+	if err := c.ReplayRows(ctx, from); err != nil {
 		return nil, err
 	}
 	all := st.left(g.place)
 	shown := func(left uint64) { show(all-min(left, all), all) }
-	if st, err = g.await(ctx, c, shown); errors.Is(err, ErrApply) {
+	st, err = g.await(ctx, c, shown)
+	if err != nil && !st.maria && st.From != "" && (!st.Running || !st.Receives) { // other causes will recur
+		if err = c.Replay(ctx, from); err == nil {
+			st, err = g.await(ctx, c, shown)
+		}
+	}
+	if errors.Is(err, ErrApply) {
 		// A backup has no rows of MEMORY tables, but the binlog changes them.
 		if table, unknown := c.LacksMemoryRow(ctx, st.Failed); unknown == nil && table != "" {
 			warnings = []string{"the MEMORY table " + table + " is empty in a backup, and the binlog changes its " +
