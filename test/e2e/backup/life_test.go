@@ -74,6 +74,7 @@ func (s *site) live() {
 		s.rebuild(former, abandoned)
 	}
 	s.goBack(newest, fork)
+	s.query(s.source, "SET binlog_format = STATEMENT; UPDATE d.quiet SET f = f + 1") // see mysqlctl.Conn.ReplayRows
 
 	stop = s.load()
 	note(newest, max(1, share))
