@@ -139,12 +139,8 @@ func replayOptions(p Plan) []string {
 		return append(options, fmt.Sprint("--innodb-log-file-size=", redoSize(p)), "--sync-master-info=0",
 			"--sync-relay-log-info=0")
 	}
-	workers := min(runtime.GOMAXPROCS(0), 16)
-	if workers <= 2 { // the coordinator would cost more than it gains. A newer MySQL makes that 1
-		workers = 0
-	}
 	return append(options, fmt.Sprint("--loose-innodb-redo-log-capacity=", redoSize(p)),
-		fmt.Sprint("--replica-parallel-workers=", workers),
+		fmt.Sprint("--replica-parallel-workers=", min(runtime.GOMAXPROCS(0), 16)),
 		"--replica-preserve-commit-order=OFF", "--replica-checkpoint-group=8192", "--innodb-log-writer-threads=OFF",
 		"--performance-schema-consumer-global-instrumentation=OFF")
 }

@@ -148,7 +148,7 @@ func (s *site) command(args ...string) *exec.Cmd {
 	if args[0] == "backup" {
 		cmd.Args = append(cmd.Args, "--work-dir", s.work)
 	}
-	cmd.Env = append(cmd.Env, "TMPDIR="+s.work, "GOMAXPROCS=3") // MySQL then replays in parallel on any machine
+	cmd.Env = append(cmd.Env, "TMPDIR="+s.work)
 	return cmd
 }
 
