@@ -30,7 +30,8 @@ func (c Conn) Copying(ctx context.Context) (bool, error) {
 }
 
 // MariaRebuild says how an operator rebuilds a MariaDB.
-const MariaRebuild = "Replace its data with a dump of another server (docs/errant-transactions.md, \"MariaDB\"), " +
+const MariaRebuild = "Replace its data with `kingbus restore --to latest --into DIR --replica`, or with a dump of " +
+	"another server (docs/errant-transactions.md, \"MariaDB\"), " +
 	"and then run `kingbus server rejoin` again"
 
 // CloneFrom replaces all data of the server with a copy of another server. It first disables

@@ -44,7 +44,7 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 
 # Each page needs what the pages before it have created.
 pages="container.md kubernetes.md install.md automation.md:cluster accounts.md replicas.md undo.md retention.md
-	own-backups.md:make-a-dump own-backups.md:replay-saved-files archive.md own-backups.md:restore-a-server
+	own-backups.md:make-a-dump own-backups.md:replay-saved-files archive.md own-backups.md:restore-a-server restore.md
 	find-position.md replace-node.md disaster-recovery.md automation.md:semi-sync semi-sync.md
 	managed-mysql.md monitoring.md status.md security.md automation.md:managed-servers switchover.md upgrade.md
 	find-source.md orchestrator.md reads.md
@@ -227,7 +227,7 @@ world() {
 		for other in $(names); do mount --bind "/mnt/$other" "/mnt/$name/srv/hosts/$other"; done
 	done
 	mkdir -m 777 /mnt/archive # an NFS directory of the nodes
-	for name in k1 k2 k3; do
+	for name in k1 k2 k3 r3; do
 		mkdir -p "/mnt/$name/srv/archive"
 		mount --bind /mnt/archive "/mnt/$name/srv/archive"
 	done
