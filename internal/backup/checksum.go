@@ -86,5 +86,6 @@ func checksumStatement(ctx context.Context, c mysqlctl.Conn, t map[string]string
 	if len(values) == len(columns) {
 		return whole, err
 	}
-	return "SELECT IFNULL(SUM(CRC32(CONCAT_WS(',', ''" + strings.Join(values, "") + "))), 0) AS Checksum FROM " + name, nil
+	row := "CRC32(CONCAT_WS(',', ''" + strings.Join(values, "") + "))"
+	return "SELECT IFNULL(SUM(" + row + "), 0) AS Checksum FROM " + name, nil
 }

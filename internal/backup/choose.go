@@ -111,7 +111,9 @@ func (a *Archive) choose(ctx context.Context, r Request) (c *choice, err error) 
 
 // searching returns a context that shows the progress of a search in the archive.
 func (c *choice) searching(ctx context.Context) context.Context {
-	return catalogue.WithProgress(ctx, func(p catalogue.Progress) { c.Progress("searching "+p.File, "", p.Pos, p.Size) })
+	return catalogue.WithProgress(ctx, func(p catalogue.Progress) {
+		c.Progress("searching "+p.File, "", p.Pos, p.Size)
+	})
 }
 
 // pass notes why a backup is not used.

@@ -76,7 +76,8 @@ func TestFutureServer(t *testing.T) {
 		"--server-id=7":                      "needs a server_id",
 	} {
 		t.Run(want, func(t *testing.T) {
-			f := futureServer{Into: Into{Dir: "/no such/data", Replica: true}, options: parseOptions(fits + more + "\n")}
+			f := futureServer{Into: Into{Dir: "/no such/data", Replica: true}}
+			f.options = parseOptions(fits + more + "\n")
 			f.binlog.Source.ServerID = 7
 			wantError(t, f.accept(&p), want)
 		})

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/archive"
 	"kingbus/internal/archive/backups"
 	"kingbus/internal/backup/scratch"
+	"kingbus/internal/catalogue"
 	"kingbus/internal/restore"
 	"kingbus/internal/stream"
 )
@@ -91,13 +92,19 @@ func failureOf(err error) string {
 	switch {
 	case errors.Is(err, archive.ErrNoIdentity):
 		return ""
-	case backups.IsDamaged(err), errors.As(err, new(*archive.DamagedError)), errors.Is(err, errIncomplete),
-		errors.Is(err, errOtherData), errors.Is(err, stream.ErrPurged):
+	case isDamage(err), errors.Is(err, errIncomplete), errors.Is(err, errOtherData),
+		errors.Is(err, stream.ErrPurged):
 		return corrupt
 	case errors.Is(err, restore.ErrApply) && !lacksResources(err.Error()):
 		return "the replay failed"
 	}
 	return ""
+}
+
+// isDamage reports whether an object of a backup or of the binlog is corrupt.
+func isDamage(err error) bool {
+	var pending *catalogue.Pending
+	return backups.IsDamaged(err) || errors.As(err, &pending) && backups.IsDamaged(pending.Err)
 }
 
 // lacksResources reports whether the error of a server's applier is about its machine.
@@ -106,7 +113,9 @@ func lacksResources(text string) bool {
 		func(part string) bool { return strings.Contains(text, part) })
 }
 
-func (a *Archive) test(ctx context.Context, r Request, earlier []backups.Backup, newest backups.Backup, t *Tested) error {
+func (a *Archive) test(
+	ctx context.Context, r Request, earlier []backups.Backup, newest backups.Backup, t *Tested,
+) error {
 	r.Moment = restore.Moment{Target: stream.Target{Position: newest.Position}}
 	c, err := a.choose(ctx, r)
 	if err != nil {
@@ -121,7 +130,8 @@ func (a *Archive) test(ctx context.Context, r Request, earlier []backups.Backup,
 	}
 	c.left = earlier
 	p, err := c.next(ctx)
-	if len(c.passed) > 0 && errors.Is(c.passed[0], errIncomplete) {
+	// A gap or a new history only ends the range of the previous backup. Damage must not go unnoticed.
+	if len(c.passed) > 0 && (errors.Is(c.passed[0], errIncomplete) || isDamage(c.passed[0])) {
 		return c.passed[0]
 	}
 	if errors.As(err, new(unfit)) {

@@ -64,7 +64,8 @@ func TestFrom(t *testing.T) {
 				t.Fatal(err)
 			}
 			p, err := g.From(t.Context(), set(t, sourceUUID+":"+tc.has), tc.history)
-			if err == nil && fmt.Sprint(p.Left, " left") != tc.want || err != nil && !strings.Contains(err.Error(), tc.want) {
+			if err == nil && fmt.Sprint(p.Left, " left") != tc.want ||
+				err != nil && !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("got %d left and %v, want %s", p.Left, err, tc.want)
 			}
 		})
