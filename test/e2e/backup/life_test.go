@@ -52,13 +52,15 @@ func (s *site) live() {
 	newest := s.create(s.source)
 	note(newest, share)
 	replica := s.addReplica(newest)
+	stop()
 	for night := range tests {
 		previous := newest
 		s.awaitReplica(replica)
+		stop = s.load()
 		newest = s.create([]*mysqltest.Instance{replica, s.source}[night%2])
+		stop()
 		s.test(previous)
 	}
-	stop()
 	former := s.source
 	s.failOver(replica)
 

@@ -84,8 +84,10 @@ func (s *site) load() (stop func()) {
 		s.must(err)
 		running.Go(func() {
 			defer func() { _ = session.Close() }()
-			for !stopped.Load() {
-				if err := s.write(session, statements); err != nil {
+			for round := 0; !stopped.Load(); round++ {
+				// The pauses grow, so a slow machine does not also get much more to replay.
+				pause := time.Duration(len(statements)*min(30+2*round, 250)) * time.Millisecond
+				if err := s.write(session, statements, pause); err != nil {
 					s.Error(err)
 					return
 				}
@@ -95,11 +97,11 @@ func (s *site) load() (stop func()) {
 	return stop
 }
 
-func (s *site) write(session *mysqltest.Session, statements script) error {
+func (s *site) write(session *mysqltest.Session, statements script, pause time.Duration) error {
 	id := strconv.FormatInt(s.numbers.Add(1), 10)
 	var last commit
 	for _, sql := range statements {
-		time.Sleep(time.Duration(len(statements)) * 40 * time.Millisecond)
+		time.Sleep(pause)
 		s.writing.RLock()
 		last.sent = time.Now()
 		err := session.Exec(s.Context(), strings.ReplaceAll(sql, "#", id))
