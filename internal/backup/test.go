@@ -92,8 +92,7 @@ func failureOf(err error) string {
 	switch {
 	case errors.Is(err, archive.ErrNoIdentity):
 		return ""
-	case isDamage(err), errors.Is(err, errIncomplete), errors.Is(err, errOtherData),
-		errors.Is(err, stream.ErrPurged):
+	case isDamage(err), errors.Is(err, errOtherData), errors.Is(err, stream.ErrPurged):
 		return corrupt
 	case errors.Is(err, restore.ErrApply) && !lacksResources(err.Error()):
 		return "the replay failed"
@@ -101,10 +100,11 @@ func failureOf(err error) string {
 	return ""
 }
 
-// isDamage reports whether an object of a backup or of the binlog is corrupt.
+// isDamage reports whether an object of a backup or of the binlog is corrupt or missing.
 func isDamage(err error) bool {
 	var pending *catalogue.Pending
-	return backups.IsDamaged(err) || errors.As(err, &pending) && backups.IsDamaged(pending.Err)
+	return backups.IsDamaged(err) || errors.As(err, &pending) && backups.IsDamaged(pending.Err) ||
+		errors.Is(err, errIncomplete) || errors.Is(err, restore.ErrIncomplete)
 }
 
 // lacksResources reports whether the error of a server's applier is about its machine.
@@ -131,7 +131,7 @@ func (a *Archive) test(
 	c.left = earlier
 	p, err := c.next(ctx)
 	// A gap or a new history only ends the range of the previous backup. Damage must not go unnoticed.
-	if len(c.passed) > 0 && (errors.Is(c.passed[0], errIncomplete) || isDamage(c.passed[0])) {
+	if len(c.passed) > 0 && isDamage(c.passed[0]) {
 		return c.passed[0]
 	}
 	if errors.As(err, new(unfit)) {

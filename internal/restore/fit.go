@@ -173,3 +173,6 @@ func (g Goal) From(ctx context.Context, set gtid.Set, n int) (Plan, error) {
 
 // ErrNewer means that a backup has transactions from after the moment.
 var ErrNewer = errors.New("the backup is newer than this moment")
+
+// ErrIncomplete means that the archive has lost a file that a replay needs.
+var ErrIncomplete = errors.New("the archive is incomplete")

@@ -44,8 +44,7 @@ func (r *Restorer) checkContents(have gtid.Set, end binlog.Position) error {
 		kept := st.Histories.UpTo(st.Histories.Of(end.File)).Kept(f.Name, f.Added)
 		needed = needed || !hasAll(have, kept)
 		if l, lost := lacks[f.Name]; lost && needed {
-			return refuse(copyBack+f.Name+", or a moment before "+timeText(f.Created),
-				"the archive is incomplete: %s", l.Text)
+			return refuse(copyBack+f.Name+", or a moment before "+timeText(f.Created), "%w: %s", ErrIncomplete, l.Text)
 		}
 	}
 	return nil
