@@ -30,7 +30,7 @@ func TestMixedCluster(t *testing.T) {
 	for _, release := range []struct {
 		commit string
 		format uint16
-	}{{"00c2ead", 2}, {"8913496", 3}, {"7d8d7cd1", 5}} {
+	}{{"00c2ead", 2}, {"8913496", 3}, {"7d8d7cd1", 5}, {"6adc258d", 6}} {
 		t.Run(release.commit, func(t *testing.T) {
 			m := newMixed(t, release.commit, release.format)
 			for _, change := range Changes() {
