@@ -63,6 +63,7 @@ func (f *oneFile) Brief() stream.Status { return f.Status() }
 func (f *oneFile) Changed() <-chan struct{}   { return f.changed }
 func (f *oneFile) ChosenFile(gtid.Set) string { return onlyFile }
 func (f *oneFile) Histories() history.List    { return nil }
+func (f *oneFile) Rewinds() history.Rewinds   { return nil }
 
 func (f *oneFile) Find(context.Context, stream.Target) (stream.Place, error) {
 	return stream.Place{}, stream.ErrNoHistory
