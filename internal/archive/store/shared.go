@@ -24,8 +24,8 @@ func share(root *os.Root, name string) {
 	if err != nil {
 		return
 	}
-	if owner, ok := top.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 && owner.Uid != 0 {
-		_ = root.Lchown(name, int(owner.Uid), int(owner.Gid))
+	if os.Geteuid() == 0 {
+		giveToNodes(root, name)
 	}
 	if top.Mode()&groupWrite == 0 {
 		return
@@ -43,6 +43,21 @@ func share(root *os.Root, name string) {
 	}
 	if st.Mode()&want != want {
 		_ = root.Chmod(name, st.Mode()|want)
+	}
+}
+
+// giveToNodes gives a file of root to the owner of the archive's directory. If that is root too, as with many
+// mount points, the directory in which the cluster has registered itself shows the user of the nodes.
+func giveToNodes(root *os.Root, name string) {
+	for _, dir := range []string{".", "cluster"} {
+		st, err := root.Stat(dir)
+		if err != nil {
+			return
+		}
+		if owner, ok := st.Sys().(*syscall.Stat_t); ok && owner.Uid != 0 {
+			_ = root.Lchown(name, int(owner.Uid), int(owner.Gid))
+			return
+		}
 	}
 }
 
