@@ -163,6 +163,9 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	if d.tls {
 		run.Args = append(run.Args, "--ssl")
 	}
+	if err := checkReadable(ctx, run, d.state.Variables["datadir"]); err != nil {
+		return err
+	}
 	if err := c.watchCopy(d, func() error { return run.Run(ctx) }); err != nil {
 		return err
 	}
@@ -174,4 +177,17 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	}
 	c.told, err = toolPosition(c.server.DataDir)
 	return err
+}
+
+// checkReadable returns an error unless the user of a command can read all databases. mariadb-backup would
+// skip the others without an error.
+func checkReadable(ctx context.Context, as scratch.Command, dir string) error {
+	const script = `cd "$1" || exit; for d in ./ */; do case $d in lost+found/ | "#"*) continue ;; esac
+		[ -r "$d" ] && [ -x "$d" ] || [ ! -e "${d%/}" ] || { echo "cannot read $d"; exit 1; }; done`
+	as.Path, as.Args = "/bin/sh", []string{"-c", script, "sh", dir}
+	if err := as.Run(ctx); err != nil {
+		return fmt.Errorf("the user %s cannot read all of %s. Run the command as the server's user, or as root: %w",
+			as.Owner.Name, dir, err)
+	}
+	return nil
 }

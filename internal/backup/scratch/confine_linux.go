@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"syscall"
 	"unsafe"
 
@@ -59,9 +58,7 @@ func (c Command) confine(child *syscall.SysProcAttr) error {
 	for _, dir := range c.Writable {
 		err = errors.Join(err, allowPath(rules, dir, attr.Handled_access_fs))
 	}
-	for _, path := range slices.Concat(c.Opens, []string{os.DevNull}) {
-		err = errors.Join(err, allowPath(rules, path, unix.LANDLOCK_ACCESS_FS_WRITE_FILE))
-	}
+	err = errors.Join(err, allowPath(rules, os.DevNull, unix.LANDLOCK_ACCESS_FS_WRITE_FILE))
 	for _, port := range c.Ports {
 		const ruleNetPort = 2 // LANDLOCK_RULE_NET_PORT
 		rule := struct{ access, port uint64 }{unix.LANDLOCK_ACCESS_NET_CONNECT_TCP, uint64(port)}

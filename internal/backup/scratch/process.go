@@ -22,8 +22,6 @@ type Command struct {
 	Owner Owner
 	// Writable are the only directories in which the program can change files. It runs in the first one.
 	Writable []string
-	// Opens are files and directories whose files the program can also open for writing.
-	Opens []string
 	// Ports are the only TCP ports to which it can connect.
 	Ports []uint16
 	// Sockets lets it connect to the Unix sockets of other programs.

@@ -147,7 +147,8 @@ func (s *Server) start(ctx context.Context) (err error) {
 		Ports: []uint16{s.Target().Port},
 	}
 	if r := s.cfg.Recipient; r != nil {
-		c.Args = append(s.common(), "--initialize-insecure", "--innodb-flush-method=nosync", "--innodb-doublewrite=OFF")
+		c.Args = append(s.common(), "--initialize-insecure", "--innodb-flush-method=nosync", "--innodb-doublewrite=OFF",
+			"--innodb-flush-log-at-trx-commit=0", "--innodb-log-writer-threads=OFF")
 		if err := c.Run(ctx); err != nil {
 			return err
 		}

@@ -72,6 +72,8 @@ const (
 	backupLock = "backup lock or global read lock"
 	tableLock  = "table metadata lock"
 	rowLock    = "row lock"
+	// DDL waits inside InnoDB while CLONE sends the file of its table, or the pages that have changed.
+	cloneLock = "CLONE lock"
 )
 
 // activity is what the threads of a server do.
@@ -114,7 +116,7 @@ func (s *State) readLocks(ctx context.Context, c Conn) error {
 	// Otherwise the applier waits for another applier, or for a prepared XA transaction.
 	possible := !a.listed || a.waits != backupLock && (a.waits != tableLock || c.MariaDB())
 	if !b.Certain && a.waits != "" && possible {
-		b = Block{Lock: a.waits, Lasting: a.waits == backupLock, Sessions: a.clients}
+		b = Block{Lock: a.waits, Lasting: a.waits == backupLock, Sessions: a.clients, Certain: a.waits == cloneLock}
 	}
 	s.Block, err = a.complete(ctx, c, b)
 	return err
@@ -139,6 +141,8 @@ func (a *activity) readThreads(ctx context.Context, c Conn) error {
 		switch lock := strings.TrimPrefix(v["state"], "Waiting for "); {
 		case lock == "global read lock", lock == "commit lock", lock == "backup lock":
 			a.waits = backupLock
+		case strings.HasPrefix(lock, "clone "):
+			a.waits = cloneLock
 		case strings.HasSuffix(lock, " metadata lock"):
 			a.waits = cmp.Or(a.waits, tableLock)
 		case lock == "table flush", lock == "table level lock":
@@ -229,7 +233,7 @@ func (a *activity) holders(ctx context.Context, c Conn) (b Block, _ error) {
 // complete adds the privileges of the sessions, and sorts them by how likely they hold the lock.
 func (a *activity) complete(ctx context.Context, c Conn, b Block) (Block, error) {
 	b.Sessions = slices.DeleteFunc(slices.Clone(b.Sessions), func(s Session) bool {
-		return b.Lock == rowLock && !s.rows
+		return b.Lock == rowLock && !s.rows || b.Lock == cloneLock && !strings.EqualFold(s.command, "clone")
 	})
 	if len(b.Sessions) == 0 {
 		return Block{}, nil
