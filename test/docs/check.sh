@@ -7,7 +7,7 @@
 #
 # DOCS_CHECK_LOG=FILE also writes the whole output to a file. DOCS_CHECK_PAGES='cluster.md accounts.md'
 # runs only these pages. Most pages need what the pages before them have created. PAGE.md:ANCHOR is one
-# section of a page.
+# section of a page. DOCS_CHECK_SECONDS=600 gives each block more time on a busy machine.
 #
 # Each host of the pages is a set of namespaces, which end with this script. It has its own network,
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
@@ -253,8 +253,8 @@ world() {
 # run KIND HOST TEXT: runs a block of commands.
 run() {
 	case $1:$2 in
-	sh:*) timeout 120 bash -c "$(declare -f on); on \"\$@\"" sh "$2" bash -lec "$3" ;;
-	sql:*) timeout 120 bash -c "$(declare -f on); on \"\$@\"" sh "$2" mysql $([ "$server" != mysql-9.7 ] || echo --commands) --table <<<"$3" ;;
+	sh:*) timeout "${DOCS_CHECK_SECONDS:-120}" bash -c "$(declare -f on); on \"\$@\"" sh "$2" bash -lec "$3" ;;
+	sql:*) timeout "${DOCS_CHECK_SECONDS:-120}" bash -c "$(declare -f on); on \"\$@\"" sh "$2" mysql $([ "$server" != mysql-9.7 ] || echo --commands) --table <<<"$3" ;;
 	esac 2>&1 </dev/null
 }
 

@@ -3,7 +3,11 @@
 
 production_world() {
 	local name
-	for name in db1 r1 r3; do mysql_on "$name"; done
+	for name in db1 r1 r3; do
+		mysql_on "$name"
+		mkdir -p "/mnt/$name/srv/archive"
+		mount --bind /mnt/archive "/mnt/$name/srv/archive"
+	done
 	initialize db1 r1 r3
 	for name in db1 r1 r3; do on "$name" systemctl start "${server%-*}" & done
 	wait
@@ -54,15 +58,24 @@ production_heading() {
 			sleep 0.1
 		done
 		stop_application
+		sleep 1 # for the status
+		until [[ $(on k1 kingbus status --json | tr -d ' \n') =~ \"archive\":\{[^}]*\"behind_bytes\":0[,}] ]]; do
+			[ $SECONDS -lt $deadline ] || fail "$page: the archive stays behind"
+			sleep 1
+		done
 		;;
 	esac
 }
 
 after_production() {
-	local host lost
+	local host lost deadline=$((SECONDS + 120))
 	for host in r1 r3; do
 		lost=$(comm -23 <(sort $ledger) <(ask $host "$payments" | sort))
 		[ -z "$lost" ] || fail "$page: $host lacks confirmed commits: $lost"
+	done
+	until [[ $(on k1 kingbus check) == *'from backups in the archive'* ]]; do
+		[ $SECONDS -lt $deadline ] || fail "$page: the nodes do not see the backup"
+		sleep 1
 	done
 	[ -z "$(ask r1 "$payments" | uniq -d)" ] || fail "$page: r1 has commits twice"
 	[ "$(ask r1 "$payments")" = "$(ask r3 "$payments")" ] || fail "$page: the restored server differs from the new source"

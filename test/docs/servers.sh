@@ -37,11 +37,14 @@ mysql_on() { # name: installs the programs of the server and a service, which is
 		;;
 	mysql-8.4) # from conda-forge
 		ln -s /opt/mysql/bin/mysqld "$root/usr/sbin/"
+		# A scratch server reads no option file, and looks for its files in /usr.
+		ln -s /opt/mysql/lib/plugin "$root/usr/lib/"
+		ln -s /opt/mysql/share/mysql "$root/usr/share/"
 		for program in mysql mysqladmin mysqldump mysqlbinlog; do ln -s /opt/mysql/bin/$program "$root/usr/bin/"; done
 		options+=$'\nbasedir = /opt/mysql\ndatadir = /var/lib/mysql'
 		;;
 	mariadb-11.8)
-		debian_programs "$name" sbin/{mysqld,mariadbd} bin/{mysql,mysqladmin,mariadb,mariadb-dump,my_print_defaults,resolveip}
+		debian_programs "$name" sbin/{mysqld,mariadbd} bin/{mysql,mysqladmin,mariadb,mariadb-backup,mariadb-dump,my_print_defaults,resolveip}
 		ln -s /opt/mysql/usr/share/mariadb "$root/usr/share/mariadb"
 		cp "$mysql/usr/bin/mariadb-install-db" "$root/usr/bin/"
 		options=''
