@@ -197,7 +197,7 @@ func toolPosition(dir string) (gtid.Set, error) {
 	text, err := os.ReadFile(filepath.Join(dir, name))
 	fields := strings.Fields(string(text))
 	if err != nil || len(fields) != 3 {
-		return gtid.Set{}, errors.Join(err, errors.New("mariadb-backup has noted no GTIDs. Copy a server with a binlog"))
+		return gtid.Set{}, errors.Join(err, errors.New("mariadb-backup has noted no GTIDs: it needs a binlog"))
 	}
 	return gtid.ParseAnySet(fields[2])
 }

@@ -154,7 +154,8 @@ var errUnattached = errors.New("it is neither the source nor a replica with data
 
 func unclonedError(st instance.State) error {
 	return fmt.Errorf("CLONE would leave these tables empty, because they are not InnoDB tables: %s. Run ALTER TABLE "+
-		"… ENGINE = InnoDB at the source, or make the copy with xtrabackup, and give --from-dir", firstNames(st.Uncloned))
+		"… ENGINE = InnoDB at the source, or make the copy with xtrabackup, and give --from-dir",
+		firstNames(st.Uncloned))
 }
 
 // judgeEngines refuses a copy whose tables of other engines than InnoDB do not match its GTIDs.
