@@ -97,9 +97,9 @@ func rewindObstacle(st instance.State) error {
 		return &RewindRefusal{Why: fmt.Sprintf("its binlog may lack changes, because it has %s", st.Filter)}
 	case !instance.IsOn(v["log_replica_updates"]) && !instance.IsOn(v["log_slave_updates"]):
 		return &RewindRefusal{Why: "its binlog lacks what it has replicated, so later changes are unknown"}
-	case len(st.Others) > 0 || st.Channel != nil && st.Channel["SQL_Delay"] != "0":
+	case len(st.Others) > 0 || st.Channel.Delay() > 0 || len(st.Channel.Filters()) > 0:
 		return &RewindRefusal{
-			"it has a delayed or a named replication channel, which must not start during a rewind",
+			"it has a delayed, filtered or named replication channel, which a rewind would have to remove",
 			"note the settings of its channels, and remove the channels with RESET REPLICA ALL",
 		}
 	case !st.MariaDB():

@@ -338,6 +338,11 @@ func (f *fixture) refusals() {
 		f.write("CREATE SEQUENCE s; CREATE TABLE v (a INT PRIMARY KEY) WITH SYSTEM VERSIONING")
 		f.refused(f.judge("DO NEXTVAL(s)"), "sequence")
 		f.refused(f.judge("INSERT INTO v VALUES (1)"), "system-versioned")
+		f.write(fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %d, MASTER_DELAY = 5",
+			f.inst.Port))
+		f.refused(f.judge(update), "delayed")
+		f.refused(f.judge("CHANGE MASTER TO MASTER_DELAY = 0; SET GLOBAL replicate_do_db = 'd'; "+update), "filtered")
+		f.write("RESET SLAVE ALL")
 	}
 	for _, tc := range []struct{ sql, why string }{
 		{update + "; CREATE INDEX i ON t (a)", "CREATE INDEX"},
