@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,7 @@ import (
 // their commits.
 type trio struct {
 	b       *bench
+	size    int                   // of servers; 3 if zero
 	servers []*mysqltest.Instance // the source first
 	nodes   cluster               // nil without kingbus
 	bare    []*child.Process      // nil without the bare processes
@@ -30,7 +32,7 @@ type trio struct {
 
 // launch starts the servers at the same time. The caller must close the trio, even after an error.
 func (t *trio) launch(ctx context.Context, options func(i int) mysqltest.Options) error {
-	t.servers = make([]*mysqltest.Instance, 3)
+	t.servers = make([]*mysqltest.Instance, cmp.Or(t.size, 3))
 	var g errgroup.Group
 	for i := range t.servers {
 		opts := options(i)
@@ -104,12 +106,16 @@ func (t *trio) startBare(ctx context.Context) error {
 // startKingbus sets up strict semi-sync and automatic failover, as the docs do. All other settings of
 // kingbus have their defaults.
 func (t *trio) startKingbus(ctx context.Context) error {
-	err := t.launchSemiSync(ctx)
-	if err != nil {
+	if err := t.launchSemiSync(ctx); err != nil {
 		return err
 	}
+	return t.protect(ctx)
+}
+
+// protect starts the nodes with automatic failover and further settings, and lets them manage the servers.
+func (t *trio) protect(ctx context.Context, settings ...string) (err error) {
 	source := t.servers[0]
-	if t.nodes, err = t.b.newCluster(3, "--failover=auto"); err != nil {
+	if t.nodes, err = t.b.newCluster(3, append(settings, "--failover=auto")...); err != nil {
 		return err
 	}
 	for _, k := range t.nodes {
