@@ -170,11 +170,12 @@ type demo struct {
 	}
 	watch        *watcher
 	chronicle    *chronicle
-	lastLine     time.Time                              // when the state was last written without a terminal
-	written      sample                                 // when writing ended
-	lost         bool                                   // no application has written since the source failed
-	broken       time.Time                              // the last time when no node led, or the source was down
-	dead         []string                               // former sources
+	lastLine     time.Time // when the state was last written without a terminal
+	written      sample    // when writing ended
+	lost         bool      // no application has written since the source failed
+	broken       time.Time // the last time when no node led, or the source was down
+	former       []*former
+	changing     sync.Mutex                             // held during DDL
 	pauses       struct{ leader, source time.Duration } // the longest time without a write after such a failure
 	pause        *time.Duration                         // the same for the last failure; nil when it is known
 	writers      []*writer

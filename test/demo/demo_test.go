@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -106,6 +107,7 @@ func testDemo(t *testing.T, program string, nodes int) {
 		wanted = append(
 			wanted, "kills the leader of the nodes\n", " leads now, ", "kill -9 db1: the demo kills the source",
 			"kingbus has made "+d.source.Name+" the source", "applications write again", "when the source was killed",
+			"db1 is back as a replica",
 		)
 	}
 	wanted = append(wanted, "See it in a browser: http://")
@@ -120,7 +122,7 @@ func testDemo(t *testing.T, program string, nodes int) {
 			t.Errorf("the output lacks %q", want)
 		}
 	}
-	if (d.source == first) != (nodes == 1) || first.Running() != (nodes == 1) {
+	if (d.source == first) != (nodes == 1) || !slices.Contains(d.servers(), first) {
 		t.Errorf("%s is the source, and %s runs: %v", d.source.Name, first.Name, first.Running())
 	}
 	scripts := map[string]string{d.source.Name: d.source.UUID}

@@ -41,10 +41,9 @@ func semiSyncArgs() []string {
 func (d *demo) launch(ctx context.Context, args ...string) (*mysqltest.Instance, error) {
 	name := fmt.Sprintf("db%d", len(d.all)+1)
 	d.view.progress("starting " + name)
-	inst, err := mysqltest.Launch(
-		ctx,
-		mysqltest.Options{Name: name, Args: append(serverArgs(d.cfg.Duration), args...), Progress: d.view.progress},
-	)
+	inst, err := mysqltest.Launch(ctx, mysqltest.Options{
+		Name: name, Args: append(serverArgs(d.cfg.Duration), args...), Persist: true, Progress: d.view.progress,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +51,8 @@ func (d *demo) launch(ctx context.Context, args ...string) (*mysqltest.Instance,
 	for _, u := range []mysqltest.User{
 		{Name: sourceUser, Password: d.password,
 			Grants: "REPLICATION SLAVE, REPLICATION CLIENT"},
-		{Name: managerUser, Password: d.password, Grants: instance.ManageGrants + ", REFERENCES"},
+		{Name: managerUser, Password: d.password,
+			Grants: instance.ManageGrants + ", REFERENCES, SYSTEM_USER, " + instance.State{}.RewindGrants()},
 	} {
 		if err := inst.CreateUser(ctx, u); err != nil {
 			return nil, err
@@ -70,7 +70,7 @@ func (d *demo) fillSource(ctx context.Context) error {
 }
 
 // manageServers tells kingbus which servers can be the source, and lets it replace one that is
-// lost.
+// lost, and take it back.
 func (d *demo) manageServers(ctx context.Context) error {
 	d.view.progress("adding the MySQL servers to kingbus")
 	for _, inst := range d.servers() {
@@ -84,7 +84,7 @@ func (d *demo) manageServers(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.nodes[0].command(ctx, "config", "set", "kingbus_failover=auto")
+	return d.nodes[0].command(ctx, "config", "set", "kingbus_failover=auto", "kingbus_rejoin=rewind")
 }
 
 // startReplica makes a replica follow kingbus, as it would follow MySQL. It gets the list of all

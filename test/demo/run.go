@@ -49,7 +49,7 @@ func (d *demo) run(ctx context.Context) error {
 }
 
 // show takes samples and draws them until the duration is over or ctx ends. If a planned kill is
-// late, or the source is being replaced, show continues until that is done. On return, the writers
+// late, or the source is not back yet, show continues until that is done. On return, the writers
 // are stopped.
 func (d *demo) show(ctx context.Context) error {
 	defer d.stopWriting()
@@ -74,7 +74,7 @@ func (d *demo) show(ctx context.Context) error {
 				plan = d.plan(elapsed)
 			}
 		}
-		late := len(plan) > 0 || d.lost || !d.outage.overSince(d.broken)
+		late := len(plan) > 0 || d.lost || len(d.former) > 0 || !d.outage.overSince(d.broken)
 		switch over := elapsed - d.cfg.Duration; {
 		case d.cfg.Duration == 0 || over < 0:
 		case !late:
@@ -133,6 +133,9 @@ func (d *demo) observe(ctx context.Context, what string) error {
 	}
 	s := d.watch.now()
 	d.followSource(&s)
+	if err := d.followFormer(ctx); err != nil {
+		return err
+	}
 	s = d.watch.now()
 	for _, line := range d.chronicle.follow(&s) {
 		d.view.notice("%s", line)
@@ -177,9 +180,10 @@ func (d *demo) killLeader() (bool, error) {
 // killSource kills the source. It returns false if kingbus could not replace it now, because a node
 // is not back or the source does not wait for kingbus yet.
 func (d *demo) killSource() (bool, error) {
-	if d.trouble() != "" {
+	if d.trouble() != "" || !d.changing.TryLock() { // errant DDL would need a rebuild
 		return false, nil
 	}
+	defer d.changing.Unlock()
 	d.notePause(&d.pauses.source)
 	d.source.Kill()
 	d.lost, d.broken = true, time.Now()
@@ -194,6 +198,9 @@ func (d *demo) trouble() string {
 	}
 	if d.lost || !d.outage.overSince(d.broken) {
 		return "applications cannot write"
+	}
+	if len(d.former) > 0 {
+		return d.former[0].Name + " is not a replica yet"
 	}
 	s := d.watch.now()
 	semi := s.nodes[s.leader()].status.Source.SemiSync
@@ -237,12 +244,12 @@ func (d *demo) followSource(s *sample) {
 	if i < 0 || !st.Connected {
 		return
 	}
-	d.dead = append(d.dead, d.source.Name)
+	d.former = append(d.former, &former{Instance: d.source})
 	d.source = d.replicas[i]
 	d.replicas = slices.Delete(d.replicas, i, i+1)
 	promoted := d.source
 	d.work.Go(func() error { // a replica does not sync its commits, but a source must
-		const durable = "SET GLOBAL sync_binlog = 1, GLOBAL innodb_flush_log_at_trx_commit = 1"
+		const durable = "SET PERSIST sync_binlog = 1, PERSIST innodb_flush_log_at_trx_commit = 1"
 		_ = promoted.Exec(d.work.ctx, durable) // the user may have killed it already
 		return nil
 	})

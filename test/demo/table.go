@@ -65,8 +65,8 @@ func (d *demo) table(elapsed time.Duration, what string, columns int) []string {
 	for i, r := range s.replicas {
 		row(r.name, atReplica(i), number(s.replicaLag(i)), r.link())
 	}
-	for _, name := range d.dead {
-		lines = append(lines, fmt.Sprintf("  %-8s %12s %10s %8s  DOWN", name, "", "", ""))
+	for _, f := range d.former {
+		lines = append(lines, fmt.Sprintf("  %-8s %12s %10s %8s  %s", f.Name, "", "", "", f.state()))
 	}
 	return append(append(lines, ""), d.remarks(&s)...)
 }

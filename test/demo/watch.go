@@ -149,6 +149,20 @@ func (w *watcher) promote(i int) {
 	w.history = []sample{s}
 }
 
+// add adds a replica.
+func (w *watcher) add(ctx context.Context, inst *mysqltest.Instance) error {
+	session, err := inst.Session(ctx)
+	if err != nil {
+		return err
+	}
+	w.replicas = append(w.replicas, serverSession{session, inst.Name})
+	r, err := w.askReplica(ctx, w.replicas[len(w.replicas)-1])
+	for i := range w.history {
+		w.history[i].replicas = append(slices.Clone(w.history[i].replicas), r)
+	}
+	return err
+}
+
 // sample takes a sample. Source and nodes may fail to answer; the replicas must answer.
 func (w *watcher) sample(ctx context.Context) error {
 	s := w.now()

@@ -35,6 +35,8 @@ func (d *demo) startWriting(ctx context.Context) error {
 	}
 	n := 0
 	err := d.startWriter(ctx, until, ddlEvery, func(ctx context.Context, app *application) error {
+		d.changing.Lock()
+		defer d.changing.Unlock()
 		err := app.change(ctx, ddl(n))
 		n++
 		return err
