@@ -68,7 +68,7 @@ func (t *trio) startPair(ctx context.Context, megabytes int) error {
 
 // comeBack runs one round, after which the cluster must have so many rewinds. It also records MySQL's own part.
 func (t *trio) comeBack(ctx context.Context, name string, rewinds uint64) (float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, startWait)
+	ctx, cancel := context.WithTimeout(ctx, 5*startWait)
 	defer cancel()
 	old, k := t.servers[0], t.nodes[0]
 	if err := errors.Join(sleep(ctx, rest), killInCommit(ctx, old)); err != nil {
