@@ -144,7 +144,8 @@ func (f *fixture) closed() {
 func (f *fixture) refused(err error, why string) {
 	f.Helper()
 	var refusal *mysqlctl.RewindRefusal
-	if !errors.As(err, &refusal) || !strings.Contains(refusal.Why, why) || strings.Contains(refusal.Why, "471108154711") {
+	if !errors.As(err, &refusal) || !strings.Contains(refusal.Why, why) ||
+		strings.Contains(refusal.Why, "471108154711") {
 		f.Errorf("got %v, want a refusal with %q and without data", err, why)
 	}
 }

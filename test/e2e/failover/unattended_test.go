@@ -87,7 +87,8 @@ func startUnattended(t *testing.T, flavour mysqltest.Flavour) *unattended {
 			"--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
 		}
 		follow = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %d, MASTER_USER = 'repl', " +
-			"MASTER_PASSWORD = '%s', MASTER_USE_GTID = slave_pos; START SLAVE"
+			"MASTER_PASSWORD = '%s', MASTER_USE_GTID = slave_pos; SET GLOBAL rpl_semi_sync_master_enabled = OFF; " +
+			"START SLAVE"
 	}
 	for _, name := range []string{"db1", "db2"} {
 		inst := rig.StartSource(t, dir, mysqltest.Options{
@@ -102,13 +103,18 @@ func startUnattended(t *testing.T, flavour mysqltest.Flavour) *unattended {
 	rig.Execute(t, replica, fmt.Sprintf(follow, source.Port, rig.Password))
 	u.c = rig.NewCluster(t, dir, source, 3, "--failover=auto", "--rejoin=rewind", "--failover-limit=1000",
 		"--primary-listen=127.0.0.1:0")
+	rig.Execute(t, source, unattendedTables)
 	u.c.AwaitLeader().Insist("server", "prepare", named(source), named(replica), "--user=dba", "--password-file",
 		rig.PasswordFile(t, dir), "--yes", "--no-clone")
 	if flavour.MariaDB() {
 		u.c.AwaitLeader().Insist("finding", "accept", "mariadb_rewind")
+		u.awaitEqualGTIDs()
+		// kingbus sees the configured semi-sync only after a start.
+		if err := replica.Restart(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		rig.AwaitValue(t, replica, "SELECT @@GLOBAL.rpl_semi_sync_master_enabled", "0")
 	}
-	rig.AwaitValue(t, source, "SELECT @@GLOBAL.read_only", "0")
-	rig.Execute(t, source, unattendedTables)
 	u.awaitProtection()
 	return u
 }
