@@ -67,6 +67,11 @@ func (g Goal) Replay(
 	if errors.Is(err, ErrApply) {
 		// A backup has no rows of MEMORY tables, but the binlog changes them.
 		if table, unknown := c.LacksMemoryRow(ctx, st.Failed); unknown == nil && table != "" {
+			if !g.skip.IsEmpty() {
+				return nil, refuse("restore with --before-gtid, and replay the rest with --server: see "+
+					"docs/restore.md#replay-everything-but-the-mistake", "%w. The MEMORY table %s is empty in a "+
+					"backup. Ignoring that error would also hide the conflicts that --skip-gtid causes", err, table)
+			}
 			warnings = []string{"the MEMORY table " + table + " is empty in a backup, and the binlog changes its " +
 				"rows. From there on, the replay has not stopped at missing or duplicate rows of any table"}
 			if err = c.ResumeIdempotent(ctx); err == nil {
