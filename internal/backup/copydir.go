@@ -44,7 +44,8 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("--from-dir: %w", err)
 	}
-	if live, _ := filepath.EvalSymlinks("/var/lib/mysql"); dir == live {
+	here := futureServer{Into: Into{Dir: dir}, options: readOptions(ctx, c.server.Program)}
+	if here.configured() || here.isTarget("/var/lib/mysql") {
 		return fmt.Errorf("%s is the data directory of this machine's server, and would lose its binlog and its "+
 			"channels. Name a copy at another path, or use --from", c.FromDir)
 	}

@@ -76,3 +76,14 @@ func TestReadHanded(t *testing.T) {
 		}
 	}
 }
+
+// TestServersDirectory: a stopped server has no locks, so only its option files show that it is no copy.
+func TestServersDirectory(t *testing.T) {
+	live, c := t.TempDir(), &creation{}
+	c.server.Program.Path = filepath.Join(t.TempDir(), "mysqld")
+	wantError(t, os.WriteFile(c.server.Program.Path, []byte("#!/bin/sh\necho mysqld --datadir="+live+"/\n"), 0o755), "")
+	for dir, want := range map[string]string{live: "this machine's server", t.TempDir(): "is no data directory"} {
+		c.FromDir = dir
+		wantError(t, c.takeDirectory(t.Context()), want)
+	}
+}
