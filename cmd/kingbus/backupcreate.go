@@ -166,6 +166,10 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 		end()
 		fmt.Fprintln(r.p.stderr, "warning:", printable(text))
 	}
+	for _, id := range upload.LeftOut {
+		r.cfg.Warn("the key that ends with " + id + " reads the binlog, but cannot read this backup. Give this " +
+			"command the nodes' --archive-recipient")
+	}
 	quiet := r.p // the archive is read several times
 	quiet.stderr = io.Discard
 	r.cfg.Open = func(ctx context.Context) (*backup.Archive, error) {

@@ -158,6 +158,20 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
+// TestKeyLeftOut: the cluster also encrypts for a spare key, of which the backup's machine does not know.
+func TestKeyLeftOut(t *testing.T) {
+	at := store.Folder(claimed(t, true))
+	s, spare := open(at, must(age.GenerateX25519Identity())), open(at, must(age.GenerateX25519Identity()))
+	both := []age.Recipient{s.archive.Recipients[0], spare.archive.Recipients[0]}
+	node := archive.New(archive.Config{Store: at, Recipients: both})
+	ok(t, node.PutSettings(t.Context(), archive.Writer{Generation: 1, Node: "n1"}, meta.Settings{}))
+	u := must(s.Begin(t.Context(), false))
+	defer u.Close()
+	if len(u.LeftOut) != 1 || u.LeftOut[0] != spare.keys()[0] {
+		t.Errorf("got %v, want %v", u.LeftOut, spare.keys())
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	ctx, key, at := t.Context(), must(age.GenerateX25519Identity()), claimed(t, true)
 	for dir, want := range map[string]error{

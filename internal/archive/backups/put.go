@@ -2,12 +2,14 @@ package backups
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +32,8 @@ var (
 // Upload is a backup that is being made.
 type Upload struct {
 	ID string
+	// LeftOut are the ids of the cluster's keys that cannot read the backup.
+	LeftOut []string
 
 	store   *Store
 	began   time.Time
@@ -49,12 +53,14 @@ func (s *Store) Begin(ctx context.Context, allowPlain bool) (*Upload, error) {
 	if !state.KeepsBackups {
 		return nil, ErrOldFormat
 	}
-	if err := s.checkKeys(ctx, allowPlain); err != nil {
+	present, err := s.archive.PresentKeys(ctx)
+	if err = cmp.Or(err, s.checkKeys(present, allowPlain)); err != nil {
 		return nil, err
 	}
 	store.Widen(s.archive.Store)
 	now := time.Now().UTC()
 	u := &Upload{ID: newID(now), store: s, began: now}
+	u.LeftOut = slices.DeleteFunc(present, func(id string) bool { return slices.Contains(s.keys(), id) })
 	if u.release, err = s.Hold(ctx, u.ID); err != nil {
 		return nil, err
 	}
@@ -65,11 +71,8 @@ func (s *Store) Begin(ctx context.Context, allowPlain bool) (*Upload, error) {
 func (s *Store) keys() []string { return archive.KeyIDs(archive.PublicKeys(s.archive.Recipients)) }
 
 // checkKeys refuses a backup that no present key of the cluster could read.
-func (s *Store) checkKeys(ctx context.Context, allowPlain bool) error {
-	present, err := s.archive.PresentKeys(ctx)
+func (s *Store) checkKeys(present []string, allowPlain bool) error {
 	switch {
-	case err != nil:
-		return err
 	case len(present) > 0 && !archive.ShareKey(present, s.keys()):
 		return fmt.Errorf("the cluster encrypts for the public keys that end with %s, and the backup would have none "+
 			"of them: give this command the nodes' --archive-identity-file and --archive-recipient",
