@@ -57,6 +57,7 @@ type choice struct {
 	// accept returns why the caller cannot use a backup that fits. It may be nil.
 	accept func(*Plan) error
 
+	listed []backups.Backup // all of the archive
 	left   []backups.Backup // oldest first
 	passed []error          // why backups cannot be used, except that they are newer than the moment
 	newer  *backups.Backup  // the oldest one that is newer
@@ -80,6 +81,7 @@ func (a *Archive) choose(ctx context.Context, r Request) (c *choice, err error) 
 	if err != nil {
 		return nil, err
 	}
+	c.listed = all.Backups
 	for _, b := range all.Backups {
 		if r.Backup == "" || r.Backup == b.ID {
 			c.left = append(c.left, b)
@@ -162,6 +164,7 @@ func (c *choice) judge(p *Plan) error {
 	for _, why := range c.passed {
 		p.Warnings = append(p.Warnings, why.Error())
 	}
+	p.Warnings = slices.Concat(p.Warnings, failedTest(c.listed, p.Backup), otherZone(*p, time.Local))
 	if warning := scratch.Unconfined(); warning != "" {
 		p.Warnings = append(p.Warnings, warning)
 	}

@@ -27,6 +27,9 @@ func (c *creation) copyServer(ctx context.Context) error {
 	}
 	c.before, c.manifest.Server.Name, c.details.Variables = d.state.Executed, d.Name, d.changed
 	c.server.Options = inheritedOf(d.state.Variables)
+	if d.state.Variables["time_zone"] == "SYSTEM" {
+		c.manifest.TimeZone = d.state.Variables["system_time_zone"]
+	}
 	local, copyIt := "", c.clone
 	if d.state.MariaDB() {
 		local, copyIt = d.state.Variables["datadir"], c.mariaBackup
@@ -47,7 +50,7 @@ func (c *creation) copyServer(ctx context.Context) error {
 func inheritedOf(variables map[string]string) map[string]string {
 	options := map[string]string{}
 	for _, name := range scratch.Inherited {
-		if value := variables[name]; value != "" {
+		if value, has := variables[name]; has {
 			options[name] = value
 		}
 	}

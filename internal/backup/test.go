@@ -157,7 +157,7 @@ func (a *Archive) test(
 
 // test restores the backup of a plan, and compares the tables when it has the GTIDs of the newest backup.
 func (c *choice) test(ctx context.Context, p Plan, want map[string]string, t *Tested) (err error) {
-	t.Restored, t.Replayed = p.Backup, p.Left
+	t.Restored, t.Replayed, t.Warnings = p.Backup, p.Left, p.Warnings
 	began := time.Now()
 	r, err := c.start(ctx, p)
 	if err != nil {
@@ -173,7 +173,7 @@ func (c *choice) test(ctx context.Context, p Plan, want map[string]string, t *Te
 	began = time.Now()
 	err = c.replay(ctx, r)
 	t.RestoreSeconds += time.Since(began).Seconds()
-	t.Warnings = r.Warnings
+	t.Warnings = append(t.Warnings, r.Warnings...)
 	if err != nil || t.Alone != "" {
 		return err
 	}

@@ -50,6 +50,8 @@ type Manifest struct {
 	// Committed is the commit time of its last transaction. The backup restores the moments after it.
 	Committed time.Time `json:"committed"`
 	Server    Server    `json:"server"`
+	// TimeZone is that of the copied server's machine, like CET, if its sessions use that zone.
+	TimeZone string `json:"time_zone,omitempty"`
 	// Method is how the copy was made.
 	Method string `json:"method"`
 	// Options are the server's variables without which the directory does not start. Pass only known

@@ -15,6 +15,8 @@ var Inherited = []string{
 	"character_set_server", "collation_server", "default_storage_engine", "partial_revokes", "max_heap_table_size",
 	"innodb_default_row_format", "innodb_file_per_table", "innodb_strict_mode", "innodb_ft_min_token_size",
 	"innodb_ft_max_token_size", "innodb_ft_enable_stopword", "ngram_token_size", "ft_min_word_len", "ft_max_word_len",
+	"div_precision_increment", "group_concat_max_len", "default_week_format", "block_encryption_mode", "old_mode",
+	"max_sort_length", "cte_max_recursion_depth", "max_recursive_iterations",
 }
 
 // relayLog is a name that the original has not used. Its index of relay logs may have absolute paths.
@@ -30,7 +32,7 @@ var remotePlugins = []string{"federated", "spider", "connect", "sphinx", "s3", "
 func (s *Server) common() []string {
 	args := []string{"--no-defaults", "--datadir=" + s.cfg.DataDir, "--tmpdir=" + s.temp.Path}
 	for _, name := range Inherited {
-		if value := s.cfg.Options[name]; value != "" {
+		if value, set := s.cfg.Options[name]; set { // an empty old_mode is not the default
 			args = append(args, "--loose-"+strings.ReplaceAll(name, "_", "-")+"="+value)
 		}
 	}

@@ -31,8 +31,11 @@ func TestFaults(t *testing.T) {
 			s := newSite(t, mysqltest.Flavour(flavour), "file://"+dir)
 			rig.Wants(t, s.refused(), "the archive has no backup")
 			s.query(s.source, "CREATE TABLE d.memory (n INT) ENGINE = MEMORY; INSERT INTO d.memory VALUES (1)")
+			s.query(s.source, "SET GLOBAL div_precision_increment = 7 /*M! , GLOBAL old_mode = '' */")
 			first := s.create(s.source)
 			s.test(first)
+			s.query(s.source, "SET binlog_format = STATEMENT; CREATE TABLE d.computed (t TEXT); "+
+				"INSERT INTO d.computed VALUES (CONCAT(1 / 3, CHARSET(CONVERT('' USING utf8))))")
 			s.query(s.source, "UPDATE d.memory SET n = 2; FLUSH BINARY LOGS; INSERT INTO d.ledger VALUES (1); "+
 				"SET sql_log_bin = 0; UPDATE d.quiet SET f = 1.2345679e0 + 2e-7; CREATE TABLE d.unlogged (n INT)")
 			second := s.create(s.source)
@@ -46,7 +49,7 @@ func TestFaults(t *testing.T) {
 
 			s.corrupt(filepath.Join(dir, "backups", second, "*.tar.zst.age"))
 			o := s.restore(first, "--to", "latest")
-			rig.Wants(t, strings.Join(o.Plan.Warnings, "\n"), second+" cannot be used")
+			rig.Wants(t, strings.Join(o.Plan.Warnings, "\n"), second+" cannot be used", "FAILED: tables differ")
 			s.checkOwner()
 			rig.AwaitValue(t, s.startRestored("restored", o), "SELECT COUNT(*) FROM d.ledger", "1")
 
