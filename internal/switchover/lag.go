@@ -53,6 +53,11 @@ func (p *progress) note(stored gtid.Set, now time.Time) {
 	if n := len(p.samples); n > 0 && p.samples[n-1].stored.Equal(stored) {
 		return
 	}
+	if n := len(p.samples); n > 0 && !stored.ContainsSet(p.samples[n-1].stored) { // a new history can reuse GTIDs
+		for i, s := range p.samples {
+			p.samples[i].stored = s.stored.Intersect(stored)
+		}
+	}
 	p.samples = append(p.samples, storedAt{now, stored.Clone()})
 	for i := len(p.samples) - 2; i > 0; i-- {
 		next := p.samples[i+1].at

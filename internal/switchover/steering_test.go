@@ -155,3 +155,17 @@ func TestSteerable(t *testing.T) {
 		}
 	}
 }
+
+// TestLagInNewHistory: a reused GTID does not have the age of the abandoned transaction.
+func TestLagInNewHistory(t *testing.T) {
+	var p progress
+	now := time.Now()
+	p.note(gtidSet(t, uuidOne+":1-100"), now.Add(-time.Hour))
+	p.note(gtidSet(t, uuidOne+":1-50"), now.Add(-time.Minute))
+	p.note(gtidSet(t, uuidOne+":1-51"), now.Add(-time.Second))
+	for lacks, want := range map[string]time.Duration{":51": time.Second, ":50-51": time.Hour} {
+		if got, _ := p.age(gtidSet(t, uuidOne+lacks), now); got != want {
+			t.Errorf("%s: got %s, want %s", lacks, got, want)
+		}
+	}
+}
