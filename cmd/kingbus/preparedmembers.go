@@ -135,6 +135,17 @@ func (c preparedCluster) Switching(ctx context.Context) (bool, error) {
 	return err == nil && !sw.Ended(), err
 }
 
+func (c preparedCluster) Inconsistent(ctx context.Context) (names []string, err error) {
+	var list []switchover.Listed
+	_, err = c.read(ctx, serversPath, &list)
+	for _, l := range list {
+		if l.Inconsistent {
+			names = append(names, l.Name)
+		}
+	}
+	return names, err
+}
+
 // Automatic includes a setting that is off only for this node, because the file of another node may differ.
 func (c preparedCluster) Automatic(ctx context.Context) (settings []string, err error) {
 	st, err := c.status(ctx)

@@ -52,7 +52,9 @@ func NewLeave(ctx context.Context, o LeaveOptions) (*Plan, error) {
 	}
 	p.opts.Account, p.opts.PasswordFile = o.Replication, o.PasswordFile
 	l := &leaving{p, o, map[*server]mysqlctl.Direct{}}
-	for _, part := range []func(context.Context) error{l.check, l.planReplicationAccount, l.planManual} {
+	for _, part := range []func(context.Context) error{
+		l.checkRewinds, l.check, l.planReplicationAccount, l.planManual,
+	} {
 		if err := part(ctx); err != nil {
 			return nil, err
 		}
@@ -66,6 +68,18 @@ func NewLeave(ctx context.Context, o LeaveOptions) (*Plan, error) {
 	l.planConfiguration()
 	l.planRelease(managed)
 	return p, l.planDrop(ctx)
+}
+
+// checkRewinds refuses a server that only kingbus knows to be wrong. The source would accept it as a replica.
+func (l *leaving) checkRewinds(ctx context.Context) error {
+	names, err := l.Cluster.Inconsistent(ctx)
+	for _, name := range names {
+		if name != l.Source && !slices.Contains(l.Skip, name) {
+			return fmt.Errorf("%s: its data may not match its GTIDs, because of a rewind: run `%s` first. "+
+				"Or leave it as it is, with --skip %[1]s", name, command("server", "rejoin", name))
+		}
+	}
+	return err
 }
 
 func (l *leaving) check(ctx context.Context) error {
