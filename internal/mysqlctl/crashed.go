@@ -10,6 +10,12 @@ import (
 	"kingbus/internal/mysql/instance"
 )
 
+// Durable reports whether the binlog and the data of a server agree after a power loss.
+func Durable(st instance.State) bool {
+	flush := st.Variables["innodb_flush_log_at_trx_commit"]
+	return st.Variables["sync_binlog"] == "1" && (flush == "1" || flush == "3")
+}
+
 // LoggedIn returns the transactions of a finished binlog file. Each start of a server begins a new file, so one
 // process has written all of them. The server answers with an error if it lacks the file, or the next one.
 func (c Conn) LoggedIn(ctx context.Context, file string) (gtid.Set, error) {

@@ -148,8 +148,7 @@ func (r *Rewind) Reverse(ctx context.Context, invert Inverter) error {
 
 // checkDurable returns a refusal if a crash of the host may have kept only one of the rows and the marker.
 func (r *Rewind) checkDurable(ctx context.Context, st instance.State) error {
-	flush := st.Variables["innodb_flush_log_at_trx_commit"]
-	if r.plan.Rows == 0 || st.Variables["sync_binlog"] == "1" && (flush == "1" || flush == "3") {
+	if r.plan.Rows == 0 || Durable(st) {
 		return nil
 	}
 	end, err := instance.BinlogEnd(ctx, r.conn, st.Version)

@@ -41,6 +41,7 @@ func (w *world) rejoinScenes(ctx context.Context) {
 	w.finish(ctx, Switch{To: "db2", Seconds: 10})
 	scenes := []func(context.Context, *machine){
 		w.onlyClean, w.unseenCrash, w.afterLapse, w.writtenAfterStart, w.detached, w.reloaded, w.failedRewind,
+		w.powerLoss,
 	}
 	for _, point := range rewindPoints {
 		for _, victim := range []string{"server", "leader", "source"} {
@@ -227,4 +228,21 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	w.expect(err == nil && m.barred(old.Server) == nil, "after a rebuild: %v", err)
 	w.locked(old.restart) // kingbus checks the configuration of a new MariaDB
 	time.Sleep(keepEvery + decideTime)
+}
+
+// powerLoss: the GTIDs of the server are right, but InnoDB may have lost its last commits.
+func (w *world) powerLoss(ctx context.Context, old *machine) {
+	w.locked(func() { old.quiet = true })
+	time.Sleep(decideTime)
+	w.locked(func() {
+		old.variables = "innodb_flush_log_at_trx_commit=2"
+		old.tell(verdict.EndUnknown)
+		old.crash()
+	})
+	w.replaced(old, "of a source without power")
+	w.locked(old.start)
+	w.left(ctx, old, "its data may not match its GTIDs")
+	err := w.others()[0].manager().Attach(ctx, old.Name)
+	w.expect(err == nil, "an operator's rejoin: %v", err)
+	w.locked(func() { old.variables = "" })
 }

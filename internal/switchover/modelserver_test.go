@@ -68,6 +68,8 @@ type machine struct {
 	files []gtid.Set
 	// torn means that a rewind has reversed its rows, and has not set its GTIDs yet.
 	torn bool
+	// variables are assignments for instancetest.Server.Set.
+	variables string
 	// rewinder counts the sessions of rewinds. Each one ends the previous one.
 	rewinder  int
 	witnesses []*session
@@ -193,6 +195,7 @@ func (m *machine) state() (s *instancetest.Server) {
 		s = m.of(instancetest.MySQL(m.UUID), "source")
 		s.Executed = m.executed.String()
 	}
+	s.Set(m.variables)
 	if m.marked {
 		s.Set("init_slave=/*kingbus-emergency*/")
 	}

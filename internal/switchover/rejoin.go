@@ -41,7 +41,7 @@ func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, now meta.Setting
 	if !noted {
 		return errChanged
 	}
-	st, err := m.polling().read(ctx, s, instance.Role|instance.GTIDs|instance.Channels)
+	st, err := m.polling().read(ctx, s, instance.Settings|instance.GTIDs|instance.Channels)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, now meta.Setting
 	return m.replaceFormer(ctx, s.Name, record, meta.Encode(f))
 }
 
-// untouched returns a *leftError if somebody has given the server another use, or may be replacing its data.
+// untouched returns a *leftError if somebody has given the server another use, or if its data may have changed.
 func (f storedFormer) untouched(s mysqlctl.Server, st instance.State, stored gtid.Set) error {
 	switch {
 	case st.UUID != s.UUID:
@@ -91,6 +91,9 @@ func (f storedFormer) untouched(s mysqlctl.Server, st instance.State, stored gti
 		return &leftError{"it has a replication channel that kingbus has not set up", true}
 	case !st.Lacks(f.Had).IsEmpty():
 		return &leftError{"it has lost transactions since it was the source", true}
+	case f.Vanished && !mysqlctl.Durable(st), f.Doubt != "" && st.Variables["innodb_flush_log_at_trx_commit"] == "0":
+		return &leftError{"its data may not match its GTIDs after a crash, because sync_binlog or " +
+			"innodb_flush_log_at_trx_commit is not 1. Compare its tables with the source's, or load a new copy", true}
 	case f.Left != "" && !st.Errant(stored).Equal(f.Errant):
 		return &leftError{"its transactions have changed since it came back", true}
 	}

@@ -25,6 +25,8 @@ type storedFormer struct {
 	// errant transactions.
 	File  string `json:"file,omitempty"`
 	Doubt string `json:"doubt,omitempty"`
+	// Vanished means that no node has seen its process end, so its machine may have lost power.
+	Vanished bool `json:"vanished,omitempty"`
 	// Rewound means that a rewind has ended. The server then becomes a replica with any setting.
 	Rewound bool `json:"rewound,omitempty"`
 	// Left is why kingbus has left the server to an operator, when it had the transactions Errant. With Final, kingbus
@@ -49,7 +51,8 @@ func (r *Runner) noteFormer(sw *Switch) {
 	sw.former = &storedFormer{Doubt: "a switchover has replaced it, and not a crash"}
 	if sw.Failover {
 		g, _ := guaranteeOf(r.cfg.Stream.Settings(), r.sourceUUID())
-		sw.former.Doubt = doubtOf(r.cfg.Facts(), g.Lapsed)
+		facts := r.cfg.Facts()
+		sw.former.Doubt, sw.former.Vanished = doubtOf(facts, g.Lapsed), facts.Ending == verdict.EndUnknown
 	}
 	if sw.former.Doubt == "" {
 		sw.former.File = now.SourceEnd.File
