@@ -177,18 +177,29 @@ func (r *Rewind) apply(ctx context.Context, invert Inverter) error {
 		mark = fmt.Sprintf("SET SESSION gtid_domain_id = %d", domain)
 	}
 	for _, sql := range slices.Concat(reversal.Session, []string{mark}, reversal.Transaction, []string{r.unchanged()}) {
-		_, err := c.Exec(ctx, sql) // exec would put row data into the error
-		if wire.IsCode(err, wire.ErWrongValueForVar, erKeyNotFound, erDuplicateEntry) {
-			return &RewindRefusal{Why: "a row or a table is not as the errant transactions have left it"}
-		}
-		if err != nil {
-			return fmt.Errorf("restore the rows: %w", err)
+		if _, err := c.Exec(ctx, sql); err != nil { // exec would put row data into the error
+			return reversalError(err)
 		}
 	}
 	if err := r.allowed(ctx); err != nil {
 		return err
 	}
 	return c.exec(ctx, "COMMIT")
+}
+
+// reversalError describes a failed statement of a Reversal. The read-only token shows the result, so it has only
+// those texts of the server that cannot quote a row.
+func reversalError(err error) error {
+	var answer *wire.Error
+	switch {
+	case wire.IsCode(err, wire.ErWrongValueForVar, erKeyNotFound, erDuplicateEntry):
+		return &RewindRefusal{Why: "a row or a table is not as the errant transactions have left it"}
+	case wire.IsCode(err, wire.ErLockWaitTimeout, wire.ErSpecificAccessDenied, wire.ErTableAccessDenied,
+		wire.ErNoSuchTable, wire.ErOptionPreventsStatement, wire.ErQueryInterrupted, wire.ErNetPacketTooLarge):
+	case errors.As(err, &answer):
+		err = &wire.Error{Code: answer.Code, State: answer.State, Message: "the text is hidden, as it may quote a row"}
+	}
+	return fmt.Errorf("restore the rows: %w", err)
 }
 
 const (
