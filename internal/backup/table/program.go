@@ -101,7 +101,10 @@ func (p *Plan) addPrograms(old, now *session) {
 				continue
 			}
 			program.create = program.create[:start] + "DISABLE" + program.create[end:]
-			p.warn("the %s is disabled: ALTER EVENT %s ENABLE starts it", program, n.quoted())
+			// Without its DEFINER, ALTER would give the event the privileges of the operator.
+			_, end, _ = findKeywords(program.create, "EVENT")
+			p.warn("the %s is disabled: ALTER%s %s ENABLE starts it", program,
+				strings.TrimPrefix(program.create[:end], "CREATE"), n.quoted())
 		}
 		p.Programs = append(p.Programs, program)
 	}

@@ -234,7 +234,7 @@ func droppedDatabase(p pair) {
 	}
 	plan := p.restore("`a.ö`.*", "")
 	p.says(plan.Missing, "merged, because its engine", "view a.ö.broken")
-	p.says(plan.Warnings, "event a.ö.enable is disabled")
+	p.says(plan.Warnings, "event a.ö.enable is disabled: ALTER DEFINER=")
 	p.same(checks...)
 	p.expect("SELECT STATUS FROM information_schema.EVENTS", "[[DISABLED]]")
 	p.exec(p.source, "USE `a.ö`; DELETE FROM z; DROP TABLE parts")
