@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ var errFound = errors.New("found")
 func FindDrop(ctx context.Context, find Search, n Name) (d Drop, err error) {
 	filter := search.Filter{Tables: []string{n.quoted()}, Kinds: []string{string(scan.DDL), string(scan.Truncate)}}
 	later := 0
+	var found search.Match
 	err = find(ctx, search.Request{Filter: filter}, true, func(l search.Line) error {
 		if l.Note != nil && l.Note.Incomplete {
 			d.Warnings = append(d.Warnings, "a later DROP may be missing: "+l.Note.Text)
@@ -42,9 +44,14 @@ func FindDrop(ctx context.Context, find Search, n Name) (d Drop, err error) {
 			later++
 			return nil
 		}
-		d.GTID, d.Time, d.Statement = l.Match.GTID, l.Match.Time, l.Match.Statements[i].Text
+		found, d.Statement = *l.Match, l.Match.Statements[i].Text
 		return errFound
 	})
+	if errors.Is(err, errFound) && firstWords(d.Statement).Accept("DROP DATABASE", "DROP SCHEMA") {
+		found, err = n.firstPart(ctx, find, found)
+		err = cmp.Or(err, errFound)
+	}
+	d.GTID, d.Time = found.GTID, found.Time
 	switch {
 	case err == nil && n.whole():
 		return d, fmt.Errorf("the binlog has no DROP DATABASE of %s. %s", n.Schema, n.otherMoment())
@@ -58,6 +65,36 @@ func FindDrop(ctx context.Context, find Search, n Name) (d Drop, err error) {
 	return d, nil
 }
 
+// longestDrop limits the search for the parts of a DROP DATABASE.
+const longestDrop = 24 * time.Hour
+
+// firstPart returns the first transaction of a DROP DATABASE. MySQL first logs a DROP TABLE IF EXISTS for each
+// table that is not InnoDB. An operator's own statement looks the same. Taking it for a part loses no rows,
+// because any other change ends the search.
+func (n Name) firstPart(ctx context.Context, find Search, drop search.Match) (search.Match, error) {
+	first, filter := drop, search.Filter{Tables: []string{n.quoted()}, Since: drop.Time.Add(-longestDrop)}
+	err := find(ctx, search.Request{Filter: filter, Before: &drop.Position}, true, func(l search.Line) error {
+		m := l.Match
+		if m == nil {
+			return nil
+		}
+		if m.Abandoned || m.Connection != drop.Connection || len(m.Statements) != 1 ||
+			!firstWords(m.Statements[0].Text).Accept("DROP TABLE IF EXISTS") {
+			return errFound
+		}
+		first = *m
+		return nil
+	})
+	if errors.Is(err, errFound) {
+		err = nil
+	}
+	return first, err
+}
+
+func firstWords(statement string) *lexer.Cursor {
+	return &lexer.Cursor{Text: statement, Tokens: append(lexer.Dialect{}.Tokens(statement, 4), lexer.Token{})}
+}
+
 // otherMoment says how an operator finds another moment.
 func (n Name) otherMoment() string {
 	return fmt.Sprintf("`kingbus binlog search --kind ddl,truncate --table %s` shows its history; "+
@@ -66,7 +103,7 @@ func (n Name) otherMoment() string {
 
 // droppedBy reports whether a statement that the search has matched removes all rows.
 func (n Name) droppedBy(s search.Statement) bool {
-	c := lexer.Cursor{Text: s.Text, Tokens: append(lexer.Dialect{}.Tokens(s.Text, 4), lexer.Token{})}
+	c := firstWords(s.Text)
 	if c.Accept("TRUNCATE") {
 		return !n.whole()
 	}
