@@ -189,11 +189,25 @@ func (c *creation) awaitArchive(ctx context.Context, judge func(*Archive) error)
 	if err := c.closeArchive(); err != nil {
 		return err
 	}
-	if c.archive, err = Await(ctx, c.Open, c.Wait, judge); errors.Is(err, restore.ErrUnarchived) {
+	if c.archive, err = Await(ctx, c.Open, c.Wait, c.explained(judge)); errors.Is(err, restore.ErrUnarchived) {
 		return fmt.Errorf("after %s, %w. They are errant transactions, or the archive is behind: "+
 			"`kingbus check` shows which. Copy another server, or give a longer --wait", c.Wait, err)
 	}
 	return err
+}
+
+// explained returns a judge that shows once why the wait is longer than the usual lag of an archive.
+func (c *creation) explained(judge func(*Archive) error) func(*Archive) error {
+	const usualViews = 5 // Await needs about 8 s for them
+	views := 0
+	return func(a *Archive) error {
+		err := judge(a)
+		views++
+		if views == usualViews+1 && errors.Is(err, restore.ErrUnarchived) {
+			c.Progress(fmt.Sprintf("waiting for up to %s (--wait), because %v", c.Wait, err), "", 0, 0)
+		}
+		return err
+	}
 }
 
 func (c *creation) closeArchive() error {
