@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -24,7 +25,8 @@ func backupListCommand(p process) *cobra.Command {
 		Long: `List the backups in the archive, oldest first: the moments that each restores, its last test,
 and why retention keeps it. The command needs no key. With a key, it checks that the key fits.
 
-The exit code is 1 if a backup lacks an object, or if its manifest is corrupt.`,
+The exit code is 1 if a backup lacks an object, if its manifest is corrupt, or if the archive
+lacks its state.`,
 		Example: "  kingbus backup list\n  kingbus backup list --archive file:///mnt/archive --json",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
@@ -39,10 +41,12 @@ The exit code is 1 if a backup lacks an object, or if its manifest is corrupt.`,
 			return withCode(exitUsage, err)
 		}
 		l, err := listBackups(cmd.Context(), a)
-		if err == nil && *asJSON {
-			err = writeJSON(p.stdout, l)
-		} else if err == nil {
-			err = l.print(p.stdout)
+		switch {
+		case err != nil && !errors.Is(err, inspect.ErrUncertain):
+		case *asJSON:
+			err = errors.Join(err, writeJSON(p.stdout, l))
+		default:
+			err = errors.Join(err, l.print(p.stdout))
 		}
 		if err == nil && l.Summary.Damaged > 0 {
 			err = fmt.Errorf("corrupt backups: %d. Copy their objects back, or remove their directories from the "+

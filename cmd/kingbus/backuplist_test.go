@@ -84,6 +84,11 @@ func TestCommandsCountBackups(t *testing.T) {
 	shows(0, direct("archive", "verify"), "read 1 of 1 backup")
 	d.stop()
 
+	if err := os.RemoveAll(filepath.Join(folder, "state")); err != nil { // as in a copy of a live archive
+		t.Fatal(err)
+	}
+	shows(exitFailed, direct("backup", "list"), m.ID, "may be wrong", "archive verify")
+
 	if err := os.Remove(filepath.Join(folder, "backups", m.ID, m.Pieces[0].Name)); err != nil {
 		t.Fatal(err)
 	}

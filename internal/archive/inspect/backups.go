@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +24,11 @@ func Unusable(gaps []Gap, locked string, lacks []archive.Lack) string {
 	return locked
 }
 
-// Backups judges the backups of an archive as the leader does, but without a node.
+// ErrUncertain means that the backups were judged without the newest state, as in a copy of a live archive.
+var ErrUncertain = errors.New("the ranges and the retention may be wrong")
+
+// Backups judges the backups of an archive as the leader does, but without a node. It returns its results
+// also with ErrUncertain.
 func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.Inventory, p backups.Plan, err error) {
 	l, err := backups.New(a).List(ctx)
 	if err != nil || l.Len() == 0 {
@@ -33,7 +36,7 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 	}
 	audit, err := a.Audit(ctx)
 	state := audit.State
-	if err = cmp.Or(err, audit.NoState); err != nil {
+	if err != nil {
 		return v, p, fmt.Errorf("compare the backups with the binlog: %w", err)
 	}
 	in := backups.Binlog{
@@ -52,7 +55,11 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 	in.Head, in.Open = a.Split()
 	in.Unusable = Unusable(Gaps(files, nil), locked, audit.Lacks)
 	v = l.Judge(in)
-	return v, v.Plan(backups.Policy{Retention: state.Retention, Now: now, StoreNow: now}, in.Head), nil
+	if audit.NoState != nil {
+		err = fmt.Errorf("%w: %w. `kingbus archive verify --archive URL` shows what the archive lacks", ErrUncertain,
+			audit.NoState)
+	}
+	return v, v.Plan(backups.Policy{Retention: state.Retention, Now: now, StoreNow: now}, in.Head), err
 }
 
 // countBackups adds the backups to a listing.
