@@ -100,6 +100,24 @@ func TestRunningBackupKeepsBinlog(t *testing.T) {
 	})
 }
 
+// TestRangeBeginsInOpenFile: the last transaction of an idle source is older than the archive's only file.
+func TestRangeBeginsInOpenFile(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		s := newSource(t)
+		s.file(1)
+		r := &retaining{term: s.term(newStore(t)), t: t, source: s}
+		r.ok(r.storePart(t.Context()))
+		file := s.Status().Files[0]
+		began := time.Unix(int64(file.Created), 0)
+		r.backupList.Store(&backups.Listing{Backups: []backups.Backup{{Manifest: backups.Manifest{
+			History: 1, Position: binlog.Position{File: file.Name, Pos: 4}, Committed: began.Add(-time.Hour),
+		}}}})
+		if got, want := r.Status().Backups.Last().From, began.Add(time.Second); !got.Equal(want) {
+			t.Errorf("the range begins at %v, want %v", got, want)
+		}
+	})
+}
+
 func TestVerifyBackups(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		r, ctx := newRetaining(t), t.Context()
