@@ -50,6 +50,10 @@ func TestSummarize(t *testing.T) {
 			func(f *Facts) { f.Linked, f.Stopped = false, true }, Situation{},
 			"blocked unknown blocked", "source start",
 		},
+		"after server leave": {
+			func(f *Facts) { *f = Facts{Stopped: true} }, Situation{},
+			"unknown unknown manual", "after `kingbus server leave`, remove the nodes",
+		},
 		"the last step of a failover": {
 			func(f *Facts) { f.Linked, f.Stopped, f.Switching, f.Promoting = false, true, true, true }, Situation{},
 			"blocked unknown switching", "ends the switch by itself",

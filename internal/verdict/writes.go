@@ -16,6 +16,10 @@ const WantOne = "run `SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1
 // StartLagging is the next step while acknowledgements wait for replicas that take too long.
 const StartLagging = "start the replicas that lag, or run `" + quorumOnly + "`"
 
+// AfterLeaving is a next step for a stopped link to a source that is not managed. The cluster does not record
+// which command has stopped the link.
+const AfterLeaving = "after `kingbus server leave`, remove the nodes, or come back with `kingbus server prepare`"
+
 const quorumOnly = "kingbus config set acknowledge=quorum"
 
 // writesIn returns the Writes of a node that knows a leader.
@@ -25,6 +29,12 @@ func writesIn(v Verdict, f Facts, s Situation) Writes {
 	case f.Promoting:
 		w.Next = "wait: kingbus ends the switch by itself"
 	case f.Switching || w.Next != "":
+	case f.Stopped && !f.Managed && f.Guarantee == nil:
+		w = Writes{
+			Code: WritesUnknown, Next: AfterLeaving + ". Otherwise, run `kingbus source start`",
+			Text: "replication from the source is stopped, and kingbus does not manage the source. " +
+				"Its commits need kingbus only if semi-sync is on",
+		}
 	case f.Stopped:
 		w = unacknowledged(f, "replication from the source is stopped", "run `kingbus source start`")
 		w.Command = "kingbus source start"
