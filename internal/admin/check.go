@@ -44,6 +44,9 @@ func (s *Server) clusterOf(st Status) check.Cluster {
 	if st.Source.State != source.StateWaiting { // otherwise, the error is an old one
 		c.LinkError = st.Source.Error
 	}
+	if s.cfg.Logins != nil {
+		c.Rotating = s.cfg.Logins.Rotating()
+	}
 	variables := s.cfg.Variables.Show()
 	is := func(setting, value string) bool {
 		return slices.ContainsFunc(

@@ -20,6 +20,8 @@ type Credentials interface {
 	ChangeServer(ctx context.Context, name string, c ChangeServer) error
 	// Passwords catches up with the leader, and describes the accounts.
 	Passwords(ctx context.Context) (password.Passwords, error)
+	// Rotating returns the users whose rotation has begun and not ended, as far as this node knows.
+	Rotating() []string
 	// AdvanceRotation stores a stage of a rotation, all or nothing.
 	AdvanceRotation(ctx context.Context, q password.RotationStage) error
 }

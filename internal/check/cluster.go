@@ -47,6 +47,8 @@ type Cluster struct {
 	Retains bool
 	// CDCAccount means that an account may read the binlog and tables.
 	CDCAccount bool
+	// Rotating has the accounts at the MySQL servers whose password rotation is unfinished.
+	Rotating []string
 	// Kept, Upstream, Archive and Reads may be nil.
 	Kept     *source.Kept
 	Upstream *source.Upstream

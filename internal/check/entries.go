@@ -47,6 +47,11 @@ var entries = []health.Entry{{
 	Cause:   "Neither `retain-age` nor `retain-size` is set.",
 	Fix:     "Set a [retention](retention.md), for example with `kingbus config set retain-age=14d`.",
 }, {
+	ID:      "rotation_unfinished",
+	Symptom: "MySQL servers may still accept the old password of an account of kingbus.",
+	Cause:   "`kingbus server rotate-password` still runs, was interrupted, or ran with `--keep-old` or `--skip`.",
+	Fix:     "[Run the command again](passwords.md) without these two flags.",
+}, {
 	ID:      "writes_blocked",
 	Symptom: "Commits of applications hang or are refused.",
 	Cause:   "The source is down, read-only or stalled, or it waits for an acknowledgement.",

@@ -42,6 +42,19 @@ func (f *findings) collect(c Cluster, servers func()) {
 	f.recovery(c)
 	f.cdc(c)
 	f.slots(c.Slots)
+	f.rotations(c.Rotating)
+}
+
+// rotations adds the accounts whose password rotation is unfinished.
+func (f *findings) rotations(users []string) {
+	for _, user := range users {
+		f.warn(health.Finding{
+			ID: "rotation_unfinished", Command: "kingbus server rotate-password --account " + input.Shell(user),
+			Text: "the password rotation of " + user + " is unfinished, so servers may still accept the old password",
+			Next: "first update other clients of the account. Repeat the flags of the first run, except --keep-old " +
+				"and --skip",
+		})
+	}
 }
 
 // nodes adds the findings that hold with and without a leader.
@@ -121,12 +134,16 @@ func (f *findings) link(c Cluster) {
 	readers, explained := goals(health.Recovery, health.CDC), c.Summary.Writes.Code != verdict.WritesFree
 	switch {
 	case c.Facts.Stopped:
-		f.block(health.Finding{
+		stopped := health.Finding{
 			ID: "stopped", Goals: goals(health.Failover, health.Recovery, health.CDC),
 			About: c.aboutSource(), Brief: "stopped", Explained: explained,
 			Text:    "replication from the source is stopped, so kingbus has only earlier commits",
 			Command: "kingbus source start",
-		})
+		}
+		if !c.Facts.Managed {
+			stopped.Next = verdict.AfterLeaving
+		}
+		f.block(stopped)
 	case !c.Facts.Linked:
 		f.block(health.Finding{
 			ID: "not_connected", Goals: readers, About: c.aboutSource(), Brief: "sends nothing", Explained: explained,

@@ -68,6 +68,8 @@ func (c credentials) Passwords(ctx context.Context) (all password.Passwords, err
 	return all, nil
 }
 
+func (c credentials) Rotating() []string { return password.Unfinished(c.stream.Settings()) }
+
 func (c credentials) AdvanceRotation(ctx context.Context, q password.RotationStage) error {
 	if err := c.canRotate(); err != nil {
 		return err

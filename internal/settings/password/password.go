@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -31,6 +32,19 @@ func Of(now meta.Settings, user string) (r Rotated, err error) {
 		}
 	}
 	return r, nil
+}
+
+// Unfinished returns the users whose rotation has begun and not ended, sorted. An unreadable record counts, too.
+func Unfinished(now meta.Settings) (users []string) {
+	for key := range now.Values {
+		if user, is := strings.CutPrefix(key, KeyPrefix); is {
+			if r, err := Of(now, user); err != nil || r.Next != "" {
+				users = append(users, user)
+			}
+		}
+	}
+	slices.Sort(users)
+	return users
 }
 
 // Passwords describes the accounts of kingbus at the MySQL servers.

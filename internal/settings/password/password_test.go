@@ -31,6 +31,9 @@ func TestAdvance(t *testing.T) {
 		}
 		if c.ok {
 			now.Values = values
+			if users := Unfinished(now); (len(users) == 0) != (c.stage == End) {
+				t.Errorf("unfinished after request %d, %+v: %q", i, c, users)
+			}
 		}
 	}
 }

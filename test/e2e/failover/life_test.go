@@ -104,6 +104,8 @@ func (l *lifetime) rotate() {
 	u.fails("is the source", "--yes", "--skip", "db1")
 	rig.Wants(l.T, u.succeeds("--dry-run"), "'<password>'", "Nothing was changed.")
 	u.interrupt("--yes", "--keep-old", "--account", "kingbus_admin")
+	report, _ := l.node.Run("check") // other findings decide the exit code
+	rig.Wants(l.T, report, "rotation of kingbus_admin is unfinished")
 	next := l.password()
 	l.accepts(l.db3, "kingbus_admin", old, true)
 	l.accepts(l.db3, "kingbus_admin", next, true)
