@@ -228,6 +228,8 @@ func (p *Plan) planAccounts() {
 	for _, s := range p.replicas() {
 		// A replica stops at a privilege that its version does not have.
 		logged = logged && p.accountsOf(s, src.events)[0] == p.accountsOf(src, src.events)[0]
+		// A MariaDB keeps semi-sync until it is managed. Its applier would wait with a lock on all accounts.
+		logged = logged && (!s.MariaDB() || !s.SemiSync || s.clients > 0 || s.Channel == nil)
 		if len(s.accounts) > 0 && !p.followsOnly(s) {
 			p.addSQL(s, what, s.Unlogged(s.accounts...)...)
 		}

@@ -144,3 +144,19 @@ func TestLeftoverChannel(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// TestAccountsAtWaitingReplica: the applier would wait in CREATE USER, and block SHOW GRANTS for kingbus.
+func TestAccountsAtWaitingReplica(t *testing.T) {
+	for _, waits := range []bool{false, true} {
+		p := pair()
+		for _, s := range p.servers {
+			s.Version = "11.8.9-MariaDB"
+		}
+		p.servers[1].SemiSync, p.servers[1].clients = waits, 0
+		p.source().accounts = []string{"CREATE USER kingbus"}
+		p.planAccounts()
+		if sql := strings.Join(p.Steps[0].SQL, "; "); strings.Contains(sql, "sql_log_bin = 0") != waits {
+			t.Errorf("semi-sync at the replica is %v, and the source gets: %s", waits, sql)
+		}
+	}
+}
