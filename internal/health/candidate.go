@@ -112,7 +112,9 @@ func (c *Case) rejoin() string { return "kingbus server rejoin " + input.Shell(c
 func errantTransactions(c *Case) Findings {
 	return when(c.Harm != nil, Finding{
 		Text:    fmt.Sprintf("it has transactions that no other server has: %s; %v", c.Surplus.Line(), c.Harm),
-		Command: c.rejoin(), Next: "the command lists the errant transactions, and asks before it replaces any data",
+		Command: c.rejoin(),
+		Next: "the command lists the errant transactions, and asks before it replaces any data; " +
+			"if they only change rows, try --rewind",
 	})
 }
 

@@ -244,7 +244,8 @@ var entries = []Entry{{
 	"errant_transactions",
 	"The server is neither promoted nor copied.",
 	"It has changes of data that kingbus never got.",
-	"`kingbus server rejoin` saves them, and asks before it rebuilds the server. " + overrule,
+	"`kingbus server rejoin` saves them, and asks before it rebuilds the server. `--rewind` can avoid the copy. " +
+		overrule,
 }, {
 	"replication",
 	"The replica cannot become the source, unless the source is lost and the replica has everything.",

@@ -132,7 +132,7 @@ func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl
 func unguardedOf(now meta.Settings, server mysqlctl.Server) string {
 	lacks := server.Unguarded
 	if server.Maria() && lacks == "" {
-		lacks = "kingbus has not checked its configuration since it was added"
+		lacks = "kingbus has not checked its configuration since it was added: if this lasts, restart it once"
 	}
 	if value := now.Values[startedPrefix+server.Name]; len(value) > 0 && server.Unguarded == "" {
 		if err := meta.Decode(value, &lacks); err != nil {
