@@ -89,7 +89,7 @@ func TestRangesAndRetention(t *testing.T) {
 		{"backups have stopped", "2-now | | 1", func(w *week) { w.Backups, w.Bytes = w.Backups[:1], 1 }},
 		{"tests have stopped", "2-now | | 1", func(w *week) { w.test(4, "") }},
 		{"proven again", "2-now | 2 4 | 5", func(w *week) { w.test(4, ""); w.test(8, "") }},
-		{"failed", "2-now | 2 | 3", func(w *week) { w.test(8, "tables differ") }},
+		{"failed", "2-6 8-now | 2 | 3", func(w *week) { w.test(8, "tables differ") }},
 		{"being restored", "2-now | 4 | 1", func(w *week) { w.on(2).InUse = w.Now.Add(-holdEvery) }},
 		{"was restored", "2-now | 2 4 | 5", func(w *week) { w.on(2).InUse = w.Now.Add(-holdFor) }},
 		{"the first is being made", "| | 0", first(holdEvery)},
@@ -115,6 +115,20 @@ func TestRangesAndRetention(t *testing.T) {
 		if got := w.String(); got != tc.want {
 			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
 		}
+	}
+}
+
+// TestFailedTestLeavesGap: the next night's test does not prove the day whose replay has failed.
+func TestFailedTestLeavesGap(t *testing.T) {
+	w := newWeek()
+	w.test(6, "the replay failed")
+	w.test(8, "")
+	if got := w.String(); !strings.HasPrefix(got, "2-4 6-now |") {
+		t.Errorf("got %s", got)
+	}
+	w.on(6).Tests = append(w.on(6).Tests, Result{Backup: idOf(6), Restored: idOf(4), Ended: day(9)})
+	if got := w.String(); !strings.HasPrefix(got, "2-now |") {
+		t.Errorf("after another test: %s", got)
 	}
 }
 

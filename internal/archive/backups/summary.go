@@ -88,10 +88,28 @@ func (s *Summary) Tested() string {
 	return "The test of " + s.Test.Ended.UTC().Format(time.DateTime) + " UTC " + s.Test.Outcome()
 }
 
+// withoutFailed returns the backups without the moments between the two backups of a failed test. A later test
+// proves only later moments. Retention ignores this, because such a backup may still be the best one.
+func (v Inventory) withoutFailed() []Judged {
+	all := slices.Clone(v.Backups)
+	for i, b := range v.Backups {
+		if len(b.Tests) == 0 || b.Tests[len(b.Tests)-1].Passed() {
+			continue
+		}
+		restored := b.Tests[len(b.Tests)-1].Restored
+		if from := slices.IndexFunc(all[:i], func(j Judged) bool { return j.ID == restored }); from >= 0 {
+			for k := range i {
+				all[k].limit(all[from].Committed, "")
+			}
+		}
+	}
+	return all
+}
+
 // ranges joins the ranges of the backups where they overlap.
 func (v Inventory) ranges() (joined []Range) {
 	byTime := func(a, b Judged) int { return a.Range.From.Compare(b.Range.From) }
-	for _, b := range slices.SortedFunc(slices.Values(v.Backups), byTime) {
+	for _, b := range slices.SortedFunc(slices.Values(v.withoutFailed()), byTime) {
 		switch r, last := b.Range, len(joined)-1; {
 		case r.From.IsZero():
 		case last < 0 || !joined[last].has(r.From):
