@@ -67,6 +67,16 @@ func withoutSemiSync(c *Cluster) {
 	c.Servers.Source.Findings = judged("rpl_semi_sync_source_enabled")[:1]
 }
 
+// briefAfter returns the report of a protected cluster after a change.
+func briefAfter(change func(*Cluster)) string {
+	c := protected()
+	change(&c)
+	c.Summary = verdict.Summarize(c.Facts, verdict.Situation{
+		Binlog: verdict.Binlog{Oldest: time.Unix(1, 0), Newest: time.Unix(2, 0)},
+	})
+	return brief(OfCluster(c))
+}
+
 func TestOfCluster(t *testing.T) {
 	for _, tc := range []struct {
 		want   string
@@ -148,12 +158,7 @@ func TestOfCluster(t *testing.T) {
 			c.Slots[0].Lost = "too old"
 		}},
 	} {
-		c := protected()
-		tc.change(&c)
-		c.Summary = verdict.Summarize(c.Facts, verdict.Situation{
-			Binlog: verdict.Binlog{Oldest: time.Unix(1, 0), Newest: time.Unix(2, 0)},
-		})
-		if got := brief(OfCluster(c)); got != tc.want {
+		if got := briefAfter(tc.change); got != tc.want {
 			t.Errorf("got  %s\nwant %s", got, tc.want)
 		}
 	}

@@ -88,17 +88,23 @@ func TestOf(t *testing.T) {
 		if got := fmt.Sprintf("%s %s %s", v.Writes.Code, v.Loss.Code, v.Failover.Code); got != tc.want {
 			t.Errorf("%s: %s, want %s: %+v", name, got, tc.want, v)
 		}
-		hindered := v.Failover.Code == FailoverBlocked || v.Failover.Code == FailoverAfterCrash
-		if hindered != (v.Failover.Next != "") {
-			t.Errorf("%s: the next step is %q", name, v.Failover.Next)
-		}
-		if said := v.Loss.Text + v.Failover.Text + v.Failover.Next; f.Linked &&
-			(strings.Contains(said, "could not read") || strings.Contains(said, "start the source")) {
-			t.Errorf("%s: the link works, but the verdict is %+v", name, v)
-		}
-		if running := v.Loss.Code == LossNothing && f.Ending == EndUnknown; running != (v.Loss.Except != "") {
-			t.Errorf("%s: the exception is %q", name, v.Loss.Except)
-		}
+		checkTexts(t, name, f, v)
+	}
+}
+
+// checkTexts checks that the texts of a verdict fit its codes.
+func checkTexts(t *testing.T, name string, f Facts, v Verdict) {
+	t.Helper()
+	hindered := v.Failover.Code == FailoverBlocked || v.Failover.Code == FailoverAfterCrash
+	if hindered != (v.Failover.Next != "") {
+		t.Errorf("%s: the next step is %q", name, v.Failover.Next)
+	}
+	if said := v.Loss.Text + v.Failover.Text + v.Failover.Next; f.Linked &&
+		(strings.Contains(said, "could not read") || strings.Contains(said, "start the source")) {
+		t.Errorf("%s: the link works, but the verdict is %+v", name, v)
+	}
+	if running := v.Loss.Code == LossNothing && f.Ending == EndUnknown; running != (v.Loss.Except != "") {
+		t.Errorf("%s: the exception is %q", name, v.Loss.Except)
 	}
 }
 

@@ -203,7 +203,7 @@ func (r *pieceReader) Read(b []byte) (int, error) {
 	if len(r.from.unread) == 0 && err == nil {
 		r.left--
 	}
-	if r.left == 0 || err == io.EOF {
+	if r.left == 0 || errors.Is(err, io.EOF) {
 		r.left = 0
 		close(r.drained)
 	}

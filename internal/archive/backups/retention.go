@@ -124,7 +124,7 @@ func (p Plan) keep(id string, why Reason) {
 	}
 }
 
-func (b Judged) intact() bool { return len(b.Missing) == 0 }
+func (j Judged) intact() bool { return len(j.Missing) == 0 }
 
 // keepBackups adds the reasons of the backups with a manifest.
 func (v Inventory) keepBackups(plan Plan, window, storeNow time.Time) {

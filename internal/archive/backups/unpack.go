@@ -21,7 +21,7 @@ func unpack(in io.Reader, m Manifest, each func(entry, io.Reader) error, report 
 	isDir := map[string]bool{".": true} // by the names so far
 	for {
 		h, err := r.Next()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {

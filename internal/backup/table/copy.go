@@ -160,7 +160,8 @@ func (p *Plan) checkJSON(t *Table, old *session) {
 		}
 		// JSON_SEARCH finds only strings, so it finds more in the document that was parsed from the text.
 		sql := fmt.Sprintf("SELECT 1 FROM %s WHERE NOT JSON_LENGTH(JSON_SEARCH(%[2]s, 'all', '%%')) <=> "+
-			"JSON_LENGTH(JSON_SEARCH(CAST(%[2]s AS CHAR), 'all', '%%')) LIMIT 1", t.from.quoted(), lexer.QuoteName(c.Name))
+			"JSON_LENGTH(JSON_SEARCH(CAST(%[2]s AS CHAR), 'all', '%%')) LIMIT 1",
+			t.from.quoted(), lexer.QuoteName(c.Name))
 		if old.row(sql) != nil {
 			p.warn("dates, times or binary values in the JSON column %s of %s are now strings with the same text",
 				c.Name, t.to)

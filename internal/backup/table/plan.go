@@ -131,7 +131,10 @@ func (p *Plan) isTaken(kind, name string) bool {
 }
 
 func (p *Plan) addTable(old *session, from, to Name, engine string) {
-	stores := slices.Contains([]string{"INNODB", "MYISAM", "ARIA", "ARCHIVE", "CSV", "ROCKSDB"}, strings.ToUpper(engine))
+	stores := slices.Contains(
+		[]string{"INNODB", "MYISAM", "ARIA", "ARCHIVE", "CSV", "ROCKSDB"},
+		strings.ToUpper(engine),
+	)
 	if !stores && engine != "MEMORY" && engine != "BLACKHOLE" { // an INSERT could change other tables or servers
 		p.Missing = append(p.Missing, fmt.Sprintf("%s, because its engine is %s. `kingbus restore --into` restores "+
 			"a server with its definition", from, cmp.Or(engine, "unknown")))
@@ -166,7 +169,10 @@ func (p *Plan) addTable(old *session, from, to Name, engine string) {
 func (p *Plan) define(t *Table, create string) error {
 	elements, options, ok := splitDefinition(create)
 	if !ok {
-		return fmt.Errorf("cannot parse the definition of %s; `kingbus restore --into` restores a server with it", t.from)
+		return fmt.Errorf(
+			"cannot parse the definition of %s; `kingbus restore --into` restores a server with it",
+			t.from,
+		)
 	}
 	var kept []string
 	for _, e := range elements {

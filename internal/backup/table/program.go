@@ -95,7 +95,13 @@ func (p *Plan) addPrograms(old, now *session) {
 			continue
 		}
 		if had[0] == "EVENT" {
-			start, end, found := findKeywords(program.create, "ENABLE", "DISABLE ON SLAVE", "DISABLE ON REPLICA", "DISABLE")
+			start, end, found := findKeywords(
+				program.create,
+				"ENABLE",
+				"DISABLE ON SLAVE",
+				"DISABLE ON REPLICA",
+				"DISABLE",
+			)
 			if !found {
 				p.Missing = append(p.Missing, program.String()+", because its definition cannot be parsed")
 				continue

@@ -202,7 +202,11 @@ func droppedTable(p pair) {
 	p.same("SELECT n FROM shop.stock")
 	for _, orphan := range []string{"items VALUES (7)", "orders (c) VALUES (7)", "orders (previous) VALUES (7)"} {
 		var refused *mysqltest.SQLError
-		if err := p.source.Exec(p.Context(), "INSERT INTO shop."+orphan); !errors.As(err, &refused) || refused.Code != 1452 {
+		if err := p.source.Exec(
+			p.Context(),
+			"INSERT INTO shop."+orphan,
+		); !errors.As(err, &refused) ||
+			refused.Code != 1452 {
 			p.Errorf("%s: %v", orphan, err)
 		}
 	}
@@ -211,7 +215,8 @@ func droppedTable(p pair) {
 func droppedDatabase(p pair) {
 	p.exec(p.old, "CREATE DATABASE `a.ö` CHARSET latin1; USE `a.ö`;"+`
 		CREATE TABLE z (id INT PRIMARY KEY); INSERT INTO z VALUES (1);
-		CREATE TABLE child (z INT, FOREIGN KEY (z) REFERENCES z (id) ON DELETE CASCADE); INSERT INTO child VALUES (1), (1);
+		CREATE TABLE child (z INT, FOREIGN KEY (z) REFERENCES z (id) ON DELETE CASCADE);
+		INSERT INTO child VALUES (1), (1);
 		CREATE TABLE parts (n INT) PARTITION BY HASH (n) PARTITIONS 2; INSERT INTO parts VALUES (1), (2);
 		CREATE TABLE isam (n INT) ENGINE = MyISAM; INSERT INTO isam VALUES (1);
 		CREATE TABLE merged (n INT) ENGINE = MERGE UNION = (isam) INSERT_METHOD = LAST;
@@ -249,7 +254,10 @@ func droppedDatabase(p pair) {
 
 // failures disturbs a copy. No table may appear, and none may be replaced.
 func failures(p pair) {
-	p.exec(p.old, "CREATE DATABASE d; CREATE TABLE d.t (n INT); INSERT INTO d.t VALUES (1)"+strings.Repeat(", (1)", 2500))
+	p.exec(
+		p.old,
+		"CREATE DATABASE d; CREATE TABLE d.t (n INT); INSERT INTO d.t VALUES (1)"+strings.Repeat(", (1)", 2500),
+	)
 	during := func(f func()) {
 		p.progress = func(step string, done, _ uint64) {
 			if step == "copying d.t" && done == batchRows {

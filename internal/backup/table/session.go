@@ -113,7 +113,14 @@ func (s *session) row(sql string) map[string]string { return append(s.rows(sql),
 // case, so it compares the name again.
 func (s *session) about(view, column, schema, rest string) []map[string]string {
 	rows := s.rows(
-		fmt.Sprintf("SELECT * FROM information_schema.%s WHERE %s = %s %s", view, column, instance.Literal(schema), rest))
+		fmt.Sprintf(
+			"SELECT * FROM information_schema.%s WHERE %s = %s %s",
+			view,
+			column,
+			instance.Literal(schema),
+			rest,
+		),
+	)
 	return slices.DeleteFunc(rows, func(row map[string]string) bool { return row[column] != schema })
 }
 

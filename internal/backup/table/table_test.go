@@ -90,7 +90,10 @@ const definition = "CREATE TABLE `a(b` (\n  `x,` enum('a',')') /*!80023 INVISIBL
 
 func TestSplitDefinition(t *testing.T) {
 	const key = "FOREIGN KEY (`x,`) REFERENCES `p` (`x`)"
-	want := []element{{text: "`x,` enum('a',')') /*!80023 INVISIBLE */"}, {"CONSTRAINT `k` " + key, foreignKey, "k", key}}
+	want := []element{
+		{text: "`x,` enum('a',')') /*!80023 INVISIBLE */"},
+		{"CONSTRAINT `k` " + key, foreignKey, "k", key},
+	}
 	if got, options, _ := splitDefinition(definition); !slices.Equal(got, want) || options != " ENGINE=InnoDB" {
 		t.Errorf("got %q and %q", got, options)
 	}

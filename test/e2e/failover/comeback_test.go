@@ -76,7 +76,15 @@ func startComeback(t *testing.T, o mysqltest.Options) *comeback {
 		rig.Execute(t, x.one, semiSync+"ON")
 	}
 	rig.Execute(t, x.direct, semiSync+"OFF")
-	x.c = rig.NewCluster(t, x.dir, x.one, 3, "--rejoin=rewind", "--reads-user=manager", "--reads-password-file="+x.secret)
+	x.c = rig.NewCluster(
+		t,
+		x.dir,
+		x.one,
+		3,
+		"--rejoin=rewind",
+		"--reads-user=manager",
+		"--reads-password-file="+x.secret,
+	)
 	x.n = x.c.AwaitLeader()
 	rig.Execute(t, x.one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY, b LONGBLOB)")
 	x.add(x.one)

@@ -16,12 +16,12 @@ type Change struct {
 
 // Changes returns each command that changes a cluster, with each of its flags, in the order in which
 // they run. TestMixedClusterIsComplete in cmd/kingbus compares them with the command tree.
-func Changes() []Change {
+func Changes() []Change { return append(clusterChanges(), serverChanges()...) }
+
+func clusterChanges() []Change {
 	const (
-		restore  = "restore --server $DB2 --user restorer --password-file $PASSWORD --backup-gtids server "
-		manager  = " --user manager --password-file $PASSWORD"
-		noServer = "no such server"
-		never    = math.MaxUint16
+		restore = "restore --server $DB2 --user restorer --password-file $PASSWORD --backup-gtids server "
+		never   = math.MaxUint16
 	)
 	return []Change{
 		// An older node leads.
@@ -72,7 +72,15 @@ func Changes() []Change {
 		{Command: "node add n4 $N4 --learner", Prepare: "start n4"},
 		{Command: "node promote n4"},
 		{Command: "node remove n4 --verify"},
+	}
+}
 
+func serverChanges() []Change {
+	const (
+		manager  = " --user manager --password-file $PASSWORD"
+		noServer = "no such server"
+	)
+	return []Change{
 		{Command: "server add db1 $DB1 --ssl-ca $DB1_CA" + manager, Needs: 3},
 		{Command: "server add db2 $DB2 --priority 50" + manager, Needs: 3},
 		{Command: "server add db3 $DB2 --priority never" + manager, Needs: 7},
