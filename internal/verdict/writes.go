@@ -18,7 +18,7 @@ const StartLagging = "start the replicas that lag, or run `" + quorumOnly + "`"
 
 // AfterLeaving is a next step for a stopped link to a source that is not managed. The cluster does not record
 // which command has stopped the link.
-const AfterLeaving = "after `kingbus server leave`, remove the nodes, or come back with `kingbus server prepare`"
+const AfterLeaving = "after `kingbus server leave`, remove the nodes, or come back with `kingbus server prepare HOST`"
 
 const quorumOnly = "kingbus config set acknowledge=quorum"
 
