@@ -113,10 +113,11 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 	return out, ctx.Err()
 }
 
-// addLacks adds the missing objects that reading has not shown.
+// addLacks adds the missing objects that reading has not shown. If the store cannot send an object, its size in
+// the listing proves nothing.
 func (v *Verified) addLacks(lacks []archive.Lack) {
 	read := map[string]bool{}
-	for _, d := range v.Damaged {
+	for _, d := range slices.Concat(v.Damaged, v.Unread) {
 		read[d.File] = true
 	}
 	for _, l := range lacks {
