@@ -4,7 +4,7 @@
 // The manifest is written last and removed first, and a backup counts while it has one. The machine
 // that makes and tests backups only adds objects. The leader of the cluster removes them.
 //
-// What is read from the store may come from anybody. Every size and name is checked.
+// This package does not trust the store. It checks every size and name that it reads.
 package backups
 
 import (

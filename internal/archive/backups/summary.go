@@ -17,7 +17,7 @@ type Summary struct {
 	// Count is the number of finished backups, and Bytes is their size as stored.
 	Count int    `json:"count"`
 	Bytes uint64 `json:"bytes"`
-	// Damaged of them lack an object or have a corrupt manifest. For Locked of them, no node has a key.
+	// Damaged counts the backups with a missing object or a corrupt manifest. Locked counts those without a key.
 	Damaged int `json:"damaged"`
 	Locked  int `json:"locked"`
 	// Ranges are the newest ranges that the backups restore, oldest first.

@@ -38,7 +38,7 @@ type Verified struct {
 	BackupsRead int `json:"backups_read,omitempty"`
 	// Missing has the gaps: files that the archive will never have.
 	Missing []Gap `json:"missing,omitempty"`
-	// Damaged has the files that lack an object, that are not as they were stored, or that differ from the node's.
+	// Damaged lists the files that are incomplete, corrupt, or different from the copy on the node.
 	Damaged []Damage `json:"damaged,omitempty"`
 	// Unread has the files that the store has failed to send. They may be intact.
 	Unread []Damage `json:"unread,omitempty"`
