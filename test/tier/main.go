@@ -38,6 +38,7 @@ type options struct {
 	jobs     int
 	timeout  time.Duration
 	soak     time.Duration
+	random   bool
 	versions string
 	list     string
 }
@@ -47,6 +48,7 @@ func main() {
 	flag.IntVar(&o.jobs, "jobs", 3, "number of packages that run at once")
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "limit for the tests of one package")
 	flag.DurationVar(&o.soak, "soak", time.Hour, "time for the random part of a soak")
+	flag.BoolVar(&o.random, "random", false, "run only the random part of a soak")
 	flag.StringVar(&o.versions, "versions", "", "run the tests with servers that match this `regexp` with each"+
 		" version, instead of those that declare it")
 	flag.StringVar(&o.list, "list", "", "write the name, the result and the seconds of each test to this `file`")

@@ -40,9 +40,11 @@ func soak(ctx context.Context, r *runner) error {
 		!r.run(ctx, job{label: "build " + delayed, command: []string{"go", "run", "./test/delay", delayed}}) {
 		return nil
 	}
-	r.runAll(ctx, planRepetitions(r.results))
-	for _, target := range []string{"release-check", "deb-check", "rpm-check", "docs-check"} {
-		r.run(ctx, job{label: "make " + target, command: []string{"make", target}})
+	if !r.random {
+		r.runAll(ctx, planRepetitions(r.results))
+		for _, target := range []string{"release-check", "deb-check", "rpm-check", "docs-check"} {
+			r.run(ctx, job{label: "make " + target, command: []string{"make", target}})
+		}
 	}
 	kinds := planSoak(r.results, dir+"/"+delayed)
 	for _, k := range kinds {
