@@ -40,6 +40,13 @@ type reply struct {
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
+func (r reply) err() error {
+	if r.Error == "" {
+		return nil
+	}
+	return &remoteError{r.Error, coded[r.Code]}
+}
+
 // Errors that other nodes receive by their codes.
 var coded = map[string]error{
 	"no-leader":     ErrNoLeader,
@@ -70,15 +77,24 @@ type unsentError struct{ error }
 
 func (e *unsentError) Unwrap() error { return e.error }
 
-// serveCall answers one request. A connection without a request is a probe: the hello was the
-// answer.
+// serveCall answers requests until the caller closes the connection, or is silent. A connection without
+// a request is a probe: the hello was the answer.
 func (n *Node) serveCall(ctx context.Context, c *peer.Conn, from uint64) error {
 	c.SetReadTimeout(callTime)
 	c.SetWriteTimeout(callTime)
-	b, err := c.ReadFrame()
-	if err != nil {
-		return nil
+	for {
+		b, err := c.ReadFrame()
+		if err != nil {
+			return nil
+		}
+		if err := n.serveQuestion(ctx, c, from, b); err != nil {
+			return err
+		}
 	}
+}
+
+// serveQuestion answers one request. Only members may send another one.
+func (n *Node) serveQuestion(ctx context.Context, c *peer.Conn, from uint64, b []byte) error {
 	var q question
 	if err := json.Unmarshal(b, &q); err != nil {
 		return fmt.Errorf("question: %w", err)
@@ -86,7 +102,9 @@ func (n *Node) serveCall(ctx context.Context, c *peer.Conn, from uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	var answer reply
-	if err = n.checkMember(from); err == nil {
+	stranger := n.checkMember(from)
+	err := stranger
+	if err == nil {
 		answer, err = n.answer(ctx, from, q)
 	}
 	if err != nil {
@@ -100,7 +118,7 @@ func (n *Node) serveCall(ctx context.Context, c *peer.Conn, from uint64) error {
 	if b, err = json.Marshal(answer); err != nil {
 		return err
 	}
-	return c.WriteFrame(b)
+	return errors.Join(c.WriteFrame(b), stranger)
 }
 
 func (n *Node) answer(ctx context.Context, from uint64, q question) (reply, error) {
@@ -138,12 +156,26 @@ func (n *Node) answer(ctx context.Context, from uint64, q question) (reply, erro
 func (n *Node) askNode(ctx context.Context, m Member, q question) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
+	if c := n.peers.kept.take(ctx, m.ID); c != nil {
+		if answer, err := n.exchange(ctx, c, m.ID, q); err == nil {
+			return answer, answer.err()
+		}
+		// The node has restarted, or runs an older version, which answers only one request.
+	}
 	c, _, err := n.peers.dial(ctx, peer.KindCall, m)
 	if err != nil {
 		return reply{}, &unsentError{fmt.Errorf("node %s: %w", m, err)}
 	}
-	defer func() { _ = c.Close() }()
-	c.CloseWith(ctx)
+	answer, err := n.exchange(ctx, c, m.ID, q)
+	if err != nil {
+		return reply{}, fmt.Errorf("node %s: %w", m, errors.Join(err, ctx.Err()))
+	}
+	return answer, answer.err()
+}
+
+// exchange sends a request, and reads the answer. Then it closes or keeps the connection.
+func (n *Node) exchange(ctx context.Context, c *peer.Conn, to uint64, q question) (answer reply, err error) {
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	b, err := json.Marshal(q)
 	if err == nil {
 		err = c.WriteFrame(b)
@@ -151,17 +183,13 @@ func (n *Node) askNode(ctx context.Context, m Member, q question) (reply, error)
 	if err == nil {
 		b, err = c.ReadFrame()
 	}
-	var answer reply
 	if err == nil {
 		err = json.Unmarshal(b, &answer)
 	}
-	if err != nil {
-		return reply{}, fmt.Errorf("node %s: %w", m, errors.Join(err, ctx.Err()))
+	if !stop() || err != nil || !n.peers.kept.put(ctx, to, c) {
+		_ = c.Close()
 	}
-	if answer.Error != "" {
-		return answer, &remoteError{answer.Error, coded[answer.Code]}
-	}
-	return answer, nil
+	return answer, err
 }
 
 // probe asks the node at an address for its identity.

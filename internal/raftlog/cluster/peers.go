@@ -60,6 +60,7 @@ type peers struct {
 	disconnected notify.Signal
 	received     atomic.Uint64 // see report.Received
 	own          ownReport
+	kept         keptCall
 }
 
 func newPeers(n *Node) *peers {
@@ -99,6 +100,7 @@ func (p *peers) run(ctx context.Context) error {
 		p.mu.Lock()
 		p.ctx = nil // no new senders are started
 		p.mu.Unlock()
+		p.kept.close()
 		return p.server.Close()
 	})
 	return g.Wait()

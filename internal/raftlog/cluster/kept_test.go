@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"kingbus/test/kit/bubble"
+)
+
+// TestFrequent: frequent requests share a connection. Each one gets its own answer, whatever has happened to
+// that connection.
+func TestFrequent(t *testing.T) { bubble.Test(t, testFrequent) }
+
+func testFrequent(t *testing.T) {
+	g := newGroup(t, "n1", "n2", "n3")
+	type mark struct{}
+	var mu sync.Mutex
+	var dialed []net.Conn
+	for _, m := range g.nodes {
+		m.change = func(c *Config) {
+			c.Answer = func(_ context.Context, body json.RawMessage) (json.RawMessage, error) {
+				if string(body) == `"slow"` {
+					time.Sleep(time.Second)
+				}
+				return body, nil
+			}
+			dial := c.Dial
+			c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := dial(ctx, network, address)
+				if err == nil && ctx.Value(mark{}) != nil {
+					mu.Lock()
+					defer mu.Unlock()
+					dialed = append(dialed, conn)
+				}
+				return conn, err
+			}
+		}
+	}
+	g.start().propose(numbered(0, 100))
+	g.converge(1)
+	asker, plain := g.others(g.leader())[0].node, context.WithValue(t.Context(), mark{}, true)
+	frequent := Frequent(plain)
+	ask := func(ctx context.Context, what string, wantDials int) {
+		t.Helper()
+		before := len(dialed)
+		for i := range 3 {
+			answer, repeated, err := asker.AskLeader(ctx, json.RawMessage(strconv.Itoa(i)))
+			if err != nil || repeated || string(answer) != strconv.Itoa(i) {
+				t.Fatalf("%s: the answer to %d is %s, repeated: %v, %v", what, i, answer, repeated, err)
+			}
+		}
+		if got := len(dialed) - before; got != wantDials {
+			t.Errorf("%s: %d new connections, want %d", what, got, wantDials)
+		}
+	}
+	ask(frequent, "at first", 1)
+	ask(plain, "other requests", 3)
+	ask(frequent, "after other requests", 0)
+	_ = dialed[0].Close()
+	ask(frequent, "after a lost connection", 1)
+	time.Sleep(keptTime + time.Second)
+	ask(frequent, "after a pause", 1)
+
+	short, cancel := context.WithTimeout(frequent, time.Second/2)
+	defer cancel()
+	if answer, _, err := asker.AskLeader(short, json.RawMessage(`"slow"`)); err == nil {
+		t.Fatalf("got %s after the deadline", answer)
+	}
+	ask(frequent, "after a late answer", 1)
+
+	for _, m := range g.others(g.leader()) {
+		if m.node != asker {
+			if err := asker.Transfer(t.Context(), m.name); err != nil {
+				t.Fatal(err)
+			}
+			g.await("the new leader", func() bool { return asker.Leader() == m.node.id })
+			break
+		}
+	}
+	ask(frequent, "at a new leader", 1)
+}
