@@ -115,3 +115,24 @@ func testImported(t *testing.T) {
 		t.Errorf("the switch to db3 has ended as %+v", sw)
 	}
 }
+
+// TestListUnderLoad: kingbus has a transaction that the source is still committing. Without a link, the source
+// may have lost it.
+func TestListUnderLoad(t *testing.T) {
+	for _, followed := range []bool{true, false} {
+		bubble.Test(t, func(t *testing.T) {
+			c, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
+			c.status.Executed = gtidSet(t, uuidOne+":1-1000000")
+			hostOf(r).link = func() Link { return Link{Followed: followed} }
+			list, err := r.manager().List(t.Context())
+			if err != nil || len(list) != 2 {
+				t.Fatal(list, err)
+			}
+			for _, l := range list {
+				if l.Lacks.IsEmpty() != (followed && l.Name == "db1") {
+					t.Errorf("with a link: %v, %s lacks %q", followed, l.Name, l.Lacks)
+				}
+			}
+		})
+	}
+}

@@ -94,6 +94,9 @@ func (m *Manager) list(ctx context.Context, r reader, more instance.Part) ([]Lis
 	}
 	m.judgeAll(ctx, r, list)
 	each(list, func(l *Listed) {
+		if l.Source && m.host.Link().Followed { // kingbus receives a transaction before the source commits it
+			l.Lacks = l.state.Lacks(m.stream.Status().Imported)
+		}
 		if l.err != nil || !mysqlctl.HasUpgradeChecks(l.state) {
 			return
 		}
