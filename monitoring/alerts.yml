@@ -69,12 +69,12 @@ groups:
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#verdict_failover"
           next_step: "kingbus source show says why, in the line failover"
       - alert: KingbusFailoverSlow
-        # The estimate includes kingbus_failover_delay. It has gaps while a large transaction is applied.
-        expr: max by (job) (last_over_time(kingbus_failover_estimate_seconds[2m])) > 30
+        # The metric has gaps while a large transaction is applied.
+        expr: max by (job) (last_over_time(kingbus_failover_backlog_seconds[2m])) > 30
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "a failover would take more than 30 s"
+          summary: "a failover would wait more than 30 s for the backlog"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#applier_lag"
           next_step: "kingbus check shows the backlog, in the line failover time"
       - alert: KingbusVoterUnfit

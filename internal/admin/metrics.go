@@ -205,6 +205,12 @@ func (m *scrape) source() {
 				give(*e.Seconds)
 			}
 		})
+	m.gauges("failover_backlog_seconds", "The part of kingbus_failover_estimate_seconds that the backlog takes.", nil,
+		func(give giver) {
+			if e := VerdictOf(s).Failover.Estimate; e != nil && e.Seconds != nil && e.Backlog != nil {
+				give(e.Backlog.Seconds())
+			}
+		})
 	m.gauge("source_commits_stalled",
 		"1 if commits hang in a managed source, and do not wait for kingbus. Its disk may be full.",
 		truth(s.Verdict != nil && s.Verdict.Writes.Stalled))

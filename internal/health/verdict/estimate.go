@@ -13,6 +13,14 @@ type Backlog struct {
 	Rate float64 `json:"rate,omitempty"`
 }
 
+// Seconds returns the time that the server needs for the backlog. It is infinite if the server applies nothing.
+func (b Backlog) Seconds() float64 {
+	if b.Transactions == 0 {
+		return 0
+	}
+	return float64(b.Transactions) / b.Rate
+}
+
 // Estimate says how long a failover would take if the source's process ended now.
 type Estimate struct {
 	// Seconds is the time for the detection and the backlog. It is missing if that is unknown, and Text says why.
@@ -47,9 +55,9 @@ func estimateOf(f Facts, v Failover) *Estimate {
 	if v.Code == FailoverReady || v.Code == FailoverAfterCrash || tried {
 		seconds, after = max(f.Detection, f.Delay).Seconds(), "a crash of the source"
 	}
-	wait := 0.0
+	wait := b.Seconds()
 	if b.Transactions > 0 {
-		wait, backlog = float64(b.Transactions)/b.Rate, fmt.Sprint("a backlog of ", b.Transactions)
+		backlog = fmt.Sprint("a backlog of ", b.Transactions)
 	}
 	if wait >= 1 { // a shorter backlog ends before the measurement, so its rate is only a lower bound
 		backlog = fmt.Sprintf("a backlog of %d, and applies %.0f transactions a second", b.Transactions, b.Rate)
