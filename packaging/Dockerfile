@@ -8,11 +8,13 @@ FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
 ENV GOFLAGS=-buildvcs=false
-RUN make build
+RUN make build licenses
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /src/bin/kingbus /kingbus
+COPY --from=build /src/LICENSE /licenses/LICENSE
+COPY --from=build /src/bin/LICENSES-THIRD-PARTY /licenses/LICENSES-THIRD-PARTY
 # An empty directory. A new volume gets its owner.
 COPY --from=build --chown=65532:65532 /src/bin/data /data
 USER 65532:65532

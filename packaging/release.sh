@@ -33,21 +33,6 @@ pack() {
 		--owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX,a-s "$1" | gzip --no-name >"$out/$2"
 }
 
-# licenses prints the licences and notices of the code in the binary. They have to accompany it.
-licenses() {
-	local module directory files
-	{
-		echo "go $("$GO" env GOROOT)"
-		"$GO" list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}' ./cmd/kingbus
-	} | sort -u | while read -r module directory; do
-		mapfile -t files < <(find "$directory/" -maxdepth 1 -type f \
-			\( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'notice*' \) ! -name '*.go' | sort)
-		[ ${#files[@]} -gt 0 ] || fail "there is no licence of $module in $directory"
-		printf '\n==== %s ====\n\n' "$module"
-		cat "${files[@]}"
-	done
-}
-
 "$GO" build -o "$work/image" ./packaging/image
 for platform; do
 	echo "== $platform"
@@ -55,7 +40,7 @@ for platform; do
 	name=kingbus_${version}_${os}_$arch
 	tree=$work/$name
 	GOOS=$os GOARCH=$arch "$GO" build -trimpath -ldflags "$LDFLAGS" -o "$tree/bin/kingbus" ./cmd/kingbus
-	GOOS=$os GOARCH=$arch licenses >"$tree/LICENSES-THIRD-PARTY"
+	GOOS=$os GOARCH=$arch packaging/licenses.sh >"$tree/LICENSES-THIRD-PARTY"
 	cp --parents README.md CHANGELOG.md SECURITY.md LICENSE docs/*.{md,svg,png} docs/*/*.md "$tree"
 	[ "$os" != linux ] || cp --parents monitoring/{alerts.yml,dashboard.json} \
 		packaging/{install.sh,{pre,post}{install,remove}.sh,kingbus*,backup.env,mysql/*} "$tree"
@@ -64,6 +49,7 @@ for platform; do
 
 	cp --parents packaging/{package.sh,nfpm.yaml,Dockerfile} go.mod "$tree" # go.mod selects the toolchain
 	mkdir "$tree/bin/data"
+	cp "$tree/LICENSES-THIRD-PARTY" "$tree/bin"
 	(
 		cd "$tree"
 		# For dpkg and rpm, 1.2.3~rc.1 comes before 1.2.3.

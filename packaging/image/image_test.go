@@ -30,6 +30,11 @@ func build(t *testing.T) *image {
 	if err := os.MkdirAll(filepath.Join(source, "bin/data"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+	licenses, err := exec.Command("../licenses.sh").Output()
+	if err := errors.Join(err, os.WriteFile(filepath.Join(source, "bin/LICENSES-THIRD-PARTY"), licenses, 0o600),
+		os.WriteFile(filepath.Join(source, "LICENSE"), read(t, "../../LICENSE"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
 	product.Build(t, filepath.Join(source, "bin/kingbus"))
 	if err := os.Chmod(filepath.Join(source, "bin/kingbus"), 0o700); err != nil { // as with umask 077
 		t.Fatal(err)
@@ -133,6 +138,9 @@ func TestContainer(t *testing.T) {
 	}
 	root := t.TempDir()
 	runContainer(t, root, unpack(t, text.Bytes(), root))
+	if !bytes.Contains(read(t, root+"/licenses/LICENSES-THIRD-PARTY"), []byte("==== go.etcd.io/raft/v3 ====")) {
+		t.Error("the image lacks the licence of a library")
+	}
 }
 
 // runContainer runs an unpacked image: as its user, with a read-only root, and as process 1.
