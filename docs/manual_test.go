@@ -162,8 +162,7 @@ var release = regexp.MustCompile(`(?:^|[^\d.])(0\.[1-9]\d*\.\d+)(?:$|[^\d.]|\.(?
 
 // TestOldVersions: the pages describe the present version. What differs with an older one is in upgrade.md.
 func TestOldVersions(t *testing.T) {
-	// records.md is generated, and says which release has which data format.
-	exempt := []string{"CHANGELOG.md", "docs/upgrade.md", "docs/format/records.md"}
+	exempt := []string{"CHANGELOG.md", "docs/upgrade.md"}
 	for path := range pages(t) {
 		if filepath.Dir(path) != "." && !strings.HasPrefix(path, "docs/") {
 			continue

@@ -116,10 +116,10 @@ const variablesHead = `
 
 ~SET GLOBAL~ and ~kingbus config set~ refuse a variable until the cluster writes its format. A
 stored value can always be reset. Declare a new variable in ~formats.Variables~. If it joins a
-released format, name the releases that ignore it.
+released format, name the releases that ignore it, there and in ~docs/upgrade.md~.
 
-| name | format | ignored by |
-| --- | --- | --- |
+| name | format |
+| --- | --- |
 `
 
 // TestPage: docs/format/records.md matches the declarations.
@@ -132,10 +132,10 @@ func TestPage(t *testing.T) {
 	recorded := formattest.Recorded(t)
 	var page strings.Builder
 	page.WriteString(strings.ReplaceAll(pageHead, "~", "`"))
-	page.WriteString("\n## Data formats\n\n| format | first release | added to the log and the checkpoints |\n" +
-		"| --- | --- | --- |\n")
+	page.WriteString("\n## Data formats\n\n[Upgrade](../upgrade.md#downgrade) has the format of each release.\n\n" +
+		"| format | added to the log and the checkpoints |\n| --- | --- |\n")
 	for _, v := range formats.Versions() {
-		fmt.Fprintf(&page, "| %d | %s | %s |\n", v.Number, v.Release, v.Added)
+		fmt.Fprintf(&page, "| %d | %s |\n", v.Number, v.Added)
 	}
 	var kind formats.Kind
 	for _, r := range formats.Records() {
@@ -148,7 +148,7 @@ func TestPage(t *testing.T) {
 	}
 	page.WriteString(strings.ReplaceAll(variablesHead, "~", "`"))
 	for _, v := range formats.Variables() {
-		fmt.Fprintf(&page, "| `%s` | %d | %s |\n", v.Name, v.Since, v.IgnoredBy)
+		fmt.Fprintf(&page, "| `%s` | %d |\n", v.Name, v.Since)
 	}
 	if *update {
 		if err := os.WriteFile(file, []byte(page.String()), 0o644); err != nil { //nolint:gosec // a page of the docs

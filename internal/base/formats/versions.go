@@ -41,8 +41,6 @@ const (
 // Version describes a data format for docs/format/records.md.
 type Version struct {
 	Number uint16
-	// Release is the first release that wrote the format. It is empty if releases skipped it.
-	Release string
 	// Added is what the format added to the log and the checkpoints.
 	Added string
 }
@@ -50,15 +48,15 @@ type Version struct {
 // Versions returns the data formats from 1 to Newest.
 func Versions() []Version {
 	return []Version{
-		{1, "", "the first format"},
-		{2, "0.1.0", "entries of kind 6 (settings); `restart` in entries of kind 3; `settings` and the source's " +
+		{1, "the first format"},
+		{2, "entries of kind 6 (settings); `restart` in entries of kind 3; `settings` and the source's " +
 			"`clock_ahead` in the state"},
-		{3, "0.2.0", "summaries in entries of kind 1; several sources in turn"},
-		{4, "", "`time` in entries of kind 2 and `settings` in entries of kind 5; `ended` of the files in the state"},
-		{5, "0.3.0", "MariaDB's GTIDs in summaries, and its unknown event types; `listed` and `deleted` in the " +
+		{3, "summaries in entries of kind 1; several sources in turn"},
+		{4, "`time` in entries of kind 2 and `settings` in entries of kind 5; `ended` of the files in the state"},
+		{5, "MariaDB's GTIDs in summaries, and its unknown event types; `listed` and `deleted` in the " +
 			"state; managed servers that are a MariaDB, or that kingbus only follows"},
-		{6, "0.4.0", "`history` in entries of kind 3; `older` in the state"},
-		{7, "0.5.0", "`skipped` in a `history`. Every leader knows rewinds, " +
+		{6, "`history` in entries of kind 3; `older` in the state"},
+		{7, "`skipped` in a `history`. Every leader knows rewinds, " +
 			"the steering of failovers, and backups"},
 	}
 }
