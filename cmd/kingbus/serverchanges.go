@@ -79,9 +79,9 @@ func (s managedServer) removed() []string {
 		return []string{"read_only and super_read_only are no longer persisted, so it starts writable, " +
 			"unless its configuration file sets them"}
 	case s.Source && s.Maria():
-		return []string{"nothing was changed on it; if it starts read-only, kingbus no longer makes it writable"}
+		return []string{"if it starts read-only, kingbus no longer makes it writable"}
 	}
-	return []string{"nothing was changed on it; its replication and its read_only setting stay as they are"}
+	return []string{"its replication and its read_only setting stay as they are"}
 }
 
 // rejoined returns what a rejoin has changed on a server.

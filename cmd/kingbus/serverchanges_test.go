@@ -47,7 +47,7 @@ func TestServerChanges(t *testing.T) {
 		{add, listed{State: up}, "off", "nothing was changed"},
 		{add, listed{}, "off", "are unknown: db1 cannot be read"},
 		{"remove db1", listed{Source: true, State: up}, "off", "no longer managed\n  read_only and super_read_only"},
-		{"remove db1", listed{State: up}, "off", "nothing was changed"},
+		{"remove db1", listed{State: up}, "off", "no longer managed\n  its replication and its read_only setting stay"},
 		{"rejoin db1", listed{State: up}, "off", "replica of kingbus\n  read_only and super_read_only are ON"},
 		{"rejoin db1", listed{Server: db1, State: up, Errant: errant}, "off", "change no data: " + errant.Line()},
 	} {
