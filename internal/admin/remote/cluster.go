@@ -51,23 +51,13 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 	}
 	for _, v := range variables {
 		view.Rewinds = view.Rewinds || v.Setting == "rejoin" && v.Value == variable.RejoinRewind
-		// The leader's report may be older than a change of the setting.
-		if v.Setting == "semi-sync" && v.Set {
-			view.SemiSync.Mode = modeOf(v, view.SemiSync.Mode)
+		// Either the leader's report or this node's setting may be old. Both must say off, because a source
+		// that keeps semi-sync without kingbus blocks its commits.
+		if v.Setting == "semi-sync" && v.Set && v.Value == "ON" && view.SemiSync.Mode == acking.ModeOff {
+			view.SemiSync.Mode = acking.ModeAuto
 		}
 	}
 	return view, err
-}
-
-// modeOf returns the mode of semi-sync in the settings. The variable shows both auto and on as ON.
-func modeOf(v variable.Shown, reported acking.Mode) acking.Mode {
-	switch {
-	case v.Value != "ON":
-		return acking.ModeOff
-	case reported == acking.ModeOff:
-		return acking.ModeAuto
-	}
-	return reported
 }
 
 // addVoters adds the logins of the voters to a view.

@@ -48,16 +48,12 @@ func scripted(responses ...any) (_ *api.Client, requests *atomic.Int32) {
 	return api.NewClient(api.Config{URL: "http://localhost", Transport: &http.Transport{DialContext: dial}}), requests
 }
 
-// TestViewAfterChange: prepare runs at a follower, just after `kingbus config set semi-sync=…`.
+// TestViewAfterChange: prepare runs at a follower, just after `kingbus config set semi-sync=on`.
 func TestViewAfterChange(t *testing.T) {
-	for _, c := range []struct {
-		reported acking.Mode
-		value    string
-	}{{acking.ModeOff, "ON"}, {acking.ModeOff, "OFF"}, {acking.ModeAuto, "ON"}, {acking.ModeAuto, "OFF"}} {
-		value, wantOff := c.value, c.value == "OFF"
+	for value, wantOff := range map[string]bool{"ON": false, "OFF": true} {
 		bubble.Test(t, func(t *testing.T) {
 			var st api.Status
-			st.Source.LeaderSemiSync = &semisync.Status{Mode: c.reported}
+			st.Source.LeaderSemiSync = &semisync.Status{Mode: acking.ModeOff}
 			set := []variable.Shown{{Setting: "semi-sync", Value: value, Set: true}}
 			client, _ := scripted(st, struct{}{}, []any{}, set)
 			view, err := Cluster{Client: client}.View(t.Context())
