@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"regexp"
 	"testing"
@@ -34,5 +35,15 @@ func TestVersionEverywhere(t *testing.T) {
 		if found == nil || found[1] != version {
 			t.Errorf("%s has %q, want version %s", path, found, version)
 		}
+	}
+}
+
+// TestFormatOfVersion: the table of data formats in docs/upgrade.md ends with this version.
+func TestFormatOfVersion(t *testing.T) {
+	text, err := os.ReadFile("../../docs/upgrade.md")
+	table := fmt.Sprintf(`(?m)^\| version .* %s \|\n.*\n\| \[data format\].* %d \|$`,
+		regexp.QuoteMeta(version), formats.Newest)
+	if err != nil || !regexp.MustCompile(table).Match(text) {
+		t.Errorf("docs/upgrade.md does not give version %s the format %d: %v", version, formats.Newest, err)
 	}
 }

@@ -24,7 +24,7 @@ type Listed struct {
 	Error string          `json:"error,omitempty"`
 	// Lacks are the transactions that kingbus has and the server lacks. Errant are those that the
 	// server has and kingbus lacks. Errant transactions of the source are still on their way to
-	// kingbus.
+	// kingbus. While kingbus follows the source, Lacks omits what the source has sent.
 	Lacks  gtid.Set `json:"lacks"`
 	Errant gtid.Set `json:"errant"`
 	// Findings are all findings of the server in its role.

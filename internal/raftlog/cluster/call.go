@@ -77,8 +77,8 @@ type unsentError struct{ error }
 
 func (e *unsentError) Unwrap() error { return e.error }
 
-// serveCall answers requests until the caller closes the connection, or is silent. A connection without
-// a request is a probe: the hello was the answer.
+// serveCall answers requests until the caller closes the connection, or sends nothing for callTime. A
+// connection without a request is a probe: the hello was the answer.
 func (n *Node) serveCall(ctx context.Context, c *peer.Conn, from uint64) error {
 	c.SetReadTimeout(callTime)
 	c.SetWriteTimeout(callTime)
@@ -93,7 +93,7 @@ func (n *Node) serveCall(ctx context.Context, c *peer.Conn, from uint64) error {
 	}
 }
 
-// serveQuestion answers one request. Only members may send another one.
+// serveQuestion answers one request. It returns an error for a non-member, which ends the connection.
 func (n *Node) serveQuestion(ctx context.Context, c *peer.Conn, from uint64, b []byte) error {
 	var q question
 	if err := json.Unmarshal(b, &q); err != nil {

@@ -17,7 +17,7 @@ const (
 	KindControl Kind = iota + 1 // votes, heartbeats and reports, which are small
 	KindData                    // replicated entries with their payloads
 	KindFetch                   // many entries, for a node that catches up
-	KindCall                    // one request and its answer
+	KindCall                    // requests and their answers
 )
 
 func (k Kind) String() string {

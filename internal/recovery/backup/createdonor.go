@@ -223,7 +223,8 @@ func (d *donor) judgeGTIDs(now stream.Status, complete time.Time) error {
 }
 
 var errUnsynced = errors.New("it skips syncs for a failover, or has restarted meanwhile, so its data may not match " +
-	"its GTIDs. Copy another server, or see `kingbus check`. If you have removed the server, add it again first")
+	"its GTIDs. Copy another server, or see `kingbus check`. " +
+	"That shows a removed server only after `kingbus server add`")
 
 // synced returns errUnsynced for a server whose data the cluster doubts.
 func (a *Archive) synced(ctx context.Context, uuid string) error {
