@@ -1,6 +1,7 @@
 package mysqlctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,18 +62,16 @@ var resourceErrors = []string{
 }
 
 // Replayed asks the server for its state. It returns an error if the server cannot replay the
-// binlog.
+// binlog. It reads the channel before the GTIDs, so the GTIDs of a stopped server are its final ones.
 func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
+	replica, others, unread := c.Channels(ctx)
 	if c.MariaDB() {
 		st, err = c.mariaReplayed(ctx)
 	} else {
 		st, err = c.mysqlReplayed(ctx)
 	}
-	if err != nil {
-		return st, err
-	}
-	var replica instance.Channel
-	if replica, st.Channels, err = c.Channels(ctx); err != nil || replica == nil {
+	st.Channels = others
+	if err = cmp.Or(err, unread); err != nil || replica == nil { // err names all privileges that are missing
 		return st, err
 	}
 	st.From, st.Source = replica["Source_User"], net.JoinHostPort(replica["Source_Host"], replica["Source_Port"])
