@@ -156,7 +156,7 @@ func TestReplication(t *testing.T) {
 		replica,
 		fmt.Sprintf(
 			"RESET BINARY LOGS AND GTIDS; CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d,"+
-				" SOURCE_USER='repl', SOURCE_PASSWORD='secret', SOURCE_AUTO_POSITION=1; START REPLICA",
+				" SOURCE_USER='repl', SOURCE_PASSWORD='secret', SOURCE_SSL=1, SOURCE_AUTO_POSITION=1; START REPLICA",
 			source.Port,
 		),
 	)
