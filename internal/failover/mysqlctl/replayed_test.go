@@ -19,7 +19,8 @@ type failingReplay struct {
 func (f *failingReplay) MariaDB() bool { return true }
 
 func (f *failingReplay) Query(ctx context.Context, sql string) (*wire.Result, error) {
-	if f.before--; f.before == 0 {
+	f.before--
+	if f.before == 0 {
 		f.server.Applied = "0-1-7"
 		f.server.Replicate("kingbus", 3307, false)["Last_SQL_Errno"] = "1032"
 	}
