@@ -80,14 +80,14 @@ func TestForwardedChangesNothing(t *testing.T) {
 			}
 			locked := "SELECT COUNT(*) FROM performance_schema.data_locks " + // the server itself locks rows, too
 				"JOIN performance_schema.threads USING (thread_id) WHERE processlist_id = " + string(id.Rows[0][0])
-			before := fingerprint(t, i)
+			before, newest := fingerprint(t, i), i.Server.AtLeast(9, 7) // an older server lacks some tables
 			for _, line := range lines(t, "forwarded.txt") {
 				_, text, _ := strings.Cut(line, " ")
 				r, err := Parse(text, lexer.Dialect{Database: "shop", Server: c.Greeting().Version})
 				if err != nil {
 					continue // it has a function that this server lacks
 				}
-				if err := runRead(t, c, r); err != nil && flavour == mysqltest.MySQL97 && !notHere.MatchString(text) {
+				if err := runRead(t, c, r); err != nil && newest && !notHere.MatchString(text) {
 					t.Errorf("%s: %v", r.Text, err)
 				}
 				if r.Kind == Lock {
