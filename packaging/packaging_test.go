@@ -276,7 +276,7 @@ func TestImageForOtherProcessor(t *testing.T) {
 	if err := os.WriteFile(fake, []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	out, err := command(t, nil, "make", "image", "GO="+fake, "GOARCH=arm64")
+	out, err := command(t, nil, "make", "--old-file=licenses", "image", "GO="+fake, "GOARCH=arm64")
 	if err != nil || !strings.Contains(out, "-arch arm64") {
 		t.Errorf("%v: %s", err, out)
 	}
