@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/wait"
 )
 
@@ -152,6 +153,7 @@ func TestDisconnectDuringLogin(t *testing.T) {
 // TestLoginDuringRebuild lets a client with all privileges log in while its server prepares for CLONE. The
 // client must not be able to write.
 func TestLoginDuringRebuild(t *testing.T) {
+	need.EachVersion(t)
 	inst, s := startManaged(t, mysqltest.Options{})
 	must(t, inst, "CREATE DATABASE d; CREATE TABLE d.t (a INT); CREATE USER app IDENTIFIED BY '"+secret+"'; "+
 		"GRANT ALL ON *.* TO app; SET sql_log_bin = 0; GRANT SYSTEM_USER ON *.* TO u")

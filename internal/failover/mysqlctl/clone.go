@@ -71,8 +71,10 @@ func (c Conn) refuseWrites(ctx context.Context) error {
 	newest, err := Conn{Client: later}.row(ctx, "SELECT CONNECTION_ID() AS id")
 	for err == nil {
 		var v map[string]string
-		v, err = c.row(ctx, "SELECT COUNT(*) AS logins FROM performance_schema.processlist "+
-			"WHERE user = 'unauthenticated user' AND id < "+newest["id"])
+		// In MySQL 8.0 and 8.4, the table of performance_schema can lack these clients.
+		v, err = c.row(ctx, "SELECT COUNT(*) AS logins FROM information_schema.processlist "+
+			"WHERE command = 'Connect' AND user NOT IN ('system user', SUBSTRING_INDEX(USER(), '@', 1)) "+
+			"AND id < "+newest["id"])
 		if err == nil {
 			err = c.disconnect(ctx, map[string]bool{})
 		}
