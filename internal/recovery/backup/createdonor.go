@@ -224,7 +224,7 @@ func (d *donor) judgeGTIDs(now stream.Status, complete time.Time) error {
 
 var errUnsynced = errors.New("it skips syncs for a failover, or has restarted meanwhile, so its data may not match " +
 	"its GTIDs. Copy another server, or see `kingbus check`. " +
-	"That shows a removed server only after `kingbus server add`")
+	"If you have removed this server, run `kingbus server add` before that check")
 
 // synced returns errUnsynced for a server whose data the cluster doubts.
 func (a *Archive) synced(ctx context.Context, uuid string) error {
