@@ -24,8 +24,12 @@ func TestEnableEvents(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := Server{Name: "db1", Host: "127.0.0.1", Port: uint16(inst.Port), User: "u", Password: secret}
+	definer, disabled := "SET_ANY_DEFINER", "REPLICA_SIDE_DISABLED"
+	if !inst.Server.AtLeast(8, 2) {
+		definer, disabled = "SET_USER_ID", "SLAVESIDE_DISABLED"
+	}
 	for _, tc := range []struct{ grant, refused, want string }{
-		{"PROCESS", "SET_ANY_DEFINER", "REPLICA_SIDE_DISABLED"}, {"SET_ANY_DEFINER", "", "ENABLED"},
+		{"PROCESS", definer, disabled}, {definer, "", "ENABLED"},
 	} {
 		if err := inst.Exec(t.Context(), "GRANT "+tc.grant+" ON *.* TO u"); err != nil {
 			t.Fatal(err)

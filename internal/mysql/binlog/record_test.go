@@ -216,6 +216,9 @@ func (r *recorder) run(s scenario) *golden {
 // notWithGTIDs are the errors of statements that need GTIDs, or are forbidden with them.
 var notWithGTIDs = []int{1781, 1785, 1787, 3748}
 
+// malformedGTID is the error for a tag on a server that knows no tags.
+const malformedGTID = 1774
+
 func (r *recorder) statement(sql string) {
 	sql = strings.ReplaceAll(sql, "LOAD'", r.load+"'")
 	if sql == "restart" {
@@ -235,6 +238,9 @@ func (r *recorder) statement(sql string) {
 	err := session.Exec(r.t.Context(), sql)
 	var refused *mysqltest.SQLError
 	if errors.As(err, &refused) && (mayFail || slices.Contains(notWithGTIDs, refused.Code)) {
+		return
+	}
+	if refused != nil && refused.Code == malformedGTID && !r.server.Server.AtLeast(8, 3) {
 		return
 	}
 	if (err != nil) != mustFail {

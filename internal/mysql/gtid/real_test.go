@@ -169,6 +169,9 @@ func TestAgainstMySQL(t *testing.T) {
 	need.NoRace(t)
 	r := seed.Rand(t)
 	s := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MySQL97})
+	if !s.Server.AtLeast(8, 3) {
+		t.Skip("this server knows no tags")
+	}
 	answers := realAnswers(t, s)
 	if *update {
 		if err := os.WriteFile(goldenFile, answers, 0o644); err != nil {

@@ -90,8 +90,8 @@ func TestClientOnMySQL97(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if got := c.Greeting().Version; !strings.HasPrefix(got, "9.") && !strings.HasPrefix(got, "8.4") {
-		t.Errorf("version %q", got)
+	if got := c.Greeting().Version; !strings.HasPrefix(got, inst.Server.Version) {
+		t.Errorf("version %q, want %q", got, inst.Server.Version)
 	}
 	checkRealAttributes(t, inst, c)
 	recordServer(t, "mysql-9.7", clientConfig(inst.Addr(), "sha2"))

@@ -147,7 +147,7 @@ func TestServer(t *testing.T) {
 			refused(t, err, "a running server")
 			must(t, db.Stop())
 
-			cfg.Options = map[string]string{"character_set_server": "klingon"}
+			cfg.Options = map[string]string{"default_storage_engine": "klingon"}
 			_, err = Start(ctx, cfg)
 			refused(t, err, "klingon")
 
