@@ -79,6 +79,52 @@ func TestRebuild(t *testing.T) {
 	}
 }
 
+// TestRebuildMemoryTable follows the repair in docs/errant-transactions.md for a copy with an empty MEMORY table.
+func TestRebuildMemoryTable(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	dir := rig.Dir(t)
+	clone := []string{"--plugin-load-add=mysql_clone.so"}
+	one := rig.StartSource(t, dir, mysqltest.Options{Name: "db1", Persist: true, Args: clone})
+	c := rig.NewCluster(t, dir, one, 1)
+	two := mysqltest.Start(t, mysqltest.Options{Name: "db2", Persist: true, Args: clone,
+		Env: []string{fmt.Sprintf("MYSQLD_PARENT_PID=%d", os.Getpid())}})
+	c.Follow(t.Context(), two, "n1")
+	n := c.AwaitLeader()
+	secret := rig.PasswordFile(t, dir)
+	rig.Manage(t, n, one, secret)
+	rig.Manage(t, n, two, secret)
+	rig.Execute(t, one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY); "+
+		"CREATE TABLE d.m (a INT PRIMARY KEY) ENGINE = MEMORY; INSERT INTO d.m VALUES (1), (2)")
+	rig.AwaitCaughtUp(t, two, one)
+	rig.Execute(t, two, "STOP REPLICA; SET GLOBAL read_only = OFF; INSERT INTO d.t VALUES (99); "+
+		"SET GLOBAL super_read_only = ON")
+	join := startAgain(t, two)
+	out, err := n.Run("server", "rejoin", "db2", "--rebuild")
+	join()
+	if err != nil {
+		t.Fatalf("rebuild: %v\n%s", err, out)
+	}
+	rig.Execute(t, one, "DELETE FROM d.m WHERE a = 1")
+	rig.AwaitValue(t, two, "SELECT MAX(last_error_number) "+
+		"FROM performance_schema.replication_applier_status_by_worker", "1032")
+	if out, _ := n.Run("check"); !strings.Contains(out, "[memory_tables]") {
+		t.Errorf("check does not name the MEMORY table:\n%s", out)
+	}
+
+	rig.Execute(t, two, "SET GLOBAL replica_exec_mode = IDEMPOTENT; START REPLICA")
+	rig.Execute(t, one, "INSERT INTO d.m VALUES (3); TRUNCATE d.m")
+	rig.AwaitAtLeast(t, two, rig.ExecutedOf(t, one))
+	rig.Execute(t, two, "SET GLOBAL replica_exec_mode = STRICT")
+	errant := rig.ExecutedOf(t, two).Subtract(rig.ExecutedOf(t, one))
+	rig.Execute(t, one, "SET gtid_next = '"+errant.String()+"'; BEGIN; COMMIT; SET gtid_next = AUTOMATIC")
+
+	rig.Execute(t, one, "INSERT INTO d.m VALUES (2), (3); DELETE FROM d.m WHERE a = 2")
+	rig.AwaitCaughtUp(t, two, one)
+	rig.AwaitValue(t, two, "SELECT GROUP_CONCAT(a) FROM d.m", "3")
+	n.Insist("source", "switch", "db2")
+}
+
 // writeInVain writes to a server as root until the test calls stop. The server must confirm nothing,
 // because its data are being replaced.
 func writeInVain(t *testing.T, inst *mysqltest.Instance) (stop func()) {
