@@ -37,8 +37,12 @@ func (c Conn) disconnect(ctx context.Context, gone map[string]bool) error {
 	if c.MariaDB() {
 		order = mariaKillOrder
 	}
-	rows, err := c.rows(ctx, 2, "SELECT id, CONCAT(user, '@', host) AS client FROM "+instance.Processes(c)+
-		" WHERE "+applications+order)
+	return c.disconnectFrom(ctx, instance.Processes(c)+" WHERE "+applications+order, gone)
+}
+
+// disconnectFrom is disconnect for the connections in from, which is a process list with a WHERE clause.
+func (c Conn) disconnectFrom(ctx context.Context, from string, gone map[string]bool) error {
+	rows, err := c.rows(ctx, 2, "SELECT id, CONCAT(user, '@', host) AS client FROM "+from)
 	if err != nil {
 		return err
 	}

@@ -196,6 +196,55 @@ func TestLoginDuringRebuild(t *testing.T) {
 	}
 }
 
+// awaitRefusal waits until refuseWrites has succeeded.
+func awaitRefusal(t *testing.T, s Server) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	refused := make(chan error, 1)
+	running.Go(func() { refused <- On(ctx, s, func(c Conn) error { return c.refuseWrites(ctx) }) })
+	wait.For(t, "the end of refuseWrites", func() error { return wait.That(len(refused) > 0, "it still waits") })
+	if err := <-refused; err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestEventDuringRebuild prepares a server for CLONE while a scheduled event runs. The event has begun with
+// writable transactions, so it must be ended.
+func TestEventDuringRebuild(t *testing.T) {
+	need.EachVersion(t)
+	inst, s := startManaged(t, mysqltest.Options{})
+	must(t, inst, "CREATE DATABASE d; CREATE TABLE d.t (a INT); CREATE USER app; GRANT ALL ON *.* TO app; "+
+		"GRANT SYSTEM_USER ON *.* TO u; SET GLOBAL event_scheduler = ON; CREATE DEFINER = app EVENT d.e "+
+		"ON SCHEDULE EVERY 1 DAY DO BEGIN DO SLEEP(86400); INSERT INTO d.t VALUES (1); END")
+	const events = "SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'app'"
+	awaitValue(t, inst, events+" AND state = 'User sleep'", "1")
+	awaitRefusal(t, s)
+	awaitValue(t, inst, events, "0")
+	awaitValue(t, inst, "SELECT COUNT(*) FROM d.t", "0")
+	awaitValue(t, inst, "SELECT @@GLOBAL.event_scheduler", "ON")
+	must(t, inst, "SET GLOBAL transaction_read_only = OFF")
+}
+
+// TestSilentClientDuringRebuild prepares a server for CLONE while a client is connected that never logs in.
+func TestSilentClientDuringRebuild(t *testing.T) {
+	need.EachVersion(t)
+	inst, s := startManaged(t, mysqltest.Options{})
+	must(t, inst, "SET GLOBAL connect_timeout = 86400")
+	silent, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", s.Address())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	const logins = "SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'unauthenticated user'"
+	awaitValue(t, inst, logins, "1")
+	awaitRefusal(t, s)
+	awaitValue(t, inst, logins, "0")
+	must(t, inst, "SET GLOBAL transaction_read_only = OFF")
+}
+
 // watchedClient reports the queries with a text.
 type watchedClient struct {
 	Client

@@ -56,9 +56,13 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 			instance.Literal(donor.Host), donor.Port, instance.Literal(donor.Password)))
 }
 
+// loginTime limits how long refuseWrites waits for logins and running events. A request for a rebuild has only
+// a few seconds to start CLONE. The wait avoids a KILL during a TLS handshake: see applications.
+const loginTime = 2 * time.Second
+
 // refuseWrites gives all sessions of applications read-only transactions, and ends those that began
 // before. A session has the setting from the start of its connection, so refuseWrites also waits for the
-// clients that still log in.
+// clients that still log in. After loginTime, it ends their connections, and the scheduled events that still run.
 func (c Conn) refuseWrites(ctx context.Context) error {
 	if err := c.turnOn(ctx, "transaction_read_only"); err != nil {
 		return err
@@ -69,19 +73,21 @@ func (c Conn) refuseWrites(ctx context.Context) error {
 	}
 	defer func() { _ = later.Close() }()
 	newest, err := Conn{Client: later}.row(ctx, "SELECT CONNECTION_ID() AS id")
-	for err == nil {
-		var v map[string]string
-		// In MySQL 8.0 and 8.4, the table of performance_schema can lack these clients.
-		v, err = c.row(ctx, "SELECT COUNT(*) AS logins FROM information_schema.processlist "+
-			"WHERE command = 'Connect' AND user NOT IN ('system user', SUBSTRING_INDEX(USER(), '@', 1)) "+
-			"AND id < "+newest["id"])
+	if err != nil {
+		return err
+	}
+	// In MySQL 8.0 and 8.4, the table of performance_schema can lack these clients.
+	// In all versions, that table shows a running event as a thread of the server.
+	older := "information_schema.processlist WHERE user NOT IN ('system user', SUBSTRING_INDEX(USER(), '@', 1)) " +
+		"AND command NOT IN ('Daemon', 'Binlog Dump', 'Binlog Dump GTID') AND id < " + newest["id"]
+	for end := time.Now().Add(loginTime); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		v, err := c.row(ctx, "SELECT COUNT(*) AS logins FROM "+older+" AND command = 'Connect'")
 		if err == nil {
 			err = c.disconnect(ctx, map[string]bool{})
 		}
-		if v["logins"] == "0" {
-			break
+		if err != nil || v["logins"] == "0" {
+			return err
 		}
-		time.Sleep(10 * time.Millisecond)
 	}
-	return err
+	return c.disconnectFrom(ctx, older, map[string]bool{})
 }
