@@ -1,12 +1,16 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"io"
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kingbus/test/kit/bubble"
@@ -83,4 +87,80 @@ func testFrequent(t *testing.T) {
 		}
 	}
 	ask(frequent, "at a new leader", 1)
+}
+
+// TestFrequentAtOlderLeader: an older leader answers one request, and closes the connection. The asker may
+// notice that before or after it has sent the next request.
+func TestFrequentAtOlderLeader(t *testing.T) {
+	for name, late := range map[string]bool{"before": false, "after": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) { testFrequentAtOlderLeader(t, late) })
+		})
+	}
+}
+
+func testFrequentAtOlderLeader(t *testing.T, late bool) {
+	g := newGroup(t, "n1", "n2", "n3")
+	var answers, used atomic.Int32
+	for _, m := range g.nodes {
+		m.change = func(c *Config) {
+			c.Listener = olderListener{c.Listener, late, &used}
+			c.Answer = func(_ context.Context, body json.RawMessage) (json.RawMessage, error) {
+				answers.Add(1)
+				return body, nil
+			}
+		}
+	}
+	g.start().propose(numbered(0, 100))
+	g.converge(1)
+	asker := g.others(g.leader())[0].node
+	const requests = 5
+	for i := range requests {
+		answer, repeated, err := asker.AskLeader(Frequent(t.Context()), json.RawMessage(strconv.Itoa(i)))
+		if err != nil || repeated || string(answer) != strconv.Itoa(i) {
+			t.Fatalf("the answer to %d is %s, repeated: %v, %v", i, answer, repeated, err)
+		}
+		synctest.Wait() // without late, the leader closes the connection now
+	}
+	if answers.Load() != requests || used.Load() != requests {
+		t.Errorf("%d answers over %d connections, want %d of each", answers.Load(), used.Load(), requests)
+	}
+}
+
+// olderListener accepts connections that end after one answer to AskLeader.
+type olderListener struct {
+	net.Listener
+	late bool          // a connection ends only when the next request arrives
+	used *atomic.Int32 // counts the connections with an answer
+}
+
+func (l olderListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &olderConn{Conn: c, from: l}, nil
+}
+
+type olderConn struct {
+	net.Conn
+	from     olderListener
+	answered atomic.Bool
+}
+
+func (c *olderConn) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte(`{"body":`)) && !c.answered.Swap(true) {
+		c.from.used.Add(1)
+	}
+	return c.Conn.Write(b)
+}
+
+func (c *olderConn) Read(b []byte) (int, error) {
+	if !c.answered.Load() {
+		return c.Conn.Read(b)
+	}
+	if c.from.late {
+		_, _ = c.Conn.Read(b)
+	}
+	return 0, io.EOF
 }
