@@ -340,7 +340,7 @@ func TestMetrics(t *testing.T) {
 	}
 	for _, unknown := range []string{
 		`lag_bytes{replica="server id 0"`, `{hop="received"}`, `{hop="acknowledged"}`,
-		"kingbus_source_behind_seconds ", `acknowledged_position_bytes{`,
+		"kingbus_source_behind_seconds ", `acknowledged_position_bytes{`, "kingbus_failover_backlog_seconds ",
 	} {
 		if strings.Contains(text, unknown) {
 			t.Errorf("%s is shown, although it is not known", unknown)
@@ -354,6 +354,21 @@ func TestMetrics(t *testing.T) {
 	text = get(newServer(t, follower, exporter{}), "/metrics").Body.String()
 	if strings.Contains(text, "peer_match_index{") || !strings.Contains(text, "kingbus_cluster_has_leader 0") {
 		t.Error("a follower has metrics that only a leader can have, or reports a leader that it does not know")
+	}
+	for rate, want := range map[float64]string{40: "2.5", 0: ""} { // without a rate, the time is unknown
+		st := sample()
+		st.Source.Verdict = &verdict.Verdict{}
+		estimate := &verdict.Estimate{Backlog: &verdict.Backlog{Transactions: 100, Rate: rate}}
+		if rate > 0 {
+			seconds := 7.5
+			estimate.Seconds = &seconds
+		}
+		st.Source.Verdict.Failover.Estimate = estimate
+		text = get(newServer(t, st, exporter{}), "/metrics").Body.String()
+		_, rest, _ := strings.Cut(text, "\nkingbus_failover_backlog_seconds ")
+		if got, _, _ := strings.Cut(rest, "\n"); got != want {
+			t.Errorf("a backlog of 100 at %v a second takes %q seconds, want %q", rate, got, want)
+		}
 	}
 }
 
