@@ -91,7 +91,8 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 	case wire.IsCode(err, wire.ErRestartRefused):
 		r.Down = true
 	case wire.IsCode(err, wire.ErOptionPreventsStatement): // the leader has just fenced the old source, see guard
-	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning), errors.Is(err, ErrBusy), errors.Is(err, errSource):
+	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning), errors.Is(err, ErrBusy), errors.Is(err, errSource),
+		errors.Is(err, mysqlctl.ErrSpared):
 		return Rebuild{}, err
 	}
 	r.Started = limit.Err() != nil

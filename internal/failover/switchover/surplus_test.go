@@ -2,11 +2,14 @@ package switchover
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"strings"
 	"testing"
 
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/bubble"
 )
 
@@ -66,6 +69,32 @@ func testRebuildRefused(t *testing.T) {
 	}
 	if _, err := m.Rebuild(t.Context(), "db2", gtidSet(t, two.executed)); err != nil || !two.heard("CLONE INSTANCE") {
 		t.Errorf("no data were copied: %v", err)
+	}
+}
+
+// TestRebuildWithSparedClient: the copy cannot begin while a session may write that kingbus may not end. The
+// operator must learn that.
+func TestRebuildWithSparedClient(t *testing.T) { bubble.Test(t, testRebuildWithSparedClient) }
+
+func testRebuildWithSparedClient(t *testing.T) {
+	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
+	_, r := newCluster(t, one, two)
+	two.executed, two.readOnly = uuidOne+":1-5,"+uuidTwo+":1-2", true
+	two.rows = func(sql string) [][]any {
+		if strings.Contains(sql, "AS client") {
+			return [][]any{{"7", "root@localhost"}}
+		}
+		return nil
+	}
+	two.refuse = func(sql string) *wire.Error {
+		if sql == "KILL 7" {
+			return wire.Errorf(wire.ErKillDenied, "You are not owner of thread 7")
+		}
+		return nil
+	}
+	_, err := r.manager().Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
+	if cloned := two.heard("CLONE INSTANCE"); !errors.Is(err, mysqlctl.ErrSpared) || cloned {
+		t.Errorf("got %v, and the copy has begun: %v", err, cloned)
 	}
 }
 
