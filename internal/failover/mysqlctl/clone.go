@@ -56,8 +56,9 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 			instance.Literal(donor.Host), donor.Port, instance.Literal(donor.Password)))
 }
 
-// loginTime limits how long refuseWrites waits for logins and running events. A request for a rebuild has only
-// a few seconds to start CLONE. The wait avoids a KILL during a TLS handshake: see applications.
+// loginTime limits how long refuseWrites waits for logins, running events, and sessions that it may not end. A
+// request for a rebuild has only a few seconds to start CLONE. The wait avoids a KILL during a TLS handshake:
+// see applications.
 const loginTime = 2 * time.Second
 
 // refuseWrites gives all sessions of applications read-only transactions, and ends those that began
@@ -80,14 +81,17 @@ func (c Conn) refuseWrites(ctx context.Context) error {
 	// In all versions, that table shows a running event as a thread of the server.
 	older := "information_schema.processlist WHERE user NOT IN ('system user', SUBSTRING_INDEX(USER(), '@', 1)) " +
 		"AND command NOT IN ('Daemon', 'Binlog Dump', 'Binlog Dump GTID') AND id < " + newest["id"]
+	gone := map[string]bool{}
 	for end := time.Now().Add(loginTime); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		v, err := c.row(ctx, "SELECT COUNT(*) AS logins FROM "+older+" AND command = 'Connect'")
 		if err == nil {
-			err = c.disconnect(ctx, map[string]bool{})
+			err = c.disconnectFrom(ctx, older+" AND command <> 'Connect'", gone)
 		}
-		if err != nil || v["logins"] == "0" {
+		switch {
+		case errors.Is(err, ErrSpared): // a short session ends by itself
+		case err != nil, v["logins"] == "0":
 			return err
 		}
 	}
-	return c.disconnectFrom(ctx, older, map[string]bool{})
+	return c.disconnectFrom(ctx, older, gone)
 }

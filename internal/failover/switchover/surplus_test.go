@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
@@ -73,15 +74,16 @@ func testRebuildRefused(t *testing.T) {
 }
 
 // TestRebuildWithSparedClient: the copy cannot begin while a session may write that kingbus may not end. The
-// operator must learn that.
+// operator must learn that, unless the session ends soon.
 func TestRebuildWithSparedClient(t *testing.T) { bubble.Test(t, testRebuildWithSparedClient) }
 
 func testRebuildWithSparedClient(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	two.executed, two.readOnly = uuidOne+":1-5,"+uuidTwo+":1-2", true
+	ends := time.Now().Add(time.Hour)
 	two.rows = func(sql string) [][]any {
-		if strings.Contains(sql, "AS client") {
+		if strings.Contains(sql, "AS client") && time.Now().Before(ends) {
 			return [][]any{{"7", "root@localhost"}}
 		}
 		return nil
@@ -95,6 +97,11 @@ func testRebuildWithSparedClient(t *testing.T) {
 	_, err := r.manager().Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
 	if cloned := two.heard("CLONE INSTANCE"); !errors.Is(err, mysqlctl.ErrSpared) || cloned {
 		t.Errorf("got %v, and the copy has begun: %v", err, cloned)
+	}
+	time.Sleep(time.Until(ends) - time.Second)
+	_, err = r.manager().Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
+	if cloned := two.heard("CLONE INSTANCE"); err != nil || !cloned {
+		t.Errorf("with a short session: got %v, and the copy has begun: %v", err, cloned)
 	}
 }
 
