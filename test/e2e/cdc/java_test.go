@@ -54,7 +54,13 @@ func TestCDCConnectorJ(t *testing.T) {
 	r.exec("ANALYZE TABLE shop.customers, shop.orders, shop.marks") // otherwise, the numbers of rows change later
 	b := r.start("connectorj", func(to target) *exec.Cmd { return withSettings(to, cdctest.Java("connectorj")) })
 	b.await("the end")
-	b.stop(nil)
+	b.stop(func(lines []string) {
+		for i, line := range lines {
+			if strings.HasPrefix(line, "DATABASE() ") && !r.src.Server.AtLeast(8, 4) { // kingbus answers like 9.7
+				lines[i] = strings.ReplaceAll(line, "=34 ", "=64 ")
+			}
+		}
+	})
 }
 
 // TestCDCOld: canal and Maxwell read the same from kingbus as from the source. Their versions in

@@ -49,9 +49,13 @@ func TestConsole(t *testing.T) {
 	rig.Manage(t, c.AwaitLeader(), two, secret)
 	rig.Execute(t, one, "CREATE DATABASE shop; CREATE TABLE shop.customers (id INT PRIMARY KEY, name TEXT); "+
 		"CREATE USER app IDENTIFIED BY 'app'")
-	// MySQL allows only letters, digits and _ in the tag of a GTID.
+	first := one.UUID + ":script:1" // MySQL allows only letters, digits and _ in the tag of a GTID
+	if !one.Server.AtLeast(8, 3) {
+		first = "11111111-2222-3333-4444-555555555555:1"
+	}
 	rig.Execute(t, one, "CREATE TABLE shop.`"+evil+"` (id INT PRIMARY KEY, `<b>c</b>` TEXT, "+
-		"big LONGBLOB); SET gtid_next = 'AUTOMATIC:script'; INSERT INTO shop.`"+evil+"` VALUES (1, '"+evil+"', NULL)")
+		"big LONGBLOB); SET gtid_next = '"+first+"'; INSERT INTO shop.`"+evil+"` VALUES (1, '"+evil+"', NULL); "+
+		"SET gtid_next = AUTOMATIC")
 	rig.AwaitCaughtUp(t, two, one)
 	rig.Execute(t, two, "SET PERSIST super_read_only = ON")
 
@@ -76,8 +80,8 @@ func TestConsole(t *testing.T) {
 	last := rig.ExecutedOf(t, two)
 	watched.Await("the large transaction", func(s api.Status) bool { return s.Stream.Executed.ContainsSet(last) })
 	home := fmt.Sprintf("http://127.0.0.1:%d/console/", watched.AdminPort)
-	showBinlog(b, home, one.UUID+":script:1", map[string]string{
-		one.UUID + ":script:1": "1 " + evil + " NULL", lastOf(t, two).String(): "2 big not read",
+	showBinlog(b, home, first, map[string]string{
+		first: "1 " + evil + " NULL", lastOf(t, two).String(): "2 big not read",
 	})
 	showLatency(b, home, two)
 	b.open(home)
