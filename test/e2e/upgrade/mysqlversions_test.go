@@ -81,12 +81,18 @@ func TestNewMySQL(t *testing.T) {
 	n.Insist("source", "switch", "db1")
 	writes.AwaitNext()
 
-	db2 = upgradeMySQL(t, db2, mysqltest.MySQL97)
-	n.Insist("source", "switch", "db2")
-	writes.AwaitNext()
-	db1 = upgradeMySQL(t, db1, mysqltest.MySQL97)
-	n.Insist("source", "switch", "db1")
-	writes.AwaitNext()
+	newest, err := mysqltest.Find(ctx, mysqltest.MySQL97, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if newest.AtLeast(9, 0) { // an older version may have taken the place of 9.7
+		db2 = upgradeMySQL(t, db2, mysqltest.MySQL97)
+		n.Insist("source", "switch", "db2")
+		writes.AwaitNext()
+		db1 = upgradeMySQL(t, db1, mysqltest.MySQL97)
+		n.Insist("source", "switch", "db1")
+		writes.AwaitNext()
+	}
 
 	writes.Stop()
 	t.Logf("writes were refused for %s at most", writes.Longest())
