@@ -81,11 +81,7 @@ func TestNewMySQL(t *testing.T) {
 	n.Insist("source", "switch", "db1")
 	writes.AwaitNext()
 
-	newest, err := mysqltest.Find(ctx, mysqltest.MySQL97, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if newest.AtLeast(9, 0) { // an older version may have taken the place of 9.7
+	if defaultServer(t).AtLeast(9, 0) { // an older version may have taken the place of 9.7
 		db2 = upgradeMySQL(t, db2, mysqltest.MySQL97)
 		n.Insist("source", "switch", "db2")
 		writes.AwaitNext()
@@ -106,6 +102,15 @@ func TestNewMySQL(t *testing.T) {
 	}
 }
 
+func defaultServer(t *testing.T) *mysqltest.Server {
+	t.Helper()
+	s, err := mysqltest.Find(t.Context(), mysqltest.MySQL97, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
 // readRows starts a CDC client that reads the whole binlog of a node, and never connects again. It
 // returns the file with the client's output.
 func readRows(t *testing.T, n *rig.Node) string {
@@ -117,11 +122,7 @@ func readRows(t *testing.T, n *rig.Node) string {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	newest, err := mysqltest.Find(t.Context(), mysqltest.MySQL97, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := rig.Tool(newest, n.MySQLPort, "mysqlbinlog", "--read-from-remote-server",
+	cmd := rig.Tool(defaultServer(t), n.MySQLPort, "mysqlbinlog", "--read-from-remote-server",
 		"--stop-never", "--connection-server-id=99", "--verbose", "--base64-output=DECODE-ROWS", s.Stream.Files[0].Name)
 	cmd.Stdout, cmd.Stderr = out, out
 	client, err := child.Start(cmd)
