@@ -56,7 +56,7 @@ func TestCDCConnectorJ(t *testing.T) {
 	b.await("the end")
 	b.stop(func(lines []string) {
 		for i, line := range lines {
-			if strings.HasPrefix(line, "DATABASE() ") && !r.src.Server.AtLeast(8, 4) { // kingbus answers like 9.7
+			if strings.HasPrefix(line, "DATABASE() ") && !r.src.Server.AtLeast(9, 0) { // kingbus answers like 9.7
 				lines[i] = strings.ReplaceAll(line, "=34 ", "=64 ")
 			}
 		}
