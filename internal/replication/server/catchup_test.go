@@ -201,6 +201,22 @@ func TestDoubtResolved(t *testing.T) {
 	}
 }
 
+// TestWaitEndsBeforeTimeout: a node must respond before a replica with replica_net_timeout = 5 gives up. Such a
+// replica would use up its attempts, and never get an error 1236 that follows the wait.
+func TestWaitEndsBeforeTimeout(t *testing.T) { virtual(t, testWaitEndsBeforeTimeout) }
+
+func testWaitEndsBeforeTimeout(t *testing.T) {
+	r, _, _ := laggingRig(t, "ON", never, func(c *Config) { c.CatchUp = 0 })
+	conn := r.dial()
+	play(t, conn, []step{{setCRC, "OK"}})
+	began := time.Now()
+	lines := recordDump(t, conn, dumpPayload("other.000001", 4, 0, 9), nil).lines
+	took := time.Since(began) // virtual
+	if !strings.Contains(strings.Join(lines, "\n"), "error 1053") || took > 4*time.Second {
+		t.Errorf("got %q after %v", lines, took)
+	}
+}
+
 // TestDoubtEnds: while the cluster is being asked, the replica may disconnect, and the server may
 // shut down. Both must take effect at once.
 func TestDoubtEnds(t *testing.T) { virtual(t, testDoubtEnds) }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rsa"
 	"crypto/tls"
@@ -94,7 +95,8 @@ type Config struct {
 	WriteTimeout time.Duration
 	MaxPacket    int // limit for a command in bytes; 16 MiB if 0
 	// CatchUp limits the wait of a replica that is ahead of this node, or that requests something
-	// that only other nodes may have. After that, the replica has to try again. 5 s if 0.
+	// that only other nodes may have. After that, the replica has to try again. It also limits the
+	// waits of reads. If it is 0, see defaultDumpWait and defaultCatchUp.
 	CatchUp time.Duration
 	// Unfit returns the reason why this node must not serve replicas, or "". A node without a
 	// majority is still fit, because its binlog is committed. Unfit is called often, by several
@@ -126,6 +128,9 @@ const (
 	defaultMaxPacket        = 16 << 20
 	commandBuffer           = 4 << 10
 	defaultCatchUp          = 5 * time.Second
+	// defaultDumpWait must be clearly below the replica_net_timeout of 5 s that kingbus and its manual give
+	// replicas. A dump sends nothing while it waits, and a replica that times out uses up an attempt.
+	defaultDumpWait = 4 * time.Second
 	// fitnessEvery is how often the server checks whether the node has become unfit.
 	fitnessEvery = 500 * time.Millisecond
 	// maxRejecting limits the connections that are being told that there are too many.
@@ -229,6 +234,7 @@ func (s *Server) Counters() Counters {
 
 // New checks the configuration. The server does nothing before Serve.
 func New(cfg Config) (*Server, error) {
+	dumpWait := cmp.Or(cfg.CatchUp, defaultDumpWait)
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -248,7 +254,7 @@ func New(cfg Config) (*Server, error) {
 		decompressing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 	}
 	s.dumps = dump.NewServer(dump.Config{
-		Binlog: cfg.Stream, CatchUp: cfg.CatchUp, Source: cfg.Source, Refusal: s.refusal, LostSlot: s.lostSlot,
+		Binlog: cfg.Stream, CatchUp: dumpWait, Source: cfg.Source, Refusal: s.refusal, LostSlot: s.lostSlot,
 		Hooks: cfg.Hooks.Transmit, Promotes: cfg.Promotes,
 	})
 	s.mu.listeners = map[net.Listener]struct{}{}

@@ -118,7 +118,7 @@ func (m mute) Write(p []byte) (int, error) {
 }
 
 // TestLookSilent: the source answers a question even if the asker's connection is silent. A replica
-// that waits for the answer gives up after five seconds.
+// that waits for the answer gives up after four seconds.
 func TestLookSilent(t *testing.T) {
 	f := newFake(t, "9.7.4")
 	f.files = someFiles(1, binlog.ChecksumCRC32, 10)
@@ -136,7 +136,7 @@ func TestLookSilent(t *testing.T) {
 		m.awaitFiles(p, f.files)
 		synctest.Wait()
 		silent.Store(true)
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 		defer cancel()
 		if now, err := p.Look(ctx); err != nil || now.UUID != fakeUUID {
 			t.Errorf("got %+v, %v", now, err)
