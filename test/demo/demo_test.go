@@ -3,6 +3,7 @@ package demo
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,20 +74,16 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-func testDemo(t *testing.T, program string, nodes int) {
-	var out output
-	cfg := Config{
-		Kingbus:  program,
-		Duration: 6 * time.Second,
-		Rate:     200,
-		Writers:  2,
-		Nodes:    nodes,
-		Replicas: min(nodes, 2),
-		Kill:     true,
-		Out:      &out,
-	}
+// startDemo starts nodes, servers and writers. They end with the test, which shows their logs if it has failed.
+func startDemo(t *testing.T, cfg Config) (*demo, *output) {
+	t.Helper()
+	out := new(output)
+	cfg.Out = out
 	d := newDemo(cfg)
 	t.Cleanup(func() {
+		if t.Failed() {
+			d.keepLogs()
+		}
 		if err := d.close(); err != nil {
 			t.Error(err)
 		}
@@ -94,12 +91,24 @@ func testDemo(t *testing.T, program string, nodes int) {
 			t.Log(out.String())
 		}
 	})
-	ctx := t.Context()
-	if err := d.start(ctx); err != nil {
+	if err := d.start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	return d, out
+}
+
+func testDemo(t *testing.T, program string, nodes int) {
+	d, out := startDemo(t, Config{
+		Kingbus:  program,
+		Duration: 6 * time.Second,
+		Rate:     200,
+		Writers:  2,
+		Nodes:    nodes,
+		Replicas: min(nodes, 2),
+		Kill:     true,
+	})
 	first := d.source
-	if err := d.run(ctx); err != nil {
+	if err := d.run(t.Context()); err != nil {
 		t.Fatalf("run: %v", err)
 	}
 	wanted := []string{") and has caught up, ", " was killed", " rows are back", "\nEQUAL: db"}
@@ -140,6 +149,29 @@ func testDemo(t *testing.T, program string, nodes int) {
 	}
 	testDifferences(t, d)
 	testClose(t, d)
+}
+
+// TestSilentNode: a replica leaves a node that neither responds nor closes its connections. With MySQL's default
+// timeout, that takes longer than a test waits.
+func TestSilentNode(t *testing.T) {
+	need.Servers(t)
+	t.Parallel()
+	d, _ := startDemo(t, Config{Kingbus: buildKingbus(t), Rate: 1, Writers: 1, Nodes: 3, Replicas: 1})
+	connected := func(not string) (node string) {
+		wait.For(t, "a connection of the replica", func() error {
+			r, err := d.watch.askReplica(t.Context(), d.watch.replicas[0])
+			node = r.node
+			return cmp.Or(err, wait.That(r.connected && node != not, "it is %s", r.link()))
+		})
+		return node
+	}
+	first := connected("")
+	pid := d.nodes[slices.IndexFunc(d.nodes, func(k *kingbus) bool { return k.name == first })].process().pid
+	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }() // otherwise, close kills it
+	connected(first)
 }
 
 // TestPictures takes the pictures of the docs. Their notes must fit what the program prints.

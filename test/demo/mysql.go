@@ -89,7 +89,8 @@ func (d *demo) manageServers(ctx context.Context) error {
 }
 
 // startReplica makes a replica follow kingbus, as it would follow MySQL. It gets the list of all
-// nodes, so that it moves to another one by itself.
+// nodes, so that it moves to another one by itself. The short timeout is needed even on one machine: a
+// connection that is opened while the node is killed can stay open, without a peer.
 func (d *demo) startReplica(ctx context.Context, replica *mysqltest.Instance, node *kingbus) error {
 	host, port, err := net.SplitHostPort(node.mysql)
 	if err != nil {
@@ -111,7 +112,8 @@ func (d *demo) startReplica(ctx context.Context, replica *mysqltest.Instance, no
 	return replica.Exec(
 		ctx,
 		fmt.Sprintf(
-			"CHANGE REPLICATION SOURCE TO SOURCE_HOST='%s', SOURCE_PORT=%s, SOURCE_USER='%s', SOURCE_PASSWORD='%s', "+
+			"SET PERSIST replica_net_timeout = 5; CHANGE REPLICATION SOURCE TO "+
+				"SOURCE_HOST='%s', SOURCE_PORT=%s, SOURCE_USER='%s', SOURCE_PASSWORD='%s', "+
 				"SOURCE_AUTO_POSITION=1, SOURCE_SSL=1, SOURCE_CONNECT_RETRY=1, %s, SOURCE_HEARTBEAT_PERIOD=1; "+
 				"%sSTART REPLICA",
 			host,

@@ -168,6 +168,8 @@ func (r *replicaSample) link() string {
 		return "replica of " + r.node
 	case r.node == "":
 		return "replica of none"
+	case r.stopped:
+		return "stopped at " + r.node
 	}
 	return "connecting to " + r.node
 }

@@ -170,6 +170,9 @@ func TestTable(t *testing.T) {
 			r := &s.replicas[1]
 			r.set, r.connected, r.error = set(t, uuidA+":1-3"), false, "duplicate key"
 		}), []string{"replica2 3 0 6 connecting to n2", "replica2: duplicate key"}},
+		{"a receiver has stopped without an error", later(quiet, 0, func(s *sample) {
+			s.replicas[1].connected, s.replicas[1].stopped = false, true
+		}), []string{"stopped at n2"}},
 	} {
 		for _, columns := range []int{80, 120} {
 			lines := tableOf(tc.s, columns)

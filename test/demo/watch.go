@@ -52,6 +52,7 @@ type replicaSample struct {
 	name      string
 	node      string // name of the node to which it is connected, or connecting
 	connected bool
+	stopped   bool   // its receiver does not run
 	error     string // the reason why it applies nothing, or no longer tries to connect
 }
 
@@ -238,9 +239,9 @@ func (w *watcher) askReplica(ctx context.Context, session serverSession) (r repl
 	if len(row) < colCount {
 		return r, fmt.Errorf("%s: SHOW REPLICA STATUS: row %q", r.name, row)
 	}
-	r.connected = row[colIORunning] == "Yes"
+	r.connected, r.stopped = row[colIORunning] == "Yes", row[colIORunning] == "No"
 	r.error = row[colSQLError]
-	if r.error == "" && row[colIORunning] == "No" {
+	if r.error == "" && r.stopped {
 		r.error = row[colIOError]
 	}
 	for _, k := range w.nodes {
