@@ -240,7 +240,7 @@ func (r *recorder) statement(sql string) {
 	if errors.As(err, &refused) && (mayFail || slices.Contains(notWithGTIDs, refused.Code)) {
 		return
 	}
-	if refused != nil && refused.Code == malformedGTID && !r.server.Server.AtLeast(8, 3) {
+	if refused != nil && refused.Code == malformedGTID && !r.server.Server.HasTags() {
 		return
 	}
 	if (err != nil) != mustFail {

@@ -169,7 +169,7 @@ func TestAgainstMySQL(t *testing.T) {
 	need.NoRace(t)
 	r := seed.Rand(t)
 	s := mysqltest.Start(t, mysqltest.Options{Flavour: mysqltest.MySQL97})
-	if !s.Server.AtLeast(8, 3) {
+	if !s.Server.HasTags() {
 		t.Skip("this server knows no tags")
 	}
 	answers := realAnswers(t, s)

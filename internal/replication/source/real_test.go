@@ -204,7 +204,7 @@ func TestRealWorkload(t *testing.T) {
 
 func TestRealTags(t *testing.T) {
 	r := newRig(t, mysqltest.Options{}, nil).start()
-	if !r.inst.Server.AtLeast(8, 3) {
+	if !r.inst.Server.HasTags() {
 		t.Skip("this server knows no tags")
 	}
 	r.exec(`CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY);

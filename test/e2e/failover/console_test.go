@@ -50,7 +50,7 @@ func TestConsole(t *testing.T) {
 	rig.Execute(t, one, "CREATE DATABASE shop; CREATE TABLE shop.customers (id INT PRIMARY KEY, name TEXT); "+
 		"CREATE USER app IDENTIFIED BY 'app'")
 	first := one.UUID + ":script:1" // MySQL allows only letters, digits and _ in the tag of a GTID
-	if !one.Server.AtLeast(8, 3) {
+	if !one.Server.HasTags() {
 		first = "11111111-2222-3333-4444-555555555555:1"
 	}
 	rig.Execute(t, one, "CREATE TABLE shop.`"+evil+"` (id INT PRIMARY KEY, `<b>c</b>` TEXT, "+

@@ -31,7 +31,7 @@ func TestSourcesDiffer(t *testing.T) {
 		rig.Manage(t, c.AwaitLeader(), inst, secret)
 	}
 	rig.Execute(t, one, "CREATE DATABASE d; CREATE TABLE d.t (a INT AUTO_INCREMENT PRIMARY KEY, b LONGTEXT)")
-	tags := one.Server.AtLeast(8, 3)
+	tags := one.Server.HasTags()
 	write := func(inst *mysqltest.Instance) {
 		t.Helper()
 		sql := "INSERT INTO d.t (b) VALUES (REPEAT('plain ', 50000)); SET gtid_next = 'AUTOMATIC:deploy'; " +

@@ -194,6 +194,9 @@ func (s *Server) AtLeast(major, minor int) bool {
 	return version.Of(s.Version).AtLeast(major, minor, 0)
 }
 
+// HasTags reports whether the server knows GTIDs with tags.
+func (s *Server) HasTags() bool { return s.AtLeast(8, 3) }
+
 var versionRE = regexp.MustCompile(`Ver (\d+\.\d+\.\d+\S*)`)
 
 // versions has the version of each mysqld that this process has asked, by the path and the state of
