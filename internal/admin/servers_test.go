@@ -25,6 +25,7 @@ type idleStream struct{ keeper }
 func (*idleStream) CatchUp(context.Context) error                     { return nil }
 func (*idleStream) Lead(ctx context.Context) (context.Context, error) { return ctx, nil }
 func (*idleStream) Changed() <-chan struct{}                          { return nil }
+func (*idleStream) SettingsChanged() <-chan struct{}                  { return nil }
 
 func (*idleStream) Status() (st stream.Status) {
 	st.Node.Format = formats.Newest

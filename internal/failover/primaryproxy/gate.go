@@ -32,14 +32,25 @@ const (
 
 // Proof says which responses of the source may pass. The zero value proves nothing.
 type Proof struct {
-	// Exempt means that the source promises nothing. All responses pass until the next proof.
+	// Exempt means that the source promises nothing. All responses pass until the next proof, or until Revoked.
 	Exempt bool
+	// Revoked is closed when an exempt source may have begun to promise something. Optional.
+	Revoked <-chan struct{}
 	// Safe is a time before which all responses may pass.
 	Safe time.Time
 	// Flow is a time before which no commit began that still waits for kingbus.
 	Flow time.Time
 	// Gone means that the held responses will get no proof.
 	Gone bool
+}
+
+func (p *Proof) exempts() bool {
+	select {
+	case <-p.Revoked:
+		return false
+	default:
+		return p.Exempt
+	}
 }
 
 // Prover compares one source with kingbus. One goroutine calls its methods.
@@ -92,6 +103,7 @@ func (g *Gate) run(ctx context.Context, p Prover) {
 			return
 		case <-g.wake:
 		case <-next:
+		case <-g.proof.Load().Revoked:
 		}
 		held := g.holds()
 		if g.used.Swap(false) || held {
@@ -126,7 +138,7 @@ func (g *Gate) settle(p Proof) {
 		switch {
 		case time.Since(arrived) >= holdTime: // this node may have been frozen, and the server rebuilt
 			continue
-		case p.Exempt || p.Safe.After(arrived):
+		case p.exempts() || p.Safe.After(arrived):
 			result <- nil
 		case p.Gone:
 			result <- errUnproven
@@ -194,7 +206,7 @@ func (l *Lane) Response() error {
 	}
 	at := now.Sub(g.began)
 	silence := at - time.Duration(l.last.Swap(int64(at)))
-	if p := g.proof.Load(); p.Exempt || silence < quick && now.Sub(p.Flow) < flowTime {
+	if p := g.proof.Load(); p.exempts() || silence < quick && now.Sub(p.Flow) < flowTime {
 		return nil
 	}
 	return g.hold(now)

@@ -377,6 +377,9 @@ func (m *member) Changed() <-chan struct{} {
 	return changed
 }
 
+// SettingsChanged implements Stream.
+func (m *member) SettingsChanged() <-chan struct{} { return m.Changed() }
+
 // Settings implements Stream.
 func (m *member) Settings() meta.Settings {
 	m.w.mu.Lock()

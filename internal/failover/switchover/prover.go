@@ -95,13 +95,14 @@ func (p *prover) Close() {
 
 // Prove implements primaryproxy.Prover.
 func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
+	changed := p.m.stream.SettingsChanged()
 	strict := p.m.strict() // first, because the settings of the next source say nothing about this one
 	if !p.current() {
 		return primaryproxy.Proof{Gone: true}
 	}
 	if !strict || p.cfg.Emergency.Open() {
 		p.Close()
-		return primaryproxy.Proof{Exempt: true}
+		return primaryproxy.Proof{Exempt: true, Revoked: changed}
 	}
 	now, err := p.sample(ctx, held)
 	link := p.m.host.Link()

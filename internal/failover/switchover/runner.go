@@ -26,6 +26,7 @@ type Stream interface {
 	Lead(ctx context.Context) (context.Context, error)
 	Status() stream.Status
 	Changed() <-chan struct{}
+	SettingsChanged() <-chan struct{}
 	FindGTID(ctx context.Context, g gtid.GTID) (stream.Place, error)
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
@@ -17,9 +18,12 @@ import (
 
 // keeper holds the settings of a cluster in memory.
 type keeper struct {
-	mu  sync.Mutex
-	now meta.Settings
+	mu      sync.Mutex
+	now     meta.Settings
+	changed notify.Broadcast
 }
+
+func (k *keeper) SettingsChanged() <-chan struct{} { return k.changed.Wait() }
 
 func (k *keeper) Settings() meta.Settings {
 	k.mu.Lock()
@@ -45,6 +49,7 @@ func (k *keeper) ChangeSettings(_ context.Context, _ uint64, values map[string]j
 		}
 	}
 	k.now = meta.Settings{Revision: k.now.Revision + 1, Values: next}
+	k.changed.Notify()
 	return nil
 }
 

@@ -38,6 +38,9 @@ func (s *Stream) Settings() meta.Settings {
 	return s.state.settings
 }
 
+// SettingsChanged returns a channel that is closed when the settings may have changed. Call it before Settings.
+func (s *Stream) SettingsChanged() <-chan struct{} { return s.settingsChanged.Wait() }
+
 // AwaitSettings waits until the settings have another revision than after, and returns them. The
 // error is that of ctx, or ErrClosed.
 func (s *Stream) AwaitSettings(ctx context.Context, after uint64) (meta.Settings, error) {
