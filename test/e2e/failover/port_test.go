@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/health/verdict"
@@ -98,6 +99,9 @@ func (x *port) must(sql string) {
 
 const waitingCommits = " FROM information_schema.processlist WHERE state LIKE 'Waiting for semi-sync ACK%'"
 
+// portWindow is the silence below which the port may pass a response unchecked: see docs/primary-listen.md.
+const portWindow = 50 * time.Millisecond
+
 // stopAndCommit stops replication, and begins a commit. MariaDB confirms it, because it is cancelled.
 func (x *port) stopAndCommit() <-chan error {
 	x.node.Insist("source", "stop")
@@ -107,6 +111,7 @@ func (x *port) stopAndCommit() <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- x.exec("INSERT INTO d.t VALUES (1)") }()
 	rig.AwaitValue(x.t, x.db, "SELECT COUNT(*)"+waitingCommits, "1")
+	time.Sleep(portWindow)
 	x.must("SELECT * FROM d.t") // reads go on
 	if x.maria {
 		rig.Execute(x.t, x.db, "SELECT id INTO @id"+waitingCommits+"; KILL QUERY @id")
