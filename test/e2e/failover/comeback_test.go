@@ -259,6 +259,7 @@ func (x *comeback) byOperator() {
 	x.one.Kill()
 	x.says("server rewinds", "operator")
 	x.startOne()
+	command.Wait() // its rejoin ends the sessions on db1, including those of this test
 	x.awaitBack(2)
 	x.n.Insist("server", "rewinds", "2", "--out", filepath.Join(x.dir, "saved.binlog"))
 	x.says("events", "`kingbus server rewinds 2`")
