@@ -20,8 +20,9 @@ func TestVariables(t *testing.T) {
 		},
 		3: {"kingbus_failover", "kingbus_reads_from"},
 		5: {"kingbus_archive_hold", "kingbus_archive_retain_age", "kingbus_archive_retain_size"},
+		7: {"kingbus_failover_limit", "kingbus_failover_delay", "kingbus_replica_max_lag", "kingbus_rejoin"},
 	}
-	const lastReleased = 6
+	const lastReleased = 7
 	for format, names := range released {
 		for _, name := range names {
 			if want := (formats.Variable{Name: name, Since: format}); !slices.Contains(formats.Variables(), want) {

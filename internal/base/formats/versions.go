@@ -1,7 +1,7 @@
 package formats
 
 // Newest is the newest data format that this kingbus writes.
-const Newest = 7
+const Newest = 8
 
 // The data formats that introduced each feature. A node uses a feature only when its cluster
 // writes that format.
@@ -58,5 +58,6 @@ func Versions() []Version {
 		{6, "`history` in entries of kind 3; `older` in the state"},
 		{7, "`skipped` in a `history`. Every leader knows rewinds, " +
 			"the steering of failovers, and backups"},
+		{8, "nothing. Every node knows the settings of 0.6.0"},
 	}
 }
