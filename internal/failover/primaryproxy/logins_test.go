@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"io"
-	"log/slog"
 	"net"
 	"net/http/httptest"
 	"sync"
@@ -114,7 +113,7 @@ func TestInterruptedLogins(t *testing.T) {
 			})
 		}
 	})
-	f := New(slog.New(slog.DiscardHandler), func(context.Context) error {
+	f := forwarder(func(context.Context) error {
 		time.Sleep(time.Millisecond)
 		interrupted.Store(0)
 		resets.Add(1)

@@ -10,8 +10,10 @@ import (
 func (f *Forwarder) Ports() (ports []uint16) {
 	f.mu.Lock()
 	for c := range f.open {
-		if local, ok := c.LocalAddr().(*net.TCPAddr); ok {
-			ports = append(ports, local.AddrPort().Port())
+		for _, end := range []net.Conn{c.client, c.server} {
+			if local, ok := end.LocalAddr().(*net.TCPAddr); ok {
+				ports = append(ports, local.AddrPort().Port())
+			}
 		}
 	}
 	f.mu.Unlock()

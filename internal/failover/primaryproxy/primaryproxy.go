@@ -21,33 +21,48 @@ const (
 	maxConnections = 10_000
 )
 
+// Config has what a Forwarder needs.
+type Config struct {
+	Log *slog.Logger
+	// Login logs in to the source from this machine, and ends the connection: see logins.
+	Login func(ctx context.Context) error
+	// Prover returns the Prover for a target.
+	Prover func(target string) Prover
+}
+
 // Forwarder passes connections on to the source. When the source changes, it closes the connections
 // to the old one, so that no application reads old data or writes to the wrong server. It is safe
 // for concurrent use.
 type Forwarder struct {
+	cfg    Config
 	log    *slog.Logger
 	spares spares
 	logins logins
-	prover func(target string) Prover
 	gates  sync.WaitGroup
 
 	mu      sync.Mutex
 	target  string // host:port; "" while there is no source
 	gate    *Gate  // for target; nil until its first connection
 	changed chan struct{}
-	open    map[net.Conn]struct{} // both ends of all connections to target
+	open    map[*connection]struct{} // to target
 }
 
-// New returns a Forwarder without a target. login logs in to the source from this machine, and ends
-// the connection: see logins. prover returns the Prover for a target.
-func New(log *slog.Logger, login func(ctx context.Context) error, prover func(target string) Prover) *Forwarder {
+// connection is one forwarded connection.
+type connection struct {
+	client, server *net.TCPConn
+	lane           *Lane
+	since          time.Time
+}
+
+// New returns a Forwarder without a target.
+func New(cfg Config) *Forwarder {
 	return &Forwarder{
-		log:     log,
-		prover:  prover,
+		cfg:     cfg,
+		log:     cfg.Log,
 		spares:  newSpares(),
-		logins:  logins{log: log, reset: login, clients: map[netip.Prefix]*client{}},
+		logins:  logins{log: cfg.Log, reset: cfg.Login, clients: map[netip.Prefix]*client{}},
 		changed: make(chan struct{}),
-		open:    map[net.Conn]struct{}{},
+		open:    map[*connection]struct{}{},
 	}
 }
 
@@ -59,7 +74,7 @@ func (f *Forwarder) Target(address string) {
 		return
 	}
 	f.log.Info("connections of applications go to another server",
-		"from", f.target, "to", address, "closed", len(f.open)/2)
+		"from", f.target, "to", address, "closed", len(f.open))
 	f.target = address
 	close(f.changed)
 	f.changed = make(chan struct{})
@@ -68,10 +83,12 @@ func (f *Forwarder) Target(address string) {
 		f.gate = nil
 	}
 	for c := range f.open { // closing one end also waits for a write to the other end, which may not read
-		_ = c.SetDeadline(time.Now())
+		_ = c.client.SetDeadline(time.Now())
+		_ = c.server.SetDeadline(time.Now())
 	}
 	for c := range f.open {
-		_ = c.Close() // this also ends the goroutine that copies
+		_ = c.client.Close() // this also ends the goroutine that copies
+		_ = c.server.Close()
 	}
 	clear(f.open)
 }
@@ -112,10 +129,12 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 			all.Go(func() {
 				defer func() { <-places }()
 				defer func() { _ = c.Close() }()
-				f.pass(ctx, c)
+				if why := f.pass(ctx, c); why != "" {
+					f.refuse(c, why)
+				}
 			})
 		default:
-			_ = c.Close()
+			f.refuse(c, TooManyConnections)
 			if time.Since(warned) >= time.Minute {
 				warned = time.Now()
 				f.log.Warn("too many connections of applications; closing new ones", "limit", maxConnections,
@@ -145,37 +164,39 @@ func (f *Forwarder) await(ctx context.Context) string {
 	}
 }
 
-// pass connects a client with the source until one of them closes the connection.
-func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
+// pass connects a client with the source until one of them closes the connection. It returns a
+// reason if it has not connected them.
+func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) Reason {
 	target := f.await(ctx)
 	if target == "" {
-		return
+		return NoSource
 	}
 	lane := f.lane(target)
 	if lane == nil {
-		return
+		return NoSource
 	}
 	defer lane.Close()
 	if lane.Response() != nil { // a held greeting would end as an interrupted login: see logins
-		return
+		return ResponsesHeld
 	}
 	login := f.logins.begin(ctx, client.RemoteAddr())
 	if login == nil {
-		return
+		return TooManyLogins
 	}
 	defer login.end(ctx, true) // if there was no connection
 	lane.Request()
 	server, err := dial(ctx, target)
 	if err != nil {
 		f.log.Debug("cannot connect to the source", "target", target, "error", err)
-		return
+		return SourceUnreachable
 	}
 	defer func() { _ = server.Close() }()
-	if !f.keep(lane, client, server) {
-		return
-	}
-	defer f.forget(client, server)
 	tcp := server.(*net.TCPConn) // as the name of the network says
+	c := &connection{client: client, server: tcp, lane: lane, since: time.Now()}
+	if !f.keep(c) {
+		return NoSource
+	}
+	defer f.forget(c)
 	done := make(chan error)
 	go func() {
 		err := copyLogin(tcp, client)
@@ -198,6 +219,7 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 	login.end(ctx, false) // for example, the source waits only 10 s for a login
 	err = errors.Join(err, <-done)
 	f.log.Debug("a connection to the source has ended", "target", target, "error", err)
+	return ""
 }
 
 // dial connects to the source. It uses another goroutine, because dialing needs a large stack, which the caller
@@ -221,29 +243,25 @@ func (f *Forwarder) lane(target string) *Lane {
 	}
 	if f.gate == nil {
 		var run func()
-		f.gate, run = NewGate(f.log, f.prover(target))
+		f.gate, run = NewGate(f.log, f.cfg.Prover(target))
 		f.gates.Go(run)
 	}
 	return f.gate.Lane()
 }
 
 // keep registers a connection. It returns false if the target has changed since its Lane was made.
-func (f *Forwarder) keep(lane *Lane, ends ...net.Conn) bool {
+func (f *Forwarder) keep(c *connection) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if lane.gate != f.gate {
+	if c.lane.gate != f.gate {
 		return false
 	}
-	for _, c := range ends {
-		f.open[c] = struct{}{}
-	}
+	f.open[c] = struct{}{}
 	return true
 }
 
-func (f *Forwarder) forget(ends ...net.Conn) {
+func (f *Forwarder) forget(c *connection) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, c := range ends {
-		delete(f.open, c)
-	}
+	delete(f.open, c)
 }

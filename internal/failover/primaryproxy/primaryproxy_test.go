@@ -51,6 +51,10 @@ func server(t *testing.T, name string) string {
 	return l.Addr().String()
 }
 
+func forwarder(login func(context.Context) error, prover func(string) Prover) *Forwarder {
+	return New(Config{Log: slog.New(slog.DiscardHandler), Login: login, Prover: prover})
+}
+
 // serve runs f on an address until stop is called.
 func serve(t *testing.T, f *Forwarder) (address string, stop func()) {
 	t.Helper()
@@ -73,7 +77,7 @@ func serve(t *testing.T, f *Forwarder) (address string, stop func()) {
 
 // TestForward changes the target while a connection is open, and removes it for a while.
 func TestForward(t *testing.T) {
-	f := New(slog.New(slog.DiscardHandler), noLogin, exempt)
+	f := forwarder(noLogin, exempt)
 	address, stop := serve(t, f)
 	dial := func() (net.Conn, *bufio.Reader) {
 		c, err := net.Dial("tcp", address)
@@ -117,7 +121,7 @@ func TestTransfer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer source.Close()
-	f := New(slog.New(slog.DiscardHandler), noLogin, exempt)
+	f := forwarder(noLogin, exempt)
 	f.Target(source.Addr().String())
 	address, _ := serve(t, f)
 	connect := func() (client, server *net.TCPConn) {
@@ -183,7 +187,7 @@ func TestHeldResponse(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		asked := make(chan struct{})
 		ask := sync.OnceFunc(func() { close(asked) })
-		f := New(slog.New(slog.DiscardHandler), noLogin, func(string) Prover {
+		f := forwarder(noLogin, func(string) Prover {
 			admitted := false
 			return proofs(func(held bool) Proof {
 				if !held {
@@ -242,7 +246,7 @@ func opened(t *testing.T) func(net.Conn, error) net.Conn {
 // TestNoLoginWhileHeld: no login begins while responses are held. MySQL would count each one as interrupted.
 func TestNoLoginWhileHeld(t *testing.T) {
 	source, open := listen(t), opened(t)
-	f := New(slog.New(slog.DiscardHandler), noLogin, func(string) Prover {
+	f := forwarder(noLogin, func(string) Prover {
 		return proofs(func(bool) Proof { return Proof{Gone: true} })
 	})
 	f.Target(source.Addr().String())
@@ -261,7 +265,7 @@ func TestNoLoginWhileHeld(t *testing.T) {
 // TestTargetWithFullBuffers replaces a source while neither it nor a client reads.
 func TestTargetWithFullBuffers(t *testing.T) {
 	source, open := listen(t), opened(t)
-	f := New(slog.New(slog.DiscardHandler), noLogin, exempt)
+	f := forwarder(noLogin, exempt)
 	f.Target(source.Addr().String())
 	address, _ := serve(t, f)
 	client := open(net.Dial("tcp", address))
