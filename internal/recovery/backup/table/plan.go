@@ -93,6 +93,7 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn) (*Pla
 			p.Programs = append(p.Programs, readProgram(old, "VIEW", from))
 		}
 	}
+	p.linkKeys()
 	p.checkPrivileges(now)
 	if err := cmp.Or(old.err, now.err); err != nil || len(p.Tables)+len(p.Programs) > 0 {
 		return p, err

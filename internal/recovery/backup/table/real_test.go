@@ -116,6 +116,7 @@ func TestRealServers(t *testing.T) {
 			}
 			for name, test := range map[string]func(pair){
 				"types": allTypes, "table": droppedTable, "database": droppedDatabase, "failures": failures,
+				"keys": foreignKeys,
 			} {
 				t.Run(name, func(t *testing.T) {
 					p.T = t
@@ -296,4 +297,30 @@ func failures(p pair) {
 	p.refused("d.t", "", "already exists")
 	p.expect("SHOW TABLES IN d", "[[t]]")
 	p.expect("SELECT COUNT(new) FROM d.t", "[[0]]")
+}
+
+// foreignKeys has children before and after their parent, a cycle, a self-reference, and a parent and a child in
+// another database. Each key must work at once, in both directions.
+func foreignKeys(p pair) {
+	const tables = `CREATE DATABASE k; CREATE DATABASE other; USE k; SET foreign_key_checks = 0;
+		CREATE TABLE other.teams (id INT PRIMARY KEY); INSERT INTO other.teams VALUES (1), (2);
+		CREATE TABLE users (id INT PRIMARY KEY, cart INT, boss INT, team INT,
+			FOREIGN KEY (cart) REFERENCES carts (id) ON DELETE SET NULL,
+			FOREIGN KEY (boss) REFERENCES users (id) ON DELETE SET NULL,
+			FOREIGN KEY (team) REFERENCES other.teams (id) ON DELETE CASCADE);
+		CREATE TABLE carts (id INT PRIMARY KEY, u INT, FOREIGN KEY (u) REFERENCES users (id) ON DELETE CASCADE);
+		CREATE TABLE visits (u INT, FOREIGN KEY (u) REFERENCES users (id) ON DELETE CASCADE);
+		CREATE TABLE other.logins (u INT, FOREIGN KEY (u) REFERENCES k.users (id) ON DELETE CASCADE);
+		INSERT INTO users VALUES (1, NULL, NULL, 1), (2, 1, 1, 1), (3, NULL, NULL, 2);
+		INSERT INTO carts VALUES (1, 1), (2, 2), (3, 3); INSERT INTO visits VALUES (1), (2), (3);
+		INSERT INTO other.logins VALUES (1), (2), (3)`
+	p.exec(p.old, tables)
+	p.exec(p.source, tables+"; DROP DATABASE k")
+	p.restore("k.*", "")
+	for _, i := range []*mysqltest.Instance{p.old, p.source} {
+		p.exec(i, "DELETE FROM k.users WHERE id = 1; DELETE FROM other.teams WHERE id = 2")
+	}
+	for _, name := range []string{"k.users", "k.carts", "k.visits", "other.logins"} {
+		p.same("SELECT * FROM "+name+" ORDER BY 1", "SHOW CREATE TABLE "+name)
+	}
 }
