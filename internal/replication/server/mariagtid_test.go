@@ -81,6 +81,8 @@ func TestMariaGTIDConformance(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
 			rec := newMariaGTIDs(t, flavour, (*recording).restart)
+			exec(t, rec.inst, fmt.Sprintf("SET @strict = @@gtid_strict_mode; SET GLOBAL gtid_strict_mode = 0;"+
+				"SET GLOBAL gtid_slave_pos = '0-%d-51'; SET GLOBAL gtid_strict_mode = @strict", rec.inst.ServerID))
 			rigs := map[string]*rig{}
 			for name, limit := range map[string]int{"small runs": 1, "large runs": 1 << 20} {
 				rigs[name] = newRig(t, func(c *Config) { c.Source, c.CatchUp = rec.nowMaria, time.Minute })
@@ -161,6 +163,12 @@ func (rec *recording) nowMaria(ctx context.Context) (now stream.SourceNow, err e
 	if err == nil {
 		now.Executed, err = gtid.ParseAnySet(state)
 	}
+	if err == nil {
+		state, err = rec.inst.QueryValue(ctx, "SELECT @@GLOBAL.gtid_slave_pos")
+	}
+	if err == nil {
+		now.Applied, err = gtid.ParsePosition(state)
+	}
 	return now, err
 }
 
@@ -196,6 +204,7 @@ func (rec *recording) mariaGTIDCases(t *testing.T, exclusive bool) (out []confor
 	add("ahead, duplicates ignored", fmt.Sprintf("0-%d-9999,1-%d-1", id, id), duplicates)
 	add("gap", fmt.Sprintf("0-%d-50,1-%d-1", id, id))
 	add("gap, strict", fmt.Sprintf("0-%d-50,1-%d-1", id, id), strict)
+	add("gap in gtid_slave_pos of the source, strict", fmt.Sprintf("0-%d-51,1-%d-1", id, id), strict)
 	add("malformed", "0-1")
 	add("malformed list", "0-1-1,")
 	add("a domain twice", "0-1-1,0-2-2")

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -145,6 +146,42 @@ func TestMariaPromotedSource(t *testing.T) {
 			}
 			r.addFile("binlog.000001", content, 1)
 			wantMaria(t, r, tc.have, tc.want, "@slave_gtid_strict_mode = 1")
+		})
+	}
+}
+
+// TestMariaResetSource: a strict replica may be at a GTID of the source itself that the source has only in
+// gtid_slave_pos. Without a response of the source, the replica must not stop.
+func TestMariaResetSource(t *testing.T) {
+	const (
+		gap    = "MySQL error 1236 (HY000): The binlog on the master is missing the GTID"
+		unsure = "MySQL error 1053 (08S01): kingbus: the binlog lacks the replica's GTID 0-7-100"
+	)
+	for name, tc := range map[string]struct {
+		server     uint32
+		applied    int64
+		err        error
+		have, want string
+	}{
+		"at that position":    {7, 100, nil, "0-7-100", "0-7-101 0-7-102 EOF"},
+		"a replica that lags": {7, 100, nil, "0-7-99", gap},
+		"a replica with more": {7, 99, nil, "0-7-100", gap},
+		"the source is down":  {7, 100, errors.New("connection refused"), "0-7-100", unsure},
+		"another server":      {8, 100, nil, "0-7-100", unsure},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			now := stream.SourceNow{ServerID: tc.server}
+			now.Applied.Add(mariaGTID(0, 7, tc.applied))
+			r, w := emptyMaria(t, func(c *Config) {
+				c.Source = func(context.Context) (stream.SourceNow, error) { return now, tc.err }
+			})
+			content := w.Begin([]byte(binlog.Magic), "binlog.000001")
+			for _, n := range []int64{101, 102} {
+				content = w.Transaction(content, mariaGTID(0, 7, n), 100)
+			}
+			r.addFile("binlog.000001", content, 1)
+			wantMaria(t, r, tc.have, tc.want, "@slave_gtid_strict_mode = 1")
+			wantMaria(t, r, tc.have, "0-7-101 0-7-102 EOF")
 		})
 	}
 }

@@ -364,6 +364,7 @@ func (d *Dump) comeBack(why error) error {
 		}
 	}
 	var more *aheadError
+	var gap *gapError
 	var pending *catalogue.Pending
 	text := "kingbus: this node does not yet have what the replica requests; try again"
 	switch {
@@ -371,6 +372,8 @@ func (d *Dump) comeBack(why error) error {
 		text = "kingbus: nothing was received from the source yet; try again"
 	case errors.As(why, &more):
 		text = "kingbus: " + more.Error() + "; try again"
+	case errors.As(why, &gap):
+		text = "kingbus: " + gap.Error() + "; try again"
 	case errors.As(why, &pending):
 		text = "kingbus: the replica needs binlog from the archive: " + pending.Error() + "; try again"
 	case errors.Is(why, stream.ErrNoMariaGTIDs):

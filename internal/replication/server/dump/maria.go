@@ -103,13 +103,15 @@ func (f *mariaFilter) idle() bool { return !f.ends && f.Skip.IsEmpty() }
 func (f *mariaFilter) has() bool { return len(f.Skip.All()) > len(f.unknown.All()) }
 
 // next decides whether the client gets the next transaction of the binlog. reached reports that the dump has
-// come to a GTID of the client's position.
-func (f *mariaFilter) next(g gtid.GTID) (send, reached bool, err error) {
+// come to a GTID of the client's position. gap decides about a strict client whose GTID the binlog has left out.
+func (f *mariaFilter) next(g gtid.GTID, gap func(had gtid.GTID) error) (send, reached bool, err error) {
 	domain, _, _ := g.SID.Maria()
 	had, before := f.Skip.Last(domain)
 	skip, hole := f.Skip.Skip(g)
 	if hole && f.strict && !slices.Contains(f.invented, had) {
-		return false, false, &fatalError{text: fmt.Sprintf(textMariaGap, had), complete: true}
+		if err := gap(had); err != nil {
+			return false, false, err
+		}
 	}
 	f.Before.Add(g)
 	_, still := f.Skip.Last(domain)
@@ -219,7 +221,7 @@ func (d *Dump) filterMaria(h binlog.Header, ev []byte) error {
 			return errComeBack // the next dump begins with a check of the domain
 		}
 	}
-	send, reached, err := f.next(g.GTID)
+	send, reached, err := f.next(g.GTID, d.checkGap)
 	d.skip.transaction = !send
 	d.skip.reached = d.skip.reached || reached
 	return err

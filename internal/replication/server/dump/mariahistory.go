@@ -2,6 +2,7 @@ package dump
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -101,3 +102,35 @@ func (d *Dump) adoptApplied(e *aheadError, now stream.SourceNow) bool {
 	has := gtid.Progress{Logged: now.Executed, Applied: now.Applied}
 	return d.promoted != nil && has.HasPosition(e.gtids.Position())
 }
+
+// checkGap decides about a strict client at a GTID that the binlog has left out. MariaDB accepts that
+// client if the GTID is in its own gtid_slave_pos, as after a restore or a RESET MASTER. The binlog does
+// not show that variable, so the error is certain only after a response of the source.
+func (d *Dump) checkGap(had gtid.GTID) error {
+	ctx, cancel := context.WithTimeout(d.ctx, d.server.cfg.CatchUp)
+	defer cancel()
+	now, err := d.server.askSource(ctx, time.Now())
+	switch {
+	case errors.Is(err, errNobodyToAsk):
+	case err != nil:
+		return &gapError{had, err.Error()}
+	case !isSource(now, d.binlog.Status().Source):
+		return &gapError{had, fmt.Sprint("another server responds: server_id ", now.ServerID)}
+	case slices.Contains(now.Applied.All(), had):
+		return nil
+	}
+	return &fatalError{text: fmt.Sprintf(textMariaGap, had), complete: true}
+}
+
+// gapError means that only the source can decide about a strict client, and did not respond.
+type gapError struct {
+	had gtid.GTID
+	why string
+}
+
+func (e *gapError) Error() string {
+	return fmt.Sprintf("the binlog lacks the replica's GTID %v, and kingbus cannot find out whether the source "+
+		"has it in gtid_slave_pos (%s)", e.had, e.why)
+}
+
+func (e *gapError) Unwrap() error { return errComeBack }
