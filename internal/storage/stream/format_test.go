@@ -39,13 +39,14 @@ var update = flag.Bool("update", false, "write the data directories of the curre
 // again. The others are from one cluster: a voter, a learner whose installation was interrupted,
 // and a node that waits to be added.
 const (
-	goldenFolder = "testdata/folder-v1"
-	goldenFirst  = "testdata/folder-v2"
-	goldenThird  = "testdata/folder-v3"
-	goldenFourth = "testdata/folder-v4"
-	goldenFifth  = "testdata/folder-v5"
-	goldenSixth  = "testdata/folder-v6"
-	goldenGroup  = "testdata/folder-v7" // written by -update
+	goldenFolder  = "testdata/folder-v1"
+	goldenFirst   = "testdata/folder-v2"
+	goldenThird   = "testdata/folder-v3"
+	goldenFourth  = "testdata/folder-v4"
+	goldenFifth   = "testdata/folder-v5"
+	goldenSixth   = "testdata/folder-v6"
+	goldenSeventh = "testdata/folder-v7"
+	goldenGroup   = "testdata/folder-v8" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -124,7 +125,8 @@ func TestGoldenGroup(t *testing.T) {
 	bubble.Run(t, "format=4", func(t *testing.T) { testGoldenGroup(t, goldenFourth, 4) })
 	bubble.Run(t, "format=5", func(t *testing.T) { testGoldenGroup(t, goldenFifth, 5) })
 	bubble.Run(t, "format=6", func(t *testing.T) { testGoldenGroup(t, goldenSixth, 6) })
-	bubble.Run(t, "format=7", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 7) })
+	bubble.Run(t, "format=7", func(t *testing.T) { testGoldenGroup(t, goldenSeventh, 7) })
+	bubble.Run(t, "format=8", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 8) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {
