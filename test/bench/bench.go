@@ -40,7 +40,7 @@ func Phases() []Phase {
 		{"distance", "latency and ingest with nodes 1 and 10 ms apart", []string{smallSet}, (*bench).distance},
 		{"commits", "commits per second, beside Group Replication", nil, (*bench).commits},
 		{"sysbench", "the same under sysbench, directly and behind a proxy", nil, (*bench).oltp},
-		{"port", "queries through primary-listen, beside HAProxy", nil, (*bench).port},
+		{"port", "queries and new connections through primary-listen, beside HAProxy", nil, (*bench).port},
 		{"busy", "commits while the leader serves applications and replicas", nil, (*bench).busy},
 		{"fan-out", "commits per second of a source with 400 replicas", nil, (*bench).fanOut},
 		{"leader", "pause of a client's commits when the leader changes", nil, (*bench).leader},

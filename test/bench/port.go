@@ -35,7 +35,7 @@ type proxy struct {
 	cpu  time.Duration
 }
 
-// port compares queries through primary-listen with queries through HAProxy, and through the bare proxy.
+// port compares queries and new connections through primary-listen, HAProxy and the bare proxy.
 func (b *bench) port(ctx context.Context) error {
 	return b.withTrio(ctx, (*trio).startForPort, func(t *trio) error {
 		leader, err := t.nodes.leader(ctx)
@@ -57,11 +57,15 @@ func (b *bench) port(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = b.compareProxies(ctx, []*proxy{
+		all := []*proxy{
 			{name: "kingbus", address: follower.primary, pid: follower.pid()},
 			{name: "HAProxy", address: h.addr, pid: h.pid()},
 			{name: "bare", address: address, pid: bare.Cmd.Process.Pid},
-		})
+		}
+		err = b.compareProxies(ctx, all)
+		for run := 0; run < b.cfg.Runs && err == nil; run++ { // last, so that the figures of memory exclude it
+			err = b.connectInTurns(ctx, all[:2])
+		}
 		return errors.Join(err, stop())
 	})
 }
