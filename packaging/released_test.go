@@ -51,7 +51,9 @@ func chartWith(t *testing.T, values string) string {
 func chartReleased(t *testing.T, helm string) {
 	product.Track(t, "cmd/kingbus/testdata/surface")
 	current := chartWith(t, "chart/values.yaml")
-	for commit, env := range map[string]string{"7d8d7cd1": "OTHER", "6adc258d": "KINGBUS_MYSQL_ADVERTISE"} {
+	for commit, env := range map[string]string{
+		"7d8d7cd1": "OTHER", "6adc258d": "KINGBUS_MYSQL_ADVERTISE", "eb06ca6f": "KINGBUS_MYSQL_ADVERTISE",
+	} {
 		chart := chartWith(t, "testdata/values-"+commit+".yaml")
 		known := contentOf(t, "../cmd/kingbus/testdata/surface/"+commit+".txt")
 		existing := installed{pods: 3, ready: 3, env: env}.objects()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/wait"
 )
 
@@ -28,6 +30,15 @@ func TestFormat6(t *testing.T) {
 	openStored(t, "format6", "mysql-history", "mysql-import", "mariadb-history")
 }
 
+// TestFormat7 is the same for eb06ca6f, with managed servers, a rewind and a backup. The node logs in at the
+// stored addresses, so it runs where no other program can have them.
+func TestFormat7(t *testing.T) {
+	t.Parallel()
+	if isolated(t) {
+		openStored(t, "format7", "mysql-rewind", "mariadb-backup")
+	}
+}
+
 func openStored(t *testing.T, format string, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -41,7 +52,7 @@ func openStored(t *testing.T, format string, names ...string) {
 			dir = filepath.Join(dir, name)
 			data, args := filepath.Join(dir, "data"), []string{"--node-name", "n1"}
 			printed(t, os.Args[0], nil, "inspect", data) // it fails if a checksum is wrong
-			if strings.HasPrefix(name, "mysql") {
+			if strings.HasPrefix(name, "mysql") || format >= "format7" {
 				archive := []string{
 					"--archive", "file://" + filepath.Join(dir, "archive"),
 					"--archive-identity-file", filepath.Join(dir, "archive.key"),
@@ -64,6 +75,27 @@ func openStored(t *testing.T, format string, names ...string) {
 	}
 }
 
+// isolated reports whether the test runs in a network namespace of its own. If not, it runs the test in one, and
+// the caller has nothing more to do.
+func isolated(t *testing.T) bool {
+	t.Helper()
+	const inside = "KINGBUS_TEST_ISOLATED"
+	need.Root(t)
+	ip := need.Program(t, "ip")
+	if os.Getenv(inside) != "" {
+		if out, err := exec.Command(ip, "link", "set", "lo", "up").CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return true
+	}
+	cmd := exec.CommandContext(t.Context(), "unshare", "--net", os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), inside+"=1")
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
+		t.Fatalf("in a network namespace: %v\n%s", err, out)
+	}
+	return false
+}
+
 // checkStored checks that the node has the lines of expected.txt, and accepts the stored passwords.
 func (d *daemon) checkStored(want []string) {
 	d.t.Helper()
@@ -72,6 +104,7 @@ func (d *daemon) checkStored(want []string) {
 		now := surface{}
 		now.addStoredBinlog(d)
 		now.addStoredSettings(d)
+		now.addStoredServers(d)
 		for _, line := range want {
 			if !now[line] {
 				return fmt.Errorf("the node lacks %q; it has %v", line, now)
@@ -176,5 +209,42 @@ func (s surface) addStoredSettings(d *daemon) {
 	d.readJSON("config show", &variables)
 	for _, v := range variables {
 		s.add("variable %s=%s", v.Name, v.Value)
+	}
+}
+
+// addStoredServers adds the managed servers, the rewinds, the accepted findings and the rotated passwords.
+func (s surface) addStoredServers(d *daemon) {
+	d.t.Helper()
+	var servers []struct {
+		Name, Host, User, UUID, Priority string
+		Port                             int
+	}
+	d.readJSON("server list", &servers)
+	for _, m := range servers {
+		s.add("server name=%s host=%s port=%d user=%s uuid=%s priority=%s",
+			m.Name, m.Host, m.Port, m.User, m.UUID, m.Priority)
+	}
+	var rewinds []struct {
+		Bytes, ID, Rows              int
+		GTIDs, Server, Started, Step string
+	}
+	d.readJSON("server rewinds", &rewinds)
+	for _, r := range rewinds {
+		s.add("rewind bytes=%d gtids=%s id=%d rows=%d server=%s started=%s step=%s",
+			r.Bytes, r.GTIDs, r.ID, r.Rows, r.Server, r.Started, r.Step)
+		text := printed(d.t, os.Args[0], d.env(), "server", "rewinds", fmt.Sprint(r.ID), "--out", "-")
+		s.add("rewound file %d %d %x", r.ID, len(text), sha256.Sum256([]byte(text)))
+	}
+	var accepted []struct{ Digest, ID, Text string }
+	d.readJSON("finding list", &accepted)
+	for _, a := range accepted {
+		s.add("accepted digest=%s id=%s text=%s", a.Digest, a.ID, a.Text)
+	}
+	passwords, err := api.OpReadPasswords.Call(d.t.Context(), d.client().Client, api.None{})
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	for user, p := range passwords.Rotated {
+		s.add("rotated %s current=%s", user, p.Current)
 	}
 }

@@ -10,6 +10,8 @@ type Change struct {
 	Needs uint16
 	// Refusal is a part of that error. If it is empty, the error must advise to finish the upgrade.
 	Refusal string
+	// Unfit is a part of the error from that format on, if the test's servers do not fit the command.
+	Unfit string
 	// Prepare names what the test does first, unless the command must fail: see mixed.prepare.
 	Prepare string
 }
@@ -67,7 +69,10 @@ func clusterChanges() []Change {
 		{Command: "source stop --yes"},
 		{Command: "source start"},
 		{Command: "source new-history --dry-run --json", Needs: 6},
-		{Command: "source new-history --yes --start current --reused $GTID --skipped $GTID", Needs: 7},
+		{
+			Command: "source new-history --yes --start current --reused $GTID --skipped $GTID", Needs: 7,
+			Unfit: "has not left out",
+		},
 
 		{Command: "node add n4 $N4 --learner", Prepare: "start n4"},
 		{Command: "node promote n4"},
@@ -88,7 +93,7 @@ func serverChanges() []Change {
 		{
 			Command: "server rotate-password --account repl --new-password-file $PASSWORD --ssl-ca $DB1_CA " +
 				"--skip db2 --replica $DB2 --keep-old --backup-password-file $PASSWORD --yes --dry-run" + manager,
-			Needs: 7,
+			Needs: 7, Unfit: "the administrator lacks privileges",
 		},
 		{Command: "server change db1 --ssl-ca $DB1_CA --password-file $PASSWORD", Needs: 3, Refusal: noServer},
 		{Command: "server change db2 --accept-key= --accept-next-key $FINGERPRINT", Needs: 3, Refusal: noServer},

@@ -31,8 +31,8 @@ func TestMixedCluster(t *testing.T) {
 	releases := []struct {
 		commit string
 		format uint16
-	}{{"00c2ead", 2}, {"8913496", 3}, {"7d8d7cd1", 5}, {"6adc258d", 6}}
-	for _, release := range need.More(t, releases[2:], releases) {
+	}{{"00c2ead", 2}, {"8913496", 3}, {"7d8d7cd1", 5}, {"6adc258d", 6}, {"eb06ca6f", 7}}
+	for _, release := range need.More(t, releases[3:], releases) {
 		t.Run(release.commit, func(t *testing.T) {
 			m := newMixed(t, release.commit, release.format)
 			for _, change := range Changes() {
@@ -107,12 +107,15 @@ func (m *mixed) send(c Change) {
 	for i := range args {
 		args[i] = os.Expand(args[i], func(name string) string { return m.values[name] })
 	}
-	if m.format >= c.Needs {
+	want := c.Unfit
+	if m.format < c.Needs {
+		want = cmp.Or(c.Refusal, "finish the upgrade")
+	}
+	if want == "" {
 		m.prepare(c.Prepare)
 		m.upgraded.Insist(args...)
 		return
 	}
-	want := cmp.Or(c.Refusal, "finish the upgrade")
 	if out, err := m.upgraded.Run(args...); err == nil || !strings.Contains(out, want) {
 		m.T.Errorf("%s must fail with %q: %v\n%s", c.Command, want, err, out)
 	}
