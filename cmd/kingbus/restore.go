@@ -246,6 +246,7 @@ type restored struct {
 	Done   bool              `json:"done"` // false after --dry-run
 	Plan   restore.Plan      `json:"plan"`
 	Result *restore.Progress `json:"result,omitempty"`
+	Doubts restore.Doubts    `json:"doubts,omitempty"`
 }
 
 // report prints the JSON of a restore that has ended without an error, and otherwise returns err.
@@ -253,7 +254,7 @@ func (r *restoring) report(err error) error {
 	if err != nil {
 		return err
 	}
-	return r.out.data(restored{r.address(), r.far != nil, r.found, r.far})
+	return r.out.data(restored{r.address(), r.far != nil, r.found, r.far, r.found.Doubts})
 }
 
 func (r *restoring) address() string {
@@ -268,7 +269,7 @@ func (r *restoring) plan(ctx context.Context, ask api.PlanRestore) (err error) {
 	if err != nil {
 		return err
 	}
-	r.found.Warnings = append(r.found.Warnings, r.warnings...)
+	r.found.Doubt("backup", r.warnings...)
 	r.backup, r.skip, r.moment = ask.BackupGTIDs, ask.SkipGTIDs, momentText(ask, r.holder())
 	if r.found.Kept {
 		r.moment = "everything up to the end of the unfinished restore" + except(ask)
@@ -377,10 +378,7 @@ func (r *restoring) done(out io.Writer, far restore.Progress) error {
 	if err == nil && far.EventsOff {
 		_, err = fmt.Fprintln(out, "its event scheduler is off: SET GLOBAL event_scheduler = ON starts it")
 	}
-	for _, warning := range far.Warnings {
-		if err == nil {
-			_, err = fmt.Fprintf(out, "WARNING: %s\n", printable(warning))
-		}
-	}
+	printWarnings(out, far.Warnings, r.found.Doubts)
+	printDoubts(out, r.found.Doubts)
 	return err
 }

@@ -82,6 +82,7 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 	b.endProgress()
 	if o.Done {
 		b.printOutcome(b.out.steps(), o)
+		printDoubts(b.out.steps(), o.Doubts)
 	}
 	if o.Done || err == nil {
 		err = errors.Join(err, b.out.data(o))
@@ -140,9 +141,7 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 	if len(o.Events) > 0 {
 		fmt.Fprintf(out, "disabled scheduled events: %s\n", printable(strings.Join(o.Events, ", ")))
 	}
-	for _, warning := range o.Warnings {
-		fmt.Fprintf(out, "WARNING: %s\n", printable(warning))
-	}
+	printWarnings(out, o.Warnings, o.Doubts)
 	if b.into.Replica { // replication ends its XA transactions, and a switchover enables its events
 		fmt.Fprintln(out, "next: run `kingbus server prepare HOST --user NAME` on a node, when the server runs")
 		return

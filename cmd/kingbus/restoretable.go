@@ -21,7 +21,9 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/table"
+	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
+	"kingbus/internal/storage/scan"
 )
 
 // tableRestore is one run of `kingbus restore --table`.
@@ -44,6 +46,8 @@ type restoredTables struct {
 	Drop   *table.Drop `json:"drop,omitempty"`
 	Plan   backup.Plan `json:"plan"`
 	Result *table.Plan `json:"result,omitempty"`
+	// Doubts has all reasons why the result may not be exact.
+	Doubts restore.Doubts `json:"doubts,omitempty"`
 }
 
 // tableRestoreFlags adds the flags for a table to a command.
@@ -169,7 +173,7 @@ func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*bac
 	if err == nil {
 		t.result.Drop, t.moment.BeforeGTID = &drop, drop.GTID
 		fmt.Fprintf(t.out.steps(), "found at %s: %s\n", zoned(drop.Time), printable(drop.Statement))
-		printWarnings(t.out.steps(), drop.Warnings)
+		printWarnings(t.out.steps(), drop.Warnings, nil)
 	}
 	return from, err
 }
@@ -193,9 +197,10 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		return err
 	}
 	t.endProgress()
-	printWarnings(t.out.steps(), old.Warnings)
+	printWarnings(t.out.steps(), old.Warnings, nil)
 	t.result.Plan = old.Plan
 	t.result.Plan.Warnings = slices.Concat(old.Plan.Warnings, old.Warnings)
+	t.result.Doubts = slices.Concat(old.Plan.Doubts, old.Doubts).About(scan.Name(t.wanted.From))
 	var failed error // it names its server already
 	err = old.On(ctx, func(c mysqlctl.Conn) error {
 		failed = t.copy(ctx, c, request.Progress)
@@ -228,8 +233,9 @@ func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.
 	if err != nil {
 		return err
 	}
-	printWarnings(out, plan.Warnings[shown:])
+	printWarnings(out, plan.Warnings[shown:], nil)
 	if t.result.Done = len(plan.Missing) == 0; t.result.Done {
+		defer printDoubts(out, t.result.Doubts)
 		return t.out.result(t.result, fmt.Sprintf("%s is restored on %s. The rows were read back and compared",
 			printable(t.wanted.To.String()), t.source.Name))
 	}
@@ -259,11 +265,5 @@ func printTables(out io.Writer, server string, plan *table.Plan) {
 		fmt.Fprintf(w, "leave out\t%s\n", printable(missing))
 	}
 	_ = w.Flush() // a lost terminal must not end the restore
-	printWarnings(out, plan.Warnings)
-}
-
-func printWarnings(out io.Writer, warnings []string) {
-	for _, warning := range warnings {
-		fmt.Fprintln(out, "WARNING:", printable(warning))
-	}
+	printWarnings(out, plan.Warnings, nil)
 }

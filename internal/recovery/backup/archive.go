@@ -54,19 +54,19 @@ func (a *Archive) Fit(ctx context.Context, set gtid.Set, history int) (restore.F
 
 func (a *Archive) replay(
 	ctx context.Context, s *scratch.Server, to restore.Goal, show Progress,
-) (warnings []string, err error) {
+) (doubts restore.Doubts, err error) {
 	l, err := s.Listen()
 	if err != nil {
 		return nil, err
 	}
 	feed := a.binlog.Feed(l)
 	err = s.On(ctx, func(c mysqlctl.Conn) (err error) {
-		warnings, err = to.Replay(ctx, c, feed.Replication, func(done, all uint64) {
+		doubts, err = to.Replay(ctx, c, feed.Replication, func(done, all uint64) {
 			show("replaying", "transactions", done, all)
 		})
 		return err
 	})
-	return warnings, errors.Join(err, feed.Close())
+	return doubts, errors.Join(err, feed.Close())
 }
 
 // Explain adds the next step of a *restore.Refusal to its text.

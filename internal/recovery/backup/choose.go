@@ -164,9 +164,9 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 	for _, why := range c.passed {
 		p.Warnings = append(p.Warnings, why.Error())
 	}
-	p.Warnings = append(p.Warnings, failedTest(c.listed, p.Backup)...)
+	p.Doubt("backup", failedTest(c.listed, p.Backup)...)
 	source := c.from.Catalogue().Status().Source
-	p.Warnings = append(p.Warnings, upgraded(*p, c.from.restorer.Archive.Files(), source.Version)...)
+	p.Doubt("upgrade", upgraded(*p, c.from.restorer.Archive.Files(), source.Version)...)
 	if warning := scratch.Unconfined(); warning != "" {
 		p.Warnings = append(p.Warnings, warning)
 	}

@@ -167,8 +167,8 @@ func (c *creation) fillGaps(ctx context.Context, s *scratch.Server, has gtid.Set
 	if err := checkServerZone(ctx, s, copied, goal, c.Progress); err != nil {
 		return err
 	}
-	warnings, err := c.archive.replay(ctx, s, goal, c.Progress)
-	for _, warning := range warnings {
+	doubts, err := c.archive.replay(ctx, s, goal, c.Progress)
+	for _, warning := range doubts.Texts() {
 		c.Warn(warning)
 	}
 	return err

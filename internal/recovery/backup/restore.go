@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/base/budget"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive/backups"
 )
 
@@ -21,6 +22,8 @@ type Restored struct {
 	Plan Plan
 	// Warnings are those that the plan could not know.
 	Warnings []string
+	// Doubts are those that the plan could not know. They are also in Warnings.
+	Doubts restore.Doubts
 
 	dir     *scratch.Dir
 	release func() // ends the hold on the backup
@@ -107,7 +110,12 @@ func (c *choice) replay(ctx context.Context, r *Restored) (err error) {
 	if err := checkServerZone(ctx, r.Server, r.Plan.manifest, c.goal, c.Progress); err != nil {
 		return err
 	}
-	r.Warnings, err = c.from.replay(ctx, r.Server, c.goal, c.Progress)
+	doubts, err := c.from.replay(c.searching(ctx), r.Server, c.goal, c.Progress)
+	r.Doubts = append(r.Doubts, doubts...)
+	if err == nil && r.Plan.Left > 0 {
+		err = doubtZone(ctx, r)
+	}
+	r.Warnings = append(r.Warnings, r.Doubts.Texts()...)
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/recovery/restore"
 )
 
 // Into describes the data directory that a restore leaves.
@@ -39,6 +40,8 @@ type Outcome struct {
 	XA []string `json:"prepared_xa,omitempty"`
 	// Warnings are those that the plan could not know.
 	Warnings []string `json:"warnings,omitempty"`
+	// Doubts has all reasons why the result may not be exact, also those of the plan.
+	Doubts restore.Doubts `json:"doubts,omitempty"`
 }
 
 // RestoreInto leaves a data directory with the data of a moment. It does not use Request.Dir.
@@ -66,6 +69,7 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 	future := futureServer{into, readOptions(ctx, c.program), a.Catalogue().Status()}
 	o.Owner, c.accept = c.owner.Name, future.accept
 	if o.Plan, err = c.next(ctx); err != nil || into.DryRun {
+		o.Doubts = o.Plan.Doubts
 		return o, err
 	}
 	if err := t.guard(c.owner); err != nil {
@@ -120,7 +124,7 @@ func (c *choice) fill(ctx context.Context, t *target, future futureServer, o *Ou
 			o.Warnings = append(o.Warnings, err.Error())
 		}
 	}()
-	o.Plan, o.Warnings = r.Plan, r.Warnings
+	o.Plan, o.Warnings, o.Doubts = r.Plan, r.Warnings, slices.Concat(r.Plan.Doubts, r.Doubts)
 	err = r.On(ctx, func(c mysqlctl.Conn) (err error) {
 		if err := c.DisableEvents(ctx); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive/backups"
@@ -99,6 +100,28 @@ func refuseZone(ctx context.Context, m backups.Manifest, to restore.Goal, show P
 	}
 	return fmt.Errorf("the replay could store wrong times, because %s uses the time zone of the source's machine. %s",
 		first, why)
+}
+
+// doubtZone names the indexes that a replay of rows may have filled in another zone than that of the source.
+func doubtZone(ctx context.Context, r *Restored) error {
+	return r.On(ctx, func(c mysqlctl.Conn) error {
+		m := r.Plan.manifest
+		session, err := instance.Row(ctx, c, "SELECT @@GLOBAL.time_zone AS zone")
+		if err != nil || session["zone"] != "SYSTEM" {
+			return err
+		}
+		have, err := readZone(ctx, c)
+		if err != nil || have == m.TimeZone || m.TimeZone == "" && zoneNamed(os.Getenv("TZ"), time.Local) {
+			return err
+		}
+		tables, err := schema.ZonedIndexes(ctx, c)
+		for _, table := range tables {
+			r.Doubts.Add("zone", fmt.Sprintf("an index of %s may miss rows, because it depends on the time zone, and "+
+				"this machine may have another zone than the source. Run ALTER TABLE %[1]s FORCE, ALGORITHM = COPY in "+
+				"the zone of the source, or restore again with that zone in TZ", table))
+		}
+		return err
+	})
 }
 
 // commonZone returns the zone of the servers that have shown theirs. It returns "" and a warning if they differ,

@@ -18,6 +18,7 @@ type checked struct {
 	// its GTID without its changes.
 	again    gtid.Set
 	warnings []string
+	doubts   []string // about the backup
 }
 
 // check adds to found why a server cannot replay the binlog up to a place.
@@ -36,7 +37,7 @@ func (r *Restorer) check(
 		return k, refuse("use a backup of this cluster's source or of its replicas",
 			"the backup has transactions that kingbus never had: %s", brief(foreign))
 	}
-	if k.warnings, err = leftovers(ctx, c, st, origin); found.note(err) != nil {
+	if k.doubts, err = leftovers(ctx, c, st, origin); found.note(err) != nil {
 		return k, err
 	}
 	if own := st.OwnLogged; !own.IsEmpty() {

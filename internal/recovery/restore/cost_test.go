@@ -65,7 +65,7 @@ func testCost(t *testing.T) {
 	// A request begins and ends with a whole chunk of age.
 	frame, slack := f.Frames[1].Offset, int64(64<<10)
 	t.Logf("a frame has %d bytes; plan: %+v, replay: %+v", frame, plan, replay)
-	if plan.InARow > 3 || plan.Bytes > 3*frame+int64(plan.Requests)*slack {
+	if plan.InARow > 4 || plan.Bytes > 3*frame+int64(plan.Requests)*slack { // one is for the lists of statements
 		t.Errorf("the plan costs %+v, and a frame has %d bytes", plan, frame)
 	}
 	if replay.Requests > 2 || replay.Bytes > 2*frame+2*slack {
@@ -97,7 +97,7 @@ func largeArchive(t *testing.T, transactions int) (*rig, *archivetest.Counting, 
 	for i, name := range []string{"binlog.000001", "binlog.000002"} {
 		data := w.Begin(append(make([]byte, 0, (1-i)*(transactions+1)<<22), binlog.Magic...))
 		for range (1 - i) * transactions {
-			data = w.Transaction(data, 4<<20)
+			data = w.Change(data, "t", binlog.TypeWriteRows, make([]byte, 4<<20))
 			_, _ = rand.Read(data[len(data)-1<<20:][:256<<10]) // so that it cannot be compressed; never fails
 			w.Time++
 		}

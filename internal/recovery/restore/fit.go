@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
@@ -138,8 +137,9 @@ func (r *Restorer) Locate(ctx context.Context, to Moment) (g Goal, err error) {
 		return g, r.explain(err)
 	}
 	g.r, g.History, g.skip = r.at(g.place.Position), now.Histories.Of(g.place.Position.File), to.Skip
-	g.plan.Warnings = slices.Concat(skipWarnings(g.skip), fractionWarnings(now, to.Time, g.place.Time),
-		r.Ending.Warnings)
+	g.plan.Doubt("skip", skipWarnings(g.skip)...)
+	g.plan.Doubt("time", fractionWarnings(now, to.Time, g.place.Time)...)
+	g.plan.doubtEnd(r.Ending)
 	nothing := r.copyWith(gtid.Set{}, Options{Skip: g.skip})
 	if nothing.maria && !g.skip.IsEmpty() {
 		return g, refuse("restore with --before-gtid, and continue on that server: see docs/own-backups.md",
@@ -173,7 +173,7 @@ func (g Goal) From(ctx context.Context, set gtid.Set, n int) (Plan, error) {
 		return p, r.explain(err)
 	}
 	p.Executed, p.Left = set, st.left(g.place)-r.leftOut(st).Count()
-	p.Warnings = slices.Concat(importWarnings(r.importsUpTo(g.place), set, g.place.Executed.Subtract(set)), p.Warnings)
+	p.Doubt("import", importWarnings(r.importsUpTo(g.place), set, g.place.Executed.Subtract(set))...)
 	return p, nil
 }
 

@@ -59,6 +59,8 @@ type Plan struct {
 	Kept bool `json:"kept,omitempty"`
 	// Warnings say how the server can differ from the source, and name open XA transactions.
 	Warnings []string `json:"warnings,omitempty"`
+	// Doubts are the warnings because of which the result may not be exact.
+	Doubts Doubts `json:"doubts,omitempty"`
 }
 
 // Plan finds a moment in the binlog, and checks that the server can be restored to it. It changes
@@ -91,7 +93,7 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 		}
 		if err == nil && badMoment == nil {
 			err = r.at(place.Position).planFor(ctx, c, st, place, &p, &found)
-			p.Warnings = append(p.Warnings, fractionWarnings(began, to.Time, place.Time)...)
+			p.Doubt("time", fractionWarnings(began, to.Time, place.Time)...)
 		}
 		if err != nil || len(found) > 0 {
 			found.add(badMoment)
@@ -159,9 +161,21 @@ func (r *Restorer) planFor(
 	}
 	p.Version, p.Executed = st.Version, st.Executed
 	p.Left = st.left(place) + k.again.Count() - r.leftOut(st).Count()
-	p.Warnings = slices.Concat(importWarnings(r.importsUpTo(place), st.Executed, place.Executed.Subtract(st.Executed)),
-		k.warnings, r.endWarnings(ctx, place.Position), skipWarnings(st.how.Skip), r.Ending.Warnings)
-	return nil
+	p.Doubt("import", importWarnings(r.importsUpTo(place), st.Executed, place.Executed.Subtract(st.Executed))...)
+	p.Doubt("backup", k.doubts...)
+	p.Warnings = slices.Concat(p.Warnings, k.warnings, r.endWarnings(ctx, place.Position))
+	p.Doubt("skip", skipWarnings(st.how.Skip)...)
+	p.doubtEnd(r.Ending)
+	if st.replaying() && !st.how.Backup.GTIDs.IsEmpty() { // the statements of the earlier attempt count, too
+		st.Executed = st.how.Backup.GTIDs
+	}
+	if st.left(place) == 0 {
+		return nil
+	}
+	g := Goal{History: r.Binlog.Status().Histories.Of(place.Position.File), r: r, place: place, skip: st.how.Skip}
+	doubts, err := g.unrepeatable(ctx, st.Executed)
+	p.Doubts, p.Warnings = append(p.Doubts, doubts...), append(p.Warnings, doubts.Texts()...)
+	return err
 }
 
 // fractionWarnings warns if the last transaction may be later than the time of the moment.

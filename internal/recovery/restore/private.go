@@ -35,7 +35,7 @@ type Replication func(ctx context.Context, a account.Account) (mysqlctl.Replicat
 // because the binlog may change all accounts. show gets numbers of transactions.
 func (g Goal) Replay(
 	ctx context.Context, c mysqlctl.Conn, with Replication, show func(done, all uint64),
-) (warnings []string, err error) {
+) (doubts Doubts, err error) {
 	st := looked{maria: c.MariaDB(), how: Options{Skip: g.skip}}
 	if st.Replayed, err = c.Replayed(ctx); err != nil {
 		return nil, err
@@ -43,9 +43,14 @@ func (g Goal) Replay(
 	if st.left(g.place) == 0 {
 		return nil, g.r.fits(ctx, st, g.place)
 	}
-	if warnings, err = g.memoryCopies(ctx, c, st.Executed); err != nil {
+	if doubts, err = g.unrepeatable(ctx, st.Executed); err != nil {
 		return nil, err
 	}
+	copies, err := g.memoryCopies(ctx, c, st.Executed)
+	if err != nil {
+		return nil, err
+	}
+	doubts.Add("memory", copies...)
 	from, err := with(ctx, g.account())
 	if err != nil {
 		return nil, err
@@ -67,15 +72,15 @@ func (g Goal) Replay(
 	if errors.Is(err, ErrApply) {
 		m := memoryReplay{Goal: g, conn: c, with: with, show: shown}
 		st, err = m.finish(ctx, st, err)
-		warnings = append(warnings, m.warnings...)
+		doubts.Add("memory", m.warnings...)
 	}
-	if errors.Is(err, ErrApply) && len(warnings) > 0 { // one of them may be the cause
-		err = fmt.Errorf("%w. Also, %s", err, some(warnings))
+	if errors.Is(err, ErrApply) && len(doubts) > 0 { // one of them may be the cause
+		err = fmt.Errorf("%w. Also, %s", err, some(doubts.Texts()))
 	}
 	if err != nil {
 		return nil, g.r.explain(err)
 	}
-	return warnings, errors.Join(g.r.fits(ctx, st, g.place), c.Leave(ctx))
+	return doubts, errors.Join(g.r.fits(ctx, st, g.place), c.Leave(ctx))
 }
 
 // account returns the account for which the binlog ends at the moment.

@@ -25,12 +25,19 @@ func (r *Restorer) scan(
 func (r *Restorer) each(
 	ctx context.Context, from binlog.Position, f func(*scan.Reader, *scan.Transaction) (more bool, err error),
 ) error {
-	in, err := scan.Open(ctx, r.Binlog, from)
+	return eachIn(ctx, r.Binlog, scan.Range{From: from}, f)
+}
+
+// eachIn is each for a range of a binlog. A range without To has no end.
+func eachIn(
+	ctx context.Context, b scan.Binlog, part scan.Range, f func(*scan.Reader, *scan.Transaction) (bool, error),
+) error {
+	in, err := scan.Open(ctx, b, part.From)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	in.MaxEvent, in.NoTables = binlog.MaxWhole, true
+	in.MaxEvent, in.NoTables, in.Until = binlog.MaxWhole, true, part.To
 	for {
 		tx, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -63,13 +70,21 @@ func eachEvent(in *scan.Reader, f func(*scan.Event)) error {
 func (g Goal) eachLacking(
 	ctx context.Context, has gtid.Set, f func(*scan.Reader, *scan.Transaction) (more bool, err error),
 ) error {
+	return g.eachLackingIn(ctx, g.r.Binlog, has, f)
+}
+
+// eachLackingIn is eachLacking for a view of the binlog, such as a scan.Sieve.
+func (g Goal) eachLackingIn(
+	ctx context.Context, b scan.Binlog, has gtid.Set, f func(*scan.Reader, *scan.Transaction) (bool, error),
+) error {
 	from, err := g.r.Binlog.Find(ctx, stream.Target{Executed: has})
 	if err != nil {
 		return err
 	}
 	var file string
 	var abandoned gtid.Set
-	return g.r.each(ctx, from.Position, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
+	part := scan.Range{From: from.Position, To: g.place.Position}
+	return eachIn(ctx, b, part, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		if tx.Position.File != file {
 			file, abandoned = tx.Position.File, g.abandoned(tx.Position.File)
 		}

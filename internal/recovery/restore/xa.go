@@ -46,10 +46,7 @@ func (r *Restorer) checkBeginning(
 	}
 	open, err := r.openIn(ctx, st.Executed)
 	if err != nil {
-		k.warnings = append(
-			k.warnings,
-			"it is unknown whether XA transactions were open during the backup: "+err.Error(),
-		)
+		k.doubts = append(k.doubts, "it is unknown whether XA transactions were open during the backup: "+err.Error())
 	}
 	for _, x := range open {
 		has, err := c.HasXA(ctx, x.xid)

@@ -109,6 +109,7 @@ func FuzzEffect(f *testing.F) {
 		whole := Statement{Schema: "d", Text: text}
 		head := Statement{Schema: "d", Text: text[:min(len(text), int(cut))], Cut: true}
 		whole.Masked()
+		whole.Unrepeatable(false)
 		all, some := whole.Effect(), head.Effect()
 		for _, n := range all.Tables {
 			if all.Touches(n.Schema, n.Table) && !all.Unknown && !some.Touches(n.Schema, n.Table) {

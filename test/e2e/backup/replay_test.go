@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,8 +51,10 @@ func TestReplay(t *testing.T) {
 			third := s.create(s.source)
 			s.test(third)
 
-			write("RENAME TABLE m2 TO kept; ALTER TABLE kept ENGINE = InnoDB")
-			rig.Wants(t, strings.Join(s.restore(third, "--to", "latest").Warnings, "\n"), "`d`.`kept` may lack rows")
+			write("RENAME TABLE m2 TO kept; ALTER TABLE kept ENGINE = InnoDB; ALTER TABLE m ADD id SERIAL")
+			o := s.restore(third, "--to", "latest")
+			rig.Wants(t, strings.Join(o.Warnings, "\n"), "`d`.`kept` may lack rows")
+			rig.Wants(t, fmt.Sprint(o.Doubts), "{statement `d`.`m`", o.Plan.Last.GTID+" numbers", "{memory `d`.`kept`")
 			s.must(os.RemoveAll(s.target()))
 			write("UPDATE kept SET n = 5")
 			rig.Wants(t, s.refused(), "cannot apply a transaction", "the MEMORY table `d`.`kept`")

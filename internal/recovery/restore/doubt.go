@@ -1,0 +1,65 @@
+package restore
+
+import (
+	"slices"
+
+	"kingbus/internal/storage/scan"
+)
+
+// Doubt is a reason why the result of a restore may differ from the source at that moment. It does not change the
+// exit code. docs/restore.md lists the kinds.
+type Doubt struct {
+	Kind string `json:"kind"`
+	Text string `json:"text"`
+	// GTIDs has the first transactions that cause it, if those are known.
+	GTIDs []string `json:"gtids,omitempty"`
+
+	tables []scan.Name // all that it concerns; none if it may concern any table
+}
+
+// Doubts is the list of doubts that each kind of restore has.
+type Doubts []Doubt
+
+// Add adds a doubt for each text that the list lacks.
+func (d *Doubts) Add(kind string, texts ...string) {
+	for _, text := range texts {
+		if !slices.Contains(d.Texts(), text) {
+			*d = append(*d, Doubt{Kind: kind, Text: text})
+		}
+	}
+}
+
+// Texts returns the text of each doubt.
+func (d Doubts) Texts() (texts []string) {
+	for _, doubt := range d {
+		texts = append(texts, doubt.Text)
+	}
+	return texts
+}
+
+// About returns the doubts that may concern a table, or a database if the name has no table.
+func (d Doubts) About(n scan.Name) Doubts {
+	return slices.DeleteFunc(slices.Clone(d), func(doubt Doubt) bool {
+		return len(doubt.tables) > 0 && !slices.ContainsFunc(doubt.tables, func(t scan.Name) bool {
+			if n.Table == "" {
+				t.Table = ""
+			}
+			return scan.Effect{Tables: []scan.Name{t}}.Touches(n.Schema, n.Table)
+		})
+	})
+}
+
+// Doubt adds doubts to a plan. They are also warnings.
+func (p *Plan) Doubt(kind string, texts ...string) {
+	p.Doubts, p.Warnings = slices.Clip(p.Doubts), slices.Concat(p.Warnings, texts) // plans are copied
+	p.Doubts.Add(kind, texts...)
+}
+
+// doubtEnd adds the warnings about the end of an archive. They are doubts if the replay goes up to there.
+func (p *Plan) doubtEnd(e Ending) {
+	if p.Next == nil {
+		p.Doubt("archive", e.Warnings...)
+	} else {
+		p.Warnings = append(p.Warnings, e.Warnings...)
+	}
+}

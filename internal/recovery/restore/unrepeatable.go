@@ -1,0 +1,157 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/storage/catalogue"
+	"kingbus/internal/storage/scan"
+)
+
+// Limits of the list of statements. Further tables share one entry for each reason.
+const (
+	maxSuspects = 100
+	maxGTIDs    = 100
+	shownGTIDs  = 5
+)
+
+// suspect stands for the statements that change the same tables, and are unrepeatable for the same reason.
+type suspect struct {
+	why    string
+	named  []scan.Name // by the statements
+	tables []scan.Name // that may have their rows by now
+	gtids  []string
+	count  int
+}
+
+// suspects follows the statements of a replay.
+type suspects []*suspect
+
+// unrepeatable returns the doubts about the statements after a backup that can store other rows in a replay. It
+// skips the parts of the archive whose lists show no such statement.
+func (g Goal) unrepeatable(ctx context.Context, backup gtid.Set) (Doubts, error) {
+	var all suspects
+	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: all.needs}
+	files, far := g.r.Binlog.Status().Files, catalogue.Progress{}
+	err := g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
+		if far.File != tx.Position.File {
+			far = catalogue.Progress{File: tx.Position.File}
+			if i := files.Index(far.File); i >= 0 {
+				far.Size = files[i].Size
+			}
+		}
+		if tx.Position.Pos>>20 != far.Pos>>20 {
+			far.Pos = tx.Position.Pos
+			catalogue.Report(ctx, far)
+		}
+		numbered := false
+		return true, eachEvent(in, func(e *scan.Event) {
+			const insertID = 2
+			if e.Header.Type == binlog.TypeIntvar && len(e.Data) > binlog.HeaderSize {
+				numbered = numbered || e.Data[binlog.HeaderSize] == insertID
+			}
+			if e.Statement != nil && !e.Statement.Comment {
+				all.follow(e.Statement, tx.GTID, numbered)
+				numbered = false
+			}
+		})
+	})
+	doubts := all.doubts()
+	if err != nil && ctx.Err() == nil { // the replay shows whether the binlog is really lost
+		doubts.Add("statement", "it is unknown whether statements give other results in a replay: "+err.Error())
+		err = nil
+	}
+	return doubts, err
+}
+
+// indexed is a Binlog with the lists of its archive, if it has those.
+type indexed struct{ Binlog }
+
+func (b indexed) Frames(ctx context.Context, file string) []catalogue.Frame {
+	all := b.Binlog
+	if past, ok := all.(pastBinlog); ok {
+		all = past.Binlog
+	}
+	if i, ok := all.(scan.Indexed); ok {
+		return i.Frames(ctx, file)
+	}
+	return nil
+}
+
+// needs reports whether follow has to see the statements of a frame.
+func (l *suspects) needs(f *scan.Frame) bool {
+	for s := range f.Statements() {
+		if len(*l) > 0 || s.Unrepeatable(true) != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// follow takes the next statement. A doubt ends with its table, and goes along with a new name.
+func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool) {
+	why := s.Unrepeatable(numbered)
+	if why == "" && len(*l) == 0 {
+		return
+	}
+	e := s.Effect()
+	isTarget := func(n scan.Name) bool {
+		return slices.Contains(e.Tables, n) || slices.Contains(e.Tables, scan.Name{Schema: n.Schema})
+	}
+	*l = slices.DeleteFunc(*l, func(x *suspect) bool {
+		switch {
+		case !slices.ContainsFunc(x.tables, isTarget):
+			return false
+		case e.Drops:
+			x.tables = slices.DeleteFunc(x.tables, isTarget)
+		case e.Kind == scan.DDL && len(e.Tables) > 1:
+			x.tables = append(slices.DeleteFunc(x.tables, isTarget), e.Tables...)
+		}
+		return len(x.tables) == 0
+	})
+	if why == "" {
+		return
+	}
+	find := func() int {
+		return slices.IndexFunc(*l, func(x *suspect) bool { return x.why == why && slices.Equal(x.named, e.Tables) })
+	}
+	if e.Unknown || find() < 0 && len(*l) >= maxSuspects {
+		e.Tables = nil
+	}
+	if find() < 0 {
+		*l = append(*l, &suspect{why: why, named: e.Tables})
+	}
+	x := (*l)[find()]
+	x.tables = append(slices.DeleteFunc(x.tables, isTarget), e.Tables...)
+	x.count++
+	if len(x.gtids) < maxGTIDs && !slices.Contains(x.gtids, id.String()) {
+		x.gtids = append(x.gtids, id.String())
+	}
+}
+
+func (l *suspects) doubts() (all Doubts) {
+	for _, x := range *l {
+		var names []string
+		for _, n := range x.tables {
+			names = append(names, lexer.QuoteName(n.Schema)+"."+lexer.QuoteName(n.Table))
+		}
+		what := "some tables"
+		if len(names) > 0 {
+			what = some(slices.Compact(slices.Sorted(slices.Values(names))))
+		}
+		shown := x.gtids[:min(len(x.gtids), shownGTIDs)]
+		which := "a statement in " + strings.Join(shown, ", ")
+		if x.count > len(shown) {
+			which = fmt.Sprintf("each of %d statements, beginning in %s,", x.count, strings.Join(shown, ", "))
+		}
+		all = append(all, Doubt{Kind: "statement", GTIDs: x.gtids, tables: x.tables, Text: fmt.Sprintf(
+			"%s may have other rows than at the source, because %s %s. Check the rows, or use a later backup",
+			what, which, x.why)})
+	}
+	return all
+}

@@ -1,0 +1,35 @@
+package restore
+
+import (
+	"strings"
+	"testing"
+
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/storage/scan"
+)
+
+// TestSuspects: the result has the text of the doubts about d.t. Each statement is a transaction.
+func TestSuspects(t *testing.T) {
+	sid := set(t, sourceUUID+":1").SIDs()[0]
+	const number = " ADD id SERIAL; "
+	for statements, want := range map[string]string{
+		"FLUSH TABLES; ALTER TABLE t" + number + "ALTER TABLE t FORCE":  "a statement in " + sourceUUID + ":2 numbers",
+		"ALTER TABLE u" + number + "RENAME TABLE u TO t; DROP TABLE u":  "`d`.`t` may have other rows",
+		"ALTER TABLE u" + number + "ALTER TABLE t FORCE":                "",
+		"ALTER TABLE t" + number + "DROP DATABASE d":                    "",
+		"SELECT f(); DROP TABLE t":                                      "some tables",
+		strings.Repeat("DELETE FROM t LIMIT 1; ", 200) + "DROP TABLE u": "each of 200 statements",
+	} {
+		var all suspects
+		for i, text := range strings.Split(statements, "; ") {
+			all.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{SID: sid, GNO: int64(i + 1)}, false)
+		}
+		got := strings.Join(all.doubts().About(scan.Name{Schema: "d", Table: "t"}).Texts(), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%.80s: got %q, want %q", statements, got, want)
+		}
+		if whole := all.doubts().About(scan.Name{Schema: "d"}); len(whole) != len(all) {
+			t.Errorf("%.80s: the database has the doubts %v", statements, whole)
+		}
+	}
+}
