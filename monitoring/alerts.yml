@@ -86,6 +86,40 @@ groups:
           summary: "node {{ $labels.name }} could not do the work of the leader: {{ $labels.code }}"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
           next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusPortRefuses
+        expr: sum by (job, instance, reason) (increase(kingbus_primary_connections_refused_total[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "primary-listen on {{ $labels.instance }} refuses connections: {{ $labels.reason }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/primary-listen.md#monitoring"
+          next_step: "kingbus status on that node counts the refusals, and says whether applications can write"
+      - alert: KingbusPortHolds
+        expr: >-
+          rate(kingbus_primary_responses_held_seconds_total[2m]) > 0.5 * rate(kingbus_primary_responses_held_total[2m])
+          or rate(kingbus_primary_responses_dropped_total[2m]) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "primary-listen on {{ $labels.instance }} holds responses for long, or drops them"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/primary-listen.md#held-responses"
+          next_step: "kingbus status says why kingbus lacks commits of the source"
+      - alert: KingbusPortNearlyFull
+        expr: kingbus_primary_connections > 0.8 * kingbus_primary_connections_limit
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "primary-listen on {{ $labels.instance }} uses more than 80 % of its connections"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/primary-listen.md#many-connections"
+          next_step: "kingbus source connections shows the clients; spread them over the nodes"
+      - alert: KingbusPortUnchecked
+        expr: max by (job, name) (kingbus_findings{code="port_unchecked"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "primary-listen of {{ $labels.name }} may pass confirmations that kingbus lacks"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#port_unchecked"
+          next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusDataAtRisk
         # This includes a server that kingbus could not check.
         expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy|crashed_unsynced"}) > 0

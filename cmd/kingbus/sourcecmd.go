@@ -37,7 +37,7 @@ REPLICA ALL do the same. They need the privilege SUPER.`,
 	}, sourceShowCommand(p), sourceChangeCommand(p), sourceStartCommand(p), sourceStopCommand(p),
 		sourceResetCommand(p), sourceSwitchCommand(p), sourceFailoverCommand(p),
 		sourcePauseCommand(p), sourceResumeCommand(p), sourceNewHistoryCommand(p),
-		sourceEmergencyCommand(p))
+		sourceEmergencyCommand(p), sourceConnectionsCommand(p))
 }
 
 func sourceShowCommand(p process) *cobra.Command {

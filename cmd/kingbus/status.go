@@ -95,6 +95,9 @@ func writeStatus(out io.Writer, st api.Status) error {
 	if st.Archive != nil {
 		printArchiveStatus(row, st)
 	}
+	if st.Port != nil {
+		printPort(row, *st.Port)
+	}
 	if st.Reads != nil {
 		printReads(row, st.Now, *st.Reads)
 	}

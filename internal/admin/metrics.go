@@ -51,6 +51,7 @@ func (m *scrape) all() {
 	m.hops()
 	m.stores()
 	m.clients()
+	m.port()
 	m.memory()
 	m.semiSyncClients()
 	m.replicas()

@@ -18,6 +18,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/budget"
+	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/hook"
@@ -48,6 +49,7 @@ func full() api.Status {
 	st.Certificates = []api.Certificate{{To: "replicas", NotAfter: time.Unix(5e9, 0)}}
 	st.Replicas[0].Acknowledged = at
 	st.Source.Facts = &verdict.Facts{Linked: true, Managed: true, Backlog: &verdict.Backlog{Server: "db2"}}
+	st.Port = new(primaryproxy.New(primaryproxy.Config{}).Status())
 	st.Memory = budget.New(0).Status()
 	st.Archive = &upload.Status{Backups: &backups.Summary{Count: 1, Test: &backups.Result{}}}
 	return st

@@ -59,6 +59,7 @@ func (s *Server) clusterRoutes() []route {
 func (s *Server) sourceRoutes() []route {
 	return []route{
 		serveRead(s, api.OpGetSource, s.source),
+		serveRead(s, api.OpListConnections, s.listConnections),
 		serveChange(s, api.OpChangeSource, s.changeSource),
 		s.serveAction(api.OpResetSource, s.resetSource),
 		serveChange(s, api.OpStartSource, s.startSource),

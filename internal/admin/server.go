@@ -50,6 +50,8 @@ type Config struct {
 	Servers Servers
 	// Inspect asks the source and the managed servers what they lack. It may be nil.
 	Inspect func(context.Context) (check.Servers, error)
+	// Connections returns the forwarded connections of each node. It may be nil.
+	Connections func(context.Context, api.ConnectionFilter) []api.NodeConnections
 	// NewHistory plans a new history, and begins it.
 	NewHistory func(context.Context, history.Request) (history.Plan, error)
 	Restore    Restore

@@ -100,6 +100,7 @@ func (s *subject) fixSource(word, replica string) {
 	s.exec("ALTER USER CURRENT_USER() PASSWORD EXPIRE NEVER")
 	s.fix("password_expires", "SET GLOBAL default_password_lifetime = 90")
 	s.fix("password_expires", "ALTER USER kingbus PASSWORD EXPIRE INTERVAL 30 DAY")
+	s.fix(health.LowQuota, "ALTER USER kingbus WITH MAX_USER_CONNECTIONS 10")
 	s.fix("sync_binlog")
 	s.fix("innodb_flush_log_at_trx_commit")
 	s.fix("binlog_format", "SET GLOBAL binlog_format = MIXED")

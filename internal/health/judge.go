@@ -28,7 +28,9 @@ type Case struct {
 	// Rewinds means that the cluster is set to rewind a former source.
 	Rewinds bool
 	// Pinned means that the nodes remember the public keys of the servers.
-	Pinned   bool
+	Pinned bool
+	// Nodes are the addresses of the nodes. They are needed only for a server with ProxyNetworks.
+	Nodes    []NodeAddress
 	Accepted Accepted
 	Standing
 }

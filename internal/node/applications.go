@@ -72,10 +72,11 @@ func (n *Node) startApplications() error {
 	return nil
 }
 
-// uncheckedPort reports whether a running node is too old to hold responses on primary-listen.
+// uncheckedPort reports whether a running node may have primary-listen, and is too old to say whether it checks
+// responses.
 func (n *Node) uncheckedPort() bool {
 	for name := range n.addresses.All() {
-		if _, ok := n.applications.section.Of(name); !ok {
+		if r, ok := n.applications.section.Of(name); !ok || r.Listens && !n.monitor.ReportsPort(name) {
 			return true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/admin/check"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/switchover"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/instance"
@@ -33,6 +34,7 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 		if d := servers.Definitions; d == nil || !d.Visible {
 			servers.Definitions = n.inspectDefinitions(ctx)
 		}
+		n.awaitPorts(ctx)
 	}
 	return servers, err
 }
@@ -88,6 +90,7 @@ func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Server
 		replicas = append(replicas, t)
 	}
 	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.servers.Accepted()}
+	like.Nodes = switchover.NodeAddresses(n.replicaNodes(""), f.source.Host)
 	return check.Inspect(ctx, src, replicas, like), err
 }
 

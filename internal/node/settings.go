@@ -11,6 +11,7 @@ func (n *Node) applySettings(s meta.Settings) {
 	if err != nil {
 		n.log.Error("this node cannot read a variable of the cluster", "error", err, "next_step", sameVersion)
 	}
+	n.port.allow(v.PrimaryNetworks)
 	n.waits.Configure(v.Waits, v.Acknowledge.Replicas > 0)
 	n.semi.Configure(v.SemiSync, v.Acknowledge)
 	for name, at := range n.waits.Have() { // other nodes learn the positions from the next report

@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/budget"
+	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/switchover"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
@@ -47,6 +48,8 @@ type Status struct {
 	VoterFindings []health.Finding `json:"voter_findings,omitempty"`
 	// Reads is the MySQL server to which this node forwards reads. nil: none.
 	Reads *readproxy.Status `json:"reads,omitempty"`
+	// Port describes primary-listen of this node. It is missing without that setting.
+	Port *primaryproxy.Status `json:"primary_listen,omitempty"`
 	// Memory describes the use of the node's memory.
 	Memory budget.Status `json:"memory"`
 	// Certificates are the certificates that the node uses.

@@ -36,6 +36,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 		f.acknowledgements(c)
 		f.waits(c)
 		f.voters(c.Voters, c.Facts)
+		f.ports(c)
 		servers()
 	}
 	f.failover(c)

@@ -156,6 +156,7 @@ func reports() []Record {
 		{Report, "backlog", 7, nil, "the backlog and the rate of the server that a failover would choose"},
 		{Report, "attempt", 7, nil, "the server, the backlog and the last error of a failover that waits"},
 		{Report, "forwarded", 7, nil, "the connections of `primary-listen`, while another node runs a check"},
+		{Report, "port", 8, nil, "whether `primary-listen` of a node checks responses"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 		{Report, "voter", 7, nil, "whether a voter can log in at the MySQL servers, and has its hook"},
 	}

@@ -39,5 +39,6 @@ func Variables() []Variable {
 		{Name: "kingbus_archive_retain_size", Since: 5},
 		{Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0"},
 		{Name: "kingbus_rejoin", Since: 7},
+		{Name: "kingbus_primary_networks", Since: 8},
 	}
 }

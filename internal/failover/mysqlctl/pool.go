@@ -100,7 +100,7 @@ func (c Conn) Scarce(ctx context.Context) bool {
 	if _, err := c.ownHost(ctx); errors.Is(err, errFull) {
 		return true
 	}
-	query := fmt.Sprintf("SELECT @@max_user_connections BETWEEN 1 AND %d AS crowded", dialer.KeptQuota-1)
+	query := fmt.Sprintf("SELECT @@max_user_connections BETWEEN 1 AND %d AS crowded", dialer.Quota-1)
 	v, _ := c.row(ctx, query) // the next statement fails, too
 	return v["crowded"] == "1"
 }

@@ -114,6 +114,16 @@ func (c Conn) ownHost(ctx context.Context) (string, error) {
 	return v["host"], err
 }
 
+// SeenHost returns the host of this connection in the server's process list, without the port. It returns "" if
+// the server sees another socket, as with NAT or a proxy.
+func (c Conn) SeenHost(ctx context.Context) (string, error) {
+	shown, err := c.ownHost(ctx)
+	if shown == "" || !c.HasAddress(shown) {
+		return "", err
+	}
+	return shown[:strings.LastIndex(shown, ":")], nil
+}
+
 // HasAddress reports whether a host in the server's process list is the local address of this connection.
 func (c Conn) HasAddress(shown string) bool {
 	session, ok := c.Client.(binlogClient)

@@ -25,7 +25,7 @@ const (
 	// holdTime is how long a response is held. Then its connection is closed.
 	holdTime = 10 * time.Second
 	// The Gate asks for a proof every busyEvery, and every idleEvery after busyTime without a response.
-	// After restTime without a connection, it asks for none.
+	// After restTime without a connection, it asks for none, unless it waits for the end of a refusal.
 	busyEvery, busyTime = 100 * time.Millisecond, 10 * time.Second
 	idleEvery, restTime = time.Second, time.Minute
 )
@@ -42,6 +42,8 @@ type Proof struct {
 	Flow time.Time
 	// Gone means that the held responses will get no proof.
 	Gone bool
+	// Refusal is why the source refuses the session for the proofs, or "". Safe and Flow then rest on no evidence.
+	Refusal string
 }
 
 func (p *Proof) exempts() bool {
@@ -73,6 +75,8 @@ type Gate struct {
 	proof atomic.Pointer[Proof]
 	used  atomic.Bool // a response has arrived since the last proof
 	lanes atomic.Int64
+	// counts may be replaced before the first Lane.
+	counts *counts
 
 	mu     sync.Mutex
 	held   map[chan error]time.Time // the arrival of each held response
@@ -84,7 +88,7 @@ func NewGate(log *slog.Logger, p Prover) (g *Gate, run func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	g = &Gate{
 		log: log, wake: make(chan struct{}, 1), ended: ctx.Done(), stop: stop, began: time.Now(),
-		held: map[chan error]time.Time{},
+		held: map[chan error]time.Time{}, counts: &counts{},
 	}
 	g.proof.Store(&Proof{})
 	return g, func() { g.run(ctx, p) }
@@ -109,7 +113,7 @@ func (g *Gate) run(ctx context.Context, p Prover) {
 		if g.used.Swap(false) || held {
 			used = time.Now()
 		}
-		if g.lanes.Load() == 0 && time.Since(used) > restTime {
+		if g.lanes.Load() == 0 && time.Since(used) > restTime && g.proof.Load().Refusal == "" {
 			g.settle(Proof{})
 			p.Close()
 			continue
@@ -127,6 +131,22 @@ func (g *Gate) holds() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.held) > 0
+}
+
+// holding returns the number of held responses, and the longest of their waits.
+func (g *Gate) holding() (n int, longest time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, arrived := range g.held {
+		longest = max(longest, time.Since(arrived))
+	}
+	return len(g.held), longest
+}
+
+// Checks returns the present state of the checks.
+func (g *Gate) Checks() Checks {
+	p := g.proof.Load()
+	return Checks{Forwards: true, Exempt: p.exempts(), Refusal: p.Refusal}
 }
 
 // settle applies a proof to the held responses.
@@ -209,5 +229,13 @@ func (l *Lane) Response() error {
 	if p := g.proof.Load(); p.exempts() || silence < quick && now.Sub(p.Flow) < flowTime {
 		return nil
 	}
-	return g.hold(now)
+	err := g.hold(now)
+	g.counts.hold(time.Since(now), err)
+	return err
+}
+
+// idle returns the time since either side sent data.
+func (l *Lane) idle() time.Duration {
+	last := time.Duration(l.last.Load())
+	return time.Since(l.gate.began) - last
 }

@@ -28,6 +28,8 @@ type Config struct {
 	Login func(ctx context.Context) error
 	// Prover returns the Prover for a target.
 	Prover func(target string) Prover
+	// Allowed reports whether a client may connect. It must not wait. nil allows all clients.
+	Allowed func(netip.Addr) bool
 }
 
 // Forwarder passes connections on to the source. When the source changes, it closes the connections
@@ -39,6 +41,7 @@ type Forwarder struct {
 	spares spares
 	logins logins
 	gates  sync.WaitGroup
+	counts counts
 
 	mu      sync.Mutex
 	target  string // host:port; "" while there is no source
@@ -124,6 +127,10 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 			}
 			continue
 		}
+		if !f.admits(c) {
+			f.refuse(c, NetworkNotAllowed)
+			continue
+		}
 		select {
 		case places <- struct{}{}:
 			all.Go(func() {
@@ -170,6 +177,9 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) Reason {
 	target := f.await(ctx)
 	if target == "" {
 		return NoSource
+	}
+	if !f.admits(client) { // a node that was down has its settings only now
+		return NetworkNotAllowed
 	}
 	lane := f.lane(target)
 	if lane == nil {
@@ -244,6 +254,7 @@ func (f *Forwarder) lane(target string) *Lane {
 	if f.gate == nil {
 		var run func()
 		f.gate, run = NewGate(f.log, f.cfg.Prover(target))
+		f.gate.counts = &f.counts
 		f.gates.Go(run)
 	}
 	return f.gate.Lane()
@@ -257,6 +268,7 @@ func (f *Forwarder) keep(c *connection) bool {
 		return false
 	}
 	f.open[c] = struct{}{}
+	f.counts.forwarded.Add(1)
 	return true
 }
 

@@ -27,6 +27,7 @@ func Reasons() []Reason {
 
 // refuse ends a connection that has got nothing from the source. It does not wait.
 func (f *Forwarder) refuse(client *net.TCPConn, why Reason) {
+	f.counts.refusal(why)
 	f.log.Debug("refusing a connection of an application", "client", client.RemoteAddr(), "reason", why)
 	_ = client.Close()
 }

@@ -51,6 +51,9 @@ func (m *Manager) caseOf(l *Listed) health.Case {
 	}
 	c.Hurried = l.crash == "" && Unsynced(m.settings.Settings().Values, l.login.UUID)
 	c.Never = l.Priority == mysqlctl.Never
+	if l.state.Variables[health.ProxyNetworks] != "" {
+		c.Nodes = NodeAddresses(m.host.Nodes(), l.login.Host)
+	}
 	if refusal := outsideHistory(now, l.state.Executed); refusal != nil {
 		c.OutsideHistory = refusal.Reason
 	}

@@ -14,6 +14,8 @@ import (
 
 // Link is how this node follows the source.
 type Link struct {
+	// User is the account of the link.
+	User    string
 	Address string // host:port of the source; "" if there is none
 	Stopped bool   // replication is stopped
 	// Puller is nil if there is no source, if replication is stopped, or if Problem has a reason why

@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 )
@@ -34,6 +35,7 @@ func (m *machine) showCommits(sql string) (columns []string, rows [][]string) {
 // port is the connection of an application through a follower.
 type port struct {
 	*primaryproxy.Lane
+	gate   *primaryproxy.Gate
 	w      *world
 	node   *member
 	source *machine
@@ -48,7 +50,7 @@ func (w *world) follower() (n *member) {
 // portScenes let the source confirm commits without an acknowledgement, as at KILL QUERY or at a stop.
 func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 	for _, scene := range []func(port, context.Context){
-		port.hungLink, port.noLink, port.noSession, port.replacedSource,
+		port.hungLink, port.noLink, port.noSession, port.replacedSource, port.becomesStrict,
 	} {
 		scenes = append(scenes, func(ctx context.Context, source *machine) {
 			n, full := w.follower(), new(atomic.Bool)
@@ -65,7 +67,7 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 			}))
 			w.group.Go(run)
 			defer gate.Close()
-			p := port{gate.Lane(), w, n, source, full}
+			p := port{gate.Lane(), gate, w, n, source, full}
 			p.read("while all works")
 			time.Sleep(time.Second)
 			if took := p.read("while all works"); took > 0 {
@@ -75,6 +77,8 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 			time.Sleep(time.Second)
 			scene(p, ctx)
 			w.locked(func() { source.quiet = false })
+			n.monitor.port.Store(nil)
+			n.report()
 		})
 	}
 	return scenes
@@ -157,8 +161,50 @@ func (p port) noSession(context.Context) {
 	p.w.locked(func() { p.source.life++ })
 	time.Sleep(time.Second)
 	p.read("without a session")
+	if p.claimed() {
+		p.w.locked(func() { p.w.failed("nothing is lost, although the port has no session") })
+	}
+	p.full.Store(false)
+	p.awaitClaim() // without a client
+	p.full.Store(true)
+	p.w.locked(func() { p.source.life++ })
+	time.Sleep(time.Second)
+	p.read("without a session")
 	p.w.locked(func() { p.source.cut[p.w.leader] = true })
 	p.begin()
 	time.Sleep(time.Second)
 	p.cancel(false, "without a session and without a link")
+}
+
+// claimed lets the node report its port. It returns whether the leader then says that nothing is lost.
+func (p port) claimed() bool {
+	var own, leader *Monitor
+	p.w.locked(func() { own, leader = p.node.monitor, p.w.leader.monitor })
+	own.NotePort(p.gate.Checks(), false)
+	p.node.report()
+	return leader.Verdict().Loss.Code == verdict.LossNothing
+}
+
+// awaitClaim returns as soon as the leader says that nothing is lost.
+func (p port) awaitClaim() {
+	for late := time.Now().Add(2 * refusedRetry); !p.claimed(); time.Sleep(usableEvery) {
+		if time.Now().After(late) {
+			p.w.locked(func() { p.w.failed("the claim does not come, although the port can check") })
+			return
+		}
+	}
+}
+
+// becomesStrict: semi-sync loses its timeout, and the link ends right after the claim. The leader can store
+// nothing about the source after that.
+func (p port) becomesStrict(context.Context) {
+	p.w.locked(func() { p.source.timesOut = true })
+	time.Sleep(2 * monitorEvery) // the leader stores the guarantee
+	p.read("with a timeout")
+	p.w.locked(func() { p.source.timesOut = false })
+	p.awaitClaim()
+	p.w.locked(func() { p.source.cut[p.w.leader], p.w.leader.linked = true, nil })
+	time.Sleep(time.Second)
+	p.begin()
+	p.cancel(false, "after the claim for a source that has just become strict")
 }

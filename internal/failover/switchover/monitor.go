@@ -36,6 +36,8 @@ type Monitor struct {
 	record    pauseRecord
 	attempt   *atomic.Pointer[attemptReport] // that of this node
 	seenPause atomic.Pointer[seenPause]
+	ports     meta.Section[*portReport]
+	port      atomic.Pointer[portReport] // nil without primary-listen
 
 	mu       sync.Mutex
 	own      watchReport
@@ -46,6 +48,8 @@ type Monitor struct {
 
 // MonitorConfig has what a Monitor needs.
 type MonitorConfig struct {
+	// Name is that of the node.
+	Name    string
 	Stream  Stream
 	Host    Host
 	Reports *meta.Reports
@@ -115,6 +119,8 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	m.attempts.Report(func() *attemptReport { return m.attempt.Load() })
 	m.backlogs = meta.NewSection[*backlogReport](cfg.Reports, "backlog")
 	m.backlogs.Report(m.backlog.Load)
+	m.ports = meta.NewSection[*portReport](cfg.Reports, "port")
+	m.ports.Report(m.port.Load)
 	m.others.Report(m.report)
 	return m
 }
@@ -266,6 +272,11 @@ func (m *Monitor) facts() verdict.Facts {
 		f.AnswersAt = source.Address()
 	}
 	f.Guarantee = guaranteeFrom(now, source.UUID, link)
+	scarce := ""
+	if link.User == source.User { // the findings are about the managing account
+		scarce = lowQuota(f.Findings, source.Name)
+	}
+	f.Ports = m.uncheckedPorts(scarce)
 	switch stop, stopped := shutdownOf(now, source.UUID); {
 	case seen.Shutdown, stopped && !stop.Read:
 		f.Ending = verdict.EndShutdown

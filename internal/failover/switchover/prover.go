@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
@@ -74,6 +76,7 @@ type prover struct {
 	m       *Manager
 	conn    mysqlctl.Conn // has no Client without a session
 	refused time.Time     // when the source last refused a session; zero after a login
+	refusal string        // its error
 	// pending is an earlier sample with commits that kingbus lacked. Under load, that is true of each new one.
 	pending sample
 	proof   primaryproxy.Proof
@@ -95,6 +98,12 @@ func (p *prover) Close() {
 
 // Prove implements primaryproxy.Prover.
 func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
+	proof := p.prove(ctx, held)
+	proof.Refusal = p.refusal
+	return proof
+}
+
+func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 	changed := p.m.stream.SettingsChanged()
 	strict := p.m.strict() // first, because the settings of the next source say nothing about this one
 	if !p.current() {
@@ -102,6 +111,7 @@ func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
 	}
 	if !strict || p.cfg.Emergency.Open() {
 		p.Close()
+		p.refused, p.refusal = time.Time{}, ""
 		return primaryproxy.Proof{Exempt: true, Revoked: changed}
 	}
 	now, err := p.sample(ctx, held)
@@ -209,10 +219,10 @@ func (p *prover) semiSyncOff(ctx context.Context) bool {
 var (
 	errNoSession = errors.New("the source refuses a session")
 	errNotAsked  = errors.New("no response needs a session")
-	errScarce    = errors.New("the source or the account has too few free connections")
+	errScarce    = fmt.Errorf("max_connections is reached, or max_user_connections is below %d", dialer.Quota)
 )
 
-// sample asks the source for its commits. It logs in only for a held response.
+// sample asks the source for its commits. It logs in only for a held response, or to notice the end of a refusal.
 func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 	if p.conn.Client != nil {
 		if s, err = p.read(ctx); err == nil {
@@ -223,14 +233,14 @@ func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 	switch {
 	case time.Since(p.refused) < refusedRetry:
 		return s, errNoSession
-	case !held:
+	case !held && p.refused.IsZero():
 		return s, errNotAsked
 	}
 	if err = p.login(ctx); err == nil {
 		s, err = p.read(ctx)
 	}
 	if err == nil {
-		p.refused = time.Time{}
+		p.refused, p.refusal = time.Time{}, ""
 		return s, nil
 	}
 	p.Close()
@@ -241,7 +251,7 @@ func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 		p.cfg.Log.Warn("cannot check the responses of the source; they pass only while the leader has a link",
 			"error", err, "next_step", "allow the account of the link one more connection from this node")
 	}
-	p.refused = time.Now()
+	p.refused, p.refusal = time.Now(), err.Error()
 	return s, errNoSession
 }
 

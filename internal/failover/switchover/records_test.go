@@ -39,6 +39,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[uint64](t, formats.Setting, attendedKey)
 	formattest.Check[uint64](t, formats.Setting, forcedKey)
 	formattest.Check[*attemptReport](t, formats.Report, "attempt")
+	formattest.Check[*portReport](t, formats.Report, "port")
 	formattest.Check[*watchReport](t, formats.Report, "watch")
 	formattest.Check[*ReachReport](t, formats.Report, "reach")
 }

@@ -72,7 +72,7 @@ func (l Loss) Names(id ExceptionID, viaPort bool) bool {
 func exceptionsOf(f Facts) (list Exceptions) {
 	// These are the values of Exception.PrimaryListen. The port holds responses only for a source that kingbus
 	// would replace itself.
-	all, direct := true, !f.Managed || f.Follow || f.UncheckedPort
+	all, direct := true, !f.Managed || f.Follow || f.UncheckedPort || len(f.FaultyPorts()) > 0
 	add := func(applies bool, id ExceptionID, clients bool, text string) {
 		if applies {
 			list = append(list, Exception{ID: id, Text: text, PrimaryListen: clients})
@@ -90,8 +90,8 @@ func exceptionsOf(f Facts) (list Exceptions) {
 	if f.MariaDB {
 		cause += ", or a commit is killed,"
 	}
-	add(len(list.DirectOnly()) > 0, ExceptPortWindow, all, "except if "+cause+
-		" in the half second in which kingbus loses it, or while it refuses the session of primary-listen")
+	add(len(list.DirectOnly()) > 0, ExceptPortWindow, all,
+		"except if "+cause+" in the half second in which kingbus loses it")
 	add(runs, ExceptSemiSyncOff, all, "except if it is lost within seconds after its semi-sync is turned off")
 	add(f.Imported && !f.Managed, ExceptImported, all,
 		"except rows that the source has imported without a binlog, unless its replicas have the same dump")

@@ -17,8 +17,10 @@ type Facts struct {
 	// Auto and Follow are set for these values of kingbus_failover. AcceptLoss is
 	// kingbus_failover_accept_loss.
 	Auto, Follow, AcceptLoss bool
-	// UncheckedPort means that a node may forward applications without holding responses.
+	// UncheckedPort means that an older node may forward applications, and does not report whether it checks
+	// responses. Ports are the nodes that report that they do not. No failover depends on either.
 	UncheckedPort bool
+	Ports         []Port
 	// Linked means that the leader receives the binlog. Stopped means that replication is stopped.
 	Linked, Stopped bool
 	// Stalled means that the source answers, but that its commits make no progress. They do not wait for
@@ -209,7 +211,7 @@ type Loss struct {
 	// Except names the cases in which a failover loses commits although the code is "nothing".
 	Except string `json:"except,omitempty"`
 	// Exceptions are these cases for programs. They are also set if the code is "unknown" only because there
-	// is no connection to the source, or was none.
+	// is no connection to the source, or was none, or because a port does not check responses.
 	Exceptions Exceptions `json:"exceptions,omitempty"`
 }
 
@@ -272,6 +274,9 @@ func lossOf(f Facts) Loss {
 		}
 	}
 	list := exceptionsOf(f)
+	if doubt := portDoubt(f); doubt != "" {
+		return Loss{Code: LossUnknown, Text: "not known: " + doubt, Exceptions: list}
+	}
 	return Loss{
 		Code: LossNothing, Text: "nothing is lost: kingbus has every commit that the source has confirmed",
 		Except: list.String(), Exceptions: list,

@@ -12,8 +12,9 @@ import (
 const (
 	// keptPatience is how long a kept connection may take to respond, before a login replaces it.
 	keptPatience = time.Second
-	// KeptQuota is the lowest max_user_connections at which an account can spare a connection.
-	KeptQuota = 20
+	// Quota is the max_user_connections that the account of kingbus needs. Below it, the nodes keep no connection
+	// that the link of the next leader may need.
+	Quota = 20
 )
 
 // Kept holds a connection between regular checks, so that they need no login. The zero value keeps nothing
@@ -79,7 +80,7 @@ func canSpare(ctx context.Context, c *wire.Client) bool {
 		return false
 	}
 	quota, err := strconv.Atoi(string(res.Rows[0][0]))
-	return err == nil && (quota == 0 || quota >= KeptQuota)
+	return err == nil && (quota == 0 || quota >= Quota)
 }
 
 func quit(c *wire.Client) {

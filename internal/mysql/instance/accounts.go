@@ -12,6 +12,9 @@ import (
 // expiry matches the lifetime of a password in SHOW CREATE USER, unless it is the default.
 var expiry = regexp.MustCompile(` PASSWORD EXPIRE (?:NEVER|INTERVAL (\d+) DAY)`)
 
+// quota matches the limit of connections in SHOW CREATE USER, unless it is the default.
+var quota = regexp.MustCompile(` MAX_USER_CONNECTIONS ([1-9]\d*)`)
+
 func (s *State) readPassword(ctx context.Context, c Conn) error {
 	if !s.Has("default_password_lifetime") {
 		return nil
@@ -22,6 +25,11 @@ func (s *State) readPassword(ctx context.Context, c Conn) error {
 		days = own[1]
 	}
 	s.PasswordDays, _ = strconv.Atoi(days) // 0 for NEVER
+	limit := s.Variables["max_user_connections"]
+	if own := quota.FindStringSubmatch(strings.Join(shown, "")); own != nil {
+		limit = own[1]
+	}
+	s.Quota, _ = strconv.Atoi(limit)
 	return err
 }
 

@@ -87,6 +87,8 @@ type State struct {
 	Account      string
 	Grants       Grants
 	PasswordDays int
+	// Quota is the max_user_connections of the account, or 0. It belongs to Password.
+	Quota int
 
 	// Plugins and Accounts. Logins are the active authentication plugins. Stranded has the accounts of each
 	// other plugin. Writers are the accounts that can write to a read-only MariaDB.

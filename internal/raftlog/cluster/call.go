@@ -139,17 +139,27 @@ func (n *Node) answer(ctx context.Context, from uint64, q question) (reply, erro
 		return reply{Digests: digests, Entry: last, First: n.segments.FirstIndex()}, err
 	case "purged":
 		return reply{First: n.saver.released()}, nil
-	case "ask":
+	case "ask", "ask-member":
 		if n.cfg.Answer == nil {
 			break
 		}
-		if n.Leading() == nil {
+		if n.Leading() == nil && q.Do == "ask" {
 			return reply{}, ErrDropped
 		}
 		b, err := n.cfg.Answer(ctx, q.Body)
 		return reply{Body: b}, err
 	}
 	return reply{}, fmt.Errorf("node %s does not support %q: it runs an older version of kingbus", n.cfg.Name, q.Do)
+}
+
+// AskMember calls Config.Answer on another member, whether it leads or not. It does not repeat the request.
+func (n *Node) AskMember(ctx context.Context, name string, body json.RawMessage) (json.RawMessage, error) {
+	m, ok := n.group().ByName(name)
+	if !ok {
+		return nil, fmt.Errorf("%q: %w", name, ErrNoMember)
+	}
+	r, err := n.askNode(ctx, m, question{Do: "ask-member", Body: body})
+	return r.Body, err
 }
 
 // askNode sends one request to a node.

@@ -82,8 +82,8 @@ type Config struct {
 	// set, is called with the Extra of another node when it arrives. Neither may block.
 	Extra func() json.RawMessage
 	Heard func(node string, extra json.RawMessage)
-	// Answer, if set, answers AskLeader on the leader. The context ends when the caller no longer
-	// waits for the answer.
+	// Answer, if set, answers AskLeader on the leader, and AskMember. The context ends when the caller
+	// no longer waits for the answer.
 	Answer func(ctx context.Context, body json.RawMessage) (json.RawMessage, error)
 }
 

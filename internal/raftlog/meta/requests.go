@@ -88,9 +88,22 @@ func (r *Requests) Ask(ctx context.Context, kind string, body, answer any) error
 		}
 		return errors.Join(ErrUncertain, err)
 	}
-	refusal := Refusal{repeated: repeated}
+	return readAnswer(b, Refusal{repeated: repeated}, answer)
+}
+
+// AskMember is Ask for another member, whose handler runs whether it leads or not.
+func AskMember(ctx context.Context, group *cluster.Node, name, kind string, body, answer any) error {
+	b, err := group.AskMember(ctx, name, Encode(map[string]any{kind: body}))
+	if err != nil {
+		return err
+	}
+	return readAnswer(b, Refusal{}, answer)
+}
+
+// readAnswer decodes an answer, or returns the completed refusal.
+func readAnswer(b json.RawMessage, refusal Refusal, answer any) error {
 	if err := errors.Join(json.Unmarshal(b, &refusal), json.Unmarshal(b, answer)); err != nil {
-		return fmt.Errorf("the leader's answer: %w", err)
+		return fmt.Errorf("the other node's answer: %w", err)
 	}
 	if refusal.Text != "" {
 		return &refusal

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/stream"
@@ -30,9 +31,9 @@ const (
 	standbyRetry = 10 * time.Minute
 	// standbyTimeout replaces the source's wait_timeout. It also frees the connection of a lost node.
 	standbyTimeout = "SET SESSION wait_timeout = 60"
-	// standbyQuota is the lowest max_user_connections that leaves room for the sessions of all voters,
-	// beside those of the leader.
-	standbyQuota = 10
+	// standbyQuota is the max_user_connections below which even the standby session is given up. It is the last
+	// one, because it prevents a deadlock.
+	standbyQuota = dialer.Quota / 2
 )
 
 // errCrowded is returned if a session has got the connection that the source reserves for administrators.
@@ -217,7 +218,7 @@ func (t *talk) prepareStandby(source stream.Source) error {
 		}
 	}
 	if quota > 0 && quota < standbyQuota {
-		return fmt.Errorf("max_user_connections of the account is %d: raise it to %d", quota, standbyQuota)
+		return fmt.Errorf("max_user_connections of the account is %d: raise it to %d", quota, dialer.Quota)
 	}
 	const showConnected = "SHOW GLOBAL STATUS LIKE 'Threads_connected'"
 	rows, err := query(t.ctx, t.c, showConnected)

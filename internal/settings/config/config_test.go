@@ -78,6 +78,7 @@ var samples = map[string]string{
 	"source-heartbeat":                "1m30s",
 	"semi-sync":                       "on",
 	"replica-max-lag":                 "1m",
+	"primary-networks":                "10.0.1.0/24",
 	"failover-limit":                  "3",
 	"rejoin":                          "rewind",
 	"failover-delay":                  "30s",

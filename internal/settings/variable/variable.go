@@ -47,6 +47,8 @@ type Values struct {
 	ReadsFrom string
 	// Rejoin is RejoinOff, RejoinClean or RejoinRewind.
 	Rejoin string
+	// PrimaryNetworks are the clients that primary-listen admits, for input.ParseNetworks. "" admits all.
+	PrimaryNetworks string
 }
 
 // What kingbus does by itself when the source is lost.
@@ -92,7 +94,7 @@ const (
 // Definitions returns all variables.
 func Definitions() []Definition {
 	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(),
-		failover(), steering(), rejoin(), reads())
+		failover(), steering(), rejoin(), reads(), networks())
 }
 
 // retention returns the variables that define which binlog files are removed.

@@ -55,6 +55,7 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_replica_max_lag":                     sql.Uint(60000),
 			"kingbus_failover_limit":                      sql.Uint(3),
 			"kingbus_rejoin":                              sql.String("clean"),
+			"kingbus_primary_networks":                    sql.String("10.0.1.0/24"),
 			"kingbus_failover_delay":                      sql.Uint(30000),
 			"kingbus_acknowledge_timeout":                 sql.Uint(1500),
 			"kingbus_acknowledge_on_timeout":              sql.String("hold"),
@@ -75,7 +76,7 @@ func set() (map[string]sql.Value, Values) {
 				Policy:   acking.PolicyHold,
 			},
 			Waits:    acking.WaitSettings{Timeout: 250 * time.Millisecond, Replicas: 3},
-			Failover: FailoverAuto, ReadsFrom: "db2:3306",
+			Failover: FailoverAuto, ReadsFrom: "db2:3306", PrimaryNetworks: "10.0.1.0/24",
 		}
 }
 

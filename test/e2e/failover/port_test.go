@@ -24,6 +24,8 @@ func TestPort(t *testing.T) {
 	for _, name := range []string{"mysql", "maria"} {
 		t.Run(name, func(t *testing.T) {
 			x := newPort(t, name == "maria")
+			x.visible()
+			x.lowQuota()
 			x.emergency()
 			x.unacknowledged()
 		})

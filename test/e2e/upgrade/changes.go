@@ -109,6 +109,7 @@ func serverChanges() []Change {
 		{Command: "source switch db1 --promoted --timeout 1m", Needs: 3, Prepare: "promote db1"},
 		{Command: "server rejoin db2 --rewind --dry-run", Needs: 7},
 		{Command: "config set rejoin=off", Needs: 7},
+		{Command: "config set primary-networks=0.0.0.0/0,::/0", Needs: 8},
 		{Command: "server rejoin db2 --rebuild", Needs: 3, Refusal: noServer},
 		{Command: "binlog purge --to $FILE --dry-run", Prepare: "catch up"},
 		{Command: "binlog purge --to $FILE"},
