@@ -95,6 +95,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # Longer than drain-timeout and shutdown-timeout together.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

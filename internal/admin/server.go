@@ -271,10 +271,11 @@ func (s *Server) snapshot() api.Status {
 
 func (s *Server) readyz(r *http.Request) (api.Readiness, error) {
 	st := s.snapshot()
+	draining := slices.Contains(st.Reasons, api.ReasonDraining)
 	if callerOf(r.Context()).rights == api.MayNothing {
 		st.Reasons = nil // clients without the token do not see the reasons
 	}
-	return api.Readiness{Ready: st.Ready, Reasons: st.Reasons}, nil
+	return api.Readiness{Ready: st.Ready, Reasons: st.Reasons, Draining: draining}, nil
 }
 
 func (s *Server) status(*http.Request) (api.Status, error) {

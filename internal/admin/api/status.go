@@ -213,4 +213,9 @@ type Replica struct {
 type Readiness struct {
 	Ready   bool     `json:"ready"`
 	Reasons []string `json:"reasons,omitempty"`
+	// Draining means that the node is being stopped, and still serves the connections that applications have.
+	Draining bool `json:"draining,omitempty"`
 }
+
+// ReasonDraining is the reason why a node is not ready while it is being stopped.
+const ReasonDraining = "it is being stopped, and takes no new connections of applications"

@@ -71,7 +71,7 @@ func (c Conn) tendChain(
 		return false, err
 	}
 	now := ChainOf(st, src.Nodes)
-	if now.UUID == src.Chain.UUID && now.Channels == src.Chain.Channels && src.Chain.Writable && !decided {
+	if now.same(src.Chain) && src.Chain.Writable && !decided {
 		return true, nil
 	}
 	plain := now == Chain{}

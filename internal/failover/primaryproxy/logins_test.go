@@ -1,161 +1,203 @@
 package primaryproxy
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
-	"io"
+	"errors"
+	"log/slog"
 	"net"
-	"net/http/httptest"
+	"net/netip"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
-	"kingbus/test/kit/wait"
+	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/bubble"
 )
 
-func noLogin(context.Context) error { return nil }
+func noLogin(context.Context, string) error { return nil }
 
-// packet returns a MySQL packet of n bytes, without TLS.
-func packet(n int) []byte {
-	return append([]byte{byte(n), byte(n >> 8), byte(n >> 16), 1}, bytes.Repeat([]byte{'x'}, n)...)
+// hostCache counts errors as MySQL does.
+type hostCache struct {
+	mu           sync.Mutex
+	errors, most int
+	resets       int
 }
 
-func record(kind byte, n int) []byte {
-	return append([]byte{kind, 3, 3, byte(n >> 8), byte(n)}, make([]byte, n)...)
+func (h *hostCache) fail() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.errors++
+	h.most = max(h.most, h.errors)
 }
 
-func TestSentLogin(t *testing.T) {
-	login := packet(180)
-	tlsBegins := bytes.Join([][]byte{packet(sslRequest), record(22, 1700)}, nil)
-	finished := bytes.Join([][]byte{tlsBegins, record(20, 1), record(applicationData, maxFinished)}, nil)
-	for name, c := range map[string]struct {
-		sent []byte
-		want bool
-	}{
-		"nothing":                {nil, false},
-		"half a header":          {login[:3], false},
-		"half a login":           {login[:100], false},
-		"login":                  {login, true},
-		"request for TLS":        {packet(sslRequest), false},
-		"half a request for TLS": {packet(sslRequest)[:20], false},
-		"TLS begins":             {tlsBegins, false},
-		"TLS fails":              {append(bytes.Clone(tlsBegins), record(21, 2)...), false},
-		"no login after TLS":     {finished, false},
-		"login with TLS":         {append(bytes.Clone(finished), record(applicationData, 200)...), true},
-		"half a login with TLS":  {append(bytes.Clone(finished), record(applicationData, 200)[:150]...), false},
-		"no MySQL client":        {bytes.Repeat([]byte{0xff}, maxLogin), true},
-	} {
-		if got := sentLogin(c.sent); got != c.want {
-			t.Errorf("%s: %v", name, got)
-		}
+func (h *hostCache) count() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.errors
+}
+
+// login takes some time. It resets the count only if there was one at its start.
+func (h *hostCache) login(context.Context) error {
+	before := h.count()
+	time.Sleep(20 * time.Millisecond)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.resets++
+	if before > 0 {
+		h.errors = 0
 	}
+	return nil
 }
 
-// TestFinishedIsShorter completes a real TLS handshake. Nothing of it may look like a login.
-func TestFinishedIsShorter(t *testing.T) {
-	server := httptest.NewTLSServer(nil)
-	defer server.Close()
-	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-		c, err := net.Dial("tcp", server.Listener.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		sent := bytes.NewBuffer(packet(sslRequest))
-		secure := tls.Client(tee{c, sent}, &tls.Config{InsecureSkipVerify: true, MaxVersion: version})
-		if err := secure.Handshake(); err != nil || sentLogin(sent.Bytes()) {
-			t.Errorf("%s: %v; the client has not logged in", tls.VersionName(version), err)
-		}
-		if _, err := secure.Write(packet(100)); err != nil || !sentLogin(sent.Bytes()) {
-			t.Errorf("%s: %v; the client has sent its login", tls.VersionName(version), err)
-		}
-	}
-}
-
-type tee struct {
-	net.Conn
-	sent io.Writer
-}
-
-func (c tee) Write(b []byte) (int, error) {
-	_, _ = c.sent.Write(b)
-	return c.Conn.Write(b)
-}
-
-// TestInterruptedLogins interrupts a thousand logins. The server counts them as MySQL does.
-func TestInterruptedLogins(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var interrupted, most, resets atomic.Int64
+// runLogins returns logins that work until stop is called.
+func runLogins(login func(context.Context) error) (l *logins, stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	l = newLogins(ctx, slog.New(slog.DiscardHandler), login)
 	var group sync.WaitGroup
-	defer group.Wait()
-	defer l.Close()
-	group.Go(func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			group.Go(func() {
-				defer c.Close()
-				_, _ = c.Write([]byte("greeting"))
-				if _, err := io.ReadFull(c, make([]byte, 40)); err == nil {
-					_, _ = c.Write([]byte("welcome!"))
-					return
+	group.Go(l.run)
+	group.Go(func() { l.runResets(ctx) })
+	return l, func() {
+		cancel()
+		group.Wait()
+	}
+}
+
+// play runs a connection with some turns, of which the source has the first. Then the client waits for stall, and
+// leaves. The source counts an error if bad is set.
+func play(l *logins, h *hostCache, from byte, turns [][]byte, stall time.Duration, bad bool) error {
+	evicted := make(chan struct{})
+	a, why := l.begin(netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, from}), 32), func() { close(evicted) })
+	if why != "" {
+		return why.asError()
+	}
+	defer a.end(true)
+	if h.count() >= 100 {
+		return errors.New("the node is blocked")
+	}
+	for i, turn := range turns {
+		time.Sleep(time.Millisecond)
+		a.observe(turn, i%2 == 1)
+	}
+	var err error
+	select {
+	case <-evicted:
+		err = errors.New("evicted")
+	case <-l.ended:
+	case <-time.After(stall):
+	}
+	a.leave(nil)
+	if bad {
+		h.fail()
+	}
+	return err
+}
+
+func tlsLogin(reply int) [][]byte {
+	return [][]byte{
+		packet(10, 74), sslRequest(), record(handshakeRecord, 90), record(dataRecord, 200),
+		record(dataRecord, reply+overhead13),
+	}
+}
+
+// TestBadClients: 600 clients retry a failing login. Good ones with TLS connect from the same address and from
+// another one. The source begins with the errors of an earlier process, and ends with those of a crash.
+func TestBadClients(t *testing.T) {
+	greeting := packet(10, 74)
+	for name, c := range map[string]struct {
+		turns [][]byte
+		stall time.Duration
+	}{
+		"health checks":      {[][]byte{greeting}, 0},
+		"silent":             {[][]byte{greeting}, 10 * time.Second},
+		"no public key":      {[][]byte{greeting, packet(1, 100), packet(1, 2)}, 0},
+		"stalled with TLS":   {tlsLogin(authSwitch), 10 * time.Second},
+		"looks like a login": {tlsLogin(plainOK), time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				h := &hostCache{errors: budget}
+				l, stop := runLogins(h.login)
+				var bad sync.WaitGroup
+				var done atomic.Bool
+				for i := range 600 {
+					bad.Go(func() {
+						for !done.Load() {
+							_ = play(l, h, byte(i%2), c.turns, c.stall, true)
+						}
+					})
 				}
-				if n := interrupted.Add(1); n > most.Load() {
-					most.Store(n)
+				for i := range 10 {
+					if err := play(l, h, byte(i%2*2), tlsLogin(plainOK), 0, false); err != nil {
+						t.Errorf("a good client: %v", err)
+					}
+				}
+				done.Store(true)
+				if c.stall == time.Second { // nothing shows such logins, so only their orderly end is safe
+					bad.Wait()
+				}
+				stop()
+				bad.Wait()
+				if h.most > budget {
+					t.Errorf("the source has counted %d errors", h.most)
 				}
 			})
-		}
-	})
-	f := forwarder(func(context.Context) error {
-		time.Sleep(time.Millisecond)
-		interrupted.Store(0)
-		resets.Add(1)
-		return nil
-	}, exempt)
-	f.Target(l.Addr().String())
-	address, stop := serve(t, f)
-	connect := func(login bool) {
-		c, err := net.Dial("tcp", address)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(wait.Limit()))
-		greeting := make([]byte, 8)
-		_, err = io.ReadFull(c, greeting)
-		if login && err == nil {
-			_, _ = c.Write(packet(36))
-			_, err = io.ReadFull(c, greeting)
-		}
-		if err != nil {
-			t.Error(err)
-		}
-	}
-	for range 20 {
-		connect(true)
-	}
-	if n := resets.Load(); n != 0 {
-		t.Errorf("%d logins of the node, although no client has interrupted a login", n)
-	}
-	var clients sync.WaitGroup
-	for range 10 {
-		clients.Go(func() {
-			for range 100 {
-				connect(false)
-			}
 		})
 	}
-	clients.Wait()
-	stop()
-	if n := most.Load(); n > 100 || n == 0 || resets.Load() == 0 {
-		t.Errorf("%d logins were interrupted without a successful one in between", n)
+}
+
+// TestPool: many connections log in at once, and stay silent. None is ended. Those without TLS need only the first
+// login of the node.
+func TestPool(t *testing.T) {
+	for name, turns := range map[string][][]byte{
+		"plain": {packet(10, 74), packet(1, 100), packet(okPacket, 7)}, "TLS": tlsLogin(30),
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			h := &hostCache{}
+			l, stop := runLogins(h.login)
+			defer stop()
+			var pool sync.WaitGroup
+			for range 2000 {
+				pool.Go(func() {
+					if err := play(l, h, 1, turns, time.Minute, false); err != nil {
+						t.Errorf("%s: %v", name, err)
+					}
+				})
+			}
+			time.Sleep(time.Minute / 2)
+			h.mu.Lock()
+			if h.resets != 1 {
+				t.Errorf("%s: %d logins of the node", name, h.resets)
+			}
+			h.mu.Unlock()
+			pool.Wait()
+		})
+	}
+}
+
+// TestFailedReset: clients wait for the login of the node only if its error would be theirs, too.
+func TestFailedReset(t *testing.T) {
+	for err, want := range map[error]Reason{
+		wire.Errorf(wire.ErAccessDenied, "denied"):           "",
+		wire.Errorf(wire.ErUserLimitReached, "quota"):        "",
+		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}:  "",
+		wire.Errorf(wire.ErConCount, "too many connections"): SourceFull,
+		context.DeadlineExceeded:                             SourceUnreachable,
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			l, stop := runLogins(func(context.Context) error { return err })
+			defer stop()
+			for range 2 * budget {
+				a, why := l.begin(netip.Prefix{}, nil)
+				if why != want {
+					t.Fatalf("%v: the reason is %q, want %q", err, why, want)
+				}
+				if a == nil {
+					break
+				}
+				a.end(true)
+			}
+		})
 	}
 }

@@ -9,7 +9,11 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"kingbus/internal/base/loginlimit"
+	"kingbus/internal/base/notify"
 )
 
 const (
@@ -24,8 +28,13 @@ const (
 // Config has what a Forwarder needs.
 type Config struct {
 	Log *slog.Logger
-	// Login logs in to the source from this machine, and ends the connection: see logins.
-	Login func(ctx context.Context) error
+	// Login logs in to a target from this machine, and ends the connection: see logins.
+	Login func(ctx context.Context, target string) error
+	// Opening reports whether a target is read-only, and kingbus is about to make it writable. Its error means that
+	// the target is down. Optional.
+	Opening func(ctx context.Context, target string) (bool, error)
+	// NoTarget returns why there is no target. It must not wait. Optional.
+	NoTarget func() Reason
 	// Prover returns the Prover for a target.
 	Prover func(target string) Prover
 	// Allowed reports whether a client may connect. It must not wait. nil allows all clients.
@@ -39,33 +48,42 @@ type Forwarder struct {
 	cfg    Config
 	log    *slog.Logger
 	spares spares
-	logins logins
-	gates  sync.WaitGroup
 	counts counts
+	gates  sync.WaitGroup // the goroutines of gate and route
+
+	draining   context.Context // ends when Drain begins
+	drain      context.CancelFunc
+	arriving   atomic.Int64 // the accepted connections that are neither open nor refused yet
+	dialWarned atomic.Int64 // when a failed dial was last logged, in seconds since 1970
 
 	mu      sync.Mutex
 	target  string // host:port; "" while there is no source
 	gate    *Gate  // for target; nil until its first connection
+	route   *route // as gate
 	changed chan struct{}
 	open    map[*connection]struct{} // to target
 }
 
-// connection is one forwarded connection.
-type connection struct {
-	client, server *net.TCPConn
-	lane           *Lane
-	since          time.Time
+// route has what the connections to one target share, besides their Gate.
+type route struct {
+	ctx     context.Context // ends when the target is replaced
+	end     context.CancelFunc
+	dialer  dialer
+	logins  *logins
+	opening opening
 }
 
 // New returns a Forwarder without a target.
 func New(cfg Config) *Forwarder {
+	draining, drain := context.WithCancel(context.Background())
 	return &Forwarder{
-		cfg:     cfg,
-		log:     cfg.Log,
-		spares:  newSpares(),
-		logins:  logins{log: cfg.Log, reset: cfg.Login, clients: map[netip.Prefix]*client{}},
-		changed: make(chan struct{}),
-		open:    map[*connection]struct{}{},
+		draining: draining,
+		drain:    drain,
+		cfg:      cfg,
+		log:      cfg.Log,
+		spares:   newSpares(),
+		changed:  make(chan struct{}),
+		open:     map[*connection]struct{}{},
 	}
 }
 
@@ -84,6 +102,8 @@ func (f *Forwarder) Target(address string) {
 	if f.gate != nil { // first, because closing a connection waits for its held response
 		f.gate.Close()
 		f.gate = nil
+		f.route.end()
+		f.route = nil
 	}
 	for c := range f.open { // closing one end also waits for a write to the other end, which may not read
 		_ = c.client.SetDeadline(time.Now())
@@ -96,18 +116,29 @@ func (f *Forwarder) Target(address string) {
 	clear(f.open)
 }
 
-// Serve accepts connections until ctx ends, and then closes l. It returns when all connections have
-// ended.
+// Suspect notes that the target may have restarted. The next connection then waits for Config.Opening.
+func (f *Forwarder) Suspect() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.route != nil {
+		f.route.opening.suspect()
+	}
+}
+
+// Serve accepts connections until ctx ends or Drain begins, and then closes l. It returns when ctx and all
+// connections have ended.
 func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 	stop := context.AfterFunc(ctx, func() {
-		_ = l.Close()
+		f.drain()
 		f.Target("")
 	})
 	defer stop()
+	// A load balancer tries another node after a refused connection, but not after an error from MySQL.
+	context.AfterFunc(f.draining, func() { _ = l.Close() })
+	defer func() { _ = l.Close() }()
 	defer f.gates.Wait()
 	defer f.Target("")
 	defer f.spares.close()
-	defer f.logins.resets.Wait()
 	var all sync.WaitGroup
 	defer all.Wait()
 	places := make(chan struct{}, maxConnections)
@@ -115,7 +146,8 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 	for {
 		c, err := l.AcceptTCP()
 		switch {
-		case ctx.Err() != nil:
+		case err != nil && f.draining.Err() != nil:
+			<-ctx.Done()
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
@@ -133,12 +165,11 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 		}
 		select {
 		case places <- struct{}{}:
+			f.arriving.Add(1)
 			all.Go(func() {
 				defer func() { <-places }()
 				defer func() { _ = c.Close() }()
-				if why := f.pass(ctx, c); why != "" {
-					f.refuse(c, why)
-				}
+				f.pass(ctx, c)
 			})
 		default:
 			f.refuse(c, TooManyConnections)
@@ -151,113 +182,141 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 	}
 }
 
-// await waits for a target. It returns "" if there is none within patience.
-func (f *Forwarder) await(ctx context.Context) string {
-	late := time.After(patience)
-	for {
-		f.mu.Lock()
-		target, changed := f.target, f.changed
-		f.mu.Unlock()
-		if target != "" {
-			return target
+// await waits for a target until late. Otherwise, it returns why there is none.
+func (f *Forwarder) await(ctx context.Context, late time.Time) (*route, *Lane, Reason) {
+	for ctx.Err() == nil {
+		r, lane, changed := f.enter()
+		if r != nil {
+			return r, lane, ""
 		}
 		select {
 		case <-changed:
-		case <-late:
-			return ""
-		case <-ctx.Done():
-			return ""
+		case <-f.draining.Done():
+			return nil, nil, Draining
+		case <-time.After(time.Until(late)):
+			if f.cfg.NoTarget == nil {
+				return nil, nil, NoSource
+			}
+			return nil, nil, f.cfg.NoTarget()
 		}
 	}
+	return nil, nil, Draining
 }
 
-// pass connects a client with the source until one of them closes the connection. It returns a
-// reason if it has not connected them.
-func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) Reason {
-	target := f.await(ctx)
-	if target == "" {
-		return NoSource
-	}
-	if !f.admits(client) { // a node that was down has its settings only now
-		return NetworkNotAllowed
-	}
-	lane := f.lane(target)
-	if lane == nil {
-		return NoSource
-	}
-	defer lane.Close()
-	if lane.Response() != nil { // a held greeting would end as an interrupted login: see logins
-		return ResponsesHeld
-	}
-	login := f.logins.begin(ctx, client.RemoteAddr())
-	if login == nil {
-		return TooManyLogins
-	}
-	defer login.end(ctx, true) // if there was no connection
-	lane.Request()
-	server, err := dial(ctx, target)
-	if err != nil {
-		f.log.Debug("cannot connect to the source", "target", target, "error", err)
-		return SourceUnreachable
-	}
-	defer func() { _ = server.Close() }()
-	tcp := server.(*net.TCPConn) // as the name of the network says
-	c := &connection{client: client, server: tcp, lane: lane, since: time.Now()}
-	if !f.keep(c) {
-		return NoSource
-	}
-	defer f.forget(c)
-	done := make(chan error)
-	go func() {
-		err := copyLogin(tcp, client)
-		login.end(ctx, err == nil)
-		if err == nil {
-			err = f.spares.transfer(tcp, client, func() error {
-				lane.Request()
-				return nil
-			})
-		} else {
-			_ = tcp.CloseWrite()
-		}
-		done <- err
-	}()
-	err = f.spares.transfer(client, tcp, lane.Response)
-	if errors.Is(err, errUnproven) { // the session must not keep its locks until the client notices
-		_ = tcp.Close()
-		_ = client.Close()
-	}
-	login.end(ctx, false) // for example, the source waits only 10 s for a login
-	err = errors.Join(err, <-done)
-	f.log.Debug("a connection to the source has ended", "target", target, "error", err)
-	return ""
-}
-
-// dial connects to the source. It uses another goroutine, because dialing needs a large stack, which the caller
-// would keep as long as the connection.
-func dial(ctx context.Context, target string) (server net.Conn, err error) {
-	var dialing sync.WaitGroup
-	dialing.Go(func() {
-		d := net.Dialer{Timeout: dialTime}
-		server, err = d.DialContext(ctx, "tcp", target)
-	})
-	dialing.Wait()
-	return server, err
-}
-
-// lane returns a Lane to a target, or nil if the target has changed.
-func (f *Forwarder) lane(target string) *Lane {
+// enter returns the route and a Lane to the target. Without a target, it returns a channel that is closed at the
+// next change.
+func (f *Forwarder) enter() (*route, *Lane, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if target != f.target {
-		return nil
+	if f.target == "" {
+		return nil, nil, f.changed
 	}
 	if f.gate == nil {
 		var run func()
-		f.gate, run = NewGate(f.log, f.cfg.Prover(target))
+		f.gate, run = NewGate(f.log, f.cfg.Prover(f.target))
 		f.gate.counts = &f.counts
 		f.gates.Go(run)
+		f.route = f.newRoute(f.target)
 	}
-	return f.gate.Lane()
+	return f.route, f.gate.Lane(), nil
+}
+
+func (f *Forwarder) newRoute(target string) *route {
+	ctx, end := context.WithCancel(context.Background())
+	r := &route{ctx: ctx, end: end, dialer: dialer{address: target}}
+	r.logins = newLogins(ctx, f.log, func(ctx context.Context) error { return f.cfg.Login(ctx, target) })
+	r.opening = opening{log: f.log, wake: notify.NewSignal(), doubt: true}
+	r.opening.check = func(ctx context.Context) (bool, error) {
+		if f.cfg.Opening == nil {
+			return false, nil
+		}
+		return f.cfg.Opening(ctx, target)
+	}
+	f.gates.Go(r.logins.run)
+	f.gates.Go(func() { r.logins.runResets(ctx) })
+	f.gates.Go(func() { r.opening.run(ctx) })
+	return r
+}
+
+// pass connects a client with the source until one of them closes the connection, or refuses the client.
+func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
+	c := &connection{client: client}
+	r, why := f.connect(ctx, c)
+	f.arriving.Add(-1)
+	if why != "" {
+		f.refuse(client, why)
+		return
+	}
+	defer c.lane.Close()
+	defer f.forget(c)
+	first, err := c.relay(f.spares)
+	_ = c.server.Close()
+	if first {
+		r.dialer.closedFirst(c.server)
+	}
+	f.log.Debug("a connection to the source has ended", "target", r.dialer.address, "error", err)
+}
+
+// connect completes and registers c. If the target changes meanwhile, it goes on with the next one.
+func (f *Forwarder) connect(ctx context.Context, c *connection) (r *route, why Reason) {
+	for late := time.Now().Add(patience); ; {
+		if r, c.lane, why = f.await(ctx, late); why != "" {
+			return nil, why
+		}
+		if why = f.dial(r, c); why == "" {
+			return r, ""
+		}
+		c.lane.Close()
+		if why != NoSource && r.ctx.Err() == nil {
+			return nil, why
+		}
+	}
+}
+
+// dial is one attempt of connect. It returns NoSource only if the target has changed.
+func (f *Forwarder) dial(r *route, c *connection) Reason {
+	if !f.admits(c.client) { // a node that was down has its settings only now
+		return NetworkNotAllowed
+	}
+	if err := r.opening.await(r.ctx); err != nil {
+		return f.unreachable(r, err)
+	}
+	if c.lane.Response() != nil { // a held greeting would end as an interrupted login: see logins
+		return ResponsesHeld
+	}
+	var why Reason
+	if c.login, why = r.logins.begin(loginlimit.AddressOf(c.client.RemoteAddr()), c.hangUp); why != "" {
+		return why
+	}
+	c.lane.Request()
+	var err error
+	if c.server, err = r.dialer.dial(r.ctx); err != nil {
+		c.login.end(false)
+		r.opening.suspect()
+		return f.unreachable(r, err)
+	}
+	c.since = time.Now()
+	c.state.Store(busy)
+	if !f.keep(c) {
+		_ = c.server.Close()
+		c.login.end(true)
+		return NoSource
+	}
+	return ""
+}
+
+// unreachable returns the reason for an error of a connection to the target. It warns once a minute.
+func (f *Forwarder) unreachable(r *route, err error) Reason {
+	why, next := SourceUnreachable, "`kingbus status` says whether the source is down"
+	if lacksPort(err) {
+		why, next = NoLocalPort, "widen net.ipv4.ip_local_port_range, or spread the connections over the nodes"
+	}
+	now, last := time.Now().Unix(), f.dialWarned.Load()
+	if r.ctx.Err() == nil && now-last >= 60 && f.dialWarned.CompareAndSwap(last, now) {
+		f.log.Warn("cannot connect an application to the source", "target", r.dialer.address, "reason", why,
+			"error", err, "next_step", next)
+	}
+	return why
 }
 
 // keep registers a connection. It returns false if the target has changed since its Lane was made.

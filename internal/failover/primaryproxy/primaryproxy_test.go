@@ -10,12 +10,14 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
 
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/wait"
 )
 
@@ -51,7 +53,7 @@ func server(t *testing.T, name string) string {
 	return l.Addr().String()
 }
 
-func forwarder(login func(context.Context) error, prover func(string) Prover) *Forwarder {
+func forwarder(login func(context.Context, string) error, prover func(string) Prover) *Forwarder {
 	return New(Config{Log: slog.New(slog.DiscardHandler), Login: login, Prover: prover})
 }
 
@@ -245,7 +247,7 @@ func opened(t *testing.T) func(net.Conn, error) net.Conn {
 
 // TestNoLoginWhileHeld: no login begins while responses are held. MySQL would count each one as interrupted.
 func TestNoLoginWhileHeld(t *testing.T) {
-	source, open := listen(t), opened(t)
+	source := listen(t)
 	f := forwarder(noLogin, func(string) Prover {
 		return proofs(func(bool) Proof { return Proof{Gone: true} })
 	})
@@ -257,9 +259,7 @@ func TestNoLoginWhileHeld(t *testing.T) {
 			_ = c.Close()
 		}
 	}()
-	if got, err := io.ReadAll(open(net.Dial("tcp", address))); len(got) > 0 || err != nil {
-		t.Errorf("the client got %q, %v", got, err)
-	}
+	expectRefusal(t, address, ResponsesHeld)
 }
 
 // TestTargetWithFullBuffers replaces a source while neither it nor a client reads.
@@ -284,5 +284,48 @@ func TestTargetWithFullBuffers(t *testing.T) {
 	case <-replaced:
 	case <-time.After(wait.Limit()):
 		t.Error("the change of the target waits for a connection")
+	}
+}
+
+// expectRefusal connects with a MySQL client.
+func expectRefusal(t *testing.T, address string, why Reason) {
+	t.Helper()
+	_, err := wire.Dial(t.Context(), wire.ClientConfig{Address: address, User: "app", ConnectTimeout: wait.Limit()})
+	want := why.asError()
+	if !wire.IsCode(err, want.Code) || !strings.Contains(err.Error(), want.Message) {
+		t.Errorf("got %v, want %v", err, want)
+	}
+}
+
+// TestErrors: each reason has a text, and a code after which Connector/J tries the next node.
+func TestErrors(t *testing.T) {
+	for _, why := range Reasons() {
+		e := why.asError()
+		if strings.Contains(e.Message, "_") || strings.HasPrefix(e.State, "08") == (why == NetworkNotAllowed) {
+			t.Errorf("%s: %v", why, e)
+		}
+	}
+}
+
+func TestNoTarget(t *testing.T) {
+	f := New(Config{Log: slog.New(slog.DiscardHandler), NoTarget: func() Reason { return NoMajority }})
+	if _, _, why := f.await(t.Context(), time.Now()); why != NoMajority {
+		t.Errorf("the reason is %q", why)
+	}
+}
+
+// TestUnreachable: the client and the log learn of a failed dial.
+func TestUnreachable(t *testing.T) {
+	var log bytes.Buffer
+	f := New(Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Login: noLogin, Prover: exempt})
+	source := listen(t)
+	f.Target(source.Addr().String())
+	address, stop := serve(t, f)
+	_ = source.Close()
+	expectRefusal(t, address, SourceUnreachable)
+	expectRefusal(t, address, SourceUnreachable)
+	stop()
+	if n := strings.Count(log.String(), `WARN msg="cannot connect an application`); n != 1 {
+		t.Errorf("%d warnings in:\n%s", n, &log)
 	}
 }

@@ -1,6 +1,10 @@
 package primaryproxy
 
-import "net"
+import (
+	"net"
+
+	"kingbus/internal/mysql/wire"
+)
 
 // Reason says why a new connection is not forwarded. The values are labels of a metric, and must not change.
 type Reason string
@@ -10,6 +14,9 @@ const (
 	NoSource           Reason = "no_source"
 	NoMajority         Reason = "no_majority"
 	SourceUnreachable  Reason = "source_unreachable"
+	SourceUntrusted    Reason = "source_untrusted"
+	SourceFull         Reason = "source_full"
+	NoLocalPort        Reason = "no_local_port"
 	ResponsesHeld      Reason = "responses_held"
 	TooManyConnections Reason = "too_many_connections"
 	TooManyLogins      Reason = "too_many_logins"
@@ -20,14 +27,47 @@ const (
 // Reasons returns all reasons.
 func Reasons() []Reason {
 	return []Reason{
-		NoSource, NoMajority, SourceUnreachable, ResponsesHeld, TooManyConnections, TooManyLogins,
-		NetworkNotAllowed, Draining,
+		NoSource, NoMajority, SourceUnreachable, SourceUntrusted, SourceFull, NoLocalPort, ResponsesHeld,
+		TooManyConnections, TooManyLogins, NetworkNotAllowed, Draining,
 	}
 }
 
-// refuse ends a connection that has got nothing from the source. It does not wait.
+// asError returns what the client gets instead of a greeting. There, an error has no SQLSTATE, so Connector/J
+// derives one from the code. It tries the next host only for the class 08, which has 1040 and 1053.
+func (r Reason) asError() *wire.Error {
+	const status = "; `kingbus status` says why"
+	code, text := wire.ErServerShutdown, string(r)
+	switch r {
+	case NoSource:
+		text = "there is no source at the moment" + status
+	case NoMajority:
+		text = "this node has no contact with a majority of the nodes; try another node"
+	case SourceUnreachable:
+		text = "this node cannot reach the source" + status
+	case SourceUntrusted:
+		text = "the source has not shown its pinned key" + status
+	case ResponsesHeld:
+		text = "the source is down, or has commits that kingbus lacks" + status
+	case Draining:
+		text = "this node is stopping; try another node"
+	case SourceFull:
+		code, text = wire.ErConCount, "the source has too many connections; try again later"
+	case NoLocalPort:
+		code, text = wire.ErConCount, "this node has no free local port; try another node"
+	case TooManyConnections:
+		code, text = wire.ErConCount, "this node forwards too many connections; try another node"
+	case TooManyLogins:
+		code, text = wire.ErConCount, "too many clients of this node have not completed their logins; try another node"
+	case NetworkNotAllowed:
+		code, text = wire.ErHostNotPrivileged, "your address is not in the allowed networks of this port"
+	}
+	return wire.Errorf(code, "kingbus: %s", text)
+}
+
+// refuse ends a connection that has got nothing from the source, with an error that says why. It does not wait,
+// because the socket's buffer is empty.
 func (f *Forwarder) refuse(client *net.TCPConn, why Reason) {
 	f.counts.refusal(why)
 	f.log.Debug("refusing a connection of an application", "client", client.RemoteAddr(), "reason", why)
-	_ = client.Close()
+	wire.Reject(client, why.asError())
 }

@@ -10,9 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// transfer moves data until from ends, and then ends to. It calls admit after it has received a piece, and
-// before it sends the piece.
-func (s spares) transfer(to, from *net.TCPConn, admit func() error) error {
+// transfer moves data until from ends. It leaves both connections open.
+func (s spares) transfer(to, from *net.TCPConn, f flow) error {
 	out, err := to.SyscallConn()
 	if err != nil {
 		return err
@@ -21,14 +20,13 @@ func (s spares) transfer(to, from *net.TCPConn, admit func() error) error {
 	if err != nil {
 		return err
 	}
-	d := &direction{spares: s, to: out, admit: admit}
+	d := &direction{spares: s, to: out, flow: f}
 	d.writable = d.write
 	var moved error
 	err = in.Read(func(socket uintptr) (ended bool) { // called whenever there may be data
 		moved = d.move(socket)
 		return !errors.Is(moved, unix.EAGAIN)
 	})
-	_ = to.CloseWrite()
 	return cmp.Or(err, moved)
 }
 
@@ -37,7 +35,7 @@ func (s spares) transfer(to, from *net.TCPConn, admit func() error) error {
 type direction struct {
 	spares   spares
 	to       syscall.RawConn
-	admit    func() error
+	flow     flow
 	writable func(socket uintptr) (done bool) // write, as a value
 
 	// The piece on its way is in data. If data is nil, it is in pipe.
@@ -58,6 +56,12 @@ func (d *direction) move(from uintptr) error {
 			return err
 		}
 	default:
+		if d.flow.watched() {
+			full, err := d.copy(from, make([]byte, bufferSize))
+			if !full {
+				return err
+			}
+		}
 	}
 	return d.splice(from)
 }
@@ -101,7 +105,8 @@ func (d *direction) splice(from uintptr) error {
 
 // send sends the piece once it is admitted. It waits while the socket is full.
 func (d *direction) send() error {
-	if err := d.admit(); err != nil {
+	defer d.flow.sent()
+	if err := d.flow.admit(d.data); err != nil {
 		return err
 	}
 	if err := d.to.Write(d.writable); err != nil {
@@ -153,4 +158,11 @@ func result(n uintptr, err unix.Errno) (int, error) {
 		return 0, err
 	}
 	return int(n), nil
+}
+
+// sharePort lets a later socket name the local port of this one: see dialer.
+func sharePort(_, _ string, c syscall.RawConn) error {
+	return c.Control(func(socket uintptr) {
+		_ = unix.SetsockoptInt(int(socket), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) // otherwise, it takes another one
+	})
 }

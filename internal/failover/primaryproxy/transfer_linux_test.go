@@ -19,7 +19,9 @@ func transferring(t *testing.T, s spares, admit func() error) (in, out net.Conn,
 	done := make(chan error, 1)
 	go func() {
 		defer s.close()
-		done <- s.transfer(to, from, admit)
+		err := s.transfer(to, from, admitter(admit))
+		_ = to.CloseWrite()
+		done <- err
 	}()
 	return in, out, done
 }
@@ -69,3 +71,10 @@ func TestTransferAllocatesNothing(t *testing.T) {
 		t.Errorf("got %v allocations for each packet", got)
 	}
 }
+
+// admitter is a flow that needs no data.
+type admitter func() error
+
+func (a admitter) admit([]byte) error { return a() }
+func (admitter) watched() bool        { return false }
+func (admitter) sent()                {}

@@ -3,9 +3,9 @@
 package primaryproxy
 
 import (
-	"cmp"
 	"io"
 	"net"
+	"syscall"
 )
 
 // kingbus runs on Linux. This file only lets it build elsewhere.
@@ -19,20 +19,23 @@ func newSpares() spares { return spares{} }
 
 func (spares) close() {}
 
-// transfer copies data until from ends, and then ends to. It calls admit before each write.
-func (spares) transfer(to, from *net.TCPConn, admit func() error) error {
-	_, err := io.Copy(admitted{to, admit}, from)
-	return cmp.Or(err, to.CloseWrite())
+// transfer copies data until from ends. It leaves both connections open.
+func (spares) transfer(to, from *net.TCPConn, f flow) error {
+	_, err := io.Copy(admitted{to, f}, from)
+	return err
 }
 
 type admitted struct {
-	to    io.Writer
-	admit func() error
+	to   io.Writer
+	flow flow
 }
 
 func (a admitted) Write(b []byte) (int, error) {
-	if err := a.admit(); err != nil {
+	defer a.flow.sent()
+	if err := a.flow.admit(b); err != nil {
 		return 0, err
 	}
 	return a.to.Write(b)
 }
+
+func sharePort(string, string, syscall.RawConn) error { return nil }

@@ -52,6 +52,7 @@ type Config struct {
 	LogLevel        slog.Level
 	SlowCommit      time.Duration // 0 disables the log of slow commits
 	ShutdownTimeout time.Duration
+	DrainTimeout    time.Duration
 
 	// CommandFlags are the flags with which commands on this machine reach the node. They are no
 	// setting: `kingbus serve` takes them from its own flags.

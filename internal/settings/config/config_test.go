@@ -123,6 +123,7 @@ var samples = map[string]string{
 	"archive-retain-size":             "10TB",
 	"log-format":                      "json",
 	"log-level":                       "warn",
+	"drain-timeout":                   "2s",
 	"shutdown-timeout":                "3s",
 	"slow-commit":                     "2s",
 }

@@ -445,8 +445,13 @@ func processSettings() []Setting {
 			set: input.DurationField(func(c *Config) *time.Duration { return &c.SlowCommit }, 0, 24*time.Hour),
 		},
 		{
+			Key: "drain-timeout", Value: "DURATION", Default: "5s",
+			Help: "how long a stop first waits for the connections of --primary-listen to fall silent; 0 = not at all",
+			set:  input.DurationField(func(c *Config) *time.Duration { return &c.DrainTimeout }, 0, time.Hour),
+		},
+		{
 			Key: "shutdown-timeout", Value: "DURATION", Default: "10s",
-			Help: "how long a clean stop may take before the process exits anyway",
+			Help: "how long a clean stop may take after --drain-timeout, before the process exits anyway",
 			set: input.DurationField(func(c *Config) *time.Duration { return &c.ShutdownTimeout },
 				time.Second, time.Hour),
 		},

@@ -37,6 +37,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # Longer than drain-timeout and shutdown-timeout together.
       terminationGracePeriodSeconds: 30
       {{- include "kingbus.pod" . | nindent 6 }}
       affinity:

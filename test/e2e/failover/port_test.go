@@ -28,6 +28,7 @@ func TestPort(t *testing.T) {
 			x.lowQuota()
 			x.emergency()
 			x.unacknowledged()
+			x.restart()
 		})
 	}
 }
@@ -138,6 +139,46 @@ func (x *port) unacknowledged() {
 	if <-result == nil {
 		x.t.Error("the client got a confirmation for a commit that kingbus lacks")
 	}
+}
+
+// restart starts the stopped source while an application retries. The application learns why it cannot connect,
+// and never finds the source read-only.
+func (x *port) restart() {
+	const write = "INSERT INTO d.t VALUES (4)"
+	if err := x.exec(write); !wire.IsCode(err, wire.ErServerShutdown) || !strings.Contains(err.Error(), "kingbus: ") {
+		x.t.Errorf("without a source: %v", err)
+	}
+	x.node.Insist("source", "start")
+	x.awaitStarted()
+	started := make(chan error, 1)
+	go func() { started <- x.db.Start(x.t.Context()) }()
+	wait.For(x.t, "a write", func() error {
+		err := x.exec(write)
+		if err != nil && !wire.IsCode(err, wire.ErServerShutdown) {
+			x.t.Errorf("while the source starts: %v", err)
+		}
+		return err
+	})
+	if err := <-started; err != nil {
+		x.t.Fatal(err)
+	}
+
+	waits := func() int {
+		log, _ := os.ReadFile(x.node.Log)
+		return strings.Count(string(log), "wait until the source is writable")
+	}
+	before := waits()
+	rig.Execute(x.t, x.db, "SET GLOBAL read_only = ON")
+	x.node.Stop() // a node asks the source at its first connection
+	x.node.Start()
+	x.must("SELECT * FROM d.t")
+	if waits() != before {
+		x.t.Error("a reader has waited for a source that is read-only on purpose")
+	}
+}
+
+func (x *port) awaitStarted() {
+	x.node.Await("the start of the link", func(s api.Status) bool { return s.Source.State != api.SourceStopped })
 }
 
 // emergency loses the majority. The other nodes return without the survivor.

@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
@@ -41,7 +42,8 @@ func greet(address string) (string, error) {
 }
 
 // TestHealthChecks connects to the source through kingbus without a login, more often than MySQL
-// allows a host to do that. The source must still accept applications, and kingbus itself.
+// allows a host to do that, and with logins that fail or stall. The source must still accept
+// applications, and kingbus itself.
 func TestHealthChecks(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -52,12 +54,14 @@ func TestHealthChecks(t *testing.T) {
 			t.Fatalf("%q, %v", got, err)
 		}
 	}
+	surviveBadClients(t, p, address)
 	_, port, _ := net.SplitHostPort(address)
 	out, err := src.Tool(t.Context(), "mysql", "--host=127.0.0.1", "--port="+port, "--user=repl",
 		"--password="+rig.Password, "-e", "SELECT USER()").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "repl@127.0.0.9") {
 		t.Errorf("an application: %v: %s", err, out)
 	}
+	p.Await("it follows the source", func(s api.Status) bool { return s.Source.Connected })
 	// Without kingbus, the same connections have the host blocked.
 	for range 250 {
 		if _, err := greet(d.Addr().String()); err != nil {
@@ -69,6 +73,11 @@ func TestHealthChecks(t *testing.T) {
 	p.Await("the advice for a blocked host", func(s api.Status) bool {
 		return strings.Contains(s.Source.NextStep, "host_cache")
 	})
+	if need.More(t, false, true) {
+		p, _, address = startForwarding(t, rig.StartSource(t, rig.Dir(t),
+			mysqltest.Options{Name: "maria", ResolveNames: true, Flavour: mysqltest.MariaDB118}))
+		surviveBadClients(t, p, address)
+	}
 }
 
 // TestImpostor replaces the source by another server, which has another key. With
@@ -108,7 +117,7 @@ func TestImpostor(t *testing.T) {
 			t.Fatal("kingbus forwards applications to the impostor")
 		}
 	}
-	if got, err := greet(address); err == nil {
-		t.Errorf("an application gets the greeting of the impostor: %q", got)
+	if got, err := greet(address); !strings.Contains(got, "kingbus: the source has not shown its pinned key") {
+		t.Errorf("an application gets no error that names the cause: %q, %v", got, err)
 	}
 }

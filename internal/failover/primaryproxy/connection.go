@@ -1,0 +1,181 @@
+package primaryproxy
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"kingbus/internal/mysql/wire"
+)
+
+// connection is one forwarded connection.
+type connection struct {
+	client, server *net.TCPConn
+	lane           *Lane
+	since          time.Time
+	login          *attempt
+
+	// state is busy, drained, or how long after since the connection fell silent.
+	state         atomic.Int64
+	sending       atomic.Bool  // a piece of a response is held, or on its way
+	received      atomic.Int64 // the bytes of the present response
+	inTransaction atomic.Bool  // known only without TLS
+}
+
+// The states of a connection that is not silent.
+const (
+	busy    = -1 // a request has no response yet
+	drained = -2 // no further request may pass
+)
+
+// flow decides on the pieces of one direction. One goroutine calls its methods.
+type flow interface {
+	// watched reports whether admit needs the data of the next piece.
+	watched() bool
+	// admit is called before a piece is sent. piece is nil if its data stays in the kernel.
+	admit(piece []byte) error
+	// sent is called after a piece was sent.
+	sent()
+}
+
+// requests and responses are the two flows of a connection.
+type (
+	requests  struct{ *connection }
+	responses struct{ *connection }
+)
+
+func (c *connection) watched() bool { return c.login.watched.Load() }
+
+var errDrained = errors.New("the node is stopping")
+
+// closeStatement is the length of COM_STMT_CLOSE, which gets no response.
+const closeStatement = packetHeader + 5
+
+func (c requests) admit(piece []byte) error {
+	size := len(piece)
+	if overhead := int(c.login.tls.Load()); overhead > 0 {
+		size -= recordHeader + overhead
+	}
+	if !c.become(func(old int64) bool { return size == closeStatement && old != busy }) {
+		return errDrained
+	}
+	c.received.Store(0)
+	c.lane.Request()
+	c.login.observe(piece, true)
+	return nil
+}
+
+func (requests) sent() {}
+
+func (c responses) admit(piece []byte) error {
+	c.sending.Store(true)
+	c.become(always)
+	c.received.Add(int64(cmp.Or(len(piece), longResponse)))
+	if err := c.lane.Response(); err != nil {
+		return err
+	}
+	c.login.observe(piece, false)
+	if status, ok := statusOf(piece); ok && c.login.tls.Load() == 0 {
+		c.inTransaction.Store(status&wire.StatusInTransaction != 0)
+	}
+	return nil
+}
+
+func (c responses) sent() { c.sending.Store(false) }
+
+func always(int64) bool { return true }
+
+// become makes the connection silent or busy. It returns false if the connection is drained.
+func (c *connection) become(silent func(old int64) bool) bool {
+	for {
+		old, next := c.state.Load(), int64(busy)
+		if old == drained {
+			return false
+		}
+		if silent(old) {
+			next = int64(time.Since(c.since))
+		}
+		if old == next || c.state.CompareAndSwap(old, next) {
+			return true
+		}
+	}
+}
+
+// statusOf returns the status flags if a piece is the whole response OK.
+func statusOf(piece []byte) (status uint16, ok bool) {
+	const sequence = 3
+	if len(piece) < packetHeader+7 || piece[packetHeader] != okPacket || piece[sequence] != 1 ||
+		packetSize(piece) != len(piece)-packetHeader {
+		return 0, false
+	}
+	b := piece[packetHeader+1:]
+	for range 2 { // the affected rows and the last insert ID
+		size := 1
+		if b[0] >= 0xfc {
+			size += [...]int{2, 3, 8, 8}[b[0]-0xfc]
+		}
+		if len(b) < size+2 {
+			return 0, false
+		}
+		b = b[size:]
+	}
+	return binary.LittleEndian.Uint16(b), true
+}
+
+// hangUp ends the connection as if its client had closed it. It does not wait.
+func (c *connection) hangUp() { _ = c.client.SetReadDeadline(time.Now()) }
+
+// relay moves data until both directions have ended. first reports whether this node has closed the connection to
+// the source before the source did.
+func (c *connection) relay(s spares) (first bool, err error) {
+	ended, done := make(chan struct{}), make(chan error)
+	go func() {
+		err := s.transfer(c.server, c.client, requests{c})
+		if first = c.awaitClose(ended); first {
+			_ = c.server.CloseWrite()
+		}
+		done <- err
+	}()
+	err = s.transfer(c.client, c.server, responses{c})
+	_ = c.client.CloseWrite()
+	switch {
+	case errors.Is(err, errUnproven): // the session must not keep its locks until the client notices
+		_ = c.server.Close()
+		_ = c.client.Close()
+	case err != nil && c.watched(): // the client is gone, but the source may not have counted that yet
+		c.hangUp()
+		_ = c.server.SetReadDeadline(time.Now().Add(patience))
+		_, _ = io.CopyN(io.Discard, c.server, maxUnread)
+	}
+	close(ended)
+	c.become(always)
+	c.inTransaction.Store(false)
+	c.login.end(true)
+	err = errors.Join(err, <-done)
+	return first, err
+}
+
+// maxUnread is more than a source sends during a login.
+const maxUnread = 64 << 10
+
+// awaitClose is called when the client sends no more. It reports whether this node has to tell the source. After
+// COM_QUIT, the source closes the connection by itself.
+func (c *connection) awaitClose(ended <-chan struct{}) bool {
+	if !c.login.interrupts() {
+		select {
+		case <-ended:
+		case <-time.After(closeWait):
+		}
+	}
+	c.login.leave(ended)
+	select {
+	case <-ended:
+		return false
+	default:
+		return true
+	}
+}
