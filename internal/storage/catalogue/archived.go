@@ -43,6 +43,8 @@ type Config struct {
 	CacheSize uint64
 	Reserve   uint64
 	Log       *slog.Logger
+	// Patient leaves it to the store how long a read may take. A command has no other node to try.
+	Patient bool
 
 	piece uint64 // pieceSize, except in tests
 }
@@ -118,6 +120,7 @@ func OpenArchive(cfg Config) (*Archived, error) {
 		}
 		return r, from, err
 	}
+	a.cache.patient = cfg.Patient
 	a.indexes.asked = map[string]chan struct{}{}
 	a.ctx, a.stop = context.WithCancel(context.Background())
 	go func() {

@@ -52,6 +52,8 @@ type cache struct {
 	dir   string
 	limit func() uint64 // present limit in bytes
 	log   *slog.Logger
+	// patient is Config.Patient.
+	patient bool
 
 	ctx     context.Context // ends when the cache closes
 	stop    context.CancelFunc
@@ -435,7 +437,9 @@ func (c *cache) fill(next **piece) error {
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
 	watch := time.AfterFunc(silence, func() {
-		cancel(fmt.Errorf("the store has sent nothing for %s", silence))
+		if !c.patient {
+			cancel(fmt.Errorf("the store has sent nothing for %s", silence))
+		}
 	})
 	defer watch.Stop()
 	explain := func(err error) error {

@@ -183,6 +183,7 @@ func (u *cursor) await() error {
 		u.since = c.clock
 	}
 	p := &Pending{Ready: f.changed.Wait(), Err: f.err, far: Progress{f.file.Name, f.pieces[u.i].have, f.file.Size}}
+	p.Patient = c.patient && f.err == nil
 	c.schedule()
 	return p
 }

@@ -15,6 +15,8 @@ import (
 type Pending struct {
 	Ready <-chan struct{}
 	Err   error // why the last attempt to read the archive failed, or nil
+	// Patient means that the store still tries, and ends the wait itself: see Config.Patient.
+	Patient bool
 
 	far Progress // zero unless a reader waits
 }

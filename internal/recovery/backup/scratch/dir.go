@@ -8,9 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"syscall"
 
+	"kingbus/internal/base/tempdir"
 	"kingbus/internal/raftlog/vfs"
 )
 
@@ -20,13 +20,8 @@ const DefaultParent = "/var/tmp"
 // DirPrefix begins the name of each Dir.
 const DirPrefix = "kingbus-scratch-"
 
-var dirName = regexp.MustCompile(`^` + DirPrefix + `\d+$`)
-
-// Dir is a temporary directory. Its process holds a lock on it, so a directory without a lock is abandoned.
-type Dir struct {
-	Path string
-	lock *os.File
-}
+// Dir is a temporary directory, which the next run removes if its process is killed.
+type Dir = tempdir.Dir
 
 // NewDir creates a directory for the owner in parent, or in DefaultParent for "". It calls Sweep first.
 func NewDir(parent string, o Owner) (*Dir, error) {
@@ -37,26 +32,17 @@ func NewDir(parent string, o Owner) (*Dir, error) {
 	if err := Sweep(parent); err != nil {
 		return nil, err
 	}
-	for {
-		path, err := os.MkdirTemp(parent, DirPrefix)
-		if err != nil {
-			return nil, fmt.Errorf("create a directory for the scratch server: %w", err)
-		}
-		d, err := lockDir(path)
-		if errors.Is(err, syscall.EWOULDBLOCK) || errors.Is(err, fs.ErrNotExist) {
-			continue // the Sweep of another process was faster
-		}
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), os.Remove(path))
-		}
-		if err = o.Take(path); err == nil {
-			err = o.enters(path)
-		}
-		if err != nil {
-			return nil, errors.Join(err, d.Remove())
-		}
-		return d, nil
+	d, err := tempdir.New(parent, DirPrefix)
+	if err != nil {
+		return nil, fmt.Errorf("create a directory for the scratch server: %w", err)
 	}
+	if err = o.Take(d.Path); err == nil {
+		err = o.enters(d.Path)
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Remove())
+	}
+	return d, nil
 }
 
 // enters returns an error if the owner cannot reach a directory. It tries that, because ACLs count too.
@@ -71,50 +57,8 @@ func (o Owner) enters(dir string) error {
 	return err
 }
 
-func lockDir(path string) (*Dir, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
-	if err != nil {
-		return nil, err
-	}
-	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
-		_, err = os.Lstat(path) // the previous holder may have removed it
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return &Dir{Path: path, lock: f}, nil
-}
-
 // Sweep removes the directories that killed processes have left in parent.
-func Sweep(parent string) error {
-	entries, err := os.ReadDir(parent)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, e := range entries {
-		if !dirName.MatchString(e.Name()) {
-			continue
-		}
-		d, err := lockDir(filepath.Join(parent, e.Name()))
-		if err != nil {
-			continue // it is in use, or belongs to another user
-		}
-		if err := d.Remove(); err != nil && !errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("remove the directory of an interrupted run: %w", err)
-		}
-	}
-	return nil
-}
-
-// Remove removes the directory with all its files. It is idempotent, and d may be nil.
-func (d *Dir) Remove() error {
-	if d == nil || d.lock == nil {
-		return nil
-	}
-	err := errors.Join(os.RemoveAll(d.Path), d.lock.Close())
-	d.lock = nil
-	return err
-}
+func Sweep(parent string) error { return tempdir.Sweep(parent, DirPrefix) }
 
 // NeedSpace returns an error if a directory cannot get that many bytes. It need not exist yet.
 func NeedSpace(dir string, bytes uint64) error {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"kingbus/internal/base/tempdir"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/recovery"
 	"kingbus/internal/storage/archive/store"
@@ -15,11 +16,14 @@ import (
 	"kingbus/internal/storage/stream"
 )
 
+// dirPrefix differs from that of 0.5.0, which does not lock its directories.
+const dirPrefix = "kingbus-binlog-"
+
 // Binlog is the binlog of an archive, as a node would have it. Search and undo also use it.
 type Binlog struct {
 	Catalogue catalogue.Catalogue
 
-	dir  string
+	dir  *tempdir.Dir
 	from *listed
 }
 
@@ -34,21 +38,22 @@ func OpenBinlog(ctx context.Context, cfg Config) (*Binlog, error) {
 }
 
 func (b *Binlog) open(ctx context.Context, cfg Config) (err error) {
-	if b.dir, err = os.MkdirTemp("", "kingbus-restore-"); err != nil {
+	_ = tempdir.Sweep(os.TempDir(), dirPrefix) // a directory that cannot be listed may still be usable
+	if b.dir, err = tempdir.New(os.TempDir(), dirPrefix); err != nil {
 		return fmt.Errorf("%w: set TMPDIR to a directory with room for two binlog files", err)
 	}
 	if b.from, err = b.load(ctx, cfg); err != nil {
 		return err
 	}
 	c := &b.Catalogue
-	if c.Stream, err = stream.Open(stream.Config{Dir: filepath.Join(b.dir, "stream")}); err != nil {
+	if c.Stream, err = stream.Open(stream.Config{Dir: filepath.Join(b.dir.Path, "stream")}); err != nil {
 		return err
 	}
 	if _, err := c.Lead(ctx); err != nil {
 		return err
 	}
 	c.Archived, err = catalogue.OpenArchive(catalogue.Config{
-		Stream: c.Stream, Archive: b.from, Dir: filepath.Join(b.dir, "cache"),
+		Stream: c.Stream, Archive: b.from, Dir: filepath.Join(b.dir.Path, "cache"), Patient: true,
 	})
 	if err != nil {
 		return err
@@ -67,12 +72,12 @@ func (b *Binlog) Close() (err error) {
 	if b.Catalogue.Stream != nil {
 		err = errors.Join(err, b.Catalogue.Close())
 	}
-	return errors.Join(err, os.RemoveAll(b.dir))
+	return errors.Join(err, b.dir.Remove())
 }
 
 // load opens the archive, and creates the stream.
 func (b *Binlog) load(ctx context.Context, cfg Config) (*listed, error) {
-	copies := filepath.Join(b.dir, "parts")
+	copies := filepath.Join(b.dir.Path, "parts")
 	if err := os.Mkdir(copies, 0o700); err != nil {
 		return nil, err
 	}
@@ -95,7 +100,7 @@ func (b *Binlog) load(ctx context.Context, cfg Config) (*listed, error) {
 	}
 	defer source.prefetch(ctx, from.openParts())()
 	tail := recovery.Recovery{
-		Archive: opened, Dir: filepath.Join(b.dir, "stream"), Unlogged: cfg.Unlogged, Progress: shown.loaded,
+		Archive: opened, Dir: filepath.Join(b.dir.Path, "stream"), Unlogged: cfg.Unlogged, Progress: shown.loaded,
 	}
 	if err = tail.LoadTail(ctx, from.audit); errors.Is(err, stream.ErrDiskFull) {
 		return nil, fmt.Errorf("%s is full: set TMPDIR to a directory with room for two binlog files", os.TempDir())

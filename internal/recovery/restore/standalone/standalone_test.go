@@ -95,6 +95,24 @@ func checkEmpty(t *testing.T, dir string) {
 	}
 }
 
+// TestKilledRun: the next run removes the decrypted binlog of a process that has lost its lock.
+func TestKilledRun(t *testing.T) {
+	cfg, _, tmp := golden(t, true)
+	for _, killed := range []bool{true, false} {
+		b, err := OpenBinlog(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if killed {
+			b.dir.Leave()
+		}
+		if err := b.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkEmpty(t, tmp)
+}
+
 // TestArchiveOf030 finds each transaction in an archive of 0.3.0, with nothing but read permission.
 func TestArchiveOf030(t *testing.T) {
 	const source = "9a12e578-0121-11f2-a37e-02fc00000001"

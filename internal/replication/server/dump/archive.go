@@ -36,7 +36,7 @@ func (d *Dump) awaitArchive(ctx context.Context, p *catalogue.Pending, late time
 			return context.Cause(ctx)
 		case <-tick.C:
 		}
-		if time.Now().After(late) {
+		if time.Now().After(late) && !p.Patient {
 			return p
 		}
 		if err := d.keepAlive(); err != nil {
