@@ -214,7 +214,7 @@ func printArchiveStatus(row printRow, st api.Status) {
 	if !a.Newest.IsZero() && a.Backups.Any() {
 		row("  binlog", "%s to %s", timeText(a.Oldest), timeText(a.Newest))
 	} else if !a.Newest.IsZero() {
-		row("  restorable", "%s to %s", timeText(a.Oldest), timeText(a.Newest))
+		row("  restorable", "%s to %s, if you have a backup", timeText(a.Oldest), timeText(a.Newest))
 	}
 	printBackups(row, "  backups", a.Backups)
 	if l := a.Locked; l != nil {

@@ -92,7 +92,7 @@ func OfCluster(c Cluster) Report {
 func recoveryMeaning(c Cluster) string {
 	text := c.Summary.Restorable.Text
 	if c.Summary.Restorable.Code != verdict.RestorableBackups {
-		text += ". It needs a backup of the data, which kingbus cannot check"
+		text += ". kingbus cannot check a backup of your own"
 	}
 	if c.Archive != nil && c.Archive.Backups != nil && !c.Archive.Backups.Any() {
 		text += ". The archive has no backup from `kingbus backup create`"

@@ -73,6 +73,19 @@ func (s *scene) check(t *testing.T, banner level, texts ...string) {
 	}
 }
 
+func TestRestorableIsGreenOnlyWithBackup(t *testing.T) {
+	for code, green := range map[verdict.RestorableCode]bool{
+		verdict.RestorableBackups: true, verdict.RestorableArchive: false, verdict.RestorableNodes: false,
+	} {
+		var view topology
+		view.Verdict = &verdict.Summary{Restorable: verdict.Restorable{Code: code}}
+		all := view.answers()
+		if got := all[len(all)-1]; (got.Level == good) != green {
+			t.Errorf("%s: got %+v", code, got)
+		}
+	}
+}
+
 func TestHealthy(t *testing.T) {
 	newScene().check(t, good, "Applications can write", "manual, to db2", "No problems", "Replicas and clients: 1",
 		"db2 ✓ can take over apply lag 3 s · reads from n1 · 8.4.1", "-✓ reads from")

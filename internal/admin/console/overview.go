@@ -114,7 +114,7 @@ func (t topology) answers() []answer {
 	if code := v.Restorable.Code; code == verdict.RestorableGaps || code == verdict.RestorableBadBackups ||
 		t.hasLeader() && t.Archive != nil && t.Archive.Error != "" {
 		restorable.Level = warn
-	} else if code == verdict.RestorableArchive || code == verdict.RestorableBackups {
+	} else if code == verdict.RestorableBackups {
 		restorable.Level = good
 	}
 	return []answer{loss, failover, last, restorable}

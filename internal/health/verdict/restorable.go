@@ -54,7 +54,7 @@ const (
 	RestorableBackups RestorableCode = "backups"
 	// RestorableBadBackups: no backup in the archive reaches the present, or the last test has failed.
 	RestorableBadBackups RestorableCode = "bad_backups"
-	// RestorableArchive: the archive has the whole range.
+	// RestorableArchive: the archive has the whole range, but is not known to have a backup.
 	RestorableArchive RestorableCode = "archive"
 	// RestorableGaps: the archive lacks files within the range.
 	RestorableGaps RestorableCode = "gaps"
@@ -89,6 +89,9 @@ func fromBackups(a Archive) Restorable {
 	return within(code, b.From, a.Newest, rest+". "+b.Tested)
 }
 
+// needsBackup qualifies a range of the binlog alone.
+const needsBackup = ", if you have a backup"
+
 func restorableOf(b Binlog) Restorable {
 	a, archive := b.Archive, "there is no archive"
 	switch {
@@ -99,9 +102,9 @@ func restorableOf(b Binlog) Restorable {
 		return within(RestorableGaps, a.Oldest, a.Newest,
 			fmt.Sprintf("WITH GAPS: the archive lacks %d of the files; `kingbus archive list` names them", a.Missing))
 	case !a.Newest.IsZero() && a.Error != "":
-		return within(RestorableArchive, a.Oldest, a.Newest, "from the archive, which FAILS now")
+		return within(RestorableArchive, a.Oldest, a.Newest, "from the archive, which FAILS now"+needsBackup)
 	case !a.Newest.IsZero():
-		return within(RestorableArchive, a.Oldest, a.Newest, "from the archive")
+		return within(RestorableArchive, a.Oldest, a.Newest, "from the archive"+needsBackup)
 	case a.Error != "":
 		archive = "the range of the archive is not known: " + Plain(a.Error)
 	default:
@@ -110,5 +113,5 @@ func restorableOf(b Binlog) Restorable {
 	if b.Oldest.IsZero() || b.Newest.Before(b.Oldest) {
 		return Restorable{Code: RestorableNothing, Text: "this node has no transactions; " + archive}
 	}
-	return within(RestorableNodes, b.Oldest, b.Newest, "from the nodes; "+archive)
+	return within(RestorableNodes, b.Oldest, b.Newest, "from the nodes"+needsBackup+"; "+archive)
 }
