@@ -193,6 +193,8 @@ func chartValues(t *testing.T, helm string) {
 		{"backup: null", "CronJob", 0},
 		{backup, `--from, "db1,db2"`, 1},
 		{backup, "image: tools", 2},
+		{backup, "activeDeadlineSeconds: 82800", 1},
+		{strings.Replace(backup, "from:", "activeDeadlineSeconds: 1209600, from:", 1), "Seconds: 1209600", 1},
 		{backup, "runAsNonRoot: true", 2},
 	} {
 		if out, err := render(tc.values); err != nil || strings.Count(out, tc.text) != tc.times {

@@ -70,6 +70,8 @@ backup:
   # The servers to copy from. kingbus prefers a replica: [db1, db2]
   from: []
   schedule: "0 3 * * *"
+  # The time limit of a backup with its test: 23 hours.
+  activeDeadlineSeconds: 82800
   # The secret with the keys archive.key and backup.pw. Each key is a file in /etc/kingbus-backup.
   secret: kingbus-backup
   # The login for the bucket. It needs no permission to delete.

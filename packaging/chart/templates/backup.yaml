@@ -44,6 +44,8 @@ spec:
   failedJobsHistoryLimit: 1
   jobTemplate:
     spec:
+      # No job starts while the last one hangs, or stays pending.
+      activeDeadlineSeconds: {{ $backup.activeDeadlineSeconds | default 82800 | int64 }}
       backoffLimit: 0 # a second backup and its test would hide a failed test
       template:
         metadata:
