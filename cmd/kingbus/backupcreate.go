@@ -25,6 +25,7 @@ import (
 	"kingbus/internal/recovery/restore/standalone"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/archive/store"
 )
 
 // backupUser is the default name of the account that copies a server.
@@ -59,6 +60,7 @@ creates the account.`,
   kingbus backup create --from-dir /mnt/copy`,
 		Args: cobra.NoArgs,
 	}
+	p.patience = storeWaitFlag(cmd, p)
 	r := &backupCreation{p: p}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&r.from, "from", nil, "`HOST[:PORT]` of the server to copy, or several with commas")
@@ -146,6 +148,10 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	if warning != "" {
 		fmt.Fprintln(r.p.stderr, warning)
 	}
+	store.Outlast(to.Store, r.p.patience)
+	show, end := backupProgress(r.p)
+	defer end()
+	show("reading the archive", "", 0, 0)
 	if err := checkArchive(ctx, to); err != nil {
 		return m, err
 	}
@@ -159,8 +165,6 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	defer upload.Close()
 	// With S3 and many CPUs, the upload has 130 MiB of buffers. By default, garbage would double that.
 	defer debug.SetGCPercent(debug.SetGCPercent(25))
-	show, end := backupProgress(r.p)
-	defer end()
 	r.cfg.Progress = show
 	r.cfg.Warn = func(text string) {
 		end()

@@ -35,6 +35,7 @@ func backupTestCommand(p process) *cobra.Command {
 		Example: "  kingbus backup test",
 		Args:    cobra.NoArgs,
 	}
+	p.patience = storeWaitFlag(cmd, p)
 	id := cmd.Flags().String("backup", "", "test the backup with this `ID` (default: the newest one)")
 	var server scratchFlags
 	server.add(cmd.Flags())

@@ -16,6 +16,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/archive/store"
 )
 
 // Exit codes, as `kingbus --help` documents them.
@@ -96,6 +97,8 @@ type process struct {
 	settings string
 	// completing is set by run if a shell asks for completions.
 	completing bool
+	// patience is that of --store-wait, or nil.
+	patience *store.Patience
 }
 
 // packaged is the settings file of the Debian package.

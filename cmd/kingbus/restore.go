@@ -78,6 +78,7 @@ func restoreCommand(p process) *cobra.Command {
 		Example: restoreExamples,
 		Args:    cobra.NoArgs,
 	}
+	p.patience = storeWaitFlag(cmd, p)
 	flags := cmd.Flags()
 	to := flags.String("to", "", "keep everything that was committed before this time, like 2026-01-31 14:00:00, "+
 		"or before so long ago, like 2h; \"latest\" keeps everything that kingbus has")

@@ -116,9 +116,15 @@ func readArchive[T any](
 ) (T, error) {
 	shown := newProgress(p.stderr, "")
 	defer shown.end()
+	stalled := stall{out: p.stderr}
+	defer stalled.stop()
+	stalled.note("reading the archive", 0)
 	var opened *archive.Archive
 	cfg.Archive = func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
-		from, warning, err := node.OpenArchive(ctx, p.withIdentity(settings), wrap)
+		from, warning, err := node.OpenArchive(ctx, p.withIdentity(settings), func(s store.Store) store.Store {
+			store.Outlast(s, p.patience)
+			return wrap(s)
+		})
 		if err != nil {
 			return nil, withCode(exitUsage, err)
 		}
@@ -130,6 +136,7 @@ func readArchive[T any](
 		return from, nil
 	}
 	cfg.Progress = func(step string, done, all uint64) {
+		stalled.note(step, done)
 		if all == 0 {
 			step = fmt.Sprintf("%s: %d MiB", step, done>>20)
 		}

@@ -160,7 +160,9 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 func backupProgress(p process) (show backup.Progress, end func()) {
 	var mu sync.Mutex
 	shown, last := newProgress(p.stderr, ""), ""
+	stalled := stall{out: p.stderr}
 	show = func(step, unit string, done, all uint64) {
+		stalled.note(step, done)
 		mu.Lock()
 		defer mu.Unlock()
 		if step != last {
@@ -170,6 +172,7 @@ func backupProgress(p process) (show backup.Progress, end func()) {
 		shown.show(step, done, all)
 	}
 	return show, func() {
+		stalled.stop()
 		mu.Lock()
 		defer mu.Unlock()
 		shown.end()

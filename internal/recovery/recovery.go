@@ -128,7 +128,7 @@ func (r *Recovery) lookAtFiles(ctx context.Context, audit archive.Audit) (found 
 		return found, err
 	}
 	if len(all) == 0 {
-		return found, errors.New("the archive has no binlog files")
+		return found, ErrNoFiles
 	}
 	found.Oldest = all[0].Name
 	histories, err := historiesUpTo(&found, all[len(all)-1].Name)

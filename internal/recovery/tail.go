@@ -2,12 +2,16 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/storage/archive"
 )
+
+// ErrNoFiles is returned for an archive into which the leader has stored no transaction yet.
+var ErrNoFiles = errors.New("the archive has no binlog files")
 
 // LoadTail creates a stream in Dir for a reader that has no node. A catalogue of that stream and of
 // the archive has the whole binlog. LoadTail changes nothing in the archive.

@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/stream"
 )
@@ -16,8 +17,8 @@ import (
 // shownGTIDs limits the GTIDs in a message, in bytes.
 const shownGTIDs = 200
 
-// Await opens the archive again and again while judge returns restore.ErrUnarchived, for up to wait. It returns the
-// last view together with the error of judge. Call Close unless the view is nil.
+// Await opens the archive again and again while it has no binlog, or while judge returns restore.ErrUnarchived, for
+// up to wait. It returns the last view together with the error of judge. Call Close unless the view is nil.
 func Await(
 	ctx context.Context, open func(context.Context) (*Archive, error), wait time.Duration, judge func(*Archive) error,
 ) (*Archive, error) {
@@ -26,6 +27,10 @@ func Await(
 	for pause := time.Second / 2; ; pause = min(2*pause, longestPause) {
 		last := !time.Now().Before(end)
 		a, err := open(ctx)
+		if errors.Is(err, recovery.ErrNoFiles) && !last && ctx.Err() == nil {
+			notify.Pause(ctx, min(pause, time.Until(end)))
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}

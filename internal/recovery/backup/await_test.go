@@ -1,10 +1,14 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"kingbus/internal/recovery"
 	"kingbus/internal/recovery/restore"
 )
 
@@ -21,5 +25,25 @@ func TestLongWaitIsExplained(t *testing.T) {
 	}
 	if len(steps) != 1 || !strings.Contains(steps[0], "0-2-7") {
 		t.Errorf("got %q", steps)
+	}
+}
+
+// TestAwaitsFirstFile: a backup right after `server prepare` finds an archive without binlog.
+func TestAwaitsFirstFile(t *testing.T) {
+	for wait, want := range map[time.Duration]string{time.Second: "after 1s, the archive has no", time.Minute: ""} {
+		synctest.Test(t, func(t *testing.T) {
+			c, began, step := creation{}, time.Now(), ""
+			c.Wait, c.Progress = wait, func(text, _ string, _, _ uint64) { step = text }
+			c.Open = func(context.Context) (*Archive, error) {
+				if time.Since(began) < 10*time.Second {
+					return nil, recovery.ErrNoFiles
+				}
+				return &Archive{}, nil
+			}
+			wantError(t, c.awaitArchive(t.Context(), func(*Archive) error { return nil }), want)
+			if !strings.Contains(step, "no binlog files") {
+				t.Errorf("the last step is %q", step)
+			}
+		})
 	}
 }

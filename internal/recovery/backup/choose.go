@@ -77,6 +77,7 @@ func (a *Archive) list(ctx context.Context) (backups.Listing, error) {
 func (a *Archive) choose(ctx context.Context, r Request) (c *choice, err error) {
 	r.Dir = cmp.Or(r.Dir, scratch.DefaultParent)
 	c = &choice{Request: r, from: a}
+	r.Progress("choosing a backup", "", 0, 0)
 	all, err := a.list(ctx)
 	if err != nil {
 		return nil, err

@@ -63,7 +63,7 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err := scratch.NeedSpace(dir, 256<<20); err != nil { // for a new redo log
 		return err
 	}
-	if c.archive, err = c.Open(ctx); err != nil { // shows a wrong key
+	if err := c.awaitArchive(ctx, func(*Archive) error { return nil }); err != nil { // shows a wrong key
 		return err
 	}
 	maps.Copy(h.options, c.Options)

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive/backups"
@@ -215,11 +216,24 @@ func (c *creation) awaitArchive(ctx context.Context, judge func(*Archive) error)
 	if err := c.closeArchive(); err != nil {
 		return err
 	}
-	if c.archive, err = Await(ctx, c.Open, c.Wait, c.explained(judge)); errors.Is(err, restore.ErrUnarchived) {
+	c.archive, err = Await(ctx, c.openOrExplain, c.Wait, c.explained(judge))
+	if errors.Is(err, recovery.ErrNoFiles) {
+		return fmt.Errorf("after %s, %w. `kingbus status` shows whether the cluster follows a source", c.Wait, err)
+	}
+	if errors.Is(err, restore.ErrUnarchived) {
 		return fmt.Errorf("after %s, %w. They are errant transactions, or the archive is behind: "+
 			"`kingbus check` shows which. Copy another server, or give a longer --wait", c.Wait, err)
 	}
 	return err
+}
+
+// openOrExplain opens the archive, and shows why a new archive makes the command wait.
+func (c *creation) openOrExplain(ctx context.Context) (*Archive, error) {
+	a, err := c.Open(ctx)
+	if errors.Is(err, recovery.ErrNoFiles) {
+		c.Progress(fmt.Sprintf("waiting for up to %s (--wait), because %v", c.Wait, err), "", 0, 0)
+	}
+	return a, err
 }
 
 // explained returns a judge that shows once why the wait is longer than the usual lag of an archive.

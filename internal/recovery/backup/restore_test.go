@@ -40,6 +40,7 @@ func TestTarget(t *testing.T) {
 	files := []string{"a/t.ibd", "ibdata1", "mysql/db.frm"}
 	writeFiles(t, data, files...)
 	writeFiles(t, dir, "mysql/in the way", "dump.sql")
+	writeFiles(t, dir, "aria_log_control", "aria_log.00000001", "binlog.index", "db1.err") // of a failed start
 	wantError(t, first.fill(data), "move mysql")
 	first.close()
 	wantError(t, second.guard(self), "is not empty: it has dump.sql.")
@@ -51,6 +52,7 @@ func TestTarget(t *testing.T) {
 	}
 
 	writeFiles(t, data, files...)
+	writeFiles(t, dir, "aria_log.00000001")
 	wantError(t, second.fill(data), "")
 	wantError(t, second.guard(self), "is not empty: it has a, ibdata1")
 	wantError(t, (&target{path: second.file("ibdata1")}).guard(self), "not a directory")

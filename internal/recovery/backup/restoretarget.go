@@ -19,7 +19,8 @@ import (
 //	ibdata1/   a directory in the place of InnoDB's system tablespace, so no server starts or initializes here
 //	mysql/     start scripts initialize a data directory that lacks it
 //
-// A note in the first guard lists the names that the restore has created. The next restore removes only those.
+// A note in the first guard lists the names that the restore has created. The next restore removes only those,
+// and the files of a server that has failed at the guard.
 const (
 	startGuard = "ibdata1"
 	initGuard  = "mysql"
@@ -56,7 +57,8 @@ func (t *target) check() (remains []string, err error) {
 	for _, e := range entries {
 		switch name := e.Name(); {
 		case name == "lost+found", name == startGuard && e.IsDir():
-		case slices.Contains(noted, name), len(note) > 0 && strings.HasPrefix(name, scratch.DirPrefix):
+		case slices.Contains(noted, name), len(note) > 0 && strings.HasPrefix(name, scratch.DirPrefix),
+			len(note) > 0 && fromFailedStart(e):
 			remains = append(remains, name)
 		default:
 			others = append(others, name)
@@ -67,6 +69,19 @@ func (t *target) check() (remains []string, err error) {
 			"the directory, and move its contents away", t.path, firstNames(others))
 	}
 	return remains, nil
+}
+
+// startFiles are what a server creates before InnoDB opens the system tablespace. They have no data.
+var startFiles = []string{
+	"aria_log_control", "aria_log.00000001", "ddl_recovery*.log", "auto.cnf", "*.index", "*.err", "*-slow.log",
+	"*.pid", "*.sock", "*.sock.lock",
+}
+
+func fromFailedStart(e fs.DirEntry) bool {
+	return !e.IsDir() && slices.ContainsFunc(startFiles, func(pattern string) bool {
+		matches, _ := filepath.Match(pattern, e.Name())
+		return matches
+	})
 }
 
 func (t *target) read() (_ []fs.DirEntry, err error) {
@@ -148,8 +163,8 @@ func (t *target) fill(data string) error {
 			names = append(names, e.Name())
 		}
 	}
-	// A server that was started meanwhile has left files, perhaps a binlog index or an auto.cnf. They do no harm.
-	if err := errors.Join(syncTree(data), t.note(names)); err != nil {
+	// A server may have been started meanwhile. Its Aria log does not belong to the restored one.
+	if err := errors.Join(scratch.RemoveFiles(t.path, "aria_log.00000001"), syncTree(data), t.note(names)); err != nil {
 		return err
 	}
 	move := func(name string) error { // unlike os.Rename, this replaces an empty directory

@@ -123,6 +123,7 @@ func (g Goal) await(ctx context.Context, c mysqlctl.Conn, show func(looked)) (st
 			if probed, err = left, g.probe(ctx, st); err != nil {
 				return st, err
 			}
+			connected = time.Now() // the probe may have waited for the store
 		}
 		select {
 		case <-ctx.Done():

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"kingbus/internal/base/notify"
 	"kingbus/internal/storage/archive/store"
 )
 
@@ -21,7 +23,8 @@ type download struct {
 	at     int64 // of the next byte
 	left   int64 // bytes that follow; -1 before the first answer: up to the end
 	body   io.ReadCloser
-	failed int // requests in a row without a byte
+	failed int       // requests in a row without a byte
+	since  time.Time // of the first of them
 }
 
 // open requests what is left.
@@ -82,8 +85,7 @@ func (d *download) Read(p []byte) (int, error) {
 		}
 		if err != nil && d.left > 0 { // request the rest
 			_ = d.Close() // it has failed already
-			d.failed++
-			if d.failed > d.bucket.retry.tries || d.ctx.Err() != nil {
+			if !d.again(err) {
 				return n, d.bucket.explain("read "+d.name, errors.Join(d.ctx.Err(), err))
 			}
 		}
@@ -91,6 +93,20 @@ func (d *download) Read(p []byte) (int, error) {
 			return n, nil
 		}
 	}
+}
+
+// again reports whether to request the rest after a response has ended early.
+func (d *download) again(err error) bool {
+	if d.failed++; d.failed == 1 {
+		d.since = time.Now()
+	}
+	if r := d.bucket.retry; d.failed > r.tries {
+		if !r.waits(d.since, err) {
+			return false
+		}
+		notify.Pause(d.ctx, min(r.pause<<r.tries, longestPause))
+	}
+	return d.ctx.Err() == nil
 }
 
 func (d *download) Close() error {

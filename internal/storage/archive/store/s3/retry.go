@@ -2,12 +2,14 @@ package s3
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
@@ -20,9 +22,18 @@ import (
 type retry struct {
 	tries int
 	pause time.Duration
+	// patience allows more tries. answered is then set by the first success.
+	patience *store.Patience
+	answered *atomic.Bool
 }
 
-// patient tries for half a minute. Callers try again later.
+// longestPause limits the pause between two tries.
+const longestPause = 16 * time.Second
+
+// Outlast is for store.Outlast.
+func (b *bucket) Outlast(p *store.Patience) { b.retry.patience, b.retry.answered = p, new(atomic.Bool) }
+
+// patient tries for half a minute. A node tries again later, and a command adds a store.Patience.
 var patient = retry{tries: 8, pause: 250 * time.Millisecond}
 
 // errAgain asks for another try at once.
@@ -31,13 +42,19 @@ var errAgain = errors.New("try again")
 // do calls try until it succeeds, has a lasting error, or has failed too often. renew is called before
 // another try if the credentials have expired.
 func (r retry) do(ctx context.Context, try func(context.Context) error, renew func()) error {
-	pause := r.pause
+	pause, began := r.pause, time.Now()
 	for tries := 1; ; tries++ {
 		err := try(ctx)
 		if errors.Is(err, errAgain) {
 			err = try(ctx)
 		}
-		if err == nil || ctx.Err() != nil || !temporary(err) || tries >= r.tries {
+		if err == nil && r.patience != nil {
+			r.answered.Store(true)
+			if tries > 1 {
+				r.patience.Recovered()
+			}
+		}
+		if err == nil || ctx.Err() != nil || !temporary(err) || !r.waits(began, err) && tries >= r.tries {
 			return err
 		}
 		if expired(err) {
@@ -48,8 +65,23 @@ func (r retry) do(ctx context.Context, try func(context.Context) error, renew fu
 			return errors.Join(ctx.Err(), err)
 		case <-time.After(pause/2 + rand.N(pause)):
 		}
-		pause *= 2
+		pause = min(2*pause, longestPause)
 	}
+}
+
+// waits reports whether a request gets more than the usual tries. A mistake in the settings does not.
+func (r retry) waits(since time.Time, err error) bool {
+	if r.patience == nil {
+		return false
+	}
+	var host *net.DNSError
+	mistake := errors.As(err, &host) && host.IsNotFound || errors.As(err, new(*tls.CertificateVerificationError)) ||
+		lacksLogin(err)
+	return (r.answered.Load() || !mistake) && r.patience.Waits(since, err)
+}
+
+func lacksLogin(err error) bool {
+	return strings.Contains(err.Error(), "get credentials") || strings.Contains(err.Error(), "get identity")
 }
 
 // renew makes the next request ask for new credentials.
@@ -156,7 +188,7 @@ func (b *bucket) explain(what string, err error) error {
 			"s3:DeleteObject and s3:AbortMultipartUpload for the bucket and its objects"
 	case errors.Is(err, errLost):
 		hint = "check the store"
-	case strings.Contains(err.Error(), "get credentials"), strings.Contains(err.Error(), "get identity"):
+	case lacksLogin(err):
 		hint = "no login was found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a profile or a role"
 	case status == 0:
 		hint = "the store does not answer: check the endpoint and the network"

@@ -1,0 +1,69 @@
+package store
+
+import (
+	"fmt"
+	"sync"
+	"time"
+)
+
+// Patience lets a command wait for a bucket that fails, because no caller would try again later. A nil Patience
+// never waits. Its methods may be called concurrently.
+type Patience struct {
+	// Limit is how long a request may fail.
+	Limit time.Duration
+	// Tell gets a line for the operator during a wait, and one after it.
+	Tell func(text string)
+
+	mu     sync.Mutex
+	told   time.Time // zero unless the last line was about a wait
+	gaveUp time.Time
+}
+
+const (
+	// A short failure is usual, and is not told.
+	tellAfter, tellEvery = 5 * time.Second, time.Minute
+	// windUp is how long no request waits after one has given up. The command ends meanwhile.
+	windUp = 5 * time.Minute
+)
+
+// Outlast gives a store patience. Call it before the first request. A directory needs none: its filesystem waits.
+func Outlast(s Store, p *Patience) {
+	if o, ok := s.(interface{ Outlast(*Patience) }); ok {
+		o.Outlast(p)
+	}
+}
+
+// Waits reports whether to repeat a request that has failed since a time, with an error that may pass.
+func (p *Patience) Waits(since time.Time, err error) bool {
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	failed := time.Since(since)
+	switch {
+	case time.Since(p.gaveUp) < windUp:
+		return false
+	case failed >= p.Limit:
+		p.gaveUp = time.Now()
+		return false
+	case failed >= tellAfter && time.Since(p.told) >= tellEvery:
+		p.told = time.Now()
+		p.Tell(fmt.Sprintf("the store has failed for %s; waiting for up to %s (--store-wait): %v",
+			failed.Round(time.Second), p.Limit, err))
+	}
+	return true
+}
+
+// Recovered notes that a request has succeeded after a failure.
+func (p *Patience) Recovered() {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.told.IsZero() {
+		p.Tell("the store works again")
+	}
+	p.told, p.gaveUp = time.Time{}, time.Time{}
+}
