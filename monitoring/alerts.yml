@@ -344,7 +344,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "no backup was made, or none was tested, for two days: {{ $labels.code }}"
+          summary: "no backup was made, or none was tested, within backup-overdue: {{ $labels.code }}"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
           next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusBackupDamaged

@@ -12,9 +12,9 @@ import (
 func backupCommand(p process) *cobra.Command {
 	return group(&cobra.Command{
 		Use:   "backup",
-		Short: "Create, test and list the backups in the archive",
-		Long: `Create, test and list backups. A backup is a data directory of MySQL or MariaDB. It is stored
-beside the binlog in the archive, compressed and encrypted.
+		Short: "Create, test, list and pin the backups in the archive",
+		Long: `Create, test, list and pin backups. A backup is a data directory of MySQL or MariaDB. It is
+stored beside the binlog in the archive, compressed and encrypted.
 
 The commands need no node. They take the archive and its key from the settings file, or from
 --archive and --archive-identity-file.`,
@@ -23,6 +23,8 @@ The commands need no node. They take the archive and its key from the settings f
 		backupTestCommand(p),
 		backupCreateCommand(p),
 		backupListCommand(p),
+		backupPinCommand(p),
+		backupUnpinCommand(p),
 	)
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
 	"kingbus/internal/node"
@@ -40,6 +41,8 @@ type backupCreation struct {
 	from, options []string
 	passwordFile  string
 	unencrypted   bool
+	resume        bool
+	uploadLimit   uint64
 }
 
 func backupCreateCommand(p process) *cobra.Command {
@@ -55,7 +58,9 @@ disk space for one copy.
 
 Name all servers in --from, so that the command keeps working after a failover. It takes the
 first replica that fits, or else the source. "kingbus server prepare --backup-password-file"
-creates the account.`,
+creates the account.
+
+If the upload fails, the copy stays in --work-dir until the next backup. --resume uploads it.`,
 		Example: `  kingbus backup create --from r1,db1 --password-file backup.pw
   kingbus backup create --from-dir /mnt/copy`,
 		Args: cobra.NoArgs,
@@ -75,6 +80,9 @@ creates the account.`,
 	flags.BoolVar(&r.unencrypted, "unencrypted", false, "allow an archive without encryption")
 	flags.IntVar(&r.cfg.History, "history", 0, "`NUMBER` of the copy's history, if its GTIDs do not show that")
 	patience := durationFlag(flags, "wait", 5*time.Minute, "how long the archive may lack the copied transactions")
+	flags.BoolVar(&r.resume, "resume", false, "upload the copy that a failed upload has left in --work-dir")
+	flags.Var((*bandwidth)(&r.cfg.Bandwidth), "copy-bandwidth", "copy at most this `SIZE` per second, like 50MiB")
+	flags.Var((*bandwidth)(&r.uploadLimit), "upload-bandwidth", "upload at most this `SIZE` per second, as stored")
 	r.scratch.add(flags)
 	out, load := jsonFlag(cmd, p), backupArchiveFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -108,6 +116,11 @@ creates the account.`,
 func (r *backupCreation) setUp() (err error) {
 	cfg := &r.cfg
 	switch {
+	case r.resume: // the failed command may be repeated with this flag
+		cfg.WorkDir = cmp.Or(r.scratch.workDir, scratch.DefaultParent)
+		return nil
+	case cfg.Bandwidth > 0 && cfg.FromDir != "":
+		return usageError("--copy-bandwidth is only for --from: nothing is copied with --from-dir")
 	case (len(r.from) > 0) == (cfg.FromDir != ""):
 		return usageError("give either --from SERVER or --from-dir DIR")
 	case len(r.from) > 0 && len(r.options) > 0:
@@ -140,7 +153,7 @@ func (r *backupCreation) setUp() (err error) {
 	return nil
 }
 
-func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m backups.Manifest, _ error) {
+func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m backups.Manifest, err error) {
 	to, warning, err := node.OpenArchive(ctx, settings, nil)
 	if err != nil {
 		return m, withCode(exitUsage, err)
@@ -162,7 +175,13 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	if err != nil {
 		return m, err
 	}
-	defer upload.Close()
+	defer func() {
+		if err != nil {
+			upload.Cancel(ctx)
+		}
+		upload.Close()
+	}()
+	upload.Bandwidth = r.uploadLimit
 	// With S3 and many CPUs, the upload has 130 MiB of buffers. By default, garbage would double that.
 	defer debug.SetGCPercent(debug.SetGCPercent(25))
 	r.cfg.Progress = show
@@ -179,7 +198,33 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	r.cfg.Open = func(ctx context.Context) (*backup.Archive, error) {
 		return readArchive(ctx, quiet, settings, standalone.Config{}, backup.OpenArchive)
 	}
+	if r.resume {
+		return backup.Resume(ctx, upload, r.cfg)
+	}
 	return backup.Create(ctx, upload, r.cfg)
+}
+
+// bandwidth is a flag in bytes per second. 0 sets no limit.
+type bandwidth uint64
+
+func (b *bandwidth) Set(text string) error {
+	size := strings.TrimSuffix(strings.TrimSpace(text), "/s")
+	n, err := input.Size(size)
+	bits := strings.HasSuffix(size, "b") && size != strings.ToLower(size) // as in 100Mb/s
+	if err != nil || bits || n > 0 && n < 1e6 {
+		return errors.New("give the bytes per second, like 50MiB, and at least 1MB. 100 Mbit/s are 12MB")
+	}
+	*b = bandwidth(n)
+	return nil
+}
+
+func (b *bandwidth) Type() string { return "size" }
+
+func (b *bandwidth) String() string {
+	if *b == 0 {
+		return ""
+	}
+	return input.FormatSize(uint64(*b))
 }
 
 // addBackupAccount lets `server prepare` create backupUser, unless file is "". It generates a missing file.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -71,6 +72,8 @@ type listedBackup struct {
 	Manifest backups.Manifest `json:"manifest,omitzero"`
 	Stored   uint64           `json:"stored"`
 	Restores backups.Range    `json:"restores,omitzero"`
+	// Alone means that it restores only its own data, because the archive lacks the binlog after it.
+	Alone bool `json:"alone,omitempty"`
 	// Limit says why it does not reach the end of the archive.
 	Limit string           `json:"limit,omitempty"`
 	Tests []backups.Result `json:"tests,omitempty"`
@@ -90,11 +93,14 @@ func listBackups(ctx context.Context, a *archive.Archive) (backupList, error) {
 			listedBackup{ID: d.ID, Limit: d.Err.Error(), Tests: d.Tests, Stays: plan.Stays[d.ID]})
 	}
 	for _, b := range v.Backups {
+		alone := b.Alone && !b.FoundCorrupt()
 		l.Backups = append(l.Backups,
-			listedBackup{b.ID, b.Manifest, b.Stored(), b.Range, b.Limit, b.Tests, plan.Stays[b.ID]})
+			listedBackup{b.ID, b.Manifest, b.Stored(), b.Range, alone, b.Limit, b.Tests, plan.Stays[b.ID]})
 	}
 	for _, u := range v.Unfinished {
-		l.Unfinished = append(l.Unfinished, listedBackup{ID: u.ID, Stored: u.Stored, Stays: plan.Stays[u.ID]})
+		if !u.Cancelled {
+			l.Unfinished = append(l.Unfinished, listedBackup{ID: u.ID, Stored: u.Stored, Stays: plan.Stays[u.ID]})
+		}
 	}
 	return l, err
 }
@@ -111,16 +117,19 @@ func (l backupList) print(out io.Writer) error {
 		} else if n > 0 {
 			test = "FAILED"
 		}
+		restores := restoresText(b.Restores)
+		if b.Alone {
+			restores = "only " + timeText(b.Manifest.Committed)
+		}
 		fmt.Fprintf(w, "%s\t%.16s\t%s\t%s\t%s\t%s\t%s\n", b.ID, printable(cmp.Or(b.Manifest.Server.Version, "-")),
-			config.FormatSize(b.Manifest.Size), config.FormatSize(b.Stored), restoresText(b.Restores), test,
-			staysText(b.Stays))
+			config.FormatSize(b.Manifest.Size), config.FormatSize(b.Stored), restores, test, staysText(b.Stays))
 	}
 	for _, u := range l.Unfinished {
 		fmt.Fprintf(w, "%s\t-\t-\t%s\tnothing: unfinished\t-\t%s\n", u.ID, config.FormatSize(u.Stored),
 			staysText(u.Stays))
 	}
 	for _, b := range l.Backups {
-		if b.Limit != "" {
+		if b.Limit != "" && (!b.Alone || !slices.ContainsFunc(b.Stays, backups.Reason.LongTerm)) {
 			fmt.Fprintf(w, "%s: %s\n", b.ID, printable(b.Limit))
 		}
 	}
@@ -154,6 +163,9 @@ func staysText(reasons []backups.Reason) string {
 		backups.InUse:          "used in the last hour",
 		backups.Unreplaced:     "not replaced yet",
 		backups.Recent:         "written in the last day",
+		backups.Pinned:         "pinned",
+		backups.Monthly:        "monthly",
+		backups.Yearly:         "yearly",
 	}
 	var all []string
 	for _, r := range reasons {

@@ -32,6 +32,7 @@ const restoreHelp = `Point-in-time recovery: restore the data that a MySQL or Ma
 that is ready to start. It needs the archive, its key and the server's programs, but no node. DIR
 must be empty. Scheduled events are disabled. With --replica, "kingbus server prepare" then makes
 the server a replica. After an interruption, no server starts on DIR: run the command again.
+With --to backup, it restores a backup as it is, and needs no binlog.
 
 --table brings a table or a database back into the source, by default as it was before its last DROP
 or TRUNCATE. It restores a whole server in --work-dir, shows the tables, asks, and copies them. It
@@ -81,7 +82,8 @@ func restoreCommand(p process) *cobra.Command {
 	p.patience = storeWaitFlag(cmd, p)
 	flags := cmd.Flags()
 	to := flags.String("to", "", "keep everything that was committed before this time, like 2026-01-31 14:00:00, "+
-		"or before so long ago, like 2h; \"latest\" keeps everything that kingbus has")
+		"or before so long ago, like 2h; \"latest\" keeps everything that kingbus has; \"backup\" restores a "+
+		"backup as it is, without the binlog")
 	before := flags.String("before-gtid", "", "keep everything before this transaction")
 	server := flags.String("server", "",
 		"the server on which the backup was restored, HOST[:PORT]; with --table: the source")
@@ -103,11 +105,11 @@ func restoreCommand(p process) *cobra.Command {
 	ask, fromArchive := askFlags(cmd, p), restoreArchiveFlags(cmd)
 	fromBackup := backupRestoreFlags(cmd, r.out, fromArchive)
 	tables := tableRestoreFlags(cmd, fromBackup, ask)
-	cmd.MarkFlagsOneRequired("to", "before-gtid", "table")
+	cmd.MarkFlagsOneRequired("to", "before-gtid", "table", "backup")
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		plan, err := restoreRequest(*to, *before)
-		if err != nil && (flags.Changed("to") || flags.Changed("before-gtid")) {
+		if err = fromBackup.checkMoment(cmd, *to, err); err != nil {
 			return withCode(exitUsage, err)
 		}
 		if plan.SkipGTIDs, err = skipGTIDs(*skip); err != nil {

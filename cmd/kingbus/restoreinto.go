@@ -17,6 +17,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/base/input"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/settings/config"
@@ -29,6 +30,8 @@ type backupRestore struct {
 	scratch scratchFlags
 	into    backup.Into
 	id      string
+	// alone means that the backup is restored without the binlog.
+	alone bool
 	// moment has the flags that all restores share. It names no moment without --to and --before-gtid.
 	moment api.PlanRestore
 	// endProgress removes the progress of the request before other output.
@@ -54,6 +57,33 @@ func refuseFlags(cmd *cobra.Command, reason string, names ...string) error {
 		}
 	}
 	return nil
+}
+
+// checkMoment notes whether the moment is that of the backup. invalid is the error of restoreRequest.
+func (b *backupRestore) checkMoment(cmd *cobra.Command, to string, invalid error) error {
+	flags := cmd.Flags()
+	named := flags.Changed("to") || flags.Changed("before-gtid")
+	b.alone = input.Word(to) == "backup" || !named && !flags.Changed("table")
+	switch {
+	case !b.alone && named:
+		return invalid
+	case !b.alone:
+		return nil
+	case flags.Changed("backup") && b.id == "":
+		return errors.New("--backup is empty: `kingbus backup list` shows the IDs")
+	case !flags.Changed("into") && !flags.Changed("table"):
+		return errors.New("a backup of the archive needs --into DIR or --table NAME")
+	}
+	return refuseFlags(cmd, "needs the binlog: name a moment, such as --to latest",
+		"replica", "skip-gtid", "history", "archive-end")
+}
+
+// momentText describes the moment of the flags. It returns "" if they name none.
+func (b *backupRestore) momentText() string {
+	if b.alone {
+		return "the backup as it is"
+	}
+	return momentText(b.moment, theArchive)
 }
 
 // run restores into a directory.
@@ -87,7 +117,7 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 	if o.Done || err == nil {
 		err = errors.Join(err, b.out.data(o))
 	}
-	return withCode(exitFailed, errors.Join(backup.Explain(err), from.Close()))
+	return withCode(exitFailed, errors.Join(backup.OrAlone(err), from.Close()))
 }
 
 // open opens the archive that the flags, the environment or the settings file name.
@@ -109,24 +139,33 @@ func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.A
 	if err != nil {
 		return nil, err
 	}
-	return readArchive(ctx, p, settings, cfg, backup.OpenArchive)
+	if b.alone {
+		return readArchive(ctx, p, settings, cfg, backup.OpenBackups)
+	}
+	from, err := readArchive(ctx, p, settings, cfg, backup.OpenArchive)
+	return from, backup.OrAlone(err)
 }
 
 // request returns the request for the flags. It prints the plan and the progress.
 func (b *backupRestore) request() (r backup.Request, err error) {
 	r = backup.Request{Backup: b.id, Dir: b.scratch.workDir, Mysqld: b.scratch.mysqld, RunAs: b.scratch.runAs}
 	r.Progress, b.endProgress = backupProgress(b.out.p)
-	moment := momentText(b.moment, theArchive)
+	moment := b.momentText()
 	r.Planned = func(p backup.Plan) {
 		b.endProgress()
 		w := tabwriter.NewWriter(b.out.steps(), 0, 8, 2, ' ', 0)
 		fmt.Fprintf(w, "backup\t%s, %s, %s\n", p.Backup, scratch.Release(p.Version), config.FormatSize(p.Size))
 		fmt.Fprintf(w, "its data are from\t%s\n", zoned(p.Committed))
-		printReplay(w, p.Plan, cmp.Or(moment, "everything before "+printable(p.End.String())), theArchive)
+		if b.alone {
+			fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", p.Executed.Line(), moment)
+			printWarnings(w, p.Warnings, nil)
+		} else {
+			printReplay(w, p.Plan, cmp.Or(moment, "everything before "+printable(p.End.String())), theArchive)
+		}
 		_ = w.Flush() // a lost terminal must not end the restore
 	}
 	r.Moment, err = admin.MomentOf(b.moment)
-	if moment == "" { // the caller finds the moment
+	if moment == "" || b.alone { // the caller finds the moment, or needs none
 		return r, nil
 	}
 	return r, withCode(exitUsage, err)

@@ -75,7 +75,7 @@ func (t *tableRestore) run(cmd *cobra.Command, server, passwordFile string) (err
 	signal.Ignore(syscall.SIGPIPE) // the temporary tables must be removed
 	from, err := t.findMoment(ctx, cmd)
 	if err == nil {
-		err = backup.Explain(t.restore(ctx, from))
+		err = backup.OrAlone(t.restore(ctx, from))
 	}
 	if from != nil {
 		err = errors.Join(err, from.Close())
@@ -157,7 +157,7 @@ func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*bac
 	if from == nil {
 		return nil, err
 	}
-	named := momentText(t.moment, theArchive) != ""
+	named := t.momentText() != ""
 	if err != nil {
 		err = fmt.Errorf("%s: %w. The archive is behind, or belongs to another source", t.source.Name, err)
 		if !named {

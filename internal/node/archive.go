@@ -131,6 +131,7 @@ func (n *Node) startArchive() error {
 	n.uploader = upload.New(upload.Config{
 		Archive: n.archive, Stream: n.stream, Node: n.cfg.Peers.Name, Lag: n.cfg.Archive.Lag, Hold: &n.hold,
 		Retention:    func() archive.Retention { return n.variables.Values().Archive },
+		Overdue:      func() time.Duration { return n.variables.Values().BackupOverdue },
 		CommitsWait:  n.semi.Awaited,
 		Received:     n.receivedUntil,
 		CurrentUntil: n.witness.CurrentUntil,
@@ -330,7 +331,7 @@ func (r archiveReader) ConfirmRetention(ctx context.Context) error {
 	if err := r.n.stream.CatchUp(ctx); err != nil { // the change of the variables comes first
 		return err
 	}
-	return upload.Confirm(ctx, r.n.stream, r.n.variables.Values().Archive)
+	return upload.Confirm(ctx, r.n.stream, r.n.variables.Values().Archive.In(r.n.stream.Status().Node.Format))
 }
 
 func (r archiveReader) List(ctx context.Context) (inspect.Listing, error) {

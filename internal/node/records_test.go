@@ -30,7 +30,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[slot.Slot](t, formats.Setting, formats.SlotPrefix)
 	formattest.Check[map[string]json.RawMessage](t, formats.Setting, variable.Key)
 	formattest.Check[upload.Progress](t, formats.Setting, upload.Key)
-	formattest.Check[upload.Limits](t, formats.Setting, upload.LimitsKey)
+	formattest.Check[upload.StoredLimits](t, formats.Setting, upload.LimitsKey)
 	formattest.Check[upload.Recipients](t, formats.Setting, upload.RecipientsKey)
 	formattest.Check[map[string]binlog.Position](t, formats.Report, "replicas")
 	formattest.Check[*linkReport](t, formats.Report, "link")

@@ -35,7 +35,8 @@ func (f *findings) backups(s *backups.Summary) {
 	} else if s.Untested {
 		f.warn(about(health.Finding{
 			ID: "backup_untested", Brief: "backups are not tested", Next: "run " + test + " on the backup machine",
-			Text: "no backup was tested for two days. Retention keeps the last proven backup and all binlog after it",
+			Text: "no test of a backup has passed within the time of backup-overdue. Retention keeps the last " +
+				"proven backup and all binlog after it",
 		}))
 	}
 	if s.Old {

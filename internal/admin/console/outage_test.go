@@ -78,7 +78,7 @@ func TestRestorableIsGreenOnlyWithBackup(t *testing.T) {
 		verdict.RestorableBackups: true, verdict.RestorableArchive: false, verdict.RestorableNodes: false,
 	} {
 		var view topology
-		view.Verdict = &verdict.Summary{Restorable: verdict.Restorable{Code: code}}
+		view.Verdict = verdict.Summary{Restorable: verdict.Restorable{Code: code}}
 		all := view.answers()
 		if got := all[len(all)-1]; (got.Level == good) != green {
 			t.Errorf("%s: got %+v", code, got)

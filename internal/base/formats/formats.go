@@ -88,7 +88,11 @@ func settings() []Record {
 		{Setting, "journal/", 6, nil, "an event that `kingbus events` lists, by a rising number"},
 		{Setting, "own-files", 6, nil, "the lowest number for a binlog file that kingbus numbers itself"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
-		{Setting, "archive-limits", 6, nil, "the retention that applies to the archive, and a shorter one that waits"},
+		{
+			Setting, "archive-limits", 6,
+			map[string]uint16{"applied_long_term": LongTerm, "waiting_long_term": LongTerm},
+			"the retention that applies to the archive, and a shorter one that waits",
+		},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
@@ -140,7 +144,7 @@ func reports() []Record {
 			map[string]uint16{
 				"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6,
 				"status.backups": Backups, "status.expiring.backups": Backups,
-				"status.incomplete": 7, "status.upkeep": 7,
+				"status.incomplete": 7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
 			},
 			"the status of the archive, and the node's own settings for it",
 		},
@@ -179,12 +183,16 @@ func objects() []Record {
 		{
 			Object, "state/", 6,
 			map[string]uint16{
-				"complete": 7, "retention": Backups,
+				"complete": 7, "retention": Backups, "retention.long_term": LongTerm, "backup_overdue": 8,
 				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7,
 			},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
-		{Object, "histories/", 7, nil, "a lasting copy of the first state with each history or import"},
+		{
+			Object, "histories/", 7,
+			map[string]uint16{"retention.long_term": LongTerm, "backup_overdue": 8},
+			"a lasting copy of the first state with each history or import",
+		},
 		{Object, "backups/ID/details", Backups, nil, "the tables and the variables of a backup"},
 		{Object, "backups/ID/test", Backups, nil, "the result of a test of a backup"},
 		{Object, "backups/", Backups, nil, "the manifest of a [backup](backups.md), beside its pieces"},

@@ -36,6 +36,8 @@ const (
 	SkippedSyncs = 7
 	// ArchiveMinimum is for archives that name the oldest format which may read them.
 	ArchiveMinimum = 7
+	// LongTerm is for pinned, monthly and yearly backups, which an older leader would remove.
+	LongTerm = 8
 )
 
 // Version describes a data format for docs/format/records.md.

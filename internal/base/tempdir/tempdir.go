@@ -96,9 +96,9 @@ func (d *Dir) Remove() error {
 	return os.RemoveAll(d.Path)
 }
 
-// Leave unlocks the directory, and keeps its files. Remove then does nothing.
+// Leave unlocks the directory, and keeps its files. Remove then does nothing. d may be nil.
 func (d *Dir) Leave() {
-	if d.lock != nil {
+	if d != nil && d.lock != nil {
 		_ = d.lock.Close() // nothing was written through it
 		d.lock = nil
 	}

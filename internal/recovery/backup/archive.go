@@ -12,7 +12,6 @@ import (
 	"kingbus/internal/recovery/restore/standalone"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
-	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/catalogue"
 )
 
@@ -21,7 +20,7 @@ type Progress func(step, unit string, done, all uint64)
 
 // Archive is the binlog of an archive, and its backups. It does not see binlog that is archived later.
 type Archive struct {
-	binlog   *standalone.Binlog
+	binlog   *standalone.Binlog // nil after OpenBackups
 	restorer *restore.Restorer
 	backups  *backups.Store
 	state    func(context.Context) (archive.State, error)
@@ -29,20 +28,24 @@ type Archive struct {
 
 // OpenArchive reads where the archive ends now. Call Close unless there is an error.
 func OpenArchive(ctx context.Context, cfg standalone.Config) (*Archive, error) {
-	// The store of the binlog refuses writes, but holds and test results need them.
-	writable, err := cfg.Archive(ctx, func(s store.Store) store.Store { return s })
+	a, err := OpenBackups(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	b, err := standalone.OpenBinlog(ctx, cfg)
-	if err != nil {
+	if a.binlog, err = standalone.OpenBinlog(ctx, cfg); err != nil {
 		return nil, err
 	}
-	return &Archive{b, b.Restorer(), backups.New(writable), writable.State}, nil
+	a.restorer = a.binlog.Restorer()
+	return a, nil
 }
 
 // Close removes the temporary files.
-func (a *Archive) Close() error { return a.binlog.Close() }
+func (a *Archive) Close() error {
+	if a.alone() {
+		return nil
+	}
+	return a.binlog.Close()
+}
 
 // Catalogue returns the binlog.
 func (a *Archive) Catalogue() catalogue.Catalogue { return a.binlog.Catalogue }

@@ -44,9 +44,9 @@ func Await(
 	}
 }
 
-// Covers returns restore.ErrUnarchived unless the archive knows all transactions of a server.
+// Covers returns restore.ErrUnarchived unless the archive knows all transactions of a server, or needs none.
 func (a *Archive) Covers(st instance.State) error {
-	if set := unarchived(a.Catalogue().Status(), st); !set.IsEmpty() {
+	if set := unarchived(a.status(), st); !set.IsEmpty() && !a.alone() {
 		return fmt.Errorf("%w: %s", restore.ErrUnarchived, set.Brief(shownGTIDs))
 	}
 	return nil

@@ -42,9 +42,16 @@ type Plan struct {
 	Binlog uint64 `json:"binlog_bytes"`
 	// History is that of the moment.
 	History int `json:"history"`
+	// WithoutBinlog means that the backup is restored as it is.
+	WithoutBinlog bool `json:"without_binlog,omitempty"`
 	restore.Plan
 
 	manifest backups.Manifest
+}
+
+// describe fills in what the backup alone determines.
+func (p *Plan) describe(b backups.Backup) {
+	p.Backup, p.Committed, p.Size, p.Version, p.manifest = b.ID, b.Committed, b.Size, b.Server.Version, b.Manifest
 }
 
 // choice goes through the backups for a moment, from the newest to the oldest.
@@ -102,6 +109,9 @@ func (a *Archive) choose(ctx context.Context, r Request) (c *choice, err error) 
 	if c.owner, err = scratch.FindOwner(r.RunAs, ""); err != nil {
 		return nil, err
 	}
+	if a.alone() {
+		return c, nil
+	}
 	c.goal, err = a.restorer.Locate(c.searching(ctx), r.Moment)
 	switch {
 	case errors.As(err, new(*history.AmbiguousError)):
@@ -126,6 +136,9 @@ func (c *choice) pass(id string, why error) {
 
 // next returns the plan for the newest backup that is left and fits, or an unfit error.
 func (c *choice) next(ctx context.Context) (p Plan, err error) {
+	if c.from.alone() {
+		return c.nextAlone(ctx)
+	}
 	for i, b := range slices.Backward(c.left) {
 		c.left = c.left[:i]
 		p.Plan, err = c.goal.From(c.searching(ctx), b.GTIDs, b.History)
@@ -140,8 +153,8 @@ func (c *choice) next(ctx context.Context) (p Plan, err error) {
 			c.pass(b.ID, err)
 			continue
 		}
-		p.Backup, p.Committed, p.Size, p.History = b.ID, b.Committed, b.Size, c.goal.History
-		p.Version, p.manifest = b.Server.Version, b.Manifest
+		p.describe(b)
+		p.History = c.goal.History
 		p.Binlog = binlogBetween(c.from.Catalogue().Status().Files, b.Position, p.End)
 		err = c.judge(ctx, &p)
 		return p, err
@@ -166,8 +179,9 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 		p.Warnings = append(p.Warnings, why.Error())
 	}
 	p.Doubt("backup", failedTest(c.listed, p.Backup)...)
-	source := c.from.Catalogue().Status().Source
-	p.Doubt("upgrade", upgraded(*p, c.from.restorer.Archive.Files(), source.Version)...)
+	if !c.from.alone() {
+		p.Doubt("upgrade", upgraded(*p, c.from.restorer.Archive.Files(), c.from.status().Source.Version)...)
+	}
 	if warning := scratch.Unconfined(); warning != "" {
 		p.Warnings = append(p.Warnings, warning)
 	}

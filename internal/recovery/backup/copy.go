@@ -114,6 +114,7 @@ func (c *creation) clone(ctx context.Context, d *donor) (err error) {
 		// Otherwise, the donor keeps its snapshot for a recipient that was killed.
 		"--clone-donor-timeout-after-network-failure=0",
 	}
+	cfg.Args = append(cfg.Args, c.cloneLimits()...)
 	if d.CA != "" {
 		path, err := c.shareCA(d)
 		if err != nil {
@@ -169,7 +170,7 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	if err := checkReadable(ctx, run, d.state.Variables["datadir"]); err != nil {
 		return err
 	}
-	if err := c.watchCopy(d, func() error { return run.Run(ctx) }); err != nil {
+	if err := c.watchCopy(d, func() error { return c.runLimited(ctx, run) }); err != nil {
 		return err
 	}
 	c.Progress("preparing the copy", "", 0, 0)

@@ -31,6 +31,8 @@ type CreateConfig struct {
 	Mysqld, RunAs, WorkDir string
 	// History is that of the copy, or 0 to find it out.
 	History int
+	// Bandwidth limits the copy of a server, in bytes per second. 0 sets no limit.
+	Bandwidth uint64
 	// Wait limits each wait for the archive.
 	Wait time.Duration
 	// Open reads the archive as it is now.
@@ -42,6 +44,7 @@ type CreateConfig struct {
 // creation is one run of Create.
 type creation struct {
 	CreateConfig
+	to      *backups.Upload
 	archive *Archive // nil until it is needed
 	work    *scratch.Dir
 	// server describes the scratch server on the copy.
@@ -58,12 +61,8 @@ type creation struct {
 // Create makes a backup: it gets a copy, starts it, finds its place in the archive, reads all its tables,
 // shuts it down, and stores it. The backup counts only if Create returns no error.
 func Create(ctx context.Context, to *backups.Upload, cfg CreateConfig) (_ backups.Manifest, err error) {
-	c := &creation{CreateConfig: cfg}
-	defer func() {
-		if err := errors.Join(c.closeArchive(), c.work.Remove()); err != nil {
-			c.Warn("temporary files remain: " + err.Error())
-		}
-	}()
+	c := &creation{CreateConfig: cfg, to: to}
+	defer c.close()
 	if c.server.Program, err = scratch.Find(ctx, c.Mysqld); err != nil {
 		return backups.Manifest{}, err
 	}
@@ -85,9 +84,18 @@ func Create(ctx context.Context, to *backups.Upload, cfg CreateConfig) (_ backup
 	if err != nil {
 		return backups.Manifest{}, Explain(err)
 	}
-	return to.Put(ctx, c.server.DataDir, c.manifest, c.details, func(done, all uint64) {
-		c.Progress("storing", "", done, all)
-	})
+	k, err := c.keep()
+	if err != nil {
+		return backups.Manifest{}, fmt.Errorf("prepare the upload: %w", err)
+	}
+	return c.upload(ctx, k)
+}
+
+// close removes the temporary files.
+func (c *creation) close() {
+	if err := errors.Join(c.closeArchive(), c.work.Remove()); err != nil {
+		c.Warn("temporary files remain: " + err.Error())
+	}
 }
 
 // machineFiles belong to the original server or to the tool that has copied it. A restored server must not
@@ -110,6 +118,7 @@ func (c *creation) begin(version, data string) (err error) {
 	if c.server.Owner, err = scratch.FindOwner(c.RunAs, data); err != nil {
 		return err
 	}
+	c.removeKept() // only now, so that a refused backup leaves them
 	if c.work, err = scratch.NewDir(c.WorkDir, c.server.Owner); err != nil {
 		return fmt.Errorf("--work-dir: %w", err)
 	}

@@ -107,6 +107,9 @@ func (c *choice) start(ctx context.Context, p Plan) (_ *Restored, err error) {
 var errOtherData = errors.New("the backup does not match its manifest")
 
 func (c *choice) replay(ctx context.Context, r *Restored) (err error) {
+	if c.from.alone() {
+		return nil
+	}
 	if err := checkServerZone(ctx, r.Server, r.Plan.manifest, c.goal, c.Progress); err != nil {
 		return err
 	}

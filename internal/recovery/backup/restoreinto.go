@@ -66,7 +66,7 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 	if err != nil {
 		return o, err
 	}
-	future := futureServer{into, readOptions(ctx, c.program), a.Catalogue().Status()}
+	future := futureServer{into, readOptions(ctx, c.program), a.status()}
 	o.Owner, c.accept = c.owner.Name, future.accept
 	if o.Plan, err = c.next(ctx); err != nil || into.DryRun {
 		o.Doubts = o.Plan.Doubts
@@ -80,7 +80,7 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 			err = errors.New("interrupted")
 		}
 		return o, fmt.Errorf("%s. No server can start on %s. Another restore into it begins from scratch",
-			Explain(err).Error(), t.path)
+			OrAlone(err).Error(), t.path)
 	}
 	o.Done = true
 	if into.Unit == "" {

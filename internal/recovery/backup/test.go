@@ -66,6 +66,9 @@ func (a *Archive) Test(ctx context.Context, r Request) (t Tested, err error) {
 	if i > 0 && len(earlier) == 0 {
 		t.Alone = "the earlier backups lack imported rows, which are in no binlog"
 	}
+	if i < len(all.Backups)-1 && a.outlives(all.Backups[i]) { // a long-term backup
+		a, earlier, t.Alone = a.withoutBinlog(), nil, "the archive no longer has its binlog"
+	}
 	err = a.test(ctx, r, earlier, all.Backups[i], &t)
 	if failureOf(err) == corrupt && t.Alone == "" && i > 0 && all.Backups[i-1].FoundCorrupt() {
 		t.Alone = "the test of the previous backup has already found a corrupt object: " + err.Error()

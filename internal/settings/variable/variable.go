@@ -26,6 +26,8 @@ type Values struct {
 	Retention stream.Retention
 	// Archive limits what the archive keeps.
 	Archive archive.Retention
+	// BackupOverdue is the time within which a new backup and a new test are expected.
+	BackupOverdue time.Duration
 	// SemiSync says whether kingbus is a semi-sync replica of its source. Acknowledge defines what
 	// its acknowledgements wait for.
 	SemiSync    acking.Mode
@@ -149,6 +151,27 @@ func archiving() []Definition {
 				Help: "how much the archive keeps at least, as stored, like 10TB: older files go; 0 = no limit",
 			},
 		}, func(v *Values) *uint64 { return &v.Archive.Bytes }),
+		count(Definition{
+			Name: "kingbus_archive_retain_monthly", Max: 1200,
+			Setting: Setting{
+				Key: "archive-retain-monthly", Value: "N", Default: "0", Before: "log-format",
+				Help: "for how many months the archive also keeps the first backup of the month, without its binlog",
+			},
+		}, func(v *Values) *int { return &v.Archive.LongTerm.Months }),
+		count(Definition{
+			Name: "kingbus_archive_retain_yearly", Max: 100,
+			Setting: Setting{
+				Key: "archive-retain-yearly", Value: "N", Default: "0", Before: "log-format",
+				Help: "for how many years the archive also keeps the first backup of the year, without its binlog",
+			},
+		}, func(v *Values) *int { return &v.Archive.LongTerm.Years }),
+		duration(Definition{
+			Name: "kingbus_backup_overdue", Unit: "seconds", Min: 3600, Max: math.MaxUint32,
+			Setting: Setting{
+				Key: "backup-overdue", Value: "DURATION", Default: "48h", Before: "log-format",
+				Help: "after how long without a new backup or a passed test kingbus warns; 8d suits weekly backups",
+			},
+		}, func(v *Values) *time.Duration { return &v.BackupOverdue }, time.Hour, math.MaxUint32*time.Second),
 	}
 }
 

@@ -50,6 +50,9 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_archive_hold":                        sql.Uint(1 << 30),
 			"kingbus_archive_retain_age":                  sql.Uint(7200),
 			"kingbus_archive_retain_size":                 sql.Uint(1 << 50),
+			"kingbus_archive_retain_monthly":              sql.Uint(12),
+			"kingbus_archive_retain_yearly":               sql.Uint(7),
+			"kingbus_backup_overdue":                      sql.Uint(7200),
 			"rpl_semi_sync_replica_enabled":               sql.Bool(false),
 			"kingbus_acknowledge":                         sql.String("quorum+2"),
 			"kingbus_replica_max_lag":                     sql.Uint(60000),
@@ -68,8 +71,11 @@ func set() (map[string]sql.Value, Values) {
 		}, Values{
 			Rejoin: RejoinClean, FailoverLimit: 3, FailoverDelay: 30 * time.Second, ReplicaMaxLag: time.Minute,
 			Retention: stream.Retention{Bytes: 1 << 40, Age: time.Hour, Force: true, Unarchived: 1 << 30},
-			Archive:   archive.Retention{Age: 2 * time.Hour, Bytes: 1 << 50},
-			SemiSync:  acking.ModeOff,
+			Archive: archive.Retention{
+				Age: 2 * time.Hour, Bytes: 1 << 50, LongTerm: archive.LongTerm{Months: 12, Years: 7},
+			},
+			BackupOverdue: 2 * time.Hour,
+			SemiSync:      acking.ModeOff,
 			Acknowledge: acking.ChainSettings{
 				Replicas: 2,
 				Timeout:  1500 * time.Millisecond,

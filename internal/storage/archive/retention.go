@@ -3,6 +3,8 @@ package archive
 import (
 	"slices"
 	"time"
+
+	"kingbus/internal/base/formats"
 )
 
 // Retention limits what an archive keeps. Zero values set no limit.
@@ -11,6 +13,22 @@ type Retention struct {
 	Age time.Duration `json:"age,omitempty"`
 	// Bytes is how much the archive keeps at least, as stored.
 	Bytes uint64 `json:"bytes,omitempty"`
+	// LongTerm keeps some backups beyond these limits.
+	LongTerm LongTerm `json:"long_term,omitzero"`
+}
+
+// LongTerm is the number of months and of years whose first backup stays, without its binlog.
+type LongTerm struct {
+	Months int `json:"months,omitempty"`
+	Years  int `json:"years,omitempty"`
+}
+
+// In returns the part of the retention that a cluster of a data format can store.
+func (r Retention) In(format uint16) Retention {
+	if format < formats.LongTerm {
+		r.LongTerm = LongTerm{}
+	}
+	return r
 }
 
 // Longer returns the retention that keeps all that r or other keeps, limit by limit.
@@ -21,12 +39,14 @@ func (r Retention) Longer(other Retention) (longer Retention) {
 	if r.Bytes > 0 && other.Bytes > 0 {
 		longer.Bytes = max(r.Bytes, other.Bytes)
 	}
+	longer.LongTerm.Months = max(r.LongTerm.Months, other.LongTerm.Months)
+	longer.LongTerm.Years = max(r.LongTerm.Years, other.LongTerm.Years)
 	return longer
 }
 
 // Expired returns the oldest of the files, which can go. The newest whole file always stays.
 func (r Retention) Expired(files []File, now time.Time) []File {
-	if r == (Retention{}) {
+	if r.Age == 0 && r.Bytes == 0 {
 		return nil
 	}
 	total, last := uint64(0), 0

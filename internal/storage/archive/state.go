@@ -37,6 +37,8 @@ type State struct {
 	Imported gtid.Set `json:"imported_gtids"`
 	// Retention is the one that applies to the archive.
 	Retention Retention `json:"retention,omitzero"`
+	// BackupOverdue is the age at which backups and tests are overdue.
+	BackupOverdue time.Duration `json:"backup_overdue,omitempty"`
 	// Settings are those settings of the cluster that describe the binlog, by their keys.
 	Settings map[string]json.RawMessage `json:"settings,omitempty"`
 	// Format is the data format of the cluster. 0.4.0 writes neither this field nor the following ones.

@@ -32,7 +32,7 @@ func TestFaults(t *testing.T) {
 			rig.Wants(t, s.refused(), "the archive has no backup")
 			s.query(s.source, "CREATE TABLE d.memory (n INT) ENGINE = MEMORY; INSERT INTO d.memory VALUES (1)")
 			s.query(s.source, "SET GLOBAL div_precision_increment = 7 /*M! , GLOBAL old_mode = '' */")
-			first := s.create(s.source)
+			first := s.resumed(dir)
 			s.test(first)
 			s.query(s.source, "SET binlog_format = STATEMENT; CREATE TABLE d.computed (t TEXT); "+
 				"INSERT INTO d.computed VALUES (CONCAT(1 / 3, CHARSET(CONVERT('' USING utf8))))")
@@ -61,6 +61,38 @@ func TestFaults(t *testing.T) {
 			}
 		})
 	}
+}
+
+// resumed makes a backup whose first upload fails, after one that is refused.
+func (s *site) resumed(archive string) string {
+	s.run(1, nil, "backup", "create", "--from", s.source.Addr(), "--user", "nobody", "--password-file", s.login[3])
+	list, err := rig.Command(s.Context(), s.T, append([]string{"backup", "list"}, s.archive...)...).Output()
+	if err != nil || bytes.Contains(list, []byte("unfinished")) {
+		s.Fatalf("after a refused backup: %v: %s", err, list)
+	}
+	s.must(os.RemoveAll(archive + "/backups"))
+
+	var text bytes.Buffer
+	cmd := s.command(append([]string{"backup", "create", "--from", s.source.Addr()}, s.login...)...)
+	cmd.Stderr = &text
+	s.must(cmd.Start())
+	wait.For(s, "the hold", func() error {
+		holds, _ := filepath.Glob(archive + "/backups/*/hold-*")
+		if len(holds) == 0 {
+			return fs.ErrNotExist
+		}
+		return os.Mkdir(filepath.Join(filepath.Dir(holds[0]), "000001.tar.zst.age"), 0o700)
+	})
+	if cmd.Wait() == nil {
+		s.Fatal("the upload has succeeded")
+	}
+	rig.Wants(s.T, text.String(), "stays in "+s.work+"/kingbus-upload-", "--resume")
+	var made struct{ ID string }
+	s.run(0, &made, "backup", "create", "--resume")
+	if left, _ := filepath.Glob(s.work + "/kingbus-*"); len(left) > 0 {
+		s.Fatalf("%v are left", left)
+	}
+	return made.ID
 }
 
 // refused runs a restore that must fail.

@@ -187,10 +187,10 @@ func (s *site) run(code int, result any, args ...string) string {
 }
 
 // create backs up a server, and returns the ID.
-func (s *site) create(db *mysqltest.Instance) string {
+func (s *site) create(db *mysqltest.Instance, args ...string) string {
 	s.Helper()
 	var made struct{ ID string }
-	s.run(0, &made, append([]string{"backup", "create", "--from", db.Addr()}, s.login...)...)
+	s.run(0, &made, slices.Concat([]string{"backup", "create", "--from", db.Addr()}, s.login, args)...)
 	return made.ID
 }
 

@@ -87,8 +87,10 @@ func (s *Server) Install(dir string, args ...string) (string, error) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	if s.Flavour.MariaDB() {
-		if err := write("mariadb-backup", s.tools.find("mariadb-backup")); err != nil {
-			return "", err
+		for _, tool := range []string{"mariadb-backup", "mbstream"} {
+			if err := write(tool, s.tools.find(tool)); err != nil {
+				return "", err
+			}
 		}
 	}
 	return filepath.Join(dir, "mysqld"), write("mysqld", s.mysqld, s.args, args)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"syscall"
 
 	"kingbus/internal/base/tempdir"
@@ -19,6 +20,8 @@ const DefaultParent = "/var/tmp"
 
 // DirPrefix begins the name of each Dir.
 const DirPrefix = "kingbus-scratch-"
+
+var dirName = regexp.MustCompile(`^` + DirPrefix + `\d+$`)
 
 // Dir is a temporary directory, which the next run removes if its process is killed.
 type Dir = tempdir.Dir

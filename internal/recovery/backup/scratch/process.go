@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -26,6 +27,9 @@ type Command struct {
 	Ports []uint16
 	// Sockets lets it connect to the Unix sockets of other programs.
 	Sockets bool
+	// Stdin and Stdout may be nil. The output then goes to the log.
+	Stdin  io.Reader
+	Stdout io.Writer
 }
 
 // Run runs the program to its end, or kills it when ctx ends. An error quotes its output.
@@ -84,6 +88,10 @@ func (c Command) start() (*process, error) {
 	cmd := exec.Command(c.Path, c.Args...)
 	cmd.Dir, cmd.Env = c.Writable[0], append(environment(), "TMPDIR="+c.Writable[0])
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &p.log, &p.log, time.Minute
+	cmd.Stdin = c.Stdin
+	if c.Stdout != nil {
+		cmd.Stdout = c.Stdout
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: guard.Process.Pid, Credential: c.Owner.credential()}
 	started := make(chan error)
 	go func() {

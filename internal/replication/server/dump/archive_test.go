@@ -17,6 +17,7 @@ import (
 type archivedFile struct {
 	*oneFile
 	seek, read chan struct{}
+	patient    bool
 }
 
 func (f *archivedFile) SeekPosition(file string, pos uint64) (catalogue.Reader, error) {
@@ -26,7 +27,7 @@ func (f *archivedFile) SeekPosition(file string, pos uint64) (catalogue.Reader, 
 		return nil, &catalogue.Pending{Ready: f.seek}
 	}
 	r, err := f.oneFile.SeekPosition(file, pos)
-	return archivedReader{r, f.read}, err
+	return archivedReader{r, f.read, f.patient}, err
 }
 
 func (f *archivedFile) SeekGTID(gtid.Set) (catalogue.Reader, error) {
@@ -35,7 +36,8 @@ func (f *archivedFile) SeekGTID(gtid.Set) (catalogue.Reader, error) {
 
 type archivedReader struct {
 	catalogue.Reader
-	ready chan struct{}
+	ready   chan struct{}
+	patient bool
 }
 
 func (r archivedReader) Next() (stream.Chunk, error) {
@@ -43,7 +45,7 @@ func (r archivedReader) Next() (stream.Chunk, error) {
 	case <-r.ready:
 		return r.Reader.Next()
 	default:
-		return stream.Chunk{}, &catalogue.Pending{Ready: r.ready}
+		return stream.Chunk{}, &catalogue.Pending{Ready: r.ready, Patient: r.patient}
 	}
 }
 
@@ -58,12 +60,13 @@ func TestArchive(t *testing.T) {
 	}{
 		"soon":        {time.Second, time.Second, "Xid EOF", false},
 		"slow":        {time.Second, archivePatience / 2, "Xid EOF", true},
+		"patient":     {time.Second, 3 * archivePatience, "Xid EOF", true},
 		"not found":   {never, never, "1053 kingbus: the replica needs binlog from the archive", false},
 		"interrupted": {0, never, "1053 kingbus: the replica needs binlog from the archive", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				file := &archivedFile{newOneFile(t), make(chan struct{}), make(chan struct{})}
+				file := &archivedFile{newOneFile(t), make(chan struct{}), make(chan struct{}), name == "patient"}
 				s := NewServer(Config{
 					Binlog: file, CatchUp: 5 * time.Second, Refusal: func() *wire.Error { return nil },
 				})

@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 )
@@ -18,10 +17,8 @@ const (
 // It needs the permission to write. release is never nil.
 func (s *Store) Hold(ctx context.Context, id string) (release func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	put := func() error {
-		return s.archive.PutObject(ctx, objectName(id, holdPrefix+newID(time.Now())), strings.NewReader(""))
-	}
-	if err := put(); err != nil {
+	put := func(ctx context.Context) error { return s.mark(ctx, id, holdPrefix+newID(time.Now())) }
+	if err := put(ctx); err != nil {
 		cancel()
 		return cancel, fmt.Errorf("mark the backup %s as in use: %w", id, err)
 	}
@@ -32,7 +29,9 @@ func (s *Store) Hold(ctx context.Context, id string) (release func(), err error)
 			case <-ctx.Done():
 				return
 			case <-time.After(holdEvery):
-				_ = put() // the last hold outlasts several attempts
+				attempt, end := context.WithTimeout(ctx, holdEvery/2) // it must not use up the store's patience
+				_ = put(attempt)                                      // the last hold outlasts several attempts
+				end()
 			}
 		}
 	})

@@ -1,10 +1,12 @@
 package backups
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -33,8 +35,9 @@ type Backup struct {
 	// failed test, and Corrupt has its error.
 	Tests   []Result
 	Corrupt []error
-	// InUse is the time of its last hold, by the clock of the store.
-	InUse time.Time
+	// InUse is the time of its last hold, or of the end of a pin, by the clock of the store.
+	InUse  time.Time
+	Pinned bool
 }
 
 // FoundCorrupt reports whether its last test has failed at a corrupt or missing object.
@@ -42,9 +45,10 @@ func (b Backup) FoundCorrupt() bool { return len(b.Tests) > 0 && b.Tests[len(b.T
 
 // Damage is a backup whose manifest is corrupt.
 type Damage struct {
-	ID    string
-	Err   error // names the object
-	Tests []Result
+	ID     string
+	Err    error // names the object
+	Tests  []Result
+	Pinned bool
 }
 
 // Unfinished is a backup that is being made, or what an interrupted upload or removal has left.
@@ -53,6 +57,8 @@ type Unfinished struct {
 	Stored uint64
 	// Written is the time of its newest object, by the clock of the store.
 	Written time.Time
+	// Pinned means that it had a manifest. Cancelled means that it has ended before its upload.
+	Pinned, Cancelled bool
 }
 
 // Len returns the number of backups of all kinds.
@@ -90,7 +96,7 @@ func (s *Store) list(ctx context.Context) (l Listing, err error) {
 		case err == nil:
 			l.Backups = append(l.Backups, b)
 		case IsDamaged(err):
-			l.Damaged = append(l.Damaged, Damage{id, err, b.Tests})
+			l.Damaged = append(l.Damaged, Damage{id, err, b.Tests, b.Pinned})
 		case errors.Is(err, store.ErrNotFound):
 			l.Unfinished = append(l.Unfinished, all[id].unfinished(id))
 		default:
@@ -147,7 +153,8 @@ func (d directory) missing(m Manifest) (names []string) {
 }
 
 func (d directory) unfinished(id string) Unfinished {
-	u := Unfinished{ID: id}
+	u := Unfinished{ID: id, Pinned: len(d.pins()) > 0}
+	_, u.Cancelled = d[cancelName]
 	for _, o := range d {
 		u.Stored += uint64(o.Size)
 		if o.Written.After(u.Written) {
@@ -176,9 +183,10 @@ func (r reading) backup(ctx context.Context, id string, d directory) (b Backup, 
 	if !finished {
 		return b, store.ErrNotFound
 	}
+	b.Pinned = len(d.pins()) > 0
 	for _, name := range slices.Sorted(maps.Keys(d)) {
 		o := d[name]
-		if strings.HasPrefix(name, holdPrefix) && o.Written.After(b.InUse) {
+		if (strings.HasPrefix(name, holdPrefix) || strings.HasPrefix(name, unpinPrefix)) && o.Written.After(b.InUse) {
 			b.InUse = o.Written
 		}
 		if !strings.HasPrefix(name, resultPrefix) {
@@ -221,19 +229,49 @@ func decode[T interface{ check(id string) error }](
 	return v, nil
 }
 
+// ErrPinned is returned by Remove for a backup that was pinned after the last listing.
+var ErrPinned = errors.New("the backup is pinned")
+
 // Remove removes a backup, or what is left of it. Only the leader calls it.
 func (s *Store) Remove(ctx context.Context, id string) error {
-	if err := s.archive.Store.Delete(ctx, objectName(id, manifestName)); err != nil {
-		return err
-	}
-	all, err := s.directories(ctx, objectName(id, ""))
+	name := objectName(id, manifestName)
+	manifest, err := s.rawManifest(ctx, name)
 	if err != nil {
 		return err
 	}
-	for _, o := range all[id] {
-		if err := s.archive.Store.Delete(ctx, o.Name); err != nil {
+	if err := s.archive.Store.Delete(ctx, name); err != nil {
+		return err
+	}
+	d, err := s.directory(ctx, id)
+	if err == nil && len(d.pins()) > 0 {
+		err = ErrPinned
+	}
+	if err != nil && manifest != nil { // without the listing, it may be pinned too
+		if failed := s.archive.PutObject(ctx, name, bytes.NewReader(manifest)); failed != nil {
+			return fmt.Errorf("store %s again, because the backup may be pinned: %w", name, failed)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	// In this order, a pin goes before the object that has ended it.
+	for _, name := range slices.Sorted(maps.Keys(d)) {
+		if err := s.archive.Store.Delete(ctx, d[name].Name); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// rawManifest returns the bytes of a manifest, or nil if there is none.
+func (s *Store) rawManifest(ctx context.Context, name string) ([]byte, error) {
+	body, err := s.archive.GetObject(ctx, name)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = body.Close() }() // only read
+	return io.ReadAll(io.LimitReader(body, maxManifest+1))
 }

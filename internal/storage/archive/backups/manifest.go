@@ -21,6 +21,9 @@ const (
 	detailsName  = "details.json"
 	resultPrefix = "test-"
 	holdPrefix   = "hold-"
+	pinPrefix    = "pin-"
+	unpinPrefix  = "unpin-"
+	cancelName   = "cancelled"
 )
 
 // version is that of all JSON objects.

@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/base/pace"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
 )
@@ -34,9 +35,13 @@ type Upload struct {
 	ID string
 	// LeftOut are the ids of the cluster's keys that cannot read the backup.
 	LeftOut []string
+	Began   time.Time
+	// Bandwidth limits Put, in bytes per second. 0 sets no limit.
+	Bandwidth uint64
 
 	store   *Store
-	began   time.Time
+	limit   *pace.Limit
+	used    bool // Put was called
 	release func()
 }
 
@@ -59,7 +64,7 @@ func (s *Store) Begin(ctx context.Context, allowPlain bool) (*Upload, error) {
 	}
 	store.Widen(s.archive.Store)
 	now := time.Now().UTC()
-	u := &Upload{ID: newID(now), store: s, began: now}
+	u := &Upload{ID: newID(now), store: s, Began: now}
 	u.LeftOut = slices.DeleteFunc(present, func(id string) bool { return slices.Contains(s.keys(), id) })
 	if u.release, err = s.Hold(ctx, u.ID); err != nil {
 		return nil, err
@@ -86,18 +91,34 @@ func (s *Store) checkKeys(present []string, allowPlain bool) error {
 // Close ends the hold. The leader removes the objects of a backup that was not finished.
 func (u *Upload) Close() { u.release() }
 
-// Put stores a directory that no server uses. m describes its data, from GTIDs to Options. Put
-// returns the whole manifest. Call it once.
+// Archive returns the URL of the archive.
+func (u *Upload) Archive() string { return u.store.archive.Store.String() }
+
+// Cancel is Close after a failure. If nothing was uploaded, the backup is then no longer shown as unfinished.
+func (u *Upload) Cancel(ctx context.Context) {
+	u.Close()
+	if u.used {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*time.Second)
+	defer cancel()
+	_ = u.store.mark(ctx, u.ID, cancelName) // otherwise, the leader removes the hold after a day
+}
+
+// Put stores a directory that no server uses. m describes its data, from GTIDs to Options. It has Began if
+// the copy is from an earlier Upload. Put returns the whole manifest. Call it once.
 func (u *Upload) Put(ctx context.Context, dir string, m Manifest, d Details, report Progress) (Manifest, error) {
-	m.Version, m.ID, m.Began, m.Committed = version, u.ID, u.began, m.Committed.UTC()
+	u.used, u.limit = true, pace.New(u.Bandwidth)
+	m.Version, m.ID, m.Began, m.Committed = version, u.ID, cmp.Or(m.Began, u.Began), m.Committed.UTC()
 	m.Keys, m.Tables, d.Version = u.store.keys(), len(d.Checksums), version
-	if err := u.store.put(ctx, dir, &m, d, report); err != nil {
+	if err := u.put(ctx, dir, &m, d, report); err != nil {
 		return Manifest{}, fmt.Errorf("store the backup %s: %w", u.ID, err)
 	}
 	return m, nil
 }
 
-func (s *Store) put(ctx context.Context, dir string, m *Manifest, d Details, report Progress) error {
+func (u *Upload) put(ctx context.Context, dir string, m *Manifest, d Details, report Progress) error {
+	s := u.store
 	if err := m.checkPlace(); err != nil {
 		return err
 	}
@@ -111,10 +132,10 @@ func (s *Store) put(ctx context.Context, dir string, m *Manifest, d Details, rep
 	if len(text) > maxDetails {
 		return fmt.Errorf("the list of its %d tables has more than %d bytes", m.Tables, maxDetails)
 	}
-	if m.Details, err = s.putObject(ctx, m.ID, detailsName+m.suffix(), bytes.NewReader(text)); err != nil {
+	if m.Details, err = u.putObject(ctx, detailsName+m.suffix(), bytes.NewReader(text)); err != nil {
 		return err
 	}
-	if err := s.putDirectory(ctx, dir, m, report); err != nil {
+	if err := u.putDirectory(ctx, dir, m, report); err != nil {
 		return err
 	}
 	// The leader removes the pieces of an upload that stood still for a day.
@@ -130,7 +151,7 @@ func (s *Store) put(ctx context.Context, dir string, m *Manifest, d Details, rep
 }
 
 // putDirectory stores the pieces, and adds them and their sizes to the manifest.
-func (s *Store) putDirectory(ctx context.Context, dir string, m *Manifest, report Progress) error {
+func (u *Upload) putDirectory(ctx context.Context, dir string, m *Manifest, report Progress) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -155,7 +176,7 @@ func (s *Store) putDirectory(ctx context.Context, dir string, m *Manifest, repor
 		defer w.flush()
 		return pack(w, root, entries, &meter{report: report, total: size})
 	}, func(p *pipeline) (err error) {
-		pieces, err = s.putPieces(p, *m)
+		pieces, err = u.putPieces(p, *m)
 		return err
 	})
 	m.Size, m.Files, m.Pieces = size, len(entries), nil
@@ -167,16 +188,16 @@ func (s *Store) putDirectory(ctx context.Context, dir string, m *Manifest, repor
 
 // putPieces stores the output of a pipeline. The next piece begins while the store confirms the last
 // one. So the objects are complete only when the pipeline has ended.
-func (s *Store) putPieces(p *pipeline, m Manifest) (pieces []*Object, err error) {
+func (u *Upload) putPieces(p *pipeline, m Manifest) (pieces []*Object, err error) {
 	uploads := make(chan struct{}, 2)
 	for p.receive() == nil {
 		o, name := &Object{}, m.pieceName(len(pieces))
 		pieces = append(pieces, o)
-		body := &pieceReader{from: p, left: s.pieceFrames, drained: make(chan struct{})}
+		body := &pieceReader{from: p, left: u.store.pieceFrames, drained: make(chan struct{})}
 		uploads <- struct{}{}
 		p.group.Go(func() (err error) {
 			defer func() { <-uploads }()
-			*o, err = s.putObject(p.ctx, m.ID, name, body)
+			*o, err = u.putObject(p.ctx, name, body)
 			return err
 		})
 		select {
@@ -211,13 +232,13 @@ func (r *pieceReader) Read(b []byte) (int, error) {
 }
 
 // putObject encrypts and stores an object of a backup.
-func (s *Store) putObject(ctx context.Context, id, name string, body io.Reader) (o Object, err error) {
-	if to := s.archive.Recipients; len(to) > 0 {
+func (u *Upload) putObject(ctx context.Context, name string, body io.Reader) (o Object, err error) {
+	if to := u.store.archive.Recipients; len(to) > 0 {
 		if body, err = age.EncryptReader(body, to...); err != nil {
 			return o, fmt.Errorf("encrypt: %w", err)
 		}
 	}
-	stored := newDigest(body)
-	err = s.archive.PutObject(ctx, objectName(id, name), stored)
+	stored := newDigest(u.limit.Reader(ctx, body))
+	err = u.store.archive.PutObject(ctx, objectName(u.ID, name), stored)
 	return stored.object(name), err
 }

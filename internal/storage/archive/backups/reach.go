@@ -51,6 +51,8 @@ type Judged struct {
 	Limit string
 	// Locked reports that no key fits.
 	Locked bool
+	// Alone reports that it lacks only the binlog after it. It still restores its own data.
+	Alone bool
 }
 
 // Inventory is a Listing whose backups were compared with the binlog.
@@ -58,6 +60,8 @@ type Inventory struct {
 	Backups    []Judged
 	Damaged    []Damage
 	Unfinished []Unfinished
+	// Overdue is the time within which a new backup and a new test are expected. 0 means two days.
+	Overdue time.Duration
 }
 
 // Judge finds the moments that each backup restores. It reads nothing.
@@ -73,7 +77,7 @@ func (l Listing) Judge(in Binlog) Inventory {
 		case j.Locked:
 			j.Limit = "it needs the key that ends with " + strings.Join(b.Keys, " or ")
 		case first == nil || (binlog.Position{File: first.Name}).After(b.Position):
-			j.Limit = "the binlog after it has a gap, or lacks its key"
+			j.Limit, j.Alone = "the binlog after it has a gap, or lacks its key", true
 		case b.Position.After(end) || !in.knows(b.Manifest):
 			j.Limit = "it has transactions that the archive lacks"
 		default:

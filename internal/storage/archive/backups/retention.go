@@ -33,6 +33,11 @@ const (
 	Unreplaced Reason = "unreplaced"
 	// Recent: it is unfinished, and its upload may still continue.
 	Recent Reason = "recent"
+	// Pinned: an operator keeps it.
+	Pinned Reason = "pinned"
+	// Monthly and Yearly: it is the first backup of a month or a year that the retention keeps.
+	Monthly Reason = "monthly"
+	Yearly  Reason = "yearly"
 )
 
 // Policy says what an archive keeps at one moment.
@@ -92,6 +97,8 @@ func (v Inventory) Plan(p Policy, files []archive.File) Plan {
 	}
 	for _, u := range v.Unfinished {
 		switch idle := p.StoreNow.Sub(u.Written); {
+		case u.Cancelled:
+			plan.Remains = append(plan.Remains, u.ID)
 		case idle < holdFor:
 			unplaced(u.ID, InUse)
 		case idle < abandoned:
@@ -100,6 +107,7 @@ func (v Inventory) Plan(p Policy, files []archive.File) Plan {
 			plan.Remains = append(plan.Remains, u.ID)
 		}
 	}
+	v.keepLongTerm(&plan, p.LongTerm, files)
 	return plan
 }
 

@@ -74,7 +74,8 @@ func TestRangesAndRetention(t *testing.T) {
 		w.on(8).History = 2
 	}
 	first := func(idle time.Duration) func(*week) {
-		return func(w *week) { w.Listing = Listing{Unfinished: []Unfinished{{idOf(8), 0, w.Now.Add(-idle)}}} }
+		at := newWeek().Now.Add(-idle)
+		return func(w *week) { w.Listing = Listing{Unfinished: []Unfinished{{ID: idOf(8), Written: at}}} }
 	}
 	for _, tc := range []struct {
 		name, want string
@@ -95,6 +96,15 @@ func TestRangesAndRetention(t *testing.T) {
 		{"the first is being made", "| | 0", first(holdEvery)},
 		{"interrupted", "| | 6", first(holdFor)},
 		{"abandoned", "| 8 | 6", first(abandoned)},
+		{"pinned", "2-now | 4 | 5", func(w *week) { w.on(2).Pinned = true }},
+		{"pinned, in the oldest file", "2-now | 2 | 3", func(w *week) {
+			w.Head[3].Added, w.Head[5].Added = set("4"), set("5-6")
+			w.on(4).Pinned, w.on(4).Position = true, binlog.Position{File: fileOf(6), Pos: 4}
+		}},
+		{"pinned and corrupt", "2-now | 2 4 | 5", func(w *week) { w.Damaged = []Damage{{ID: idOf(3), Pinned: true}} }},
+		{"pinned without manifest", "2-now | 2 4 | 5", func(w *week) {
+			w.Unfinished = []Unfinished{{ID: idOf(1), Pinned: true}}
+		}},
 		{"lost piece", "2-now | 2 6 | 3", func(w *week) { w.on(6).Missing = []string{"x"} }},
 		{"all lack a piece", "| | 1", func(w *week) { w.Backups, w.on(2).Missing = w.Backups[:1], []string{"x"} }},
 		{"all are corrupt", "| | 0", func(w *week) { w.Listing = Listing{Damaged: []Damage{{ID: idOf(3)}}} }},
@@ -138,6 +148,13 @@ func TestSummary(t *testing.T) {
 	for n, want := range map[int]string{8: "false false", 9: "false true", 11: "true true"} {
 		if s := w.Judge(w.Binlog).Summary(day(n)); fmt.Sprint(s.Old, s.Untested) != want || s.Failed() {
 			t.Errorf("day %d: %+v", n, s)
+		}
+	}
+	weekly := w.Judge(w.Binlog)
+	weekly.Overdue = 8 * 24 * time.Hour
+	for n, want := range map[int]string{14: "false false", 15: "false true", 17: "true true"} {
+		if s := weekly.Summary(day(n)); fmt.Sprint(s.Old, s.Untested) != want {
+			t.Errorf("weekly, day %d: %+v", n, s)
 		}
 	}
 	w.Damaged = []Damage{{ID: idOf(9), Tests: []Result{{Ended: day(9), Failure: "it is corrupt"}}}}

@@ -1,13 +1,11 @@
 package backups
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 )
-
-// Overdue is the time after which a new backup and a new test are expected.
-const Overdue = 48 * time.Hour
 
 // maxRanges limits the ranges of a Summary, which the leader sends to all nodes.
 const maxRanges = 8
@@ -29,7 +27,7 @@ type Summary struct {
 	// Test is the last test, and Proven is the end of the last one that has passed.
 	Test   *Result   `json:"test,omitempty"`
 	Proven time.Time `json:"proven,omitzero"`
-	// Old and Untested report two days without a new backup, and without a test that has passed.
+	// Old and Untested report that a new backup, or a test that passes, is overdue: see the setting backup-overdue.
 	Old      bool `json:"old"`
 	Untested bool `json:"untested"`
 }
@@ -40,7 +38,11 @@ func (v Inventory) Summary(now time.Time) Summary {
 	for _, d := range v.Damaged {
 		s.Limit = d.ID + ": its manifest is corrupt"
 	}
+	overdue := cmp.Or(v.Overdue, 48*time.Hour)
 	for _, r := range v.tests() {
+		if r.Passed() && r.Restored == r.Backup && v.outdated(r.Backup) {
+			continue
+		}
 		s.Test = &r
 		if r.Passed() {
 			s.Proven = r.Ended
@@ -49,7 +51,7 @@ func (v Inventory) Summary(now time.Time) Summary {
 	for _, b := range v.Backups {
 		s.Bytes += b.Stored()
 		s.Limit = fmt.Sprintf("%s: %.300s", b.ID, b.Limit)
-		s.Untested = s.Untested || now.Sub(latest(b.Ended, s.Proven)) > Overdue
+		s.Untested = s.Untested || now.Sub(latest(b.Ended, s.Proven)) > overdue
 		if b.Locked {
 			s.Locked++
 		}
@@ -62,8 +64,14 @@ func (v Inventory) Summary(now time.Time) Summary {
 	if s.Last().Present() {
 		s.Limit = ""
 	}
-	s.Old = !s.Newest.IsZero() && now.Sub(s.Newest) > Overdue
+	s.Old = !s.Newest.IsZero() && now.Sub(s.Newest) > overdue
 	return s
+}
+
+// outdated reports whether a backup is without its binlog, and not the newest one. Its test says nothing about a range.
+func (v Inventory) outdated(id string) bool {
+	i := slices.IndexFunc(v.Backups, func(b Judged) bool { return b.ID == id })
+	return i >= 0 && i < len(v.Backups)-1 && v.Backups[i].Alone
 }
 
 // Any reports whether the archive is known to have backups. s may be nil.

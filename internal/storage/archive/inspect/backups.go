@@ -55,6 +55,7 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 	in.Head, in.Open = a.Split()
 	in.Unusable = Unusable(Gaps(files, nil), locked, audit.Lacks)
 	v = l.Judge(in)
+	v.Overdue = state.BackupOverdue
 	if audit.NoState != nil {
 		err = fmt.Errorf("%w: %w. `kingbus archive verify --archive URL` shows what the archive lacks", ErrUncertain,
 			audit.NoState)

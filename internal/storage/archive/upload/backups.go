@@ -2,10 +2,12 @@ package upload
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
@@ -39,6 +41,16 @@ func (t *term) keepMark(ctx context.Context) error {
 	return t.Archive.MarkBackups(ctx)
 }
 
+// requireLongTerm keeps an older release from beginning a cluster that would remove the monthly and yearly backups.
+func (t *term) requireLongTerm(ctx context.Context, r archive.Retention) error {
+	if t.required || r.In(t.Stream.Status().Node.Format).LongTerm == (archive.LongTerm{}) {
+		return nil
+	}
+	err := t.Archive.Require(ctx, formats.LongTerm)
+	t.required = err == nil
+	return err
+}
+
 // inventory compares the last listing of the backups with the binlog. It returns false until this
 // leader has listed both. ids are the keys that can read. The caller holds the lock.
 func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory, bool) {
@@ -58,7 +70,9 @@ func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory,
 			in.Open[i].Created = created(f, st.Files)
 		}
 	}
-	return l.Judge(in), true
+	v := l.Judge(in)
+	v.Overdue = u.Overdue()
+	return v, true
 }
 
 // plan applies a policy to the last listing.
@@ -97,7 +111,11 @@ func (t *term) removeBackups(ctx context.Context, r archive.Retention) ([]archiv
 		if removed[ids[0]] { // the store's listing is behind
 			break
 		}
-		if err := t.backups.Remove(ctx, ids[0]); err != nil {
+		err := t.backups.Remove(ctx, ids[0])
+		if errors.Is(err, backups.ErrPinned) {
+			break
+		}
+		if err != nil {
 			return nil, err
 		}
 		removed[ids[0]] = true

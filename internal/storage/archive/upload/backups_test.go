@@ -88,6 +88,39 @@ func TestBackupsExpireBeforeTheirBinlog(t *testing.T) {
 	})
 }
 
+// TestMonthlyBackup: it stays without its binlog, and a lower number of months waits like a shorter retention.
+func TestMonthlyBackup(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r := newRetaining(t)
+		old := r.backup("binlog.000001")
+		r.backup("binlog.000002")
+		r.backdate()
+		r.ok(r.listBackups(t.Context()))
+		stays := func(want bool) {
+			t.Helper()
+			if left := objects(t, r.Archive.Store, "backups/"+old); (len(left) > 0) != want {
+				t.Fatalf("the first backup has the objects %v", left)
+			}
+		}
+		r.limit.Age, r.limit.LongTerm.Months = time.Second, 1
+		r.ok(Confirm(t.Context(), r.source.Stream, r.limit))
+		r.after(time.Minute, 2, 0)
+		stays(true)
+		if marks := objects(t, r.Archive.Store, "cluster/2000000008"); len(marks) != 1 {
+			t.Error("0.5.0 could begin a cluster with this archive")
+		}
+		r.limit.LongTerm.Months = 0
+		r.ok(r.updateLimits(t.Context()))
+		r.ok(r.remove(t.Context()))
+		stays(true)
+		if e := r.Status().Expiring; e == nil || e.Backups != 1 {
+			t.Errorf("got %+v", e)
+		}
+		r.after(grace, 2, 0)
+		stays(false)
+	})
+}
+
 // TestRunningBackupKeepsBinlog: the leader has not listed it yet, and its own clock is days ahead.
 func TestRunningBackupKeepsBinlog(t *testing.T) {
 	need.NoRace(t)

@@ -22,17 +22,43 @@ const grace = time.Hour
 
 // Limits is the retention that applies to the archive, and the shorter one that waits.
 type Limits struct {
-	Applied archive.Retention `json:"applied,omitzero"`
+	Applied archive.Retention
 	// Waiting applies from Due on. Both are zero if nothing waits.
-	Waiting archive.Retention `json:"waiting,omitzero"`
-	Due     time.Time         `json:"due,omitzero"`
+	Waiting archive.Retention
+	Due     time.Time
 }
 
-func limitsIn(s meta.Settings) (l Limits) {
+// StoredLimits is Limits in the settings, where only the top level can get new fields.
+type StoredLimits struct {
+	Applied         binlogLimits     `json:"applied,omitzero"`
+	Waiting         binlogLimits     `json:"waiting,omitzero"`
+	Due             time.Time        `json:"due,omitzero"`
+	AppliedLongTerm archive.LongTerm `json:"applied_long_term,omitzero"`
+	WaitingLongTerm archive.LongTerm `json:"waiting_long_term,omitzero"`
+}
+
+type binlogLimits struct {
+	Age   time.Duration `json:"age,omitempty"`
+	Bytes uint64        `json:"bytes,omitempty"`
+}
+
+func (b binlogLimits) with(l archive.LongTerm) archive.Retention {
+	return archive.Retention{Age: b.Age, Bytes: b.Bytes, LongTerm: l}
+}
+
+func (l Limits) encode() json.RawMessage {
+	return meta.Encode(StoredLimits{
+		binlogLimits{l.Applied.Age, l.Applied.Bytes}, binlogLimits{l.Waiting.Age, l.Waiting.Bytes}, l.Due,
+		l.Applied.LongTerm, l.Waiting.LongTerm,
+	})
+}
+
+func limitsIn(s meta.Settings) Limits {
+	var l StoredLimits
 	if json.Unmarshal(s.Values[LimitsKey], &l) != nil {
 		return Limits{}
 	}
-	return l
+	return Limits{l.Applied.with(l.AppliedLongTerm), l.Waiting.with(l.WaitingLongTerm), l.Due}
 }
 
 // next returns the limits for a wanted retention. What keeps more applies at once.
@@ -51,7 +77,7 @@ func (l Limits) next(wanted archive.Retention, now time.Time) Limits {
 func changeLimits(ctx context.Context, settings meta.Keeper, change func(Limits) Limits) error {
 	return meta.Decide(ctx, settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		present := limitsIn(now)
-		if next := meta.Encode(change(present)); string(next) != string(meta.Encode(present)) {
+		if next := change(present).encode(); string(next) != string(present.encode()) {
 			return map[string]json.RawMessage{LimitsKey: next}, nil
 		}
 		return nil, nil
@@ -76,7 +102,7 @@ func (u *Uploader) wanted() (r archive.Retention, differ error) {
 		}
 	}
 	if len(other) > 0 {
-		differ = fmt.Errorf("--archive-retain-age or --archive-retain-size of %s differs from that of %s, so the "+
+		differ = fmt.Errorf("--archive-retain-age, -size, -monthly or -yearly of %s differs from that of %s, so the "+
 			"longest retention applies: give all nodes the same, or use `kingbus config set`",
 			strings.Join(other, ", "), u.Node)
 	}
@@ -88,7 +114,7 @@ func (t *term) updateLimits(ctx context.Context) error {
 	var before, after Limits
 	err := changeLimits(ctx, t.Stream, func(l Limits) Limits {
 		wanted, _ := t.wanted()
-		before, after = l, l.next(wanted, time.Now())
+		before, after = l, l.next(wanted.In(t.Stream.Status().Node.Format), time.Now())
 		return after
 	})
 	if errors.Is(err, meta.ErrOldFormat) { // nothing is removed until the cluster has settings

@@ -60,6 +60,7 @@ func (t *term) storeState(ctx context.Context) error {
 	t.findUnlogged(st)
 	state.Unlogged = t.state.unlogged
 	state.Format, state.Oldest = st.Node.Format, t.oldestKept(st)
+	state.BackupOverdue = t.Overdue()
 	text := string(meta.Encode(state))
 	if state.Ends = t.archivedEnds(st); !slices.Equal(state.Ends, t.state.seen) {
 		t.state.seen, t.state.seenAt = state.Ends, now

@@ -47,6 +47,8 @@ type Config struct {
 	Lag time.Duration
 	// Retention returns this node's present limits of the archive. See also Limits.
 	Retention func() archive.Retention
+	// Overdue returns backups.Inventory.Overdue. It may be nil.
+	Overdue func() time.Duration
 	// CommitsWait reports whether the source waits for this node before it confirms commits. It may be nil.
 	CommitsWait func() bool
 	// Received returns a time until which the stream has all that the source has committed, or zero if
@@ -87,6 +89,9 @@ type Uploader struct {
 func New(c Config) *Uploader {
 	u := &Uploader{Config: c, backups: backups.New(c.Archive), problems: map[task]problem{}}
 	u.owner.Store(&archive.Owner{})
+	if c.Overdue == nil {
+		u.Overdue = func() time.Duration { return 0 }
+	}
 	if c.Archive != nil {
 		u.own = Own{Recipients: archive.PublicKeys(c.Archive.Recipients), Identities: c.Archive.IdentityIDs()}
 	}
@@ -137,6 +142,7 @@ type term struct {
 	ingest    ingest    // of storeFiles
 	merger    merger    // of storePart
 	cleaned   time.Time // when remove last cleaned up
+	required  bool      // whether remove has required the format of long-term backups
 	revision  uint64    // of the settings that storeSettings has seen
 	savedAt   time.Time // when it last stored them
 	checkedAt time.Time // when it last saw the settings in the store

@@ -97,10 +97,12 @@ func (d *download) Read(p []byte) (int, error) {
 
 // again reports whether to request the rest after a response has ended early.
 func (d *download) again(err error) bool {
-	if d.failed++; d.failed == 1 {
+	d.failed++
+	if d.failed == 1 {
 		d.since = time.Now()
 	}
-	if r := d.bucket.retry; d.failed > r.tries {
+	r := d.bucket.retry
+	if d.failed > r.tries {
 		if !r.waits(d.since, err) {
 			return false
 		}

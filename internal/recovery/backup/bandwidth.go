@@ -1,0 +1,63 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"kingbus/internal/base/pace"
+	"kingbus/internal/recovery/backup/scratch"
+)
+
+// cloneLimits returns the options with which a recipient keeps to CreateConfig.Bandwidth. They take whole MiB.
+func (c *creation) cloneLimits() []string {
+	if c.Bandwidth == 0 {
+		return nil
+	}
+	mib := max(1, c.Bandwidth>>20)
+	return []string{fmt.Sprint("--clone-max-data-bandwidth=", mib), fmt.Sprint("--clone-max-network-bandwidth=", mib)}
+}
+
+// runLimited runs mariadb-backup, and keeps it to CreateConfig.Bandwidth by reading its output slowly.
+//
+// The tool's own --throttle counts reads instead of bytes. With it, each small file would prolong the lock at the
+// end of the copy as much as 10 MiB.
+func (c *creation) runLimited(ctx context.Context, tool scratch.Command) error {
+	if c.Bandwidth == 0 {
+		return tool.Run(ctx)
+	}
+	path, err := c.server.Program.Tool("mbstream")
+	if err != nil {
+		return fmt.Errorf("--copy-bandwidth: %w. Install the package mariadb-backup", err)
+	}
+	if err := cmp.Or(os.Mkdir(c.server.DataDir, 0o700), tool.Owner.Take(c.server.DataDir)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	from, to := io.Pipe()
+	// With one thread for the data, the redo log gets every second turn.
+	tool.Args, tool.Stdout = append(slices.Clip(tool.Args), "--stream=mbstream", "--parallel=1"), to
+	unpack := scratch.Command{
+		Path: path, Owner: tool.Owner, Writable: tool.Writable, Args: []string{"-x", "-C", c.server.DataDir},
+		Stdin: pace.New(c.Bandwidth).Reader(ctx, from),
+	}
+	unpacked := make(chan struct{})
+	defer context.AfterFunc(ctx, func() { _ = from.Close() })()
+	go func() {
+		defer close(unpacked)
+		if err := unpack.Run(ctx); err != nil {
+			cancel(err)
+		}
+		_ = from.Close() // never fails
+	}()
+	if err := tool.Run(ctx); err != nil {
+		cancel(err)
+	}
+	_ = to.Close() // never fails
+	<-unpacked
+	return context.Cause(ctx)
+}

@@ -1,0 +1,83 @@
+package backup
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"kingbus/internal/base/formats"
+	"kingbus/internal/base/tempdir"
+	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/archive/store"
+)
+
+// uploading returns a creation for a new archive.
+func uploading(t *testing.T, work string) *creation {
+	a := archive.New(archive.Config{Store: store.Folder(t.TempDir())})
+	_, err := a.Claim(t.Context(), archive.Owner{ClusterID: 1})
+	wantError(t, err, "")
+	w := archive.StateWriter{Archive: a, Writer: archive.Writer{Generation: 1, Node: "n1"}}
+	wantError(t, w.Put(t.Context(), archive.State{Format: formats.Backups}), "")
+	c := &creation{CreateConfig: CreateConfig{WorkDir: work, Warn: func(string) {}}}
+	c.to, err = backups.New(a).Begin(t.Context(), true)
+	wantError(t, err, "")
+	t.Cleanup(c.to.Close)
+	return c
+}
+
+// failUpload makes a copy whose manifest the archive refuses.
+func failUpload(ctx context.Context, t *testing.T, c *creation, want string) kept {
+	var err error
+	c.work, err = tempdir.New(c.WorkDir, scratch.DirPrefix)
+	wantError(t, err, "")
+	defer c.close()
+	c.server.DataDir = filepath.Join(c.work.Path, "data")
+	writeFiles(t, c.server.DataDir, "ibdata1")
+	k, err := c.keep()
+	wantError(t, err, "")
+	_, err = c.upload(ctx, k)
+	wantError(t, err, want)
+	return k
+}
+
+func TestKeptCopy(t *testing.T) {
+	work, ctx := t.TempDir(), t.Context()
+	left := func(want int) {
+		t.Helper()
+		if all, _ := os.ReadDir(work); len(all) != want {
+			t.Fatalf("got %v, want %d directories", all, want)
+		}
+	}
+	c, other := uploading(t, work), uploading(t, work)
+	resume := func(c *creation, want string) {
+		t.Helper()
+		_, err := Resume(ctx, c.to, c.CreateConfig)
+		wantError(t, err, want)
+	}
+	interrupted, cancel := context.WithCancel(ctx)
+	cancel()
+	failUpload(interrupted, t, c, "store the backup")
+	left(0)
+
+	k := failUpload(ctx, t, c, "--resume --work-dir "+work)
+	wantError(t, scratch.Sweep(work), "")
+	other.removeKept()
+	left(1)
+	resume(other, "has no copy for this archive")
+	wantError(t, os.Chmod(filepath.Dir(k.DataDir), 0o777), "")
+	resume(c, "has no copy for this archive")
+	wantError(t, os.Chmod(filepath.Dir(k.DataDir), 0o700), "")
+	writeFiles(t, k.DataDir, "ibtmp1")
+	resume(c, "its files have changed")
+	c.removeKept()
+	left(0)
+
+	c.to.Began = time.Now().Add(-keptFor)
+	failUpload(ctx, t, c, "--resume")
+	other.removeKept()
+	left(0)
+}
