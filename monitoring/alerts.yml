@@ -77,9 +77,16 @@ groups:
           summary: "a failover would wait more than 30 s for the backlog"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#applier_lag"
           next_step: "kingbus check shows the backlog, in the line failover time"
+      - alert: KingbusNodeBlocked
+        expr: max by (job, server, name) (kingbus_findings{code="voter_blocked"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "a MySQL server blocks node {{ $labels.name }} (error 1129), and so the applications that connect through it"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#voter_blocked"
+          next_step: "kingbus status shows the server and its statement: TRUNCATE TABLE performance_schema.host_cache, or FLUSH HOSTS on MariaDB"
       - alert: KingbusVoterUnfit
         # The link still works. The fault shows after the next election or failover.
-        expr: max by (job, code, server, name) (kingbus_findings{code=~"voter_.+", unknown="false"}) > 0
+        expr: max by (job, code, server, name) (kingbus_findings{code=~"voter_.+", code!="voter_blocked", unknown="false"}) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

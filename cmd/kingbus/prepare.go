@@ -168,6 +168,7 @@ func parseServer(arg string, login mysqlctl.Server) (s mysqlctl.Server, err erro
 func (r *preparation) useSettings(cfg *config.Config) error {
 	r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, besideToken(cfg, keys.MySQLPasswordFile))
 	r.opts.Plaintext, r.opts.Pinned = cfg.Source.TLS == wire.TLSDisabled, cfg.Source.TLS == wire.TLSPinned
+	r.opts.LinkUser = cfg.Source.User
 	r.peerSecret, _ = cfg.ReadPeerSecret() // a user who may not read it gets a random password
 	if cfg.Reads.User == "" {
 		return nil

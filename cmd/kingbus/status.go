@@ -13,6 +13,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/admin/check"
 	"kingbus/internal/base/input"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
@@ -73,7 +74,11 @@ func writeStatus(out io.Writer, st api.Status) error {
 
 	printSummary(row, st.Now, admin.SummaryOf(st))
 	for _, f := range st.VoterFindings {
-		row("NEXT LEADER", "%s", printable(f.Text))
+		name := "NEXT LEADER"
+		if f.ID == check.VoterBlocked {
+			name = "BLOCKED NODE"
+		}
+		row(name, "%s", printable(f.Text))
 		row("  what to do", "%s", printable(strings.TrimPrefix(f.Command+"; "+f.Next, "; ")))
 	}
 	row("", "")

@@ -70,7 +70,7 @@ func situationOf(st api.Status, events []journal.Event) verdict.Situation {
 	s := verdict.Situation{
 		NoSource: st.Source.Address == "", Leaderless: leaderlessOf(st.Cluster), Full: fullOf(st.Cluster),
 		LinkNext: st.Source.NextStep, Since: troubleSince(st, events), Binlog: binlogOf(st),
-		FullSince: fullSince(st.Cluster), Lost: st.Source.Lost,
+		FullSince: fullSince(st.Cluster), Lost: st.Source.Lost, BlockedPorts: check.BlockedPorts(st.Voters),
 	}
 	if st.Source.State != source.StateWaiting && !st.Source.Connected { // otherwise, the error is an old one
 		s.LinkError = st.Source.Error

@@ -25,6 +25,8 @@ type Case struct {
 	Twin string
 	// Managing means that the account is that of kingbus, so its privileges count.
 	Managing bool
+	// Following means that the account is that of the link, or may become it.
+	Following bool
 	// Rewinds means that the cluster is set to rewind a former source.
 	Rewinds bool
 	// Pinned means that the nodes remember the public keys of the servers.

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"kingbus/internal/admin/check"
@@ -35,8 +36,27 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 			servers.Definitions = n.inspectDefinitions(ctx)
 		}
 		n.awaitPorts(ctx)
+		reads.Wait() // the account of the link may have few connections
+		servers.Source.Findings = append(servers.Source.Findings, n.inspectLink(ctx, f, servers.Source)...)
 	}
 	return servers, err
+}
+
+// inspectLink returns what concerns only the account of the link, if that is not the managing account of a managed
+// source. The status and the voters report a login that fails.
+func (n *Node) inspectLink(ctx context.Context, f *following, src check.Server) (found health.Findings) {
+	current, managed := n.servers.Source()
+	if !managed || current.User == f.source.User || src.Findings.Contains(health.InitConnect) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, check.InspectTime)
+	defer cancel()
+	_ = n.onSource(ctx, f, func(c mysqlctl.Conn) error {
+		s, err := instance.Read(ctx, c, instance.Settings|instance.Privileges)
+		found = health.Judge(health.Case{State: s, Name: src.Name, Following: true, Accepted: n.servers.Accepted()})
+		return err
+	})
+	return slices.DeleteFunc(found, func(f health.Finding) bool { return f.ID != health.InitConnect })
 }
 
 // inspectDefinitions asks the accounts that an undo would use, until one sees the definitions of tables.
@@ -89,7 +109,7 @@ func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Server
 		t.On = func(ctx context.Context, do func(mysqlctl.Conn) error) error { return dial.On(ctx, s, do) }
 		replicas = append(replicas, t)
 	}
-	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.servers.Accepted()}
+	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.servers.Accepted(), Following: true}
 	like.Nodes = switchover.NodeAddresses(n.replicaNodes(""), f.source.Host)
 	return check.Inspect(ctx, src, replicas, like), err
 }

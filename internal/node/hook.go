@@ -41,7 +41,7 @@ func (n *Node) runHook(ctx context.Context, event string, s switchover.Switch) e
 
 // ownVoter returns this node's report, without the logins. The hook is not run, because it may change things.
 func (n *Node) ownVoter() check.Voter {
-	v := check.Voter{Name: n.cfg.Peers.Name, Hook: n.cfg.Source.SwitchHook != ""}
+	v := check.Voter{Name: n.cfg.Peers.Name, Hook: n.cfg.Source.SwitchHook != "", Forwards: n.cfg.PrimaryListen != ""}
 	if v.Hook {
 		if _, err := exec.LookPath(n.cfg.Source.SwitchHook); err != nil {
 			v.HookError = clip(err.Error())

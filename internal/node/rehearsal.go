@@ -22,7 +22,8 @@ import (
 )
 
 // Open connections hide that a server refuses new ones. So each voter rehearses the logins that it needs as
-// the leader, and reports the results. No failover depends on these reports.
+// the leader, and reports the results. No failover depends on these reports. A learner with primary-listen
+// does the same, because the source may block it.
 
 const (
 	// rehearseEvery is the time between two logins at a server.
@@ -31,6 +32,8 @@ const (
 	rehearseSoon = 2 * time.Second
 	// deniedPause is the first pause after a password that no voter can use. Failed logins can lock an account.
 	deniedPause = 15 * time.Minute
+	// blockedPause is the pause while a server blocks this node. It does not count such a refusal as an error.
+	blockedPause = 5 * time.Second
 	// askTime limits how long a check waits for new logins.
 	askTime = 5 * time.Second
 )
@@ -90,6 +93,8 @@ func (t *trial) due(age time.Duration, others opinion, own, asked bool) bool {
 		return age >= min(deniedPause<<doublings, time.Hour)
 	case t.Code == check.VoterUnreachable:
 		pause = rehearseSoon
+	case t.Code == check.VoterBlocked:
+		pause = blockedPause
 	case t.Code == check.VoterLogin:
 		pause = min(rehearseSoon<<doublings, rehearseEvery)
 	}
@@ -154,7 +159,9 @@ func (r *rehearsal) round(ctx context.Context) {
 			theirs := other.Like(t.Login)
 			now = opinion{now.works || theirs.Works(), now.fails || theirs.Code != ""}
 		}
-		if !switching && t.due(time.Since(t.at), now, own, asked) {
+		// Another login of this node may have met a block first.
+		blocked := t.Code != check.VoterBlocked && r.n.dialer.BlockedSince(t.Address, t.at)
+		if !switching && (blocked || t.due(time.Since(t.at), now, own, asked)) {
 			t.others = now
 			group.Go(func() { r.try(dialer.NoWait(ctx), t) })
 		}
@@ -177,7 +184,7 @@ func (r *rehearsal) round(ctx context.Context) {
 func (r *rehearsal) plan(ctx context.Context) (trials []*trial) {
 	n, old := r.n, r.trials
 	r.trials = map[loginInputs]*trial{}
-	if !n.stream.Cluster().Status().Voter {
+	if !n.stream.Cluster().Status().Voter && n.cfg.PrimaryListen == "" {
 		return nil
 	}
 	add := func(l check.Login, in loginInputs) {
@@ -252,6 +259,8 @@ func codeOfLogin(err error) string {
 		return ""
 	case errors.As(err, new(*follow.KeyError)):
 		return check.VoterKey
+	case wire.IsCode(err, wire.ErHostIsBlocked):
+		return check.VoterBlocked
 	case wire.IsCode(err, wire.ErAccessDenied, deniedWithoutPassword):
 		return check.VoterPassword
 	case wire.IsCode(err, mustChangePassword, mustChangeAtLogin):
@@ -294,7 +303,7 @@ func (r *rehearsal) ask(ctx context.Context) {
 	}
 }
 
-// voters returns the reports of the voters that are up.
+// voters returns the reports of the voters that are up, and of the learners that the source blocks.
 func (n *Node) voters() (out []check.Voter) {
 	r := n.rehearsal.Load()
 	if r == nil {
@@ -303,6 +312,12 @@ func (n *Node) voters() (out []check.Voter) {
 	for _, m := range n.stream.Cluster().Members() {
 		switch report, ok := r.section.Of(m.Name); {
 		case m.Learner:
+			if m.Self {
+				report = r.report.Load()
+			}
+			if report != nil && (m.Self || m.Up) {
+				out = append(out, report.AsLearner()...)
+			}
 		case m.Self:
 			out = append(out, r.report.Load().Voter)
 		case !m.Up || m.Error != "":

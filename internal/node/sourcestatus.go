@@ -7,6 +7,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/server"
 	"kingbus/internal/replication/source"
@@ -32,6 +33,7 @@ func (n *Node) sourceStatus(st stream.Status, group api.Cluster) api.Source {
 	out.Standby = n.standby.Alive()
 	out.Facts.Forwarding, out.Facts.UncheckedPort = n.emergency.Open(), n.uncheckedPort()
 	addCondition(out.Facts, s.Condition)
+	out.Facts.Unblock = instance.Unblock(st.Source.Version)
 	if out.Facts.Promoting { // the switch has stopped the link, and starts it
 		out.NextStep, out.NeedsFailover = "", false
 	}

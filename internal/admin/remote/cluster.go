@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/acking"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/password"
@@ -35,6 +36,10 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 		UUID: st.Node.ServerUUID, ServerID: st.Node.ServerID, Voters: st.Cluster.Voters(),
 		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "),
 	}
+	if user := followed.Said.User; user != nil {
+		view.User = *user
+	}
+	view.Plaintext = s.TLSMode == wire.TLSDisabled.String()
 	addVoters(&view, st.Voters)
 	switch {
 	case s.Connected:
@@ -63,12 +68,15 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 // addVoters adds the logins of the voters to a view.
 func addVoters(view *prepare.View, voters []check.Voter) {
 	for _, v := range voters {
-		link, tried := false, true
+		link, tried := v.Learner, true
 		for _, l := range v.Logins {
+			if l.Source && l.Server != "" && l.Works() {
+				view.Managing++
+			}
 			link, tried = link || l.Link, tried && l.Tried
 			switch text := "node " + v.Name + ": " + l.Error; {
 			case l.Code == "":
-			case l.Link:
+			case l.Link && !v.Learner:
 				view.NoLink = append(view.NoLink, text)
 			default:
 				view.NoLogin = append(view.NoLogin, l.Server+", "+text)
@@ -112,6 +120,11 @@ func (c Cluster) SetSource(ctx context.Context, s mysqlctl.Server, start string)
 		change.SSL, change.SSLCA = new(true), &s.CA
 	}
 	return api.OpChangeSource.Call(ctx, c.Client, change)
+}
+
+// SetLogin implements prepare.Cluster.
+func (c Cluster) SetLogin(ctx context.Context, l prepare.Login) error {
+	return api.OpChangeSource.Call(ctx, c.Client, follow.Change{User: &l.User, Password: &l.Password})
 }
 
 // Start implements prepare.Cluster.
@@ -204,7 +217,7 @@ func (c Cluster) Remove(ctx context.Context, name string) error {
 	return nil
 }
 
-// Stop implements prepare.Running.
+// Stop implements prepare.Cluster.
 func (c Cluster) Stop(ctx context.Context) error {
 	return api.OpStopSource.Call(ctx, c.Client)
 }

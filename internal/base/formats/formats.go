@@ -162,7 +162,10 @@ func reports() []Record {
 		{Report, "forwarded", 7, nil, "the connections of `primary-listen`, while another node runs a check"},
 		{Report, "port", 8, nil, "whether `primary-listen` of a node checks responses"},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
-		{Report, "voter", 7, nil, "whether a voter can log in at the MySQL servers, and has its hook"},
+		{
+			Report, "voter", 7, map[string]uint16{"forwards": 8, "learner": 8},
+			"whether a voter can log in at the MySQL servers, and has its hook",
+		},
 	}
 }
 

@@ -166,6 +166,11 @@ func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 // missingOf logs in with an account. It returns its full name, and the account with only those
 // privileges that it lacks.
 func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string, _ account, err error) {
+	name, grants, err := p.auditedAccount(ctx, s, a.User)
+	if name != "" || err != nil {
+		a.global = strings.Join(grants.Missing(a.global), ", ")
+		return name, a, err
+	}
 	err = p.opts.Dial.On(ctx, s.as(a.Login), func(c mysqlctl.Conn) (err error) {
 		st, err := instance.Need(ctx, c, instance.Privileges)
 		name, a.global = st.Account, strings.Join(st.Grants.Missing(a.global), ", ")

@@ -41,7 +41,6 @@ type Running interface {
 	Automatic(ctx context.Context) ([]string, error)
 	TurnOff(ctx context.Context, settings []string) error
 	Remove(ctx context.Context, name string) error
-	Stop(ctx context.Context) error
 }
 
 var errSwitching = errors.New("a switchover or failover is in progress; `kingbus source switch` shows it")
@@ -179,6 +178,9 @@ func (p *Plan) accepts(ctx context.Context, s *server, l Login) (bool, error) {
 	err := p.opts.Dial.On(ctx, s.as(l), func(mysqlctl.Conn) error { return nil })
 	if wire.IsCode(err, wire.ErAccessDenied) {
 		return false, nil
+	}
+	if wire.FailedInitConnect(err) { // that runs only after the login
+		return true, nil
 	}
 	return err == nil, err
 }

@@ -29,6 +29,7 @@ type Plan struct {
 	servers []*server // the source comes first
 	pair    *server   // the standby from which the source still replicates, or nil
 	start   string    // where the binlog of a new cluster begins; "" is the default of the nodes
+	exempt  bool      // the account of the link skips init_connect
 	partial bool      // some managed servers are not among servers
 }
 
@@ -93,6 +94,9 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 	if err := p.warnOfOtherCluster(ctx); err != nil {
 		return nil, err
 	}
+	if err := p.lookAtLink(ctx); err != nil {
+		return nil, err
+	}
 	if err := p.findStart(ctx); err != nil {
 		return nil, err
 	}
@@ -115,17 +119,25 @@ func (p *Plan) plan() {
 	p.Source = src.Name
 	for _, s := range p.servers {
 		p.planSettings(s)
+		p.planConnectErrors(s)
 	}
 	p.planPair()
 	for _, s := range p.servers {
 		p.planAppliers(s)
 	}
 	p.planAccounts()
+	p.warnOfLogins()
+	if !p.view.Connected { // init_connect may be the cause
+		p.planLink()
+	}
 	p.planFollow()
 	if p.changesGTIDs() {
 		p.planGTIDs()
 	}
 	p.planAdd(src)
+	if p.view.Connected {
+		p.planLink()
+	}
 	for _, s := range p.replicas() {
 		if !s.empty {
 			p.warnOfReplica(s)
@@ -240,6 +252,8 @@ func (p *Plan) planLeft(s *server) {
 	for _, l := range p.lacksOf(s) {
 		restart := len(l.Config) > 0 && len(l.SQL) == 0
 		switch {
+		case (l.ID == health.InitConnect || l.ID == health.ConnectErrors) && !p.followsOnly(s):
+			continue // see logins.go
 		case p.phaseOf(s, l) != byOperator && len(l.Config) == 0:
 			continue
 		case p.phaseOf(s, l) != byOperator:

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -21,6 +22,7 @@ type Config struct {
 var lasting = []string{
 	"server_id", "enforce_gtid_consistency", "gtid_mode", "sync_binlog", "innodb_flush_log_at_trx_commit",
 	"binlog_error_action", "binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options",
+	health.ConnectErrors,
 	mysqlWorkers, mariaWorkers, // not tracking, with which MySQL 8.4 would not start
 }
 

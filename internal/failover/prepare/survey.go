@@ -37,6 +37,8 @@ type Options struct {
 	Backup Login
 	// Plaintext means that the nodes do not use TLS towards the source.
 	Plaintext bool
+	// LinkUser is the account of the link in the settings of the nodes, or "". View.User overrides it.
+	LinkUser string
 	// Pinned is that of health.Case.
 	Pinned bool
 	// FollowOnly changes nothing at the servers except the accounts. A managed service implies it.
@@ -60,6 +62,9 @@ type Cluster interface {
 	// "". Start starts replication from the source.
 	SetSource(ctx context.Context, s mysqlctl.Server, start string) error
 	Start(ctx context.Context) error
+	Stop(ctx context.Context) error
+	// SetLogin changes the account of the stopped link.
+	SetLogin(ctx context.Context, l Login) error
 	SetPriority(ctx context.Context, name string, p mysqlctl.Priority) error
 	Add(ctx context.Context, s mysqlctl.Server) error
 	Rejoin(ctx context.Context, name string) error
@@ -70,6 +75,10 @@ type View struct {
 	// Source is the address of the source, or "".
 	Source             string
 	Stopped, Connected bool
+	// User is the account of the link, unless the settings of the nodes name it. Plaintext means that the link
+	// has no TLS.
+	User      string
+	Plaintext bool
 	// Problem is why the leader is not connected, if that is known.
 	Problem string
 	// Executed are the transactions that the cluster has got. It cannot send those in Purged.
@@ -83,6 +92,8 @@ type View struct {
 	// SemiSync is that of the leader.
 	SemiSync semisync.Status
 	Voters   int
+	// Managing counts the voters that have logged in at the source with its managing account.
+	Managing int
 	Accepted health.Accepted
 	// Rewinds is that of health.Case.
 	Rewinds bool
@@ -115,6 +126,8 @@ type server struct {
 	assigned, unloaded []string
 	// chosen are the variables that were set in any way.
 	chosen []string
+	// persistedErrors is the max_connect_errors in mysqld-auto.cnf, or 0.
+	persistedErrors uint64
 	// mark and standing compare a replica with its source.
 	mark     health.Mark
 	standing health.Standing
@@ -250,6 +263,9 @@ func (p *Plan) lookCloser(ctx context.Context, c mysqlctl.Conn, s *server) error
 		s.Others = slices.DeleteFunc(s.Others, instance.Channel.IsTrial)
 	}
 	if err := s.lookAtSettings(ctx, c); err != nil {
+		return err
+	}
+	if err := s.lookAtConnectErrors(ctx, c); err != nil {
 		return err
 	}
 	if _, s.clone = s.Variables["clone_valid_donor_list"]; s.clone {

@@ -35,6 +35,8 @@ type Situation struct {
 	Wanted, Acknowledging int
 	// LinkError is why the leader has no link, and LinkNext its next step.
 	LinkError, LinkNext string
+	// BlockedPorts names the nodes with primary-listen whose connections the source refuses.
+	BlockedPorts []string
 	// Lost means that other voters cannot follow the source either.
 	Lost bool
 	// Since is when the present trouble began, or zero.
@@ -90,7 +92,7 @@ func Summarize(f Facts, s Situation) Summary {
 	default:
 		out.Headline = "not known whether applications can write"
 	}
-	return out
+	return withBlockedPorts(out, f, s)
 }
 
 const tooOld = "not known: this node is older than 0.4.0"

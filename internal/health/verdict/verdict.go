@@ -31,6 +31,8 @@ type Facts struct {
 	AnswersAt string
 	// Answers means that the source runs, but cannot be followed, for example because its key has changed.
 	Answers bool
+	// Unblock is the SQL with which the source admits blocked hosts again.
+	Unblock string
 	// Unseen means that the leader cannot read the source's variables now, or has not read them yet.
 	Unseen bool
 	// ClosedBy is the variable that makes the source refuse writes, or "". ClosedSince is when that was

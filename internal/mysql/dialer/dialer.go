@@ -47,6 +47,8 @@ type Dialer struct {
 	hangs   map[string]*hang    // by address
 	pending map[*login]struct{} // at most the callers at the start of each hang, and one retry
 	group   sync.WaitGroup
+
+	blocked sync.Map // by address, the time.Time of the last error 1129
 }
 
 // hang is a period in which a server has completed no login.
@@ -108,6 +110,9 @@ func (d *Dialer) DialFor(ctx context.Context, t Target, cfg wire.ClientConfig) (
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.endLocked(cfg.Address)
+		if wire.IsCode(in.err, wire.ErHostIsBlocked) {
+			d.blocked.Store(cfg.Address, time.Now())
+		}
 		return in.client, in.err
 	case <-ctx.Done():
 	}
@@ -145,6 +150,13 @@ func (d *Dialer) Hangs(address string) bool {
 	defer d.mu.Unlock()
 	h := d.hangs[address]
 	return h != nil && time.Since(h.since) >= loginTime
+}
+
+// BlockedSince reports whether a server has refused a login after a time, because it blocks this host.
+func (d *Dialer) BlockedSince(address string, since time.Time) bool {
+	last, _ := d.blocked.Load(address)
+	at, ever := last.(time.Time)
+	return ever && at.After(since)
 }
 
 // admit returns the hang of a server, or nil. retry means that the caller may connect nevertheless.

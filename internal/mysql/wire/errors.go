@@ -110,6 +110,13 @@ func Alive(err error) bool {
 		errors.Is(err, ErrUntrusted)
 }
 
+// FailedInitConnect reports whether err is the reply to the first command of a session whose init_connect has failed.
+func FailedInitConnect(err error) bool {
+	const abortedConnection = 1184
+	e, is := errors.AsType[*Error](err)
+	return is && e.Code == abortedConnection && strings.Contains(e.Message, "init_connect")
+}
+
 // IsCode reports whether err is, or wraps, a server error with one of the codes.
 func IsCode(err error, codes ...uint16) bool {
 	var e *Error

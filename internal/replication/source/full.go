@@ -48,7 +48,7 @@ const (
 
 // connect logs in for the link. If the source is full, it tries the reserved connection.
 func (p *Puller) connect(ctx context.Context) (*wire.Client, error) {
-	c, err := dial(ctx, &p.cfg)
+	c, err := dialLink(ctx, &p.cfg)
 	if !IsFull(err) {
 		return c, err
 	}

@@ -16,6 +16,7 @@ type Kind string
 const (
 	KindLogin        Kind = "login"         // wrong password, TLS, authentication method
 	KindBlocked      Kind = "blocked"       // the source refuses this machine: max_connect_errors
+	KindInitConnect  Kind = "init-connect"  // init_connect fails or hangs for the account
 	KindKey          Kind = "key"           // the source's certificate has another public key than before
 	KindPrivilege    Kind = "privilege"     // the account lacks a privilege
 	KindVersion      Kind = "version"       // too old

@@ -443,7 +443,9 @@ func (p *Puller) failed(err error, failures int) time.Duration {
 	b := p.cfg.Retry
 	if errors.As(err, &problem) {
 		b = p.cfg.Slow
-		if problem.Kind == KindSemiSync {
+		// Each login whose init_connect hangs keeps a connection of the source, so those retries slow down.
+		if problem.Kind == KindSemiSync || problem.Kind == KindBlocked ||
+			problem.Kind == KindInitConnect && !errors.Is(err, errInitConnectHangs) {
 			b.Max = b.Min // after the repair, commits at the source wait until kingbus connects
 		}
 	}

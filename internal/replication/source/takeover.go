@@ -53,7 +53,7 @@ func (s *session) connect(ctx context.Context) (err error) {
 	if patience := s.patience(); err == nil && patience > 0 {
 		hurried, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		if s.c, err = dial(hurried, s.cfg); err == nil {
+		if s.c, err = dialLink(hurried, s.cfg); err == nil {
 			s.limitStatements(patience)
 			return nil
 		}

@@ -100,12 +100,15 @@ func loginProblem(cfg *Config, err error) error {
 			Err:    err,
 		}
 	case wire.IsCode(err, wire.ErHostIsBlocked):
+		known := "" // the refusal replaces the greeting
+		if cfg.Stream != nil {
+			known = cfg.Stream.Status().Source.Version
+		}
 		return &Problem{
 			Kind:   KindBlocked,
 			Reason: "the source refuses all connections from this machine, after too many interrupted logins",
-			Action: "on the source: TRUNCATE TABLE performance_schema.host_cache, or FLUSH HOSTS on MariaDB. " +
-				"A higher max_connect_errors prevents this",
-			Err: err,
+			Action: "on the source: " + instance.Unblock(known) + ". A higher max_connect_errors prevents this",
+			Err:    err,
 		}
 	case errors.As(err, new(*follow.KeyError)):
 		return keyProblem(err)

@@ -95,7 +95,8 @@ func (d dialect) traits() (all []trait) {
 	if d.maria {
 		own = mariaTraits
 	}
-	for _, tr := range slices.Concat(binlogTraits, d.replicaTraits(), d.dataTraits(), d.policyTraits(), own) {
+	for _, tr := range slices.Concat(binlogTraits, d.replicaTraits(), d.dataTraits(), d.policyTraits(), own,
+		loginTraits) {
 		places := tr.on
 		for tr.on = source; tr.on <= third; tr.on <<= 1 {
 			if places&tr.on != 0 {

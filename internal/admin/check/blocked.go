@@ -1,0 +1,34 @@
+package check
+
+import "slices"
+
+// A MySQL server blocks a host after max_connect_errors interrupted logins (error 1129). Open connections go on, so
+// only the logins of the voters show a block.
+
+func (l Login) blockedBySource() bool { return l.Source && l.Code == VoterBlocked }
+
+// AsLearner returns what the status has of a node that does not vote: a block by the source, or nothing.
+func (v Voter) AsLearner() []Voter {
+	i := slices.IndexFunc(v.Logins, Login.blockedBySource)
+	if i < 0 {
+		return nil
+	}
+	return []Voter{{Name: v.Name, Forwards: v.Forwards, Learner: true, Logins: v.Logins[i : i+1]}}
+}
+
+// BlockedPorts names the nodes through which applications cannot connect, because the source blocks them.
+func BlockedPorts(all []Voter) (names []string) {
+	for _, v := range all {
+		if v.Forwards && slices.ContainsFunc(v.Logins, Login.blockedBySource) {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+// repeatsBlock reports whether the login with the managing account has met the same block as that of the link.
+func (v Voter) repeatsBlock(link Login) bool {
+	return link.Server == "" && link.Code == VoterBlocked && slices.ContainsFunc(v.Logins, func(l Login) bool {
+		return l.Server != "" && l.Code == VoterBlocked && l.Address == link.Address
+	})
+}
