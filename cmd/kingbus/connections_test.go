@@ -21,7 +21,9 @@ func TestWriteConnections(t *testing.T) {
 	if err := writeConnections(&out, list); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"10.0.1.7:5000", ":41000", "outside primary-networks", "k1 has 2 more", "because NAT"} {
+	for _, want := range []string{
+		"10.0.1.7:5000", ":41000", "outside primary-networks", "k1 has 2 more", "because NAT",
+	} {
 		if !strings.Contains(out.String(), want) || strings.Contains(out.String(), "\x1b") {
 			t.Errorf("want %q in\n%s", want, &out)
 		}

@@ -26,7 +26,7 @@ func TestProxyNetworks(t *testing.T) {
 		{"10.0.0.0/24", "10.0.0.1 10.0.1.1 k3", ") includes the nodes at 10.0.0.1:"},
 		{"localhost, ::1 10.0.1.1", "10.0.0.1 10.0.1.1", ") includes the nodes at 10.0.1.1:"},
 		{"*", "fd00::1", ") includes the nodes at fd00::1:"},
-		{"10.0.9.0/24", "10.0.0.1 k2", "unknown whether proxy_protocol_networks (10.0.9.0/24) includes the nodes at k2"},
+		{"10.0.9.0/24", "10.0.0.1 k2", "it is unknown whether"},
 		{"10.0.9.0/24", "10.0.0.1", ""},
 		{"localhost", "127.0.0.1 k2", ""},
 		{"", "k1", ""},

@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // maxNetworks limits a list of networks.
@@ -16,7 +15,7 @@ type Networks []netip.Prefix
 
 // ParseNetworks reads addresses and networks in CIDR notation, separated by commas or spaces.
 func ParseNetworks(text string) (list Networks, err error) {
-	for word := range strings.FieldsFuncSeq(Unquote(text), func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+	for word := range strings.FieldsSeq(strings.ReplaceAll(Unquote(text), ",", " ")) {
 		network, err := netip.ParsePrefix(word)
 		if ip, notIP := netip.ParseAddr(strings.Trim(word, "[]")); notIP == nil {
 			network, err = ip.Prefix(ip.BitLen())

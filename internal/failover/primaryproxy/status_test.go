@@ -78,7 +78,8 @@ func TestHeldAndRefused(t *testing.T) {
 			t.Errorf("%d responses are held, for %s", n, longest)
 		}
 		time.Sleep(2 * restTime)
-		if c := g.counts; c.held.Load() != 1 || c.dropped.Load() != 1 || c.heldMicros.Load() != holdTime.Microseconds() {
+		c := g.counts
+		if c.held.Load() != 1 || c.dropped.Load() != 1 || c.heldMicros.Load() != holdTime.Microseconds() {
 			t.Errorf("%d held for %d µs, %d dropped", c.held.Load(), c.heldMicros.Load(), c.dropped.Load())
 		}
 		if g.Checks().Refusal == "" {
