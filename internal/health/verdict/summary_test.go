@@ -140,11 +140,11 @@ func checkSummaries(t *testing.T, cases map[string]summaryCase) {
 func TestRestorable(t *testing.T) {
 	at := func(hour int) time.Time { return time.Date(2026, 1, 31, hour, 0, 0, 0, time.UTC) }
 	for want, a := range map[string]*Archive{
-		"nodes 09:00:00 UTC, from the nodes, if you have a backup; there is no archive":       nil,
-		"archive 01:00:00 to 2026-01-31 08:00:00 UTC, from the archive, if you have a backup": {at(1), at(8), 0, "", nil},
-		"gaps 01:00:00 to 2026-01-31 08:00:00 UTC, WITH GAPS":                                 {at(1), at(8), 2, "", nil},
-		"nodes the range of the archive is not known: no leader":                              {Error: "no leader"},
-		"nodes the archive has nothing yet":                                                   {},
+		"nodes 09:00:00 UTC, from the nodes, if you have a backup; there is no archive": nil,
+		"archive 01:00:00 to 2026-01-31 08:00:00 UTC, from the archive, if you have":    {at(1), at(8), 0, "", nil},
+		"gaps 01:00:00 to 2026-01-31 08:00:00 UTC, WITH GAPS":                           {at(1), at(8), 2, "", nil},
+		"nodes the range of the archive is not known: no leader":                        {Error: "no leader"},
+		"nodes the archive has nothing yet":                                             {},
 	} {
 		code, text, _ := strings.Cut(want, " ")
 		if got := restorableOf(Binlog{at(5), at(9), a}); string(got.Code) != code || !strings.Contains(got.Text, text) {

@@ -23,7 +23,7 @@ func TestRetention(t *testing.T) {
 		t.Run(flavour, func(t *testing.T) {
 			dir := t.TempDir()
 			s := newSite(t, mysqltest.Flavour(flavour), "file://"+dir)
-			pinned := s.create(s.source)
+			pinned := s.create(s.source, "--copy-bandwidth", "200MiB", "--upload-bandwidth", "200MiB")
 			s.must(rig.Command(t.Context(), t, append([]string{"backup", "pin", pinned}, s.archive...)...).Run())
 			s.query(s.source, "INSERT INTO d.quiet VALUES (3); FLUSH BINARY LOGS")
 			s.query(s.source, "INSERT INTO d.ledger VALUES (1); FLUSH BINARY LOGS")
