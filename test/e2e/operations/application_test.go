@@ -47,6 +47,7 @@ func (w writer) run(ctx context.Context) {
 	for ; ctx.Err() == nil; rig.Pause(ctx, slowPace/2) {
 		c, err := w.connect(ctx)
 		if err != nil {
+			w.failed(w.via, err)
 			continue
 		}
 		for ctx.Err() == nil && (err == nil || isReadOnly(err)) {
@@ -56,6 +57,7 @@ func (w writer) run(ctx context.Context) {
 			rig.Pause(ctx, rig.Between(w.random, 0, 2*pace))
 			err = w.insert(ctx, c)
 		}
+		w.failed(w.via, err)
 		_ = c.Close() // never fails
 	}
 }

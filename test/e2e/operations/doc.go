@@ -4,8 +4,9 @@
 // every server, and through the primary-listen of every node. They keep a ledger of what was confirmed.
 // Each round has these steps:
 //
-//  1. Read the verdict. People begin to work: account statements, DDL, backups and long reads on replicas,
-//     session killers, and query timeouts. They go on until the end of step 5.
+//  1. Read the verdict. Badly configured clients storm each port, and no application may get an error. Then
+//     people begin to work: account statements, DDL, backups and long reads on replicas, session killers, and
+//     query timeouts. They and the bad clients go on until the end of step 5.
 //  2. Apply two random faults within a second. Or do a rolling restart, or stop and start all processes in
 //     a random order, and continue with step 5.
 //  3. Watch kingbus until writes work, or until it says why they do not.
@@ -16,6 +17,9 @@
 //
 // A round also fails if kingbus replaces a healthy source. hangs_test.go has the two states in which step 5
 // needs an operator.
+//
+// Each server and each node has a host of its own, and the servers keep the default max_connect_errors. A round
+// fails if a server blocks a node. At the end, the test gets a node blocked without its port, and follows the status.
 //
 // The seed determines the servers, the work, the faults and their times, but not which node is the leader.
 package operations

@@ -19,6 +19,7 @@ type installation struct {
 	rewinds bool
 
 	t       *testing.T
+	hosts   *rig.Hosts
 	cluster *rig.Cluster
 	disks   map[*rig.Node]*rig.Disk
 	servers []*server
@@ -29,22 +30,28 @@ type installation struct {
 	lastLeader *rig.Node
 }
 
-// newInstallation starts three nodes with the default settings, and two or three servers. With half of the
-// seeds, the last server is behind a proxy. With another half, servers are rewound.
+// The hosts of the applications, and of the badly configured clients.
+const goodHost, badHost = "app", "job"
+
+var nodeNames = []string{"n1", "n2", "n3"}
+
+// newInstallation starts three nodes with the default settings, and two or three servers, each on its own host.
+// With half of the seeds, the last server is behind a proxy. With another half, servers are rewound.
 func newInstallation(t *testing.T, flavour mysqltest.Flavour, base uint64) *installation {
 	dir := rig.Dir(t)
 	x := &installation{t: t, secret: rig.PasswordFile(t, dir), disks: map[*rig.Node]*rig.Disk{}}
+	x.hosts = rig.NewHosts(t, append([]string{"db1", "db2", "db3", goodHost, badHost}, nodeNames...)...)
 	for i := range 3 - base%2 {
-		x.servers = append(x.servers, startServer(t, dir, fmt.Sprintf("db%d", i+1), flavour))
+		x.servers = append(x.servers, startServer(t, dir, fmt.Sprintf("db%d", i+1), flavour, x.hosts))
 	}
 	x.servers[len(x.servers)-1].proxied = base/2%2 == 1
 	disks := map[string]*rig.Disk{}
-	for _, name := range []string{"n1", "n2", "n3"} {
+	for _, name := range nodeNames {
 		disks[name] = rig.NewDisk(t, filepath.Join(dir, name+".data"))
 	}
 	db1 := x.servers[0]
 	db1.setSemiSync("enabled", on)
-	x.cluster = rig.NewForwardingCluster(t, dir, db1.Instance, len(disks), "--failover=auto")
+	x.cluster = x.hosts.NewForwardingCluster(dir, db1.Instance, nodeNames, "--failover=auto")
 	for name, n := range x.cluster.Nodes {
 		x.disks[n] = disks[name]
 	}

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -59,6 +60,7 @@ type applications struct {
 	running int           // statements
 	pace    time.Duration // the mean pause of an application; 0: none may write
 	timeout time.Duration // after which an application cancels its statement; 0: never
+	errors  []error       // that have ended connections through primary-listen, since takeErrors
 }
 
 const (
@@ -106,6 +108,23 @@ func (l *applications) end(c commit, err error) {
 	if err == nil {
 		l.Confirm(c)
 	}
+}
+
+// failed records why a connection through a node has ended, or was refused.
+func (l *applications) failed(via *rig.Node, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if via != nil && err != nil {
+		l.errors = append(l.errors, fmt.Errorf("%s, through %s: %w", clock(time.Now()), via.Name, err))
+	}
+}
+
+// takeErrors returns the errors of failed, and forgets them.
+func (l *applications) takeErrors() (all []error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all, l.errors = l.errors, nil
+	return all
 }
 
 func (l *applications) setTimeout(timeout time.Duration) {

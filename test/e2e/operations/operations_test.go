@@ -85,6 +85,7 @@ func soak(t *testing.T, flavour mysqltest.Flavour) {
 			return
 		}
 	}
+	(&round{installation: x, total: total}).blockNode()
 }
 
 // plansOf returns the plans that the flags select.

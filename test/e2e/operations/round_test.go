@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"kingbus/internal/admin/api"
@@ -31,7 +32,8 @@ type round struct {
 	pulse   *pulse // of the source
 	began   map[fault]time.Time
 	repairs [stages][]func()
-	current *server // the source in the last status
+	current *server   // the source in the last status
+	blocked sync.Once // reports that a server has blocked a node
 	history
 }
 
@@ -48,6 +50,9 @@ func (r *round) run() {
 	}()
 	r.start, r.began = started, map[fault]time.Time{}
 	r.prepare()
+	if r.plan.number == 1 || !runsFixedRounds() {
+		r.storm()
+	}
 	outage := r.disturb()
 	r.repair(afterResume)
 	r.restore()
@@ -64,6 +69,7 @@ func (r *round) disturb() time.Duration {
 	r.pulse = pulse
 	defer r.source.openConsole()()
 	defer r.startWork()()
+	defer r.startBadClients()()
 	if r.plan.event != rolling {
 		r.ledger.setPace(fastPace)
 	}

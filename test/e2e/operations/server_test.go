@@ -33,8 +33,9 @@ const (
 	noTimeout = "4294967295"
 )
 
-// startServer starts a server with the configuration and the grants of the docs.
-func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour) *server {
+// startServer starts a server with the configuration and the grants of the docs. It keeps the default
+// max_connect_errors, and counts interrupted logins.
+func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour, hosts *rig.Hosts) *server {
 	s := &server{t: t, binlogs: rig.NewDisk(t, filepath.Join(dir, name+".binlogs"))}
 	args := []string{
 		"--log-bin=" + filepath.Join(s.binlogs.Dir, "binlog"), "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
@@ -55,10 +56,12 @@ func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour) *ser
 		manager.Grants = instance.ManageGrants + ", " + instance.CloneGrants
 		copier.Grants += ", BACKUP_ADMIN"
 	}
+	host := hosts.All[name]
 	s.Instance = rig.StartSource(t, dir, mysqltest.Options{
-		Name: name, Flavour: flavour, Args: args, Persist: true, Own: true,
+		Name: name, Flavour: flavour, Args: args, Persist: true, Own: true, ResolveNames: true,
+		Through: hosts.WithNames(host), Host: host.Address, Dial: hosts.All[goodHost].Dial,
 	})
-	for _, u := range []mysqltest.User{app, manager, developer, copier} {
+	for _, u := range []mysqltest.User{app, manager, developer, copier, job} {
 		if err := s.CreateUser(t.Context(), u); err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +71,7 @@ func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour) *ser
 	if !flavour.MariaDB() && name != "db1" { // without this, kingbus must guess which session blocks a failover
 		s.query("SET sql_log_bin = 0; GRANT SELECT ON performance_schema.metadata_locks TO manager")
 	}
-	s.proxy = rig.NewGate(t, s.Addr())
+	s.proxy = rig.NewGateOn(t, host, s.Addr())
 	return s
 }
 

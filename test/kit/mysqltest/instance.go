@@ -33,6 +33,8 @@ type Options struct {
 	// Host is the address of that host; 127.0.0.1 if empty.
 	Through []string
 	Host    string
+	// Dial opens the TCP connections of this package to such a host.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Compressed makes this package's own connections use compression, for a server that refuses
 	// all others.
 	Compressed bool
@@ -74,6 +76,7 @@ type Instance struct {
 	resolve    bool
 	forTest    bool
 	through    []string
+	dial       func(ctx context.Context, network, address string) (net.Conn, error)
 	folder     *child.Folder
 
 	mu     sync.Mutex // serialises starting and stopping
@@ -137,6 +140,7 @@ func newInstance(ctx context.Context, server *Server, opts Options) (*Instance, 
 		resolve:    opts.ResolveNames,
 		forTest:    opts.forTest,
 		through:    opts.Through,
+		dial:       opts.Dial,
 		args:       append([]string(nil), opts.Args...),
 		env:        opts.Env,
 		folder:     folder,

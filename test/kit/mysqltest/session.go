@@ -38,6 +38,7 @@ func (i *Instance) SessionAs(ctx context.Context, u User) (*Session, error) {
 func (i *Instance) SessionAt(ctx context.Context, address string, u User) (*Session, error) {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = u.Name, u.Password, "tcp", address
+	cfg.DialFunc = i.dial
 	c, err := i.connectWith(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("mysqltest: session of %s on %s: %w", u.Name, i.Name, err)

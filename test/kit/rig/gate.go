@@ -18,6 +18,7 @@ type Gate struct {
 	address  string
 	listener net.Listener // nil while the gate refuses connections; guarded by mu
 	behind   string
+	host     *Host // nil: this machine
 	running  sync.WaitGroup
 
 	mu    sync.Mutex
@@ -32,7 +33,19 @@ type Gate struct {
 // NewGate starts an open gate in front of an address. It ends with the test.
 func NewGate(t *testing.T, behind string) *Gate {
 	t.Helper()
-	g := &Gate{t: t, address: fmt.Sprintf("127.0.0.1:%d", FreePort(t)), behind: behind, open: make(chan struct{}),
+	return newGate(t, nil, fmt.Sprintf("127.0.0.1:%d", FreePort(t)), behind)
+}
+
+// NewGateOn is NewGate on the host of the server. The server sees its connections as those of localhost, and so
+// counts no interrupted logins for them.
+func NewGateOn(t *testing.T, h *Host, behind string) *Gate {
+	t.Helper()
+	return newGate(t, h, h.Address+":6033", behind)
+}
+
+func newGate(t *testing.T, h *Host, address, behind string) *Gate {
+	t.Helper()
+	g := &Gate{t: t, host: h, address: address, behind: behind, open: make(chan struct{}),
 		conns: map[net.Conn]struct{}{}, ended: make(chan struct{})}
 	close(g.open)
 	g.listen()
@@ -51,7 +64,7 @@ func (g *Gate) listen() {
 	if g.listener != nil {
 		return
 	}
-	l, err := net.Listen("tcp", g.address)
+	l, err := inHost(g.host, func() (net.Listener, error) { return net.Listen("tcp", g.address) })
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -87,7 +100,7 @@ func (g *Gate) accept(l net.Listener) {
 			}
 			g.await()
 			g.awaitProcess(c)
-			s, err := net.Dial("tcp", g.behind)
+			s, err := g.dial()
 			if err != nil {
 				return
 			}
@@ -99,6 +112,14 @@ func (g *Gate) accept(l net.Listener) {
 			g.pump(s, c)
 		})
 	}
+}
+
+func (g *Gate) dial() (net.Conn, error) {
+	var d net.Dialer
+	if g.host != nil {
+		d.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}
+	}
+	return inHost(g.host, func() (net.Conn, error) { return d.Dial("tcp", g.behind) })
 }
 
 // pump copies from one side to the other until either ends, and closes both.
