@@ -32,8 +32,8 @@ func TestBlocked(t *testing.T) {
 		for version, remedy := range map[string]string{"8.4.2": "TRUNCATE", "11.8.2-MariaDB": "FLUSH HOSTS"} {
 			facts := verdict.Facts{Managed: true, Linked: !tc.unlinked, Unblock: instance.Unblock(version)}
 			s := verdict.Summarize(facts, verdict.Situation{BlockedPorts: BlockedPorts(tc.voters)})
-			if !strings.HasPrefix(s.Headline, tc.headline) ||
-				tc.headline == blocked && (s.Writes.Code != verdict.WritesBlocked || !strings.Contains(s.Writes.Next, remedy)) {
+			advises := s.Writes.Code == verdict.WritesBlocked && strings.Contains(s.Writes.Next, remedy)
+			if !strings.HasPrefix(s.Headline, tc.headline) || tc.headline == blocked && !advises {
 				t.Errorf("%s: %s: %+v", name, s.Headline, s.Writes)
 			}
 			found := OfVoters(tc.voters, facts, &s.Failover)

@@ -35,7 +35,7 @@ func loginAudit(t *testing.T, flavour mysqltest.Flavour) {
 	setAudit := func(text string) { rig.Execute(t, db1, "SET GLOBAL init_connect = '"+text+"'") }
 	writable := func() {
 		t.Helper()
-		n.Await("applications can write", func(s api.Status) bool { return s.Verdict.Writes.Code == verdict.WritesFree })
+		n.Await("writes work", func(s api.Status) bool { return s.Verdict.Writes.Code == verdict.WritesFree })
 		rig.Execute(t, db1, "INSERT INTO d.t VALUES (1)")
 	}
 	followAsStage1 := func() {
