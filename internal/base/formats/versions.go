@@ -60,6 +60,6 @@ func Versions() []Version {
 		{6, "`history` in entries of kind 3; `older` in the state"},
 		{7, "`skipped` in a `history`. Every leader knows rewinds, " +
 			"the steering of failovers, and backups"},
-		{8, "nothing. Every node knows the settings of 0.6.0"},
+		{8, "nothing. Every node knows the settings that are marked with 8"},
 	}
 }
