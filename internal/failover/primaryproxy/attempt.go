@@ -20,12 +20,13 @@ type attempt struct {
 	tls     atomic.Int32 // seen.overhead
 
 	// logins.mu guards the rest.
-	seen    handshake
-	before  int     // errorCount.ended when it began
-	holder  *client // nil without a place
-	closing bool    // it keeps its place until it has ended
-	broke   bool    // its client has left while the source waited for it
-	ended   bool
+	seen     handshake
+	before   int       // errorCount.ended when it began
+	holder   *client   // nil without a place
+	placedAt time.Time // when it last got a place, or its client left
+	closing  bool      // it is being closed
+	broke    bool      // its client has left while the source waited for it
+	ended    bool
 }
 
 // observe notes data before it is forwarded. piece is nil if the data is not available: then it is too much for
@@ -78,7 +79,7 @@ func (a *attempt) interrupts() bool {
 func (a *attempt) leave(ended <-chan struct{}) {
 	l := a.of
 	l.mu.Lock()
-	a.closing, a.broke = true, a.seen.asked
+	a.closing, a.broke, a.placedAt = true, a.seen.asked, time.Now()
 	if a.holder != nil || a.ended || !a.watched.Load() {
 		l.mu.Unlock()
 		return
@@ -92,6 +93,12 @@ func (a *attempt) leave(ended <-chan struct{}) {
 	case <-l.ended:
 	case <-time.After(patience):
 	}
+}
+
+// settled reports whether the attempt needs its place no longer. A source that waits for a login closes the
+// connection as soon as the node does. If it does not, it runs a statement, which may take hours.
+func (a *attempt) settled(now time.Time) bool {
+	return a.seen.settled(now) && (!a.closing || now.Sub(a.placedAt) > minStallTime)
 }
 
 // end must be called once, when the source has closed the connection, or has not got one.

@@ -202,7 +202,7 @@ func (l *logins) nextLogin() *attempt {
 
 func (l *logins) hold(a *attempt) {
 	if a.holder == nil {
-		a.holder = l.client(a.from)
+		a.holder, a.placedAt = l.client(a.from), time.Now()
 		a.holder.places++
 		l.active[a] = struct{}{}
 	}
@@ -220,7 +220,7 @@ func (l *logins) release(a *attempt) {
 func (l *logins) sweep(now time.Time) {
 	holders := map[*client]bool{}
 	for a := range l.active {
-		if !a.closing && a.seen.settled(now) {
+		if a.settled(now) {
 			l.release(a)
 			continue
 		}

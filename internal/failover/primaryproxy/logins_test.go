@@ -176,6 +176,24 @@ func TestPool(t *testing.T) {
 	}
 }
 
+// TestAbandonedStatements: clients with TLS give up on their first statement, and the source goes on with it.
+func TestAbandonedStatements(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l, stop := runLogins((&hostCache{}).login)
+		defer stop()
+		for i := range 3 * budget {
+			a, why := l.begin(netip.Prefix{}, nil)
+			if why != "" {
+				t.Fatalf("client %d: %s", i, why)
+			}
+			for i, turn := range append(tlsLogin(plainOK), record(dataRecord, 100)) {
+				a.observe(turn, i%2 == 1)
+			}
+			a.leave(nil)
+		}
+	})
+}
+
 // TestFailedReset: clients wait for the login of the node only if its error would be theirs, too.
 func TestFailedReset(t *testing.T) {
 	for err, want := range map[error]Reason{

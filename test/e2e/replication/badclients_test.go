@@ -107,7 +107,8 @@ func surviveBadClients(t *testing.T, p *rig.Process, address string) {
 		_ = c.Quit()
 	}
 	retryLogins(t, address, []badClient{{}, {tls: true}}, good)
-	retryLogins(t, address, []badClient{{stalls: true}, {stalls: true, tls: true}, {stalls: true, silent: true}}, func() {
+	stalling := []badClient{{stalls: true}, {stalls: true, tls: true}, {stalls: true, silent: true}}
+	retryLogins(t, address, stalling, func() {
 		good()
 		p.Kill()
 		p.Start()
