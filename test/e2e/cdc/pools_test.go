@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -18,11 +19,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	_ "github.com/go-sql-driver/mysql"
 
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/cdctest"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
@@ -33,7 +36,7 @@ import (
 )
 
 // TestPools runs Connector/J, Go's driver and HAProxy with the settings of the manual. Across reloads, a
-// switchover, a failover and the loss of a node, they go on writing, lose no commit, and read no old data.
+// switchover, a failover, a restart and the loss of a node, they go on writing, lose no commit, and read no old data.
 func TestPools(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -44,7 +47,7 @@ func TestPools(t *testing.T) {
 		plugin, "--rpl-semi-sync-source-enabled=1", "--rpl-semi-sync-source-timeout=4294967295", "--sync-binlog=1",
 		"--innodb-flush-log-at-trx-commit=1",
 	}})
-	c := rig.NewCluster(t, dir, one, 3, "--source-heartbeat=500ms", "--primary-listen=127.0.0.1:0")
+	c := rig.NewForwardingCluster(t, dir, one, 3, "--source-heartbeat=500ms", "--drain-timeout=20s")
 	two := rig.StartSource(t, dir, mysqltest.Options{Name: "db2", Args: []string{
 		plugin, "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
 	}})
@@ -68,6 +71,7 @@ func TestPools(t *testing.T) {
 	awaitCheck(t, n, "primary-listen is bypassed by 1 of")
 	_ = direct.Close()
 
+	p.drain(c.Nodes["n2"], one)
 	p.reload()
 	c.SwitchSource(nil, two, false)
 	p.awaitWrites("a reload and a switchover")
@@ -140,7 +144,8 @@ func startPools(t *testing.T, c *rig.Cluster) *pools {
 	p.haproxy = slices.Concat(haproxy, []string{"-db", "-n", "100", "-f", config.Name()})
 	p.reload()
 
-	cmd := cdctest.Java("connectorj", setting("docs/production.md", `jdbc:mysql:\S+`))
+	cmd := cdctest.Java("connectorj", strings.Replace(setting("docs/production.md", `jdbc:mysql:\S+`),
+		"//", "//"+refusing(t, wire.ErServerShutdown, wire.ErServerShutdown, wire.ErConCount), 1))
 	cmd.Args[slices.Index(cmd.Args, "Follow")] = "Pool"
 	p.start("java", cmd)
 
@@ -153,6 +158,70 @@ func startPools(t *testing.T, c *rig.Cluster) *pools {
 	writer.Go(func() { usePool(t.Context(), db, out) })
 	t.Cleanup(writer.Wait)
 	return p
+}
+
+// refusing returns the addresses of ports that refuse all clients as a node does, each with a comma after it.
+// Connector/J must go on to the next address.
+func refusing(t *testing.T, codes ...uint16) (addresses string) {
+	t.Helper()
+	for _, code := range codes {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = l.Close() })
+		go func() {
+			for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+				wire.Reject(c, wire.Errorf(code, "kingbus: try another node"))
+			}
+		}()
+		addresses += l.Addr().String() + ","
+	}
+	return addresses
+}
+
+// drain restarts n2 while a statement waits for a lock. The statement succeeds, and HAProxy only avoids the node.
+func (p *pools) drain(n *rig.Node, source *mysqltest.Instance) {
+	t := p.t
+	t.Helper()
+	holder, err := source.Session(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer holder.Close()
+	if err := holder.Exec(t.Context(), "DO GET_LOCK('drain', 0)"); err != nil {
+		t.Fatal(err)
+	}
+	db, err := sql.Open("mysql", "shop:PASSWORD@tcp("+n.Primary()+")/?tls=skip-verify")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	result := make(chan error, 1)
+	go func() { result <- db.QueryRow("SELECT GET_LOCK('drain', 600)").Scan(new(int)) }()
+	wait.For(t, "the statement to wait", func() error {
+		if len(result) > 0 {
+			t.Fatalf("it has ended: %v", <-result)
+		}
+		rows, err := source.Query(t.Context(),
+			"SELECT state FROM information_schema.processlist WHERE info LIKE 'SELECT GET_LOCK%'")
+		return wait.That(len(rows) == 1, "it has not arrived: %v", err)
+	})
+	n.ExpectEnd()
+	n.Proc.Signal(syscall.SIGTERM)
+	wait.For(t, "HAProxy to avoid the node", func() error {
+		out := strings.Join(p.lines("haproxy", ""), "\n")
+		return wait.That(strings.Contains(out, "source/k2 is stopping"), "it has printed:\n%s", out)
+	})
+	if s, err := n.Status(); err != nil || s.Ready {
+		t.Errorf("a node that drains is ready, or has no status: %v", err)
+	}
+	_ = holder.Close()
+	if err := errors.Join(<-result, n.AwaitEnd()); err != nil {
+		t.Errorf("a statement during the stop, or the stop: %v", err)
+	}
+	n.Start()
+	p.awaitWrites("the restart of a node")
 }
 
 // usePool does the same as Pool.java. It closes db when ctx ends.
