@@ -10,14 +10,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/hostpattern"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 )
@@ -167,7 +166,7 @@ func CheckName(user, host string) error {
 	case host == "":
 		return errors.New("an account needs a host; '%' is any")
 	}
-	if _, err := parseHost(host); err != nil {
+	if _, err := hostpattern.Parse(host); err != nil {
 		return err
 	}
 	return nil
@@ -289,14 +288,14 @@ type Table struct {
 
 type entry struct {
 	Account
-	host host
+	host hostpattern.Pattern
 }
 
 // NewTable returns a Table. If two accounts have the same name, the last one counts.
 func NewTable(accounts ...Account) *Table {
 	t := &Table{byUser: map[string][]entry{}}
 	for _, a := range accounts {
-		h, err := parseHost(a.Host)
+		h, err := hostpattern.Parse(a.Host)
 		if err != nil {
 			continue // CheckName has refused such names
 		}
@@ -305,7 +304,7 @@ func NewTable(accounts ...Account) *Table {
 	}
 	var verifiers []wire.Verifier
 	for _, of := range t.byUser {
-		slices.SortStableFunc(of, func(a, b entry) int { return a.host.compare(b.host) })
+		slices.SortStableFunc(of, func(a, b entry) int { return a.host.Compare(b.host) })
 		for _, e := range of {
 			verifiers = append(verifiers, e.Verifier)
 		}
@@ -317,9 +316,8 @@ func NewTable(accounts ...Account) *Table {
 // Find returns the account of a user who connects from an address. If several match, the account
 // with the most specific host counts.
 func (t *Table) Find(user, address string) (Account, bool) {
-	addr, _ := netip.ParseAddr(address)
 	for _, e := range t.byUser[user] {
-		if e.host.matches(address, addr.Unmap().WithZone("")) {
+		if e.host.Matches(address) {
 			return e.Account, true
 		}
 	}
@@ -349,108 +347,6 @@ func (t *Table) All() []Account {
 		func(a, b Account) int { return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Host, b.Host)) },
 	)
 	return out
-}
-
-// host is a parsed host pattern. Only one of its fields is set.
-type host struct {
-	text    string
-	network netip.Prefix // a network
-	like    bool         // a text that may have wildcards
-}
-
-// parseHost parses a host pattern. A network has a mask, or a prefix length as in MySQL 8.0.23 and
-// later.
-func parseHost(s string) (host, error) {
-	h := host{text: strings.ToLower(s), like: strings.ContainsAny(s, "%_")}
-	address, mask, ok := strings.Cut(s, "/")
-	if !ok {
-		return h, nil
-	}
-	bad := fmt.Errorf("%.64q is not a network like 192.0.2.0/255.255.255.0 or 192.0.2.0/24", s)
-	addr, err := netip.ParseAddr(address)
-	if err != nil {
-		return h, bad
-	}
-	bits, err := strconv.Atoi(mask)
-	if m, merr := netip.ParseAddr(mask); merr == nil && m.Is4() && addr.Is4() {
-		b := m.As4()
-		n := uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
-		for bits, err = 0, nil; bits < 32 && n&(1<<31) != 0; bits++ {
-			n <<= 1
-		}
-		if n != 0 {
-			return h, bad
-		}
-	}
-	if err != nil {
-		return h, bad
-	}
-	h.network = netip.PrefixFrom(addr, bits)
-	if !h.network.IsValid() || h.network.Masked() != h.network {
-		return h, bad
-	}
-	h.like = false
-	return h, nil
-}
-
-func (h host) matches(address string, addr netip.Addr) bool {
-	switch {
-	case h.network.IsValid():
-		return h.network.Contains(addr)
-	case h.text == "localhost":
-		return addr.IsLoopback()
-	case h.like:
-		return like(h.text, strings.ToLower(address)) || addr.Is4() && like(h.text, addr.String())
-	}
-	if own, err := netip.ParseAddr(h.text); err == nil {
-		return own.Unmap() == addr
-	}
-	return h.text == strings.ToLower(address)
-}
-
-// like matches text against a pattern with % and _. Its time is proportional to the product of both
-// lengths.
-func like(pattern, s string) bool {
-	star, from := -1, 0
-	p := 0
-	for i := 0; i < len(s); {
-		switch {
-		case p < len(pattern) && pattern[p] == '%':
-			star, from = p, i
-			p++
-		case p < len(pattern) && (pattern[p] == '_' || pattern[p] == s[i]):
-			p++
-			i++
-		case star >= 0:
-			from++
-			p, i = star+1, from
-		default:
-			return false
-		}
-	}
-	return strings.Trim(pattern[p:], "%") == ""
-}
-
-// compare orders hosts, the most specific first (ACL_compare in sql/auth/sql_auth_cache.cc):
-// addresses, then networks by size, then patterns by the position of the first wildcard.
-func (h host) compare(o host) int {
-	rank := func(h host) (int, int) {
-		switch {
-		case h.network.IsValid():
-			return 1, -h.network.Bits()
-		case h.like:
-			return 2, -strings.IndexAny(h.text, "%_")
-		}
-		return 0, 0
-	}
-	a, n := rank(h)
-	b, m := rank(o)
-	return cmp.Or(
-		cmp.Compare(a, b),
-		cmp.Compare(n, m),
-		cmp.Compare(len(o.text), len(h.text)),
-		cmp.Compare(h.text, o.text),
-	)
 }
 
 // NewID returns the ID of a new account.
