@@ -212,6 +212,7 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	w.left(ctx, old, failed)
 	m := w.others()[0].manager()
 	w.expect(errors.Join(m.Remove(ctx, old.Name), m.Add(ctx, old.Server)) == nil, "it cannot be removed and added")
+	w.expect(w.leader.CatchUp(ctx) == nil, "the leader does not learn that") // the switches below begin there
 	renamed := old.Server
 	renamed.Name, renamed.Host = "other", "alias"
 	w.expect(m.barred(renamed) != nil, "another name ends the bar")

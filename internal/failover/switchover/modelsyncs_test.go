@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
 )
@@ -122,6 +123,7 @@ func (w *world) syncScenes(ctx context.Context) {
 
 // withBacklog begins each scene with replicas that lag. Afterwards, all servers must be durable.
 func (w *world) withBacklog(ctx context.Context, scenes ...func(context.Context, *machine)) {
+	w.setRejoin(ctx, variable.RejoinOff) // repair replaces the data of a former source, which would break its rewind
 	w.locked(func() { w.machines[0].quiet = true })
 	w.finish(ctx, Switch{To: "db2", Seconds: 10})
 	w.locked(func() { w.machines[0].quiet = false })
