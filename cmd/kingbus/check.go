@@ -157,7 +157,13 @@ func checkServers(
 	if login.Password, err = readSecret(p, passwordFile); err != nil {
 		return r, err
 	}
-	targets[0].More = instance.Tables
+	if len(targets) > 1 {
+		for i := range targets {
+			targets[i].More = instance.Users
+		}
+		targets[0].More |= health.ApplicationParts
+	}
+	targets[0].More |= instance.Tables
 	return check.OfServers(check.Inspect(ctx, targets[0], targets[1:], health.Case{})), nil
 }
 
@@ -214,6 +220,9 @@ func writeCheck(out io.Writer, r check.Report) error {
 		} else {
 			writeFinding(&b, "warning:", f)
 		}
+	}
+	for _, f := range r.Remarks {
+		writeFinding(&b, "remark:", f)
 	}
 	_, err := io.WriteString(out, b.String())
 	return err

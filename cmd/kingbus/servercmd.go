@@ -222,7 +222,7 @@ shows the progress.`,
 	older := cmd.Flags().Bool("older", false,
 		"allow a server with an older version, to downgrade after an upgrade of MySQL")
 	lockOut := cmd.Flags().Bool("lock-out", false,
-		"switch even if some accounts cannot log in to the new source, because it lacks their authentication plugin")
+		"switch even if some accounts cannot log in to the new source: missing or locked, or without their plugin")
 	to := cmd.Flags().String("to", "", "the same as `NAME`")
 	dry := cmd.Flags().Bool("dry-run", false, "only check whether the switchover is possible")
 	out := jsonFlag(cmd, p)

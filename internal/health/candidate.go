@@ -85,18 +85,6 @@ func logs(name, need string) func(*Case) Findings {
 	}
 }
 
-// otherSettings finds settings that change what the statements of applications do.
-func otherSettings(c *Case) (all Findings) {
-	for _, name := range []string{"lower_case_table_names", "sql_mode", "time_zone", "max_allowed_packet"} {
-		text := c.differs(name)
-		all = append(all, when(text != "", Finding{
-			Text: text, Next: "give both the same value, or applications behave differently after a switchover",
-			Detail: name + " = " + c.Variables[name] + " after " + c.Source.Variables[name],
-		})...)
-	}
-	return all
-}
-
 // refusesWrites finds settings that a promotion does not change. At a MariaDB, it ends read-only transactions.
 func refusesWrites(c *Case) (all Findings) {
 	for _, name := range []string{"offline_mode", "transaction_read_only"} {

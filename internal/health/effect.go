@@ -31,6 +31,8 @@ const (
 	Unready
 	// Warning has no consequence.
 	Warning
+	// Remark has no consequence either, and only `kingbus check` shows it.
+	Remark
 
 	// Claims has the claims of all goals.
 	Claims = ClaimNoLoss | ClaimFailover | ClaimRecovery | ClaimCDC

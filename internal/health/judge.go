@@ -32,7 +32,9 @@ type Case struct {
 	// Pinned means that the nodes remember the public keys of the servers.
 	Pinned bool
 	// Nodes are the addresses of the nodes. They are needed only for a server with ProxyNetworks.
-	Nodes    []NodeAddress
+	Nodes []NodeAddress
+	// Own are the users with which kingbus logs in, if they differ from that of the state.
+	Own      []string
 	Accepted Accepted
 	Standing
 }
@@ -62,6 +64,8 @@ type Standing struct {
 	Final bool
 	// Diverged means that the source no longer continues the binlog of kingbus.
 	Diverged bool
+	// Remembered is an earlier result of Case.ShutOut.
+	Remembered []Application
 	Comeback
 }
 
@@ -78,7 +82,7 @@ func Judge(c Case) (all Findings) {
 		for _, f := range r.apply(&c) {
 			f.ID, f.Server, f.Effects = r.id, c.Name, effects&^f.spares
 			if f.Unknown { // it blocks no action, because the grants of earlier releases must keep working
-				f.Effects &= Claims | Unready
+				f.Effects &= Claims | Unready | Remark
 				if effects&BlocksCopy != 0 {
 					f.Effects |= Doubt
 				}
@@ -136,12 +140,12 @@ func (c *Case) unknown(part instance.Part, what string) Finding {
 // grant returns the statements that give privileges to the account that has asked.
 func (c *Case) grant(what string) []string { return c.ofAccount("GRANT " + what + " TO " + c.Account) }
 
-// ofAccount returns an account statement in a form that is no errant transaction.
-func (c *Case) ofAccount(statement string) []string {
+// ofAccount returns account statements in a form that is no errant transaction.
+func (c *Case) ofAccount(statements ...string) []string {
 	if c.Source != nil && c.Service() == "" {
-		return c.Unlogged(statement)
+		return c.Unlogged(statements...)
 	}
-	return c.Writing(statement)
+	return c.Writing(statements...)
 }
 
 // setting returns a finding that another value of a dynamic variable removes.
@@ -161,7 +165,7 @@ func (c *Case) setting(name, value, text string) Finding {
 func (c *Case) atService(f Finding) Finding {
 	service := c.Service()
 	if service != "" && !f.Unknown && f.ID != "privileges" && f.ID != "password_expires" &&
-		len(f.SQL)+len(f.Config) > 0 {
+		f.ID != NoAccount && len(f.SQL)+len(f.Config) > 0 {
 		f.SQL, f.Config = nil, nil
 		f.Next = "change this in the parameters of " + service + ", if it offers that: see docs/managed-mysql.md"
 	}

@@ -98,8 +98,8 @@ type SwitchSource struct {
 	// Promoted means that another tool has already made the server the source. kingbus only follows
 	// it.
 	Promoted bool `json:"promoted,omitempty"`
-	// LockOut allows a new source at which some accounts cannot log in, because it lacks their
-	// authentication plugin.
+	// LockOut allows a new source at which some accounts cannot log in, because they are missing or locked
+	// there, or because it lacks their authentication plugin.
 	LockOut bool `json:"lock_out,omitempty"`
 	// Older allows a new source with an older version than the present one.
 	Older bool `json:"older,omitempty"`

@@ -32,6 +32,8 @@ type Report struct {
 	Obstacles []health.Finding `json:"obstacles"`
 	// Warnings block no goal.
 	Warnings []health.Finding `json:"warnings"`
+	// Remarks say what the privileges of kingbus hide from the check. They block no goal.
+	Remarks []health.Finding `json:"remarks,omitempty"`
 	// Undo counts for none of the other fields. Older nodes leave it out.
 	Undo *Undo `json:"undo,omitempty"`
 	// FailoverTime counts for none of the other fields either. It is missing unless kingbus manages the source.
@@ -86,7 +88,11 @@ func withSubjects(all []health.Finding) (out []health.Finding) {
 
 // report returns the report. meanings has the Text of a yes for each goal.
 func (f *findings) report(meanings map[health.Goal]string) Report {
-	r := Report{Obstacles: withSubjects(f.obstacles), Warnings: withSubjects(f.warnings)}
+	warnings := health.Findings(withSubjects(f.warnings))
+	r := Report{
+		Obstacles: withSubjects(f.obstacles), Warnings: warnings.Without(health.Remark),
+		Remarks: warnings.With(health.Remark),
+	}
 	for _, goal := range health.Goals() {
 		result := Result{Goal: goal, Answer: answerFor(goal, f.obstacles)}
 		if result.Answer == Yes {
@@ -104,7 +110,7 @@ func (r Report) Only(wanted []health.Goal) Report {
 	}
 	out := Report{Answer: Yes, Obstacles: about(wanted, r.Obstacles), Warnings: about(wanted, r.Warnings)}
 	if slices.Contains(wanted, health.Failover) {
-		out.FailoverTime = r.FailoverTime
+		out.FailoverTime, out.Remarks = r.FailoverTime, r.Remarks
 	}
 	for _, result := range r.Goals {
 		if !slices.Contains(wanted, result.Goal) {

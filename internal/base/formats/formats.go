@@ -99,6 +99,7 @@ func settings() []Record {
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
+		{Setting, "shut-out", 8, nil, "the accounts of applications that each managed server lacks or has locked"},
 		{Setting, "switch-terms", 7, nil, "what a failover overrules, and whether its server was stopped"},
 		{Setting, "former/", Rewind, nil, "how a replaced source has ended, until it is a replica, by name"},
 		{Setting, "rewind/", Rewind, nil, "the plan and the step of a rewind, by its number"},

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/settings/acking"
 )
@@ -179,13 +180,17 @@ func (p *Plan) awaitsKey() bool {
 func (p *Plan) lacksOf(s *server) health.Findings {
 	c := health.Case{State: s.State, Name: s.Name, Pinned: p.opts.Pinned, Accepted: p.view.Accepted}
 	c.Mark, c.Standing = s.mark, s.standing
+	c.Own = []string{p.opts.Account.User, p.opts.Reads.User, p.opts.Backup.User}
+	if s.empty { // it gets the accounts with the data
+		c.Known &^= instance.Users
+	}
 	for _, other := range p.servers[:slices.Index(p.servers, s)] {
 		c.Source = &p.source().State
 		if other.Variables["server_id"] == s.Variables["server_id"] {
 			c.Twin = other.Name
 		}
 	}
-	return health.Judge(c).Open()
+	return health.Judge(c).Open().Without(health.Remark)
 }
 
 // phase says which steps remove a lack.

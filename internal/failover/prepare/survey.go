@@ -208,7 +208,7 @@ func (p *Plan) look(ctx context.Context, target mysqlctl.Server) (*server, error
 	}
 	s := &server{Server: target}
 	err := p.opts.Dial.On(ctx, target, func(c mysqlctl.Conn) (err error) {
-		if s.State, err = instance.Read(ctx, c, health.Parts|instance.Tables); err != nil {
+		if s.State, err = instance.Read(ctx, c, health.Parts|instance.Tables|health.ApplicationParts); err != nil {
 			return err
 		}
 		if err := p.checkAdministrator(s); err != nil {

@@ -165,6 +165,7 @@ func (m *Manager) admit(ctx context.Context, sw Switch, from, to mysqlctl.Server
 		if source.err != nil {
 			return l, source.err
 		}
+		m.addClients(ctx, r, &source, []Listed{l})
 		old = m.liveOrigin(&source)
 	}
 	m.judge(ctx, r, &l, old)

@@ -45,9 +45,11 @@ func (m *Manager) caseOf(l *Listed) health.Case {
 	link, now := m.host.Link(), m.stream.Status()
 	c := health.Case{State: l.state, Name: l.Name, Managing: true, Pinned: link.Pinned, Accepted: m.Accepted()}
 	c.Rewinds = m.host.Variables().Rejoin == variable.RejoinRewind
+	c.Own = link.Users
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
 		Unverified: m.unverified(l.Name), Comeback: m.comebackOf(l), Crash: l.crash,
+		Remembered: shutOutOf(m.stream.Settings())[l.Name],
 	}
 	c.Hurried = l.crash == "" && Unsynced(m.settings.Settings().Values, l.login.UUID)
 	c.Never = l.Priority == mysqlctl.Never
@@ -95,6 +97,7 @@ func (m *Manager) judgeAll(ctx context.Context, r reader, list []Listed) {
 		l := &list[i]
 		switch l.Source = l.Source && !m.replaced(l.Name); {
 		case l.Source:
+			m.addClients(ctx, r, l, list)
 			from = m.liveOrigin(l)
 		case l.Name == s.Name && l.err == nil:
 			m.liveOrigin(l)
@@ -117,7 +120,7 @@ func (m *Manager) judge(ctx context.Context, r reader, l *Listed, from origin) {
 	if err := refusal(l, from, Switch{}); err != nil {
 		l.Obstacle = err.Error()
 	}
-	for _, f := range l.Findings.Open().Without(from.blocks() | health.Unready | health.ClaimCDC) {
+	for _, f := range l.Findings.Open().Without(from.blocks() | health.Unready | health.ClaimCDC | health.Remark) {
 		if f.ID == "not_innodb" { // it concerns only a copy
 			continue
 		}
@@ -138,7 +141,8 @@ func (o origin) blocks() health.Effect {
 // refusal returns why a replica cannot replace the source, unless the operator has overruled that.
 func refusal(l *Listed, from origin, sw Switch) error {
 	own := slices.DeleteFunc(l.Findings.With(from.blocks()), func(f health.Finding) bool {
-		return f.ID == health.OtherVersion && sw.Older || f.ID == health.LockedOut && sw.LockOut ||
+		return f.ID == health.OtherVersion && sw.Older ||
+			(f.ID == health.LockedOut || f.ID == health.NoAccount) && sw.LockOut ||
 			sw.overrules(f.ID) || f.ID == health.PriorityNever && sw.Promoted
 	})
 	if err := from.Findings.With(

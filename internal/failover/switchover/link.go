@@ -30,8 +30,9 @@ type Link struct {
 	Heard time.Time
 	// SemiSync reports whether semi-sync was on at the source when this node last saw it.
 	SemiSync bool
-	// Pinned is that of health.Case.
+	// Pinned is that of health.Case. Users is its field Own.
 	Pinned bool
+	Users  []string
 	// Followed reports that the leader receives the binlog. The leader may be another node.
 	Followed bool
 	// Diverged reports that the leader has stopped, and that a new history would let it continue.

@@ -60,7 +60,7 @@ func (l Listed) Failure() string {
 const (
 	roleParts     = instance.Settings | instance.GTIDs | instance.Channels | instance.Group
 	failoverParts = health.Parts&^instance.Start | instance.Binlog | instance.Locks
-	sourceParts   = health.Parts | instance.Password
+	sourceParts   = health.Parts | instance.Password | instance.Users
 	replicaParts  = sourceParts | instance.Binlog | instance.Accounts | instance.Locks
 )
 

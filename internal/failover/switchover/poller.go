@@ -25,6 +25,9 @@ type Poller struct {
 	mu      sync.Mutex
 	filters map[string]instance.LastFilter // by address
 	harms   map[string]harm                // by address
+	users   map[string]instance.LastUsers  // by address
+	// seen is when the leader has last seen each user in shutOutKey.
+	seen map[string]time.Time
 }
 
 // harm is the result of mysqlctl.Conn.Harmless, which needs a login of its own.
@@ -61,7 +64,7 @@ func (m *Manager) asking(filterTime time.Duration) (r reader, done func()) {
 
 // read reads a server. It asks for the binlog filter only once for each start of the server.
 func (r reader) read(ctx context.Context, s mysqlctl.Server, parts instance.Part) (st instance.State, err error) {
-	first := parts &^ (instance.BinlogFilter | instance.Tables)
+	first := parts &^ (instance.BinlogFilter | instance.Tables | instance.Users)
 	if parts&instance.BinlogFilter != 0 {
 		first |= instance.Uptime
 	}
@@ -71,6 +74,9 @@ func (r reader) read(ctx context.Context, s mysqlctl.Server, parts instance.Part
 	})
 	if err == nil && parts&instance.BinlogFilter != 0 {
 		err = r.addFilter(ctx, s, &st)
+	}
+	if err == nil && parts&instance.Users != 0 {
+		r.addUsers(ctx, s, &st)
 	}
 	if err == nil && parts&instance.Tables != 0 {
 		_ = r.add(ctx, s, &st, instance.Tables, 2*r.filterTime) // the state says that it is hidden

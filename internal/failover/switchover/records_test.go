@@ -14,6 +14,7 @@ import (
 func TestRecords(t *testing.T) {
 	formattest.Check[health.Accepted](t, formats.Setting, acceptedKey)
 	formattest.Check[string](t, formats.Setting, unverifiedPrefix)
+	formattest.Check[shutOut](t, formats.Setting, shutOutKey)
 	formattest.Check[[]reportedFinding](t, formats.Report, "findings")
 	formattest.Check[[]storedUnsynced](t, formats.Setting, formats.UnsyncedKey)
 	formattest.Check[*backlogReport](t, formats.Report, "backlog")

@@ -139,6 +139,7 @@ func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveye
 	}
 	list, _ := m.lookAll(ctx, r, ofSource, replicaParts) // the Runner logs the error
 	m.judgeAll(ctx, r, list)
+	_ = m.rememberShutOut(ctx, list, source.Name) // the next survey tries again
 	var replicas []Listed
 	var hindered health.Findings
 	for _, l := range list {
@@ -190,7 +191,7 @@ type reportedFinding struct {
 const maxReported = 48
 
 func reported(findings health.Findings) (out []reportedFinding) {
-	for _, f := range findings.Open() {
+	for _, f := range findings.Open().Without(health.Remark) {
 		out = append(out, reportedFinding{f.ID, f.Server, f.Goals, clip(f.Text), f.Unknown})
 	}
 	return out

@@ -59,6 +59,11 @@ const (
 	LockTrial
 	// Sessions are the connections of clients. It needs Privileges.
 	Sessions
+	// Users are all accounts with their grants. It waits a second for the commit of an account statement. It needs
+	// Role, and takes long with many accounts: see LastUsers.
+	Users
+	// Clients are the users that connect from other machines. It includes Sessions, and needs Users and Uptime.
+	Clients
 )
 
 // State is what a server has shown to one account. A field is valid only if its part is known.
@@ -112,6 +117,9 @@ type State struct {
 	Sessions   []Origin
 	OwnSession Origin
 
+	Users   UserTable
+	Clients []Client
+
 	// Known are the known parts.
 	Known  Part
 	hidden map[Part]string
@@ -148,11 +156,12 @@ var readers = []struct {
 	{Accounts, (*State).readAccounts}, {Definers, (*State).readDefiners}, {Start, (*State).readStart},
 	{Group, (*State).readGroup}, {Binlog, (*State).readBinlog}, {Uptime, (*State).readUptime},
 	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables}, {Detached, (*State).readDetached},
-	{Sessions, (*State).readSessions},
+	{Sessions, (*State).readSessions}, {Users, (*State).readUsers}, {Clients, (*State).readClients},
 }
 
 // optional are the parts that any error of the server only hides. A failover works without them.
-const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables | Detached | Locks | LockTrial
+const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables | Detached | Locks | LockTrial |
+	Users | Clients
 
 // erTableFull is the error of a MySQL that cannot create a temporary table on its disk.
 const erTableFull = 1114
@@ -206,13 +215,15 @@ func (s *State) Add(ctx context.Context, c Conn, parts Part) error {
 // grantFor returns the privilege that a part needs.
 func grantFor(p Part, maria bool) string {
 	switch {
-	case p == Accounts || p == Password:
+	case p == Users && maria:
+		return "SELECT ON mysql.*"
+	case p == Accounts || p == Password || p == Users:
 		return "SELECT ON mysql.user"
 	case p == Options:
 		return "SELECT ON " + ApplierOptions + " and " + ConnectionOptions
 	case p == Group:
 		return "SELECT ON " + groupMembers
-	case p == Detached || p == Locks || p == Sessions:
+	case p == Detached || p == Locks || p == Sessions || p == Clients:
 		return "PROCESS ON *.*"
 	case p == Tables:
 		return "REFERENCES ON *.*"

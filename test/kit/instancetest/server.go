@@ -37,6 +37,10 @@ type Server struct {
 	Logins   []string
 	Stranded map[string]string
 	Uncloned []string
+	// Users are its accounts, and AccountStatements counts their changes. Clients has the Host of a session by user.
+	Users             []User
+	AccountStatements int
+	Clients           map[string]string
 	// Detached has the ids of transactions without a session.
 	Detached []string
 	Uptime   time.Duration
@@ -182,6 +186,9 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 		return column(s.Uncloned)
 	case strings.Contains(sql, " AS detached "):
 		return column(s.Detached)
+	}
+	if columns, rows = s.users(sql); columns != nil {
+		return columns, rows
 	}
 	return s.locks(sql)
 }

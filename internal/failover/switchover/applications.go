@@ -1,0 +1,141 @@
+package switchover
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/raftlog/meta"
+)
+
+// This file reads and remembers what package health needs to compare the accounts of applications.
+
+const (
+	// shutOutKey has a shutOut. A failover reads no accounts, and decides by this setting. It is missing while all
+	// servers have the accounts. Nodes of 0.5.0 ignore it.
+	shutOutKey = "shut-out"
+	// maxShutOut limits the accounts of one server there.
+	maxShutOut = 100
+	// clientMemory is how long an account counts as in use after the leader has last seen a client.
+	clientMemory = time.Hour
+	// A command looks for short connections for watchTime, with watchPause between two looks.
+	watchTime  = time.Second
+	watchPause = 20 * time.Millisecond
+)
+
+// shutOut has the result of health.Case.ShutOut by the name of the server.
+type shutOut map[string][]health.Application
+
+func shutOutOf(now meta.Settings) (all shutOut) {
+	_ = json.Unmarshal(now.Values[shutOutKey], &all) // none if it is missing
+	return all
+}
+
+// addUsers reads the accounts of a server. Regular work does that only after a change. After an error, they are hidden.
+func (r reader) addUsers(ctx context.Context, s mysqlctl.Server, st *instance.State) {
+	switch {
+	case !st.Controllable():
+		return
+	case !r.regular:
+		_ = r.add(ctx, s, st, instance.Users, 2*checkTime)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*checkTime)
+	defer cancel()
+	r.poller.mu.Lock()
+	last := r.poller.users[s.Address()]
+	r.poller.mu.Unlock()
+	st.Hide(instance.Users, "")
+	_ = r.On(ctx, s, func(c mysqlctl.Conn) error { return last.Add(ctx, c, st, time.Now()) })
+	remember(r.poller, &r.poller.users, s, last)
+}
+
+// against returns a server as the replacement of a source, as far as accounts go. source is nil for the source itself.
+func (m *Manager) against(l *Listed, source *instance.State) *health.Case {
+	c := m.caseOf(l)
+	c.Source = source
+	return &c
+}
+
+// addClients reads the clients of the source, unless all replicas have its accounts.
+func (m *Manager) addClients(ctx context.Context, r reader, source *Listed, list []Listed) {
+	if !slices.ContainsFunc(list, func(l Listed) bool {
+		return l.Name != source.Name && l.Priority != mysqlctl.Never && m.against(&l, &source.state).MayShutOut()
+	}) {
+		return
+	}
+	for began := time.Now(); r.add(ctx, source.login, &source.state, instance.Clients, checkTime) == nil; {
+		enough := r.regular || source.state.CountsLogins() || time.Since(began) >= watchTime
+		if enough || !notify.Pause(ctx, watchPause) {
+			return
+		}
+	}
+}
+
+// rememberShutOut stores which applications cannot log in to each server. list has the result of a survey.
+func (m *Manager) rememberShutOut(ctx context.Context, list []Listed, source string) error {
+	stored, next, from := shutOutOf(m.stream.Settings()), shutOut{}, &instance.State{}
+	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Source }); i >= 0 {
+		from = &list[i].state
+	}
+	for _, l := range list {
+		var found []health.Application
+		switch {
+		case l.Name == source && !l.state.Knows(instance.Users):
+			found = stored[l.Name]
+		case l.Name == source: // its applications cannot log in, so they cannot be seen
+			found = m.against(&l, nil).ShutOut()
+		case l.Priority != mysqlctl.Never:
+			found = m.poller.inUse(m.against(&l, from).ShutOut(), from)
+		}
+		if len(found) > 0 {
+			next[l.Name] = found[:min(len(found), maxShutOut)]
+		}
+	}
+	if !slices.ContainsFunc(list, func(l Listed) bool { return l.Name == source }) && stored[source] != nil {
+		next[source] = stored[source]
+	}
+	var value json.RawMessage
+	if len(next) > 0 {
+		value = meta.Encode(next)
+	} else if stored == nil {
+		return nil
+	}
+	if string(value) == string(m.stream.Settings().Values[shutOutKey]) {
+		return nil
+	}
+	return m.put(ctx, shutOutKey, value, func(now meta.Settings) bool {
+		last, err := switchOf(now)
+		return err == nil && (last == nil || last.Ended())
+	})
+}
+
+// inUse removes the applications that a source has not had for clientMemory. A new leader begins to count again.
+func (p *Poller) inUse(all []health.Application, source *instance.State) []health.Application {
+	if !source.Knows(instance.Clients) {
+		return all
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.seen == nil {
+		p.seen = map[string]time.Time{}
+	}
+	// An older time is from an earlier leadership, or of an account that was repaired.
+	maps.DeleteFunc(p.seen, func(_ string, at time.Time) bool { return time.Since(at) > clientMemory+time.Minute })
+	connected := map[string]bool{}
+	for _, client := range source.Clients {
+		connected[client.User] = true
+	}
+	return slices.DeleteFunc(all, func(a health.Application) bool {
+		if connected[a.User] || p.seen[a.User].IsZero() {
+			p.seen[a.User] = time.Now()
+		}
+		return time.Since(p.seen[a.User]) > clientMemory
+	})
+}
