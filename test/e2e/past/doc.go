@@ -12,6 +12,8 @@
 //
 //   - check, status, server list and switch --dry-run agree with each other, and with what happens next.
 //   - Each refusal, and each goal that is not reached, names a trait.
+//   - After each switch, a new client logs in with the account of the applications. If that fails after a
+//     failover, the status has named the account beforehand, and the advice of check repairs it.
 //   - After each step, applications can write, and each replica that worked still works.
 //   - Each server has each confirmed row once. A table is exempt if a claim has named its trait beforehand.
 //   - No row vanishes from a server, except from an exempt table in a rebuild.

@@ -24,7 +24,8 @@ type opinion struct {
 		Source         bool
 		Findings       []health.Finding
 	}
-	// refusal is the error of a dry run of the switchover to the standby.
+	// dryRun and refusal are the output and the error of a dry run of the switchover to the standby.
+	dryRun  string
 	refusal error
 }
 
@@ -41,7 +42,7 @@ func (x *site) ask(when string) (o opinion) {
 		if err != nil {
 			return err
 		}
-		_, o.refusal = x.command("source", "switch", x.standby().Name, "--dry-run")
+		o.dryRun, o.refusal = x.command("source", "switch", x.standby().Name, "--dry-run")
 		v := o.status.Verdict
 		return errors.Join(
 			wait.That(v.Writes.Code == verdict.WritesFree, "applications write, but the status says %q", v.Writes.Text),
@@ -94,7 +95,7 @@ func (x *site) agreeOnGoal(o opinion, goal health.Goal, claimed bool, line strin
 // agreeOnServers compares the list of servers with check, and with the dry run.
 func (x *site) agreeOnServers(o opinion) error {
 	errs := []error{wait.That(len(o.list) == len(x.servers), "the list has %d servers", len(o.list))}
-	found := slices.Concat(o.check.Obstacles, o.check.Warnings)
+	found := slices.Concat(o.check.Obstacles, o.check.Warnings, o.check.Remarks)
 	for _, l := range o.list {
 		errs = append(errs, wait.That(l.Source == (l.Name == x.source().Name),
 			"the list has the wrong role of %s", l.Name))

@@ -25,12 +25,12 @@ var (
 const soakPairs = 10
 
 func TestMySQL(t *testing.T) {
-	runCases(t, mysqltest.MySQL84, "binlog-do-db@source+myisam@both,prepared-xa@source+select-limit@both,"+
-		"no-persisted-load@replica")
+	runCases(t, mysqltest.MySQL84, "binlog-do-db@source+myisam@both,no-persisted-load@replica,"+
+		"prepared-xa@source+select-limit@both+other-grants@source+few-connections@replica,missing-account@replica")
 }
 
 func TestMariaDB(t *testing.T) {
-	runCases(t, mysqltest.MariaDB118, "binlog-ignore-db@both+no-autocommit@both")
+	runCases(t, mysqltest.MariaDB118, "binlog-ignore-db@both+no-autocommit@both+role@source")
 }
 
 // runCases runs the cases that the flags select, or else the fixed ones.

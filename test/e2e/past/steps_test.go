@@ -20,7 +20,9 @@ func (x *site) run() {
 		_, err := x.command("config", "set", "failover=auto")
 		must(x.t, err)
 		x.verify("the later traits")
-		x.crash(x.switchOver(x.ask("after prepare")))
+		o := x.ask("after prepare")
+		x.expectWarnings(o)
+		x.crash(x.switchOver(o))
 		if x.rebuild(x.standby()) {
 			x.ask("at the end")
 		}
@@ -100,6 +102,7 @@ func (x *site) switchOver(o opinion) opinion {
 	if !x.refused("switchover", err) {
 		x.current.Store(to)
 		x.note("switched")
+		x.logIn(opinion{}, x.standby())
 	}
 	x.verify("the switchover")
 	return x.ask("after the switchover")
@@ -137,6 +140,7 @@ func (x *site) crash(o opinion) {
 		x.t.Fatalf("%s accepts writes after an automatic failover", old.Name)
 	}
 	x.node.Thaw()
+	x.logIn(o, old)
 	x.verify("the failover")
 }
 

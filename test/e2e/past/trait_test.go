@@ -27,6 +27,8 @@ type trait struct {
 	uses string
 	// named is a regular expression for a text that names the trait. Without it, the trait justifies no refusal.
 	named string
+	// warned is a part of the warning that the trait must cause before the switchover.
+	warned string
 
 	args    string // options of mysqld
 	local   string // statements without a binlog, before replication begins
@@ -96,7 +98,7 @@ func (d dialect) traits() (all []trait) {
 		own = mariaTraits
 	}
 	for _, tr := range slices.Concat(binlogTraits, d.replicaTraits(), d.dataTraits(), d.policyTraits(), own,
-		loginTraits) {
+		loginTraits, accountTraits) {
 		places := tr.on
 		for tr.on = source; tr.on <= third; tr.on <<= 1 {
 			if places&tr.on != 0 {

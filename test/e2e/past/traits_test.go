@@ -85,11 +85,11 @@ func (d dialect) dataTraits() []trait {
 		{name: "trigger", on: both,
 			local: "CREATE TABLE shop.audit (id INT PRIMARY KEY); CREATE TRIGGER shop.audited " +
 				"AFTER INSERT ON shop.orders FOR EACH ROW INSERT INTO shop.audit VALUES (NEW.id)"},
-		{name: "scheduled-event", on: both, args: "--event-scheduler=ON", before: scheduleEvent},
+		{name: "scheduled-event", on: both, uses: "account", args: "--event-scheduler=ON", before: scheduleEvent},
 		{name: "prepared-xa", on: source, uses: "format position applier", named: "XA", cure: rollBackXA,
 			before: run("XA START 'old'; INSERT INTO d.notes VALUES (0); XA END 'old'; XA PREPARE 'old'")},
 		{name: "latin1", on: both, args: "--character-set-server=latin1 --collation-server=latin1_swedish_ci"},
-		{name: "time-zone", on: replica, args: "--default-time-zone=+09:00"},
+		{name: "time-zone", on: replica, warned: "time_zone", args: "--default-time-zone=+09:00"},
 	}
 }
 
