@@ -39,6 +39,9 @@ or TRUNCATE. It restores a whole server in --work-dir, shows the tables, asks, a
 never replaces a table: --as gives the copy another name. --user is an administrator of the source.
 A node names the source, unless --server does.
 
+If requested rows or objects are missing, the exit code is 1. If the result may not be exact, it is 0,
+and the last lines name each doubt.
+
 --server alone replays the binlog on a running server, on which you have restored a backup of your own.
 The rest of this text is about that. The backup may come from xtrabackup, CLONE, MySQL Shell,
 mydumper, mysqldump, mariadb-dump or mariadb-backup. Load a dump only into an empty server.

@@ -91,7 +91,9 @@ func TestRestorePlan(t *testing.T) {
 func TestRestoreRun(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	r, asked := restoringWith(t, &out, restore.Plan{},
+	var plan restore.Plan
+	plan.Doubt("statement", "the rows may differ")
+	r, asked := restoringWith(t, &out, plan,
 		api.Failure{Error: "no leader", Code: api.CodeNoLeader}, restore.Progress{Left: 5},
 		api.Failure{Error: "it restarts", Code: api.CodeInternal}, restore.Progress{Done: true, EventsOff: true})
 	if err := r.plan(t.Context(), api.PlanRestore{Latest: true, BackupGTIDs: restore.AsServer}); err != nil {
@@ -105,7 +107,8 @@ func TestRestoreRun(t *testing.T) {
 		steps[3].Begin {
 		t.Errorf("the requests: %+v", steps)
 	}
-	if !strings.Contains(out.String(), "r1:3306 has everything") || !strings.Contains(out.String(), "event_scheduler") {
+	if !strings.Contains(out.String(), "r1:3306 has everything") || !strings.Contains(out.String(), "event_scheduler") ||
+		!strings.HasSuffix(out.String(), "1 doubt:\nWARNING: the rows may differ\n") {
 		t.Errorf("said %q", out.String())
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
@@ -36,6 +38,8 @@ type tableRestore struct {
 	wanted table.Request
 	source mysqlctl.Server
 	dialer dialer.Dialer
+	later  table.Later
+	behind bool // the archive may lack transactions of the source
 	result restoredTables
 }
 
@@ -46,6 +50,8 @@ type restoredTables struct {
 	Drop   *table.Drop `json:"drop,omitempty"`
 	Plan   backup.Plan `json:"plan"`
 	Result *table.Plan `json:"result,omitempty"`
+	// Script is the file with the objects that the operator has to create.
+	Script string `json:"script,omitempty"`
 	// Doubts has all reasons why the result may not be exact.
 	Doubts restore.Doubts `json:"doubts,omitempty"`
 }
@@ -164,12 +170,13 @@ func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*bac
 			return from, fmt.Errorf("%w. So the last DROP is unknown: give --before-gtid or --to", err)
 		}
 		fmt.Fprintf(t.out.p.stderr, "WARNING: %v\n", err)
+		t.behind = true
 	}
 	if named {
 		return from, nil
 	}
 	fmt.Fprintln(t.out.p.stderr, "searching for the DROP of", printable(t.wanted.From.String()))
-	drop, err := table.FindDrop(ctx, (&search.Searcher{Binlog: from.Catalogue()}).Run, t.wanted.From)
+	drop, err := t.wanted.FindDrop(ctx, searchIn(from))
 	if err == nil {
 		t.result.Drop, t.moment.BeforeGTID = &drop, drop.GTID
 		fmt.Fprintf(t.out.steps(), "found at %s: %s\n", zoned(drop.Time), printable(drop.Statement))
@@ -177,6 +184,8 @@ func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*bac
 	}
 	return from, err
 }
+
+func searchIn(a *backup.Archive) table.Search { return (&search.Searcher{Binlog: a.Catalogue()}).Run }
 
 // restore runs a scratch server with the data of the moment, and copies from it.
 func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error {
@@ -189,6 +198,7 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		if t.result.Plan, err = from.Plan(ctx, request); err != nil {
 			return err
 		}
+		t.result.Doubts = t.result.Plan.Doubts
 		return t.out.result(t.result, "dry run: nothing was restored. The command shows the tables after the replay, "+
 			"and then asks")
 	}
@@ -197,11 +207,16 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		return err
 	}
 	t.endProgress()
-	printWarnings(t.out.steps(), old.Warnings, nil)
+	t.findLater(ctx, from, old.Plan)
+	printWarnings(t.out.steps(), old.Warnings, old.Doubts)
 	t.result.Plan = old.Plan
 	t.result.Plan.Warnings = slices.Concat(old.Plan.Warnings, old.Warnings)
-	t.result.Doubts = slices.Concat(old.Plan.Doubts, old.Doubts).About(scan.Name(t.wanted.From))
-	var failed error // it names its server already
+	replayed := slices.DeleteFunc(old.Doubts.About(scan.Name(t.wanted.From)), func(d restore.Doubt) bool {
+		return d.Kind == "zone" // the source builds its own indexes
+	})
+	t.result.Doubts = slices.Concat(old.Plan.Doubts, replayed)
+	printWarnings(t.out.steps(), replayed.Texts(), nil) // before the question
+	var failed error                                    // it names its server already
 	err = old.On(ctx, func(c mysqlctl.Conn) error {
 		failed = t.copy(ctx, c, request.Progress)
 		return nil
@@ -209,15 +224,28 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 	return errors.Join(err, failed, old.Close())
 }
 
+// findLater looks for tables that were replaced since the moment. Without the binlog, that stays unknown.
+func (t *tableRestore) findLater(ctx context.Context, from *backup.Archive, plan backup.Plan) {
+	var err error
+	if !t.alone {
+		t.later, err = t.wanted.FindLater(ctx, searchIn(from), plan.Plan)
+	}
+	if err != nil && ctx.Err() == nil {
+		fmt.Fprintf(t.out.p.stderr, "WARNING: %v\n", err)
+	}
+	t.later.Incomplete = t.later.Incomplete || t.alone || t.behind || err != nil
+}
+
 // copy shows the tables, and copies them if the operator agrees.
 func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.Progress) error {
 	show("counting the rows", "", 0, 0)
 	err := t.onSource(ctx, func(c mysqlctl.Conn) (err error) {
-		t.result.Result, err = t.wanted.Plan(ctx, old, c)
+		t.result.Result, err = t.wanted.Plan(ctx, old, c, t.later)
 		return err
 	})
 	t.endProgress()
 	if err != nil {
+		t.saveScript()
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	plan, out := t.result.Result, t.out.steps()
@@ -233,16 +261,50 @@ func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.
 	if err != nil {
 		return err
 	}
-	printWarnings(out, plan.Warnings[shown:], nil)
-	if t.result.Done = len(plan.Missing) == 0; t.result.Done {
+	printWarnings(out, plan.Warnings[shown:], plan.Doubts)
+	return t.report(plan)
+}
+
+// report prints the result of a restore that has changed the source.
+func (t *tableRestore) report(plan *table.Plan) error {
+	out, name := t.out.steps(), printable(t.wanted.To.String())
+	t.result.Doubts, t.result.Done = slices.Concat(t.result.Doubts, plan.Doubts), len(plan.Missing) == 0
+	t.saveScript()
+	if t.result.Done {
+		kept := ""
+		if n := len(plan.Existing); n > 0 {
+			kept = fmt.Sprintf(", apart from %s that the source still has", count(uint64(n), "object"))
+		}
 		defer printDoubts(out, t.result.Doubts)
-		return t.out.result(t.result, fmt.Sprintf("%s is restored on %s. The rows were read back and compared",
-			printable(t.wanted.To.String()), t.source.Name))
+		return t.out.result(t.result, fmt.Sprintf("%s is restored on %s%s. The rows were read back and compared",
+			name, t.source.Name, kept))
 	}
+	printDoubts(out, t.result.Doubts)
 	for _, missing := range plan.Missing {
 		fmt.Fprintln(out, "NOT restored:", printable(missing))
 	}
-	return errors.Join(t.out.data(t.result), errors.New("the rest is restored; create the missing objects by hand"))
+	return errors.Join(t.out.data(t.result), fmt.Errorf("%s is incomplete on %s: see the lines with NOT restored",
+		name, t.source.Name))
+}
+
+// saveScript writes the objects that the operator has to create into a new file. The scratch server is gone soon, so
+// it prints them if that fails.
+func (t *tableRestore) saveScript() {
+	if t.result.Result == nil || t.result.Result.Script() == "" {
+		return
+	}
+	script := t.result.Result.Script()
+	file, err := os.CreateTemp(cmp.Or(t.scratch.workDir, scratch.DefaultParent), "kingbus-by-hand-*.sql")
+	if err == nil {
+		_, err = file.WriteString(script)
+		err = errors.Join(err, file.Close())
+	}
+	if err != nil {
+		fmt.Fprintf(t.out.steps(), "WARNING: %v. The objects to create by hand, as a quoted string: %q\n", err, script)
+		return
+	}
+	t.result.Script = file.Name()
+	fmt.Fprintln(t.out.steps(), "the objects to create by hand are in", printable(file.Name()))
 }
 
 func printTables(out io.Writer, server string, plan *table.Plan) {

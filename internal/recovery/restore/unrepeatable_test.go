@@ -1,11 +1,13 @@
 package restore
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/scan"
+	"kingbus/test/kit/historytest"
 )
 
 // TestSuspects: the result has the text of the doubts about d.t. Each statement is a transaction.
@@ -32,4 +34,25 @@ func TestSuspects(t *testing.T) {
 			t.Errorf("%.80s: the database has the doubts %v", statements, whole)
 		}
 	}
+}
+
+// TestPlanNamesStatements: only the statements between the backup and the moment are doubts.
+func TestPlanNamesStatements(t *testing.T) {
+	historytest.InBubble(t, func(t *testing.T) {
+		r, w := emptyRig(t), historytest.NewWriter(t)
+		events := w.Begin(nil)
+		for range 4 {
+			events = w.Execute(events, "ALTER TABLE d.t ADD id SERIAL")
+			w.Time++
+		}
+		historytest.Follow(t, r.stream, historytest.MySQLSource(sourceUUID), "binlog.000001", events)
+		r.server.executed = sourceUUID + ":1"
+		to := at(3)
+		to.Backup.GTIDs = set(t, r.server.executed)
+		p, err := r.Plan(t.Context(), target, to)
+		if err != nil || len(p.Doubts) != 1 || !slices.Equal(p.Warnings, p.Doubts.Texts()) ||
+			!slices.Equal(p.Doubts[0].GTIDs, []string{sourceUUID + ":2", sourceUUID + ":3"}) {
+			t.Errorf("got %+v and %v", p, err)
+		}
+	})
 }

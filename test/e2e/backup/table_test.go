@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 
@@ -14,12 +15,11 @@ func TestTable(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
 	s := newSite(t, mysqltest.MySQL84, "file://"+t.TempDir())
-	s.query(s.source, "CREATE DATABASE shop; CREATE TABLE shop.orders (f FLOAT); INSERT INTO shop.orders VALUES (1)")
+	s.query(s.source, "CREATE DATABASE shop; CREATE TABLE shop.orders (f FLOAT DEFAULT 1234567); "+
+		"INSERT INTO shop.orders VALUES (1)")
 	s.create(s.source)
-	restore := func(code int, args ...string) string {
-		return s.run(code, nil, slices.Concat(
-			[]string{"restore", "--server", s.source.Addr(), "--work-dir", s.work}, s.login, args)...)
-	}
+	flags := slices.Concat([]string{"restore", "--server", s.source.Addr(), "--work-dir", s.work}, s.login)
+	restore := func(code int, args ...string) string { return s.run(code, nil, slices.Concat(flags, args)...) }
 	rig.Wants(t, restore(2, "--table", "shop.orders"), "give --yes")
 	rig.Wants(t, restore(1, "--table", "shop.orders", "--yes"), "never replaces a table")
 	rig.Wants(t, restore(1, "--table", "shop.order", "--yes"), "no DROP or TRUNCATE of shop.order.")
@@ -27,12 +27,26 @@ func TestTable(t *testing.T) {
 	s.query(s.source, "INSERT INTO shop.orders VALUES (1234567); TRUNCATE shop.orders")
 	rig.Wants(t, restore(0, "--table", "shop.orders", "--as", "old", "--yes"), "TRUNCATE shop.orders", "rows: 2")
 	// MySQL logs the DROP of a MyISAM table before that of its database.
-	s.query(s.source, "ALTER TABLE shop.old ENGINE = MyISAM; INSERT INTO shop.orders VALUES (3); DROP DATABASE shop")
+	s.query(s.source, `USE shop; ALTER TABLE old ENGINE = MyISAM; INSERT INTO orders VALUES (3);
+		CREATE TABLE users (n INT); INSERT INTO users VALUES (1); ALTER TABLE orders ADD id SERIAL;
+		CREATE TRIGGER t BEFORE INSERT ON users FOR EACH ROW DO 1; DROP DATABASE shop; DROP DATABASE IF EXISTS shop;
+		CREATE DATABASE shop; CREATE TABLE IF NOT EXISTS shop.users (n INT)`)
 	out, err := s.node.Run(slices.Concat(
 		[]string{"restore", "--table", "shop.*", "--dry-run", "--mysqld", s.mysqld}, s.login, s.archive)...)
 	s.must(err)
 	rig.Wants(t, out, "DROP DATABASE shop", "nothing was restored")
-	rig.Wants(t, restore(0, "--table", "shop.*", "--yes"), "database shop")
+	var result struct {
+		Done   bool
+		Script string
+		Doubts []struct{ Kind string }
+	}
+	rig.Wants(t, s.run(1, &result, slices.Concat(flags, []string{"--table", "shop.*", "--yes"})...),
+		"may not be exact", "`shop`.`orders` may have other rows", "NOT restored: the rows of shop.users")
+	script, err := os.ReadFile(result.Script)
+	if err != nil || result.Done || fmt.Sprint(result.Doubts) != "[{statement}]" {
+		t.Errorf("got %+v and %v", result, err)
+	}
+	rig.Wants(t, string(script), "USE `shop`", "FOR EACH ROW DO 1")
 	got := s.query(s.source, "SELECT SUM(f DIV 1) FROM shop.old UNION ALL SELECT SUM(f DIV 1) FROM shop.orders")
 	if fmt.Sprint(got) != "[[1234568] [3]]" {
 		t.Errorf("the sums are %v", got)

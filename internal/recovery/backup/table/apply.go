@@ -3,7 +3,6 @@ package table
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/lexer"
-	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -48,7 +46,7 @@ func (p *Plan) Apply(ctx context.Context, restored mysqlctl.Conn, source Source,
 			}
 		}
 		begun = false
-		return p.complete(now, progress)
+		return p.complete(old, now, progress)
 	})
 	if !begun {
 		return err
@@ -106,10 +104,10 @@ func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) er
 	for _, t := range tables {
 		progress("completing "+t.As+"; this waits for open transactions on related tables", 0, 0)
 		for _, trigger := range t.Triggers {
-			now.create(trigger)
+			p.create(now, trigger)
 		}
 		if len(t.addKeys) > 0 {
-			now.exec("ALTER TABLE " + t.temporary.quoted() + " " + strings.Join(t.addKeys, ", "))
+			now.exec(t.alter(t.addKeys...))
 		}
 		if now.err != nil {
 			return fmt.Errorf("%s: %w. %s restores the rows without triggers and foreign keys",
@@ -126,35 +124,12 @@ func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) er
 }
 
 // complete does what follows the tables.
-func (p *Plan) complete(now *session, progress Progress) error {
-	p.createPrograms(now)
+func (p *Plan) complete(old, now *session, progress Progress) error {
+	created := p.createPrograms(now)
 	if now.err != nil {
 		return fmt.Errorf("%w. The tables are restored; the same command creates the rest", now.err)
 	}
 	now.exec(sessionOf(nil))
-	for _, t := range p.Tables {
-		for _, k := range t.parents() {
-			progress("checking the foreign keys of "+t.As, 0, 0)
-			p.findOrphans(*now, t, k)
-		}
-	}
+	p.review(*old, *now, created, progress)
 	return nil
-}
-
-// findOrphans warns of rows whose parents were deleted since the moment of the restore.
-func (p *Plan) findOrphans(s session, t *Table, k schema.ForeignKey) {
-	var columns, equal []string
-	for i, name := range k.Columns {
-		columns = append(columns, "c."+lexer.QuoteName(name))
-		equal = append(equal, "p."+lexer.QuoteName(k.ParentColumns[i])+" = "+columns[i])
-	}
-	parent := Name{k.ParentSchema, k.ParentTable}
-	orphans := fmt.Sprintf(" FROM %s c WHERE %s IS NOT NULL AND NOT EXISTS (SELECT 1 FROM %s p WHERE %s)",
-		t.to.quoted(), strings.Join(columns, " IS NOT NULL AND "), parent.quoted(), strings.Join(equal, " AND "))
-	switch n := s.row("SELECT COUNT(*) AS n" + orphans)["n"]; {
-	case s.err != nil:
-		p.warn("it is unknown whether the rows of %s have their parents in %s: %v", t.to, parent, errors.Unwrap(s.err))
-	case n != "0":
-		p.warn("rows of %s without their parent in %s: %s. This lists them: SELECT *%s", t.to, parent, n, orphans)
-	}
 }

@@ -124,29 +124,30 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 // copyRows fills the temporary table, reads it back, and compares it with the original.
 func (p *Plan) copyRows(t *Table, old, now *session, progress Progress) error {
 	if len(t.columns) == 0 {
-		return nil
+		p.settleZone(t, now, func() bool { return true }, progress)
+		return now.err
 	}
 	want := t.insert(old, now, progress)
 	if err := cmp.Or(now.err, old.err); err != nil {
 		return err
 	}
-	var read uint64
-	got := t.scan(now, t.temporary, func([][]byte) error {
-		read++
-		if read%batchRows == 0 {
-			progress("comparing "+t.Name, read, t.Rows)
+	p.settleZone(t, now, func() bool {
+		var read uint64
+		got := t.scan(now, t.temporary, func([][]byte) error {
+			read++
+			if read%batchRows == 0 {
+				progress("comparing "+t.Name, read, t.Rows)
+			}
+			return nil
+		})
+		if now.err == nil && (got.rows != want.rows || got.copied != want.copied) {
+			now.err = fmt.Errorf("the %d copied rows differ from the %d restored ones. `kingbus restore --into` "+
+				"restores a server with the exact rows", got.rows, want.rows)
 		}
-		return nil
-	})
-	switch {
-	case now.err != nil:
+		return got == want
+	}, progress)
+	if now.err != nil {
 		return now.err
-	case got.rows != want.rows || got.copied != want.copied:
-		return fmt.Errorf("the %d copied rows differ from the %d restored ones. `kingbus restore --into` restores "+
-			"a server with the exact rows", got.rows, want.rows)
-	case got != want:
-		p.warn("a stored generated column of %s has other values now. It may depend on the time zone, "+
-			"which was UTC during the copy", t.to)
 	}
 	p.checkJSON(t, old)
 	return old.err
@@ -163,8 +164,8 @@ func (p *Plan) checkJSON(t *Table, old *session) {
 			"JSON_LENGTH(JSON_SEARCH(CAST(%[2]s AS CHAR), 'all', '%%')) LIMIT 1",
 			t.from.quoted(), lexer.QuoteName(c.Name))
 		if old.row(sql) != nil {
-			p.warn("dates, times or binary values in the JSON column %s of %s are now strings with the same text",
-				c.Name, t.to)
+			p.doubt("json", "dates, times or binary values in the JSON column %s of %s are now strings with the "+
+				"same text", c.Name, t.to)
 		}
 	}
 }

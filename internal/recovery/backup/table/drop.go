@@ -28,15 +28,14 @@ type Drop struct {
 var errFound = errors.New("found")
 
 // FindDrop returns the last statement that has dropped or truncated a table, or dropped a database.
-func FindDrop(ctx context.Context, find Search, n Name) (d Drop, err error) {
-	filter := search.Filter{Tables: []string{n.quoted()}, Kinds: []string{string(scan.DDL), string(scan.Truncate)}}
-	later := 0
+func (r Request) FindDrop(ctx context.Context, find Search) (d Drop, err error) {
+	n, later := r.From, 0
 	var found search.Match
-	err = find(ctx, search.Request{Filter: filter}, true, func(l search.Line) error {
+	err = find(ctx, search.Request{Filter: n.definitions()}, true, func(l search.Line) error {
 		if l.Note != nil && l.Note.Incomplete {
 			d.Warnings = append(d.Warnings, "a later DROP may be missing: "+l.Note.Text)
 		}
-		if l.Match == nil || l.Match.Abandoned {
+		if l.Match == nil || l.Match.Abandoned || !r.changedBy(l.Match) {
 			return nil
 		}
 		i := slices.IndexFunc(l.Match.Statements, n.droppedBy)
@@ -47,6 +46,12 @@ func FindDrop(ctx context.Context, find Search, n Name) (d Drop, err error) {
 		found, d.Statement = *l.Match, l.Match.Statements[i].Text
 		return errFound
 	})
+	if errors.Is(err, errFound) {
+		if found, err = r.effective(ctx, find, found, &d); err != nil {
+			return d, err
+		}
+		err = errFound
+	}
 	if _, database := drops(d.Statement); database && errors.Is(err, errFound) {
 		found, err = n.firstPart(ctx, find, found)
 		err = cmp.Or(err, errFound)
@@ -63,6 +68,74 @@ func FindDrop(ctx context.Context, find Search, n Name) (d Drop, err error) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("%s has later DDL, too. %s", n, n.otherMoment()))
 	}
 	return d, nil
+}
+
+// changedBy reports whether a match is about the request. The search itself ignores the case of names.
+func (r Request) changedBy(m *search.Match) bool {
+	names, unknown := []string{}, m.More
+	for _, t := range m.Tables {
+		names = append(names, t.Schema+"."+t.Name)
+	}
+	for _, s := range m.Statements {
+		names, unknown = append(names, s.Tables...), unknown || len(s.Tables) == 0 && !s.Comment
+	}
+	return unknown || slices.ContainsFunc(names, r.isNamed)
+}
+
+// isNamed reports whether a name in a match means the requested table, or a table of the requested database.
+func (r Request) isNamed(name string) bool {
+	if r.ignoresCase {
+		name = strings.ToLower(name)
+	}
+	table, own := strings.CutPrefix(name, r.From.Schema+".")
+	return own && (r.From.whole() || table == "*" || table == r.From.Table)
+}
+
+// effective returns the DROP that has removed something, and describes it in d. A server also logs a DROP IF EXISTS
+// that finds nothing, and a DROP DATABASE does not name its tables. The change before such a statement tells.
+func (r Request) effective(ctx context.Context, find Search, drop search.Match, d *Drop) (search.Match, error) {
+	certain := func() bool {
+		return !begins(d.Statement, "DROP TABLE IF EXISTS", "DROP SEQUENCE IF EXISTS", "DROP DATABASE", "DROP SCHEMA")
+	}
+	if certain() {
+		return drop, nil
+	}
+	var renamed error
+	before, filter := drop.Position, search.Filter{Tables: []string{r.From.quoted()}}
+	// After any other error, the older binlog is unknown, and the present candidate is the best one.
+	_ = find(ctx, search.Request{Filter: filter, Before: &before}, true, func(l search.Line) error {
+		m := l.Match
+		if m == nil || m.Abandoned || !r.changedBy(m) {
+			return nil
+		}
+		if len(m.Statements) != 1 {
+			return errFound
+		}
+		s := m.Statements[0]
+		if !r.From.whole() && !m.More && begins(s.Text, "RENAME") && r.renamedAway(s.Tables) {
+			renamed = fmt.Errorf("%s did not exist at its last DROP, because %s has renamed it. --before-gtid %[2]s "+
+				"restores it as it was then", r.From, m.GTID)
+		}
+		if !begins(s.Text, "DROP") || !r.From.droppedBy(s) {
+			return errFound
+		}
+		drop, d.Statement = *m, s.Text
+		if certain() {
+			return errFound
+		}
+		return nil
+	})
+	return drop, cmp.Or(ctx.Err(), renamed)
+}
+
+// renamedAway reports whether the requested name is free after a RENAME TABLE with these old and new names.
+func (r Request) renamedAway(names []string) (free bool) {
+	for i, name := range names {
+		if r.isNamed(name) {
+			free = i%2 == 0
+		}
+	}
+	return free
 }
 
 // longestDrop limits the search for the parts of a DROP DATABASE.

@@ -1,9 +1,13 @@
 package table
 
 import (
+	"errors"
 	"slices"
+	"strings"
 
 	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/schema"
+	"kingbus/internal/mysql/wire"
 )
 
 // linkKeys lets the foreign keys among the restored tables refer to the temporary names, which RENAME TABLE then
@@ -31,4 +35,95 @@ func parentOf(key, database string) (parent Name, start, end int) {
 		return Name{database, first.Text}, first.Start, first.End
 	}
 	return Name{first.Text, c.Tok().Text}, first.Start, c.Tok().End
+}
+
+// keysInto returns the foreign keys whose parents are in a database.
+func keysInto(s *session, database string) (keys []schema.ForeignKey) {
+	for _, row := range s.about("KEY_COLUMN_USAGE", "REFERENCED_TABLE_SCHEMA", database,
+		"ORDER BY BINARY TABLE_SCHEMA, BINARY TABLE_NAME, CONSTRAINT_NAME, ORDINAL_POSITION") {
+		if row["ORDINAL_POSITION"] == "1" || len(keys) == 0 {
+			keys = append(keys, schema.ForeignKey{
+				Name: row["CONSTRAINT_NAME"], Schema: row["TABLE_SCHEMA"], Table: row["TABLE_NAME"],
+				ParentSchema: database, ParentTable: row["REFERENCED_TABLE_NAME"],
+			})
+		}
+		k := &keys[len(keys)-1]
+		k.Columns = append(k.Columns, row["COLUMN_NAME"])
+		k.ParentColumns = append(k.ParentColumns, row["REFERENCED_COLUMN_NAME"])
+	}
+	return keys
+}
+
+// keys looks at the parents of the restored tables, and at their children that were not restored.
+func (r review) keys(progress Progress) {
+	for _, t := range r.Tables {
+		for _, k := range t.parents() {
+			progress("checking the foreign keys of "+t.As, 0, 0)
+			r.findOrphans(*r.now.session, k)
+		}
+	}
+	inner := func(k schema.ForeignKey) bool {
+		return r.created[Name{k.Schema, k.Table}] || !r.created[Name{k.ParentSchema, k.ParentTable}]
+	}
+	has := slices.DeleteFunc(keysInto(r.now.session, r.request.From.Schema), inner)
+	for _, k := range has {
+		progress("checking the foreign keys of "+Name{k.Schema, k.Table}.String(), 0, 0)
+		r.findOrphans(*r.now.session, k)
+	}
+	for _, k := range slices.DeleteFunc(keysInto(r.old.session, r.request.From.Schema), inner) {
+		child, parent := Name{k.Schema, k.Table}, Name{k.ParentSchema, k.ParentTable}
+		remains := slices.ContainsFunc(has, func(now schema.ForeignKey) bool {
+			return Name{now.Schema, now.Table} == child && now.ParentTable == k.ParentTable &&
+				slices.Equal(now.Columns, k.Columns)
+		})
+		switch {
+		case remains || r.now.err != nil:
+		case !r.now.has(object{"TABLE", child}):
+			r.doubt("dependency", "the table %s has referred to %s. %s", child, parent, unseen)
+		default:
+			r.doubt("dependency", "%s had the foreign key %s to %s. %s", child, k.Name, parent, unseen)
+			r.leaveKey(child, k.Name)
+		}
+	}
+}
+
+// leaveKey adds a foreign key of the moment to the script.
+func (r review) leaveKey(child Name, name string) {
+	elements, _, _ := splitDefinition(r.old.showCreate(child))
+	for _, e := range elements {
+		if e.kind == foreignKey && e.name == name {
+			r.byHand = append(r.byHand, Program{
+				Kind: "foreign key", Name: name, name: child, settings: sessionOf(nil),
+				create: "ALTER TABLE " + child.quoted() + " ADD " + e.text,
+			})
+		}
+	}
+}
+
+// findOrphans finds rows without their parents. One of the two tables has changed since the moment of the restore.
+func (p *Plan) findOrphans(s session, k schema.ForeignKey) {
+	const noTable = 1146
+	if s.err != nil {
+		return
+	}
+	var columns, equal []string
+	for i, name := range k.Columns {
+		columns = append(columns, "c."+lexer.QuoteName(name))
+		equal = append(equal, "p."+lexer.QuoteName(k.ParentColumns[i])+" = "+columns[i])
+	}
+	child, parent := Name{k.Schema, k.Table}, Name{k.ParentSchema, k.ParentTable}
+	orphans := " FROM " + child.quoted() + " c WHERE " + strings.Join(columns, " IS NOT NULL AND ") +
+		" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM " + parent.quoted() + " p WHERE " +
+		strings.Join(equal, " AND ") + ")"
+	switch n := s.row("SELECT COUNT(*) AS n" + orphans)["n"]; {
+	case wire.IsCode(s.err, noTable):
+		p.doubt("dependency", "%s refuses new rows, because the source lacks its parent %s. Restore that table, too",
+			child, parent)
+	case s.err != nil:
+		p.doubt("orphans", "it is unknown whether the rows of %s have their parents in %s: %v", child, parent,
+			errors.Unwrap(s.err))
+	case n != "0":
+		p.doubt("orphans", "rows of %s without their parent in %s: %s. This lists them: SELECT *%s", child, parent, n,
+			orphans)
+	}
 }

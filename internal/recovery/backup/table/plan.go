@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
+	"kingbus/internal/recovery/restore"
 )
 
 // Plan is what a restore creates at the source. Apply adds its warnings, and what it could not create.
@@ -29,7 +30,14 @@ type Plan struct {
 	// Missing has what cannot be restored, and why.
 	Missing  []string `json:"missing,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
+	// Doubts are the warnings because of which the result may not be exact.
+	Doubts restore.Doubts `json:"-"`
 
+	later Later
+	// zone and collation are the defaults at the source.
+	zone, collation string
+	// byHand has the objects for Script.
+	byHand         []Program
 	request        Request
 	createDatabase string
 	// taken has the constraints and triggers of the database at the source, as the kind and the name in lower case.
@@ -44,36 +52,38 @@ type Table struct {
 	ForeignKeys []string  `json:"foreign_keys,omitempty"`
 	Triggers    []Program `json:"triggers,omitempty"`
 
-	from, to, temporary Name
-	definition          *schema.Table
-	columns             []column // none if the rows are not copied
-	create              string
-	addKeys             []string
+	from, to, temporary   Name
+	definition            *schema.Table
+	columns               []column // none if the rows are not copied
+	create                string
+	addKeys, keepDefaults []string // clauses of ALTER TABLE
+	zoned                 zoned
 }
 
 const temporaryPrefix = "_kingbus_restore_"
 
 var isTemporary = regexp.MustCompile(`^` + temporaryPrefix + `[0-9a-f]{12}$`).MatchString
 
-// Plan compares the restored server with the source. It changes nothing.
-func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn) (*Plan, error) {
+func temporaryName(table string) string {
+	return fmt.Sprintf("%s%.6x", temporaryPrefix, sha256.Sum256([]byte(table)))
+}
+
+// Plan compares the restored server with the source. It changes nothing. If nothing can be restored, it returns
+// an error together with a plan for Script.
+func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later Later) (*Plan, error) {
 	r, err := r.Check(ctx, source)
 	if err != nil {
 		return nil, err
 	}
 	old, now := &session{ctx: ctx, c: restored}, &session{ctx: ctx, c: source}
 	old.open()
-	p := &Plan{request: r, Tables: []*Table{}, taken: takenNames(now, r.To.Schema)}
+	p := &Plan{request: r, Tables: []*Table{}, taken: takenNames(now, r.To.Schema), later: later, zone: zoneOf(now)}
 	databases := old.about("SCHEMATA", "SCHEMA_NAME", r.From.Schema, "")
 	had, has := old.tables(r.From.Schema), now.tables(r.To.Schema)
 	if len(databases) == 0 || !r.From.whole() && had[r.From.Table] == nil {
 		return nil, cmp.Or(old.err, fmt.Errorf("%s did not exist at that moment. %s", r.From, r.From.otherMoment()))
 	}
-	if len(now.about("SCHEMATA", "SCHEMA_NAME", r.To.Schema, "")) == 0 {
-		name := lexer.QuoteName(r.From.Schema)
-		create := old.row("SHOW CREATE DATABASE " + name)["Create Database"]
-		p.NewDatabase, p.createDatabase = r.To.Schema, strings.Replace(create, name, lexer.QuoteName(r.To.Schema), 1)
-	}
+	p.addDatabase(old, now, databases[0]["DEFAULT_COLLATION_NAME"])
 	if r.From.whole() && !r.beside() {
 		p.addPrograms(old, now)
 	}
@@ -84,7 +94,7 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn) (*Pla
 		case has[to.Table] != nil && r.beside():
 			return nil, fmt.Errorf("%s exists, and a restore never replaces a table: use %s", to, r.example())
 		case has[to.Table] != nil:
-			p.Existing = append(p.Existing, to.String())
+			p.keep(old, now, to, had[name], has[name])
 		case had[name]["TABLE_TYPE"] != "VIEW":
 			p.addTable(old, from, to, had[name]["ENGINE"])
 		case r.beside():
@@ -95,19 +105,45 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn) (*Pla
 	}
 	p.linkKeys()
 	p.checkPrivileges(now)
-	if err := cmp.Or(old.err, now.err); err != nil || len(p.Tables)+len(p.Programs) > 0 {
-		return p, err
+	if err := cmp.Or(old.err, now.err); err != nil {
+		return nil, err
+	}
+	if len(p.Tables)+len(p.Programs) > 0 {
+		return p, nil
 	}
 	why := slices.Concat(p.Missing, p.Warnings)
 	if len(p.Existing) > 0 {
 		why = append(why, "a restore never replaces what exists. "+r.example()+" restores it under another name")
 	}
-	return nil, fmt.Errorf("nothing of %s can be restored: %s", r.From,
+	return p, fmt.Errorf("nothing of %s can be restored: %s", r.From,
 		cmp.Or(strings.Join(why, "; "), "it was empty at that moment. "+r.From.otherMoment()))
 }
 
 func (p *Plan) warn(format string, args ...any) {
 	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (p *Plan) doubt(kind, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if !slices.Contains(p.Warnings, text) {
+		p.Warnings = append(p.Warnings, text)
+	}
+	p.Doubts.Add(kind, text)
+}
+
+// addDatabase adds the database if the source lacks it. collation is its default at the moment of the restore.
+func (p *Plan) addDatabase(old, now *session, collation string) {
+	from, to := p.request.From.Schema, p.request.To.Schema
+	for _, row := range now.about("SCHEMATA", "SCHEMA_NAME", to, "") {
+		if p.collation = row["DEFAULT_COLLATION_NAME"]; p.later.database != "" && p.collation != collation {
+			p.doubt("kept", "the database %s was created again with the collation %s instead of %s", to, p.collation,
+				collation)
+		}
+		return
+	}
+	name := lexer.QuoteName(from)
+	create := old.row("SHOW CREATE DATABASE " + name)["Create Database"]
+	p.NewDatabase, p.createDatabase, p.collation = to, strings.Replace(create, name, lexer.QuoteName(to), 1), collation
 }
 
 // takenNames returns Plan.taken.
@@ -131,24 +167,33 @@ func (p *Plan) isTaken(kind, name string) bool {
 	return p.taken[[2]string{kind, strings.ToLower(name)}]
 }
 
+// storesRows reports whether a backup has the rows of an engine.
+func storesRows(engine string) bool {
+	return slices.Contains([]string{"INNODB", "MYISAM", "ARIA", "ARCHIVE", "CSV", "ROCKSDB"}, strings.ToUpper(engine))
+}
+
 func (p *Plan) addTable(old *session, from, to Name, engine string) {
-	stores := slices.Contains(
-		[]string{"INNODB", "MYISAM", "ARIA", "ARCHIVE", "CSV", "ROCKSDB"},
-		strings.ToUpper(engine),
-	)
+	stores := storesRows(engine)
 	if !stores && engine != "MEMORY" && engine != "BLACKHOLE" { // an INSERT could change other tables or servers
-		p.Missing = append(p.Missing, fmt.Sprintf("%s, because its engine is %s. `kingbus restore --into` restores "+
-			"a server with its definition", from, cmp.Or(engine, "unknown")))
+		s, because := *old, "its engine is "+cmp.Or(engine, "unknown")
+		table := Program{Kind: "table", Name: from.String(), name: from, settings: sessionOf(nil)}
+		table.create = s.showCreate(from)
+		if s.err == nil && !p.request.beside() {
+			p.leave(table, because)
+		} else {
+			p.miss("%s, because %s. `kingbus restore --into` restores a server with its definition", from, because)
+		}
+		old.exec("SET SESSION character_set_results = utf8mb4")
 		return
 	}
 	t := &Table{Name: from.String(), As: to.String(), from: from, to: to}
-	t.temporary = Name{to.Schema, fmt.Sprintf("%s%.6x", temporaryPrefix, sha256.Sum256([]byte(to.Table)))}
-	create := old.row("SHOW CREATE TABLE " + from.quoted())["Create Table"]
+	t.temporary = Name{to.Schema, temporaryName(to.Table)}
+	create := old.showCreate(from)
 	if old.err == nil {
 		t.definition, old.err = schema.ReadColumns(old.ctx, old.c, from.Schema, from.Table)
 	}
 	if old.err == nil {
-		old.err = p.define(t, create)
+		p.define(old, t, create)
 	}
 	if old.err != nil {
 		return
@@ -167,16 +212,18 @@ func (p *Plan) addTable(old *session, from, to Name, engine string) {
 }
 
 // define splits the result of SHOW CREATE TABLE into the temporary table and its foreign keys.
-func (p *Plan) define(t *Table, create string) error {
+func (p *Plan) define(old *session, t *Table, create string) {
 	elements, options, ok := splitDefinition(create)
 	if !ok {
-		return fmt.Errorf(
-			"cannot parse the definition of %s; `kingbus restore --into` restores a server with it",
-			t.from,
-		)
+		old.err = fmt.Errorf("cannot parse the definition of %s; `kingbus restore --into` restores a server with it",
+			t.from)
+		return
 	}
-	var kept []string
+	var own []element
 	for _, e := range elements {
+		if c, _ := t.columnOf(e); c != nil {
+			e.text = p.exactColumn(old, t, *c, e.text)
+		}
 		// A copy must not occupy the names that a later restore of the original needs.
 		if e.kind != "" && p.request.beside() {
 			e.text = e.unnamed
@@ -185,13 +232,16 @@ func (p *Plan) define(t *Table, create string) error {
 			p.warn("the constraint %s of %s gets a generated name, because another table has its name", e.name, t.to)
 		}
 		if e.kind != foreignKey {
-			kept = append(kept, e.text)
+			own = append(own, e)
 		} else if !p.request.beside() {
 			t.ForeignKeys, t.addKeys = append(t.ForeignKeys, e.name), append(t.addKeys, "ADD "+e.text)
 		}
 	}
+	var kept []string
+	for _, e := range p.postponeZoned(t, own, old.c.MariaDB()) {
+		kept = append(kept, e.text)
+	}
 	t.create = "CREATE TABLE " + t.temporary.quoted() + " (\n  " + strings.Join(kept, ",\n  ") + "\n)" + options
-	return nil
 }
 
 // checkPrivileges fails if the account cannot complete a table after its rows were copied.

@@ -2,6 +2,7 @@ package table
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,7 +16,10 @@ type Program struct {
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 
+	name    Name
 	definer string // of a trigger
+	// collation is that of the database when the program was created.
+	collation string
 	// settings sets the session variables that the server stores with the program.
 	settings, create string
 }
@@ -36,7 +40,8 @@ func sessionOf(row map[string]string) string {
 
 func readProgram(old *session, kind string, n Name) Program {
 	row := old.row("SHOW CREATE " + kind + " " + n.quoted())
-	p := Program{Kind: strings.ToLower(kind), Name: n.String(), settings: sessionOf(row)}
+	p := Program{Kind: strings.ToLower(kind), Name: n.String(), name: n, settings: sessionOf(row)}
+	p.collation = row["Database Collation"]
 	for column, text := range row {
 		if strings.EqualFold(column, "Create "+kind) || column == "SQL Original Statement" {
 			p.create = text
@@ -45,18 +50,40 @@ func readProgram(old *session, kind string, n Name) Program {
 	return p
 }
 
-func (s *session) create(p Program) { s.exec(p.settings, p.create, sessionOf(nil)) }
+// create creates a program at the source.
+func (p *Plan) create(s *session, program Program) {
+	const noDefiner = "1449"
+	s.exec(program.settings, program.create)
+	for _, row := range s.rows("SHOW WARNINGS") {
+		if row["Code"] == noDefiner {
+			p.doubt("dependency", "the %s fails until you create its definer: %s", program, row["Message"])
+		}
+	}
+	s.exec(sessionOf(nil))
+	declares := program.Kind == "procedure" || program.Kind == "function" ||
+		strings.Contains(strings.ToUpper(program.create), "DECLARE")
+	if s.err == nil && declares && program.collation != "" && program.collation != p.collation {
+		p.doubt("definition", "the variables of the %s now have the collation of the database, %s, instead of %s",
+			program, p.collation, program.collation)
+	}
+}
 
-// addTriggers adds the triggers of a table, in the order in which they fire.
+// triggersOf returns the rows of TRIGGERS for a table, in the order in which the triggers fire.
+func triggersOf(s *session, n Name) []map[string]string {
+	only := "AND EVENT_OBJECT_TABLE = " + instance.Literal(n.Table) + " ORDER BY ACTION_ORDER, TRIGGER_NAME"
+	return slices.DeleteFunc(s.about("TRIGGERS", "EVENT_OBJECT_SCHEMA", n.Schema, only),
+		func(row map[string]string) bool { return row["EVENT_OBJECT_TABLE"] != n.Table })
+}
+
+// addTriggers adds the triggers of a table.
 func (p *Plan) addTriggers(old *session, t *Table) {
-	only := "AND EVENT_OBJECT_TABLE = " + instance.Literal(t.from.Table) + " ORDER BY ACTION_ORDER, TRIGGER_NAME"
-	for _, row := range old.about("TRIGGERS", "EVENT_OBJECT_SCHEMA", t.from.Schema, only) {
+	for _, row := range triggersOf(old, t.from) {
 		n := Name{t.from.Schema, row["TRIGGER_NAME"]}
 		trigger := readProgram(old, "TRIGGER", n)
 		_, head, hasTable := findKeywords(trigger.create, "ON")
 		body, _, hasBody := findKeywords(trigger.create, "FOR EACH ROW")
 		switch {
-		case old.err != nil, row["EVENT_OBJECT_TABLE"] != t.from.Table:
+		case old.err != nil:
 		case p.isTaken("TRIGGER", n.Table):
 			old.err = fmt.Errorf("another table has the trigger %s now: drop it there. %s restores the rows without "+
 				"triggers", n, p.request.example())
@@ -92,6 +119,9 @@ func (p *Plan) addPrograms(old, now *session) {
 		program := readProgram(old, had[0], n)
 		if slices.Contains(has, had) {
 			p.Existing = append(p.Existing, program.String())
+			if p.later.database != "" && had[0] != "EVENT" { // an event differs after each restore
+				p.compareProgram(now, program)
+			}
 			continue
 		}
 		if had[0] == "EVENT" {
@@ -103,7 +133,7 @@ func (p *Plan) addPrograms(old, now *session) {
 				"DISABLE",
 			)
 			if !found {
-				p.Missing = append(p.Missing, program.String()+", because its definition cannot be parsed")
+				p.leave(program, "its definition cannot be parsed")
 				continue
 			}
 			program.create = program.create[:start] + "DISABLE" + program.create[end:]
@@ -116,23 +146,27 @@ func (p *Plan) addPrograms(old, now *session) {
 	}
 }
 
-// createPrograms creates as many programs as possible. A view may need another one, so it repeats those that fail.
-func (p *Plan) createPrograms(s *session) {
+// createPrograms creates as many programs as possible, and returns those. A view may need another one, so it
+// repeats those that fail.
+func (p *Plan) createPrograms(s *session) (created []Program) {
 	for left := p.Programs; len(left) > 0 && s.err == nil; {
 		var failed []Program
-		var reasons []string
+		var reasons []error
 		for _, program := range left {
-			s.create(program)
+			p.create(s, program)
 			if wire.Alive(s.err) {
-				failed = append(failed, program)
-				reasons = append(reasons, fmt.Sprintf("%s: %v. Its definition: %s", program, s.err, program.create))
-				s.err = nil
+				failed, reasons, s.err = append(failed, program), append(reasons, errors.Unwrap(s.err)), nil
+			} else {
+				created = append(created, program)
 			}
 		}
 		if len(failed) == len(left) {
-			p.Missing = append(p.Missing, reasons...)
-			return
+			for i, program := range failed {
+				p.leave(program, fmt.Sprint("the source refuses it: ", reasons[i]))
+			}
+			break
 		}
 		left = failed
 	}
+	return created
 }

@@ -23,6 +23,7 @@ type pair struct {
 	old, source *mysqltest.Instance
 	user        string // at the source
 	progress    Progress
+	later       Later
 }
 
 func connect(i *mysqltest.Instance, user string) Source {
@@ -70,7 +71,7 @@ func (p pair) try(ctx context.Context, table, as string) (plan *Plan, _ error) {
 	source := connect(p.source, p.user)
 	err = connect(p.old, "dba")(ctx, func(old mysqlctl.Conn) error {
 		err := source(ctx, func(c mysqlctl.Conn) (err error) {
-			plan, err = r.Plan(ctx, old, c)
+			plan, err = r.Plan(ctx, old, c, p.later)
 			return err
 		})
 		if err != nil {
@@ -116,7 +117,8 @@ func TestRealServers(t *testing.T) {
 			}
 			for name, test := range map[string]func(pair){
 				"types": allTypes, "table": droppedTable, "database": droppedDatabase, "failures": failures,
-				"keys": foreignKeys,
+				"keys": foreignKeys, "definitions": exactDefinitions, "zones": zones, "related": relatedObjects,
+				"kept": keptTables,
 			} {
 				t.Run(name, func(t *testing.T) {
 					p.T = t
@@ -316,7 +318,7 @@ func foreignKeys(p pair) {
 		INSERT INTO other.logins VALUES (1), (2), (3)`
 	p.exec(p.old, tables)
 	p.exec(p.source, tables+"; DROP DATABASE k")
-	p.restore("k.*", "")
+	p.says(p.restore("k.*", "").Warnings)
 	for _, i := range []*mysqltest.Instance{p.old, p.source} {
 		p.exec(i, "DELETE FROM k.users WHERE id = 1; DELETE FROM other.teams WHERE id = 2")
 	}

@@ -69,7 +69,11 @@ func (n Name) quoted() string {
 }
 
 // Request says what is restored, and under which name.
-type Request struct{ From, To Name }
+type Request struct {
+	From, To Name
+
+	ignoresCase bool // the source does, in the names of tables
+}
 
 // ParseRequest parses the values of --table and --as. as may be empty.
 func ParseRequest(table, as string) (r Request, err error) {
@@ -113,7 +117,7 @@ const Grants = "SELECT, INSERT, CREATE, ALTER, DROP"
 func (r Request) Check(ctx context.Context, source mysqlctl.Conn) (Request, error) {
 	s := &session{ctx: ctx, c: source}
 	v := s.open()
-	if v["lower_case_table_names"] == "1" {
+	if r.ignoresCase = v["lower_case_table_names"] == "1"; r.ignoresCase {
 		for _, name := range []*string{&r.From.Schema, &r.From.Table, &r.To.Schema, &r.To.Table} {
 			*name = strings.ToLower(*name)
 		}

@@ -26,7 +26,7 @@ func TestParseRequest(t *testing.T) {
 		{"MySQL.user", "", "of the server itself"},
 	} {
 		r, err := ParseRequest(c.table, c.as)
-		got := fmt.Sprint(r)
+		got := fmt.Sprintf("{%s %s}", r.From, r.To)
 		if err != nil {
 			got = err.Error()
 		}
@@ -51,12 +51,14 @@ func TestFindDrop(t *testing.T) {
 		return err
 	}
 	for n, want := range map[Name]string{{"d", "t"}: "2", {"d", ""}: "3"} {
-		if d, err := FindDrop(t.Context(), find, n); err != nil || d.GTID != want || len(d.Warnings) != 1 {
+		d, err := Request{From: n}.FindDrop(t.Context(), find)
+		if err != nil || d.GTID != want || len(d.Warnings) != 1 {
 			t.Errorf("%s: got %+v, %v", n, d, err)
 		}
 	}
 	history = history[:2]
-	if _, err := FindDrop(t.Context(), find, Name{"d", "t"}); err == nil || !strings.Contains(err.Error(), "--to") {
+	_, err := Request{From: Name{"d", "t"}}.FindDrop(t.Context(), find)
+	if err == nil || !strings.Contains(err.Error(), "--to") {
 		t.Errorf("without a DROP: %v", err)
 	}
 }
@@ -79,7 +81,7 @@ func TestFindDropInParts(t *testing.T) {
 			}
 			return err
 		}
-		if d, err := FindDrop(t.Context(), find, Name{"d", ""}); err != nil || d.GTID != "3" {
+		if d, err := (Request{From: Name{"d", ""}}).FindDrop(t.Context(), find); err != nil || d.GTID != "3" {
 			t.Errorf("after %s: got %+v, %v", name, d, err)
 		}
 	}
@@ -105,6 +107,10 @@ func FuzzDefinition(f *testing.F) {
 		if _, options, _ := splitDefinition(text); !strings.HasSuffix(text, options) {
 			t.Errorf("the options are %q", options)
 		}
+		if _, preset := literalsOf(text); preset != nil && preset.end > len(text) {
+			t.Errorf("the default is %v", preset)
+		}
+		namesIn(text, "d", true)
 		if start, end, found := findKeywords(text, "KEY"); found && !strings.EqualFold(text[start:end], "KEY") {
 			t.Errorf("found %q", text[start:end])
 		}

@@ -1,0 +1,193 @@
+package table
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/wire"
+)
+
+// The restored objects work only together with others. This file looks at those that they use, and at those that
+// use them. It goes by the names in definitions, so it does not see statements that a routine builds from strings.
+
+// object is a table or a program.
+type object struct {
+	kind string // as in SHOW CREATE. A view is also a TABLE
+	Name
+}
+
+// programViews has the views of information_schema that list programs, with their columns.
+var programViews = []struct{ view, schema, name, body, kind string }{
+	{"VIEWS", "TABLE_SCHEMA", "TABLE_NAME", "VIEW_DEFINITION", "VIEW"},
+	{"ROUTINES", "ROUTINE_SCHEMA", "ROUTINE_NAME", "ROUTINE_DEFINITION", ""},
+	{"TRIGGERS", "TRIGGER_SCHEMA", "TRIGGER_NAME", "ACTION_STATEMENT", "TRIGGER"},
+	{"EVENTS", "EVENT_SCHEMA", "EVENT_NAME", "EVENT_DEFINITION", "EVENT"},
+}
+
+// catalogue lists the objects of a server. It reads each database once.
+type catalogue struct {
+	*session
+	databases map[string]map[object]bool
+}
+
+func (c catalogue) has(o object) bool {
+	if c.databases[o.Schema] == nil {
+		all := map[object]bool{}
+		for name := range c.tables(o.Schema) {
+			all[object{"TABLE", Name{o.Schema, name}}] = true
+		}
+		for _, v := range programViews {
+			for _, row := range c.about(v.view, v.schema, o.Schema, "") {
+				all[object{cmp.Or(v.kind, row["ROUTINE_TYPE"]), Name{o.Schema, row[v.name]}}] = true
+			}
+		}
+		c.databases[o.Schema] = all
+	}
+	return c.databases[o.Schema][o]
+}
+
+// namesIn returns all that may be the name of a table or a routine in a program of a database.
+func namesIn(body, database string, ignoreCase bool) map[Name]bool {
+	names := map[Name]bool{}
+	tokens := lexer.Dialect{}.Tokens(body, len(body))
+	for i, t := range tokens {
+		if t.Kind != lexer.Word && t.Kind != lexer.Quoted && (t.Kind != lexer.String || body[t.Start] != '"') {
+			continue
+		}
+		n := Name{database, t.Text}
+		if i > 1 && tokens[i-1].Kind == lexer.Op && tokens[i-1].Text == "." {
+			n.Schema = tokens[i-2].Text
+		}
+		names[n] = true
+		if ignoreCase {
+			names[Name{strings.ToLower(n.Schema), strings.ToLower(n.Table)}] = true
+		}
+	}
+	return names
+}
+
+func sorted(names map[Name]bool) []Name {
+	return slices.SortedFunc(maps.Keys(names), func(a, b Name) int { return cmp.Compare(a.String(), b.String()) })
+}
+
+// review compares the surroundings of the restored objects with those of the moment.
+type review struct {
+	*Plan
+	old, now catalogue
+	// existed has the databases of the restored server. created has the new tables, views and routines.
+	existed map[string]bool
+	created map[Name]bool
+}
+
+const unseen = "The source lacks it, or the account cannot see it"
+
+// review adds the doubts about a complete restore. It does not fail, because nothing can be taken back by now.
+func (p *Plan) review(old, now session, programs []Program, progress Progress) {
+	r := review{
+		p, catalogue{&old, map[string]map[object]bool{}}, catalogue{&now, map[string]map[object]bool{}},
+		map[string]bool{}, map[Name]bool{},
+	}
+	progress("comparing the definitions, and looking at related objects", 0, 0)
+	for _, program := range programs {
+		r.created[program.name] = program.Kind != "event"
+	}
+	for _, t := range p.Tables {
+		p.compareDefinition(&old, &now, t)
+		r.created[t.to], programs = true, slices.Concat(programs, t.Triggers)
+	}
+	if !p.request.beside() {
+		for _, row := range old.rows("SELECT SCHEMA_NAME AS n FROM information_schema.SCHEMATA WHERE SCHEMA_NAME " +
+			"NOT IN " + instance.SystemSchemas) {
+			r.existed[row["n"]] = true
+		}
+		for _, program := range programs {
+			r.used(program)
+		}
+		r.users()
+		r.keys(progress)
+	}
+	if err := cmp.Or(old.err, now.err); err != nil {
+		p.doubt("dependency", "it is unknown whether the restored objects fit the others: %v", err)
+	}
+}
+
+// used looks at what a restored program uses.
+func (r review) used(program Program) {
+	names := namesIn(program.create, program.name.Schema, r.request.ignoresCase)
+	words := map[string]bool{}
+	for n := range names {
+		words[strings.ToLower(n.Table)] = true
+	}
+	for _, n := range sorted(names) {
+		for _, kind := range []string{"TABLE", "FUNCTION", "PROCEDURE"} {
+			switch o := (object{kind, n}); {
+			case !r.existed[n.Schema] || !r.old.has(o):
+			case !r.now.has(o):
+				r.doubt("dependency", "the %s names the %s %s. %s", program, strings.ToLower(kind), n, unseen)
+			case kind == "TABLE" && !r.created[n]:
+				has := r.now.columnNames(n)
+				lost := slices.DeleteFunc(r.old.columnNames(n), func(c string) bool {
+					return !words[c] || slices.Contains(has, c)
+				})
+				if len(lost) > 0 && r.now.err == nil {
+					r.doubt("dependency", "the %s names columns that %s has no more: %s", program, n, some(lost))
+				}
+			}
+		}
+	}
+	if program.Kind == "view" {
+		r.tryView(program.name)
+	}
+}
+
+// columnNames returns the columns of a table in lower case.
+func (s *session) columnNames(n Name) (names []string) {
+	for _, row := range s.about("COLUMNS", "TABLE_SCHEMA", n.Schema, "AND TABLE_NAME = "+instance.Literal(n.Table)) {
+		names = append(names, strings.ToLower(row["COLUMN_NAME"]))
+	}
+	return names
+}
+
+// tryView opens a view that worked at the moment of the restore.
+func (r review) tryView(n Name) {
+	old, now := *r.old.session, *r.now.session
+	sql := "SELECT 1 FROM " + n.quoted() + " WHERE FALSE"
+	now.rows(sql)
+	if !wire.Alive(now.err) {
+		return
+	}
+	old.rows(sql)
+	if old.err == nil {
+		r.doubt("dependency", "the view %s cannot be read: %v", n, errors.Unwrap(now.err))
+	}
+}
+
+// users looks at the programs that have used a restored object, in any database.
+func (r review) users() {
+	database := r.request.From.Schema
+	for _, v := range programViews {
+		for _, row := range r.old.rows(fmt.Sprintf("SELECT * FROM information_schema.%s WHERE %s NOT IN %s AND "+
+			"(%[2]s = %[4]s OR INSTR(LOWER(%[5]s), LOWER(%[4]s))) ORDER BY %[2]s, %[6]s", v.view, v.schema,
+			instance.SystemSchemas, instance.Literal(database), v.body, v.name)) {
+			o := object{cmp.Or(v.kind, row["ROUTINE_TYPE"]), Name{row[v.schema], row[v.name]}}
+			names := sorted(namesIn(row[v.body], o.Schema, r.request.ignoresCase))
+			i := slices.IndexFunc(names, func(n Name) bool { return r.created[n] })
+			noted := func(p Program) bool { return p.name == o.Name && strings.EqualFold(p.Kind, o.kind) }
+			switch {
+			case i < 0 || slices.ContainsFunc(r.byHand, noted):
+			case !r.now.has(o):
+				program := readProgram(r.old.session, o.kind, o.Name)
+				r.doubt("dependency", "the %s has used %s. %s", program, names[i], unseen)
+				r.byHand = append(r.byHand, program)
+			case o.kind == "VIEW" && !r.created[o.Name]:
+				r.tryView(o.Name)
+			}
+		}
+	}
+}
