@@ -114,6 +114,9 @@ func (l backupList) print(out io.Writer) error {
 		test := "-"
 		if n := len(b.Tests); n > 0 && b.Tests[n-1].Passed() {
 			test = "passed"
+			if left := b.Tests[n-1].LeftOut; left > 0 {
+				test += " without " + count(uint64(left), "table")
+			}
 		} else if n > 0 {
 			test = "FAILED"
 		}

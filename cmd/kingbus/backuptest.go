@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -18,7 +19,7 @@ import (
 
 const backupTestHelp = `Restore the previous backup on a scratch server, replay the binlog up to the newest backup, and
 compare each table. Then read the newest backup back. That proves the key, both backups and each
-transaction between them.
+transaction between them. The command also verifies the pages of both backups.
 
 If no earlier backup fits, as after an upgrade or a new history, the command restores the newest
 one, compares its tables, and replays the rest of the binlog.
@@ -37,10 +38,16 @@ func backupTestCommand(p process) *cobra.Command {
 	}
 	p.patience = storeWaitFlag(cmd, p)
 	id := cmd.Flags().String("backup", "", "test the backup with this `ID` (default: the newest one)")
+	ignored := cmd.Flags().StringArray("ignore-table", nil,
+		"do not compare the tables of this `PATTERN`, like shop.cache or 'tmp.*'; the stored result has it unencrypted")
 	var server scratchFlags
 	server.add(cmd.Flags())
 	out, load := jsonFlag(cmd, p), backupArchiveFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		ignore := strings.Join(*ignored, ",")
+		if _, err := backup.ParseIgnored(ignore); err != nil {
+			return usageError("--ignore-table: %w", err)
+		}
 		settings, err := load()
 		if err != nil {
 			return err
@@ -55,7 +62,7 @@ func backupTestCommand(p process) *cobra.Command {
 		show, end := backupProgress(p)
 		t, err := from.Test(ctx, backup.Request{
 			Backup: *id, Dir: server.workDir, Mysqld: server.mysqld, RunAs: server.runAs, Progress: show,
-		})
+		}, ignore)
 		end()
 		if err != nil {
 			return fmt.Errorf("could not test: %w", backup.Explain(err))
@@ -79,6 +86,9 @@ func printTested(out io.Writer, t backup.Tested) error {
 	for _, d := range t.Differences {
 		fmt.Fprintf(w, "DIFFERS\t%s: %s\n", printable(d.Table), d.How)
 	}
+	for _, d := range t.NotCompared {
+		fmt.Fprintf(w, "not compared\t%s: %s\n", printable(d.Table), d.How)
+	}
 	for _, warning := range t.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", printable(warning))
 	}
@@ -96,7 +106,7 @@ func testVerdict(t backup.Tested) error {
 	case len(t.Differences) > 0:
 		return withCode(exitDamage, errors.New("the test has failed: tables differ. They were changed without the "+
 			"binlog, as with sql_log_bin = 0, or the backed-up servers differ. Compare these tables on the servers, "+
-			"and make a new backup"))
+			"and make a new backup. --ignore-table leaves out a table that is meant to differ"))
 	}
 	return withCode(exitDamage, fmt.Errorf("the test has failed: %s: %s. Make a new backup, and test it", t.Failure,
 		printable(t.Cause)))

@@ -180,13 +180,16 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 	if len(o.Events) > 0 {
 		fmt.Fprintf(out, "disabled scheduled events: %s\n", printable(strings.Join(o.Events, ", ")))
 	}
+	if len(o.UnknownEvents) > 0 {
+		fmt.Fprintf(out, "the source may have had these disabled: %s\n", printable(strings.Join(o.UnknownEvents, ", ")))
+	}
 	printWarnings(out, o.Warnings, o.Doubts)
 	if b.into.Replica { // replication ends its XA transactions, and a switchover enables its events
 		fmt.Fprintln(out, "next: run `kingbus server prepare HOST --user NAME` on a node, when the server runs")
 		return
 	}
 	if len(o.Events) > 0 {
-		fmt.Fprintln(out, "if the server becomes a source, enable those that ran: ALTER DEFINER = … EVENT … ENABLE")
+		fmt.Fprintln(out, "if the server becomes a source, enable them again: ALTER DEFINER = … EVENT … ENABLE")
 	}
 	for _, xid := range o.XA {
 		fmt.Fprintf(out, "WARNING: the XA transaction %s is prepared. It keeps its locks until XA COMMIT or "+

@@ -145,6 +145,7 @@ func reports() []Record {
 			map[string]uint16{
 				"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6,
 				"status.backups": Backups, "status.expiring.backups": Backups,
+				"status.backups.test.left_out": 8, "status.backups.test.ignored": 8,
 				"status.incomplete": 7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
 			},
 			"the status of the archive, and the node's own settings for it",
@@ -197,9 +198,18 @@ func objects() []Record {
 			map[string]uint16{"retention.long_term": LongTerm, "backup_overdue": 8},
 			"a lasting copy of the first state with each history or import",
 		},
-		{Object, "backups/ID/details", Backups, nil, "the tables and the variables of a backup"},
-		{Object, "backups/ID/test", Backups, nil, "the result of a test of a backup"},
-		{Object, "backups/", Backups, nil, "the manifest of a [backup](backups.md), beside its pieces"},
+		{
+			Object, "backups/ID/details", Backups, map[string]uint16{"events": 8},
+			"the tables and the variables of a backup",
+		},
+		{
+			Object, "backups/ID/test", Backups, map[string]uint16{"left_out": 8, "ignored": 8},
+			"the result of a test of a backup",
+		},
+		{
+			Object, "backups/", Backups, map[string]uint16{"plugins": 8, "keyring": 8, "pages": 8},
+			"the manifest of a [backup](backups.md), beside its pieces",
+		},
 	}
 }
 

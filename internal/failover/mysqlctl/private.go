@@ -66,15 +66,38 @@ func (c Conn) ReplayWithout(ctx context.Context, from Replication, tables []Tabl
 // after a switchover.
 func (c Conn) DisableEvents(ctx context.Context) error {
 	if c.MariaDB() {
-		return c.exec(ctx, "UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', created = created, "+
-			"modified = modified WHERE status = 'ENABLED'")
+		return c.exec(ctx, setMariaStatus+"'SLAVESIDE_DISABLED' WHERE status = 'ENABLED'")
 	}
-	rows, err := c.rows(ctx, 5, `SELECT event_schema, event_name, definer, character_set_client, collation_connection
-		FROM information_schema.events WHERE status = 'ENABLED'`)
+	rows, err := c.rows(ctx, 5, alterableEvents+" WHERE status = 'ENABLED'")
 	for _, row := range rows {
 		err := c.alterEvent(ctx, row, "DISABLE ON REPLICA")
 		if wire.IsCode(err, wire.ErParse) { // before MySQL 8.2
 			err = c.alterEvent(ctx, row, "DISABLE ON SLAVE")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+const (
+	alterableEvents = "SELECT event_schema, event_name, definer, character_set_client, collation_connection " +
+		"FROM information_schema.events"
+	setMariaStatus = "UPDATE mysql.event SET created = created, modified = modified, status = "
+)
+
+// KeepDisabled gives events the status DISABLED, by their names like `d`.`e`.
+func (c Conn) KeepDisabled(ctx context.Context, names []string) error {
+	rows, err := c.rows(ctx, 5, alterableEvents)
+	for _, row := range rows {
+		switch {
+		case !slices.Contains(names, fullName(row)):
+		case c.MariaDB():
+			err = c.exec(ctx, setMariaStatus+"'DISABLED' WHERE db = "+instance.Literal(string(row[0]))+
+				" AND name = "+instance.Literal(string(row[1])))
+		default:
+			err = c.alterEvent(ctx, row, "DISABLE")
 		}
 		if err != nil {
 			return err

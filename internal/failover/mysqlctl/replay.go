@@ -41,6 +41,8 @@ type Replayed struct {
 	Failed  string
 	// LacksTable and LacksAccount say that it has stopped at an unknown database or table, or account.
 	LacksTable, LacksAccount bool
+	// LacksEngine and LacksKey say that it has stopped for want of a storage engine, or of MySQL's keyring.
+	LacksEngine, LacksKey bool
 	// LacksResources says that its machine may be the cause: disk, memory or open files.
 	LacksResources bool
 	// Receives reports whether it receives the binlog, or tries to connect. Waits says why it is
@@ -82,8 +84,9 @@ func (c Conn) Replayed(ctx context.Context) (st Replayed, err error) {
 		st.Waits = replica["Last_IO_Error"]
 	}
 	if replica["Last_SQL_Errno"] != "0" {
-		st.Failed = c.applierError(ctx, replica["Last_SQL_Error"])
+		st.Failed = instance.WithoutSecrets(c.applierError(ctx, replica["Last_SQL_Error"]))
 		st.LacksTable = slices.Contains([]string{"1049", "1146"}, replica["Last_SQL_Errno"])
+		st.LacksEngine, st.LacksKey = replica["Last_SQL_Errno"] == "1286", replica["Last_SQL_Errno"] == "3185"
 		st.LacksResources = slices.Contains(resourceErrors, replica["Last_SQL_Errno"])
 		st.LacksAccount = slices.Contains([]string{"1133", "1141", "1410"}, replica["Last_SQL_Errno"])
 	} else if replica["Last_IO_Errno"] == erSourceFatal {

@@ -23,8 +23,8 @@ const (
 	eventsEvery = 2 * time.Second
 )
 
-// eventsOf returns the events of the last source, like mysqlctl.Conn.Events.
-func eventsOf(now meta.Settings) (out map[string]bool, err error) {
+// SourceEvents returns the events of the last source, like mysqlctl.Conn.Events.
+func SourceEvents(now meta.Settings) (out map[string]bool, err error) {
 	value := now.Values[eventsKey]
 	if len(value) == 0 {
 		return nil, nil // the leader has not asked for them yet
@@ -65,7 +65,7 @@ func (r *Runner) rememberEvents(ctx context.Context, settings meta.Keeper, sourc
 		return err
 	}
 	return meta.Decide(ctx, settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		if known, err := eventsOf(now); err != nil || known != nil && maps.Equal(known, found) {
+		if known, err := SourceEvents(now); err != nil || known != nil && maps.Equal(known, found) {
 			return nil, err
 		}
 		return map[string]json.RawMessage{eventsKey: meta.Encode(found)}, nil

@@ -419,7 +419,7 @@ func errUnfollowed(sw *Switch) error {
 // enableEvents enables the scheduled events of the new source. With semi-sync, its commits wait for
 // kingbus, and perhaps for a replica. So both must be connected first.
 func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error {
-	enabled, err := eventsOf(r.cfg.Stream.Settings())
+	enabled, err := SourceEvents(r.cfg.Stream.Settings())
 	if err == nil {
 		err = r.dial.On(ctx, source, func(c mysqlctl.Conn) error { return c.EnableEvents(ctx, enabled) })
 	}

@@ -18,8 +18,8 @@ func (s State) BackupGrants() string {
 
 // Storage describes the files of InnoDB.
 type Storage struct {
-	// Bytes is the size of the tablespaces.
-	Bytes uint64
+	// Tablespaces is their number, and Bytes their size.
+	Tablespaces, Bytes uint64
 	// Outside are the files of tables that are not in the data directory.
 	Outside []string
 	// Encrypted names the tablespaces and the settings that need a keyring.
@@ -28,12 +28,13 @@ type Storage struct {
 
 // ReadStorage needs Settings and the privilege PROCESS. It takes long with many tables.
 func (s State) ReadStorage(ctx context.Context, c Conn) (st Storage, _ error) {
-	size := "SELECT COALESCE(SUM(file_size), 0) AS bytes FROM information_schema.innodb_tablespaces"
+	const sums = "SELECT COUNT(*) AS spaces, COALESCE(SUM(file_size), 0) AS bytes FROM "
+	size := sums + "information_schema.innodb_tablespaces"
 	files := "SELECT file_name FROM information_schema.files WHERE file_type = 'TABLESPACE' " +
 		"AND tablespace_name <> 'innodb_system' AND file_name NOT LIKE './%'"
 	encrypted := "SELECT name FROM information_schema.innodb_tablespaces WHERE encryption = 'Y'"
 	if c.MariaDB() {
-		size = "SELECT COALESCE(SUM(file_size), 0) AS bytes FROM information_schema.innodb_sys_tablespaces"
+		size = sums + "information_schema.innodb_sys_tablespaces"
 		files = "SELECT filename FROM information_schema.innodb_sys_tablespaces WHERE name LIKE '%/%' " +
 			"AND filename NOT LIKE './%'"
 		encrypted = "SELECT name FROM information_schema.innodb_tablespaces_encryption WHERE min_key_version > 0"
@@ -45,6 +46,7 @@ func (s State) ReadStorage(ctx context.Context, c Conn) (st Storage, _ error) {
 	if st.Bytes, err = strconv.ParseUint(v["bytes"], 10, 64); err != nil {
 		return st, err
 	}
+	st.Tablespaces, _ = strconv.ParseUint(v["spaces"], 10, 64)
 	names, err := Column(ctx, c, files)
 	if err != nil {
 		return st, err

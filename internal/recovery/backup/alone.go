@@ -23,7 +23,7 @@ func OpenBackups(ctx context.Context, cfg standalone.Config) (*Archive, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Archive{backups: backups.New(writable), state: writable.State}, nil
+	return &Archive{backups: backups.New(writable), state: writable.State, settings: writable.Settings}, nil
 }
 
 // alone reports whether the archive comes from OpenBackups.

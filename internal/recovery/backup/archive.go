@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/restore/standalone"
@@ -24,6 +25,7 @@ type Archive struct {
 	restorer *restore.Restorer
 	backups  *backups.Store
 	state    func(context.Context) (archive.State, error)
+	settings func(context.Context) (meta.Settings, error)
 }
 
 // OpenArchive reads where the archive ends now. Call Close unless there is an error.
@@ -63,10 +65,10 @@ func (a *Archive) replay(
 		return nil, err
 	}
 	feed := a.binlog.Feed(l)
+	report, stop := watchReplay(show)
+	defer stop()
 	err = s.On(ctx, func(c mysqlctl.Conn) (err error) {
-		doubts, err = to.Replay(ctx, c, feed.Replication, func(done, all uint64) {
-			show("replaying", "transactions", done, all)
-		})
+		doubts, err = to.Replay(ctx, c, feed.Replication, report)
 		return err
 	})
 	return doubts, errors.Join(err, feed.Close())

@@ -3,12 +3,14 @@ package backup
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/recovery/search"
 )
 
 // comparedTables selects the tables whose rows follow from a backup and the binlog. It leaves out:
@@ -23,32 +25,78 @@ const comparedTables = "SELECT table_schema AS db, table_name AS name FROM infor
 	"('MEMORY', 'BLACKHOLE', 'MRG_MYISAM', 'FEDERATED', 'CONNECT', 'SPIDER', 'SPHINX', 'OQGRAPH', 'S3') " +
 	"AND NOT (engine IS NULL AND table_comment LIKE 'Unknown storage engine%')"
 
-// Checksums reads all rows of a server, and returns a checksum for each table, by its name like `d`.`t`.
-// Checksums can be compared within one release series.
-func Checksums(ctx context.Context, s *scratch.Server, show Progress) (map[string]string, error) {
+// listTables returns the tables of a query with the columns db and name.
+func listTables(ctx context.Context, c mysqlctl.Conn, query string) (tables []mysqlctl.Table, _ error) {
+	rows, err := instance.Rows(ctx, c, query)
+	if err != nil {
+		return nil, fmt.Errorf("list the tables: %w", err)
+	}
+	for _, row := range rows {
+		tables = append(tables, mysqlctl.Table{Schema: row["db"], Name: row["name"]})
+	}
+	return tables, nil
+}
+
+// multiValued selects the tables of a MySQL whose CHECKSUM TABLE changes with each start of the server.
+const multiValued = "SELECT DISTINCT table_schema AS db, table_name AS name FROM information_schema.statistics " +
+	"WHERE LOWER(expression) LIKE '% array)%'"
+
+// byColumns begins the checksum of a multiValued table. Backups before version 0.6.0 have its CHECKSUM TABLE.
+const byColumns = "columns:"
+
+// checksums reads all rows of a server, and returns a checksum for each table, by its name like `d`.`t`. It does
+// not read the tables that ignore matches, and returns notRead for them. Checksums can be compared within one
+// release series.
+func checksums(ctx context.Context, s *scratch.Server, ignore search.Tables, show Progress) (map[string]string, error) {
 	sums := map[string]string{}
 	return sums, s.On(ctx, func(c mysqlctl.Conn) error {
+		if err := checkTables(ctx, c, show); err != nil { // in the zone of the server, as its indexes are
+			return err
+		}
 		if _, err := c.Exec(ctx, "SET time_zone = '+00:00'"); err != nil { // generated columns may use it
 			return err
 		}
-		tables, err := instance.Rows(ctx, c, comparedTables)
+		tables, err := listTables(ctx, c, comparedTables)
+		var unstable []mysqlctl.Table
+		if err == nil && !c.MariaDB() {
+			unstable, err = listTables(ctx, c, multiValued)
+		}
 		if err != nil {
-			return fmt.Errorf("list the tables: %w", err)
+			return err
 		}
 		for i, t := range tables {
 			show("computing checksums", "tables", uint64(i), uint64(len(tables)))
-			name := lexer.QuoteName(t["db"]) + "." + lexer.QuoteName(t["name"])
-			sql, err := checksumStatement(ctx, c, t, name)
-			if err == nil {
-				sums[name], err = checksum(ctx, c, sql)
-			}
-			if err != nil {
-				return fmt.Errorf("read the table %s: %w", name, err)
+			if len(ignore) > 0 && ignore.Match(t.Schema, t.Name) {
+				sums[t.String()] = notRead
+			} else if sums[t.String()], err = tableChecksum(ctx, c, t, slices.Contains(unstable, t)); err != nil {
+				return fmt.Errorf("read the table %s: %w", t, err)
 			}
 		}
 		return nil
 	})
 }
+
+const notRead = "not read"
+
+// tableChecksum takes CHECKSUM TABLE where it can, because that is the fastest way.
+func tableChecksum(ctx context.Context, c mysqlctl.Conn, t mysqlctl.Table, unstable bool) (string, error) {
+	if !c.MariaDB() && !unstable {
+		return checksum(ctx, c, checksumTable(t.String()))
+	}
+	sql, partial, err := checksumOfColumns(ctx, c, t)
+	switch {
+	case err != nil:
+		return "", err
+	case unstable:
+		sum, err := checksum(ctx, c, sql)
+		return byColumns + sum, err
+	case !partial:
+		sql = checksumTable(t.String())
+	}
+	return checksum(ctx, c, sql)
+}
+
+func checksumTable(name string) string { return "CHECKSUM TABLE " + name + " EXTENDED" }
 
 func checksum(ctx context.Context, c mysqlctl.Conn, sql string) (string, error) {
 	row, err := instance.Row(ctx, c, sql)
@@ -61,31 +109,27 @@ func checksum(ctx context.Context, c mysqlctl.Conn, sql string) (string, error) 
 	return "", fmt.Errorf("it has no checksum: %s", row["Message"])
 }
 
-// checksumStatement returns the query for the checksum of a table. CHECKSUM TABLE is the fastest one. But on
-// MariaDB, it depends on virtual columns, which may be random, and on the server's own transaction ids in
-// row versions.
-func checksumStatement(ctx context.Context, c mysqlctl.Conn, t map[string]string, name string) (string, error) {
-	whole := "CHECKSUM TABLE " + name + " EXTENDED"
-	if !c.MariaDB() {
-		return whole, nil
-	}
+// checksumOfColumns returns a query for the checksum of a table, and whether it leaves out columns. These are
+// virtual columns, which may be random, and MariaDB's own transaction ids in row versions. MariaDB's CHECKSUM TABLE
+// depends on both.
+func checksumOfColumns(ctx context.Context, c mysqlctl.Conn, t mysqlctl.Table) (sql string, partial bool, _ error) {
 	columns, err := instance.Rows(ctx, c, "SELECT column_name AS name, data_type AS type, extra LIKE '%VIRTUAL%' OR "+
 		"data_type = 'bigint' AND generation_expression IN ('ROW START', 'ROW END') AS unstable "+
-		"FROM information_schema.columns WHERE table_schema = "+instance.Literal(t["db"])+
-		" AND table_name = "+instance.Literal(t["name"])+" ORDER BY ordinal_position")
+		"FROM information_schema.columns WHERE table_schema = "+instance.Literal(t.Schema)+
+		" AND table_name = "+instance.Literal(t.Name)+" ORDER BY ordinal_position")
 	var values []string
 	for _, column := range columns {
 		value := lexer.QuoteName(column["name"])
-		if column["type"] == "float" { // its text has only six digits
+		switch {
+		case column["type"] == "float": // its text has only six digits
 			value = "CAST(" + value + " AS DOUBLE)"
+		case column["type"] == "vector" && !c.MariaDB(): // CRC32 refuses it
+			value = "HEX(" + value + ")"
 		}
 		if column["unstable"] != "1" {
 			values = append(values, ", IFNULL(CRC32("+value+"), '')")
 		}
 	}
-	if len(values) == len(columns) {
-		return whole, err
-	}
 	row := "CRC32(CONCAT_WS(',', ''" + strings.Join(values, "") + "))"
-	return "SELECT IFNULL(SUM(" + row + "), 0) AS Checksum FROM " + name, nil
+	return "SELECT IFNULL(SUM(" + row + "), 0) AS Checksum FROM " + t.String(), len(values) < len(columns), err
 }

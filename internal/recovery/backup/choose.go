@@ -63,6 +63,7 @@ type choice struct {
 	goal    restore.Goal
 	// accept returns why the caller cannot use a backup that fits. It may be nil.
 	accept func(*Plan) error
+	tests  bool // it is part of a test
 
 	listed []backups.Backup // all of the archive
 	left   []backups.Backup // oldest first

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ func (c *creation) copyServer(ctx context.Context) error {
 	}
 	c.before, c.manifest.Server.Name, c.details.Variables = d.state.Executed, d.Name, d.changed
 	c.server.Options = inheritedOf(d.state.Variables)
+	c.server.Plugins, c.server.RollBack = d.plugins, d.state.MariaDB()
 	local, copyIt := "", c.clone
 	if d.state.MariaDB() {
 		local, copyIt = d.state.Variables["datadir"], c.mariaBackup
@@ -41,7 +43,14 @@ func (c *creation) copyServer(ctx context.Context) error {
 	if err := scratch.NeedSpace(c.WorkDir, d.files.Bytes+d.files.Bytes/10+512<<20); err != nil {
 		return fmt.Errorf("--work-dir: %w", err)
 	}
-	return copyIt(ctx, d)
+	lacking, err := c.server.Program.Lacks(ctx, c.server.Owner, c.work.Path, d.plugins)
+	if err = cmp.Or(err, judgeLibraries(c.server.Program, lacking), c.prepareKeys(ctx, d)); err != nil {
+		return fmt.Errorf("%s: %w", d.Name, err)
+	}
+	if err := copyIt(ctx, d); err != nil {
+		return err
+	}
+	return c.placeKeys()
 }
 
 // inheritedOf returns the variables that a scratch server takes over.
@@ -167,6 +176,10 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 		return err
 	}
 	run.Args = append(run.Args, tls...)
+	limit, err := scratch.RaiseOpenFiles()
+	if err = cmp.Or(err, judgeOpenFiles(d.files.Tablespaces, limit)); err != nil {
+		return fmt.Errorf("%s: %w", d.Name, err)
+	}
 	if err := checkReadable(ctx, run, d.state.Variables["datadir"]); err != nil {
 		return err
 	}

@@ -57,6 +57,9 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 		return fmt.Errorf("%s. The copy may name tablespaces of the original. With --run-as, name a user who cannot "+
 			"write to the files of any server on this machine", why)
 	}
+	if scratch.Keyring(dir) != "" && !c.to.Encrypted() {
+		return errPlainKeys
+	}
 	if err := c.begin(h.version, dir); err != nil {
 		return err
 	}
@@ -69,6 +72,7 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	maps.Copy(h.options, c.Options)
 	c.server.DataDir, c.server.Options, c.told = dir, h.options, h.position
 	c.manifest.Method, c.manifest.Server.Name = "directory", filepath.Base(dir)
+	c.server.RollBack = h.binlog == "" && version.IsMariaDB(h.version)
 	// A clean shutdown removes ibtmp1.
 	c.unlogged = h.binlog == "" && hasFile(dir, "ibtmp1")
 	if h.binlog != "" {

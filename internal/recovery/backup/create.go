@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -75,7 +77,7 @@ func Create(ctx context.Context, to *backups.Upload, cfg CreateConfig) (_ backup
 		err = c.copyServer(ctx)
 	}
 	if err == nil {
-		err = c.read(ctx)
+		err = c.explainCorrupt(c.read(ctx))
 	}
 	if err == nil {
 		err = errors.Join(c.closeArchive(), os.RemoveAll(filepath.Join(c.server.DataDir, "#clone")),
@@ -157,11 +159,37 @@ func (c *creation) read(ctx context.Context) (err error) {
 	m := &c.manifest
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, cmp.Or(fit.Time, copied)
 	m.Next = fit.Next.UTC()
-	if c.details.Checksums, err = Checksums(ctx, s, c.Progress); err != nil {
+	if err := s.On(ctx, func(conn mysqlctl.Conn) error { return c.describe(ctx, s, conn) }); err != nil {
+		return err
+	}
+	if c.details.Checksums, err = checksums(ctx, s, nil, c.Progress); err != nil {
 		return err
 	}
 	c.Progress("shutting the copy down", "", 0, 0)
-	return s.Stop(ctx)
+	if err := s.Stop(ctx); err != nil {
+		return err
+	}
+	return c.verify(ctx)
+}
+
+// describe records the plugins, the keys and the events that a restore of the copy needs.
+func (c *creation) describe(ctx context.Context, s *scratch.Server, conn mysqlctl.Conn) error {
+	inactive, err := s.Inactive(ctx, conn)
+	if err != nil {
+		return err
+	}
+	if len(inactive) > 0 {
+		c.Warn("these plugins do not start in the scratch server, so a replay stops where it needs them: " +
+			firstNames(inactive))
+	}
+	c.manifest.Plugins = maps.Clone(c.server.Plugins)
+	maps.DeleteFunc(c.manifest.Plugins, func(name, library string) bool {
+		return library == "" || slices.Contains(inactive, name)
+	})
+	if c.manifest.Keyring, err = neededKeyring(ctx, conn, c.server.DataDir); err != nil {
+		return err
+	}
+	return c.noteEvents(ctx, conn)
 }
 
 // fillGaps brings a copy with a GTID set to a boundary.
@@ -194,6 +222,10 @@ func (c *creation) examine(ctx context.Context, conn mysqlctl.Conn) (set gtid.Se
 	files, err := st.ReadStorage(ctx, conn)
 	if err = cmp.Or(err, judgeStorage(files), c.judgeEngines(st)); err != nil {
 		return set, err
+	}
+	if len(files.Encrypted) > 0 && scratch.Keyring(c.server.DataDir) == "" {
+		return set, fmt.Errorf("it has encrypted data (%s), and no keys: see docs/backup-encrypted.md",
+			firstNames(files.Encrypted))
 	}
 	if err := judgeUndo(ctx, conn, st.Variables["datadir"]); err != nil {
 		return set, err

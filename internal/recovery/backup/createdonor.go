@@ -7,15 +7,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/switchover"
-	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
@@ -27,6 +24,7 @@ type donor struct {
 	state   instance.State
 	files   instance.Storage
 	changed map[string]string
+	plugins instance.Libraries
 	tls     bool
 	zone    string
 	seen    time.Time // after its state was read
@@ -117,61 +115,14 @@ func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err 
 	if d.changed, err = st.ReadChanged(ctx, conn); err != nil {
 		return err
 	}
+	if d.plugins, err = instance.ReadPlugins(ctx, conn); err != nil {
+		return err
+	}
 	d.seen = time.Now()
 	status, err := instance.Show(ctx, conn, "SHOW SESSION STATUS LIKE 'Ssl_cipher'")
 	d.tls = status["ssl_cipher"] != ""
-	return cmp.Or(err, judgeStorage(d.files))
-}
-
-const useOwnBackups = "use your own backups (docs/own-backups.md)"
-
-// judgeDonor returns the first obstacle to a copy that the state of a server shows.
-func judgeDonor(st instance.State, p scratch.Program) error {
-	missing := st.Grants.Missing(st.BackupGrants())
-	switch {
-	case st.Service() != "":
-		return fmt.Errorf("%s allows no copy of its files: %s", st.Service(), useOwnBackups)
-	case !st.Manageable():
-		return fmt.Errorf("backups need MySQL 8.0.27 or MariaDB 10.6, and it is %s: %s", st.Version, useOwnBackups)
-	case len(missing) > 0:
-		return fmt.Errorf("the account lacks privileges. Run this at the source: GRANT %s ON *.* TO %s",
-			strings.Join(missing, ", "), st.Account)
-	case len(st.Channel.Filters()) > 0:
-		return fmt.Errorf("it has a replication filter (%s), so it lacks data. Copy another server",
-			strings.Join(st.Channel.Filters(), ", "))
-	case st.Off("gtid_mode"), st.Executed.IsEmpty() && st.Applied.IsEmpty() && st.Channel == nil && !st.ReadOnly:
-		return errNoTransactions
-	case st.Executed.IsEmpty() && st.Applied.IsEmpty():
-		return errUnattached
-	case strings.Contains(st.Variables["innodb_data_file_path"], "/"):
-		return errors.New("its innodb_data_file_path names other directories. Copy another server, or " + useOwnBackups)
-	case st.MariaDB() && st.Off("log_bin"):
-		return errors.New("it has no binlog, so a copy has no position. Set log_bin there, or copy another server")
-	case st.MariaDB() || p.MariaDB():
-		return p.Opens(st.Version)
-	case !st.Has("clone_buffer_size"):
-		return errors.New("it lacks the CLONE plugin. `kingbus server prepare` installs it")
-	case !st.Knows(instance.Tables):
-		return fmt.Errorf("the account cannot see all tables, so CLONE might leave some empty. "+
-			"Run this at the source: GRANT REFERENCES ON *.* TO %s", st.Account)
-	case len(st.Uncloned) > 0:
-		return unclonedError(st)
-	}
-	copying := health.Case{State: st, Recipient: &instance.State{Version: p.Version}}
-	if found := health.Judge(copying).With(health.BlocksCopy); len(found) > 0 {
-		return fmt.Errorf("%s. Install %s here, or name it with --mysqld", found[0].Text, scratch.Release(st.Version))
-	}
-	return p.Opens(st.Version)
-}
-
-// errUnattached is for a server whose data may be between two steps of a rewind or a rebuild.
-var errUnattached = errors.New("it is neither the source nor a replica with data, so a rewind or a rebuild may be " +
-	"unfinished. See `kingbus server list`, or copy another server")
-
-func unclonedError(st instance.State) error {
-	return fmt.Errorf("CLONE would leave these tables empty, because they are not InnoDB tables: %s. Run ALTER TABLE "+
-		"… ENGINE = InnoDB at the source, or make the copy with xtrabackup, and give --from-dir",
-		firstNames(st.Uncloned))
+	return cmp.Or(err, judgeStorage(d.files), judgePlugins(d.plugins),
+		judgeKeys(d.state, d.files, d.tls, c.to.Encrypted()))
 }
 
 // judgeEngines refuses a copy whose tables of other engines than InnoDB do not match its GTIDs.
@@ -184,18 +135,6 @@ func (c *creation) judgeEngines(st instance.State) error {
 		return fmt.Errorf("the directory is of a running server, and only its binlog has the GTIDs of these tables, "+
 			"which are not InnoDB tables: %s. Make a new copy with the binlog files and their index in it",
 			firstNames(st.Uncloned))
-	}
-	return nil
-}
-
-func judgeStorage(files instance.Storage) error {
-	switch {
-	case len(files.Outside) > 0:
-		return fmt.Errorf("it has tablespaces outside of its data directory: %s. Create these tables again without "+
-			"DATA DIRECTORY, or %s", firstNames(files.Outside), useOwnBackups)
-	case len(files.Encrypted) > 0:
-		return fmt.Errorf("it has encrypted data (%s), and the scratch server has no keyring: %s",
-			firstNames(files.Encrypted), useOwnBackups)
 	}
 	return nil
 }

@@ -191,6 +191,9 @@ func (c *creation) checkKept(ctx context.Context, k kept) error {
 	if files != k.Files {
 		return errors.New("its files have changed")
 	}
+	if scratch.Keyring(k.DataDir) != "" && !c.to.Encrypted() {
+		return errPlainKeys
+	}
 	err = c.awaitArchive(ctx, func(a *Archive) error {
 		_, err := a.Fit(ctx, k.Manifest.GTIDs, k.Manifest.History)
 		return err

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 
 	"kingbus/internal/base/budget"
@@ -27,6 +28,12 @@ type Restored struct {
 
 	dir     *scratch.Dir
 	release func() // ends the hold on the backup
+	config  scratch.Config
+	// lacks is an errLacksPlugin, or nil if the server has all plugins of the original.
+	lacks error
+	// events are those of the backup, and whether each is enabled. Replication has disabled the replicated ones.
+	events     map[string]bool
+	replicated []string
 }
 
 // Start chooses a backup, unpacks it into a temporary directory, and replays the binlog. Call Close unless
@@ -87,11 +94,18 @@ func (c *choice) start(ctx context.Context, p Plan) (_ *Restored, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.verifyUnpacked(ctx, r); err != nil {
+		return nil, err
+	}
 	c.Progress("starting a scratch server", "", 0, 0)
-	r.Server, err = scratch.Start(ctx, scratch.Config{
-		Program: c.program, Owner: c.owner, DataDir: r.dataDir(), Options: p.manifest.Options, Args: replayOptions(p),
-	})
-	if err != nil {
+	r.config = scratch.Config{
+		Program: c.program, Owner: c.owner, DataDir: r.dataDir(), Options: p.manifest.Options,
+		Plugins: p.manifest.Plugins, Args: replayOptions(p),
+	}
+	if r.Server, err = scratch.Start(ctx, r.config); err != nil {
+		return nil, err
+	}
+	if err := r.On(ctx, func(c mysqlctl.Conn) error { return r.look(ctx, c) }); err != nil {
 		return nil, err
 	}
 	return r, r.On(ctx, func(c mysqlctl.Conn) error { // the choice has relied on the manifest
@@ -106,6 +120,26 @@ func (c *choice) start(ctx context.Context, p Plan) (_ *Restored, err error) {
 
 var errOtherData = errors.New("the backup does not match its manifest")
 
+var errLacksPlugin = errors.New("the scratch server lacks plugins of the backed-up server")
+
+// look reads what the server has before its replay. A missing plugin is no error, because the data and the replay
+// may not need it.
+func (r *Restored) look(ctx context.Context, c mysqlctl.Conn) error {
+	inactive, err := r.Inactive(ctx, c)
+	if err != nil {
+		return err
+	}
+	if len(inactive) > 0 {
+		r.lacks = fmt.Errorf("%w: %s. Install them on this machine", errLacksPlugin, strings.Join(inactive, ", "))
+		r.Warnings = append(r.Warnings, r.lacks.Error())
+	}
+	if r.events, err = c.Events(ctx); err != nil {
+		return err
+	}
+	r.replicated, _, err = c.DisabledEvents(ctx)
+	return err
+}
+
 func (c *choice) replay(ctx context.Context, r *Restored) (err error) {
 	if c.from.alone() {
 		return nil
@@ -115,12 +149,24 @@ func (c *choice) replay(ctx context.Context, r *Restored) (err error) {
 	}
 	doubts, err := c.from.replay(c.searching(ctx), r.Server, c.goal, c.Progress)
 	r.Doubts = append(r.Doubts, doubts...)
+	if errors.Is(err, restore.ErrNoKeyring) && scratch.Keyring(r.dataDir()) == "" {
+		c.Progress("restarting the scratch server with a keyring", "", 0, 0)
+		if err = r.addKeyring(ctx); err == nil {
+			doubts, err = c.from.replay(c.searching(ctx), r.Server, c.goal, c.Progress)
+			r.Doubts = append(r.Doubts, slices.DeleteFunc(doubts, r.hasDoubt)...)
+		}
+	}
+	if errors.Is(err, restore.ErrApply) && r.lacks != nil {
+		err = fmt.Errorf("%w. The cause may be that %w", err, r.lacks)
+	}
 	if err == nil && r.Plan.Left > 0 {
 		err = doubtZone(ctx, r)
 	}
 	r.Warnings = append(r.Warnings, r.Doubts.Texts()...)
 	return err
 }
+
+func (r *Restored) hasDoubt(d restore.Doubt) bool { return slices.Contains(r.Doubts.Texts(), d.Text) }
 
 func (r *Restored) dataDir() string { return filepath.Join(r.dir.Path, "data") }
 

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/stream"
@@ -40,7 +41,11 @@ func parseOptions(printed string) map[string]string {
 		if !hasValue {
 			value = "ON"
 		}
-		options[strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_")] = value
+		name = strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_")
+		if name == "plugin_load_add" {
+			value += ";" + options[name]
+		}
+		options[name] = value
 	}
 	return options
 }
@@ -70,6 +75,9 @@ func (f futureServer) accept(p *Plan) error {
 	if newest := f.binlog.Histories.Current(); f.Replica && p.History < newest {
 		return fmt.Errorf("a replica needs a moment in history %d, which the cluster follows: use --to latest", newest)
 	}
+	if err := f.checkStart(p.manifest.Keyring); err != nil {
+		return err
+	}
 	if !f.configured() {
 		if f.Unit != "" {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("the option files name the data directory %s: check that %s "+
@@ -87,6 +95,36 @@ func (f futureServer) accept(p *Plan) error {
 			"the command again", strings.Join(needs, ", ")))
 	}
 	return err
+}
+
+// advise says which keys and plugins the server needs that its data directory does not give it.
+func (f futureServer) advise(ctx context.Context, r *Restored, c mysqlctl.Conn, o *Outcome) (err error) {
+	if o.Keyring, err = neededKeyring(ctx, c, r.dataDir()); err != nil {
+		return err
+	}
+	if o.Keyring != "" {
+		o.Warnings = append(o.Warnings, f.keysAdvice(o.Keyring))
+	}
+	installed, err := instance.Column(ctx, c, "SELECT dl FROM mysql.plugin")
+	if lacking := f.lacksPlugins(r.Plan.manifest.Plugins, installed); len(lacking) > 0 {
+		o.Warnings = append(o.Warnings, "the backed-up server has loaded plugins from its option files. If tables or "+
+			"accounts use them, the server's configuration needs plugin_load_add = "+strings.Join(lacking, ";"))
+	}
+	return err
+}
+
+// lacksPlugins returns the libraries of the original that are neither installed nor in the options.
+func (f futureServer) lacksPlugins(original instance.Libraries, installed []string) (lacking []string) {
+	loaded := strings.Join(installed, ";")
+	if f.configured() {
+		loaded += ";" + f.options["plugin_load"] + ";" + f.options["plugin_load_add"]
+	}
+	for _, name := range original.Needed() {
+		if library := original[name]; !strings.Contains(loaded, strings.TrimSuffix(library, ".so")) {
+			lacking, loaded = append(lacking, library), loaded+";"+library
+		}
+	}
+	return lacking
 }
 
 // needs returns what the options lack.

@@ -34,8 +34,12 @@ type Outcome struct {
 	Done    bool `json:"done"`
 	Started bool `json:"started"`
 	Plan    Plan `json:"plan"`
-	// Events are the scheduled events that the restore or replication has disabled.
-	Events []string `json:"disabled_events,omitempty"`
+	// Events are the scheduled events that the restore has disabled. They ran at the source, except that this is
+	// not known for those that are also in UnknownEvents.
+	Events        []string `json:"disabled_events,omitempty"`
+	UnknownEvents []string `json:"unknown_events,omitempty"`
+	// Keyring is the file in Dir with the keys of its encrypted data, or "".
+	Keyring string `json:"keyring,omitempty"`
 	// XA are the prepared XA transactions.
 	XA []string `json:"prepared_xa,omitempty"`
 	// Warnings are those that the plan could not know.
@@ -86,6 +90,9 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 	if into.Unit == "" {
 		return o, nil
 	}
+	if err := future.checkStart(o.Keyring); err != nil {
+		return o, fmt.Errorf("%s is complete, but %w", t.path, err)
+	}
 	r.Progress("starting "+into.Unit, "", 0, 0)
 	if out, err := exec.CommandContext(ctx, "systemctl", "start", "--", into.Unit).CombinedOutput(); err != nil {
 		return o, fmt.Errorf("%s is complete, but `systemctl start %s` has failed: %w: %s", t.path, into.Unit, err,
@@ -125,17 +132,17 @@ func (c *choice) fill(ctx context.Context, t *target, future futureServer, o *Ou
 		}
 	}()
 	o.Plan, o.Warnings, o.Doubts = r.Plan, r.Warnings, slices.Concat(r.Plan.Doubts, r.Doubts)
-	err = r.On(ctx, func(c mysqlctl.Conn) (err error) {
-		if err := c.DisableEvents(ctx); err != nil {
+	err = r.On(ctx, func(conn mysqlctl.Conn) (err error) {
+		if err := c.settleEvents(ctx, r, conn, o); err != nil {
 			return err
 		}
-		if o.Events, _, err = c.DisabledEvents(ctx); err != nil {
+		if err := future.advise(ctx, r, conn, o); err != nil {
 			return err
 		}
-		if o.XA, _, err = c.PreparedXA(ctx); err != nil || c.MariaDB() {
+		if o.XA, _, err = conn.PreparedXA(ctx); err != nil || conn.MariaDB() {
 			return err
 		}
-		_, err = c.Exec(ctx, "SET PERSIST_ONLY "+strings.Join(future.persisted(), ", PERSIST_ONLY "))
+		_, err = conn.Exec(ctx, "SET PERSIST_ONLY "+strings.Join(future.persisted(), ", PERSIST_ONLY "))
 		return err
 	})
 	if err != nil {

@@ -7,10 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
+	"kingbus/internal/recovery/search"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/catalogue"
@@ -23,11 +27,15 @@ type Tested struct {
 	// Cause is the error behind a failure, unless tables differ.
 	Cause       string       `json:"cause,omitempty"`
 	Differences []Difference `json:"differences,omitempty"`
+	// NotCompared are the tables that the test has left out.
+	NotCompared []Difference `json:"not_compared,omitempty"`
 	// Alone says why no earlier backup was restored, or is "".
 	Alone string `json:"alone,omitempty"`
 	// Replayed is the number of transactions in the replay.
 	Replayed uint64   `json:"replayed"`
 	Warnings []string `json:"warnings,omitempty"`
+
+	ignore search.Tables
 }
 
 // Difference is a table in which the restored server differs from the newest backup.
@@ -38,11 +46,14 @@ type Difference struct {
 
 // Test restores the previous backup up to the newest one, and compares all tables. Without such a backup, it
 // restores the newest one to the end of its history. It does not use Request.Moment. Request.Backup names
-// another backup than the newest.
+// another backup than the newest. The comparison leaves out the tables that ignore matches: see ParseIgnored.
 //
 // An error means that the test says nothing about the backups, as without a key or with a full disk.
-func (a *Archive) Test(ctx context.Context, r Request) (t Tested, err error) {
-	t.Began = time.Now().UTC()
+func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested, err error) {
+	t.Began, t.Ignored = time.Now().UTC(), ignore
+	if t.ignore, err = ParseIgnored(ignore); err != nil {
+		return t, err
+	}
 	all, err := a.list(ctx)
 	if err != nil {
 		return t, err
@@ -89,6 +100,17 @@ func (a *Archive) Test(ctx context.Context, r Request) (t Tested, err error) {
 	return t, nil
 }
 
+// ParseIgnored parses patterns for tables, with commas between them. "" has none.
+func ParseIgnored(patterns string) (search.Tables, error) {
+	switch {
+	case patterns == "":
+		return nil, nil
+	case len(patterns) > backups.MaxIgnored:
+		return nil, fmt.Errorf("the patterns have more than %d bytes: use wildcards", backups.MaxIgnored)
+	}
+	return search.ParseTables([]string{patterns})
+}
+
 // Record stores the result of a test beside its backup.
 func (a *Archive) Record(ctx context.Context, t Tested) error {
 	return a.backups.PutResult(ctx, t.Result)
@@ -103,9 +125,9 @@ func failureOf(err error) string {
 		err = errors.Join(none.passed...)
 	}
 	switch {
-	case errors.Is(err, archive.ErrNoIdentity):
+	case errors.Is(err, archive.ErrNoIdentity), errors.Is(err, scratch.ErrDiskFull), errors.Is(err, errLacksPlugin):
 		return ""
-	case isDamage(err), errors.Is(err, errOtherData), errors.Is(err, stream.ErrPurged):
+	case isDamage(err), isCorruptData(err), errors.Is(err, errOtherData), errors.Is(err, stream.ErrPurged):
 		return corrupt
 	case errors.Is(err, restore.ErrApply):
 		return "the replay failed"
@@ -165,20 +187,24 @@ func (a *Archive) test(
 	if err := c.test(ctx, p, details.Checksums, t); err != nil || t.Alone != "" {
 		return err
 	}
-	return a.backups.Verify(ctx, newest.Manifest, func(done, all uint64) {
-		r.Progress("reading the newest backup", "", done, all)
-	})
+	return a.verifyStored(ctx, newest.Manifest, r.Progress)
 }
 
 // test restores the backup of a plan, and compares the tables when it has the GTIDs of the newest backup.
 func (c *choice) test(ctx context.Context, p Plan, want map[string]string, t *Tested) (err error) {
 	t.Restored, t.Replayed, t.Warnings = p.Backup, p.Left, p.Warnings
 	began := time.Now()
+	c.tests = true
 	r, err := c.start(ctx, p)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, r.Close()) }()
+	defer func() {
+		if len(t.Differences) > 0 && r.lacks != nil { // the tables of a missing engine differ too
+			t.Differences, err = nil, r.lacks
+		}
+		err = errors.Join(err, r.Close())
+	}()
 	t.RestoreSeconds = time.Since(began).Seconds()
 	if t.Alone != "" {
 		if err := t.compare(ctx, r.Server, want, c.Progress); err != nil {
@@ -195,23 +221,60 @@ func (c *choice) test(ctx context.Context, p Plan, want map[string]string, t *Te
 	return t.compare(ctx, r.Server, want, c.Progress)
 }
 
+// compare compares the tables of a server with the checksums of the newest backup.
 func (t *Tested) compare(ctx context.Context, s *scratch.Server, want map[string]string, show Progress) error {
-	got, err := Checksums(ctx, s, show)
+	got, err := checksums(ctx, s, t.ignore, show)
 	if err != nil {
 		return err
 	}
+	for table, sum := range got {
+		if !outdated(want[table], sum) {
+			continue
+		}
+		// The old kind of checksum is stable for some of these tables.
+		err := s.On(ctx, func(c mysqlctl.Conn) error {
+			old, err := checksum(ctx, c, checksumTable(table))
+			if old == want[table] {
+				got[table] = old
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	t.judge(got, want)
+	return nil
+}
+
+// outdated reports whether a backup has a kind of checksum that cannot be compared with that of a server.
+func outdated(backup, server string) bool {
+	return backup != "" && !strings.HasPrefix(backup, byColumns) && strings.HasPrefix(server, byColumns)
+}
+
+// judge compares the checksums of a restored server with those of the newest backup.
+func (t *Tested) judge(got, want map[string]string) {
 	both := maps.Clone(got)
 	maps.Copy(both, want)
+	t.Differences, t.NotCompared = nil, nil
 	for _, table := range slices.Sorted(maps.Keys(both)) {
+		name := lexer.Dialect{}.Tokens(table, lexer.MaxTokens)
 		switch {
+		case len(t.ignore) > 0 && len(name) > 2 && t.ignore.Match(name[0].Text, name[2].Text):
+			t.NotCompared = append(t.NotCompared, Difference{table, "--ignore-table"})
 		case got[table] == "":
 			t.Differences = append(t.Differences, Difference{table, "missing after the restore"})
 		case want[table] == "":
 			t.Differences = append(t.Differences, Difference{table, "missing in the newest backup"})
+		case outdated(want[table], got[table]):
+			t.NotCompared = append(t.NotCompared, Difference{
+				table, "it has a multi-valued index, so a backup from before version 0.6.0 has no stable checksum",
+			})
 		case got[table] != want[table]:
 			t.Differences = append(t.Differences, Difference{table, "different rows"})
 		}
 	}
-	t.Tables, t.Equal = len(both), len(both)-len(t.Differences)
-	return nil
+	t.LeftOut = len(t.NotCompared)
+	t.Tables = len(both) - t.LeftOut
+	t.Equal = t.Tables - len(t.Differences)
 }

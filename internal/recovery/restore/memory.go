@@ -23,6 +23,8 @@ type memoryReplay struct {
 	with     Replication
 	show     func(looked)
 	warnings []string
+	// always are the tables that each filter has.
+	always []mysqlctl.Table
 }
 
 // finish takes the results of await, and returns them for the rest of the replay.
@@ -72,7 +74,7 @@ func (m *memoryReplay) replay(ctx context.Context, end stream.Place, without []m
 	part.place = end
 	from, err := m.with(ctx, part.account())
 	if err == nil {
-		err = m.conn.ReplayWithout(ctx, from, without)
+		err = m.conn.ReplayWithout(ctx, from, slices.Concat(without, m.always))
 	}
 	if err != nil {
 		return looked{}, err

@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/account"
+	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
 
@@ -18,6 +19,9 @@ import (
 
 // ErrApply means that a private server could not apply a transaction, and that its machine is not the cause.
 var ErrApply = errors.New("the server cannot apply a transaction")
+
+// ErrNoKeyring is an ErrApply of a MySQL that needs a keyring. With one, the replay can continue.
+var ErrNoKeyring = fmt.Errorf("%w without a keyring", ErrApply)
 
 // Time limits of a replay on a private server.
 const (
@@ -32,7 +36,8 @@ const (
 type Replication func(ctx context.Context, a account.Account) (mysqlctl.Replication, error)
 
 // Replay brings a private server to the moment, and detaches it. It uses only the given connection,
-// because the binlog may change all accounts. show gets numbers of transactions.
+// because the binlog may change all accounts. show gets numbers of transactions. With an error, the
+// doubts are those so far.
 func (g Goal) Replay(
 	ctx context.Context, c mysqlctl.Conn, with Replication, show func(done, all uint64),
 ) (doubts Doubts, err error) {
@@ -51,36 +56,67 @@ func (g Goal) Replay(
 		return nil, err
 	}
 	doubts.Add("memory", copies...)
-	from, err := with(ctx, g.account())
-	if err != nil {
-		return nil, err
-	}
 	if err := c.Adjust(ctx, st.Replayed, gtid.Set{}, g.r.leftOut(st)); err != nil {
 		return nil, err
 	}
-	if err := c.ReplayRows(ctx, from); err != nil {
+	all := st.left(g.place)
+	m := &memoryReplay{Goal: g, conn: c, with: with, show: func(now looked) {
+		show(all-min(now.left(g.place), all), all)
+	}}
+	remote := remoteReplay{memory: m}
+	if remote.tables, err = readRemoteTables(ctx, c); err != nil {
 		return nil, err
 	}
-	all := st.left(g.place)
-	shown := func(now looked) { show(all-min(now.left(g.place), all), all) }
-	st, err = g.await(ctx, c, shown)
-	if err != nil && !st.maria && st.From != "" && (!st.Running || !st.Receives) { // other causes will recur
-		if err = c.Replay(ctx, from); err == nil {
-			st, err = g.await(ctx, c, shown)
-		}
+	if len(remote.tables) == 0 {
+		st, err = m.replayAll(ctx)
 	}
+	if len(remote.tables) > 0 || errors.Is(err, ErrApply) && st.LacksEngine {
+		st, err = remote.run(ctx, st)
+	}
+	doubts.Add("memory", m.warnings...)
+	doubts.Add("remote", remote.doubts...)
 	if errors.Is(err, ErrApply) {
-		m := memoryReplay{Goal: g, conn: c, with: with, show: shown}
-		st, err = m.finish(ctx, st, err)
-		doubts.Add("memory", m.warnings...)
-	}
-	if errors.Is(err, ErrApply) && len(doubts) > 0 { // one of them may be the cause
-		err = fmt.Errorf("%w. Also, %s", err, some(doubts.Texts()))
+		err = g.explainApply(ctx, st, err, doubts)
 	}
 	if err != nil {
-		return nil, g.r.explain(err)
+		return doubts, g.r.explain(err)
 	}
 	return doubts, errors.Join(g.r.fits(ctx, st, g.place), c.Leave(ctx))
+}
+
+// replayAll brings a server without remote tables to the moment.
+func (m *memoryReplay) replayAll(ctx context.Context) (st looked, err error) {
+	from, err := m.with(ctx, m.account())
+	if err == nil {
+		err = m.conn.ReplayRows(ctx, from)
+	}
+	if err != nil {
+		return st, err
+	}
+	st, err = m.await(ctx, m.conn, m.show)
+	if err != nil && !st.maria && st.From != "" && (!st.Running || !st.Receives) { // other causes will recur
+		if err = m.conn.Replay(ctx, from); err == nil {
+			st, err = m.await(ctx, m.conn, m.show)
+		}
+	}
+	return m.finish(ctx, st, err)
+}
+
+// explainApply adds to an ErrApply what may have caused it, and the next step.
+func (g Goal) explainApply(ctx context.Context, st looked, err error, doubts Doubts) error {
+	if len(doubts) > 0 {
+		err = fmt.Errorf("%w. Also, %s", err, some(doubts.Texts()))
+	}
+	if errors.As(err, new(*Refusal)) {
+		return err
+	}
+	next := "--before-gtid"
+	// Without the GTID, the advice is still right.
+	_ = g.eachLacking(ctx, st.Executed, func(_ *scan.Reader, tx *scan.Transaction) (bool, error) {
+		next += " " + tx.GTID.String()
+		return false, nil
+	})
+	return &Refusal{err, "use another backup with --backup, or end the restore with " + next}
 }
 
 // account returns the account for which the binlog ends at the moment.
@@ -113,11 +149,13 @@ func (g Goal) await(ctx context.Context, c mysqlctl.Conn, show func(looked)) (st
 		case !st.Running && st.LacksResources:
 			return st, refuse("check the disk space, the memory and the limit of open files on this machine",
 				"the server cannot continue: %s", st.Failed)
+		case !st.Running && st.LacksKey:
+			return st, fmt.Errorf("%w: %s", ErrNoKeyring, st.Failed)
 		case !st.Running && st.Failed != "" && st.Failed != st.Waits:
 			return st, fmt.Errorf("%w: %s", ErrApply, st.Failed)
 		case !st.Receives && st.Waits != "", min(time.Since(connected), time.Since(moved)) > connectTime:
 			return st, fmt.Errorf("the server cannot read the binlog: %s", st.Waits)
-		case !st.Running && time.Since(moved) > connectTime:
+		case (!st.Running || !st.Receives) && time.Since(moved) > connectTime:
 			return st, errors.New("the server has stopped the replay without an error")
 		case time.Since(moved) > stallTime && probed != left:
 			if probed, err = left, g.probe(ctx, st); err != nil {

@@ -18,6 +18,7 @@ import (
 type memoryServer struct {
 	mysqlctl.Client
 	has, table, code, then string
+	applies, receives      string
 }
 
 func (*memoryServer) MariaDB() bool { return false }
@@ -41,21 +42,43 @@ func (s *memoryServer) Query(_ context.Context, sql string) (*wire.Result, error
 		{"SHOW GRANTS", "", "GRANT ALL PRIVILEGES ON *.* TO a"},
 		{"STATUS", "Last_SQL_Error", "Could not execute Update_rows event on table " + s.table + "; Can't find record"},
 		{"STATUS", "Last_SQL_Errno", s.code},
-		{"engine", "", "d"}, {"engine", "", "m"}, {"engine", "", "MEMORY"},
+		{"STATUS", "Replica_SQL_Running", s.applies}, {"STATUS", "Replica_IO_Running", s.receives},
+		{"engine <>", "", "d"}, {"engine <>", "", "m"}, {"engine <>", "", "MEMORY"},
 	} {
 		if strings.Contains(sql, answer[0]) {
 			res.Columns = append(res.Columns, wire.Column{Name: answer[1]})
 			res.Rows[0] = append(res.Rows[0], []byte(answer[2]))
 		}
 	}
+	if len(res.Columns) == 0 {
+		res.Rows = nil
+	}
 	return res, nil
+}
+
+func noReplication(context.Context, account.Account) (mysqlctl.Replication, error) {
+	return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: "k1", Port: 1}}}, nil
+}
+
+// TestStoppedReceiver: a replay ends if its receiver has stopped without an error.
+func TestStoppedReceiver(t *testing.T) {
+	historytest.RunBubble(t, "", func(t *testing.T) {
+		g, err := newRig(t).Locate(t.Context(), Moment{Latest: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*connectTime)
+		defer cancel()
+		c := mysqlctl.Conn{Client: &memoryServer{has: "1-9", code: "0", applies: "Yes", receives: "No"}}
+		_, err = g.Replay(ctx, c, noReplication, func(_, _ uint64) {})
+		if !strings.Contains(fmt.Sprint(err), "stopped") {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 // TestMemoryTable: errors of other tables still end the replay. A full disk says nothing about the backup.
 func TestMemoryTable(t *testing.T) {
-	with := func(context.Context, account.Account) (mysqlctl.Replication, error) {
-		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: "k1", Port: 1}}}, nil
-	}
 	for then, want := range map[string]string{"": "<nil>", "1032": ErrApply.Error(), "1114": "cannot continue"} {
 		historytest.RunBubble(t, then, func(t *testing.T) {
 			r, w := newRig(t), historytest.NewWriter(t)
@@ -70,7 +93,7 @@ func TestMemoryTable(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := mysqlctl.Conn{Client: &memoryServer{has: "1-10", table: "d.m", code: "1032", then: then}}
-			warnings, err := g.Replay(t.Context(), c, with, func(_, _ uint64) {})
+			warnings, err := g.Replay(t.Context(), c, noReplication, func(_, _ uint64) {})
 			if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(warnings) != 1 {
 				t.Errorf("got %q and %v, want %v", warnings, err, want)
 			}

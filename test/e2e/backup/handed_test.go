@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,6 +12,7 @@ import (
 )
 
 // TestOutsideUndo: the copy of a stopped server counts only with the undo tablespace that is outside of the original.
+// It does not count with a corrupt index.
 func TestOutsideUndo(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -21,6 +23,8 @@ func TestOutsideUndo(t *testing.T) {
 	s.must(s.source.Start(s.Context()))
 	rig.AwaitValue(t, s.source, "SELECT @@read_only", "0")
 	s.query(s.source, "CREATE UNDO TABLESPACE more ADD DATAFILE '"+undo+"'")
+	s.query(s.source, "CREATE TABLE d.indexed (id INT PRIMARY KEY, v CHAR(9), KEY (v)); "+
+		"INSERT INTO d.indexed VALUES (1, 'a')")
 	s.awaitArchive()
 	s.must(s.source.Stop())
 	owner, err := scratch.FindOwner("", "")
@@ -32,4 +36,12 @@ func TestOutsideUndo(t *testing.T) {
 	s.must(os.CopyFS(s.target(), os.DirFS(s.source.DataDir)))
 	s.must(os.CopyFS(s.target(), os.DirFS(outside)))
 	s.run(0, nil, "backup", "create", "--from-dir", s.target(), "--run-as", owner.Name)
+
+	const secondaryRoot = 5 << 14
+	f, err := os.OpenFile(filepath.Join(s.target(), "d", "indexed.ibd"), os.O_WRONLY, 0)
+	s.must(err)
+	_, err = f.WriteAt([]byte("#"), secondaryRoot+300)
+	s.must(errors.Join(err, f.Close()))
+	rig.Wants(t, s.run(1, nil, "backup", "create", "--from-dir", s.target(), "--run-as", owner.Name),
+		"page 5 of d/indexed.ibd is corrupt")
 }

@@ -39,17 +39,19 @@ type site struct {
 	mysqld  string
 	env     []string // of the commands
 	work    string   // a directory that scratch servers can enter
+	// adjust changes the options of each server.
+	adjust []func(*mysqltest.Options)
 
 	ledger  *record
 	numbers atomic.Int64
 	writing sync.RWMutex // each statement of the clients has a read lock
 }
 
-func newSite(t *testing.T, flavour mysqltest.Flavour, archive string) *site {
+func newSite(t *testing.T, flavour mysqltest.Flavour, archive string, adjust ...func(*mysqltest.Options)) *site {
 	dir := rig.Dir(t)
 	s := &site{
 		T: t, flavour: flavour, random: seed.Rand(t), mysqld: mysqltest.Installed(t, flavour),
-		work: mysqltest.OpenDir(t), ledger: &record{},
+		work: mysqltest.OpenDir(t), ledger: &record{}, adjust: adjust,
 		archive: []string{"--archive", archive, "--archive-identity-file", filepath.Join(dir, "archive.key")},
 		login:   []string{"--user", "dba", "--password-file", rig.PasswordFile(t, dir)},
 	}
@@ -98,6 +100,9 @@ func (s *site) start(name, data string, args ...string) *mysqltest.Instance {
 	if data != "" {
 		o.Copy = &mysqltest.Instance{DataDir: data, ServerID: 1<<30 + uint32(s.numbers.Add(1))}
 		defer func() { s.must(os.RemoveAll(data)) }()
+	}
+	for _, adjust := range s.adjust {
+		adjust(&o)
 	}
 	db := mysqltest.Start(s, o)
 	mysqltest.Readable(s, db)

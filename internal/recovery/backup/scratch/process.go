@@ -9,8 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
-	"strings"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -30,6 +31,8 @@ type Command struct {
 	// Stdin and Stdout may be nil. The output then goes to the log.
 	Stdin  io.Reader
 	Stdout io.Writer
+
+	env []string // more variables of its environment
 }
 
 // Run runs the program to its end, or kills it when ctx ends. An error quotes its output.
@@ -53,6 +56,7 @@ func (c Command) Run(ctx context.Context) error {
 // process is a Command that has started.
 type process struct {
 	name string
+	pid  int
 	log  logTail
 	done chan struct{} // closed at the end, when err is set
 	err  error
@@ -69,6 +73,9 @@ func (c Command) start() (*process, error) {
 	if os.Geteuid() == 0 && c.Owner.UID == 0 {
 		return nil, fmt.Errorf("%s must not run as root", c.Path)
 	}
+	if _, err := RaiseOpenFiles(); err != nil {
+		return nil, err
+	}
 	guard := exec.Command("/bin/sh", "-c", guardScript)
 	guard.Dir, guard.Env, guard.SysProcAttr = "/", environment(), &syscall.SysProcAttr{Setpgid: true}
 	alive, err := guard.StdinPipe()
@@ -81,12 +88,14 @@ func (c Command) start() (*process, error) {
 	p := &process{name: filepath.Base(c.Path), done: make(chan struct{})}
 	p.kill = sync.OnceFunc(func() {
 		_ = syscall.Kill(-guard.Process.Pid, syscall.SIGKILL) // the id is ours until Wait
+		<-p.done
 		_ = alive.Close()
 		_ = guard.Wait()
-		<-p.done
 	})
+	// With a full disk, a server waits for ever, also in its shutdown.
+	p.log.full = func() { _ = syscall.Kill(-guard.Process.Pid, syscall.SIGKILL) }
 	cmd := exec.Command(c.Path, c.Args...)
-	cmd.Dir, cmd.Env = c.Writable[0], append(environment(), "TMPDIR="+c.Writable[0])
+	cmd.Dir, cmd.Env = c.Writable[0], slices.Concat(environment(), c.env, []string{"TMPDIR=" + c.Writable[0]})
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &p.log, &p.log, time.Minute
 	cmd.Stdin = c.Stdin
 	if c.Stdout != nil {
@@ -108,6 +117,7 @@ func (c Command) start() (*process, error) {
 		}
 	}()
 	if err = <-started; err == nil {
+		p.pid = cmd.Process.Pid
 		return p, nil
 	}
 	p.kill()
@@ -115,6 +125,20 @@ func (c Command) start() (*process, error) {
 		err = fmt.Errorf("%w. Install the program where that user can run it, or name another user with --run-as", err)
 	}
 	return nil, fmt.Errorf("start %s as the user %s: %w", p.name, c.Owner.Name, err)
+}
+
+// RaiseOpenFiles lets all later programs open as many files as the hard limit allows, and returns that number. Go
+// would give them the original soft limit, which is often 1,024. A server that asks for more than the hard limit
+// keeps the soft one.
+func RaiseOpenFiles() (uint64, error) {
+	const most = 1 << 20 // some programs allocate memory for each possible file
+	var limit syscall.Rlimit
+	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
+	if err == nil && runtime.GOOS == "linux" { // other systems refuse the hard limit
+		limit.Cur = min(limit.Max, most)
+		err = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
+	}
+	return limit.Cur, os.NewSyscallError("setrlimit", err)
 }
 
 // environment leaves out the credentials of the archive, and the variables that MySQL's programs read.
@@ -138,41 +162,22 @@ func (p *process) endsWithin(limit time.Duration) bool {
 	}
 }
 
+// ErrDiskFull means that a program was ended because it could not write.
+var ErrDiskFull = errors.New("a disk is full")
+
 // failure describes a process that has ended.
 func (p *process) failure() error {
-	if p.err == nil {
+	switch {
+	case p.log.matches(diskFull):
+		return fmt.Errorf("%w, so %s cannot continue. Free some space, or choose a directory on another disk. "+
+			"Its log says:%s", ErrDiskFull, p.name, p.log.quote())
+	case p.err == nil:
 		return fmt.Errorf("%s has ended. Its log says:%s", p.name, p.log.quote())
 	}
 	return fmt.Errorf("%s has ended (%w). Its log says:%s", p.name, p.err, p.log.quote())
 }
 
-// logTail keeps the end of a program's output.
-type logTail struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-func (l *logTail) Write(p []byte) (int, error) {
-	const kept = 64 << 10
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.text = append(l.text, p...)
-	l.text = l.text[max(0, len(l.text)-kept):]
-	return len(p), nil
-}
-
-// quote returns the last errors and the last lines, each on a new line.
-func (l *logTail) quote() string {
-	const last, most = 4, 14
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var shown []string
-	lines := strings.Split(strings.TrimSpace(string(l.text)), "\n")
-	for i, line := range lines {
-		if i >= len(lines)-last || strings.Contains(strings.ToLower(line), "error") {
-			line, _, _ = strings.Cut(line, " IDENTIFIED ")
-			shown = append(shown, fmt.Sprintf("\n  %.400s", line))
-		}
-	}
-	return strings.Join(shown[max(0, len(shown)-most):], "")
+// said reports whether the end of the output has a text. p may be nil.
+func (p *process) said(text string) bool {
+	return p != nil && p.log.matches(regexp.MustCompile(regexp.QuoteMeta(text)))
 }

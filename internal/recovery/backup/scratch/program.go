@@ -16,6 +16,8 @@ type Program struct {
 	Path string
 	// Version is what the program prints for --version, such as 8.4.2 or 11.8.9-MariaDB.
 	Version string
+
+	known *installation // filled at its first use; may be nil
 }
 
 var versionLine = regexp.MustCompile(`Ver (\d+\.\d+\.\d+\S*)`)
@@ -41,7 +43,7 @@ func Find(ctx context.Context, named string) (p Program, err error) {
 	if found == nil {
 		return p, fmt.Errorf("%s prints no version of MySQL or MariaDB: name the server with --mysqld", p.Path)
 	}
-	p.Version = string(found[1])
+	p.Version, p.known = string(found[1]), &installation{}
 	if v := version.Of(p.Version); !v.MySQLAtLeast(8, 0, 26) && (!v.MariaDB || !v.AtLeast(10, 5, 0)) {
 		return p, fmt.Errorf("%s is %s, and backups need MySQL 8.0.26 or MariaDB 10.5. Name a newer server with "+
 			"--mysqld, or use your own backups with `kingbus restore --server`", p.Path, Release(p.Version))

@@ -8,6 +8,9 @@
 //   - Inspect refuses a directory whose files lead elsewhere.
 //   - Landlock limits where the server can write and connect, as far as the kernel can. See Unconfined.
 //
+// The server must replay whatever the original has accepted. So it has the original's Inherited variables and local
+// plugins, no password policy, and the keys in its data directory: see Keyring.
+//
 // The server never runs as root, and ends with this process, also after kill -9.
 package scratch
 
@@ -19,11 +22,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -49,17 +54,22 @@ type Config struct {
 	TempDir string
 	// Options are variables of the original. Only those in Inherited count.
 	Options map[string]string
+	// Plugins are those of the original. The server loads the Needed ones that the installation has.
+	Plugins instance.Libraries
 	// Args are more options of the server.
 	Args []string
 	// Binlog is the base name of binlog files in DataDir that crash recovery needs. "" turns the binlog off.
 	Binlog string
+	// RollBack is for a copy of mariadb-backup. Its position has none of the transactions that were waiting for
+	// their commit, as the workers of a replica do. They are rolled back, and prepared XA transactions stay.
+	RollBack bool
 	// Recipient is set for an empty MySQL that runs CLONE. Start then creates DataDir.
 	Recipient *Recipient
 }
 
 // Recipient is what a server may reach for CLONE.
 type Recipient struct {
-	// Dir is the parent of the copy, and Port is that of the donor.
+	// Dir is the parent of the copy, and has the keyring if the server needs one. Port is that of the donor.
 	Dir  string
 	Port uint16
 }
@@ -155,7 +165,30 @@ func (s *Server) start(ctx context.Context) (err error) {
 		const dns = 53 // the resolver may also need a Unix socket
 		c.Writable, c.Ports, c.Sockets = append(c.Writable, r.Dir), []uint16{r.Port, dns}, true
 	}
-	c.Args = s.options()
+	here, err := s.cfg.Program.installation(ctx, s.cfg.Owner, s.temp.Path)
+	if err != nil {
+		return err
+	}
+	c.Args = s.options(here)
+	if err := s.addKeyring(&c, here); err != nil {
+		return err
+	}
+	if err = s.launch(ctx, c); err == nil || !s.cfg.RollBack || !s.process.said(" prepared transactions!") {
+		return err
+	}
+	s.process.kill()
+	once := c
+	once.Args = append(slices.Clip(c.Args), "--tc-heuristic-recover=ROLLBACK")
+	err = s.launch(ctx, once)
+	if !s.process.said("restart without --tc-heuristic-recover") { // it always ends
+		return fmt.Errorf("roll back the unfinished transactions: %w", err)
+	}
+	s.process.kill()
+	return s.launch(ctx, c)
+}
+
+// launch starts the process of the server, and waits until it accepts connections.
+func (s *Server) launch(ctx context.Context, c Command) (err error) {
 	if s.process, err = c.start(); err != nil {
 		return err
 	}

@@ -1,11 +1,13 @@
 package scratch
 
 import (
+	"errors"
 	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -91,6 +93,27 @@ func TestConfined(t *testing.T) {
 	must(t, os.WriteFile(other.Path+"/ours", nil, 0o600))
 }
 
+// TestLog: a program that waits for disk space is ended, and no error quotes a password.
+func TestLog(t *testing.T) {
+	o, d := testDir(t, mysqltest.OpenDir(t))
+	const script = `printf '%s\n' "2026-12-01 12:00:00 5 [ERROR] Error 'x' on query. Query: 'create user a" \
+		"identified by 'error-secret''" "2026-12-01 12:00:01 6 [Warning] Disk is full writing 'relay'"; sleep 100000`
+	err := Command{Path: "/bin/sh", Args: []string{"-c", script}, Owner: o, Writable: []string{d.Path}}.Run(t.Context())
+	refused(t, err, "create user a")
+	if !errors.Is(err, ErrDiskFull) || strings.Contains(err.Error(), "secret") {
+		t.Error(err)
+	}
+}
+
+// TestInherited: a manifest has these variables without encryption.
+func TestInherited(t *testing.T) {
+	for _, name := range Inherited {
+		if regexp.MustCompile(`secret|password|token$|filekey|filename|keyring|ssl|_auth|init_`).MatchString(name) {
+			t.Errorf("%s may be a secret", name)
+		}
+	}
+}
+
 // TestKilled kills a process whose Command is a wrapper script. The script's child must end, and the next
 // run must remove the directory.
 func TestKilled(t *testing.T) {
@@ -151,7 +174,15 @@ func TestServer(t *testing.T) {
 			_, err = Start(ctx, cfg)
 			refused(t, err, "klingon")
 
-			cfg.Options = nil
+			original := instance.Libraries{
+				"a": "absent.so", "b": "../plugin/semisync_master.so", "federated": "absent_too.so", "innodb": "",
+			}
+			lacking, err := program.Lacks(ctx, o, d.Path, original)
+			if err != nil || strings.Join(lacking, " ") != "absent.so ../plugin/semisync_master.so" {
+				t.Errorf("the installation lacks %v: %v", lacking, err)
+			}
+
+			cfg.Options, cfg.Plugins = nil, original
 			s, err := Start(ctx, cfg)
 			must(t, err)
 			defer s.Close()

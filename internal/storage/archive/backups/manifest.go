@@ -62,6 +62,12 @@ type Manifest struct {
 	// Options are the server's variables without which the directory does not start. Pass only known
 	// names to a server.
 	Options map[string]string `json:"options,omitempty"`
+	// Plugins has the library of each plugin that the server's data or statements can need, by its name.
+	Plugins map[string]string `json:"plugins,omitempty"`
+	// Keyring is the file of the directory that has the keys of its encrypted data, or "" without such data.
+	Keyring string `json:"keyring,omitempty"`
+	// Pages is the number of InnoDB pages that were verified. It is 0 before version 0.6.0.
+	Pages uint64 `json:"pages,omitempty"`
 
 	// Size is that of all files in bytes. Files also counts the directories.
 	Size   uint64 `json:"size"`
@@ -98,6 +104,8 @@ type Details struct {
 	Checksums map[string]string `json:"checksums"`
 	// Variables are those that were changed at the copied server.
 	Variables map[string]string `json:"variables,omitempty"`
+	// Events says whether the source had enabled each scheduled event. Only the copy of a replica needs that.
+	Events map[string]bool `json:"events,omitempty"`
 }
 
 // Current returns the last time at which the backup's data are known to have been those of the source. That is long

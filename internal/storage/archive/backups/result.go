@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Result is the outcome of a test. It is not encrypted, so it names no table.
+// Result is the outcome of a test. It is not encrypted, so it names no table,
+// except as the operator has typed it.
 type Result struct {
 	Version int `json:"version"`
 	// Backup is the backup that the test has read back, and with which it has compared the tables.
@@ -21,14 +22,20 @@ type Result struct {
 	// Tables were compared, and Equal of them had the same checksum.
 	Tables int `json:"tables"`
 	Equal  int `json:"equal"`
+	// LeftOut counts the further tables that were not compared. Ignored has the operator's patterns for them.
+	LeftOut int    `json:"left_out,omitempty"`
+	Ignored string `json:"ignored,omitempty"`
 	// Failure says which step has failed. It is missing if the test has passed.
 	Failure string `json:"failure,omitempty"`
 	// Corrupt means that the test has failed at a corrupt or missing object.
 	Corrupt bool `json:"corrupt,omitempty"`
 }
 
-// maxFailure limits Result.Failure, in bytes.
-const maxFailure = 1000
+// Limits of Result.Failure and Result.Ignored, in bytes.
+const (
+	maxFailure = 1000
+	MaxIgnored = 2000
+)
 
 // Passed reports whether the test has found nothing wrong.
 func (r Result) Passed() bool { return r.Failure == "" }
@@ -41,16 +48,24 @@ func (r Result) Outcome() string {
 		text = "FAILED: " + r.Failure
 	}
 	if r.Tables == 0 {
-		return text + ", no table compared"
+		text += ", no table compared"
+	} else {
+		text += fmt.Sprintf(", %d of %d tables equal", r.Equal, r.Tables)
 	}
-	return fmt.Sprintf("%s, %d of %d tables equal", text, r.Equal, r.Tables)
+	if r.LeftOut > 0 {
+		text += fmt.Sprintf(", %d left out", r.LeftOut)
+	}
+	if r.LeftOut > 0 && r.Ignored != "" {
+		text += fmt.Sprintf(" (--ignore-table %q)", r.Ignored)
+	}
+	return text
 }
 
 func (r Result) check(id string) error {
 	switch {
 	case r.Backup != id || !validID.MatchString(id) || r.Restored != "" && !validID.MatchString(r.Restored):
 		return fmt.Errorf("it is about the backups %.40q and %.40q", r.Backup, r.Restored)
-	case r.Ended.IsZero() || r.RestoreSeconds < 0 || len(r.Failure) > maxFailure:
+	case r.Ended.IsZero() || r.RestoreSeconds < 0 || len(r.Failure) > maxFailure || len(r.Ignored) > MaxIgnored:
 		return errors.New("impossible time or text")
 	case r.Equal < 0 || r.Equal > r.Tables || r.Passed() && r.Equal != r.Tables:
 		return fmt.Errorf("%d of %d equal tables do not fit its outcome", r.Equal, r.Tables)

@@ -1,0 +1,81 @@
+package scratch
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+
+	"kingbus/internal/mysql/instance"
+)
+
+var (
+	diskFull = regexp.MustCompile(`Disk is full|No space left on device|Disk quota exceeded`)
+	// entryStart matches the time before a message of a server or of mariadb-backup. A message can have many lines.
+	entryStart = regexp.MustCompile(`^(\[\d+\] )?(\d{4}-\d\d-\d\d|\d{6})[ T]+\d+:\d\d:\d\d`)
+)
+
+// logTail keeps the end of a program's output.
+type logTail struct {
+	// full is called when the program reports a full disk. It may be nil.
+	full func()
+
+	mu   sync.Mutex
+	text []byte
+	cut  bool // text lacks the beginning
+}
+
+func (l *logTail) Write(p []byte) (int, error) {
+	const kept, overlap = 64 << 10, 32
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	from := max(0, len(l.text)-overlap)
+	l.text = append(l.text, p...)
+	if l.full != nil && diskFull.Match(l.text[from:]) {
+		l.full()
+	}
+	if len(l.text) > kept {
+		l.text, l.cut = l.text[len(l.text)-kept:], true
+	}
+	return len(p), nil
+}
+
+func (l *logTail) matches(pattern *regexp.Regexp) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return pattern.Match(l.text)
+}
+
+// lines returns the lines without passwords.
+func (l *logTail) lines() (lines []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	entries := [][]string{nil}
+	for line := range strings.SplitSeq(strings.TrimSpace(string(l.text)), "\n") {
+		if entryStart.MatchString(line) {
+			entries = append(entries, nil)
+		}
+		entries[len(entries)-1] = append(entries[len(entries)-1], line)
+	}
+	if l.cut || entries[0] == nil { // it may begin inside of a statement
+		entries = entries[1:]
+	}
+	for _, entry := range entries {
+		lines = append(lines, strings.Split(instance.WithoutSecrets(strings.Join(entry, "\n")), "\n")...)
+	}
+	return lines
+}
+
+// quote returns the last errors and the last lines, each on a new line.
+func (l *logTail) quote() string {
+	const last, most = 4, 14
+	var shown []string
+	lines := l.lines()
+	for i, line := range lines {
+		if i >= len(lines)-last || strings.Contains(strings.ToLower(line), "error") {
+			line, _, _ = strings.Cut(line, " IDENTIFIED ")
+			shown = append(shown, fmt.Sprintf("\n  %.400s", line))
+		}
+	}
+	return strings.Join(shown[max(0, len(shown)-most):], "")
+}

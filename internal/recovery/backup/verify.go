@@ -1,0 +1,104 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery/backup/pages"
+	"kingbus/internal/storage/archive/backups"
+)
+
+// The package pages verifies the files of InnoDB. The server checks the tables whose pages only it can read.
+
+func newVerifier(m backups.Manifest) *pages.Verifier {
+	return pages.New(m.Options["innodb_data_file_path"])
+}
+
+// verifyDirectory verifies the pages of a backup's directory, and returns their number.
+func verifyDirectory(ctx context.Context, dir string, m backups.Manifest, show Progress) (uint64, error) {
+	v := newVerifier(m)
+	err := v.Directory(ctx, dir, func(done, all uint64) { show("verifying pages", "", done, all) })
+	return v.Pages, err
+}
+
+// checkedTables selects the tables of other engines, and those with encrypted or compressed pages.
+const checkedTables = "SELECT table_schema AS db, table_name AS name FROM information_schema.tables " +
+	"WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') " +
+	"AND table_schema NOT IN ('information_schema', 'performance_schema') " +
+	"AND (engine IN ('MyISAM', 'Aria', 'ARCHIVE') " +
+	"OR engine = 'InnoDB' AND UPPER(create_options) RLIKE 'ENCRYPTION=.Y|COMPRESSION|PAGE_COMPRESSED')"
+
+// errCorruptTable means that a server has found a table corrupt.
+var errCorruptTable = errors.New("CHECK TABLE has failed")
+
+// isCorruptData reports whether an error is about a corrupt page or table of a data directory.
+func isCorruptData(err error) bool { return pages.IsCorrupt(err) || errors.Is(err, errCorruptTable) }
+
+// checkTables runs CHECK TABLE on the checkedTables.
+func checkTables(ctx context.Context, c mysqlctl.Conn, show Progress) error {
+	tables, err := listTables(ctx, c, checkedTables)
+	if err != nil {
+		return err
+	}
+	for i, t := range tables {
+		show("checking tables", "tables", uint64(i), uint64(len(tables)))
+		rows, err := instance.Rows(ctx, c, "CHECK TABLE "+t.String())
+		if err != nil {
+			return fmt.Errorf("check the table %s: %w", t, err)
+		}
+		for _, row := range rows {
+			if strings.EqualFold(row["Msg_type"], "error") {
+				return fmt.Errorf("%w for %s: %s", errCorruptTable, t, row["Msg_text"])
+			}
+		}
+	}
+	return nil
+}
+
+// verify verifies the pages of the copy, which has been shut down.
+func (c *creation) verify(ctx context.Context) (err error) {
+	c.manifest.Pages, err = verifyDirectory(ctx, c.server.DataDir, c.manifest, c.Progress)
+	return err
+}
+
+// explainCorrupt adds the next step to an error about corrupt data in a copy.
+func (c *creation) explainCorrupt(err error) error {
+	if !isCorruptData(err) {
+		return err
+	}
+	return fmt.Errorf("%w. The files of %s are probably corrupt too. Copy another server. Then rebuild that "+
+		"server, or the table with ALTER TABLE … FORCE", err, c.manifest.Server.Name)
+}
+
+// verifyUnpacked verifies the pages of an unpacked backup. A test always does that. A restore does it only if the
+// backup was made without it. It continues at a corrupt page, because most rows are still of use.
+func (c *choice) verifyUnpacked(ctx context.Context, r *Restored) error {
+	if !c.tests && r.Plan.manifest.Pages > 0 {
+		return nil
+	}
+	_, err := verifyDirectory(ctx, r.dataDir(), r.Plan.manifest, c.Progress)
+	if !pages.IsCorrupt(err) {
+		return err
+	}
+	if c.tests {
+		return fmt.Errorf("in the backup %s, %w", r.Plan.Backup, err)
+	}
+	r.Doubts.Add("corrupt", fmt.Sprintf("in the backup %s, %v. A server can crash when it reads that page, and "+
+		"further pages may be corrupt. Restore another backup with --backup, or rebuild the table", r.Plan.Backup, err))
+	return nil
+}
+
+// verifyStored reads a backup back from the archive, and verifies its pages.
+func (a *Archive) verifyStored(ctx context.Context, m backups.Manifest, show Progress) error {
+	err := a.backups.VerifyFiles(ctx, m, newVerifier(m).File, func(done, all uint64) {
+		show("reading the newest backup", "", done, all)
+	})
+	if pages.IsCorrupt(err) {
+		return fmt.Errorf("in the backup %s, %w", m.ID, err)
+	}
+	return err
+}
