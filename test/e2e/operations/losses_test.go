@@ -61,7 +61,8 @@ func (r *round) causeOf(c commit, confirmed []commit) cause {
 	promised := r.before.Loss.Code == verdict.LossNothing ||
 		r.promisedFor == c.By.server && r.promised.After(c.Confirmed)
 	// The warning of a failover comes too late for primary-listen, which must not have passed the confirmation.
-	warned := r.warned && (c.By.route() == direct || r.plan.semiSync != strict)
+	// Only a full source can refuse the session for that check.
+	warned := r.warned && (c.By.route() == direct || r.plan.semiSync != strict || r.plan.has(source, fullPool))
 	switch {
 	case second:
 		return splitBrain
@@ -106,7 +107,6 @@ func (r *round) exceptionsFor(c commit) (ids []verdict.ExceptionID) {
 	add(verdict.ExceptMariaCancel, cancelled)
 	if c.By.route() == forwarded {
 		add(verdict.ExceptPortWindow, stopped && c.Confirmed.Sub(c.Sent) < portWindow)
-		add(verdict.ExceptPortWindow, (stopped || cancelled) && p.has(source, fullPool))
 	}
 	return ids
 }
