@@ -92,7 +92,7 @@ func listBackups(ctx context.Context, a *archive.Archive) (backupList, error) {
 		l.Backups = append(l.Backups,
 			listedBackup{ID: d.ID, Limit: d.Err.Error(), Tests: d.Tests, Stays: plan.Stays[d.ID]})
 	}
-	for _, b := range v.Backups {
+	for _, b := range v.Replayable().Backups {
 		alone := b.Alone && !b.FoundCorrupt()
 		l.Backups = append(l.Backups,
 			listedBackup{b.ID, b.Manifest, b.Stored(), b.Range, alone, b.Limit, b.Tests, plan.Stays[b.ID]})

@@ -10,6 +10,9 @@ import (
 
 // This file has the tests for a copy with MySQL's CLONE plugin.
 
+// cloneVariable exists while the plugin is loaded.
+const cloneVariable = "clone_valid_donor_list"
+
 func cloneVersion(c *Case) Findings {
 	if c.Recipient == nil {
 		return nil
@@ -26,6 +29,10 @@ func cloneVersion(c *Case) Findings {
 }
 
 func clonePlugin(c *Case) Findings {
+	if c.Backup != nil {
+		return when(!c.MariaDB() && !c.Has(cloneVariable),
+			Finding{Text: "it lacks the CLONE plugin", Next: "`kingbus server prepare` installs it"})
+	}
 	if c.Recipient == nil || !c.Managing || c.MariaDB() {
 		return nil
 	}
@@ -39,7 +46,7 @@ func CloneLacks(c Case) Findings {
 		Text: "it lacks the CLONE plugin", SQL: c.Writing("INSTALL PLUGIN clone SONAME 'mysql_clone.so'"),
 		Next: "`kingbus server prepare` does this",
 	}
-	return append(when(!c.Has("clone_valid_donor_list"), plugin),
+	return append(when(!c.Has(cloneVariable), plugin),
 		when(missing != "", Finding{Text: "its account lacks " + missing, SQL: c.grant(missing + " ON *.*")})...)
 }
 
@@ -58,9 +65,13 @@ func OfRecipient(st instance.State) Findings {
 }
 
 func notInnoDB(c *Case) Findings {
+	other := "copy the data with a dump"
+	if c.Backup != nil {
+		other = "make the copy with xtrabackup, and give --from-dir"
+	}
 	return when(len(c.Uncloned) > 0, Finding{
 		Text:   "CLONE would not copy the rows of these tables, which are not InnoDB tables: " + some(c.Uncloned),
-		Next:   "run ALTER TABLE … ENGINE = InnoDB on the source, or copy the data with a dump",
+		Next:   "run ALTER TABLE … ENGINE = InnoDB on the source, or " + other,
 		Detail: strings.Join(c.Uncloned, ", "),
 	})
 }

@@ -23,6 +23,10 @@ const (
 	BlocksFailover
 	// BlocksCopy: the server is not copied.
 	BlocksCopy
+	// BlocksBackup: `kingbus backup create --from` refuses the server. BlocksHandedCopy: with --from-dir, it refuses
+	// a copy of the server. Only OfDonor returns these two.
+	BlocksBackup
+	BlocksHandedCopy
 	// Doubt: a copy of the server needs a confirmation at a terminal, and is unverified afterwards.
 	Doubt
 	// Avoid: a failover and a copy prefer another server.

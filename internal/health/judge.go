@@ -19,6 +19,8 @@ type Case struct {
 	Source *instance.State
 	// Recipient is the server that would get a copy of this one, or nil.
 	Recipient *instance.State
+	// Backup is set if the server is judged only as the donor of a backup: see OfDonor.
+	Backup *Backup
 	// Mark is the end of the binlog from which it replicates, read before its state. It may be zero.
 	Mark Mark
 	// Twin names another replica with the same server_id, or is "".
@@ -76,7 +78,7 @@ func Judge(c Case) (all Findings) {
 		if c.Source != nil {
 			effects = r.replica
 		}
-		if effects == 0 {
+		if effects = c.Backup.effects(effects); effects == 0 {
 			continue
 		}
 		for _, f := range r.apply(&c) {

@@ -68,6 +68,9 @@ func noRestore(c *Case) Findings {
 }
 
 func noBinlog(c *Case) Findings {
+	if c.Backup != nil && !c.MariaDB() { // a copy of a MySQL has its GTIDs in a table
+		return nil
+	}
 	return when(c.Off("log_bin"), Finding{Text: "it writes no binlog", Config: []string{"log_bin = binlog"}})
 }
 

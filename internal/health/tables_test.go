@@ -10,8 +10,8 @@ import (
 // long. With any other effect, they would disagree with `kingbus check`.
 func TestTablesBlockOnlyCopies(t *testing.T) {
 	for _, r := range rules {
-		if r.part&instance.Tables != 0 && (r.source|r.replica)&^(BlocksCopy|Warning) != 0 {
-			t.Errorf("%s needs the tables, and blocks more than a copy", r.id)
+		if r.part&(instance.Tables|instance.Files) != 0 && (r.source|r.replica)&^(BlocksCopy|anyBackup|Warning) != 0 {
+			t.Errorf("%s needs the tables, and blocks more than a copy or a backup", r.id)
 		}
 	}
 }

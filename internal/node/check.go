@@ -31,6 +31,7 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 	reads.Go(func() { n.rehearsal.Load().ask(ctx) })
 	defer reads.Wait()
 	if servers, err = n.inspectServers(ctx, f); err == nil && servers.Source.Error == "" {
+		n.inspectDonors(ctx, &servers)
 		servers.Applications = n.applications.inspect(ctx)
 		if d := servers.Definitions; d == nil || !d.Visible {
 			servers.Definitions = n.inspectDefinitions(ctx)
@@ -87,6 +88,7 @@ func (n *Node) inspectServers(ctx context.Context, f *following) (servers check.
 	for _, l := range list {
 		s := check.Server{
 			Name: l.Name, Address: l.Address(), Managed: true, Error: verdict.Plain(l.Error), Findings: l.Findings,
+			State: l.Read(),
 		}
 		if l.Name == current.Name {
 			servers.Source = s

@@ -71,6 +71,7 @@ func OfCluster(c Cluster) Report {
 			f.release(health.NoLoss, func(o health.Finding) bool { return o.ID == "not_inspected" })
 		}
 		f.candidates(c)
+		f.donors(c)
 	})
 	f.mergeVoters()
 	f.agree(c.Summary)

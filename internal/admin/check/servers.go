@@ -21,6 +21,8 @@ type Server struct {
 	// Error is why the server could not be inspected.
 	Error    string
 	Findings health.Findings
+	// State is what the server has shown.
+	State instance.State
 }
 
 // Servers are a source, and the servers that could replace it.
@@ -68,6 +70,7 @@ func Inspect(ctx context.Context, source Target, replicas []Target, like health.
 	}
 	asked.Wait()
 	for i, s := range servers {
+		servers[i].State = states[i]
 		like.State, like.Name, like.Managing = states[i], s.Name, s.Managed
 		if s.Error == "" && servers[0].Error == "" {
 			servers[i].Findings = health.Judge(like)

@@ -95,6 +95,7 @@ func settings() []Record {
 		},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
+		{Setting, NeedsKey, 8, nil, "when the source has got tablespaces or plugins that stop the replay of a backup"},
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
@@ -118,6 +119,9 @@ func settings() []Record {
 
 // UnsyncedKey is the setting with the servers that skip syncs. The archive has a copy, for backups.
 const UnsyncedKey = "unsynced"
+
+// NeedsKey is the setting that ends the ranges of earlier backups. The archive has a copy, for their list.
+const NeedsKey = "replay-needs"
 
 func reports() []Record {
 	return []Record{
@@ -144,6 +148,7 @@ func reports() []Record {
 			Report, "archive", 5,
 			map[string]uint16{
 				"access": 6, "own": 6, "status.expiring": 6, "status.keys": 6, "status.locked": 6,
+				"status.backups.method": 8, "status.backups.donor": 8, "status.backups.noted": 8,
 				"status.backups": Backups, "status.expiring.backups": Backups,
 				"status.backups.test.left_out": 8, "status.backups.test.ignored": 8,
 				"status.incomplete": 7, "status.upkeep": 7, "own.retention.long_term": LongTerm,

@@ -48,6 +48,9 @@ type Listed struct {
 	err   error
 }
 
+// Read returns all that the server has shown.
+func (l Listed) Read() instance.State { return l.state }
+
 // Failure says in a few words why the server has an Error.
 func (l Listed) Failure() string {
 	if wire.Alive(l.err) {

@@ -50,6 +50,9 @@ const (
 	BinlogFilter
 	// Tables are those that CLONE would not copy. It needs Privileges, and takes long with many tables.
 	Tables
+	// Files are the tablespaces and the plugins on which a backup depends. It needs Settings and Privileges, and
+	// takes long with many tables.
+	Files
 	// Detached is whether a transaction without a session has changed rows, as a prepared XA transaction has.
 	Detached
 	// Locks is what keeps a replica from becoming the source. It can miss a lock for which no applier waits.
@@ -113,6 +116,10 @@ type State struct {
 	Uncloned    []string
 	HasDetached bool
 
+	// Files.
+	Storage   Storage
+	Libraries Libraries
+
 	// Sessions has neither replicas nor OwnSession, which is the connection that has read the state.
 	Sessions   []Origin
 	OwnSession Origin
@@ -155,6 +162,7 @@ var readers = []struct {
 	{Privileges, (*State).readPrivileges}, {Password, (*State).readPassword}, {Plugins, (*State).readPlugins},
 	{Accounts, (*State).readAccounts}, {Definers, (*State).readDefiners}, {Start, (*State).readStart},
 	{Group, (*State).readGroup}, {Binlog, (*State).readBinlog}, {Uptime, (*State).readUptime},
+	{Files, (*State).readFiles},
 	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables}, {Detached, (*State).readDetached},
 	{Sessions, (*State).readSessions}, {Users, (*State).readUsers}, {Clients, (*State).readClients},
 }
@@ -199,7 +207,7 @@ func (s *State) Add(ctx context.Context, c Conn, parts Part) error {
 		switch err := r.read(s, ctx, c); {
 		case Denied(err):
 			s.Hide(r.part, grantFor(r.part, c.MariaDB()))
-		case wire.IsCode(err, erTableFull) && r.part&(optional|Plugins) != 0:
+		case wire.IsCode(err, erTableFull) && r.part&(optional|Plugins|Files) != 0:
 			s.DiskFull = true
 			s.Hide(r.part, "")
 		case err != nil && wire.Alive(err) && r.part&optional != 0:
@@ -224,6 +232,8 @@ func grantFor(p Part, maria bool) string {
 	case p == Group:
 		return "SELECT ON " + groupMembers
 	case p == Detached || p == Locks || p == Sessions || p == Clients:
+		return "PROCESS ON *.*"
+	case p == Files:
 		return "PROCESS ON *.*"
 	case p == Tables:
 		return "REFERENCES ON *.*"

@@ -20,6 +20,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/archive/backups"
 )
 
 // handed is what the files of a user's copy show before its first start.
@@ -71,7 +72,7 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	}
 	maps.Copy(h.options, c.Options)
 	c.server.DataDir, c.server.Options, c.told = dir, h.options, h.position
-	c.manifest.Method, c.manifest.Server.Name = "directory", filepath.Base(dir)
+	c.manifest.Method, c.manifest.Server.Name = backups.Handed, filepath.Base(dir)
 	c.server.RollBack = h.binlog == "" && version.IsMariaDB(h.version)
 	// A clean shutdown removes ibtmp1.
 	c.unlogged = h.binlog == "" && hasFile(dir, "ibtmp1")

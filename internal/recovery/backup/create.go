@@ -214,18 +214,18 @@ func (c *creation) fillGaps(ctx context.Context, s *scratch.Server, has gtid.Set
 
 // examine judges the started copy, and returns its transactions. The donor may have changed since its check.
 func (c *creation) examine(ctx context.Context, conn mysqlctl.Conn) (set gtid.Set, _ error) {
-	st, err := instance.Need(ctx, conn, instance.Settings|instance.GTIDs|instance.Privileges|instance.Tables)
+	st, err := instance.Need(ctx, conn, instance.Settings|instance.GTIDs|instance.Privileges|instance.Tables|
+		instance.Files)
 	if err != nil {
 		return set, err
 	}
 	c.manifest.Server.Version, c.manifest.Options = st.Version, c.server.Options
-	files, err := st.ReadStorage(ctx, conn)
-	if err = cmp.Or(err, judgeStorage(files), c.judgeEngines(st)); err != nil {
+	if err = cmp.Or(judgeCopy(st, c.FromDir != ""), c.judgeEngines(st)); err != nil {
 		return set, err
 	}
-	if len(files.Encrypted) > 0 && scratch.Keyring(c.server.DataDir) == "" {
+	if len(st.Storage.Encrypted) > 0 && scratch.Keyring(c.server.DataDir) == "" {
 		return set, fmt.Errorf("it has encrypted data (%s), and no keys: see docs/backup-encrypted.md",
-			firstNames(files.Encrypted))
+			firstNames(st.Storage.Encrypted))
 	}
 	if err := judgeUndo(ctx, conn, st.Variables["datadir"]); err != nil {
 		return set, err

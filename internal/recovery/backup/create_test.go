@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery/backup/scratch"
@@ -17,25 +18,28 @@ import (
 )
 
 func TestJudgeDonor(t *testing.T) {
+	const clone = "clone_valid_donor_list"
 	for want, change := range map[string]func(*instance.State){
 		"":                     func(*instance.State) {},
 		"Amazon RDS":           func(s *instance.State) { s.Variables["basedir"] = "/rdsdbbin/mysql/" },
 		"GRANT BACKUP_ADMIN":   func(s *instance.State) { s.Grants = nil },
 		"replication filter":   func(s *instance.State) { s.Channel = instance.Channel{"Replicate_Do_DB": "d"} },
-		"it has no GTIDs":      func(s *instance.State) { s.Variables["gtid_mode"] = "OFF" },
+		"its gtid_mode is OFF": func(s *instance.State) { s.Variables["gtid_mode"] = "OFF" },
+		"it has no GTIDs":      func(s *instance.State) { s.Executed = gtid.Set{} },
 		"a rewind":             func(s *instance.State) { s.ReadOnly, s.Executed = true, gtid.Set{} },
 		"other directories":    func(s *instance.State) { s.Variables["innodb_data_file_path"] = "/a/ibdata1:12M" },
-		"the CLONE plugin":     func(s *instance.State) { delete(s.Variables, "clone_buffer_size") },
-		"cannot see all":       func(s *instance.State) { s.Hide(instance.Tables, "") },
+		"the CLONE plugin":     func(s *instance.State) { delete(s.Variables, clone) },
+		"GRANT REFERENCES":     func(s *instance.State) { s.Hide(instance.Tables, "REFERENCES ON *.*") },
 		"InnoDB tables: d.t":   func(s *instance.State) { s.Uncloned = []string{"d.t"} },
 		"Install MySQL 8.0.32": func(s *instance.State) { s.Version = "8.0.32" },
 	} {
-		st := instance.Of(map[string]string{"version": "8.0.33", "gtid_mode": "ON", "clone_buffer_size": "1"}, false)
+		st := instance.Of(map[string]string{"version": "8.0.33", "gtid_mode": "ON", clone: ""}, false)
 		st.Known |= instance.GTIDs | instance.Channels | instance.Privileges | instance.Tables
 		st.Grants = instance.ParseGrants([]string{"GRANT " + st.BackupGrants() + " ON *.* TO b"})
 		st.Executed, _ = gtid.ParseSet("3e11fa47-71ca-11e1-9e33-c80aa9429562:1")
+		st.Account = "b"
 		change(&st)
-		err := judgeDonor(st, scratch.Program{Version: "8.0.33"})
+		err := judgeDonor(st, scratch.Program{Version: "8.0.33"}, health.Backup{})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}

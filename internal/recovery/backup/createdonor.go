@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/switchover"
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/archive"
@@ -106,32 +107,22 @@ func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err 
 	if here, _ := os.Hostname(); st.MariaDB() && here != st.Variables["hostname"] {
 		return fmt.Errorf("%w, which is %s and not %s", errElsewhere, st.Variables["hostname"], here)
 	}
-	if err := judgeDonor(*st, c.server.Program); err != nil {
-		return err
-	}
-	if d.files, err = st.ReadStorage(ctx, conn); err != nil {
-		return err
-	}
-	if d.changed, err = st.ReadChanged(ctx, conn); err != nil {
-		return err
-	}
-	if d.plugins, err = instance.ReadPlugins(ctx, conn); err != nil {
-		return err
-	}
-	d.seen = time.Now()
 	status, err := instance.Show(ctx, conn, "SHOW SESSION STATUS LIKE 'Ssl_cipher'")
-	d.tls = status["ssl_cipher"] != ""
-	return cmp.Or(err, judgeStorage(d.files), judgePlugins(d.plugins),
-		judgeKeys(d.state, d.files, d.tls, c.to.Encrypted()))
+	if err = cmp.Or(err, st.Add(ctx, conn, instance.Files)); err != nil {
+		return err
+	}
+	d.files, d.plugins, d.tls = st.Storage, st.Libraries, status["ssl_cipher"] != ""
+	if err := judgeDonor(*st, c.server.Program, health.Backup{Plain: !c.to.Encrypted(), NoTLS: !d.tls}); err != nil {
+		return err
+	}
+	d.changed, err = st.ReadChanged(ctx, conn)
+	d.seen = time.Now()
+	return err
 }
 
 // judgeEngines refuses a copy whose tables of other engines than InnoDB do not match its GTIDs.
 func (c *creation) judgeEngines(st instance.State) error {
-	switch {
-	case len(st.Uncloned) == 0:
-	case c.FromDir == "":
-		return unclonedError(st)
-	case c.unlogged:
+	if len(st.Uncloned) > 0 && c.unlogged {
 		return fmt.Errorf("the directory is of a running server, and only its binlog has the GTIDs of these tables, "+
 			"which are not InnoDB tables: %s. Make a new copy with the binlog files and their index in it",
 			firstNames(st.Uncloned))

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
@@ -30,7 +29,6 @@ func failedTest(all []backups.Backup, id string) []string {
 // upgraded warns if a later release series than that of a plan's backup has written a file of its replay. open is
 // the version of the present source, for a file that has no manifest yet.
 func upgraded(p Plan, files []archive.File, open string) []string {
-	have := version.Of(p.Version)
 	for _, f := range files {
 		at := binlog.Position{File: f.Name}
 		if p.Left == 0 || (binlog.Position{File: p.manifest.Position.File}).After(at) || at.After(p.End) {
@@ -40,7 +38,7 @@ func upgraded(p Plan, files []archive.File, open string) []string {
 		if f.Open {
 			wrote = open
 		}
-		if v := version.Of(wrote); v.MariaDB == have.MariaDB && !have.AtLeast(v.Major, v.Minor, 0) {
+		if (backups.Server{Version: p.Version}).Before(wrote) {
 			return []string{fmt.Sprintf("%s has written %s, but %s replays it. The replay can fail, or create tables "+
 				"with other defaults. Use a backup from after the upgrade, or see docs/restore.md#after-an-upgrade",
 				scratch.Release(wrote), f.Name, scratch.Release(p.Version))}

@@ -41,6 +41,9 @@ type Server struct {
 	Users             []User
 	AccountStatements int
 	Clients           map[string]string
+	// Outside and Encrypted are tablespaces. Libraries has that of each plugin.
+	Outside, Encrypted []string
+	Libraries          map[string]string
 	// Detached has the ids of transactions without a session.
 	Detached []string
 	Uptime   time.Duration
@@ -190,7 +193,7 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 	if columns, rows = s.users(sql); columns != nil {
 		return columns, rows
 	}
-	return s.locks(sql)
+	return s.files(sql)
 }
 
 // The ids of the sessions of Server.Backup.

@@ -26,6 +26,9 @@ type Binlog struct {
 	Imported, Executed gtid.Set
 	// Keys are the ids of the keys that can read. Without any, the keys of backups are not judged.
 	Keys []string
+	// Version is that of the present source. Needs may be nil.
+	Version string
+	Needs   *Needs
 }
 
 // Range is an unbroken range of moments that can be restored.
@@ -57,6 +60,10 @@ type Judged struct {
 
 // Inventory is a Listing whose backups were compared with the binlog.
 type Inventory struct {
+	// These two are for Replayable.
+	writers []writer
+	needs   *Needs
+
 	Backups    []Judged
 	Damaged    []Damage
 	Unfinished []Unfinished
@@ -66,7 +73,7 @@ type Inventory struct {
 
 // Judge finds the moments that each backup restores. It reads nothing.
 func (l Listing) Judge(in Binlog) Inventory {
-	out := Inventory{Damaged: l.Damaged, Unfinished: l.Unfinished}
+	out := Inventory{Damaged: l.Damaged, Unfinished: l.Unfinished, writers: in.writers(), needs: in.Needs}
 	first, end := in.ends()
 	before := l.beforeImports(in)
 	for _, b := range l.Backups {

@@ -24,6 +24,11 @@ type Summary struct {
 	Limit string `json:"limit,omitempty"`
 	// Newest is when the newest intact backup began. For a copy of a lagging replica, it is the time of its data.
 	Newest time.Time `json:"newest,omitzero"`
+	// Method and Donor say how, and from which server, the last intact backup was copied.
+	Method string `json:"method,omitempty"`
+	Donor  string `json:"donor,omitempty"`
+	// Noted is when the cluster last found a change at the source that ends the ranges of earlier backups.
+	Noted time.Time `json:"noted,omitzero"`
 	// Test is the last test, and Proven is the end of the last one that has passed.
 	Test   *Result   `json:"test,omitempty"`
 	Proven time.Time `json:"proven,omitzero"`
@@ -34,7 +39,9 @@ type Summary struct {
 
 // Summary returns the summary at a time.
 func (v Inventory) Summary(now time.Time) Summary {
+	v = v.Replayable()
 	s := Summary{Count: len(v.Backups) + len(v.Damaged), Damaged: len(v.Damaged), Ranges: v.ranges()}
+	s.Noted = v.needs.Noted()
 	for _, d := range v.Damaged {
 		s.Limit = d.ID + ": its manifest is corrupt"
 	}
@@ -57,6 +64,7 @@ func (v Inventory) Summary(now time.Time) Summary {
 		}
 		if b.intact() {
 			s.Newest = latest(s.Newest, b.Current())
+			s.Method, s.Donor = fmt.Sprintf("%.40s", b.Method), fmt.Sprintf("%.300s", b.Server.Name)
 		} else {
 			s.Damaged++
 		}

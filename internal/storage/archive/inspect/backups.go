@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/stream"
@@ -41,7 +42,8 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 	}
 	in := backups.Binlog{
 		Imports: stream.ParseImports(state.Settings[stream.ImportsKey]), Imported: state.Imported,
-		Keys: a.IdentityIDs(),
+		Keys: a.IdentityIDs(), Version: state.Source.Version,
+		Needs: backups.ParseNeeds(state.Settings[formats.NeedsKey]),
 	}
 	if in.Histories, err = state.Histories(); err != nil {
 		return v, p, err
