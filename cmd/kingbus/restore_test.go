@@ -107,7 +107,8 @@ func TestRestoreRun(t *testing.T) {
 		steps[3].Begin {
 		t.Errorf("the requests: %+v", steps)
 	}
-	if !strings.Contains(out.String(), "r1:3306 has everything") || !strings.Contains(out.String(), "event_scheduler") ||
+	if !strings.Contains(out.String(), "r1:3306 has everything") ||
+		!strings.Contains(out.String(), "event_scheduler") ||
 		!strings.HasSuffix(out.String(), "1 doubt:\nWARNING: the rows may differ\n") {
 		t.Errorf("said %q", out.String())
 	}

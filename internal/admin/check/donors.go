@@ -58,7 +58,8 @@ func (f *findings) donors(c Cluster) {
 // blocksRecovery reports whether the report already has a finding as an obstacle to a recovery.
 func (f *findings) blocksRecovery(found health.Finding) bool {
 	return slices.ContainsFunc(f.obstacles, func(o health.Finding) bool {
-		return o.ID == found.ID && o.Server == found.Server && o.Concerns(health.Recovery) && !o.Has(health.BlocksBackup)
+		return o.ID == found.ID && o.Server == found.Server && o.Concerns(health.Recovery) &&
+			!o.Has(health.BlocksBackup)
 	})
 }
 

@@ -51,7 +51,11 @@ func TestDonors(t *testing.T) {
 			fake := instancetest.MySQL(s.Name)
 			trait(fake)
 			var err error
-			if s.State, err = instance.Read(t.Context(), fake, health.Parts|instance.Tables|instance.Files); err != nil {
+			if s.State, err = instance.Read(
+				t.Context(),
+				fake,
+				health.Parts|instance.Tables|instance.Files,
+			); err != nil {
 				t.Fatal(err)
 			}
 		}

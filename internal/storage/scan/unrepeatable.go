@@ -92,7 +92,8 @@ func (p parser) hasNumbering() bool {
 // varyingValue says why an expression in the rest of the statement can have another value in a replay.
 func (p parser) varyingValue() string {
 	for ; p.more(); p.Next() {
-		isTable := p.At > 0 && p.IsWord(-1, "INTO", "INSERT", "REPLACE", "IGNORE", "TABLE", "REFERENCES", "KEY", "INDEX")
+		isTable := p.At > 0 &&
+			p.IsWord(-1, "INTO", "INSERT", "REPLACE", "IGNORE", "TABLE", "REFERENCES", "KEY", "INDEX")
 		switch {
 		case p.IsWord(0, varyingFunctions...) && p.IsOp(1, "(") && !isTable, p.IsWord(0, "CURRENT_USER"):
 			return "uses " + strings.ToUpper(p.Tok().Text) + "()"

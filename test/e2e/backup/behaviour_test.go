@@ -47,7 +47,6 @@ type trial struct {
 
 func (s *site) behave(n int) {
 	const zone = "+08:00"
-	s.mysqld = mysqltest.Installed(s.T, s.flavour, "--default-time-zone="+zone) // for scratch servers
 	s.query(s.source, "SET GLOBAL time_zone = '"+zone+"'")
 	source := s.session(s.source)
 	trials := make([]trial, n)

@@ -57,7 +57,8 @@ func TestMariaTraits(t *testing.T) {
 	first, replica := restored.Plan.Backup, s.start("db2", restored.Dir, "--read-only")
 	s.prepare(replica)
 
-	s.query(s.source, "USE d; CREATE EVENT paused"+event+"DISABLE DO DO 1; CREATE EVENT resumed"+event+"DISABLE DO DO 1")
+	s.query(s.source, "USE d; CREATE EVENT paused"+event+"DISABLE DO DO 1; "+
+		"CREATE EVENT resumed"+event+"DISABLE DO DO 1")
 	s.awaitReplica(replica)
 	s.query(replica, "SET sql_log_bin = 0; INSERT INTO d.cache VALUES (1)")
 	slow, err := replica.Session(t.Context())
@@ -99,7 +100,12 @@ func TestMariaTraits(t *testing.T) {
 		SELECT * FROM d.far; SELECT * FROM d.altered; SHOW CREATE USER ed; SHOW TABLES FROM d LIKE 'cache';
 		SELECT id FROM d.days FORCE INDEX (day) WHERE day = '2026-12-01';
 		SELECT event_name FROM information_schema.events WHERE status = 'DISABLED' ORDER BY 1`)
+	s.hidesPassword()
+}
 
+// hidesPassword checks the error of a replay that stops at an account statement.
+func (s *site) hidesPassword() {
+	t := s.T
 	s.query(s.source, "SET sql_log_bin = 0; CREATE USER lost IDENTIFIED BY 'Xk3vPq9LmT2w'; SET sql_log_bin = 1; "+
 		"alter user lost\nidentified by 'Secret4Ever'")
 	s.awaitArchive()

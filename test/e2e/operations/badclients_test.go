@@ -105,8 +105,8 @@ func (b badClient) try(ctx context.Context, from *rig.Host, address string) erro
 	return err
 }
 
-// annoy sends a bad client to the port of a node. It reports whether the client has reached a server.
-func (r *round) annoy(ctx context.Context, n *rig.Node, b badClient) bool {
+// annoy sends a bad client to the port of a node.
+func (r *round) annoy(ctx context.Context, n *rig.Node, b badClient) {
 	err := b.try(ctx, r.hosts.All[badHost], n.PrimaryListen)
 	if wire.IsCode(err, wire.ErHostIsBlocked) {
 		r.blocked.Do(func() { r.t.Errorf("a server has blocked %s: %v", n.Name, err) })
@@ -114,7 +114,6 @@ func (r *round) annoy(ctx context.Context, n *rig.Node, b badClient) bool {
 	if err == nil {
 		r.done.add("bad clients, " + b.fault)
 	}
-	return err == nil
 }
 
 // startBadClients lets a bad client retry at each port while the faults happen.

@@ -123,8 +123,8 @@ func startHAProxy(t *testing.T, dir string, h *rig.Host, server string) string {
 		need.Lacks(t, err)
 	}
 	address, file := h.Address+":3306", filepath.Join(dir, "haproxy.cfg")
-	const config = "listen source\n mode tcp\n bind %s\n timeout connect 10s\n timeout client 8h\n timeout server 8h\n" +
-		" server source %s\n"
+	const config = "listen source\n mode tcp\n bind %s\n timeout connect 10s\n timeout client 8h\n" +
+		" timeout server 8h\n server source %s\n"
 	if err := os.WriteFile(file, fmt.Appendf(nil, config, address, server), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -92,7 +92,10 @@ func (s *Server) addComponent(c *Command, here installation, keyring string) err
 	err = errors.Join(err, os.Mkdir(plugins, 0o700), s.cfg.Owner.Take(plugins), os.Symlink(here.binary, binary))
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) == ".so" {
-			err = errors.Join(err, os.Symlink(filepath.Join(here.pluginDir, e.Name()), filepath.Join(plugins, e.Name())))
+			err = errors.Join(
+				err,
+				os.Symlink(filepath.Join(here.pluginDir, e.Name()), filepath.Join(plugins, e.Name())),
+			)
 		}
 	}
 	settings, _ := json.Marshal(map[string]any{"path": keyring, "read_only": false})

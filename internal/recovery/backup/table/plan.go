@@ -134,8 +134,9 @@ func (p *Plan) doubt(kind, format string, args ...any) {
 // addDatabase adds the database if the source lacks it. collation is its default at the moment of the restore.
 func (p *Plan) addDatabase(old, now *session, collation string) {
 	from, to := p.request.From.Schema, p.request.To.Schema
-	for _, row := range now.about("SCHEMATA", "SCHEMA_NAME", to, "") {
-		if p.collation = row["DEFAULT_COLLATION_NAME"]; p.later.database != "" && p.collation != collation {
+	if rows := now.about("SCHEMATA", "SCHEMA_NAME", to, ""); len(rows) > 0 {
+		p.collation = rows[0]["DEFAULT_COLLATION_NAME"]
+		if p.later.database != "" && p.collation != collation {
 			p.doubt("kept", "the database %s was created again with the collation %s instead of %s", to, p.collation,
 				collation)
 		}

@@ -108,7 +108,13 @@ func TestNeedsRecord(t *testing.T) {
 	w.looks([]int{1, 2}, NeedsKeys)
 	same := Look{[]Need{NeedsKeys}, noon(2), noon(2)}
 	for _, previous := range []Look{same, {}} {
-		if got := w.Needs.With(previous, Look{same.Needs, noon(3), noon(3)}); !slices.Equal(got.Changes, w.Needs.Changes) {
+		if got := w.Needs.With(
+			previous,
+			Look{same.Needs, noon(3), noon(3)},
+		); !slices.Equal(
+			got.Changes,
+			w.Needs.Changes,
+		) {
 			t.Errorf("got %+v, want %+v", got, w.Needs)
 		}
 	}
