@@ -43,19 +43,27 @@ func (c *Case) mayBeApplication(u instance.User) bool {
 	return usable(u) && !c.own(u.Name) && (!u.Replicates || grants)
 }
 
-// applicationOf returns a client with its account at the source. is is false if it is no application.
-func (c *Case) applicationOf(client instance.Client) (a Application, is bool) {
+// applicationsOf returns a client with each account of an application that it may have at the source.
+func (c *Case) applicationsOf(client instance.Client) (all []Application) {
 	for _, u := range c.Source.AccountsFor(client) {
 		if c.mayBeApplication(u) {
-			a, is = Application{client, u.String()}, true // the last one matches most certainly
+			all = append(all, Application{client, u.String()})
 		}
 	}
-	return a, is
+	return all
 }
 
-// admits reports whether the server is known to have a usable account for a client.
-func (c *Case) admits(client instance.Client) bool {
-	return c.Knows(instance.Users) && slices.ContainsFunc(c.AccountsFor(client), usable)
+// accountsOf returns the accounts of the server for an application. At a replica, it leaves out another account
+// that only may match the client.
+func (c *Case) accountsOf(a Application) []instance.User {
+	return slices.DeleteFunc(c.AccountsFor(a.Client), func(u instance.User) bool {
+		return c.Source != nil && u.String() != a.Account && !u.Matches(a.Client)
+	})
+}
+
+// admits reports whether the server is known to have a usable account for an application.
+func (c *Case) admits(a Application) bool {
+	return c.Knows(instance.Users) && slices.ContainsFunc(c.accountsOf(a), usable)
 }
 
 // MayShutOut reports whether the result of ShutOut can depend on the Clients of the source.
@@ -81,21 +89,23 @@ func (c *Case) ShutOut() (all []Application) {
 		return nil
 	}
 	found := map[string]bool{}
-	add := func(a Application, is bool) {
-		if is && !found[a.Account] && !c.admits(a.Client) {
-			all, found[a.Account] = append(all, a), true
+	add := func(applications ...Application) {
+		for _, a := range applications {
+			if !found[a.Account] && !c.admits(a) {
+				all, found[a.Account] = append(all, a), true
+			}
 		}
 	}
 	for _, a := range c.Remembered {
 		if c.compares() {
-			add(c.applicationOf(a.Client))
+			add(c.applicationsOf(a.Client)...)
 		} else {
-			add(a, true)
+			add(a)
 		}
 	}
 	if c.compares() {
 		for _, client := range c.Source.Clients {
-			add(c.applicationOf(client))
+			add(c.applicationsOf(client)...)
 		}
 	}
 	slices.SortFunc(all, func(a, b Application) int { return cmp.Compare(a.Account, b.Account) })
@@ -131,7 +141,7 @@ func noAccount(c *Case) (all Findings) {
 			continue
 		}
 		f, why := Finding{Detail: a.Account}, "is missing or locked"
-		switch has := c.AccountsFor(a.Client); {
+		switch has := c.accountsOf(a); {
 		case len(has) == 0:
 			f.Next = c.copyAdvice(instance.QuoteAccount(a.Account))
 			if c.Knows(instance.Users) {
@@ -145,7 +155,11 @@ func noAccount(c *Case) (all Findings) {
 			f.Next = "run `" + strings.Join(c.Unlogged("ALTER USER "+instance.QuoteAccount(has[0].String())+
 				" IDENTIFIED BY 'PASSWORD'"), "; ") + "` there"
 		}
-		f.Text = fmt.Sprintf("an application cannot log in to it from %s: the account %s %s", a.Host, a.Account, why)
+		fails := "cannot"
+		if slices.ContainsFunc(c.AccountsFor(a.Client), usable) {
+			fails = "may be unable to"
+		}
+		f.Text = fmt.Sprintf("an application %s log in to it from %s: the account %s %s", fails, a.Host, a.Account, why)
 		all = append(all, f)
 	}
 	return append(all, when(len(more) > 0, Finding{

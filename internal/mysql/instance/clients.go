@@ -32,6 +32,12 @@ func loopback(host string) bool {
 // Local reports whether the account admits only clients on the server's machine.
 func (u User) Local() bool { return loopback(u.Host) }
 
+// Matches reports whether an account from AccountsFor is certain to match the host of a client.
+func (u User) Matches(c Client) bool {
+	host, err := hostpattern.Parse(cmp.Or(u.Host, "%"))
+	return err == nil && (host.Matches(c.Host) || c.Host == "localhost")
+}
+
 // CountsLogins reports whether Clients includes those whose connections are short.
 func (s State) CountsLogins() bool {
 	return s.Knows(Users) && !s.MariaDB() && !slices.Contains(s.Users.Denied, loginCounts) &&
