@@ -6,7 +6,10 @@ import (
 	"time"
 
 	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/instancetest"
 )
@@ -154,5 +157,29 @@ func testAccountsAreCheap(t *testing.T) {
 	one.mu.Unlock()
 	if reads != 2 || one.heard("SHOW PROCESSLIST") {
 		t.Errorf("%d reads of the accounts; the process list: %v", reads, one.heard("SHOW PROCESSLIST"))
+	}
+}
+
+// TestSourceWithoutAccount: the status does not say that applications can write while the source shuts one out.
+func TestSourceWithoutAccount(t *testing.T) { bubble.Test(t, testSourceWithoutAccount) }
+
+func testSourceWithoutAccount(t *testing.T) {
+	w := newWatched(t)
+	shop := []health.Application{{Client: instance.Client{User: "shop", Host: "10.0.0.7"}, Account: "shop@%"}}
+	err := w.r.manager().put(t.Context(), shutOutKey, meta.Encode(shutOut{"db1": shop}),
+		func(meta.Settings) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	summary := func() verdict.Summary {
+		elapse(2 * surveyEvery)
+		return verdict.Summarize(w.Facts(), verdict.Situation{})
+	}
+	if s := summary(); s.Writes.Code != verdict.WritesBlocked || !strings.Contains(s.Writes.Text, "shop@% is missing") {
+		t.Errorf("without the account: %s: %+v", s.Headline, s.Writes)
+	}
+	w.one.become(withShop)
+	if s := summary(); s.Writes.Code != verdict.WritesFree {
+		t.Errorf("after the repair: %s: %+v", s.Headline, s.Writes)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/raftlog/meta"
@@ -274,9 +275,9 @@ func (m *Monitor) facts() verdict.Facts {
 	f.Guarantee = guaranteeFrom(now, source.UUID, link)
 	scarce := ""
 	if link.User == source.User { // the findings are about the managing account
-		scarce = lowQuota(f.Findings, source.Name)
+		scarce = textOf(f.Findings, health.LowQuota, source.Name)
 	}
-	f.Ports = m.uncheckedPorts(scarce)
+	f.Ports, f.ShutOut = m.uncheckedPorts(scarce), textOf(f.Findings, health.NoAccount, source.Name)
 	switch stop, stopped := shutdownOf(now, source.UUID); {
 	case seen.Shutdown, stopped && !stop.Read:
 		f.Ending = verdict.EndShutdown

@@ -63,10 +63,10 @@ func (m *Monitor) uncheckedPorts(scarce string) (unchecked []verdict.Port) {
 	return unchecked
 }
 
-// lowQuota returns the text of a server's finding health.LowQuota, or "".
-func lowQuota(findings []health.Finding, server string) string {
+// textOf returns the text of a server's first finding with a code, or "".
+func textOf(findings []health.Finding, id, server string) string {
 	for _, f := range findings {
-		if f.ID == health.LowQuota && f.Server == server {
+		if f.ID == id && f.Server == server {
 			return f.Text
 		}
 	}

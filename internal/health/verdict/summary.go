@@ -92,7 +92,7 @@ func Summarize(f Facts, s Situation) Summary {
 	default:
 		out.Headline = "not known whether applications can write"
 	}
-	return withBlockedPorts(out, f, s)
+	return withShutOut(withBlockedPorts(out, f, s), f)
 }
 
 const tooOld = "not known: this node is older than 0.4.0"

@@ -33,6 +33,8 @@ type Facts struct {
 	Answers bool
 	// Unblock is the SQL with which the source admits blocked hosts again.
 	Unblock string
+	// ShutOut is why an application of the former source cannot log in to this one, or "".
+	ShutOut string
 	// Unseen means that the leader cannot read the source's variables now, or has not read them yet.
 	Unseen bool
 	// ClosedBy is the variable that makes the source refuse writes, or "". ClosedSince is when that was
