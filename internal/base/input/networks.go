@@ -18,6 +18,9 @@ func ParseNetworks(text string) (list Networks, err error) {
 	for word := range strings.FieldsSeq(strings.ReplaceAll(Unquote(text), ",", " ")) {
 		network, err := netip.ParsePrefix(word)
 		if ip, notIP := netip.ParseAddr(strings.Trim(word, "[]")); notIP == nil {
+			if ip.IsUnspecified() { // as a network, it would have no client
+				return nil, fmt.Errorf("no client has the address %s. For all clients, leave the list empty", ip)
+			}
 			network, err = ip.Prefix(ip.BitLen())
 		}
 		if err != nil {

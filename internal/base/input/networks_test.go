@@ -19,6 +19,7 @@ func TestNetworks(t *testing.T) {
 	}
 	for _, text := range []string{
 		"app1", "10.0.%", "10.0.0.0/33", "10.0.0.1:3306", "010.0.0.1", "*", strings.Repeat("::1,", maxNetworks+1),
+		"0.0.0.0", "[::]",
 	} {
 		if got, err := ParseNetworks(text); err == nil {
 			t.Errorf("%q: got %q", text, got)
