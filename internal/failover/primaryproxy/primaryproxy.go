@@ -51,10 +51,11 @@ type Forwarder struct {
 	counts counts
 	gates  sync.WaitGroup // the goroutines of gate and route
 
-	draining   context.Context // ends when Drain begins
-	drain      context.CancelFunc
-	arriving   atomic.Int64 // the accepted connections that are neither open nor refused yet
-	dialWarned atomic.Int64 // when a failed dial was last logged, in seconds since 1970
+	draining context.Context // ends when Drain begins
+	drain    context.CancelFunc
+	arriving atomic.Int64 // the accepted connections that are neither open nor refused yet
+
+	dialWarned, networkWarned atomic.Int64 // see firstInMinute
 
 	mu      sync.Mutex
 	target  string // host:port; "" while there is no source
@@ -311,12 +312,17 @@ func (f *Forwarder) unreachable(r *route, err error) Reason {
 	if lacksPort(err) {
 		why, next = NoLocalPort, "widen net.ipv4.ip_local_port_range, or spread the connections over the nodes"
 	}
-	now, last := time.Now().Unix(), f.dialWarned.Load()
-	if r.ctx.Err() == nil && now-last >= 60 && f.dialWarned.CompareAndSwap(last, now) {
+	if r.ctx.Err() == nil && firstInMinute(&f.dialWarned) {
 		f.log.Warn("cannot connect an application to the source", "target", r.dialer.address, "reason", why,
 			"error", err, "next_step", next)
 	}
 	return why
+}
+
+// firstInMinute reports whether a warning is due. warned is when it was last logged, in seconds since 1970.
+func firstInMinute(warned *atomic.Int64) bool {
+	now, last := time.Now().Unix(), warned.Load()
+	return now-last >= 60 && warned.CompareAndSwap(last, now)
 }
 
 // keep registers a connection. It returns false if the target has changed since its Lane was made.

@@ -59,7 +59,7 @@ func (r Reason) asError() *wire.Error {
 	case TooManyLogins:
 		code, text = wire.ErConCount, "too many clients of this node have not completed their logins; try another node"
 	case NetworkNotAllowed:
-		code, text = wire.ErHostNotPrivileged, "your address is not in the allowed networks of this port"
+		code, text = wire.ErHostNotPrivileged, "your address is not in primary-networks"
 	}
 	return wire.Errorf(code, "kingbus: %s", text)
 }
@@ -69,5 +69,14 @@ func (r Reason) asError() *wire.Error {
 func (f *Forwarder) refuse(client *net.TCPConn, why Reason) {
 	f.counts.refusal(why)
 	f.log.Debug("refusing a connection of an application", "client", client.RemoteAddr(), "reason", why)
-	wire.Reject(client, why.asError())
+	refusal := why.asError()
+	if why == NetworkNotAllowed { // behind NAT or a balancer, only the node knows the address
+		from := addressOf(client.RemoteAddr()).Addr().String()
+		refusal.Message += ": " + from
+		if firstInMinute(&f.networkWarned) {
+			f.log.Warn("refusing a client outside primary-networks", "client", from,
+				"next_step", "if it is an application, add its network with `kingbus config set`")
+		}
+	}
+	wire.Reject(client, refusal)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/wait"
 )
@@ -90,4 +91,21 @@ func TestHeldAndRefused(t *testing.T) {
 			t.Error("the gate has missed the end of the refusal")
 		}
 	})
+}
+
+// TestRefusedAddress: the client and the log learn which address the node has seen.
+func TestRefusedAddress(t *testing.T) {
+	var log strings.Builder
+	f := New(Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Allowed: func(netip.Addr) bool { return false }})
+	address, stop := serve(t, f)
+	for range 2 {
+		_, err := wire.Dial(t.Context(), wire.ClientConfig{Address: address, User: "app", ConnectTimeout: wait.Limit()})
+		if !wire.IsCode(err, wire.ErHostNotPrivileged) || !strings.Contains(err.Error(), "primary-networks: 127.0.0.1") {
+			t.Errorf("got %v", err)
+		}
+	}
+	stop()
+	if n := strings.Count(log.String(), "client=127.0.0.1 "); n != 1 {
+		t.Errorf("%d warnings in:\n%s", n, &log)
+	}
 }
