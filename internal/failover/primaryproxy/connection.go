@@ -24,6 +24,7 @@ type connection struct {
 	sending       atomic.Bool  // a piece of a response is held, or on its way
 	received      atomic.Int64 // the bytes of the present response
 	inTransaction atomic.Bool  // known only without TLS
+	sessionEnded  atomic.Bool  // an idle client notices that only with its next request
 }
 
 // The states of a connection that is not silent.
@@ -152,6 +153,7 @@ func (c *connection) relay(s spares) (first bool, err error) {
 		_, _ = io.CopyN(io.Discard, c.server, maxUnread)
 	}
 	close(ended)
+	c.sessionEnded.Store(true)
 	c.become(always)
 	c.inTransaction.Store(false)
 	c.login.end(true)

@@ -36,12 +36,13 @@ type Connection struct {
 	Outside bool `json:"outside,omitempty"`
 }
 
-// Connections returns the open connections, the oldest first. SeenAs is the node's end of the connection to the
-// source.
+// Connections returns the connections that have a session at the source, the oldest first. SeenAs is the node's end
+// of the connection to the source.
 func (f *Forwarder) Connections() []Connection {
 	f.mu.Lock()
 	open := slices.Collect(maps.Keys(f.open))
 	f.mu.Unlock()
+	open = slices.DeleteFunc(open, func(c *connection) bool { return c.sessionEnded.Load() })
 	slices.SortFunc(open, func(a, b *connection) int { return a.since.Compare(b.since) })
 	list := make([]Connection, len(open))
 	for i, c := range open {

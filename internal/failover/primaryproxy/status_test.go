@@ -109,3 +109,25 @@ func TestRefusedAddress(t *testing.T) {
 		t.Errorf("%d warnings in:\n%s", n, &log)
 	}
 }
+
+// TestKilled: the list leaves out a connection that the source has ended, while its idle client has not noticed.
+func TestKilled(t *testing.T) {
+	f, source := forwarder(noLogin, exempt), listen(t)
+	f.Target(source.Addr().String())
+	address, _ := serve(t, f)
+	client, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	session, err := source.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	listed := func(n int) func() error {
+		return func() error { return wait.That(len(f.Connections()) == n, "got %+v", f.Connections()) }
+	}
+	wait.For(t, "the open connection", listed(1))
+	_ = session.Close()
+	wait.For(t, "an empty list", listed(0))
+}
