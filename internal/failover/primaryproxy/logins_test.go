@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -218,4 +219,18 @@ func TestFailedReset(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestBlockedAlready: the warning has the remedy for a block, which no further connection of the account ends.
+func TestBlockedAlready(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l, stop := runLogins(func(context.Context) error { return wire.Errorf(wire.ErHostIsBlocked, "blocked") })
+		l.log = slog.New(slog.NewTextHandler(&log, nil))
+		l.begin(netip.Prefix{}, nil)
+		stop()
+		if !strings.Contains(log.String(), "the source blocks this node") {
+			t.Errorf("the log has %s", &log)
+		}
+	})
 }

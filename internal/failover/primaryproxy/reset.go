@@ -95,8 +95,7 @@ func (l *logins) runResets(ctx context.Context) {
 			notify.Pause(ctx, resetPause)
 		} else if refused && time.Since(warned) >= time.Minute {
 			warned = time.Now()
-			l.log.Warn("cannot log in to the source; failed logins of applications can get this node blocked",
-				"error", err, "next_step", "allow the account of the link one more connection from this node")
+			l.warnOfRefusal(err)
 		}
 		l.mu.Lock()
 		l.errors.resetting, l.errors.failure = false, failure
@@ -109,6 +108,17 @@ func (l *logins) runResets(ctx context.Context) {
 		l.admit()
 		l.mu.Unlock()
 	}
+}
+
+// warnOfRefusal logs the error of a login of the node.
+func (l *logins) warnOfRefusal(err error) {
+	if wire.IsCode(err, wire.ErHostIsBlocked) {
+		l.log.Warn("the source blocks this node, so applications cannot connect through it",
+			"error", err, "next_step", "run the statement that `kingbus status` prints")
+		return
+	}
+	l.log.Warn("cannot log in to the source; failed logins of applications can get this node blocked",
+		"error", err, "next_step", "allow the account of the link one more connection from this node")
 }
 
 // passing returns the reason for clients if the error of a login would be theirs too, and may soon end.
