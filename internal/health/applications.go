@@ -125,6 +125,9 @@ func (c *Case) copyAdvice(account string) string {
 	}
 	advice := fmt.Sprintf("run `%s` at %s. Then run its output at %s: `%s`. Copy missing roles first",
 		show, from, c.Name, strings.Join(c.Unlogged("OUTPUT"), "; "))
+	if c.MariaDB() { // SHOW CREATE USER fails for a role
+		advice += ", with CREATE ROLE and the output of SHOW GRANTS"
+	}
 	if c.Source != nil && (!c.Replicating || c.Channel.Lag() > 10*time.Second) {
 		return "let it catch up first, because the account may be new. If this stays, " + advice
 	}

@@ -129,3 +129,13 @@ func TestLowerLimits(t *testing.T) {
 		}
 	}
 }
+
+// TestMariaRole: SHOW CREATE USER fails for a role of MariaDB, so the advice must have another way.
+func TestMariaRole(t *testing.T) {
+	s := newSite(true)
+	maria(s)
+	s.source.Users = []instancetest.User{{Name: "clerk"}}
+	if found := s.judge(t).Line(); !strings.Contains(found, "CREATE ROLE") {
+		t.Errorf("got %s", found)
+	}
+}
