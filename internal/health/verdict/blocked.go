@@ -2,7 +2,7 @@ package verdict
 
 // UnblockNext returns the next step for a node that a server blocks.
 func UnblockNext(server string, f Facts) string {
-	return "run `" + f.Unblock + "` on " + server + ". `kingbus server prepare` raises max_connect_errors, " +
+	return "run `" + f.Unblock + "` on " + server + ". `kingbus server prepare SOURCE` raises max_connect_errors, " +
 		"which prevents this"
 }
 
