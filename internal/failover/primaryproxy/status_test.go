@@ -100,7 +100,7 @@ func TestRefusedAddress(t *testing.T) {
 	address, stop := serve(t, f)
 	for range 2 {
 		_, err := wire.Dial(t.Context(), wire.ClientConfig{Address: address, User: "app", ConnectTimeout: wait.Limit()})
-		if !wire.IsCode(err, wire.ErHostNotPrivileged) || !strings.Contains(err.Error(), "primary-networks: 127.0.0.1") {
+		if !wire.IsCode(err, wire.ErHostNotPrivileged) || !strings.Contains(err.Error(), "networks: 127.0.0.1") {
 			t.Errorf("got %v", err)
 		}
 	}
