@@ -24,7 +24,7 @@ import (
 
 var connectFor = flag.Duration("connect-for", 0, "run TestLocalPorts at least this long")
 
-// localPorts is the number of local ports of each proxy. Linux's default is 28,232.
+// localPorts is the number of local ports of the node. Linux's default is 28,232.
 const localPorts = 500
 
 // TestLocalPorts: clients that connect for each request, as PHP does, do not use up the local ports of a node.
@@ -35,10 +35,10 @@ func TestLocalPorts(t *testing.T) {
 	t.Parallel()
 	dir, hosts := rig.Dir(t), rig.NewHosts(t, "db1", "n1", "lb", "app")
 	db, app := hosts.All["db1"], hosts.All["app"]
-	few := fmt.Sprint("40000 ", 40000+localPorts-1)
-	setKernel(t, hosts.All["n1"], "ip_local_port_range", few)
-	setKernel(t, hosts.All["lb"], "ip_local_port_range", few)
-	setKernel(t, app, "tcp_tw_reuse", "1") // the clients close first
+	setKernel(t, hosts.All["n1"], "ip_local_port_range", fmt.Sprint("40000 ", 40000+localPorts-1))
+	// The clients and HAProxy close first. They get all ports, and may use those in TIME_WAIT again.
+	setKernel(t, hosts.All["lb"], "tcp_tw_reuse", "1")
+	setKernel(t, app, "tcp_tw_reuse", "1")
 	src := rig.StartSource(t, dir, mysqltest.Options{
 		Name: "db1", Through: db.Through(), Host: db.Address, Dial: app.Dial,
 	})
