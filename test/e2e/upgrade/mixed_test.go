@@ -32,7 +32,7 @@ func TestMixedCluster(t *testing.T) {
 		commit string
 		format uint16
 	}{{"00c2ead", 2}, {"8913496", 3}, {"7d8d7cd1", 5}, {"6adc258d", 6}, {"eb06ca6f", 7}}
-	for _, release := range need.More(t, releases[3:], releases) {
+	for _, release := range need.More(t, releases[4:], releases) {
 		t.Run(release.commit, func(t *testing.T) {
 			m := newMixed(t, release.commit, release.format)
 			for _, change := range Changes() {
