@@ -41,7 +41,7 @@ func timeWaits(t *testing.T, to net.Addr) int {
 	return strings.Count(string(table), fmt.Sprintf(":%04X 06 ", to.(*net.TCPAddr).Port))
 }
 
-// TestShortConnections: they keep few local ports of the node, whoever has to close first.
+// TestShortConnections: short connections keep few local ports of the node, even if the node closes first.
 func TestShortConnections(t *testing.T) {
 	for _, quit := range []bool{true, false} {
 		source, f := listen(t), forwarder(noLogin, exempt)
