@@ -37,7 +37,7 @@ func (w *StateWriter) Put(ctx context.Context, s State) error {
 		if err != nil {
 			return err
 		}
-		w.older, w.listed = older, true
+		w.older, w.listed, w.count = older, true, w.lastCount(older)
 	}
 	s.Version, s.Generation = version, w.Writer.Generation
 	if o := a.claimed.Load(); o != nil && o.Generation == s.Generation {
@@ -47,8 +47,7 @@ func (w *StateWriter) Put(ctx context.Context, s State) error {
 		return err
 	}
 	w.count++
-	object := fmt.Sprintf("%s%010d-%020d-%010d%s.json", stateFolder, w.Writer.Generation, w.Writer.Term, w.count,
-		w.Writer.unique())
+	object := fmt.Sprintf("%s%010d%s.json", w.prefix(), w.count, w.Writer.unique())
 	w.older = append(w.older[:min(len(w.older), fewStates)], object) // an upload that fails may still arrive
 	if err := a.putState(ctx, object, s); err != nil {
 		return err
@@ -59,6 +58,23 @@ func (w *StateWriter) Put(ctx context.Context, s State) error {
 	}
 	w.older = []string{object}
 	return failed
+}
+
+// prefix returns how the names of this leader's states begin.
+func (w *StateWriter) prefix() string {
+	return fmt.Sprintf("%s%010d-%020d-", stateFolder, w.Writer.Generation, w.Writer.Term)
+}
+
+// lastCount returns the highest count among the states of an earlier StateWriter in the same term. Readers and
+// Clean take the last name for the newest state.
+func (w *StateWriter) lastCount(names []string) (last int) {
+	for _, name := range names {
+		var count int
+		if _, err := fmt.Sscanf(name, w.prefix()+"%d", &count); err == nil {
+			last = max(last, count)
+		}
+	}
+	return last
 }
 
 // Forget makes the next Put store the objects again that Put stores only once.

@@ -134,3 +134,18 @@ func TestUpkeep(t *testing.T) {
 		problems[taskParts] = problem{errDenied, time.Unix(2, 0)}
 	}
 }
+
+// TestStatesOfOneTerm: the state of a second writer in one term is the newest one, so Clean keeps it.
+func TestStatesOfOneTerm(t *testing.T) {
+	a := archive.New(archive.Config{Store: newStore(t)})
+	for _, files := range [][]string{{"a", "b"}, {"c"}} {
+		w := archive.StateWriter{Archive: a, Writer: archive.Writer{Generation: 1, Term: 2}}
+		for _, file := range files {
+			succeeds(t, w.Put(t.Context(), archive.State{File: file}))
+		}
+	}
+	succeeds(t, a.Clean(t.Context()))
+	if s, err := a.State(t.Context()); err != nil || s.File != "c" {
+		t.Errorf("the newest state has the file %q: %v", s.File, err)
+	}
+}
