@@ -304,6 +304,8 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 		return []string{"Variable_name", "Value"}, [][]string{{"Com_replica_stop", fmt.Sprint(f.stops)}}
 	case has("START REPLICA IO_THREAD"):
 		f.receiver = nil
+	case has("AS started"):
+		return []string{"started"}, [][]string{{fmt.Sprint(fakeStart)}}
 	case has("AS token"):
 		return []string{"token"}, [][]string{{""}}
 	case has("AS changed"):
@@ -339,6 +341,16 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 		f.t.Errorf("%s does not know the statement %s", f.Name, sql)
 	}
 	return nil, nil
+}
+
+// fakeStart is when each fake has started.
+const fakeStart = 100
+
+// execute sets gtid_executed.
+func (f *fake) execute(set string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.executed = set
 }
 
 func (f *fake) writable() bool {

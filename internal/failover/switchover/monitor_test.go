@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
@@ -45,12 +46,14 @@ type watched struct {
 	logins   atomic.Int32
 	end      fakeWitness
 	stop     func()
+	dir      string
 }
 
 func newWatched(t *testing.T) *watched {
 	w := &watched{one: startFake(t, "db1", uuidOne), two: startFake(t, "db2", uuidTwo), end: make(fakeWitness)}
 	w.one.semiSync = true
-	_, w.r = newCluster(t, w.one, w.two)
+	c, r := newCluster(t, w.one, w.two)
+	w.r, w.dir, c.status.Node.Format = r, t.TempDir(), formats.Newest
 	hostOf(w.r).failover = variable.FailoverAuto
 	hostOf(w.r).link = func() Link { return *w.link.Load() }
 	w.connect()
@@ -67,7 +70,7 @@ func (w *watched) connect() {
 func (w *watched) start(t *testing.T) {
 	w.Monitor = NewMonitor(MonitorConfig{
 		Stream: w.r.cfg.Stream, Host: w.r.cfg.Host, Reports: &meta.Reports{}, Log: slog.New(slog.DiscardHandler),
-		ReportNow: func() {}, FS: vfs.OS{}, Dir: t.TempDir(),
+		ReportNow: func() {}, FS: vfs.OS{}, Dir: w.dir,
 	})
 	w.manager.dial = w.r.dial
 	w.witness = func(context.Context, mysqlctl.Server) (witness, bool, error) {
@@ -107,21 +110,16 @@ func testShutdownStays(t *testing.T) {
 	if v := w.Verdict(); v.Failover.Code != verdict.FailoverReady || v.Failover.To != "db2" {
 		t.Errorf("beforehand: %+v", v)
 	}
-	executed := func(set string) {
-		w.one.mu.Lock()
-		defer w.one.mu.Unlock()
-		w.one.executed = uuidOne + set
-	}
 	w.link.Store(&Link{Drained: time.Now()}) // KILL QUERY has ended the link just before
 	w.end <- verdict.EndShutdown
 	w.wants(t, "stopped normally")
 	w.stop()
 	w.start(t)
 	w.wants(t, "stopped normally")
-	executed(":1-6")
+	w.one.execute(uuidOne + ":1-6")
 	w.connect()
 	w.wants(t, "stopped normally")
-	executed(":1-5")
+	w.one.execute(uuidOne + ":1-5")
 	elapse(slowTime)
 	w.wants(t, "")
 }

@@ -1,0 +1,68 @@
+package switchover
+
+import (
+	"testing"
+	"time"
+
+	"kingbus/internal/health/verdict"
+)
+
+// TestUnreadCommits has the causes for which the source may have confirmed commits that kingbus has not read. Each
+// lasts until kingbus has caught up with the source.
+func TestUnreadCommits(t *testing.T) {
+	for name, cause := range map[string]struct {
+		begin func(*testing.T, *watched)
+		holds func(*watched) bool
+	}{
+		"shutdown": {
+			func(_ *testing.T, w *watched) { w.end <- verdict.EndShutdown },
+			func(w *watched) bool { return w.Facts().Ending == verdict.EndShutdown },
+		},
+		"semi-sync was not strict": {
+			func(_ *testing.T, w *watched) {
+				w.link.Store(&Link{Since: time.Now(), Guarantee: &verdict.Guarantee{Bypasses: []string{"it is off"}}})
+			},
+			func(w *watched) bool {
+				g, _ := guaranteeOf(w.r.cfg.Stream.Settings(), uuidOne)
+				return g.Lapsed
+			},
+		},
+		"emergency": {
+			func(t *testing.T, w *watched) {
+				if err := w.r.store.storeEmergency(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			},
+			func(w *watched) bool { return w.Facts().Emergency },
+		},
+		"unwatched stop": {
+			func(t *testing.T, w *watched) {
+				if err := w.EndWatch(); err != nil {
+					t.Fatal(err)
+				}
+				w.stop()
+				w.start(t)
+			},
+			func(w *watched) bool { return w.Facts().Unwatched },
+		},
+	} {
+		runBubble(t, name, func(t *testing.T) {
+			w := newWatched(t)
+			expect := func(want bool, when string) {
+				elapse(time.Minute)
+				if cause.holds(w) != want {
+					t.Errorf("%s: the cause holds: %v", when, !want)
+				}
+			}
+			expect(false, "beforehand")
+			w.link.Store(&Link{})
+			w.one.execute(uuidOne + ":1-6")
+			cause.begin(t, w)
+			expect(true, "without a strict link")
+			w.connect()
+			expect(true, "while kingbus lacks a commit")
+			w.one.execute(uuidOne + ":1-5")
+			expect(false, "after kingbus has caught up")
+		})
+	}
+}
