@@ -94,8 +94,7 @@ func (s *site) behave(n int) {
 	}
 }
 
-// follow lets a server apply the restores. Its applier then gets new sessions, because the old ones stay in the time
-// zone of the copy: see the limits in docs/restore-table.md.
+// follow makes a server a replica of the source.
 func (s *site) follow(replica *mysqltest.Instance) {
 	follow := "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %d, SOURCE_USER = 'dba', " +
 		"SOURCE_PASSWORD = '%s', SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1; START REPLICA"
@@ -104,8 +103,6 @@ func (s *site) follow(replica *mysqltest.Instance) {
 			"MASTER_PASSWORD = '%s', MASTER_USE_GTID = slave_pos; START REPLICA"
 	}
 	s.query(replica, fmt.Sprintf(follow, s.source.Host, s.source.Port, rig.Password))
-	s.awaitReplica(replica)
-	s.query(replica, "STOP REPLICA; START REPLICA")
 }
 
 func (s *site) session(db *mysqltest.Instance) *mysqltest.Session {

@@ -29,6 +29,7 @@ func (p *Plan) Apply(ctx context.Context, restored mysqlctl.Conn, source Source,
 	err := source(ctx, func(c mysqlctl.Conn) error {
 		old, now := &session{ctx: ctx, c: restored}, &session{ctx: ctx, c: c}
 		_, now.err = p.request.Check(ctx, c) // the operator may have taken long to confirm
+		now.setZone(p.zone)
 		p.clean(now, 0)
 		if p.createDatabase != "" {
 			now.exec(p.createDatabase)
@@ -129,7 +130,8 @@ func (p *Plan) complete(old, now *session, progress Progress) error {
 	if now.err != nil {
 		return fmt.Errorf("%w. The tables are restored; the same command creates the rest", now.err)
 	}
-	now.exec(sessionOf(nil))
+	now.exec(p.sessionOf(nil))
+	now.setZone(utc) // like the restored server
 	p.review(*old, *now, created, progress)
 	return nil
 }

@@ -1,6 +1,10 @@
 package table
 
 import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -36,10 +40,13 @@ func zones(p pair) {
 			w FLOAT DEFAULT 1234567, UNIQUE (day), KEY (hour), CONSTRAINT early CHECK (HOUR(at) <> 17));
 		INSERT INTO orders (at) VALUES ('2026-03-10 23:00'), ('2026-03-11 01:00'); SET time_zone = '+00:00';
 		CREATE TABLE in_utc (at TIMESTAMP NULL, hour INT AS (HOUR(at)) STORED);
-		INSERT INTO in_utc (at) VALUES ('2026-03-10 23:00')`)
+		INSERT INTO in_utc (at) VALUES ('2026-03-10 23:00');
+		CREATE TABLE once (at TIMESTAMP NULL, day DATE AS (DATE(at)) VIRTUAL, UNIQUE (day));
+		INSERT INTO once (at) VALUES ('2026-03-10 23:00'), ('2026-03-11 01:00')`+strings.Repeat(", (NULL)", 2*batchRows))
 	err := connect(p.old, "dba")(p.Context(), func(c mysqlctl.Conn) error { // as after the replay of a whole server
 		tables, err := schema.ZonedIndexes(p.Context(), c)
-		p.says(tables, "`z`.`orders`")
+		slices.Sort(tables)
+		p.says(tables, "`z`.`once`", "`z`.`orders`")
 		return err
 	})
 	if err != nil {
@@ -47,11 +54,59 @@ func zones(p pair) {
 	}
 	p.exec(p.source, "SET GLOBAL time_zone = '+08:00'")
 	defer p.exec(p.source, "SET GLOBAL time_zone = DEFAULT")
-	p.says(p.restore("z.*", "").Warnings, "of z.orders depends on the time zone, and was built in the zone +08:00")
+	p.says(p.restore("z.*", "").Warnings, "z.in_utc do not fit", "z.once do not fit", "built in the zone +00:00",
+		"of z.orders depends on the time zone, and was built in the zone +08:00")
 	p.expect("SELECT hour, DEFAULT(w) DIV 1 FROM z.orders FORCE INDEX (day) WHERE day = '2026-03-11'", "[[1 1234567]]")
 	p.expect("SELECT hour FROM z.in_utc", "[[23]]")
 	p.same("SHOW CREATE TABLE z.orders")
 	p.expect("DELETE FROM z.orders WHERE hour = 1; CHECK TABLE z.orders", "[[z.orders check status OK]]")
+}
+
+// loggedZone has a source with summer time. The hour after 02:00 occurs twice there on 25 October 2026. A replica
+// would keep any other zone that it finds in the binlog.
+func loggedZone(p pair) {
+	p.exec(p.old, `CREATE DATABASE l; USE l; SET time_zone = '+00:00';
+		CREATE TABLE t (id INT PRIMARY KEY, at TIMESTAMP(3) NULL DEFAULT '2026-07-01 12:00:00.5',
+			zero TIMESTAMP NULL DEFAULT 0, up INT, FOREIGN KEY (up) REFERENCES t (id),
+			hour INT AS (HOUR(at)) VIRTUAL, KEY (hour));
+		INSERT INTO t (id, at) VALUES (1, '2026-10-25 00:30:00.25'), (2, '2026-10-25 01:30:00.25'), (3, 0), (4, NULL),
+			(5, '1970-01-01 00:00:01'), (6, '2038-01-19 03:14:07');
+		CREATE TABLE isam (id INT, at TIMESTAMP(3) NULL) ENGINE = MyISAM; INSERT INTO isam SELECT id, at FROM t;
+		CREATE TABLE checked (at TIMESTAMP NULL, CHECK (HOUR(at) <> 20)); INSERT INTO checked SELECT at FROM t;
+		CREATE VIEW v AS SELECT HOUR(at) AS h FROM t`)
+	names := []string{"t", "isam", "checked"}
+	if p.old.Server.Flavour.MariaDB() {
+		names = append(names, "history")
+		p.exec(p.source, "SET GLOBAL binlog_format = MIXED")
+		defer p.exec(p.source, "SET GLOBAL binlog_format = ROW")
+		p.exec(p.old, "CREATE TABLE l.history (n INT) WITH SYSTEM VERSIONING PARTITION BY SYSTEM_TIME "+
+			"INTERVAL 1 YEAR STARTS '2020-01-01' PARTITIONS 2; INSERT INTO l.history VALUES (1)")
+	}
+	p.exec(p.source, `USE mysql; INSERT INTO time_zone VALUES (9001, 'N');
+		INSERT INTO time_zone_name VALUES ('Summer/Time', 9001);
+		INSERT INTO time_zone_transition_type VALUES (9001, 0, 3600, 0, 'W'), (9001, 1, 7200, 1, 'S');
+		INSERT INTO time_zone_transition VALUES (9001, 1774746000, 1), (9001, 1792890000, 0);
+		SET GLOBAL time_zone = 'Summer/Time'; FLUSH BINARY LOGS`)
+	defer p.exec(p.source, "SET GLOBAL time_zone = DEFAULT; USE mysql; DELETE FROM time_zone; "+
+		"DELETE FROM time_zone_name; DELETE FROM time_zone_transition_type; DELETE FROM time_zone_transition")
+	defer p.both("DROP DATABASE l")
+	p.says(p.restore("l.*", "").Warnings, "an index of l.t")
+	p.expect("SELECT id FROM l.t FORCE INDEX (hour) WHERE hour = 2 ORDER BY id", "[[1] [2]]")
+	for _, name := range names {
+		p.same("SET time_zone = '+00:00'; SHOW CREATE TABLE l." + name + "; SELECT * FROM l." + name + " ORDER BY 1")
+	}
+	files, err := p.source.BinlogFiles(p.Context())
+	if err != nil {
+		p.Fatal(err)
+	}
+	logged, err := os.ReadFile(filepath.Join(p.source.DataDir, files[len(files)-1].Name))
+	const timeZoneCode = "\x05" // of a Query event. The length follows
+	if err != nil || !bytes.Contains(logged, []byte(timeZoneCode+"\x0bSummer/Time")) {
+		p.Fatalf("the binlog lacks the zone of the source: %v", err)
+	}
+	if _, rest, found := bytes.Cut(logged, []byte(timeZoneCode+"\x06"+utc)); found {
+		p.Errorf("the binlog has a statement in UTC: %.200q", rest)
+	}
 }
 
 // relatedObjects restores a table whose surroundings have changed.

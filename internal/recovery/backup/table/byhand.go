@@ -34,8 +34,8 @@ func (p *Plan) Script() string {
 		}
 		// The delimiter has its own line, because the definition may end with a comment.
 		fmt.Fprintf(&text, "\n-- %s\nUSE %s;\n%s;\nDELIMITER %s\n%s\n%[4]s\nDELIMITER ;\n",
-			input.Printable(program.String()), lexer.QuoteName(program.name.Schema), program.settings, end,
-			program.create)
+			input.Printable(program.String()), lexer.QuoteName(program.name.Schema), p.sessionOf(program.shown),
+			end, program.create)
 	}
 	return text.String()
 }

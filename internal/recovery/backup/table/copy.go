@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -48,6 +49,9 @@ func (t *Table) versions(n Name) string {
 
 // scan passes each row of the table or of its copy to f.
 func (t *Table) scan(s *session, n Name, f func(row [][]byte) error) (sum checksum) {
+	if len(t.columns) == 0 {
+		return sum
+	}
 	var list []string
 	for _, c := range t.columns {
 		list = append(list, c.read)
@@ -105,6 +109,12 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 		progress("copying "+t.Name, done, t.Rows)
 	}
 	sum := t.scan(old, t.from, func(row [][]byte) error {
+		if refusesRow(now.err) { // an error would close the connection, which the next attempt needs
+			return nil
+		}
+		if now.err != nil {
+			return now.err
+		}
 		if values = t.appendRow(append(values[:0], ','), row); len(values) > limit {
 			return fmt.Errorf("a row needs %d bytes: raise max_allowed_packet at the source", len(head)+len(values))
 		}
@@ -113,7 +123,7 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 		}
 		batch = append(batch, values...)
 		read++
-		return now.err
+		return nil
 	})
 	if old.err == nil {
 		flush()
@@ -123,34 +133,61 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 
 // copyRows fills the temporary table, reads it back, and compares it with the original.
 func (p *Plan) copyRows(t *Table, old, now *session, progress Progress) error {
-	if len(t.columns) == 0 {
-		p.settleZone(t, now, func() bool { return true }, progress)
-		return now.err
-	}
-	want := t.insert(old, now, progress)
-	if err := cmp.Or(now.err, old.err); err != nil {
-		return err
-	}
-	p.settleZone(t, now, func() bool {
-		var read uint64
-		got := t.scan(now, t.temporary, func([][]byte) error {
-			read++
-			if read%batchRows == 0 {
-				progress("comparing "+t.Name, read, t.Rows)
+	var want checksum
+	filled := false
+	p.settleZone(t, now, func(zone string) bool {
+		switch {
+		case !now.c.MariaDB():
+			if filled { // ALTER TABLE would change a TIMESTAMP in the hour that occurs twice
+				now.setZone(p.zone)
+				now.exec("DROP TABLE "+t.temporary.quoted(), t.create)
 			}
-			return nil
-		})
-		if now.err == nil && (got.rows != want.rows || got.copied != want.copied) {
-			now.err = fmt.Errorf("the %d copied rows differ from the %d restored ones. `kingbus restore --into` "+
-				"restores a server with the exact rows", got.rows, want.rows)
+			now.setZone(zone)
+			want = t.insert(old, now, progress)
+		case !filled:
+			now.setZone(utc)
+			want = t.insert(old, now, progress)
 		}
-		return got == want
-	}, progress)
+		filled, now.err = true, cmp.Or(now.err, old.err)
+		if now.c.MariaDB() && p.zoneMatters(t) {
+			progress("building "+t.As+" in the time zone "+zone, 0, 0)
+			t.rebuild(now, zone)
+		}
+		return t.compare(now, want, progress)
+	})
 	if now.err != nil {
 		return now.err
 	}
 	p.checkJSON(t, old)
 	return old.err
+}
+
+// rebuild computes the generated columns and the indexes of the temporary table again, in a zone.
+func (t *Table) rebuild(now *session, zone string) {
+	now.setZone(zone)
+	now.exec(t.alter(append(slices.Clone(t.zoned.postponed), "FORCE", "ALGORITHM = COPY")...))
+	if now.err == nil {
+		t.zoned.postponed = nil
+	}
+}
+
+// compare fails unless the temporary table has the copied values. It reports whether the stored generated columns
+// are equal, too.
+func (t *Table) compare(now *session, want checksum, progress Progress) bool {
+	now.setZone(utc)
+	var read uint64
+	got := t.scan(now, t.temporary, func([][]byte) error {
+		read++
+		if read%batchRows == 0 {
+			progress("comparing "+t.Name, read, t.Rows)
+		}
+		return nil
+	})
+	if now.err == nil && (got.rows != want.rows || got.copied != want.copied) {
+		now.err = fmt.Errorf("the %d copied rows differ from the %d restored ones. `kingbus restore --into` "+
+			"restores a server with the exact rows", got.rows, want.rows)
+	}
+	return got == want
 }
 
 // checkJSON warns of the types that the text of a document does not show.

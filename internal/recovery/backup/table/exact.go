@@ -56,7 +56,7 @@ func literalsOf(column string) (members []literal, preset *literal) {
 }
 
 // exactColumn returns the definition of a column with its true members and its true default.
-func (p *Plan) exactColumn(old *session, t *Table, c schema.Column, text string) string {
+func (p *Plan) exactColumn(old, now *session, t *Table, c schema.Column, text string) string {
 	members, preset := literalsOf(text)
 	s, exact := *old, text
 	replace := func(l literal, value string) { exact = exact[:l.start] + value + exact[l.end:] }
@@ -69,6 +69,8 @@ func (p *Plan) exactColumn(old *session, t *Table, c schema.Column, text string)
 			replace(*preset, value)
 			t.keepDefaults = append(t.keepDefaults, "ALTER COLUMN "+lexer.QuoteName(c.Name)+" SET DEFAULT "+value)
 		}
+	case c.DataType == "timestamp":
+		replace(*preset, p.localTime(now, t, preset.text))
 	case isString && preset.lossy():
 		for _, value := range s.probe(t.from, c, []string{"(DEFAULT)"}) {
 			replace(*preset, value)

@@ -96,7 +96,7 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later
 		case has[to.Table] != nil:
 			p.keep(old, now, to, had[name], has[name])
 		case had[name]["TABLE_TYPE"] != "VIEW":
-			p.addTable(old, from, to, had[name]["ENGINE"])
+			p.addTable(old, now, from, to, had[name]["ENGINE"])
 		case r.beside():
 			p.warn("the view %s is left out, because it would read the original tables", from)
 		default:
@@ -173,11 +173,11 @@ func storesRows(engine string) bool {
 	return slices.Contains([]string{"INNODB", "MYISAM", "ARIA", "ARCHIVE", "CSV", "ROCKSDB"}, strings.ToUpper(engine))
 }
 
-func (p *Plan) addTable(old *session, from, to Name, engine string) {
+func (p *Plan) addTable(old, now *session, from, to Name, engine string) {
 	stores := storesRows(engine)
 	if !stores && engine != "MEMORY" && engine != "BLACKHOLE" { // an INSERT could change other tables or servers
 		s, because := *old, "its engine is "+cmp.Or(engine, "unknown")
-		table := Program{Kind: "table", Name: from.String(), name: from, settings: sessionOf(nil)}
+		table := Program{Kind: "table", Name: from.String(), name: from, shown: map[string]string{"time_zone": utc}}
 		table.create = s.showCreate(from)
 		if s.err == nil && !p.request.beside() {
 			p.leave(table, because)
@@ -194,13 +194,13 @@ func (p *Plan) addTable(old *session, from, to Name, engine string) {
 		t.definition, old.err = schema.ReadColumns(old.ctx, old.c, from.Schema, from.Table)
 	}
 	if old.err == nil {
-		p.define(old, t, create)
+		p.define(old, now, t, create)
 	}
 	if old.err != nil {
 		return
 	}
 	if stores {
-		t.columns = columnsOf(old, t.definition)
+		t.columns = columnsOf(old, t.definition, p.timestampWriter(now))
 		count := old.row("SELECT COUNT(*) AS n FROM " + t.versions(from))["n"]
 		t.Rows, _ = strconv.ParseUint(count, 10, 64) // it is empty after an error
 	} else {
@@ -213,7 +213,7 @@ func (p *Plan) addTable(old *session, from, to Name, engine string) {
 }
 
 // define splits the result of SHOW CREATE TABLE into the temporary table and its foreign keys.
-func (p *Plan) define(old *session, t *Table, create string) {
+func (p *Plan) define(old, now *session, t *Table, create string) {
 	elements, options, ok := splitDefinition(create)
 	if !ok {
 		old.err = fmt.Errorf("cannot parse the definition of %s; `kingbus restore --into` restores a server with it",
@@ -223,7 +223,7 @@ func (p *Plan) define(old *session, t *Table, create string) {
 	var own []element
 	for _, e := range elements {
 		if c, _ := t.columnOf(e); c != nil {
-			e.text = p.exactColumn(old, t, *c, e.text)
+			e.text = p.exactColumn(old, now, t, *c, e.text)
 		}
 		// A copy must not occupy the names that a later restore of the original needs.
 		if e.kind != "" && p.request.beside() {
@@ -242,6 +242,9 @@ func (p *Plan) define(old *session, t *Table, create string) {
 	for _, e := range p.postponeZoned(t, own, old.c.MariaDB()) {
 		kept = append(kept, e.text)
 	}
+	options = historyStart.ReplaceAllStringFunc(options, func(clause string) string {
+		return "STARTS TIMESTAMP" + p.localTime(now, t, strings.Split(clause, "'")[1])
+	})
 	t.create = "CREATE TABLE " + t.temporary.quoted() + " (\n  " + strings.Join(kept, ",\n  ") + "\n)" + options
 }
 

@@ -18,30 +18,28 @@ type Program struct {
 
 	name    Name
 	definer string // of a trigger
-	// collation is that of the database when the program was created.
-	collation string
-	// settings sets the session variables that the server stores with the program.
-	settings, create string
+	// shown is the row of SHOW CREATE. It has the session variables that the server stores with the program.
+	shown  map[string]string
+	create string
 }
 
 // String returns the kind and the name.
 func (p Program) String() string { return p.Kind + " " + p.Name }
 
-// sessionOf returns Program.settings for a result of SHOW CREATE.
-func sessionOf(row map[string]string) string {
+// sessionOf returns the statement that sets the variables of Program.shown. For nil, it sets those of the copy.
+func (p *Plan) sessionOf(row map[string]string) string {
 	mode, stored := row["sql_mode"]
 	if !stored {
 		mode = copyMode
 	}
 	return fmt.Sprintf("SET SESSION sql_mode = %s, time_zone = %s, collation_connection = %s", instance.Literal(mode),
-		instance.Literal(cmp.Or(row["time_zone"], "+00:00")),
+		instance.Literal(cmp.Or(row["time_zone"], p.zone)),
 		instance.Literal(cmp.Or(row["collation_connection"], "utf8mb4_general_ci")))
 }
 
 func readProgram(old *session, kind string, n Name) Program {
 	row := old.row("SHOW CREATE " + kind + " " + n.quoted())
-	p := Program{Kind: strings.ToLower(kind), Name: n.String(), name: n, settings: sessionOf(row)}
-	p.collation = row["Database Collation"]
+	p := Program{Kind: strings.ToLower(kind), Name: n.String(), name: n, shown: row}
 	for column, text := range row {
 		if strings.EqualFold(column, "Create "+kind) || column == "SQL Original Statement" {
 			p.create = text
@@ -53,18 +51,19 @@ func readProgram(old *session, kind string, n Name) Program {
 // create creates a program at the source.
 func (p *Plan) create(s *session, program Program) {
 	const noDefiner = "1449"
-	s.exec(program.settings, program.create)
+	s.exec(p.sessionOf(program.shown), program.create)
 	for _, row := range s.rows("SHOW WARNINGS") {
 		if row["Code"] == noDefiner {
 			p.doubt("dependency", "the %s fails until you create its definer: %s", program, row["Message"])
 		}
 	}
-	s.exec(sessionOf(nil))
+	s.exec(p.sessionOf(nil))
+	had := program.shown["Database Collation"]
 	declares := program.Kind == "procedure" || program.Kind == "function" ||
 		strings.Contains(strings.ToUpper(program.create), "DECLARE")
-	if s.err == nil && declares && program.collation != "" && program.collation != p.collation {
+	if s.err == nil && declares && had != "" && had != p.collation {
 		p.doubt("definition", "the variables of the %s now have the collation of the database, %s, instead of %s",
-			program, p.collation, program.collation)
+			program, p.collation, had)
 	}
 }
 
@@ -125,13 +124,8 @@ func (p *Plan) addPrograms(old, now *session) {
 			continue
 		}
 		if had[0] == "EVENT" {
-			start, end, found := findKeywords(
-				program.create,
-				"ENABLE",
-				"DISABLE ON SLAVE",
-				"DISABLE ON REPLICA",
-				"DISABLE",
-			)
+			start, end, found := findKeywords(program.create, "ENABLE", "DISABLE ON SLAVE", "DISABLE ON REPLICA",
+				"DISABLE")
 			if !found {
 				p.leave(program, "its definition cannot be parsed")
 				continue

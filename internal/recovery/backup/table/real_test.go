@@ -118,7 +118,7 @@ func TestRealServers(t *testing.T) {
 			for name, test := range map[string]func(pair){
 				"types": allTypes, "table": droppedTable, "database": droppedDatabase, "failures": failures,
 				"keys": foreignKeys, "definitions": exactDefinitions, "zones": zones, "related": relatedObjects,
-				"kept": keptTables,
+				"kept": keptTables, "logged": loggedZone,
 			} {
 				t.Run(name, func(t *testing.T) {
 					p.T = t

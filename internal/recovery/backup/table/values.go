@@ -13,16 +13,19 @@ import (
 	"kingbus/internal/mysql/schema"
 )
 
+// writer appends a value as SQL.
+type writer func(sql, value []byte) []byte
+
 // column says how the exact values of a column are read and written.
 type column struct {
 	name, read string
-	// write appends a value as SQL. It is nil if the value is only compared.
-	write func(sql, value []byte) []byte
+	// write is nil if the value is only compared.
+	write writer
 	// generated means that the source computes the value.
 	generated bool
 }
 
-func columnsOf(old *session, t *schema.Table) (all []column) {
+func columnsOf(old *session, t *schema.Table, timestamp writer) (all []column) {
 	var period []string // the columns of system versioning are copied, although they are generated
 	if t.Versioned {
 		for _, row := range old.about("COLUMNS", "TABLE_SCHEMA", t.Schema, "AND TABLE_NAME = "+instance.Literal(t.Name)+
@@ -46,6 +49,8 @@ func columnsOf(old *session, t *schema.Table) (all []column) {
 			all = append(all, column{read: name})
 			out.read = "CAST(" + name + " AS UNSIGNED)"
 			out.write = appendNumber
+		case c.DataType == "timestamp":
+			out.write = timestamp
 		case c.DataType == "json":
 			out.write = appendJSON
 		case c.DataType == "uuid", c.DataType == "inet4", c.DataType == "inet6":

@@ -1,6 +1,8 @@
 package table
 
 import (
+	"bytes"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -10,8 +12,10 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
-// Only UTC has a text for each TIMESTAMP, so the rows are copied in UTC. But generated columns, their indexes and
-// CHECK constraints use the zone of the session. A table that has those is then built again in the source's zone.
+// Generated columns, their indexes and CHECK constraints use the zone of the session. Row events have no zone, so
+// each applier of a replica uses the last zone that it has seen with a statement, for all tables. Therefore, the
+// statements in the binlog must have the source's zone. But only UTC has a text for each TIMESTAMP, so values and
+// definitions are read in UTC.
 
 const utc = "+00:00"
 
@@ -28,11 +32,55 @@ func zoneOf(s *session) string {
 	return row["zone"]
 }
 
+func (s *session) setZone(zone string) { s.exec("SET SESSION time_zone = " + instance.Literal(zone)) }
+
+// zeroTime begins the TIMESTAMP that is the same in all zones.
+const zeroTime = "0000-"
+
+// timestampWriter returns the writer for a TIMESTAMP in UTC. MySQL accepts it with an offset. MariaDB needs a session
+// in UTC, whose zone stays out of the binlog only in row format.
+func (p *Plan) timestampWriter(now *session) writer {
+	switch {
+	case p.zone == utc:
+	case !now.c.MariaDB():
+		return func(sql, value []byte) []byte {
+			if !bytes.HasPrefix(value, []byte(zeroTime)) {
+				value = append(slices.Clip(value), utc...)
+			}
+			return appendText(sql, value)
+		}
+	case now.row("SELECT @@binlog_format AS f")["f"] == "MIXED":
+		return func(sql, value []byte) []byte { // USER() causes row format; SET binlog_format needs a privilege
+			return append(appendText(append(sql, "IFNULL("...), value), ",USER())"...)
+		}
+	}
+	return appendBytes
+}
+
+// historyStart matches the time at which MariaDB's partitions by SYSTEM_TIME begin.
+var historyStart = regexp.MustCompile(`STARTS TIMESTAMP'[-0-9 :]+'`)
+
+// localTime converts a time of a definition from UTC to a literal in the source's zone.
+func (p *Plan) localTime(now *session, t *Table, at string) string {
+	literal, zone := instance.Literal(at), instance.Literal(p.zone)
+	if p.zone == utc || strings.HasPrefix(at, zeroTime) {
+		return literal
+	}
+	local := "CONVERT_TZ(" + literal + ", '" + utc + "', " + zone + ")"
+	row := now.row("SELECT " + local + " AS t, CONVERT_TZ(" + local + ", " + zone + ", '" + utc + "') = " + literal +
+		" AS same")
+	if row["same"] != "1" {
+		p.doubt("definition", "the definition of %s had the time %s UTC. It now has %s, which occurs twice in the "+
+			"zone %s", t.to, at, row["t"], p.zone)
+	}
+	return instance.Literal(row["t"])
+}
+
 // zoned says what a table has that depends on the time zone.
 type zoned struct {
 	// stored means a stored column, and index an index of computed values.
 	stored, index, check bool
-	// postponed has the clauses that add what could refuse a row in UTC.
+	// postponed has the clauses that add the unique keys which could refuse a row during MariaDB's copy in UTC.
 	postponed []string
 }
 
@@ -57,8 +105,7 @@ func (p *Plan) postponeZoned(t *Table, elements []element, mariaDB bool) (kept [
 			inputs, computed = append(inputs, c.Name), append(computed, c.Name)
 			t.zoned.stored = t.zoned.stored || !c.Virtual
 		case e.kind == "CHECK": // MariaDB does not check during the copy
-			postpone = uses && !mariaDB
-			t.zoned.check = t.zoned.check || postpone
+			t.zoned.check = t.zoned.check || uses && !mariaDB
 		case c == nil && e.kind == "":
 			functional := strings.Contains(rest, "((") || strings.Contains(rest, ",(")
 			affected := functional && uses || len(computed) > 0 && schema.UsesZone(rest, computed)
@@ -67,7 +114,7 @@ func (p *Plan) postponeZoned(t *Table, elements []element, mariaDB bool) (kept [
 			postponesKeys = postponesKeys || unique && affected
 			postpone = unique && postponesKeys
 		}
-		if postpone && p.zone != utc {
+		if postpone && mariaDB && p.zone != utc {
 			t.zoned.postponed = append(t.zoned.postponed, "ADD "+e.text)
 		} else {
 			kept = append(kept, e)
@@ -87,41 +134,39 @@ func (t *Table) columnOf(e element) (_ *schema.Column, rest string) {
 	return &t.definition.Columns[i], e.text[first.End:]
 }
 
-// rebuild computes the generated columns and the indexes of the temporary table again, in a zone.
-func (t *Table) rebuild(now *session, zone string) {
-	now.exec("SET SESSION time_zone = "+instance.Literal(zone),
-		t.alter(append(slices.Clone(t.zoned.postponed), "FORCE", "ALGORITHM = COPY")...), sessionOf(nil))
-	if now.err == nil {
-		t.zoned.postponed = nil
-	}
+// refusesRow reports whether a unique key or a check has refused a row.
+func refusesRow(err error) bool {
+	const duplicate, violated = 1062, 3819
+	return wire.IsCode(err, duplicate, violated)
 }
 
-// settleZone gives a filled table the zone of the source, unless its rows show that applications write in UTC.
-// same compares the stored generated columns with the original.
-func (p *Plan) settleZone(t *Table, now *session, same func() bool, progress Progress) {
-	const duplicate, violated = 1062, 3819
-	zone, exact := utc, same()
-	if z := t.zoned; p.zone != utc && (z.stored || z.index || z.check) {
-		progress("building "+t.As+" in the time zone "+p.zone, 0, 0)
-		inUTC := exact
-		t.rebuild(now, p.zone)
-		refused := wire.IsCode(now.err, duplicate, violated)
-		if refused {
+// zoneMatters reports whether a table would be different if it were filled in UTC.
+func (p *Plan) zoneMatters(t *Table) bool {
+	return p.zone != utc && (t.zoned.stored || t.zoned.index || t.zoned.check)
+}
+
+// settleZone builds a table in the zone of the source, unless its rows show that applications write in UTC. build
+// reports whether the stored generated columns equal the original.
+func (p *Plan) settleZone(t *Table, now *session, build func(zone string) bool) {
+	zone, exact := p.zone, build(p.zone)
+	refused := refusesRow(now.err)
+	if p.zoneMatters(t) && (refused || now.err == nil && !exact) {
+		p.warn("the rows of %s do not fit the time zone %s, so the binlog has statements in UTC. Replicas keep that "+
+			"zone: run STOP REPLICA; START REPLICA on each after it has applied the restore", t.to, p.zone)
+		now.err = nil
+		zone, exact = utc, build(utc)
+		if !refused && (refusesRow(now.err) || now.err == nil && !exact) {
 			now.err = nil
-		} else {
-			zone, exact = p.zone, same()
-		}
-		if refused || inUTC && !exact {
-			t.rebuild(now, utc)
-			zone, exact = utc, same()
+			zone, exact = p.zone, build(p.zone)
 		}
 	}
+	now.setZone(p.zone)
 	if !exact {
 		p.doubt("zone", "a stored generated column of %s has other values now. It may depend on the time zone, "+
 			"which was %s", t.to, zone)
 	}
 	if t.zoned.index && t.Rows > 0 {
 		p.doubt("zone", "an index of %s depends on the time zone, and was built in the zone %s. If applications "+
-			"use another one, run this in theirs: ALTER TABLE %s FORCE, ALGORITHM = COPY", t.to, zone, t.to.quoted())
+			"use another one, drop the index, and add it again in theirs", t.to, zone)
 	}
 }
