@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/journal"
@@ -49,7 +50,7 @@ func (n *Node) newHistory(ctx context.Context, r history.Request) (history.Plan,
 			plan.Source, h.End, cmp.Or(history.Brief(h.Abandoned), "none"), cmp.Or(history.Brief(h.Lost()), "none"))
 		n.log.Warn("a new history has begun", "details", what)
 		n.journal.Note(ctx, journal.Event{Kind: journal.HistoryBegun, What: what})
-		if err := n.servers.Renew(ctx, plan.Source); err != nil {
+		if err := n.servers.Renew(ctx, plan.Source, mysqlctl.UUIDOf(n.stream.Status().Source)); err != nil {
 			return plan, fmt.Errorf("the history has begun, but remove the managed source and add it again: %w", err)
 		}
 	}

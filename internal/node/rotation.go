@@ -89,7 +89,7 @@ func (c credentials) AdvanceRotation(ctx context.Context, q password.RotationSta
 func (c credentials) loginsWith(
 	ctx context.Context, now meta.Settings, q password.RotationStage,
 ) (map[string]json.RawMessage, error) {
-	values, err := switchover.WithPassword(now, q.Servers, q.Password)
+	values, err := switchover.WithPassword(switchover.Read(now), q.Servers, q.Password)
 	if err != nil {
 		return nil, err
 	}

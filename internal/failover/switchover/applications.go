@@ -17,10 +17,7 @@ import (
 // This file reads and remembers what package health needs to compare the accounts of applications.
 
 const (
-	// shutOutKey has a shutOut. A failover reads no accounts, and decides by this setting. It is missing while all
-	// servers have the accounts. Nodes of 0.5.0 ignore it.
-	shutOutKey = "shut-out"
-	// maxShutOut limits the accounts of one server there.
+	// maxShutOut limits the accounts of one server in the settings.
 	maxShutOut = 100
 	// clientMemory is how long an account counts as in use after the leader has last seen a client.
 	clientMemory = time.Hour
@@ -31,11 +28,6 @@ const (
 
 // shutOut has the result of health.Case.ShutOut by the name of the server.
 type shutOut map[string][]health.Application
-
-func shutOutOf(now meta.Settings) (all shutOut) {
-	_ = json.Unmarshal(now.Values[shutOutKey], &all) // none if it is missing
-	return all
-}
 
 // addUsers reads the accounts of a server. Regular work does that only after a change. After an error, they are hidden.
 func (r reader) addUsers(ctx context.Context, s mysqlctl.Server, st *instance.State) {
@@ -80,7 +72,7 @@ func (m *Manager) addClients(ctx context.Context, r reader, source *Listed, list
 
 // rememberShutOut stores which applications cannot log in to each server. list has the result of a survey.
 func (m *Manager) rememberShutOut(ctx context.Context, list []Listed, source string) error {
-	stored, next, from := shutOutOf(m.stream.Settings()), shutOut{}, &instance.State{}
+	stored, next, from := m.Now().ShutOut, shutOut{}, &instance.State{}
 	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Source }); i >= 0 {
 		from = &list[i].state
 	}
@@ -107,13 +99,10 @@ func (m *Manager) rememberShutOut(ctx context.Context, list []Listed, source str
 	} else if stored == nil {
 		return nil
 	}
-	if string(value) == string(m.stream.Settings().Values[shutOutKey]) {
+	if string(value) == string(m.Now().Values[shutOutKey]) {
 		return nil
 	}
-	return m.put(ctx, shutOutKey, value, func(now meta.Settings) bool {
-		last, err := switchOf(now)
-		return err == nil && (last == nil || last.Ended())
-	})
+	return m.PutIf(ctx, shutOutKey, value, func(now *Roster) bool { return now.Idle() == nil })
 }
 
 // inUse removes the applications that a source has not had for clientMemory. A new leader begins to count again.

@@ -166,8 +166,7 @@ func TestSourceWithoutAccount(t *testing.T) { bubble.Test(t, testSourceWithoutAc
 func testSourceWithoutAccount(t *testing.T) {
 	w := newWatched(t)
 	shop := []health.Application{{Client: instance.Client{User: "shop", Host: "10.0.0.7"}, Account: "shop@%"}}
-	err := w.r.manager().put(t.Context(), shutOutKey, meta.Encode(shutOut{"db1": shop}),
-		func(meta.Settings) bool { return true })
+	err := w.r.manager().Put(t.Context(), shutOutKey, meta.Encode(shutOut{"db1": shop}))
 	if err != nil {
 		t.Fatal(err)
 	}

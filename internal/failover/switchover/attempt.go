@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kingbus/internal/health/verdict"
-	"kingbus/internal/raftlog/meta"
 )
 
 // attemptReport is the leader's report about a failover that has not succeeded yet.
@@ -50,8 +49,8 @@ func (r *Runner) noteError(sw *Switch, err error) {
 }
 
 // waiting describes a failover that is in progress, or that has failed in the present outage.
-func (m *Monitor) waiting(now meta.Settings, epoch uint64, linked bool) *verdict.Waiting {
-	last, _ := switchOf(now) // the Runner logs the error
+func (m *Monitor) waiting(now *Roster, epoch uint64, linked bool) *verdict.Waiting {
+	last := now.Last()
 	if last == nil || !last.Failover || last.Step == StepAttach || last.Step == StepDone || last.Ended() && linked {
 		return nil
 	}

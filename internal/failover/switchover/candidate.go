@@ -42,7 +42,7 @@ func (m *Manager) choose(
 			l.err = fmt.Errorf("%s: %s", l.login.Name, health.Excluded(l.login.Name).Line())
 			return
 		}
-		if err := m.barred(l.login); err != nil { // a rewind can block queries
+		if err := m.Now().Barred(l.login); err != nil { // a rewind can block queries
 			l.err = fmt.Errorf("%s: %w", l.login.Name, err)
 			return
 		}
@@ -84,7 +84,7 @@ func (m *Manager) fittest(replicas []Listed, unfit health.Effect, failed map[str
 			obstacles = append(obstacles, l.err)
 		case refused != nil:
 			obstacles = append(obstacles, fmt.Errorf("%s: %w", l.Name, refused))
-		case !l.state.ReadOnly && slices.Contains(m.unfenced(), l.Name): // its fence could arrive after the promotion
+		case !l.state.ReadOnly && m.Now().Of(l.Name).Unfenced: // its fence could arrive after the promotion
 			obstacles = append(obstacles, errors.New(l.Name+": it still accepts writes after an earlier switch; "+
 				"kingbus makes it read-only, so try again in a moment"))
 		default:
@@ -140,7 +140,7 @@ func (m *Manager) Promotes(uuid string) bool {
 	if err != nil || sw == nil || sw.Ended() || !sw.Failover {
 		return false
 	}
-	servers, _ := m.Servers() // the Runner logs the error
+	servers := m.Now().Managed()
 	return slices.ContainsFunc(servers, func(s mysqlctl.Server) bool {
 		return (sw.To == "" || s.Name == sw.To) && strings.EqualFold(s.UUID, uuid)
 	})

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/bubble"
 )
 
@@ -64,8 +63,7 @@ func TestUnfencedCandidate(t *testing.T) { bubble.Test(t, testUnfencedCandidate)
 func testUnfencedCandidate(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	always := func(meta.Settings) bool { return true }
-	if err := r.store.put(t.Context(), fencePrefix+"db2", []byte("true"), always); err != nil {
+	if err := r.store.Put(t.Context(), fencePrefix+"db2", []byte("true")); err != nil {
 		t.Fatal(err)
 	}
 	for _, two.readOnly = range []bool{false, true} {

@@ -2,8 +2,10 @@ package switchover
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -11,49 +13,27 @@ import (
 	"kingbus/internal/raftlog/meta"
 )
 
-// chainKey is the key of the mysqlctl.Chain of the source.
-const chainKey = "chain"
-
-// chainOf returns the stored chain. It is zero if the value is missing or unreadable, and then no
-// source with a channel becomes writable after a restart.
-func chainOf(now meta.Settings) (chain mysqlctl.Chain) {
-	if meta.Decode(now.Values[chainKey], &chain) != nil {
-		return mysqlctl.Chain{}
-	}
-	return chain
-}
-
 // rememberChain stores a chain, if it has changed.
-func rememberChain(ctx context.Context, settings meta.Keeper, chain mysqlctl.Chain) error {
-	if chain == chainOf(settings.Settings()) {
+func rememberChain(ctx context.Context, store *Store, chain mysqlctl.Chain) error {
+	if chain == store.Now().Source.Chain {
 		return nil
 	}
-	return meta.Decide(ctx, settings, func(meta.Settings) (map[string]json.RawMessage, error) {
+	return store.Update(ctx, func(*Roster) (Change, error) {
 		if chain == (mysqlctl.Chain{}) {
-			return map[string]json.RawMessage{chainKey: nil}, nil
+			return Change{chainKey: nil}, nil
 		}
-		return map[string]json.RawMessage{chainKey: meta.Encode(chain)}, nil
+		return Change{chainKey: meta.Encode(chain)}, nil
 	})
 }
 
 // keptSource returns the argument of mysqlctl.Conn.Reopen.
 func (r *Runner) keptSource(revision uint64) mysqlctl.Source {
 	return mysqlctl.Source{
-		UUID: r.sourceUUID(), Nodes: r.cfg.Host.Nodes(), Chain: chainOf(r.cfg.Stream.Settings()),
+		UUID: r.sourceUUID(), Nodes: r.cfg.Host.Nodes(), Chain: r.store.Now().Source.Chain,
 		Remember: func(ctx context.Context, chain mysqlctl.Chain) error {
-			return rememberChain(ctx, r.at(revision), chain)
+			return rememberChain(ctx, r.store.At(revision), chain)
 		},
 	}
-}
-
-// at returns settings that refuse a change after a revision.
-func (r *Runner) at(revision uint64) meta.Keeper {
-	return guarded{r.cfg.Stream, func(now meta.Settings, _ map[string]json.RawMessage) error {
-		if now.Revision != revision {
-			return errChanged
-		}
-		return nil
-	}}
 }
 
 // rememberWritable notes before a switchover that the source accepts writes, so that undo restores that.
@@ -61,23 +41,17 @@ func (r *Runner) rememberWritable(ctx context.Context, sw *Switch, source instan
 	if source.ReadOnly { // it may have just restarted
 		return nil
 	}
-	return rememberChain(ctx, r.during(sw), mysqlctl.ChainOf(source, r.cfg.Host.Nodes()))
+	return rememberChain(ctx, r.store.During(sw), mysqlctl.ChainOf(source, r.cfg.Host.Nodes()))
 }
 
 // replication is Host.Attach with what the cluster knows about the server.
 func (m *Manager) replication(ctx context.Context, name string) (mysqlctl.Replication, error) {
 	from, err := m.host.Attach(ctx, name)
 	from.Stored = m.stream.Status().Executed
-	_ = json.Unmarshal(m.stream.Settings().Values[delayPrefix+name], &from.Delay) // 0 if it is missing
-	if value := m.stream.Settings().Values[channelPrefix+name]; err == nil && value != nil {
-		err = meta.Decode(value, &from.Options)
-	}
-	return from, err
+	record := m.Now().Of(name)
+	from.Delay, from.Options = record.Delay, slices.Clone(record.Options)
+	return from, cmp.Or(err, record.OptionsErr)
 }
-
-// channelPrefix is the prefix of the key with the channel options of a server. A promotion removes the channel.
-// The leader stores the options beforehand, so that no commit waits for this.
-const channelPrefix = "channel/"
 
 // rememberOptions stores the channel options of a replica, if they have changed. lacks is the privilege that
 // would show all of them, or "".
@@ -91,20 +65,16 @@ func (s *Store) rememberOptions(ctx context.Context, name string, c mysqlctl.Con
 	if options := st.Channel.Options(); options != nil {
 		value = meta.Encode(options)
 	}
-	if bytes.Equal(value, s.settings.Settings().Values[channelPrefix+name]) {
+	if bytes.Equal(value, s.Now().Values[channelPrefix+name]) {
 		return lacks, nil
 	}
-	return lacks, meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		if now.Values[keyPrefix+name] == nil {
+	return lacks, s.Update(ctx, func(now *Roster) (Change, error) {
+		if !now.Manages(name) {
 			return nil, nil
 		}
-		return map[string]json.RawMessage{channelPrefix + name: value}, nil
+		return Change{channelPrefix + name: value}, nil
 	})
 }
-
-// delayPrefix is the prefix of the key with the delay of a replica during its rebuild. A copy has the channel of
-// its donor.
-const delayPrefix = "delay/"
 
 // rememberDelay stores the delay of a server before a copy replaces its channel.
 func (m *Manager) rememberDelay(ctx context.Context, p copyPlan) error {
@@ -123,8 +93,8 @@ func (s *Store) putDelay(ctx context.Context, name string, delay time.Duration) 
 	var value json.RawMessage
 	if delay > 0 {
 		value = meta.Encode(delay)
-	} else if s.settings.Settings().Values[delayPrefix+name] == nil {
+	} else if s.Now().Of(name).Delay == 0 {
 		return nil
 	}
-	return s.put(ctx, delayPrefix+name, value, func(meta.Settings) bool { return true })
+	return s.Put(ctx, delayPrefix+name, value)
 }

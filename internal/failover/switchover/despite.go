@@ -111,7 +111,7 @@ func (m *Manager) firm(ctx context.Context, r reader, l *Listed, obstacles healt
 	case now.Rewinds.CheckServer(st.UUID, st.Executed, now.Histories.Current(), now.HistoryNow()) != nil &&
 		!st.Lacks(now.Executed).IsEmpty():
 		return errors.New("a rewind has removed these transactions, so the nodes do not send it the rest")
-	case !st.ReadOnly && (st.Channel == nil || slices.Contains(m.unfenced(), l.Name)):
+	case !st.ReadOnly && (st.Channel == nil || m.Now().Of(l.Name).Unfenced):
 		return errors.New("it may still accept writes as a former source. That command makes it read-only")
 	case st.MariaDB() && st.Channel == nil && !st.Lacks(m.stream.Status().Executed).IsEmpty():
 		return errNoPosition
@@ -144,9 +144,6 @@ func (r *Runner) hookBefore(ctx context.Context, sw *Switch) error {
 	return nil
 }
 
-// TermsKey is the key of what storedSwitch has no fields for. An older leader ignores it, and refuses as before.
-const TermsKey = "switch-terms"
-
 // storedTerms is the value of TermsKey. It counts only for the switch with its ID.
 type storedTerms struct {
 	ID      uint64   `json:"id,string"`
@@ -157,7 +154,7 @@ type storedTerms struct {
 }
 
 // putTerms adds the terms of the switch to a change of the settings.
-func (s *Switch) putTerms(values map[string]json.RawMessage) {
+func (s *Switch) putTerms(values Change) {
 	if len(s.Despite) > 0 || s.stopped {
 		values[TermsKey] = meta.Encode(storedTerms{s.ID, s.Despite, s.stopped, s.Step != StepCheck})
 	}

@@ -17,9 +17,10 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 		return Switch{}, err
 	}
 	sw := Switch{To: want.To, Failover: want.Failover, Force: want.Force, Despite: want.Despite, Step: StepCheck}
-	servers, err := m.Servers()
+	now := m.Now()
+	_, err := now.Servers()
 	if err == nil && (sw.To != "" || !sw.Failover) {
-		_, err = find(servers, sw.To)
+		_, err = now.Server(sw.To)
 	}
 	if err != nil {
 		return Switch{}, err
@@ -47,7 +48,7 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 			return sw, err
 		}
 	}
-	to, _ := find(servers, sw.To) // it was found above
+	to, _ := now.Server(sw.To) // it was found above
 	l, err := m.admit(ctx, want, from, to)
 	if l.Source {
 		err = fmt.Errorf("%s is the source already", sw.To)
@@ -68,8 +69,7 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 // Warnings returns what may not work after a switchover to a server. It returns nothing if that server or
 // the source does not answer: the switchover then fails with the reason.
 func (m *Manager) Warnings(ctx context.Context, name string) []string {
-	servers, _ := m.Servers() // without them, find fails
-	to, err := find(servers, name)
+	to, err := m.Server(name)
 	from, known := m.source()
 	if err != nil || !known {
 		return nil

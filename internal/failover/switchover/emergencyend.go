@@ -3,27 +3,17 @@ package switchover
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"time"
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
 
 // A leader learns of an emergency from the node that had it, or from the marks at the managed servers. Either
 // may be missing: the node may be down, and a server may have been.
-
-// emergencyKey exists from then on, until kingbus protects the source again. Its value is random, so that the
-// leader does not remove a later emergency than the one it has examined.
-const emergencyKey = "emergency"
-
-func (s *Store) storeEmergency(ctx context.Context) error {
-	return s.put(ctx, emergencyKey, meta.Encode(rand.Text()), func(meta.Settings) bool { return true })
-}
 
 var errEmergency = errors.New("the source has confirmed commits without kingbus in an emergency: " +
 	"see `kingbus status`")
@@ -34,7 +24,7 @@ func (r *Runner) afterEmergency(ctx context.Context, sw *Switch, c mysqlctl.Conn
 	if !sw.Automatic {
 		return nil
 	}
-	if r.cfg.Stream.Settings().Values[emergencyKey] != nil {
+	if r.store.Now().Source.Emergency {
 		return errEmergency
 	}
 	marked, err := c.HasEmergencyMark(ctx)
@@ -49,7 +39,7 @@ func (m *Monitor) settleEmergencies(ctx context.Context) {
 	var clean []string // the servers that have shown no mark
 	var searched time.Time
 	for ; ctx.Err() == nil; notify.Pause(ctx, notify.Next(time.Second)) {
-		if id := m.cfg.Stream.Settings().Values[emergencyKey]; id != nil {
+		if id := m.manager.Now().Values[emergencyKey]; id != nil {
 			clean = nil
 			if err := m.endEmergency(ctx, id); err != nil {
 				m.cfg.Log.Debug("cannot end the emergency", "error", err)
@@ -62,8 +52,7 @@ func (m *Monitor) settleEmergencies(ctx context.Context) {
 
 // searchMarks stores an emergency if a server has its mark. It adds the servers without one to clean.
 func (m *Monitor) searchMarks(ctx context.Context, clean []string) []string {
-	servers, _ := m.manager.Servers() // the Runner logs the error
-	for _, s := range servers {
+	for _, s := range m.manager.Now().Managed() {
 		if s.Unguarded != "" || slices.Contains(clean, s.Name) {
 			continue
 		}
@@ -92,8 +81,7 @@ func (m *Monitor) endEmergency(ctx context.Context, id []byte) error {
 			return err
 		}
 	}
-	servers, _ := m.manager.Servers() // the Runner logs the error
-	for _, s := range servers {
+	for _, s := range m.manager.Now().Managed() {
 		// searchMarks finds a mark that stays.
 		_ = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 			if err := m.cfg.Stream.CatchUp(ctx); err != nil { // the next emergency may have begun
@@ -102,8 +90,8 @@ func (m *Monitor) endEmergency(ctx context.Context, id []byte) error {
 			return c.SetEmergencyMark(ctx, false)
 		})
 	}
-	unchanged := func(now meta.Settings) bool { return bytes.Equal(now.Values[emergencyKey], id) }
-	return m.manager.put(ctx, emergencyKey, nil, unchanged)
+	unchanged := func(now *Roster) bool { return bytes.Equal(now.Values[emergencyKey], id) }
+	return m.manager.PutIf(ctx, emergencyKey, nil, unchanged)
 }
 
 // waitsAgain reports whether the source's semi-sync is as strict as the failover needs it.

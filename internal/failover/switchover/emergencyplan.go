@@ -61,7 +61,7 @@ func (e *Emergency) plan(ctx context.Context, ignore []string) (plan emergencyPl
 		return plan, err
 	}
 	mode := e.m.host.Variables().Failover
-	g, known := guaranteeOf(e.m.settings.Settings(), source.UUID)
+	g, known := e.m.Now().Source.Guarantee(source.UUID)
 	waits := g.SemiSync || source.state.SemiSync && (!known || mode == variable.FailoverAuto)
 	plan.source, plan.SemiSyncOff = source.Server, waits && mode != variable.FailoverFollow && source.Unguarded == ""
 	for _, s := range append(others, source) {

@@ -97,7 +97,7 @@ func testFenceAfterHang(t *testing.T) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() {
-		for len(r.store.unfenced()) > 0 {
+		for len(r.store.Now().Unfenced()) > 0 {
 			if err := r.guard(t.Context(), c.Settings().Revision); err != nil {
 				t.Error(err)
 				return

@@ -2,16 +2,13 @@ package switchover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
 )
@@ -35,22 +32,15 @@ func needsCopy(now stream.Status, executed gtid.Set) bool {
 		rewoundIn(now, executed) != nil
 }
 
-// Knows reports whether a managed server has a UUID.
-func (s *Store) Knows(uuid string) bool {
-	servers, _ := s.Servers() // the Runner logs the error
-	return slices.ContainsFunc(servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
-}
-
-// Renew gives the managed server at an address the UUID of the stream's source. A new history may have
+// Renew gives the managed server at an address another UUID. A new history may have
 // required another identity.
-func (m *Manager) Renew(ctx context.Context, address string) error {
-	uuid := mysqlctl.UUIDOf(m.stream.Status().Source)
-	return meta.Decide(ctx, m.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		servers, err := serversOf(now)
+func (s *Store) Renew(ctx context.Context, address, uuid string) error {
+	return s.Update(ctx, func(now *Roster) (Change, error) {
+		servers, err := now.Servers()
 		for _, s := range servers {
 			if s.Address() == address && !strings.EqualFold(s.UUID, uuid) {
 				s.UUID = uuid
-				return map[string]json.RawMessage{keyPrefix + s.Name: encodeServer(s)}, nil
+				return Change{keyPrefix + s.Name: encodeServer(s)}, nil
 			}
 		}
 		return nil, err

@@ -113,7 +113,7 @@ func testRenew(t *testing.T) {
 	c, r := newCluster(t, one, startFake(t, "db2", uuidTwo))
 	c.status.Source.UUID = renewed
 	m := r.manager()
-	if err := m.Renew(t.Context(), one.Address()); err != nil {
+	if err := m.Renew(t.Context(), one.Address(), mysqlctl.UUIDOf(m.stream.Status().Source)); err != nil {
 		t.Fatal(err)
 	}
 	if s, known := m.source(); !known || s.Name != "db1" || m.Knows(uuidOne) || !m.Knows(uuidTwo) {

@@ -3,7 +3,6 @@ package switchover
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -13,7 +12,6 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/raftlog/meta"
 )
 
 // This file decides when the new server of a failover skips syncs. unsynced.go has the record of that.
@@ -31,7 +29,7 @@ func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set)
 		r.cfg.Stream.Status().Node.Format < formats.SkippedSyncs {
 		return
 	}
-	servers, _ := r.store.Servers() // lead logs the error
+	servers := r.store.Now().Managed()
 	if slices.ContainsFunc(servers, func(s mysqlctl.Server) bool { return s.UUID == to.UUID && s.Name != to.Name }) {
 		return // a record could not tell two MariaDB servers with one server_id apart
 	}
@@ -49,7 +47,12 @@ func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set)
 		}
 		err = c.SkipSyncs(ctx, func(started int64) error {
 			record := storedUnsynced{ID: rand.Text(), UUID: to.UUID, Started: started}
-			return swapUnsynced(ctx, whileManaged(r.during(sw), to.Name), storedUnsynced{UUID: to.UUID}, record)
+			// An operator can remove the server until StepCheck has stored it. No leader would restore its syncs.
+			managed := r.store.During(sw).While(func(now *Roster) error {
+				_, err := now.Server(to.Name)
+				return err
+			})
+			return managed.swapUnsynced(ctx, storedUnsynced{UUID: to.UUID}, record)
 		})
 		if err == nil {
 			r.cfg.Log.Info("the new source skips syncs until it has caught up", "server", to.Name, "backlog", backlog)
@@ -61,20 +64,9 @@ func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set)
 	}
 }
 
-// whileManaged returns settings that change only while the cluster manages a server. An operator can remove the choice
-// of a failover until StepCheck has stored it. No leader would restore the syncs of such a server.
-func whileManaged(settings meta.Keeper, name string) meta.Keeper {
-	return guarded{settings, func(now meta.Settings, _ map[string]json.RawMessage) error {
-		if now.Values[keyPrefix+name] == nil {
-			return ErrNoServer
-		}
-		return nil
-	}}
-}
-
 // mayHurry reports whether a failover is about to promote a server, or has not chosen one yet.
-func (r *Runner) mayHurry(now meta.Settings, name string) bool {
-	sw, _ := switchOf(now) // lead logs the error
+func (r *Runner) mayHurry(now *Roster, name string) bool {
+	sw := now.Last()
 	if sw == nil || !sw.Failover || sw.Step == StepUndo || sw.Ended() {
 		return false
 	}
@@ -89,11 +81,11 @@ func (r *Runner) mayHurry(now meta.Settings, name string) bool {
 func (r *Runner) restoreSyncs(ctx context.Context) {
 	var crashed sync.Map // the IDs of the records that wait for an operator
 	for ctx.Err() == nil {
-		now, pending := r.cfg.Stream.Settings(), false
-		servers, _ := serversOf(now) // lead logs the error
+		now, pending := r.store.Now(), false
+		servers := now.Managed()
 		var group sync.WaitGroup
 		for _, s := range servers {
-			u, found := unsyncedOf(now.Values, s.UUID)
+			u, found := now.Unsynced(s.UUID)
 			_, known := crashed.Load(u.ID)
 			if !found || known && u.Copy == "" { // a copy goes on without the command that has started it
 				continue
@@ -115,7 +107,7 @@ func (r *Runner) restoreSyncs(ctx context.Context) {
 		group.Wait()
 		if pending {
 			notify.Pause(ctx, retryAfter)
-		} else if _, err := r.cfg.Stream.AwaitSettings(ctx, now.Revision); err != nil {
+		} else if _, err := r.store.Await(ctx, now.Revision); err != nil {
 			return
 		}
 	}

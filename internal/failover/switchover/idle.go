@@ -20,7 +20,7 @@ func (r *Runner) idle(ctx context.Context, revision uint64) error {
 			return err
 		}
 		wait, cancel := context.WithTimeout(ctx, notify.Next(r.idleEvery))
-		_, err = r.cfg.Stream.AwaitSettings(wait, revision)
+		_, err = r.store.Await(wait, revision)
 		late := wait.Err() != nil && ctx.Err() == nil
 		cancel()
 		if !late {
@@ -44,11 +44,11 @@ func (r *Runner) tend(ctx context.Context, revision uint64) error {
 	defer cancel()
 	watch.Go(func() {
 		for after := revision; ; {
-			now, err := r.cfg.Stream.AwaitSettings(work, after)
+			now, err := r.store.Await(work, after)
 			if err != nil {
 				return
 			}
-			if sw, err := switchOf(now); err == nil && sw != nil && !sw.Ended() {
+			if now.Switching() {
 				cancel()
 				return
 			}
@@ -77,12 +77,12 @@ func (r *Runner) tend(ctx context.Context, revision uint64) error {
 // server may have run all the time without a connection to kingbus. guard fences each of them only
 // once.
 func (r *Runner) guard(ctx context.Context, revision uint64) error {
-	servers, err := r.store.Servers()
-	if err != nil {
+	now := r.store.Now()
+	if _, err := now.Servers(); err != nil {
 		return err
 	}
-	for _, name := range r.store.unfenced() {
-		s, err := find(servers, name)
+	for _, name := range now.Unfenced() {
+		s, err := now.Server(name)
 		if err == nil && r.cfg.Host.Source() != s.Address() { // otherwise, an operator has decided
 			err = r.store.change(ctx, r.dial, s, func(c mysqlctl.Conn) error {
 				return r.shut(ctx, c, name, revision)
@@ -153,15 +153,12 @@ type kept struct {
 // keepEvery is the interval at which keep checks the source if nothing has changed.
 const keepEvery = 10 * time.Second
 
-// errChanged is returned if the settings have changed since the leader decided.
-var errChanged = errors.New("the settings of the cluster have changed in the meantime")
-
 // unchanged returns an error if the settings have changed since the leader decided. A node may
 // notice late that it has lost the leadership. So unchanged asks a majority of the nodes.
 func (r *Runner) unchanged(revision uint64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		err := r.cfg.Stream.CatchUp(ctx)
-		if err == nil && r.cfg.Stream.Settings().Revision != revision {
+		if err == nil && r.store.Now().Revision != revision {
 			err = errChanged
 		}
 		return err

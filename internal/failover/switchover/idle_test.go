@@ -200,7 +200,7 @@ func TestRejoinAwaitsFence(t *testing.T) {
 			if err := m.Attach(t.Context(), "db1"); (err != nil) != (name == "errant") {
 				t.Errorf("rejoin: %v", err)
 			}
-			if left := r.store.unfenced(); len(left) > 0 {
+			if left := r.store.Now().Unfenced(); len(left) > 0 {
 				t.Errorf("after the rejoin, the leader will still fence %v", left)
 			}
 		})

@@ -31,7 +31,7 @@ func (m *Manager) liveOrigin(l *Listed) origin {
 // lostOrigin returns what the cluster remembers of a source that does not answer.
 func (m *Manager) lostOrigin(s mysqlctl.Server) origin {
 	last := m.stream.Status().Source
-	stored, known := guaranteeOf(m.stream.Settings(), s.UUID)
+	stored, known := m.Now().Source.Guarantee(s.UUID)
 	st := instance.Of(last.Variables, s.Maria())
 	st.Version, st.SemiSync = last.Version, st.SemiSync || known && stored.SemiSync || m.host.Link().SemiSync
 	if !m.poller.lastFilter(s).Restore(&st) {
@@ -48,10 +48,10 @@ func (m *Manager) caseOf(l *Listed) health.Case {
 	c.Own = link.Users
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
-		Unverified: m.unverified(l.Name), Comeback: m.comebackOf(l), Crash: l.crash,
-		Remembered: shutOutOf(m.stream.Settings())[l.Name],
+		Unverified: m.Now().Of(l.Name).Unverified, Comeback: m.comebackOf(l), Crash: l.crash,
+		Remembered: m.Now().ShutOut[l.Name],
 	}
-	c.Hurried = l.crash == "" && Unsynced(m.settings.Settings().Values, l.login.UUID)
+	c.Hurried = l.crash == "" && m.Now().SkipsSyncs(l.login.UUID)
 	c.Never = l.Priority == mysqlctl.Never
 	if l.state.Variables[health.ProxyNetworks] != "" {
 		c.Nodes = NodeAddresses(m.host.Nodes(), l.login.Host)

@@ -1,7 +1,7 @@
 package switchover
 
 import (
-	"encoding/json"
+	"context"
 	"slices"
 	"time"
 
@@ -12,11 +12,8 @@ import (
 // kingbus_failover_limit ends a crash loop. Only an operator resets the count: with a switch, or with a rejoin
 // (Store.attend).
 
-const (
-	// failoverWindow is how long an automatic failover counts.
-	failoverWindow = time.Hour
-	failoversKey   = "failovers"
-)
+// failoverWindow is how long an automatic failover counts.
+const failoverWindow = time.Hour
 
 // storedFailovers is the value of failoversKey.
 type storedFailovers struct {
@@ -26,31 +23,50 @@ type storedFailovers struct {
 }
 
 // countedFailovers returns the times of the automatic failovers that count for the limit.
-func countedFailovers(settings meta.Settings, now time.Time) []time.Time {
-	last, _ := unattended(settings) // the Runner logs the error
+func (r *Roster) countedFailovers(now time.Time) []time.Time {
+	last, _ := r.unattended() // the Runner logs the error
 	if last == nil || !last.Automatic {
 		return nil
 	}
-	var earlier storedFailovers
-	if json.Unmarshal(settings.Values[failoversKey], &earlier) != nil || earlier.Before != last.ID {
-		earlier.Times = nil
+	var times []time.Time
+	if r.failovers.Before == last.ID {
+		times = slices.Clone(r.failovers.Times)
 	}
 	if last.Step == StepDone {
-		earlier.Times = append(earlier.Times, last.Started)
+		times = append(times, last.Started)
 	}
 	// The clock of an earlier leader may have been ahead.
-	return slices.DeleteFunc(earlier.Times, func(at time.Time) bool { return now.Sub(at).Abs() >= failoverWindow })
+	return slices.DeleteFunc(times, func(at time.Time) bool { return now.Sub(at).Abs() >= failoverWindow })
 }
 
 // limitReached reports whether kingbus leaves the next failover to an operator.
-func limitReached(settings meta.Settings, limit int, now time.Time) bool {
-	return len(countedFailovers(settings, now)) >= max(1, limit)
+func (r *Roster) limitReached(limit int, now time.Time) bool {
+	return len(r.countedFailovers(now)) >= max(1, limit)
 }
 
 // carryCount adds the counted failovers to the change of the settings that begins this switch.
-func (s *Switch) carryCount(before meta.Settings, values map[string]json.RawMessage) {
-	if times := countedFailovers(before, s.Started); s.Automatic && len(times) > 0 {
+func (s *Switch) carryCount(before *Roster, values Change) {
+	if times := before.countedFailovers(s.Started); s.Automatic && len(times) > 0 {
 		times = times[max(0, len(times)-variable.MaxFailoverLimit):]
 		values[failoversKey] = meta.Encode(storedFailovers{s.ID, times})
 	}
+}
+
+// attend notes that an operator has looked after the last automatic failover. That resets the count for
+// kingbus_failover_limit.
+func (s *Store) attend(ctx context.Context) error {
+	last, err := s.Switch()
+	if err != nil || last == nil || !last.Automatic || !last.Ended() {
+		return err
+	}
+	return s.Put(ctx, attendedKey, meta.Encode(last.ID))
+}
+
+// unattended returns the last switch. After attend, it is no longer marked as automatic.
+func (r *Roster) unattended() (*Switch, error) {
+	last, err := r.Switch()
+	if last != nil && r.attended.is(last) {
+		last.Automatic = false
+	}
+	return last, err
 }

@@ -36,7 +36,7 @@ func TestFailoverLimit(t *testing.T) {
 				}
 			}
 			for limit := 1; limit <= 4; limit++ {
-				if got := limitReached(r.cfg.Stream.Settings(), limit, now); got != (want >= limit) {
+				if got := Read(r.cfg.Stream.Settings()).limitReached(limit, now); got != (want >= limit) {
 					t.Errorf("a limit of %d is reached: %v; want a count of %d", limit, got, want)
 				}
 			}

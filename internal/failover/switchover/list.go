@@ -160,7 +160,7 @@ func (m *Manager) look(ctx context.Context, r reader, s mysqlctl.Server, parts i
 	}
 	l.Source = strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)) &&
 		!l.node.Differs(source.NodeFollowed(now.Source))
-	l.Inconsistent = m.barred(s) != nil || rewoundIn(now, st.Executed) != nil || l.crash != "" && !l.Source
+	l.Inconsistent = m.Now().Barred(s) != nil || rewoundIn(now, st.Executed) != nil || l.crash != "" && !l.Source
 	l.State, l.Lacks, l.Errant = mysqlctl.Shown(st), st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l
 }

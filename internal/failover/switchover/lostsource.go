@@ -188,8 +188,7 @@ func (r *Reach) seekSuccessor(ctx context.Context, l Link, failed error) (advice
 		}
 		return ""
 	}
-	text := failed.Error()
-	r.move(Move{From: r.cfg.Name, To: to, At: time.Now().UTC(), Error: text[:min(len(text), maxText)]})
+	r.move(Move{From: r.cfg.Name, To: to, At: time.Now().UTC(), Error: clip(failed.Error())})
 	r.cfg.Stream.ReportNow()
 	log.Warn("leadership handed over: this node cannot reach the source, the other one can", "error", failed)
 	return ""
@@ -236,7 +235,7 @@ func (r *Reach) considerFailover(ctx context.Context, l Link, own *ownCheck) (ne
 	if err := r.cfg.Monitor.alive(ctx, &own.life, l.Address, refused(failed)); err != nil {
 		return err.Error(), errors.Is(err, errAnswers)
 	}
-	last, err := unattended(r.cfg.Stream.Settings())
+	last, err := r.cfg.Monitor.manager.Now().unattended()
 	if err != nil || !mayFailOver(last, time.Now()) {
 		return "", false // a switch is in progress, or has just failed
 	}
@@ -247,7 +246,7 @@ func (r *Reach) considerFailover(ctx context.Context, l Link, own *ownCheck) (ne
 		return "", false
 	}
 	want := Switch{Failover: true, Automatic: true, Seconds: failoverTime.Seconds()}
-	if _, err := NewStore(r.cfg.Stream).Start(ctx, want, time.Now()); err != nil {
+	if _, err := r.cfg.Monitor.manager.Store.Start(ctx, want, time.Now()); err != nil {
 		r.cfg.Log.Error("the source is lost, but no failover can begin", "source", l.name(), "error", err)
 		return "", false
 	}

@@ -1,9 +1,7 @@
 package switchover
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -38,7 +36,7 @@ func NewManager(s Stream, h Host, d *dialer.Dialer) *Manager {
 
 // source returns the managed server that the cluster follows, or followed last.
 func (m *Manager) source() (s mysqlctl.Server, known bool) {
-	servers, _ := m.Servers() // the Runner logs the error
+	servers := m.Now().Managed()
 	if len(servers) == 0 {
 		return mysqlctl.Server{}, false
 	}
@@ -104,8 +102,8 @@ func (m *Manager) awaitFenced(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, fenceWait)
 	defer cancel()
 	var err error
-	for now := m.settings.Settings(); err == nil && now.Values[fencePrefix+name] != nil; {
-		now, err = m.settings.AwaitSettings(ctx, now.Revision)
+	for now := m.Now(); err == nil && now.Of(name).Unfenced; {
+		now, err = m.Await(ctx, now.Revision)
 	}
 }
 
@@ -120,10 +118,10 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := m.barred(s); err != nil {
+	if err := m.Now().Barred(s); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	record := m.settings.Settings().Values[formerPrefix+name]
+	seen := m.Now()
 	if s.Unguarded != "" { // it must not become read-only if the next steps would fail
 		err := m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
 			why, err := c.Unguarded(ctx)
@@ -136,16 +134,16 @@ func (m *Manager) attach(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	if err := m.Store.attach(ctx, m.dial, s, m.mayChange(name), m.replication, m.stream); err != nil || record == nil {
+	if err := m.Store.attach(ctx, m.dial, s, m.mayChange(name), m.replication, m.stream); err != nil || seen.Values[formerPrefix+name] == nil {
 		return err
 	}
-	return m.replaceFormer(ctx, name, record, nil)
+	return m.Replace(ctx, seen, formerPrefix+name, nil)
 }
 
 // replica returns the managed server with the given name. It returns an error for the source in the
 // settings, even if kingbus does not follow this source yet.
-func (m *Manager) replica(servers []mysqlctl.Server, name string) (mysqlctl.Server, error) {
-	s, err := find(servers, name)
+func (m *Manager) replica(name string) (mysqlctl.Server, error) {
+	s, err := m.Server(name)
 	if err == nil && m.host.Source() == s.Address() {
 		err = fmt.Errorf("%s: %w", name, errSource)
 	}
@@ -157,11 +155,7 @@ func (m *Manager) idleReplica(ctx context.Context, name string) (mysqlctl.Server
 	if err := m.idle(ctx); err != nil {
 		return mysqlctl.Server{}, err
 	}
-	servers, err := m.Servers()
-	if err != nil {
-		return mysqlctl.Server{}, err
-	}
-	return m.replica(servers, name)
+	return m.replica(name)
 }
 
 // idle returns ErrBusy during a switch. It asks a majority of the nodes.
@@ -169,10 +163,7 @@ func (m *Manager) idle(ctx context.Context) error {
 	if err := m.stream.CatchUp(ctx); err != nil {
 		return err
 	}
-	if sw, err := m.Switch(); err != nil || sw != nil && !sw.Ended() {
-		return cmp.Or(err, ErrBusy)
-	}
-	return nil
+	return m.Now().Idle()
 }
 
 // Start calls Store.Start. It catches up first, because this node may not know the last switch yet.
@@ -194,7 +185,7 @@ func (m *Manager) forceWarnings(want Switch) []string {
 		return nil
 	}
 	source, _ := m.source() // the failover refuses a source that is not managed
-	g := guaranteeFrom(m.stream.Settings(), source.UUID, m.host.Link())
+	g := guaranteeFrom(m.Now(), source.UUID, m.host.Link())
 	if warning := verdict.Forced(g, m.stream.Status().Executed.IsMaria()); warning != "" {
 		return []string{warning}
 	}
@@ -206,21 +197,17 @@ func (m *Manager) fits(ctx context.Context, want Switch) error {
 	if want.Automatic {
 		return nil
 	}
-	_, err := meta.Fit(ctx, m.stream.Status().Node.Format, map[string]json.RawMessage{switchKey: encodeSwitch(want)})
+	_, err := meta.Fit(ctx, m.stream.Status().Node.Format, Change{switchKey: encodeSwitch(want)})
 	return err
 }
 
 // Remove stops managing a server. The source starts writable from then on, because kingbus no
 // longer makes it writable after a start.
 func (m *Manager) Remove(ctx context.Context, name string) error {
-	servers, err := m.Servers()
-	if err != nil {
-		return err
-	}
+	s, err := m.Server(name)
 	if err := m.Store.Remove(ctx, name); err != nil {
 		return err
 	}
-	s, err := find(servers, name)
 	if err := m.resyncNow(ctx, s); err != nil && !errors.Is(err, ErrNeedsCopy) {
 		return fmt.Errorf("%s is no longer managed, but may still skip syncs: set sync_binlog and "+
 			"innodb_flush_log_at_trx_commit to 1 there: %w", name, err)

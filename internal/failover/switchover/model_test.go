@@ -102,6 +102,7 @@ type world struct {
 	members   []*member
 	leader    *member
 	settings  meta.Settings   // the committed settings
+	records   *Roster         // the same, decoded
 	stored    gtid.Set        // transactions in the stream
 	source    mysqlctl.Server // the source that the stream followed last
 	machines  []*machine
@@ -198,7 +199,7 @@ func (w *world) confirm(set gtid.Set) { w.confirmed = plus(w.confirmed, set) }
 
 // opens checks that a server may become writable now.
 func (w *world) opens(m *machine) {
-	sw, err := switchOf(w.settings)
+	sw, err := w.records.Switch()
 	if err != nil {
 		w.failed("%w", err)
 		return
@@ -288,6 +289,7 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 		})
 	}
 	w.settings, w.source = meta.Settings{Revision: 1, Values: values}, w.machines[0].Server
+	w.records = Read(w.settings)
 	return w
 }
 
@@ -382,7 +384,7 @@ func (w *world) repeat(ctx context.Context, least, most time.Duration, f func())
 func (w *world) settled() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	sw, err := switchOf(w.settings)
+	sw, err := w.records.Switch()
 	if err != nil || sw != nil && !sw.Ended() {
 		return fmt.Errorf("a switch is in progress: %+v %w", sw, err)
 	}
@@ -395,10 +397,10 @@ func (w *world) settled() error {
 			source.Name, source.readOnly, w.leader.linked == source, followedIn(w.settings))
 	}
 	for _, m := range w.machines {
-		if rewind, unfinished := unfinishedOf(rewindsOf(w.settings), m.Server); unfinished {
+		if rewind, unfinished := w.records.Unfinished(m.Server); unfinished {
 			return fmt.Errorf("a rewind is not finished: %+v", rewind)
 		}
-		if m.skips || Unsynced(w.settings.Values, m.UUID) {
+		if m.skips || w.records.SkipsSyncs(m.UUID) {
 			return fmt.Errorf("%s skips syncs, or has a record of that", m.Name)
 		}
 		if m != source && !m.readOnly {

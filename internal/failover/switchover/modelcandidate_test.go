@@ -36,7 +36,7 @@ func (w *world) candidateScenes() []func(context.Context, *machine) {
 func (m *machine) atWork(sql string) (done bool, err error) {
 	has := func(text string) bool { return strings.Contains(sql, text) }
 	current := func() *Switch {
-		sw, _ := switchOf(m.w.settings)
+		sw := m.w.records.Last()
 		return sw
 	}
 	switch {
@@ -189,7 +189,7 @@ func (w *world) overruled(ctx context.Context, source *machine) {
 		to.executed, w.hookError = plus(to.executed, to.next()), errors.New("no such program")
 	})
 	w.until("a failover waits for the other replica", func() bool {
-		sw, _ := switchOf(w.settings)
+		sw := w.records.Last()
 		return !sw.Ended()
 	})
 	time.Sleep(time.Second)

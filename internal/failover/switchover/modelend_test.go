@@ -194,7 +194,7 @@ func (w *world) replaceLeader() {
 	late := time.Now().Add(10 * time.Second)
 	for ; time.Now().Before(late); w.pause(time.Millisecond, 5*time.Millisecond) {
 		w.mu.Lock()
-		sw, _ := switchOf(w.settings)
+		sw := w.records.Last()
 		next := (slices.Index(w.members, w.leader) + 1) % len(w.members)
 		w.mu.Unlock()
 		if sw != nil && sw.Failover && sw.Step == StepFence {

@@ -55,7 +55,7 @@ func (w *world) until(what string, reached func() bool) {
 func (w *world) repair(ctx context.Context) (source *machine) {
 	w.heal()
 	w.until("the last switch ends", func() bool {
-		sw, _ := switchOf(w.settings)
+		sw := w.records.Last()
 		return sw.Ended()
 	})
 	var leader *member
@@ -67,7 +67,7 @@ func (w *world) repair(ctx context.Context) (source *machine) {
 		w.locked(func() { w.failed("%w", err) })
 	}
 	w.until("the source works, and all nodes watch it", func() bool {
-		_, stopped := shutdownOf(w.settings, source.UUID)
+		_, stopped := w.records.Source.Shutdown(source.UUID)
 		return leader.linked == source && !source.readOnly && len(source.witnesses) == len(w.members) && !stopped
 	})
 	time.Sleep(2 * monitorEvery) // the leader stores the guarantee
@@ -77,7 +77,7 @@ func (w *world) repair(ctx context.Context) (source *machine) {
 // replaced waits until kingbus has replaced the source by itself.
 func (w *world) replaced(source *machine, when string) {
 	w.until("a failover "+when, func() bool {
-		sw, _ := switchOf(w.settings)
+		sw := w.records.Last()
 		return sw.Automatic && sw.Step == StepDone && sw.From == source.Name
 	})
 }
@@ -177,7 +177,7 @@ func (w *world) deadProxy(_ context.Context, source *machine) {
 	}
 	w.locked(source.crash)
 	w.until("a failover begins", func() bool {
-		sw, _ := switchOf(w.settings)
+		sw := w.records.Last()
 		return sw.Automatic && sw.From == source.Name
 	})
 	w.locked(func() { w.noProxy = false })
@@ -190,7 +190,7 @@ func (w *world) lockedLogins(_ context.Context, source *machine) {
 	w.cutOff(source, 2)
 	time.Sleep(answerTime + decideTime)
 	w.locked(func() {
-		if sw, _ := switchOf(w.settings); !sw.Ended() || followedIn(w.settings).Server != source.Name {
+		if sw := w.records.Last(); !sw.Ended() || followedIn(w.settings).Server != source.Name {
 			w.failed("%s is replaced, although it replies to a standby session", source.Name)
 		}
 		source.standby = nil
@@ -256,7 +256,7 @@ func (w *world) stopWhileWaiting(_ context.Context, source *machine) {
 	time.Sleep(time.Second) // applications commit meanwhile
 	w.cutOff(source, 1)
 	w.until("a failover begins", func() bool {
-		sw, _ := switchOf(w.settings)
+		sw := w.records.Last()
 		return !sw.Ended()
 	})
 	w.locked(func() { source.stop(forever) })

@@ -88,7 +88,7 @@ func (m *machine) crash() {
 // loss. The network does not cut the link of a source that is being stopped.
 func (m *machine) stop(down time.Duration) {
 	w := m.w
-	sw, _ := switchOf(w.settings)
+	sw := w.records.Last()
 	switching := sw != nil && !sw.Ended()
 	if !m.up || m.stopping || followedIn(w.settings).Server != m.Name ||
 		switching && (!sw.Failover || sw.Step != StepCheck && sw.Step != StepFence && sw.Step != StepCatchUp) {

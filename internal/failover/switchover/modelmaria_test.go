@@ -162,7 +162,7 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 		m.replicating, m.readOnlySessions = true, false
 		counted(1)
 		own := plus(m.executed, m.waiting).Subtract(m.w.stored).Subtract(m.w.flushed)
-		sw, _ := switchOf(m.w.settings)
+		sw := m.w.records.Last()
 		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != StepUndo) { // as in change
 			m.w.failed("%s becomes a replica with the transactions %s, which kingbus lacks", m.Name, own)
 		}

@@ -204,7 +204,7 @@ func (m *member) watch(ctx context.Context) {
 	if !begin || monitor.alive(ctx, &lifeCheck{}, address, refused) != nil {
 		return
 	}
-	last, err := unattended(m.Settings())
+	last, err := m.runner.store.Now().unattended()
 	if err != nil || !mayFailOver(last, m.clock()) || m.objection() != nil {
 		return
 	}
@@ -443,6 +443,7 @@ func (m *member) commit(revision uint64, values map[string]json.RawMessage) erro
 		}
 	}
 	w.settings = meta.Settings{Revision: revision + 1, Values: next}
+	w.records = Read(w.settings)
 	m.applyLocked()
 	return nil
 }

@@ -119,7 +119,7 @@ func (w *world) killAt(ctx context.Context, old *machine, point, victim string) 
 		old.start()
 	})
 	w.rejoined(old)
-	last, _ := unattended(next.Settings())
+	last, _ := Read(next.Settings()).unattended()
 	w.expect(last.Automatic || victim == "source", "an automatic rejoin counts as an operator's attention")
 	w.until("the interruption at "+point, func() bool { return w.interrupt == nil })
 }
@@ -137,7 +137,7 @@ func (w *world) onlyClean(ctx context.Context, old *machine) {
 		w.left(ctx, old, "finding accept mariadb_rewind")
 	}
 	w.setRejoin(ctx, variable.RejoinRewind)
-	w.until("the rewind begins", func() bool { return lastRewind(w.settings, old.Server) != 0 })
+	w.until("the rewind begins", func() bool { return w.records.lastRewind(old.Server) != 0 })
 	err := w.others()[0].manager().Attach(ctx, old.Name)
 	w.expect(err == nil, "a rejoin during the rewind: %v", err)
 	w.rejoined(old)
@@ -215,9 +215,9 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	w.expect(w.leader.CatchUp(ctx) == nil, "the leader does not learn that") // the switches below begin there
 	renamed := old.Server
 	renamed.Name, renamed.Host = "other", "alias"
-	w.expect(m.barred(renamed) != nil, "another name ends the bar")
+	w.expect(m.Now().Barred(renamed) != nil, "another name ends the bar")
 	w.expect(m.Unreadable("alias:1", func() (string, error) { return old.UUID, nil }) != nil, "it gets reads")
-	w.expect(checkFollowed(m.settings.Settings(), meta.Encode(old.Server)) != nil, "kingbus can follow it")
+	w.expect(checkFollowed(Read(m.settings.Settings()), meta.Encode(old.Server)) != nil, "kingbus can follow it")
 	w.expect(errors.Is(m.Attach(ctx, old.Name), ErrNeedsCopy), "it can be attached")
 	despite := []string{health.Replication, health.ErrantTransactions}
 	for _, want := range []Switch{{}, {Promoted: true}, {Failover: true, Force: true, Despite: despite}} {
@@ -226,7 +226,7 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	}
 	w.locked(func() { old.executed, old.torn = w.stored, false })
 	err := m.Attach(ctx, old.Name)
-	w.expect(err == nil && m.barred(old.Server) == nil, "after a rebuild: %v", err)
+	w.expect(err == nil && m.Now().Barred(old.Server) == nil, "after a rebuild: %v", err)
 	w.locked(old.restart) // kingbus checks the configuration of a new MariaDB
 	time.Sleep(keepEvery + decideTime)
 }

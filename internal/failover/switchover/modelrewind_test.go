@@ -36,7 +36,7 @@ func (e engine) Reverse(
 		if !plus(m.executed, m.waiting).Equal(plus(p.Keep, p.Errant)) {
 			return errOtherGTIDs
 		}
-		rewind, _ := unfinishedOf(rewindsOf(e.w.settings), s)
+		rewind, _ := e.w.records.Unfinished(s)
 		if lost := p.Errant.Intersect(plus(e.w.confirmed, m.unaided)); rewind.Automatic && !lost.IsEmpty() {
 			e.w.failed("kingbus rewinds the confirmed transactions %s of %s", lost, m.Name)
 		}

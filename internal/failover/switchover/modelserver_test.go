@@ -324,7 +324,7 @@ func (m *machine) change(sql string, clock time.Time) error {
 	case has("START REPLICA"):
 		m.replicating = true
 		own := plus(m.executed, m.waiting).Subtract(m.w.stored).Subtract(m.w.flushed)
-		sw, _ := switchOf(m.w.settings)
+		sw := m.w.records.Last()
 		// The step "undo" does not look for them, and its statements may arrive after it while there are faults.
 		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != StepUndo) {
 			m.w.failed("%s becomes a replica with the transactions %s, which kingbus lacks", m.Name, own)

@@ -69,8 +69,7 @@ func (w *world) excludedInHook(ctx context.Context, source *machine) {
 // pausedFailover: a pause outlasts a change of the leader, and ends by itself.
 func (w *world) pausedFailover(ctx context.Context, source *machine) {
 	const length = 3 * decideTime
-	always := func(meta.Settings) bool { return true }
-	err := w.leading().runner.store.put(ctx, PauseKey, meta.Encode(storedPause{"id", length}), always)
+	err := w.leading().runner.store.Put(ctx, PauseKey, meta.Encode(storedPause{"id", length}))
 	w.expect(err == nil, "the pause: %v", err)
 	w.locked(source.crash)
 	for _, n := range w.members {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/variable"
@@ -51,7 +52,7 @@ func (m *machine) runSyncs(sql string) (done bool, columns []string, rows [][]st
 		return true, nil, nil, wire.Errorf(wire.ErSpecificAccessDenied, "no")
 	case has("GLOBAL sync_binlog = IF("):
 		point, m.skips, m.lastSkip = "skip", has(fmt.Sprintf("IF('%d' = ", m.resyncs)), sql
-		if m.skips && !Unsynced(m.w.settings.Values, m.UUID) {
+		if m.skips && !m.w.records.SkipsSyncs(m.UUID) {
 			m.w.failed("%s skips syncs without a record", m.Name)
 		}
 	case has("GLOBAL sync_binlog = 1"):
@@ -138,7 +139,7 @@ func (w *world) withBacklog(ctx context.Context, scenes ...func(context.Context,
 		w.replicas(source, func(m *machine) { m.lags, m.denied, w.atSyncs = false, false, nil })
 		w.verifyCrashed(ctx, w.leader)
 		w.until("all servers are durable", func() bool {
-			return len(allUnsynced(w.settings.Values)) == 0 &&
+			return w.settings.Values[formats.UnsyncedKey] == nil &&
 				!slices.ContainsFunc(w.machines, func(m *machine) bool { return m.skips || m.redo || m.corrupt })
 		})
 		w.replicas(source, func(m *machine) { _, _, _, _ = m.runSyncs(m.lastSkip) }) // the network has delayed it
@@ -178,7 +179,7 @@ func (w *world) hurried(source *machine, point string, fault func(*machine)) {
 				at(to, "applied")
 			}
 			if to != nil {
-				sw, _ := switchOf(w.settings)
+				sw := w.records.Last()
 				at(to, string(sw.Step))
 			}
 			done = reached || time.Now().After(late)
@@ -246,7 +247,7 @@ func (w *world) mayNotSkip(_ context.Context, source *machine) {
 	w.replicas(source, func(m *machine) { m.denied = true })
 	w.locked(source.crash)
 	time.Sleep(decideTime)
-	w.expect(len(allUnsynced(w.leader.Settings().Values)) == 0, "a server that syncs has a record")
+	w.expect(w.leader.Settings().Values[formats.UnsyncedKey] == nil, "a server that syncs has a record")
 	w.replicas(source, func(m *machine) { m.lags = false })
 	w.replaced(source, "without the privilege to skip syncs")
 }

@@ -9,7 +9,6 @@ import (
 
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/need"
 )
 
@@ -61,7 +60,7 @@ func (w *world) restartedChoice(ctx context.Context, source *machine) {
 	r := w.leader.runner
 	m := r.manager()
 	key := startedPrefix + other.Name
-	w.expect(m.put(ctx, key, nil, func(meta.Settings) bool { return true }) == nil, "the old result stays")
+	w.expect(m.Put(ctx, key, nil) == nil, "the old result stays")
 	w.locked(func() { powerCycle(other) })
 	sw, _ := m.Switch()
 	r.hurry(ctx, sw, m.look(ctx, m.polling(), other.Server, roleParts), m.stream.Status().Executed)
@@ -110,12 +109,12 @@ func (w *world) crashedIsCopied(ctx context.Context, source *machine) {
 	err := w.leader.manager().noteCopy(ctx, copyPlan{to: to.Server, copied: copied})
 	w.expect(err == nil, "%v", err)
 	time.Sleep(decideTime)
-	w.expect(Unsynced(w.leader.Settings().Values, to.UUID), "the record ends before the copy")
+	w.expect(Read(w.leader.Settings()).SkipsSyncs(to.UUID), "the record ends before the copy")
 	w.locked(func() {
 		powerCycle(to)
 		to.executed, to.purged, to.disk = copied, true, disk{cloned: true}
 	})
-	w.until("the record ends", func() bool { return !Unsynced(w.settings.Values, to.UUID) })
+	w.until("the record ends", func() bool { return !w.records.SkipsSyncs(to.UUID) })
 }
 
 // restoredIsPromoted: a restore has given a managed server a new UUID. The record of its syncs needs that one, too.

@@ -132,12 +132,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var pause sync.WaitGroup
 	defer pause.Wait()
 	pause.Go(func() { m.countPause(ctx) })
-	for now := m.cfg.Stream.Settings(); ; {
-		servers, err := serversOf(now)
+	for now := m.manager.Now(); ; {
+		servers, err := now.Servers()
 		if err != nil || len(servers) > 0 {
 			break
 		}
-		if now, err = m.cfg.Stream.AwaitSettings(ctx, now.Revision); err != nil {
+		if now, err = m.manager.Await(ctx, now.Revision); err != nil {
 			return nil //nolint:nilerr // closing, or failed
 		}
 	}
@@ -245,17 +245,17 @@ func (m *Monitor) facts() verdict.Facts {
 	link, values := m.cfg.Host.Link(), m.cfg.Host.Variables()
 	source, managed := m.manager.source()
 	seen := m.seen(source.UUID) // before the settings: a shutdown leaves the reports when it is stored
-	now, st := m.cfg.Stream.Settings(), m.cfg.Stream.Status()
-	last, _ := unattended(now) // the Runner logs the error
+	now, st := m.manager.Now(), m.cfg.Stream.Status()
+	last, _ := now.unattended() // the Runner logs the error
 	f := verdict.Facts{
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
 		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
 		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: st.Executed.IsMaria(),
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Delay: values.FailoverDelay, Pause: m.pauseLeft(now),
-		Replaced: limitReached(now, values.FailoverLimit, time.Now()), Limit: values.FailoverLimit,
+		Replaced: now.limitReached(values.FailoverLimit, time.Now()), Limit: values.FailoverLimit,
 		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
 		Imported: !st.Imported.IsEmpty(), Unimported: seen.Unimported,
-		Findings: m.knownFindings(), Accepted: acceptedOf(now),
+		Findings: m.knownFindings(), Accepted: now.Accepted,
 	}
 	f.Promoting = f.Switching && last.Step != StepUndo
 	if link.silent() || seen.Silent && link.Heard.IsZero() {
@@ -266,8 +266,8 @@ func (m *Monitor) facts() verdict.Facts {
 	}
 	f.Waiting = m.waiting(now, st.Epoch, f.Linked)
 	f.Backlog, f.Detection = m.knownBacklog(st.Epoch), closedAfter
-	f.Emergency = now.Values[emergencyKey] != nil
-	f.Unguarded = unguardedOf(now, source)
+	f.Emergency = now.Source.Emergency
+	f.Unguarded = now.Unguarded(source)
 	f.Unwatched = seen.Paused && !seen.Watched && m.needsWitness(source)
 	if seen.Answers {
 		f.AnswersAt = source.Address()
@@ -278,7 +278,7 @@ func (m *Monitor) facts() verdict.Facts {
 		scarce = textOf(f.Findings, health.LowQuota, source.Name)
 	}
 	f.Ports, f.ShutOut = m.uncheckedPorts(scarce), textOf(f.Findings, health.NoAccount, source.Name)
-	switch stop, stopped := shutdownOf(now, source.UUID); {
+	switch stop, stopped := now.Source.Shutdown(source.UUID); {
 	case seen.Shutdown, stopped && !stop.Read:
 		f.Ending = verdict.EndShutdown
 	case stopped:
@@ -291,8 +291,8 @@ func (m *Monitor) facts() verdict.Facts {
 
 // guaranteeFrom returns the guarantee of a managed source, or nil. The link has newer risks than the
 // settings. Only the settings have the bypasses on all nodes.
-func guaranteeFrom(now meta.Settings, uuid string, link Link) *verdict.Guarantee {
-	stored, known := guaranteeOf(now, uuid)
+func guaranteeFrom(now *Roster, uuid string, link Link) *verdict.Guarantee {
+	stored, known := now.Source.Guarantee(uuid)
 	g := verdict.Guarantee{SemiSync: stored.SemiSync, Risks: stored.Risks, Bypasses: stored.Bypasses}
 	switch live := link.Guarantee; {
 	case live != nil && known:

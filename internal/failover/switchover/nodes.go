@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -16,8 +15,7 @@ import (
 // knows one node, and the leader moves it. Both concern only running channels that kingbus has set up.
 
 const (
-	// nodesKey has the addresses that the lists of the replicas may have, with the newest last.
-	nodesKey = "replica-nodes"
+	// maxNodes limits the addresses of former nodes that the cluster remembers.
 	maxNodes = 64
 	// steerEvery is the time between two looks at a replica that may need other nodes.
 	steerEvery = 2 * time.Second
@@ -99,15 +97,14 @@ func (r *Runner) listNodes(ctx context.Context, s mysqlctl.Server, last *steered
 
 // formerNodes stores the present addresses, and returns the others that it has stored.
 func (s *Store) formerNodes(ctx context.Context, present []mysqlctl.Node) (former []mysqlctl.Node, err error) {
-	err = meta.Decide(meta.Automatic(ctx), s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		var known []mysqlctl.Node
-		_ = json.Unmarshal(now.Values[nodesKey], &known) // none if it is missing
+	err = s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {
+		known := now.Nodes
 		former = without(known, present)
 		if len(without(present, known)) == 0 {
 			return nil, nil
 		}
 		known = slices.Concat(former[max(0, len(former)-maxNodes):], present)
-		return map[string]json.RawMessage{nodesKey: meta.Encode(known)}, nil
+		return Change{nodesKey: meta.Encode(known)}, nil
 	})
 	return former, err
 }

@@ -17,7 +17,7 @@ func (m *Manager) Opening(ctx context.Context, address string) (opening bool, er
 		return false, nil
 	}
 	err = m.polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
-		opening, err = c.Reopens(ctx, mysqlctl.Source{Nodes: m.host.Nodes(), Chain: chainOf(m.stream.Settings())})
+		opening, err = c.Reopens(ctx, mysqlctl.Source{Nodes: m.host.Nodes(), Chain: m.Now().Source.Chain})
 		return err
 	})
 	if refused(err) && s.Address() == address {

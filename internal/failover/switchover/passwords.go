@@ -1,25 +1,14 @@
 package switchover
 
-import (
-	"cmp"
-	"encoding/json"
-
-	"kingbus/internal/raftlog/meta"
-)
-
 // WithPassword returns the change of the settings that gives some managed servers another password. It returns
 // ErrBusy during a switch, which would store the former password of its new source for the link.
-func WithPassword(now meta.Settings, names []string, password string) (map[string]json.RawMessage, error) {
-	if sw, err := switchOf(now); err != nil || sw != nil && !sw.Ended() {
-		return nil, cmp.Or(err, ErrBusy)
-	}
-	servers, err := serversOf(now)
-	if err != nil {
+func WithPassword(now *Roster, names []string, password string) (Change, error) {
+	if err := now.Idle(); err != nil {
 		return nil, err
 	}
-	values := map[string]json.RawMessage{}
+	values := Change{}
 	for _, name := range names {
-		s, err := find(servers, name)
+		s, err := now.Server(name)
 		if err != nil {
 			return nil, err
 		}

@@ -120,11 +120,11 @@ func TestDonorWithPast(t *testing.T) {
 			}
 			far, err := m.Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
 			if far.From != tc.from || two.heard("CLONE INSTANCE") != (tc.from != "") ||
-				m.unverified("db2") != "" != tc.unverified {
-				t.Errorf("%+v, unverified: %q: %v", far, m.unverified("db2"), err)
+				m.Now().Of("db2").Unverified != "" != tc.unverified {
+				t.Errorf("%+v, unverified: %q: %v", far, m.Now().Of("db2").Unverified, err)
 			}
 			err = m.Accept(t.Context(), health.Findings{{ID: health.UnverifiedCopy, Server: "db2"}})
-			if err != nil || m.unverified("db2") != "" {
+			if err != nil || m.Now().Of("db2").Unverified != "" {
 				t.Errorf("the finding stays: %v", err)
 			}
 		})

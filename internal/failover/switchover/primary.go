@@ -30,10 +30,10 @@ const usableEvery = 100 * time.Millisecond
 // WatchPrimary calls look at once, after each change of the settings, and at an interval, until ctx ends.
 func (m *Manager) WatchPrimary(ctx context.Context, look func()) {
 	for ctx.Err() == nil {
-		revision := m.settings.Settings().Revision
+		revision := m.Now().Revision
 		look()
 		wait, cancel := context.WithTimeout(ctx, usableEvery)
-		_, err := m.settings.AwaitSettings(wait, revision)
+		_, err := m.Await(wait, revision)
 		closed := err != nil && wait.Err() == nil
 		cancel()
 		if closed {

@@ -3,7 +3,6 @@ package switchover
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/raftlog/meta"
 )
 
 // priorityWait is how long a failover waits for a server because of its priority.
@@ -19,21 +17,16 @@ const priorityWait = 2 * time.Second
 
 // SetPriority changes the priority of a managed server. It needs no login.
 func (s *Store) SetPriority(ctx context.Context, name string, p mysqlctl.Priority) error {
-	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		servers, err := serversOf(now)
-		if err != nil {
-			return nil, err
+	return s.ChangeServer(ctx, name, func(now *Roster, server *mysqlctl.Server) error {
+		if server.Priority == p {
+			return nil
 		}
-		server, err := find(servers, name)
-		if err != nil || server.Priority == p {
-			return nil, err
-		}
-		sw, err := switchOf(now)
+		sw, err := now.Switch()
 		if err != nil || p == mysqlctl.Never && sw != nil && sw.needsSource() && sw.To == name {
-			return nil, cmp.Or(err, ErrBusy)
+			return cmp.Or(err, ErrBusy)
 		}
 		server.Priority = p
-		return map[string]json.RawMessage{keyPrefix + name: encodeServer(server)}, nil
+		return nil
 	})
 }
 

@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,7 +17,6 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/stream"
 )
@@ -141,14 +139,7 @@ func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 // strict reports whether a failover by kingbus relies on the semi-sync of the source.
 func (m *Manager) strict() bool {
 	_, managed := m.Source()
-	return managed && m.host.Variables().Failover != variable.FailoverFollow && strictIn(m.settings.Settings())
-}
-
-// strictIn reports whether the stored guarantee has no bypass. A new source inherits the guarantee of the old
-// one until the leader has stored its own.
-func strictIn(now meta.Settings) bool {
-	var g storedGuarantee
-	return json.Unmarshal(now.Values[guaranteeKey], &g) == nil && g.SemiSync && len(g.Bypasses) == 0
+	return managed && m.host.Variables().Failover != variable.FailoverFollow && m.Now().Source.Strict()
 }
 
 // current reports whether the server is still the source in this node's settings.

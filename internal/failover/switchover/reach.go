@@ -43,8 +43,6 @@ const (
 	// moveEvery keeps leadership from moving back and forth if several nodes lose the source from
 	// time to time.
 	moveEvery = time.Minute
-	// maxText limits the error in a report, in bytes.
-	maxText = 512
 )
 
 // ReachReport is a node's report about its connection to the source. A node of an older version

@@ -64,12 +64,7 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 		return Rebuild{}, err
 	}
 	if p.unverified != nil || !p.copying { // a copy that runs may have another donor
-		if err := m.put(
-			ctx,
-			unverifiedPrefix+name,
-			p.unverified,
-			func(meta.Settings) bool { return true },
-		); err != nil {
+		if err := m.Put(ctx, unverifiedPrefix+name, p.unverified); err != nil {
 			return Rebuild{}, err
 		}
 	}
@@ -123,12 +118,12 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 	}
 	servers, err := m.Servers()
 	if err == nil {
-		p.to, err = m.replica(servers, name)
+		p.to, err = m.replica(name)
 	}
 	if err != nil {
 		return p, err
 	}
-	rewind, barred := unfinishedOf(m.rewinds.Now(), p.to)
+	rewind, barred := m.Now().Unfinished(p.to)
 	if barred && rewind.Error == "" {
 		return p, fmt.Errorf("%s: %w", name, rewind.bar(p.to))
 	}

@@ -34,9 +34,9 @@ func (r *Runner) tendReceivers(ctx context.Context) {
 // checkAfterRestarts is check. If a failover cannot begin, it restarts the receivers that have
 // stopped, and checks once more. It does not begin with that, because a replica that is down would
 // delay every failover.
-func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, servers []mysqlctl.Server) error {
+func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, now *Roster) error {
 	wanted := sw.To
-	err := r.check(ctx, sw, servers)
+	err := r.check(ctx, sw, now)
 	if err == nil || !sw.Failover {
 		return err
 	}
@@ -44,15 +44,15 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, servers []m
 		return err
 	}
 	sw.To = wanted
-	return r.check(ctx, sw, servers)
+	return r.check(ctx, sw, now)
 }
 
 // guardedReplicas returns the servers that kingbus may change, without the source.
 func (r *Runner) guardedReplicas() (replicas []mysqlctl.Server) {
-	servers, _ := r.store.Servers() // lead logs the error
+	servers := r.store.Now().Managed()
 	source := r.sourceUUID()
 	for _, s := range servers {
-		if s.Unguarded == "" && s.UUID != source && r.store.barred(s) == nil {
+		if s.Unguarded == "" && s.UUID != source && r.store.Now().Barred(s) == nil {
 			replicas = append(replicas, s)
 		}
 	}

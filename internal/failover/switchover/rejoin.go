@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -35,9 +34,9 @@ func (e *leftError) Error() string { return e.why }
 
 // rejoin makes a former source a replica, or begins its rewind, or stores why it does neither. With last, any error
 // is such a reason. This is no operator's attention: see Store.attend.
-func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, now meta.Settings, last bool) error {
-	m, record := r.manager(), now.Values[formerPrefix+s.Name]
-	f, noted := formerOf(now, s.Name)
+func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, seen *Roster, last bool) error {
+	m := r.manager()
+	f, noted := seen.Former(s.Name)
 	if !noted {
 		return errChanged
 	}
@@ -48,7 +47,7 @@ func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, now meta.Setting
 	stored := m.stream.Status().WithImported()
 	if st.Replicating && !st.Channel.Foreign() || !f.Had.ContainsSet(st.Executed.Intersect(stored)) ||
 		m.host.Source() == s.Address() { // it has had a role since
-		return m.replaceFormer(ctx, s.Name, record, nil)
+		return m.Replace(ctx, seen, formerPrefix+s.Name, nil)
 	}
 	if f.Final {
 		return nil
@@ -59,11 +58,11 @@ func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, now meta.Setting
 			r.cfg.Log.Info("rewinding a former source", "server", s.Name, "gtids", errant.Line())
 			return nil
 		}
-		if errors.As(err, new(*leftError)) && f.Left == "" && r.attachFormer(ctx, s, record) == nil {
+		if errors.As(err, new(*leftError)) && f.Left == "" && r.attachFormer(ctx, s, seen) == nil {
 			return nil // its errant transactions change no data
 		}
 	} else if err == nil {
-		err = r.attachFormer(ctx, s, record)
+		err = r.attachFormer(ctx, s, seen)
 	}
 	var left *leftError
 	switch {
@@ -77,7 +76,7 @@ func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, now meta.Setting
 		r.cfg.Log.Warn("leaving a former source to an operator", "server", s.Name, "reason", left.why)
 	}
 	f.Left, f.Final, f.Errant = clip(left.why), left.final, errant
-	return m.replaceFormer(ctx, s.Name, record, meta.Encode(f))
+	return m.Replace(ctx, seen, formerPrefix+s.Name, meta.Encode(f))
 }
 
 // untouched returns a *leftError if somebody has given the server another use, or if its data may have changed.
@@ -100,12 +99,12 @@ func (f storedFormer) untouched(s mysqlctl.Server, st instance.State, stored gti
 	return nil
 }
 
-// attachFormer makes a server a replica as long as it has a record.
-func (r *Runner) attachFormer(ctx context.Context, s mysqlctl.Server, record json.RawMessage) error {
+// attachFormer makes a server a replica as long as its record is unchanged.
+func (r *Runner) attachFormer(ctx context.Context, s mysqlctl.Server, seen *Roster) error {
 	m := r.manager()
 	allowed := func(ctx context.Context) error {
 		err := m.mayChange(s.Name)(ctx)
-		if err == nil && string(m.settings.Settings().Values[formerPrefix+s.Name]) != string(record) {
+		if err == nil && !m.Now().Same(seen, formerPrefix+s.Name) {
 			err = errChanged
 		}
 		return errors.Join(err, ctx.Err())
@@ -115,7 +114,7 @@ func (r *Runner) attachFormer(ctx context.Context, s mysqlctl.Server, record jso
 	}
 	r.cfg.Log.Info("a server has rejoined", "server", s.Name)
 	r.cfg.Note(ctx, journal.Event{Kind: journal.ServerRejoined, What: s.Name + " became a replica of kingbus"})
-	return m.replaceFormer(ctx, s.Name, record, nil)
+	return m.Replace(ctx, seen, formerPrefix+s.Name, nil)
 }
 
 const mayBeConfirmed = "clients may have got a confirmation for its errant transactions, because "
@@ -194,7 +193,7 @@ const rejoinWait = 6 * time.Second
 func (m *Manager) awaitLeader(ctx context.Context, s mysqlctl.Server) error {
 	pending := func() bool {
 		_, awaited := m.awaited(s.Name)
-		f, _ := formerOf(m.settings.Settings(), s.Name)
+		f, _ := m.Now().Former(s.Name)
 		return awaited && f.Left == ""
 	}
 	if !pending() {
@@ -205,7 +204,7 @@ func (m *Manager) awaitLeader(ctx context.Context, s mysqlctl.Server) error {
 	}
 	for end := time.Now().Add(rejoinWait); pending() && time.Now().Before(end) && notify.Pause(ctx, rejoinEvery); {
 	}
-	if pending() && m.barred(s) == nil && m.settings.Settings().Values[fencePrefix+s.Name] == nil {
+	if pending() && m.Now().Barred(s) == nil && !m.Now().Of(s.Name).Unfenced {
 		return fmt.Errorf("%s: %w", s.Name, ErrRejoining)
 	}
 	return nil
@@ -213,23 +212,23 @@ func (m *Manager) awaitLeader(ctx context.Context, s mysqlctl.Server) error {
 
 // takeOver keeps the leader from rejoining a server whose data an operator replaces.
 func (s *Store) takeOver(ctx context.Context, server mysqlctl.Server) error {
-	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		if w, unfinished := unfinishedOf(rewindsOf(now), server); unfinished && w.Error == "" {
+	return s.Update(ctx, func(now *Roster) (Change, error) {
+		if w, unfinished := now.Unfinished(server); unfinished && w.Error == "" {
 			return nil, fmt.Errorf("%s: %w", server.Name, w.bar(server))
 		}
 		if now.Values[formerPrefix+server.Name] == nil {
 			return nil, nil
 		}
-		return map[string]json.RawMessage{formerPrefix + server.Name: nil}, nil
+		return Change{formerPrefix + server.Name: nil}, nil
 	})
 }
 
 // comebackOf returns what rewinds and the automatic rejoin mean for a server.
 func (m *Manager) comebackOf(l *Listed) (c health.Comeback) {
-	if f, _ := formerOf(m.settings.Settings(), l.Name); m.rejoins() || f.Rewound {
+	if f, _ := m.Now().Former(l.Name); m.rejoins() || f.Rewound {
 		c.Left = f.Left
 	}
-	if err := m.barred(l.login); err != nil {
+	if err := m.Now().Barred(l.login); err != nil {
 		c.Rewinding = err.Error()
 	}
 	if refusal := rewoundIn(m.stream.Status(), l.state.Executed); refusal != nil {

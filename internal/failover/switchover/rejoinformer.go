@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"encoding/json"
 	"strings"
 	"time"
 
@@ -12,9 +11,6 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/meta"
 )
-
-// formerPrefix is the prefix of the key of a storedFormer. The name of its server follows.
-const formerPrefix = "former/"
 
 // storedFormer describes a server that kingbus itself has left without a role: a replaced source, or a rewound
 // server. kingbus rejoins no other server by itself. The record ends when the server has been a replica.
@@ -36,12 +32,6 @@ type storedFormer struct {
 	Final  bool     `json:"final,omitempty"`
 }
 
-func formerOf(now meta.Settings, name string) (f storedFormer, ok bool) {
-	value := now.Values[formerPrefix+name]
-	ok = value != nil && meta.Decode(value, &f) == nil
-	return f, ok
-}
-
 // noteFormer records in a switch how its old source has ended. The nodes forget that with the next link.
 func (r *Runner) noteFormer(sw *Switch) {
 	now := r.cfg.Stream.Status() // first, so that the file is not from after the crash
@@ -50,7 +40,7 @@ func (r *Runner) noteFormer(sw *Switch) {
 	}
 	sw.former = &storedFormer{Doubt: "a switchover has replaced it, and not a crash"}
 	if sw.Failover {
-		g, _ := guaranteeOf(r.cfg.Stream.Settings(), r.sourceUUID())
+		g, _ := r.store.Now().Source.Guarantee(r.sourceUUID())
 		facts := r.cfg.Facts()
 		sw.former.Doubt, sw.former.Vanished = doubtOf(facts, g.Lapsed), facts.Ending == verdict.EndUnknown
 	}
@@ -79,8 +69,8 @@ func doubtOf(f verdict.Facts, lapsed bool) string {
 }
 
 // putFormer adds the record of the old source to the change that stores a step.
-func (s *Switch) putFormer(now meta.Settings, values map[string]json.RawMessage) {
-	f, noted := formerOf(now, s.From)
+func (s *Switch) putFormer(now *Roster, values Change) {
+	f, noted := now.Former(s.From)
 	switch key := formerPrefix + s.From; {
 	case s.Step == StepFence && s.former != nil:
 		values[key] = meta.Encode(s.former)
@@ -90,25 +80,19 @@ func (s *Switch) putFormer(now meta.Settings, values map[string]json.RawMessage)
 	case noted && s.Ended():
 		values[key] = nil
 	}
-	if _, noted := formerOf(now, s.To); noted && s.Step == StepDone {
+	if _, noted := now.Former(s.To); noted && s.Step == StepDone {
 		values[formerPrefix+s.To] = nil
 	}
-}
-
-// replaceFormer changes a record, unless another change came first. nil removes it.
-func (s *Store) replaceFormer(ctx context.Context, name string, was, value json.RawMessage) error {
-	key := formerPrefix + name
-	return s.put(ctx, key, value, func(now meta.Settings) bool { return string(now.Values[key]) == string(was) })
 }
 
 // lapsed returns storedGuarantee.Lapsed for what the link shows now. A promoted server is strict from its first
 // commit, but the first source may have a backlog.
 func (m *Monitor) lapsed(uuid string, live *verdict.Guarantee) bool {
-	now := m.cfg.Stream.Settings()
-	old, known := guaranteeOf(now, uuid)
+	now := m.manager.Now()
+	old, known := now.Source.Guarantee(uuid)
 	lapsed := len(live.Bypasses) > 0 || known && (old.Lapsed || len(old.Bypasses) > 0)
 	if !known {
-		sw, _ := switchOf(now) // the Runner logs the error
+		sw := now.Last()
 		source, _ := m.manager.source()
 		lapsed = lapsed || sw == nil || sw.Promoted || !sw.SemiSync || sw.To != source.Name
 	}
@@ -119,8 +103,8 @@ func (m *Monitor) lapsed(uuid string, live *verdict.Guarantee) bool {
 func (m *Monitor) settleLapses(ctx context.Context) {
 	for wait := m.every; notify.Pause(ctx, notify.Next(wait)); {
 		source, _ := m.manager.source()
-		before := m.cfg.Stream.Settings()
-		g, known := guaranteeOf(before, source.UUID)
+		before := m.manager.Now()
+		g, known := before.Source.Guarantee(source.UUID)
 		if !known || !g.Lapsed || len(g.Bypasses) > 0 || m.cfg.Host.Link().Since.IsZero() {
 			wait = m.every
 			continue
@@ -128,8 +112,8 @@ func (m *Monitor) settleLapses(ctx context.Context) {
 		err := m.caughtUp(ctx, source)
 		if err == nil {
 			g.Lapsed = false
-			unchanged := func(now meta.Settings) bool { return now.Revision == before.Revision }
-			err = m.manager.put(ctx, guaranteeKey, meta.Encode(g), unchanged)
+			unchanged := func(now *Roster) bool { return now.Revision == before.Revision }
+			err = m.manager.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
 		}
 		if err != nil {
 			m.cfg.Log.Debug("cannot compare the binlog with the source", "server", source.Name, "error", err)

@@ -8,7 +8,6 @@ import (
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/raftlog/meta"
 )
 
 const (
@@ -38,8 +37,8 @@ func (r *Runner) takeBack(ctx context.Context) {
 		return true
 	}
 	var err error
-	for now := r.cfg.Stream.Settings(); err == nil; now, err = r.cfg.Stream.AwaitSettings(ctx, now.Revision) {
-		servers, _ := serversOf(now) // lead logs the error
+	for now := r.store.Now(); err == nil; now, err = r.store.Await(ctx, now.Revision) {
+		servers := now.Managed()
 		mu.Lock()
 		for _, s := range servers {
 			if _, awaited := m.awaited(s.Name); awaited && !busy[s.Name] {
@@ -58,22 +57,22 @@ func (r *Runner) takeBack(ctx context.Context) {
 // awaited returns a server, and whether the leader has to rewind or rejoin it.
 func (m *Manager) awaited(name string) (mysqlctl.Server, bool) {
 	s, err := m.Server(name)
-	if w, unfinished := unfinishedOf(m.rewinds.Now(), s); err != nil || unfinished {
+	if w, unfinished := m.Now().Unfinished(s); err != nil || unfinished {
 		return s, err == nil && w.Error == ""
 	}
-	f, noted := formerOf(m.settings.Settings(), name)
+	f, noted := m.Now().Former(name)
 	return s, noted && (f.Rewound || m.rejoins())
 }
 
 // takeBackOnce does the next piece of work for a server, and pauses. It returns the new number of failures.
 func (r *Runner) takeBackOnce(ctx context.Context, name string, failures int) int {
-	m, now := r.manager(), r.cfg.Stream.Settings()
+	m, now := r.manager(), r.store.Now()
 	s, awaited := m.awaited(name)
-	w, rewinds := unfinishedOf(rewindsOf(now), s)
-	sw, err := switchOf(now)
+	w, rewinds := now.Unfinished(s)
+	sw, err := now.Switch()
 	last := failures+1 >= maxAttempts
 	switch {
-	case !awaited || err != nil || now.Values[fencePrefix+name] != nil, !rewinds && sw != nil && !sw.Ended():
+	case !awaited || err != nil || now.Of(name).Unfenced, !rewinds && sw != nil && !sw.Ended():
 		r.pause(ctx, now, leftEvery) // a later fence would end the sessions of a rewind
 		return 0
 	case rewinds:
@@ -101,10 +100,10 @@ func (r *Runner) takeBackOnce(ctx context.Context, name string, failures int) in
 }
 
 // pause waits for newer settings, or for a time.
-func (r *Runner) pause(ctx context.Context, seen meta.Settings, limit time.Duration) {
+func (r *Runner) pause(ctx context.Context, seen *Roster, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if _, err := r.cfg.Stream.AwaitSettings(ctx, seen.Revision); err != nil {
+	if _, err := r.store.Await(ctx, seen.Revision); err != nil {
 		<-ctx.Done() // the stream may be closing
 	}
 }

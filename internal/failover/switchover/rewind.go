@@ -66,7 +66,7 @@ func (m *Manager) PlanRewind(ctx context.Context, name string) (Rewind, error) {
 	if err == nil && !harmless {
 		d, err = m.draftRewind(ctx, s)
 	}
-	if w, unfinished := unfinishedOf(m.rewinds.Now(), s); unfinished {
+	if w, unfinished := m.Now().Unfinished(s); unfinished {
 		return w.shown(), nil
 	}
 	return d.shown(), explainRefusal(s, err)
@@ -80,7 +80,7 @@ func (m *Manager) Rewind(ctx context.Context, name string, lose gtid.Set) (Rewin
 		return Rewind{}, err
 	}
 	d, err := m.askRewind(ctx, s, lose)
-	if w, unfinished := unfinishedOf(m.rewinds.Now(), s); unfinished && err != nil {
+	if w, unfinished := m.Now().Unfinished(s); unfinished && err != nil {
 		err = nil
 		if w.Error != "" {
 			err = m.moveRewind(ctx, w, w.Step, "")
@@ -126,7 +126,7 @@ func (m *Manager) mayChange(name string) func(context.Context) error {
 		if err != nil {
 			return err
 		}
-		return m.barred(s)
+		return m.Now().Barred(s)
 	}
 }
 
@@ -147,8 +147,8 @@ func (m *Manager) quiet(
 // draftRewind reads and judges the errant transactions of a server. It changes nothing.
 func (m *Manager) draftRewind(ctx context.Context, s mysqlctl.Server) (d draft, err error) {
 	d.storedRewind = storedRewind{Server: s.Name, UUID: s.UUID, Address: s.Address()}
-	d.previous = lastRewind(m.settings.Settings(), s)
-	if err := m.barred(s); err != nil {
+	d.previous = m.Now().lastRewind(s)
+	if err := m.Now().Barred(s); err != nil {
 		return d, err
 	}
 	var errant gtid.Set
@@ -201,10 +201,10 @@ func explainRefusal(s mysqlctl.Server, err error) error {
 // beginRewind stores a rewind. From then on, the server is barred.
 func (m *Manager) beginRewind(ctx context.Context, s mysqlctl.Server, d *draft) error {
 	d.Step, d.Started = RewindReverse, time.Now().UTC().Truncate(time.Second)
-	return meta.Decide(ctx, m.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		sw, err := switchOf(now)
-		other, unfinished := unfinishedOf(rewindsOf(now), s)
-		_, awaited := formerOf(now, s.Name)
+	return m.Update(ctx, func(now *Roster) (Change, error) {
+		sw, err := now.Switch()
+		other, unfinished := now.Unfinished(s)
+		_, awaited := now.Former(s.Name)
 		st := m.stream.Status()
 		switch {
 		case err != nil:
@@ -214,7 +214,7 @@ func (m *Manager) beginRewind(ctx context.Context, s mysqlctl.Server, d *draft) 
 		case unfinished:
 			return nil, other.bar(s)
 		case m.host.Source() == s.Address(), !d.Plan.Errant.Intersect(st.Executed).IsEmpty(),
-			now.Values[keyPrefix+s.Name] == nil, d.previous != lastRewind(now, s), d.Automatic && !awaited:
+			!now.Manages(s.Name), d.previous != now.lastRewind(s), d.Automatic && !awaited:
 			return nil, errChanged
 		}
 		values, err := addRewind(now, &d.storedRewind, d.saved, st.Histories.Current())
@@ -226,8 +226,8 @@ func (m *Manager) beginRewind(ctx context.Context, s mysqlctl.Server, d *draft) 
 }
 
 // lastRewind returns the ID of the last rewind of a server, or 0.
-func lastRewind(now meta.Settings, s mysqlctl.Server) (id uint64) {
-	for _, w := range rewindsOf(now) {
+func (r *Roster) lastRewind(s mysqlctl.Server) (id uint64) {
+	for _, w := range r.Rewinds {
 		if w.concerns(s) {
 			id = w.ID
 		}

@@ -10,7 +10,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
 )
@@ -32,18 +31,10 @@ func (w storedRewind) bar(s mysqlctl.Server) error {
 		errNeedsCopy(s.Name, s.Maria(), failed), input.Shell(s.Name))
 }
 
-// barred returns an error if a server has an unfinished rewind.
-func (s *Store) barred(server mysqlctl.Server) error {
-	if w, unfinished := unfinishedOf(s.rewinds.Now(), server); unfinished {
-		return w.bar(server)
-	}
-	return nil
-}
-
 // Unreadable returns an error if a server must get no reads, because its rewind is unfinished. The server may have
 // several addresses, so Unreadable asks for its mysqlctl.Server.UUID while there is such a rewind.
 func (s *Store) Unreadable(address string, identify func() (string, error)) error {
-	for _, w := range s.rewinds.Now() {
+	for _, w := range s.Now().Rewinds {
 		if !w.unfinished() {
 			continue
 		}
@@ -59,10 +50,10 @@ func (s *Store) Unreadable(address string, identify func() (string, error)) erro
 }
 
 // checkFollowed returns an error if a value of follow.Key names the server of an unfinished rewind.
-func checkFollowed(now meta.Settings, value json.RawMessage) error {
+func checkFollowed(now *Roster, value json.RawMessage) error {
 	var s mysqlctl.Server // its host and its port
 	_ = json.Unmarshal(value, &s)
-	if w, unfinished := unfinishedOf(rewindsOf(now), s); unfinished {
+	if w, unfinished := now.Unfinished(s); unfinished {
 		s.Name, s.UUID = w.Server, w.UUID
 		return fmt.Errorf("%s: %w", s.Name, w.bar(s))
 	}
@@ -81,7 +72,7 @@ func (w storedRewind) replacedBy(st instance.State, now stream.Status) bool {
 
 // liftBar ends a failed rewind if its server has been rebuilt.
 func (m *Manager) liftBar(ctx context.Context, s mysqlctl.Server) error {
-	w, unfinished := unfinishedOf(m.rewinds.Now(), s)
+	w, unfinished := m.Now().Unfinished(s)
 	if !unfinished || w.Error == "" {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package switchover
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,9 +11,9 @@ import (
 )
 
 // RejoinEvents returns the events about rewinds and former sources in a change of the settings.
-func RejoinEvents(before meta.Settings, values map[string]json.RawMessage) (events []journal.Event) {
-	change := meta.Settings{Values: values}
-	for _, w := range rewindsOf(change) {
+func RejoinEvents(settings meta.Settings, values Change) (events []journal.Event) {
+	before, change := Read(settings), Read(meta.Settings{Values: values})
+	for _, w := range change.Rewinds {
 		switch {
 		case w.ID == 0: // it is removed
 		case before.Values[w.key()] == nil && w.unfinished():
@@ -37,8 +36,8 @@ func RejoinEvents(before meta.Settings, values map[string]json.RawMessage) (even
 	}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		name, former := strings.CutPrefix(key, formerPrefix)
-		was, _ := formerOf(before, name)
-		if f, _ := formerOf(change, name); former && f.Left != "" && f.Left != was.Left {
+		was, _ := before.Former(name)
+		if f, _ := change.Former(name); former && f.Left != "" && f.Left != was.Left {
 			events = append(events, journal.Event{
 				Kind: journal.RejoinDeclined, What: "kingbus leaves " + name + " to an operator", Cause: f.Left,
 			})

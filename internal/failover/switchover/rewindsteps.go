@@ -3,7 +3,6 @@ package switchover
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"sync"
 	"time"
@@ -22,7 +21,7 @@ func (m *Manager) rewindStep(ctx context.Context, s mysqlctl.Server, w storedRew
 		if err := m.stream.CatchUp(inner); err != nil { // a replaced leader learns that here
 			return err
 		}
-		return cmp.Or(ctx.Err(), w.current(m.settings.Settings()))
+		return cmp.Or(ctx.Err(), w.current(m.Now()))
 	}
 	err := m.changeRewound(ctx, s, w, allowed)
 	var refusal *mysqlctl.RewindRefusal
@@ -66,9 +65,9 @@ func (m *Manager) finishRewind(ctx context.Context, w storedRewind, result Rewin
 	}
 	next := w
 	next.Step, next.Plan.Keep = result, gtid.Set{} // that set can be long
-	return meta.Decide(ctx, m.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		servers, err := serversOf(now)
-		values := map[string]json.RawMessage{
+	return m.Update(ctx, func(now *Roster) (Change, error) {
+		servers, err := now.Servers()
+		values := Change{
 			w.key(): meta.Encode(next), history.RewoundKey: history.Rewinds(now.Values[history.RewoundKey]).With(entry),
 		}
 		for _, s := range servers {
@@ -98,7 +97,7 @@ func (m *Manager) prove(ctx context.Context, plan mysqlctl.RewindPlan) gtid.Set 
 	defer cancel()
 	watch.Go(func() {
 		for notify.Pause(ctx, rejoinEvery) {
-			if sw, _ := m.Switch(); sw != nil && !sw.Ended() {
+			if m.Now().Switching() {
 				cancel()
 			}
 		}

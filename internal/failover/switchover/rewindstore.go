@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"bytes"
-	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -20,9 +19,6 @@ import (
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/history"
 )
-
-// rewindPrefix is the prefix of the key of a storedRewind. Its number follows.
-const rewindPrefix = "rewind/"
 
 // Each checkpoint has all settings, so the saved transactions must be small. The sizes are those after compression.
 const (
@@ -105,46 +101,21 @@ func (w storedRewind) shown() Rewind {
 }
 
 // current returns an error if the settings have another state of the rewind.
-func (w storedRewind) current(now meta.Settings) error {
-	var stored storedRewind
-	if json.Unmarshal(now.Values[w.key()], &stored) != nil || stored.Step != w.Step || stored.Error != w.Error {
+func (w storedRewind) current(now *Roster) error {
+	same := func(o storedRewind) bool { return o.ID == w.ID && o.Step == w.Step && o.Error == w.Error }
+	if !slices.ContainsFunc(now.Rewinds, same) {
 		return errChanged
 	}
 	return nil
 }
 
-// rewindsOf returns the stored rewinds, oldest first.
-func rewindsOf(now meta.Settings) (list []storedRewind) {
-	for key, value := range now.Values {
-		if !strings.HasPrefix(key, rewindPrefix) {
-			continue
-		}
-		var w storedRewind
-		if err := meta.Decode(value, &w); err != nil {
-			w.Error = "its record cannot be read: " + err.Error()
-		}
-		list = append(list, w)
-	}
-	slices.SortFunc(list, func(a, b storedRewind) int { return cmp.Compare(a.ID, b.ID) })
-	return list
-}
-
-// unfinishedOf returns the unfinished rewind of a server.
-func unfinishedOf(list []storedRewind, s mysqlctl.Server) (storedRewind, bool) {
-	i := slices.IndexFunc(list, func(w storedRewind) bool { return w.unfinished() && w.concerns(s) })
-	if i < 0 {
-		return storedRewind{}, false
-	}
-	return list[i], true
-}
-
 // Rewinds returns the rewinds whose transactions the cluster still has, oldest first.
 func (s *Store) Rewinds() []Rewind {
 	list := []Rewind{}
-	for _, w := range s.rewinds.Now() {
+	for _, w := range s.Now().Rewinds {
 		shown := w.shown()
 		if w.unfinished() {
-			servers, _ := s.Servers() // the Runner logs the error
+			servers := s.Now().Managed()
 			shown.Unmanaged = !slices.ContainsFunc(servers, w.concerns)
 		}
 		list = append(list, shown)
@@ -158,7 +129,7 @@ var ErrNoRewind = errors.New("the cluster does not have the transactions of that
 // Saved returns the transactions of a rewind as a binlog file.
 func (s *Store) Saved(id uint64) ([]byte, error) {
 	var packed []byte
-	if json.Unmarshal(s.settings.Settings().Values[savedKey(id)], &packed) != nil {
+	if json.Unmarshal(s.Now().Values[savedKey(id)], &packed) != nil {
 		return nil, ErrNoRewind
 	}
 	r, err := gzip.NewReader(bytes.NewReader(packed))
@@ -198,8 +169,8 @@ func pack(file []byte) (json.RawMessage, error) {
 
 // addRewind returns the change that stores a rewind in history n. It sets the ID, and removes the oldest finished
 // rewinds beyond the limits.
-func addRewind(now meta.Settings, w *storedRewind, saved json.RawMessage, n int) (map[string]json.RawMessage, error) {
-	list, rewound := rewindsOf(now), history.Rewinds(now.Values[history.RewoundKey])
+func addRewind(now *Roster, w *storedRewind, saved json.RawMessage, n int) (Change, error) {
+	list, rewound := now.Rewinds, history.Rewinds(now.Values[history.RewoundKey])
 	w.ID = 1
 	for _, e := range rewound.All() { // this list also survives a recovery from the archive
 		w.ID = max(w.ID, e.ID+1)
@@ -209,7 +180,7 @@ func addRewind(now meta.Settings, w *storedRewind, saved json.RawMessage, n int)
 	for _, old := range list {
 		size, w.ID = size+len(now.Values[savedKey(old.ID)]), max(w.ID, old.ID+1)
 	}
-	values := map[string]json.RawMessage{
+	values := Change{
 		w.key(): meta.Encode(w), savedKey(w.ID): saved,
 		history.RewoundKey: rewound.With(history.Rewound{ID: w.ID, GTIDs: w.Plan.Errant, History: n}),
 	}
@@ -232,10 +203,28 @@ func addRewind(now meta.Settings, w *storedRewind, saved json.RawMessage, n int)
 func (s *Store) moveRewind(ctx context.Context, w storedRewind, step RewindStep, failure string) error {
 	next := w
 	next.Step, next.Error = step, clip(failure)
-	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+	return s.Update(ctx, func(now *Roster) (Change, error) {
 		if err := w.current(now); err != nil {
 			return nil, fmt.Errorf("rewind %d: %w", w.ID, err)
 		}
-		return map[string]json.RawMessage{w.key(): meta.Encode(next)}, nil
+		return Change{w.key(): meta.Encode(next)}, nil
 	})
+}
+
+// Unfinished returns the unfinished rewind of a server.
+func (r *Roster) Unfinished(s mysqlctl.Server) (_ storedRewind, found bool) {
+	for _, w := range r.Rewinds {
+		if w.unfinished() && w.concerns(s) {
+			return w, true
+		}
+	}
+	return storedRewind{}, false
+}
+
+// Barred returns an error if a server has an unfinished rewind.
+func (r *Roster) Barred(s mysqlctl.Server) error {
+	if w, found := r.Unfinished(s); found {
+		return w.bar(s)
+	}
+	return nil
 }

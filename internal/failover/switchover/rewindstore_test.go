@@ -18,7 +18,7 @@ func TestSavedLimits(t *testing.T) {
 	var now meta.Settings
 	add := func(step RewindStep, size int) error {
 		saved, _ := pack(noise[:size])
-		values, err := addRewind(now, &storedRewind{Step: step}, saved, 1)
+		values, err := addRewind(Read(now), &storedRewind{Step: step}, saved, 1)
 		if err == nil {
 			now, err = now.Apply(now.Revision+1, meta.Change{Revision: now.Revision, Values: values})
 		}
@@ -29,11 +29,11 @@ func TestSavedLimits(t *testing.T) {
 	for range maxRewinds + 1 {
 		err = errors.Join(err, add(RewindDone, 10))
 	}
-	if list := rewindsOf(now); err != nil || len(list) != maxRewinds || list[0].ID != 1 || list[1].ID != 4 {
+	if list := Read(now).Rewinds; err != nil || len(list) != maxRewinds || list[0].ID != 1 || list[1].ID != 4 {
 		t.Fatalf("after many small ones: %v, %+v", err, list)
 	}
 	err = errors.Join(add(RewindDone, large), add(RewindReverse, large))
-	if list := rewindsOf(now); err != nil || len(list) != 2 || len(now.Values) != 5 {
+	if list := Read(now).Rewinds; err != nil || len(list) != 2 || len(now.Values) != 5 {
 		t.Fatalf("after large ones: %v, %+v", err, list)
 	}
 	if add(RewindReverse, large) == nil {

@@ -3,7 +3,6 @@ package switchover
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -137,8 +136,8 @@ func (r *Runner) Run(ctx context.Context) error {
 func (r *Runner) lead(ctx context.Context) error {
 	defer r.pool.Close()
 	for {
-		now := r.cfg.Stream.Settings()
-		sw, err := switchOf(now)
+		now := r.store.Now()
+		sw, err := now.Switch()
 		if err != nil {
 			return err
 		}
@@ -157,7 +156,7 @@ func (r *Runner) lead(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err() // the next leader repeats the step
 		}
-		if sw.Step == StepCheck && sw.current(r.cfg.Stream.Settings()) != nil {
+		if sw.Step == StepCheck && sw.current(r.store.Now()) != nil {
 			continue // an operator's failover has replaced it
 		}
 		took := time.Since(began)
@@ -185,21 +184,21 @@ func (r *Runner) lead(ctx context.Context) error {
 
 // step carries out the current step. It may add data to the switch that later steps need.
 func (r *Runner) step(ctx context.Context, sw *Switch) error {
-	servers, err := r.store.Servers()
-	if err != nil {
+	now := r.store.Now()
+	if _, err := now.Servers(); err != nil {
 		return err
 	}
 	if sw.Step == StepCheck {
-		err := r.checkAfterRestarts(ctx, sw, servers)
+		err := r.checkAfterRestarts(ctx, sw, now)
 		r.noteFormer(sw)
 		sw.Started = r.now().UTC() // until here no client was kept from writing
 		return err
 	}
-	to, err := find(servers, sw.To)
+	to, err := now.Server(sw.To)
 	if err != nil {
 		return err
 	}
-	from, err := find(servers, sw.From)
+	from, err := now.Server(sw.From)
 	if err != nil {
 		return err
 	}
@@ -270,23 +269,15 @@ func (r *Runner) still(sw *Switch) func(context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		return sw.current(r.cfg.Stream.Settings())
+		return sw.current(r.store.Now())
 	}
 }
 
 // current returns an error if the settings have another switch, or if the switch is in another step.
-func (s *Switch) current(now meta.Settings) error {
-	last, err := switchOf(now)
+func (s *Switch) current(now *Roster) error {
+	last, err := now.Switch()
 	if err == nil && (last == nil || last.ID != s.ID || last.Step != s.Step) {
 		err = errChanged
 	}
 	return err
-}
-
-// during returns the settings for a step of a switch. They change only while the switch is in that
-// step.
-func (r *Runner) during(sw *Switch) meta.Keeper {
-	return guarded{r.cfg.Stream, func(now meta.Settings, _ map[string]json.RawMessage) error {
-		return sw.current(now)
-	}}
 }

@@ -351,7 +351,7 @@ func testSemiSyncSince(t *testing.T) {
 func (c *fakeCluster) loseUntilIdle(lost *fake) {
 	lost.hangUp = func(string) bool { return true }
 	c.idle = func(ctx context.Context) error {
-		if len(NewStore(c).unfenced()) == 0 {
+		if len(NewStore(c).Now().Unfenced()) == 0 {
 			return errIdle
 		}
 		lost.mu.Lock()

@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"sync"
 	"time"
@@ -14,9 +13,6 @@ import (
 // A MariaDB persists no variables. So only its configuration can make it start read-only, and with semi-sync,
 // after it was lost as the source. The leader checks that after each start of a managed MariaDB, and remembers
 // the result in the settings of the cluster. It fails over automatically only if the source was right.
-
-// startedPrefix is the prefix of the key with what the configuration of a server lacks.
-const startedPrefix = "started/"
 
 // prepare looks after the managed MariaDB servers if it is time for that. With the configuration of a source,
 // a replica applies nothing: its commits wait for semi-sync replicas, and it has none. prepare returns when it
@@ -80,12 +76,12 @@ func (s *Store) remember(ctx context.Context, name string, c mysqlctl.Conn) (lac
 	if err != nil || !fresh {
 		return "", err
 	}
-	err = meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+	err = s.Update(ctx, func(now *Roster) (Change, error) {
 		value, was := meta.Encode(lacks), now.Values[startedPrefix+name]
-		if _, there := now.Values[keyPrefix+name]; !there || string(was) == string(value) {
+		if !now.Manages(name) || string(was) == string(value) {
 			return nil, nil
 		}
-		return map[string]json.RawMessage{startedPrefix + name: value}, nil
+		return Change{startedPrefix + name: value}, nil
 	})
 	if err == nil {
 		err = c.Remembered(ctx)
@@ -114,30 +110,14 @@ func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl
 	if server.Unguarded == "" {
 		return false, nil
 	}
-	was := server
-	var err error
-	if server.Unguarded, err = c.Unguarded(ctx); err != nil || server.Unguarded == was.Unguarded {
+	why, err := c.Unguarded(ctx)
+	if err != nil || why == server.Unguarded {
 		return true, err
 	}
-	return true, meta.Decide(ctx, r.cfg.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		key := keyPrefix + server.Name
-		if string(now.Values[key]) != string(encodeServer(was)) { // it was changed in the meantime
-			return nil, nil
+	return true, r.store.ChangeServer(ctx, server.Name, func(_ *Roster, stored *mysqlctl.Server) error {
+		if *stored == server { // otherwise, it was changed in the meantime
+			stored.Unguarded = why
 		}
-		return map[string]json.RawMessage{key: encodeServer(server)}, nil
+		return nil
 	})
-}
-
-// unguardedOf returns why a server could accept writes when it starts again, or "".
-func unguardedOf(now meta.Settings, server mysqlctl.Server) string {
-	lacks := server.Unguarded
-	if server.Maria() && lacks == "" {
-		lacks = "kingbus has not checked its configuration since it was added: if this lasts, restart it once"
-	}
-	if value := now.Values[startedPrefix+server.Name]; len(value) > 0 && server.Unguarded == "" {
-		if err := meta.Decode(value, &lacks); err != nil {
-			lacks = err.Error()
-		}
-	}
-	return lacks
 }

@@ -36,7 +36,7 @@ func TestUnsafeSource(t *testing.T) {
 		host.source = func() string { return address }
 		c.status.Source.UUID = uuid
 		source, _ := NewManager(c, host, nil).source()
-		if got := unguardedOf(c.Settings(), source); (got == "") != (want == "") || !strings.Contains(got, want) {
+		if got := Read(c.Settings()).Unguarded(source); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("the source at %s with the UUID %s: %q, want %q", address, uuid, got, want)
 		}
 	}
@@ -307,13 +307,9 @@ func TestCheckedBeforeChange(t *testing.T) {
 // unguardedIn returns why a managed server could accept writes after a start.
 func unguardedIn(t *testing.T, r *Runner, name string) string {
 	t.Helper()
-	servers, err := r.store.Servers()
+	s, err := r.store.Server(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := find(servers, name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return unguardedOf(r.cfg.Stream.Settings(), s)
+	return Read(r.cfg.Stream.Settings()).Unguarded(s)
 }

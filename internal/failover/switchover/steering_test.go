@@ -70,7 +70,7 @@ func testPause(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), run.lasts)
 		m.countPause(ctx)
 		cancel()
-		if got := m.pauseLeft(r.cfg.Stream.Settings()); got != run.left {
+		if got := m.pauseLeft(r.store.Now()); got != run.left {
 			t.Errorf("after %s: %s are left, want %s", run.lasts, got, run.left)
 		}
 	}

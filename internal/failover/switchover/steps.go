@@ -21,7 +21,7 @@ import (
 
 // check finds the present source among the managed servers, and checks the server that will
 // replace it.
-func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Server) error {
+func (r *Runner) check(ctx context.Context, sw *Switch, now *Roster) error {
 	m := r.manager()
 	sw.advances, sw.onlyLate = false, false
 	from, known := r.source()
@@ -32,7 +32,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 		return fmt.Errorf("%s is the source already", sw.To)
 	}
 	if sw.Promoted {
-		to, err := find(servers, sw.To)
+		to, err := now.Server(sw.To)
 		if err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, servers []mysqlctl.Serve
 			return err
 		}
 	}
-	to, err := find(servers, sw.To)
+	to, err := now.Server(sw.To)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, candidate Liste
 			return errBack
 		}
 		_, removed := r.store.Server(to.Name)
-		return cmp.Or(sw.current(r.cfg.Stream.Settings()), removed, r.objection(sw))
+		return cmp.Or(sw.current(r.store.Now()), removed, r.objection(sw))
 	}
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -189,7 +189,7 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, f
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	if err := r.store.barred(to); err != nil {
+	if err := r.store.Now().Barred(to); err != nil {
 		return fmt.Errorf("%s: %w", to.Name, err)
 	}
 	stored := r.cfg.Stream.Status().Executed // first, because the source and the server may both go on
@@ -225,13 +225,13 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) er
 			if err != nil {
 				return err
 			}
-			return r.rememberEvents(ctx, r.during(sw), c)
+			return r.rememberEvents(ctx, r.store.During(sw), c)
 		})
 	}
 	if err := r.objection(sw); err != nil { // the hook or a change of the leader may have taken long
 		return err
 	}
-	return r.cfg.Host.Unfollow(ctx, r.during(sw))
+	return r.cfg.Host.Unfollow(ctx, r.store.During(sw).Keeper())
 }
 
 // catchUp waits until kingbus and the new server have all transactions, and ends the link to the old
@@ -268,7 +268,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 			break // the new server may lack the last ones
 		}
 		set = last
-		if err := r.cfg.Host.Refollow(ctx, r.during(sw)); err != nil {
+		if err := r.cfg.Host.Refollow(ctx, r.store.During(sw).Keeper()); err != nil {
 			return err
 		}
 	}
@@ -284,7 +284,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 // node still stored transactions of the old source. So this node ends its own link, and then makes sure
 // that it leads. After that, no node can store another one.
 func (r *Runner) unfollow(ctx context.Context, sw *Switch) error {
-	if err := r.cfg.Host.Unfollow(ctx, r.during(sw)); err != nil {
+	if err := r.cfg.Host.Unfollow(ctx, r.store.During(sw).Keeper()); err != nil {
 		return err
 	}
 	return r.still(sw)(ctx)
@@ -371,7 +371,7 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) er
 // cluster still tries to follow the new source.
 func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
 	named := follows(r.cfg.Stream.Status(), to) // by an earlier link, which proves nothing now
-	if err := r.cfg.Host.Follow(ctx, r.during(sw), to); err != nil {
+	if err := r.cfg.Host.Follow(ctx, r.store.During(sw).Keeper(), to); err != nil {
 		return fmt.Errorf("%w: %w", errAgain, err)
 	}
 	late := time.After(r.followTime)
@@ -419,7 +419,7 @@ func errUnfollowed(sw *Switch) error {
 // enableEvents enables the scheduled events of the new source. With semi-sync, its commits wait for
 // kingbus, and perhaps for a replica. So both must be connected first.
 func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error {
-	enabled, err := SourceEvents(r.cfg.Stream.Settings())
+	enabled, err := r.store.Now().Source.Events()
 	if err == nil {
 		err = r.dial.On(ctx, source, func(c mysqlctl.Conn) error { return c.EnableEvents(ctx, enabled) })
 	}
@@ -528,7 +528,7 @@ func errSurplus(name string, maria bool, surplus gtid.Set, list history.List) er
 // begins.
 func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server) error {
 	err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return r.dismiss(ctx, sw, c) })
-	if refused := r.cfg.Host.Refollow(ctx, r.during(sw)); refused != nil {
+	if refused := r.cfg.Host.Refollow(ctx, r.store.During(sw).Keeper()); refused != nil {
 		return fmt.Errorf("kingbus does not follow the old source again: %w: %w", errAgain, refused)
 	}
 	if sw.Failover {
@@ -540,7 +540,7 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 				return err
 			}
 		}
-		if chain := chainOf(r.cfg.Stream.Settings()); chain.Closes(from.UUID) {
+		if chain := r.store.Now().Source.Chain; chain.Closes(from.UUID) {
 			return nil // it was a read-only replica of another server
 		}
 		return c.Unfence(ctx, sw.SemiSync, r.still(sw))

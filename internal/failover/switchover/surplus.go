@@ -27,15 +27,11 @@ func (m *Manager) compare(ctx context.Context, c mysqlctl.Conn) (instance.State,
 // WriteSurplus writes the transactions of a managed server that kingbus lacks to w, as a binlog
 // file. The file is complete only if there is no error.
 func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) error {
-	servers, err := m.Servers()
+	s, err := m.Server(name)
 	if err != nil {
 		return err
 	}
-	s, err := find(servers, name)
-	if err != nil {
-		return err
-	}
-	if err := m.barred(s); errors.Is(err, ErrRewinding) {
+	if err := m.Now().Barred(s); errors.Is(err, ErrRewinding) {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	var surplus gtid.Set

@@ -37,8 +37,8 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 		case !link.Since.IsZero() && link.Guarantee != nil && strings.EqualFold(followed, source.UUID):
 			g, lapsed := link.Guarantee, m.lapsed(source.UUID, link.Guarantee)
 			value := meta.Encode(storedGuarantee{source.UUID, g.SemiSync, g.Risks, g.Bypasses, lapsed})
-			linked := func(meta.Settings) bool { return m.cfg.Host.Link().Since.Equal(link.Since) }
-			err, asked = m.manager.put(ctx, guaranteeKey, value, linked), time.Now()
+			linked := func(*Roster) bool { return m.cfg.Host.Link().Since.Equal(link.Since) }
+			err, asked = m.manager.PutIf(ctx, guaranteeKey, value, linked), time.Now()
 		case !link.Followed && time.Since(asked) >= askAfter && m.seen(source.UUID).Open:
 			err, asked = m.noticeSemiSyncOff(ctx, source), time.Now()
 		}
@@ -53,9 +53,9 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	before := m.cfg.Stream.Settings()
-	g, known := guaranteeOf(before, source.UUID)
-	if last, err := switchOf(before); err != nil || last != nil && !last.Ended() || !known || len(g.Bypasses) > 0 {
+	before := m.manager.Now()
+	g, known := before.Source.Guarantee(source.UUID)
+	if last, err := before.Switch(); err != nil || last != nil && !last.Ended() || !known || len(g.Bypasses) > 0 {
 		return err // a switch turns it off, too
 	}
 	st, err := m.stateOf(ctx, source)
@@ -64,8 +64,8 @@ func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server)
 	}
 	off := "semi-sync was turned off at the source while kingbus was not connected"
 	g.Risks, g.Bypasses = append(g.Risks, off), []string{off}
-	unchanged := func(now meta.Settings) bool { return now.Revision == before.Revision }
-	return m.manager.put(ctx, guaranteeKey, meta.Encode(g), unchanged)
+	unchanged := func(now *Roster) bool { return now.Revision == before.Revision }
+	return m.manager.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
 }
 
 // stateOf asks a server for its state.
@@ -103,13 +103,12 @@ func (m *Monitor) survey(ctx context.Context) {
 	var revision uint64
 	var next time.Time
 	for notify.Pause(ctx, notify.Next(time.Second)) {
-		now, managed := m.cfg.Stream.Settings(), false
+		now, managed := m.manager.Now(), false
 		if now.Revision == revision && time.Now().Before(next) {
 			continue
 		}
 		revision, next = now.Revision, time.Now().Add(surveyEvery)
-		last, _ := switchOf(now) // the Runner logs the error
-		if source, managed = m.manager.source(); !managed || last != nil && !last.Ended() {
+		if source, managed = m.manager.source(); !managed || now.Switching() {
 			set(surveyed{})
 			continue
 		}
@@ -196,9 +195,6 @@ func reported(findings health.Findings) (out []reportedFinding) {
 	}
 	return out
 }
-
-// clip shortens a text for a report or a setting.
-func clip(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
 
 func (m *Monitor) ownFindings() []reportedFinding {
 	m.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -169,23 +168,6 @@ func (s Switch) next(err error, took time.Duration) Switch {
 	return s
 }
 
-// Switch returns the current or last switch, or nil if there was none.
-func (s *Store) Switch() (*Switch, error) { return switchOf(s.settings.Settings()) }
-
-func switchOf(now meta.Settings) (*Switch, error) {
-	value := now.Values[switchKey]
-	if len(value) == 0 {
-		return nil, nil //nolint:nilnil // no switch and no error
-	}
-	s, err := decodeSwitch(value)
-	if err != nil {
-		return nil, fmt.Errorf("the switch of the source in the settings of the cluster: %w", err)
-	}
-	s.Force = string(now.Values[forcedKey]) == string(meta.Encode(s.ID))
-	s.ReadTerms(now.Values[TermsKey])
-	return &s, nil
-}
-
 // Start begins a switch. want gives the fields that an operator decides. If the same
 // switch is already in progress, Start returns that one.
 func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started Switch, err error) {
@@ -199,15 +181,15 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 	if want.Automatic {
 		ctx = meta.Automatic(ctx)
 	}
-	err = meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		servers, err := serversOf(now)
+	err = s.Update(ctx, func(now *Roster) (Change, error) {
+		_, err := now.Servers()
 		if err == nil && (want.To != "" || !want.Failover) {
-			_, err = find(servers, want.To)
+			_, err = now.Server(want.To)
 		}
 		if err != nil {
 			return nil, err
 		}
-		last, err := switchOf(now)
+		last, err := now.Switch()
 		switch {
 		case err != nil:
 			return nil, err
@@ -222,7 +204,7 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 			return nil, ErrBusy
 		}
 		started = fresh
-		values := map[string]json.RawMessage{switchKey: encodeSwitch(fresh)}
+		values := Change{switchKey: encodeSwitch(fresh)}
 		fresh.putTerms(values)
 		fresh.carryCount(now, values)
 		if fresh.Force {
@@ -240,12 +222,12 @@ func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started 
 // meantime, for example by another leader.
 func (s *Store) save(ctx context.Context, was Step, next Switch) error {
 	ctx = meta.Automatic(ctx) // a switch that has begun must end
-	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		last, err := switchOf(now)
+	return s.Update(ctx, func(now *Roster) (Change, error) {
+		last, err := now.Switch()
 		if err != nil || last == nil || last.ID != next.ID || last.Step != was {
 			return nil, err
 		}
-		values := map[string]json.RawMessage{switchKey: encodeSwitch(next)}
+		values := Change{switchKey: encodeSwitch(next)}
 		next.putTerms(values)
 		next.putFormer(now, values)
 		if next.Ended() {
@@ -257,7 +239,7 @@ func (s *Store) save(ctx context.Context, was Step, next Switch) error {
 
 // fenceLater adds to a change of the settings which server must become read-only once it answers.
 // The next switch may begin before that.
-func fenceLater(values map[string]json.RawMessage, s *Switch) {
+func fenceLater(values Change, s *Switch) {
 	if s.Step == StepDone {
 		values[fencePrefix+s.To] = nil // it is the source
 	}
@@ -266,21 +248,10 @@ func fenceLater(values map[string]json.RawMessage, s *Switch) {
 	}
 }
 
-// unfenced returns the names of the servers that must become read-only once they answer.
-func (s *Store) unfenced() (names []string) {
-	for key := range s.settings.Settings().Values {
-		if strings.HasPrefix(key, fencePrefix) {
-			names = append(names, key[len(fencePrefix):])
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // fenced notes that a server is read-only now. It changes nothing if the settings have another
 // revision than when the leader decided.
 func (s *Store) fenced(ctx context.Context, name string, revision uint64) error {
-	err := s.settings.ChangeSettings(ctx, revision, map[string]json.RawMessage{fencePrefix + name: nil})
+	err := s.settings.ChangeSettings(ctx, revision, Change{fencePrefix + name: nil})
 	if errors.Is(err, meta.ErrChanged) {
 		return nil // the leader looks at them again
 	}

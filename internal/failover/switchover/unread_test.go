@@ -23,7 +23,7 @@ func TestUnreadCommits(t *testing.T) {
 				w.link.Store(&Link{Since: time.Now(), Guarantee: &verdict.Guarantee{Bypasses: []string{"it is off"}}})
 			},
 			func(w *watched) bool {
-				g, _ := guaranteeOf(w.r.cfg.Stream.Settings(), uuidOne)
+				g, _ := Read(w.r.cfg.Stream.Settings()).Source.Guarantee(uuidOne)
 				return g.Lapsed
 			},
 		},

@@ -31,13 +31,9 @@ type storedUnsynced struct {
 	CopyStarted int64  `json:"copy_started,omitempty"`
 }
 
-func allUnsynced(values map[string]json.RawMessage) (all []storedUnsynced) {
-	_ = json.Unmarshal(values[formats.UnsyncedKey], &all) // none if it is missing
-	return all
-}
-
-func unsyncedOf(values map[string]json.RawMessage, uuid string) (_ storedUnsynced, found bool) {
-	for _, u := range allUnsynced(values) {
+// Unsynced returns the record of the server with a UUID.
+func (r *Roster) Unsynced(uuid string) (_ storedUnsynced, found bool) {
+	for _, u := range r.unsynced {
 		if strings.EqualFold(u.UUID, uuid) {
 			return u, true
 		}
@@ -45,9 +41,9 @@ func unsyncedOf(values map[string]json.RawMessage, uuid string) (_ storedUnsynce
 	return storedUnsynced{}, false
 }
 
-// Unsynced reports whether the settings say that a server skips syncs, or has restarted meanwhile.
-func Unsynced(values map[string]json.RawMessage, uuid string) bool {
-	_, found := unsyncedOf(values, uuid)
+// SkipsSyncs reports whether a server skips syncs, or has restarted meanwhile.
+func (r *Roster) SkipsSyncs(uuid string) bool {
+	_, found := r.Unsynced(uuid)
 	return found
 }
 
@@ -60,13 +56,13 @@ func encodeUnsynced(all []storedUnsynced) json.RawMessage {
 
 // swapUnsynced replaces the record of a server if that has the ID of old. The ID "" means no record. Otherwise it
 // returns errChanged.
-func swapUnsynced(ctx context.Context, settings meta.Keeper, old storedUnsynced, with ...storedUnsynced) error {
-	return meta.Decide(meta.Automatic(ctx), settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
-		if u, _ := unsyncedOf(now.Values, old.UUID); u.ID != old.ID {
+func (s *Store) swapUnsynced(ctx context.Context, old storedUnsynced, with ...storedUnsynced) error {
+	return s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {
+		if u, _ := now.Unsynced(old.UUID); u.ID != old.ID {
 			return nil, errChanged
 		}
-		rest := slices.DeleteFunc(allUnsynced(now.Values), func(u storedUnsynced) bool { return u.ID == old.ID })
-		return map[string]json.RawMessage{formats.UnsyncedKey: encodeUnsynced(append(rest, with...))}, nil
+		rest := slices.DeleteFunc(slices.Clone(now.unsynced), func(u storedUnsynced) bool { return u.ID == old.ID })
+		return Change{formats.UnsyncedKey: encodeUnsynced(append(rest, with...))}, nil
 	})
 }
 
@@ -99,7 +95,7 @@ func (u storedUnsynced) fateAt(ctx context.Context, c mysqlctl.Conn) (fate, erro
 
 // crashOf returns health.Standing.Crash. It asks the server only if there is a record.
 func (s *Store) crashOf(ctx context.Context, dial mysqlctl.Connector, server mysqlctl.Server) (id string, err error) {
-	u, found := unsyncedOf(s.settings.Settings().Values, server.UUID)
+	u, found := s.Now().Unsynced(server.UUID)
 	if !found {
 		return "", nil
 	}
@@ -116,7 +112,7 @@ func (s *Store) crashOf(ctx context.Context, dial mysqlctl.Connector, server mys
 // resync makes the commits of a server with a record durable, and removes the record. It returns ErrNeedsCopy if
 // the server has restarted. A connection ends with its process, so no restart comes between the statements.
 func (s *Store) resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) error {
-	u, found := unsyncedOf(s.settings.Settings().Values, server.UUID)
+	u, found := s.Now().Unsynced(server.UUID)
 	if !found {
 		return nil
 	}
@@ -130,7 +126,7 @@ func (s *Store) resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Ser
 			return err
 		}
 	}
-	if err := swapUnsynced(ctx, s.settings, u); !errors.Is(err, errChanged) {
+	if err := s.swapUnsynced(ctx, u); !errors.Is(err, errChanged) {
 		return err
 	}
 	return s.resync(ctx, c, server) // another node was quicker, and there may be a newer record
@@ -138,7 +134,7 @@ func (s *Store) resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Ser
 
 // resyncNow is resync with a login, which only a server with a record gets.
 func (m *Manager) resyncNow(ctx context.Context, s mysqlctl.Server) error {
-	if !Unsynced(m.settings.Settings().Values, s.UUID) {
+	if !m.Now().SkipsSyncs(s.UUID) {
 		return nil
 	}
 	return m.dial.On(ctx, s, func(c mysqlctl.Conn) error { return m.resync(ctx, c, s) })
@@ -146,7 +142,7 @@ func (m *Manager) resyncNow(ctx context.Context, s mysqlctl.Server) error {
 
 // noteCopy adds a rebuild to the record of its server, if that has one.
 func (m *Manager) noteCopy(ctx context.Context, p copyPlan) error {
-	u, found := unsyncedOf(m.settings.Settings().Values, p.to.UUID)
+	u, found := m.Now().Unsynced(p.to.UUID)
 	if !found {
 		return nil
 	}
@@ -156,19 +152,19 @@ func (m *Manager) noteCopy(ctx context.Context, p copyPlan) error {
 			return err
 		}
 		u.Copy, u.CopyStarted = p.copied.Line(), started
-		return swapUnsynced(ctx, m.settings, u, u)
+		return m.swapUnsynced(ctx, u, u)
 	})
 }
 
 // acceptCrashes adds to a change of the settings that an operator has verified the servers of some findings.
-func acceptCrashes(now meta.Settings, findings health.Findings, values map[string]json.RawMessage) error {
-	rest := allUnsynced(now.Values)
+func acceptCrashes(now *Roster, findings health.Findings, values Change) error {
+	rest := slices.Clone(now.unsynced)
 	for _, f := range findings {
 		if f.ID != health.CrashedUnsynced {
 			continue
 		}
 		// The switch may have seen transactions that the server has lost since.
-		if sw, _ := switchOf(now); sw != nil && sw.Fenced() && sw.To == f.Server {
+		if sw := now.Last(); sw != nil && sw.Fenced() && sw.To == f.Server {
 			return ErrBusy
 		}
 		rest = slices.DeleteFunc(rest, func(u storedUnsynced) bool { return u.ID == f.Detail })

@@ -167,11 +167,11 @@ func (m *Monitor) renew(ctx context.Context, source mysqlctl.Server, old witness
 // storeShutdown tries until the settings have the shutdown, or until ctx ends.
 func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
 	value := meta.Encode(storedShutdown{UUID: uuid, ID: rand.Text()})
-	isSource := func(meta.Settings) bool {
+	isSource := func(*Roster) bool {
 		source, _ := m.manager.source()
 		return source.UUID == uuid
 	}
-	for m.manager.put(ctx, shutdownKey, value, isSource) != nil && notify.Pause(ctx, reachEvery) {
+	for m.manager.PutIf(ctx, shutdownKey, value, isSource) != nil && notify.Pause(ctx, reachEvery) {
 	}
 	m.update(uuid, func(r *watchReport) { r.Shutdown = false })
 }
@@ -186,14 +186,14 @@ func (m *Monitor) settleShutdowns(ctx context.Context) {
 			continue
 		}
 		reported := m.seen(source.UUID).Shutdown
-		stop, stored := shutdownOf(m.cfg.Stream.Settings(), source.UUID)
+		stop, stored := m.manager.Now().Source.Shutdown(source.UUID)
 		if !reported && !stored {
 			began = time.Time{}
 		} else if began.IsZero() {
 			began = time.Now()
 		}
-		unchanged := func(now meta.Settings) bool {
-			present, _ := shutdownOf(now, source.UUID)
+		unchanged := func(now *Roster) bool {
+			present, _ := now.Source.Shutdown(source.UUID)
 			return present.ID == stop.ID
 		}
 		var err error
@@ -201,11 +201,11 @@ func (m *Monitor) settleShutdowns(ctx context.Context) {
 		case !stored:
 		case link.Drained.After(began):
 			stop.Read = true
-			err = m.manager.put(ctx, shutdownKey, meta.Encode(stop), unchanged)
+			err = m.manager.PutIf(ctx, shutdownKey, meta.Encode(stop), unchanged)
 		case !link.Since.IsZero() && time.Since(asked) >= time.Second:
 			asked = time.Now()
 			if err = m.caughtUp(ctx, source); err == nil {
-				err = m.manager.put(ctx, shutdownKey, nil, unchanged)
+				err = m.manager.PutIf(ctx, shutdownKey, nil, unchanged)
 			}
 		}
 		if err != nil {

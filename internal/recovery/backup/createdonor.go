@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
@@ -162,7 +163,7 @@ func (a *Archive) synced(ctx context.Context, uuid string) error {
 	if err != nil && !errors.Is(err, archive.ErrNoState) {
 		return err
 	}
-	if switchover.Unsynced(state.Settings, uuid) {
+	if switchover.Read(meta.Settings{Values: state.Settings}).SkipsSyncs(uuid) {
 		return errUnsynced
 	}
 	return nil

@@ -24,7 +24,7 @@ func (c *creation) noteEvents(ctx context.Context, conn mysqlctl.Conn) error {
 	}
 	settings, err := c.archive.settings(ctx)
 	if err == nil {
-		c.details.Events, err = switchover.SourceEvents(settings)
+		c.details.Events, err = switchover.Read(settings).Source.Events()
 	}
 	// Without them, a restore says that it does not know.
 	if err != nil && !errors.Is(err, archive.ErrNoSettings) && !errors.Is(err, archive.ErrNoIdentity) {
