@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -81,24 +80,4 @@ func unverifiedCopy(c *Case) Findings {
 		Text: "its last rebuild may have left out rows: " + c.Unverified, Detail: c.Name,
 		Next: "compare its tables with those of another server, above all those that are not InnoDB tables",
 	})
-}
-
-// Crashed returns the finding for Standing.Crash.
-func Crashed(name, crash string, maria bool) Finding {
-	f := Finding{
-		ID: CrashedUnsynced, Server: name, Detail: crash,
-		Text: "it has restarted while it skipped syncs for a failover, so its data may not match its GTIDs",
-	}
-	rebuild := "rebuild it with `kingbus server rejoin " + input.Shell(name) + " --rebuild`"
-	if maria {
-		rebuild = "replace its data first: see docs/errant-transactions.md"
-	}
-	f.Next = "if its machine has kept running, its tables equal those of another server, or you have replaced its " +
-		"data since, run `" + f.AcceptCommand() + "`. Otherwise, " + rebuild + ". If it is the last server, " +
-		"restore a backup there first, or accept the finding and the risk"
-	return f
-}
-
-func crashedUnsynced(c *Case) Findings {
-	return when(c.Crash != "", Crashed(c.Name, c.Crash, c.MariaDB()))
 }

@@ -24,9 +24,13 @@ const (
 	// BlocksCopy: the server is not copied.
 	BlocksCopy
 	// BlocksBackup: `kingbus backup create --from` refuses the server. BlocksHandedCopy: with --from-dir, it refuses
-	// a copy of the server. Only OfDonor returns these two.
+	// a copy of the server. Only OfDonor and Gate return these two.
 	BlocksBackup
 	BlocksHandedCopy
+	// BlocksReads: load balancers and forwarded reads do not use the server. BlocksFollowing: kingbus does not make it
+	// its source at an operator's word. Only the reasons of a Distrust have these two.
+	BlocksReads
+	BlocksFollowing
 	// Doubt: a copy of the server needs a confirmation at a terminal, and is unverified afterwards.
 	Doubt
 	// Avoid: a failover and a copy prefer another server.

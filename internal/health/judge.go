@@ -56,10 +56,8 @@ type Standing struct {
 	OutsideHistory string
 	// Unverified is why the last copy to the server may be incomplete, or "".
 	Unverified string
-	// Crash identifies a time without syncs during which the server has restarted, or is "".
-	Crash string
-	// Hurried means that kingbus has let the server skip syncs, and has not reversed that yet.
-	Hurried bool
+	// Left is why kingbus does not rejoin this former source by itself, or "".
+	Left string
 	// Never means that the priority of the server is never.
 	Never bool
 	// Final means that the source writes nothing more that the server has to get.
@@ -68,7 +66,7 @@ type Standing struct {
 	Diverged bool
 	// Remembered is an earlier result of Case.ShutOut.
 	Remembered []Application
-	Comeback
+	Distrust
 }
 
 // Judge returns the findings of a server.

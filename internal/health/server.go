@@ -239,7 +239,7 @@ func unsynced(name string) func(*Case) Findings {
 	return func(c *Case) Findings {
 		text := fmt.Sprintf("a crash of the source's machine can lose commits there (%s = %s)", name, c.Variables[name])
 		f := c.asSource(name, "1", text, NoLoss)
-		if c.Hurried { // a fix would slow the failover down, and an acceptance would hold for all servers
+		if c.SkipsSyncs { // a fix would slow the failover down, and an acceptance would hold for all servers
 			f = Finding{
 				Text: fmt.Sprintf("it skips syncs for a failover (%s = %s)", name, c.Variables[name]), Goals: f.Goals,
 				Next: "kingbus reverses that by itself. If it outlasts the failover, run SET GLOBAL " + name + " = 1",

@@ -29,7 +29,7 @@ func outsideHistory(now stream.Status, executed gtid.Set) *history.Refusal {
 // needsCopy reports whether the nodes refuse a server with a GTID set.
 func needsCopy(now stream.Status, executed gtid.Set) bool {
 	return !executed.ContainsSet(now.Imported) || outsideHistory(now, executed) != nil ||
-		rewoundIn(now, executed) != nil
+		RewoundIn(now, executed) != nil
 }
 
 // Renew gives the managed server at an address another UUID. A new history may have

@@ -48,10 +48,12 @@ func (m *Manager) caseOf(l *Listed) health.Case {
 	c.Own = link.Users
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
-		Unverified: m.Now().Of(l.Name).Unverified, Comeback: m.comebackOf(l), Crash: l.crash,
+		Unverified: m.Now().Of(l.Name).Unverified, Distrust: m.Now().Distrust(l.login, l.seen),
 		Remembered: m.Now().ShutOut[l.Name],
 	}
-	c.Hurried = l.crash == "" && m.Now().SkipsSyncs(l.login.UUID)
+	if f, _ := m.Now().Former(l.Name); m.rejoins() || f.Rewound {
+		c.Left = f.Left
+	}
 	c.Never = l.Priority == mysqlctl.Never
 	if l.state.Variables[health.ProxyNetworks] != "" {
 		c.Nodes = NodeAddresses(m.host.Nodes(), l.login.Host)

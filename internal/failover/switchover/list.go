@@ -44,7 +44,7 @@ type Listed struct {
 	login mysqlctl.Server // with the password
 	state instance.State
 	node  source.Node // zero for a MySQL
-	crash string      // that of health.Standing
+	seen  Observed
 	err   error
 }
 
@@ -147,7 +147,7 @@ func (m *Manager) look(ctx context.Context, r reader, s mysqlctl.Server, parts i
 	l := Listed{Server: s, login: s}
 	l.Password = ""
 	if l.state, l.err = r.read(ctx, s, parts); l.err == nil {
-		l.crash, l.err = m.crashOf(ctx, r, s)
+		l.seen.Crash, l.err = m.crashOf(ctx, r, s)
 	}
 	if l.err != nil {
 		l.Error = l.err.Error()
@@ -160,7 +160,12 @@ func (m *Manager) look(ctx context.Context, r reader, s mysqlctl.Server, parts i
 	}
 	l.Source = strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)) &&
 		!l.node.Differs(source.NodeFollowed(now.Source))
-	l.Inconsistent = m.Now().Barred(s) != nil || rewoundIn(now, st.Executed) != nil || l.crash != "" && !l.Source
+	l.seen.Removed = RewoundIn(now, st.Executed)
+	seen := l.seen
+	if l.Source { // whatever it has lost, its data are the truth now
+		seen.Crash = ""
+	}
+	l.Inconsistent = m.Now().Gate(health.BlocksReads, s, seen) != nil
 	l.State, l.Lacks, l.Errant = mysqlctl.Shown(st), st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l
 }

@@ -50,8 +50,8 @@ func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why
 		switch {
 		case !l.state.Knows(instance.Channels) && !l.Source: // it may be a replica
 		case l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
-		case l.crash != "" && !l.Source:
-			reasons = append(reasons, l.Name+": "+health.Crashed(l.Name, l.crash, l.Maria()).Line())
+		case l.seen.Crash != "" && !l.Source:
+			reasons = append(reasons, l.Name+": "+health.Crashed(l.Name, l.seen.Crash, l.Maria()).Line())
 		case l.Inconsistent:
 		case l.state.Member.CutOff:
 			reasons = append(reasons, l.Name+": it is cut off from the majority of its cluster")

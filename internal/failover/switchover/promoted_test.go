@@ -61,7 +61,7 @@ func TestChooseWritable(t *testing.T) {
 			list: []Listed{in("d", "h1"), in("d", "h2")}, followed: galera, why: "h1 --promoted",
 		},
 		"it has restarted without syncs": {
-			list: []Listed{in("", "r1", func(l *Listed) { l.crash = "id" })}, why: "accept crashed_unsynced r1",
+			list: []Listed{in("", "r1", func(l *Listed) { l.seen.Crash = "id" })}, why: "accept crashed_unsynced r1",
 		},
 	} {
 		got, why := chooseWritable(tc.list, tc.followed, tc.linked)

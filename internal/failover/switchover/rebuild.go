@@ -147,7 +147,7 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 		return p, fmt.Errorf("%s: %w", name, err)
 	}
 	p.Done = !p.copying && to.state.Errant(now.WithImported()).IsEmpty() && !needsCopy(now, to.state.Executed) &&
-		to.crash == "" && (!barred || rewind.replacedBy(to.state, now))
+		to.seen.Crash == "" && (!barred || rewind.replacedBy(to.state, now))
 	if p.Done {
 		return p, nil
 	}

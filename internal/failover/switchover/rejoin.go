@@ -222,17 +222,3 @@ func (s *Store) takeOver(ctx context.Context, server mysqlctl.Server) error {
 		return Change{formerPrefix + server.Name: nil}, nil
 	})
 }
-
-// comebackOf returns what rewinds and the automatic rejoin mean for a server.
-func (m *Manager) comebackOf(l *Listed) (c health.Comeback) {
-	if f, _ := m.Now().Former(l.Name); m.rejoins() || f.Rewound {
-		c.Left = f.Left
-	}
-	if err := m.Now().Barred(l.login); err != nil {
-		c.Rewinding = err.Error()
-	}
-	if refusal := rewoundIn(m.stream.Status(), l.state.Executed); refusal != nil {
-		c.Removed = refusal.Reason
-	}
-	return c
-}

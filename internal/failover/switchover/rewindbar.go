@@ -5,12 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
+	"strconv"
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
 )
 
@@ -34,30 +36,24 @@ func (w storedRewind) bar(s mysqlctl.Server) error {
 // Unreadable returns an error if a server must get no reads, because its rewind is unfinished. The server may have
 // several addresses, so Unreadable asks for its mysqlctl.Server.UUID while there is such a rewind.
 func (s *Store) Unreadable(address string, identify func() (string, error)) error {
-	for _, w := range s.Now().Rewinds {
-		if !w.unfinished() {
-			continue
-		}
-		uuid, err := identify()
-		if err != nil {
-			return err
-		}
-		if w.Address == address || w.UUID == uuid {
-			return fmt.Errorf("the rewind of %s is not finished: see `kingbus server list`", w.Server)
-		}
+	now := s.Now()
+	if !slices.ContainsFunc(now.Rewinds, storedRewind.unfinished) {
+		return nil
 	}
-	return nil
+	uuid, err := identify()
+	if err != nil {
+		return err
+	}
+	host, port, _ := net.SplitHostPort(address) // the UUID is enough
+	number, _ := strconv.ParseUint(port, 10, 16)
+	return now.Gate(health.BlocksReads, mysqlctl.Server{Host: host, Port: uint16(number), UUID: uuid}, Observed{})
 }
 
 // checkFollowed returns an error if a value of follow.Key names the server of an unfinished rewind.
 func checkFollowed(now *Roster, value json.RawMessage) error {
 	var s mysqlctl.Server // its host and its port
 	_ = json.Unmarshal(value, &s)
-	if w, unfinished := now.Unfinished(s); unfinished {
-		s.Name, s.UUID = w.Server, w.UUID
-		return fmt.Errorf("%s: %w", s.Name, w.bar(s))
-	}
-	return nil
+	return now.Gate(health.BlocksFollowing, s, Observed{})
 }
 
 // replacedBy reports whether a server has got a copy from after the rewind began. No step of a rewind gives it newer
@@ -86,10 +82,4 @@ func (m *Manager) liftBar(ctx context.Context, s mysqlctl.Server) error {
 		}
 		return m.finishRewind(ctx, w, RewindRebuilt)
 	})
-}
-
-// rewoundIn returns why a server has removed transactions whose GTIDs were used again, or nil. Until then, they are
-// errant transactions.
-func rewoundIn(now stream.Status, executed gtid.Set) *history.Refusal {
-	return now.Rewinds.Check(executed.Intersect(now.Executed), now.Histories.Current(), now.HistoryNow())
 }

@@ -189,8 +189,8 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, f
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	if err := r.store.Now().Barred(to); err != nil {
-		return fmt.Errorf("%s: %w", to.Name, err)
+	if err := r.store.Now().Gate(health.BlocksFollowing, to, Observed{}); err != nil { // a rewind can block queries
+		return err
 	}
 	stored := r.cfg.Stream.Status().Executed // first, because the source and the server may both go on
 	st, err := r.dial.Probe(ctx, to)
@@ -198,11 +198,12 @@ func (r *Runner) promoted(ctx context.Context, sw *Switch, to mysqlctl.Server) e
 		return err
 	}
 	crash, err := r.store.crashOf(ctx, r.dial, to)
+	if err == nil {
+		err = r.store.Now().Gate(health.BlocksFollowing, to, Observed{Crash: crash})
+	}
 	switch lacks := st.Lacks(stored); {
 	case err != nil:
 		return err
-	case crash != "":
-		return fmt.Errorf("%s: %s", to.Name, health.Crashed(to.Name, crash, to.Maria()).Line())
 	case st.ReadOnly:
 		return fmt.Errorf("%s accepts no writes: it is read-only", to.Name)
 	case !lacks.IsEmpty():
@@ -480,7 +481,7 @@ func (s *Store) attach(
 		if err := s.resync(ctx, c, server); err != nil {
 			return err
 		}
-		if refusal := rewoundIn(now(), st.Executed); refusal != nil {
+		if refusal := RewoundIn(now(), st.Executed); refusal != nil {
 			return errNeedsCopy(server.Name, c.MariaDB(), errors.New(refusal.Reason))
 		}
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {

@@ -13,7 +13,6 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive/backups"
-	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
 )
 
@@ -123,9 +122,8 @@ func setOf(t *testing.T, text string) gtid.Set {
 
 // TestJudgeGTIDs: the command waits only for transactions that the archive can still get.
 func TestJudgeGTIDs(t *testing.T) {
-	rewound := history.Rewound{History: 1, GTIDs: setOf(t, "0-3-5-5"), Proof: setOf(t, "0-1-6-6")}
 	now := stream.Status{Executed: setOf(t, "0-3-9,0-1-73")}
-	now.Rewinds, now.Source.ServerID = history.Rewinds(now.Rewinds.With(rewound)), 1
+	now.Source.ServerID = 1
 	for _, tc := range []struct {
 		has      string
 		complete time.Duration
@@ -135,7 +133,6 @@ func TestJudgeGTIDs(t *testing.T) {
 		{"0-3-9,0-1-74", 0, ""},
 		{"0-3-9,0-1-74", time.Minute, "errant transactions: 0-1-74. "},
 		{"0-3-9,0-1-73,0-2-74", 0, "errant transactions: 0-2-74. "},
-		{"0-3-5,0-1-73", 0, "a rewind has removed"},
 	} {
 		d := donor{seen: time.Now(), state: instance.Of(map[string]string{"version": "11.8.9-MariaDB"}, true)}
 		d.state.ServerID, d.state.Executed = 2, setOf(t, tc.has)

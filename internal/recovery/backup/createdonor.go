@@ -138,11 +138,6 @@ const clockError = 30 * time.Second
 // the archive has everything.
 func (d *donor) judgeGTIDs(now stream.Status, complete time.Time) error {
 	st := d.state
-	// The position of a MariaDB's copy no longer shows these.
-	if now.Rewinds.Check(st.Executed.Intersect(now.Executed), now.Histories.Current(), now.HistoryNow()) != nil {
-		return errors.New("it has transactions that a rewind has removed, and the source has used their GTIDs again. " +
-			"Rebuild it, or copy another server")
-	}
 	errant := unarchived(now, st)
 	own := history.Wrote(st.UUID, errant) || slices.ContainsFunc(errant.SIDs(), st.Owns)
 	replica := st.Channel != nil && !st.Channel.Foreign() && st.ServerID != now.Source.ServerID
@@ -153,18 +148,18 @@ func (d *donor) judgeGTIDs(now stream.Status, complete time.Time) error {
 	return nil
 }
 
-var errUnsynced = errors.New("it skips syncs for a failover, or has restarted meanwhile, so its data may not match " +
-	"its GTIDs. Copy another server, or see `kingbus check`. " +
-	"If you have removed this server, run `kingbus server add` before that check")
-
-// synced returns errUnsynced for a server whose data the cluster doubts.
-func (a *Archive) synced(ctx context.Context, uuid string) error {
+// trusts returns an error for a donor whose data the cluster distrusts. The archive has no record of an unfinished
+// rewind: see errUnattached.
+func (a *Archive) trusts(ctx context.Context, st instance.State, now stream.Status) error {
 	state, err := a.state(ctx)
 	if err != nil && !errors.Is(err, archive.ErrNoState) {
 		return err
 	}
-	if switchover.Read(meta.Settings{Values: state.Settings}).SkipsSyncs(uuid) {
-		return errUnsynced
+	// The position of a MariaDB's copy no longer shows removed transactions.
+	seen := switchover.Observed{Removed: switchover.RewoundIn(now, st.Executed)}
+	reasons := switchover.Read(meta.Settings{Values: state.Settings}).Distrust(mysqlctl.Server{UUID: st.UUID}, seen)
+	if err := reasons.Gate(health.BlocksBackup, "NAME", st.MariaDB()).Refusal(); err != nil {
+		return fmt.Errorf("%w. Meanwhile, copy another server", err)
 	}
 	return nil
 }
@@ -173,10 +168,10 @@ func (a *Archive) synced(ctx context.Context, uuid string) error {
 // if the donor shows that.
 func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error {
 	st, now := d.state, a.Catalogue().Status()
-	if err := d.judgeGTIDs(now, a.restorer.Ending.Complete); err != nil {
+	if err := a.trusts(ctx, st, now); err != nil {
 		return err
 	}
-	if err := a.synced(ctx, st.UUID); err != nil {
+	if err := d.judgeGTIDs(now, a.restorer.Ending.Complete); err != nil {
 		return err
 	}
 	if err := a.Covers(st); err != nil { // the position of a MariaDB does not show all of them

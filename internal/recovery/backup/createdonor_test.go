@@ -3,20 +3,27 @@ package backup
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"testing"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/history"
+	"kingbus/internal/storage/stream"
 )
 
-// TestUnsyncedDonor: a backup refuses only the server that the cluster has recorded.
-func TestUnsyncedDonor(t *testing.T) {
+// TestDistrustedDonor: a backup refuses only a server whose data may not match its GTIDs.
+func TestDistrustedDonor(t *testing.T) {
 	settings := map[string]json.RawMessage{formats.UnsyncedKey: []byte(`[{"id":"a","uuid":"server-id-2"}]`)}
 	a := &Archive{state: func(context.Context) (archive.State, error) { return archive.State{Settings: settings}, nil }}
-	for uuid, want := range map[string]error{"server-id-1": nil, "server-id-2": errUnsynced} {
-		if err := a.synced(t.Context(), uuid); !errors.Is(err, want) {
-			t.Errorf("%s: got %v, want %v", uuid, err, want)
-		}
+	rewound := history.Rewound{History: 1, GTIDs: setOf(t, "0-3-5-5"), Proof: setOf(t, "0-1-6-6")}
+	now := stream.Status{Executed: setOf(t, "0-3-9,0-1-73")}
+	now.Rewinds, now.Source.ServerID = history.Rewinds(now.Rewinds.With(rewound)), 1
+	for _, tc := range []struct{ uuid, has, want string }{
+		{"server-id-1", "0-3-9,0-1-73", ""},
+		{"server-id-2", "0-3-9,0-1-73", "it skips syncs"},
+		{"server-id-3", "0-3-5,0-1-73", "a rewind has removed"},
+	} {
+		wantError(t, a.trusts(t.Context(), instance.State{UUID: tc.uuid, Executed: setOf(t, tc.has)}, now), tc.want)
 	}
 }

@@ -285,7 +285,7 @@ func (x *comeback) failed() {
 		_, err = c.Query(t.Context(), "SELECT a FROM d.t")
 		return err
 	}
-	rig.Wants(t, fmt.Sprint(read()), "the rewind of db1 is not finished")
+	rig.Wants(t, fmt.Sprint(read()), "db1: rewind ")
 	defer rig.Supervise(t, x.one)()
 	x.says("server rejoin db1 --rewind --rebuild", "db1 is a replica of kingbus")
 	wait.For(t, "forwarded reads", read)

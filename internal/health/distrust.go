@@ -1,0 +1,69 @@
+package health
+
+import (
+	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/instance"
+)
+
+// Distrust has the reasons why the data of a server may not match its GTIDs. A new reason is a field here, and a
+// row in rules. All uses of a server read that row: a promotion and a copy through Judge, and the others through Gate.
+type Distrust struct {
+	// Rewinding describes an unfinished rewind and the way on, or is "".
+	Rewinding string
+	// Removed says that it has transactions which a rewind has removed from another server, or is "".
+	Removed string
+	// SkipsSyncs means that kingbus has let the server skip syncs, and knows of no restart since.
+	SkipsSyncs bool
+	// Crash identifies a time without syncs during which the server has restarted, or is "".
+	Crash string
+}
+
+// Gate returns the reasons that block a use of a server: BlocksReads, BlocksFollowing or BlocksBackup.
+func (d Distrust) Gate(use Effect, name string, maria bool) (all Findings) {
+	c := Case{State: instance.Of(nil, maria), Name: name, Standing: Standing{Distrust: d}}
+	if use == BlocksBackup {
+		c.Backup = &Backup{}
+	}
+	for _, r := range rules {
+		if r.replica&gated == 0 || r.replica&use == 0 {
+			continue
+		}
+		for _, f := range r.test(&c) {
+			f.ID, f.Server, f.Effects = r.id, name, use
+			all = append(all, f)
+		}
+	}
+	return all
+}
+
+func rewinding(c *Case) Findings { return when(c.Rewinding != "", Finding{Text: c.Rewinding}) }
+
+func rewoundGTIDs(c *Case) Findings {
+	return when(c.Removed != "", Finding{Text: "it needs a new copy of the data. " + c.Removed, Command: c.rejoin()})
+}
+
+// Crashed returns the finding for Distrust.Crash.
+func Crashed(name, crash string, maria bool) Finding {
+	f := Finding{
+		ID: CrashedUnsynced, Server: name, Detail: crash,
+		Text: "it has restarted while it skipped syncs for a failover, so its data may not match its GTIDs",
+	}
+	rebuild := "rebuild it with `kingbus server rejoin " + input.Shell(name) + " --rebuild`"
+	if maria {
+		rebuild = "replace its data first: see docs/errant-transactions.md"
+	}
+	f.Next = "if its machine has kept running, its tables equal those of another server, or you have replaced its " +
+		"data since, run `" + f.AcceptCommand() + "`. Otherwise, " + rebuild + ". If it is the last server, " +
+		"restore a backup there first, or accept the finding and the risk"
+	return f
+}
+
+func crashedUnsynced(c *Case) Findings {
+	if c.Backup != nil && c.SkipsSyncs { // it can restart during the copy
+		return Findings{{
+			Text: "it skips syncs for a failover, or has restarted meanwhile, so its data may not match its GTIDs",
+			Next: "see `kingbus check`. If you have removed this server, run `kingbus server add` before that check",
+		}}
+	}
+	return when(c.Crash != "", Crashed(c.Name, c.Crash, c.MariaDB()))
+}
