@@ -1,50 +1,28 @@
 package switchover
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/settings/variable"
 )
 
 // A leader learns of an emergency from the node that had it, or from the marks at the managed servers. Either
 // may be missing: the node may be down, and a server may have been.
 
-var errEmergency = errors.New("the source has confirmed commits without kingbus in an emergency: " +
-	"see `kingbus status`")
-
-// afterEmergency returns an error if an automatic failover must not promote the server. The failover may have
-// passed its fence before the emergency.
-func (r *Runner) afterEmergency(ctx context.Context, sw *Switch, c mysqlctl.Conn) error {
-	if !sw.Automatic {
-		return nil
-	}
-	if r.store.Now().Source.Emergency {
-		return errEmergency
-	}
-	marked, err := c.HasEmergencyMark(ctx)
-	if marked {
-		return errors.Join(errEmergency, r.store.storeEmergency(ctx))
-	}
-	return err
-}
-
-// settleEmergencies runs on the leader. It looks for a mark once at each server, and ends an emergency.
-func (m *Monitor) settleEmergencies(ctx context.Context) {
+// findEmergencies runs on the leader. It looks for a mark once at each server, and again after an emergency.
+func (m *Monitor) findEmergencies(ctx context.Context) {
 	var clean []string // the servers that have shown no mark
 	var searched time.Time
 	for ; ctx.Err() == nil; notify.Pause(ctx, notify.Next(time.Second)) {
-		if id := m.manager.Now().Values[emergencyKey]; id != nil {
+		if m.marked.Swap(false) {
 			clean = nil
-			if err := m.endEmergency(ctx, id); err != nil {
-				m.cfg.Log.Debug("cannot end the emergency", "error", err)
-			}
-		} else if due(searched, surveyEvery) {
+		}
+		if !m.manager.Now().Source.Emergency && due(searched, surveyEvery) {
 			clean, searched = m.searchMarks(ctx, clean), time.Now()
 		}
 	}
@@ -71,40 +49,42 @@ func (m *Monitor) searchMarks(ctx context.Context, clean []string) []string {
 	return clean
 }
 
-// endEmergency removes the emergency if the source waits for kingbus, and kingbus has its earlier commits.
-func (m *Monitor) endEmergency(ctx context.Context, id []byte) error {
-	if source, managed := m.manager.source(); managed {
-		if waits, err := m.waitsAgain(ctx, source); err != nil || !waits {
-			return err
-		}
-		if err := m.caughtUp(ctx, source); err != nil {
-			return err
-		}
+func emergencyDoubt(f verdict.Facts, _ storedGuarantee) string {
+	if f.Emergency {
+		return "it has confirmed commits in an emergency"
 	}
-	for _, s := range m.manager.Now().Managed() {
-		// searchMarks finds a mark that stays.
-		_ = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-			if err := m.cfg.Stream.CatchUp(ctx); err != nil { // the next emergency may have begun
-				return err
-			}
-			return c.SetEmergencyMark(ctx, false)
-		})
-	}
-	unchanged := func(now *Roster) bool { return bytes.Equal(now.Values[emergencyKey], id) }
-	return m.manager.PutIf(ctx, emergencyKey, nil, unchanged)
+	return ""
 }
 
-// waitsAgain reports whether the source's semi-sync is as strict as the failover needs it.
-func (m *Monitor) waitsAgain(ctx context.Context, source mysqlctl.Server) (bool, error) {
-	link, values := m.cfg.Host.Link(), m.cfg.Host.Variables()
-	switch g := link.Guarantee; {
-	case link.Since.IsZero():
+// waitsAgain reports whether the source's semi-sync is as strict after an emergency as the failover needs it.
+func waitsAgain(ctx context.Context, r review) (bool, error) {
+	if !r.seen.Source.Emergency {
+		return false, nil
+	}
+	switch g, values := r.link.Guarantee, r.m.cfg.Host.Variables(); {
+	case r.source.Name == "":
+		return true, nil
+	case r.link.Since.IsZero():
 		return false, nil
 	case values.FailoverAcceptLoss:
 		return true, nil
 	case g == nil || !g.SemiSync || values.Failover == variable.FailoverAuto && len(g.Bypasses) > 0:
 		return false, nil
 	}
-	st, err := m.stateOf(ctx, source) // the link's view is seconds old
+	st, err := r.m.stateOf(ctx, r.source) // the link's view is seconds old
 	return st.SemiSync, err
+}
+
+// endEmergency also removes the marks. findEmergencies finds one that stays.
+func endEmergency(ctx context.Context, r review) error {
+	for _, s := range r.seen.Managed() {
+		_ = r.m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+			if err := r.m.cfg.Stream.CatchUp(ctx); err != nil { // the next emergency may have begun
+				return err
+			}
+			return c.SetEmergencyMark(ctx, false)
+		})
+	}
+	r.m.marked.Store(true)
+	return r.m.manager.Replace(ctx, r.seen, emergencyKey, nil)
 }

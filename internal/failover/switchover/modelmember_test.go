@@ -263,7 +263,7 @@ func (m *member) newRunner() *Runner {
 		},
 	}
 	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name), Objection: m.objection})
-	r.cfg.Facts, r.cfg.Rewinder = m.facts, engine{m}
+	r.cfg.Former, r.cfg.Rewinder = m.former, engine{m}
 	r.dial, r.now, r.cfg.Note = m.w.dial(m, "runner"), m.clock, m.w.note
 	return r
 }

@@ -40,7 +40,7 @@ func (w *world) rejoinScenes(ctx context.Context) {
 	w.locked(func() { w.machines[0].quiet = true })
 	w.finish(ctx, Switch{To: "db2", Seconds: 10})
 	scenes := []func(context.Context, *machine){
-		w.onlyClean, w.unseenCrash, w.afterLapse, w.writtenAfterStart, w.detached, w.reloaded, w.failedRewind,
+		w.onlyClean, w.unseenCrash, w.afterBypass, w.writtenAfterStart, w.detached, w.reloaded, w.failedRewind,
 		w.powerLoss,
 	}
 	for _, point := range rewindPoints {
@@ -156,8 +156,8 @@ func (w *world) unseenCrash(ctx context.Context, old *machine) {
 	w.rejoined(old)
 }
 
-// afterLapse: semi-sync is strict again, but kingbus still lacks commits that have timed out.
-func (w *world) afterLapse(ctx context.Context, old *machine) {
+// afterBypass: semi-sync is strict again, but kingbus still lacks commits that have timed out.
+func (w *world) afterBypass(ctx context.Context, old *machine) {
 	w.locked(func() { old.timesOut, old.slowUntil = true, time.Now().Add(forever) })
 	time.Sleep(decideTime)
 	w.locked(func() { old.timesOut, old.alone = false, alone{} })

@@ -7,7 +7,6 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
-	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 )
@@ -133,10 +132,10 @@ func (m *machine) runRewind(sql string) (done bool, columns []string, rows [][]s
 	return true, make([]string, 6), [][]string{{"", "", "Previous_gtids", "", "", before[number-1].String()}}, nil
 }
 
-func (m *member) facts() verdict.Facts {
+func (m *member) former() storedFormer {
 	var monitor *Monitor
 	m.w.locked(func() { monitor = m.monitor })
-	return monitor.Facts()
+	return monitor.Former()
 }
 
 func (w *world) rejoinMode() string {

@@ -40,6 +40,9 @@ type Monitor struct {
 	ports     meta.Section[*portReport]
 	port      atomic.Pointer[portReport] // nil without primary-listen
 
+	// marked means that an emergency may have left marks since findEmergencies has looked.
+	marked atomic.Bool
+
 	mu       sync.Mutex
 	own      watchReport
 	opened   uint64            // counts the witnesses that began after a gap
@@ -147,9 +150,9 @@ func (m *Monitor) Run(ctx context.Context) error {
 	group.Go(func() { m.watch(ctx) })
 	group.Go(func() { m.manager.noteProgress(ctx) })
 	group.Go(func() { m.resumeWatch(ctx) })
-	group.Go(func() { m.whileLeading(ctx, m.settleEmergencies) })
-	group.Go(func() { m.whileLeading(ctx, m.settleLapses) })
-	for _, work := range []func(context.Context){m.keepGuarantee, m.settleShutdowns, m.survey, m.watchCommits} {
+	for _, work := range []func(context.Context){
+		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits,
+	} {
 		group.Go(func() { m.whileLeading(ctx, work) })
 	}
 	return nil
@@ -222,15 +225,12 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 }
 
 // Verdict returns the verdict from what this node knows now.
-func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.facts()) }
-
-// Facts returns the facts behind Verdict.
-func (m *Monitor) Facts() verdict.Facts { return m.facts() }
+func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.Facts()) }
 
 // Objection returns why kingbus must not replace the source by itself, now that it is lost. The error has
 // the next step.
 func (m *Monitor) Objection() error {
-	f := m.facts()
+	f := m.Facts()
 	f.Linked, f.Stalled, f.Promoting = false, false, false
 	f.NoCandidate, f.AnswersAt = "", "" // the failover checks the servers again, and alive has just asked the source
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
@@ -241,7 +241,8 @@ func (m *Monitor) Objection() error {
 	return nil
 }
 
-func (m *Monitor) facts() verdict.Facts {
+// Facts returns the facts behind Verdict.
+func (m *Monitor) Facts() verdict.Facts {
 	link, values := m.cfg.Host.Link(), m.cfg.Host.Variables()
 	source, managed := m.manager.source()
 	seen := m.seen(source.UUID) // before the settings: a shutdown leaves the reports when it is stored

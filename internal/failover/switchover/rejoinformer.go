@@ -1,13 +1,7 @@
 package switchover
 
 import (
-	"context"
-	"strings"
-	"time"
-
 	"kingbus/internal/base/formats"
-	"kingbus/internal/base/notify"
-	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/meta"
 )
@@ -32,40 +26,19 @@ type storedFormer struct {
 	Final  bool     `json:"final,omitempty"`
 }
 
-// noteFormer records in a switch how its old source has ended. The nodes forget that with the next link.
+// noteFormer records in a switch how its old source has ended.
 func (r *Runner) noteFormer(sw *Switch) {
 	now := r.cfg.Stream.Status() // first, so that the file is not from after the crash
-	if now.Node.Format < formats.Rewind || sw.Promoted || r.cfg.Facts == nil {
+	if now.Node.Format < formats.Rewind || sw.Promoted || r.cfg.Former == nil {
 		return
 	}
 	sw.former = &storedFormer{Doubt: "a switchover has replaced it, and not a crash"}
 	if sw.Failover {
-		g, _ := r.store.Now().Source.Guarantee(r.sourceUUID())
-		facts := r.cfg.Facts()
-		sw.former.Doubt, sw.former.Vanished = doubtOf(facts, g.Lapsed), facts.Ending == verdict.EndUnknown
+		sw.former = new(r.cfg.Former())
 	}
 	if sw.former.Doubt == "" {
 		sw.former.File = now.SourceEnd.File
 	}
-}
-
-// doubtOf returns why a lost source may have confirmed commits that kingbus lacks, or "".
-func doubtOf(f verdict.Facts, lapsed bool) string {
-	switch g := f.Guarantee; {
-	case f.Ending != verdict.EndCrash:
-		return "no node has seen it crash"
-	case f.Unwatched:
-		return "no node has watched it while kingbus was stopped"
-	case f.Emergency:
-		return "it has confirmed commits in an emergency"
-	case g == nil:
-		return "kingbus has not seen whether its commits waited for semi-sync"
-	case len(g.Risks) > 0:
-		return clip("its semi-sync was not strict: " + strings.Join(g.Risks, "; "))
-	case lapsed || !g.SemiSync || len(g.Bypasses) > 0:
-		return "it could confirm commits without kingbus, and kingbus had not caught up since"
-	}
-	return ""
 }
 
 // putFormer adds the record of the old source to the change that stores a step.
@@ -82,42 +55,5 @@ func (s *Switch) putFormer(now *Roster, values Change) {
 	}
 	if _, noted := now.Former(s.To); noted && s.Step == StepDone {
 		values[formerPrefix+s.To] = nil
-	}
-}
-
-// lapsed returns storedGuarantee.Lapsed for what the link shows now. A promoted server is strict from its first
-// commit, but the first source may have a backlog.
-func (m *Monitor) lapsed(uuid string, live *verdict.Guarantee) bool {
-	now := m.manager.Now()
-	old, known := now.Source.Guarantee(uuid)
-	lapsed := len(live.Bypasses) > 0 || known && (old.Lapsed || len(old.Bypasses) > 0)
-	if !known {
-		sw := now.Last()
-		source, _ := m.manager.source()
-		lapsed = lapsed || sw == nil || sw.Promoted || !sw.SemiSync || sw.To != source.Name
-	}
-	return lapsed && m.cfg.Stream.Status().Node.Format >= formats.Rewind
-}
-
-// settleLapses runs on the leader. It ends a lapse when semi-sync is strict, and kingbus has caught up.
-func (m *Monitor) settleLapses(ctx context.Context) {
-	for wait := m.every; notify.Pause(ctx, notify.Next(wait)); {
-		source, _ := m.manager.source()
-		before := m.manager.Now()
-		g, known := before.Source.Guarantee(source.UUID)
-		if !known || !g.Lapsed || len(g.Bypasses) > 0 || m.cfg.Host.Link().Since.IsZero() {
-			wait = m.every
-			continue
-		}
-		err := m.caughtUp(ctx, source)
-		if err == nil {
-			g.Lapsed = false
-			unchanged := func(now *Roster) bool { return now.Revision == before.Revision }
-			err = m.manager.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
-		}
-		if err != nil {
-			m.cfg.Log.Debug("cannot compare the binlog with the source", "server", source.Name, "error", err)
-			wait = min(2*wait+time.Second, witnessRetry)
-		}
 	}
 }

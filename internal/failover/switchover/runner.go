@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/journal"
@@ -42,8 +41,8 @@ type Config struct {
 	Objection func() error
 	// Note is journal.Recorder.Note. Optional.
 	Note func(context.Context, journal.Event)
-	// Facts is Monitor.Facts. Without Facts and Rewinder, the Runner neither rejoins nor rewinds servers.
-	Facts    func() verdict.Facts
+	// Former is Monitor.Former. Without Former and Rewinder, the Runner neither rejoins nor rewinds servers.
+	Former   func() storedFormer
 	Rewinder Rewinder
 }
 

@@ -33,8 +33,8 @@ type storedGuarantee struct {
 	SemiSync bool     `json:"semi_sync"`
 	Risks    []string `json:"risks,omitempty"`
 	Bypasses []string `json:"bypasses,omitempty"`
-	// Lapsed means that kingbus has not caught up since the source could last confirm commits without it.
-	Lapsed bool `json:"lapsed,omitempty"`
+	// Unread means that kingbus has not caught up since the source could last confirm commits without it.
+	Unread bool `json:"lapsed,omitempty"`
 }
 
 // storedShutdown is the value of shutdownKey. It exists from a shutdown of the source until kingbus has

@@ -551,3 +551,22 @@ func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server)
 	}
 	return err
 }
+
+var errEmergency = errors.New("the source has confirmed commits without kingbus in an emergency: " +
+	"see `kingbus status`")
+
+// afterEmergency returns an error if an automatic failover must not promote the server. The failover may have
+// passed its fence before the emergency.
+func (r *Runner) afterEmergency(ctx context.Context, sw *Switch, c mysqlctl.Conn) error {
+	if !sw.Automatic {
+		return nil
+	}
+	if r.store.Now().Source.Emergency {
+		return errEmergency
+	}
+	marked, err := c.HasEmergencyMark(ctx)
+	if marked {
+		return errors.Join(errEmergency, r.store.storeEmergency(ctx))
+	}
+	return err
+}

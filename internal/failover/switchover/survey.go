@@ -2,83 +2,14 @@ package switchover
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
-	"kingbus/internal/mysql/instance"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
-
-// keepGuarantee runs on the leader. It stores the guarantee of a managed source, and tells the
-// other nodes if its link is silent.
-func (m *Monitor) keepGuarantee(ctx context.Context) {
-	defer func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.own.Silent = false
-	}()
-	for asked := time.Now(); ctx.Err() == nil; notify.Pause(ctx, notify.Next(m.every)) {
-		source, managed := m.manager.source()
-		if !managed {
-			continue
-		}
-		var err error
-		link := m.cfg.Host.Link()
-		m.update(source.UUID, func(r *watchReport) {
-			r.Silent = link.silent()
-			r.Answers = r.Answers && (r.Silent || !link.Followed) // see noteAnswer
-		})
-		switch followed := mysqlctl.UUIDOf(m.cfg.Stream.Status().Source); {
-		case !link.Since.IsZero() && link.Guarantee != nil && strings.EqualFold(followed, source.UUID):
-			g, lapsed := link.Guarantee, m.lapsed(source.UUID, link.Guarantee)
-			value := meta.Encode(storedGuarantee{source.UUID, g.SemiSync, g.Risks, g.Bypasses, lapsed})
-			linked := func(*Roster) bool { return m.cfg.Host.Link().Since.Equal(link.Since) }
-			err, asked = m.manager.PutIf(ctx, guaranteeKey, value, linked), time.Now()
-		case !link.Followed && time.Since(asked) >= askAfter && m.seen(source.UUID).Open:
-			err, asked = m.noticeSemiSyncOff(ctx, source), time.Now()
-		}
-		if err != nil {
-			m.cfg.Log.Debug("cannot store the semi-sync settings of the source", "error", err)
-		}
-	}
-}
-
-// noticeSemiSyncOff asks a source that runs without a link. Its commits hang, so an operator may have
-// turned semi-sync off.
-func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
-	defer cancel()
-	before := m.manager.Now()
-	g, known := before.Source.Guarantee(source.UUID)
-	if last, err := before.Switch(); err != nil || last != nil && !last.Ended() || !known || len(g.Bypasses) > 0 {
-		return err // a switch turns it off, too
-	}
-	st, err := m.stateOf(ctx, source)
-	if err != nil || st.SemiSync {
-		return err
-	}
-	off := "semi-sync was turned off at the source while kingbus was not connected"
-	g.Risks, g.Bypasses = append(g.Risks, off), []string{off}
-	unchanged := func(now *Roster) bool { return now.Revision == before.Revision }
-	return m.manager.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
-}
-
-// stateOf asks a server for its state.
-func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st instance.State, err error) {
-	err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
-		st, err = c.State(ctx)
-		return err
-	})
-	if err == nil && !strings.EqualFold(st.UUID, s.UUID) {
-		err = fmt.Errorf("another server than %s answers at %s", s.Name, s.Address())
-	}
-	return st, err
-}
 
 // surveyEvery is the time between two checks of the servers that could replace the source. A change of
 // the settings causes one within a second.

@@ -24,7 +24,7 @@ func TestUnreadCommits(t *testing.T) {
 			},
 			func(w *watched) bool {
 				g, _ := Read(w.r.cfg.Stream.Settings()).Source.Guarantee(uuidOne)
-				return g.Lapsed
+				return g.Unread
 			},
 		},
 		"emergency": {

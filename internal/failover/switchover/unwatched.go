@@ -66,7 +66,7 @@ func (p *pauseRecord) remove() error {
 // context of Run ends. A MySQL server that has crashed needs no watch. At MariaDB, that may have been a shutdown.
 func (m *Monitor) EndWatch() error {
 	_, wanted := m.watched()
-	if f := m.facts(); !wanted || f.Ending == verdict.EndCrash && !f.MariaDB && !f.Unwatched {
+	if f := m.Facts(); !wanted || f.Ending == verdict.EndCrash && !f.MariaDB && !f.Unwatched {
 		return nil
 	}
 	return m.record.write()
@@ -138,4 +138,11 @@ func (m *Monitor) resume(source mysqlctl.Server, opened uint64) {
 		}
 	}
 	m.update(source.UUID, func(r *watchReport) { r.Paused, r.Watched = false, r.Open && m.opened == opened })
+}
+
+func unwatchedDoubt(f verdict.Facts, _ storedGuarantee) string {
+	if f.Unwatched {
+		return "no node has watched it while kingbus was stopped"
+	}
+	return ""
 }

@@ -2,16 +2,11 @@ package switchover
 
 import (
 	"context"
-	"crypto/rand"
-	"strings"
 	"time"
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health/verdict"
-	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/instance"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
 
@@ -162,82 +157,4 @@ func (m *Monitor) renew(ctx context.Context, source mysqlctl.Server, old witness
 	}
 	m.cfg.Log.Debug("a session that watches the source was killed, and is replaced", "server", source.Name)
 	return w
-}
-
-// storeShutdown tries until the settings have the shutdown, or until ctx ends.
-func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
-	value := meta.Encode(storedShutdown{UUID: uuid, ID: rand.Text()})
-	isSource := func(*Roster) bool {
-		source, _ := m.manager.source()
-		return source.UUID == uuid
-	}
-	for m.manager.PutIf(ctx, shutdownKey, value, isSource) != nil && notify.Pause(ctx, reachEvery) {
-	}
-	m.update(uuid, func(r *watchReport) { r.Shutdown = false })
-}
-
-// settleShutdowns runs on the leader. It marks a shutdown as read if the link has outlived it. It removes
-// a shutdown when the source runs again, and kingbus has caught up with it.
-func (m *Monitor) settleShutdowns(ctx context.Context) {
-	var began, asked time.Time // when this node learned of the shutdown, and last asked the source
-	for notify.Pause(ctx, notify.Next(m.every)) {
-		source, managed := m.manager.source()
-		if !managed {
-			continue
-		}
-		reported := m.seen(source.UUID).Shutdown
-		stop, stored := m.manager.Now().Source.Shutdown(source.UUID)
-		if !reported && !stored {
-			began = time.Time{}
-		} else if began.IsZero() {
-			began = time.Now()
-		}
-		unchanged := func(now *Roster) bool {
-			present, _ := now.Source.Shutdown(source.UUID)
-			return present.ID == stop.ID
-		}
-		var err error
-		switch link := m.cfg.Host.Link(); {
-		case !stored:
-		case link.Drained.After(began):
-			stop.Read = true
-			err = m.manager.PutIf(ctx, shutdownKey, meta.Encode(stop), unchanged)
-		case !link.Since.IsZero() && time.Since(asked) >= time.Second:
-			asked = time.Now()
-			if err = m.caughtUp(ctx, source); err == nil {
-				err = m.manager.PutIf(ctx, shutdownKey, nil, unchanged)
-			}
-		}
-		if err != nil {
-			m.cfg.Log.Debug("the shutdown of the source is not settled", "server", source.Name, "error", err)
-		}
-	}
-}
-
-// caughtUp returns nil when kingbus has all that the source has now. A server that is shutting down
-// refuses the login.
-//
-// SET gtid_purged adds GTIDs that are in no binlog, and that kingbus never gets. So it is also enough
-// that kingbus has read the binlog of this server up to its end.
-func (m *Monitor) caughtUp(ctx context.Context, s mysqlctl.Server) error {
-	ctx, cancel := context.WithTimeout(ctx, slowTime)
-	defer cancel()
-	st, err := m.stateOf(ctx, s)
-	var end binlog.Position
-	reached := func() bool {
-		now := m.cfg.Stream.Status()
-		return hasAll(now.Executed, st.Executed) || strings.EqualFold(mysqlctl.UUIDOf(now.Source), s.UUID) &&
-			end.File != "" && end.File == now.SourceEnd.File && !end.After(now.SourceEnd)
-	}
-	if err == nil && !reached() {
-		err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
-			end, err = instance.BinlogEnd(ctx, c, st.Version)
-			return err
-		})
-	}
-	for err == nil && !reached() {
-		notify.Pause(ctx, reachEvery)
-		err = ctx.Err()
-	}
-	return err
 }

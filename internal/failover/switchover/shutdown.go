@@ -1,0 +1,65 @@
+package switchover
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"kingbus/internal/base/notify"
+	"kingbus/internal/health/verdict"
+	"kingbus/internal/raftlog/meta"
+)
+
+// storeShutdown tries until the settings have the shutdown, or until ctx ends.
+func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
+	value := meta.Encode(storedShutdown{UUID: uuid, ID: rand.Text()})
+	isSource := func(*Roster) bool {
+		source, _ := m.manager.source()
+		return source.UUID == uuid
+	}
+	for m.manager.PutIf(ctx, shutdownKey, value, isSource) != nil && notify.Pause(ctx, reachEvery) {
+	}
+	m.update(uuid, func(r *watchReport) { r.Shutdown = false })
+}
+
+// noteDrained runs on the leader. It marks a shutdown as read if the link has outlived it. A failover waits for that.
+func (m *Monitor) noteDrained(ctx context.Context) {
+	var began time.Time // when this node learned of the shutdown
+	for notify.Pause(ctx, notify.Next(m.every)) {
+		source, managed := m.manager.source()
+		if !managed {
+			continue
+		}
+		reported, seen := m.seen(source.UUID).Shutdown, m.manager.Now()
+		stop, stored := seen.Source.Shutdown(source.UUID)
+		if !reported && !stored {
+			began = time.Time{}
+		} else if began.IsZero() {
+			began = time.Now()
+		}
+		if !stored || !m.cfg.Host.Link().Drained.After(began) {
+			continue
+		}
+		stop.Read = true
+		if err := m.manager.Replace(ctx, seen, shutdownKey, meta.Encode(stop)); err != nil {
+			m.cfg.Log.Debug("cannot store that kingbus has read the whole binlog", "server", source.Name, "error", err)
+		}
+	}
+}
+
+// shutdownDoubt counts each end as a shutdown, unless a node has seen the crash.
+func shutdownDoubt(f verdict.Facts, _ storedGuarantee) string {
+	if f.Ending != verdict.EndCrash {
+		return "no node has seen it crash"
+	}
+	return ""
+}
+
+func runsAgain(_ context.Context, r review) (bool, error) {
+	_, stored := r.seen.Source.Shutdown(r.source.UUID)
+	return stored && !r.link.Since.IsZero(), nil
+}
+
+func endShutdown(ctx context.Context, r review) error {
+	return r.m.manager.Replace(ctx, r.seen, shutdownKey, nil)
+}

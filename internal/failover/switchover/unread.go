@@ -1,0 +1,136 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/instance"
+)
+
+// cause is a reason why the source may have confirmed commits that kingbus has not read. Each cause lasts until
+// kingbus has caught up with the source. If the source is lost before that, kingbus does not rewind it by itself.
+type cause struct {
+	name string
+	// doubt returns the cause in words, or "" if it does not hold.
+	doubt func(verdict.Facts, storedGuarantee) string
+	// settles reports whether the settings have a record of the cause, and catching up would end it. It is nil if the
+	// leader does not settle the cause.
+	settles func(context.Context, review) (bool, error)
+	// end removes the record, unless it has changed since the review began.
+	end func(context.Context, review) error
+	// retry is the longest pause after failed attempts.
+	retry time.Duration
+}
+
+// review is one look of the leader at the causes.
+type review struct {
+	m      *Monitor
+	seen   *Roster
+	link   Link
+	source mysqlctl.Server // zero if the source is not managed
+}
+
+// causes has all causes, in the order in which an operator hears of them.
+var causes = []cause{
+	{name: "shutdown", doubt: shutdownDoubt, settles: runsAgain, end: endShutdown, retry: time.Second},
+	// Its record is a file, so each node settles its own: see resumeWatch.
+	{name: "unwatched stop", doubt: unwatchedDoubt},
+	{name: "emergency", doubt: emergencyDoubt, settles: waitsAgain, end: endEmergency, retry: time.Second},
+	{name: "semi-sync bypass", doubt: bypassDoubt, settles: strictAgain, end: endBypass, retry: witnessRetry},
+}
+
+// Former returns how the source has ended, as far as the nodes have seen that. They forget it with the next link.
+func (m *Monitor) Former() storedFormer {
+	source, _ := m.manager.source()
+	stored, _ := m.manager.Now().Source.Guarantee(source.UUID)
+	facts := m.Facts()
+	f := storedFormer{Vanished: facts.Ending == verdict.EndUnknown}
+	for _, c := range causes {
+		f.Doubt = cmp.Or(f.Doubt, c.doubt(facts, stored))
+	}
+	return f
+}
+
+// settleCauses runs on the leader. It ends each cause when kingbus has caught up with the source.
+func (m *Monitor) settleCauses(ctx context.Context) {
+	type backoff struct {
+		pause time.Duration
+		until time.Time
+	}
+	failed := map[string]backoff{}
+	for notify.Pause(ctx, notify.Next(m.every)) {
+		for _, c := range causes {
+			r := review{m: m, seen: m.manager.Now(), link: m.cfg.Host.Link()}
+			r.source, _ = m.manager.source()
+			if c.settles == nil || time.Now().Before(failed[c.name].until) {
+				continue
+			}
+			if err := c.settle(ctx, r); err == nil {
+				delete(failed, c.name)
+			} else {
+				m.cfg.Log.Debug("cannot catch up with the source", "server", r.source.Name, "after", c.name, "error", err)
+				pause := min(2*failed[c.name].pause+time.Second, c.retry)
+				failed[c.name] = backoff{pause, time.Now().Add(pause)}
+			}
+		}
+	}
+}
+
+func (c cause) settle(ctx context.Context, r review) error {
+	if due, err := c.settles(ctx, r); err != nil || !due {
+		return err
+	}
+	if r.source.Name != "" {
+		if err := r.m.caughtUp(ctx, r.source); err != nil {
+			return err
+		}
+	}
+	return c.end(ctx, r)
+}
+
+// caughtUp returns nil when kingbus has all that the source has now. A server that is shutting down
+// refuses the login.
+//
+// SET gtid_purged adds GTIDs that are in no binlog, and that kingbus never gets. So it is also enough
+// that kingbus has read the binlog of this server up to its end.
+func (m *Monitor) caughtUp(ctx context.Context, s mysqlctl.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, slowTime)
+	defer cancel()
+	st, err := m.stateOf(ctx, s)
+	var end binlog.Position
+	reached := func() bool {
+		now := m.cfg.Stream.Status()
+		return hasAll(now.Executed, st.Executed) || strings.EqualFold(mysqlctl.UUIDOf(now.Source), s.UUID) &&
+			end.File != "" && end.File == now.SourceEnd.File && !end.After(now.SourceEnd)
+	}
+	if err == nil && !reached() {
+		err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+			end, err = instance.BinlogEnd(ctx, c, st.Version)
+			return err
+		})
+	}
+	for err == nil && !reached() {
+		notify.Pause(ctx, reachEvery)
+		err = ctx.Err()
+	}
+	return err
+}
+
+// stateOf asks a server for its state.
+func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st instance.State, err error) {
+	err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+		st, err = c.State(ctx)
+		return err
+	})
+	if err == nil && !strings.EqualFold(st.UUID, s.UUID) {
+		err = fmt.Errorf("another server than %s answers at %s", s.Name, s.Address())
+	}
+	return st, err
+}
