@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 )
 
-// Rewinds removes errant transactions for the API. *switchover.Manager implements it.
+// Rewinds removes errant transactions for the API.
 type Rewinds interface {
 	PlanRewind(ctx context.Context, name string) (switchover.Rewind, error)
 	Rewind(ctx context.Context, name string, lose gtid.Set) (switchover.Rewind, error)

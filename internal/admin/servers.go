@@ -17,7 +17,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 )
 
-// Servers manages the MySQL servers for the API. *switchover.Manager implements it.
+// Servers manages the MySQL servers for the API.
 type Servers interface {
 	Rewinds
 	List(ctx context.Context) ([]switchover.Listed, error)

@@ -17,7 +17,15 @@ import (
 )
 
 // newServers returns a manager of servers that keeps its settings in memory.
-func newServers() Servers { return switchover.NewManager(&idleStream{}, nil, nil) }
+func newServers() Servers {
+	f := switchover.NewFleet(&idleStream{}, nil, mysqlctl.Network(nil).Through(nil))
+	return struct {
+		*switchover.Store
+		*switchover.Fleet
+		*switchover.Rejoiner
+		*switchover.Commands
+	}{f.Store, f, switchover.NewRejoiner(f, nil), switchover.NewCommands(f)}
+}
 
 // idleStream is a stream with settings and without a binlog.
 type idleStream struct{ keeper }

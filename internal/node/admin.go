@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/console"
 	"kingbus/internal/base/keys"
+	"kingbus/internal/failover/switchover"
 )
 
 // adminURL returns the address of the HTTP API for the log.
@@ -50,7 +51,7 @@ func (n *Node) startAdmin() error {
 		NewHistory:  n.newHistory,
 		Emergency:   n.emergency.Begin,
 		Primary:     n.primary,
-		Servers:     recordedServers{n.servers, n},
+		Servers:     recordedServers{managedServers{n.roster, n.servers, n.rejoiner, switchover.NewCommands(n.servers)}, n},
 		Inspect:     n.inspect,
 		Connections: n.connections,
 		Restore:     n.restorer(),

@@ -127,7 +127,7 @@ func (a *applications) onSource(ctx context.Context, do func(mysqlctl.Conn) erro
 
 // inspect returns the evidence. It returns nil during a switch, whose fence waits until no new clients come.
 func (a *applications) inspect(ctx context.Context) *check.Applications {
-	if sw, _ := a.n.servers.Switch(); sw != nil && !sw.Ended() { // the runner logs the error
+	if sw, _ := a.n.roster.Switch(); sw != nil && !sw.Ended() { // the runner logs the error
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, check.InspectTime)

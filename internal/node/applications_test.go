@@ -14,7 +14,9 @@ func TestUncheckedPort(t *testing.T) {
 	var n Node
 	n.addresses = meta.NewSection[*mysqlctl.Node](&n.reports, "address")
 	n.applications.section = meta.NewSection[forwardedReport](&n.reports, "forwarded")
-	n.monitor = switchover.NewMonitor(switchover.MonitorConfig{Reports: &n.reports, FS: vfs.OS{}, Dir: t.TempDir()})
+	n.monitor = switchover.NewMonitor(switchover.MonitorConfig{
+		Reports: &n.reports, Attempt: &n.attempt, FS: vfs.OS{}, Dir: t.TempDir(),
+	})
 	const address = `"address":{"host":"k2","port":3307}`
 	for report, want := range map[string]bool{
 		address: true, address + `,"forwarded":{"listens":false}`: false,

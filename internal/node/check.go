@@ -54,7 +54,7 @@ func (n *Node) inspectLink(ctx context.Context, f *following, src check.Server) 
 	defer cancel()
 	_ = n.onSource(ctx, f, func(c mysqlctl.Conn) error {
 		s, err := instance.Read(ctx, c, instance.Settings|instance.Privileges)
-		found = health.Judge(health.Case{State: s, Name: src.Name, Following: true, Accepted: n.servers.Accepted()})
+		found = health.Judge(health.Case{State: s, Name: src.Name, Following: true, Accepted: n.roster.Accepted()})
 		return err
 	})
 	return slices.DeleteFunc(found, func(f health.Finding) bool { return f.ID != health.InitConnect })
@@ -103,7 +103,7 @@ func (n *Node) inspectServers(ctx context.Context, f *following) (servers check.
 func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Servers, error) {
 	src := check.Target{Server: check.Server{Name: f.source.Addr(), Address: f.source.Addr()}, More: instance.Password}
 	src.On = func(ctx context.Context, do func(mysqlctl.Conn) error) error { return n.onSource(ctx, f, do) }
-	managed, err := n.servers.Servers()
+	managed, err := n.roster.Servers()
 	dial := mysqlctl.Network(nil).Through(&n.dialer)
 	var replicas []check.Target
 	for _, s := range managed {
@@ -111,7 +111,7 @@ func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Server
 		t.On = func(ctx context.Context, do func(mysqlctl.Conn) error) error { return dial.On(ctx, s, do) }
 		replicas = append(replicas, t)
 	}
-	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.servers.Accepted(), Following: true}
+	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.roster.Accepted(), Following: true}
 	like.Nodes = switchover.NodeAddresses(n.replicaNodes(""), f.source.Host)
 	return check.Inspect(ctx, src, replicas, like), err
 }

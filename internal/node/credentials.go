@@ -83,7 +83,7 @@ func (c credentials) SharePassword(ctx context.Context) error {
 	if c.tryServer(ctx, source) != nil {
 		return nil //nolint:nilerr // the link reports a wrong password, and the servers keep theirs
 	}
-	servers, err := c.servers.Servers()
+	servers, err := c.roster.Servers()
 	failed := make([]error, len(servers))
 	var group sync.WaitGroup
 	for i, s := range servers {
@@ -94,7 +94,7 @@ func (c credentials) SharePassword(ctx context.Context) error {
 		s.Password = setting.Password
 		group.Go(func() {
 			if err := c.tryServer(ctx, s); err == nil || shared && !wire.IsCode(err, wire.ErAccessDenied) {
-				failed[i] = c.servers.ChangeLogin(ctx, s)
+				failed[i] = c.roster.ChangeLogin(ctx, s)
 			}
 		})
 	}
@@ -106,9 +106,9 @@ func (c credentials) ChangeServer(ctx context.Context, name string, change api.C
 	if err := c.stream.CatchUp(ctx); err != nil {
 		return err
 	}
-	s, err := c.servers.Server(name)
+	s, err := c.roster.Server(name)
 	if err == nil && change.Priority != nil {
-		err = c.servers.SetPriority(ctx, name, *change.Priority)
+		err = c.roster.SetPriority(ctx, name, *change.Priority)
 	}
 	if err == nil {
 		err = c.follow.Accept(ctx, s.Address(), follow.Accept{Key: change.AcceptKey, Next: change.AcceptNextKey})
@@ -138,5 +138,5 @@ func (c credentials) ChangeServer(ctx context.Context, name string, change api.C
 	if err != nil {
 		return err
 	}
-	return c.servers.ChangeLogin(ctx, s)
+	return c.roster.ChangeLogin(ctx, s)
 }

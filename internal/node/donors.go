@@ -146,7 +146,7 @@ func (n *Node) completeDonor(ctx context.Context, s *check.Server) {
 
 // onServer calls do with a connection to a managed server. Any other name means the source.
 func (n *Node) onServer(ctx context.Context, name string, do func(mysqlctl.Conn) error) error {
-	all, err := n.servers.Servers()
+	all, err := n.roster.Servers()
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func (n *Node) startEmergency() error {
 		return fmt.Errorf("read %s: %w. Remove the file, and repeat `kingbus source emergency` if there is "+
 			"still no majority", n.emergencyFile(), err)
 	}
-	n.emergency = n.servers.Emergency(cfg)
+	n.emergency = n.router.Emergency(cfg)
 	n.background("emergency", n.emergency.Run)
 	return nil
 }

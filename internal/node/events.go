@@ -51,7 +51,7 @@ func (n *Node) observedLink() observe.Link {
 	}
 	s := f.puller.Status()
 	l.Connected, l.Heard, l.Error, l.ErrorAt = s.Connected, s.LastHeard, s.Error, s.ErrorAt
-	if last, err := switchover.NewStore(n.stream).Switch(); err == nil && last != nil { // the Runner logs the error
+	if last, err := n.roster.Switch(); err == nil && last != nil { // the Runner logs the error
 		l.Switching = !last.Ended()
 	}
 	if advice := n.reach.Advice(); advice.Operator {

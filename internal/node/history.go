@@ -50,7 +50,7 @@ func (n *Node) newHistory(ctx context.Context, r history.Request) (history.Plan,
 			plan.Source, h.End, cmp.Or(history.Brief(h.Abandoned), "none"), cmp.Or(history.Brief(h.Lost()), "none"))
 		n.log.Warn("a new history has begun", "details", what)
 		n.journal.Note(ctx, journal.Event{Kind: journal.HistoryBegun, What: what})
-		if err := n.servers.Renew(ctx, plan.Source, mysqlctl.UUIDOf(n.stream.Status().Source)); err != nil {
+		if err := n.roster.Renew(ctx, plan.Source, mysqlctl.UUIDOf(n.stream.Status().Source)); err != nil {
 			return plan, fmt.Errorf("the history has begun, but remove the managed source and add it again: %w", err)
 		}
 	}
@@ -137,7 +137,7 @@ func (n *Node) followingNow(ctx context.Context) (*following, error) {
 	if format := n.stream.Cluster().Status().Format; format < formats.Histories {
 		return nil, meta.TooEarly("a new history", formats.Histories, format)
 	}
-	if last, err := switchover.NewStore(n.stream).Switch(); err != nil || last != nil && !last.Ended() {
+	if last, err := n.roster.Switch(); err != nil || last != nil && !last.Ended() {
 		return nil, cmp.Or(err, switchover.ErrBusy)
 	}
 	setting, _, err := n.follow.Setting()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/readproxy"
 	"kingbus/internal/settings/password"
@@ -16,7 +15,7 @@ func (n *Node) startReads() {
 	n.reads = readproxy.New(readproxy.Config{
 		Address: n.readsAddress, Login: n.readsLogin, Max: n.cfg.Reads.Connections, Log: n.log.With("part", "reads"),
 		Dialer: &n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
-		Unreadable: switchover.NewStore(n.stream).Unreadable,
+		Unreadable: n.roster.Unreadable,
 	})
 	n.stops = append(n.stops, stage{"reads", func(context.Context) error {
 		n.reads.Close()

@@ -149,7 +149,7 @@ func (r *rehearsal) round(ctx context.Context) {
 		asked = asked || other.Asks != last.Answered[name]
 	}
 	// The fence of a switchover waits until the old source has no new clients.
-	sw, _ := r.n.servers.Switch() // the runner logs the error
+	sw, _ := r.n.roster.Switch() // the runner logs the error
 	switching := sw != nil && sw.Fenced() && sw.Step != switchover.StepUndo
 	trials := r.plan(ctx)
 	var group sync.WaitGroup
@@ -202,7 +202,7 @@ func (r *rehearsal) plan(ctx context.Context) (trials []*trial) {
 		password, _ := n.sourcePassword(ctx, f) // the login reports the error
 		link.password = string(password)
 	}
-	servers, _ := n.servers.Servers() // the runner logs the error
+	servers, _ := n.roster.Servers() // the runner logs the error
 	current, _ := n.servers.Source()
 	for _, s := range servers {
 		same := needsLink && s.Address() == f.source.Addr() && s.User == f.source.User && s.Password == link.password

@@ -12,7 +12,7 @@ import (
 // restorer returns what restores servers on which a backup was restored.
 func (n *Node) restorer() *restore.Restorer {
 	return restore.New(restore.Restorer{
-		Binlog: n.binlog, Users: n.users, Managed: n.servers.Servers, Source: n.lookAtSource,
+		Binlog: n.binlog, Users: n.users, Managed: n.roster.Servers, Source: n.lookAtSource,
 		Archive: n.archive, Dialer: &n.dialer, Vouch: n.witness.Vouch,
 		Nodes: func() []mysqlctl.Node { return n.replicaNodes("") },
 		Followed: func() string {

@@ -31,7 +31,7 @@ func (c credentials) Passwords(ctx context.Context) (all password.Passwords, err
 	if err := c.stream.CatchUp(ctx); err != nil {
 		return all, err
 	}
-	servers, err := c.servers.Servers()
+	servers, err := c.roster.Servers()
 	link, _, unreadable := c.follow.Setting()
 	if err = cmp.Or(err, unreadable); err != nil {
 		return all, err
@@ -94,7 +94,7 @@ func (c credentials) loginsWith(
 		return nil, err
 	}
 	for _, name := range q.Servers {
-		s, err := c.servers.Server(name)
+		s, err := c.roster.Server(name)
 		if err != nil {
 			return nil, err
 		}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"slices"
 
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/replication/semisync"
@@ -46,7 +45,7 @@ type semiCluster struct{ *Node }
 
 func (c semiCluster) ServerUUID() string { return c.stream.Status().Identity.ServerUUID }
 
-func (c semiCluster) Accepted() health.Accepted { return switchover.NewStore(c.stream).Accepted() }
+func (c semiCluster) Accepted() health.Accepted { return c.roster.Accepted() }
 
 func (c semiCluster) Role() (role, stored semisync.Role) {
 	f := c.roleFacts()
@@ -72,7 +71,7 @@ func (c semiCluster) roleFacts() roleFacts {
 			values.SemiSync == acking.ModeAuto && slices.Contains(set, "rpl_semi_sync_replica_enabled"),
 	}
 	_ = json.Unmarshal(c.stream.Settings().Values[roleKey], &f.stored) // undecided if it is missing
-	last, _ := switchover.NewStore(c.stream).Switch()                  // the Runner logs the error
+	last, _ := c.roster.Switch()                                       // the Runner logs the error
 	if source, managed := c.servers.Source(); managed {
 		f.managed = true
 		f.switched = last != nil && last.SemiSync && !last.Promoted && last.To == source.Name

@@ -7,7 +7,6 @@ import (
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/replication/source"
 )
@@ -26,7 +25,7 @@ func (n *Node) prepareStandby() {
 // takes no connection that the leader needs. None opens during a switchover, whose fence waits until the
 // old source has no new clients.
 func (n *Node) wantsStandby() (keep, open bool) {
-	sw, err := switchover.NewStore(n.stream).Switch()
+	sw, err := n.roster.Switch()
 	switching := err != nil || sw != nil && !sw.Ended()
 	return n.stream.Cluster().Status().Voter && n.following.Load().configured(), !switching && host{n}.Link().Followed
 }

@@ -29,12 +29,12 @@ func (m *Monitor) noteAnswer(source mysqlctl.Server, answers bool) {
 // alive returns an error if the source's process still runs, although kingbus cannot follow it at address.
 // unheard means that this address refuses connections.
 func (m *Monitor) alive(ctx context.Context, last *lifeCheck, address string, unheard bool) error {
-	source, managed := m.manager.source()
+	source, managed := m.fleet.LastSource()
 	if managed && source.Address() != address { // a proxy may have failed
 		if time.Since(last.at) >= ownEvery {
 			ctx, cancel := context.WithTimeout(ctx, checkTime)
 			defer cancel()
-			last.err, last.at = m.manager.dial.On(ctx, source, func(mysqlctl.Conn) error { return nil }), time.Now()
+			last.err, last.at = m.fleet.Dial.On(ctx, source, func(mysqlctl.Conn) error { return nil }), time.Now()
 		}
 		answers := !silent(last.err)
 		m.noteAnswer(source, answers)

@@ -40,25 +40,25 @@ func (r reader) addUsers(ctx context.Context, s mysqlctl.Server, st *instance.St
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTime)
 	defer cancel()
-	r.poller.mu.Lock()
-	last := r.poller.users[s.Address()]
-	r.poller.mu.Unlock()
+	r.fleet.poller.mu.Lock()
+	last := r.fleet.poller.users[s.Address()]
+	r.fleet.poller.mu.Unlock()
 	st.Hide(instance.Users, "")
 	_ = r.On(ctx, s, func(c mysqlctl.Conn) error { return last.Add(ctx, c, st, time.Now()) })
-	remember(r.poller, &r.poller.users, s, last)
+	remember(r.fleet.poller, &r.fleet.poller.users, s, last)
 }
 
 // against returns a server as the replacement of a source, as far as accounts go. source is nil for the source itself.
-func (m *Manager) against(l *Listed, source *instance.State) *health.Case {
-	c := m.caseOf(l)
+func (f *Fleet) against(l *Listed, source *instance.State) *health.Case {
+	c := f.caseOf(l)
 	c.Source = source
 	return &c
 }
 
 // addClients reads the clients of the source, unless all replicas have its accounts.
-func (m *Manager) addClients(ctx context.Context, r reader, source *Listed, list []Listed) {
+func (r reader) addClients(ctx context.Context, source *Listed, list []Listed) {
 	if !slices.ContainsFunc(list, func(l Listed) bool {
-		return l.Name != source.Name && l.Priority != mysqlctl.Never && m.against(&l, &source.state).MayShutOut()
+		return l.Name != source.Name && l.Priority != mysqlctl.Never && r.fleet.against(&l, &source.state).MayShutOut()
 	}) {
 		return
 	}
@@ -71,8 +71,8 @@ func (m *Manager) addClients(ctx context.Context, r reader, source *Listed, list
 }
 
 // rememberShutOut stores which applications cannot log in to each server. list has the result of a survey.
-func (m *Manager) rememberShutOut(ctx context.Context, list []Listed, source string) error {
-	stored, next, from := m.Now().ShutOut, shutOut{}, &instance.State{}
+func (r reader) rememberShutOut(ctx context.Context, list []Listed, source string) error {
+	stored, next, from := r.fleet.Now().ShutOut, shutOut{}, &instance.State{}
 	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Source }); i >= 0 {
 		from = &list[i].state
 	}
@@ -82,9 +82,9 @@ func (m *Manager) rememberShutOut(ctx context.Context, list []Listed, source str
 		case l.Name == source && !l.state.Knows(instance.Users):
 			found = stored[l.Name]
 		case l.Name == source: // its applications cannot log in, so they cannot be seen
-			found = m.against(&l, nil).ShutOut()
+			found = r.fleet.against(&l, nil).ShutOut()
 		case l.Priority != mysqlctl.Never:
-			found = m.poller.inUse(m.against(&l, from).ShutOut(), from)
+			found = r.fleet.poller.inUse(r.fleet.against(&l, from).ShutOut(), from)
 		}
 		if len(found) > 0 {
 			next[l.Name] = found[:min(len(found), maxShutOut)]
@@ -99,14 +99,14 @@ func (m *Manager) rememberShutOut(ctx context.Context, list []Listed, source str
 	} else if stored == nil {
 		return nil
 	}
-	if string(value) == string(m.Now().Values[shutOutKey]) {
+	if string(value) == string(r.fleet.Now().Values[shutOutKey]) {
 		return nil
 	}
-	return m.PutIf(ctx, shutOutKey, value, func(now *Roster) bool { return now.Idle() == nil })
+	return r.fleet.Store.PutIf(ctx, shutOutKey, value, func(now *Roster) bool { return now.Idle() == nil })
 }
 
 // inUse removes the applications that a source has not had for clientMemory. A new leader begins to count again.
-func (p *Poller) inUse(all []health.Application, source *instance.State) []health.Application {
+func (p *poller) inUse(all []health.Application, source *instance.State) []health.Application {
 	if !source.Knows(instance.Clients) {
 		return all
 	}

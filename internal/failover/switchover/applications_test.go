@@ -46,7 +46,7 @@ func TestSwitchWithoutAccount(t *testing.T) {
 	for _, consent := range []string{"accept", "lock-out"} {
 		runBubble(t, consent, func(t *testing.T) {
 			one, two, r := shopCluster(t)
-			m := r.manager()
+			m := r.parts()
 			if s := m.survey(t.Context(), one.Server); !strings.Contains(s.none, "shop@% is missing") {
 				t.Errorf("the status has %+v", s)
 			}
@@ -75,22 +75,21 @@ func TestFailoverWithoutAccount(t *testing.T) {
 			three := startFake(t, "db3", uuidThree)
 			three.past = withShop
 			one, _, r := shopCluster(t, three)
-			r.manager().survey(t.Context(), one.Server)
+			r.parts().survey(t.Context(), one.Server)
 			hostOf(r).link = func() Link { return Link{} }
 			down := func(string) *wire.Error { return wire.Errorf(wire.ErServerShutdown, "it is shutting down") }
 			one.refuse = down
 			if want == "db2" {
 				three.refuse = down
 			}
-			r.cfg.Poller.Close()
-			r.cfg.Poller = &Poller{}
-			t.Cleanup(r.cfg.Poller.Close)
+			r.fleet.Close()
+			*r.fleet = *NewFleet(r.fleet.Stream, r.fleet.Host, r.fleet.Dial)
 			time.Sleep(2 * clientMemory)
-			r.manager().survey(t.Context(), one.Server)
+			r.parts().survey(t.Context(), one.Server)
 			if sw := r.run(t, Switch{Failover: true, Automatic: true}); sw.To != want || sw.Step != StepDone {
 				t.Fatalf("the failover has ended as %+v", sw)
 			}
-			list, _ := r.manager().List(t.Context())
+			list, _ := r.parts().List(t.Context())
 			if want == "db2" && !list[1].Findings.Contains(health.NoAccount) {
 				t.Errorf("the new source has only %s", list[1].Findings.Line())
 			}
@@ -103,7 +102,7 @@ func TestShortConnections(t *testing.T) { bubble.Test(t, testShortConnections) }
 
 func testShortConnections(t *testing.T) {
 	one, two, r := shopCluster(t)
-	m, began := r.manager(), time.Now()
+	m, began := r.parts(), time.Now()
 	one.become(func(s *instancetest.Server) {
 		withShop(s)
 		if time.Since(began) > watchTime/2 && time.Since(began) < watchTime/2+2*watchPause {
@@ -137,7 +136,7 @@ func testShortConnections(t *testing.T) {
 	promises(false, "with the next client")
 	two.become(withShop)
 	promises(true, "after the repair")
-	if stored := m.stream.Settings().Values[shutOutKey]; stored != nil {
+	if stored := m.Stream.Settings().Values[shutOutKey]; stored != nil {
 		t.Errorf("the settings still have %s", stored)
 	}
 }
@@ -149,7 +148,7 @@ func testAccountsAreCheap(t *testing.T) {
 	one, two, r := shopCluster(t)
 	two.past = withShop
 	for range 25 {
-		r.manager().survey(t.Context(), one.Server)
+		r.parts().survey(t.Context(), one.Server)
 		time.Sleep(surveyEvery)
 	}
 	one.mu.Lock()
@@ -166,7 +165,7 @@ func TestSourceWithoutAccount(t *testing.T) { bubble.Test(t, testSourceWithoutAc
 func testSourceWithoutAccount(t *testing.T) {
 	w := newWatched(t)
 	shop := []health.Application{{Client: instance.Client{User: "shop", Host: "10.0.0.7"}, Account: "shop@%"}}
-	err := w.r.manager().Put(t.Context(), shutOutKey, meta.Encode(shutOut{"db1": shop}))
+	err := w.r.parts().Put(t.Context(), shutOutKey, meta.Encode(shutOut{"db1": shop}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package switchover
 import (
 	"cmp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/health/verdict"
@@ -21,31 +22,30 @@ type attemptReport struct {
 	Error   string  `json:"error,omitempty"`
 }
 
-// noteAttempt changes the report about a failover. The next attempt in the same outage keeps the last error.
-func (r *Runner) noteAttempt(sw *Switch, change func(*attemptReport)) {
-	if !sw.Failover {
-		return
-	}
-	now := attemptReport{ID: sw.ID, Epoch: r.cfg.Stream.Status().Epoch, At: r.now().UTC(), Server: sw.To}
-	if last := r.cfg.Poller.attempt.Load(); last != nil && last.Epoch == now.Epoch {
-		now.Error = last.Error
+// Attempt has this node's report about a failover. The zero value is ready to use.
+type Attempt struct{ last atomic.Pointer[attemptReport] }
+
+// Note replaces the report. The next attempt in the same outage keeps the last error.
+func (a *Attempt) Note(now attemptReport) {
+	now.Error = strings.ToValidUTF8(now.Error[:min(len(now.Error), 2*maxText)], "")
+	if last := a.last.Load(); last != nil && last.Epoch == now.Epoch {
+		now.Error = cmp.Or(now.Error, last.Error)
 		if last.Server == now.Server {
-			now.Backlog = last.Backlog
+			now.Backlog = cmp.Or(now.Backlog, last.Backlog)
 		}
 	}
-	change(&now)
-	r.cfg.Poller.attempt.Store(&now)
+	a.last.Store(&now)
 }
 
-func (r *Runner) noteBacklog(sw *Switch, transactions uint64) {
-	r.noteAttempt(sw, func(a *attemptReport) { a.Backlog = &transactions })
-}
+// End removes the report.
+func (a *Attempt) End() { a.last.Store(nil) }
 
-func (r *Runner) noteError(sw *Switch, err error) {
-	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	r.noteAttempt(sw, func(a *attemptReport) {
-		a.Error = strings.ToValidUTF8(text[:min(len(text), 2*maxText)], "")
-	})
+// Server returns the server that a failover has chosen, or "".
+func (a *Attempt) Server(id uint64) string {
+	if last := a.last.Load(); last != nil && last.ID == id {
+		return last.Server
+	}
+	return ""
 }
 
 // waiting describes a failover that is in progress, or that has failed in the present outage.
@@ -54,7 +54,7 @@ func (m *Monitor) waiting(now *Roster, epoch uint64, linked bool) *verdict.Waiti
 	if last == nil || !last.Failover || last.Step == StepAttach || last.Step == StepDone || last.Ended() && linked {
 		return nil
 	}
-	newest := m.attempt.Load()
+	newest := m.cfg.Attempt.last.Load()
 	if newest != nil && newest.Epoch != epoch {
 		newest = nil
 	}

@@ -24,14 +24,14 @@ const backlogTime = time.Second
 
 // measureBacklog measures how fast a server applies what it lacks. Only a backlog shows that: an applier without
 // one is as fast as the source. So a server that lacks nothing gets no query. The result is nil after an error.
-func (m *Manager) measureBacklog(ctx context.Context, l Listed) *backlogReport {
-	now := m.stream.Status()
+func (f *Fleet) measureBacklog(ctx context.Context, l Listed) *backlogReport {
+	now := f.Stream.Status()
 	report := &backlogReport{Epoch: now.Epoch, Server: l.Name}
 	if l.state.Lacks(now.Executed).IsEmpty() {
 		return report
 	}
 	lacks := func() (uint64, error) {
-		st, err := m.polling().read(ctx, l.login, instance.GTIDs)
+		st, err := f.polling().read(ctx, l.login, instance.GTIDs)
 		return st.Lacks(now.Executed).Count(), err
 	}
 	left, err := lacks() // the survey may have waited for another server since

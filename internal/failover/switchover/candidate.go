@@ -17,13 +17,13 @@ import (
 const failoverFilterTime = 250 * time.Millisecond
 
 // choose logs in to the replicas, and returns the best one that can replace a lost source.
-func (m *Manager) choose(
+func (f *Fleet) choose(
 	ctx context.Context, sw Switch, from mysqlctl.Server, failed map[string]time.Time,
 ) (string, error) {
-	r, done := m.asking(failoverFilterTime)
+	r, done := f.asking(failoverFilterTime)
 	defer done()
 	parts := failoverParts
-	servers, err := m.Servers()
+	servers, err := f.Store.Servers()
 	if err != nil {
 		return "", err
 	}
@@ -36,46 +36,46 @@ func (m *Manager) choose(
 			list = append(list, Listed{login: s})
 		}
 	}
-	lost := m.lostOrigin(from)
+	lost := f.lostOrigin(from)
 	each(list, func(l *Listed) {
 		if l.login.Priority == mysqlctl.Never { // it may be far away or down, and must not delay the failover
 			l.err = fmt.Errorf("%s: %s", l.login.Name, health.Excluded(l.login.Name).Line())
 			return
 		}
-		if err := m.Now().Barred(l.login); err != nil { // a rewind can block queries
+		if err := f.Now().Barred(l.login); err != nil { // a rewind can block queries
 			l.err = fmt.Errorf("%s: %w", l.login.Name, err)
 			return
 		}
-		*l = m.look(ctx, r, l.login, parts)
+		*l = r.look(ctx, l.login, parts)
 		if l.err != nil {
 			return
 		}
-		m.judge(ctx, r, l, lost)
-		if err := m.failoverRefusal(ctx, r, l, sw); err != nil {
+		r.judge(ctx, l, lost)
+		if err := r.failoverRefusal(ctx, l, sw); err != nil {
 			l.err = fmt.Errorf("%s: %w", l.Name, err)
 		}
 	})
-	fit, err := m.fittest(list, health.BlocksFailover, failed)
+	fit, err := r.fittest(list, health.BlocksFailover, failed)
 	if err != nil {
 		return "", err
 	}
-	return m.favourite(ctx, r, fit), nil
+	return r.favourite(ctx, fit), nil
 }
 
 // best returns the replica that a failover would promote.
-func (m *Manager) best(replicas []Listed, unfit health.Effect) (string, error) {
-	fit, err := m.fittest(replicas, unfit, nil)
+func (r reader) best(replicas []Listed, unfit health.Effect) (string, error) {
+	fit, err := r.fittest(replicas, unfit, nil)
 	if err != nil {
 		return "", err
 	}
-	return m.likelyFavourite(fit), nil
+	return r.likelyFavourite(fit), nil
 }
 
 // fittest returns the replicas that a failover considers. A finding with an effect in unfit rules one out. failed has
 // the time of the last failed switch to each server. It prefers servers without one within failoverWindow,
 // and then the one for which it was longest ago. Then come the imported rows, the findings about the data,
 // and the locks.
-func (m *Manager) fittest(replicas []Listed, unfit health.Effect, failed map[string]time.Time) ([]Listed, error) {
+func (r reader) fittest(replicas []Listed, unfit health.Effect, failed map[string]time.Time) ([]Listed, error) {
 	var fit []Listed
 	var obstacles []error
 	for _, l := range replicas {
@@ -84,7 +84,7 @@ func (m *Manager) fittest(replicas []Listed, unfit health.Effect, failed map[str
 			obstacles = append(obstacles, l.err)
 		case refused != nil:
 			obstacles = append(obstacles, fmt.Errorf("%s: %w", l.Name, refused))
-		case !l.state.ReadOnly && m.Now().Of(l.Name).Unfenced: // its fence could arrive after the promotion
+		case !l.state.ReadOnly && r.fleet.Now().Of(l.Name).Unfenced: // its fence could arrive after the promotion
 			obstacles = append(obstacles, errors.New(l.Name+": it still accepts writes after an earlier switch; "+
 				"kingbus makes it read-only, so try again in a moment"))
 		default:
@@ -97,7 +97,7 @@ func (m *Manager) fittest(replicas []Listed, unfit health.Effect, failed map[str
 	if len(fit) == 0 {
 		return nil, fmt.Errorf("no managed server can replace the source: %w", errors.Join(obstacles...))
 	}
-	now := m.stream.Status()
+	now := r.fleet.Stream.Status()
 	rank := func(l Listed) []uint64 {
 		var last uint64
 		if time.Since(failed[l.Name]) < failoverWindow {
@@ -121,57 +121,45 @@ func (m *Manager) fittest(replicas []Listed, unfit health.Effect, failed map[str
 }
 
 // unimported names the replicas that lack GTIDs which the source has imported, or that do not answer.
-func (m *Manager) unimported(replicas []Listed) string {
+func (r reader) unimported(replicas []Listed) string {
 	var names []string
 	for _, l := range replicas {
 		if l.Priority == mysqlctl.Never {
 			continue
 		}
-		if l.Findings.Contains(health.NotImported) || l.err != nil && !m.stream.Status().Imported.IsEmpty() {
+		if l.Findings.Contains(health.NotImported) || l.err != nil && !r.fleet.Stream.Status().Imported.IsEmpty() {
 			names = append(names, l.Name)
 		}
 	}
 	return strings.Join(names, ", ")
 }
 
-// Promotes reports whether a failover is making the server with a server_uuid the source.
-func (m *Manager) Promotes(uuid string) bool {
-	sw, err := m.Switch()
-	if err != nil || sw == nil || sw.Ended() || !sw.Failover {
-		return false
-	}
-	servers := m.Now().Managed()
-	return slices.ContainsFunc(servers, func(s mysqlctl.Server) bool {
-		return (sw.To == "" || s.Name == sw.To) && strings.EqualFold(s.UUID, uuid)
-	})
-}
-
 // admit logs in to the new server of a switch, and to a source that is not lost. It returns that server,
 // and why it cannot replace the source.
-func (m *Manager) admit(ctx context.Context, sw Switch, from, to mysqlctl.Server) (Listed, error) {
+func (f *Fleet) admit(ctx context.Context, sw Switch, from, to mysqlctl.Server) (Listed, error) {
 	filterTime, parts := time.Duration(0), replicaParts|instance.Definers|instance.LockTrial
 	if sw.Failover {
 		filterTime, parts = failoverFilterTime, failoverParts
 	}
-	r, done := m.asking(filterTime)
+	r, done := f.asking(filterTime)
 	defer done()
-	l := m.look(ctx, r, to, parts)
+	l := r.look(ctx, to, parts)
 	if l.err != nil {
 		return l, fmt.Errorf("%s %s: %w", to.Name, l.Failure(), l.err)
 	}
-	old := m.lostOrigin(from)
+	old := f.lostOrigin(from)
 	if !sw.Failover {
-		source := m.look(ctx, r, from, sourceParts)
+		source := r.look(ctx, from, sourceParts)
 		if source.err != nil {
 			return l, source.err
 		}
-		m.addClients(ctx, r, &source, []Listed{l})
-		old = m.liveOrigin(&source)
+		r.addClients(ctx, &source, []Listed{l})
+		old = f.liveOrigin(&source)
 	}
-	m.judge(ctx, r, &l, old)
+	r.judge(ctx, &l, old)
 	err := refusal(&l, old, sw)
 	if sw.Failover {
-		err = m.failoverRefusal(ctx, r, &l, sw)
+		err = r.failoverRefusal(ctx, &l, sw)
 	}
 	if err != nil {
 		return l, fmt.Errorf("%s cannot become the source: %w", to.Name, err)

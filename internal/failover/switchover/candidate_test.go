@@ -63,11 +63,11 @@ func TestUnfencedCandidate(t *testing.T) { bubble.Test(t, testUnfencedCandidate)
 func testUnfencedCandidate(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	if err := r.store.Put(t.Context(), fencePrefix+"db2", []byte("true")); err != nil {
+	if err := r.fleet.Store.Put(t.Context(), fencePrefix+"db2", []byte("true")); err != nil {
 		t.Fatal(err)
 	}
 	for _, two.readOnly = range []bool{false, true} {
-		name, err := r.manager().choose(t.Context(), Switch{}, one.Server, nil)
+		name, err := r.parts().choose(t.Context(), Switch{}, one.Server, nil)
 		if (err == nil) != two.readOnly {
 			t.Errorf("read-only: %v; the choice is %q, %v", two.readOnly, name, err)
 		}
@@ -86,7 +86,7 @@ func testImported(t *testing.T) {
 	c.status.Imported = gtidSet(t, dumped)
 	one.executed += "," + dumped
 	three.executed += "," + dumped
-	m := r.manager()
+	m := r.parts()
 	list, err := m.List(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestListUnderLoad(t *testing.T) {
 			c, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 			c.status.Executed = gtidSet(t, uuidOne+":1-1000000")
 			hostOf(r).link = func() Link { return Link{Followed: followed} }
-			list, err := r.manager().List(t.Context())
+			list, err := r.parts().List(t.Context())
 			if err != nil || len(list) != 2 {
 				t.Fatal(list, err)
 			}

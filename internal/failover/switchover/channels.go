@@ -29,9 +29,9 @@ func rememberChain(ctx context.Context, store *Store, chain mysqlctl.Chain) erro
 // keptSource returns the argument of mysqlctl.Conn.Reopen.
 func (r *Runner) keptSource(revision uint64) mysqlctl.Source {
 	return mysqlctl.Source{
-		UUID: r.sourceUUID(), Nodes: r.cfg.Host.Nodes(), Chain: r.store.Now().Source.Chain,
+		UUID: r.fleet.sourceUUID(), Nodes: r.fleet.Host.Nodes(), Chain: r.fleet.Now().Source.Chain,
 		Remember: func(ctx context.Context, chain mysqlctl.Chain) error {
-			return rememberChain(ctx, r.store.At(revision), chain)
+			return rememberChain(ctx, r.fleet.Store.At(revision), chain)
 		},
 	}
 }
@@ -41,14 +41,14 @@ func (r *Runner) rememberWritable(ctx context.Context, sw *Switch, source instan
 	if source.ReadOnly { // it may have just restarted
 		return nil
 	}
-	return rememberChain(ctx, r.store.During(sw), mysqlctl.ChainOf(source, r.cfg.Host.Nodes()))
+	return rememberChain(ctx, r.fleet.Store.During(sw), mysqlctl.ChainOf(source, r.fleet.Host.Nodes()))
 }
 
 // replication is Host.Attach with what the cluster knows about the server.
-func (m *Manager) replication(ctx context.Context, name string) (mysqlctl.Replication, error) {
-	from, err := m.host.Attach(ctx, name)
-	from.Stored = m.stream.Status().Executed
-	record := m.Now().Of(name)
+func (j *Rejoiner) replication(ctx context.Context, name string) (mysqlctl.Replication, error) {
+	from, err := j.fleet.Host.Attach(ctx, name)
+	from.Stored = j.fleet.Stream.Status().Executed
+	record := j.fleet.Now().Of(name)
 	from.Delay, from.Options = record.Delay, slices.Clone(record.Options)
 	return from, cmp.Or(err, record.OptionsErr)
 }
@@ -77,24 +77,24 @@ func (s *Store) rememberOptions(ctx context.Context, name string, c mysqlctl.Con
 }
 
 // rememberDelay stores the delay of a server before a copy replaces its channel.
-func (m *Manager) rememberDelay(ctx context.Context, p copyPlan) error {
+func (j *Rejoiner) rememberDelay(ctx context.Context, p copyPlan) error {
 	if p.copying {
 		return nil
 	}
-	st, err := m.dial.Probe(ctx, p.to)
+	st, err := j.fleet.Dial.Probe(ctx, p.to)
 	if err != nil || st.Channel.Delay() == 0 { // an earlier copy may have removed it
 		return err
 	}
-	return m.putDelay(ctx, p.to.Name, st.Channel.Delay())
+	return j.putDelay(ctx, p.to.Name, st.Channel.Delay())
 }
 
 // putDelay stores the delay that a server gets with its next channel. 0 removes it.
-func (s *Store) putDelay(ctx context.Context, name string, delay time.Duration) error {
+func (j *Rejoiner) putDelay(ctx context.Context, name string, delay time.Duration) error {
 	var value json.RawMessage
 	if delay > 0 {
 		value = meta.Encode(delay)
-	} else if s.Now().Of(name).Delay == 0 {
+	} else if j.fleet.Now().Of(name).Delay == 0 {
 		return nil
 	}
-	return s.Put(ctx, delayPrefix+name, value)
+	return j.fleet.Store.Put(ctx, delayPrefix+name, value)
 }

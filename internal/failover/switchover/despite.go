@@ -83,10 +83,10 @@ func (s *Switch) offer(refused error, server string, codes ...string) error {
 }
 
 // failoverRefusal is refusal for a failover. It also has the way through.
-func (m *Manager) failoverRefusal(ctx context.Context, r reader, l *Listed, sw Switch) error {
+func (r reader) failoverRefusal(ctx context.Context, l *Listed, sw Switch) error {
 	refused := refusal(l, origin{lost: true}, sw)
 	obstacles := l.Findings.With(health.BlocksFailover)
-	if err := m.firm(ctx, r, l, obstacles); err != nil {
+	if err := r.firm(ctx, l, obstacles); err != nil {
 		return fmt.Errorf("%w. That cannot be overruled, because %w", obstacles.Refusal(), err)
 	}
 	var open *health.Refused
@@ -101,8 +101,8 @@ func (m *Manager) failoverRefusal(ctx context.Context, r reader, l *Listed, sw S
 }
 
 // firm returns why a failover to a server would not work, or not be safe, if its obstacles were overruled.
-func (m *Manager) firm(ctx context.Context, r reader, l *Listed, obstacles health.Findings) error {
-	st, now := l.state, m.stream.Status()
+func (r reader) firm(ctx context.Context, l *Listed, obstacles health.Findings) error {
+	st, now := l.state, r.fleet.Stream.Status()
 	switch {
 	case obstacles.Contains(health.Replication) && st.Channel == nil:
 		return errors.New("it has no replication channel")
@@ -111,9 +111,9 @@ func (m *Manager) firm(ctx context.Context, r reader, l *Listed, obstacles healt
 	case now.Rewinds.CheckServer(st.UUID, st.Executed, now.Histories.Current(), now.HistoryNow()) != nil &&
 		!st.Lacks(now.Executed).IsEmpty():
 		return errors.New("a rewind has removed these transactions, so the nodes do not send it the rest")
-	case !st.ReadOnly && (st.Channel == nil || m.Now().Of(l.Name).Unfenced):
+	case !st.ReadOnly && (st.Channel == nil || r.fleet.Now().Of(l.Name).Unfenced):
 		return errors.New("it may still accept writes as a former source. That command makes it read-only")
-	case st.MariaDB() && st.Channel == nil && !st.Lacks(m.stream.Status().Executed).IsEmpty():
+	case st.MariaDB() && st.Channel == nil && !st.Lacks(r.fleet.Stream.Status().Executed).IsEmpty():
 		return errNoPosition
 	case st.MariaDB():
 		return nil
@@ -134,7 +134,7 @@ var errNoPosition = errors.New("it has no channel, and would skip transactions o
 
 // hookBefore runs the hook before a switch.
 func (r *Runner) hookBefore(ctx context.Context, sw *Switch) error {
-	err := r.cfg.Host.Hook(ctx, EventBefore, *sw)
+	err := r.fleet.Host.Hook(ctx, EventBefore, *sw)
 	if err != nil && !sw.overrules(hookCode) {
 		return sw.offer(err, sw.To, hookCode)
 	}

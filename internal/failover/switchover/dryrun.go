@@ -12,12 +12,12 @@ import (
 
 // DryRun returns why a switch could not begin now. Otherwise it returns the switch with its new server
 // and its warnings. A failover can be rehearsed while the source answers.
-func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
+func (m *Commands) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	if err := m.fits(ctx, want); err != nil {
 		return Switch{}, err
 	}
 	sw := Switch{To: want.To, Failover: want.Failover, Force: want.Force, Despite: want.Despite, Step: StepCheck}
-	now := m.Now()
+	now := m.fleet.Now()
 	_, err := now.Servers()
 	if err == nil && (sw.To != "" || !sw.Failover) {
 		_, err = now.Server(sw.To)
@@ -25,31 +25,30 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 	if err != nil {
 		return Switch{}, err
 	}
-	from, known := m.source()
+	from, known := m.fleet.LastSource()
 	if !known {
-		return Switch{}, m.errUnmanaged()
+		return Switch{}, m.fleet.errUnmanaged()
 	}
-	_, probe := m.dial.Probe(ctx, from)
+	judge := m.fleet
+	_, probe := m.fleet.Dial.Probe(ctx, from)
 	switch err := fitsSource(want.Failover, from, probe); {
 	case err == nil || want.Promoted:
 	case !want.Failover:
 		return Switch{}, err
 	default:
-		rehearsal := *m
-		rehearsal.rehearses = true
-		m = &rehearsal
+		judge = m.fleet.Rehearsal()
 		if !want.Force {
 			sw.Warnings = []string{"a failover would not begin now: " + err.Error()}
 		}
 	}
 	sw.Warnings = slices.Concat(sw.Warnings, m.forceWarnings(want), want.costs())
 	if sw.To == "" {
-		if sw.To, err = m.choose(ctx, want, from, nil); err != nil {
+		if sw.To, err = judge.choose(ctx, want, from, nil); err != nil {
 			return sw, err
 		}
 	}
 	to, _ := now.Server(sw.To) // it was found above
-	l, err := m.admit(ctx, want, from, to)
+	l, err := judge.admit(ctx, want, from, to)
 	if l.Source {
 		err = fmt.Errorf("%s is the source already", sw.To)
 	}
@@ -68,21 +67,14 @@ func (m *Manager) DryRun(ctx context.Context, want Switch) (Switch, error) {
 
 // Warnings returns what may not work after a switchover to a server. It returns nothing if that server or
 // the source does not answer: the switchover then fails with the reason.
-func (m *Manager) Warnings(ctx context.Context, name string) []string {
-	to, err := m.Server(name)
-	from, known := m.source()
+func (m *Commands) Warnings(ctx context.Context, name string) []string {
+	to, err := m.fleet.Store.Server(name)
+	from, known := m.fleet.LastSource()
 	if err != nil || !known {
 		return nil
 	}
-	l, _ := m.admit(ctx, Switch{}, from, to)
+	l, _ := m.fleet.admit(ctx, Switch{}, from, to)
 	return l.Warnings
-}
-
-// errUnmanaged is the error for a switch away from a server that is not managed.
-func (m *Manager) errUnmanaged() error {
-	present := m.stream.Status().Source
-	return fmt.Errorf("the present source, %s:%d, is not a managed server; `kingbus server add` adds it",
-		present.Host, present.Port)
 }
 
 // forceAdvice ends the refusal of a switch because of a source that answers.

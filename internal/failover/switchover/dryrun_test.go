@@ -46,7 +46,7 @@ func testRehearsal(t *testing.T) {
 	}
 	for _, to := range []string{"", "db2"} {
 		c.status.Executed = behind
-		sw, err := r.manager().DryRun(t.Context(), Switch{Failover: true, To: to})
+		sw, err := r.parts().DryRun(t.Context(), Switch{Failover: true, To: to})
 		if err != nil || sw.To != "db2" || len(sw.Warnings) != 1 || !strings.Contains(sw.Warnings[0], "--force") {
 			t.Errorf("--to %q: %+v, %v", to, sw, err)
 		}
@@ -63,8 +63,8 @@ func TestForceWarns(t *testing.T) {
 			_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 			hostOf(r).link = func() Link { return Link{Followed: true, Guarantee: g} }
 			want := Switch{Failover: true, Force: true}
-			dry, err := r.manager().DryRun(t.Context(), want)
-			started, failed := r.manager().Start(t.Context(), want, time.Now())
+			dry, err := r.parts().DryRun(t.Context(), want)
+			started, failed := r.parts().Start(t.Context(), want, time.Now())
 			if err != nil || failed != nil {
 				t.Fatal(err, failed)
 			}

@@ -20,7 +20,7 @@ import (
 // lasts until that node has told a leader. emergencyend.go has the part of the leader.
 type Emergency struct {
 	cfg   EmergencyConfig
-	m     *Manager
+	fleet *Fleet
 	begun chan struct{}
 	open  atomic.Pointer[string] // the address to which the node may forward, or nil
 
@@ -64,10 +64,10 @@ type EmergencyRequest struct {
 const reviewEvery = 2 * time.Second
 
 // Emergency returns the Emergency of a node.
-func (m *Manager) Emergency(cfg EmergencyConfig) *Emergency {
-	own := *m
-	own.dial = retryIfFull(m.dial)
-	return &Emergency{cfg: cfg, m: &own, record: cfg.Record, begun: make(chan struct{}, 1)}
+func (r *Router) Emergency(cfg EmergencyConfig) *Emergency {
+	own := *r.fleet
+	own.Dial = retryIfFull(r.fleet.Dial)
+	return &Emergency{cfg: cfg, fleet: &own, record: cfg.Record, begun: make(chan struct{}, 1)}
 }
 
 // retryIfFull repeats a login at a server without a free connection. Waiting commits leave only the reserved
@@ -91,7 +91,7 @@ func (e *Emergency) Open() bool {
 		return false
 	}
 	address := e.open.Load()
-	return address != nil && *address == e.m.host.Source()
+	return address != nil && *address == e.fleet.Host.Source()
 }
 
 // Begin begins an emergency, or repeats its steps. It never makes a server writable.
@@ -111,7 +111,7 @@ func (e *Emergency) Begin(ctx context.Context, r EmergencyRequest) (EmergencyRec
 // carryOut leaves the evidence for the next leader before the source confirms anything.
 func (e *Emergency) carryOut(ctx context.Context, plan emergencyPlan, ignore []string) error {
 	for _, s := range plan.marks {
-		err := e.m.dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.SetEmergencyMark(ctx, true) })
+		err := e.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.SetEmergencyMark(ctx, true) })
 		if err != nil && !slices.Contains(ignore, s.Name) {
 			return fmt.Errorf("cannot leave a mark for the next leader: %w. Fix that, or %s", err, ignoreAdvice(s))
 		}
@@ -130,7 +130,7 @@ func (e *Emergency) carryOut(ctx context.Context, plan emergencyPlan, ignore []s
 	if !plan.SemiSyncOff {
 		return nil
 	}
-	if err := e.m.dial.On(ctx, plan.source, func(c mysqlctl.Conn) error { return c.ConfirmAlone(ctx) }); err != nil {
+	if err := e.fleet.Dial.On(ctx, plan.source, func(c mysqlctl.Conn) error { return c.ConfirmAlone(ctx) }); err != nil {
 		return fmt.Errorf("the emergency has begun, but commits may still wait: %w. Try again", err)
 	}
 	return nil
@@ -174,7 +174,7 @@ func (e *Emergency) review(ctx context.Context) bool {
 		return true
 	}
 	defer func() { e.checked = time.Now() }()
-	_, others, err := e.m.probeAll(ctx)
+	_, others, err := e.probeAll(ctx)
 	if err == nil {
 		err = otherWriter(others)
 	}
@@ -204,9 +204,9 @@ func (e *Emergency) login(ctx context.Context) error {
 func (e *Emergency) handOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	err := e.m.stream.CatchUp(ctx)
+	err := e.fleet.Stream.CatchUp(ctx)
 	if err == nil && e.record.SemiSyncOff {
-		err = e.m.storeEmergency(ctx)
+		err = e.fleet.Store.storeEmergency(ctx)
 	}
 	if err != nil {
 		return err

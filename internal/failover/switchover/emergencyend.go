@@ -22,7 +22,7 @@ func (m *Monitor) findEmergencies(ctx context.Context) {
 		if m.marked.Swap(false) {
 			clean = nil
 		}
-		if !m.manager.Now().Source.Emergency && due(searched, surveyEvery) {
+		if !m.fleet.Now().Source.Emergency && due(searched, surveyEvery) {
 			clean, searched = m.searchMarks(ctx, clean), time.Now()
 		}
 	}
@@ -30,16 +30,16 @@ func (m *Monitor) findEmergencies(ctx context.Context) {
 
 // searchMarks stores an emergency if a server has its mark. It adds the servers without one to clean.
 func (m *Monitor) searchMarks(ctx context.Context, clean []string) []string {
-	for _, s := range m.manager.Now().Managed() {
+	for _, s := range m.fleet.Now().Managed() {
 		if s.Unguarded != "" || slices.Contains(clean, s.Name) {
 			continue
 		}
 		marked := false
-		err := m.manager.polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
+		err := m.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
 			marked, err = c.HasEmergencyMark(ctx)
 			return err
 		})
-		if marked && m.manager.storeEmergency(ctx) == nil {
+		if marked && m.fleet.Store.storeEmergency(ctx) == nil {
 			break
 		}
 		if err == nil && !marked {
@@ -61,7 +61,7 @@ func waitsAgain(ctx context.Context, r review) (bool, error) {
 	if !r.seen.Source.Emergency {
 		return false, nil
 	}
-	switch g, values := r.link.Guarantee, r.m.cfg.Host.Variables(); {
+	switch g, values := r.link.Guarantee, r.m.fleet.Host.Variables(); {
 	case r.source.Name == "":
 		return true, nil
 	case r.link.Since.IsZero():
@@ -78,13 +78,13 @@ func waitsAgain(ctx context.Context, r review) (bool, error) {
 // endEmergency also removes the marks. findEmergencies finds one that stays.
 func endEmergency(ctx context.Context, r review) error {
 	for _, s := range r.seen.Managed() {
-		_ = r.m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-			if err := r.m.cfg.Stream.CatchUp(ctx); err != nil { // the next emergency may have begun
+		_ = r.m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+			if err := r.m.fleet.Stream.CatchUp(ctx); err != nil { // the next emergency may have begun
 				return err
 			}
 			return c.SetEmergencyMark(ctx, false)
 		})
 	}
 	r.m.marked.Store(true)
-	return r.m.manager.Replace(ctx, r.seen, emergencyKey, nil)
+	return r.m.fleet.Store.Replace(ctx, r.seen, emergencyKey, nil)
 }

@@ -32,8 +32,8 @@ func ignoreAdvice(s mysqlctl.Server) string { return "add `--ignore " + input.Sh
 // plan finds all obstacles to an emergency. This node's settings may be old, so it asks the servers whether
 // the source was replaced.
 func (e *Emergency) plan(ctx context.Context, ignore []string) (plan emergencyPlan, _ error) {
-	plan.Source = e.m.host.Source()
-	switch sw, err := e.m.Switch(); {
+	plan.Source = e.fleet.Host.Source()
+	switch sw, err := e.fleet.Store.Switch(); {
 	case err != nil:
 		return plan, err
 	case e.cfg.Majority():
@@ -44,7 +44,7 @@ func (e *Emergency) plan(ctx context.Context, ignore []string) (plan emergencyPl
 		return plan, fmt.Errorf("a switchover or failover was at the step %q, and the next leader continues it: %s",
 			sw.Step, regainMajority)
 	}
-	source, others, err := e.m.probeAll(ctx)
+	source, others, err := e.probeAll(ctx)
 	if err == nil {
 		err = otherWriter(others)
 	}
@@ -57,11 +57,11 @@ func (e *Emergency) plan(ctx context.Context, ignore []string) (plan emergencyPl
 	if err := unreplaced(source, others, ignore); err != nil || source.Name == "" {
 		return plan, err
 	}
-	if err := e.m.stillSource(source); err != nil {
+	if err := e.stillSource(source); err != nil {
 		return plan, err
 	}
-	mode := e.m.host.Variables().Failover
-	g, known := e.m.Now().Source.Guarantee(source.UUID)
+	mode := e.fleet.Host.Variables().Failover
+	g, known := e.fleet.Now().Source.Guarantee(source.UUID)
 	waits := g.SemiSync || source.state.SemiSync && (!known || mode == variable.FailoverAuto)
 	plan.source, plan.SemiSyncOff = source.Server, waits && mode != variable.FailoverFollow && source.Unguarded == ""
 	for _, s := range append(others, source) {
@@ -97,20 +97,20 @@ type probedServer struct {
 }
 
 // probeAll asks all managed servers at once. source is zero if the source is not managed.
-func (m *Manager) probeAll(ctx context.Context) (source probedServer, others []probedServer, _ error) {
+func (e *Emergency) probeAll(ctx context.Context) (source probedServer, others []probedServer, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	servers, err := m.Servers()
+	servers, err := e.fleet.Store.Servers()
 	all := make([]probedServer, len(servers))
 	var group sync.WaitGroup
 	for i, s := range servers {
 		group.Go(func() {
-			st, err := m.dial.Probe(ctx, s)
+			st, err := e.fleet.Dial.Probe(ctx, s)
 			all[i] = probedServer{s, st, err}
 		})
 	}
 	group.Wait()
-	known, _ := m.Source()
+	known, _ := e.fleet.Source()
 	for _, s := range all {
 		if s.Name == known.Name {
 			source = s
@@ -161,13 +161,13 @@ func (s probedServer) hasOthers(set gtid.Set) bool {
 }
 
 // stillSource returns an error unless the server works as a source.
-func (m *Manager) stillSource(s probedServer) error {
+func (e *Emergency) stillSource(s probedServer) error {
 	switch {
 	case !strings.EqualFold(s.state.UUID, s.UUID):
 		return fmt.Errorf("another server than %s answers at %s: %s", s.Name, s.Address(), regainMajority)
 	case !s.state.ReadOnly:
 		return nil
-	case s.state.Channel != nil || !s.state.Lacks(m.stream.Status().Executed).IsEmpty():
+	case s.state.Channel != nil || !s.state.Lacks(e.fleet.Stream.Status().Executed).IsEmpty():
 		return fmt.Errorf("%s is read-only, and is a replica or lacks transactions of kingbus: %s", s.Name,
 			regainMajority)
 	}

@@ -20,20 +20,20 @@ const eventsEvery = 2 * time.Second
 // observeEvents remembers the events of the source, if it is time for that. Errors are no reason to
 // stop: the source may have just been lost.
 func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
-	if r.cfg.Host.Link().Since.IsZero() || !due(r.eventsAt, eventsEvery) {
+	if r.fleet.Host.Link().Since.IsZero() || !due(r.eventsAt, eventsEvery) {
 		return
 	}
 	r.eventsAt = time.Now()
-	source, known := r.source()
+	source, known := r.fleet.LastSource()
 	if !known {
 		return
 	}
-	err := r.poll().On(ctx, source, func(c mysqlctl.Conn) error {
+	err := r.fleet.polling().On(ctx, source, func(c mysqlctl.Conn) error {
 		uuid, err := c.UUID(ctx)
-		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)) {
+		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(r.fleet.Stream.Status().Source)) {
 			return err
 		}
-		return r.rememberEvents(ctx, r.store.At(revision), c)
+		return r.rememberEvents(ctx, r.fleet.Store.At(revision), c)
 	})
 	if err != nil {
 		r.cfg.Log.Debug("cannot read the scheduled events of the source", "server", source.Name, "error", err)

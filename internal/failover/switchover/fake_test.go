@@ -407,15 +407,15 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	}
 	c.status.Executed = executed
 	c.follow(servers[0].Server)
-	r := NewRunner(Config{Stream: c, Host: newStubHost(c), Log: slog.New(slog.DiscardHandler)})
+	r := NewRunner(configOf(NewFleet(c, newStubHost(c), mysqlctl.Dial), nil, slog.New(slog.DiscardHandler)))
 	if dial := servers[0].dial; dial != nil { // nil for a real server
-		r.dial = dial
+		r.fleet.Dial = dial
 	}
-	t.Cleanup(r.cfg.Poller.Close)
+	t.Cleanup(r.fleet.Close)
 	t.Cleanup(r.pool.Close) // for tests that run single steps
 	for i, s := range servers {
 		s.readOnly, s.replicating = i > 0, i > 0
-		if err := r.store.Add(t.Context(), s.Server); err != nil {
+		if err := r.fleet.Store.AddServer(t.Context(), s.Server); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -43,7 +43,7 @@ func TestGate(t *testing.T) {
 		runBubble(t, reason, func(t *testing.T) {
 			ctx, one, two := t.Context(), startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 			c, r := newCluster(t, one, two)
-			m := r.manager()
+			m := r.parts()
 			if err := c.ChangeSettings(ctx, 0, distrusted[reason](c, two)); err != nil {
 				t.Fatal(err)
 			}

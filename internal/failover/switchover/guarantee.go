@@ -21,25 +21,25 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 		m.own.Silent = false
 	}()
 	for asked := time.Now(); ctx.Err() == nil; notify.Pause(ctx, notify.Next(m.every)) {
-		source, managed := m.manager.source()
+		source, managed := m.fleet.LastSource()
 		if !managed {
 			continue
 		}
 		var err error
-		link := m.cfg.Host.Link()
+		link := m.fleet.Host.Link()
 		m.update(source.UUID, func(r *watchReport) {
 			r.Silent = link.silent()
 			r.Answers = r.Answers && (r.Silent || !link.Followed) // see noteAnswer
 		})
-		switch followed := mysqlctl.UUIDOf(m.cfg.Stream.Status().Source); {
+		switch followed := mysqlctl.UUIDOf(m.fleet.Stream.Status().Source); {
 		case !link.Since.IsZero() && link.Guarantee != nil && strings.EqualFold(followed, source.UUID):
 			g := link.Guarantee
 			value := meta.Encode(storedGuarantee{
 				UUID: source.UUID, SemiSync: g.SemiSync, Risks: g.Risks, Bypasses: g.Bypasses,
 				Unread: m.bypassed(source.UUID, g),
 			})
-			linked := func(*Roster) bool { return m.cfg.Host.Link().Since.Equal(link.Since) }
-			err, asked = m.manager.PutIf(ctx, guaranteeKey, value, linked), time.Now()
+			linked := func(*Roster) bool { return m.fleet.Host.Link().Since.Equal(link.Since) }
+			err, asked = m.fleet.Store.PutIf(ctx, guaranteeKey, value, linked), time.Now()
 		case !link.Followed && time.Since(asked) >= askAfter && m.seen(source.UUID).Open:
 			err, asked = m.noticeSemiSyncOff(ctx, source), time.Now()
 		}
@@ -54,7 +54,7 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	before := m.manager.Now()
+	before := m.fleet.Now()
 	g, known := before.Source.Guarantee(source.UUID)
 	if last, err := before.Switch(); err != nil || last != nil && !last.Ended() || !known || len(g.Bypasses) > 0 {
 		return err // a switch turns it off, too
@@ -66,21 +66,21 @@ func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server)
 	off := "semi-sync was turned off at the source while kingbus was not connected"
 	g.Risks, g.Bypasses = append(g.Risks, off), []string{off}
 	unchanged := func(now *Roster) bool { return now.Revision == before.Revision }
-	return m.manager.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
+	return m.fleet.Store.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
 }
 
 // bypassed returns storedGuarantee.Unread for what the link shows now. A promoted server is strict from its first
 // commit, but the first source may have a backlog.
 func (m *Monitor) bypassed(uuid string, live *verdict.Guarantee) bool {
-	now := m.manager.Now()
+	now := m.fleet.Now()
 	old, known := now.Source.Guarantee(uuid)
 	unread := len(live.Bypasses) > 0 || known && (old.Unread || len(old.Bypasses) > 0)
 	if !known {
 		sw := now.Last()
-		source, _ := m.manager.source()
+		source, _ := m.fleet.LastSource()
 		unread = unread || sw == nil || sw.Promoted || !sw.SemiSync || sw.To != source.Name
 	}
-	return unread && m.cfg.Stream.Status().Node.Format >= formats.Rewind
+	return unread && m.fleet.Stream.Status().Node.Format >= formats.Rewind
 }
 
 func bypassDoubt(f verdict.Facts, stored storedGuarantee) string {
@@ -105,5 +105,5 @@ func endBypass(ctx context.Context, r review) error {
 	g, _ := r.seen.Source.Guarantee(r.source.UUID)
 	g.Unread = false
 	unchanged := func(now *Roster) bool { return now.Revision == r.seen.Revision }
-	return r.m.manager.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
+	return r.m.fleet.Store.PutIf(ctx, guaranteeKey, meta.Encode(g), unchanged)
 }

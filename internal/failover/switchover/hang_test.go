@@ -41,7 +41,7 @@ func freeze(t *testing.T, r *Runner, f *fake) (logins *atomic.Int32, thaw func()
 	d, thawed := new(dialer.Dialer), make(chan struct{})
 	t.Cleanup(d.Close)
 	logins = new(atomic.Int32)
-	r.dial = mysqlctl.Network(func(ctx context.Context, kind, address string) (net.Conn, error) {
+	r.fleet.Dial = mysqlctl.Network(func(ctx context.Context, kind, address string) (net.Conn, error) {
 		c, err := dialFake(ctx, kind, address)
 		if err != nil || address != f.Address() {
 			return c, err
@@ -61,8 +61,8 @@ func TestHangingServer(t *testing.T) {
 			hostOf(r).failover = variable.FailoverFollow
 			r.followPromoted(ctx)
 		},
-		"server list": func(ctx context.Context, r *Runner, _ mysqlctl.Server) { _, _ = r.manager().List(ctx) },
-		"witness":     func(ctx context.Context, r *Runner, s mysqlctl.Server) { _, _ = r.dial.Witness(ctx, s) },
+		"server list": func(ctx context.Context, r *Runner, _ mysqlctl.Server) { _, _ = r.parts().List(ctx) },
+		"witness":     func(ctx context.Context, r *Runner, s mysqlctl.Server) { _, _ = r.fleet.Dial.Witness(ctx, s) },
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -75,7 +75,7 @@ func TestHangingServer(t *testing.T) {
 				t.Errorf("%d logins", n)
 			}
 			thaw()
-			if _, err := r.dial.Probe(t.Context(), two.Server); err != nil {
+			if _, err := r.fleet.Dial.Probe(t.Context(), two.Server); err != nil {
 				t.Error(err)
 			}
 		})
@@ -97,7 +97,7 @@ func testFenceAfterHang(t *testing.T) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() {
-		for len(r.store.Now().Unfenced()) > 0 {
+		for len(r.fleet.Now().Unfenced()) > 0 {
 			if err := r.guard(t.Context(), c.Settings().Revision); err != nil {
 				t.Error(err)
 				return

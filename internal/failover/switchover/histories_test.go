@@ -32,7 +32,7 @@ func TestRebuildWithoutSurplus(t *testing.T) {
 				c.status.Executed = gtidSet(t, one.executed).Subtract(tc.imported)
 				c.status.Histories, c.status.Imported = tc.list, tc.imported
 				two.receiver = &receiver{io: "No", sql: "Yes", errno: "13114", text: "Got fatal error 1236"}
-				m := r.manager()
+				m := r.parts()
 				if err := m.Attach(t.Context(), "db2"); !errors.Is(err, ErrNeedsCopy) {
 					t.Errorf("rejoin: %v", err)
 				}
@@ -53,7 +53,7 @@ func testReusedGTIDs(t *testing.T) {
 	all, skipped := gtidSet(t, uuidOne+":1-5"), gtidSet(t, uuidOne+":3")
 	one.executed, two.executed, two.replicating = all.Line(), all.Line(), false
 	c.status.Histories = history.List{{Number: 2, Server: uuidTwo, Before: all, Abandoned: skipped, Reused: skipped}}
-	m := r.manager()
+	m := r.parts()
 	name, err := m.choose(t.Context(), Switch{}, one.Server, nil)
 	if !strings.Contains(fmt.Sprint(err), "needs a new copy") {
 		t.Errorf("a failover chooses %q: %v", name, err)
@@ -73,14 +73,14 @@ func testAbandonedSurplus(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	two.executed = uuidOne + ":1-5," + uuidTwo + ":1-2"
 	c.status.Histories = history.List{{Number: 2, Server: uuidOne, Abandoned: gtidSet(t, uuidTwo+":1")}}
-	err := r.manager().Attach(t.Context(), "db2")
+	err := r.parts().Attach(t.Context(), "db2")
 	if !errors.Is(err, ErrSurplus) || strings.Contains(err.Error(), "never got") ||
 		strings.Contains(err.Error(), "no client") {
 		t.Errorf("rejoin: %v", err)
 	}
 	// Only the abandoned one of two purged transactions need not be saved.
 	two.purged = uuidTwo + ":1-2"
-	err = r.dial.On(t.Context(), two.Server, func(conn mysqlctl.Conn) error {
+	err = r.fleet.Dial.On(t.Context(), two.Server, func(conn mysqlctl.Conn) error {
 		set, err := savable(t.Context(), conn, gtidSet(t, uuidTwo+":1-3"), c.status.Histories)
 		if set.Line() != uuidTwo+":2-3" {
 			t.Errorf("the file gets %s", set)
@@ -98,8 +98,8 @@ func TestDivergedLink(t *testing.T) { bubble.Test(t, testDivergedLink) }
 
 func testDivergedLink(t *testing.T) {
 	_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
-	r.cfg.Host.(*stubHost).link = func() Link { return Link{Diverged: true} }
-	_, err := r.manager().DryRun(t.Context(), Switch{To: "db2"})
+	r.fleet.Host.(*stubHost).link = func() Link { return Link{Diverged: true} }
+	_, err := r.parts().DryRun(t.Context(), Switch{To: "db2"})
 	if err == nil || !strings.Contains(err.Error(), "no longer continues the binlog") {
 		t.Errorf("a switchover gets %v", err)
 	}
@@ -112,11 +112,11 @@ func testRenew(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	c, r := newCluster(t, one, startFake(t, "db2", uuidTwo))
 	c.status.Source.UUID = renewed
-	m := r.manager()
-	if err := m.Renew(t.Context(), one.Address(), mysqlctl.UUIDOf(m.stream.Status().Source)); err != nil {
+	m := r.parts()
+	if err := m.Renew(t.Context(), one.Address(), mysqlctl.UUIDOf(m.Stream.Status().Source)); err != nil {
 		t.Fatal(err)
 	}
-	if s, known := m.source(); !known || s.Name != "db1" || m.Knows(uuidOne) || !m.Knows(uuidTwo) {
+	if s, known := m.LastSource(); !known || s.Name != "db1" || m.Knows(uuidOne) || !m.Knows(uuidTwo) {
 		t.Errorf("the source is %+v, managed: %v", s, known)
 	}
 }

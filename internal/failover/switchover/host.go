@@ -4,8 +4,10 @@ import (
 	"context"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/storage/stream"
 )
 
 // Host is the node in which this package runs. All methods are safe for concurrent use. Those without
@@ -51,3 +53,14 @@ const (
 	// EventAfter comes after the new source works.
 	EventAfter = "after"
 )
+
+// Stream is the part of *stream.Stream that a Fleet needs.
+type Stream interface {
+	meta.Keeper
+	CatchUp(ctx context.Context) error
+	Lead(ctx context.Context) (context.Context, error)
+	Status() stream.Status
+	Changed() <-chan struct{}
+	SettingsChanged() <-chan struct{}
+	FindGTID(ctx context.Context, g gtid.GTID) (stream.Place, error)
+}

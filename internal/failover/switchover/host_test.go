@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"log/slog"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/raftlog/meta"
@@ -74,7 +75,7 @@ func (h *stubHost) Hook(ctx context.Context, event string, s Switch) error {
 }
 
 // hostOf returns the host of a Runner from newCluster.
-func hostOf(r *Runner) *stubHost { return r.cfg.Host.(*stubHost) }
+func hostOf(r *Runner) *stubHost { return r.fleet.Host.(*stubHost) }
 
 func (h *stubHost) Approach(_ context.Context, s mysqlctl.Server) func() {
 	return func() {
@@ -82,4 +83,22 @@ func (h *stubHost) Approach(_ context.Context, s mysqlctl.Server) func() {
 			h.approach(s)
 		}
 	}
+}
+
+// parts has all that a node offers for its managed servers.
+type parts struct {
+	*Store
+	*Fleet
+	*Rejoiner
+	*Router
+	*Commands
+}
+
+func (r *Runner) parts() parts {
+	return parts{r.fleet.Store, r.fleet, r.rejoiner, NewRouter(r.fleet), NewCommands(r.fleet)}
+}
+
+// configOf returns the Config of a Runner. rewinder may be nil.
+func configOf(f *Fleet, rewinder Rewinder, log *slog.Logger) Config {
+	return Config{Fleet: f, Rejoiner: NewRejoiner(f, rewinder), Attempt: &Attempt{}, Log: log}
 }

@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -26,14 +27,14 @@ const (
 // hurry lets the new server of a failover skip syncs if it has a backlog. The failover goes on if that fails.
 func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set) {
 	if to.state.Lacks(set).Count() < r.hurryBacklog || sw.stopped ||
-		r.cfg.Stream.Status().Node.Format < formats.SkippedSyncs {
+		r.fleet.Stream.Status().Node.Format < formats.SkippedSyncs {
 		return
 	}
-	servers := r.store.Now().Managed()
+	servers := r.fleet.Now().Managed()
 	if slices.ContainsFunc(servers, func(s mysqlctl.Server) bool { return s.UUID == to.UUID && s.Name != to.Name }) {
 		return // a record could not tell two MariaDB servers with one server_id apart
 	}
-	err := r.store.change(ctx, r.dial, to.login, func(c mysqlctl.Conn) error {
+	err := r.fleet.change(ctx, r.fleet.Dial, to.login, func(c mysqlctl.Conn) error {
 		if err := c.Await(ctx, set, hurryAfter); !errors.Is(err, mysqlctl.ErrLags) {
 			return err
 		}
@@ -42,13 +43,13 @@ func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set)
 		if err != nil || backlog < r.hurryBacklog {
 			return err
 		}
-		if err := r.store.resync(ctx, c, to.login); err != nil { // each record allows one statement
+		if err := r.fleet.resync(ctx, c, to.login); err != nil { // each record allows one statement
 			return err
 		}
 		err = c.SkipSyncs(ctx, func(started int64) error {
 			record := storedUnsynced{ID: rand.Text(), UUID: to.UUID, Started: started}
 			// An operator can remove the server until StepCheck has stored it. No leader would restore its syncs.
-			managed := r.store.During(sw).While(func(now *Roster) error {
+			managed := r.fleet.Store.During(sw).While(func(now *Roster) error {
 				_, err := now.Server(to.Name)
 				return err
 			})
@@ -70,10 +71,8 @@ func (r *Runner) mayHurry(now *Roster, name string) bool {
 	if sw == nil || !sw.Failover || sw.Step == StepUndo || sw.Ended() {
 		return false
 	}
-	if a := r.cfg.Poller.attempt.Load(); sw.To == "" && a != nil && a.ID == sw.ID {
-		sw.To = a.Server
-	}
-	return sw.To == "" || sw.To == name
+	to := cmp.Or(sw.To, r.cfg.Attempt.Server(sw.ID))
+	return to == "" || to == name
 }
 
 // restoreSyncs resyncs the servers that no failover is about to promote, until ctx ends. It runs beside the steps,
@@ -81,7 +80,7 @@ func (r *Runner) mayHurry(now *Roster, name string) bool {
 func (r *Runner) restoreSyncs(ctx context.Context) {
 	var crashed sync.Map // the IDs of the records that wait for an operator
 	for ctx.Err() == nil {
-		now, pending := r.store.Now(), false
+		now, pending := r.fleet.Now(), false
 		servers := now.Managed()
 		var group sync.WaitGroup
 		for _, s := range servers {
@@ -95,7 +94,7 @@ func (r *Runner) restoreSyncs(ctx context.Context) {
 				continue
 			}
 			group.Go(func() {
-				err := r.manager().resyncNow(ctx, s)
+				err := r.fleet.resyncNow(ctx, s)
 				if errors.Is(err, ErrNeedsCopy) && !known {
 					crashed.Store(u.ID, true)
 					r.cfg.Log.Warn("a server has restarted while it skipped syncs", "server", s.Name, "error", err)
@@ -107,8 +106,8 @@ func (r *Runner) restoreSyncs(ctx context.Context) {
 		group.Wait()
 		if pending {
 			notify.Pause(ctx, retryAfter)
-		} else if _, err := r.store.Await(ctx, now.Revision); err != nil {
-			return
+		} else if _, err := r.fleet.Store.Await(ctx, now.Revision); err != nil {
+			<-ctx.Done() // the stream may be closing
 		}
 	}
 }

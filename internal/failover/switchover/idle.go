@@ -3,7 +3,6 @@ package switchover
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"time"
 
@@ -20,19 +19,13 @@ func (r *Runner) idle(ctx context.Context, revision uint64) error {
 			return err
 		}
 		wait, cancel := context.WithTimeout(ctx, notify.Next(r.idleEvery))
-		_, err = r.store.Await(wait, revision)
+		_, err = r.fleet.Store.Await(wait, revision)
 		late := wait.Err() != nil && ctx.Err() == nil
 		cancel()
 		if !late {
 			return err
 		}
 	}
-}
-
-// due reports whether an interval has passed since the last time. idle wakes up at full seconds, and a little late.
-// So the time between two pieces of work can be a little less than the interval.
-func due(last time.Time, every time.Duration) bool {
-	return time.Since(last) > every-100*time.Millisecond
 }
 
 // tend looks after the servers. It gives up when a switch begins, which must not wait for a server that
@@ -44,7 +37,7 @@ func (r *Runner) tend(ctx context.Context, revision uint64) error {
 	defer cancel()
 	watch.Go(func() {
 		for after := revision; ; {
-			now, err := r.store.Await(work, after)
+			now, err := r.fleet.Store.Await(work, after)
 			if err != nil {
 				return
 			}
@@ -57,7 +50,7 @@ func (r *Runner) tend(ctx context.Context, revision uint64) error {
 	})
 	err := r.guard(work, revision)
 	if err == nil {
-		if r.cfg.Host.Variables().Failover == variable.FailoverFollow {
+		if r.fleet.Host.Variables().Failover == variable.FailoverFollow {
 			r.followPromoted(work)
 		} else {
 			others := r.prepare(work, revision) // first, because keep changes the source
@@ -77,14 +70,14 @@ func (r *Runner) tend(ctx context.Context, revision uint64) error {
 // server may have run all the time without a connection to kingbus. guard fences each of them only
 // once.
 func (r *Runner) guard(ctx context.Context, revision uint64) error {
-	now := r.store.Now()
+	now := r.fleet.Now()
 	if _, err := now.Servers(); err != nil {
 		return err
 	}
 	for _, name := range now.Unfenced() {
 		s, err := now.Server(name)
-		if err == nil && r.cfg.Host.Source() != s.Address() { // otherwise, an operator has decided
-			err = r.store.change(ctx, r.dial, s, func(c mysqlctl.Conn) error {
+		if err == nil && r.fleet.Host.Source() != s.Address() { // otherwise, an operator has decided
+			err = r.fleet.change(ctx, r.fleet.Dial, s, func(c mysqlctl.Conn) error {
 				return r.shut(ctx, c, name, revision)
 			})
 			if err != nil && !errors.Is(err, errSource) {
@@ -95,7 +88,7 @@ func (r *Runner) guard(ctx context.Context, revision uint64) error {
 			}
 		}
 		delete(r.stuck, name)
-		return r.store.fenced(ctx, name, revision) // this change of the settings wakes idle
+		return r.fleet.Store.fenced(ctx, name, revision) // this change of the settings wakes idle
 	}
 	return nil
 }
@@ -103,7 +96,7 @@ func (r *Runner) guard(ctx context.Context, revision uint64) error {
 // shut is one attempt of guard. It warns once about a server that needs an operator.
 func (r *Runner) shut(ctx context.Context, c mysqlctl.Conn, name string, revision uint64) error {
 	c.WasStuck = !due(r.stuck[name], time.Minute)
-	_, err := c.Shut(ctx, notSource(r.unchanged(revision), r.sourceUUID))
+	_, err := c.Shut(ctx, notSource(r.unchanged(revision), r.fleet.sourceUUID))
 	if errors.Is(err, mysqlctl.ErrStuck) {
 		r.stuck[name] = time.Now()
 		if !c.WasStuck {
@@ -123,25 +116,16 @@ func (r *Runner) followPromoted(ctx context.Context) {
 		return
 	}
 	r.seenAt = time.Now()
-	m := r.manager()
 	last := r.seen
 	var err error
-	if r.seen, err = m.Promoted(ctx); err != nil || r.seen == "" || r.seen != last {
+	if r.seen, err = r.fleet.Promoted(ctx); err != nil || r.seen == "" || r.seen != last {
 		return
 	}
 	want := Switch{To: last, Promoted: true, Automatic: true, Seconds: failoverTime.Seconds()}
-	if _, err := m.Start(ctx, want, r.now()); err != nil && ctx.Err() == nil {
+	if _, err := NewCommands(r.fleet).Start(ctx, want, r.now()); err != nil && ctx.Err() == nil {
 		r.cfg.Log.Warn("cannot follow the promoted server yet", "server", last, "error", err)
 	}
 	r.seen = ""
-}
-
-// manager returns a Manager for the same servers.
-func (r *Runner) manager() *Manager {
-	return &Manager{
-		Store: r.store, stream: r.cfg.Stream, host: r.cfg.Host, dial: r.dial, poller: r.cfg.Poller,
-		rewinder: r.cfg.Rewinder,
-	}
 }
 
 // kept identifies the connection to the source and the settings for which keep has done its work.
@@ -157,44 +141,28 @@ const keepEvery = 10 * time.Second
 // notice late that it has lost the leadership. So unchanged asks a majority of the nodes.
 func (r *Runner) unchanged(revision uint64) func(context.Context) error {
 	return func(ctx context.Context) error {
-		err := r.cfg.Stream.CatchUp(ctx)
-		if err == nil && r.store.Now().Revision != revision {
+		err := r.fleet.Stream.CatchUp(ctx)
+		if err == nil && r.fleet.Now().Revision != revision {
 			err = errChanged
 		}
 		return err
 	}
 }
 
-// notSource returns a check for allowed: an error for the source, and otherwise the result of
-// allowed. source returns the server_uuid of the source.
-func notSource(
-	allowed func(context.Context) error, source func() string,
-) func(ctx context.Context, uuid string) error {
-	return func(ctx context.Context, uuid string) error {
-		if err := allowed(ctx); err != nil {
-			return err
-		}
-		if strings.EqualFold(uuid, source()) {
-			return errSource
-		}
-		return nil
-	}
-}
-
 // keep makes the source writable after a restart of the source, when kingbus follows it again. See
 // mysqlctl.Conn.Reopen.
 func (r *Runner) keep(ctx context.Context, revision uint64) {
-	now := kept{r.cfg.Host.Link().Since, revision}
+	now := kept{r.fleet.Host.Link().Since, revision}
 	if now.linked.IsZero() || now == r.kept && !due(r.keptAt, keepEvery) {
 		return
 	}
-	source, known := r.source()
+	source, known := r.fleet.LastSource()
 	if !known {
 		r.kept, r.keptAt = now, time.Now()
 		return
 	}
 	opened := false
-	err := r.poll().On(ctx, source, func(c mysqlctl.Conn) error {
+	err := r.fleet.polling().On(ctx, source, func(c mysqlctl.Conn) error {
 		unguarded, err := r.unguarded(ctx, c, source)
 		if err != nil || unguarded {
 			return err
@@ -214,6 +182,3 @@ func (r *Runner) keep(ctx context.Context, revision uint64) {
 		r.cfg.Log.Warn("cannot check whether the source accepts writes; retrying", "server", source.Name, "error", err)
 	}
 }
-
-// errSource is returned for the source if the operation is only for other servers.
-var errSource = errors.New("it is the source")

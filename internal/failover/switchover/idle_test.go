@@ -95,9 +95,9 @@ func testOpenedTooLate(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	_, r := newCluster(t, one)
 	one.readOnly = true
-	err := r.dial.On(t.Context(), one.Server, func(old mysqlctl.Conn) error {
+	err := r.fleet.Dial.On(t.Context(), one.Server, func(old mysqlctl.Conn) error {
 		return old.Open(t.Context(), false, func(ctx context.Context) error {
-			return r.dial.On(ctx, one.Server, func(c mysqlctl.Conn) error {
+			return r.fleet.Dial.On(ctx, one.Server, func(c mysqlctl.Conn) error {
 				_, err := c.Shut(ctx, func(context.Context, string) error { return nil })
 				return err
 			})
@@ -122,7 +122,7 @@ func testDiesWhileShut(t *testing.T) {
 		return nil
 	}
 	one.hangUp = func(sql string) bool { return sql == "FLUSH TABLES WITH READ LOCK" }
-	err := r.dial.On(t.Context(), one.Server, func(c mysqlctl.Conn) error {
+	err := r.fleet.Dial.On(t.Context(), one.Server, func(c mysqlctl.Conn) error {
 		_, err := c.Shut(t.Context(), func(context.Context, string) error { return nil })
 		return err
 	})
@@ -147,20 +147,20 @@ func testSilentSource(t *testing.T) {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if sw, err := r.store.Switch(); err != nil || sw.Ended() {
+		if sw, err := r.fleet.Store.Switch(); err != nil || sw.Ended() {
 			return errIdle
 		}
 		return nil
 	}
-	since, dial, first := time.Now(), r.dial, true
+	since, dial, first := time.Now(), r.fleet.Dial, true
 	hostOf(r).link = func() Link { return Link{Since: since} }
-	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if s.Name == "db2" {
 			return dial(ctx, s)
 		}
 		if first {
 			first = false
-			if _, err := r.store.Start(ctx, Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
+			if _, err := r.fleet.Store.Begin(ctx, Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
 				t.Error(err)
 			}
 			close(began)
@@ -196,11 +196,11 @@ func TestRejoinAwaitsFence(t *testing.T) {
 			c.idle = func(ctx context.Context) error {
 				return r.guard(ctx, c.Settings().Revision)
 			}
-			m := r.manager()
+			m := r.parts()
 			if err := m.Attach(t.Context(), "db1"); (err != nil) != (name == "errant") {
 				t.Errorf("rejoin: %v", err)
 			}
-			if left := r.store.Now().Unfenced(); len(left) > 0 {
+			if left := r.fleet.Now().Unfenced(); len(left) > 0 {
 				t.Errorf("after the rejoin, the leader will still fence %v", left)
 			}
 		})

@@ -23,40 +23,40 @@ type origin struct {
 }
 
 // liveOrigin judges a server as the source.
-func (m *Manager) liveOrigin(l *Listed) origin {
-	l.Findings = health.Judge(m.caseOf(l))
+func (f *Fleet) liveOrigin(l *Listed) origin {
+	l.Findings = health.Judge(f.caseOf(l))
 	return origin{Listed: *l}
 }
 
 // lostOrigin returns what the cluster remembers of a source that does not answer.
-func (m *Manager) lostOrigin(s mysqlctl.Server) origin {
-	last := m.stream.Status().Source
-	stored, known := m.Now().Source.Guarantee(s.UUID)
+func (f *Fleet) lostOrigin(s mysqlctl.Server) origin {
+	last := f.Stream.Status().Source
+	stored, known := f.Now().Source.Guarantee(s.UUID)
 	st := instance.Of(last.Variables, s.Maria())
-	st.Version, st.SemiSync = last.Version, st.SemiSync || known && stored.SemiSync || m.host.Link().SemiSync
-	if !m.poller.lastFilter(s).Restore(&st) {
+	st.Version, st.SemiSync = last.Version, st.SemiSync || known && stored.SemiSync || f.Host.Link().SemiSync
+	if !f.poller.lastFilter(s).Restore(&st) {
 		st.Known |= instance.BinlogFilter // then a replica without a filter is the safe choice
 	}
 	return origin{Listed{login: s, state: st}, true}
 }
 
 // caseOf returns a server as the source.
-func (m *Manager) caseOf(l *Listed) health.Case {
-	link, now := m.host.Link(), m.stream.Status()
-	c := health.Case{State: l.state, Name: l.Name, Managing: true, Pinned: link.Pinned, Accepted: m.Accepted()}
-	c.Rewinds = m.host.Variables().Rejoin == variable.RejoinRewind
+func (f *Fleet) caseOf(l *Listed) health.Case {
+	link, now := f.Host.Link(), f.Stream.Status()
+	c := health.Case{State: l.state, Name: l.Name, Managing: true, Pinned: link.Pinned, Accepted: f.Store.Accepted()}
+	c.Rewinds = f.Host.Variables().Rejoin == variable.RejoinRewind
 	c.Own = link.Users
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
-		Unverified: m.Now().Of(l.Name).Unverified, Distrust: m.Now().Distrust(l.login, l.seen),
-		Remembered: m.Now().ShutOut[l.Name],
+		Unverified: f.Now().Of(l.Name).Unverified, Distrust: f.Now().Distrust(l.login, l.seen),
+		Remembered: f.Now().ShutOut[l.Name],
 	}
-	if f, _ := m.Now().Former(l.Name); m.rejoins() || f.Rewound {
-		c.Left = f.Left
+	if former, _ := f.Now().Former(l.Name); f.rejoins() || former.Rewound {
+		c.Left = former.Left
 	}
 	c.Never = l.Priority == mysqlctl.Never
 	if l.state.Variables[health.ProxyNetworks] != "" {
-		c.Nodes = NodeAddresses(m.host.Nodes(), l.login.Host)
+		c.Nodes = NodeAddresses(f.Host.Nodes(), l.login.Host)
 	}
 	if refusal := outsideHistory(now, l.state.Executed); refusal != nil {
 		c.OutsideHistory = refusal.Reason
@@ -65,10 +65,10 @@ func (m *Manager) caseOf(l *Listed) health.Case {
 }
 
 // replicaCase returns a server as the replacement of a source.
-func (m *Manager) replicaCase(ctx context.Context, r reader, l *Listed, from origin) health.Case {
+func (r reader) replicaCase(ctx context.Context, l *Listed, from origin) health.Case {
 	errant := func() gtid.Set {
 		known := from.state.Executed.Clone()
-		known.AddSet(m.stream.Status().WithImported())
+		known.AddSet(r.fleet.Stream.Status().WithImported())
 		return l.state.Errant(known)
 	}
 	var err error
@@ -78,10 +78,10 @@ func (m *Manager) replicaCase(ctx context.Context, r reader, l *Listed, from ori
 		var newer instance.State
 		newer, err = r.read(ctx, from.login, instance.GTIDs)
 		from.state.Executed = newer.Executed
-	case m.rehearses:
-		err = m.stream.CatchUp(ctx)
+	case r.fleet.rehearses:
+		err = r.fleet.Stream.CatchUp(ctx)
 	}
-	c := m.caseOf(l)
+	c := r.fleet.caseOf(l)
 	c.Source, c.Final, c.Surplus = &from.state, from.lost, errant()
 	if !c.Surplus.IsEmpty() && c.Rewinding == "" {
 		c.Emptied, c.Harm = r.harmOf(ctx, l.login, c.Surplus)
@@ -92,17 +92,17 @@ func (m *Manager) replicaCase(ctx context.Context, r reader, l *Listed, from ori
 
 // judgeAll judges the servers that have answered. The replicas are judged for a switchover if the source
 // is among them, and otherwise for a failover.
-func (m *Manager) judgeAll(ctx context.Context, r reader, list []Listed) {
-	s, managed := m.source()
-	from := m.lostOrigin(s)
+func (r reader) judgeAll(ctx context.Context, list []Listed) {
+	s, managed := r.fleet.LastSource()
+	from := r.fleet.lostOrigin(s)
 	for i := range list {
 		l := &list[i]
-		switch l.Source = l.Source && !m.replaced(l.Name); {
+		switch l.Source = l.Source && !r.fleet.replaced(l.Name); {
 		case l.Source:
-			m.addClients(ctx, r, l, list)
-			from = m.liveOrigin(l)
+			r.addClients(ctx, l, list)
+			from = r.fleet.liveOrigin(l)
 		case l.Name == s.Name && l.err == nil:
-			m.liveOrigin(l)
+			r.fleet.liveOrigin(l)
 		}
 	}
 	each(list, func(l *Listed) {
@@ -111,14 +111,14 @@ func (m *Manager) judgeAll(ctx context.Context, r reader, list []Listed) {
 		case from.lost && (!managed || l.Name == s.Name):
 			l.Obstacle = "the present source is not a managed server, or kingbus does not follow it yet"
 		default:
-			m.judge(ctx, r, l, from)
+			r.judge(ctx, l, from)
 		}
 	})
 }
 
 // judge adds the findings of a replica, why it cannot replace the source, and what will not work if it does.
-func (m *Manager) judge(ctx context.Context, r reader, l *Listed, from origin) {
-	l.Findings = health.Judge(m.replicaCase(ctx, r, l, from))
+func (r reader) judge(ctx context.Context, l *Listed, from origin) {
+	l.Findings = health.Judge(r.replicaCase(ctx, l, from))
 	if err := refusal(l, from, Switch{}); err != nil {
 		l.Obstacle = err.Error()
 	}

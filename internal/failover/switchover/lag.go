@@ -41,9 +41,9 @@ type idle struct {
 }
 
 // noteProgress takes a sample each second, until ctx ends.
-func (m *Manager) noteProgress(ctx context.Context) {
+func (f *Fleet) noteProgress(ctx context.Context) {
 	for ; ctx.Err() == nil; notify.Pause(ctx, notify.Next(time.Second)) {
-		m.poller.progress.note(m.stream.Status().Executed, time.Now())
+		f.poller.progress.note(f.Stream.Status().Executed, time.Now())
 	}
 }
 

@@ -22,13 +22,13 @@ func TestFailoverLimit(t *testing.T) {
 				d, err := time.ParseDuration(word)
 				now = now.Add(d)
 				if word == "rejoin" {
-					err = r.store.attend(t.Context())
+					err = r.fleet.Store.attend(t.Context())
 				} else if err != nil {
 					var sw Switch
-					sw, err = r.store.Start(t.Context(), Switch{Failover: true, Automatic: word != "manual"}, now)
+					sw, err = r.fleet.Store.Begin(t.Context(), Switch{Failover: true, Automatic: word != "manual"}, now)
 					sw.Step = ends[word]
 					if err == nil {
-						err = r.store.save(t.Context(), StepCheck, sw)
+						err = r.fleet.Store.save(t.Context(), StepCheck, sw)
 					}
 				}
 				if err != nil {
@@ -36,7 +36,7 @@ func TestFailoverLimit(t *testing.T) {
 				}
 			}
 			for limit := 1; limit <= 4; limit++ {
-				if got := Read(r.cfg.Stream.Settings()).limitReached(limit, now); got != (want >= limit) {
+				if got := r.fleet.Now().limitReached(limit, now); got != (want >= limit) {
 					t.Errorf("a limit of %d is reached: %v; want a count of %d", limit, got, want)
 				}
 			}

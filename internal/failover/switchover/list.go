@@ -68,37 +68,37 @@ const (
 )
 
 // List logs in to all servers at once, and judges them.
-func (m *Manager) List(ctx context.Context) ([]Listed, error) {
-	r, done := m.asking(checkTime)
+func (f *Fleet) List(ctx context.Context) ([]Listed, error) {
+	r, done := f.asking(checkTime)
 	defer done()
-	return m.list(ctx, r, instance.Tables|instance.LockTrial)
+	return r.list(ctx, instance.Tables|instance.LockTrial)
 }
 
 // Poll is List for a caller that asks regularly. It does not look at the tables.
-func (m *Manager) Poll(ctx context.Context) ([]Listed, error) {
-	return m.list(ctx, m.polling(), 0)
+func (f *Fleet) Poll(ctx context.Context) ([]Listed, error) {
+	return f.polling().list(ctx, 0)
 }
 
 // Roles is Poll for load balancers. It has no findings.
-func (m *Manager) Roles(ctx context.Context) ([]Listed, error) {
-	list, err := m.lookAll(ctx, m.polling(), roleParts, roleParts)
+func (f *Fleet) Roles(ctx context.Context) ([]Listed, error) {
+	list, err := f.polling().lookAll(ctx, roleParts, roleParts)
 	for i, l := range list {
 		if l.err == nil && !l.Source {
-			list[i].Stale = m.poller.progress.stale(l, m.host.Variables().ReplicaMaxLag, time.Now())
+			list[i].Stale = f.poller.progress.stale(l, f.Host.Variables().ReplicaMaxLag, time.Now())
 		}
 	}
 	return list, err
 }
 
-func (m *Manager) list(ctx context.Context, r reader, more instance.Part) ([]Listed, error) {
-	list, err := m.lookAll(ctx, r, sourceParts|more, replicaParts|instance.Definers|more)
+func (r reader) list(ctx context.Context, more instance.Part) ([]Listed, error) {
+	list, err := r.lookAll(ctx, sourceParts|more, replicaParts|instance.Definers|more)
 	if len(list) == 0 {
 		return list, err
 	}
-	m.judgeAll(ctx, r, list)
+	r.judgeAll(ctx, list)
 	each(list, func(l *Listed) {
-		if l.Source && m.host.Link().Followed { // kingbus receives a transaction before the source commits it
-			l.Lacks = l.state.Lacks(m.stream.Status().Imported)
+		if l.Source && r.fleet.Host.Link().Followed { // kingbus receives a transaction before the source commits it
+			l.Lacks = l.state.Lacks(r.fleet.Stream.Status().Imported)
 		}
 		if l.err != nil || !mysqlctl.HasUpgradeChecks(l.state) {
 			return
@@ -124,9 +124,9 @@ func each(list []Listed, f func(*Listed)) {
 }
 
 // lookAll reads all servers at once. It leaves the source out if ofSource is 0.
-func (m *Manager) lookAll(ctx context.Context, r reader, ofSource, ofOthers instance.Part) ([]Listed, error) {
-	servers, err := m.Servers()
-	from, _ := m.source()
+func (r reader) lookAll(ctx context.Context, ofSource, ofOthers instance.Part) ([]Listed, error) {
+	servers, err := r.fleet.Store.Servers()
+	from, _ := r.fleet.LastSource()
 	list := []Listed{}
 	for _, s := range servers {
 		if s.Name != from.Name || ofSource != 0 {
@@ -138,22 +138,22 @@ func (m *Manager) lookAll(ctx context.Context, r reader, ofSource, ofOthers inst
 		if l.login.Name == from.Name {
 			parts = ofSource
 		}
-		*l = m.look(ctx, r, l.login, parts)
+		*l = r.look(ctx, l.login, parts)
 	})
 	return list, err
 }
 
-func (m *Manager) look(ctx context.Context, r reader, s mysqlctl.Server, parts instance.Part) Listed {
+func (r reader) look(ctx context.Context, s mysqlctl.Server, parts instance.Part) Listed {
 	l := Listed{Server: s, login: s}
 	l.Password = ""
 	if l.state, l.err = r.read(ctx, s, parts); l.err == nil {
-		l.seen.Crash, l.err = m.crashOf(ctx, r, s)
+		l.seen.Crash, l.err = r.crashOf(ctx, s)
 	}
 	if l.err != nil {
 		l.Error = l.err.Error()
 		return l
 	}
-	st, now := l.state, m.stream.Status()
+	st, now := l.state, r.fleet.Stream.Status()
 	if st.MariaDB() {
 		l.node = source.NodeOf(st.Variables)
 		l.node.Cluster = st.Member.Cluster
@@ -165,7 +165,7 @@ func (m *Manager) look(ctx context.Context, r reader, s mysqlctl.Server, parts i
 	if l.Source { // whatever it has lost, its data are the truth now
 		seen.Crash = ""
 	}
-	l.Inconsistent = m.Now().Gate(health.BlocksReads, s, seen) != nil
+	l.Inconsistent = r.fleet.Now().Gate(health.BlocksReads, s, seen) != nil
 	l.State, l.Lacks, l.Errant = mysqlctl.Shown(st), st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l
 }

@@ -15,7 +15,7 @@ func TestNoLoginInPause(t *testing.T) { bubble.Test(t, testNoLoginInPause) }
 func testNoLoginInPause(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if !one.writable() && !two.writable() {
 			t.Errorf("applications wait for a login at %s", s.Name)
 		}
@@ -40,7 +40,7 @@ func testCandidateRefusesLogins(t *testing.T) {
 		locked = true
 		return nil
 	}
-	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if locked && s.Name == two.Name {
 			return nil, wire.Errorf(erAccountLocked, "Access denied. Account is locked.")
 		}

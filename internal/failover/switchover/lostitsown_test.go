@@ -42,7 +42,7 @@ func TestRejoinLostItsOwn(t *testing.T) {
 	if c.status.Executed, err = gtid.ParseAnySet(all); err != nil {
 		t.Fatal(err)
 	}
-	m := r.manager()
+	m := r.parts()
 	hostOf(r).attach = func(context.Context, string) (mysqlctl.Replication, error) {
 		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}

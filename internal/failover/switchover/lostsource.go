@@ -20,12 +20,8 @@ func (r *Reach) Run(ctx context.Context) error {
 	var answers sync.WaitGroup
 	defer answers.Wait()
 	answers.Go(func() { r.answerLeaders(ctx) })
-	for ctx.Err() == nil {
-		lead, err := r.cfg.Stream.Lead(ctx)
-		if err != nil {
-			return nil //nolint:nilerr // closing, or failed
-		}
-		for own := (ownCheck{}); ctx.Err() == nil && lead.Err() == nil; {
+	WhileLeading(ctx, r.cfg.Stream, func(lead context.Context) { // a transfer of the leadership outlives lead
+		for own := (ownCheck{}); lead.Err() == nil; {
 			l := r.cfg.Host.Link()
 			if lost, since, closed := l.lost(); r.lead(time.Now(), lost, since, closed) {
 				r.lostLink(ctx, l, &own)
@@ -33,14 +29,13 @@ func (r *Reach) Run(ctx context.Context) error {
 				own.life = lifeCheck{}
 			}
 			select {
-			case <-ctx.Done():
 			case <-lead.Done():
 			case <-r.lostByOther:
 			case <-time.After(r.nextLook(time.Now())):
 			}
 		}
 		r.lead(time.Now(), false, time.Time{}, false)
-	}
+	})
 	return nil
 }
 
@@ -235,7 +230,7 @@ func (r *Reach) considerFailover(ctx context.Context, l Link, own *ownCheck) (ne
 	if err := r.cfg.Monitor.alive(ctx, &own.life, l.Address, refused(failed)); err != nil {
 		return err.Error(), errors.Is(err, errAnswers)
 	}
-	last, err := r.cfg.Monitor.manager.Now().unattended()
+	last, err := r.cfg.Monitor.fleet.Now().unattended()
 	if err != nil || !mayFailOver(last, time.Now()) {
 		return "", false // a switch is in progress, or has just failed
 	}
@@ -246,7 +241,7 @@ func (r *Reach) considerFailover(ctx context.Context, l Link, own *ownCheck) (ne
 		return "", false
 	}
 	want := Switch{Failover: true, Automatic: true, Seconds: failoverTime.Seconds()}
-	if _, err := r.cfg.Monitor.manager.Store.Start(ctx, want, time.Now()); err != nil {
+	if _, err := r.cfg.Monitor.fleet.Store.Begin(ctx, want, time.Now()); err != nil {
 		r.cfg.Log.Error("the source is lost, but no failover can begin", "source", l.name(), "error", err)
 		return "", false
 	}

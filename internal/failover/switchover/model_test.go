@@ -313,6 +313,7 @@ func (w *world) run() {
 	w.locked(func() { w.boot(ctx) })
 	for _, m := range w.members {
 		w.group.Go(func() { _ = m.runner.Run(ctx) })
+		w.group.Go(func() { _ = NewAutomatic(m.runner.rejoiner, m.runner.cfg.Log, w.note).Run(ctx) })
 		w.repeat(ctx, 5*time.Millisecond, 50*time.Millisecond, func() {
 			m.pull() // first, so that the link learns of a change later than the Runner
 			m.apply()
@@ -469,7 +470,7 @@ func (w *world) fault(ctx context.Context) {
 		w.operate(ctx)
 	case 7:
 		m = w.machines[(slices.Index(w.machines, m)+1)%3] // rather not the source
-		_, _ = n.runner.store.Start(ctx, Switch{To: m.Name, Seconds: 10}, n.clock())
+		_, _ = n.runner.fleet.Store.Begin(ctx, Switch{To: m.Name, Seconds: 10}, n.clock())
 	case 8:
 		w.locked(func() { m.stop(length / 4) })
 	case 9: // the link ends first
@@ -488,7 +489,7 @@ func (w *world) operate(ctx context.Context) {
 	w.mu.Unlock()
 	limit, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	sw, err := leader.runner.store.Switch()
+	sw, err := leader.runner.fleet.Store.Switch()
 	if err != nil || sw != nil && !sw.Ended() && !sw.Lost() {
 		return
 	}
@@ -499,7 +500,7 @@ func (w *world) operate(ctx context.Context) {
 	lost := !source.up
 	w.mu.Unlock()
 	if lost {
-		_, _ = leader.runner.store.Start(limit, Switch{Failover: true, Seconds: 60}, leader.clock())
+		_, _ = leader.runner.fleet.Store.Begin(limit, Switch{Failover: true, Seconds: 60}, leader.clock())
 		return
 	}
 	for _, m := range w.machines {
@@ -509,9 +510,9 @@ func (w *world) operate(ctx context.Context) {
 		if !idle {
 			continue
 		}
-		err := leader.manager().attach(limit, m.Name)
+		err := leader.parts().attach(limit, m.Name)
 		if err == nil {
-			_ = leader.runner.store.attend(limit)
+			_ = leader.runner.fleet.Store.attend(limit)
 		}
 		if errors.Is(err, mysqlctl.ErrSpared) { // the operator kills the server, and starts it again
 			w.locked(func() {
@@ -521,7 +522,7 @@ func (w *world) operate(ctx context.Context) {
 		}
 		// The operator rebuilds the server.
 		if (errors.Is(err, ErrSurplus) || errors.Is(err, ErrNeedsCopy)) &&
-			leader.runner.store.takeOver(limit, m.Server) == nil {
+			leader.runner.fleet.Store.takeOver(limit, m.Server) == nil {
 			w.locked(func() {
 				if m.readOnly && w.machine(followedIn(w.settings).Server) != m {
 					m.executed, m.waiting, m.client, m.torn = w.stored, gtid.Set{}, 0, false

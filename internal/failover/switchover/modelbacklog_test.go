@@ -24,8 +24,8 @@ func (w *world) applySlowly(ctx context.Context, m *machine, every time.Duration
 // longBacklog: the leader measures the rate of an applier. A server that only needs more time stays the choice.
 func (w *world) longBacklog(ctx context.Context, source *machine) {
 	time.Sleep(20 * time.Second)
-	to, m := w.replicas(source, func(*machine) {})[0], w.leader.manager()
-	measure := func() *backlogReport { return m.measureBacklog(ctx, m.look(ctx, m.polling(), to.Server, roleParts)) }
+	to, m := w.replicas(source, func(*machine) {})[0], w.leader.parts()
+	measure := func() *backlogReport { return m.measureBacklog(ctx, m.polling().look(ctx, to.Server, roleParts)) }
 	b := measure()
 	w.expect(b.Transactions > 0 && b.Rate == 0, "an applier that stands: %+v", b)
 	applying, stop := context.WithCancel(ctx)

@@ -245,11 +245,11 @@ func (w *world) lateUnlock(ctx context.Context, source *machine) {
 	for _, m := range []*machine{w.replicas(source, func(*machine) {})[0], source} {
 		sw := &Switch{ID: 1, To: m.Name, Step: StepPromote}
 		if m == source { // with the present switch, the leader has the right to go on
-			sw, _ = r.store.Switch()
+			sw, _ = r.fleet.Store.Switch()
 		}
 		sw.Failover = true
 		w.locked(func() { m.backup = "backup" })
-		_ = r.dial.On(ctx, m.Server, func(c mysqlctl.Conn) error { return r.unlockAll(ctx, sw, c) })
+		_ = r.fleet.Dial.On(ctx, m.Server, func(c mysqlctl.Conn) error { return r.unlockAll(ctx, sw, c) })
 		w.locked(func() { m.backup = "" })
 	}
 }

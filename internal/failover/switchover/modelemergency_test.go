@@ -65,7 +65,7 @@ func (o *outage) cut(cut bool) {
 }
 
 func (o *outage) startNode() {
-	o.Emergency = o.node.manager().Emergency(EmergencyConfig{
+	o.Emergency = o.node.parts().Emergency(EmergencyConfig{
 		Majority: func() (has bool) {
 			o.w.locked(func() { has = !o.node.cut })
 			return has

@@ -177,15 +177,15 @@ func (w *world) change(ctx context.Context, with trouble) {
 // rejoinLate makes a server a replica that is one already. The network delays one of the statements until
 // the server is the source.
 func (w *world) rejoinLate(ctx context.Context, leader *member, m *machine, which int) {
-	dial, manager := leader.runner.dial, leader.manager()
-	manager.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+	dial, own := leader.runner.fleet.Dial, *leader.runner.fleet
+	own.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		c, err := dial(ctx, s)
 		if l, ok := c.(*line); ok {
 			l.slow = which
 		}
 		return c, err
 	}
-	_ = manager.attach(ctx, m.Name)
+	_ = NewRejoiner(&own, nil).attach(ctx, m.Name)
 }
 
 // replaceLeader elects another leader while a failover fences the source. The new leader still reaches the
@@ -209,10 +209,10 @@ func (w *world) finish(ctx context.Context, want Switch) Switch {
 	w.mu.Lock()
 	leader := w.leader
 	w.mu.Unlock()
-	_, err := leader.runner.store.Start(ctx, want, leader.clock())
+	_, err := leader.runner.fleet.Store.Begin(ctx, want, leader.clock())
 	for late := time.Now().Add(10 * time.Minute); err == nil && time.Now().Before(late); time.Sleep(resultTime / 2) {
 		var sw *Switch
-		if sw, err = leader.runner.store.Switch(); err == nil && sw.Ended() {
+		if sw, err = leader.runner.fleet.Store.Switch(); err == nil && sw.Ended() {
 			return *sw
 		}
 	}

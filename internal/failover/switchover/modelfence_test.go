@@ -55,9 +55,9 @@ func (w *world) overtake(ctx context.Context, text string, prepare, promoted fun
 			promoted(m)
 		})
 	})
-	manager := leader.manager()
-	manager.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
-		c, err := leader.runner.dial(ctx, s)
+	own := *leader.runner.fleet
+	own.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+		c, err := leader.runner.fleet.Dial(ctx, s)
 		if l, ok := c.(*line); ok {
 			l.before = func(sql string) {
 				if strings.Contains(sql, text) {
@@ -67,6 +67,6 @@ func (w *world) overtake(ctx context.Context, text string, prepare, promoted fun
 		}
 		return c, err
 	}
-	_ = manager.attach(ctx, m.Name) // it fails, because the server is the source by then
-	time.Sleep(time.Second)         // the last statement of the fence arrives
+	_ = NewRejoiner(&own, nil).attach(ctx, m.Name) // it fails, because the server is the source by then
+	time.Sleep(time.Second)                        // the last statement of the fence arrives
 }

@@ -63,7 +63,7 @@ func (w *world) repair(ctx context.Context) (source *machine) {
 		source, _ = w.rebuilt()
 		leader = w.leader
 	})
-	if err := leader.runner.store.attend(ctx); err != nil {
+	if err := leader.runner.fleet.Store.attend(ctx); err != nil {
 		w.locked(func() { w.failed("%w", err) })
 	}
 	w.until("the source works, and all nodes watch it", func() bool {

@@ -204,17 +204,17 @@ func (m *member) watch(ctx context.Context) {
 	if !begin || monitor.alive(ctx, &lifeCheck{}, address, refused) != nil {
 		return
 	}
-	last, err := m.runner.store.Now().unattended()
+	last, err := m.runner.fleet.Now().unattended()
 	if err != nil || !mayFailOver(last, m.clock()) || m.objection() != nil {
 		return
 	}
-	_, _ = m.runner.store.Start(ctx, Switch{Failover: true, Automatic: true, Seconds: 60}, m.clock())
+	_, _ = m.runner.fleet.Store.Begin(ctx, Switch{Failover: true, Automatic: true, Seconds: 60}, m.clock())
 }
 
 // address returns host:port of the server that the cluster should follow.
 func (m *member) address() string { return m.w.machine(followedIn(m.Settings()).Server).Address() }
 
-func (m *member) manager() *Manager { return m.runner.manager() }
+func (m *member) parts() parts { return m.runner.parts() }
 
 func (m *member) newRunner() *Runner {
 	set := func(ctx context.Context, settings meta.Keeper, change func(*followed)) error {
@@ -262,9 +262,8 @@ func (m *member) newRunner() *Runner {
 			}
 		},
 	}
-	r := NewRunner(Config{Stream: m, Host: host, Log: m.w.log.With("node", m.name), Objection: m.objection})
-	r.cfg.Former, r.cfg.Rewinder = m.former, engine{m}
-	r.dial, r.now, r.cfg.Note = m.w.dial(m, "runner"), m.clock, m.w.note
+	r := NewRunner(configOf(NewFleet(m, host, m.w.dial(m, "runner")), engine{m}, m.w.log.With("node", m.name)))
+	r.cfg.Objection, r.cfg.Former, r.cfg.Note, r.now = m.objection, m.former, m.w.note, m.clock
 	return r
 }
 

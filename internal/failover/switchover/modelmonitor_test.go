@@ -32,12 +32,12 @@ func (m *member) boot(ctx context.Context) {
 	m.linked, m.unlinked, m.drained = nil, time.Now(), time.Time{}
 	m.closed, m.heard, m.said, m.reports = false, false, ReachReport{}, &meta.Reports{}
 	monitor := NewMonitor(MonitorConfig{
-		Stream: m, Host: m.runner.cfg.Host, Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
+		Fleet: NewFleet(m, m.runner.fleet.Host, m.dialSteady), Attempt: m.runner.cfg.Attempt,
+		Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
 		FS: m.disk, Dir: "/",
 	})
-	monitor.manager.dial, monitor.witness = m.dialSteady, m.witness
+	monitor.witness = m.witness
 	monitor.every = monitorEvery
-	monitor.attempt = &m.runner.cfg.Poller.attempt // the connections are separate
 	life, halt := context.WithCancel(ctx)
 	m.monitor, m.halt = monitor, halt
 	m.w.group.Go(func() { _ = monitor.Run(life) })

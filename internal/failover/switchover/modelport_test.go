@@ -54,7 +54,7 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 	} {
 		scenes = append(scenes, func(ctx context.Context, source *machine) {
 			n, full := w.follower(), new(atomic.Bool)
-			gate, run := primaryproxy.NewGate(w.log, n.manager().Prover(ProverConfig{
+			gate, run := primaryproxy.NewGate(w.log, n.parts().Prover(ProverConfig{
 				Address: source.Address(), Log: w.log,
 				Dial: func(ctx context.Context) (mysqlctl.Conn, error) {
 					if full.Load() {

@@ -87,7 +87,7 @@ func (w *world) rejoined(m *machine) {
 // left checks that kingbus leaves a server alone, and that the list says why.
 func (w *world) left(ctx context.Context, m *machine, why string) {
 	time.Sleep(leftEvery + decideTime)
-	list, _ := w.others()[0].manager().List(ctx)
+	list, _ := w.others()[0].parts().List(ctx)
 	for _, l := range list {
 		w.expect(l.Name != m.Name || strings.Contains(l.Obstacle, why) && !l.State.Replicating,
 			"%s is not left to an operator with %q: %s", m.Name, why, l.Obstacle)
@@ -130,7 +130,7 @@ func (w *world) onlyClean(ctx context.Context, old *machine) {
 	w.lose(old, verdict.EndCrash)
 	w.locked(old.start)
 	w.left(ctx, old, "the setting rejoin is clean")
-	m := w.others()[0].manager()
+	m := w.others()[0].parts()
 	if w.maria {
 		w.expect(m.Revoke(ctx, health.MariaRewind().ID) == nil, "the exception was not accepted")
 		w.rejoin.Store(variable.RejoinRewind)
@@ -138,7 +138,7 @@ func (w *world) onlyClean(ctx context.Context, old *machine) {
 	}
 	w.setRejoin(ctx, variable.RejoinRewind)
 	w.until("the rewind begins", func() bool { return w.records.lastRewind(old.Server) != 0 })
-	err := w.others()[0].manager().Attach(ctx, old.Name)
+	err := w.others()[0].parts().Attach(ctx, old.Name)
 	w.expect(err == nil, "a rejoin during the rewind: %v", err)
 	w.rejoined(old)
 }
@@ -148,7 +148,7 @@ func (w *world) unseenCrash(ctx context.Context, old *machine) {
 	w.lose(old, verdict.EndUnknown)
 	w.locked(old.start)
 	w.left(ctx, old, "no node has seen it crash")
-	m := w.others()[0].manager()
+	m := w.others()[0].parts()
 	plan, err := m.PlanRewind(ctx, old.Name)
 	_, unnamed := m.Rewind(ctx, old.Name, gtid.Set{})
 	_, named := m.Rewind(ctx, old.Name, plan.GTIDs)
@@ -210,14 +210,14 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	})
 	const failed = "has failed at the step"
 	w.left(ctx, old, failed)
-	m := w.others()[0].manager()
+	m := w.others()[0].parts()
 	w.expect(errors.Join(m.Remove(ctx, old.Name), m.Add(ctx, old.Server)) == nil, "it cannot be removed and added")
 	w.expect(w.leader.CatchUp(ctx) == nil, "the leader does not learn that") // the switches below begin there
 	renamed := old.Server
 	renamed.Name, renamed.Host = "other", "alias"
-	w.expect(m.Now().Barred(renamed) != nil, "another name ends the bar")
+	w.expect(m.Store.Now().Barred(renamed) != nil, "another name ends the bar")
 	w.expect(m.Unreadable("alias:1", func() (string, error) { return old.UUID, nil }) != nil, "it gets reads")
-	w.expect(checkFollowed(Read(m.settings.Settings()), meta.Encode(old.Server)) != nil, "kingbus can follow it")
+	w.expect(checkFollowed(m.Store.Now(), meta.Encode(old.Server)) != nil, "kingbus can follow it")
 	w.expect(errors.Is(m.Attach(ctx, old.Name), ErrNeedsCopy), "it can be attached")
 	despite := []string{health.Replication, health.ErrantTransactions}
 	for _, want := range []Switch{{}, {Promoted: true}, {Failover: true, Force: true, Despite: despite}} {
@@ -226,7 +226,7 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	}
 	w.locked(func() { old.executed, old.torn = w.stored, false })
 	err := m.Attach(ctx, old.Name)
-	w.expect(err == nil && m.Now().Barred(old.Server) == nil, "after a rebuild: %v", err)
+	w.expect(err == nil && m.Store.Now().Barred(old.Server) == nil, "after a rebuild: %v", err)
 	w.locked(old.restart) // kingbus checks the configuration of a new MariaDB
 	time.Sleep(keepEvery + decideTime)
 }
@@ -243,7 +243,7 @@ func (w *world) powerLoss(ctx context.Context, old *machine) {
 	w.replaced(old, "of a source without power")
 	w.locked(old.start)
 	w.left(ctx, old, "its data may not match its GTIDs")
-	err := w.others()[0].manager().Attach(ctx, old.Name)
+	err := w.others()[0].parts().Attach(ctx, old.Name)
 	w.expect(err == nil, "an operator's rejoin: %v", err)
 	w.locked(func() { old.variables = "" })
 }

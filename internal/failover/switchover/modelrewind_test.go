@@ -148,5 +148,5 @@ func (w *world) setRejoin(ctx context.Context, mode string) {
 	w.rejoin.Store(mode)
 	var leader *member
 	w.locked(func() { leader = w.leader })
-	_ = leader.runner.store.Accept(ctx, health.Findings{health.MariaRewind()}) // only the response can get lost
+	_ = leader.runner.fleet.Store.Accept(ctx, health.Findings{health.MariaRewind()}) // only the response can get lost
 }

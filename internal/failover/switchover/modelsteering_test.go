@@ -15,7 +15,7 @@ func (w *world) leading() (leader *member) {
 }
 
 func (w *world) prioritize(ctx context.Context, m *machine, p mysqlctl.Priority) {
-	err := w.leading().runner.store.SetPriority(ctx, m.Name, p)
+	err := w.leading().runner.fleet.Store.SetPriority(ctx, m.Name, p)
 	w.expect(err == nil, "the priority of %s: %v", m.Name, err)
 }
 
@@ -69,7 +69,7 @@ func (w *world) excludedInHook(ctx context.Context, source *machine) {
 // pausedFailover: a pause outlasts a change of the leader, and ends by itself.
 func (w *world) pausedFailover(ctx context.Context, source *machine) {
 	const length = 3 * decideTime
-	err := w.leading().runner.store.Put(ctx, PauseKey, meta.Encode(storedPause{"id", length}))
+	err := w.leading().runner.fleet.Store.Put(ctx, PauseKey, meta.Encode(storedPause{"id", length}))
 	w.expect(err == nil, "the pause: %v", err)
 	w.locked(source.crash)
 	for _, n := range w.members {

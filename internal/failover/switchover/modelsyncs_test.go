@@ -78,10 +78,12 @@ func (m *machine) runSyncs(sql string) (done bool, columns []string, rows [][]st
 // verifyCrashed acts as an operator, who repairs the servers that kingbus names, and accepts their finding.
 func (w *world) verifyCrashed(ctx context.Context, leader *member) {
 	for _, m := range w.machines {
-		id, err := leader.runner.store.crashOf(ctx, leader.runner.dial, m.Server)
+		ask, done := leader.runner.fleet.asking(0)
+		id, err := ask.crashOf(ctx, m.Server)
+		done()
 		if err == nil && id != "" {
 			w.locked(func() { m.corrupt = false })
-			_ = leader.runner.store.Accept(ctx, health.Findings{health.Crashed(m.Name, id, w.maria)}) // it is repeated
+			_ = leader.runner.fleet.Store.Accept(ctx, health.Findings{health.Crashed(m.Name, id, w.maria)}) // it is repeated
 		}
 	}
 }
@@ -189,7 +191,7 @@ func (w *world) hurried(source *machine, point string, fault func(*machine)) {
 	time.Sleep(time.Second)
 	w.replicas(source, func(m *machine) { m.lags = false })
 	time.Sleep(decideTime)
-	if sw, _ := w.leader.runner.store.Switch(); sw.Step == StepFailed { // the next attempt depends on the clocks
+	if sw, _ := w.leader.runner.fleet.Store.Switch(); sw.Step == StepFailed { // the next attempt depends on the clocks
 		w.finish(context.Background(), Switch{Failover: true, Seconds: 60})
 	}
 	w.until("a failover after a fault at "+point, func() bool { return followedIn(w.settings).Server != source.Name })
@@ -216,7 +218,7 @@ func (w *world) sourceReturns(_ context.Context, source *machine) {
 // otherCandidate: the first server syncs again while a failover waits for the one that an operator has named.
 func (w *world) otherCandidate(ctx context.Context, source *machine) {
 	to, other := w.skipping(source)
-	_, err := w.leader.runner.store.Start(ctx, Switch{To: other.Name, Failover: true, Seconds: 600}, w.leader.clock())
+	_, err := w.leader.runner.fleet.Store.Begin(ctx, Switch{To: other.Name, Failover: true, Seconds: 600}, w.leader.clock())
 	w.expect(err == nil, "%v", err)
 	w.until("the servers change places", func() bool { return !to.skips && other.skips })
 }
@@ -233,9 +235,9 @@ func (w *world) lastServer(ctx context.Context, source *machine) {
 	time.Sleep(decideTime)
 	want := Switch{To: to.Name, Failover: true, Seconds: 60}
 	w.refused(ctx, want, "`kingbus finding accept crashed_unsynced "+to.Name+"`")
-	m := w.leader.manager()
-	l := m.look(ctx, m.polling(), to.Server, health.Parts)
-	err := m.judgeDonor(ctx, &l, l)
+	m := w.leader.parts()
+	l := m.polling().look(ctx, to.Server, health.Parts)
+	err := m.polling().judgeDonor(ctx, &l, l)
 	w.expect(err != nil && l.Findings.With(health.BlocksCopy).Contains(health.CrashedUnsynced), "as a donor: %v", err)
 	w.verifyCrashed(ctx, w.leader)
 	sw := w.finish(ctx, want)

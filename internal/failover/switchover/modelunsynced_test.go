@@ -39,32 +39,32 @@ func TestModelUnsynced(t *testing.T) {
 func (w *world) removedChoice(ctx context.Context, source *machine) {
 	to, other := w.skipping(source)
 	r := w.leader.runner
-	m := r.manager()
-	chosen := m.look(ctx, m.polling(), to.Server, roleParts)
+	m := r.parts()
+	chosen := m.polling().look(ctx, to.Server, roleParts)
 	w.expect(m.Remove(ctx, to.Name) == nil, "the server stays managed")
 	w.until("the failover waits for the other server", func() bool { return other.skips })
 	sw, _ := m.Switch()
-	r.hurry(ctx, sw, chosen, m.stream.Status().Executed)
+	r.hurry(ctx, sw, chosen, m.Stream.Status().Executed)
 	w.locked(func() {
 		if to.skips {
 			w.failed("%s is not managed, and skips syncs", to.Name)
 		}
 		source.start()
 	})
-	w.expect(m.Store.Add(ctx, to.Server) == nil, "the server is not added again")
+	w.expect(m.Store.AddServer(ctx, to.Server) == nil, "the server is not added again")
 }
 
 // restartedChoice: a MariaDB shows its configuration only until kingbus changes it. The wait for it does that.
 func (w *world) restartedChoice(ctx context.Context, source *machine) {
 	_, other := w.skipping(source)
 	r := w.leader.runner
-	m := r.manager()
+	m := r.parts()
 	key := startedPrefix + other.Name
 	w.expect(m.Put(ctx, key, nil) == nil, "the old result stays")
 	w.locked(func() { powerCycle(other) })
 	sw, _ := m.Switch()
-	r.hurry(ctx, sw, m.look(ctx, m.polling(), other.Server, roleParts), m.stream.Status().Executed)
-	w.expect(m.stream.Settings().Values[key] != nil, "the configuration of %s was not checked", other.Name)
+	r.hurry(ctx, sw, m.polling().look(ctx, other.Server, roleParts), m.Stream.Status().Executed)
+	w.expect(m.Stream.Settings().Values[key] != nil, "the configuration of %s was not checked", other.Name)
 	w.locked(source.start)
 }
 
@@ -83,7 +83,7 @@ func (w *world) crashed(source *machine) *machine {
 // crashedGetsNoReads: load balancers and `kingbus server leave` go by the field Inconsistent.
 func (w *world) crashedGetsNoReads(ctx context.Context, source *machine) {
 	to := w.crashed(source)
-	list, err := w.leader.manager().Roles(ctx)
+	list, err := w.leader.parts().Roles(ctx)
 	w.expect(err == nil && len(list) == len(w.machines), "%v", err)
 	for _, l := range list {
 		w.expect(l.Inconsistent == (l.Name == to.Name), "%s: inconsistent is %v", l.Name, l.Inconsistent)
@@ -106,7 +106,7 @@ func (w *world) crashedIsCopied(ctx context.Context, source *machine) {
 	to := w.crashed(source)
 	var copied gtid.Set
 	w.locked(func() { copied = source.executed })
-	err := w.leader.manager().noteCopy(ctx, copyPlan{to: to.Server, copied: copied})
+	err := w.leader.parts().noteCopy(ctx, copyPlan{to: to.Server, copied: copied})
 	w.expect(err == nil, "%v", err)
 	time.Sleep(decideTime)
 	w.expect(Read(w.leader.Settings()).SkipsSyncs(to.UUID), "the record ends before the copy")
@@ -119,10 +119,10 @@ func (w *world) crashedIsCopied(ctx context.Context, source *machine) {
 
 // restoredIsPromoted: a restore has given a managed server a new UUID. The record of its syncs needs that one, too.
 func (w *world) restoredIsPromoted(ctx context.Context, source *machine) {
-	to, m := w.replicas(source, func(*machine) {})[0], w.leader.manager()
+	to, m := w.replicas(source, func(*machine) {})[0], w.leader.parts()
 	added := to.Server
 	added.UUID = "99999999-1111-2222-3333-444444444444"
-	w.expect(errors.Join(m.Remove(ctx, to.Name), m.Store.Add(ctx, added)) == nil, "its UUID stays")
+	w.expect(errors.Join(m.Remove(ctx, to.Name), m.Store.AddServer(ctx, added)) == nil, "its UUID stays")
 	w.locked(func() {
 		w.atSyncs = func(m *machine, _ string) { m.lags = m.lags && !m.skips }
 		source.crash()

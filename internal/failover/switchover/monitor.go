@@ -12,7 +12,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
-	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
@@ -21,9 +20,9 @@ import (
 // Monitor collects the facts for the verdict. Each node watches how a managed source ends (witness.go).
 // The leader also stores the source's guarantee, and checks which server could replace it (survey.go).
 type Monitor struct {
-	cfg     MonitorConfig
-	manager *Manager
-	others  meta.Section[*watchReport]
+	cfg    MonitorConfig
+	fleet  *Fleet
+	others meta.Section[*watchReport]
 	// witness opens the sessions with the source. direct is that of mysqlctl.Witness.
 	witness func(context.Context, mysqlctl.Server) (w witness, direct bool, err error)
 	// every is the time between two looks at the link and the settings.
@@ -35,7 +34,6 @@ type Monitor struct {
 	backlogs  meta.Section[*backlogReport]
 	backlog   atomic.Pointer[backlogReport] // while this node leads
 	record    pauseRecord
-	attempt   *atomic.Pointer[attemptReport] // that of this node
 	seenPause atomic.Pointer[seenPause]
 	ports     meta.Section[*portReport]
 	port      atomic.Pointer[portReport] // nil without primary-listen
@@ -54,17 +52,14 @@ type Monitor struct {
 type MonitorConfig struct {
 	// Name is that of the node.
 	Name    string
-	Stream  Stream
-	Host    Host
+	Fleet   *Fleet
 	Reports *meta.Reports
 	Log     *slog.Logger
 	// FS and Dir are the data directory of the node.
 	FS  vfs.FS
 	Dir string
-	// Dialer is that of the node. Optional.
-	Dialer *dialer.Dialer
-	// Poller is that of the node. Optional.
-	Poller *Poller
+	// Attempt is what the Runner of the node reports.
+	Attempt *Attempt
 	// ReportNow sends this node's report to the others without delay.
 	ReportNow func()
 }
@@ -104,23 +99,21 @@ type watchReport struct {
 // NewMonitor returns a Monitor, and begins the exchange of its reports.
 func NewMonitor(cfg MonitorConfig) *Monitor {
 	m := &Monitor{
-		cfg:     cfg,
-		every:   reachEvery,
-		record:  pauseRecord{fs: cfg.FS, dir: cfg.Dir},
-		manager: NewManager(cfg.Stream, cfg.Host, cfg.Dialer),
-		others:  meta.NewSection[*watchReport](cfg.Reports, "watch"),
+		cfg:    cfg,
+		every:  reachEvery,
+		record: pauseRecord{fs: cfg.FS, dir: cfg.Dir},
+		fleet:  cfg.Fleet,
+		others: meta.NewSection[*watchReport](cfg.Reports, "watch"),
 		witness: func(ctx context.Context, s mysqlctl.Server) (witness, bool, error) {
-			w, err := mysqlctl.Network(nil).Through(cfg.Dialer).Witness(ctx, s)
+			w, err := cfg.Fleet.Dial.Witness(ctx, s)
 			return w, err == nil && w.Direct, err
 		},
 	}
 	m.own.Paused = m.record.exists()
-	m.manager.poller = cmp.Or(cfg.Poller, m.manager.poller)
 	m.leaders = meta.NewSection[[]reportedFinding](cfg.Reports, "findings")
 	m.leaders.Report(m.ownFindings)
 	m.attempts = meta.NewSection[*attemptReport](cfg.Reports, "attempt")
-	m.attempt = &m.manager.poller.attempt
-	m.attempts.Report(func() *attemptReport { return m.attempt.Load() })
+	m.attempts.Report(cfg.Attempt.last.Load)
 	m.backlogs = meta.NewSection[*backlogReport](cfg.Reports, "backlog")
 	m.backlogs.Report(m.backlog.Load)
 	m.ports = meta.NewSection[*portReport](cfg.Reports, "port")
@@ -135,42 +128,27 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var pause sync.WaitGroup
 	defer pause.Wait()
 	pause.Go(func() { m.countPause(ctx) })
-	for now := m.manager.Now(); ; {
+	for now := m.fleet.Now(); ; {
 		servers, err := now.Servers()
 		if err != nil || len(servers) > 0 {
 			break
 		}
-		if now, err = m.manager.Await(ctx, now.Revision); err != nil {
+		if now, err = m.fleet.Store.Await(ctx, now.Revision); err != nil {
 			return nil //nolint:nilerr // closing, or failed
 		}
 	}
-	defer m.manager.poller.Close()
+	defer m.fleet.Close()
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
-	group.Go(func() { m.manager.noteProgress(ctx) })
+	group.Go(func() { m.fleet.noteProgress(ctx) })
 	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){
 		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits,
 	} {
-		group.Go(func() { m.whileLeading(ctx, work) })
+		group.Go(func() { WhileLeading(ctx, m.fleet.Stream, work) })
 	}
 	return nil
-}
-
-// whileLeading calls work for each leadership of this node. work must run until its context ends.
-func (m *Monitor) whileLeading(ctx context.Context, work func(context.Context)) {
-	for ctx.Err() == nil {
-		lead, err := m.cfg.Stream.Lead(ctx)
-		if err != nil {
-			return // closing, or failed
-		}
-		leading, cancel := context.WithCancel(lead)
-		stop := context.AfterFunc(ctx, cancel)
-		work(leading)
-		stop()
-		cancel()
-	}
 }
 
 func (m *Monitor) report() *watchReport {
@@ -201,7 +179,7 @@ func (m *Monitor) update(uuid string, change func(*watchReport)) {
 
 // seen combines the reports of all nodes about a source.
 func (m *Monitor) seen(uuid string) (all watchReport) {
-	epoch := m.cfg.Stream.Status().Epoch
+	epoch := m.fleet.Stream.Status().Epoch
 	add := func(r *watchReport) {
 		all.Paused = all.Paused || r != nil && r.Paused
 		if r == nil || r.UUID != uuid {
@@ -243,10 +221,10 @@ func (m *Monitor) Objection() error {
 
 // Facts returns the facts behind Verdict.
 func (m *Monitor) Facts() verdict.Facts {
-	link, values := m.cfg.Host.Link(), m.cfg.Host.Variables()
-	source, managed := m.manager.source()
+	link, values := m.fleet.Host.Link(), m.fleet.Host.Variables()
+	source, managed := m.fleet.LastSource()
 	seen := m.seen(source.UUID) // before the settings: a shutdown leaves the reports when it is stored
-	now, st := m.manager.Now(), m.cfg.Stream.Status()
+	now, st := m.fleet.Now(), m.fleet.Stream.Status()
 	last, _ := now.unattended() // the Runner logs the error
 	f := verdict.Facts{
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,

@@ -69,10 +69,9 @@ func (w *watched) connect() {
 // start begins a Monitor that knows only the settings, as after a restart of all nodes.
 func (w *watched) start(t *testing.T) {
 	w.Monitor = NewMonitor(MonitorConfig{
-		Stream: w.r.cfg.Stream, Host: w.r.cfg.Host, Reports: &meta.Reports{}, Log: slog.New(slog.DiscardHandler),
+		Fleet: w.r.fleet, Attempt: &Attempt{}, Reports: &meta.Reports{}, Log: slog.New(slog.DiscardHandler),
 		ReportNow: func() {}, FS: vfs.OS{}, Dir: w.dir,
 	})
-	w.manager.dial = w.r.dial
 	w.witness = func(context.Context, mysqlctl.Server) (witness, bool, error) {
 		w.logins.Add(1)
 		if !w.link.Load().Followed && !w.runs.Load() {
@@ -318,7 +317,7 @@ func TestAnswerExpires(t *testing.T) { bubble.Test(t, testAnswerExpires) }
 func testAnswerExpires(t *testing.T) {
 	w := newWatched(t)
 	w.link.Store(&Link{})
-	source, _ := w.manager.source()
+	source, _ := w.fleet.LastSource()
 	w.noteAnswer(source, true)
 	elapse(time.Second)
 	if v := w.Verdict().Failover; v.Code != verdict.FailoverBlocked {

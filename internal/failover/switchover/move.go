@@ -94,3 +94,16 @@ func shutReplica(
 	}
 	return st, err
 }
+
+// Connect gives the new server of a switch a channel to kingbus. With here, it begins at this node.
+func (j *Rejoiner) Connect(ctx context.Context, c mysqlctl.Conn, name string, here bool, allowed func(context.Context) error) error {
+	account := func(ctx context.Context, name string) (mysqlctl.Replication, error) {
+		from, err := j.replication(ctx, name)
+		if here {
+			from = from.Nearest()
+		}
+		return from, err
+	}
+	channel := move{c: c, now: j.fleet.Stream.Status, account: account}
+	return c.Attach(ctx, name, allowed, channel.how)
+}

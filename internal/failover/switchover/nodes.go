@@ -75,16 +75,16 @@ func (r *Runner) steerReplicas(ctx context.Context) {
 
 // listNodes gives a MySQL replica the present nodes.
 func (r *Runner) listNodes(ctx context.Context, s mysqlctl.Server, last *steered) error {
-	nodes := r.cfg.Host.Nodes()
+	nodes := r.fleet.Host.Nodes()
 	if len(without(nodes, last.nodes))+len(without(last.nodes, nodes)) == 0 && !due(last.at, relistEvery) {
 		return nil
 	}
-	return r.poll().On(ctx, s, func(c mysqlctl.Conn) error {
+	return r.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
 		st, err := instance.Need(ctx, c, instance.Channels)
 		if err != nil || !steerable(st) {
 			return err
 		}
-		former, err := r.store.formerNodes(ctx, nodes)
+		former, err := r.fleet.Store.formerNodes(ctx, nodes)
 		if err == nil {
 			err = c.ListNodes(ctx, nodes, former)
 		}
@@ -111,26 +111,25 @@ func (s *Store) formerNodes(ctx context.Context, present []mysqlctl.Node) (forme
 
 // moveMaria connects a MariaDB that receives nothing to the next node.
 func (r *Runner) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered) error {
-	m := r.manager()
-	l := m.look(ctx, m.polling(), s, moveParts)
+	l := r.fleet.polling().look(ctx, s, moveParts)
 	if l.err != nil {
 		return l.err
 	}
 	lost := !l.state.Channel.Connected() && l.state.Channel["Last_IO_Error"] != ""
-	starved := m.poller.progress.starved(l, time.Now())
-	to, other := mysqlctl.NextNode(l.state.Channel, r.cfg.Host.Nodes())
+	starved := r.fleet.poller.progress.starved(l, time.Now())
+	to, other := mysqlctl.NextNode(l.state.Channel, r.fleet.Host.Nodes())
 	if !lost && !starved || !other || !due(last.at, starvedAfter) || !r.movable(l.state) {
 		return nil
 	}
 	last.at = time.Now()
-	err := r.store.change(ctx, r.dial, s, func(c mysqlctl.Conn) error {
+	err := r.fleet.change(ctx, r.fleet.Dial, s, func(c mysqlctl.Conn) error {
 		return c.MoveMaria(ctx, to, func(ctx context.Context) error {
 			st, err := c.State(ctx)
 			if err == nil && !r.movable(st) {
 				err = errors.New("its replication has changed")
 			}
 			if err == nil {
-				_, err = m.idleReplica(ctx, s.Name)
+				_, err = r.fleet.idleReplica(ctx, s.Name)
 			}
 			return err
 		})
@@ -147,7 +146,7 @@ func (r *Runner) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered
 // movable reports whether a MariaDB can do without its relay log. A busy applier finishes first, because STOP SLAVE
 // would wait for it, or roll its work back.
 func (r *Runner) movable(st instance.State) bool {
-	now := r.cfg.Stream.Status()
+	now := r.fleet.Stream.Status()
 	unreceived, err := st.Unreceived(now.Executed)
 	relayed := st.Lacks(now.Executed).Subtract(unreceived)
 	waits := st.Channel.Delay() > 0 && st.Channel.Lag() == 0 && relayed.Intersect(now.Purged).IsEmpty()

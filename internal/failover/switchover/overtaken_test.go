@@ -85,7 +85,7 @@ func testLateAfterUndo(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Failover: true, Started: time.Now(), Seconds: 10}
-	err := r.dial.On(t.Context(), two.Server, func(conn mysqlctl.Conn) error {
+	err := r.fleet.Dial.On(t.Context(), two.Server, func(conn mysqlctl.Conn) error {
 		return conn.Open(t.Context(), false, func(ctx context.Context) error {
 			c.set(t, undo)
 			return r.step(ctx, &undo)
@@ -102,7 +102,7 @@ func TestRejoinOvertaken(t *testing.T) { bubble.Test(t, testRejoinOvertaken) }
 func testRejoinOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := r.manager()
+	m := r.parts()
 	attach := hostOf(r).attach
 	hostOf(r).attach = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
 		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepFollow})
@@ -120,7 +120,7 @@ func testRejoinNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	m := r.manager()
+	m := r.parts()
 	hostOf(r).source = two.Address
 	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, errSource) || !two.writable() {
 		t.Errorf("the new source is read-only now: %v", err)
@@ -146,7 +146,7 @@ func testFailoverAfterAnotherLeader(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	all := uuidOne + ":1-6"
-	r.cfg.Stream = behind{c, gtidSet(t, all)}
+	r.fleet.Stream = behind{c, gtidSet(t, all)}
 	sw := Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepCatchUp, Started: time.Now(), Seconds: 10}
 	c.set(t, sw)
 	if err := r.step(t.Context(), &sw); err != nil || sw.Executed != all {
@@ -180,7 +180,7 @@ func TestRejoinLate(t *testing.T) {
 				source, two.semiSync = two.Address(), true
 				return tc.error
 			}
-			m := r.manager()
+			m := r.parts()
 			hostOf(r).source = func() string { return source }
 			err := m.Attach(t.Context(), "db2")
 			if !errors.Is(err, errSource) || two.heard("CHANGE REPLICATION") || two.heard("offline_mode = IF(") {
@@ -203,7 +203,7 @@ func testRejoinAhead(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.executed = uuidOne + ":1-6"
-	m := r.manager()
+	m := r.parts()
 	c.catchUp = func() (err error) {
 		if two.heard("super_read_only = ON") { // the transaction is committed after the first check
 			c.status.Executed, err = gtid.ParseSet(two.executed)
@@ -225,7 +225,7 @@ func testRebuildAhead(t *testing.T) {
 	three := startFake(t, "db3", "cccccccc-1111-2222-3333-444444444444")
 	c, r := newCluster(t, one, two, three)
 	two.executed, three.executed = uuidTwo+":1", uuidOne+":1-6"
-	m := r.manager()
+	m := r.parts()
 	c.catchUp = func() error {
 		if three.heard("AS executed") {
 			c.status.Executed = gtidSet(t, three.executed)
@@ -245,7 +245,7 @@ func testRebuildNewSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	two.executed, two.replicating = uuidOne+":1-5,"+uuidTwo+":1", false // it has restarted, so it is read-only
-	m := r.manager()
+	m := r.parts()
 	hostOf(r).source = two.Address
 	if _, err := m.Rebuild(
 		t.Context(),
@@ -303,7 +303,7 @@ func testReplicaIsOnlyReadOnly(t *testing.T) {
 	}
 	two.replicating = false
 	one.hangUp = func(string) bool { return true }
-	m := r.manager()
+	m := r.parts()
 	if got, err := m.Promoted(t.Context()); err != nil || got != "" {
 		t.Errorf("%q seems to be promoted: %v", got, err)
 	}

@@ -42,7 +42,7 @@ func TestCallersAgree(t *testing.T) {
 				one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 				one.past, two.past = tc.source, tc.replica
 				_, r := newCluster(t, one, two)
-				m, sw := r.manager(), Switch{To: "db2", Failover: failover, Force: failover}
+				m, sw := r.parts(), Switch{To: "db2", Failover: failover, Force: failover}
 				list, err := m.List(t.Context())
 				if err != nil || !list[1].Findings.Contains(id) ||
 					list[1].Obstacle == "" && len(list[1].Warnings) == 0 {
@@ -76,7 +76,7 @@ func testAvoided(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	two.past = withBinlogFilter
 	_, r := newCluster(t, one, two, startFake(t, "db3", uuidThree))
-	if name, err := r.manager().choose(t.Context(), Switch{}, one.Server, nil); name != "db3" {
+	if name, err := r.parts().choose(t.Context(), Switch{}, one.Server, nil); name != "db3" {
 		t.Errorf("the choice is %q: %v", name, err)
 	}
 }
@@ -113,18 +113,18 @@ func TestDonorWithPast(t *testing.T) {
 			one.past, three.past = tc.source, tc.replica
 			_, r := newCluster(t, one, two, three)
 			two.executed += "," + uuidTwo + ":1"
-			m := r.manager()
+			m := r.parts()
 			plan, _ := m.PlanRebuild(t.Context(), "db2")
 			if plan.From != tc.from || len(plan.Warnings) > 0 != tc.unverified || two.heard("STOP REPLICA") {
 				t.Errorf("the plan is %+v", plan)
 			}
 			far, err := m.Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
 			if far.From != tc.from || two.heard("CLONE INSTANCE") != (tc.from != "") ||
-				m.Now().Of("db2").Unverified != "" != tc.unverified {
-				t.Errorf("%+v, unverified: %q: %v", far, m.Now().Of("db2").Unverified, err)
+				m.Store.Now().Of("db2").Unverified != "" != tc.unverified {
+				t.Errorf("%+v, unverified: %q: %v", far, m.Store.Now().Of("db2").Unverified, err)
 			}
 			err = m.Accept(t.Context(), health.Findings{{ID: health.UnverifiedCopy, Server: "db2"}})
-			if err != nil || m.Now().Of("db2").Unverified != "" {
+			if err != nil || m.Store.Now().Of("db2").Unverified != "" {
 				t.Errorf("the finding stays: %v", err)
 			}
 		})
@@ -140,7 +140,7 @@ func testPoller(t *testing.T) {
 	since := time.Now()
 	hostOf(r).link = func() Link { return Link{Since: since, Followed: true} }
 	var logins atomic.Int32
-	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		logins.Add(1)
 		return one.dial(ctx, s)
 	}
@@ -148,7 +148,7 @@ func testPoller(t *testing.T) {
 		if err := r.tend(t.Context(), c.Settings().Revision); err != nil {
 			t.Fatal(err)
 		}
-		r.manager().survey(t.Context(), one.Server)
+		r.parts().survey(t.Context(), one.Server)
 		time.Sleep(time.Second)
 	}
 	two.mu.Lock()
@@ -158,7 +158,7 @@ func testPoller(t *testing.T) {
 	if logins.Load() != 6 || filters != 1 {
 		t.Errorf("in three minutes: %d logins at two servers, and %d queries for one filter", logins.Load(), filters)
 	}
-	if list, err := r.manager().Poll(t.Context()); err != nil || !list[1].Findings.Contains(health.BinlogFilter) {
+	if list, err := r.parts().Poll(t.Context()); err != nil || !list[1].Findings.Contains(health.BinlogFilter) {
 		t.Errorf("the filter of a restarted server is not seen: %v", err)
 	}
 }
@@ -170,7 +170,7 @@ func testTablesOfReplica(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	two.past = func(s *instancetest.Server) { s.Uncloned = []string{"shop.prices"} }
 	_, r := newCluster(t, one, two)
-	list, err := r.manager().List(t.Context())
+	list, err := r.parts().List(t.Context())
 	if err != nil || !list[1].Findings.Contains("not_innodb") || list[1].Obstacle != "" || len(list[1].Warnings) > 0 {
 		t.Errorf("%+v: %v", list[1].Findings, err)
 	}
@@ -184,7 +184,7 @@ func testWarningsOfChoice(t *testing.T) {
 	two.past = withBinlogFilter
 	_, r := newCluster(t, one, two)
 	for _, to := range []string{"db2", ""} {
-		sw, err := r.manager().DryRun(t.Context(), Switch{To: to, Failover: true})
+		sw, err := r.parts().DryRun(t.Context(), Switch{To: to, Failover: true})
 		if err != nil || sw.To != "db2" || !strings.Contains(strings.Join(sw.Warnings, "\n"), "binlog_do_db") {
 			t.Fatalf("with the name %q: %+v, %v", to, sw, err)
 		}
@@ -200,13 +200,13 @@ func TestSurveyOfUnreachable(t *testing.T) { bubble.Test(t, testSurveyOfUnreacha
 func testSurveyOfUnreachable(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	_, r := newCluster(t, one, startFake(t, "db2", uuidTwo), startFake(t, "db3", uuidThree))
-	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if s.Name == "db2" {
 			return nil, context.DeadlineExceeded
 		}
 		return one.dial(ctx, s)
 	}
-	s := r.manager().survey(t.Context(), one.Server)
+	s := r.parts().survey(t.Context(), one.Server)
 	if s.candidate != "db3" || len(s.findings) != 1 || s.findings[0].ID != "not_inspected" {
 		t.Errorf("%+v", s)
 	}

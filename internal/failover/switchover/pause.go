@@ -1,10 +1,7 @@
 package switchover
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"time"
 
@@ -30,27 +27,6 @@ type storedPause struct {
 	Left time.Duration `json:"left"`
 }
 
-// Pause prevents automatic failovers for some time from now. It replaces an earlier pause, and 0 ends it. It
-// returns ErrBusy if it comes too late to cancel a failover.
-func (m *Manager) Pause(ctx context.Context, length time.Duration) error {
-	var value json.RawMessage
-	if length > 0 {
-		if format := m.stream.Status().Node.Format; format < pauseFormat {
-			return meta.TooEarly("a pause of automatic failover", pauseFormat, format)
-		}
-		value = meta.Encode(storedPause{ID: rand.Text(), Left: length})
-	}
-	return m.Update(ctx, func(now *Roster) (Change, error) {
-		if bytes.Equal(now.Values[PauseKey], value) {
-			return nil, nil
-		}
-		if sw, err := now.Switch(); err != nil || length > 0 && sw != nil && sw.Failover && sw.needsSource() {
-			return nil, cmp.Or(err, ErrBusy)
-		}
-		return Change{PauseKey: value}, nil
-	})
-}
-
 // seenPause is a value of PauseKey, and when this node first saw it.
 type seenPause struct {
 	storedPause
@@ -61,14 +37,14 @@ type seenPause struct {
 func (m *Monitor) countPause(ctx context.Context) {
 	seen := &seenPause{}
 	for ctx.Err() == nil {
-		now := m.manager.Now()
+		now := m.fleet.Now()
 		pause := now.Pause
 		if pause != seen.storedPause {
 			seen = &seenPause{pause, time.Now()}
 			m.seenPause.Store(seen)
 		}
 		if !now.Paused() {
-			if _, err := m.manager.Await(ctx, now.Revision); err != nil {
+			if _, err := m.fleet.Store.Await(ctx, now.Revision); err != nil {
 				return // closing, or failed
 			}
 			continue
@@ -79,7 +55,7 @@ func (m *Monitor) countPause(ctx context.Context) {
 				rest = meta.Encode(storedPause{ID: pause.ID, Left: pause.Left - passed})
 			}
 			limited, cancel := context.WithTimeout(ctx, slowTime)
-			err := m.manager.Replace(limited, now, PauseKey, rest)
+			err := m.fleet.Store.Replace(limited, now, PauseKey, rest)
 			cancel()
 			if err == nil {
 				continue

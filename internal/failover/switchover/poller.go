@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -13,13 +12,11 @@ import (
 	"kingbus/internal/mysql/instance"
 )
 
-// Poller has a node's one lasting connection to each managed server, and what is too costly to read each
+// poller has a node's one lasting connection to each managed server, and what is too costly to read each
 // time. The regular work of the leader, the console and load balancers share it. A command and a step of a
 // switch log in themselves. The zero value is ready to use.
-type Poller struct {
-	pool mysqlctl.Pool
-	// attempt is written by the Runner, and reported by the Monitor.
-	attempt  atomic.Pointer[attemptReport]
+type poller struct {
+	pool     mysqlctl.Pool
 	progress progress
 
 	mu      sync.Mutex
@@ -38,13 +35,10 @@ type harm struct {
 	at      time.Time
 }
 
-// Close closes the connections.
-func (p *Poller) Close() { p.pool.Close() }
-
-// reader reads servers for one purpose.
+// reader reads and judges servers for one purpose.
 type reader struct {
 	mysqlctl.Connector
-	poller *Poller
+	fleet *Fleet
 	// regular means that a result of the last minute is good enough.
 	regular bool
 	// filterTime limits the query for a binlog filter. 0 means that the filter has to be known.
@@ -52,14 +46,14 @@ type reader struct {
 }
 
 // polling returns the reader for regular work.
-func (m *Manager) polling() reader {
-	return reader{m.poller.pool.Lasting(m.dial), m.poller, true, checkTime}
+func (f *Fleet) polling() reader {
+	return reader{f.poller.pool.Lasting(f.Dial), f, true, checkTime}
 }
 
 // asking returns a reader with new logins, and the function that ends them.
-func (m *Manager) asking(filterTime time.Duration) (r reader, done func()) {
+func (f *Fleet) asking(filterTime time.Duration) (r reader, done func()) {
 	pool := &mysqlctl.Pool{}
-	return reader{pool.Brief(m.dial), m.poller, false, filterTime}, pool.Close
+	return reader{pool.Brief(f.Dial), f, false, filterTime}, pool.Close
 }
 
 // read reads a server. It asks for the binlog filter only once for each start of the server.
@@ -95,7 +89,7 @@ func (r reader) add(
 }
 
 func (r reader) addFilter(ctx context.Context, s mysqlctl.Server, st *instance.State) error {
-	last, now := r.poller.lastFilter(s), time.Now()
+	last, now := r.fleet.poller.lastFilter(s), time.Now()
 	if st.Uptime-time.Second <= now.Sub(last.At) { // it may have restarted since; Uptime has whole seconds
 		last = instance.LastFilter{}
 	}
@@ -104,14 +98,14 @@ func (r reader) addFilter(ctx context.Context, s mysqlctl.Server, st *instance.S
 	}
 	err := r.add(ctx, s, st, instance.BinlogFilter, r.filterTime)
 	last.Note(*st, now)
-	remember(r.poller, &r.poller.filters, s, last)
+	remember(r.fleet.poller, &r.fleet.poller.filters, s, last)
 	if err != nil && r.filterTime == 0 {
 		return fmt.Errorf("read the binlog filter: %w. %s", err, forceAdvice)
 	}
 	return nil
 }
 
-func (p *Poller) lastFilter(s mysqlctl.Server) instance.LastFilter {
+func (p *poller) lastFilter(s mysqlctl.Server) instance.LastFilter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.filters[s.Address()]
@@ -119,9 +113,9 @@ func (p *Poller) lastFilter(s mysqlctl.Server) instance.LastFilter {
 
 // harmOf returns the result of mysqlctl.Conn.Harmless.
 func (r reader) harmOf(ctx context.Context, s mysqlctl.Server, errant gtid.Set) (emptied []string, _ error) {
-	r.poller.mu.Lock()
-	last := r.poller.harms[s.Address()]
-	r.poller.mu.Unlock()
+	r.fleet.poller.mu.Lock()
+	last := r.fleet.poller.harms[s.Address()]
+	r.fleet.poller.mu.Unlock()
 	if r.regular && last.of.Equal(errant) && time.Since(last.at) < time.Minute {
 		return last.emptied, last.err
 	}
@@ -131,13 +125,13 @@ func (r reader) harmOf(ctx context.Context, s mysqlctl.Server, errant gtid.Set) 
 		return ctx.Err()
 	})
 	if err == nil {
-		remember(r.poller, &r.poller.harms, s, harm{errant, emptied, found, time.Now()})
+		remember(r.fleet.poller, &r.fleet.poller.harms, s, harm{errant, emptied, found, time.Now()})
 	}
 	return emptied, cmp.Or(err, found)
 }
 
-// remember stores a value in one of the maps of a Poller.
-func remember[T any](p *Poller, in *map[string]T, s mysqlctl.Server, value T) {
+// remember stores a value in one of the maps of a poller.
+func remember[T any](p *poller, in *map[string]T, s mysqlctl.Server, value T) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if *in == nil {

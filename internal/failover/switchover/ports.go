@@ -26,7 +26,7 @@ func (m *Monitor) NotePort(state primaryproxy.Checks, emergency bool) {
 		if last != nil && last.Refusal != "" { // a failover may lose what has passed before
 			return
 		}
-	case state.Exempt || emergency || !m.manager.strict(): // an idle port has no proof that would show the last two
+	case state.Exempt || emergency || !m.fleet.strict(): // an idle port has no proof that would show the last two
 		next = portReport{}
 	case state.Refusal != "":
 		next = portReport{Refusal: clip(state.Refusal)}
@@ -50,7 +50,7 @@ func (m *Monitor) uncheckedPorts(scarce string) (unchecked []verdict.Port) {
 	if own := m.port.Load(); own != nil {
 		all[m.cfg.Name] = own
 	}
-	strict := len(all) > 0 && m.manager.strict() // otherwise, a port that opens now checks nothing
+	strict := len(all) > 0 && m.fleet.strict() // otherwise, a port that opens now checks nothing
 	for _, node := range slices.Sorted(maps.Keys(all)) {
 		switch r := all[node]; {
 		case r == nil:

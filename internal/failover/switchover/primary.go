@@ -5,22 +5,28 @@ import (
 	"time"
 )
 
+// Router tells the port for applications where the source is, and which responses may pass.
+type Router struct{ fleet *Fleet }
+
+// NewRouter returns the Router of a node.
+func NewRouter(f *Fleet) *Router { return &Router{f} }
+
 // Primary returns the address of the server that accepts writes. It returns "" during a switch of the
 // source, and while applications must not connect to the source: see Host.Usable.
-func (m *Manager) Primary() (string, error) {
-	if !m.host.Usable() { // first, because Usable may wait for newer settings
+func (r *Router) Primary() (string, error) {
+	if !r.fleet.Host.Usable() { // first, because Usable may wait for newer settings
 		return "", nil
 	}
-	return m.unfencedSource()
+	return r.unfencedSource()
 }
 
 // unfencedSource returns the address of the source in this node's settings, or "" during a switch.
-func (m *Manager) unfencedSource() (string, error) {
-	last, err := m.Switch()
+func (r *Router) unfencedSource() (string, error) {
+	last, err := r.fleet.Store.Switch()
 	if err != nil || last != nil && last.Fenced() {
 		return "", err
 	}
-	return m.host.Source(), nil
+	return r.fleet.Host.Source(), nil
 }
 
 // usableEvery is how often WatchPrimary calls Host.Usable. A switch changes the settings, so
@@ -28,12 +34,12 @@ func (m *Manager) unfencedSource() (string, error) {
 const usableEvery = 100 * time.Millisecond
 
 // WatchPrimary calls look at once, after each change of the settings, and at an interval, until ctx ends.
-func (m *Manager) WatchPrimary(ctx context.Context, look func()) {
+func (r *Router) WatchPrimary(ctx context.Context, look func()) {
 	for ctx.Err() == nil {
-		revision := m.Now().Revision
+		revision := r.fleet.Now().Revision
 		look()
 		wait, cancel := context.WithTimeout(ctx, usableEvery)
-		_, err := m.Await(wait, revision)
+		_, err := r.fleet.Store.Await(wait, revision)
 		closed := err != nil && wait.Err() == nil
 		cancel()
 		if closed {

@@ -12,7 +12,7 @@ func TestPrimaryWaits(t *testing.T) { bubble.Test(t, testPrimaryWaits) }
 func testPrimaryWaits(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	m := r.manager()
+	m := r.parts()
 	hostOf(r).source = one.Address
 	hostOf(r).usable = func() bool {
 		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepPromote})

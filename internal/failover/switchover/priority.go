@@ -47,10 +47,10 @@ func samePriority(list []Listed) bool {
 
 // favourite chooses among equally fit replicas. It returns one with the highest priority, if that catches up
 // within priorityWait. Otherwise the most transactions decide, and then the priority.
-func (m *Manager) favourite(ctx context.Context, r reader, fit []Listed) string {
+func (r reader) favourite(ctx context.Context, fit []Listed) string {
 	ctx, cancel := context.WithTimeout(ctx, priorityWait)
 	defer cancel()
-	stored, highest := m.stream.Status().Executed, slices.MinFunc(fit, byPriority).Priority
+	stored, highest := r.fleet.Stream.Status().Executed, slices.MinFunc(fit, byPriority).Priority
 	lacks := func(l Listed) uint64 { return l.state.Lacks(stored).Count() }
 	for {
 		first := slices.MinFunc(fit, func(a, b Listed) int {
@@ -68,8 +68,8 @@ func (m *Manager) favourite(ctx context.Context, r reader, fit []Listed) string 
 }
 
 // likelyFavourite predicts the result of favourite while the source writes.
-func (m *Manager) likelyFavourite(fit []Listed) string {
-	stored := m.stream.Status().Executed
+func (r reader) likelyFavourite(fit []Listed) string {
+	stored := r.fleet.Stream.Status().Executed
 	lacks := func(l Listed) uint64 { return l.state.Lacks(stored).Count() }
 	late := func(l Listed) uint64 {
 		if !samePriority(fit) && l.state.Channel.Connected() && l.state.Channel.Lag() <= priorityWait {

@@ -17,28 +17,28 @@ import (
 // Promoted returns the managed server that kingbus should follow in place of a source that accepts no
 // writes. Another tool has promoted that server, or all members of its cluster accept writes. Promoted
 // returns "" if there is none.
-func (m *Manager) Promoted(ctx context.Context) (string, error) {
-	name, _, err := m.promoted(ctx)
+func (f *Fleet) Promoted(ctx context.Context) (string, error) {
+	name, _, err := f.promoted(ctx)
 	return name, err
 }
 
 // promoted is Promoted. If servers accept writes and kingbus follows none, why has the reason and the
 // next step.
-func (m *Manager) promoted(ctx context.Context) (name, why string, err error) {
-	list, err := m.Roles(ctx)
-	link, now := m.host.Link(), m.stream.Status()
+func (f *Fleet) promoted(ctx context.Context) (name, why string, err error) {
+	list, err := f.Roles(ctx)
+	link, now := f.Host.Link(), f.Stream.Status()
 	for i := range list { // replication does not bring imported transactions, so waiting does not help
 		list[i].Lacks = list[i].Lacks.Subtract(now.Imported)
 	}
 	name, why = chooseWritable(list, source.NodeFollowed(now.Source), link.Followed && !link.silent())
-	from, known := m.source()
+	from, known := f.LastSource()
 	if name == "" || !known || from.Name != name {
 		return name, why, err
 	}
-	if slices.ContainsFunc(list, func(l Listed) bool { return l.Address() == m.host.Source() }) {
+	if slices.ContainsFunc(list, func(l Listed) bool { return l.Address() == f.Host.Source() }) {
 		return "", "", err // kingbus already tries to follow it
 	}
-	return "", m.errUnmanaged().Error(), err // it only has the server_id of the source
+	return "", f.errUnmanaged().Error(), err // it only has the server_id of the source
 }
 
 // chooseWritable is the decision of promoted. followed is the source, and linked means that its binlog

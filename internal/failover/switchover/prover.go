@@ -17,7 +17,6 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/stream"
 )
 
@@ -67,11 +66,14 @@ const (
 )
 
 // Prover returns the source of proofs for the port of applications.
-func (m *Manager) Prover(cfg ProverConfig) primaryproxy.Prover { return &prover{cfg: cfg, m: m} }
+func (r *Router) Prover(cfg ProverConfig) primaryproxy.Prover {
+	return &prover{cfg: cfg, router: r, fleet: r.fleet}
+}
 
 type prover struct {
 	cfg     ProverConfig
-	m       *Manager
+	router  *Router
+	fleet   *Fleet
 	conn    mysqlctl.Conn // has no Client without a session
 	refused time.Time     // when the source last refused a session; zero after a login
 	refusal string        // its error
@@ -102,8 +104,8 @@ func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
 }
 
 func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
-	changed := p.m.stream.SettingsChanged()
-	strict := p.m.strict() // first, because the settings of the next source say nothing about this one
+	changed := p.fleet.Stream.SettingsChanged()
+	strict := p.fleet.strict() // first, because the settings of the next source say nothing about this one
 	if !p.current() {
 		return primaryproxy.Proof{Gone: true}
 	}
@@ -113,7 +115,7 @@ func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 		return primaryproxy.Proof{Exempt: true, Revoked: changed}
 	}
 	now, err := p.sample(ctx, held)
-	link := p.m.host.Link()
+	link := p.fleet.Host.Link()
 	linked := link.Followed && !link.Stopped
 	switch {
 	case errors.Is(err, errNoSession) && linked: // otherwise, a busy source would stop all applications
@@ -121,7 +123,7 @@ func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 	case err != nil:
 		return primaryproxy.Proof{Gone: refused(err)}
 	}
-	if !p.compare(StoredIn(p.m.stream.Status()), now) && held && !p.compareLeader(ctx, now) {
+	if !p.compare(StoredIn(p.fleet.Stream.Status()), now) && held && !p.compareLeader(ctx, now) {
 		if p.semiSyncOff(ctx) {
 			return p.waive(ctx)
 		}
@@ -136,15 +138,9 @@ func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 	return p.proof
 }
 
-// strict reports whether a failover by kingbus relies on the semi-sync of the source.
-func (m *Manager) strict() bool {
-	_, managed := m.Source()
-	return managed && m.host.Variables().Failover != variable.FailoverFollow && m.Now().Source.Strict()
-}
-
 // current reports whether the server is still the source in this node's settings.
 func (p *prover) current() bool {
-	address, _ := p.m.unfencedSource() // the node logs the error
+	address, _ := p.router.unfencedSource() // the node logs the error
 	return address == p.cfg.Address
 }
 
@@ -154,7 +150,7 @@ func (p *prover) waive(ctx context.Context) primaryproxy.Proof {
 	ctx, cancel := context.WithTimeout(ctx, leaderTime)
 	defer cancel()
 	now := time.Now()
-	if p.m.stream.CatchUp(ctx) != nil || !p.current() {
+	if p.fleet.Stream.CatchUp(ctx) != nil || !p.current() {
 		return primaryproxy.Proof{}
 	}
 	return primaryproxy.Proof{Safe: now, Flow: now}
@@ -183,8 +179,8 @@ func (p *prover) compareLeader(ctx context.Context, now sample) bool {
 // await waits a moment for this node to get the commits of a sample.
 func (p *prover) await(now sample) {
 	for late := time.After(usableEvery); ; {
-		changed := p.m.stream.Changed()
-		if p.compare(StoredIn(p.m.stream.Status()), now) {
+		changed := p.fleet.Stream.Changed()
+		if p.compare(StoredIn(p.fleet.Stream.Status()), now) {
 			return
 		}
 		select {

@@ -36,7 +36,7 @@ func testExemptionEnds(t *testing.T) {
 	c, _ := newCluster(t, one)
 	host, log := newStubHost(c), slog.New(slog.DiscardHandler)
 	host.source = one.Address
-	gate, run := primaryproxy.NewGate(log, NewManager(c, host, nil).Prover(ProverConfig{
+	gate, run := primaryproxy.NewGate(log, NewRouter(NewFleet(c, host, nil)).Prover(ProverConfig{
 		Address: one.Address(), Log: log,
 		Dial: func(context.Context) (mysqlctl.Conn, error) {
 			return mysqlctl.Conn{}, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}

@@ -52,36 +52,36 @@ const erCloneRunning = 3634
 // replica of kingbus. Repeat the call until the rebuild is done. lose has the transactions that may
 // get lost: those that kingbus never received. If the server has others, too, Rebuild changes
 // nothing.
-func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebuild, error) {
-	p, err := m.planCopy(ctx, name, &lose)
+func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebuild, error) {
+	p, err := j.planCopy(ctx, name, &lose)
 	if err != nil {
 		return Rebuild{}, err
 	}
 	if p.Done {
-		return p.Rebuild, m.Attach(ctx, name)
+		return p.Rebuild, j.Attach(ctx, name)
 	}
-	if err := m.takeOver(ctx, p.to); err != nil {
+	if err := j.fleet.Store.takeOver(ctx, p.to); err != nil {
 		return Rebuild{}, err
 	}
 	if p.unverified != nil || !p.copying { // a copy that runs may have another donor
-		if err := m.Put(ctx, unverifiedPrefix+name, p.unverified); err != nil {
+		if err := j.fleet.Store.Put(ctx, unverifiedPrefix+name, p.unverified); err != nil {
 			return Rebuild{}, err
 		}
 	}
-	if err := m.rememberDelay(ctx, p); err != nil {
+	if err := j.rememberDelay(ctx, p); err != nil {
 		return Rebuild{}, err
 	}
-	if err := m.noteCopy(ctx, p); err != nil {
+	if err := j.noteCopy(ctx, p); err != nil {
 		return Rebuild{}, err
 	}
 	r, s, donor := p.Rebuild, p.to, p.donor
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()
 	allowed := func(ctx context.Context) error {
-		_, err := m.idleReplica(ctx, name)
+		_, err := j.fleet.idleReplica(ctx, name)
 		return err
 	}
-	err = m.dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor, allowed) })
+	err = j.fleet.Dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor, allowed) })
 	switch {
 	case wire.IsCode(err, wire.ErRestartRefused):
 		r.Down = true
@@ -95,8 +95,8 @@ func (m *Manager) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebu
 }
 
 // PlanRebuild returns the donor and the warnings of a rebuild, or why it would be refused. It changes nothing.
-func (m *Manager) PlanRebuild(ctx context.Context, name string) (Rebuild, error) {
-	p, err := m.planCopy(ctx, name, nil)
+func (j *Rejoiner) PlanRebuild(ctx context.Context, name string) (Rebuild, error) {
+	p, err := j.planCopy(ctx, name, nil)
 	p.Done = false // the server needs no copy, but may not be a replica yet
 	return p.Rebuild, err
 }
@@ -112,22 +112,22 @@ type copyPlan struct {
 }
 
 // planCopy finds all obstacles of a rebuild. lose may be nil if the server is not changed.
-func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p copyPlan, err error) {
-	if err := m.stream.CatchUp(ctx); err != nil {
+func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set) (p copyPlan, err error) {
+	if err := j.fleet.Stream.CatchUp(ctx); err != nil {
 		return p, err
 	}
-	servers, err := m.Servers()
+	servers, err := j.fleet.Store.Servers()
 	if err == nil {
-		p.to, err = m.replica(name)
+		p.to, err = j.fleet.replica(name)
 	}
 	if err != nil {
 		return p, err
 	}
-	rewind, barred := m.Now().Unfinished(p.to)
+	rewind, barred := j.fleet.Now().Unfinished(p.to)
 	if barred && rewind.Error == "" {
 		return p, fmt.Errorf("%s: %w", name, rewind.bar(p.to))
 	}
-	r, done := m.asking(checkTime)
+	r, done := j.fleet.asking(checkTime)
 	defer done()
 	err = r.On(ctx, p.to, func(c mysqlctl.Conn) (err error) {
 		p.copying, err = c.Copying(ctx)
@@ -137,12 +137,12 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 		return p, err
 	}
 	const parts = instance.Settings | instance.GTIDs | instance.Privileges | instance.BinlogFilter | instance.Detached
-	to := m.look(ctx, r, p.to, parts)
+	to := r.look(ctx, p.to, parts)
 	// The server may have transactions from a node that is ahead of this one.
-	if err := cmp.Or(to.err, m.stream.CatchUp(ctx)); err != nil {
+	if err := cmp.Or(to.err, j.fleet.Stream.CatchUp(ctx)); err != nil {
 		return p, err
 	}
-	now := m.stream.Status()
+	now := j.fleet.Stream.Status()
 	if err := mayRebuild(to.state, now, lose); err != nil {
 		return p, fmt.Errorf("%s: %w", name, err)
 	}
@@ -154,14 +154,14 @@ func (m *Manager) planCopy(ctx context.Context, name string, lose *gtid.Set) (p 
 	if err := health.OfRecipient(to.state).Refusal(); err != nil && !p.copying {
 		return p, fmt.Errorf("%s: %w", name, err)
 	}
-	donor, err := m.donor(ctx, r, to, servers)
+	donor, err := r.donor(ctx, to, servers)
 	p.donor, p.From, p.copied = donor.login, donor.Name, donor.state.Executed
 	var doubts []string
 	for _, f := range donor.Findings.With(health.Doubt) {
 		doubts, p.Warnings = append(doubts, f.Text), append(p.Warnings, donor.Name+": "+f.Line())
 		p.unverified = meta.Encode(clip("its donor was " + donor.Name + ", and " + strings.Join(doubts, "; ")))
 	}
-	for _, f := range health.Judge(m.caseOf(&to)).Open() {
+	for _, f := range health.Judge(j.fleet.caseOf(&to)).Open() {
 		if f.ID == health.BinlogFilter {
 			p.Warnings = append(p.Warnings, name+": "+f.Text+". The copy replaces such databases, too: dump them first")
 		}
@@ -190,7 +190,7 @@ func mayRebuild(st instance.State, now stream.Status, lose *gtid.Set) error {
 
 // donor returns the server whose data is copied. Among those with the fewest doubts, it prefers a replica,
 // to avoid load on the source.
-func (m *Manager) donor(ctx context.Context, r reader, to Listed, servers []mysqlctl.Server) (Listed, error) {
+func (r reader) donor(ctx context.Context, to Listed, servers []mysqlctl.Server) (Listed, error) {
 	var fit []Listed
 	var obstacles []error
 	uncloned := false
@@ -198,10 +198,10 @@ func (m *Manager) donor(ctx context.Context, r reader, to Listed, servers []mysq
 		if s.Name == to.Name {
 			continue
 		}
-		l := m.look(ctx, r, s, health.Parts|instance.Tables)
+		l := r.look(ctx, s, health.Parts|instance.Tables)
 		if l.err != nil {
 			obstacles = append(obstacles, l.err)
-		} else if err := m.judgeDonor(ctx, &l, to); err != nil {
+		} else if err := r.judgeDonor(ctx, &l, to); err != nil {
 			obstacles = append(obstacles, fmt.Errorf("%s: %w", l.Name, err))
 		} else {
 			fit = append(fit, l)
@@ -211,7 +211,7 @@ func (m *Manager) donor(ctx context.Context, r reader, to Listed, servers []mysq
 	if uncloned { // a server that hides its tables most likely has the same ones
 		fit = slices.DeleteFunc(fit, func(l Listed) bool { return !l.state.Knows(instance.Tables) })
 	}
-	if _, managed := m.source(); !managed {
+	if _, managed := r.fleet.LastSource(); !managed {
 		obstacles = append(obstacles, errors.New("the source is not a managed server: `kingbus server add` adds it"))
 	}
 	if len(fit) == 0 { // the obstacles are those of other servers, so they must not decide the code of the answer
@@ -228,15 +228,15 @@ func (m *Manager) donor(ctx context.Context, r reader, to Listed, servers []mysq
 }
 
 // judgeDonor adds the findings of a server, and returns why it cannot be copied to another one.
-func (m *Manager) judgeDonor(ctx context.Context, l *Listed, to Listed) error {
-	if err := m.stream.CatchUp(ctx); err != nil {
+func (r reader) judgeDonor(ctx context.Context, l *Listed, to Listed) error {
+	if err := r.fleet.Stream.CatchUp(ctx); err != nil {
 		return err
 	}
-	c, now := m.caseOf(l), m.stream.Status()
+	c, now := r.fleet.caseOf(l), r.fleet.Stream.Status()
 	c.Recipient = &to.state
 	if !l.Source {
-		source, _ := m.source()
-		c.Source, c.Surplus = new(m.lostOrigin(source).state), l.state.Errant(now.WithImported())
+		source, _ := r.fleet.LastSource()
+		c.Source, c.Surplus = new(r.fleet.lostOrigin(source).state), l.state.Errant(now.WithImported())
 	}
 	if !c.Surplus.IsEmpty() { // even harmless ones: a copy has no binlog in which kingbus could read them
 		c.Harm = errors.New("a copy would have them, too")

@@ -19,13 +19,13 @@ import (
 
 // enlist begins the wait of a failover. It starts a stopped replication only if the operator has asked for that.
 func (r *Runner) enlist(ctx context.Context, sw *Switch, l Listed) error {
-	r.noteBacklog(sw, l.state.Lacks(r.cfg.Stream.Status().Executed).Count())
+	r.report(sw, new(l.state.Lacks(r.fleet.Stream.Status().Executed).Count()), nil)
 	t := l.state.Channel.Threads()
 	if t == nil || l.state.Replicating || !sw.overrules(health.Replication) {
 		sw.stopped = t != nil && !t.Applying
 		return nil
 	}
-	return r.store.change(ctx, r.dial, l.login, func(c mysqlctl.Conn) error {
+	return r.fleet.change(ctx, r.fleet.Dial, l.login, func(c mysqlctl.Conn) error {
 		return c.StartReplica(ctx, r.still(sw))
 	})
 }
@@ -56,8 +56,7 @@ func (r *Runner) dismiss(ctx context.Context, sw *Switch, c mysqlctl.Conn) error
 		return c.Bar(ctx, r.still(sw))
 	}
 	if !st.Channel.Foreign() {
-		m := move{c: c, now: r.cfg.Stream.Status, account: r.manager().replication}
-		return c.Attach(ctx, sw.To, r.still(sw), m.how)
+		return r.rejoiner.Connect(ctx, c, sw.To, false, r.still(sw))
 	}
 	if err := c.Bar(ctx, r.still(sw)); err != nil {
 		return err
@@ -88,7 +87,7 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 		left := st.Lacks(set).Count()
 		first = max(first, left)
 		sw.advances, backlog = left < backlog && left <= first-first/4, left
-		r.noteBacklog(sw, backlog)
+		r.report(sw, new(backlog), nil)
 		if err := halted(sw, st); err != nil {
 			return err
 		}
@@ -119,12 +118,7 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 // feed connects the new server to this node.
 func (r *Runner) feed(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysqlctl.Server) error {
 	r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
-	how := func(ctx context.Context, name string) (mysqlctl.Replication, error) {
-		how, err := r.manager().replication(ctx, name)
-		return how.Nearest(), err
-	}
-	m := move{c: c, now: r.cfg.Stream.Status, account: how}
-	return c.Attach(ctx, to.Name, r.still(sw), m.how)
+	return r.rejoiner.Connect(ctx, c, to.Name, true, r.still(sw))
 }
 
 // unlock ends sessions that block the new server of a failover, and reports whether it was blocked. A
@@ -155,7 +149,7 @@ func (r *Runner) unlock(
 	}
 	if errors.Is(err, mysqlctl.ErrSpared) {
 		err = fmt.Errorf("a %s blocks it, and %w", b.Lock, err)
-		r.noteError(sw, err)
+		r.report(sw, nil, err)
 	}
 	return b.Lock != "", err
 }
@@ -180,7 +174,7 @@ func (r *Runner) withBlock(ctx context.Context, to mysqlctl.Server, late error) 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTime)
 	defer cancel()
 	var blocked error
-	_ = r.dial.On(ctx, to, func(c mysqlctl.Conn) error { // late is the error that matters
+	_ = r.fleet.Dial.On(ctx, to, func(c mysqlctl.Conn) error { // late is the error that matters
 		st, err := instance.Read(ctx, c, instance.Channels|instance.Locks)
 		if st.Block.Lock != "" {
 			blocked = fmt.Errorf("%w. It is blocked by %s", late, st.Block)

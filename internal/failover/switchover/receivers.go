@@ -49,10 +49,10 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, now *Roster
 
 // guardedReplicas returns the servers that kingbus may change, without the source.
 func (r *Runner) guardedReplicas() (replicas []mysqlctl.Server) {
-	servers := r.store.Now().Managed()
-	source := r.sourceUUID()
+	servers := r.fleet.Now().Managed()
+	source := r.fleet.sourceUUID()
 	for _, s := range servers {
-		if s.Unguarded == "" && s.UUID != source && r.store.Now().Barred(s) == nil {
+		if s.Unguarded == "" && s.UUID != source && r.fleet.Now().Barred(s) == nil {
 			replicas = append(replicas, s)
 		}
 	}
@@ -67,10 +67,10 @@ func (r *Runner) restartReceivers(ctx context.Context) bool {
 	for _, s := range slices.DeleteFunc(r.guardedReplicas(), mysqlctl.Server.Maria) {
 		wait.Go(func() {
 			cause := ""
-			err := r.poll().On(ctx, s, func(c mysqlctl.Conn) (err error) {
-				cause, err = c.RestartReceiver(ctx, r.cfg.Host.Nodes())
+			err := r.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
+				cause, err = c.RestartReceiver(ctx, r.fleet.Host.Nodes())
 				if err == nil && cause == "" {
-					_, err = r.store.rememberOptions(ctx, s.Name, c)
+					_, err = r.fleet.Store.rememberOptions(ctx, s.Name, c)
 				}
 				return err
 			})

@@ -85,11 +85,11 @@ func testFailoverRestartsReceiver(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	one.hangUp = func(string) bool { return true }
 	two.receiver, two.from, two.executed = &brokenHandshake, hostOf(r).nodes()[0], uuidOne+":1-4"
-	if _, err := r.store.Start(t.Context(), Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
+	if _, err := r.fleet.Store.Begin(t.Context(), Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	idleFor(t, r, time.Second)
-	if sw, err := r.store.Switch(); err != nil || !two.writable() {
+	if sw, err := r.fleet.Store.Switch(); err != nil || !two.writable() {
 		t.Errorf("db2 is not the source: %+v, %v", sw, err)
 	}
 }
@@ -113,20 +113,20 @@ func TestNewReplicaGetsNothing(t *testing.T) {
 			one.hangUp = func(sql string) bool {
 				if sql == "START REPLICA FOR CHANNEL ''" {
 					one.receiver = &tc.receiver
-					if sw, err := r.store.Switch(); err != nil || sw.Fenced() || !two.writable() {
+					if sw, err := r.fleet.Store.Switch(); err != nil || sw.Fenced() || !two.writable() {
 						t.Errorf("writes are still refused: %+v, %v", sw, err)
 					}
 				}
 				return false
 			}
-			if _, err := r.store.Start(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
+			if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
 				t.Fatal(err)
 			}
 			idleFor(t, r, time.Second)
-			if sw, err := r.store.Switch(); err != nil || sw.Step != StepDone || !strings.Contains(sw.Error, tc.want) {
+			if sw, err := r.fleet.Store.Switch(); err != nil || sw.Step != StepDone || !strings.Contains(sw.Error, tc.want) {
 				t.Errorf("the switchover: %+v, %v; want %q", sw, err, tc.want)
 			}
-			err := r.manager().Attach(t.Context(), "db1")
+			err := r.parts().Attach(t.Context(), "db1")
 			if !errors.Is(err, mysqlctl.ErrNotReceiving) || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("the rejoin: %v, want %q", err, tc.want)
 			}

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
-	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
@@ -16,13 +14,6 @@ import (
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
-
-// rejoins reports whether the leader makes a former source a replica by itself.
-func (m *Manager) rejoins() bool {
-	v := m.host.Variables()
-	return (v.Rejoin == variable.RejoinClean || v.Rejoin == variable.RejoinRewind) &&
-		v.Failover != variable.FailoverFollow
-}
 
 // leftError is why kingbus leaves a server to an operator. Without final, a setting or a grant can change that.
 type leftError struct {
@@ -34,35 +25,34 @@ func (e *leftError) Error() string { return e.why }
 
 // rejoin makes a former source a replica, or begins its rewind, or stores why it does neither. With last, any error
 // is such a reason. This is no operator's attention: see Store.attend.
-func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, seen *Roster, last bool) error {
-	m := r.manager()
+func (a *Automatic) rejoin(ctx context.Context, s mysqlctl.Server, seen *Roster, last bool) error {
 	f, noted := seen.Former(s.Name)
 	if !noted {
 		return errChanged
 	}
-	st, err := m.polling().read(ctx, s, instance.Settings|instance.GTIDs|instance.Channels)
+	st, err := a.fleet.polling().read(ctx, s, instance.Settings|instance.GTIDs|instance.Channels)
 	if err != nil {
 		return err
 	}
-	stored := m.stream.Status().WithImported()
+	stored := a.fleet.Stream.Status().WithImported()
 	if st.Replicating && !st.Channel.Foreign() || !f.Had.ContainsSet(st.Executed.Intersect(stored)) ||
-		m.host.Source() == s.Address() { // it has had a role since
-		return m.Replace(ctx, seen, formerPrefix+s.Name, nil)
+		a.fleet.Host.Source() == s.Address() { // it has had a role since
+		return a.fleet.Store.Replace(ctx, seen, formerPrefix+s.Name, nil)
 	}
 	if f.Final {
 		return nil
 	}
 	errant := st.Errant(stored)
 	if err = f.untouched(s, st, stored); err == nil && !errant.IsEmpty() {
-		if err = m.rewindByItself(ctx, s, f, errant); err == nil {
-			r.cfg.Log.Info("rewinding a former source", "server", s.Name, "gtids", errant.Line())
+		if err = a.rewindByItself(ctx, s, f, errant); err == nil {
+			a.log.Info("rewinding a former source", "server", s.Name, "gtids", errant.Line())
 			return nil
 		}
-		if errors.As(err, new(*leftError)) && f.Left == "" && r.attachFormer(ctx, s, seen) == nil {
+		if errors.As(err, new(*leftError)) && f.Left == "" && a.attachFormer(ctx, s, seen) == nil {
 			return nil // its errant transactions change no data
 		}
 	} else if err == nil {
-		err = r.attachFormer(ctx, s, seen)
+		err = a.attachFormer(ctx, s, seen)
 	}
 	var left *leftError
 	switch {
@@ -73,10 +63,10 @@ func (r *Runner) rejoin(ctx context.Context, s mysqlctl.Server, seen *Roster, la
 		return err
 	}
 	if f.Left != clip(left.why) {
-		r.cfg.Log.Warn("leaving a former source to an operator", "server", s.Name, "reason", left.why)
+		a.log.Warn("leaving a former source to an operator", "server", s.Name, "reason", left.why)
 	}
 	f.Left, f.Final, f.Errant = clip(left.why), left.final, errant
-	return m.Replace(ctx, seen, formerPrefix+s.Name, meta.Encode(f))
+	return a.fleet.Store.Replace(ctx, seen, formerPrefix+s.Name, meta.Encode(f))
 }
 
 // untouched returns a *leftError if somebody has given the server another use, or if its data may have changed.
@@ -100,35 +90,34 @@ func (f storedFormer) untouched(s mysqlctl.Server, st instance.State, stored gti
 }
 
 // attachFormer makes a server a replica as long as its record is unchanged.
-func (r *Runner) attachFormer(ctx context.Context, s mysqlctl.Server, seen *Roster) error {
-	m := r.manager()
+func (a *Automatic) attachFormer(ctx context.Context, s mysqlctl.Server, seen *Roster) error {
 	allowed := func(ctx context.Context) error {
-		err := m.mayChange(s.Name)(ctx)
-		if err == nil && !m.Now().Same(seen, formerPrefix+s.Name) {
+		err := a.rejoiner.mayChange(s.Name)(ctx)
+		if err == nil && !a.fleet.Now().Same(seen, formerPrefix+s.Name) {
 			err = errChanged
 		}
 		return errors.Join(err, ctx.Err())
 	}
-	if err := m.Store.attach(ctx, m.dial, s, allowed, m.replication, m.stream); err != nil {
+	if err := a.rejoiner.AttachServer(ctx, s, allowed); err != nil {
 		return err
 	}
-	r.cfg.Log.Info("a server has rejoined", "server", s.Name)
-	r.cfg.Note(ctx, journal.Event{Kind: journal.ServerRejoined, What: s.Name + " became a replica of kingbus"})
-	return m.Replace(ctx, seen, formerPrefix+s.Name, nil)
+	a.log.Info("a server has rejoined", "server", s.Name)
+	a.note(ctx, journal.Event{Kind: journal.ServerRejoined, What: s.Name + " became a replica of kingbus"})
+	return a.fleet.Store.Replace(ctx, seen, formerPrefix+s.Name, nil)
 }
 
 const mayBeConfirmed = "clients may have got a confirmation for its errant transactions, because "
 
 // mayRewind returns a *leftError unless the settings and the end of a former source allow an automatic rewind.
-func (m *Manager) mayRewind(s mysqlctl.Server, f storedFormer) error {
+func (a *Automatic) mayRewind(s mysqlctl.Server, f storedFormer) error {
 	switch exception := health.MariaRewind(); {
 	case f.Rewound:
 		return &leftError{"it has got errant transactions after its rewind", true}
-	case m.host.Variables().Rejoin != variable.RejoinRewind:
+	case a.fleet.Host.Variables().Rejoin != variable.RejoinRewind:
 		return &leftError{"it has errant transactions, and the setting rejoin is clean", false}
 	case f.Doubt != "":
 		return &leftError{mayBeConfirmed + f.Doubt, true}
-	case s.Maria() && !m.Accepted().Covers(exception):
+	case s.Maria() && !a.fleet.Store.Accepted().Covers(exception):
 		return &leftError{mayBeConfirmed + "MariaDB can confirm a commit that waits. `" + exception.AcceptCommand() +
 			"` accepts that", false}
 	}
@@ -136,12 +125,12 @@ func (m *Manager) mayRewind(s mysqlctl.Server, f storedFormer) error {
 }
 
 // rewindByItself begins a rewind if no client has got a confirmation for the errant transactions.
-func (m *Manager) rewindByItself(ctx context.Context, s mysqlctl.Server, f storedFormer, errant gtid.Set) error {
-	if err := m.mayRewind(s, f); err != nil {
+func (a *Automatic) rewindByItself(ctx context.Context, s mysqlctl.Server, f storedFormer, errant gtid.Set) error {
+	if err := a.mayRewind(s, f); err != nil {
 		return err
 	}
 	var last gtid.Set
-	err := m.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+	err := a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		last, err = c.LoggedIn(ctx, f.File)
 		return err
 	})
@@ -154,11 +143,11 @@ func (m *Manager) rewindByItself(ctx context.Context, s mysqlctl.Server, f store
 		return &leftError{mayBeConfirmed + "it may have written some after its restart: " +
 			errant.Subtract(last).Line(), true}
 	case f.Left == "": // later, an operator may be connected
-		if _, err := m.quiet(ctx, s, m.mayChange(s.Name)); err != nil {
+		if _, err := a.rejoiner.quiet(ctx, s, a.rejoiner.mayChange(s.Name)); err != nil {
 			return err
 		}
 	}
-	d, err := m.draftRewind(ctx, s)
+	d, err := a.rejoiner.draftRewind(ctx, s)
 	switch {
 	case err != nil:
 	case !d.Plan.Errant.Equal(errant):
@@ -167,7 +156,7 @@ func (m *Manager) rewindByItself(ctx context.Context, s mysqlctl.Server, f store
 		return &leftError{mayBeConfirmed + "one session has committed several of them", true}
 	default:
 		d.Automatic = true
-		err = m.beginRewind(ctx, s, &d)
+		err = a.rejoiner.beginRewind(ctx, s, &d)
 	}
 	var refusal *mysqlctl.RewindRefusal
 	switch {
@@ -181,34 +170,6 @@ func (m *Manager) rewindByItself(ctx context.Context, s mysqlctl.Server, f store
 
 // erCommandFailed is the error of SHOW BINLOG EVENTS for a missing file (ER_ERROR_WHEN_EXECUTING_COMMAND).
 const erCommandFailed = 1220
-
-// ErrRejoining is returned while the leader makes a server a replica by itself.
-var ErrRejoining = errors.New("kingbus is making it a replica by itself")
-
-// rejoinWait limits how long a request waits for the leader's own work on a server.
-const rejoinWait = 6 * time.Second
-
-// awaitLeader waits until the leader has rejoined a server, or has left it to an operator. Two rejoins at once would
-// each replace the password of the other. A server that the leader cannot fence is the caller's matter.
-func (m *Manager) awaitLeader(ctx context.Context, s mysqlctl.Server) error {
-	pending := func() bool {
-		_, awaited := m.awaited(s.Name)
-		f, _ := m.Now().Former(s.Name)
-		return awaited && f.Left == ""
-	}
-	if !pending() {
-		return nil
-	}
-	if _, err := m.dial.Probe(ctx, s); err != nil {
-		return fmt.Errorf("%w. kingbus continues by itself when the server answers", err)
-	}
-	for end := time.Now().Add(rejoinWait); pending() && time.Now().Before(end) && notify.Pause(ctx, rejoinEvery); {
-	}
-	if pending() && m.Now().Barred(s) == nil && !m.Now().Of(s.Name).Unfenced {
-		return fmt.Errorf("%s: %w", s.Name, ErrRejoining)
-	}
-	return nil
-}
 
 // takeOver keeps the leader from rejoining a server whose data an operator replaces.
 func (s *Store) takeOver(ctx context.Context, server mysqlctl.Server) error {

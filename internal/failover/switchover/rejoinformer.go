@@ -28,7 +28,7 @@ type storedFormer struct {
 
 // noteFormer records in a switch how its old source has ended.
 func (r *Runner) noteFormer(sw *Switch) {
-	now := r.cfg.Stream.Status() // first, so that the file is not from after the crash
+	now := r.fleet.Stream.Status() // first, so that the file is not from after the crash
 	if now.Node.Format < formats.Rewind || sw.Promoted || r.cfg.Former == nil {
 		return
 	}

@@ -3,11 +3,13 @@ package switchover
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/raftlog/journal"
 )
 
 const (
@@ -19,91 +21,111 @@ const (
 	leftEvery = 10 * time.Second
 )
 
+// Automatic is the part of the leader: it carries out rewinds, and takes former sources back.
+type Automatic struct {
+	rejoiner *Rejoiner
+	fleet    *Fleet
+	log      *slog.Logger
+	note     func(context.Context, journal.Event)
+}
+
+// NewAutomatic returns an Automatic. note is journal.Recorder.Note.
+func NewAutomatic(j *Rejoiner, log *slog.Logger, note func(context.Context, journal.Event)) *Automatic {
+	return &Automatic{j, j.fleet, log, note}
+}
+
+// Run works whenever this node leads, until ctx ends.
+func (a *Automatic) Run(ctx context.Context) error {
+	WhileLeading(ctx, a.fleet.Stream, a.takeBack)
+	return nil
+}
+
 // takeBack runs on the leader until ctx ends. It rewinds and rejoins servers, each in its own goroutine. So no switch
 // and no other server waits for that.
-func (r *Runner) takeBack(ctx context.Context) {
+func (a *Automatic) takeBack(ctx context.Context) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	var mu sync.Mutex
-	busy, m := map[string]bool{}, r.manager()
+	busy := map[string]bool{}
 	// release also keeps the server if a change of the settings has just brought new work.
 	release := func(name string) bool {
 		mu.Lock()
 		defer mu.Unlock()
-		if _, awaited := m.awaited(name); awaited && ctx.Err() == nil {
+		if _, awaited := a.rejoiner.awaited(name); awaited && ctx.Err() == nil {
 			return false
 		}
 		delete(busy, name)
 		return true
 	}
 	var err error
-	for now := r.store.Now(); err == nil; now, err = r.store.Await(ctx, now.Revision) {
+	for now := a.fleet.Now(); err == nil; now, err = a.fleet.Store.Await(ctx, now.Revision) {
 		servers := now.Managed()
 		mu.Lock()
 		for _, s := range servers {
-			if _, awaited := m.awaited(s.Name); awaited && !busy[s.Name] {
+			if _, awaited := a.rejoiner.awaited(s.Name); awaited && !busy[s.Name] {
 				busy[s.Name] = true
 				group.Go(func() {
 					for failures := 0; !release(s.Name); {
-						failures = r.takeBackOnce(ctx, s.Name, failures)
+						failures = a.takeBackOnce(ctx, s.Name, failures)
 					}
 				})
 			}
 		}
 		mu.Unlock()
 	}
+	<-ctx.Done() // the stream may be closing
 }
 
 // awaited returns a server, and whether the leader has to rewind or rejoin it.
-func (m *Manager) awaited(name string) (mysqlctl.Server, bool) {
-	s, err := m.Server(name)
-	if w, unfinished := m.Now().Unfinished(s); err != nil || unfinished {
+func (j *Rejoiner) awaited(name string) (mysqlctl.Server, bool) {
+	s, err := j.fleet.Store.Server(name)
+	if w, unfinished := j.fleet.Now().Unfinished(s); err != nil || unfinished {
 		return s, err == nil && w.Error == ""
 	}
-	f, noted := m.Now().Former(name)
-	return s, noted && (f.Rewound || m.rejoins())
+	f, noted := j.fleet.Now().Former(name)
+	return s, noted && (f.Rewound || j.fleet.rejoins())
 }
 
 // takeBackOnce does the next piece of work for a server, and pauses. It returns the new number of failures.
-func (r *Runner) takeBackOnce(ctx context.Context, name string, failures int) int {
-	m, now := r.manager(), r.store.Now()
-	s, awaited := m.awaited(name)
+func (a *Automatic) takeBackOnce(ctx context.Context, name string, failures int) int {
+	now := a.fleet.Now()
+	s, awaited := a.rejoiner.awaited(name)
 	w, rewinds := now.Unfinished(s)
 	sw, err := now.Switch()
 	last := failures+1 >= maxAttempts
 	switch {
 	case !awaited || err != nil || now.Of(name).Unfenced, !rewinds && sw != nil && !sw.Ended():
-		r.pause(ctx, now, leftEvery) // a later fence would end the sessions of a rewind
+		a.pause(ctx, now, leftEvery) // a later fence would end the sessions of a rewind
 		return 0
 	case rewinds:
-		err = m.rewindStep(ctx, s, w, last)
+		err = a.rejoiner.rewindStep(ctx, s, w, last)
 	default:
-		err = r.rejoin(ctx, s, now, last)
+		err = a.rejoin(ctx, s, now, last)
 	}
 	if err == nil {
-		r.pause(ctx, now, leftEvery)
+		a.pause(ctx, now, leftEvery)
 		return 0
 	}
 	if errors.Is(err, errChanged) || errors.Is(err, ErrBusy) {
 		notify.Pause(ctx, rejoinEvery)
 		return failures
 	}
-	if _, down := r.dial.Probe(ctx, s); down != nil {
-		r.cfg.Log.Debug("a server to rejoin does not answer", "server", name, "error", err)
+	if _, down := a.fleet.Dial.Probe(ctx, s); down != nil {
+		a.log.Debug("a server to rejoin does not answer", "server", name, "error", err)
 		notify.Pause(ctx, time.Second)
 		return 0
 	}
-	r.cfg.Log.Warn("cannot rejoin a server yet; retrying", "server", name, "error", err)
+	a.log.Warn("cannot rejoin a server yet; retrying", "server", name, "error", err)
 	failures = min(failures+1, maxAttempts)
 	notify.Pause(ctx, rejoinEvery<<failures)
 	return failures
 }
 
 // pause waits for newer settings, or for a time.
-func (r *Runner) pause(ctx context.Context, seen *Roster, limit time.Duration) {
+func (a *Automatic) pause(ctx context.Context, seen *Roster, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if _, err := r.store.Await(ctx, seen.Revision); err != nil {
+	if _, err := a.fleet.Store.Await(ctx, seen.Revision); err != nil {
 		<-ctx.Done() // the stream may be closing
 	}
 }

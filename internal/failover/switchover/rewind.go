@@ -32,13 +32,6 @@ type Rewinder interface {
 	Reset(ctx context.Context, s mysqlctl.Server, p mysqlctl.RewindPlan, allowed func(context.Context) error) error
 }
 
-// WithRewinder returns a Manager that can plan rewinds.
-func (m *Manager) WithRewinder(r Rewinder) *Manager {
-	with := *m
-	with.rewinder = r
-	return &with
-}
-
 // draft is a rewind that is not stored yet.
 type draft struct {
 	storedRewind
@@ -50,23 +43,23 @@ type draft struct {
 
 // PlanRewind returns what a rewind would remove, or why it would be refused. It changes nothing. The result has no
 // GTIDs if the server needs no rewind. It has an ID if the server has an unfinished one.
-func (m *Manager) PlanRewind(ctx context.Context, name string) (Rewind, error) {
-	s, err := m.rewindable(ctx, name)
+func (j *Rejoiner) PlanRewind(ctx context.Context, name string) (Rewind, error) {
+	s, err := j.rewindable(ctx, name)
 	if err != nil {
 		return Rewind{}, err
 	}
 	var harmless bool
-	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		st, now, err := m.compare(ctx, c)
+	err = j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		st, now, err := j.compare(ctx, c)
 		stored := now.WithImported()
 		harmless = err == nil && !st.Errant(stored).IsEmpty() && keepsErrant(ctx, c, st, stored)
 		return err
 	})
 	d := draft{storedRewind: storedRewind{Server: name}}
 	if err == nil && !harmless {
-		d, err = m.draftRewind(ctx, s)
+		d, err = j.draftRewind(ctx, s)
 	}
-	if w, unfinished := m.Now().Unfinished(s); unfinished {
+	if w, unfinished := j.fleet.Now().Unfinished(s); unfinished {
 		return w.shown(), nil
 	}
 	return d.shown(), explainRefusal(s, err)
@@ -74,16 +67,16 @@ func (m *Manager) PlanRewind(ctx context.Context, name string) (Rewind, error) {
 
 // Rewind makes a server read-only, and begins its rewind, or lets a failed one continue. The leader then makes the
 // server a replica. lose has the transactions that may be removed. The result has no ID if there is nothing to remove.
-func (m *Manager) Rewind(ctx context.Context, name string, lose gtid.Set) (Rewind, error) {
-	s, err := m.rewindable(ctx, name)
+func (j *Rejoiner) Rewind(ctx context.Context, name string, lose gtid.Set) (Rewind, error) {
+	s, err := j.rewindable(ctx, name)
 	if err != nil {
 		return Rewind{}, err
 	}
-	d, err := m.askRewind(ctx, s, lose)
-	if w, unfinished := m.Now().Unfinished(s); unfinished && err != nil {
+	d, err := j.askRewind(ctx, s, lose)
+	if w, unfinished := j.fleet.Now().Unfinished(s); unfinished && err != nil {
 		err = nil
 		if w.Error != "" {
-			err = m.moveRewind(ctx, w, w.Step, "")
+			err = j.fleet.Store.moveRewind(ctx, w, w.Step, "")
 		}
 		d.storedRewind, d.Error = w, ""
 	}
@@ -91,70 +84,70 @@ func (m *Manager) Rewind(ctx context.Context, name string, lose gtid.Set) (Rewin
 }
 
 // askRewind begins the rewind that an operator has asked for.
-func (m *Manager) askRewind(ctx context.Context, s mysqlctl.Server, lose gtid.Set) (draft, error) {
-	st, err := m.quiet(ctx, s, m.mayChange(s.Name))
+func (j *Rejoiner) askRewind(ctx context.Context, s mysqlctl.Server, lose gtid.Set) (draft, error) {
+	st, err := j.quiet(ctx, s, j.mayChange(s.Name))
 	if err != nil {
 		return draft{}, err
 	}
-	if more := st.Errant(m.stream.Status().WithImported()).Subtract(lose); !more.IsEmpty() {
+	if more := st.Errant(j.fleet.Stream.Status().WithImported()).Subtract(lose); !more.IsEmpty() {
 		return draft{}, fmt.Errorf("%s has errant transactions that the request does not name: %s", s.Name, more.Line())
 	}
-	d, err := m.draftRewind(ctx, s)
+	d, err := j.draftRewind(ctx, s)
 	if err != nil || d.Plan.Errant.IsEmpty() {
 		return d, err
 	}
 	if !lose.ContainsSet(d.Plan.Errant) {
 		return d, fmt.Errorf("%s still gets errant transactions: stop the client that writes to it", s.Name)
 	}
-	err = m.beginRewind(ctx, s, &d)
+	err = j.beginRewind(ctx, s, &d)
 	return d, err
 }
 
 // rewindable returns a server for which the cluster allows a rewind now.
-func (m *Manager) rewindable(ctx context.Context, name string) (mysqlctl.Server, error) {
-	s, err := m.idleReplica(ctx, name)
-	if format := m.stream.Status().Node.Format; format < formats.Rewind {
+func (j *Rejoiner) rewindable(ctx context.Context, name string) (mysqlctl.Server, error) {
+	s, err := j.fleet.idleReplica(ctx, name)
+	if format := j.fleet.Stream.Status().Node.Format; format < formats.Rewind {
 		return s, meta.TooEarly("a rewind", formats.Rewind, format)
 	}
 	return s, err
 }
 
 // mayChange returns a check that a server is neither the source nor being rewound, and that no switch is in progress.
-func (m *Manager) mayChange(name string) func(context.Context) error {
+func (j *Rejoiner) mayChange(name string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		s, err := m.idleReplica(ctx, name)
+		s, err := j.fleet.idleReplica(ctx, name)
 		if err != nil {
 			return err
 		}
-		return m.Now().Barred(s)
+		return j.fleet.Now().Barred(s)
 	}
 }
 
 // quiet makes a server read-only, and completes the commits that wait for semi-sync.
-func (m *Manager) quiet(
+func (j *Rejoiner) quiet(
 	ctx context.Context, s mysqlctl.Server, allowed func(context.Context) error,
 ) (st instance.State, err error) {
 	if err := allowed(ctx); err != nil {
 		return st, err
 	}
-	err = m.change(ctx, m.dial, s, func(c mysqlctl.Conn) (err error) {
-		st, err = shutReplica(ctx, c, allowed, m.stream)
+	err = j.fleet.change(ctx, j.fleet.Dial, s, func(c mysqlctl.Conn) (err error) {
+		st, err = shutReplica(ctx, c, allowed, j.fleet.Stream)
 		return err
 	})
 	return st, err
 }
 
 // draftRewind reads and judges the errant transactions of a server. It changes nothing.
-func (m *Manager) draftRewind(ctx context.Context, s mysqlctl.Server) (d draft, err error) {
+func (j *Rejoiner) draftRewind(ctx context.Context, s mysqlctl.Server) (d draft, err error) {
 	d.storedRewind = storedRewind{Server: s.Name, UUID: s.UUID, Address: s.Address()}
-	d.previous = m.Now().lastRewind(s)
-	if err := m.Now().Barred(s); err != nil {
+	d.previous = j.fleet.Now().lastRewind(s)
+	if err := j.fleet.Now().Barred(s); err != nil {
 		return d, err
 	}
 	var errant gtid.Set
 	var file savedFile
-	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		st, now, err := m.compare(ctx, c)
+	err = j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		st, now, err := j.compare(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -176,7 +169,7 @@ func (m *Manager) draftRewind(ctx context.Context, s mysqlctl.Server) (d draft, 
 	if d.saved, err = pack(d.file); err != nil {
 		return d, err
 	}
-	d.Plan, err = m.rewinder.Judge(ctx, s, errant, d.file)
+	d.Plan, err = j.rewinder.Judge(ctx, s, errant, d.file)
 	return d, err
 }
 
@@ -199,13 +192,13 @@ func explainRefusal(s mysqlctl.Server, err error) error {
 }
 
 // beginRewind stores a rewind. From then on, the server is barred.
-func (m *Manager) beginRewind(ctx context.Context, s mysqlctl.Server, d *draft) error {
+func (j *Rejoiner) beginRewind(ctx context.Context, s mysqlctl.Server, d *draft) error {
 	d.Step, d.Started = RewindReverse, time.Now().UTC().Truncate(time.Second)
-	return m.Update(ctx, func(now *Roster) (Change, error) {
+	return j.fleet.Store.Update(ctx, func(now *Roster) (Change, error) {
 		sw, err := now.Switch()
 		other, unfinished := now.Unfinished(s)
 		_, awaited := now.Former(s.Name)
-		st := m.stream.Status()
+		st := j.fleet.Stream.Status()
 		switch {
 		case err != nil:
 			return nil, err
@@ -213,7 +206,7 @@ func (m *Manager) beginRewind(ctx context.Context, s mysqlctl.Server, d *draft) 
 			return nil, ErrBusy
 		case unfinished:
 			return nil, other.bar(s)
-		case m.host.Source() == s.Address(), !d.Plan.Errant.Intersect(st.Executed).IsEmpty(),
+		case j.fleet.Host.Source() == s.Address(), !d.Plan.Errant.Intersect(st.Executed).IsEmpty(),
 			!now.Manages(s.Name), d.previous != now.lastRewind(s), d.Automatic && !awaited:
 			return nil, errChanged
 		}

@@ -67,19 +67,19 @@ func (w storedRewind) replacedBy(st instance.State, now stream.Status) bool {
 }
 
 // liftBar ends a failed rewind if its server has been rebuilt.
-func (m *Manager) liftBar(ctx context.Context, s mysqlctl.Server) error {
-	w, unfinished := m.Now().Unfinished(s)
+func (j *Rejoiner) liftBar(ctx context.Context, s mysqlctl.Server) error {
+	w, unfinished := j.fleet.Now().Unfinished(s)
 	if !unfinished || w.Error == "" {
 		return nil
 	}
-	return m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
+	return j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		if copying, err := c.Copying(ctx); err != nil || copying {
 			return err
 		}
-		st, now, err := m.compare(ctx, c)
+		st, now, err := j.compare(ctx, c)
 		if err != nil || !w.replacedBy(st, now) {
 			return err
 		}
-		return m.finishRewind(ctx, w, RewindRebuilt)
+		return j.finishRewind(ctx, w, RewindRebuilt)
 	})
 }

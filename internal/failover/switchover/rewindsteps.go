@@ -16,56 +16,56 @@ import (
 
 // rewindStep carries out the next step of a rewind, and stores the result. After an error, the step is repeated. With
 // last, it gives up instead. ctx must end with the leadership.
-func (m *Manager) rewindStep(ctx context.Context, s mysqlctl.Server, w storedRewind, last bool) error {
+func (j *Rejoiner) rewindStep(ctx context.Context, s mysqlctl.Server, w storedRewind, last bool) error {
 	allowed := func(inner context.Context) error {
-		if err := m.stream.CatchUp(inner); err != nil { // a replaced leader learns that here
+		if err := j.fleet.Stream.CatchUp(inner); err != nil { // a replaced leader learns that here
 			return err
 		}
-		return cmp.Or(ctx.Err(), w.current(m.Now()))
+		return cmp.Or(ctx.Err(), w.current(j.fleet.Now()))
 	}
-	err := m.changeRewound(ctx, s, w, allowed)
+	err := j.changeRewound(ctx, s, w, allowed)
 	var refusal *mysqlctl.RewindRefusal
 	switch refused := errors.As(err, &refusal); {
 	case err == nil && w.Step == RewindReverse:
-		return m.moveRewind(ctx, w, RewindReset, "")
+		return j.fleet.Store.moveRewind(ctx, w, RewindReset, "")
 	case err == nil:
-		return m.finishRewind(ctx, w, RewindDone)
+		return j.finishRewind(ctx, w, RewindDone)
 	case !refused && !last || allowed(ctx) != nil:
 		return err
 	case refused && refusal.Fix != "":
-		return m.moveRewind(ctx, w, w.Step, refusal.Why+" ("+refusal.Fix+")")
+		return j.fleet.Store.moveRewind(ctx, w, w.Step, refusal.Why+" ("+refusal.Fix+")")
 	}
-	return m.moveRewind(ctx, w, w.Step, err.Error())
+	return j.fleet.Store.moveRewind(ctx, w, w.Step, err.Error())
 }
 
 // changeRewound is the part of a step that changes the server.
-func (m *Manager) changeRewound(
+func (j *Rejoiner) changeRewound(
 	ctx context.Context, s mysqlctl.Server, w storedRewind, allowed func(context.Context) error,
 ) error {
-	st, err := m.quiet(ctx, s, allowed) // a restart may have turned semi-sync on
+	st, err := j.quiet(ctx, s, allowed) // a restart may have turned semi-sync on
 	switch {
 	case err != nil:
 		return err
 	case st.UUID != w.UUID:
 		return &mysqlctl.RewindRefusal{Why: "another server answers at its address"}
 	case w.Step == RewindReset:
-		return m.rewinder.Reset(ctx, s, w.Plan, allowed)
+		return j.rewinder.Reset(ctx, s, w.Plan, allowed)
 	}
-	file, err := m.Saved(w.ID)
+	file, err := j.fleet.Store.Saved(w.ID)
 	if err != nil { // after a recovery from the archive
 		return &mysqlctl.RewindRefusal{Why: err.Error()}
 	}
-	return m.rewinder.Reverse(ctx, s, w.Plan, file, allowed)
+	return j.rewinder.Reverse(ctx, s, w.Plan, file, allowed)
 }
 
 // finishRewind ends the bar of a server. After RewindDone, the leader makes it a replica.
-func (m *Manager) finishRewind(ctx context.Context, w storedRewind, result RewindStep) error {
+func (j *Rejoiner) finishRewind(ctx context.Context, w storedRewind, result RewindStep) error {
 	entry := history.Rewound{
-		ID: w.ID, GTIDs: w.Plan.Errant, Proof: m.prove(ctx, w.Plan), History: m.stream.Status().Histories.Current(),
+		ID: w.ID, GTIDs: w.Plan.Errant, Proof: j.prove(ctx, w.Plan), History: j.fleet.Stream.Status().Histories.Current(),
 	}
 	next := w
 	next.Step, next.Plan.Keep = result, gtid.Set{} // that set can be long
-	return m.Update(ctx, func(now *Roster) (Change, error) {
+	return j.fleet.Store.Update(ctx, func(now *Roster) (Change, error) {
 		servers, err := now.Servers()
 		values := Change{
 			w.key(): meta.Encode(next), history.RewoundKey: history.Rewinds(now.Values[history.RewoundKey]).With(entry),
@@ -90,35 +90,35 @@ const (
 
 // prove returns history.Rewound.Proof. It needs new transactions, so it lets an idle source log some. It gives up
 // when a switch begins, which may need the rewound server.
-func (m *Manager) prove(ctx context.Context, plan mysqlctl.RewindPlan) gtid.Set {
+func (j *Rejoiner) prove(ctx context.Context, plan mysqlctl.RewindPlan) gtid.Set {
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	ctx, cancel := context.WithTimeout(ctx, proofTime)
 	defer cancel()
 	watch.Go(func() {
 		for notify.Pause(ctx, rejoinEvery) {
-			if m.Now().Switching() {
+			if j.fleet.Now().Switching() {
 				cancel()
 			}
 		}
 	})
-	before := m.stream.Status().Executed
+	before := j.fleet.Stream.Status().Executed
 	proof, complete := history.Prove(plan.Errant, plan.Keep, before, before)
 	advances := func() bool {
 		was, end := proof, time.Now().Add(idleAfter)
 		for !complete && proof.Equal(was) && time.Now().Before(end) && notify.Pause(ctx, 5*time.Millisecond) {
-			proof, complete = history.Prove(plan.Errant, plan.Keep, before, m.stream.Status().Executed)
+			proof, complete = history.Prove(plan.Errant, plan.Keep, before, j.fleet.Stream.Status().Executed)
 		}
 		return !proof.Equal(was)
 	}
 	advances()
-	source, managed := m.Source()
+	source, managed := j.fleet.Source()
 	if complete || !managed {
 		return proof
 	}
-	_ = m.dial.On(ctx, source, func(c mysqlctl.Conn) (err error) { // an incomplete proof refuses no good replica
+	_ = j.fleet.Dial.On(ctx, source, func(c mysqlctl.Conn) (err error) { // an incomplete proof refuses no good replica
 		for misses := 0; err == nil && !complete && misses < maxMisses; {
-			if err = m.idle(ctx); err == nil {
+			if err = j.fleet.idle(ctx); err == nil {
 				err = c.UseGTID(ctx)
 			}
 			if !advances() {

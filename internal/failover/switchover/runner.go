@@ -1,58 +1,41 @@
 package switchover
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/mysql/dialer"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/journal"
-	"kingbus/internal/raftlog/meta"
-	"kingbus/internal/storage/stream"
 )
-
-// Stream is the part of *stream.Stream that a Runner and a Manager need.
-type Stream interface {
-	meta.Keeper
-	CatchUp(ctx context.Context) error
-	Lead(ctx context.Context) (context.Context, error)
-	Status() stream.Status
-	Changed() <-chan struct{}
-	SettingsChanged() <-chan struct{}
-	FindGTID(ctx context.Context, g gtid.GTID) (stream.Place, error)
-}
 
 // Config has what a Runner needs.
 type Config struct {
-	Stream Stream
-	Host   Host
-	Log    *slog.Logger
-	// Dialer is that of the node. Optional.
-	Dialer *dialer.Dialer
-	// Poller is that of the node. Optional.
-	Poller *Poller
+	Fleet    *Fleet
+	Rejoiner *Rejoiner
+	// Attempt is that of the Monitor.
+	Attempt *Attempt
+	Log     *slog.Logger
 	// Objection is Monitor.Objection. An automatic failover asks it until its fence. Optional.
 	Objection func() error
 	// Note is journal.Recorder.Note. Optional.
 	Note func(context.Context, journal.Event)
-	// Former is Monitor.Former. Without Former and Rewinder, the Runner neither rejoins nor rewinds servers.
-	Former   func() storedFormer
-	Rewinder Rewinder
+	// Former is Monitor.Former. Without it, kingbus rejoins no server by itself.
+	Former func() storedFormer
 }
 
 // Runner carries out switches while this node leads.
 type Runner struct {
-	cfg   Config
-	store *Store
-	dial  mysqlctl.Dialer
-	pool  mysqlctl.Pool    // see connector
-	now   func() time.Time // the clock of this node, which may be wrong
+	cfg      Config
+	fleet    *Fleet
+	rejoiner *Rejoiner
+	pool     mysqlctl.Pool    // see connector
+	now      func() time.Time // the clock of this node, which may be wrong
 	// followTime is how long a switch waits until the cluster follows the new source.
 	followTime time.Duration
 	// hurryBacklog is the constant of that name, except in tests.
@@ -82,14 +65,13 @@ type Runner struct {
 
 // NewRunner returns a Runner.
 func NewRunner(cfg Config) *Runner {
-	cfg.Poller = cmp.Or(cfg.Poller, &Poller{})
 	if cfg.Note == nil {
 		cfg.Note = func(context.Context, journal.Event) {}
 	}
 	return &Runner{
 		cfg:          cfg,
-		store:        NewStore(cfg.Stream),
-		dial:         mysqlctl.Network(nil).Through(cfg.Dialer),
+		fleet:        cfg.Fleet,
+		rejoiner:     cfg.Rejoiner,
 		now:          time.Now,
 		followTime:   30 * time.Second,
 		hurryBacklog: hurryBacklog,
@@ -104,30 +86,16 @@ const retryAfter = time.Second
 
 // Run carries out switches whenever this node leads, until ctx ends.
 func (r *Runner) Run(ctx context.Context) error {
-	defer r.cfg.Poller.Close()
-	for ctx.Err() == nil {
-		lead, err := r.cfg.Stream.Lead(ctx)
-		if err != nil {
-			return nil //nolint:nilerr // closing, or failed
-		}
-		work, cancel := context.WithCancel(lead) // it ends at once with the leadership; see still
-		stop := context.AfterFunc(ctx, cancel)
-		var upkeep sync.WaitGroup
-		upkeep.Go(func() { r.restoreSyncs(work) })
-		if r.cfg.Rewinder != nil {
-			upkeep.Go(func() { r.takeBack(work) })
-		}
-		if err := r.lead(work); err != nil && work.Err() == nil {
+	defer r.fleet.Close()
+	var syncs sync.WaitGroup
+	defer syncs.Wait()
+	syncs.Go(func() { WhileLeading(ctx, r.fleet.Stream, r.restoreSyncs) })
+	WhileLeading(ctx, r.fleet.Stream, func(ctx context.Context) {
+		if err := r.lead(ctx); err != nil && ctx.Err() == nil {
 			r.cfg.Log.Warn("cannot continue the switch of the source; retrying", "error", err)
-			select {
-			case <-work.Done():
-			case <-time.After(retryAfter):
-			}
+			notify.Pause(ctx, retryAfter)
 		}
-		stop()
-		cancel()
-		upkeep.Wait()
-	}
+	})
 	return nil
 }
 
@@ -135,7 +103,7 @@ func (r *Runner) Run(ctx context.Context) error {
 func (r *Runner) lead(ctx context.Context) error {
 	defer r.pool.Close()
 	for {
-		now := r.store.Now()
+		now := r.fleet.Now()
 		sw, err := now.Switch()
 		if err != nil {
 			return err
@@ -155,19 +123,19 @@ func (r *Runner) lead(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err() // the next leader repeats the step
 		}
-		if sw.Step == StepCheck && sw.current(r.store.Now()) != nil {
+		if sw.Step == StepCheck && sw.current(r.fleet.Now()) != nil {
 			continue // an operator's failover has replaced it
 		}
 		took := time.Since(began)
 		if err != nil {
 			log.Warn("a step of the switch failed", "error", err)
-			r.noteError(sw, err)
+			r.report(sw, nil, err)
 		} else {
 			log.Info("a step of the switch is done", "took", took.Round(time.Millisecond))
 		}
 		next := sw.next(err, took)
 		if next.Step == StepDone {
-			r.cfg.Poller.attempt.Store(nil)
+			r.cfg.Attempt.End()
 		}
 		if next.Step == StepFailed && !sw.onlyLate {
 			r.failed[sw.To] = time.Now()
@@ -175,7 +143,7 @@ func (r *Runner) lead(ctx context.Context) error {
 		if next.Step == sw.Step { // this step is repeated until it succeeds
 			return err
 		}
-		if err := r.store.save(ctx, sw.Step, next); err != nil {
+		if err := r.fleet.Store.save(ctx, sw.Step, next); err != nil {
 			return err
 		}
 	}
@@ -183,7 +151,7 @@ func (r *Runner) lead(ctx context.Context) error {
 
 // step carries out the current step. It may add data to the switch that later steps need.
 func (r *Runner) step(ctx context.Context, sw *Switch) error {
-	now := r.store.Now()
+	now := r.fleet.Now()
 	if _, err := now.Servers(); err != nil {
 		return err
 	}
@@ -231,13 +199,10 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 // because no server accepts writes meanwhile, and each login takes several round trips.
 func (r *Runner) connector(sw *Switch) mysqlctl.Connector {
 	if sw.Failover {
-		return r.dial
+		return r.fleet.Dial
 	}
-	return r.pool.Brief(r.dial)
+	return r.pool.Brief(r.fleet.Dial)
 }
-
-// poll returns how the regular work between two switches connects.
-func (r *Runner) poll() mysqlctl.Connector { return r.manager().polling() }
 
 // left returns how much time the steps before the promotion still have.
 func (r *Runner) left(sw *Switch) time.Duration {
@@ -245,30 +210,18 @@ func (r *Runner) left(sw *Switch) time.Duration {
 	return sw.deadline(now).Sub(now)
 }
 
-// source returns the managed server that the cluster follows, or followed last.
-func (r *Runner) source() (s mysqlctl.Server, known bool) { return r.manager().source() }
-
-// sourceUUID returns the server_uuid of the source. The stream still names the previous source
-// until kingbus follows the new one.
-func (r *Runner) sourceUUID() string {
-	if s, known := r.source(); known {
-		return s.UUID
-	}
-	return mysqlctl.UUIDOf(r.cfg.Stream.Status().Source)
-}
-
 // still returns an error if the switch has made progress without this node, or if another node
 // leads. Like unchanged, it asks a majority of the nodes. A leader that was replaced learns that
 // before it gets the answer.
 func (r *Runner) still(sw *Switch) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if err := r.cfg.Stream.CatchUp(ctx); err != nil {
+		if err := r.fleet.Stream.CatchUp(ctx); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		return sw.current(r.store.Now())
+		return sw.current(r.fleet.Now())
 	}
 }
 
@@ -279,4 +232,18 @@ func (s *Switch) current(now *Roster) error {
 		err = errChanged
 	}
 	return err
+}
+
+// report tells the other nodes the backlog or the error of a failover. Either may be nil.
+func (r *Runner) report(sw *Switch, backlog *uint64, failed error) {
+	if !sw.Failover {
+		return
+	}
+	now := attemptReport{
+		ID: sw.ID, Epoch: r.fleet.Stream.Status().Epoch, At: r.now().UTC(), Server: sw.To, Backlog: backlog,
+	}
+	if failed != nil {
+		now.Error = strings.ReplaceAll(failed.Error(), "\n", "; ")
+	}
+	r.cfg.Attempt.Note(now)
 }

@@ -22,12 +22,12 @@ func (r *Runner) run(t *testing.T, want Switch) Switch {
 	if want.Seconds == 0 {
 		want.Seconds = 10
 	}
-	if _, err := r.store.Start(t.Context(), want, time.Now()); err != nil {
+	if _, err := r.fleet.Store.Begin(t.Context(), want, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	for range 20 {
 		if err := r.lead(t.Context()); errors.Is(err, errIdle) {
-			sw, err := r.store.Switch()
+			sw, err := r.fleet.Store.Switch()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -188,7 +188,7 @@ func testRejoin(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	m := r.manager()
+	m := r.parts()
 	c.catchUp = func() error {
 		c.follow(two.Server)
 		return nil
@@ -199,7 +199,7 @@ func testRejoin(t *testing.T) {
 	if err := m.Attach(t.Context(), "db1"); err != nil || one.writable() || !one.replicating {
 		t.Errorf("the old source does not replicate: %v", err)
 	}
-	if _, err := r.store.Start(t.Context(), Switch{To: "db1"}, time.Now()); err != nil {
+	if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db1"}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Attach(t.Context(), "db1"); !errors.Is(err, ErrBusy) {
@@ -216,7 +216,7 @@ func testRejoinOtherAddress(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	two.UUID = uuidOne
 	two.readOnly = false
-	m := r.manager()
+	m := r.parts()
 	if err := m.Attach(t.Context(), "db2"); err == nil || !two.writable() {
 		t.Errorf("the source is read-only now: %v", err)
 	}
@@ -229,7 +229,7 @@ func TestPromotedByOthers(t *testing.T) { bubble.Test(t, testPromotedByOthers) }
 func testPromotedByOthers(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	m := r.manager()
+	m := r.parts()
 	one.hangUp = func(string) bool { return true }
 	two.readOnly = false
 	if got, err := m.Promoted(t.Context()); err != nil || got != "" {
@@ -281,7 +281,7 @@ func testWithoutAnyLink(t *testing.T) {
 	if r.follow(t.Context(), &Switch{From: "db2", To: "db1"}, one.Server) == nil {
 		t.Error("the step follow has succeeded")
 	}
-	if err := r.manager().Remove(t.Context(), "db1"); err != nil || one.heard("RESET PERSIST") {
+	if err := r.parts().Remove(t.Context(), "db1"); err != nil || one.heard("RESET PERSIST") {
 		t.Errorf("the old source starts writable, or: %v", err)
 	}
 }
@@ -306,7 +306,7 @@ func (l lateLink) Status() stream.Status {
 func testIdleLink(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	r.cfg.Stream = lateLink{c, two.Server, time.Now().Add(time.Second)}
+	r.fleet.Stream = lateLink{c, two.Server, time.Now().Add(time.Second)}
 	hostOf(r).follow = func(context.Context, meta.Keeper, mysqlctl.Server) error { return nil }
 	if err := r.follow(t.Context(), &Switch{From: "db1", To: "db2"}, two.Server); err != nil {
 		t.Error(err)
@@ -449,13 +449,13 @@ func testClocks(t *testing.T) {
 	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
 		one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 		_, r := newCluster(t, one, two)
-		if _, err := r.store.Start(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now().Add(ahead)); err != nil {
+		if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now().Add(ahead)); err != nil {
 			t.Fatal(err)
 		}
 		if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 			t.Fatal(err)
 		}
-		sw, err := r.store.Switch()
+		sw, err := r.fleet.Store.Switch()
 		if err != nil || sw.Step != StepDone || time.Until(sw.Started) > time.Minute {
 			t.Errorf("the clock is ahead by %s: %+v, %v", ahead, sw, err)
 		}

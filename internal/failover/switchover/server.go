@@ -23,8 +23,8 @@ var (
 	ErrBusy = errors.New("a switch of the source is in progress; `kingbus source switch` without a name shows it")
 )
 
-// Add adds a managed server.
-func (s *Store) Add(ctx context.Context, server mysqlctl.Server) error {
+// AddServer adds a managed server.
+func (s *Store) AddServer(ctx context.Context, server mysqlctl.Server) error {
 	if err := server.Check(); err != nil {
 		return err
 	}
@@ -60,8 +60,8 @@ func (s *Store) ChangeLogin(ctx context.Context, login mysqlctl.Server) error {
 	})
 }
 
-// Remove removes a managed server from the settings.
-func (s *Store) Remove(ctx context.Context, name string) error {
+// RemoveServer removes a managed server from the settings.
+func (s *Store) RemoveServer(ctx context.Context, name string) error {
 	return s.Update(ctx, func(now *Roster) (Change, error) {
 		server, err := now.Server(name)
 		if err != nil {
@@ -85,14 +85,14 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 // adopt stores the present UUID of the new server of a switch, because kingbus recognizes its source by that. A
 // restored MySQL has a new one. The UUID of another managed server is not adopted.
 func (r *Runner) adopt(ctx context.Context, sw *Switch, to *mysqlctl.Server, uuid string) error {
-	servers, err := r.store.Servers()
+	servers, err := r.fleet.Store.Servers()
 	known := func(s mysqlctl.Server) bool { return s.Name != to.Name && strings.EqualFold(s.UUID, uuid) }
 	if err != nil || strings.EqualFold(to.UUID, uuid) || slices.ContainsFunc(servers, known) {
 		return err
 	}
 	r.cfg.Log.Info("the new source has another UUID than when it was added", "server", to.Name, "uuid", uuid)
 	to.UUID = uuid
-	return r.store.During(sw).ChangeServer(meta.Automatic(ctx), to.Name, func(_ *Roster, s *mysqlctl.Server) error {
+	return r.fleet.Store.During(sw).ChangeServer(meta.Automatic(ctx), to.Name, func(_ *Roster, s *mysqlctl.Server) error {
 		s.UUID = uuid
 		return nil
 	})

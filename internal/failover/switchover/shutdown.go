@@ -14,10 +14,10 @@ import (
 func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
 	value := meta.Encode(storedShutdown{UUID: uuid, ID: rand.Text()})
 	isSource := func(*Roster) bool {
-		source, _ := m.manager.source()
+		source, _ := m.fleet.LastSource()
 		return source.UUID == uuid
 	}
-	for m.manager.PutIf(ctx, shutdownKey, value, isSource) != nil && notify.Pause(ctx, reachEvery) {
+	for m.fleet.Store.PutIf(ctx, shutdownKey, value, isSource) != nil && notify.Pause(ctx, reachEvery) {
 	}
 	m.update(uuid, func(r *watchReport) { r.Shutdown = false })
 }
@@ -26,22 +26,22 @@ func (m *Monitor) storeShutdown(ctx context.Context, uuid string) {
 func (m *Monitor) noteDrained(ctx context.Context) {
 	var began time.Time // when this node learned of the shutdown
 	for notify.Pause(ctx, notify.Next(m.every)) {
-		source, managed := m.manager.source()
+		source, managed := m.fleet.LastSource()
 		if !managed {
 			continue
 		}
-		reported, seen := m.seen(source.UUID).Shutdown, m.manager.Now()
+		reported, seen := m.seen(source.UUID).Shutdown, m.fleet.Now()
 		stop, stored := seen.Source.Shutdown(source.UUID)
 		if !reported && !stored {
 			began = time.Time{}
 		} else if began.IsZero() {
 			began = time.Now()
 		}
-		if !stored || !m.cfg.Host.Link().Drained.After(began) {
+		if !stored || !m.fleet.Host.Link().Drained.After(began) {
 			continue
 		}
 		stop.Read = true
-		if err := m.manager.Replace(ctx, seen, shutdownKey, meta.Encode(stop)); err != nil {
+		if err := m.fleet.Store.Replace(ctx, seen, shutdownKey, meta.Encode(stop)); err != nil {
 			m.cfg.Log.Debug("cannot store that kingbus has read the whole binlog", "server", source.Name, "error", err)
 		}
 	}
@@ -61,5 +61,5 @@ func runsAgain(_ context.Context, r review) (bool, error) {
 }
 
 func endShutdown(ctx context.Context, r review) error {
-	return r.m.manager.Replace(ctx, r.seen, shutdownKey, nil)
+	return r.m.fleet.Store.Replace(ctx, r.seen, shutdownKey, nil)
 }

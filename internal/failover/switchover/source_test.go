@@ -17,7 +17,7 @@ func testSource(t *testing.T) {
 	c.status.Source = stream.Source{UUID: uuidOne, Host: "proxy", Port: 3306}
 	for address, want := range map[string]string{one.Address(): "db1", "proxy:3306": "db1", "other:3306": "", "": ""} {
 		hostOf(r).source = func() string { return address }
-		if s, known := r.manager().Source(); s.Name != want || known != (want != "") {
+		if s, known := r.parts().Source(); s.Name != want || known != (want != "") {
 			t.Errorf("the source at %q is %q, want %q", address, s.Name, want)
 		}
 	}

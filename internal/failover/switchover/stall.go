@@ -57,8 +57,8 @@ func (m *Monitor) watchCommits(ctx context.Context) {
 	var end binlog.Position
 	for notify.Pause(ctx, notify.Next(stallEvery)) {
 		wasSource, wasEnd := source, end
-		source, _ = m.manager.source()
-		end = m.cfg.Stream.Status().SourceEnd
+		source, _ = m.fleet.LastSource()
+		end = m.fleet.Stream.Status().SourceEnd
 		var oldest mysqlctl.Commit
 		// An open witness shows that the source answers, so these logins cannot get the node blocked.
 		if source == wasSource && end == wasEnd && m.witnesses(source.UUID) {
@@ -86,12 +86,12 @@ func (m *Monitor) witnesses(uuid string) bool {
 // commits nothing although the link works, so that counts as a commit that goes on hanging. So does
 // silence, because an account statement that hangs blocks logins and this question.
 func (m *Monitor) oldestCommit(ctx context.Context, s mysqlctl.Server, clock stallClock) (oldest mysqlctl.Commit) {
-	err := m.commits.Lasting(m.manager.dial).On(ctx, s, func(c mysqlctl.Conn) (err error) {
+	err := m.commits.Lasting(m.fleet.Dial).On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		oldest, err = c.OldestCommit(ctx)
 		return err
 	})
-	locked := source.IsSilent(err) && !refused(err) && !m.cfg.Stream.Status().Node.Full
-	if (source.IsFull(err) || locked) && m.cfg.Host.Link().hears() {
+	locked := source.IsSilent(err) && !refused(err) && !m.fleet.Stream.Status().Node.Full
+	if (source.IsFull(err) || locked) && m.fleet.Host.Link().hears() {
 		return mysqlctl.Commit{Connection: cmp.Or(clock.connection, "unknown"), Age: math.MaxInt64 / 2}
 	}
 	if err != nil {

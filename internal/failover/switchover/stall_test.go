@@ -57,7 +57,7 @@ func TestStalledAndLocked(t *testing.T) {
 func testStalledUnasked(t *testing.T, login error) {
 	w := newWatched(t)
 	w.stop()
-	w.r.dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) {
+	w.r.fleet.Dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) {
 		return nil, login
 	}
 	hostOf(w.r).link = func() Link {

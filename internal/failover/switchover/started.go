@@ -19,14 +19,14 @@ import (
 // has looked after the source, which must not wait for a server that does not answer. others waits for the rest.
 func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 	var wait sync.WaitGroup
-	now := kept{r.cfg.Host.Link().Since, revision}
-	servers, err := r.store.Servers()
+	now := kept{r.fleet.Host.Link().Since, revision}
+	servers, err := r.fleet.Store.Servers()
 	if err != nil || now == r.prepared && !due(r.preparedAt, keepEvery) {
 		return wait.Wait
 	}
 	r.prepared, r.preparedAt = now, time.Now()
 	look := func(s mysqlctl.Server) {
-		err := r.poll().On(ctx, s, func(c mysqlctl.Conn) error {
+		err := r.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
 			if unguarded, err := r.unguarded(ctx, c, s); err != nil || unguarded {
 				return err
 			}
@@ -36,7 +36,7 @@ func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 			r.cfg.Log.Debug("cannot check a MariaDB server", "server", s.Name, "error", err)
 		}
 	}
-	source, _ := r.source()
+	source, _ := r.fleet.LastSource()
 	for _, s := range servers {
 		if s.Maria() && s.Name != source.Name {
 			wait.Go(func() { look(s) })
@@ -49,7 +49,7 @@ func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
 }
 
 func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c mysqlctl.Conn) error {
-	lacks, err := r.store.remember(ctx, name, c)
+	lacks, err := r.fleet.remember(ctx, name, c)
 	if lacks != "" {
 		r.cfg.Log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
 	}
@@ -58,7 +58,7 @@ func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c
 	}
 	uuid, err := c.UUID(ctx)
 	if err == nil {
-		err = notSource(r.unchanged(revision), r.sourceUUID)(ctx, uuid)
+		err = notSource(r.unchanged(revision), r.fleet.sourceUUID)(ctx, uuid)
 	}
 	if errors.Is(err, errSource) {
 		return nil
@@ -71,12 +71,12 @@ func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c
 
 // remember stores what the configuration of a MariaDB lacks, and returns that. It does nothing if
 // kingbus has changed the server since its start.
-func (s *Store) remember(ctx context.Context, name string, c mysqlctl.Conn) (lacks string, err error) {
+func (f *Fleet) remember(ctx context.Context, name string, c mysqlctl.Conn) (lacks string, err error) {
 	lacks, fresh, err := c.Started(ctx)
 	if err != nil || !fresh {
 		return "", err
 	}
-	err = s.Update(ctx, func(now *Roster) (Change, error) {
+	err = f.Store.Update(ctx, func(now *Roster) (Change, error) {
 		value, was := meta.Encode(lacks), now.Values[startedPrefix+name]
 		if !now.Manages(name) || string(was) == string(value) {
 			return nil, nil
@@ -91,16 +91,16 @@ func (s *Store) remember(ctx context.Context, name string, c mysqlctl.Conn) (lac
 
 // change is dial.On for a function that may change the server. A MariaDB may have started since the
 // last call of prepare, and would no longer show its configuration after a change.
-func (s *Store) change(
-	ctx context.Context, dial mysqlctl.Connector, server mysqlctl.Server, f func(mysqlctl.Conn) error,
+func (f *Fleet) change(
+	ctx context.Context, dial mysqlctl.Connector, server mysqlctl.Server, do func(mysqlctl.Conn) error,
 ) error {
 	return dial.On(ctx, server, func(c mysqlctl.Conn) error {
 		if c.MariaDB() {
-			if _, err := s.remember(ctx, server.Name, c); err != nil {
+			if _, err := f.remember(ctx, server.Name, c); err != nil {
 				return err
 			}
 		}
-		return f(c)
+		return do(c)
 	})
 }
 
@@ -114,7 +114,7 @@ func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl
 	if err != nil || why == server.Unguarded {
 		return true, err
 	}
-	return true, r.store.ChangeServer(ctx, server.Name, func(_ *Roster, stored *mysqlctl.Server) error {
+	return true, r.fleet.Store.ChangeServer(ctx, server.Name, func(_ *Roster, stored *mysqlctl.Server) error {
 		if *stored == server { // otherwise, it was changed in the meantime
 			stored.Unguarded = why
 		}

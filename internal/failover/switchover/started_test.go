@@ -26,7 +26,7 @@ func TestUnsafeSource(t *testing.T) {
 	s := NewStore(c)
 	for name, uuid := range map[string]string{"maria": "server-id-1", "mysql": uuidOne} {
 		server := mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "u", UUID: uuid}
-		if err := s.Add(t.Context(), server); err != nil {
+		if err := s.AddServer(t.Context(), server); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -35,7 +35,7 @@ func TestUnsafeSource(t *testing.T) {
 		host := newStubHost(c)
 		host.source = func() string { return address }
 		c.status.Source.UUID = uuid
-		source, _ := NewManager(c, host, nil).source()
+		source, _ := NewFleet(c, host, nil).LastSource()
 		if got := Read(c.Settings()).Unguarded(source); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("the source at %s with the UUID %s: %q, want %q", address, uuid, got, want)
 		}
@@ -156,7 +156,7 @@ func testRejoinFollowedOnly(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
 	two.past = func(s *instancetest.Server) { s.Grants = instance.FollowGrants + ", SYSTEM_VARIABLES_ADMIN" }
-	m := r.manager()
+	m := r.parts()
 	if err := m.Attach(t.Context(), "db2"); !strings.Contains(fmt.Sprint(err), "its account lacks") || !two.writable() {
 		t.Errorf("the server accepts writes: %v; %v", two.writable(), err)
 	}
@@ -176,7 +176,7 @@ func testRemoveGuarded(t *testing.T) {
 	one := startFake(t, "db1", uuidOne)
 	one.Unguarded = "its account lacks something"
 	_, r := newCluster(t, one)
-	m := r.manager()
+	m := r.parts()
 	if err := m.Remove(t.Context(), "db1"); err != nil || !one.heard("RESET PERSIST IF EXISTS read_only") {
 		t.Errorf("%v, %q", err, one.said)
 	}
@@ -198,13 +198,13 @@ func testForgetfulServers(t *testing.T) {
 	}
 	for _, forgetful := range []*fake{one, two} {
 		one.forgetful, two.forgetful = forgetful == one, forgetful == two
-		if _, err := r.store.Start(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
+		if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 			t.Fatal(err)
 		}
-		sw, err := r.store.Switch()
+		sw, err := r.fleet.Store.Switch()
 		if err != nil || sw.Step != StepFailed || !strings.Contains(sw.Error, "persisted_globals_load is OFF") {
 			t.Errorf("%s would start writable: %+v, %v", forgetful.Name, sw, err)
 		}
@@ -219,8 +219,8 @@ func testSilentReplica(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", "server-id-2")
 	_, r := newCluster(t, one, two)
 	one.readOnly = true
-	dial := r.dial
-	r.dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
+	dial := r.fleet.Dial
+	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if s.Name == "db1" {
 			return dial(ctx, s)
 		}
@@ -249,7 +249,7 @@ func testAddDuringUpgrade(t *testing.T) {
 		refused bool
 	}{{whole, 3, false}, {limited, limitedFormat - 1, true}, {limited, limitedFormat, false}} {
 		c.status.Node.Format = tc.format
-		m := r.manager()
+		m := r.parts()
 		if err := m.Add(t.Context(), tc.Server); errors.Is(err, ErrUpgrade) != tc.refused || !tc.refused && err != nil {
 			t.Errorf("%s in format %d: %v", tc.Name, tc.format, err)
 		}
@@ -294,7 +294,7 @@ func TestCheckedBeforeChange(t *testing.T) {
 	if err := inst.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m := r.manager()
+	m := r.parts()
 	hostOf(r).attach = func(context.Context, string) (mysqlctl.Replication, error) {
 		return mysqlctl.Replication{Nodes: []mysqlctl.Node{{Host: source.Host, Port: source.Port}}, User: "u"}, nil
 	}
@@ -307,9 +307,9 @@ func TestCheckedBeforeChange(t *testing.T) {
 // unguardedIn returns why a managed server could accept writes after a start.
 func unguardedIn(t *testing.T, r *Runner, name string) string {
 	t.Helper()
-	s, err := r.store.Server(name)
+	s, err := r.fleet.Store.Server(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Read(r.cfg.Stream.Settings()).Unguarded(s)
+	return r.fleet.Now().Unguarded(s)
 }

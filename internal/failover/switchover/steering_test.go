@@ -42,7 +42,7 @@ func TestPriorities(t *testing.T) {
 				}
 				return false
 			}
-			got, err := r.manager().choose(t.Context(), Switch{Failover: true}, one.Server, nil)
+			got, err := r.parts().choose(t.Context(), Switch{Failover: true}, one.Server, nil)
 			if took := time.Since(began); got != tc.want || took > tc.waits {
 				t.Errorf("the choice is %q after %s, %v; want %q", got, took, err, tc.want)
 			}
@@ -56,21 +56,21 @@ func TestPause(t *testing.T) { bubble.Test(t, testPause) }
 func testPause(t *testing.T) {
 	c, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 	c.status.Node.Format = pauseFormat - 1
-	if err := r.manager().Pause(t.Context(), time.Hour); !errors.Is(err, meta.ErrOldFormat) {
+	if err := r.parts().Pause(t.Context(), time.Hour); !errors.Is(err, meta.ErrOldFormat) {
 		t.Errorf("during an upgrade: %v", err)
 	}
 	c.status.Node.Format = pauseFormat
-	if err := r.manager().Pause(t.Context(), 10*time.Minute); err != nil {
+	if err := r.parts().Pause(t.Context(), 10*time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	for _, run := range []struct{ lasts, left time.Duration }{
 		{330 * time.Second, 270 * time.Second}, {298 * time.Second, 2 * time.Second}, {61 * time.Second, 0},
 	} {
-		m := &Monitor{cfg: MonitorConfig{Stream: r.cfg.Stream, Log: r.cfg.Log}, manager: r.manager()}
+		m := &Monitor{cfg: MonitorConfig{Log: r.cfg.Log}, fleet: r.fleet}
 		ctx, cancel := context.WithTimeout(t.Context(), run.lasts)
 		m.countPause(ctx)
 		cancel()
-		if got := m.pauseLeft(r.store.Now()); got != run.left {
+		if got := m.pauseLeft(r.fleet.Now()); got != run.left {
 			t.Errorf("after %s: %s are left, want %s", run.lasts, got, run.left)
 		}
 	}

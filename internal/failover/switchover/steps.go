@@ -16,17 +16,15 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/storage/history"
 )
 
 // check finds the present source among the managed servers, and checks the server that will
 // replace it.
 func (r *Runner) check(ctx context.Context, sw *Switch, now *Roster) error {
-	m := r.manager()
 	sw.advances, sw.onlyLate = false, false
-	from, known := r.source()
+	from, known := r.fleet.LastSource()
 	if !known {
-		return m.errUnmanaged()
+		return r.fleet.errUnmanaged()
 	}
 	if sw.From = from.Name; sw.From == sw.To {
 		return fmt.Errorf("%s is the source already", sw.To)
@@ -41,17 +39,17 @@ func (r *Runner) check(ctx context.Context, sw *Switch, now *Roster) error {
 	var old instance.State
 	var err error
 	if !sw.Automatic && !sw.Force { // an automatic failover has just tried to reach the source
-		old, err = r.dial.Probe(ctx, from)
+		old, err = r.fleet.Dial.Probe(ctx, from)
 		if err := fitsSource(sw.Failover, from, err); err != nil {
 			return err
 		}
 	}
 	if sw.Failover {
-		old = m.lostOrigin(from).state
+		old = r.fleet.lostOrigin(from).state
 	}
 	sw.SemiSync = old.SemiSync
 	if sw.To == "" {
-		if sw.To, err = m.choose(ctx, *sw, from, r.failed); err != nil {
+		if sw.To, err = r.fleet.choose(ctx, *sw, from, r.failed); err != nil {
 			return err
 		}
 	}
@@ -59,7 +57,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, now *Roster) error {
 	if err != nil {
 		return err
 	}
-	candidate, err := m.admit(ctx, *sw, from, to)
+	candidate, err := r.fleet.admit(ctx, *sw, from, to)
 	if err == nil && len(candidate.Warnings) > 0 {
 		r.cfg.Log.Warn("the new source has findings", "server", sw.To,
 			"findings", strings.Join(candidate.Warnings, "; "))
@@ -87,7 +85,7 @@ func (r *Runner) check(ctx context.Context, sw *Switch, now *Roster) error {
 	}
 	// The next steps reuse this login. It comes last, because it shows that kingbus can follow the server.
 	return r.connector(sw).On(ctx, to, func(c mysqlctl.Conn) error {
-		lacks, err := r.store.rememberOptions(ctx, to.Name, c)
+		lacks, err := r.fleet.Store.rememberOptions(ctx, to.Name, c)
 		if lacks != "" {
 			r.cfg.Log.Info("cannot keep the channel options of the new source", "server", to.Name, "lacks", lacks)
 		}
@@ -101,7 +99,7 @@ var errBack = errors.New("the source answers again, and stays the source")
 // awaitCandidate waits until the new server of a failover has what kingbus has. This comes before the
 // fence, so a source that restarts or resumes meanwhile accepts writes again at once.
 func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, candidate Listed) error {
-	to, began := candidate.login, r.cfg.Host.Link()
+	to, began := candidate.login, r.fleet.Host.Link()
 	// An operator may replace a source whose link works, if it does not answer at its managed address.
 	wasLost := sw.Automatic || !began.hears()
 	late := fmt.Errorf("%s did not catch up within %g s", to.Name, sw.Seconds)
@@ -109,13 +107,13 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, candidate Liste
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	obsolete := func() error {
-		link := r.cfg.Host.Link()
+		link := r.fleet.Host.Link()
 		back := !link.Since.IsZero() && !link.Since.Equal(began.Since) || wasLost && link.hears()
 		if back && !sw.Force {
 			return errBack
 		}
-		_, removed := r.store.Server(to.Name)
-		return cmp.Or(sw.current(r.store.Now()), removed, r.objection(sw))
+		_, removed := r.fleet.Store.Server(to.Name)
+		return cmp.Or(sw.current(r.fleet.Now()), removed, r.objection(sw))
 	}
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -128,7 +126,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, candidate Liste
 		}
 	})
 	sw.Started = r.now().UTC() // for the time limits of transfer
-	stored := r.cfg.Stream.Status().Executed
+	stored := r.fleet.Stream.Status().Executed
 	r.hurry(ctx, sw, candidate, stored)
 	err := r.transfer(ctx, sw, stored, to)
 	if errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late) {
@@ -138,8 +136,8 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, candidate Liste
 			err = fmt.Errorf("%w. It goes on replicating: repeat the command, or give a longer --timeout", err)
 		}
 	} else if err == nil {
-		r.noteBacklog(sw, 0)
-		_ = r.manager().resyncNow(ctx, to) // this shortens the time without syncs; promote insists on it
+		r.report(sw, new(uint64), nil)
+		_ = r.fleet.resyncNow(ctx, to) // this shortens the time without syncs; promote insists on it
 	}
 	return cmp.Or(obsolete(), err)
 }
@@ -164,9 +162,9 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, f
 	defer cancel()
 	for before := limit; ; {
 		began := time.Now()
-		err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return c.Await(ctx, old.Executed, limit) })
+		err := r.fleet.change(ctx, r.fleet.Dial, to, func(c mysqlctl.Conn) error { return c.Await(ctx, old.Executed, limit) })
 		lags := errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late)
-		if lags && !hasAll(r.cfg.Stream.Status().WithImported(), old.Executed) {
+		if lags && !hasAll(r.fleet.Stream.Status().WithImported(), old.Executed) {
 			return fmt.Errorf("%s: %w. The source has transactions that kingbus has not received. %s", to.Name, late,
 				forceAdvice)
 		}
@@ -181,7 +179,7 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, f
 			return nil
 		}
 		before = took
-		if old, err = r.dial.Probe(ctx, from); err != nil {
+		if old, err = r.fleet.Dial.Probe(ctx, from); err != nil {
 			return err
 		}
 	}
@@ -189,17 +187,19 @@ func (r *Runner) approach(ctx context.Context, sw *Switch, old instance.State, f
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	if err := r.store.Now().Gate(health.BlocksFollowing, to, Observed{}); err != nil { // a rewind can block queries
+	if err := r.fleet.Now().Gate(health.BlocksFollowing, to, Observed{}); err != nil { // a rewind can block queries
 		return err
 	}
-	stored := r.cfg.Stream.Status().Executed // first, because the source and the server may both go on
-	st, err := r.dial.Probe(ctx, to)
+	stored := r.fleet.Stream.Status().Executed // first, because the source and the server may both go on
+	st, err := r.fleet.Dial.Probe(ctx, to)
 	if err != nil {
 		return err
 	}
-	crash, err := r.store.crashOf(ctx, r.dial, to)
+	ask, done := r.fleet.asking(0)
+	defer done()
+	crash, err := ask.crashOf(ctx, to)
 	if err == nil {
-		err = r.store.Now().Gate(health.BlocksFollowing, to, Observed{Crash: crash})
+		err = r.fleet.Now().Gate(health.BlocksFollowing, to, Observed{Crash: crash})
 	}
 	switch lacks := st.Lacks(stored); {
 	case err != nil:
@@ -217,7 +217,7 @@ func (r *Runner) promoted(ctx context.Context, sw *Switch, to mysqlctl.Server) e
 // to clients.
 func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) error {
 	if !sw.Failover {
-		return r.store.change(ctx, r.connector(sw), from, func(c mysqlctl.Conn) error {
+		return r.fleet.change(ctx, r.connector(sw), from, func(c mysqlctl.Conn) error {
 			set, err := c.Fence(ctx, r.still(sw))
 			sw.Executed = set.Line()
 			if wire.Alive(err) {
@@ -226,13 +226,13 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) er
 			if err != nil {
 				return err
 			}
-			return r.rememberEvents(ctx, r.store.During(sw), c)
+			return r.rememberEvents(ctx, r.fleet.Store.During(sw), c)
 		})
 	}
 	if err := r.objection(sw); err != nil { // the hook or a change of the leader may have taken long
 		return err
 	}
-	return r.cfg.Host.Unfollow(ctx, r.store.During(sw).Keeper())
+	return r.fleet.Host.Unfollow(ctx, r.fleet.Store.During(sw).Keeper())
 }
 
 // catchUp waits until kingbus and the new server have all transactions, and ends the link to the old
@@ -261,7 +261,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 		if err != nil {
 			return err
 		}
-		stored := r.cfg.Stream.Status().WithImported()
+		stored := r.fleet.Stream.Status().WithImported()
 		if hasAll(stored, last) {
 			if set.ContainsSet(stored) {
 				return nil
@@ -269,14 +269,14 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 			break // the new server may lack the last ones
 		}
 		set = last
-		if err := r.cfg.Host.Refollow(ctx, r.store.During(sw).Keeper()); err != nil {
+		if err := r.fleet.Host.Refollow(ctx, r.fleet.Store.During(sw).Keeper()); err != nil {
 			return err
 		}
 	}
 	if err := r.unfollow(ctx, sw); err != nil {
 		return err
 	}
-	set = r.cfg.Stream.Status().Executed
+	set = r.fleet.Stream.Status().Executed
 	sw.Executed = set.Line()
 	return r.transfer(ctx, sw, set, to)
 }
@@ -285,7 +285,7 @@ func (r *Runner) catchUp(ctx context.Context, sw *Switch, from, to mysqlctl.Serv
 // node still stored transactions of the old source. So this node ends its own link, and then makes sure
 // that it leads. After that, no node can store another one.
 func (r *Runner) unfollow(ctx context.Context, sw *Switch) error {
-	if err := r.cfg.Host.Unfollow(ctx, r.store.During(sw).Keeper()); err != nil {
+	if err := r.fleet.Host.Unfollow(ctx, r.fleet.Store.During(sw).Keeper()); err != nil {
 		return err
 	}
 	return r.still(sw)(ctx)
@@ -304,8 +304,8 @@ func hasAll(stored, source gtid.Set) bool {
 // transfer waits until kingbus and then a server have the transactions in set.
 func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mysqlctl.Server) error {
 	for {
-		changed := r.cfg.Stream.Changed()
-		if stored := r.cfg.Stream.Status().WithImported(); hasAll(stored, set) {
+		changed := r.fleet.Stream.Changed()
+		if stored := r.fleet.Stream.Status().WithImported(); hasAll(stored, set) {
 			set = set.Intersect(stored)
 			break
 		}
@@ -315,7 +315,7 @@ func (r *Runner) transfer(ctx context.Context, sw *Switch, set gtid.Set, to mysq
 			return fmt.Errorf("kingbus does not have all transactions of the old source: %w", context.Cause(ctx))
 		}
 	}
-	return r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
+	return r.fleet.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
 		return r.receive(ctx, sw, c, to, set)
 	})
 }
@@ -328,7 +328,7 @@ const promoteTime = 30 * time.Second
 // again. So promote returns such an error only if the new server is certainly not promoted, or has
 // not answered for too long. A lost answer proves nothing.
 func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	err := r.store.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
+	err := r.fleet.change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
 		if err := r.afterEmergency(ctx, sw, c); err != nil {
 			return err
 		}
@@ -336,12 +336,12 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) er
 		if locked != nil && !errors.Is(locked, mysqlctl.ErrSpared) { // not each lock prevents the promotion
 			return locked
 		}
-		if err := r.store.resync(ctx, c, to); err != nil {
+		if err := r.fleet.resync(ctx, c, to); err != nil {
 			return errors.Join(locked, err)
 		}
 		approached := func() {}
 		if sw.SemiSync && !c.MariaDB() { // its first commit may block all logins
-			approached = r.cfg.Host.Approach(ctx, to)
+			approached = r.fleet.Host.Approach(ctx, to)
 		}
 		defer approached()
 		allowed := func(ctx context.Context) error {
@@ -356,7 +356,7 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) er
 	if err == nil {
 		return nil
 	}
-	st, asked := r.dial.Probe(ctx, to)
+	st, asked := r.fleet.Dial.Probe(ctx, to)
 	late := r.left(sw) < -promoteTime
 	switch {
 	case asked == nil && (st.ReadOnly || st.Replicating):
@@ -371,14 +371,14 @@ func (r *Runner) promote(ctx context.Context, sw *Switch, to mysqlctl.Server) er
 // cancelled. If the wait takes too long, the switch ends, so that another switch can begin. The
 // cluster still tries to follow the new source.
 func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) error {
-	named := follows(r.cfg.Stream.Status(), to) // by an earlier link, which proves nothing now
-	if err := r.cfg.Host.Follow(ctx, r.store.During(sw).Keeper(), to); err != nil {
+	named := follows(r.fleet.Stream.Status(), to) // by an earlier link, which proves nothing now
+	if err := r.fleet.Host.Follow(ctx, r.fleet.Store.During(sw).Keeper(), to); err != nil {
 		return fmt.Errorf("%w: %w", errAgain, err)
 	}
 	late := time.After(r.followTime)
 	for {
-		changed := r.cfg.Stream.Changed()
-		if follows(r.cfg.Stream.Status(), to) && (!named || !r.cfg.Host.Link().Since.IsZero()) {
+		changed := r.fleet.Stream.Changed()
+		if follows(r.fleet.Stream.Status(), to) && (!named || !r.fleet.Host.Link().Since.IsZero()) {
 			break
 		}
 		select {
@@ -395,7 +395,7 @@ func (r *Runner) follow(ctx context.Context, sw *Switch, to mysqlctl.Server) err
 			r.cfg.Log.Error("some scheduled events of the new source are still disabled", "error", err)
 		}
 	}
-	if err := r.cfg.Host.Hook(ctx, EventAfter, *sw); err != nil {
+	if err := r.fleet.Host.Hook(ctx, EventAfter, *sw); err != nil {
 		r.cfg.Log.Error("the source was switched, but the hook after the switch failed", "error", err)
 	}
 	return nil
@@ -420,9 +420,9 @@ func errUnfollowed(sw *Switch) error {
 // enableEvents enables the scheduled events of the new source. With semi-sync, its commits wait for
 // kingbus, and perhaps for a replica. So both must be connected first.
 func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error {
-	enabled, err := r.store.Now().Source.Events()
+	enabled, err := r.fleet.Now().Source.Events()
 	if err == nil {
-		err = r.dial.On(ctx, source, func(c mysqlctl.Conn) error { return c.EnableEvents(ctx, enabled) })
+		err = r.fleet.Dial.On(ctx, source, func(c mysqlctl.Conn) error { return c.EnableEvents(ctx, enabled) })
 	}
 	if err != nil {
 		return fmt.Errorf("%s is the source now. Some of its scheduled events are still disabled: %w", source.Name, err)
@@ -431,10 +431,10 @@ func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error
 }
 
 func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl.Server) error {
-	err := r.store.attach(ctx, r.dial, old, r.still(sw), r.manager().replication, r.cfg.Stream)
+	err := r.rejoiner.AttachServer(ctx, old, r.still(sw))
 	if err != nil {
 		next := "`kingbus server rejoin " + input.Shell(old.Name) + "` tries again"
-		if _, awaited := r.manager().awaited(old.Name); awaited {
+		if _, awaited := r.rejoiner.awaited(old.Name); awaited {
 			next = "kingbus tries again by itself, and `kingbus server list` shows the result"
 		}
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; %s", source.Name, err, next)
@@ -449,99 +449,24 @@ func (r *Runner) attachOld(ctx context.Context, sw *Switch, old, source mysqlctl
 	return errors.Join(err, r.enableEvents(ctx, source))
 }
 
-// attach makes a server a replica of kingbus, and waits until it is connected. It refuses a server with
-// changes of data that kingbus lacks, and a MariaDB that would skip some.
-//
-// It calls allowed to check that the caller still has the right to do this. The network may delay the
-// statement that makes the server read-only, and a switch may make the server the source meanwhile.
-// So attach also calls allowed after that statement.
-func (s *Store) attach(
-	ctx context.Context,
-	dial mysqlctl.Dialer,
-	server mysqlctl.Server,
-	allowed func(context.Context) error,
-	how func(context.Context, string) (mysqlctl.Replication, error),
-	binlog Stream,
-) error {
-	now := binlog.Status
-	return s.change(ctx, dial, server, func(c mysqlctl.Conn) error {
-		m := move{c: c, now: now, account: how}
-		if err := m.rehearse(ctx, server.Name); err != nil {
-			return err
-		}
-		st, err := shutReplica(ctx, c, allowed, binlog)
-		if err != nil {
-			return err
-		}
-		stored := now().WithImported()
-		surplus := st.Errant(stored)
-		if !surplus.IsEmpty() && !keepsErrant(ctx, c, st, stored) {
-			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)
-		}
-		if err := s.resync(ctx, c, server); err != nil {
-			return err
-		}
-		if refusal := RewoundIn(now(), st.Executed); refusal != nil {
-			return errNeedsCopy(server.Name, c.MariaDB(), errors.New(refusal.Reason))
-		}
-		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
-			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
-				"As a replica, it would skip them, because they have its server_id. Run RESET MASTER on it, copy the "+
-				"data of another server to it, and then run `kingbus server rejoin %s` again. "+
-				"docs/errant-transactions.md has the script",
-				lost.Line(), input.Shell(server.Name))
-		}
-		if err := checkDomains(ctx, binlog, mysqlctl.ResumeAt(st, mysqlctl.Replication{Stored: stored})); err != nil {
-			return err
-		}
-		if err = c.Attach(ctx, server.Name, allowed, m.how); err == nil {
-			err = c.AwaitReceiver(ctx)
-		}
-		refused := errors.Is(err, mysqlctl.ErrNotReceiving) || errors.Is(err, mysqlctl.ErrNotMoved)
-		if refused && needsCopy(now(), st.Executed) {
-			return errNeedsCopy(server.Name, c.MariaDB(), err)
-		}
-		return err
-	})
-}
-
-// errSurplus returns the error for a server that has errant transactions.
-func errSurplus(name string, maria bool, surplus gtid.Set, list history.List) error {
-	rebuild := ", and `kingbus server rejoin " + input.Shell(name) +
-		"` can rebuild the server from a copy of another one"
-	if maria {
-		rebuild = ". " + mysqlctl.MariaRebuild
-	}
-	// Even after a crash, somebody may have written to the server. So nothing proves that they are unconfirmed.
-	kind := ErrSurplus
-	rewind := "`kingbus server rejoin " + input.Shell(name) + " --rewind` tries to save and remove them without a " +
-		"copy. Otherwise, "
-	if !surplus.Intersect(list.AbandonedAfter(1)).IsEmpty() {
-		kind, rewind = abandonedError{}, ""
-	}
-	return fmt.Errorf("%w: %s. Clients may have got a confirmation for them. The server is read-only now. "+
-		"%s`kingbus server surplus %s` saves the transactions%s", kind, surplus.Line(), rewind,
-		input.Shell(name), rebuild)
-}
-
 // undo makes the old source writable again, and the new server a replica. Without the old source,
 // no client can write. So undo is repeated until the old source answers, or until a failover
 // begins.
 func (r *Runner) undo(ctx context.Context, sw *Switch, from, to mysqlctl.Server) error {
-	err := r.store.change(ctx, r.dial, to, func(c mysqlctl.Conn) error { return r.dismiss(ctx, sw, c) })
-	if refused := r.cfg.Host.Refollow(ctx, r.store.During(sw).Keeper()); refused != nil {
+	err := r.fleet.change(ctx, r.fleet.Dial, to, func(c mysqlctl.Conn) error { return r.dismiss(ctx, sw, c) })
+	if refused := r.fleet.Host.Refollow(ctx, r.fleet.Store.During(sw).Keeper()); refused != nil {
 		return fmt.Errorf("kingbus does not follow the old source again: %w: %w", errAgain, refused)
 	}
 	if sw.Failover {
 		return err
 	}
-	wrote := r.store.change(ctx, r.dial, from, func(c mysqlctl.Conn) error {
+	wrote := r.fleet.change(ctx, r.fleet.Dial, from, func(c mysqlctl.Conn) error {
 		if sw.SemiSync {
 			if err := c.SemiSyncOn(ctx); err != nil {
 				return err
 			}
 		}
-		if chain := r.store.Now().Source.Chain; chain.Closes(from.UUID) {
+		if chain := r.fleet.Now().Source.Chain; chain.Closes(from.UUID) {
 			return nil // it was a read-only replica of another server
 		}
 		return c.Unfence(ctx, sw.SemiSync, r.still(sw))
@@ -561,12 +486,12 @@ func (r *Runner) afterEmergency(ctx context.Context, sw *Switch, c mysqlctl.Conn
 	if !sw.Automatic {
 		return nil
 	}
-	if r.store.Now().Source.Emergency {
+	if r.fleet.Now().Source.Emergency {
 		return errEmergency
 	}
 	marked, err := c.HasEmergencyMark(ctx)
 	if marked {
-		return errors.Join(errEmergency, r.store.storeEmergency(ctx))
+		return errors.Join(errEmergency, r.fleet.Store.storeEmergency(ctx))
 	}
 	return err
 }

@@ -47,7 +47,7 @@ func TestSwitchDuringUpgrade(t *testing.T) {
 	} {
 		k := &fakeCluster{}
 		k.status.Node.Format = tc.format
-		m := NewManager(k, newStubHost(k), nil)
+		m := NewRunner(configOf(NewFleet(k, newStubHost(k), nil), nil, nil)).parts()
 		if err := m.Add(t.Context(), mysqlctl.Server{Name: "r1", Host: "h", Port: 1, User: "u"}); err != nil {
 			t.Fatal(err)
 		}

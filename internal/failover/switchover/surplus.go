@@ -16,27 +16,27 @@ import (
 
 // compare returns the state of a server, and then the status of the cluster. The server may have
 // transactions from a node that is ahead of this one. So this node catches up in between.
-func (m *Manager) compare(ctx context.Context, c mysqlctl.Conn) (instance.State, stream.Status, error) {
+func (j *Rejoiner) compare(ctx context.Context, c mysqlctl.Conn) (instance.State, stream.Status, error) {
 	st, err := c.State(ctx)
 	if err == nil {
-		err = m.stream.CatchUp(ctx)
+		err = j.fleet.Stream.CatchUp(ctx)
 	}
-	return st, m.stream.Status(), err
+	return st, j.fleet.Stream.Status(), err
 }
 
 // WriteSurplus writes the transactions of a managed server that kingbus lacks to w, as a binlog
 // file. The file is complete only if there is no error.
-func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) error {
-	s, err := m.Server(name)
+func (j *Rejoiner) WriteSurplus(ctx context.Context, name string, w io.Writer) error {
+	s, err := j.fleet.Store.Server(name)
 	if err != nil {
 		return err
 	}
-	if err := m.Now().Barred(s); errors.Is(err, ErrRewinding) {
+	if err := j.fleet.Now().Barred(s); errors.Is(err, ErrRewinding) {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	var surplus gtid.Set
-	err = m.dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		st, now, err := m.compare(ctx, c)
+	err = j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		st, now, err := j.compare(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (m *Manager) WriteSurplus(ctx context.Context, name string, w io.Writer) er
 	if err != nil {
 		return err
 	}
-	return m.dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
+	return j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
 }
 
 // keepsErrant reports whether a server can be a replica with its errant transactions, because they are harmless.

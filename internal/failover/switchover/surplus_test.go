@@ -20,7 +20,7 @@ func TestSurplusRefused(t *testing.T) { bubble.Test(t, testSurplusRefused) }
 func testSurplusRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	m := r.manager()
+	m := r.parts()
 	refused := func(name, want string) {
 		t.Helper()
 		var out bytes.Buffer
@@ -50,7 +50,7 @@ func TestRebuildRefused(t *testing.T) { bubble.Test(t, testRebuildRefused) }
 func testRebuildRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	m := r.manager()
+	m := r.parts()
 	two.executed = uuidOne + ":1-5," + uuidTwo + ":1-2"
 	saved := gtidSet(t, uuidTwo+":1")
 	for _, tc := range []struct {
@@ -94,12 +94,12 @@ func testRebuildWithSparedClient(t *testing.T) {
 		}
 		return nil
 	}
-	_, err := r.manager().Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
+	_, err := r.parts().Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
 	if cloned := two.heard("CLONE INSTANCE"); !errors.Is(err, mysqlctl.ErrSpared) || cloned {
 		t.Errorf("got %v, and the copy has begun: %v", err, cloned)
 	}
 	time.Sleep(time.Until(ends) - time.Second)
-	_, err = r.manager().Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
+	_, err = r.parts().Rebuild(t.Context(), "db2", gtidSet(t, two.executed))
 	if cloned := two.heard("CLONE INSTANCE"); err != nil || !cloned {
 		t.Errorf("with a short session: got %v, and the copy has begun: %v", err, cloned)
 	}
@@ -121,7 +121,7 @@ func testQuotedNames(t *testing.T) {
 	const name, want = "db2;$x", "`kingbus server rejoin 'db2;$x'`"
 	one, two := startFake(t, "db1", uuidOne), startFake(t, name, uuidTwo)
 	_, r := newCluster(t, one, two)
-	m := r.manager()
+	m := r.parts()
 	complete := m.WriteSurplus(t.Context(), name, io.Discard)
 	two.readOnly = false
 	writable := m.WriteSurplus(t.Context(), name, io.Discard)

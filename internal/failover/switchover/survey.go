@@ -34,21 +34,21 @@ func (m *Monitor) survey(ctx context.Context) {
 	var revision uint64
 	var next time.Time
 	for notify.Pause(ctx, notify.Next(time.Second)) {
-		now, managed := m.manager.Now(), false
+		now, managed := m.fleet.Now(), false
 		if now.Revision == revision && time.Now().Before(next) {
 			continue
 		}
 		revision, next = now.Revision, time.Now().Add(surveyEvery)
-		if source, managed = m.manager.source(); !managed || now.Switching() {
+		if source, managed = m.fleet.LastSource(); !managed || now.Switching() {
 			set(surveyed{})
 			continue
 		}
-		s := m.manager.survey(ctx, source)
+		s := m.fleet.survey(ctx, source)
 		set(s)
 		if s.likely != nil {
-			m.backlog.Store(m.manager.measureBacklog(ctx, *s.likely))
+			m.backlog.Store(m.fleet.measureBacklog(ctx, *s.likely))
 		}
-		if s.none != "" || !m.cfg.Host.Link().Followed { // a new replica needs a moment to connect
+		if s.none != "" || !m.fleet.Host.Link().Followed { // a new replica needs a moment to connect
 			next = time.Now().Add(surveyEvery / 5)
 		}
 	}
@@ -62,14 +62,14 @@ type surveyed struct {
 	likely *Listed
 }
 
-func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveyed) {
-	r, ofSource := m.polling(), sourceParts
-	if link := m.host.Link(); !link.Followed || link.silent() { // the result must not wait for a lost source
+func (f *Fleet) survey(ctx context.Context, source mysqlctl.Server) (s surveyed) {
+	r, ofSource := f.polling(), sourceParts
+	if link := f.Host.Link(); !link.Followed || link.silent() { // the result must not wait for a lost source
 		ofSource = 0
 	}
-	list, _ := m.lookAll(ctx, r, ofSource, replicaParts) // the Runner logs the error
-	m.judgeAll(ctx, r, list)
-	_ = m.rememberShutOut(ctx, list, source.Name) // the next survey tries again
+	list, _ := r.lookAll(ctx, ofSource, replicaParts) // the Runner logs the error
+	r.judgeAll(ctx, list)
+	_ = r.rememberShutOut(ctx, list, source.Name) // the next survey tries again
 	var replicas []Listed
 	var hindered health.Findings
 	for _, l := range list {
@@ -83,10 +83,10 @@ func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveye
 			replicas, s.findings = append(replicas, l), append(s.findings, reported(l.Findings)...)
 		}
 	}
-	s.unimported, s.findings = m.unimported(replicas), s.findings[:min(len(s.findings), maxReported)]
-	candidate, err := m.best(replicas, health.Unfit)
-	tried, _ := m.best(replicas, health.BlocksFailover) // "" after an error
-	mode := m.host.Variables().Failover
+	s.unimported, s.findings = r.unimported(replicas), s.findings[:min(len(s.findings), maxReported)]
+	candidate, err := r.best(replicas, health.Unfit)
+	tried, _ := r.best(replicas, health.BlocksFailover) // "" after an error
+	mode := f.Host.Variables().Failover
 	for i, l := range replicas {
 		if l.Name == tried && mode != variable.FailoverFollow {
 			s.likely = &replicas[i]
@@ -94,7 +94,7 @@ func (m *Manager) survey(ctx context.Context, source mysqlctl.Server) (s surveye
 	}
 	switch {
 	case mode == variable.FailoverFollow:
-		_, s.none, _ = m.promoted(ctx) // the Runner logs the error
+		_, s.none, _ = f.promoted(ctx) // the Runner logs the error
 	case err != nil:
 		s.none = strings.ReplaceAll(err.Error(), "\n", "; ")
 		if s.likely != nil && mode == variable.FailoverAuto {

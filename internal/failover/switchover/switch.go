@@ -168,9 +168,9 @@ func (s Switch) next(err error, took time.Duration) Switch {
 	return s
 }
 
-// Start begins a switch. want gives the fields that an operator decides. If the same
+// Begin begins a switch. want gives the fields that an operator decides. If the same
 // switch is already in progress, Start returns that one.
-func (s *Store) Start(ctx context.Context, want Switch, now time.Time) (started Switch, err error) {
+func (s *Store) Begin(ctx context.Context, want Switch, now time.Time) (started Switch, err error) {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	fresh := Switch{

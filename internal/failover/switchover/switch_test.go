@@ -99,17 +99,17 @@ func TestStore(t *testing.T) {
 		return mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "u"}
 	}
 	for _, name := range []string{"db2", "db1"} {
-		if err := s.Add(ctx, db(name)); err != nil {
+		if err := s.AddServer(ctx, db(name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Add(ctx, db("db1")); !errors.Is(err, ErrExists) {
+	if err := s.AddServer(ctx, db("db1")); !errors.Is(err, ErrExists) {
 		t.Errorf("added twice: %v", err)
 	}
 	for _, bad := range []mysqlctl.Server{
 		db(""), db("a b"), db("a/b"), {Name: "x", Port: 1, User: "u"}, {Name: "x", Host: "h", User: "u"},
 	} {
-		if err := s.Add(ctx, bad); err == nil {
+		if err := s.AddServer(ctx, bad); err == nil {
 			t.Errorf("%+v was added", bad)
 		}
 	}
@@ -119,17 +119,17 @@ func TestStore(t *testing.T) {
 	if last, err := s.Switch(); err != nil || last != nil {
 		t.Errorf("before the first switch: %+v, %v", last, err)
 	}
-	if _, err := s.Start(ctx, Switch{To: "db9"}, time.Now()); !errors.Is(err, ErrNoServer) {
+	if _, err := s.Begin(ctx, Switch{To: "db9"}, time.Now()); !errors.Is(err, ErrNoServer) {
 		t.Errorf("to an unknown server: %v", err)
 	}
-	first, err := s.Start(ctx, Switch{To: "db1"}, time.Now())
+	first, err := s.Begin(ctx, Switch{To: "db1"}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := s.Start(ctx, Switch{To: "db1"}, time.Now()); err != nil || again.ID != first.ID {
+	if again, err := s.Begin(ctx, Switch{To: "db1"}, time.Now()); err != nil || again.ID != first.ID {
 		t.Errorf("the same switch again: %+v, %v", again, err)
 	}
-	if _, err := s.Start(ctx, Switch{To: "db2"}, time.Now()); !errors.Is(err, ErrBusy) {
+	if _, err := s.Begin(ctx, Switch{To: "db2"}, time.Now()); !errors.Is(err, ErrBusy) {
 		t.Errorf("another switch at the same time: %v", err)
 	}
 	fenced := first.next(nil, 0)
@@ -146,16 +146,16 @@ func TestStore(t *testing.T) {
 	if last, _ := s.Switch(); last.Step != fenced.Step {
 		t.Errorf("a leader that was replaced has put the switch back to %+v", last)
 	}
-	if err := s.Remove(ctx, "db1"); !errors.Is(err, ErrBusy) {
+	if err := s.RemoveServer(ctx, "db1"); !errors.Is(err, ErrBusy) {
 		t.Errorf("removed while it becomes the source: %v", err)
 	}
 	if err := s.save(ctx, fenced.Step, Switch{ID: first.ID, Step: StepFailed}); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Remove(ctx, "db1"); err != nil {
+	if err := s.RemoveServer(ctx, "db1"); err != nil {
 		t.Error(err)
 	}
-	other, err := s.Start(ctx, Switch{To: "db2"}, time.Now())
+	other, err := s.Begin(ctx, Switch{To: "db2"}, time.Now())
 	if err != nil || other.ID == first.ID {
 		t.Errorf("the next switch: %+v, %v", other, err)
 	}

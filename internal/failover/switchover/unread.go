@@ -48,8 +48,8 @@ var causes = []cause{
 
 // Former returns how the source has ended, as far as the nodes have seen that. They forget it with the next link.
 func (m *Monitor) Former() storedFormer {
-	source, _ := m.manager.source()
-	stored, _ := m.manager.Now().Source.Guarantee(source.UUID)
+	source, _ := m.fleet.LastSource()
+	stored, _ := m.fleet.Now().Source.Guarantee(source.UUID)
 	facts := m.Facts()
 	f := storedFormer{Vanished: facts.Ending == verdict.EndUnknown}
 	for _, c := range causes {
@@ -67,8 +67,8 @@ func (m *Monitor) settleCauses(ctx context.Context) {
 	failed := map[string]backoff{}
 	for notify.Pause(ctx, notify.Next(m.every)) {
 		for _, c := range causes {
-			r := review{m: m, seen: m.manager.Now(), link: m.cfg.Host.Link()}
-			r.source, _ = m.manager.source()
+			r := review{m: m, seen: m.fleet.Now(), link: m.fleet.Host.Link()}
+			r.source, _ = m.fleet.LastSource()
 			if c.settles == nil || time.Now().Before(failed[c.name].until) {
 				continue
 			}
@@ -106,12 +106,12 @@ func (m *Monitor) caughtUp(ctx context.Context, s mysqlctl.Server) error {
 	st, err := m.stateOf(ctx, s)
 	var end binlog.Position
 	reached := func() bool {
-		now := m.cfg.Stream.Status()
+		now := m.fleet.Stream.Status()
 		return hasAll(now.Executed, st.Executed) || strings.EqualFold(mysqlctl.UUIDOf(now.Source), s.UUID) &&
 			end.File != "" && end.File == now.SourceEnd.File && !end.After(now.SourceEnd)
 	}
 	if err == nil && !reached() {
-		err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+		err = m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 			end, err = instance.BinlogEnd(ctx, c, st.Version)
 			return err
 		})
@@ -125,7 +125,7 @@ func (m *Monitor) caughtUp(ctx context.Context, s mysqlctl.Server) error {
 
 // stateOf asks a server for its state.
 func (m *Monitor) stateOf(ctx context.Context, s mysqlctl.Server) (st instance.State, err error) {
-	err = m.manager.dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+	err = m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		st, err = c.State(ctx)
 		return err
 	})

@@ -23,13 +23,13 @@ func TestUnreadCommits(t *testing.T) {
 				w.link.Store(&Link{Since: time.Now(), Guarantee: &verdict.Guarantee{Bypasses: []string{"it is off"}}})
 			},
 			func(w *watched) bool {
-				g, _ := Read(w.r.cfg.Stream.Settings()).Source.Guarantee(uuidOne)
+				g, _ := w.r.fleet.Now().Source.Guarantee(uuidOne)
 				return g.Unread
 			},
 		},
 		"emergency": {
 			func(t *testing.T, w *watched) {
-				if err := w.r.store.storeEmergency(t.Context()); err != nil {
+				if err := w.r.fleet.Store.storeEmergency(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			},

@@ -94,12 +94,12 @@ func (u storedUnsynced) fateAt(ctx context.Context, c mysqlctl.Conn) (fate, erro
 }
 
 // crashOf returns health.Standing.Crash. It asks the server only if there is a record.
-func (s *Store) crashOf(ctx context.Context, dial mysqlctl.Connector, server mysqlctl.Server) (id string, err error) {
-	u, found := s.Now().Unsynced(server.UUID)
+func (r reader) crashOf(ctx context.Context, server mysqlctl.Server) (id string, err error) {
+	u, found := r.fleet.Now().Unsynced(server.UUID)
 	if !found {
 		return "", nil
 	}
-	err = dial.On(ctx, server, func(c mysqlctl.Conn) error {
+	err = r.On(ctx, server, func(c mysqlctl.Conn) error {
 		f, err := u.fateAt(ctx, c)
 		if f == fateRestarted {
 			id = u.ID
@@ -111,48 +111,48 @@ func (s *Store) crashOf(ctx context.Context, dial mysqlctl.Connector, server mys
 
 // resync makes the commits of a server with a record durable, and removes the record. It returns ErrNeedsCopy if
 // the server has restarted. A connection ends with its process, so no restart comes between the statements.
-func (s *Store) resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) error {
-	u, found := s.Now().Unsynced(server.UUID)
+func (f *Fleet) resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) error {
+	u, found := f.Now().Unsynced(server.UUID)
 	if !found {
 		return nil
 	}
-	switch f, err := u.fateAt(ctx, c); {
+	switch former, err := u.fateAt(ctx, c); {
 	case err != nil:
 		return err
-	case f == fateRestarted:
+	case former == fateRestarted:
 		return fmt.Errorf("%w, or a check: %s", ErrNeedsCopy, health.Crashed(server.Name, u.ID, c.MariaDB()).Line())
-	case f == fateRunning:
+	case former == fateRunning:
 		if err := c.Resync(ctx); err != nil {
 			return err
 		}
 	}
-	if err := s.swapUnsynced(ctx, u); !errors.Is(err, errChanged) {
+	if err := f.Store.swapUnsynced(ctx, u); !errors.Is(err, errChanged) {
 		return err
 	}
-	return s.resync(ctx, c, server) // another node was quicker, and there may be a newer record
+	return f.resync(ctx, c, server) // another node was quicker, and there may be a newer record
 }
 
 // resyncNow is resync with a login, which only a server with a record gets.
-func (m *Manager) resyncNow(ctx context.Context, s mysqlctl.Server) error {
-	if !m.Now().SkipsSyncs(s.UUID) {
+func (f *Fleet) resyncNow(ctx context.Context, s mysqlctl.Server) error {
+	if !f.Now().SkipsSyncs(s.UUID) {
 		return nil
 	}
-	return m.dial.On(ctx, s, func(c mysqlctl.Conn) error { return m.resync(ctx, c, s) })
+	return f.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return f.resync(ctx, c, s) })
 }
 
 // noteCopy adds a rebuild to the record of its server, if that has one.
-func (m *Manager) noteCopy(ctx context.Context, p copyPlan) error {
-	u, found := m.Now().Unsynced(p.to.UUID)
+func (j *Rejoiner) noteCopy(ctx context.Context, p copyPlan) error {
+	u, found := j.fleet.Now().Unsynced(p.to.UUID)
 	if !found {
 		return nil
 	}
-	return m.dial.On(ctx, p.to, func(c mysqlctl.Conn) error {
+	return j.fleet.Dial.On(ctx, p.to, func(c mysqlctl.Conn) error {
 		started, err := c.StartTime(ctx)
 		if err != nil || started == u.CopyStarted { // the copy may be running
 			return err
 		}
 		u.Copy, u.CopyStarted = p.copied.Line(), started
-		return m.swapUnsynced(ctx, u, u)
+		return j.fleet.Store.swapUnsynced(ctx, u, u)
 	})
 }
 

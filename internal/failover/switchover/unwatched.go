@@ -88,7 +88,7 @@ func (m *Monitor) resumeWatch(ctx context.Context) {
 		if !wanted {
 			continue
 		}
-		followed := m.cfg.Host.Link().Followed
+		followed := m.fleet.Host.Link().Followed
 		if !followed || opened != tried {
 			next, wait, tried = time.Time{}, time.Second, opened
 		}
@@ -120,10 +120,10 @@ func (m *Monitor) othersWatch(uuid string) bool {
 func (m *Monitor) hasAllOf(ctx context.Context, source mysqlctl.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, slowTime)
 	defer cancel()
-	if err := m.cfg.Stream.CatchUp(ctx); err != nil {
+	if err := m.fleet.Stream.CatchUp(ctx); err != nil {
 		return err
 	}
-	if now, _ := m.manager.source(); now != source {
+	if now, _ := m.fleet.LastSource(); now != source {
 		return fmt.Errorf("%s is no longer the source", source.Name)
 	}
 	return m.caughtUp(ctx, source)

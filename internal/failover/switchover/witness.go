@@ -44,7 +44,7 @@ func (m *Monitor) watch(ctx context.Context) {
 		if source.Name == "" {
 			continue
 		}
-		followed := m.cfg.Host.Link().Followed
+		followed := m.fleet.Host.Link().Followed
 		if followed && time.Since(ended) > crashAge {
 			m.update(source.UUID, func(r *watchReport) { r.Crash, r.Watched = false, false })
 		}
@@ -77,24 +77,24 @@ func (m *Monitor) watch(ctx context.Context) {
 // then, but an operator may start and open the source for an emergency.
 func (m *Monitor) awaitsRestart() bool {
 	own := m.report()
-	return own != nil && own.Crash && m.cfg.Stream.Status().Node.LeaderID == 0
+	return own != nil && own.Crash && m.fleet.Stream.Status().Node.LeaderID == 0
 }
 
 // watched returns the source, and whether it needs a witness.
 func (m *Monitor) watched() (source mysqlctl.Server, wanted bool) {
-	source, managed := m.manager.source()
+	source, managed := m.fleet.LastSource()
 	source.Priority = "" // a change of it must not interrupt the watch
 	return source, managed && m.needsWitness(source)
 }
 
 func (m *Monitor) needsWitness(source mysqlctl.Server) bool {
-	return source.Unguarded == "" && m.cfg.Host.Variables().Failover != variable.FailoverFollow
+	return source.Unguarded == "" && m.fleet.Host.Variables().Failover != variable.FailoverFollow
 }
 
 // observe opens a witness, and reports how it ends. It returns an error if the witness cannot be opened.
 func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	ctx, cancel := context.WithCancel(ctx)
-	clock := newEpochClock(func() uint64 { return m.cfg.Stream.Status().Epoch }, m.every)
+	clock := newEpochClock(func() uint64 { return m.fleet.Stream.Status().Epoch }, m.every)
 	done := make(chan struct{})
 	defer func() { cancel(); <-done }()
 	go func() {

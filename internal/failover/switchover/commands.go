@@ -1,0 +1,135 @@
+package switchover
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health/verdict"
+	"kingbus/internal/raftlog/meta"
+)
+
+// Commands carries out the requests of operators that add and remove servers, or begin a switch. It works on any node.
+type Commands struct{ fleet *Fleet }
+
+// NewCommands returns the Commands of a node.
+func NewCommands(f *Fleet) *Commands { return &Commands{f} }
+
+// Start calls Store.Begin. It catches up first, because this node may not know the last switch yet.
+func (m *Commands) Start(ctx context.Context, want Switch, now time.Time) (Switch, error) {
+	if err := m.fleet.Stream.CatchUp(ctx); err != nil {
+		return Switch{}, err
+	}
+	if err := m.fits(ctx, want); err != nil {
+		return Switch{}, err
+	}
+	started, err := m.fleet.Store.Begin(ctx, want, now)
+	started.Warnings = append(m.forceWarnings(want), want.costs()...)
+	return started, err
+}
+
+// forceWarnings returns a warning if the source could go on confirming commits after a forced failover.
+func (m *Commands) forceWarnings(want Switch) []string {
+	if !want.Force {
+		return nil
+	}
+	source, _ := m.fleet.LastSource() // the failover refuses a source that is not managed
+	g := guaranteeFrom(m.fleet.Now(), source.UUID, m.fleet.Host.Link())
+	if warning := verdict.Forced(g, m.fleet.Stream.Status().Executed.IsMaria()); warning != "" {
+		return []string{warning}
+	}
+	return nil
+}
+
+// fits returns meta.ErrOldFormat if some nodes could not read an operator's switch.
+func (m *Commands) fits(ctx context.Context, want Switch) error {
+	if want.Automatic {
+		return nil
+	}
+	_, err := meta.Fit(ctx, m.fleet.Stream.Status().Node.Format, Change{switchKey: encodeSwitch(want)})
+	return err
+}
+
+// Remove stops managing a server. The source starts writable from then on, because kingbus no
+// longer makes it writable after a start.
+func (m *Commands) Remove(ctx context.Context, name string) error {
+	s, err := m.fleet.Store.Server(name)
+	if err := m.fleet.Store.RemoveServer(ctx, name); err != nil {
+		return err
+	}
+	if err := m.fleet.resyncNow(ctx, s); err != nil && !errors.Is(err, ErrNeedsCopy) {
+		return fmt.Errorf("%s is no longer managed, but may still skip syncs: set sync_binlog and "+
+			"innodb_flush_log_at_trx_commit to 1 there: %w", name, err)
+	}
+	if err != nil || m.fleet.replaced(name) || !strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.fleet.Stream.Status().Source)) {
+		return nil //nolint:nilerr // this node did not know the server yet
+	}
+	err = m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		if s.Unguarded != "" { // this may have changed since the server was added
+			if why, err := c.Unguarded(ctx); err != nil || why != "" {
+				return err
+			}
+		}
+		return c.Release(ctx)
+	})
+	if err != nil && s.Unguarded == "" {
+		return fmt.Errorf("%s is no longer managed, but still starts read-only: "+
+			"run RESET PERSIST super_read_only and RESET PERSIST read_only there: %w", name, err)
+	}
+	return nil
+}
+
+// Examine calls mysqlctl.Dialer.Examine.
+func (m *Commands) Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error) {
+	return m.fleet.Dial.Examine(ctx, s)
+}
+
+// limitedFormat is the cluster format from which on all nodes know MariaDB servers, and servers that kingbus can
+// only follow. Older nodes could not read the settings of any managed server.
+const limitedFormat = formats.LimitedServers
+
+// ErrUpgrade is returned for a server that older nodes of the cluster do not know.
+var ErrUpgrade = errors.New("some nodes run an older version of kingbus, which cannot manage")
+
+// Add adds an examined server, unless some nodes cannot manage it yet.
+func (m *Commands) Add(ctx context.Context, s mysqlctl.Server) error {
+	kind := ""
+	if s.Maria() {
+		kind = "a MariaDB"
+	} else if s.Unguarded != "" {
+		kind = "a server with few privileges"
+	}
+	if kind != "" && m.fleet.Stream.Status().Node.Format < limitedFormat {
+		return fmt.Errorf("%s: %w %s", s.Name, ErrUpgrade, kind)
+	}
+	return m.fleet.Store.AddServer(ctx, s)
+}
+
+// Pause prevents automatic failovers for some time from now. It replaces an earlier pause, and 0 ends it. It
+// returns ErrBusy if it comes too late to cancel a failover.
+func (m *Commands) Pause(ctx context.Context, length time.Duration) error {
+	var value json.RawMessage
+	if length > 0 {
+		if format := m.fleet.Stream.Status().Node.Format; format < pauseFormat {
+			return meta.TooEarly("a pause of automatic failover", pauseFormat, format)
+		}
+		value = meta.Encode(storedPause{ID: rand.Text(), Left: length})
+	}
+	return m.fleet.Store.Update(ctx, func(now *Roster) (Change, error) {
+		if bytes.Equal(now.Values[PauseKey], value) {
+			return nil, nil
+		}
+		if sw, err := now.Switch(); err != nil || length > 0 && sw != nil && sw.Failover && sw.needsSource() {
+			return nil, cmp.Or(err, ErrBusy)
+		}
+		return Change{PauseKey: value}, nil
+	})
+}
