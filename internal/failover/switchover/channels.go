@@ -26,12 +26,12 @@ func rememberChain(ctx context.Context, store *Store, chain mysqlctl.Chain) erro
 	})
 }
 
-// keptSource returns the argument of mysqlctl.Conn.Reopen.
-func (r *Runner) keptSource(revision uint64) mysqlctl.Source {
+// sourceToReopen returns the argument of mysqlctl.Conn.Reopen.
+func (u *upkeep) sourceToReopen(revision uint64) mysqlctl.Source {
 	return mysqlctl.Source{
-		UUID: r.fleet.sourceUUID(), Nodes: r.fleet.Host.Nodes(), Chain: r.fleet.Now().Source.Chain,
+		UUID: u.fleet.sourceUUID(), Nodes: u.fleet.Host.Nodes(), Chain: u.fleet.Now().Source.Chain,
 		Remember: func(ctx context.Context, chain mysqlctl.Chain) error {
-			return rememberChain(ctx, r.fleet.Store.At(revision), chain)
+			return rememberChain(ctx, u.fleet.Store.At(revision), chain)
 		},
 	}
 }

@@ -17,31 +17,28 @@ import (
 // eventsEvery is the interval at which the leader asks the source for its events.
 const eventsEvery = 2 * time.Second
 
-// observeEvents remembers the events of the source, if it is time for that. Errors are no reason to
+// observeEvents remembers the events of the source. Errors are no reason to
 // stop: the source may have just been lost.
-func (r *Runner) observeEvents(ctx context.Context, revision uint64) {
-	if r.fleet.Host.Link().Since.IsZero() || !due(r.eventsAt, eventsEvery) {
-		return
-	}
-	r.eventsAt = time.Now()
-	source, known := r.fleet.LastSource()
+func (u *upkeep) observeEvents(ctx context.Context, revision uint64) (done bool) {
+	source, known := u.fleet.LastSource()
 	if !known {
-		return
+		return true
 	}
-	err := r.fleet.polling().On(ctx, source, func(c mysqlctl.Conn) error {
+	err := u.fleet.polling().On(ctx, source, func(c mysqlctl.Conn) error {
 		uuid, err := c.UUID(ctx)
-		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(r.fleet.Stream.Status().Source)) {
+		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(u.fleet.Stream.Status().Source)) {
 			return err
 		}
-		return r.rememberEvents(ctx, r.fleet.Store.At(revision), c)
+		return rememberEvents(ctx, u.fleet.Store.At(revision), c)
 	})
 	if err != nil {
-		r.cfg.Log.Debug("cannot read the scheduled events of the source", "server", source.Name, "error", err)
+		u.log.Debug("cannot read the scheduled events of the source", "server", source.Name, "error", err)
 	}
+	return true
 }
 
 // rememberEvents stores which events of the source are enabled, if that has changed.
-func (r *Runner) rememberEvents(ctx context.Context, store *Store, source mysqlctl.Conn) error {
+func rememberEvents(ctx context.Context, store *Store, source mysqlctl.Conn) error {
 	found, err := source.Events(ctx)
 	if err != nil {
 		return err

@@ -56,13 +56,13 @@ func freeze(t *testing.T, r *Runner, f *fake) (logins *atomic.Int32, thaw func()
 // blocks a host after 100 interrupted ones. The server is reached again as soon as it runs.
 func TestHangingServer(t *testing.T) {
 	for name, work := range map[string]func(ctx context.Context, r *Runner, s mysqlctl.Server){
-		"receivers": func(ctx context.Context, r *Runner, _ mysqlctl.Server) { r.tendReceivers(ctx) },
+		"receivers": func(ctx context.Context, r *Runner, _ mysqlctl.Server) { r.upkeep.doChores(ctx, 0) },
 		"promoted": func(ctx context.Context, r *Runner, _ mysqlctl.Server) {
 			hostOf(r).failover = variable.FailoverFollow
-			r.followPromoted(ctx)
+			r.upkeep.doChores(ctx, 0)
 		},
 		"server list": func(ctx context.Context, r *Runner, _ mysqlctl.Server) { _, _ = r.parts().List(ctx) },
-		"witness":     func(ctx context.Context, r *Runner, s mysqlctl.Server) { _, _ = r.fleet.Dial.Witness(ctx, s) },
+		"watchdog":    func(ctx context.Context, r *Runner, s mysqlctl.Server) { _, _ = r.fleet.Dial.Watchdog(ctx, s) },
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -98,11 +98,11 @@ func testFenceAfterHang(t *testing.T) {
 	defer group.Wait()
 	group.Go(func() {
 		for len(r.fleet.Now().Unfenced()) > 0 {
-			if err := r.guard(t.Context(), c.Settings().Revision); err != nil {
+			if err := r.upkeep.fenceFormer(t.Context(), c.Settings().Revision); err != nil {
 				t.Error(err)
 				return
 			}
-			time.Sleep(r.idleEvery)
+			time.Sleep(r.upkeep.idleEvery)
 		}
 	})
 	elapse(time.Hour)
@@ -110,7 +110,7 @@ func testFenceAfterHang(t *testing.T) {
 		t.Errorf("%d logins; writable: %v", n, two.writable())
 	}
 	thaw()
-	elapse(r.idleEvery + 100*time.Millisecond)
+	elapse(r.upkeep.idleEvery + 100*time.Millisecond)
 	if two.writable() {
 		t.Error("the old source is not fenced")
 	}

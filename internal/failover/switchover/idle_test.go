@@ -59,7 +59,7 @@ func testFollowPromoted(t *testing.T) {
 	one.hangUp = func(string) bool { return true }
 	two.readOnly, two.replicating = false, false
 	for look, want := range []string{uuidOne, uuidOne, uuidTwo} {
-		r.seenAt = time.Now().Add(50*time.Millisecond - r.idleEvery)
+		time.Sleep(r.upkeep.idleEvery - 50*time.Millisecond)
 		if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 			t.Fatal(err)
 		}
@@ -194,7 +194,7 @@ func TestRejoinAwaitsFence(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.idle = func(ctx context.Context) error {
-				return r.guard(ctx, c.Settings().Revision)
+				return r.upkeep.fenceFormer(ctx, c.Settings().Revision)
 			}
 			m := r.parts()
 			if err := m.Attach(t.Context(), "db1"); (err != nil) != (name == "errant") {

@@ -308,7 +308,7 @@ func (w *world) run() {
 	w.elect(w.members[0])
 	for _, m := range w.members {
 		m.runner = m.newRunner()
-		m.runner.hurryBacklog = 1
+		m.runner.skipBacklog = 1
 	}
 	w.locked(func() { w.boot(ctx) })
 	for _, m := range w.members {

@@ -17,7 +17,7 @@ import (
 //   - Applications commit all the time, also with XA COMMIT on a source that has become read-only. Neither
 //     planned switches nor a source that was cut off lose anything that was confirmed, whatever trouble
 //     there is.
-//   - kingbus fails over by itself when that is safe, and only then: see guards.
+//   - kingbus fails over by itself when that is safe, and only then: see fenceFormers.
 //   - A switch to a server that lags leaves the source writable.
 //   - The source is lost, together with the node that feeds a replica. Another replica cannot be
 //     promoted, because its disk is full. The first one has run FLUSH PRIVILEGES. It must become the

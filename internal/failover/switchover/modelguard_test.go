@@ -68,7 +68,7 @@ func (w *world) repair(ctx context.Context) (source *machine) {
 	}
 	w.until("the source works, and all nodes watch it", func() bool {
 		_, stopped := w.records.Source.Shutdown(source.UUID)
-		return leader.linked == source && !source.readOnly && len(source.witnesses) == len(w.members) && !stopped
+		return leader.linked == source && !source.readOnly && len(source.watchdogs) == len(w.members) && !stopped
 	})
 	time.Sleep(2 * monitorEvery) // the leader stores the guarantee
 	return source

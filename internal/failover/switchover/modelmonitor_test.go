@@ -36,7 +36,7 @@ func (m *member) boot(ctx context.Context) {
 		Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
 		FS: m.disk, Dir: "/",
 	})
-	monitor.witness = m.witness
+	monitor.watchdog = m.watchdog
 	monitor.every = monitorEvery
 	life, halt := context.WithCancel(ctx)
 	m.monitor, m.halt = monitor, halt
@@ -80,24 +80,24 @@ func (m *member) objection() error {
 	return nil
 }
 
-// session is the witness of a member at a server.
+// session is the watchdog of a member at a server.
 type session struct {
 	*line
 	ended chan verdict.Ending
 }
 
-func (m *member) witness(ctx context.Context, server mysqlctl.Server) (witness, bool, error) {
+func (m *member) watchdog(ctx context.Context, server mysqlctl.Server) (watchdog, bool, error) {
 	m.awake()
-	c, err := m.w.dial(m, "witness")(ctx, server)
+	c, err := m.w.dial(m, "watchdog")(ctx, server)
 	if err != nil {
 		return nil, false, err
 	}
 	s := &session{c.(*line), make(chan verdict.Ending, 1)}
-	m.w.locked(func() { s.to.witnesses = append(s.to.witnesses, s) })
+	m.w.locked(func() { s.to.watchdogs = append(s.to.watchdogs, s) })
 	return s, true, nil
 }
 
-// Wait implements witness. A server that is silent for answerTime ends the session.
+// Wait implements watchdog. A server that is silent for answerTime ends the session.
 func (s *session) Wait(ctx context.Context) verdict.Ending {
 	defer s.from.awake()
 	for heard := time.Now(); time.Since(heard) < answerTime; {
@@ -112,7 +112,7 @@ func (s *session) Wait(ctx context.Context) verdict.Ending {
 		case <-time.After(2 * time.Second):
 		}
 		s.to.w.locked(func() {
-			if !s.to.cut[s.from] && slices.Contains(s.to.witnesses, s) {
+			if !s.to.cut[s.from] && slices.Contains(s.to.watchdogs, s) {
 				heard = time.Now()
 			}
 		})
@@ -120,25 +120,25 @@ func (s *session) Wait(ctx context.Context) verdict.Ending {
 	return verdict.EndUnknown
 }
 
-// Started implements witness.
+// Started implements watchdog.
 func (s *session) Started() string { return strconv.Itoa(s.life) }
 
-// Close implements witness.
+// Close implements watchdog.
 func (s *session) Close() {
 	s.to.w.locked(func() {
-		s.to.witnesses = slices.DeleteFunc(s.to.witnesses, func(other *session) bool { return other == s })
+		s.to.watchdogs = slices.DeleteFunc(s.to.watchdogs, func(other *session) bool { return other == s })
 	})
 }
 
-// tell ends the sessions of all witnesses. It reports whether a member has seen the ending, and can
+// tell ends the sessions of all watchdogs. It reports whether a member has seen the ending, and can
 // tell the others.
 func (m *machine) tell(ending verdict.Ending) (seen bool) {
-	for _, s := range m.witnesses {
+	for _, s := range m.watchdogs {
 		if !m.cut[s.from] {
 			s.ended <- ending
 			seen = seen || !s.from.cut
 		}
 	}
-	m.witnesses = nil
+	m.watchdogs = nil
 	return seen
 }

@@ -228,7 +228,7 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	err := m.Attach(ctx, old.Name)
 	w.expect(err == nil && m.Store.Now().Barred(old.Server) == nil, "after a rebuild: %v", err)
 	w.locked(old.restart) // kingbus checks the configuration of a new MariaDB
-	time.Sleep(keepEvery + decideTime)
+	time.Sleep(recheckEvery + decideTime)
 }
 
 // powerLoss: the GTIDs of the server are right, but InnoDB may have lost its last commits.

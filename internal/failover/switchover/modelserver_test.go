@@ -73,7 +73,7 @@ type machine struct {
 	variables string
 	// rewinder counts the sessions of rewinds. Each one ends the previous one.
 	rewinder  int
-	witnesses []*session
+	watchdogs []*session
 	slowUntil time.Time // a link receives nothing before this time
 }
 

@@ -44,7 +44,7 @@ func (w *world) removedChoice(ctx context.Context, source *machine) {
 	w.expect(m.Remove(ctx, to.Name) == nil, "the server stays managed")
 	w.until("the failover waits for the other server", func() bool { return other.skips })
 	sw, _ := m.Switch()
-	r.hurry(ctx, sw, chosen, m.Stream.Status().Executed)
+	r.skipSyncs(ctx, sw, chosen, m.Stream.Status().Executed)
 	w.locked(func() {
 		if to.skips {
 			w.failed("%s is not managed, and skips syncs", to.Name)
@@ -63,7 +63,7 @@ func (w *world) restartedChoice(ctx context.Context, source *machine) {
 	w.expect(m.Put(ctx, key, nil) == nil, "the old result stays")
 	w.locked(func() { powerCycle(other) })
 	sw, _ := m.Switch()
-	r.hurry(ctx, sw, m.polling().look(ctx, other.Server, roleParts), m.Stream.Status().Executed)
+	r.skipSyncs(ctx, sw, m.polling().look(ctx, other.Server, roleParts), m.Stream.Status().Executed)
 	w.expect(m.Stream.Settings().Values[key] != nil, "the configuration of %s was not checked", other.Name)
 	w.locked(source.start)
 }

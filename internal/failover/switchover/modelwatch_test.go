@@ -9,7 +9,7 @@ import (
 	"kingbus/test/kit/memfs"
 )
 
-// watchScenes are those of guards in which nodes are stopped, or sessions of their witnesses are killed.
+// watchScenes are those of guards in which nodes are stopped, or sessions of their watchdogs are killed.
 func (w *world) watchScenes() []func(context.Context, *machine) {
 	scenes := []func(context.Context, *machine){
 		w.orderlyReboot, w.blindSurvivor, w.lateSurvivor, w.rollingRestart, w.laterPowerLoss,
@@ -42,7 +42,7 @@ func (w *world) stopCleanly(members ...*member) {
 }
 
 // stopUnread ends the source with a confirmed commit that kingbus lacks. No automatic failover may lose it.
-// The witnesses that reach the source see an ending.
+// The watchdogs that reach the source see an ending.
 func (m *machine) stopUnread(ending verdict.Ending) {
 	if m.w.stored.ContainsSet(m.waiting) {
 		m.finish()
@@ -85,7 +85,7 @@ func (w *world) orderlyReboot(ctx context.Context, source *machine) {
 	time.Sleep(decideTime)
 }
 
-// blindSurvivor: one node runs during the reboot of the others, but has long lost its witness.
+// blindSurvivor: one node runs during the reboot of the others, but has long lost its watchdog.
 func (w *world) blindSurvivor(ctx context.Context, source *machine) {
 	others := w.others()
 	w.locked(func() { source.cut[others[0]] = true })
@@ -100,7 +100,7 @@ func (w *world) blindSurvivor(ctx context.Context, source *machine) {
 }
 
 // lateSurvivor: one node runs during the reboot of the others, and misses the restart of the source. Its old
-// witness does not count for the next link, and its new one does not count before that link has caught up.
+// watchdog does not count for the next link, and its new one does not count before that link has caught up.
 func (w *world) lateSurvivor(ctx context.Context, source *machine) {
 	others := w.others()
 	w.stopCleanly(w.leader, others[1])
@@ -171,7 +171,7 @@ func (w *world) rebootAfterCrash(ctx context.Context, source *machine) {
 	w.locked(func() { w.hook = nil })
 }
 
-// killedSession: a killer ends one session of each witness, and the source crashes soon.
+// killedSession: a killer ends one session of each watchdog, and the source crashes soon.
 func (w *world) killedSession(_ context.Context, source *machine) {
 	w.locked(func() { source.tell(verdict.EndSession) })
 	time.Sleep(holdTime / 2)

@@ -17,14 +17,14 @@ import (
 	"kingbus/internal/settings/variable"
 )
 
-// Monitor collects the facts for the verdict. Each node watches how a managed source ends (witness.go).
+// Monitor collects the facts for the verdict. Each node watches how a managed source ends (watchdog.go).
 // The leader also stores the source's guarantee, and checks which server could replace it (survey.go).
 type Monitor struct {
 	cfg    MonitorConfig
 	fleet  *Fleet
 	others meta.Section[*watchReport]
-	// witness opens the sessions with the source. direct is that of mysqlctl.Witness.
-	witness func(context.Context, mysqlctl.Server) (w witness, direct bool, err error)
+	// watchdog opens the sessions with the source. direct is that of mysqlctl.Watchdog.
+	watchdog func(context.Context, mysqlctl.Server) (w watchdog, direct bool, err error)
 	// every is the time between two looks at the link and the settings.
 	every time.Duration
 	// commits has the connection of watchCommits, which must not wait for other work.
@@ -43,7 +43,7 @@ type Monitor struct {
 
 	mu       sync.Mutex
 	own      watchReport
-	opened   uint64            // counts the witnesses that began after a gap
+	opened   uint64            // counts the watchdogs that began after a gap
 	findings []reportedFinding // of the last survey, while this node leads
 	answered time.Time         // when own.Answers was set
 }
@@ -68,14 +68,14 @@ type MonitorConfig struct {
 type watchReport struct {
 	// UUID is the server_uuid of the source to which the other fields belong.
 	UUID string `json:"uuid"`
-	// Open means that the node has the sessions of a witness. Direct is that of mysqlctl.Witness.
+	// Open means that the node has the sessions of a watchdog. Direct is that of mysqlctl.Watchdog.
 	Open   bool `json:"open,omitempty"`
 	Direct bool `json:"direct,omitempty"`
 	// Crash and Shutdown are how these sessions have ended. Shutdown is set until the settings have it.
 	Crash    bool `json:"crash,omitempty"`
 	Shutdown bool `json:"shutdown,omitempty"`
-	// Watched means that the node has had a witness since a moment at which kingbus had all confirmed commits.
-	// It stays when that witness ends with the link.
+	// Watched means that the node has had a watchdog since a moment at which kingbus had all confirmed commits.
+	// It stays when that watchdog ends with the link.
 	Watched bool `json:"watched,omitempty"`
 	// Paused means that the node was stopped cleanly, and does not know yet what has happened meanwhile. It holds
 	// for any source: see unwatched.go.
@@ -104,8 +104,8 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 		record: pauseRecord{fs: cfg.FS, dir: cfg.Dir},
 		fleet:  cfg.Fleet,
 		others: meta.NewSection[*watchReport](cfg.Reports, "watch"),
-		witness: func(ctx context.Context, s mysqlctl.Server) (witness, bool, error) {
-			w, err := cfg.Fleet.Dial.Witness(ctx, s)
+		watchdog: func(ctx context.Context, s mysqlctl.Server) (watchdog, bool, error) {
+			w, err := cfg.Fleet.Dial.Watchdog(ctx, s)
 			return w, err == nil && w.Direct, err
 		},
 	}
@@ -247,7 +247,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	f.Backlog, f.Detection = m.knownBacklog(st.Epoch), closedAfter
 	f.Emergency = now.Source.Emergency
 	f.Unguarded = now.Unguarded(source)
-	f.Unwatched = seen.Paused && !seen.Watched && m.needsWitness(source)
+	f.Unwatched = seen.Paused && !seen.Watched && m.needsWatchdog(source)
 	if seen.Answers {
 		f.AnswersAt = source.Address()
 	}

@@ -21,14 +21,14 @@ import (
 	"kingbus/test/kit/bubble"
 )
 
-// fakeWitness ends as a test tells it.
-type fakeWitness chan verdict.Ending
+// fakeWatchdog ends as a test tells it.
+type fakeWatchdog chan verdict.Ending
 
-func (fakeWitness) Close() {}
+func (fakeWatchdog) Close() {}
 
-func (fakeWitness) Started() string { return "" }
+func (fakeWatchdog) Started() string { return "" }
 
-func (w fakeWitness) Wait(ctx context.Context) (e verdict.Ending) {
+func (w fakeWatchdog) Wait(ctx context.Context) (e verdict.Ending) {
 	select {
 	case e = <-w:
 	case <-ctx.Done():
@@ -42,15 +42,15 @@ type watched struct {
 	one, two *fake
 	r        *Runner
 	link     atomic.Pointer[Link]
-	runs     atomic.Bool // db1 accepts a witness although there is no link
+	runs     atomic.Bool // db1 accepts a watchdog although there is no link
 	logins   atomic.Int32
-	end      fakeWitness
+	end      fakeWatchdog
 	stop     func()
 	dir      string
 }
 
 func newWatched(t *testing.T) *watched {
-	w := &watched{one: startFake(t, "db1", uuidOne), two: startFake(t, "db2", uuidTwo), end: make(fakeWitness)}
+	w := &watched{one: startFake(t, "db1", uuidOne), two: startFake(t, "db2", uuidTwo), end: make(fakeWatchdog)}
 	w.one.semiSync = true
 	c, r := newCluster(t, w.one, w.two)
 	w.r, w.dir, c.status.Node.Format = r, t.TempDir(), formats.Newest
@@ -72,7 +72,7 @@ func (w *watched) start(t *testing.T) {
 		Fleet: w.r.fleet, Attempt: &Attempt{}, Reports: &meta.Reports{}, Log: slog.New(slog.DiscardHandler),
 		ReportNow: func() {}, FS: vfs.OS{}, Dir: w.dir,
 	})
-	w.witness = func(context.Context, mysqlctl.Server) (witness, bool, error) {
+	w.watchdog = func(context.Context, mysqlctl.Server) (watchdog, bool, error) {
 		w.logins.Add(1)
 		if !w.link.Load().Followed && !w.runs.Load() {
 			return nil, false, errors.New("refused")
@@ -203,11 +203,11 @@ func testCrashExpires(t *testing.T) {
 	w.wants(t, "it is off")
 }
 
-// TestKilledWitness: commits hang without a link, so an operator kills all sessions. That looks like a
+// TestKilledWatchdog: commits hang without a link, so an operator kills all sessions. That looks like a
 // crash. Then the operator stops the source, which confirms the commits that wait.
-func TestKilledWitness(t *testing.T) { bubble.Test(t, testKilledWitness) }
+func TestKilledWatchdog(t *testing.T) { bubble.Test(t, testKilledWatchdog) }
 
-func testKilledWitness(t *testing.T) {
+func testKilledWatchdog(t *testing.T) {
 	w := newWatched(t)
 	w.link.Store(&Link{})
 	w.runs.Store(true)

@@ -1,12 +1,15 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
 )
@@ -43,48 +46,44 @@ func steerable(st instance.State) bool {
 	return st.Replicating && st.Channel.Own() && st.Channel["Using_Gtid"] != "No" && (until == "" || until == "None")
 }
 
-// steerReplicas looks at the replicas for which that is due.
-func (r *Runner) steerReplicas(ctx context.Context) {
-	if !due(r.steeredAt, steerEvery) {
-		return
-	}
-	r.steeredAt = time.Now()
-	var list []Listed
+// steerReplicas gives the replicas the nodes that they need.
+func (u *upkeep) steerReplicas(ctx context.Context, _ uint64) (done bool) {
+	ctx = dialer.NoWait(ctx) // the fence of another server may be next
+	var group sync.WaitGroup
+	defer group.Wait()
 	all := map[string]*steered{}
-	for _, s := range r.guardedReplicas() {
-		all[s.Name] = &steered{}
-		if last := r.steered[s.Name]; last != nil {
-			all[s.Name] = last
+	for _, s := range u.guardedReplicas() {
+		last, steer := cmp.Or(u.steered[s.Name], &steered{}), u.listNodes
+		all[s.Name] = last
+		if !due(last.failed, receiversEvery) {
+			continue
 		}
-		if due(all[s.Name].failed, receiversEvery) {
-			list = append(list, Listed{login: s})
-		}
-	}
-	r.steered = all
-	each(list, func(l *Listed) {
-		s, steer := l.login, r.listNodes
 		if s.Maria() {
-			steer = r.moveMaria
+			steer = u.moveMaria
 		}
-		if err := steer(ctx, s, all[s.Name]); err != nil {
-			all[s.Name].failed = time.Now()
-			r.cfg.Log.Debug("cannot update the nodes of a replica", "server", s.Name, "error", err)
-		}
-	})
+		group.Go(func() {
+			if err := steer(ctx, s, last); err != nil {
+				last.failed = time.Now()
+				u.log.Debug("cannot update the nodes of a replica", "server", s.Name, "error", err)
+			}
+		})
+	}
+	u.steered = all
+	return true
 }
 
 // listNodes gives a MySQL replica the present nodes.
-func (r *Runner) listNodes(ctx context.Context, s mysqlctl.Server, last *steered) error {
-	nodes := r.fleet.Host.Nodes()
+func (u *upkeep) listNodes(ctx context.Context, s mysqlctl.Server, last *steered) error {
+	nodes := u.fleet.Host.Nodes()
 	if len(without(nodes, last.nodes))+len(without(last.nodes, nodes)) == 0 && !due(last.at, relistEvery) {
 		return nil
 	}
-	return r.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
+	return u.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
 		st, err := instance.Need(ctx, c, instance.Channels)
 		if err != nil || !steerable(st) {
 			return err
 		}
-		former, err := r.fleet.Store.formerNodes(ctx, nodes)
+		former, err := u.fleet.Store.formerNodes(ctx, nodes)
 		if err == nil {
 			err = c.ListNodes(ctx, nodes, former)
 		}
@@ -110,31 +109,31 @@ func (s *Store) formerNodes(ctx context.Context, present []mysqlctl.Node) (forme
 }
 
 // moveMaria connects a MariaDB that receives nothing to the next node.
-func (r *Runner) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered) error {
-	l := r.fleet.polling().look(ctx, s, moveParts)
+func (u *upkeep) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered) error {
+	l := u.fleet.polling().look(ctx, s, moveParts)
 	if l.err != nil {
 		return l.err
 	}
 	lost := !l.state.Channel.Connected() && l.state.Channel["Last_IO_Error"] != ""
-	starved := r.fleet.poller.progress.starved(l, time.Now())
-	to, other := mysqlctl.NextNode(l.state.Channel, r.fleet.Host.Nodes())
-	if !lost && !starved || !other || !due(last.at, starvedAfter) || !r.movable(l.state) {
+	starved := u.fleet.poller.progress.starved(l, time.Now())
+	to, other := mysqlctl.NextNode(l.state.Channel, u.fleet.Host.Nodes())
+	if !lost && !starved || !other || !due(last.at, starvedAfter) || !u.movable(l.state) {
 		return nil
 	}
 	last.at = time.Now()
-	err := r.fleet.change(ctx, r.fleet.Dial, s, func(c mysqlctl.Conn) error {
+	err := u.fleet.change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error {
 		return c.MoveMaria(ctx, to, func(ctx context.Context) error {
 			st, err := c.State(ctx)
-			if err == nil && !r.movable(st) {
+			if err == nil && !u.movable(st) {
 				err = errors.New("its replication has changed")
 			}
 			if err == nil {
-				_, err = r.fleet.idleReplica(ctx, s.Name)
+				_, err = u.fleet.idleReplica(ctx, s.Name)
 			}
 			return err
 		})
 	})
-	log := r.cfg.Log.With("server", s.Name, "host", to.Host, "port", to.Port)
+	log := u.log.With("server", s.Name, "host", to.Host, "port", to.Port)
 	if err == nil {
 		log.Info("moved a replica that received nothing to another node")
 	} else if ctx.Err() == nil {
@@ -145,8 +144,8 @@ func (r *Runner) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered
 
 // movable reports whether a MariaDB can do without its relay log. A busy applier finishes first, because STOP SLAVE
 // would wait for it, or roll its work back.
-func (r *Runner) movable(st instance.State) bool {
-	now := r.fleet.Stream.Status()
+func (u *upkeep) movable(st instance.State) bool {
+	now := u.fleet.Stream.Status()
 	unreceived, err := st.Unreceived(now.Executed)
 	relayed := st.Lacks(now.Executed).Subtract(unreceived)
 	waits := st.Channel.Delay() > 0 && st.Channel.Lag() == 0 && relayed.Intersect(now.Purged).IsEmpty()

@@ -8,7 +8,7 @@ import (
 )
 
 // Opening reports whether the source at an address is read-only, and the leader will make it writable once it has
-// a link: see Runner.keep. Any node can ask. Its error means that nothing listens at the address. After other
+// a link: see upkeep.reopenSource. Any node can ask. Its error means that nothing listens at the address. After other
 // errors it reports false, because a fault of the managing account must not stop applications.
 func (r *Router) Opening(ctx context.Context, address string) (opening bool, err error) {
 	s, managed := r.fleet.Source()

@@ -29,7 +29,7 @@ func TestOldSourceBeforeNewIsFollowed(t *testing.T) {
 func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	r.followTime, r.idleEvery = time.Millisecond, time.Millisecond
+	r.followTime, r.upkeep.idleEvery = time.Millisecond, time.Millisecond
 	followed := one.Server
 	hostOf(r).source = func() string { return followed.Address() }
 	hostOf(r).follow = func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {

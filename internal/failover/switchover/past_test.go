@@ -145,7 +145,7 @@ func testPoller(t *testing.T) {
 		return one.dial(ctx, s)
 	}
 	for range 170 {
-		if err := r.tend(t.Context(), c.Settings().Revision); err != nil {
+		if err := r.upkeep.round(t.Context(), c.Settings().Revision); err != nil {
 			t.Fatal(err)
 		}
 		r.parts().survey(t.Context(), one.Server)

@@ -85,7 +85,7 @@ func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Reb
 	switch {
 	case wire.IsCode(err, wire.ErRestartRefused):
 		r.Down = true
-	case wire.IsCode(err, wire.ErOptionPreventsStatement): // the leader has just fenced the old source, see guard
+	case wire.IsCode(err, wire.ErOptionPreventsStatement): // the leader has just fenced the old source, see fenceFormer
 	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning), errors.Is(err, ErrBusy), errors.Is(err, errSource),
 		errors.Is(err, mysqlctl.ErrSpared):
 		return Rebuild{}, err

@@ -18,17 +18,10 @@ import (
 // receiversEvery is the time between two checks of a replica.
 const receiversEvery = 10 * time.Second
 
-// tendReceivers keeps the replicas connected, if a check is due. It does not wait for a
-// replica that is known to hang, because the fence of another server may be next.
-func (r *Runner) tendReceivers(ctx context.Context) {
-	if r.receiversAt.IsZero() {
-		r.receiversAt, r.steeredAt = time.Now(), time.Now()
-	}
-	r.steerReplicas(dialer.NoWait(ctx))
-	if due(r.receiversAt, receiversEvery) {
-		r.receiversAt = time.Now()
-		r.restartReceivers(dialer.NoWait(ctx))
-	}
+// checkReceivers does not wait for a replica that is known to hang, because the fence of another server may be next.
+func (u *upkeep) checkReceivers(ctx context.Context, _ uint64) (done bool) {
+	u.restartReceivers(dialer.NoWait(ctx))
+	return true
 }
 
 // checkAfterRestarts is check. If a failover cannot begin, it restarts the receivers that have
@@ -40,7 +33,7 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, now *Roster
 	if err == nil || !sw.Failover {
 		return err
 	}
-	if !r.restartReceivers(ctx) {
+	if !r.upkeep.restartReceivers(ctx) {
 		return err
 	}
 	sw.To = wanted
@@ -48,11 +41,11 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, now *Roster
 }
 
 // guardedReplicas returns the servers that kingbus may change, without the source.
-func (r *Runner) guardedReplicas() (replicas []mysqlctl.Server) {
-	servers := r.fleet.Now().Managed()
-	source := r.fleet.sourceUUID()
+func (u *upkeep) guardedReplicas() (replicas []mysqlctl.Server) {
+	servers := u.fleet.Now().Managed()
+	source := u.fleet.sourceUUID()
 	for _, s := range servers {
-		if s.Unguarded == "" && s.UUID != source && r.fleet.Now().Barred(s) == nil {
+		if s.Unguarded == "" && s.UUID != source && u.fleet.Now().Barred(s) == nil {
 			replicas = append(replicas, s)
 		}
 	}
@@ -61,23 +54,23 @@ func (r *Runner) guardedReplicas() (replicas []mysqlctl.Server) {
 
 // restartReceivers calls mysqlctl.Conn.RestartReceiver for all replicas at once, and logs the results.
 // It reports whether it has restarted a receiver. It also stores the channel options.
-func (r *Runner) restartReceivers(ctx context.Context) bool {
+func (u *upkeep) restartReceivers(ctx context.Context) bool {
 	var wait sync.WaitGroup
 	var restarted atomic.Bool
-	for _, s := range slices.DeleteFunc(r.guardedReplicas(), mysqlctl.Server.Maria) {
+	for _, s := range slices.DeleteFunc(u.guardedReplicas(), mysqlctl.Server.Maria) {
 		wait.Go(func() {
 			cause := ""
-			err := r.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
-				cause, err = c.RestartReceiver(ctx, r.fleet.Host.Nodes())
+			err := u.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
+				cause, err = c.RestartReceiver(ctx, u.fleet.Host.Nodes())
 				if err == nil && cause == "" {
-					_, err = r.fleet.Store.rememberOptions(ctx, s.Name, c)
+					_, err = u.fleet.Store.rememberOptions(ctx, s.Name, c)
 				}
 				return err
 			})
 			if err != nil {
-				r.cfg.Log.Debug("cannot check the receiver of a replica", "server", s.Name, "error", err)
+				u.log.Debug("cannot check the receiver of a replica", "server", s.Name, "error", err)
 			} else if cause != "" {
-				r.cfg.Log.Warn("restarted the receiver of a replica", "server", s.Name, "stopped_by", cause)
+				u.log.Warn("restarted the receiver of a replica", "server", s.Name, "stopped_by", cause)
 				restarted.Store(true)
 			}
 		})

@@ -34,33 +34,15 @@ type Runner struct {
 	cfg      Config
 	fleet    *Fleet
 	rejoiner *Rejoiner
+	upkeep   *upkeep
 	pool     mysqlctl.Pool    // see connector
 	now      func() time.Time // the clock of this node, which may be wrong
 	// followTime is how long a switch waits until the cluster follows the new source.
 	followTime time.Duration
-	// hurryBacklog is the constant of that name, except in tests.
-	hurryBacklog uint64
-	// idleEvery is the time between two checks while no switch is in progress.
-	idleEvery time.Duration
-	kept      kept
-	keptAt    time.Time
-	keepError string // of the last attempt of keep
-	// prepared and preparedAt are for prepare what kept and keptAt are for keep.
-	prepared   kept
-	preparedAt time.Time
-	// eventsAt is when observeEvents has last asked the source.
-	eventsAt time.Time
-	seen     string // the server that another tool had promoted at seenAt
-	seenAt   time.Time
+	// skipBacklog is the constant of that name, except in tests.
+	skipBacklog uint64
 	// failed has the time of the last switch to each server that this node could not complete.
 	failed map[string]time.Time
-	// stuck has the time at which guard last got mysqlctl.ErrStuck from each server.
-	stuck map[string]time.Time
-	// steered has the replicas by name, as steerReplicas left them at steeredAt.
-	steered   map[string]*steered
-	steeredAt time.Time
-	// receiversAt is when tendReceivers has last checked the replicas.
-	receiversAt time.Time
 }
 
 // NewRunner returns a Runner.
@@ -68,17 +50,17 @@ func NewRunner(cfg Config) *Runner {
 	if cfg.Note == nil {
 		cfg.Note = func(context.Context, journal.Event) {}
 	}
-	return &Runner{
-		cfg:          cfg,
-		fleet:        cfg.Fleet,
-		rejoiner:     cfg.Rejoiner,
-		now:          time.Now,
-		followTime:   30 * time.Second,
-		hurryBacklog: hurryBacklog,
-		idleEvery:    time.Second,
-		stuck:        map[string]time.Time{},
-		failed:       map[string]time.Time{},
+	r := &Runner{
+		cfg:         cfg,
+		fleet:       cfg.Fleet,
+		rejoiner:    cfg.Rejoiner,
+		now:         time.Now,
+		followTime:  30 * time.Second,
+		skipBacklog: skipBacklog,
+		failed:      map[string]time.Time{},
 	}
+	r.upkeep = newUpkeep(cfg.Fleet, cfg.Log, func() time.Time { return r.now() })
+	return r
 }
 
 // retryAfter is the pause after an error that does not come from the servers.
@@ -112,7 +94,7 @@ func (r *Runner) lead(ctx context.Context) error {
 			r.pool.Close()
 		}
 		if sw == nil || sw.Ended() {
-			if err := r.idle(ctx, now.Revision); err != nil {
+			if err := r.upkeep.idle(ctx, now.Revision); err != nil {
 				return err
 			}
 			continue

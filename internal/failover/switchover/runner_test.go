@@ -369,7 +369,7 @@ func TestOldSourceComesBack(t *testing.T) { bubble.Test(t, testOldSourceComesBac
 func testOldSourceComesBack(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	r.idleEvery = time.Millisecond
+	r.upkeep.idleEvery = time.Millisecond
 	c.loseUntilIdle(one)
 	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || !two.writable() {
 		t.Errorf("the failover has ended as %+v", sw)

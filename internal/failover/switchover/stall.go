@@ -60,8 +60,8 @@ func (m *Monitor) watchCommits(ctx context.Context) {
 		source, _ = m.fleet.LastSource()
 		end = m.fleet.Stream.Status().SourceEnd
 		var oldest mysqlctl.Commit
-		// An open witness shows that the source answers, so these logins cannot get the node blocked.
-		if source == wasSource && end == wasEnd && m.witnesses(source.UUID) {
+		// An open watchdog shows that the source answers, so these logins cannot get the node blocked.
+		if source == wasSource && end == wasEnd && m.hasWatchdog(source.UUID) {
 			oldest = m.oldestCommit(ctx, source, clock)
 		}
 		set(clock.stalled(time.Now(), oldest))
@@ -74,8 +74,8 @@ func (m *Monitor) Stalled() bool {
 	return own != nil && own.Stalled
 }
 
-// witnesses reports whether this node has a witness at a source.
-func (m *Monitor) witnesses(uuid string) bool {
+// hasWatchdog reports whether this node has a watchdog at a source.
+func (m *Monitor) hasWatchdog(uuid string) bool {
 	own := m.report()
 	return own != nil && own.UUID == uuid && own.Open
 }

@@ -3,8 +3,6 @@ package switchover
 import (
 	"context"
 	"errors"
-	"sync"
-	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/raftlog/meta"
@@ -14,51 +12,44 @@ import (
 // after it was lost as the source. The leader checks that after each start of a managed MariaDB, and remembers
 // the result in the settings of the cluster. It fails over automatically only if the source was right.
 
-// prepare looks after the managed MariaDB servers if it is time for that. With the configuration of a source,
-// a replica applies nothing: its commits wait for semi-sync replicas, and it has none. prepare returns when it
-// has looked after the source, which must not wait for a server that does not answer. others waits for the rest.
-func (r *Runner) prepare(ctx context.Context, revision uint64) (others func()) {
-	var wait sync.WaitGroup
-	now := kept{r.fleet.Host.Link().Since, revision}
-	servers, err := r.fleet.Store.Servers()
-	if err != nil || now == r.prepared && !due(r.preparedAt, keepEvery) {
-		return wait.Wait
-	}
-	r.prepared, r.preparedAt = now, time.Now()
+// checkMariaStarts looks after the managed MariaDB servers. With the configuration of a source,
+// a replica applies nothing: its commits wait for semi-sync replicas, and it has none. It returns when it
+// has looked after the source, which must not wait for a server that does not answer.
+func (u *upkeep) checkMariaStarts(ctx context.Context, revision uint64) (done bool) {
 	look := func(s mysqlctl.Server) {
-		err := r.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
-			if unguarded, err := r.unguarded(ctx, c, s); err != nil || unguarded {
+		err := u.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
+			if unguarded, err := u.unguarded(ctx, c, s); err != nil || unguarded {
 				return err
 			}
-			return r.prepareOne(ctx, revision, s.Name, c)
+			return u.checkMariaStart(ctx, revision, s.Name, c)
 		})
 		if err != nil {
-			r.cfg.Log.Debug("cannot check a MariaDB server", "server", s.Name, "error", err)
+			u.log.Debug("cannot check a MariaDB server", "server", s.Name, "error", err)
 		}
 	}
-	source, _ := r.fleet.LastSource()
-	for _, s := range servers {
+	source, _ := u.fleet.LastSource()
+	for _, s := range u.fleet.Now().Managed() {
 		if s.Maria() && s.Name != source.Name {
-			wait.Go(func() { look(s) })
+			u.others.Go(func() { look(s) })
 		}
 	}
 	if source.Maria() {
 		look(source)
 	}
-	return wait.Wait
+	return true
 }
 
-func (r *Runner) prepareOne(ctx context.Context, revision uint64, name string, c mysqlctl.Conn) error {
-	lacks, err := r.fleet.remember(ctx, name, c)
+func (u *upkeep) checkMariaStart(ctx context.Context, revision uint64, name string, c mysqlctl.Conn) error {
+	lacks, err := u.fleet.remember(ctx, name, c)
 	if lacks != "" {
-		r.cfg.Log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
+		u.log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
 	}
 	if err != nil {
 		return err
 	}
 	uuid, err := c.UUID(ctx)
 	if err == nil {
-		err = notSource(r.unchanged(revision), r.fleet.sourceUUID)(ctx, uuid)
+		err = notSource(u.unchanged(revision), u.fleet.sourceUUID)(ctx, uuid)
 	}
 	if errors.Is(err, errSource) {
 		return nil
@@ -90,7 +81,7 @@ func (f *Fleet) remember(ctx context.Context, name string, c mysqlctl.Conn) (lac
 }
 
 // change is dial.On for a function that may change the server. A MariaDB may have started since the
-// last call of prepare, and would no longer show its configuration after a change.
+// leader's last check, and would no longer show its configuration after a change.
 func (f *Fleet) change(
 	ctx context.Context, dial mysqlctl.Connector, server mysqlctl.Server, do func(mysqlctl.Conn) error,
 ) error {
@@ -106,7 +97,7 @@ func (f *Fleet) change(
 
 // unguarded reports whether kingbus must leave a server alone. If it could only follow the server up to now, it
 // checks this again, because an operator may have granted the privileges meanwhile.
-func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) (bool, error) {
+func (u *upkeep) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) (bool, error) {
 	if server.Unguarded == "" {
 		return false, nil
 	}
@@ -114,7 +105,7 @@ func (r *Runner) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl
 	if err != nil || why == server.Unguarded {
 		return true, err
 	}
-	return true, r.fleet.Store.ChangeServer(ctx, server.Name, func(_ *Roster, stored *mysqlctl.Server) error {
+	return true, u.fleet.Store.ChangeServer(ctx, server.Name, func(_ *Roster, stored *mysqlctl.Server) error {
 		if *stored == server { // otherwise, it was changed in the meantime
 			stored.Unguarded = why
 		}

@@ -127,7 +127,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *Switch, candidate Liste
 	})
 	sw.Started = r.now().UTC() // for the time limits of transfer
 	stored := r.fleet.Stream.Status().Executed
-	r.hurry(ctx, sw, candidate, stored)
+	r.skipSyncs(ctx, sw, candidate, stored)
 	err := r.transfer(ctx, sw, stored, to)
 	if errors.Is(err, mysqlctl.ErrLags) || errors.Is(err, late) {
 		err = r.withBlock(ctx, to, late)
@@ -226,7 +226,7 @@ func (r *Runner) fence(ctx context.Context, sw *Switch, from mysqlctl.Server) er
 			if err != nil {
 				return err
 			}
-			return r.rememberEvents(ctx, r.fleet.Store.During(sw), c)
+			return rememberEvents(ctx, r.fleet.Store.During(sw), c)
 		})
 	}
 	if err := r.objection(sw); err != nil { // the hook or a change of the leader may have taken long

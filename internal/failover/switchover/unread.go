@@ -43,7 +43,7 @@ var causes = []cause{
 	// Its record is a file, so each node settles its own: see resumeWatch.
 	{name: "unwatched stop", doubt: unwatchedDoubt},
 	{name: "emergency", doubt: emergencyDoubt, settles: waitsAgain, end: endEmergency, retry: time.Second},
-	{name: "semi-sync bypass", doubt: bypassDoubt, settles: strictAgain, end: endBypass, retry: witnessRetry},
+	{name: "semi-sync bypass", doubt: bypassDoubt, settles: strictAgain, end: endBypass, retry: watchdogRetry},
 }
 
 // Former returns how the source has ended, as far as the nodes have seen that. They forget it with the next link.

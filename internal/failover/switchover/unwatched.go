@@ -16,7 +16,7 @@ import (
 )
 
 // If all machines are shut down in order, the nodes may stop before the source. The source then confirms the
-// commits that wait, and no witness sees that. So a node that stops cleanly records that its watch has ended.
+// commits that wait, and no watchdog sees that. So a node that stops cleanly records that its watch has ended.
 // The record is a file, because the last nodes have no majority for a setting.
 //
 // After its start, the node reports the record as watchReport.Paused. No automatic failover begins then, unless
@@ -72,7 +72,7 @@ func (m *Monitor) EndWatch() error {
 	return m.record.write()
 }
 
-// resumeWatch sets watchReport.Watched for each new witness, and removes the record of the last stop. Both need
+// resumeWatch sets watchReport.Watched for each new watchdog, and removes the record of the last stop. Both need
 // evidence that the source has confirmed nothing unseen: another node has watched, or kingbus has caught up.
 func (m *Monitor) resumeWatch(ctx context.Context) {
 	var next time.Time
@@ -98,7 +98,7 @@ func (m *Monitor) resumeWatch(ctx context.Context) {
 		case followed && !time.Now().Before(next):
 			if err := m.hasAllOf(ctx, source); err != nil {
 				m.cfg.Log.Debug("cannot compare the binlog with the source", "server", source.Name, "error", err)
-				next, wait = time.Now().Add(wait), min(2*wait, witnessRetry)
+				next, wait = time.Now().Add(wait), min(2*wait, watchdogRetry)
 				continue
 			}
 			m.resume(source, opened)

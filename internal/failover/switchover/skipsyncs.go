@@ -17,16 +17,16 @@ import (
 
 // This file decides when the new server of a failover skips syncs. unsynced.go has the record of that.
 
-// A server skips syncs if it still lacks hurryBacklog transactions after hurryAfter. With fewer, the final syncs
+// A server skips syncs if it still lacks skipBacklog transactions after skipAfter. With fewer, the final syncs
 // would cost more than is saved.
 const (
-	hurryBacklog = 200
-	hurryAfter   = 100 * time.Millisecond
+	skipBacklog = 200
+	skipAfter   = 100 * time.Millisecond
 )
 
-// hurry lets the new server of a failover skip syncs if it has a backlog. The failover goes on if that fails.
-func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set) {
-	if to.state.Lacks(set).Count() < r.hurryBacklog || sw.stopped ||
+// skipSyncs lets the new server of a failover skip syncs if it has a backlog. The failover goes on if that fails.
+func (r *Runner) skipSyncs(ctx context.Context, sw *Switch, to Listed, set gtid.Set) {
+	if to.state.Lacks(set).Count() < r.skipBacklog || sw.stopped ||
 		r.fleet.Stream.Status().Node.Format < formats.SkippedSyncs {
 		return
 	}
@@ -35,12 +35,12 @@ func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set)
 		return // a record could not tell two MariaDB servers with one server_id apart
 	}
 	err := r.fleet.change(ctx, r.fleet.Dial, to.login, func(c mysqlctl.Conn) error {
-		if err := c.Await(ctx, set, hurryAfter); !errors.Is(err, mysqlctl.ErrLags) {
+		if err := c.Await(ctx, set, skipAfter); !errors.Is(err, mysqlctl.ErrLags) {
 			return err
 		}
 		st, err := c.State(ctx)
 		backlog := st.Lacks(set).Count()
-		if err != nil || backlog < r.hurryBacklog {
+		if err != nil || backlog < r.skipBacklog {
 			return err
 		}
 		if err := r.fleet.resync(ctx, c, to.login); err != nil { // each record allows one statement
@@ -65,8 +65,8 @@ func (r *Runner) hurry(ctx context.Context, sw *Switch, to Listed, set gtid.Set)
 	}
 }
 
-// mayHurry reports whether a failover is about to promote a server, or has not chosen one yet.
-func (r *Runner) mayHurry(now *Roster, name string) bool {
+// maySkipSyncs reports whether a failover is about to promote a server, or has not chosen one yet.
+func (r *Runner) maySkipSyncs(now *Roster, name string) bool {
 	sw := now.Last()
 	if sw == nil || !sw.Failover || sw.Step == StepUndo || sw.Ended() {
 		return false
@@ -90,7 +90,7 @@ func (r *Runner) restoreSyncs(ctx context.Context) {
 				continue
 			}
 			pending = true
-			if r.mayHurry(now, s.Name) {
+			if r.maySkipSyncs(now, s.Name) {
 				continue
 			}
 			group.Go(func() {

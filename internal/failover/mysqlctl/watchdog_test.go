@@ -7,13 +7,13 @@ import (
 	"kingbus/test/kit/mysqltest"
 )
 
-// TestKilledSession: KILL of either session is no shutdown yet, and the next witness finds the same process.
+// TestKilledSession: KILL of either session is no shutdown yet, and the next watchdog finds the same process.
 func TestKilledSession(t *testing.T) {
 	inst, s := startManaged(t, mysqltest.Options{})
 	s.UUID = inst.UUID
 	started := map[string]bool{}
 	for which := range 2 {
-		w, err := Dialer(Dial).Witness(t.Context(), s)
+		w, err := Dialer(Dial).Watchdog(t.Context(), s)
 		if err != nil {
 			t.Fatal(err)
 		}

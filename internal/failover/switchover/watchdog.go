@@ -11,29 +11,29 @@ import (
 )
 
 // MySQL confirms the commits that wait for kingbus when it is stopped normally without a link. So each
-// node keeps a witness at a managed source, and stores a shutdown in the settings of the cluster. No
+// node keeps a watchdog at a managed source, and stores a shutdown in the settings of the cluster. No
 // automatic failover begins until the leader has settled it.
 
-// witness is a *mysqlctl.Witness.
-type witness interface {
+// watchdog is a *mysqlctl.Watchdog.
+type watchdog interface {
 	Wait(ctx context.Context) verdict.Ending
 	Started() string
 	Close()
 }
 
 const (
-	// witnessRetry is the longest pause after failed logins of a witness.
-	witnessRetry = 10 * time.Minute
-	// crashAge is the age from which a link that goes on outdates the last witness. The report of a link can
+	// watchdogRetry is the longest pause after failed logins of a watchdog.
+	watchdogRetry = 10 * time.Minute
+	// crashAge is the age from which a link that goes on outdates the last watchdog. The report of a link can
 	// be older than a crash.
 	crashAge = 10 * time.Second
-	// holdTime is how long a witness keeps its idle session in a shutdown. MySQL ends the link only after
+	// holdTime is how long a watchdog keeps its idle session in a shutdown. MySQL ends the link only after
 	// its other sessions, so the link is quiet by then: see source.Status.Drained.
 	holdTime = time.Second
 )
 
-// watch keeps a witness at the source until ctx ends. It logs in while the leader has a link. Without a
-// link, it logs in once when the source has changed, and once when a witness has ended: KILL of both
+// watch keeps a watchdog at the source until ctx ends. It logs in while the leader has a link. Without a
+// link, it logs in once when the source has changed, and once when a watchdog has ended: KILL of both
 // sessions looks like a crash. See also awaitsRestart.
 func (m *Monitor) watch(ctx context.Context) {
 	var last mysqlctl.Server
@@ -65,7 +65,7 @@ func (m *Monitor) watch(ctx context.Context) {
 		err := m.observe(ctx, source)
 		if reopen = err == nil; !reopen {
 			m.cfg.Log.Debug("cannot watch the source for a shutdown", "server", source.Name, "error", err)
-			next, wait = time.Now().Add(wait), min(2*wait, witnessRetry)
+			next, wait = time.Now().Add(wait), min(2*wait, watchdogRetry)
 			continue
 		}
 		ended, wait = time.Now(), time.Second
@@ -80,18 +80,18 @@ func (m *Monitor) awaitsRestart() bool {
 	return own != nil && own.Crash && m.fleet.Stream.Status().Node.LeaderID == 0
 }
 
-// watched returns the source, and whether it needs a witness.
+// watched returns the source, and whether it needs a watchdog.
 func (m *Monitor) watched() (source mysqlctl.Server, wanted bool) {
 	source, managed := m.fleet.LastSource()
 	source.Priority = "" // a change of it must not interrupt the watch
-	return source, managed && m.needsWitness(source)
+	return source, managed && m.needsWatchdog(source)
 }
 
-func (m *Monitor) needsWitness(source mysqlctl.Server) bool {
+func (m *Monitor) needsWatchdog(source mysqlctl.Server) bool {
 	return source.Unguarded == "" && m.fleet.Host.Variables().Failover != variable.FailoverFollow
 }
 
-// observe opens a witness, and reports how it ends. It returns an error if the witness cannot be opened.
+// observe opens a watchdog, and reports how it ends. It returns an error if the watchdog cannot be opened.
 func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	ctx, cancel := context.WithCancel(ctx)
 	clock := newEpochClock(func() uint64 { return m.fleet.Stream.Status().Epoch }, m.every)
@@ -107,7 +107,7 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 			clock.tick()
 		}
 	}()
-	w, direct, err := m.witness(ctx, source)
+	w, direct, err := m.watchdog(ctx, source)
 	if err != nil {
 		return err
 	}
@@ -142,12 +142,12 @@ func (m *Monitor) observe(ctx context.Context, source mysqlctl.Server) error {
 	return nil
 }
 
-// renew returns another witness at the same process of the source, or nil. A server that is shutting down
-// accepts no login, so somebody has only killed a session of the old witness.
-func (m *Monitor) renew(ctx context.Context, source mysqlctl.Server, old witness) witness {
+// renew returns another watchdog at the same process of the source, or nil. A server that is shutting down
+// accepts no login, so somebody has only killed a session of the old watchdog.
+func (m *Monitor) renew(ctx context.Context, source mysqlctl.Server, old watchdog) watchdog {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	w, direct, err := m.witness(ctx, source)
+	w, direct, err := m.watchdog(ctx, source)
 	if err != nil {
 		return nil
 	}

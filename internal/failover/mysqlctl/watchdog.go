@@ -17,14 +17,14 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
-// Witness tells a crash of a server from its shutdown. It has two sessions: one sleeps in a statement,
+// Watchdog tells a crash of a server from its shutdown. It has two sessions: one sleeps in a statement,
 // and the other is idle.
 //
 // At kill -9, both connections close at once without an error. At SIGTERM, MySQL 8.0, 8.4 and 9.7 end
 // the statement with error 1053, and keep the idle session for at least 2 s. A proxy that dies also
 // closes both, so only a direct connection can show a crash. KILL closes one session without an error,
 // and so can a shutdown between two statements. MariaDB closes both at a shutdown, as in a crash.
-type Witness struct {
+type Watchdog struct {
 	// Direct reports that the server sees the address and port of this side's sockets.
 	Direct bool
 
@@ -42,10 +42,10 @@ type sessionEnd struct {
 }
 
 const (
-	// witnessSleep must end within answerTime. DO SLEEP and SELECT SLEEP would report success at a
+	// watchdogSleep must end within answerTime. DO SLEEP and SELECT SLEEP would report success at a
 	// shutdown. It sleeps only once, so a server that was frozen answers as soon as it runs again. A second
-	// sleep would let the witnesses of all nodes time out together, at a server that works.
-	witnessSleep = "SELECT /* kingbus watches for a shutdown */ 1 FROM (SELECT 5 AS s UNION SELECT 0) a WHERE SLEEP(s)"
+	// sleep would let the watchdogs of all nodes time out together, at a server that works.
+	watchdogSleep = "SELECT /* kingbus watches for a shutdown */ 1 FROM (SELECT 5 AS s UNION SELECT 0) a WHERE SLEEP(s)"
 	// atOnce is how far apart the two connections may close in a crash.
 	atOnce = time.Second
 	// usuallyAtOnce is how long Wait waits for the second connection before it reports that only one has closed.
@@ -58,9 +58,9 @@ const (
 // errFull is returned if a session has got the connection that MySQL reserves for administrators.
 var errFull = errors.New("the server has reached max_connections")
 
-// Witness opens the sessions of a Witness. d must connect over a Network.
-func (d Dialer) Witness(ctx context.Context, s Server) (*Witness, error) {
-	w := &Witness{Direct: true}
+// Watchdog opens the sessions of a Watchdog. d must connect over a Network.
+func (d Dialer) Watchdog(ctx context.Context, s Server) (*Watchdog, error) {
+	w := &Watchdog{Direct: true}
 	for _, session := range []*binlogClient{&w.sleeper, &w.idler} {
 		c, err := d(ctx, s)
 		if err == nil {
@@ -84,9 +84,9 @@ func (d Dialer) Witness(ctx context.Context, s Server) (*Witness, error) {
 }
 
 // Started identifies the process of a MySQL server by its start time. It returns "" if that is not known.
-func (w *Witness) Started() string { return w.started }
+func (w *Watchdog) Started() string { return w.started }
 
-func (w *Witness) prepare(ctx context.Context, session binlogClient, s Server) error {
+func (w *Watchdog) prepare(ctx context.Context, session binlogClient, s Server) error {
 	c := Conn{Client: session}
 	uuid, err := c.UUID(ctx)
 	if err != nil {
@@ -145,7 +145,7 @@ func sameSocket(shown, local string) bool {
 // Wait returns when a session or ctx has ended. A silent server ends the sleeping session after
 // answerTime. The other session stays open until Close. Only after verdict.EndSession may Wait be called
 // again. It then judges by the other session.
-func (w *Witness) Wait(ctx context.Context) verdict.Ending {
+func (w *Watchdog) Wait(ctx context.Context) verdict.Ending {
 	if w.ended != nil {
 		return w.second(ctx, max(usuallyAtOnce, atOnce-time.Since(w.first.at)), verdict.EndShutdown)
 	}
@@ -166,12 +166,12 @@ func (w *Witness) Wait(ctx context.Context) verdict.Ending {
 }
 
 // listen sends the end of each session to w.ended.
-func (w *Witness) listen(ctx context.Context) {
+func (w *Watchdog) listen(ctx context.Context) {
 	w.ended = make(chan sessionEnd, 2)
 	w.group.Go(func() {
 		var err error
 		for err == nil || wire.IsCode(err, wire.ErQueryInterrupted) {
-			_, err = w.sleeper.Query(ctx, witnessSleep)
+			_, err = w.sleeper.Query(ctx, watchdogSleep)
 		}
 		w.ended <- sessionEnd{err, time.Now()}
 	})
@@ -185,7 +185,7 @@ func (w *Witness) listen(ctx context.Context) {
 }
 
 // second waits for the other session after one has closed. It returns open if that session outlives limit.
-func (w *Witness) second(ctx context.Context, limit time.Duration, open verdict.Ending) verdict.Ending {
+func (w *Watchdog) second(ctx context.Context, limit time.Duration, open verdict.Ending) verdict.Ending {
 	select {
 	case end := <-w.ended:
 		switch {
@@ -211,7 +211,7 @@ func closed(err error) bool {
 }
 
 // Close ends both sessions.
-func (w *Witness) Close() {
+func (w *Watchdog) Close() {
 	for _, session := range []binlogClient{w.sleeper, w.idler} {
 		if session.Client != nil {
 			_ = session.Close()
